@@ -4,7 +4,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
+	"github.com/leatlog/leat/topology/sketch"
 )
 
 var (
@@ -20,6 +20,35 @@ var (
 	events     = topology.NewTopic("cart-events", serde.String, serde.JSON[Event](), topology.Retention(topology.Unlimited))
 	rejections = topology.NewTopic("cart-rejections", serde.String, serde.JSON[topology.Rejection[Command]]())
 )
+
+// decide returns the events that a command causes, or rejects it.
+func decide(c Cart, command Command) ([]Event, error) {
+	switch {
+	case command.Action == "add" && command.Product != "":
+		return []Event{{"added", []string{command.Product}}}, nil
+	case command.Action == "remove" && slices.Contains(c, command.Product):
+		return []Event{{"removed", []string{command.Product}}}, nil
+	case command.Action == "remove":
+		return nil, topology.Reject("there is no %q in the cart", command.Product)
+	case command.Action == "buy" && len(c) > 0:
+		return []Event{{"bought", c}}, nil
+	case command.Action == "buy":
+		return nil, topology.Reject("the cart is empty")
+	}
+	return nil, topology.Reject("a command is: CUSTOMER add PRODUCT, CUSTOMER remove PRODUCT, or CUSTOMER buy")
+}
+
+// evolve returns the cart after an event.
+func evolve(c Cart, e Event) Cart {
+	switch e.Action {
+	case "added":
+		return slices.Concat(c, e.Products)
+	case "removed":
+		i := slices.Index(c, e.Products[0])
+		return slices.Concat(c[:i], c[i+1:])
+	}
+	return nil
+}
 
 // parse returns the customer and the command of a line.
 func parse(_, line string) (customer string, c Command) {
@@ -39,23 +68,17 @@ func carts() *topology.Topology {
 // showBestsellers is a read model: it computes something else from the same events. It reads all events at each start, so a
 // change of this function also applies to the past.
 func showBestsellers(ctx context.Context, r *program.Running) error {
-	sold := map[string]int{}
+	var sold sketch.TopK
 	for event, err := range stream.Read(ctx, r.Config, events) {
 		if err != nil {
 			return err
 		}
-		if event.Value.Action != "bought" {
-			continue
+		if event.Value.Action == "bought" {
+			for _, product := range event.Value.Products {
+				sold.Add(product)
+			}
+			r.Show(fmt.Sprint("Bestsellers: ", sold.Top(3)))
 		}
-		for _, product := range event.Value.Products {
-			sold[product]++
-		}
-		best := slices.SortedFunc(maps.Keys(sold), func(a, b string) int { return sold[b] - sold[a] })
-		text := "Bestsellers:"
-		for _, product := range best[:min(3, len(best))] {
-			text += fmt.Sprintf("  %s %d", product, sold[product])
-		}
-		r.Show(text)
 	}
 	return nil
 }
