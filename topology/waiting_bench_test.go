@@ -91,7 +91,12 @@ func BenchmarkOperatorsProcessPair(b *testing.B) {
 	})
 }
 
+// MapValues keeps nothing. LeftJoinStreams keeps each record until it has a result, as MapValuesAsync does.
 func BenchmarkOperatorsAsync(b *testing.B) {
+	benchmarkWaiting(b, "LeftJoinStreams", func(s *textStream) *textStream {
+		none := s.Filter(func(string) bool { return false })
+		return topology.LeftJoinStreams("op", s, none, topology.Within(200*ms), func(a, _ string, _ bool) string { return a })
+	})
 	benchmarkWaiting(b, "MapValues", func(s *textStream) *textStream { return topology.MapValues(s, func(v string) string { return v }) })
 	benchmarkWaiting(b, "MapValuesAsync", func(s *textStream) *textStream { return topology.MapValuesAsync("op", s, echoCall) })
 }
