@@ -17,6 +17,7 @@ import (
 // __cluster_metadata that a client reads, old ones first and new ones as they
 // come, across a restart of the broker; and nobody else writes to it.
 func TestMetadataIsATopic(t *testing.T) {
+	t.Parallel()
 	b := brokertest.Start(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()

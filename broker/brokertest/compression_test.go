@@ -26,6 +26,7 @@ var codecsByName = map[string]struct {
 // A topic holds what is produced to it in the codec it asks for, whatever the producer's,
 // and from when it asks.
 func TestCompressionType(t *testing.T) {
+	t.Parallel()
 	b := brokertest.Start(t)
 	a := admin(t, b.Addr())
 	for to, asked := range codecsByName {

@@ -16,6 +16,7 @@ import (
 // topic that comes under its name; a restart brings none back. With
 // LEAT_TEST_ORACLE=HOST:PORT a Kafka is asked the same, without the restart.
 func TestOffsetsGoWithTheTopic(t *testing.T) {
+	t.Parallel()
 	restart, opts := func() {}, []kgo.Opt{}
 	if address := os.Getenv("LEAT_TEST_ORACLE"); address != "" {
 		opts = append(opts, kgo.AlwaysRetryEOF(), kgo.SeedBrokers(address))

@@ -113,6 +113,7 @@ func finally(t *testing.T, ask func() string) (first, last string) {
 // next transaction, before the one it committed is over, is not fenced. The answers are
 // those of Apache Kafka 4.1, to which LEAT_TEST_ORACLE=HOST:PORT puts the same requests.
 func TestEndFollowsOnEnd(t *testing.T) {
+	t.Parallel()
 	address := os.Getenv("LEAT_TEST_ORACLE")
 	if address == "" {
 		address = brokertest.Start(t).Addr()

@@ -81,6 +81,7 @@ func storedBytes(t *testing.T, b *brokertest.Broker, topic string) map[record.Co
 // TestKcatProducesAndConsumesEveryCodec: what a client compresses is stored
 // compressed, and comes back as it was.
 func TestKcatProducesAndConsumesEveryCodec(t *testing.T) {
+	t.Parallel()
 	needKcat(t)
 	b := brokertest.Start(t)
 	var lines strings.Builder
@@ -116,6 +117,7 @@ func TestKcatProducesAndConsumesEveryCodec(t *testing.T) {
 // TestKcatGroupSharesPartitions: two members share four partitions, and when one
 // leaves, the other reads on from what was committed.
 func TestKcatGroupSharesPartitions(t *testing.T) {
+	t.Parallel()
 	needKcat(t)
 	b := brokertest.Start(t, brokertest.Set("num.partitions", "4"), brokertest.Set("group.initial.rebalance.delay.ms", "500"))
 	produce := func(from, to int) {

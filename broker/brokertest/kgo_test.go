@@ -245,6 +245,7 @@ func TestGroupSharesPartitionsAndSurvivesALeaver(t *testing.T) {
 // TestNothingAcknowledgedIsLost stops, kills and cuts the power of a broker while
 // a producer runs: what was acknowledged is there, in order, once.
 func TestNothingAcknowledgedIsLost(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		opts []brokertest.Option
 		end  func(b *brokertest.Broker, round int)
@@ -302,6 +303,7 @@ func TestNothingAcknowledgedIsLost(t *testing.T) {
 // TestIdempotentProducerOverCutConnections cuts connections in the middle of
 // requests and answers: no record is lost and none is there twice.
 func TestIdempotentProducerOverCutConnections(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			cuts := newCuts(seed, 40)

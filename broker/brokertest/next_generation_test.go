@@ -121,6 +121,7 @@ func newNextMember(t *testing.T, b *brokertest.Broker, group, topic string, seen
 // and go, and outlive their broker: every record is read, the group says it is one of
 // the consumer protocol, and partitions are shared evenly.
 func TestNextGenerationGroup(t *testing.T) {
+	t.Parallel()
 	const partitions, records = 6, 60
 	b := brokertest.Start(t, brokertest.Set("group.consumer.heartbeat.interval.ms", "50"))
 	createTopic(t, b, "next", partitions, nil)

@@ -96,6 +96,7 @@ var metadataPipelines = []pipeline{
 }
 
 func TestPipelinedRequestsTakeEffectInOrder(t *testing.T) {
+	t.Parallel()
 	oneNodeOnly(t, "all leaders and coordinators have to be at one address")
 	b := brokertest.Start(t)
 	c := dialRaw(t, b.Dial, b.Addr())
@@ -111,6 +112,7 @@ func TestPipelinedRequestsTakeEffectInOrder(t *testing.T) {
 // TestPipelinedChangesAreSeenOnEachNode has changes made by the active controller, which is
 // another node for two of the three connections.
 func TestPipelinedChangesAreSeenOnEachNode(t *testing.T) {
+	t.Parallel()
 	for i, addr := range brokertest.StartCluster(t, 3).Addrs() {
 		c := dialRaw(t, new(net.Dialer).DialContext, addr)
 		for _, p := range metadataPipelines {
@@ -122,6 +124,7 @@ func TestPipelinedChangesAreSeenOnEachNode(t *testing.T) {
 // TestAcknowledgedRecordsAreVisible reads each record over another connection as soon as its
 // producer knows that it was written.
 func TestAcknowledgedRecordsAreVisible(t *testing.T) {
+	t.Parallel()
 	oneNodeOnly(t, "the leader has to be at the one address")
 	b := brokertest.Start(t)
 	producer, reader := dialRaw(t, b.Dial, b.Addr()), dialRaw(t, b.Dial, b.Addr())

@@ -30,6 +30,7 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
+	await.Together()
 	os.Exit(m.Run())
 }
 

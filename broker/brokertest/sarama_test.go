@@ -29,6 +29,7 @@ func saramaConfig() *sarama.Config {
 }
 
 func TestSaramaProducesAndConsumes(t *testing.T) {
+	t.Parallel()
 	b := brokertest.Start(t)
 	createTopic(t, b, "t", 2, nil)
 	for n, codec := range []sarama.CompressionCodec{sarama.CompressionNone, sarama.CompressionGZIP, sarama.CompressionSnappy, sarama.CompressionLZ4, sarama.CompressionZSTD} {
@@ -117,6 +118,7 @@ func (h *groupHandler) count() int {
 }
 
 func TestSaramaGroup(t *testing.T) {
+	t.Parallel()
 	b := brokertest.Start(t)
 	createTopic(t, b, "t", 4, nil)
 	h := &groupHandler{seen: map[string]int{}}

@@ -11,6 +11,7 @@ import (
 
 // TestFeaturesCommands returns to the previous metadata format and back, with a restart of all nodes in between.
 func TestFeaturesCommands(t *testing.T) {
+	t.Parallel()
 	c := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk())
 	address := c.Addrs()[0]
 	level := func(want int16) {

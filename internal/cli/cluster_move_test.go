@@ -12,6 +12,7 @@ import (
 
 // TestDrainAndRebalance moves all replicas off a broker, and back after undraining it.
 func TestDrainAndRebalance(t *testing.T) {
+	t.Parallel()
 	c := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk())
 	(&leat{t: t, addr: c.Addrs()[0]}).run("", "topic", "create", "orders", "--partitions", "6", "--replication-factor", "2")
 	cl, err := client.New(client.Config{Bootstrap: c.Addrs()[:1]})

@@ -50,6 +50,7 @@ func count(roles map[int32]string, role string) (n int) {
 
 // TestQuorumCommands makes a fourth node a voter, and removes the leader.
 func TestQuorumCommands(t *testing.T) {
+	t.Parallel()
 	c := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk())
 	address := c.Addrs()[0]
 	joined := brokertest.Start(t, brokertest.Configure(func(b *broker.Config) {

@@ -65,6 +65,7 @@ func awaitLine(t *testing.T, lines <-chan string, words ...string) string {
 
 // TestWatchGoesOnWithAnotherBroker kills the broker that the command reads from.
 func TestWatchGoesOnWithAnotherBroker(t *testing.T) {
+	t.Parallel()
 	c := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk())
 	lines, ended := watchCluster(t, "--json", "--from", "start", "--bootstrap", strings.Join(c.Addrs(), ","))
 	awaitLine(t, lines, `"type":"broker"`, `"id":1`)

@@ -19,6 +19,7 @@ import (
 // number of repetitions (3), and LEAT_SEED the first seed. The test logs the time from the last start until all
 // three are ready.
 func TestThreeCommandsFormACluster(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("builds the program and runs it")
 	}

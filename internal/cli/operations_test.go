@@ -19,6 +19,7 @@ import (
 // TestOperationsAsWritten runs the commands of docs/operations.md. It forms, grows, drains and upgrades a
 // cluster, and replaces nodes. Producers write after each step, and a consumer reads all records at the end.
 func TestOperationsAsWritten(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("builds the program and runs it")
 	}

@@ -117,6 +117,7 @@ func text(offset int64, key, value []byte, headers int) string {
 }
 
 func TestProduceAndFetch(t *testing.T) {
+	t.Parallel()
 	address(t)
 	for _, codec := range []record.Codec{record.CodecNone, record.CodecGzip, record.CodecSnappy, record.CodecLZ4, record.CodecZstd} {
 		t.Run(codec.String(), func(t *testing.T) {
@@ -315,6 +316,7 @@ func (c *cutter) Write(b []byte) (int, error) {
 
 // Broken connections neither lose nor duplicate records.
 func TestCutConnectionsLoseAndDoubleNothing(t *testing.T) {
+	t.Parallel()
 	rng := rand.New(rand.NewPCG(11, 11))
 	var mu sync.Mutex
 	cuts := 0

@@ -15,6 +15,7 @@ import (
 // While brokers are down, they refuse connections or do not answer. The latter is a timeout, but not that of the
 // caller. Both ended apps in the past.
 func TestRequestsAreMadeAgainWhileBrokersAreAway(t *testing.T) {
+	t.Parallel()
 	topic := newTopic(t, connect(t, nil), 1, nil)
 	for _, ask := range []struct {
 		name string

@@ -58,6 +58,7 @@ func valuesOf(t *testing.T, c *client.Client, p client.Partition, n int) []strin
 // Every third of several transactions over two partitions aborts. A reader of committed records gets the others
 // completely and in order.
 func TestTransactionsCommitAndAbort(t *testing.T) {
+	t.Parallel()
 	c := connect(t, nil)
 	transactional(t, c)
 	topic := newTopic(t, c, 2, nil)
