@@ -22,6 +22,6 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-go@v5
         with:
-          go-version-file: go.mod
+          go-version-file: .go-version
       # Root can install kcat, and run brokers in network namespaces of their own.
       - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" .ci/run

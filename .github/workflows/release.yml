@@ -24,7 +24,7 @@ jobs:
           fetch-depth: 0 # Go takes the version from the tags
       - uses: actions/setup-go@v5
         with:
-          go-version-file: go.mod
+          go-version-file: .go-version
       - run: .ci/release
       - run: docker login "${{ vars.REGISTRY }}" --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
       - uses: docker/setup-buildx-action@v3 # builds images for several platforms
