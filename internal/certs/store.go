@@ -1,0 +1,132 @@
+package certs
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/rs/zerolog"
+)
+
+// Store provides the certificate and the authorities in [Files] as they are at the time of a handshake.
+// Open connections are not affected by changes. It is safe for concurrent use and needs no Close.
+type Store struct {
+	own     *Watched[tls.Certificate] // nil without a key store
+	trusted *Watched[*x509.CertPool]  // nil without a trust store
+}
+
+// Open reads the files. The logger receives a line for each later change of them.
+func Open(files Files, logger zerolog.Logger) (s *Store, err error) {
+	s = &Store{}
+	if files.KeyStore != "" {
+		if s.own, err = Watch(logger, parseKeyStore, files.KeyStore, cmp.Or(files.Key, files.KeyStore)); err != nil {
+			return nil, err
+		}
+	}
+	if files.TrustStore != "" {
+		if s.trusted, err = Watch(logger, parseTrustStore, files.TrustStore); err != nil {
+			return nil, err
+		}
+	}
+	return s, nil
+}
+
+func parseKeyStore(contents [][]byte) (tls.Certificate, error) {
+	pair, err := tls.X509KeyPair(contents[0], contents[1])
+	if err != nil {
+		return pair, fmt.Errorf("%w: use a certificate and its unencrypted private key in PEM format, as `leat cert` creates them", err)
+	}
+	return pair, nil
+}
+
+func parseTrustStore(contents [][]byte) (*x509.CertPool, error) {
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(contents[0]) {
+		return nil, errors.New("no certificate found: add the certificate of an authority in PEM format")
+	}
+	return pool, nil
+}
+
+// Expiry returns when the own certificate expires. The store must have a key store.
+func (s *Store) Expiry() time.Time { return s.own.Get().Leaf.NotAfter }
+
+func (s *Store) certificates() []tls.Certificate {
+	if s.own == nil {
+		return nil
+	}
+	return []tls.Certificate{s.own.Get()}
+}
+
+// Server returns the configuration of a server for TLS 1.2 and 1.3, which follows the files. The
+// caller can change other fields before the first handshake.
+func (s *Store) Server(clients tls.ClientAuthType) *tls.Config {
+	base := &tls.Config{MinVersion: tls.VersionTLS12, ClientAuth: clients,
+		// A resumed session could outlive the trust in the client's authority.
+		SessionTicketsDisabled: clients != tls.NoClientCert}
+	base.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		c := base.Clone()
+		c.Certificates, c.ClientCAs = s.certificates(), x509.NewCertPool() // nil would mean those of the system
+		if s.trusted != nil {
+			c.ClientCAs = s.trusted.Get()
+		}
+		return c, nil
+	}
+	return base
+}
+
+// Client returns the configuration of a client with the present contents of the files. To follow
+// them, call it for each connection.
+func (s *Store) Client() *tls.Config {
+	c := &tls.Config{MinVersion: tls.VersionTLS12, Certificates: s.certificates()}
+	if s.trusted != nil {
+		c.RootCAs = s.trusted.Get()
+	}
+	return c
+}
+
+// Node returns the configuration for both ends of connections between nodes, which follows the files.
+// The other end must have a trusted certificate with [NodeUnit]. Its host names do not matter, because
+// all nodes have the same rights and their addresses can change. Node returns an error if the own
+// certificate does not meet these conditions.
+func (s *Store) Node() (*tls.Config, error) {
+	if s.own == nil || s.trusted == nil {
+		return nil, errors.New("a node needs both a key store and a trust store")
+	}
+	if err := s.verifyNode(s.own.Get().Certificate, nil); err != nil {
+		return nil, err
+	}
+	return &tls.Config{
+		MinVersion:           tls.VersionTLS13,
+		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return new(s.own.Get()), nil },
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return new(s.own.Get()), nil },
+		// verifyNode replaces the checks of both ends. A resumed session would skip it.
+		VerifyPeerCertificate: s.verifyNode, InsecureSkipVerify: true, ClientAuth: tls.RequireAnyClientCert, SessionTicketsDisabled: true,
+	}, nil
+}
+
+// verifyNode checks a chain, which is not empty.
+func (s *Store) verifyNode(chain [][]byte, _ [][]*x509.Certificate) error {
+	options := x509.VerifyOptions{Roots: s.trusted.Get(), Intermediates: x509.NewCertPool()}
+	var leaf *x509.Certificate
+	for i, der := range chain {
+		c, err := x509.ParseCertificate(der)
+		switch {
+		case err != nil:
+			return err
+		case i == 0:
+			leaf = c
+		default:
+			options.Intermediates.AddCert(c)
+		}
+	}
+	if !isNode(leaf) {
+		return fmt.Errorf("certificate %.200q is not that of a node, because it lacks OU=%s: create one with `leat cert node`", leaf.Subject, NodeUnit)
+	}
+	if _, err := leaf.Verify(options); err != nil {
+		return fmt.Errorf("certificate %.200q: %w", leaf.Subject, err)
+	}
+	return nil
+}

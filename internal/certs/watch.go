@@ -1,0 +1,70 @@
+package certs
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"slices"
+	"sync"
+
+	"github.com/rs/zerolog"
+)
+
+// Watched is a value that is parsed from small files. It is safe for concurrent use.
+//
+// It compares the contents of the files, because their times and sizes do not show every change.
+type Watched[T any] struct {
+	names  []string
+	parse  func(contents [][]byte) (T, error)
+	logger zerolog.Logger
+
+	mu       sync.Mutex
+	value    T
+	contents [][]byte // from which value was parsed
+	problem  string   // the last error that was logged
+}
+
+// Watch reads files and parses their contents. Errors of parse must not contain secrets.
+func Watch[T any](logger zerolog.Logger, parse func(contents [][]byte) (T, error), names ...string) (*Watched[T], error) {
+	w := &Watched[T]{names: names, parse: parse, logger: logger}
+	if _, err := w.read(); err != nil {
+		return nil, err
+	}
+	return w, nil
+}
+
+// Get reads the files and returns their value. If they have become invalid, it logs that once and
+// returns the last valid value.
+func (w *Watched[T]) Get() T {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	changed, err := w.read()
+	if err == nil {
+		w.problem = ""
+	} else if err.Error() != w.problem {
+		w.problem = err.Error()
+		w.logger.Error().Err(err).Msg("cannot reload a file: its earlier contents stay in use until it is corrected")
+	}
+	if changed {
+		w.logger.Info().Str("file", w.names[0]).Msg("file reloaded")
+	}
+	return w.value
+}
+
+func (w *Watched[T]) read() (changed bool, err error) {
+	contents := make([][]byte, len(w.names))
+	for i, name := range w.names {
+		if contents[i], err = os.ReadFile(name); err != nil {
+			return false, err
+		}
+	}
+	if slices.EqualFunc(contents, w.contents, bytes.Equal) {
+		return false, nil
+	}
+	value, err := w.parse(contents)
+	if err != nil {
+		return false, fmt.Errorf("%s: %w", w.names[0], err)
+	}
+	w.value, w.contents = value, contents
+	return true, nil
+}
