@@ -22,6 +22,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/broker/internal/audit"
 	"github.com/leatlog/leat/broker/internal/node"
 	"github.com/leatlog/leat/broker/internal/peer"
 	"github.com/leatlog/leat/broker/internal/quorum"
@@ -38,6 +39,7 @@ type Broker struct {
 	listener  net.Listener
 	advertise advertised
 	metrics   *metrics
+	audit     *audit.Log
 	admin     *adminServer
 	directory *storage.Directory
 	node      *node.Node

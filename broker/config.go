@@ -79,6 +79,8 @@ type Config struct {
 	Internal        string   // inter.node.listener
 	AutoJoin        bool     // controller.quorum.auto.join.enable
 
+	AuditLog string // audit.log.file
+
 	Flush         FlushMode     // flush
 	FlushInterval time.Duration // flush.interval.ms
 	MinFree       *int64        // disk.min.free.bytes

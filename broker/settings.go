@@ -47,6 +47,8 @@ func (c *Config) settings() []setting {
 		{"controller.quorum.auto.join.enable", &c.AutoJoin, false, onOff, "Whether this controller becomes a voting member of the metadata quorum as soon as it has caught up. Otherwise it is an observer until it is added."},
 		{"controller.quorum.tick.ms", &cluster.Tick, 50 * time.Millisecond, between(1, 10_000), "Time between two ticks of the metadata quorum. Controllers elect a new leader after ten ticks without one."},
 
+		{"audit.log.file", &c.AuditLog, nil, upToBytes(4096), "File to which the audit log is appended, as JSON lines. By default, it is part of the log of the broker."},
+
 		{"flush", &c.Flush, string(FlushSync), oneOf(string(FlushSync), string(FlushInterval), string(FlushOS)),
 			"When records are synced to disk: before they are acknowledged, every flush.interval.ms, or when the operating system does it. Only sync keeps acknowledged records when the machine crashes."},
 		{"flush.interval.ms", &c.FlushInterval, time.Second, atLeast(1), "Time between two syncs with flush=interval."},

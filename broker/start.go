@@ -49,6 +49,9 @@ func (b *Broker) start(ctx context.Context) error {
 		b.logger.Warn().Str("flush", string(b.cfg.Flush)).
 			Msg("records are acknowledged before they are on disk: a crash of the machine loses some")
 	}
+	if err := b.openAudit(); err != nil {
+		return err
+	}
 	for _, step := range []func(context.Context) error{
 		b.openListener, b.openDirectory, b.startMembership, b.startPeers, b.startNode, b.startAdmin, b.serveNodes, b.register, b.serve,
 	} {

@@ -1,0 +1,48 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/broker/internal/audit"
+)
+
+// openAudit opens the audit log.
+func (b *Broker) openAudit() error {
+	logger := b.logger
+	if b.cfg.AuditLog != "" {
+		file, err := os.OpenFile(b.cfg.AuditLog, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+		if err != nil {
+			return fmt.Errorf("open audit.log.file: %w", err)
+		}
+		b.started("audit file", func(context.Context) error { return file.Close() })
+		logger = zerolog.New(auditFile{file, b.logger}).Hook(zerolog.HookFunc(func(e *zerolog.Event, _ zerolog.Level, _ string) {
+			e.Str("time", b.env.Now().UTC().Format(time.RFC3339Nano))
+		}))
+	}
+	b.audit = audit.New(logger)
+	b.started("audit log", func(context.Context) error {
+		b.audit.Flush()
+		return nil
+	})
+	return b.metrics.registry.Register(prometheus.NewCounterFunc(prometheus.CounterOpts{Namespace: "leat", Name: "authorization_denied_total",
+		Help: "Number of operations that were denied because the client lacks the permission."}, func() float64 { return float64(b.audit.Denials()) }))
+}
+
+// auditFile passes the lines that it cannot write to the log of the broker.
+type auditFile struct {
+	file     *os.File
+	fallback zerolog.Logger
+}
+
+func (f auditFile) Write(line []byte) (int, error) {
+	if _, err := f.file.Write(line); err != nil {
+		f.fallback.Error().Err(err).Bytes("line", line).Msg("cannot write to audit.log.file: check its disk")
+	}
+	return len(line), nil
+}
