@@ -325,6 +325,12 @@ func randomize(r *rand.Rand, v reflect.Value) {
 var badNames = []string{"", ".", "..", "../../etc", "/tmp/x", "a/b", "nul\x00", "esc\x1b[2J", "line\nbreak", "\xff\xfe", "ö", strings.Repeat("x", 300)}
 
 func TestBadInput(t *testing.T) {
+	t.Run("malformed", testMalformed)
+	runAttacks(t)
+}
+
+// testMalformed sends invalid requests of all kinds to one broker, which must not even log a warning.
+func testMalformed(t *testing.T) {
 	i := newBadInput(t)
 	for _, class := range []struct {
 		name string

@@ -47,6 +47,8 @@ func runNode(settings string) error {
 			c.Gossip = value
 		case "alone":
 			c.BootstrapExpect = 1
+		case "memory":
+			go reportMemory()
 		case "join":
 			c.Join = []string{value}
 		default:
