@@ -35,11 +35,14 @@ type applier struct {
 	touched   []UUID // ids of the topics in the order of their first change
 	seen      map[UUID]bool
 	delta     *Delta
+
+	acls   map[ACL]bool // whether next has them
+	quotas *edit[QuotaEntity, Rates]
 }
 
 func newApplier(i *Image, offset int64, epoch int32) *applier {
 	next := &Image{
-		offset: offset, epoch: epoch, clusterID: i.clusterID,
+		offset: offset, epoch: epoch, clusterID: i.clusterID, acls: i.acls, quotas: i.quotas,
 		controllerID: i.controllerID, controllerEpoch: i.controllerEpoch,
 		brokers: i.brokers, byName: i.byName, byID: i.byID, partitions: i.partitions,
 		brokerConfigs: i.brokerConfigs, features: i.features,
@@ -285,6 +288,9 @@ func setConfig(config map[string]string, c *ConfigChange) map[string]string {
 }
 
 func (a *applier) finish() (*Image, *Delta, error) {
+	if a.acls != nil {
+		a.next.acls = a.old.acls.with(a.acls)
+	}
 	for _, id := range a.touched {
 		before, _ := a.old.TopicByID(id)
 		after, _ := a.next.TopicByID(id)

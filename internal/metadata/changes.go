@@ -2,7 +2,7 @@ package metadata
 
 import "reflect"
 
-// Change is one fact of a metadata entry: one of the types in this file. A change shares no memory
+// Change is one fact of a metadata entry: one of the types in changeTypes. A change shares no memory
 // with an [Image].
 type Change interface {
 	kind() string
@@ -12,7 +12,8 @@ type Change interface {
 
 // changeTypes has one change of each type.
 var changeTypes = []Change{&ClusterChange{}, &ControllerChange{}, &BrokerChange{}, &BrokerRemovedChange{}, &BrokerFenceChange{}, &TopicChange{},
-	&TopicRemovedChange{}, &PartitionChange{}, &ConfigChange{}, &ProducerIDsChange{}, &FeatureChange{}}
+	&TopicRemovedChange{}, &PartitionChange{}, &ConfigChange{}, &ProducerIDsChange{}, &FeatureChange{},
+	&ACLChange{}, &QuotaChange{}}
 
 // typed is the member "type" in the JSON form of a change. It is set only while a change is
 // decoded.

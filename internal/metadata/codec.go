@@ -39,7 +39,7 @@ func appendChanges(b []byte, changes []Change) []byte {
 		}
 		body, err := json.Marshal(c)
 		if err != nil {
-			// Changes contain only strings, integers and slices of these, which can always be
+			// Changes contain only strings, finite numbers and slices of these, which can always be
 			// encoded.
 			panic(fmt.Sprintf("metadata: encode a %s change: %v", c.kind(), err))
 		}

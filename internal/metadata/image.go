@@ -25,6 +25,8 @@ type Image struct {
 	features        map[string]int16
 	nextProducerID  int64
 	nextBrokerEpoch int64
+	acls            *ACLs
+	quotas          Quotas
 
 	sortOnce sync.Once
 	sorted   []*Topic
@@ -95,6 +97,7 @@ func (b *Broker) Listener(name string) (Listener, bool) {
 func Empty() *Image {
 	return &Image{
 		offset: -1, controllerID: -1, controllerEpoch: -1,
+		acls: &ACLs{}, quotas: Quotas{entities: &shards[QuotaEntity, Rates]{}},
 		byName: &shards[string, *Topic]{},
 		byID:   &shards[UUID, *Topic]{},
 	}
@@ -232,7 +235,10 @@ func (i *Image) changes() []Change {
 		}
 		cs = appendConfig(cs, TopicResource, t.Name, t.Config)
 	}
-	return cs
+	for _, acl := range i.acls.all {
+		cs = append(cs, &ACLChange{ACL: *acl})
+	}
+	return i.quotas.appendChanges(cs)
 }
 
 // Change returns the change that registers the broker as it is. It shares the slices of b.
