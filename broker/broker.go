@@ -26,6 +26,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/node"
 	"github.com/leatlog/leat/broker/internal/peer"
 	"github.com/leatlog/leat/broker/internal/quorum"
+	"github.com/leatlog/leat/broker/internal/quota"
 	"github.com/leatlog/leat/broker/internal/storage"
 	"github.com/leatlog/leat/internal/wire"
 )
@@ -40,6 +41,7 @@ type Broker struct {
 	advertise advertised
 	metrics   *metrics
 	audit     *audit.Log
+	quotas    *quota.Meter
 	admin     *adminServer
 	directory *storage.Directory
 	node      *node.Node

@@ -79,6 +79,8 @@ type Config struct {
 	Internal        string   // inter.node.listener
 	AutoJoin        bool     // controller.quorum.auto.join.enable
 
+	ACLs     ACLSettings
+	Quotas   QuotaSettings
 	AuditLog string // audit.log.file
 
 	Flush         FlushMode     // flush

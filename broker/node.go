@@ -26,11 +26,12 @@ func (b *Broker) startNode(context.Context) error {
 	if err != nil {
 		return err
 	}
+	b.quotas = b.newQuotaMeter()
 	b.node, err = node.New(node.Config{
 		Runtime: b.runtime(), Membership: b.membership, Random: b.env.Random, Logger: b.logger, Network: network{b}, Alone: b.peers == nil,
 		Fatal:     b.fail,
 		Directory: b.directory, Tick: b.cfg.Cluster.Tick, Heartbeat: b.cfg.Cluster.Heartbeat, Registration: registration,
-		Unfenced: func() { close(b.unfenced) },
+		Unfenced: func() { close(b.unfenced) }, Audit: b.audit, Quotas: b.quotas,
 		Controller: controller.Config{Partitions: b.cfg.Topics.Partitions, Replication: b.cfg.Topics.Replication,
 			Session: b.cfg.Cluster.Session, TopicDefaults: b.cfg.Topics.Defaults, Imbalance: b.cfg.Cluster.imbalance(), Spread: b.cfg.Cluster.spread()},
 		Replicas: b.cfg.replicas(), Groups: b.cfg.groups(), Transactions: b.cfg.transactions(), Handlers: b.cfg.handlers(),
@@ -117,12 +118,22 @@ func (b *Broker) registration() (*kmsg.BrokerRegistrationRequest, error) {
 
 // register registers the broker and waits until it is unfenced. Then it leads its partitions.
 func (b *Broker) register(ctx context.Context) error {
-	if !slices.Contains(b.cfg.Roles, BrokerRole) {
+	ready := b.unfenced
+	switch {
+	case slices.Contains(b.cfg.Roles, BrokerRole):
+		b.tasks.run(b.node.Registration.Run)
+	case b.cfg.ACLs.Enable: // a controller answers clients too, and must not use outdated ACLs
+		ready = make(chan struct{})
+		b.tasks.run(func() {
+			if b.node.CatchUp() {
+				close(ready)
+			}
+		})
+	default:
 		return nil
 	}
-	b.tasks.run(b.node.Registration.Run)
 	select {
-	case <-b.unfenced:
+	case <-ready:
 		return nil
 	case <-ctx.Done():
 		return fmt.Errorf("start of the broker: %w", ctx.Err())

@@ -47,6 +47,13 @@ func (c *Config) settings() []setting {
 		{"controller.quorum.auto.join.enable", &c.AutoJoin, false, onOff, "Whether this controller becomes a voting member of the metadata quorum as soon as it has caught up. Otherwise it is an observer until it is added."},
 		{"controller.quorum.tick.ms", &cluster.Tick, 50 * time.Millisecond, between(1, 10_000), "Time between two ticks of the metadata quorum. Controllers elect a new leader after ten ticks without one."},
 
+		{"authorizer.class.name", &c.ACLs.Enable, false, authorizerClass, "Whether the node checks ACLs. If it is empty, every client may do everything."},
+		{"super.users", &c.ACLs.SuperUsers, nil, principalList, "Principals that may do everything, whatever the ACLs say."},
+		{"allow.everyone.if.no.acl.found", &c.ACLs.AllowEveryone, false, onOff, "Whether every client may use the resources that no ACL matches."},
+		{"quota.window.num", &c.Quotas.Windows, 11, between(1, 10_000), "Number of windows for quotas of bytes and connections. A client can use the quota of all windows but one at once."},
+		{"quota.window.size.seconds", &c.Quotas.Window, time.Second, between(1, 86_400), "Length of a window for quotas of bytes and connections."},
+		{"controller.quota.window.num", &c.Quotas.MutationWindows, 11, between(1, 10_000), "Number of windows for controller_mutation_rate. A client can use the quota of all windows at once."},
+		{"controller.quota.window.size.seconds", &c.Quotas.MutationWindow, time.Second, between(1, 86_400), "Length of a window for controller_mutation_rate."},
 		{"audit.log.file", &c.AuditLog, nil, upToBytes(4096), "File to which the audit log is appended, as JSON lines. By default, it is part of the log of the broker."},
 
 		{"flush", &c.Flush, string(FlushSync), oneOf(string(FlushSync), string(FlushInterval), string(FlushOS)),

@@ -118,9 +118,11 @@ func (b *Broker) startAdmin(context.Context) error {
 
 // serve starts to serve clients.
 func (b *Broker) serve(context.Context) error {
+	b.warnAboutACLs()
 	h := b.node.Handler()
 	l := b.cfg.Limits
 	s := server.New(server.Config{Table: h.Table(), Handle: h.Handle, Logger: b.logger, Metrics: b.metrics,
+		Quotas: server.Quotas{Connect: b.quotas.Connect, Produce: h.AdmitProduce},
 		Limits: server.Limits{RequestBytes: int(l.RequestBytes), Connections: new(int(*l.Connections)), Idle: l.ConnectionIdle}})
 	done := make(chan struct{})
 	go func() {
@@ -174,6 +176,7 @@ const drainTimeout = 5 * time.Second
 // handlers returns the settings of the request handlers.
 func (c *Config) handlers() handler.Config {
 	return handler.Config{AutoCreateTopics: *c.Topics.AutoCreate, DeleteTopics: *c.Topics.AllowDelete,
+		Authorization: c.ACLs.authorization(), DefaultPartitions: c.Topics.Partitions,
 		OffsetsPartitions: c.Topics.OffsetsPartitions, OffsetsReplication: c.Topics.OffsetsReplication, RackAware: c.RackAware,
 		TransactionsPartitions: c.Transactions.Partitions, TransactionsReplication: c.Transactions.Replication, TransactionsMinISR: c.Transactions.MinISR,
 		FetchMaxBytes: c.Limits.FetchBytes, FetchSessions: int(*c.Limits.FetchSessions),

@@ -3,7 +3,9 @@ package wire
 import (
 	"io"
 	"net"
+	"net/netip"
 	"sync/atomic"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -27,8 +29,10 @@ type Request struct {
 	// Unsupported means that this is an ApiVersions request with a version that is not supported.
 	// Body is then empty and at version 0, the version of the response (KIP-511).
 	Unsupported bool
-	Conn        *Conn
-	Size        int // of the frame in bytes, without the size field
+	// ThrottleMillis is the throttle time for the response to a Produce request.
+	ThrottleMillis int32
+	Conn           *Conn
+	Size           int // of the frame in bytes, without the size field
 }
 
 // Response is the answer to a request. Either Body or Chunks is set, or neither if nothing is sent,
@@ -89,7 +93,22 @@ type Conn struct {
 	// Principal is the identity of the client, "User:ANONYMOUS" without authentication.
 	Principal string
 
+	// Throttled has the times before which quotas allow no further request of each kind. They need no
+	// lock, because a connection admits the requests of a kind one at a time.
+	Throttled struct{ Produce, Fetch, Mutation time.Time }
+
 	software atomic.Pointer[Software]
+}
+
+// IP returns the address of the client without a zone. It is invalid for a connection in memory.
+func (c *Conn) IP() netip.Addr {
+	var address netip.AddrPort
+	if tcp, ok := c.RemoteAddr.(*net.TCPAddr); ok {
+		address = tcp.AddrPort()
+	} else {
+		address, _ = netip.ParseAddrPort(c.RemoteAddr.String())
+	}
+	return address.Addr().Unmap().WithZone("")
 }
 
 // Software is the name and the version that a client reports (KIP-511).

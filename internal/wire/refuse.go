@@ -18,6 +18,7 @@ var identities = []string{"Topic", "TopicID", "Partition", "ResourceType", "Reso
 func Refuse(request kmsg.Request, err *kerr.Error) kmsg.Response {
 	response := request.ResponseKind()
 	refuse(reflect.ValueOf(response).Elem(), reflect.ValueOf(request).Elem(), err)
+	refuseLists(response, request, err)
 	return response
 }
 

@@ -19,7 +19,7 @@ func TestSessionsDoNotFollowTheWallClock(t *testing.T) {
 	r.Version, r.Group, r.MemberID, r.RebalanceTimeoutMillis = 1, "g", "a", 60_000
 	r.SubscribedTopicNames, r.Topics = []string{"t"}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	code := int16(-1)
-	s.service.ConsumerGroupHeartbeat(r, "client", "host", func(a *kmsg.ConsumerGroupHeartbeatResponse) { code = a.ErrorCode })
+	s.service.ConsumerGroupHeartbeat(r, "client", "host", nil, func(a *kmsg.ConsumerGroupHeartbeatResponse) { code = a.ErrorCode })
 	s.drain()
 	if code != 0 {
 		t.Fatalf("the member is told %s", errorName(code))

@@ -8,6 +8,9 @@ import (
 
 // Config configures the group coordinator. The comments name Kafka's settings.
 type Config struct {
+	// Authorize means that regular expressions match only topics that their members may describe.
+	Authorize bool
+
 	// MinSessionTimeout is group.min.session.timeout.ms.
 	MinSessionTimeout time.Duration
 	// MaxSessionTimeout is group.max.session.timeout.ms.

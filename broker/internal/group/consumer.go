@@ -158,6 +158,8 @@ type liveness struct {
 	// joinBy and syncBy are the deadlines of a member of the classic protocol for its next
 	// JoinGroup and SyncGroup, or zero.
 	joinBy, syncBy time.Time
+	// describable has the permissions of the last heartbeat of a member with a regular expression.
+	describable Describable
 }
 
 // resolvedRegex is a regular expression with its matching topics.

@@ -28,6 +28,10 @@ type edit struct {
 	regexes                map[string]resolvedRegex
 	owners                 map[partitionID]string // of the group before the edit
 	owned                  bool                   // members is a copy
+
+	// newcomer is a member whose permissions have not been applied to its regular expression yet.
+	newcomer    string
+	describable Describable // of the newcomer
 }
 
 // edit begins an edit. The group may still be a classic one.
@@ -119,7 +123,7 @@ func (e *edit) dropRegex(regex string) (dropped bool) {
 // subscribed topics have changed, or with bump.
 func (e *edit) refresh(bump bool) {
 	version := e.image.Offset()
-	if c := e.group.consumer; !bump && c != nil && c.checked == version {
+	if c := e.group.consumer; !bump && c != nil && c.checked == version && e.newcomer == "" {
 		return
 	}
 	e.resolve(version)
@@ -139,7 +143,7 @@ func (e *edit) refresh(bump bool) {
 func (e *edit) resolve(version int64) {
 	wanted := map[string]bool{}
 	for _, m := range e.members {
-		if m.regex != "" && (e.regexes[m.regex].timestamp == 0 || e.regexes[m.regex].version != version) {
+		if m.regex != "" && (e.regexes[m.regex].timestamp == 0 || e.regexes[m.regex].version != version || m.id == e.newcomer) {
 			wanted[m.regex] = true
 		}
 	}
@@ -154,6 +158,7 @@ func (e *edit) resolve(version int64) {
 				found.topics = append(found.topics, t.Name)
 			}
 		}
+		found.topics = e.visible(regex, found.topics)
 		old, known := e.regexes[regex]
 		e.own()
 		e.regexes[regex] = found

@@ -18,6 +18,7 @@ type ConsumerHeartbeatRequest struct {
 	*kmsg.ConsumerGroupHeartbeatRequest
 	ClientID, ClientHost string
 	Owned                *assignment // Topics
+	Describable          Describable // required with Config.Authorize
 }
 
 // ConsumerHeartbeatResponse is the response to a [ConsumerHeartbeatRequest].
@@ -150,6 +151,7 @@ func (s *Shard) consumerBeat(r *ConsumerHeartbeatRequest, now time.Time) (coordi
 		return nothing, none, f
 	}
 	bump := e.setMetadata(updated) || e.epoch == 0
+	e.notePermissions(before, updated, r.Describable)
 	e.refresh(bump)
 	e.assign()
 	updated = e.reconcile(updated, r.Owned)

@@ -279,7 +279,7 @@ func (k *kafka) until(what string, ask func() int16) {
 	k.t.Fatalf("%s: not yet", what)
 }
 
-func (k *kafka) ConsumerGroupHeartbeat(r *kmsg.ConsumerGroupHeartbeatRequest, client, _ string, respond func(*kmsg.ConsumerGroupHeartbeatResponse)) {
+func (k *kafka) ConsumerGroupHeartbeat(r *kmsg.ConsumerGroupHeartbeatRequest, client, _ string, _ Describable, respond func(*kmsg.ConsumerGroupHeartbeatResponse)) {
 	send(k, r, client, respond)
 }
 

@@ -138,7 +138,7 @@ func (s *script) beat(name string, a arguments) {
 
 func (s *script) send(name string, r *kmsg.ConsumerGroupHeartbeatRequest) {
 	note := s.note(name)
-	s.service.ConsumerGroupHeartbeat(r, "client", "/host", func(out *kmsg.ConsumerGroupHeartbeatResponse) {
+	s.service.ConsumerGroupHeartbeat(r, "client", "/host", nil, func(out *kmsg.ConsumerGroupHeartbeatResponse) {
 		if out.ErrorCode != 0 {
 			note("%s", errorName(out.ErrorCode))
 			return

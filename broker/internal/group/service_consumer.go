@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/metadata"
 )
 
-func (s *Service) ConsumerGroupHeartbeat(r *kmsg.ConsumerGroupHeartbeatRequest, clientID, clientHost string, respond func(*kmsg.ConsumerGroupHeartbeatResponse)) {
-	beat := &ConsumerHeartbeatRequest{ConsumerGroupHeartbeatRequest: r, ClientID: clientID, ClientHost: clientHost}
+func (s *Service) ConsumerGroupHeartbeat(r *kmsg.ConsumerGroupHeartbeatRequest, clientID, clientHost string, describable Describable, respond func(*kmsg.ConsumerGroupHeartbeatResponse)) {
+	beat := &ConsumerHeartbeatRequest{ConsumerGroupHeartbeatRequest: r, ClientID: clientID, ClientHost: clientHost, Describable: describable}
 	if r.Topics != nil {
 		owned := map[metadata.UUID][]int32{}
 		for _, t := range r.Topics {

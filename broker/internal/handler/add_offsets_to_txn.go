@@ -28,7 +28,7 @@ func addOffsetsToTxn(h *Handler, _ context.Context, request *wire.Request, respo
 		answer(kerr.InvalidRequest)
 	case !ok || len(topic.Partitions) == 0:
 		// No client has looked for a group yet. This one tries again.
-		h.createInternalTopic(metadata.OffsetsTopic, func() { answer(kerr.CoordinatorNotAvailable) })
+		h.createInternalTopic(request, metadata.OffsetsTopic, func() { answer(kerr.CoordinatorNotAvailable) })
 	default:
 		partition := h.Groups.PartitionFor(body.Group, int32(len(topic.Partitions)))
 		h.Transactions.AddPartitions(&kmsg.AddPartitionsToTxnRequestTransaction{TransactionalID: body.TransactionalID, ProducerID: body.ProducerID, ProducerEpoch: body.ProducerEpoch,

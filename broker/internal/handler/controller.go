@@ -27,7 +27,7 @@ type Controller interface {
 
 // forward serves the APIs that the controller answers.
 func forward(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	h.Controller.Decide(latest(request.Body), func(response kmsg.Response) {
+	h.decideFor(request, latest(request.Body), func(response kmsg.Response) {
 		respond(wire.Response{Body: answerAt(request.Body, response)})
 	})
 }
@@ -109,12 +109,20 @@ func (c *creating) end(names []string) {
 
 // createMissing starts to create topics that clients asked for, and returns at once. The clients
 // ask again.
-func (h *Handler) createMissing(names []string) {
+func (h *Handler) createMissing(cause *wire.Request, names []string) {
 	names = h.creating.begin(names)
+	if account, ok := h.Quotas.Account(metadata.MutationQuota, cause.Conn.Principal, cause.ClientID); ok {
+		allowed := 0
+		for ; allowed < len(names) && account.Delay() == 0; allowed++ {
+			account.Use(int(h.Config.DefaultPartitions))
+		}
+		h.creating.end(names[allowed:])
+		names = names[:allowed]
+	}
 	if len(names) == 0 {
 		return
 	}
-	h.createDefault(names, func(results []kmsg.CreateTopicsResponseTopic) {
+	h.createDefault(cause, names, func(results []kmsg.CreateTopicsResponseTopic) {
 		h.creating.end(names)
 		for _, t := range results {
 			if err := kerr.ErrorForCode(t.ErrorCode); err != nil {
@@ -127,13 +135,13 @@ func (h *Handler) createMissing(names []string) {
 }
 
 // createDefault creates topics with their default settings.
-func (h *Handler) createDefault(names []string, done func([]kmsg.CreateTopicsResponseTopic)) {
+func (h *Handler) createDefault(cause *wire.Request, names []string, done func([]kmsg.CreateTopicsResponseTopic)) {
 	request := kmsg.NewPtrCreateTopicsRequest()
 	request.SetVersion(request.MaxVersion())
 	for _, name := range names {
 		request.Topics = append(request.Topics, h.defaultTopic(name))
 	}
-	h.Controller.Decide(request, func(response kmsg.Response) { done(response.(*kmsg.CreateTopicsResponse).Topics) })
+	h.decideFor(cause, request, func(response kmsg.Response) { done(response.(*kmsg.CreateTopicsResponse).Topics) })
 }
 
 // defaultTopic returns the request for a topic with its default settings.

@@ -34,7 +34,7 @@ func describeCluster(h *Handler, _ context.Context, request *wire.Request, respo
 	image := h.Image()
 	response.ClusterID, response.ControllerID = image.ClusterID(), controllerFor(image)
 	if body.IncludeClusterAuthorizedOperations {
-		response.ClusterAuthorizedOperations = clusterOperations
+		response.ClusterAuthorizedOperations = h.caller(request).operations(onCluster, theCluster)
 	}
 	brokers := image.Brokers()
 	for i := range brokers {

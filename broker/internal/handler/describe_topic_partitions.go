@@ -21,6 +21,7 @@ func describeTopicPartitions(h *Handler, _ context.Context, request *wire.Reques
 	body := request.Body.(*kmsg.DescribeTopicPartitionsRequest)
 	response := body.ResponseKind().(*kmsg.DescribeTopicPartitionsResponse)
 	image := h.Image()
+	who := h.caller(request)
 	names := describedNames(image, body)
 	if c := body.Cursor; c != nil {
 		at, found := slices.BinarySearch(names, c.Topic)
@@ -30,6 +31,19 @@ func describeTopicPartitions(h *Handler, _ context.Context, request *wire.Reques
 		}
 		names = names[at:]
 	}
+	names = slices.DeleteFunc(names, func(name string) bool {
+		if len(body.Topics) == 0 {
+			return !who.may(opDescribe, onTopic, name)
+		}
+		err := who.needs(opDescribe, onTopic, name)
+		if err != nil {
+			denied := kmsg.NewDescribeTopicPartitionsResponseTopic()
+			denied.Topic, denied.ErrorCode = &name, err.Code
+			response.Topics = append(response.Topics, denied)
+		}
+		return err != nil
+	})
+	denied := len(response.Topics)
 	left := min(max(int(body.ResponsePartitionLimit), 1), maxDescribedPartitions)
 	for _, name := range names {
 		from := 0
@@ -54,6 +68,9 @@ func describeTopicPartitions(h *Handler, _ context.Context, request *wire.Reques
 			break
 		}
 	}
+	for i := denied; i < len(response.Topics); i++ {
+		response.Topics[i].AuthorizedOperations = who.operations(onTopic, *response.Topics[i].Topic)
+	}
 	respond(wire.Response{Body: response})
 }
 
@@ -76,7 +93,6 @@ func describedNames(image *metadata.Image, body *kmsg.DescribeTopicPartitionsReq
 func missingTopic(name string, code int16) kmsg.DescribeTopicPartitionsResponseTopic {
 	t := kmsg.NewDescribeTopicPartitionsResponseTopic()
 	t.Topic, t.ErrorCode, t.IsInternal = &name, code, metadata.IsInternal(name)
-	t.AuthorizedOperations = topicOperations
 	return t
 }
 
@@ -84,7 +100,6 @@ func missingTopic(name string, code int16) kmsg.DescribeTopicPartitionsResponseT
 func describePartitions(image *metadata.Image, listener string, topic *metadata.Topic, from, to int) kmsg.DescribeTopicPartitionsResponseTopic {
 	t := kmsg.NewDescribeTopicPartitionsResponseTopic()
 	t.Topic, t.TopicID, t.IsInternal = &topic.Name, topic.ID, metadata.IsInternal(topic.Name)
-	t.AuthorizedOperations = topicOperations
 	for i := from; i < to; i++ {
 		source := &topic.Partitions[i]
 		p := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()

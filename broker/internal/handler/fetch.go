@@ -58,10 +58,16 @@ func fetch(h *Handler, ctx context.Context, request *wire.Request, respond wire.
 	if limit == 0 {
 		limit = maxFetchBytes
 	}
+	if t, ok := h.throttle(metadata.FetchQuota, request); ok {
+		if t.postpone(ctx, request, respond, fetch) {
+			return
+		}
+		limit = int32(min(float64(limit), t.Burst()))
+	}
 	op := &fetchOp{h: h, request: request, respond: respond, body: body, maxBytes: min(max(body.MaxBytes, 0), limit)}
 	now := h.Now()
 	op.pooled = itemsPool.Get().(*[]fetchItem)
-	op.session, op.items = h.sessions.open(body, now, (*op.pooled)[:0])
+	op.session, op.items = h.sessions.open(body, request.Conn.Principal, now, (*op.pooled)[:0])
 	if op.session.err != nil {
 		op.answer()
 		return
@@ -102,19 +108,23 @@ func (op *fetchOp) minBytes() int64 { return int64(min(op.body.MinBytes, op.maxB
 
 // refuseReplica refuses a client that claims to be a broker.
 func (op *fetchOp) refuseReplica() {
+	err := kerr.ClusterAuthorizationFailed
+	if op.h.caller(op.request).needs(opClusterAction, onCluster, theCluster) != nil {
+		err = kerr.TopicAuthorizationFailed // as in Kafka
+	}
 	for i := range op.items {
-		op.items[i].result = served.ReadResult{Err: kerr.ClusterAuthorizationFailed, DivergingEpoch: -1}
+		op.items[i].result = served.ReadResult{Err: err, DivergingEpoch: -1}
 	}
 	op.answer()
 }
 
 // read reads all partitions. ready reports whether the response must be sent at once.
 func (op *fetchOp) read() (bytes int64, ready bool) {
-	image := op.h.Image()
+	image, who := op.h.Image(), op.h.caller(op.request)
 	left, atLeastOne := op.maxBytes, true
 	for i := range op.items {
 		item := &op.items[i]
-		item.read(op, image, left, atLeastOne)
+		item.read(op, who, image, left, atLeastOne)
 		if size := int64(item.result.Slice.Size); size > 0 {
 			bytes += size
 			left = int32(max(int64(left)-size, 0))
@@ -128,9 +138,9 @@ func (op *fetchOp) read() (bytes int64, ready bool) {
 }
 
 // read finds and reads the partition of the item.
-func (item *fetchItem) read(op *fetchOp, image *metadata.Image, left int32, atLeastOne bool) {
+func (item *fetchItem) read(op *fetchOp, who caller, image *metadata.Image, left int32, atLeastOne bool) {
 	item.result, item.records = served.ReadResult{DivergingEpoch: -1}, nil
-	id, _, err := resolveTopic(image, op.body.Version >= 13, item.name, item.id)
+	id, _, err := who.topic(opRead, image, op.body.Version >= 13, item.name, item.id)
 	item.committed = op.body.IsolationLevel == 1
 	if err == nil {
 		item.partition, err = op.h.Partitions.Partition(id, item.fetchKey.partition)

@@ -1,12 +1,14 @@
 package handler
 
 import (
+	"encoding/binary"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/leatlog/leat/broker/internal/served"
 	"github.com/leatlog/leat/broker/internal/storage"
+	"github.com/leatlog/leat/internal/metadata"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -92,6 +94,13 @@ func (op *fetchOp) answer() {
 	}
 	b.body, b.cuts = appendFetchResponse(b.body, &head, items, b.cuts)
 	b.assemble(items)
+	if t, ok := op.h.throttle(metadata.FetchQuota, op.request); ok {
+		size := 0
+		for i := range b.chunks {
+			size += b.chunks[i].Len()
+		}
+		binary.BigEndian.PutUint32(b.body, uint32(t.charge(size))) // the throttle time is the first field
+	}
 	clear(op.items)
 	*op.pooled = op.items[:0]
 	itemsPool.Put(op.pooled)

@@ -84,7 +84,8 @@ func (c *cachedPartition) answer(r *served.ReadResult) bool {
 // that returned records move to the end, so that all get their turn if the responses are full.
 type fetchSession struct {
 	id       int32
-	byID     bool // the client uses topic ids
+	owner    string // principal; others could guess the id, and would learn the topics
+	byID     bool   // the client uses topic ids
 	created  time.Time
 	lastUsed time.Time    // guarded by fetchSessions.mu
 	size     atomic.Int32 // number of partitions; both locks are held to change it
@@ -154,6 +155,7 @@ func newFetchSessions(limit, partitionLimit int) *fetchSessions {
 type fetchContext struct {
 	session     *fetchSession // nil for none, or if the response creates it
 	create      bool          // the response creates a session
+	owner       string        // of the session to create
 	incremental bool          // the response omits unchanged partitions
 	epoch       int32         // the session must still have this epoch when the response is made
 	sessionID   int32         // in the response
@@ -161,22 +163,23 @@ type fetchContext struct {
 }
 
 // open finds the session of a fetch and appends its partitions to items.
-func (s *fetchSessions) open(r *kmsg.FetchRequest, now time.Time, items []fetchItem) (fetchContext, []fetchItem) {
+func (s *fetchSessions) open(r *kmsg.FetchRequest, principal string, now time.Time, items []fetchItem) (fetchContext, []fetchItem) {
 	if r.Version < 7 {
 		return fetchContext{}, appendFetchItems(items, r)
 	}
 	if r.SessionEpoch == initialEpoch || r.SessionEpoch == finalEpoch {
 		// A full fetch closes the session that it names.
-		s.drop(r.SessionID)
-		return fetchContext{create: r.SessionEpoch == initialEpoch}, appendFetchItems(items, r)
+		s.drop(r.SessionID, principal)
+		return fetchContext{create: r.SessionEpoch == initialEpoch, owner: principal}, appendFetchItems(items, r)
 	}
 	s.mu.Lock()
 	session := s.sessions[r.SessionID]
-	if session != nil {
+	found := session != nil && session.owner == principal
+	if found {
 		session.lastUsed = now
 	}
 	s.mu.Unlock()
-	if session == nil {
+	if !found {
 		return fetchContext{err: kerr.FetchSessionIDNotFound}, items
 	}
 	session.mu.Lock()
@@ -193,7 +196,7 @@ func (s *fetchSessions) open(r *kmsg.FetchRequest, now time.Time, items []fetchI
 	}
 	items = session.items(items)
 	if len(items) == 0 {
-		s.drop(session.id)
+		s.drop(session.id, principal)
 		return fetchContext{}, items
 	}
 	session.epoch = nextFetchEpoch(session.epoch)
@@ -242,7 +245,7 @@ func appendFetchItems(items []fetchItem, r *kmsg.FetchRequest) []fetchItem {
 // contain.
 func (s *fetchSessions) close(c *fetchContext, items []fetchItem, byID bool, now time.Time) []fetchItem {
 	if c.create {
-		c.sessionID = s.create(items, byID, now)
+		c.sessionID = s.create(items, c.owner, byID, now)
 		return items
 	}
 	if !c.incremental {
@@ -288,10 +291,10 @@ func (s *fetchSessions) resized(session *fetchSession) bool {
 	return true
 }
 
-func (s *fetchSessions) drop(id int32) {
+func (s *fetchSessions) drop(id int32, principal string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if session := s.sessions[id]; session != nil {
+	if session := s.sessions[id]; session != nil && session.owner == principal {
 		s.remove(session)
 	}
 }
@@ -304,13 +307,13 @@ func (s *fetchSessions) remove(session *fetchSession) {
 
 // create creates a session for the partitions of a response. It returns its id, or 0 if all
 // sessions are in use.
-func (s *fetchSessions) create(items []fetchItem, byID bool, now time.Time) int32 {
+func (s *fetchSessions) create(items []fetchItem, owner string, byID bool, now time.Time) int32 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(items) == 0 || s.partitions+len(items) > s.partitionLimit || len(s.sessions) >= s.limit && !s.evict(len(items), now) {
 		return 0
 	}
-	session := &fetchSession{id: s.newID(now), byID: byID, created: now, lastUsed: now, epoch: nextFetchEpoch(initialEpoch),
+	session := &fetchSession{id: s.newID(now), owner: owner, byID: byID, created: now, lastUsed: now, epoch: nextFetchEpoch(initialEpoch),
 		partitions: make(map[fetchKey]*cachedPartition, len(items))}
 	session.root.prev, session.root.next = &session.root, &session.root
 	for i := range items {

@@ -41,7 +41,7 @@ func findCoordinator(h *Handler, _ context.Context, request *wire.Request, respo
 		answer()
 		return
 	}
-	h.createInternalTopic(topic, answer)
+	h.createInternalTopic(request, topic, answer)
 }
 
 // coordinatorTopics are the topics in which the coordinators store their state.
@@ -49,8 +49,8 @@ var coordinatorTopics = map[int8]string{coordinatorGroup: metadata.OffsetsTopic,
 
 // createInternalTopic creates a topic and then calls done, even if that failed. Clients ask again
 // until there is a coordinator.
-func (h *Handler) createInternalTopic(name string, done func()) {
-	h.createDefault([]string{name}, func(results []kmsg.CreateTopicsResponseTopic) {
+func (h *Handler) createInternalTopic(cause *wire.Request, name string, done func()) {
+	h.createDefault(cause, []string{name}, func(results []kmsg.CreateTopicsResponseTopic) {
 		for _, r := range results {
 			switch err := kerr.ErrorForCode(r.ErrorCode); err {
 			case nil, kerr.TopicAlreadyExists:

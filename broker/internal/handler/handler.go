@@ -16,6 +16,8 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/broker/internal/audit"
+	"github.com/leatlog/leat/broker/internal/quota"
 	"github.com/leatlog/leat/internal/metadata"
 	"github.com/leatlog/leat/internal/wire"
 )
@@ -40,6 +42,9 @@ type Dependencies struct {
 	// Nodes means that the handler serves the inter-node listener, with additional APIs. Controller
 	// is then the one of this node, because other nodes look for the active controller themselves.
 	Nodes bool
+	// Audit and Quotas may be nil.
+	Audit  *audit.Log
+	Quotas *quota.Meter
 	// LogDirs returns the directories with logs.
 	LogDirs func() []LogDir
 	// Brokers returns the number of brokers in the cluster, including those that are about to
@@ -57,6 +62,7 @@ type Dependencies struct {
 type Config struct {
 	AutoCreateTopics   bool  // auto.create.topics.enable
 	DeleteTopics       bool  // delete.topic.enable
+	DefaultPartitions  int32 // num.partitions
 	OffsetsPartitions  int32 // offsets.topic.num.partitions
 	OffsetsReplication int16 // offsets.topic.replication.factor; 0 for 3, or the number of brokers if that is lower
 	// TransactionsPartitions and TransactionsReplication are transaction.state.log.num.partitions
@@ -69,6 +75,7 @@ type Config struct {
 	FetchSessions           int   // max.incremental.fetch.session.cache.slots
 	// TopicDefaults are the defaults that the broker sets, by the names of topic configurations.
 	TopicDefaults map[string]string
+	Authorization Authorization
 	// Broker contains the settings of the broker for DescribeConfigs, sorted by name.
 	Broker []BrokerSetting
 }
@@ -109,7 +116,7 @@ func New(d Dependencies) *Handler {
 		for len(h.serve) <= int(a.key) {
 			h.serve = append(h.serve, nil)
 		}
-		h.serve[a.key] = a.serve
+		h.serve[a.key] = h.authorized(a)
 	}
 	table, err := wire.NewTable(rows)
 	if err != nil {

@@ -18,32 +18,25 @@ import (
 //
 // Missing topics are created if auto.create.topics.enable and the request allow it. The response
 // does not wait for that. It contains UNKNOWN_TOPIC_OR_PARTITION, and clients ask again. The
-// encoded response for all topics is cached until the image changes.
-
-// Authorized operations of every client without authorization, as bits of the codes of Kafka's
-// AclOperation.
-const (
-	topicOperations   int32 = 1<<3 | 1<<4 | 1<<5 | 1<<6 | 1<<7 | 1<<8 | 1<<10 | 1<<11
-	clusterOperations int32 = 1<<5 | 1<<7 | 1<<8 | 1<<9 | 1<<10 | 1<<11 | 1<<12
-)
+// encoded response for all topics is cached until the image changes, unless ACLs apply.
 
 func topicMetadata(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
 	body := request.Body.(*kmsg.MetadataRequest)
-	image := h.Image()
+	image, who := h.Image(), h.caller(request)
 	if body.Topics == nil || body.Version == 0 && len(body.Topics) == 0 {
-		respond(wire.Response{Chunks: []wire.Chunk{{Bytes: h.allTopics(image, request, body)}}})
+		respond(wire.Response{Chunks: []wire.Chunk{{Bytes: h.allTopics(image, who, body)}}})
 		return
 	}
 	if !metadataNamesAllowed(body) {
 		respond(wire.Response{Body: wire.Refuse(body, kerr.InvalidRequest)})
 		return
 	}
-	response := newMetadataResponse(image, request, body)
+	response := newMetadataResponse(image, who, body)
 	byID := slices.ContainsFunc(body.Topics, func(t kmsg.MetadataRequestTopic) bool { return t.TopicID != [16]byte{} })
 	if byID {
-		response.Topics = metadataByID(image, request, body)
+		response.Topics = metadataByID(image, who, body)
 	} else {
-		response.Topics = h.metadataByName(image, request, body)
+		response.Topics = h.metadataByName(image, who, body)
 	}
 	respond(wire.Response{Body: response})
 }
@@ -60,11 +53,11 @@ func metadataNamesAllowed(body *kmsg.MetadataRequest) bool {
 	return true
 }
 
-func newMetadataResponse(image *metadata.Image, request *wire.Request, body *kmsg.MetadataRequest) *kmsg.MetadataResponse {
+func newMetadataResponse(image *metadata.Image, who caller, body *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	response := body.ResponseKind().(*kmsg.MetadataResponse)
 	brokers := image.Brokers()
 	for i := range brokers {
-		if e, ok := endpointOf(&brokers[i], request.Conn.Listener); ok && !brokers[i].Fenced {
+		if e, ok := endpointOf(&brokers[i], who.request.Conn.Listener); ok && !brokers[i].Fenced {
 			response.Brokers = append(response.Brokers, kmsg.MetadataResponseBroker{NodeID: e.id, Host: e.host, Port: e.port, Rack: e.rack})
 		}
 	}
@@ -73,7 +66,7 @@ func newMetadataResponse(image *metadata.Image, request *wire.Request, body *kms
 		response.ClusterID = &id
 	}
 	if body.IncludeClusterAuthorizedOperations {
-		response.AuthorizedOperations = clusterOperations
+		response.AuthorizedOperations = who.operations(onCluster, theCluster)
 	}
 	return response
 }
@@ -94,7 +87,7 @@ func controllerFor(image *metadata.Image) int32 {
 	return -1
 }
 
-func metadataByID(image *metadata.Image, request *wire.Request, body *kmsg.MetadataRequest) []kmsg.MetadataResponseTopic {
+func metadataByID(image *metadata.Image, who caller, body *kmsg.MetadataRequest) []kmsg.MetadataResponseTopic {
 	var topics []kmsg.MetadataResponseTopic
 	seen := make(map[metadata.UUID]bool, len(body.Topics))
 	for i := range body.Topics {
@@ -103,22 +96,20 @@ func metadataByID(image *metadata.Image, request *wire.Request, body *kmsg.Metad
 			continue
 		}
 		seen[id] = true
-		if id == metadata.ClusterTopicID {
-			topics = append(topics, describeTopic(image, request.Conn.Listener, clusterTopic(image), body))
-			continue
+		if _, _, err := who.topic(opDescribe, image, true, "", id); err != nil {
+			refused := kmsg.NewMetadataResponseTopic()
+			refused.TopicID, refused.ErrorCode = id, err.Code
+			topics = append(topics, refused)
+		} else if t, ok := image.TopicByID(id); ok {
+			topics = append(topics, describeTopic(image, who, t, body))
+		} else {
+			topics = append(topics, describeTopic(image, who, clusterTopic(image), body))
 		}
-		if t, ok := image.TopicByID(id); ok {
-			topics = append(topics, describeTopic(image, request.Conn.Listener, t, body))
-			continue
-		}
-		missing := kmsg.NewMetadataResponseTopic()
-		missing.TopicID, missing.ErrorCode = id, kerr.UnknownTopicID.Code
-		topics = append(topics, missing)
 	}
 	return topics
 }
 
-func (h *Handler) metadataByName(image *metadata.Image, request *wire.Request, body *kmsg.MetadataRequest) []kmsg.MetadataResponseTopic {
+func (h *Handler) metadataByName(image *metadata.Image, who caller, body *kmsg.MetadataRequest) []kmsg.MetadataResponseTopic {
 	create := h.Config.AutoCreateTopics && (body.Version < 4 || body.AllowAutoTopicCreation)
 	topics := make([]kmsg.MetadataResponseTopic, 0, len(body.Topics))
 	var missing []string
@@ -132,23 +123,36 @@ func (h *Handler) metadataByName(image *metadata.Image, request *wire.Request, b
 			continue
 		}
 		seen[name] = true
+		_, _, err := who.topic(opDescribe, image, false, name, [16]byte{})
+		if create && err == kerr.UnknownTopicOrPartition {
+			err = who.needsToCreate(name)
+		}
+		if err == kerr.TopicAuthorizationFailed {
+			denied := kmsg.NewMetadataResponseTopic()
+			denied.Topic, denied.ErrorCode = &name, err.Code
+			topics = append(topics, denied)
+			continue
+		}
 		if name == metadata.ClusterTopic {
-			topics = append(topics, describeTopic(image, request.Conn.Listener, clusterTopic(image), body))
+			topics = append(topics, describeTopic(image, who, clusterTopic(image), body))
 			continue
 		}
 		if t, ok := image.Topic(name); ok {
-			topics = append(topics, describeTopic(image, request.Conn.Listener, t, body))
+			topics = append(topics, describeTopic(image, who, t, body))
 			continue
 		}
 		t := kmsg.NewMetadataResponseTopic()
 		t.Topic, t.IsInternal = &name, metadata.IsInternal(name)
+		if body.IncludeTopicAuthorizedOperations {
+			t.AuthorizedOperations = who.operations(onTopic, name)
+		}
 		if t.ErrorCode = missingTopicCode(name); t.ErrorCode == kerr.UnknownTopicOrPartition.Code {
 			missing = append(missing, name)
 		}
 		topics = append(topics, t)
 	}
 	if create && len(missing) > 0 {
-		h.createMissing(missing)
+		h.createMissing(who.request, missing)
 	}
 	return topics
 }
@@ -161,11 +165,12 @@ func missingTopicCode(name string) int16 {
 	return kerr.UnknownTopicOrPartition.Code
 }
 
-func describeTopic(image *metadata.Image, listener string, topic *metadata.Topic, body *kmsg.MetadataRequest) kmsg.MetadataResponseTopic {
+func describeTopic(image *metadata.Image, who caller, topic *metadata.Topic, body *kmsg.MetadataRequest) kmsg.MetadataResponseTopic {
+	listener := who.request.Conn.Listener
 	t := kmsg.NewMetadataResponseTopic()
 	t.Topic, t.TopicID, t.IsInternal = &topic.Name, topic.ID, metadata.IsInternal(topic.Name)
 	if body.IncludeTopicAuthorizedOperations {
-		t.AuthorizedOperations = topicOperations
+		t.AuthorizedOperations = who.operations(onTopic, topic.Name)
 	}
 	t.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(topic.Partitions))
 	for i := range topic.Partitions {
@@ -222,23 +227,32 @@ type metadataKey struct {
 }
 
 // allTopics returns the encoded response for all topics.
-func (h *Handler) allTopics(image *metadata.Image, request *wire.Request, body *kmsg.MetadataRequest) []byte {
+func (h *Handler) allTopics(image *metadata.Image, who caller, body *kmsg.MetadataRequest) []byte {
+	if who.acls != nil {
+		return encodeAllTopics(image, who, body)
+	}
 	c := h.cached.Load()
 	if c == nil || c.image != image {
 		c = &cachedMetadata{image: image, bytes: map[metadataKey][]byte{}}
 		h.cached.Store(c)
 	}
-	key := metadataKey{body.Version, request.Conn.Listener, body.IncludeTopicAuthorizedOperations, body.IncludeClusterAuthorizedOperations}
+	key := metadataKey{body.Version, who.request.Conn.Listener, body.IncludeTopicAuthorizedOperations, body.IncludeClusterAuthorizedOperations}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	encoded, ok := c.bytes[key]
 	if !ok {
-		response := newMetadataResponse(image, request, body)
-		for _, t := range image.Topics() {
-			response.Topics = append(response.Topics, describeTopic(image, request.Conn.Listener, t, body))
-		}
-		encoded = response.AppendTo(nil)
+		encoded = encodeAllTopics(image, who, body)
 		c.bytes[key] = encoded
 	}
 	return encoded
+}
+
+func encodeAllTopics(image *metadata.Image, who caller, body *kmsg.MetadataRequest) []byte {
+	response := newMetadataResponse(image, who, body)
+	for _, t := range image.Topics() {
+		if who.may(opDescribe, onTopic, t.Name) {
+			response.Topics = append(response.Topics, describeTopic(image, who, t, body))
+		}
+	}
+	return response.AppendTo(nil)
 }

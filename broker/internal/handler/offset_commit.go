@@ -14,7 +14,7 @@ import (
 func offsetCommit(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
 	body := request.Body.(*kmsg.OffsetCommitRequest)
 	response := wire.Refuse(body, kerr.UnknownTopicOrPartition).(*kmsg.OffsetCommitResponse)
-	c := offsetCommitOp{topics: body.Topics, byID: body.Version >= 10, respond: func() { respond(wire.Response{Body: response}) },
+	c := offsetCommitOp{who: h.caller(request), topics: body.Topics, byID: body.Version >= 10, respond: func() { respond(wire.Response{Body: response}) },
 		code: func(topic, partition int) *int16 { return &response.Topics[topic].Partitions[partition].ErrorCode }}
 	h.commitOffsets(&c, func(known []kmsg.OffsetCommitRequestTopic, done func(codes []int16)) {
 		commit := *body
@@ -25,6 +25,7 @@ func offsetCommit(h *Handler, _ context.Context, request *wire.Request, respond 
 
 // offsetCommitOp is a request to commit offsets.
 type offsetCommitOp struct {
+	who     caller // for topic ids; the rule of the API checks names
 	topics  []kmsg.OffsetCommitRequestTopic
 	byID    bool                              // the topics have ids instead of names
 	code    func(topic, partition int) *int16 // error code in the response, at first that of an unknown partition
@@ -46,8 +47,12 @@ func (h *Handler) commitOffsets(c *offsetCommitOp, commit func(known []kmsg.Offs
 		var codes []*int16 // of the partitions in known
 		for i, t := range c.topics {
 			topic, ok := image.Topic(t.Topic)
+			refusal := kerr.UnknownTopicID
 			if c.byID {
-				topic, ok = image.TopicByID(t.TopicID)
+				if topic, ok = image.TopicByID(t.TopicID); ok {
+					refusal = c.who.needs(opRead, onTopic, topic.Name)
+					ok = refusal == nil
+				}
 			}
 			kept := kmsg.OffsetCommitRequestTopic{Topic: t.Topic, TopicID: t.TopicID}
 			if ok {
@@ -58,7 +63,7 @@ func (h *Handler) commitOffsets(c *offsetCommitOp, commit func(known []kmsg.Offs
 				case ok && p.Partition >= 0 && int(p.Partition) < len(topic.Partitions):
 					kept.Partitions, codes = append(kept.Partitions, p), append(codes, c.code(i, j))
 				case !ok && c.byID:
-					*c.code(i, j) = kerr.UnknownTopicID.Code
+					*c.code(i, j) = refusal.Code
 				}
 			}
 			if len(kept.Partitions) > 0 {

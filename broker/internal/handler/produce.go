@@ -22,7 +22,8 @@ import (
 // the order of the request. The request is then parked until the records are on disk, while the
 // connection continues with the next Produce request.
 
-// adminClientID is the client id that may write to internal topics in Kafka.
+// adminClientID is the client id that may write to internal topics in Kafka. Any client can claim
+// it, so with ACLs Leat also requires the permission of a broker.
 const adminClientID = "__admin_client"
 
 // produceOp is a Produce request in progress.
@@ -44,15 +45,23 @@ func produce(h *Handler, _ context.Context, request *wire.Request, respond wire.
 		deadline = h.Now().Add(time.Duration(max(body.TimeoutMillis, 0)) * time.Millisecond)
 	}
 	image := h.Image()
+	who := h.caller(request)
+	var denied *kerr.Error
+	if body.TransactionID != nil {
+		denied = who.needs(opWrite, onTransaction, *body.TransactionID)
+	}
 	tag := 0
 	for i := range body.Topics {
 		t := &body.Topics[i]
-		id, name, unknown := resolveTopic(image, body.Version >= 13, t.Topic, t.TopicID)
+		id, name, err := who.topic(opWrite, image, body.Version >= 13, t.Topic, t.TopicID)
+		if denied != nil {
+			err = denied
+		}
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
 			op.flat[tag].Partition = p.Partition
-			if unknown != nil {
-				op.refuse(tag, unknown, "")
+			if err != nil {
+				op.refuse(tag, err, "")
 			} else {
 				op.append(body, name, id, p, tag, deadline)
 			}
@@ -65,6 +74,7 @@ func produce(h *Handler, _ context.Context, request *wire.Request, respond wire.
 func newProduceOp(h *Handler, request *wire.Request, body *kmsg.ProduceRequest, respond wire.Responder) *produceOp {
 	op := &produceOp{h: h, request: request, respond: respond, acks: body.Acks}
 	op.response = body.ResponseKind().(*kmsg.ProduceResponse)
+	op.response.ThrottleMillis = request.ThrottleMillis
 	n := 0
 	for i := range body.Topics {
 		n += len(body.Topics[i].Partitions)
@@ -90,7 +100,7 @@ func (op *produceOp) append(body *kmsg.ProduceRequest, name string, id metadata.
 		op.refuse(tag, kerr.InvalidRequiredAcks, "")
 		return
 	}
-	if metadata.IsInternal(name) && op.request.ClientID != adminClientID {
+	if metadata.IsInternal(name) && (op.request.ClientID != adminClientID || op.h.caller(op.request).needs(opClusterAction, onCluster, theCluster) != nil) {
 		op.refuse(tag, kerr.InvalidTopicException, "only the broker can write to internal topics")
 		return
 	}

@@ -19,7 +19,7 @@ type api struct {
 // apis are the APIs that clients can use. The lowest versions are those of Kafka 4 (KIP-896), the
 // highest those of Kafka 4.2. Produce is advertised from version 0 on, because clients with
 // librdkafka before 2.0 silently disable compression otherwise. Requests below version 3 close the
-// connection.
+// connection. Each API also needs a row in rules.
 var apis = []api{
 	{0, 3, 13, produce},
 	{1, 4, 18, fetch},
@@ -35,8 +35,8 @@ var apis = []api{
 	{15, 0, 6, byGroups(Groups.DescribeGroups)}, // KIP-1043
 	{16, 0, 5, byGroups(Groups.ListGroups)},     // KIP-518, KIP-848
 	{18, 0, 4, apiVersions},
-	{19, 2, 7, decide},       // CreateTopics: KIP-4, KIP-195, KIP-464, KIP-516, KIP-525
-	{20, 1, 6, deleteTopics}, // KIP-4, KIP-516
+	{19, 2, 7, mutation(6, decide)},       // CreateTopics: KIP-4, KIP-195, KIP-464, KIP-516, KIP-525
+	{20, 1, 6, mutation(5, deleteTopics)}, // KIP-4, KIP-516
 	{21, 0, 2, deleteRecords},
 	{22, 0, 5, initProducerID},
 	{23, 2, 4, offsetForLeaderEpoch},
@@ -45,16 +45,21 @@ var apis = []api{
 	{26, 0, 5, endTxn},
 	{27, 1, 2, writeTxnMarkers},
 	{28, 0, 5, txnOffsetCommit},
+	{29, 1, 3, describeACLs},
+	{30, 1, 3, alterACLs},
+	{31, 1, 3, alterACLs},
 	{32, 1, 4, describeConfigs},
 	{33, 0, 2, forward}, // AlterConfigs: KIP-133
 	{35, 1, 5, describeLogDirs},
-	{37, 0, 3, decide},                        // CreatePartitions: KIP-195
+	{37, 0, 3, mutation(3, decide)},           // CreatePartitions: KIP-195
 	{42, 0, 2, byGroups(Groups.DeleteGroups)}, // KIP-229
 	{43, 0, 2, decide},                        // ElectLeaders: KIP-183, KIP-460
 	{44, 0, 1, forward},                       // IncrementalAlterConfigs: KIP-339
 	{45, 0, 1, decide},                        // AlterPartitionReassignments: KIP-455, KIP-860
 	{46, 0, 0, listPartitionReassignments},
 	{47, 0, 0, byGroups(Groups.OffsetDelete)}, // KIP-496
+	{48, 0, 1, describeClientQuotas},          // KIP-546
+	{49, 0, 1, forward},                       // AlterClientQuotas: KIP-546
 	{55, 0, 2, forward},                       // DescribeQuorum: KIP-595, KIP-836, KIP-853
 	{57, 0, 2, decide},                        // UpdateFeatures: KIP-584, KIP-778, KIP-1022
 	{60, 0, 2, describeCluster},

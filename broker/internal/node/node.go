@@ -9,11 +9,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/broker/internal/audit"
 	"github.com/leatlog/leat/broker/internal/controller"
 	"github.com/leatlog/leat/broker/internal/coordinators"
 	"github.com/leatlog/leat/broker/internal/group"
 	"github.com/leatlog/leat/broker/internal/handler"
 	"github.com/leatlog/leat/broker/internal/quorum"
+	"github.com/leatlog/leat/broker/internal/quota"
 	"github.com/leatlog/leat/broker/internal/replica"
 	"github.com/leatlog/leat/broker/internal/storage"
 	"github.com/leatlog/leat/broker/internal/txn"
@@ -44,6 +46,10 @@ type Config struct {
 	Registration *kmsg.BrokerRegistrationRequest
 	// Unfenced is called when the broker is unfenced for the first time.
 	Unfenced func()
+
+	// Audit and Quotas apply to the requests of clients. They may be nil.
+	Audit  *audit.Log
+	Quotas *quota.Meter
 
 	// These are settings. The node sets the fields that connect its parts.
 	Controller   controller.Config
@@ -141,6 +147,7 @@ func (n *Node) coordinate() {
 		}
 		return id.String()
 	}
+	groups.Authorize = n.cfg.Handlers.Authorization.Enable
 	groups.Image = n.Log.Image
 	groups.TopicExists = func(topic string) bool {
 		_, ok := n.Log.Image().Topic(topic)
@@ -206,13 +213,18 @@ func (n *Node) Resign() {
 }
 
 // Handler returns the handler for requests of clients.
-func (n *Node) Handler() *handler.Handler { return handler.New(n.dependencies()) }
+func (n *Node) Handler() *handler.Handler {
+	d := n.dependencies()
+	d.Audit, d.Quotas = n.cfg.Audit, n.cfg.Quotas
+	return handler.New(d)
+}
 
 // NodeHandler returns the APIs for other nodes and the function that handles their requests.
 // Requests to the controller are refused if this node is not the active one.
 func (n *Node) NodeHandler() (*wire.Table, func(context.Context, *wire.Request, wire.Responder)) {
 	d := n.dependencies()
 	d.Controller, d.Nodes = localController{n}, true
+	d.InterNode, d.Config.Authorization = InterNode, handler.Authorization{}
 	h := handler.New(d)
 	return h.Table(), func(ctx context.Context, r *wire.Request, respond wire.Responder) {
 		h.Handle(ctx, r, n.withPublishedOffset(respond))
@@ -221,7 +233,7 @@ func (n *Node) NodeHandler() (*wire.Table, func(context.Context, *wire.Request, 
 
 func (n *Node) dependencies() handler.Dependencies {
 	c := n.Coordinators
-	return handler.Dependencies{NodeID: n.ID, InterNode: InterNode, Image: n.Log.Published, AwaitImage: n.Log.When, Now: n.cfg.Now, Go: n.cfg.Go,
+	return handler.Dependencies{NodeID: n.ID, Image: n.Log.Published, AwaitImage: n.Log.When, Now: n.cfg.Now, Go: n.cfg.Go,
 		Logger: n.cfg.Logger, Controller: n, Partitions: partitions{n.Replicas, n.cluster}, Groups: c.Groups, Transactions: c.Transactions,
 		ProducerIDs: n.ids, LogDirs: n.logDirs, Brokers: n.cfg.Membership.Brokers, Config: n.cfg.Handlers}
 }

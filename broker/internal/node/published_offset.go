@@ -35,11 +35,13 @@ func (n *Node) withPublishedOffset(respond wire.Responder) wire.Responder {
 }
 
 // awaitPublished waits until this node shows its clients the offset in a response, and removes it.
-func (n *Node) awaitPublished(response kmsg.Response) {
+// It reports whether the offset arrived in time.
+func (n *Node) awaitPublished(response kmsg.Response) bool {
 	tags := tagsOf(response)
 	if tags == nil {
-		return
+		return true
 	}
+	arrived := true
 	tags.Each(func(tag uint32, value []byte) {
 		offset, size := binary.Varint(value)
 		if tag != publishedOffsetTag || size <= 0 {
@@ -48,12 +50,27 @@ func (n *Node) awaitPublished(response kmsg.Response) {
 		image, ok := await(&n.cfg.Runtime, func(done func(*metadata.Image)) {
 			n.Log.When(func(i *metadata.Image) bool { return i.Offset() >= offset }, metadataPatience, done)
 		})
-		if ok && image.Offset() < offset {
+		if arrived = ok && image.Offset() >= offset; ok && !arrived {
 			n.cfg.Logger.Debug().Int64("offset", image.Offset()).Int64("wanted", offset).
 				Msg("metadata is late: a client may not see its own change yet")
 		}
 	})
 	*tags = kmsg.Tags{}
+	return arrived
+}
+
+// CatchUp waits until this node has the metadata that the active controller has now. It reports false
+// if the node stops first.
+func (n *Node) CatchUp() bool {
+	nothing := &kmsg.ElectLeadersRequest{Topics: []kmsg.ElectLeadersRequestTopic{}}
+	for {
+		if response := n.search(nothing, attemptTimeout); wire.ErrorOf(response) == nil && n.awaitPublished(response) {
+			return true
+		}
+		if !n.cfg.Sleep(controllerPause) {
+			return false
+		}
+	}
 }
 
 // tagsOf returns the tagged fields of a response that its schema does not know, nil if it cannot have

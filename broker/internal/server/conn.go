@@ -142,6 +142,10 @@ func (c *conn) read() {
 		c.ready.Signal()
 		c.mu.Unlock()
 	}()
+	if err := c.awaitConnectionQuota(); err != nil {
+		c.refuse(err)
+		return
+	}
 	for c.sendReady() && c.waitForRoom() {
 		p, err := c.next()
 		if err != nil {
@@ -149,6 +153,11 @@ func (c *conn) read() {
 			return
 		}
 		p.request.Conn = &c.info
+		if err := c.awaitProduceQuota(p.request); err != nil {
+			c.server.frames.put(p.frame)
+			c.refuse(err)
+			return
+		}
 		queued, now := c.push(p)
 		switch {
 		case !queued:

@@ -57,6 +57,7 @@ type Config struct {
 	// later one to finish.
 	Overlap bool
 	Limits  Limits
+	Quotas  Quotas
 	Logger  zerolog.Logger
 	// Metrics may be nil.
 	Metrics Metrics

@@ -1,0 +1,92 @@
+package broker
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/broker/internal/handler"
+	"github.com/leatlog/leat/broker/internal/quota"
+	"github.com/leatlog/leat/internal/metadata"
+)
+
+// ACLSettings configure authorization. All nodes of a cluster need the same values, because each node
+// checks the requests that it receives.
+type ACLSettings struct {
+	Enable        bool   // authorizer.class.name
+	SuperUsers    string // super.users, such as "User:admin;User:CN=ops,O=Example"
+	AllowEveryone bool   // allow.everyone.if.no.acl.found
+}
+
+// QuotaSettings configure how much a client can use at once before its quota slows it down. The
+// quotas themselves are part of the metadata of the cluster (KIP-546).
+type QuotaSettings struct {
+	Windows         int32         // quota.window.num
+	Window          time.Duration // quota.window.size.seconds
+	MutationWindows int32         // controller.quota.window.num
+	MutationWindow  time.Duration // controller.quota.window.size.seconds
+}
+
+const standardAuthorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+
+var (
+	authorizerClass = rule{words: []string{"", standardAuthorizer}, form: "an empty value, " + standardAuthorizer}
+	principalList   = rule{form: "principals such as User:admin, separated by semicolons", accepts: func(list string) bool {
+		return !slices.ContainsFunc(splitPrincipals(list), func(p string) bool { return !strings.Contains(p, ":") })
+	}}
+)
+
+// splitPrincipals splits at semicolons, because the names in certificates contain commas.
+func splitPrincipals(list string) (principals []string) {
+	for p := range strings.SplitSeq(list, ";") {
+		if p = strings.TrimSpace(p); p != "" {
+			principals = append(principals, p)
+		}
+	}
+	return principals
+}
+
+func (s *ACLSettings) authorization() handler.Authorization {
+	return handler.Authorization{Enable: s.Enable, SuperUsers: splitPrincipals(s.SuperUsers), AllowEveryone: s.AllowEveryone}
+}
+
+// warnAboutACLs warns if the settings allow everything or nothing by mistake.
+func (b *Broker) warnAboutACLs() {
+	count, _ := b.node.Log.Published().ACLs().Size()
+	switch s := &b.cfg.ACLs; {
+	case !s.Enable && (count > 0 || s.SuperUsers != ""):
+		b.logger.Warn().Int("acls", count).Msg("this node ignores ACLs and super.users, so every client may do everything: set authorizer.class.name=" + standardAuthorizer)
+	case s.Enable && count == 0 && s.SuperUsers == "" && !s.AllowEveryone:
+		b.logger.Warn().Msg("there are no ACLs, and no client may create any: set super.users")
+	}
+}
+
+// newQuotaMeter returns the meter of the quotas, with its metric and its log lines.
+func (b *Broker) newQuotaMeter() *quota.Meter {
+	throttled := prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "leat", Name: "quota_exceeded_total",
+		Help: "Number of requests and connections that exceeded a quota."}, []string{"quota"})
+	b.metrics.registry.MustRegister(throttled)
+	var counters [metadata.QuotaKinds]prometheus.Counter
+	var loggers [metadata.QuotaKinds]zerolog.Logger
+	s := &b.cfg.Quotas
+	cfg := quota.Config{Now: b.env.Now, Quotas: func() *metadata.Quotas { return b.node.Log.Published().Quotas() },
+		Throttled: func(kind metadata.QuotaKind, clients metadata.QuotaEntity, delay time.Duration) {
+			counters[kind].Inc()
+			if e := loggers[kind].Info(); e.Enabled() {
+				e.Stringer("quota", kind).Str("clients", fmt.Sprintf("%.200q", clients)).Dur("delay", delay).
+					Msg("clients exceed their quota and are slowed down: `leat quota set` changes it")
+			}
+		}}
+	for kind := range metadata.QuotaKinds {
+		counters[kind] = throttled.WithLabelValues(kind.String())
+		loggers[kind] = b.logger.Sample(&zerolog.BurstSampler{Burst: 1, Period: time.Minute})
+		// Kafka measures a rate over at least all windows but one.
+		cfg.Burst[kind] = time.Duration(max(s.Windows-1, 1)) * s.Window
+	}
+	cfg.Burst[metadata.MutationQuota] = time.Duration(s.MutationWindows) * s.MutationWindow
+	return quota.NewMeter(cfg)
+}

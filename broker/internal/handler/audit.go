@@ -1,0 +1,194 @@
+package handler
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/broker/internal/audit"
+	"github.com/leatlog/leat/internal/metadata"
+	"github.com/leatlog/leat/internal/wire"
+)
+
+// decideFor passes a request to the controller for the client that sent cause, and audits the changes.
+// That includes changes that are committed after the client has given up.
+func (h *Handler) decideFor(cause *wire.Request, request kmsg.Request, done func(kmsg.Response)) {
+	if h.Audit == nil {
+		h.Controller.Decide(request, done)
+		return
+	}
+	client, api := auditClient(cause), wire.Name(cause.Key)
+	h.Controller.Decide(request, func(response kmsg.Response) {
+		eachChange(request, response, func(code int16, name, format string, args ...any) {
+			if code == 0 || uncertain(code) {
+				h.Audit.Changed(client, audit.Change{API: api, Name: name, Detail: fmt.Sprintf(format, args...), Uncertain: code != 0})
+			}
+		})
+		done(response)
+	})
+}
+
+// uncertain reports whether a change may have been made in spite of an error.
+func uncertain(code int16) bool {
+	return code == kerr.NotController.Code || code == kerr.RequestTimedOut.Code
+}
+
+// changeFunc receives a requested change with its error code.
+type changeFunc func(code int16, name, format string, args ...any)
+
+// eachChange calls note for each change in a request to the controller.
+func eachChange(request kmsg.Request, response kmsg.Response, note changeFunc) {
+	eachTopicChange(request, response, note)
+	eachConfigChange(request, response, note)
+	eachAccessChange(request, response, note)
+	code := errorCode(wire.ErrorOf(response))
+	switch r := request.(type) {
+	case *kmsg.UpdateFeaturesRequest:
+		for _, u := range unless(r.ValidateOnly, r.FeatureUpdates) {
+			note(code, u.Feature, "set the feature to level %d", u.MaxVersionLevel)
+		}
+	case *kmsg.UnregisterBrokerRequest:
+		note(code, fmt.Sprint(r.BrokerID), "unregister the broker")
+	case *kmsg.AddRaftVoterRequest:
+		note(code, fmt.Sprint(r.VoterID), "add the voter")
+	case *kmsg.RemoveRaftVoterRequest:
+		note(code, fmt.Sprint(r.VoterID), "remove the voter")
+	}
+}
+
+func unless[T any](validateOnly bool, items []T) []T {
+	if validateOnly {
+		return nil
+	}
+	return items
+}
+
+func eachTopicChange(request kmsg.Request, response kmsg.Response, note changeFunc) {
+	switch r := request.(type) {
+	case *kmsg.CreateTopicsRequest:
+		for _, t := range unless(r.ValidateOnly, response.(*kmsg.CreateTopicsResponse).Topics) {
+			var configs strings.Builder
+			for _, c := range t.Configs {
+				if kmsg.ConfigSource(c.Source) == kmsg.ConfigSourceDynamicTopicConfig {
+					configs.WriteString(" " + configText(t.ErrorCode, c.Name, c.Value))
+				}
+			}
+			note(t.ErrorCode, t.Topic, "create the topic with partitions=%d replicas=%d%s", t.NumPartitions, t.ReplicationFactor, &configs)
+		}
+	case *kmsg.DeleteTopicsRequest:
+		for _, t := range response.(*kmsg.DeleteTopicsResponse).Topics {
+			note(t.ErrorCode, *cmp.Or(t.Topic, new(metadata.UUID(t.TopicID).String())), "delete the topic")
+		}
+	case *kmsg.CreatePartitionsRequest:
+		counts := map[string]int32{}
+		for _, t := range r.Topics {
+			counts[t.Topic] = t.Count
+		}
+		for _, t := range unless(r.ValidateOnly, response.(*kmsg.CreatePartitionsResponse).Topics) {
+			note(t.ErrorCode, t.Topic, "grow the topic to %d partitions", counts[t.Topic])
+		}
+	case *kmsg.AlterPartitionAssignmentsRequest:
+		for _, t := range response.(*kmsg.AlterPartitionAssignmentsResponse).Topics {
+			for _, p := range t.Partitions {
+				note(p.ErrorCode, t.Topic, "reassign partition %d", p.Partition)
+			}
+		}
+	case *kmsg.ElectLeadersRequest:
+		for _, t := range response.(*kmsg.ElectLeadersResponse).Topics {
+			for _, p := range t.Partitions {
+				note(p.ErrorCode, t.Topic, "elect a leader of partition %d with unclean=%t", p.Partition, r.ElectionType != 0)
+			}
+		}
+	}
+}
+
+func eachConfigChange(request kmsg.Request, response kmsg.Response, note changeFunc) {
+	type resource struct {
+		kind kmsg.ConfigResourceType
+		name string
+	}
+	codes := map[resource]int16{}
+	switch r := request.(type) {
+	case *kmsg.AlterConfigsRequest:
+		for _, x := range response.(*kmsg.AlterConfigsResponse).Resources {
+			codes[resource{x.ResourceType, x.ResourceName}] = x.ErrorCode
+		}
+		for _, x := range unless(r.ValidateOnly, r.Resources) {
+			code := codes[resource{x.ResourceType, x.ResourceName}]
+			note(code, x.ResourceName, "%s configuration: replace all", x.ResourceType)
+			for _, c := range x.Configs {
+				note(code, x.ResourceName, "%s configuration: SET %s", x.ResourceType, configText(code, c.Name, c.Value))
+			}
+		}
+	case *kmsg.IncrementalAlterConfigsRequest:
+		for _, x := range response.(*kmsg.IncrementalAlterConfigsResponse).Resources {
+			codes[resource{x.ResourceType, x.ResourceName}] = x.ErrorCode
+		}
+		for _, x := range unless(r.ValidateOnly, r.Resources) {
+			code := codes[resource{x.ResourceType, x.ResourceName}]
+			for _, c := range x.Configs {
+				note(code, x.ResourceName, "%s configuration: %s %s", x.ResourceType, c.Op, configText(code, c.Name, c.Value))
+			}
+		}
+	}
+}
+
+// configText shows only values that the controller has accepted. None of these is a secret.
+func configText(code int16, name string, value *string) string {
+	if code != 0 || value == nil {
+		return name
+	}
+	return name + "=" + *value
+}
+
+// eachAccessChange is eachChange for ACLs, quotas and users.
+func eachAccessChange(request kmsg.Request, response kmsg.Response, note changeFunc) {
+	noteACL := func(code int16, verb string, a metadata.ACL) {
+		note(code, a.Name, "%s the ACL %s %s on %s %s from %s for %s", verb, a.Permission, a.Operation, a.Pattern, a.Resource, a.Host, a.Principal)
+	}
+	switch r := request.(type) {
+	case *kmsg.CreateACLsRequest:
+		for i, result := range response.(*kmsg.CreateACLsResponse).Results {
+			noteACL(result.ErrorCode, "add", metadata.CreatedACL(&r.Creations[i]))
+		}
+	case *kmsg.DeleteACLsRequest:
+		for i, result := range response.(*kmsg.DeleteACLsResponse).Results {
+			for j := range result.MatchingACLs {
+				noteACL(0, "remove", metadata.DeletedACL(&result.MatchingACLs[j]))
+			}
+			if f, all := &r.Filters[i], new("ANY"); len(result.MatchingACLs) == 0 { // an earlier attempt may have removed them
+				noteACL(result.ErrorCode, "remove what matches", metadata.ACL{Resource: f.ResourceType, Pattern: f.ResourcePatternType, Operation: f.Operation,
+					Permission: f.PermissionType, Name: *cmp.Or(f.ResourceName, all), Principal: *cmp.Or(f.Principal, all), Host: *cmp.Or(f.Host, all)})
+			}
+		}
+	case *kmsg.AlterClientQuotasRequest:
+		for i, result := range unless(r.ValidateOnly, response.(*kmsg.AlterClientQuotasResponse).Entries) {
+			var entity metadata.QuotaEntity
+			for _, part := range result.Entity {
+				_ = entity.Add(part.Type, part.Name) // the controller refuses an invalid entity
+			}
+			for _, op := range r.Entries[i].Ops {
+				if op.Remove {
+					note(result.ErrorCode, entity.String(), "remove the quota %s", op.Key)
+				} else {
+					note(result.ErrorCode, entity.String(), "set the quota %s=%s", op.Key, strconv.FormatFloat(op.Value, 'f', -1, 64))
+				}
+			}
+		}
+	case *kmsg.AlterUserSCRAMCredentialsRequest:
+		codes := map[string]int16{}
+		for _, result := range response.(*kmsg.AlterUserSCRAMCredentialsResponse).Results {
+			codes[result.User] = result.ErrorCode
+		}
+		for _, u := range r.Upsertions {
+			note(codes[u.Name], u.Name, "set the password of the user for SCRAM-SHA-%d", 256*int(u.Mechanism))
+		}
+		for _, d := range r.Deletions {
+			note(codes[d.Name], d.Name, "delete the password of the user for SCRAM-SHA-%d", 256*int(d.Mechanism))
+		}
+	}
+}

@@ -1,0 +1,146 @@
+package handler
+
+import (
+	"context"
+	"reflect"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/wire"
+)
+
+// screening is a request on the way to its handler. A screen can remove parts of the request, and
+// change the response.
+type screening struct {
+	caller
+	respond wire.Responder
+	// nothingLeft means that the handler must not see the request. The response begins empty.
+	nothingLeft bool
+}
+
+// screen returns a rule that calls check before the handler. An error refuses the whole request.
+func screen[Q kmsg.Request](check func(*screening, Q) *kerr.Error) rule {
+	return func(serve serveFunc) serveFunc {
+		return func(h *Handler, ctx context.Context, request *wire.Request, respond wire.Responder) {
+			s := &screening{caller: h.caller(request), respond: respond}
+			switch err := check(s, request.Body.(Q)); {
+			case err != nil:
+				respond(wire.Response{Body: denial(request.Body, err)})
+			case s.nothingLeft:
+				s.respond(wire.Response{Body: request.Body.ResponseKind()})
+			default:
+				serve(h, ctx, request, s.respond)
+			}
+		}
+	}
+}
+
+// amend calls change with the response, before the functions of earlier calls.
+func amend[R kmsg.Response](s *screening, change func(R)) {
+	respond := s.respond
+	s.respond = func(r wire.Response) {
+		if r.Body != nil {
+			change(r.Body.(R))
+		}
+		respond(r)
+	}
+}
+
+// sift removes the items for which check returns an error from a list in the request. The response
+// gets these items with their errors.
+func sift[T any](s *screening, list *[]T, check func(*T) *kerr.Error) {
+	var errs []*kerr.Error
+	var refused map[*kerr.Error][]T
+	kept := (*list)[:0]
+	for i := range *list {
+		item := &(*list)[i]
+		err := check(item)
+		if err == nil {
+			kept = append(kept, *item)
+			continue
+		}
+		if refused == nil {
+			refused = map[*kerr.Error][]T{}
+		}
+		if refused[err] == nil {
+			errs = append(errs, err)
+		}
+		refused[err] = append(refused[err], *item)
+	}
+	for _, err := range errs {
+		*list = refused[err]
+		part := refusal(s.request.Body, err)
+		amend(s, func(response kmsg.Response) { appendItems(response, part) })
+	}
+	*list = kept
+	s.nothingLeft = len(kept) == 0 && len(errs) > 0
+}
+
+// appendItems appends the lists of part to those of a response of the same type.
+func appendItems(response, part kmsg.Response) {
+	to, from := reflect.ValueOf(response).Elem(), reflect.ValueOf(part).Elem()
+	for i := range to.NumField() {
+		if list := to.Field(i); list.Kind() == reflect.Slice {
+			list.Set(reflect.AppendSlice(list, from.Field(i)))
+		}
+	}
+}
+
+// refusal is [wire.Refuse] with the values that Kafka puts into refused items.
+func refusal(request kmsg.Request, err *kerr.Error) kmsg.Response {
+	response := answerAt(request, wire.Refuse(latest(request), err))
+	switch r := response.(type) {
+	case *kmsg.DeleteRecordsResponse:
+		for _, t := range r.Topics {
+			for i := range t.Partitions {
+				t.Partitions[i].LowWatermark = -1
+			}
+		}
+	case *kmsg.OffsetFetchResponse:
+		for _, t := range r.Topics {
+			for i := range t.Partitions {
+				t.Partitions[i].Offset, t.Partitions[i].Metadata = -1, new("")
+			}
+		}
+		for i := range r.Groups {
+			r.Groups[i].Topics = nil
+		}
+	case *kmsg.FindCoordinatorResponse:
+		r.NodeID, r.Port = -1, -1
+		for _, key := range request.(*kmsg.FindCoordinatorRequest).CoordinatorKeys {
+			r.Coordinators = append(r.Coordinators, kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: -1, Port: -1, ErrorCode: err.Code})
+		}
+	case *kmsg.DescribeTransactionsResponse:
+		for _, id := range request.(*kmsg.DescribeTransactionsRequest).TransactionalIDs {
+			r.TransactionStates = append(r.TransactionStates, kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: id, ErrorCode: err.Code})
+		}
+	}
+	return response
+}
+
+// denial returns the response with which Kafka denies a whole request. For some APIs it has no items.
+func denial(request kmsg.Request, err *kerr.Error) kmsg.Response {
+	response := refusal(request, err)
+	switch r := response.(type) {
+	case *kmsg.OffsetFetchResponse:
+		if r.Version >= 2 {
+			r.Topics = nil
+		}
+	case *kmsg.OffsetDeleteResponse:
+		r.Topics = nil
+	case *kmsg.LeaveGroupResponse:
+		r.Members = nil
+	case *kmsg.AddPartitionsToTxnResponse:
+		r.Transactions = nil
+	case *kmsg.DescribeQuorumResponse:
+		r.Topics = nil
+	case *kmsg.InitProducerIDResponse:
+		r.ProducerEpoch = -1
+	case *kmsg.WriteTxnMarkersResponse:
+		for i, m := range request.(*kmsg.WriteTxnMarkersRequest).Markers {
+			r.Markers[i].ProducerID = m.ProducerID
+		}
+	}
+	return response
+}

@@ -1,0 +1,205 @@
+package handler
+
+import (
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/broker/internal/quota"
+	"github.com/leatlog/leat/internal/metadata"
+	"github.com/leatlog/leat/internal/wire"
+)
+
+// A response that exceeds a quota is sent at once, and tells the client how long to wait (KIP-219).
+// If the client does not wait, its next request of that kind does. The first request of a connection
+// waits for the debt of the quota, so that reconnecting gains nothing.
+
+// throttleStep is the time after which a waiting request looks at its quota again. It may have been
+// raised, or the connection may have ended.
+const throttleStep = 500 * time.Millisecond
+
+// throttle is the quota of a request.
+type throttle struct {
+	quota.Account
+	h     *Handler
+	until *time.Time // in the connection
+}
+
+// throttle returns the quota of a request, and whether it has one.
+func (h *Handler) throttle(kind metadata.QuotaKind, request *wire.Request) (throttle, bool) {
+	account, ok := h.Quotas.Account(kind, request.Conn.Principal, request.ClientID)
+	if !ok {
+		return throttle{}, false
+	}
+	until := &request.Conn.Throttled.Mutation
+	switch kind {
+	case metadata.ProduceQuota:
+		until = &request.Conn.Throttled.Produce
+	case metadata.FetchQuota:
+		until = &request.Conn.Throttled.Fetch
+	}
+	return throttle{account, h, until}, true
+}
+
+// wait returns 0 if the request can be served, or else the time after which to ask again.
+func (t throttle) wait() time.Duration {
+	now, delay := t.h.Now(), t.Delay()
+	if t.until.IsZero() {
+		*t.until = now.Add(delay)
+	}
+	return max(0, min(t.until.Sub(now), delay, throttleStep))
+}
+
+// charge uses an amount of the quota, and returns the throttle time of the response.
+func (t throttle) charge(amount int) (millis int32) {
+	delay := t.Use(amount)
+	// A request with another client id must not end the wait.
+	if until := t.h.Now().Add(delay); until.After(*t.until) {
+		*t.until = until
+	}
+	return int32(delay.Milliseconds())
+}
+
+// postpone reports whether a request must wait. If so, it calls serve later.
+func (t throttle) postpone(ctx context.Context, request *wire.Request, respond wire.Responder, serve serveFunc) bool {
+	h, wait := t.h, t.wait()
+	switch {
+	case wait == 0:
+		return false
+	case ctx.Err() != nil:
+		respond(wire.Response{Close: true})
+	default:
+		h.Partitions.Schedule(h.Now().Add(wait), func() { h.workers.submit(respond, func() { serve(h, ctx, request, respond) }) })
+	}
+	return true
+}
+
+// AdmitProduce charges a Produce request to its quota and returns 0. Or it returns a time after which
+// the server must ask again. The server waits, because it must also stop reading meanwhile.
+func (h *Handler) AdmitProduce(request *wire.Request) time.Duration {
+	t, ok := h.throttle(metadata.ProduceQuota, request)
+	if !ok {
+		return 0
+	}
+	wait := t.wait()
+	if wait == 0 {
+		request.ThrottleMillis = t.charge(request.Size)
+	}
+	return wait
+}
+
+// mutation applies the quota for created and deleted partitions to an API (KIP-599). From the version
+// strictSince on, topics are refused while the quota has a debt. Older clients do not know that
+// error, so their requests wait.
+func mutation(strictSince int16, serve serveFunc) serveFunc {
+	return func(h *Handler, ctx context.Context, request *wire.Request, respond wire.Responder) {
+		t, limited := h.throttle(metadata.MutationQuota, request)
+		strict := request.Version >= strictSince
+		switch {
+		case !limited:
+			serve(h, ctx, request, respond)
+		case strict || !t.postpone(ctx, request, respond, mutation(strictSince, serve)):
+			m := &mutationOp{throttle: t, strict: strict, charged: map[string]int{}}
+			screen(m.check)(serve)(h, ctx, request, respond)
+		}
+	}
+}
+
+// maxMutation bounds the charge for a topic. The controller refuses to create more partitions.
+const maxMutation = 10_000
+
+// mutationOp charges topics before the controller decides, so that concurrent requests see the debt.
+// It refunds those that the controller refuses.
+type mutationOp struct {
+	throttle
+	strict  bool
+	charged map[string]int // partitions by topic
+}
+
+func (m *mutationOp) take(topic string, partitions int) *kerr.Error {
+	if partitions <= 0 {
+		return nil
+	}
+	if m.strict && m.Delay() > 0 {
+		return kerr.ThrottlingQuotaExceeded
+	}
+	m.charged[topic] += partitions
+	m.Use(partitions)
+	return nil
+}
+
+// settle keeps the charge for a topic that may have changed.
+func (m *mutationOp) settle(topic string, code int16) {
+	if code == 0 || uncertain(code) {
+		delete(m.charged, topic)
+	}
+}
+
+func (m *mutationOp) check(s *screening, request kmsg.Request) *kerr.Error {
+	image := s.h.Image()
+	size := func(name string) int {
+		if t, ok := image.Topic(name); ok {
+			return len(t.Partitions)
+		}
+		return 0
+	}
+	nameOf := func(name *string, id metadata.UUID) string {
+		if name != nil {
+			return *name
+		}
+		_, known, _ := resolveTopic(image, true, "", id)
+		return known
+	}
+	amend(s, func(response kmsg.Response) {
+		refund := 0
+		for _, partitions := range m.charged {
+			refund += partitions
+		}
+		response.(kmsg.SetThrottleResponse).SetThrottle(m.charge(-refund))
+	})
+	switch r := request.(type) {
+	case *kmsg.CreateTopicsRequest:
+		sift(s, &r.Topics, func(t *kmsg.CreateTopicsRequestTopic) *kerr.Error {
+			partitions := max(int(t.NumPartitions), len(t.ReplicaAssignment))
+			switch {
+			case r.ValidateOnly || size(t.Topic) > 0:
+				return nil
+			case partitions == 0:
+				partitions = int(s.h.Config.DefaultPartitions)
+			}
+			return m.take(t.Topic, min(partitions, maxMutation))
+		})
+		amend(s, func(response *kmsg.CreateTopicsResponse) {
+			for _, t := range response.Topics {
+				m.settle(t.Topic, t.ErrorCode)
+			}
+		})
+	case *kmsg.CreatePartitionsRequest:
+		sift(s, &r.Topics, func(t *kmsg.CreatePartitionsRequestTopic) *kerr.Error {
+			if r.ValidateOnly {
+				return nil
+			}
+			return m.take(t.Topic, min(int(t.Count)-size(t.Topic), maxMutation))
+		})
+		amend(s, func(response *kmsg.CreatePartitionsResponse) {
+			for _, t := range response.Topics {
+				m.settle(t.Topic, t.ErrorCode)
+			}
+		})
+	case *kmsg.DeleteTopicsRequest:
+		byName := func(name *string) *kerr.Error { return m.take(*name, size(*name)) }
+		if r.Version < 6 {
+			sift(s, &r.TopicNames, byName)
+		} else {
+			sift(s, &r.Topics, func(t *kmsg.DeleteTopicsRequestTopic) *kerr.Error { return byName(new(nameOf(t.Topic, t.TopicID))) })
+		}
+		amend(s, func(response *kmsg.DeleteTopicsResponse) {
+			for _, t := range response.Topics {
+				m.settle(nameOf(t.Topic, t.TopicID), t.ErrorCode)
+			}
+		})
+	}
+	return nil
+}

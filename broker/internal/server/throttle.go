@@ -1,0 +1,72 @@
+package server
+
+import (
+	"errors"
+	"net/netip"
+	"time"
+
+	"github.com/leatlog/leat/internal/wire"
+)
+
+// Quotas slow clients down. The functions may be nil, and must not block.
+type Quotas struct {
+	// Connect returns how long a new connection must wait, and false if it must be closed.
+	Connect func(netip.Addr) (time.Duration, bool)
+	// Produce returns 0 if a Produce request can be handled, or else the time after which to ask
+	// again. The server reads nothing from the connection meanwhile.
+	Produce func(*wire.Request) time.Duration
+}
+
+var (
+	errConnectionRate = errors.New("the address exceeds its connection_creation_rate")
+	errThrottled      = errors.New("a request waited for its quota for longer than connections.max.idle.ms")
+)
+
+// awaitConnectionQuota waits until the quota of the address allows the connection.
+func (c *conn) awaitConnectionQuota() error {
+	connect := c.server.cfg.Quotas.Connect
+	if connect == nil {
+		return nil
+	}
+	switch wait, ok := connect(c.info.IP()); {
+	case !ok:
+		return errConnectionRate
+	case wait > 0:
+		return c.pause(wait)
+	}
+	return nil
+}
+
+// awaitProduceQuota waits until the quota of the client allows a request.
+func (c *conn) awaitProduceQuota(request *wire.Request) error {
+	admit := c.server.cfg.Quotas.Produce
+	if admit == nil || request.Key != wire.ProduceKey {
+		return nil
+	}
+	// The server cannot notice that the client disconnected while it does not read.
+	for left := c.server.cfg.Limits.Idle; left > 0; {
+		wait := admit(request)
+		if wait == 0 {
+			return nil
+		}
+		if err := c.pause(wait); err != nil {
+			return err
+		}
+		left -= wait
+	}
+	return errThrottled
+}
+
+// pause lets the reader sleep. The writer sends the responses meanwhile.
+func (c *conn) pause(d time.Duration) error {
+	c.mu.Lock()
+	c.busy = false
+	c.ready.Signal()
+	c.mu.Unlock()
+	select {
+	case <-time.After(d):
+		return nil
+	case <-c.ctx.Done():
+		return errDrained
+	}
+}

@@ -1,0 +1,39 @@
+package wire
+
+import (
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// refuseLists completes the refusal of changes of ACLs and quotas. Their responses do not mirror the
+// requests.
+func refuseLists(response kmsg.Response, request kmsg.Request, err *kerr.Error) {
+	switch r := request.(type) {
+	case *kmsg.CreateACLsRequest:
+		response.(*kmsg.CreateACLsResponse).Results = slices.Repeat([]kmsg.CreateACLsResponseResult{{ErrorCode: err.Code}}, len(r.Creations))
+		for i := range min(len(r.Creations), explainedItems) {
+			response.(*kmsg.CreateACLsResponse).Results[i].ErrorMessage = &err.Description
+		}
+	case *kmsg.DeleteACLsRequest:
+		response.(*kmsg.DeleteACLsResponse).Results = slices.Repeat([]kmsg.DeleteACLsResponseResult{{ErrorCode: err.Code}}, len(r.Filters))
+		for i := range min(len(r.Filters), explainedItems) {
+			response.(*kmsg.DeleteACLsResponse).Results[i].ErrorMessage = &err.Description
+		}
+	case *kmsg.AlterClientQuotasRequest:
+		entries := response.(*kmsg.AlterClientQuotasResponse).Entries
+		for i := range entries {
+			if i >= explainedItems {
+				entries[i].ErrorMessage = nil
+			}
+			for _, part := range r.Entries[i].Entity {
+				entries[i].Entity = append(entries[i].Entity, kmsg.AlterClientQuotasResponseEntryEntity(part))
+			}
+		}
+	}
+}
+
+// explainedItems is the number of items that get the message of the error. It is much longer than an
+// item of the request.
+const explainedItems = 100
