@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/leatlog/leat/internal/metadata"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plantopic"
 	"github.com/leatlog/leat/state"
@@ -17,6 +18,7 @@ import (
 func topologyACLs(c *connection) *cobra.Command {
 	var app, file, principal string
 	var also others
+	var apply bool
 	cmd := &cobra.Command{
 		Use:   "acls",
 		Short: "Print the permissions that an app needs",
@@ -28,7 +30,7 @@ topology, print them again: new stores, repartitions and sinks need new permissi
 
 Clusters before Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
 		Example: `  leat topology acls --app orders --principal User:orders
-  leat topology acls --file plan.json --principal User:orders --command-config admin.properties | sh`,
+  leat topology acls --file plan.json --principal User:orders --command-config admin.properties --apply`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if principal == "" {
@@ -36,6 +38,9 @@ Clusters before Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
 			}
 			if file != "" {
 				program, err := readPlan(file, app)
+				if err == nil && apply {
+					return c.run(cmd, func(ctx context.Context, s *session) error { return s.grant(ctx, program, principal, also) })
+				}
 				if err == nil {
 					err = c.resolve()
 				}
@@ -55,6 +60,9 @@ Clusters before Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
 				if err != nil {
 					return err
 				}
+				if apply {
+					return s.grant(ctx, running, principal, also)
+				}
 				return s.acls(running, principal, also)
 			})
 		},
@@ -62,6 +70,7 @@ Clusters before Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
 	cmd.Flags().StringVar(&app, "app", "", "`ID` of the app")
 	cmd.Flags().StringVar(&file, "file", "", "use the plan of a program in `FILE`")
 	cmd.Flags().StringVar(&principal, "principal", "", "`USER` of the app, such as User:orders")
+	cmd.Flags().BoolVar(&apply, "apply", false, "add the permissions to the cluster instead of printing commands")
 	cmd.Flags().BoolVar(&also.admin, "admin", false, "also allow the commands \"leat app reset\" and \"leat app redrive\"")
 	cmd.Flags().StringSliceVar(&also.write, "write", nil, "`TOPIC` that the program also writes outside its topology, for example with stream.NewWriter; may be repeated")
 	cmd.Flags().StringSliceVar(&also.read, "read", nil, "`TOPIC` that the program also reads outside its topology, for example with stream.Read; may be repeated")
@@ -142,6 +151,20 @@ func permissionsOf(m *plan.Manifest, also others) []permission {
 		all[i].Names = slices.DeleteFunc(slices.Compact(all[i].Names), func(name string) bool { return name == "" })
 	}
 	return slices.DeleteFunc(all, func(p permission) bool { return len(p.Names) == 0 })
+}
+
+// grant adds the permissions for a plan to the cluster.
+func (s *session) grant(ctx context.Context, m *plan.Manifest, principal string, also others) error {
+	var all []metadata.ACL
+	for _, p := range permissionsOf(m, also) {
+		flags := aclFlags{principals: []string{principal}, operations: p.Operations, prefixed: p.Pattern == "prefixed", names: map[string]*[]string{p.Type: &p.Names}}
+		acls, err := flags.acls()
+		if err != nil {
+			return err
+		}
+		all = append(all, acls...)
+	}
+	return s.addACLs(ctx, all)
 }
 
 // acls prints the permissions for a plan.
