@@ -159,7 +159,7 @@ func aggregate[R, K, V, A any](name string, kind graph.Kind, g Grouping[R, K, V]
 	}
 	n := t.storeNode(name, kind, policy, o, store, s.node)
 	n.Windows, n.Detail = planned, cmp.Or(detail, n.Detail)
-	table := &Table[R, A]{t: t, node: t.add(n, run.Code{Compile: compile}), key: g.resultSerde(), value: value, stored: value}
+	table := &Table[R, A]{t: t, node: t.add(n, run.Code{Compile: compile, Rows: plan.NewRowFormat(s.key, value)}), key: g.resultSerde(), value: value, stored: value}
 	if windows != nil {
 		table.closesAt = g.closesAt
 	}

@@ -21,7 +21,7 @@ func (t *Topology) plan(g *graph.Graph) *plan.Physical {
 
 func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 	part := &g.SubTopologies[id]
-	s := plan.SubTopology{ID: id, Copartitioned: part.Copartitioned}
+	s := plan.SubTopology{ID: id, Copartitioned: part.Copartitioned, RowFormats: map[string]*plan.RowFormat{}}
 	for _, source := range part.Sources {
 		n := g.Nodes[source]
 		start := plan.Earliest
@@ -58,6 +58,7 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 	}
 	for _, node := range part.Stores {
 		s.Stores = append(s.Stores, *g.Nodes[node].Store)
+		s.RowFormats[g.Nodes[node].Store.Name] = t.code[node].Rows
 	}
 	code := t.code[:len(t.code):len(t.code)] // without operators that are added later
 	s.New = func(ctx plan.Context) (plan.Processor, error) {
@@ -81,6 +82,7 @@ func (t *Topology) topicOf(n *graph.Node) plan.Topic {
 // of two sub-topologies: one writes its topic, the other one reads it.
 func (t *Topology) describe(g *graph.Graph, n *graph.Node, id int) plan.Operator {
 	o := plan.Operator{Name: n.Name, Kind: string(n.Kind), Topic: n.Topic, Detail: n.Detail, Windows: n.Windows, TTL: n.TTL, Formerly: n.Formerly, Chain: g.Nodes[n.Chain].Name}
+	o.Lookups = n.Lookups
 	for _, input := range n.Inputs {
 		o.Inputs = append(o.Inputs, g.Nodes[input].Name)
 	}

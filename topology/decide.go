@@ -3,6 +3,7 @@ package topology
 import (
 	"fmt"
 
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -85,7 +86,7 @@ func Decide[K, S, C, E any](name string, commands *Stream[K, C], of Serde[S], d 
 		Initial: d.Initial, Decide: d.Decide, Evolve: d.Evolve, Expects: d.Expects, OtherVersion: ReasonVersion,
 	}
 	n := t.storeNode(name, "decide", policy, o, state.Spec{KeyFormat: nameOf(commands.key), ValueFormat: nameOf(states)}, commands.node)
-	id := t.add(n, run.Code{Compile: spec.Compile})
+	id := t.add(n, run.Code{Compile: spec.Compile, Rows: plan.NewRowFormat(commands.key, states)})
 	out := &Decisions[K, S, C, E]{
 		Events:     forwarded[K, E](t, name+".events", "events", id, 1, commands.key, nil),
 		Rejections: forwarded[K, Rejection[C]](t, name+".rejections", "rejections", id, 1, commands.key, nil),

@@ -3,6 +3,7 @@ package topology
 import (
 	"time"
 
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -38,7 +39,7 @@ func (d *processorStore[K, V]) declareStore(t *Topology, s ProcessorStore) int {
 		n.Kind, n.Detail = run.KindVersionedStore, historyText(spec.Retention)
 		t.complain(spec.Name, historyComplaint(spec.Retention))
 	}
-	t.stores[s] = t.add(n, run.Code{Compile: run.NoRecords}) // its processors open it
+	t.stores[s] = t.add(n, run.Code{Compile: run.NoRecords, Rows: plan.NewRowFormat(d.key, d.value)}) // its processors open it
 	return t.stores[s]
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/statekey"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -94,6 +95,7 @@ func tableOf[K, V any](name string, kind graph.Kind, s *Stream[K, V], store stat
 	}
 	spec := run.Table[K, V]{Input: s.input(policy)}
 	id := t.add(n, run.Code{Compile: func(i *run.Instance, n *graph.Node) any { return compile(spec, i, n) }})
+	t.code[id].Rows = plan.NewRowFormat(s.key, s.value)
 	return &Table[K, V]{t: t, node: id, key: s.key, value: s.value, stored: s.value}
 }
 

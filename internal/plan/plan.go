@@ -82,6 +82,8 @@ type SubTopology struct {
 	Sinks []Sink
 	// Stores are its stores.
 	Stores []state.Spec
+	// RowFormats has the formats of the stores of tables and processors by name, see [SubTopology.RowFormat].
+	RowFormats map[string]*RowFormat
 	// Operators describes its operators in the order of the records.
 	Operators []Operator
 	// New creates the processor of a task. It is safe for concurrent use.
@@ -202,6 +204,8 @@ type Operator struct {
 	Kind string `json:"kind"`
 	// Inputs are the names of the operators that it reads.
 	Inputs []string `json:"inputs"`
+	// Lookups is how many of the last Inputs do not send it their results.
+	Lookups int `json:"-"`
 	// Topic is the topic that a source reads or a sink writes, or "".
 	Topic string `json:"topic,omitempty"`
 	// Store is the name of its store, or "".

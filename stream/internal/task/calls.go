@@ -12,7 +12,13 @@ func (c taskContext) Calling(since int64) {
 }
 
 // Start implements plan.CallContext.
-func (c taskContext) Start(call plan.Call) { c.t.cfg.Call(call) }
+func (c taskContext) Start(call plan.Call) {
+	c.t.calls++
+	c.t.cfg.Call(call)
+}
+
+// PendingCalls returns the number of calls whose results the operators have not got yet.
+func (t *Task) PendingCalls() int { return t.calls }
 
 // Block implements plan.CallContext.
 func (c taskContext) Block(blocked bool) {
@@ -26,6 +32,7 @@ func (c taskContext) Block(blocked bool) {
 // Finish passes the result of a call to its operator. An error is like one of Process.
 func (t *Task) Finish(work plan.Work, result error) (err error) {
 	defer t.recoverTo(&err)
+	t.calls--
 	if err := work.Finish(result); err != nil {
 		return t.wrap(err)
 	}

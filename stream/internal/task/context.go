@@ -57,8 +57,8 @@ func (c taskContext) Emit(i int, r *plan.Record) error {
 
 // Advance implements plan.Context.
 func (c taskContext) Advance(_ int, timestamp int64) {
-	if timestamp > c.t.streamTime {
-		c.t.streamTime = timestamp
+	if t := c.t; timestamp > t.watermark {
+		t.watermark, t.streamTime = timestamp, max(t.streamTime, timestamp)
 	}
 }
 

@@ -20,6 +20,7 @@ type queue struct {
 	caughtUp   bool          // all records of the partition were added
 	calling    int64         // Calling of the committed note
 	emptySince int64         // wall time at which the queue became empty
+	watermark  int64         // highest event time since the task has started, or -1
 	idle       int64         // time in ms that other queues wait while this one is empty
 }
 

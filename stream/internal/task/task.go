@@ -97,6 +97,7 @@ type Task struct {
 	sinks      []sink
 	stores     map[string]Store
 	streamTime int64
+	watermark  int64  // that of the queue that is being processed; never above streamTime
 	settled    int64  // streamTime at the last commit
 	commits    int64  // number of commits over all runs of the task
 	records    uint64 // number of processed records since the start
@@ -109,6 +110,7 @@ type Task struct {
 	// flushLimit is the maximum number of results that wait for a flush, or 0.
 	flushLimit int
 	blocked    int   // number of operators that accept no input
+	calls      int   // number of calls that have started and not finished
 	calling    int64 // Note.Calling at the last flush
 }
 
@@ -138,7 +140,7 @@ func New(cfg Config) (*Task, error) {
 	for i, source := range cfg.Sub.Sources {
 		t.queues = append(t.queues, queue{
 			topic: source.FullName(cfg.App), reads: cfg.ID.Partition < cfg.Partitions[i],
-			idle: cmp.Or(source.IdleTimeout, cfg.IdleTimeout).Milliseconds(), next: -1,
+			idle: cmp.Or(source.IdleTimeout, cfg.IdleTimeout).Milliseconds(), next: -1, watermark: -1,
 		})
 	}
 	for i, id := range cfg.TopicIDs {
@@ -193,6 +195,15 @@ func (t *Task) Start() (err error) {
 // StreamTime returns the highest event time so far in milliseconds since the epoch, or -1.
 func (t *Task) StreamTime() int64 { return t.streamTime }
 
+// Watermark returns the highest event time of a source since the start in milliseconds since the epoch, or -1.
+func (t *Task) Watermark(source int) int64 { return t.queues[source].watermark }
+
+// Observable returns the operators, or nil if the task has none that can be observed. Rewind replaces them.
+func (t *Task) Observable() plan.Observable {
+	o, _ := t.processor.(plan.Observable)
+	return o
+}
+
 // Records returns the number of processed records since the start.
 func (t *Task) Records() uint64 { return t.records }
 
@@ -233,8 +244,10 @@ func (t *Task) Process(budget int) (int, error) {
 func (t *Task) run(source int, records []plan.Record) (n int, err error) {
 	defer t.recoverTo(&err)
 	t.dirty = true
-	n, err = t.processor.Process(source, records)
 	q := &t.queues[source]
+	t.watermark = q.watermark
+	n, err = t.processor.Process(source, records)
+	q.watermark = t.watermark
 	if n > 0 {
 		t.last = Record{Source: source, Offset: records[n-1].Offset}
 	}
@@ -328,11 +341,11 @@ func (t *Task) Rewind(outputs []Output, careful bool) error {
 		s.Abort()
 	}
 	t.dirty, t.careful, t.streamTime, t.apart, t.again = false, careful, t.settled, apart{}, 0
-	t.last.Offset, t.blocked = -1, 0
+	t.last.Offset, t.blocked, t.calls = -1, 0, 0
 	for i := range t.queues {
 		q := &t.queues[i]
 		q.empty(t.cfg.WallTime())
-		q.next, q.epoch = q.begin, -1
+		q.next, q.epoch, q.watermark = q.begin, -1, min(q.watermark, t.settled)
 		t.dirty = t.dirty || q.reads && q.committed < 0
 	}
 	t.WriteTo(outputs)

@@ -27,7 +27,7 @@ type caller[K, V, R any] struct {
 	*backlog[K, V]
 	spec Async[K, V, R]
 	ctx  plan.CallContext
-	next sink[K, R]
+	next *outlet[K, R]
 	// ready has the records that are the first of their key and have no call yet.
 	ready   minHeap[*waiter]
 	running int
@@ -149,5 +149,5 @@ func (c *caller[K, V, R]) emit(r *Record[K, V], result R) error {
 	if r.nullValue {
 		c.out.nullValue = !nullCheck[R]().possible()
 	}
-	return c.next(&c.out)
+	return c.next.send(&c.out)
 }

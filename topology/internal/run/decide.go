@@ -52,9 +52,9 @@ type Decider[K, S, C, E any, A ~struct {
 // Compile creates the operator.
 func (spec *Decider[K, S, C, E, A, J]) Compile(i *Instance, n *graph.Node) any {
 	t, in := newTable(i, n, spec.Key, spec.States, sameKey, next[K, A](i, n)), spec.at(i, n)
-	events, rejections := i.inputs[spec.Events].(sink[K, E]), i.inputs[spec.Rejections].(sink[K, J])
+	events, rejections := side[K, E](i, spec.Events), side[K, J](i, spec.Rejections)
 	reject := func(r *Record[K, C], reason string, version int64) error {
-		return rejections(&Record[K, J]{Key: r.Key, Value: J(rejection[C]{r.Value, reason, version}), Timestamp: r.Timestamp, Headers: r.Headers})
+		return rejections.send(&Record[K, J]{Key: r.Key, Value: J(rejection[C]{r.Value, reason, version}), Timestamp: r.Timestamp, Headers: r.Headers})
 	}
 	return sink[K, C](func(r *Record[K, C]) error {
 		switch {
@@ -95,7 +95,7 @@ func (spec *Decider[K, S, C, E, A, J]) Compile(i *Instance, n *graph.Node) any {
 		}
 		t.set(e, A(now), r.Timestamp)
 		for _, event := range decided {
-			if err := events(&Record[K, E]{Key: r.Key, Value: event, Timestamp: r.Timestamp, Headers: r.Headers}); err != nil {
+			if err := events.send(&Record[K, E]{Key: r.Key, Value: event, Timestamp: r.Timestamp, Headers: r.Headers}); err != nil {
 				return err
 			}
 		}

@@ -21,7 +21,7 @@ import (
 type distinct[K, V any] struct {
 	windowCache[K, int64]
 	in     *input[K, V]
-	next   sink[K, V]
+	next   *outlet[K, V]
 	within int64
 	// stamp is the value of lastStampKey, or 0 if this run has not written it.
 	stamp int64
@@ -46,7 +46,7 @@ func Distinct[K, V any](spec Input[K, V], within int64) Compile {
 func (d *distinct[K, V]) process(r *Record[K, V]) (err error) {
 	d.clock.observe(r.Timestamp)
 	if d.in.noKey(r) || d.in.noValue(r) {
-		return d.next(r)
+		return d.next.send(r)
 	}
 	if d.raw, err = d.in.Key.Append(d.raw[:0], r.Key); err != nil {
 		return d.in.handle(fmt.Errorf("key: %w", err), r)
@@ -66,7 +66,7 @@ func (d *distinct[K, V]) process(r *Record[K, V]) (err error) {
 	if err := d.remember(r.Key); err != nil {
 		return err
 	}
-	return d.next(r)
+	return d.next.send(r)
 }
 
 // seen reports whether the current key has passed within the time range.

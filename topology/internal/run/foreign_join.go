@@ -28,7 +28,7 @@ type ForeignJoin[K, A, FK, B, R any] struct {
 
 // Subscriptions returns the code of the topic between Rows and Subscribers.
 func (spec *ForeignJoin[K, A, FK, B, R]) Subscriptions() Code {
-	return Code{Forward[FK, subscription](), Ends[FK, subscription]{Input: Input[FK, subscription]{spec.Policy, spec.Foreign, subscriptionSerde{}}}}
+	return Code{Compile: Forward[FK, subscription](), Topic: Ends[FK, subscription]{Input: Input[FK, subscription]{spec.Policy, spec.Foreign, subscriptionSerde{}}}}
 }
 
 // Responses returns the code of the topic between Subscribers and Result.
@@ -37,7 +37,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Responses() Code {
 	if spec.Value != nil {
 		responses = foreignRowSerde[B]{spec.Value}
 	}
-	return Code{Forward[K, foreignRow[B]](), Ends[K, foreignRow[B]]{Input: Input[K, foreignRow[B]]{spec.Policy, spec.Key, responses}}}
+	return Code{Compile: Forward[K, foreignRow[B]](), Topic: Ends[K, foreignRow[B]]{Input: Input[K, foreignRow[B]]{spec.Policy, spec.Key, responses}}}
 }
 
 // foreignResult is the result in the task of the rows of A.
@@ -145,7 +145,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *Instance, n *graph.Node) any {
 			return broken(i, n.Name, err)
 		}
 		*out = Record[FK, subscription]{Key: foreign, Value: subscription{[]byte(e.raw), subscribed}, Timestamp: timestamp}
-		return subscribe(out)
+		return subscribe.send(out)
 	}
 	return sink[K, A](func(r *Record[K, A]) error {
 		e, err := rows.entry(r.Key)
@@ -210,7 +210,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *Instance, n *graph.Node)
 			return broken(i, n.Name, err)
 		}
 		*out = Record[K, foreignRow[B]]{Key: key, Value: foreignRow[B]{foreignKey: prefix[4:], value: b.value, found: b.found}, Timestamp: timestamp}
-		return next(out)
+		return next.send(out)
 	}
 	return ports{
 		sink[FK, subscription](func(r *Record[FK, subscription]) error {

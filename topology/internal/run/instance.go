@@ -40,6 +40,8 @@ type Code struct {
 	// Topic reads and writes the topic of the node. For a grouping it is the repartition topic
 	// that the compiler may insert behind it.
 	Topic Topic
+	// Rows is the format of its store, or nil if it has none or keeps more than values in it.
+	Rows *plan.RowFormat
 }
 
 // stateful is an operator with a store or timers.
@@ -81,13 +83,14 @@ type Instance struct {
 	again *again
 	// elements has, for each node that makes several records of one, the index of the current one.
 	elements map[int]*int
+	observer
 }
 
 // New compiles the operators of a sub-topology, from the last to the first, because an operator
 // needs the sinks of its readers.
 func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code, sinks map[int]int, deadLetters map[string]int) (*Instance, error) {
 	i := &Instance{
-		ctx: ctx, graph: g, part: part, code: code, sinks: sinks, deadLetters: deadLetters,
+		ctx: ctx, graph: g, part: part, code: code, sinks: sinks, deadLetters: deadLetters, observer: newObserver(g, part),
 		inputs: map[int]any{}, tables: map[int]any{}, policies: map[int][]any{}, elements: map[int]*int{},
 	}
 	for _, id := range slices.Backward(part.Nodes) {
@@ -114,11 +117,20 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 }
 
 // Process implements plan.Processor.
-func (i *Instance) Process(source int, records []plan.Record) (int, error) {
-	if source >= len(i.sources) {
-		return i.redrive(source-len(i.sources), records)
+func (i *Instance) Process(source int, records []plan.Record) (n int, err error) {
+	p := i.probes[i.part.Sources[source%len(i.sources)]]
+	switch {
+	case source >= len(i.sources):
+		n, err = i.redrive(source-len(i.sources), records)
+	case p.left > 0:
+		n, err = i.examineSource(p, source, records)
+	default:
+		n, err = i.sources[source](records)
 	}
-	return i.sources[source](records)
+	if p.node.Kind == graph.Source {
+		p.In += uint64(n)
+	}
+	return n, err
 }
 
 // Unreadable implements plan.Processor.
@@ -175,74 +187,6 @@ func inOrder(steps ...func() error) error {
 
 // cacheShare returns how many bytes one store may cache.
 func (i *Instance) cacheShare() int { return i.ctx.CacheBytes() / len(i.part.Stores) }
-
-// next returns the sink that passes records on to all readers of a node.
-func next[K, V any](i *Instance, n *graph.Node) sink[K, V] {
-	var readers []sink[K, V]
-	var ids []int
-	for _, id := range i.graph.Readers(n.ID) {
-		input, ours := i.inputs[id]
-		if !ours {
-			continue // another sub-topology reads the node, through a topic
-		}
-		for port, from := range i.graph.Nodes[id].Flows() {
-			if from != n.ID {
-				continue
-			}
-			reader := input
-			if byPort, several := input.(ports); several {
-				reader = byPort[port]
-			}
-			to := reader.(sink[K, V])
-			if i.ctx.Careful() {
-				to = guarded(i, id, to)
-			}
-			readers, ids = append(readers, to), append(ids, id)
-		}
-	}
-	switch len(readers) {
-	case 0:
-		return func(*Record[K, V]) error { return nil }
-	case 1:
-		return readers[0]
-	}
-	return func(r *Record[K, V]) error {
-		for j, reader := range readers {
-			if i.again != nil && i.again.leaves(n.ID, ids[j]) {
-				continue
-			}
-			if err := reader(r); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-}
-
-// Forward passes records on unchanged.
-func Forward[K, V any]() Compile {
-	return func(i *Instance, n *graph.Node) any { return next[K, V](i, n) }
-}
-
-// lateSink returns the sink for late records of an aggregation.
-func lateSink[K, V any](i *Instance, n *graph.Node) sink[K, V] {
-	var readers []sink[K, V]
-	for _, id := range i.graph.Readers(n.ID) {
-		if i.graph.Nodes[id].Kind == KindLate {
-			if reader, fits := i.inputs[id].(sink[K, V]); fits {
-				readers = append(readers, reader)
-			}
-		}
-	}
-	return func(r *Record[K, V]) error {
-		for _, reader := range readers {
-			if err := reader(r); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-}
 
 // NoRecords is the code of a node that gets no records.
 func NoRecords(*Instance, *graph.Node) any { return nil }

@@ -17,7 +17,7 @@ type Context struct {
 	stores   []Store
 	tables   []any // of the stores
 	outputs  []any
-	sinks    []any // of the outputs
+	outlets  []anyOutlet // of the outputs
 	// now and headers are those of forwarded records.
 	now     int64
 	headers []plan.Header
@@ -123,7 +123,7 @@ func (spec Processor[C, K, V]) start(i *Instance, n *graph.Node) *processing[C, 
 		p.c.tables = append(p.c.tables, store.open(i, i.graph.Nodes[spec.StoreNodes[j]]))
 	}
 	for _, node := range *spec.OutputNodes {
-		p.c.sinks = append(p.c.sinks, i.inputs[node])
+		p.c.outlets = append(p.c.outlets, i.probes[node].outlet)
 	}
 	return p
 }
@@ -208,7 +208,7 @@ func Send[K, V any](c *Context, output any, name string, r *Record[K, V]) error 
 		return c.undeclared("output", name)
 	}
 	c.changed = true
-	if err := c.sinks[j].(sink[K, V])(r); err != nil {
+	if err := c.outlets[j].(*outlet[K, V]).send(r); err != nil {
 		return c.fail(err)
 	}
 	return nil

@@ -159,7 +159,7 @@ type VersionedStore[K, V any] struct {
 
 func (s *VersionedStore[K, V]) open(i *Instance, n *graph.Node) any {
 	if _, opened := i.tables[n.ID]; !opened {
-		newVersions(i, n, s.Key, s.Value, func(*Record[K, V]) error { return nil })
+		newVersions(i, n, s.Key, s.Value, nowhere[K, V]())
 	}
 	return i.tables[n.ID]
 }

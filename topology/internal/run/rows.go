@@ -162,7 +162,7 @@ func (c *valueCheck[A]) check(v A) (err error) {
 
 // emitter emits the results of an operator with a store.
 type emitter[R, K, A any] struct {
-	next sink[R, A]
+	next *outlet[R, A]
 	// resultKey returns the key of a result.
 	resultKey func(K, Window) R
 	// flagNull is set if A cannot represent null.
@@ -170,7 +170,7 @@ type emitter[R, K, A any] struct {
 	out      Record[R, A]
 }
 
-func newEmitter[R, K, A any](next sink[R, A], resultKey func(K, Window) R) emitter[R, K, A] {
+func newEmitter[R, K, A any](next *outlet[R, A], resultKey func(K, Window) R) emitter[R, K, A] {
 	return emitter[R, K, A]{next: next, resultKey: resultKey, flagNull: !nullCheck[A]().possible()}
 }
 
@@ -182,7 +182,7 @@ func (e *emitter[R, K, A]) emit(key K, w Window, value A, present bool, timestam
 	} else {
 		e.out.nullValue = e.flagNull
 	}
-	return e.next(&e.out)
+	return e.next.send(&e.out)
 }
 
 // sameKey is the resultKey of operators without windows.

@@ -13,7 +13,7 @@ func Filter[K, V any](spec Input[K, V], f func(*Record[K, V]) (bool, error)) Com
 		next, in := next[K, V](i, n), spec.at(i, n)
 		return sink[K, V](func(r *Record[K, V]) error {
 			if r.nullValue {
-				return next(r)
+				return next.send(r)
 			}
 			keep, err := f(r)
 			if err != nil {
@@ -22,7 +22,7 @@ func Filter[K, V any](spec Input[K, V], f func(*Record[K, V]) (bool, error)) Com
 			if !keep {
 				return nil
 			}
-			return next(r)
+			return next.send(r)
 		})
 	}
 }
@@ -40,7 +40,7 @@ func Map[K, V, K2, V2 any](spec Input[K, V], f func(*Record[K, V]) (K2, V2, erro
 				return in.handle(err, r)
 			}
 			out.Timestamp, out.Headers = r.Timestamp, r.Headers
-			return next(out)
+			return next.send(out)
 		})
 	}
 }
@@ -61,7 +61,7 @@ func MapValues[K, V, V2 any](spec Input[K, V], f func(*Record[K, V]) (V2, error)
 				out.Value, out.nullValue = value, false
 			}
 			out.Key, out.nullKey, out.Timestamp, out.Headers = r.Key, r.nullKey, r.Timestamp, r.Headers
-			return next(out)
+			return next.send(out)
 		})
 	}
 }
@@ -93,7 +93,7 @@ func FlatMap[K, V, K2, V2 any, P ~struct {
 				}
 				p := pair[K2, V2](pairs[j])
 				out.Key, out.Value = p.Key, p.Value
-				if err := next(out); err != nil {
+				if err := next.send(out); err != nil {
 					return err
 				}
 			}
@@ -120,7 +120,7 @@ func FlatMapValues[K, V, V2 any](spec Input[K, V], f func(*Record[K, V]) ([]V2, 
 					continue
 				}
 				out.Value = values[j]
-				if err := next(out); err != nil {
+				if err := next.send(out); err != nil {
 					return err
 				}
 			}
@@ -134,9 +134,9 @@ func FlatMapValues[K, V, V2 any](spec Input[K, V], f func(*Record[K, V]) ([]V2, 
 func Split[K, V any](spec Input[K, V], predicates []func(V) bool) Compile {
 	return func(i *Instance, n *graph.Node) any {
 		in := spec.at(i, n)
-		var branches []sink[K, V]
+		var branches []*outlet[K, V]
 		for _, reader := range i.graph.Readers(n.ID) {
-			branches = append(branches, i.inputs[reader].(sink[K, V]))
+			branches = append(branches, side[K, V](i, reader))
 		}
 		return sink[K, V](func(r *Record[K, V]) error {
 			if r.nullValue {
@@ -146,7 +146,7 @@ func Split[K, V any](spec Input[K, V], predicates []func(V) bool) Compile {
 			if chosen < 0 {
 				chosen = len(predicates)
 			}
-			return branches[chosen](r)
+			return branches[chosen].send(r)
 		})
 	}
 }
@@ -162,7 +162,7 @@ func GroupByKey[K, V any](spec Input[K, V]) Compile {
 			case in.noValue(r):
 				return in.drop(plan.DropNullValue)
 			}
-			return next(r)
+			return next.send(r)
 		})
 	}
 }
@@ -183,7 +183,7 @@ func GroupBy[K, V, K2 any](spec Input[K, V], f func(*Record[K, V]) (K2, error)) 
 				return in.drop(plan.DropNullKey)
 			}
 			*out = Record[K2, V]{Key: key, Value: r.Value, Timestamp: r.Timestamp, Headers: r.Headers}
-			return next(out)
+			return next.send(out)
 		})
 	}
 }
@@ -198,7 +198,7 @@ func Into[K, V, U any](newUpdate func(current **Record[K, V]) U) Compile {
 		return sink[K, V](func(r *Record[K, V]) error {
 			*current = r
 			*out = Record[K, U]{Key: r.Key, Value: update, Timestamp: r.Timestamp, Headers: r.Headers}
-			return next(out)
+			return next.send(out)
 		})
 	}
 }

@@ -53,7 +53,7 @@ type streamJoiner[K, A, B, R any] struct {
 	overflow map[fullKey]int64
 	// due has the records that are emitted without a partner if they do not find one.
 	due  minHeap[dueRecord]
-	next sink[K, R]
+	next *outlet[K, R]
 	out  Record[K, R]
 	raw  []byte
 }
@@ -118,7 +118,7 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 		return s.drop(plan.DropNullKey)
 	case s.noKey(r):
 		j.out = Record[K, R]{nullKey: r.nullKey, Key: r.Key, Value: s.only(r.Value), Timestamp: r.Timestamp, Headers: r.Headers}
-		return j.next(&j.out)
+		return j.next.send(&j.out)
 	case s.deadline(r.Timestamp, j.spec.Grace) < j.clock.time:
 		return s.drop(plan.DropLate)
 	}
@@ -201,7 +201,7 @@ func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide
 			}
 			joined = true
 			j.out = Record[K, R]{Key: r.Key, Value: s.both(r.Value, partner.value), Timestamp: max(r.Timestamp, partner.timestamp), Headers: r.Headers}
-			if err := j.next(&j.out); err != nil {
+			if err := j.next.send(&j.out); err != nil {
 				return false, err
 			}
 		}
@@ -288,7 +288,7 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 			continue
 		}
 		j.out = Record[K, R]{Key: e.key, Value: s.only(r.value), Timestamp: r.timestamp}
-		if err := j.next(&j.out); err != nil {
+		if err := j.next.send(&j.out); err != nil {
 			return err
 		}
 		e.value.size -= r.size()

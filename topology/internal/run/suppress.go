@@ -83,7 +83,7 @@ type suppressor[K, V any] struct {
 	store   state.Store
 	clock   eventClock
 	nothing Record[K, V]
-	next    sink[K, V]
+	next    *outlet[K, V]
 	out     Record[K, V]
 	// held has the updates by key. due has them by time, and also those that are gone.
 	held map[string]*heldUpdate[K]
@@ -254,7 +254,7 @@ func (s *suppressor[K, V]) emitNext() error {
 		s.out = Record[K, V]{Value: value}
 	}
 	s.out.Key, s.out.Timestamp = h.key, h.timestamp
-	return s.next(&s.out)
+	return s.next.send(&s.out)
 }
 
 // settle deletes the rows of updates that were emitted before the last commit.

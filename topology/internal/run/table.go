@@ -26,7 +26,7 @@ type table[R, K, A any] struct {
 }
 
 // newTable returns the table of a node, which passes its updates to next.
-func newTable[R, K, A any](i *Instance, n *graph.Node, key Serde[K], value Serde[A], resultKey func(K, Window) R, next sink[R, A]) *table[R, K, A] {
+func newTable[R, K, A any](i *Instance, n *graph.Node, key Serde[K], value Serde[A], resultKey func(K, Window) R, next *outlet[R, A]) *table[R, K, A] {
 	t := makeTable(i, n, key, value, resultKey, next)
 	if n.TTL.MS > 0 {
 		t.expiry = &expiry[R, K, A]{table: t, ttl: n.TTL, rows: map[string]*agedKey{}}
@@ -38,7 +38,7 @@ func newTable[R, K, A any](i *Instance, n *graph.Node, key Serde[K], value Serde
 }
 
 // makeTable is [newTable] for a table that is part of another operator.
-func makeTable[R, K, A any](i *Instance, n *graph.Node, key Serde[K], value Serde[A], resultKey func(K, Window) R, next sink[R, A]) *table[R, K, A] {
+func makeTable[R, K, A any](i *Instance, n *graph.Node, key Serde[K], value Serde[A], resultKey func(K, Window) R, next *outlet[R, A]) *table[R, K, A] {
 	return &table[R, K, A]{
 		cache: newCache[K](i, n, value, false), emitter: newEmitter(next, resultKey), key: key, page: newPage[K, A](0, false),
 	}
@@ -46,7 +46,7 @@ func makeTable[R, K, A any](i *Instance, n *graph.Node, key Serde[K], value Serd
 
 // newStore returns a table whose updates nobody reads.
 func newStore[K, A any](i *Instance, n *graph.Node, key Serde[K], value Serde[A]) *table[K, K, A] {
-	return newTable(i, n, key, value, sameKey, func(*Record[K, A]) error { return nil })
+	return newTable(i, n, key, value, sameKey, nowhere[K, A]())
 }
 
 // entry returns the entry of a key, or a [recordError] if the key does not encode.

@@ -140,7 +140,7 @@ func (spec TableGrouping[K, V, K2, V2]) Compile(i *Instance, n *graph.Node) any 
 	nullKey, nullValue := nullCheck[K2](), nullCheck[V2]()
 	emit := func(key K2, c Change[V2], r *Record[K, V]) error {
 		*out = Record[K2, Change[V2]]{Key: key, Value: c, Timestamp: r.Timestamp}
-		return next(out)
+		return next.send(out)
 	}
 	return sink[K, V](func(r *Record[K, V]) error {
 		e, err := rows.entry(r.Key)

@@ -53,7 +53,7 @@ func joinTable[K, V, T, R any](spec Input[K, V], left bool, f func(V, T, bool) R
 				return nil
 			}
 			*out = Record[K, R]{Key: r.Key, nullKey: r.nullKey, Value: f(r.Value, value, found), Timestamp: r.Timestamp, Headers: r.Headers}
-			return next(out)
+			return next.send(out)
 		})
 	}
 }
@@ -102,7 +102,7 @@ func JoinGlobal[K, V, G, T, R any](spec Input[K, V], topic string, keys Serde[G]
 
 // updates emits the updates of a table without a store.
 type updates[K, V any] struct {
-	next      sink[K, V]
+	next      *outlet[K, V]
 	out, null Record[K, V]
 }
 
@@ -122,7 +122,7 @@ func (u *updates[K, V]) emit(key K, timestamp int64, result V, found, removed bo
 		return nil
 	}
 	u.out.Key, u.out.Timestamp = key, timestamp
-	return u.next(&u.out)
+	return u.next.send(&u.out)
 }
 
 // TableJoin describes a join of the tables of two nodes by key.

@@ -84,7 +84,7 @@ func (e Ends[K, V]) read(i *Instance, n *graph.Node, source int) func([]plan.Rec
 					r.Time().Format(time.RFC3339), e.Ahead.Limit), nil)
 			default:
 				i.ctx.Advance(source, r.Timestamp)
-				err = next(r)
+				err = next.send(r)
 			}
 			if err != nil {
 				return j, err

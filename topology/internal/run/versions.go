@@ -50,7 +50,7 @@ type versions[K, V any] struct {
 	row     []byte
 }
 
-func newVersions[K, V any](i *Instance, n *graph.Node, key Serde[K], value Serde[V], next sink[K, V]) *versions[K, V] {
+func newVersions[K, V any](i *Instance, n *graph.Node, key Serde[K], value Serde[V], next *outlet[K, V]) *versions[K, V] {
 	v := &versions[K, V]{table: makeTable(i, n, key, value, sameKey, next), history: n.Store.Retention.Milliseconds()}
 	v.load = v.loadLatest
 	v.clock = newEventClock(i, n.Name, v.store, statekey.VersionNote())

@@ -22,8 +22,8 @@ type waitingJoiner[K, V, T, R any] struct {
 	spec      *WaitingJoin[K, V, T, R]
 	ctx       plan.Context
 	table     lookup[K, T]
-	next      sink[K, R]
-	unmatched sink[K, V]
+	next      *outlet[K, R]
+	unmatched *outlet[K, V]
 	// updated has keys with waiting records whose row has changed. They are joined later, outside of the
 	// flush of the table.
 	updated []string
@@ -36,14 +36,14 @@ type waitingJoiner[K, V, T, R any] struct {
 func (spec *WaitingJoin[K, V, T, R]) Compile(i *Instance, n *graph.Node) any {
 	j := &waitingJoiner[K, V, T, R]{
 		backlog: newBacklog(i, n, spec.Input), spec: spec, ctx: i.ctx,
-		next: next[K, R](i, n), unmatched: i.inputs[spec.Unmatched].(sink[K, V]),
+		next: next[K, R](i, n), unmatched: side[K, V](i, spec.Unmatched),
 	}
 	if len(i.graph.Readers(spec.Unmatched)) == 0 {
-		j.unmatched = func(r *Record[K, V]) error {
+		j.unmatched = &outlet[K, V]{to: func(r *Record[K, V]) error {
 			i.ctx.Dropped(n.Name, plan.DropUnmatched,
 				fmt.Errorf("key %s found no row within %v: to keep such records, read the second stream of the join", keyText(r.Key), spec.Wait))
 			return nil
-		}
+		}}
 	}
 	i.stateful = append(i.stateful, j)
 	return ports{sink[K, V](j.process), sink[K, T](j.update)}
@@ -78,7 +78,7 @@ func (j *waitingJoiner[K, V, T, R]) process(r *Record[K, V]) error {
 	case j.in.noValue(r):
 		return j.in.drop(plan.DropNullValue)
 	case j.in.noKey(r):
-		return j.unmatched(r)
+		return j.unmatched.send(r)
 	}
 	w := j.first(r.Key)
 	if w != nil {
@@ -106,7 +106,7 @@ func (j *waitingJoiner[K, V, T, R]) join(r *Record[K, V]) (done bool, err error)
 		return false, nil
 	}
 	j.out = Record[K, R]{Key: r.Key, Value: j.spec.F(r.Value, row), Timestamp: r.Timestamp, Headers: r.Headers}
-	return true, j.next(&j.out)
+	return true, j.next.send(&j.out)
 }
 
 // joinWaiting is join for a record that has waited. It needs a guard of its own, see [guarded].
@@ -129,7 +129,7 @@ func (j *waitingJoiner[K, V, T, R]) release(first *waiter) error {
 		}
 		done, err := j.joinWaiting(&j.waiting)
 		if !done && j.expired(w) {
-			done, err = true, j.unmatched(&j.waiting)
+			done, err = true, j.unmatched.send(&j.waiting)
 		}
 		if !done || err != nil {
 			return err

@@ -1,0 +1,44 @@
+package plan
+
+import "time"
+
+// Observable is a [Processor] that tells what its operators do. Only the goroutine of the task uses it, between the other
+// methods of the Processor.
+type Observable interface {
+	// Observe makes each operator examine its next few records. All other records are only counted.
+	Observe(Observation)
+	// Operators calls f with the figures of each operator since the last call.
+	Operators(f func(OperatorFigures))
+}
+
+// Observation says how operators examine records.
+type Observation struct {
+	// Elapsed reads a monotonic clock.
+	Elapsed func() time.Duration
+	// Sampled has the names of the operators that copy some of their results.
+	Sampled []string
+}
+
+// OperatorFigures is what an operator has done in one task during some time.
+type OperatorFigures struct {
+	Operator string
+	// In and Out are exact numbers of records. A repartition has In where it is written, and Out where it is read.
+	In, Out uint64
+	// Spent is the time for the Timed records that were examined, without the time of the operators behind this one.
+	Timed int
+	Spent time.Duration
+	// Keys has the key of each examined record if the operator works by key.
+	Keys []string
+	// Samples are results, see Observation.Sampled.
+	Samples []Sample
+}
+
+// Sample is a record as [Text].
+type Sample struct {
+	// Key and Value are nil for null.
+	Key   *string `json:"key"`
+	Value *string `json:"value"`
+	// Timestamp is the event time in milliseconds since the Unix epoch.
+	Timestamp int64 `json:"timestamp_ms"`
+	Partition int32 `json:"partition"`
+}

@@ -1,0 +1,109 @@
+package plan
+
+import (
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// longestText is the number of bytes after which [Text] cuts its result.
+const longestText = 2048
+
+// Text returns a key or value for people: strings as they are, binary data as "0x" and hex digits, and other types as JSON.
+// The result is valid UTF-8 and shares no memory with v. If it was cut, it ends with "…".
+func Text(v any) (text string) {
+	defer func() {
+		if recover() != nil { // looking at a record must not stop its task
+			text = fmt.Sprintf("(%T)", v)
+		}
+	}()
+	switch v := v.(type) {
+	case string:
+		return printable(v)
+	case []byte:
+		return printable(string(v[:min(len(v), longestText+1)]))
+	case float64, interface{ StartTime() time.Time }: // JSON has no NaN, and windows have a better form
+		return printable(fmt.Sprint(v))
+	}
+	var b strings.Builder
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false)
+	if e.Encode(v) != nil {
+		return fmt.Sprintf("(%T)", v)
+	}
+	return printable(strings.TrimSuffix(b.String(), "\n"))
+}
+
+func printable(s string) string {
+	more := ""
+	if len(s) > longestText {
+		end := longestText
+		for end > longestText-utf8.UTFMax && !utf8.RuneStart(s[end]) {
+			end--
+		}
+		s, more = s[:end], "…"
+	}
+	if !utf8.ValidString(s) || strings.ContainsFunc(s, func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) }) {
+		return "0x" + hex.EncodeToString([]byte(s)) + more
+	}
+	return strings.Clone(s) + more
+}
+
+// RowFormat converts between the encoded keys and values of a store and [Text]. It is safe for concurrent use.
+type RowFormat struct {
+	// Key and Value show the bytes if they cannot decode them. Value is nil if the rows have a layout of the operator.
+	Key, Value func([]byte) string
+	// ParseKey is the inverse of Key. It takes strings literally, because many ids begin with "0x".
+	ParseKey func(string) ([]byte, error)
+}
+
+// NewRowFormat returns the format of rows with these serdes.
+func NewRowFormat[K, V any](key serde.Serde[K], value serde.Serde[V]) *RowFormat {
+	return &RowFormat{Key: decodedText(key), Value: decodedText(value), ParseKey: func(text string) ([]byte, error) {
+		var k K
+		switch to := any(&k).(type) {
+		case *string:
+			*to = text
+		case *[]byte:
+			*to = parseBytes(text)
+		default:
+			if err := json.Unmarshal([]byte(text), to); err != nil {
+				return nil, fmt.Errorf("invalid key %q: write a %T as JSON", text, k)
+			}
+		}
+		return key.Append([]byte{}, k)
+	}}
+}
+
+// RowFormat returns the format of a store.
+func (s *SubTopology) RowFormat(store string) *RowFormat {
+	if f := s.RowFormats[store]; f != nil {
+		return f
+	}
+	f := NewRowFormat(serde.Bytes, serde.Bytes)
+	f.Value = nil
+	return f
+}
+
+func decodedText[T any](s serde.Serde[T]) func([]byte) string {
+	return func(b []byte) string {
+		if v, err := s.Decode(b); err == nil {
+			return Text(v)
+		}
+		return Text(b)
+	}
+}
+
+// parseBytes is the inverse of printable.
+func parseBytes(text string) []byte {
+	if b, err := hex.DecodeString(strings.TrimPrefix(text, "0x")); err == nil && printable(string(b)) == text {
+		return b
+	}
+	return []byte(text)
+}

@@ -1,0 +1,167 @@
+package run
+
+import (
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
+)
+
+// outlet passes the results of an operator on to its readers, and counts them.
+//
+// To examine records, an observation replaces the function to. So other records pay for no check, only for the count.
+type outlet[K, V any] struct {
+	sent uint64
+	// to is direct or examining.
+	to, direct, examining sink[K, V]
+	// examined calls the readers and measures each of them.
+	examined sink[K, V]
+	i        *Instance
+	probe    *probe
+}
+
+// anyOutlet is an outlet of any types.
+type anyOutlet interface {
+	// take returns the number of records since the last call.
+	take() uint64
+	// intercept makes the outlet decide at the next record whether to examine it.
+	intercept()
+}
+
+// send must stay small enough to be inlined.
+func (o *outlet[K, V]) send(r *Record[K, V]) error {
+	o.sent++
+	return o.to(r)
+}
+
+func (o *outlet[K, V]) take() (sent uint64) {
+	sent, o.sent = o.sent, 0
+	return sent
+}
+
+func (o *outlet[K, V]) intercept() { o.to = o.examining }
+
+// examine examines a record if the observation wants more of this outlet, or if it results from an examined record.
+func (o *outlet[K, V]) examine(r *Record[K, V]) error {
+	p := o.probe
+	if p.left <= 0 && o.i.depth == 0 {
+		o.to = o.direct
+		return o.direct(r)
+	}
+	p.left--
+	if p.sampled && len(p.Samples) < samplesPerObservation {
+		begin := o.i.elapsed()
+		s := plan.Sample{Timestamp: r.Timestamp, Partition: o.i.ctx.Task().Partition}
+		if r.HasKey() {
+			s.Key = new(plan.Text(r.Key))
+		}
+		if r.HasValue() {
+			s.Value = new(plan.Text(r.Value))
+		}
+		p.Samples = append(p.Samples, s)
+		o.i.exclude(begin)
+	}
+	return o.examined(r)
+}
+
+// nowhere returns the outlet of results that no operator reads.
+func nowhere[K, V any]() *outlet[K, V] {
+	return &outlet[K, V]{to: func(*Record[K, V]) error { return nil }}
+}
+
+// next creates the outlet of a node.
+func next[K, V any](i *Instance, n *graph.Node) *outlet[K, V] {
+	var direct, examined []sink[K, V]
+	var ids []int
+	for _, id := range i.graph.Readers(n.ID) {
+		input, ours := i.inputs[id]
+		if !ours {
+			continue // another sub-topology reads the node, through a topic
+		}
+		for port, from := range i.graph.Nodes[id].Flows() {
+			if from != n.ID {
+				continue
+			}
+			reader := input
+			if byPort, several := input.(ports); several {
+				reader = byPort[port]
+			}
+			to := reader.(sink[K, V])
+			if i.ctx.Careful() {
+				to = guarded(i, id, to)
+			}
+			direct, examined, ids = append(direct, to), append(examined, measured(i, id, to)), append(ids, id)
+		}
+	}
+	o := &outlet[K, V]{i: i, probe: i.probes[n.ID], direct: fanOut(i, n, direct, ids), examined: fanOut(i, n, examined, ids)}
+	o.to, o.examining, o.probe.outlet = o.direct, o.examine, o
+	return o
+}
+
+// fanOut returns the sink that passes records on to all readers of a node.
+func fanOut[K, V any](i *Instance, n *graph.Node, readers []sink[K, V], ids []int) sink[K, V] {
+	switch len(readers) {
+	case 0:
+		return func(*Record[K, V]) error { return nil }
+	case 1:
+		return readers[0]
+	}
+	return func(r *Record[K, V]) error {
+		for j, reader := range readers {
+			if i.again != nil && i.again.leaves(n.ID, ids[j]) {
+				continue
+			}
+			if err := reader(r); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
+
+// measured returns a sink that notes the keys and the time of an operator.
+func measured[K, V any](i *Instance, node int, operator sink[K, V]) sink[K, V] {
+	p := i.probes[node]
+	if p.forwards {
+		operator = side[K, V](i, node).examine
+	}
+	return func(r *Record[K, V]) error {
+		if p.node.ByKey && len(p.Keys) < recordsPerObservation && r.HasKey() {
+			begin := i.elapsed()
+			p.Keys = append(p.Keys, plan.Text(r.Key))
+			i.exclude(begin)
+		}
+		p.Timed++
+		defer i.leave(p, i.enter())
+		return operator(r)
+	}
+}
+
+// Forward passes records on unchanged. It costs nothing, because its inputs call its readers.
+func Forward[K, V any]() Compile {
+	return func(i *Instance, n *graph.Node) any {
+		i.probes[n.ID].forwards = true
+		return next[K, V](i, n).direct
+	}
+}
+
+// side returns the outlet of a [Forward] node, for an operator that sends it other records than its results.
+func side[K, V any](i *Instance, node int) *outlet[K, V] {
+	return i.probes[node].outlet.(*outlet[K, V])
+}
+
+// lateSink returns the sink for late records of an aggregation.
+func lateSink[K, V any](i *Instance, n *graph.Node) sink[K, V] {
+	var readers []*outlet[K, V]
+	for _, id := range i.graph.Readers(n.ID) {
+		if _, fits := i.inputs[id].(sink[K, V]); fits && i.graph.Nodes[id].Kind == KindLate {
+			readers = append(readers, side[K, V](i, id))
+		}
+	}
+	return func(r *Record[K, V]) error {
+		for _, reader := range readers {
+			if err := reader.send(r); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
