@@ -11,6 +11,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/appstatus"
 	"github.com/leatlog/leat/internal/assign"
 	"github.com/leatlog/leat/internal/badgerstore"
 	"github.com/leatlog/leat/internal/client"
@@ -31,6 +32,7 @@ type App struct {
 	log     zerolog.Logger
 	status  status
 	metrics *metrics
+	flow    flow
 	ran     atomic.Bool
 
 	// Set by connect, before the workers and the group start.
@@ -106,6 +108,7 @@ func New(compiled *plan.Plan, cfg Config) (*App, error) {
 		fatal:  make(chan error, 1), owned: make(map[plan.TaskID]int), keys: make(map[string]*keyWatch), noted: make(map[string]*noted),
 		repartition: make(map[string]bool), tombstones: make(map[string]int64), failpoint: func(string) {},
 		formerTimeout: formerTimeout, watchInterval: watchInterval,
+		flow:    flow{operators: make(map[operatorID]*operatorFlow), sampled: make(map[string]*sampling)},
 		watched: watched{missing: make(map[string]int), globals: make(map[string]int)},
 	}, nil
 }
@@ -228,8 +231,12 @@ func (a *App) connect(ctx context.Context) (err error) {
 	}
 	a.standbys = newStandbys(a)
 	a.atEnd(a.standbys.close)
-	a.queries.Store(newQueries(a))
-	a.atEnd(func() { a.queries.Swap(nil).client.CloseIdleConnections() })
+	others, err := appstatus.NewClient(a.cfg.queryCredentials(), a.log)
+	if err != nil {
+		return err
+	}
+	a.queries.Store(newQueries(a, others))
+	a.atEnd(func() { a.queries.Swap(nil).client.Close() })
 	a.group = a.newGroup()
 	a.peers = newPeers(a)
 	a.atEnd(a.peers.close)

@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/twmb/franz-go/pkg/sasl"
 
+	"github.com/leatlog/leat/internal/appstatus"
 	"github.com/leatlog/leat/internal/assign"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/record"
@@ -76,14 +77,27 @@ type Config struct {
 	// Default: a free port at the IP address from which this process connects to the brokers.
 	LivenessListen string
 
-	// QueryListen is the address, HOST:PORT, at which this process answers queries of other processes
-	// of the app (see [Query]) and reports its [Health]. Port 0 chooses a free port. The endpoint is HTTP
-	// without encryption or authentication, so use a private network. Default: no endpoint, and other
-	// processes get an [ErrNotOwner] for the keys of this one.
+	// QueryListen is the address, HOST:PORT or "off", of the query port. There this process answers queries
+	// of other processes of the app (see [Query]), and reports its [Health] and what the console shows. It
+	// publishes the address in its group. Port 0 chooses a free port. With "off", other processes get an
+	// [ErrNotOwner] for the keys of this one.
+	//
+	// Default: with QueryToken or QueryKeyStore, a free port at the IP address from which this process connects
+	// to the brokers. Otherwise a free port at 127.0.0.1, which shows no records if TLS or SASL is set.
 	QueryListen string
 	// QueryAdvertise is the address, HOST:PORT, at which other processes reach QueryListen. It is
 	// required if QueryListen is all interfaces. Default: the address of QueryListen.
 	QueryAdvertise string
+	// QueryToken is a random secret of at least 16 bytes that callers of the query port must know. All
+	// processes need the same one. They sign their requests with it and never send it. Default: none.
+	QueryToken string
+	// QueryKeyStore is a PEM file with the private key and the certificate of this process, for the host of its
+	// query port. It turns on TLS. Without a QueryToken, callers need a client certificate. Changes of
+	// the file apply to new connections. Default: no encryption.
+	QueryKeyStore string
+	// QueryTrustStore is a PEM file with the authorities of the certificates of other processes and of
+	// callers. It is required with QueryKeyStore.
+	QueryTrustStore string
 
 	// StateDir is the directory of the stores. Only one process can use it at a time. A process that
 	// restarts with it after a crash does not wait for SessionTimeout. Default: stores are in memory, and
@@ -304,13 +318,22 @@ func notInTopicName(r rune) bool {
 	return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '_' || r == '-')
 }
 
-// checkQueries checks the addresses of the query endpoint.
+// checkQueries checks the settings of the query port.
 func (c *Config) checkQueries(wrong *mistakes) {
+	if n := len(c.QueryToken); n > 0 && n < appstatus.MinTokenLength {
+		wrong.add("QueryToken is too short: use at least %d random bytes, for example from `openssl rand -hex 16`", appstatus.MinTokenLength)
+	}
+	if (c.QueryKeyStore == "") != (c.QueryTrustStore == "") {
+		wrong.add("QueryKeyStore is %q and QueryTrustStore is %q: set both", c.QueryKeyStore, c.QueryTrustStore)
+	}
+	if c.QueryListen == queryOff && c.QueryAdvertise == "" {
+		return
+	}
 	for _, a := range []struct{ name, address string }{{"QueryListen", c.QueryListen}, {"QueryAdvertise", c.QueryAdvertise}} {
 		if a.address == "" {
 			continue
 		}
-		if _, _, err := net.SplitHostPort(a.address); err != nil || len(a.address) > assign.MaxAddress {
+		if _, _, err := net.SplitHostPort(a.address); err != nil || len(c.published(a.address)) > assign.MaxAddress {
 			wrong.add("%s is %q: use HOST:PORT", a.name, a.address)
 		}
 	}

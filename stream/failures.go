@@ -251,6 +251,8 @@ func (r *running) rewind() error {
 	w.take()
 	r.logged = false
 	r.discardCalls()
+	r.observe()
+	clear(r.counted.caches) // the new operators count from zero
 	if err := r.task.Rewind(w.outputs(r), w.isCareful(r.id)); err != nil {
 		return err
 	}

@@ -209,7 +209,7 @@ func (a *App) existing(ctx context.Context, old *plan.Manifest, differences []pl
 		if !doubtful[t.Name] {
 			continue
 		}
-		switch err := a.createTopic(ctx, t); {
+		switch err := plantopic.Create(ctx, a.client, t); {
 		case errors.Is(err, client.ErrTopicExists):
 			there[t.Name] = true
 		case err != nil:

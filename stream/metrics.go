@@ -10,6 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 )
 
+const metricPrefix = "leat_stream_"
+
 // metrics contains the Prometheus metrics of an App.
 type metrics struct {
 	registry    *prometheus.Registry // contains all metrics
@@ -19,6 +21,9 @@ type metrics struct {
 	lost        *prometheus.CounterVec
 	lag         *prometheus.GaugeVec
 	streamTime  *prometheus.GaugeVec
+	watermark   *prometheus.GaugeVec
+	calls       *prometheus.GaugeVec
+	denied      prometheus.Counter
 	restoreLeft *prometheus.GaugeVec
 	behind      *prometheus.GaugeVec
 	busy        *prometheus.CounterVec
@@ -53,7 +58,7 @@ const sizesInterval = 5 * time.Second
 
 func newMetrics(r prometheus.Registerer, app string) (*metrics, error) {
 	registry := prometheus.NewRegistry()
-	f := promauto.With(prometheus.WrapRegistererWith(prometheus.Labels{"app": app}, prometheus.WrapRegistererWithPrefix("leat_stream_", registry)))
+	f := promauto.With(prometheus.WrapRegistererWith(prometheus.Labels{"app": app}, prometheus.WrapRegistererWithPrefix(metricPrefix, registry)))
 	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
 		return f.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels)
 	}
@@ -68,6 +73,9 @@ func newMetrics(r prometheus.Registerer, app string) (*metrics, error) {
 		lost:        counter("lost_records_total", "Number of offsets that were not processed, because the cluster lost the records or they cannot be read.", "topic", "partition"),
 		lag:         gauge("lag_records", "Number of offsets between the last commit and the end of a source partition.", "topic", "partition"),
 		streamTime:  gauge("stream_time_seconds", "Event time of a task in seconds since the epoch.", "task"),
+		watermark:   gauge("watermark_seconds", "Highest event time that a task has read from a topic, in seconds since the epoch.", "task", "topic"),
+		calls:       gauge("pending_calls", "Number of calls of asynchronous operators that run or wait for their next attempt.", "task"),
+		denied:      counter("query_denied_total", "Number of requests without the token and of failed TLS handshakes at the query port.").WithLabelValues(),
 		restoreLeft: gauge("restore_left_records", "Number of changelog offsets that a store still has to restore.", "task", "store"),
 		behind:      gauge("behind_seconds", "Age of the oldest input that a task may not have committed, which is the latency of the task and the staleness of queries.", "task"),
 		busy:        counter("busy_seconds_total", "Time that a worker spent on a task, without commits.", "task"),
@@ -117,6 +125,12 @@ func (w *worker) updateMetrics() {
 		if asOf := r.fresh.asOf(); !asOf.IsZero() {
 			m.behind.WithLabelValues(name).Set(time.Since(asOf).Seconds())
 		}
+		m.calls.WithLabelValues(name).Set(float64(r.task.PendingCalls()))
+		for i := range r.sources {
+			if t := r.task.Watermark(i); t >= 0 {
+				m.watermark.WithLabelValues(name, r.sources[i].partition.Topic).Set(float64(t) / 1000)
+			}
+		}
 		if t := r.task.StreamTime(); t >= 0 {
 			m.streamTime.WithLabelValues(name).Set(float64(t) / 1000)
 		}
@@ -147,7 +161,7 @@ func (r *running) updateStoreMetrics(name string) {
 
 // forget removes the metrics of a task that has left.
 func (m *metrics) forget(id plan.TaskID) {
-	for _, gauge := range []*prometheus.GaugeVec{m.streamTime, m.behind, m.cacheBytes, m.storeBytes, m.restoreLeft} {
+	for _, gauge := range []*prometheus.GaugeVec{m.streamTime, m.watermark, m.calls, m.behind, m.cacheBytes, m.storeBytes, m.restoreLeft} {
 		gauge.DeletePartialMatch(prometheus.Labels{"task": id.String()})
 	}
 }

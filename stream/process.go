@@ -23,6 +23,12 @@ func (a *App) identify(context.Context) error {
 	return err
 }
 
+func (a *App) currentProcess() string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.process
+}
+
 // processID returns the id of this process within the app. The transactional ids of the workers begin with it, so that a process
 // which restarts with the same id can abort its own open transactions at once. The id is the InstanceID, or the one in the state
 // directory, or random.

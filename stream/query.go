@@ -42,7 +42,7 @@ type NotOwnerError struct {
 // Error implements error.
 func (e *NotOwnerError) Error() string {
 	if e.Address == "" {
-		return fmt.Sprintf("%v: task %s moves, or its owner has no Config.QueryListen", ErrNotOwner, e.Task)
+		return fmt.Sprintf("%v: task %s moves, or its owner has no query port", ErrNotOwner, e.Task)
 	}
 	return fmt.Sprintf("%v: task %s runs at %s", ErrNotOwner, e.Task, e.Address)
 }

@@ -7,10 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/leatlog/leat/internal/appstatus"
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/statekey"
@@ -50,6 +51,8 @@ type pageRequest struct {
 type row struct {
 	Key   []byte `json:"key"`
 	Value []byte `json:"value"`
+	// partition is set by nextRow.
+	partition int32
 }
 
 // page is a part of the requested rows, in order.
@@ -67,7 +70,9 @@ type page struct {
 type queries struct {
 	app    *App
 	counts []int32 // number of tasks of each sub-topology
-	client *http.Client
+	client *appstatus.Client
+	// lookedUp is the time of the last lookUpOwner in seconds since the epoch.
+	lookedUp atomic.Int64
 
 	mu       sync.RWMutex
 	tasks    map[plan.TaskID]*queryable // running tasks
@@ -84,9 +89,9 @@ type queryable struct {
 	fresh   *freshness
 }
 
-func newQueries(a *App) *queries {
+func newQueries(a *App, c *appstatus.Client) *queries {
 	q := &queries{
-		app: a, client: newQueryClient(),
+		app: a, client: c,
 		tasks: make(map[plan.TaskID]*queryable), restores: make(map[plan.TaskID]map[string]RestoreHealth),
 		failures: make(map[plan.TaskID]*FailureHealth),
 	}
@@ -321,6 +326,7 @@ func nextRow(ctx context.Context, readers []*pageReader, reverse bool) (best row
 		return row{}, false, nil
 	}
 	from.page.Rows = from.page.Rows[1:]
+	best.partition = from.request.Task.Partition
 	return best, true, nil
 }
 
@@ -338,7 +344,7 @@ func (q *queries) page(ctx context.Context, req pageRequest) (page, error) {
 		return p, err
 	}
 	req.App = q.app.cfg.AppID
-	return q.remote(ctx, elsewhere.Address, req)
+	return q.follow(ctx, elsewhere.Address, req)
 }
 
 // freshness tracks how much of its input a task has committed. It is safe for concurrent use.

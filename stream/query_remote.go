@@ -1,22 +1,22 @@
 package stream
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
+	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/appstatus"
 	"github.com/leatlog/leat/internal/assign"
 	"github.com/leatlog/leat/internal/plan"
 )
 
 const (
-	// queryTimeout limits a query of another process.
-	queryTimeout = 10 * time.Second
 	// maxRedirects limits how often a query follows a task that has moved.
 	maxRedirects = 3
 	// maxAnswerBytes limits a response. The last row of a page can exceed pageBytes.
@@ -26,28 +26,12 @@ const (
 // ErrUnreachable means that the owner of the task did not answer. It may have ended a moment ago. Repeat the query.
 var ErrUnreachable = errors.New("stream: the owner of the task did not answer")
 
-// errMoving ends a query after maxRedirects.
-var errMoving = errors.New("the task is moving")
-
-func newQueryClient() *http.Client {
-	return &http.Client{
-		Timeout:   queryTimeout,
-		Transport: &http.Transport{MaxIdleConnsPerHost: 16, IdleConnTimeout: 30 * time.Second, DisableCompression: true},
-		CheckRedirect: func(_ *http.Request, via []*http.Request) error {
-			if len(via) > maxRedirects {
-				return errMoving
-			}
-			return nil
-		},
-	}
-}
-
 // setOwners sets the query addresses of the tasks.
 func (q *queries) setOwners(owners []assign.Owner) {
 	addresses := make(map[plan.TaskID]string)
 	for _, o := range owners {
 		for _, id := range o.Tasks {
-			addresses[id] = o.Address
+			addresses[id] = strings.TrimPrefix(o.Address, appstatus.TLSPrefix)
 		}
 	}
 	q.mu.Lock()
@@ -65,26 +49,63 @@ func (q *queries) ownerElsewhere(id plan.TaskID) string {
 	return "" // it has left this process, and the new owner is not known yet
 }
 
+// follow sends a request to the owner of its task, beginning with the process at address.
+func (q *queries) follow(ctx context.Context, address string, req pageRequest) (page, error) {
+	for range maxRedirects + 1 {
+		p, err := q.remote(ctx, address, req)
+		next := ""
+		if moved, ok := errors.AsType[*NotOwnerError](err); ok {
+			next = moved.Address
+		} else if errors.Is(err, ErrUnreachable) && q.app.cfg.InstanceID != "" {
+			next = q.lookUpOwner(ctx, req.Task, address)
+		}
+		if next == "" || next == address {
+			return p, err
+		}
+		address = next
+	}
+	return page{}, &NotOwnerError{Task: req.Task}
+}
+
+// lookUpOwner asks the group for the address of a task's owner, which does not answer at the former one. A static member restarts
+// without a new assignment, but can have another port then. It returns "" if it has asked within the last second.
+func (q *queries) lookUpOwner(ctx context.Context, id plan.TaskID, former string) string {
+	if now := time.Now().Unix(); q.lookedUp.Swap(now) == now {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	group, err := q.app.client.DescribeGroup(ctx, q.app.cfg.AppID)
+	if err != nil {
+		return "" // the query fails with its own error
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, m := range group.Members {
+		p := appstatus.ProcessOf(group.Group, m)
+		for task, address := range q.owners {
+			if address == former && slices.Contains(p.Tasks, task.String()) {
+				q.owners[task] = strings.TrimPrefix(p.Address, appstatus.TLSPrefix)
+			}
+		}
+	}
+	return q.owners[id]
+}
+
 // remote sends a request to another process.
 func (q *queries) remote(ctx context.Context, address string, req pageRequest) (p page, err error) {
 	body, err := json.Marshal(req)
 	if err != nil {
 		return p, fmt.Errorf("stream: query: %w", err)
 	}
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+address+rowsPath, bytes.NewReader(body))
-	if err != nil {
-		return p, fmt.Errorf("%w: at %q: %w", ErrUnreachable, address, err)
-	}
-	r.Header.Set("Content-Type", "application/json")
-	resp, err := q.client.Do(r)
+	// The own configuration decides about TLS, so that a member of the group cannot turn it off.
+	resp, err := q.client.Do(ctx, http.MethodPost, q.app.cfg.published(address), rowsPath, body)
 	switch {
 	case ctx.Err() != nil:
 		if err == nil {
 			_ = resp.Body.Close()
 		}
 		return p, ctx.Err()
-	case errors.Is(err, errMoving):
-		return p, &NotOwnerError{Task: req.Task}
 	case err != nil:
 		return p, fmt.Errorf("%w: task %s: %w", ErrUnreachable, req.Task, err)
 	}
@@ -92,6 +113,9 @@ func (q *queries) remote(ctx context.Context, address string, req pageRequest) (
 	answer, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes))
 	if err != nil {
 		return p, fmt.Errorf("%w: task %s: %w", ErrUnreachable, req.Task, err)
+	}
+	if to, err := resp.Location(); err == nil && resp.StatusCode == http.StatusTemporaryRedirect {
+		return p, &NotOwnerError{Task: req.Task, Address: to.Host}
 	}
 	if resp.StatusCode != http.StatusOK {
 		return p, refusal(req.Task, address, resp.Status, answer)
@@ -104,7 +128,7 @@ func (q *queries) remote(ctx context.Context, address string, req pageRequest) (
 
 // refusal returns the error in a response.
 func refusal(task plan.TaskID, address, status string, answer []byte) error {
-	var said queryError
+	var said appstatus.Error
 	if err := json.Unmarshal(answer, &said); err != nil {
 		return fmt.Errorf("%w: task %s: %s at %s: check that a process of this app uses the address", ErrUnreachable, task, status, address)
 	}

@@ -6,9 +6,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
+	"log"
 	"net/http"
 	"time"
+
+	"github.com/leatlog/leat/internal/appstatus"
 )
 
 const (
@@ -18,23 +20,14 @@ const (
 	stopQueries = time.Second
 )
 
-// The paths of the query endpoint.
-const (
-	rowsPath   = "/rows"
-	healthPath = "/health"
-)
+// rowsPath is the path for queries of other processes. Package appstatus has the other paths.
+const rowsPath = "/rows"
 
 // queryServer answers queries of other processes and reports the health of this one.
 type queryServer struct {
 	app    *App
 	http   http.Server
 	served chan struct{} // closed when the server has ended
-}
-
-// queryError is the body of an error response. Reason is one of queryReasons.
-type queryError struct {
-	Reason  string `json:"reason"`
-	Message string `json:"message"`
 }
 
 // queryReasons contains the errors that a response can name.
@@ -47,24 +40,29 @@ var queryReasons = []struct {
 	{"no-store", ErrNoStore, http.StatusNotFound},
 	{"not-owner", ErrNotOwner, http.StatusMisdirectedRequest},
 	{"restoring", ErrRestoring, http.StatusServiceUnavailable},
+	{"unreachable", ErrUnreachable, http.StatusBadGateway},
+	{"invalid", errParameter, http.StatusBadRequest},
 	{"stale", ErrStale, http.StatusServiceUnavailable},
 }
 
-// listenForQueries starts the query endpoint if it is configured.
+// listenForQueries starts the query port unless it is off.
 func (a *App) listenForQueries(context.Context) error {
-	if a.cfg.QueryListen == "" {
-		return nil
-	}
-	listener, err := net.Listen("tcp", a.cfg.QueryListen)
-	if err != nil {
-		return fmt.Errorf("Config.QueryListen: %w", err)
+	listener, err := a.openQueryPort()
+	if listener == nil {
+		return err
 	}
 	a.queryAddress = cmp.Or(a.cfg.QueryAdvertise, listener.Addr().String())
 	s := &queryServer{app: a, served: make(chan struct{})}
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+rowsPath, s.rows)
-	mux.HandleFunc("GET "+healthPath, s.health)
-	s.http = http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10}
+	mux.HandleFunc("GET "+appstatus.HealthPath, s.health)
+	mux.HandleFunc("GET "+appstatus.StatusPath, s.status)
+	mux.HandleFunc("GET "+appstatus.SamplesPath, s.samples)
+	mux.HandleFunc("GET "+appstatus.StorePath, s.store)
+	s.http = http.Server{
+		Handler: s.guard(mux), ErrorLog: log.New(s, "", 0), MaxHeaderBytes: 16 << 10,
+		ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute, IdleTimeout: time.Minute,
+	}
 	go func() {
 		defer close(s.served)
 		if err := s.http.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
@@ -77,7 +75,7 @@ func (a *App) listenForQueries(context.Context) error {
 }
 
 // QueryAddress returns the address, HOST:PORT, of the query endpoint. It is "" if the App does not run or has no
-// Config.QueryListen.
+// such endpoint, see Config.QueryListen.
 func (a *App) QueryAddress() string {
 	if a.queries.Load() == nil {
 		return ""
@@ -98,7 +96,7 @@ func (s *queryServer) close() {
 // rows answers a pageRequest with a page or with a redirect to the owner of the task.
 func (s *queryServer) rows(w http.ResponseWriter, r *http.Request) {
 	var req pageRequest
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxQueryBytes)).Decode(&req); err != nil {
+	if err := json.NewDecoder(r.Body).Decode(&req); err != nil {
 		http.Error(w, fmt.Sprintf("invalid query: %v", err), http.StatusBadRequest)
 		return
 	}
@@ -114,22 +112,36 @@ func (s *queryServer) rows(w http.ResponseWriter, r *http.Request) {
 	case err == nil:
 		s.answer(w, http.StatusOK, p)
 	case errors.As(err, &elsewhere) && elsewhere.Address != "":
-		http.Redirect(w, r, "http://"+elsewhere.Address+rowsPath, http.StatusTemporaryRedirect)
+		http.Redirect(w, r, "//"+elsewhere.Address+rowsPath, http.StatusTemporaryRedirect) // with the same scheme
 	default:
-		for _, known := range queryReasons {
-			if errors.Is(err, known.err) {
-				s.answer(w, known.status, queryError{known.reason, err.Error()})
-				return
-			}
-		}
-		s.app.log.Warn().Err(err).Msg("a query has failed")
-		s.answer(w, http.StatusInternalServerError, queryError{Message: err.Error()})
+		s.fail(w, err)
 	}
+}
+
+// fail answers with an error.
+func (s *queryServer) fail(w http.ResponseWriter, err error) {
+	for _, known := range queryReasons {
+		if errors.Is(err, known.err) {
+			s.refuse(w, known.status, known.reason, err.Error())
+			return
+		}
+	}
+	if !errors.Is(err, context.Canceled) {
+		s.app.log.Warn().Err(err).Msg("a query has failed")
+	}
+	s.refuse(w, http.StatusInternalServerError, "", err.Error())
+}
+
+func (s *queryServer) refuse(w http.ResponseWriter, status int, reason, message string) {
+	s.answer(w, status, appstatus.Error{Reason: reason, Message: message})
 }
 
 // health answers with the Health of the App. The status is 503 if the App has stopped or is stopping.
 func (s *queryServer) health(w http.ResponseWriter, _ *http.Request) {
 	h := s.app.Health()
+	if s.app.cfg.withholdsRecords() {
+		h.withhold()
+	}
 	status := http.StatusOK
 	if h.State >= Stopping {
 		status = http.StatusServiceUnavailable
@@ -139,6 +151,8 @@ func (s *queryServer) health(w http.ResponseWriter, _ *http.Request) {
 
 func (s *queryServer) answer(w http.ResponseWriter, status int, body any) {
 	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.Header().Set(appstatus.PortHeader, "1")
 	w.WriteHeader(status)
 	if err := json.NewEncoder(w).Encode(body); err != nil {
 		s.app.log.Debug().Err(err).Msg("answering a query failed")

@@ -208,7 +208,7 @@ func TestQueriesBesideProcessing(t *testing.T) {
 	c := newCluster(t)
 	in := c.topic("lines", 2)
 	q := newQueried(t, in)
-	app := c.start(q.plan, func(cfg *stream.Config) { cfg.StateDir = t.TempDir() })
+	app := c.start(q.plan, func(cfg *stream.Config) { cfg.StateDir, cfg.QueryListen = t.TempDir(), "off" })
 	counts := must(stream.Query(app.App, q.counts))(t)
 	app.reach(stream.Running)
 	ctx := t.Context()
@@ -242,7 +242,7 @@ func TestQueriesBesideProcessing(t *testing.T) {
 	for range 5 {
 		c.produce(in, lines("wN", 500)...)
 	}
-	second := c.start(q.plan, nil)
+	second := c.start(q.plan, func(cfg *stream.Config) { cfg.QueryListen = "off" })
 	second.reach(stream.Running)
 	c.produce(in, lines("wN", 500)...)
 	other := must(stream.Query(second.App, q.counts))(t)

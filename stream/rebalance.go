@@ -53,7 +53,7 @@ func (a *App) newGroup() *client.Group {
 // userData returns what this process tells the leader of the group.
 func (a *App) userData() []byte {
 	a.status.setAssigned(false)
-	m := assign.Member{Capacity: a.cfg.Workers, Address: a.queryAddress, Liveness: a.endpoint()}
+	m := assign.Member{Capacity: a.cfg.Workers, Address: a.cfg.published(a.queryAddress), Liveness: a.endpoint()}
 	a.mu.Lock()
 	m.Process = a.process
 	m.Asked = a.asked

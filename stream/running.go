@@ -280,6 +280,7 @@ func (r *running) close(committed bool) {
 	a := r.worker.app
 	a.queries.Load().remove(r.id)
 	r.discardCalls()
+	r.observe()
 	if r.phase == phaseOpening {
 		r.cancel()
 		<-r.opened

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/assign"
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plantopic"
 )
 
 // purgeInterval is the time between two deletions of records that the app no longer needs.
@@ -38,7 +39,7 @@ func (a *App) prepareTopics(ctx context.Context) error {
 
 // planTopic describes the topic that contains the plan of the app.
 func (a *App) planTopic() client.NewTopic {
-	return client.NewTopic{Name: plan.ManifestTopicName(a.cfg.AppID), Partitions: 1, Replication: a.cfg.ReplicationFactor, Config: topicConfig("compact")}
+	return plantopic.Describe(a.cfg.AppID, a.cfg.ReplicationFactor)
 }
 
 // layOut combines the plan with the topics of the cluster. ran reports whether the cluster has a plan of the app.
@@ -90,7 +91,7 @@ func (a *App) internalTopics() []client.NewTopic {
 		if name := t.FullName(a.cfg.AppID); t.Internal {
 			// Records are never deleted by age, because a late reader needs all of them. See purge.
 			a.repartition[name] = true
-			add(name, a.layout.Load().Partitions[name], topicConfig("delete"))
+			add(name, a.layout.Load().Partitions[name], plantopic.Config("delete"))
 		}
 	}
 	for i := range a.plan.SubTopologies {
@@ -105,7 +106,7 @@ func (a *App) internalTopics() []client.NewTopic {
 			repartition(sink.Topic)
 		}
 		for _, spec := range s.Logged() {
-			add(plan.ChangelogTopic(a.cfg.AppID, spec.Name), a.taskCount(s.ID), topicConfig(changelogPolicy(spec)))
+			add(plan.ChangelogTopic(a.cfg.AppID, spec.Name), a.taskCount(s.ID), plantopic.Config(changelogPolicy(spec)))
 		}
 	}
 	out := make([]client.NewTopic, 0, len(byName))
@@ -160,7 +161,7 @@ func (a *App) createInternal(ctx context.Context, wanted []client.NewTopic) erro
 			return fmt.Errorf("internal topic %q was created, but the brokers do not list it: check that Config.Bootstrap names brokers of one cluster", missing[0].Name)
 		}
 		for _, t := range missing {
-			err := a.createTopic(ctx, t)
+			err := plantopic.Create(ctx, a.client, t)
 			if errors.Is(err, client.ErrTopicExists) && pauseFor(ctx, 20*time.Millisecond) {
 				continue // another process has just created it
 			}

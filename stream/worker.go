@@ -35,6 +35,7 @@ type worker struct {
 	now           time.Time // of this turn of the loop
 	nextCommit    time.Time
 	nextPunctuate time.Time
+	nextObserve   time.Time
 	restarts      restarts
 
 	// yield ends the turn of a task, because a commit or a call is due. The timer sets it at interruptAt. Any goroutine
@@ -287,6 +288,12 @@ func (w *worker) due() error {
 					return err
 				}
 			}
+		}
+	}
+	if !w.now.Before(w.nextObserve) {
+		w.nextObserve = w.now.Add(observeInterval)
+		for _, r := range w.tasks {
+			r.observe()
 		}
 	}
 	apart := w.apartDue()

@@ -104,8 +104,6 @@ func parts(t tables) []program.Part {
 			return fmt.Sprintf("%s  %s clicked %d times in %v and saw %s", end.Local().Format(time.TimeOnly), r.Key.Key, r.Value.Clicks,
 				end.Sub(start).Round(time.Second), strings.Join(r.Value.Pages, ", "))
 		}),
-		// If several processes on this machine share a cluster, each can show the sessions of all.
-		program.Configure(func(c *stream.Config) { c.QueryListen = "127.0.0.1:0" }),
 	}
 }
 

@@ -3,20 +3,20 @@ package cli
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
-	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"time"
 	"unicode"
 
+	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/internal/assign"
+	"github.com/leatlog/leat/internal/appstatus"
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plantopic"
@@ -122,8 +122,9 @@ func appDescribe(c *connection) *cobra.Command {
 	return &cobra.Command{
 		Use:   "describe APP",
 		Short: "Show an app's processes, tasks, lag, restores and errors",
-		Long: `Show an app's processes, tasks, lag, restores and errors. Only processes that set
-Config.QueryListen report their restores and their last error.`,
+		Long: `Show an app's processes, tasks, lag, restores and errors. Restores and errors come from the
+query ports of the processes. If these are secured, set LEAT_QUERY_TOKEN, or LEAT_QUERY_KEYSTORE and
+LEAT_QUERY_TRUSTSTORE.`,
 		Args: cobra.ExactArgs(1),
 		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
 			is, err := plantopic.IsApp(ctx, s.Client, args[0])
@@ -157,8 +158,13 @@ func (s *session) describeApp(ctx context.Context, name string) (*appJSON, error
 	if err != nil {
 		return nil, err
 	}
+	ports, err := appstatus.NewClient(appstatus.CredentialsFrom(os.Getenv), zerolog.Nop())
+	if err != nil {
+		return nil, err
+	}
+	defer ports.Close()
 	for _, m := range group.Members {
-		app.Processes = append(app.Processes, describeProcess(ctx, m))
+		app.Processes = append(app.Processes, describeProcess(ctx, ports, name, m))
 	}
 	switch {
 	case manifest != nil && manifest.Resetting:
@@ -204,26 +210,13 @@ func (a *appJSON) addSources(ctx context.Context, s *session) error {
 }
 
 // describeProcess returns what the group and the process itself report about a process.
-func describeProcess(ctx context.Context, m client.GroupMember) processJSON {
-	p := processJSON{ID: m.ID, InstanceID: m.InstanceID, Host: strings.TrimPrefix(m.Host, "/"), Tasks: []string{}, Standbys: []string{}}
-	// Processes of other releases may use another format.
-	if told, err := assign.DecodeTold(m.Assigned); err == nil {
-		for _, id := range told.Tasks {
-			p.Tasks = append(p.Tasks, id.String())
-		}
-		for _, s := range told.Standbys {
-			p.Standbys = append(p.Standbys, s.Task.String())
-		}
-	}
-	if joined, err := assign.DecodeMember(m.Joined); err == nil {
-		p.Address = joined.Address
-	}
-	if p.Address == "" {
-		p.NoHealth = "the process does not set Config.QueryListen"
-		return p
-	}
-	health, err := askHealth(ctx, p.Address)
-	if err != nil {
+func describeProcess(ctx context.Context, ports *appstatus.Client, app string, m client.GroupMember) processJSON {
+	found := appstatus.ProcessOf(app, m)
+	p := processJSON{ID: m.ID, InstanceID: m.InstanceID, Host: found.Host, Address: found.Address, Tasks: found.Tasks, Standbys: found.Standbys}
+	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
+	defer cancel()
+	health := &stream.Health{}
+	if err := ports.Get(ctx, found, appstatus.HealthPath, nil, health); err != nil {
 		p.NoHealth = err.Error()
 		return p
 	}
@@ -233,25 +226,6 @@ func describeProcess(ctx context.Context, m client.GroupMember) processJSON {
 
 // healthTimeout bounds the wait for each process.
 const healthTimeout = 2 * time.Second
-
-func askHealth(ctx context.Context, address string) (*stream.Health, error) {
-	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/health", nil)
-	if err != nil {
-		return nil, err
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = resp.Body.Close() }()
-	health := &stream.Health{}
-	if err := json.NewDecoder(http.MaxBytesReader(nil, resp.Body, 16<<20)).Decode(health); err != nil {
-		return nil, fmt.Errorf("read the response of %s: %w", address, err)
-	}
-	return health, nil
-}
 
 func printApp(w io.Writer, app *appJSON) {
 	fmt.Fprintf(w, "app %s, %s, lag %d\n", app.App, app.State, app.Lag)
@@ -285,7 +259,7 @@ func printProcess(w io.Writer, p *processJSON) {
 		row(w, "  standbys:", strings.Join(p.Standbys, " "))
 	}
 	if p.Health == nil {
-		row(w, "  restores, errors:", "unknown: "+p.NoHealth)
+		row(w, "  restores, errors:", "unknown: "+printable(p.NoHealth))
 		return
 	}
 	for _, t := range p.Health.Tasks {

@@ -1,6 +1,6 @@
 // Package plantopic reads and writes the plan topic of a stream app. The app notes there what its
 // next start must know: its manifest, and where its sources began. The package also recognizes the
-// consumer groups of apps.
+// consumer groups of apps, and creates their internal topics.
 package plantopic
 
 import (

@@ -46,6 +46,7 @@ func (o *options) connect(ctx context.Context, name string, stderr io.Writer, to
 		return nil, err
 	}
 	c.config = stream.Config{AppID: name, Bootstrap: to.Bootstrap, TLS: to.TLS, SASL: to.SASL, StateDir: filepath.Join(c.dir, "state"),
+		QueryListen: o.queryListen, QueryAdvertise: o.queryAdvertise, QueryToken: o.query.Token, QueryKeyStore: o.query.KeyStore, QueryTrustStore: o.query.TrustStore,
 		Logger: c.log, Metrics: c.metrics}
 	if toPeople {
 		c.config.Logger = onlyProblems(c.log) // they look for the results

@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"golang.org/x/term"
+
+	"github.com/leatlog/leat/internal/appstatus"
 )
 
 // options are the options of the command line.
@@ -18,6 +20,8 @@ type options struct {
 	dataDir                           string
 	listen, http                      string
 	plan                              string // one of the values of --plan, or "" for a normal run
+	queryListen, queryAdvertise       string
+	query                             appstatus.Credentials
 	reset, createTopics               bool
 
 	given map[string]bool // the flags of the command line
@@ -35,6 +39,12 @@ func (p *Program) parse() (*options, error) {
 	f.StringVar(&o.dataDir, "data-dir", "", "`DIR` for the state of the program, and for the data of its own broker (default: a directory in the user's cache)")
 	f.StringVar(&o.listen, "listen", "127.0.0.1:9092", "`HOST:PORT` of the program's own broker; if the default is in use, it takes a free port")
 	f.StringVar(&o.http, "http", "127.0.0.1:8080", "`HOST:PORT` of /health, /metrics and the program's pages; if the default is in use, they get a free port")
+	o.query = appstatus.CredentialsFrom(os.Getenv) // the token has no flag, because other users can see the command line
+	f.StringVar(&o.queryListen, "query-listen", os.Getenv("LEAT_QUERY_LISTEN"), "`HOST:PORT` for queries of other processes and of the console, or \"off\" "+
+		"(default: a free port, which other machines reach only with LEAT_QUERY_TOKEN or --query-keystore)")
+	f.StringVar(&o.queryAdvertise, "query-advertise", os.Getenv("LEAT_QUERY_ADVERTISE"), "`HOST:PORT` at which others reach --query-listen")
+	f.StringVar(&o.query.KeyStore, "query-keystore", o.query.KeyStore, "use TLS for queries, with the key and the certificate in this PEM `FILE`")
+	f.StringVar(&o.query.TrustStore, "query-truststore", o.query.TrustStore, "trust the authorities in this PEM `FILE` for queries")
 	f.BoolVar(&o.createTopics, "create-topics", true, "create missing topics; with --create-topics=false the program shows the commands that create them, and ends")
 	f.BoolVar(&o.reset, "reset", false, "delete the state of the program first, and process all input again")
 	f.BoolFunc("plan", "compare the topology with the one that ran last, and end with status 2 if the program could not use its state; "+

@@ -1,0 +1,161 @@
+package stream_test
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/appstatus"
+	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/certs"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+const queryToken = "a token of sufficient length"
+
+func eachWordOnce() (want []string) {
+	for _, w := range tenWords {
+		want = append(want, w+":1")
+	}
+	return want
+}
+
+func TestSecuredQueryPort(t *testing.T) {
+	t.Parallel()
+	own, foreign := newCertificate(t), newCertificate(t)
+	trusting := certs.Files{TrustStore: own.TrustStore}
+	type credentials = appstatus.Credentials
+	for name, test := range map[string]struct {
+		app, caller credentials
+		denied      []credentials
+	}{
+		"token": {credentials{Token: queryToken}, credentials{Token: queryToken}, []credentials{{}, {Token: queryToken + "2"}}},
+		"certificates": {credentials{Files: own}, credentials{Files: own}, []credentials{
+			{Files: trusting}, {Files: certs.Files{KeyStore: foreign.KeyStore, TrustStore: own.TrustStore}}, {Files: certs.Files{KeyStore: own.KeyStore, TrustStore: foreign.TrustStore}},
+		}},
+		"both": {credentials{Token: queryToken, Files: own}, credentials{Token: queryToken, Files: trusting}, []credentials{{Files: own}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newCluster(t)
+			in := c.topic("lines", 2)
+			q := newQueried(t, in)
+			secure := func(cfg *stream.Config) {
+				cfg.QueryToken, cfg.QueryKeyStore, cfg.QueryTrustStore = test.app.Token, test.app.KeyStore, test.app.TrustStore
+			}
+			apps := []*running{c.start(q.plan, secure), c.start(q.plan, secure)}
+			p := c.processes(2)[0]
+			c.produce(in, lines("wN", 10)...)
+			for _, app := range apps {
+				lists(t, must(stream.Query(app.App, q.counts))(t).All(t.Context()), plain, eachWordOnce()...)
+			}
+			for _, with := range test.denied {
+				ports := portClient(t, with)
+				for _, path := range []string{"/rows", "/health", "/status", "/samples", "/store"} {
+					if resp, err := ports.Do(t.Context(), "GET", p.Address, path, nil); err == nil {
+						if _ = resp.Body.Close(); resp.StatusCode != http.StatusUnauthorized {
+							t.Errorf("%s with %+v: %s", path, with, resp.Status)
+						}
+					}
+				}
+			}
+			for i, as := range []appstatus.Process{p, {App: "other", ID: p.ID, Address: p.Address}, {App: p.App, Address: p.Address}} {
+				if err := portClient(t, test.caller).Get(t.Context(), as, appstatus.StatusPath, nil, new(appstatus.Status)); (err == nil) != (i == 0) {
+					t.Errorf("%+v: %v", as, err)
+				}
+			}
+		})
+	}
+}
+
+func TestQueryPortChecksHostAndOrigin(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	app := c.start(newQueried(t, c.topic("lines", 1)).plan, func(cfg *stream.Config) { cfg.QueryToken = queryToken })
+	app.reach(stream.Running)
+	for _, test := range []struct {
+		host, origin, token string
+		want                int
+	}{{"", "", queryToken, 200}, {"", "", strings.ToUpper(queryToken), 401}, {"evil.example", "", queryToken, 403}, {"", "http://evil.example", queryToken, 403}} {
+		r := must(http.NewRequest("GET", "http://"+app.QueryAddress()+"/status", nil))(t)
+		r.Host, r.Close, r.Header = test.host, true, http.Header{"Origin": {test.origin}, "Authorization": {"Bearer " + test.token}}
+		resp := must(http.DefaultClient.Do(r))(t)
+		if _ = resp.Body.Close(); resp.StatusCode != test.want {
+			t.Errorf("%+v: %s", test, resp.Status)
+		}
+	}
+}
+
+func TestDefaultQueryPortWithholdsRecords(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	in, top := c.topic("lines", 1), topology.New()
+	topology.ToTable("table", topology.From(top, topology.NewTopic(in, serde.String, serde.String)).
+		PeekRecord(func(r *topology.Record[string, string]) error { return errors.New(r.Value) }))
+	app := c.start(must(top.Build())(t), c.overTLS)
+	p, ports := c.processes(1)[0], portClient(t, appstatus.Credentials{})
+	c.produce(in, lines("secret", 1)...)
+	await.True(t, "the task fails", func() bool {
+		h := app.Health()
+		return h.LastError != nil && len(h.Tasks) > 0 && h.Tasks[0].Failure != nil
+	})
+	for path, allowed := range map[string]bool{"/status": true, "/health": true, "/rows": false, "/samples": false, "/store": false} {
+		var body json.RawMessage
+		err := ports.Get(t.Context(), p, path, nil, &body)
+		if strings.Contains(string(body), "secret") || (err == nil) != allowed || err != nil && !strings.Contains(err.Error(), "set Config.QueryToken") {
+			t.Errorf("%s: %s, %v", path, body, err)
+		}
+	}
+	if e := app.Health().LastError; !strings.Contains(e.Message, "secret") {
+		t.Errorf("the program itself gets %q", e.Message)
+	}
+}
+
+// overTLS connects an app through a proxy that ends TLS.
+func (c *cluster) overTLS(cfg *stream.Config) {
+	t := c.t
+	store := must(certs.Open(newCertificate(t), zerolog.Nop()))(t)
+	proxy := must(tls.Listen("tcp", "127.0.0.1:0", store.Server(tls.NoClientCert)))(t)
+	t.Cleanup(func() { _ = proxy.Close() })
+	pass := func(to, from net.Conn) { _, _ = io.Copy(to, from); _ = to.Close() }
+	go func() {
+		for app, err := proxy.Accept(); err == nil; app, err = proxy.Accept() {
+			if broker, err := net.Dial("tcp", c.addr); err == nil {
+				go pass(app, broker)
+				go pass(broker, app)
+			}
+		}
+	}()
+	cfg.TLS = store.Client()
+	cfg.Dialer = func(context.Context, string, string) (net.Conn, error) { return net.Dial("tcp", proxy.Addr().String()) }
+}
+
+func newCertificate(t *testing.T) certs.Files {
+	return must(must(certs.NewAuthority())(t).Write(t.TempDir(), certs.Request{Name: "app", Hosts: []string{"127.0.0.1", "localhost"}}))(t)
+}
+
+func TestQueriesFindRestartedStaticMember(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	in := c.topic("lines", 2)
+	q := newQueried(t, in)
+	start := func(id string) *running { return c.start(q.plan, func(cfg *stream.Config) { cfg.InstanceID = id }) }
+	first := start("a")
+	first.reach(stream.Running)
+	second := start("b")
+	c.processes(2)
+	second.stopped()
+	start("b")
+	c.produce(in, lines("wN", 10)...)
+	lists(t, must(stream.Query(first.App, q.counts))(t).All(t.Context()), plain, eachWordOnce()...)
+}
