@@ -73,7 +73,7 @@ var bannedCalls = map[string][]string{
 // onlyIn maps libraries to the packages that may import them.
 var onlyIn = map[string][]string{
 	"github.com/twmb/franz-go/pkg/kgo":  {"internal/client", "broker/internal/fire"},
-	"github.com/twmb/franz-go/pkg/kadm": {"internal/client", "internal/cli", "broker/internal/fire"},
+	"github.com/twmb/franz-go/pkg/kadm": {"internal/client", "internal/cli", "internal/inspect", "broker/internal/fire"},
 	"github.com/dgraph-io/badger/v4":    {"internal/badgerstore"},
 	"github.com/hashicorp/memberlist":   {"broker/internal/gossip"},
 	"github.com/jackc/pgx/v5":           {"topology/sink/postgres"},

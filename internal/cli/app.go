@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/leatlog/leat/internal/inspect"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plantopic"
 	"github.com/leatlog/leat/stream"
@@ -59,12 +60,12 @@ If a reset was interrupted, run the command again. The app does not start before
 
 // resetOptions reads the value of --to.
 func resetOptions(to string, now time.Time) (options stream.ResetOptions, err error) {
-	t, err := parseTarget(to, now)
+	t, err := inspect.ParseTarget(to, now)
 	switch {
-	case err == nil && t.kind == toOffset:
-		options.Offset = t.n
-	case err == nil && t.kind == toTime && t.n >= 0:
-		options.Time = time.UnixMilli(t.n)
+	case err == nil && t.Kind == inspect.ToOffset:
+		options.Offset = t.N
+	case err == nil && t.Kind == inspect.ToTime && t.N >= 0:
+		options.Time = time.UnixMilli(t.N)
 	case to != "start":
 		err = fmt.Errorf("invalid --to %q: use start, an offset, a time such as 2026-01-31T15:04:05Z, or a time ago such as 1h30m", to)
 	}
@@ -90,16 +91,6 @@ func printReset(w io.Writer, report *stream.ResetReport, dryRun bool) {
 		fmt.Fprintf(w, "\nwarning: the reset deletes records in %s that may not have reached the target of the sink\n", name)
 	}
 	fmt.Fprintln(w, "\n"+result)
-}
-
-// refuseMove returns an error if a group belongs to a stream app. With other offsets the app would
-// count records twice or leave some out.
-func (s *session) refuseMove(ctx context.Context, group string) error {
-	is, err := plantopic.IsApp(ctx, s.Client, group)
-	if err == nil && is {
-		err = fmt.Errorf("group %q belongs to a stream app, whose state depends on its offsets: use `leat app reset %s` to reset both", group, group)
-	}
-	return err
 }
 
 // refuseState returns an error if one of the groups belongs to a stream app that has state. Without

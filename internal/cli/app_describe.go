@@ -18,6 +18,7 @@ import (
 
 	"github.com/leatlog/leat/internal/appstatus"
 	"github.com/leatlog/leat/internal/client"
+	"github.com/leatlog/leat/internal/inspect"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plantopic"
 	"github.com/leatlog/leat/stream"
@@ -185,7 +186,7 @@ func (s *session) describeApp(ctx context.Context, name string) (*appJSON, error
 
 // addSources adds the topics that the app reads, with their lag.
 func (a *appJSON) addSources(ctx context.Context, s *session) error {
-	group, err := s.describeGroup(ctx, a.App)
+	group, err := inspect.DescribeGroup(ctx, s.Client, a.App)
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/client"
+	"github.com/leatlog/leat/internal/inspect"
 )
 
 func TestBrokersAndSizes(t *testing.T) {
@@ -19,7 +20,7 @@ func TestBrokersAndSizes(t *testing.T) {
 	l.run("", "topic", "create", "full", "--partitions", "2")
 	l.run("", "topic", "create", "empty", "--partitions", "1")
 	l.run(strings.Repeat("x", 5000), "produce", "full", "--partition", "1")
-	var brokers []brokerJSON
+	var brokers []inspect.Broker
 	if err := json.Unmarshal([]byte(l.run("", "cluster", "brokers", "--json")), &brokers); err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +56,7 @@ func TestBrokerViews(t *testing.T) {
 		return kadm.DescribedLogDirTopics{"t": partitions}
 	}
 	broken := kadm.DescribedLogDir{Broker: 2, Dir: "x", TotalBytes: -1, UsableBytes: -1, Err: errors.New("broken")}
-	views := brokerViews(
+	views := inspect.Brokers(
 		[]client.BrokerInfo{{ID: 1, Host: "a", Port: 1}, {ID: 2, Host: "::1", Port: 2}, {ID: 3, Fenced: true}},
 		map[string]*client.Topic{"t": {Partitions: []client.PartitionState{{Leader: 1, Replicas: []int32{1, 2, 9}}, {Leader: -1, Replicas: []int32{3}}}}},
 		[]kadm.DescribedLogDir{
@@ -65,7 +66,7 @@ func TestBrokerViews(t *testing.T) {
 		})
 	var got []string
 	for _, v := range views {
-		data, free, _ := v.sizes()
+		data, free, _ := v.Sizes()
 		got = append(got, strings.Join([]string{sizeText(data), sizeText(free), v.Address, v.State}, "|"))
 	}
 	if want := []string{"8 B|15 B|a:1|up, cordoned", "||[::1]:2|up, disk failed", "||:0|down"}; !slices.Equal(got, want) {

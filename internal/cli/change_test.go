@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/client"
+	"github.com/leatlog/leat/internal/inspect"
 )
 
 func TestChangeTopics(t *testing.T) {
@@ -82,24 +83,24 @@ func TestMoveGroups(t *testing.T) {
 	topic, group := name("in"), name("group")
 	l.run("", "topic", "create", topic, "--partitions", "2", "--replication-factor", "1")
 	l.run("a\nb\nc\n", "produce", topic, "--partition", "0")
-	moves := func(args ...string) []move {
+	moves := func(args ...string) []inspect.Move {
 		t.Helper()
-		var list []move
+		var list []inspect.Move
 		out := l.run("", append([]string{"group", "reset-offsets", group, "--json"}, args...)...)
 		if err := json.Unmarshal([]byte(out), &list); err != nil {
 			t.Fatal(err)
 		}
 		return list
 	}
-	first := func(list []move) (from, to int64) { return list[0].From, list[0].To }
-	if list := moves("--topic", topic, "--to", "end", "--dry-run"); len(list) != 2 || list[0] != (move{topic, 0, -1, 3}) || list[1] != (move{topic, 1, -1, 0}) {
+	first := func(list []inspect.Move) (from, to int64) { return list[0].From, list[0].To }
+	if list := moves("--topic", topic, "--to", "end", "--dry-run"); len(list) != 2 || list[0] != (inspect.Move{Topic: topic, Partition: 0, From: -1, To: 3}) || list[1] != (inspect.Move{Topic: topic, Partition: 1, From: -1, To: 0}) {
 		t.Errorf("end: %v", list)
 	}
 	if _, err := l.try(t.Context(), "", "group", "reset-offsets", group, "--to", "start"); err == nil || !strings.Contains(err.Error(), "--topic") {
 		t.Errorf("a dry run has left offsets: %v", err)
 	}
 	moves("--topic", topic+":0", "--to", "2")
-	if list := moves("--to", "start", "--dry-run"); len(list) != 1 || list[0] != (move{topic, 0, 2, 0}) {
+	if list := moves("--to", "start", "--dry-run"); len(list) != 1 || list[0] != (inspect.Move{Topic: topic, Partition: 0, From: 2, To: 0}) {
 		t.Errorf("start: %v", list)
 	}
 	if from, to := first(moves("--to", "-1")); from != 2 || to != 1 {
@@ -118,7 +119,7 @@ func TestMoveGroups(t *testing.T) {
 		t.Errorf("says %q", out)
 	}
 	for _, wrong := range []string{"", "yesterday", "-1h", "2026-13-01"} {
-		if _, err := parseTarget(wrong, time.Now()); err == nil {
+		if _, err := inspect.ParseTarget(wrong, time.Now()); err == nil {
 			t.Errorf("accepted --to %q", wrong)
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/leatlog/leat/internal/client"
+	"github.com/leatlog/leat/internal/inspect"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/stream"
 )
@@ -152,17 +153,7 @@ func explain(err error) error {
 	return err
 }
 
-// answerError returns the error in a response, with the broker's message, or nil.
-func answerError(action string, code int16, message *string) error {
-	err := kerr.ErrorForCode(code)
-	if err == nil {
-		return nil
-	}
-	if message != nil && *message != "" {
-		return fmt.Errorf("%s: %w: %s", action, err, *message)
-	}
-	return fmt.Errorf("%s: %w", action, err)
-}
+var answerError = inspect.AnswerError
 
 // print writes view if --json is set, and otherwise what text writes, with tabs aligned.
 func (s *session) print(view any, text func(w io.Writer)) error {
@@ -264,12 +255,4 @@ func (s *session) partitions(ctx context.Context, value string) ([]client.Partit
 		out = append(out, client.Partition{Topic: name, Partition: int32(i)})
 	}
 	return out, nil
-}
-
-// bounds returns the first offsets of partitions and their ends: with committed, the ends of what is committed.
-func (s *session) bounds(ctx context.Context, partitions []client.Partition, committed bool) (starts, ends map[client.Partition]int64, err error) {
-	if starts, err = s.ListOffsets(ctx, partitions, client.EarliestOffset, false); err == nil {
-		ends, err = s.ListOffsets(ctx, partitions, client.LatestOffset, committed)
-	}
-	return starts, ends, err
 }

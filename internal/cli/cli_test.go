@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/client"
+	"github.com/leatlog/leat/internal/inspect"
 	"github.com/leatlog/leat/internal/plan"
 )
 
@@ -114,7 +115,7 @@ func TestProduceAndConsume(t *testing.T) {
 	if out := l.run(`{"value": "one"}`, "produce", topic, "--json", "--partition", "1"); !strings.Contains(out, `"records": 1`) {
 		t.Errorf("produce says %q", out)
 	}
-	var record recordJSON
+	var record inspect.Record
 	out = l.run("", "consume", topic, "--partition", "1", "--from", "-1", "--until-end", "--json")
 	if err := json.Unmarshal([]byte(out), &record); err != nil || *record.Value != "one" || record.Key != nil || record.Partition != 1 {
 		t.Errorf("json %q, %v", out, err)
@@ -167,7 +168,7 @@ func TestGroupCommands(t *testing.T) {
 	if out := l.run("", "group", "list"); !strings.Contains(out, group) {
 		t.Errorf("list: %s", out)
 	}
-	var view groupJSON
+	var view inspect.Group
 	if err := json.Unmarshal([]byte(l.run("", "group", "describe", group, "--json")), &view); err != nil {
 		t.Fatal(err)
 	}
@@ -197,7 +198,7 @@ func TestGroupDescribeShowsAllAssignedPartitions(t *testing.T) {
 		if err := g.Commit(t.Context(), map[client.Partition]client.Offset{{Topic: topic}: {Offset: 1, LeaderEpoch: -1}}); err != nil {
 			t.Fatal(err)
 		}
-		var view groupJSON
+		var view inspect.Group
 		if err := json.Unmarshal([]byte(l.run("", "group", "describe", group, "--json")), &view); err != nil {
 			t.Fatal(err)
 		}
@@ -275,7 +276,7 @@ func TestFormats(t *testing.T) {
 			t.Errorf("%q is taken", wrong)
 		}
 	}
-	line, err := appendJSON(nil, "t", 0, &plan.Record{Key: []byte{0xff}, Value: []byte("ü")})
+	line, err := inspect.AppendJSON(nil, "t", 0, &plan.Record{Key: []byte{0xff}, Value: []byte("ü")})
 	if err != nil || !strings.Contains(string(line), `"key_base64":"/w=="`) || !strings.Contains(string(line), `"value":"ü"`) {
 		t.Errorf("json %s, %v", line, err)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/inspect"
 )
 
 // quorumOf waits until the quorum fits, and returns the role of each node.
@@ -20,7 +21,7 @@ func quorumOf(t *testing.T, address string, fits func(roles map[int32]string) bo
 		if out, err = runCluster("quorum", "describe", "--json", "--bootstrap", address); err != nil {
 			continue
 		}
-		var d quorumDescription
+		var d inspect.Quorum
 		if err := json.Unmarshal([]byte(out), &d); err != nil {
 			t.Fatal(err)
 		}

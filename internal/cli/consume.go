@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/internal/client"
+	"github.com/leatlog/leat/internal/inspect"
 )
 
 // consumeFlags are the flags of `leat consume`.
@@ -82,7 +83,7 @@ func (f *consumeFlags) consume(ctx context.Context, s *session, topic string, la
 
 // positions returns the offsets that from, the value of --from, stands for, and the ends of the partitions.
 func (s *session) positions(ctx context.Context, partitions []client.Partition, from string, committed bool) (begin, ends map[client.Partition]int64, err error) {
-	starts, ends, err := s.bounds(ctx, partitions, committed)
+	starts, ends, err := inspect.Bounds(ctx, s.Client, partitions, committed)
 	if err != nil || from == "start" {
 		return starts, ends, err
 	}
@@ -123,7 +124,7 @@ func (c *consumer) write(p client.Partition, records *client.Records) (err error
 			break
 		}
 		if c.flags.json {
-			c.line, err = appendJSON(c.line[:0], c.topic, p.Partition, r)
+			c.line, err = inspect.AppendJSON(c.line[:0], c.topic, p.Partition, r)
 		} else {
 			c.line = c.format.appendRecord(c.line[:0], c.topic, p.Partition, r)
 		}

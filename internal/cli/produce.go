@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/internal/client"
+	"github.com/leatlog/leat/internal/inspect"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/record"
 )
@@ -187,7 +188,7 @@ func (l *lineWriter) parse(line []byte) (r plan.Record, partition int32, err err
 	partition = int32(l.count/1000) % l.to.Partitions() // a batch for each partition in turn
 	if l.flags.json {
 		var before int32
-		if r, before, err = parseJSON(line, now); err != nil {
+		if r, before, err = inspect.ParseJSON(line, now); err != nil {
 			return r, 0, fmt.Errorf(`not a record in the format of "leat consume --json": %w`, err)
 		}
 		if before >= 0 {
@@ -222,7 +223,7 @@ func (l *lineWriter) noteJSON(line []byte) {
 	if l.count > 0 || !bytes.HasPrefix(line, []byte(`{"topic":`)) {
 		return
 	}
-	if _, partition, err := parseJSON(line, 0); err == nil && partition >= 0 {
+	if _, partition, err := inspect.ParseJSON(line, 0); err == nil && partition >= 0 {
 		fmt.Fprintln(l.notes, `note: the input looks like output of "leat consume --json": use --json to write the records instead of the lines`)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/internal/client"
+	"github.com/leatlog/leat/internal/inspect"
 )
 
 func topicCreate(c *connection) *cobra.Command {
@@ -97,7 +98,7 @@ report it.`,
 			if err != nil {
 				return err
 			}
-			sizes := partitionSizes(s.logDirs(ctx, nil))
+			sizes := inspect.PartitionSizes(inspect.LogDirs(ctx, s.Client, nil))
 			views := []topicJSON{}
 			for _, name := range slices.Sorted(maps.Keys(topics)) {
 				views = append(views, topicView(topics[name], sizes))
@@ -140,8 +141,8 @@ func (s *session) describeTopic(ctx context.Context, name string) (*topicJSON, e
 	for i := range partitions {
 		partitions[i] = client.Partition{Topic: name, Partition: int32(i)}
 	}
-	view := topicView(t, partitionSizes(s.logDirs(ctx, partitions)))
-	starts, ends, err := s.bounds(ctx, partitions, false)
+	view := topicView(t, inspect.PartitionSizes(inspect.LogDirs(ctx, s.Client, partitions)))
+	starts, ends, err := inspect.Bounds(ctx, s.Client, partitions, false)
 	if err != nil {
 		return nil, err
 	}
