@@ -1,6 +1,7 @@
 package dump
 
 import (
+	"bytes"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
@@ -149,4 +150,20 @@ func decodeTransaction(r *record.Record) ([]field, error) {
 	return append(fields, field{"state", word(name)}, field{"producer id", value.ProducerID}, field{"producer epoch", value.ProducerEpoch},
 		field{"timeout ms", value.TimeoutMillis}, field{"partitions", partitions},
 		field{"updated", timestamp(value.LastUpdateTimestamp)}, field{"started", timestamp(value.StartTimestamp)}), nil
+}
+
+// StateJSON returns a record of __consumer_offsets or __transaction_state as a JSON object. It returns nil for other
+// topics and for invalid records.
+func StateJSON(topic string, r *record.Record) []byte {
+	s := stateOf(topic + "-0")
+	if s != offsetsState && s != transactState {
+		return nil
+	}
+	fields, err := s.decode(r)
+	if err != nil {
+		return nil
+	}
+	var line bytes.Buffer
+	(&printer{w: &line, json: true}).print(0, "state", fields...)
+	return bytes.TrimSpace(line.Bytes())
 }

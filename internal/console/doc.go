@@ -1,0 +1,26 @@
+// Package console serves the web console. It gets its data through the Kafka protocol, so it works with any
+// cluster, and the ACLs of the cluster apply to it. docs/console.md describes it for users.
+//
+// # Pages
+//
+//	+----------+------------------------------------------------+
+//	| Leat     | Topics /                                 Pause |
+//	| Search / | orders                                [action] |  .heading
+//	|          | Records  Partitions  Configuration             |  .tabs
+//	| Overview | +--------------------------------------------+ |
+//	| Topics   | | ! What is wrong. What to do.               | |  "problems", always first
+//	| Groups   | +--------------+--------------+--------------+ |
+//	| Apps     | | 1,204 rec/s  | 3.1 GiB      | 12           | |  .stats
+//	| Cluster  | +--------------+--------------+--------------+ |
+//	|          | | chart, table or form                       | |  .card
+//	+----------+------------------------------------------------+
+//
+// On a phone the navigation is at the top, and cells of the class "wide" are hidden. static/console.css defines all
+// sizes and colors, and templates/layout.html the parts that pages share.
+//
+// A page is a row in routes.go, a function that returns its data, and a file in templates that defines "title" and
+// "content". The same data is served as HTML at /PATH, as JSON at /api/PATH, and as server-sent events at /events/PATH.
+// Events replace the elements that have an id and the attribute data-live.
+//
+// The content security policy forbids inline scripts and styles. Use classes, SVG attributes and the element meter.
+package console

@@ -1,0 +1,211 @@
+// Package filter selects records by an expression:
+//
+//	or         = and {"or" and}
+//	and        = condition {"and" condition}
+//	condition  = "not" condition | "(" or ")" | field operator literal | text
+//	field      = ("key" | "value") {"." name | "[" index "]"} | "header." name | "partition" | "offset" | "timestamp"
+//	operator   = "==" | "!=" | "<" | "<=" | ">" | ">=" | "contains" | "matches"
+//
+// A text alone selects the records whose key, value or headers contain it. The time to evaluate an expression is linear in
+// the size of the record.
+package filter
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"regexp"
+	"regexp/syntax"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// These limit the depth of an expression, and its cost for each byte of a record.
+const maxLength, maxInstructions = 1000, 1000
+
+// Filter reports whether it selects a record.
+type Filter func(*Record) bool
+
+// Parse compiles an expression. An empty one selects all records.
+func Parse(expression string) (Filter, error) {
+	if len(expression) > maxLength {
+		return nil, fmt.Errorf("the filter is too long: use at most %d bytes", maxLength)
+	}
+	tokens := regexp.MustCompile(`"(?:\\.|[^"\\])*"|'[^']*'|[=!<>]=?|[^\s"'=!<>()]+|\S`)
+	p := parser{tokens: tokens.FindAllString(expression, -1)}
+	if len(p.tokens) == 0 {
+		return func(*Record) bool { return true }, nil
+	}
+	f := p.or()
+	if len(p.tokens) > 0 {
+		p.fail("unexpected %q: join conditions with `and` or `or`, and quote text that has spaces", p.tokens[0])
+	}
+	if p.err != nil {
+		return nil, p.err
+	}
+	return f, nil
+}
+
+// parser keeps its first error. After that its results are not used.
+type parser struct {
+	tokens []string
+	err    error
+}
+
+func (p *parser) fail(format string, args ...any) {
+	if p.tokens = nil; p.err == nil {
+		p.err = fmt.Errorf("invalid filter: "+format, args...)
+	}
+}
+
+// accept consumes and returns the next token if it is one of words, and otherwise returns "".
+func (p *parser) accept(words ...string) string {
+	if len(p.tokens) == 0 || !slices.Contains(words, strings.ToLower(p.tokens[0])) {
+		return ""
+	}
+	word := strings.ToLower(p.tokens[0])
+	p.tokens = p.tokens[1:]
+	return word
+}
+
+func (p *parser) or() Filter {
+	left := p.and()
+	if p.accept("or", "||") == "" {
+		return left
+	}
+	right := p.or()
+	return func(r *Record) bool { return left(r) || right(r) }
+}
+
+func (p *parser) and() Filter {
+	left := p.condition()
+	if p.accept("and", "&&") == "" {
+		return left
+	}
+	right := p.and()
+	return func(r *Record) bool { return left(r) && right(r) }
+}
+
+func (p *parser) condition() Filter {
+	if p.accept("not", "!") != "" {
+		inner := p.condition()
+		return func(r *Record) bool { return !inner(r) }
+	}
+	if p.accept("(") != "" {
+		inner := p.or()
+		if p.accept(")") == "" {
+			p.fail("a parenthesis is not closed: add `)`")
+		}
+		return inner
+	}
+	name, _ := p.literal()
+	operator := p.accept("==", "=", "!=", "<", "<=", ">", ">=", "contains", "matches")
+	if operator == "" {
+		return func(r *Record) bool { return r.contains(name) }
+	}
+	get := fieldOf(name)
+	if get == nil {
+		p.fail("unknown field %q: use key, value, value.NAME, header.NAME, partition, offset or timestamp", name)
+	}
+	want, quoted := p.literal()
+	if name == "timestamp" {
+		want, quoted = p.milliseconds(want), false
+	}
+	if operator == "!=" {
+		equal := p.comparison(get, "==", want, quoted)
+		return func(r *Record) bool { return !equal(r) }
+	}
+	return p.comparison(get, operator, want, quoted)
+}
+
+// literal consumes a word or a quoted text.
+func (p *parser) literal() (text string, quoted bool) {
+	if len(p.tokens) == 0 {
+		p.fail("it ends too early: add a value or a condition")
+		return "", false
+	}
+	text, p.tokens = p.tokens[0], p.tokens[1:]
+	switch {
+	case text == `"` || text == "'":
+		p.fail("a quote is not closed: add `%s`", text)
+	case text[0] == '\'':
+		return text[1 : len(text)-1], true
+	case text[0] == '"':
+		unquoted, err := strconv.Unquote(text)
+		if err != nil {
+			p.fail("invalid escape in %s: use single quotes for text with backslashes", text)
+		}
+		return unquoted, true
+	case strings.ContainsAny(text, "=!<>()"):
+		p.fail("unexpected %q: write a field or a value there", text)
+	}
+	return text, false
+}
+
+func (p *parser) milliseconds(text string) string {
+	for _, layout := range []string{time.RFC3339, time.DateTime, time.DateOnly} {
+		if at, err := time.Parse(layout, text); err == nil {
+			return strconv.FormatInt(at.UnixMilli(), 10)
+		}
+	}
+	if _, err := strconv.ParseInt(text, 10, 64); err != nil {
+		p.fail("invalid time %q: use a time such as 2026-01-31T15:04:05Z, or milliseconds", text)
+	}
+	return text
+}
+
+func (p *parser) comparison(get field, operator, want string, quoted bool) Filter {
+	var test func(string) bool
+	switch {
+	case operator == "contains":
+		test = func(text string) bool { return strings.Contains(text, want) }
+	case operator == "matches":
+		test = p.pattern(want)
+	case operator[0] == '=' && want == "null" && !quoted:
+		return func(r *Record) bool {
+			_, found := get(r)
+			return !found
+		}
+	default:
+		compare := comparer(want, quoted)
+		test = func(text string) bool {
+			order, ok := compare(text)
+			return ok && strings.IndexByte(operator, "<=>"[order+1]) >= 0
+		}
+	}
+	return func(r *Record) bool {
+		text, found := get(r)
+		return found && test(text)
+	}
+}
+
+func (p *parser) pattern(text string) func(string) bool {
+	parsed, err := syntax.Parse(text, syntax.Perl)
+	if err != nil {
+		p.fail("%v", err)
+		return nil
+	}
+	if program, err := syntax.Compile(parsed.Simplify()); err != nil || len(program.Inst) > maxInstructions {
+		p.fail("the regular expression is too complex: use smaller repetitions")
+		return nil
+	}
+	return regexp.MustCompile(text).MatchString
+}
+
+// comparer returns a function that compares a text with want. If want is a number, only numbers are comparable.
+func comparer(want string, quoted bool) func(string) (order int, ok bool) {
+	number, err := strconv.ParseFloat(want, 64)
+	if quoted || err != nil {
+		return func(text string) (int, bool) { return strings.Compare(text, want), true }
+	}
+	integer, notInteger := strconv.ParseInt(want, 10, 64)
+	return func(text string) (int, bool) {
+		if n, err := strconv.ParseInt(text, 10, 64); err == nil && notInteger == nil {
+			return cmp.Compare(n, integer), true // a float64 cannot tell large ids apart
+		}
+		f, err := strconv.ParseFloat(text, 64)
+		return cmp.Compare(f, number), err == nil && !math.IsNaN(f)
+	}
+}

@@ -1,0 +1,49 @@
+package console
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+const rowsPerPage = 100
+
+// listing is the position in a long table, for the template "pager".
+type listing struct {
+	Page, Pages    int    `json:"-"`
+	Previous, Next string `json:"-"`
+}
+
+// paginate returns the rows that the parameter page selects. JSON has all rows.
+func paginate[T any](r *request, rows []T) ([]T, listing) {
+	if wantsJSON(r.Request) || len(rows) == 0 {
+		return append([]T{}, rows...), listing{}
+	}
+	page, _ := strconv.Atoi(r.FormValue("page")) // the default is the first one
+	l := listing{Pages: (len(rows)-1)/rowsPerPage + 1}
+	if l.Page = min(max(page, 1), l.Pages); l.Page > 1 {
+		l.Previous = strconv.Itoa(l.Page - 1)
+	}
+	if l.Page < l.Pages {
+		l.Next = strconv.Itoa(l.Page + 1)
+	}
+	return rows[(l.Page-1)*rowsPerPage : min(len(rows), l.Page*rowsPerPage)], l
+}
+
+// sortRows orders rows by the column that the parameter sort names, the largest first.
+func sortRows[T any](r *request, rows []T, columns map[string]func(T) float64) {
+	if value := columns[r.FormValue("sort")]; value != nil {
+		slices.SortStableFunc(rows, func(a, b T) int { return cmp.Compare(value(b), value(a)) })
+	}
+}
+
+// asksFor reports whether a name contains the parameter q, in any case.
+func (r *request) asksFor(name string) bool {
+	return strings.Contains(strings.ToLower(name), strings.ToLower(strings.TrimSpace(r.FormValue("q"))))
+}
+
+// Column returns the argument of the template "sort".
+func (v view) Column(title, sort string) map[string]any {
+	return map[string]any{"Title": title, "Link": v.With("sort", sort, "page", ""), "Sorted": v.Query.Get("sort") == sort}
+}

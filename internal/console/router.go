@@ -1,0 +1,162 @@
+package console
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/hmac"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+)
+
+const (
+	// loadTimeout limits the time in which a page gets its data or makes a change.
+	loadTimeout = 15 * time.Second
+	// transferTimeout limits how long a browser may take to send a form or to accept a part of a response.
+	transferTimeout = 30 * time.Second
+	maxFormBytes    = 4 << 20
+)
+
+// router registers the handlers of a console.
+type router struct {
+	console *Console
+	mux     *http.ServeMux
+}
+
+// loader returns the data of a page. ctx ends after loadTimeout.
+type loader func(ctx context.Context, r *request) (any, error)
+
+// handle registers a handler that needs the cluster. The handler returns an error only before it has written.
+func (m router) handle(pattern string, serve func(http.ResponseWriter, *request) error) {
+	m.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+		s, err := m.console.enter(r)
+		if err == nil {
+			defer s.leave()
+			err = serve(w, &request{Request: r, session: s})
+		}
+		if err != nil {
+			m.console.writeError(w, r, err)
+		}
+	})
+}
+
+// page registers a page as HTML, JSON and events. name is that of its template.
+func (m router) page(path, name string, load loader) {
+	serve := func(w http.ResponseWriter, r *request) error {
+		data, err := r.load(load)
+		if err != nil {
+			return err
+		}
+		return m.console.respond(w, r.Request, http.StatusOK, name, data)
+	}
+	m.handle("GET "+path, serve)
+	m.handle("GET /api"+path, serve)
+	m.handle("GET /events"+path, func(w http.ResponseWriter, r *request) error {
+		serveEvents(w, r, name, load)
+		return nil
+	})
+}
+
+// change registers a form that changes something. Browsers continue at the address next, and /api returns result.
+func (m router) change(path string, do func(ctx context.Context, r *request) (result any, next string, err error)) {
+	serve := func(w http.ResponseWriter, r *request) error {
+		if err := r.readForm(w); err != nil {
+			return err
+		}
+		ctx, cancel := context.WithTimeout(r.Context(), loadTimeout)
+		defer cancel()
+		result, next, err := do(ctx, r)
+		if err != nil {
+			return err
+		}
+		r.snapshots.forget()
+		m.console.cfg.Logger.Info().Str("user", r.User).Str("from", r.RemoteAddr).Str("path", r.URL.EscapedPath()).Msg("change made in the console")
+		if wantsJSON(r.Request) {
+			w.Header().Set("Location", next)
+			return writeJSON(w, http.StatusOK, result)
+		}
+		http.Redirect(w, r.Request, next, http.StatusSeeOther)
+		return nil
+	}
+	m.handle("POST "+path, serve)
+	m.handle("POST /api"+path, serve)
+}
+
+// readForm parses the body and checks the token.
+func (r *request) readForm(w http.ResponseWriter) error {
+	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(transferTimeout)) // not all writers have deadlines
+	r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
+	if err := cmp.Or(r.ParseForm(), r.ParseMultipartForm(maxFormBytes)); err != nil && !errors.Is(err, http.ErrNotMultipart) {
+		return invalid("invalid form: %v", err)
+	}
+	if !hmac.Equal([]byte(r.PostFormValue("token")), []byte(r.console.token(r.User))) {
+		return statusError{http.StatusForbidden, "the token for changes is missing or out of date: reload the page, or get one from /api/token"}
+	}
+	return nil
+}
+
+// serveEvents sends the content of a page whenever it has changed. The event "done" ends a page that will not change
+// again. After "problem", the browser keeps the last content and marks it as out of date.
+func serveEvents(w http.ResponseWriter, r *request, name string, load loader) {
+	w.Header().Set("Content-Type", "text/event-stream")
+	var last []byte
+	send := func(event, text string) error {
+		data, _ := json.Marshal(text) // a string has no errors
+		message := fmt.Appendf(nil, "event: %s\ndata: %s\n\n", event, data)
+		if bytes.Equal(message, last) {
+			return nil
+		}
+		last = message
+		return write(w, message)
+	}
+	r.show = func(data any) error {
+		content, err := r.console.render(r.Request, name, "content", data)
+		if err != nil {
+			return err
+		}
+		return send("content", content)
+	}
+	for {
+		data, err := r.load(load)
+		if err == nil {
+			err = r.show(data)
+		}
+		if r.Context().Err() != nil || err != nil && send("problem", errorText(err)) != nil {
+			return
+		}
+		if r.final {
+			_ = send("done", "") // the response ends anyway
+			return
+		}
+		if !sleep(r.Context(), r.console.refresh) {
+			return
+		}
+	}
+}
+
+// write sends a part of a response. A browser that does not read cannot hold the request forever.
+func write(w http.ResponseWriter, b []byte) error {
+	control := http.NewResponseController(w)
+	_ = control.SetWriteDeadline(time.Now().Add(transferTimeout)) // not all writers have deadlines
+	defer control.SetWriteDeadline(time.Time{})
+	if _, err := w.Write(b); err != nil {
+		return err
+	}
+	return control.Flush()
+}
+
+func wantsJSON(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, "/api/") }
+
+// sleep reports whether d has passed before ctx ended.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,44 @@
+package console
+
+import "net/http"
+
+// sections are the entries of the navigation. Icon is an SVG path in a square of 16 units.
+var sections = []struct{ Name, Path, Icon string }{
+	{"Overview", "/", "M1.5 8h3l2-5 3 10 2-5h3"},
+	{"Topics", "/topics", "M2 4h12M2 8h12M2 12h7"},
+	{"Groups", "/groups", "M6 7.5a2.5 2.5 0 1 0 0-5 2.5 2.5 0 0 0 0 5M1.5 13.5c.5-4.5 8.5-4.5 9 0M11 3c2 .7 2 3.3 0 4M12.5 10c1.2.7 1.8 1.8 2 3.5"},
+	{"Cluster", "/cluster", "M2 2.5h12v4.5H2zM2 9h12v4.5H2zM4.5 4.75h.5M4.5 11.25h.5"},
+}
+
+// routes returns all pages. docs/console.md lists their JSON.
+func (c *Console) routes() *http.ServeMux {
+	m := router{c, http.NewServeMux()}
+	m.page("/{$}", "overview", overviewPage)
+
+	m.page("/topics", "topics", topicsPage)
+	m.page("/topics/{topic}", "records", recordsPage)
+	m.page("/topics/{topic}/partitions", "partitions", partitionsPage)
+	m.page("/topics/{topic}/config", "config", configPage)
+	m.page("/topics/{topic}/records/{partition}/{offset}", "record", recordPage)
+	m.page("/topics/{topic}/produce", "produce", producePage)
+	m.change("/topics/{topic}/produce", produce)
+	m.handle("GET /api/topics/{topic}/download", download)
+
+	m.page("/groups", "groups", groupsPage)
+	m.page("/groups/{group}", "group", groupPage)
+	m.page("/groups/{group}/reset", "reset", resetPage)
+	m.change("/groups/{group}/reset", reset)
+
+	m.page("/cluster", "cluster", clusterPage)
+	m.page("/search", "search", searchPage)
+
+	m.handle("GET /api/token", func(w http.ResponseWriter, r *request) error {
+		return writeJSON(w, http.StatusOK, map[string]string{"token": c.token(r.User)})
+	})
+	m.mux.Handle("GET /static/{file}", http.FileServerFS(files))
+	m.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		// Without a session, so that a probe of a wrong path starts no work.
+		c.writeError(w, r, notFound("there is no page at this address"))
+	})
+	return m.mux
+}

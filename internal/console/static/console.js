@@ -1,0 +1,134 @@
+// The server renders and escapes all HTML. This script only moves it into the page.
+const byId = id => document.getElementById(id);
+const parse = html => new DOMParser().parseFromString(html, "text/html");
+
+// morph makes a node equal to another one. It keeps the nodes that it can, and with them focus and scroll positions.
+function morph(node, next) {
+  if (node.isEqualNode(next)) return;
+  if (node.nodeType !== Node.ELEMENT_NODE || node.nodeName !== next.nodeName || node.id !== next.id) {
+    node.replaceWith(next);
+    return;
+  }
+  for (const name of node.getAttributeNames()) {
+    if (name !== "open" && !next.hasAttribute(name)) node.removeAttribute(name);
+  }
+  for (const {name, value} of next.attributes) {
+    if (node.getAttribute(name) !== value) node.setAttribute(name, value);
+  }
+  const have = [...node.childNodes], want = [...next.childNodes];
+  want.forEach((child, i) => have[i] ? morph(have[i], child) : node.append(child));
+  have.slice(want.length).forEach(child => child.remove());
+}
+
+// Live parts.
+const pause = byId("pause");
+let events, paused = false;
+
+function warn(text) {
+  byId("stale").hidden = !text;
+  byId("stale").textContent = text && `This page is out of date: ${text}.`;
+}
+
+// Hidden tabs do not listen, because a browser opens only six connections to a server. A search continues there,
+// because it would have to start again.
+function listen() {
+  const live = document.querySelector("[data-live]");
+  pause.hidden = !live;
+  if (!live || paused || document.hidden && live.dataset.live !== "search") {
+    events?.close();
+    events = null;
+    return;
+  }
+  if (events) return;
+  events = new EventSource(`${location.origin}/events${location.pathname}${location.search}`);
+  events.addEventListener("content", event => {
+    const next = parse(JSON.parse(event.data));
+    for (const part of document.querySelectorAll("[data-live]")) morph(part, next.getElementById(part.id) ?? part);
+    warn("");
+  });
+  events.addEventListener("problem", event => warn(JSON.parse(event.data)));
+  events.addEventListener("error", () => warn("the console does not answer"));
+  events.addEventListener("done", () => {
+    for (const part of document.querySelectorAll("[data-live]")) delete part.dataset.live;
+    listen();
+  });
+}
+
+pause.addEventListener("click", () => {
+  paused = pause.classList.toggle("paused");
+  pause.textContent = paused ? "Resume" : "Pause";
+  listen();
+});
+document.addEventListener("visibilitychange", listen);
+listen();
+
+// Changes. A form that fails stays on the screen with its input.
+document.addEventListener("submit", async event => {
+  const form = event.target;
+  if (form.method !== "post") return;
+  event.preventDefault();
+  if (form.ariaBusy) return;
+  form.ariaBusy = "true";
+  form.querySelector("[role=alert]")?.remove();
+  try {
+    const {pathname, search} = new URL(form.getAttribute("action") ?? "", location);
+    const response = await fetch(`${location.origin}/api${pathname}${search}`, {method: "POST", body: new FormData(form, event.submitter)});
+    if (!response.ok) {
+      throw new Error(response.headers.get("Content-Type") === "application/json" ? (await response.json()).error : await response.text());
+    }
+    location.assign(response.headers.get("Location"));
+  } catch (error) {
+    form.append(Object.assign(document.createElement("p"), {className: "notice critical", role: "alert", textContent: `Failed: ${error.message}`}));
+    form.ariaBusy = null;
+  }
+});
+
+document.addEventListener("change", () => {
+  const download = byId("download");
+  if (download) download.disabled = !document.querySelector("[name=record]:checked");
+});
+
+// Search.
+const palette = byId("palette"), query = palette.querySelector("input"), results = palette.querySelector("div");
+let searching;
+
+async function search() {
+  const text = query.value;
+  let found = null;
+  try {
+    const response = await fetch(`${location.origin}/search?q=${encodeURIComponent(text)}`);
+    found = parse(await response.text()).querySelector(".results, [role=alert]");
+  } catch {
+    // The notice below says it.
+  }
+  found ??= Object.assign(document.createElement("p"), {className: "empty", textContent: "The console does not answer."});
+  if (text === query.value) results.replaceChildren(found);
+}
+
+function openSearch(event) {
+  event.preventDefault();
+  palette.showModal();
+  query.select();
+  searching = search();
+}
+
+byId("find").addEventListener("click", openSearch);
+document.addEventListener("keydown", event => {
+  if (event.key === "k" && (event.ctrlKey || event.metaKey)) openSearch(event);
+});
+query.addEventListener("input", () => searching = search());
+palette.addEventListener("submit", async event => {
+  event.preventDefault();
+  await searching;
+  results.querySelector("a")?.click();
+});
+palette.addEventListener("click", event => {
+  if (event.target === palette || event.target.closest("a")) palette.close();
+});
+palette.addEventListener("keydown", event => {
+  const step = {ArrowDown: 1, ArrowUp: -1}[event.key];
+  if (!step) return;
+  event.preventDefault();
+  const stops = [query, ...results.querySelectorAll("a")];
+  stops.at((stops.indexOf(document.activeElement) + step) % stops.length).focus();
+});

@@ -1,0 +1,153 @@
+package console
+
+import (
+	"fmt"
+	"html/template"
+	"math"
+	"reflect"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/dustin/go-humanize"
+)
+
+// unknown stands for a value that the cluster has not reported.
+const unknown = "–"
+
+// numeric formats a number of any type, or a pointer to one. Nil and negative numbers are unknown.
+func numeric[N int64 | float64](n any, format func(N) string) string {
+	v := reflect.Indirect(reflect.ValueOf(n))
+	if !v.IsValid() {
+		return unknown
+	}
+	if value := v.Convert(reflect.TypeFor[N]()).Interface().(N); value >= 0 {
+		return format(value)
+	}
+	return unknown
+}
+
+// number returns a text such as "1,204".
+func number(n any) string { return numeric(n, humanize.Comma) }
+
+// size returns a text such as "1.5 GiB".
+func size(bytes any) string {
+	return numeric(bytes, func(n int64) string { return humanize.IBytes(uint64(n)) })
+}
+
+// rate is like number, with one decimal for small values.
+func rate(n any) string {
+	return numeric(n, func(f float64) string {
+		if f > 0 && f < 10 {
+			return fmt.Sprintf("%.1f", f)
+		}
+		return number(math.Round(f))
+	})
+}
+
+// duration formats a time.Duration or a number of milliseconds, as in "90 s".
+func duration(ms any) string {
+	if d, ok := ms.(time.Duration); ok {
+		ms = d.Milliseconds()
+	}
+	return numeric(ms, func(n float64) string {
+		for _, unit := range []struct {
+			name string
+			ms   float64
+		}{{"days", 864e5}, {"h", 36e5}, {"min", 6e4}, {"s", 1e3}} {
+			if n >= 2*unit.ms || n == unit.ms && unit.name != "days" {
+				return number(math.Round(n/unit.ms)) + " " + unit.name
+			}
+		}
+		return number(n) + " ms"
+	})
+}
+
+// timeText formats milliseconds since the Unix epoch in UTC, so that a shared page reads the same everywhere.
+func timeText(ms any) string {
+	return numeric(ms, func(n int64) string { return time.UnixMilli(n).UTC().Format("2006-01-02 15:04:05.000") })
+}
+
+// count returns a text such as "1 partition" or "1,204 partitions".
+func count(n any, noun string) string {
+	if text := number(n); text != "1" {
+		return text + " " + noun + "s"
+	}
+	return "1 " + noun
+}
+
+// prose returns a message as HTML. It begins with a capital, and text between backquotes is code.
+func prose(text string) template.HTML {
+	if first, n := utf8.DecodeRuneInString(text); unicode.IsLower(first) {
+		text = string(unicode.ToUpper(first)) + text[n:]
+	}
+	parts := strings.Split(template.HTMLEscapeString(text), "`")
+	for i := 1; i < len(parts); i += 2 {
+		parts[i] = "<code>" + parts[i] + "</code>"
+	}
+	return template.HTML(strings.Join(parts, ""))
+}
+
+// span is a part of a text with its CSS class.
+type span struct{ Class, Text string }
+
+// highlight indents JSON, which may be cut off, and marks its names and values.
+func highlight(text string) (spans []span) {
+	const maxIndent = 16 // otherwise the result grows with the square of the depth
+	depth := 0
+	newline := func() string { return "\n" + strings.Repeat("  ", min(max(depth, 0), maxIndent)) }
+	for n := 0; text != ""; text = text[n:] {
+		n = 1
+		s := span{Text: text[:1]}
+		switch text[0] {
+		case ' ', '\t', '\r', '\n':
+			continue
+		case '{', '[':
+			if strings.HasPrefix(text, "{}") || strings.HasPrefix(text, "[]") {
+				n, s.Text = 2, text[:2]
+				break
+			}
+			depth++
+			s.Text += newline()
+		case '}', ']':
+			depth--
+			s.Text = newline() + s.Text
+		case ',':
+			s.Text += newline()
+		case ':':
+			s.Text += " "
+		case '"':
+			for ; n < len(text) && text[n] != '"'; n++ {
+				if text[n] == '\\' {
+					n++
+				}
+			}
+			n = min(n+1, len(text))
+			if s = (span{"string", text[:n]}); strings.HasPrefix(strings.TrimSpace(text[n:]), ":") {
+				s.Class = ""
+			}
+		default:
+			if n = strings.IndexAny(text, ",]} \t\r\n"); n < 0 {
+				n = len(text)
+			}
+			s = span{"literal", text[:n]}
+		}
+		spans = append(spans, s)
+	}
+	return spans
+}
+
+// list joins the first elements of a slice with commas.
+func list(slice any) string {
+	const most = 8
+	v := reflect.ValueOf(slice)
+	var texts []string
+	for i := range min(v.Len(), most) {
+		texts = append(texts, fmt.Sprint(v.Index(i)))
+	}
+	if v.Len() > most {
+		return strings.Join(texts, ", ") + " and " + number(v.Len()-most) + " more"
+	}
+	return strings.Join(texts, ", ")
+}
