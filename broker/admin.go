@@ -8,28 +8,39 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/leatlog/leat/broker/internal/login"
+	"github.com/leatlog/leat/internal/httpguard"
 )
 
 // adminServer serves /healthz (the broker can store records), /readyz (it serves clients) and
-// /metrics (Prometheus) without authentication.
+// /metrics (Prometheus). The first two need no login and accept any Host header, so that probes work.
 type adminServer struct {
 	listener net.Listener
 	server   *http.Server
 	done     chan struct{}
 }
 
-// startAdmin listens on address. healthy and ready return an error if the broker is not.
-func startAdmin(address string, registry *prometheus.Registry, healthy, ready func() error) (*adminServer, error) {
-	listener, err := net.Listen("tcp", address)
-	if err != nil {
-		return nil, fmt.Errorf("admin address %s: %w", address, err)
+func (b *Broker) startAdmin(context.Context) error {
+	if b.cfg.Admin == "" {
+		return nil
 	}
+	policy, err := b.adminPolicy()
+	if err != nil {
+		return err
+	}
+	listener, err := net.Listen("tcp", b.cfg.Admin)
+	if err != nil {
+		return fmt.Errorf("admin address %s: %w", b.cfg.Admin, err)
+	}
+	private := http.NewServeMux() // its handlers can use callerOf
+	private.Handle("GET /metrics", promhttp.HandlerFor(b.metrics.registry, promhttp.HandlerOpts{Registry: b.metrics.registry}))
+
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /healthz", answerState(healthy))
-	mux.HandleFunc("GET /readyz", answerState(ready))
-	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{Registry: registry}))
+	mux.HandleFunc("GET /healthz", answerState(b.healthy, policy == nil))
+	mux.HandleFunc("GET /readyz", answerState(b.serving, policy == nil))
+	mux.Handle("/", httpguard.Protect(requireLogin(policy, private), b.adminHosts()...))
 	a := &adminServer{listener: listener, done: make(chan struct{}), server: &http.Server{
 		Handler:           mux,
 		ReadHeaderTimeout: 5 * time.Second,
@@ -38,16 +49,23 @@ func startAdmin(address string, registry *prometheus.Registry, healthy, ready fu
 	}}
 	go func() {
 		defer close(a.done)
-		_ = a.server.Serve(listener) // returns when the server is closed
+		_ = login.ServeHTTP(a.server, listener, policy) // returns when the server is closed
 	}()
-	return a, nil
+	b.admin = a
+	b.started("admin server", func(context.Context) error { return a.close() })
+	return nil
 }
 
-func answerState(state func() error) http.HandlerFunc {
+// answerState answers a probe. It tells the reason of a failure only if public is true, because that
+// can contain the names of files and topics.
+func answerState(state func() error, public bool) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		if err := state(); err != nil {
 			w.WriteHeader(http.StatusServiceUnavailable)
+			if !public {
+				err = errors.New("unavailable: see the log of the broker")
+			}
 			fmt.Fprintln(w, err)
 			return
 		}

@@ -37,8 +37,10 @@ type Broker struct {
 	env    Environment
 	logger zerolog.Logger
 
-	listener  net.Listener
-	advertise advertised
+	listeners []*clientListener
+	advertise advertised      // of the first listener
+	local     *MemoryListener // for dialAs
+	logins    logins
 	metrics   *metrics
 	audit     *audit.Log
 	quotas    *quota.Meter
@@ -95,6 +97,7 @@ func Start(ctx context.Context, cfg Config) (*Broker, error) {
 	b.env = cfg.Environment.withDefaults()
 	b.logger = *b.env.Logger
 	b.metrics = newMetrics(b)
+	b.logins, b.local = newLogins(cfg.Login, b.metrics.registry), NewMemoryListener("local:0")
 	if err := b.start(ctx); err != nil {
 		_ = b.Close() // the error of the start is more important
 		if cfg.Listener != nil {
@@ -108,10 +111,10 @@ func Start(ctx context.Context, cfg Config) (*Broker, error) {
 // GossipAddr returns the HOST:PORT that new nodes use to join this one, or "" if no node can join.
 func (b *Broker) GossipAddr() string { return b.cfg.Gossip }
 
-// ListenAddr returns the address that the listener is bound to.
-func (b *Broker) ListenAddr() string { return b.listener.Addr().String() }
+// ListenAddr returns the address that the first listener is bound to.
+func (b *Broker) ListenAddr() string { return b.listeners[0].socket.Addr().String() }
 
-// Addr returns the HOST:PORT that clients connect to.
+// Addr returns the HOST:PORT that clients of the first listener connect to.
 func (b *Broker) Addr() string {
 	return net.JoinHostPort(b.advertise.host, fmt.Sprint(b.advertise.port))
 }

@@ -64,12 +64,20 @@ type Config struct {
 	Roles     []string
 	Rack      string // broker.rack
 	RackAware bool   // replica.selector.class
-	Listen    string // listeners, without PLAINTEXT://
-	Advertise string // advertised.listeners, without PLAINTEXT://
-	// Listener is served instead of Listen if it is set. It need not be a TCP listener. The
-	// broker closes it.
-	Listener net.Listener
-	Admin    string // admin.listener
+	// Listen is HOST:PORT for one listener without TLS and login, or a list of NAME://HOST:PORT.
+	Listen            string   // listeners
+	Advertise         string   // advertised.listeners
+	ListenerProtocols []string // listener.security.protocol.map
+	// Listener is served instead of the first address of Listen if it is set. It need not be a TCP
+	// listener. The broker closes it.
+	Listener      net.Listener
+	Admin         string   // admin.listener
+	AdminProtocol string   // admin.security.protocol
+	AdminHosts    []string // admin.allowed.hosts
+
+	TLS   TLSSettings
+	SASL  SASLSettings
+	Login LoginSettings
 
 	Gossip          string   // gossip.listener
 	GossipKeys      []string // gossip.encryption.key
@@ -97,6 +105,7 @@ type Config struct {
 	Environment  Environment
 
 	ignored      []string       // Kafka's settings that were given but have no effect
+	overrides    []override     // settings of single listeners
 	defaultRanks map[string]int // which synonym set a default of Topics.Defaults
 }
 
@@ -232,6 +241,9 @@ func (c *Config) Set(name, value string) error {
 	if n := slices.IndexFunc(table, func(s setting) bool { return s.name == name }); n >= 0 {
 		return table[n].set(value)
 	}
+	if rest, ok := strings.CutPrefix(name, overridePrefix); ok {
+		return c.setOverride(rest, value)
+	}
 	topicName, topicValue, rank, ok, err := metadata.TopicDefault(name, value)
 	switch {
 	case err != nil:
@@ -243,6 +255,9 @@ func (c *Config) Set(name, value string) error {
 	if reason, ok := ignoredSettings[name]; ok {
 		c.ignored = append(c.ignored, name+": "+reason)
 		return nil
+	}
+	if strings.Contains(name, "password") || strings.HasPrefix(name, "ssl.") || strings.HasPrefix(name, "sasl.") {
+		value = "(hidden)"
 	}
 	return invalid(name, value, "unknown setting: see docs/configuration.md")
 }
@@ -301,12 +316,12 @@ func (c *Config) complete() error {
 	if _, err := metadata.ParseTopicConfig(c.Topics.Defaults); err != nil {
 		return fmt.Errorf("%w: topic defaults: %w", ErrConfig, err)
 	}
-	host, _, err := splitAddress(c.Listen)
+	if _, err := c.listeners(); err != nil {
+		return err
+	}
 	switch groups, cluster := &c.Groups, &c.Cluster; {
 	case c.DataDir == "":
 		return invalid("log.dirs", "", "set the directory for the files of the broker")
-	case err == nil && c.Listener == nil && c.Advertise == "" && isAnyHost(host):
-		return invalid("listeners", c.Listen, "listens on all interfaces: set advertised.listeners to the address that clients connect to")
 	case !slices.Contains(c.Roles, ControllerRole) && len(c.Join) == 0:
 		return invalid("process.roles", strings.Join(c.Roles, ","), "a node that is not a controller must join others: set gossip.join")
 	case *groups.MinSession > groups.MaxSession:

@@ -72,7 +72,7 @@ func TestSet(t *testing.T) {
 	}
 	for _, s := range [][2]string{
 		{"no.such.setting", "1"}, {"node.id", "x"}, {"node.id", "0"}, {"num.partitions", "99999999999"}, {"default.replication.factor", "70000"},
-		{"listeners", ""}, {"listeners", "SSL://h:1"}, {"listeners", "PLAINTEXT://h"}, {"auto.create.topics.enable", "maybe"},
+		{"listeners", ""}, {"listeners", "SSL://h:1,ssl://h:2"}, {"listeners", "PLAINTEXT://h"}, {"auto.create.topics.enable", "maybe"},
 		{"connections.max.idle.ms", "-1"}, {"connections.max.idle.ms", "9223372036854775807"}, {"log.retention.hours", "x"},
 		{"message.max.bytes", "-1"}, {"group.initial.rebalance.delay.ms", "-1"}, {"log.cleaner.io.max.bytes.per.second", "NaN"},
 	} {

@@ -19,7 +19,7 @@ func (b *Broker) bindInternal() error {
 	}
 	address := b.cfg.Internal
 	if address == "" {
-		host, _, err := splitAddress(b.cfg.Listen)
+		host, _, err := splitAddress(b.listeners[0].address)
 		if b.cfg.Listener != nil || err != nil {
 			host = "127.0.0.1"
 		}

@@ -43,6 +43,11 @@ func (l *MemoryListener) Addr() net.Addr { return l.address }
 // Dial connects to the listener. It ignores network and address, and has the signature of the dial
 // functions of Kafka clients.
 func (l *MemoryListener) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	return l.dial(ctx, network, func(c net.Conn) net.Conn { return c })
+}
+
+// dial passes the server's end of the connection through wrap.
+func (l *MemoryListener) dial(ctx context.Context, network string, wrap func(net.Conn) net.Conn) (net.Conn, error) {
 	client, server := net.Pipe()
 	refused := func(err error) (net.Conn, error) {
 		client.Close()
@@ -50,7 +55,7 @@ func (l *MemoryListener) Dial(ctx context.Context, network, address string) (net
 		return nil, &net.OpError{Op: "dial", Net: network, Addr: l.address, Err: err}
 	}
 	select {
-	case l.accept <- server:
+	case l.accept <- wrap(server):
 		return client, nil
 	case <-l.closed:
 		return refused(net.ErrClosed)

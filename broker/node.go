@@ -99,7 +99,10 @@ func (b *Broker) registration() (*kmsg.BrokerRegistrationRequest, error) {
 	if err != nil {
 		return nil, err
 	}
-	listeners := []metadata.Listener{{Name: listenerName, Host: b.advertise.host, Port: b.advertise.port}}
+	var listeners []metadata.Listener
+	for _, l := range b.listeners {
+		listeners = append(listeners, l.registered())
+	}
 	if b.internalAddress != "" {
 		host, port, err := splitAddress(b.internalAddress)
 		if err != nil {

@@ -40,7 +40,7 @@ var (
 	directory = rule{form: "one directory, without a comma", accepts: func(s string) bool { return !strings.Contains(s, ",") }}
 	onOff     = oneOf("false", "true")
 	address   = rule{form: "HOST:PORT", accepts: isAddress}
-	listener  = rule{form: "PLAINTEXT://HOST:PORT", accepts: isAddress, prefix: "PLAINTEXT://"}
+	listener  = rule{form: "a list of NAME://HOST:PORT with different names", accepts: isListenerList, prefix: "PLAINTEXT://"}
 	gossipKey = rule{form: "16, 24 or 32 bytes in base64", accepts: isGossipKey, secret: true}
 )
 
@@ -126,6 +126,10 @@ func (s *setting) format(v reflect.Value) string {
 			return "-1"
 		}
 		return strconv.FormatInt(int64(v/s.unit()), 10)
+	case string:
+		if first, _, _ := strings.Cut(v, ","); strings.Contains(first, "://") {
+			return v // a listener with a name
+		}
 	case []string:
 		return strings.Join(v, ",")
 	}

@@ -24,7 +24,7 @@ const (
 func (c *Config) settings() []setting {
 	topics, groups, consumer, transactions := &c.Topics, &c.Groups, &c.Groups.Consumer, &c.Transactions
 	cleaner, verify, limits, cluster := &c.Cleaner, &c.Verify, &c.Limits, &c.Cluster
-	return []setting{
+	return append([]setting{
 		{"log.dirs", &c.DataDir, nil, directory, "Directory of all files of the broker. Only one is possible."},
 		{"log.dir", &c.DataDir, nil, directory, "Another name of log.dirs."},
 		{"node.id", &c.NodeID, nil, atLeast(1), "Id of the node in its cluster. By default, it is the id in the data directory. For a new directory, the cluster assigns one."},
@@ -34,9 +34,18 @@ func (c *Config) settings() []setting {
 		{"replica.selector.class", &c.RackAware, false, oneOf("org.apache.kafka.common.replica.LeaderSelector", "org.apache.kafka.common.replica.RackAwareReplicaSelector"),
 			"Replica that consumers read from: the leader, or an in-sync replica in the rack of the consumer (client.rack) if there is one."},
 
-		{"listeners", &c.Listen, "127.0.0.1:9092", listener, "Address that clients connect to. Port 0 chooses a free port."},
-		{"advertised.listeners", &c.Advertise, nil, listener, "Address that the broker tells clients to connect to. By default, it is the address that the broker listens on. Required if that is all interfaces (0.0.0.0 or ::)."},
-		{"admin.listener", &c.Admin, nil, address, "Address of the HTTP endpoints /healthz, /readyz and /metrics, without authentication. If it is empty, there are none."},
+		{"listeners", &c.Listen, "127.0.0.1:9092", listener, "Addresses that clients connect to. NAME is PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL or a name in listener.security.protocol.map. Port 0 chooses a free port."},
+		{"advertised.listeners", &c.Advertise, nil, listener, "Address that the broker tells the clients of each listener to connect to. By default, it is the address that the broker listens on. Required if that is all interfaces (0.0.0.0 or ::)."},
+		{"listener.security.protocol.map", &c.ListenerProtocols, nil, rule{form: "NAME:PROTOCOL", accepts: isProtocolMapping}, "Protocols of listeners that are not named after theirs."},
+		{"admin.listener", &c.Admin, nil, address, "Address of the HTTP endpoints /healthz, /readyz and /metrics. If it is empty, there are none."},
+		{"admin.security.protocol", &c.AdminProtocol, nil, oneOf(protocols...), "Encryption and login of admin.listener. By default, they are those of the first listener. /healthz and /readyz need no login."},
+		{"admin.allowed.hosts", &c.AdminHosts, nil, upToBytes(255), "Host names under which admin.listener can be reached, besides its own, localhost and the advertised ones. IP addresses are always allowed."},
+
+		{"sasl.initial.users.file", &c.SASL.InitialUsers, nil, upToBytes(4096), "File with lines of name=password. The broker creates these users at its start if the cluster has none."},
+		{"login.max.connections", &c.Login.Connections, 512, atLeast(1), "Maximum number of connections whose TLS handshake or login is not complete. Hosts share them equally."},
+		{"login.timeout.ms", &c.Login.Timeout, 10 * time.Second, atLeast(1), "Time in which a connection must complete its TLS handshake and its login."},
+		{"login.max.cpu.percent", &c.Login.CPUPercent, 10, between(1, 100), "Share of all CPUs that TLS handshakes and logins can use. Further ones wait."},
+		{"connection.failed.authentication.delay.ms", &c.Login.FailureDelay, 100 * time.Millisecond, between(0, math.MaxInt32), "Time before a client learns that its login has failed."},
 
 		{"gossip.listener", &c.Gossip, nil, address, "Address at which other nodes find this one, over UDP and TCP. By default, it is " + DefaultGossip + " if gossip.join or bootstrap.expect is set. Otherwise no node can join."},
 		{"gossip.join", &c.Join, nil, address, "Gossip addresses of other nodes. One that answers is enough."},
@@ -112,7 +121,7 @@ func (c *Config) settings() []setting {
 		{"partition.imbalance.check.interval.seconds", &cluster.PartitionCheck, time.Minute, atLeast(1), "Time between two checks for replicas to move."},
 		{"partition.imbalance.per.broker.percentage", &cluster.PartitionPercent, 10, between(0, 100), "Difference between the numbers of replicas on brokers above which replicas are moved, as a percentage of the average."},
 		{"partition.rebalance.max.concurrent", &cluster.PartitionMoves, 20, between(1, 10_000), "Maximum number of partitions whose replicas the controller moves at the same time."},
-	}
+	}, c.listenerSettings()...)
 }
 
 func migrationPolicies() []string {
@@ -140,7 +149,6 @@ var ignoredSettings = map[string]string{
 	"controller.quorum.bootstrap.servers":              "nodes find each other by gossip: use gossip.join",
 	"controller.listener.names":                        "controllers listen on inter.node.listener",
 	"inter.broker.listener.name":                       "brokers connect to each other at inter.node.listener",
-	"listener.security.protocol.map":                   "this version supports only PLAINTEXT",
 }
 
 // Setting describes a setting that [Config.Set] changes.
@@ -172,6 +180,11 @@ func (c *Config) describe() []handler.BrokerSetting {
 			value = ""
 		}
 		list = append(list, handler.BrokerSetting{Name: s.name, Value: value, Default: s.defaultText(), Doc: s.doc, Type: s.configType()})
+	}
+	for n, o := range c.overrides {
+		if !slices.ContainsFunc(c.overrides[n+1:], func(later override) bool { return later.fullName() == o.fullName() }) {
+			list = append(list, handler.BrokerSetting{Name: o.fullName(), Value: o.value, Doc: "Value of " + o.name + " for one listener.", Type: metadata.StringConfig})
+		}
 	}
 	for _, k := range metadata.TopicKeys() {
 		if len(k.Synonyms) == 0 {

@@ -13,14 +13,11 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/broker/internal/handler"
+	"github.com/leatlog/leat/broker/internal/login"
 	"github.com/leatlog/leat/broker/internal/server"
 	"github.com/leatlog/leat/broker/internal/storage"
 	"github.com/leatlog/leat/broker/internal/vfs"
 )
-
-// listenerName is the name of the listener for clients. Kafka uses this name for listeners without
-// encryption.
-const listenerName = "PLAINTEXT"
 
 func (e Environment) withDefaults() Environment {
 	if e.FS == nil {
@@ -53,7 +50,8 @@ func (b *Broker) start(ctx context.Context) error {
 		return err
 	}
 	for _, step := range []func(context.Context) error{
-		b.openListener, b.openDirectory, b.startMembership, b.startPeers, b.startNode, b.startAdmin, b.serveNodes, b.register, b.serve,
+		b.openListeners, b.openDirectory, b.startMembership, b.startPeers, b.startNode, b.startAdmin, b.serveNodes, b.register,
+		b.createInitialUsers, b.serve,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -62,33 +60,6 @@ func (b *Broker) start(ctx context.Context) error {
 			return fmt.Errorf("start of the broker: %w", err)
 		}
 	}
-	return nil
-}
-
-// openListener binds the clients' port first, so that the start fails before anything is written if
-// the port is in use. Connections wait in its backlog until the broker is ready.
-func (b *Broker) openListener(context.Context) error {
-	b.listener = b.cfg.Listener
-	if b.listener == nil {
-		l, err := net.Listen("tcp", b.cfg.Listen)
-		if err != nil {
-			return fmt.Errorf("listen on %s: %w", b.cfg.Listen, err)
-		}
-		b.listener = l
-	}
-	b.started("listener", func(context.Context) error {
-		_ = b.listener.Close() // the server has closed it
-		return nil
-	})
-	address := b.cfg.Advertise
-	if address == "" {
-		address = b.listener.Addr().String()
-	}
-	host, port, err := splitAddress(address)
-	if err != nil || host == "" {
-		return invalid("advertised.listeners", b.cfg.Advertise, fmt.Sprintf("clients cannot connect to the listener's address %s: set it to HOST:PORT", address))
-	}
-	b.advertise = advertised{host, port}
 	return nil
 }
 
@@ -103,41 +74,37 @@ func (b *Broker) openDirectory(context.Context) error {
 	return nil
 }
 
-func (b *Broker) startAdmin(context.Context) error {
-	if b.cfg.Admin == "" {
-		return nil
-	}
-	admin, err := startAdmin(b.cfg.Admin, b.metrics.registry, b.healthy, b.serving)
-	if err != nil {
-		return err
-	}
-	b.admin = admin
-	b.started("admin server", func(context.Context) error { return admin.close() })
-	return nil
-}
-
 // serve starts to serve clients.
 func (b *Broker) serve(context.Context) error {
 	b.warnAboutACLs()
+	policies := map[string]*login.Policy{}
+	for _, l := range b.listeners {
+		policies[l.name] = l.policy
+	}
 	h := b.node.Handler()
 	l := b.cfg.Limits
-	s := server.New(server.Config{Table: h.Table(), Handle: h.Handle, Logger: b.logger, Metrics: b.metrics,
+	s := server.New(server.Config{Table: h.Table(), Handle: h.Handle, Logins: policies, Logger: b.logger, Metrics: b.metrics,
 		Quotas: server.Quotas{Connect: b.quotas.Connect, Produce: h.AdmitProduce},
 		Limits: server.Limits{RequestBytes: int(l.RequestBytes), Connections: new(int(*l.Connections)), Idle: l.ConnectionIdle}})
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		if err := s.Serve(b.listener, listenerName); !errors.Is(err, server.ErrClosed) {
-			b.fail(fmt.Errorf("the listener failed: %w", err))
-		}
-	}()
+	var serving sync.WaitGroup
+	serve := func(socket net.Listener, name string) {
+		serving.Go(func() {
+			if err := s.Serve(socket, name); !errors.Is(err, server.ErrClosed) {
+				b.fail(fmt.Errorf("the listener failed: %w", err))
+			}
+		})
+	}
+	for _, l := range b.listeners {
+		serve(l.socket, l.name)
+	}
+	serve(b.local, b.listeners[0].name)
 	b.started("server", func(ctx context.Context) error {
 		// This answers the requests that wait in groups, so that their connections can end.
 		b.node.Coordinators.Close()
 		ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 		defer cancel()
 		err := s.Shutdown(ctx)
-		<-done
+		serving.Wait()
 		if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 			b.logger.Warn().Msg("closed connections that still waited for a response")
 			return nil

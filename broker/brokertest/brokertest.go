@@ -25,6 +25,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -146,20 +147,26 @@ func newBroker(t testing.TB, opts []Option) *Broker {
 }
 
 // Addr returns the HOST:PORT that clients connect to: Config.Advertise if it is set, otherwise the
-// address of the listener.
+// address of the listener. If there are several, it returns the first.
 func (b *Broker) Addr() string {
 	switch {
 	case b.memory:
 		return memoryAddress
 	case b.config.Advertise != "":
-		return b.config.Advertise
+		return firstAddress(b.config.Advertise)
 	}
-	return b.config.Listen
+	return b.Listening()
+}
+
+// firstAddress returns the first HOST:PORT in a list of listeners.
+func firstAddress(listeners string) string {
+	first, _, _ := strings.Cut(listeners, ",")
+	return strings.TrimSpace(first[strings.LastIndexByte(first, '/')+1:])
 }
 
 // Listening returns the HOST:PORT of the listener, for a proxy in front of the broker. It is
 // invalid with InMemoryNetwork.
-func (b *Broker) Listening() string { return b.config.Listen }
+func (b *Broker) Listening() string { return firstAddress(b.config.Listen) }
 
 // Dial connects to the broker. It ignores address, except on a cluster. Clients can use it instead
 // of their own dial function, for example with kgo.Dialer. It works with InMemoryNetwork and after
@@ -172,7 +179,7 @@ func (b *Broker) Dial(ctx context.Context, network, address string) (net.Conn, e
 		return b.listener.Load().Dial(ctx, network, address)
 	}
 	var d net.Dialer
-	return d.DialContext(ctx, "tcp", b.config.Listen)
+	return d.DialContext(ctx, "tcp", b.Listening())
 }
 
 // Running returns the running broker, or nil after Kill and Stop.
@@ -267,8 +274,8 @@ func (b *Broker) start() error {
 	if err != nil {
 		return err
 	}
-	if !b.memory && b.config.Listen != r.ListenAddr() {
-		b.config.Listen = r.ListenAddr() // the next start uses the same port
+	if !b.memory && b.Listening() != r.ListenAddr() {
+		b.config.Listen = strings.Replace(b.config.Listen, b.Listening(), r.ListenAddr(), 1) // the next start uses the same port
 	}
 	b.running.Store(r)
 	return nil

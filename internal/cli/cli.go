@@ -37,6 +37,7 @@ func Commands() []*cobra.Command {
 		group("group", "List, describe, move and delete consumer groups", groupList, groupDescribe, groupResetOffsets, groupDelete),
 		group("acl", "Add, list and remove permissions", aclAdd, aclList, aclRemove),
 		group("quota", "Set, list and remove quotas of clients", quotaSet, quotaList, quotaRemove),
+		group("user", "Create, list and delete users with passwords", userSet, userList, userDelete),
 		group("txn", "List, describe and abort transactions", txnList, txnDescribe, txnAbort),
 		group("topology", "Inspect the topologies of stream apps, and the permissions that they need", topologyPlan, topologyACLs),
 		group("app", "List, describe and reset stream apps, and redrive their dead letters", appList, appDescribe, appReset, appRedrive),

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/metadata"
 	"github.com/leatlog/leat/internal/record"
 )
 
@@ -137,6 +138,9 @@ func (d *batches) record(b record.Batch, r *record.Record) {
 		kind = "control"
 		fields = append(fields, control(r)...)
 	default:
+		if d.state == metadataState {
+			metadata.Redact(r.Value) // dumps end up in bug reports
+		}
 		decoded, err := d.state.decode(r)
 		switch {
 		case err != nil:

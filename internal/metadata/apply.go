@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+
+	"github.com/leatlog/leat/internal/scram"
 )
 
 // Apply returns the image after an entry, and what the entry changed. offset and epoch are those of
@@ -36,13 +38,14 @@ type applier struct {
 	seen      map[UUID]bool
 	delta     *Delta
 
-	acls   map[ACL]bool // whether next has them
-	quotas *edit[QuotaEntity, Rates]
+	acls        map[ACL]bool // whether next has them
+	quotas      *edit[QuotaEntity, Rates]
+	credentials *edit[credentialKey, scram.Credential]
 }
 
 func newApplier(i *Image, offset int64, epoch int32) *applier {
 	next := &Image{
-		offset: offset, epoch: epoch, clusterID: i.clusterID, acls: i.acls, quotas: i.quotas,
+		offset: offset, epoch: epoch, clusterID: i.clusterID, acls: i.acls, quotas: i.quotas, credentials: i.credentials,
 		controllerID: i.controllerID, controllerEpoch: i.controllerEpoch,
 		brokers: i.brokers, byName: i.byName, byID: i.byID, partitions: i.partitions,
 		brokerConfigs: i.brokerConfigs, features: i.features,

@@ -13,7 +13,7 @@ type Change interface {
 // changeTypes has one change of each type.
 var changeTypes = []Change{&ClusterChange{}, &ControllerChange{}, &BrokerChange{}, &BrokerRemovedChange{}, &BrokerFenceChange{}, &TopicChange{},
 	&TopicRemovedChange{}, &PartitionChange{}, &ConfigChange{}, &ProducerIDsChange{}, &FeatureChange{},
-	&ACLChange{}, &QuotaChange{}}
+	&ACLChange{}, &QuotaChange{}, &CredentialChange{}, &CredentialRemovedChange{}}
 
 // typed is the member "type" in the JSON form of a change. It is set only while a change is
 // decoded.

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+
+	"github.com/leatlog/leat/internal/scram"
 )
 
 // Image is the state of the cluster after the metadata entry at an offset. It is immutable. Callers
@@ -21,6 +23,7 @@ type Image struct {
 	byName          *shards[string, *Topic]
 	byID            *shards[UUID, *Topic]
 	partitions      int
+	credentials     *shards[credentialKey, scram.Credential]
 	brokerConfigs   map[int32]map[string]string // -1 is the default of all brokers
 	features        map[string]int16
 	nextProducerID  int64
@@ -98,8 +101,9 @@ func Empty() *Image {
 	return &Image{
 		offset: -1, controllerID: -1, controllerEpoch: -1,
 		acls: &ACLs{}, quotas: Quotas{entities: &shards[QuotaEntity, Rates]{}},
-		byName: &shards[string, *Topic]{},
-		byID:   &shards[UUID, *Topic]{},
+		byName:      &shards[string, *Topic]{},
+		byID:        &shards[UUID, *Topic]{},
+		credentials: &shards[credentialKey, scram.Credential]{},
 	}
 }
 
@@ -225,6 +229,7 @@ func (i *Image) changes() []Change {
 	for _, id := range slices.Sorted(maps.Keys(i.brokerConfigs)) {
 		cs = appendConfig(cs, BrokerResource, brokerConfigName(id), i.brokerConfigs[id])
 	}
+	cs = i.appendCredentials(cs)
 	if i.nextProducerID > 0 {
 		cs = append(cs, &ProducerIDsChange{Broker: -1, BrokerEpoch: -1, Next: i.nextProducerID})
 	}

@@ -90,7 +90,8 @@ type Conn struct {
 	// Peer is the id of the node at the other end, if this is the inter-node listener, and -1 for
 	// clients.
 	Peer int32
-	// Principal is the identity of the client, "User:ANONYMOUS" without authentication.
+	// Principal is the identity of the client, "User:ANONYMOUS" without authentication. It does not
+	// change after the first request.
 	Principal string
 
 	// Throttled has the times before which quotas allow no further request of each kind. They need no

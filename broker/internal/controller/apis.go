@@ -25,6 +25,7 @@ var apis = map[kmsg.Key]decideFunc{
 	kmsg.ElectLeaders:              row((*Controller).electLeaders),
 	kmsg.AlterPartitionAssignments: row((*Controller).alterReassignments),
 	kmsg.UpdateFeatures:            row((*Controller).updateFeatures),
+	kmsg.AlterUserSCRAMCredentials: row((*Controller).alterCredentials),
 	kmsg.AlterPartition:            row((*Controller).alterPartition),
 	kmsg.BrokerRegistration:        row((*Controller).registerBroker),
 	kmsg.BrokerHeartbeat:           row((*Controller).heartbeat),

@@ -92,6 +92,9 @@ func (c *Controller) checkFeature(u *kmsg.UpdateFeaturesRequestFeatureUpdate) *k
 		}
 	}
 	if u.Feature == metadata.VersionFeature && level < 27 && now >= 27 {
+		if c.image.CredentialCount() > 0 {
+			return no("The older version does not support SCRAM. Delete all users first.")
+		}
 		if t, p := c.reassigning(); p != nil {
 			return no("The older version does not support reassignments. Wait until %s is reassigned, or cancel it.", partitionName(t.Name, p.ID))
 		}

@@ -34,6 +34,7 @@ var apis = []api{
 	{14, 0, 5, byGroups(Groups.SyncGroup)},      // KIP-559
 	{15, 0, 6, byGroups(Groups.DescribeGroups)}, // KIP-1043
 	{16, 0, 5, byGroups(Groups.ListGroups)},     // KIP-518, KIP-848
+	{17, 0, 1, unexpectedSASL},
 	{18, 0, 4, apiVersions},
 	{19, 2, 7, mutation(6, decide)},       // CreateTopics: KIP-4, KIP-195, KIP-464, KIP-516, KIP-525
 	{20, 1, 6, mutation(5, deleteTopics)}, // KIP-4, KIP-516
@@ -51,6 +52,7 @@ var apis = []api{
 	{32, 1, 4, describeConfigs},
 	{33, 0, 2, forward}, // AlterConfigs: KIP-133
 	{35, 1, 5, describeLogDirs},
+	{36, 0, 2, unexpectedSASL},
 	{37, 0, 3, mutation(3, decide)},           // CreatePartitions: KIP-195
 	{42, 0, 2, byGroups(Groups.DeleteGroups)}, // KIP-229
 	{43, 0, 2, decide},                        // ElectLeaders: KIP-183, KIP-460
@@ -60,8 +62,10 @@ var apis = []api{
 	{47, 0, 0, byGroups(Groups.OffsetDelete)}, // KIP-496
 	{48, 0, 1, describeClientQuotas},          // KIP-546
 	{49, 0, 1, forward},                       // AlterClientQuotas: KIP-546
-	{55, 0, 2, forward},                       // DescribeQuorum: KIP-595, KIP-836, KIP-853
-	{57, 0, 2, decide},                        // UpdateFeatures: KIP-584, KIP-778, KIP-1022
+	{50, 0, 0, describeUserSCRAMCredentials},
+	{51, 0, 0, forward}, // AlterUserScramCredentials: KIP-554
+	{55, 0, 2, forward}, // DescribeQuorum: KIP-595, KIP-836, KIP-853
+	{57, 0, 2, decide},  // UpdateFeatures: KIP-584, KIP-778, KIP-1022
 	{60, 0, 2, describeCluster},
 	{61, 0, 0, describeProducers},
 	{64, 0, 0, forward},                                           // UnregisterBroker: KIP-500

@@ -63,7 +63,10 @@ func (c *clusterTopic) Read(r served.ReadRequest) served.ReadResult {
 	start, end := c.node.Quorum.Offsets()
 	result := served.ReadResult{HighWatermark: end, LastStableOffset: end, LogStart: start, Position: end, DivergingEpoch: -1}
 	_, result.LeaderEpoch = c.Leader()
-	slice, err := c.node.Quorum.Slice(r.Offset, int(r.MaxBytes), r.AtLeastOne)
+	slice, err := c.node.Quorum.Slice(r.Offset, min(int(r.MaxBytes), redactBytes), r.AtLeastOne)
+	if err == nil {
+		slice, err = redact(slice)
+	}
 	switch {
 	case errors.Is(err, storage.ErrOffsetOutOfRange):
 		return served.ReadResult{Err: kerr.OffsetOutOfRange, Position: end, DivergingEpoch: -1}

@@ -43,6 +43,8 @@ type conn struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 
+	session *session // nil on a listener without TLS and SASL
+
 	// Only the reader uses these.
 	buffer     []byte
 	start, end int // of the unread bytes in buffer
@@ -89,6 +91,7 @@ func newConn(s *Server, socket net.Conn, listener string) *conn {
 	if node, ok := socket.(peerConn); ok {
 		c.info.Peer, c.socket = node.Peer(), node.Inner()
 	}
+	c.secure()
 	c.logger = s.cfg.Logger.With().Uint64("connection", c.info.ID).Stringer("client", c.info.RemoteAddr).Logger()
 	c.ready.L, c.room.L = &c.mu, &c.mu
 	c.ctx, c.cancel = context.WithCancel(context.Background())
@@ -146,6 +149,10 @@ func (c *conn) read() {
 		c.refuse(err)
 		return
 	}
+	if err := c.logIn(); err != nil {
+		c.close(err)
+		return
+	}
 	for c.sendReady() && c.waitForRoom() {
 		p, err := c.next()
 		if err != nil {
@@ -172,6 +179,9 @@ func (c *conn) read() {
 // handle calls the handler. The caller has checked with begin that the request need not wait.
 func (c *conn) handle(p *pending) {
 	defer c.survive("panic while handling a request")
+	if c.session != nil && c.session.intercept(p) {
+		return
+	}
 	c.server.cfg.Handle(c.ctx, p.request, p.respond)
 }
 

@@ -1,0 +1,86 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"strings"
+
+	"github.com/leatlog/leat/broker/internal/login"
+)
+
+// adminName is the name of the admin port in settings, metrics and the audit log.
+const adminName = "ADMIN"
+
+// adminPolicy returns how clients of the admin port log in, nil for PLAINTEXT. By default they do as
+// on the first listener, so that the admin port is no way around it.
+func (b *Broker) adminPolicy() (*login.Policy, error) {
+	if b.cfg.AdminProtocol != "" {
+		return b.newPolicy(adminName, strings.ToUpper(b.cfg.AdminProtocol))
+	}
+	if b.listeners[0].policy == nil {
+		return nil, nil
+	}
+	p := *b.listeners[0].policy
+	p.Report = b.loginReporter(adminName)
+	return &p, nil
+}
+
+// adminHosts returns the names that requests to the admin port may have in their Host header.
+func (b *Broker) adminHosts() []string {
+	hosts := append([]string{b.cfg.Admin}, b.cfg.AdminHosts...)
+	for _, l := range b.listeners {
+		hosts = append(hosts, l.advertise)
+	}
+	return hosts
+}
+
+// adminCaller is the client of a request to the admin port.
+type adminCaller struct {
+	principal string
+	address   net.Addr
+}
+
+type adminCallerKey struct{}
+
+// callerOf returns the client of a request that has passed requireLogin.
+func callerOf(r *http.Request) adminCaller { return r.Context().Value(adminCallerKey{}).(adminCaller) }
+
+// requireLogin calls next for clients that meet the policy, which may be nil.
+func requireLogin(p *login.Policy, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		conn := login.ConnOf(r)
+		switch principal, err := conn.Principal(r); {
+		case err == nil:
+			r = r.WithContext(context.WithValue(r.Context(), adminCallerKey{}, adminCaller{principal, conn.RemoteAddr()}))
+			r.TLS = conn.TLS()
+			next.ServeHTTP(w, r)
+		case errors.Is(err, login.ErrCrowded), errors.Is(err, login.ErrTimeout):
+			http.Error(w, "too many clients are logging in: try again later", http.StatusServiceUnavailable)
+		default:
+			if p.Passwords() {
+				w.Header().Add("WWW-Authenticate", `Basic realm="Leat", charset="UTF-8"`)
+			}
+			if p.Tokens != nil {
+				w.Header().Add("WWW-Authenticate", `Bearer realm="Leat"`)
+			}
+			http.Error(w, "missing or invalid credentials: use the password, token or certificate of a user of the cluster", http.StatusUnauthorized)
+		}
+	})
+}
+
+// dialAs returns a connection in memory to this broker, on which requests have the permissions of the
+// caller. Responses contain the addresses of the first listener. It waits until the broker is ready.
+func (b *Broker) dialAs(ctx context.Context, caller adminCaller) (net.Conn, error) {
+	return b.local.dial(ctx, "memory", func(c net.Conn) net.Conn { return callerConn{c, caller} })
+}
+
+// callerConn is the broker's end of a connection of dialAs.
+type callerConn struct {
+	net.Conn
+	caller adminCaller
+}
+
+func (c callerConn) Principal() string    { return c.caller.principal }
+func (c callerConn) RemoteAddr() net.Addr { return c.caller.address }

@@ -1,0 +1,74 @@
+package broker
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/broker/internal/audit"
+	"github.com/leatlog/leat/internal/scram"
+	"github.com/leatlog/leat/internal/wire"
+)
+
+// createInitialUsers creates the users of sasl.initial.users.file if the cluster has none. Only a
+// registered broker does: the metadata of another node may be old, and it would reset passwords.
+func (b *Broker) createInitialUsers(ctx context.Context) error {
+	file := b.cfg.SASL.InitialUsers
+	if file == "" || !slices.Contains(b.cfg.Roles, BrokerRole) || b.node.Log.Image().CredentialCount() > 0 {
+		return nil
+	}
+	users, err := readUsers(file)
+	if err != nil {
+		return invalid("sasl.initial.users.file", file, err.Error())
+	}
+	for _, m := range scram.Mechanisms {
+		request := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
+		for user, password := range users {
+			u, err := m.Salt(user, password, []byte(rand.Text()), scram.MinIterations)
+			if err != nil {
+				return err
+			}
+			request.Upsertions = append(request.Upsertions, u)
+		}
+		answered := make(chan kmsg.Response, 1)
+		b.node.Decide(request, func(r kmsg.Response) { answered <- r })
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("start of the broker: %w", ctx.Err())
+		case response := <-answered:
+			// readUsers has checked the names, so all users have the same result.
+			if err := wire.ErrorOf(response); err != nil {
+				return fmt.Errorf("create the users of %s: %w", file, err)
+			}
+		}
+		for user := range users {
+			b.audit.Changed(audit.Client{ClientID: "sasl.initial.users.file"}, audit.Change{API: wire.Name(request.Key()), Name: user, Detail: "set " + m.String()})
+		}
+	}
+	return nil
+}
+
+// readUsers returns the passwords in a file by user.
+func readUsers(file string) (map[string]string, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	users := map[string]string{}
+	for n, line := range strings.Split(string(text), "\n") {
+		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+			continue
+		}
+		user, password, _ := strings.Cut(line, "=")
+		if user = strings.TrimSpace(user); !scram.ValidUser(user) || password == "" {
+			return nil, fmt.Errorf("line %d is invalid: use name=password", n+1)
+		}
+		users[user] = strings.TrimSpace(password)
+	}
+	return users, nil
+}

@@ -1,0 +1,46 @@
+package handler
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/scram"
+	"github.com/leatlog/leat/internal/wire"
+)
+
+// DescribeUserScramCredentials (key 50), version 0: KIP-554.
+
+func describeUserSCRAMCredentials(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
+	body := request.Body.(*kmsg.DescribeUserSCRAMCredentialsRequest)
+	response := body.ResponseKind().(*kmsg.DescribeUserSCRAMCredentialsResponse)
+	image := h.Image()
+	var users []string
+	asked := map[string]int{}
+	for _, u := range body.Users {
+		if asked[u.Name]++; asked[u.Name] == 1 {
+			users = append(users, u.Name)
+		}
+	}
+	if len(users) == 0 {
+		users = image.Users()
+	}
+	for _, user := range users {
+		r := kmsg.DescribeUserSCRAMCredentialsResponseResult{User: user}
+		for _, m := range scram.Mechanisms {
+			if c, ok := image.Credential(user, m); ok {
+				r.CredentialInfos = append(r.CredentialInfos, kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo{Mechanism: int8(m), Iterations: c.Iterations})
+			}
+		}
+		switch {
+		case asked[user] > 1:
+			r.CredentialInfos = nil
+			r.ErrorCode, r.ErrorMessage = kerr.DuplicateResource.Code, new("Cannot describe SCRAM credentials for the same user twice in a single request: "+user)
+		case r.CredentialInfos == nil:
+			r.ErrorCode, r.ErrorMessage = kerr.ResourceNotFound.Code, new("Attempt to describe a user credential that does not exist: "+user)
+		}
+		response.Results = append(response.Results, r)
+	}
+	respond(wire.Response{Body: response})
+}

@@ -1,0 +1,17 @@
+package handler
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/leatlog/leat/internal/wire"
+)
+
+// SaslHandshake (key 17), versions 0 and 1, and SaslAuthenticate (key 36), versions 0 to 2: KIP-43,
+// KIP-152, KIP-368.
+
+// unexpectedSASL refuses a request that is not part of a login. The server answers those that are.
+func unexpectedSASL(_ *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
+	refuse(request, wire.Errorf(kerr.IllegalSaslState, "SaslAuthenticate request received after successful authentication"), respond)
+}

@@ -1,0 +1,174 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/broker/internal/login"
+	"github.com/leatlog/leat/broker/internal/node"
+	"github.com/leatlog/leat/internal/metadata"
+)
+
+// plaintext is a security protocol, and the name of a listener that has no other.
+const plaintext = "PLAINTEXT"
+
+var protocols = []string{plaintext, "SSL", "SASL_PLAINTEXT", "SASL_SSL"}
+
+// endpoint is an item of listeners or advertised.listeners.
+type endpoint struct{ name, address string }
+
+// endpoints splits a list of NAME://HOST:PORT. It returns at least one item.
+func endpoints(list string) []endpoint {
+	var all []endpoint
+	for item := range strings.SplitSeq(list, ",") {
+		name, address, named := strings.Cut(strings.TrimSpace(item), "://")
+		if !named {
+			name, address = plaintext, name
+		}
+		all = append(all, endpoint{strings.ToUpper(name), address})
+	}
+	return all
+}
+
+var listenerName = regexp.MustCompile(`^[A-Za-z0-9_-]{1,100}$`)
+
+func isListenerList(list string) bool {
+	seen := map[string]bool{}
+	for _, e := range endpoints(list) {
+		if seen[e.name] || !listenerName.MatchString(e.name) || !isAddress(e.address) {
+			return false
+		}
+		seen[e.name] = true
+	}
+	return true
+}
+
+func isProtocolMapping(item string) bool {
+	name, protocol, _ := strings.Cut(strings.ToUpper(item), ":")
+	return listenerName.MatchString(name) && slices.Contains(protocols, protocol)
+}
+
+// clientListener is a listener for clients.
+type clientListener struct {
+	endpoint
+	protocol  string
+	advertise string // HOST:PORT; until the listener is bound, it is empty by default
+
+	socket net.Listener
+	policy *login.Policy // nil for PLAINTEXT
+}
+
+// listeners returns the configured listeners, which are not bound yet.
+func (c *Config) listeners() ([]*clientListener, error) {
+	var all []*clientListener
+	for _, e := range endpoints(c.Listen) {
+		l := &clientListener{endpoint: e, protocol: e.name}
+		for _, item := range c.ListenerProtocols {
+			if protocol, ok := strings.CutPrefix(strings.ToUpper(item), e.name+":"); ok {
+				l.protocol = protocol
+			}
+		}
+		switch {
+		case e.name == node.InterNode || e.name == adminName: // the handlers trust requests from InterNode
+			return nil, invalid("listeners", c.Listen, "the name "+e.name+" is reserved: choose another one, and see inter.node.listener and admin.listener")
+		case !slices.Contains(protocols, l.protocol):
+			return nil, invalid("listeners", c.Listen, "listener "+e.name+" has no protocol: add it to listener.security.protocol.map")
+		}
+		all = append(all, l)
+	}
+	index := func(name string) int {
+		return slices.IndexFunc(all, func(l *clientListener) bool { return l.name == name })
+	}
+	for _, e := range endpoints(c.Advertise) {
+		n := index(e.name)
+		if n < 0 && e.address != c.Advertise { // a single address without a name is for the first listener
+			return nil, invalid("advertised.listeners", c.Advertise, "there is no listener "+e.name+": add it to listeners")
+		}
+		all[max(n, 0)].advertise = e.address
+	}
+	for n, l := range all {
+		if host, _, _ := splitAddress(l.address); isAnyHost(host) && l.advertise == "" && (n > 0 || c.Listener == nil) {
+			return nil, invalid("listeners", c.Listen, "listens on all interfaces: set advertised.listeners to the address that clients connect to")
+		}
+	}
+	for _, o := range c.overrides {
+		if index(o.listener) < 0 && (o.listener != adminName || c.AdminProtocol == "") {
+			return nil, invalid(o.fullName(), o.value, "there is no such listener: add it to listeners or, for admin, set admin.security.protocol")
+		}
+	}
+	return all, nil
+}
+
+// openListeners binds the clients' ports first, so that the start fails before anything is written if
+// a port is in use. Connections wait in the backlog until the broker is ready.
+func (b *Broker) openListeners(context.Context) (err error) {
+	if b.listeners, err = b.cfg.listeners(); err != nil {
+		return err
+	}
+	b.listeners[0].socket = b.cfg.Listener
+	for _, l := range b.listeners {
+		if l.policy, err = b.newPolicy(l.name, l.protocol); err != nil {
+			return err
+		}
+		if l.socket == nil {
+			if l.socket, err = net.Listen("tcp", l.address); err != nil {
+				return fmt.Errorf("listen on %s: %w", l.address, err)
+			}
+		}
+		b.started("listener", func(context.Context) error {
+			_ = l.socket.Close() // the server has closed it
+			return nil
+		})
+		l.advertise = cmp.Or(l.advertise, l.socket.Addr().String())
+		if l.registered().Host == "" {
+			return invalid("advertised.listeners", b.cfg.Advertise, fmt.Sprintf("clients cannot connect to the listener's address %s: set it to HOST:PORT", l.advertise))
+		}
+	}
+	first := b.listeners[0].registered()
+	b.advertise = advertised{first.Host, first.Port}
+	b.warnIfOpen()
+	return nil
+}
+
+// registered returns the listener for the metadata. Its host is empty if the address is invalid.
+func (l *clientListener) registered() metadata.Listener {
+	host, port, _ := splitAddress(l.advertise)
+	return metadata.Listener{Name: l.name, Host: host, Port: port}
+}
+
+// warnIfOpen logs one line about all listeners that other machines can use without protection.
+func (b *Broker) warnIfOpen() {
+	var open []string
+	for _, l := range b.listeners {
+		var lacks []string
+		if l.policy == nil || l.policy.TLS == nil {
+			lacks = append(lacks, "no encryption")
+		}
+		if !l.policy.Required() {
+			lacks = append(lacks, "no login")
+		}
+		if address, ok := l.socket.Addr().(*net.TCPAddr); ok && !address.IP.IsLoopback() && lacks != nil {
+			open = append(open, fmt.Sprintf("%s://%s has %s", l.name, address, strings.Join(lacks, " and ")))
+		}
+	}
+	if open != nil {
+		b.logger.Warn().Str("listeners", strings.Join(open, "; ")).
+			Msg("a listener is not secured, so others on the network may read or change records: see `leat cert init` and docs/security.md")
+	}
+}
+
+// ListenerAddr returns the HOST:PORT that clients of a listener connect to, or "" if the setting
+// listeners has no such name.
+func (b *Broker) ListenerAddr(name string) string {
+	for _, l := range b.listeners {
+		if strings.EqualFold(l.name, name) {
+			return l.advertise
+		}
+	}
+	return ""
+}

@@ -1,0 +1,151 @@
+package broker
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/leatlog/leat/broker/internal/login"
+	"github.com/leatlog/leat/internal/certs"
+	"github.com/leatlog/leat/internal/scram"
+)
+
+// logins is what the logins on all listeners share.
+type logins struct {
+	gate           *login.Gate
+	attempts       *prometheus.CounterVec
+	keySetFailures prometheus.Counter
+}
+
+func newLogins(s LoginSettings, registry *prometheus.Registry) logins {
+	l := logins{
+		gate: login.NewGate(int(s.Connections), s.Timeout, float64(runtime.GOMAXPROCS(0))*float64(s.CPUPercent)/100),
+		attempts: prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "leat", Name: "logins_total",
+			Help: "Number of logins by result: ok, failed, or limited if there were too many or one took too long."}, []string{"listener", "result"}),
+		keySetFailures: prometheus.NewCounter(prometheus.CounterOpts{Namespace: "leat", Name: "jwks_failures_total", Help: "Number of failed loads of the keys that sign tokens."}),
+	}
+	registry.MustRegister(l.attempts, l.keySetFailures, prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "leat", Name: "logins_pending",
+		Help: "Connections whose TLS handshake or login is not complete."}, func() float64 { return float64(l.gate.Pending()) }))
+	return l
+}
+
+// newPolicy returns how the clients of a listener log in, nil for PLAINTEXT.
+func (b *Broker) newPolicy(listener, protocol string) (p *login.Policy, err error) {
+	if protocol == plaintext {
+		return nil, nil
+	}
+	c := b.cfg
+	ownAuth := false
+	for _, o := range c.overrides {
+		if o.listener == listener {
+			_ = o.apply(&c) // setOverride has checked it
+			ownAuth = ownAuth || o.name == "ssl.client.auth"
+		}
+	}
+	auth := strings.ToLower(c.TLS.ClientAuth)
+	if protocol == "SASL_SSL" && !ownAuth && (auth == "requested" || auth == "required") { // KIP-684
+		b.logger.Warn().Str("listener", listener).Msg("ssl.client.auth has no effect on a SASL_SSL listener: set " + override{listener: listener, name: "ssl.client.auth"}.fullName())
+		auth = "none"
+	}
+	p = &login.Policy{CertificateSuffices: auth == "sufficient", Session: c.SASL.Session, Report: b.loginReporter(listener),
+		Gate: b.logins.gate, MessageBytes: int(c.SASL.MessageBytes), FailureDelay: *c.Login.FailureDelay,
+		Credential: func(user string, m scram.Mechanism) (scram.Credential, bool) {
+			return b.node.Log.Image().Credential(user, m)
+		}}
+	if p.Rules, err = login.ParseRules(c.TLS.PrincipalRules); err != nil {
+		return nil, err
+	}
+	if strings.HasPrefix(protocol, "SASL") {
+		p.Mechanisms = c.SASL.Mechanisms
+	}
+	if strings.HasSuffix(protocol, "SSL") {
+		clients := tls.VerifyClientCertIfGiven
+		if auth == "none" {
+			clients = tls.NoClientCert
+		} else if auth == "required" || p.CertificateSuffices && p.Mechanisms == nil {
+			clients = tls.RequireAndVerifyClientCert
+		}
+		p.TLS, err = b.newTLS(listener, c.TLS, clients)
+	}
+	if err == nil && slices.Contains(p.Mechanisms, login.OAuthBearer) {
+		p.Tokens, err = b.newTokens(c.SASL)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("listener %s: %w", listener, err)
+	}
+	return p, nil
+}
+
+func (b *Broker) newTLS(listener string, s TLSSettings, clients tls.ClientAuthType) (*tls.Config, error) {
+	switch {
+	case s.KeyStore == "":
+		return nil, invalid("ssl.keystore.location", "", "TLS needs a certificate: create one with `leat cert init`")
+	case s.TrustStore == "" && clients != tls.NoClientCert:
+		return nil, invalid("ssl.client.auth", s.ClientAuth, "set ssl.truststore.location to the authorities that sign client certificates")
+	}
+	store, err := certs.Open(certs.Files{KeyStore: s.KeyStore, Key: s.Key, TrustStore: s.TrustStore}, b.logger)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
+	}
+	b.metrics.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "leat", Name: "listener_certificate_expiry_seconds",
+		Help: "Unix time at which the certificate of a listener expires.", ConstLabels: prometheus.Labels{"listener": listener}},
+		func() float64 { return float64(store.Expiry().Unix()) }))
+	config := store.Server(clients)
+	if !slices.Contains(s.Versions, "TLSv1.2") {
+		config.MinVersion = tls.VersionTLS13
+	}
+	if !slices.Contains(s.Versions, "TLSv1.3") {
+		config.MaxVersion = tls.VersionTLS12
+	}
+	return config, nil
+}
+
+func (b *Broker) newTokens(s SASLSettings) (*login.Tokens, error) {
+	if s.Issuer == "" || len(s.Audiences) == 0 {
+		return nil, invalid("sasl.enabled.mechanisms", login.OAuthBearer,
+			"tokens for other services would be accepted: set sasl.oauthbearer.expected.issuer and sasl.oauthbearer.expected.audience")
+	}
+	keys, err := login.NewKeySet(s.KeySet, func(err error) {
+		b.logins.keySetFailures.Inc()
+		b.logger.Error().Err(err).Msg("cannot load the keys that sign tokens, so tokens with new keys are refused: check sasl.oauthbearer.jwks.endpoint.url")
+	})
+	if err != nil {
+		return nil, fmt.Errorf("%w: sasl.oauthbearer.jwks.endpoint.url: %w", ErrConfig, err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var refreshing sync.WaitGroup
+	refreshing.Go(func() { keys.Refresh(ctx, s.KeySetRefresh) })
+	b.started("keys of tokens", func(context.Context) error {
+		cancel()
+		refreshing.Wait()
+		return nil
+	})
+	return &login.Tokens{Keys: keys, Issuer: s.Issuer, Audiences: s.Audiences, UserClaim: s.UserClaim, Skew: *s.ClockSkew}, nil
+}
+
+// loginReporter returns the function that counts the logins on a listener and audits those that fail.
+func (b *Broker) loginReporter(listener string) func(login.Attempt) {
+	count := func(result string) prometheus.Counter { return b.logins.attempts.WithLabelValues(listener, result) }
+	ok, failed, limited := count("ok"), count("failed"), count("limited")
+	return func(a login.Attempt) {
+		switch {
+		case a.Err == nil:
+			ok.Inc()
+			return
+		case errors.Is(a.Err, login.ErrCrowded), errors.Is(a.Err, login.ErrTimeout):
+			limited.Inc()
+		default:
+			failed.Inc()
+		}
+		host, _, _ := net.SplitHostPort(a.Client.String())
+		b.audit.LoginFailed(host, listener, a.Mechanism, a.User, a.Err.Error())
+	}
+}

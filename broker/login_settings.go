@@ -1,0 +1,111 @@
+package broker
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/broker/internal/login"
+	"github.com/leatlog/leat/internal/scram"
+)
+
+// TLSSettings configure the listeners with the protocols SSL and SASL_SSL. The broker uses changed
+// files for the next connection.
+type TLSSettings struct {
+	KeyStore       string   // ssl.keystore.location
+	Key            string   // ssl.key.location
+	TrustStore     string   // ssl.truststore.location
+	ClientAuth     string   // ssl.client.auth
+	PrincipalRules string   // ssl.principal.mapping.rules
+	Versions       []string // ssl.enabled.protocols
+
+	storeType string
+}
+
+// SASLSettings configure the listeners with the protocols SASL_PLAINTEXT and SASL_SSL.
+type SASLSettings struct {
+	Mechanisms   []string      // sasl.enabled.mechanisms
+	InitialUsers string        // sasl.initial.users.file
+	Session      time.Duration // connections.max.reauth.ms
+	MessageBytes int32         // sasl.server.max.receive.size
+
+	KeySet        string         // sasl.oauthbearer.jwks.endpoint.url
+	KeySetRefresh time.Duration  // sasl.oauthbearer.jwks.endpoint.refresh.ms
+	Issuer        string         // sasl.oauthbearer.expected.issuer
+	Audiences     []string       // sasl.oauthbearer.expected.audience
+	UserClaim     string         // sasl.oauthbearer.sub.claim.name
+	ClockSkew     *time.Duration // sasl.oauthbearer.clock.skew.seconds
+}
+
+// LoginSettings limit what connections can cost until their TLS handshake and their login are complete.
+type LoginSettings struct {
+	Connections  int32          // login.max.connections
+	Timeout      time.Duration  // login.timeout.ms
+	CPUPercent   int32          // login.max.cpu.percent
+	FailureDelay *time.Duration // connection.failed.authentication.delay.ms
+}
+
+// listenerSettings returns the rows of the table that can differ between listeners.
+func (c *Config) listenerSettings() []setting {
+	tls, sasl, text := &c.TLS, &c.SASL, upToBytes(4096)
+	rules := rule{form: "a list of DEFAULT and RULE:pattern/replacement/[LU]", accepts: func(s string) bool {
+		_, err := login.ParseRules(s)
+		return err == nil
+	}}
+	sha256, sha512 := scram.SHA256.String(), scram.SHA512.String()
+	return []setting{
+		{"ssl.keystore.location", &tls.KeyStore, nil, text, "PEM file with the certificate chain of the broker and its unencrypted private key. With the prefix listener.name.NAME., this setting and all below apply to one listener."},
+		{"ssl.key.location", &tls.Key, nil, text, "PEM file with the private key, if that is not in the key store."},
+		{"ssl.truststore.location", &tls.TrustStore, nil, text, "PEM file with the authorities that sign client certificates."},
+		{"ssl.keystore.type", &tls.storeType, "PEM", oneOf("PEM"), "Format of the key store."},
+		{"ssl.truststore.type", &tls.storeType, "PEM", oneOf("PEM"), "Format of the trust store."},
+		{"ssl.enabled.protocols", &tls.Versions, []string{"TLSv1.2", "TLSv1.3"}, oneOf("TLSv1.2", "TLSv1.3"), "Versions of TLS."},
+		{"ssl.client.auth", &tls.ClientAuth, "none", oneOf("none", "requested", "required", "sufficient"),
+			"Whether clients need a certificate. With sufficient, a client logs in with either a certificate or SASL. As in Kafka, requested and required apply to a SASL_SSL listener only with its prefix."},
+		{"ssl.principal.mapping.rules", &tls.PrincipalRules, "DEFAULT", rules, "Rules that map the subject of a client certificate to a user. The first one that matches applies. DEFAULT keeps the subject."},
+
+		{"sasl.enabled.mechanisms", &sasl.Mechanisms, []string{sha256, sha512}, oneOf(login.Plain, sha256, sha512, login.OAuthBearer), "Mechanisms with which clients can log in. PLAIN uses the passwords of SCRAM."},
+		{"sasl.server.max.receive.size", &sasl.MessageBytes, 32 << 10, between(1024, 1<<20), "Maximum size of a request during a login."},
+		{"connections.max.reauth.ms", &sasl.Session, nil, atLeast(0), "Time after which a SASL client must log in again (KIP-368). By default, only a token that expires ends a session."},
+		{"sasl.oauthbearer.jwks.endpoint.url", &sasl.KeySet, nil, text, "https: or file: URL of the keys that sign tokens. OAUTHBEARER requires it."},
+		{"sasl.oauthbearer.jwks.endpoint.refresh.ms", &sasl.KeySetRefresh, time.Hour, atLeast(100), "Time between two loads of the keys. A token with an unknown key also causes one."},
+		{"sasl.oauthbearer.expected.issuer", &sasl.Issuer, nil, text, "Issuer that tokens must have. OAUTHBEARER requires it."},
+		{"sasl.oauthbearer.expected.audience", &sasl.Audiences, nil, text, "Audiences of which a token must have one. OAUTHBEARER requires it."},
+		{"sasl.oauthbearer.sub.claim.name", &sasl.UserClaim, "sub", text, "Claim of a token that names the user."},
+		{"sasl.oauthbearer.clock.skew.seconds", &sasl.ClockSkew, 30 * time.Second, between(0, 3600), "Allowed difference between the clocks of the issuer and the broker."},
+	}
+}
+
+// overridePrefix and the name of a listener come before a setting for that listener.
+const overridePrefix = "listener.name."
+
+// override is a setting of one listener.
+type override struct{ listener, name, value string }
+
+func (o override) fullName() string {
+	return overridePrefix + strings.ToLower(o.listener) + "." + o.name
+}
+
+func (o override) apply(c *Config) error {
+	for _, s := range c.listenerSettings() {
+		if s.name == o.name {
+			if err := s.set(o.value); err != nil {
+				return err
+			}
+			return s.complete()
+		}
+	}
+	// The value may be a password, as in Kafka's sasl.jaas.config.
+	return invalid(o.fullName(), "(hidden)", "unknown setting of a listener: see docs/security.md")
+}
+
+// setOverride sets LISTENER.SETTING.
+func (c *Config) setOverride(name, value string) error {
+	listener, name, _ := strings.Cut(name, ".")
+	o := override{strings.ToUpper(listener), name, value}
+	if err := o.apply(new(Config)); err != nil {
+		return err
+	}
+	c.overrides = append(slices.Clip(c.overrides), o) // copies of the Config share the array
+	return nil
+}
