@@ -1,0 +1,91 @@
+package login
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func from(ip string) net.Addr { return &net.TCPAddr{IP: net.ParseIP(ip), Port: 1} }
+
+func TestGateSharesPlaces(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := NewGate(3, time.Minute, 1)
+		enter := func(ip string, want error) *Ticket {
+			t.Helper()
+			ticket, err := g.Enter(t.Context(), from(ip))
+			if err != want {
+				t.Fatalf("%s: got %v, want %v", ip, err, want)
+			}
+			return ticket
+		}
+		first, second, third := enter("fd00::1", nil), enter("fd00::2", nil), enter("fd00::3", nil)
+		enter("fd00::4", ErrCrowded)
+		honest := enter("10.0.0.1", nil)
+		time.Sleep(patience)
+		last := enter("fd00::4", nil)
+		for ticket, want := range map[*Ticket]error{first: ErrCrowded, second: ErrCrowded, third: nil, honest: nil, last: nil} {
+			if got := context.Cause(ticket.Context); got != want {
+				t.Errorf("%s: got %v, want %v", ticket.network, got, want)
+			}
+			ticket.Leave()
+		}
+		if g.Pending() != 0 || len(g.hosts) != 0 {
+			t.Errorf("%d places and %d hosts are left", g.Pending(), len(g.hosts))
+		}
+	})
+}
+
+func TestGateSharesCPU(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := NewGate(100, 100*time.Second, 0.1)
+		used := make([]time.Duration, 51)
+		var all sync.WaitGroup
+		for n := range used {
+			ticket, _ := g.Enter(t.Context(), &net.TCPAddr{IP: net.IPv4(10, 0, 0, byte(min(n, 1)))})
+			all.Go(func() {
+				for ticket.Work() == nil {
+					used[n] += 5 * time.Millisecond
+					ticket.working = ticket.working.Add(-5 * time.Millisecond) // computing takes no virtual time
+				}
+			})
+		}
+		all.Wait()
+		var total time.Duration
+		for _, d := range used {
+			total += d
+		}
+		if total < 9*time.Second || total > 11*time.Second || used[0] < total/4 {
+			t.Errorf("logins used %v of 100 s, and the host with one connection got %v", total, used[0])
+		}
+	})
+}
+
+func TestGuardLimitsTimeAndBytes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for pause, want := range map[time.Duration]error{0: ErrTooMuch, time.Second: ErrTimeout} {
+			client, server := net.Pipe()
+			var sending sync.WaitGroup
+			sending.Go(func() {
+				for err := error(nil); err == nil; time.Sleep(pause) {
+					_, err = client.Write([]byte{0})
+				}
+			})
+			s := &Socket{Conn: server}
+			err := s.Guard(t.Context(), NewGate(1, 10*time.Second, 1), 100, func(*Ticket) error {
+				_, err := io.ReadAll(s)
+				return err
+			})
+			if !errors.Is(err, want) {
+				t.Errorf("got %v, want %v", err, want)
+			}
+			s.Close()
+			sending.Wait()
+		}
+	})
+}
