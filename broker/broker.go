@@ -57,6 +57,7 @@ type Broker struct {
 	gossip          gossipNetwork // empty if no other node can join, like the fields below
 	internal        net.Listener
 	internalAddress string // for the other nodes
+	nodeSecurity    nodeSecurity
 	peerListener    *peer.Listener
 	peers           *peer.Client
 	internalTable   atomic.Pointer[wire.Table]

@@ -81,10 +81,13 @@ type Config struct {
 
 	Gossip          string   // gossip.listener
 	GossipKeys      []string // gossip.encryption.key
+	GossipKeyFile   string   // gossip.encryption.key.file
 	Join            []string // gossip.join
 	BootstrapExpect int      // bootstrap.expect
 	ClusterName     string   // cluster.name
 	Internal        string   // inter.node.listener
+	NodeKeyStore    string   // inter.node.ssl.keystore.location
+	NodeTrustStore  string   // inter.node.ssl.truststore.location
 	AutoJoin        bool     // controller.quorum.auto.join.enable
 
 	ACLs     ACLSettings

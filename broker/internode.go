@@ -29,6 +29,9 @@ func (b *Broker) bindInternal() error {
 	if err != nil {
 		return invalid("inter.node.listener", address, err.Error())
 	}
+	if err := b.secureNodes(address); err != nil {
+		return err
+	}
 	if port == 0 {
 		address = keptAddress(host, b.book.Page().Internal)
 	}
@@ -60,8 +63,8 @@ func (b *Broker) startPeers(context.Context) error {
 	if !b.cfg.clustered() {
 		return nil
 	}
-	keys := b.cfg.gossipKeys()
-	b.peers = peer.NewClient(peer.Config{Self: b.self(), Address: b.membership.Address, ClusterID: b.membership.ClusterID, Keys: keys, Logger: b.logger})
+	b.peers = peer.NewClient(peer.Config{Self: b.self(), Address: b.membership.Address, ClusterID: b.membership.ClusterID, Logger: b.logger,
+		Keys: b.nodeSecurity.keys, TLS: b.nodeSecurity.tls})
 	b.started("connections to nodes", func(context.Context) error {
 		b.peers.Close()
 		return nil
@@ -80,8 +83,8 @@ func (b *Broker) listenToNodes() error {
 	if !b.cfg.clustered() {
 		return nil
 	}
-	keys := b.cfg.gossipKeys()
-	b.peerListener = peer.NewListener(b.internal, peer.ListenerConfig{Self: b.self(), ClusterID: b.membership.ClusterID, Keys: keys, Logger: b.logger,
+	b.peerListener = peer.NewListener(b.internal, peer.ListenerConfig{Self: b.self(), ClusterID: b.membership.ClusterID, Logger: b.logger,
+		Keys: b.nodeSecurity.keys, TLS: b.nodeSecurity.tls, Refused: b.nodeSecurity.refused,
 		APIs:  b.internalAPIs,
 		Ended: func(from peer.Identity) { b.node.Suspicions.Raise(from.Node) },
 		Receive: func(from peer.Identity, message []byte) {

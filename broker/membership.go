@@ -96,7 +96,7 @@ func (b *Broker) startGossip() error {
 	if !b.cfg.clustered() {
 		return nil
 	}
-	keys := b.cfg.gossipKeys()
+	keys := b.nodeSecurity.keys()
 	bind := b.cfg.Gossip
 	if host, port, err := splitAddress(bind); err == nil && port == 0 {
 		bind = keptAddress(host, b.book.Page().Gossip)
@@ -108,6 +108,7 @@ func (b *Broker) startGossip() error {
 		}
 	}
 	g, err := gossip.Start(gossip.Config{Name: b.membership.Name(), Bind: bind, Label: b.cfg.ClusterName, Keys: keys,
+		TLS: b.nodeSecurity.tls, Refused: b.nodeSecurity.refused,
 		Join: join, Meta: b.membership.Meta(), Logger: b.logger, Gone: b.membership.Missed,
 		Received: func(from string, message []byte) { b.membership.Receive(from, slices.Clone(message)) },
 	})
@@ -116,6 +117,7 @@ func (b *Broker) startGossip() error {
 	}
 	b.gossip = gossipNetwork{g, newCourier(g.Send)}
 	b.started("gossip", b.gossip.leave)
+	b.followKeys(keys)
 	b.cfg.Gossip = g.Address()
 	return b.book.Keep(func(p *node.AddressPage) { p.Gossip = b.cfg.Gossip })
 }

@@ -49,10 +49,13 @@ func (c *Config) settings() []setting {
 
 		{"gossip.listener", &c.Gossip, nil, address, "Address at which other nodes find this one, over UDP and TCP. By default, it is " + DefaultGossip + " if gossip.join or bootstrap.expect is set. Otherwise no node can join."},
 		{"gossip.join", &c.Join, nil, address, "Gossip addresses of other nodes. One that answers is enough."},
-		{"gossip.encryption.key", &c.GossipKeys, nil, gossipKey, "Keys that the nodes of a cluster share. The first one encrypts gossip. Nodes that know none of them are refused. By default, any node can join."},
+		{"gossip.encryption.key", &c.GossipKeys, nil, gossipKey, "Keys that the nodes of a cluster share. The first one encrypts gossip. Nodes that know none of them are refused. Without a key or a certificate, a node can listen for other nodes only on loopback addresses."},
+		{"gossip.encryption.key.file", &c.GossipKeyFile, nil, upToBytes(4096), "File with the keys of gossip.encryption.key, one per line, as `leat cert gossip-key` writes it. The node follows changes of the file."},
 		{"bootstrap.expect", &c.BootstrapExpect, 1, between(1, maxVoters), "Number of controllers that form a new cluster as soon as they have found each other. With 1 and gossip.join, the node joins an existing cluster. It has no effect on a node that is already in a cluster."},
 		{"cluster.name", &c.ClusterName, "leat", upToBytes(255), "Name that separates clusters on one network. Nodes ignore gossip from clusters with another name."},
 		{"inter.node.listener", &c.Internal, nil, address, "Address that other nodes connect to. By default, it is the host of listeners with a free port, which a restart keeps."},
+		{"inter.node.ssl.keystore.location", &c.NodeKeyStore, nil, upToBytes(4096), "PEM file with the private key and the certificate of this node, whose subject must contain OU=leat-node. With it, gossip and all other traffic between nodes use mutual TLS. The node follows changes of the file."},
+		{"inter.node.ssl.truststore.location", &c.NodeTrustStore, nil, upToBytes(4096), "PEM file with the authorities that sign the certificates of nodes. The node follows changes of the file."},
 		{"controller.quorum.auto.join.enable", &c.AutoJoin, false, onOff, "Whether this controller becomes a voting member of the metadata quorum as soon as it has caught up. Otherwise it is an observer until it is added."},
 		{"controller.quorum.tick.ms", &cluster.Tick, 50 * time.Millisecond, between(1, 10_000), "Time between two ticks of the metadata quorum. Controllers elect a new leader after ten ticks without one."},
 

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"os/exec"
@@ -16,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/certs"
 	"github.com/leatlog/leat/internal/procs"
 )
 
@@ -45,12 +47,14 @@ type cluster struct {
 // startCluster starts the nodes with empty disks in dir.
 func startCluster(binary, dir string, network *network, size int) (*cluster, error) {
 	c := &cluster{dir: dir, network: network}
+	key := base64.StdEncoding.EncodeToString(certs.NewGossipKey())
 	for i := range size {
 		name := fmt.Sprint("node-", i+1)
 		n := &node{id: i + 1, dir: filepath.Join(dir, name)}
 		own := network.address(n.id)
 		command := []string{binary, "broker", "--node-id", fmt.Sprint(n.id), "--data-dir", filepath.Join(n.dir, "data"), "--listen", own + ":9092",
 			"--gossip", own + ":7946", "--bootstrap-expect", fmt.Sprint(voters), "--admin", "", "--set", "inter.node.listener=" + own + ":9093",
+			"--set", "gossip.encryption.key=" + key,
 			"--set", "broker.session.timeout.ms=3000", "--set", "broker.heartbeat.interval.ms=500", "--set", "replica.lag.time.max.ms=5000",
 			"--set", "default.replication.factor=3", "--set", "offsets.topic.num.partitions=3", "--set", "transaction.state.log.num.partitions=3", "--set", "group.initial.rebalance.delay.ms=0",
 			"--set", "group.min.session.timeout.ms=1000", "--set", "log.verify.interval.ms=1000", "--set", "log.cleaner.backoff.ms=500"}

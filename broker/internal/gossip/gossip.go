@@ -2,12 +2,15 @@
 // hashicorp/memberlist. It only discovers: membership, leadership and liveness are records of
 // the metadata quorum. Its view may be late and differ between nodes.
 //
-// It ignores nodes that have another label, do not encrypt with one of the keys, or belong to
+// It ignores nodes that have another label, lack the key or the certificate, or belong to
 // another cluster. So two clusters on one network never merge.
 package gossip
 
 import (
+	"bytes"
+	"crypto/tls"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -55,6 +58,8 @@ type Config struct {
 	// Keys have 16, 24 or 32 bytes. The first one encrypts, and all of them decrypt. Default: no
 	// encryption.
 	Keys [][]byte
+	// TLS configures both ends of connections, which then carry all gossip. Default: none.
+	TLS *tls.Config
 	// Join contains gossip addresses of other nodes. The node contacts them until one answers, and
 	// again when it is alone.
 	Join []string
@@ -66,7 +71,9 @@ type Config struct {
 	Gone func(Meta)
 	// Received is called when another member sent a message.
 	Received func(from string, message []byte)
-	Logger   zerolog.Logger
+	// Refused is called for gossip without the right key or certificate. It must not block.
+	Refused func(error)
+	Logger  zerolog.Logger
 }
 
 const (
@@ -78,12 +85,15 @@ const (
 	leaveTimeout = 500 * time.Millisecond
 	// updateTimeout limits the time to send a changed Meta.
 	updateTimeout = time.Second
+	// streamTimeout limits an exchange over TCP.
+	streamTimeout = 2 * time.Second
 )
 
 // Gossip is a running node of the network. It is safe for concurrent use.
 type Gossip struct {
 	cfg   Config
 	list  *memberlist.Memberlist
+	keys  *memberlist.Keyring // nil without keys
 	stop  chan struct{}
 	tasks sync.WaitGroup
 	meta  chan struct{} // has one element after own changed
@@ -104,6 +114,9 @@ func Start(cfg Config) (*Gossip, error) {
 	if cfg.Received == nil {
 		cfg.Received = func(string, []byte) {}
 	}
+	if cfg.Refused == nil {
+		cfg.Refused = func(error) {}
+	}
 	g := &Gossip{cfg: cfg, stop: make(chan struct{}), meta: make(chan struct{}, 1), own: cfg.Meta, members: map[string]Member{}}
 	c, err := g.config()
 	if err != nil {
@@ -112,7 +125,12 @@ func Start(cfg Config) (*Gossip, error) {
 	if n := len(g.NodeMeta(memberlist.MetaMaxSize)); n == 0 {
 		return nil, fmt.Errorf("gossip: the description of this node exceeds %d bytes: use shorter names for rack and hosts", memberlist.MetaMaxSize)
 	}
+	if c.Transport, err = listen(&g.cfg, c); err != nil {
+		return nil, fmt.Errorf("gossip at %s: %w", cfg.Bind, err)
+	}
+	g.keys = c.Keyring
 	if g.list, err = memberlist.Create(c); err != nil {
+		_ = c.Transport.Shutdown() // the first error is more important
 		return nil, fmt.Errorf("gossip at %s: %w", cfg.Bind, err)
 	}
 	g.tasks.Go(g.run)
@@ -126,7 +144,6 @@ func (g *Gossip) config() (*memberlist.Config, error) {
 	if c.BindAddr, c.BindPort, err = resolve(g.cfg.Bind); err != nil {
 		return nil, err
 	}
-	c.AdvertisePort = c.BindPort
 	if len(g.cfg.Keys) > 0 {
 		if c.Keyring, err = memberlist.NewKeyring(g.cfg.Keys, g.cfg.Keys[0]); err != nil {
 			return nil, fmt.Errorf("gossip: key: %w", err)
@@ -135,9 +152,9 @@ func (g *Gossip) config() (*memberlist.Config, error) {
 	// Clusters are small and have fast networks, so detect failures quickly.
 	c.ProbeInterval, c.ProbeTimeout = 500*time.Millisecond, 250*time.Millisecond
 	c.GossipInterval, c.PushPullInterval = 100*time.Millisecond, 5*time.Second
-	c.TCPTimeout = 2 * time.Second
+	c.TCPTimeout = streamTimeout
 	c.DeadNodeReclaimTime = time.Second
-	c.LogOutput, c.Logger = nil, log.New(logWriter{g.cfg.Logger}, "", 0)
+	c.LogOutput, c.Logger = nil, log.New(logWriter{&g.cfg}, "", 0)
 	c.Delegate, c.Events, c.Alive = g, g, g
 	return c, nil
 }
@@ -196,6 +213,21 @@ func (g *Gossip) SetMeta(m Meta) {
 	case g.meta <- struct{}{}:
 	default:
 	}
+}
+
+// SetKeys replaces the keys of a node that started with keys. There must be at least one.
+func (g *Gossip) SetKeys(keys [][]byte) error {
+	var err error
+	for _, key := range keys {
+		err = errors.Join(err, g.keys.AddKey(key))
+	}
+	err = errors.Join(err, g.keys.UseKey(keys[0]))
+	for _, old := range slices.Backward(slices.Clone(g.keys.GetKeys())) {
+		if !slices.ContainsFunc(keys, func(key []byte) bool { return bytes.Equal(key, old) }) {
+			err = errors.Join(err, g.keys.RemoveKey(old))
+		}
+	}
+	return err
 }
 
 // envelope is the encoded form of a message.
@@ -362,12 +394,17 @@ func memberOf(n *memberlist.Node) (Member, error) {
 }
 
 // logWriter writes the log of memberlist at level debug, because memberlist recovers by itself from
-// what it warns about.
-type logWriter struct{ logger zerolog.Logger }
+// what it warns about. The log is also its only report of gossip with a wrong key.
+type logWriter struct{ cfg *Config }
 
 var _ io.Writer = logWriter{}
 
 func (w logWriter) Write(line []byte) (int, error) {
-	w.logger.Debug().Msg(strings.TrimSpace(string(line)))
+	text := strings.TrimSpace(string(line))
+	if strings.HasPrefix(text, "[ERR]") && strings.Contains(text, "crypt") {
+		w.cfg.Refused(errors.New(text))
+	} else {
+		w.cfg.Logger.Debug().Msg(text)
+	}
 	return len(line), nil
 }

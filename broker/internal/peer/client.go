@@ -2,6 +2,7 @@ package peer
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"net"
 	"sync"
@@ -22,8 +23,11 @@ type Config struct {
 	Address func(node int32) (string, bool)
 	// ClusterID returns the id of the cluster, or "" if there is none yet. It is required.
 	ClusterID func() string
-	// Keys authenticate the nodes of the cluster. The first one proves, and all of them are accepted.
-	Keys   [][]byte
+	// Keys returns the keys of the cluster, if there are any. The first one proves, and all of them are
+	// accepted. Default: none.
+	Keys func() [][]byte
+	// TLS encrypts the connections, and must verify that the other end is a node. Default: none.
+	TLS    *tls.Config
 	Logger zerolog.Logger
 }
 
@@ -61,6 +65,9 @@ func NewClient(cfg Config) *Client {
 			var d net.Dialer
 			return d.DialContext(ctx, "tcp", address)
 		}
+	}
+	if cfg.Keys == nil {
+		cfg.Keys = noKeys
 	}
 	c := &Client{cfg: cfg, lanes: map[laneKey]*lane{}, outbox: map[int32]*outbox{}}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
@@ -159,8 +166,11 @@ func (c *Client) connect(ctx context.Context, node int32, lane string) (net.Conn
 	if err != nil {
 		return nil, hello{}, fmt.Errorf("%w: node %d at %s: %w", ErrUnreachable, node, address, err)
 	}
+	if c.cfg.TLS != nil {
+		conn = tlsConn{tls.Client(conn, c.cfg.TLS)}
+	}
 	cut := context.AfterFunc(ctx, func() { conn.Close() })
-	theirs, err := sayHello(ctx, conn, c.cfg.Self, c.cfg.ClusterID(), c.cfg.Keys, node, lane)
+	theirs, err := sayHello(ctx, conn, c.cfg.Self, c.cfg.ClusterID(), c.cfg.Keys(), node, lane)
 	if err == nil && !cut() {
 		err = context.Cause(ctx)
 	}
@@ -171,6 +181,12 @@ func (c *Client) connect(ctx context.Context, node int32, lane string) (net.Conn
 	}
 	return conn, theirs, nil
 }
+
+// tlsConn closes without the final alert of TLS, which waits for seconds if the other node hangs. Frames
+// have sizes, so the other node notices an incomplete one.
+type tlsConn struct{ *tls.Conn }
+
+func (c tlsConn) Close() error { return c.NetConn().Close() }
 
 // pause is the time until the next attempt to connect.
 type pause struct {

@@ -18,7 +18,8 @@
 //
 // The listener refuses nodes of another cluster and dialers that expect another node. If there is a
 // key, a proof is the HMAC-SHA256 of the role and both hellos. The hellos contain nonces, so a proof
-// cannot be replayed. The key authenticates the nodes. It does not encrypt the connection.
+// cannot be replayed. The key authenticates the nodes. It does not encrypt the connection. With
+// certificates, all of this happens inside mutual TLS.
 //
 // # Frames
 //

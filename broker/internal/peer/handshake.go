@@ -44,6 +44,8 @@ const messageLane = "messages"
 // there is no authentication.
 type secrets [][]byte
 
+func noKeys() [][]byte { return nil }
+
 // proof authenticates one side of a connection, given both hellos as they were sent.
 func proof(key []byte, side string, first, second []byte) []byte {
 	sum := hmac.New(sha256.New, key)
@@ -160,7 +162,7 @@ func sayHello(ctx context.Context, conn net.Conn, self Identity, cluster string,
 }
 
 // hearHello performs the handshake as the listener and returns the hello of the dialer.
-func hearHello(conn net.Conn, self Identity, cluster string, keys secrets, apis []API) (hello, error) {
+func hearHello(conn net.Conn, cfg *ListenerConfig) (hello, error) {
 	if err := conn.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return hello{}, err
 	}
@@ -168,6 +170,7 @@ func hearHello(conn net.Conn, self Identity, cluster string, keys secrets, apis 
 	if err != nil {
 		return theirs, err
 	}
+	self, cluster, keys := cfg.Self, cfg.ClusterID(), secrets(cfg.Keys())
 	refuse := func(reason string) (hello, error) {
 		err := writeHello(conn, marshalHello(hello{Version: handshakeVersion, Node: self.Node, Error: reason}))
 		return theirs, errors.Join(fmt.Errorf("%w: %s", ErrRefused, reason), err)
@@ -184,7 +187,7 @@ func hearHello(conn net.Conn, self Identity, cluster string, keys secrets, apis 
 	if err != nil {
 		return theirs, err
 	}
-	mine.APIs = apis
+	mine.APIs = cfg.APIs()
 	second := marshalHello(mine)
 	mine.Proof = keys.prove("listener", first, second)
 	if err := writeHello(conn, marshalHello(mine)); err != nil {

@@ -1,11 +1,17 @@
 package peer
 
 import (
+	"crypto/tls"
 	"errors"
+	"fmt"
+	"io"
 	"net"
 	"sync"
+	"syscall"
 
 	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/broker/internal/lobby"
 )
 
 // ListenerConfig configures a [Listener].
@@ -14,8 +20,13 @@ type ListenerConfig struct {
 	Self Identity
 	// ClusterID returns the id of the cluster, or "" if there is none yet. It is required.
 	ClusterID func() string
-	// Keys authenticate the nodes of the cluster. The first one proves, and all of them are accepted.
-	Keys [][]byte
+	// Keys returns the keys of the cluster, if there are any. The first one proves, and all of them are
+	// accepted. Default: none.
+	Keys func() [][]byte
+	// TLS encrypts the connections, and must verify that the other end is a node. Default: none.
+	TLS *tls.Config
+	// Refused is called after a failed handshake. It is optional and must not block.
+	Refused func(error)
 	// APIs returns the requests that this node supports. It is required.
 	APIs func() []API
 	// Receive receives a message of another node and owns the slice. Each connection calls it from one
@@ -35,6 +46,7 @@ type Listener struct {
 	accept chan net.Conn
 	closed chan struct{}
 	tasks  sync.WaitGroup
+	lobby  lobby.Lobby
 
 	mu    sync.Mutex
 	ended bool
@@ -59,6 +71,9 @@ func (c *Conn) Inner() net.Conn { return c.Conn }
 
 // NewListener accepts connections on inner and closes it with the Listener.
 func NewListener(inner net.Listener, cfg ListenerConfig) *Listener {
+	if cfg.Keys == nil {
+		cfg.Keys = noKeys
+	}
 	l := &Listener{Listener: inner, cfg: cfg, accept: make(chan net.Conn), closed: make(chan struct{}), open: map[net.Conn]bool{}}
 	l.tasks.Go(l.run)
 	return l
@@ -79,7 +94,8 @@ func (l *Listener) run() {
 			return
 		}
 		if l.note(conn) {
-			l.tasks.Go(func() { l.serve(conn) })
+			guest := l.lobby.Enter(conn)
+			l.tasks.Go(func() { l.serve(guest) })
 		}
 	}
 }
@@ -102,14 +118,22 @@ func (l *Listener) forget(conn net.Conn) {
 	delete(l.open, conn)
 }
 
-func (l *Listener) serve(conn net.Conn) {
-	defer l.forget(conn)
-	theirs, err := hearHello(conn, l.cfg.Self, l.cfg.ClusterID(), l.cfg.Keys, l.cfg.APIs())
+func (l *Listener) serve(guest *lobby.Conn) {
+	defer l.forget(guest.Conn)
+	conn := guest.Conn // without TLS, maxHello limits the memory, and sendfile needs the socket itself
+	if l.cfg.TLS != nil {
+		conn = tlsConn{tls.Server(guest, l.cfg.TLS)}
+	}
+	theirs, err := hearHello(conn, &l.cfg)
 	if err != nil {
-		conn.Close()
+		guest.Close()
 		l.cfg.Logger.Debug().Stringer("address", conn.RemoteAddr()).Int32("node", theirs.Node).Err(err).Msg("handshake of a node failed")
+		if l.cfg.Refused != nil && !hungUp(err) {
+			l.cfg.Refused(fmt.Errorf("connection from %s: %w", conn.RemoteAddr(), err))
+		}
 		return
 	}
+	guest.Admit()
 	identity := Identity{theirs.Node, theirs.Directory}
 	if theirs.Lane != messageLane {
 		select {
@@ -125,6 +149,11 @@ func (l *Listener) serve(conn net.Conn) {
 	if l.cfg.Ended != nil {
 		l.cfg.Ended(identity)
 	}
+}
+
+// hungUp reports whether an error only says that one side closed the connection, as nodes do when they stop.
+func hungUp(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
 // Accept returns the next connection for requests, a [*Conn]. It speaks Kafka's protocol.

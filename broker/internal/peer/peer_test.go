@@ -36,7 +36,7 @@ func startNode(t *testing.T, id int32, cluster string, keys ...[]byte) *node {
 		t.Fatal(err)
 	}
 	n := &node{received: make(chan string, 100)}
-	n.listener = NewListener(inner, ListenerConfig{Self: Identity{id, "d"}, ClusterID: func() string { return cluster }, Keys: keys,
+	n.listener = NewListener(inner, ListenerConfig{Self: Identity{id, "d"}, ClusterID: func() string { return cluster }, Keys: func() [][]byte { return keys },
 		APIs: func() []API {
 			if n.starting.Load() {
 				return nil
@@ -87,7 +87,7 @@ func (n *node) answer(conn net.Conn) {
 
 func (n *node) client(t *testing.T, id int32, cluster string, keys ...[]byte) *Client {
 	t.Helper()
-	c := NewClient(Config{Self: Identity{id, "c"}, Keys: keys, ClusterID: func() string { return cluster },
+	c := NewClient(Config{Self: Identity{id, "c"}, Keys: func() [][]byte { return keys }, ClusterID: func() string { return cluster },
 		Address: func(node int32) (string, bool) { return n.listener.Addr().String(), node < 9 }, Logger: zerolog.Nop()})
 	t.Cleanup(c.Close)
 	return c

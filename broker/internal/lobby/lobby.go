@@ -1,0 +1,101 @@
+// Package lobby limits what connections can cost before they have proved that they come from a node.
+//
+// A full lobby closes an old connection instead of refusing a new one. Otherwise a few silent
+// connections would keep all nodes out.
+package lobby
+
+import (
+	"net"
+	"slices"
+	"sync"
+)
+
+const (
+	// places limits the number of connections.
+	places = 128
+	// maxBytes limits what has been read from all of them, which their readers may hold in memory.
+	maxBytes = 2 << 20
+)
+
+// Lobby is a set of connections. The zero value is empty. It is safe for concurrent use.
+type Lobby struct {
+	mu    sync.Mutex
+	conns []*Conn // oldest first
+	hosts map[string]int
+	bytes int
+}
+
+// Conn is a connection that counts against the limits of a lobby until Admit or Close.
+type Conn struct {
+	net.Conn
+	lobby *Lobby
+	host  string
+
+	// Guarded by mu of the lobby.
+	bytes int
+	left  bool
+}
+
+// Enter adds a connection. If there is no place, it closes the oldest one of the host with the most.
+func (l *Lobby) Enter(conn net.Conn) *Conn {
+	c := &Conn{Conn: conn, lobby: l}
+	c.host, _, _ = net.SplitHostPort(conn.RemoteAddr().String())
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.hosts == nil {
+		l.hosts = map[string]int{}
+	}
+	l.conns = append(l.conns, c)
+	l.hosts[c.host]++
+	if len(l.conns) > places {
+		l.evict(func(a, b *Conn) int { return l.hosts[a.host] - l.hosts[b.host] })
+	}
+	return c
+}
+
+// evict closes the first of the largest connections.
+func (l *Lobby) evict(compare func(a, b *Conn) int) {
+	c := slices.MaxFunc(l.conns, compare)
+	l.remove(c)
+	c.Conn.Close()
+}
+
+func (l *Lobby) remove(c *Conn) {
+	if c.left {
+		return
+	}
+	c.left = true
+	l.bytes -= c.bytes
+	l.conns = slices.DeleteFunc(l.conns, func(x *Conn) bool { return x == c })
+	if l.hosts[c.host]--; l.hosts[c.host] == 0 {
+		delete(l.hosts, c.host)
+	}
+}
+
+// Read implements net.Conn. If the lobby has read too much, it closes the connection that sent the most.
+func (c *Conn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	l := c.lobby
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !c.left {
+		c.bytes += n
+		if l.bytes += n; l.bytes > maxBytes {
+			l.evict(func(a, b *Conn) int { return a.bytes - b.bytes })
+		}
+	}
+	return n, err
+}
+
+// Admit frees the connection from the limits.
+func (c *Conn) Admit() {
+	c.lobby.mu.Lock()
+	defer c.lobby.mu.Unlock()
+	c.lobby.remove(c)
+}
+
+// Close implements net.Conn.
+func (c *Conn) Close() error {
+	c.Admit()
+	return c.Conn.Close()
+}

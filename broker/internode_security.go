@@ -1,0 +1,108 @@
+package broker
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/certs"
+)
+
+// nodeSecurity is how this node and the others prove that they belong to the cluster.
+type nodeSecurity struct {
+	tls     *tls.Config     // nil without certificates
+	keys    func() [][]byte // returns the current gossip keys, if there are any
+	refused func(error)     // logs and counts a failed proof
+}
+
+// keyCheck is the time between two reads of gossip.encryption.key.file.
+const keyCheck = 250 * time.Millisecond
+
+// secureNodes reads the keys and certificates. internal is the address of the inter-node listener.
+func (b *Broker) secureNodes(internal string) error {
+	s := &b.nodeSecurity
+	s.keys = b.cfg.gossipKeys
+	if file := b.cfg.GossipKeyFile; file != "" {
+		if len(b.cfg.GossipKeys) > 0 {
+			return invalid("gossip.encryption.key.file", file, "gossip.encryption.key is set too: set only one of them")
+		}
+		keys, err := certs.Watch(b.logger, func(contents [][]byte) ([][]byte, error) { return certs.ParseGossipKeys(string(contents[0])) }, file)
+		if err != nil {
+			return invalid("gossip.encryption.key.file", file, err.Error())
+		}
+		s.keys = keys.Get
+	}
+	if files := (certs.Files{KeyStore: b.cfg.NodeKeyStore, TrustStore: b.cfg.NodeTrustStore}); files != (certs.Files{}) {
+		store, err := certs.Open(files, b.logger)
+		if err == nil {
+			s.tls, err = store.Node()
+		}
+		if err != nil {
+			return invalid("inter.node.ssl.keystore.location", files.KeyStore, err.Error())
+		}
+		b.metrics.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "leat", Name: "node_certificate_expiry_timestamp_seconds",
+			Help: "Time at which the certificate for other nodes expires, in seconds since 1970."}, func() float64 { return float64(store.Expiry().Unix()) }))
+	}
+	for _, l := range []struct{ setting, address string }{{"gossip.listener", b.cfg.Gossip}, {"inter.node.listener", internal}} {
+		if s.tls != nil || len(s.keys()) > 0 {
+			break
+		}
+		if a, err := net.ResolveTCPAddr("tcp", l.address); err != nil || !a.IP.IsLoopback() {
+			return invalid(l.setting, l.address, "any machine that reaches this address could join the cluster: run `leat cert gossip-key create FILE`, "+
+				"copy the file to all nodes and set gossip.encryption.key.file=FILE, or create certificates with `leat cert init`")
+		}
+	}
+	refusals := prometheus.NewCounter(prometheus.CounterOpts{Namespace: "leat", Name: "node_refusals_total",
+		Help: "Number of connections and packets at the ports for nodes that did not prove to come from this cluster."})
+	b.metrics.registry.MustRegister(refusals)
+	logger := b.logger.Sample(&zerolog.BurstSampler{Burst: 3, Period: time.Minute})
+	s.refused = func(err error) {
+		refusals.Inc()
+		logger.Warn().Str("reason", fmt.Sprintf("%.300q", err)).Msg("refused a message at a port for nodes. If a node sent it, check its key or certificate")
+	}
+	return nil
+}
+
+// followKeys passes changes of the key file to gossip, which started with keys.
+func (b *Broker) followKeys(keys [][]byte) {
+	if b.cfg.GossipKeyFile == "" {
+		return
+	}
+	b.every("gossip keys", keyCheck, func() {
+		if next := b.nodeSecurity.keys(); !slices.EqualFunc(next, keys, bytes.Equal) {
+			keys = next
+			if err := b.gossip.SetKeys(keys); err != nil {
+				b.logger.Error().Err(err).Msg("gossip cannot use the new keys: restart this node")
+			}
+		}
+	})
+}
+
+// every starts a part that calls step repeatedly.
+func (b *Broker) every(name string, interval time.Duration, step func()) {
+	stop := make(chan struct{})
+	var running sync.WaitGroup
+	running.Go(func() {
+		for ticks := time.Tick(interval); ; {
+			select {
+			case <-ticks:
+				step()
+			case <-stop:
+				return
+			}
+		}
+	})
+	b.started(name, func(context.Context) error {
+		close(stop)
+		running.Wait()
+		return nil
+	})
+}
