@@ -163,6 +163,9 @@ func (b *Broker) Err() error {
 // fail notes that the broker has failed.
 func (b *Broker) fail(err error) {
 	b.failOnce.Do(func() {
+		if errors.Is(err, quorum.ErrOutdated) {
+			err = b.markOutdated(err)
+		}
 		b.err = err
 		close(b.failed)
 	})

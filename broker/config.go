@@ -89,6 +89,7 @@ type Config struct {
 	NodeKeyStore    string   // inter.node.ssl.keystore.location
 	NodeTrustStore  string   // inter.node.ssl.truststore.location
 	AutoJoin        bool     // controller.quorum.auto.join.enable
+	Rejoin          bool     // rejoin.enable
 
 	ACLs     ACLSettings
 	Quotas   QuotaSettings

@@ -55,7 +55,7 @@ func (b *Broker) bindInternal() error {
 		host = b.advertise.host
 	}
 	b.internalAddress = net.JoinHostPort(host, fmt.Sprint(boundPort))
-	return b.book.Keep(func(p *node.AddressPage) { p.Internal = bound })
+	return b.book.Keep(func(p *node.AddressPage) { p.Internal, p.History = bound, p.History.Begin(b.env.Now().UnixMilli()) })
 }
 
 // startPeers creates the client for requests to the other nodes.
@@ -64,7 +64,8 @@ func (b *Broker) startPeers(context.Context) error {
 		return nil
 	}
 	b.peers = peer.NewClient(peer.Config{Self: b.self(), Address: b.membership.Address, ClusterID: b.membership.ClusterID, Logger: b.logger,
-		Keys: b.nodeSecurity.keys, TLS: b.nodeSecurity.tls})
+		Keys: b.nodeSecurity.keys, TLS: b.nodeSecurity.tls,
+		History: func() peer.History { return b.book.Page().History }, Outdated: b.refusedAsOutdated})
 	b.started("connections to nodes", func(context.Context) error {
 		b.peers.Close()
 		return nil
@@ -84,7 +85,7 @@ func (b *Broker) listenToNodes() error {
 		return nil
 	}
 	b.peerListener = peer.NewListener(b.internal, peer.ListenerConfig{Self: b.self(), ClusterID: b.membership.ClusterID, Logger: b.logger,
-		Keys: b.nodeSecurity.keys, TLS: b.nodeSecurity.tls, Refused: b.nodeSecurity.refused,
+		Keys: b.nodeSecurity.keys, TLS: b.nodeSecurity.tls, Refused: b.nodeSecurity.refused, Outdated: b.witness,
 		APIs:  b.internalAPIs,
 		Ended: func(from peer.Identity) { b.node.Suspicions.Raise(from.Node) },
 		Receive: func(from peer.Identity, message []byte) {
@@ -92,6 +93,7 @@ func (b *Broker) listenToNodes() error {
 			b.node.Quorum.Receive(message)
 		},
 	})
+	b.greetNodes()
 	return nil
 }
 

@@ -27,6 +27,9 @@ func (b *Broker) startMembership(ctx context.Context) error {
 	if b.book, err = node.OpenAddressBook(b.env.FS, b.cfg.DataDir, b.logger); err != nil {
 		return err
 	}
+	if err := b.rejoinIfOutdated(); err != nil {
+		return err
+	}
 	if err := b.bindInternal(); err != nil {
 		return err
 	}
@@ -42,12 +45,8 @@ func (b *Broker) startMembership(ctx context.Context) error {
 		b.membership.Close()
 		return nil
 	})
-	select {
-	case <-known:
-	case <-ctx.Done():
-		return fmt.Errorf("start of the broker: the node is not in a cluster yet: %w", ctx.Err())
-	case <-b.failed:
-		return b.err
+	if err := b.awaitCluster(ctx, known); err != nil {
+		return err
 	}
 	outcome := b.membership.Outcome()
 	b.cfg.NodeID = outcome.Node

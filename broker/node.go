@@ -3,7 +3,6 @@ package broker
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -135,14 +134,7 @@ func (b *Broker) register(ctx context.Context) error {
 	default:
 		return nil
 	}
-	select {
-	case <-ready:
-		return nil
-	case <-ctx.Done():
-		return fmt.Errorf("start of the broker: %w", ctx.Err())
-	case <-b.failed:
-		return b.err
-	}
+	return b.awaitCluster(ctx, ready)
 }
 
 // leave lets other brokers lead the partitions that this one leads, if there are others.

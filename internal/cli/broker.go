@@ -30,7 +30,7 @@ type flags struct {
 // unless it has its own.
 var settingFlags = []struct {
 	name, setting, value string
-	list                 bool
+	list, onOff          bool
 }{
 	{name: "data-dir", setting: "log.dirs", value: "leat-data"},
 	{name: "listen", setting: "listeners"},
@@ -38,6 +38,7 @@ var settingFlags = []struct {
 	{name: "gossip", setting: "gossip.listener"},
 	{name: "join", setting: "gossip.join", list: true},
 	{name: "bootstrap-expect", setting: "bootstrap.expect"},
+	{name: "rejoin", setting: "rejoin.enable", onOff: true},
 	{name: "node-id", setting: "node.id"},
 	{name: "roles", setting: "process.roles", list: true},
 	{name: "admin", setting: "admin.listener", value: "127.0.0.1:9644"},
@@ -87,6 +88,8 @@ func (f *flags) register(c *cobra.Command) {
 		value := cmp.Or(flag.value, strings.TrimPrefix(s.Default, "PLAINTEXT://"))
 		if flag.list {
 			p.StringSlice(flag.name, strings.FieldsFunc(value, func(r rune) bool { return r == ',' }), s.Description)
+		} else if flag.onOff {
+			p.Bool(flag.name, value == "true", s.Description)
 		} else {
 			p.String(flag.name, value, s.Description)
 		}

@@ -98,9 +98,10 @@ type Gossip struct {
 	tasks sync.WaitGroup
 	meta  chan struct{} // has one element after own changed
 
-	mu      sync.Mutex
-	own     Meta
-	members map[string]Member
+	mu       sync.Mutex
+	own      Meta
+	members  map[string]Member
+	conflict error
 }
 
 // Start joins the network. It does not wait until another node answers.
@@ -155,7 +156,7 @@ func (g *Gossip) config() (*memberlist.Config, error) {
 	c.TCPTimeout = streamTimeout
 	c.DeadNodeReclaimTime = time.Second
 	c.LogOutput, c.Logger = nil, log.New(logWriter{&g.cfg}, "", 0)
-	c.Delegate, c.Events, c.Alive = g, g, g
+	c.Delegate, c.Events, c.Alive, c.Conflict = g, g, g, g
 	return c, nil
 }
 
@@ -349,12 +350,29 @@ func (g *Gossip) NotifyAlive(n *memberlist.Node) error {
 		return err
 	}
 	g.mu.Lock()
-	own := g.own.Cluster
-	g.mu.Unlock()
-	if own != "" && m.Cluster != "" && own != m.Cluster {
-		return fmt.Errorf("node at %s belongs to cluster %.40q, not to %.40q", m.Address, m.Cluster, own)
+	defer g.mu.Unlock()
+	if own := g.own.Cluster; own != "" && m.Cluster != "" && own != m.Cluster {
+		g.conflict = fmt.Errorf("the node at %s belongs to cluster %.40q, but this one to %.40q", m.Address, m.Cluster, own)
+		return g.conflict
 	}
 	return nil
+}
+
+// NotifyConflict implements memberlist.ConflictDelegate.
+func (g *Gossip) NotifyConflict(_, other *memberlist.Node) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if other.Name == g.cfg.Name {
+		g.conflict = fmt.Errorf("the cluster knows this data directory at the address %s", other.Address())
+	}
+}
+
+// Conflict describes the last node that was ignored because it has another cluster or the name of this
+// node. It returns nil if there was none.
+func (g *Gossip) Conflict() error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.conflict
 }
 
 // NotifyJoin implements memberlist.EventDelegate.

@@ -13,6 +13,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/broker/internal/gossip"
+	"github.com/leatlog/leat/broker/internal/peer"
 	"github.com/leatlog/leat/broker/internal/quorum"
 	"github.com/leatlog/leat/broker/internal/vfs"
 )
@@ -39,6 +40,9 @@ type AddressPage struct {
 	// Voted is the data directory with which this node was a voter of the metadata quorum. If an
 	// operator removes its vote, the node does not ask for another one.
 	Voted quorum.Directory `json:"voted,omitempty"`
+	// History is that of this data directory. Seen has the ends of those of other nodes, by their ids.
+	History peer.History       `json:"history,omitempty"`
+	Seen    map[int32]sighting `json:"seen,omitempty"`
 }
 
 type knownAddress struct {

@@ -70,6 +70,8 @@ type envelope struct {
 	Formation json.RawMessage `json:"formation,omitempty"`
 	Join      *joinRequest    `json:"join,omitempty"`
 	Joined    *joinAnswer     `json:"joined,omitempty"`
+	Claim     *voterClaim     `json:"claim,omitempty"`
+	Denied    *voterClaim     `json:"denied,omitempty"`
 }
 
 // joinRequest asks the active controller to add a replica to the quorum.
@@ -363,6 +365,10 @@ func (m *Membership) receive(from string, message []byte) error {
 		m.accept(from, *e.Join)
 	case e.Joined != nil && m.formation != nil:
 		return m.joined(*e.Joined)
+	case e.Claim != nil:
+		m.checkClaim(from, e.Claim)
+	case e.Denied != nil:
+		m.denied(e.Denied)
 	}
 	return nil
 }

@@ -27,8 +27,11 @@ type Config struct {
 	// accepted. Default: none.
 	Keys func() [][]byte
 	// TLS encrypts the connections, and must verify that the other end is a node. Default: none.
-	TLS    *tls.Config
-	Logger zerolog.Logger
+	TLS *tls.Config
+	// History returns that of the data directory. Outdated is called if a node refuses it. Both are optional.
+	History  func() History
+	Outdated func(by int32)
+	Logger   zerolog.Logger
 }
 
 const (
@@ -170,7 +173,7 @@ func (c *Client) connect(ctx context.Context, node int32, lane string) (net.Conn
 		conn = tlsConn{tls.Client(conn, c.cfg.TLS)}
 	}
 	cut := context.AfterFunc(ctx, func() { conn.Close() })
-	theirs, err := sayHello(ctx, conn, c.cfg.Self, c.cfg.ClusterID(), c.cfg.Keys(), node, lane)
+	theirs, err := sayHello(ctx, conn, &c.cfg, node, lane)
 	if err == nil && !cut() {
 		err = context.Cause(ctx)
 	}

@@ -35,6 +35,9 @@ type hello struct {
 	APIs      []API  `json:"apis,omitempty"`
 	Proof     []byte `json:"proof,omitempty"`
 	Error     string `json:"error,omitempty"`
+	// These follow the hellos, because a node that does not know a field would compute another proof.
+	History  History `json:"history,omitempty"`
+	Outdated bool    `json:"outdated,omitempty"`
 }
 
 // messageLane is the lane of [Client.Send]. All other lanes are for requests.
@@ -120,7 +123,8 @@ func marshalHello(h hello) []byte {
 }
 
 // sayHello performs the handshake as the dialer and returns the hello of the listener.
-func sayHello(ctx context.Context, conn net.Conn, self Identity, cluster string, keys secrets, to int32, lane string) (hello, error) {
+func sayHello(ctx context.Context, conn net.Conn, cfg *Config, to int32, lane string) (hello, error) {
+	self, cluster, keys := cfg.Self, cfg.ClusterID(), secrets(cfg.Keys())
 	deadline := time.Now().Add(handshakeTimeout)
 	if d, ok := ctx.Deadline(); ok && d.Before(deadline) {
 		deadline = d
@@ -152,10 +156,17 @@ func sayHello(ctx context.Context, conn net.Conn, self Identity, cluster string,
 	case !keys.accept("listener", given, first, second):
 		return hello{}, fmt.Errorf("%w: node %d has another key: set the same gossip.encryption.key on all nodes", ErrRefused, to)
 	}
-	if err := writeHello(conn, marshalHello(hello{Node: self.Node, Proof: keys.prove("dialer", first, second)})); err != nil {
+	last := hello{Node: self.Node, Proof: keys.prove("dialer", first, second)}
+	if cfg.History != nil {
+		last.History = cfg.History()
+	}
+	if err := writeHello(conn, marshalHello(last)); err != nil {
 		return hello{}, err
 	}
-	if _, _, err := readHello(conn); err != nil {
+	if _, verdict, err := readHello(conn); err != nil {
+		if verdict.Outdated && cfg.Outdated != nil {
+			cfg.Outdated(to)
+		}
 		return hello{}, err
 	}
 	return theirs, conn.SetDeadline(time.Time{})
@@ -171,8 +182,9 @@ func hearHello(conn net.Conn, cfg *ListenerConfig) (hello, error) {
 		return theirs, err
 	}
 	self, cluster, keys := cfg.Self, cfg.ClusterID(), secrets(cfg.Keys())
+	outdated := false
 	refuse := func(reason string) (hello, error) {
-		err := writeHello(conn, marshalHello(hello{Version: handshakeVersion, Node: self.Node, Error: reason}))
+		err := writeHello(conn, marshalHello(hello{Version: handshakeVersion, Node: self.Node, Error: reason, Outdated: outdated}))
 		return theirs, errors.Join(fmt.Errorf("%w: %s", ErrRefused, reason), err)
 	}
 	switch {
@@ -199,6 +211,9 @@ func hearHello(conn net.Conn, cfg *ListenerConfig) (hello, error) {
 	}
 	if !keys.accept("dialer", last.Proof, first, second) {
 		return refuse("wrong key: set the same gossip.encryption.key on all nodes")
+	}
+	if outdated = cfg.Outdated != nil && cfg.Outdated(Identity{theirs.Node, theirs.Directory}, last.History); outdated {
+		return refuse(fmt.Sprintf("node %d runs from an old copy of its data directory", theirs.Node))
 	}
 	if err := writeHello(conn, marshalHello(hello{Node: self.Node})); err != nil {
 		return theirs, err

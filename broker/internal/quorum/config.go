@@ -119,7 +119,7 @@ type Config struct {
 	Logger zerolog.Logger
 	// Go runs a function on a new goroutine, for a Node. Default: the go statement.
 	Go func(f func())
-	// Failed is called when a Node cannot go on because its disk failed. Default: nothing.
+	// Failed is called when a Node cannot go on because its disk failed, or with ErrOutdated. Default: nothing.
 	Failed func(error)
 	// ElectionTicks is the number of ticks without a leader before an election.
 	// Default 10.

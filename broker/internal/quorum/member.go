@@ -12,7 +12,7 @@ import (
 
 // Member is a controller of the quorum without a goroutine or a clock. Call Tick at a steady rate,
 // Receive for each message, and Process after any call. Not safe for concurrent use. If Process
-// returns an error, the disk has failed and the member must be closed.
+// returns an error, the disk has failed or is outdated, and the member must be closed.
 type Member struct {
 	cfg  Config
 	raft *raft.RawNode
@@ -40,6 +40,7 @@ type Member struct {
 	lastAtTick    uint64         // last index of the log at the last tick
 	changing      *voterChange   // the open voter change of this leader, or nil
 	checkpointDue bool
+	outdated      error // see ErrOutdated
 
 	// queued has proposals without an index, and waiting those with one. Both are in order.
 	queued  []proposal
@@ -132,6 +133,10 @@ func (m *Member) Receive(message []byte) error {
 	if r.GetTo() != m.self().raftID() || r.GetFrom() == r.GetTo() || raft.IsLocalMsg(r.GetType()) {
 		return fmt.Errorf("quorum: message from %s to %s is not for %s", replicaOf(r.GetFrom()), replicaOf(r.GetTo()), m.self())
 	}
+	if err := m.checkHeartbeat(r); err != nil {
+		m.outdated = err
+		return err
+	}
 	m.hear(r.GetFrom())
 	return m.raft.Step(r)
 }
@@ -162,6 +167,9 @@ func (m *Member) Leader() (leader, epoch int32) { return m.leader, m.epoch }
 
 // Process stores, sends and applies what raft has ready.
 func (m *Member) Process() error {
+	if m.outdated != nil {
+		return m.outdated
+	}
 	for m.raft.HasReady() {
 		ready := m.raft.Ready()
 		if !raft.IsEmptySnap(ready.Snapshot) {

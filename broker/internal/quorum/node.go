@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"errors"
 	"fmt"
 	"sync/atomic"
 
@@ -44,7 +45,9 @@ func (n *Node) process() {
 		return
 	}
 	if n.err = n.member.Process(); n.err != nil {
-		n.member.cfg.Logger.Error().Err(n.err).Msg("the metadata log failed. This controller stops. Check the disk and restart the node")
+		if !errors.Is(n.err, ErrOutdated) { // the owner explains that
+			n.member.cfg.Logger.Error().Err(n.err).Msg("the metadata log failed. This controller stops. Check the disk and restart the node")
+		}
 		n.member.abandon(n.err)
 		if n.member.cfg.Failed != nil {
 			n.member.cfg.Failed(n.err)

@@ -1,0 +1,144 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/broker/internal/node"
+	"github.com/leatlog/leat/broker/internal/peer"
+	"github.com/leatlog/leat/broker/internal/quorum"
+	"github.com/leatlog/leat/broker/internal/vfs"
+)
+
+// outdatedFile, in the directory of the metadata log, contains why that log must not be used again. The
+// nodes that know the reason may not be there at the next start.
+const outdatedFile = "outdated"
+
+const (
+	// greetingInterval is the time between two checks for nodes that have not seen the history of this one.
+	greetingInterval = 500 * time.Millisecond
+	// historyStep is the time between two extensions of the history. Other nodes recognize older copies.
+	historyStep = time.Minute
+)
+
+// markOutdated stores an error that wraps [quorum.ErrOutdated], and adds the way out to it.
+func (b *Broker) markOutdated(reason error) error {
+	return errors.Join(b.explainOutdated(reason.Error()), vfs.ReplaceFile(b.env.FS, b.cfg.quorumDir(), outdatedFile, []byte(reason.Error()+"\n")))
+}
+
+func (b *Broker) explainOutdated(reason string) error {
+	return fmt.Errorf("%s: %s: start the node with its current directory if that still exists, or add --rejoin (rejoin.enable=true) "+
+		"to join the running cluster as a new member, which copies what it lacks from the other nodes", b.cfg.DataDir, reason)
+}
+
+// rejoinIfOutdated refuses an outdated directory, or sets its metadata log aside. The node then gets a new
+// directory id. So it has no vote, and the controller treats its logs as lost until they are in sync again.
+func (b *Broker) rejoinIfOutdated() error {
+	disk, dir := b.env.FS, b.cfg.quorumDir()
+	reason, err := vfs.ReadFile(disk, path.Join(dir, outdatedFile))
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return err
+	case !b.cfg.Rejoin:
+		return b.explainOutdated(strings.TrimSpace(string(reason)))
+	case !b.cfg.clustered():
+		return invalid("rejoin.enable", "true", "the node cannot find its cluster: set gossip.join")
+	}
+	if err := b.book.Keep(func(p *node.AddressPage) { p.BrokerEpoch = nil }); err != nil {
+		return err
+	}
+	aside := dir + ".outdated"
+	if err := disk.RemoveAll(aside); err != nil {
+		return err
+	}
+	if err := disk.Rename(dir, aside); err != nil {
+		return err
+	}
+	b.logger.Warn().Str("old_metadata", aside).
+		Msg("the data directory is outdated: joining the cluster as a new member. If this node should vote, run `leat cluster quorum add` afterwards")
+	return disk.SyncDir(b.cfg.DataDir)
+}
+
+// witness implements peer.ListenerConfig.Outdated.
+func (b *Broker) witness(other peer.Identity, h peer.History) bool {
+	outdated, err := b.book.Witness(other, h)
+	if err != nil {
+		b.logger.Debug().Err(err).Int32("node", other.Node).Msg("cannot store the history of a node")
+	}
+	return outdated
+}
+
+// greetNodes shows the history of the data directory to all other nodes, again whenever it has grown.
+// Until this node has heard of a controller, it also asks whether it is still a member.
+func (b *Broker) greetNodes() {
+	shown, led := map[string]bool{}, false
+	extended := time.Now()
+	b.every("greetings", greetingInterval, func() {
+		if led = led || b.Controller() >= 0; !led {
+			b.membership.CheckVote()
+		}
+		if time.Since(extended) >= historyStep {
+			extended = time.Now()
+			clear(shown)
+			if err := b.book.Keep(func(p *node.AddressPage) { p.History = p.History.Extend(b.env.Now().UnixMilli()) }); err != nil {
+				b.logger.Warn().Err(err).Msg("cannot store the history of the data directory: other nodes may not recognize an old copy of it")
+			}
+		}
+		for _, m := range b.gossip.Members() {
+			if m.Node >= 0 && m.Node != b.cfg.NodeID && !shown[m.Name] {
+				shown[m.Name] = network{b}.Probe(m.Node) == nil
+			}
+		}
+	})
+}
+
+// awaitCluster waits during the start until done is closed. Meanwhile it logs what the node waits for.
+func (b *Broker) awaitCluster(ctx context.Context, done <-chan struct{}) error {
+	for pause := 3 * time.Second; ; pause = 30 * time.Second {
+		select {
+		case <-done:
+			return nil
+		case <-ctx.Done():
+			return fmt.Errorf("start of the broker: %w: %s", ctx.Err(), b.obstacle())
+		case <-b.failed:
+			return b.err
+		case <-time.After(pause):
+			b.logger.Warn().Msg("this node is not ready yet: " + b.obstacle())
+		}
+	}
+}
+
+// obstacle returns the likely reason why the start does not end, and what to do.
+func (b *Broker) obstacle() string {
+	if !b.cfg.clustered() {
+		if b.Controller() < 0 {
+			return "there is no active controller. If the data directory comes from a cluster, set gossip.join"
+		}
+		return "it opens its logs"
+	}
+	switch conflict := b.gossip.Conflict(); {
+	case conflict != nil:
+		return conflict.Error() + ". If the data directory of this node was replaced, start it with its own directory, " +
+			"or with an empty one and its --node-id to join as a new member"
+	case b.node != nil && b.Controller() >= 0:
+		return "it registers with the controller and opens its logs"
+	case len(b.gossip.Members()) < 2:
+		return "it has found no other node. Start them, and check gossip.join, cluster.name and the keys or certificates. " +
+			"A node whose data directory was emptied needs --join and its --node-id"
+	case b.membership.Outcome() == nil:
+		return "the nodes that it has found are in no cluster. Start as many controllers as bootstrap.expect says"
+	}
+	return "it reaches no active controller. Start a majority of the voters, and check that the nodes reach each other at inter.node.listener"
+}
+
+// refusedAsOutdated implements peer.Config.Outdated.
+func (b *Broker) refusedAsOutdated(by int32) {
+	b.fail(fmt.Errorf("%w: it is an old copy, and node %d has seen a later state of it", quorum.ErrOutdated, by))
+}
