@@ -46,7 +46,7 @@ func rootCommand() *cobra.Command {
 		return fmt.Errorf("%w: `%s --help` shows the flags", err, c.CommandPath())
 	})
 	// checkArguments makes commands with subcommands runnable, but their usage must not say so.
-	root.SetUsageTemplate(strings.Replace(root.UsageTemplate(), "{{if .Runnable}}", "{{if and .Runnable (not .HasAvailableSubCommands)}}", 1))
+	root.SetUsageTemplate(strings.Replace(root.UsageTemplate(), "{{if .Runnable}}", "{{if and .Runnable (not .Annotations.parent)}}", 1))
 	checkArguments(root)
 	return root
 }
@@ -69,7 +69,7 @@ func checkArguments(c *cobra.Command) {
 			return nil
 		}
 	case !c.Runnable():
-		c.Args = unknownCommand
+		c.Args, c.Annotations = unknownCommand, map[string]string{"parent": "true"}
 		c.RunE = func(c *cobra.Command, _ []string) error { return c.Help() }
 	case takes != nil:
 		c.Args = func(c *cobra.Command, args []string) error {

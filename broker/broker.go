@@ -62,6 +62,8 @@ type Broker struct {
 	peers           *peer.Client
 	internalTable   atomic.Pointer[wire.Table]
 
+	backingUp sync.Mutex // held by Backup
+
 	ready    atomic.Bool
 	failed   chan struct{} // closed when err is set
 	failOnce sync.Once

@@ -64,6 +64,9 @@ func (b *Broker) start(ctx context.Context) error {
 }
 
 func (b *Broker) openDirectory(context.Context) error {
+	if err := b.checkRestored(); err != nil {
+		return err
+	}
 	directory, err := storage.OpenDirectory(storage.Env{FS: b.env.FS, Now: b.env.Now, Logger: b.logger,
 		Synced: b.metrics.synced, KeepFree: *b.cfg.MinFree}, b.cfg.DataDir)
 	if err != nil {

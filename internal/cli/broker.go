@@ -74,6 +74,7 @@ existing cluster, use only --join.`,
 		},
 	}
 	f.register(c)
+	c.AddCommand(brokerBackup())
 	return c
 }
 
@@ -164,6 +165,11 @@ func run(ctx context.Context, out io.Writer, config broker.Config) error {
 		}
 		return err
 	}
+	stopBackups, err := serveBackups(b, config.DataDir)
+	if err != nil {
+		config.Environment.Logger.Warn().Err(err).Msg("cannot create a socket in the data directory: `leat broker backup` will not work")
+		stopBackups = func() {}
+	}
 	admin := b.AdminAddr()
 	if admin == "" {
 		admin = "none"
@@ -174,6 +180,7 @@ func run(ctx context.Context, out io.Writer, config broker.Config) error {
 	case <-ctx.Done():
 	case <-b.Done():
 	}
+	stopBackups()
 	stopping, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancel()
 	err = b.Shutdown(stopping)

@@ -8,12 +8,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/internal/dump"
 )
 
 func logCommand() *cobra.Command {
-	c := &cobra.Command{Use: "log", Short: "Inspect a broker's files"}
-	c.AddCommand(logDump())
+	c := &cobra.Command{Use: "log", Short: "Inspect and repair a broker's files"}
+	c.AddCommand(logDump(), logRepair())
 	return c
 }
 
@@ -48,6 +49,24 @@ running.`,
 	}
 	c.Flags().BoolVar(&options.JSON, "json", false, "write JSON, one object per line")
 	c.Flags().BoolVar(&options.HeadersOnly, "headers-only", false, "omit the records of batches")
+	return c
+}
+
+func logRepair() *cobra.Command {
+	var dryRun bool
+	c := &cobra.Command{
+		Use:   "repair DIRECTORY",
+		Short: "Keep the valid records of a damaged partition",
+		Long: `Replace a damaged partition with its valid records, before and after the damage, and print the missing
+offsets. Records keep their offsets. The original moves to the directory "damaged" in the data directory.
+Stop the broker first, and run the command as its user.
+
+Use it only for the last copy of a partition. A cluster repairs other replicas by itself, without a loss.`,
+		Example: "  leat log repair --dry-run leat-data/orders-0\n  leat log repair leat-data/orders-0",
+		Args:    cobra.ExactArgs(1),
+		RunE:    func(c *cobra.Command, args []string) error { return broker.RepairLog(args[0], dryRun, c.OutOrStdout()) },
+	}
+	c.Flags().BoolVar(&dryRun, "dry-run", false, "only print what is damaged")
 	return c
 }
 

@@ -141,3 +141,14 @@ func (b *AddressBook) Gossip() []string {
 	}
 	return list
 }
+
+// Backup returns the path and the content of the file for a backup. With onlyAddresses, it omits what
+// describes the state of the data directories, which is wrong if other nodes have continued.
+func (b *AddressBook) Backup(onlyAddresses bool) (name string, content []byte, err error) {
+	p := b.Page()
+	if onlyAddresses {
+		p.BrokerEpoch, p.History, p.Seen = nil, nil, nil
+	}
+	content, err = json.Marshal(p)
+	return path.Join(b.dir, membersFile), content, err
+}

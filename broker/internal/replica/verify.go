@@ -118,7 +118,7 @@ func (v *verifier) next() bool {
 
 // verifyFailed logs that a log could not be verified. It reports whether to skip the rest of it. If
 // another replica is in sync, a damaged one is fenced, and then copied again. If there is none, it
-// stays in service: its other records are intact, and only a backup can repair it.
+// stays in service: its other records are intact, and only an operator can repair it.
 func (m *Manager) verifyFailed(r *Replica, err error) (leave bool) {
 	if now, _ := m.Replica(r.topic, r.partition); now != r || r.Failure() != nil {
 		return true // deleted or fenced in the meantime
@@ -131,7 +131,7 @@ func (m *Manager) verifyFailed(r *Replica, err error) (leave bool) {
 	}
 	m.verifier.damage.Add(1)
 	if !r.replaceable() {
-		line.Msg("found damaged records, and no other replica is in sync. The partition stays in service. Restore the file from a backup, or produce its records again")
+		line.Msg("found damaged records, and no other replica is in sync. The partition stays in service. Stop the broker and run `leat log repair`, or restore a backup")
 		return false
 	}
 	line.Msg("found damaged records. This replica is fenced and copied again from another one. Check the disk")

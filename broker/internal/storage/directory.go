@@ -107,6 +107,11 @@ func (d *Directory) open() error {
 	if err != nil {
 		return err
 	}
+	if slices.Contains(names, repairingName) {
+		if err := d.finishRepair(); err != nil {
+			return err
+		}
+	}
 	var deleted []string
 	for _, name := range names {
 		if n, ok := parseDeleted(name); ok {

@@ -20,6 +20,7 @@
 //	  00000000000000000042.txnindex           aborted transactions, if there are any
 //	  00000000000000000042.snapshot           idempotent producers before offset 42
 //	<topic>-<partition>.<unique>-delete/      a deleted log, about to be removed
+//	damaged/<time>/<topic>-<partition>/       the original of a repaired log
 //
 // The active segment is preallocated, so that a sync writes no metadata of the file system. Zeros
 // follow its last batch, and the sync mark (mark.go) is at the end of the file. This tail is cut

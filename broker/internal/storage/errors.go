@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"path"
 )
 
 // Check for these errors with errors.Is.
@@ -45,7 +46,12 @@ type DamageError struct {
 
 // Error returns what is damaged and how to repair it.
 func (e *DamageError) Error() string {
-	return fmt.Sprintf("storage: damaged: %s at byte %d, offset %d: %v: copy the partition from another replica or restore the file", e.File, e.Position, e.Offset, e.Err)
+	dir := e.File
+	if _, _, ok := parseLogDir(path.Base(dir)); !ok {
+		dir = path.Dir(dir)
+	}
+	return fmt.Sprintf("storage: damaged: %s at byte %d, offset %d: %v: if no other replica has the partition, stop the broker and run `leat log repair %s`",
+		e.File, e.Position, e.Offset, e.Err, dir)
 }
 
 func (e *DamageError) Unwrap() []error { return []error{ErrDamaged, e.Err} }

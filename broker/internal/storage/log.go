@@ -79,6 +79,7 @@ type Log struct {
 	cleanedTo     int64 // as in the file: the log is compacted below; -1 without one
 	settled       int64 // the files of the log are durable below; above, synced counts the journal
 	closed        bool
+	truncations   uint32 // tells a Backup that bytes of the segments have changed
 	// unnamed reports that the names of a new log are not durable yet. Until its first sync, a
 	// crash may remove the log. So creating one needs no sync.
 	unnamed bool
@@ -193,7 +194,7 @@ func (l *Log) fence(cause error) error {
 	}
 	if damage := new(DamageError); errors.As(cause, &damage) {
 		l.damage.Store(damage)
-		l.logger().Error().Err(cause).Msg("log damaged: it accepts no more writes. Copy it again from another replica")
+		l.logger().Error().Err(cause).Msg("log damaged: it accepts no more writes. If no other replica has its records, stop the broker and run `leat log repair`")
 		return f
 	}
 	l.logger().Error().Err(cause).Msg("disk failed: the log accepts no more writes. Check the disk and restart the broker")

@@ -28,6 +28,7 @@ func (l *Log) TruncateTo(offset int64) error {
 		l.epochs.truncateEnd(offset)
 		return nil
 	}
+	l.truncations++
 	l.unstable.Store(true) // a transaction whose marker is removed is open again
 	if offset < l.start.Load() {
 		return fmt.Errorf("%w: truncate to %d, the log starts at %d", ErrOffsetOutOfRange, offset, l.start.Load())

@@ -1,0 +1,123 @@
+package broker
+
+import (
+	"archive/tar"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"path"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/broker/internal/quorum"
+	"github.com/leatlog/leat/broker/internal/replica"
+	"github.com/leatlog/leat/broker/internal/storage"
+	"github.com/leatlog/leat/broker/internal/vfs"
+)
+
+// The first and the last file of a backup. Together they show that it was extracted completely.
+const (
+	backupBegin = "backup.begin"
+	backupEnd   = "backup.end"
+)
+
+// Backup writes the data directory to w as a tar archive, while the broker continues to serve clients.
+// The archive has all partitions of this node as they were at one instant during the call, so transactions
+// and the offsets of groups match the records. It also contains the credentials of users. To restore it,
+// extract it into an empty directory. A node of a cluster must then start with [Config.Rejoin].
+//
+// Backup fails if another one is running, if a partition is out of service, or if a change of its leader
+// truncates one. To stop a backup, let w return an error.
+func (b *Broker) Backup(w io.Writer) error {
+	if !b.backingUp.TryLock() {
+		return errors.New("backup: another one is running: wait for its end")
+	}
+	defer b.backingUp.Unlock()
+	out, now := tar.NewWriter(w), b.env.Now()
+	err := b.backup(func(name string, size int64, content io.Reader) error {
+		name, err := filepath.Rel(b.cfg.DataDir, name)
+		if err == nil {
+			err = out.WriteHeader(&tar.Header{Name: name, Size: size, Mode: 0o600, ModTime: now.Truncate(time.Second)})
+		}
+		if err == nil {
+			_, err = io.CopyN(out, content, size)
+		}
+		return err
+	})
+	if err == nil {
+		err = out.Close()
+	}
+	if err != nil {
+		b.logger.Warn().Err(err).Msg("backup failed")
+		return fmt.Errorf("backup: %w", err)
+	}
+	b.logger.Info().Dur("took", b.env.Now().Sub(now)).Msg("backup written")
+	return nil
+}
+
+func (b *Broker) backup(archive storage.Archive) error {
+	err := b.serving()
+	b.node.Replicas.Each(func(r *replica.Replica) {
+		if err == nil {
+			err = r.Failure()
+		}
+	})
+	if err != nil {
+		return err
+	}
+	logs, err := b.directory.Backup()
+	if err != nil {
+		return err
+	}
+	defer logs.Close()
+	// The metadata comes second, so that it knows all topics, leader epochs and producer ids in the logs.
+	var meta quorum.Backup
+	begun := make(chan error, 1)
+	b.node.Quorum.Backup(func(q quorum.Backup, err error) { meta = q; begun <- err })
+	if err := <-begun; err != nil {
+		return err
+	}
+	defer meta.Log.Close()
+	if !meta.Alone {
+		meta.Files[path.Join(b.cfg.quorumDir(), outdatedFile)] = fmt.Appendf(nil, "%v: it is the backup of a node in a cluster\n", quorum.ErrOutdated)
+	}
+	book, addresses, err := b.book.Backup(!meta.Alone)
+	if err != nil {
+		return err
+	}
+	meta.Files[book] = addresses
+	identity := path.Join(b.cfg.DataDir, identityFile)
+	if meta.Files[identity], err = vfs.ReadFile(b.env.FS, identity); err != nil {
+		return err
+	}
+
+	if err := archive.Bytes(path.Join(b.cfg.DataDir, backupBegin), nil); err != nil {
+		return err
+	}
+	for _, name := range slices.Sorted(maps.Keys(meta.Files)) {
+		if err := archive.Bytes(name, meta.Files[name]); err != nil {
+			return err
+		}
+	}
+	for _, part := range []*storage.Backup{meta.Log, logs} {
+		if err := part.Write(archive); err != nil {
+			return err
+		}
+	}
+	return archive.Bytes(path.Join(b.cfg.DataDir, backupEnd), nil)
+}
+
+// checkRestored refuses a directory with only a part of a backup. Its missing partitions would look empty.
+func (b *Broker) checkRestored() error {
+	if _, err := b.env.FS.Stat(path.Join(b.cfg.DataDir, backupBegin)); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	_, err := b.env.FS.Stat(path.Join(b.cfg.DataDir, backupEnd))
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("data directory %s contains only a part of a backup: extract a complete one into an empty directory", b.cfg.DataDir)
+	}
+	return err
+}

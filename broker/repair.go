@@ -1,0 +1,53 @@
+package broker
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/broker/internal/storage"
+	"github.com/leatlog/leat/broker/internal/vfs"
+)
+
+// RepairLog replaces the damaged partition in dir, such as data/orders-0, with its valid records, which
+// keep their offsets. It keeps the original, and writes to report which offsets are missing. With dryRun it
+// only reports. It fails if a broker uses the data directory.
+//
+// Use it only for the last copy of a partition. A cluster repairs other replicas by itself, without a loss.
+func RepairLog(dir string, dryRun bool, report io.Writer) error {
+	dir, err := filepath.Abs(dir)
+	if err != nil {
+		return err
+	}
+	root := filepath.Dir(dir)
+	if _, err := os.Stat(filepath.Join(root, identityFile)); err != nil {
+		return fmt.Errorf("%s is not a partition of a topic: name a directory such as leat-data/orders-0. The metadata log cannot be repaired", dir)
+	}
+	logger := zerolog.New(zerolog.ConsoleWriter{Out: report, NoColor: true, PartsExclude: []string{zerolog.TimestampFieldName}}).Level(zerolog.WarnLevel)
+	r, err := storage.Repair(storage.Env{FS: vfs.OS{}, Now: time.Now, Logger: logger}, root, filepath.Base(dir), dryRun)
+	if errors.Is(err, vfs.ErrLocked) {
+		return fmt.Errorf("%w: stop the broker first", err)
+	} else if err != nil {
+		return err
+	}
+	for _, text := range r.Corrected {
+		fmt.Fprintln(report, "corrected:", text)
+	}
+	for _, m := range r.Missing {
+		fmt.Fprintf(report, "missing: offsets %d to %d: %s\n", m.From, m.To-1, m.Reason)
+	}
+	switch {
+	case r.Original != "":
+		_, err = fmt.Fprintf(report, "repaired %s; the original is in %s\n", dir, r.Original)
+	case r.Damaged():
+		_, err = fmt.Fprintln(report, "nothing was changed, because this is a dry run")
+	default:
+		_, err = fmt.Fprintf(report, "%s is not damaged\n", dir)
+	}
+	return err
+}

@@ -1,0 +1,93 @@
+package record
+
+import (
+	"encoding/binary"
+	"slices"
+)
+
+// MarkerSize is the size in bytes of the batch that ends a transaction.
+const MarkerSize = HeaderSize + 17
+
+// Found is the result of [Find].
+type Found struct {
+	Skipped []byte
+	Batch   Batch // nil if there is none
+	Rest    []byte
+	// Mended reports whether Find has corrected the batch.
+	Mended bool
+}
+
+// Find returns the first batch with a valid checksum in damaged data. If a batch should begin at the start
+// of data, it corrects one flipped bit in its length or magic, or anywhere in a transaction marker. It
+// changes data for that. The checksum does not cover base offset and leader epoch, so they can be wrong.
+func Find(data []byte) Found {
+	at, mended := 0, false
+	if !intact(data) && len(data) >= HeaderSize {
+		// Prefer the length to a search, which could find a batch inside the value of a record.
+		if mended = mend(data); !mended {
+			if size := SizeOf(data); size >= HeaderSize && size <= int64(len(data)) && (size == int64(len(data)) || intact(data[size:])) {
+				at = int(size)
+			}
+		}
+	}
+	for ; at < len(data); at++ {
+		if intact(data[at:]) {
+			end := at + int(SizeOf(data[at:]))
+			return Found{data[:at], data[at:end:end], data[end:], mended}
+		}
+	}
+	return Found{Skipped: data}
+}
+
+// intact reports whether data begins with a valid batch, whatever its base offset is.
+func intact(data []byte) bool {
+	if len(data) < HeaderSize || data[magicAt] != Magic {
+		return false
+	}
+	b, size := Batch(data), SizeOf(data)
+	return size >= HeaderSize && size <= int64(len(data)) && b[attributesAt] == 0 && b.Codec() <= CodecZstd &&
+		b.Count() >= 0 && b.LastOffsetDelta() >= max(b.Count()-1, 0) && UpdateChecksum(0, data[ChecksumFrom:size]) == b.CRC()
+}
+
+// mend reports whether it made the batch intact by flipping a bit. It tries only a few hundred bits. With
+// the millions of a large batch, one could match the checksum by chance.
+func mend(data []byte) bool {
+	end := crcAt
+	if SizeOf(data) == MarkerSize {
+		end = min(MarkerSize, len(data))
+	}
+	for bit := 8 * lengthAt; bit < 8*end; bit++ {
+		data[bit/8] ^= 1 << (bit % 8)
+		if intact(data) {
+			return true
+		}
+		data[bit/8] ^= 1 << (bit % 8)
+	}
+	return false
+}
+
+// Placeholder returns a batch without records for the offsets in [from, to), which consumers skip.
+func Placeholder(from, to int64, leaderEpoch int32, timestamp int64) Batch {
+	build := NewBuilder(CodecNone)
+	build.Append(timestamp, nil, nil, nil)
+	b := Batch(build.Build(nil))
+	b.SetBaseOffset(from)
+	b.SetLeaderEpoch(leaderEpoch)
+	binary.BigEndian.PutUint32(b[lastOffsetDeltaAt:], uint32(to-from-1))
+	return b.WithoutTransaction(false)
+}
+
+// WithoutTransaction returns a copy that belongs to no transaction, with all records or none. It keeps
+// the offsets and the sequence numbers.
+func (b Batch) WithoutTransaction(keepRecords bool) Batch {
+	b = slices.Clone(b)
+	b[attributesAt+1] &^= transactionalFlag
+	if !keepRecords {
+		b = b[:HeaderSize]
+		b[attributesAt+1] &^= codecMask
+		binary.BigEndian.PutUint32(b[lengthAt:], HeaderSize-LengthPrefix)
+		binary.BigEndian.PutUint32(b[countAt:], 0)
+	}
+	b.SetCRC()
+	return b
+}
