@@ -58,10 +58,9 @@ func (c *Controller) request(r Request) {
 	if err := decide(c, r.Body, response); err != nil {
 		response = wire.Refuse(r.Body, err)
 	}
-	// No commit shows that this node still leads if the request proposed nothing. A wrong answer
-	// to a heartbeat does no harm, since the next one corrects it.
-	_, heartbeat := r.Body.(*kmsg.BrokerHeartbeatRequest)
-	c.whenCommitted(waiting{request: r, answer: Answer{ID: r.ID, Response: response, Confirm: len(c.out.Proposals) == 0 && !heartbeat}})
+	// No commit shows that this node still leads if the request proposed nothing. This matters for
+	// heartbeats too: a broker takes the answer as proof that nobody has replaced it.
+	c.whenCommitted(waiting{request: r, answer: Answer{ID: r.ID, Response: response, Confirm: len(c.out.Proposals) == 0}})
 }
 
 func (c *Controller) refuse(r Request, err *kerr.Error) {

@@ -346,3 +346,21 @@ func TestMetadataLogCallsWatchers(t *testing.T) {
 		}
 	})
 }
+
+// Seed 2151: a suspended controller answered the heartbeat of its own broker, which had been replaced. That broker
+// then acted as the coordinator, and gave a producer a final error.
+func TestSuspendedControllerAnswersNoHeartbeat(t *testing.T) {
+	withController(t, func(t *testing.T, c *Controller, q *fakeQuorum) {
+		b, _ := q.log.Image().Broker(1)
+		heartbeat := &kmsg.BrokerHeartbeatRequest{BrokerID: b.ID, BrokerEpoch: b.Epoch}
+		if err := wire.ErrorOf(<-c.ask(heartbeat)); err != nil {
+			t.Fatal(err)
+		}
+		q.mu.Lock()
+		q.lead = quorum.ErrNotLeader
+		q.mu.Unlock()
+		if err := wire.ErrorOf(<-c.ask(heartbeat)); err != kerr.NotController {
+			t.Errorf("got %v, want NOT_CONTROLLER", err)
+		}
+	})
+}
