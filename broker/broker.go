@@ -74,6 +74,8 @@ type Broker struct {
 	closing  bool
 	closed   chan struct{} // closed when all parts have stopped
 	closeErr error
+
+	limitWarnings sync.Map // a zerolog.Sampler for each setting
 }
 
 // part is a part of the broker that Shutdown stops.

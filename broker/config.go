@@ -179,6 +179,11 @@ type LimitSettings struct {
 	FetchBytes           int32         // fetch.max.bytes
 	FetchSessions        *int32        // max.incremental.fetch.session.cache.slots
 	Connections          *int32        // max.connections
+	ConnectionsPerIP     *int32        // max.connections.per.ip
+	ConnectionOverrides  []string      // max.connections.per.ip.overrides
+	ConnectionsPerUser   int32         // max.connections.per.user
+	RequestMemory        int64         // queued.max.request.bytes
+	RequestReadTimeout   time.Duration // socket.request.read.timeout.ms
 	ConnectionIdle       time.Duration // connections.max.idle.ms
 	ProducerIDExpiration time.Duration // producer.id.expiration.ms
 }

@@ -24,6 +24,8 @@ type metrics struct {
 	refused     prometheus.Counter
 	received    prometheus.Counter
 	sent        prometheus.Counter
+	limited     *prometheus.CounterVec
+	slowed      prometheus.Counter
 	syncs       prometheus.Histogram
 	// took observes the duration of requests in seconds, by API key. A series exists after the
 	// first request.
@@ -48,6 +50,9 @@ func newMetrics(b *Broker) *metrics {
 	for key := range m.took {
 		m.took[key] = sync.OnceValue(func() prometheus.Observer { return took.WithLabelValues(wire.Name(int16(key))) })
 	}
+	m.limited = prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "leat", Name: "limit_refusals_total", Help: "Connections and requests refused at a limit, by its setting."}, []string{"setting"})
+	m.slowed = prometheus.NewCounter(prometheus.CounterOpts{Namespace: "leat", Name: "penalty_seconds_total", Help: "Time that connections waited after invalid or expensive requests."})
+	m.registry.MustRegister(m.limited, m.slowed)
 	m.gauges(b)
 	return m
 }
@@ -108,6 +113,8 @@ func (m *metrics) synced(took time.Duration, _ int) { m.syncs.Observe(took.Secon
 func (m *metrics) ConnectionOpened() { m.connections.Inc() }
 func (m *metrics) ConnectionClosed() { m.connections.Dec() }
 func (m *metrics) RequestRefused()   { m.refused.Inc() }
+
+func (m *metrics) ClientSlowed(wait time.Duration) { m.slowed.Add(wait.Seconds()) }
 
 func (m *metrics) RequestServed(key int16, requestBytes, responseBytes int, took time.Duration) {
 	m.received.Add(float64(requestBytes))

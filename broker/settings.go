@@ -110,9 +110,14 @@ func (c *Config) settings() []setting {
 		{"log.verify.max.bytes.per.second", &verify.BytesPerSecond, 16 << 20, atLeast(1), "Most bytes per second that log verification reads."},
 
 		{"socket.request.max.bytes", &limits.RequestBytes, 100 << 20, atLeast(1024), "Maximum size of a request."},
+		{"socket.request.read.timeout.ms", &limits.RequestReadTimeout, time.Minute, atLeast(1), "Time in which a request must arrive completely. It also limits how long a request waits for memory."},
+		{"queued.max.request.bytes", &limits.RequestMemory, 512 << 20, between(1<<20, 1<<40), "Memory for the requests and responses of all clients. One client can use only a part of it."},
 		{"fetch.max.bytes", &limits.FetchBytes, 55 << 20, atLeast(1024), "Maximum size of a fetch response."},
 		{"max.incremental.fetch.session.cache.slots", &limits.FetchSessions, 1000, atLeast(0), "Maximum number of incremental fetch sessions (KIP-227)."},
 		{"max.connections", &limits.Connections, 10_000, atLeast(0), "Maximum number of client connections."},
+		{"max.connections.per.ip", &limits.ConnectionsPerIP, 1000, atLeast(0), "Maximum number of client connections from one IP address. Raise it if clients connect through a proxy."},
+		{"max.connections.per.ip.overrides", &limits.ConnectionOverrides, nil, connectionOverride, "Values of max.connections.per.ip for some addresses or host names. Names are resolved at the start."},
+		{"max.connections.per.user", &limits.ConnectionsPerUser, 5000, atLeast(1), "Maximum number of connections of one user who has logged in."},
 		{"connections.max.idle.ms", &limits.ConnectionIdle, 10 * time.Minute, atLeast(1), "Time without requests after which a connection is closed."},
 
 		{"broker.heartbeat.interval.ms", &cluster.Heartbeat, 2 * time.Second, atLeast(1), "Time between two heartbeats of a broker to the controller."},

@@ -78,17 +78,20 @@ func (b *Broker) openDirectory(context.Context) error {
 }
 
 // serve starts to serve clients.
-func (b *Broker) serve(context.Context) error {
+func (b *Broker) serve(ctx context.Context) error {
 	b.warnAboutACLs()
 	policies := map[string]*login.Policy{}
 	for _, l := range b.listeners {
 		policies[l.name] = l.policy
 	}
 	h := b.node.Handler()
-	l := b.cfg.Limits
+	limits, err := b.serverLimits(ctx)
+	if err != nil {
+		return err
+	}
 	s := server.New(server.Config{Table: h.Table(), Handle: h.Handle, Logins: policies, Logger: b.logger, Metrics: b.metrics,
 		Quotas: server.Quotas{Connect: b.quotas.Connect, Produce: h.AdmitProduce},
-		Limits: server.Limits{RequestBytes: int(l.RequestBytes), Connections: new(int(*l.Connections)), Idle: l.ConnectionIdle}})
+		Limits: limits})
 	var serving sync.WaitGroup
 	serve := func(socket net.Listener, name string) {
 		serving.Go(func() {

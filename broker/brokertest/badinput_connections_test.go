@@ -1,11 +1,25 @@
 package brokertest_test
 
 import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"strings"
+	"sync"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/record"
 )
 
 func init() {
 	badInputClass("slow requests", sendSlowly)
+	badInputClass("incomplete requests", sendIncomplete)
+	badInputClass("clients that never read", neverRead)
+	badInputClass("connections of one address", openConnections)
 }
 
 // sendSlowly sends requests byte by byte on many connections.
@@ -22,4 +36,111 @@ func sendSlowly(a *attack) {
 			time.Sleep(time.Millisecond)
 		}
 	})
+}
+
+// sendIncomplete sends most of eight huge requests and of many ordinary ones, and then nothing.
+func sendIncomplete(a *attack) {
+	a.start(nil)
+	zeros := make([]byte, 100_000)
+	a.measure(func() {
+		var senders sync.WaitGroup
+		end := time.Now().Add(sized(300*time.Millisecond, 2*floodTime)) // the broker does not read all of it
+		for n := range 8 + sized(20, 200) {
+			size, sent := 1_000_000, 900_000
+			if n < 8 {
+				size, sent = 100_000_000, sized(2_000_000, 90_000_000)
+			}
+			c := a.dial()
+			_ = c.SetDeadline(end)
+			senders.Go(func() {
+				_, err := c.Write(append(binary.BigEndian.AppendUint32(nil, uint32(size)), 0, 0, 0, 9))
+				for ; sent > 0 && err == nil; sent -= len(zeros) {
+					_, err = c.Write(zeros)
+				}
+			})
+		}
+		senders.Wait()
+	})
+}
+
+// neverRead asks for large responses of both kinds, records and structs, and does not read them.
+func neverRead(a *attack) {
+	a.start([]string{fewGroupPartitions})
+	partitions := sized[int32](4, 100)
+	a.createTopic("unread", partitions, nil)
+	builder := record.NewBuilder(record.CodecNone)
+	builder.Append(1, nil, make([]byte, 60_000), nil) // too few for sendfile
+	fetch := kmsg.NewPtrFetchRequest()
+	fetch.Version, fetch.SessionEpoch, fetch.Topics = 12, -1, []kmsg.FetchRequestTopic{{Topic: "unread"}}
+	c := a.dial()
+	for n := range partitions {
+		produce := produceOf("unread", builder.Build(nil)).(*kmsg.ProduceRequest)
+		produce.Topics[0].Partitions[0].Partition = n
+		_, err := c.request(produce, 9)
+		a.must(err)
+		p := kmsg.NewFetchRequestTopicPartition()
+		p.Partition, p.PartitionMaxBytes = n, 1<<20
+		fetch.Topics[0].Partitions = append(fetch.Topics[0].Partitions, p)
+	}
+	commit := commitOf("offsets", "unread")
+	for n := range partitions {
+		commit.Topics[0].Partitions = append(commit.Topics[0].Partitions, kmsg.OffsetCommitRequestTopicPartition{Partition: n, Metadata: new(string(make([]byte, 4000)))})
+	}
+	a.awaitGroups()
+	_, err := c.request(commit, 8)
+	a.must(err)
+	offsets := &kmsg.OffsetFetchRequest{Version: 7, Group: "offsets"}
+	a.measure(func() {
+		for range sized(3, 100) {
+			for _, request := range []kmsg.Request{fetch, offsets} {
+				_, _ = a.dial().Write(bytes.Repeat(encode(request), 15))
+			}
+		}
+	})
+}
+
+// commitOf returns a commit for partition 0 of a topic by a client that is no member.
+func commitOf(group, topic string) *kmsg.OffsetCommitRequest {
+	return &kmsg.OffsetCommitRequest{Group: group, Generation: -1,
+		Topics: []kmsg.OffsetCommitRequestTopic{{Topic: topic, Partitions: make([]kmsg.OffsetCommitRequestTopicPartition, 1)}}}
+}
+
+// awaitGroups waits until the broker coordinates groups.
+func (a *attack) awaitGroups() {
+	a.t.Helper()
+	admin := kadm.NewClient(a.bystander)
+	_, err := admin.FetchOffsets(testContext(a.t), "bystander")
+	a.must(err)
+	await.True(a.t, "all groups are loaded", func() bool {
+		_, err := admin.ListGroups(testContext(a.t))
+		return err == nil
+	})
+}
+
+// fewGroupPartitions lets a small run start faster.
+var fewGroupPartitions = "offsets.topic.num.partitions=" + sized("1", "50")
+
+// openConnections opens more connections than an address may have.
+func openConnections(a *attack) {
+	limit := sized(20, 1000)
+	a.start(sized([]string{fmt.Sprintf("max.connections.per.ip.overrides=%v:%d", attackerIP(), limit)}, nil))
+	a.measure(func() {
+		served := 0
+		for range 2 * limit {
+			if _, err := a.dial().request(kmsg.NewPtrApiVersionsRequest(), 0); err == nil {
+				served++
+			}
+			time.Sleep(time.Millisecond) // only a quota limits the rate
+		}
+		if a.note = fmt.Sprintf("%d of %d served", served, 2*limit); served > limit || served < limit/2 {
+			a.t.Error(a.note)
+		}
+	})
+	a.expectWarning("max.connections.per.ip")
+}
+
+// expectWarning waits until the broker has logged that a client reached a setting.
+func (a *attack) expectWarning(setting string) {
+	a.t.Helper()
+	await.True(a.t, "the broker warns of "+setting, func() bool { return strings.Contains(a.log(), `"setting":"`+setting+`"`) })
 }

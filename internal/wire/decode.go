@@ -70,5 +70,6 @@ func (t *Table) decodeRest(r *Request, rest []byte) error {
 	if err := g.structure(root); err != nil {
 		return err
 	}
+	r.Decoded = g.memory
 	return r.Body.ReadFrom(body)
 }

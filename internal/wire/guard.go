@@ -26,6 +26,7 @@ const maxDecoded = 32 << 20
 const (
 	nameAnswer   = 500
 	structAnswer = 256
+	numberAnswer = 128
 )
 
 // maxTags bounds the tagged fields of a struct. No request has more than five.
@@ -42,16 +43,17 @@ type guard struct {
 
 // Reasons for ErrMalformed.
 var (
-	errShort    = errors.New("ends within a field")
-	errLength   = errors.New("has a length beyond its end")
-	errNegative = errors.New("has a negative length")
-	errNull     = errors.New("has null where none is allowed")
-	errVarint   = errors.New("has a number of more than 32 bits")
-	errTagOrder = errors.New("has tagged fields that are repeated or out of order")
-	errManyTags = fmt.Errorf("has more than %d tagged fields in one place", maxTags)
-	errMemory   = fmt.Errorf("needs more than %d MiB of memory when decoded: split it", maxDecoded>>20)
-	errTagSize  = errors.New("has a tagged field of a wrong size")
-	errPresence = errors.New("has a struct that is neither present nor null")
+	errShort      = errors.New("ends within a field")
+	errLength     = errors.New("has a length beyond its end")
+	errNegative   = errors.New("has a negative length")
+	errLongString = fmt.Errorf("has a string of more than %d bytes", math.MaxInt16)
+	errNull       = errors.New("has null where none is allowed")
+	errVarint     = errors.New("has a number of more than 32 bits")
+	errTagOrder   = errors.New("has tagged fields that are repeated or out of order")
+	errManyTags   = fmt.Errorf("has more than %d tagged fields in one place", maxTags)
+	errMemory     = fmt.Errorf("needs more than %d MiB of memory when decoded: split it", maxDecoded>>20)
+	errTagSize    = errors.New("has a tagged field of a wrong size")
+	errPresence   = errors.New("has a struct that is neither present nor null")
 )
 
 func (g *guard) value(f *field) error {
@@ -62,6 +64,9 @@ func (g *guard) value(f *field) error {
 		n, err := g.length(f, false)
 		if err != nil || n < 0 {
 			return err
+		}
+		if n > math.MaxInt16 { // older versions and the records of coordinators could not hold it
+			return errLongString
 		}
 		return g.skip(n)
 	case bytesKind:
@@ -92,6 +97,8 @@ func (g *guard) array(f *field) error {
 		g.memory += n * nameAnswer
 	case structKind:
 		g.memory += n * structAnswer
+	case fixedKind:
+		g.memory += n * numberAnswer
 	}
 	if g.memory > maxDecoded {
 		return errMemory

@@ -26,6 +26,8 @@ type Header struct {
 type Request struct {
 	Header
 	Body kmsg.Request
+	// Decoded estimates the bytes of Body and of a response with as many items, without the frame.
+	Decoded int
 	// Unsupported means that this is an ApiVersions request with a version that is not supported.
 	// Body is then empty and at version 0, the version of the response (KIP-511).
 	Unsupported bool
@@ -99,6 +101,7 @@ type Conn struct {
 	Throttled struct{ Produce, Fetch, Mutation time.Time }
 
 	software atomic.Pointer[Software]
+	penalty  atomic.Int64
 }
 
 // IP returns the address of the client without a zone. It is invalid for a connection in memory.

@@ -3,6 +3,7 @@ package handler
 import (
 	"encoding/binary"
 	"sync"
+	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -19,6 +20,10 @@ const sendfileFrom = 64 << 10
 // maxPooledBuffer bounds the buffers that are reused.
 const maxPooledBuffer = 1 << 20
 
+// maxCopied bounds the records in all responses that consumers have not read yet. Beyond it,
+// responses refer to files even for few records, and the server reads them piece by piece.
+const maxCopied = 16 << 20
+
 // fetchBuffers is the memory of a response.
 type fetchBuffers struct {
 	body    []byte // encoded response without records
@@ -27,6 +32,7 @@ type fetchBuffers struct {
 	chunks  []wire.Chunk
 	slices  []storage.Slice // released after the response was sent
 	release func()
+	copied  *atomic.Int64 // counts the capacity of records, or nil
 }
 
 // logRange is a range of a log file that is sent directly.
@@ -53,6 +59,10 @@ func newFetchBuffers() *fetchBuffers {
 func (b *fetchBuffers) free() {
 	for i := range b.slices {
 		b.slices[i].Release()
+	}
+	if b.copied != nil {
+		b.copied.Add(-int64(cap(b.records)))
+		b.copied = nil
 	}
 	clear(b.slices)
 	clear(b.chunks)
@@ -83,7 +93,7 @@ func (op *fetchOp) answer() {
 	items := op.items
 	head := fetchHead{version: op.body.Version}
 	if op.session.err == nil {
-		b.readSmall(items)
+		b.readSmall(items, &op.h.copied)
 		items = op.h.sessions.close(&op.session, items, op.body.Version >= 13, op.h.Now())
 	}
 	if head.err = op.session.err; head.err != nil {
@@ -123,14 +133,21 @@ func (op *fetchOp) leaders(items []fetchItem) []endpoint {
 	return endpointsOf(op.h.Image(), op.request, ids)
 }
 
-// readSmall reads the records that are not sent directly from their file into the buffer.
-func (b *fetchBuffers) readSmall(items []fetchItem) {
+// readSmall reads the records that are not sent directly from their file into the buffer. If
+// copied is not nil, maxCopied applies.
+func (b *fetchBuffers) readSmall(items []fetchItem, copied *atomic.Int64) {
 	total := 0
 	for i := range items {
 		if r := &items[i].result; small(&r.Slice) {
 			total += r.Slice.Size
 		}
 	}
+	if size := int64(max(total, cap(b.records))); copied != nil && copied.Add(size) > maxCopied {
+		copied.Add(-size)
+		b.records = nil
+		return
+	}
+	b.copied = copied
 	if cap(b.records) < total {
 		b.records = make([]byte, 0, total)
 	}

@@ -349,7 +349,7 @@ func (f *followerFetch) finish() {
 
 func (f *followerFetch) answer(items []fetchItem, head *fetchHead) {
 	b := newFetchBuffers()
-	b.readSmall(items)
+	b.readSmall(items, nil)
 	b.body, b.cuts = appendFetchResponse(b.body, head, items, b.cuts)
 	b.assemble(items)
 	f.respond(wire.Response{Chunks: b.chunks, Release: b.release})

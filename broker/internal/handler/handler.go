@@ -96,6 +96,7 @@ type Handler struct {
 	workers   workers
 	creating  creating
 	verifying verifying
+	copied    atomic.Int64 // see maxCopied
 	cached    atomic.Pointer[cachedMetadata]
 }
 

@@ -10,6 +10,7 @@ import (
 	"os"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -49,6 +50,12 @@ type conn struct {
 	buffer     []byte
 	start, end int // of the unread bytes in buffer
 	batch      []*pending
+	completeBy time.Time // deadline of the request that is being read; zero until the reader waits for it
+	reading    *hold     // its memory, or nil
+	progress   int       // bytes of it since reading was extended
+
+	account  *account    // set before the first request
+	budgeted atomic.Bool // whether it has ever used a budget
 
 	mu       sync.Mutex
 	ready    sync.Cond // the first request in queue has a response, or the connection ends
@@ -67,13 +74,14 @@ type conn struct {
 
 // pending is a request in the queue of its connection.
 type pending struct {
-	conn     *conn
-	request  *wire.Request
-	frame    *frame
-	arrived  time.Time
-	response wire.Response
-	answered bool
-	sent     int // size of the response
+	conn       *conn
+	request    *wire.Request
+	frame      *frame
+	arrived    time.Time
+	response   wire.Response
+	answered   bool
+	sent       int  // size of the response
+	read, work hold // its memory before and after the handler got it
 }
 
 // peerConn is a connection of another node after the handshake. Peer returns the id of the node, and
@@ -139,12 +147,7 @@ func (c *conn) drain() {
 // read runs the reader.
 func (c *conn) read() {
 	defer c.survive("panic while decoding a request or encoding a response")
-	defer func() { // the writer sends what is left
-		c.mu.Lock()
-		c.busy = false
-		c.ready.Signal()
-		c.mu.Unlock()
-	}()
+	defer c.handOver()
 	if err := c.awaitConnectionQuota(); err != nil {
 		c.refuse(err)
 		return
@@ -153,6 +156,12 @@ func (c *conn) read() {
 		c.close(err)
 		return
 	}
+	if err := c.openAccount(); err != nil {
+		c.refuse(err)
+		return
+	}
+	defer c.closeAccount()
+	defer c.releaseMemory()
 	for c.sendReady() && c.waitForRoom() {
 		p, err := c.next()
 		if err != nil {
@@ -182,7 +191,20 @@ func (c *conn) handle(p *pending) {
 	if c.session != nil && c.session.intercept(p) {
 		return
 	}
+	if err := c.reserve(p); err != nil {
+		c.close(err)
+		return
+	}
 	c.server.cfg.Handle(c.ctx, p.request, p.respond)
+	c.payPenalty()
+}
+
+// handOver lets the writer send the responses, because the reader has to wait or ends.
+func (c *conn) handOver() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.busy = false
+	c.ready.Signal()
 }
 
 // survive recovers from a panic that a request caused, and closes the connection.
@@ -211,12 +233,12 @@ func (c *conn) refuse(err error) {
 	c.close(err)
 }
 
-// sendReady sends the responses that are ready, unless the next request has arrived already: then their
-// responses go together. Handlers answer most requests at once, and waking the writer would cost more
+// sendReady sends the responses that are ready, unless another request has arrived after a Produce request: then
+// their responses go together. Handlers answer most requests at once, and waking the writer would cost more
 // than a small response. It reports false if the reader must stop.
 func (c *conn) sendReady() bool {
 	c.mu.Lock()
-	if !c.busy || c.complete() && !c.full() {
+	if !c.busy || c.produces && c.complete() && !c.full() {
 		c.mu.Unlock()
 		return true
 	}
@@ -247,7 +269,11 @@ func (c *conn) complete() bool {
 // full reports whether the reader must wait for responses. The caller holds mu.
 func (c *conn) full() bool {
 	limits := &c.server.cfg.Limits
-	return len(c.queue) >= limits.InFlight || c.bytes >= limits.InFlightBytes
+	deferred := 0
+	for _, p := range c.queue[max(len(c.queue)-c.deferred, 0):] {
+		deferred += p.memory()
+	}
+	return deferred >= deferredBytes || len(c.queue) >= limits.InFlight || c.bytes >= limits.InFlightBytes
 }
 
 // waitForRoom waits until the queue has room. It reports false if the reader must stop.
@@ -288,8 +314,10 @@ func (c *conn) push(p *pending) (queued, now bool) {
 // begin counts a request as being handled. It reports false if the request must wait for earlier
 // ones, as the package documentation describes. The caller holds mu.
 func (c *conn) begin(p *pending) bool {
-	produce := p.request.Key == wire.ProduceKey
-	if c.open > 0 && !(produce && c.produces) && !c.server.cfg.Overlap {
+	produce := p.pipelined()
+	// Responses can be large, so a client that does not read them gets no more.
+	unsent := !produce && (c.sending || c.queue[0] != p)
+	if (unsent || c.open > 0 && !(produce && c.produces)) && !c.server.cfg.Overlap {
 		return false
 	}
 	c.open++
@@ -299,6 +327,7 @@ func (c *conn) begin(p *pending) bool {
 
 // next reads and decodes one request.
 func (c *conn) next() (*pending, error) {
+	c.completeBy = time.Time{}
 	if err := c.fill(4+wire.HeaderPrefix, true); err != nil {
 		return nil, err
 	}
@@ -315,7 +344,12 @@ func (c *conn) next() (*pending, error) {
 		return nil, fmt.Errorf("%w: %s has %d bytes, the limit is %d", errTooLarge, wire.Name(key), size, limit)
 	}
 	c.start += 4
-	f, err := c.frame(size, pooled)
+	// A client must fill the buffer before it gets more memory.
+	if err := c.fill(min(size, readBufferBytes-4), false); err != nil {
+		return nil, err
+	}
+	p := &pending{conn: c}
+	f, err := c.readFrame(p, size, pooled)
 	if err != nil {
 		return nil, err
 	}
@@ -324,7 +358,9 @@ func (c *conn) next() (*pending, error) {
 		c.server.frames.put(f)
 		return nil, err
 	}
-	return &pending{conn: c, request: request, frame: f, arrived: time.Now()}, nil
+	p.request, p.frame, p.arrived = request, f, time.Now()
+	p.read.extend(request.Decoded, c.server.cfg.Limits.RequestTime) // it may wait for earlier requests or a quota
+	return p, nil
 }
 
 // frame reads size bytes into new or pooled memory.
@@ -374,20 +410,32 @@ func (c *conn) fill(n int, between bool) error {
 // only if no request waits for its response and the last response was sent long ago.
 func (c *conn) receive(b []byte, between bool) (int, error) {
 	idle := c.server.cfg.Limits.Idle
-	for until := time.Now().Add(idle); ; {
+	now := time.Now()
+	until := now.Add(idle)
+	if !between && c.completeBy.IsZero() {
+		c.completeBy = now.Add(c.server.cfg.Limits.RequestTime)
+	}
+	timed := !between && c.completeBy.Before(until)
+	if timed {
+		until = c.completeBy
+	}
+	for {
 		if err := c.setReadDeadline(until); err != nil {
 			return 0, err
 		}
 		n, err := c.socket.Read(b)
 		switch {
 		case n > 0:
+			c.received(n)
 			return n, nil
 		case err == nil:
 			continue
 		case !errors.Is(err, os.ErrDeadlineExceeded):
 			return 0, err
 		}
-		now := time.Now()
+		if now = time.Now(); timed && !now.Before(until) { // drain also interrupts a read
+			return 0, c.exceeds(timeSetting)
+		}
 		if until = c.lastMove(now).Add(idle); !between || !until.After(now) {
 			return 0, errIdle
 		}
@@ -434,6 +482,9 @@ func (p *pending) respond(r wire.Response) {
 	}
 	c.mu.Unlock()
 	c.server.frames.put(p.frame)
+	if p.pipelined() {
+		p.work.release()
+	}
 	if closed && r.Release != nil {
 		r.Release()
 	}

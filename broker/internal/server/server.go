@@ -23,6 +23,8 @@
 // nothing refers to them after their response. A writer has a buffer only while it sends. On Linux,
 // large ranges of files go from the page cache to the socket with sendfile.
 //
+// Beyond that, a request needs memory of a budget, of which each client has a share (memory.go).
+//
 // # Invalid requests
 //
 // An invalid request closes its connection and is logged at level debug. A panic in a handler closes
@@ -33,6 +35,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -75,6 +78,19 @@ type Limits struct {
 	OrdinaryBytes int
 	// Connections is the maximum number of connections. Default: 10,000.
 	Connections *int
+	// ConnectionsOfIP returns the maximum number of connections from an address, and ConnectionsPerUser
+	// is that of a user who has logged in. Default: no limit.
+	ConnectionsOfIP    func(netip.Addr) int
+	ConnectionsPerUser int
+	// Memory limits the bytes of all requests and responses. Default: no limit.
+	Memory int
+	// Spool creates a file for a large request of size bytes. Default: it is read into memory.
+	Spool func(size int) (SpoolFile, error)
+	// RequestTime limits how long a request takes to arrive, and how long it waits for memory.
+	// Default: Idle.
+	RequestTime time.Duration
+	// Reached is called with the name of a setting when it closes a connection. It must not block.
+	Reached func(setting string, client wire.Client)
 	// InFlight is the maximum number of requests of a connection that wait for their response.
 	// Default: 64.
 	InFlight int
@@ -102,6 +118,9 @@ func (l *Limits) setDefaults() {
 	if l.Idle <= 0 {
 		l.Idle = 10 * time.Minute
 	}
+	if l.RequestTime <= 0 {
+		l.RequestTime = l.Idle
+	}
 }
 
 // Metrics receives events. Its methods are called concurrently and must not block.
@@ -112,6 +131,8 @@ type Metrics interface {
 	RequestServed(key int16, requestBytes, responseBytes int, took time.Duration)
 	// RequestRefused is called when an invalid request closes its connection.
 	RequestRefused()
+	// ClientSlowed is called when a connection waits for a penalty.
+	ClientSlowed(wait time.Duration)
 }
 
 type noMetrics struct{}
@@ -119,6 +140,7 @@ type noMetrics struct{}
 func (noMetrics) ConnectionOpened()                            {}
 func (noMetrics) ConnectionClosed()                            {}
 func (noMetrics) RequestServed(int16, int, int, time.Duration) {}
+func (noMetrics) ClientSlowed(time.Duration)                   {}
 func (noMetrics) RequestRefused()                              {}
 
 // Server serves connections. It is safe for concurrent use.
@@ -127,10 +149,17 @@ type Server struct {
 	frames framePool
 	lastID atomic.Uint64
 
+	budgets     *budgets     // nil without a limit
+	outputs     atomic.Int32 // number of large buffers in use
+	spoolLogger zerolog.Logger
+
 	mu        sync.Mutex
 	closed    bool
 	listeners map[net.Listener]bool
 	conns     map[*conn]bool
+	perIP     map[netip.Addr]int
+	perUser   map[string]int
+	accounts  map[wire.Client]*account
 	goroutine sync.WaitGroup // Serve calls and connections
 }
 
@@ -140,7 +169,13 @@ func New(cfg Config) *Server {
 	if cfg.Metrics == nil {
 		cfg.Metrics = noMetrics{}
 	}
-	return &Server{cfg: cfg, listeners: map[net.Listener]bool{}, conns: map[*conn]bool{}}
+	s := &Server{cfg: cfg, listeners: map[net.Listener]bool{}, conns: map[*conn]bool{},
+		perIP: map[netip.Addr]int{}, perUser: map[string]int{}, accounts: map[wire.Client]*account{},
+		spoolLogger: cfg.Logger.Sample(&zerolog.BurstSampler{Burst: 1, Period: time.Minute})}
+	if cfg.Limits.Memory > 0 {
+		s.budgets = newBudgets(cfg.Limits.Memory)
+	}
+	return s
 }
 
 // Connections returns the number of open connections.
@@ -205,17 +240,18 @@ func (s *Server) isClosed() bool {
 func (s *Server) add(socket net.Conn, listener string) {
 	c := newConn(s, socket, listener)
 	s.mu.Lock()
-	full := len(s.conns) >= *s.cfg.Limits.Connections
-	if full || s.closed {
+	setting := s.refusedBy(c)
+	if setting != "" || s.closed {
 		s.mu.Unlock()
 		socket.Close()
-		if full {
-			c.logger.Debug().Int("max.connections", *s.cfg.Limits.Connections).Msg("connection refused: too many connections")
+		if setting != "" {
+			c.logger.Debug().Err(c.exceeds(setting)).Msg("connection refused")
 			s.cfg.Metrics.RequestRefused()
 		}
 		return
 	}
 	s.conns[c] = true
+	s.perIP[c.info.IP()]++
 	s.goroutine.Add(2)
 	s.mu.Unlock()
 	s.cfg.Metrics.ConnectionOpened()
@@ -233,6 +269,7 @@ func (s *Server) add(socket net.Conn, listener string) {
 func (s *Server) remove(c *conn) {
 	s.mu.Lock()
 	delete(s.conns, c)
+	countDown(s.perIP, c.info.IP())
 	s.mu.Unlock()
 	s.cfg.Metrics.ConnectionClosed()
 }

@@ -59,10 +59,7 @@ func (c *conn) awaitProduceQuota(request *wire.Request) error {
 
 // pause lets the reader sleep. The writer sends the responses meanwhile.
 func (c *conn) pause(d time.Duration) error {
-	c.mu.Lock()
-	c.busy = false
-	c.ready.Signal()
-	c.mu.Unlock()
+	c.handOver()
 	select {
 	case <-time.After(d):
 		return nil

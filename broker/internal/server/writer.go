@@ -24,6 +24,7 @@ const (
 // write runs the writer until the connection ends, and closes it.
 func (c *conn) write() {
 	defer c.survive("panic while encoding a response")
+	defer c.releaseMemory()
 	var batch []*pending
 	for {
 		batch = c.pop(batch[:0])
@@ -86,6 +87,7 @@ func (c *conn) handleDeferred() {
 	c.handle(p)
 	c.mu.Lock()
 	c.deferred-- // not before: the reader handles nothing while there is one
+	c.room.Signal()
 }
 
 // output collects responses to send them together.
@@ -96,21 +98,32 @@ type output struct {
 	list    net.Buffers // in order: parts of head and large chunks
 	sending net.Buffers // list, while it is sent
 	size    int         // number of collected bytes
+	limit   int         // size of head from which it is sent
 }
 
-var outputPool = sync.Pool{New: func() any { return new(output) }}
+var (
+	smallOutputPool = sync.Pool{New: func() any { return &output{limit: freeBytes} }}
+	largeOutputPool = sync.Pool{New: func() any { return &output{limit: flushBytes} }}
+)
 
 // send sends the responses of a batch and releases them.
 func (c *conn) send(batch []*pending) error {
-	o := outputPool.Get().(*output)
+	pool := &smallOutputPool
+	if c.takeLargeOutput(batch) {
+		defer c.returnLargeOutput()
+		pool = &largeOutputPool
+	}
+	o := pool.Get().(*output)
 	o.conn = c
 	defer func() { // also when encoding panics
 		for _, p := range batch {
+			p.read.release() // if the handler did not get the request
+			p.work.release()
 			if p.response.Release != nil {
 				p.response.Release()
 			}
 		}
-		o.free()
+		o.free(pool)
 	}()
 	for _, p := range batch {
 		if err := o.add(p); err != nil {
@@ -140,14 +153,14 @@ func (c *conn) send(batch []*pending) error {
 }
 
 // free returns the memory to the pool. All writes must have ended.
-func (o *output) free() {
-	if cap(o.head) > 2*flushBytes {
+func (o *output) free(pool *sync.Pool) {
+	if cap(o.head) > 2*o.limit {
 		o.head = nil
 	}
 	list := o.list[:cap(o.list)]
 	clear(list)
-	*o = output{head: o.head[:0], list: list[:0]}
-	outputPool.Put(o)
+	*o = output{head: o.head[:0], list: list[:0], limit: o.limit}
+	pool.Put(o)
 }
 
 // add collects a response, and sends the collected ones if they are large enough.
@@ -163,6 +176,7 @@ func (o *output) add(p *pending) error {
 	}
 	p.sent = len(o.head) - before
 	o.size += p.sent
+	p.encoded(p.sent)
 	for i := range p.response.Chunks {
 		chunk := &p.response.Chunks[i]
 		if chunk.File != nil {
@@ -187,7 +201,7 @@ func (o *output) add(p *pending) error {
 // addBytes copies a small chunk, which is cheaper than another buffer for the kernel.
 func (o *output) addBytes(b []byte) {
 	o.size += len(b)
-	if len(b) <= copiedBytes {
+	if len(b) <= copiedBytes && len(o.head) < o.limit {
 		o.head = append(o.head, b...)
 		return
 	}
@@ -209,14 +223,14 @@ func (o *output) addFile(chunk *wire.Chunk) error {
 		}
 	}
 	for at := 0; at < chunk.Size; {
-		n := min(chunk.Size-at, copyBytes)
+		n := min(chunk.Size-at, copyBytes, o.limit)
 		start := len(o.head)
 		o.head = append(o.head, make([]byte, n)...)
 		if _, err := chunk.File.ReadAt(o.head[start:], chunk.Position+int64(at)); err != nil {
 			return fmt.Errorf("%w: %d bytes at %d: %w", errUnreadable, n, chunk.Position+int64(at), err)
 		}
 		at += n
-		if o.size += n; o.size >= flushBytes {
+		if o.size += n; o.size >= o.limit {
 			if err := o.flush(); err != nil {
 				return err
 			}

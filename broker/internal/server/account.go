@@ -1,0 +1,108 @@
+package server
+
+import (
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/leatlog/leat/broker/internal/login"
+)
+
+// The settings that Limits.Reached names.
+const (
+	connectionsSetting = "max.connections"
+	perIPSetting       = "max.connections.per.ip"
+	perUserSetting     = "max.connections.per.user"
+	memorySetting      = "queued.max.request.bytes"
+	timeSetting        = "socket.request.read.timeout.ms"
+)
+
+// account is what the connections of one wire.Client share.
+type account struct {
+	outputs atomic.Int32 // number of large buffers in use
+
+	// The lock of the server guards these.
+	conns int
+	paid  time.Time // when the penalties so far are over
+}
+
+// exceeds reports that the connection has reached a limit, and returns the reason to close it.
+func (c *conn) exceeds(setting string) error {
+	if reached := c.server.cfg.Limits.Reached; reached != nil {
+		reached(setting, c.info.Client())
+	}
+	return fmt.Errorf("the client exceeds %s", setting)
+}
+
+// refusedBy returns the setting that forbids a new connection, or "". The caller holds mu.
+func (s *Server) refusedBy(c *conn) string {
+	limits, ip := &s.cfg.Limits, c.info.IP()
+	switch {
+	case len(s.conns) >= *limits.Connections:
+		return connectionsSetting
+	case limits.ConnectionsOfIP != nil && ip.IsValid() && s.perIP[ip] >= limits.ConnectionsOfIP(ip):
+		return perIPSetting
+	}
+	return ""
+}
+
+// openAccount adds the connection to its client. The reader calls it when the principal is known.
+func (c *conn) openAccount() error {
+	s, client := c.server, c.info.Client()
+	s.mu.Lock()
+	if limit := s.cfg.Limits.ConnectionsPerUser; limit > 0 && client.Principal != login.Anonymous && s.perUser[client.Principal] >= limit {
+		s.mu.Unlock()
+		return c.exceeds(perUserSetting)
+	}
+	defer s.mu.Unlock()
+	if s.accounts[client] == nil {
+		s.accounts[client] = new(account)
+	}
+	c.account = s.accounts[client]
+	c.account.conns++
+	s.perUser[client.Principal]++
+	return nil
+}
+
+// closeAccount reverses openAccount.
+func (c *conn) closeAccount() {
+	s, client := c.server, c.info.Client()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	countDown(s.perUser, client.Principal)
+	if c.account.conns--; c.account.conns == 0 {
+		delete(s.accounts, client)
+	}
+}
+
+func countDown[K comparable](counts map[K]int, key K) {
+	if counts[key]--; counts[key] == 0 {
+		delete(counts, key)
+	}
+}
+
+// freePenalty is the sum of penalties that a client can collect before it has to wait.
+const freePenalty = time.Second
+
+// payPenalty waits for the penalty of the last request, see wire.Conn.Penalize. The penalties of a
+// client follow each other, so more connections do not make it faster. Its connections without a
+// penalty do not wait.
+func (c *conn) payPenalty() {
+	penalty := c.info.TakePenalty()
+	if penalty == 0 || c.server.cfg.Overlap {
+		return
+	}
+	s, a := c.server, c.account
+	s.mu.Lock()
+	now := time.Now()
+	wait := max(a.paid.Sub(now), -freePenalty) + penalty
+	a.paid = now.Add(wait)
+	s.mu.Unlock()
+	if wait > 0 {
+		s.cfg.Metrics.ClientSlowed(wait)
+		select {
+		case <-time.After(wait):
+		case <-c.ctx.Done():
+		}
+	}
+}
