@@ -258,3 +258,13 @@ func FuzzFile(f *testing.F) {
 		_ = File(io.Discard, names[int(which)%len(names)], bytes.NewReader(b), int64(len(b)), Options{JSON: which&1 == 0})
 	})
 }
+
+func TestCredentialsAreHidden(t *testing.T) {
+	entry := []byte(`{"v":1,"changes":[{"type":"credential","user":"alice","salt":"c2VjcmV0","stored_key":"c2VjcmV0","server_key":"c2VjcmV0"}]}`)
+	for _, path := range []string{"quorum/__cluster_metadata-0/00000000000000000000.log", "quorum/0.checkpoint"} {
+		out, err := run(t, path, segment(batch(record.CodecNone, nil, entry)), Options{})
+		if err != nil || !strings.Contains(out, "alice") || strings.Contains(out, "c2VjcmV0") {
+			t.Errorf("%s: %v\n%s", path, err, out)
+		}
+	}
+}
