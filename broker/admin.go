@@ -8,8 +8,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus/promhttp"
-
 	"github.com/leatlog/leat/broker/internal/login"
 	"github.com/leatlog/leat/internal/httpguard"
 )
@@ -35,7 +33,7 @@ func (b *Broker) startAdmin(context.Context) error {
 		return fmt.Errorf("admin address %s: %w", b.cfg.Admin, err)
 	}
 	private := http.NewServeMux() // its handlers can use callerOf
-	private.Handle("GET /metrics", promhttp.HandlerFor(b.metrics.registry, promhttp.HandlerOpts{Registry: b.metrics.registry}))
+	private.HandleFunc("GET /metrics", b.serveMetrics)
 
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", answerState(b.healthy, policy == nil))

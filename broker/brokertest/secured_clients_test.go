@@ -136,7 +136,7 @@ func TestClientsOverSASLSSL(t *testing.T) {
 	t.Run("kafka-configs.sh", func(t *testing.T) {
 		s := newSecured(t)
 		address := s.startWithTopics()
-		args := java("kafka.admin.ConfigCommand", "--bootstrap-server", address, "--entity-type", "users", "--entity-name", "bob", "--command-config",
+		args := java("org.apache.kafka.tools.ConfigCommand", "--bootstrap-server", address, "--entity-type", "users", "--entity-name", "bob", "--command-config",
 			s.write("client.properties", fmt.Sprintf(`security.protocol=SASL_SSL
 sasl.mechanism=SCRAM-SHA-512
 sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="admin" password="admin-secret";

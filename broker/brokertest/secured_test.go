@@ -180,3 +180,16 @@ func logInOn(c net.Conn, mechanism, message string) (time.Duration, error) {
 }
 
 func bearerMessage(token string) string { return "n,,\x01auth=Bearer " + token + "\x01\x01" }
+
+// withACLs returns settings that enable ACLs with the super user admin.
+func withACLs(more ...string) []string {
+	return append(more, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:admin")
+}
+
+func (s *secured) allow(admin *kadm.Client, user string, acls *kadm.ACLBuilder) {
+	results, err := admin.CreateACLs(s.t.Context(), acls.Allow("User:"+user).ResourcePatternType(kadm.ACLPatternLiteral))
+	s.must(err)
+	for _, r := range results {
+		s.must(r.Err)
+	}
+}
