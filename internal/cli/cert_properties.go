@@ -31,8 +31,8 @@ func (n plannedNode) address(port int) string {
 }
 
 func (n plannedNode) listeners() string {
-	return fmt.Sprintf(`listeners=SSL://%s
-advertised.listeners=SSL://%[1]s
+	return fmt.Sprintf(`listeners=SASL_SSL://%s
+advertised.listeners=SASL_SSL://%[1]s
 inter.node.listener=%s
 gossip.listener=%s
 admin.listener=%s
@@ -77,10 +77,10 @@ func nodeSecurity(f certs.Files) string {
 inter.node.ssl.keystore.location=%[1]s
 inter.node.ssl.truststore.location=%[2]s
 
-# Clients need a certificate. The subject CN=NAME is the principal User:NAME.
+# Clients need a password or a certificate. The subject CN=NAME is the principal User:NAME.
 ssl.keystore.location=%[1]s
 ssl.truststore.location=%[2]s
-ssl.client.auth=required
+ssl.client.auth=sufficient
 ssl.principal.mapping.rules=RULE:^CN=([^,]+)$/$1/,DEFAULT
 
 # Other users can only do what ACLs allow.
