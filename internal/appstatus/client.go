@@ -48,8 +48,8 @@ type Client struct {
 
 const (
 	requestTimeout = 10 * time.Second
-	// maxResponse limits a response of Get in bytes.
-	maxResponse = 4 << 20
+	// maxResponse limits a response of Get in bytes. maxCommas limits its elements, each of which can become a large struct.
+	maxResponse, maxCommas = 2 << 20, 1 << 17
 )
 
 // NewClient returns a client. It reads the files now, and again for each connection.
@@ -140,6 +140,9 @@ func (c *Client) Get(ctx context.Context, p Process, path string, parameters url
 		return notAPort(p.Address)
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(nil, resp.Body, maxResponse))
+	if bytes.Count(body, []byte(",")) > maxCommas {
+		err = errors.New("it has too many elements")
+	}
 	if refused := new(Error); resp.StatusCode != http.StatusOK && json.Unmarshal(body, refused) == nil && refused.Message != "" {
 		return refused
 	}

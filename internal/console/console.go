@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/rand"
@@ -8,6 +9,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"net/http"
+	"os"
 	"path"
 	"slices"
 	"sync"
@@ -15,6 +17,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/appstatus"
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/httpguard"
 )
@@ -25,6 +28,8 @@ type Config struct {
 	Visitor func(*http.Request) Visitor
 	// ExcludeTopics are patterns of [path.Match] for topics that the console neither shows nor changes.
 	ExcludeTopics []string
+	// Apps gives access to the query ports of apps. Default: [appstatus.CredentialsFrom] the environment.
+	Apps appstatus.Credentials
 	// Logger logs the changes that visitors make.
 	Logger zerolog.Logger
 }
@@ -50,6 +55,7 @@ type Console struct {
 	mux    func() *http.ServeMux
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
+	ports  *appstatus.Client
 	// refresh is the time between two updates of a page, and linger how long a session outlives its last request.
 	refresh, linger time.Duration
 	// pageScan is how long a browser waits for records. A longer search runs behind the page, and shows its progress.
@@ -60,14 +66,18 @@ type Console struct {
 	running  sync.WaitGroup
 }
 
-// New returns a console. It returns an error for an invalid pattern.
+// New returns a console. It returns an error for an invalid pattern or certificate.
 func New(cfg Config) (*Console, error) {
 	for _, pattern := range cfg.ExcludeTopics {
 		if _, err := path.Match(pattern, ""); err != nil {
 			return nil, fmt.Errorf("invalid pattern %q for excluded topics: use a name, with * for any characters", pattern)
 		}
 	}
-	c := &Console{cfg: cfg, secret: rand.Text(), sessions: map[sessionKey]*session{},
+	ports, err := appstatus.NewClient(cmp.Or(cfg.Apps, appstatus.CredentialsFrom(os.Getenv)), cfg.Logger)
+	if err != nil {
+		return nil, err
+	}
+	c := &Console{cfg: cfg, ports: ports, secret: rand.Text(), sessions: map[sessionKey]*session{},
 		pageScan: 250 * time.Millisecond, refresh: 2 * time.Second, linger: 15 * time.Minute}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.mux = sync.OnceValue(c.routes)
@@ -80,6 +90,7 @@ func (c *Console) Close() {
 	c.cancel()
 	c.mu.Unlock()
 	c.running.Wait()
+	c.ports.Close()
 }
 
 const securityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +

@@ -101,7 +101,12 @@ func TestDesign(t *testing.T) {
 	if axe+all+docs == "" {
 		t.Skip("set LEAT_TEST_AXE, LEAT_TEST_SCREENSHOTS or LEAT_UPDATE_DOCS")
 	}
-	f, pages := newShowcase(t)
+	t.Run("cluster", func(t *testing.T) { checkDesign(t, newShowcase, axe, all, docs) })
+	t.Run("apps", func(t *testing.T) { checkDesign(t, newAppShowcase, axe, all, docs) })
+}
+
+func checkDesign(t *testing.T, start func(*testing.T) (*fixture, []showcase), axe, all, docs string) {
+	f, pages := start(t)
 	shared := f.open("/")
 	for _, page := range pages {
 		t.Run(page.name, func(t *testing.T) {

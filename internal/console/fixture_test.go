@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/appstatus"
 	"github.com/leatlog/leat/internal/await"
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/record"
@@ -48,7 +49,7 @@ func fixtureOn(t *testing.T, bootstrap ...string) *fixture {
 	cl, err := client.New(cfg)
 	must(t, err)
 	t.Cleanup(cl.Close)
-	c, err := New(Config{Visitor: Anonymous(cfg), ExcludeTopics: []string{"secret-*"}})
+	c, err := New(Config{Visitor: Anonymous(cfg), ExcludeTopics: []string{"secret-*"}, Apps: appstatus.Credentials{Token: appToken}})
 	must(t, err)
 	c.refresh = 400 * time.Millisecond
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -17,13 +17,13 @@ type overviewData struct {
 	ConsumedHistory []point     `json:"consumed_history"`
 }
 
-func overviewPage(_ context.Context, r *request) (any, error) {
+func overviewPage(ctx context.Context, r *request) (any, error) {
 	s, err := r.snapshot()
 	if err != nil {
 		return nil, err
 	}
 	d := overviewData{ClusterID: s.clusterID, Brokers: s.brokers, Topics: len(s.topics), Groups: len(s.groups), Written: s.written, Consumed: s.consumed}
-	d.Problems = bySeverity(s.nodeProblems(), s.partitionProblems(), s.gaps, s.lagProblems())
+	d.Problems = bySeverity(s.nodeProblems(), s.partitionProblems(), s.gaps, r.appProblems(ctx, s), s.lagProblems())
 	d.WrittenHistory, d.ConsumedHistory = r.history.throughput()
 	if s.quorum != nil {
 		d.Controller = &s.quorum.Leader

@@ -123,7 +123,7 @@ func lagging(lag *int64, written *float64) bool {
 func (g groupRow) Lagging() bool { return lagging(g.Lag, g.Written) }
 
 func (s *snapshot) lagProblems() (problems []problem) {
-	groups := slices.DeleteFunc(slices.Clone(s.groups), func(g groupRow) bool { return !g.Lagging() })
+	groups := slices.DeleteFunc(slices.Clone(s.groups), func(g groupRow) bool { return !g.Lagging() || g.App && g.State == "Empty" }) // see app.problems
 	slices.SortStableFunc(groups, func(a, b groupRow) int { return cmp.Compare(*b.Lag, *a.Lag) })
 	for i, g := range groups {
 		if i == maxLagging {

@@ -7,6 +7,7 @@ var sections = []struct{ Name, Path, Icon string }{
 	{"Overview", "/", "M1.5 8h3l2-5 3 10 2-5h3"},
 	{"Topics", "/topics", "M2 4h12M2 8h12M2 12h7"},
 	{"Groups", "/groups", "M6 7.5a2.5 2.5 0 1 0 0-5 2.5 2.5 0 0 0 0 5M1.5 13.5c.5-4.5 8.5-4.5 9 0M11 3c2 .7 2 3.3 0 4M12.5 10c1.2.7 1.8 1.8 2 3.5"},
+	{"Apps", "/apps", "M5.5 1.5h5v4h-5zM1.5 10.5h5v4h-5zM9.5 10.5h5v4h-5zM8 5.5V8M4 10.5V8h8v2.5"},
 	{"Cluster", "/cluster", "M2 2.5h12v4.5H2zM2 9h12v4.5H2zM4.5 4.75h.5M4.5 11.25h.5"},
 }
 
@@ -28,6 +29,17 @@ func (c *Console) routes() *http.ServeMux {
 	m.page("/groups/{group}", "group", groupPage)
 	m.page("/groups/{group}/reset", "reset", resetPage)
 	m.change("/groups/{group}/reset", reset)
+
+	m.page("/apps", "apps", appsPage)
+	m.page("/apps/{app}", "app", topologyPage)
+	m.page("/apps/{app}/operators", "app-operators", topologyPage)
+	m.page("/apps/{app}/operators/{operator}", "app-operator", operatorPage)
+	m.page("/apps/{app}/stores/{store}", "app-store", storePage)
+	m.page("/apps/{app}/tasks", "app-tasks", tasksPage)
+	m.page("/apps/{app}/dead-letters", "app-letters", lettersPage)
+	m.change("/apps/{app}/dead-letters", reprocess)
+	m.page("/apps/{app}/plan", "app-plan", planPage)
+	m.change("/apps/{app}/plan", comparePlan)
 
 	m.page("/cluster", "cluster", clusterPage)
 	m.page("/search", "search", searchPage)

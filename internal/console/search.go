@@ -23,7 +23,7 @@ type searchResult struct {
 	Link   string `json:"link"`
 }
 
-func searchPage(_ context.Context, r *request) (any, error) {
+func searchPage(ctx context.Context, r *request) (any, error) {
 	var all []searchResult
 	for _, section := range sections {
 		all = append(all, searchResult{"page", section.Name, "", section.Path})
@@ -36,6 +36,7 @@ func searchPage(_ context.Context, r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	all = append(all, r.appResults(ctx, s)...)
 	for name, t := range s.topics {
 		all = append(all, searchResult{"topic", name, count(len(t.Partitions), "partition"), link("topics", name)})
 	}

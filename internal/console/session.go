@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -35,6 +36,9 @@ type session struct {
 	snapshots cached[*snapshot]
 	formats   cached[map[string]decode.Formats]
 	history   history
+
+	appSurvey    appSurvey
+	uploadedPlan atomic.Pointer[uploadedPlan]
 
 	// Under Console.mu.
 	requests int

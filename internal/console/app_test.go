@@ -1,0 +1,97 @@
+package console
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/await"
+)
+
+var revenuePages = []string{"", "/operators", "/operators/totals", "/operators/convert", "/stores/totals", "/tasks", "/dead-letters", "/plan"}
+
+// hides checks that no page of the app contains a text, and that its dead letters cannot be sent back.
+func (a *revenueApp) hides(text string) {
+	a.t.Helper()
+	for _, page := range revenuePages {
+		for _, path := range []string{"/apps/revenue" + page, "/api/apps/revenue" + page} {
+			if status, body := a.send(path, nil); strings.Contains(body, text) || status != http.StatusOK && status != http.StatusForbidden {
+				a.t.Errorf("%s must not show %q: %d %s", path, text, status, body)
+			}
+		}
+	}
+	if status, body := a.post("/apps/revenue/dead-letters", "topic", "sales-failed"); status != http.StatusForbidden {
+		a.t.Errorf("reprocess: %d %s", status, body)
+	}
+}
+
+func TestACLsGuardTheRecordsOfApps(t *testing.T) {
+	t.Parallel()
+	a := newFixture(t, brokertest.Set("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+		brokertest.Set("allow.everyone.if.no.acl.found", "true")).newRevenue("payouts")
+	stop := a.start()
+	a.sell("Atlantis", "JPY", time.Now())
+	for _, page := range []string{"", "/operators/convert", "/stores/totals", "/dead-letters"} { // hot keys, samples, rows and letters
+		await.True(t, "page "+page+" shows a record", func() bool {
+			a.sell("Atlantis", "EUR", time.Now())
+			time.Sleep(100 * time.Millisecond)
+			_, body := a.send("/apps/revenue"+page, nil)
+			return strings.Contains(body, "Atlantis")
+		})
+	}
+	_, err := a.client.Admin().CreateACLs(t.Context(), kadm.NewACLs().Allow("User:*").Topics("payouts").
+		ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpWrite, kadm.OpDescribeConfigs))
+	must(t, err)
+	a.until("/api/apps/revenue", `"access": "figures"`)
+	a.until("/apps/revenue", "payouts")
+	a.hides("Atlantis")
+
+	stop()
+	_, err = a.client.Admin().CreateACLs(t.Context(), kadm.NewACLs().Deny("User:*").Topics("payouts").
+		ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpAll))
+	must(t, err)
+	a.until("/api/apps/revenue", `"access": "tasks"`)
+	a.hides("payouts")
+}
+
+func TestExcludedTopicsHideApps(t *testing.T) {
+	t.Parallel()
+	a := newFixture(t).newRevenue("secret-payouts")
+	a.start()
+	a.sell("Atlantis", "EUR", time.Now())
+	a.sell("Atlantis", "JPY", time.Now())
+	a.until("/api/topics/revenue-totals-changelog", "Atlantis")
+	a.hides("Atlantis")
+	a.hides("secret-payouts")
+}
+
+func TestOverviewAndSearchShowApps(t *testing.T) {
+	t.Parallel()
+	a := newFixture(t).newRevenue("out")
+	stop := a.run("invoicing", failingTopology())
+	await.True(t, "the app commits", func() bool {
+		offsets, _ := a.client.CommittedOffsets(t.Context(), "invoicing", nil)
+		return len(offsets) == 2
+	})
+	a.sell("Atlantis", "EUR", time.Now())
+	if body := a.until("/", "App invoicing is failing"); !strings.Contains(body, "no tax rate for Atlantis") {
+		t.Errorf("the overview lacks the error: %s", body)
+	}
+	a.until("/apps/invoicing/tasks", "<small>Failed ")
+	a.until("/search?q=invoic", `"/apps/invoicing"`)
+	a.until("/search?q=invoic", `"/apps/invoicing/stores/invoices"`)
+	for text, want := range map[string]string{"{": "--plan=export", a.export(time.Hour): "a plan of app"} {
+		if status, body := a.post("/apps/invoicing/plan", "plan", text); status != http.StatusBadRequest || !strings.Contains(body, want) {
+			t.Errorf("plan %.20s: %d %s", text, status, body)
+		}
+	}
+	stop()
+	a.until("/", "App invoicing is not running and is 1 record behind")
+	for _, page := range []string{"", "/operators", "/tasks", "/dead-letters", "/plan"} {
+		a.text("/apps/invoicing" + page)
+	}
+}

@@ -1,0 +1,147 @@
+package console
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// appsPatience is how long the overview and the search wait for the apps. A process that does not answer must not delay them.
+const appsPatience = 150 * time.Millisecond
+
+// appRow is an app in a table. Its rates are those of the external topics.
+type appRow struct {
+	appHead
+	Processes int       `json:"processes"`
+	Tasks     int       `json:"tasks"`
+	In        *float64  `json:"in_rate"`
+	Out       *float64  `json:"out_rate"`
+	Dropped   *int64    `json:"dropped"`
+	Lag       *int64    `json:"lag"`
+	Problems  []problem `json:"problems"`
+
+	parts []searchResult
+}
+
+func (a *app) row() appRow {
+	row := appRow{appHead: a.appHead, Processes: len(a.processes), Lag: a.lag, Problems: bySeverity(a.problems())}
+	for _, p := range a.processes {
+		row.Tasks += len(p.Tasks)
+	}
+	for _, o := range a.operators() {
+		switch add(&row.Dropped, new(int64(o.AllDropped()))); o.Kind {
+		case "from":
+			add(&row.In, &o.InRate)
+		case "to":
+			add(&row.Out, &o.OutRate)
+		}
+	}
+	for _, s := range a.graph.Stores {
+		row.parts = append(row.parts, searchResult{"store", s.Name, a.App, link("apps", a.App, "stores", s.Name)})
+	}
+	return row
+}
+
+// appSurvey is the list of all apps of a session. It is loaded in the background, and only while pages ask for it.
+type appSurvey struct {
+	mu    sync.Mutex
+	rows  []appRow
+	ended time.Time     // zero during a survey
+	done  chan struct{} // closed at the end of the latest survey
+}
+
+// apps returns all apps. If ctx ends first, it returns those of the last survey.
+func (s *session) apps(ctx context.Context, now *snapshot) []appRow {
+	v := &s.appSurvey
+	v.mu.Lock()
+	if v.done == nil || !v.ended.IsZero() && time.Since(v.ended) > s.console.refresh/2 {
+		v.done, v.ended = make(chan struct{}), time.Time{}
+		go func() {
+			rows := s.surveyApps(now)
+			v.mu.Lock()
+			defer v.mu.Unlock()
+			v.rows, v.ended = rows, time.Now()
+			close(v.done)
+		}()
+	}
+	done := v.done
+	v.mu.Unlock()
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return slices.Clone(v.rows)
+}
+
+func (s *session) surveyApps(now *snapshot) []appRow {
+	ctx, cancel := context.WithTimeout(s.ctx, loadTimeout-partTimeout)
+	defer cancel()
+	groups := slices.DeleteFunc(slices.Clone(now.groups), func(g groupRow) bool { return !g.App })
+	rows := make([]appRow, len(groups))
+	var loading errgroup.Group
+	loading.SetLimit(askedAtOnce)
+	for i, g := range groups {
+		loading.Go(func() error {
+			if a, err := s.loadApp(ctx, g); err == nil {
+				rows[i] = a.row()
+			} else {
+				rows[i] = appRow{appHead: appHead{g.Name, "unknown", seeTasks}, Lag: g.Lag,
+					Problems: []problem{{Severity: warning, Title: "The console could not load app " + g.Name, Action: errorText(err)}}}
+			}
+			return nil
+		})
+	}
+	_ = loading.Wait() // each row has its own error
+	return rows
+}
+
+// appProblems returns the worst problems of apps.
+func (s *session) appProblems(ctx context.Context, now *snapshot) (problems []problem) {
+	const most = 5
+	ctx, cancel := context.WithTimeout(ctx, appsPatience)
+	defer cancel()
+	for _, row := range s.apps(ctx, now) {
+		problems = append(problems, row.Problems...)
+	}
+	if problems = bySeverity(problems); len(problems) > most {
+		return append(problems[:most], problem{problems[most].Severity, count(len(problems)-most, "more app") + " with problems", "Look for a cause that they share.", "/apps", "Show apps"})
+	}
+	return problems
+}
+
+// appResults returns the apps and their stores for the search.
+func (s *session) appResults(ctx context.Context, now *snapshot) (all []searchResult) {
+	for _, g := range now.groups {
+		if g.App {
+			all = append(all, searchResult{"app", g.Name, "", link("apps", g.Name)})
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, appsPatience)
+	defer cancel()
+	for _, row := range s.apps(ctx, now) {
+		all = append(all, row.parts...)
+	}
+	return all
+}
+
+type appsData struct {
+	listing
+	Problems []problem `json:"problems"`
+	Apps     []appRow  `json:"apps"`
+}
+
+func appsPage(ctx context.Context, r *request) (any, error) {
+	s, err := r.snapshot()
+	if err != nil {
+		return nil, err
+	}
+	var d appsData
+	d.Apps, d.listing = paginate(r, slices.DeleteFunc(r.apps(ctx, s), func(a appRow) bool { return !r.asksFor(a.App) }))
+	d.Problems = bySeverity(s.gaps, r.appProblems(ctx, s))
+	return d, nil
+}

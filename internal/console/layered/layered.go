@@ -1,0 +1,210 @@
+// Package layered lays out a directed graph from top to bottom, after Sugiyama, Tagawa and Toda (1981). Equal graphs get
+// equal layouts.
+package layered
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+)
+
+// Sizes in pixels.
+const (
+	NodeWidth  = 232
+	LabelWidth = 72
+	// across is the space between the nodes of a layer, and down that between layers.
+	across, down = 24, 48
+	margin       = 4
+)
+
+// maxPlaces limits the work for a graph.
+const maxPlaces = 2000
+
+// Point is a position in pixels.
+type Point struct{ X, Y int }
+
+// Edge has the indexes of two nodes.
+type Edge struct{ From, To int }
+
+// Route is the way of an edge.
+type Route struct {
+	// Path is an SVG path.
+	Path string
+	// Label is the center of its label.
+	Label Point
+}
+
+// Layout has the top left corners of the nodes and the routes of the edges, in the order of the arguments of [New].
+type Layout struct {
+	Width, Height int
+	Nodes         []Point
+	Routes        []Route
+}
+
+// place is a node, or the passage of a longer edge through a layer.
+type place struct {
+	layer, height int
+	x, width      float64 // x is the center
+	above, below  []*place
+}
+
+// New lays out nodes with these heights. It returns nil if the graph has a cycle or is too large.
+func New(heights []int, edges []Edge) *Layout {
+	ranks := rank(len(heights), edges)
+	if len(ranks) == 0 {
+		return nil
+	}
+	layers, places := make([][]*place, slices.Max(ranks)+1), []*place{}
+	add := func(p *place) *place {
+		layers[p.layer], places = append(layers[p.layer], p), append(places, p)
+		return p
+	}
+	for n, height := range heights {
+		add(&place{layer: ranks[n], height: height, width: NodeWidth})
+	}
+	ways := make([][]*place, len(edges))
+	for i, e := range edges {
+		way := []*place{places[e.From]}
+		for layer := ranks[e.From] + 1; layer < ranks[e.To]; layer++ {
+			way = append(way, add(&place{layer: layer, width: across}))
+		}
+		if way = append(way, places[e.To]); len(places) > maxPlaces {
+			return nil
+		}
+		for j, p := range way[1:] {
+			way[j].below, p.above = append(way[j].below, p), append(p.above, way[j])
+		}
+		ways[i] = way
+	}
+	l := &Layout{Width: arrange(layers)}
+	tops := []int{margin}
+	for i, layer := range layers {
+		tops = append(tops, tops[i]+slices.MaxFunc(layer, func(a, b *place) int { return a.height - b.height }).height+down)
+	}
+	l.Height = tops[len(layers)] - down + margin
+	for _, p := range places[:len(heights)] {
+		l.Nodes = append(l.Nodes, Point{int(p.x) - NodeWidth/2, tops[p.layer]})
+	}
+	l.Routes = route(ways, tops)
+	return l
+}
+
+// rank returns the layer of each node, or nil.
+func rank(nodes int, edges []Edge) []int {
+	if nodes+len(edges) > maxPlaces {
+		return nil
+	}
+	ranks := make([]int, nodes)
+	for round, moved := 0, true; moved; round++ {
+		if moved = false; round > nodes {
+			return nil
+		}
+		for _, e := range edges {
+			if ranks[e.To] <= ranks[e.From] {
+				ranks[e.To], moved = ranks[e.From]+1, true
+			}
+		}
+	}
+	// A short branch, such as the table of a join, moves down to its reader.
+	for n := nodes - 1; n >= 0; n-- {
+		lowest := math.MaxInt
+		for _, e := range edges {
+			if e.From == n {
+				lowest = min(lowest, ranks[e.To]-1)
+			}
+		}
+		if lowest != math.MaxInt {
+			ranks[n] = lowest
+		}
+	}
+	return ranks
+}
+
+// arrange moves each place to the middle of its neighbors, down and up in turns. That also removes most crossings. It returns the
+// width of the result.
+func arrange(layers [][]*place) int {
+	const sweeps = 9 // the last one goes down, which makes chains straight
+	for sweep := range sweeps {
+		order, neighbors := slices.All(layers), func(p *place) []*place { return p.above }
+		if sweep%2 == 1 {
+			order, neighbors = slices.Backward(layers), func(p *place) []*place { return p.below }
+		}
+		for _, layer := range order {
+			for _, p := range layer {
+				for i, neighbor := range neighbors(p) {
+					p.x += (neighbor.x - p.x) / float64(i+1)
+				}
+			}
+			spread(layer, across)
+		}
+	}
+	left, right := math.Inf(1), math.Inf(-1)
+	for _, p := range slices.Concat(layers...) {
+		left, right = min(left, p.x-p.width/2), max(right, p.x+p.width/2)
+	}
+	for _, p := range slices.Concat(layers...) {
+		p.x = math.Round(p.x-left) + margin
+	}
+	return int(math.Round(right-left)) + 2*margin
+}
+
+// spread orders places by x, and moves them as little as possible until there is a gap between them. Places that touch form a block
+// whose shift is the mean of what they want (the algorithm "pool adjacent violators").
+func spread(places []*place, gap float64) {
+	slices.SortStableFunc(places, func(a, b *place) int { return cmp.Compare(math.Round(a.x), math.Round(b.x)) })
+	type block struct{ sum, n float64 }
+	var blocks []block
+	end := 0.0
+	for _, p := range places {
+		packed := end + p.width/2
+		b := block{p.x - packed, 1}
+		p.x, end = packed, end+p.width+gap
+		for last := len(blocks) - 1; last >= 0 && blocks[last].sum/blocks[last].n > b.sum/b.n; last-- {
+			b, blocks = block{b.sum + blocks[last].sum, b.n + blocks[last].n}, blocks[:last]
+		}
+		blocks = append(blocks, b)
+	}
+	for _, b := range blocks {
+		for _, p := range places[:int(b.n)] {
+			p.x += b.sum / b.n
+		}
+		places = places[int(b.n):]
+	}
+}
+
+// route draws the edges. They bend only between layers, so they cross no node.
+func route(ways [][]*place, tops []int) []Route {
+	routes, labels, byLayer := make([]Route, len(ways)), make([]place, len(ways)), make([][]*place, len(tops))
+	for i, way := range ways {
+		first := way[0]
+		path := fmt.Appendf(nil, "M%.0f %d", first.port(first.below, way[1]), tops[first.layer]+first.height)
+		for j, to := range way[1:] {
+			x0, x1, y := way[j].port(way[j].below, to), to.port(to.above, way[j]), tops[to.layer]
+			path = fmt.Appendf(path, "V%dC%.0f %d %.0f %d %.0f %dV%d", y-down, x0, y-down*2/5, x1, y-down*3/4, x1, y-6, y)
+			if j == 0 {
+				labels[i] = place{layer: to.layer, x: (x0 + x1) / 2, width: LabelWidth}
+				byLayer[to.layer] = append(byLayer[to.layer], &labels[i])
+			}
+		}
+		routes[i].Path = string(path)
+	}
+	for _, layer := range byLayer {
+		spread(layer, margin)
+	}
+	for i, label := range labels {
+		routes[i].Label = Point{int(label.x), tops[label.layer] - down/2 - 3}
+	}
+	return routes
+}
+
+// port returns the x at which the edge to one of the neighbors meets p. Each has its own part of the side.
+func (p *place) port(neighbors []*place, to *place) float64 {
+	before := 0.0
+	for _, other := range neighbors {
+		if other.x < to.x {
+			before++
+		}
+	}
+	return p.x + p.width*((before+0.5)/float64(len(neighbors))-0.5)
+}

@@ -1,0 +1,50 @@
+package layered
+
+import (
+	"math/rand/v2"
+	"testing"
+)
+
+func TestNodesDoNotOverlap(t *testing.T) {
+	for seed := range uint64(200) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		order := random.Perm(1 + random.IntN(30))
+		var heights []int
+		var edges []Edge
+		for n := range order {
+			heights = append(heights, 50+random.IntN(50))
+			for range random.IntN(min(n+1, 3)) {
+				edges = append(edges, Edge{order[random.IntN(n)], order[n]})
+			}
+		}
+		l := New(heights, edges)
+		for i, a := range l.Nodes {
+			if a.X < 0 || a.Y < 0 || a.X+NodeWidth > l.Width || a.Y+heights[i] > l.Height {
+				t.Fatalf("seed %d: %v is outside of the picture", seed, a)
+			}
+			for j, b := range l.Nodes[:i] {
+				if a.X < b.X+NodeWidth && b.X < a.X+NodeWidth && a.Y < b.Y+heights[j] && b.Y < a.Y+heights[i] {
+					t.Fatalf("seed %d: %v overlaps %v", seed, a, b)
+				}
+			}
+		}
+		for _, e := range edges {
+			if l.Nodes[e.From].Y >= l.Nodes[e.To].Y {
+				t.Fatalf("seed %d: edge %v does not go down", seed, e)
+			}
+		}
+	}
+}
+
+func TestChainsAreStraight(t *testing.T) {
+	l := New(make([]int, 4), []Edge{{0, 3}, {1, 2}})
+	if l.Nodes[0].X != l.Nodes[3].X || l.Nodes[1].X != l.Nodes[2].X {
+		t.Errorf("nodes: %v", l.Nodes)
+	}
+}
+
+func TestNoLayout(t *testing.T) {
+	if New(nil, nil) != nil || New(make([]int, 2), []Edge{{0, 1}, {1, 0}}) != nil || New(make([]int, maxPlaces+1), nil) != nil {
+		t.Error("an empty, cyclic or large graph has a layout")
+	}
+}
