@@ -20,6 +20,8 @@ COPY --from=build /leat /bin/leat
 COPY LICENSE /
 # A new volume takes its owner from this directory.
 COPY --from=build --chown=65532:65532 /data /data
+# For the key of a cluster, which docs/compose.yaml creates at the first start. A key in the image would be public.
+COPY --from=build --chown=65532:65532 /data /etc/leat
 USER 65532:65532
 VOLUME /data
 EXPOSE 9092

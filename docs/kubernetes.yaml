@@ -73,6 +73,7 @@ spec:
             - --join=leat-1.leat:7946,leat-2.leat:7946,leat-3.leat:7946
             - --bootstrap-expect=3
             - --set=inter.node.listener=$(POD_IP):9093
+            - --set=gossip.encryption.key.file=/etc/leat/gossip.key # a changed secret needs no restart
             - --set=controller.quorum.auto.join.enable=true # a node that lost its disk votes again
             - --set=default.replication.factor=3
             - --set=min.insync.replicas=2
@@ -104,7 +105,7 @@ spec:
             - {name: config, mountPath: /etc/leat, readOnly: true}
       volumes:
         - name: config
-          secret: {secretName: leat}
+          secret: {secretName: leat, defaultMode: 0440}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -1,0 +1,39 @@
+# A cluster of three brokers, which clients in its network reach at leat-1:9092. install.md explains it.
+name: leat
+
+x-broker: &broker
+  build: ..
+  stop_grace_period: 40s
+  depends_on:
+    key: {condition: service_completed_successfully}
+  entrypoint:
+    - leat
+    - broker
+    - --data-dir=/data/leat
+    - --listen=0.0.0.0:9092
+    - --join=leat-1:7946,leat-2:7946,leat-3:7946
+    - --bootstrap-expect=3
+    - --set=gossip.encryption.key.file=/etc/leat/gossip.key
+    - --set=controller.quorum.auto.join.enable=true
+    - --set=default.replication.factor=3
+    - --set=min.insync.replicas=2
+
+services:
+  key: # creates the key of the cluster at the first start
+    build: ..
+    entrypoint: [sh, -c, "test -e /etc/leat/gossip.key || leat cert gossip-key create /etc/leat/gossip.key"]
+    volumes: ["key:/etc/leat"]
+  leat-1:
+    <<: *broker
+    command: --node-id=1 --advertise=leat-1:9092 --gossip=leat-1:7946
+    volumes: ["data-1:/data", "key:/etc/leat:ro"]
+  leat-2:
+    <<: *broker
+    command: --node-id=2 --advertise=leat-2:9092 --gossip=leat-2:7946
+    volumes: ["data-2:/data", "key:/etc/leat:ro"]
+  leat-3:
+    <<: *broker
+    command: --node-id=3 --advertise=leat-3:9092 --gossip=leat-3:7946
+    volumes: ["data-3:/data", "key:/etc/leat:ro"]
+
+volumes: {key: {}, data-1: {}, data-2: {}, data-3: {}}
