@@ -71,6 +71,8 @@ func checkArguments(c *cobra.Command) {
 	case !c.Runnable():
 		c.Args, c.Annotations = unknownCommand, map[string]string{"parent": "true"}
 		c.RunE = func(c *cobra.Command, _ []string) error { return c.Help() }
+	case c.HasSubCommands():
+		c.Args = unknownCommand
 	case takes != nil:
 		c.Args = func(c *cobra.Command, args []string) error {
 			if takes(c, args) != nil { // cobra's message calls the arguments a command

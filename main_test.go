@@ -45,6 +45,12 @@ func TestUnknownCommandsAreErrors(t *testing.T) {
 				t.Errorf("leat %v: %v, output %q", args, err, out)
 			}
 		}
+		if strings.Join(path, " ") == "broker" { // without a subcommand, it runs a broker
+			if out, err := leat("broker", "--help"); err != nil || !strings.Contains(out, "leat broker [flags]") {
+				t.Errorf("the help of leat broker: %v, %q", err, out)
+			}
+			return
+		}
 		if out, err := leat(path...); err != nil || !strings.Contains(out, "Available Commands:") || strings.Contains(out, "[flags]") {
 			t.Errorf("leat %v, without a subcommand, gives %v and %q, want the help", path, err, out)
 		}
