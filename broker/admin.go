@@ -15,9 +15,10 @@ import (
 // adminServer serves /healthz (the broker can store records), /readyz (it serves clients) and
 // /metrics (Prometheus). The first two need no login and accept any Host header, so that probes work.
 type adminServer struct {
-	listener net.Listener
-	server   *http.Server
-	done     chan struct{}
+	listener  net.Listener
+	server    *http.Server
+	done      chan struct{}
+	encrypted bool
 }
 
 func (b *Broker) startAdmin(context.Context) error {
@@ -34,6 +35,9 @@ func (b *Broker) startAdmin(context.Context) error {
 	}
 	private := http.NewServeMux() // its handlers can use callerOf
 	private.HandleFunc("GET /metrics", b.serveMetrics)
+	if b.cfg.AdminHandler != nil {
+		private.HandleFunc("/", b.serveAdminHandler)
+	}
 
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", answerState(b.healthy, policy == nil))
@@ -49,6 +53,7 @@ func (b *Broker) startAdmin(context.Context) error {
 		defer close(a.done)
 		_ = login.ServeHTTP(a.server, listener, policy) // returns when the server is closed
 	}()
+	a.encrypted = policy != nil && policy.TLS != nil
 	b.admin = a
 	b.started("admin server", func(context.Context) error { return a.close() })
 	return nil

@@ -132,6 +132,17 @@ func (b *Broker) AdminAddr() string {
 	return b.admin.listener.Addr().String()
 }
 
+// AdminURL returns [Broker.AdminAddr] with http:// or https:// in front, or "" if there is no such address.
+func (b *Broker) AdminURL() string {
+	switch {
+	case b.admin == nil:
+		return ""
+	case b.admin.encrypted:
+		return "https://" + b.AdminAddr()
+	}
+	return "http://" + b.AdminAddr()
+}
+
 // NodeID returns the node's id in its cluster.
 func (b *Broker) NodeID() int32 { return b.cfg.NodeID }
 

@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"net"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -74,6 +75,9 @@ type Config struct {
 	Admin         string   // admin.listener
 	AdminProtocol string   // admin.security.protocol
 	AdminHosts    []string // admin.allowed.hosts
+	// AdminHandler serves the other paths of Admin, to clients that have passed its login and its checks of Host and
+	// Origin. `leat broker` sets it to the web console. By default, these paths do not exist.
+	AdminHandler http.Handler
 
 	TLS   TLSSettings
 	SASL  SASLSettings

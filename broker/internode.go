@@ -87,6 +87,7 @@ func (b *Broker) listenToNodes() error {
 	b.peerListener = peer.NewListener(b.internal, peer.ListenerConfig{Self: b.self(), ClusterID: b.membership.ClusterID, Logger: b.logger,
 		Keys: b.nodeSecurity.keys, TLS: b.nodeSecurity.tls, Refused: b.nodeSecurity.refused, Outdated: b.witness,
 		APIs:  b.internalAPIs,
+		Guest: b.acceptGuest,
 		Ended: func(from peer.Identity) { b.node.Suspicions.Raise(from.Node) },
 		Receive: func(from peer.Identity, message []byte) {
 			b.node.Suspicions.Hear(from.Node)

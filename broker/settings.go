@@ -37,7 +37,7 @@ func (c *Config) settings() []setting {
 		{"listeners", &c.Listen, "127.0.0.1:9092", listener, "Addresses that clients connect to. NAME is PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL or a name in listener.security.protocol.map. Port 0 chooses a free port."},
 		{"advertised.listeners", &c.Advertise, nil, listener, "Address that the broker tells the clients of each listener to connect to. By default, it is the address that the broker listens on. Required if that is all interfaces (0.0.0.0 or ::)."},
 		{"listener.security.protocol.map", &c.ListenerProtocols, nil, rule{form: "NAME:PROTOCOL", accepts: isProtocolMapping}, "Protocols of listeners that are not named after theirs."},
-		{"admin.listener", &c.Admin, nil, address, "Address of the HTTP endpoints /healthz, /readyz and /metrics. If it is empty, there are none."},
+		{"admin.listener", &c.Admin, nil, address, "Address of the HTTP endpoints /healthz, /readyz and /metrics, and of the web console of leat broker. If it is empty, there are none."},
 		{"admin.security.protocol", &c.AdminProtocol, nil, oneOf(protocols...), "Encryption and login of admin.listener. By default, they are those of the first listener. /healthz and /readyz need no login."},
 		{"admin.allowed.hosts", &c.AdminHosts, nil, upToBytes(255), "Host names under which admin.listener can be reached, besides its own, localhost and the advertised ones. IP addresses are always allowed."},
 

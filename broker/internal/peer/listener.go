@@ -35,6 +35,8 @@ type ListenerConfig struct {
 	// Receive receives a message of another node and owns the slice. Each connection calls it from one
 	// goroutine. If it blocks, it slows the sender down.
 	Receive func(from Identity, message []byte)
+	// Guest gets a connection of [Client.DialFor], and reports whether it has taken it over. It is optional.
+	Guest func(conn net.Conn, principal string, client net.Addr) bool
 	// Ended is called after the connection for messages of a node ended and all its messages were
 	// received. It is optional and must not block.
 	Ended  func(from Identity)
@@ -138,6 +140,9 @@ func (l *Listener) serve(guest *lobby.Conn) {
 	}
 	guest.Admit()
 	identity := Identity{theirs.Node, theirs.Directory}
+	if l.serveGuest(conn, theirs.Lane) {
+		return
+	}
 	if theirs.Lane != messageLane {
 		select {
 		case l.accept <- &Conn{conn, identity}:

@@ -1,0 +1,77 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/leatlog/leat/broker/internal/login"
+	"github.com/leatlog/leat/internal/caller"
+)
+
+// loginRecheck is the time after which an open request, such as a live page, ends if its login is no longer valid.
+const loginRecheck = time.Minute
+
+// serveAdminHandler passes a request to Config.AdminHandler, together with a way to act as its caller.
+func (b *Broker) serveAdminHandler(w http.ResponseWriter, r *http.Request) {
+	who := callerOf(r)
+	c := caller.Caller{Dial: func(ctx context.Context, _, address string) (net.Conn, error) {
+		return b.dialBrokerAs(ctx, who, address)
+	}}
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	switch {
+	case who.principal != login.Anonymous:
+		c.Principal = who.principal
+		go recheckLogin(r.Clone(ctx), cancel)
+	case b.listeners[0].policy.Required():
+		http.Error(w, "clients of this broker must log in, but the admin port has no login: change admin.security.protocol, or use `leat console`", http.StatusForbidden)
+		return
+	}
+	b.cfg.AdminHandler.ServeHTTP(w, r.WithContext(caller.NewContext(ctx, c)))
+}
+
+func recheckLogin(r *http.Request, end func()) {
+	defer end()
+	for {
+		select {
+		case <-r.Context().Done():
+			return
+		case <-time.After(loginRecheck):
+		}
+		if _, err := login.ConnOf(r).Principal(r); err != nil {
+			return
+		}
+	}
+}
+
+// dialBrokerAs is dialAs for any broker, by its advertised address. It reaches the others through their inter-node listeners,
+// because it cannot repeat a login with a certificate, and should not keep a password.
+func (b *Broker) dialBrokerAs(ctx context.Context, who adminCaller, address string) (net.Conn, error) {
+	if address == caller.Bootstrap || address == b.Addr() || b.peers == nil {
+		return b.dialAs(ctx, who)
+	}
+	for _, other := range b.node.Log.Published().Brokers() {
+		for _, l := range other.Listeners {
+			if !other.Fenced && address == net.JoinHostPort(l.Host, fmt.Sprint(l.Port)) {
+				return b.peers.DialFor(ctx, other.ID, who.principal, who.address)
+			}
+		}
+	}
+	return nil, &net.OpError{Op: "dial", Net: "tcp", Err: fmt.Errorf("no running broker has the address %s", address)}
+}
+
+// acceptGuest reports whether this broker serves a connection from dialBrokerAs of another node.
+func (b *Broker) acceptGuest(conn net.Conn, principal string, client net.Addr) bool {
+	if !b.ready.Load() || principal == login.Anonymous && b.listeners[0].policy.Required() {
+		return false
+	}
+	select {
+	case b.local.accept <- callerConn{conn, adminCaller{principal, client}}:
+		return true
+	case <-b.local.closed:
+		return false
+	}
+}
