@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/broker"
+	"github.com/leatlog/leat/internal/console"
 )
 
 // shutdownTimeout bounds a clean shutdown.
@@ -24,6 +25,8 @@ const shutdownTimeout = 30 * time.Second
 type flags struct {
 	config, logLevel string
 	set              []string
+	console          bool
+	consoleExclude   []string
 }
 
 // settingFlags are the flags for settings of the broker. A flag has the default of its setting
@@ -70,6 +73,15 @@ existing cluster, use only --join.`,
 			config.Environment.Logger = &logger
 			ctx, stop := signal.NotifyContext(c.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
+			if f.console && config.Admin != "" {
+				pages, err := console.New(console.Config{Visitor: console.AdminCaller, ExcludeTopics: f.consoleExclude, Logger: logger})
+				if err != nil {
+					return err
+				}
+				defer pages.Close()
+				context.AfterFunc(ctx, pages.Close) // otherwise live pages would delay the shutdown
+				config.AdminHandler = pages
+			}
 			return run(ctx, c.OutOrStdout(), config)
 		},
 	}
@@ -97,6 +109,8 @@ func (f *flags) register(c *cobra.Command) {
 	}
 	p.StringVar(&f.config, "config", "", "File with lines of name=value, like Kafka's server.properties.")
 	p.StringArrayVar(&f.set, "set", nil, "name=value of a setting in docs/configuration.md. Repeatable.")
+	p.BoolVar(&f.console, "console", true, "Whether the address of --admin serves the web console.")
+	p.StringSliceVar(&f.consoleExclude, "console-exclude-topics", nil, "Patterns of topics that the web console neither shows nor changes, such as payroll-*.")
 	p.StringVar(&f.logLevel, "log-level", "info", "Lowest level that is logged: debug, info, warn or error.")
 }
 
@@ -174,8 +188,12 @@ func run(ctx context.Context, out io.Writer, config broker.Config) error {
 	if admin == "" {
 		admin = "none"
 	}
-	fmt.Fprintf(out, "leat broker ready: node %d, clients %s, admin %s, data %s, cluster %s\n",
-		b.NodeID(), b.Addr(), admin, config.DataDir, b.ClusterID())
+	pages := "none"
+	if config.AdminHandler != nil {
+		pages = consoleURL(b)
+	}
+	fmt.Fprintf(out, "leat broker ready: node %d, clients %s, admin %s, data %s, cluster %s, console %s\n",
+		b.NodeID(), b.Addr(), admin, config.DataDir, b.ClusterID(), pages)
 	select {
 	case <-ctx.Done():
 	case <-b.Done():

@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/console"
 )
@@ -51,4 +53,9 @@ listens only on loopback. All users of this machine can use it with your permiss
 	cmd.Flags().StringVar(&address, "listen", console.DefaultAddress, "`HOST:PORT` of the console, on loopback")
 	cmd.Flags().StringSliceVar(&exclude, "exclude-topics", nil, "neither show nor change the topics that match these `PATTERNS`, such as payroll-*")
 	return cmd
+}
+
+// consoleURL returns the address at which a browser on this machine finds the console of a broker.
+func consoleURL(b *broker.Broker) string {
+	return strings.NewReplacer("//0.0.0.0:", "//localhost:", "//[::]:", "//localhost:").Replace(b.AdminURL())
 }

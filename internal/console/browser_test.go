@@ -5,19 +5,21 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/record"
 )
 
 func TestBrowserFindsARecordAmongAMillion(t *testing.T) {
 	t.Parallel()
 	needBrowser(t)
-	f := newFixture(t)
+	f := fixtureWith(t, []string{brokertest.Start(t).Addr()}, func(c *Console) {
+		c.pageScan = 0 // the search runs behind the page even on a fast machine
+	})
 	f.topic("orders", 4)
 	f.topic("orders-archive", 1)
 	f.produce("orders", 1_000_000, func(i int) (int, record.Record) {
 		return i % 4, record.Record{Key: fmt.Appendf(nil, "order-%d", i), Value: fmt.Appendf(nil, `{"n":%d}`, i)}
 	})
-	f.console.pageScan = 0 // the search runs behind the page even on a fast machine
 	b := f.open("/")
 	b.press("Control+k")
 	b.call("Input.insertText", params{"text": "ord"}, nil)

@@ -18,6 +18,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/appstatus"
+	"github.com/leatlog/leat/internal/caller"
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/httpguard"
 )
@@ -45,6 +46,12 @@ type Visitor struct {
 // Anonymous returns a [Config.Visitor] for a console without a login.
 func Anonymous(cluster client.Config) func(*http.Request) Visitor {
 	return func(*http.Request) Visitor { return Visitor{Cluster: cluster} }
+}
+
+// AdminCaller is the [Config.Visitor] of a console that is the AdminHandler of a broker.
+func AdminCaller(r *http.Request) Visitor {
+	c := caller.Of(r.Context())
+	return Visitor{User: c.Principal, Cluster: client.Config{Bootstrap: []string{caller.Bootstrap}, Dialer: c.Dial}}
 }
 
 // Console is an [http.Handler]. Its server must check Host and Origin, as [Console.Serve] does. Before the first

@@ -35,6 +35,7 @@ func newShowcase(t *testing.T) (*fixture, []showcase) {
 	f.topic("customers", 3, "cleanup.policy=compact")
 	f.produce("orders", 48_000, sampleOrder)
 	f.commit("billing", "orders", 12_000, 12_000, 9_317, 12_000)
+	f.commit("shipping", "orders", 12_000, 12_000, 12_000, 12_000)
 	f.commit("fraud-check", "payments", 0, 0, 0, 0, 0, 0)
 	pages := []showcase{
 		{"overview", "/", "light"},

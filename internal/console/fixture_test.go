@@ -45,6 +45,10 @@ func newFixture(t *testing.T, options ...brokertest.Option) *fixture {
 
 // fixtureOn starts a console for a cluster. It excludes the topics secret-*.
 func fixtureOn(t *testing.T, bootstrap ...string) *fixture {
+	return fixtureWith(t, bootstrap, func(*Console) {})
+}
+
+func fixtureWith(t *testing.T, bootstrap []string, configure func(*Console)) *fixture {
 	cfg := client.Config{Bootstrap: bootstrap}
 	cl, err := client.New(cfg)
 	must(t, err)
@@ -52,6 +56,7 @@ func fixtureOn(t *testing.T, bootstrap ...string) *fixture {
 	c, err := New(Config{Visitor: Anonymous(cfg), ExcludeTopics: []string{"secret-*"}, Apps: appstatus.Credentials{Token: appToken}})
 	must(t, err)
 	c.refresh = 400 * time.Millisecond
+	configure(c)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	ctx, cancel := context.WithCancel(context.Background()) // that of the test ends before its tabs are closed

@@ -53,6 +53,7 @@ type offsetRow struct {
 	Consumed *float64 `json:"consumed_per_second"`
 	// Reader is the client id and the host of the member.
 	Reader string `json:"-"`
+	stuck  time.Duration
 }
 
 func (o offsetRow) partition() client.Partition {
@@ -98,13 +99,14 @@ func groupPage(ctx context.Context, r *request) (any, error) {
 	for i := range d.Offsets {
 		o, p := &d.Offsets[i], d.Offsets[i].partition()
 		o.Start, o.Stable, o.Written, o.Consumed = lookUp(starts, p), lookUp(stable, p), s.writeRate(p), s.consumeRate(g.Group, p)
+		o.stuck = s.stuckFor(g.Group, p, orZero(o.Committed))
 		add(&d.Lag, o.Lag)
 		add(&d.Written, o.Written)
 		add(&d.Consumed, o.Consumed)
 	}
 	var observed time.Duration
-	if !s.before.at.IsZero() {
-		observed = s.at.Sub(s.before.at)
+	if len(s.before) > 0 {
+		observed = s.at.Sub(s.before[0].at)
 	}
 	d.Problems = bySeverity(d.explainLag(observed), d.explainOffsets())
 	sortRows(r, d.Offsets, map[string]func(offsetRow) float64{"lag": func(o offsetRow) float64 { return float64(orZero(o.Lag)) }})

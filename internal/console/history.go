@@ -31,16 +31,14 @@ type history struct {
 	lag               map[string][]point
 }
 
-// base notes the present progress, and returns the earlier one to compare it with.
-func (h *history) base(now progress) (before progress) {
+// base notes the present progress, and returns the earlier ones to compare it with.
+func (h *history) base(now progress) []progress {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for len(h.recent) > 1 && now.at.Sub(h.recent[1].at) >= rateSpan {
 		h.recent = slices.Delete(h.recent, 0, 1)
 	}
-	if len(h.recent) > 0 {
-		before = h.recent[0]
-	}
+	before := slices.Clone(h.recent)
 	if len(h.recent) == 0 || now.at.Sub(h.recent[len(h.recent)-1].at) >= rateSpan/4 {
 		h.recent = append(h.recent, now)
 	}

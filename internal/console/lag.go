@@ -18,7 +18,7 @@ func (d *groupData) explainLag(observed time.Duration) []problem {
 		return []problem{{Severity: warning, Title: "The group has no members",
 			Action: "Start its consumers. If it is no longer used, delete it with `leat group delete`."}}
 	}
-	behind := slices.DeleteFunc(slices.Clone(d.Offsets), func(o offsetRow) bool { return !lagging(o.Lag, o.Written) })
+	behind := slices.DeleteFunc(slices.Clone(d.Offsets), func(o offsetRow) bool { return o.Lag == nil || !lagging(o.Lag, o.Written) && o.stuck < rateSpan })
 	if len(behind) == 0 {
 		if !lagging(d.Lag, d.Written) {
 			return nil
@@ -39,9 +39,9 @@ func (d *groupData) explainLag(observed time.Duration) []problem {
 	case worst.Committed != nil && orZero(worst.Stable) < orZero(worst.End) && uint64(orZero(worst.Stable)-*worst.Committed) <= 1: // or a marker lies between
 		p.Title, p.Link = "An open transaction blocks "+name, ""
 		p.Action = "Consumers of committed records wait until it ends. Find it with `leat txn list`."
-	case measured && *worst.Consumed == 0:
+	case worst.stuck >= commitSpan:
 		p.Title = fmt.Sprintf("Partition %s is stuck at offset %s", name, number(worst.Committed))
-		p.Action = fmt.Sprintf("The offset has not moved for at least %s. Read the log of %s, which may fail on the next record.", duration(observed), reader)
+		p.Action = fmt.Sprintf("The offset has not moved for at least %s. Read the log of %s, which may fail on the next record.", duration(worst.stuck), reader)
 	case measured && gain > orZero(d.Written)/10:
 		p.Severity, p.Title, p.Link = info, "The group is catching up", ""
 		p.Action = "At this rate it needs about " + duration(1000*float64(*d.Lag)/gain) + "."

@@ -119,11 +119,8 @@ func lagging(lag *int64, written *float64) bool {
 	return orZero(lag) >= minLag && float64(*lag) > orZero(written)*lagSpan.Seconds()
 }
 
-// Lagging reports whether the lag of the group is a problem.
-func (g groupRow) Lagging() bool { return lagging(g.Lag, g.Written) }
-
 func (s *snapshot) lagProblems() (problems []problem) {
-	groups := slices.DeleteFunc(slices.Clone(s.groups), func(g groupRow) bool { return !g.Lagging() || g.App && g.State == "Empty" }) // see app.problems
+	groups := slices.DeleteFunc(slices.Clone(s.groups), func(g groupRow) bool { return !g.Lagging || g.App && g.State == "Empty" }) // see app.problems
 	slices.SortStableFunc(groups, func(a, b groupRow) int { return cmp.Compare(*b.Lag, *a.Lag) })
 	for i, g := range groups {
 		if i == maxLagging {

@@ -4,17 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"net/http"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/console/decode"
 	"github.com/leatlog/leat/internal/dump"
-	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/plantopic"
 	"github.com/leatlog/leat/internal/record"
 )
 
@@ -23,8 +19,6 @@ const (
 	cellBytes, pageBytes = 300, 64 << 10
 	// maxHeaders and headerBytes limit the headers on the page of a record.
 	maxHeaders, headerBytes = 100, 4 << 10
-	// formatsAge is the time after which a session reads the manifests of apps again.
-	formatsAge = 30 * time.Second
 )
 
 // recordRow is a decoded record. It shares no memory with its batch.
@@ -55,29 +49,6 @@ func readable(topic string, r *record.Record) *record.Record {
 		decoded.Value = state
 	}
 	return &decoded
-}
-
-// formatsOf returns the formats that apps declare for a topic. They are only hints, so errors are ignored.
-func (s *session) formatsOf(topic string) decode.Formats {
-	all, _ := s.formats.get(formatsAge, func() (map[string]decode.Formats, error) {
-		now, err := s.snapshot()
-		if err != nil {
-			return nil, err
-		}
-		ctx, cancel := context.WithTimeout(s.ctx, partTimeout)
-		defer cancel()
-		all := map[string]decode.Formats{}
-		for _, g := range now.groups {
-			if now.topics[plan.ManifestTopicName(g.Name)] == nil {
-				continue
-			}
-			if m, _ := plantopic.ReadManifest(ctx, s.client, g.Name); m != nil {
-				maps.Copy(all, decode.FormatsOf(m))
-			}
-		}
-		return all, nil
-	})
-	return all[topic]
 }
 
 func (r *request) chosenFormats(topic string) decode.Formats {

@@ -79,9 +79,9 @@ func parsePartition(t *client.Topic, text string) (int32, error) {
 	return int32(n), nil
 }
 
-// parseTarget also accepts times as the console shows them. Times without a zone are in UTC.
+// parseTarget also accepts offsets and times as the console shows them. Times without a zone are in UTC.
 func parseTarget(text string) (inspect.Target, error) {
-	return inspect.ParseTarget(strings.Replace(strings.TrimSpace(text), " ", "T", 1), time.Now().UTC())
+	return inspect.ParseTarget(strings.NewReplacer(" ", "T", ",", "").Replace(strings.TrimSpace(text)), time.Now().UTC())
 }
 
 // startAt leaves out the records that come before an offset or a time, in the order of the selection.

@@ -11,7 +11,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/console/decode"
 )
 
 const (
@@ -34,7 +33,7 @@ type session struct {
 	readers chan struct{}
 
 	snapshots cached[*snapshot]
-	formats   cached[map[string]decode.Formats]
+	formats   declaredFormats
 	history   history
 
 	appSurvey    appSurvey

@@ -23,8 +23,8 @@ const partTimeout = 3 * time.Second
 // snapshot is the cluster at one time, as a visitor may see it and without excluded topics. It is immutable.
 type snapshot struct {
 	progress
-	// before is the progress about rateSpan ago. It is empty in the first snapshot.
-	before progress
+	// before is the progress at some times since about rateSpan ago, oldest first. It is empty in the first snapshot.
+	before []progress
 
 	clusterID string
 	topics    map[string]*client.Topic
@@ -64,6 +64,8 @@ type groupRow struct {
 	Lag      *int64   `json:"lag"`
 	Written  *float64 `json:"written_per_second"`
 	Consumed *float64 `json:"consumed_per_second"`
+	// Lagging reports whether the lag of the group, or of one of its partitions, is a problem.
+	Lagging bool `json:"lagging"`
 }
 
 // snapshot returns a recent snapshot. Requests share it, so it does not depend on the context of one.
@@ -185,7 +187,7 @@ func (s *snapshot) loadBrokers(ctx context.Context, c *client.Client) (err error
 
 // summarize computes the sums of brokers, of groups and of the cluster.
 func (s *snapshot) summarize() {
-	if !s.before.at.IsZero() {
+	if len(s.before) > 0 {
 		s.written, s.consumed = new(0.0), new(0.0)
 	}
 	byLeader := map[int32]float64{}
@@ -212,11 +214,14 @@ func (s *snapshot) summarize() {
 		for p, o := range s.committed[g.Name] {
 			if end, ok := s.ends[p]; ok {
 				g.Topics = append(g.Topics, p.Topic)
-				add(&g.Lag, new(max(0, end-o.Offset)))
-				add(&g.Written, s.writeRate(p))
+				lag, written := new(max(0, end-o.Offset)), s.writeRate(p)
+				g.Lagging = g.Lagging || lagging(lag, written)
+				add(&g.Lag, lag)
+				add(&g.Written, written)
 				add(&g.Consumed, s.consumeRate(g.Name, p))
 			}
 		}
+		g.Lagging = g.Lagging || lagging(g.Lag, g.Written)
 		slices.Sort(g.Topics)
 		g.Topics = slices.Compact(g.Topics)
 		add(&s.consumed, g.Consumed)
@@ -225,23 +230,42 @@ func (s *snapshot) summarize() {
 
 // writeRate returns the offsets per second by which a partition grows.
 func (s *snapshot) writeRate(p client.Partition) *float64 {
-	from, had := s.before.ends[p]
 	to, has := s.ends[p]
-	return s.perSecond(to-from, had && has)
+	for _, then := range s.before {
+		if from, had := then.ends[p]; had && has {
+			return s.perSecond(to-from, then)
+		}
+	}
+	return nil
 }
 
 // consumeRate returns the offsets per second by which a group advances in a partition.
 func (s *snapshot) consumeRate(group string, p client.Partition) *float64 {
-	from, had := s.before.committed[group][p]
 	to, has := s.committed[group][p]
-	return s.perSecond(to.Offset-from.Offset, had && has)
+	for _, then := range s.before {
+		if from, had := then.committed[group][p]; had && has {
+			return s.perSecond(to.Offset-from.Offset, then)
+		}
+	}
+	return nil
 }
 
-func (s *snapshot) perSecond(change int64, known bool) *float64 {
-	if !known || change < 0 || !s.at.After(s.before.at) {
+func (s *snapshot) perSecond(change int64, since progress) *float64 {
+	if change < 0 || !s.at.After(since.at) {
 		return nil
 	}
-	return new(float64(change) / s.at.Sub(s.before.at).Seconds())
+	return new(float64(change) / s.at.Sub(since.at).Seconds())
+}
+
+// stuckFor returns for how long a group has at least been at an offset although there were records behind it. A single
+// offset does not count, because it can be the marker of a transaction.
+func (s *snapshot) stuckFor(group string, p client.Partition, offset int64) time.Duration {
+	for _, then := range s.before {
+		if o, had := then.committed[group][p]; had && o.Offset == offset && then.ends[p] > offset+1 {
+			return s.at.Sub(then.at)
+		}
+	}
+	return 0
 }
 
 // add adds to a sum, which is unknown until one of its terms is known.

@@ -19,6 +19,7 @@ type options struct {
 	bootstrap, commandConfig, profile string
 	dataDir                           string
 	listen, http                      string
+	console, consoleExclude           string
 	plan                              string // one of the values of --plan, or "" for a normal run
 	queryListen, queryAdvertise       string
 	query                             appstatus.Credentials
@@ -45,6 +46,8 @@ func (p *Program) parse() (*options, error) {
 	f.StringVar(&o.queryAdvertise, "query-advertise", os.Getenv("LEAT_QUERY_ADVERTISE"), "`HOST:PORT` at which others reach --query-listen")
 	f.StringVar(&o.query.KeyStore, "query-keystore", o.query.KeyStore, "use TLS for queries, with the key and the certificate in this PEM `FILE`")
 	f.StringVar(&o.query.TrustStore, "query-truststore", o.query.TrustStore, "trust the authorities in this PEM `FILE` for queries")
+	f.StringVar(&o.console, "console", p.console, "`HOST:PORT` of the web console, on loopback, or \"\" for none; if the default is in use, it gets a free port")
+	f.StringVar(&o.consoleExclude, "console-exclude-topics", "", "keep the topics that match `PATTERN,...` out of the web console")
 	f.BoolVar(&o.createTopics, "create-topics", true, "create missing topics; with --create-topics=false the program shows the commands that create them, and ends")
 	f.BoolVar(&o.reset, "reset", false, "delete the state of the program first, and process all input again")
 	f.BoolFunc("plan", "compare the topology with the one that ran last, and end with status 2 if the program could not use its state; "+

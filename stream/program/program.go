@@ -1,5 +1,5 @@
 // Package program runs a topology as a complete program: with a broker or a connection to a cluster, topics, logs,
-// health, metrics, and a clean end.
+// health, metrics, a web console, and a clean end.
 //
 //	func main() {
 //		t := topology.New()
@@ -35,6 +35,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/client"
+	"github.com/leatlog/leat/internal/console"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
@@ -51,6 +52,7 @@ type Program struct {
 	name     string
 	topology *topology.Topology
 	parts    []Part
+	console  string // the default of --console
 }
 
 // Part is something that a program does beside its topology: [Go], [Configure], [ReadLines], [Print], [PrintFunc].
@@ -120,6 +122,7 @@ func Go(f func(ctx context.Context, r *Running) error) Part {
 func Configure(f func(*stream.Config)) Part { return Part{configure: f} }
 
 // New returns a program that runs t. The name is the AppID of the app, and so part of the names of its topics.
+// Unlike [Main], it serves the web console only with --console, so that tests have none.
 func New(name string, t *topology.Topology, parts ...Part) *Program {
 	return &Program{name: name, topology: t, parts: parts, Args: os.Args[1:], Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr}
 }
@@ -134,7 +137,9 @@ func Main(name string, t *topology.Topology, parts ...Part) {
 		<-ctx.Done()
 		stop() // a second Ctrl-C ends the program at once
 	}()
-	err := New(name, t, parts...).Run(ctx)
+	p := New(name, t, parts...)
+	p.console = console.DefaultAddress
+	err := p.Run(ctx)
 	switch {
 	case err == nil:
 		return
@@ -229,6 +234,16 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 			}
 		}
 	}
+	return p.runParts(ctx, o, r, c)
+}
+
+// runParts runs the app, the servers and the parts until the program ends.
+func (p *Program) runParts(ctx context.Context, o *options, r *Running, c *cluster) error {
+	stopConsole, err := o.serveConsole(ctx, r)
+	if err != nil {
+		return err
+	}
+	defer stopConsole()
 	w, err := o.serve(r, c)
 	if err != nil {
 		return err

@@ -47,7 +47,9 @@ function listen() {
     warn("");
   });
   events.addEventListener("problem", event => warn(JSON.parse(event.data)));
-  events.addEventListener("error", () => warn("the console does not answer"));
+  events.addEventListener("error", ({target}) => {
+    warn(target.readyState === EventSource.CLOSED ? "the console has refused to update it, so reload it" : "the console does not answer");
+  });
   events.addEventListener("done", () => {
     for (const part of document.querySelectorAll("[data-live]")) delete part.dataset.live;
     listen();
@@ -86,6 +88,11 @@ document.addEventListener("submit", async event => {
 document.addEventListener("change", () => {
   const download = byId("download");
   if (download) download.disabled = !document.querySelector("[name=record]:checked");
+});
+
+// The whole row of a record leads to it, unless the user selects text.
+document.addEventListener("click", ({target}) => {
+  if (!target.closest("a, button, input, .pick") && getSelection().isCollapsed) target.closest(".records tr")?.querySelector("a")?.click();
 });
 
 // Search.

@@ -1,0 +1,39 @@
+package cli
+
+import (
+	"io"
+	"net/http"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+)
+
+func TestCommandsPrintTheAddressOfTheirConsole(t *testing.T) {
+	t.Parallel()
+	start := func(c *cobra.Command, args ...string) (line string) {
+		out, done := &output{line: make(chan string, 10)}, make(chan error, 1)
+		c.SetOut(out)
+		c.SetErr(io.Discard)
+		c.SetArgs(args)
+		go func() { done <- c.ExecuteContext(t.Context()) }()
+		select {
+		case line = <-out.line:
+			t.Cleanup(func() { <-done })
+		case err := <-done:
+			t.Fatal(err)
+		}
+		response, err := http.Get(regexp.MustCompile(`http://\S+`).FindString(line))
+		if err != nil {
+			t.Fatalf("%s: %v", line, err)
+		}
+		defer response.Body.Close()
+		if page, _ := io.ReadAll(response.Body); !strings.Contains(string(page), `id="broker-1"`) {
+			t.Errorf("%s: %s", line, page)
+		}
+		return line
+	}
+	line := start(brokerCommand(), "--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0")
+	start(consoleCommand(), "--listen", "127.0.0.1:0", "--bootstrap", regexp.MustCompile(`127[\d.:]+`).FindString(line))
+}

@@ -1,0 +1,41 @@
+package program
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+
+	"github.com/leatlog/leat/internal/client"
+	"github.com/leatlog/leat/internal/console"
+)
+
+// serveConsole serves the web console until stop is called. It has its own port, because the address of --http can be
+// public, and because the pages of the program must not share an origin with it.
+func (o *options) serveConsole(ctx context.Context, r *Running) (stop func(), err error) {
+	if o.console == "" || o.batch && !o.given["console"] {
+		return func() {}, nil
+	}
+	pages, err := console.New(console.Config{ExcludeTopics: strings.Fields(strings.ReplaceAll(o.consoleExclude, ",", " ")), Logger: r.log,
+		Visitor: console.Anonymous(client.Config{Bootstrap: r.Config.Bootstrap, Dialer: r.Config.Dialer, TLS: r.Config.TLS, SASL: r.Config.SASL})})
+	if err = cmp.Or(err, console.CheckAddress(o.console)); err != nil {
+		return nil, err
+	}
+	l, err := listen(o.console, o.given["console"])
+	if err != nil {
+		return nil, fmt.Errorf("--console %s: %w: choose another address, or \"\" for none", o.console, err)
+	}
+	r.log.Info().Str("console", "http://"+l.Addr().String()).Msg("serving the web console")
+	ctx, cancel := context.WithCancel(ctx)
+	var serving sync.WaitGroup
+	serving.Go(func() {
+		if err := pages.Serve(ctx, l); err != nil {
+			r.log.Warn().Err(err).Msg("the web console has stopped")
+		}
+	})
+	return func() {
+		cancel()
+		serving.Wait()
+	}, nil
+}
