@@ -3,6 +3,7 @@ package login
 import (
 	"context"
 	"errors"
+	"math"
 	"net"
 	"net/netip"
 	"slices"
@@ -21,6 +22,8 @@ const (
 	// burst is the CPU time that logins can use at once after a quiet time. It also limits their debt,
 	// because the gate measures elapsed time, which includes pauses of the process.
 	burst = 100 * time.Millisecond
+	// longestWork is the time after which other logins stop waiting for a worker, which is probably blocked.
+	longestWork = 20 * time.Millisecond
 	// patience is the time after which a login can lose its place to another one from the same host.
 	patience = 2 * time.Second
 )
@@ -32,6 +35,7 @@ type Gate struct {
 	timeout time.Duration
 	cores   float64
 	turn    chan struct{} // held while waiting for CPU time
+	workers chan struct{} // held during work, so that logins never occupy all CPUs at once
 
 	mu    sync.Mutex
 	hosts map[netip.Prefix]*host
@@ -47,7 +51,8 @@ type host struct {
 // NewGate returns a gate for a number of concurrent logins. Together they use at most cores seconds of
 // CPU time per second.
 func NewGate(places int, timeout time.Duration, cores float64) *Gate {
-	return &Gate{places: places, timeout: timeout, cores: cores, turn: make(chan struct{}, 1), hosts: map[netip.Prefix]*host{}}
+	return &Gate{places: places, timeout: timeout, cores: cores, turn: make(chan struct{}, 1), hosts: map[netip.Prefix]*host{},
+		workers: make(chan struct{}, int(math.Ceil(cores)))}
 }
 
 // Ticket is the place of one login. Its methods are not safe for concurrent use.
@@ -59,7 +64,8 @@ type Ticket struct {
 	network netip.Prefix
 	host    *host
 	entered time.Time
-	working time.Time // zero during a pause
+	working time.Time   // zero during a pause
+	release *time.Timer // frees the worker; nil before the first Work
 	cancel  context.CancelCauseFunc
 	timer   *time.Timer
 }
@@ -141,13 +147,15 @@ func (t *Ticket) Work() error {
 			return context.Cause(t.Context)
 		}
 	}
+	t.gate.workers <- struct{}{} // for at most longestWork
 	t.gate.mu.Lock()
 	wait := time.Until(t.gate.paid)
 	t.gate.mu.Unlock()
 	if err := Sleep(t.Context, wait); err != nil {
+		<-t.gate.workers
 		return err
 	}
-	t.working = time.Now()
+	t.working, t.release = time.Now(), time.AfterFunc(longestWork, func() { <-t.gate.workers })
 	return nil
 }
 
@@ -162,6 +170,9 @@ func (t *Ticket) Pause() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.paid = now.Add(min(max(g.paid.Sub(now), -limit)+cost, limit))
+	if t.release != nil && t.release.Stop() {
+		<-g.workers
+	}
 }
 
 // Leave frees the place. Further calls have no effect.

@@ -66,6 +66,19 @@ func TestGateSharesCPU(t *testing.T) {
 	})
 }
 
+func TestGateLimitsWorkers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, began := NewGate(2, time.Minute, 0.2), time.Now()
+		for _, want := range []time.Duration{0, longestWork} {
+			ticket, _ := g.Enter(t.Context(), from("10.0.0.1"))
+			defer ticket.Leave()
+			if err := ticket.Work(); err != nil || time.Since(began) != want {
+				t.Errorf("work began after %v, want %v: %v", time.Since(began), want, err)
+			}
+		}
+	})
+}
+
 func TestGuardLimitsTimeAndBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for pause, want := range map[time.Duration]error{0: ErrTooMuch, time.Second: ErrTimeout} {

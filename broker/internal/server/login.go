@@ -83,6 +83,9 @@ func (c *conn) sasl(socket net.Conn, ticket *login.Ticket) error {
 		if err != nil {
 			return err
 		}
+		if err := ticket.Work(); err != nil { // TLS may have had the frame in its buffer
+			return err
+		}
 		var out []byte
 		if bare {
 			reply := s.authenticate(&kmsg.SASLAuthenticateRequest{SASLAuthBytes: frame}, ticket).SASLAuthBytes
