@@ -22,9 +22,13 @@ const (
 // gives it, if there is one. metadata.TopicKeys is a separate table of topic configurations, whose
 // defaults can also be set.
 func (c *Config) settings() []setting {
-	topics, groups, consumer, transactions := &c.Topics, &c.Groups, &c.Groups.Consumer, &c.Transactions
-	cleaner, verify, limits, cluster := &c.Cleaner, &c.Verify, &c.Limits, &c.Cluster
-	return append([]setting{
+	return slices.Concat(c.nodeSettings(), c.brokerSettings(), c.listenerSettings())
+}
+
+// nodeSettings returns the rows about the identity, the addresses and the security of the node.
+func (c *Config) nodeSettings() []setting {
+	cluster := &c.Cluster
+	return []setting{
 		{"log.dirs", &c.DataDir, nil, directory, "Directory of all files of the broker. Only one is possible."},
 		{"log.dir", &c.DataDir, nil, directory, "Another name of log.dirs."},
 		{"node.id", &c.NodeID, nil, atLeast(1), "Id of the node in its cluster. By default, it is the id in the data directory. For a new directory, the cluster assigns one."},
@@ -68,7 +72,14 @@ func (c *Config) settings() []setting {
 		{"controller.quota.window.num", &c.Quotas.MutationWindows, 11, between(1, 10_000), "Number of windows for controller_mutation_rate. A client can use the quota of all windows at once."},
 		{"controller.quota.window.size.seconds", &c.Quotas.MutationWindow, time.Second, between(1, 86_400), "Length of a window for controller_mutation_rate."},
 		{"audit.log.file", &c.AuditLog, nil, upToBytes(4096), "File to which the audit log is appended, as JSON lines. By default, it is part of the log of the broker."},
+	}
+}
 
+// brokerSettings returns the rows about logs, groups, transactions and limits.
+func (c *Config) brokerSettings() []setting {
+	topics, groups, consumer, transactions := &c.Topics, &c.Groups, &c.Groups.Consumer, &c.Transactions
+	cleaner, verify, limits, cluster := &c.Cleaner, &c.Verify, &c.Limits, &c.Cluster
+	return []setting{
 		{"flush", &c.Flush, string(FlushSync), oneOf(string(FlushSync), string(FlushInterval), string(FlushOS)),
 			"When records are synced to disk: before they are acknowledged, every flush.interval.ms, or when the operating system does it. Only sync keeps acknowledged records when the machine crashes."},
 		{"flush.interval.ms", &c.FlushInterval, time.Second, atLeast(1), "Time between two syncs with flush=interval."},
@@ -130,7 +141,7 @@ func (c *Config) settings() []setting {
 		{"partition.imbalance.check.interval.seconds", &cluster.PartitionCheck, time.Minute, atLeast(1), "Time between two checks for replicas to move."},
 		{"partition.imbalance.per.broker.percentage", &cluster.PartitionPercent, 10, between(0, 100), "Difference between the numbers of replicas on brokers above which replicas are moved, as a percentage of the average."},
 		{"partition.rebalance.max.concurrent", &cluster.PartitionMoves, 20, between(1, 10_000), "Maximum number of partitions whose replicas the controller moves at the same time."},
-	}, c.listenerSettings()...)
+	}
 }
 
 func migrationPolicies() []string {
