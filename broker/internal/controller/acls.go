@@ -8,14 +8,15 @@ import (
 	"github.com/leatlog/leat/internal/wire"
 )
 
-// Every node keeps all ACLs and quotas in memory. These limits apply to each of the two lists.
+// Every node keeps all ACLs and quotas in memory.
 const (
-	maxListItems     = 100_000
-	maxListTextBytes = 16 << 20
-	maxRequestItems  = 10_000 // that one request changes, as in Kafka
+	maxACLs          = 100_000
+	maxQuotaEntities = 25_000
+	maxListTextBytes = 8 << 20 // of the names in each of the two lists
+	maxRequestItems  = 10_000  // that one request changes, as in Kafka
 	// maxComparisons bounds the time for the filters of a request. Heartbeats of brokers wait
 	// meanwhile.
-	maxComparisons = 20 * maxListItems
+	maxComparisons = 20 * maxACLs
 )
 
 var errManyItems = wire.Errorf(kerr.PolicyViolation, "A request can change at most %d items with %d MiB. Split it.", maxRequestItems, maxRequestBytes>>20)
@@ -26,8 +27,8 @@ type listSize struct{ items, textBytes int }
 func newListSize(items, textBytes int) *listSize { return &listSize{items, textBytes} }
 
 // add adds an item and reports whether there is room for it.
-func (s *listSize) add(textBytes int) bool {
-	if s.items >= maxListItems || s.textBytes+textBytes > maxListTextBytes {
+func (s *listSize) add(textBytes, maxItems int) bool {
+	if s.items >= maxItems || s.textBytes+textBytes > maxListTextBytes {
 		return false
 	}
 	s.items++
@@ -47,7 +48,7 @@ func (c *Controller) checkItems(changes []metadata.Change) *kerr.Error {
 }
 
 var errManyACLs = wire.Errorf(kerr.PolicyViolation, "A cluster can have at most %d ACLs with %d MiB of names. Delete some, or use prefixed patterns.",
-	maxListItems, maxListTextBytes>>20)
+	maxACLs, maxListTextBytes>>20)
 
 func (c *Controller) createACLs(request *kmsg.CreateACLsRequest, response *kmsg.CreateACLsResponse) *kerr.Error {
 	if len(request.Creations) > maxRequestItems {
@@ -62,7 +63,7 @@ func (c *Controller) createACLs(request *kmsg.CreateACLsRequest, response *kmsg.
 		case err != nil:
 			setError(&result.ErrorCode, &result.ErrorMessage, wire.Errorf(kerr.InvalidRequest, "%v", err))
 		case added[acl] || c.image.ACLs().Contains(&acl):
-		case !size.add(acl.TextBytes()):
+		case !size.add(acl.TextBytes(), maxACLs):
 			// A part of the request could allow what the rest denies.
 			return errManyACLs
 		default:

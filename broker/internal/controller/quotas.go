@@ -12,7 +12,7 @@ import (
 )
 
 var errManyQuotas = wire.Errorf(kerr.PolicyViolation, "A cluster can have quotas for at most %d entities with %d MiB of names. Delete some, or use defaults.",
-	maxListItems, maxListTextBytes>>20)
+	maxQuotaEntities, maxListTextBytes>>20)
 
 func (c *Controller) alterQuotas(request *kmsg.AlterClientQuotasRequest, response *kmsg.AlterClientQuotasResponse) *kerr.Error {
 	if len(request.Entries) > maxRequestItems {
@@ -32,7 +32,7 @@ func (c *Controller) alterQuotas(request *kmsg.AlterClientQuotasRequest, respons
 			setError(&result.ErrorCode, &result.ErrorMessage, wire.Errorf(kerr.InvalidRequest, "%v", err))
 		case seen[entity]:
 			setError(&result.ErrorCode, &result.ErrorMessage, wire.Errorf(kerr.InvalidRequest, "The entity appears twice."))
-		case len(changes) > 0 && quotas.Of(entity) == metadata.Rates{} && !size.add(entity.TextBytes()):
+		case len(changes) > 0 && quotas.Of(entity) == metadata.Rates{} && !size.add(entity.TextBytes(), maxQuotaEntities):
 			return errManyQuotas
 		default:
 			seen[entity] = true

@@ -2,6 +2,7 @@ package handler
 
 import (
 	"context"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -21,6 +22,28 @@ func alterACLs(h *Handler, ctx context.Context, request *wire.Request, respond w
 		refuse(request, errNoAuthorizer, respond)
 		return
 	}
+	alterList(h, ctx, request, respond)
+}
+
+// A client can change 2,000 ACLs or quotas per second, so that an import leaves time for other
+// clients. The longest penalty stays below the timeouts of clients.
+const (
+	listItemPenalty = 500 * time.Microsecond
+	maxListPenalty  = 5 * time.Second
+)
+
+// alterList is forward for changes of ACLs and quotas.
+func alterList(h *Handler, ctx context.Context, request *wire.Request, respond wire.Responder) {
+	items := 0
+	switch r := request.Body.(type) {
+	case *kmsg.CreateACLsRequest:
+		items = len(r.Creations)
+	case *kmsg.DeleteACLsRequest:
+		items = len(r.Filters)
+	case *kmsg.AlterClientQuotasRequest:
+		items = len(r.Entries)
+	}
+	request.Conn.Penalize(min(time.Duration(items)*listItemPenalty, maxListPenalty))
 	forward(h, ctx, request, respond)
 }
 

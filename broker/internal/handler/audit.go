@@ -74,7 +74,7 @@ func eachTopicChange(request kmsg.Request, response kmsg.Response, note changeFu
 			var configs strings.Builder
 			for _, c := range t.Configs {
 				if kmsg.ConfigSource(c.Source) == kmsg.ConfigSourceDynamicTopicConfig {
-					configs.WriteString(" " + configText(t.ErrorCode, c.Name, c.Value))
+					configs.WriteString(" " + configText(c.Name, c.Value))
 				}
 			}
 			note(t.ErrorCode, t.Topic, "create the topic with partitions=%d replicas=%d%s", t.NumPartitions, t.ReplicationFactor, &configs)
@@ -112,6 +112,13 @@ func eachConfigChange(request kmsg.Request, response kmsg.Response, note changeF
 		name string
 	}
 	codes := map[resource]int16{}
+	noteKey := func(x resource, op kmsg.IncrementalAlterConfigOp, key string, value *string) {
+		// Unknown keys change nothing. A request can have any number of them, and with secrets.
+		_, ofTopics := metadata.LookupTopicKey(key)
+		if _, ofBrokers := metadata.LookupDynamicKey(key); ofTopics || ofBrokers {
+			note(codes[x], x.name, "%s configuration: %s %s", x.kind, op, configText(key, value))
+		}
+	}
 	switch r := request.(type) {
 	case *kmsg.AlterConfigsRequest:
 		for _, x := range response.(*kmsg.AlterConfigsResponse).Resources {
@@ -121,7 +128,7 @@ func eachConfigChange(request kmsg.Request, response kmsg.Response, note changeF
 			code := codes[resource{x.ResourceType, x.ResourceName}]
 			note(code, x.ResourceName, "%s configuration: replace all", x.ResourceType)
 			for _, c := range x.Configs {
-				note(code, x.ResourceName, "%s configuration: SET %s", x.ResourceType, configText(code, c.Name, c.Value))
+				noteKey(resource{x.ResourceType, x.ResourceName}, kmsg.IncrementalAlterConfigOpSet, c.Name, c.Value)
 			}
 		}
 	case *kmsg.IncrementalAlterConfigsRequest:
@@ -129,17 +136,15 @@ func eachConfigChange(request kmsg.Request, response kmsg.Response, note changeF
 			codes[resource{x.ResourceType, x.ResourceName}] = x.ErrorCode
 		}
 		for _, x := range unless(r.ValidateOnly, r.Resources) {
-			code := codes[resource{x.ResourceType, x.ResourceName}]
 			for _, c := range x.Configs {
-				note(code, x.ResourceName, "%s configuration: %s %s", x.ResourceType, c.Op, configText(code, c.Name, c.Value))
+				noteKey(resource{x.ResourceType, x.ResourceName}, c.Op, c.Name, c.Value)
 			}
 		}
 	}
 }
 
-// configText shows only values that the controller has accepted. None of these is a secret.
-func configText(code int16, name string, value *string) string {
-	if code != 0 || value == nil {
+func configText(name string, value *string) string {
+	if value == nil {
 		return name
 	}
 	return name + "=" + *value

@@ -2,6 +2,7 @@ package handler
 
 import (
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -94,11 +95,15 @@ func (c caller) may(operation kmsg.ACLOperation, resource kmsg.ACLResourceType, 
 	return c.acls.Allow(&access, name)
 }
 
+// denialPenalty slows down clients that repeat denied requests without a pause.
+const denialPenalty = 100 * time.Microsecond
+
 // needs returns nil if an operation is allowed. Otherwise it audits the denial and returns its error.
 func (c caller) needs(operation kmsg.ACLOperation, resource kmsg.ACLResourceType, name string) *kerr.Error {
 	if c.acls == nil || c.may(operation, resource, name) {
 		return nil
 	}
+	c.request.Conn.Penalize(denialPenalty)
 	err := resources[resource].denial
 	operation, resource, name = required(operation, resource, name)
 	c.h.Audit.Denied(auditClient(c.request), wire.Name(c.request.Key), operation.String(), resource.String(), name)

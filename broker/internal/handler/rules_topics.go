@@ -77,7 +77,7 @@ func screenDeleteTopics(s *screening, r *kmsg.DeleteTopicsRequest) *kerr.Error {
 		case !ok:
 			return kerr.UnknownTopicID // the controller may know the topic, and would not check
 		default:
-			err := byName(&topic.Name)
+			err := s.needs(opDelete, onTopic, topic.Name)
 			if err != nil && s.may(opDescribe, onTopic, topic.Name) {
 				t.Topic = &topic.Name
 			}

@@ -3,6 +3,8 @@ package handler
 import (
 	"context"
 	"reflect"
+	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -26,6 +28,7 @@ func screen[Q kmsg.Request](check func(*screening, Q) *kerr.Error) rule {
 			s := &screening{caller: h.caller(request), respond: respond}
 			switch err := check(s, request.Body.(Q)); {
 			case err != nil:
+				request.Conn.Penalize(time.Duration(request.Size>>10) * denialPenalty) // for decoding it
 				respond(wire.Response{Body: denial(request.Body, err)})
 			case s.nothingLeft:
 				s.respond(wire.Response{Body: request.Body.ResponseKind()})
@@ -135,6 +138,16 @@ func denial(request kmsg.Request, err *kerr.Error) kmsg.Response {
 		r.Transactions = nil
 	case *kmsg.DescribeQuorumResponse:
 		r.Topics = nil
+	case *kmsg.DescribeUserSCRAMCredentialsResponse:
+		r.Results = slices.Repeat([]kmsg.DescribeUserSCRAMCredentialsResponseResult{{ErrorCode: err.Code}}, len(request.(*kmsg.DescribeUserSCRAMCredentialsRequest).Users))
+	case *kmsg.ListPartitionReassignmentsResponse:
+		for _, t := range request.(*kmsg.ListPartitionReassignmentsRequest).Topics {
+			partitions := make([]kmsg.ListPartitionReassignmentsResponseTopicPartition, len(t.Partitions))
+			for i, p := range t.Partitions {
+				partitions[i].Partition = p
+			}
+			r.Topics = append(r.Topics, kmsg.ListPartitionReassignmentsResponseTopic{Topic: t.Topic, Partitions: partitions})
+		}
 	case *kmsg.InitProducerIDResponse:
 		r.ProducerEpoch = -1
 	case *kmsg.WriteTxnMarkersResponse:

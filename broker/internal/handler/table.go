@@ -61,7 +61,7 @@ var apis = []api{
 	{46, 0, 0, listPartitionReassignments},
 	{47, 0, 0, byGroups(Groups.OffsetDelete)}, // KIP-496
 	{48, 0, 1, describeClientQuotas},          // KIP-546
-	{49, 0, 1, forward},                       // AlterClientQuotas: KIP-546
+	{49, 0, 1, alterList},                     // AlterClientQuotas: KIP-546
 	{50, 0, 0, describeUserSCRAMCredentials},
 	{51, 0, 0, forward}, // AlterUserScramCredentials: KIP-554
 	{55, 0, 2, forward}, // DescribeQuorum: KIP-595, KIP-836, KIP-853
