@@ -35,7 +35,6 @@ var saramaAlone = map[string]string{
 // saramaDeviations are tests that Apache Kafka passes and the broker does not, with a part
 // of what they say.
 var saramaDeviations = map[string]string{
-	"TestFuncAdminQuotas":                  "The version of API is not supported",
 	"TestFuncAdminIncrementalAlterConfigs": "failed to alter config",
 }
 

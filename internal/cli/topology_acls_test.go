@@ -10,9 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kfake"
-	"github.com/twmb/franz-go/pkg/kmsg"
-
+	"github.com/leatlog/leat/broker"
+	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/await"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream"
@@ -40,7 +39,8 @@ func guarded(t *testing.T, target *sinktest.Target[string, int64]) *plan.Plan {
 	return p
 }
 
-// TestTopologyACLs runs an app with the permissions that `leat topology acls` prints, on brokers that allow nothing else.
+// TestTopologyACLs runs an exactly-once app with the permissions that `leat topology acls` prints, on a
+// broker that allows nothing else.
 func TestTopologyACLs(t *testing.T) {
 	var target sinktest.Target[string, int64]
 	p := guarded(t, &target)
@@ -61,17 +61,15 @@ func TestTopologyACLs(t *testing.T) {
 			t.Errorf("no %q in\n%s", want, text)
 		}
 	}
-	var permissions []permission
-	if err := json.Unmarshal([]byte(l.run("", "topology", "acls", "--file", file, "--principal", "User:app", "--json")), &permissions); err != nil {
+	dir := t.TempDir()
+	users, audit := filepath.Join(dir, "users"), filepath.Join(dir, "audit")
+	if err := os.WriteFile(users, []byte("admin=secret\napp=secret\neve=secret\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.EnableSASL(), kfake.EnableACLs(), kfake.SeedTopics(2, "words", "names", "totals", "letters"),
-		kfake.Superuser("SCRAM-SHA-256", "admin", "secret"), kfake.User("SCRAM-SHA-256", "app", "secret", acls(t, permissions)...), kfake.User("SCRAM-SHA-256", "eve", "secret"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer cluster.Close()
-	l.addr = cluster.ListenAddrs()[0]
+	l.addr = brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT"),
+		brokertest.Set("sasl.initial.users.file", users), brokertest.Configure(func(c *broker.Config) {
+			c.ACLs, c.AuditLog, c.Transactions.Partitions = broker.ACLSettings{Enable: true, SuperUsers: "User:admin"}, audit, 1
+		})).Addr()
 	settings := func(user string) string {
 		name := filepath.Join(t.TempDir(), user+".properties")
 		text := fmt.Sprintf("bootstrap.servers=%s\nsecurity.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\nsasl.jaas.config=M required username=%s password=secret;", l.addr, user)
@@ -79,6 +77,24 @@ func TestTopologyACLs(t *testing.T) {
 			t.Fatal(err)
 		}
 		return name
+	}
+	for _, topic := range []string{"words", "names", "totals", "letters"} {
+		l.run("", "topic", "create", topic, "--partitions", "2", "--command-config", settings("admin"))
+	}
+	var permissions []permission
+	if err := json.Unmarshal([]byte(l.run("", "topology", "acls", "--file", file, "--principal", "User:app", "--json")), &permissions); err != nil {
+		t.Fatal(err)
+	}
+	for _, p := range permissions {
+		for _, name := range p.Names {
+			l.run("", "acl", "add", "--principal", "User:app", "--operation", strings.Join(p.Operations, ","), "--"+p.Type, name,
+				fmt.Sprint("--prefixed=", p.Pattern == "prefixed"), "--command-config", settings("admin"))
+		}
+	}
+	printed := l.run("", "acl", "list", "--json", "--command-config", settings("admin"))
+	l.run("", "acl", "remove", "--principal", "User:app", "--command-config", settings("admin"))
+	if applied := l.run("", "topology", "acls", "--file", file, "--principal", "User:app", "--apply", "--json", "--command-config", settings("admin")); applied != printed {
+		t.Errorf("the command applies\n%s\nbut prints\n%s", applied, printed)
 	}
 	run := func(ctx context.Context, user string) error {
 		config, err := stream.LoadProperties(settings(user))
@@ -113,29 +129,7 @@ func TestTopologyACLs(t *testing.T) {
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
-}
-
-// acls returns permissions in the form that brokers understand.
-func acls(t *testing.T, permissions []permission) (all []kfake.ACL) {
-	t.Helper()
-	for _, p := range permissions {
-		kind, err := kmsg.ParseACLResourceType(p.Type)
-		if err != nil {
-			t.Fatal(err)
-		}
-		pattern, err := kmsg.ParseACLResourcePatternType(p.Pattern)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, name := range p.Operations {
-			operation, err := kmsg.ParseACLOperation(name)
-			if err != nil {
-				t.Fatal(err)
-			}
-			for _, name := range p.Names {
-				all = append(all, kfake.ACL{Resource: kind, Pattern: pattern, Operation: operation, Name: name, Allow: true})
-			}
-		}
+	if log, _ := os.ReadFile(audit); strings.Contains(string(log), `"denied","principal":"User:app"`) || !strings.Contains(string(log), `"denied","principal":"User:eve"`) {
+		t.Errorf("only eve should be denied:\n%s", log)
 	}
-	return all
 }
