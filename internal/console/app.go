@@ -144,7 +144,7 @@ func (a *app) ask(ctx context.Context, ports *appstatus.Client) {
 		asking.Go(func() error {
 			status := &appstatus.Status{}
 			if err := ports.Get(ctx, p.Process, appstatus.StatusPath, nil, status); err != nil {
-				p.Unreachable = fmt.Sprintf("%.500s", err)
+				p.Unreachable = quoted(err.Error())
 			} else if !plausible(&status.Graph) || len(status.Tasks) > maxGraphParts {
 				p.Unreachable = "its status is too large or has invalid numbers"
 			} else {
@@ -237,6 +237,12 @@ func (a *app) combine() {
 			a.graph.Add(&p.status.Graph)
 		}
 	}
+	if len(a.processes) > 0 && len(a.answering()) == len(a.processes) && a.Access != seeTasks {
+		a.lag = nil // that of the group is from another time, and lacks partitions without a commit
+		for _, s := range a.graph.Sources {
+			add(&a.lag, &s.Lag)
+		}
+	}
 	// Only Topics were checked, and any member can name a dead-letter topic.
 	a.graph.DeadLetters = slices.DeleteFunc(a.graph.DeadLetters, func(name string) bool { return !slices.Contains(a.graph.Topics, name) })
 	if a.Access == seeTasks {
@@ -265,33 +271,37 @@ func (a *app) stateIn(groupState string) string {
 func (a *app) failures() (reasons []string) {
 	for _, p := range a.answering() {
 		if p.State == "out-of-space" {
-			reasons = append(reasons, fmt.Sprintf("Free some space on the disk of process %s at %s.", p.Name(), p.Host))
+			reasons = append(reasons, fmt.Sprintf("Free some space on the disk of process %s at %s.", quoted(p.Name()), p.Host))
 		}
 		if missing := p.status.MissingTopics; len(missing) > 0 && a.Access == seeTasks {
 			reasons = append(reasons, "Create its deleted topics again.")
 		} else if len(missing) > 0 {
-			reasons = append(reasons, "Create its deleted topics again: "+list(missing)+".")
+			reasons = append(reasons, "Create its deleted topics again: "+quoted(list(missing))+".")
 		}
 		for _, t := range p.status.Tasks {
 			if t.State == appstatus.TaskFailing {
-				reasons = append(reasons, fmt.Sprintf("Fix the cause, or give the operator a policy with `OnError`. Task %s has failed %s: %s", t.ID, count(t.Attempts, "time"), t.Failure))
+				reasons = append(reasons, fmt.Sprintf("Task %s has failed %s: %s. Fix the cause, or give the operator a policy with `OnError`.",
+					quoted(t.ID), count(t.Attempts, "time"), quoted(strings.TrimPrefix(t.Failure, "task "+t.ID+": topology: "))))
 			}
 		}
 		for _, o := range p.status.Operators {
 			if o.Failure != "" {
-				reasons = append(reasons, "Check the target of its sink: "+o.Failure)
+				reasons = append(reasons, "Check the target of its sink: "+quoted(o.Failure))
 			}
 		}
 	}
 	return reasons
 }
 
+// quoted prepares a text of an app for the action of a problem. A record in an error must not look like a suggested command.
+func quoted(text string) string { return fmt.Sprintf("%.300s", strings.ReplaceAll(text, "`", "'")) }
+
 // problems returns what belongs on the overview. A process that has failed for good has left the group, like one that was stopped.
 func (a *app) problems() []problem {
 	tasks := link("apps", a.App, "tasks")
 	switch {
 	case a.State == "failing":
-		return []problem{{critical, fmt.Sprintf("App %s is failing", a.App), fmt.Sprintf("%.500s", a.failures()[0]), tasks, "Show tasks"}}
+		return []problem{{critical, fmt.Sprintf("App %s is failing", a.App), a.failures()[0], tasks, "Show tasks"}}
 	case a.State == "stopped" && orZero(a.lag) > 0:
 		return []problem{{warning, fmt.Sprintf("App %s is not running and is %s behind", a.App, count(a.lag, "record")),
 			"Start it. If it has failed, the end of its log has the reason.", link("groups", a.App), "Show lag"}}

@@ -36,6 +36,16 @@ func (o operatorRow) AllDropped() (sum uint64) {
 	return sum
 }
 
+// Loses reports whether the operator has dropped records although that is not its purpose.
+func (o operatorRow) Loses() bool {
+	return slices.ContainsFunc(o.Reasons(), func(r dropReason) bool { return r.Severity != "" })
+}
+
+// Role returns the kind as a noun.
+func (o operatorRow) Role() string {
+	return cmp.Or(map[string]string{"from": "source", "to": "sink"}[o.Kind], o.Kind)
+}
+
 // PerRecord returns the time for one record.
 func (o operatorRow) PerRecord() string {
 	if o.Busy == 0 || o.InRate == 0 {

@@ -72,14 +72,10 @@ func TestExcludedTopicsHideApps(t *testing.T) {
 func TestOverviewAndSearchShowApps(t *testing.T) {
 	t.Parallel()
 	a := newFixture(t).newRevenue("out")
-	stop := a.run("invoicing", failingTopology())
-	await.True(t, "the app commits", func() bool {
-		offsets, _ := a.client.CommittedOffsets(t.Context(), "invoicing", nil)
-		return len(offsets) == 2
-	})
 	a.sell("Atlantis", "EUR", time.Now())
-	if body := a.until("/", "App invoicing is failing"); !strings.Contains(body, "no tax rate for Atlantis") {
-		t.Errorf("the overview lacks the error: %s", body)
+	stop := a.run("invoicing", failingTopology())
+	if body := a.until("/", "no tax rate for Atlantis"); !strings.Contains(body, "App invoicing is failing") {
+		t.Errorf("the overview does not name the app: %s", body)
 	}
 	a.until("/apps/invoicing/tasks", "<small>Failed ")
 	a.until("/search?q=invoic", `"/apps/invoicing"`)

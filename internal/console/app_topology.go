@@ -125,7 +125,7 @@ func (d topologyData) Drawing() *drawing {
 		if o.Kind == "to" && strings.HasSuffix(o.Name, ".to."+o.Topic) {
 			b.Title = o.Topic
 		}
-		if b.Title = lastRunes(b.Title, 25); o.AllDropped() > 0 {
+		if b.Title = lastRunes(b.Title, 25); o.Loses() {
 			b.Height += stripHeight
 		}
 		if at := slices.IndexFunc(d.Stores, func(s storeRow) bool { return s.Name == o.Store }); at >= 0 {

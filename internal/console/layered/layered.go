@@ -80,7 +80,11 @@ func New(heights []int, edges []Edge) *Layout {
 	l := &Layout{Width: arrange(layers)}
 	tops := []int{margin}
 	for i, layer := range layers {
-		tops = append(tops, tops[i]+slices.MaxFunc(layer, func(a, b *place) int { return a.height - b.height }).height+down)
+		height := 0
+		for _, p := range layer {
+			height = max(height, p.height)
+		}
+		tops = append(tops, tops[i]+height+down)
 	}
 	l.Height = tops[len(layers)] - down + margin
 	for _, p := range places[:len(heights)] {
@@ -96,15 +100,8 @@ func rank(nodes int, edges []Edge) []int {
 		return nil
 	}
 	ranks := make([]int, nodes)
-	for round, moved := 0, true; moved; round++ {
-		if moved = false; round > nodes {
-			return nil
-		}
-		for _, e := range edges {
-			if ranks[e.To] <= ranks[e.From] {
-				ranks[e.To], moved = ranks[e.From]+1, true
-			}
-		}
+	if !descend(ranks, edges) {
+		return nil
 	}
 	// A short branch, such as the table of a join, moves down to its reader.
 	for n := nodes - 1; n >= 0; n-- {
@@ -118,7 +115,28 @@ func rank(nodes int, edges []Edge) []int {
 			ranks[n] = lowest
 		}
 	}
+	// Only the first node of a branch keeps its new layer, so that the outputs of a node stay side by side.
+	for _, e := range edges {
+		ranks[e.To] = 0
+	}
+	descend(ranks, edges)
 	return ranks
+}
+
+// descend moves each node below its inputs, and reports whether that is possible.
+func descend(ranks []int, edges []Edge) bool {
+	for range ranks {
+		moved := false
+		for _, e := range edges {
+			if ranks[e.To] <= ranks[e.From] {
+				ranks[e.To], moved = ranks[e.From]+1, true
+			}
+		}
+		if !moved {
+			return true
+		}
+	}
+	return false
 }
 
 // arrange moves each place to the middle of its neighbors, down and up in turns. That also removes most crossings. It returns the
