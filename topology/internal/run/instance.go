@@ -31,6 +31,9 @@ type sink[K, V any] func(*Record[K, V]) error
 type ports []any
 
 // Compile creates an operator in a task. It returns a sink[K, V], or ports.
+//
+// Functions that return one are marked go:noinline. The compiler copies the closures of a function that it inlines, and inlines
+// nothing in the copies. That would cost a call of [outlet.send] for each record.
 type Compile func(*Instance, *graph.Node) any
 
 // Code runs a node of the graph.

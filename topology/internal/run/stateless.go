@@ -8,6 +8,8 @@ import (
 )
 
 // Filter passes on the records that f accepts.
+//
+//go:noinline
 func Filter[K, V any](spec Input[K, V], f func(*Record[K, V]) (bool, error)) Compile {
 	return func(i *Instance, n *graph.Node) any {
 		next, in := next[K, V](i, n), spec.at(i, n)
@@ -28,6 +30,8 @@ func Filter[K, V any](spec Input[K, V], f func(*Record[K, V]) (bool, error)) Com
 }
 
 // Map replaces keys and values.
+//
+//go:noinline
 func Map[K, V, K2, V2 any](spec Input[K, V], f func(*Record[K, V]) (K2, V2, error)) Compile {
 	return func(i *Instance, n *graph.Node) any {
 		next, in, out := next[K2, V2](i, n), spec.at(i, n), new(Record[K2, V2])
@@ -46,6 +50,8 @@ func Map[K, V, K2, V2 any](spec Input[K, V], f func(*Record[K, V]) (K2, V2, erro
 }
 
 // MapValues replaces values.
+//
+//go:noinline
 func MapValues[K, V, V2 any](spec Input[K, V], f func(*Record[K, V]) (V2, error)) Compile {
 	return func(i *Instance, n *graph.Node) any {
 		next, in, out := next[K, V2](i, n), spec.at(i, n), new(Record[K, V2])
@@ -72,6 +78,8 @@ type pair[K, V any] struct {
 }
 
 // FlatMap replaces each record by any number of records.
+//
+//go:noinline
 func FlatMap[K, V, K2, V2 any, P ~struct {
 	Key   K2
 	Value V2
@@ -103,6 +111,8 @@ func FlatMap[K, V, K2, V2 any, P ~struct {
 }
 
 // FlatMapValues replaces each value by any number of values.
+//
+//go:noinline
 func FlatMapValues[K, V, V2 any](spec Input[K, V], f func(*Record[K, V]) ([]V2, error)) Compile {
 	return func(i *Instance, n *graph.Node) any {
 		next, in, out, at := next[K, V2](i, n), spec.at(i, n), new(Record[K, V2]), i.element(n.ID)
@@ -131,6 +141,8 @@ func FlatMapValues[K, V, V2 any](spec Input[K, V], f func(*Record[K, V]) ([]V2, 
 
 // Split passes each record to the reader of the first predicate that is true, or to the last reader.
 // The readers of its node must be the branches, in order.
+//
+//go:noinline
 func Split[K, V any](spec Input[K, V], predicates []func(V) bool) Compile {
 	return func(i *Instance, n *graph.Node) any {
 		in := spec.at(i, n)
@@ -152,6 +164,8 @@ func Split[K, V any](spec Input[K, V], predicates []func(V) bool) Compile {
 }
 
 // GroupByKey drops records without a key or value.
+//
+//go:noinline
 func GroupByKey[K, V any](spec Input[K, V]) Compile {
 	return func(i *Instance, n *graph.Node) any {
 		next, in := next[K, V](i, n), spec.unguarded(i, n)
@@ -168,6 +182,8 @@ func GroupByKey[K, V any](spec Input[K, V]) Compile {
 }
 
 // GroupBy replaces keys. It drops records without a value or a new key.
+//
+//go:noinline
 func GroupBy[K, V, K2 any](spec Input[K, V], f func(*Record[K, V]) (K2, error)) Compile {
 	return func(i *Instance, n *graph.Node) any {
 		next, in, out, nullKey := next[K2, V](i, n), spec.at(i, n), new(Record[K2, V]), nullCheck[K2]()
@@ -190,6 +206,8 @@ func GroupBy[K, V, K2 any](spec Input[K, V], f func(*Record[K, V]) (K2, error)) 
 
 // Into replaces values by updates of an aggregate. newUpdate is called once. It gets the place where
 // the current record will be.
+//
+//go:noinline
 func Into[K, V, U any](newUpdate func(current **Record[K, V]) U) Compile {
 	return func(i *Instance, n *graph.Node) any {
 		next, out := next[K, U](i, n), new(Record[K, U])

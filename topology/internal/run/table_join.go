@@ -35,6 +35,8 @@ func lookUp[K, V any](i *Instance, node int, key K) (v tableValue[V], err error)
 type finder[K, V, T any] func(r *Record[K, V]) (value T, found, noKey bool, err error)
 
 // joinTable joins a stream with what find returns. left keeps the records that find nothing.
+//
+//go:noinline
 func joinTable[K, V, T, R any](spec Input[K, V], left bool, f func(V, T, bool) R, find func(*Instance, *input[K, V]) finder[K, V, T]) Compile {
 	return func(i *Instance, n *graph.Node) any {
 		next, in, out := next[K, R](i, n), spec.at(i, n), new(Record[K, R])
