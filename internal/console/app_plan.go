@@ -46,11 +46,15 @@ func (r *request) runningPlan(ctx context.Context) (planData, error) {
 	if err != nil {
 		return planData{}, err
 	}
-	if a.Access == seeTasks {
-		return planData{}, statusError{http.StatusForbidden, "the plan is hidden: the app uses a topic that you may not describe, or that is excluded from the console"}
-	}
 	// A start compares with the stored plan, which also has the retired stores. An app without state stores none.
 	stored, err := r.storedPlan(ctx, a.App)
+	if err != nil {
+		return planData{}, err
+	}
+	access, err := r.accessTo(ctx, topicsOf(stored).Topics) // during a deployment it can have other topics
+	if err == nil && (a.Access == seeTasks || access == seeTasks) {
+		return planData{}, statusError{http.StatusForbidden, "the plan is hidden: the app uses a topic that you may not describe, or that is excluded from the console"}
+	}
 	return planData{appHead: a.appHead, Running: cmp.Or(stored, a.plan)}, err
 }
 

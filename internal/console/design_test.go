@@ -147,7 +147,11 @@ func checkDesign(t *testing.T, start func(*testing.T) (*fixture, []showcase), ax
 }
 
 func (b *tab) display(width int, scheme string) {
-	b.resize(width, 800)
+	height := 800
+	if b.eval(`!!document.querySelector(".graph")`) == true {
+		height = 1080
+	}
+	b.resize(width, height)
 	b.call("Emulation.setEmulatedMedia", params{"features": []params{{"name": "prefers-color-scheme", "value": scheme}}}, nil)
 }
 

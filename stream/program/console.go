@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/leatlog/leat/internal/appstatus"
+	"github.com/leatlog/leat/internal/certs"
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/console"
 )
@@ -18,6 +20,7 @@ func (o *options) serveConsole(ctx context.Context, r *Running) (stop func(), er
 		return func() {}, nil
 	}
 	pages, err := console.New(console.Config{ExcludeTopics: strings.Fields(strings.ReplaceAll(o.consoleExclude, ",", " ")), Logger: r.log,
+		Apps:    appstatus.Credentials{Token: r.Config.QueryToken, Files: certs.Files{KeyStore: r.Config.QueryKeyStore, TrustStore: r.Config.QueryTrustStore}},
 		Visitor: console.Anonymous(client.Config{Bootstrap: r.Config.Bootstrap, Dialer: r.Config.Dialer, TLS: r.Config.TLS, SASL: r.Config.SASL})})
 	if err = cmp.Or(err, console.CheckAddress(o.console)); err != nil {
 		return nil, err
