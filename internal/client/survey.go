@@ -82,7 +82,14 @@ func (c *Client) Peek(ctx context.Context, p Peek, each func(*record.Record) boo
 			damage.Topic, damage.Partition = p.Topic.Name, p.Partition
 			return min(max(damage.Last, p.From)+1, p.To), damage
 		}
-		return p.To, err // without an error, compaction has removed the rest
+		end := rp.LastStableOffset
+		if p.Uncommitted {
+			end = rp.HighWatermark
+		}
+		if p.From >= end {
+			return p.To, err
+		}
+		return p.To, &UnreadableError{p.Topic.Name, p.Partition, p.From, p.To - 1, cmp.Or(err, errors.New("the broker has returned no batch"))}
 	}
 	f := Fetched{aborted: rp.AbortedTransactions}
 	slices.SortFunc(f.aborted, func(a, b kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
@@ -145,7 +152,9 @@ func (c *Client) fetchOnce(ctx context.Context, p Peek) (*kmsg.FetchResponseTopi
 		}
 		resp := answer.(*kmsg.FetchResponse)
 		if len(resp.Topics) == 1 && len(resp.Topics[0].Partitions) == 1 {
-			return &resp.Topics[0].Partitions[0], codeError(resp.Topics[0].Partitions[0].ErrorCode)
+			if got := &resp.Topics[0].Partitions[0]; resp.ThrottleMillis <= 0 || got.ErrorCode != 0 || len(got.RecordBatches) > 0 {
+				return got, codeError(got.ErrorCode)
+			}
 		}
 		// The response to a client that exceeds its quota is empty (KIP-219). kgo delays the next request.
 		if resp.ThrottleMillis <= 0 {

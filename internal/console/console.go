@@ -12,6 +12,7 @@ import (
 	"os"
 	"path"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -115,6 +116,11 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	local := fmt.Sprint(r.Context().Value(http.LocalAddrContextKey))
 	if c.cfg.Visitor(r).User == "" && !(httpguard.IsLoopback(r.RemoteAddr) && httpguard.IsLoopback(local)) {
 		http.Error(w, "without a login the console answers only on loopback: use a tunnel, or set up a login (docs/console.md)", http.StatusForbidden)
+		return
+	}
+	// Another site cannot read a response, but it could start searches and learn something from their duration.
+	if strings.HasSuffix(r.Header.Get("Sec-Fetch-Site"), "-site") && r.Header.Get("Sec-Fetch-Dest") != "document" {
+		http.Error(w, "other sites cannot embed the console: use a link", http.StatusForbidden)
 		return
 	}
 	ctx, cancel := context.WithCancel(r.Context())

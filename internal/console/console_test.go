@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/await"
 	"github.com/leatlog/leat/internal/client"
@@ -117,6 +118,11 @@ func TestOtherSitesAndHostsAreRefused(t *testing.T) {
 	if got := f.values("/topics/t?"); len(got) > 0 {
 		t.Errorf("%d records were produced", len(got))
 	}
+	for destination, want := range map[string]int{"image": http.StatusForbidden, "document": http.StatusOK} {
+		if status, _ := f.send("/topics/t", nil, "Sec-Fetch-Site", "cross-site", "Sec-Fetch-Dest", destination); status != want {
+			t.Errorf("%s of another site: got status %d", destination, status)
+		}
+	}
 	for remote, want := range map[string]int{"192.0.2.1:1": http.StatusForbidden, "127.0.0.1:1": http.StatusOK} {
 		w := httptest.NewRecorder()
 		r := httptest.NewRequestWithContext(context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.IPv6loopback}), "GET", "/api/token", nil)
@@ -200,16 +206,19 @@ func TestWorksOnlyForVisitors(t *testing.T) {
 }
 
 // TestOverviewOfALargeCluster needs LEAT_TEST_FULL_SIZE=1 and an idle machine. Each load is the first one of a new console.
+// Each group has offsets in ten partitions.
 func TestOverviewOfALargeCluster(t *testing.T) {
 	if os.Getenv("LEAT_TEST_FULL_SIZE") == "" {
 		t.Skip("set LEAT_TEST_FULL_SIZE=1")
 	}
-	f := fixtureOn(t, brokertest.Start(t).Addr())
-	for i := range 1000 {
+	f := fixtureOn(t, brokertest.Start(t, brokertest.Configure(func(c *broker.Config) { c.Flush = broker.FlushOS })).Addr())
+	for i := range 100 {
 		name := fmt.Sprint("large-", i)
-		f.topic(name, 10)
-		f.produce(name, 10, func(i int) (int, record.Record) { return i, record.Record{} })
-		f.commit(name, name, make([]int64, 10)...)
+		f.topic(name, 100)
+		f.produce(name, 100, func(i int) (int, record.Record) { return i, record.Record{} })
+		for group := range 10 {
+			f.commit(fmt.Sprint(name, "-", group), name, make([]int64, 10)...)
+		}
 	}
 	for range 5 {
 		t.Run("load", func(t *testing.T) {
