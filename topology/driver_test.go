@@ -122,6 +122,7 @@ func (d *driver) try(topic string, records ...plan.Record) error {
 			if source.Name != topic {
 				continue
 			}
+			observe(task.processor, task.part.Operators)
 			for left := records; len(left) > 0; {
 				n, err := task.processor.Process(i, left)
 				if err != nil {

@@ -1,6 +1,7 @@
 package topology_test
 
 import (
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -10,6 +11,21 @@ import (
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
+
+// observeAll runs the tests of all operators while they examine their records, which must not change any result.
+var observeAll = os.Getenv("LEAT_TEST_OBSERVE") != ""
+
+func observe(p plan.Processor, operators []plan.Operator) {
+	if !observeAll {
+		return
+	}
+	with := plan.Observation{Elapsed: func() time.Duration { return 0 }}
+	p.(plan.Observable).Operators(func(f plan.OperatorFigures) { with.Sampled = append(with.Sampled, f.Operator) })
+	if !slices.EqualFunc(with.Sampled, operators, func(name string, o plan.Operator) bool { return name == o.Name }) {
+		panic("the figures belong to other operators than those of the plan: " + strings.Join(with.Sampled, " "))
+	}
+	p.(plan.Observable).Observe(with)
+}
 
 func TestObserveOperators(t *testing.T) {
 	var now time.Duration

@@ -1,15 +1,22 @@
 package console
 
 import (
+	"context"
+	"io"
 	"net/http"
+	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/appstatus"
+	"github.com/leatlog/leat/internal/assign"
 	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/client"
 )
 
 var revenuePages = []string{"", "/operators", "/operators/totals", "/operators/convert", "/stores/totals", "/tasks", "/dead-letters", "/plan"}
@@ -67,6 +74,48 @@ func TestExcludedTopicsHideApps(t *testing.T) {
 	a.until("/api/topics/revenue-totals-changelog", "Atlantis")
 	a.hides("Atlantis")
 	a.hides("secret-payouts")
+}
+
+// pretend joins a group as a process with any id and address.
+func (f *fixture) pretend(app, id, address string) {
+	f.topic(app+"-plan", 1)
+	g := f.client.NewGroup(client.GroupConfig{
+		Group: app, Protocol: assign.Protocol, Topics: []string{"sales"}, SessionTimeout: time.Minute,
+		UserData: func() []byte { return assign.AppendMember(nil, assign.Member{Process: id, Address: address}) },
+		Assign: func(_ context.Context, members []client.Member) ([]client.Assignment, error) {
+			return []client.Assignment{{Member: members[0].ID}}, nil
+		},
+		Assigned: func([]byte) (bool, error) { return false, nil }, Lost: func(error) {},
+	})
+	var running sync.WaitGroup
+	running.Go(func() { _ = g.Run(f.t.Context()) }) // the test notices if it does not join
+	f.t.Cleanup(running.Wait)
+}
+
+func TestMembersOfAppsAreNotTrusted(t *testing.T) {
+	t.Parallel()
+	a := newFixture(t).newRevenue("out")
+	a.start()
+	victim := get[tasksData](a.fixture, "/apps/revenue/tasks").Processes[0]
+	a.pretend("thief", victim.ID, victim.Address)
+	a.until("/apps/thief", "belongs to another process")
+	if status, body := a.send("/apps/thief/stores/totals", nil); status != http.StatusServiceUnavailable {
+		t.Errorf("the store of another app: %d %s", status, body)
+	}
+
+	liar := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set(appstatus.PortHeader, "1")
+		_, _ = io.WriteString(w, `{"state": "<b>", "dead_letter_topics": ["secret-letters"], "operators": [{"name": "<b>"}], "edges": [{"from": "x", "to": "y"}],
+			"tasks": [{"id": "0_0", "state": "restoring", "restored": 300, "to_restore": 4000}]}`)
+	}))
+	t.Cleanup(liar.Close)
+	a.pretend("liar", "<b>", liar.Listener.Addr().String())
+	a.until("/apps/liar/tasks", "300 of 4,000 offsets restored")
+	for _, page := range []string{"", "/operators", "/tasks", "/dead-letters", "/plan"} {
+		if body := a.text("/apps/liar" + page); strings.Contains(body, "<b>") || strings.Contains(body, "secret-letters") {
+			t.Errorf("page %q: %s", page, body)
+		}
+	}
 }
 
 func TestOverviewAndSearchShowApps(t *testing.T) {

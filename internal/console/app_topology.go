@@ -175,7 +175,8 @@ func (b box) Icon() string {
 // lastRunes shortens a name at its beginning, because default names of operators differ at their ends.
 func lastRunes(name string, n int) string {
 	if runes := []rune(name); len(runes) > n {
-		return "…" + strings.TrimPrefix(string(runes[len(runes)-n+1:]), ".")
+		end := string(runes[len(runes)-n:])
+		return "…" + end[strings.IndexByte(end, '.')+1:]
 	}
 	return name
 }
