@@ -25,6 +25,7 @@ const (
 	// longestWork is the time after which other logins stop waiting for a worker, which is probably blocked.
 	longestWork = 20 * time.Millisecond
 	// patience is the time after which a login can lose its place to another one from the same host.
+	// Time in [Ticket.Work] does not count. Otherwise a crowd would evict every login before its last step.
 	patience = 2 * time.Second
 )
 
@@ -68,6 +69,10 @@ type Ticket struct {
 	release *time.Timer // frees the worker; nil before the first Work
 	cancel  context.CancelCauseFunc
 	timer   *time.Timer
+
+	// The lock of the gate guards these.
+	queued bool          // whether Work waits now
+	waited time.Duration // in earlier calls of Work
 }
 
 // networkOf returns the addresses that count as one host. An IPv6 host can choose its last 64 bits.
@@ -112,7 +117,7 @@ func (g *Gate) evictFor(network netip.Prefix) bool {
 			own = h.tickets
 		}
 	}
-	if len(most) <= len(own)+1 && time.Since(most[0].entered) < patience {
+	if len(most) <= len(own)+1 && (most[0].queued || time.Since(most[0].entered)-most[0].waited < patience) {
 		return false
 	}
 	most[0].cancel(ErrCrowded)
@@ -139,6 +144,7 @@ func (g *Gate) Pending() int {
 // Work waits until the login may use the CPU. The time until Pause, Leave or the next Work counts as used.
 func (t *Ticket) Work() error {
 	t.Pause()
+	defer t.dequeue(t.enqueue())
 	for _, turn := range []chan struct{}{t.host.turn, t.gate.turn} {
 		select {
 		case turn <- struct{}{}:
@@ -157,6 +163,19 @@ func (t *Ticket) Work() error {
 	}
 	t.working, t.release = time.Now(), time.AfterFunc(longestWork, func() { <-t.gate.workers })
 	return nil
+}
+
+func (t *Ticket) enqueue() time.Time {
+	t.gate.mu.Lock()
+	defer t.gate.mu.Unlock()
+	t.queued = true
+	return time.Now()
+}
+
+func (t *Ticket) dequeue(since time.Time) {
+	t.gate.mu.Lock()
+	defer t.gate.mu.Unlock()
+	t.queued, t.waited = false, t.waited+time.Since(since)
 }
 
 // Pause ends the work, before the login waits for something.

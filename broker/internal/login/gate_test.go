@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -101,4 +102,47 @@ func TestGuardLimitsTimeAndBytes(t *testing.T) {
 			sending.Wait()
 		}
 	})
+}
+
+// After a restart, more clients connect than there are places, and they try again at once.
+func TestGateAdmitsAReconnectStorm(t *testing.T) {
+	const clients, steps, cost, cores = 150, 4, 5 * time.Millisecond, 0.2
+	for _, hosts := range []int{1, 10, clients} {
+		synctest.Test(t, func(t *testing.T) {
+			g := NewGate(50, 10*time.Second, cores)
+			ctx, cancel := context.WithTimeout(t.Context(), 2*clients*steps*cost*(1/cores))
+			defer cancel()
+			logIn := func(host int) bool {
+				ticket, err := g.Enter(ctx, &net.TCPAddr{IP: net.IPv4(10, 0, 0, byte(host))})
+				if err != nil {
+					return false
+				}
+				defer ticket.Leave()
+				for range steps {
+					time.Sleep(time.Millisecond) // the round trip
+					if ticket.Work() != nil {
+						return false
+					}
+					ticket.working = ticket.working.Add(-cost)
+					ticket.Pause()
+				}
+				return true
+			}
+			var all sync.WaitGroup
+			var failed atomic.Int32
+			for n := range clients {
+				all.Go(func() {
+					for !logIn(n % hosts) {
+						if Sleep(ctx, time.Duration(200+n)*time.Millisecond) != nil {
+							failed.Add(1)
+							return
+						}
+					}
+				})
+			}
+			if all.Wait(); failed.Load() > 0 {
+				t.Errorf("%d hosts: %d of %d clients have not logged in after twice the necessary time", hosts, failed.Load(), clients)
+			}
+		})
+	}
 }
