@@ -77,14 +77,15 @@ func (t throttle) postpone(ctx context.Context, request *wire.Request, respond w
 }
 
 // AdmitProduce charges a Produce request to its quota and returns 0. Or it returns a time after which
-// the server must ask again. The server waits, because it must also stop reading meanwhile.
+// the server must ask again. The server waits, because it must also stop reading meanwhile. A
+// request without a Body is not charged.
 func (h *Handler) AdmitProduce(request *wire.Request) time.Duration {
 	t, ok := h.throttle(metadata.ProduceQuota, request)
 	if !ok {
 		return 0
 	}
 	wait := t.wait()
-	if wait == 0 {
+	if wait == 0 && request.Body != nil {
 		request.ThrottleMillis = t.charge(request.Size)
 	}
 	return wait

@@ -50,9 +50,10 @@ type conn struct {
 	buffer     []byte
 	start, end int // of the unread bytes in buffer
 	batch      []*pending
-	completeBy time.Time // deadline of the request that is being read; zero until the reader waits for it
-	reading    *hold     // its memory, or nil
-	progress   int       // bytes of it since reading was extended
+	completeBy time.Time    // deadline of the request that is being read; zero until the reader waits for it
+	reading    *hold        // its memory, or nil
+	progress   int          // bytes of it since reading was extended
+	unread     wire.Request // see awaitQuotaToRead
 
 	account  *account    // set before the first request
 	budgeted atomic.Bool // whether it has ever used a budget

@@ -58,6 +58,11 @@ func (c *conn) readFrame(p *pending, size int, pooled bool) (f *frame, err error
 	if all == nil || size <= freeBytes {
 		return c.frame(size, pooled)
 	}
+	if wire.PeekKey(c.buffer[c.start:]) == wire.ProduceKey {
+		if err := c.awaitQuotaToRead(); err != nil {
+			return nil, err
+		}
+	}
 	b := all.reading
 	if size > largeBytes {
 		b = all.readingLarge

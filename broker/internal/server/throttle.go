@@ -1,6 +1,7 @@
 package server
 
 import (
+	"encoding/binary"
 	"errors"
 	"net/netip"
 	"time"
@@ -13,7 +14,8 @@ type Quotas struct {
 	// Connect returns how long a new connection must wait, and false if it must be closed.
 	Connect func(netip.Addr) (time.Duration, bool)
 	// Produce returns 0 if a Produce request can be handled, or else the time after which to ask
-	// again. The server reads nothing from the connection meanwhile.
+	// again. The server reads nothing from the connection meanwhile. It also asks before it reads a large
+	// request. Then the request has no Body, and must not be charged.
 	Produce func(*wire.Request) time.Duration
 }
 
@@ -55,6 +57,19 @@ func (c *conn) awaitProduceQuota(request *wire.Request) error {
 		left -= wait
 	}
 	return errThrottled
+}
+
+// awaitQuotaToRead is awaitProduceQuota for a Produce request whose beginning is in the buffer. A request
+// that waited in memory would keep that from clients without a quota.
+func (c *conn) awaitQuotaToRead() error {
+	const clientIDAt = 8 // after the key, the version and the correlation id
+	field := c.buffer[c.start+clientIDAt : c.end]
+	size := max(int(int16(binary.BigEndian.Uint16(field))), 0)
+	if id := field[2:min(2+size, len(field))]; string(id) != c.unread.ClientID {
+		c.unread.ClientID = string(id)
+	}
+	c.unread.Key, c.unread.Conn = wire.ProduceKey, &c.info
+	return c.awaitProduceQuota(&c.unread)
 }
 
 // pause lets the reader sleep. The writer sends the responses meanwhile.
