@@ -14,14 +14,19 @@ import (
 	"github.com/leatlog/leat/internal/wire"
 )
 
-func TestListsAreBounded(t *testing.T) {
+// activeController returns a function with which a new controller decides and commits a request.
+func activeController() func(kmsg.Request) (changed bool, err *kerr.Error) {
 	c := New(Config{NodeID: 1, Session: time.Minute})
 	c.Step(time.Unix(1, 0), BecameLeader{Epoch: 1, Image: metadata.Empty(), ClusterID: metadata.UUID{1}})
-	decide := func(request kmsg.Request) (changed bool, err *kerr.Error) {
+	return func(request kmsg.Request) (changed bool, err *kerr.Error) {
 		step := c.Step(time.Unix(1, 0), Request{Body: request})
 		answers := append(step.Answers, c.Step(time.Unix(1, 0), Committed{Proposal: c.proposed, Image: c.image}).Answers...)
 		return len(step.Proposals) > 0, wire.ErrorOf(answers[0].Response)
 	}
+}
+
+func TestListsAreBounded(t *testing.T) {
+	decide := activeController()
 	create := func(count int, name string) kmsg.Request {
 		request := &kmsg.CreateACLsRequest{}
 		for i := range count {
@@ -51,6 +56,27 @@ func TestListsAreBounded(t *testing.T) {
 	} {
 		if changed, err := decide(step.request); err != step.want || changed != (err == nil) {
 			t.Errorf("%s: error %v, changed %t", step.name, err, changed)
+		}
+	}
+}
+
+// The older version could not read the metadata.
+func TestACLsAndQuotasPreventDowngrade(t *testing.T) {
+	for request, want := range map[kmsg.Request]*kerr.Error{
+		&kmsg.CreateACLsRequest{}: nil,
+		&kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{{ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: "a", Host: "*", Principal: "User:a",
+			ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral, Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeAllow}}}: kerr.InvalidUpdateVersion,
+		&kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{{Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user"}},
+			Ops: []kmsg.AlterClientQuotasRequestEntryOp{{Key: "producer_byte_rate", Value: 1}}}}}: kerr.InvalidUpdateVersion,
+	} {
+		decide := activeController()
+		if _, err := decide(request); err != nil {
+			t.Fatal(err)
+		}
+		const safeDowngrade = 2
+		if _, err := decide(&kmsg.UpdateFeaturesRequest{Version: 2, FeatureUpdates: []kmsg.UpdateFeaturesRequestFeatureUpdate{
+			{Feature: metadata.VersionFeature, MaxVersionLevel: 26, UpgradeType: safeDowngrade}}}); err != want {
+			t.Errorf("after %T: got %v, want %v", request, err, want)
 		}
 	}
 }

@@ -95,6 +95,10 @@ func (c *Controller) checkFeature(u *kmsg.UpdateFeaturesRequestFeatureUpdate) *k
 		if c.image.CredentialCount() > 0 {
 			return no("The older version does not support SCRAM. Delete all users first.")
 		}
+		acls, _ := c.image.ACLs().Size()
+		if quotas, _ := c.image.Quotas().Size(); acls+quotas > 0 {
+			return no("The older version does not support ACLs and quotas. Delete them first.")
+		}
 		if t, p := c.reassigning(); p != nil {
 			return no("The older version does not support reassignments. Wait until %s is reassigned, or cancel it.", partitionName(t.Name, p.ID))
 		}
