@@ -42,7 +42,7 @@ func (b *Broker) startAdmin(context.Context) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", answerState(b.healthy, policy == nil))
 	mux.HandleFunc("GET /readyz", answerState(b.serving, policy == nil))
-	mux.Handle("/", httpguard.Protect(requireLogin(policy, private), b.adminHosts()...))
+	mux.Handle("/", httpguard.Protect(b.requireCurrentUsers(policy, requireLogin(policy, private)), b.adminHosts()...))
 	a := &adminServer{listener: listener, done: make(chan struct{}), server: &http.Server{
 		Handler:           mux,
 		ReadHeaderTimeout: 5 * time.Second,
