@@ -269,7 +269,7 @@ func (c *Config) Set(name, value string) error {
 		c.ignored = append(c.ignored, name+": "+reason)
 		return nil
 	}
-	if strings.Contains(name, "password") || strings.HasPrefix(name, "ssl.") || strings.HasPrefix(name, "sasl.") {
+	if strings.Contains(name, "password") || strings.Contains(name, "key") || strings.HasPrefix(name, "ssl.") || strings.HasPrefix(name, "sasl.") {
 		value = "(hidden)"
 	}
 	return invalid(name, value, "unknown setting: see docs/configuration.md")

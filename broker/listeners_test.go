@@ -22,6 +22,7 @@ func TestInvalidListeners(t *testing.T) {
 		{"listener.name.typo.ssl.client.auth=required", "no such listener"},
 		{"listener.name.a.plain.sasl.jaas.config=hunter2", "unknown setting"},
 		{"ssl.keystore.password=hunter2", "unknown setting"},
+		{"gossip.encryption.keys=hunter2", "unknown setting"},
 		{"listeners=SSL://127.0.0.1:0", "needs a certificate"},
 		{"listeners=SSL://127.0.0.1:0 ssl.keystore.location=k ssl.client.auth=required", "ssl.truststore.location"},
 		{oauth, "expected.audience"},
