@@ -11,6 +11,9 @@ import (
 	"syscall"
 )
 
+// Other accounts of the machine must not read records and password hashes around the ACLs.
+const fileMode, dirMode = 0o640, 0o750
+
 // OS is the real file system. The zero value is ready to use.
 type OS struct{}
 
@@ -27,7 +30,7 @@ func full(err error) error {
 }
 
 func openOS(name string, flag int) (File, error) {
-	f, err := os.OpenFile(filepath.FromSlash(name), flag, 0o644)
+	f, err := os.OpenFile(filepath.FromSlash(name), flag, fileMode)
 	if err != nil {
 		return nil, full(err)
 	}
@@ -55,7 +58,7 @@ func (OS) Rename(from, to string) error {
 }
 
 // MkdirAll implements FS.
-func (OS) MkdirAll(name string) error { return full(os.MkdirAll(filepath.FromSlash(name), 0o755)) }
+func (OS) MkdirAll(name string) error { return full(os.MkdirAll(filepath.FromSlash(name), dirMode)) }
 
 // List implements FS.
 func (OS) List(dir string) ([]string, error) {
@@ -92,7 +95,7 @@ func (OS) SyncAll(dir string) error { return full(syncAll(filepath.FromSlash(dir
 
 // Lock implements FS. The lock ends with the process.
 func (OS) Lock(name string) (io.Closer, error) {
-	f, err := os.OpenFile(filepath.FromSlash(name), os.O_RDWR|os.O_CREATE, 0o644)
+	f, err := os.OpenFile(filepath.FromSlash(name), os.O_RDWR|os.O_CREATE, fileMode)
 	if err != nil {
 		return nil, full(err)
 	}
