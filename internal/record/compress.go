@@ -77,7 +77,7 @@ func Decompress(dst []byte, codec Codec, src []byte, limit int) ([]byte, error) 
 			dst, err = readLimited(dst, r, limit)
 		}
 	case CodecSnappy:
-		dst, err = decompressSnappy(dst, src, limit)
+		dst, err = decompressSnappy(dst, src, limit, s2.Decode)
 	case CodecLZ4:
 		r := lz4Readers.Get().(*lz4.Reader)
 		defer lz4Readers.Put(r)
@@ -157,9 +157,12 @@ var xerialMagic = []byte{0x82, 'S', 'N', 'A', 'P', 'P', 'Y', 0}
 
 const xerialHeader = 16
 
-func decompressSnappy(dst, src []byte, limit int) ([]byte, error) {
+// snappyDecoder decodes one block.
+type snappyDecoder func(dst, src []byte) ([]byte, error)
+
+func decompressSnappy(dst, src []byte, limit int, decode snappyDecoder) ([]byte, error) {
 	if !bytes.HasPrefix(src, xerialMagic) {
-		return decompressSnappyBlock(dst, src, limit)
+		return decompressSnappyBlock(dst, src, limit, decode)
 	}
 	if len(src) < xerialHeader {
 		return dst, io.ErrUnexpectedEOF
@@ -172,7 +175,7 @@ func decompressSnappy(dst, src []byte, limit int) ([]byte, error) {
 	for src = src[xerialHeader:]; len(src) > 0; {
 		block := src[4 : 4+binary.BigEndian.Uint32(src)]
 		src = src[4+len(block):]
-		if dst, err = decompressSnappyBlock(dst, block, limit); err != nil {
+		if dst, err = decompressSnappyBlock(dst, block, limit, decode); err != nil {
 			return dst, err
 		}
 	}
@@ -202,7 +205,7 @@ func xerialSize(src []byte, limit int) (total int, err error) {
 	return total, nil
 }
 
-func decompressSnappyBlock(dst, src []byte, limit int) ([]byte, error) {
+func decompressSnappyBlock(dst, src []byte, limit int, decode snappyDecoder) ([]byte, error) {
 	size, err := s2.DecodedLen(src)
 	if err != nil {
 		return dst, err
@@ -211,7 +214,7 @@ func decompressSnappyBlock(dst, src []byte, limit int) ([]byte, error) {
 		return dst, fmt.Errorf("%w of %d bytes", ErrTooLarge, limit)
 	}
 	dst = grow(dst, size)
-	block, err := s2.Decode(dst[len(dst):len(dst)+size], src)
+	block, err := decode(dst[len(dst):len(dst)+size], src)
 	if err != nil {
 		return dst, err
 	}

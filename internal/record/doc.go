@@ -2,7 +2,7 @@
 // broker, the client and the tools share it.
 //
 // A batch stays in its encoded form: the methods of [Batch] read and write header fields in place and do
-// not allocate. Only an [Iterator] decompresses a batch, into pooled memory and up to a limit.
+// not allocate. Batches are decompressed into reused memory and up to a limit.
 //
 // A batch, with big-endian integers:
 //

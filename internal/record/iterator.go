@@ -74,6 +74,15 @@ func (it *Iterator) Next() bool {
 	return it.next(&it.record)
 }
 
+// Check returns the error that reading the remaining records would end with, without consuming them.
+func (it *Iterator) Check() error {
+	rest, left, previous := it.rest, it.left, it.previous
+	for it.Next() {
+	}
+	it.rest, it.left, it.previous = rest, left, previous
+	return it.err
+}
+
 // AppendTo appends the remaining records from offset from on to dst. They are valid until Close. On an
 // error it returns dst unchanged.
 func (it *Iterator) AppendTo(dst []Record, from int64) ([]Record, error) {

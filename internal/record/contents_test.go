@@ -1,0 +1,112 @@
+package record
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/klauspost/compress/s2"
+)
+
+// Whatever CheckRecords accepts, an iterator must read with the same result.
+func TestCheckRecordsAgreesWithIterator(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 2))
+	field := func() []byte { return [][]byte{nil, {}, {1}, {0x80, 0xff}, make([]byte, 70)}[r.IntN(5)] }
+	for round := range 20_000 {
+		builder := NewBuilder(CodecNone)
+		for range 1 + r.IntN(3) {
+			builder.Append(r.Int64N(1<<r.IntN(50)), field(), field(), []Header{{"", field()}, {"h", field()}}[:r.IntN(3)])
+		}
+		b := Batch(builder.Build(nil))
+		changes := round % 3
+		for range changes {
+			b.Records()[r.IntN(len(b.Records()))] = []byte{0, 1, 2, 3, 4, 0x7e, 0x80, 0xff}[r.IntN(8)]
+		}
+		if _, err := b.CheckRecords(b.Records()[:r.IntN(len(b.Records()))]); err == nil && changes == 0 {
+			t.Fatalf("a part of %x is accepted", b)
+		}
+		got, err := b.CheckRecords(b.Records())
+		if err != nil && changes > 0 {
+			continue
+		}
+		want := Contents{MinTimestamp: 1 << 62, MaxTimestamp: NoTimestamp}
+		err = errors.Join(err, b.Iterate(func(r *Record) error {
+			if want.Keyless = want.Keyless || r.Key == nil; r.Timestamp != NoTimestamp {
+				want.MinTimestamp, want.MaxTimestamp = min(want.MinTimestamp, r.Timestamp), max(want.MaxTimestamp, r.Timestamp)
+			}
+			return nil
+		}))
+		if want.MinTimestamp = min(want.MinTimestamp, want.MaxTimestamp); err != nil || got != want {
+			t.Fatalf("%x: %+v, want %+v: %v", b, got, want, err)
+		}
+	}
+}
+
+// events returns a batch of records with 100 bytes that compress to about a half.
+func events(codec Codec, count int) Batch {
+	r, builder := rand.New(rand.NewPCG(1, 2)), NewBuilder(codec)
+	for n := range count {
+		builder.Append(int64(n/100), fmt.Appendf(nil, "user-%05d", r.IntN(1e5)),
+			fmt.Appendf(nil, `{"session":"%016x","page":"/products/%06d","action":"click","price":%06d}`, r.Uint64(), r.IntN(1e6), r.IntN(1e6)), nil)
+	}
+	return builder.Build(nil)
+}
+
+func checkContents(b Batch, buffer []byte) (err error) {
+	records := b.Records()
+	if b.Codec() != CodecNone {
+		records, err = b.Unpack(buffer, cap(buffer)-UnpackSlack)
+	}
+	if err == nil {
+		_, err = b.CheckRecords(records)
+	}
+	return err
+}
+
+func TestUnpack(t *testing.T) {
+	buffer := make([]byte, 2<<20)
+	for _, codec := range codecs {
+		b := events(codec, 9000) // the last offset deltas have three bytes
+		var err error
+		if n := testing.AllocsPerRun(1, func() { err = checkContents(b, buffer) }); err != nil || n > 200 || n > 0 && codec == CodecNone {
+			t.Errorf("%v: %v allocations: %v", codec, n, err)
+		}
+		if _, err := b.Unpack(buffer, 1000); !errors.Is(err, ErrTooLarge) {
+			t.Errorf("%v beyond the limit: %v", codec, err)
+		}
+		if err := checkContents(b[:len(b)-1], buffer); !errors.Is(err, ErrCorrupt) {
+			t.Errorf("%v without its last byte: %v", codec, err)
+		}
+	}
+	lz4, snappy := events(CodecLZ4, 100), events(CodecSnappy, 100)
+	for name, b := range map[string]Batch{
+		"two frames of LZ4": slices.Concat(lz4, lz4.Records()),
+		"S2 as snappy":      slices.Concat(snappy[:HeaderSize], s2.Encode(nil, bytes.Repeat([]byte("abcd"), 10_000))),
+	} {
+		if _, err := b.Unpack(buffer, 1<<20); !errors.Is(err, ErrCorrupt) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// BenchmarkCheckContents measures what validation adds to a Produce request. MB/s are uncompressed.
+func BenchmarkCheckContents(b *testing.B) {
+	const count = 1000
+	buffer := make([]byte, 2<<20)
+	for _, codec := range codecs {
+		b.Run(codec.String(), func(b *testing.B) {
+			batch := events(codec, count)
+			b.SetBytes(int64(len(events(CodecNone, count))))
+			b.ReportAllocs()
+			for b.Loop() {
+				if err := checkContents(batch, buffer); err != nil {
+					b.Fatal(err)
+				}
+			}
+			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/count, "ns/record")
+		})
+	}
+}
