@@ -164,6 +164,16 @@ func (l *Log) checkBatch(b record.Batch, lone bool) (old producerBatch, duplicat
 	return old, false, l.checkTime(b)
 }
 
+// IsRetry reports whether Append would find that the log already has the batch.
+func (l *Log) IsRetry(b record.Batch) (retry bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if p, known := l.producers.byID[b.ProducerID()]; known {
+		_, retry = p.duplicate(b)
+	}
+	return retry
+}
+
 // checkTime checks the timestamps in the header: the one of the first record and the largest.
 func (l *Log) checkTime(b record.Batch) error {
 	if l.config().LogAppendTime || l.config().TimestampBeforeMax < 0 && l.config().TimestampAfterMax < 0 {

@@ -23,8 +23,9 @@ import (
 //   - a transaction marker, for the same time after its last record was removed;
 //   - batches with sequence numbers that a producer may send again, without their records.
 //
-// Records of aborted transactions are removed at once. Kafka removes records without a key and
-// refuses to append them, for which it decompresses every batch. Here they stay.
+// Records of aborted transactions are removed at once. Records without a key stay, although Kafka
+// removes them. They are from before the topic was compacted, or were not validated. Batches that
+// cannot be read stay too.
 
 // cleanable describes the part of a log that can be compacted.
 type cleanable struct {

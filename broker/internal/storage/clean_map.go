@@ -96,23 +96,9 @@ func (c *Cleaner) buildMap(l *Log, v *cleanedSegments, from, bound int64) (m *of
 				full = true
 				return false, nil
 			}
-			if !b.IsControl() && !v.isAborted(b) {
-				if n := int(b.Count()); !m.fits(n) {
-					if m.count > 0 {
-						full = true
-						return false, nil
-					}
-					m.grow(n)
-				}
-				err := b.Iterate(func(r *record.Record) error {
-					if r.Key != nil && r.Offset >= from {
-						m.put(r.Key, r.Offset)
-					}
-					return nil
-				})
-				if err != nil {
-					return false, fmt.Errorf("storage: compact %s: %w", l.dir, err)
-				}
+			if !b.IsControl() && !v.isAborted(b) && !m.putBatch(b, from) {
+				full = true
+				return false, nil
 			}
 			end = b.NextOffset()
 			return true, nil
@@ -125,4 +111,26 @@ func (c *Cleaner) buildMap(l *Log, v *cleanedSegments, from, bound int64) (m *of
 		end = bound // only missing offsets follow
 	}
 	return m, end, nil
+}
+
+// putBatch stores the keys of a batch from an offset on, and reports whether they fit. It ignores a
+// batch that cannot be read to its end. Consumers skip all of it, so it must replace no record.
+func (m *offsetMap) putBatch(b record.Batch, from int64) bool {
+	it := record.NewIterator(b, record.DefaultLimit)
+	defer it.Close()
+	if it.Check() != nil {
+		return true
+	}
+	if n := int(b.Count()); !m.fits(n) {
+		if m.count > 0 {
+			return false
+		}
+		m.grow(n)
+	}
+	for it.Next() {
+		if r := it.Record(); r.Key != nil && r.Offset >= from {
+			m.put(r.Key, r.Offset)
+		}
+	}
+	return true
 }

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -126,8 +127,9 @@ func (p *cleanPass) copy(b record.Batch) (same bool, err error) {
 	retained, horizon := 0, int64(-1)
 	if b.IsControl() {
 		retained, horizon, err = p.decideMarker(b)
-	} else {
-		retained, horizon, err = p.decideRecords(b)
+	} else if retained, horizon, err = p.decideRecords(b); err != nil {
+		p.keepUnreadable(b, err)
+		return true, nil
 	}
 	if err != nil {
 		return false, fmt.Errorf("batch at offset %d: %w", b.BaseOffset(), err)
@@ -144,6 +146,18 @@ func (p *cleanPass) copy(b record.Batch) (same bool, err error) {
 	return false, err
 }
 
+// keepUnreadable copies a batch that has a valid checksum but cannot be read.
+func (p *cleanPass) keepUnreadable(b record.Batch, err error) {
+	p.writer.buffer = append(p.writer.buffer, b...)
+	p.cleaner.unreadable.Add(1)
+	p.hidden = p.hidden || errors.Is(err, record.ErrTooLarge)
+	if !p.warned {
+		p.warned = true
+		p.log.logger().Warn().Err(err).Int64("first", b.BaseOffset()).Int64("last", b.LastOffset()).
+			Msg("compaction cannot read a batch and keeps it: consumers may have to skip these offsets")
+	}
+}
+
 // decideRecords sets keep for the records of a data batch. It returns how many stay, and the new
 // delete horizon of the batch or -1.
 func (p *cleanPass) decideRecords(b record.Batch) (retained int, horizon int64, err error) {
@@ -155,7 +169,7 @@ func (p *cleanPass) decideRecords(b record.Batch) (retained int, horizon int64, 
 	old, hasHorizon := b.DeleteHorizon()
 	tombstones := false
 	err = b.Iterate(func(r *record.Record) error {
-		keep := !aborted && (r.Key == nil || r.Offset >= p.keys.get(r.Key) && (r.Value != nil || !hasHorizon || p.now < old))
+		keep := !aborted && (r.Key == nil || r.Offset >= p.keys.get(r.Key) && (r.Value != nil || !hasHorizon || p.now < old || p.hidden))
 		p.keep = append(p.keep, keep)
 		if keep {
 			retained++

@@ -39,9 +39,9 @@ type Cleaner struct {
 
 	read, out []byte
 
-	runs, failures, bytesRead, bytesWritten, recordsRemoved atomic.Int64
-	dirtiest                                                atomic.Int64 // ratio times 1,000,000
-	working                                                 atomic.Bool
+	runs, failures, bytesRead, bytesWritten, recordsRemoved, unreadable atomic.Int64
+	dirtiest                                                            atomic.Int64 // ratio times 1,000,000
+	working                                                             atomic.Bool
 }
 
 // CleanerStats counts the work of a [Cleaner].
@@ -51,6 +51,7 @@ type CleanerStats struct {
 	BytesRead      int64
 	BytesWritten   int64
 	RecordsRemoved int64
+	Unreadable     int64 // batches that were kept because they cannot be read
 	// MaxDirtyRatio is the largest share of bytes that are not compacted, 0 to 1, among the logs of
 	// the last round.
 	MaxDirtyRatio float64
@@ -72,7 +73,7 @@ func (c *Cleaner) Stop() { c.stopped.Do(func() { close(c.stop) }) }
 
 func (c *Cleaner) Stats() CleanerStats {
 	return CleanerStats{Runs: c.runs.Load(), Failures: c.failures.Load(), BytesRead: c.bytesRead.Load(), BytesWritten: c.bytesWritten.Load(),
-		RecordsRemoved: c.recordsRemoved.Load(), MaxDirtyRatio: float64(c.dirtiest.Load()) / 1e6, Working: c.working.Load()}
+		RecordsRemoved: c.recordsRemoved.Load(), Unreadable: c.unreadable.Load(), MaxDirtyRatio: float64(c.dirtiest.Load()) / 1e6, Working: c.working.Load()}
 }
 
 // pace counts bytes that were read, and waits if the limit of I/O requires it. It returns an error
@@ -250,4 +251,8 @@ type cleanPass struct {
 	open   map[int64]bool
 	keep   []bool // reused for the records of each batch
 	writer cleanWriter
+	// hidden means that a batch was too large to read. Consumers may see its keys, so later
+	// tombstones must stay.
+	hidden bool
+	warned bool // of an unreadable batch
 }
