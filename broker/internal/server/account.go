@@ -84,11 +84,10 @@ func countDown[K comparable](counts map[K]int, key K) {
 // freePenalty is the sum of penalties that a client can collect before it has to wait.
 const freePenalty = time.Second
 
-// payPenalty waits for the penalty of the last request, see wire.Conn.Penalize. The penalties of a
+// pay waits for the penalty of the last request, see wire.Conn.Penalize. The penalties of a
 // client follow each other, so more connections do not make it faster. Its connections without a
 // penalty do not wait.
-func (c *conn) payPenalty() {
-	penalty := c.info.TakePenalty()
+func (c *conn) pay(penalty time.Duration) {
 	if penalty == 0 || c.server.cfg.Overlap {
 		return
 	}

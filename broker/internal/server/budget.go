@@ -26,11 +26,12 @@ type budget struct {
 	timer   *time.Timer         // runs evict while requests wait
 }
 
-// hold is memory of a budget. The lock of the budget guards size.
+// hold is memory of a budget. The lock of the budget guards size and guess.
 type hold struct {
 	budget *budget // nil if the request needs none
 	conn   *conn
 	size   int
+	guess  int // the part of size that is for a response of unknown size
 }
 
 type waiter struct {
@@ -46,10 +47,10 @@ func newBudget(total, share int) *budget {
 	return &budget{total: total, share: min(share, total/2), usedBy: map[*account]int{}, holds: map[*hold]time.Time{}}
 }
 
-// acquire waits for size bytes. The connection may keep them for patience, or for ever if that is 0.
-// Afterwards it is closed if another request waits for them.
+// acquire waits for size bytes and the guess of h. The connection may keep them for patience, or for
+// ever if that is 0. Afterwards it is closed if another request waits for them.
 func (b *budget) acquire(h *hold, c *conn, size int, patience time.Duration) error {
-	*h = hold{b, c, size}
+	h.budget, h.conn, h.size = b, c, size+h.guess
 	c.budgeted.Store(true)
 	b.mu.Lock()
 	if b.allows(c.account) {
@@ -105,6 +106,10 @@ func (b *budget) remove(h *hold) {
 	}
 	delete(b.holds, h)
 	b.count(h.conn.account, -h.size)
+	b.wake()
+}
+
+func (b *budget) wake() {
 	b.waiting = slices.DeleteFunc(b.waiting, func(w waiter) bool {
 		ok := b.allows(w.conn.account)
 		if ok {
@@ -125,7 +130,7 @@ func (b *budget) evict() {
 	}
 	var late []*conn
 	for h, due := range b.holds {
-		if (anyone || blocked[h.conn.account]) && h.size > freeBytes && !due.IsZero() && time.Now().After(due) {
+		if (anyone || blocked[h.conn.account]) && h.size-h.guess > freeBytes && !due.IsZero() && time.Now().After(due) {
 			late = append(late, h.conn)
 		}
 	}
@@ -160,7 +165,8 @@ func (h *hold) release() {
 	}
 }
 
-// extend adds memory that is already allocated, and lets the connection keep all of it for patience.
+// extend replaces the guess by memory that is already allocated, and lets the connection keep all of
+// it for patience.
 func (h *hold) extend(bytes int, patience time.Duration) {
 	b := h.budget
 	if b == nil {
@@ -170,7 +176,10 @@ func (h *hold) extend(bytes int, patience time.Duration) {
 	defer b.mu.Unlock()
 	if _, ok := b.holds[h]; ok {
 		b.holds[h] = time.Now().Add(patience)
-		h.size += bytes
-		b.count(h.conn.account, bytes)
+		bytes -= h.guess
+		h.size, h.guess = h.size+bytes, 0
+		if b.count(h.conn.account, bytes); bytes < 0 {
+			b.wake()
+		}
 	}
 }

@@ -149,6 +149,7 @@ func (c *conn) drain() {
 func (c *conn) read() {
 	defer c.survive("panic while decoding a request or encoding a response")
 	defer c.handOver()
+	defer func() { c.buffer = nil }() // a waiting request can keep the connection in memory
 	if err := c.awaitConnectionQuota(); err != nil {
 		c.refuse(err)
 		return
@@ -192,12 +193,15 @@ func (c *conn) handle(p *pending) {
 	if c.session != nil && c.session.intercept(p) {
 		return
 	}
+	c.pay(c.info.TakePenalty()) // for the last response
 	if err := c.reserve(p); err != nil {
 		c.close(err)
 		return
 	}
 	c.server.cfg.Handle(c.ctx, p.request, p.respond)
-	c.payPenalty()
+	penalty := c.info.TakePenalty()
+	c.returnGuess(p, penalty > 0)
+	c.pay(penalty)
 }
 
 // handOver lets the writer send the responses, because the reader has to wait or ends.

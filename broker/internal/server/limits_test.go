@@ -151,6 +151,22 @@ func TestUnreadResponsesAreLimited(t *testing.T) {
 	})
 }
 
+// Like the members of a group, the requests wait for each other.
+func TestWaitingRequestsLeaveRoom(t *testing.T) {
+	p := newParked()
+	limited(t, Config{Handle: p.handle, Limits: Limits{Memory: 1 << 20}}, func(t *testing.T, dial func(byte, string) *client) {
+		for range 20 {
+			dial(1, anonymous).Write(metadataFrame(1))
+		}
+		if synctest.Wait(); len(p.all) != 20 {
+			t.Errorf("the handler has %d of 20 requests", len(p.all))
+		}
+		for _, respond := range p.queue {
+			respond(wire.Response{})
+		}
+	})
+}
+
 func TestLargeRequestIsSpooled(t *testing.T) {
 	records, dir := bytes.Repeat([]byte("records"), spoolBytes/7+1), t.TempDir()
 	limited(t, Config{Limits: Limits{Memory: 1 << 20, Spool: func(int) (SpoolFile, error) { return os.CreateTemp(dir, "") }},

@@ -22,6 +22,12 @@ const (
 	spoolBytes = 16 << 20
 	// wideBytes is the decoded size of a Produce request with some thousand partitions.
 	wideBytes = 1 << 20
+	// guessBytes is reserved for a response until its size is known. Otherwise all connections of a
+	// client could build large responses at the same time.
+	guessBytes = 2 << 20
+
+	// encodePenalty is the penalty for each byte of a large response that has to be built.
+	encodePenalty = 40 * time.Nanosecond
 
 	// While other requests wait for its memory, a connection must transfer progressBytes in each
 	// stallTime.
@@ -137,7 +143,23 @@ func (c *conn) reserve(p *pending) error {
 	case p.pipelined():
 		return all.producing.acquire(&p.work, c, p.memory(), 0)
 	default:
+		if mayAmplify(p.request.Key) {
+			p.work.guess = guessBytes
+		}
 		return all.answering.acquire(&p.work, c, p.memory(), stallTime)
+	}
+}
+
+// returnGuess frees the memory for the response to a request that has to wait. A JoinGroup request,
+// for example, waits for other requests of the same client.
+func (c *conn) returnGuess(p *pending, penalized bool) {
+	if !mayAmplify(p.request.Key) {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !p.answered || penalized {
+		p.work.extend(0, stallTime)
 	}
 }
 
@@ -157,6 +179,10 @@ func mayAmplify(key int16) bool {
 func (p *pending) encoded(size int) {
 	if !mayAmplify(p.request.Key) {
 		return
+	}
+	if size > firstFrameBytes {
+		p.conn.info.Penalize(time.Duration(size) * encodePenalty)
+		p.conn.sendOnDemand()
 	}
 	memory := 4 * size // with the structs that it was encoded from
 	for i := range p.response.Chunks {
@@ -190,6 +216,7 @@ func (c *conn) takeLargeOutput(batch []*pending) bool {
 	own, all := c.account.outputs.Add(1), c.server.outputs.Add(1)
 	if c.server.budgets != nil && (own > largeOutputsPerClient || all > largeOutputs) {
 		c.returnLargeOutput()
+		c.sendOnDemand()
 		return false
 	}
 	return true
@@ -198,4 +225,13 @@ func (c *conn) takeLargeOutput(batch []*pending) bool {
 func (c *conn) returnLargeOutput() {
 	c.account.outputs.Add(-1)
 	c.server.outputs.Add(-1)
+}
+
+// sendOnDemand keeps the server from filling the kernel with responses that the client may never read.
+func (c *conn) sendOnDemand() {
+	if c.session != nil {
+		limitUnsent(c.session.socket.Conn)
+	} else {
+		limitUnsent(c.socket)
+	}
 }

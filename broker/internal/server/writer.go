@@ -223,7 +223,7 @@ func (o *output) addFile(chunk *wire.Chunk) error {
 		}
 	}
 	for at := 0; at < chunk.Size; {
-		n := min(chunk.Size-at, copyBytes, o.limit)
+		n := min(chunk.Size-at, copyBytes, max(o.limit-o.size, copiedBytes))
 		start := len(o.head)
 		o.head = append(o.head, make([]byte, n)...)
 		if _, err := chunk.File.ReadAt(o.head[start:], chunk.Position+int64(at)); err != nil {
