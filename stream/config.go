@@ -171,7 +171,8 @@ type Config struct {
 	AcceptIncompatiblePlan bool
 
 	// AcceptLostRecords lets the app continue after records of its internal topics were lost. Results
-	// may be wrong from then on. Otherwise Run fails with a [LostRecordsError].
+	// may be wrong from then on. Otherwise Run fails with a [LostRecordsError]. It also skips batches
+	// of changelogs and global tables that cannot be read.
 	AcceptLostRecords bool
 
 	// RestartTask reports whether a failed task starts again from its last commit, after a pause that

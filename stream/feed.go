@@ -2,6 +2,7 @@ package stream
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/leatlog/leat/internal/client"
 )
@@ -49,6 +50,22 @@ func (f *feed) fill() (moved bool, err error) {
 		return true, unreadable
 	}
 	return moved, nil
+}
+
+// fillState is fill for changelogs and global tables, which have no error policy. With
+// Config.AcceptLostRecords, records that cannot be read become an empty chunk.
+func (f *feed) fillState(a *App) (moved bool, err error) {
+	moved, err = f.fill()
+	unreadable, ok := errors.AsType[*client.UnreadableError](err)
+	switch {
+	case !ok:
+		return moved, err
+	case !a.cfg.AcceptLostRecords:
+		return moved, fmt.Errorf("%w: set Config.AcceptLostRecords to continue without them", err)
+	}
+	a.unreadable(unreadable.Topic, unreadable.First, unreadable.Last, err)
+	f.chunk.Next, f.chunk.LeaderEpoch = unreadable.Last+1, -1
+	return true, nil
 }
 
 // drop releases the memory of the chunk.

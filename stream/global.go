@@ -173,7 +173,7 @@ func (g *globals) apply(ctx context.Context) error {
 func (g *globals) applyTopic(name string) error {
 	for p, f := range g.feeds {
 		for p.Topic == name {
-			moved, err := f.fill()
+			moved, err := f.fillState(g.app)
 			if err != nil {
 				return fmt.Errorf("partition %d: %w", p.Partition, err)
 			}

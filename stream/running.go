@@ -140,7 +140,7 @@ func (r *running) restoreOn() (worked bool, err error) {
 		if s.next >= s.target {
 			continue
 		}
-		moved, err := s.fill()
+		moved, err := s.fillState(r.worker.app)
 		if err != nil {
 			return worked, fmt.Errorf("task %s: restore store %q from %s: %w", r.id, s.name, s.partition, err)
 		}

@@ -258,7 +258,7 @@ func (b *standby) apply(ctx context.Context) error {
 	b.take()
 	for _, f := range b.stores {
 		for ctx.Err() == nil {
-			moved, err := f.fill()
+			moved, err := f.fillState(b.set.app)
 			if err != nil {
 				return fmt.Errorf("changelog of store %q: %w", f.name, err)
 			}

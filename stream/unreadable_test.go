@@ -172,4 +172,21 @@ func TestUnreadableChangelog(t *testing.T) {
 	if failures < 3 {
 		t.Errorf("the restore has failed %d times", failures)
 	}
+
+	// The changelog stays unreadable, also at its end, and the user accepts the loss.
+	c.produce(in, plan.Record{Timestamp: 1, Key: []byte("after"), Value: []byte("the loss")})
+	network.left.Store(1 << 40)
+	var reported atomic.Bool
+	app = start(func(cfg *stream.Config) {
+		cfg.Dialer, cfg.AcceptLostRecords = network.dial, true
+		cfg.OnError = func(err error) {
+			if _, ok := errors.AsType[*client.UnreadableError](err); ok {
+				reported.Store(true)
+			}
+		}
+	})
+	r.until("the result with the readable state", func(r plan.Record) bool { return string(r.Value) == "after the loss" })
+	if app.stopped(); !reported.Load() {
+		t.Error("the loss was not reported")
+	}
 }
