@@ -189,6 +189,10 @@ type LimitSettings struct {
 	RequestMemory        int64         // queued.max.request.bytes
 	RequestReadTimeout   time.Duration // socket.request.read.timeout.ms
 	ConnectionIdle       time.Duration // connections.max.idle.ms
+	ValidateBatches      *bool         // batch.validation.enable
+	ProducerIDs          int32         // max.producer.ids.per.client
+	TransactionalIDs     int32         // max.transactional.ids.per.client
+	GroupBytes           int32         // max.group.bytes.per.client
 	ProducerIDExpiration time.Duration // producer.id.expiration.ms
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/broker/internal/handler"
 	"github.com/leatlog/leat/broker/internal/server"
 	"github.com/leatlog/leat/broker/internal/vfs"
 	"github.com/leatlog/leat/internal/wire"
@@ -43,6 +44,13 @@ func (b *Broker) serverLimits(ctx context.Context) (server.Limits, error) {
 	return server.Limits{RequestBytes: int(l.RequestBytes), Idle: l.ConnectionIdle, RequestTime: l.RequestReadTimeout, Memory: int(l.RequestMemory),
 		Connections: new(int(*l.Connections)), ConnectionsOfIP: ofIP, ConnectionsPerUser: int(l.ConnectionsPerUser),
 		Spool: s.create, Reached: b.limitReached}, s.fs.RemoveAll(s.dir)
+}
+
+// handlerLimits returns the limits of what clients store.
+func (b *Broker) handlerLimits() handler.Limits {
+	l := &b.cfg.Limits
+	return handler.Limits{TrustBatches: !*l.ValidateBatches, ProducerIDs: l.ProducerIDs, TransactionalIDs: l.TransactionalIDs,
+		GroupBytes: l.GroupBytes, Reached: b.limitReached}
 }
 
 var connectionOverride = rule{form: "HOST:COUNT", accepts: func(s string) bool {

@@ -91,6 +91,7 @@ func (m *metrics) background(gauge func(name, help string, value func() float64)
 	counter("compaction_read_bytes_total", "Bytes read by compaction.", func() int64 { return compaction().BytesRead })
 	counter("compaction_written_bytes_total", "Bytes written by compaction.", func() int64 { return compaction().BytesWritten })
 	counter("compaction_removed_records_total", "Records removed by compaction.", func() int64 { return compaction().RecordsRemoved })
+	counter("compaction_unreadable_batches_total", "Batches that compaction kept because it cannot read them. Each compaction counts them again.", func() int64 { return compaction().Unreadable })
 	gauge("compaction_max_dirty_ratio", "Largest share of a log that is not compacted yet, from 0 to 1, at the last check.", func() float64 { return compaction().MaxDirtyRatio })
 	gauge("compaction_working", "1 while a log is being compacted.", func() float64 { return truth(compaction().Working) })
 

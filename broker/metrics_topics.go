@@ -6,6 +6,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/group"
 	"github.com/leatlog/leat/broker/internal/replica"
 	"github.com/leatlog/leat/internal/metadata"
+	"github.com/leatlog/leat/internal/printable"
 )
 
 // topicMetrics are the metrics of topics and groups. They are collected at each scrape. So deleted
@@ -124,13 +125,13 @@ func (m *topicMetrics) collectLag(image *metadata.Image, out chan<- prometheus.M
 		lag[key{c.GroupID, c.Topic}] += max(0, r.HighWatermark()-c.Offset)
 	}
 	for k, v := range lag {
-		out <- prometheus.MustNewConstMetric(m.lag, prometheus.GaugeValue, float64(v), k.group, k.topic)
+		out <- prometheus.MustNewConstMetric(m.lag, prometheus.GaugeValue, float64(v), printable.Label(k.group), k.topic)
 	}
 	uncommitted := make(map[key]int)
 	m.broker.node.Coordinators.Groups.EachUncommitted(func(group string, p metadata.TopicPartition) { uncommitted[key{group, p.Topic}]++ })
 	for k, n := range uncommitted {
 		if _, exists := image.Topic(k.topic); exists {
-			out <- prometheus.MustNewConstMetric(m.uncommitted, prometheus.GaugeValue, float64(n), k.group, k.topic)
+			out <- prometheus.MustNewConstMetric(m.uncommitted, prometheus.GaugeValue, float64(n), printable.Label(k.group), k.topic)
 		}
 	}
 }

@@ -33,7 +33,7 @@ func (b *Broker) startNode(context.Context) error {
 		Unfenced: func() { close(b.unfenced) }, Audit: b.audit, Quotas: b.quotas,
 		Controller: controller.Config{Partitions: b.cfg.Topics.Partitions, Replication: b.cfg.Topics.Replication,
 			Session: b.cfg.Cluster.Session, TopicDefaults: b.cfg.Topics.Defaults, Imbalance: b.cfg.Cluster.imbalance(), Spread: b.cfg.Cluster.spread()},
-		Replicas: b.cfg.replicas(), Groups: b.cfg.groups(), Transactions: b.cfg.transactions(), Handlers: b.cfg.handlers(),
+		Replicas: b.cfg.replicas(), Groups: b.cfg.groups(), Transactions: b.cfg.transactions(), Handlers: b.cfg.handlers(b.handlerLimits()),
 	})
 	if err != nil {
 		return err

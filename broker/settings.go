@@ -98,10 +98,10 @@ func (c *Config) brokerSettings() []setting {
 		{"group.initial.rebalance.delay.ms", &groups.InitialRebalanceDelay, 3 * time.Second, between(0, math.MaxInt32), "Time that the first member of an empty group waits for more members."},
 		{"group.min.session.timeout.ms", &groups.MinSession, 6 * time.Second, between(0, math.MaxInt32), "Minimum session timeout of group members."},
 		{"group.max.session.timeout.ms", &groups.MaxSession, 30 * time.Minute, between(1, math.MaxInt32), "Maximum session timeout of group members."},
-		{"group.max.size", &groups.MaxSize, math.MaxInt32, atLeast(1), "Maximum number of members of a group."},
+		{"group.max.size", &groups.MaxSize, 2000, atLeast(1), "Maximum number of members of a group."},
 		{"group.consumer.session.timeout.ms", &consumer.Session, 45 * time.Second, between(1, math.MaxInt32), "Time without a heartbeat after which a member is removed from its group (consumer protocol, KIP-848)."},
 		{"group.consumer.heartbeat.interval.ms", &consumer.Heartbeat, 5 * time.Second, between(1, math.MaxInt32), "Time between two heartbeats of a group member (consumer protocol)."},
-		{"group.consumer.max.size", &consumer.MaxSize, math.MaxInt32, atLeast(1), "Maximum number of members of a group (consumer protocol)."},
+		{"group.consumer.max.size", &consumer.MaxSize, 2000, atLeast(1), "Maximum number of members of a group (consumer protocol)."},
 		{"group.consumer.assignors", &consumer.Assignors, group.Assignors(), oneOf(group.Assignors()...), "Assignors that group members can choose (consumer protocol). The first one is the default."},
 		{"group.consumer.migration.policy", &consumer.Migration, string(group.MigrateBoth), oneOf(migrationPolicies()...), "Direction in which groups with members can change between the classic and the consumer protocol."},
 
@@ -129,6 +129,10 @@ func (c *Config) brokerSettings() []setting {
 		{"max.connections.per.ip", &limits.ConnectionsPerIP, 1000, atLeast(0), "Maximum number of client connections from one IP address. Raise it if clients connect through a proxy."},
 		{"max.connections.per.ip.overrides", &limits.ConnectionOverrides, nil, connectionOverride, "Values of max.connections.per.ip for some addresses or host names. Names are resolved at the start."},
 		{"max.connections.per.user", &limits.ConnectionsPerUser, 5000, atLeast(1), "Maximum number of connections of one user who has logged in."},
+		{"max.producer.ids.per.client", &limits.ProducerIDs, 80_000, atLeast(1), "Maximum number of producer ids that a broker remembers for one user at one address. An id counts once for each partition that it writes to."},
+		{"max.transactional.ids.per.client", &limits.TransactionalIDs, 10_000, atLeast(1), "Maximum number of transactional ids that one user at one address can have on a broker."},
+		{"max.group.bytes.per.client", &limits.GroupBytes, 16 << 20, atLeast(1), "Memory for the groups, members and offsets that one user at one address adds to a broker. The default is enough for about 10,000 groups or 100,000 offsets."},
+		{"batch.validation.enable", &limits.ValidateBatches, true, onOff, "Whether the records in produced batches are decompressed and checked. Without it, a faulty producer can store batches that consumers cannot read."},
 		{"connections.max.idle.ms", &limits.ConnectionIdle, 10 * time.Minute, atLeast(1), "Time without requests after which a connection is closed."},
 
 		{"broker.heartbeat.interval.ms", &cluster.Heartbeat, 2 * time.Second, atLeast(1), "Time between two heartbeats of a broker to the controller."},

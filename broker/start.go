@@ -42,6 +42,9 @@ func (b *Broker) start(ctx context.Context) error {
 	for _, reason := range b.cfg.ignored {
 		b.logger.Warn().Msg("setting without effect: " + reason)
 	}
+	if !*b.cfg.Limits.ValidateBatches {
+		b.logger.Warn().Msg("batch.validation.enable is false: a faulty producer can store records that consumers cannot read")
+	}
 	if b.cfg.Flush != FlushSync {
 		b.logger.Warn().Str("flush", string(b.cfg.Flush)).
 			Msg("records are acknowledged before they are on disk: a crash of the machine loses some")
@@ -147,11 +150,11 @@ func (r *lockedReader) Read(p []byte) (int, error) {
 const drainTimeout = 5 * time.Second
 
 // handlers returns the settings of the request handlers.
-func (c *Config) handlers() handler.Config {
+func (c *Config) handlers(limits handler.Limits) handler.Config {
 	return handler.Config{AutoCreateTopics: *c.Topics.AutoCreate, DeleteTopics: *c.Topics.AllowDelete,
 		Authorization: c.ACLs.authorization(), DefaultPartitions: c.Topics.Partitions,
 		OffsetsPartitions: c.Topics.OffsetsPartitions, OffsetsReplication: c.Topics.OffsetsReplication, RackAware: c.RackAware,
 		TransactionsPartitions: c.Transactions.Partitions, TransactionsReplication: c.Transactions.Replication, TransactionsMinISR: c.Transactions.MinISR,
-		FetchMaxBytes: c.Limits.FetchBytes, FetchSessions: int(*c.Limits.FetchSessions),
+		Limits: limits, FetchMaxBytes: c.Limits.FetchBytes, FetchSessions: int(*c.Limits.FetchSessions),
 		TopicDefaults: c.Topics.Defaults, Broker: c.describe()}
 }

@@ -1,6 +1,7 @@
 package brokertest_test
 
 import (
+	"net"
 	"runtime"
 	"sync"
 
@@ -18,9 +19,9 @@ func sendDecompressionBombs(i *badInput) {
 	bombs := makeBombs()
 	i.restHeap()
 	var clients sync.WaitGroup
-	for range 4 {
+	for n := range byte(4) {
 		clients.Go(func() {
-			c := i.dial()
+			c := i.dialFrom(net.IPv4(127, 0, 0, 10+n))
 			defer c.Close()
 			for _, bomb := range bombs {
 				response, err := c.request(produceOf("bombs", bomb), 9)
@@ -38,6 +39,15 @@ func sendDecompressionBombs(i *badInput) {
 	if end := endOffset(i.t, i.b, "bombs", 0); end != 0 {
 		i.t.Errorf("%d records were written", end)
 	}
+}
+
+// dialFrom connects from ip if the system has it, so that the client has its own penalties.
+func (i *badInput) dialFrom(ip net.IP) *wireConn {
+	c, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: ip}}).Dial("tcp", i.address)
+	if err != nil {
+		return i.dial()
+	}
+	return &wireConn{c, i.t}
 }
 
 const bombBytes = 80 << 20

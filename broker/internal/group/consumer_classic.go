@@ -35,7 +35,7 @@ func (s *Shard) joinConsumers(g *group, r *JoinRequest, now time.Time, respond f
 	}
 	id := r.MemberID
 	if id == "" {
-		id = r.ClientID + "-" + s.cfg.NewID()
+		id = s.newMemberID(r.ClientID)
 		if r.Version >= 4 && r.InstanceID == nil {
 			return fail(kerr.MemberIDRequired, id)
 		}

@@ -168,8 +168,12 @@ func (g *group) accepts(protocolType string, protocols []Protocol) bool {
 func (g *group) choose() string {
 	members := g.sorted()
 	votes := map[string]int{}
+	common := map[string]bool{} // without it, the time would be quadratic in the members
 	candidate := func(name string) bool {
-		return !slices.ContainsFunc(members, func(m *member) bool { return !m.supports(name) })
+		if _, known := common[name]; !known {
+			common[name] = !slices.ContainsFunc(members, func(m *member) bool { return !m.supports(name) })
+		}
+		return common[name]
 	}
 	var order []string
 	for _, m := range members {

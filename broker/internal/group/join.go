@@ -1,6 +1,7 @@
 package group
 
 import (
+	"math"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -80,7 +81,7 @@ func (s *Shard) joinUnknown(g *group, r *JoinRequest, now time.Time, respond fun
 	if r.InstanceID != nil {
 		prefix = *r.InstanceID
 	}
-	id := prefix + "-" + s.cfg.NewID()
+	id := s.newMemberID(prefix)
 	if r.InstanceID != nil {
 		if old, ok := g.static[*r.InstanceID]; ok {
 			return s.replaceStatic(g, g.members[old], id, r, now, respond)
@@ -92,6 +93,12 @@ func (s *Shard) joinUnknown(g *group, r *JoinRequest, now time.Time, respond fun
 		return fail(kerr.MemberIDRequired, id)
 	}
 	return s.addMember(g, id, r, now, respond)
+}
+
+// newMemberID returns a member id that begins with prefix, as far as a string of the protocol has room.
+func (s *Shard) newMemberID(prefix string) string {
+	suffix := "-" + s.cfg.NewID()
+	return prefix[:min(len(prefix), math.MaxInt16-len(suffix))] + suffix
 }
 
 func (s *Shard) joinKnown(g *group, r *JoinRequest, now time.Time, respond func(*kmsg.JoinGroupResponse), fail joinFail) coordinator.Result {

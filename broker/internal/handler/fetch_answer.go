@@ -22,7 +22,7 @@ const maxPooledBuffer = 1 << 20
 
 // maxCopied bounds the records in all responses that consumers have not read yet. Beyond it,
 // responses refer to files even for few records, and the server reads them piece by piece.
-const maxCopied = 16 << 20
+const maxCopied = 8 << 20
 
 // fetchBuffers is the memory of a response.
 type fetchBuffers struct {
@@ -134,7 +134,7 @@ func (op *fetchOp) leaders(items []fetchItem) []endpoint {
 }
 
 // readSmall reads the records that are not sent directly from their file into the buffer. If
-// copied is not nil, maxCopied applies.
+// copied is not nil, maxCopied and maxPooledBuffer apply.
 func (b *fetchBuffers) readSmall(items []fetchItem, copied *atomic.Int64) {
 	total := 0
 	for i := range items {
@@ -142,7 +142,7 @@ func (b *fetchBuffers) readSmall(items []fetchItem, copied *atomic.Int64) {
 			total += r.Slice.Size
 		}
 	}
-	if size := int64(max(total, cap(b.records))); copied != nil && copied.Add(size) > maxCopied {
+	if size := int64(max(total, cap(b.records))); copied != nil && (copied.Add(size) > maxCopied || size > maxPooledBuffer) {
 		copied.Add(-size)
 		b.records = nil
 		return

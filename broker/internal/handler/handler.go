@@ -76,6 +76,7 @@ type Config struct {
 	// TopicDefaults are the defaults that the broker sets, by the names of topic configurations.
 	TopicDefaults map[string]string
 	Authorization Authorization
+	Limits        Limits
 	// Broker contains the settings of the broker for DescribeConfigs, sorted by name.
 	Broker []BrokerSetting
 }
@@ -98,12 +99,17 @@ type Handler struct {
 	verifying verifying
 	copied    atomic.Int64 // see maxCopied
 	cached    atomic.Pointer[cachedMetadata]
+
+	// These are nil without a limit.
+	producers                    *ledger[producerPlace]
+	groupBytes, transactionalIDs *ledger[string]
 }
 
 func New(d Dependencies) *Handler {
 	h := &Handler{Dependencies: d, workers: workers{limit: 4, start: d.Go, logger: d.Logger},
 		sessions: newFetchSessions(d.Config.FetchSessions, maxFetchSessionPartitions)}
 	h.followers.h = h
+	h.openLedgers()
 	served := apis
 	if d.Nodes {
 		served = append(slices.Clone(apis), nodeAPIs...)
@@ -117,6 +123,7 @@ func New(d Dependencies) *Handler {
 		for len(h.serve) <= int(a.key) {
 			h.serve = append(h.serve, nil)
 		}
+		a.serve = limited(a.serve)
 		h.serve[a.key] = h.authorized(a)
 	}
 	table, err := wire.NewTable(rows)

@@ -17,6 +17,9 @@ func offsetCommit(h *Handler, _ context.Context, request *wire.Request, respond 
 	c := offsetCommitOp{who: h.caller(request), topics: body.Topics, byID: body.Version >= 10, respond: func() { respond(wire.Response{Body: response}) },
 		code: func(topic, partition int) *int16 { return &response.Topics[topic].Partitions[partition].ErrorCode }}
 	h.commitOffsets(&c, func(known []kmsg.OffsetCommitRequestTopic, done func(codes []int16)) {
+		if !h.admitOffsets(request, body.Group, known, done) {
+			return
+		}
 		commit := *body
 		commit.Topics = known
 		h.Groups.OffsetCommit(&commit, done)

@@ -18,7 +18,7 @@ import (
 // Produce (key 0), versions 3 to 13: idempotence (KIP-98, KIP-360), the current leader (KIP-951),
 // topic ids (KIP-516). Versions 0 to 2 are advertised and refused, see apis.
 //
-// The batches are checked, patched in place and written, but never decoded. They are appended in
+// The batches are validated, patched in place and written as they are. They are appended in
 // the order of the request. The request is then parked until the records are on disk, while the
 // connection continues with the next Produce request.
 
@@ -35,6 +35,8 @@ type produceOp struct {
 	response *kmsg.ProduceResponse
 	flat     []kmsg.ProduceResponseTopicPartition // of all topics; the tag of an append is its index here
 	waiting  atomic.Int32                         // appends without a result, plus one until all were started
+	unpacked int64                                // bytes that validation has decompressed
+	invalid  bool                                 // whether a batch was refused because of its bytes
 }
 
 func produce(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
@@ -68,6 +70,7 @@ func produce(h *Handler, _ context.Context, request *wire.Request, respond wire.
 			tag++
 		}
 	}
+	op.penalize()
 	op.done()
 }
 
@@ -105,12 +108,17 @@ func (op *produceOp) append(body *kmsg.ProduceRequest, name string, id metadata.
 		return
 	}
 	if err := checkProduced(body.Version, p.Records); err != nil {
+		op.invalid = true
 		op.refuse(tag, produceError(err), err.Error())
 		return
 	}
 	partition, err := op.h.Partitions.Partition(id, p.Partition)
 	if err != nil {
 		op.refuse(tag, err, "")
+		return
+	}
+	if err := op.admit(partition, id, p.Partition, p.Records); err != nil {
+		op.refuse(tag, err, err.Description)
 		return
 	}
 	if record.Batch(p.Records).IsTransactional() {

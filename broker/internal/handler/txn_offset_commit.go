@@ -33,6 +33,9 @@ func txnOffsetCommit(h *Handler, _ context.Context, request *wire.Request, respo
 		h.Transactions.VerifyPartition(body.TransactionalID, body.ProducerID, body.ProducerEpoch, metadata.OffsetsTopic, partition, add, done)
 	}
 	h.commitOffsets(&c, func(known []kmsg.OffsetCommitRequestTopic, done func(codes []int16)) {
+		if !h.admitOffsets(request, body.Group, known, done) {
+			return
+		}
 		h.Groups.TxnOffsetCommit(body, known, enlist, done)
 	})
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/served"
 	"github.com/leatlog/leat/broker/internal/storage"
+	"github.com/leatlog/leat/internal/record"
 )
 
 // clusterTopic serves the committed entries of the metadata log as partition 0 of
@@ -49,6 +50,9 @@ func (c *clusterTopic) Append(_ []byte, _ int16, _ time.Time, tag int, sink serv
 func (c *clusterTopic) TransactionState(int64, int16) storage.TransactionState {
 	return storage.TransactionState{}
 }
+
+// Validate implements served.Partition. Append refuses every batch.
+func (c *clusterTopic) Validate(record.Batch) (int, *kerr.Error) { return 0, nil }
 
 // AppendVerified implements served.Partition.
 func (c *clusterTopic) AppendVerified(_ []byte, _ uint32, acks int16, deadline time.Time, tag int, sink served.AppendSink) bool {

@@ -1,23 +1,12 @@
 package replica
 
 import (
-	"errors"
-
 	"github.com/leatlog/leat/internal/metadata"
 	"github.com/leatlog/leat/internal/record"
 )
 
 // If the compression.type of a topic is not "producer", all its batches have the same codec. The
-// leader converts other batches. Only then does a broker decompress the batches of a producer.
-
-// A decompressed batch may have at most largeBatch bytes. Most are much smaller, and several are
-// converted at the same time in reused buffers. Batches above smallBatch are converted one at a
-// time, so that clients cannot fill the memory.
-const (
-	smallBatch   = 2 << 20
-	smallBatches = 4
-	largeBatch   = 32 << 20
-)
+// leader converts other batches.
 
 // keepCodec is the value of Replica.codec if producers choose the codec.
 const keepCodec = -1
@@ -42,21 +31,14 @@ func (r *Replica) convert(batch []byte) ([]byte, error) {
 	if err := b.Validate(); err != nil {
 		return nil, err
 	}
-	limit := largeBatch
+	limit := unpackLimit(r.log.Config().MaxBatchBytes)
 	if record.Codec(to) == record.CodecNone {
 		limit = min(limit, r.log.Config().MaxBatchBytes) // the append refuses larger batches
 	}
-	m := r.manager
-	scratch := <-m.converting
-	if *scratch == nil {
-		*scratch = make([]byte, 0, record.HeaderSize+smallBatch+1)
-	}
-	converted, err := b.Recompress(make([]byte, 0, len(batch)), record.Codec(to), min(limit, smallBatch), scratch)
-	m.converting <- scratch
-	if !errors.Is(err, record.ErrTooLarge) || limit <= smallBatch {
-		return converted, err
-	}
-	m.largeMu.Lock()
-	defer m.largeMu.Unlock()
-	return b.Recompress(make([]byte, 0, len(batch)), record.Codec(to), limit, nil)
+	var converted []byte
+	err := r.manager.unpacker.with(limit, func(buffer []byte, limit int) (err error) {
+		converted, err = b.Recompress(make([]byte, 0, len(batch)), record.Codec(to), limit, &buffer)
+		return err
+	})
+	return converted, err
 }

@@ -110,8 +110,7 @@ type Manager struct {
 	// leading and following limit replication from and to this broker.
 	leading, following throttle
 	running            sync.WaitGroup // background steps
-	converting         chan *[]byte   // buffers for the conversion of small batches
-	largeMu            sync.Mutex     // held during the conversion of a large batch
+	unpacker           unpacker
 
 	mu       sync.RWMutex
 	replicas map[key]*Replica
@@ -150,10 +149,7 @@ func NewManager(cfg Config) (*Manager, error) {
 	}
 	m := &Manager{cfg: cfg, clock: cfg.Clock, logger: cfg.Logger, defaults: cfg.TopicDefaults, committer: cfg.Committer,
 		deadlines: NewDeadlines(cfg.Clock), cleaner: storage.NewCleaner(cfg.Cleaner), offset: -1, deleted: map[metadata.UUID]bool{}, replicas: map[key]*Replica{}, fetchers: map[int32]*fetcher{},
-		converting: make(chan *[]byte, smallBatches)}
-	for range smallBatches {
-		m.converting <- new([]byte)
-	}
+		unpacker: newUnpacker()}
 	m.alterer = newAlterer(m)
 	m.bring = m.alterer.bring
 	cfg.Directory.OnFence(func(cause error) {

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/leatlog/leat/broker/internal/storage"
+	"github.com/leatlog/leat/internal/record"
 )
 
 // Partition is one replica on this broker. It is safe for concurrent use.
@@ -15,6 +16,10 @@ type Partition interface {
 	// Leader returns the broker that leads the partition, or -1 without a leader, and the leader epoch.
 	Leader() (id, epoch int32)
 
+	// Validate checks the records in a batch of a client, like Kafka's LogValidator. The caller has
+	// checked its header. Validate corrects the largest timestamp in place. It returns the number of
+	// bytes that it has decompressed, also with an error.
+	Validate(batch record.Batch) (unpacked int, err *kerr.Error)
 	// Append appends one record batch. The caller has checked its header. Append verifies the
 	// CRC, sets the offset and the leader epoch in place, and does not keep the batch. It blocks
 	// on the write, not on the sync.

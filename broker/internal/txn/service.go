@@ -156,6 +156,15 @@ func (s *Service) started(self *starter) {
 	}
 }
 
+// Exists reports whether a transactional id exists, or returns why this node does not know.
+func (s *Service) Exists(id string) (exists bool, err *kerr.Error) {
+	err = s.do(id, func(shard *Shard, _ time.Time) coordinator.Result {
+		exists = shard.ids[id] != nil
+		return coordinator.Result{}
+	})
+	return exists, err
+}
+
 // AddPartitions calls [Shard.AddPartitions].
 func (s *Service) AddPartitions(r *Partitions, byBroker bool, done func(*kerr.Error)) {
 	s.again(r.TransactionalID, func(shard *Shard, now time.Time, _ int64, answer func(Answer)) coordinator.Result {

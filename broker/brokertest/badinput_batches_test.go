@@ -1,0 +1,172 @@
+package brokertest_test
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/klauspost/compress/zstd"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/record"
+)
+
+func init() {
+	badInputClass("corrupt batches", sendCorrupt)
+	badInputClass("decompression bombs", sendBombs)
+}
+
+// withRecords returns a batch with a valid checksum, the header of b, and other contents.
+func withRecords(b record.Batch, codec record.Codec, count int, records []byte) record.Batch {
+	b = slices.Concat(b[:record.HeaderSize], records)
+	binary.BigEndian.PutUint32(b[8:], uint32(len(b)-record.LengthPrefix))
+	b[22] = byte(codec)
+	binary.BigEndian.PutUint32(b[23:], uint32(count-1))
+	binary.BigEndian.PutUint32(b[57:], uint32(count))
+	b.SetCRC()
+	return b
+}
+
+// strictTopic is the configuration of the topic for contentLies.
+var strictTopic = map[string]*string{"cleanup.policy": new("compact"), "message.timestamp.before.max.ms": new("3600000")}
+
+// contentLies have a valid header. The answers of Kafka are those of version 4.4.
+func contentLies() (all []lie) {
+	now, day, key := time.Now().UnixMilli(), int64(86_400_000), []byte("k")
+	two := func(delta int32, timestamp int64, second []byte) record.Batch {
+		b := record.NewBuilder(record.CodecNone)
+		b.Append(now, key, key, nil)
+		b.AppendAt(delta, timestamp, second, key, []record.Header{{Key: "h"}})
+		return b.Build(nil)
+	}
+	good := two(1, now, key)
+	changed := func(at int, to byte) []byte {
+		records := slices.Clone(good.Records())
+		records[(at+len(records))%len(records)] = to
+		return records
+	}
+	for codec := record.CodecNone; codec <= record.CodecZstd; codec++ {
+		add := func(name string, count int, records []byte, code, kafka int16) record.Batch {
+			packed, _ := record.Compress(nil, codec, records)
+			b := withRecords(good, codec, count, packed)
+			all = append(all, lie{fmt.Sprint(name, ", ", codec), b, code, kafka})
+			return b
+		}
+		add("too few records", 3, good.Records(), invalid, 0)
+		add("too many records", 1, good.Records(), invalid, 0)
+		add("key beyond its record", 2, changed(4, 60), invalid, 0)
+		add("negative number of headers", 2, changed(8, 1), invalid, 0)
+		add("header without a key", 2, changed(-3, 1), invalid, 0)
+		gap := unknownError
+		if codec == record.CodecNone {
+			gap = accepts
+		}
+		add("gap between offsets", 2, two(5, now, key).Records(), invalid, gap)
+		add("no key", 2, two(1, now, nil).Records(), invalid, 0)
+		add("hidden old timestamp", 2, two(1, now-day, key).Records(), kerr.InvalidTimestamp.Code, 0)
+		add("hidden future timestamp", 2, two(1, now+day, key).Records(), kerr.InvalidTimestamp.Code, 0)
+		add("wrong largest timestamp and checksum", 2, two(1, now+1, key).Records(), corrupt, 0)[17]++
+		if codec != record.CodecNone {
+			all = append(all, lie{fmt.Sprint("not compressed, ", codec), withRecords(good, codec, 2, good.Records()), invalid, unknownError})
+		}
+	}
+	return all
+}
+
+// produce returns the error code for a batch.
+func (c *wireConn) produce(topic string, batch []byte) int16 {
+	response, err := c.request(produceOf(topic, batch), 9)
+	if err != nil {
+		return noAnswer
+	}
+	return response.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode
+}
+
+// TestBatchContentsAsKafka runs on Leat, or on an Apache Kafka at LEAT_TEST_ORACLE=HOST:PORT.
+func TestBatchContentsAsKafka(t *testing.T) {
+	t.Parallel()
+	oneNodeOnly(t, "the test does not look for the leader")
+	address, oracle := os.LookupEnv("LEAT_TEST_ORACLE")
+	if !oracle {
+		address = brokertest.Start(t).Addr()
+	}
+	now := time.Now().UnixMilli()
+	topic, cluster := fmt.Sprint("contents-", now), admin(t, address)
+	if _, err := cluster.CreateTopic(t.Context(), 1, 1, strictTopic, topic); err != nil {
+		t.Fatal(err)
+	}
+	conn, err := net.Dial("tcp", address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	c := &wireConn{conn, t}
+
+	builder := record.NewBuilder(record.CodecNone)
+	builder.Append(now, []byte("k"), nil, nil)
+	careless := record.Batch(builder.Build(nil))
+	careless.SetCreateTime(record.NoTimestamp)
+	await.True(t, "a batch without its largest timestamp is accepted", func() bool { return c.produce(topic, careless) == 0 })
+	if found, err := cluster.ListOffsetsAfterMilli(t.Context(), now, topic); err != nil || found[topic][0].Timestamp != now {
+		t.Errorf("the largest timestamp was not corrected: %+v, %v", found, err)
+	}
+	for _, l := range contentLies() {
+		want := l.code
+		if oracle && l.kafka != 0 {
+			want = l.kafka
+		}
+		if got := cmp.Or(c.produce(topic, l.batch), accepts); got != want {
+			t.Errorf("%s: error %d, want %d", l.name, got, want)
+		}
+	}
+}
+
+func sendCorrupt(a *attack) {
+	a.start(nil)
+	a.createTopic("strict", 1, strictTopic)
+	a.floodWith("strict", sized(2, 8), contentLies())
+}
+
+// floodWith measures while several connections send batches that the broker must refuse.
+func (a *attack) floodWith(topic string, connections int, batches []lie) {
+	a.measure(func() {
+		a.flood(connections, func(int) {
+			c := a.dial()
+			defer c.Close()
+			for _, l := range batches {
+				if code := c.produce(topic, l.batch); code != l.code {
+					a.t.Errorf("%s: error %d, want %d", l.name, code, l.code)
+				}
+			}
+		})
+	})
+}
+
+// sendBombs sends batches that grow as much as each codec allows within max.message.bytes.
+func sendBombs(a *attack) {
+	a.start(nil)
+	header, zeros := record.NewBuilder(record.CodecNone).Build(nil), make([]byte, sized(17, 200)<<20)
+	var bombs []lie
+	for codec, size := range map[record.Codec]int{record.CodecGzip: len(zeros), record.CodecLZ4: len(zeros), record.CodecSnappy: 17 << 20} {
+		packed, err := record.Compress(nil, codec, zeros[:size])
+		a.must(err)
+		bombs = append(bombs, lie{name: codec.String(), batch: withRecords(header, codec, 1, packed), code: kerr.MessageTooLarge.Code})
+	}
+	var stream bytes.Buffer // does not tell its size
+	w, err := zstd.NewWriter(&stream, zstd.WithEncoderLevel(zstd.SpeedFastest))
+	a.must(err)
+	_, err = w.Write(zeros)
+	a.must(errors.Join(err, w.Close()))
+	bombs = append(bombs, lie{name: "zstd", batch: withRecords(header, record.CodecZstd, 1, stream.Bytes()), code: kerr.MessageTooLarge.Code})
+	a.floodWith("bystander", sized(1, 4), bombs)
+}

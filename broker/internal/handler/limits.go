@@ -1,0 +1,190 @@
+package handler
+
+import (
+	"context"
+	"regexp/syntax"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/wire"
+)
+
+// Limits limit what one client can make the broker keep. A limit of 0 means none.
+type Limits struct {
+	TrustBatches     bool  // the opposite of batch.validation.enable
+	ProducerIDs      int32 // max.producer.ids.per.client
+	TransactionalIDs int32 // max.transactional.ids.per.client
+	GroupBytes       int32 // max.group.bytes.per.client
+	// Reached is called when one of these settings refuses a request. It must not block.
+	Reached func(setting string, client wire.Client)
+}
+
+const (
+	// growthPenalty limits how fast a client can try to add groups, members and transactional ids.
+	growthPenalty = 500 * time.Microsecond
+	// memberPenalty is added for each member of the group, because a join takes time in proportion.
+	memberPenalty = 2 * time.Microsecond
+	// maxProtocols bounds the protocols of a member, which the coordinator compares with each other.
+	maxProtocols = 32
+	// maxPattern bounds the instructions of a compiled regular expression.
+	maxPattern = 10_000
+)
+
+func (h *Handler) openLedgers() {
+	l := &h.Config.Limits
+	h.producers = newLedger("max.producer.ids.per.client", l.ProducerIDs, h.producerPlaceSize, l.Reached)
+	h.groupBytes = newLedger("max.group.bytes.per.client", l.GroupBytes, func(id string) int { return h.Groups.Size(id) }, l.Reached)
+	h.transactionalIDs = newLedger("max.transactional.ids.per.client", l.TransactionalIDs, func(id string) int {
+		if exists, _ := h.Transactions.Exists(id); exists {
+			return idWeight(id)
+		}
+		return 0
+	}, l.Reached)
+}
+
+// idWeight lets a long transactional id count as several.
+func idWeight(id string) int { return 1 + len(id)/256 }
+
+// limited applies the limits to a request that is authorized. The handlers of Produce and of commits
+// do that themselves.
+func limited(serve serveFunc) serveFunc {
+	return func(h *Handler, ctx context.Context, request *wire.Request, respond wire.Responder) {
+		if err := h.checkLimits(request); err != nil {
+			respond(wire.Response{Body: denial(request.Body, err)})
+			return
+		}
+		removeRepetitions(request.Body)
+		serve(h, ctx, request, respond)
+	}
+}
+
+func (h *Handler) checkLimits(request *wire.Request) *kerr.Error {
+	switch r := request.Body.(type) {
+	case *kmsg.InitProducerIDRequest:
+		if id := r.TransactionalID; id != nil && h.transactionalIDs != nil {
+			if exists, err := h.Transactions.Exists(*id); !exists && err == nil {
+				request.Conn.Penalize(growthPenalty)
+				return h.transactionalIDs.charge(request.Conn.Client(), *id, idWeight(*id), h.Now())
+			}
+		}
+	case *kmsg.ListTransactionsRequest:
+		return checkPattern(r.TransactionalIDPattern)
+	case *kmsg.JoinGroupRequest:
+		if len(r.Protocols) > maxProtocols {
+			return kerr.InconsistentGroupProtocol
+		}
+		return h.chargeGroup(request, r.Group, r)
+	case *kmsg.SyncGroupRequest:
+		return h.chargeGroup(request, r.Group, r)
+	case *kmsg.ConsumerGroupHeartbeatRequest:
+		if err := checkPattern(r.SubscribedTopicRegex); err != nil {
+			return err
+		}
+		return h.chargeGroup(request, r.Group, r)
+	}
+	return nil
+}
+
+// chargeGroup charges the client for the memory that body adds to a group.
+func (h *Handler) chargeGroup(request *wire.Request, group string, body kmsg.Request) *kerr.Error {
+	if h.groupBytes == nil {
+		return nil
+	}
+	bytes, members := h.Groups.Growth(group, request.ClientID, body)
+	if bytes <= 0 {
+		return nil
+	}
+	err := h.groupBytes.charge(request.Conn.Client(), group, bytes, h.Now())
+	if request.Conn.Penalize(growthPenalty); err == nil {
+		request.Conn.Penalize(time.Duration(members) * memberPenalty)
+	}
+	return err
+}
+
+// admitOffsets reports whether the client may commit offsets. Otherwise it calls refuse with the error
+// codes of the partitions.
+func (h *Handler) admitOffsets(request *wire.Request, group string, topics []kmsg.OffsetCommitRequestTopic, refuse func(codes []int16)) bool {
+	err := h.chargeGroup(request, group, &kmsg.OffsetCommitRequest{Topics: topics})
+	if err != nil {
+		partitions := 0
+		for _, t := range topics {
+			partitions += len(t.Partitions)
+		}
+		refuse(slices.Repeat([]int16{err.Code}, partitions))
+	}
+	return err == nil
+}
+
+// checkPattern refuses a regular expression that is short but expensive, such as many (a|b){1000}.
+// The coordinators report other mistakes.
+func checkPattern(pattern *string) *kerr.Error {
+	if pattern == nil {
+		return nil
+	}
+	if len(*pattern) <= maxPattern {
+		if parsed, err := syntax.Parse(*pattern, syntax.Perl); err != nil || patternSize(parsed) <= maxPattern {
+			return nil
+		}
+	}
+	return wire.Errorf(kerr.InvalidRegularExpression, "the regular expression is too large: use a simpler one")
+}
+
+func patternSize(r *syntax.Regexp) int {
+	size := 1 + len(r.Rune)
+	for _, sub := range r.Sub {
+		size += patternSize(sub)
+	}
+	return min(size, maxPattern+1) * max(1, r.Min, r.Max)
+}
+
+// removeRepetitions removes repeated items from requests in which a short item can ask for a long
+// answer. So a response is never larger than the state of the broker.
+func removeRepetitions(request kmsg.Request) {
+	switch r := request.(type) {
+	case *kmsg.DescribeGroupsRequest:
+		r.Groups = slices.DeleteFunc(r.Groups, seen[string]{}.again)
+	case *kmsg.ConsumerGroupDescribeRequest:
+		r.Groups = slices.DeleteFunc(r.Groups, seen[string]{}.again)
+	case *kmsg.DescribeTransactionsRequest:
+		r.TransactionalIDs = slices.DeleteFunc(r.TransactionalIDs, seen[string]{}.again)
+	case *kmsg.DescribeProducersRequest:
+		asked := seenPartitions{}
+		for i, t := range r.Topics {
+			r.Topics[i].Partitions = asked.others(t.Topic, t.Partitions)
+		}
+	case *kmsg.OffsetFetchRequest:
+		asked, groups := seenPartitions{}, seen[string]{}
+		for i, t := range r.Topics {
+			r.Topics[i].Partitions = asked.others(t.Topic, t.Partitions)
+		}
+		r.Groups = slices.DeleteFunc(r.Groups, func(g kmsg.OffsetFetchRequestGroup) bool { return groups.again(g.Group) })
+		for _, g := range r.Groups {
+			asked := seenPartitions{}
+			for i, t := range g.Topics {
+				g.Topics[i].Partitions = asked.others(t.Topic+string(t.TopicID[:]), t.Partitions)
+			}
+		}
+	}
+}
+
+type seen[K comparable] map[K]bool
+
+// again reports whether it was called with key before.
+func (s seen[K]) again(key K) bool {
+	before := s[key]
+	s[key] = true
+	return before
+}
+
+type seenPartitions map[string]seen[int32]
+
+// others returns the partitions of a topic that it has not returned before.
+func (s seenPartitions) others(topic string, partitions []int32) []int32 {
+	if s[topic] == nil {
+		s[topic] = seen[int32]{}
+	}
+	return slices.DeleteFunc(partitions, s[topic].again)
+}
