@@ -12,11 +12,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/internal/cli"
+	"github.com/leatlog/leat/internal/printable"
 )
 
 func main() {
 	if err := rootCommand().Execute(); err != nil {
-		fmt.Fprintln(os.Stderr, "leat:", err)
+		fmt.Fprintln(&printable.Writer{To: os.Stderr}, "leat:", err)
 		var status interface{ ExitCode() int }
 		if errors.As(err, &status) {
 			os.Exit(status.ExitCode())

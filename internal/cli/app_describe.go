@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
@@ -21,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/inspect"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plantopic"
+	"github.com/leatlog/leat/internal/printable"
 	"github.com/leatlog/leat/stream"
 )
 
@@ -229,11 +229,12 @@ func describeProcess(ctx context.Context, ports *appstatus.Client, app string, m
 const healthTimeout = 2 * time.Second
 
 func printApp(w io.Writer, app *appJSON) {
-	fmt.Fprintf(w, "app %s, %s, lag %d\n", app.App, app.State, app.Lag)
+	fmt.Fprintf(w, "app %s, %s, lag %d\n", printable.String(app.App), app.State, app.Lag)
 	if app.State == "resetting" {
 		fmt.Fprintf(w, "a reset is incomplete: run `leat app reset %s` again\n", app.App)
 	}
-	row(w, "\nSOURCE", "PARTITIONS", "LAG", "FURTHEST BEHIND")
+	fmt.Fprintln(w)
+	row(w, "SOURCE", "PARTITIONS", "LAG", "FURTHEST BEHIND")
 	for _, s := range app.Sources {
 		furthest := "-"
 		if s.Lag > 0 {
@@ -247,7 +248,7 @@ func printApp(w io.Writer, app *appJSON) {
 }
 
 func printProcess(w io.Writer, p *processJSON) {
-	fmt.Fprintf(w, "\nprocess %s at %s", cmp.Or(p.InstanceID, p.ID), p.Host)
+	fmt.Fprintf(w, "\nprocess %s at %s", printable.String(cmp.Or(p.InstanceID, p.ID)), printable.String(p.Host))
 	if p.Health != nil {
 		fmt.Fprintf(w, ", %s", p.Health.State)
 		if p.Health.Paused {
@@ -260,7 +261,7 @@ func printProcess(w io.Writer, p *processJSON) {
 		row(w, "  standbys:", strings.Join(p.Standbys, " "))
 	}
 	if p.Health == nil {
-		row(w, "  restores, errors:", "unknown: "+printable(p.NoHealth))
+		row(w, "  restores, errors:", "unknown: "+p.NoHealth)
 		return
 	}
 	for _, t := range p.Health.Tasks {
@@ -270,20 +271,10 @@ func printProcess(w io.Writer, p *processJSON) {
 	}
 	for _, t := range p.Health.Tasks {
 		if f := t.Failure; f != nil {
-			row(w, "  failing:", fmt.Sprintf("task %s, %d times in a row, next attempt at %s: %s", t.Task, f.Attempts, f.RetryAt.Format(time.RFC3339), printable(f.Error)))
+			row(w, "  failing:", fmt.Sprintf("task %s, %d times in a row, next attempt at %s: %s", t.Task, f.Attempts, f.RetryAt.Format(time.RFC3339), f.Error))
 		}
 	}
 	if e := p.Health.LastError; e != nil {
-		row(w, "  last error:", fmt.Sprintf("%s: %s", e.Time.Format(time.RFC3339), printable(e.Message)))
+		row(w, "  last error:", fmt.Sprintf("%s: %s", e.Time.Format(time.RFC3339), e.Message))
 	}
-}
-
-// printable removes control characters from text that another program wrote.
-func printable(s string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.IsPrint(r) {
-			return r
-		}
-		return ' '
-	}, s)
 }

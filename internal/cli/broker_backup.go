@@ -83,7 +83,7 @@ its user. To restore the backup, extract it into an empty directory, and start a
 			ctx, stop := signal.NotifyContext(c.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
 			if args[0] == "-" {
-				return fetchBackup(ctx, dataDir, c.OutOrStdout())
+				return fetchBackup(ctx, dataDir, exact(c.OutOrStdout()))
 			}
 			if info, err := os.Lstat(args[0]); err == nil && !info.Mode().IsRegular() {
 				return fmt.Errorf("%s is not a regular file: name one, or use - for the standard output", args[0])

@@ -21,6 +21,7 @@ import (
 
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/inspect"
+	"github.com/leatlog/leat/internal/printable"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/stream"
 )
@@ -30,7 +31,7 @@ func Commands() []*cobra.Command {
 	config := group("config", "Show and change the settings of topics and brokers", configGet, configSet)
 	config.Long = `Show and change settings, which have the same names as in Apache Kafka. The resource is
 "topic NAME", "broker ID", or "brokers" for the defaults of all brokers.`
-	return []*cobra.Command{
+	return escaping([]*cobra.Command{
 		brokerCommand(), certCommand(), clusterCommand(), logCommand(), produceCommand(), consumeCommand(), consoleCommand(), config,
 		group("topic", "Create, list, describe, change and delete topics",
 			topicCreate, topicList, topicDescribe, topicAlter, topicAddPartitions, topicDelete),
@@ -41,7 +42,7 @@ func Commands() []*cobra.Command {
 		group("txn", "List, describe and abort transactions", txnList, txnDescribe, txnAbort),
 		group("topology", "Inspect the topologies of stream apps, and the permissions that they need", topologyPlan, topologyACLs),
 		group("app", "List, describe and reset stream apps, and redrive their dead letters", appList, appDescribe, appReset, appRedrive),
-	}
+	})
 }
 
 // group returns a command that has only subcommands, which share the flags of a connection.
@@ -62,7 +63,8 @@ type connection struct {
 	json            bool
 	timeout         time.Duration
 
-	cluster properties.Connection // what the flags and the environment mean
+	cluster    properties.Connection         // what the flags and the environment mean
+	unreadable func(*client.UnreadableError) // see client.Config
 }
 
 func (c *connection) addFlags(cmd *cobra.Command) {
@@ -104,7 +106,7 @@ func (c *connection) run(cmd *cobra.Command, do func(ctx context.Context, s *ses
 	}
 	cl, err := client.New(client.Config{
 		Bootstrap: c.cluster.Bootstrap, TLS: c.cluster.TLS, SASL: c.cluster.SASL,
-		ClientID: "leat-cli", Logger: zerolog.Nop(), RetryTimeout: c.timeout,
+		ClientID: "leat-cli", Logger: zerolog.Nop(), RetryTimeout: c.timeout, Unreadable: c.unreadable,
 	})
 	if err != nil {
 		return err
@@ -175,7 +177,7 @@ func (s *session) report(view any, format string, args ...any) error {
 func (s *session) reportEach(did, kind string, names []string) error {
 	return s.print(map[string]any{did: names}, func(w io.Writer) {
 		for _, name := range names {
-			fmt.Fprintln(w, did, kind, name)
+			fmt.Fprintln(w, did, kind, printable.String(name))
 		}
 	})
 }
@@ -196,7 +198,7 @@ func row(w io.Writer, cells ...any) {
 		if i > 0 {
 			fmt.Fprint(w, "\t")
 		}
-		fmt.Fprint(w, cell)
+		fmt.Fprint(w, printable.String(fmt.Sprint(cell)))
 	}
 	fmt.Fprintln(w)
 }

@@ -3,6 +3,7 @@ package cli
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -23,6 +24,7 @@ type consumeFlags struct {
 	partition int32
 	untilEnd  bool
 	committed bool
+	skip      bool
 }
 
 func consumeCommand() *cobra.Command {
@@ -32,7 +34,8 @@ func consumeCommand() *cobra.Command {
 		Short: "Write a topic's records to the standard output",
 		Long: `Write a topic's records to the standard output. The command ends after --count records, at the end of
 the topic with --until-end, or with Ctrl-C. It reads all partitions and does not join a group. With
---json each record is one line of JSON, and bytes that are not valid UTF-8 are base64.`,
+--json each record is one line of JSON, and bytes that are not valid UTF-8 are base64. On a terminal,
+control characters are escaped. Files and pipes get the records unchanged.`,
 		Example: `  leat consume greetings --from start --count 10 --format '%p@%o %k: %s\n'`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -43,7 +46,14 @@ the topic with --until-end, or with Ctrl-C. It reads all partitions and does not
 			if f.count < 0 {
 				return fmt.Errorf("invalid --count %d: use a positive number, or 0 for no limit", f.count)
 			}
-			return f.run(cmd, func(ctx context.Context, s *session) error { return f.consume(ctx, s, args[0], parsed) })
+			if f.skip {
+				f.unreadable = func(err *client.UnreadableError) { cmd.PrintErrln("skipped:", plainError{err}) }
+			}
+			err = f.run(cmd, func(ctx context.Context, s *session) error { return f.consume(ctx, s, args[0], parsed) })
+			if _, ok := errors.AsType[*client.UnreadableError](err); ok {
+				return fmt.Errorf("%w; --skip-unreadable continues after them", err)
+			}
+			return err
 		},
 	}
 	f.addFlags(cmd)
@@ -53,6 +63,7 @@ the topic with --until-end, or with Ctrl-C. It reads all partitions and does not
 	cmd.Flags().Int32Var(&f.partition, "partition", -1, "read only this partition")
 	cmd.Flags().BoolVar(&f.untilEnd, "until-end", false, "end after the records that exist at the start")
 	cmd.Flags().BoolVar(&f.committed, "read-committed", false, "skip records of open and aborted transactions")
+	cmd.Flags().BoolVar(&f.skip, "skip-unreadable", false, "report batches that cannot be read, and continue after them")
 	return cmd
 }
 
@@ -70,7 +81,7 @@ func (f *consumeFlags) consume(ctx context.Context, s *session, topic string, la
 	if err != nil {
 		return err
 	}
-	c := consumer{flags: f, topic: topic, format: layout, out: bufio.NewWriterSize(s.out, 64<<10), ends: ends}
+	c := consumer{flags: f, topic: topic, format: layout, out: bufio.NewWriterSize(exact(s.out), 64<<10), ends: ends}
 	defer c.out.Flush()
 	if f.untilEnd {
 		maps.DeleteFunc(begin, func(p client.Partition, offset int64) bool { return offset >= ends[p] })

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/internal/inspect"
+	"github.com/leatlog/leat/internal/printable"
 )
 
 func groupList(c *connection) *cobra.Command {
@@ -59,15 +60,17 @@ decides where they begin. It is known if the partition is empty or the group bel
 }
 
 func printGroup(w io.Writer, view *inspect.Group) {
-	fmt.Fprintf(w, "group %s, %s, coordinator %d\n", view.Group, view.State, view.Coordinator)
+	fmt.Fprintf(w, "group %s, %s, coordinator %d\n", printable.String(view.Group), view.State, view.Coordinator)
 	if len(view.Members) > 0 {
-		row(w, "\nMEMBER", "CLIENT", "HOST", "PARTITIONS")
+		fmt.Fprintln(w)
+		row(w, "MEMBER", "CLIENT", "HOST", "PARTITIONS")
 	}
 	for _, m := range view.Members {
 		row(w, m.ID, m.ClientID, m.Host, len(m.Partitions))
 	}
 	if len(view.Offsets) > 0 {
-		row(w, "\nTOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER")
+		fmt.Fprintln(w)
+		row(w, "TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER")
 	}
 	note := ""
 	for _, o := range view.Offsets {

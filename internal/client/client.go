@@ -41,6 +41,8 @@ type Config struct {
 	RetryTimeout time.Duration
 	// Logger logs outages and, at debug level, retries.
 	Logger zerolog.Logger
+	// Unreadable, if set, makes [Client.Read] skip batches that cannot be read, and is called for each.
+	Unreadable func(*UnreadableError)
 }
 
 // Partition identifies a partition of a topic.

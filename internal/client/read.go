@@ -70,12 +70,16 @@ func (c *Client) Read(ctx context.Context, cfg FetcherConfig, reset Reset, from 
 			return ctx.Err()
 		}
 		for _, fetched := range inbox.Take(nil) {
-			if fetched.Err != nil {
-				return fetched.Err
-			}
 			for more := true; more; more = !fetched.Done() {
 				records.Reset()
-				if err := fetched.Decode(&records, 1); err != nil {
+				err := fetched.Err
+				if err == nil {
+					err = fetched.Decode(&records, 1)
+				}
+				if unreadable, ok := errors.AsType[*UnreadableError](err); ok && c.cfg.Unreadable != nil {
+					c.cfg.Unreadable(unreadable)
+					records.Next = unreadable.Last + 1
+				} else if err != nil {
 					return err
 				}
 				if err := each(fetched.Partition, &records); err == io.EOF {
