@@ -51,6 +51,10 @@ func newMetrics(b *Broker) *metrics {
 		m.took[key] = sync.OnceValue(func() prometheus.Observer { return took.WithLabelValues(wire.Name(int16(key))) })
 	}
 	m.limited = prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "leat", Name: "limit_refusals_total", Help: "Connections and requests refused at a limit, by its setting."}, []string{"setting"})
+	for _, setting := range []string{"max.connections", "max.connections.per.ip", "max.connections.per.user", "queued.max.request.bytes",
+		"socket.request.read.timeout.ms", "max.producer.ids.per.client", "max.transactional.ids.per.client", "max.group.bytes.per.client"} {
+		m.limited.WithLabelValues(setting) // an alert sees the first refusal only if the series was 0 before
+	}
 	m.slowed = prometheus.NewCounter(prometheus.CounterOpts{Namespace: "leat", Name: "penalty_seconds_total", Help: "Time that connections waited after invalid or expensive requests."})
 	m.registry.MustRegister(m.limited, m.slowed)
 	m.gauges(b)
