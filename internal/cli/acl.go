@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/inspect"
 	"github.com/leatlog/leat/internal/metadata"
 )
 
@@ -159,7 +160,7 @@ func (s *session) addACLs(ctx context.Context, acls []metadata.ACL) error {
 		return err
 	}
 	for _, r := range response.Results {
-		if err := answerError("add ACLs", r.ErrorCode, r.ErrorMessage); err != nil {
+		if err := inspect.AnswerError("add ACLs", r.ErrorCode, r.ErrorMessage); err != nil {
 			return err
 		}
 	}
@@ -185,7 +186,7 @@ func aclList(c *connection) *cobra.Command {
 					Principal: x.Principal, Host: x.Host, Operation: x.Operation, PermissionType: x.PermissionType}
 				response, err := request.RequestWith(ctx, s)
 				if err == nil {
-					err = answerError("list ACLs", response.ErrorCode, response.ErrorMessage)
+					err = inspect.AnswerError("list ACLs", response.ErrorCode, response.ErrorMessage)
 				}
 				if err != nil {
 					return err
@@ -229,9 +230,9 @@ are only removed with --deny.`,
 			}
 			var acls []metadata.ACL
 			for _, r := range response.Results {
-				err = cmp.Or(err, answerError("remove ACLs", r.ErrorCode, r.ErrorMessage))
+				err = cmp.Or(err, inspect.AnswerError("remove ACLs", r.ErrorCode, r.ErrorMessage))
 				for _, a := range r.MatchingACLs {
-					if err = cmp.Or(err, answerError("remove an ACL", a.ErrorCode, a.ErrorMessage)); a.ErrorCode == 0 {
+					if err = cmp.Or(err, inspect.AnswerError("remove an ACL", a.ErrorCode, a.ErrorMessage)); a.ErrorCode == 0 {
 						acls = append(acls, metadata.DeletedACL(&a))
 					}
 				}

@@ -20,7 +20,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/inspect"
 	"github.com/leatlog/leat/internal/printable"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/stream"
@@ -155,8 +154,6 @@ func explain(err error) error {
 	}
 	return err
 }
-
-var answerError = inspect.AnswerError
 
 // print writes view if --json is set, and otherwise what text writes, with tabs aligned.
 func (s *session) print(view any, text func(w io.Writer)) error {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/internal/balance"
 	"github.com/leatlog/leat/internal/client"
+	"github.com/leatlog/leat/internal/inspect"
 )
 
 func clusterCommand() *cobra.Command {
@@ -105,7 +106,7 @@ func clusterUnregister(c *connection) *cobra.Command {
 			request.BrokerID = id
 			response, err := request.RequestWith(ctx, s)
 			if err == nil {
-				err = answerError(fmt.Sprintf("unregister broker %d", id), response.ErrorCode, response.ErrorMessage)
+				err = inspect.AnswerError(fmt.Sprintf("unregister broker %d", id), response.ErrorCode, response.ErrorMessage)
 			}
 			if err != nil {
 				return err
@@ -173,7 +174,7 @@ func (s *session) planReplicas(ctx context.Context, drained int32) ([]balance.Mo
 	if err != nil {
 		return nil, err
 	}
-	if err := answerError("list reassignments", response.ErrorCode, response.ErrorMessage); err != nil {
+	if err := inspect.AnswerError("list reassignments", response.ErrorCode, response.ErrorMessage); err != nil {
 		return nil, err
 	}
 	if len(response.Topics) > 0 {
@@ -317,7 +318,7 @@ func (s *session) cordon(ctx context.Context, id int32, on bool) error {
 		return err
 	}
 	for _, r := range response.Resources {
-		if err := answerError(fmt.Sprintf("set %s of broker %d", cordonSetting, id), r.ErrorCode, r.ErrorMessage); err != nil {
+		if err := inspect.AnswerError(fmt.Sprintf("set %s of broker %d", cordonSetting, id), r.ErrorCode, r.ErrorMessage); err != nil {
 			return err
 		}
 	}

@@ -12,6 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/inspect"
 )
 
 // clusterFeatures returns `leat cluster features`, for the feature levels of KIP-584.
@@ -111,9 +113,9 @@ func (s *session) setFeatures(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	err = answerError("set features", response.ErrorCode, response.ErrorMessage)
+	err = inspect.AnswerError("set features", response.ErrorCode, response.ErrorMessage)
 	for _, r := range response.Results {
-		err = errors.Join(err, answerError("set "+r.Feature, r.ErrorCode, r.ErrorMessage))
+		err = errors.Join(err, inspect.AnswerError("set "+r.Feature, r.ErrorCode, r.ErrorMessage))
 	}
 	if err != nil {
 		return err

@@ -65,9 +65,9 @@ func (c *connection) changeVoter(role, result string, request func(*session, ins
 		response, err := s.Request(ctx, request(s, d.Members[i]))
 		switch r := response.(type) {
 		case *kmsg.AddRaftVoterResponse:
-			err = answerError(fmt.Sprintf("add node %d", id), r.ErrorCode, r.ErrorMessage)
+			err = inspect.AnswerError(fmt.Sprintf("add node %d", id), r.ErrorCode, r.ErrorMessage)
 		case *kmsg.RemoveRaftVoterResponse:
-			err = answerError(fmt.Sprintf("remove node %d", id), r.ErrorCode, r.ErrorMessage)
+			err = inspect.AnswerError(fmt.Sprintf("remove node %d", id), r.ErrorCode, r.ErrorMessage)
 		}
 		if err != nil {
 			return err

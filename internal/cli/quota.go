@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/inspect"
 	"github.com/leatlog/leat/internal/metadata"
 )
 
@@ -94,7 +95,7 @@ func (s *session) alterQuotas(ctx context.Context, entity metadata.QuotaEntity, 
 		return err
 	}
 	for _, r := range response.Entries {
-		if err := answerError("change quotas", r.ErrorCode, r.ErrorMessage); err != nil {
+		if err := inspect.AnswerError("change quotas", r.ErrorCode, r.ErrorMessage); err != nil {
 			return err
 		}
 	}
@@ -127,7 +128,7 @@ func quotaList(c *connection) *cobra.Command {
 			}
 			response, err := request.RequestWith(ctx, s)
 			if err == nil {
-				err = answerError("list quotas", response.ErrorCode, response.ErrorMessage)
+				err = inspect.AnswerError("list quotas", response.ErrorCode, response.ErrorMessage)
 			}
 			if err != nil {
 				return err

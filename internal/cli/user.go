@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/inspect"
 	"github.com/leatlog/leat/internal/scram"
 )
 
@@ -117,7 +118,7 @@ func userList(c *connection) *cobra.Command {
 		RunE: c.connected(func(ctx context.Context, s *session, _ []string) error {
 			response, err := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest().RequestWith(ctx, s)
 			if err == nil {
-				err = answerError("list users", response.ErrorCode, response.ErrorMessage)
+				err = inspect.AnswerError("list users", response.ErrorCode, response.ErrorMessage)
 			}
 			if err != nil {
 				return err
@@ -156,7 +157,7 @@ func (s *session) alterCredential(ctx context.Context, action string, request *k
 		return err
 	}
 	for _, r := range response.Results {
-		err = errors.Join(err, answerError(action, r.ErrorCode, r.ErrorMessage))
+		err = errors.Join(err, inspect.AnswerError(action, r.ErrorCode, r.ErrorMessage))
 	}
 	return err
 }
