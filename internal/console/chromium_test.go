@@ -64,7 +64,10 @@ func startChromium() (*chromium, error) {
 	cmd := exec.Command(program, "--headless", "--remote-debugging-pipe", "--user-data-dir="+profile, "--no-startup-window",
 		"--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync",
 		"--disable-extensions", "--disable-dev-shm-usage", "--no-proxy-server", "--hide-scrollbars", "--font-render-hinting=none", "--disable-lcd-text",
-		"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--disable-back-forward-cache")
+		"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+		// These save a third of the processor time.
+		"--disable-back-forward-cache", "--process-per-site", "--disable-software-rasterizer", "--force-prefers-reduced-motion",
+		"--disable-features=RenderDocument,SpareRendererForSitePerProcess,WebUIOmniboxPopup,WebUIOmniboxAimPopup,InitialWebUI,PreloadTopChromeWebUI,Translate,OptimizationHints,MediaRouter")
 	if os.Geteuid() == 0 {
 		cmd.Args = append(cmd.Args, "--no-sandbox") // Chromium does not start otherwise
 	}

@@ -142,6 +142,8 @@ func checkDesign(t *testing.T, start func(*testing.T) (*fixture, []showcase), ax
 					b.checkAccessibility(axe)
 				}
 			}
+			b.click("#columns input", "")
+			b.await(`[...document.querySelectorAll("th.wide")].every(e => getComputedStyle(e).display !== "none") && document.documentElement.scrollWidth <= innerWidth`)
 		})
 	}
 }
