@@ -164,11 +164,16 @@ func joinClassicGroup(a *attack) {
 			time.Sleep(time.Millisecond) // only a quota limits the rate of connections
 			c.Close()
 		}
+		members := 0
 		await.True(a.t, "the group is full", func() bool {
-			groups, err := kadm.NewClient(a.bystander).DescribeGroups(testContext(a.t), "crowd")
-			a.note = fmt.Sprint(len(groups["crowd"].Members), " members")
-			return err == nil && len(groups["crowd"].Members) == limit
+			groups, _ := kadm.NewClient(a.bystander).DescribeGroups(testContext(a.t), "crowd")
+			members = len(groups["crowd"].Members)
+			return members >= limit
 		})
+		// At full size a second rebalance begins. Old members stay until it ends (KIP-389).
+		if a.note = fmt.Sprint(members, " members"); members > sized(1, 2)*limit {
+			a.t.Error(a.note)
+		}
 	})
 }
 
