@@ -98,6 +98,9 @@ func (g *Graph) Add(other *Graph) {
 
 // AddWatermark includes the watermark of further partitions. The zero time has no effect.
 func (s *Source) AddWatermark(t time.Time) {
+	if year := t.Year(); year < 0 || year > 9999 { // a record can have any time, but JSON cannot; a negative year is an overflow
+		t = time.Date(9999, time.December, 31, 0, 0, 0, 0, time.UTC)
+	}
 	if s.Watermark.IsZero() || !t.IsZero() && t.Before(s.Watermark) {
 		s.Watermark = t
 	}
