@@ -115,10 +115,13 @@ func (s *session) loadApp(ctx context.Context, g groupRow) (*app, error) {
 		a.plan = cmp.Or(a.plan, p.status.Plan)
 	}
 	if len(a.answering()) == 0 {
-		if a.plan, err = s.storedPlan(ctx, a.App); err != nil {
+		var hidden bool
+		if a.plan, hidden, err = s.storedPlan(ctx, a.App); err != nil {
 			return nil, err
 		}
-		topics = topicsOf(a.plan)
+		if topics = topicsOf(a.plan); hidden {
+			topics.Topics = []string{plan.ManifestTopicName(a.App)} // everyone may read an empty list of topics
+		}
 	}
 	if a.Access, err = s.accessTo(ctx, topics.Topics); err != nil {
 		return nil, err
@@ -145,7 +148,7 @@ func (a *app) ask(ctx context.Context, ports *appstatus.Client) {
 			status := &appstatus.Status{}
 			if err := ports.Get(ctx, p.Process, appstatus.StatusPath, nil, status); err != nil {
 				p.Unreachable = quoted(err.Error())
-			} else if !plausible(&status.Graph) || len(status.Tasks) > maxGraphParts {
+			} else if !plausible(&status.Graph) || len(status.Tasks) > maxGraphParts || partsOf(status.Plan) > maxGraphParts {
 				p.Unreachable = "its status is too large or has invalid numbers"
 			} else {
 				p.status = status
@@ -160,27 +163,36 @@ func (a *app) ask(ctx context.Context, ports *appstatus.Client) {
 func plausible(g *appstatus.Graph) bool {
 	parts := len(g.Operators) + len(g.Edges) + len(g.Sources) + len(g.Stores) + len(g.Topics) + len(g.DeadLetters)
 	for _, o := range g.Operators {
-		if parts += len(o.HotKeys); min(o.InRate, o.OutRate, o.Busy) < 0 || max(o.InRate, o.OutRate, o.Busy) > 1e15 {
+		if parts += len(o.HotKeys) + len(o.Dropped); min(o.InRate, o.OutRate, o.Busy) < 0 || max(o.InRate, o.OutRate, o.Busy) > 1e15 {
 			return false
 		}
 	}
 	return parts <= maxGraphParts
 }
 
+// partsOf returns the size of a plan, which can be nil.
+func partsOf(m *plan.Manifest) int {
+	if m == nil {
+		return 0
+	}
+	return len(m.Topics) + len(m.Globals) + len(m.Operators) + len(m.Stores) + len(m.Repartitions) + len(m.RetiredStores) + len(m.RetiredRepartitions)
+}
+
 func (a *app) answering() []processRow {
 	return slices.DeleteFunc(slices.Clone(a.processes), func(p processRow) bool { return p.status == nil })
 }
 
-// storedPlan returns the plan that an app ran last. It is nil if there is none that the visitor can read.
-func (s *session) storedPlan(ctx context.Context, name string) (*plan.Manifest, error) {
-	if !plan.ValidName(name) || s.console.excludes(plan.ManifestTopicName(name)) {
-		return nil, nil
+// storedPlan returns the plan that an app ran last. It is nil if there is none that the visitor can read. hidden reports
+// that an ACL or an exclusion is the reason.
+func (s *session) storedPlan(ctx context.Context, name string) (m *plan.Manifest, hidden bool, err error) {
+	if hidden = s.console.excludes(plan.ManifestTopicName(name)); hidden || !plan.ValidName(name) {
+		return nil, hidden, nil
 	}
-	m, err := plantopic.ReadManifest(ctx, s.client, name)
-	if errors.Is(err, client.ErrNotAuthorized) || errors.Is(err, plan.ErrManifest) {
-		return nil, nil
+	m, err = plantopic.ReadManifest(ctx, s.client, name)
+	if hidden = errors.Is(err, client.ErrNotAuthorized); hidden || errors.Is(err, plan.ErrManifest) {
+		return nil, hidden, nil
 	}
-	return m, err
+	return m, false, err
 }
 
 // topicsOf returns a graph with only the topics of a plan, which can be nil.

@@ -63,6 +63,13 @@ func TestACLsGuardTheRecordsOfApps(t *testing.T) {
 	must(t, err)
 	a.until("/api/apps/revenue", `"access": "tasks"`)
 	a.hides("payouts")
+
+	// A user who may not even read the plan must not get more access than before.
+	_, err = a.client.Admin().CreateACLs(t.Context(), kadm.NewACLs().Deny("User:*").Topics("revenue-plan").
+		ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpAll))
+	must(t, err)
+	a.until("/api/topics/revenue-plan", "not authorized")
+	a.until("/api/apps/revenue", `"access": "tasks"`)
 }
 
 func TestExcludedTopicsHideApps(t *testing.T) {

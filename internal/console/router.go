@@ -44,6 +44,19 @@ func (m router) handle(pattern string, serve func(http.ResponseWriter, *request)
 	})
 }
 
+// transfer is handle for a request that counts towards maxTransfers.
+func (m router) transfer(pattern string, serve func(http.ResponseWriter, *request) error) {
+	m.handle(pattern, func(w http.ResponseWriter, r *request) error {
+		select {
+		case r.transfers <- struct{}{}:
+			defer func() { <-r.transfers }()
+			return serve(w, r)
+		default:
+			return statusError{http.StatusTooManyRequests, "too many of your downloads and changes are in progress: wait until one has ended"}
+		}
+	})
+}
+
 // page registers a page as HTML, JSON and events. name is that of its template.
 func (m router) page(path, name string, load loader) {
 	serve := func(w http.ResponseWriter, r *request) error {
@@ -82,8 +95,8 @@ func (m router) change(path string, do func(ctx context.Context, r *request) (re
 		http.Redirect(w, r.Request, next, http.StatusSeeOther)
 		return nil
 	}
-	m.handle("POST "+path, serve)
-	m.handle("POST /api"+path, serve)
+	m.transfer("POST "+path, serve)
+	m.transfer("POST /api"+path, serve)
 }
 
 // readForm parses the body and checks the token.

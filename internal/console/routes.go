@@ -23,7 +23,7 @@ func (c *Console) routes() *http.ServeMux {
 	m.page("/topics/{topic}/records/{partition}/{offset}", "record", recordPage)
 	m.page("/topics/{topic}/produce", "produce", producePage)
 	m.change("/topics/{topic}/produce", produce)
-	m.handle("GET /api/topics/{topic}/download", download)
+	m.transfer("GET /api/topics/{topic}/download", download)
 
 	m.page("/groups", "groups", groupsPage)
 	m.page("/groups/{group}", "group", groupPage)

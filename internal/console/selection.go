@@ -165,10 +165,12 @@ func (s *selection) skip(reason string) {
 // records that are not selected, too.
 func (s *selection) read(ctx context.Context, partition int32, from, to int64, seen func(*record.Record), each func(*record.Record) bool) (int64, error) {
 	var candidate filter.Record
+	canceled := func() bool { return ctx.Err() != nil }
 	return s.session.peek(ctx, client.Peek{Topic: s.topic, Partition: partition, From: from, To: to}, func(r *record.Record) bool {
 		seen(r)
-		candidate = filter.Record{Record: readable(s.topic.Name, r), Partition: partition, Formats: s.formats}
-		return s.key != "" && !candidate.HasKey(s.key) || !s.filter(&candidate) || each(r)
+		candidate = filter.Record{Record: readable(s.topic.Name, r), Partition: partition, Formats: s.formats, Canceled: canceled}
+		selected := (s.key == "" || candidate.HasKey(s.key)) && s.filter(&candidate)
+		return !canceled() && (!selected || each(r))
 	})
 }
 

@@ -15,6 +15,10 @@ import (
 
 const (
 	maxSessions = 64
+	// maxHosts limits the sessions of one user, who could otherwise lock out all others.
+	maxHosts = 8
+	// maxTransfers limits the forms and downloads of a session. Each holds megabytes while it waits for the visitor.
+	maxTransfers = 4
 	// maxRequests limits the open requests of a session, including those for events.
 	maxRequests = 64
 )
@@ -31,6 +35,8 @@ type session struct {
 	end     context.CancelFunc
 	// readers limits the fetches in progress, each of which can hold a large batch.
 	readers chan struct{}
+	// transfers has an element for each form and download in progress.
+	transfers chan struct{}
 
 	snapshots cached[*snapshot]
 	formats   declaredFormats
@@ -52,13 +58,13 @@ func (c *Console) enter(r *http.Request) (*session, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.sessions[key]
-	if s == nil && len(c.sessions) >= maxSessions {
+	if s == nil && c.fullLocked(key.user) {
 		c.endIdleLocked(0)
 	}
 	switch {
 	case c.ctx.Err() != nil:
 		return nil, statusError{http.StatusServiceUnavailable, "the console is stopping"}
-	case s == nil && len(c.sessions) >= maxSessions, s != nil && s.requests >= maxRequests:
+	case s == nil && c.fullLocked(key.user), s != nil && s.requests >= maxRequests:
 		return nil, statusError{http.StatusTooManyRequests, "too many pages of the console are open: close some, or try again later"}
 	case s == nil:
 		visitor.Cluster.ClientID, visitor.Cluster.RetryTimeout, visitor.Cluster.Logger = "leat-console", partTimeout, zerolog.Nop()
@@ -66,13 +72,24 @@ func (c *Console) enter(r *http.Request) (*session, error) {
 		if err != nil {
 			return nil, err
 		}
-		s = &session{Visitor: visitor, console: c, client: cl, readers: make(chan struct{}, 2)}
+		s = &session{Visitor: visitor, console: c, client: cl, readers: make(chan struct{}, 2), transfers: make(chan struct{}, maxTransfers)}
 		s.ctx, s.end = context.WithCancel(c.ctx)
 		c.sessions[key] = s
 		c.running.Go(s.run)
 	}
 	s.requests++
 	return s, nil
+}
+
+// fullLocked reports whether there is no room for another session of a user.
+func (c *Console) fullLocked(user string) bool {
+	hosts := 0
+	for key := range c.sessions {
+		if key.user == user {
+			hosts++
+		}
+	}
+	return hosts >= maxHosts || len(c.sessions) >= maxSessions
 }
 
 func (s *session) leave() {

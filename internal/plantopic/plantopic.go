@@ -60,11 +60,22 @@ func ReadManifest(ctx context.Context, c *client.Client, app string) (*plan.Mani
 	if err != nil || topics[name] == nil || len(topics[name].Partitions) != 1 { // not a plan topic, and perhaps large
 		return nil, err
 	}
-	values, _, err := Values(ctx, c, app, app, 0)
-	if err != nil {
+	// The console reads the plans of all clients inside a broker. So keep only one, and limit the structs that it can become.
+	const maxCommas = 1 << 17
+	var last []byte
+	_, err = c.ReadToEnd(ctx, client.Partition{Topic: name}, 0, func(r *plan.Record) error {
+		if string(r.Key) == app {
+			last = bytes.Clone(r.Value)
+		}
+		return nil
+	})
+	if err != nil || last == nil {
 		return nil, err
 	}
-	return Latest(values)
+	if bytes.Count(last, []byte(",")) > maxCommas {
+		return nil, fmt.Errorf("%w: it has more than %d elements: check who writes to topic %q", plan.ErrManifest, maxCommas, name)
+	}
+	return plan.DecodeManifest(last)
 }
 
 // Latest decodes the last of some manifests. It returns nil if there is none, or if it was deleted.

@@ -1,6 +1,7 @@
 package filter
 
 import (
+	"runtime"
 	"strings"
 	"testing"
 
@@ -50,4 +51,31 @@ func FuzzFilter(f *testing.F) {
 			t.Error("the negation has the same result")
 		}
 	})
+}
+
+func TestCostOfRegularExpressions(t *testing.T) {
+	if _, err := Parse(strings.Repeat(`value matches '.{900}x' or `, 30) + "x"); err == nil {
+		t.Error("each regular expression has the whole limit for itself")
+	}
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	_, err := Parse("value matches '(" + strings.Repeat("a", 950) + "){1000}'")
+	runtime.ReadMemStats(&after)
+	if used := after.TotalAlloc - before.TotalAlloc; err == nil || used > 8<<20 {
+		t.Errorf("a large repetition takes %d MiB: %v", used>>20, err)
+	}
+}
+
+func TestMatchCanBeCanceled(t *testing.T) {
+	f, err := Parse("value matches 'b$'")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, canceled := range []bool{false, true} {
+		r := sample()
+		r.Value, r.Canceled = []byte(strings.Repeat("a", 64<<10)+"b"), func() bool { return canceled }
+		if reachedEnd := f(r); reachedEnd == canceled {
+			t.Errorf("canceled: %v, read to the end: %v", canceled, reachedEnd)
+		}
+	}
 }

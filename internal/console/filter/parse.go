@@ -52,6 +52,8 @@ func Parse(expression string) (Filter, error) {
 type parser struct {
 	tokens []string
 	err    error
+	// instructions is the size of all regular expressions so far.
+	instructions int
 }
 
 func (p *parser) fail(format string, args ...any) {
@@ -162,7 +164,11 @@ func (p *parser) comparison(get field, operator, want string, quoted bool) Filte
 	case operator == "contains":
 		test = func(text string) bool { return strings.Contains(text, want) }
 	case operator == "matches":
-		test = p.pattern(want)
+		pattern := p.pattern(want)
+		return func(r *Record) bool {
+			text, found := get(r)
+			return found && r.matches(pattern, text)
+		}
 	case operator[0] == '=' && want == "null" && !quoted:
 		return func(r *Record) bool {
 			_, found := get(r)
@@ -181,17 +187,29 @@ func (p *parser) comparison(get field, operator, want string, quoted bool) Filte
 	}
 }
 
-func (p *parser) pattern(text string) func(string) bool {
+func (p *parser) pattern(text string) *regexp.Regexp {
 	parsed, err := syntax.Parse(text, syntax.Perl)
 	if err != nil {
 		p.fail("%v", err)
 		return nil
 	}
-	if program, err := syntax.Compile(parsed.Simplify()); err != nil || len(program.Inst) > maxInstructions {
+	if p.instructions += instructions(parsed); p.instructions > maxInstructions {
 		p.fail("the regular expression is too complex: use smaller repetitions")
 		return nil
 	}
-	return regexp.MustCompile(text).MatchString
+	return regexp.MustCompile(text)
+}
+
+// instructions estimates the size of a compiled expression. Compiling it to find out could take hundreds of megabytes.
+func instructions(r *syntax.Regexp) int {
+	if r.Op == syntax.OpLiteral {
+		return len(r.Rune)
+	}
+	n := 0
+	for _, sub := range r.Sub {
+		n += instructions(sub)
+	}
+	return 1 + n*max(1, r.Min, r.Max) // the parser limits the product of nested repetitions to 1,000
 }
 
 // comparer returns a function that compares a text with want. If want is a number, only numbers are comparable.

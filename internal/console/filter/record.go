@@ -3,6 +3,8 @@ package filter
 import (
 	"bytes"
 	"encoding/json"
+	"io"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +18,8 @@ type Record struct {
 	*record.Record
 	Partition int32
 	Formats   decode.Formats
+	// Canceled reports whether the caller has given up. The result of a filter is then meaningless. It can be nil.
+	Canceled func() bool
 
 	key, value decode.Value
 }
@@ -40,6 +44,28 @@ func (r *Record) contains(text string) bool {
 	in := func(b []byte) bool { return bytes.Contains(b, []byte(text)) }
 	return in(r.Key) || in(r.Value) || slices.ContainsFunc(r.Headers, func(h record.Header) bool { return in(h.Value) }) ||
 		strings.Contains(r.decodedKey().Text, text) || strings.Contains(r.decodedValue().Text, text)
+}
+
+// matches reports whether a text matches. For a long text that can take minutes, so it ends when the record is canceled.
+func (r *Record) matches(pattern *regexp.Regexp, text string) bool {
+	const long = 16 << 10
+	if len(text) < long || r.Canceled == nil {
+		return pattern.MatchString(text)
+	}
+	return pattern.MatchReader(cancelableText{strings.NewReader(text), r.Canceled})
+}
+
+type cancelableText struct {
+	text     *strings.Reader
+	canceled func() bool
+}
+
+// ReadRune implements io.RuneReader.
+func (t cancelableText) ReadRune() (r rune, size int, err error) {
+	if t.canceled() {
+		return 0, 0, io.EOF
+	}
+	return t.text.ReadRune()
 }
 
 // field returns a part of a record. found is false if the part is missing or null.
