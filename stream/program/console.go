@@ -19,6 +19,11 @@ func (o *options) serveConsole(ctx context.Context, r *Running) (stop func(), er
 	if o.console == "" || o.batch && !o.given["console"] {
 		return func() {}, nil
 	}
+	if (r.Config.TLS != nil || r.Config.SASL != nil) && !o.given["console"] {
+		r.log.Info().Msg("the web console is off, because all accounts of this machine could use the app's login through it: " +
+			"to allow that, use --console " + o.console)
+		return func() {}, nil
+	}
 	pages, err := console.New(console.Config{ExcludeTopics: strings.Fields(strings.ReplaceAll(o.consoleExclude, ",", " ")), Logger: r.log,
 		Apps:    appstatus.Credentials{Token: r.Config.QueryToken, Files: certs.Files{KeyStore: r.Config.QueryKeyStore, TrustStore: r.Config.QueryTrustStore}},
 		Visitor: console.Anonymous(client.Config{Bootstrap: r.Config.Bootstrap, Dialer: r.Config.Dialer, TLS: r.Config.TLS, SASL: r.Config.SASL})})
