@@ -95,7 +95,7 @@ func (b *Broker) newTLS(listener string, s TLSSettings, clients tls.ClientAuthTy
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
-	b.metrics.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "leat", Name: "listener_certificate_expiry_seconds",
+	b.metrics.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "leat", Name: "listener_certificate_expiry_timestamp_seconds",
 		Help: "Unix time at which the certificate of a listener expires.", ConstLabels: prometheus.Labels{"listener": listener}},
 		func() float64 { return float64(store.Expiry().Unix()) }))
 	config := store.Server(clients)

@@ -7,12 +7,23 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/certs"
 )
 
 // TestTopicMetrics scrapes a broker that has moved some records.
 func TestTopicMetrics(t *testing.T) {
 	c := testConfig()
 	c.Admin = "127.0.0.1:0"
+	ca, err := certs.NewAuthority()
+	if err != nil {
+		t.Fatal(err)
+	}
+	files, err := ca.Write(t.TempDir(), certs.Request{Name: "broker"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.Listen, c.TLS.KeyStore = "PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0", files.KeyStore // some metrics need TLS
 	b, err := Start(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)

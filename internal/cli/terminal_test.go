@@ -54,7 +54,7 @@ func TestConsumeSkipsUnreadable(t *testing.T) {
 			if *topic.Topic != "t" {
 				continue
 			}
-			request := &kmsg.ProduceRequest{Acks: -1, Topics: []kmsg.ProduceRequestTopic{{Topic: "t", TopicID: topic.TopicID, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: corrupt}}}}}
+			request := &kmsg.ProduceRequest{Acks: -1, TimeoutMillis: 60_000, Topics: []kmsg.ProduceRequestTopic{{Topic: "t", TopicID: topic.TopicID, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: corrupt}}}}}
 			if _, err := request.RequestWith(t.Context(), raw.Broker(int(topic.Partitions[0].Leader))); err != nil {
 				t.Fatal(err)
 			}
