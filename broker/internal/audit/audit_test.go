@@ -17,7 +17,7 @@ import (
 func TestFloodsAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
-		l := New(zerolog.New(&out))
+		l := New(zerolog.New(zerolog.SyncWriter(&out))) // both periods end at the same time
 		const flood = 5000
 		for i := range flood {
 			l.Denied(Client{Principal: "User:eve", ClientID: strconv.Itoa(i)}, "Fetch", "READ", "TOPIC", strconv.Itoa(i))
