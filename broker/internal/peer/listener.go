@@ -8,6 +8,7 @@ import (
 	"net"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/rs/zerolog"
 
@@ -84,12 +85,19 @@ func NewListener(inner net.Listener, cfg ListenerConfig) *Listener {
 	return l
 }
 
+const acceptPause = 250 * time.Millisecond
+
 func (l *Listener) run() {
 	for {
 		conn, err := l.Listener.Accept()
 		if err != nil {
 			var temporary interface{ Temporary() bool }
 			if errors.As(err, &temporary) && temporary.Temporary() {
+				l.cfg.Logger.Warn().Err(err).Msg("cannot accept a connection of a node: close clients or raise the limit of open files")
+				select { // retrying at once would use a whole CPU until a file descriptor is free
+				case <-time.After(acceptPause):
+				case <-l.closed:
+				}
 				continue
 			}
 			l.mu.Lock()
