@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/login"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // The settings that Limits.Reached names.
@@ -24,6 +25,7 @@ type account struct {
 	// The lock of the server guards these.
 	conns int
 	paid  time.Time // when the penalties so far are over
+	kept  bool      // whether a timer will call forget
 }
 
 // exceeds reports that the connection has reached a limit, and returns the reason to close it.
@@ -70,9 +72,28 @@ func (c *conn) closeAccount() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	countDown(s.perUser, client.Principal)
-	if c.account.conns--; c.account.conns == 0 {
-		delete(s.accounts, client)
+	c.account.conns--
+	s.forget(client, c.account)
+}
+
+// forget removes an account that has no connections, as soon as its penalties have no effect any more.
+// Otherwise a client could escape them by reconnecting. The caller holds mu.
+func (s *Server) forget(client wire.Client, a *account) {
+	if a.conns > 0 || a.kept {
+		return
 	}
+	left := time.Until(a.paid.Add(freePenalty))
+	if left <= 0 {
+		delete(s.accounts, client)
+		return
+	}
+	a.kept = true
+	time.AfterFunc(left, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		a.kept = false
+		s.forget(client, a)
+	})
 }
 
 func countDown[K comparable](counts map[K]int, key K) {

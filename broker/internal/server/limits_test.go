@@ -46,6 +46,8 @@ func limited(t *testing.T, cfg Config, run func(t *testing.T, dial func(host byt
 			c.Close()
 		}
 		s.stop()
+		time.Sleep(time.Hour) // accounts stay until their penalties are over
+		synctest.Wait()
 		left := len(s.perIP) + len(s.perUser) + len(s.accounts) + int(s.outputs.Load())
 		if all := s.budgets; all != nil {
 			left += all.reading.used + all.readingLarge.used + all.producing.used + all.answering.used
@@ -195,13 +197,28 @@ func TestConnectionsOfAClientAreLimited(t *testing.T) {
 	})
 }
 
-func TestPenaltiesOfAClientAddUp(t *testing.T) {
-	limited(t, Config{Handle: func(_ context.Context, r *wire.Request, respond wire.Responder) {
-		if r.Key == wire.ProduceKey {
-			r.Conn.Penalize(freePenalty)
+func penalizeProduce(_ context.Context, r *wire.Request, respond wire.Responder) {
+	if r.Key == wire.ProduceKey {
+		r.Conn.Penalize(freePenalty)
+	}
+	answer(r, respond)
+}
+
+func TestReconnectingKeepsPenalties(t *testing.T) {
+	limited(t, Config{Handle: penalizeProduce}, func(t *testing.T, dial func(byte, string) *client) {
+		for n, want := range []time.Duration{0, freePenalty, freePenalty} {
+			c := dial(1, anonymous)
+			if took := c.exchange(produceFrame(1, 1, nil)); took != want {
+				t.Errorf("connection %d waited for %v, want %v", n, took, want)
+			}
+			c.Close()
+			synctest.Wait()
 		}
-		answer(r, respond)
-	}}, func(t *testing.T, dial func(byte, string) *client) {
+	})
+}
+
+func TestPenaltiesOfAClientAddUp(t *testing.T) {
+	limited(t, Config{Handle: penalizeProduce}, func(t *testing.T, dial func(byte, string) *client) {
 		bad := produceFrame(1, 1, nil)
 		for range 3 {
 			dial(1, anonymous).Write(bad)

@@ -56,7 +56,7 @@ type Config struct {
 	// connection and must not block. ctx ends with the connection, or when the server shuts down and
 	// waiting requests have to be answered.
 	Handle func(ctx context.Context, request *wire.Request, respond wire.Responder)
-	// Logins says how clients log in, by the name of their listener. Without a policy they are anonymous.
+	// Logins has the login policy of each listener, by name. Clients of other listeners are anonymous.
 	Logins map[string]*login.Policy
 	// Overlap handles every request at once, even if earlier ones have no response yet. It is for
 	// connections between nodes, which independent callers share: an earlier request may even need a
