@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"net"
 	"sync"
@@ -15,13 +16,15 @@ import (
 // transport protects memberlist from strangers. With TLS, only nodes reach it: see transport_tls.go.
 // Otherwise memberlist checks the key itself, but would first buffer 20 MiB of each connection.
 type transport struct {
-	memberlist.Transport // the sockets
+	tcp     net.Listener
+	udp     *net.UDPConn
+	address net.UDPAddr // of both
 
 	cfg     *Config
 	packets chan *memberlist.Packet
 	streams chan net.Conn
 	lobby   lobby.Lobby
-	ctx     context.Context // ends after the sockets are closed
+	ctx     context.Context // ends before the sockets are closed
 	cancel  context.CancelFunc
 	tasks   sync.WaitGroup
 
@@ -31,41 +34,36 @@ type transport struct {
 
 // listen opens the sockets that c names.
 func listen(cfg *Config, c *memberlist.Config) (*transport, error) {
-	bind := &memberlist.NetTransportConfig{BindAddrs: []string{c.BindAddr}, BindPort: c.BindPort, Logger: c.Logger}
-	sockets, err := memberlist.NewNetTransport(bind)
+	t := &transport{cfg: cfg, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn), queues: map[string]chan []byte{}}
+	err := t.bind(c.BindAddr, c.BindPort)
 	for n := 0; err != nil && c.BindPort == 0 && n < 10; n++ { // a port can be free for TCP but not for UDP
-		sockets, err = memberlist.NewNetTransport(bind)
+		err = t.bind(c.BindAddr, 0)
 	}
 	if err != nil {
 		return nil, err
 	}
-	c.BindPort = sockets.GetAutoBindPort()
-	t := &transport{Transport: sockets, cfg: cfg, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn), queues: map[string]chan []byte{}}
+	c.BindPort = t.address.Port
 	t.ctx, t.cancel = context.WithCancel(context.Background())
-	t.tasks.Go(t.run)
+	t.tasks.Go(t.readPackets)
+	t.tasks.Go(t.acceptStreams)
 	return t, nil
 }
 
-func (t *transport) run() {
-	for {
-		select {
-		case <-t.ctx.Done():
-			return
-		case p := <-t.Transport.PacketCh():
-			if t.cfg.TLS != nil {
-				t.cfg.Refused(errors.New("gossip without TLS from " + p.From.String()))
-			} else if at := t.labelBytes(); len(t.cfg.Keys) > 0 && at < len(p.Buf) && p.Buf[at] == 0 {
-				t.cfg.Refused(errOldEncryption)
-			} else {
-				t.takePacket(p)
-			}
-		case conn := <-t.Transport.StreamCh():
-			if guest := t.lobby.Enter(conn); t.cfg.TLS != nil {
-				t.tasks.Go(func() { t.serveTLS(guest) })
-			} else {
-				t.takeStream(t.guard(guest, t.labelBytes()))
-			}
-		}
+func (t *transport) screenPacket(p *memberlist.Packet) {
+	if t.cfg.TLS != nil {
+		t.cfg.Refused(errors.New("gossip without TLS from " + p.From.String()))
+	} else if at := t.labelBytes(); len(t.cfg.Keys) > 0 && at < len(p.Buf) && p.Buf[at] == 0 {
+		t.cfg.Refused(errOldEncryption)
+	} else {
+		t.takePacket(p)
+	}
+}
+
+func (t *transport) screenStream(conn net.Conn) {
+	if guest := t.lobby.Enter(conn); t.cfg.TLS != nil {
+		t.tasks.Go(func() { t.serveTLS(guest) })
+	} else {
+		t.takeStream(t.guard(guest, t.labelBytes()))
 	}
 }
 
@@ -92,11 +90,15 @@ func (t *transport) StreamCh() <-chan net.Conn { return t.streams }
 
 // WriteTo implements memberlist.Transport.
 func (t *transport) WriteTo(packet []byte, address string) (time.Time, error) {
-	if t.cfg.TLS == nil {
-		return t.Transport.WriteTo(packet, address)
+	if t.cfg.TLS != nil {
+		t.post(packet, address)
+		return time.Now(), nil
 	}
-	t.post(packet, address)
-	return time.Now(), nil
+	to, err := net.ResolveUDPAddr("udp", address)
+	if err == nil {
+		_, err = t.udp.WriteTo(packet, to)
+	}
+	return time.Now(), err
 }
 
 // DialTimeout implements memberlist.Transport.
@@ -104,7 +106,7 @@ func (t *transport) DialTimeout(address string, timeout time.Duration) (net.Conn
 	if t.cfg.TLS != nil {
 		return t.dialTLS(address, timeout, streamKind)
 	}
-	conn, err := t.Transport.DialTimeout(address, timeout)
+	conn, err := net.DialTimeout("tcp", address, timeout)
 	if err != nil {
 		return nil, err
 	}
@@ -113,10 +115,10 @@ func (t *transport) DialTimeout(address string, timeout time.Duration) (net.Conn
 
 // Shutdown implements memberlist.Transport.
 func (t *transport) Shutdown() error {
-	err := t.Transport.Shutdown() // needs run, which takes what has already arrived
 	t.mu.Lock()
 	t.cancel()
 	t.mu.Unlock()
+	err := errors.Join(t.tcp.Close(), t.udp.Close())
 	t.tasks.Wait()
 	return err
 }
@@ -133,25 +135,37 @@ func (t *transport) labelBytes() int {
 	return 2 + len(t.cfg.Label)
 }
 
-// guard checks the version of the encryption in a stream. It follows the label, a type and a size.
+var errLargeStream = errors.New("gossip is too large or not encrypted")
+
+// guard checks the header of an encrypted stream, which follows the label.
 func (t *transport) guard(conn net.Conn, labelBytes int) net.Conn {
 	if len(t.cfg.Keys) == 0 {
 		return conn
 	}
-	return &guardedConn{conn, labelBytes + 5}
+	return &guardedConn{Conn: conn, head: make([]byte, 0, labelBytes+streamHeader)}
 }
+
+// streamHeader is the size of a type, a length of 4 bytes and the version of the encryption.
+const streamHeader = 6
 
 type guardedConn struct {
 	net.Conn
-	before int // number of unread bytes before the version
+	head []byte // the first bytes, up to its capacity
 }
 
 func (c *guardedConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if c.before >= 0 && c.before < n && p[c.before] == 0 {
-		c.Close()
-		return 0, errOldEncryption
+	if c.head = append(c.head, p[:min(n, cap(c.head)-len(c.head))]...); len(c.head) < cap(c.head) {
+		return n, err
 	}
-	c.before -= n
-	return n, err
+	switch header := c.head[len(c.head)-streamHeader:]; {
+	case header[streamHeader-1] == 0:
+		err = errOldEncryption
+	case binary.BigEndian.Uint32(header[1:]) > lobby.MaxBytes: // the lobby would close it after reading that much
+		err = errLargeStream
+	default:
+		return n, err
+	}
+	c.Close()
+	return 0, err
 }

@@ -38,12 +38,32 @@ func TestChangedEncryptionVersionIsRefused(t *testing.T) {
 	}
 }
 
+func TestLargeStreamIsRefusedByItsHeader(t *testing.T) {
+	refused := make(chan error, 10)
+	g := newNetwork(t).start("a", func(c *Config) {
+		c.Keys, c.Label, c.Refused = [][]byte{certs.NewGossipKey()}, "x", func(err error) { refused <- err }
+	})
+	defer g.Kill()
+	conn := must(net.Dial("tcp", g.Address()))
+	defer conn.Close()
+	must(conn.Write([]byte("\xf4\x01x\x0a\x01\x00\x00\x00\x01"))) // announces 16 MiB
+	if err := <-refused; !strings.Contains(err.Error(), errLargeStream.Error()) {
+		t.Error(err)
+	}
+}
+
 // Streams alone would keep members alive, and hide that packets are lost.
-func TestPacketsTravelOverTLS(t *testing.T) {
+func TestPacketsTravel(t *testing.T) {
 	files := must(must(certs.NewAuthority()).Write(t.TempDir(), certs.Request{Name: "node", Node: true}))
-	secure := func(c *Config) { c.TLS = must(must(certs.Open(files, zerolog.Nop())).Node()) }
+	t.Run("UDP", func(t *testing.T) { ping(t, func(*Config) {}) })
+	t.Run("TLS", func(t *testing.T) {
+		ping(t, func(c *Config) { c.TLS = must(must(certs.Open(files, zerolog.Nop())).Node()) })
+	})
+}
+
+func ping(t *testing.T, configure func(*Config)) {
 	n := newNetwork(t)
-	a, b := n.start("a", secure), n.start("b", secure)
+	a, b := n.start("a", configure), n.start("b", configure)
 	defer a.Kill()
 	defer b.Kill()
 	for end := time.Now().Add(time.Minute); ; {

@@ -13,8 +13,8 @@ import (
 const (
 	// places limits the number of connections.
 	places = 128
-	// maxBytes limits what has been read from all of them, which their readers may hold in memory.
-	maxBytes = 2 << 20
+	// MaxBytes limits what has been read from all of them, which their readers may hold in memory.
+	MaxBytes = 2 << 20
 )
 
 // Lobby is a set of connections. The zero value is empty. It is safe for concurrent use.
@@ -80,7 +80,7 @@ func (c *Conn) Read(p []byte) (int, error) {
 	defer l.mu.Unlock()
 	if !c.left {
 		c.bytes += n
-		if l.bytes += n; l.bytes > maxBytes {
+		if l.bytes += n; l.bytes > MaxBytes {
 			l.evict(func(a, b *Conn) int { return a.bytes - b.bytes })
 		}
 	}

@@ -1,0 +1,79 @@
+package gossip
+
+import (
+	"bytes"
+	"errors"
+	"net"
+	"strconv"
+	"time"
+
+	"github.com/hashicorp/go-sockaddr"
+	"github.com/hashicorp/memberlist"
+)
+
+// The transport does not use memberlist.NetTransport, which allocates 64 KiB for each packet. With that, a
+// trickle of forged packets keeps the garbage collector busy.
+
+const (
+	// receiveBuffer is the memory for unread packets that the transport asks the kernel for.
+	receiveBuffer = 2 << 20
+	// socketPause is the time after an error of a socket, such as a lack of file descriptors.
+	socketPause = 250 * time.Millisecond
+)
+
+// bind opens the same port for TCP and UDP.
+func (t *transport) bind(ip string, port int) (err error) {
+	if t.tcp, err = net.Listen("tcp", net.JoinHostPort(ip, strconv.Itoa(port))); err != nil {
+		return err
+	}
+	t.address = net.UDPAddr{IP: net.ParseIP(ip), Port: t.tcp.Addr().(*net.TCPAddr).Port}
+	if t.udp, err = net.ListenUDP("udp", &t.address); err != nil {
+		t.tcp.Close()
+		return err
+	}
+	_ = t.udp.SetReadBuffer(receiveBuffer) // the default size works too
+	return nil
+}
+
+// FinalAdvertiseAddr implements memberlist.Transport.
+func (t *transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
+	ip := t.address.IP
+	if ip == nil || ip.IsUnspecified() {
+		private, err := sockaddr.GetPrivateIP()
+		if ip = net.ParseIP(private); ip == nil {
+			return nil, 0, errors.Join(errors.New("this machine has no private address: name an address in gossip.listener"), err)
+		}
+	} else if short := ip.To4(); short != nil {
+		ip = short // memberlist compares addresses byte by byte, so they must keep the form that NetTransport gave them
+	}
+	return ip, t.address.Port, nil
+}
+
+func (t *transport) readPackets() {
+	for buffer := make([]byte, 64<<10); t.ctx.Err() == nil; {
+		if n, from, err := t.udp.ReadFrom(buffer); err != nil {
+			t.pause(err)
+		} else if n > 0 {
+			t.screenPacket(&memberlist.Packet{Buf: bytes.Clone(buffer[:n]), From: from, Timestamp: time.Now()})
+		}
+	}
+}
+
+func (t *transport) acceptStreams() {
+	for t.ctx.Err() == nil {
+		if conn, err := t.tcp.Accept(); err != nil {
+			t.pause(err)
+		} else {
+			t.screenStream(conn)
+		}
+	}
+}
+
+// pause waits after the error of a socket, and logs it unless the transport shuts down.
+func (t *transport) pause(err error) {
+	select {
+	case <-time.After(socketPause):
+		t.cfg.Logger.Warn().Err(err).Msg("cannot receive gossip: check the limit of open files")
+	case <-t.ctx.Done():
+	}
+}
