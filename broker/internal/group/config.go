@@ -33,6 +33,9 @@ type Config struct {
 	ConsumerHeartbeatInterval time.Duration
 	// ConsumerMaxSize is group.consumer.max.size.
 	ConsumerMaxSize int
+	// ConsumerBatchFrom is the number of members from which a group gets at most one new assignment per second.
+	// With 0, every group gets it at once.
+	ConsumerBatchFrom int
 	// ConsumerAssignors is group.consumer.assignors: the assignors that members may choose. The
 	// first one is the default.
 	ConsumerAssignors []string
@@ -61,6 +64,7 @@ func DefaultConfig() Config {
 
 		ConsumerSessionTimeout:    45 * time.Second,
 		ConsumerHeartbeatInterval: 5 * time.Second,
+		ConsumerBatchFrom:         100,
 		ConsumerMaxSize:           1<<31 - 1,
 		ConsumerAssignors:         Assignors(),
 		MigrationPolicy:           MigrateBoth,

@@ -184,6 +184,8 @@ type consumerGroup struct {
 	alive map[string]*liveness // by member id
 	// checked is the version of the last metadata that was compared with the subscriptions.
 	checked int64
+	// assigned is when this coordinator last computed the target assignment.
+	assigned time.Time
 }
 
 func newConsumerGroup() *consumerGroup {

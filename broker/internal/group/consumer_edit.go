@@ -184,10 +184,20 @@ func (e *edit) topicsOf(m *consumerMember) []string {
 	return slices.DeleteFunc(names, func(name string) bool { _, ok := e.image.Topic(name); return !ok })
 }
 
+// subscribesLike reports whether two members have the same subscription. Most members of a group do.
+func (m *consumerMember) subscribesLike(other *consumerMember) bool {
+	return other != nil && m.regex == other.regex && slices.Equal(m.topics, other.topics)
+}
+
 // hashTopics returns a hash of the properties of the subscribed topics that affect the assignment.
 func (e *edit) hashTopics() int64 {
 	names := map[string]bool{}
+	var last *consumerMember
 	for _, m := range e.members {
+		if m.subscribesLike(last) {
+			continue
+		}
+		last = m
 		for _, t := range e.topicsOf(m) {
 			names[t] = true
 		}
@@ -204,6 +214,16 @@ func (e *edit) hashTopics() int64 {
 	return int64(h.Sum64())
 }
 
+// assignmentInterval is the shortest time between two target assignments of a large group.
+const assignmentInterval = time.Second
+
+// postponesAssignment reports whether a later heartbeat must compute the target assignment, so that many
+// joins share that work (KIP-1263). Until then, members follow the old one, and new members get no partitions.
+func (e *edit) postponesAssignment() bool {
+	c, from := e.group.consumer, e.s.cfg.ConsumerBatchFrom
+	return c != nil && from > 0 && len(e.members) >= from && e.now.Sub(c.assigned).Abs() < assignmentInterval
+}
+
 // assign computes a new target assignment if the group epoch has increased.
 func (e *edit) assign() {
 	if e.epoch <= e.assignmentEpoch {
@@ -213,9 +233,16 @@ func (e *edit) assign() {
 	places := map[string]int{}
 	var topics []assignedTopic
 	members := make([]assignee, 0, len(e.members))
+	var last *consumerMember
 	for _, id := range sortedKeys(e.members) {
 		m := e.members[id]
 		a := assignee{id: id, instanceID: m.instanceID, previous: e.targets[id]}
+		if m.subscribesLike(last) {
+			a.topics = members[len(members)-1].topics
+			members = append(members, a)
+			continue
+		}
+		last = m
 		for _, name := range e.topicsOf(m) {
 			place, ok := places[name]
 			if !ok {
@@ -235,6 +262,9 @@ func (e *edit) assign() {
 			e.targets[id] = target
 			e.add(targetOfRecord(e.group.id, id, target))
 		}
+	}
+	if c := e.group.consumer; c != nil {
+		c.assigned = e.now
 	}
 	e.assignmentEpoch = e.epoch
 	e.add(targetRecord(e.group.id, e.epoch))

@@ -153,7 +153,9 @@ func (s *Shard) consumerBeat(r *ConsumerHeartbeatRequest, now time.Time) (coordi
 	bump := e.setMetadata(updated) || e.epoch == 0
 	e.notePermissions(before, updated, r.Describable)
 	e.refresh(bump)
-	e.assign()
+	if !e.postponesAssignment() {
+		e.assign()
+	}
 	updated = e.reconcile(updated, r.Owned)
 	s.consumerHeard(e.group, id, now)
 	answer := ConsumerHeartbeatResponse{MemberID: id, MemberEpoch: updated.epoch}

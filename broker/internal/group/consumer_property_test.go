@@ -120,6 +120,7 @@ func (m *honest) leave(s *script, back bool) {
 func TestNobodySharesAPartition(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		s := newScript(rt)
+		s.cfg.ConsumerBatchFrom = rapid.IntRange(0, 2).Draw(rt, "batch from")
 		s.topics.set("t", 3)
 		s.topics.set("u", 2)
 		s.lead()
@@ -158,6 +159,28 @@ func TestNobodySharesAPartition(t *testing.T) {
 		s.runtime.Close()
 		s.drain()
 	})
+}
+
+func TestJoinsOfALargeGroupShareAnAssignment(t *testing.T) {
+	s := newScript(t)
+	s.cfg.ConsumerBatchFrom = 3
+	s.topics.set("t", 5)
+	s.lead()
+	var last *honest
+	for i := range 5 {
+		last = &honest{id: fmt.Sprint("m", i), topics: []string{"t"}, assignor: UniformAssignor, uses: map[partitionID]bool{}, target: map[partitionID]bool{}}
+		last.beat(s, false)
+	}
+	c := s.shard.groups["g"].consumer
+	if len(c.targets) != 2 || c.state() != Assigning || last.epoch <= 0 {
+		t.Errorf("the group is %s with %d targets, and its last member has epoch %d", c.state(), len(c.targets), last.epoch)
+	}
+	s.advance(assignmentInterval)
+	if last.beat(s, false); len(c.targets) != 5 {
+		t.Errorf("%d members have a target after the interval, want 5", len(c.targets))
+	}
+	s.runtime.Close()
+	s.drain()
 }
 
 func randomStep(rt *rapid.T, s *script, m *honest) {
