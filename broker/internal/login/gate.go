@@ -38,6 +38,8 @@ type Gate struct {
 	turn    chan struct{} // held while waiting for CPU time
 	workers chan struct{} // held during work, so that logins never occupy all CPUs at once
 
+	suspects suspects
+
 	mu    sync.Mutex
 	hosts map[netip.Prefix]*host
 	count int
@@ -53,7 +55,7 @@ type host struct {
 // CPU time per second.
 func NewGate(places int, timeout time.Duration, cores float64) *Gate {
 	return &Gate{places: places, timeout: timeout, cores: cores, turn: make(chan struct{}, 1), hosts: map[netip.Prefix]*host{},
-		workers: make(chan struct{}, int(math.Ceil(cores)))}
+		workers: make(chan struct{}, int(math.Ceil(cores))), suspects: suspects{hosts: map[netip.Prefix]history{}}}
 }
 
 // Ticket is the place of one login. Its methods are not safe for concurrent use.
@@ -69,6 +71,8 @@ type Ticket struct {
 	release *time.Timer // frees the worker; nil before the first Work
 	cancel  context.CancelCauseFunc
 	timer   *time.Timer
+
+	needsSlot bool // see SlowSuspect
 
 	// The lock of the gate guards these.
 	queued bool          // whether Work waits now
@@ -145,14 +149,14 @@ func (g *Gate) Pending() int {
 func (t *Ticket) Work() error {
 	t.Pause()
 	defer t.dequeue(t.enqueue())
-	for _, turn := range []chan struct{}{t.host.turn, t.gate.turn} {
-		select {
-		case turn <- struct{}{}:
-			defer func() { <-turn }()
-		case <-t.Context.Done():
-			return context.Cause(t.Context)
-		}
+	if err := t.lockHost(); err != nil {
+		return err
 	}
+	defer func() { <-t.host.turn }()
+	if err := t.take(t.gate.turn); err != nil {
+		return err
+	}
+	defer func() { <-t.gate.turn }()
 	t.gate.workers <- struct{}{} // for at most longestWork
 	t.gate.mu.Lock()
 	wait := time.Until(t.gate.paid)
@@ -163,6 +167,15 @@ func (t *Ticket) Work() error {
 	}
 	t.working, t.release = time.Now(), time.AfterFunc(longestWork, func() { <-t.gate.workers })
 	return nil
+}
+
+func (t *Ticket) take(turn chan<- struct{}) error {
+	select {
+	case turn <- struct{}{}:
+		return nil
+	case <-t.Context.Done():
+		return context.Cause(t.Context)
+	}
 }
 
 func (t *Ticket) enqueue() time.Time {

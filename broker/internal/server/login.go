@@ -49,6 +49,7 @@ func (c *conn) logIn() error {
 		return nil
 	}
 	err := s.socket.Guard(c.ctx, s.policy.Gate, login.HandshakeBytes+s.policy.MessageBytes, func(ticket *login.Ticket) (err error) {
+		ticket.SlowSuspect()
 		secured, ok := c.socket.(tlsConn)
 		if !ok {
 			return c.sasl(&s.socket, ticket)
@@ -70,6 +71,8 @@ func (c *conn) logIn() error {
 	}
 	if err == nil && s.user != "" {
 		c.info.Principal = login.Principal(s.user)
+	} else if err == nil {
+		s.policy.Gate.Record(s.client, nil) // the listener requires only TLS
 	}
 	return err
 }

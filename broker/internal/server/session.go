@@ -39,6 +39,7 @@ func (s *session) report(err error) {
 	if s.exchange != nil {
 		attempt.Mechanism, attempt.User = s.exchange.Mechanism, s.exchange.User
 	}
+	s.policy.Gate.Record(s.client, err)
 	s.policy.Report(attempt)
 }
 

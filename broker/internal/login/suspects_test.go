@@ -1,0 +1,65 @@
+package login
+
+import (
+	"errors"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestSuspectsAreSlowed(t *testing.T) {
+	const logins = 100
+	wrong := errors.New("wrong password")
+	for _, c := range []struct {
+		name            string
+		first, repeated error
+		host            byte
+		admitted        int32
+		took            time.Duration
+	}{
+		{"only failures", wrong, wrong, 1, 9, 8 * time.Second},
+		{"another host", wrong, wrong, 2, logins, 0},
+		{"a shared address", nil, wrong, 1, logins, 0},
+		{"an overloaded broker", ErrCrowded, ErrTimeout, 1, logins, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			g, began := NewGate(logins, 10*time.Second, 1), time.Now()
+			failing := &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1)}
+			g.Record(failing, c.first)
+			for range suspectFailures {
+				g.Record(failing, c.repeated)
+			}
+			var admitted atomic.Int32
+			var all sync.WaitGroup
+			for range logins {
+				ticket, _ := g.Enter(t.Context(), &net.TCPAddr{IP: net.IPv4(10, 0, 0, c.host)})
+				ticket.SlowSuspect()
+				all.Go(func() {
+					defer ticket.Leave()
+					if err := ticket.Work(); err == nil && ticket.Work() == nil { // later steps need no slot
+						admitted.Add(1)
+					} else if err != ErrSuspect {
+						t.Errorf("%s: %v", c.name, err)
+					}
+				})
+			}
+			all.Wait()
+			if took := time.Since(began); admitted.Load() != c.admitted || took != c.took {
+				t.Errorf("%s: %d logins in %v, want %d in %v", c.name, admitted.Load(), took, c.admitted, c.took)
+			}
+		})
+	}
+}
+
+func TestHistoriesAreLimited(t *testing.T) {
+	g := NewGate(1, time.Second, 1)
+	for n := range 2 * maxHistories {
+		g.Record(&net.TCPAddr{IP: net.IPv4(10, 0, byte(n>>8), byte(n))}, ErrTooMuch)
+	}
+	if n := len(g.suspects.hosts); n != maxHistories {
+		t.Errorf("the gate remembers %d hosts", n)
+	}
+}
