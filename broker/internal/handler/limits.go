@@ -26,7 +26,7 @@ const (
 	// growthPenalty limits how fast a client can try to add groups, members and transactional ids.
 	growthPenalty = 500 * time.Microsecond
 	// memberPenalty is added for each member of the group, because a join takes time in proportion.
-	memberPenalty = 2 * time.Microsecond
+	memberPenalty = 8 * time.Microsecond
 	// maxProtocols bounds the protocols of a member, which the coordinator compares with each other.
 	maxProtocols = 32
 	// maxPattern bounds the instructions of a compiled regular expression.

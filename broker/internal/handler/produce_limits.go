@@ -20,9 +20,10 @@ const (
 	maxExcess    = 128 << 20
 
 	// The penalties are ten to a hundred times the work that the broker had.
-	bytePenalty    = 20 * time.Nanosecond
-	invalidPenalty = 5 * time.Millisecond
-	batchPenalty   = 10 * time.Microsecond
+	bytePenalty     = 20 * time.Nanosecond
+	invalidPenalty  = 5 * time.Millisecond
+	batchPenalty    = 10 * time.Microsecond
+	producerPenalty = 100 * time.Microsecond // for the first batch of a producer in a partition
 )
 
 var errUnpackedRequest = wire.Errorf(kerr.MessageTooLarge, "the request is too large after decompression: send fewer batches at once")
@@ -56,7 +57,7 @@ func (op *produceOp) admit(partition served.Partition, topic metadata.UUID, inde
 	if leader, _ := partition.Leader(); leader != h.NodeID {
 		return nil // the leader may know the producer, so the client must get NOT_LEADER_OR_FOLLOWER
 	}
-	op.request.Conn.Penalize(batchPenalty)
+	op.request.Conn.Penalize(producerPenalty)
 	return h.producers.charge(op.request.Conn.Client(), producerPlace{topic, index, id}, 1, h.Now())
 }
 

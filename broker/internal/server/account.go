@@ -102,8 +102,12 @@ func countDown[K comparable](counts map[K]int, key K) {
 	}
 }
 
-// freePenalty is the sum of penalties that a client can collect before it has to wait.
-const freePenalty = time.Second
+const (
+	// freePenalty is the sum of penalties that a client can collect before it has to wait.
+	freePenalty = time.Second
+	// minPenalty accounts for reading and answering a request, which can cost more than its contents.
+	minPenalty = 2 * time.Millisecond
+)
 
 // pay waits for the penalty of the last request, see wire.Conn.Penalize. The penalties of a
 // client follow each other, so more connections do not make it faster. Its connections without a
@@ -115,7 +119,7 @@ func (c *conn) pay(penalty time.Duration) {
 	s, a := c.server, c.account
 	s.mu.Lock()
 	now := time.Now()
-	wait := max(a.paid.Sub(now), -freePenalty) + penalty
+	wait := max(a.paid.Sub(now), -freePenalty) + max(penalty, minPenalty)
 	a.paid = now.Add(wait)
 	s.mu.Unlock()
 	if wait > 0 {
