@@ -311,9 +311,9 @@ func quoted(text string) string { return fmt.Sprintf("%.300s", strings.ReplaceAl
 // problems returns what belongs on the overview. A process that has failed for good has left the group, like one that was stopped.
 func (a *app) problems() []problem {
 	tasks := link("apps", a.App, "tasks")
-	switch {
-	case a.State == "failing":
-		return []problem{{critical, fmt.Sprintf("App %s is failing", a.App), a.failures()[0], tasks, "Show tasks"}}
+	switch failures := a.failures(); {
+	case len(failures) > 0: // not State, which a process can choose
+		return []problem{{critical, fmt.Sprintf("App %s is failing", a.App), failures[0], tasks, "Show tasks"}}
 	case a.State == "stopped" && orZero(a.lag) > 0:
 		return []problem{{warning, fmt.Sprintf("App %s is not running and is %s behind", a.App, count(a.lag, "record")),
 			"Start it. If it has failed, the end of its log has the reason.", link("groups", a.App), "Show lag"}}

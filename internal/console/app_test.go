@@ -99,6 +99,26 @@ func (f *fixture) pretend(app, id, address string) {
 	f.t.Cleanup(running.Wait)
 }
 
+// fakePort returns the address of a query port that answers every request with body.
+func fakePort(t *testing.T, body string) string {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set(appstatus.PortHeader, "1")
+		_, _ = io.WriteString(w, body)
+	}))
+	t.Cleanup(server.Close)
+	return server.Listener.Addr().String()
+}
+
+// The list of apps is loaded in the background, where a panic would end the broker.
+func TestFailingStateWithoutAFailure(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.topic("sales", 1)
+	f.pretend("liar", "p", fakePort(t, `{"state": "failing"}`))
+	f.until("/api/apps", `"state": "failing"`)
+	f.text("/apps/liar/tasks")
+}
+
 func TestMembersOfAppsAreNotTrusted(t *testing.T) {
 	t.Parallel()
 	a := newFixture(t).newRevenue("out")
@@ -110,13 +130,9 @@ func TestMembersOfAppsAreNotTrusted(t *testing.T) {
 		t.Errorf("the store of another app: %d %s", status, body)
 	}
 
-	liar := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set(appstatus.PortHeader, "1")
-		_, _ = io.WriteString(w, `{"state": "<b>", "dead_letter_topics": ["secret-letters"], "operators": [{"name": "<b>"}], "edges": [{"from": "x", "to": "y"}],
-			"tasks": [{"id": "0_0", "state": "restoring", "restored": 300, "to_restore": 4000}]}`)
-	}))
-	t.Cleanup(liar.Close)
-	a.pretend("liar", "<b>", liar.Listener.Addr().String())
+	liar := fakePort(t, `{"state": "<b>", "dead_letter_topics": ["secret-letters"], "operators": [{"name": "<b>"}], "edges": [{"from": "x", "to": "y"}],
+		"tasks": [{"id": "0_0", "state": "restoring", "restored": 300, "to_restore": 4000}]}`)
+	a.pretend("liar", "<b>", liar)
 	a.until("/apps/liar/tasks", "300 of 4,000 offsets restored")
 	for _, page := range []string{"", "/operators", "/tasks", "/dead-letters", "/plan"} {
 		if body := a.text("/apps/liar" + page); strings.Contains(body, "<b>") || strings.Contains(body, "secret-letters") {

@@ -109,15 +109,11 @@ func TestSearchEndsWithItsRequest(t *testing.T) {
 
 func TestStatusOfAnAppIsLimited(t *testing.T) {
 	t.Parallel()
-	liar := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set(appstatus.PortHeader, "1")
-		fmt.Fprintf(w, `{"plan": {"stores": [{}%s]}}`, strings.Repeat(",{}", 3*maxGraphParts))
-	}))
-	defer liar.Close()
+	liar := fakePort(t, `{"plan": {"stores": [{}`+strings.Repeat(",{}", 3*maxGraphParts)+"]}}")
 	c, err := New(Config{})
 	must(t, err)
 	defer c.Close()
-	a := &app{processes: []processRow{{Process: appstatus.Process{Address: liar.Listener.Addr().String()}}}}
+	a := &app{processes: []processRow{{Process: appstatus.Process{Address: liar}}}}
 	if a.ask(t.Context(), c.ports); len(a.answering()) > 0 {
 		t.Error("the console keeps a huge plan")
 	}
