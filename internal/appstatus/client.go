@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/leatlog/leat/internal/certs"
 	"github.com/leatlog/leat/internal/httpguard"
@@ -42,8 +43,9 @@ func CredentialsFrom(getenv func(string) string) Credentials {
 // Their addresses are untrusted. So the client sends no secret, takes only host and port from an address, follows no redirect,
 // and does not quote what other kinds of servers answer.
 type Client struct {
-	token string
-	http  http.Client
+	token  string
+	http   http.Client
+	memory *semaphore.Weighted // see Lease
 }
 
 const (
@@ -59,7 +61,7 @@ func NewClient(with Credentials, logger zerolog.Logger) (*Client, error) {
 		return nil, fmt.Errorf("certificates for query ports: %w", err)
 	}
 	dialer := &net.Dialer{Timeout: requestTimeout}
-	return &Client{token: with.Token, http: http.Client{
+	return &Client{token: with.Token, memory: semaphore.NewWeighted(clientMemory), http: http.Client{
 		Timeout:       requestTimeout,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
@@ -124,6 +126,13 @@ var ErrNoPort = errors.New("the process has no query port: see Config.QueryListe
 // The request names the app and the process, and any other process refuses it. Otherwise the member of one group could publish the
 // address of another app, and read that app with the credentials of this client.
 func (c *Client) Get(ctx context.Context, p Process, path string, parameters url.Values, result any) error {
+	l := c.Lease()
+	defer l.Release()
+	return l.Get(ctx, p, path, parameters, result)
+}
+
+// Get is [Client.Get] for a caller that keeps many results. It fails if the lease or its client is full.
+func (l *Lease) Get(ctx context.Context, p Process, path string, parameters url.Values, result any) error {
 	if p.Address == "" {
 		return ErrNoPort
 	}
@@ -131,7 +140,7 @@ func (c *Client) Get(ctx context.Context, p Process, path string, parameters url
 	maps.Copy(query, parameters)
 	query.Set("app", p.App)
 	query.Set("process", p.ID)
-	resp, err := c.Do(ctx, http.MethodGet, p.Address, path+"?"+query.Encode(), nil)
+	resp, err := l.client.Do(ctx, http.MethodGet, p.Address, path+"?"+query.Encode(), nil)
 	if err != nil {
 		return err
 	}
@@ -139,17 +148,14 @@ func (c *Client) Get(ctx context.Context, p Process, path string, parameters url
 	if resp.Header.Get(PortHeader) == "" {
 		return notAPort(p.Address)
 	}
-	body, err := io.ReadAll(http.MaxBytesReader(nil, resp.Body, maxResponse))
-	if bytes.Count(body, []byte(",")) > maxCommas {
-		err = errors.New("it has too many elements")
+	body, err := io.ReadAll(&leasedBody{lease: l, body: http.MaxBytesReader(nil, resp.Body, maxResponse)})
+	if err != nil {
+		return fmt.Errorf("read the response of %s: %w", p.Address, err)
 	}
 	if refused := new(Error); resp.StatusCode != http.StatusOK && json.Unmarshal(body, refused) == nil && refused.Message != "" {
 		return refused
 	}
-	if err == nil {
-		err = json.Unmarshal(body, result) // the health comes with any status
-	}
-	if err != nil {
+	if err := json.Unmarshal(body, result); err != nil { // the health comes with any status
 		return fmt.Errorf("invalid response of %s: %w", p.Address, err)
 	}
 	return nil

@@ -1,6 +1,7 @@
 package appstatus
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -90,4 +91,28 @@ func TestClientDistrustsAddresses(t *testing.T) {
 			t.Errorf("%+v: state %q, error %v, asked another path: %v", p, s.State, err, strayed.Load())
 		}
 	}
+}
+
+func TestResponsesShareAMemoryBudget(t *testing.T) {
+	c, address := serve(t, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set(PortHeader, "1")
+		fmt.Fprintf(w, "%q", strings.Repeat(",", maxCommas)) // a little more than half of a lease
+	})
+	get := func(l *Lease, want error) {
+		t.Helper()
+		if err := l.Get(t.Context(), Process{Address: address}, StatusPath, nil, new(string)); !errors.Is(err, want) {
+			t.Fatalf("got %v, want %v", err, want)
+		}
+	}
+	first := c.Lease()
+	get(first, nil)
+	get(first, errMemory)
+	first.Release()
+	get(first, nil)
+	for range 2*clientMemory/leaseMemory - 2 {
+		get(c.Lease(), nil)
+	}
+	get(c.Lease(), errMemory)
+	first.Release()
+	get(c.Lease(), nil)
 }

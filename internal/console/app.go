@@ -79,7 +79,7 @@ func (r *request) app(ctx context.Context) (*app, error) {
 	}
 	for _, g := range s.groups {
 		if g.App && g.Name == r.name("app") {
-			return r.loadApp(ctx, g)
+			return r.loadApp(ctx, r.ports, g)
 		}
 	}
 	return nil, notFound("app %q does not exist, or you may not describe its group", r.name("app"))
@@ -99,7 +99,7 @@ var (
 	errNoProcess  = statusError{http.StatusServiceUnavailable, "no process of the app answers: look at its tasks"}
 )
 
-func (s *session) loadApp(ctx context.Context, g groupRow) (*app, error) {
+func (s *session) loadApp(ctx context.Context, ports *appstatus.Lease, g groupRow) (*app, error) {
 	group, err := s.client.DescribeGroup(ctx, g.Name)
 	if err != nil {
 		return nil, err
@@ -108,7 +108,7 @@ func (s *session) loadApp(ctx context.Context, g groupRow) (*app, error) {
 	for _, m := range group.Members {
 		a.processes = append(a.processes, processRow{Process: appstatus.ProcessOf(g.Name, m)})
 	}
-	a.ask(ctx, s.console.ports)
+	a.ask(ctx, ports)
 	topics := &appstatus.Graph{}
 	for _, p := range a.answering() {
 		topics.Add(&appstatus.Graph{Topics: p.status.Topics})
@@ -133,7 +133,7 @@ func (s *session) loadApp(ctx context.Context, g groupRow) (*app, error) {
 }
 
 // ask gets the status of the processes.
-func (a *app) ask(ctx context.Context, ports *appstatus.Client) {
+func (a *app) ask(ctx context.Context, ports *appstatus.Lease) {
 	ctx, cancel := context.WithTimeout(ctx, partTimeout)
 	defer cancel()
 	var asking errgroup.Group

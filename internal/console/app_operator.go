@@ -120,7 +120,7 @@ func operatorPage(ctx context.Context, r *request) (any, error) {
 		}
 	}
 	if err = errAppRecords; a.Access == seeRecords {
-		d.Samples, err = a.samples(ctx, r.console.ports, sampled)
+		d.Samples, err = a.samples(ctx, r.ports, sampled)
 	}
 	if err != nil {
 		d.NoSamples = errorText(err)
@@ -140,7 +140,7 @@ func (a *app) lacks(kind, name string) error {
 }
 
 // samples returns the latest samples of all processes, even if some of them fail.
-func (a *app) samples(ctx context.Context, ports *appstatus.Client, operator string) ([]appstatus.Sample, error) {
+func (a *app) samples(ctx context.Context, ports *appstatus.Lease, operator string) ([]appstatus.Sample, error) {
 	ctx, cancel := context.WithTimeout(ctx, partTimeout)
 	defer cancel()
 	found := make([][]appstatus.Sample, len(a.processes))

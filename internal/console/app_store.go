@@ -59,7 +59,7 @@ func (r *request) browse(ctx context.Context, p appstatus.Process, store string)
 			query.Set(name, fmt.Sprint(at.N))
 		}
 	}
-	err = r.console.ports.Get(ctx, p, appstatus.StorePath, query, &rows)
+	err = r.ports.Get(ctx, p, appstatus.StorePath, query, &rows)
 	if refused, ok := errors.AsType[*appstatus.Error](err); ok && refused.Reason == "invalid" {
 		err = invalid("%v", err)
 	} else if ok && refused.Reason == "withheld" {

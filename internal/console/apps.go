@@ -12,6 +12,9 @@ import (
 // appsPatience is how long the overview and the search wait for the apps. A process that does not answer must not delay them.
 const appsPatience = 150 * time.Millisecond
 
+// searchedStores and maxStoreName limit what a session keeps of each app for the search.
+const searchedStores, maxStoreName = 100, 249
+
 // appRow is an app in a table. Its rates are those of the external topics.
 type appRow struct {
 	appHead
@@ -40,7 +43,9 @@ func (a *app) row() appRow {
 		}
 	}
 	for _, s := range a.graph.Stores {
-		row.parts = append(row.parts, searchResult{"store", s.Name, a.App, link("apps", a.App, "stores", s.Name)})
+		if len(row.parts) < searchedStores && len(s.Name) <= maxStoreName {
+			row.parts = append(row.parts, searchResult{"store", s.Name, a.App, link("apps", a.App, "stores", s.Name)})
+		}
 	}
 	return row
 }
@@ -87,7 +92,9 @@ func (s *session) surveyApps(now *snapshot) []appRow {
 	loading.SetLimit(askedAtOnce)
 	for i, g := range groups {
 		loading.Go(func() error {
-			if a, err := s.loadApp(ctx, g); err == nil {
+			ports := s.console.ports.Lease()
+			defer ports.Release()
+			if a, err := s.loadApp(ctx, ports, g); err == nil {
 				rows[i] = a.row()
 			} else {
 				rows[i] = appRow{appHead: appHead{g.Name, "unknown", seeTasks}, Lag: g.Lag,

@@ -114,8 +114,26 @@ func TestStatusOfAnAppIsLimited(t *testing.T) {
 	must(t, err)
 	defer c.Close()
 	a := &app{processes: []processRow{{Process: appstatus.Process{Address: liar}}}}
-	if a.ask(t.Context(), c.ports); len(a.answering()) > 0 {
+	if a.ask(t.Context(), c.ports.Lease()); len(a.answering()) > 0 {
 		t.Error("the console keeps a huge plan")
+	}
+}
+
+func TestPagesReleaseTheMemoryOfResponses(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.topic("sales", 1)
+	f.pretend("large", "p", fakePort(t, `{"state": "restoring", "app": "`+strings.Repeat(",", 130_000)+`"}`))
+	for range 10 { // the budget has room for seven of these responses
+		f.until("/api/apps/large", `"state": "restoring"`)
+	}
+}
+
+func TestSearchKeepsLittleOfAnApp(t *testing.T) {
+	a := &app{graph: appstatus.Graph{Stores: make([]appstatus.Store, maxGraphParts)}}
+	a.graph.Stores[0].Name = strings.Repeat("x", maxStoreName+1)
+	if parts := a.row().parts; len(parts) != searchedStores || parts[0].Name != "" {
+		t.Errorf("got %d stores, beginning with %+v", len(parts), parts[0])
 	}
 }
 

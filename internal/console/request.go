@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/leatlog/leat/internal/appstatus"
 	"github.com/leatlog/leat/internal/client"
 )
 
@@ -15,6 +16,8 @@ import (
 type request struct {
 	*http.Request
 	*session
+	// ports asks the processes of apps. It is released when the page has been sent.
+	ports *appstatus.Lease
 	// show sends data to the browser before the page has all of it. It is nil unless the request is for events.
 	show func(data any) error
 	// final is set by a page whose data must not be loaded again for further events.

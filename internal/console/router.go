@@ -1,10 +1,10 @@
 package console
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/hmac"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -36,7 +36,9 @@ func (m router) handle(pattern string, serve func(http.ResponseWriter, *request)
 		s, err := m.console.enter(r)
 		if err == nil {
 			defer s.leave()
-			err = serve(w, &request{Request: r, session: s})
+			ports := m.console.ports.Lease()
+			defer ports.Release()
+			err = serve(w, &request{Request: r, session: s, ports: ports})
 		}
 		if err != nil {
 			m.console.writeError(w, r, err)
@@ -116,14 +118,15 @@ func (r *request) readForm(w http.ResponseWriter) error {
 // again. After "problem", the browser keeps the last content and marks it as out of date.
 func serveEvents(w http.ResponseWriter, r *request, name string, load loader) {
 	w.Header().Set("Content-Type", "text/event-stream")
-	var last []byte
+	var last [sha256.Size]byte
 	send := func(event, text string) error {
 		data, _ := json.Marshal(text) // a string has no errors
 		message := fmt.Appendf(nil, "event: %s\ndata: %s\n\n", event, data)
-		if bytes.Equal(message, last) {
+		sum := sha256.Sum256(message)
+		if sum == last {
 			return nil
 		}
-		last = message
+		last = sum
 		return write(w, message)
 	}
 	r.show = func(data any) error {
@@ -138,6 +141,7 @@ func serveEvents(w http.ResponseWriter, r *request, name string, load loader) {
 		if err == nil {
 			err = r.show(data)
 		}
+		r.ports.Release()
 		if r.Context().Err() != nil || err != nil && send("problem", errorText(err)) != nil {
 			return
 		}
