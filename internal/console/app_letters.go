@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strconv"
 	"time"
@@ -107,6 +108,12 @@ func reprocess(ctx context.Context, r *request) (result any, next string, err er
 
 // redrive acts with the permissions of the visitor.
 func (s *session) redrive(ctx context.Context, o redrive.Options) (redrive.Report, error) {
+	o.CheckWrite = func(topic string) error {
+		if s.console.excludes(topic) {
+			return statusError{http.StatusForbidden, "reprocessing would write to a topic that is excluded from the console: use `leat app redrive`"}
+		}
+		return nil
+	}
 	select {
 	case s.readers <- struct{}{}:
 		defer func() { <-s.readers }()

@@ -83,6 +83,23 @@ func TestExcludedTopicsHideApps(t *testing.T) {
 	a.hides("secret-payouts")
 }
 
+func TestReprocessingWritesNoExcludedTopic(t *testing.T) {
+	t.Parallel()
+	a := newFixture(t).newRevenue("out")
+	a.start()
+	a.sell("JP", "JPY", time.Now())
+	for _, pattern := range []string{"*-plan", "*-redrive"} {
+		f := fixtureWith(t, a.bootstrap, func(c *Console) { c.cfg.ExcludeTopics = []string{pattern} })
+		f.until("/api/apps/revenue/dead-letters", `"waiting": 1`)
+		if status, body := f.post("/apps/revenue/dead-letters", "topic", "sales-failed"); status != http.StatusForbidden {
+			t.Errorf("%s: got %d: %s", pattern, status, body)
+		}
+	}
+	if topics, err := a.client.Topics(t.Context(), "revenue-sales-redrive"); err != nil || len(topics) > 0 {
+		t.Errorf("got the topics %v: %v", topics, err)
+	}
+}
+
 // pretend joins a group as a process with any id and address.
 func (f *fixture) pretend(app, id, address string) {
 	f.topic(app+"-plan", 1)

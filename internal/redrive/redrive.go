@@ -32,6 +32,8 @@ type Options struct {
 	Now         func() time.Time
 	// Each gets each waiting dead letter of the app, which is valid during the call. Its error ends the redrive. It can be nil.
 	Each func(partition int32, letter *plan.Record, stateful bool) error
+	// CheckWrite is called before the redrive creates or writes a topic. Its error ends the redrive. It can be nil.
+	CheckWrite func(topic string) error
 }
 
 // Report is documented at stream.RedriveReport.
@@ -45,6 +47,9 @@ type Report struct {
 
 // Run redrives the dead letters that were not redriven before. After an error, the report counts those that it has read.
 func Run(ctx context.Context, c *client.Client, o Options) (Report, error) {
+	if o.CheckWrite == nil {
+		o.CheckWrite = func(string) error { return nil }
+	}
 	r := &redrive{client: c, options: o, targets: make(map[string]*client.ProducerTopic), report: Report{App: o.App, Topic: o.Topic}}
 	err := r.run(ctx)
 	return r.report, err
@@ -167,6 +172,9 @@ func (r *redrive) run(ctx context.Context) error {
 
 // openProducer creates the producer, which fences another Run of the app. The progress of that one is final afterwards.
 func (r *redrive) openProducer(ctx context.Context) error {
+	if err := r.options.CheckWrite(plan.ManifestTopicName(r.report.App)); err != nil {
+		return err
+	}
 	c := r.client
 	cfg := client.ProducerConfig{Codec: r.options.Codec, TransactionalID: r.report.App + "-redrive", TransactionTimeout: time.Minute}
 	if _, err := c.TransactionVersion(ctx); errors.Is(err, client.ErrNoTransactions) {
@@ -245,6 +253,9 @@ func (r *redrive) target(ctx context.Context, source string) (*client.ProducerTo
 		return t, nil
 	}
 	name := plan.RedriveTopic(r.report.App, source)
+	if err := r.options.CheckWrite(name); err != nil {
+		return nil, err
+	}
 	topics, err := r.client.Topics(ctx, source, name)
 	if err != nil {
 		return nil, err
