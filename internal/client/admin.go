@@ -144,7 +144,7 @@ func (c *Client) DeleteTopics(ctx context.Context, names ...string) error {
 // joined joins the errors of a request that changes several things.
 func joined[R any](c *Client, action string, err error, responses []R, errorOf func(R) (name string, err error)) error {
 	if err != nil && len(responses) == 0 {
-		return fmt.Errorf("client: %s: %w", action, c.closedOr(err))
+		return fmt.Errorf("client: %s: %w", action, c.closedOr(known(err)))
 	}
 	var failed []error
 	for _, r := range responses {

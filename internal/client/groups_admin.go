@@ -16,7 +16,7 @@ import (
 func (c *Client) Groups(ctx context.Context) ([]kadm.ListedGroup, error) {
 	listed, err := c.adm.ListGroups(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("client: list groups: %w", c.closedOr(err))
+		return nil, fmt.Errorf("client: list groups: %w", c.closedOr(known(err)))
 	}
 	return listed.Sorted(), nil
 }
@@ -51,7 +51,7 @@ func newGroupMember(id string, instance *string, clientID, host string, assigned
 func (c *Client) DescribeGroup(ctx context.Context, group string) (*GroupDescription, error) {
 	described, err := c.adm.DescribeGroups(ctx, group)
 	if err != nil {
-		return nil, fmt.Errorf("client: describe group %q: %w", group, c.closedOr(err))
+		return nil, fmt.Errorf("client: describe group %q: %w", group, c.closedOr(known(err)))
 	}
 	g, ok := described[group]
 	switch {

@@ -62,6 +62,9 @@ func TestLoginAndACLsApplyOnAllBrokers(t *testing.T) {
 	}
 	alice.text("/")
 	alice.text("/cluster")
+	if status, body := alice.send("/api/groups/hidden-group", nil); status != http.StatusForbidden || strings.Contains(body, "shard") {
+		t.Errorf("a group that alice may not describe: got %d: %s", status, body)
+	}
 	if got := alice.values("/topics/readable?"); len(got) != 8 {
 		t.Errorf("alice reads %d records, want 8", len(got))
 	}
