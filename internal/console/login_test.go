@@ -87,3 +87,14 @@ func TestOpenAdminPortIsNoWayAroundTheLogin(t *testing.T) {
 		t.Errorf("got %d: %s", status, body)
 	}
 }
+
+func TestPollingCausesNoDenials(t *testing.T) {
+	t.Parallel()
+	address := brokertest.Start(t, secured(t)...).Running().AdminAddr()
+	admin, alice := &fixture{t: t, url: "http://admin:admin-password@" + address}, &fixture{t: t, url: "http://alice:alice-password@" + address}
+	alice.until("/api/", `"state": "up"`)
+	admin.until("/api/", `"controller": true`)
+	if !strings.Contains(admin.text("/metrics"), "\nleat_authorization_denied_total 0\n") {
+		t.Error("the broker has denied a request of the console")
+	}
+}

@@ -105,8 +105,11 @@ func (s *session) survey() (*snapshot, error) {
 		now.ends, endsErr = s.client.EndOffsets(ctx, led)
 	})
 	parts.Go(func() { groupsErr = now.loadGroups(ctx, s.client) })
-	parts.Go(func() { brokersErr = now.loadBrokers(ctx, s.client) })
-	parts.Go(func() { now.quorum, quorumErr = inspect.DescribeQuorum(ctx, s.client) })
+	hidden := s.client.ClusterHidden(ctx) // polling must not fill the audit log with denials
+	parts.Go(func() { brokersErr = now.loadBrokers(ctx, s.client, !hidden) })
+	if !hidden {
+		parts.Go(func() { now.quorum, quorumErr = inspect.DescribeQuorum(ctx, s.client) })
+	}
 	parts.Wait()
 	if !errors.Is(quorumErr, context.DeadlineExceeded) && !kerr.IsRetriable(quorumErr) {
 		quorumErr = nil // the cluster has no quorum, or does not show it to this user
@@ -158,11 +161,17 @@ func (s *snapshot) loadGroups(ctx context.Context, c *client.Client) error {
 	return err
 }
 
-func (s *snapshot) loadBrokers(ctx context.Context, c *client.Client) (err error) {
+func (s *snapshot) loadBrokers(ctx context.Context, c *client.Client, withDirs bool) (err error) {
 	if s.clusterID, err = c.ClusterID(ctx); err != nil {
 		return err
 	}
 	brokers, err := c.Brokers(ctx)
+	if !withDirs {
+		for _, b := range inspect.Brokers(brokers, s.topics, nil) {
+			s.brokers = append(s.brokers, brokerRow{Broker: b})
+		}
+		return err
+	}
 	dirs := inspect.LogDirs(ctx, c, nil)
 	s.sizes = inspect.PartitionSizes(dirs)
 	for _, d := range dirs {

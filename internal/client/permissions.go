@@ -27,3 +27,14 @@ func (c *Client) TopicAccess(ctx context.Context, names []string) (describe, rea
 	}
 	return describe, read, nil
 }
+
+// ClusterHidden reports whether the cluster says that the client may not describe it (KIP-430). Unlike a denied request, this
+// question leaves no line in the audit log. The result is false if the cluster does not answer.
+func (c *Client) ClusterHidden(ctx context.Context) bool {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.IncludeClusterAuthorizedOperations = true
+	resp, err := req.RequestWith(ctx, c.kgo)
+	// A cluster that does not report the operations sends a negative number.
+	return err == nil && resp.ErrorCode == 0 && resp.ClusterAuthorizedOperations >= 0 &&
+		resp.ClusterAuthorizedOperations&(1<<kmsg.ACLOperationDescribe) == 0
+}
