@@ -154,9 +154,12 @@ func TestBrowseStores(t *testing.T) {
 		"name=windows&prefix=k119":          "k119=1@119:0-1000",
 		"name=sessions&key=k7&from=7&to=99": "k7=1@7:7-7",
 	} {
-		if rows, err := browse(query); err != nil || strings.Join(rows, " ") != want {
-			t.Errorf("%s: got %q, %v, want %q", query, rows, err, want)
-		}
+		eventually(t, func() error { // a task can still be moving
+			if rows, err := browse(query); err != nil || strings.Join(rows, " ") != want {
+				return fmt.Errorf("%s: got %q, %v, want %q", query, rows, err, want)
+			}
+			return nil
+		})
 	}
 	for query, want := range map[string]string{"name=none": "no such store", "name=table&from=-1": "from is", "name=table&cursor=00": "cursor is"} {
 		if _, err := browse(query); err == nil || !strings.Contains(err.Error(), want) {

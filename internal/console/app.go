@@ -108,7 +108,9 @@ func (s *session) loadApp(ctx context.Context, ports *appstatus.Lease, g groupRo
 	for _, m := range group.Members {
 		a.processes = append(a.processes, processRow{Process: appstatus.ProcessOf(g.Name, m)})
 	}
-	a.ask(ctx, ports)
+	asking, cancel := context.WithTimeout(ctx, s.console.partTimeout)
+	defer cancel()
+	a.ask(asking, ports)
 	topics := &appstatus.Graph{}
 	for _, p := range a.answering() {
 		topics.Add(&appstatus.Graph{Topics: p.status.Topics})
@@ -134,8 +136,6 @@ func (s *session) loadApp(ctx context.Context, ports *appstatus.Lease, g groupRo
 
 // ask gets the status of the processes.
 func (a *app) ask(ctx context.Context, ports *appstatus.Lease) {
-	ctx, cancel := context.WithTimeout(ctx, partTimeout)
-	defer cancel()
 	var asking errgroup.Group
 	asking.SetLimit(askedAtOnce)
 	for i := range a.processes {

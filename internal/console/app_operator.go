@@ -119,6 +119,8 @@ func operatorPage(ctx context.Context, r *request) (any, error) {
 			d.Outputs = append(d.Outputs, e.To)
 		}
 	}
+	ctx, cancel := context.WithTimeout(ctx, r.console.partTimeout)
+	defer cancel()
 	if err = errAppRecords; a.Access == seeRecords {
 		d.Samples, err = a.samples(ctx, r.ports, sampled)
 	}
@@ -141,8 +143,6 @@ func (a *app) lacks(kind, name string) error {
 
 // samples returns the latest samples of all processes, even if some of them fail.
 func (a *app) samples(ctx context.Context, ports *appstatus.Lease, operator string) ([]appstatus.Sample, error) {
-	ctx, cancel := context.WithTimeout(ctx, partTimeout)
-	defer cancel()
 	found := make([][]appstatus.Sample, len(a.processes))
 	var asking errgroup.Group
 	asking.SetLimit(askedAtOnce)

@@ -84,7 +84,7 @@ func (s *session) apps(ctx context.Context, now *snapshot) []appRow {
 }
 
 func (s *session) surveyApps(now *snapshot) []appRow {
-	ctx, cancel := context.WithTimeout(s.ctx, loadTimeout-partTimeout)
+	ctx, cancel := context.WithTimeout(s.ctx, loadTimeout-defaultPartTimeout)
 	defer cancel()
 	groups := slices.DeleteFunc(slices.Clone(now.groups), func(g groupRow) bool { return !g.App })
 	rows := make([]appRow, len(groups))

@@ -39,6 +39,8 @@ func clusterPage(ctx context.Context, r *request) (any, error) {
 		return nil, err
 	}
 	d := clusterData{ClusterID: s.clusterID, Brokers: s.brokers, Quorum: s.quorum, Problems: bySeverity(s.nodeProblems(), s.partitionProblems(), s.gaps)}
+	ctx, cancel := context.WithTimeout(ctx, r.console.partTimeout)
+	defer cancel()
 	moves, err := s.moves(ctx, r.client)
 	if err != nil {
 		d.MovesError = errorText(err)
@@ -48,8 +50,6 @@ func clusterPage(ctx context.Context, r *request) (any, error) {
 }
 
 func (s *snapshot) moves(ctx context.Context, c *client.Client) (moves []moveRow, err error) {
-	ctx, cancel := context.WithTimeout(ctx, partTimeout)
-	defer cancel()
 	response, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, c)
 	if err != nil {
 		return nil, err

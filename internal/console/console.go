@@ -68,6 +68,8 @@ type Console struct {
 	refresh, linger time.Duration
 	// pageScan is how long a browser waits for records. A longer search runs behind the page, and shows its progress.
 	pageScan time.Duration
+	// partTimeout limits the wait for a part of a page, so that a broker or a process that hangs does not hide the others.
+	partTimeout time.Duration
 
 	mu       sync.Mutex
 	sessions map[sessionKey]*session
@@ -86,7 +88,7 @@ func New(cfg Config) (*Console, error) {
 		return nil, err
 	}
 	c := &Console{cfg: cfg, ports: ports, secret: rand.Text(), sessions: map[sessionKey]*session{},
-		pageScan: 250 * time.Millisecond, refresh: 2 * time.Second, linger: 15 * time.Minute}
+		partTimeout: defaultPartTimeout, pageScan: 250 * time.Millisecond, refresh: 2 * time.Second, linger: 15 * time.Minute}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.mux = sync.OnceValue(c.routes)
 	return c, nil

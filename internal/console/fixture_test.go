@@ -56,6 +56,7 @@ func fixtureWith(t *testing.T, bootstrap []string, configure func(*Console)) *fi
 	c, err := New(Config{Visitor: Anonymous(cfg), ExcludeTopics: []string{"secret-*"}, Apps: appstatus.Credentials{Token: appToken}})
 	must(t, err)
 	c.refresh = 400 * time.Millisecond
+	c.partTimeout = loadTimeout // a slow machine must not cause gaps in pages
 	configure(c)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)

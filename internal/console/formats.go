@@ -40,7 +40,7 @@ func (s *session) formatsOf(topic string) decode.Formats {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !maps.Equal(plans, f.plans) {
-		ctx, cancel := context.WithTimeout(s.ctx, partTimeout)
+		ctx, cancel := context.WithTimeout(s.ctx, s.console.partTimeout)
 		defer cancel()
 		f.plans, f.byTopic = plans, map[string]decode.Formats{}
 		for _, app := range slices.Sorted(maps.Keys(plans)) {

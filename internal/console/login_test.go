@@ -22,6 +22,7 @@ func secured(t *testing.T) []brokertest.Option {
 	return []brokertest.Option{brokertest.Set("super.users", "User:admin"), brokertest.Configure(func(cfg *broker.Config) {
 		c, err := New(Config{Visitor: AdminCaller})
 		must(t, err)
+		c.partTimeout = loadTimeout
 		t.Cleanup(c.Close)
 		cfg.Listen, cfg.Admin, cfg.AdminHandler = "SASL_PLAINTEXT://"+cfg.Listen, "127.0.0.1:0", c
 		cfg.ACLs.Enable, cfg.SASL.InitialUsers = true, users
@@ -55,7 +56,7 @@ func TestLoginAndACLsApplyOnAllBrokers(t *testing.T) {
 		}
 	}
 	for _, path := range []string{"/topics", "/groups", "/search?q=d", "/topics/readable/partitions"} {
-		admin.awaitText(path, "/hidden")
+		admin.until(path, "/hidden")
 		if page := alice.text(path); strings.Contains(page, "/hidden") {
 			t.Errorf("%s shows what alice may not describe: %s", path, page)
 		}

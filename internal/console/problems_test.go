@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/await"
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/inspect"
 )
@@ -19,16 +18,16 @@ import (
 func TestOverviewReportsAFailedBroker(t *testing.T) {
 	t.Parallel()
 	cluster := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk())
-	f := fixtureOn(t, cluster.Addrs()...)
+	f := fixtureWith(t, cluster.Addrs(), func(c *Console) { c.partTimeout = defaultPartTimeout })
 	f.topic("replicated", 3)
 	must(t, f.client.CreateTopics(t.Context(), client.NewTopic{Name: "single", Partitions: 3, Replication: 1}))
 	failed := cluster.Node((cluster.Controller() + 1) % 3)
 	id := failed.Running().NodeID()
 	failed.Stop()
 	for _, title := range []string{fmt.Sprintf("Broker %d is down", id), "1 partition without a leader", "3 under-replicated partitions"} {
-		f.awaitText("/", title)
+		f.until("/", title)
 	}
-	f.awaitText("/api/topics/single", `"skipped"`)
+	f.until("/api/topics/single", `"skipped"`)
 
 	// A move to the failed broker stays in progress.
 	topics, err := f.client.Topics(t.Context(), "single")
@@ -36,7 +35,7 @@ func TestOverviewReportsAFailedBroker(t *testing.T) {
 	moving := slices.IndexFunc(topics["single"].Partitions, func(p client.PartitionState) bool { return p.Replicas[0] != id })
 	moved, err := f.client.Admin().AlterPartitionAssignments(t.Context(), kadm.AlterPartitionAssignmentsReq{"single": {int32(moving): {topics["single"].Partitions[moving].Leader, id}}})
 	must(t, cmp.Or(err, moved.Error()))
-	f.awaitText("/cluster", fmt.Sprint("single-", moving))
+	f.until("/cluster", fmt.Sprint("single-", moving))
 }
 
 func TestFullDisks(t *testing.T) {
@@ -105,19 +104,5 @@ func TestHistoryHasRatesAndStaysSmall(t *testing.T) {
 	}
 	if len(h.recent) > 6 || len(lag) > maxPoints || lag[0].Time < 3600e3 || lag[0].Time > 3700e3 {
 		t.Errorf("the history has %d snapshots, and %d points from %v", len(h.recent), len(lag), lag[0])
-	}
-}
-
-// awaitText waits until a page contains a text.
-func (f *fixture) awaitText(path, text string) {
-	f.t.Helper()
-	for start := time.Now(); ; time.Sleep(100 * time.Millisecond) {
-		_, page := f.send(path, nil)
-		if strings.Contains(page, text) {
-			return
-		}
-		if time.Since(start) > await.Timeout {
-			f.t.Fatalf("%s does not show %q: %s", path, text, page)
-		}
 	}
 }

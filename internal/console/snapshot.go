@@ -17,8 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/plantopic"
 )
 
-// partTimeout limits the wait for a part of a snapshot, so that a broker that hangs does not hide the others.
-const partTimeout = 3 * time.Second
+const defaultPartTimeout = 3 * time.Second
 
 // snapshot is the cluster at one time, as a visitor may see it and without excluded topics. It is immutable.
 type snapshot struct {
@@ -91,7 +90,7 @@ func (s *session) survey() (*snapshot, error) {
 	}
 	maps.DeleteFunc(topics, func(name string, _ *client.Topic) bool { return s.console.excludes(name) })
 	now := &snapshot{topics: topics, progress: progress{at: time.Now()}, groups: []groupRow{}, copies: map[replica]int64{}}
-	ctx, cancel = context.WithTimeout(ctx, partTimeout)
+	ctx, cancel = context.WithTimeout(ctx, s.console.partTimeout)
 	defer cancel()
 	var (
 		parts                                     sync.WaitGroup
