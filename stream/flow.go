@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// observeInterval is the time between two looks of a busy worker at its operators.
+	// observeInterval is how often a busy worker collects the figures of its operators.
 	observeInterval = 200 * time.Millisecond
 	// observeFor is how long after a request the operators examine records. Without requests they only count them.
 	observeFor = time.Minute
@@ -24,7 +24,7 @@ const (
 	recentRecords = 1024
 )
 
-// flow collects the figures of the operators of all tasks. The workers bring them, so that a request never waits for a worker. It
+// flow collects the figures of the operators of all tasks. The workers push them, so that a request never waits for a worker. It
 // is safe for concurrent use.
 type flow struct {
 	mu        sync.Mutex
@@ -172,7 +172,7 @@ func (f *flow) addTo(now time.Time, g *appstatus.Graph) {
 	}
 }
 
-// samples returns the latest samples of an operator, the newest first, and has more of them collected.
+// samples returns the latest samples of an operator, the newest first, and starts or extends the sampling.
 func (f *flow) samples(now time.Time, operator string) []appstatus.Sample {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// browseRows is the size of a page for people.
+	// browseRows is the number of rows on a page of the console.
 	browseRows = 50
 	// browseBudget is the number of rows after which a page ends, even if few of them have matched.
 	browseBudget = 100_000
@@ -99,7 +99,7 @@ func (b *browsing) parse(parameters url.Values) (err error) {
 	if text := parameters.Get("cursor"); text != "" {
 		raw, err := hex.DecodeString(text)
 		if err != nil || len(raw) < 4 {
-			return fmt.Errorf("cursor is %q: use the field next of the page before", text)
+			return fmt.Errorf("cursor is %q: use the field next of the previous page", text)
 		}
 		b.cursor = &row{partition: int32(binary.BigEndian.Uint32(raw)), Key: raw[4:]}
 	}

@@ -98,7 +98,7 @@ func (q *queries) remote(ctx context.Context, address string, req pageRequest) (
 	if err != nil {
 		return p, fmt.Errorf("stream: query: %w", err)
 	}
-	// The own configuration decides about TLS, so that a member of the group cannot turn it off.
+	// The local configuration decides whether to use TLS, so that another member cannot turn it off.
 	resp, err := q.client.Do(ctx, http.MethodPost, q.app.cfg.published(address), rowsPath, body)
 	switch {
 	case ctx.Err() != nil:

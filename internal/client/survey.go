@@ -16,7 +16,7 @@ import (
 
 // The methods in this file serve monitors, which prefer a quick and partial result to retries.
 
-// EndOffsets returns the high watermarks of partitions. It returns those that it has got together with an error.
+// EndOffsets returns the high watermarks of partitions. With an error, the result is partial.
 func (c *Client) EndOffsets(ctx context.Context, partitions []Partition) (map[Partition]int64, error) {
 	offsets := make(map[Partition]int64, len(partitions))
 	if len(partitions) == 0 {
@@ -27,8 +27,7 @@ func (c *Client) EndOffsets(ctx context.Context, partitions []Partition) (map[Pa
 }
 
 // OffsetsOfGroups returns the committed offsets of groups, with one request for each coordinator (KIP-709). It does not
-// wait for open transactions, and leaves out groups that the client may not describe. It returns the offsets that it has got
-// together with an error.
+// wait for open transactions, and leaves out groups that the client may not describe. With an error, the result is partial.
 func (c *Client) OffsetsOfGroups(ctx context.Context, groups []string) (map[string]map[Partition]Offset, error) {
 	if len(groups) == 0 {
 		return nil, nil

@@ -15,7 +15,7 @@ import (
 // longestText is the number of bytes after which [Text] cuts its result.
 const longestText = 2048
 
-// Text returns a key or value for people: strings as they are, binary data as "0x" and hex digits, and other types as JSON.
+// Text formats a key or value for display: strings as they are, binary data as "0x" and hex digits, and other types as JSON.
 // The result is valid UTF-8 and shares no memory with v. If it was cut, it ends with "…".
 func Text(v any) (text string) {
 	defer func() {

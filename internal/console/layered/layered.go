@@ -27,7 +27,7 @@ type Point struct{ X, Y int }
 // Edge has the indexes of two nodes.
 type Edge struct{ From, To int }
 
-// Route is the way of an edge.
+// Route is the line that an edge follows.
 type Route struct {
 	// Path is an SVG path.
 	Path string

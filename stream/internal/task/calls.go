@@ -17,7 +17,7 @@ func (c taskContext) Start(call plan.Call) {
 	c.t.cfg.Call(call)
 }
 
-// PendingCalls returns the number of calls whose results the operators have not got yet.
+// PendingCalls returns the number of calls whose results the operators have not received yet.
 func (t *Task) PendingCalls() int { return t.calls }
 
 // Block implements plan.CallContext.
