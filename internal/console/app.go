@@ -110,7 +110,7 @@ func (s *session) loadApp(ctx context.Context, ports *appstatus.Lease, g groupRo
 	}
 	asking, cancel := context.WithTimeout(ctx, s.console.partTimeout)
 	defer cancel()
-	a.ask(asking, ports)
+	a.ask(asking, s.console, ports)
 	topics := &appstatus.Graph{}
 	for _, p := range a.answering() {
 		topics.Add(&appstatus.Graph{Topics: p.status.Topics})
@@ -135,7 +135,7 @@ func (s *session) loadApp(ctx context.Context, ports *appstatus.Lease, g groupRo
 }
 
 // ask gets the status of the processes.
-func (a *app) ask(ctx context.Context, ports *appstatus.Lease) {
+func (a *app) ask(ctx context.Context, c *Console, ports *appstatus.Lease) {
 	var asking errgroup.Group
 	asking.SetLimit(askedAtOnce)
 	for i := range a.processes {
@@ -145,18 +145,25 @@ func (a *app) ask(ctx context.Context, ports *appstatus.Lease) {
 			continue
 		}
 		asking.Go(func() error {
-			status := &appstatus.Status{}
-			if err := ports.Get(ctx, p.Process, appstatus.StatusPath, nil, status); err != nil {
+			if err := c.contain(func() error { return p.ask(ctx, ports) }); err != nil {
 				p.Unreachable = quoted(err.Error())
-			} else if !plausible(&status.Graph) || len(status.Tasks) > maxGraphParts || partsOf(status.Plan) > maxGraphParts {
-				p.Unreachable = "its status is too large or has invalid numbers"
-			} else {
-				p.status = status
 			}
 			return nil
 		})
 	}
 	_ = asking.Wait() // each process has its own error
+}
+
+func (p *processRow) ask(ctx context.Context, ports *appstatus.Lease) error {
+	status := &appstatus.Status{}
+	if err := ports.Get(ctx, p.Process, appstatus.StatusPath, nil, status); err != nil {
+		return err
+	}
+	if !plausible(&status.Graph) || len(status.Tasks) > maxGraphParts || partsOf(status.Plan) > maxGraphParts {
+		return errors.New("its status is too large or has invalid numbers")
+	}
+	p.status = status
+	return nil
 }
 
 // plausible reports whether a graph can be added to others in little time and without an overflow.

@@ -94,9 +94,14 @@ func (s *session) surveyApps(now *snapshot) []appRow {
 		loading.Go(func() error {
 			ports := s.console.ports.Lease()
 			defer ports.Release()
-			if a, err := s.loadApp(ctx, ports, g); err == nil {
-				rows[i] = a.row()
-			} else {
+			err := s.console.contain(func() error {
+				a, err := s.loadApp(ctx, ports, g)
+				if err == nil {
+					rows[i] = a.row()
+				}
+				return err
+			})
+			if err != nil {
 				rows[i] = appRow{appHead: appHead{g.Name, "unknown", seeTasks}, Lag: g.Lag,
 					Problems: []problem{{Severity: warning, Title: "The console could not load app " + g.Name, Action: errorText(err)}}}
 			}

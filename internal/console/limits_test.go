@@ -114,7 +114,7 @@ func TestStatusOfAnAppIsLimited(t *testing.T) {
 	must(t, err)
 	defer c.Close()
 	a := &app{processes: []processRow{{Process: appstatus.Process{Address: liar}}}}
-	if a.ask(t.Context(), c.ports.Lease()); len(a.answering()) > 0 {
+	if a.ask(t.Context(), c, c.ports.Lease()); len(a.answering()) > 0 {
 		t.Error("the console keeps a huge plan")
 	}
 }

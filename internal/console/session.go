@@ -113,7 +113,7 @@ func (c *Console) endIdleLocked(idle time.Duration) {
 func (s *session) run() {
 	defer s.client.Close()
 	for c := s.console; sleep(s.ctx, 5*c.refresh); {
-		_, _ = s.snapshot() // the next page shows an error that lasts
+		_ = c.contain(func() error { _, err := s.snapshot(); return err }) // the next page shows an error that lasts
 		c.mu.Lock()
 		c.endIdleLocked(c.linger)
 		c.mu.Unlock()

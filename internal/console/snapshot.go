@@ -96,18 +96,23 @@ func (s *session) survey() (*snapshot, error) {
 		parts                                     sync.WaitGroup
 		endsErr, groupsErr, brokersErr, quorumErr error
 	)
-	parts.Go(func() {
+	start := func(result *error, load func() error) { parts.Go(func() { *result = s.console.contain(load) }) }
+	start(&endsErr, func() (err error) {
 		var led []client.Partition
 		for _, t := range topics {
 			led = append(led, ledPartitions(t)...)
 		}
-		now.ends, endsErr = s.client.EndOffsets(ctx, led)
+		now.ends, err = s.client.EndOffsets(ctx, led)
+		return err
 	})
-	parts.Go(func() { groupsErr = now.loadGroups(ctx, s.client) })
+	start(&groupsErr, func() error { return now.loadGroups(ctx, s.client) })
 	hidden := s.client.ClusterHidden(ctx) // polling must not fill the audit log with denials
-	parts.Go(func() { brokersErr = now.loadBrokers(ctx, s.client, !hidden) })
+	start(&brokersErr, func() error { return now.loadBrokers(ctx, s.client, !hidden) })
 	if !hidden {
-		parts.Go(func() { now.quorum, quorumErr = inspect.DescribeQuorum(ctx, s.client) })
+		start(&quorumErr, func() (err error) {
+			now.quorum, err = inspect.DescribeQuorum(ctx, s.client)
+			return err
+		})
 	}
 	parts.Wait()
 	if !errors.Is(quorumErr, context.DeadlineExceeded) && !kerr.IsRetriable(quorumErr) {
