@@ -149,10 +149,12 @@ func (r *redrive) run(ctx context.Context) error {
 	if err := r.readProgress(ctx, fmt.Sprintf("%x", topics[r.report.Topic].ID)); err != nil {
 		return err
 	}
-	r.progress.Offsets = append(r.progress.Offsets, make([]int64, max(0, len(topics[r.report.Topic].Partitions)-len(r.progress.Offsets)))...)
 	reached, err := eachLetter(ctx, r.client, r.report.Topic, slices.Clone(r.progress.Offsets), func(partition int32, letter *plan.Record) error {
 		if err := r.take(ctx, partition, letter); err != nil {
 			return err
+		}
+		for int(partition) >= len(r.progress.Offsets) { // the topic can get partitions at any time
+			r.progress.Offsets = append(r.progress.Offsets, 0)
 		}
 		r.progress.Offsets[partition] = letter.Offset + 1
 		if r.open < redriveBatch {
