@@ -47,12 +47,11 @@ type adminCallerKey struct{}
 // callerOf returns the client of a request that has passed requireLogin.
 func callerOf(r *http.Request) adminCaller { return r.Context().Value(adminCallerKey{}).(adminCaller) }
 
-// requireCurrentUsers refuses logins until the node is ready. Before, it may accept a password that was
-// revoked in its absence, and the request would go on to act in the cluster. Metrics stay available,
-// because they explain a slow start.
+// requireCurrentUsers refuses requests that depend on a login or on ACLs unless the node is ready.
+// Until then, the node may have passwords and ACLs that were revoked while it was down.
 func (b *Broker) requireCurrentUsers(p *login.Policy, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if metrics := r.Method == http.MethodGet && r.URL.EscapedPath() == "/metrics"; !metrics && p.Required() && !b.ready.Load() {
+		if (p.Required() || b.cfg.ACLs.Enable) && !b.ready.Load() {
 			http.Error(w, "this node is starting or stopping: try again later, or use another node", http.StatusServiceUnavailable)
 			return
 		}

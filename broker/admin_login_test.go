@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// A node that starts has the passwords from before its stop.
+// A starting node still has the passwords from before it stopped.
 func TestAdminPortDistrustsOldPasswords(t *testing.T) {
 	t.Parallel()
 	users := filepath.Join(t.TempDir(), "users")
@@ -18,15 +18,11 @@ func TestAdminPortDistrustsOldPasswords(t *testing.T) {
 		config := testConfig()
 		config.Admin, config.AdminProtocol, config.SASL.InitialUsers = "127.0.0.1:0", protocol, users
 		config.AdminHandler = http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
-		b, err := Start(t.Context(), config)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer b.Close()
+		b := mustStart(t, config)
 		client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 		for ready, private := range map[bool]int{false: starting, true: http.StatusOK} {
 			b.ready.Store(ready)
-			for path, want := range map[string]int{"/": private, "/metrics": http.StatusOK, "/healthz": http.StatusOK} {
+			for path, want := range map[string]int{"/": private, "/metrics": private, "/healthz": http.StatusOK} {
 				response, err := client.Get("http://admin:secret@" + b.AdminAddr() + path)
 				if err != nil {
 					t.Fatal(err)
@@ -37,4 +33,30 @@ func TestAdminPortDistrustsOldPasswords(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestControllerIsReadyWithCurrentPasswords(t *testing.T) {
+	t.Parallel()
+	users := filepath.Join(t.TempDir(), "users")
+	if err := os.WriteFile(users, []byte("admin=secret"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	first, second := testConfig(), testConfig()
+	first.Gossip, first.SASL.InitialUsers = "127.0.0.1:0", users
+	second.Gossip, second.Join = "127.0.0.1:0", []string{mustStart(t, first).GossipAddr()}
+	second.Listen, second.Roles = "SASL_PLAINTEXT://127.0.0.1:0", []string{ControllerRole}
+	if mustStart(t, second).node.Log.Image().CredentialCount() == 0 {
+		t.Error("the controller accepts logins before it has the passwords of the cluster")
+	}
+}
+
+// mustStart starts a broker that stops at the end of the test.
+func mustStart(t *testing.T, config Config) *Broker {
+	t.Helper()
+	b, err := Start(t.Context(), config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { b.Close() })
+	return b
 }

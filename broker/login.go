@@ -23,6 +23,7 @@ type logins struct {
 	gate           *login.Gate
 	attempts       *prometheus.CounterVec
 	keySetFailures prometheus.Counter
+	passwords      bool // whether any listener or the admin port accepts passwords
 }
 
 func newLogins(s LoginSettings, registry *prometheus.Registry) logins {
@@ -65,6 +66,7 @@ func (b *Broker) newPolicy(listener, protocol string) (p *login.Policy, err erro
 	}
 	if strings.HasPrefix(protocol, "SASL") {
 		p.Mechanisms = c.SASL.Mechanisms
+		b.logins.passwords = b.logins.passwords || p.Passwords()
 	}
 	if strings.HasSuffix(protocol, "SSL") {
 		clients := tls.VerifyClientCertIfGiven

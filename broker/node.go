@@ -124,7 +124,7 @@ func (b *Broker) register(ctx context.Context) error {
 	switch {
 	case slices.Contains(b.cfg.Roles, BrokerRole):
 		b.tasks.run(b.node.Registration.Run)
-	case b.cfg.ACLs.Enable: // a controller answers clients too, and must not use outdated ACLs
+	case b.cfg.ACLs.Enable || b.logins.passwords: // a controller answers clients too, so it needs current ACLs and passwords
 		ready = make(chan struct{})
 		b.tasks.run(func() {
 			if b.node.CatchUp() {
