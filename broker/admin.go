@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"github.com/leatlog/leat/broker/internal/login"
 	"github.com/leatlog/leat/internal/httpguard"
 )
@@ -49,9 +51,10 @@ func (b *Broker) startAdmin(context.Context) error {
 		IdleTimeout:       time.Minute,
 		MaxHeaderBytes:    16 << 10,
 	}}
+	dropped := b.adminDropReporter()
 	go func() {
 		defer close(a.done)
-		_ = login.ServeHTTP(a.server, listener, policy) // returns when the server is closed
+		_ = login.ServeHTTP(a.server, listener, policy, dropped) // returns when the server is closed
 	}()
 	a.encrypted = policy != nil && policy.TLS != nil
 	b.admin = a
@@ -59,7 +62,18 @@ func (b *Broker) startAdmin(context.Context) error {
 	return nil
 }
 
-// answerState answers a probe. It tells the reason of a failure only if public is true, because that
+// adminDropReporter returns a function that counts a connection that the admin port has dropped. It logs
+// at most one each minute.
+func (b *Broker) adminDropReporter() func(net.Addr) {
+	count := b.metrics.limited.WithLabelValues("admin.listener")
+	logger := b.logger.Sample(&zerolog.BurstSampler{Burst: 1, Period: time.Minute})
+	return func(client net.Addr) {
+		count.Inc()
+		logger.Warn().Stringer("client", client).Msg("the admin port has too many connections and closed one: check its clients")
+	}
+}
+
+// answerState answers a probe. It includes the reason for a failure only if public is true, because that
 // can contain the names of files and topics.
 func answerState(state func() error, public bool) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {

@@ -1,10 +1,18 @@
 package broker
 
 import (
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
+	"sync/atomic"
 	"testing"
+
+	model "github.com/prometheus/client_model/go"
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/await"
 )
 
 // A starting node still has the passwords from before it stopped.
@@ -47,6 +55,33 @@ func TestControllerIsReadyWithCurrentPasswords(t *testing.T) {
 	second.Listen, second.Roles = "SASL_PLAINTEXT://127.0.0.1:0", []string{ControllerRole}
 	if mustStart(t, second).node.Log.Image().CredentialCount() == 0 {
 		t.Error("the controller accepts logins before it has the passwords of the cluster")
+	}
+}
+
+func TestAdminPortReportsDroppedConnections(t *testing.T) {
+	t.Parallel()
+	var logged atomic.Bool
+	config := testConfig()
+	config.Admin = "127.0.0.1:0"
+	config.Environment.Logger = new(zerolog.New(nil).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
+		if strings.Contains(message, "too many connections") {
+			logged.Store(true)
+		}
+	})))
+	b := mustStart(t, config)
+	await.True(t, "the broker logs a dropped connection", func() bool {
+		for range 10 {
+			conn, err := net.Dial("tcp", b.AdminAddr())
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { conn.Close() })
+		}
+		return logged.Load()
+	})
+	var m model.Metric
+	if err := b.metrics.limited.WithLabelValues("admin.listener").Write(&m); err != nil || m.Counter.GetValue() == 0 {
+		t.Errorf("the connection is not counted: %v", err)
 	}
 }
 

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// These limit the connections of an HTTP server. Each request logs in by itself, so a connection never
-// stops being a stranger.
+// Limits of the connections of an HTTP server. They apply until a connection closes, because HTTP
+// authenticates requests, not connections.
 const (
 	httpConnections = 256
 	httpLifetime    = 24 * time.Hour
@@ -23,9 +23,10 @@ var errNoCredentials = errors.New("the request has no credentials")
 
 // ServeHTTP is [http.Server.Serve] with the TLS and the limits of a policy, which may be nil. Handlers
 // decide which requests need a login, see [ConnOf]. So the handshake never requires a certificate.
-func ServeHTTP(server *http.Server, listener net.Listener, p *Policy) error {
+// ServeHTTP calls dropped, concurrently, for each connection that it closes because there are too many.
+func ServeHTTP(server *http.Server, listener net.Listener, p *Policy, dropped func(client net.Addr)) error {
 	server.ConnContext = func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) }
-	l := &httpListener{Listener: listener, policy: p, places: NewGate(httpConnections, httpLifetime, 1)}
+	l := &httpListener{Listener: listener, policy: p, places: NewGate(httpConnections, httpLifetime, 1), dropped: dropped}
 	if p != nil && p.TLS != nil {
 		l.tls = &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			c, err := p.TLS.GetConfigForClient(hello)
@@ -41,9 +42,10 @@ func ServeHTTP(server *http.Server, listener net.Listener, p *Policy) error {
 
 type httpListener struct {
 	net.Listener
-	policy *Policy
-	tls    *tls.Config
-	places *Gate
+	policy  *Policy
+	tls     *tls.Config
+	places  *Gate
+	dropped func(client net.Addr)
 }
 
 func (l *httpListener) Accept() (net.Conn, error) {
@@ -54,10 +56,16 @@ func (l *httpListener) Accept() (net.Conn, error) {
 		}
 		place, err := l.places.Enter(context.Background(), socket.RemoteAddr())
 		if err != nil {
+			l.dropped(socket.RemoteAddr())
 			socket.Close()
 			continue
 		}
-		context.AfterFunc(place.Context, func() { socket.Close() })
+		context.AfterFunc(place.Context, func() {
+			if errors.Is(context.Cause(place.Context), ErrCrowded) {
+				l.dropped(socket.RemoteAddr())
+			}
+			socket.Close()
+		})
 		c := &HTTPConn{Conn: socket, policy: l.policy, leave: sync.OnceFunc(place.Leave), handshake: func() error { return nil }}
 		if l.tls != nil {
 			guarded := &Socket{Conn: socket}
@@ -113,7 +121,7 @@ func (c *HTTPConn) TLS() *tls.ConnectionState {
 	return nil
 }
 
-// Principal returns who sent a request. The Authorization header takes the place of SASL.
+// Principal authenticates a request and returns its principal. The Authorization header takes the place of SASL.
 func (c *HTTPConn) Principal(r *http.Request) (string, error) {
 	p, state := c.policy, c.TLS()
 	certified := state != nil && len(state.PeerCertificates) > 0
