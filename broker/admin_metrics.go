@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/audit"
 	"github.com/leatlog/leat/internal/metadata"
+	"github.com/leatlog/leat/internal/printable"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -36,7 +37,7 @@ func (b *Broker) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	hidden := func(m *model.Metric) bool {
 		return slices.ContainsFunc(m.Label, func(l *model.LabelPair) bool {
 			resource, ok := resourceLabels[l.GetName()]
-			return ok && !visible(resource, l.GetValue())
+			return ok && !visible(resource, printable.FromLabel(l.GetValue()))
 		})
 	}
 	promhttp.HandlerFor(prometheus.GathererFunc(func() ([]*model.MetricFamily, error) {

@@ -77,6 +77,15 @@ func (c *wireConn) create(topic string) [16]byte {
 	return c.succeed(&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &topic}}}, 12).(*kmsg.MetadataResponse).Topics[0].TopicID
 }
 
+// commitOffset commits the offset 0 of the first partition of a topic.
+func (c *wireConn) commitOffset(group, topic string) {
+	c.t.Helper()
+	c.succeed(&kmsg.FindCoordinatorRequest{CoordinatorKey: group}, 3)
+	commit := requestMaker{}.about(kmsg.OffsetCommit, topic).(*kmsg.OffsetCommitRequest)
+	commit.Group = group
+	c.succeed(commit, 8)
+}
+
 // aclsOf returns the request for ACLs of the form "PERMISSION OPERATION RESOURCES NAME [HOST]". A name
 // that ends with "+" is a prefix.
 func aclsOf(user string, acls ...string) *kmsg.CreateACLsRequest {

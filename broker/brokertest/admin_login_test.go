@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
+
+	"github.com/leatlog/leat/broker/brokertest"
 )
 
 // TestPrincipals checks that the ACLs of a user apply however it logs in, also on the admin port.
@@ -82,4 +84,19 @@ func (s *secured) get(address string, r adminRequest) (status int, body string) 
 	text, err := io.ReadAll(response.Body)
 	s.must(err)
 	return response.StatusCode, string(text)
+}
+
+// The label of a group is escaped, but its ACLs have the real name.
+func TestMetricsHideGroupsWithEscapedNames(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, aclOptions("node.id=1", "admin.listener=127.0.0.1:0")...)
+	admin := connectAs(t, b.Addr(), "admin")
+	admin.create("a")
+	admin.commitOffset(`team\shown`, "a")
+	admin.commitOffset(`team\concealed`, "a")
+	admin.permit("alice", "allow describe cluster,topic,group *", `deny describe group team\concealed`)
+	_, body := newSecured(t).get(b.Running().AdminAddr(), adminRequest{scheme: "http", authorization: basic("alice:password")})
+	if shown, concealed := strings.Contains(body, `\shown`), strings.Contains(body, "concealed"); !shown || concealed {
+		t.Errorf("the metrics show the allowed group: %t, the denied group: %t", shown, concealed)
+	}
 }

@@ -1,12 +1,13 @@
 // Package printable escapes text from clients before it reaches a terminal or a metric.
 //
-// A control character becomes \u001b, which means the same within a string of JSON. A byte that is
+// A control character becomes \u001b, which means the same within a JSON string. A byte that is
 // not valid UTF-8 becomes \xff.
 package printable
 
 import (
 	"fmt"
 	"io"
+	"strconv"
 	"strings"
 	"sync"
 	"unicode"
@@ -19,6 +20,12 @@ func String(s string) string { return string(escape(nil, []byte(s), "")) }
 // Label is [String] for the label of a metric. It also doubles backslashes, so that different names
 // have different labels.
 func Label(s string) string { return String(strings.ReplaceAll(s, `\`, `\\`)) }
+
+// FromLabel returns the text for which [Label] returned label.
+func FromLabel(label string) string {
+	s, _ := strconv.Unquote(`"` + strings.ReplaceAll(label, `"`, `\"`) + `"`) // Label writes only escapes of Go
+	return s
+}
 
 func escape(dst, text []byte, keep string) []byte {
 	for len(text) > 0 {

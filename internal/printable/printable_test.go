@@ -10,6 +10,9 @@ func TestEscapes(t *testing.T) {
 	if got := String(text + "\n"); got != want+`\u000a` {
 		t.Errorf("String: %q", got)
 	}
+	if name := text + "\"\\\"\n\\xff"; FromLabel(Label(name)) != name {
+		t.Errorf("FromLabel: %q", FromLabel(Label(name)))
+	}
 	for cut := range len(text) {
 		var got strings.Builder
 		w := Writer{To: &got}
