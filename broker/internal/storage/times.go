@@ -168,7 +168,8 @@ func (l *Log) startOfTime(s *segment, from, at int64) (int64, error) {
 }
 
 // firstAt returns the first record of a batch, from an offset on, with a timestamp of at least at.
-// It returns -1 if there is none.
+// It returns -1 if there is none. If a producer wrote unreadable records, it returns the start of the
+// batch and its largest timestamp, so that the consumer decides whether to skip them.
 func firstAt(batch record.Batch, from, at int64) (offset, timestamp int64, err error) {
 	it := record.NewIterator(batch, record.DefaultLimit)
 	defer it.Close()
@@ -177,7 +178,10 @@ func firstAt(batch record.Batch, from, at int64) (offset, timestamp int64, err e
 			return r.Offset, r.Timestamp, nil
 		}
 	}
-	return -1, -1, it.Err()
+	if it.Err() == nil {
+		return -1, -1, nil
+	}
+	return max(from, batch.BaseOffset()), batch.MaxTimestamp(), batch.ValidateChecksum()
 }
 
 // MaxTimestamp returns the offset, timestamp and leader epoch of the first record with the largest

@@ -31,3 +31,28 @@ func TestCompactionPassesUnreadableBatches(t *testing.T) {
 		t.Errorf("%+v, want one removed record and one unreadable batch", stats)
 	}
 }
+
+func TestSearchByTimePassesUnreadableBatches(t *testing.T) {
+	r := newCleanRun(t, 1, CleanerConfig{})
+	l := r.openLog(r.mem)
+	defer l.Close()
+	start := r.now.UnixMilli()
+	for n := range int64(3) {
+		builder := record.NewBuilder(record.CodecNone)
+		builder.Append(start+n, []byte("key"), nil, nil)
+		b := record.Batch(builder.Build(nil))
+		if n == 1 {
+			b.Records()[0] = 0x7e // length of the record
+			if _, _, err := firstAt(b, 0, start); err == nil {
+				t.Error("a wrong checksum is not reported")
+			}
+			b.SetCRC()
+		}
+		mustAppend(t, l, b)
+	}
+	for n := range int64(3) {
+		if offset, timestamp, _, err := l.OffsetForTimestamp(start + n); offset != n || timestamp != start+n || err != nil {
+			t.Errorf("time of batch %d: offset %d, timestamp %d, %v", n, offset, timestamp, err)
+		}
+	}
+}
