@@ -160,7 +160,12 @@ func TestAuditLog(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "audit.log")
 	address := startWithACLs(t, "audit.log.file="+file)
 	admin, alice := connectAs(t, address, "admin"), connectAs(t, address, "alice")
-	atStart, _ := os.ReadFile(file) // has the initial users
+	admin.succeed(&kmsg.FindCoordinatorRequest{CoordinatorKey: "g"}, 3)
+	var atStart []byte
+	await.True(t, "the audit log has the initial users and the offsets topic", func() bool {
+		atStart, _ = os.ReadFile(file)
+		return strings.Contains(string(atStart), metadata.OffsetsTopic) && strings.HasSuffix(string(atStart), "\n")
+	})
 	lines := func() (all []string) {
 		text, _ := os.ReadFile(file)
 		for line := range strings.Lines(string(text[len(atStart):])) {
@@ -178,8 +183,17 @@ func TestAuditLog(t *testing.T) {
 	admin.create("a") // fails
 	for range 3 {
 		alice.refused(ids.about(kmsg.Produce, "a"), 9, "TOPIC")
-		alice.succeed(&kmsg.MetadataRequest{}, 12) // omits a topic, which is no denial
+		alice.succeed(&kmsg.MetadataRequest{}, 12) // omitting a topic from a list is not audited
 	}
+	admin.succeed(ids.about(kmsg.Produce, "a"), 9)
+	deletion := ids.about(kmsg.DeleteRecords, "a").(*kmsg.DeleteRecordsRequest)
+	deletion.Topics[0].Partitions[0].Offset = 1
+	admin.succeed(deletion, 2)
+	admin.succeed(deletion, 2) // deletes nothing
+	admin.commitOffset("a", "a")
+	admin.succeed(ids.about(kmsg.OffsetDelete, "a"), 0)
+	admin.commitOffset("g", "a")
+	admin.exchange(ids.about(kmsg.DeleteGroups, "g", "unknown"), 2)
 	admin.succeed(&kmsg.CreatePartitionsRequest{TimeoutMillis: 30_000, Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "a", Count: 2}}}, 3)
 	admin.succeed(&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic,
 		ResourceName: "a", Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "retention.ms", Value: new("5")},
@@ -194,6 +208,9 @@ func TestAuditLog(t *testing.T) {
 	want := []string{
 		"change User:admin CreateTopics a create the topic with partitions=1 replicas=1",
 		"denied User:alice Produce a WRITE",
+		"change User:admin DeleteRecords a delete the records of partition 0 before offset 1",
+		"change User:admin OffsetDelete a delete the offsets of a-0",
+		"change User:admin DeleteGroups g delete the group",
 		"change User:admin CreatePartitions a grow the topic to 2 partitions",
 		"change User:admin IncrementalAlterConfigs a TOPIC configuration: SET retention.ms=5",
 		"change User:admin DeleteTopics a delete the topic",
@@ -204,7 +221,10 @@ func TestAuditLog(t *testing.T) {
 		"change User:admin AlterUserSCRAMCredentials carol set the password of the user for SCRAM-SHA-256",
 		"change User:alice Metadata b create the topic with partitions=1 replicas=1",
 	}
-	admin.create("b") // the controller answers in order
+	await.True(t, "the audit log has the topic that was created in the background", func() bool {
+		text, _ := os.ReadFile(file)
+		return strings.Contains(string(text), `"api":"Metadata"`) && strings.HasSuffix(string(text), "\n")
+	})
 	if got := lines(); !slices.Equal(got, want) {
 		t.Errorf("the audit log has:\n%s", strings.Join(got, "\n"))
 	}

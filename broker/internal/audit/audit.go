@@ -1,7 +1,8 @@
 // Package audit writes the audit log: failed logins, denied requests, and changes of the cluster.
 //
 // Every change is logged. The handlers do that for all requests that they forward to the controller,
-// including changes of users. Any client can cause refusals at any rate, so their lines are limited.
+// and for deletions of records, groups and offsets. Any client can cause refusals at any rate, so their
+// lines are limited.
 package audit
 
 import (

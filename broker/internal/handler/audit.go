@@ -32,6 +32,11 @@ func (h *Handler) decideFor(cause *wire.Request, request kmsg.Request, done func
 	})
 }
 
+// auditDeletion audits a deletion that does not involve the controller.
+func (h *Handler) auditDeletion(cause *wire.Request, name, detail string) {
+	h.Audit.Changed(auditClient(cause), audit.Change{API: wire.Name(cause.Key), Name: name, Detail: detail})
+}
+
 // uncertain reports whether a change may have been made in spite of an error.
 func uncertain(code int16) bool {
 	return code == kerr.NotController.Code || code == kerr.RequestTimedOut.Code

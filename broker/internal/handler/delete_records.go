@@ -2,6 +2,7 @@ package handler
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -22,7 +23,7 @@ func deleteRecords(h *Handler, _ context.Context, request *wire.Request, respond
 			topic := kmsg.DeleteRecordsResponseTopic{Topic: t.Topic}
 			for j := range t.Partitions {
 				p := &t.Partitions[j]
-				low, err := h.deleteBefore(image, t.Topic, p)
+				low, err := h.deleteBefore(request, image, t.Topic, p)
 				topic.Partitions = append(topic.Partitions, kmsg.DeleteRecordsResponseTopicPartition{
 					Partition: p.Partition, LowWatermark: low, ErrorCode: errorCode(err)})
 			}
@@ -32,7 +33,7 @@ func deleteRecords(h *Handler, _ context.Context, request *wire.Request, respond
 	})
 }
 
-func (h *Handler) deleteBefore(image *metadata.Image, topic string, p *kmsg.DeleteRecordsRequestTopicPartition) (int64, *kerr.Error) {
+func (h *Handler) deleteBefore(request *wire.Request, image *metadata.Image, topic string, p *kmsg.DeleteRecordsRequestTopicPartition) (int64, *kerr.Error) {
 	partition, err := h.partition(image, topic, p.Partition)
 	if err == nil {
 		err = h.mayDelete(image, topic)
@@ -40,7 +41,13 @@ func (h *Handler) deleteBefore(image *metadata.Image, topic string, p *kmsg.Dele
 	if err != nil {
 		return -1, err
 	}
-	return partition.DeleteBefore(p.Offset)
+	const earliest = -2
+	before, _ := partition.ListOffset(earliest, false, -1) // an error causes at most an extra line in the audit log
+	start, err := partition.DeleteBefore(p.Offset)
+	if err == nil && start > before.Offset {
+		h.auditDeletion(request, topic, fmt.Sprintf("delete the records of partition %d before offset %d", p.Partition, start))
+	}
+	return start, err
 }
 
 // mayDelete returns an error if clients must not delete records of the topic. As in Kafka, these

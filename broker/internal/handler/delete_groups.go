@@ -1,0 +1,49 @@
+package handler
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/wire"
+)
+
+// DeleteGroups (key 42), versions 0 to 2: KIP-229.
+func deleteGroups(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
+	h.Groups.DeleteGroups(request.Body.(*kmsg.DeleteGroupsRequest), func(response *kmsg.DeleteGroupsResponse) {
+		for _, g := range response.Groups {
+			if g.ErrorCode == 0 {
+				h.auditDeletion(request, g.Group, "delete the group")
+			}
+		}
+		respond(wire.Response{Body: response})
+	})
+}
+
+// OffsetDelete (key 47), version 0: KIP-496. A request gets only one line in the audit log, because it
+// succeeds for any number of offsets that do not exist.
+func offsetDelete(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
+	const named = 20 // partitions in the line
+	body := request.Body.(*kmsg.OffsetDeleteRequest)
+	h.Groups.OffsetDelete(body, func(response *kmsg.OffsetDeleteResponse) {
+		detail, count := "delete the offsets of", 0
+		for _, t := range response.Topics {
+			for _, p := range t.Partitions {
+				if p.ErrorCode != 0 {
+					continue
+				}
+				if count++; count <= named {
+					detail += fmt.Sprintf(" %.249s-%d", t.Topic, p.Partition)
+				}
+			}
+		}
+		if count > named {
+			detail += fmt.Sprintf(" and %d more", count-named)
+		}
+		if count > 0 {
+			h.auditDeletion(request, body.Group, detail)
+		}
+		respond(wire.Response{Body: response})
+	})
+}
