@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 )
 
-// TestFeaturesCommands returns to the previous metadata format and back, with a restart of all nodes in between.
+// TestFeaturesCommands returns to the first metadata format and back, with a restart of all nodes in between.
 func TestFeaturesCommands(t *testing.T) {
 	t.Parallel()
 	c := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk())
@@ -23,14 +23,14 @@ func TestFeaturesCommands(t *testing.T) {
 				return false
 			}
 			return slices.ContainsFunc(list, func(f feature) bool {
-				return f.Name == "metadata.version" && f.Level == want && f.Lowest <= 26 && f.Highest >= 27
+				return f.Name == "metadata.version" && f.Level == want && f.Lowest <= 26 && f.Highest >= 28
 			})
 		})
 	}
 	set := func(args ...string) (string, error) {
 		return runCluster(append([]string{"features", "set", "--bootstrap", address}, args...)...)
 	}
-	level(27)
+	level(28)
 	if out, err := set("metadata.version=26"); err != nil || out != "the cluster now uses metadata.version=26\n" {
 		t.Fatalf("%q, %v", out, err)
 	}
@@ -38,10 +38,10 @@ func TestFeaturesCommands(t *testing.T) {
 	c.Stop()
 	c.Restart()
 	level(26)
-	if out, err := set("metadata.version=27", "--json"); err != nil || !strings.Contains(out, "metadata.version=27") {
+	if out, err := set("metadata.version=28", "--json"); err != nil || !strings.Contains(out, "metadata.version=28") {
 		t.Fatalf("%q, %v", out, err)
 	}
-	level(27)
+	level(28)
 	if out, err := runCluster("features", "describe", "--bootstrap", address); err != nil || !strings.Contains(out, "metadata.version ") {
 		t.Errorf("%q, %v", out, err)
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // CredentialChange sets the SCRAM credential of a user for one mechanism (KIP-554). It exists since
-// metadata.version 27. See [Redact].
+// metadata.version 28. See [Redact].
 type CredentialChange struct {
 	typed
 	User string `json:"user"`

@@ -9,7 +9,7 @@ import (
 const (
 	// VersionFeature is the format of the metadata log. It has the same numbers as in Kafka, so
 	// that tools show a release for them. 26 is the format of the first version of Leat. The
-	// comments of the changes describe what 27 adds.
+	// comments of the changes describe what later levels add.
 	VersionFeature = "metadata.version"
 	// ELRFeature enables eligible leader replicas at level 1 (KIP-966).
 	ELRFeature = "eligible.leader.replicas.version"
@@ -21,8 +21,9 @@ const (
 
 // Levels of metadata.version.
 const (
-	FirstMetadataVersion  int16 = 26
-	LatestMetadataVersion int16 = 27
+	FirstMetadataVersion    int16 = 26
+	SecurityMetadataVersion int16 = 28 // adds users, ACLs and quotas
+	LatestMetadataVersion         = SecurityMetadataVersion
 )
 
 type Feature struct {

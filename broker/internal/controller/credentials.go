@@ -20,8 +20,8 @@ const (
 // one credential of each user.
 func (c *Controller) alterCredentials(request *kmsg.AlterUserSCRAMCredentialsRequest, response *kmsg.AlterUserSCRAMCredentialsResponse) *kerr.Error {
 	switch {
-	case c.image.MetadataVersion() < 27:
-		return wire.Errorf(kerr.UnsupportedVersion, "The current metadata.version does not support SCRAM")
+	case c.image.MetadataVersion() < metadata.SecurityMetadataVersion:
+		return errOldMetadata
 	case len(request.Deletions)+len(request.Upsertions) > maxCredentialChanges:
 		return wire.Errorf(kerr.PolicyViolation, "Change at most %d credentials at once.", maxCredentialChanges)
 	}

@@ -91,7 +91,7 @@ func (c *Controller) checkFeature(u *kmsg.UpdateFeaturesRequestFeatureUpdate) *k
 			return no("Broker %d does not support this version.", b.ID)
 		}
 	}
-	if u.Feature == metadata.VersionFeature && level < 27 && now >= 27 {
+	if u.Feature == metadata.VersionFeature && level < metadata.SecurityMetadataVersion && level < now {
 		if c.image.CredentialCount() > 0 {
 			return no("The older version does not support SCRAM. Delete all users first.")
 		}
@@ -99,6 +99,8 @@ func (c *Controller) checkFeature(u *kmsg.UpdateFeaturesRequestFeatureUpdate) *k
 		if quotas, _ := c.image.Quotas().Size(); acls+quotas > 0 {
 			return no("The older version does not support ACLs and quotas. Delete them first.")
 		}
+	}
+	if u.Feature == metadata.VersionFeature && level < 27 && now >= 27 {
 		if t, p := c.reassigning(); p != nil {
 			return no("The older version does not support reassignments. Wait until %s is reassigned, or cancel it.", partitionName(t.Name, p.ID))
 		}
