@@ -27,7 +27,17 @@ type aclFlags struct {
 
 const aclOperations = "read, write, create, delete, alter, describe, describe-configs, alter-configs, cluster-action, idempotent-write or all"
 
-func (f *aclFlags) add(cmd *cobra.Command) *cobra.Command {
+// aclCommand completes cmd. The command parses its flags, connects, and calls run with the result.
+func aclCommand[T any](c *connection, parse func(*aclFlags) (T, error), run func(*session, context.Context, T) error, cmd *cobra.Command) *cobra.Command {
+	var f aclFlags
+	cmd.Args = cobra.NoArgs
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		parsed, err := parse(&f)
+		if err != nil {
+			return err
+		}
+		return c.run(cmd, func(ctx context.Context, s *session) error { return run(s, ctx, parsed) })
+	}
 	flags := cmd.Flags()
 	flags.StringArrayVar(&f.principals, "principal", nil, "`USER`, such as User:alice, or 'User:*' for all; may be repeated")
 	flags.StringSliceVar(&f.hosts, "host", nil, "`IP` address of the client, or a range such as 10.0.0.0/8")
@@ -40,6 +50,16 @@ func (f *aclFlags) add(cmd *cobra.Command) *cobra.Command {
 	flags.BoolVar(&f.prefixed, "prefixed", false, "use the names as prefixes")
 	flags.BoolVar(&f.deny, "deny", false, "use ACLs that deny")
 	return cmd
+}
+
+// exact returns filters for the ACLs that the flags name.
+func (f *aclFlags) exact() ([]metadata.ACLFilter, error) {
+	return f.filters(kmsg.ACLResourcePatternTypeLiteral, kmsg.ACLPermissionTypeAllow)
+}
+
+// matching returns filters that also match prefixes, wildcards and ACLs that deny.
+func (f *aclFlags) matching() ([]metadata.ACLFilter, error) {
+	return f.filters(kmsg.ACLResourcePatternTypeMatch, kmsg.ACLPermissionTypeAny)
 }
 
 // filters returns a filter for each combination. A missing flag matches everything. pattern and
@@ -102,7 +122,7 @@ func combine(filters []metadata.ACLFilter, values []string, set func(*metadata.A
 
 // acls returns the ACLs to add.
 func (f *aclFlags) acls() ([]metadata.ACL, error) {
-	filters, err := f.filters(kmsg.ACLResourcePatternTypeLiteral, kmsg.ACLPermissionTypeAllow)
+	filters, err := f.exact()
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +133,7 @@ func (f *aclFlags) acls() ([]metadata.ACL, error) {
 		}
 		acl := metadata.ACL{Resource: x.ResourceType, Pattern: x.ResourcePatternType, Name: *x.ResourceName, Principal: *x.Principal,
 			Host: *cmp.Or(x.Host, new(metadata.Wildcard)), Operation: x.Operation, Permission: x.PermissionType}
-		// Brokers accept the following two, but they do not match what the user means.
+		// Brokers accept host names and a trailing '*', but compare them literally.
 		address, _, _ := strings.Cut(acl.Host, "/")
 		if _, err := netip.ParseAddr(address); err != nil && acl.Host != metadata.Wildcard {
 			return nil, fmt.Errorf("invalid host %q: use an IP address", acl.Host)
@@ -127,22 +147,13 @@ func (f *aclFlags) acls() ([]metadata.ACL, error) {
 }
 
 func aclAdd(c *connection) *cobra.Command {
-	var f aclFlags
-	return f.add(&cobra.Command{
+	return aclCommand(c, (*aclFlags).acls, (*session).addACLs, &cobra.Command{
 		Use:   "add",
 		Short: "Allow or deny operations",
 		Long:  "Allow operations, or deny them with --deny. An ACL that denies overrides all that allow.",
 		Example: `  leat acl add --principal User:shop --operation write --topic orders
   leat acl add --principal User:billing --operation read --topic orders --group billing
   leat acl add --principal 'User:*' --deny --operation delete --prefixed --topic audit-`,
-		Args: cobra.NoArgs,
-		RunE: c.connected(func(ctx context.Context, s *session, _ []string) error {
-			acls, err := f.acls()
-			if err != nil {
-				return err
-			}
-			return s.addACLs(ctx, acls)
-		}),
 	})
 }
 
@@ -168,81 +179,71 @@ func (s *session) addACLs(ctx context.Context, acls []metadata.ACL) error {
 }
 
 func aclList(c *connection) *cobra.Command {
-	var f aclFlags
-	return f.add(&cobra.Command{
+	return aclCommand(c, (*aclFlags).matching, (*session).listACLs, &cobra.Command{
 		Use:     "list",
 		Short:   "List ACLs",
 		Long:    "List all ACLs, or those that match the flags. The ACLs of a resource include prefixes and wildcards.",
 		Example: "  leat acl list\n  leat acl list --topic orders\n  leat acl list --principal User:shop",
-		Args:    cobra.NoArgs,
-		RunE: c.connected(func(ctx context.Context, s *session, _ []string) error {
-			filters, err := f.filters(kmsg.ACLResourcePatternTypeMatch, kmsg.ACLPermissionTypeAny)
-			if err != nil {
-				return err
-			}
-			acls := []metadata.ACL{}
-			for _, x := range filters {
-				request := kmsg.DescribeACLsRequest{ResourceType: x.ResourceType, ResourceName: x.ResourceName, ResourcePatternType: x.ResourcePatternType,
-					Principal: x.Principal, Host: x.Host, Operation: x.Operation, PermissionType: x.PermissionType}
-				response, err := request.RequestWith(ctx, s)
-				if err == nil {
-					err = inspect.AnswerError("list ACLs", response.ErrorCode, response.ErrorMessage)
-				}
-				if err != nil {
-					return err
-				}
-				for _, r := range response.Resources {
-					for _, a := range r.ACLs {
-						acls = append(acls, metadata.ACL{Resource: r.ResourceType, Pattern: r.ResourcePatternType, Name: r.ResourceName,
-							Principal: a.Principal, Host: a.Host, Operation: a.Operation, Permission: a.PermissionType})
-					}
-				}
-			}
-			return s.printACLs("", acls)
-		}),
 	})
 }
 
+func (s *session) listACLs(ctx context.Context, filters []metadata.ACLFilter) error {
+	acls := []metadata.ACL{}
+	for _, x := range filters {
+		request := kmsg.DescribeACLsRequest{ResourceType: x.ResourceType, ResourceName: x.ResourceName, ResourcePatternType: x.ResourcePatternType,
+			Principal: x.Principal, Host: x.Host, Operation: x.Operation, PermissionType: x.PermissionType}
+		response, err := request.RequestWith(ctx, s)
+		if err == nil {
+			err = inspect.AnswerError("list ACLs", response.ErrorCode, response.ErrorMessage)
+		}
+		if err != nil {
+			return err
+		}
+		for _, r := range response.Resources {
+			for _, a := range r.ACLs {
+				acls = append(acls, metadata.ACL{Resource: r.ResourceType, Pattern: r.ResourcePatternType, Name: r.ResourceName,
+					Principal: a.Principal, Host: a.Host, Operation: a.Operation, Permission: a.PermissionType})
+			}
+		}
+	}
+	return s.printACLs("", acls)
+}
+
 func aclRemove(c *connection) *cobra.Command {
-	var f aclFlags
-	return f.add(&cobra.Command{
+	return aclCommand(c, (*aclFlags).exact, (*session).removeACLs, &cobra.Command{
 		Use:   "remove",
 		Short: "Remove ACLs",
 		Long: `Remove the ACLs that match the flags. The flags of "leat acl add" remove what that command added. ACLs that deny
 are only removed with --deny.`,
 		Example: "  leat acl remove --principal User:shop --operation write --topic orders\n  leat acl remove --principal User:shop",
-		Args:    cobra.NoArgs,
-		RunE: c.connected(func(ctx context.Context, s *session, _ []string) error {
-			filters, err := f.filters(kmsg.ACLResourcePatternTypeLiteral, kmsg.ACLPermissionTypeAllow)
-			if err != nil {
-				return err
-			}
-			request := kmsg.NewPtrDeleteACLsRequest()
-			for _, x := range filters {
-				if x.Principal == nil && x.ResourceName == nil {
-					return errors.New("this would remove the ACLs of all users and resources: give --principal or a resource")
-				}
-				request.Filters = append(request.Filters, kmsg.DeleteACLsRequestFilter(x))
-			}
-			response, err := request.RequestWith(ctx, s)
-			if err != nil {
-				return err
-			}
-			var acls []metadata.ACL
-			for _, r := range response.Results {
-				err = cmp.Or(err, inspect.AnswerError("remove ACLs", r.ErrorCode, r.ErrorMessage))
-				for _, a := range r.MatchingACLs {
-					if err = cmp.Or(err, inspect.AnswerError("remove an ACL", a.ErrorCode, a.ErrorMessage)); a.ErrorCode == 0 {
-						acls = append(acls, metadata.DeletedACL(&a))
-					}
-				}
-			}
-			if len(acls) == 0 {
-				return cmp.Or(err, errors.New("no ACL matches: `leat acl list` shows all ACLs"))
-			}
-			return errors.Join(s.printACLs("removed:\n", acls), err)
-		}),
 	})
+}
+
+func (s *session) removeACLs(ctx context.Context, filters []metadata.ACLFilter) error {
+	request := kmsg.NewPtrDeleteACLsRequest()
+	for _, x := range filters {
+		if x.Principal == nil && x.ResourceName == nil {
+			return errors.New("this would remove the ACLs of all users and resources: give --principal or a resource")
+		}
+		request.Filters = append(request.Filters, kmsg.DeleteACLsRequestFilter(x))
+	}
+	response, err := request.RequestWith(ctx, s)
+	if err != nil {
+		return err
+	}
+	var acls []metadata.ACL
+	for _, r := range response.Results {
+		err = cmp.Or(err, inspect.AnswerError("remove ACLs", r.ErrorCode, r.ErrorMessage))
+		for _, a := range r.MatchingACLs {
+			if err = cmp.Or(err, inspect.AnswerError("remove an ACL", a.ErrorCode, a.ErrorMessage)); a.ErrorCode == 0 {
+				acls = append(acls, metadata.DeletedACL(&a))
+			}
+		}
+	}
+	if len(acls) == 0 {
+		return cmp.Or(err, errors.New("no ACL matches: `leat acl list` shows all ACLs"))
+	}
+	return errors.Join(s.printACLs("removed:\n", acls), err)
 }
 
 func (s *session) printACLs(title string, acls []metadata.ACL) error {
