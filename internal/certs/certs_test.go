@@ -84,3 +84,9 @@ func TestServerFollowsItsFiles(t *testing.T) {
 		t.Error("the server does not use the new files")
 	}
 }
+
+func TestKeyStoreIsReadOnce(t *testing.T) {
+	if names := open(t, must(NewAuthority()), Request{Name: "a"}).own.names; len(names) != 1 {
+		t.Errorf("a renewal between the reads of %q would mix two key stores", names)
+	}
+}

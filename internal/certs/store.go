@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -22,7 +23,9 @@ type Store struct {
 func Open(files Files, logger zerolog.Logger) (s *Store, err error) {
 	s = &Store{}
 	if files.KeyStore != "" {
-		if s.own, err = Watch(logger, parseKeyStore, files.KeyStore, cmp.Or(files.Key, files.KeyStore)); err != nil {
+		// Two reads of one file could return the old certificate and the new key.
+		names := slices.Compact([]string{files.KeyStore, cmp.Or(files.Key, files.KeyStore)})
+		if s.own, err = Watch(logger, parseKeyStore, names...); err != nil {
 			return nil, err
 		}
 	}
@@ -35,7 +38,7 @@ func Open(files Files, logger zerolog.Logger) (s *Store, err error) {
 }
 
 func parseKeyStore(contents [][]byte) (tls.Certificate, error) {
-	pair, err := tls.X509KeyPair(contents[0], contents[1])
+	pair, err := tls.X509KeyPair(contents[0], contents[len(contents)-1])
 	if err != nil {
 		return pair, fmt.Errorf("%w: use a certificate and its unencrypted private key in PEM format, as `leat cert` creates them", err)
 	}
