@@ -13,8 +13,8 @@ import (
 // adminName is the name of the admin port in settings, metrics and the audit log.
 const adminName = "ADMIN"
 
-// adminPolicy returns how clients of the admin port log in, nil for PLAINTEXT. By default they do as
-// on the first listener, so that the admin port is no way around it.
+// adminPolicy returns the login policy of the admin port, or nil for PLAINTEXT. The default is the
+// policy of the first listener, so that clients cannot bypass it.
 func (b *Broker) adminPolicy() (*login.Policy, error) {
 	if b.cfg.AdminProtocol != "" {
 		return b.newPolicy(adminName, strings.ToUpper(b.cfg.AdminProtocol))

@@ -33,7 +33,7 @@ const (
 // truncates one. To stop a backup, let w return an error.
 func (b *Broker) Backup(w io.Writer) error {
 	if !b.backingUp.TryLock() {
-		return errors.New("backup: another one is running: wait for its end")
+		return errors.New("backup: another backup is running: wait until it has finished")
 	}
 	defer b.backingUp.Unlock()
 	out, now := tar.NewWriter(w), b.env.Now()

@@ -16,11 +16,11 @@ import (
 	"github.com/leatlog/leat/internal/certs"
 )
 
-// nodeSecurity is how this node and the others prove that they belong to the cluster.
+// nodeSecurity holds the keys and certificates with which nodes authenticate each other.
 type nodeSecurity struct {
 	tls     *tls.Config     // nil without certificates
 	keys    func() [][]byte // returns the current gossip keys, if there are any
-	refused func(error)     // logs and counts a failed proof
+	refused func(error)     // logs and counts a failed authentication
 }
 
 // keyCheck is the time between two reads of gossip.encryption.key.file.
@@ -61,7 +61,7 @@ func (b *Broker) secureNodes(internal string) error {
 		}
 	}
 	refusals := prometheus.NewCounter(prometheus.CounterOpts{Namespace: "leat", Name: "node_refusals_total",
-		Help: "Number of connections and packets at the ports for nodes that did not prove to come from this cluster."})
+		Help: "Number of connections and packets at the ports for nodes that failed authentication."})
 	b.metrics.registry.MustRegister(refusals)
 	logger := b.logger.Sample(&zerolog.BurstSampler{Burst: 3, Period: time.Minute})
 	s.refused = func(err error) {

@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/metadata"
 )
 
-// plaintext is a security protocol, and the name of a listener that has no other.
+// plaintext is a security protocol, and the default name of a listener.
 const plaintext = "PLAINTEXT"
 
 var protocols = []string{plaintext, "SSL", "SASL_PLAINTEXT", "SASL_SSL"}

@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/scram"
 )
 
-// logins is what the logins on all listeners share.
+// logins holds the state that all listeners share.
 type logins struct {
 	gate           *login.Gate
 	attempts       *prometheus.CounterVec
@@ -38,7 +38,7 @@ func newLogins(s LoginSettings, registry *prometheus.Registry) logins {
 	return l
 }
 
-// newPolicy returns how the clients of a listener log in, nil for PLAINTEXT.
+// newPolicy returns the login policy of a listener, or nil for PLAINTEXT.
 func (b *Broker) newPolicy(listener, protocol string) (p *login.Policy, err error) {
 	if protocol == plaintext {
 		return nil, nil

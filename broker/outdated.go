@@ -15,8 +15,8 @@ import (
 	"github.com/leatlog/leat/broker/internal/vfs"
 )
 
-// outdatedFile, in the directory of the metadata log, contains why that log must not be used again. The
-// nodes that know the reason may not be there at the next start.
+// outdatedFile, in the directory of the metadata log, records why that log must not be used again. The
+// nodes that know the reason may be down at the next start.
 const outdatedFile = "outdated"
 
 const (
@@ -26,7 +26,7 @@ const (
 	historyStep = time.Minute
 )
 
-// markOutdated stores an error that wraps [quorum.ErrOutdated], and adds the way out to it.
+// markOutdated stores an error that wraps [quorum.ErrOutdated], and returns it with advice for the operator.
 func (b *Broker) markOutdated(reason error) error {
 	return errors.Join(b.explainOutdated(reason.Error()), vfs.ReplaceFile(b.env.FS, b.cfg.quorumDir(), outdatedFile, []byte(reason.Error()+"\n")))
 }
@@ -115,27 +115,27 @@ func (b *Broker) awaitCluster(ctx context.Context, done <-chan struct{}) error {
 	}
 }
 
-// obstacle returns the likely reason why the start does not end, and what to do.
+// obstacle returns the likely reason why the node is not ready, and what to do.
 func (b *Broker) obstacle() string {
 	if !b.cfg.clustered() {
 		if b.Controller() < 0 {
 			return "there is no active controller. If the data directory comes from a cluster, set gossip.join"
 		}
-		return "it opens its logs"
+		return "it is opening its logs"
 	}
 	switch conflict := b.gossip.Conflict(); {
 	case conflict != nil:
 		return conflict.Error() + ". If the data directory of this node was replaced, start it with its own directory, " +
 			"or with an empty one and its --node-id to join as a new member"
 	case b.node != nil && b.Controller() >= 0:
-		return "it registers with the controller and opens its logs"
+		return "it is registering with the controller and opening its logs"
 	case len(b.gossip.Members()) < 2:
 		return "it has found no other node. Start them, and check gossip.join, cluster.name and the keys or certificates. " +
 			"A node whose data directory was emptied needs --join and its --node-id"
 	case b.membership.Outcome() == nil:
-		return "the nodes that it has found are in no cluster. Start as many controllers as bootstrap.expect says"
+		return "the nodes that it has found have not formed a cluster. Start as many controllers as bootstrap.expect says"
 	}
-	return "it reaches no active controller. Start a majority of the voters, and check that the nodes reach each other at inter.node.listener"
+	return "it cannot reach an active controller. Start a majority of the voters, and check that the nodes reach each other at inter.node.listener"
 }
 
 // refusedAsOutdated implements peer.Config.Outdated.

@@ -18,7 +18,7 @@ import (
 // keep their offsets. It keeps the original, and writes to report which offsets are missing. With dryRun it
 // only reports. It fails if a broker uses the data directory.
 //
-// Use it only for the last copy of a partition. A cluster repairs other replicas by itself, without a loss.
+// Use it only for the last copy of a partition. A cluster repairs other replicas by itself, without losing records.
 func RepairLog(dir string, dryRun bool, report io.Writer) error {
 	dir, err := filepath.Abs(dir)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 
 // Files names PEM files.
 type Files struct {
-	// KeyStore contains the own certificate chain. A client needs none.
+	// KeyStore contains the certificate chain of this process. A client needs none.
 	KeyStore string
 	// Key contains the private key, which must not be encrypted. Default: KeyStore.
 	Key string

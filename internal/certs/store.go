@@ -53,7 +53,7 @@ func parseTrustStore(contents [][]byte) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// Expiry returns when the own certificate expires. The store must have a key store.
+// Expiry returns when the certificate in the key store expires. The store must have a key store.
 func (s *Store) Expiry() time.Time { return s.own.Get().Leaf.NotAfter }
 
 func (s *Store) certificates() []tls.Certificate {
@@ -92,7 +92,7 @@ func (s *Store) Client() *tls.Config {
 
 // Node returns the configuration for both ends of connections between nodes, which follows the files.
 // The other end must have a trusted certificate with [NodeUnit]. Its host names do not matter, because
-// all nodes have the same rights and their addresses can change. Node returns an error if the own
+// all nodes have the same rights and their addresses can change. Node returns an error if this node's
 // certificate does not meet these conditions.
 func (s *Store) Node() (*tls.Config, error) {
 	if s.own == nil || s.trusted == nil {

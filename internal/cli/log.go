@@ -61,7 +61,7 @@ func logRepair() *cobra.Command {
 offsets. Records keep their offsets. The original moves to the directory "damaged" in the data directory.
 Stop the broker first, and run the command as its user.
 
-Use it only for the last copy of a partition. A cluster repairs other replicas by itself, without a loss.`,
+Use it only for the last copy of a partition. A cluster repairs other replicas by itself, without losing records.`,
 		Example: "  leat log repair --dry-run leat-data/orders-0\n  leat log repair leat-data/orders-0",
 		Args:    cobra.ExactArgs(1),
 		RunE:    func(c *cobra.Command, args []string) error { return broker.RepairLog(args[0], dryRun, c.OutOrStdout()) },

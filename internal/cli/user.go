@@ -58,16 +58,16 @@ with --password-stdin. Only a hash of it reaches the cluster. Open connections s
 	}
 	cmd.Flags().BoolVar(&stdin, "password-stdin", false, "read the password from the standard input")
 	cmd.Flags().StringVar(&mechanism, "mechanism", "", "change only the password for this `MECHANISM`: SCRAM-SHA-256 or SCRAM-SHA-512")
-	cmd.Flags().Int32Var(&iterations, "iterations", scram.MinIterations, "how often the password is hashed")
+	cmd.Flags().Int32Var(&iterations, "iterations", scram.MinIterations, "number of iterations of the password hash")
 	return cmd
 }
 
 func readPassword(r io.Reader) (string, error) {
-	const most = 1024
-	data, err := io.ReadAll(io.LimitReader(r, most+1))
+	const maxBytes = 1024
+	data, err := io.ReadAll(io.LimitReader(r, maxBytes+1))
 	password := strings.TrimRight(string(data), "\r\n")
-	if err == nil && (password == "" || len(data) > most || strings.ContainsAny(password, "\x00\n")) {
-		err = fmt.Errorf("invalid password: pass one line of at most %d bytes", most)
+	if err == nil && (password == "" || len(data) > maxBytes || strings.ContainsAny(password, "\x00\n")) {
+		err = fmt.Errorf("invalid password: pass one line of at most %d bytes", maxBytes)
 	}
 	return password, err
 }

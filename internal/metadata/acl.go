@@ -107,7 +107,7 @@ func (a *ACL) applies(operation kmsg.ACLOperation, host netip.Addr) bool {
 	return err == nil && address.Unmap().WithZone("") == host
 }
 
-// ACLFilter selects ACLs (KIP-140). A text that is nil matches all.
+// ACLFilter selects ACLs (KIP-140). A nil name, principal or host matches any.
 type ACLFilter kmsg.DeleteACLsRequestFilter
 
 // Validate returns an error if the filter has values that are not defined.

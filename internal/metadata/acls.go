@@ -61,7 +61,7 @@ type Access struct {
 	Default bool
 }
 
-// verdict is what some ACLs say about an access. The highest one wins.
+// verdict is the result of checking an access against some ACLs. The highest one wins.
 type verdict int8
 
 const (
@@ -97,7 +97,7 @@ func (s *ACLs) Allow(a *Access, name string) bool {
 
 // AllowSome reports whether the ACLs allow an access to at least one possible resource (KIP-679).
 func (s *ACLs) AllowSome(a *Access) bool {
-	const unnamed = "\x00" // is part of no pattern
+	const unnamed = "\x00" // no pattern contains it
 	if s.Allow(a, unnamed) {
 		return true
 	}

@@ -40,7 +40,7 @@ func ValidUser(name string) bool {
 	return name != "" && len(name) <= MaxUserBytes && utf8.ValidString(name) && !strings.ContainsFunc(name, unicode.IsControl)
 }
 
-// Named returns the mechanism with a name of SASL.
+// Named returns the mechanism with the given SASL name.
 func Named(name string) (Mechanism, bool) {
 	for _, m := range Mechanisms {
 		if m.String() == name {
@@ -53,7 +53,7 @@ func Named(name string) (Mechanism, bool) {
 // Valid reports whether the mechanism exists.
 func (m Mechanism) Valid() bool { return m == SHA256 || m == SHA512 }
 
-// String returns the name in SASL.
+// String returns the SASL name.
 func (m Mechanism) String() string {
 	switch m {
 	case SHA256:
@@ -92,8 +92,8 @@ func (m Mechanism) Salt(user, password string, salt []byte, iterations int32) (U
 	return Upsertion{Name: user, Mechanism: int8(m), Iterations: iterations, Salt: salt, SaltedPassword: salted}, err
 }
 
-// Credential is what a broker stores of a password. It is not enough to log in, but it allows to
-// guess the password offline, so it is a secret.
+// Credential is what a broker stores of a password. It is not enough to log in, but an attacker
+// could use it to guess the password offline, so it is a secret.
 type Credential struct {
 	Mechanism  Mechanism `json:"mechanism"`
 	Iterations int32     `json:"iterations"`

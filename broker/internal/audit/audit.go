@@ -104,7 +104,7 @@ func printable(text string) string {
 	return quoted[1 : len(quoted)-1]
 }
 
-// shorten returns a text that does not keep a long one in memory.
+// shorten truncates a long text. It copies the prefix, so that the original can be freed.
 func shorten(text string) string {
 	if len(text) > textBytes {
 		return text[:textBytes] + "..."

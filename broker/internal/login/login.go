@@ -1,8 +1,8 @@
-// Package login finds out who a client is: from its certificate, or with a mechanism of SASL. A [Gate]
+// Package login authenticates clients by their certificates or with SASL. A [Gate]
 // limits what clients can cost until then.
 //
 // The errors of this package are for the log of the broker. They never contain a password or token.
-// Clients must not see them, because they tell which users exist.
+// Clients must not see them, because they reveal which users exist.
 package login
 
 import (
@@ -27,7 +27,7 @@ const (
 // Anonymous is the principal of clients that have not logged in.
 const Anonymous = "User:ANONYMOUS"
 
-// Policy says how the clients of one listener log in. It is safe for concurrent use, and its fields
+// Policy holds the TLS and SASL settings of one listener. It is safe for concurrent use, and its fields
 // must not change.
 type Policy struct {
 	TLS   *tls.Config // with GetConfigForClient; nil for no encryption

@@ -15,7 +15,7 @@ type sighting struct {
 }
 
 // Witness stores the end of another node's history. It reports whether that node runs from an old copy
-// of its directory, also after an error of the disk.
+// of its directory, even if it returns an error.
 func (b *AddressBook) Witness(other peer.Identity, h peer.History) (outdated bool, err error) {
 	err = b.Keep(func(p *AddressPage) {
 		if last := p.Seen[other.Node]; last.Directory == other.Directory {
@@ -31,7 +31,7 @@ func (b *AddressBook) Witness(other peer.Identity, h peer.History) (outdated boo
 	return outdated, err
 }
 
-// voterClaim says that a replica was a voter after the metadata before End.
+// voterClaim is the claim that a replica is a voter according to the metadata up to End.
 type voterClaim struct {
 	Replica quorum.Replica `json:"replica"`
 	End     int64          `json:"end"`

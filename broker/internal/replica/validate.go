@@ -28,7 +28,7 @@ func (r *Replica) Validate(batch record.Batch) (unpacked int, refusal *kerr.Erro
 			if unpacked = len(records); err == nil {
 				contents, err = batch.CheckRecords(records)
 			} else if limit > smallBatch {
-				unpacked = limit // not every decoder tells how far it came
+				unpacked = limit // not every decoder reports how much it decompressed
 			}
 			return err
 		})

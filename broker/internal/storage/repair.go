@@ -51,7 +51,7 @@ func Repair(env Env, root, name string, dryRun bool) (result Repaired, err error
 	if err != nil {
 		return result, err
 	}
-	// The first pass finds the damage, and decides about the transactions that it affects.
+	// The first pass finds the damage, and decides the outcome of the transactions that it affects.
 	transactions, err := openFates(s)
 	if err != nil {
 		return result, err

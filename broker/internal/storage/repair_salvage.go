@@ -21,7 +21,7 @@ type salvage struct {
 // hole is a range of offsets without valid batches.
 type hole struct {
 	from, to int64
-	// data reports whether the hole is known to be one batch of a producer, and so no transaction marker.
+	// data reports whether the hole is known to be one batch of a producer, and not a transaction marker.
 	data bool
 	// absent reports whether no bytes are left of it. A segment can be gone with its transaction index.
 	absent bool
@@ -173,7 +173,7 @@ func (w *salvageWalk) place(b, following record.Batch, afterHole bool, limit int
 	return base, base > w.next && base <= bound-offsets
 }
 
-// epochOf returns the leader epoch of a batch, which its checksum does not cover. In doubt it returns the
+// epochOf returns the leader epoch of a batch, which its checksum does not cover. When in doubt, it returns the
 // lower one: an epoch that the partition has not reached would fence the log.
 func (w *salvageWalk) epochOf(b, following record.Batch, base int64) int32 {
 	epoch := b.LeaderEpoch()

@@ -6,7 +6,7 @@ import (
 	"github.com/leatlog/leat/internal/record"
 )
 
-// fates decides about transactions whose markers may have been in a hole. Without its marker, a
+// fates decides the outcome of transactions whose markers may have been in a hole. Without its marker, a
 // transaction would stay open forever, or share the outcome of its producer's next one. So its batches
 // become ordinary ones if it was committed, and lose their records otherwise.
 type fates struct {
@@ -63,7 +63,7 @@ func (f *fates) note(b record.Batch) {
 	}
 }
 
-// cross decides about the transactions that are open at a hole. It returns the batches of those whose
+// cross decides the outcome of the transactions that are open at a hole. It returns the batches of those whose
 // outcome is unknown. They count as aborted, because consumers must never see aborted records.
 func (f *fates) cross(h hole) (unknown []Missing) {
 	if h.data {
