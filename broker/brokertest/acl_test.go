@@ -1,12 +1,14 @@
 package brokertest_test
 
 import (
+	"context"
 	"encoding/json"
 	"os"
 	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -145,6 +147,28 @@ func TestACLsInACluster(t *testing.T) {
 	await.True(t, "the first node has the ACL and the quota", func() bool {
 		return len(connectAs(t, first.Addr(), "alice").succeed(&kmsg.DescribeClientQuotasRequest{}, 1).(*kmsg.DescribeClientQuotasResponse).Entries) == 1
 	})
+}
+
+// Two of the nodes must ask the third for the current ACLs before they are ready.
+func TestDedicatedControllersStartWithACLs(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
+	defer cancel()
+	gossip := []string{brokertest.FreeAddress(t), brokertest.FreeAddress(t), brokertest.FreeAddress(t)}
+	var starting sync.WaitGroup
+	for _, address := range gossip {
+		config := broker.Config{DataDir: t.TempDir(), Listen: "127.0.0.1:0", Gossip: address, Join: gossip, BootstrapExpect: len(gossip),
+			Roles: []string{broker.ControllerRole}, ACLs: broker.ACLSettings{Enable: true}}
+		starting.Go(func() {
+			b, err := broker.Start(ctx, config)
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			t.Cleanup(func() { b.Close() })
+		})
+	}
+	starting.Wait()
 }
 
 func TestACLsNeedAnAuthorizer(t *testing.T) {

@@ -62,7 +62,8 @@ func (n *Node) awaitPublished(response kmsg.Response) bool {
 // CatchUp waits until this node has the metadata that the active controller has now. It reports false
 // if the node stops first.
 func (n *Node) CatchUp() bool {
-	nothing := &kmsg.ElectLeadersRequest{Topics: []kmsg.ElectLeadersRequestTopic{}}
+	// The request changes nothing, but needs a timeout, because the quorum must confirm the response.
+	nothing := &kmsg.ElectLeadersRequest{TimeoutMillis: int32(attemptTimeout.Milliseconds()), Topics: []kmsg.ElectLeadersRequestTopic{}}
 	for {
 		if response := n.search(nothing, attemptTimeout); wire.ErrorOf(response) == nil && n.awaitPublished(response) {
 			return true
