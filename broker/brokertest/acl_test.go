@@ -232,7 +232,7 @@ func TestAuditLog(t *testing.T) {
 	want := []string{
 		"change User:admin CreateTopics a create the topic with partitions=1 replicas=1",
 		"denied User:alice Produce a WRITE",
-		"change User:admin DeleteRecords a delete the records of partition 0 before offset 1",
+		"change User:admin DeleteRecords a delete the records before partition:offset 0:1",
 		"change User:admin OffsetDelete a delete the offsets of a-0",
 		"change User:admin DeleteGroups g delete the group",
 		"change User:admin CreatePartitions a grow the topic to 2 partitions",

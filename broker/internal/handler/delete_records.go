@@ -21,11 +21,18 @@ func deleteRecords(h *Handler, _ context.Context, request *wire.Request, respond
 		for i := range body.Topics {
 			t := &body.Topics[i]
 			topic := kmsg.DeleteRecordsResponseTopic{Topic: t.Topic}
+			var starts []byte // one line for each topic, because stream apps delete records all the time
 			for j := range t.Partitions {
 				p := &t.Partitions[j]
-				low, err := h.deleteBefore(request, image, t.Topic, p)
+				low, deleted, err := h.deleteBefore(image, t.Topic, p)
+				if deleted {
+					starts = fmt.Appendf(starts, " %d:%d", p.Partition, low)
+				}
 				topic.Partitions = append(topic.Partitions, kmsg.DeleteRecordsResponseTopicPartition{
 					Partition: p.Partition, LowWatermark: low, ErrorCode: errorCode(err)})
+			}
+			if starts != nil {
+				h.auditDeletion(request, t.Topic, "delete the records before partition:offset"+string(starts))
 			}
 			response.Topics = append(response.Topics, topic)
 		}
@@ -33,21 +40,19 @@ func deleteRecords(h *Handler, _ context.Context, request *wire.Request, respond
 	})
 }
 
-func (h *Handler) deleteBefore(request *wire.Request, image *metadata.Image, topic string, p *kmsg.DeleteRecordsRequestTopicPartition) (int64, *kerr.Error) {
+// deleteBefore returns the new start offset of a partition, and reports whether it has moved.
+func (h *Handler) deleteBefore(image *metadata.Image, topic string, p *kmsg.DeleteRecordsRequestTopicPartition) (int64, bool, *kerr.Error) {
 	partition, err := h.partition(image, topic, p.Partition)
 	if err == nil {
 		err = h.mayDelete(image, topic)
 	}
 	if err != nil {
-		return -1, err
+		return -1, false, err
 	}
 	const earliest = -2
 	before, _ := partition.ListOffset(earliest, false, -1) // an error causes at most an extra line in the audit log
 	start, err := partition.DeleteBefore(p.Offset)
-	if err == nil && start > before.Offset {
-		h.auditDeletion(request, topic, fmt.Sprintf("delete the records of partition %d before offset %d", p.Partition, start))
-	}
-	return start, err
+	return start, err == nil && start > before.Offset, err
 }
 
 // mayDelete returns an error if clients must not delete records of the topic. As in Kafka, these
