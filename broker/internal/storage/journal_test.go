@@ -212,7 +212,11 @@ func (r *journalRun) runBackground() {
 }
 
 func TestJournalSurvivesCrashes(t *testing.T) {
-	for seed := range uint64(6) {
+	seeds := uint64(6)
+	if testing.Short() {
+		seeds = 2
+	}
+	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			r := &journalRun{t: t, random: rand.New(rand.NewPCG(seed, 0)), disk: vfs.NewMem()}
