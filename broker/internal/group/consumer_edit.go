@@ -224,6 +224,19 @@ func (e *edit) postponesAssignment() bool {
 	return c != nil && from > 0 && len(e.members) >= from && e.now.Sub(c.assigned).Abs() < assignmentInterval
 }
 
+// subscribesToTarget reports whether a member still subscribes to all existing topics of its target assignment.
+func (e *edit) subscribesToTarget(m *consumerMember) bool {
+	names := e.topicsOf(m)
+	for id := range e.targets[m.id] {
+		if t, ok := e.image.TopicByID(id); ok {
+			if _, subscribed := slices.BinarySearch(names, t.Name); !subscribed {
+				return false
+			}
+		}
+	}
+	return true
+}
+
 // assign computes a new target assignment if the group epoch has increased.
 func (e *edit) assign() {
 	if e.epoch <= e.assignmentEpoch {

@@ -153,7 +153,7 @@ func (s *Shard) consumerBeat(r *ConsumerHeartbeatRequest, now time.Time) (coordi
 	bump := e.setMetadata(updated) || e.epoch == 0
 	e.notePermissions(before, updated, r.Describable)
 	e.refresh(bump)
-	if !e.postponesAssignment() {
+	if !e.postponesAssignment() || !e.subscribesToTarget(updated) {
 		e.assign()
 	}
 	updated = e.reconcile(updated, r.Owned)

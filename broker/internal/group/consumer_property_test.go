@@ -179,6 +179,10 @@ func TestJoinsOfALargeGroupShareAnAssignment(t *testing.T) {
 	if last.beat(s, false); len(c.targets) != 5 {
 		t.Errorf("%d members have a target after the interval, want 5", len(c.targets))
 	}
+	last.topics = []string{"u"}
+	if last.beat(s, false); len(c.targets[last.id]) > 0 {
+		t.Error("a member still gets a topic after it has unsubscribed")
+	}
 	s.runtime.Close()
 	s.drain()
 }

@@ -45,7 +45,10 @@ func (s *Service) Growth(groupID, clientID string, request kmsg.Request) (bytes,
 		case *kmsg.SyncGroupRequest:
 			bytes = g.syncGrowth(r)
 		case *kmsg.JoinGroupRequest:
-			bytes, members = bytes+g.joinGrowth(r, clientID), g.memberCount()
+			bytes += g.joinGrowth(r, clientID)
+			if _, counted := g.pending[r.MemberID]; !counted { // a new member sends two requests (KIP-394)
+				members = g.memberCount()
+			}
 		case *kmsg.ConsumerGroupHeartbeatRequest:
 			bytes += g.heartbeatGrowth(r, clientID)
 			if g.memberCount() < shard.cfg.ConsumerMaxSize { // a full group refuses at once
