@@ -49,7 +49,7 @@ func (c *Config) nodeSettings() []setting {
 		{"login.max.connections", &c.Login.Connections, 512, atLeast(1), "Maximum number of connections whose TLS handshake or login is not complete. Hosts share them equally."},
 		{"login.timeout.ms", &c.Login.Timeout, 10 * time.Second, atLeast(1), "Time in which a connection must complete its TLS handshake and its login."},
 		{"login.max.cpu.percent", &c.Login.CPUPercent, 10, between(1, 100), "Share of all CPUs that TLS handshakes and logins can use. Further ones wait."},
-		{"connection.failed.authentication.delay.ms", &c.Login.FailureDelay, 100 * time.Millisecond, between(0, math.MaxInt32), "Time before a client learns that its login has failed."},
+		{"connection.failed.authentication.delay.ms", &c.Login.FailureDelay, 100 * time.Millisecond, between(0, math.MaxInt32), "Time before a client learns that its login has failed. 0 also turns off the rate limit for hosts whose logins have all failed."},
 
 		{"gossip.listener", &c.Gossip, nil, address, "Address at which other nodes find this one, over UDP and TCP. By default, it is " + DefaultGossip + " if gossip.join or bootstrap.expect is set. Otherwise no node can join."},
 		{"gossip.join", &c.Join, nil, address, "Gossip addresses of other nodes. One that answers is enough."},

@@ -114,8 +114,6 @@ func TestNothingIsServedBeforeLogin(t *testing.T) {
 	t.Parallel()
 	s := newSecured(t)
 	address := s.start("SASL_PLAINTEXT").Addr()
-	_, err := logInOn(s.dial(address), "PLAIN", alicePlain) // otherwise this host could try only once per second
-	s.must(err)
 	for key := range int16(kmsg.MaxKey + 1) {
 		request := kmsg.RequestForKey(key)
 		if request == nil || kmsg.Key(key) == kmsg.ApiVersions || kmsg.Key(key) == kmsg.SASLHandshake {

@@ -9,7 +9,8 @@ import (
 )
 
 // ErrSuspect ends a login that got no slot, because its host only ever fails.
-var ErrSuspect = errors.New("all logins from this address have failed, and it tries too often: correct or stop its clients")
+var ErrSuspect = errors.New("all logins from this address have failed, and it tries too often: " +
+	"correct its clients, or set connection.failed.authentication.delay.ms=0")
 
 const (
 	// suspectFailures is the number of failed logins after which a host without a successful one is a suspect.
@@ -31,6 +32,14 @@ type history struct {
 	failures  int
 	succeeded bool
 	next      time.Time // the first free slot
+}
+
+func (h history) suspect() bool { return !h.succeeded && h.failures >= suspectFailures }
+
+func (s *suspects) contains(network netip.Prefix) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.hosts[network].suspect()
 }
 
 // Record notes the result of a login for [Ticket.SlowSuspect]. A login that the gate ended does not count.
@@ -61,7 +70,7 @@ func (s *suspects) reserve(network netip.Prefix, latest time.Time) (slot time.Ti
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := s.hosts[network]
-	if h.succeeded || h.failures < suspectFailures {
+	if !h.suspect() {
 		return time.Time{}, false
 	}
 	if slot = time.Now(); h.next.After(slot) {
@@ -94,7 +103,7 @@ func (t *Ticket) lockHost() error {
 	if err := Sleep(t.Context, min(time.Until(slot), time.Until(latest))); err != nil {
 		return err
 	}
-	if slot.After(latest) {
+	if slot.After(latest) && t.gate.suspects.contains(t.network) { // another login may have succeeded meanwhile
 		return ErrSuspect
 	}
 	return t.take(t.host.turn)

@@ -14,16 +14,17 @@ func TestSuspectsAreSlowed(t *testing.T) {
 	const logins = 100
 	wrong := errors.New("wrong password")
 	for _, c := range []struct {
-		name            string
-		first, repeated error
-		host            byte
-		admitted        int32
-		took            time.Duration
+		name                   string
+		first, repeated, later error
+		host                   byte
+		admitted               int32
+		took                   time.Duration
 	}{
-		{"only failures", wrong, wrong, 1, 9, 8 * time.Second},
-		{"another host", wrong, wrong, 2, logins, 0},
-		{"a shared address", nil, wrong, 1, logins, 0},
-		{"an overloaded broker", ErrCrowded, ErrTimeout, 1, logins, 0},
+		{"only failures", wrong, wrong, wrong, 1, 9, 8 * time.Second},
+		{"a corrected password", wrong, wrong, nil, 1, logins, 8 * time.Second},
+		{"another host", wrong, wrong, wrong, 2, logins, 0},
+		{"a shared address", nil, wrong, wrong, 1, logins, 0},
+		{"an overloaded broker", ErrCrowded, ErrTimeout, wrong, 1, logins, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			g, began := NewGate(logins, 10*time.Second, 1), time.Now()
@@ -46,6 +47,8 @@ func TestSuspectsAreSlowed(t *testing.T) {
 					}
 				})
 			}
+			synctest.Wait()
+			g.Record(failing, c.later)
 			all.Wait()
 			if took := time.Since(began); admitted.Load() != c.admitted || took != c.took {
 				t.Errorf("%s: %d logins in %v, want %d in %v", c.name, admitted.Load(), took, c.admitted, c.took)

@@ -49,7 +49,9 @@ func (c *conn) logIn() error {
 		return nil
 	}
 	err := s.socket.Guard(c.ctx, s.policy.Gate, login.HandshakeBytes+s.policy.MessageBytes, func(ticket *login.Ticket) (err error) {
-		ticket.SlowSuspect()
+		if s.policy.FailureDelay > 0 {
+			ticket.SlowSuspect()
+		}
 		secured, ok := c.socket.(tlsConn)
 		if !ok {
 			return c.sasl(&s.socket, ticket)
