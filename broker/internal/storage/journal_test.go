@@ -212,11 +212,7 @@ func (r *journalRun) runBackground() {
 }
 
 func TestJournalSurvivesCrashes(t *testing.T) {
-	seeds := uint64(6)
-	if testing.Short() {
-		seeds = 2
-	}
-	for seed := range seeds {
+	for seed := range uint64(6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			r := &journalRun{t: t, random: rand.New(rand.NewPCG(seed, 0)), disk: vfs.NewMem()}
