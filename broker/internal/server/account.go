@@ -23,9 +23,10 @@ type account struct {
 	outputs atomic.Int32 // number of large buffers in use
 
 	// The lock of the server guards these.
-	conns int
-	paid  time.Time // when the penalties so far are over
-	kept  bool      // whether a timer will call forget
+	conns     int
+	paid      time.Time // when the penalties so far are over
+	slowUntil time.Time // see slowSpoolTime
+	kept      bool      // whether a timer will call forget
 }
 
 // exceeds reports that the connection has reached a limit, and returns the reason to close it.
@@ -82,7 +83,7 @@ func (s *Server) forget(client wire.Client, a *account) {
 	if a.conns > 0 || a.kept {
 		return
 	}
-	left := time.Until(a.paid.Add(freePenalty))
+	left := max(time.Until(a.paid.Add(freePenalty)), time.Until(a.slowUntil))
 	if left <= 0 {
 		delete(s.accounts, client)
 		return
@@ -123,10 +124,15 @@ func (c *conn) pay(penalty time.Duration) {
 	a.paid = now.Add(wait)
 	s.mu.Unlock()
 	if wait > 0 {
-		s.cfg.Metrics.ClientSlowed(wait)
-		select {
-		case <-time.After(wait):
-		case <-c.ctx.Done():
-		}
+		c.delay(wait)
+	}
+}
+
+// delay slows the client down, unless the connection is closed.
+func (c *conn) delay(wait time.Duration) {
+	c.server.cfg.Metrics.ClientSlowed(wait)
+	select {
+	case <-time.After(wait):
+	case <-c.ctx.Done():
 	}
 }

@@ -29,6 +29,11 @@ const (
 	// encodePenalty is the penalty for each byte of a large response that has to be built.
 	encodePenalty = 40 * time.Nanosecond
 
+	// After a client has left a request in a file incomplete, the server reads its next ones slowly for slowSpoolTime: it
+	// pauses for slowSpoolPause after each firstFrameBytes, which allows 16 MiB per second.
+	slowSpoolTime  = time.Minute
+	slowSpoolPause = 4 * time.Millisecond
+
 	// While other requests wait for its memory, a connection must transfer progressBytes in each
 	// stallTime.
 	stallTime     = 2 * time.Second
@@ -111,6 +116,7 @@ func (c *conn) spool(size int) (*frame, error) {
 	for at := 0; at < size; at += firstFrameBytes {
 		piece, err := c.frame(min(size-at, firstFrameBytes), true)
 		if err != nil {
+			c.slowSpools()
 			return nil, err
 		}
 		_, err = file.WriteAt(piece.bytes, int64(at))
@@ -118,6 +124,7 @@ func (c *conn) spool(size int) (*frame, error) {
 		if err != nil {
 			return failed(err)
 		}
+		c.paceSpool()
 	}
 	c.reading.extend(0, c.server.cfg.Limits.RequestTime)
 	f := &frame{bytes: make([]byte, size)}
@@ -125,6 +132,29 @@ func (c *conn) spool(size int) (*frame, error) {
 		return failed(err)
 	}
 	return f, nil
+}
+
+// slowSpools notes that the client has wasted a file. Quotas count only complete requests, so it could otherwise keep a
+// processor and the disk busy for free.
+func (c *conn) slowSpools() {
+	c.server.mu.Lock()
+	defer c.server.mu.Unlock()
+	c.account.slowUntil = time.Now().Add(slowSpoolTime)
+}
+
+// paceSpool pauses if the client has recently wasted a file.
+func (c *conn) paceSpool() {
+	c.server.mu.Lock()
+	slow := time.Now().Before(c.account.slowUntil)
+	c.server.mu.Unlock()
+	if !slow {
+		return
+	}
+	began := time.Now()
+	c.delay(slowSpoolPause)
+	if !c.completeBy.IsZero() {
+		c.completeBy = c.completeBy.Add(time.Since(began))
+	}
 }
 
 // pipelined reports whether a request can be handled while earlier Produce requests wait.
