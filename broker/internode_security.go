@@ -66,7 +66,9 @@ func (b *Broker) secureNodes(internal string) error {
 	logger := b.logger.Sample(&zerolog.BurstSampler{Burst: 3, Period: time.Minute})
 	s.refused = func(err error) {
 		refusals.Inc()
-		logger.Warn().Str("reason", fmt.Sprintf("%.300q", err)).Msg("refused a message at a port for nodes. If a node sent it, check its key or certificate")
+		if line := logger.Warn(); line.Enabled() {
+			line.Str("reason", fmt.Sprintf("%.300q", err)).Msg("refused a message at a port for nodes. If a node sent it, check its key or certificate")
+		}
 	}
 	return nil
 }

@@ -31,7 +31,11 @@ func (t *transport) bind(ip string, port int) (err error) {
 		t.tcp.Close()
 		return err
 	}
-	_ = t.udp.SetReadBuffer(receiveBuffer) // the default size works too
+	size := receiveBuffer
+	if t.cfg.TLS != nil {
+		size = 1 // the minimum: packets are only read to report a node without TLS
+	}
+	_ = t.udp.SetReadBuffer(size) // the default size works too
 	return nil
 }
 
@@ -64,16 +68,23 @@ func (t *transport) acceptStreams() {
 		if conn, err := t.tcp.Accept(); err != nil {
 			t.pause(err)
 		} else {
-			t.screenStream(conn)
+			guest := t.lobby.Enter(conn)
+			t.tasks.Go(func() { t.screenStream(guest) })
 		}
 	}
 }
 
 // pause waits after the error of a socket, and logs it unless the transport shuts down.
 func (t *transport) pause(err error) {
+	if t.sleep(); t.ctx.Err() == nil {
+		t.cfg.Logger.Warn().Err(err).Msg("cannot receive gossip: check the limit of open files")
+	}
+}
+
+// sleep waits for socketPause, or until the transport shuts down.
+func (t *transport) sleep() {
 	select {
 	case <-time.After(socketPause):
-		t.cfg.Logger.Warn().Err(err).Msg("cannot receive gossip: check the limit of open files")
 	case <-t.ctx.Done():
 	}
 }

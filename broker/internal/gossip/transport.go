@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"io"
 	"net"
 	"sync"
 	"time"
@@ -52,6 +53,7 @@ func listen(cfg *Config, c *memberlist.Config) (*transport, error) {
 func (t *transport) screenPacket(p *memberlist.Packet) {
 	if t.cfg.TLS != nil {
 		t.cfg.Refused(errors.New("gossip without TLS from " + p.From.String()))
+		t.sleep() // no packet is needed, so the kernel may drop a flood of them
 	} else if at := t.labelBytes(); len(t.cfg.Keys) > 0 && at < len(p.Buf) && p.Buf[at] == 0 {
 		t.cfg.Refused(errOldEncryption)
 	} else {
@@ -59,11 +61,22 @@ func (t *transport) screenPacket(p *memberlist.Packet) {
 	}
 }
 
-func (t *transport) screenStream(conn net.Conn) {
-	if guest := t.lobby.Enter(conn); t.cfg.TLS != nil {
-		t.tasks.Go(func() { t.serveTLS(guest) })
+func (t *transport) screenStream(guest *lobby.Conn) {
+	defer context.AfterFunc(t.ctx, func() { guest.Close() })()
+	if err := guest.Await(streamTimeout); err != nil {
+		t.refuse(guest, err)
+	} else if t.cfg.TLS != nil {
+		t.serveTLS(guest)
 	} else {
 		t.takeStream(t.guard(guest, t.labelBytes()))
+	}
+}
+
+// refuse closes a connection. It reports the error unless one side has simply stopped.
+func (t *transport) refuse(guest *lobby.Conn, err error) {
+	guest.Close()
+	if t.ctx.Err() == nil && !errors.Is(err, io.EOF) {
+		t.cfg.Refused(err)
 	}
 }
 

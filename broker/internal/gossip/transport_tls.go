@@ -84,15 +84,13 @@ func (t *transport) sendPackets(address string, queue <-chan []byte) {
 }
 
 func (t *transport) serveTLS(guest *lobby.Conn) {
-	defer context.AfterFunc(t.ctx, func() { guest.Close() })()
-	conn := tls.Server(guest, t.cfg.TLS)
 	var kind [1]byte
-	_ = conn.SetDeadline(time.Now().Add(streamTimeout)) // if this fails, so does the read
-	if _, err := io.ReadFull(conn, kind[:]); err != nil {
-		guest.Close()
-		if t.ctx.Err() == nil && err != io.EOF {
-			t.cfg.Refused(fmt.Errorf("gossip from %s: %w", guest.RemoteAddr(), err))
-		}
+	conn, err := guest.Handshake(t.cfg.TLS, streamTimeout)
+	if err == nil {
+		_, err = io.ReadFull(conn, kind[:])
+	}
+	if err != nil {
+		t.refuse(guest, fmt.Errorf("gossip from %s: %w", guest.RemoteAddr(), err))
 		return
 	}
 	guest.Admit()

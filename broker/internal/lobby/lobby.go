@@ -1,13 +1,16 @@
 // Package lobby limits what connections can cost before they have proved that they come from a node.
 //
 // A full lobby closes an old connection instead of refusing a new one. Otherwise a few silent
-// connections would keep all nodes out.
+// connections would keep all nodes out. The logins of clients use [Suspects] too.
 package lobby
 
 import (
+	"io"
 	"net"
+	"net/netip"
 	"slices"
 	"sync"
+	"time"
 )
 
 const (
@@ -19,9 +22,11 @@ const (
 
 // Lobby is a set of connections. The zero value is empty. It is safe for concurrent use.
 type Lobby struct {
+	suspects Suspects
+
 	mu    sync.Mutex
 	conns []*Conn // oldest first
-	hosts map[string]int
+	hosts map[netip.Prefix]int
 	bytes int
 }
 
@@ -29,7 +34,9 @@ type Lobby struct {
 type Conn struct {
 	net.Conn
 	lobby *Lobby
-	host  string
+	host  netip.Prefix
+	gone  chan struct{} // closed when it leaves the lobby
+	first []byte        // what Await has read and Read has not returned yet
 
 	// Guarded by mu of the lobby.
 	bytes int
@@ -38,12 +45,11 @@ type Conn struct {
 
 // Enter adds a connection. If there is no place, it closes the oldest one of the host with the most.
 func (l *Lobby) Enter(conn net.Conn) *Conn {
-	c := &Conn{Conn: conn, lobby: l}
-	c.host, _, _ = net.SplitHostPort(conn.RemoteAddr().String())
+	c := &Conn{Conn: conn, lobby: l, host: NetworkOf(conn.RemoteAddr()), gone: make(chan struct{})}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.hosts == nil {
-		l.hosts = map[string]int{}
+		l.hosts = map[netip.Prefix]int{}
 	}
 	l.conns = append(l.conns, c)
 	l.hosts[c.host]++
@@ -57,6 +63,9 @@ func (l *Lobby) Enter(conn net.Conn) *Conn {
 func (l *Lobby) evict(compare func(a, b *Conn) int) {
 	c := slices.MaxFunc(l.conns, compare)
 	l.remove(c)
+	if tcp, ok := c.Conn.(*net.TCPConn); ok {
+		_ = tcp.SetLinger(0) // otherwise the kernel keeps the socket until the stranger closes it too
+	}
 	c.Conn.Close()
 }
 
@@ -65,6 +74,7 @@ func (l *Lobby) remove(c *Conn) {
 		return
 	}
 	c.left = true
+	close(c.gone)
 	l.bytes -= c.bytes
 	l.conns = slices.DeleteFunc(l.conns, func(x *Conn) bool { return x == c })
 	if l.hosts[c.host]--; l.hosts[c.host] == 0 {
@@ -72,8 +82,22 @@ func (l *Lobby) remove(c *Conn) {
 	}
 }
 
+// Await waits until the other end sends something. Call it before the first Read, so that silent connections do not get
+// the memory for a handshake. It sets the read deadline.
+func (c *Conn) Await(timeout time.Duration) error {
+	_ = c.SetReadDeadline(time.Now().Add(timeout)) // if this fails, so does the read
+	first := make([]byte, 1)
+	n, err := io.ReadFull(c, first)
+	c.first = first[:n]
+	return err
+}
+
 // Read implements net.Conn. If the lobby has read too much, it closes the connection that sent the most.
 func (c *Conn) Read(p []byte) (int, error) {
+	if n := copy(p, c.first); n > 0 {
+		c.first = nil
+		return n, nil
+	}
 	n, err := c.Conn.Read(p)
 	l := c.lobby
 	l.mu.Lock()

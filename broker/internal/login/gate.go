@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/leatlog/leat/broker/internal/lobby"
 )
 
 // The reasons for which a gate ends a login.
@@ -38,7 +40,7 @@ type Gate struct {
 	turn    chan struct{} // held while waiting for CPU time
 	workers chan struct{} // held during work, so that logins never occupy all CPUs at once
 
-	suspects suspects
+	suspects lobby.Suspects
 
 	mu    sync.Mutex
 	hosts map[netip.Prefix]*host
@@ -55,7 +57,7 @@ type host struct {
 // CPU time per second.
 func NewGate(places int, timeout time.Duration, cores float64) *Gate {
 	return &Gate{places: places, timeout: timeout, cores: cores, turn: make(chan struct{}, 1), hosts: map[netip.Prefix]*host{},
-		workers: make(chan struct{}, int(math.Ceil(cores))), suspects: suspects{hosts: map[netip.Prefix]history{}}}
+		workers: make(chan struct{}, int(math.Ceil(cores)))}
 }
 
 // Ticket is the place of one login. Its methods are not safe for concurrent use.
@@ -79,17 +81,9 @@ type Ticket struct {
 	waited time.Duration // in earlier calls of Work
 }
 
-// networkOf returns the addresses that count as one host. An IPv6 host can choose its last 64 bits.
-func networkOf(client net.Addr) netip.Prefix {
-	address, _ := netip.ParseAddrPort(client.String())
-	ip := address.Addr().Unmap()
-	network, _ := ip.Prefix(min(ip.BitLen(), 64))
-	return network
-}
-
 // Enter returns a place, or [ErrCrowded]. The caller must call [Ticket.Leave].
 func (g *Gate) Enter(ctx context.Context, client net.Addr) (*Ticket, error) {
-	network := networkOf(client)
+	network := lobby.NetworkOf(client)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.count >= g.places && !g.evictFor(network) {

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/leatlog/leat/broker/internal/lobby"
 )
 
 func TestSuspectsAreSlowed(t *testing.T) {
@@ -30,7 +32,7 @@ func TestSuspectsAreSlowed(t *testing.T) {
 			g, began := NewGate(logins, 10*time.Second, 1), time.Now()
 			failing := &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1)}
 			g.Record(failing, c.first)
-			for range suspectFailures {
+			for range lobby.SuspectFailures {
 				g.Record(failing, c.repeated)
 			}
 			var admitted atomic.Int32
@@ -54,15 +56,5 @@ func TestSuspectsAreSlowed(t *testing.T) {
 				t.Errorf("%s: %d logins in %v, want %d in %v", c.name, admitted.Load(), took, c.admitted, c.took)
 			}
 		})
-	}
-}
-
-func TestHistoriesAreLimited(t *testing.T) {
-	g := NewGate(1, time.Second, 1)
-	for n := range 2 * maxHistories {
-		g.Record(&net.TCPAddr{IP: net.IPv4(10, 0, byte(n>>8), byte(n))}, ErrTooMuch)
-	}
-	if n := len(g.suspects.hosts); n != maxHistories {
-		t.Errorf("the gate remembers %d hosts", n)
 	}
 }

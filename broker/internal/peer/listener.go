@@ -106,8 +106,7 @@ func (l *Listener) run() {
 			l.shut()
 			return
 		}
-		if l.note(conn) {
-			guest := l.lobby.Enter(conn)
+		if guest := l.lobby.Enter(conn); l.note(guest) {
 			l.tasks.Go(func() { l.serve(guest) })
 		}
 	}
@@ -132,17 +131,13 @@ func (l *Listener) forget(conn net.Conn) {
 }
 
 func (l *Listener) serve(guest *lobby.Conn) {
-	defer l.forget(guest.Conn)
-	conn := guest.Conn // without TLS, maxHello limits the memory, and sendfile needs the socket itself
-	if l.cfg.TLS != nil {
-		conn = tlsConn{tls.Server(guest, l.cfg.TLS)}
-	}
-	theirs, err := hearHello(conn, &l.cfg)
+	defer l.forget(guest)
+	conn, theirs, err := l.handshake(guest)
 	if err != nil {
 		guest.Close()
-		l.cfg.Logger.Debug().Stringer("address", conn.RemoteAddr()).Int32("node", theirs.Node).Err(err).Msg("handshake of a node failed")
+		l.cfg.Logger.Debug().Stringer("address", guest.RemoteAddr()).Int32("node", theirs.Node).Err(err).Msg("handshake of a node failed")
 		if l.cfg.Refused != nil && !hungUp(err) {
-			l.cfg.Refused(fmt.Errorf("connection from %s: %w", conn.RemoteAddr(), err))
+			l.cfg.Refused(fmt.Errorf("connection from %s: %w", guest.RemoteAddr(), err))
 		}
 		return
 	}
@@ -165,6 +160,23 @@ func (l *Listener) serve(guest *lobby.Conn) {
 	if l.cfg.Ended != nil {
 		l.cfg.Ended(identity)
 	}
+}
+
+// handshake authenticates the other end, and returns the connection to use from then on.
+func (l *Listener) handshake(guest *lobby.Conn) (net.Conn, hello, error) {
+	conn := guest.Conn // without TLS, maxHello limits the memory, and sendfile needs the socket itself
+	if l.cfg.TLS != nil {
+		if err := guest.Await(handshakeTimeout); err != nil {
+			return nil, hello{}, err
+		}
+		secured, err := guest.Handshake(l.cfg.TLS, handshakeTimeout)
+		if err != nil {
+			return nil, hello{}, err
+		}
+		conn = tlsConn{secured}
+	}
+	theirs, err := hearHello(conn, &l.cfg)
+	return conn, theirs, err
 }
 
 // hungUp reports whether an error only says that one side closed the connection, as nodes do when they stop.
