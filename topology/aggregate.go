@@ -74,7 +74,7 @@ func AggregateRecord[R, K, V, A any](name string, g Grouping[R, K, V], value Ser
 }
 
 // initialOf returns the function that creates the first value of an aggregate.
-func initialOf[A any](t *Topology, name string, o options) func() A {
+func initialOf[A any](t *Topology, name string, o *options) func() A {
 	initial, fits := o.initial.(func() A)
 	if o.initial != nil && (!fits || initial == nil) {
 		t.mistake(name, "Initial has a %T, but the aggregates are %s: give it a func() %[2]s that is not nil",
@@ -87,7 +87,7 @@ func initialOf[A any](t *Topology, name string, o options) func() A {
 }
 
 // mergerOf returns the function of [Merger], which only sessions need.
-func mergerOf[A, R, K, V any](name string, g Grouping[R, K, V], o options) run.Merger[K, V, A] {
+func mergerOf[A, R, K, V any](name string, g Grouping[R, K, V], o *options) run.Merger[K, V, A] {
 	group, windows := g.grouped()
 	t := group.stream.t
 	needed := windows != nil && windows.kind == sessionWindows
@@ -105,27 +105,48 @@ func mergerOf[A, R, K, V any](name string, g Grouping[R, K, V], o options) run.M
 }
 
 // aggregate adds an aggregation.
-func aggregate[R, K, V, A any](name string, kind graph.Kind, g Grouping[R, K, V], value Serde[A], given bool, step run.Step[K, V, A], merge run.Merger[K, V, A], o options) *Table[R, A] {
+func aggregate[R, K, V, A any](name string, kind graph.Kind, g Grouping[R, K, V], value Serde[A], given bool, step run.Step[K, V, A], merge run.Merger[K, V, A], o *options) *Table[R, A] {
 	group, windows := g.grouped()
 	s := group.stream
+	op, timing := flowOf(s).aggregate(name, kind, windows, value, reflect.TypeFor[A](), given, o)
+	spec := run.Aggregation[R, K, V, A]{
+		Input: inputOf(s, op.policy), Aggregate: value, Windows: timing,
+		Step: step, Merge: merge, ResultKey: g.result, OnClose: o.onClose, Mutable: kind == "aggregate",
+	}
+	compile := func(i *run.Instance, n *graph.Node) any {
+		switch {
+		case windows == nil:
+			return run.Keyed(spec, i, n)
+		case windows.kind == sessionWindows:
+			return run.Sessions(spec, i, n)
+		case windows.kind == slidingWindows:
+			return run.Sliding(spec, i, n)
+		}
+		return run.Windowed(spec, i, n)
+	}
+	table := &Table[R, A]{t: s.t, node: op.addCode(run.Code{Compile: compile, Rows: plan.NewRowFormat(s.key, value)}), key: g.resultSerde(), value: value, stored: value}
+	if windows != nil {
+		table.closesAt = g.closesAt
+	}
+	return table
+}
+
+// aggregate returns an aggregation, and its windows for the runtime. value and valueType describe the aggregates.
+func (s *flow) aggregate(name string, kind graph.Kind, windows *Windows, value run.Format, valueType reflect.Type, given bool, o *options) (op *operator, timing run.Windows) {
 	t := s.t
 	if !given {
 		t.mistake(name, "the function of this %s is nil", kind)
 	}
 	if s.key == nil {
-		t.mistake(name, "there is no serde for its keys, of type %s: call WithKeySerde on the stream before it is grouped", reflect.TypeFor[K]())
+		t.mistake(name, "there is no serde for its keys, of type %s: call WithKeySerde on the stream before it is grouped", s.keyType)
 	}
 	if value == nil {
 		t.mistake(name, "there is no serde for its values, of type %s: this %s needs one, from its argument or from WithValueSerde on the stream before it is grouped",
-			reflect.TypeFor[A](), kind)
+			valueType, kind)
 	}
 	policy := t.policyOf(name, o)
-	spec := run.Aggregation[R, K, V, A]{
-		Input: s.input(policy), Aggregate: value,
-		Step: step, Merge: merge, ResultKey: g.result, OnClose: o.onClose, Mutable: kind == "aggregate",
-	}
-	store := state.Spec{KeyFormat: nameOf(s.key), ValueFormat: nameOf(value)}
-	compile, detail := spec.Keyed, ""
+	store := state.Spec{KeyFormat: run.NameOf(s.key), ValueFormat: run.NameOf(value)}
+	detail := ""
 	var planned *plan.Windows
 	switch {
 	case windows == nil && (o.onClose || o.retention != 0):
@@ -137,37 +158,28 @@ func aggregate[R, K, V, A any](name string, kind graph.Kind, g Grouping[R, K, V]
 		t.mistake(name, "the retention is %v: it must be at least %v", o.retention, windows.retentionText())
 	default:
 		retention := max(o.retention, windows.retention())
-		spec.Windows, planned, detail = windows.run(retention), windows.plan(o.onClose), windows.String()+", emits on update"
+		timing, planned, detail = windows.run(retention), windows.plan(o.onClose), windows.String()+", emits on update"
 		if o.onClose {
 			detail = windows.String() + ", emits on close"
 		}
 		if idle := t.idleOf(name, s.node, o); idle > 0 {
-			spec.Windows.Idle, planned.IdleMS = idle, idle
+			timing.Idle, planned.IdleMS = idle, idle
 			detail += " or when idle for " + o.idle.String()
 		}
 		// Without transactions, a commit that closed windows may not complete. After a restart the
 		// operator needs the rows of these windows again.
 		store.Kind, store.WindowSize, store.Retention = state.Window, windows.size, run.Total(retention, windows.retention())
-		switch windows.kind {
-		case sessionWindows:
-			store.Kind, store.WindowSize, compile = state.Session, 0, spec.Sessions
-		case slidingWindows:
-			compile = spec.Sliding
-		default:
-			compile = spec.Windowed
+		if windows.kind == sessionWindows {
+			store.Kind, store.WindowSize = state.Session, 0
 		}
 	}
 	n := t.storeNode(name, kind, policy, o, store, s.node)
 	n.Windows, n.Detail = planned, cmp.Or(detail, n.Detail)
-	table := &Table[R, A]{t: t, node: t.add(n, run.Code{Compile: compile, Rows: plan.NewRowFormat(s.key, value)}), key: g.resultSerde(), value: value, stored: value}
-	if windows != nil {
-		table.closesAt = g.closesAt
-	}
-	return table
+	return &operator{t, n, policy}, timing
 }
 
 // storeNode returns the node of an operator with a store of the same name.
-func (t *Topology) storeNode(name string, kind graph.Kind, policy run.Policy, o options, store state.Spec, inputs ...int) graph.Node {
+func (t *Topology) storeNode(name string, kind graph.Kind, policy run.Policy, o *options, store state.Spec, inputs ...int) graph.Node {
 	store.Name, store.InMemory = name, o.inMemory
 	n := graph.Node{Name: name, Kind: kind, Durable: true, ByKey: true, Inputs: inputs, DeadLetter: policy.DeadLetter, Store: &store}
 	t.setFormerName(&n, o)

@@ -46,7 +46,7 @@ func CallTimeout(d time.Duration) AsyncOption {
 func MapValuesAsync[K, V, R any](name string, s *Stream[K, V], f func(context.Context, *Record[K, V]) (R, error), opts ...AsyncOption) *Stream[K, R] {
 	t, o := s.t, collect(append([]AsyncOption{Concurrency(16), CallTimeout(30 * time.Second)}, opts...))
 	policy := t.policyOf(name, o)
-	n := t.storeNode(name, "map-values-async", policy, o, s.backlogStore(), s.node)
+	n := t.storeNode(name, "map-values-async", policy, o, flowOf(s).backlogStore(), s.node)
 	n.ByKey, n.Detail = false, fmt.Sprintf("concurrency %d, timeout %v", o.concurrency, o.callTimeout)
 	if f == nil {
 		t.mistake(name, "the function of this %s is nil", n.Kind)
@@ -57,7 +57,7 @@ func MapValuesAsync[K, V, R any](name string, s *Stream[K, V], f func(context.Co
 	if o.callTimeout < time.Millisecond {
 		t.mistake(name, "CallTimeout is %v: use at least 1ms", o.callTimeout)
 	}
-	t.complain(name, s.unwritable())
-	spec := run.Async[K, V, R]{Input: s.input(policy), Concurrency: o.concurrency, Timeout: o.callTimeout, F: f}
+	t.complain(name, flowOf(s).unwritable())
+	spec := run.Async[K, V, R]{Input: inputOf(s, policy), Concurrency: o.concurrency, Timeout: o.callTimeout, F: f}
 	return &Stream[K, R]{t, t.add(n, run.Code{Compile: spec.Compile}), s.key, serdeOf[R](s.value)}
 }

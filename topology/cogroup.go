@@ -25,7 +25,7 @@ func Into[K, V, A any](g *Grouped[K, V], f func(A, V) A) Cogroupable[K, A] {
 // IntoRecord is [Into] for a function of the record that can fail.
 func IntoRecord[K, V, A any](g *Grouped[K, V], f func(A, *Record[K, V]) (A, error)) Cogroupable[K, A] {
 	s := g.stream
-	name := s.t.defaultName(s.name() + ".into")
+	name := s.t.defaultName(flowOf(s).name() + ".into")
 	if f == nil {
 		s.t.mistake(name, "the function of this into is nil")
 	}

@@ -70,7 +70,7 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 func (t *Topology) topicOf(n *graph.Node) plan.Topic {
 	topic := plan.Topic{Name: n.Topic, Internal: n.Kind == graph.Repartition, Partitions: n.Partitions}
 	if code := t.code[n.Origin]; code.Topic != nil {
-		topic.KeyFormat, topic.ValueFormat = code.Topic.Formats()
+		topic.KeyFormat, topic.ValueFormat = code.Topic.KeyFormat, code.Topic.ValueFormat
 	}
 	if target := t.targets[n.Origin]; target != nil {
 		topic.Internal, topic.Target = true, target

@@ -82,14 +82,14 @@ func Decide[K, S, C, E any](name string, commands *Stream[K, C], of Serde[S], d 
 		states = run.VersionedSerde[S, Versioned[S]]{State: of}
 	}
 	spec := &run.Decider[K, S, C, E, Versioned[S], Rejection[C]]{
-		Input: commands.input(policy), States: states,
+		Input: inputOf(commands, policy), States: states,
 		Initial: d.Initial, Decide: d.Decide, Evolve: d.Evolve, Expects: d.Expects, OtherVersion: ReasonVersion,
 	}
-	n := t.storeNode(name, "decide", policy, o, state.Spec{KeyFormat: nameOf(commands.key), ValueFormat: nameOf(states)}, commands.node)
+	n := t.storeNode(name, "decide", policy, o, state.Spec{KeyFormat: run.NameOf(commands.key), ValueFormat: run.NameOf(states)}, commands.node)
 	id := t.add(n, run.Code{Compile: spec.Compile, Rows: plan.NewRowFormat(commands.key, states)})
 	out := &Decisions[K, S, C, E]{
-		Events:     forwarded[K, E](t, name+".events", "events", id, 1, commands.key, nil),
-		Rejections: forwarded[K, Rejection[C]](t, name+".rejections", "rejections", id, 1, commands.key, nil),
+		Events:     sideOutput[K, E](t, id, "events", commands.key, nil),
+		Rejections: sideOutput[K, Rejection[C]](t, id, "rejections", commands.key, nil),
 		State:      &Table[K, Versioned[S]]{t: t, node: id, key: commands.key, value: states, stored: states},
 	}
 	spec.Events, spec.Rejections = out.Events.node, out.Rejections.node

@@ -24,6 +24,11 @@ func (withStore) ofDistinct() {}
 // without a key or a value always pass. If the id of a record is in its value, use [SelectKey] and
 // [Stream.Repartition] first.
 func (s *Stream[K, V]) Distinct(name string, within time.Duration, opts ...DistinctOption) *Stream[K, V] {
+	op := flowOf(s).distinct(name, within, opts)
+	return streamAt(s, op.add(run.Distinct(inputOf(s, op.policy), within.Milliseconds())))
+}
+
+func (s *flow) distinct(name string, within time.Duration, opts []DistinctOption) *operator {
 	t, o := s.t, collect(opts)
 	if s.key == nil {
 		t.complain(name, s.unwritable())
@@ -34,10 +39,10 @@ func (s *Stream[K, V]) Distinct(name string, within time.Duration, opts ...Disti
 	}
 	policy := t.policyOf(name, o)
 	n := t.storeNode(name, "distinct", policy, o, state.Spec{
-		Kind: state.Window, WindowSize: within, Retention: run.Total(within, within), KeyFormat: nameOf(s.key), ValueFormat: "seen",
+		Kind: state.Window, WindowSize: within, Retention: run.Total(within, within), KeyFormat: run.NameOf(s.key), ValueFormat: "seen",
 	}, s.node)
 	n.Detail, n.Windows = fmt.Sprintf("within %v", within), &plan.Windows{Kind: "tumbling", SizeMS: within.Milliseconds()}
-	return &Stream[K, V]{t, t.add(n, run.Code{Compile: run.Distinct(s.input(policy), within.Milliseconds())}), s.key, s.value}
+	return &operator{t, n, policy}
 }
 
 // millisecondsComplaint returns what is wrong with a span of event time, or "".

@@ -48,9 +48,9 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, a *Table[K, A
 		ForeignKey: foreignKey, Left: kind == "left-join-foreign", F: f,
 	}
 	rows := graph.Node{Name: name, Kind: kind, Durable: true, ByKey: true, Inputs: []int{a.node}, DeadLetter: policy.DeadLetter,
-		Store: &state.Spec{Name: name, KeyFormat: nameOf(a.key), ValueFormat: "foreign-row(" + nameOf(b.value) + ")"}}
+		Store: &state.Spec{Name: name, KeyFormat: run.NameOf(a.key), ValueFormat: "foreign-row(" + run.NameOf(b.value) + ")"}}
 	subscribers := graph.Node{Name: t.defaultName(name + ".subscribers"), Kind: "subscribers", ByKey: true,
-		Store: &state.Spec{Name: name + "-subscriptions", KeyFormat: "foreign-key(" + nameOf(b.key) + "," + nameOf(a.key) + ")", ValueFormat: "none"}}
+		Store: &state.Spec{Name: name + "-subscriptions", KeyFormat: "foreign-key(" + run.NameOf(b.key) + "," + run.NameOf(a.key) + ")", ValueFormat: "none"}}
 	requests := graph.Node{Name: name + "-subscriptions", Kind: graph.GroupBy, Durable: true, ChangesKey: true, DeadLetter: policy.DeadLetter}
 	answers := graph.Node{Name: name + "-responses", Kind: graph.GroupBy, Durable: true, ChangesKey: true, DeadLetter: policy.DeadLetter}
 	if o.formerly != nil {
@@ -69,7 +69,7 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, a *Table[K, A
 	answered := t.add(answers, spec.Responses())
 	spec.Node = t.add(graph.Node{Name: t.defaultName(name + ".result"), Kind: "join-foreign-result", ByKey: true,
 		Inputs: []int{answered, a.node, left}, Lookups: 2}, run.Code{Compile: spec.Result})
-	a.mustBeJoinable(t, name)
-	b.mustBeJoinable(t, name)
+	mustBeJoinable(a, t, name)
+	mustBeJoinable(b, t, name)
 	return &Table[K, R]{t: t, node: spec.Node, key: a.key}
 }

@@ -13,22 +13,30 @@ import (
 // that all records of a key are in the same partition. [GroupBy] and [Stream.GroupByKey] do this by
 // themselves if necessary. Use an explicit repartition to share one topic among several operators.
 func (s *Stream[K, V]) Repartition(name string, opts ...RepartitionOption) *Stream[K, V] {
-	n := graph.Node{Name: name, Kind: graph.Repartition, Durable: true, Topic: name, Inputs: []int{s.node}, Unwritable: s.unwritable()}
-	o := collect(opts)
-	return addGroup(s.t, n, o, s.t.policyOf(name, o), nil, s.key, s.value)
+	return addGroup(flowOf(s).repartition(name, opts), nil, s.key, s.value)
 }
 
-// addGroup adds a node that writes its records to a topic, or behind which the compiler can insert
-// such a node.
-func addGroup[K, V any](t *Topology, n graph.Node, o options, policy run.Policy, compile run.Compile, key Serde[K], value Serde[V]) *Stream[K, V] {
+func (s *flow) repartition(name string, opts []RepartitionOption) *operator {
+	n := graph.Node{Name: name, Kind: graph.Repartition, Durable: true, Topic: name, Inputs: []int{s.node}, Unwritable: s.unwritable()}
+	o := collect(opts)
+	return s.t.group(n, o, s.t.policyOf(name, o))
+}
+
+// group returns an operator that writes its records to a topic, or behind which the compiler can insert such an operator.
+func (t *Topology) group(n graph.Node, o *options, policy run.Policy) *operator {
 	if o.partitions < 0 {
 		t.mistake(n.Name, "Partitions is %d: it must be at least 1", o.partitions)
 	}
 	n.Partitions, n.DeadLetter = o.partitions, policy.DeadLetter
 	t.setFormerName(&n, o)
-	code := topicCode(policy, key, value)
-	code.Compile = compile
-	return &Stream[K, V]{t, t.add(n, code), key, value}
+	return &operator{t, n, policy}
+}
+
+// addGroup adds an operator of [Topology.group], and returns the stream of its results.
+func addGroup[K, V any](op *operator, compile run.Compile, key Serde[K], value Serde[V]) *Stream[K, V] {
+	s := &Stream[K, V]{t: op.t, key: key, value: value}
+	s.node = op.addCode(run.Code{Compile: compile, Topic: run.NewTopic(inputOf(s, op.policy), nil)})
+	return s
 }
 
 // Grouping is the input of [Count], [Reduce] and [Aggregate]: a [Grouped] by key, or a [WindowedGroup] by key
@@ -62,24 +70,28 @@ func GroupByRecord[K, V, K2 any](name string, s *Stream[K, V], key Serde[K2], f 
 	}
 	n := graph.Node{Name: name, Kind: graph.GroupBy, Durable: true, ChangesKey: true, Inputs: []int{s.node}}
 	if s.value == nil {
-		n.Unwritable = s.unwritable()
+		n.Unwritable = flowOf(s).unwritable()
 	}
 	policy := s.t.policyOf(name, o)
-	return &Grouped[K2, V]{addGroup(s.t, n, o, policy, run.GroupBy(s.input(policy), f), key, s.value)}
+	return &Grouped[K2, V]{addGroup(s.t.group(n, o, policy), run.GroupBy(inputOf(s, policy), f), key, s.value)}
 }
 
 // GroupByKey groups the stream by its keys. Records without a key or value are dropped and counted. If an
 // operator before it changed the keys, the records pass an internal topic, and you must name the grouping with
 // [Named].
 func (s *Stream[K, V]) GroupByKey(opts ...GroupOption) *Grouped[K, V] {
+	op := flowOf(s).groupByKey(opts)
+	return &Grouped[K, V]{addGroup(op, run.GroupByKey(inputOf(s, op.policy)), s.key, s.value)}
+}
+
+func (s *flow) groupByKey(opts []GroupOption) *operator {
 	o := collect(opts)
 	name := o.nameOr(s.t, s.name()+"."+string(graph.GroupByKey))
 	if o.formerly != nil && o.name == "" {
 		s.t.mistake(name, "Formerly(%q) is for a grouping with a name: Named(\"...\")", *o.formerly)
 	}
 	n := graph.Node{Name: name, Kind: graph.GroupByKey, Durable: o.name != "", Inputs: []int{s.node}, Unwritable: s.unwritable()}
-	policy := s.t.policyOf(name, o)
-	return &Grouped[K, V]{addGroup(s.t, n, o, policy, run.GroupByKey(s.input(policy)), s.key, s.value)}
+	return s.t.group(n, o, s.t.policyOf(name, o))
 }
 
 func (g *Grouped[K, V]) grouped() (*Grouped[K, V], *Windows) { return g, nil }
@@ -133,5 +145,5 @@ func Late[K, V, A any](group *WindowedGroup[K, V], table *Table[WindowedKey[K], 
 	if s.t != table.t || len(n.Inputs) == 0 || n.Inputs[0] != s.node {
 		table.t.mistake(n.Name, "Late has a group that it does not aggregate: use the group and the table that Count, Reduce or Aggregate made of it")
 	}
-	return forwarded(table.t, n.Name+".late", run.KindLate, table.node, 1, s.key, s.value)
+	return sideOutput(table.t, table.node, run.KindLate, s.key, s.value)
 }

@@ -13,7 +13,7 @@ func OnWindowCloseOrIdle(idle time.Duration) WindowOption {
 }
 
 // idleOf returns the time of [OnWindowCloseOrIdle] in milliseconds, or 0. input is the node that the operator reads.
-func (t *Topology) idleOf(operator string, input int, o options) int64 {
+func (t *Topology) idleOf(operator string, input int, o *options) int64 {
 	if o.idle == nil || !o.onClose {
 		return 0
 	}

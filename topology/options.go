@@ -85,10 +85,12 @@ type options struct {
 }
 
 // collect returns the settings of options of one family.
-func collect[O any](opts []O) options {
-	var o options
+//
+//go:noinline
+func collect[O any](opts []O) *options {
+	o := new(options)
 	for _, opt := range opts {
-		any(opt).(setting).apply(&o)
+		any(opt).(setting).apply(o)
 	}
 	return o
 }
@@ -150,7 +152,7 @@ func (FormerlyOption) ofKeyValueStore()   {}
 func (FormerlyOption) ofStore()           {}
 
 // setFormerName applies [Formerly] to a node.
-func (t *Topology) setFormerName(n *graph.Node, o options) {
+func (t *Topology) setFormerName(n *graph.Node, o *options) {
 	if o.formerly != nil {
 		t.formerly(n, *o.formerly)
 	}

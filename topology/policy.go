@@ -64,7 +64,7 @@ func (p ErrorPolicy) complaint() string {
 }
 
 // policyOf returns the policy of an operator.
-func (t *Topology) policyOf(operator string, o options) run.Policy {
+func (t *Topology) policyOf(operator string, o *options) run.Policy {
 	policy := t.policy
 	if o.policy != nil {
 		policy = *o.policy

@@ -86,12 +86,11 @@ func process[K, V any](s *Stream[K, V], n graph.Node, p Processor[K, V], opts []
 		spec.Timers, timers = append(spec.Timers, timer.timer), append(timers, timer.String())
 	}
 	n.Detail, n.Inputs, n.Lookups = strings.Join(timers, ", "), append(n.Inputs, spec.StoreNodes...), len(spec.StoreNodes)
-	id := stateless(s, n, p.Process != nil, opts, func(in run.Input[K, V], _ any) run.Compile {
-		spec.Input = in
-		return compile(spec)
-	}, nil)
+	op := flowOf(s).stateless(n, p.Process != nil, opts)
+	spec.Input = inputOf(s, op.policy)
+	id := op.add(compile(spec))
 	out.name = t.graph.Nodes[id].Name
-	p.check(t, out.name)
+	t.checkProcessor(out.name, p.Stores, p.Outputs, p.Punctuations)
 	for _, output := range p.Outputs {
 		if output != nil {
 			out.nodes = append(out.nodes, t.add(graph.Node{
@@ -102,17 +101,17 @@ func process[K, V any](s *Stream[K, V], n graph.Node, p Processor[K, V], opts []
 	return out
 }
 
-// check reports the mistakes of a declaration.
-func (p Processor[K, V]) check(t *Topology, operator string) {
-	for j, store := range p.Stores {
-		if store == nil || slices.Index(p.Stores, store) < j {
+// checkProcessor reports the mistakes of a declaration.
+func (t *Topology) checkProcessor(operator string, stores []ProcessorStore, outputs []ProcessorOutput, punctuations []Punctuation) {
+	for j, store := range stores {
+		if store == nil || slices.Index(stores, store) < j {
 			t.mistake(operator, "its store %d is nil or declared twice: declare each store that it uses once", j)
 		}
 	}
 	names := map[string]bool{}
-	for j, output := range p.Outputs {
+	for j, output := range outputs {
 		switch {
-		case output == nil || slices.Index(p.Outputs, output) < j:
+		case output == nil || slices.Index(outputs, output) < j:
 			t.mistake(operator, "its output %d is nil or declared twice: declare each output that it uses once", j)
 		case output.outputName() == "" || names[output.outputName()]:
 			t.mistake(operator, "two of its outputs are called %q, or it has no name: give each its own", output.outputName())
@@ -120,7 +119,7 @@ func (p Processor[K, V]) check(t *Topology, operator string) {
 			names[output.outputName()] = true
 		}
 	}
-	for _, p := range p.Punctuations {
+	for _, p := range punctuations {
 		if d := p.timer.Interval; d < time.Millisecond || d%time.Millisecond != 0 || p.timer.F == nil {
 			t.mistake(operator, "a punctuation runs every %v: it needs whole milliseconds, at least one, and a function that is not nil", d)
 		}

@@ -26,7 +26,7 @@ func ProcessPair[K, A, B any](a *Stream[K, A], b *Stream[K, B], p PairProcessor[
 	}
 	first := Processor[K, A]{Process: p.First, Stores: p.Stores, Outputs: p.Outputs, Punctuations: p.Punctuations}
 	out := process(a, n, first, opts, func(spec run.Processor[ProcessorContext, K, A]) run.Compile {
-		return run.ProcessPair(spec, b.input(spec.Policy), p.Second)
+		return run.ProcessPair(spec, inputOf(b, spec.Policy), p.Second)
 	})
 	if p.Second == nil {
 		a.t.mistake(out.name, "it has no function for the second stream: set Second")

@@ -20,7 +20,7 @@ type processorStore[K, V any] struct {
 	spec    state.Spec
 	key     Serde[K]
 	value   Serde[V]
-	options options
+	options *options
 }
 
 // declareStore adds a store to a topology unless it was added before.
@@ -32,7 +32,7 @@ func (d *processorStore[K, V]) declareStore(t *Topology, s ProcessorStore) int {
 		t.mistake(d.spec.Name, "the store needs a serde for keys and one for values")
 	}
 	spec := d.spec
-	spec.KeyFormat, spec.ValueFormat = nameOf(d.key), nameOf(d.value)
+	spec.KeyFormat, spec.ValueFormat = run.NameOf(d.key), run.NameOf(d.value)
 	n := t.storeNode(spec.Name, run.KindStore, run.Policy{}, d.options, spec)
 	n.ByKey = false
 	if spec.Kind == state.Versioned {

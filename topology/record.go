@@ -38,11 +38,3 @@ type KeyValue[K, V any] struct {
 	Key   K
 	Value V
 }
-
-// nameOf returns the name of a serde, or "" for nil.
-func nameOf[T any](s Serde[T]) string {
-	if s == nil {
-		return ""
-	}
-	return s.Name()
-}

@@ -98,16 +98,16 @@ func joinStreams[K, A, B, R any](name string, kind graph.Kind, a *Stream[K, A], 
 		t.mistake(name, "the function of this %s is nil", kind)
 	}
 	t.complain(name, within.complaint())
-	t.complain(name, a.unwritable())
+	t.complain(name, flowOf(a).unwritable())
 	if b.value == nil {
-		t.complain(name, (&Stream[K, B]{b.t, b.node, a.key, nil}).unwritable())
+		t.complain(name, flowOf(&Stream[K, B]{b.t, b.node, a.key, nil}).unwritable())
 	}
 	spec.Policy, spec.Key, spec.A, spec.B = t.policyOf(name, o), a.key, a.value, b.value
 	spec.Before, spec.After, spec.Grace = within.before.Milliseconds(), within.after.Milliseconds(), within.grace.Milliseconds()
 	bucket := time.Duration(spec.Bucket()) * time.Millisecond
 	n := t.storeNode(name, kind, spec.Policy, o, state.Spec{
 		Kind: state.Window, WindowSize: bucket, Retention: run.Total(bucket, max(within.before, 0), max(within.after, 0), within.grace),
-		KeyFormat: nameOf(a.key), ValueFormat: "joined(" + nameOf(a.value) + "," + nameOf(b.value) + ")",
+		KeyFormat: run.NameOf(a.key), ValueFormat: "joined(" + run.NameOf(a.value) + "," + run.NameOf(b.value) + ")",
 	}, a.node)
 	n.Detail = within.String()
 	n.Windows = &plan.Windows{Kind: "join", BeforeMS: spec.Before, AfterMS: spec.After, GraceMS: spec.Grace, OnClose: kind != "join-streams"}

@@ -98,26 +98,26 @@ func (s Suppression) complaint() string {
 // The time that counts is the greatest timestamp of the updates. So an update is emitted only when
 // a later one arrives.
 func (table *Table[K, V]) Suppress(name string, s Suppression, opts ...SuppressOption) *Table[K, V] {
-	t, o := table.t, collect(opts)
-	t.complain(name, s.complaint())
-	if table.versioned {
-		t.mistake(name, "%q is versioned and cannot be suppressed: make a ToTable of its stream, and suppress that", table.name())
-	}
-	if s.untilClose && table.closesAt == nil {
-		t.mistake(name, "it waits until windows close, but the keys of %q are not windows: use UntilTimeLimit, or group with Window first", table.name())
-	}
-	t.complain(name, table.updates().unwritable())
-	policy := t.policyOf(name, o)
-	spec := run.Suppression[K, V]{
-		Input: table.updates().input(policy),
-		Limit: s.limit.Milliseconds(), Records: s.records, Bytes: s.bytes, Early: s.early,
-	}
-	if s.untilClose {
-		spec.ClosesAt = table.closesAt
-	}
-	n := t.storeNode(name, "suppress", policy, o, state.Spec{KeyFormat: nameOf(table.key), ValueFormat: "suppressed(" + nameOf(table.value) + ")"}, table.node)
-	n.ByKey, n.Detail = false, s.String()
+	updates := table.updates()
+	op := flowOf(updates).suppress(name, s, table.versioned, table.closesAt != nil, opts)
+	rule := run.Suppression{UntilClose: s.untilClose, Limit: s.limit.Milliseconds(), Records: s.records, Bytes: s.bytes, Early: s.early}
 	suppressed := *table
-	suppressed.node, suppressed.suppressed = t.add(n, run.Code{Compile: spec.Compile}), true
+	suppressed.node, suppressed.suppressed = op.add(run.Suppress(inputOf(updates, op.policy), rule, table.closesAt)), true
 	return &suppressed
+}
+
+func (s *flow) suppress(name string, rule Suppression, versioned, windowed bool, opts []SuppressOption) *operator {
+	t, o := s.t, collect(opts)
+	t.complain(name, rule.complaint())
+	if versioned {
+		t.mistake(name, "%q is versioned and cannot be suppressed: make a ToTable of its stream, and suppress that", s.name())
+	}
+	if rule.untilClose && !windowed {
+		t.mistake(name, "it waits until windows close, but the keys of %q are not windows: use UntilTimeLimit, or group with Window first", s.name())
+	}
+	t.complain(name, s.unwritable())
+	policy := t.policyOf(name, o)
+	n := t.storeNode(name, "suppress", policy, o, state.Spec{KeyFormat: run.NameOf(s.key), ValueFormat: "suppressed(" + run.NameOf(s.value) + ")"}, s.node)
+	n.ByKey, n.Detail = false, rule.String()
+	return &operator{t, n, policy}
 }

@@ -41,7 +41,7 @@ func (table *Table[K, V]) updates() *Stream[K, V] {
 // Stream returns the updates of the table. By default that is the new value of each changed key, at most once
 // for each commit. With [OnWindowClose] it is each result once. The value is null if a key was removed.
 func (table *Table[K, V]) Stream() *Stream[K, V] {
-	return forwarded(table.t, table.name()+".stream", "stream", table.node, 0, table.key, table.value)
+	return streamAt(table.updates(), table.t.forward(table.node, "stream", "stream", 0, run.Forward[K, V]()))
 }
 
 // WithValueSerde sets the serde for the values. A computed table needs one to pass an internal
@@ -59,7 +59,7 @@ func (table *Table[K, V]) WithValueSerde(value Serde[V]) *Table[K, V] {
 // The latest value is the one that arrives last, whatever its timestamp is. [ToVersionedTable] uses
 // the timestamps.
 func ToTable[K, V any](name string, s *Stream[K, V], opts ...ToTableOption) *Table[K, V] {
-	return tableOf(name, "to-table", s, state.Spec{}, run.Table[K, V].Latest, collect(opts))
+	return tableOf(name, "to-table", s, state.Spec{}, run.Table[K, V], collect(opts))
 }
 
 // ToVersionedTable keeps the values of each key by their timestamps, as far back as history
@@ -72,7 +72,7 @@ func ToTable[K, V any](name string, s *Stream[K, V], opts ...ToTableOption) *Tab
 // value if it is as old, or nothing.
 func ToVersionedTable[K, V any](name string, s *Stream[K, V], history time.Duration, opts ...TableOption) *Table[K, V] {
 	s.t.complain(name, historyComplaint(history))
-	table := tableOf(name, "to-versioned-table", s, state.Spec{Kind: state.Versioned, Retention: history}, run.Table[K, V].Versions, collect(opts))
+	table := tableOf(name, "to-versioned-table", s, state.Spec{Kind: state.Versioned, Retention: history}, run.VersionedTable[K, V], collect(opts))
 	table.versioned = true
 	return table
 }
@@ -84,16 +84,16 @@ func historyComplaint(history time.Duration) string {
 	return millisecondsComplaint("history", history)
 }
 
-func tableOf[K, V any](name string, kind graph.Kind, s *Stream[K, V], store state.Spec, compile func(run.Table[K, V], *run.Instance, *graph.Node) any, o options) *Table[K, V] {
+func tableOf[K, V any](name string, kind graph.Kind, s *Stream[K, V], store state.Spec, compile func(run.Input[K, V], *run.Instance, *graph.Node) any, o *options) *Table[K, V] {
 	t := s.t
-	t.complain(name, s.unwritable())
+	t.complain(name, flowOf(s).unwritable())
 	policy := t.policyOf(name, o)
-	store.KeyFormat, store.ValueFormat = nameOf(s.key), nameOf(s.value)
+	store.KeyFormat, store.ValueFormat = run.NameOf(s.key), run.NameOf(s.value)
 	n := t.storeNode(name, kind, policy, o, store, s.node)
 	if store.Kind == state.Versioned {
 		n.Detail = historyText(store.Retention)
 	}
-	spec := run.Table[K, V]{Input: s.input(policy)}
+	spec := inputOf(s, policy)
 	id := t.add(n, run.Code{Compile: func(i *run.Instance, n *graph.Node) any { return compile(spec, i, n) }})
 	t.code[id].Rows = plan.NewRowFormat(s.key, s.value)
 	return &Table[K, V]{t: t, node: id, key: s.key, value: s.value, stored: s.value}
@@ -114,9 +114,9 @@ func MapTable[K, V, R any](table *Table[K, V], f func(K, V) R, opts ...StreamOpt
 }
 
 func transformTable[K, V, R any](table *Table[K, V], kind graph.Kind, given bool, f func(K, V) (R, bool), opts []StreamOption) *Table[K, R] {
-	id := stateless(table.updates(), graph.Node{Kind: kind}, given, opts, func(in run.Input[K, V], f func(K, V) (R, bool)) run.Compile {
-		return run.TransformTable(in, table.node, f)
-	}, f)
+	updates := table.updates()
+	op := flowOf(updates).stateless(graph.Node{Kind: kind}, given, opts)
+	id := op.add(run.TransformTable(inputOf(updates, op.policy), table.node, f))
 	return &Table[K, R]{
 		t: table.t, node: id, key: table.key, closesAt: table.closesAt, suppressed: table.suppressed, versioned: table.versioned,
 		computed: func() (Rows[K, R], error) {

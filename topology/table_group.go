@@ -39,15 +39,15 @@ func GroupTable[K, V, K2, V2 any](name string, table *Table[K, V], key Serde[K2]
 		t.mistake(name, "there is no serde for the keys of the table, of type %s: call WithKeySerde on its stream", reflect.TypeFor[K]())
 	}
 	policy := t.policyOf(name, o)
-	spec := run.TableGrouping[K, V, K2, V2]{Input: table.updates().input(policy), F: f, NewKey: key, NewValue: value}
-	rows := t.storeNode(name, "group-table", policy, o, state.Spec{KeyFormat: nameOf(table.key)}, table.node)
+	spec := run.TableGrouping[K, V, K2, V2]{Input: inputOf(table.updates(), policy), F: f, NewKey: key, NewValue: value}
+	rows := t.storeNode(name, "group-table", policy, o, state.Spec{KeyFormat: run.NameOf(table.key)}, table.node)
 	rows.Name, rows.Durable, rows.ChangesKey = t.defaultName(name+".rows"), false, true
 	var changes Serde[run.Change[V2]]
 	if key != nil && value != nil {
 		rows.Store.ValueFormat, changes = spec.Format(), run.ChangeSerde[V2]{Value: value}
 	}
 	n := graph.Node{Name: name, Kind: graph.GroupBy, Durable: true, ChangesKey: true, Inputs: []int{t.add(rows, run.Code{Compile: spec.Compile})}}
-	return &GroupedTable[K2, V2]{&Grouped[K2, run.Change[V2]]{addGroup(t, n, o, policy, run.Forward[K2, run.Change[V2]](), key, changes)}, value}
+	return &GroupedTable[K2, V2]{&Grouped[K2, run.Change[V2]]{addGroup(t.group(n, o, policy), run.Forward[K2, run.Change[V2]](), key, changes)}, value}
 }
 
 // CountTable counts the rows of each group. A group that loses its last row has a count of 0. name
@@ -102,7 +102,7 @@ func AggregateTable[K, V, A any](name string, g *GroupedTable[K, V], value Serde
 	}, o)
 }
 
-func aggregateTable[K, V, A any](name string, kind graph.Kind, g *GroupedTable[K, V], value Serde[A], given bool, f func(A, bool, *run.Change[V]) A, o options) *Table[K, A] {
+func aggregateTable[K, V, A any](name string, kind graph.Kind, g *GroupedTable[K, V], value Serde[A], given bool, f func(A, bool, *run.Change[V]) A, o *options) *Table[K, A] {
 	return aggregate(name, kind, Grouping[K, K, run.Change[V]](g.group), value, given, func(a A, found bool, r *Record[K, run.Change[V]]) (A, error) {
 		if !found && !r.Value.HasNew {
 			return a, run.ErrUnchanged // the group has no aggregate to remove the old value from

@@ -28,15 +28,14 @@ func joinTable[K, V, T, R any](s *Stream[K, V], table *Table[K, T], kind graph.K
 	if table.t == s.t {
 		n.Inputs, n.Lookups = []int{table.node}, 1
 	}
-	id := stateless(s, n, given, opts, func(in run.Input[K, V], f func(V, T, bool) R) run.Compile {
-		return run.JoinTable(in, table.node, kind == "left-join-table", f)
-	}, f)
-	table.mustBeJoinable(s.t, s.t.graph.Nodes[id].Name)
+	op := flowOf(s).stateless(n, given, opts)
+	id := op.add(run.JoinTable(inputOf(s, op.policy), table.node, kind == "left-join-table", f))
+	mustBeJoinable(table, s.t, op.node.Name)
 	return &Stream[K, R]{t: s.t, node: id, key: s.key, value: serdeOf[R](s.value)}
 }
 
 // mustBeJoinable adds a mistake if an operator cannot look the table up.
-func (table *Table[K, V]) mustBeJoinable(t *Topology, operator string) {
+func mustBeJoinable[K, V any](table *Table[K, V], t *Topology, operator string) {
 	switch {
 	case table.t != t:
 		t.mistake(operator, "it joins with a table of another topology: declare both in one")
@@ -71,12 +70,11 @@ func joinTables[K, A, B, R any](a *Table[K, A], b *Table[K, B], kind graph.Kind,
 	if b.t == a.t {
 		n.Inputs = []int{b.node}
 	}
-	id := stateless(a.updates(), n, given, opts, func(_ run.Input[K, A], f func(A, bool, B, bool) R) run.Compile {
-		return run.TableJoin[K, A, B, R]{A: a.node, B: b.node, NeedA: kind != "outer-join-tables", NeedB: kind == "join-tables", F: f}.Compile
-	}, f)
+	op := flowOf(a.updates()).stateless(n, given, opts)
+	id := op.add(run.TableJoin[K, A, B, R]{A: a.node, B: b.node, NeedA: kind != "outer-join-tables", NeedB: kind == "join-tables", F: f}.Compile)
 	joined := &Table[K, R]{t: a.t, node: id, key: a.key}
-	a.mustBeJoinable(a.t, joined.name())
-	b.mustBeJoinable(a.t, joined.name())
+	mustBeJoinable(a, a.t, joined.name())
+	mustBeJoinable(b, a.t, joined.name())
 	return joined
 }
 
@@ -95,7 +93,7 @@ type GlobalTable[K, V any] struct {
 // table follows the topic independently of event time, so the result of a join depends on when it
 // looks the table up.
 func Global[K, V any](t *Topology, topic Topic[K, V]) *GlobalTable[K, V] {
-	topic.check(t, topic.Name)
+	Declare(t, topic)
 	if !t.globals[topic.Name] {
 		t.globals[topic.Name] = true
 		t.globalTopics = append(t.globalTopics, topic.Name)
@@ -119,11 +117,10 @@ func LeftJoinGlobal[K, V, G, T, R any](s *Stream[K, V], table *GlobalTable[G, T]
 
 func joinGlobal[K, V, G, T, R any](s *Stream[K, V], table *GlobalTable[G, T], kind graph.Kind, key func(K, V) G, given bool, f func(V, T, bool) R, opts []StreamOption) *Stream[K, R] {
 	topic := table.topic
-	id := stateless(s, graph.Node{Kind: kind, Detail: "global table of " + topic.Name}, given && key != nil, opts, func(in run.Input[K, V], f func(V, T, bool) R) run.Compile {
-		return run.JoinGlobal(in, topic.Name, topic.Key, topic.Value, kind == "left-join-global-table", key, f)
-	}, f)
+	op := flowOf(s).stateless(graph.Node{Kind: kind, Detail: "global table of " + topic.Name}, given && key != nil, opts)
+	id := op.add(run.JoinGlobal(inputOf(s, op.policy), topic.Name, topic.Key, topic.Value, kind == "left-join-global-table", key, f))
 	if table.t != s.t {
-		s.t.mistake(s.t.graph.Nodes[id].Name, "it joins with a global table of another topology: declare both in one")
+		s.t.mistake(op.node.Name, "it joins with a global table of another topology: declare both in one")
 	}
 	return &Stream[K, R]{t: s.t, node: id, key: s.key, value: serdeOf[R](s.value)}
 }

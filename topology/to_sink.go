@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/sink"
 )
 
@@ -28,11 +29,11 @@ func ToSink[K, V any](name string, s *Stream[K, V], target sink.Target[K, V], op
 			s.t.mistake(name, "%v", err)
 		}
 	}
-	s.t.complain(name, s.unwritable())
+	s.t.complain(name, flowOf(s).unwritable())
 	policy := s.t.policyOf(name, collect(opts))
 	typed := typedTarget[K, V]{target, NewTopic(name, s.key, s.value)}
 	node := s.t.add(graph.Node{Name: name, Durable: true, Kind: graph.Sink, Topic: name, Inputs: []int{s.node}, DeadLetter: policy.DeadLetter},
-		topicCode(policy, s.key, s.value))
+		run.Code{Topic: run.NewTopic(inputOf(s, policy), nil)})
 	s.t.targets[node] = &plan.Target{
 		Position: target.Position, Write: typed.write, Close: typed.close, Serdes: typed.topic,
 		Skip: policy.Skip, Attempts: policy.Attempts, Backoff: policy.Backoff, DeadLetter: policy.DeadLetter,

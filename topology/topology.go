@@ -192,11 +192,15 @@ func (t *Topology) add(n graph.Node, c run.Code) int {
 }
 
 // mistake adds a mistake for Build to report.
+//
+//go:noinline
 func (t *Topology) mistake(operator, format string, arguments ...any) {
 	t.problems = append(t.problems, pass.Problem{Operator: operator, Message: fmt.Sprintf(format, arguments...)})
 }
 
 // complain adds a mistake unless the complaint is "".
+//
+//go:noinline
 func (t *Topology) complain(operator, complaint string) {
 	if complaint != "" {
 		t.mistake(operator, "%s", complaint)
@@ -204,7 +208,7 @@ func (t *Topology) complain(operator, complaint string) {
 }
 
 // nameOr returns the name of [Named], or a default name if there is none.
-func (o options) nameOr(t *Topology, otherwise string) string {
+func (o *options) nameOr(t *Topology, otherwise string) string {
 	if o.name != "" {
 		return o.name
 	}

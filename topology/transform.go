@@ -8,6 +8,8 @@ import (
 
 // ofValue returns the Record form of a function of the value. It returns nil for nil, which is a
 // mistake that the operator reports.
+//
+//go:noinline
 func ofValue[K, V, R any](f func(V) R) func(*Record[K, V]) (R, error) {
 	if f == nil {
 		return nil
@@ -16,6 +18,8 @@ func ofValue[K, V, R any](f func(V) R) func(*Record[K, V]) (R, error) {
 }
 
 // ofAggregate is ofValue for a function of an aggregate and the value.
+//
+//go:noinline
 func ofAggregate[K, V, A any](f func(A, V) A) func(A, *Record[K, V]) (A, error) {
 	if f == nil {
 		return nil
@@ -37,8 +41,8 @@ func MapRecord[K, V, K2, V2 any](s *Stream[K, V], f func(*Record[K, V]) (K2, V2,
 }
 
 func mapRecord[K, V, K2, V2 any](s *Stream[K, V], kind graph.Kind, given bool, f func(*Record[K, V]) (K2, V2, error), opts []StreamOption) *Stream[K2, V2] {
-	return &Stream[K2, V2]{t: s.t, node: stateless(s, graph.Node{Kind: kind, ChangesKey: true}, given, opts, run.Map[K, V, K2, V2], f),
-		key: serdeOf[K2](s.key), value: serdeOf[V2](s.value)}
+	op := flowOf(s).stateless(graph.Node{Kind: kind, ChangesKey: true}, given, opts)
+	return &Stream[K2, V2]{t: s.t, node: op.add(run.Map(inputOf(s, op.policy), f)), key: serdeOf[K2](s.key), value: serdeOf[V2](s.value)}
 }
 
 // SelectKey replaces the key of each record by the one that f returns for its value.
@@ -63,8 +67,8 @@ func MapValues[K, V, V2 any](s *Stream[K, V], f func(V) V2, opts ...StreamOption
 
 // MapValuesRecord is [MapValues] for a function of the record that can fail.
 func MapValuesRecord[K, V, V2 any](s *Stream[K, V], f func(*Record[K, V]) (V2, error), opts ...StreamOption) *Stream[K, V2] {
-	return &Stream[K, V2]{t: s.t, node: stateless(s, graph.Node{Kind: "map-values"}, f != nil, opts, run.MapValues[K, V, V2], f),
-		key: s.key, value: serdeOf[V2](s.value)}
+	op := flowOf(s).stateless(graph.Node{Kind: "map-values"}, f != nil, opts)
+	return &Stream[K, V2]{t: s.t, node: op.add(run.MapValues(inputOf(s, op.policy), f)), key: s.key, value: serdeOf[V2](s.value)}
 }
 
 // FlatMap replaces each record by any number of records.
@@ -79,8 +83,8 @@ func FlatMap[K, V, K2, V2 any](s *Stream[K, V], f func(K, V) []KeyValue[K2, V2],
 // FlatMapRecord is [FlatMap] for a function of the record that can fail.
 func FlatMapRecord[K, V, K2, V2 any](s *Stream[K, V], f func(*Record[K, V]) ([]KeyValue[K2, V2], error), opts ...StreamOption) *Stream[K2, V2] {
 	n := graph.Node{Kind: "flat-map", ChangesKey: true}
-	return &Stream[K2, V2]{t: s.t, node: stateless(s, n, f != nil, opts, run.FlatMap[K, V, K2, V2, KeyValue[K2, V2]], f),
-		key: serdeOf[K2](s.key), value: serdeOf[V2](s.value)}
+	op := flowOf(s).stateless(n, f != nil, opts)
+	return &Stream[K2, V2]{t: s.t, node: op.add(run.FlatMap(inputOf(s, op.policy), f)), key: serdeOf[K2](s.key), value: serdeOf[V2](s.value)}
 }
 
 // FlatMapValues replaces the value of each record by any number of values with the same key:
@@ -92,12 +96,14 @@ func FlatMapValues[K, V, V2 any](s *Stream[K, V], f func(V) []V2, opts ...Stream
 
 // FlatMapValuesRecord is [FlatMapValues] for a function of the record that can fail.
 func FlatMapValuesRecord[K, V, V2 any](s *Stream[K, V], f func(*Record[K, V]) ([]V2, error), opts ...StreamOption) *Stream[K, V2] {
-	return &Stream[K, V2]{t: s.t, node: stateless(s, graph.Node{Kind: "flat-map-values"}, f != nil, opts, run.FlatMapValues[K, V, V2], f),
-		key: s.key, value: serdeOf[V2](s.value)}
+	op := flowOf(s).stateless(graph.Node{Kind: "flat-map-values"}, f != nil, opts)
+	return &Stream[K, V2]{t: s.t, node: op.add(run.FlatMapValues(inputOf(s, op.policy), f)), key: s.key, value: serdeOf[V2](s.value)}
 }
 
 // serdeOf returns the serde for results of an operator whose input has the serde input: the same one if the type is the same,
 // else the standard one of a basic type, or nil.
+//
+//go:noinline
 func serdeOf[T, In any](input Serde[In]) Serde[T] {
 	for _, known := range []any{input, serde.String, serde.Bytes, serde.Bool, serde.Int32, serde.Int64, serde.Uint64, serde.Float64} {
 		if s, ok := known.(Serde[T]); ok {

@@ -36,7 +36,7 @@ func (TTLOption) ofToTable()         {}
 func (TTLOption) ofKeyValueStore()   {}
 
 // setTTL applies [TTL] or [WallTTL] to a node with a store.
-func (t *Topology) setTTL(n *graph.Node, o options) {
+func (t *Topology) setTTL(n *graph.Node, o *options) {
 	switch {
 	case o.ttl == nil:
 	case n.Store.Kind != state.KeyValue:

@@ -25,25 +25,25 @@ func JoinTableWithin[K, V, T, R any](name string, s *Stream[K, V], table *Table[
 	opts ...JoinOption) (joined *Stream[K, R], unmatched *Stream[K, V]) {
 	t, o := s.t, collect(opts)
 	policy := t.policyOf(name, o)
-	n := t.storeNode(name, "join-table-within", policy, o, s.backlogStore(), s.node)
+	n := t.storeNode(name, "join-table-within", policy, o, flowOf(s).backlogStore(), s.node)
 	n.Detail = fmt.Sprintf("waits %v", wait)
 	if f == nil {
 		t.mistake(name, "the function of this %s is nil", n.Kind)
 	}
 	t.complain(name, millisecondsComplaint("time to wait", wait))
-	t.complain(name, s.unwritable())
-	table.mustBeJoinable(t, name)
+	t.complain(name, flowOf(s).unwritable())
+	mustBeJoinable(table, t, name)
 	if table.t == t {
 		n.Inputs = append(n.Inputs, table.node)
 	}
-	spec := &run.WaitingJoin[K, V, T, R]{Input: s.input(policy), Table: table.node, Wait: wait, F: f}
+	spec := &run.WaitingJoin[K, V, T, R]{Input: inputOf(s, policy), Table: table.node, Wait: wait, F: f}
 	id := t.add(n, run.Code{Compile: spec.Compile})
-	unmatched = forwarded(t, name+".unmatched", "unmatched", id, 1, s.key, s.value)
+	unmatched = sideOutput(t, id, "unmatched", s.key, s.value)
 	spec.Unmatched = unmatched.node
 	return &Stream[K, R]{t, id, s.key, serdeOf[R](s.value)}, unmatched
 }
 
 // backlogStore describes a store in which records of the stream wait.
-func (s *Stream[K, V]) backlogStore() state.Spec {
-	return state.Spec{KeyFormat: "sequence", ValueFormat: "waiting(" + nameOf(s.key) + "," + nameOf(s.value) + ")"}
+func (s *flow) backlogStore() state.Spec {
+	return state.Spec{KeyFormat: "sequence", ValueFormat: "waiting(" + run.NameOf(s.key) + "," + run.NameOf(s.value) + ")"}
 }

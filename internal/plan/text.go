@@ -64,6 +64,8 @@ type RowFormat struct {
 }
 
 // NewRowFormat returns the format of rows with these serdes.
+//
+//go:noinline
 func NewRowFormat[K, V any](key serde.Serde[K], value serde.Serde[V]) *RowFormat {
 	return &RowFormat{Key: decodedText(key), Value: decodedText(value), ParseKey: func(text string) ([]byte, error) {
 		var k K
@@ -91,6 +93,7 @@ func (s *SubTopology) RowFormat(store string) *RowFormat {
 	return f
 }
 
+//go:noinline
 func decodedText[T any](s serde.Serde[T]) func([]byte) string {
 	return func(b []byte) string {
 		if v, err := s.Decode(b); err == nil {

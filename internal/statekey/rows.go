@@ -21,36 +21,39 @@ const (
 
 // Rows describes the rows of a store for interactive queries. Only packages of this module can read
 // it, with [ReaderOf].
-type Rows[K, V any] struct{ reader Reader[K, V] }
-
-// Reader decodes the rows of a store. It is immutable.
-type Reader[K, V any] struct {
+type Rows[K, V any] struct {
 	spec   state.Spec
 	key    serde.Serde[K]
 	decode func(key K, stored []byte) (V, bool, error)
 }
 
+// Reader decodes the rows of a store. It is immutable.
+type Reader[K, V any] Rows[K, V]
+
 // ReaderOf returns the reader for rows.
-func ReaderOf[K, V any](rows Rows[K, V]) Reader[K, V] { return rows.reader }
+func ReaderOf[K, V any](rows Rows[K, V]) Reader[K, V] { return Reader[K, V](rows) }
 
 // NewRows returns the rows of a store.
+//
+//go:noinline
 func NewRows[K, V any](spec state.Spec, key serde.Serde[K], value serde.Serde[V]) Rows[K, V] {
-	return Rows[K, V]{Reader[K, V]{spec: spec, key: key, decode: func(_ K, stored []byte) (V, bool, error) {
+	return Rows[K, V]{spec: spec, key: key, decode: func(_ K, stored []byte) (V, bool, error) {
 		v, err := value.Decode(stored)
 		return v, err == nil, err
-	}}}
+	}}
 }
 
 // MapRows returns the rows of a table that f computes from another one.
+//
+//go:noinline
 func MapRows[K, V, R any](rows Rows[K, V], f func(K, V) (R, bool)) Rows[K, R] {
-	of := rows.reader
-	return Rows[K, R]{Reader[K, R]{spec: of.spec, key: of.key, decode: func(key K, stored []byte) (result R, found bool, err error) {
-		v, found, err := of.decode(key, stored)
+	return Rows[K, R]{spec: rows.spec, key: rows.key, decode: func(key K, stored []byte) (result R, found bool, err error) {
+		v, found, err := rows.decode(key, stored)
 		if err == nil && found {
 			result, found = f(key, v)
 		}
 		return result, found, err
-	}}}
+	}}
 }
 
 // Store returns the name of the store.

@@ -2,7 +2,6 @@ package run
 
 import (
 	"errors"
-	"fmt"
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -49,9 +48,9 @@ type Windows struct {
 }
 
 // Keyed aggregates by key.
-func (spec Aggregation[R, K, V, A]) Keyed(i *Instance, n *graph.Node) any {
-	spec = spec.checked(i, n)
-	t, in := newTable(i, n, spec.Key, spec.Aggregate, spec.ResultKey, next[R, A](i, n)), spec.at(i, n)
+func Keyed[R, K, V, A any](spec Aggregation[R, K, V, A], i *Instance, n *graph.Node) any {
+	spec = checked(spec, i, n)
+	t, in := newTable(i, n, spec.Key, spec.Aggregate, spec.ResultKey, next[R, A](i, n)), newInput(i, n, spec.Input)
 	return sink[K, V](func(r *Record[K, V]) error {
 		e, err := t.entry(r.Key)
 		if err != nil {
@@ -72,7 +71,7 @@ func (spec Aggregation[R, K, V, A]) Keyed(i *Instance, n *graph.Node) any {
 
 // checked returns a specification for careful tasks, see [guarded]. Its functions leave the aggregate
 // as it was if they fail, and they fail if the store could not keep the result.
-func (spec Aggregation[R, K, V, A]) checked(i *Instance, n *graph.Node) Aggregation[R, K, V, A] {
+func checked[R, K, V, A any](spec Aggregation[R, K, V, A], i *Instance, n *graph.Node) Aggregation[R, K, V, A] {
 	if !i.ctx.Careful() {
 		return spec
 	}
@@ -106,13 +105,13 @@ type windowedInput[K, V any] struct {
 }
 
 func newWindowedInput[K, V any](i *Instance, n *graph.Node, spec Input[K, V]) windowedInput[K, V] {
-	return windowedInput[K, V]{input: spec.at(i, n), late: lateSink[K, V](i, n), raw: make([]byte, 0, 64)}
+	return windowedInput[K, V]{input: newInput(i, n, spec), late: lateSink[K, V](i, n), raw: make([]byte, 0, 64)}
 }
 
 // encodeKey sets raw.
 func (in *windowedInput[K, V]) encodeKey(r *Record[K, V]) (err error) {
 	if in.raw, err = in.Key.Append(in.raw[:0], r.Key); err != nil {
-		return fmt.Errorf("key: %w", err)
+		return wrap("key", err)
 	}
 	return nil
 }

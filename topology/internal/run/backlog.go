@@ -58,7 +58,7 @@ type stampedRow struct {
 
 func newBacklog[K, V any](i *Instance, n *graph.Node, spec Input[K, V]) *backlog[K, V] {
 	return &backlog[K, V]{
-		in: spec.at(i, n), storeName: n.Store.Name, store: i.ctx.Store(n.Store.Name), decode: Ends[K, V]{Input: spec}.decoder(0),
+		in: newInput(i, n, spec), storeName: n.Store.Name, store: i.ctx.Store(n.Store.Name), decode: decoder(spec.Key, spec.Value, nil, 0),
 		queues: map[string]waitQueue{}, share: i.cacheShare(),
 	}
 }

@@ -3,7 +3,6 @@ package run
 import (
 	"encoding/binary"
 	"errors"
-	"fmt"
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/serde"
@@ -32,10 +31,10 @@ func appendBacklogRow[K, V any](row []byte, in *input[K, V], r *Record[K, V]) (_
 		row = binary.BigEndian.AppendUint64(row, uint64(n))
 	}
 	if row, err = appendField(row, in.Key, r.Key, in.noKey(r)); err != nil {
-		return nil, fmt.Errorf("key: %w", err)
+		return nil, wrap("key", err)
 	}
 	if row, err = appendField(row, in.Value, r.Value, in.noValue(r)); err != nil {
-		return nil, fmt.Errorf("value: %w", err)
+		return nil, wrap("value", err)
 	}
 	for _, h := range r.Headers { // these serdes do not fail
 		row, _ = appendField(row, serde.String, h.Key, false)

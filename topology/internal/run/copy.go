@@ -1,7 +1,6 @@
 package run
 
 import (
-	"fmt"
 	"reflect"
 )
 
@@ -28,7 +27,7 @@ func (c *copier[A]) copy(v A) (A, error) {
 		v, err = c.value.Decode(c.buf)
 	}
 	if err != nil {
-		return v, fmt.Errorf("copy an aggregate: %w", err)
+		return v, wrap("copy an aggregate", err)
 	}
 	return v, nil
 }

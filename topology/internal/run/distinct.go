@@ -3,7 +3,6 @@ package run
 import (
 	"bytes"
 	"encoding/binary"
-	"fmt"
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/statekey"
@@ -18,14 +17,11 @@ import (
 // Without transactions, a crash during a commit can leave a key in the changelog although its record
 // was never written to the output. The record would then be dropped as its own duplicate. Therefore
 // the value of a row is the stamp of its commit, see [Instance.stamp].
-type distinct[K, V any] struct {
-	windowCache[K, int64]
-	in     *input[K, V]
-	next   *outlet[K, V]
+type distinct struct {
+	windowCache[struct{}, int64]
 	within int64
 	// stamp is the value of lastStampKey, or 0 if this run has not written it.
 	stamp int64
-	raw   []byte
 }
 
 // lastStampKey is the key of a row with the stamp of the last commit that has added keys. It is
@@ -33,50 +29,61 @@ type distinct[K, V any] struct {
 var lastStampKey = statekey.WindowKey(nil, markStart-1, nil)
 
 // Distinct passes on a record, and drops others with its key for within milliseconds of event time.
+//
+//go:noinline
 func Distinct[K, V any](spec Input[K, V], within int64) Compile {
 	return func(i *Instance, n *graph.Node) any {
-		d := &distinct[K, V]{
-			windowCache: newWindowCache[K](i, n, serde.Int64, 2*within, within), in: spec.at(i, n), next: next[K, V](i, n), within: within,
-		}
-		i.stateful = append(i.stateful, d)
-		return sink[K, V](d.process)
+		next, in := next[K, V](i, n), newInput(i, n, spec)
+		clock, admit := newDistinct(i, n, within)
+		var raw []byte
+		return sink[K, V](func(r *Record[K, V]) (err error) {
+			clock.observe(r.Timestamp)
+			if in.noKey(r) || in.noValue(r) {
+				return next.send(r)
+			}
+			if raw, err = in.Key.Append(raw[:0], r.Key); err != nil {
+				return in.handle(wrap("key", err), r)
+			}
+			switch first, err := admit(raw); {
+			case err != nil:
+				return err
+			case !first:
+				return in.drop(plan.DropDuplicate)
+			}
+			return next.send(r)
+		})
 	}
 }
 
-func (d *distinct[K, V]) process(r *Record[K, V]) (err error) {
-	d.clock.observe(r.Timestamp)
-	if d.in.noKey(r) || d.in.noValue(r) {
-		return d.next.send(r)
-	}
-	if d.raw, err = d.in.Key.Append(d.raw[:0], r.Key); err != nil {
-		return d.in.handle(fmt.Errorf("key: %w", err), r)
-	}
+// newDistinct returns the clock and [distinct.admit]. If it returned the type, each program would compile its cache.
+func newDistinct(i *Instance, n *graph.Node, within int64) (*eventClock, func(raw []byte) (bool, error)) {
+	d := &distinct{windowCache: newWindowCache[struct{}](i, n, serde.Int64, 2*within, within), within: within}
+	i.stateful = append(i.stateful, d)
+	return &d.clock, d.admit
+}
+
+// admit reports whether a record with this key passes, and then remembers the key.
+func (d *distinct) admit(raw []byte) (bool, error) {
 	if d.full() {
 		if err := d.flushEntries(nil); err != nil {
-			return err
+			return false, err
 		}
 		d.evict(d.pages...)
 	}
-	switch seen, err := d.seen(r.Key); {
-	case err != nil:
-		return err
-	case seen:
-		return d.in.drop(plan.DropDuplicate)
+	if seen, err := d.seen(raw); seen || err != nil {
+		return false, err
 	}
-	if err := d.remember(r.Key); err != nil {
-		return err
-	}
-	return d.next.send(r)
+	return true, d.remember(raw)
 }
 
-// seen reports whether the current key has passed within the time range.
-func (d *distinct[K, V]) seen(key K) (bool, error) {
+// seen reports whether a key has passed within the time range.
+func (d *distinct) seen(raw []byte) (bool, error) {
 	for j := len(d.pages) - 1; j >= 0 && d.recent(d.pages[j]); j-- {
 		p := d.pages[j]
-		if p.complete && p.entries[string(d.raw)] == nil {
+		if p.complete && p.entries[string(raw)] == nil {
 			continue
 		}
-		e, err := d.find(p, d.raw, key)
+		e, err := d.find(p, raw, struct{}{})
 		if err != nil {
 			return false, err
 		}
@@ -88,10 +95,10 @@ func (d *distinct[K, V]) seen(key K) (bool, error) {
 }
 
 // recent reports whether a page belongs to one of the last two windows.
-func (d *distinct[K, V]) recent(p *page[K, int64]) bool { return d.clock.time-p.start < d.retention }
+func (d *distinct) recent(p *page[struct{}, int64]) bool { return d.clock.time-p.start < d.retention }
 
-// remember adds the current key to the last window.
-func (d *distinct[K, V]) remember(key K) error {
+// remember adds a key to the last window.
+func (d *distinct) remember(raw []byte) error {
 	now := d.clock.time
 	if stamp := d.i.stamp(); stamp != d.stamp {
 		d.stamp = stamp
@@ -99,7 +106,7 @@ func (d *distinct[K, V]) remember(key K) error {
 			return d.broken(err)
 		}
 	}
-	e, err := d.find(d.pageAt(now-now%d.within), d.raw, key)
+	e, err := d.find(d.pageAt(now-now%d.within), raw, struct{}{})
 	if err != nil {
 		return err
 	}
@@ -107,7 +114,7 @@ func (d *distinct[K, V]) remember(key K) error {
 	return nil
 }
 
-func (d *distinct[K, V]) open() error {
+func (d *distinct) open() error {
 	if err := d.clock.open(); err != nil {
 		return err
 	}
@@ -127,7 +134,7 @@ func (d *distinct[K, V]) open() error {
 }
 
 // forgetUncommitted deletes the keys of a commit that was not completed.
-func (d *distinct[K, V]) forgetUncommitted() error {
+func (d *distinct) forgetUncommitted() error {
 	var keys [][]byte
 	err := eachRow(d.i, d.operator, d.store, nil, lastStampKey, func(key, row []byte) error {
 		stamp, _, err := d.decode(row)
@@ -147,9 +154,9 @@ func (d *distinct[K, V]) forgetUncommitted() error {
 	return nil
 }
 
-func (d *distinct[K, V]) punctuate() error { return nil }
+func (d *distinct) punctuate() error { return nil }
 
-func (d *distinct[K, V]) flush() error {
+func (d *distinct) flush() error {
 	for len(d.pages) > 0 && !d.recent(d.pages[0]) {
 		d.dropFirst()
 	}

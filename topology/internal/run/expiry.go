@@ -2,7 +2,6 @@ package run
 
 import (
 	"encoding/binary"
-	"fmt"
 	"strings"
 
 	"github.com/leatlog/leat/internal/plan"
@@ -111,7 +110,7 @@ func (x *expiry[R, K, A]) remove(raw string) error {
 	encoded := []byte(raw)
 	key, err := t.key.Decode(encoded)
 	if err != nil {
-		return t.broken(fmt.Errorf("stored key: %w", err))
+		return t.broken(wrap("stored key", err))
 	}
 	e, err := t.find(t.page, encoded, key)
 	if err != nil {

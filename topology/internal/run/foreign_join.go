@@ -28,7 +28,7 @@ type ForeignJoin[K, A, FK, B, R any] struct {
 
 // Subscriptions returns the code of the topic between Rows and Subscribers.
 func (spec *ForeignJoin[K, A, FK, B, R]) Subscriptions() Code {
-	return Code{Compile: Forward[FK, subscription](), Topic: Ends[FK, subscription]{Input: Input[FK, subscription]{spec.Policy, spec.Foreign, subscriptionSerde{}}}}
+	return Code{Compile: Forward[FK, subscription](), Topic: NewTopic(Input[FK, subscription]{spec.Policy, spec.Foreign, subscriptionSerde{}}, nil)}
 }
 
 // Responses returns the code of the topic between Subscribers and Result.
@@ -37,7 +37,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Responses() Code {
 	if spec.Value != nil {
 		responses = foreignRowSerde[B]{spec.Value}
 	}
-	return Code{Compile: Forward[K, foreignRow[B]](), Topic: Ends[K, foreignRow[B]]{Input: Input[K, foreignRow[B]]{spec.Policy, spec.Key, responses}}}
+	return Code{Compile: Forward[K, foreignRow[B]](), Topic: NewTopic(Input[K, foreignRow[B]]{spec.Policy, spec.Key, responses}, nil)}
 }
 
 // foreignResult is the result in the task of the rows of A.
@@ -54,7 +54,7 @@ type foreignResult[K, A, FK, B, R any] struct {
 func (spec *ForeignJoin[K, A, FK, B, R]) Result(i *Instance, n *graph.Node) any {
 	result := &foreignResult[K, A, FK, B, R]{ForeignJoin: spec, i: i, updates: newUpdates[K, R](i, n), null: nullCheck[FK]()}
 	i.tables[n.ID] = result
-	in := Input[K, foreignRow[B]]{Policy: spec.Policy, Key: spec.Key}.at(i, n)
+	in := newInput(i, n, Input[K, foreignRow[B]]{Policy: spec.Policy, Key: spec.Key})
 	return sink[K, foreignRow[B]](func(r *Record[K, foreignRow[B]]) error {
 		a, err := lookUp[K, A](i, spec.A, r.Key)
 		if err != nil {
@@ -138,7 +138,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *Instance, n *graph.Node) any {
 	result := i.tables[spec.Node].(*foreignResult[K, A, FK, B, R])
 	rows := newStore(i, n, spec.Key, serde.Pointer[foreignRow[B]](foreignRowSerde[B]{spec.Value}))
 	result.rows = rows
-	in := Input[K, A]{Policy: spec.Policy, Key: spec.Key}.at(i, n)
+	in := newInput(i, n, Input[K, A]{Policy: spec.Policy, Key: spec.Key})
 	tell := func(raw []byte, e *entry[K, *foreignRow[B]], subscribed bool, timestamp int64) error {
 		foreign, err := spec.Foreign.Decode(raw)
 		if err != nil {
@@ -196,8 +196,8 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *Instance, n *graph.Node) any {
 // Subscribers creates the operator that answers subscriptions, in the task of table B.
 func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *Instance, n *graph.Node) any {
 	next, out, store := next[K, foreignRow[B]](i, n), new(Record[K, foreignRow[B]]), i.ctx.Store(n.Store.Name)
-	subscriptions := Input[FK, subscription]{spec.Policy, spec.Foreign, subscriptionSerde{}}.at(i, n)
-	changes := Input[FK, B]{spec.Policy, spec.Foreign, spec.Value}.at(i, n)
+	subscriptions := newInput(i, n, Input[FK, subscription]{spec.Policy, spec.Foreign, subscriptionSerde{}})
+	changes := newInput(i, n, Input[FK, B]{spec.Policy, spec.Foreign, spec.Value})
 	// prefix is the length and the bytes of a foreign key. The keys of its subscribers follow in the store.
 	var prefix []byte
 	setPrefix := func(key FK) (err error) {

@@ -4,6 +4,9 @@
 //
 // The operators call each other's typed functions, so a record passes from one to the next without
 // a channel, an allocation or a conversion to an interface.
+//
+// The compiler compiles generic code again for each combination of types in a user's program. So generic code must stay
+// small: see docs/style.md.
 package run
 
 import (
@@ -42,7 +45,7 @@ type Code struct {
 	Compile Compile
 	// Topic reads and writes the topic of the node. For a grouping it is the repartition topic
 	// that the compiler may insert behind it.
-	Topic Topic
+	Topic *Topic
 	// Rows is the format of its store, or nil if it has none or keeps more than values in it.
 	Rows *plan.RowFormat
 }
@@ -114,7 +117,9 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 	}
 	for index, id := range part.Sources {
 		n := g.Nodes[id]
-		i.sources = append(i.sources, code[n.Origin].Topic.read(i, n, index))
+		topic := code[n.Origin].Topic
+		s := newSource(i, n, topic, index)
+		i.sources, i.unreadable = append(i.sources, topic.read(s, n)), append(i.unreadable, s.unreadable)
 	}
 	return i, nil
 }

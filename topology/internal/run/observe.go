@@ -94,6 +94,25 @@ func (o *observer) leave(p *probe, m measurement) {
 // exclude takes the time since begin out of the current measurement.
 func (o *observer) exclude(begin time.Duration) { o.others += o.elapsed() - begin + o.reading }
 
+// sample keeps a result of an operator as text. The time since begin does not count for the operator.
+func (i *Instance) sample(p *probe, begin time.Duration, timestamp int64, key any, hasKey bool, value any, hasValue bool) {
+	s := plan.Sample{Timestamp: timestamp, Partition: i.ctx.Task().Partition}
+	if hasKey {
+		s.Key = new(plan.Text(key))
+	}
+	if hasValue {
+		s.Value = new(plan.Text(value))
+	}
+	p.Samples = append(p.Samples, s)
+	i.exclude(begin)
+}
+
+// noteKey is like sample for a key that reaches an operator.
+func (o *observer) noteKey(p *probe, begin time.Duration, key any) {
+	p.Keys = append(p.Keys, plan.Text(key))
+	o.exclude(begin)
+}
+
 // examineSource processes records and measures the first of them, including their decoding.
 func (i *Instance) examineSource(p *probe, source int, records []plan.Record) (int, error) {
 	m := i.enter()

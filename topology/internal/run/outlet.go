@@ -1,7 +1,6 @@
 package run
 
 import (
-	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -48,16 +47,7 @@ func (o *outlet[K, V]) examine(r *Record[K, V]) error {
 	}
 	p.left--
 	if p.sampled && len(p.Samples) < samplesPerObservation {
-		begin := o.i.elapsed()
-		s := plan.Sample{Timestamp: r.Timestamp, Partition: o.i.ctx.Task().Partition}
-		if r.HasKey() {
-			s.Key = new(plan.Text(r.Key))
-		}
-		if r.HasValue() {
-			s.Value = new(plan.Text(r.Value))
-		}
-		p.Samples = append(p.Samples, s)
-		o.i.exclude(begin)
+		o.i.sample(p, o.i.elapsed(), r.Timestamp, r.Key, r.HasKey(), r.Value, r.HasValue())
 	}
 	return o.examined(r)
 }
@@ -67,10 +57,8 @@ func nowhere[K, V any]() *outlet[K, V] {
 	return &outlet[K, V]{to: func(*Record[K, V]) error { return nil }}
 }
 
-// next creates the outlet of a node.
-func next[K, V any](i *Instance, n *graph.Node) *outlet[K, V] {
-	var direct, examined []sink[K, V]
-	var ids []int
+// readersOf returns the operators of this task that read a node, and the sink[K, V] of each.
+func (i *Instance) readersOf(n *graph.Node) (ids []int, sinks []any) {
 	for _, id := range i.graph.Readers(n.ID) {
 		input, ours := i.inputs[id]
 		if !ours {
@@ -84,12 +72,22 @@ func next[K, V any](i *Instance, n *graph.Node) *outlet[K, V] {
 			if byPort, several := input.(ports); several {
 				reader = byPort[port]
 			}
-			to := reader.(sink[K, V])
-			if i.ctx.Careful() {
-				to = guarded(i, id, to)
-			}
-			direct, examined, ids = append(direct, to), append(examined, measured(i, id, to)), append(ids, id)
+			ids, sinks = append(ids, id), append(sinks, reader)
 		}
+	}
+	return ids, sinks
+}
+
+// next creates the outlet of a node.
+func next[K, V any](i *Instance, n *graph.Node) *outlet[K, V] {
+	ids, readers := i.readersOf(n)
+	direct, examined := make([]sink[K, V], len(ids)), make([]sink[K, V], len(ids))
+	for j, id := range ids {
+		to := readers[j].(sink[K, V])
+		if i.ctx.Careful() {
+			to = guarded(i, id, to)
+		}
+		direct[j], examined[j] = to, measured(i, id, to)
 	}
 	o := &outlet[K, V]{i: i, probe: i.probes[n.ID], direct: fanOut(i, n, direct, ids), examined: fanOut(i, n, examined, ids)}
 	o.to, o.examining, o.probe.outlet = o.direct, o.examine, o
@@ -97,6 +95,8 @@ func next[K, V any](i *Instance, n *graph.Node) *outlet[K, V] {
 }
 
 // fanOut returns the sink that passes records on to all readers of a node.
+//
+//go:noinline
 func fanOut[K, V any](i *Instance, n *graph.Node, readers []sink[K, V], ids []int) sink[K, V] {
 	switch len(readers) {
 	case 0:
@@ -118,6 +118,8 @@ func fanOut[K, V any](i *Instance, n *graph.Node, readers []sink[K, V], ids []in
 }
 
 // measured returns a sink that notes the keys and the time of an operator.
+//
+//go:noinline
 func measured[K, V any](i *Instance, node int, operator sink[K, V]) sink[K, V] {
 	p := i.probes[node]
 	if p.forwards {
@@ -125,9 +127,7 @@ func measured[K, V any](i *Instance, node int, operator sink[K, V]) sink[K, V] {
 	}
 	return func(r *Record[K, V]) error {
 		if p.node.ByKey && len(p.Keys) < recordsPerObservation && r.HasKey() {
-			begin := i.elapsed()
-			p.Keys = append(p.Keys, plan.Text(r.Key))
-			i.exclude(begin)
+			i.noteKey(p, i.elapsed(), r.Key)
 		}
 		p.Timed++
 		defer i.leave(p, i.enter())
@@ -136,6 +136,8 @@ func measured[K, V any](i *Instance, node int, operator sink[K, V]) sink[K, V] {
 }
 
 // Forward passes records on unchanged. It costs nothing, because its inputs call its readers.
+//
+//go:noinline
 func Forward[K, V any]() Compile {
 	return func(i *Instance, n *graph.Node) any {
 		i.probes[n.ID].forwards = true
@@ -149,6 +151,8 @@ func side[K, V any](i *Instance, node int) *outlet[K, V] {
 }
 
 // lateSink returns the sink for late records of an aggregation.
+//
+//go:noinline
 func lateSink[K, V any](i *Instance, n *graph.Node) sink[K, V] {
 	var readers []*outlet[K, V]
 	for _, id := range i.graph.Readers(n.ID) {

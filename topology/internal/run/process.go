@@ -92,7 +92,7 @@ type processing[C, K, V any] struct {
 }
 
 // Compile creates the operator.
-func (spec Processor[C, K, V]) Compile(i *Instance, n *graph.Node) any {
+func (spec *Processor[C, K, V]) Compile(i *Instance, n *graph.Node) any {
 	p := spec.start(i, n)
 	return processorSink(p, p.in, spec.F)
 }
@@ -101,12 +101,12 @@ func (spec Processor[C, K, V]) Compile(i *Instance, n *graph.Node) any {
 func ProcessPair[C, K, A, B any](spec Processor[C, K, A], second Input[K, B], f func(*C, *Record[K, B]) error) Compile {
 	return func(i *Instance, n *graph.Node) any {
 		p := spec.start(i, n)
-		return ports{processorSink(p, p.in, spec.F), processorSink(p, second.at(i, n), f)}
+		return ports{processorSink(p, p.in, spec.F), processorSink(p, newInput(i, n, second), f)}
 	}
 }
 
-func (spec Processor[C, K, V]) start(i *Instance, n *graph.Node) *processing[C, K, V] {
-	p := &processing[C, K, V]{Processor: spec, in: spec.at(i, n), due: make([]int64, len(spec.Timers))}
+func (spec *Processor[C, K, V]) start(i *Instance, n *graph.Node) *processing[C, K, V] {
+	p := &processing[C, K, V]{Processor: *spec, in: newInput(i, n, spec.Input), due: make([]int64, len(spec.Timers))}
 	p.context, p.c = spec.NewContext()
 	*p.c = Context{i: i, operator: n.Name, stores: spec.Stores, outputs: spec.Outputs}
 	for j, t := range spec.Timers {

@@ -85,11 +85,11 @@ func (s *KeyValueStore[K, V]) Scan(c *Context, f func(K, V) bool) error {
 func (s *KeyValueStore[K, V]) Range(c *Context, from, to K, f func(K, V) bool) error {
 	first, err := s.Key.Append(nil, from)
 	if err != nil {
-		return fmt.Errorf("key: %w", err)
+		return wrap("key", err)
 	}
 	last, err := s.Key.Append(nil, to)
 	if err != nil {
-		return fmt.Errorf("key: %w", err)
+		return wrap("key", err)
 	}
 	return s.scan(c, notNil(first), append(last, 0), f)
 }

@@ -57,7 +57,7 @@ func (r *rows[K, A]) decode(stored []byte) (value A, timestamp int64, err error)
 		return value, 0, errTooShort
 	}
 	if value, err = r.value.Decode(stored[timestampSize:]); err != nil {
-		return value, 0, fmt.Errorf("stored aggregate: %w", err)
+		return value, 0, wrap("stored aggregate", err)
 	}
 	return value, int64(binary.BigEndian.Uint64(stored)), nil
 }
@@ -66,7 +66,7 @@ func (r *rows[K, A]) decode(stored []byte) (value A, timestamp int64, err error)
 func (r *rows[K, A]) put(rowKey []byte, key K, value A, timestamp int64) (size int, err error) {
 	row := binary.BigEndian.AppendUint64(r.valueBuf[:0], uint64(timestamp))
 	if row, err = r.value.Append(row, value); err != nil {
-		return 0, &rowError{keyText(key), fmt.Errorf("the result does not encode: %w", err)}
+		return 0, &rowError{keyText(key), wrap("the result does not encode", err)}
 	}
 	r.valueBuf = row
 	if len(row) >= largeRow {
@@ -152,7 +152,7 @@ func (c *valueCheck[A]) check(v A) (err error) {
 		return nil
 	}
 	if c.buf, err = c.value.Append(append(c.buf[:0], make([]byte, timestampSize)...), v); err != nil {
-		return fmt.Errorf("the result does not encode: %w", err)
+		return wrap("the result does not encode", err)
 	}
 	if size, limit := c.i.ctx.RowSize(c.name, c.buf); limit > 0 && size > limit {
 		return tooLarge(size, limit)

@@ -18,7 +18,9 @@ import (
 //	right of a      [--------]   holds b, and then c
 //	left of c       .  [--------]
 type slidingAggregation[R, K, V, A any] struct {
-	spans[R, K, V, A]
+	spans   *spans[R, K, A]
+	in      windowedInput[K, V]
+	spec    Aggregation[R, K, V, A]
 	copier  copier[A]
 	near    nearWindows[K, A]
 	targets []slidingTarget[K, A]
@@ -45,23 +47,25 @@ type slidingTarget[K, A any] struct {
 }
 
 // Sliding aggregates by key and sliding window.
-func (spec Aggregation[R, K, V, A]) Sliding(i *Instance, n *graph.Node) any {
-	a := &slidingAggregation[R, K, V, A]{spans: spec.spans(i, n), copier: newCopier(spec.Aggregate, spec.Mutable)}
-	a.difference = spec.Windows.Size
-	i.stateful = append(i.stateful, a)
+func Sliding[R, K, V, A any](spec Aggregation[R, K, V, A], i *Instance, n *graph.Node) any {
+	spec = checked(spec, i, n)
+	a := &slidingAggregation[R, K, V, A]{
+		spans: newSpans(&spec, i, n), in: newWindowedInput(i, n, spec.Input), spec: spec, copier: newCopier(spec.Aggregate, spec.Mutable),
+	}
+	a.spans.difference = spec.Windows.Size
 	return sink[K, V](a.process)
 }
 
 func (a *slidingAggregation[R, K, V, A]) window(start int64) Window {
-	return Window{Start: start, End: start + a.difference}
+	return Window{Start: start, End: start + a.spans.difference}
 }
 
 func (a *slidingAggregation[R, K, V, A]) process(r *Record[K, V]) error {
-	a.clock.observe(r.Timestamp)
+	a.spans.clock.observe(r.Timestamp)
 	if err := a.in.encodeKey(r); err != nil {
 		return a.in.handle(err, r)
 	}
-	if a.closed(a.window(r.Timestamp), a.clock.time) { // then all windows that hold it are closed
+	if a.spans.closed(a.window(r.Timestamp), a.spans.clock.time) { // then all windows that hold it are closed
 		return a.in.dropLate(r)
 	}
 	a.look(r.Timestamp)
@@ -76,7 +80,7 @@ func (a *slidingAggregation[R, K, V, A]) process(r *Record[K, V]) error {
 		target := &a.targets[n]
 		if a.in.Policy.Skip && n+1 < len(a.targets) { // a later step may fail, and drop the record from all windows
 			if target.value, err = a.copier.copy(target.value); err != nil {
-				return a.broken(err)
+				return a.spans.broken(err)
 			}
 		}
 		if target.value, err = a.spec.Step(target.value, target.found, r); err != nil {
@@ -84,34 +88,34 @@ func (a *slidingAggregation[R, K, V, A]) process(r *Record[K, V]) error {
 		}
 	}
 	if right != nil {
-		a.set(a.add(r.Key, right.window), right.value, right.span.timestamp)
+		a.spans.set(a.spans.add(a.in.raw, r.Key, right.window), right.value, right.span.timestamp)
 	}
 	for _, target := range a.targets {
 		p := target.span
 		if p == nil {
-			p = a.add(r.Key, target.window)
+			p = a.spans.add(a.in.raw, r.Key, target.window)
 		}
-		a.set(p, target.value, r.Timestamp)
+		a.spans.set(p, target.value, r.Timestamp)
 	}
 	if len(a.targets) == 0 {
 		if err := a.in.dropLate(r); err != nil {
 			return err
 		}
 	}
-	return a.relieve()
+	return a.spans.relieve()
 }
 
 // look finds the windows near a record.
 func (a *slidingAggregation[R, K, V, A]) look(timestamp int64) {
 	a.near = nearWindows[K, A]{holding: a.near.holding[:0]}
-	of := a.keys[string(a.in.raw)]
+	of := a.spans.keys[string(a.in.raw)]
 	if of == nil {
 		return
 	}
 	for _, p := range slices.Backward(of.list) {
 		switch w := p.window; {
 		case w.Start > timestamp+1:
-		case w.End+a.keep < a.clock.time, w.Start < timestamp-2*a.difference:
+		case w.End+a.spans.keep < a.spans.clock.time, w.Start < timestamp-2*a.spans.difference:
 			return
 		case w.Start == timestamp+1:
 			a.near.right = true
@@ -138,11 +142,11 @@ func (a *slidingAggregation[R, K, V, A]) rightOf(timestamp int64) (*slidingTarge
 }
 
 func (a *slidingAggregation[R, K, V, A]) copyOf(p *span[K, A]) (A, error) {
-	if err := a.load(p); err != nil {
+	if err := a.spans.load(p); err != nil {
 		return p.value, err
 	}
 	value, err := a.copier.copy(p.value)
-	return value, a.broken(err)
+	return value, a.spans.broken(err)
 }
 
 // target finds the windows that take a record: those that hold it, its left window, and the right
@@ -150,12 +154,12 @@ func (a *slidingAggregation[R, K, V, A]) copyOf(p *span[K, A]) (A, error) {
 func (a *slidingAggregation[R, K, V, A]) target(timestamp int64) error {
 	clear(a.targets)
 	a.targets = a.targets[:0]
-	now := a.clock.time
+	now := a.spans.clock.time
 	existing := func(p *span[K, A]) error {
-		if p == nil || a.closed(p.window, now) {
+		if p == nil || a.spans.closed(p.window, now) {
 			return nil
 		}
-		if err := a.load(p); err != nil {
+		if err := a.spans.load(p); err != nil {
 			return err
 		}
 		a.targets = append(a.targets, slidingTarget[K, A]{p, p.window, p.value, true})
@@ -170,13 +174,13 @@ func (a *slidingAggregation[R, K, V, A]) target(timestamp int64) error {
 		return err
 	}
 	left, previous := a.leftOf(timestamp)
-	if start := previous + 1; previous >= 0 && start+a.difference >= timestamp && !a.begins(start) && !a.closed(a.window(start), now) {
+	if start := previous + 1; previous >= 0 && start+a.spans.difference >= timestamp && !a.begins(start) && !a.spans.closed(a.window(start), now) {
 		a.targets = append(a.targets, slidingTarget[K, A]{window: a.window(start)})
 		if start == left {
 			return nil // they are the same window
 		}
 	}
-	if left < 0 || a.closed(a.window(left), now) {
+	if left < 0 || a.spans.closed(a.window(left), now) {
 		return nil
 	}
 	target := slidingTarget[K, A]{window: a.window(left)}
@@ -196,7 +200,7 @@ func (a *slidingAggregation[R, K, V, A]) target(timestamp int64) error {
 // [0, difference]. It is the left window of all records in it.
 func (a *slidingAggregation[R, K, V, A]) leftOf(timestamp int64) (start, previous int64) {
 	before := a.near.before
-	start = timestamp - a.difference
+	start = timestamp - a.spans.difference
 	if start < 0 {
 		start = 0
 		if held := a.near.holding; len(held) > 0 && held[len(held)-1].window.Start == 0 {
@@ -213,7 +217,7 @@ func (a *slidingAggregation[R, K, V, A]) leftOf(timestamp int64) (start, previou
 
 // begins reports whether a window of the key starts at start.
 func (a *slidingAggregation[R, K, V, A]) begins(start int64) bool {
-	of := a.keys[string(a.in.raw)]
+	of := a.spans.keys[string(a.in.raw)]
 	if of == nil {
 		return false
 	}

@@ -56,13 +56,14 @@ func (d dueSpan[K, A]) before(other dueSpan[K, A]) bool {
 //
 // The keys of the store are those of statekey.SessionKey for sessions and of statekey.WindowKey for
 // sliding windows. The store also has the mark of the [eventClock].
-type spans[R, K, V, A any] struct {
+type spans[R, K, A any] struct {
 	rows[K, A]
 	emitter[R, K, A]
-	in    windowedInput[K, V]
-	spec  Aggregation[R, K, V, A]
-	kind  state.Kind
-	clock eventClock
+	key     Serde[K]
+	onClose bool
+	idle    int64 // see Windows
+	kind    state.Kind
+	clock   eventClock
 	// difference is the length of sliding windows, and 0 for sessions.
 	difference int64
 	// A window is closed when the event time has passed its end plus closing. It is not needed any more
@@ -81,20 +82,20 @@ type spans[R, K, V, A any] struct {
 	expired int64
 }
 
-func (spec Aggregation[R, K, V, A]) spans(i *Instance, n *graph.Node) spans[R, K, V, A] {
-	spec = spec.checked(i, n)
+func newSpans[R, K, V, A any](spec *Aggregation[R, K, V, A], i *Instance, n *graph.Node) *spans[R, K, A] {
 	w := spec.Windows
-	s := spans[R, K, V, A]{
+	s := &spans[R, K, A]{
 		rows: newRows[K](i, n, spec.Aggregate, reflect.TypeFor[span[K, A]]().Size()), emitter: newEmitter(next[R, A](i, n), spec.ResultKey),
-		in: newWindowedInput(i, n, spec.Input), spec: spec, kind: n.Store.Kind,
+		key: spec.Key, onClose: spec.OnClose, idle: w.Idle, kind: n.Store.Kind,
 		closing: w.Closing, keep: w.Keep, retention: w.Retention, keys: map[string]*spansOf[K, A]{},
 	}
 	s.clock = newEventClock(i, n.Name, s.store, slices.Clone(s.rowKey(Window{Start: markStart, End: markStart}, "")))
+	i.stateful = append(i.stateful, s)
 	return s
 }
 
 // rowKey returns the key of a window in the store. It is valid until the next call.
-func (s *spans[R, K, V, A]) rowKey(w Window, raw string) []byte {
+func (s *spans[R, K, A]) rowKey(w Window, raw string) []byte {
 	if s.kind == state.Session {
 		s.keyBuf = binary.BigEndian.AppendUint64(s.keyBuf[:0], uint64(w.End))
 		s.keyBuf = binary.BigEndian.AppendUint64(s.keyBuf, uint64(w.Start))
@@ -106,10 +107,10 @@ func (s *spans[R, K, V, A]) rowKey(w Window, raw string) []byte {
 }
 
 // closed reports whether a window is closed at a time.
-func (s *spans[R, K, V, A]) closed(w Window, now int64) bool { return w.End+s.closing < now }
+func (s *spans[R, K, A]) closed(w Window, now int64) bool { return w.End+s.closing < now }
 
 // open reads the mark and the bounds of the windows that are still needed.
-func (s *spans[R, K, V, A]) open() error {
+func (s *spans[R, K, A]) open() error {
 	if err := s.clock.open(); err != nil {
 		return err
 	}
@@ -119,7 +120,7 @@ func (s *spans[R, K, V, A]) open() error {
 	})
 }
 
-func (s *spans[R, K, V, A]) openRow(row, value []byte) error {
+func (s *spans[R, K, A]) openRow(row, value []byte) error {
 	var w Window
 	var raw []byte
 	if s.kind == state.Session {
@@ -133,9 +134,9 @@ func (s *spans[R, K, V, A]) openRow(row, value []byte) error {
 	}
 	of := s.keys[string(raw)]
 	if of == nil {
-		key, err := s.in.Key.Decode(raw)
+		key, err := s.key.Decode(raw)
 		if err != nil {
-			return fmt.Errorf("stored key: %w", err)
+			return wrap("stored key", err)
 		}
 		of = s.of(raw, key)
 	}
@@ -150,7 +151,7 @@ func (s *spans[R, K, V, A]) openRow(row, value []byte) error {
 }
 
 // of returns the spans of a key.
-func (s *spans[R, K, V, A]) of(raw []byte, key K) *spansOf[K, A] {
+func (s *spans[R, K, A]) of(raw []byte, key K) *spansOf[K, A] {
 	of := s.keys[string(raw)]
 	if of == nil {
 		of = &spansOf[K, A]{raw: string(raw), key: key}
@@ -159,7 +160,7 @@ func (s *spans[R, K, V, A]) of(raw []byte, key K) *spansOf[K, A] {
 	return of
 }
 
-func (s *spans[R, K, V, A]) insert(p *span[K, A]) {
+func (s *spans[R, K, A]) insert(p *span[K, A]) {
 	at := len(p.of.list)
 	for at > 0 && p.of.list[at-1].window.Start > p.window.Start {
 		at--
@@ -167,9 +168,9 @@ func (s *spans[R, K, V, A]) insert(p *span[K, A]) {
 	p.of.list = slices.Insert(p.of.list, at, p)
 }
 
-// add opens a window for the key of the current record.
-func (s *spans[R, K, V, A]) add(key K, w Window) *span[K, A] {
-	p := &span[K, A]{of: s.of(s.in.raw, key), window: w, timestamp: -1}
+// add opens a window for a key.
+func (s *spans[R, K, A]) add(raw []byte, key K, w Window) *span[K, A] {
+	p := &span[K, A]{of: s.of(raw, key), window: w, timestamp: -1}
 	s.insert(p)
 	s.due.push(dueSpan[K, A]{w, p})
 	s.hold(p)
@@ -177,17 +178,17 @@ func (s *spans[R, K, V, A]) add(key K, w Window) *span[K, A] {
 }
 
 // hold notes that the aggregate of a span is in memory.
-func (s *spans[R, K, V, A]) hold(p *span[K, A]) {
+func (s *spans[R, K, A]) hold(p *span[K, A]) {
 	p.loaded, p.used = true, true
 	s.loaded = append(s.loaded, p)
 	s.bytes += s.weight(p)
 	s.held++
 }
 
-func (s *spans[R, K, V, A]) weight(p *span[K, A]) int { return s.overhead + len(p.of.raw) + p.size }
+func (s *spans[R, K, A]) weight(p *span[K, A]) int { return s.overhead + len(p.of.raw) + p.size }
 
 // load reads the aggregate of a span unless it is in memory.
-func (s *spans[R, K, V, A]) load(p *span[K, A]) error {
+func (s *spans[R, K, A]) load(p *span[K, A]) error {
 	p.used = true
 	if p.loaded {
 		s.counted.Hits++
@@ -207,7 +208,7 @@ func (s *spans[R, K, V, A]) load(p *span[K, A]) error {
 }
 
 // set changes a span, which must be loaded. A null aggregate removes it.
-func (s *spans[R, K, V, A]) set(p *span[K, A], value A, timestamp int64) {
+func (s *spans[R, K, A]) set(p *span[K, A], value A, timestamp int64) {
 	p.value, p.timestamp = value, max(p.timestamp, timestamp)
 	if s.null.isNull(value) {
 		s.drop(p)
@@ -220,7 +221,7 @@ func (s *spans[R, K, V, A]) set(p *span[K, A], value A, timestamp int64) {
 }
 
 // drop removes a span from the spans of its key.
-func (s *spans[R, K, V, A]) drop(p *span[K, A]) {
+func (s *spans[R, K, A]) drop(p *span[K, A]) {
 	p.gone = true
 	list := p.of.list
 	at := slices.Index(list, p)
@@ -233,7 +234,7 @@ func (s *spans[R, K, V, A]) drop(p *span[K, A]) {
 
 // release removes the aggregate of a span from memory. The span stays in the list of loaded spans
 // until the next eviction.
-func (s *spans[R, K, V, A]) release(p *span[K, A]) {
+func (s *spans[R, K, A]) release(p *span[K, A]) {
 	if p.loaded {
 		var none A
 		p.loaded, p.value = false, none
@@ -243,7 +244,7 @@ func (s *spans[R, K, V, A]) release(p *span[K, A]) {
 }
 
 // absorb merges span p into another one of its key. The next flush deletes the rows of p.
-func (s *spans[R, K, V, A]) absorb(into, p *span[K, A]) {
+func (s *spans[R, K, A]) absorb(into, p *span[K, A]) {
 	into.replaced = append(into.replaced, p.replaced...)
 	if p.stored {
 		into.replaced = append(into.replaced, p.row)
@@ -254,8 +255,8 @@ func (s *spans[R, K, V, A]) absorb(into, p *span[K, A]) {
 
 // punctuate closes the windows that are due, in the order of their ends, starts and keys. It emits them
 // if results wait for that.
-func (s *spans[R, K, V, A]) punctuate() error {
-	now := max(s.clock.time, s.clock.idleLimit(s.spec.Windows.Idle))
+func (s *spans[R, K, A]) punctuate() error {
+	now := max(s.clock.time, s.clock.idleLimit(s.idle))
 	for len(s.due) > 0 && s.closed(s.due[0].window, now) {
 		d := s.due.pop()
 		p := d.span
@@ -269,7 +270,7 @@ func (s *spans[R, K, V, A]) punctuate() error {
 		s.clock.skipTo(p.window.End + s.closing + 1)
 		p.closed = true
 		s.old = append(s.old, p)
-		if !s.spec.OnClose {
+		if !s.onClose {
 			continue
 		}
 		if err := s.load(p); err != nil {
@@ -285,11 +286,11 @@ func (s *spans[R, K, V, A]) punctuate() error {
 	return nil
 }
 
-func (s *spans[R, K, V, A]) emitSpan(p *span[K, A]) error {
+func (s *spans[R, K, A]) emitSpan(p *span[K, A]) error {
 	return s.emit(p.of.key, p.window, p.value, true, p.timestamp)
 }
 
-func (s *spans[R, K, V, A]) flush() error {
+func (s *spans[R, K, A]) flush() error {
 	if err := inOrder(s.punctuate, s.flushDirty); err != nil {
 		return err
 	}
@@ -309,7 +310,7 @@ func (s *spans[R, K, V, A]) flush() error {
 
 // flushDirty writes the changed spans and emits them, unless results wait for the close. It deletes
 // replaced rows first.
-func (s *spans[R, K, V, A]) flushDirty() error {
+func (s *spans[R, K, A]) flushDirty() error {
 	for _, p := range s.dirty {
 		if !p.dirty {
 			continue
@@ -334,7 +335,7 @@ func (s *spans[R, K, V, A]) flushDirty() error {
 		}
 		s.bytes += size - p.size
 		p.size, p.stored, p.row = size, true, p.window
-		if s.spec.OnClose {
+		if s.onClose {
 			continue
 		}
 		if err := s.emitSpan(p); err != nil {
@@ -347,7 +348,7 @@ func (s *spans[R, K, V, A]) flushDirty() error {
 }
 
 // remove deletes a row of a span and emits that it is gone, unless results wait for the close.
-func (s *spans[R, K, V, A]) remove(p *span[K, A], w Window) error {
+func (s *spans[R, K, A]) remove(p *span[K, A], w Window) error {
 	timestamp := w.End
 	if s.kind == state.Window {
 		timestamp = p.timestamp
@@ -355,14 +356,14 @@ func (s *spans[R, K, V, A]) remove(p *span[K, A], w Window) error {
 	if err := s.store.Delete(s.rowKey(w, p.of.raw), timestamp); err != nil {
 		return s.broken(err)
 	}
-	if s.spec.OnClose {
+	if s.onClose {
 		return nil
 	}
 	return s.emit(p.of.key, w, p.value, false, timestamp)
 }
 
 // expire deletes the rows whose retention has passed, a sixteenth of the retention at a time.
-func (s *spans[R, K, V, A]) expire() error {
+func (s *spans[R, K, A]) expire() error {
 	last := s.clock.time - s.retention
 	last -= last % max(1, s.retention/16)
 	if last <= s.expired {
@@ -373,7 +374,7 @@ func (s *spans[R, K, V, A]) expire() error {
 }
 
 // relieve makes room if the cache is full. It flushes early and evicts aggregates.
-func (s *spans[R, K, V, A]) relieve() error {
+func (s *spans[R, K, A]) relieve() error {
 	if !s.full() {
 		return nil
 	}
@@ -390,7 +391,7 @@ func (s *spans[R, K, V, A]) relieve() error {
 }
 
 // evict removes aggregates from memory, see keeps.
-func (s *spans[R, K, V, A]) evict(target int) {
+func (s *spans[R, K, A]) evict(target int) {
 	s.loaded = slices.DeleteFunc(s.loaded, func(p *span[K, A]) bool {
 		if p.loaded && s.keeps(p.dirty, &p.used, target) {
 			return false

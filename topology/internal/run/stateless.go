@@ -12,7 +12,7 @@ import (
 //go:noinline
 func Filter[K, V any](spec Input[K, V], f func(*Record[K, V]) (bool, error)) Compile {
 	return func(i *Instance, n *graph.Node) any {
-		next, in := next[K, V](i, n), spec.at(i, n)
+		next, in := next[K, V](i, n), newInput(i, n, spec)
 		return sink[K, V](func(r *Record[K, V]) error {
 			if r.nullValue {
 				return next.send(r)
@@ -34,7 +34,7 @@ func Filter[K, V any](spec Input[K, V], f func(*Record[K, V]) (bool, error)) Com
 //go:noinline
 func Map[K, V, K2, V2 any](spec Input[K, V], f func(*Record[K, V]) (K2, V2, error)) Compile {
 	return func(i *Instance, n *graph.Node) any {
-		next, in, out := next[K2, V2](i, n), spec.at(i, n), new(Record[K2, V2])
+		next, in, out := next[K2, V2](i, n), newInput(i, n, spec), new(Record[K2, V2])
 		return sink[K, V](func(r *Record[K, V]) error {
 			if r.nullValue {
 				return in.drop(plan.DropNullValue)
@@ -54,7 +54,7 @@ func Map[K, V, K2, V2 any](spec Input[K, V], f func(*Record[K, V]) (K2, V2, erro
 //go:noinline
 func MapValues[K, V, V2 any](spec Input[K, V], f func(*Record[K, V]) (V2, error)) Compile {
 	return func(i *Instance, n *graph.Node) any {
-		next, in, out := next[K, V2](i, n), spec.at(i, n), new(Record[K, V2])
+		next, in, out := next[K, V2](i, n), newInput(i, n, spec), new(Record[K, V2])
 		null := nullRecord[K, V2]()
 		return sink[K, V](func(r *Record[K, V]) error {
 			if r.nullValue {
@@ -85,7 +85,7 @@ func FlatMap[K, V, K2, V2 any, P ~struct {
 	Value V2
 }](spec Input[K, V], f func(*Record[K, V]) ([]P, error)) Compile {
 	return func(i *Instance, n *graph.Node) any {
-		next, in, out, at := next[K2, V2](i, n), spec.at(i, n), new(Record[K2, V2]), i.element(n.ID)
+		next, in, out, at := next[K2, V2](i, n), newInput(i, n, spec), new(Record[K2, V2]), i.element(n.ID)
 		return sink[K, V](func(r *Record[K, V]) error {
 			if r.nullValue {
 				return in.drop(plan.DropNullValue)
@@ -115,7 +115,7 @@ func FlatMap[K, V, K2, V2 any, P ~struct {
 //go:noinline
 func FlatMapValues[K, V, V2 any](spec Input[K, V], f func(*Record[K, V]) ([]V2, error)) Compile {
 	return func(i *Instance, n *graph.Node) any {
-		next, in, out, at := next[K, V2](i, n), spec.at(i, n), new(Record[K, V2]), i.element(n.ID)
+		next, in, out, at := next[K, V2](i, n), newInput(i, n, spec), new(Record[K, V2]), i.element(n.ID)
 		return sink[K, V](func(r *Record[K, V]) error {
 			if r.nullValue {
 				return in.drop(plan.DropNullValue)
@@ -145,7 +145,7 @@ func FlatMapValues[K, V, V2 any](spec Input[K, V], f func(*Record[K, V]) ([]V2, 
 //go:noinline
 func Split[K, V any](spec Input[K, V], predicates []func(V) bool) Compile {
 	return func(i *Instance, n *graph.Node) any {
-		in := spec.at(i, n)
+		in := newInput(i, n, spec)
 		var branches []*outlet[K, V]
 		for _, reader := range i.graph.Readers(n.ID) {
 			branches = append(branches, side[K, V](i, reader))
@@ -168,7 +168,7 @@ func Split[K, V any](spec Input[K, V], predicates []func(V) bool) Compile {
 //go:noinline
 func GroupByKey[K, V any](spec Input[K, V]) Compile {
 	return func(i *Instance, n *graph.Node) any {
-		next, in := next[K, V](i, n), spec.unguarded(i, n)
+		next, in := next[K, V](i, n), unguardedInput(i, n, spec)
 		return sink[K, V](func(r *Record[K, V]) error {
 			switch {
 			case in.noKey(r):
@@ -186,7 +186,7 @@ func GroupByKey[K, V any](spec Input[K, V]) Compile {
 //go:noinline
 func GroupBy[K, V, K2 any](spec Input[K, V], f func(*Record[K, V]) (K2, error)) Compile {
 	return func(i *Instance, n *graph.Node) any {
-		next, in, out, nullKey := next[K2, V](i, n), spec.at(i, n), new(Record[K2, V]), nullCheck[K2]()
+		next, in, out, nullKey := next[K2, V](i, n), newInput(i, n, spec), new(Record[K2, V]), nullCheck[K2]()
 		return sink[K, V](func(r *Record[K, V]) error {
 			if in.noValue(r) {
 				return in.drop(plan.DropNullValue)

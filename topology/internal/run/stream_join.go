@@ -1,7 +1,6 @@
 package run
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 
@@ -27,14 +26,14 @@ type StreamJoin[K, A, B, R any] struct {
 }
 
 // span returns how long a record is kept for partners.
-func (spec StreamJoin[K, A, B, R]) span() int64 {
+func (spec *StreamJoin[K, A, B, R]) span() int64 {
 	return max(spec.Before, 0) + max(spec.After, 0) + spec.Grace
 }
 
 // Bucket returns the length of the span of time that shares a row, in milliseconds. A record looks for
 // partners in about five rows, and each new record writes its row again. Longer spans would be expensive
 // for keys with many records, shorter ones for all others.
-func (spec StreamJoin[K, A, B, R]) Bucket() int64 {
+func (spec *StreamJoin[K, A, B, R]) Bucket() int64 {
 	return max(1, (spec.Before+spec.After)/4, spec.span()/64)
 }
 
@@ -80,18 +79,18 @@ type joinSide[K, A, B, X, Y, R any] struct {
 }
 
 // Compile creates the operator.
-func (spec StreamJoin[K, A, B, R]) Compile(i *Instance, n *graph.Node) any {
+func (spec *StreamJoin[K, A, B, R]) Compile(i *Instance, n *graph.Node) any {
 	j := &streamJoiner[K, A, B, R]{
-		windowCache: newWindowCache[K](i, n, joinRowsSerde[A, B]{spec.A, spec.B}, spec.span()+spec.Bucket(), spec.Bucket()), spec: spec,
+		windowCache: newWindowCache[K](i, n, joinRowsSerde[A, B]{spec.A, spec.B}, spec.span()+spec.Bucket(), spec.Bucket()), spec: *spec,
 		bucket: spec.Bucket(), span: spec.span(), next: next[K, R](i, n), overflow: map[fullKey]int64{},
 		first: joinSide[K, A, B, A, B, R]{
-			input: Input[K, A]{spec.Policy, spec.Key, spec.A}.at(i, n), before: spec.Before, after: spec.After,
+			input: newInput(i, n, Input[K, A]{spec.Policy, spec.Key, spec.A}), before: spec.Before, after: spec.After,
 			both: spec.Both, only: spec.OnlyA, partnersWait: spec.OnlyB != nil,
 			mine:   func(rows *joinRows[A, B]) *[]joinRecord[A] { return &rows.a },
 			theirs: func(rows *joinRows[A, B]) []joinRecord[B] { return rows.b },
 		},
 		second: joinSide[K, A, B, B, A, R]{
-			input: Input[K, B]{spec.Policy, spec.Key, spec.B}.at(i, n), second: true, before: spec.After, after: spec.Before,
+			input: newInput(i, n, Input[K, B]{spec.Policy, spec.Key, spec.B}), second: true, before: spec.After, after: spec.Before,
 			both: func(b B, a A) R { return spec.Both(a, b) }, only: spec.OnlyB, partnersWait: spec.OnlyA != nil,
 			mine:   func(rows *joinRows[A, B]) *[]joinRecord[B] { return &rows.b },
 			theirs: func(rows *joinRows[A, B]) []joinRecord[A] { return rows.a },
@@ -124,11 +123,11 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	}
 	var err error
 	if j.raw, err = j.spec.Key.Append(j.raw[:0], r.Key); err != nil {
-		return s.handle(fmt.Errorf("key: %w", err), r)
+		return s.handle(wrap("key", err), r)
 	}
 	encoded, err := s.Value.Append([]byte{}, r.Value)
 	if err != nil {
-		return s.handle(fmt.Errorf("value: %w", err), r)
+		return s.handle(wrap("value", err), r)
 	}
 	joined, err := joinPartners(j, s, r)
 	if err != nil {

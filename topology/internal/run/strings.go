@@ -19,8 +19,13 @@ func decodeFunc[T any](s Serde[T], blockSize int) func([]byte) (T, error) {
 	if any(s) != any(serde.String) {
 		return s.Decode
 	}
+	return any(stringDecoder(blockSize)).(func([]byte) (T, error))
+}
+
+//go:noinline
+func stringDecoder(blockSize int) func([]byte) (string, error) {
 	var block strings.Builder
-	return any(func(src []byte) (string, error) {
+	return func(src []byte) (string, error) {
 		if len(src) > blockSize/2 {
 			return string(src), nil
 		}
@@ -30,5 +35,5 @@ func decodeFunc[T any](s Serde[T], blockSize int) func([]byte) (T, error) {
 		}
 		block.Write(src)
 		return block.String()[block.Len()-len(src):], nil
-	}).(func([]byte) (T, error))
+	}
 }

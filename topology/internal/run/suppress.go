@@ -44,12 +44,10 @@ var ErrSuppressionFull = errors.New("more updates are suppressed than MaxRecords
 var errSuppressedRow = errors.New("a stored row of a suppression is missing or truncated")
 
 // Suppression describes a suppression.
-type Suppression[K, V any] struct {
-	Input[K, V]
-	// ClosesAt returns when the window of a key closes. If it is nil, updates are suppressed for Limit
-	// milliseconds.
-	ClosesAt func(K) int64
-	Limit    int64
+type Suppression struct {
+	// If UntilClose is not set, updates are suppressed for Limit milliseconds.
+	UntilClose bool
+	Limit      int64
 	// Records and Bytes limit what is suppressed, or are 0. If Early is set, the oldest updates are
 	// emitted when a limit is exceeded. Otherwise the task fails.
 	Records, Bytes int64
@@ -57,9 +55,9 @@ type Suppression[K, V any] struct {
 }
 
 // heldUpdate is a suppressed update.
-type heldUpdate[K any] struct {
+type heldUpdate struct {
 	raw string // the bytes of the key
-	key K
+	key any
 	// due is the time at which it is emitted.
 	due, timestamp int64
 	null           bool
@@ -71,86 +69,109 @@ type heldUpdate[K any] struct {
 	stored, dirty, gone bool
 }
 
-func (h *heldUpdate[K]) before(other *heldUpdate[K]) bool {
+func (h *heldUpdate) before(other *heldUpdate) bool {
 	return cmp.Or(cmp.Compare(h.due, other.due), strings.Compare(h.raw, other.raw)) < 0
 }
 
-type suppressor[K, V any] struct {
-	Suppression[K, V]
-	in      *input[K, V]
-	i       *Instance
-	name    string
-	store   state.Store
-	clock   eventClock
-	nothing Record[K, V]
-	next    *outlet[K, V]
-	out     Record[K, V]
+type suppressor struct {
+	Suppression
+	i     *Instance
+	name  string
+	store state.Store
+	clock eventClock
+	// decodeKey and send know the types of the table.
+	decodeKey func([]byte) (any, error)
+	send      func(*heldUpdate) error
 	// held has the updates by key. due has them by time, and also those that are gone.
-	held map[string]*heldUpdate[K]
-	due  minHeap[*heldUpdate[K]]
+	held map[string]*heldUpdate
+	due  minHeap[*heldUpdate]
 	// dirty has the updates in the order in which they became dirty.
-	dirty []*heldUpdate[K]
+	dirty []*heldUpdate
 	// sent has the keys of rows that were emitted since the last flush, leaving those of the flush before,
 	// which can be deleted.
 	sent, leaving []string
 	// heldBytes is the size of all suppressed keys and values. memory is the size of the values in memory,
 	// and share its limit.
-	heldBytes             int64
-	memory, share         int
-	raw, keyBuf, valueBuf []byte
+	heldBytes        int64
+	memory, share    int
+	keyBuf, valueBuf []byte
 }
 
-// Compile creates the operator.
-func (spec Suppression[K, V]) Compile(i *Instance, n *graph.Node) any {
-	s := &suppressor[K, V]{
-		Suppression: spec, in: spec.at(i, n), i: i, name: n.Name, store: i.ctx.Store(n.Store.Name),
-		nothing: nullRecord[K, V](), next: next[K, V](i, n), held: map[string]*heldUpdate[K]{}, share: i.cacheShare(),
+// Suppress holds updates back. closesAt returns when the window of a key closes. Only UntilClose needs it.
+//
+//go:noinline
+func Suppress[K, V any](spec Input[K, V], rule Suppression, closesAt func(K) int64) Compile {
+	return func(i *Instance, n *graph.Node) any {
+		in, updates, s := newInput(i, n, spec), newUpdates[K, V](i, n), newSuppressor(i, n, rule)
+		s.decodeKey = func(raw []byte) (any, error) { return in.Key.Decode(raw) }
+		s.send = func(h *heldUpdate) (err error) {
+			var value V
+			if !h.null {
+				if value, err = in.Value.Decode(h.encoded); err != nil {
+					return s.broken(wrap("a suppressed update", err))
+				}
+			}
+			key, _ := h.key.(K) // a nil interface has no type
+			return updates.emit(key, h.timestamp, value, !h.null, true)
+		}
+		var raw []byte
+		return sink[K, V](func(r *Record[K, V]) (err error) {
+			if err := s.settle(); err != nil {
+				return err
+			}
+			s.clock.observe(r.Timestamp)
+			if raw, err = in.Key.Append(raw[:0], r.Key); err != nil {
+				return in.handle(wrap("key", err), r)
+			}
+			h, null := s.held[string(raw)], in.noValue(r)
+			if null && s.UntilClose {
+				s.withdraw(h)
+				return nil
+			}
+			var encoded []byte
+			if !null {
+				if encoded, err = in.Value.Append([]byte{}, r.Value); err != nil {
+					return in.handle(wrap("value", err), r)
+				}
+			}
+			if h == nil {
+				h = &heldUpdate{raw: string(raw), key: r.Key, due: r.Timestamp + s.Limit}
+				if s.UntilClose {
+					h.due = closesAt(r.Key)
+				}
+				s.hold(h)
+			}
+			return s.update(h, encoded, null, r.Timestamp)
+		})
 	}
+}
+
+func newSuppressor(i *Instance, n *graph.Node, rule Suppression) *suppressor {
+	s := &suppressor{Suppression: rule, i: i, name: n.Name, store: i.ctx.Store(n.Store.Name), held: map[string]*heldUpdate{}, share: i.cacheShare()}
 	s.clock = newEventClock(i, n.Name, s.store, []byte{markRow})
 	i.stateful = append(i.stateful, s)
-	return sink[K, V](s.process)
+	return s
 }
 
-func (s *suppressor[K, V]) broken(err error) error { return broken(s.i, s.name, err) }
+func (s *suppressor) broken(err error) error { return broken(s.i, s.name, err) }
 
-func (s *suppressor[K, V]) process(r *Record[K, V]) error {
-	if err := s.settle(); err != nil {
-		return err
+// withdraw removes an update without emitting it. h may be nil.
+func (s *suppressor) withdraw(h *heldUpdate) {
+	if h != nil {
+		s.remove(h)
+		s.soil(h)
 	}
-	s.clock.observe(r.Timestamp)
-	var err error
-	if s.raw, err = s.Key.Append(s.raw[:0], r.Key); err != nil {
-		return s.in.handle(fmt.Errorf("key: %w", err), r)
-	}
-	null := s.in.noValue(r)
-	h := s.held[string(s.raw)]
-	if null && s.ClosesAt != nil {
-		if h != nil {
-			s.remove(h)
-			s.soil(h)
-		}
-		return nil
-	}
-	var encoded []byte
-	if !null {
-		if encoded, err = s.Value.Append([]byte{}, r.Value); err != nil {
-			return s.in.handle(fmt.Errorf("value: %w", err), r)
-		}
-	}
-	if h == nil {
-		h = &heldUpdate[K]{raw: string(s.raw), key: r.Key, due: r.Timestamp + s.Limit}
-		if s.ClosesAt != nil {
-			h.due = s.ClosesAt(r.Key)
-		}
-		s.hold(h)
-	}
+}
+
+// update replaces the value of an update, and emits what is due.
+func (s *suppressor) update(h *heldUpdate, encoded []byte, null bool, timestamp int64) error {
 	s.heldBytes += int64(len(encoded) - h.size)
 	s.memory += len(encoded) - len(h.encoded)
-	h.encoded, h.size, h.null, h.timestamp = encoded, len(encoded), null, r.Timestamp
+	h.encoded, h.size, h.null, h.timestamp = encoded, len(encoded), null, timestamp
 	s.soil(h)
 	// The last update of a window may follow an update that closes the window, so windows wait until all
 	// updates of a flush have arrived.
-	if s.ClosesAt == nil {
+	if !s.UntilClose {
 		if err := s.emitDue(); err != nil {
 			return err
 		}
@@ -159,14 +180,14 @@ func (s *suppressor[K, V]) process(r *Record[K, V]) error {
 }
 
 // hold adds an update.
-func (s *suppressor[K, V]) hold(h *heldUpdate[K]) {
+func (s *suppressor) hold(h *heldUpdate) {
 	s.held[h.raw] = h
 	s.due.push(h)
 	s.heldBytes += int64(len(h.raw) + h.size)
 }
 
 // bound enforces the limits of the suppression and of the cache.
-func (s *suppressor[K, V]) bound() error {
+func (s *suppressor) bound() error {
 	for s.Early && s.over() {
 		if err := s.emitNext(); err != nil {
 			return err
@@ -192,11 +213,11 @@ func (s *suppressor[K, V]) bound() error {
 }
 
 // over reports whether a limit of the suppression is exceeded.
-func (s *suppressor[K, V]) over() bool {
+func (s *suppressor) over() bool {
 	return s.Records > 0 && int64(len(s.held)) > s.Records || s.Bytes > 0 && s.heldBytes > s.Bytes
 }
 
-func (s *suppressor[K, V]) soil(h *heldUpdate[K]) {
+func (s *suppressor) soil(h *heldUpdate) {
 	if !h.dirty {
 		h.dirty = true
 		s.dirty = append(s.dirty, h)
@@ -204,7 +225,7 @@ func (s *suppressor[K, V]) soil(h *heldUpdate[K]) {
 }
 
 // remove removes an update from memory.
-func (s *suppressor[K, V]) remove(h *heldUpdate[K]) {
+func (s *suppressor) remove(h *heldUpdate) {
 	h.gone = true
 	delete(s.held, h.raw)
 	s.heldBytes -= int64(len(h.raw) + h.size)
@@ -212,7 +233,7 @@ func (s *suppressor[K, V]) remove(h *heldUpdate[K]) {
 }
 
 // emitDue emits the updates that are due, in the order of times and keys.
-func (s *suppressor[K, V]) emitDue() error {
+func (s *suppressor) emitDue() error {
 	for len(s.due) > 0 && (s.due[0].gone || s.due[0].due <= s.clock.time) {
 		if err := s.emitNext(); err != nil {
 			return err
@@ -221,7 +242,7 @@ func (s *suppressor[K, V]) emitDue() error {
 	return nil
 }
 
-func (s *suppressor[K, V]) emitNext() error {
+func (s *suppressor) emitNext() error {
 	h := s.due.pop()
 	if h.gone {
 		return nil
@@ -244,21 +265,11 @@ func (s *suppressor[K, V]) emitNext() error {
 		}
 		s.sent = append(s.sent, h.raw)
 	}
-	if h.null {
-		s.out = s.nothing
-	} else {
-		value, err := s.Value.Decode(h.encoded)
-		if err != nil {
-			return s.broken(fmt.Errorf("a suppressed update: %w", err))
-		}
-		s.out = Record[K, V]{Value: value}
-	}
-	s.out.Key, s.out.Timestamp = h.key, h.timestamp
-	return s.next.send(&s.out)
+	return s.send(h)
 }
 
 // settle deletes the rows of updates that were emitted before the last commit.
-func (s *suppressor[K, V]) settle() error {
+func (s *suppressor) settle() error {
 	for _, raw := range s.leaving {
 		if s.held[raw] != nil {
 			continue // the row belongs to another update
@@ -271,7 +282,7 @@ func (s *suppressor[K, V]) settle() error {
 	return nil
 }
 
-func (s *suppressor[K, V]) punctuate() error {
+func (s *suppressor) punctuate() error {
 	if err := inOrder(s.settle, s.emitDue); err != nil {
 		return err
 	}
@@ -281,7 +292,7 @@ func (s *suppressor[K, V]) punctuate() error {
 	return nil
 }
 
-func (s *suppressor[K, V]) flush() error {
+func (s *suppressor) flush() error {
 	if err := s.punctuate(); err != nil {
 		return err
 	}
@@ -290,7 +301,7 @@ func (s *suppressor[K, V]) flush() error {
 }
 
 // write writes the dirty updates to the store.
-func (s *suppressor[K, V]) write() error {
+func (s *suppressor) write() error {
 	for _, h := range s.dirty {
 		if !h.dirty {
 			continue
@@ -313,13 +324,13 @@ func (s *suppressor[K, V]) write() error {
 	return nil
 }
 
-func (s *suppressor[K, V]) rowKey(raw string) []byte {
+func (s *suppressor) rowKey(raw string) []byte {
 	s.keyBuf = append(append(s.keyBuf[:0], updateRow), raw...)
 	return s.keyBuf
 }
 
 // writeRow writes the row of an update. kind is heldValue or sentValue, also for null.
-func (s *suppressor[K, V]) writeRow(h *heldUpdate[K], kind byte) error {
+func (s *suppressor) writeRow(h *heldUpdate, kind byte) error {
 	if h.null {
 		kind++
 	}
@@ -331,7 +342,7 @@ func (s *suppressor[K, V]) writeRow(h *heldUpdate[K], kind byte) error {
 }
 
 // open reads the mark and the suppressed updates.
-func (s *suppressor[K, V]) open() error {
+func (s *suppressor) open() error {
 	if err := s.clock.open(); err != nil {
 		return err
 	}
@@ -340,7 +351,7 @@ func (s *suppressor[K, V]) open() error {
 	})
 }
 
-func (s *suppressor[K, V]) openRow(raw, row []byte) error {
+func (s *suppressor) openRow(raw, row []byte) error {
 	if len(row) < suppressedHeader {
 		return errSuppressedRow
 	}
@@ -350,11 +361,11 @@ func (s *suppressor[K, V]) openRow(raw, row []byte) error {
 		s.leaving = append(s.leaving, string(raw))
 		return nil
 	}
-	key, err := s.Key.Decode(raw)
+	key, err := s.decodeKey(raw)
 	if err != nil {
-		return fmt.Errorf("stored key: %w", err)
+		return wrap("stored key", err)
 	}
-	h := &heldUpdate[K]{
+	h := &heldUpdate{
 		raw: string(raw), key: key, due: int64(binary.BigEndian.Uint64(row)), timestamp: int64(binary.BigEndian.Uint64(row[8:])),
 		null: kind == heldNull || kind == sentNull, size: len(row) - suppressedHeader, stored: true,
 	}

@@ -1,8 +1,6 @@
 package run
 
 import (
-	"fmt"
-
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
@@ -53,7 +51,7 @@ func newStore[K, A any](i *Instance, n *graph.Node, key Serde[K], value Serde[A]
 func (t *table[R, K, A]) entry(key K) (*entry[K, A], error) {
 	raw, err := t.key.Append(t.raw[:0], key)
 	if err != nil {
-		return nil, recordError{fmt.Errorf("key: %w", err)}
+		return nil, recordError{wrap("key", err)}
 	}
 	t.raw = raw
 	return t.find(t.page, t.raw, key)
@@ -138,12 +136,9 @@ func (t *table[R, K, A]) makeRoom() {
 	t.evict(t.page)
 }
 
-// Table describes a table of a stream.
-type Table[K, V any] struct{ Input[K, V] }
-
-// Latest keeps the last value of each key.
-func (spec Table[K, V]) Latest(i *Instance, n *graph.Node) any {
-	t, in := newTable(i, n, spec.Key, spec.Value, sameKey, next[K, V](i, n)), spec.at(i, n)
+// Table keeps the last value of each key.
+func Table[K, V any](spec Input[K, V], i *Instance, n *graph.Node) any {
+	t, in := newTable(i, n, spec.Key, spec.Value, sameKey, next[K, V](i, n)), newInput(i, n, spec)
 	return sink[K, V](func(r *Record[K, V]) error {
 		if in.noKey(r) {
 			return in.drop(plan.DropNullKey)
@@ -165,9 +160,9 @@ func (spec Table[K, V]) Latest(i *Instance, n *graph.Node) any {
 	})
 }
 
-// Versions keeps the values of each key by event time.
-func (spec Table[K, V]) Versions(i *Instance, n *graph.Node) any {
-	v, in := newVersions(i, n, spec.Key, spec.Value, next[K, V](i, n)), spec.at(i, n)
+// VersionedTable keeps the values of each key by event time.
+func VersionedTable[K, V any](spec Input[K, V], i *Instance, n *graph.Node) any {
+	v, in := newVersions(i, n, spec.Key, spec.Value, next[K, V](i, n)), newInput(i, n, spec)
 	return sink[K, V](func(r *Record[K, V]) error {
 		if in.noKey(r) {
 			return in.drop(plan.DropNullKey)

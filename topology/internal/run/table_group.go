@@ -127,14 +127,14 @@ type TableGrouping[K, V, K2, V2 any] struct {
 }
 
 // Format returns the name of the serde for the rows of the store.
-func (spec TableGrouping[K, V, K2, V2]) Format() string {
+func (spec *TableGrouping[K, V, K2, V2]) Format() string {
 	return contributionSerde[K2, V2]{spec.NewKey, spec.NewValue}.Name()
 }
 
 // Compile creates the operator, which turns changes of rows into changes of groups. It emits them at once,
 // because the table before it has already combined the changes of a commit.
-func (spec TableGrouping[K, V, K2, V2]) Compile(i *Instance, n *graph.Node) any {
-	next, in, out := next[K2, Change[V2]](i, n), spec.at(i, n), new(Record[K2, Change[V2]])
+func (spec *TableGrouping[K, V, K2, V2]) Compile(i *Instance, n *graph.Node) any {
+	next, in, out := next[K2, Change[V2]](i, n), newInput(i, n, spec.Input), new(Record[K2, Change[V2]])
 	serde := contributionSerde[K2, V2]{spec.NewKey, spec.NewValue}
 	rows := newStore[K, *contribution[K2, V2]](i, n, spec.Key, serde)
 	nullKey, nullValue := nullCheck[K2](), nullCheck[V2]()

@@ -39,7 +39,7 @@ type finder[K, V, T any] func(r *Record[K, V]) (value T, found, noKey bool, err 
 //go:noinline
 func joinTable[K, V, T, R any](spec Input[K, V], left bool, f func(V, T, bool) R, find func(*Instance, *input[K, V]) finder[K, V, T]) Compile {
 	return func(i *Instance, n *graph.Node) any {
-		next, in, out := next[K, R](i, n), spec.at(i, n), new(Record[K, R])
+		next, in, out := next[K, R](i, n), newInput(i, n, spec), new(Record[K, R])
 		find := find(i, in)
 		return sink[K, V](func(r *Record[K, V]) error {
 			if in.noValue(r) {
@@ -62,6 +62,8 @@ func joinTable[K, V, T, R any](spec Input[K, V], left bool, f func(V, T, bool) R
 
 // JoinTable joins a stream with the table of a node. A versioned table is looked up at the event time of the
 // record.
+//
+//go:noinline
 func JoinTable[K, V, T, R any](spec Input[K, V], node int, left bool, f func(V, T, bool) R) Compile {
 	return joinTable(spec, left, f, func(i *Instance, in *input[K, V]) finder[K, V, T] {
 		var table lookup[K, T] // compiled after this operator
@@ -79,6 +81,8 @@ func JoinTable[K, V, T, R any](spec Input[K, V], node int, left bool, f func(V, 
 }
 
 // JoinGlobal joins a stream with a global table by the key that key returns.
+//
+//go:noinline
 func JoinGlobal[K, V, G, T, R any](spec Input[K, V], topic string, keys Serde[G], values Serde[T], left bool, key func(K, V) G, f func(V, T, bool) R) Compile {
 	return joinTable(spec, left, f, func(i *Instance, in *input[K, V]) finder[K, V, T] {
 		rows, null := i.ctx.Global(topic), nullCheck[G]()
@@ -204,10 +208,12 @@ func (t transformedTable[K, V, R]) lookup(key K, at int64) (result R, found bool
 }
 
 // TransformTable computes a table from the table of a node. f returns false for rows that it leaves out.
+//
+//go:noinline
 func TransformTable[K, V, R any](spec Input[K, V], node int, f func(K, V) (R, bool)) Compile {
 	return func(i *Instance, n *graph.Node) any {
 		i.tables[n.ID] = transformedTable[K, V, R]{i, node, f}
-		updates, in := newUpdates[K, R](i, n), spec.at(i, n)
+		updates, in := newUpdates[K, R](i, n), newInput(i, n, spec)
 		return sink[K, V](func(r *Record[K, V]) error {
 			var result R
 			found := !in.noValue(r)

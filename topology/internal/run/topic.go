@@ -10,23 +10,17 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// Topic reads or writes a topic. [Ends] implements it.
-type Topic interface {
-	// Formats returns the names of the serdes, or "".
-	Formats() (key, value string)
-	// read returns the function that processes records of a source.
-	read(i *Instance, n *graph.Node, source int) func([]plan.Record) (int, error)
-	// write returns the sink[K, V] that writes to the topic of the node.
-	write(i *Instance, n *graph.Node) any
-}
-
-// Ends are the ends of a topic: where sub-topologies read and write it.
-type Ends[K, V any] struct {
-	Input[K, V]
-	// EventTime returns the event time of a value. If it is nil, the timestamp of the record counts.
-	EventTime func(V) time.Time
+// Topic reads and writes a topic.
+type Topic struct {
+	// KeyFormat and ValueFormat are the names of the serdes, or "".
+	KeyFormat, ValueFormat string
 	// Ahead limits how far the event time may be ahead of the clock, or is nil.
 	Ahead *Ahead
+
+	policy Policy
+	// read returns the function that processes the records of a source.
+	read  func(*source, *graph.Node) func([]plan.Record) (int, error)
+	write Compile
 }
 
 // Ahead is a limit for event times that are ahead of the clock.
@@ -35,25 +29,85 @@ type Ahead struct {
 	Policy Policy
 }
 
-// Formats implements [Topic].
-func (e Ends[K, V]) Formats() (key, value string) {
-	if e.Key != nil {
-		key = e.Key.Name()
+// NewTopic returns the code for a topic. eventTime returns the event time of a value. If it is nil, the timestamp of the
+// record counts.
+//
+//go:noinline
+func NewTopic[K, V any](spec Input[K, V], eventTime func(V) time.Time) *Topic {
+	return &Topic{
+		KeyFormat: NameOf(spec.Key), ValueFormat: NameOf(spec.Value), policy: spec.Policy,
+		read: func(s *source, n *graph.Node) func([]plan.Record) (int, error) {
+			return readTopic(s, decoder(spec.Key, spec.Value, eventTime, s.blockSize), next[K, V](s.i, n))
+		},
+		write: func(i *Instance, n *graph.Node) any { return writeTopic(newInput(i, n, spec), i.sinks[n.ID]) },
 	}
-	if e.Value != nil {
-		value = e.Value.Name()
-	}
-	return key, value
 }
 
-func (e Ends[K, V]) read(i *Instance, n *graph.Node, source int) func([]plan.Record) (int, error) {
-	next, in := next[K, V](i, n), e.at(i, n)
-	in.lags = false // the records of a topic are source records
-	blockSize := statelessBlock
-	if len(i.part.Stores) > 0 {
-		blockSize = statefulBlock
+// Format is a serde of any type.
+type Format interface{ Name() string }
+
+// NameOf returns the name of a serde, or "" for nil.
+func NameOf(f Format) string {
+	if f == nil {
+		return ""
 	}
-	decode := e.decoder(blockSize)
+	return f.Name()
+}
+
+// source is a topic that a task reads.
+type source struct {
+	*site
+	index     int // in plan.SubTopology.Sources
+	blockSize int // see decodeFunc
+	// ahead has the policy for event times that are more than aheadLimit ahead of the clock, or is nil.
+	ahead      *site
+	aheadLimit time.Duration
+}
+
+func newSource(i *Instance, n *graph.Node, t *Topic, index int) *source {
+	s := &source{site: newSite(i, n, t.policy), index: index, blockSize: statelessBlock}
+	s.lags = false // the records of a topic are source records
+	if len(i.part.Stores) > 0 {
+		s.blockSize = statefulBlock
+	}
+	if t.Ahead != nil && n.Kind == graph.Source {
+		s.ahead, s.aheadLimit = newSite(i, n, t.Ahead.Policy), t.Ahead.Limit
+		s.ahead.lags = false
+	}
+	return s
+}
+
+// latest returns the latest event time that is currently allowed.
+func (s *source) latest() int64 {
+	if s.ahead == nil {
+		return math.MaxInt64
+	}
+	return s.i.ctx.WallTime() + s.aheadLimit.Milliseconds()
+}
+
+// undecodable applies the policy to a record that cannot be decoded.
+func (s *source) undecodable(err error) error { return (&failure{site: s.site, err: err}).handle() }
+
+// tooFarAhead applies the policy to a record whose event time is not allowed.
+func (s *source) tooFarAhead(timestamp int64) error {
+	err := fmt.Errorf("the event time %s is ahead of the clock by more than the limit of MaxAhead, %v",
+		time.UnixMilli(timestamp).UTC().Format(time.RFC3339), s.aheadLimit)
+	return (&failure{site: s.ahead, err: err}).handle()
+}
+
+// unreadable applies the policy to offsets that cannot be read.
+func (s *source) unreadable(first, last int64, err error) error {
+	ctx := s.i.ctx
+	if !s.Policy.Skip {
+		return &plan.OperatorError{Operator: s.operator, Topic: ctx.TopicName(s.i.source), Partition: ctx.Task().Partition, Offset: first, Err: err}
+	}
+	ctx.Lost(s.i.source, first, last, err)
+	return nil
+}
+
+//go:noinline
+func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) error, next *outlet[K, V]) func([]plan.Record) (int, error) {
+	i, r := s.i, new(Record[K, V])
 	if i.ctx.Careful() {
 		unguarded := decode
 		decode = func(record *plan.Record, r *Record[K, V]) (err error) {
@@ -61,29 +115,19 @@ func (e Ends[K, V]) read(i *Instance, n *graph.Node, source int) func([]plan.Rec
 			return unguarded(record, r)
 		}
 	}
-	// latest returns the latest event time that is currently allowed.
-	latest, ahead := func() int64 { return math.MaxInt64 }, in
-	if e.Ahead != nil && n.Kind == graph.Source {
-		latest = func() int64 { return i.ctx.WallTime() + e.Ahead.Limit.Milliseconds() }
-		ahead = Input[K, V]{e.Ahead.Policy, e.Key, e.Value}.at(i, n)
-		ahead.lags = false
-	}
-	r := new(Record[K, V])
-	i.unreadable = append(i.unreadable, in.unreadable)
 	return func(records []plan.Record) (int, error) {
-		i.source = source
-		allowed := latest()
+		i.source = s.index
+		allowed := s.latest()
 		for j := range records {
 			i.record = &records[j]
 			err := decode(&records[j], r)
 			switch {
 			case err != nil:
-				err = in.handle(err, nil)
-			case r.Timestamp > allowed && r.Timestamp > latest(): // the clock may have advanced
-				err = ahead.handle(fmt.Errorf("the event time %s is ahead of the clock by more than the limit of MaxAhead, %v",
-					r.Time().Format(time.RFC3339), e.Ahead.Limit), nil)
+				err = s.undecodable(err)
+			case r.Timestamp > allowed && r.Timestamp > s.latest(): // the clock may have advanced
+				err = s.tooFarAhead(r.Timestamp)
 			default:
-				i.ctx.Advance(source, r.Timestamp)
+				i.ctx.Advance(s.index, r.Timestamp)
 				err = next.send(r)
 			}
 			if err != nil {
@@ -100,32 +144,32 @@ func (e Ends[K, V]) read(i *Instance, n *graph.Node, source int) func([]plan.Rec
 }
 
 // Decode decodes a record outside of a topology.
-func (e Ends[K, V]) Decode(in *plan.Record) (*Record[K, V], error) {
+func Decode[K, V any](keys Serde[K], values Serde[V], in *plan.Record) (*Record[K, V], error) {
 	r := new(Record[K, V])
-	if err := e.decoder(0)(in, r); err != nil {
+	if err := decoder(keys, values, nil, 0)(in, r); err != nil {
 		return nil, err
 	}
 	return r, nil
 }
 
-// decoder returns the function that decodes a record. See [decodeFunc] for blockSize.
-func (e Ends[K, V]) decoder(blockSize int) func(*plan.Record, *Record[K, V]) error {
+// decoder returns the function that decodes a record. See [NewTopic] for eventTime, and [decodeFunc] for blockSize.
+func decoder[K, V any](keys Serde[K], values Serde[V], eventTime func(V) time.Time, blockSize int) func(*plan.Record, *Record[K, V]) error {
 	nullKey, nullValue := nullCheck[K](), nullCheck[V]()
-	key, value := decodeFunc(e.Key, blockSize), decodeFunc(e.Value, blockSize)
+	key, value := decodeFunc(keys, blockSize), decodeFunc(values, blockSize)
 	return func(in *plan.Record, r *Record[K, V]) (err error) {
 		*r = Record[K, V]{Timestamp: in.Timestamp, Headers: in.Headers}
 		if in.Key == nil {
 			r.nullKey = !nullKey.possible()
 		} else if r.Key, err = key(in.Key); err != nil {
-			return fmt.Errorf("key: %w", err)
+			return wrap("key", err)
 		}
 		if in.Value == nil {
 			r.nullValue = !nullValue.possible()
 		} else if r.Value, err = value(in.Value); err != nil {
-			return fmt.Errorf("value: %w", err)
-		} else if e.EventTime != nil {
-			if r.Timestamp, err = timestampOf(e.EventTime(r.Value)); err != nil {
-				return fmt.Errorf("EventTime: %w", err)
+			return wrap("value", err)
+		} else if eventTime != nil {
+			if r.Timestamp, err = timestampOf(eventTime(r.Value)); err != nil {
+				return wrap("EventTime", err)
 			}
 			return nil
 		}
@@ -133,22 +177,24 @@ func (e Ends[K, V]) decoder(blockSize int) func(*plan.Record, *Record[K, V]) err
 	}
 }
 
-func (e Ends[K, V]) write(i *Instance, n *graph.Node) any {
-	ctx, to, in := i.ctx, i.sinks[n.ID], e.at(i, n)
+// writeTopic returns the operator that writes to a topic. to is its index in plan.SubTopology.Sinks.
+//
+//go:noinline
+func writeTopic[K, V any](in *input[K, V], to int) sink[K, V] {
 	key, value := make([]byte, 0, 64), make([]byte, 0, 256)
-	out := new(plan.Record)
-	return sink[K, V](func(r *Record[K, V]) error {
+	ctx, out := in.i.ctx, new(plan.Record)
+	return func(r *Record[K, V]) error {
 		var err error
 		*out = plan.Record{Timestamp: r.Timestamp, Headers: r.Headers}
 		if !in.noKey(r) {
-			if key, err = e.Key.Append(key[:0], r.Key); err != nil {
-				return in.handle(fmt.Errorf("key: %w", err), r)
+			if key, err = in.Key.Append(key[:0], r.Key); err != nil {
+				return in.handle(wrap("key", err), r)
 			}
 			out.Key = notNil(key)
 		}
 		if !in.noValue(r) {
-			if value, err = e.Value.Append(value[:0], r.Value); err != nil {
-				return in.handle(fmt.Errorf("value: %w", err), r)
+			if value, err = in.Value.Append(value[:0], r.Value); err != nil {
+				return in.handle(wrap("value", err), r)
 			}
 			out.Value = notNil(value)
 		}
@@ -156,14 +202,24 @@ func (e Ends[K, V]) write(i *Instance, n *graph.Node) any {
 		if err == nil || !errors.Is(err, plan.ErrRejected) {
 			return err
 		}
-		if now := ctx.WallTime(); n.Lags && out.Timestamp != now {
-			// A result has the latest timestamp of its inputs. One input with a wrong clock must not
-			// prevent all later results of its key.
-			if out.Timestamp = now; ctx.Emit(to, out) == nil {
-				ctx.Warn(n.Name, fmt.Errorf("the topic rejected the timestamp of a result, which was written with the current time: %w", err))
-				return nil
-			}
+		if emitNow(in.site, to, out, err) {
+			return nil
 		}
 		return in.handle(err, r)
-	})
+	}
+}
+
+// emitNow writes a rejected result with the current time, and reports whether that worked. A result has the latest
+// timestamp of its inputs. One input with a wrong clock must not prevent all later results of its key.
+func emitNow(at *site, to int, out *plan.Record, rejected error) bool {
+	ctx := at.i.ctx
+	now := ctx.WallTime()
+	if !at.lags || out.Timestamp == now {
+		return false
+	}
+	if out.Timestamp = now; ctx.Emit(to, out) != nil {
+		return false
+	}
+	ctx.Warn(at.operator, fmt.Errorf("the topic rejected the timestamp of a result, which was written with the current time: %w", rejected))
+	return true
 }

@@ -3,7 +3,6 @@ package run
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"math"
 	"time"
 
@@ -34,7 +33,7 @@ func decodeVersion[V any](row []byte, serde Serde[V]) (value V, present bool, er
 		return value, false, errVersion
 	}
 	if value, err = serde.Decode(row[1:]); err != nil {
-		return value, false, fmt.Errorf("stored version: %w", err)
+		return value, false, wrap("stored version", err)
 	}
 	return value, true, nil
 }
@@ -89,7 +88,7 @@ func (v *versions[K, V]) put(key K, value V, null bool, at int64) (stored bool, 
 		v.row[0] = valueVersion
 		row, err := v.value.Append(v.row, value)
 		if err != nil {
-			return false, recordError{fmt.Errorf("value: %w", err)}
+			return false, recordError{wrap("value", err)}
 		}
 		v.row = row
 	}

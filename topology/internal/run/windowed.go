@@ -11,7 +11,7 @@ import (
 
 // windowedAggregation aggregates by key and tumbling, hopping or calendar window.
 type windowedAggregation[R, K, V, A any] struct {
-	windowCache[K, A]
+	cache windowCache[K, A]
 	emitter[R, K, A]
 	in          windowedInput[K, V]
 	step        Step[K, V, A]
@@ -34,11 +34,11 @@ type stagedValue[K, A any] struct {
 }
 
 // Windowed aggregates by key and tumbling, hopping or calendar window.
-func (spec Aggregation[R, K, V, A]) Windowed(i *Instance, n *graph.Node) any {
-	spec = spec.checked(i, n)
+func Windowed[R, K, V, A any](spec Aggregation[R, K, V, A], i *Instance, n *graph.Node) any {
+	spec = checked(spec, i, n)
 	w := spec.Windows
 	a := &windowedAggregation[R, K, V, A]{
-		windowCache: newWindowCache[K](i, n, spec.Aggregate, w.Retention, w.Advance), emitter: newEmitter(next[R, A](i, n), spec.ResultKey),
+		cache: newWindowCache[K](i, n, spec.Aggregate, w.Retention, w.Advance), emitter: newEmitter(next[R, A](i, n), spec.ResultKey),
 		in: newWindowedInput(i, n, spec.Input), step: spec.Step,
 		size: w.Size, grace: w.Grace, idle: w.Idle, onClose: spec.OnClose, calendar: w.Calendar,
 		atomic: spec.Policy.Skip && w.Advance < w.Size, copier: newCopier(spec.Aggregate, spec.Mutable),
@@ -50,23 +50,25 @@ func (spec Aggregation[R, K, V, A]) Windowed(i *Instance, n *graph.Node) any {
 // open reads the mark and finds the open windows of the store. The cache knows all entries of any
 // other window.
 func (a *windowedAggregation[R, K, V, A]) open() error {
-	if err := a.clock.open(); err != nil {
+	if err := a.cache.clock.open(); err != nil {
 		return err
 	}
-	for start := max(0, a.clock.time-a.size-a.grace+1); ; start++ {
+	for start := max(0, a.cache.clock.time-a.size-a.grace+1); ; start++ {
 		more := false
-		err := a.store.Scan(statekey.WindowKey(nil, start, nil), a.clock.key, false, func(key, _ []byte) bool {
+		err := a.cache.store.Scan(statekey.WindowKey(nil, start, nil), a.cache.clock.key, false, func(key, _ []byte) bool {
 			start, _, more = statekey.SplitWindowKey(key)
 			return false
 		})
 		if err != nil || !more {
-			return a.broken(err)
+			return a.cache.broken(err)
 		}
 		if !a.closed(start) { // calendar windows are shorter than size
-			a.pages = append(a.pages, newPage[K, A](start, false))
+			a.cache.pages = append(a.cache.pages, newPage[K, A](start, false))
 		}
 	}
 }
+
+func (a *windowedAggregation[R, K, V, A]) figures() plan.CacheFigures { return a.cache.figures() }
 
 // calendarWindow returns the calendar window of a timestamp.
 func (a *windowedAggregation[R, K, V, A]) calendarWindow(timestamp int64) Window {
@@ -86,30 +88,30 @@ func (a *windowedAggregation[R, K, V, A]) end(start int64) int64 {
 
 // closed reports whether the window that starts at start is closed.
 func (a *windowedAggregation[R, K, V, A]) closed(start int64) bool {
-	return a.end(start)+a.grace <= a.clock.time
+	return a.end(start)+a.grace <= a.cache.clock.time
 }
 
 func (a *windowedAggregation[R, K, V, A]) process(r *Record[K, V]) error {
-	a.clock.observe(r.Timestamp)
+	a.cache.clock.observe(r.Timestamp)
 	if err := a.in.encodeKey(r); err != nil {
 		return a.in.handle(err, r)
 	}
 	late := true
-	first := max(0, r.Timestamp-a.size+a.advance) / a.advance * a.advance
+	first := max(0, r.Timestamp-a.size+a.cache.advance) / a.cache.advance * a.cache.advance
 	if a.calendar != nil {
 		first = a.calendarWindow(r.Timestamp).Start
 	}
-	for start := first; start <= r.Timestamp; start += a.advance {
+	for start := first; start <= r.Timestamp; start += a.cache.advance {
 		if a.closed(start) {
 			continue
 		}
 		late = false
-		e, err := a.find(a.pageAt(start), a.in.raw, r.Key)
+		e, err := a.cache.find(a.cache.pageAt(start), a.in.raw, r.Key)
 		if err != nil {
 			return err
 		}
 		value := e.value
-		if a.atomic && start+a.advance <= r.Timestamp { // a later step may still fail
+		if a.atomic && start+a.cache.advance <= r.Timestamp { // a later step may still fail
 			value, err = a.copier.copy(value)
 		}
 		if err == nil {
@@ -125,11 +127,11 @@ func (a *windowedAggregation[R, K, V, A]) process(r *Record[K, V]) error {
 		if a.atomic {
 			a.staged = append(a.staged, stagedValue[K, A]{e, value})
 		} else {
-			a.set(e, value, r.Timestamp)
+			a.cache.set(e, value, r.Timestamp)
 		}
 	}
 	for _, staged := range a.staged {
-		a.set(staged.e, staged.value, r.Timestamp)
+		a.cache.set(staged.e, staged.value, r.Timestamp)
 	}
 	a.unstage()
 	if late {
@@ -137,7 +139,7 @@ func (a *windowedAggregation[R, K, V, A]) process(r *Record[K, V]) error {
 			return err
 		}
 	}
-	if a.full() {
+	if a.cache.full() {
 		return a.relieve()
 	}
 	return nil
@@ -153,23 +155,23 @@ func (a *windowedAggregation[R, K, V, A]) punctuate() error {
 	if !a.onClose {
 		return nil
 	}
-	now := max(a.clock.time, a.clock.idleLimit(a.idle))
-	for len(a.pages) > 0 {
-		start := a.pages[0].start
+	now := max(a.cache.clock.time, a.cache.clock.idleLimit(a.idle))
+	for len(a.cache.pages) > 0 {
+		start := a.cache.pages[0].start
 		closes := a.end(start) + a.grace
 		if closes > now {
 			break
 		}
-		a.clock.skipTo(closes)
-		if err := a.emitWindow(a.pages[0]); err != nil {
+		a.cache.clock.skipTo(closes)
+		if err := a.emitWindow(a.cache.pages[0]); err != nil {
 			return err
 		}
-		if start+a.retention > closes { // the store keeps the window, so its last values count
+		if start+a.cache.retention > closes { // the store keeps the window, so its last values count
 			if err := a.flushWindows(); err != nil {
 				return err
 			}
 		}
-		a.dropFirst()
+		a.cache.dropFirst()
 	}
 	return nil
 }
@@ -193,24 +195,24 @@ func (a *windowedAggregation[R, K, V, A]) emitWindow(p *page[K, A]) error {
 
 // emitStored is emitWindow for a window that the cache has only in part.
 func (a *windowedAggregation[R, K, V, A]) emitStored(p *page[K, A]) error {
-	for _, e := range a.dirty {
+	for _, e := range a.cache.dirty {
 		if e.page == p && e.dirty {
-			if _, err := a.write(e); err != nil {
-				return a.broken(err)
+			if _, err := a.cache.write(e); err != nil {
+				return a.cache.broken(err)
 			}
 		}
 	}
 	from, to := statekey.WindowKey(nil, p.start, nil), statekey.WindowKey(nil, p.start+1, nil)
-	return eachRow(a.i, a.operator, a.store, from, to, func(key, value []byte) (err error) {
+	return eachRow(a.cache.i, a.cache.operator, a.cache.store, from, to, func(key, value []byte) (err error) {
 		raw := key[statekey.WindowStartSize:]
 		e := p.entries[string(raw)]
 		if e == nil {
 			e = &entry[K, A]{page: p}
 			if e.key, err = a.in.Key.Decode(raw); err == nil {
-				err = a.fill(e, value)
+				err = a.cache.fill(e, value)
 			}
 			if err != nil {
-				return a.broken(err)
+				return a.cache.broken(err)
 			}
 		}
 		return a.emitEntry(e)
@@ -225,19 +227,19 @@ func (a *windowedAggregation[R, K, V, A]) emitEntry(e *entry[K, A]) error {
 // flushWindows writes the changed entries and emits them, unless results wait for the close.
 func (a *windowedAggregation[R, K, V, A]) flushWindows() error {
 	if a.onClose {
-		return a.flushEntries(nil)
+		return a.cache.flushEntries(nil)
 	}
-	return a.flushEntries(a.emitEntry)
+	return a.cache.flushEntries(a.emitEntry)
 }
 
 func (a *windowedAggregation[R, K, V, A]) flush() error {
 	if err := inOrder(a.punctuate, a.flushWindows); err != nil {
 		return err
 	}
-	for len(a.pages) > 0 && a.closed(a.pages[0].start) {
-		a.dropFirst()
+	for len(a.cache.pages) > 0 && a.closed(a.cache.pages[0].start) {
+		a.cache.dropFirst()
 	}
-	return inOrder(a.clock.flush, a.expire)
+	return inOrder(a.cache.clock.flush, a.cache.expire)
 }
 
 // relieve makes room in a full cache. It emits closed windows, flushes early and evicts entries, those
@@ -246,6 +248,6 @@ func (a *windowedAggregation[R, K, V, A]) relieve() error {
 	if err := inOrder(a.punctuate, a.flushWindows); err != nil {
 		return err
 	}
-	a.evict(a.pages...)
+	a.cache.evict(a.cache.pages...)
 	return nil
 }

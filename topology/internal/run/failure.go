@@ -1,0 +1,145 @@
+package run
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology/internal/graph"
+)
+
+// Policy defines what happens to a record that an operator cannot process.
+type Policy struct {
+	// Skip drops the record. Otherwise the task fails.
+	Skip bool
+	// DeadLetter is the topic for dropped records, or "".
+	DeadLetter string
+	// Attempts is how often a record is processed before the rest of the policy applies. Backoff is
+	// the first pause between attempts.
+	Attempts int
+	Backoff  time.Duration
+}
+
+// maxBackoff is the longest pause between attempts.
+const maxBackoff = time.Minute
+
+// pause returns how long to wait before a record that has failed so many times is processed again.
+// It returns false after the last attempt.
+func (p Policy) pause(failed int) (time.Duration, bool) {
+	if failed >= p.Attempts {
+		return 0, false
+	}
+	pause := p.Backoff
+	for range min(failed-1, 30) {
+		pause = min(2*pause, maxBackoff)
+	}
+	return min(pause, maxBackoff), true
+}
+
+// site is an input of an operator without its types. It has no methods, because generic types embed it.
+type site struct {
+	Policy   Policy
+	i        *Instance
+	node     int
+	operator string
+	// sink is the index of the dead-letter topic.
+	sink int
+	// lags reports that records reach the operator during a flush, when their source record is not
+	// known any more.
+	lags bool
+	out  plan.Record
+}
+
+//go:noinline
+func newSite(i *Instance, n *graph.Node, policy Policy) *site {
+	return &site{Policy: policy, i: i, node: n.ID, operator: n.Name, lags: n.Lags, sink: i.deadLetters[policy.DeadLetter]}
+}
+
+// failure is an error of an operator.
+type failure struct {
+	*site
+	err error
+	// encode encodes the record that reached the operator. It is nil if there is none, as at a source.
+	encode func(*plan.Record)
+	key    any
+	hasKey bool
+}
+
+// handle applies the policy. It returns nil if the record is dropped, or the error that stops the task. Errors of a
+// store that a user function returns are not the fault of the record, so they always stop the task.
+func (f *failure) handle() error {
+	err := f.err
+	if errors.Is(err, state.ErrDamaged) || errors.Is(err, state.ErrNoSpace) || errors.Is(err, state.ErrClosed) || errors.Is(err, state.ErrRestoring) {
+		return f.failed(err)
+	}
+	ctx := f.i.ctx
+	if pause, again := f.Policy.pause(ctx.Attempts(f.lags || f.i.record == nil) + 1); again {
+		e := f.failed(err)
+		e.RetryAfter = pause
+		return e
+	}
+	if !f.Policy.Skip {
+		return f.failed(err)
+	}
+	if f.Policy.DeadLetter == "" {
+		ctx.Dropped(f.operator, plan.DropError, err)
+		return nil
+	}
+	letter := f.letter()
+	rejected := ctx.Emit(f.sink, letter)
+	if errors.Is(rejected, plan.ErrRejected) { // perhaps because of its timestamp
+		letter.Timestamp = ctx.WallTime()
+		rejected = ctx.Emit(f.sink, letter)
+	}
+	if errors.Is(rejected, plan.ErrRejected) {
+		return f.failed(fmt.Errorf("the dead letter for this error was rejected: %w: %w", rejected, err))
+	} else if rejected != nil {
+		return rejected
+	}
+	ctx.Dropped(f.operator, plan.DropDeadLetter, err)
+	return nil
+}
+
+// failed returns an error that names the operator and the record.
+func (f *failure) failed(err error) *plan.OperatorError {
+	ctx := f.i.ctx
+	e := &plan.OperatorError{Operator: f.operator, Partition: ctx.Task().Partition, Offset: -1, Err: err}
+	if f.i.record != nil && !f.lags {
+		e.Topic, e.Offset = ctx.TopicName(f.i.source), f.i.record.Offset
+	}
+	switch {
+	case f.hasKey:
+		e.Key = keyText(f.key)
+	case f.encode == nil && f.i.record != nil:
+		e.Key = keyText(f.i.record.Key)
+	}
+	return e
+}
+
+// longestError limits the error text in a dead letter. Errors often quote the value, which could
+// make the letter too large for its topic.
+const longestError = 2000
+
+// letter returns the dead letter for the record.
+func (f *failure) letter() *plan.Record {
+	f.out = plan.Record{}
+	added := []plan.Header{
+		{Key: plan.HeaderOperator, Value: []byte(f.operator)},
+		{Key: plan.HeaderError, Value: []byte(shorten(f.err.Error(), longestError))},
+		{Key: plan.HeaderPartition, Value: strconv.AppendInt(nil, int64(f.i.ctx.Task().Partition), 10)},
+	}
+	if source := f.i.record; source != nil && !f.lags {
+		f.out = *source
+		added = append(added, plan.Header{Key: plan.HeaderTopic, Value: []byte(f.i.ctx.TopicName(f.i.source))},
+			plan.Header{Key: plan.HeaderOffset, Value: strconv.AppendInt(nil, source.Offset, 10)})
+		added = append(added, f.i.redriveHeaders(f.node)...)
+	} else if f.encode != nil {
+		f.encode(&f.out)
+	}
+	added = append(added, plan.Header{Key: plan.HeaderTimestamp, Value: strconv.AppendInt(nil, f.out.Timestamp, 10)})
+	f.out.Headers = append(f.out.Headers[:len(f.out.Headers):len(f.out.Headers)], added...)
+	return &f.out
+}
