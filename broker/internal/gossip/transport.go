@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"io"
 	"net"
 	"sync"
 	"time"
@@ -64,19 +63,11 @@ func (t *transport) screenPacket(p *memberlist.Packet) {
 func (t *transport) screenStream(guest *lobby.Conn) {
 	defer context.AfterFunc(t.ctx, func() { guest.Close() })()
 	if err := guest.Await(streamTimeout); err != nil {
-		t.refuse(guest, err)
+		guest.Close() // perhaps a health check
 	} else if t.cfg.TLS != nil {
 		t.serveTLS(guest)
 	} else {
 		t.takeStream(t.guard(guest, t.labelBytes()))
-	}
-}
-
-// refuse closes a connection. It reports the error unless one side has simply stopped.
-func (t *transport) refuse(guest *lobby.Conn, err error) {
-	guest.Close()
-	if t.ctx.Err() == nil && !errors.Is(err, io.EOF) {
-		t.cfg.Refused(err)
 	}
 }
 

@@ -85,12 +85,15 @@ func (t *transport) sendPackets(address string, queue <-chan []byte) {
 
 func (t *transport) serveTLS(guest *lobby.Conn) {
 	var kind [1]byte
-	conn, err := guest.Handshake(t.cfg.TLS, streamTimeout)
+	conn, err := guest.Handshake(t.cfg.TLS)
 	if err == nil {
 		_, err = io.ReadFull(conn, kind[:])
 	}
 	if err != nil {
-		t.refuse(guest, fmt.Errorf("gossip from %s: %w", guest.RemoteAddr(), err))
+		guest.Close()
+		if t.ctx.Err() == nil && err != io.EOF {
+			t.cfg.Refused(fmt.Errorf("gossip from %s: %w", guest.RemoteAddr(), err))
+		}
 		return
 	}
 	guest.Admit()

@@ -45,7 +45,7 @@ type Conn struct {
 
 // Enter adds a connection. If there is no place, it closes the oldest one of the host with the most.
 func (l *Lobby) Enter(conn net.Conn) *Conn {
-	c := &Conn{Conn: conn, lobby: l, host: NetworkOf(conn.RemoteAddr()), gone: make(chan struct{})}
+	c := &Conn{Conn: conn, lobby: l, host: hostOf(conn.RemoteAddr()), gone: make(chan struct{})}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.hosts == nil {
@@ -57,6 +57,14 @@ func (l *Lobby) Enter(conn net.Conn) *Conn {
 		l.evict(func(a, b *Conn) int { return l.hosts[a.host] - l.hosts[b.host] })
 	}
 	return c
+}
+
+// hostOf returns the whole IP address, also for IPv6. Nodes share their network with other machines, whose floods must
+// not count against them.
+func hostOf(remote net.Addr) netip.Prefix {
+	address, _ := netip.ParseAddrPort(remote.String())
+	ip := address.Addr().Unmap()
+	return netip.PrefixFrom(ip, ip.BitLen())
 }
 
 // evict closes the first of the largest connections.
@@ -83,9 +91,9 @@ func (l *Lobby) remove(c *Conn) {
 }
 
 // Await waits until the other end sends something. Call it before the first Read, so that silent connections do not get
-// the memory for a handshake. It sets the read deadline.
+// the memory for a handshake. The timeout also covers later reads and writes.
 func (c *Conn) Await(timeout time.Duration) error {
-	_ = c.SetReadDeadline(time.Now().Add(timeout)) // if this fails, so does the read
+	_ = c.SetDeadline(time.Now().Add(timeout)) // if this fails, so does the read
 	first := make([]byte, 1)
 	n, err := io.ReadFull(c, first)
 	c.first = first[:n]

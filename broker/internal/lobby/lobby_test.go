@@ -73,7 +73,7 @@ func TestHandshakesOfSuspectsAreLimited(t *testing.T) {
 				if hasNode {
 					l.suspects.Record(c.host, true)
 				}
-				_, _ = c.Handshake(config, time.Minute)
+				_, _ = c.Handshake(config)
 			}
 			for range SuspectFailures {
 				attempt()
@@ -93,7 +93,7 @@ func TestHandshakesOfSuspectsAreLimited(t *testing.T) {
 func TestHistoriesAreLimited(t *testing.T) {
 	var s Suspects
 	for n := range 2 * maxHistories {
-		s.Record(NetworkOf(&net.TCPAddr{IP: net.IPv4(10, 0, byte(n>>8), byte(n))}), false)
+		s.Record(hostOf(&net.TCPAddr{IP: net.IPv4(10, 0, byte(n>>8), byte(n))}), false)
 	}
 	if n := len(s.hosts); n != maxHistories {
 		t.Errorf("%d hosts are remembered", n)

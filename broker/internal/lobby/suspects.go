@@ -1,7 +1,6 @@
 package lobby
 
 import (
-	"net"
 	"net/netip"
 	"sync"
 	"time"
@@ -13,14 +12,6 @@ const (
 	// maxHistories limits the hosts that are remembered. A forgotten host begins without failures.
 	maxHistories = 10_000
 )
-
-// NetworkOf returns the addresses that count as one host. An IPv6 host can choose its last 64 bits.
-func NetworkOf(client net.Addr) netip.Prefix {
-	address, _ := netip.ParseAddrPort(client.String())
-	ip := address.Addr().Unmap()
-	network, _ := ip.Prefix(min(ip.BitLen(), 64))
-	return network
-}
 
 // Suspects slows down hosts that have always failed to authenticate. One success exempts a host. Many programs can
 // share an address, and those with wrong credentials must not lock out the others.

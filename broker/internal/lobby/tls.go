@@ -17,10 +17,9 @@ const (
 var errSuspect = errors.New("all TLS handshakes from this address have failed, and it tries too often")
 
 // Handshake performs a TLS handshake as the server. config must verify that the other end is a node. Suspects have to wait
-// before the expensive part. Handshake sets the deadline of the connection.
-func (c *Conn) Handshake(config *tls.Config, timeout time.Duration) (*tls.Conn, error) {
-	_ = c.SetDeadline(time.Now().Add(timeout)) // if this fails, so does the handshake
-	attempted := false                         // health checks and other protocols cost little, and do not make a suspect
+// before the expensive part. Call [Conn.Await] first, which sets the deadline.
+func (c *Conn) Handshake(config *tls.Config) (*tls.Conn, error) {
+	attempted := false // health checks and other protocols cost little, and do not make a suspect
 	conn := tls.Server(c, &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		attempted = true
 		return config, c.awaitSlot()

@@ -81,9 +81,17 @@ type Ticket struct {
 	waited time.Duration // in earlier calls of Work
 }
 
+// networkOf returns the addresses that count as one host. An IPv6 host can choose its last 64 bits.
+func networkOf(client net.Addr) netip.Prefix {
+	address, _ := netip.ParseAddrPort(client.String())
+	ip := address.Addr().Unmap()
+	network, _ := ip.Prefix(min(ip.BitLen(), 64))
+	return network
+}
+
 // Enter returns a place, or [ErrCrowded]. The caller must call [Ticket.Leave].
 func (g *Gate) Enter(ctx context.Context, client net.Addr) (*Ticket, error) {
-	network := lobby.NetworkOf(client)
+	network := networkOf(client)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.count >= g.places && !g.evictFor(network) {

@@ -4,8 +4,6 @@ import (
 	"errors"
 	"net"
 	"time"
-
-	"github.com/leatlog/leat/broker/internal/lobby"
 )
 
 // ErrSuspect ends a login that got no slot, because its host only ever fails.
@@ -18,7 +16,7 @@ const suspectInterval = time.Second
 // Record notes the result of a login for [Ticket.SlowSuspect]. A login that the gate ended does not count.
 func (g *Gate) Record(client net.Addr, err error) {
 	if !errors.Is(err, ErrCrowded) && !errors.Is(err, ErrTimeout) {
-		g.suspects.Record(lobby.NetworkOf(client), err == nil)
+		g.suspects.Record(networkOf(client), err == nil)
 	}
 }
 

@@ -169,7 +169,7 @@ func (l *Listener) handshake(guest *lobby.Conn) (net.Conn, hello, error) {
 		if err := guest.Await(handshakeTimeout); err != nil {
 			return nil, hello{}, err
 		}
-		secured, err := guest.Handshake(l.cfg.TLS, handshakeTimeout)
+		secured, err := guest.Handshake(l.cfg.TLS)
 		if err != nil {
 			return nil, hello{}, err
 		}

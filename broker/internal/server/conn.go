@@ -361,6 +361,9 @@ func (c *conn) next() (*pending, error) {
 	request, err := c.server.cfg.Table.Decode(f.bytes)
 	if err != nil {
 		c.server.frames.put(f)
+		if size > spoolBytes {
+			c.slowSpools()
+		}
 		return nil, err
 	}
 	p.request, p.frame, p.arrived = request, f, time.Now()

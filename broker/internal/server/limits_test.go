@@ -188,22 +188,26 @@ func TestIncompleteLargeRequestSlowsTheNextOnes(t *testing.T) {
 	frame, dir := produceFrame(1, 1, make([]byte, spoolBytes)), t.TempDir()
 	// The pauses must not count as time of the request.
 	limits := Limits{Memory: 1 << 20, RequestTime: slow / 2, Spool: func(int) (SpoolFile, error) { return os.CreateTemp(dir, "") }}
-	limited(t, Config{Limits: limits, Handle: answerAll}, func(t *testing.T, dial func(byte, string) *client) {
-		c := dial(1, anonymous)
-		c.Write(frame[:1<<20])
-		c.Close()
-		time.Sleep(slowSpoolTime / 2)
-		if took := dial(2, anonymous).exchange(frame) + dial(1, anonymous).exchange(produceFrame(1, 1, make([]byte, 1<<20))); took > 0 {
-			t.Errorf("another client and an ordinary request waited for %v", took)
-		}
-		if took := dial(1, anonymous).exchange(frame); took < slow {
-			t.Errorf("the next large request took only %v", took)
-		}
-		time.Sleep(slowSpoolTime / 2)
-		if took := dial(1, anonymous).exchange(frame); took > 0 {
-			t.Errorf("a large request waited for %v after the penalty", took)
-		}
-	})
+	malformed := bytes.Clone(frame)
+	malformed[6] = 0x7f // an unknown version
+	for _, wasted := range [][]byte{frame[:1<<20], malformed} {
+		limited(t, Config{Limits: limits, Handle: answerAll}, func(t *testing.T, dial func(byte, string) *client) {
+			c := dial(1, anonymous)
+			c.Write(wasted)
+			c.Close()
+			time.Sleep(slowSpoolTime / 2)
+			if took := dial(2, anonymous).exchange(frame) + dial(1, anonymous).exchange(produceFrame(1, 1, make([]byte, 1<<20))); took > 0 {
+				t.Errorf("another client and an ordinary request waited for %v", took)
+			}
+			if took := dial(1, anonymous).exchange(frame); took < slow {
+				t.Errorf("the next large request took only %v", took)
+			}
+			time.Sleep(slowSpoolTime / 2)
+			if took := dial(1, anonymous).exchange(frame); took > 0 {
+				t.Errorf("a large request waited for %v after the penalty", took)
+			}
+		})
+	}
 }
 
 func TestConnectionsOfAClientAreLimited(t *testing.T) {

@@ -29,8 +29,8 @@ const (
 	// encodePenalty is the penalty for each byte of a large response that has to be built.
 	encodePenalty = 40 * time.Nanosecond
 
-	// After a client has left a request in a file incomplete, the server reads its next ones slowly for slowSpoolTime: it
-	// pauses for slowSpoolPause after each firstFrameBytes, which allows 16 MiB per second.
+	// If a request in a file is incomplete or malformed, the server reads the next ones of that client slowly for
+	// slowSpoolTime. It pauses for slowSpoolPause after each firstFrameBytes, which allows 16 MiB per second.
 	slowSpoolTime  = time.Minute
 	slowSpoolPause = 4 * time.Millisecond
 
@@ -134,7 +134,7 @@ func (c *conn) spool(size int) (*frame, error) {
 	return f, nil
 }
 
-// slowSpools notes that the client has wasted a file. Quotas count only complete requests, so it could otherwise keep a
+// slowSpools notes that the client has wasted a file. Quotas count only valid requests, so it could otherwise keep a
 // processor and the disk busy for free.
 func (c *conn) slowSpools() {
 	c.server.mu.Lock()
@@ -153,7 +153,7 @@ func (c *conn) paceSpool() {
 	began := time.Now()
 	c.delay(slowSpoolPause)
 	if !c.completeBy.IsZero() {
-		c.completeBy = c.completeBy.Add(time.Since(began))
+		c.completeBy = c.completeBy.Add(time.Since(began)) // the request must not time out because of the pause
 	}
 }
 
