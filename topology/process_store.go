@@ -20,7 +20,7 @@ type processorStore[K, V any] struct {
 	spec    state.Spec
 	key     Serde[K]
 	value   Serde[V]
-	options *options
+	options options
 }
 
 // declareStore adds a store to a topology unless it was added before.
@@ -33,7 +33,7 @@ func (d *processorStore[K, V]) declareStore(t *Topology, s ProcessorStore) int {
 	}
 	spec := d.spec
 	spec.KeyFormat, spec.ValueFormat = run.NameOf(d.key), run.NameOf(d.value)
-	n := t.storeNode(spec.Name, run.KindStore, run.Policy{}, d.options, spec)
+	n := t.storeNode(spec.Name, run.KindStore, run.Policy{}, &d.options, spec)
 	n.ByKey = false
 	if spec.Kind == state.Versioned {
 		n.Kind, n.Detail = run.KindVersionedStore, historyText(spec.Retention)
@@ -57,7 +57,7 @@ type KeyValueStore[K, V any] struct {
 // NewKeyValueStore returns a store. Its changelog is <app>-<name>-changelog.
 func NewKeyValueStore[K, V any](name string, key Serde[K], value Serde[V], opts ...KeyValueStoreOption) *KeyValueStore[K, V] {
 	return &KeyValueStore[K, V]{
-		processorStore[K, V]{state.Spec{Name: name}, key, value, collect(opts)}, run.KeyValueStore[K, V]{Name: name, Key: key, Value: value},
+		processorStore[K, V]{state.Spec{Name: name}, key, value, *collect(opts)}, run.KeyValueStore[K, V]{Name: name, Key: key, Value: value},
 	}
 }
 
@@ -116,7 +116,7 @@ type VersionedStore[K, V any] struct {
 // is <app>-<name>-changelog.
 func NewVersionedStore[K, V any](name string, key Serde[K], value Serde[V], history time.Duration, opts ...StoreOption) *VersionedStore[K, V] {
 	return &VersionedStore[K, V]{
-		processorStore[K, V]{state.Spec{Name: name, Kind: state.Versioned, Retention: history}, key, value, collect(opts)},
+		processorStore[K, V]{state.Spec{Name: name, Kind: state.Versioned, Retention: history}, key, value, *collect(opts)},
 		run.VersionedStore[K, V]{Name: name, Key: key, Value: value},
 	}
 }

@@ -57,7 +57,7 @@ type Suppression struct {
 // heldUpdate is a suppressed update.
 type heldUpdate struct {
 	raw string // the bytes of the key
-	key any
+	key any    // a *K
 	// due is the time at which it is emitted.
 	due, timestamp int64
 	null           bool
@@ -103,7 +103,10 @@ type suppressor struct {
 func Suppress[K, V any](spec Input[K, V], rule Suppression, closesAt func(K) int64) Compile {
 	return func(i *Instance, n *graph.Node) any {
 		in, updates, s := newInput(i, n, spec), newUpdates[K, V](i, n), newSuppressor(i, n, rule)
-		s.decodeKey = func(raw []byte) (any, error) { return in.Key.Decode(raw) }
+		s.decodeKey = func(raw []byte) (any, error) {
+			key, err := in.Key.Decode(raw)
+			return &key, err
+		}
 		s.send = func(h *heldUpdate) (err error) {
 			var value V
 			if !h.null {
@@ -111,8 +114,7 @@ func Suppress[K, V any](spec Input[K, V], rule Suppression, closesAt func(K) int
 					return s.broken(wrap("a suppressed update", err))
 				}
 			}
-			key, _ := h.key.(K) // a nil interface has no type
-			return updates.emit(key, h.timestamp, value, !h.null, true)
+			return updates.emit(*h.key.(*K), h.timestamp, value, !h.null, true)
 		}
 		var raw []byte
 		return sink[K, V](func(r *Record[K, V]) (err error) {
@@ -135,7 +137,12 @@ func Suppress[K, V any](spec Input[K, V], rule Suppression, closesAt func(K) int
 				}
 			}
 			if h == nil {
-				h = &heldUpdate{raw: string(raw), key: r.Key, due: r.Timestamp + s.Limit}
+				both := &struct { // one allocation
+					update heldUpdate
+					key    K
+				}{heldUpdate{raw: string(raw), due: r.Timestamp + s.Limit}, r.Key}
+				h = &both.update
+				h.key = &both.key
 				if s.UntilClose {
 					h.due = closesAt(r.Key)
 				}
