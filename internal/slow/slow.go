@@ -1,0 +1,30 @@
+// Package slow keeps "go test ./..." quick. Slow tests and most rounds of random tests run only if the environment
+// variable LEAT_TEST_SLOW is set. CI always sets it.
+package slow
+
+import (
+	"os"
+	"testing"
+)
+
+// Enabled reports whether LEAT_TEST_SLOW is set.
+//
+// Call it in a test, not in the initializer of a variable. Otherwise "go test" does not notice that the result of the
+// test depends on the variable, and reuses the result of a quick run.
+func Enabled() bool { return os.Getenv("LEAT_TEST_SLOW") != "" }
+
+// Test skips a test unless slow tests are enabled. Use it if the test must wait or compute for seconds.
+func Test(t testing.TB) {
+	t.Helper()
+	if !Enabled() {
+		t.Skip("this test is slow: set LEAT_TEST_SLOW=1 to run it")
+	}
+}
+
+// Size returns full if slow tests are enabled, and otherwise quick. Use it for numbers of rounds, seeds or records.
+func Size[T any](quick, full T) T {
+	if Enabled() {
+		return full
+	}
+	return quick
+}
