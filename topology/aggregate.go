@@ -114,13 +114,8 @@ func aggregate[R, K, V, A any](name string, kind graph.Kind, g Grouping[R, K, V]
 		Step: step, Merge: merge, ResultKey: g.result, OnClose: o.onClose, Mutable: kind == "aggregate",
 	}
 	compile := func(i *run.Instance, n *graph.Node) any {
-		switch {
-		case windows == nil:
+		if windows == nil {
 			return run.Keyed(spec, i, n)
-		case windows.kind == sessionWindows:
-			return run.Sessions(spec, i, n)
-		case windows.kind == slidingWindows:
-			return run.Sliding(spec, i, n)
 		}
 		return run.Windowed(spec, i, n)
 	}

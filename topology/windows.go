@@ -112,6 +112,7 @@ func (w Windows) run(retention time.Duration) run.Windows {
 	return run.Windows{
 		Size: w.size.Milliseconds(), Advance: w.advance.Milliseconds(), Grace: w.grace.Milliseconds(), Calendar: w.calendar,
 		Closing: w.closing().Milliseconds(), Keep: w.keep().Milliseconds(), Retention: retention.Milliseconds(),
+		Sessions: w.kind == sessionWindows, Sliding: w.kind == slidingWindows,
 	}
 }
 

@@ -45,12 +45,14 @@ type Windows struct {
 	Idle int64
 	// Calendar is set for calendar windows. Size and Advance are then longer than any of them.
 	Calendar *plan.Calendar
+	// Sessions or Sliding is set for these kinds of windows.
+	Sessions, Sliding bool
 }
 
 // Keyed aggregates by key.
 func Keyed[R, K, V, A any](spec Aggregation[R, K, V, A], i *Instance, n *graph.Node) any {
 	spec = checked(spec, i, n)
-	t, in := newTable(i, n, spec.Key, spec.Aggregate, spec.ResultKey, next[R, A](i, n)), newInput(i, n, spec.Input)
+	t, in := newTable(i, n, spec.Key, spec.Aggregate, newEmitter(next[R, A](i, n), spec.ResultKey)), newInput(i, n, spec.Input)
 	return sink[K, V](func(r *Record[K, V]) error {
 		e, err := t.entry(r.Key)
 		if err != nil {
@@ -64,8 +66,9 @@ func Keyed[R, K, V, A any](spec Aggregation[R, K, V, A], i *Instance, n *graph.N
 		case err != nil:
 			return in.handle(err, r)
 		}
-		t.renew(e, value, r.Timestamp)
-		return t.relieve()
+		t.cache.renew(e, r.Timestamp)
+		t.set(e, value, r.Timestamp)
+		return t.cache.relieve()
 	})
 }
 
@@ -75,15 +78,15 @@ func checked[R, K, V, A any](spec Aggregation[R, K, V, A], i *Instance, n *graph
 	if !i.ctx.Careful() {
 		return spec
 	}
-	copier, values := newCopier(spec.Aggregate, spec.Mutable), newValueCheck(i, n.Store.Name, spec.Aggregate)
+	copyOf, check := copier(spec.Aggregate, spec.Mutable), valueCheck(i, n, spec.Aggregate)
 	step, merge := spec.Step, spec.Merge
 	spec.Step = func(a A, found bool, r *Record[K, V]) (result A, err error) {
 		defer recoverTo(&err)
-		if a, err = copier.copy(a); err != nil {
+		if a, err = copyOf(a); err != nil {
 			return a, err
 		}
 		if result, err = step(a, found, r); err == nil {
-			err = values.check(result)
+			err = check(result)
 		}
 		return result, err
 	}
@@ -94,30 +97,4 @@ func checked[R, K, V, A any](spec Aggregation[R, K, V, A], i *Instance, n *graph
 		}
 	}
 	return spec
-}
-
-// windowedInput is the input of an aggregation with windows.
-type windowedInput[K, V any] struct {
-	*input[K, V]
-	late sink[K, V]
-	// raw has the bytes of the key of the current record.
-	raw []byte
-}
-
-func newWindowedInput[K, V any](i *Instance, n *graph.Node, spec Input[K, V]) windowedInput[K, V] {
-	return windowedInput[K, V]{input: newInput(i, n, spec), late: lateSink[K, V](i, n), raw: make([]byte, 0, 64)}
-}
-
-// encodeKey sets raw.
-func (in *windowedInput[K, V]) encodeKey(r *Record[K, V]) (err error) {
-	if in.raw, err = in.Key.Append(in.raw[:0], r.Key); err != nil {
-		return wrap("key", err)
-	}
-	return nil
-}
-
-// dropLate counts a late record and passes it on to the readers of late records.
-func (in *windowedInput[K, V]) dropLate(r *Record[K, V]) error {
-	in.i.ctx.Dropped(in.operator, plan.DropLate, nil)
-	return in.late(r)
 }

@@ -9,67 +9,91 @@ import (
 )
 
 // entry is a cached value.
-type entry[K, A any] struct {
+type entry struct {
 	// raw has the bytes of the key.
 	raw       string
-	key       K
-	value     A
+	cell      anyCell
 	timestamp int64
 	// size is the last known size of the encoded value.
-	size int
+	size int32
 	// present is set if there is a value. stored is set if the store has a row for the key; for a
 	// versioned store, if the readers of the table know a value. dirty is set if the entry differs
 	// from the store. used is set if the entry was used since the cache last looked for entries to
 	// evict.
 	present, stored, dirty, used bool
-	page                         *page[K, A]
+	page                         *page
 }
 
 // page has the cached entries of a store or of one window of it.
-type page[K, A any] struct {
+type page struct {
 	// start is the start of the window, or 0.
 	start int64
 	// entries and list have the same entries. The list is in order of arrival, because results must
 	// not depend on the order of a map.
-	entries map[string]*entry[K, A]
-	list    []*entry[K, A]
+	entries map[string]*entry
+	list    []*entry
 	// complete is set if the store has no other entries.
 	complete bool
 	// closed is set if the window is closed. Its entries are not written any more.
 	closed bool
 }
 
-func newPage[K, A any](start int64, complete bool) *page[K, A] {
-	return &page[K, A]{start: start, complete: complete, entries: map[string]*entry[K, A]{}}
+func newPage(start int64, complete bool) *page {
+	return &page{start: start, complete: complete, entries: map[string]*entry{}}
 }
 
 // cache is a write-back cache of decoded values. It encodes and writes a value at most once per
 // flush.
-type cache[K, A any] struct {
-	rows[K, A]
+type cache struct {
+	rows
 	// windowed is set if the keys of the store begin with the start of a window.
 	windowed bool
 	// dirty has the entries to write, in the order of their first change.
-	dirty []*entry[K, A]
+	dirty []*entry
 	// free has evicted entries for reuse. So an entry must not be used after an eviction.
-	free []*entry[K, A]
+	free []*entry
 	// load reads an entry of a store whose rows the cache does not know. Then the operator writes the
 	// rows itself. It is nil for other stores.
-	load func(*entry[K, A]) error
+	load func(*entry) error
 }
 
-func newCache[K, A any](i *Instance, n *graph.Node, value Serde[A], windowed bool) cache[K, A] {
+func newCache(i *Instance, n *graph.Node, cells *cellType, windowed bool) cache {
 	const mapAndList = 64 // bytes for each entry
-	return cache[K, A]{rows: newRows[K](i, n, value, reflect.TypeFor[entry[K, A]]().Size()+mapAndList), windowed: windowed}
+	return cache{rows: newRows(i, n, cells, reflect.TypeFor[entry]().Size()+mapAndList), windowed: windowed}
 }
 
-// find returns the entry of a key. It creates an entry if there is none.
-func (c *cache[K, A]) find(p *page[K, A], raw []byte, key K) (*entry[K, A], error) {
-	if e := p.entries[string(raw)]; e != nil {
+// cached returns the entry of a key, or nil if the page has none.
+func (c *cache) cached(p *page, raw []byte) *entry {
+	e := p.entries[string(raw)]
+	if e != nil {
 		e.used = true
 		c.counted.Hits++
+	}
+	return e
+}
+
+// find returns the entry for the key of a cell, whose bytes are raw. It creates the entry if the page has none.
+func (c *cache) find(p *page, raw []byte, key anyCell) (*entry, error) {
+	if e := c.cached(p, raw); e != nil {
 		return e, nil
 	}
+	return c.add(p, raw, key)
+}
+
+// findEncoded is find for the bytes of a key that comes from the store.
+func (c *cache) findEncoded(p *page, raw []byte) (*entry, error) {
+	if e := c.cached(p, raw); e != nil {
+		return e, nil
+	}
+	key := c.cells.newEntry().cell
+	if err := c.cells.decodeKey(key, raw); err != nil {
+		return nil, c.broken(wrap("stored key", err))
+	}
+	return c.add(p, raw, key)
+}
+
+// add is find for a key that is not cached. Callers for which it is work to provide the cell try cached first.
+func (c *cache) add(p *page, raw []byte, key anyCell) (*entry, error) {
 	e := c.newEntry(p, raw, key)
 	if p.complete {
 		c.counted.Hits++
@@ -83,16 +107,16 @@ func (c *cache[K, A]) find(p *page[K, A], raw []byte, key K) (*entry[K, A], erro
 }
 
 // newEntry returns an entry without a value. A key that is a string shares its memory with raw.
-func (c *cache[K, A]) newEntry(p *page[K, A], raw []byte, key K) (e *entry[K, A]) {
+func (c *cache) newEntry(p *page, raw []byte, key anyCell) (e *entry) {
 	last := len(c.free) - 1
 	if last >= 0 {
 		e, c.free[last], c.free = c.free[last], nil, c.free[:last]
 	} else {
-		e = new(entry[K, A])
+		e = c.cells.newEntry()
 	}
-	*e = entry[K, A]{key: key, timestamp: -1, used: true, page: p}
-	switch s, ok := any(&e.key).(*string); {
-	case !ok || *s != string(raw):
+	e.timestamp, e.used, e.page = -1, true, p
+	switch s := c.cells.copyKey(e.cell, key); {
+	case s == nil || *s != string(raw):
 		e.raw = string(raw)
 	case last >= 0: // the cache is full, so the entry may not stay long enough to be worth an allocation
 		e.raw = *s
@@ -103,8 +127,15 @@ func (c *cache[K, A]) newEntry(p *page[K, A], raw []byte, key K) (e *entry[K, A]
 	return e
 }
 
+// recycle empties an evicted entry and keeps it for reuse.
+func (c *cache) recycle(e *entry) {
+	c.cells.reset(e.cell)
+	*e = entry{cell: e.cell}
+	c.free = append(c.free, e)
+}
+
 // read fills a new entry from the store.
-func (c *cache[K, A]) read(e *entry[K, A]) error {
+func (c *cache) read(e *entry) error {
 	c.counted.Misses++
 	if c.load != nil {
 		return c.load(e)
@@ -118,15 +149,15 @@ func (c *cache[K, A]) read(e *entry[K, A]) error {
 }
 
 // fill sets an entry to a stored row.
-func (c *cache[K, A]) fill(e *entry[K, A], stored []byte) (err error) {
-	if e.value, e.timestamp, err = c.decode(stored); err != nil {
+func (c *cache) fill(e *entry, stored []byte) (err error) {
+	if e.timestamp, err = c.decode(e.cell, stored); err != nil {
 		return err
 	}
-	e.size, e.present, e.stored = len(stored), true, true
+	e.size, e.present, e.stored = int32(len(stored)), true, true
 	return nil
 }
 
-func (c *cache[K, A]) rowKey(e *entry[K, A]) []byte {
+func (c *cache) rowKey(e *entry) []byte {
 	c.keyBuf = c.keyBuf[:0]
 	if c.windowed {
 		c.keyBuf = binary.BigEndian.AppendUint64(c.keyBuf, uint64(e.page.start))
@@ -135,12 +166,18 @@ func (c *cache[K, A]) rowKey(e *entry[K, A]) []byte {
 	return c.keyBuf
 }
 
-func (c *cache[K, A]) weight(e *entry[K, A]) int { return c.overhead + len(e.raw) + e.size }
+func (c *cache) weight(e *entry) int { return c.overhead + len(e.raw) + int(e.size) }
 
-// set changes an entry. The entry keeps the latest timestamp of its inputs.
-func (c *cache[K, A]) set(e *entry[K, A], value A, timestamp int64) {
-	e.value, e.present = value, !c.null.isNull(value)
-	e.timestamp = max(e.timestamp, timestamp)
+// resize notes the size of the row of an entry.
+func (c *cache) resize(e *entry, size int) {
+	c.bytes += size - int(e.size)
+	e.size = int32(size)
+}
+
+// changed notes that the cell of an entry has a new value, which is null unless present is set. The entry keeps the latest
+// timestamp of its inputs.
+func (c *cache) changed(e *entry, present bool, timestamp int64) {
+	e.present, e.timestamp = present, max(e.timestamp, timestamp)
 	if !e.dirty {
 		e.dirty = true
 		c.i.pending++
@@ -149,14 +186,13 @@ func (c *cache[K, A]) set(e *entry[K, A], value A, timestamp int64) {
 }
 
 // remove removes the value of an entry.
-func (c *cache[K, A]) remove(e *entry[K, A], timestamp int64) {
-	var none A
-	c.set(e, none, timestamp)
-	e.present = false
+func (c *cache) remove(e *entry, timestamp int64) {
+	c.cells.clearValue(e.cell)
+	c.changed(e, false, timestamp)
 }
 
 // flushEntries writes the dirty entries and calls emit for each, if it is not nil.
-func (c *cache[K, A]) flushEntries(emit func(*entry[K, A]) error) error {
+func (c *cache) flushEntries(emit func(*entry) error) error {
 	for _, e := range c.dirty {
 		if !e.dirty || e.page.closed {
 			continue
@@ -179,7 +215,7 @@ func (c *cache[K, A]) flushEntries(emit func(*entry[K, A]) error) error {
 
 // write writes a dirty entry. It returns false if there is nothing to write, because the value was
 // added and removed since the last flush.
-func (c *cache[K, A]) write(e *entry[K, A]) (written bool, err error) {
+func (c *cache) write(e *entry) (written bool, err error) {
 	e.dirty = false
 	if !e.present && !e.stored {
 		return false, nil
@@ -193,32 +229,31 @@ func (c *cache[K, A]) write(e *entry[K, A]) (written bool, err error) {
 		c.counted.Writes++
 		return true, c.store.Delete(c.rowKey(e), e.timestamp)
 	}
-	size, err := c.put(c.rowKey(e), e.key, e.value, e.timestamp)
+	size, err := c.put(c.rowKey(e), e.cell, e.timestamp)
 	if err != nil {
 		return false, err
 	}
-	c.bytes += size - e.size
-	e.size, e.stored = size, true
+	c.resize(e, size)
+	e.stored = true
 	return true, nil
 }
 
 // evict removes entries from the pages until the cache has room again, see keeps.
-func (c *cache[K, A]) evict(pages ...*page[K, A]) {
+func (c *cache) evict(pages ...*page) {
 	target := c.limit / 4 * 3
 	for range 2 {
 		for _, p := range pages {
 			if c.bytes <= target {
 				return
 			}
-			p.list = slices.DeleteFunc(p.list, func(e *entry[K, A]) bool {
+			p.list = slices.DeleteFunc(p.list, func(e *entry) bool {
 				if c.keeps(e.dirty, &e.used, target) {
 					return false
 				}
 				delete(p.entries, e.raw)
 				c.bytes -= c.weight(e)
 				p.complete = false
-				*e = entry[K, A]{}
-				c.free = append(c.free, e)
+				c.recycle(e)
 				return true
 			})
 		}
@@ -226,17 +261,17 @@ func (c *cache[K, A]) evict(pages ...*page[K, A]) {
 }
 
 // evictAll removes all entries of the only page, after a flush.
-func (c *cache[K, A]) evictAll(p *page[K, A]) {
+func (c *cache) evictAll(p *page) {
 	for _, e := range p.list {
-		*e = entry[K, A]{}
+		c.recycle(e)
 	}
-	c.free, c.bytes = append(c.free, p.list...), 0
+	c.bytes = 0
 	clear(p.list)
-	p.entries, p.list, p.complete = make(map[string]*entry[K, A], len(p.list)), p.list[:0], false
+	p.entries, p.list, p.complete = make(map[string]*entry, len(p.list)), p.list[:0], false
 }
 
 // drop removes a page.
-func (c *cache[K, A]) drop(p *page[K, A]) {
+func (c *cache) drop(p *page) {
 	for _, e := range p.list {
 		c.bytes -= c.weight(e)
 	}

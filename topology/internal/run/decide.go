@@ -51,7 +51,7 @@ type Decider[K, S, C, E any, A ~struct {
 
 // Compile creates the operator.
 func (spec *Decider[K, S, C, E, A, J]) Compile(i *Instance, n *graph.Node) any {
-	t, in := newTable(i, n, spec.Key, spec.States, sameKey, next[K, A](i, n)), newInput(i, n, spec.Input)
+	t, in := newTable(i, n, spec.Key, spec.States, newEmitter(next[K, A](i, n), sameKey[K])), newInput(i, n, spec.Input)
 	events, rejections := side[K, E](i, spec.Events), side[K, J](i, spec.Rejections)
 	reject := func(r *Record[K, C], reason string, version int64) error {
 		return rejections.send(&Record[K, J]{Key: r.Key, Value: J(rejection[C]{r.Value, reason, version}), Timestamp: r.Timestamp, Headers: r.Headers})
@@ -67,7 +67,7 @@ func (spec *Decider[K, S, C, E, A, J]) Compile(i *Instance, n *graph.Node) any {
 		if err != nil {
 			return in.settle(err, r)
 		}
-		now := versioned[S](e.value)
+		now := versioned[S](t.cell(e).value)
 		if !e.present && spec.Initial != nil {
 			now.State = spec.Initial()
 		}
@@ -99,7 +99,7 @@ func (spec *Decider[K, S, C, E, A, J]) Compile(i *Instance, n *graph.Node) any {
 				return err
 			}
 		}
-		return t.relieve()
+		return t.cache.relieve()
 	})
 }
 

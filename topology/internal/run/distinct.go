@@ -18,11 +18,16 @@ import (
 // was never written to the output. The record would then be dropped as its own duplicate. Therefore
 // the value of a row is the stamp of its commit, see [Instance.stamp].
 type distinct struct {
-	windowCache[struct{}, int64]
+	windowCache
+	// spare passes the empty key to the cache, and takes stamps that are not cached.
+	spare  stampCell
 	within int64
 	// stamp is the value of lastStampKey, or 0 if this run has not written it.
 	stamp int64
 }
+
+// stampCell has the stamp of a key. The operator needs only the bytes of the key, which its entry has.
+type stampCell = cell[struct{}, int64]
 
 // lastStampKey is the key of a row with the stamp of the last commit that has added keys. It is
 // written before these keys.
@@ -55,9 +60,9 @@ func Distinct[K, V any](spec Input[K, V], within int64) Compile {
 	}
 }
 
-// newDistinct returns the clock and [distinct.admit]. If it returned the type, each program would compile its cache.
+// newDistinct returns the clock and [distinct.admit]. If it returned the type, each program would compile its cell.
 func newDistinct(i *Instance, n *graph.Node, within int64) (*eventClock, func(raw []byte) (bool, error)) {
-	d := &distinct{windowCache: newWindowCache[struct{}](i, n, serde.Int64, 2*within, within), within: within}
+	d := &distinct{windowCache: newWindowCache(i, n, newCellType[struct{}](nil, serde.Int64), 2*within, within), within: within}
 	i.stateful = append(i.stateful, d)
 	return &d.clock, d.admit
 }
@@ -83,7 +88,7 @@ func (d *distinct) seen(raw []byte) (bool, error) {
 		if p.complete && p.entries[string(raw)] == nil {
 			continue
 		}
-		e, err := d.find(p, raw, struct{}{})
+		e, err := d.find(p, raw, &d.spare)
 		if err != nil {
 			return false, err
 		}
@@ -95,7 +100,7 @@ func (d *distinct) seen(raw []byte) (bool, error) {
 }
 
 // recent reports whether a page belongs to one of the last two windows.
-func (d *distinct) recent(p *page[struct{}, int64]) bool { return d.clock.time-p.start < d.retention }
+func (d *distinct) recent(p *page) bool { return d.clock.time-p.start < d.retention }
 
 // remember adds a key to the last window.
 func (d *distinct) remember(raw []byte) error {
@@ -106,11 +111,12 @@ func (d *distinct) remember(raw []byte) error {
 			return d.broken(err)
 		}
 	}
-	e, err := d.find(d.pageAt(now-now%d.within), raw, struct{}{})
+	e, err := d.find(d.pageAt(now-now%d.within), raw, &d.spare)
 	if err != nil {
 		return err
 	}
-	d.set(e, d.stamp, now)
+	e.cell.(*stampCell).value = d.stamp
+	d.changed(e, true, now)
 	return nil
 }
 
@@ -137,8 +143,8 @@ func (d *distinct) open() error {
 func (d *distinct) forgetUncommitted() error {
 	var keys [][]byte
 	err := eachRow(d.i, d.operator, d.store, nil, lastStampKey, func(key, row []byte) error {
-		stamp, _, err := d.decode(row)
-		if err == nil && !d.i.committed(stamp) {
+		_, err := d.decode(&d.spare, row)
+		if err == nil && !d.i.committed(d.spare.value) {
 			keys = append(keys, bytes.Clone(key))
 		}
 		return d.broken(err)

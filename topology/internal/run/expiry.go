@@ -15,8 +15,8 @@ const maxExpired = 1 << 16
 //
 // Operators ignore an expired row even before it is removed. So their results do not depend on when the task
 // punctuates.
-type expiry[R, K, A any] struct {
-	table *table[R, K, A]
+type expiry struct {
+	cache *keyValueCache
 	ttl   plan.TTL
 	// rows has the key and the timestamp of each stored row.
 	rows map[string]*agedKey
@@ -37,27 +37,27 @@ func (k agedKey) before(other agedKey) bool {
 }
 
 // expired reports whether a row with this timestamp has expired.
-func (x *expiry[R, K, A]) expired(timestamp int64) bool {
-	now := x.table.i.ctx.StreamTime()
+func (x *expiry) expired(timestamp int64) bool {
+	now := x.cache.i.ctx.StreamTime()
 	if x.ttl.Wall {
 		now = max(min(now, x.wall), x.complete)
 	}
 	return timestamp+x.ttl.MS <= now
 }
 
-func (x *expiry[R, K, A]) readClock() {
-	if ctx := x.table.i.ctx; x.ttl.Wall {
+func (x *expiry) readClock() {
+	if ctx := x.cache.i.ctx; x.ttl.Wall {
 		x.wall, x.complete = ctx.WallTime(), ctx.Progress().Complete
 	}
 }
 
 // open reads the timestamps of all rows.
-func (x *expiry[R, K, A]) open() error {
-	t := x.table
+func (x *expiry) open() error {
+	c := x.cache
 	x.readClock()
-	return eachRow(t.i, t.operator, t.store, nil, nil, func(key, row []byte) error {
+	return eachRow(c.i, c.operator, c.store, nil, nil, func(key, row []byte) error {
 		if len(row) < timestampSize {
-			return t.broken(errTooShort)
+			return c.broken(errTooShort)
 		}
 		x.written(string(key), true, int64(binary.BigEndian.Uint64(row)))
 		return nil
@@ -65,7 +65,7 @@ func (x *expiry[R, K, A]) open() error {
 }
 
 // written notes that the store has a row, or no longer has it.
-func (x *expiry[R, K, A]) written(raw string, present bool, timestamp int64) {
+func (x *expiry) written(raw string, present bool, timestamp int64) {
 	switch row := x.rows[raw]; {
 	case !present:
 		delete(x.rows, raw)
@@ -85,7 +85,7 @@ func (x *expiry[R, K, A]) written(raw string, present bool, timestamp int64) {
 }
 
 // punctuate removes expired rows, in the order of their timestamps and keys.
-func (x *expiry[R, K, A]) punctuate() error {
+func (x *expiry) punctuate() error {
 	x.readClock()
 	for removed := 0; removed < maxExpired && len(x.oldest) > 0 && x.expired(x.oldest[0].timestamp); {
 		k := x.oldest.pop()
@@ -104,46 +104,32 @@ func (x *expiry[R, K, A]) punctuate() error {
 }
 
 // remove removes a row, unless the cache has renewed it. Then the next flush calls written for it.
-func (x *expiry[R, K, A]) remove(raw string) error {
-	t := x.table
+func (x *expiry) remove(raw string) error {
+	c := x.cache
 	delete(x.rows, raw)
-	encoded := []byte(raw)
-	key, err := t.key.Decode(encoded)
-	if err != nil {
-		return t.broken(wrap("stored key", err))
-	}
-	e, err := t.find(t.page, encoded, key)
+	e, err := c.findEncoded(c.page, []byte(raw))
 	if err != nil {
 		return err
 	}
 	if e.present && x.expired(e.timestamp) {
-		t.remove(e, e.timestamp+x.ttl.MS)
-		t.i.ctx.Changed()
+		c.remove(e, e.timestamp+x.ttl.MS)
+		c.i.ctx.Changed()
 	}
-	return t.relieve()
+	return c.relieve()
 }
 
 // flush runs after that of the table, which may have written rows that are already expired.
-func (x *expiry[R, K, A]) flush() error { return inOrder(x.punctuate, x.table.flush) }
+func (x *expiry) flush() error { return inOrder(x.punctuate, x.cache.flush) }
 
 // expired reports whether the table has a time-to-live that has passed for this timestamp.
-func (t *table[R, K, A]) expired(timestamp int64) bool {
-	return t.expiry != nil && t.expiry.expired(timestamp)
+func (c *keyValueCache) expired(timestamp int64) bool {
+	return c.expiry != nil && c.expiry.expired(timestamp)
 }
 
-// current returns the value of an entry, unless it has expired.
-func (t *table[R, K, A]) current(e *entry[K, A]) (value A, found bool) {
-	if t.expired(e.timestamp) {
-		return value, false
-	}
-	return e.value, e.present
-}
-
-// renew changes an entry. With a time-to-live, a new row does not inherit the timestamp of a removal,
+// renew prepares an entry for a new value. With a time-to-live, a new row does not inherit the timestamp of a removal,
 // which only the cache remembers.
-func (t *table[R, K, A]) renew(e *entry[K, A], value A, timestamp int64) {
-	if t.expiry != nil && !e.present {
+func (c *keyValueCache) renew(e *entry, timestamp int64) {
+	if c.expiry != nil && !e.present {
 		e.timestamp = timestamp
 	}
-	t.set(e, value, timestamp)
 }

@@ -44,7 +44,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Responses() Code {
 type foreignResult[K, A, FK, B, R any] struct {
 	*ForeignJoin[K, A, FK, B, R]
 	i       *Instance
-	rows    *table[K, K, *foreignRow[B]] // set by Rows, which is compiled later
+	rows    *table[K, *foreignRow[B]] // set by Rows, which is compiled later
 	updates *updates[K, R]
 	null    nulls[FK]
 	raw     []byte
@@ -64,10 +64,11 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Result(i *Instance, n *graph.Node) any 
 		if err != nil {
 			return in.settle(err, r)
 		}
-		if e.value == nil || !bytes.Equal(e.value.foreignKey, r.Value.foreignKey) {
+		stored := result.rows.cell(e).value
+		if stored == nil || !bytes.Equal(stored.foreignKey, r.Value.foreignKey) {
 			return nil // the row has another foreign key by now
 		}
-		row := *e.value
+		row := *stored
 		row.pending, row.found, row.value = false, r.Value.found, r.Value.value
 		if matches, err := result.matches(r.Key, a, &row); err != nil || !matches { // the change of the row has not arrived yet
 			result.rows.set(e, &row, r.Timestamp)
@@ -78,7 +79,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Result(i *Instance, n *graph.Node) any 
 }
 
 // show emits the result of a row, or its removal.
-func (result *foreignResult[K, A, FK, B, R]) show(e *entry[K, *foreignRow[B]], a A, row foreignRow[B], timestamp int64) error {
+func (result *foreignResult[K, A, FK, B, R]) show(e *entry, a A, row foreignRow[B], timestamp int64) error {
 	var value R
 	found := row.found || result.Left
 	if found {
@@ -87,7 +88,7 @@ func (result *foreignResult[K, A, FK, B, R]) show(e *entry[K, *foreignRow[B]], a
 	removed := row.shown && !found
 	row.shown = found
 	result.rows.set(e, &row, timestamp)
-	return result.updates.emit(e.key, timestamp, value, found, removed)
+	return result.updates.emit(result.rows.cell(e).key, timestamp, value, found, removed)
 }
 
 // matches reports whether a row of A still has the foreign key that is stored for it.
@@ -121,25 +122,29 @@ func (result *foreignResult[K, A, FK, B, R]) lookup(key K, _ int64) (value R, fo
 		return value, false, err
 	}
 	e, err := result.rows.entry(key)
-	if err != nil || e.value == nil || e.value.pending || !e.value.found && !result.Left {
+	if err != nil {
 		return value, false, err
 	}
-	if matches, err := result.matches(key, a, e.value); err != nil {
+	row := result.rows.cell(e).value
+	if row == nil || row.pending || !row.found && !result.Left {
+		return value, false, nil
+	}
+	if matches, err := result.matches(key, a, row); err != nil {
 		return value, false, recordError{err}
 	} else if !matches {
 		return value, false, nil
 	}
-	return result.F(a.value, e.value.value, e.value.found), true, nil
+	return result.F(a.value, row.value, row.found), true, nil
 }
 
 // Rows creates the operator that subscribes the rows of A to their foreign keys.
 func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *Instance, n *graph.Node) any {
 	subscribe, out := next[FK, subscription](i, n), new(Record[FK, subscription])
 	result := i.tables[spec.Node].(*foreignResult[K, A, FK, B, R])
-	rows := newStore(i, n, spec.Key, serde.Pointer[foreignRow[B]](foreignRowSerde[B]{spec.Value}))
+	rows := newTable(i, n, spec.Key, serde.Pointer[foreignRow[B]](foreignRowSerde[B]{spec.Value}), discard)
 	result.rows = rows
 	in := newInput(i, n, Input[K, A]{Policy: spec.Policy, Key: spec.Key})
-	tell := func(raw []byte, e *entry[K, *foreignRow[B]], subscribed bool, timestamp int64) error {
+	tell := func(raw []byte, e *entry, subscribed bool, timestamp int64) error {
 		foreign, err := spec.Foreign.Decode(raw)
 		if err != nil {
 			return broken(i, n.Name, err)
@@ -153,8 +158,9 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *Instance, n *graph.Node) any {
 			return in.settle(err, r)
 		}
 		var before foreignRow[B]
-		if e.value != nil {
-			before = *e.value
+		stored := rows.cell(e).value
+		if stored != nil {
+			before = *stored
 		}
 		removed := in.noValue(r)
 		var raw []byte
@@ -163,7 +169,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *Instance, n *graph.Node) any {
 				return in.handle(err, r)
 			}
 		}
-		if e.value != nil && raw != nil && bytes.Equal(raw, before.foreignKey) {
+		if stored != nil && raw != nil && bytes.Equal(raw, before.foreignKey) {
 			if before.pending {
 				return nil // the answer will show the change
 			}
@@ -177,7 +183,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *Instance, n *graph.Node) any {
 		var none R
 		switch {
 		case removed:
-			rows.remove(e, r.Timestamp)
+			rows.cache.remove(e, r.Timestamp)
 			err = result.updates.emit(r.Key, r.Timestamp, none, false, before.shown)
 		case raw == nil:
 			err = result.show(e, r.Value, foreignRow[B]{shown: before.shown}, r.Timestamp)
@@ -189,7 +195,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *Instance, n *graph.Node) any {
 		if err != nil {
 			return err
 		}
-		return rows.relieve()
+		return rows.cache.relieve()
 	})
 }
 

@@ -52,11 +52,6 @@ func (o *outlet[K, V]) examine(r *Record[K, V]) error {
 	return o.examined(r)
 }
 
-// nowhere returns the outlet of results that no operator reads.
-func nowhere[K, V any]() *outlet[K, V] {
-	return &outlet[K, V]{to: func(*Record[K, V]) error { return nil }}
-}
-
 // readersOf returns the operators of this task that read a node, and the sink[K, V] of each.
 func (i *Instance) readersOf(n *graph.Node) (ids []int, sinks []any) {
 	for _, id := range i.graph.Readers(n.ID) {

@@ -1,12 +1,10 @@
 package run
 
 import (
-	"bytes"
 	"fmt"
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/statekey"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -35,14 +33,14 @@ type KeyValueStore[K, V any] struct {
 
 func (s *KeyValueStore[K, V]) open(i *Instance, n *graph.Node) any {
 	if _, opened := i.tables[n.ID]; !opened {
-		newStore(i, n, s.Key, s.Value)
+		newTable(i, n, s.Key, s.Value, discard)
 	}
 	return i.tables[n.ID]
 }
 
 // Get returns the value of a key.
 func (s *KeyValueStore[K, V]) Get(c *Context, key K) (value V, found bool, err error) {
-	t, err := tableOf[*table[K, K, V]](c, s, s.Name)
+	t, err := tableOf[*table[K, V]](c, s, s.Name)
 	if err != nil {
 		return value, false, err
 	}
@@ -54,7 +52,7 @@ func (s *KeyValueStore[K, V]) Get(c *Context, key K) (value V, found bool, err e
 
 // Put sets a key. remove removes it.
 func (s *KeyValueStore[K, V]) Put(c *Context, key K, value V, remove bool) error {
-	t, err := tableOf[*table[K, K, V]](c, s, s.Name)
+	t, err := tableOf[*table[K, V]](c, s, s.Name)
 	if err != nil {
 		return err
 	}
@@ -63,14 +61,15 @@ func (s *KeyValueStore[K, V]) Put(c *Context, key K, value V, remove bool) error
 		return c.fail(err)
 	}
 	if remove {
-		t.remove(e, c.now)
+		t.cache.remove(e, c.now)
 	} else if err := t.check(value); err != nil {
 		return fmt.Errorf("store %q, key %s: %w", s.Name, keyText(key), err)
 	} else {
-		t.renew(e, value, c.now)
+		t.cache.renew(e, c.now)
+		t.set(e, value, c.now)
 	}
 	c.changed = true
-	if err := t.relieve(); err != nil {
+	if err := t.cache.relieve(); err != nil {
 		return c.fail(err)
 	}
 	return nil
@@ -95,59 +94,25 @@ func (s *KeyValueStore[K, V]) Range(c *Context, from, to K, f func(K, V) bool) e
 }
 
 func (s *KeyValueStore[K, V]) scan(c *Context, from, to []byte, f func(K, V) bool) error {
-	t, err := tableOf[*table[K, K, V]](c, s, s.Name)
+	t, err := tableOf[*table[K, V]](c, s, s.Name)
 	if err != nil {
 		return err
 	}
-	err = t.scan(from, to, false, func([]byte) bool { return false }, func(raw, row []byte) (bool, error) {
-		value, timestamp, err := t.decode(row)
+	err = t.cache.scan(from, to, false, func([]byte) bool { return false }, func(raw, row []byte) (bool, error) {
+		timestamp, err := t.cache.decode(&t.spare, row)
 		if err != nil {
 			return false, err
 		}
-		if t.expired(timestamp) {
+		if t.cache.expired(timestamp) {
 			return true, nil
 		}
 		key, err := s.Key.Decode(raw)
-		return err == nil && f(key, value), err
+		return err == nil && f(key, t.spare.value), err
 	})
 	if err != nil {
 		return c.fail(err)
 	}
 	return nil
-}
-
-// scanChunk is how many rows are read before they are passed to the user.
-const scanChunk = 256
-
-// scan calls f for the rows between two keys, until it returns false. It reads them in chunks, so that f can
-// change the store. last reports whether f does not need the rows behind a key.
-func (t *table[R, K, A]) scan(from, to []byte, reverse bool, last func(key []byte) bool, f func(key, row []byte) (bool, error)) error {
-	for {
-		if err := t.flush(); err != nil {
-			return err
-		}
-		var rows [][2][]byte
-		err := t.store.Scan(from, to, reverse, func(key, row []byte) bool {
-			rows = append(rows, [2][]byte{bytes.Clone(key), bytes.Clone(row)})
-			return len(rows) < scanChunk && !last(key)
-		})
-		if err != nil {
-			return t.broken(err)
-		}
-		for _, row := range rows {
-			if more, err := f(row[0], row[1]); err != nil || !more {
-				return t.broken(err)
-			}
-		}
-		if len(rows) < scanChunk {
-			return nil
-		}
-		if end := rows[len(rows)-1][0]; reverse {
-			to = end
-		} else {
-			from = append(end, 0)
-		}
-	}
 }
 
 // VersionedStore implements topology.VersionedStore.
@@ -159,14 +124,14 @@ type VersionedStore[K, V any] struct {
 
 func (s *VersionedStore[K, V]) open(i *Instance, n *graph.Node) any {
 	if _, opened := i.tables[n.ID]; !opened {
-		newVersions(i, n, s.Key, s.Value, nowhere[K, V]())
+		newVersionedTable(i, n, s.Key, s.Value, discard)
 	}
 	return i.tables[n.ID]
 }
 
 // Put adds a version. A null value, or remove, adds a removal.
 func (s *VersionedStore[K, V]) Put(c *Context, key K, value V, remove bool, at time.Time) (stored bool, err error) {
-	v, err := tableOf[*versions[K, V]](c, s, s.Name)
+	v, err := tableOf[*versionedTable[K, V]](c, s, s.Name)
 	if err != nil {
 		return false, err
 	}
@@ -174,9 +139,9 @@ func (s *VersionedStore[K, V]) Put(c *Context, key K, value V, remove bool, at t
 	if err != nil {
 		return false, fmt.Errorf("a version for store %q: %w", s.Name, err)
 	}
-	if stored, err = v.put(key, value, remove || v.null.isNull(value), timestamp); err == nil {
+	if stored, err = v.put(key, value, remove || v.table.null.isNull(value), timestamp); err == nil {
 		c.changed = c.changed || stored
-		err = v.relieve()
+		err = v.versions.relieve()
 	}
 	if err != nil {
 		return false, c.fail(err)
@@ -186,14 +151,14 @@ func (s *VersionedStore[K, V]) Put(c *Context, key K, value V, remove bool, at t
 
 // Get returns the value of a key at a time, and the times from and to which it is valid.
 func (s *VersionedStore[K, V]) Get(c *Context, key K, at int64) (value V, from, to time.Time, found bool, err error) {
-	v, err := tableOf[*versions[K, V]](c, s, s.Name)
+	v, err := tableOf[*versionedTable[K, V]](c, s, s.Name)
 	if err != nil {
 		return value, from, to, false, err
 	}
 	since, value, found, err := v.findAsOf(key, at)
 	if err == nil && found {
 		from = time.UnixMilli(since).UTC()
-		to, err = v.until(v.raw, since)
+		to, err = v.versions.until(v.table.raw, since)
 	}
 	if err != nil {
 		return value, from, to, false, c.fail(err)
@@ -204,48 +169,16 @@ func (s *VersionedStore[K, V]) Get(c *Context, key K, at int64) (value V, from, 
 // Versions calls f for the versions of a key that are valid between from and to, the newest first, until it
 // returns false.
 func (s *VersionedStore[K, V]) Versions(c *Context, key K, from, to time.Time, f func(value V, from, to time.Time) bool) error {
-	v, err := tableOf[*versions[K, V]](c, s, s.Name)
+	v, err := tableOf[*versionedTable[K, V]](c, s, s.Name)
 	if err != nil {
 		return err
 	}
-	e, err := v.look(key)
-	if err != nil {
-		return c.fail(err)
+	v.versions.beforeLookup()
+	e, err := v.table.entry(key)
+	if err == nil {
+		spare := &v.table.spare
+		err = v.versions.each(e, from.UnixMilli(), to.UnixMilli(), spare, func(from, to time.Time) bool { return f(spare.value, from, to) })
 	}
-	first, last := max(0, from.UnixMilli()), to.UnixMilli()
-	if first > last {
-		return nil
-	}
-	if last < v.horizon() { // as in Get, only the latest version is known
-		first = max(first, e.timestamp)
-	} else {
-		first = max(first, v.horizon())
-	}
-	if first > last {
-		return nil
-	}
-	raw := bytes.Clone(v.raw)
-	until, err := v.until(raw, last)
-	if err != nil {
-		return c.fail(err)
-	}
-	since := func(key []byte) int64 {
-		_, at, _ := statekey.SplitVersionKey(nil, key)
-		return at
-	}
-	low, high := statekey.VersionKey(nil, raw, 0), append(statekey.VersionKey(nil, raw, last), 0)
-	err = v.scan(low, high, true, func(key []byte) bool { return since(key) <= first }, func(key, row []byte) (bool, error) {
-		value, present, err := decodeVersion(row, v.value)
-		if err != nil {
-			return false, err
-		}
-		at := time.UnixMilli(since(key)).UTC()
-		if present && !f(value, at, until) {
-			return false, nil
-		}
-		until = at
-		return since(key) > first, nil
-	})
 	if err != nil {
 		return c.fail(err)
 	}

@@ -24,53 +24,57 @@ const timestampSize = statekey.TimestampSize
 var errTooShort = errors.New("a stored aggregate has fewer than 8 bytes")
 
 // rows reads and writes the rows of a store and measures what is cached of them.
-type rows[K, A any] struct {
-	valueCheck[A]
-	operator string
-	store    state.Store
+type rows struct {
+	i     *Instance
+	cells *cellType
+	// operator and name are the names of the operator and of its store.
+	operator, name string
+	store          state.Store
 	// bytes is the size of the cached values, limit the maximum. overhead is added for each value.
 	bytes, limit, overhead int
 	counted                plan.CacheFigures
 	keyBuf, valueBuf       []byte
 }
 
-func newRows[K, A any](i *Instance, n *graph.Node, value Serde[A], overhead uintptr) rows[K, A] {
-	return rows[K, A]{
-		valueCheck: newValueCheck(i, n.Store.Name, value), operator: n.Name, store: i.ctx.Store(n.Store.Name),
-		limit: i.cacheShare(), overhead: int(overhead), counted: plan.CacheFigures{Store: n.Store.Name},
+// newRows returns the rows of the store of a node. overhead is the number of bytes that the cache needs beside each cell.
+func newRows(i *Instance, n *graph.Node, cells *cellType, overhead uintptr) rows {
+	return rows{
+		i: i, cells: cells, operator: n.Name, name: n.Store.Name, store: i.ctx.Store(n.Store.Name),
+		limit: i.cacheShare(), overhead: int(overhead + cells.size), counted: plan.CacheFigures{Store: n.Store.Name},
 	}
 }
 
-func (r *rows[K, A]) figures() plan.CacheFigures {
+func (r *rows) figures() plan.CacheFigures {
 	r.counted.Bytes = int64(r.bytes)
 	return r.counted
 }
 
 // full reports whether the cache exceeds its limit.
-func (r *rows[K, A]) full() bool { return r.bytes > r.limit }
+func (r *rows) full() bool { return r.bytes > r.limit }
 
 // broken names the operator in an error of the store.
-func (r *rows[K, A]) broken(err error) error { return broken(r.i, r.operator, err) }
+func (r *rows) broken(err error) error { return broken(r.i, r.operator, err) }
 
-func (r *rows[K, A]) decode(stored []byte) (value A, timestamp int64, err error) {
+// decode sets the value of a cell to that of a row.
+func (r *rows) decode(to anyCell, stored []byte) (timestamp int64, err error) {
 	if len(stored) < timestampSize {
-		return value, 0, errTooShort
+		return 0, errTooShort
 	}
-	if value, err = r.value.Decode(stored[timestampSize:]); err != nil {
-		return value, 0, wrap("stored aggregate", err)
+	if err := r.cells.decodeValue(to, stored[timestampSize:]); err != nil {
+		return 0, wrap("stored aggregate", err)
 	}
-	return value, int64(binary.BigEndian.Uint64(stored)), nil
+	return int64(binary.BigEndian.Uint64(stored)), nil
 }
 
-// put writes a row and returns its size.
-func (r *rows[K, A]) put(rowKey []byte, key K, value A, timestamp int64) (size int, err error) {
+// put writes the value of a cell and returns the size of its row.
+func (r *rows) put(rowKey []byte, c anyCell, timestamp int64) (size int, err error) {
 	row := binary.BigEndian.AppendUint64(r.valueBuf[:0], uint64(timestamp))
-	if row, err = r.value.Append(row, value); err != nil {
-		return 0, &rowError{keyText(key), wrap("the result does not encode", err)}
+	if row, err = r.cells.appendValue(row, c); err != nil {
+		return 0, &rowError{keyText(r.cells.key(c)), wrap("the result does not encode", err)}
 	}
 	r.valueBuf = row
 	if len(row) >= largeRow {
-		if err := r.checkSize(row, key); err != nil {
+		if err := r.checkSize(row, c); err != nil {
 			return 0, err
 		}
 	}
@@ -91,7 +95,7 @@ func eachRow(i *Instance, operator string, store state.Store, from, to []byte, f
 
 // keeps reports whether an eviction keeps a value. It evicts clean values until the cache has at most target
 // bytes, first those that were not used since the last eviction.
-func (r *rows[K, A]) keeps(dirty bool, used *bool, target int) bool {
+func (r *rows) keeps(dirty bool, used *bool, target int) bool {
 	full := r.bytes > target
 	if full && !dirty && !*used {
 		return false
@@ -105,18 +109,19 @@ const largeRow = 4 << 10
 
 // checkSize returns an error if a row is too large for its changelog. It warns from half of the limit,
 // so that users have time to change the program.
-func (r *rows[K, A]) checkSize(row []byte, key K) error {
+func (r *rows) checkSize(row []byte, c anyCell) error {
 	switch size, limit := r.i.ctx.RowSize(r.name, row); {
 	case limit == 0 || size <= limit/2:
 	case size > limit:
-		return &rowError{keyText(key), tooLarge(size, limit)}
+		return &rowError{keyText(r.cells.key(c)), tooLarge(size, limit)}
 	default:
 		r.i.ctx.Warn(r.operator, fmt.Errorf("the result of key %s has %d bytes and is written completely at each change: it fails above %d bytes, so store less in it or use several keys",
-			keyText(key), size, limit))
+			keyText(r.cells.key(c)), size, limit))
 	}
 	return nil
 }
 
+//go:noinline
 func tooLarge(size, limit int) error {
 	return fmt.Errorf("the result has %d bytes, but its changelog accepts %d: store less in it or use several keys", size, limit)
 }
@@ -131,59 +136,24 @@ func (e *rowError) Error() string { return fmt.Sprintf("%v (%v)", e.err, plan.Er
 
 func (e *rowError) Unwrap() []error { return []error{e.err, plan.ErrUnattributed} }
 
-// valueCheck finds values that a store cannot keep before they enter the cache.
-type valueCheck[A any] struct {
-	i       *Instance
-	careful bool
-	name    string // of the store
-	value   Serde[A]
-	null    nulls[A]
-	buf     []byte
-}
-
-func newValueCheck[A any](i *Instance, store string, value Serde[A]) valueCheck[A] {
-	return valueCheck[A]{i: i, careful: i.ctx.Careful(), name: store, value: value, null: nullCheck[A]()}
-}
-
-// check returns why a value cannot be kept. It checks only if the task is careful, see [guarded].
-// Otherwise the flush fails.
-func (c *valueCheck[A]) check(v A) (err error) {
-	if !c.careful || c.null.isNull(v) {
+// valueCheck returns the function that finds values which a store cannot keep, before they enter the cache. It checks
+// only if the task is careful, see [guarded]. Otherwise the flush fails.
+//
+//go:noinline
+func valueCheck[V any](i *Instance, n *graph.Node, values Serde[V]) func(V) error {
+	careful, null, row := i.ctx.Careful(), nullCheck[V](), make([]byte, timestampSize)
+	return func(v V) error {
+		if !careful || null.isNull(v) {
+			return nil
+		}
+		encoded, err := values.Append(row[:timestampSize], v)
+		if err != nil {
+			return wrap("the result does not encode", err)
+		}
+		row = encoded
+		if size, limit := i.ctx.RowSize(n.Store.Name, row); limit > 0 && size > limit {
+			return tooLarge(size, limit)
+		}
 		return nil
 	}
-	if c.buf, err = c.value.Append(append(c.buf[:0], make([]byte, timestampSize)...), v); err != nil {
-		return wrap("the result does not encode", err)
-	}
-	if size, limit := c.i.ctx.RowSize(c.name, c.buf); limit > 0 && size > limit {
-		return tooLarge(size, limit)
-	}
-	return nil
 }
-
-// emitter emits the results of an operator with a store.
-type emitter[R, K, A any] struct {
-	next *outlet[R, A]
-	// resultKey returns the key of a result.
-	resultKey func(K, Window) R
-	// flagNull is set if A cannot represent null.
-	flagNull bool
-	out      Record[R, A]
-}
-
-func newEmitter[R, K, A any](next *outlet[R, A], resultKey func(K, Window) R) emitter[R, K, A] {
-	return emitter[R, K, A]{next: next, resultKey: resultKey, flagNull: !nullCheck[A]().possible()}
-}
-
-// emit passes on a result, or null if it was removed.
-func (e *emitter[R, K, A]) emit(key K, w Window, value A, present bool, timestamp int64) error {
-	e.out = Record[R, A]{Key: e.resultKey(key, w), Timestamp: timestamp}
-	if present {
-		e.out.Value = value
-	} else {
-		e.out.nullValue = e.flagNull
-	}
-	return e.next.send(&e.out)
-}
-
-// sameKey is the resultKey of operators without windows.
-func sameKey[K any](key K, _ Window) K { return key }

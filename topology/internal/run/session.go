@@ -1,54 +1,36 @@
 package run
 
-import (
-	"slices"
-
-	"github.com/leatlog/leat/topology/internal/graph"
-)
+import "slices"
 
 // sessionAggregation aggregates by key and session.
 //
 // A session is closed when the event time has passed its end plus the gap plus the grace. A record
 // that would extend it is late then. Closed sessions are not merged any more.
-type sessionAggregation[R, K, V, A any] struct {
-	spans *spans[R, K, A]
-	in    windowedInput[K, V]
-	spec  Aggregation[R, K, V, A]
+type sessionAggregation struct {
+	*fold
+	spans *spans
 	gap   int64
 	// joined has the sessions that the current record joins.
-	joined []*span[K, A]
+	joined []*span
 }
 
-// Sessions aggregates by key and session.
-func Sessions[R, K, V, A any](spec Aggregation[R, K, V, A], i *Instance, n *graph.Node) any {
-	spec = checked(spec, i, n)
-	a := &sessionAggregation[R, K, V, A]{
-		spans: newSpans(&spec, i, n), in: newWindowedInput(i, n, spec.Input), spec: spec, gap: spec.Windows.Size,
-	}
-	return sink[K, V](a.process)
-}
-
-func (a *sessionAggregation[R, K, V, A]) process(r *Record[K, V]) error {
-	a.spans.clock.observe(r.Timestamp)
-	if err := a.in.encodeKey(r); err != nil {
-		return a.in.handle(err, r)
-	}
-	w := a.join(r.Timestamp)
+func (a *sessionAggregation) process(raw []byte, timestamp int64) error {
+	w := a.join(raw, timestamp)
 	if len(a.joined) == 0 && a.spans.closed(w, a.spans.clock.time) {
-		return a.in.dropLate(r)
+		return a.dropLate()
 	}
 	for _, p := range a.joined {
 		if err := a.spans.load(p); err != nil {
 			return err
 		}
 	}
-	value, err := a.aggregate(r)
-	if err != nil {
-		return a.in.handle(err, r)
+	value := a.spare(0)
+	if err := a.aggregate(value); err != nil {
+		return a.fail(err)
 	}
-	var p *span[K, A]
+	var p *span
 	if len(a.joined) == 0 {
-		p = a.spans.add(a.in.raw, r.Key, w)
+		p = a.spans.add(raw, w)
 	} else {
 		p = a.joined[0]
 		p.window = w
@@ -62,10 +44,10 @@ func (a *sessionAggregation[R, K, V, A]) process(r *Record[K, V]) error {
 
 // join sets joined to the open sessions that a record joins, by start. It returns the bounds of the
 // resulting session.
-func (a *sessionAggregation[R, K, V, A]) join(timestamp int64) Window {
+func (a *sessionAggregation) join(raw []byte, timestamp int64) Window {
 	a.joined = a.joined[:0]
 	w := Window{Start: timestamp, End: timestamp}
-	of := a.spans.keys[string(a.in.raw)]
+	of := a.spans.keys[string(raw)]
 	if of == nil {
 		return w
 	}
@@ -84,14 +66,19 @@ func (a *sessionAggregation[R, K, V, A]) join(timestamp int64) Window {
 	return w
 }
 
-// aggregate merges the joined sessions and adds the record.
-func (a *sessionAggregation[R, K, V, A]) aggregate(r *Record[K, V]) (value A, err error) {
-	for n, p := range a.joined {
-		if n == 0 {
-			value = p.value
-		} else if value, err = a.spec.Merge(value, p.value, r); err != nil {
-			return value, wrap("merge sessions", err)
+// aggregate merges the joined sessions, adds the record, and puts the result into a cell.
+func (a *sessionAggregation) aggregate(to anyCell) error {
+	var from anyCell
+	for _, p := range a.joined {
+		if from == nil {
+			from = p.cell
+			continue
 		}
+		if err := a.merge(to, from, p.cell); err != nil {
+			return wrap("merge sessions", err)
+		}
+		from = to
 	}
-	return a.spec.Step(value, len(a.joined) > 0, r)
+	_, err := a.step(to, from)
+	return err
 }

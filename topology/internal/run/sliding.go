@@ -1,10 +1,6 @@
 package run
 
-import (
-	"slices"
-
-	"github.com/leatlog/leat/topology/internal/graph"
-)
+import "slices"
 
 // slidingAggregation aggregates by key and sliding window (KIP-450).
 //
@@ -17,88 +13,75 @@ import (
 //	left of b   [--------]
 //	right of a      [--------]   holds b, and then c
 //	left of c       .  [--------]
-type slidingAggregation[R, K, V, A any] struct {
-	spans   *spans[R, K, A]
-	in      windowedInput[K, V]
-	spec    Aggregation[R, K, V, A]
-	copier  copier[A]
-	near    nearWindows[K, A]
-	targets []slidingTarget[K, A]
+type slidingAggregation struct {
+	*fold
+	spans   *spans
+	near    nearWindows
+	targets []slidingTarget
 }
 
 // nearWindows are the windows of a key that matter for a record at a time t.
-type nearWindows[K, A any] struct {
+type nearWindows struct {
+	// all has all windows of the key, by start.
+	all []*span
 	// holding has the windows that hold t and later times, the latest one first.
-	holding []*span[K, A]
+	holding []*span
 	// exact ends at t. before is the latest window that ends before t. Either may be nil.
-	exact, before *span[K, A]
+	exact, before *span
 	// right is set if the window that starts behind t exists.
 	right bool
 }
 
 // slidingTarget is a window that takes a record.
-type slidingTarget[K, A any] struct {
+type slidingTarget struct {
 	// span is nil for a new window.
-	span   *span[K, A]
+	span   *span
 	window Window
-	value  A
-	// found is set if the window has a value.
-	found bool
+	// from has the aggregate without the record, and is nil if there is none. to is a spare cell for the result.
+	from, to anyCell
 }
 
-// Sliding aggregates by key and sliding window.
-func Sliding[R, K, V, A any](spec Aggregation[R, K, V, A], i *Instance, n *graph.Node) any {
-	spec = checked(spec, i, n)
-	a := &slidingAggregation[R, K, V, A]{
-		spans: newSpans(&spec, i, n), in: newWindowedInput(i, n, spec.Input), spec: spec, copier: newCopier(spec.Aggregate, spec.Mutable),
-	}
-	a.spans.difference = spec.Windows.Size
-	return sink[K, V](a.process)
-}
-
-func (a *slidingAggregation[R, K, V, A]) window(start int64) Window {
+func (a *slidingAggregation) window(start int64) Window {
 	return Window{Start: start, End: start + a.spans.difference}
 }
 
-func (a *slidingAggregation[R, K, V, A]) process(r *Record[K, V]) error {
-	a.spans.clock.observe(r.Timestamp)
-	if err := a.in.encodeKey(r); err != nil {
-		return a.in.handle(err, r)
+func (a *slidingAggregation) process(raw []byte, timestamp int64) error {
+	if a.spans.closed(a.window(timestamp), a.spans.clock.time) { // then all windows that hold it are closed
+		return a.dropLate()
 	}
-	if a.spans.closed(a.window(r.Timestamp), a.spans.clock.time) { // then all windows that hold it are closed
-		return a.in.dropLate(r)
+	a.look(raw, timestamp)
+	origin, right := a.originOfRight(timestamp), a.spare(0)
+	if origin != nil {
+		if err := a.copyOf(right, origin); err != nil {
+			return err
+		}
 	}
-	a.look(r.Timestamp)
-	right, err := a.rightOf(r.Timestamp)
-	if err != nil {
+	if err := a.target(timestamp); err != nil {
 		return err
 	}
-	if err := a.target(r.Timestamp); err != nil {
-		return err
-	}
-	for n := range a.targets {
-		target := &a.targets[n]
-		if a.in.Policy.Skip && n+1 < len(a.targets) { // a later step may fail, and drop the record from all windows
-			if target.value, err = a.copier.copy(target.value); err != nil {
+	for n, target := range a.targets {
+		if a.skips && target.from != nil && n+1 < len(a.targets) { // a later step may fail, and drop the record from all windows
+			if err := a.copy(target.to, target.from); err != nil {
 				return a.spans.broken(err)
 			}
+			target.from = target.to
 		}
-		if target.value, err = a.spec.Step(target.value, target.found, r); err != nil {
-			return a.in.handle(err, r)
+		if _, err := a.step(target.to, target.from); err != nil {
+			return a.fail(err)
 		}
 	}
-	if right != nil {
-		a.spans.set(a.spans.add(a.in.raw, r.Key, right.window), right.value, right.span.timestamp)
+	if origin != nil {
+		a.spans.set(a.spans.add(raw, a.window(timestamp+1)), right, origin.timestamp)
 	}
 	for _, target := range a.targets {
 		p := target.span
 		if p == nil {
-			p = a.spans.add(a.in.raw, r.Key, target.window)
+			p = a.spans.add(raw, target.window)
 		}
-		a.spans.set(p, target.value, r.Timestamp)
+		a.spans.set(p, target.to, timestamp)
 	}
 	if len(a.targets) == 0 {
-		if err := a.in.dropLate(r); err != nil {
+		if err := a.dropLate(); err != nil {
 			return err
 		}
 	}
@@ -106,12 +89,13 @@ func (a *slidingAggregation[R, K, V, A]) process(r *Record[K, V]) error {
 }
 
 // look finds the windows near a record.
-func (a *slidingAggregation[R, K, V, A]) look(timestamp int64) {
-	a.near = nearWindows[K, A]{holding: a.near.holding[:0]}
-	of := a.spans.keys[string(a.in.raw)]
+func (a *slidingAggregation) look(raw []byte, timestamp int64) {
+	a.near = nearWindows{holding: a.near.holding[:0]}
+	of := a.spans.keys[string(raw)]
 	if of == nil {
 		return
 	}
+	a.near.all = of.list
 	for _, p := range slices.Backward(of.list) {
 		switch w := p.window; {
 		case w.Start > timestamp+1:
@@ -130,39 +114,43 @@ func (a *slidingAggregation[R, K, V, A]) look(timestamp int64) {
 	}
 }
 
-// rightOf returns the right window of a record if it is new and holds any record. Its aggregate is a copy of
-// the latest window that holds the record. That window is the span of the target.
-func (a *slidingAggregation[R, K, V, A]) rightOf(timestamp int64) (*slidingTarget[K, A], error) {
+// originOfRight returns the window whose aggregate the right window of a record starts with: the latest one that holds
+// the record. It returns nil if the right window exists or would be empty.
+func (a *slidingAggregation) originOfRight(timestamp int64) *span {
 	if a.near.right || len(a.near.holding) == 0 || a.near.holding[0].timestamp <= timestamp {
-		return nil, nil
+		return nil
 	}
-	p := a.near.holding[0]
-	value, err := a.copyOf(p)
-	return &slidingTarget[K, A]{span: p, window: a.window(timestamp + 1), value: value}, err
+	return a.near.holding[0]
 }
 
-func (a *slidingAggregation[R, K, V, A]) copyOf(p *span[K, A]) (A, error) {
+// copyOf copies the aggregate of a window into a cell.
+func (a *slidingAggregation) copyOf(to anyCell, p *span) error {
 	if err := a.spans.load(p); err != nil {
-		return p.value, err
+		return err
 	}
-	value, err := a.copier.copy(p.value)
-	return value, a.spans.broken(err)
+	return a.spans.broken(a.copy(to, p.cell))
+}
+
+// addTarget adds a target and returns it. Spare cell 0 is kept for the right window.
+func (a *slidingAggregation) addTarget(p *span, w Window, from anyCell) *slidingTarget {
+	a.targets = append(a.targets, slidingTarget{p, w, from, a.spare(1 + len(a.targets))})
+	return &a.targets[len(a.targets)-1]
 }
 
 // target finds the windows that take a record: those that hold it, its left window, and the right
 // window of the record before it.
-func (a *slidingAggregation[R, K, V, A]) target(timestamp int64) error {
+func (a *slidingAggregation) target(timestamp int64) error {
 	clear(a.targets)
 	a.targets = a.targets[:0]
 	now := a.spans.clock.time
-	existing := func(p *span[K, A]) error {
+	existing := func(p *span) error {
 		if p == nil || a.spans.closed(p.window, now) {
 			return nil
 		}
 		if err := a.spans.load(p); err != nil {
 			return err
 		}
-		a.targets = append(a.targets, slidingTarget[K, A]{p, p.window, p.value, true})
+		a.addTarget(p, p.window, p.cell)
 		return nil
 	}
 	for _, p := range a.near.holding {
@@ -175,7 +163,7 @@ func (a *slidingAggregation[R, K, V, A]) target(timestamp int64) error {
 	}
 	left, previous := a.leftOf(timestamp)
 	if start := previous + 1; previous >= 0 && start+a.spans.difference >= timestamp && !a.begins(start) && !a.spans.closed(a.window(start), now) {
-		a.targets = append(a.targets, slidingTarget[K, A]{window: a.window(start)})
+		a.addTarget(nil, a.window(start), nil)
 		if start == left {
 			return nil // they are the same window
 		}
@@ -183,22 +171,18 @@ func (a *slidingAggregation[R, K, V, A]) target(timestamp int64) error {
 	if left < 0 || a.spans.closed(a.window(left), now) {
 		return nil
 	}
-	target := slidingTarget[K, A]{window: a.window(left)}
+	target := a.addTarget(nil, a.window(left), nil)
 	if previous >= 0 && previous >= left && left > 0 {
-		var err error
-		if target.value, err = a.copyOf(a.near.before); err != nil {
-			return err
-		}
-		target.found = true
+		target.from = target.to
+		return a.copyOf(target.to, a.near.before)
 	}
-	a.targets = append(a.targets, target)
 	return nil
 }
 
 // leftOf returns the start of the left window of a record if the window is new, and the time of the
 // record before. It returns -1 for a value that does not exist. The first possible window is
 // [0, difference]. It is the left window of all records in it.
-func (a *slidingAggregation[R, K, V, A]) leftOf(timestamp int64) (start, previous int64) {
+func (a *slidingAggregation) leftOf(timestamp int64) (start, previous int64) {
 	before := a.near.before
 	start = timestamp - a.spans.difference
 	if start < 0 {
@@ -216,12 +200,8 @@ func (a *slidingAggregation[R, K, V, A]) leftOf(timestamp int64) (start, previou
 }
 
 // begins reports whether a window of the key starts at start.
-func (a *slidingAggregation[R, K, V, A]) begins(start int64) bool {
-	of := a.spans.keys[string(a.in.raw)]
-	if of == nil {
-		return false
-	}
-	_, found := slices.BinarySearchFunc(of.list, start, func(p *span[K, A], start int64) int {
+func (a *slidingAggregation) begins(start int64) bool {
+	_, found := slices.BinarySearchFunc(a.near.all, start, func(p *span, start int64) int {
 		return int(min(1, max(-1, p.window.Start-start)))
 	})
 	return found

@@ -14,15 +14,15 @@ import (
 )
 
 // span is a window of one key whose bounds come from its records: a session or a sliding window.
-type span[K, A any] struct {
-	of     *spansOf[K, A]
+type span struct {
+	of     *spansOf
 	window Window
 	// timestamp is the latest timestamp of its records.
 	timestamp int64
-	value     A
+	cell      anyCell
 	// size is the last known size of the encoded value.
 	size int
-	// loaded is set if value is in memory, and used if it was used since the last eviction. dirty is
+	// loaded is set if the aggregate is in memory, and used if it was used since the last eviction. dirty is
 	// set if the store must be updated. closed is set if the span does not change any more. gone is set
 	// if it was removed or merged into another span.
 	loaded, used, dirty, closed, gone bool
@@ -33,20 +33,19 @@ type span[K, A any] struct {
 	replaced []Window
 }
 
-// spansOf has the spans of a key, by start.
-type spansOf[K, A any] struct {
+// spansOf has the spans of a key, by start. There is at least one.
+type spansOf struct {
 	raw  string // the bytes of the key
-	key  K
-	list []*span[K, A]
+	list []*span
 }
 
 // dueSpan is a span in the order of closing. window has the bounds at the time when it was added.
-type dueSpan[K, A any] struct {
+type dueSpan struct {
 	window Window
-	span   *span[K, A]
+	span   *span
 }
 
-func (d dueSpan[K, A]) before(other dueSpan[K, A]) bool {
+func (d dueSpan) before(other dueSpan) bool {
 	return cmp.Or(cmp.Compare(d.window.End, other.window.End), cmp.Compare(d.window.Start, other.window.Start),
 		strings.Compare(d.span.of.raw, other.span.of.raw)) < 0
 }
@@ -56,38 +55,34 @@ func (d dueSpan[K, A]) before(other dueSpan[K, A]) bool {
 //
 // The keys of the store are those of statekey.SessionKey for sessions and of statekey.WindowKey for
 // sliding windows. The store also has the mark of the [eventClock].
-type spans[R, K, A any] struct {
-	rows[K, A]
-	emitter[R, K, A]
-	key     Serde[K]
-	onClose bool
-	idle    int64 // see Windows
-	kind    state.Kind
-	clock   eventClock
+type spans struct {
+	rows
+	fold  *fold
+	idle  int64 // see Windows
+	kind  state.Kind
+	clock eventClock
 	// difference is the length of sliding windows, and 0 for sessions.
 	difference int64
 	// A window is closed when the event time has passed its end plus closing. It is not needed any more
 	// when the event time has passed its end plus keep. The store keeps its row until the event time
 	// has passed retention after the end of a session or the start of a sliding window.
 	closing, keep, retention int64
-	keys                     map[string]*spansOf[K, A]
+	keys                     map[string]*spansOf
 	// due has the open windows. old has the closed windows that are still needed, by end.
-	due minHeap[dueSpan[K, A]]
-	old []*span[K, A]
+	due minHeap[dueSpan]
+	old []*span
 	// dirty and loaded have the spans in the order in which they became dirty or loaded. held is how
 	// many of the latter are still loaded.
-	dirty, loaded []*span[K, A]
+	dirty, loaded []*span
 	held          int
 	// expired is the time before which rows were deleted.
 	expired int64
 }
 
-func newSpans[R, K, V, A any](spec *Aggregation[R, K, V, A], i *Instance, n *graph.Node) *spans[R, K, A] {
-	w := spec.Windows
-	s := &spans[R, K, A]{
-		rows: newRows[K](i, n, spec.Aggregate, reflect.TypeFor[span[K, A]]().Size()), emitter: newEmitter(next[R, A](i, n), spec.ResultKey),
-		key: spec.Key, onClose: spec.OnClose, idle: w.Idle, kind: n.Store.Kind,
-		closing: w.Closing, keep: w.Keep, retention: w.Retention, keys: map[string]*spansOf[K, A]{},
+func newSpans(i *Instance, n *graph.Node, w Windows, f *fold) *spans {
+	s := &spans{
+		rows: newRows(i, n, f.cells, reflect.TypeFor[span]().Size()), fold: f, idle: w.Idle, kind: n.Store.Kind,
+		closing: w.Closing, keep: w.Keep, retention: w.Retention, keys: map[string]*spansOf{},
 	}
 	s.clock = newEventClock(i, n.Name, s.store, slices.Clone(s.rowKey(Window{Start: markStart, End: markStart}, "")))
 	i.stateful = append(i.stateful, s)
@@ -95,7 +90,7 @@ func newSpans[R, K, V, A any](spec *Aggregation[R, K, V, A], i *Instance, n *gra
 }
 
 // rowKey returns the key of a window in the store. It is valid until the next call.
-func (s *spans[R, K, A]) rowKey(w Window, raw string) []byte {
+func (s *spans) rowKey(w Window, raw string) []byte {
 	if s.kind == state.Session {
 		s.keyBuf = binary.BigEndian.AppendUint64(s.keyBuf[:0], uint64(w.End))
 		s.keyBuf = binary.BigEndian.AppendUint64(s.keyBuf, uint64(w.Start))
@@ -107,10 +102,10 @@ func (s *spans[R, K, A]) rowKey(w Window, raw string) []byte {
 }
 
 // closed reports whether a window is closed at a time.
-func (s *spans[R, K, A]) closed(w Window, now int64) bool { return w.End+s.closing < now }
+func (s *spans) closed(w Window, now int64) bool { return w.End+s.closing < now }
 
 // open reads the mark and the bounds of the windows that are still needed.
-func (s *spans[R, K, A]) open() error {
+func (s *spans) open() error {
 	if err := s.clock.open(); err != nil {
 		return err
 	}
@@ -120,7 +115,7 @@ func (s *spans[R, K, A]) open() error {
 	})
 }
 
-func (s *spans[R, K, A]) openRow(row, value []byte) error {
+func (s *spans) openRow(row, value []byte) error {
 	var w Window
 	var raw []byte
 	if s.kind == state.Session {
@@ -132,63 +127,62 @@ func (s *spans[R, K, A]) openRow(row, value []byte) error {
 	if len(value) < timestampSize {
 		return errTooShort
 	}
-	of := s.keys[string(raw)]
-	if of == nil {
-		key, err := s.key.Decode(raw)
-		if err != nil {
+	key := s.fold.spare(0)
+	if s.keys[string(raw)] == nil {
+		if err := s.cells.decodeKey(key, raw); err != nil {
 			return wrap("stored key", err)
 		}
-		of = s.of(raw, key)
 	}
-	p := &span[K, A]{of: of, window: w, timestamp: int64(binary.BigEndian.Uint64(value)), size: len(value), row: w, stored: true}
-	s.insert(p)
+	p := s.insert(raw, key, w)
+	p.timestamp, p.size, p.row, p.stored = int64(binary.BigEndian.Uint64(value)), len(value), w, true
 	if p.closed = s.closed(w, s.clock.marked); p.closed {
 		s.old = append(s.old, p)
 	} else {
-		s.due.push(dueSpan[K, A]{w, p})
+		s.due.push(dueSpan{w, p})
 	}
 	return nil
 }
 
-// of returns the spans of a key.
-func (s *spans[R, K, A]) of(raw []byte, key K) *spansOf[K, A] {
+// insert creates a span for the key of a cell, whose bytes are raw. It does not use the cell if the key already has spans.
+func (s *spans) insert(raw []byte, key anyCell, w Window) *span {
 	of := s.keys[string(raw)]
 	if of == nil {
-		of = &spansOf[K, A]{raw: string(raw), key: key}
+		of = &spansOf{raw: string(raw)}
 		s.keys[of.raw] = of
+	} else {
+		key = of.list[0].cell // so that all spans of a key share its memory
 	}
-	return of
-}
-
-func (s *spans[R, K, A]) insert(p *span[K, A]) {
-	at := len(p.of.list)
-	for at > 0 && p.of.list[at-1].window.Start > p.window.Start {
+	p := s.cells.newSpan()
+	p.of, p.window, p.timestamp = of, w, -1
+	s.cells.copyKey(p.cell, key)
+	at := len(of.list)
+	for at > 0 && of.list[at-1].window.Start > w.Start {
 		at--
 	}
-	p.of.list = slices.Insert(p.of.list, at, p)
+	of.list = slices.Insert(of.list, at, p)
+	return p
 }
 
-// add opens a window for a key.
-func (s *spans[R, K, A]) add(raw []byte, key K, w Window) *span[K, A] {
-	p := &span[K, A]{of: s.of(raw, key), window: w, timestamp: -1}
-	s.insert(p)
-	s.due.push(dueSpan[K, A]{w, p})
+// add opens a window for the key of the current record.
+func (s *spans) add(raw []byte, w Window) *span {
+	p := s.insert(raw, s.fold.key(), w)
+	s.due.push(dueSpan{w, p})
 	s.hold(p)
 	return p
 }
 
 // hold notes that the aggregate of a span is in memory.
-func (s *spans[R, K, A]) hold(p *span[K, A]) {
+func (s *spans) hold(p *span) {
 	p.loaded, p.used = true, true
 	s.loaded = append(s.loaded, p)
 	s.bytes += s.weight(p)
 	s.held++
 }
 
-func (s *spans[R, K, A]) weight(p *span[K, A]) int { return s.overhead + len(p.of.raw) + p.size }
+func (s *spans) weight(p *span) int { return s.overhead + len(p.of.raw) + p.size }
 
 // load reads the aggregate of a span unless it is in memory.
-func (s *spans[R, K, A]) load(p *span[K, A]) error {
+func (s *spans) load(p *span) error {
 	p.used = true
 	if p.loaded {
 		s.counted.Hits++
@@ -200,17 +194,17 @@ func (s *spans[R, K, A]) load(p *span[K, A]) error {
 		return s.broken(err)
 	}
 	s.valueBuf = stored[:0]
-	if p.value, _, err = s.decode(stored); err != nil {
+	if _, err = s.decode(p.cell, stored); err != nil {
 		return s.broken(fmt.Errorf("window %v of key %x: %w", p.row, p.of.raw, err))
 	}
 	s.hold(p)
 	return nil
 }
 
-// set changes a span, which must be loaded. A null aggregate removes it.
-func (s *spans[R, K, A]) set(p *span[K, A], value A, timestamp int64) {
-	p.value, p.timestamp = value, max(p.timestamp, timestamp)
-	if s.null.isNull(value) {
+// set moves the aggregate of a spare cell into a span, which must be loaded. A null aggregate removes the span.
+func (s *spans) set(p *span, from anyCell, timestamp int64) {
+	p.timestamp = max(p.timestamp, timestamp)
+	if present := s.fold.move(p.cell, from); !present {
 		s.drop(p)
 	}
 	if !p.dirty {
@@ -221,7 +215,7 @@ func (s *spans[R, K, A]) set(p *span[K, A], value A, timestamp int64) {
 }
 
 // drop removes a span from the spans of its key.
-func (s *spans[R, K, A]) drop(p *span[K, A]) {
+func (s *spans) drop(p *span) {
 	p.gone = true
 	list := p.of.list
 	at := slices.Index(list, p)
@@ -234,17 +228,17 @@ func (s *spans[R, K, A]) drop(p *span[K, A]) {
 
 // release removes the aggregate of a span from memory. The span stays in the list of loaded spans
 // until the next eviction.
-func (s *spans[R, K, A]) release(p *span[K, A]) {
+func (s *spans) release(p *span) {
 	if p.loaded {
-		var none A
-		p.loaded, p.value = false, none
+		p.loaded = false
+		s.cells.clearValue(p.cell)
 		s.bytes -= s.weight(p)
 		s.held--
 	}
 }
 
 // absorb merges span p into another one of its key. The next flush deletes the rows of p.
-func (s *spans[R, K, A]) absorb(into, p *span[K, A]) {
+func (s *spans) absorb(into, p *span) {
 	into.replaced = append(into.replaced, p.replaced...)
 	if p.stored {
 		into.replaced = append(into.replaced, p.row)
@@ -255,7 +249,7 @@ func (s *spans[R, K, A]) absorb(into, p *span[K, A]) {
 
 // punctuate closes the windows that are due, in the order of their ends, starts and keys. It emits them
 // if results wait for that.
-func (s *spans[R, K, A]) punctuate() error {
+func (s *spans) punctuate() error {
 	now := max(s.clock.time, s.clock.idleLimit(s.idle))
 	for len(s.due) > 0 && s.closed(s.due[0].window, now) {
 		d := s.due.pop()
@@ -264,13 +258,13 @@ func (s *spans[R, K, A]) punctuate() error {
 		case p.gone:
 			continue
 		case p.window != d.window:
-			s.due.push(dueSpan[K, A]{p.window, p})
+			s.due.push(dueSpan{p.window, p})
 			continue
 		}
 		s.clock.skipTo(p.window.End + s.closing + 1)
 		p.closed = true
 		s.old = append(s.old, p)
-		if !s.onClose {
+		if !s.fold.onClose {
 			continue
 		}
 		if err := s.load(p); err != nil {
@@ -286,11 +280,11 @@ func (s *spans[R, K, A]) punctuate() error {
 	return nil
 }
 
-func (s *spans[R, K, A]) emitSpan(p *span[K, A]) error {
-	return s.emit(p.of.key, p.window, p.value, true, p.timestamp)
+func (s *spans) emitSpan(p *span) error {
+	return s.fold.emit(p.cell, p.window, true, p.timestamp)
 }
 
-func (s *spans[R, K, A]) flush() error {
+func (s *spans) flush() error {
 	if err := inOrder(s.punctuate, s.flushDirty); err != nil {
 		return err
 	}
@@ -310,7 +304,7 @@ func (s *spans[R, K, A]) flush() error {
 
 // flushDirty writes the changed spans and emits them, unless results wait for the close. It deletes
 // replaced rows first.
-func (s *spans[R, K, A]) flushDirty() error {
+func (s *spans) flushDirty() error {
 	for _, p := range s.dirty {
 		if !p.dirty {
 			continue
@@ -329,13 +323,13 @@ func (s *spans[R, K, A]) flushDirty() error {
 		if p.gone {
 			continue
 		}
-		size, err := s.put(s.rowKey(p.window, p.of.raw), p.of.key, p.value, p.timestamp)
+		size, err := s.put(s.rowKey(p.window, p.of.raw), p.cell, p.timestamp)
 		if err != nil {
 			return s.broken(err)
 		}
 		s.bytes += size - p.size
 		p.size, p.stored, p.row = size, true, p.window
-		if s.onClose {
+		if s.fold.onClose {
 			continue
 		}
 		if err := s.emitSpan(p); err != nil {
@@ -348,7 +342,7 @@ func (s *spans[R, K, A]) flushDirty() error {
 }
 
 // remove deletes a row of a span and emits that it is gone, unless results wait for the close.
-func (s *spans[R, K, A]) remove(p *span[K, A], w Window) error {
+func (s *spans) remove(p *span, w Window) error {
 	timestamp := w.End
 	if s.kind == state.Window {
 		timestamp = p.timestamp
@@ -356,14 +350,14 @@ func (s *spans[R, K, A]) remove(p *span[K, A], w Window) error {
 	if err := s.store.Delete(s.rowKey(w, p.of.raw), timestamp); err != nil {
 		return s.broken(err)
 	}
-	if s.onClose {
+	if s.fold.onClose {
 		return nil
 	}
-	return s.emit(p.of.key, w, p.value, false, timestamp)
+	return s.fold.emit(p.cell, w, false, timestamp)
 }
 
 // expire deletes the rows whose retention has passed, a sixteenth of the retention at a time.
-func (s *spans[R, K, A]) expire() error {
+func (s *spans) expire() error {
 	last := s.clock.time - s.retention
 	last -= last % max(1, s.retention/16)
 	if last <= s.expired {
@@ -374,7 +368,7 @@ func (s *spans[R, K, A]) expire() error {
 }
 
 // relieve makes room if the cache is full. It flushes early and evicts aggregates.
-func (s *spans[R, K, A]) relieve() error {
+func (s *spans) relieve() error {
 	if !s.full() {
 		return nil
 	}
@@ -391,8 +385,8 @@ func (s *spans[R, K, A]) relieve() error {
 }
 
 // evict removes aggregates from memory, see keeps.
-func (s *spans[R, K, A]) evict(target int) {
-	s.loaded = slices.DeleteFunc(s.loaded, func(p *span[K, A]) bool {
+func (s *spans) evict(target int) {
+	s.loaded = slices.DeleteFunc(s.loaded, func(p *span) bool {
 		if p.loaded && s.keeps(p.dirty, &p.used, target) {
 			return false
 		}

@@ -41,8 +41,10 @@ func (spec *StreamJoin[K, A, B, R]) Bucket() int64 {
 // event time of the operator, not on when punctuate is called: after its deadline a record has no partners
 // any more, whether it was emitted or not.
 type streamJoiner[K, A, B, R any] struct {
-	windowCache[K, *joinRows[A, B]]
-	spec StreamJoin[K, A, B, R]
+	cache windowCache
+	// spare passes the key of the current record to the cache, and takes rows that are not cached.
+	spare cell[K, *joinRows[A, B]]
+	spec  StreamJoin[K, A, B, R]
 	// bucket and span are those of spec.
 	bucket, span int64
 	first        joinSide[K, A, B, A, B, R]
@@ -80,8 +82,9 @@ type joinSide[K, A, B, X, Y, R any] struct {
 
 // Compile creates the operator.
 func (spec *StreamJoin[K, A, B, R]) Compile(i *Instance, n *graph.Node) any {
+	cells := newCellType[K, *joinRows[A, B]](spec.Key, joinRowsSerde[A, B]{spec.A, spec.B})
 	j := &streamJoiner[K, A, B, R]{
-		windowCache: newWindowCache[K](i, n, joinRowsSerde[A, B]{spec.A, spec.B}, spec.span()+spec.Bucket(), spec.Bucket()), spec: *spec,
+		cache: newWindowCache(i, n, cells, spec.span()+spec.Bucket(), spec.Bucket()), spec: *spec,
 		bucket: spec.Bucket(), span: spec.span(), next: next[K, R](i, n), overflow: map[fullKey]int64{},
 		first: joinSide[K, A, B, A, B, R]{
 			input: newInput(i, n, Input[K, A]{spec.Policy, spec.Key, spec.A}), before: spec.Before, after: spec.After,
@@ -109,7 +112,7 @@ func (s *joinSide[K, A, B, X, Y, R]) deadline(timestamp, grace int64) int64 {
 }
 
 func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], r *Record[K, X]) error {
-	j.clock.observe(r.Timestamp)
+	j.cache.clock.observe(r.Timestamp)
 	switch {
 	case s.noValue(r):
 		return s.drop(plan.DropNullValue)
@@ -118,13 +121,14 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	case s.noKey(r):
 		j.out = Record[K, R]{nullKey: r.nullKey, Key: r.Key, Value: s.only(r.Value), Timestamp: r.Timestamp, Headers: r.Headers}
 		return j.next.send(&j.out)
-	case s.deadline(r.Timestamp, j.spec.Grace) < j.clock.time:
+	case s.deadline(r.Timestamp, j.spec.Grace) < j.cache.clock.time:
 		return s.drop(plan.DropLate)
 	}
 	var err error
 	if j.raw, err = j.spec.Key.Append(j.raw[:0], r.Key); err != nil {
 		return s.handle(wrap("key", err), r)
 	}
+	j.spare.key = r.Key
 	encoded, err := s.Value.Append([]byte{}, r.Value)
 	if err != nil {
 		return s.handle(wrap("value", err), r)
@@ -134,38 +138,49 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 		return err
 	}
 	record := joinRecord[X]{r.Timestamp, r.Value, encoded, joined}
-	e, err := j.rowFor(r.Timestamp, r.Key, record.size())
+	e, err := j.rowFor(r.Timestamp, record.size())
 	if err != nil {
 		return err
 	}
-	rows := e.value
+	rows := j.cell(e).value
 	if rows == nil {
 		rows = &joinRows[A, B]{}
 	}
 	mine := s.mine(rows)
 	*mine = insert(*mine, record)
 	rows.size += record.size()
-	j.set(e, rows, r.Timestamp)
+	j.cell(e).value = rows
+	j.cache.changed(e, true, r.Timestamp)
 	if !joined && s.only != nil {
 		j.due.push(dueRecord{s.deadline(r.Timestamp, j.spec.Grace), r.Timestamp, s.second, e.page.start, e.raw})
 	}
-	if j.full() {
+	if j.cache.full() {
 		return j.relieve()
 	}
 	return nil
 }
 
+// cell returns the key and the row of an entry.
+func (j *streamJoiner[K, A, B, R]) cell(e *entry) *cell[K, *joinRows[A, B]] {
+	return e.cell.(*cell[K, *joinRows[A, B]])
+}
+
+func (j *streamJoiner[K, A, B, R]) figures() plan.CacheFigures { return j.cache.figures() }
+
 // rowFor returns the row for a record of the current key: the first one of its bucket that is not full.
-func (j *streamJoiner[K, A, B, R]) rowFor(timestamp int64, key K, size int) (*entry[K, *joinRows[A, B]], error) {
+func (j *streamJoiner[K, A, B, R]) rowFor(timestamp int64, size int) (*entry, error) {
 	first := max(0, timestamp) / j.bucket * j.bucket
 	start := first
 	if len(j.overflow) > 0 {
 		start += j.overflow[fullKey{first, string(j.raw)}]
 	}
 	for {
-		e, err := j.find(j.pageAt(start), j.raw, key)
-		if err != nil || e.value == nil || e.value.size+size <= fullJoinRow || e.value.size == 0 || start+1 == first+j.bucket {
-			return e, err
+		e, err := j.cache.find(j.cache.pageAt(start), j.raw, &j.spare)
+		if err != nil {
+			return nil, err
+		}
+		if rows := j.cell(e).value; rows == nil || rows.size+size <= fullJoinRow || rows.size == 0 || start+1 == first+j.bucket {
+			return e, nil
 		}
 		start++
 		j.overflow[fullKey{first, e.raw}] = start - first
@@ -174,22 +189,23 @@ func (j *streamJoiner[K, A, B, R]) rowFor(timestamp int64, key K, size int) (*en
 
 // joinPartners emits the results of a record with its partners. It reports whether there are any.
 func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], r *Record[K, X]) (joined bool, err error) {
-	from, to, now := max(0, r.Timestamp-s.before), r.Timestamp+s.after, j.clock.time
-	first, _ := slices.BinarySearchFunc(j.pages, from/j.bucket*j.bucket, pageOrder[K, *joinRows[A, B]])
-	for at := first; at < len(j.pages) && j.pages[at].start/j.bucket*j.bucket <= to; at++ {
-		p := j.pages[at]
+	from, to, now := max(0, r.Timestamp-s.before), r.Timestamp+s.after, j.cache.clock.time
+	first, _ := slices.BinarySearchFunc(j.cache.pages, from/j.bucket*j.bucket, pageOrder)
+	for at := first; at < len(j.cache.pages) && j.cache.pages[at].start/j.bucket*j.bucket <= to; at++ {
+		p := j.cache.pages[at]
 		e := p.entries[string(j.raw)]
 		if e == nil && p.complete {
 			continue
 		}
-		if e, err = j.find(p, j.raw, r.Key); err != nil {
+		if e, err = j.cache.find(p, j.raw, &j.spare); err != nil {
 			return false, err
 		}
-		if e.value == nil {
+		rows := j.cell(e).value
+		if rows == nil {
 			continue
 		}
 		changed := false
-		partners := between(s.theirs(e.value), from, to)
+		partners := between(s.theirs(rows), from, to)
 		for k := range partners {
 			partner := &partners[k]
 			if s.partnersWait && !partner.joined {
@@ -205,7 +221,7 @@ func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide
 			}
 		}
 		if changed {
-			j.set(e, e.value, r.Timestamp)
+			j.cache.changed(e, true, r.Timestamp)
 		}
 	}
 	return joined, nil
@@ -213,23 +229,23 @@ func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide
 
 // open reads the mark, the buckets and the records that wait for a partner.
 func (j *streamJoiner[K, A, B, R]) open() error {
-	if err := j.clock.open(); err != nil {
+	if err := j.cache.clock.open(); err != nil {
 		return err
 	}
-	return eachRow(j.i, j.operator, j.store, nil, j.clock.key, func(key, stored []byte) error {
+	return eachRow(j.cache.i, j.cache.operator, j.cache.store, nil, j.cache.clock.key, func(key, stored []byte) error {
 		start, raw, _ := statekey.SplitWindowKey(key)
-		if len(j.pages) == 0 || j.pages[len(j.pages)-1].start != start {
-			j.pages = append(j.pages, newPage[K, *joinRows[A, B]](start, false))
+		if len(j.cache.pages) == 0 || j.cache.pages[len(j.cache.pages)-1].start != start {
+			j.cache.pages = append(j.cache.pages, newPage(start, false))
 		}
 		if j.first.only == nil && j.second.only == nil {
 			return nil
 		}
-		rows, _, err := j.decode(stored)
+		_, err := j.cache.decode(&j.spare, stored)
 		if err == nil {
-			await(j, &j.first, rows, start, string(raw))
-			await(j, &j.second, rows, start, string(raw))
+			await(j, &j.first, j.spare.value, start, string(raw))
+			await(j, &j.second, j.spare.value, start, string(raw))
 		}
-		return j.broken(err)
+		return j.cache.broken(err)
 	})
 }
 
@@ -240,7 +256,7 @@ func await[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, 
 	}
 	for _, r := range *s.mine(rows) {
 		// Records that were due at the last flush were emitted then, but a changelog may still have them.
-		if deadline := s.deadline(r.timestamp, j.spec.Grace); !r.joined && deadline >= j.clock.time {
+		if deadline := s.deadline(r.timestamp, j.spec.Grace); !r.joined && deadline >= j.cache.clock.time {
 			j.due.push(dueRecord{deadline, r.timestamp, s.second, start, raw})
 		}
 	}
@@ -248,7 +264,7 @@ func await[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, 
 
 // punctuate emits the records that cannot find a partner any more.
 func (j *streamJoiner[K, A, B, R]) punctuate() error {
-	for now := j.clock.time; len(j.due) > 0 && j.due[0].deadline < now; {
+	for now := j.cache.clock.time; len(j.due) > 0 && j.due[0].deadline < now; {
 		d := j.due.pop()
 		var err error
 		if d.second {
@@ -265,41 +281,39 @@ func (j *streamJoiner[K, A, B, R]) punctuate() error {
 
 // emitAlone emits and removes the records of d that have not found a partner.
 func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], d dueRecord) error {
-	p := j.pageAt(d.start)
+	p := j.cache.pageAt(d.start)
 	e := p.entries[d.raw]
 	if e == nil {
-		key, err := j.spec.Key.Decode([]byte(d.raw))
-		if err != nil {
-			return j.broken(err)
-		}
-		if e, err = j.find(p, []byte(d.raw), key); err != nil {
+		var err error
+		if e, err = j.cache.findEncoded(p, []byte(d.raw)); err != nil {
 			return err
 		}
 	}
-	if e.value == nil {
+	key, rows := j.cell(e).key, j.cell(e).value
+	if rows == nil {
 		return nil
 	}
-	mine := s.mine(e.value)
+	mine := s.mine(rows)
 	kept := (*mine)[:0:0]
 	for _, r := range *mine {
 		if r.joined || r.timestamp != d.timestamp {
 			kept = append(kept, r)
 			continue
 		}
-		j.out = Record[K, R]{Key: e.key, Value: s.only(r.value), Timestamp: r.timestamp}
+		j.out = Record[K, R]{Key: key, Value: s.only(r.value), Timestamp: r.timestamp}
 		if err := j.next.send(&j.out); err != nil {
 			return err
 		}
-		e.value.size -= r.size()
+		rows.size -= r.size()
 	}
 	if len(kept) == len(*mine) {
 		return nil
 	}
 	*mine = kept
-	if len(e.value.a)+len(e.value.b) == 0 {
-		j.remove(e, d.timestamp)
+	if len(rows.a)+len(rows.b) == 0 {
+		j.cache.remove(e, d.timestamp)
 	} else {
-		j.set(e, e.value, d.timestamp)
+		j.cache.changed(e, true, d.timestamp)
 	}
 	return nil
 }
@@ -308,22 +322,22 @@ func (j *streamJoiner[K, A, B, R]) flush() error {
 	if err := j.punctuate(); err != nil {
 		return err
 	}
-	for len(j.pages) > 0 && j.pages[0].start+j.bucket-1+j.span < j.clock.time {
-		start := j.pages[0].start
-		j.dropFirst()
+	for len(j.cache.pages) > 0 && j.cache.pages[0].start+j.bucket-1+j.span < j.cache.clock.time {
+		start := j.cache.pages[0].start
+		j.cache.dropFirst()
 		maps.DeleteFunc(j.overflow, func(k fullKey, _ int64) bool { return k.start <= start-j.bucket })
 	}
-	if err := j.flushEntries(nil); err != nil {
+	if err := j.cache.flushEntries(nil); err != nil {
 		return err
 	}
-	return inOrder(j.clock.flush, j.expire)
+	return inOrder(j.cache.clock.flush, j.cache.expire)
 }
 
 // relieve makes room in a full cache. It flushes early and evicts entries, the oldest ones first.
 func (j *streamJoiner[K, A, B, R]) relieve() error {
-	if err := j.flushEntries(nil); err != nil {
+	if err := j.cache.flushEntries(nil); err != nil {
 		return err
 	}
-	j.evict(j.pages...)
+	j.cache.evict(j.cache.pages...)
 	return nil
 }

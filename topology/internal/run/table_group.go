@@ -136,7 +136,7 @@ func (spec *TableGrouping[K, V, K2, V2]) Format() string {
 func (spec *TableGrouping[K, V, K2, V2]) Compile(i *Instance, n *graph.Node) any {
 	next, in, out := next[K2, Change[V2]](i, n), newInput(i, n, spec.Input), new(Record[K2, Change[V2]])
 	serde := contributionSerde[K2, V2]{spec.NewKey, spec.NewValue}
-	rows := newStore[K, *contribution[K2, V2]](i, n, spec.Key, serde)
+	rows := newTable[K, *contribution[K2, V2]](i, n, spec.Key, serde, discard)
 	nullKey, nullValue := nullCheck[K2](), nullCheck[V2]()
 	emit := func(key K2, c Change[V2], r *Record[K, V]) error {
 		*out = Record[K2, Change[V2]]{Key: key, Value: c, Timestamp: r.Timestamp}
@@ -157,7 +157,7 @@ func (spec *TableGrouping[K, V, K2, V2]) Compile(i *Instance, n *graph.Node) any
 				}
 			}
 		}
-		before := e.value
+		before := rows.cell(e).value
 		rows.set(e, now, r.Timestamp)
 		if before != nil && now != nil && bytes.Equal(before.rawKey(), now.rawKey()) {
 			// One record, so that no commit can separate the removal from the addition (KIP-904).
@@ -173,6 +173,6 @@ func (spec *TableGrouping[K, V, K2, V2]) Compile(i *Instance, n *graph.Node) any
 		if err != nil {
 			return err
 		}
-		return rows.relieve()
+		return rows.cache.relieve()
 	})
 }

@@ -25,23 +25,10 @@ const (
 
 var errVersion = errors.New("a stored version is neither a value nor a removal")
 
-func decodeVersion[V any](row []byte, serde Serde[V]) (value V, present bool, err error) {
-	switch {
-	case len(row) == 1 && row[0] == removedVersion:
-		return value, false, nil
-	case len(row) < 1 || row[0] != valueVersion:
-		return value, false, errVersion
-	}
-	if value, err = serde.Decode(row[1:]); err != nil {
-		return value, false, wrap("stored version", err)
-	}
-	return value, true, nil
-}
-
-// versions keeps the versions of each key. The table has the latest ones and emits them. Rows are written
+// versions keeps the versions of each key. The cache has the latest ones and emits them. Rows are written
 // at once, because a later write never replaces them.
-type versions[K, V any] struct {
-	*table[K, K, V]
+type versions struct {
+	*keyValueCache
 	// clock is the time of the store, the greatest one of its versions (KIP-889).
 	clock   eventClock
 	history int64
@@ -49,50 +36,57 @@ type versions[K, V any] struct {
 	row     []byte
 }
 
-func newVersions[K, V any](i *Instance, n *graph.Node, key Serde[K], value Serde[V], next *outlet[K, V]) *versions[K, V] {
-	v := &versions[K, V]{table: makeTable(i, n, key, value, sameKey, next), history: n.Store.Retention.Milliseconds()}
+//go:noinline
+func newVersions(n *graph.Node, latest *keyValueCache) *versions {
+	v := &versions{keyValueCache: latest, history: n.Store.Retention.Milliseconds()}
 	v.load = v.loadLatest
-	v.clock = newEventClock(i, n.Name, v.store, statekey.VersionNote())
+	v.clock = newEventClock(v.i, n.Name, v.store, statekey.VersionNote())
 	v.sweeper.store = v.store
-	i.stateful = append(i.stateful, v)
-	i.tables[n.ID] = v
+	v.i.stateful = append(v.i.stateful, v)
 	return v
 }
 
+// decodeVersion sets the value of a cell to that of a row, unless the row is a removal.
+func (v *versions) decodeVersion(to anyCell, row []byte) (present bool, err error) {
+	switch {
+	case len(row) == 1 && row[0] == removedVersion:
+		return false, nil
+	case len(row) < 1 || row[0] != valueVersion:
+		return false, errVersion
+	}
+	if err := v.cells.decodeValue(to, row[1:]); err != nil {
+		return false, wrap("stored version", err)
+	}
+	return true, nil
+}
+
 // loadLatest reads the latest version of a key. Its timestamp stays -1 if there is none.
-func (v *versions[K, V]) loadLatest(e *entry[K, V]) error {
+func (v *versions) loadLatest(e *entry) error {
 	var failed error
 	_, err := statekey.VersionAsOf(v.store, []byte(e.raw), math.MaxInt64, func(from int64, row []byte) {
-		e.timestamp, e.size = from, len(row)
-		e.value, e.present, failed = decodeVersion(row, v.value)
+		e.timestamp, e.size = from, int32(len(row))
+		e.present, failed = v.decodeVersion(e.cell, row)
 		e.stored = e.present
 	})
 	return cmp.Or(err, failed)
 }
 
 // horizon is the time before which only the latest versions are known.
-func (v *versions[K, V]) horizon() int64 { return v.clock.time - v.history }
+func (v *versions) horizon() int64 { return v.clock.time - v.history }
 
-// put adds the version of a key that is valid from a time, or replaces it. null adds a removal. stored is
-// false if the time is before the history.
-func (v *versions[K, V]) put(key K, value V, null bool, at int64) (stored bool, err error) {
-	if at < v.horizon() {
-		return false, nil
-	}
-	e, err := v.entry(key)
-	if err != nil {
-		return false, err
-	}
+// putVersion stores the value of a cell as a version of the key of an entry, whose bytes are raw. It stores a removal if
+// the cell is nil. It reports whether the version is the latest one. Then the caller must change the entry.
+func (v *versions) putVersion(e *entry, raw []byte, value anyCell, at int64) (latest bool, err error) {
 	v.row = append(v.row[:0], removedVersion)
-	if !null {
+	if value != nil {
 		v.row[0] = valueVersion
-		row, err := v.value.Append(v.row, value)
+		row, err := v.cells.appendValue(v.row, value)
 		if err != nil {
 			return false, recordError{wrap("value", err)}
 		}
 		v.row = row
 	}
-	v.keyBuf = statekey.VersionKey(v.keyBuf[:0], v.raw, at)
+	v.keyBuf = statekey.VersionKey(v.keyBuf[:0], raw, at)
 	if err := v.store.Put(v.keyBuf, v.row, at); err != nil {
 		return false, v.broken(err)
 	}
@@ -100,52 +94,59 @@ func (v *versions[K, V]) put(key K, value V, null bool, at int64) (stored bool, 
 	v.sweeper.written++
 	v.clock.observe(at)
 	if at < e.timestamp {
-		return true, nil // it changes the past only, which is not emitted (KIP-914)
+		return false, nil // it changes the past only, which is not emitted (KIP-914)
 	}
-	v.bytes += len(v.row) - e.size
-	e.size = len(v.row)
-	if null {
-		v.remove(e, at)
-	} else {
-		v.set(e, value, at)
-	}
+	v.resize(e, len(v.row))
 	return true, nil
 }
 
-// lookup implements [lookup].
-func (v *versions[K, V]) lookup(key K, at int64) (value V, found bool, err error) {
-	_, value, found, err = v.findAsOf(key, at)
-	return value, found, err
-}
-
-// findAsOf returns the value of a key at a time, and the time from which it is valid. Before the history
-// it finds only versions that are still the latest, as in Kafka Streams.
-func (v *versions[K, V]) findAsOf(key K, at int64) (from int64, value V, found bool, err error) {
-	e, err := v.look(key)
-	switch {
-	case err != nil:
-		return 0, value, false, err
-	case at >= e.timestamp:
-		return e.timestamp, e.value, e.present, nil
-	case at < v.horizon():
-		return 0, value, false, nil
-	}
-	return v.findStored(at)
-}
-
-// findStored is findAsOf for a version of the current key that is not the latest. It is a function of its
-// own, because the results of a function with such a closure are always allocated.
-func (v *versions[K, V]) findStored(at int64) (from int64, value V, found bool, err error) {
+// findStored reads the version of a key at a time into a cell, and returns the time from which it is valid.
+func (v *versions) findStored(raw []byte, at int64, to anyCell) (from int64, found bool, err error) {
 	var failed error
-	_, err = statekey.VersionAsOf(v.store, v.raw, at, func(time int64, row []byte) {
+	_, err = statekey.VersionAsOf(v.store, raw, at, func(time int64, row []byte) {
 		from = time
-		value, found, failed = decodeVersion(row, v.value)
+		found, failed = v.decodeVersion(to, row)
 	})
-	return from, value, found, v.broken(cmp.Or(err, failed))
+	return from, found, v.broken(cmp.Or(err, failed))
+}
+
+// each calls f for the versions of the key of an entry that are valid between first and last, the newest first, until
+// it returns false. During each call, the cell value has the value.
+func (v *versions) each(e *entry, first, last int64, value anyCell, f func(from, to time.Time) bool) error {
+	if last < v.horizon() { // as in findAsOf, only the latest version is known
+		first = max(0, first, e.timestamp)
+	} else {
+		first = max(0, first, v.horizon())
+	}
+	if first > last {
+		return nil
+	}
+	raw := []byte(e.raw)
+	until, err := v.until(raw, last)
+	if err != nil {
+		return err
+	}
+	since := func(key []byte) int64 {
+		_, at, _ := statekey.SplitVersionKey(nil, key)
+		return at
+	}
+	low, high := statekey.VersionKey(nil, raw, 0), append(statekey.VersionKey(nil, raw, last), 0)
+	return v.scan(low, high, true, func(key []byte) bool { return since(key) <= first }, func(key, row []byte) (bool, error) {
+		present, err := v.decodeVersion(value, row)
+		if err != nil {
+			return false, err
+		}
+		at := time.UnixMilli(since(key)).UTC()
+		if present && !f(at, until) {
+			return false, nil
+		}
+		until = at
+		return since(key) > first, nil
+	})
 }
 
 // until returns the time of the next version of a key, or the zero time if there is none.
-func (v *versions[K, V]) until(raw []byte, at int64) (time.Time, error) {
+func (v *versions) until(raw []byte, at int64) (time.Time, error) {
 	if e := v.page.entries[string(raw)]; e != nil && at >= e.timestamp {
 		return time.Time{}, nil
 	}
@@ -156,10 +157,10 @@ func (v *versions[K, V]) until(raw []byte, at int64) (time.Time, error) {
 	return time.UnixMilli(next).UTC(), nil
 }
 
-func (v *versions[K, V]) open() error { return inOrder(v.clock.open, v.table.open) }
+func (v *versions) open() error { return inOrder(v.clock.open, v.keyValueCache.open) }
 
-func (v *versions[K, V]) flush() error {
-	if err := v.table.flush(); err != nil {
+func (v *versions) flush() error {
+	if err := v.keyValueCache.flush(); err != nil {
 		return err
 	}
 	// Sweep to the history of the last completed commit. Without transactions the records of this commit
@@ -169,4 +170,67 @@ func (v *versions[K, V]) flush() error {
 		return err
 	}
 	return v.broken(v.sweeper.sweep(horizon, v.clock.time))
+}
+
+// versionedTable is the typed side of [versions].
+type versionedTable[K, V any] struct {
+	table    *table[K, V]
+	versions *versions
+}
+
+func newVersionedTable[K, V any](i *Instance, n *graph.Node, keys Serde[K], values Serde[V], emit emitter) *versionedTable[K, V] {
+	t := makeTable(i, n, keys, values, emit)
+	v := &versionedTable[K, V]{t, newVersions(n, t.cache)}
+	i.tables[n.ID] = v
+	return v
+}
+
+// put adds the version of a key that is valid from a time, or replaces it. null adds a removal. stored is
+// false if the time is before the history.
+func (v *versionedTable[K, V]) put(key K, value V, null bool, at int64) (stored bool, err error) {
+	if at < v.versions.horizon() {
+		return false, nil
+	}
+	t := v.table
+	e, err := t.entry(key)
+	if err != nil {
+		return false, err
+	}
+	var version anyCell
+	if !null {
+		t.spare.value, version = value, &t.spare
+	}
+	latest, err := v.versions.putVersion(e, t.raw, version, at)
+	if latest && null {
+		t.cache.remove(e, at)
+	} else if latest {
+		t.set(e, value, at)
+	}
+	return err == nil, err
+}
+
+// lookup implements [lookup].
+func (v *versionedTable[K, V]) lookup(key K, at int64) (value V, found bool, err error) {
+	_, value, found, err = v.findAsOf(key, at)
+	return value, found, err
+}
+
+// findAsOf returns the value of a key at a time, and the time from which it is valid. Before the history
+// it finds only versions that are still the latest, as in Kafka Streams.
+func (v *versionedTable[K, V]) findAsOf(key K, at int64) (from int64, value V, found bool, err error) {
+	t := v.table
+	t.cache.beforeLookup()
+	e, err := t.entry(key)
+	switch {
+	case err != nil:
+		return 0, value, false, err
+	case at >= e.timestamp:
+		return e.timestamp, t.cell(e).value, e.present, nil
+	case at < v.versions.horizon():
+		return 0, value, false, nil
+	}
+	if from, found, err = v.versions.findStored(t.raw, at, &t.spare); found {
+		value = t.spare.value
+	}
+	return from, value, found, err
 }

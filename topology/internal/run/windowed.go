@@ -6,50 +6,26 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/statekey"
-	"github.com/leatlog/leat/topology/internal/graph"
 )
 
 // windowedAggregation aggregates by key and tumbling, hopping or calendar window.
-type windowedAggregation[R, K, V, A any] struct {
-	cache windowCache[K, A]
-	emitter[R, K, A]
-	in          windowedInput[K, V]
-	step        Step[K, V, A]
-	size, grace int64
-	idle        int64
-	onClose     bool
+type windowedAggregation struct {
+	*fold
+	cache             windowCache
+	size, grace, idle int64
 	// calendar is nil for windows of a fixed size. recent is its window that was used last.
 	calendar *plan.Calendar
 	recent   Window
 	// atomic is set if a record counts in all of its windows or in none, because the policy drops
-	// records on which the step fails. staged has the new values until the last step succeeds.
+	// records on which the step fails. Until the last step succeeds, the new values of the entries in staged are in the
+	// spare cells with the same index.
 	atomic bool
-	staged []stagedValue[K, A]
-	copier copier[A]
-}
-
-type stagedValue[K, A any] struct {
-	e     *entry[K, A]
-	value A
-}
-
-// Windowed aggregates by key and tumbling, hopping or calendar window.
-func Windowed[R, K, V, A any](spec Aggregation[R, K, V, A], i *Instance, n *graph.Node) any {
-	spec = checked(spec, i, n)
-	w := spec.Windows
-	a := &windowedAggregation[R, K, V, A]{
-		cache: newWindowCache[K](i, n, spec.Aggregate, w.Retention, w.Advance), emitter: newEmitter(next[R, A](i, n), spec.ResultKey),
-		in: newWindowedInput(i, n, spec.Input), step: spec.Step,
-		size: w.Size, grace: w.Grace, idle: w.Idle, onClose: spec.OnClose, calendar: w.Calendar,
-		atomic: spec.Policy.Skip && w.Advance < w.Size, copier: newCopier(spec.Aggregate, spec.Mutable),
-	}
-	i.stateful = append(i.stateful, a)
-	return sink[K, V](a.process)
+	staged []*entry
 }
 
 // open reads the mark and finds the open windows of the store. The cache knows all entries of any
 // other window.
-func (a *windowedAggregation[R, K, V, A]) open() error {
+func (a *windowedAggregation) open() error {
 	if err := a.cache.clock.open(); err != nil {
 		return err
 	}
@@ -63,15 +39,15 @@ func (a *windowedAggregation[R, K, V, A]) open() error {
 			return a.cache.broken(err)
 		}
 		if !a.closed(start) { // calendar windows are shorter than size
-			a.cache.pages = append(a.cache.pages, newPage[K, A](start, false))
+			a.cache.pages = append(a.cache.pages, newPage(start, false))
 		}
 	}
 }
 
-func (a *windowedAggregation[R, K, V, A]) figures() plan.CacheFigures { return a.cache.figures() }
+func (a *windowedAggregation) figures() plan.CacheFigures { return a.cache.figures() }
 
 // calendarWindow returns the calendar window of a timestamp.
-func (a *windowedAggregation[R, K, V, A]) calendarWindow(timestamp int64) Window {
+func (a *windowedAggregation) calendarWindow(timestamp int64) Window {
 	if timestamp < a.recent.Start || timestamp >= a.recent.End {
 		a.recent = a.calendar.Window(timestamp)
 	}
@@ -79,7 +55,7 @@ func (a *windowedAggregation[R, K, V, A]) calendarWindow(timestamp int64) Window
 }
 
 // end returns the end of the window that starts at start.
-func (a *windowedAggregation[R, K, V, A]) end(start int64) int64 {
+func (a *windowedAggregation) end(start int64) int64 {
 	if a.calendar != nil {
 		return a.calendarWindow(start).End
 	}
@@ -87,55 +63,51 @@ func (a *windowedAggregation[R, K, V, A]) end(start int64) int64 {
 }
 
 // closed reports whether the window that starts at start is closed.
-func (a *windowedAggregation[R, K, V, A]) closed(start int64) bool {
+func (a *windowedAggregation) closed(start int64) bool {
 	return a.end(start)+a.grace <= a.cache.clock.time
 }
 
-func (a *windowedAggregation[R, K, V, A]) process(r *Record[K, V]) error {
-	a.cache.clock.observe(r.Timestamp)
-	if err := a.in.encodeKey(r); err != nil {
-		return a.in.handle(err, r)
-	}
+func (a *windowedAggregation) process(raw []byte, timestamp int64) error {
 	late := true
-	first := max(0, r.Timestamp-a.size+a.cache.advance) / a.cache.advance * a.cache.advance
+	a.staged = a.staged[:0]
+	first := max(0, timestamp-a.size+a.cache.advance) / a.cache.advance * a.cache.advance
 	if a.calendar != nil {
-		first = a.calendarWindow(r.Timestamp).Start
+		first = a.calendarWindow(timestamp).Start
 	}
-	for start := first; start <= r.Timestamp; start += a.cache.advance {
+	for start := first; start <= timestamp; start += a.cache.advance {
 		if a.closed(start) {
 			continue
 		}
 		late = false
-		e, err := a.cache.find(a.cache.pageAt(start), a.in.raw, r.Key)
-		if err != nil {
-			return err
-		}
-		value := e.value
-		if a.atomic && start+a.cache.advance <= r.Timestamp { // a later step may still fail
-			value, err = a.copier.copy(value)
-		}
-		if err == nil {
-			value, err = a.step(value, e.present, r)
-		}
-		if err != nil {
-			a.unstage()
-			if err := a.in.handle(err, r); err != nil {
+		p := a.cache.pageAt(start)
+		e := a.cache.cached(p, raw)
+		if e == nil {
+			var err error
+			if e, err = a.cache.add(p, raw, a.key()); err != nil {
 				return err
 			}
-			break
+		}
+		var from anyCell
+		if e.present {
+			from = e.cell
 		}
 		if a.atomic {
-			a.staged = append(a.staged, stagedValue[K, A]{e, value})
-		} else {
-			a.cache.set(e, value, r.Timestamp)
+			if err := a.stage(e, from, start+a.cache.advance > timestamp); err != nil {
+				return a.failed(err)
+			}
+			continue
 		}
+		present, err := a.step(e.cell, from)
+		if err != nil {
+			return a.failed(err)
+		}
+		a.cache.changed(e, present, timestamp)
 	}
-	for _, staged := range a.staged {
-		a.cache.set(staged.e, staged.value, r.Timestamp)
+	for n, e := range a.staged {
+		a.cache.changed(e, a.move(e.cell, a.spare(n)), timestamp)
 	}
-	a.unstage()
 	if late {
-		if err := a.in.dropLate(r); err != nil {
+		if err := a.dropLate(); err != nil {
 			return err
 		}
 	}
@@ -145,13 +117,31 @@ func (a *windowedAggregation[R, K, V, A]) process(r *Record[K, V]) error {
 	return nil
 }
 
-func (a *windowedAggregation[R, K, V, A]) unstage() {
-	clear(a.staged)
-	a.staged = a.staged[:0]
+// stage computes the next value of an entry in a spare cell. Unless this is the last window of the record, a later step may
+// still fail, so the step gets a copy.
+func (a *windowedAggregation) stage(e *entry, from anyCell, last bool) error {
+	to := a.spare(len(a.staged))
+	a.staged = append(a.staged, e)
+	if from != nil && !last {
+		if err := a.copy(to, from); err != nil {
+			return err
+		}
+		from = to
+	}
+	_, err := a.step(to, from)
+	return err
+}
+
+// failed applies the policy to a failed step. The record may have filled the cache with empty entries.
+func (a *windowedAggregation) failed(err error) error {
+	if err := a.fail(err); err != nil || !a.cache.full() {
+		return err
+	}
+	return a.relieve()
 }
 
 // punctuate emits the windows that have closed, in order, if results wait for that.
-func (a *windowedAggregation[R, K, V, A]) punctuate() error {
+func (a *windowedAggregation) punctuate() error {
 	if !a.onClose {
 		return nil
 	}
@@ -177,11 +167,11 @@ func (a *windowedAggregation[R, K, V, A]) punctuate() error {
 }
 
 // emitWindow emits the results of a window in the order of the bytes of their keys.
-func (a *windowedAggregation[R, K, V, A]) emitWindow(p *page[K, A]) error {
+func (a *windowedAggregation) emitWindow(p *page) error {
 	if !p.complete {
 		return a.emitStored(p)
 	}
-	slices.SortFunc(p.list, func(x, y *entry[K, A]) int { return strings.Compare(x.raw, y.raw) })
+	slices.SortFunc(p.list, func(x, y *entry) int { return strings.Compare(x.raw, y.raw) })
 	for _, e := range p.list {
 		if !e.present {
 			continue
@@ -194,7 +184,7 @@ func (a *windowedAggregation[R, K, V, A]) emitWindow(p *page[K, A]) error {
 }
 
 // emitStored is emitWindow for a window that the cache has only in part.
-func (a *windowedAggregation[R, K, V, A]) emitStored(p *page[K, A]) error {
+func (a *windowedAggregation) emitStored(p *page) error {
 	for _, e := range a.cache.dirty {
 		if e.page == p && e.dirty {
 			if _, err := a.cache.write(e); err != nil {
@@ -207,8 +197,8 @@ func (a *windowedAggregation[R, K, V, A]) emitStored(p *page[K, A]) error {
 		raw := key[statekey.WindowStartSize:]
 		e := p.entries[string(raw)]
 		if e == nil {
-			e = &entry[K, A]{page: p}
-			if e.key, err = a.in.Key.Decode(raw); err == nil {
+			e = &entry{page: p, cell: a.spare(0)}
+			if err = a.cells.decodeKey(e.cell, raw); err == nil {
 				err = a.cache.fill(e, value)
 			}
 			if err != nil {
@@ -219,20 +209,20 @@ func (a *windowedAggregation[R, K, V, A]) emitStored(p *page[K, A]) error {
 	})
 }
 
-func (a *windowedAggregation[R, K, V, A]) emitEntry(e *entry[K, A]) error {
+func (a *windowedAggregation) emitEntry(e *entry) error {
 	start := e.page.start
-	return a.emit(e.key, Window{Start: start, End: a.end(start)}, e.value, e.present, e.timestamp)
+	return a.emit(e.cell, Window{Start: start, End: a.end(start)}, e.present, e.timestamp)
 }
 
 // flushWindows writes the changed entries and emits them, unless results wait for the close.
-func (a *windowedAggregation[R, K, V, A]) flushWindows() error {
+func (a *windowedAggregation) flushWindows() error {
 	if a.onClose {
 		return a.cache.flushEntries(nil)
 	}
 	return a.cache.flushEntries(a.emitEntry)
 }
 
-func (a *windowedAggregation[R, K, V, A]) flush() error {
+func (a *windowedAggregation) flush() error {
 	if err := inOrder(a.punctuate, a.flushWindows); err != nil {
 		return err
 	}
@@ -244,7 +234,7 @@ func (a *windowedAggregation[R, K, V, A]) flush() error {
 
 // relieve makes room in a full cache. It emits closed windows, flushes early and evicts entries, those
 // of the oldest windows first.
-func (a *windowedAggregation[R, K, V, A]) relieve() error {
+func (a *windowedAggregation) relieve() error {
 	if err := inOrder(a.punctuate, a.flushWindows); err != nil {
 		return err
 	}

@@ -1,0 +1,140 @@
+package run
+
+import (
+	"bytes"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
+)
+
+// keyValueCache caches a key-value store and emits the changed values at each flush.
+type keyValueCache struct {
+	cache
+	emit emitter
+	page *page
+	// expiry is nil unless the rows have a time-to-live.
+	expiry *expiry
+	// flushing keeps a lookup from evicting the entries of a flush.
+	flushing bool
+	// evicted has the figures of the last eviction. Until the cache has counted bypassUntil misses, it keeps entries
+	// only from one flush to the next, see makeRoom.
+	evicted     plan.CacheFigures
+	bypassUntil uint64
+}
+
+func newKeyValueCache(i *Instance, n *graph.Node, cells *cellType, emit emitter) *keyValueCache {
+	return &keyValueCache{cache: newCache(i, n, cells, false), emit: emit, page: newPage(0, false)}
+}
+
+// register lets the task open, punctuate and flush the cache.
+//
+//go:noinline
+func (c *keyValueCache) register(n *graph.Node) {
+	if n.TTL.MS > 0 {
+		c.expiry = &expiry{cache: c, ttl: n.TTL, rows: map[string]*agedKey{}}
+		c.i.stateful = append(c.i.stateful, c.expiry) // New reverses the list
+	}
+	c.i.stateful = append(c.i.stateful, c)
+}
+
+// beforeLookup makes room for a key that is only read. Such keys fill the cache, too.
+//
+// A lookup must not flush, because the updates could reach an operator that is in the middle of a record or flush. So it
+// evicts only clean entries, once there are enough of them to be worth a pass.
+func (c *keyValueCache) beforeLookup() {
+	if c.full() && !c.flushing && 4*len(c.dirty) <= 3*len(c.page.list) {
+		c.makeRoom()
+	}
+}
+
+// open finds out whether the store is empty. If it is, the cache never needs to read it.
+func (c *keyValueCache) open() error {
+	if s, ok := c.store.(interface{ Size() int64 }); ok && s.Size() > 1<<20 {
+		return nil // it is hardly empty, and a scan of a large store is slow to begin
+	}
+	c.page.complete = true
+	return c.broken(c.store.Scan(nil, nil, false, func(_, _ []byte) bool {
+		c.page.complete = false
+		return false
+	}))
+}
+
+func (c *keyValueCache) punctuate() error { return nil }
+
+func (c *keyValueCache) flush() error {
+	c.flushing = true
+	defer func() { c.flushing = false }()
+	err := c.flushEntries(c.emitEntry)
+	if err == nil && c.counted.Misses < c.bypassUntil {
+		c.evictAll(c.page)
+		c.evicted = c.counted
+	}
+	return err
+}
+
+func (c *keyValueCache) emitEntry(e *entry) error {
+	if c.expiry != nil {
+		c.expiry.written(e.raw, e.present, e.timestamp)
+	}
+	return c.emit(e.cell, Window{}, e.present, e.timestamp)
+}
+
+// relieve flushes early and makes room if the cache is full.
+func (c *keyValueCache) relieve() error {
+	if !c.full() {
+		return nil
+	}
+	if err := c.flush(); err != nil {
+		return err
+	}
+	c.makeRoom()
+	return nil
+}
+
+// makeRoom evicts clean entries.
+//
+// If there are far more keys than entries, most entries are evicted without having been used again. Keeping them costs
+// more than the few hits save, because a large cache does not fit into the processor's. So the cache stops keeping them
+// for a while.
+func (c *keyValueCache) makeRoom() {
+	const missesPerHit, refills = 4, 64
+	if hits, misses := c.counted.Hits-c.evicted.Hits, c.counted.Misses-c.evicted.Misses; misses > missesPerHit*hits {
+		c.bypassUntil = c.counted.Misses + refills*uint64(len(c.page.list))
+	}
+	c.evicted = c.counted
+	c.evict(c.page)
+}
+
+// scanChunk is how many rows are read before they are passed to the user.
+const scanChunk = 256
+
+// scan calls f for the rows between two keys, until it returns false. It reads them in chunks, so that f can
+// change the store. last reports whether f does not need the rows behind a key.
+func (c *keyValueCache) scan(from, to []byte, reverse bool, last func(key []byte) bool, f func(key, row []byte) (bool, error)) error {
+	for {
+		if err := c.flush(); err != nil {
+			return err
+		}
+		var rows [][2][]byte
+		err := c.store.Scan(from, to, reverse, func(key, row []byte) bool {
+			rows = append(rows, [2][]byte{bytes.Clone(key), bytes.Clone(row)})
+			return len(rows) < scanChunk && !last(key)
+		})
+		if err != nil {
+			return c.broken(err)
+		}
+		for _, row := range rows {
+			if more, err := f(row[0], row[1]); err != nil || !more {
+				return c.broken(err)
+			}
+		}
+		if len(rows) < scanChunk {
+			return nil
+		}
+		if end := rows[len(rows)-1][0]; reverse {
+			to = end
+		} else {
+			from = append(end, 0)
+		}
+	}
+}
