@@ -25,10 +25,11 @@ func alterACLs(h *Handler, ctx context.Context, request *wire.Request, respond w
 	alterList(h, ctx, request, respond)
 }
 
-// A client can change 2,000 ACLs or quotas per second, so that an import leaves time for other
-// clients. The longest penalty stays below the timeouts of clients.
+// A client can change 500 ACLs or quotas per second, whether it sends them together or one by one. Each takes about
+// 20 µs, so an import keeps a CPU busy for 1 % of the time. More would show in the p99 latency of other clients.
+// The longest penalty stays below the timeouts of clients.
 const (
-	listItemPenalty = 500 * time.Microsecond
+	listItemPenalty = 2 * time.Millisecond
 	maxListPenalty  = 5 * time.Second
 )
 
