@@ -14,8 +14,8 @@
 // see [Start].
 //
 // Some settings have other defaults than in production: groups do not wait for more members before
-// their first rebalance, session timeouts can be as short as 100 ms, and __consumer_offsets has
-// five partitions.
+// their first rebalance, session timeouts can be as short as 100 ms, and __consumer_offsets and
+// __transaction_state have five partitions each.
 package brokertest
 
 import (
@@ -132,7 +132,7 @@ func newBroker(t testing.TB, opts []Option) *Broker {
 	}
 	c.Groups.InitialRebalanceDelay = new(time.Duration(0))
 	c.Groups.MinSession = new(100 * time.Millisecond)
-	c.Topics.OffsetsPartitions = 5
+	c.Topics.OffsetsPartitions, c.Transactions.Partitions = 5, 5
 	if o.logs {
 		logger := zerolog.New(zerolog.NewConsoleWriter(zerolog.ConsoleTestWriter(t))).With().Timestamp().Logger()
 		c.Environment.Logger = &logger
