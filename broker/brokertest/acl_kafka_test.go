@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // aclScenario is what a client may do.
@@ -45,6 +46,9 @@ func aclScenarios() []aclScenario {
 	return list
 }
 
+// quickACLScenarios are the scenarios that run without LEAT_TEST_SLOW.
+var quickACLScenarios = []string{"no-login", "no-permission", "one-topic"}
+
 // aclDeviations are the answers that differ from Kafka's on purpose, by request and scenario.
 var aclDeviations = map[string]string{
 	// Followers must use the listener for nodes.
@@ -63,17 +67,20 @@ func TestAuthorizationAsKafka(t *testing.T) {
 	address := startWithACLs(t)
 	apis := connectAs(t, address, "").exchange(&kmsg.ApiVersionsRequest{}, 0).(*kmsg.ApiVersionsResponse).ApiKeys
 	apis[0].MinVersion = 3 // older versions of Produce are only advertised
+	scenarios := aclScenarios()
 	if oracle := os.Getenv("LEAT_TEST_ORACLE"); oracle != "" {
-		if err := os.WriteFile(golden, []byte(askEverything(t, oracle, apis).String()), 0o644); err != nil {
+		if err := os.WriteFile(golden, []byte(askEverything(t, oracle, apis, scenarios).String()), 0o644); err != nil {
 			t.Fatal(err)
 		}
+	} else if !slow.Enabled() {
+		scenarios = slices.DeleteFunc(scenarios, func(s aclScenario) bool { return !slices.Contains(quickACLScenarios, s.name) })
 	}
 	text, err := os.ReadFile(golden)
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, want := parseTranscript(askEverything(t, address, apis).String()), parseTranscript(string(text))
-	if len(got) != len(want) {
+	got, want := parseTranscript(askEverything(t, address, apis, scenarios).String()), parseTranscript(string(text))
+	if len(scenarios) == len(aclScenarios()) && len(got) != len(want) {
 		t.Errorf("%d answers, Kafka gave %d", len(got), len(want))
 	}
 	for key, own := range aclDeviations {
@@ -152,11 +159,11 @@ func createSecrets(admin *wireConn) requestMaker {
 	return ids
 }
 
-func askEverything(t *testing.T, address string, apis []kmsg.ApiVersionsResponseApiKey) *transcript {
+func askEverything(t *testing.T, address string, apis []kmsg.ApiVersionsResponseApiKey, scenarios []aclScenario) *transcript {
 	admin := connectAs(t, address, "admin")
 	p := aclProbe{admin: admin, ids: createSecrets(admin)}
 	all := &transcript{lines: map[string][][2]string{}}
-	for _, p.aclScenario = range aclScenarios() {
+	for _, p.aclScenario = range scenarios {
 		admin.permit("alice", p.acls...)
 		p.conn = connectAs(t, address, p.user)
 		for _, api := range apis {

@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // backUp returns a directory with an extracted backup.
@@ -114,6 +115,7 @@ func TestBackupUnderLoadIsConsistent(t *testing.T) {
 }
 
 func TestBackupsOfACluster(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := brokertest.StartCluster(t, 3)
 	newTopic(t, "orders", 1, 3, minInSync(2), c.Addrs()...)

@@ -9,11 +9,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // sendDecompressionBombs sends batches that are small and grow a thousandfold, from
 // several clients at the same time, to a topic for which the broker opens them.
 func sendDecompressionBombs(i *badInput) {
+	if !fullSize {
+		slow.Test(i.t)
+	}
 	snappy := "snappy"
 	createTopic(i.t, i.b, "bombs", 1, map[string]*string{"compression.type": &snappy})
 	bombs := makeBombs()

@@ -23,6 +23,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // fullSize runs the classes of bad input at full size, one after the other, and also checks the
@@ -36,6 +37,10 @@ type attackClass struct {
 }
 
 var attackClasses []attackClass
+
+// quickClasses are the classes that run without LEAT_TEST_SLOW, one of each kind. Each class costs a process.
+var quickClasses = []string{"slow requests", "corrupt batches", "decompression bombs", "failed login floods", "denied requests",
+	"forged node messages with a key", "groups"}
 
 // badInputClass adds a class to TestBadInput. run calls [attack.start] and then [attack.measure]:
 //
@@ -76,6 +81,9 @@ func runAttacks(t *testing.T) {
 	for _, class := range attackClasses {
 		t.Run(class.name, func(t *testing.T) {
 			if !fullSize {
+				if !slices.Contains(quickClasses, class.name) {
+					slow.Test(t)
+				}
 				t.Parallel()
 			}
 			class.run(&attack{t: t, address: brokertest.FreeAddress(t), dir: t.TempDir(), table: table})

@@ -30,6 +30,7 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // maxGrowth is how much memory bad input may take.
@@ -494,6 +495,9 @@ func sendClaims(i *badInput) {
 
 // sendElements sends frames of 1 MiB with the most elements that they may have.
 func sendElements(i *badInput) {
+	if !fullSize {
+		slow.Test(i.t)
+	}
 	many := make([]byte, 1<<20) // empty names and arrays, tags that are none
 	for _, api := range i.apis {
 		request := kmsg.RequestForKey(api.ApiKey)

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // leaderOf returns the place of the node that leads partition 0 of the topic, in the
@@ -78,7 +79,7 @@ func TestStoppedLeaderHandsOver(t *testing.T) {
 		before := count()
 		await.True(t, "more records", func() bool { return count() >= before+50 })
 	}
-	for range 3 {
+	for range slow.Size(1, 3) {
 		await.True(t, "all in sync", func() bool { return replicated(t, a, "orders", 3) })
 		more()
 		mu.Lock()

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // admin returns a client of the nodes at those addresses.
@@ -182,6 +183,7 @@ func TestControllerHandsOver(t *testing.T) {
 // A node that lost its disk comes back under its id, as another member, and votes
 // again when it is set to; a further node joins with an id of its own.
 func TestClusterReplacesAndGrows(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := brokertest.StartCluster(t, 3, brokertest.Configure(func(c *broker.Config) { c.AutoJoin = true }))
 	makeTopic(t, admin(t, c.Addrs()[0]), "before")

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // produceKeyed produces n records of a few keys to a compacted topic, whose values count
@@ -124,6 +125,7 @@ func TestCompaction(t *testing.T) {
 
 // A follower that lost its disk copies a compacted log, gaps and all, and can lead.
 func TestCompactedLogIsReplicated(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	cluster := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk(), brokertest.Configure(cleanOften),
 		brokertest.Configure(func(c *broker.Config) { c.AutoJoin = true }))

@@ -65,6 +65,7 @@ func TestCompressionType(t *testing.T) {
 
 // A batch that would be too large in the topic's codec is refused.
 func TestConvertedBatchIsTooLarge(t *testing.T) {
+	t.Parallel()
 	b := brokertest.Start(t)
 	to, most := "uncompressed", "10000"
 	if _, err := admin(t, b.Addr()).CreateTopic(t.Context(), 1, 1, map[string]*string{"compression.type": &to, "max.message.bytes": &most}, "t"); err != nil {

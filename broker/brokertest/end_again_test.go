@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // rawProducer is a transactional producer that is nothing but its requests.
@@ -148,7 +149,7 @@ func TestEndFollowsOnEnd(t *testing.T) {
 	} {
 		t.Run(c.protocol+" "+c.name, func(t *testing.T) {
 			first := map[string]int{}
-			for range 20 {
+			for range slow.Size(3, 20) {
 				id := fmt.Sprintf("ends-%d", time.Now().UnixNano())
 				conn, err := net.Dial("tcp", coordinatorAddress(t, client, id))
 				if err != nil {

@@ -63,6 +63,7 @@ func (n *sickNode) before(o vfs.Operation) error {
 // acknowledged is lost, even when what was not synced goes with its power. When the disk
 // is sound again it comes back.
 func TestFailedSyncHandsOver(t *testing.T) {
+	t.Parallel()
 	for name, fails := range map[string]func(string) bool{
 		"logs":             func(path string) bool { return !strings.Contains(path, "quorum") },
 		"metadata as well": func(string) bool { return true },

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // A leader that dies is replaced though its session would last for an hour: the
@@ -58,6 +59,8 @@ func TestPausedNodesKeepWhatTheyLead(t *testing.T) {
 		}
 	} else if testing.Short() {
 		t.Skip("starts processes")
+	} else {
+		slow.Test(t)
 	}
 	// Longer than any machine is slow: a session that ends is not what this is about.
 	c := startProcesses(t, "broker.session.timeout.ms=60000", "auto.leader.rebalance.enable=false")

@@ -98,7 +98,7 @@ func TestKcatProducesAndConsumesEveryCodec(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			topic := "kcat-" + c.name
 			kcat(t, b, lines.String(), "-P", "-t", topic, "-z", c.name, "-K", "\t", "-X", "linger.ms=500")
-			if got := kcat(t, b, "", "-C", "-t", topic, "-K", "\t", "-e", "-q", "-X", "check.crcs=true"); got != lines.String() {
+			if got := kcat(t, b, "", "-C", "-t", topic, "-K", "\t", "-e", "-q", "-X", "check.crcs=true", "-X", "fetch.wait.max.ms=20"); got != lines.String() {
 				t.Fatalf("consumed %d bytes, produced %d", len(got), lines.Len())
 			}
 			stored := storedBytes(t, b, topic)

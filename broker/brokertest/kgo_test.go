@@ -18,9 +18,11 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 func TestProduceAndConsume(t *testing.T) {
+	t.Parallel()
 	for name, network := range map[string][]brokertest.Option{"tcp": nil, "memory": {brokertest.InMemoryNetwork(), brokertest.InMemoryDisk()}} {
 		t.Run(name, func(t *testing.T) {
 			b := brokertest.Start(t, network...)
@@ -304,7 +306,7 @@ func TestNothingAcknowledgedIsLost(t *testing.T) {
 // requests and answers: no record is lost and none is there twice.
 func TestIdempotentProducerOverCutConnections(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(3) {
+	for seed := range slow.Size[uint64](1, 3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			cuts := newCuts(seed, 40)
 			b := brokertest.Start(t, cuts.before(t))

@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/gossip"
 	"github.com/leatlog/leat/internal/await"
 	"github.com/leatlog/leat/internal/certs"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // rotation is a cluster under load whose nodes have their secrets in separate directories.
@@ -104,6 +105,7 @@ func (r *rotation) join(secure func(*broker.Config)) {
 }
 
 func TestGossipKeyRotatesUnderLoad(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	old, next := certs.NewGossipKey(), certs.NewGossipKey()
 	write := func(keys ...[]byte) func(string) error {

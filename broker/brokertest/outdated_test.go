@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 func noError(t *testing.T, err error) {
@@ -48,6 +49,7 @@ func quickProducer(t *testing.T, addrs []string, topic string, opts ...kgo.Opt) 
 }
 
 func TestOutdatedDirectoryRejoins(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	// Each case begins with node 2 stopped. It ends with a copy from that time as the directory.
 	for name, test := range map[string]struct {

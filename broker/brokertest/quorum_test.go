@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 func describeQuorum(t *testing.T, c *kgo.Client) kmsg.DescribeQuorumResponseTopicPartition {
@@ -41,6 +42,7 @@ func clusterClient(t *testing.T, addrs ...string) *kgo.Client {
 // A vote that was taken from a node stays taken, though nodes are set to become voters by
 // themselves and though it starts again, until it is added.
 func TestRemovedVoterStaysRemoved(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := brokertest.StartCluster(t, 3, brokertest.Configure(func(c *broker.Config) { c.AutoJoin = true }))
 	client := clusterClient(t, c.Addrs()...)
@@ -97,6 +99,7 @@ func TestRemovedVoterStaysRemoved(t *testing.T) {
 // A node that observed the quorum and was stopped and unregistered was listed for ever, and
 // the leader went on sending to it. When it comes back it observes again.
 func TestUnregisteredObserverIsForgotten(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := brokertest.StartCluster(t, 3)
 	client := clusterClient(t, c.Addrs()...)

@@ -10,11 +10,13 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // With auto.partition.rebalance.enable a broker that joins gets its share of the replicas
 // and of the leaders, while a producer goes on.
 func TestNewBrokerGetsReplicasByItself(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	rebalance := brokertest.Configure(func(c *broker.Config) {
 		k := &c.Cluster

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // What was acknowledged by all in-sync replicas is there when the leader dies: another
@@ -24,7 +25,8 @@ func TestReplicatedRecordsOutliveTheirLeader(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	const records = 30
+	kills := slow.Size(1, 3)
+	records := 10 * kills
 	for n := range records {
 		if n%10 == 5 {
 			topics, err := a.ListTopics(clusterContext(t), "replicated")
@@ -54,7 +56,7 @@ func TestReplicatedRecordsOutliveTheirLeader(t *testing.T) {
 		}
 	}
 	seen := map[string]int{}
-	for len(seen) < records+3 {
+	for len(seen) < records+kills {
 		fetches := client.PollFetches(clusterContext(t))
 		if err := fetches.Err0(); err != nil {
 			t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // startRoles starts three nodes that are controllers only, and two that are brokers only:
@@ -28,6 +29,7 @@ func startRoles(t *testing.T) *brokertest.Cluster {
 // Controllers and brokers on nodes of their own: brokers hold all replicas, controllers
 // decide, whichever of them dies, and all of it survives that every node dies.
 func TestControllersAndBrokersApart(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := startRoles(t)
 	brokers := c.Addrs()[3:]

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 const (
@@ -43,6 +44,8 @@ func TestSoak(t *testing.T) {
 			t.Fatal(err)
 		}
 		pause = 10 * time.Second
+	} else {
+		slow.Test(t)
 	}
 	victims := map[string]func(*soak, int){
 		"leader":     func(s *soak, n int) { s.killLeader(int32(n % soakPartitions)) },

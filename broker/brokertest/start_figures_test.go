@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/storage"
 	"github.com/leatlog/leat/broker/internal/vfs"
 	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // recordsPerSegment are those that fillLogs puts into a segment, one a batch.
@@ -30,6 +31,8 @@ func TestStartWithManySegments(t *testing.T) {
 	topics, partitions, segments := 2, 10, 10
 	if os.Getenv("LEAT_FIGURES") != "" {
 		topics, partitions = 100, 100
+	} else {
+		slow.Test(t)
 	}
 	c := startAlone(t)
 	c.dumpOnFailure()

@@ -12,11 +12,13 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // A reassignment copies no faster than it is told to, by a throttle on the leader or on
 // the follower (KIP-73), and at once when that is lifted.
 func TestReassignmentIsThrottled(t *testing.T) {
+	slow.Test(t)
 	for _, side := range []string{"leader", "follower"} {
 		t.Run(side, func(t *testing.T) {
 			t.Parallel()

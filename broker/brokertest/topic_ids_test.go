@@ -110,6 +110,7 @@ func TestOffsetsByTopicID(t *testing.T) {
 // the marker has, must not end it (KIP-1228). One of the first protocol has the epoch of
 // the records it ends.
 func TestLateMarkerEndsNothing(t *testing.T) {
+	t.Parallel()
 	b := brokertest.Start(t)
 	a := admin(t, b.Addr())
 	if _, err := a.CreateTopic(t.Context(), 1, 1, nil, "t"); err != nil {

@@ -16,6 +16,7 @@ import (
 // pending, and again after it ended: they are neither lost nor told too early, with
 // clients of both versions of the transaction protocol.
 func TestPendingOffsetsOutliveThePower(t *testing.T) {
+	t.Parallel()
 	for version, name := range map[int16]string{4: "V1", 5: "V2"} {
 		for _, commit := range []bool{true, false} {
 			t.Run(name+map[bool]string{true: "Commit", false: "Abort"}[commit], func(t *testing.T) { pendingOffsets(t, version, commit) })

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // attempt is a transaction of which the client was told that it is committed, that it
@@ -85,7 +86,7 @@ func TestTransactionsOutliveTheirCoordinator(t *testing.T) {
 	}
 	var attempts []attempt
 	client := transactional(t, addrs, "app", kgo.RetryBackoffFn(func(int) time.Duration { return 200 * time.Millisecond }))
-	for round := range 6 {
+	for round := range slow.Size(2, 6) {
 		dead := -1
 		kill := func() {
 			if round%2 == 0 {

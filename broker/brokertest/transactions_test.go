@@ -52,7 +52,8 @@ func transact(t *testing.T, c *kgo.Client, topic string, end kgo.TransactionEndT
 // valuesOf reads until so many values are there, in order of values.
 func valuesOf(t *testing.T, addrs []string, topic string, level kgo.IsolationLevel, want int) []string {
 	t.Helper()
-	c, err := kgo.NewClient(kgo.AlwaysRetryEOF(), kgo.SeedBrokers(addrs...), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(level), kgo.FetchMaxWait(50*time.Millisecond))
+	c, err := kgo.NewClient(kgo.AlwaysRetryEOF(), kgo.SeedBrokers(addrs...), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(level), kgo.FetchMaxWait(50*time.Millisecond),
+		kgo.MetadataMinAge(50*time.Millisecond))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,6 +70,7 @@ func valuesOf(t *testing.T, addrs []string, topic string, level kgo.IsolationLev
 
 // What is committed is seen, what is aborted is not, whatever protocol clients speak.
 func TestTransactions(t *testing.T) {
+	t.Parallel()
 	for name, opts := range protocols() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -104,6 +106,7 @@ func TestTransactions(t *testing.T) {
 
 // A second producer of the same id aborts what the first left open and fences it.
 func TestZombiesAreFenced(t *testing.T) {
+	t.Parallel()
 	for name, opts := range protocols() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -138,6 +141,7 @@ func TestZombiesAreFenced(t *testing.T) {
 
 // Offsets that a transaction commits are the group's when it commits, and not before.
 func TestOffsetsInTransactions(t *testing.T) {
+	t.Parallel()
 	for name, opts := range protocols() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
