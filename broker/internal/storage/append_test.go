@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/vfs"
 	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 func at(times ...time.Duration) []byte {
@@ -197,7 +198,7 @@ func TestConcurrentUse(t *testing.T) {
 	cfg := smallConfig()
 	cfg.RetentionBytes = 20_000
 	l := mustOpen(t, vfs.NewMem(), cfg)
-	batches := 3000
+	batches := slow.Size(500, 3000)
 	if testing.Short() {
 		batches = 500
 	}

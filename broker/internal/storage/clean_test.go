@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/vfs"
 	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // keyed is a record of the model.
@@ -254,7 +255,7 @@ func (r *cleanRun) clean() {
 // TestCompactionAgainstModel compacts random logs again and again, with maps that
 // hold everything or little, while readers read, and over restarts.
 func TestCompactionAgainstModel(t *testing.T) {
-	for seed := range uint64(12) {
+	for seed := range slow.Size[uint64](3, 12) {
 		r := newCleanRun(t, seed, CleanerConfig{DedupeBytes: []int64{0, 15 * offsetSlotBytes, 400}[seed%3]})
 		r.log = r.openLog(r.mem)
 		for round := range 6 {
@@ -398,7 +399,7 @@ func readUpTo(l *Log, end int64, visit func(record.Batch) error) error {
 // restarts from what is left, with all, nothing and parts of it lost.
 func TestCrashWhileCompacting(t *testing.T) {
 	clones := 0
-	for seed := range uint64(2) {
+	for seed := range slow.Size[uint64](1, 2) {
 		r := newCleanRun(t, seed, CleanerConfig{DedupeBytes: 30 * offsetSlotBytes})
 		var before func(vfs.Operation) error
 		r.log = r.openLog(vfs.NewFaulty(r.mem, func(o vfs.Operation) error {
@@ -407,7 +408,7 @@ func TestCrashWhileCompacting(t *testing.T) {
 			}
 			return before(o)
 		}))
-		for range 2 {
+		for range slow.Size(1, 2) {
 			r.fill(80)
 			operations := 0
 			checking := false

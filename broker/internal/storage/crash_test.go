@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/vfs"
 	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // modelBatch is a batch as it must be found at its place.
@@ -355,9 +356,9 @@ func (r *crashRun) run(steps int) {
 // changes the disk, clones of what a crash then would leave: everything unsynced
 // lost, nothing lost, and random subsets. LEAT_CRASH_SEEDS runs more workloads.
 func TestCrashAtEveryOperation(t *testing.T) {
-	seeds, steps := uint64(3), 150
+	seeds, steps := slow.Size[uint64](1, 3), slow.Size(80, 150)
 	if testing.Short() {
-		seeds, steps = 2, 80
+		seeds, steps = min(seeds, 2), 80
 	}
 	if more, err := strconv.ParseUint(os.Getenv("LEAT_CRASH_SEEDS"), 10, 32); err == nil {
 		seeds = more
@@ -377,7 +378,7 @@ func newAll() *rand.Rand { return rand.New(all{}) }
 // keeps what was synced once it was. One whose topic id was lost, though it had noted how
 // far it was durable, namely not at all, could not be opened any more.
 func TestNewLogOutlivesPowerCuts(t *testing.T) {
-	for seed := range uint64(3000) {
+	for seed := range slow.Size[uint64](300, 3000) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		disk := vfs.NewMem()
 		synced := int64(0)

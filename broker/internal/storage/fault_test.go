@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/broker/internal/vfs"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // faultyDisk is an in-memory disk whose next operations fail as the test says.
@@ -135,7 +136,7 @@ func TestFailedSyncFences(t *testing.T) {
 // fails, no acknowledged byte is lost, then or after a crash.
 func TestFailuresAtEveryOperation(t *testing.T) {
 	for _, cause := range []error{errDisk, vfs.ErrNoSpace} {
-		step := 1
+		step := slow.Size(4, 1)
 		if testing.Short() {
 			step = 4
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/vfs"
 	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // journalRun appends to some logs, commits them together, and truncates, empties and replaces them. Before
@@ -212,7 +213,7 @@ func (r *journalRun) runBackground() {
 }
 
 func TestJournalSurvivesCrashes(t *testing.T) {
-	for seed := range uint64(6) {
+	for seed := range slow.Size[uint64](1, 6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			r := &journalRun{t: t, random: rand.New(rand.NewPCG(seed, 0)), disk: vfs.NewMem()}
@@ -393,6 +394,7 @@ func TestJournalKeepsWhatCannotBeSynced(t *testing.T) {
 
 // TestJournalLimitsOpenFiles writes to more logs than a process may have open files.
 func TestJournalLimitsOpenFiles(t *testing.T) {
+	slow.Test(t)
 	d := mustOpenDirectory(t, vfs.NewMem())
 	logs := make([]*Log, 2*DefaultOpenFiles)
 	for n := range logs {

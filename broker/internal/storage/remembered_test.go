@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/vfs"
 	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // remembered is what a log must know of a producer, however it was restarted, compacted or
@@ -99,7 +100,7 @@ func (r *rememberedRun) copied() *Log {
 // TestProducersAreRemembered restarts, compacts and copies a log and compares what it knows of
 // its producers with a model.
 func TestProducersAreRemembered(t *testing.T) {
-	for seed := range uint64(40) {
+	for seed := range slow.Size[uint64](10, 40) {
 		r := &rememberedRun{t: t, random: rand.New(rand.NewPCG(seed, 3)), cfg: smallConfig(), disk: vfs.NewMem()}
 		r.cfg.Compact, r.cfg.DeleteRetention = true, 0
 		r.log = mustOpen(t, r.disk, r.cfg)

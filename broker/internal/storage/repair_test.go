@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/vfs"
 	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 var patientID = LogID{Topic: "topic", TopicID: [16]byte{1}}
@@ -189,7 +190,8 @@ func TestRepairOfFlippedBits(t *testing.T) {
 			if !clean && b.file != p.batches[len(p.batches)-1].file {
 				continue // only the last segment differs
 			}
-			for at := range len(b.Batch) {
+			step := slow.Size(7, 1)
+			for at := n % step; at < len(b.Batch); at += step {
 				content, bit := slices.Clone(p.files[b.file]), (at+n)%8
 				content[b.at+at] ^= 1 << bit
 				what := fmt.Sprintf("bit %d of byte %d of batch %d, clean stop %v", bit, at, n, clean)
