@@ -11,13 +11,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/metadata"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // TestRandomEvents sends random events to the controller, including failed proposals and changes of
 // the leadership. It checks the invariants after every entry.
 func TestRandomEvents(t *testing.T) {
 	var total sightings
-	runs := 60
+	runs := slow.Size(15, 60)
 	if testing.Short() {
 		runs = 15
 	}

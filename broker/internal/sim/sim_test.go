@@ -4,11 +4,14 @@ import (
 	"reflect"
 	"testing"
 	"time"
+
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // TestSimulatedClusters runs a few short lives of clusters. More of them:
 // go run ./broker/internal/sim/cmd --seed 1 --hours 1.
 func TestSimulatedClusters(t *testing.T) {
+	slow.Test(t)
 	var total Stats
 	for seed := uint64(1); seed <= 6; seed++ {
 		result := Run(Config{Seed: seed, Duration: 40 * time.Second})
@@ -33,7 +36,7 @@ func TestSimulatedClusters(t *testing.T) {
 }
 
 func TestSeedRepeats(t *testing.T) {
-	cfg := Config{Seed: 7, Duration: 30 * time.Second}
+	cfg := Config{Seed: 7, Duration: slow.Size(5*time.Second, 30*time.Second)}
 	first, second := Run(cfg), Run(cfg)
 	if first.Trace != second.Trace || first.Events != second.Events || !reflect.DeepEqual(first.Stats, second.Stats) {
 		t.Errorf("seed 7 gave the trace %016x of %d events and then %016x of %d", first.Trace, first.Events, second.Trace, second.Events)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/sim"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // Seeds of which the workers of these tests make something else than a cluster.
@@ -151,7 +152,9 @@ func TestLeavingTheLoopStopsTheWorkers(t *testing.T) {
 
 // TestResultsArriveWhole compares the result of a worker with one that was never sent.
 func TestResultsArriveWhole(t *testing.T) {
-	jobs := func(yield func([]Job) bool) { yield([]Job{{Seed: 1, Duration: 20 * time.Second}}) }
+	jobs := func(yield func([]Job) bool) {
+		yield([]Job{{Seed: 1, Duration: slow.Size(5*time.Second, 20*time.Second)}})
+	}
 	text := func(workers int) string {
 		var total sim.Stats
 		for results := range clusters.Run(workers, jobs) {
