@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -246,16 +247,18 @@ func TestMessagesAfterRestart(t *testing.T) {
 
 // A connection that does not confirm is given up.
 func TestSilentConnectionEnds(t *testing.T) {
-	o := &outbox{client: NewClient(Config{Logger: zerolog.Nop()}), wake: make(chan struct{}, 1)}
-	defer o.client.Close()
-	near, far := net.Pipe()
-	defer far.Close()
-	go io.Copy(io.Discard, far)
-	o.put([]byte("message"))
-	start := time.Now()
-	if err := o.serve(near); !errors.Is(err, errSilent) || time.Since(start) > 3*ackTimeout {
-		t.Errorf("%v after %v", err, time.Since(start))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		o := &outbox{client: NewClient(Config{Logger: zerolog.Nop()}), wake: make(chan struct{}, 1)}
+		defer o.client.Close()
+		near, far := net.Pipe()
+		defer far.Close()
+		go io.Copy(io.Discard, far)
+		o.put([]byte("message"))
+		start := time.Now()
+		if err := o.serve(near); !errors.Is(err, errSilent) || time.Since(start) > 3*ackTimeout {
+			t.Errorf("%v after %v", err, time.Since(start))
+		}
+	})
 }
 
 // FuzzReceive gives the decoders of the listener anything: they never panic, and
