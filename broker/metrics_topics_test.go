@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -15,6 +16,7 @@ import (
 func TestTopicMetrics(t *testing.T) {
 	c := testConfig()
 	c.Admin = "127.0.0.1:0"
+	c.Groups.InitialRebalanceDelay = new(time.Duration(0))
 	ca, err := certs.NewAuthority()
 	if err != nil {
 		t.Fatal(err)

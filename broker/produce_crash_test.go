@@ -107,6 +107,7 @@ func readAll(t *testing.T, b *brokertest.Broker, topic string) map[int32]map[int
 // that was acknowledged until then, at its offset, no record twice and those of a
 // producer in order (invariants I1 and I3).
 func TestAcknowledgedSurvivesCrashAtAnyOperation(t *testing.T) {
+	t.Parallel()
 	const partitions, producers, each = 3, 4, 150
 	random := rand.New(rand.NewPCG(11, 5))
 	mem := vfs.NewMem()

@@ -24,6 +24,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/storage"
 	"github.com/leatlog/leat/broker/internal/vfs"
 	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // oneTransaction is what a client did in a transaction, and what it was told.
@@ -217,6 +218,7 @@ func fileBytes(t *testing.T, disk vfs.FS, name string) []byte {
 func TestTransactionsCrashedAtAnyOperation(t *testing.T) {
 	for name, opts := range map[string][]kgo.Opt{"V1": {kgo.MaxVersions(kversion.V3_9_0())}, "V2": nil} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			mem := vfs.NewMem()
 			crashes := &transactionCrashes{mem: mem, random: rand.New(rand.NewPCG(7, 1)), next: 1}
 			small := brokertest.Set("transaction.state.log.num.partitions", "1")
@@ -231,7 +233,9 @@ func TestTransactionsCrashedAtAnyOperation(t *testing.T) {
 			seen := map[string]int{}
 			for i, crash := range crashes.taken {
 				state := stateOnDisk(t, crash.disk)
-				seen[state]++
+				if seen[state]++; seen[state] > 3 && !slow.Enabled() {
+					continue
+				}
 				checkTransactionCrash(t, fmt.Sprintf("crash %d, %s", i, state), state, crash, small, opts)
 			}
 			t.Logf("crashes by the state that was on disk: %v", seen)
