@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // appendFrame appends the frame of a request without its size field.
@@ -155,7 +157,7 @@ var bombs = [][]byte{
 func TestLengthBombs(t *testing.T) {
 	table := allVersions(t)
 	zeros, ones := make([]byte, 64<<10), bytes.Repeat([]byte{1}, 64<<10)
-	worst := uint64(0)
+	worst, step := uint64(0), slow.Size(8, 1)
 	for _, row := range table.Rows() {
 		for version := row.Min; version <= row.Max; version++ {
 			r := rand.New(rand.NewSource(int64(row.Key)<<8 + int64(version)))
@@ -163,7 +165,7 @@ func TestLengthBombs(t *testing.T) {
 			fill(r, reflect.ValueOf(request).Elem())
 			request.SetVersion(version)
 			frame := appendFrame(nil, request, 1, "bomber")
-			for at := HeaderPrefix; at < len(frame); at++ {
+			for at := HeaderPrefix + int(version)%step; at < len(frame); at += step {
 				for i, bomb := range bombs {
 					for _, tail := range [][]byte{frame[min(len(frame), at+len(bomb)):], zeros, ones} {
 						if len(tail) > len(frame) && (at+i)%13 != 0 {
