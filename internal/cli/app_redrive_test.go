@@ -12,6 +12,7 @@ import (
 )
 
 func TestRedriveCommand(t *testing.T) {
+	t.Parallel()
 	l := newLeat(t)
 	id, in, dead := name("shop"), name("in"), name("dead")
 	for _, topic := range []string{in, dead} {

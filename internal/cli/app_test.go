@@ -66,6 +66,7 @@ func (l *leat) refused(want string, args ...string) {
 }
 
 func TestApp(t *testing.T) {
+	t.Parallel()
 	l := newLeat(t)
 	id, in, group := name("shop"), name("in"), name("consumers")
 	l.refused("leat app list", "app", "reset", id)

@@ -15,7 +15,9 @@ import (
 // startBroker starts a cluster of one and returns its address.
 func startBroker(t *testing.T) string {
 	t.Helper()
-	b, err := broker.Start(t.Context(), broker.Config{DataDir: t.TempDir(), Listen: "127.0.0.1:0"})
+	c := broker.Config{DataDir: t.TempDir(), Listen: "127.0.0.1:0"}
+	c.Topics.OffsetsPartitions, c.Transactions.Partitions = 5, 5 // each partition costs several files and syncs
+	b, err := broker.Start(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // TestThreeCommandsFormACluster starts the three commands of docs/operations.md on empty directories, in random
@@ -22,6 +23,9 @@ func TestThreeCommandsFormACluster(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("builds the program and runs it")
+	}
+	if os.Getenv("LEAT_FORMATIONS") == "" && os.Getenv("LEAT_SEED") == "" {
+		slow.Test(t)
 	}
 	commands := []string{
 		"leat broker --data-dir a --listen 127.0.0.1:9092 --gossip 127.0.0.1:7946 --bootstrap-expect 3",

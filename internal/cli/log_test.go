@@ -26,6 +26,7 @@ func logDumpOf(t *testing.T, args ...string) (string, error) {
 
 // TestLogDump prints every file of a data directory, while the broker runs and after it has stopped.
 func TestLogDump(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	b, err := broker.Start(t.Context(), broker.Config{DataDir: dir, Listen: "127.0.0.1:0"})
 	if err != nil {

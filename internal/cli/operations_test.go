@@ -14,11 +14,14 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // TestOperationsAsWritten runs the commands of docs/operations.md. It forms, grows, drains and upgrades a
 // cluster, and replaces nodes. Producers write after each step, and a consumer reads all records at the end.
 func TestOperationsAsWritten(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("builds the program and runs it")
@@ -109,7 +112,7 @@ func newWalk(t *testing.T) *walk {
 	t.Helper()
 	w := &walk{t: t, dir: t.TempDir()}
 	w.program = filepath.Join(w.dir, "leat")
-	if out, err := exec.Command("go", "build", "-o", w.program, "../..").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-ldflags=-w", "-o", w.program, "../..").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	text, err := os.ReadFile("../../docs/operations.md")

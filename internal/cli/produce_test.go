@@ -14,6 +14,7 @@ import (
 
 // TestLinesBeforeAMalformedOneAreWritten checks that earlier lines are written and counted.
 func TestLinesBeforeAMalformedOneAreWritten(t *testing.T) {
+	t.Parallel()
 	l := newLeat(t)
 	for _, c := range []struct {
 		input, want string

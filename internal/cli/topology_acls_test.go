@@ -42,6 +42,7 @@ func guarded(t *testing.T, target *sinktest.Target[string, int64]) *plan.Plan {
 // TestTopologyACLs runs an exactly-once app with the permissions that `leat topology acls` prints, on a
 // broker that allows nothing else.
 func TestTopologyACLs(t *testing.T) {
+	t.Parallel()
 	var target sinktest.Target[string, int64]
 	p := guarded(t, &target)
 	data, err := plan.Open(p).Manifest("shop", nil).Encode()
