@@ -2,6 +2,7 @@ package brokertest_test
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -17,6 +18,7 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // nodeEnv has the test binary run as a node: its settings, a line each.
@@ -31,6 +33,11 @@ func TestMain(m *testing.M) {
 		return
 	}
 	await.Together()
+	if !slow.Enabled() { // the quick tests mostly wait for clusters to start and to stop
+		if err := flag.Set("test.parallel", "16"); err != nil {
+			panic(err)
+		}
+	}
 	os.Exit(m.Run())
 }
 
