@@ -10,6 +10,7 @@ import (
 
 // The offset of a record is committed before its call returns, but the program must not end then.
 func TestFilterWaitsForCalls(t *testing.T) {
+	t.Parallel()
 	top := topology.New()
 	topology.To(topology.MapValuesAsync("lengths", topology.From(top, lines), func(_ context.Context, r *topology.Record[string, string]) (int64, error) {
 		time.Sleep(500 * time.Millisecond)

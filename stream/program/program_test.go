@@ -50,6 +50,7 @@ func run(t *testing.T, input string, t2 *topology.Topology, arguments []string, 
 
 // A program whose input ends works like a filter: equal inputs give equal results.
 func TestFilter(t *testing.T) {
+	t.Parallel()
 	for range 2 {
 		out, err := run(t, "To be or\nnot to be", countWords(), nil)
 		if want := "be 2\nnot 1\nor 1\nto 2\n"; out != want || err != nil {
@@ -60,6 +61,7 @@ func TestFilter(t *testing.T) {
 
 // A program ends when it is interrupted, although its input, such as a terminal, stays open.
 func TestInterruptedInput(t *testing.T) {
+	t.Parallel()
 	input, w := io.Pipe()
 	defer w.Close()
 	ctx, interrupt := context.WithCancel(t.Context())
@@ -76,6 +78,7 @@ func TestInterruptedInput(t *testing.T) {
 
 // With a data directory the program continues from its last state, and --reset computes the state again.
 func TestDataDir(t *testing.T) {
+	t.Parallel()
 	dir := "--data-dir=" + t.TempDir()
 	for _, c := range []struct {
 		input, want string
@@ -93,6 +96,7 @@ func TestDataDir(t *testing.T) {
 
 // A program with another topology starts at once, although the session of the last run has not ended.
 func TestChangedTopology(t *testing.T) {
+	t.Parallel()
 	dir := []string{"--data-dir=" + t.TempDir()}
 	longSession := program.Configure(func(c *stream.Config) { c.SessionTimeout = 10 * time.Minute })
 	if _, err := run(t, "a", countWords(), dir, longSession); err != nil {
@@ -107,6 +111,7 @@ func TestChangedTopology(t *testing.T) {
 }
 
 func TestMissingTopics(t *testing.T) {
+	t.Parallel()
 	b := brokertest.Start(t)
 	arguments := []string{"--bootstrap", b.Addr(), "--data-dir", t.TempDir()}
 	_, err := run(t, "", countWords(), append(arguments, "--create-topics=false"))
@@ -128,6 +133,7 @@ func TestMissingTopics(t *testing.T) {
 
 // The topology knows the topic of its dead letters by name only. The part that prints it has the declaration.
 func TestTopicOfDeadLetters(t *testing.T) {
+	t.Parallel()
 	b := brokertest.Start(t)
 	invalid := topology.NewTopic("invalid", serde.String, serde.String, topology.Retention(topology.Unlimited))
 	parse := topology.New()
@@ -145,6 +151,7 @@ func TestTopicOfDeadLetters(t *testing.T) {
 
 // --plan tells whether the program can use the state of the last one.
 func TestPlan(t *testing.T) {
+	t.Parallel()
 	dir := "--data-dir=" + t.TempDir()
 	if out, err := run(t, "", countWords(), []string{dir, "--plan"}); !strings.Contains(out, "has not run yet") || err != nil {
 		t.Errorf("before the first run: %q, %v", out, err)
@@ -165,6 +172,7 @@ func TestPlan(t *testing.T) {
 
 // A service runs until it is interrupted. It serves its health, metrics and pages, and its parts can use the app.
 func TestService(t *testing.T) {
+	t.Parallel()
 	ctx, interrupt := context.WithCancel(t.Context())
 	get := func(url string) string {
 		resp, err := http.Get(url)
@@ -224,6 +232,7 @@ func TestService(t *testing.T) {
 }
 
 func TestFailures(t *testing.T) {
+	t.Parallel()
 	broken := errors.New("broken")
 	_, err := run(t, "", countWords(), nil, program.Go(func(context.Context, *program.Running) error { return broken }))
 	if !errors.Is(err, broken) || !strings.HasPrefix(err.Error(), "words: ") {

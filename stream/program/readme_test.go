@@ -1,4 +1,4 @@
-package main
+package program_test
 
 import (
 	"os"
@@ -10,10 +10,16 @@ import (
 )
 
 // The program in README.md is examples/wordcount, and runs unchanged in a new module with the output that README.md shows.
+// The test is in this package because "go test" has then compiled all that the program imports.
 func TestReadmeProgram(t *testing.T) {
+	t.Parallel()
+	root, err := filepath.Abs("../..")
+	if err != nil {
+		t.Fatal(err)
+	}
 	read := func(name string) string {
 		t.Helper()
-		text, err := os.ReadFile(name)
+		text, err := os.ReadFile(filepath.Join(root, name))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -29,14 +35,10 @@ func TestReadmeProgram(t *testing.T) {
 		t.Fatal("README.md does not run examples/wordcount")
 	}
 
-	here, err := os.Getwd()
-	if err != nil {
-		t.Fatal(err)
-	}
 	dir := t.TempDir()
 	// With the versions and checksums of this module, the new one needs no network.
 	_, versions, _ := strings.Cut(read("go.mod"), "require (")
-	module := "module words\n\ngo 1.26.0\n\nreplace github.com/leatlog/leat => " + here + "\n\nrequire github.com/leatlog/leat v0.0.0\n\nrequire (" + versions
+	module := "module words\n\ngo 1.26.0\n\nreplace github.com/leatlog/leat => " + root + "\n\nrequire github.com/leatlog/leat v0.0.0\n\nrequire (" + versions
 	for name, text := range map[string]string{"main.go": program, "go.mod": module, "go.sum": read("go.sum")} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
