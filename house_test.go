@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -97,8 +98,22 @@ type sourceFile struct {
 	set  *token.FileSet
 }
 
+// sourceFiles returns the source files of the module. The tests share them and must not change them.
 func sourceFiles(t *testing.T) []sourceFile {
 	t.Helper()
+	files, err := parseOnce()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(files) == 0 {
+		t.Fatal("no source files found")
+	}
+	return files
+}
+
+var parseOnce = sync.OnceValues(parseSourceFiles)
+
+func parseSourceFiles() ([]sourceFile, error) {
 	var files []sourceFile
 	err := filepath.WalkDir(".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil {
@@ -119,13 +134,7 @@ func sourceFiles(t *testing.T) []sourceFile {
 		files = append(files, sourceFile{name: name, pkg: path.Dir(name), ast: parsed, set: set})
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(files) == 0 {
-		t.Fatal("no source files found")
-	}
-	return files
+	return files, err
 }
 
 func imports(f sourceFile) []string {
