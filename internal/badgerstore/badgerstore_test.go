@@ -3,7 +3,6 @@ package badgerstore
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 	"pgregory.net/rapid"
 
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/internal/statetest"
 	"github.com/leatlog/leat/state"
 )
@@ -20,13 +20,6 @@ func TestMain(m *testing.M) {
 	if dir := os.Getenv(childDir); dir != "" {
 		child(dir)
 		return
-	}
-	flag.Parse()
-	// A check opens a dozen databases; the long run is -rapid.checks=1000.
-	if f := flag.Lookup("rapid.checks"); f.Value.String() == f.DefValue {
-		if err := f.Value.Set("6"); err != nil {
-			panic(err)
-		}
 	}
 	os.Exit(m.Run())
 }
@@ -60,6 +53,7 @@ func must(t testing.TB, err error) {
 }
 
 func TestConformance(t *testing.T) {
+	t.Parallel()
 	statetest.Run(t, func(t *testing.T) state.Backend {
 		b, _ := open(t, t.TempDir())
 		return b
@@ -67,6 +61,8 @@ func TestConformance(t *testing.T) {
 }
 
 func TestMetamorphic(t *testing.T) {
+	// A check opens a dozen databases; the long run is -rapid.checks=1000.
+	statetest.SetChecks(t, slow.Size(1, 6))
 	t.Parallel()
 	rapid.Check(t, statetest.Metamorphic(func(rt *rapid.T) (state.Backend, func()) {
 		dir, err := os.MkdirTemp(t.TempDir(), "")
@@ -143,7 +139,7 @@ func TestBulkLoadSortsThroughRuns(t *testing.T) {
 	b.config.BufferBytes = 1 << 20
 	e, m := openStore(t, b), statetest.Model{}
 	const keys = 20_000
-	for round := range 10 {
+	for round := range slow.Size(5, 10) {
 		batch := &state.Batch{}
 		for i := range keys / 2 {
 			n := (i*7919 + round*104_729) % keys
@@ -202,7 +198,7 @@ func TestManyFlushesKeepEverything(t *testing.T) {
 	b.config.MemoryBytes = 1 << 20 // the smallest memtable
 	b.config.BufferBytes = 1 << 20
 	e, m := openStore(t, b), statetest.Model{}
-	for round := range 30 {
+	for round := range slow.Size(10, 30) {
 		batch := &state.Batch{}
 		for i := range 400 {
 			batch.Put(fmt.Appendf(nil, "key-%04d", (round*131+i*17)%3000), fmt.Appendf(nil, "%0500d", round*i))

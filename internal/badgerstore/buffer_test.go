@@ -8,6 +8,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/internal/statetest"
 	"github.com/leatlog/leat/state"
 )
@@ -60,6 +61,7 @@ func TestBufferDoesNotGrowWithUpdates(t *testing.T) {
 }
 
 func TestBuffersShareTheirBudget(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	const budget = 8 << 20
 	b, _ := open(t, t.TempDir())

@@ -20,6 +20,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/internal/statetest"
 	"github.com/leatlog/leat/state"
 )
@@ -182,6 +183,7 @@ func flip(t testing.TB, path string, offset int64) {
 }
 
 func TestDamageIsFoundAndTheStoreIsRebuilt(t *testing.T) {
+	t.Parallel()
 	i := takeImage(t, 3)
 	database := func(store, name string) string { return filepath.Join(databaseDir(store), name) }
 	table, wal, vlog, manifest := i.mark(tableSuffix), i.mark(writeAheadExt), i.mark(valueLogExt), i.mark(manifestName)
@@ -230,7 +232,7 @@ func TestDamageIsFoundAndTheStoreIsRebuilt(t *testing.T) {
 
 func TestCrashIsNoDamage(t *testing.T) {
 	t.Parallel()
-	for _, after := range []int{0, 3, 40} {
+	for _, after := range slow.Size([]int{3}, []int{0, 3, 40}) {
 		i := takeImage(t, after)
 		for name, damage := range map[string]func(store string){
 			"as it is": func(string) {},
@@ -328,6 +330,7 @@ func TestAnotherKindOfStoreStartsOver(t *testing.T) {
 // TestFlippedBitsNeverGiveAWrongAnswer flips one bit at a time at seeded places of
 // every file. LEAT_FLIPS says how many for each.
 func TestFlippedBitsNeverGiveAWrongAnswer(t *testing.T) {
+	t.Parallel()
 	i := takeImage(t, 0)
 	random := rand.New(rand.NewPCG(3, 4))
 	store := filepath.Join(i.dir, "0_0", statetest.Spec.Name)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/internal/statetest"
 	"github.com/leatlog/leat/state"
 )
@@ -78,9 +79,9 @@ func exitOn(err error) {
 
 func TestKilledAtAnyMomentPositionIsNeverAheadOfData(t *testing.T) {
 	t.Parallel()
-	kills := 6
+	kills := slow.Size(2, 6)
 	if testing.Short() {
-		kills = killsInShort
+		kills = min(kills, killsInShort)
 	}
 	if n, err := strconv.Atoi(os.Getenv("LEAT_KILLS")); err == nil {
 		kills = n

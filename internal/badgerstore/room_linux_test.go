@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/internal/statetest"
 	"github.com/leatlog/leat/state"
 )
@@ -55,6 +56,7 @@ func fill(path string) error {
 // A real disk is filled to the last byte, again and again, while a store is written or as it
 // rests. Without what this package does about it, the process ends with SIGBUS.
 func TestFullDiskDoesNotEndTheProcess(t *testing.T) {
+	slow.Test(t)
 	dir := smallDisk(t, 256<<20)
 	b, err := New(Config{Dir: filepath.Join(dir, "state"), MemoryBytes: 8 << 20, ReserveBytes: reserveBytes})
 	must(t, err)

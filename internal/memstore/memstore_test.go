@@ -6,6 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/internal/statekey"
 	"github.com/leatlog/leat/internal/statetest"
 	"github.com/leatlog/leat/state"
@@ -16,6 +17,9 @@ func TestConformance(t *testing.T) {
 }
 
 func TestMetamorphic(t *testing.T) {
+	if !slow.Enabled() {
+		statetest.SetChecks(t, 10)
+	}
 	rapid.Check(t, statetest.Metamorphic(func(*rapid.T) (state.Backend, func()) { return New(), func() {} }, statetest.Volatile))
 }
 

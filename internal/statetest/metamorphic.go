@@ -2,7 +2,10 @@ package statetest
 
 import (
 	"context"
+	"flag"
 	"slices"
+	"strconv"
+	"testing"
 
 	"pgregory.net/rapid"
 
@@ -20,6 +23,17 @@ const (
 	// the last checkpoint.
 	Durable
 )
+
+// SetChecks sets the number of checks of [rapid.Check] for all tests of the package, unless -rapid.checks has another
+// value than its default. Call it before t.Parallel.
+func SetChecks(t *testing.T, n int) {
+	t.Helper()
+	if f := flag.Lookup("rapid.checks"); f.Value.String() == f.DefValue {
+		if err := f.Value.Set(strconv.Itoa(n)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
 
 // Metamorphic does random operations to an engine and a model and compares
 // every answer. open returns a fresh backend and a function that removes it.
