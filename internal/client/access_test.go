@@ -56,6 +56,7 @@ func securedUntil(t *testing.T, revoked *atomic.Bool, options ...kfake.Opt) []st
 
 // TestAccess checks that a program logs in, or learns at once what is wrong with its settings.
 func TestAccess(t *testing.T) {
+	t.Parallel()
 	server, trusting := certificate(t)
 	login := []kfake.Opt{kfake.EnableSASL(), kfake.Superuser("SCRAM-SHA-256", "alice", "secret")}
 	alice := scram.Auth{User: "alice", Pass: "secret"}
@@ -121,6 +122,7 @@ func loggedIn(t *testing.T, cfg client.Config) {
 
 // TestAccessIsRevoked changes the password while a program is a member of a group. The program must not try the old one forever.
 func TestAccessIsRevoked(t *testing.T) {
+	t.Parallel()
 	var revoked atomic.Bool
 	cluster := securedUntil(t, &revoked, kfake.EnableSASL(), kfake.Superuser("SCRAM-SHA-256", "alice", "secret"),
 		kfake.BrokerConfigs(map[string]string{"connections.max.reauth.ms": "2000"}))

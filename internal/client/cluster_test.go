@@ -447,6 +447,7 @@ func (m *member) expect(t *testing.T, want ...string) {
 }
 
 func TestGroup(t *testing.T) {
+	t.Parallel()
 	c := connect(t, nil)
 	topic := newTopic(t, c, 2, nil)
 	group := uniqueName("group")

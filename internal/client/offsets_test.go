@@ -13,6 +13,7 @@ import (
 // A leader that has just died refuses connections until there is a new one. In the past this ended apps that
 // were opening a store.
 func TestOffsetsAreListedThoughTheLeaderRefusesConnections(t *testing.T) {
+	t.Parallel()
 	topic := newTopic(t, connect(t, nil), 1, nil)
 	var dials, refused atomic.Int64
 	c := connect(t, func(cfg *client.Config) {

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // oldMessage returns a message of format 1.
@@ -64,6 +65,8 @@ func TestOldMessagesAreRead(t *testing.T) {
 
 // Decode skips damaged batches, reports their offsets and continues after them.
 func TestDecodeGoesOnBehindWhatIsUnreadable(t *testing.T) {
+	slow.Test(t)
+	t.Parallel()
 	two := func(value string) []record.Record {
 		return []record.Record{{Value: []byte(value)}, {Value: []byte(value)}}
 	}

@@ -44,6 +44,7 @@ func TestRequestsAreMadeAgainWhileBrokersAreAway(t *testing.T) {
 	} {
 		for _, away := range []error{syscall.ECONNREFUSED, context.DeadlineExceeded} {
 			t.Run(ask.name+", "+away.Error(), func(t *testing.T) {
+				t.Parallel()
 				var dials atomic.Int64
 				c := connect(t, func(cfg *client.Config) {
 					cfg.Dialer = func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -67,6 +68,7 @@ func TestRequestsAreMadeAgainWhileBrokersAreAway(t *testing.T) {
 // Before Outlast, a request fails after Config.RetryTimeout with its last error. Afterwards it fails only when
 // its context ends.
 func TestPatienceEnds(t *testing.T) {
+	t.Parallel()
 	c, err := client.New(client.Config{Bootstrap: []string{"127.0.0.1:1"}, RetryTimeout: 100 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
