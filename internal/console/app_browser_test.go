@@ -6,9 +6,11 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 func TestBrowserFindsTheOperatorThatDropsRecords(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	needBrowser(t)
 	a := newFixture(t).newRevenue("out")
@@ -42,6 +44,7 @@ func TestBrowserFindsTheOperatorThatDropsRecords(t *testing.T) {
 }
 
 func TestBrowserReprocessesADeadLetter(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	needBrowser(t)
 	a := newFixture(t).newRevenue("out")
@@ -61,6 +64,7 @@ func TestBrowserReprocessesADeadLetter(t *testing.T) {
 }
 
 func TestBrowserComparesTwoPlans(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	needBrowser(t)
 	a := newFixture(t).newRevenue("out")

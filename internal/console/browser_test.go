@@ -7,9 +7,11 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 func TestBrowserFindsARecordAmongAMillion(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	needBrowser(t)
 	f := fixtureWith(t, []string{brokertest.Start(t).Addr()}, func(c *Console) {
@@ -37,6 +39,7 @@ func TestBrowserFindsARecordAmongAMillion(t *testing.T) {
 }
 
 func TestBrowserExplainsLagAndSkipsARecord(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	needBrowser(t)
 	f := newFixture(t)
@@ -68,6 +71,7 @@ func TestBrowserExplainsLagAndSkipsARecord(t *testing.T) {
 }
 
 func TestBrowserShowsHostileRecordsAsText(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	needBrowser(t)
 	f := newFixture(t)

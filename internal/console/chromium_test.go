@@ -40,6 +40,7 @@ var (
 )
 
 func TestMain(m *testing.M) {
+	await.Together()
 	m.Run()
 	stopChromium()
 }
