@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/await"
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/procs"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -137,6 +138,7 @@ func (w *world) expectEachNumberOnce() {
 
 // The first process is suspended while it holds the lock of the partition and has passed the check of the position.
 func TestSuspendedProcessWritesNothing(t *testing.T) {
+	slow.Test(t)
 	w := newWorld(t, 1)
 	must(t, w.send())
 	sleeper := w.start("sleeper")
