@@ -15,8 +15,11 @@ import (
 	"github.com/lovoo/goka/storage"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/slow"
+	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/stream/streamtest"
+	"github.com/leatlog/leat/topology"
 )
 
 func TestCountPerWindow(t *testing.T) {
@@ -32,13 +35,38 @@ func TestCountPerWindow(t *testing.T) {
 	}
 }
 
+// hurry writes clicks whose timestamps run ahead of the clock, so that windows close early. It advances at.
+func hurry(at *time.Time) program.Part {
+	return program.Go(func(ctx context.Context, r *program.Running) error {
+		w, err := stream.NewWriter(r.Config, clicks)
+		if err != nil {
+			return err
+		}
+		defer w.Close()
+		for ; err == nil; time.Sleep(200 * time.Millisecond) {
+			*at = at.Add(window)
+			err = w.WriteRecords(ctx, &topology.Record[string, string]{Key: "ada", Value: "click", Timestamp: at.UnixMilli()})
+		}
+		if ctx.Err() != nil {
+			return nil
+		}
+		return err
+	})
+}
+
 // goka's table gets all clicks that the topology has counted, also those before a restart.
 func TestProgram(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	counted := map[string]int{} // clicks by user
+	ahead := time.Now()
 	for run := range 2 {
 		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
-		p := program.New("goka", countPerWindow(), parts()...)
+		all := parts()
+		if !slow.Enabled() {
+			all = append(all, hurry(&ahead))
+		}
+		p := program.New("goka", countPerWindow(), all...)
 		p.Args = []string{"--data-dir", dir, "--listen", "127.0.0.1:0", "--http", ""}
 		out, in := io.Pipe()
 		p.Stdout, p.Stderr = in, io.Discard
@@ -63,6 +91,7 @@ func TestProgram(t *testing.T) {
 
 // The goka program also runs without an app, on a broker of Leat instead of Apache Kafka.
 func TestByItself(t *testing.T) {
+	t.Parallel()
 	brokers := []string{brokertest.Start(t).Addr()}
 	emitter, err := goka.NewEmitter(brokers, goka.Stream(clicks.Name), new(codec.String))
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
@@ -28,6 +29,7 @@ func TestMain(m *testing.M) {
 
 // The program with its broker is killed again and again, while samples are written. Each sample counts exactly once.
 func TestKilled(t *testing.T) {
+	t.Parallel()
 	address, dir := brokertest.FreeAddress(t), t.TempDir()
 	run := func() (kill func()) {
 		c := exec.Command(os.Args[0], "--data-dir", dir, "--listen", address, "--http", "127.0.0.1:0")
@@ -53,7 +55,8 @@ func TestKilled(t *testing.T) {
 	defer w.Close()
 	want := map[topology.WindowedKey[string]]Summary{}
 	begin := time.Now().Truncate(size)
-	for i := range 3000 {
+	kills, between := slow.Size(2, 5), slow.Size(100, 600)
+	for i := range kills * between {
 		at := begin.Add(time.Duration(i) * size / 100)
 		sample := &topology.Record[string, float64]{Key: "load", Value: rand.Float64(), Timestamp: at.UnixMilli()}
 		err := w.WriteRecords(ctx, sample)
@@ -66,7 +69,7 @@ func TestKilled(t *testing.T) {
 		start := at.Truncate(size).UnixMilli()
 		key := topology.WindowedKey[string]{Key: "load", Window: topology.Window{Start: start, End: start + size.Milliseconds()}}
 		want[key] = want[key].add(sample.Value)
-		if i%600 == 599 {
+		if i%between == between-1 {
 			kill()
 			kill = run()
 		}

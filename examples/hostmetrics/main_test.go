@@ -38,12 +38,13 @@ func TestSummarize(t *testing.T) {
 
 // The program measures this machine and serves the result.
 func TestProgram(t *testing.T) {
+	t.Parallel()
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 	defer stop()
 	shown := false
 	p := program.New("hostmetrics", summarize(), append(parts(), program.Go(func(ctx context.Context, r *program.Running) error {
 		defer stop()
-		for !shown && ctx.Err() == nil {
+		for ; !shown && ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
 			resp, err := http.Get(r.URL + "/windows")
 			if err != nil {
 				return err
