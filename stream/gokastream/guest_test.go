@@ -84,6 +84,7 @@ func app(t *testing.T, b *brokertest.Broker, dir string, highest *atomic.Int64, 
 // A group graph runs in an app, on connections that never leave the process; its
 // table is in the app's stores and goes on when another app starts over them.
 func TestGuestRunsAndGoesOn(t *testing.T) {
+	t.Parallel()
 	b := brokertest.Start(t, brokertest.InMemoryNetwork())
 	k, err := kgo.NewClient(kgo.SeedBrokers(b.Addr()), kgo.Dialer(b.Dial), kgo.RecordPartitioner(kgo.StickyKeyPartitioner(nil)))
 	if err != nil {

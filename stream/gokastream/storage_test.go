@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat/internal/badgerstore"
 	"github.com/leatlog/leat/internal/memstore"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/state"
 )
 
@@ -51,13 +52,14 @@ func open(t *testing.T, b storage.Builder, topic string) storage.Storage {
 // TestConformance is what goka relies on: it holds for goka's own LevelDB storage,
 // which shows that the test asks for the right thing, and for ours.
 func TestConformance(t *testing.T) {
+	t.Parallel()
 	for name, builder := range map[string]storage.Builder{
 		"goka LevelDB": storage.DefaultBuilder(t.TempDir()),
 		"memory":       inBackend(memstore.New()),
 		"badger":       StorageBuilder(t.TempDir(), zerolog.Nop()),
 	} {
 		t.Run(name, func(t *testing.T) {
-			for seed := range uint64(3) {
+			for seed := range slow.Size[uint64](1, 3) {
 				s := open(t, builder, fmt.Sprintf("a.topic_%d", seed))
 				conform(t, s, rand.New(rand.NewPCG(seed, 0)))
 				must(t, s.Close())

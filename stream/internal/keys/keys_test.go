@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // partitioner places a key of a topic with n partitions.
@@ -117,7 +118,7 @@ func TestMixedProducersAreRecognized(t *testing.T) {
 // several times, seen by processes that read one partition or several: nothing is reported.
 func TestNoFalseAlarmAfterMorePartitions(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
-	for range 300 {
+	for range slow.Size(20, 300) {
 		n := 2 + r.Int32N(30)
 		counts := []int32{n, 1 + r.Int32N(n), 1 + r.Int32N(n)}
 		era := 0
@@ -156,9 +157,10 @@ func TestOwnPartitionersGetNoName(t *testing.T) {
 		"one partition": func(_ []byte, n int32) int32 { return n - 1 },
 	}
 	r := rand.New(rand.NewPCG(5, 6))
+	topics := slow.Size(20, 100)
 	for name, place := range own {
 		found := 0
-		for range 100 {
+		for range topics {
 			n := 3 + r.Int32N(30)
 			got := sampleOf(population(r, "addresses", 2000), place, n, all)
 			if got != plan.KafkaHash && got != plan.OtherHash {
@@ -168,8 +170,8 @@ func TestOwnPartitionersGetNoName(t *testing.T) {
 				found++
 			}
 		}
-		if found < 95 {
-			t.Errorf("%s: found in %d of 100 topics", name, found)
+		if found < topics*95/100 {
+			t.Errorf("%s: found in %d of %d topics", name, found, topics)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/badgerstore"
 	"github.com/leatlog/leat/internal/changelog"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/internal/statetest"
 )
 
@@ -54,7 +55,7 @@ func TestStoreEqualsItsChangelog(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer backend.Close()
-	for seed := range uint64(4) {
+	for seed := range slow.Size[uint64](1, 4) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		log, id := &testChangelog{}, plan.TaskID{Partition: int32(seed)}
 		fromCheckpoint := 0
