@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -18,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/memstore"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
@@ -149,15 +151,35 @@ func copyStore(from, to string) error {
 		if entry.IsDir() {
 			return os.MkdirAll(target, 0o755)
 		}
-		content, err := os.ReadFile(path)
-		if err != nil {
-			return err
-		}
-		if err := os.WriteFile(target, bytes.TrimRight(content, "\x00"), 0o644); err != nil {
-			return err
-		}
-		return os.Truncate(target, int64(len(content)))
+		return copySparse(path, target)
 	})
+}
+
+// copySparse copies a file without writing its blocks of zeros.
+func copySparse(from, to string) error {
+	in, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	out, err := os.Create(to)
+	if err != nil {
+		return err
+	}
+	block, zeros := make([]byte, 64<<10), make([]byte, 64<<10)
+	for at := int64(0); ; {
+		n, err := in.Read(block)
+		if errors.Is(err, io.EOF) {
+			return errors.Join(out.Truncate(at), out.Close())
+		}
+		if err == nil && !bytes.Equal(block[:n], zeros[:n]) {
+			_, err = out.WriteAt(block[:n], at)
+		}
+		if err != nil {
+			return errors.Join(err, out.Close())
+		}
+		at += int64(n)
+	}
 }
 
 // flipIn flips a bit in the middle of what a file holds before its trailing zeros.
@@ -217,7 +239,7 @@ func TestDamagedDisk(t *testing.T) {
 		rebuilt = "from the beginning: the store has no checkpoint"
 		warning = "rebuilt from its changelog"
 	)
-	for _, c := range []struct {
+	cases := []struct {
 		name   string
 		damage func(t *testing.T, disk string)
 		reason string // of the restores
@@ -233,7 +255,9 @@ func TestDamagedDisk(t *testing.T) {
 		{"write-ahead logs flipped", everyFile("badger/*.mem", flipIn), rebuilt, true},
 		{"write-ahead logs deleted", everyFile("badger/*.mem", os.Remove), rebuilt, true},
 		{"checkpoints flipped", everyFile("checkpoint", flipIn), rebuilt, true},
-	} {
+	}
+	// The tests of package badgerstore cover each kind of damage in a quick run too.
+	for _, c := range cases[:slow.Size(3, len(cases))] {
 		disk := t.TempDir()
 		if err := copyStore(image, disk); err != nil {
 			t.Fatal(err)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -24,7 +25,9 @@ func Example() {
 		panic(err)
 	}
 	defer os.RemoveAll(dir)
-	b, err := broker.Start(ctx, broker.Config{DataDir: dir + "/broker", Listen: "127.0.0.1:0"})
+	config := broker.Config{DataDir: dir + "/broker", Listen: "127.0.0.1:0"}
+	config.Groups.InitialRebalanceDelay = new(time.Duration(0)) // do not wait for other processes of the app
+	b, err := broker.Start(ctx, config)
 	if err != nil {
 		panic(err)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/stream"
 )
 
@@ -153,7 +154,7 @@ func TestPeerRemovesAKilledProcess(t *testing.T) {
 // A process refuses connections in the middle of a commit, and continues the commit after its tasks have moved.
 func TestRemovedProcessWasAlive(t *testing.T) {
 	t.Parallel()
-	for _, step := range []string{"before produce", "after produce", "after offsets"} {
+	for _, step := range slow.Size([]string{"after offsets"}, []string{"before produce", "after produce", "after offsets"}) {
 		t.Run(step, func(t *testing.T) {
 			t.Parallel()
 			f := newFailover(t)
@@ -184,6 +185,7 @@ func TestRemovedProcessWasAlive(t *testing.T) {
 
 // The copy names a member that is alive. That member is removed only if it cannot show this, and then joins again.
 func TestCopyOfARunningProcess(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	for listen, removed := range map[string]float64{":0": 0, "off": 1} {
 		t.Run(listen, func(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -53,7 +54,10 @@ func numbered(n int) []plan.Record {
 func TestRetryHoldsUpNobodyElse(t *testing.T) {
 	t.Parallel()
 	for _, guarantee := range []stream.Guarantee{stream.ExactlyOnce, stream.AtLeastOnce} {
-		t.Run(guarantee.String(), func(t *testing.T) { testRetry(t, guarantee) })
+		t.Run(guarantee.String(), func(t *testing.T) {
+			t.Parallel()
+			testRetry(t, guarantee)
+		})
 	}
 }
 
@@ -240,6 +244,7 @@ func TestPolicyFindsTheRecordAtFault(t *testing.T) {
 // A record takes longer than a transaction may, several times over. The app commits what is
 // before it, says which record it is, and goes on.
 func TestRecordThatTakesLongerThanATransaction(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("in", 1), c.topic("out", 1)
@@ -271,6 +276,7 @@ func TestRecordThatTakesLongerThanATransaction(t *testing.T) {
 // Functions are slow, before a store and behind it: what they have done is committed when a
 // commit is due, or at least before the transaction is over.
 func TestSlowFunctionsAreCommitted(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("in", 1), c.topic("out", 1)
@@ -462,6 +468,7 @@ func TestResultsFromTheFutureAreWritten(t *testing.T) {
 // A function fails for a record and another one, behind a store, for a key: each policy comes to
 // its end, however the failures alternate. A failure that comes later has all of its attempts.
 func TestFunctionsThatFailInTurns(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("in", 1), c.topic("out", 1)
@@ -515,6 +522,7 @@ func TestDeadLetterOfALongError(t *testing.T) {
 // Tasks move while a cache holds a result that cannot be written: that ends no app, and the
 // policy leaves out the records at fault alone.
 func TestTasksMoveWithAResultThatDoesNotEncode(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("in", 4), c.topic("out", 1)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -161,7 +162,8 @@ func TestForeignKeyJoinOutlivesItsProcess(t *testing.T) {
 	const n, m = 30, 5
 	results, perCustomer := c.reader(out), c.reader(counts)
 	dir := t.TempDir()
-	for round, stateDir := range []string{dir, dir, t.TempDir()} {
+	inMemory := []string{"", ""}
+	for round, stateDir := range slow.Size(inMemory, []string{dir, dir, t.TempDir()}) {
 		app := c.start(p, func(cfg *stream.Config) { cfg.StateDir = stateDir })
 		app.reach(stream.Running)
 		var changes []plan.Record

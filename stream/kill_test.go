@@ -27,6 +27,7 @@ import (
 	"github.com/leatlog/leat/internal/badgerstore"
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
@@ -215,7 +216,7 @@ func TestKilledAtEveryStepOfACommit(t *testing.T) {
 	if c.guarantee != stream.ExactlyOnce {
 		t.Skip("the cluster has no transactions")
 	}
-	rounds, seed := 4, uint64(1)
+	rounds, seed := slow.Size(1, 4), uint64(1)
 	if s := os.Getenv("LEAT_KILLS"); s != "" {
 		rounds, _ = strconv.Atoi(s)
 	}

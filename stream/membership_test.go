@@ -13,6 +13,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/stream"
 )
 
@@ -104,7 +105,7 @@ func TestRebalanceLeavesOtherTasksAlone(t *testing.T) {
 // again, and the other processes hear nothing of it.
 func TestStaticMemberReturnsUnnoticed(t *testing.T) {
 	t.Parallel()
-	for _, how := range []string{"stopped", "killed"} {
+	for _, how := range slow.Size([]string{"killed"}, []string{"stopped", "killed"}) {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t)
@@ -212,6 +213,9 @@ func stormTime() time.Duration {
 // Members join and leave ten times a second; what comes out is each input once.
 func TestRebalanceStorm(t *testing.T) {
 	t.Parallel()
+	if os.Getenv("LEAT_STORM") == "" {
+		slow.Test(t)
+	}
 	c := newCluster(t)
 	if c.guarantee != stream.ExactlyOnce {
 		t.Skip("the cluster has no transactions")

@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/client"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/stream"
 )
 
@@ -126,16 +127,17 @@ func newOutageCluster(t *testing.T) (*brokertest.Broker, *cluster) {
 // It waits, says so, and goes on; everything counts once.
 func TestAppOutlivesAnOutage(t *testing.T) {
 	t.Parallel()
-	for _, when := range []struct {
+	cases := []struct {
 		name    string
 		request int16 // the key of the last one that the broker gets
 		joins   bool  // another process of the app runs
 	}{
+		{"ending a transaction", endRequest, false},
 		{"rebalancing", syncRequest, true},
 		{"looking up its offsets", offsetFetchRequest, false},
 		{"restoring", fetchRequest, false},
-		{"ending a transaction", endRequest, false},
-	} {
+	}
+	for _, when := range cases[:slow.Size(1, len(cases))] {
 		t.Run(when.name, func(t *testing.T) {
 			t.Parallel()
 			b, c := newOutageCluster(t)
@@ -188,7 +190,7 @@ func TestAppOnACluster(t *testing.T) {
 	in, out := c.topic("lines", 2), c.topic("counts", 1)
 	app := c.start(wordCount(t, in, out), func(cfg *stream.Config) { cfg.Bootstrap = nodes.Addrs() })
 	r, got := c.reader(out), newCounts()
-	for i := range nodes.Size() {
+	for i := range slow.Size(1, nodes.Size()) {
 		c.produce(in, lines("wN", 500)...)
 		nodes.Kill(i)
 		c.produce(in, lines("wN", 500)...)
@@ -228,6 +230,7 @@ func TestStopEndsTheWaitForBrokers(t *testing.T) {
 }
 
 func TestAppStartsBeforeItsBroker(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	b, c := newOutageCluster(t)
 	in, out := c.topic("lines", 1), c.topic("counts", 1)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/stream"
 )
 
@@ -59,6 +60,7 @@ func sums(t *testing.T, g prometheus.Gatherer) map[string]float64 {
 }
 
 func TestMetricsOfTasksAndStores(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := newCluster(t)
 	in := c.topic("lines", 2)

@@ -16,6 +16,7 @@ import (
 // A record waits in front of a repartition topic, also over a restart. The window and the row behind the topic are long
 // overdue by the clock, but they wait for the record.
 func TestClockWaitsForBacklogAfterRestart(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
 	in, daily, totals := c.topic("in", 1), c.topic("daily", 1), c.topic("totals", 1)
 	var released atomic.Bool

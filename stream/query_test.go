@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/await"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -48,16 +49,17 @@ func newQueried(t *testing.T, in string) *queried {
 // eventually waits until check returns no error.
 func eventually(t *testing.T, check func() error) {
 	t.Helper()
-	deadline := time.Now().Add(await.Timeout)
+	begin := time.Now()
 	for {
 		err := check()
 		if err == nil {
 			return
 		}
-		if time.Now().After(deadline) {
+		if time.Since(begin) > await.Timeout {
 			t.Fatal(err)
 		}
-		time.Sleep(5 * time.Millisecond)
+		// Checks can be expensive, so they become rarer during a long wait.
+		time.Sleep(min(5*time.Millisecond+time.Since(begin)/50, 50*time.Millisecond))
 	}
 }
 
@@ -214,6 +216,7 @@ func TestQueriesBesideProcessing(t *testing.T) {
 	ctx := t.Context()
 	var wait sync.WaitGroup
 	done := make(chan struct{})
+	pause := slow.Size(time.Millisecond, 0)
 	for range 2 {
 		wait.Go(func() {
 			last := map[string]int64{}
@@ -235,6 +238,7 @@ func TestQueriesBesideProcessing(t *testing.T) {
 				case <-done:
 					return
 				default:
+					time.Sleep(pause)
 				}
 			}
 		})

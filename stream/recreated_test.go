@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -129,15 +130,16 @@ func TestInputIsRecreatedUnderLoad(t *testing.T) {
 			}
 			in, out := c.topic("in", 1), c.topic("out", 1)
 			top := topology.New()
-			slow := topology.MapValues(topology.From(top, topology.NewTopic(in, serde.String, serde.String)), func(v string) string {
+			delayed := topology.MapValues(topology.From(top, topology.NewTopic(in, serde.String, serde.String)), func(v string) string {
 				time.Sleep(time.Millisecond)
 				return v
 			})
-			topology.To(slow, topology.NewTopic(out, serde.String, serde.String))
+			topology.To(delayed, topology.NewTopic(out, serde.String, serde.String))
 			app := c.start(must(top.Build())(t), func(cfg *stream.Config) { cfg.Guarantee = guarantee })
 			r := c.reader(out)
+			n := slow.Size(400, 2000)
 			sent := func(round int) (out []plan.Record) {
-				for i := range 2000 {
+				for i := range n {
 					out = append(out, plan.Record{Key: []byte("k"), Value: fmt.Appendf(nil, "%d:%d", round, i)})
 				}
 				return out
@@ -148,9 +150,9 @@ func TestInputIsRecreatedUnderLoad(t *testing.T) {
 				}
 				c.produce(in, sent(round)...)
 				seen := make(map[string]int)
-				enough := 300
+				enough := slow.Size(60, 300)
 				if round == 2 {
-					enough = 2000 // the last one stays
+					enough = n // the last one stays
 				}
 				r.until(fmt.Sprintf("%d records of round %d", enough, round), func(rec plan.Record) bool {
 					if v := string(rec.Value); strings.HasPrefix(v, fmt.Sprint(round, ":")) {

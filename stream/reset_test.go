@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/stream"
 )
 
@@ -33,7 +34,7 @@ func TestReset(t *testing.T) {
 	r := c.reader(out)
 	mine, other := t.TempDir(), t.TempDir()
 	deleted := 4 // the last is the redrive topic
-	for interrupted, steps := true, 1; interrupted; steps++ {
+	for interrupted, steps := true, 1; interrupted; steps += slow.Size(100, 1) {
 		app := c.start(p, onDisk(mine))
 		got := newCounts()
 		c.produce(in, lines("w", 50)...)

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
 
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream"
 )
@@ -78,7 +79,7 @@ func TestAppWaitsWhileTheDiskIsFull(t *testing.T) {
 		return 0
 	}
 	other := filepath.Join(disk, "other")
-	for range 4 {
+	for range slow.Size(1, 4) {
 		app.reach(stream.Running)
 		d.count()
 		filled := make(chan error, 1)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/stream"
 )
 
@@ -103,7 +104,7 @@ func TestStandbysTakeOver(t *testing.T) {
 	c.produce(in, distinct(4000)...)
 	r.until("all words", func(rec plan.Record) bool { got.see(rec); return len(got.latest) == 4000 })
 	sent := int64(0)
-	for round := range 2 {
+	for round := range slow.Size(1, 2) {
 		p.settled(changelog, 2, 2)
 		p.restored()
 		dead := p.apps[round]

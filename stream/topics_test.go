@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -46,7 +47,7 @@ func TestClusterDefaultsDoNotReachInternalTopics(t *testing.T) {
 	}
 	r := c.reader(out)
 	for _, begin := range []time.Time{time.Now().AddDate(-1, 0, 0).Truncate(time.Hour), time.Now().AddDate(1, 0, 0).Truncate(time.Hour)} {
-		for round := range int64(3) {
+		for round := range slow.Size[int64](2, 3) {
 			app := c.start(p, func(cfg *stream.Config) { cfg.StateDir = t.TempDir() })
 			var records []plan.Record
 			left := make(map[int64]bool)

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -178,7 +179,9 @@ func TestWriteDuringAnOutage(t *testing.T) {
 			}
 		}
 	}
-	await(true)
+	if slow.Enabled() { // the view reports an outage after 10 seconds
+		await(true)
+	}
 	b.Restart()
 	if err := w.Write(t.Context(), "k", "3"); err != nil {
 		t.Fatal(err)
@@ -307,6 +310,9 @@ func TestTopicViewFollows(t *testing.T) {
 	awaitRow(t, view, "a", "")
 	if err := view.Err(); err != nil {
 		t.Error(err)
+	}
+	if !slow.Enabled() {
+		return // the view needs seconds to notice the new topic
 	}
 	if err := c.client.DeleteTopics(t.Context(), topic.Name); err != nil {
 		t.Fatal(err)

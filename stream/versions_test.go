@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -39,7 +40,7 @@ func TestVersionedJoinOutlivesItsProcess(t *testing.T) {
 	}
 	updates, results := c.reader(seen), c.reader(out)
 	dir := t.TempDir()
-	for round, stateDir := range []string{dir, dir, t.TempDir()} {
+	for round, stateDir := range slow.Size([]string{dir, t.TempDir()}, []string{dir, dir, t.TempDir()}) {
 		app := c.start(p, func(cfg *stream.Config) { cfg.StateDir = stateDir })
 		app.reach(stream.Running)
 		// The prices of this round, the last of which tells that all have come; two of each are

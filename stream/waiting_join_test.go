@@ -6,12 +6,14 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
 
 // The order of eve stops waiting by the clock, but only after a slow call has delivered the row for ann.
 func TestWaitingEndsWithoutInput(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c, top := newCluster(t), topology.New()
 	topic := func(name string) topology.Topic[string, string] {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/client"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/stream"
 )
 
@@ -21,6 +22,9 @@ func TestZombiesWakeInACommit(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("it runs processes")
+	}
+	if os.Getenv("LEAT_ZOMBIES") == "" {
+		slow.Test(t)
 	}
 	c := newCluster(t)
 	if c.guarantee != stream.ExactlyOnce {

@@ -1,0 +1,12 @@
+package program_test
+
+import (
+	"testing"
+
+	"github.com/leatlog/leat/internal/await"
+)
+
+func TestMain(m *testing.M) {
+	await.Together()
+	m.Run()
+}
