@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
-	"net"
 	"strings"
 	"sync"
 	"time"
@@ -53,10 +52,7 @@ func sendIncomplete(a *attack) {
 			}
 			c := a.dial()
 			_ = c.SetDeadline(end)
-			if tcp, ok := c.Conn.(*net.TCPConn); ok {
-				// Otherwise this process copies 200 MB into its own socket buffers. The broker never sees them, but the bystander waits.
-				a.must(tcp.SetWriteBuffer(32 << 10))
-			}
+			a.limitSendBuffer(c.Conn)
 			senders.Go(func() {
 				_, err := c.Write(append(binary.BigEndian.AppendUint32(nil, uint32(size)), 0, 0, 0, 9))
 				for ; sent > 0 && err == nil; sent -= len(zeros) {

@@ -77,6 +77,8 @@ func runAttacks(t *testing.T) {
 		defer w.Flush()
 		fmt.Fprintln(w, "class\textra memory\tp99 alone\tp99 meanwhile\ttook\t")
 		table = w
+		// The attacker shares this process with the bystander. Collecting its garbage would delay the bystander too.
+		defer debug.SetGCPercent(debug.SetGCPercent(1000))
 	}
 	for _, class := range attackClasses {
 		t.Run(class.name, func(t *testing.T) {
@@ -177,6 +179,14 @@ func (a *attack) dial() *wireConn {
 	return &wireConn{c, a.t}
 }
 
+// limitSendBuffer is for connections on which the attacker sends more than the broker reads. Otherwise this process copies
+// megabytes into the buffer of each socket. The broker never sees them, but the bystander waits.
+func (a *attack) limitSendBuffer(c net.Conn) {
+	if tcp, ok := c.(*net.TCPConn); ok {
+		a.must(tcp.SetWriteBuffer(32 << 10))
+	}
+}
+
 // floodTime is how long a flood lasts at full size, and the shortest time of a measurement.
 const floodTime = 3 * time.Second
 
@@ -198,7 +208,7 @@ func (a *attack) flood(goroutines int, send func(goroutine int)) {
 // need less than maxGrowth of extra memory. At full size, the p99 of the bystander may at most double.
 func (a *attack) measure(send func()) {
 	a.t.Helper()
-	alone := a.p99During(func() {}, sized(0, floodTime/2))
+	alone := a.p99During(func() {}, sized(0, floodTime))
 	a.growth()
 	began := time.Now()
 	meanwhile := a.p99During(send, sized(0, floodTime))

@@ -57,6 +57,9 @@ func forgeNodeMessages(a *attack, settings []string, real gossip.Config, strange
 		a.must(err)
 		a.t.Cleanup(func() { conn.Close() })
 		_ = conn.SetDeadline(time.Now().Add(testTimeout))
+		if len(message) > 1<<20 {
+			a.limitSendBuffer(conn)
+		}
 		_, _ = conn.Write(message) // the broker may have closed the connection
 		return conn
 	}
