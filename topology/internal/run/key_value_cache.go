@@ -79,11 +79,15 @@ func (c *keyValueCache) emitEntry(e *entry) error {
 	return c.emit(e.cell, Window{}, e.present, e.timestamp)
 }
 
-// relieve flushes early and makes room if the cache is full.
+// relieve flushes early and makes room if the cache is full. It must stay small enough to be inlined.
 func (c *keyValueCache) relieve() error {
 	if !c.full() {
 		return nil
 	}
+	return c.flushEarly()
+}
+
+func (c *keyValueCache) flushEarly() error {
 	if err := c.flush(); err != nil {
 		return err
 	}
