@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"slices"
@@ -79,6 +80,7 @@ func runAttacks(t *testing.T) {
 		table = w
 		// The attacker shares this process with the bystander. Collecting its garbage would delay the bystander too.
 		defer debug.SetGCPercent(debug.SetGCPercent(1000))
+		keepCPUsAwake(t)
 	}
 	for _, class := range attackClasses {
 		t.Run(class.name, func(t *testing.T) {
@@ -90,6 +92,25 @@ func runAttacks(t *testing.T) {
 			}
 			class.run(&attack{t: t, address: brokertest.FreeAddress(t), dir: t.TempDir(), table: table})
 		})
+	}
+}
+
+// keepCPUsAwake lets each CPU run a loop whenever it would be idle, until the test ends. The host of a virtual machine can
+// take milliseconds to resume an idle CPU. That happens at random, and changes the p99 more than an attack does.
+//
+// It needs the programs of util-linux. The loop makes no system calls, because they would delay the bystander.
+func keepCPUsAwake(t *testing.T) {
+	for cpu := range runtime.NumCPU() {
+		loop := exec.CommandContext(t.Context(), "setpriv", "--pdeathsig", "KILL", "taskset", "--cpu-list", fmt.Sprint(cpu),
+			"chrt", "--idle", "0", "sh", "-c", "while :; do :; done")
+		ended := make(chan struct{})
+		go func() {
+			defer close(ended)
+			if out, err := loop.CombinedOutput(); t.Context().Err() == nil {
+				t.Logf("latencies will vary more, because CPU %d can sleep: %v %s", cpu, err, out)
+			}
+		}()
+		t.Cleanup(func() { <-ended })
 	}
 }
 
