@@ -116,4 +116,7 @@ require (
 	honnef.co/go/tools v0.8.2 // indirect
 )
 
+// Benchmarks take long to compile, and only their own tests import them. So "./..." skips them. CI names them.
+ignore ./benchmarks
+
 tool honnef.co/go/tools/cmd/staticcheck
