@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -12,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rs/zerolog"
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -64,11 +63,11 @@ func TestKafkaStreamsRejectedRecords(t *testing.T) {
 				if !r.taken {
 					select {
 					case told := <-rejected:
-						if !strings.Contains(told, r.key) && !strings.Contains(told, "left out a record") {
+						if !strings.Contains(told, r.key) && told != "dropped" {
 							t.Errorf("%q was rejected, want %q", told, r.key)
 						}
 					case <-ctx.Done():
-						t.Fatalf("nobody says that %q was rejected", r.key)
+						t.Fatalf("the rejection of %q was not reported", r.key)
 					}
 					continue
 				}
@@ -100,14 +99,17 @@ func createCopied(t *testing.T, address string) {
 	}
 }
 
-// leftOut finds in a log which records were left out.
-type leftOut chan<- string
-
-func (l leftOut) Write(line []byte) (int, error) {
-	if bytes.Contains(line, []byte("left out a record")) {
-		l <- string(line)
+// reportDrops sends "dropped" for each record that an app drops, until the test ends. The log does not name all of them.
+func reportDrops(t *testing.T, metrics prometheus.Gatherer, to chan<- string) {
+	for reported := 0.0; t.Context().Err() == nil; time.Sleep(10 * time.Millisecond) {
+		families, _ := metrics.Gather() // after an error the test misses the report
+		for _, family := range families {
+			if family.GetName() == "leat_stream_dropped_records_total" && family.Metric[0].Counter.GetValue() > reported {
+				reported++
+				to <- "dropped"
+			}
+		}
 	}
-	return len(line), nil
 }
 
 func copyWithLeat(t *testing.T, address string, rejected chan<- string) {
@@ -118,7 +120,8 @@ func copyWithLeat(t *testing.T, address string, rejected chan<- string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	app, err := stream.New(p, stream.Config{AppID: "copying", Bootstrap: []string{address}, Logger: zerolog.New(leftOut(rejected))})
+	metrics := prometheus.NewRegistry()
+	app, err := stream.New(p, stream.Config{AppID: "copying", Bootstrap: []string{address}, Metrics: metrics})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -132,6 +135,7 @@ func copyWithLeat(t *testing.T, address string, rejected chan<- string) {
 		}
 	})
 	rejected <- "ready"
+	go reportDrops(t, metrics, rejected)
 }
 
 func copyWithKafkaStreams(t *testing.T, jars, address string, rejected chan<- string) {
