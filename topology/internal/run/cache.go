@@ -92,7 +92,7 @@ func (c *cache) findEncoded(p *page, raw []byte) (*entry, error) {
 	return c.add(p, raw, key)
 }
 
-// add is find for a key that is not cached. Callers for which it is work to provide the cell try cached first.
+// add is find for a key that is not cached. Hot paths call cached and add, so that they fill a cell only after a miss.
 func (c *cache) add(p *page, raw []byte, key anyCell) (*entry, error) {
 	e := c.newEntry(p, raw, key)
 	if p.complete {

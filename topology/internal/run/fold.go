@@ -19,12 +19,12 @@ type fold struct {
 	step func(to, from anyCell) (present bool, err error)
 	// merge puts the combined aggregates of two sessions into to.
 	merge func(to, earlier, later anyCell) error
-	// copy gives to an aggregate that can change without that of from.
+	// copy copies an aggregate, so that changing the copy does not change the original.
 	copy func(to, from anyCell) error
 	// move assigns an aggregate, clears it in from, and reports whether it is not null.
 	move func(to, from anyCell) (present bool)
-	// fail applies the policy to an error of the record.
-	fail func(error) error
+	// handle applies the policy to an error of the record.
+	handle func(error) error
 	// dropLate counts the record as late, and passes it on to the readers of late records.
 	dropLate func() error
 
@@ -37,6 +37,14 @@ func (f *fold) spare(n int) anyCell {
 		f.spares = append(f.spares, f.cells.newEntry().cell)
 	}
 	return f.spares[n]
+}
+
+// fail applies the policy to an error of the record, and releases the aggregates that were computed for it.
+func (f *fold) fail(err error) error {
+	for _, c := range f.spares {
+		f.cells.clearValue(c)
+	}
+	return f.handle(err)
 }
 
 // Windowed aggregates by key and window.
@@ -77,7 +85,7 @@ func Windowed[R, K, V, A any](spec Aggregation[R, K, V, A], i *Instance, n *grap
 			target.value, source.value = source.value, *new(A)
 			return !null.isNull(target.value)
 		},
-		fail: func(err error) error { return in.handle(err, r) },
+		handle: func(err error) error { return in.handle(err, r) },
 		dropLate: func() error {
 			i.ctx.Dropped(n.Name, plan.DropLate, nil)
 			return late(r)

@@ -111,8 +111,8 @@ func (v *versions) findStored(raw []byte, at int64, to anyCell) (from int64, fou
 }
 
 // each calls f for the versions of the key of an entry that are valid between first and last, the newest first, until
-// it returns false. During each call, the cell value has the value.
-func (v *versions) each(e *entry, first, last int64, value anyCell, f func(from, to time.Time) bool) error {
+// it returns false. Before each call, it decodes the version into the cell to.
+func (v *versions) each(e *entry, first, last int64, to anyCell, f func(from, until time.Time) bool) error {
 	if last < v.horizon() { // as in findAsOf, only the latest version is known
 		first = max(0, first, e.timestamp)
 	} else {
@@ -132,7 +132,7 @@ func (v *versions) each(e *entry, first, last int64, value anyCell, f func(from,
 	}
 	low, high := statekey.VersionKey(nil, raw, 0), append(statekey.VersionKey(nil, raw, last), 0)
 	return v.scan(low, high, true, func(key []byte) bool { return since(key) <= first }, func(key, row []byte) (bool, error) {
-		present, err := v.decodeVersion(value, row)
+		present, err := v.decodeVersion(to, row)
 		if err != nil {
 			return false, err
 		}
