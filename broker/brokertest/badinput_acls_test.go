@@ -47,7 +47,7 @@ func (a *attack) startWithACLs() *wireConn {
 // sendHugeLists sends a list that is too long, and then adds items until the cluster is full.
 func sendHugeLists(a *attack, limit int, list func(from, to int) kmsg.Request) {
 	admin, alice := a.startWithACLs(), connectAs(a.t, a.address, "alice")
-	step := sized(200, 1000)
+	const step = 1000
 	huge := list(0, sized(10_001, 30_000))
 	var requests []kmsg.Request
 	for i := range sized(2, limit/step+5) {

@@ -25,9 +25,9 @@ func alterACLs(h *Handler, ctx context.Context, request *wire.Request, respond w
 	alterList(h, ctx, request, respond)
 }
 
-// A client can change 500 ACLs or quotas per second, whether it sends them together or one by one. Each takes about
-// 20 µs, so an import keeps a CPU busy for 1 % of the time. More would show in the p99 latency of other clients.
-// The longest penalty stays below the timeouts of clients.
+// A client waits for each ACL or quota that it changes. Each takes about 20 µs, so an import keeps a CPU busy for 1 % of
+// the time. More would show in the p99 latency of other clients. The longest penalty stays below the timeouts of clients,
+// so a request with more than 2,500 changes gets a discount.
 const (
 	listItemPenalty = 2 * time.Millisecond
 	maxListPenalty  = 5 * time.Second
