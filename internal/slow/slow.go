@@ -1,5 +1,5 @@
 // Package slow keeps "go test ./..." quick. Slow tests and most rounds of random tests run only if the environment
-// variable LEAT_TEST_SLOW is set. CI always sets it.
+// variable LEAT_TEST_SLOW is set. CI runs the tests with and without it.
 package slow
 
 import (

@@ -37,7 +37,7 @@ func runTests(only mutant.Name) (failed int) {
 			continue
 		}
 		command := exec.Command("go", append([]string{"test", "-tags", "mutant", "-failfast", "-run", "^" + t.run + "$", module + t.pkg}, t.flags...)...)
-		command.Env = append(os.Environ(), "LEAT_MUTANT="+string(t.name))
+		command.Env = append(os.Environ(), "LEAT_TEST_SLOW=1", "LEAT_MUTANT="+string(t.name))
 		output, err := command.CombinedOutput()
 		result := "caught by " + t.run
 		if err == nil || !bytes.Contains(output, []byte("--- FAIL: "+t.run)) {
