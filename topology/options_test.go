@@ -2,15 +2,12 @@ package topology_test
 
 import (
 	"fmt"
-	"go/ast"
-	"go/importer"
-	"go/parser"
-	"go/token"
-	"go/types"
-	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -101,12 +98,12 @@ func TestOptionsThatDoNotFitDoNotCompile(t *testing.T) {
 	}
 	source.WriteString("}\n")
 	failed := map[use]string{}
-	for _, err := range typeCheck(t, source.String()) {
-		u, known := uses[err.Fset.Position(err.Pos).Line]
+	for line, message := range compileErrors(t, source.String()) {
+		u, known := uses[line]
 		if !known {
-			t.Fatalf("the snippets themselves do not compile: %v", err)
+			t.Fatalf("the snippets themselves do not compile: line %d: %s", line, message)
 		}
-		failed[u] = err.Msg
+		failed[u] = message
 	}
 	for _, operator := range operatorOptions {
 		takes := strings.Fields(operator.options)
@@ -124,30 +121,21 @@ func TestOptionsThatDoNotFitDoNotCompile(t *testing.T) {
 	}
 }
 
-// typeCheck returns the errors of the type checker in a file that imports package topology.
-func typeCheck(t *testing.T, source string) []types.Error {
+// compileErrors compiles a file that must have errors, and returns their messages by line.
+func compileErrors(t *testing.T, source string) map[int]string {
 	t.Helper()
-	list := exec.Command("go", "list", "-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}", "github.com/leatlog/leat/topology")
-	list.Stderr = os.Stderr
-	out, err := list.Output()
-	if err != nil {
+	file := filepath.Join(t.TempDir(), "snippets.go")
+	if err := os.WriteFile(file, []byte(source), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	exports := map[string]string{}
-	for line := range strings.Lines(string(out)) {
-		path, file, _ := strings.Cut(strings.TrimSpace(line), " ")
-		exports[path] = file
+	out, err := exec.CommandContext(t.Context(), "go", "build", "-gcflags=-e", file).CombinedOutput()
+	messages := map[int]string{}
+	for _, match := range regexp.MustCompile(`snippets\.go:(\d+):\d+: (.*)`).FindAllStringSubmatch(string(out), -1) {
+		line, _ := strconv.Atoi(match[1]) // it consists of digits
+		messages[line] = match[2]
 	}
-	set := token.NewFileSet()
-	file, err := parser.ParseFile(set, "snippets.go", source, parser.SkipObjectResolution)
-	if err != nil {
-		t.Fatal(err)
+	if len(messages) == 0 {
+		t.Fatalf("go build found no errors in the file: %v\n%s", err, out)
 	}
-	var found []types.Error
-	config := types.Config{
-		Importer: importer.ForCompiler(set, "gc", func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) }),
-		Error:    func(err error) { found = append(found, err.(types.Error)) },
-	}
-	_, _ = config.Check("p", set, []*ast.File{file}, nil) // Error gets the errors
-	return found
+	return messages
 }
