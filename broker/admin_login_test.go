@@ -13,6 +13,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // A starting node still has the passwords from before it stopped.
@@ -44,6 +45,7 @@ func TestAdminPortDistrustsOldPasswords(t *testing.T) {
 }
 
 func TestControllerIsReadyWithCurrentPasswords(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	users := filepath.Join(t.TempDir(), "users")
 	if err := os.WriteFile(users, []byte("admin=secret"), 0o600); err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/await"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -62,6 +63,7 @@ func (j *asyncJob) expect(t *testing.T, total int) {
 }
 
 func TestAsyncCallOutlastsTheTransactionTimeout(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	const timeout = 2 * time.Second
 	c, answer := newCluster(t), make(chan struct{})

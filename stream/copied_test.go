@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/stream"
 )
 
@@ -15,6 +16,7 @@ import (
 // end each other's transactions for ever. All but one take a new id; nothing is lost or
 // counted twice.
 func TestCopiesOfAStateDirectory(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("lines", 4), c.topic("counts", 4)

@@ -225,6 +225,7 @@ func cut(path string) error {
 // Whatever happens to the files of an app that is not running, its next run counts on
 // as if nothing had happened; and it says in the log what it rebuilt.
 func TestDamagedDisk(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	d := newDamaged(t)
 	home, image := t.TempDir(), t.TempDir()
@@ -443,6 +444,7 @@ func (e damagedEngine) Apply(b *state.Batch) error {
 
 // A store that was found damaged in the commit before its tasks moved ended the app.
 func TestDamageInTheCommitBeforeTasksMove(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := newCluster(t)
 	for _, guarantee := range []stream.Guarantee{stream.AtLeastOnce, c.guarantee} {

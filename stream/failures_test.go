@@ -573,6 +573,7 @@ func TestTasksMoveWithAResultThatDoesNotEncode(t *testing.T) {
 // A function behind a store fails again and again, sooner than a commit is due. The other task of
 // the worker goes on all the same.
 func TestFailureBehindAStoreHoldsUpNobodyElse(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("in", 2), c.topic("out", 1)

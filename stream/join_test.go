@@ -199,6 +199,7 @@ func TestForeignKeyJoinOutlivesItsProcess(t *testing.T) {
 // A key may have more records within the time of a join than a record of the changelog can
 // hold; they are all joined, also when the state is restored.
 func TestStreamJoinOfAHotKey(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := newCluster(t)
 	shown, clicked, out := c.topic("shown", 1), c.topic("clicked", 1), c.topic("outcomes", 1)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/plantopic"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -17,6 +18,7 @@ import (
 // The lag counts partitions for which nothing is committed, also while a user function keeps the
 // task from telling anything.
 func TestLagOfAStuckApp(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := newCluster(t)
 	in := c.topic("lines", 3)

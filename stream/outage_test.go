@@ -175,6 +175,7 @@ func TestAppOutlivesAnOutage(t *testing.T) {
 
 // Each node of a cluster is away for a while. The app continues, and everything counts once.
 func TestAppOnACluster(t *testing.T) {
+	slow.Test(t)
 	if os.Getenv("LEAT_TEST_KAFKA") != "" {
 		t.Skip("it kills its brokers")
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/IBM/sarama"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -61,6 +62,7 @@ func customers(n int) []plan.Record {
 // The keys of sarama and librdkafka are reported, once and with what to do about it; and with
 // that done every order finds its customer.
 func TestKeysOfOtherPartitioners(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	for _, test := range []struct {
 		by   topology.Partitioner

@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/await"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -16,6 +17,7 @@ import (
 // A record waits in front of a repartition topic, also over a restart. The window and the row behind the topic are long
 // overdue by the clock, but they wait for the record.
 func TestClockWaitsForBacklogAfterRestart(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, daily, totals := c.topic("in", 1), c.topic("daily", 1), c.topic("totals", 1)

@@ -51,6 +51,7 @@ func fill(path string) error {
 // Another program fills the disk while an app writes its state: the app waits until there is
 // room, and counts on.
 func TestAppWaitsWhileTheDiskIsFull(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	disk := smallDisk(t)
 	d := newDamaged(t)
@@ -119,6 +120,7 @@ func TestAppWaitsWhileTheDiskIsFull(t *testing.T) {
 
 // The disk stays full: the app ends, and says why.
 func TestAppEndsWhenTheDiskStaysFull(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	disk := smallDisk(t)
 	d := newDamaged(t)

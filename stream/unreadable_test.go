@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -135,6 +136,7 @@ func TestUnreadableBatches(t *testing.T) {
 // A changelog cannot be read: the task does not run with a part of its state, however often it
 // starts again, and does when the changelog is well.
 func TestUnreadableChangelog(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("in", 1), c.topic("out", 1)

@@ -17,6 +17,7 @@ import (
 // A stream is joined with what was, over a restart with the state that is on disk, and with
 // state that is restored from the changelog, whatever has come in between.
 func TestVersionedJoinOutlivesItsProcess(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := newCluster(t)
 	prices, orders, seen, out := c.topic("prices", 2), c.topic("orders", 2), c.topic("seen", 2), c.topic("priced", 2)

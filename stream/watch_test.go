@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -114,6 +115,7 @@ func copies(t *testing.T, out string, in ...string) *plan.Plan {
 // One of two topics that the same tasks read gets more partitions, which tasks that run have to
 // read, too. Then both do, and there are new tasks. Two processes notice at different times.
 func TestAddedPartitionsAreRead(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := newWatchedCluster(t)
 	a, b, out := c.topic("a", 1), c.topic("b", 2), c.topic("out", 1)

@@ -153,6 +153,7 @@ func TestClusterOutlivesItsNodes(t *testing.T) {
 
 // A controller that is stopped hands over: the others have another one at once.
 func TestControllerHandsOver(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := brokertest.StartCluster(t, 3)
 	await.True(t, "a controller", func() bool { return c.Controller() >= 0 })

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/broker/internal/vfs"
 	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // fillable is a disk that says how much of it is free.
@@ -29,6 +30,7 @@ func (f *fillable) Space(string) (free, total uint64, err error) { return f.free
 // A node whose disk is full has others lead what it leads, and is in sync again when it
 // has room: a producer goes on.
 func TestFullDiskHandsOver(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	var disks []*fillable
 	c := brokertest.StartCluster(t, 3, brokertest.Configure(func(c *broker.Config) {
@@ -63,6 +65,7 @@ func TestFullDiskHandsOver(t *testing.T) {
 // A leader whose log is damaged while it runs has another one lead, is emptied, and copied
 // again.
 func TestDamagedLeaderHandsOver(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	dir := t.TempDir()
 	c := brokertest.StartCluster(t, 3, brokertest.Dir(dir))

@@ -24,6 +24,7 @@ import (
 // controller sees that nobody listens any more. That the controller may be the one that
 // dies is part of it.
 func TestDeadLeaderIsReplacedBeforeItsSessionEnds(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := brokertest.StartCluster(t, 3, brokertest.Configure(func(c *broker.Config) { c.Cluster.Session = time.Hour }))
 	a := admin(t, c.Addrs()...)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 func needKcat(t *testing.T) {
@@ -81,6 +82,7 @@ func storedBytes(t *testing.T, b *brokertest.Broker, topic string) map[record.Co
 // TestKcatProducesAndConsumesEveryCodec: what a client compresses is stored
 // compressed, and comes back as it was.
 func TestKcatProducesAndConsumesEveryCodec(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	needKcat(t)
 	b := brokertest.Start(t)
@@ -117,6 +119,7 @@ func TestKcatProducesAndConsumesEveryCodec(t *testing.T) {
 // TestKcatGroupSharesPartitions: two members share four partitions, and when one
 // leaves, the other reads on from what was committed.
 func TestKcatGroupSharesPartitions(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	needKcat(t)
 	b := brokertest.Start(t, brokertest.Set("num.partitions", "4"), brokertest.Set("group.initial.rebalance.delay.ms", "500"))

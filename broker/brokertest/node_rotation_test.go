@@ -140,6 +140,7 @@ func presenting(t *testing.T, ca *certs.Authority, r certs.Request) *tls.Config 
 }
 
 func TestNodeCertificatesRotateUnderLoad(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	old, next, node := newAuthority(t), newAuthority(t), certs.Request{Name: "node", Node: true}
 	secure := func(ca *certs.Authority, c *broker.Config, dir string) {

@@ -113,6 +113,7 @@ func TestPipelinedRequestsTakeEffectInOrder(t *testing.T) {
 // TestPipelinedChangesAreSeenOnEachNode has changes made by the active controller, which is
 // another node for two of the three connections.
 func TestPipelinedChangesAreSeenOnEachNode(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	for i, addr := range brokertest.StartCluster(t, 3).Addrs() {
 		c := dialRaw(t, new(net.Dialer).DialContext, addr)

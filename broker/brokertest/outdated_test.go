@@ -97,6 +97,7 @@ func TestOutdatedDirectoryRejoins(t *testing.T) {
 }
 
 func TestDirectoryOfAnotherClusterIsExplained(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	ours, theirs := brokertest.StartCluster(t, 1), brokertest.StartCluster(t, 2)
 	theirs.Kill(0)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // batchSources counts the batches that a client read, by broker.
@@ -40,6 +41,7 @@ func (b *batchSources) of(node int32) (its, others int) {
 // A consumer that tells its rack reads from the replica there (KIP-392), and from
 // another one when that node dies.
 func TestConsumersReadInTheirRack(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	racks := 0
 	c := brokertest.StartCluster(t, 3, brokertest.Set("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector"),

@@ -8,11 +8,13 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // A reassignment that cannot end, because the node that is to copy is dead, is cancelled:
 // the replicas are what they were, and the next reassignment works.
 func TestReassignmentIsCancelled(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := brokertest.StartCluster(t, 3)
 	a := admin(t, c.Addrs()...)

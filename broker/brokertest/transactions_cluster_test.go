@@ -160,6 +160,7 @@ func checkAttempts(t *testing.T, addrs []string, attempts []attempt) {
 // Followers tell of producers as leaders do: kafka-transactions.sh asks nodes for all that
 // they have replicas of.
 func TestFollowersTellOfProducers(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := brokertest.StartCluster(t, 3)
 	newTopic(t, "orders", 1, 3, minInSync(2), c.Addrs()...)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/stream/streamtest"
 )
@@ -60,6 +61,7 @@ func TestTopology(t *testing.T) {
 
 // Jobs that wait when the program stops are retried after its next start, and each job has one result.
 func TestRestart(t *testing.T) {
+	slow.Test(t)
 	dir := t.TempDir()
 	ended := map[string]bool{}
 	run := func(interval string, enough func(line string) bool) {

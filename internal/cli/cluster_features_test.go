@@ -7,10 +7,12 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // TestFeaturesCommands returns to the first metadata format and back, with a restart of all nodes in between.
 func TestFeaturesCommands(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk())
 	address := c.Addrs()[0]

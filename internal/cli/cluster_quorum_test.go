@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/inspect"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // quorumOf waits until the quorum fits, and returns the role of each node.
@@ -51,6 +52,7 @@ func count(roles map[int32]string, role string) (n int) {
 
 // TestQuorumCommands makes a fourth node a voter, and removes the leader.
 func TestQuorumCommands(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk())
 	address := c.Addrs()[0]

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // watchCluster runs `leat cluster watch` and returns its lines and its result.
@@ -65,6 +66,7 @@ func awaitLine(t *testing.T, lines <-chan string, words ...string) string {
 
 // TestWatchGoesOnWithAnotherBroker kills the broker that the command reads from.
 func TestWatchGoesOnWithAnotherBroker(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk())
 	lines, ended := watchCluster(t, "--json", "--from", "start", "--bootstrap", strings.Join(c.Addrs(), ","))

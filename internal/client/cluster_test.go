@@ -24,6 +24,7 @@ import (
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 var prefixes atomic.Int64
@@ -316,6 +317,7 @@ func (c *cutter) Write(b []byte) (int, error) {
 
 // Broken connections neither lose nor duplicate records.
 func TestCutConnectionsLoseAndDoubleNothing(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(11, 11))
 	var mu sync.Mutex

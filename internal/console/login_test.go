@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/client"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // secured returns the options for brokers that have ACLs, the users admin and alice, and a console.
@@ -30,6 +31,7 @@ func secured(t *testing.T) []brokertest.Option {
 }
 
 func TestLoginAndACLsApplyOnAllBrokers(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	cluster := brokertest.StartCluster(t, 3, secured(t)...)
 	cl, err := client.New(client.Config{Bootstrap: cluster.Addrs(), SASL: scram.Auth{User: "admin", Pass: "admin-password"}.AsSha512Mechanism()})

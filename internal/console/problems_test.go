@@ -13,9 +13,11 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/inspect"
+	"github.com/leatlog/leat/internal/slow"
 )
 
 func TestOverviewReportsAFailedBroker(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	cluster := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk())
 	f := fixtureWith(t, cluster.Addrs(), func(c *Console) { c.partTimeout = defaultPartTimeout })

@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/leatlog/leat/internal/slow"
 )
 
 // The program in README.md is examples/wordcount, and runs unchanged in a new module with the output that README.md shows.
@@ -35,6 +37,7 @@ func TestReadmeProgram(t *testing.T) {
 		t.Fatal("README.md does not run examples/wordcount")
 	}
 
+	slow.Test(t) // it compiles and links the program
 	dir := t.TempDir()
 	// With the versions and checksums of this module, the new one needs no network.
 	_, versions, _ := strings.Cut(read("go.mod"), "require (")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/await"
 	"github.com/leatlog/leat/internal/client"
+	"github.com/leatlog/leat/internal/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
@@ -111,6 +112,7 @@ type clock struct{ ahead atomic.Int64 }
 func (c *clock) Now() time.Time { return time.Now().Add(time.Duration(c.ahead.Load())) }
 
 func TestDeletedRecordsOfASinkEndTheApp(t *testing.T) {
+	slow.Test(t)
 	r, to, c := newRig(t), &target{}, &clock{}
 	r.config.Clock = c
 	r.start(to)
