@@ -125,7 +125,7 @@ func New(config Config) (*Backend, error) {
 	}
 	reserve, err := os.OpenFile(filepath.Join(config.Dir, heldName), os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o644)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("badgerstore: create the file that reserves disk space: %w", err), lock.Close())
+		return nil, errors.Join(fmt.Errorf("badgerstore: create the file that reserves disk space: %w", err), unlockFile(lock), lock.Close())
 	}
 	b := &Backend{
 		config: config, lock: lock, open: map[string]*engine{}, reserve: reserve,
@@ -150,7 +150,7 @@ func (b *Backend) Close() error {
 	b.mu.Unlock()
 	close(b.stop)
 	<-b.watched // also waits for suspended stores
-	return errors.Join(os.Remove(b.reserve.Name()), b.reserve.Close(), b.lock.Close())
+	return errors.Join(os.Remove(b.reserve.Name()), b.reserve.Close(), unlockFile(b.lock), b.lock.Close())
 }
 
 // Open implements state.Backend. It ignores spec.InMemory, because the caller chooses the backend.

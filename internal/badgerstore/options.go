@@ -21,6 +21,8 @@ func memoryOf(memtable int64) int64 { return 3 * (memtable + memtable*3/10) }
 func databaseOptions(dir string, memtable int64, log zerolog.Logger) badger.Options {
 	o := badger.DefaultOptions(dir)
 	o.Logger = badgerLogger{log}
+	// The lock of the backend covers all stores. Badger's own can outlive its database, see unlockFile.
+	o.BypassLockGuard = locksDirectory
 	o.MetricsEnabled = false
 	o.DetectConflicts = false
 	o.MemTableSize = memtable

@@ -102,8 +102,14 @@ func (OS) Lock(name string) (io.Closer, error) {
 	if err := lockFile(f); err != nil {
 		return nil, errors.Join(&fs.PathError{Op: "lock", Path: name, Err: err}, f.Close())
 	}
-	return f, nil
+	return osLock{f}, nil
 }
+
+type osLock struct{ file *os.File }
+
+// Close releases the lock. Closing the file is not enough: a child process that is starting at this moment has a copy of
+// its descriptor, which keeps the lock.
+func (l osLock) Close() error { return errors.Join(unlockFile(l.file), l.file.Close()) }
 
 // Space implements FS.
 func (OS) Space(dir string) (free, total uint64, err error) { return space(filepath.FromSlash(dir)) }
