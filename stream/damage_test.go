@@ -15,6 +15,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/await"
 	"github.com/leatlog/leat/internal/badgerstore"
 	"github.com/leatlog/leat/internal/client"
 	"github.com/leatlog/leat/internal/memstore"
@@ -359,9 +360,8 @@ func TestFullDiskAfterTheEndOfATransaction(t *testing.T) {
 		app.reach(stream.Running)
 		left.Store(batch + 1)
 		d.count()
-		if left.Load() > 0 {
-			t.Fatal("the disk was never full")
-		}
+		// Results are visible before the stores get the writes of their transaction.
+		await.True(t, "the disk is full", func() bool { return left.Load() <= 0 })
 	}
 	d.end(app)
 	if text := log.String(); strings.Count(text, "the disk is full") != 2 {
