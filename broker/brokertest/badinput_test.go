@@ -360,6 +360,10 @@ func testMalformed(t *testing.T) {
 		})
 	}
 	i.t = t
+	// A real restart does not begin with the garbage and the pools of the old process.
+	i.b.Stop()
+	runtime.GC()
+	runtime.GC()
 	i.b.Restart() // what is on disk can be read
 	if nodes() > 1 {
 		i.log.forget() // nodes that end at once complain of one another
