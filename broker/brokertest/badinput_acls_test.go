@@ -6,9 +6,7 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/leatlog/leat/internal/wire"
 )
@@ -38,7 +36,8 @@ func init() {
 
 // startWithACLs starts a broker that checks the ACLs of the bystander, and returns an administrator.
 func (a *attack) startWithACLs() *wireConn {
-	a.start(append(slices.Clone(aclSettings), "allow.everyone.if.no.acl.found=true"), kgo.SASL(plain.Auth{User: "bob", Pass: "password"}.AsMechanism()))
+	a.start(append(slices.Clone(aclSettings), "allow.everyone.if.no.acl.found=true"), "security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN",
+		`sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="bob" password="password";`)
 	admin := connectAs(a.t, a.address, "admin")
 	admin.permit("bob", "allow all topic,cluster *")
 	return admin

@@ -109,7 +109,7 @@ func commitOf(group, topic string) *kmsg.OffsetCommitRequest {
 // awaitGroups waits until the broker coordinates groups.
 func (a *attack) awaitGroups() {
 	a.t.Helper()
-	admin := kadm.NewClient(a.bystander)
+	admin := kadm.NewClient(a.honest)
 	_, err := admin.FetchOffsets(testContext(a.t), "bystander")
 	a.must(err)
 	await.True(a.t, "all groups are loaded", func() bool {

@@ -1,8 +1,8 @@
 package brokertest_test
 
 import (
-	"bufio"
-	"context"
+	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"net"
@@ -37,7 +37,11 @@ type attackClass struct {
 	run  func(*attack)
 }
 
-var attackClasses []attackClass
+// attackClasses begins with the control of the experiment.
+var attackClasses = []attackClass{{"no attack", func(a *attack) {
+	a.start(nil)
+	a.measure(func() {})
+}}}
 
 // quickClasses are the classes that run without LEAT_TEST_SLOW, one of each kind. Each class costs a process.
 var quickClasses = []string{"slow requests", "corrupt batches", "decompression bombs", "failed login floods", "denied requests",
@@ -55,45 +59,85 @@ func badInputClass(name string, run func(*attack)) {
 	attackClasses = append(attackClasses, attackClass{name, run})
 }
 
-// attack is one run of a class. The broker is a process, so that the memory of the clients does not
-// count.
+// attack is one run of a class. The test is the attacker. The broker is a process, so that the memory of the clients
+// does not count. The bystander is a process too, so that it does not wait for the goroutines of the attacker.
 type attack struct {
 	t       *testing.T
-	address string // of the broker's listener, also known before start
-	dir     string // for the files of the class; the broker uses data and broker.log in it
-	// bystander is the well-behaved client. It writes and reads the topic "bystander".
-	bystander *kgo.Client
-	note      string // what the class reports in the table
+	address string      // of the broker's listener, also known before start
+	dir     string      // for the files of the class; the broker uses data and broker.log in it
+	honest  *kgo.Client // connects like the bystander
+	note    string      // what the class reports in the table
 
+	broker, bystander child
+
+	// The results of measure.
+	grown            uint64
+	alone, meanwhile time.Duration
+}
+
+// child is a process of the test binary that answers lines of its standard input with numbers.
+type child struct {
 	ask    io.Writer
 	answer io.Reader
-	table  io.Writer
 }
 
 // runAttacks runs the classes of badInputClass as subtests.
 func runAttacks(t *testing.T) {
-	var table io.Writer = io.Discard
+	table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
 	if fullSize {
-		w := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
-		defer w.Flush()
-		fmt.Fprintln(w, "class\textra memory\tp99 alone\tp99 meanwhile\ttook\t")
-		table = w
-		// The attacker shares this process with the bystander. Collecting its garbage would delay the bystander too.
+		defer table.Flush()
+		fmt.Fprintln(table, "class\textra memory\tp99 alone\tp99 meanwhile\tfactor\tof all runs\t")
+		// Collecting the garbage of the attacker would take processors from the broker.
 		defer debug.SetGCPercent(debug.SetGCPercent(1000))
 		keepCPUsAwake(t)
 	}
 	for _, class := range attackClasses {
 		t.Run(class.name, func(t *testing.T) {
-			if !fullSize {
-				if !slices.Contains(quickClasses, class.name) {
-					slow.Test(t)
-				}
-				t.Parallel()
+			if fullSize {
+				class.repeat(t, table)
+				return
 			}
-			class.run(&attack{t: t, address: brokertest.FreeAddress(t), dir: t.TempDir(), table: table})
+			if !slices.Contains(quickClasses, class.name) {
+				slow.Test(t)
+			}
+			t.Parallel()
+			class.once(t)
 		})
 	}
 }
+
+func (class attackClass) once(t *testing.T) *attack {
+	a := &attack{t: t, address: brokertest.FreeAddress(t), dir: t.TempDir()}
+	class.run(a)
+	return a
+}
+
+// repeat runs a class for a minute, an odd number of times. In the median run, the p99 of the bystander may at most double.
+// A single short run proves little: the class "no attack" shows how much the p99 changes by itself.
+func (class attackClass) repeat(t *testing.T, table io.Writer) {
+	var runs []*attack
+	for began := time.Now(); time.Since(began) < time.Minute || len(runs)%2 == 0; {
+		before := len(runs)
+		if t.Run("run", func(t *testing.T) { runs = append(runs, class.once(t)) }); len(runs) == before {
+			return // it was skipped, or ended early
+		}
+	}
+	slices.SortFunc(runs, func(a, b *attack) int { return cmp.Compare(a.factor(), b.factor()) })
+	var grown uint64
+	var factors []float64
+	for _, a := range runs {
+		grown, factors = max(grown, a.grown), append(factors, a.factor())
+	}
+	median := runs[len(runs)/2]
+	fmt.Fprintf(table, "%s\t%d MiB\t%v\t%v\t%.2f\t%.1f\t%s\n", class.name, grown>>20,
+		median.alone.Round(time.Microsecond), median.meanwhile.Round(time.Microsecond), median.factor(), factors, median.note)
+	if median.factor() > 2 {
+		t.Errorf("the p99 of the bystander rose from %v to %v", median.alone, median.meanwhile)
+	}
+}
+
+// factor returns how many times longer the p99 of the bystander was during the attack.
+func (a *attack) factor() float64 { return float64(a.meanwhile) / float64(a.alone) }
 
 // keepCPUsAwake lets each CPU run a loop whenever it would be idle, until the test ends. The host of a virtual machine can
 // take milliseconds to resume an idle CPU. That happens at random, and changes the p99 more than an attack does.
@@ -122,39 +166,59 @@ func sized[T any](small, full T) T {
 	return small
 }
 
-// start starts the broker and connects the bystander with opts. The broker has a plaintext listener
-// at a.address and default settings, unless settings (name=value) change that.
-func (a *attack) start(settings []string, opts ...kgo.Opt) {
+// start starts the broker and the bystander. The broker has a plaintext listener at a.address and default settings, unless
+// settings (name=value) change that. client has the lines of the bystander's client.properties.
+func (a *attack) start(settings []string, client ...string) {
 	t := a.t
 	t.Helper()
-	log, err := os.Create(filepath.Join(a.dir, "broker.log"))
+	settings = append([]string{"alone=", "memory=", "log.dirs=" + filepath.Join(a.dir, "data"), "listeners=PLAINTEXT://" + a.address}, settings...)
+	// On a busy machine the garbage collector falls behind, so small runs allow less garbage.
+	a.broker = a.spawn("broker", nodeEnv+"="+strings.Join(settings, "\n"), sized("GOGC=50", "GOGC=100"))
+	await.True(t, "the broker is ready", func() bool { return strings.Contains(a.log(), "broker ready") })
+
+	file := filepath.Join(a.dir, "client.properties")
+	a.must(os.WriteFile(file, []byte(strings.Join(append(client, "bootstrap.servers="+a.address), "\n")), 0o600))
+	var err error
+	a.honest, err = newHonestClient(file)
+	a.must(err)
+	t.Cleanup(a.honest.Close)
+	a.createTopic("bystander", 1, nil)
+	// Its own garbage collection would raise the p99 without an attack, and so hide the effect of one.
+	a.bystander = a.spawn("bystander", bystanderEnv+"="+file, "GOGC=1000")
+	a.p99During(func() {}, 0) // it connects
+}
+
+// spawn starts the test binary with more variables in its environment. Its log is name.log in a.dir.
+func (a *attack) spawn(name string, env ...string) (c child) {
+	log, err := os.Create(filepath.Join(a.dir, name+".log"))
 	a.must(err)
 	defer log.Close()
-	settings = append([]string{"alone=", "memory=", "log.dirs=" + filepath.Join(a.dir, "data"), "listeners=PLAINTEXT://" + a.address}, settings...)
 	cmd := exec.Command(os.Args[0])
-	// On a busy machine the garbage collector falls behind, so small runs allow less garbage.
-	cmd.Env = append(os.Environ(), nodeEnv+"="+strings.Join(settings, "\n"), sized("GOGC=50", "GOGC=100"))
-	cmd.Stderr = log
-	a.ask, err = cmd.StdinPipe()
+	cmd.Env, cmd.Stderr = append(os.Environ(), env...), log
+	c.ask, err = cmd.StdinPipe()
 	a.must(err)
-	a.answer, err = cmd.StdoutPipe()
+	c.answer, err = cmd.StdoutPipe()
 	a.must(err)
 	a.must(cmd.Start())
-	t.Cleanup(func() {
+	a.t.Cleanup(func() {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
-		if text := a.log(); t.Failed() || strings.Contains(text, "panic") || strings.Contains(text, "DATA RACE") {
-			t.Errorf("the broker logged:\n%s", text[max(0, len(text)-5000):])
+		text, _ := os.ReadFile(log.Name())
+		if a.t.Failed() || bytes.Contains(text, []byte("panic")) || bytes.Contains(text, []byte("DATA RACE")) {
+			a.t.Errorf("the %s logged:\n%s", name, text[max(0, len(text)-5000):])
 		}
 	})
-	await.True(t, "the broker is ready", func() bool { return strings.Contains(a.log(), "broker ready") })
-	a.bystander, err = kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(a.address), kgo.DefaultProduceTopic("bystander"), kgo.ProducerLinger(0),
-		kgo.MetadataMinAge(10 * time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond })}, opts...)...)
-	a.must(err)
-	t.Cleanup(a.bystander.Close)
-	a.createTopic("bystander", 1, nil)
-	a.bystander.AddConsumeTopics("bystander")
-	a.must(a.roundTrip())
+	return c
+}
+
+// askFor sends a line to a child and returns its answer.
+func (a *attack) askFor(c child) (n uint64) {
+	a.t.Helper()
+	fmt.Fprintln(c.ask)
+	if _, err := fmt.Fscanln(c.answer, &n); err != nil {
+		a.t.Fatalf("the broker or the bystander has failed, see their logs: %v", err)
+	}
+	return n
 }
 
 func (a *attack) must(err error) {
@@ -166,7 +230,7 @@ func (a *attack) must(err error) {
 
 func (a *attack) createTopic(name string, partitions int32, config map[string]*string) {
 	a.t.Helper()
-	_, err := kadm.NewClient(a.bystander).CreateTopic(testContext(a.t), partitions, 1, config, name)
+	_, err := kadm.NewClient(a.honest).CreateTopic(testContext(a.t), partitions, 1, config, name)
 	a.must(err)
 }
 
@@ -201,7 +265,7 @@ func (a *attack) dial() *wireConn {
 }
 
 // limitSendBuffer is for connections on which the attacker sends more than the broker reads. Otherwise this process copies
-// megabytes into the buffer of each socket. The broker never sees them, but the bystander waits.
+// megabytes into the buffer of each socket. The broker never sees them, but it waits for a processor.
 func (a *attack) limitSendBuffer(c net.Conn) {
 	if tcp, ok := c.(*net.TCPConn); ok {
 		a.must(tcp.SetWriteBuffer(32 << 10))
@@ -226,85 +290,31 @@ func (a *attack) flood(goroutines int, send func(goroutine int)) {
 }
 
 // measure calls send while the bystander works. The bystander must see no error, and the broker must
-// need less than maxGrowth of extra memory. At full size, the p99 of the bystander may at most double.
+// need less than maxGrowth of extra memory.
 func (a *attack) measure(send func()) {
 	a.t.Helper()
-	alone := a.p99During(func() {}, sized(0, floodTime))
-	a.growth()
-	began := time.Now()
-	meanwhile := a.p99During(send, sized(0, floodTime))
-	growth := a.growth()
-	fmt.Fprintf(a.table, "%s\t%d MiB\t%v\t%v\t%v\t%s\n", strings.ReplaceAll(filepath.Base(a.t.Name()), "_", " "), growth>>20,
-		alone.Round(time.Microsecond), meanwhile.Round(time.Microsecond), time.Since(began).Round(time.Second), a.note)
-	if growth >= maxGrowth {
-		a.t.Errorf("the broker grew by %d MiB", growth>>20)
-	}
-	if fullSize && meanwhile > 2*alone {
-		a.t.Errorf("the p99 of the bystander rose from %v to %v", alone, meanwhile)
+	a.alone = a.p99During(func() {}, sized(0, floodTime))
+	a.askFor(a.broker)
+	a.meanwhile = a.p99During(send, sized(0, floodTime))
+	if a.grown = a.askFor(a.broker); a.grown >= maxGrowth {
+		a.t.Errorf("the broker grew by %d MiB", a.grown>>20)
 	}
 }
 
-// p99During returns the p99 of the bystander's round trips while f runs, or for atLeast if that is
-// longer. The last round trip begins after f has returned.
+// p99During returns the p99 of the bystander's round trips while f runs, or for atLeast if that is longer.
 func (a *attack) p99During(f func(), atLeast time.Duration) time.Duration {
-	var took []time.Duration
-	var bystander sync.WaitGroup
-	running, stop := context.WithCancel(context.Background())
-	end := time.Now().Add(atLeast)
-	bystander.Go(func() {
-		for last := false; !last; time.Sleep(sized(20*time.Millisecond, time.Millisecond)) {
-			began := time.Now()
-			last = running.Err() != nil && began.After(end)
-			err := a.roundTrip()
-			if took = append(took, time.Since(began)); err != nil {
-				a.t.Errorf("the bystander failed: %v", err)
-				return
-			}
-		}
-	})
-	func() {
-		defer bystander.Wait() // also if f ends the test
-		defer stop()
-		f()
-	}()
-	slices.Sort(took)
-	return took[len(took)*99/100]
-}
-
-// roundTrip lets the bystander write a record and read it.
-func (a *attack) roundTrip() error {
-	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
-	defer cancel()
-	written, err := a.bystander.ProduceSync(ctx, &kgo.Record{Value: make([]byte, 100)}).First()
-	for err == nil {
-		fetches := a.bystander.PollFetches(ctx)
-		if slices.ContainsFunc(fetches.Records(), func(r *kgo.Record) bool { return r.Offset == written.Offset }) {
-			return nil
-		}
-		err = fetches.Err()
-	}
-	return err
-}
-
-// growth returns by how many bytes the broker has grown at most since the last call.
-func (a *attack) growth() (bytes uint64) {
 	a.t.Helper()
-	fmt.Fprintln(a.ask)
-	_, err := fmt.Fscanln(a.answer, &bytes)
-	a.must(err)
-	return bytes
+	fmt.Fprintln(a.bystander.ask)
+	end := time.After(atLeast)
+	f()
+	<-end
+	return time.Duration(a.askFor(a.bystander))
 }
 
-// reportMemory answers [attack.growth] in the process of the broker. It counts all memory that Go has
-// from the operating system, with stacks and garbage. It ends the process when the test has ended.
+// reportMemory runs in the process of the broker. It answers each line with the bytes by which the process has grown at most
+// since the last one. It counts all memory that Go has from the operating system, with stacks and garbage.
 func reportMemory() {
-	asked := make(chan struct{})
-	go func() {
-		for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-			asked <- struct{}{}
-		}
-		os.Exit(1)
-	}()
+	asked := questions()
 	samples := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
 	used := func() uint64 {
 		metrics.Read(samples)

@@ -26,14 +26,16 @@ func init() {
 // startSecured starts a broker with SASL_SSL. Small runs share the machine, so their logins get more time.
 func (a *attack) startSecured(settings ...string) *secured {
 	s := newSecured(a.t)
-	a.start(s.settings("SASL_SSL", append(settings, sized([]string{"login.max.cpu.percent=100", "login.timeout.ms=60000"}, nil)...)...), s.as("admin")...)
+	a.start(s.settings("SASL_SSL", append(settings, sized([]string{"login.max.cpu.percent=100", "login.timeout.ms=60000"}, nil)...)...),
+		"security.protocol=SASL_SSL", "ssl.truststore.type=PEM", "ssl.truststore.location="+s.files.TrustStore, "sasl.mechanism=SCRAM-SHA-256",
+		`sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="admin" password="admin-secret";`)
 	return s
 }
 
 // floodLogins calls try with new TLS connections, while another client must be able to log in.
 func (a *attack) floodLogins(s *secured, try func(*tls.Conn)) {
 	config, honest := s.tls(""), s.as("alice")
-	// The attacker shares its process with the bystander, so it saves work and spreads its handshakes.
+	// The attacker shares the processors with the broker, so it saves work and spreads its handshakes.
 	config.InsecureSkipVerify = true
 	pace := time.Tick(2 * time.Millisecond)
 	var count atomic.Int64

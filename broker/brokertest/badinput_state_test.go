@@ -146,7 +146,7 @@ func createGroups(a *attack) {
 	a.must(kerr.ErrorForCode(a.commit(c, "group-0")))
 	if attackerIP().String() != "127.0.0.1" {
 		offsets := kadm.Offsets{"bystander": {0: {Topic: "bystander"}}}
-		a.must(kadm.NewClient(a.bystander).CommitAllOffsets(testContext(a.t), "bystander", offsets))
+		a.must(kadm.NewClient(a.honest).CommitAllOffsets(testContext(a.t), "bystander", offsets))
 	}
 }
 
@@ -166,7 +166,7 @@ func joinClassicGroup(a *attack) {
 		}
 		members := 0
 		await.True(a.t, "the group is full", func() bool {
-			groups, _ := kadm.NewClient(a.bystander).DescribeGroups(testContext(a.t), "crowd")
+			groups, _ := kadm.NewClient(a.honest).DescribeGroups(testContext(a.t), "crowd")
 			members = len(groups["crowd"].Members)
 			return members >= limit
 		})

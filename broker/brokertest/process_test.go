@@ -32,6 +32,10 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
+	if file := os.Getenv(bystanderEnv); file != "" {
+		fmt.Fprintln(os.Stderr, runBystander(file))
+		os.Exit(1)
+	}
 	await.Together()
 	if !slow.Enabled() { // the quick tests mostly wait for clusters to start and to stop
 		if err := flag.Set("test.parallel", "16"); err != nil {
