@@ -37,6 +37,10 @@ type group struct {
 	static  map[string]string    // instance id -> member id
 	pending map[string]time.Time // member ids that were issued but have not joined (KIP-394), with their deadlines
 	joined  int64                // number of members that have joined, for member.order
+	// joining counts the members that wait for the response to a JoinGroup request, and supporters those that support each
+	// protocol. A join uses them, so that its time does not grow with the group.
+	joining    int
+	supporters map[string]int
 	// recorded is the value of the last record of the group, if it has static members.
 	recorded []byte
 	offsets  map[metadata.TopicPartition]Offset
@@ -60,7 +64,7 @@ func newGroup(id string) *group {
 	g := &group{
 		id: id, state: Empty,
 		members: map[string]*member{}, static: map[string]string{}, pending: map[string]time.Time{}, offsets: map[metadata.TopicPartition]Offset{},
-		unstable: map[metadata.TopicPartition]int{},
+		unstable: map[metadata.TopicPartition]int{}, supporters: map[string]int{},
 	}
 	g.due.Value = g
 	return g
@@ -70,11 +74,10 @@ func newGroup(id string) *group {
 // classic protocol are told to join again.
 func (g *group) becomeConsumer() {
 	for _, m := range g.sorted() {
-		m.answerJoin(joinError(kerr.RebalanceInProgress, m.id))
+		g.answerJoin(m, joinError(kerr.RebalanceInProgress, m.id))
 		m.answerSync(syncError(kerr.RebalanceInProgress))
 	}
-	clear(g.members)
-	clear(g.static)
+	g.removeAll()
 	clear(g.pending)
 	g.recorded = nil
 	g.joinBy, g.syncBy, g.initial = time.Time{}, time.Time{}, false
@@ -116,13 +119,16 @@ func (g *group) add(m *member) {
 		g.leader = m.id
 	}
 	g.members[m.id] = m
+	g.countProtocols(m, 1)
 	if m.instanceID != nil {
 		g.static[*m.instanceID] = m.id
 	}
 }
 
+// remove removes a member. It must not wait for a response.
 func (g *group) remove(m *member) {
 	delete(g.members, m.id)
+	g.countProtocols(m, -1)
 	if m.instanceID != nil && g.static[*m.instanceID] == m.id {
 		delete(g.static, *m.instanceID)
 	}
@@ -131,6 +137,53 @@ func (g *group) remove(m *member) {
 		if rest := g.sorted(); len(rest) > 0 {
 			g.leader = rest[0].id
 		}
+	}
+}
+
+// removeAll removes all members. None must wait for a response.
+func (g *group) removeAll() {
+	clear(g.members)
+	clear(g.static)
+	clear(g.supporters)
+}
+
+// update copies the settings of a member from its JoinGroup request.
+func (g *group) update(m *member, r *JoinRequest) {
+	g.countProtocols(m, -1)
+	m.protocols = r.Protocols
+	g.countProtocols(m, 1)
+	m.clientID, m.clientHost = r.ClientID, r.ClientHost
+	m.sessionTimeout = time.Duration(r.SessionTimeoutMillis) * time.Millisecond
+	m.rebalanceTimeout = time.Duration(r.RebalanceTimeoutMillis) * time.Millisecond
+}
+
+// countProtocols adds change to the supporters of each protocol of a member.
+func (g *group) countProtocols(m *member, change int) {
+	for i, p := range m.protocols {
+		if slices.ContainsFunc(m.protocols[:i], func(earlier Protocol) bool { return earlier.Name == p.Name }) {
+			continue // a client can name a protocol twice
+		}
+		if g.supporters[p.Name] += change; g.supporters[p.Name] == 0 {
+			delete(g.supporters, p.Name)
+		}
+	}
+}
+
+// common reports whether all members support a protocol.
+func (g *group) common(p Protocol) bool { return g.supporters[p.Name] == len(g.members) }
+
+// awaitJoin keeps the JoinGroup request of a member until answerJoin. The member must not have one already.
+func (g *group) awaitJoin(m *member, respond func(*kmsg.JoinGroupResponse)) {
+	m.joining = respond
+	g.joining++
+}
+
+// answerJoin answers the JoinGroup request of a member, if one waits.
+func (g *group) answerJoin(m *member, r *kmsg.JoinGroupResponse) {
+	if answer := m.joining; answer != nil {
+		m.joining = nil
+		g.joining--
+		answer(r)
 	}
 }
 
@@ -150,35 +203,17 @@ func (g *group) accepts(protocolType string, protocols []Protocol) bool {
 	if g.state == Empty {
 		return protocolType != "" && len(protocols) > 0
 	}
-	if protocolType != g.protocolType {
-		return false
-	}
-	return slices.ContainsFunc(protocols, func(p Protocol) bool {
-		for _, m := range g.members {
-			if !m.supports(p.Name) {
-				return false
-			}
-		}
-		return true
-	})
+	return protocolType == g.protocolType && slices.ContainsFunc(protocols, g.common)
 }
 
 // choose returns the protocol that most members prefer among those that all support. If several
 // have as many votes, it returns the one that the earliest member prefers.
 func (g *group) choose() string {
-	members := g.sorted()
 	votes := map[string]int{}
-	common := map[string]bool{} // without it, the time would be quadratic in the members
-	candidate := func(name string) bool {
-		if _, known := common[name]; !known {
-			common[name] = !slices.ContainsFunc(members, func(m *member) bool { return !m.supports(name) })
-		}
-		return common[name]
-	}
 	var order []string
-	for _, m := range members {
+	for _, m := range g.sorted() {
 		for _, p := range m.protocols {
-			if candidate(p.Name) {
+			if g.common(p) {
 				if votes[p.Name] == 0 {
 					order = append(order, p.Name)
 				}
@@ -197,14 +232,7 @@ func (g *group) choose() string {
 }
 
 // allJoined reports whether all members have joined.
-func (g *group) allJoined() bool {
-	for _, m := range g.members {
-		if m.joining == nil {
-			return false
-		}
-	}
-	return len(g.pending) == 0
-}
+func (g *group) allJoined() bool { return g.joining == len(g.members) && len(g.pending) == 0 }
 
 // nextDeadline returns the earliest deadline of the group, or zero.
 func (g *group) nextDeadline() time.Time {

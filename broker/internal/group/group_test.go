@@ -3,6 +3,7 @@ package group
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -56,6 +57,9 @@ func TestRandomRequests(t *testing.T) {
 				if s.led && s.log.failing == nil && len(s.log.held) == 0 && g.consumer == nil && g.generation < highest[id] {
 					rt.Fatalf("%v: generation %d of %s after %d", d, g.generation, id, highest[id])
 				}
+				if err := checkSummaries(s.shard, g); err != nil {
+					rt.Fatalf("%v: group %s: %v", d, id, err)
+				}
 			}
 			clear(highest)
 			for _, b := range durableGenerations(s) {
@@ -76,6 +80,30 @@ func TestRandomRequests(t *testing.T) {
 			rt.Fatalf("%d timers left", len(s.timers))
 		}
 	})
+}
+
+// checkSummaries compares the counts and the deadline of a classic group with its members.
+func checkSummaries(s *Shard, g *group) error {
+	joining, supporters := 0, map[string]int{}
+	for _, m := range g.members {
+		if m.joining != nil {
+			joining++
+		}
+		names := map[string]bool{}
+		for _, p := range m.protocols {
+			names[p.Name] = true
+		}
+		for name := range names {
+			supporters[name]++
+		}
+	}
+	if joining != g.joining || !maps.Equal(supporters, g.supporters) {
+		return fmt.Errorf("counted %d joining members and protocols %v, want %d and %v", g.joining, g.supporters, joining, supporters)
+	}
+	if next := g.nextDeadline(); g.consumer == nil && !s.unloaded && !next.IsZero() && (!s.deadlines.Has(&g.due) || g.due.At.After(next)) {
+		return fmt.Errorf("the deadline at %v would be missed", next)
+	}
+	return nil
 }
 
 // durableGenerations are the groups as the log has them now.
@@ -140,8 +168,9 @@ func randomCommand(rt *rapid.T, s *script) *datadriven.TestData {
 		args[0] = rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "client")
 		return command(verb, append(args,
 			"version", rapid.SampledFrom([]string{"3", "9"}).Draw(rt, "version"),
+			"session", rapid.SampledFrom([]string{"6s", "45s", "600s"}).Draw(rt, "session timeout"),
 			"rebalance", rapid.SampledFrom([]string{"60s", "5s", "0s", "-1s"}).Draw(rt, "rebalance timeout"),
-			"protocols", rapid.SampledFrom([]string{"range:t", "range:u", "sticky:t"}).Draw(rt, "protocols"))...)
+			"protocols", rapid.SampledFrom([]string{"range:t", "range:u", "sticky:t", "sticky:t,range:t", "range:t,range:u"}).Draw(rt, "protocols"))...)
 	case "sync":
 		args[0] = "s"
 		return command(verb, append(args, "assign", id+":x")...)
@@ -314,5 +343,26 @@ func TestClassicRecordAfterConsumerRecords(t *testing.T) {
 	s.Expire(now.Add(10 * time.Second))
 	if members := len(s.groups["g"].members); members != 0 {
 		t.Errorf("%d members after the end of their sessions", members)
+	}
+}
+
+// BenchmarkJoin measures a member that joins and leaves during a rebalance. The time must not depend on the size of the group.
+func BenchmarkJoin(b *testing.B) {
+	for _, size := range []int{10, 1999} {
+		b.Run(fmt.Sprint(size, " members"), func(b *testing.B) {
+			cfg, ids := DefaultConfig(), 0
+			cfg.NewID = func() string { ids++; return fmt.Sprint(ids) }
+			s, now := NewShard(cfg), time.Unix(1, 0)
+			join := &JoinRequest{JoinGroupRequest: &kmsg.JoinGroupRequest{Group: "g", ProtocolType: "consumer", Protocols: []Protocol{{Name: "range"}},
+				SessionTimeoutMillis: 45_000, RebalanceTimeoutMillis: 60_000}}
+			for range size {
+				s.Join(join, now, func(*kmsg.JoinGroupResponse) {})
+			}
+			g := s.groups["g"]
+			for b.Loop() {
+				s.Join(join, now, func(*kmsg.JoinGroupResponse) {})
+				s.removeMember(g, g.members[fmt.Sprint("-", ids)], kerr.UnknownMemberID)
+			}
+		})
 	}
 }

@@ -35,7 +35,7 @@ func (s *Shard) Join(r *JoinRequest, now time.Time, respond func(*kmsg.JoinGroup
 		}
 		g = s.group(r.Group)
 	}
-	defer s.schedule(g)
+	defer s.scheduleJoin(g, g.state, g.generation, now.Add(min(session, newMemberJoinTimeout)))
 	if s.full(g, r.MemberID) {
 		fail(kerr.GroupMaxSizeReached, "")
 		delete(g.pending, r.MemberID)
@@ -50,6 +50,19 @@ func (s *Shard) Join(r *JoinRequest, now time.Time, respond func(*kmsg.JoinGroup
 	return s.joinKnown(g, r, now, respond, fail)
 }
 
+// scheduleJoin is schedule after a join that found the group in state and generation. earliest is the first time at which
+// the member can expire. It looks at the other members only if the join has changed the state of the group.
+func (s *Shard) scheduleJoin(g *group, state State, generation int32, earliest time.Time) {
+	if g.state != state || g.generation != generation {
+		s.schedule(g)
+		return
+	}
+	s.sooner(g, earliest)
+	if !g.joinBy.IsZero() {
+		s.sooner(g, g.joinBy)
+	}
+}
+
 // full reports whether the group has no place for this member. During a rebalance, only as many
 // members may join as fit into the group (KIP-389).
 func (s *Shard) full(g *group, memberID string) bool {
@@ -58,13 +71,7 @@ func (s *Shard) full(g *group, memberID string) bool {
 	}
 	switch g.state {
 	case PreparingRebalance:
-		joined := 0
-		for _, m := range g.members {
-			if m.joining != nil {
-				joined++
-			}
-		}
-		return joined >= s.cfg.MaxSize
+		return g.joining >= s.cfg.MaxSize
 	case CompletingRebalance, Stable:
 		return len(g.members) >= s.cfg.MaxSize
 	}
@@ -155,29 +162,22 @@ func (s *Shard) addMember(g *group, id string, r *JoinRequest, now time.Time, re
 }
 
 func (s *Shard) updateMember(g *group, m *member, r *JoinRequest, now time.Time, respond func(*kmsg.JoinGroupResponse)) coordinator.Result {
-	m.answerJoin(joinError(kerr.UnknownMemberID, m.id)) // answers an older request of the same member
-	m.update(r)
-	m.joining = respond
+	g.answerJoin(m, joinError(kerr.UnknownMemberID, m.id)) // answers an older request of the same member
+	g.update(m, r)
+	g.awaitJoin(m, respond)
 	m.heard(now)
 	return s.maybeRebalance(g, now)
-}
-
-func (m *member) update(r *JoinRequest) {
-	m.protocols = r.Protocols
-	m.clientID, m.clientHost = r.ClientID, r.ClientHost
-	m.sessionTimeout = time.Duration(r.SessionTimeoutMillis) * time.Millisecond
-	m.rebalanceTimeout = time.Duration(r.RebalanceTimeoutMillis) * time.Millisecond
 }
 
 // replaceStatic gives a restarted static member its old place (KIP-345). If the group is stable and
 // its protocol does not change, the other members do not notice.
 func (s *Shard) replaceStatic(g *group, m *member, id string, r *JoinRequest, now time.Time, respond func(*kmsg.JoinGroupResponse)) coordinator.Result {
 	oldID, wasLeader := m.id, g.leader == m.id
-	m.answerJoin(joinError(kerr.FencedInstanceID, oldID))
+	g.answerJoin(m, joinError(kerr.FencedInstanceID, oldID))
 	m.answerSync(syncError(kerr.FencedInstanceID))
 	delete(g.members, oldID)
 	m.id = id
-	m.update(r)
+	g.update(m, r)
 	m.heard(now)
 	g.members[id], g.static[*m.instanceID] = m, id
 	if wasLeader {
@@ -208,7 +208,7 @@ func (s *Shard) replaceStatic(g *group, m *member, id string, r *JoinRequest, no
 // record: otherwise a new coordinator would fence this member and accept the old one.
 func (s *Shard) joinWithNewID(g *group, m *member, now time.Time, respond func(*kmsg.JoinGroupResponse)) coordinator.Result {
 	if m.instanceID == nil {
-		m.joining = respond
+		g.awaitJoin(m, respond)
 		return s.maybeRebalance(g, now)
 	}
 	if g.state != PreparingRebalance {
@@ -227,7 +227,7 @@ func (s *Shard) joinWithNewID(g *group, m *member, now time.Time, respond func(*
 			case m.joining != nil:
 				refusal = kerr.UnknownMemberID // this is the older of two requests
 			default:
-				m.joining = respond
+				g.awaitJoin(m, respond)
 				return s.maybeRebalance(g, now)
 			}
 			respond(joinError(refusal, id))

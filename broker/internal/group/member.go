@@ -52,17 +52,6 @@ func (m *member) metadata(protocol string) []byte {
 	return []byte{}
 }
 
-func (m *member) supports(protocol string) bool {
-	return slices.ContainsFunc(m.protocols, func(p Protocol) bool { return p.Name == protocol })
-}
-
-func (m *member) answerJoin(r *kmsg.JoinGroupResponse) {
-	if answer := m.joining; answer != nil {
-		m.joining = nil
-		answer(r)
-	}
-}
-
 func (m *member) answerSync(r *kmsg.SyncGroupResponse) {
 	if answer := m.syncing; answer != nil {
 		m.syncing = nil

@@ -84,7 +84,7 @@ func (s *Shard) committer(r *CommitRequest, now time.Time) (string, *kerr.Error)
 	if g.state == CompletingRebalance {
 		return "", kerr.RebalanceInProgress
 	}
-	m.heard(now)
+	s.heard(g, m, now)
 	return g.id, nil
 }
 

@@ -106,7 +106,7 @@ func (s *Shard) completeJoin(g *group, now time.Time) coordinator.Result {
 		m.isNew = false
 		m.heard(now)
 		m.syncPending = true
-		m.answerJoin(g.joinAnswer(m))
+		g.answerJoin(m, g.joinAnswer(m))
 	}
 	return coordinator.Result{}
 }
@@ -132,7 +132,7 @@ func (s *Shard) Sync(r *kmsg.SyncGroupRequest, now time.Time, respond func(*kmsg
 	if r.ProtocolType != nil && *r.ProtocolType != g.protocolType || r.Protocol != nil && *r.Protocol != g.protocol {
 		return fail(kerr.InconsistentGroupProtocol)
 	}
-	defer s.schedule(g)
+	// The deadline of the group only moves later. It is corrected when it is due.
 	switch g.state {
 	case PreparingRebalance:
 		return fail(kerr.RebalanceInProgress)
@@ -208,8 +208,7 @@ func (s *Shard) Heartbeat(groupID, memberID string, instanceID *string, generati
 	case PreparingRebalance:
 		err = kerr.RebalanceInProgress
 	}
-	m.heard(now)
-	// The deadline of the group only moves later. It is corrected when it is due.
+	s.heard(g, m, now)
 	return err
 }
 
@@ -262,7 +261,7 @@ func (s *Shard) leave(g *group, l *kmsg.LeaveGroupRequestMember) *kerr.Error {
 
 // removeMember removes a member and answers its waiting requests with err.
 func (s *Shard) removeMember(g *group, m *member, err *kerr.Error) {
-	m.answerJoin(joinError(err, m.id))
+	g.answerJoin(m, joinError(err, m.id))
 	m.answerSync(syncError(err))
 	g.remove(m)
 }

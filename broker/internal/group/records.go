@@ -220,8 +220,7 @@ func (s *Shard) replayGroup(r coordinator.Record) error {
 // protocol, if their append failed when the group changed its protocol.
 func (s *Shard) loadGroup(g *group, value *kmsg.GroupMetadataValue) {
 	g.consumer = nil
-	clear(g.members)
-	clear(g.static)
+	g.removeAll()
 	g.protocolType, g.generation, g.stateSince = value.ProtocolType, value.Generation, value.CurrentStateTimestamp
 	g.protocol, g.leader, g.state = "", "", Empty
 	if value.Protocol != nil {

@@ -84,7 +84,8 @@ func refused(err *kerr.Error, respond func(*kerr.Error)) coordinator.Result {
 	}}
 }
 
-// schedule updates the deadline of the group. Call it after every event of the group.
+// schedule updates the deadline of the group. Call it after every event that can make the deadline earlier. It looks at
+// all members.
 func (s *Shard) schedule(g *group) {
 	if next := g.nextDeadline(); next.IsZero() {
 		s.deadlines.Remove(&g.due)
@@ -99,6 +100,13 @@ func (s *Shard) sooner(g *group, at time.Time) {
 	if !s.deadlines.Has(&g.due) || at.Before(g.due.At) {
 		s.deadlines.Set(&g.due, at)
 	}
+}
+
+// heard extends the session of a member. For a new member, that can be earlier than the end of its time to join.
+// If the deadline of the group moves later instead, it is corrected when it is due.
+func (s *Shard) heard(g *group, m *member, now time.Time) {
+	m.heard(now)
+	s.sooner(g, m.expires)
 }
 
 // Nothing implements coordinator.Shard: a tombstone for an offset that cannot exist.
@@ -186,8 +194,9 @@ func (s *Shard) Loaded(now time.Time) coordinator.Result {
 func (s *Shard) Unload() {
 	s.unloaded = true
 	for _, id := range s.sortedIDs() {
-		for _, m := range s.groups[id].sorted() {
-			m.answerJoin(joinError(kerr.NotCoordinator, m.id))
+		g := s.groups[id]
+		for _, m := range g.sorted() {
+			g.answerJoin(m, joinError(kerr.NotCoordinator, m.id))
 			m.answerSync(syncError(kerr.NotCoordinator))
 		}
 	}
