@@ -22,6 +22,9 @@ import (
 // directly into its own memory.
 const readBufferBytes = 16 << 10
 
+// readBuffers has the buffers that no reader uses. Without it, a flood of short connections keeps the garbage collector busy.
+var readBuffers = sync.Pool{New: func() any { return new([readBufferBytes]byte) }}
+
 // The reasons to close a connection.
 var (
 	errTooLarge = errors.New("request is too large")
@@ -149,7 +152,7 @@ func (c *conn) drain() {
 func (c *conn) read() {
 	defer c.survive("panic while decoding a request or encoding a response")
 	defer c.handOver()
-	defer func() { c.buffer = nil }() // a waiting request can keep the connection in memory
+	defer c.releaseBuffer() // a waiting request can keep the connection in memory
 	if err := c.awaitConnectionQuota(); err != nil {
 		c.refuse(err)
 		return
@@ -169,6 +172,9 @@ func (c *conn) read() {
 		if err != nil {
 			c.refuse(err)
 			return
+		}
+		if c.start == c.end {
+			c.releaseBuffer() // the request may wait long for a quota, for memory or for a penalty
 		}
 		p.request.Conn = &c.info
 		if err := c.awaitProduceQuota(p.request); err != nil {
@@ -396,7 +402,7 @@ func (c *conn) frame(size int, pooled bool) (*frame, error) {
 // begun to arrive.
 func (c *conn) fill(n int, between bool) error {
 	if c.buffer == nil {
-		c.buffer = make([]byte, readBufferBytes)
+		c.buffer = readBuffers.Get().(*[readBufferBytes]byte)[:]
 	}
 	if c.start == c.end {
 		c.start, c.end = 0, 0
@@ -412,6 +418,14 @@ func (c *conn) fill(n int, between bool) error {
 		}
 	}
 	return nil
+}
+
+// releaseBuffer gives up the buffer with its unread bytes.
+func (c *conn) releaseBuffer() {
+	if c.buffer != nil {
+		readBuffers.Put((*[readBufferBytes]byte)(c.buffer))
+	}
+	c.buffer, c.start, c.end = nil, 0, 0
 }
 
 // receive reads at least one byte from the socket. Between requests, an idle connection is an error

@@ -18,7 +18,7 @@
 //
 // # Buffers
 //
-// A reader has a buffer of 16 KiB. The memory of a request grows with the bytes that arrive, not with
+// A reader has a pooled buffer of 16 KiB while it reads. The memory of a request grows with the bytes that arrive, not with
 // the size that the client claims. Produce requests use pooled memory, because they are large and
 // nothing refers to them after their response. A writer has a buffer only while it sends. On Linux,
 // large ranges of files go from the page cache to the socket with sendfile.
