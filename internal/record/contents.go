@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"math/bits"
+	"sync"
 
 	"github.com/golang/snappy"
 	"github.com/klauspost/compress/zstd"
@@ -152,6 +154,9 @@ const UnpackSlack = 256 << 10
 
 // Unpack is [Decompress] for the records of a produced batch. It writes them to buffer. It refuses the
 // extensions of the codecs that Go's libraries can read but Kafka's clients cannot.
+//
+// After [ErrTooLarge], a larger limit can reveal [ErrCorrupt]. Unpack changes b while it runs, so no other
+// goroutine may read b meanwhile.
 func (b Batch) Unpack(buffer []byte, limit int) (records []byte, err error) {
 	switch src := b.Records(); {
 	case b.Codec() == CodecSnappy:
@@ -169,25 +174,50 @@ func (b Batch) Unpack(buffer []byte, limit int) (records []byte, err error) {
 	return records, err
 }
 
+// zstdUnpackers stop at their memory limit. The decoders of [Decompress] notice theirs only after they have copied the
+// full buffer, which leaves megabytes of garbage for each decompression bomb.
+var zstdUnpackers = sync.Pool{New: func() any {
+	d, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecodeAllCapLimit(true))
+	if err != nil {
+		panic("record: zstd options: " + err.Error())
+	}
+	return d
+}}
+
 func unpackZstd(buffer, src []byte, limit int) (records []byte, err error) {
-	var d *zstd.Decoder
-	if limit <= sizedFrom {
-		d = zstdDecoders.Get().(*zstd.Decoder)
-		defer zstdDecoders.Put(d)
-	} else {
-		// A pooled decoder copies the whole buffer when it is full. This one stops before, but it
-		// also refuses windows that are larger than the limit.
-		d, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecodeAllCapLimit(true), zstd.WithDecoderMaxMemory(uint64(limit)))
-		if err != nil {
-			return nil, err
-		}
-		defer d.Close()
+	d := zstdUnpackers.Get().(*zstd.Decoder)
+	defer zstdUnpackers.Put(d)
+	if err := d.ResetWithOptions(nil, zstd.WithDecoderMaxMemory(uint64(max(limit, 1)))); err != nil {
+		return nil, err
+	}
+	// The decoder refuses a window that is larger than its limit. But records that fit the limit cannot use more of it.
+	narrowed := math.MaxInt
+	if limit <= sizedFrom && limit >= zstd.MinWindowSize && hasLargeWindow(src, limit) {
+		defer func(original byte) { src[zstdWindowAt] = original }(src[zstdWindowAt])
+		exponent := bits.Len(uint(limit/zstd.MinWindowSize)) - 1
+		src[zstdWindowAt], narrowed = byte(exponent<<3), zstd.MinWindowSize<<exponent
 	}
 	records, err = d.DecodeAll(src, buffer[:0])
-	if len(records) > limit || errors.Is(err, zstd.ErrDecoderSizeExceeded) || errors.Is(err, zstd.ErrWindowSizeExceeded) {
+	if len(records) > limit || errors.Is(err, zstd.ErrDecoderSizeExceeded) || errors.Is(err, zstd.ErrWindowSizeExceeded) ||
+		err != nil && len(records)+maxZstdBlock > narrowed { // the failed block may need more than the narrowed window
 		err = fmt.Errorf("%w of %d bytes", ErrTooLarge, limit)
 	}
 	return records, err
+}
+
+const (
+	// zstdWindowAt is the position of the Window_Descriptor in a frame (RFC 8878, 3.1.1.1.2).
+	zstdWindowAt = 5
+	// maxZstdBlock is the largest decompressed size of a block.
+	maxZstdBlock = 128 << 10
+	// maxZstdWindow is the largest window that the zstd library of Kafka's clients reads.
+	maxZstdWindow = 128 << 20
+)
+
+// hasLargeWindow reports whether the first frame of src announces a valid window of more than limit bytes.
+func hasLargeWindow(src []byte, limit int) bool {
+	var h zstd.Header
+	return h.Decode(src) == nil && h.WindowSize > uint64(limit) && h.WindowSize <= maxZstdWindow
 }
 
 // isPlainLZ4 reports whether src is exactly one LZ4 frame with independent blocks and no dictionary.

@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math/bits"
 	"math/rand/v2"
 	"slices"
 	"testing"
 
 	"github.com/klauspost/compress/s2"
+	"github.com/klauspost/compress/zstd"
 )
 
 // Whatever CheckRecords accepts, an iterator must read with the same result.
@@ -88,6 +90,54 @@ func TestUnpack(t *testing.T) {
 	} {
 		if _, err := b.Unpack(buffer, 1<<20); !errors.Is(err, ErrCorrupt) {
 			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// High levels of zstd announce windows that are much larger than a batch.
+func TestUnpackZstdWithALargeWindow(t *testing.T) {
+	const small, large = 2 << 20, 16 << 20
+	buffer := make([]byte, large+UnpackSlack)
+	noise := make([]byte, small+1000)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
+	for name, c := range map[string]struct {
+		window       int
+		records      []byte
+		small, large error
+	}{
+		"a small batch":               {8 << 20, noise[:300_000], nil, nil},
+		"the largest window":          {maxZstdWindow, noise[:300_000], nil, ErrTooLarge},
+		"a window that Java refuses":  {2 * maxZstdWindow, noise[:300_000], ErrTooLarge, ErrTooLarge},
+		"a match beyond the limit":    {8 << 20, slices.Concat(noise, noise[:100_000]), ErrTooLarge, nil},
+		"a bomb with a small window":  {1 << 20, make([]byte, large+1<<20), ErrTooLarge, ErrTooLarge},
+		"a bomb with a larger window": {8 << 20, make([]byte, large+1<<20), ErrTooLarge, ErrTooLarge},
+	} {
+		packed := bytes.NewBuffer(make([]byte, HeaderSize))
+		copy(packed.Bytes(), events(CodecZstd, 100))
+		w, err := zstd.NewWriter(packed, zstd.WithWindowSize(min(c.window, 8<<20)))
+		if err == nil {
+			_, err = w.Write(c.records)
+		}
+		if err := errors.Join(err, w.Close()); err != nil {
+			t.Fatal(err)
+		}
+		b := Batch(packed.Bytes())
+		b.Records()[zstdWindowAt] = byte(bits.TrailingZeros(uint(c.window>>10))) << 3
+		original := bytes.Clone(b)
+		for limit, want := range map[int]error{small: c.small, large: c.large} {
+			got, err := b.Unpack(buffer[:0:limit+UnpackSlack], limit)
+			if !errors.Is(err, want) || err == nil && !bytes.Equal(got, c.records) {
+				t.Errorf("%s, limit %d: got %d bytes and %v, want %v", name, limit, len(got), err, want)
+			}
+			if len(got) > 0 && &got[0] != &buffer[0] {
+				t.Errorf("%s, limit %d: the buffer was copied", name, limit)
+			}
+		}
+		if _, err := b[:len(b)-10].Unpack(buffer[:0:small+UnpackSlack], small); c.small == nil && !errors.Is(err, ErrCorrupt) {
+			t.Errorf("%s without its end: %v", name, err)
+		}
+		if !bytes.Equal(b, original) {
+			t.Errorf("%s: the batch has changed", name)
 		}
 	}
 }
