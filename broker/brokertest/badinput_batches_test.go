@@ -9,11 +9,14 @@ import (
 	"net"
 	"os"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/klauspost/compress/zstd"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/brokertest"
@@ -24,6 +27,7 @@ import (
 func init() {
 	badInputClass("corrupt batches", sendCorrupt)
 	badInputClass("decompression bombs", sendBombs)
+	badInputClass("bombs on many connections", sendBombsAtOnce)
 }
 
 // withRecords returns a batch with a valid checksum, the header of b, and other contents.
@@ -162,11 +166,73 @@ func sendBombs(a *attack) {
 		a.must(err)
 		bombs = append(bombs, lie{name: codec.String(), batch: withRecords(header, codec, 1, packed), code: kerr.MessageTooLarge.Code})
 	}
-	var stream bytes.Buffer // does not tell its size
+	a.floodWith("bystander", sized(1, 4), append(bombs, a.zstdBomb(zeros)))
+}
+
+// zstdBomb returns a batch that does not tell its decompressed size.
+func (a *attack) zstdBomb(records []byte) lie {
+	var stream bytes.Buffer
 	w, err := zstd.NewWriter(&stream, zstd.WithEncoderLevel(zstd.SpeedFastest))
 	a.must(err)
-	_, err = w.Write(zeros)
+	_, err = w.Write(records)
 	a.must(errors.Join(err, w.Close()))
-	bombs = append(bombs, lie{name: "zstd", batch: withRecords(header, record.CodecZstd, 1, stream.Bytes()), code: kerr.MessageTooLarge.Code})
-	a.floodWith("bystander", sized(1, 4), bombs)
+	header := record.NewBuilder(record.CodecNone).Build(nil)
+	return lie{name: "zstd", batch: withRecords(header, record.CodecZstd, 1, stream.Bytes()), code: kerr.MessageTooLarge.Code}
+}
+
+// sendBombsAtOnce sends one bomb on each of many connections, before the first one has a penalty. Every other one has acks=0.
+// Then the broker closes the connection, which must not end the penalty.
+func sendBombsAtOnce(a *attack) {
+	a.start(nil)
+	bomb := produceOf("bystander", a.zstdBomb(make([]byte, 17<<20)).batch).(*kmsg.ProduceRequest)
+	bomb.Version = 9
+	unanswered := *bomb
+	unanswered.Acks = 0
+	requests := [][]byte{encode(bomb), encode(&unanswered)}
+	a.measure(func() {
+		conns := make([]*wireConn, sized(6, 300))
+		for n := range conns {
+			conns[n] = a.dial()
+			time.Sleep(sized(0, time.Millisecond)) // only a quota limits the rate of connections
+		}
+		var refused atomic.Int32
+		for n, c := range conns {
+			_, err := c.Write(requests[n%2])
+			a.must(err)
+			go func() { // ends with the connection
+				r, err := c.answer(bomb)
+				if err == nil && r.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode == kerr.MessageTooLarge.Code {
+					refused.Add(1)
+				}
+			}()
+		}
+		await.True(a.t, "the broker refuses three bombs", func() bool { return refused.Load() >= 3 })
+	})
+}
+
+// Valid batches that need a turn must all get one.
+func TestLargeBatchesOfOneClient(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t)
+	createTopic(t, b, "large", 1, nil)
+	var producers sync.WaitGroup
+	for range 8 {
+		c, err := kgo.NewClient(kgo.SeedBrokers(b.Addr()), kgo.MetadataMinAge(10*time.Millisecond),
+			kgo.ProducerBatchMaxBytes(4<<20), kgo.ProducerBatchCompression(kgo.ZstdCompression()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(c.Close)
+		producers.Go(func() {
+			for range 3 {
+				if err := c.ProduceSync(testContext(t), &kgo.Record{Topic: "large", Value: make([]byte, 3<<20)}).FirstErr(); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	producers.Wait()
+	if end := endOffset(t, b, "large", 0); end != 24 {
+		t.Errorf("%d records were written, want 24", end)
+	}
 }

@@ -108,7 +108,9 @@ func runAttacks(t *testing.T) {
 
 func (class attackClass) once(t *testing.T) *attack {
 	a := &attack{t: t, address: brokertest.FreeAddress(t), dir: t.TempDir()}
-	class.run(a)
+	if class.run(a); a.alone == 0 {
+		t.Fatal("the class did not call measure")
+	}
 	return a
 }
 
@@ -118,7 +120,7 @@ func (class attackClass) repeat(t *testing.T, table io.Writer) {
 	var runs []*attack
 	for began := time.Now(); time.Since(began) < time.Minute || len(runs)%2 == 0; {
 		before := len(runs)
-		if t.Run("run", func(t *testing.T) { runs = append(runs, class.once(t)) }); len(runs) == before {
+		if t.Run(fmt.Sprint("run ", before+1), func(t *testing.T) { runs = append(runs, class.once(t)) }); len(runs) == before {
 			return // it was skipped, or ended early
 		}
 	}

@@ -100,6 +100,10 @@ type Conn struct {
 	// lock, because a connection admits the requests of a kind one at a time.
 	Throttled struct{ Produce, Fetch, Mutation time.Time }
 
+	// AwaitTurn lets a handler wait before work that may earn a long penalty. It reports false if the request must be
+	// refused instead. The turn ends when the handler returns. It is nil if nothing limits the client.
+	AwaitTurn func() bool
+
 	software atomic.Pointer[Software]
 	penalty  atomic.Int64
 }

@@ -25,7 +25,7 @@ type Limits struct {
 const (
 	// growthPenalty limits how fast a client can try to add groups, members and transactional ids.
 	growthPenalty = 500 * time.Microsecond
-	// memberPenalty is added for each member of the group, because a join takes time in proportion.
+	// memberPenalty is added for each member of the group, because a join makes all of them rebalance.
 	memberPenalty = 8 * time.Microsecond
 	// maxProtocols bounds the protocols of a member, which the coordinator compares with each other.
 	maxProtocols = 32

@@ -43,7 +43,7 @@ func (op *produceOp) admit(partition served.Partition, topic metadata.UUID, inde
 		if op.excess() > maxExcess {
 			return errUnpackedRequest
 		}
-		unpacked, err := partition.Validate(batch)
+		unpacked, err := partition.Validate(batch, op.request.Conn.AwaitTurn)
 		if op.unpacked += int64(unpacked); err != nil {
 			op.invalid = true
 			return err

@@ -18,6 +18,8 @@ func unpackLimit(maxBatch int) int {
 	return max(maxBatch, 16*min(max(maxBatch, 1<<20), record.DefaultLimit/16))
 }
 
+var errNoTurn = errors.New("too many large batches of this client wait for their decompression: send smaller batches")
+
 var smallBuffers = sync.Pool{New: func() any { return new(make([]byte, 0, smallBatch+record.UnpackSlack)) }}
 
 // unpacker bounds the memory for decompressed batches.
@@ -35,10 +37,14 @@ func newUnpacker() unpacker {
 	return u
 }
 
-// with calls use with a small buffer, and after record.ErrTooLarge again with one for limit bytes.
-func (u unpacker) with(limit int, use func(buffer []byte, limit int) error) error {
+// with calls use with a small buffer, and after record.ErrTooLarge again with one for limit bytes. Before
+// the second call it calls awaitTurn, unless that is nil.
+func (u unpacker) with(limit int, awaitTurn func() bool, use func(buffer []byte, limit int) error) error {
 	if err := u.withSmall(min(limit, smallBatch), use); limit <= smallBatch || !errors.Is(err, record.ErrTooLarge) {
 		return err
+	}
+	if awaitTurn != nil && !awaitTurn() {
+		return errNoTurn
 	}
 	buffer := (<-u.large).Value()
 	if buffer == nil || cap(*buffer) < limit+record.UnpackSlack {

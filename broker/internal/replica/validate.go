@@ -10,7 +10,7 @@ import (
 )
 
 // Validate implements [served.Partition].
-func (r *Replica) Validate(batch record.Batch) (unpacked int, refusal *kerr.Error) {
+func (r *Replica) Validate(batch record.Batch, awaitTurn func() bool) (unpacked int, refusal *kerr.Error) {
 	if r.log == nil {
 		return 0, nil // the append fails
 	}
@@ -23,7 +23,7 @@ func (r *Replica) Validate(batch record.Batch) (unpacked int, refusal *kerr.Erro
 	if batch.Codec() == record.CodecNone {
 		contents, err = batch.CheckRecords(batch.Records())
 	} else {
-		err = r.manager.unpacker.with(unpackLimit(cfg.MaxBatchBytes), func(buffer []byte, limit int) error {
+		err = r.manager.unpacker.with(unpackLimit(cfg.MaxBatchBytes), awaitTurn, func(buffer []byte, limit int) error {
 			records, err := batch.Unpack(buffer, limit)
 			if unpacked = len(records); err == nil {
 				contents, err = batch.CheckRecords(records)
@@ -34,6 +34,8 @@ func (r *Replica) Validate(batch record.Batch) (unpacked int, refusal *kerr.Erro
 		})
 	}
 	switch {
+	case errors.Is(err, errNoTurn):
+		return unpacked, wire.Errorf(kerr.RequestTimedOut, "%v", err)
 	case errors.Is(err, record.ErrTooLarge):
 		refusal = wire.Errorf(kerr.MessageTooLarge, "%v: send smaller batches or raise max.message.bytes", err)
 	case err != nil:

@@ -19,7 +19,10 @@ type Partition interface {
 	// Validate checks the records in a batch of a client, like Kafka's LogValidator. The caller has
 	// checked its header. Validate corrects the largest timestamp in place. It returns the number of
 	// bytes that it has decompressed, also with an error.
-	Validate(batch record.Batch) (unpacked int, err *kerr.Error)
+	//
+	// Before it decompresses an unusually large batch, it calls awaitTurn unless that is nil. If that reports false, it
+	// returns REQUEST_TIMED_OUT.
+	Validate(batch record.Batch, awaitTurn func() bool) (unpacked int, err *kerr.Error)
 	// Append appends one record batch. The caller has checked its header. Append verifies the
 	// CRC, sets the offset and the leader epoch in place, and does not keep the batch. It blocks
 	// on the write, not on the sync.

@@ -2,6 +2,7 @@ package server
 
 import (
 	"fmt"
+	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -20,7 +21,8 @@ const (
 
 // account is what the connections of one wire.Client share.
 type account struct {
-	outputs atomic.Int32 // number of large buffers in use
+	outputs atomic.Int32  // number of large buffers in use
+	turns   chan struct{} // has an element for each handler that holds a turn, see awaitTurn
 
 	// The lock of the server guards these.
 	conns     int
@@ -59,7 +61,7 @@ func (c *conn) openAccount() error {
 	}
 	defer s.mu.Unlock()
 	if s.accounts[client] == nil {
-		s.accounts[client] = new(account)
+		s.accounts[client] = &account{turns: make(chan struct{}, 1+runtime.GOMAXPROCS(0)/coresPerTurn)}
 	}
 	c.account = s.accounts[client]
 	c.account.conns++
@@ -108,28 +110,74 @@ const (
 	freePenalty = time.Second
 	// minPenalty accounts for reading and answering a request, which can cost more than its contents.
 	minPenalty = 2 * time.Millisecond
+	// coresPerTurn is the number of processors for which a client gets another turn.
+	coresPerTurn = 16
 )
 
-// pay waits for the penalty of the last request, see wire.Conn.Penalize. The penalties of a
-// client follow each other, so more connections do not make it faster. Its connections without a
-// penalty do not wait.
-func (c *conn) pay(penalty time.Duration) {
+// charge adds the penalty of the last request to the account, see wire.Conn.Penalize. It returns how long the connection
+// must wait. The penalties of a client follow each other, so more connections do not make it faster. Its connections
+// without a penalty do not wait, except in awaitTurn.
+func (c *conn) charge(penalty time.Duration) time.Duration {
 	if penalty == 0 || c.server.cfg.Overlap {
-		return
+		return 0
 	}
 	s, a := c.server, c.account
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	now := time.Now()
 	wait := max(a.paid.Sub(now), -freePenalty) + max(penalty, minPenalty)
 	a.paid = now.Add(wait)
+	return wait
+}
+
+// awaitTurn implements wire.Conn.AwaitTurn.
+//
+// A penalty is known only after the work. Without turns, a client could send an expensive request on each of its
+// connections before the first penalty. So a turn begins when the earlier penalties of the client are over, and it ends
+// when its own penalty is in the account. Closing the connection does not shorten the wait of the next one.
+func (c *conn) awaitTurn() bool {
+	if c.hasTurn {
+		return true
+	}
+	s, a := c.server, c.account
+	select {
+	case a.turns <- struct{}{}:
+	default:
+		c.handOver()
+		select {
+		case a.turns <- struct{}{}:
+		case <-c.ctx.Done():
+			return false
+		case <-time.After(s.cfg.Limits.RequestTime):
+			_ = c.exceeds(timeSetting) // the handler answers with an error, so the connection stays open
+			return false
+		}
+	}
+	c.hasTurn = true
+	s.mu.Lock()
+	wait := time.Until(a.paid)
 	s.mu.Unlock()
-	if wait > 0 {
-		c.delay(wait)
+	if wait <= 0 {
+		return true
+	}
+	c.handOver()
+	c.delay(wait)
+	return c.ctx.Err() == nil
+}
+
+// endTurn ends the turn of the connection, if it has one.
+func (c *conn) endTurn() {
+	if c.hasTurn {
+		c.hasTurn = false
+		<-c.account.turns
 	}
 }
 
 // delay slows the client down, unless the connection is closed.
 func (c *conn) delay(wait time.Duration) {
+	if wait <= 0 {
+		return
+	}
 	c.server.cfg.Metrics.ClientSlowed(wait)
 	select {
 	case <-time.After(wait):

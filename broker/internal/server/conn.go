@@ -59,6 +59,7 @@ type conn struct {
 	unread     wire.Request // see awaitQuotaToRead
 
 	account  *account    // set before the first request
+	hasTurn  bool        // only the goroutine that calls the handler uses it
 	budgeted atomic.Bool // whether it has ever used a budget
 
 	mu       sync.Mutex
@@ -102,6 +103,9 @@ func newConn(s *Server, socket net.Conn, listener string) *conn {
 	c.info.Peer = -1
 	if node, ok := socket.(peerConn); ok {
 		c.info.Peer, c.socket = node.Peer(), node.Inner()
+	}
+	if !s.cfg.Overlap {
+		c.info.AwaitTurn = c.awaitTurn
 	}
 	c.secure()
 	c.logger = s.cfg.Logger.With().Uint64("connection", c.info.ID).Stringer("client", c.info.RemoteAddr).Logger()
@@ -199,15 +203,21 @@ func (c *conn) handle(p *pending) {
 	if c.session != nil && c.session.intercept(p) {
 		return
 	}
-	c.pay(c.info.TakePenalty()) // for the last response
+	c.delay(c.charge(c.info.TakePenalty())) // for the last response
 	if err := c.reserve(p); err != nil {
 		c.close(err)
 		return
 	}
+	c.delay(c.call(p))
+}
+
+// call calls the handler, and returns how long the connection must wait for its penalty.
+func (c *conn) call(p *pending) time.Duration {
+	defer c.endTurn()
 	c.server.cfg.Handle(c.ctx, p.request, p.respond)
 	penalty := c.info.TakePenalty()
 	c.returnGuess(p, penalty > 0)
-	c.pay(penalty)
+	return c.charge(penalty)
 }
 
 // handOver lets the writer send the responses, because the reader has to wait or ends.

@@ -53,8 +53,8 @@ var ErrClosed = errors.New("server closed")
 type Config struct {
 	Table *wire.Table // the supported APIs
 	// Handle answers a request through respond. It is called in the order of the requests on a
-	// connection and must not block. ctx ends with the connection, or when the server shuts down and
-	// waiting requests have to be answered.
+	// connection and must not block, except in AwaitTurn of the request's Conn. ctx ends with the
+	// connection, or when the server shuts down and waiting requests have to be answered.
 	Handle func(ctx context.Context, request *wire.Request, respond wire.Responder)
 	// Logins has the login policy of each listener, by name. Clients of other listeners are anonymous.
 	Logins map[string]*login.Policy
