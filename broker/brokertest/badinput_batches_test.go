@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/klauspost/compress/zstd"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -28,6 +29,7 @@ func init() {
 	badInputClass("corrupt batches", sendCorrupt)
 	badInputClass("decompression bombs", sendBombs)
 	badInputClass("bombs on many connections", sendBombsAtOnce)
+	badInputClass("bombs of many batches", sendWideBombs)
 }
 
 // withRecords returns a batch with a valid checksum, the header of b, and other contents.
@@ -208,6 +210,36 @@ func sendBombsAtOnce(a *attack) {
 		}
 		await.True(a.t, "the broker refuses three bombs", func() bool { return refused.Load() >= 3 })
 	})
+}
+
+// sendWideBombs is sendBombsAtOnce for valid batches that grow too much only together.
+func sendWideBombs(a *attack) {
+	a.start(nil)
+	a.createTopic("wide", 1, nil)
+	builder := record.NewBuilder(record.CodecZstd)
+	builder.Append(time.Now().UnixMilli(), nil, make([]byte, 1<<20), nil)
+	bomb := produceOf("wide", builder.Build(nil)).(*kmsg.ProduceRequest)
+	bomb.Version, bomb.Topics[0].Partitions = 9, slices.Repeat(bomb.Topics[0].Partitions, 40)
+	a.measure(func() {
+		answers := make(chan error, 100)
+		for range sized(4, cap(answers)) {
+			c := a.dial()
+			_, err := c.Write(encode(bomb))
+			a.must(err)
+			go func() { // ends with the connection
+				_, err := c.answer(bomb)
+				answers <- err
+			}()
+		}
+		for range 3 {
+			a.must(<-answers)
+		}
+	})
+	ends, err := kadm.NewClient(a.honest).ListEndOffsets(testContext(a.t), "wide")
+	a.must(err)
+	if written := ends["wide"][0].Offset; written < 3*40 || written > sized[int64](4, 50)*40 {
+		a.t.Errorf("the broker has decompressed %d batches", written)
+	}
 }
 
 // Valid batches that need a turn must all get one.

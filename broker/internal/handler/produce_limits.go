@@ -43,9 +43,7 @@ func (op *produceOp) admit(partition served.Partition, topic metadata.UUID, inde
 		if op.excess() > maxExcess {
 			return errUnpackedRequest
 		}
-		unpacked, err := partition.Validate(batch, op.request.Conn.AwaitTurn)
-		if op.unpacked += int64(unpacked); err != nil {
-			op.invalid = true
+		if err := op.validate(partition, batch); err != nil {
 			return err
 		}
 	}
@@ -59,6 +57,22 @@ func (op *produceOp) admit(partition served.Partition, topic metadata.UUID, inde
 	}
 	op.request.Conn.Penalize(producerPenalty)
 	return h.producers.charge(op.request.Conn.Client(), producerPlace{topic, index, id}, 1, h.Now())
+}
+
+// validate checks the contents of a batch. One that is large, or whose request has grown too much already, needs a turn.
+func (op *produceOp) validate(partition served.Partition, batch record.Batch) *kerr.Error {
+	conn, err := op.request.Conn, served.ErrNoTurn
+	if op.excess() <= 0 || conn.AwaitTurn == nil || conn.AwaitTurn() {
+		var unpacked int
+		unpacked, err = partition.Validate(batch, conn.AwaitTurn)
+		op.unpacked += int64(unpacked)
+	}
+	if err == served.ErrNoTurn {
+		conn.Penalize(batchPenalty) // it waits for the earlier penalties; a long one would cause more refusals
+	} else if err != nil {
+		op.invalid = true
+	}
+	return err
 }
 
 func (op *produceOp) excess() int64 {

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"weak"
 
+	"github.com/leatlog/leat/broker/internal/served"
 	"github.com/leatlog/leat/internal/record"
 )
 
@@ -17,8 +18,6 @@ const smallBatch = 2 << 20
 func unpackLimit(maxBatch int) int {
 	return max(maxBatch, 16*min(max(maxBatch, 1<<20), record.DefaultLimit/16))
 }
-
-var errNoTurn = errors.New("too many large batches of this client wait for their decompression: send smaller batches")
 
 var smallBuffers = sync.Pool{New: func() any { return new(make([]byte, 0, smallBatch+record.UnpackSlack)) }}
 
@@ -44,7 +43,7 @@ func (u unpacker) with(limit int, awaitTurn func() bool, use func(buffer []byte,
 		return err
 	}
 	if awaitTurn != nil && !awaitTurn() {
-		return errNoTurn
+		return served.ErrNoTurn
 	}
 	buffer := (<-u.large).Value()
 	if buffer == nil || cap(*buffer) < limit+record.UnpackSlack {

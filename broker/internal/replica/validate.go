@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/leatlog/leat/broker/internal/served"
 	"github.com/leatlog/leat/internal/record"
 	"github.com/leatlog/leat/internal/wire"
 )
@@ -34,8 +35,8 @@ func (r *Replica) Validate(batch record.Batch, awaitTurn func() bool) (unpacked 
 		})
 	}
 	switch {
-	case errors.Is(err, errNoTurn):
-		return unpacked, wire.Errorf(kerr.RequestTimedOut, "%v", err)
+	case errors.Is(err, served.ErrNoTurn):
+		return unpacked, served.ErrNoTurn
 	case errors.Is(err, record.ErrTooLarge):
 		refusal = wire.Errorf(kerr.MessageTooLarge, "%v: send smaller batches or raise max.message.bytes", err)
 	case err != nil:

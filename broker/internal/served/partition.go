@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/storage"
 	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // Partition is one replica on this broker. It is safe for concurrent use.
@@ -21,7 +22,7 @@ type Partition interface {
 	// bytes that it has decompressed, also with an error.
 	//
 	// Before it decompresses an unusually large batch, it calls awaitTurn unless that is nil. If that reports false, it
-	// returns REQUEST_TIMED_OUT.
+	// returns [ErrNoTurn].
 	Validate(batch record.Batch, awaitTurn func() bool) (unpacked int, err *kerr.Error)
 	// Append appends one record batch. The caller has checked its header. Append verifies the
 	// CRC, sets the offset and the leader epoch in place, and does not keep the batch. It blocks
@@ -135,3 +136,6 @@ type Listed struct {
 	Timestamp   int64 // ms
 	LeaderEpoch int32
 }
+
+// ErrNoTurn refuses a batch that is expensive to check while its client has penalties. Clients retry it.
+var ErrNoTurn = wire.Errorf(kerr.RequestTimedOut, "too many batches of this client are expensive to decompress: send smaller batches")

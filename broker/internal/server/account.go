@@ -2,7 +2,6 @@ package server
 
 import (
 	"fmt"
-	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -21,8 +20,8 @@ const (
 
 // account is what the connections of one wire.Client share.
 type account struct {
-	outputs atomic.Int32  // number of large buffers in use
-	turns   chan struct{} // has an element for each handler that holds a turn, see awaitTurn
+	outputs atomic.Int32 // number of large buffers in use
+	turns   turns
 
 	// The lock of the server guards these.
 	conns     int
@@ -61,7 +60,7 @@ func (c *conn) openAccount() error {
 	}
 	defer s.mu.Unlock()
 	if s.accounts[client] == nil {
-		s.accounts[client] = &account{turns: make(chan struct{}, 1+runtime.GOMAXPROCS(0)/coresPerTurn)}
+		s.accounts[client] = &account{turns: newTurns()}
 	}
 	c.account = s.accounts[client]
 	c.account.conns++
@@ -69,8 +68,11 @@ func (c *conn) openAccount() error {
 	return nil
 }
 
-// closeAccount reverses openAccount.
+// closeAccount reverses openAccount. The reader and the writer call it when they end, because both can add penalties.
 func (c *conn) closeAccount() {
+	if c.ended.Add(1) < 2 || c.account == nil {
+		return
+	}
 	s, client := c.server, c.info.Client()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -110,13 +112,11 @@ const (
 	freePenalty = time.Second
 	// minPenalty accounts for reading and answering a request, which can cost more than its contents.
 	minPenalty = 2 * time.Millisecond
-	// coresPerTurn is the number of processors for which a client gets another turn.
-	coresPerTurn = 16
 )
 
 // charge adds the penalty of the last request to the account, see wire.Conn.Penalize. It returns how long the connection
 // must wait. The penalties of a client follow each other, so more connections do not make it faster. Its connections
-// without a penalty do not wait, except in awaitTurn.
+// without a penalty wait only if they need a turn.
 func (c *conn) charge(penalty time.Duration) time.Duration {
 	if penalty == 0 || c.server.cfg.Overlap {
 		return 0
@@ -130,47 +130,11 @@ func (c *conn) charge(penalty time.Duration) time.Duration {
 	return wait
 }
 
-// awaitTurn implements wire.Conn.AwaitTurn.
-//
-// A penalty is known only after the work. Without turns, a client could send an expensive request on each of its
-// connections before the first penalty. So a turn begins when the earlier penalties of the client are over, and it ends
-// when its own penalty is in the account. Closing the connection does not shorten the wait of the next one.
-func (c *conn) awaitTurn() bool {
-	if c.hasTurn {
-		return true
-	}
-	s, a := c.server, c.account
-	select {
-	case a.turns <- struct{}{}:
-	default:
-		c.handOver()
-		select {
-		case a.turns <- struct{}{}:
-		case <-c.ctx.Done():
-			return false
-		case <-time.After(s.cfg.Limits.RequestTime):
-			_ = c.exceeds(timeSetting) // the handler answers with an error, so the connection stays open
-			return false
-		}
-	}
-	c.hasTurn = true
-	s.mu.Lock()
-	wait := time.Until(a.paid)
-	s.mu.Unlock()
-	if wait <= 0 {
-		return true
-	}
-	c.handOver()
-	c.delay(wait)
-	return c.ctx.Err() == nil
-}
-
-// endTurn ends the turn of the connection, if it has one.
-func (c *conn) endTurn() {
-	if c.hasTurn {
-		c.hasTurn = false
-		<-c.account.turns
-	}
+// debt returns the time until the penalties of the client are over. It is at most 0 if they are.
+func (c *conn) debt() time.Duration {
+	c.server.mu.Lock()
+	defer c.server.mu.Unlock()
+	return time.Until(c.account.paid)
 }
 
 // delay slows the client down, unless the connection is closed.

@@ -58,9 +58,13 @@ type conn struct {
 	progress   int          // bytes of it since reading was extended
 	unread     wire.Request // see awaitQuotaToRead
 
-	account  *account    // set before the first request
-	hasTurn  bool        // only the goroutine that calls the handler uses it
-	budgeted atomic.Bool // whether it has ever used a budget
+	// Only the goroutine that calls the handler uses these.
+	calling *pending
+	hasTurn bool
+
+	account  *account     // set before the first request
+	budgeted atomic.Bool  // whether it has ever used a budget
+	ended    atomic.Int32 // number of its two goroutines that have ended
 
 	mu       sync.Mutex
 	ready    sync.Cond // the first request in queue has a response, or the connection ends
@@ -154,6 +158,7 @@ func (c *conn) drain() {
 
 // read runs the reader.
 func (c *conn) read() {
+	defer c.closeAccount()
 	defer c.survive("panic while decoding a request or encoding a response")
 	defer c.handOver()
 	defer c.releaseBuffer() // a waiting request can keep the connection in memory
@@ -169,7 +174,6 @@ func (c *conn) read() {
 		c.refuse(err)
 		return
 	}
-	defer c.closeAccount()
 	defer c.releaseMemory()
 	for c.sendReady() && c.waitForRoom() {
 		p, err := c.next()
@@ -213,7 +217,11 @@ func (c *conn) handle(p *pending) {
 
 // call calls the handler, and returns how long the connection must wait for its penalty.
 func (c *conn) call(p *pending) time.Duration {
-	defer c.endTurn()
+	c.calling = p
+	defer func() {
+		c.endTurn()
+		c.calling = nil
+	}()
 	c.server.cfg.Handle(c.ctx, p.request, p.respond)
 	penalty := c.info.TakePenalty()
 	c.returnGuess(p, penalty > 0)

@@ -329,3 +329,43 @@ func TestWaitForATurnEnds(t *testing.T) {
 		})
 	}
 }
+
+func TestRequestsThatWaitForATurnHoldLittleMemory(t *testing.T) {
+	var worked atomic.Int32
+	limited(t, Config{Handle: handleExpensively(&worked), Limits: Limits{Memory: parkedFraction << 20}}, func(t *testing.T, dial func(byte, string) *client) {
+		large := produceFrame(1, 1, make([]byte, 600<<10))
+		dial(1, anonymous).Write(large) // gets the turn and a penalty
+		dial(1, anonymous).Write(large) // waits
+		if took := dial(1, anonymous).exchange(large); took > 0 || worked.Load() != 1 {
+			t.Errorf("the third request was refused after %v, and %d got a turn", took, worked.Load())
+		}
+	})
+}
+
+// The writer can still handle a deferred request when the reader has noticed that the client is gone.
+func TestDisconnectingDuringARequestKeepsItsPenalty(t *testing.T) {
+	handle := func(ctx context.Context, r *wire.Request, respond wire.Responder) {
+		if r.Key != wire.ProduceKey {
+			time.AfterFunc(time.Second, func() { answer(r, respond) })
+			return
+		}
+		time.Sleep(time.Second)
+		r.Conn.Penalize(time.Minute)
+		answer(r, respond)
+	}
+	limited(t, Config{Handle: handle}, func(t *testing.T, dial func(byte, string) *client) {
+		c := dial(1, anonymous)
+		c.Write(append(metadataFrame(1), produceFrame(2, 1, nil)...))
+		c.expect(1)
+		synctest.Wait()
+		c.Close()
+		time.Sleep(2 * time.Second)
+		next := dial(1, anonymous)
+		began := time.Now()
+		next.Write(produceFrame(1, 1, nil))
+		_ = next.SetReadDeadline(began.Add(90 * time.Second))
+		if _, err := next.Read(make([]byte, 1)); err == nil {
+			t.Errorf("the second penalty was over after %v", time.Since(began))
+		}
+	})
+}

@@ -23,6 +23,7 @@ const (
 
 // write runs the writer until the connection ends, and closes it.
 func (c *conn) write() {
+	defer c.closeAccount()
 	defer c.survive("panic while encoding a response")
 	defer c.releaseMemory()
 	var batch []*pending
