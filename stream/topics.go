@@ -24,6 +24,7 @@ func (a *App) prepareTopics(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	a.client.ExpectTopics() // from here on, the app asks only about topics that it has seen or created
 	if err := a.settlePlan(ctx, ran); err != nil {
 		return err
 	}

@@ -77,6 +77,7 @@ type Client struct {
 
 	metadata metadataCache
 	outlasts atomic.Bool // set by Outlast
+	expects  atomic.Bool // set by ExpectTopics
 	outage   *outage
 	local    localAddress
 

@@ -118,8 +118,7 @@ func configEntries(resource Resource, configs []kmsg.DescribeConfigsResponseReso
 	return entries
 }
 
-// TopicConfigs returns the settings of topics by topic and name. It retries for a while if a topic is unknown, because
-// brokers learn about new topics with a delay.
+// TopicConfigs returns the settings of topics by topic and name. For topics that are new, call [Client.ExpectTopics] first.
 func (c *Client) TopicConfigs(ctx context.Context, topics ...string) (map[string]map[string]ConfigEntry, error) {
 	if len(topics) == 0 {
 		return nil, nil

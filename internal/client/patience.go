@@ -57,7 +57,7 @@ func (p *patience) again(ctx context.Context, err error) error {
 		return ended(ctx.Err(), err)
 	case !passes(err):
 		return err
-	case unknown && (!p.endless || now.Sub(p.unknown) > unknownTopicPatience):
+	case unknown && (!p.endless && !p.client.expects.Load() || now.Sub(p.unknown) > unknownTopicPatience):
 		return err // brokers that have just started learn about topics with a delay
 	case !p.endless && now.Sub(p.began) > p.client.cfg.RetryTimeout:
 		return err
@@ -106,6 +106,10 @@ func ended(why, last error) error {
 // Outlast removes the limit on retries. A program calls it after it has reached its cluster. Then it knows that
 // the address is right, and it can wait for brokers that are down.
 func (c *Client) Outlast() { c.outlasts.Store(true) }
+
+// ExpectTopics makes requests retry for a while if a broker does not know their topic. A program calls it after it has seen
+// that its topics exist, because brokers learn about new topics at different times. [Client.Outlast] includes it.
+func (c *Client) ExpectTopics() { c.expects.Store(true) }
 
 // Reach waits until a broker answers, at most for Config.RetryTimeout.
 func (c *Client) Reach(ctx context.Context) error {
