@@ -39,15 +39,7 @@ var (
 		}
 		return w
 	}}
-	zstdDecoders = sync.Pool{New: func() any {
-		// A decoder with concurrency 1 that is not used as a stream starts no goroutine. The
-		// capacity of the destination limits the output.
-		d, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecodeAllCapLimit(true))
-		if err != nil {
-			panic("record: zstd options: " + err.Error())
-		}
-		return d
-	}}
+	zstdDecoders = sync.Pool{New: newZstdDecoder}
 	zstdEncoders = sync.Pool{New: func() any {
 		// Larger windows need more memory and hardly improve the compression of batches. Without
 		// WithZeroFrames, the output for an empty input is empty, and other decoders reject that.
@@ -309,4 +301,14 @@ func writeAll(out *sliceWriter, w io.WriteCloser, src []byte) ([]byte, error) {
 		return out.bytes, err
 	}
 	return out.bytes, nil
+}
+
+// newZstdDecoder returns a decoder for a pool. With concurrency 1, it starts no goroutine unless it is used as a stream.
+// The capacity of the destination limits the output.
+func newZstdDecoder() any {
+	d, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecodeAllCapLimit(true))
+	if err != nil {
+		panic("record: zstd options: " + err.Error())
+	}
+	return d
 }

@@ -174,15 +174,9 @@ func (b Batch) Unpack(buffer []byte, limit int) (records []byte, err error) {
 	return records, err
 }
 
-// zstdUnpackers stop at their memory limit. The decoders of [Decompress] notice theirs only after they have copied the
-// full buffer, which leaves megabytes of garbage for each decompression bomb.
-var zstdUnpackers = sync.Pool{New: func() any {
-	d, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecodeAllCapLimit(true))
-	if err != nil {
-		panic("record: zstd options: " + err.Error())
-	}
-	return d
-}}
+// zstdUnpackers get a memory limit for each call, and stop at it. The decoders of [Decompress] stop only after they have
+// copied the full buffer, which leaves megabytes of garbage for each decompression bomb.
+var zstdUnpackers = sync.Pool{New: newZstdDecoder}
 
 func unpackZstd(buffer, src []byte, limit int) (records []byte, err error) {
 	d := zstdUnpackers.Get().(*zstd.Decoder)
