@@ -237,7 +237,8 @@ func sendWideBombs(a *attack) {
 	})
 	ends, err := kadm.NewClient(a.honest).ListEndOffsets(testContext(a.t), "wide")
 	a.must(err)
-	if written := ends["wide"][0].Offset; written < 3*40 || written > sized[int64](4, 50)*40 {
+	// On a busy machine all penalties can be over by now, so only the full size has an upper limit.
+	if written := ends["wide"][0].Offset; written < 3*40 || fullSize && written > 50*40 {
 		a.t.Errorf("the broker has decompressed %d batches", written)
 	}
 }

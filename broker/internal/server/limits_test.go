@@ -320,11 +320,13 @@ func TestWaitForATurnEnds(t *testing.T) {
 				last.Write(produceFrame(1, 1, []byte("answered")))
 				synctest.Wait()
 			}
+			began, want := time.Now(), time.Second
 			if shutdown {
+				want = 0
 				go s.Shutdown(context.Background())
 			}
-			if last.expect(1); worked.Load() != 1 {
-				t.Errorf("shutdown %v: %d requests got a turn", shutdown, worked.Load())
+			if last.expect(1); worked.Load() != 1 || time.Since(began) != want {
+				t.Errorf("shutdown %v: %d requests got a turn, and the last one was answered after %v", shutdown, worked.Load(), time.Since(began))
 			}
 		})
 	}
