@@ -121,7 +121,7 @@ func (c *Config) brokerSettings() []setting {
 		{"log.verify.max.bytes.per.second", &verify.BytesPerSecond, 16 << 20, atLeast(1), "Most bytes per second that log verification reads."},
 
 		{"socket.request.max.bytes", &limits.RequestBytes, 100 << 20, atLeast(1024), "Maximum size of a request."},
-		{"socket.request.read.timeout.ms", &limits.RequestReadTimeout, time.Minute, atLeast(1), "Time in which a request must arrive completely. It also limits how long a request waits for memory."},
+		{"socket.request.read.timeout.ms", &limits.RequestReadTimeout, time.Minute, atLeast(1), "Time in which a request must arrive completely. It also limits how long a request waits for memory or for its turn to be decompressed."},
 		{"queued.max.request.bytes", &limits.RequestMemory, 512 << 20, between(1<<20, 1<<40), "Memory for the requests and responses of all clients. One client can use only a part of it."},
 		{"fetch.max.bytes", &limits.FetchBytes, 55 << 20, atLeast(1024), "Maximum size of a fetch response."},
 		{"max.incremental.fetch.session.cache.slots", &limits.FetchSessions, 1000, atLeast(0), "Maximum number of incremental fetch sessions (KIP-227)."},
