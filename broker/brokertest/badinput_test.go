@@ -47,11 +47,10 @@ type badInput struct {
 	dir       string
 	address   string // of the node that leads the bystander's topic
 	log       *errorLog
-	heap      uint64
 
-	stop, stopped chan struct{}
+	stop, stopped chan struct{} // of watch
 	mu            sync.Mutex
-	peak          uint64
+	heap, peak    uint64 // bytes before the bad input, and the most since then
 }
 
 func newBadInput(t *testing.T) *badInput {
@@ -123,6 +122,13 @@ func (i *badInput) watch() {
 	}
 }
 
+// grown returns the most bytes by which the heap has grown.
+func (i *badInput) grown() uint64 {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return max(i.peak, i.heap) - i.heap
+}
+
 func heapBytes() uint64 {
 	sample := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
 	metrics.Read(sample)
@@ -172,10 +178,8 @@ func (i *badInput) check() {
 	if len(i.log.lines) > 0 {
 		i.t.Fatalf("the broker complains: %q", i.log.lines)
 	}
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	if i.peak > i.heap && i.peak-i.heap > maxGrowth {
-		i.t.Fatalf("the heap grew by %d MiB", (i.peak-i.heap)>>20)
+	if grown := i.grown(); grown > maxGrowth {
+		i.t.Fatalf("the heap grew by %d MiB", grown>>20)
 	}
 }
 
@@ -369,7 +373,7 @@ func testMalformed(t *testing.T) {
 		i.log.forget() // nodes that end at once complain of one another
 	}
 	i.check()
-	t.Logf("the heap grew by at most %d KiB", (max(i.peak, i.heap)-i.heap)>>10)
+	t.Logf("the heap grew by at most %d KiB", i.grown()>>10)
 }
 
 func sendSizes(i *badInput) {
