@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -30,6 +31,7 @@ func init() {
 	badInputClass("decompression bombs", sendBombs)
 	badInputClass("bombs on many connections", sendBombsAtOnce)
 	badInputClass("bombs of many batches", sendWideBombs)
+	badInputClass("small bombs", sendSmallBombs)
 }
 
 // withRecords returns a batch with a valid checksum, the header of b, and other contents.
@@ -212,13 +214,42 @@ func sendBombsAtOnce(a *attack) {
 	})
 }
 
-// sendWideBombs is sendBombsAtOnce for valid batches that grow too much only together.
+// smallBomb returns a valid batch of about 200 bytes that grows to 1 MiB.
+func smallBomb() []byte {
+	builder := record.NewBuilder(record.CodecZstd)
+	builder.Append(time.Now().UnixMilli(), nil, make([]byte, 1<<20), nil)
+	return builder.Build(nil)
+}
+
+// sendSmallBombs sends such batches on many connections. The broker must accept all of them, but slowly.
+func sendSmallBombs(a *attack) {
+	a.start(nil)
+	a.createTopic("small", 1, nil)
+	bomb, conns := smallBomb(), make([]*wireConn, sized(20, 100))
+	for n := range conns {
+		conns[n] = a.dial()
+	}
+	a.measure(func() {
+		began := time.Now()
+		var sent atomic.Int32
+		a.flood(len(conns), func(n int) {
+			if code := conns[n].produce("small", bomb); code != 0 {
+				a.t.Errorf("error %d", code)
+			}
+			sent.Add(1)
+		})
+		// A client gets 50 of them in a second, and some more at first.
+		if took := time.Since(began); float64(sent.Load()) > 55*took.Seconds()+6+float64(runtime.NumCPU()/16) {
+			a.t.Errorf("the broker has decompressed %d batches in %v", sent.Load(), took)
+		}
+	})
+}
+
+// sendWideBombs is sendBombsAtOnce for requests with many small bombs.
 func sendWideBombs(a *attack) {
 	a.start(nil)
 	a.createTopic("wide", 1, nil)
-	builder := record.NewBuilder(record.CodecZstd)
-	builder.Append(time.Now().UnixMilli(), nil, make([]byte, 1<<20), nil)
-	bomb := produceOf("wide", builder.Build(nil)).(*kmsg.ProduceRequest)
+	bomb := produceOf("wide", smallBomb()).(*kmsg.ProduceRequest)
 	bomb.Version, bomb.Topics[0].Partitions = 9, slices.Repeat(bomb.Topics[0].Partitions, 40)
 	a.measure(func() {
 		answers := make(chan error, 100)

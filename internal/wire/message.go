@@ -100,9 +100,11 @@ type Conn struct {
 	// lock, because a connection admits the requests of a kind one at a time.
 	Throttled struct{ Produce, Fetch, Mutation time.Time }
 
-	// AwaitTurn lets a handler wait before work that may earn a long penalty. It reports false if the request must be
-	// refused instead. The turn ends when the handler returns. It is nil if nothing limits the client.
+	// AwaitTurn lets a handler wait before expensive work, and EndTurn reports the penalty for that work. The next turn
+	// of the client begins when the penalty is over. If AwaitTurn reports false, it has closed the connection. Both are
+	// nil if nothing limits the client. EndTurn does nothing without a turn.
 	AwaitTurn func() bool
+	EndTurn   func(penalty time.Duration)
 
 	software atomic.Pointer[Software]
 	penalty  atomic.Int64

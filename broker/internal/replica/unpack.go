@@ -6,7 +6,6 @@ import (
 	"sync"
 	"weak"
 
-	"github.com/leatlog/leat/broker/internal/served"
 	"github.com/leatlog/leat/internal/record"
 )
 
@@ -36,15 +35,33 @@ func newUnpacker() unpacker {
 	return u
 }
 
-// with calls use with a small buffer, and after record.ErrTooLarge again with one for limit bytes. Before
-// the second call it calls awaitTurn, unless that is nil.
-func (u unpacker) with(limit int, awaitTurn func() bool, use func(buffer []byte, limit int) error) error {
+var errNoTurn = errors.New("the client got no turn")
+
+// inTurn is like with, but calls awaitTurn before it allows more than free bytes. Ordinary batches never wait for a turn.
+func (u unpacker) inTurn(free, limit int, awaitTurn func() bool, use func(buffer []byte, limit int) error) error {
+	if awaitTurn == nil {
+		return u.with(limit, use)
+	}
+	switch err := u.withSmall(min(free, smallBatch), use); {
+	case !errors.Is(err, record.ErrTooLarge):
+		return err
+	case !awaitTurn():
+		return errNoTurn
+	case free < smallBatch:
+		return u.with(limit, use)
+	}
+	return u.withLarge(limit, use)
+}
+
+// with calls use with a small buffer, and after record.ErrTooLarge again with one for limit bytes.
+func (u unpacker) with(limit int, use func(buffer []byte, limit int) error) error {
 	if err := u.withSmall(min(limit, smallBatch), use); limit <= smallBatch || !errors.Is(err, record.ErrTooLarge) {
 		return err
 	}
-	if awaitTurn != nil && !awaitTurn() {
-		return served.ErrNoTurn
-	}
+	return u.withLarge(limit, use)
+}
+
+func (u unpacker) withLarge(limit int, use func(buffer []byte, limit int) error) error {
 	buffer := (<-u.large).Value()
 	if buffer == nil || cap(*buffer) < limit+record.UnpackSlack {
 		buffer = new(make([]byte, 0, limit+record.UnpackSlack))

@@ -24,19 +24,20 @@ func (r *Replica) Validate(batch record.Batch, awaitTurn func() bool) (unpacked 
 	if batch.Codec() == record.CodecNone {
 		contents, err = batch.CheckRecords(batch.Records())
 	} else {
-		err = r.manager.unpacker.with(unpackLimit(cfg.MaxBatchBytes), awaitTurn, func(buffer []byte, limit int) error {
+		err = r.manager.unpacker.inTurn(served.FreeRatio*len(batch), unpackLimit(cfg.MaxBatchBytes), awaitTurn, func(buffer []byte, limit int) error {
 			records, err := batch.Unpack(buffer, limit)
-			if unpacked = len(records); err == nil {
-				contents, err = batch.CheckRecords(records)
-			} else if limit > smallBatch {
+			if err != nil {
 				unpacked = limit // not every decoder reports how much it decompressed
+				return err
 			}
+			unpacked = len(records)
+			contents, err = batch.CheckRecords(records)
 			return err
 		})
 	}
 	switch {
-	case errors.Is(err, served.ErrNoTurn):
-		return unpacked, served.ErrNoTurn
+	case errors.Is(err, errNoTurn):
+		return unpacked, kerr.RequestTimedOut
 	case errors.Is(err, record.ErrTooLarge):
 		refusal = wire.Errorf(kerr.MessageTooLarge, "%v: send smaller batches or raise max.message.bytes", err)
 	case err != nil:

@@ -9,7 +9,6 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/storage"
 	"github.com/leatlog/leat/internal/record"
-	"github.com/leatlog/leat/internal/wire"
 )
 
 // Partition is one replica on this broker. It is safe for concurrent use.
@@ -21,8 +20,8 @@ type Partition interface {
 	// checked its header. Validate corrects the largest timestamp in place. It returns the number of
 	// bytes that it has decompressed, also with an error.
 	//
-	// Before it decompresses an unusually large batch, it calls awaitTurn unless that is nil. If that reports false, it
-	// returns [ErrNoTurn].
+	// If the batch grows more than [FreeRatio] times or is unusually large, Validate calls awaitTurn before it continues,
+	// unless that is nil. If awaitTurn reports false, Validate returns REQUEST_TIMED_OUT.
 	Validate(batch record.Batch, awaitTurn func() bool) (unpacked int, err *kerr.Error)
 	// Append appends one record batch. The caller has checked its header. Append verifies the
 	// CRC, sets the offset and the leader epoch in place, and does not keep the batch. It blocks
@@ -137,5 +136,6 @@ type Listed struct {
 	LeaderEpoch int32
 }
 
-// ErrNoTurn refuses a batch that is expensive to check while its client has penalties. Clients retry it.
-var ErrNoTurn = wire.Errorf(kerr.RequestTimedOut, "too many batches of this client are expensive to decompress: send smaller batches")
+// FreeRatio is how many times a batch may grow when it is decompressed, before it counts as expensive. Real data stays far
+// below.
+const FreeRatio = 200

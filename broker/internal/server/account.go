@@ -26,6 +26,7 @@ type account struct {
 	// The lock of the server guards these.
 	conns     int
 	paid      time.Time // when the penalties so far are over
+	turnsPaid time.Time // the same for the penalties of turns, so that other mistakes do not delay these
 	slowUntil time.Time // see slowSpoolTime
 	kept      bool      // whether a timer will call forget
 }
@@ -87,7 +88,7 @@ func (s *Server) forget(client wire.Client, a *account) {
 	if a.conns > 0 || a.kept {
 		return
 	}
-	left := max(time.Until(a.paid.Add(freePenalty)), time.Until(a.slowUntil))
+	left := max(time.Until(a.paid.Add(freePenalty)), time.Until(a.turnsPaid.Add(freeTurns)), time.Until(a.slowUntil))
 	if left <= 0 {
 		delete(s.accounts, client)
 		return
@@ -114,27 +115,23 @@ const (
 	minPenalty = 2 * time.Millisecond
 )
 
-// charge adds the penalty of the last request to the account, see wire.Conn.Penalize. It returns how long the connection
-// must wait. The penalties of a client follow each other, so more connections do not make it faster. Its connections
-// without a penalty wait only if they need a turn.
-func (c *conn) charge(penalty time.Duration) time.Duration {
-	if penalty == 0 || c.server.cfg.Overlap {
-		return 0
+// pay waits for the penalty of the last request, see wire.Conn.Penalize. The penalties of a client follow each other, so more
+// connections do not make it faster. Its connections without a penalty do not wait.
+func (c *conn) pay(penalty time.Duration) {
+	if penalty > 0 && !c.server.cfg.Overlap {
+		c.delay(c.server.charge(&c.account.paid, max(penalty, minPenalty), freePenalty))
 	}
-	s, a := c.server, c.account
+}
+
+// charge moves the end of the penalties in an account, and returns the time until then. Time without penalties counts
+// as credit, up to free.
+func (s *Server) charge(paid *time.Time, penalty, free time.Duration) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	wait := max(a.paid.Sub(now), -freePenalty) + max(penalty, minPenalty)
-	a.paid = now.Add(wait)
+	wait := max(paid.Sub(now), -free) + penalty
+	*paid = now.Add(wait)
 	return wait
-}
-
-// debt returns the time until the penalties of the client are over. It is at most 0 if they are.
-func (c *conn) debt() time.Duration {
-	c.server.mu.Lock()
-	defer c.server.mu.Unlock()
-	return time.Until(c.account.paid)
 }
 
 // delay slows the client down, unless the connection is closed.

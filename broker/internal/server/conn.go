@@ -59,8 +59,8 @@ type conn struct {
 	unread     wire.Request // see awaitQuotaToRead
 
 	// Only the goroutine that calls the handler uses these.
-	calling *pending
-	hasTurn bool
+	calling          *pending
+	hasTurn, isFirst bool // see turns
 
 	account  *account     // set before the first request
 	budgeted atomic.Bool  // whether it has ever used a budget
@@ -89,6 +89,7 @@ type pending struct {
 	arrived    time.Time
 	response   wire.Response
 	answered   bool
+	parked     bool // whether it has waited for a turn
 	sent       int  // size of the response
 	read, work hold // its memory before and after the handler got it
 }
@@ -109,7 +110,7 @@ func newConn(s *Server, socket net.Conn, listener string) *conn {
 		c.info.Peer, c.socket = node.Peer(), node.Inner()
 	}
 	if !s.cfg.Overlap {
-		c.info.AwaitTurn = c.awaitTurn
+		c.info.AwaitTurn, c.info.EndTurn = c.awaitTurn, c.endTurn
 	}
 	c.secure()
 	c.logger = s.cfg.Logger.With().Uint64("connection", c.info.ID).Stringer("client", c.info.RemoteAddr).Logger()
@@ -207,25 +208,22 @@ func (c *conn) handle(p *pending) {
 	if c.session != nil && c.session.intercept(p) {
 		return
 	}
-	c.delay(c.charge(c.info.TakePenalty())) // for the last response
+	c.pay(c.info.TakePenalty()) // for the last response
 	if err := c.reserve(p); err != nil {
 		c.close(err)
 		return
 	}
-	c.delay(c.call(p))
-}
-
-// call calls the handler, and returns how long the connection must wait for its penalty.
-func (c *conn) call(p *pending) time.Duration {
-	c.calling = p
-	defer func() {
-		c.endTurn()
-		c.calling = nil
-	}()
-	c.server.cfg.Handle(c.ctx, p.request, p.respond)
+	c.call(p)
 	penalty := c.info.TakePenalty()
 	c.returnGuess(p, penalty > 0)
-	return c.charge(penalty)
+	c.pay(penalty)
+}
+
+// call calls the handler, which can take turns meanwhile.
+func (c *conn) call(p *pending) {
+	c.calling = p
+	defer c.leaveTurns()
+	c.server.cfg.Handle(c.ctx, p.request, p.respond)
 }
 
 // handOver lets the writer send the responses, because the reader has to wait or ends.

@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -256,90 +255,6 @@ func TestPenaltiesOfAClientAddUp(t *testing.T) {
 		}
 		if took := dial(1, anonymous).exchange(bad); took != 3*freePenalty {
 			t.Errorf("the fourth mistake waited for %v", took)
-		}
-	})
-}
-
-// handleExpensively treats Produce requests with records as expensive. It closes the connection if they have only one byte,
-// as a broker does after an error with acks=0.
-func handleExpensively(worked *atomic.Int32) func(context.Context, *wire.Request, wire.Responder) {
-	return func(_ context.Context, r *wire.Request, respond wire.Responder) {
-		records := r.Body.(*kmsg.ProduceRequest).Topics[0].Partitions[0].Records
-		if len(records) > 0 && r.Conn.AwaitTurn() && r.Conn.AwaitTurn() { // once for each batch
-			worked.Add(1)
-			r.Conn.Penalize(10 * time.Second)
-		}
-		if len(records) == 1 {
-			respond(wire.Response{Close: true})
-		} else {
-			answer(r, respond)
-		}
-	}
-}
-
-func TestExpensiveRequestsTakeTurns(t *testing.T) {
-	for _, records := range []string{"x", "answered"} {
-		var worked atomic.Int32
-		limited(t, Config{Handle: handleExpensively(&worked)}, func(t *testing.T, dial func(byte, string) *client) {
-			for range 50 {
-				dial(1, anonymous).Write(produceFrame(1, 1, []byte(records)))
-			}
-			if synctest.Wait(); worked.Load() != 1 {
-				t.Errorf("%s: %d requests were handled at once", records, worked.Load())
-			}
-			if took := dial(1, anonymous).exchange(produceFrame(1, 1, nil)); took > 0 {
-				t.Errorf("%s: an ordinary request of the same client waited for %v", records, took)
-			}
-			dial(2, anonymous).Write(produceFrame(1, 1, []byte(records)))
-			if synctest.Wait(); worked.Load() != 2 {
-				t.Errorf("%s: another client has to wait", records)
-			}
-			time.Sleep(30 * time.Second)
-			if n, turns := int(worked.Load())-2, 1+runtime.GOMAXPROCS(0)/coresPerTurn; n < 1 || n > 3*turns {
-				t.Errorf("%s: %d more requests were handled during three penalties", records, n)
-			}
-		})
-	}
-}
-
-// A request that gets no turn is answered, both after a timeout and at a shutdown.
-func TestWaitForATurnEnds(t *testing.T) {
-	for _, shutdown := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			var worked atomic.Int32
-			ln := newPipes()
-			s := start(t, ln, Config{Handle: handleExpensively(&worked), Limits: Limits{RequestTime: time.Second}})
-			defer time.Sleep(time.Hour) // accounts stay until their penalties are over
-			defer s.stop()
-			var last *client
-			for range 3 + runtime.GOMAXPROCS(0)/coresPerTurn {
-				near, far := net.Pipe()
-				defer near.Close()
-				ln.accept <- far
-				last = &client{near, t}
-				last.Write(produceFrame(1, 1, []byte("answered")))
-				synctest.Wait()
-			}
-			began, want := time.Now(), time.Second
-			if shutdown {
-				want = 0
-				go s.Shutdown(context.Background())
-			}
-			if last.expect(1); worked.Load() != 1 || time.Since(began) != want {
-				t.Errorf("shutdown %v: %d requests got a turn, and the last one was answered after %v", shutdown, worked.Load(), time.Since(began))
-			}
-		})
-	}
-}
-
-func TestRequestsThatWaitForATurnHoldLittleMemory(t *testing.T) {
-	var worked atomic.Int32
-	limited(t, Config{Handle: handleExpensively(&worked), Limits: Limits{Memory: parkedFraction << 20}}, func(t *testing.T, dial func(byte, string) *client) {
-		large := produceFrame(1, 1, make([]byte, 600<<10))
-		dial(1, anonymous).Write(large) // gets the turn and a penalty
-		dial(1, anonymous).Write(large) // waits
-		if took := dial(1, anonymous).exchange(large); took > 0 || worked.Load() != 1 {
-			t.Errorf("the third request was refused after %v, and %d got a turn", took, worked.Load())
 		}
 	})
 }

@@ -89,7 +89,7 @@ type Limits struct {
 	// RequestTime limits how long a request takes to arrive, and how long it waits for memory or a turn.
 	// Default: Idle.
 	RequestTime time.Duration
-	// Reached is called with the name of a setting when it closes a connection or refuses a turn. It must not block.
+	// Reached is called with the name of a setting when it closes a connection. It must not block.
 	Reached func(setting string, client wire.Client)
 	// InFlight is the maximum number of requests of a connection that wait for their response.
 	// Default: 64.

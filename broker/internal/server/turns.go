@@ -10,19 +10,21 @@ import (
 const (
 	// coresPerTurn is the number of processors for which a client gets another turn.
 	coresPerTurn = 16
+	// freeTurns is the sum of penalties that the turns of a client can collect before the next one has to wait.
+	freeTurns = 100 * time.Millisecond
 	// parkedFraction of Limits.Memory is what the requests of a client may hold while they wait for its penalties.
 	parkedFraction = 128
 )
 
-// turns orders the expensive requests of a client.
+// turns paces the expensive work of a client.
 //
 // A penalty is known only after the work. Without turns, a client could send an expensive request on each of its
-// connections before the first penalty. So a turn begins when the earlier penalties of the client are over, and it ends
-// when its own penalty is in the account. Closing the connection does not shorten the wait of the next one.
+// connections before the first penalty. So a turn begins when the penalties of the earlier turns are over. Closing the
+// connection does not shorten the wait of the next one.
 type turns struct {
 	taken  chan struct{} // has an element for each handler that works in a turn
-	first  chan struct{} // has an element while a handler waits for the penalties; others wait behind it
-	parked atomic.Int64  // memory of a budget that these handlers hold
+	first  chan struct{} // has an element for the one request that waits for the penalties; others wait behind it
+	parked atomic.Int64  // memory of a budget that the waiting requests hold
 }
 
 func newTurns() turns {
@@ -30,62 +32,97 @@ func newTurns() turns {
 }
 
 // awaitTurn implements wire.Conn.AwaitTurn.
+//
+// Without a turn it closes the connection, because an error for the batch could reorder records. A partition accepts any
+// sequence number from a producer that it does not know. So the next batch on the connection would overtake the first one.
 func (c *conn) awaitTurn() bool {
-	if c.hasTurn || c.tryTurn() {
-		return true
+	if c.ctx.Err() != nil {
+		c.close(errDrained) // unless it is closed already
+	} else if !c.tryTurn() {
+		if err := c.park(c.calling); err != nil {
+			c.close(err)
+		}
 	}
+	return c.hasTurn
+}
+
+// park waits for a turn, or returns the reason to close the connection.
+func (c *conn) park(p *pending) error {
 	limits, t := &c.server.cfg.Limits, &c.account.turns
-	// Other clients need the memory of a request that would wait for seconds.
-	if memory := int64(c.calling.memory()); memory > freeBytes && limits.Memory > 0 {
+	if memory := int64(p.memory()); memory > freeBytes && limits.Memory > 0 {
 		defer t.parked.Add(-memory)
-		if t.parked.Add(memory) > int64(limits.Memory/parkedFraction) {
-			_ = c.exceeds(memorySetting) // the handler answers with an error, so the connection stays open
-			return false
+		// One request of any size may wait, so that its client makes progress.
+		if t.parked.Add(memory) > max(memory, int64(limits.Memory/parkedFraction)) {
+			return c.exceeds(memorySetting)
+		}
+		if !p.parked {
+			p.parked = true
+			p.work.extend(0, stallTime) // afterwards, it must give way to requests that need its memory
 		}
 	}
 	c.handOver()
 	began := time.Now()
-	ctx, cancel := context.WithDeadline(c.ctx, c.calling.arrived.Add(limits.RequestTime))
+	defer func() { c.server.cfg.Metrics.ClientSlowed(time.Since(began)) }()
+	ctx, cancel := context.WithDeadline(c.ctx, p.arrived.Add(limits.RequestTime))
 	defer cancel()
-	c.queueForTurn(ctx)
-	c.server.cfg.Metrics.ClientSlowed(time.Since(began))
-	if !c.hasTurn && c.ctx.Err() == nil {
-		_ = c.exceeds(timeSetting)
+	switch {
+	case c.queueForTurn(ctx):
+		return nil
+	case c.ctx.Err() != nil:
+		return errDrained
 	}
-	return c.hasTurn
+	return c.exceeds(timeSetting)
 }
 
-// queueForTurn returns when the connection has a turn, or when ctx ends.
-func (c *conn) queueForTurn(ctx context.Context) {
-	first := c.account.turns.first
-	select {
-	case first <- struct{}{}:
-		defer func() { <-first }()
-	case <-ctx.Done():
-		return
+// queueForTurn reports whether the connection has got a turn before ctx ended. A request stays first for all its turns.
+// Otherwise the requests of an overloaded client would all finish late, or time out together.
+func (c *conn) queueForTurn(ctx context.Context) bool {
+	if !c.isFirst {
+		select {
+		case c.account.turns.first <- struct{}{}:
+			c.isFirst = true
+		case <-ctx.Done():
+			return false
+		}
 	}
 	for !c.tryTurn() {
 		select {
-		case <-time.After(c.debt()):
+		case <-time.After(c.chargeTurn(0)):
 		case <-ctx.Done():
-			return
+			return false
 		}
 	}
+	return true
 }
 
-// tryTurn takes a turn unless the client has penalties, and reports whether it did. It waits only for handlers that work.
+// tryTurn takes a turn unless earlier ones have penalties, and reports whether it did. It waits only for handlers that work.
 func (c *conn) tryTurn() bool {
 	c.account.turns.taken <- struct{}{}
-	if c.hasTurn = true; c.debt() > 0 {
-		c.endTurn()
+	if c.hasTurn = true; c.chargeTurn(0) > 0 {
+		c.endTurn(0)
 	}
 	return c.hasTurn
 }
 
-// endTurn ends the turn of the connection, if it has one.
-func (c *conn) endTurn() {
+// endTurn implements wire.Conn.EndTurn.
+func (c *conn) endTurn(penalty time.Duration) {
 	if c.hasTurn {
+		c.chargeTurn(penalty)
 		c.hasTurn = false
 		<-c.account.turns.taken
 	}
+}
+
+// leaveTurns lets the next request be first, when the handler has returned or panicked.
+func (c *conn) leaveTurns() {
+	c.endTurn(0)
+	if c.isFirst {
+		<-c.account.turns.first
+	}
+	c.calling, c.isFirst = nil, false
+}
+
+// chargeTurn adds a penalty, and returns the time until the next turn of the client can begin.
+func (c *conn) chargeTurn(penalty time.Duration) time.Duration {
+	return c.server.charge(&c.account.turnsPaid, penalty, freeTurns)
 }
