@@ -300,3 +300,43 @@ func TestLargeBatchesOfOneClient(t *testing.T) {
 		t.Errorf("%d records were written, want 24", end)
 	}
 }
+
+// The first batch of a producer gets no turn. The second one needs none, and must not overtake it.
+func TestBatchWithoutATurnKeepsItsPlace(t *testing.T) {
+	t.Parallel()
+	oneNodeOnly(t, "the test does not look for the leader")
+	b := brokertest.Start(t, brokertest.Set("socket.request.read.timeout.ms", "100"))
+	createTopic(t, b, "ordered", 1, nil)
+	batchOf := func(sequence int32, size int) []byte {
+		builder := record.NewBuilder(record.CodecZstd)
+		builder.SetProducer(7, 0, sequence)
+		builder.Append(time.Now().UnixMilli(), nil, make([]byte, size), nil)
+		return builder.Build(nil)
+	}
+	bomb, batches := batchOf(0, 17<<20), [][]byte{batchOf(0, 1<<20), batchOf(1, 1)}
+	// send pipelines batches on a new connection, and reports whether the broker has accepted all of them.
+	send := func(batches ...[]byte) bool {
+		conn, err := b.Dial(t.Context(), "tcp", b.Addr())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		c, accepted := &wireConn{conn, t}, true
+		var request kmsg.Request
+		for _, batch := range batches {
+			request = produceOf("ordered", batch)
+			request.SetVersion(9)
+			_, _ = c.Write(encode(request)) // answer fails too if the broker has closed the connection
+		}
+		for range batches {
+			response, err := c.answer(request)
+			accepted = accepted && err == nil && response.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode == 0
+		}
+		return accepted
+	}
+	send(bomb) // the next turn begins after about 230 ms
+	await.True(t, "both batches are accepted", func() bool { return send(batches...) })
+	if end := endOffset(t, b, "ordered", 0); end != 2 {
+		t.Errorf("%d records were written, want 2", end)
+	}
+}

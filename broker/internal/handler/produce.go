@@ -37,6 +37,7 @@ type produceOp struct {
 	waiting  atomic.Int32                         // appends without a result, plus one until all were started
 	unpacked int64                                // bytes that validation has decompressed
 	invalid  bool                                 // whether a batch was refused because of its bytes
+	noTurn   bool                                 // whether a batch got no turn, so the connection is closed
 }
 
 func produce(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {

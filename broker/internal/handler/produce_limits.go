@@ -49,8 +49,14 @@ func (op *produceOp) admit(partition served.Partition, topic metadata.UUID, inde
 // validate checks the contents of a batch. If that needs a turn, the next turn of the client waits for each byte that is
 // invalid or beyond served.FreeRatio.
 func (op *produceOp) validate(partition served.Partition, batch record.Batch) *kerr.Error {
+	if op.noTurn {
+		return kerr.RequestTimedOut
+	}
 	conn := op.request.Conn
 	unpacked, err := partition.Validate(batch, conn.AwaitTurn)
+	if op.noTurn = err == kerr.RequestTimedOut; op.noTurn {
+		return err // without a penalty, because the batch may be valid and its producer must retry it
+	}
 	op.unpacked += int64(unpacked)
 	if err != nil {
 		op.invalid = true

@@ -60,7 +60,8 @@ type conn struct {
 
 	// Only the goroutine that calls the handler uses these.
 	calling          *pending
-	hasTurn, isFirst bool // see turns
+	hasTurn, isFirst bool  // see turns
+	parked           int64 // what calling has added to turns.parked
 
 	account  *account     // set before the first request
 	budgeted atomic.Bool  // whether it has ever used a budget
@@ -89,7 +90,6 @@ type pending struct {
 	arrived    time.Time
 	response   wire.Response
 	answered   bool
-	parked     bool // whether it has waited for a turn
 	sent       int  // size of the response
 	read, work hold // its memory before and after the handler got it
 }

@@ -24,7 +24,7 @@ const (
 type turns struct {
 	taken  chan struct{} // has an element for each handler that works in a turn
 	first  chan struct{} // has an element for the one request that waits for the penalties; others wait behind it
-	parked atomic.Int64  // memory of a budget that the waiting requests hold
+	parked atomic.Int64  // memory of a budget that requests hold which had to wait
 }
 
 func newTurns() turns {
@@ -36,29 +36,25 @@ func newTurns() turns {
 // Without a turn it closes the connection, because an error for the batch could reorder records. A partition accepts any
 // sequence number from a producer that it does not know. So the next batch on the connection would overtake the first one.
 func (c *conn) awaitTurn() bool {
-	if c.ctx.Err() != nil {
-		c.close(errDrained) // unless it is closed already
-	} else if !c.tryTurn() {
-		if err := c.park(c.calling); err != nil {
-			c.close(err)
-		}
+	if c.tryTurn() {
+		return true
+	}
+	if err := c.park(c.calling); err != nil {
+		c.close(err)
 	}
 	return c.hasTurn
 }
 
 // park waits for a turn, or returns the reason to close the connection.
 func (c *conn) park(p *pending) error {
-	limits, t := &c.server.cfg.Limits, &c.account.turns
-	if memory := int64(p.memory()); memory > freeBytes && limits.Memory > 0 {
-		defer t.parked.Add(-memory)
+	limits := &c.server.cfg.Limits
+	if memory := int64(p.memory()); c.parked == 0 && memory > freeBytes && limits.Memory > 0 {
+		c.parked = memory // until leaveTurns, so that no later request displaces this one
 		// One request of any size may wait, so that its client makes progress.
-		if t.parked.Add(memory) > max(memory, int64(limits.Memory/parkedFraction)) {
+		if c.account.turns.parked.Add(memory) > max(memory, int64(limits.Memory/parkedFraction)) {
 			return c.exceeds(memorySetting)
 		}
-		if !p.parked {
-			p.parked = true
-			p.work.extend(0, stallTime) // afterwards, it must give way to requests that need its memory
-		}
+		p.work.extend(0, stallTime) // afterwards, it must give way to requests that need its memory
 	}
 	c.handOver()
 	began := time.Now()
@@ -119,7 +115,10 @@ func (c *conn) leaveTurns() {
 	if c.isFirst {
 		<-c.account.turns.first
 	}
-	c.calling, c.isFirst = nil, false
+	if c.parked > 0 {
+		c.account.turns.parked.Add(-c.parked)
+	}
+	c.calling, c.isFirst, c.parked = nil, false, 0
 }
 
 // chargeTurn adds a penalty, and returns the time until the next turn of the client can begin.
