@@ -13,7 +13,6 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/await"
-	"github.com/leatlog/leat/internal/slow"
 )
 
 const offsetsTopic = "__consumer_offsets"
@@ -108,9 +107,6 @@ func TestGroupOutlivesItsCoordinator(t *testing.T) {
 	kill := coordinatorOf(t, a, c, "workers")
 	c.Kill(kill)
 	work(20)
-	if !slow.Enabled() {
-		return // the node can take seconds to be in sync again
-	}
 	c.Restart(kill)
 	await.True(t, "all replicas of the groups in sync", func() bool { return replicated(t, a, offsetsTopic, 3) })
 }

@@ -263,7 +263,11 @@ func (p *Partition) refused(of *Proposal) {
 	var joined []*follower
 	for i := range p.followers {
 		f := &p.followers[i]
-		if !slices.Contains(p.isr, f.id) && slices.ContainsFunc(of.ISR, func(m Member) bool { return m.ID == f.id }) {
+		switch n := slices.IndexFunc(of.ISR, func(m Member) bool { return m.ID == f.id }); {
+		case n < 0:
+		case of.ISR[n].BrokerEpoch >= 0 && of.ISR[n].BrokerEpoch < f.brokerEpoch:
+			return // it has registered again since the proposal, which explains the refusal
+		case !slices.Contains(p.isr, f.id):
 			joined = append(joined, f)
 		}
 	}
