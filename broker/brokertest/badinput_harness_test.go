@@ -114,11 +114,11 @@ func (class attackClass) once(t *testing.T) *attack {
 	return a
 }
 
-// repeat runs a class for a minute, an odd number of times. In the median run, the p99 of the bystander may at most double.
-// A single short run proves little: the class "no attack" shows how much the p99 changes by itself.
+// repeat runs a class for a minute, an odd number of times and at least three times. In the median run, the p99 of the
+// bystander may at most double. A single run proves little: the class "no attack" shows how much the p99 changes by itself.
 func (class attackClass) repeat(t *testing.T, table io.Writer) {
 	var runs []*attack
-	for began := time.Now(); time.Since(began) < time.Minute || len(runs)%2 == 0; {
+	for began := time.Now(); time.Since(began) < time.Minute || len(runs) < 3 || len(runs)%2 == 0; {
 		before := len(runs)
 		if t.Run(fmt.Sprint("run ", before+1), func(t *testing.T) { runs = append(runs, class.once(t)) }); len(runs) == before {
 			return // it was skipped, or ended early
