@@ -238,11 +238,17 @@ func sendSmallBombs(a *attack) {
 			}
 			sent.Add(1)
 		})
-		// A client gets 50 of them in a second, and some more at first.
-		if took := time.Since(began); float64(sent.Load()) > 55*took.Seconds()+6+float64(runtime.NumCPU()/16) {
-			a.t.Errorf("the broker has decompressed %d batches in %v", sent.Load(), took)
-		}
+		a.checkBombRate(int64(sent.Load()), began)
 	})
+}
+
+// checkBombRate fails the test if the broker has accepted too many small bombs since began. A client gets 50 of them in a
+// second, and some more at first.
+func (a *attack) checkBombRate(accepted int64, began time.Time) {
+	a.t.Helper()
+	if took := time.Since(began); float64(accepted) > 55*took.Seconds()+6+float64(runtime.NumCPU()/16) {
+		a.t.Errorf("the broker has decompressed %d batches in %v", accepted, took)
+	}
 }
 
 // sendWideBombs is sendBombsAtOnce for requests with many small bombs.
@@ -251,7 +257,9 @@ func sendWideBombs(a *attack) {
 	a.createTopic("wide", 1, nil)
 	bomb := produceOf("wide", smallBomb()).(*kmsg.ProduceRequest)
 	bomb.Version, bomb.Topics[0].Partitions = 9, slices.Repeat(bomb.Topics[0].Partitions, 40)
+	var began time.Time
 	a.measure(func() {
+		began = time.Now()
 		answers := make(chan error, 100)
 		for range sized(4, cap(answers)) {
 			c := a.dial()
@@ -268,8 +276,9 @@ func sendWideBombs(a *attack) {
 	})
 	ends, err := kadm.NewClient(a.honest).ListEndOffsets(testContext(a.t), "wide")
 	a.must(err)
-	// On a busy machine all penalties can be over by now, so only the full size has an upper limit.
-	if written := ends["wide"][0].Offset; written < 3*40 || fullSize && written > 50*40 {
+	written := ends["wide"][0].Offset
+	a.checkBombRate(written, began)
+	if written < 3*40 || fullSize && written > 50*40 {
 		a.t.Errorf("the broker has decompressed %d batches", written)
 	}
 }
