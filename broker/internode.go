@@ -25,17 +25,18 @@ func (b *Broker) bindInternal() error {
 		}
 		address = net.JoinHostPort(host, "0")
 	}
-	host, port, err := splitAddress(address)
+	host, _, err := splitAddress(address)
 	if err != nil {
 		return invalid("inter.node.listener", address, err.Error())
 	}
 	if err := b.secureNodes(address); err != nil {
 		return err
 	}
-	if port == 0 {
-		address = keptAddress(host, b.book.Page().Internal)
-	}
-	l, err := net.Listen("tcp", address)
+	var l net.Listener
+	err = b.bindKeepingPort("inter.node.listener", address, b.book.Page().Internal, func(address string) (err error) {
+		l, err = net.Listen("tcp", address)
+		return err
+	})
 	if err != nil {
 		return fmt.Errorf("inter-node listener: listen on %s: %w", address, err)
 	}

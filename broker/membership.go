@@ -96,20 +96,20 @@ func (b *Broker) startGossip() error {
 		return nil
 	}
 	keys := b.nodeSecurity.keys()
-	bind := b.cfg.Gossip
-	if host, port, err := splitAddress(bind); err == nil && port == 0 {
-		bind = keptAddress(host, b.book.Page().Gossip)
-	}
 	join := slices.Clone(b.cfg.Join)
 	for _, address := range b.book.Gossip() {
 		if !slices.Contains(join, address) {
 			join = append(join, address)
 		}
 	}
-	g, err := gossip.Start(gossip.Config{Name: b.membership.Name(), Bind: bind, Label: b.cfg.ClusterName, Keys: keys,
-		TLS: b.nodeSecurity.tls, Refused: b.nodeSecurity.refused,
-		Join: join, Meta: b.membership.Meta(), Logger: b.logger, Gone: b.membership.Missed,
-		Received: func(from string, message []byte) { b.membership.Receive(from, slices.Clone(message)) },
+	var g *gossip.Gossip
+	err := b.bindKeepingPort("gossip.listener", b.cfg.Gossip, b.book.Page().Gossip, func(address string) (err error) {
+		g, err = gossip.Start(gossip.Config{Name: b.membership.Name(), Bind: address, Label: b.cfg.ClusterName, Keys: keys,
+			TLS: b.nodeSecurity.tls, Refused: b.nodeSecurity.refused,
+			Join: join, Meta: b.membership.Meta(), Logger: b.logger, Gone: b.membership.Missed,
+			Received: func(from string, message []byte) { b.membership.Receive(from, slices.Clone(message)) },
+		})
+		return err
 	})
 	if err != nil {
 		return err
@@ -121,17 +121,26 @@ func (b *Broker) startGossip() error {
 	return b.book.Keep(func(p *node.AddressPage) { p.Gossip = b.cfg.Gossip })
 }
 
-// keptAddress returns an address on host with the port of an earlier one if it is still free. So a
-// node with a free port keeps it over a restart.
-func keptAddress(host, earlier string) string {
-	if _, port, err := net.SplitHostPort(earlier); err == nil {
-		address := net.JoinHostPort(host, port)
-		if l, err := net.Listen("tcp", address); err == nil {
-			l.Close()
-			return address
-		}
+// bindKeepingPort calls bind with the address that a setting names. If that has port 0, it first
+// tries the port of the earlier address, so that other nodes find this one after a restart.
+//
+// It does not check beforehand whether the port is free, because the answer can be out of date at once.
+func (b *Broker) bindKeepingPort(setting, address, earlier string, bind func(address string) error) error {
+	host, port, err := splitAddress(address)
+	_, earlierPort, earlierErr := net.SplitHostPort(earlier)
+	if err != nil || port != 0 || earlierErr != nil {
+		return bind(address)
 	}
-	return net.JoinHostPort(host, "0")
+	taken := bind(net.JoinHostPort(host, earlierPort))
+	if taken == nil {
+		return nil
+	}
+	if err := bind(address); err != nil {
+		return err
+	}
+	b.logger.Warn().Err(taken).Str("setting", setting).
+		Msg("the port of the last run is not available, so this node uses another one: set a port if the address must not change")
+	return nil
 }
 
 // gossipNetwork implements [node.Gossip].
