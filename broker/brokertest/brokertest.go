@@ -28,6 +28,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -79,8 +80,12 @@ func Configure(f func(*broker.Config)) Option {
 // Logs writes the log of the broker to the log of the test.
 func Logs() Option { return func(o *options) { o.logs = true } }
 
-// startTimeout limits a start, which takes milliseconds unless the machine is overloaded.
-const startTimeout = time.Minute
+const (
+	// startTimeout limits a start, which takes milliseconds unless the machine is overloaded.
+	startTimeout = time.Minute
+	// portTimeout limits the time that a start waits for a port that is in use.
+	portTimeout = 5 * time.Second
+)
 
 // Broker is a broker that runs in a test. It is safe for concurrent use, but only one of Kill, Stop
 // and Restart may run at a time.
@@ -95,8 +100,10 @@ type Broker struct {
 	listener atomic.Pointer[broker.MemoryListener]
 }
 
-// memoryAddress is the address of brokers with InMemoryNetwork.
-const memoryAddress = "broker.test:9092"
+const (
+	memoryAddress = "broker.test:9092" // the address of brokers with InMemoryNetwork
+	anyPort       = "127.0.0.1:0"
+)
 
 // Start starts a broker, and stops it when the test ends. If the broker does not start, the test
 // fails.
@@ -126,7 +133,7 @@ func newBroker(t testing.TB, opts []Option) *Broker {
 	for _, opt := range opts {
 		opt(&o)
 	}
-	c := broker.Config{DataDir: t.TempDir(), Listen: "127.0.0.1:0", ClusterName: networkName()}
+	c := broker.Config{DataDir: t.TempDir(), Listen: anyPort, ClusterName: networkName()}
 	if !o.memoryNetwork {
 		c.Listen = FreeAddress(t)
 	}
@@ -139,6 +146,9 @@ func newBroker(t testing.TB, opts []Option) *Broker {
 	}
 	for _, f := range o.configure {
 		f(&c)
+	}
+	if !o.memoryNetwork && firstAddress(c.Listen) == anyPort { // it must survive a restart
+		c.Listen = strings.Replace(c.Listen, anyPort, FreeAddress(t), 1)
 	}
 	if c.Environment.FS == nil {
 		c.Environment.FS = vfs.OS{}
@@ -268,9 +278,7 @@ func (b *Broker) start() error {
 		b.listener.Store(l)
 		c.Listener, c.Advertise = l, memoryAddress
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
-	defer cancel()
-	r, err := broker.Start(ctx, c)
+	r, err := startWhenPortsAreFree(c)
 	if err != nil {
 		return err
 	}
@@ -279,4 +287,19 @@ func (b *Broker) start() error {
 	}
 	b.running.Store(r)
 	return nil
+}
+
+// startWhenPortsAreFree starts a broker, and tries again while one of its ports is in use.
+//
+// A port can stay in use for a moment after its broker has stopped. If any test starts a program,
+// the new process has a copy of every socket from its fork until its exec.
+func startWhenPortsAreFree(c broker.Config) (*broker.Broker, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
+	defer cancel()
+	for began := time.Now(); ; time.Sleep(10 * time.Millisecond) {
+		r, err := broker.Start(ctx, c)
+		if !errors.Is(err, syscall.EADDRINUSE) || time.Since(began) > portTimeout {
+			return r, err
+		}
+	}
 }

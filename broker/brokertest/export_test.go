@@ -7,3 +7,6 @@ func (b *Broker) Config() *broker.Config { return &b.config }
 
 // TryStart starts a broker that is not running.
 func (b *Broker) TryStart() error { return b.start() }
+
+// Reserve reserves a port as FreeAddress does, and reports whether it succeeded.
+var Reserve = reserve
