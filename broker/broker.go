@@ -75,7 +75,7 @@ type Broker struct {
 	closed   chan struct{} // closed when all parts have stopped
 	closeErr error
 
-	limitWarnings sync.Map // a zerolog.Sampler for each setting
+	limitWarnings sync.Map // a zerolog.Sampler for each key of limitWarning
 }
 
 // part is a part of the broker that Shutdown stops.

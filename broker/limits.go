@@ -43,7 +43,7 @@ func (b *Broker) serverLimits(ctx context.Context) (server.Limits, error) {
 	s := &spool{fs: b.env.FS, dir: path.Join(b.cfg.DataDir, spoolDir), keepFree: *b.cfg.MinFree}
 	return server.Limits{RequestBytes: int(l.RequestBytes), Idle: l.ConnectionIdle, RequestTime: l.RequestReadTimeout, Memory: int(l.RequestMemory),
 		Connections: new(int(*l.Connections)), ConnectionsOfIP: ofIP, ConnectionsPerUser: int(l.ConnectionsPerUser),
-		Spool: s.create, Reached: b.limitReached}, s.fs.RemoveAll(s.dir)
+		Spool: s.create, Reached: b.limitReached, Slowed: b.clientSlowed}, s.fs.RemoveAll(s.dir)
 }
 
 // handlerLimits returns the limits of what clients store.
@@ -65,14 +65,22 @@ func splitOverride(text string) (host string, count int, ok bool) {
 	return strings.Trim(text[:max(colon, 0)], "[]"), count, colon > 0 && err == nil && count >= 0
 }
 
-// limitReached counts that a client was refused because of a setting. It logs this once a minute for
-// each setting.
+// limitReached counts and logs that a client was refused because of a setting.
 func (b *Broker) limitReached(setting string, client wire.Client) {
 	b.metrics.limited.WithLabelValues(setting).Inc()
-	sampler, _ := b.limitWarnings.LoadOrStore(setting, &zerolog.BurstSampler{Burst: 1, Period: time.Minute})
+	b.limitWarning(setting, client).Str("setting", setting).Msg("client refused at a limit: fix the client or raise the setting")
+}
+
+// clientSlowed logs that a client has to wait. The server counts the time.
+func (b *Broker) clientSlowed(cause string, client wire.Client) {
+	b.limitWarning(cause, client).Msgf("client slowed down because %s", cause)
+}
+
+// limitWarning begins a warning about a client. The warning is logged at most once a minute for each key.
+func (b *Broker) limitWarning(key string, client wire.Client) *zerolog.Event {
+	sampler, _ := b.limitWarnings.LoadOrStore(key, &zerolog.BurstSampler{Burst: 1, Period: time.Minute})
 	logger := b.logger.Sample(sampler.(zerolog.Sampler))
-	logger.Warn().Str("setting", setting).Str("principal", client.Principal).Stringer("ip", client.IP).
-		Msg("client refused at a limit: fix the client or raise the setting")
+	return logger.Warn().Str("principal", client.Principal).Stringer("ip", client.IP)
 }
 
 // spoolDir is the directory, in the data directory, of large requests that are not complete yet.

@@ -10,6 +10,7 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -239,6 +240,10 @@ func sendSmallBombs(a *attack) {
 			sent.Add(1)
 		})
 		a.checkBombRate(int64(sent.Load()), began)
+	})
+	await.True(a.t, "the broker logs that it slows the client down", func() bool {
+		conns[0].produce("small", bomb) // on a slow machine, no bomb may have had to wait yet
+		return strings.Contains(a.log(), "client slowed down because its batches grow")
 	})
 }
 

@@ -18,6 +18,13 @@ const (
 	timeSetting        = "socket.request.read.timeout.ms"
 )
 
+// The causes that Limits.Slowed names.
+const (
+	penaltyCause = "its requests are denied, invalid or expensive, or create many ids or groups: send fewer of them"
+	turnCause    = "its batches grow too much when they are decompressed: send smaller batches, or do not compress them"
+	spoolCause   = "it has sent a large request that was incomplete or malformed: check the client and its network"
+)
+
 // account is what the connections of one wire.Client share.
 type account struct {
 	outputs atomic.Int32 // number of large buffers in use
@@ -37,6 +44,13 @@ func (c *conn) exceeds(setting string) error {
 		reached(setting, c.info.Client())
 	}
 	return fmt.Errorf("the client exceeds %s", setting)
+}
+
+// reportSlowed reports that the connection begins to wait.
+func (c *conn) reportSlowed(cause string) {
+	if slowed := c.server.cfg.Limits.Slowed; slowed != nil {
+		slowed(cause, c.info.Client())
+	}
 }
 
 // refusedBy returns the setting that forbids a new connection, or "". The caller holds mu.
@@ -119,7 +133,7 @@ const (
 // connections do not make it faster. Its connections without a penalty do not wait.
 func (c *conn) pay(penalty time.Duration) {
 	if penalty > 0 && !c.server.cfg.Overlap {
-		c.delay(c.server.charge(&c.account.paid, max(penalty, minPenalty), freePenalty))
+		c.delay(penaltyCause, c.server.charge(&c.account.paid, max(penalty, minPenalty), freePenalty))
 	}
 }
 
@@ -135,10 +149,11 @@ func (s *Server) charge(paid *time.Time, penalty, free time.Duration) time.Durat
 }
 
 // delay slows the client down, unless the connection is closed.
-func (c *conn) delay(wait time.Duration) {
+func (c *conn) delay(cause string, wait time.Duration) {
 	if wait <= 0 {
 		return
 	}
+	c.reportSlowed(cause)
 	c.server.cfg.Metrics.ClientSlowed(wait)
 	select {
 	case <-time.After(wait):

@@ -151,7 +151,7 @@ func (c *conn) paceSpool() {
 		return
 	}
 	began := time.Now()
-	c.delay(slowSpoolPause)
+	c.delay(spoolCause, slowSpoolPause)
 	if !c.completeBy.IsZero() {
 		c.completeBy = c.completeBy.Add(time.Since(began)) // the request must not time out because of the pause
 	}

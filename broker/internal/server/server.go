@@ -91,6 +91,9 @@ type Limits struct {
 	RequestTime time.Duration
 	// Reached is called with the name of a setting when it closes a connection. It must not block.
 	Reached func(setting string, client wire.Client)
+	// Slowed is called when a connection begins to wait for the penalties of its client. There are only a few
+	// different causes, and each says what to do. It must not block.
+	Slowed func(cause string, client wire.Client)
 	// InFlight is the maximum number of requests of a connection that wait for their response.
 	// Default: 64.
 	InFlight int

@@ -57,6 +57,7 @@ func (c *conn) park(p *pending) error {
 		p.work.extend(0, stallTime) // afterwards, it must give way to requests that need its memory
 	}
 	c.handOver()
+	c.reportSlowed(turnCause)
 	began := time.Now()
 	defer func() { c.server.cfg.Metrics.ClientSlowed(time.Since(began)) }()
 	ctx, cancel := context.WithDeadline(c.ctx, p.arrived.Add(limits.RequestTime))

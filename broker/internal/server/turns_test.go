@@ -66,6 +66,35 @@ func TestExpensiveRequestsTakeTurns(t *testing.T) {
 	}
 }
 
+func TestSlowedClientsAreReported(t *testing.T) {
+	var e expensive
+	causes := make(chan string, 10)
+	limits := Limits{Slowed: func(cause string, client wire.Client) { causes <- client.Principal + " " + cause }}
+	limited(t, Config{Handle: e.handle, Limits: limits}, func(t *testing.T, dial func(byte, string) *client) {
+		bomb := produceFrame(1, 1, []byte("answered"))
+		for _, step := range []struct {
+			name  string
+			frame []byte
+			want  string
+		}{
+			{"the first turn", bomb, ""},
+			{"the second turn", bomb, "User:a " + turnCause},
+			{"an ordinary request", produceFrame(1, 1, nil), ""},
+			{"a request with a penalty", metadataFrame(1), "User:a " + penaltyCause},
+		} {
+			dial(1, "User:a").Write(step.frame)
+			synctest.Wait()
+			got := ""
+			if len(causes) > 0 {
+				got = <-causes
+			}
+			if got != step.want {
+				t.Errorf("%s: got %q, want %q", step.name, got, step.want)
+			}
+		}
+	})
+}
+
 func TestOtherPenaltiesDoNotDelayTurns(t *testing.T) {
 	var e expensive
 	limited(t, Config{Handle: e.handle}, func(t *testing.T, dial func(byte, string) *client) {
