@@ -75,7 +75,7 @@ type Broker struct {
 	closed   chan struct{} // closed when all parts have stopped
 	closeErr error
 
-	limitWarnings sync.Map // a zerolog.Sampler for each key of limitWarning
+	limitLogs sync.Map // a zerolog.Sampler for each key of logClient
 }
 
 // part is a part of the broker that Shutdown stops.

@@ -68,19 +68,20 @@ func splitOverride(text string) (host string, count int, ok bool) {
 // limitReached counts and logs that a client was refused because of a setting.
 func (b *Broker) limitReached(setting string, client wire.Client) {
 	b.metrics.limited.WithLabelValues(setting).Inc()
-	b.limitWarning(setting, client).Str("setting", setting).Msg("client refused at a limit: fix the client or raise the setting")
+	b.logClient(zerolog.WarnLevel, setting, client).Str("setting", setting).
+		Msg("client refused at a limit: fix the client or raise the setting")
 }
 
-// clientSlowed logs that a client has to wait. The server counts the time.
+// clientSlowed logs that a client has to wait. It is not a warning, because the wait causes no error.
 func (b *Broker) clientSlowed(cause string, client wire.Client) {
-	b.limitWarning(cause, client).Msgf("client slowed down because %s", cause)
+	b.logClient(zerolog.InfoLevel, cause, client).Msgf("client slowed down because %s", cause)
 }
 
-// limitWarning begins a warning about a client. The warning is logged at most once a minute for each key.
-func (b *Broker) limitWarning(key string, client wire.Client) *zerolog.Event {
-	sampler, _ := b.limitWarnings.LoadOrStore(key, &zerolog.BurstSampler{Burst: 1, Period: time.Minute})
+// logClient begins a log line about a client. The line is written at most once a minute for each key.
+func (b *Broker) logClient(level zerolog.Level, key string, client wire.Client) *zerolog.Event {
+	sampler, _ := b.limitLogs.LoadOrStore(key, &zerolog.BurstSampler{Burst: 1, Period: time.Minute})
 	logger := b.logger.Sample(sampler.(zerolog.Sampler))
-	return logger.Warn().Str("principal", client.Principal).Stringer("ip", client.IP)
+	return logger.WithLevel(level).Str("principal", client.Principal).Stringer("ip", client.IP)
 }
 
 // spoolDir is the directory, in the data directory, of large requests that are not complete yet.

@@ -10,7 +10,6 @@ import (
 	"os"
 	"runtime"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -241,10 +240,6 @@ func sendSmallBombs(a *attack) {
 		})
 		a.checkBombRate(int64(sent.Load()), began)
 	})
-	await.True(a.t, "the broker logs that it slows the client down", func() bool {
-		conns[0].produce("small", bomb) // on a slow machine, no bomb may have had to wait yet
-		return strings.Contains(a.log(), "client slowed down because its batches grow")
-	})
 }
 
 // checkBombRate fails the test if the broker has accepted too many small bombs since began. A client gets 50 of them in a
@@ -283,6 +278,7 @@ func sendWideBombs(a *attack) {
 	a.must(err)
 	written := ends["wide"][0].Offset
 	a.checkBombRate(written, began)
+	a.awaitLog("client slowed down because its batches grow")
 	if written < 3*40 || fullSize && written > 50*40 {
 		a.t.Errorf("the broker has decompressed %d batches", written)
 	}

@@ -262,7 +262,19 @@ func (b *Broker) Restart() {
 // errKilled is the error of all disk operations after Kill.
 var errKilled = errors.New("brokertest: the broker was killed")
 
+// start starts the broker, and tries again while one of its ports is in use.
+//
+// A port can stay in use for a moment after its broker has stopped. If any test starts a program,
+// the new process has a copy of every socket from its fork until its exec.
 func (b *Broker) start() error {
+	for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
+		if err := b.startOnce(); !errors.Is(err, syscall.EADDRINUSE) || time.Since(began) > portTimeout {
+			return err
+		}
+	}
+}
+
+func (b *Broker) startOnce() error {
 	c := b.config
 	killed := new(atomic.Bool)
 	disk := vfs.NewFaulty(c.Environment.FS, func(vfs.Operation) error {
@@ -278,7 +290,9 @@ func (b *Broker) start() error {
 		b.listener.Store(l)
 		c.Listener, c.Advertise = l, memoryAddress
 	}
-	r, err := startWhenPortsAreFree(c)
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
+	defer cancel()
+	r, err := broker.Start(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -287,19 +301,4 @@ func (b *Broker) start() error {
 	}
 	b.running.Store(r)
 	return nil
-}
-
-// startWhenPortsAreFree starts a broker, and tries again while one of its ports is in use.
-//
-// A port can stay in use for a moment after its broker has stopped. If any test starts a program,
-// the new process has a copy of every socket from its fork until its exec.
-func startWhenPortsAreFree(c broker.Config) (*broker.Broker, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
-	defer cancel()
-	for began := time.Now(); ; time.Sleep(10 * time.Millisecond) {
-		r, err := broker.Start(ctx, c)
-		if !errors.Is(err, syscall.EADDRINUSE) || time.Since(began) > portTimeout {
-			return r, err
-		}
-	}
 }
