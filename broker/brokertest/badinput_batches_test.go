@@ -212,6 +212,7 @@ func sendBombsAtOnce(a *attack) {
 		}
 		await.True(a.t, "the broker refuses three bombs", func() bool { return refused.Load() >= 3 })
 	})
+	a.awaitLog("client slowed down because its batches grow")
 }
 
 // smallBomb returns a valid batch of about 200 bytes that grows to 1 MiB.
@@ -278,7 +279,6 @@ func sendWideBombs(a *attack) {
 	a.must(err)
 	written := ends["wide"][0].Offset
 	a.checkBombRate(written, began)
-	a.awaitLog("client slowed down because its batches grow")
 	if written < 3*40 || fullSize && written > 50*40 {
 		a.t.Errorf("the broker has decompressed %d batches", written)
 	}

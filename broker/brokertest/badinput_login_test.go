@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -69,14 +70,27 @@ func floodBeforeLogin(a *attack) {
 	if attackerIP().String() == "127.0.0.1" {
 		a.t.Skip("the attacker needs its own address")
 	}
-	s := a.startSecured(sized([]string{"login.max.connections=8", "max.connections=40"}, []string{"max.connections=2000"})...)
+	small := []string{"login.max.connections=8", "max.connections=40", "login.timeout.ms=600000"}
+	s := a.startSecured(sized(small, []string{"max.connections=2000"})...)
 	record := append([]byte{22, 3, 1, 0x40, 0}, make([]byte, 16_000)...)
 	a.measure(func() {
+		var open atomic.Int32
 		for range sized(60, 5000) {
-			_, _ = a.dial().Write(record)
+			c := a.dial()
+			_, _ = c.Write(record)
 			time.Sleep(500 * time.Microsecond)
+			if !fullSize {
+				open.Add(1)
+				go func() { // ends with the connection
+					_, _ = io.Copy(io.Discard, c)
+					open.Add(-1)
+				}()
+			}
 		}
 		a.awaitLog("login.max.connections")
+		// A broker that was not scheduled for a moment accepts many connections at once. Until it has closed them, they
+		// can fill the small max.connections.
+		await.True(a.t, "the broker closes the excess connections", func() bool { return open.Load() <= 8 })
 		a.must(s.ping(a.address, s.as("alice")...))
 	})
 }

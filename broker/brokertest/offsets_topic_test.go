@@ -1,6 +1,7 @@
 package brokertest_test
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"sync"
@@ -26,7 +27,9 @@ type groupMember struct {
 
 func (m *groupMember) run(t *testing.T, done <-chan struct{}) {
 	for {
-		fetches := m.client.PollFetches(t.Context())
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond) // a failed commit must not wait for records
+		fetches := m.client.PollFetches(ctx)
+		cancel()
 		if fetches.IsClientClosed() || t.Context().Err() != nil {
 			return
 		}
