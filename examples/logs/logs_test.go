@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -89,13 +90,17 @@ func TestProgram(t *testing.T) {
 	}
 }
 
-// awaitCounts waits until the lines of the last hour contain one.
+// awaitCounts waits until the counts of the last hour contain want. The app can print lines before the task that counts has started.
 func awaitCounts(ctx context.Context, t *testing.T, app *stream.App, table *perMinute, want string) {
 	t.Helper()
-	for text := ""; !strings.Contains(text, want); time.Sleep(10 * time.Millisecond) {
-		var err error
-		if text, err = lastHour(ctx, app, table); err != nil {
-			t.Errorf("lines of the last hour: %v, want %q", err, want)
+	for ; ; time.Sleep(10 * time.Millisecond) {
+		text, err := lastHour(ctx, app, table)
+		if strings.Contains(text, want) {
+			return
+		}
+		starting := errors.Is(err, stream.ErrRestoring) || errors.Is(err, stream.ErrNotOwner)
+		if err != nil && !starting || ctx.Err() != nil {
+			t.Errorf("lines of the last hour: %q, %v; want %q", text, err, want)
 			return
 		}
 	}

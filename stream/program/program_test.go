@@ -211,6 +211,9 @@ func TestService(t *testing.T) {
 					break
 				}
 			}
+			if err := r.AwaitReady(ctx); err != nil { // a result does not prove that all tasks have started
+				return err
+			}
 			if body := get(r.URL + "/hello"); body != "hello" {
 				t.Errorf("/hello: %q", body)
 			}
