@@ -163,7 +163,7 @@ func (c *transactionChecker) transact(id string, random *rand.Rand, opts []kgo.O
 			client = c.client(append(slices.Clone(opts), kgo.TransactionalID(id))...)
 		}
 		if random.IntN(20) == 0 {
-			c.abandon(random, opts)
+			c.abandon(fmt.Sprintf("abandoned-%s-%d", id, n), random, opts)
 		}
 		one := c.begin(fmt.Sprintf("%s/%d", id, n), random, false)
 		if !c.carryOut(client, one, random) {
@@ -235,11 +235,8 @@ func (c *transactionChecker) produce(client *kgo.Client, values []string, random
 	return client.ProduceSync(c.ctx, records[half:]...).FirstErr()
 }
 
-// abandon begins a transaction that its producer never ends: the timeout does.
-func (c *transactionChecker) abandon(random *rand.Rand, opts []kgo.Opt) {
-	c.mu.Lock()
-	id := fmt.Sprint("abandoned-", len(c.transactions))
-	c.mu.Unlock()
+// abandon begins a transaction that only its timeout ends. The id must be unique, because the values contain it.
+func (c *transactionChecker) abandon(id string, random *rand.Rand, opts []kgo.Opt) {
 	client := c.client(append(slices.Clone(opts), kgo.TransactionalID(id), kgo.TransactionTimeout(300*time.Millisecond))...)
 	defer client.Close()
 	one := c.begin(id, random, true)
