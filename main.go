@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/internal/cli"
-	"github.com/leatlog/leat/internal/printable"
+	"github.com/leatlog/leat/internal/security/printable"
+	"github.com/leatlog/leat/internal/tool/cli"
 )
 
 func main() {

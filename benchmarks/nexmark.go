@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/benchmarks/nexmark"
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
 )
 
 const (

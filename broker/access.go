@@ -9,9 +9,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/broker/internal/access/quota"
 	"github.com/leatlog/leat/broker/internal/handler"
-	"github.com/leatlog/leat/broker/internal/quota"
-	"github.com/leatlog/leat/internal/metadata"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
 // ACLSettings configure authorization. All nodes of a cluster need the same values, because each node

@@ -10,8 +10,8 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/broker/internal/login"
-	"github.com/leatlog/leat/internal/httpguard"
+	"github.com/leatlog/leat/broker/internal/access/login"
+	"github.com/leatlog/leat/internal/security/httpguard"
 )
 
 // adminServer serves /healthz (the broker can store records), /readyz (it serves clients) and

@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/leatlog/leat/broker/internal/login"
-	"github.com/leatlog/leat/internal/caller"
+	"github.com/leatlog/leat/broker/internal/access/login"
+	"github.com/leatlog/leat/internal/security/caller"
 )
 
 // loginRecheck is the time after which an open request, such as a live page, ends if its login is no longer valid.

@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/leatlog/leat/broker/internal/login"
+	"github.com/leatlog/leat/broker/internal/access/login"
 )
 
 // adminName is the name of the admin port in settings, metrics and the audit log.

@@ -12,8 +12,8 @@ import (
 	model "github.com/prometheus/client_model/go"
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/await"
-	"github.com/leatlog/leat/internal/slow"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // A starting node still has the passwords from before it stopped.

@@ -9,10 +9,10 @@ import (
 	model "github.com/prometheus/client_model/go"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker/internal/audit"
-	"github.com/leatlog/leat/internal/metadata"
-	"github.com/leatlog/leat/internal/printable"
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/broker/internal/access/audit"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
+	"github.com/leatlog/leat/internal/security/printable"
 )
 
 // resourceLabels are the labels of metrics whose values name resources.

@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/broker/internal/audit"
+	"github.com/leatlog/leat/broker/internal/access/audit"
 )
 
 // openAudit opens the audit log.

@@ -12,10 +12,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/broker/internal/quorum"
-	"github.com/leatlog/leat/broker/internal/replica"
-	"github.com/leatlog/leat/broker/internal/storage"
-	"github.com/leatlog/leat/broker/internal/vfs"
+	"github.com/leatlog/leat/broker/internal/cluster/quorum"
+	"github.com/leatlog/leat/broker/internal/log/replica"
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
 // The first and the last file of a backup. Together they show that it was extracted completely.

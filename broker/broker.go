@@ -22,13 +22,13 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/broker/internal/audit"
-	"github.com/leatlog/leat/broker/internal/node"
-	"github.com/leatlog/leat/broker/internal/peer"
-	"github.com/leatlog/leat/broker/internal/quorum"
-	"github.com/leatlog/leat/broker/internal/quota"
-	"github.com/leatlog/leat/broker/internal/storage"
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/broker/internal/access/audit"
+	"github.com/leatlog/leat/broker/internal/access/quota"
+	"github.com/leatlog/leat/broker/internal/cluster/node"
+	"github.com/leatlog/leat/broker/internal/cluster/quorum"
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/broker/internal/net/peer"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // Broker is a running broker. All methods are safe for concurrent use.

@@ -16,9 +16,9 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/broker/internal/controller"
-	"github.com/leatlog/leat/broker/internal/vfs"
-	"github.com/leatlog/leat/internal/metadata"
+	"github.com/leatlog/leat/broker/internal/cluster/controller"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
 // ErrConfig means that a setting is invalid. The message is one line that names the

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/internal/metadata"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
 // TestConfigurationDoc compares docs/configuration.md with the tables of settings. With

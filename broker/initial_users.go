@@ -10,9 +10,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker/internal/audit"
-	"github.com/leatlog/leat/internal/scram"
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/broker/internal/access/audit"
+	"github.com/leatlog/leat/internal/kafka/scram"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // createInitialUsers creates the users of sasl.initial.users.file if the cluster has none. Only a

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/leatlog/leat/broker/internal/node"
-	"github.com/leatlog/leat/broker/internal/peer"
-	"github.com/leatlog/leat/broker/internal/server"
+	"github.com/leatlog/leat/broker/internal/cluster/node"
+	"github.com/leatlog/leat/broker/internal/net/peer"
+	"github.com/leatlog/leat/broker/internal/net/server"
 )
 
 // bindInternal binds the inter-node listener. If the setting has no port, the listener keeps its

@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/certs"
+	"github.com/leatlog/leat/internal/security/certs"
 )
 
 // nodeSecurity holds the keys and certificates with which nodes authenticate each other.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/internal/certs"
+	"github.com/leatlog/leat/internal/security/certs"
 )
 
 func TestPortsForNodesNeedAKeyOrACertificate(t *testing.T) {

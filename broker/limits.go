@@ -15,9 +15,9 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/broker/internal/handler"
-	"github.com/leatlog/leat/broker/internal/server"
-	"github.com/leatlog/leat/broker/internal/vfs"
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/broker/internal/net/server"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // serverLimits returns the limits of client connections.

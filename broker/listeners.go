@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/broker/internal/login"
-	"github.com/leatlog/leat/broker/internal/node"
-	"github.com/leatlog/leat/internal/metadata"
+	"github.com/leatlog/leat/broker/internal/access/login"
+	"github.com/leatlog/leat/broker/internal/cluster/node"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
 // plaintext is a security protocol, and the default name of a listener.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/broker/internal/login"
+	"github.com/leatlog/leat/broker/internal/access/login"
 )
 
 func TestInvalidListeners(t *testing.T) {

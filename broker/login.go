@@ -13,9 +13,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/leatlog/leat/broker/internal/login"
-	"github.com/leatlog/leat/internal/certs"
-	"github.com/leatlog/leat/internal/scram"
+	"github.com/leatlog/leat/broker/internal/access/login"
+	"github.com/leatlog/leat/internal/kafka/scram"
+	"github.com/leatlog/leat/internal/security/certs"
 )
 
 // logins holds the state that all listeners share.

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/broker/internal/login"
-	"github.com/leatlog/leat/internal/scram"
+	"github.com/leatlog/leat/broker/internal/access/login"
+	"github.com/leatlog/leat/internal/kafka/scram"
 )
 
 // TLSSettings configure the listeners with the protocols SSL and SASL_SSL. The broker uses changed

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/leatlog/leat/broker/internal/gossip"
-	"github.com/leatlog/leat/broker/internal/node"
-	"github.com/leatlog/leat/broker/internal/quorum"
+	"github.com/leatlog/leat/broker/internal/cluster/node"
+	"github.com/leatlog/leat/broker/internal/cluster/quorum"
+	"github.com/leatlog/leat/broker/internal/net/gossip"
 )
 
 // clustered reports whether other nodes can reach this one.

@@ -7,10 +7,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
-	"github.com/leatlog/leat/broker/internal/replica"
-	"github.com/leatlog/leat/broker/internal/server"
-	"github.com/leatlog/leat/broker/internal/storage"
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/broker/internal/log/replica"
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/broker/internal/net/server"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // apiKeys bounds the API keys that have metrics of their own.

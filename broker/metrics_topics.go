@@ -3,10 +3,10 @@ package broker
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/leatlog/leat/broker/internal/group"
-	"github.com/leatlog/leat/broker/internal/replica"
-	"github.com/leatlog/leat/internal/metadata"
-	"github.com/leatlog/leat/internal/printable"
+	"github.com/leatlog/leat/broker/internal/coordinator/group"
+	"github.com/leatlog/leat/broker/internal/log/replica"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/security/printable"
 )
 
 // topicMetrics are the metrics of topics and groups. They are collected at each scrape. So deleted

@@ -9,7 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/internal/certs"
+	"github.com/leatlog/leat/internal/security/certs"
 )
 
 // TestTopicMetrics scrapes a broker that has moved some records.

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/broker/internal/node"
-	"github.com/leatlog/leat/broker/internal/peer"
-	"github.com/leatlog/leat/broker/internal/quorum"
-	"github.com/leatlog/leat/broker/internal/vfs"
+	"github.com/leatlog/leat/broker/internal/cluster/node"
+	"github.com/leatlog/leat/broker/internal/cluster/quorum"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/broker/internal/net/peer"
 )
 
 // outdatedFile, in the directory of the metadata log, records why that log must not be used again. The

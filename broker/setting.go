@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/metadata"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
 // setting is a row of the table of settings, bound to a field of one Config.

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/broker/internal/group"
+	"github.com/leatlog/leat/broker/internal/coordinator/group"
 	"github.com/leatlog/leat/broker/internal/handler"
-	"github.com/leatlog/leat/internal/metadata"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
 const (

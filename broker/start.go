@@ -12,11 +12,11 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/broker/internal/access/login"
 	"github.com/leatlog/leat/broker/internal/handler"
-	"github.com/leatlog/leat/broker/internal/login"
-	"github.com/leatlog/leat/broker/internal/server"
-	"github.com/leatlog/leat/broker/internal/storage"
-	"github.com/leatlog/leat/broker/internal/vfs"
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/broker/internal/net/server"
 )
 
 func (e Environment) withDefaults() Environment {

@@ -4,13 +4,13 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/leatlog/leat/internal/memstore"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/memory"
 )
 
 // Writes are applied to an engine in batches; reads see whole batches.
 func Example() {
-	engine, err := memstore.New().Open(context.Background(), "0_0", state.Spec{Name: "counts"})
+	engine, err := memory.New().Open(context.Background(), "0_0", state.Spec{Name: "counts"})
 	if err != nil {
 		panic(err)
 	}

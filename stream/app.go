@@ -11,14 +11,14 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/appstatus"
-	"github.com/leatlog/leat/internal/assign"
-	"github.com/leatlog/leat/internal/badgerstore"
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/memstore"
-	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/plantopic"
+	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/badger"
+	"github.com/leatlog/leat/state/memory"
 	"github.com/leatlog/leat/stream/internal/liveness"
 )
 
@@ -30,7 +30,7 @@ type App struct {
 	plan    *plan.Physical
 	cfg     Config
 	log     zerolog.Logger
-	status  status
+	status  lifecycle
 	metrics *metrics
 	flow    flow
 	ran     atomic.Bool
@@ -104,7 +104,7 @@ func New(compiled *plan.Plan, cfg Config) (*App, error) {
 	}
 	return &App{
 		plan: withRedrives(p, cfg.AppID), cfg: cfg, log: cfg.Logger.With().Str("app", cfg.AppID).Logger(), metrics: m,
-		status: status{onState: cfg.OnState, onError: cfg.OnError},
+		status: lifecycle{onState: cfg.OnState, onError: cfg.OnError},
 		fatal:  make(chan error, 1), owned: make(map[plan.TaskID]int), keys: make(map[string]*keyWatch), noted: make(map[string]*noted),
 		repartition: make(map[string]bool), tombstones: make(map[string]int64), failpoint: func(string) {},
 		formerTimeout: formerTimeout, watchInterval: watchInterval,
@@ -231,7 +231,7 @@ func (a *App) connect(ctx context.Context) (err error) {
 	}
 	a.standbys = newStandbys(a)
 	a.atEnd(a.standbys.close)
-	others, err := appstatus.NewClient(a.cfg.queryCredentials(), a.log)
+	others, err := status.NewClient(a.cfg.queryCredentials(), a.log)
 	if err != nil {
 		return err
 	}
@@ -283,13 +283,13 @@ func (a *App) checkTransactions(ctx context.Context) error {
 }
 
 func (a *App) openBackends(context.Context) error {
-	a.memory = memstore.New()
+	a.memory = memory.New()
 	a.closers = append(a.closers, a.memory.Close)
 	switch {
 	case a.cfg.Stores != nil:
 		a.disk = a.cfg.Stores
 	case a.cfg.StateDir != "":
-		disk, err := badgerstore.New(badgerstore.Config{Dir: a.cfg.StateDir, BufferBytes: a.cfg.WriteBufferBytes, Logger: a.log})
+		disk, err := badger.New(badger.Config{Dir: a.cfg.StateDir, BufferBytes: a.cfg.WriteBufferBytes, Logger: a.log})
 		if err != nil {
 			return err
 		}

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
 )
 
 // asyncCalls runs the calls of the operators of a task, each on its own goroutine. The operators limit their number.

@@ -3,9 +3,9 @@ package stream
 import (
 	"context"
 
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/plantopic"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
 )
 
 // settleBeginnings determines where the sources with plan.Latest begin. That depends on the first start of the app.

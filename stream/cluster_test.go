@@ -15,9 +15,9 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/await"
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 )
 

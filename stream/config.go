@@ -15,10 +15,10 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/twmb/franz-go/pkg/sasl"
 
-	"github.com/leatlog/leat/internal/appstatus"
-	"github.com/leatlog/leat/internal/assign"
-	"github.com/leatlog/leat/internal/properties"
-	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/kafka/properties"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/state"
 )
 
@@ -321,8 +321,8 @@ func notInTopicName(r rune) bool {
 
 // checkQueries checks the settings of the query port.
 func (c *Config) checkQueries(wrong *mistakes) {
-	if n := len(c.QueryToken); n > 0 && n < appstatus.MinTokenLength {
-		wrong.add("QueryToken is too short: use at least %d random bytes, for example from `openssl rand -hex 16`", appstatus.MinTokenLength)
+	if n := len(c.QueryToken); n > 0 && n < status.MinTokenLength {
+		wrong.add("QueryToken is too short: use at least %d random bytes, for example from `openssl rand -hex 16`", status.MinTokenLength)
 	}
 	if (c.QueryKeyStore == "") != (c.QueryTrustStore == "") {
 		wrong.add("QueryKeyStore is %q and QueryTrustStore is %q: set both", c.QueryKeyStore, c.QueryTrustStore)

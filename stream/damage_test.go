@@ -15,13 +15,13 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/await"
-	"github.com/leatlog/leat/internal/badgerstore"
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/memstore"
-	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/slow"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/badger"
+	"github.com/leatlog/leat/state/memory"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -89,7 +89,7 @@ func (d *damaged) end(app *running) {
 // disk is Badger in dir, in memtables that are quick to copy.
 func (d *damaged) disk(dir string) func(zerolog.Logger) state.Backend {
 	return func(logger zerolog.Logger) state.Backend {
-		b, err := badgerstore.New(badgerstore.Config{Dir: dir, Logger: logger, MemoryBytes: 1 << 20, ReserveBytes: 1 << 20, BufferBytes: d.bufferBytes})
+		b, err := badger.New(badger.Config{Dir: dir, Logger: logger, MemoryBytes: 1 << 20, ReserveBytes: 1 << 20, BufferBytes: d.bufferBytes})
 		if err != nil {
 			d.t.Fatal(err)
 		}
@@ -258,7 +258,7 @@ func TestDamagedDisk(t *testing.T) {
 		{"write-ahead logs deleted", everyFile("badger/*.mem", os.Remove), rebuilt, true},
 		{"checkpoints flipped", everyFile("checkpoint", flipIn), rebuilt, true},
 	}
-	// The tests of package badgerstore cover each kind of damage in a quick run too.
+	// The tests of package badger cover each kind of damage in a quick run too.
 	for _, c := range cases[:slow.Size(3, len(cases))] {
 		disk := t.TempDir()
 		if err := copyStore(image, disk); err != nil {
@@ -463,7 +463,7 @@ func TestDamageInTheCommitBeforeTasksMove(t *testing.T) {
 		}
 		var armed atomic.Bool
 		first := c.start(p, func(cfg *stream.Config) {
-			cfg.Stores = damagedOnce{memstore.New(), &armed}
+			cfg.Stores = damagedOnce{memory.New(), &armed}
 			cfg.Guarantee, cfg.CommitInterval, cfg.TransactionTimeout = guarantee, never/2, never // the first commit is that of the move
 		})
 		first.reach(stream.Running)

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/broker"
-	"github.com/leatlog/leat/internal/client"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"

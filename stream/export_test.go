@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/client"
+	"github.com/leatlog/leat/internal/kafka/client"
 )
 
 // errKilled ends an App that a test has killed.

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/leatlog/leat/internal/client"
+	"github.com/leatlog/leat/internal/kafka/client"
 )
 
 // chunkRecords is the minimum number of records that a feed decodes at a time, if it has as many.

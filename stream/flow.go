@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/appstatus"
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/status"
 )
 
 const (
@@ -50,7 +50,7 @@ type operatorFlow struct {
 
 type sampling struct {
 	asked   time.Time
-	samples []appstatus.Sample // the oldest first
+	samples []status.Sample // the oldest first
 }
 
 // meter counts events and their recent rate.
@@ -104,7 +104,7 @@ func (f *flow) collect(now time.Time, sub int, operators plan.Observable) {
 		f.operators[id].add(now, figures)
 		if s := f.sampled[figures.Operator]; s != nil {
 			for _, sample := range figures.Samples {
-				s.samples = append(s.samples, appstatus.Sample{Sample: sample, Seen: now})
+				s.samples = append(s.samples, status.Sample{Sample: sample, Seen: now})
 			}
 			s.samples = slices.Delete(s.samples, 0, max(0, len(s.samples)-keptSamples))
 		}
@@ -152,12 +152,12 @@ func (f *flow) ask(now time.Time) {
 }
 
 // addTo adds the figures to the graph of the plan.
-func (f *flow) addTo(now time.Time, g *appstatus.Graph) {
+func (f *flow) addTo(now time.Time, g *status.Graph) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.ask(now)
 	for id, o := range f.operators {
-		part := appstatus.Operator{In: o.in.total, Out: o.out.total, InRate: o.in.rate(now), OutRate: o.out.rate(now)}
+		part := status.Operator{In: o.in.total, Out: o.out.total, InRate: o.in.rate(now), OutRate: o.out.rate(now)}
 		if part.Busy = o.spent / max(1, o.timed); part.In > 0 {
 			part.Busy *= part.InRate
 		} else { // it reads a repartition topic
@@ -165,7 +165,7 @@ func (f *flow) addTo(now time.Time, g *appstatus.Graph) {
 		}
 		for key, n := range o.keys {
 			if n > o.keyed/100 {
-				part.HotKeys = append(part.HotKeys, appstatus.HotKey{Key: key, Share: n / o.keyed})
+				part.HotKeys = append(part.HotKeys, status.HotKey{Key: key, Share: n / o.keyed})
 			}
 		}
 		g.Operator(id.name).Add(part)
@@ -173,7 +173,7 @@ func (f *flow) addTo(now time.Time, g *appstatus.Graph) {
 }
 
 // samples returns the latest samples of an operator, the newest first, and starts or extends the sampling.
-func (f *flow) samples(now time.Time, operator string) []appstatus.Sample {
+func (f *flow) samples(now time.Time, operator string) []status.Sample {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.ask(now)
@@ -182,7 +182,7 @@ func (f *flow) samples(now time.Time, operator string) []appstatus.Sample {
 	}
 	s := f.sampled[operator]
 	s.asked = now
-	out := append([]appstatus.Sample{}, s.samples...)
+	out := append([]status.Sample{}, s.samples...)
 	slices.Reverse(out)
 	return out
 }

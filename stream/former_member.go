@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/leatlog/leat/internal/assign"
+	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/stream/internal/liveness"
 )
 

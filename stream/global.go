@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/client"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/task"
 )

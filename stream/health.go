@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/assign"
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/plan"
 )
 
 // Health is the health of an App in this process. The query endpoint serves it as JSON at /health.

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
 )
 
 // TestKeyWatch follows topics over hours: one sample at a time, and one report.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/internal/badgerstore"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/badger"
 )
 
 // verifyStores compares every store that the processes left on their disks with
@@ -26,7 +26,7 @@ func (k *killing) verifyStores(t *testing.T, store string) {
 	}
 	current := make(map[string]bool)
 	for _, v := range k.victims {
-		backend, err := badgerstore.New(badgerstore.Config{Dir: v.Dir})
+		backend, err := badger.New(badger.Config{Dir: v.Dir})
 		if err != nil {
 			t.Fatal(err)
 		}

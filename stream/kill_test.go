@@ -24,11 +24,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/internal/badgerstore"
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/slow"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/badger"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -88,7 +88,7 @@ func TestVictim(t *testing.T) {
 		a.passed.Store(-1)
 	}()
 	a.arm(&cfg, func() state.Backend {
-		disk, err := badgerstore.New(badgerstore.Config{Dir: v.Dir, Logger: cfg.Logger})
+		disk, err := badger.New(badger.Config{Dir: v.Dir, Logger: cfg.Logger})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/plantopic"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
 )
 
 // lagInterval is the time between two measurements of the lag, and lagTimeout is the maximum duration of one.

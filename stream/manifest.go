@@ -8,9 +8,9 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/plantopic"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
 )
 
 // PlanError is the error of [App.Run] if the plan would misread what earlier plans of the app have left

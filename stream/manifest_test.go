@@ -11,9 +11,9 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/plantopic"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"

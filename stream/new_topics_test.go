@@ -9,7 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/internal/kafka/wire"
 	"github.com/leatlog/leat/stream"
 )
 

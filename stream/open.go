@@ -9,11 +9,11 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/leatlog/leat/internal/assign"
-	"github.com/leatlog/leat/internal/changelog"
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/changelog"
 	"github.com/leatlog/leat/stream/internal/task"
 )
 

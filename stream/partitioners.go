@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/stream/internal/keys"
 )
 

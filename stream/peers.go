@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/assign"
+	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/stream/internal/liveness"
 )
 

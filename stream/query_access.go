@@ -8,16 +8,16 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/leatlog/leat/internal/appstatus"
-	"github.com/leatlog/leat/internal/certs"
-	"github.com/leatlog/leat/internal/httpguard"
+	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/security/certs"
+	"github.com/leatlog/leat/internal/security/httpguard"
 )
 
 // queryOff is the value of Config.QueryListen that opens no port.
 const queryOff = "off"
 
-func (c *Config) queryCredentials() appstatus.Credentials {
-	return appstatus.Credentials{Token: c.QueryToken, Files: certs.Files{KeyStore: c.QueryKeyStore, TrustStore: c.QueryTrustStore}}
+func (c *Config) queryCredentials() status.Credentials {
+	return status.Credentials{Token: c.QueryToken, Files: certs.Files{KeyStore: c.QueryKeyStore, TrustStore: c.QueryTrustStore}}
 }
 
 // querySecured reports whether callers of the query port need credentials.
@@ -32,7 +32,7 @@ func (c *Config) withholdsRecords() bool {
 // published returns the address of a query port of this app in the form of the group's metadata.
 func (c *Config) published(address string) string {
 	if address != "" && c.QueryKeyStore != "" {
-		return appstatus.TLSPrefix + address
+		return status.TLSPrefix + address
 	}
 	return address
 }
@@ -76,7 +76,7 @@ func (s *queryServer) guard(next http.Handler) http.Handler {
 	return httpguard.Protect(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, maxQueryBytes)
 		if token := a.cfg.QueryToken; token != "" {
-			if err := appstatus.Verify(r, token, a.queryAddress, time.Now()); err != nil {
+			if err := status.Verify(r, token, a.queryAddress, time.Now()); err != nil {
 				s.denied(fmt.Errorf("%s: %w", r.RemoteAddr, err))
 				w.Header().Set("WWW-Authenticate", "Bearer")
 				s.refuse(w, http.StatusUnauthorized, "denied", err.Error())
@@ -86,7 +86,7 @@ func (s *queryServer) guard(next http.Handler) http.Handler {
 		switch q := r.URL.Query(); {
 		case q.Has("app") && q.Get("app") != a.cfg.AppID, q.Has("process") && q.Get("process") != a.currentProcess():
 			s.refuse(w, http.StatusMisdirectedRequest, "other-process", "the address belongs to another process")
-		case a.cfg.withholdsRecords() && r.URL.Path != appstatus.StatusPath && r.URL.Path != appstatus.HealthPath:
+		case a.cfg.withholdsRecords() && r.URL.Path != status.StatusPath && r.URL.Path != status.HealthPath:
 			s.refuse(w, http.StatusForbidden, "withheld", "the cluster of the app is secured, but its query port is not: set Config.QueryToken or QueryKeyStore")
 		default:
 			next.ServeHTTP(w, r)

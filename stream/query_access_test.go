@@ -13,9 +13,9 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/appstatus"
-	"github.com/leatlog/leat/internal/await"
-	"github.com/leatlog/leat/internal/certs"
+	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/security/certs"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -34,7 +34,7 @@ func TestSecuredQueryPort(t *testing.T) {
 	t.Parallel()
 	own, foreign := newCertificate(t), newCertificate(t)
 	trusting := certs.Files{TrustStore: own.TrustStore}
-	type credentials = appstatus.Credentials
+	type credentials = status.Credentials
 	for name, test := range map[string]struct {
 		app, caller credentials
 		denied      []credentials
@@ -69,8 +69,8 @@ func TestSecuredQueryPort(t *testing.T) {
 					}
 				}
 			}
-			for i, as := range []appstatus.Process{p, {App: "other", ID: p.ID, Address: p.Address}, {App: p.App, Address: p.Address}} {
-				if err := portClient(t, test.caller).Get(t.Context(), as, appstatus.StatusPath, nil, new(appstatus.Status)); (err == nil) != (i == 0) {
+			for i, as := range []status.Process{p, {App: "other", ID: p.ID, Address: p.Address}, {App: p.App, Address: p.Address}} {
+				if err := portClient(t, test.caller).Get(t.Context(), as, status.StatusPath, nil, new(status.Status)); (err == nil) != (i == 0) {
 					t.Errorf("%+v: %v", as, err)
 				}
 			}
@@ -103,7 +103,7 @@ func TestDefaultQueryPortWithholdsRecords(t *testing.T) {
 	topology.ToTable("table", topology.From(top, topology.NewTopic(in, serde.String, serde.String)).
 		PeekRecord(func(r *topology.Record[string, string]) error { return errors.New(r.Value) }))
 	app := c.start(must(top.Build())(t), c.overTLS)
-	p, ports := c.processes(1)[0], portClient(t, appstatus.Credentials{})
+	p, ports := c.processes(1)[0], portClient(t, status.Credentials{})
 	c.produce(in, lines("secret", 1)...)
 	await.True(t, "the task fails", func() bool {
 		h := app.Health()

@@ -15,9 +15,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/leatlog/leat/internal/appstatus"
-	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/statekey"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/app/status"
 	"github.com/leatlog/leat/state"
 )
 
@@ -46,14 +46,14 @@ type browsing struct {
 	cursor *row
 }
 
-// store answers with appstatus.Rows, from whichever processes have them.
+// store answers with status.Rows, from whichever processes have them.
 func (s *queryServer) store(w http.ResponseWriter, r *http.Request) {
 	q := s.app.queries.Load()
 	if q == nil {
 		s.fail(w, ErrNotRunning)
 		return
 	}
-	var rows appstatus.Rows
+	var rows status.Rows
 	b, err := newBrowsing(s.app.plan, r.URL.Query())
 	if err == nil {
 		rows, err = b.read(r.Context(), q)
@@ -148,8 +148,8 @@ func (b *browsing) requestOf(partition int32) pageRequest {
 	return req
 }
 
-func (b *browsing) read(ctx context.Context, q *queries) (appstatus.Rows, error) {
-	out := appstatus.Rows{Rows: []appstatus.Row{}}
+func (b *browsing) read(ctx context.Context, q *queries) (status.Rows, error) {
+	out := status.Rows{Rows: []status.Row{}}
 	if b.from > b.to {
 		return out, nil
 	}
@@ -173,7 +173,7 @@ func (b *browsing) read(ctx context.Context, q *queries) (appstatus.Rows, error)
 }
 
 // show returns a row as text, and reports whether it matches the request.
-func (b *browsing) show(r row) (out appstatus.Row, matches bool) {
+func (b *browsing) show(r row) (out status.Row, matches bool) {
 	key, value, valid := r.Key, r.Value, true
 	if b.format.Value != nil && b.spec.Kind != state.Versioned && len(value) >= statekey.TimestampSize {
 		out.Timestamp, value = new(int64(binary.BigEndian.Uint64(value))), value[statekey.TimestampSize:]

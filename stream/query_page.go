@@ -11,10 +11,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/leatlog/leat/internal/appstatus"
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/statekey"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
 )
 
@@ -70,7 +70,7 @@ type page struct {
 type queries struct {
 	app    *App
 	counts []int32 // number of tasks of each sub-topology
-	client *appstatus.Client
+	client *status.Client
 	// lookedUp is the time of the last lookUpOwner in seconds since the epoch.
 	lookedUp atomic.Int64
 
@@ -89,7 +89,7 @@ type queryable struct {
 	fresh   *freshness
 }
 
-func newQueries(a *App, c *appstatus.Client) *queries {
+func newQueries(a *App, c *status.Client) *queries {
 	q := &queries{
 		app: a, client: c,
 		tasks: make(map[plan.TaskID]*queryable), restores: make(map[plan.TaskID]map[string]RestoreHealth),

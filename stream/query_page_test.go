@@ -10,10 +10,10 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/memstore"
-	"github.com/leatlog/leat/internal/statekey"
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/memory"
 )
 
 // stored is a row of a window or session store.
@@ -37,7 +37,7 @@ func (s stored) raw(kind state.Kind) []byte {
 // Pages of any size, in either order, are what is left when all rows are looked at one by
 // one.
 func TestPagesAgainstAllRows(t *testing.T) {
-	backend := memstore.New()
+	backend := memory.New()
 	opened := 0
 	rapid.Check(t, func(t *rapid.T) {
 		kind := rapid.SampledFrom([]state.Kind{state.KeyValue, state.Window, state.Session, state.Versioned}).Draw(t, "kind")

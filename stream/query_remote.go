@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/appstatus"
-	"github.com/leatlog/leat/internal/assign"
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/status"
 )
 
 const (
@@ -31,7 +31,7 @@ func (q *queries) setOwners(owners []assign.Owner) {
 	addresses := make(map[plan.TaskID]string)
 	for _, o := range owners {
 		for _, id := range o.Tasks {
-			addresses[id] = strings.TrimPrefix(o.Address, appstatus.TLSPrefix)
+			addresses[id] = strings.TrimPrefix(o.Address, status.TLSPrefix)
 		}
 	}
 	q.mu.Lock()
@@ -82,10 +82,10 @@ func (q *queries) lookUpOwner(ctx context.Context, id plan.TaskID, former string
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, m := range group.Members {
-		p := appstatus.ProcessOf(group.Group, m)
+		p := status.ProcessOf(group.Group, m)
 		for task, address := range q.owners {
 			if address == former && slices.Contains(p.Tasks, task.String()) {
-				q.owners[task] = strings.TrimPrefix(p.Address, appstatus.TLSPrefix)
+				q.owners[task] = strings.TrimPrefix(p.Address, status.TLSPrefix)
 			}
 		}
 	}
@@ -127,10 +127,10 @@ func (q *queries) remote(ctx context.Context, address string, req pageRequest) (
 }
 
 // refusal returns the error in a response.
-func refusal(task plan.TaskID, address, status string, answer []byte) error {
-	var said appstatus.Error
+func refusal(task plan.TaskID, address, code string, answer []byte) error {
+	var said status.Error
 	if err := json.Unmarshal(answer, &said); err != nil {
-		return fmt.Errorf("%w: task %s: %s at %s: check that a process of this app uses the address", ErrUnreachable, task, status, address)
+		return fmt.Errorf("%w: task %s: %s at %s: check that a process of this app uses the address", ErrUnreachable, task, code, address)
 	}
 	for _, known := range queryReasons {
 		switch {
@@ -143,5 +143,5 @@ func refusal(task plan.TaskID, address, status string, answer []byte) error {
 			return fmt.Errorf("%w: at %s: %s", known.err, address, said.Message)
 		}
 	}
-	return fmt.Errorf("stream: query at %s: %s: %s", address, status, said.Message)
+	return fmt.Errorf("stream: query at %s: %s: %s", address, code, said.Message)
 }

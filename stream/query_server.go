@@ -10,7 +10,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/leatlog/leat/internal/appstatus"
+	"github.com/leatlog/leat/internal/app/status"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 	stopQueries = time.Second
 )
 
-// rowsPath is the path for queries of other processes. Package appstatus has the other paths.
+// rowsPath is the path for queries of other processes. Package status has the other paths.
 const rowsPath = "/rows"
 
 // queryServer answers queries of other processes and reports the health of this one.
@@ -34,7 +34,7 @@ type queryServer struct {
 var queryReasons = []struct {
 	reason string
 	err    error
-	status int
+	code   int
 }{
 	{"not-running", ErrNotRunning, http.StatusServiceUnavailable},
 	{"no-store", ErrNoStore, http.StatusNotFound},
@@ -55,10 +55,10 @@ func (a *App) listenForQueries(context.Context) error {
 	s := &queryServer{app: a, served: make(chan struct{})}
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+rowsPath, s.rows)
-	mux.HandleFunc("GET "+appstatus.HealthPath, s.health)
-	mux.HandleFunc("GET "+appstatus.StatusPath, s.status)
-	mux.HandleFunc("GET "+appstatus.SamplesPath, s.samples)
-	mux.HandleFunc("GET "+appstatus.StorePath, s.store)
+	mux.HandleFunc("GET "+status.HealthPath, s.health)
+	mux.HandleFunc("GET "+status.StatusPath, s.status)
+	mux.HandleFunc("GET "+status.SamplesPath, s.samples)
+	mux.HandleFunc("GET "+status.StorePath, s.store)
 	s.http = http.Server{
 		Handler: s.guard(mux), ErrorLog: log.New(s, "", 0), MaxHeaderBytes: 16 << 10,
 		ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute, IdleTimeout: time.Minute,
@@ -122,7 +122,7 @@ func (s *queryServer) rows(w http.ResponseWriter, r *http.Request) {
 func (s *queryServer) fail(w http.ResponseWriter, err error) {
 	for _, known := range queryReasons {
 		if errors.Is(err, known.err) {
-			s.refuse(w, known.status, known.reason, err.Error())
+			s.refuse(w, known.code, known.reason, err.Error())
 			return
 		}
 	}
@@ -132,8 +132,8 @@ func (s *queryServer) fail(w http.ResponseWriter, err error) {
 	s.refuse(w, http.StatusInternalServerError, "", err.Error())
 }
 
-func (s *queryServer) refuse(w http.ResponseWriter, status int, reason, message string) {
-	s.answer(w, status, appstatus.Error{Reason: reason, Message: message})
+func (s *queryServer) refuse(w http.ResponseWriter, code int, reason, message string) {
+	s.answer(w, code, status.Error{Reason: reason, Message: message})
 }
 
 // health answers with the Health of the App. The status is 503 if the App has stopped or is stopping.
@@ -142,18 +142,18 @@ func (s *queryServer) health(w http.ResponseWriter, _ *http.Request) {
 	if s.app.cfg.withholdsRecords() {
 		h.withhold()
 	}
-	status := http.StatusOK
+	code := http.StatusOK
 	if h.State >= Stopping {
-		status = http.StatusServiceUnavailable
+		code = http.StatusServiceUnavailable
 	}
-	s.answer(w, status, h)
+	s.answer(w, code, h)
 }
 
-func (s *queryServer) answer(w http.ResponseWriter, status int, body any) {
+func (s *queryServer) answer(w http.ResponseWriter, code int, body any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
-	w.Header().Set(appstatus.PortHeader, "1")
-	w.WriteHeader(status)
+	w.Header().Set(status.PortHeader, "1")
+	w.WriteHeader(code)
 	if err := json.NewEncoder(w).Encode(body); err != nil {
 		s.app.log.Debug().Err(err).Msg("answering a query failed")
 	}

@@ -7,16 +7,16 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/appstatus"
+	"github.com/leatlog/leat/internal/app/status"
 )
 
-// status answers with an appstatus.Status.
+// status answers with an status.Status.
 func (s *queryServer) status(w http.ResponseWriter, _ *http.Request) {
 	a := s.app
 	h := a.Health()
-	status := &appstatus.Status{
+	status := &status.Status{
 		App: h.App, Process: a.currentProcess(), State: h.State.String(), Paused: h.Paused, MissingTopics: h.MissingTopics,
-		Graph: appstatus.NewGraph(a.plan, h.App), Tasks: h.taskStatus(), Plan: a.manifest(),
+		Graph: status.NewGraph(a.plan, h.App), Tasks: h.taskStatus(), Plan: a.manifest(),
 	}
 	if e := h.LastError; e != nil {
 		status.LastError, status.LastErrorTime = shortError(e.Message), e.Time
@@ -40,15 +40,15 @@ func (s *queryServer) status(w http.ResponseWriter, _ *http.Request) {
 // shortError cuts the text of an error, which can quote a large record.
 func shortError(text string) string { return fmt.Sprintf("%.2000s", text) }
 
-func (h *Health) taskStatus() []appstatus.Task {
-	tasks := []appstatus.Task{}
+func (h *Health) taskStatus() []status.Task {
+	tasks := []status.Task{}
 	for _, t := range h.Tasks {
-		task := appstatus.Task{ID: t.Task, State: appstatus.TaskRunning, Lag: t.Lag}
+		task := status.Task{ID: t.Task, State: status.TaskRunning, Lag: t.Lag}
 		if !t.Running {
-			task.State = appstatus.TaskRestoring
+			task.State = status.TaskRestoring
 		}
 		if f := t.Failure; f != nil {
-			task.State, task.Failure, task.Attempts = appstatus.TaskFailing, shortError(f.Error), f.Attempts
+			task.State, task.Failure, task.Attempts = status.TaskFailing, shortError(f.Error), f.Attempts
 		}
 		for _, r := range t.Restores {
 			task.Restored, task.ToRestore = task.Restored+r.Restored, task.ToRestore+r.Total
@@ -56,9 +56,9 @@ func (h *Health) taskStatus() []appstatus.Task {
 		tasks = append(tasks, task)
 	}
 	for _, b := range h.Standbys {
-		task := appstatus.Task{ID: b.Task, State: appstatus.TaskStandby, Lag: b.Lag}
+		task := status.Task{ID: b.Task, State: status.TaskStandby, Lag: b.Lag}
 		if b.WarmUp {
-			task.State = appstatus.TaskWarmingUp
+			task.State = status.TaskWarmingUp
 		}
 		tasks = append(tasks, task)
 	}
@@ -69,11 +69,11 @@ func (h *Health) taskStatus() []appstatus.Task {
 func (h *Health) withhold() {
 	hide := func(f **FailureHealth) {
 		if *f != nil {
-			*f = &FailureHealth{Error: appstatus.WithheldText, Attempts: (*f).Attempts, RetryAt: (*f).RetryAt}
+			*f = &FailureHealth{Error: status.WithheldText, Attempts: (*f).Attempts, RetryAt: (*f).RetryAt}
 		}
 	}
 	if h.LastError != nil {
-		h.LastError = &HealthError{Time: h.LastError.Time, Message: appstatus.WithheldText}
+		h.LastError = &HealthError{Time: h.LastError.Time, Message: status.WithheldText}
 	}
 	for i := range h.Tasks {
 		hide(&h.Tasks[i].Failure)
@@ -84,7 +84,7 @@ func (h *Health) withhold() {
 }
 
 // addTo adds the figures that are metrics to a status, so that both always agree.
-func (m *metrics) addTo(s *appstatus.Status) error {
+func (m *metrics) addTo(s *status.Status) error {
 	families, err := m.registry.Gather()
 	calls := map[string]int64{}
 	for _, family := range families {
@@ -126,7 +126,7 @@ func (m *metrics) addTo(s *appstatus.Status) error {
 // samples answers with the latest samples of an operator's results.
 func (s *queryServer) samples(w http.ResponseWriter, r *http.Request) {
 	name := r.URL.Query().Get("operator")
-	if g := appstatus.NewGraph(s.app.plan, s.app.cfg.AppID); g.Operator(name) == nil {
+	if g := status.NewGraph(s.app.plan, s.app.cfg.AppID); g.Operator(name) == nil {
 		s.refuse(w, http.StatusNotFound, "no-operator", fmt.Sprintf("the app has no operator %q", name))
 		return
 	}

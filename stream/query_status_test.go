@@ -13,21 +13,21 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/appstatus"
-	"github.com/leatlog/leat/internal/await"
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
 
 // processes waits until the group describes n processes with tasks.
-func (c *cluster) processes(n int) (found []appstatus.Process) {
+func (c *cluster) processes(n int) (found []status.Process) {
 	c.t.Helper()
 	await.True(c.t, "the processes have tasks", func() bool {
 		found = nil
 		if group, err := c.client.DescribeGroup(c.t.Context(), c.prefix+"app"); err == nil {
 			for _, m := range group.Members {
-				if p := appstatus.ProcessOf(group.Group, m); len(p.Tasks) > 0 {
+				if p := status.ProcessOf(group.Group, m); len(p.Tasks) > 0 {
 					found = append(found, p)
 				}
 			}
@@ -37,8 +37,8 @@ func (c *cluster) processes(n int) (found []appstatus.Process) {
 	return found
 }
 
-func portClient(t *testing.T, with appstatus.Credentials) *appstatus.Client {
-	c := must(appstatus.NewClient(with, zerolog.Nop()))(t)
+func portClient(t *testing.T, with status.Credentials) *status.Client {
+	c := must(status.NewClient(with, zerolog.Nop()))(t)
 	t.Cleanup(c.Close)
 	return c
 }
@@ -56,28 +56,28 @@ func TestStatusWithoutConfiguration(t *testing.T) {
 	built := must(top.Build())(t)
 	c.start(built, nil)
 	c.start(built, nil)
-	processes, ports := c.processes(2), portClient(t, appstatus.Credentials{})
+	processes, ports := c.processes(2), portClient(t, status.Credentials{})
 	record := func(value string, at int64) plan.Record {
 		return plan.Record{Key: []byte("k"), Value: []byte(value), Timestamp: at}
 	}
 	c.produce(in, record("hot", 5000), record("hot", 1), record("wait", 5001))
 	sent := uint64(3)
-	var g appstatus.Graph
-	var samples []appstatus.Sample
+	var g status.Graph
+	var samples []status.Sample
 	var calls int64
 	ask := func() {
 		time.Sleep(50 * time.Millisecond) // saves CPU
-		g, samples, calls = appstatus.Graph{}, nil, 0
+		g, samples, calls = status.Graph{}, nil, 0
 		for _, p := range processes {
-			var status appstatus.Status
-			var some []appstatus.Sample
-			if err := errors.Join(ports.Get(t.Context(), p, appstatus.StatusPath, nil, &status),
-				ports.Get(t.Context(), p, appstatus.SamplesPath, url.Values{"operator": {"by"}}, &some)); err != nil || !strings.HasPrefix(p.Address, "127.0.0.1:") {
+			var answer status.Status
+			var some []status.Sample
+			if err := errors.Join(ports.Get(t.Context(), p, status.StatusPath, nil, &answer),
+				ports.Get(t.Context(), p, status.SamplesPath, url.Values{"operator": {"by"}}, &some)); err != nil || !strings.HasPrefix(p.Address, "127.0.0.1:") {
 				t.Fatal(p, err)
 			}
-			g.Add(&status.Graph)
+			g.Add(&answer.Graph)
 			samples = append(samples, some...)
-			for _, task := range status.Tasks {
+			for _, task := range answer.Tasks {
 				calls += task.PendingCalls
 			}
 		}
@@ -115,12 +115,12 @@ func TestBrowseStores(t *testing.T) {
 	built := must(top.Build())(t)
 	c.start(built, nil)
 	c.start(built, nil)
-	process, ports := c.processes(2)[0], portClient(t, appstatus.Credentials{})
+	process, ports := c.processes(2)[0], portClient(t, status.Credentials{})
 	c.produce(in, append(lines("vN", 120), plan.Record{Key: []byte("k7"), Value: []byte("new"), Timestamp: 5500})...)
 	browse := func(query string) (rows []string, err error) {
 		for parameters := must(url.ParseQuery(query))(t); ; {
-			var page appstatus.Rows
-			err := ports.Get(t.Context(), process, appstatus.StorePath, parameters, &page)
+			var page status.Rows
+			err := ports.Get(t.Context(), process, status.StorePath, parameters, &page)
 			for _, r := range page.Rows {
 				text := fmt.Sprint(r.Key, "=", *r.Value, "@", *r.Timestamp)
 				if r.WindowStart != nil {

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/redrive"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/redrive"
 )
 
 // withRedrives adds a source to the plan for each source whose operators write dead letters. [Redrive] returns dead

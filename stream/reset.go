@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/plantopic"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
 )
 
 // ErrNoApp is returned by [Reset] if the cluster has no data of the app.

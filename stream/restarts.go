@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/leatlog/leat/internal/client"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/client"
+	"github.com/leatlog/leat/internal/kafka/client"
 )
 
 // A worker gives up when starting its tasks anew does not help, but not because of an outage in

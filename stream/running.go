@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/leatlog/leat/internal/assign"
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/task"
 )
 

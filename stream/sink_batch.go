@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/topology/sink"
 )
 

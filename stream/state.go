@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
 )
 
 // State is the state of an [App].
@@ -50,8 +50,8 @@ type RestoreProgress struct {
 	Restored, Total int64
 }
 
-// status holds the state of an App. It calls the listeners one at a time and in the order of the changes.
-type status struct {
+// lifecycle holds the state of an App. It calls the listeners one at a time and in the order of the changes.
+type lifecycle struct {
 	mu        sync.Mutex
 	state     State
 	assigned  bool // the group has settled
@@ -72,7 +72,7 @@ func (a *App) State() State {
 }
 
 // update makes a change, derives the state from it and calls the listener.
-func (s *status) update(change func()) {
+func (s *lifecycle) update(change func()) {
 	s.listen.Lock()
 	defer s.listen.Unlock()
 	s.mu.Lock()
@@ -97,16 +97,16 @@ func (s *status) update(change func()) {
 	}
 }
 
-func (s *status) set(to State) { s.update(func() { s.state = to }) }
+func (s *lifecycle) set(to State) { s.update(func() { s.state = to }) }
 
-func (s *status) setAssigned(assigned bool) { s.update(func() { s.assigned = assigned }) }
+func (s *lifecycle) setAssigned(assigned bool) { s.update(func() { s.assigned = assigned }) }
 
-func (s *status) setOutOfSpace(full bool) { s.update(func() { s.full = full }) }
+func (s *lifecycle) setOutOfSpace(full bool) { s.update(func() { s.full = full }) }
 
-func (s *status) addRestoring(n int) { s.update(func() { s.restoring += n }) }
+func (s *lifecycle) addRestoring(n int) { s.update(func() { s.restoring += n }) }
 
 // report passes an error to Config.OnError.
-func (s *status) report(err error) {
+func (s *lifecycle) report(err error) {
 	if err == nil {
 		return
 	}

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/plantopic"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
 )
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
 )
 

@@ -12,11 +12,11 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/memstore"
-	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/statekey"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/memory"
 	"github.com/leatlog/leat/stream/internal/task"
 	"github.com/leatlog/leat/topology"
 )
@@ -111,7 +111,7 @@ func (v *TopicView[K, V]) Close() { v.follower.close() }
 
 // open reads the topic up to its end and starts to follow it.
 func (f *follower) open(ctx context.Context) (err error) {
-	if f.table, err = task.NewGlobal(ctx, memstore.New(), f.topic); err != nil {
+	if f.table, err = task.NewGlobal(ctx, memory.New(), f.topic); err != nil {
 		return err
 	}
 	if err := f.load(ctx); err != nil {

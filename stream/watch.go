@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/assign"
-	"github.com/leatlog/leat/internal/client"
+	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
 )
 

@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/slow"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 )
 

@@ -3,7 +3,7 @@ package topology
 import (
 	"fmt"
 
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/run"
 )

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/statekey"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology"
 )

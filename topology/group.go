@@ -3,7 +3,7 @@ package topology
 import (
 	"reflect"
 
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/serde"

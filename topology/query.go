@@ -3,7 +3,7 @@ package topology
 import (
 	"fmt"
 
-	"github.com/leatlog/leat/internal/statekey"
+	"github.com/leatlog/leat/internal/app/statekey"
 )
 
 // Queryable is the argument of the interactive queries stream.Query, stream.QueryWindows and

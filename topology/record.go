@@ -1,7 +1,7 @@
 package topology
 
 import (
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/serde"
 )

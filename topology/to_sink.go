@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/sink"

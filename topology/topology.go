@@ -63,7 +63,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/pass"
 	"github.com/leatlog/leat/topology/internal/run"

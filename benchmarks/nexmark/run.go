@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/leatlog/leat/internal/changelog"
-	"github.com/leatlog/leat/internal/memstore"
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/changelog"
+	"github.com/leatlog/leat/state/memory"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -30,7 +30,7 @@ func NewRun(top *topology.Topology, cacheBytes int, out func(topic string, r *pl
 	}
 	p := plan.Open(compiled)
 	r := &Run{cacheBytes: cacheBytes, out: out}
-	backend := memstore.New()
+	backend := memory.New()
 	for i := range p.SubTopologies {
 		t := &task{run: r, part: &p.SubTopologies[i], stores: map[string]*changelog.Logged{}, streamTime: -1}
 		for _, spec := range t.part.Stores {

@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 // TestMain lets the test binary serve as the child processes.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/internal/cli"
+	"github.com/leatlog/leat/internal/tool/cli"
 )
 
 // childArgument turns this program into a measured process.

@@ -7,8 +7,8 @@ import (
 	"math/rand/v2"
 	"sync"
 
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // partitions is the number of partitions of all topics of the stream jobs.

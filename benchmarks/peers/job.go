@@ -12,7 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // job is a stream job of one system, as the load generator sees it.

@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // topic has a replica of each partition on every broker. The brokers take turns as leaders.

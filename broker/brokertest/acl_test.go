@@ -15,8 +15,8 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/await"
-	"github.com/leatlog/leat/internal/metadata"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 // refused checks that a request gets an error, as render writes it.

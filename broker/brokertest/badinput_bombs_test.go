@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/record"
-	"github.com/leatlog/leat/internal/slow"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // sendDecompressionBombs sends batches that are small and grow a thousandfold, from

@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/kafka/properties"
 )
 
 // bystanderEnv makes the test binary run as the bystander of an attack. Its value is a client.properties file.

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 func init() {

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/broker/internal/gossip"
-	"github.com/leatlog/leat/broker/internal/peer"
-	"github.com/leatlog/leat/internal/await"
-	"github.com/leatlog/leat/internal/certs"
+	"github.com/leatlog/leat/broker/internal/net/gossip"
+	"github.com/leatlog/leat/broker/internal/net/peer"
+	"github.com/leatlog/leat/internal/security/certs"
+	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 func init() {

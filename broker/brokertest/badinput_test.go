@@ -29,8 +29,8 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/await"
-	"github.com/leatlog/leat/internal/slow"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // maxGrowth is how much memory bad input may take.

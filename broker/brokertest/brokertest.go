@@ -35,7 +35,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/broker"
-	"github.com/leatlog/leat/broker/internal/vfs"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
 // Option configures a broker of a test.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker"
-	"github.com/leatlog/leat/broker/internal/vfs"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
 // Cluster is a cluster of brokers that runs in a test. It is not safe for concurrent use.

@@ -17,8 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/await"
-	"github.com/leatlog/leat/internal/certs"
+	"github.com/leatlog/leat/internal/security/certs"
+	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 // TestCredentialErrors also passes on the Apache Kafka that LEAT_TEST_KAFKA names.

@@ -14,9 +14,9 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/broker/internal/vfs"
-	"github.com/leatlog/leat/internal/await"
-	"github.com/leatlog/leat/internal/slow"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // fillable is a disk that says how much of it is free.

@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/record"
-	"github.com/leatlog/leat/internal/slow"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 func needKcat(t *testing.T) {

@@ -21,8 +21,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/leatlog/leat/internal/await"
-	"github.com/leatlog/leat/internal/metadata"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 const alicePlain = "\x00alice\x00alice-secret"

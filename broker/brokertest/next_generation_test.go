@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 // shared says that members have equal shares of all partitions.

@@ -16,10 +16,10 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/broker/internal/gossip"
-	"github.com/leatlog/leat/internal/await"
-	"github.com/leatlog/leat/internal/certs"
-	"github.com/leatlog/leat/internal/slow"
+	"github.com/leatlog/leat/broker/internal/net/gossip"
+	"github.com/leatlog/leat/internal/security/certs"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // rotation is a cluster under load whose nodes have their secrets in separate directories.

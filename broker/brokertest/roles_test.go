@@ -9,7 +9,7 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/slow"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // startRoles starts three nodes that are controllers only, and two that are brokers only:

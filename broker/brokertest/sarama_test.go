@@ -10,7 +10,7 @@ import (
 	"github.com/IBM/sarama"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 func saramaConfig() *sarama.Config {

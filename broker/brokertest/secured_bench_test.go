@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // BenchmarkSecurity measures round trips of one batch, including the work of the client. The broker does

@@ -23,8 +23,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/certs"
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/internal/kafka/wire"
+	"github.com/leatlog/leat/internal/security/certs"
 )
 
 // secured has the files of a broker with TLS and all SASL mechanisms. The users admin and alice have the

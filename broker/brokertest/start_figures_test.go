@@ -15,10 +15,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/broker/internal/storage"
-	"github.com/leatlog/leat/broker/internal/vfs"
-	"github.com/leatlog/leat/internal/record"
-	"github.com/leatlog/leat/internal/slow"
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // recordsPerSegment are those that fillLogs puts into a segment, one a batch.

@@ -15,7 +15,7 @@ import (
 	"github.com/lovoo/goka/storage"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/slow"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/stream/streamtest"

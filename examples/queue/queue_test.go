@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/slow"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/stream/streamtest"
 )

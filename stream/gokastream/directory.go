@@ -8,8 +8,8 @@ import (
 	"github.com/lovoo/goka/storage"
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/badgerstore"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/badger"
 )
 
 // StorageBuilder keeps goka's tables below a directory, in the stores that Leat's own apps use. Pass it to
@@ -23,16 +23,16 @@ import (
 // [Guest] does.
 func StorageBuilder(dir string, log zerolog.Logger) storage.Builder {
 	unknown := func(context.Context, string) (state.LogID, error) { return state.LogID{}, nil }
-	d := directory{config: badgerstore.Config{Dir: dir, Logger: log}}
+	d := directory{config: badger.Config{Dir: dir, Logger: log}}
 	return storageBuilder(d.openStore, unknown)
 }
 
 // directory locks its files only while a store is open, because goka never closes a storage.Builder.
 type directory struct {
-	config badgerstore.Config
+	config badger.Config
 
 	mu      sync.Mutex
-	backend *badgerstore.Backend // nil if no store is open
+	backend *badger.Backend // nil if no store is open
 	open    int
 }
 
@@ -48,11 +48,11 @@ func (d *directory) openStore(ctx context.Context, task string, spec state.Spec)
 	return directoryEngine{engine, d}, nil
 }
 
-func (d *directory) take() (_ *badgerstore.Backend, err error) {
+func (d *directory) take() (_ *badger.Backend, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.backend == nil {
-		if d.backend, err = badgerstore.New(d.config); err != nil {
+		if d.backend, err = badger.New(d.config); err != nil {
 			d.backend = nil
 			return nil, err
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/lovoo/goka"
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/client"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
 )
 

@@ -14,15 +14,15 @@ import (
 	"github.com/lovoo/goka/storage"
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/badgerstore"
-	"github.com/leatlog/leat/internal/memstore"
-	"github.com/leatlog/leat/internal/slow"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/badger"
+	"github.com/leatlog/leat/state/memory"
 )
 
-func badger(t *testing.T, dir string) state.Backend {
+func onBadger(t *testing.T, dir string) state.Backend {
 	t.Helper()
-	b, err := badgerstore.New(badgerstore.Config{Dir: dir})
+	b, err := badger.New(badger.Config{Dir: dir})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +55,7 @@ func TestConformance(t *testing.T) {
 	t.Parallel()
 	for name, builder := range map[string]storage.Builder{
 		"goka LevelDB": storage.DefaultBuilder(t.TempDir()),
-		"memory":       inBackend(memstore.New()),
+		"memory":       inBackend(memory.New()),
 		"badger":       StorageBuilder(t.TempDir(), zerolog.Nop()),
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -182,7 +182,7 @@ func checkIterators(t *testing.T, s storage.Storage, model map[string][]byte, ra
 // checkpoint's offset, and no key that is older than it; a damaged one starts over.
 func TestStorageGoesOn(t *testing.T) {
 	dir := t.TempDir()
-	backend := badger(t, dir)
+	backend := onBadger(t, dir)
 	s := open(t, inBackend(backend), "t")
 	must(t, s.Set("a", []byte("1")))
 	must(t, s.SetOffset(5))
@@ -193,7 +193,7 @@ func TestStorageGoesOn(t *testing.T) {
 	}
 	must(t, backend.Close())
 
-	backend = badger(t, dir)
+	backend = onBadger(t, dir)
 	s = open(t, inBackend(backend), "t")
 	check := func(s storage.Storage, key, want string, offset int64) {
 		t.Helper()
@@ -216,7 +216,7 @@ func TestStorageGoesOn(t *testing.T) {
 	must(t, s.Close())
 	must(t, backend.Close())
 
-	backend = badger(t, crashed)
+	backend = onBadger(t, crashed)
 	s = open(t, inBackend(backend), "t")
 	check(s, "b", "2", 6)
 	must(t, s.Close())
@@ -227,7 +227,7 @@ func TestStorageGoesOn(t *testing.T) {
 		t.Fatal(manifests, err)
 	}
 	must(t, os.Remove(manifests[0]))
-	backend = badger(t, crashed)
+	backend = onBadger(t, crashed)
 	s = open(t, inBackend(backend), "t")
 	check(s, "b", "", -3)
 	must(t, s.Close())
@@ -236,7 +236,7 @@ func TestStorageGoesOn(t *testing.T) {
 
 // What was stored of a topic is not that of the one which has been created in its place.
 func TestStorageOfARecreatedTopic(t *testing.T) {
-	backend := badger(t, t.TempDir())
+	backend := onBadger(t, t.TempDir())
 	defer func() { must(t, backend.Close()) }()
 	var topic state.LogID
 	builder := storageBuilder(backend.Open, func(context.Context, string) (state.LogID, error) { return topic, nil })
@@ -282,7 +282,7 @@ func TestStorageBuilderFreesItsDirectory(t *testing.T) {
 
 // Iterators of views outlive their storage now and then.
 func TestCloseEndsIterators(t *testing.T) {
-	backend := badger(t, t.TempDir())
+	backend := onBadger(t, t.TempDir())
 	s := open(t, inBackend(backend), "t")
 	must(t, s.Set("a", []byte("1")))
 	i, err := s.Iterator()
@@ -296,7 +296,7 @@ func TestCloseEndsIterators(t *testing.T) {
 }
 
 func TestStorageRefuses(t *testing.T) {
-	b := inBackend(memstore.New())
+	b := inBackend(memory.New())
 	if _, err := b("t", -1); err == nil {
 		t.Error("partition -1")
 	}

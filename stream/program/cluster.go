@@ -17,8 +17,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/broker"
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/properties"
 	"github.com/leatlog/leat/stream"
 )
 

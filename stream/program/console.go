@@ -7,10 +7,10 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/leatlog/leat/internal/appstatus"
-	"github.com/leatlog/leat/internal/certs"
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/console"
+	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/security/certs"
+	"github.com/leatlog/leat/internal/tool/console"
 )
 
 // serveConsole serves the web console until stop is called. It has its own port, because the address of --http can be
@@ -25,7 +25,7 @@ func (o *options) serveConsole(ctx context.Context, r *Running) (stop func(), er
 		return func() {}, nil
 	}
 	pages, err := console.New(console.Config{ExcludeTopics: strings.Fields(strings.ReplaceAll(o.consoleExclude, ",", " ")), Logger: r.log,
-		Apps:    appstatus.Credentials{Token: r.Config.QueryToken, Files: certs.Files{KeyStore: r.Config.QueryKeyStore, TrustStore: r.Config.QueryTrustStore}},
+		Apps:    status.Credentials{Token: r.Config.QueryToken, Files: certs.Files{KeyStore: r.Config.QueryKeyStore, TrustStore: r.Config.QueryTrustStore}},
 		Visitor: console.Anonymous(client.Config{Bootstrap: r.Config.Bootstrap, Dialer: r.Config.Dialer, TLS: r.Config.TLS, SASL: r.Config.SASL})})
 	if err = cmp.Or(err, console.CheckAddress(o.console)); err != nil {
 		return nil, err

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream/program"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/leatlog/leat/internal/appstatus"
+	"github.com/leatlog/leat/internal/app/status"
 )
 
 // options are the options of the command line.
@@ -22,7 +22,7 @@ type options struct {
 	console, consoleExclude           string
 	plan                              string // one of the values of --plan, or "" for a normal run
 	queryListen, queryAdvertise       string
-	query                             appstatus.Credentials
+	query                             status.Credentials
 	reset, createTopics               bool
 
 	given map[string]bool // the flags of the command line
@@ -40,7 +40,7 @@ func (p *Program) parse() (*options, error) {
 	f.StringVar(&o.dataDir, "data-dir", "", "`DIR` for the state of the program, and for the data of its own broker (default: a directory in the user's cache)")
 	f.StringVar(&o.listen, "listen", "127.0.0.1:9092", "`HOST:PORT` of the program's own broker; if the default is in use, it takes a free port")
 	f.StringVar(&o.http, "http", "127.0.0.1:8080", "`HOST:PORT` of /health, /metrics and the program's pages; if the default is in use, they get a free port")
-	o.query = appstatus.CredentialsFrom(os.Getenv) // the token has no flag, because other users can see the command line
+	o.query = status.CredentialsFrom(os.Getenv) // the token has no flag, because other users can see the command line
 	f.StringVar(&o.queryListen, "query-listen", os.Getenv("LEAT_QUERY_LISTEN"), "`HOST:PORT` for queries of other processes and of the console, or \"off\" "+
 		"(default: a free port, which other machines reach only with LEAT_QUERY_TOKEN or --query-keystore)")
 	f.StringVar(&o.queryAdvertise, "query-advertise", os.Getenv("LEAT_QUERY_ADVERTISE"), "`HOST:PORT` at which others reach --query-listen")

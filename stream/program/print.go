@@ -6,8 +6,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/topology"
 )
 

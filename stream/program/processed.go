@@ -5,9 +5,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // awaitProcessed waits until the app has processed all records of its topics and written the results.

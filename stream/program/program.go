@@ -34,9 +34,9 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/console"
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/tool/console"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 )

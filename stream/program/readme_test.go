@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/internal/slow"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // The program in README.md is examples/wordcount, and runs unchanged in a new module with the output that README.md shows.

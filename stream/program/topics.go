@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
 )
 
 // prepareTopics creates the topics that the topology reads and writes and that do not exist. If create is false, it returns an

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
 )
 
 // dueCall is a call of an operator, and the time on the driver's clock at which it runs.

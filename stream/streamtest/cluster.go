@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
 )
 
 // cluster has the records of topics by partition. The offset of a record is its index.

@@ -25,12 +25,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/assign"
-	"github.com/leatlog/leat/internal/changelog"
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/memstore"
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/changelog"
+	"github.com/leatlog/leat/state/memory"
 	"github.com/leatlog/leat/stream/internal/task"
 	"github.com/leatlog/leat/topology"
 )
@@ -162,7 +162,7 @@ func (d *Driver) createTopics() {
 // start opens all tasks at their last commit and restores their stores.
 func (d *Driver) start() {
 	d.t.Helper()
-	d.backend = memstore.New()
+	d.backend = memory.New()
 	d.must(d.openGlobals())
 	for _, id := range d.layout.Tasks {
 		r, err := d.open(id)

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/stream/internal/task"
 )
 

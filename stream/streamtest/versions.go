@@ -6,7 +6,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/leatlog/leat/internal/statekey"
+	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/task"
 	"github.com/leatlog/leat/topology"

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/client"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"

@@ -7,8 +7,8 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/mutant"
-	"github.com/leatlog/leat/internal/record"
 )
 
 const (

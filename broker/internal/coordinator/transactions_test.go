@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/broker/internal/storage"
+	"github.com/leatlog/leat/broker/internal/log/storage"
 )
 
 // ledger is a register with transactions: values that count when a marker commits.

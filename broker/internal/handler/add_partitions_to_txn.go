@@ -6,9 +6,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker/internal/serial"
-	"github.com/leatlog/leat/internal/metadata"
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/broker/internal/workqueue"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // AddPartitionsToTxn (key 24), versions 0 to 5: KIP-98. From version 4 on, brokers send it for
@@ -39,7 +39,7 @@ func addPartitionsToTxn(h *Handler, _ context.Context, request *wire.Request, re
 		return
 	}
 	out.Transactions = make([]kmsg.AddPartitionsToTxnResponseTransaction, len(body.Transactions))
-	each := serial.Gather(len(body.Transactions), func() { respond(wire.Response{Body: out}) })
+	each := workqueue.Gather(len(body.Transactions), func() { respond(wire.Response{Body: out}) })
 	for i := range body.Transactions {
 		one := &body.Transactions[i]
 		h.enlist(one, body.Version, func(err *kerr.Error, codes []*kerr.Error) {

@@ -7,9 +7,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker/internal/vfs"
-	"github.com/leatlog/leat/internal/record"
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // benchmarkBatch is a batch of records of 100 bytes.

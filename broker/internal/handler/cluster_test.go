@@ -11,10 +11,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker/internal/controller"
-	"github.com/leatlog/leat/broker/internal/served"
-	"github.com/leatlog/leat/internal/metadata"
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/broker/internal/cluster/controller"
+	"github.com/leatlog/leat/broker/internal/log/partition"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // cluster is a handler with the real controller and one broker without logs. Changes are committed
@@ -103,7 +103,7 @@ func (c *cluster) register(id int32, listeners ...metadata.Listener) int64 {
 }
 
 // Partition returns an error, because there are no logs.
-func (c *cluster) Partition(metadata.UUID, int32) (served.Partition, *kerr.Error) {
+func (c *cluster) Partition(metadata.UUID, int32) (partition.Partition, *kerr.Error) {
 	return nil, kerr.UnknownTopicOrPartition
 }
 

@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/metadata"
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // DescribeConfigs (key 32), versions 1 to 4: KIP-133, KIP-226 (sources and

@@ -6,8 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker/internal/served"
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/broker/internal/log/partition"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // DescribeProducers (key 61), version 0: the producers of a partition and their open transactions
@@ -40,7 +40,7 @@ func describeProducers(h *Handler, _ context.Context, request *wire.Request, res
 	respond(wire.Response{Body: out})
 }
 
-func activeProducers(partition served.Partition) ([]kmsg.DescribeProducersResponseTopicPartitionActiveProducer, *kerr.Error) {
+func activeProducers(partition partition.Partition) ([]kmsg.DescribeProducersResponseTopicPartitionActiveProducer, *kerr.Error) {
 	producers, err := partition.Producers()
 	var list []kmsg.DescribeProducersResponseTopicPartitionActiveProducer
 	for _, p := range producers {

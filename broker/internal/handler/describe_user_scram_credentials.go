@@ -6,8 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/scram"
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/internal/kafka/scram"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // DescribeUserScramCredentials (key 50), version 0: KIP-554.

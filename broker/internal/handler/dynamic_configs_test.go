@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/metadata"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
 // TestDynamicBrokerConfigs changes broker configurations at run time and describes them for the

@@ -9,9 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker/internal/served"
-	"github.com/leatlog/leat/internal/metadata"
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/broker/internal/log/partition"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // Fetch (key 1), versions 4 to 18: sessions (KIP-227), epochs (KIP-320, KIP-595), topic ids
@@ -113,7 +113,7 @@ func (op *fetchOp) refuseReplica() {
 		err = kerr.TopicAuthorizationFailed // as in Kafka
 	}
 	for i := range op.items {
-		op.items[i].result = served.ReadResult{Err: err, DivergingEpoch: -1}
+		op.items[i].result = partition.ReadResult{Err: err, DivergingEpoch: -1}
 	}
 	op.answer()
 }
@@ -139,7 +139,7 @@ func (op *fetchOp) read() (bytes int64, ready bool) {
 
 // read finds and reads the partition of the item.
 func (item *fetchItem) read(op *fetchOp, who caller, image *metadata.Image, left int32, atLeastOne bool) {
-	item.result, item.records = served.ReadResult{DivergingEpoch: -1}, nil
+	item.result, item.records = partition.ReadResult{DivergingEpoch: -1}, nil
 	id, _, err := who.topic(opRead, image, op.body.Version >= 13, item.name, item.id)
 	item.committed = op.body.IsolationLevel == 1
 	if err == nil {
@@ -149,7 +149,7 @@ func (item *fetchItem) read(op *fetchOp, who caller, image *metadata.Image, left
 		item.result.Err = err
 		return
 	}
-	item.result = item.partition.Read(served.ReadRequest{
+	item.result = item.partition.Read(partition.ReadRequest{
 		Offset: item.offset, MaxBytes: min(item.maxBytes, left), AtLeastOne: atLeastOne,
 		CurrentLeaderEpoch: item.currentLeaderEpoch, LastFetchedEpoch: item.lastFetchedEpoch,
 		Committed: item.committed, Nearby: op.body.Version >= 11, Near: op.near,

@@ -7,10 +7,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/leatlog/leat/broker/internal/served"
-	"github.com/leatlog/leat/broker/internal/storage"
-	"github.com/leatlog/leat/internal/metadata"
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/broker/internal/log/partition"
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // sendfileFrom is the size in bytes from which records are sent directly from the file. Smaller
@@ -162,7 +162,7 @@ func (b *fetchBuffers) readSmall(items []fetchItem, copied *atomic.Int64) {
 		if err != nil {
 			r.Slice.Failed()
 			r.Slice.Release()
-			*r = served.ReadResult{Err: kerr.KafkaStorageError, DivergingEpoch: -1}
+			*r = partition.ReadResult{Err: kerr.KafkaStorageError, DivergingEpoch: -1}
 			continue
 		}
 		items[i].records = b.records[at:]

@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker/internal/served"
-	"github.com/leatlog/leat/broker/internal/storage"
+	"github.com/leatlog/leat/broker/internal/log/partition"
+	"github.com/leatlog/leat/broker/internal/log/storage"
 )
 
 // kmsgFetchResponse returns the response that appendFetchResponse must encode.
@@ -83,7 +83,7 @@ func TestFetchResponseEncodesLikeKmsg(t *testing.T) {
 			} else {
 				item.name = []string{"", "orders", string(bytes.Repeat([]byte("x"), 200))}[topic]
 			}
-			item.result = served.ReadResult{HighWatermark: random.Int64(), LastStableOffset: random.Int64(), LogStart: random.Int64(),
+			item.result = partition.ReadResult{HighWatermark: random.Int64(), LastStableOffset: random.Int64(), LogStart: random.Int64(),
 				LeaderEpoch: random.Int32N(9), DivergingEpoch: -1, Err: errs[random.IntN(len(errs))]}
 			data := []byte{}
 			switch {

@@ -8,10 +8,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker/internal/served"
-	"github.com/leatlog/leat/broker/internal/storage"
-	"github.com/leatlog/leat/internal/metadata"
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/broker/internal/log/partition"
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // Fetch requests of followers, on the inter-node listener. They have version 15 or newer and a
@@ -69,11 +69,11 @@ type followerSession struct {
 // guards.
 type followerItem struct {
 	session   *followerSession
-	fetch     fetchItem        // the last request for it
-	awaiting  bool             // it was answered, and the follower must mention it before the next answer
-	told      int64            // the high watermark that the follower knows
-	partition served.Partition // with which it is registered, nil for none
-	tail      uint64           // tokens of the registrations
+	fetch     fetchItem           // the last request for it
+	awaiting  bool                // it was answered, and the follower must mention it before the next answer
+	told      int64               // the high watermark that the follower knows
+	partition partition.Partition // with which it is registered, nil for none
+	tail      uint64              // tokens of the registrations
 	high      uint64
 	dirty     bool
 }
@@ -290,14 +290,14 @@ func (f *followerFetch) serve(wait bool, deadline time.Time) {
 // more records than fit into left.
 func (i *followerItem) look(left int32, first bool) (tell, full bool) {
 	s, q := i.session, &i.fetch
-	q.result, q.records = served.ReadResult{DivergingEpoch: -1}, nil
-	partition, err := s.h.Partitions.Partition(metadata.UUID(q.id), q.fetchKey.partition)
+	q.result, q.records = partition.ReadResult{DivergingEpoch: -1}, nil
+	replica, err := s.h.Partitions.Partition(metadata.UUID(q.id), q.fetchKey.partition)
 	if err != nil {
 		q.result.Err = err
 		i.awaiting = true
 		return true, false
 	}
-	q.result = partition.ReadFollower(served.ReadRequest{Offset: q.offset, MaxBytes: min(q.maxBytes, left), AtLeastOne: first,
+	q.result = replica.ReadFollower(partition.ReadRequest{Offset: q.offset, MaxBytes: min(q.maxBytes, left), AtLeastOne: first,
 		CurrentLeaderEpoch: q.currentLeaderEpoch, LastFetchedEpoch: q.lastFetchedEpoch}, s.follower, s.brokerEpoch)
 	r := &q.result
 	if r.Err != nil || r.DivergingEpoch >= 0 || r.Slice.Size > 0 {
@@ -309,9 +309,9 @@ func (i *followerItem) look(left int32, first bool) (tell, full bool) {
 		return false, true
 	}
 	if i.partition == nil {
-		i.partition = partition
-		i.tail = partition.WaitEnd((*tailWaiter)(i), r.End, r.LeaderEpoch)
-		i.high = partition.Wait((*highWaiter)(i), r.Position, r.LeaderEpoch)
+		i.partition = replica
+		i.tail = replica.WaitEnd((*tailWaiter)(i), r.End, r.LeaderEpoch)
+		i.high = replica.Wait((*highWaiter)(i), r.Position, r.LeaderEpoch)
 	}
 	news := i.told != r.HighWatermark
 	i.told = r.HighWatermark

@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker/internal/vfs"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
 // A follower ignores what a response says about a partition that it has mentioned in a later fetch. So a fetch that

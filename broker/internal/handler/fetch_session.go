@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker/internal/served"
+	"github.com/leatlog/leat/broker/internal/log/partition"
 )
 
 // Bounds of the sessions: their number (max.incremental.fetch.session.cache.slots), the partitions
@@ -51,12 +51,12 @@ type fetchItem struct {
 	currentLeaderEpoch int32
 	lastFetchedEpoch   int32
 
-	cached    *cachedPartition // the partition in the session, nil without a session
-	partition served.Partition // nil if it was not found
+	cached    *cachedPartition    // the partition in the session, nil without a session
+	partition partition.Partition // nil if it was not found
 	leaderID  int32
 	committed bool // the reader wants committed records only
 	follower  bool // the reader is a follower, which gets LogStart also after an error
-	result    served.ReadResult
+	result    partition.ReadResult
 	records   []byte // read from result.Slice, nil if they are sent from the file
 }
 
@@ -70,7 +70,7 @@ type cachedPartition struct {
 
 // answer reports whether an incremental response must contain the partition, and stores the result
 // as the last answer.
-func (c *cachedPartition) answer(r *served.ReadResult) bool {
+func (c *cachedPartition) answer(r *partition.ReadResult) bool {
 	if r.Err != nil || r.DivergingEpoch >= 0 {
 		c.highWatermark = -1 // the next result is always an answer
 		return true

@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker/internal/served"
-	"github.com/leatlog/leat/broker/internal/storage"
+	"github.com/leatlog/leat/broker/internal/log/partition"
+	"github.com/leatlog/leat/broker/internal/log/storage"
 )
 
 var sessionTime = time.Unix(1_700_000_000, 0)
@@ -37,7 +37,7 @@ func asked(id, epoch int32, partitions ...string) *kmsg.FetchRequest {
 // found sets the results of items: high watermark 10, and records for the partitions in withData.
 func found(items []fetchItem, withData ...int32) {
 	for i := range items {
-		items[i].result = served.ReadResult{HighWatermark: 10, DivergingEpoch: -1}
+		items[i].result = partition.ReadResult{HighWatermark: 10, DivergingEpoch: -1}
 		for _, p := range withData {
 			if items[i].fetchKey.partition == p {
 				items[i].result.Slice = storage.Slice{Size: 100}

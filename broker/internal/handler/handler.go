@@ -16,10 +16,10 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/broker/internal/audit"
-	"github.com/leatlog/leat/broker/internal/quota"
-	"github.com/leatlog/leat/internal/metadata"
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/broker/internal/access/audit"
+	"github.com/leatlog/leat/broker/internal/access/quota"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // Dependencies are the parts of the broker that the handlers use. All functions must be safe for

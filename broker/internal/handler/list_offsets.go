@@ -6,9 +6,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker/internal/served"
-	"github.com/leatlog/leat/internal/metadata"
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/broker/internal/log/partition"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // ListOffsets (key 2), versions 1 to 11: by time, by largest timestamp (KIP-734), earliest local
@@ -44,7 +44,7 @@ func (h *Handler) listed(body *kmsg.ListOffsetsRequest, image *metadata.Image) *
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
 			key := fetchKey{name: t.Topic, partition: p.Partition}
-			listed := served.Listed{Offset: -1, Timestamp: -1, LeaderEpoch: -1}
+			listed := partition.Listed{Offset: -1, Timestamp: -1, LeaderEpoch: -1}
 			partition, err := h.partition(image, t.Topic, p.Partition)
 			if since, special := listSince[p.Timestamp]; p.Timestamp < 0 && (!special || body.Version < since) {
 				err = kerr.UnsupportedVersion

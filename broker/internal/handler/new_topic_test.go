@@ -7,9 +7,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker/internal/served"
-	"github.com/leatlog/leat/internal/metadata"
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/broker/internal/log/partition"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // addedPartitions is a transaction coordinator that accepts all partitions.
@@ -103,7 +103,7 @@ func TestCommitForATopicThatIsNew(t *testing.T) {
 // ledElsewhere returns partitions that other brokers lead.
 type ledElsewhere struct{ Partitions }
 
-func (ledElsewhere) Partition(metadata.UUID, int32) (served.Partition, *kerr.Error) {
+func (ledElsewhere) Partition(metadata.UUID, int32) (partition.Partition, *kerr.Error) {
 	return nil, kerr.NotLeaderForPartition
 }
 

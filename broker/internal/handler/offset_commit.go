@@ -6,8 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/metadata"
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // OffsetCommit (key 8), versions 2 to 10. Version 10 uses topic ids (KIP-848).

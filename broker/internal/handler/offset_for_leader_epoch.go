@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // OffsetForLeaderEpoch (key 23), versions 2 to 4: returns the end of a leader epoch. Consumers and

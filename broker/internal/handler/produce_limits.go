@@ -5,9 +5,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/leatlog/leat/broker/internal/served"
-	"github.com/leatlog/leat/internal/metadata"
-	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/broker/internal/log/partition"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 const (
@@ -27,19 +27,19 @@ func (h *Handler) producerPlaceSize(p producerPlace) int {
 }
 
 // admit checks the contents of a batch and the limits of its client.
-func (op *produceOp) admit(partition served.Partition, topic metadata.UUID, index int32, batch record.Batch) *kerr.Error {
+func (op *produceOp) admit(replica partition.Partition, topic metadata.UUID, index int32, batch record.Batch) *kerr.Error {
 	h := op.h
 	if !h.Config.Limits.TrustBatches {
-		if err := op.validate(partition, batch); err != nil {
+		if err := op.validate(replica, batch); err != nil {
 			return err
 		}
 	}
 	// The limit refuses new producers. Forgetting old ones instead would accept their retries twice.
 	id := batch.ProducerID()
-	if id < 0 || h.producers == nil || partition.TransactionState(id, 0).Known {
+	if id < 0 || h.producers == nil || replica.TransactionState(id, 0).Known {
 		return nil
 	}
-	if leader, _ := partition.Leader(); leader != h.NodeID {
+	if leader, _ := replica.Leader(); leader != h.NodeID {
 		return nil // the leader may know the producer, so the client must get NOT_LEADER_OR_FOLLOWER
 	}
 	op.request.Conn.Penalize(producerPenalty)
@@ -47,13 +47,13 @@ func (op *produceOp) admit(partition served.Partition, topic metadata.UUID, inde
 }
 
 // validate checks the contents of a batch. If that needs a turn, the next turn of the client waits for each byte that is
-// invalid or beyond served.FreeRatio.
-func (op *produceOp) validate(partition served.Partition, batch record.Batch) *kerr.Error {
+// invalid or beyond partition.FreeRatio.
+func (op *produceOp) validate(replica partition.Partition, batch record.Batch) *kerr.Error {
 	if op.noTurn {
 		return kerr.RequestTimedOut
 	}
 	conn := op.request.Conn
-	unpacked, err := partition.Validate(batch, conn.AwaitTurn)
+	unpacked, err := replica.Validate(batch, conn.AwaitTurn)
 	if op.noTurn = err == kerr.RequestTimedOut; op.noTurn {
 		return err // without a penalty, because the batch may be valid and its producer must retry it
 	}
@@ -61,7 +61,7 @@ func (op *produceOp) validate(partition served.Partition, batch record.Batch) *k
 	if err != nil {
 		op.invalid = true
 	} else {
-		unpacked = max(unpacked-served.FreeRatio*len(batch), 0)
+		unpacked = max(unpacked-partition.FreeRatio*len(batch), 0)
 	}
 	if conn.EndTurn != nil {
 		conn.EndTurn(time.Duration(unpacked) * bytePenalty)

@@ -7,10 +7,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker/internal/served"
-	"github.com/leatlog/leat/internal/metadata"
+	"github.com/leatlog/leat/broker/internal/log/partition"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/mutant"
-	"github.com/leatlog/leat/internal/record"
 )
 
 // implicitAddVersion is the first version of Produce with which the broker adds the partition to
@@ -22,7 +22,7 @@ const implicitAddVersion = 12
 // begin a transaction that never ends (KIP-890).
 type transactionalAppend struct {
 	op        *produceOp
-	partition served.Partition
+	partition partition.Partition
 	id        string // transactional id
 	topic     string
 	place     producerPlace
@@ -54,7 +54,7 @@ type verifying struct {
 // meanwhile.
 const verifyTries = 5
 
-func (op *produceOp) appendTransactional(body *kmsg.ProduceRequest, name string, id metadata.UUID, partition served.Partition, p *kmsg.ProduceRequestTopicPartition, tag int, deadline time.Time) {
+func (op *produceOp) appendTransactional(body *kmsg.ProduceRequest, name string, id metadata.UUID, partition partition.Partition, p *kmsg.ProduceRequestTopicPartition, tag int, deadline time.Time) {
 	if body.TransactionID == nil || *body.TransactionID == "" {
 		op.refuse(tag, kerr.TransactionalIDAuthorizationFailed, "transactional records require a transactional id")
 		return

@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // SaslHandshake (key 17), versions 0 and 1, and SaslAuthenticate (key 36), versions 0 to 2: KIP-43,

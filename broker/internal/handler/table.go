@@ -3,7 +3,7 @@ package handler
 import (
 	"context"
 
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // serveFunc answers a request. It must not block.

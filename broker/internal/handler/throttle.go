@@ -7,9 +7,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker/internal/quota"
-	"github.com/leatlog/leat/internal/metadata"
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/broker/internal/access/quota"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // A response that exceeds a quota is sent at once, and tells the client how long to wait (KIP-219).

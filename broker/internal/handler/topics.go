@@ -6,9 +6,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/leatlog/leat/broker/internal/served"
-	"github.com/leatlog/leat/internal/metadata"
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/broker/internal/log/partition"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // metadataLag is how long a request waits for a topic that this node does not know yet. The client
@@ -73,7 +73,7 @@ func resolveTopic(image *metadata.Image, byID bool, name string, id [16]byte) (m
 }
 
 // partition returns a partition of the topic with a name.
-func (h *Handler) partition(image *metadata.Image, topic string, index int32) (served.Partition, *kerr.Error) {
+func (h *Handler) partition(image *metadata.Image, topic string, index int32) (partition.Partition, *kerr.Error) {
 	id, _, err := resolveTopic(image, false, topic, [16]byte{})
 	if err != nil {
 		return nil, err

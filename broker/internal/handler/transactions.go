@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // Transactions is the transaction coordinator of this node. Its methods return at once. They call

@@ -3,7 +3,7 @@ package handler
 import (
 	"testing"
 
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // TestPanicInAWorkerClosesTheConnection checks that the node continues and the client notices.

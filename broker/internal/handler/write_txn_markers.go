@@ -6,8 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker/internal/serial"
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/broker/internal/workqueue"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // WriteTxnMarkers (key 27), versions 1 and 2: coordinators end transactions in the partitions of
@@ -28,7 +28,7 @@ func writeTxnMarkers(h *Handler, _ context.Context, request *wire.Request, respo
 			out.Markers[i].Topics[j] = kmsg.WriteTxnMarkersResponseMarkerTopic{Topic: t.Topic, Partitions: make([]kmsg.WriteTxnMarkersResponseMarkerTopicPartition, len(t.Partitions))}
 		}
 	}
-	each := serial.Gather(n, func() { respond(wire.Response{Body: out}) })
+	each := workqueue.Gather(n, func() { respond(wire.Response{Body: out}) })
 	for i, m := range body.Markers {
 		for j, t := range m.Topics {
 			for k, p := range t.Partitions {

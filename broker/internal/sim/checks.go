@@ -10,11 +10,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker/internal/replica"
-	"github.com/leatlog/leat/internal/metadata"
+	"github.com/leatlog/leat/broker/internal/log/replica"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/kafka/wire"
 	"github.com/leatlog/leat/internal/mutant"
-	"github.com/leatlog/leat/internal/record"
-	"github.com/leatlog/leat/internal/wire"
 )
 
 // checks stores the responses that clients got and the records that were committed, and compares

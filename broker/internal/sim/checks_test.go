@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // TestCheckerNoticesEveryChange commits a history of a hundred batches and shows it again

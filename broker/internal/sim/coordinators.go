@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker/internal/group"
+	"github.com/leatlog/leat/broker/internal/coordinator/group"
 )
 
 // Times of the coordinators. They are shorter than the broker's defaults, so that many sessions and

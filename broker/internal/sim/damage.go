@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/broker/internal/replica"
+	"github.com/leatlog/leat/broker/internal/log/replica"
 )
 
 // Files of a partition, by their suffixes.

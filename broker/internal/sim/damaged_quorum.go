@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/broker/internal/vfs"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
 // flippedVote is a flipped bit in the quorum's files of a node, with the bytes around it, that no

@@ -3,7 +3,7 @@
 // lose its power. Clients exchange encoded frames with the nodes over a simulated network, and
 // faults happen to all of them. The simulator also replaces gossip, clocks and the scheduling of
 // goroutines. Bugs in the real ones are found by the tests of package broker and by the processes
-// under faults (broker/internal/fire).
+// under faults (broker/internal/chaos).
 //
 // Only one goroutine runs at any moment, so that a seed always gives the same run. Result.Trace is a
 // hash of every request, response and metadata record with its time, and must repeat.

@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/leatlog/leat/broker/internal/vfs"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
 // fill fills the disk of a node's partitions except for some bytes, until empty is called. The

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/leatlog/leat/broker/internal/gossip"
-	"github.com/leatlog/leat/broker/internal/node"
+	"github.com/leatlog/leat/broker/internal/cluster/node"
+	"github.com/leatlog/leat/broker/internal/net/gossip"
 )
 
 // gossipView is the list of nodes that gossip has told a process. A node that cannot be seen any

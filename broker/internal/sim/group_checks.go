@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/broker/internal/group"
-	"github.com/leatlog/leat/internal/metadata"
+	"github.com/leatlog/leat/broker/internal/coordinator/group"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
 // groupChecks remembers what the members of a group were told, and checks it (I6). The committed

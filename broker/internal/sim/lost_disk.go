@@ -1,6 +1,6 @@
 package sim
 
-import "github.com/leatlog/leat/internal/metadata"
+import "github.com/leatlog/leat/internal/kafka/metadata"
 
 // loseDisk gives a node an empty disk for its partitions. The quorum has a disk of its own, because
 // a voter that forgets its vote must be replaced.

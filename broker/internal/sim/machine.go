@@ -9,17 +9,17 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker/internal/controller"
-	"github.com/leatlog/leat/broker/internal/gossip"
+	"github.com/leatlog/leat/broker/internal/cluster/controller"
+	"github.com/leatlog/leat/broker/internal/cluster/node"
+	"github.com/leatlog/leat/broker/internal/cluster/quorum"
+	"github.com/leatlog/leat/broker/internal/coordinator/txn"
 	"github.com/leatlog/leat/broker/internal/handler"
-	"github.com/leatlog/leat/broker/internal/node"
-	"github.com/leatlog/leat/broker/internal/quorum"
-	"github.com/leatlog/leat/broker/internal/replica"
-	"github.com/leatlog/leat/broker/internal/storage"
-	"github.com/leatlog/leat/broker/internal/txn"
-	"github.com/leatlog/leat/broker/internal/vfs"
-	"github.com/leatlog/leat/internal/metadata"
-	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/broker/internal/log/replica"
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/broker/internal/net/gossip"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // Times of a node. They are the broker's defaults except for the session, which is shorter so that

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // outboxPatience is how long an outbox repeats a request before its outcome counts as unknown.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker/internal/node"
+	"github.com/leatlog/leat/broker/internal/cluster/node"
 )
 
 var _ node.Network = (*process)(nil)

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/record"
-	"github.com/leatlog/leat/internal/statekey"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )

@@ -6,8 +6,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // quiet reports whether no transaction is open in the topics that the app writes.

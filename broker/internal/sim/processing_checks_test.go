@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/leatlog/leat/broker/internal/storage"
-	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // history writes what was committed of an app's topics.

@@ -6,10 +6,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/changelog"
-	"github.com/leatlog/leat/internal/memstore"
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/changelog"
+	"github.com/leatlog/leat/state/memory"
 )
 
 // streamTask runs the sub-topology that reads one partition. Its steps are those of the tasks of
@@ -63,7 +63,7 @@ func (t *streamTask) begin() {
 		if !ok {
 			return
 		}
-		engine, err := memstore.New().Open(context.Background(), "task", spec)
+		engine, err := memory.New().Open(context.Background(), "task", spec)
 		if err != nil {
 			x.c.fail("I7: %v", err)
 			return

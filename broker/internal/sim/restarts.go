@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"github.com/leatlog/leat/broker/internal/replica"
+	"github.com/leatlog/leat/broker/internal/log/replica"
 )
 
 const (

@@ -3,8 +3,8 @@ package sim
 import (
 	"time"
 
-	"github.com/leatlog/leat/broker/internal/node"
-	"github.com/leatlog/leat/broker/internal/quorum"
+	"github.com/leatlog/leat/broker/internal/cluster/node"
+	"github.com/leatlog/leat/broker/internal/cluster/quorum"
 )
 
 // runtime returns the clock and the tasks of a process.

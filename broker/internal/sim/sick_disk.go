@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/broker/internal/vfs"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
 var errSick = errors.New("sim: the disk fails")

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/slow"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // TestSimulatedClusters runs a few short lives of clusters. More of them:

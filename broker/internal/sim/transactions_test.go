@@ -3,8 +3,8 @@ package sim
 import (
 	"testing"
 
-	"github.com/leatlog/leat/broker/internal/storage"
-	"github.com/leatlog/leat/internal/record"
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // transactionHistory writes one transaction with a record in each of two partitions, of which

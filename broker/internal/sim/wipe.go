@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/broker/internal/quorum"
-	"github.com/leatlog/leat/broker/internal/vfs"
-	"github.com/leatlog/leat/internal/metadata"
+	"github.com/leatlog/leat/broker/internal/cluster/quorum"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
 // wipe gives a node an empty disk, including the quorum's files. The node returns as another

@@ -15,8 +15,8 @@ import (
 	"hash/crc32"
 	"math"
 
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
 )
 
 const (

@@ -16,8 +16,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
 )
 
 // outputs lists the topics that the app writes.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/internal/client"
+	"github.com/leatlog/leat/internal/kafka/client"
 )
 
 // The comparison notices what is missing, twice, or wrong, and accepts what is reported.

@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/procs"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/procs"
 )
 
 // fault is something that happens during a run.

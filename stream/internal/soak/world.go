@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker"
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/procs"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/procs"
 )
 
 const (

@@ -1,4 +1,4 @@
-// Command tally is the stream app that broker/internal/fire runs on brokers under faults. The two programs share no
+// Command tally is the stream app that broker/internal/chaos runs on brokers under faults. The two programs share no
 // code, but they agree on these topics:
 //
 //	input      records "producer/number word"
@@ -23,7 +23,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"

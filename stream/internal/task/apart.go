@@ -4,7 +4,7 @@ import (
 	"errors"
 	"sort"
 
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
 )
 
 // Record identifies a record of a task.

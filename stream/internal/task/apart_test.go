@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
 )
 
 // A record that has failed runs alone, when what is before it is committed; a rewind runs

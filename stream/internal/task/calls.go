@@ -1,6 +1,6 @@
 package task
 
-import "github.com/leatlog/leat/internal/plan"
+import "github.com/leatlog/leat/internal/app/plan"
 
 var _ plan.CallContext = taskContext{}
 

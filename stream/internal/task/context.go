@@ -3,7 +3,7 @@ package task
 import (
 	"fmt"
 
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/state"
 )
 

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"context"
 
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/state"
 )
 

@@ -3,7 +3,7 @@ package task
 import (
 	"math"
 
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
 )
 
 // queue contains the waiting records of a source partition, one chunk at a time.

@@ -3,8 +3,8 @@ package task
 import (
 	"time"
 
-	"github.com/leatlog/leat/internal/changelog"
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/state/changelog"
 )
 
 // FromStandby is the reason of a restore that continues the copy of a standby.

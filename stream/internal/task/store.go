@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/leatlog/leat/internal/changelog"
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/mutant"
-	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/changelog"
 )
 
 // Changelog writes to one partition of a changelog.

@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/badgerstore"
-	"github.com/leatlog/leat/internal/changelog"
-	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/slow"
-	"github.com/leatlog/leat/internal/statetest"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/internal/testenv/storetest"
+	"github.com/leatlog/leat/state/badger"
+	"github.com/leatlog/leat/state/changelog"
 )
 
 // testChangelog is a changelog partition. Records count when they are committed.
@@ -34,8 +34,8 @@ func (l *testChangelog) commit() {
 	l.pending = nil
 }
 
-func (l *testChangelog) contents() statetest.Model {
-	m := statetest.Model{}
+func (l *testChangelog) contents() storetest.Model {
+	m := storetest.Model{}
 	for _, r := range l.records {
 		if r.Value == nil {
 			delete(m, string(r.Key))
@@ -50,7 +50,7 @@ func (l *testChangelog) contents() statetest.Model {
 // directories, restores from the checkpoint it finds, and must have what a replay of the whole
 // changelog gives.
 func TestStoreEqualsItsChangelog(t *testing.T) {
-	backend, err := badgerstore.New(badgerstore.Config{Dir: t.TempDir()})
+	backend, err := badger.New(badger.Config{Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +60,7 @@ func TestStoreEqualsItsChangelog(t *testing.T) {
 		log, id := &testChangelog{}, plan.TaskID{Partition: int32(seed)}
 		fromCheckpoint := 0
 		for round := range 8 {
-			s, err := OpenStore(context.Background(), backend, id, statetest.Spec, log, changelog.Bounds{End: log.next}, time.Hour)
+			s, err := OpenStore(context.Background(), backend, id, storetest.Spec, log, changelog.Bounds{End: log.next}, time.Hour)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -75,7 +75,7 @@ func TestStoreEqualsItsChangelog(t *testing.T) {
 			}
 			check(s.Restore(log.records, log.next, -1))
 			check(s.Restored())
-			difference, err := statetest.Difference(s, log.contents())
+			difference, err := storetest.Difference(s, log.contents())
 			check(err)
 			if difference != "" {
 				t.Fatalf("seed %d, round %d: the store differs from its changelog: %s", seed, round, difference)

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/app/plan"
 )
 
 // Record is documented at topology.Record.

@@ -4,8 +4,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/statekey"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 

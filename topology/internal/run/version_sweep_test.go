@@ -7,9 +7,9 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/leatlog/leat/internal/memstore"
-	"github.com/leatlog/leat/internal/statekey"
+	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/memory"
 )
 
 // engineStore writes to an engine without a cache.
@@ -54,7 +54,7 @@ func (s engineStore) rows(t *testing.T) (rows int) {
 
 func newEngineStore(t *testing.T) engineStore {
 	t.Helper()
-	engine, err := memstore.New().Open(context.Background(), "0_0", state.Spec{Name: "s"})
+	engine, err := memory.New().Open(context.Background(), "0_0", state.Spec{Name: "s"})
 	if err != nil {
 		t.Fatal(err)
 	}

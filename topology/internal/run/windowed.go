@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/statekey"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/statekey"
 )
 
 // windowedAggregation aggregates by key and tumbling, hopping or calendar window.

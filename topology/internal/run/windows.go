@@ -3,7 +3,7 @@ package run
 import (
 	"slices"
 
-	"github.com/leatlog/leat/internal/statekey"
+	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shirou/gopsutil/v4/process"
 
-	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 // server is a PostgreSQL that listens on a socket in its directory.

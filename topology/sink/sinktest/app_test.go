@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/await"
-	"github.com/leatlog/leat/internal/client"
-	"github.com/leatlog/leat/internal/slow"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"

@@ -3,7 +3,7 @@ package sinktest_test
 import (
 	"testing"
 
-	"github.com/leatlog/leat/internal/await"
+	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 func TestMain(m *testing.M) {

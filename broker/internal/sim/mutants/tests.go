@@ -21,12 +21,12 @@ var tested = []struct {
 	pkg, run string
 	flags    []string
 }{
-	{mutant.JoinsBelowEpochStart, "broker/internal/replica", "TestPartitionScripts", nil},
-	{mutant.SnapshotForgetsEpochs, "broker/internal/storage", "TestProducersAreRemembered", nil},
-	{mutant.CompactionForgetsSequences, "broker/internal/storage", "TestProducersAreRemembered", nil},
-	{mutant.CompactionBeyondLastStable, "broker/internal/storage", "TestCompactionAgainstModel", nil},
-	{mutant.PartitionAssignedTwice, "broker/internal/group", "TestNobodySharesAPartition", []string{"-rapid.nofailfile"}},
-	{mutant.AbortedWritesKept, "internal/changelog", "TestCrashAtEachStepRestoresWhatWasCommitted", []string{"-rapid.nofailfile"}},
+	{mutant.JoinsBelowEpochStart, "broker/internal/log/replica", "TestPartitionScripts", nil},
+	{mutant.SnapshotForgetsEpochs, "broker/internal/log/storage", "TestProducersAreRemembered", nil},
+	{mutant.CompactionForgetsSequences, "broker/internal/log/storage", "TestProducersAreRemembered", nil},
+	{mutant.CompactionBeyondLastStable, "broker/internal/log/storage", "TestCompactionAgainstModel", nil},
+	{mutant.PartitionAssignedTwice, "broker/internal/coordinator/group", "TestNobodySharesAPartition", []string{"-rapid.nofailfile"}},
+	{mutant.AbortedWritesKept, "state/changelog", "TestCrashAtEachStepRestoresWhatWasCommitted", []string{"-rapid.nofailfile"}},
 	{mutant.StoreCheckpointAhead, "stream/internal/task", "TestStoreEqualsItsChangelog", nil},
 }
 

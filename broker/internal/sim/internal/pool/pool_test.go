@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/sim"
-	"github.com/leatlog/leat/internal/slow"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // Seeds of which the workers of these tests make something else than a cluster.

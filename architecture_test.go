@@ -1,0 +1,332 @@
+package main
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+)
+
+const module = "github.com/leatlog/leat"
+
+// layer is a row of the table of packages in docs/architecture.md, which is the only place
+// where layers are declared.
+type layer struct {
+	number int
+	pure   bool
+}
+
+// layers maps the packages of the table to their layers. A pattern like "examples/..." covers a
+// directory and everything below it.
+func layers(t *testing.T) map[string]layer {
+	t.Helper()
+	text, err := os.ReadFile("docs/architecture.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	table := map[string]layer{}
+	for _, row := range regexp.MustCompile(`(?m)^\| (\d+) \| (`+"`[^|]+`"+`) \| (pure)? ?\|`).FindAllStringSubmatch(string(text), -1) {
+		number, err := strconv.Atoi(row[1])
+		if err != nil {
+			t.Fatal(err)
+		}
+		for pkg := range strings.SplitSeq(row[2], ", ") {
+			pkg = strings.Trim(pkg, "`")
+			if _, twice := table[pkg]; twice {
+				t.Errorf("docs/architecture.md: package %s has two rows", pkg)
+			}
+			table[pkg] = layer{number, row[3] == "pure"}
+		}
+	}
+	return table
+}
+
+// layerOf returns the layer of a package and the entry of the table that covers it.
+func layerOf(table map[string]layer, pkg string) (layer, string) {
+	if l, ok := table[pkg]; ok {
+		return l, pkg
+	}
+	for entry, l := range table {
+		if root, ok := strings.CutSuffix(entry, "/..."); ok && strings.HasPrefix(pkg+"/", root+"/") {
+			return l, entry
+		}
+	}
+	return layer{}, ""
+}
+
+// bannedImports and bannedCalls are what a pure package must not use.
+var bannedImports = []string{"os", "net", "net/http", "math/rand", "math/rand/v2", "crypto/rand", "syscall", "os/exec", "io/ioutil"}
+
+var bannedCalls = map[string][]string{
+	"time": {"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "NewTimer", "NewTicker", "Tick"},
+}
+
+// onlyIn maps libraries to the packages that may import them.
+var onlyIn = map[string][]string{
+	"github.com/twmb/franz-go/pkg/kgo":  {"internal/kafka/client", "broker/internal/chaos"},
+	"github.com/twmb/franz-go/pkg/kadm": {"internal/kafka/client", "internal/tool/cli", "internal/tool/inspect", "broker/internal/chaos"},
+	"github.com/dgraph-io/badger/v4":    {"state/badger"},
+	"github.com/hashicorp/memberlist":   {"broker/internal/net/gossip"},
+	"github.com/jackc/pgx/v5":           {"topology/sink/postgres"},
+	"go.etcd.io/raft/v3":                {"broker/internal/cluster/quorum"},
+}
+
+// public are the packages that users import. docs/api records what they export.
+var public = []string{
+	"broker", "broker/brokertest", "state", "state/badger", "state/changelog", "state/memory", "state/statetest",
+	"stream", "stream/gokastream", "stream/program", "stream/streamtest", "topology", "topology/serde",
+	"topology/sketch",
+	"topology/sink", "topology/sink/jsonl", "topology/sink/postgres", "topology/sink/sinktest",
+}
+
+var topLevel = []string{"stream", "state", "broker", "topology", "examples", "benchmarks", "internal", "docs"}
+
+// sourceFile is a Go file that is not a test.
+type sourceFile struct {
+	name string // relative to the root, with slashes
+	pkg  string // its folder
+	ast  *ast.File
+	set  *token.FileSet
+}
+
+// sourceFiles returns the source files of the module. The tests share them and must not change them.
+func sourceFiles(t *testing.T) []sourceFile {
+	t.Helper()
+	files, err := parseOnce()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(files) == 0 {
+		t.Fatal("no source files found")
+	}
+	return files
+}
+
+var parseOnce = sync.OnceValues(parseSourceFiles)
+
+func parseSourceFiles() ([]sourceFile, error) {
+	var files []sourceFile
+	err := filepath.WalkDir(".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		if entry.IsDir() && name != "." && (strings.HasPrefix(entry.Name(), ".") || entry.Name() == "testdata") {
+			return filepath.SkipDir
+		}
+		if entry.IsDir() || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
+			return nil
+		}
+		set := token.NewFileSet()
+		parsed, err := parser.ParseFile(set, name, nil, parser.SkipObjectResolution)
+		if err != nil {
+			return err
+		}
+		name = filepath.ToSlash(name)
+		files = append(files, sourceFile{name: name, pkg: path.Dir(name), ast: parsed, set: set})
+		return nil
+	})
+	return files, err
+}
+
+func imports(f sourceFile) []string {
+	var list []string
+	for _, spec := range f.ast.Imports {
+		if p, err := strconv.Unquote(spec.Path.Value); err == nil {
+			list = append(list, p)
+		}
+	}
+	return list
+}
+
+func TestPackageTableMatchesDisk(t *testing.T) {
+	table, used := layers(t), map[string]bool{}
+	for _, f := range sourceFiles(t) {
+		_, entry := layerOf(table, f.pkg)
+		if entry == "" {
+			t.Errorf("%s: add package %s to the table in docs/architecture.md", f.name, f.pkg)
+		}
+		used[entry] = true
+	}
+	for entry := range table {
+		if !used[entry] {
+			t.Errorf("docs/architecture.md: remove %s from the table: there is no such package", entry)
+		}
+	}
+}
+
+func TestPackagesImportLowerLayersOnly(t *testing.T) {
+	table, top := layers(t), 0
+	for _, l := range table {
+		top = max(top, l.number)
+	}
+	for _, f := range sourceFiles(t) {
+		own, _ := layerOf(table, f.pkg)
+		for _, p := range imports(f) {
+			imported, ours := strings.CutPrefix(p, module+"/")
+			if !ours {
+				continue
+			}
+			// The commands are in the top layer, and may share packages of their own.
+			if other, _ := layerOf(table, imported); other.number >= own.number && own.number != top {
+				t.Errorf("%s: layer %d imports %s of layer %d: import only lower layers", f.name, own.number, imported, other.number)
+			}
+		}
+	}
+}
+
+func TestLibrariesStayInTheirPackage(t *testing.T) {
+	for _, f := range sourceFiles(t) {
+		for _, p := range imports(f) {
+			for library, owners := range onlyIn {
+				if (p == library || strings.HasPrefix(p, library+"/")) && !slices.Contains(owners, f.pkg) {
+					t.Errorf("%s: imports %s, which only %s may", f.name, p, strings.Join(owners, ", "))
+				}
+			}
+		}
+	}
+}
+
+func TestPurePackagesOnlyDecide(t *testing.T) {
+	table := layers(t)
+	for _, f := range sourceFiles(t) {
+		if l, _ := layerOf(table, f.pkg); !l.pure {
+			continue
+		}
+		for _, p := range imports(f) {
+			if slices.Contains(bannedImports, p) {
+				t.Errorf("%s: pure package imports %s; pass in what is needed of it", f.name, p)
+			}
+		}
+		ast.Inspect(f.ast, func(n ast.Node) bool {
+			switch n := n.(type) {
+			case *ast.GoStmt:
+				t.Errorf("%s: pure package starts a goroutine; leave that to its shell", f.set.Position(n.Pos()))
+			case *ast.SelectorExpr:
+				if base, ok := n.X.(*ast.Ident); ok && slices.Contains(bannedCalls[base.Name], n.Sel.Name) {
+					t.Errorf("%s: pure package uses %s.%s; pass the time in", f.set.Position(n.Pos()), base.Name, n.Sel.Name)
+				}
+			}
+			return true
+		})
+	}
+}
+
+func TestOtherPackagesAreInternal(t *testing.T) {
+	for _, f := range sourceFiles(t) {
+		folders := strings.Split(f.pkg, "/")
+		if !slices.Contains(public, f.pkg) && !slices.Contains(folders, "internal") && f.ast.Name.Name != "main" &&
+			folders[0] != "examples" && folders[0] != "benchmarks" {
+			t.Errorf("%s: users can import package %s, which is not public: move it below an internal directory", f.name, f.pkg)
+		}
+	}
+}
+
+func TestFilesAndFunctionsStaySmall(t *testing.T) {
+	for _, f := range sourceFiles(t) {
+		if lines := f.set.Position(f.ast.End()).Line; lines > 1000 {
+			t.Errorf("%s has %d lines; split it, a file holds one thing", f.name, lines)
+		}
+		for _, d := range f.ast.Decls {
+			function, ok := d.(*ast.FuncDecl)
+			if !ok {
+				continue
+			}
+			lines := f.set.Position(function.End()).Line - f.set.Position(function.Pos()).Line + 1
+			if lines > 90 {
+				t.Errorf("%s: %s has %d lines; split it", f.set.Position(function.Pos()), function.Name.Name, lines)
+			}
+		}
+	}
+}
+
+func TestTopLevelDirectories(t *testing.T) {
+	entries, err := os.ReadDir(".")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, e := range entries {
+		if e.IsDir() && !strings.HasPrefix(e.Name(), ".") && !strings.HasSuffix(e.Name(), "-data") && !slices.Contains(topLevel, e.Name()) {
+			t.Errorf("folder %s does not belong to the top level: %v", e.Name(), topLevel)
+		}
+	}
+	for _, f := range sourceFiles(t) {
+		if f.pkg == "." && f.name != "main.go" {
+			t.Errorf("%s: the root holds main.go alone", f.name)
+		}
+		if lines := f.set.Position(f.ast.End()).Line; f.name == "main.go" && lines >= 150 {
+			t.Errorf("main.go has %d lines; it stays under 150", lines)
+		}
+	}
+}
+
+// documents returns the files of all documents.
+func documents(t *testing.T) (files []string) {
+	t.Helper()
+	for _, pattern := range []string{"*.md", "docs/*.md", "docs/*/*.md", "examples/*/*.md"} {
+		matches, err := filepath.Glob(pattern)
+		if err != nil || len(matches) == 0 {
+			t.Fatalf("%s: found %q: %v", pattern, matches, err)
+		}
+		files = append(files, matches...)
+	}
+	return files
+}
+
+func TestDocsLinkToFilesThatExist(t *testing.T) {
+	for _, file := range documents(t) {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range regexp.MustCompile(`\]\(([^):#]+)(#[^)]*)?\)`).FindAllSubmatch(text, -1) {
+			if _, err := os.Stat(filepath.Join(filepath.Dir(file), string(m[1]))); err != nil {
+				t.Errorf("%s: broken link: %v", file, err)
+			}
+		}
+	}
+}
+
+// TestDocsNameTestsThatExist checks the tests that documents name as evidence. The tests in
+// docs/compatibility.md belong to other projects.
+func TestDocsNameTestsThatExist(t *testing.T) {
+	declared := regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Benchmark|Example)\w*)\(`)
+	tests := map[string]bool{}
+	err := filepath.WalkDir(".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() || !strings.HasSuffix(name, "_test.go") {
+			return err
+		}
+		text, err := os.ReadFile(name)
+		for _, m := range declared.FindAllSubmatch(text, -1) {
+			tests[string(m[1])] = true
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range documents(t) {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if filepath.Base(file) == "compatibility.md" {
+			continue
+		}
+		for _, m := range regexp.MustCompile("`((?:Test|Fuzz|Benchmark)\\w+)(\\.\\.\\.)?").FindAllSubmatch(text, -1) {
+			named := func(test string) bool { return len(m[2]) > 0 && strings.HasPrefix(test, string(m[1])) }
+			if !tests[string(m[1])] && !slices.ContainsFunc(slices.Collect(maps.Keys(tests)), named) {
+				t.Errorf("%s names %s, which is no test", file, m[1])
+			}
+		}
+	}
+}

@@ -1,0 +1,231 @@
+package login
+
+import (
+	"context"
+	"errors"
+	"math"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/broker/internal/access/lobby"
+)
+
+// The reasons for which a gate ends a login.
+var (
+	ErrCrowded = errors.New("too many connections wait for their login: see login.max.connections")
+	ErrTimeout = errors.New("the login took too long: see login.timeout.ms and login.max.cpu.percent")
+	ErrTooMuch = errors.New("the client sent too much before its login: see sasl.server.max.receive.size")
+)
+
+const (
+	// burst is the CPU time that logins can use at once after a quiet time. It also limits their debt,
+	// because the gate measures elapsed time, which includes pauses of the process.
+	burst = 100 * time.Millisecond
+	// longestWork is the time after which other logins stop waiting for a worker, which is probably blocked.
+	longestWork = 20 * time.Millisecond
+	// patience is the time after which a login can lose its place to another one from the same host.
+	// Time in [Ticket.Work] does not count. Otherwise a crowd would evict every login before its last step.
+	patience = 2 * time.Second
+)
+
+// Gate limits the number, the duration and the CPU time of logins. It shares places and CPU time equally
+// between hosts, so that a flood from one host does not lock out the others. It is safe for concurrent use.
+type Gate struct {
+	places  int
+	timeout time.Duration
+	cores   float64
+	turn    chan struct{} // held while waiting for CPU time
+	workers chan struct{} // held during work, so that logins never occupy all CPUs at once
+
+	suspects lobby.Suspects
+
+	mu    sync.Mutex
+	hosts map[netip.Prefix]*host
+	count int
+	paid  time.Time // when the CPU time that was used so far is within the limit
+}
+
+type host struct {
+	turn    chan struct{} // held while waiting for the turn of the gate
+	tickets []*Ticket     // oldest first
+}
+
+// NewGate returns a gate for a number of concurrent logins. Together they use at most cores seconds of
+// CPU time per second.
+func NewGate(places int, timeout time.Duration, cores float64) *Gate {
+	return &Gate{places: places, timeout: timeout, cores: cores, turn: make(chan struct{}, 1), hosts: map[netip.Prefix]*host{},
+		workers: make(chan struct{}, int(math.Ceil(cores)))}
+}
+
+// Ticket is the place of one login. Its methods are not safe for concurrent use.
+type Ticket struct {
+	// Context ends when the login must. Its cause says why.
+	Context context.Context
+
+	gate    *Gate
+	network netip.Prefix
+	host    *host
+	entered time.Time
+	working time.Time   // zero during a pause
+	release *time.Timer // frees the worker; nil before the first Work
+	cancel  context.CancelCauseFunc
+	timer   *time.Timer
+
+	needsSlot bool // see SlowSuspect
+
+	// The lock of the gate guards these.
+	queued bool          // whether Work waits now
+	waited time.Duration // in earlier calls of Work
+}
+
+// networkOf returns the addresses that count as one host. An IPv6 host can choose its last 64 bits.
+func networkOf(client net.Addr) netip.Prefix {
+	address, _ := netip.ParseAddrPort(client.String())
+	ip := address.Addr().Unmap()
+	network, _ := ip.Prefix(min(ip.BitLen(), 64))
+	return network
+}
+
+// Enter returns a place, or [ErrCrowded]. The caller must call [Ticket.Leave].
+func (g *Gate) Enter(ctx context.Context, client net.Addr) (*Ticket, error) {
+	network := networkOf(client)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.count >= g.places && !g.evictFor(network) {
+		return nil, ErrCrowded
+	}
+	h := g.hosts[network]
+	if h == nil {
+		h = &host{turn: make(chan struct{}, 1)}
+		g.hosts[network] = h
+	}
+	t := &Ticket{gate: g, network: network, host: h, entered: time.Now()}
+	t.Context, t.cancel = context.WithCancelCause(ctx)
+	t.timer = time.AfterFunc(g.timeout, func() { t.cancel(ErrTimeout) })
+	h.tickets = append(h.tickets, t)
+	g.count++
+	return t, nil
+}
+
+// evictFor ends the oldest login of the host with the most, and reports whether it did. It spares a
+// recent login unless that makes the shares more equal. Otherwise many honest clients that connect at
+// once would evict each other.
+func (g *Gate) evictFor(network netip.Prefix) bool {
+	var most, own []*Ticket
+	for n, h := range g.hosts {
+		if len(h.tickets) > len(most) || len(h.tickets) == len(most) && h.tickets[0].entered.Before(most[0].entered) {
+			most = h.tickets
+		}
+		if n == network {
+			own = h.tickets
+		}
+	}
+	if len(most) <= len(own)+1 && (most[0].queued || time.Since(most[0].entered)-most[0].waited < patience) {
+		return false
+	}
+	most[0].cancel(ErrCrowded)
+	g.remove(most[0])
+	return true
+}
+
+func (g *Gate) remove(t *Ticket) {
+	if n := slices.Index(t.host.tickets, t); n >= 0 {
+		g.count--
+		if t.host.tickets = slices.Delete(t.host.tickets, n, n+1); len(t.host.tickets) == 0 {
+			delete(g.hosts, t.network)
+		}
+	}
+}
+
+// Pending returns the number of logins in progress.
+func (g *Gate) Pending() int {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.count
+}
+
+// Work waits until the login may use the CPU. The time until Pause, Leave or the next Work counts as used.
+func (t *Ticket) Work() error {
+	t.Pause()
+	defer t.dequeue(t.enqueue())
+	if err := t.lockHost(); err != nil {
+		return err
+	}
+	defer func() { <-t.host.turn }()
+	if err := t.take(t.gate.turn); err != nil {
+		return err
+	}
+	defer func() { <-t.gate.turn }()
+	t.gate.workers <- struct{}{} // for at most longestWork
+	t.gate.mu.Lock()
+	wait := time.Until(t.gate.paid)
+	t.gate.mu.Unlock()
+	if err := Sleep(t.Context, wait); err != nil {
+		<-t.gate.workers
+		return err
+	}
+	t.working, t.release = time.Now(), time.AfterFunc(longestWork, func() { <-t.gate.workers })
+	return nil
+}
+
+func (t *Ticket) take(turn chan<- struct{}) error {
+	select {
+	case turn <- struct{}{}:
+		return nil
+	case <-t.Context.Done():
+		return context.Cause(t.Context)
+	}
+}
+
+func (t *Ticket) enqueue() time.Time {
+	t.gate.mu.Lock()
+	defer t.gate.mu.Unlock()
+	t.queued = true
+	return time.Now()
+}
+
+func (t *Ticket) dequeue(since time.Time) {
+	t.gate.mu.Lock()
+	defer t.gate.mu.Unlock()
+	t.queued, t.waited = false, t.waited+time.Since(since)
+}
+
+// Pause ends the work, before the login waits for something.
+func (t *Ticket) Pause() {
+	if t.working.IsZero() {
+		return
+	}
+	g, now := t.gate, time.Now()
+	cost, limit := time.Duration(float64(now.Sub(t.working))/g.cores), time.Duration(float64(burst)/g.cores)
+	t.working = time.Time{}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.paid = now.Add(min(max(g.paid.Sub(now), -limit)+cost, limit))
+	if t.release != nil && t.release.Stop() {
+		<-g.workers
+	}
+}
+
+// Leave frees the place. Further calls have no effect.
+func (t *Ticket) Leave() {
+	t.Pause()
+	t.timer.Stop()
+	t.cancel(nil)
+	t.gate.mu.Lock()
+	defer t.gate.mu.Unlock()
+	t.gate.remove(t)
+}
+
+// Sleep waits for d. If ctx ends first, it returns the cause.
+func Sleep(ctx context.Context, d time.Duration) error {
+	if d > 0 {
+		select {
+		case <-time.After(d):
+		case <-ctx.Done():
+		}
+	}
+	return context.Cause(ctx)
+}

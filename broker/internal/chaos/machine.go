@@ -1,0 +1,58 @@
+//go:build linux
+
+package main
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"github.com/leatlog/leat/internal/testenv/procs"
+)
+
+// checkMachine returns an error if this machine cannot run the harness, for example because a container must not
+// create networks or a firewall blocks them.
+func checkMachine() error {
+	self, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	n, err := newNetwork([]int{clients, 1, 2})
+	if err != nil {
+		return err
+	}
+	defer n.remove()
+	dir, err := os.MkdirTemp("", "chaos")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	disk := filepath.Join(dir, "disk")
+	if err := procs.MakeDisk(disk, 1<<20); err != nil {
+		return err
+	}
+	defer func() { _ = procs.RemoveDisk(disk) }()
+	if err := reach(n.address(1)); err != nil {
+		return err
+	}
+	if out, err := n.command(2, self, "reach", n.address(1)).CombinedOutput(); err != nil {
+		return fmt.Errorf("from another network namespace: %w: %s", err, out)
+	}
+	return nil
+}
+
+// reach returns an error if packets do not reach an address on which no program listens.
+func reach(address string) error {
+	c, err := net.DialTimeout("tcp", address+":9092", 5*time.Second)
+	switch {
+	case err == nil:
+		return errors.Join(fmt.Errorf("another program uses the address %s", address), c.Close())
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,115 @@
+package controller
+
+import (
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
+)
+
+// Every node keeps all ACLs and quotas in memory.
+const (
+	maxACLs          = 100_000
+	maxQuotaEntities = 25_000
+	maxListTextBytes = 8 << 20 // of the names in each of the two lists
+	maxRequestItems  = 10_000  // that one request changes, as in Kafka
+	// maxComparisons bounds the time for the filters of a request. Heartbeats of brokers wait
+	// meanwhile.
+	maxComparisons = 20 * maxACLs
+)
+
+var errManyItems = wire.Errorf(kerr.PolicyViolation, "A request can change at most %d items with %d MiB. Split it.", maxRequestItems, maxRequestBytes>>20)
+
+var errOldMetadata = wire.Errorf(kerr.UnsupportedVersion,
+	"Users, ACLs and quotas require metadata.version %d. Upgrade all nodes, and then raise it with `leat cluster features set`.", metadata.SecurityMetadataVersion)
+
+// listSize is the size of the ACLs or of the quotas.
+type listSize struct{ items, textBytes int }
+
+func newListSize(items, textBytes int) *listSize { return &listSize{items, textBytes} }
+
+// add adds an item and reports whether there is room for it.
+func (s *listSize) add(textBytes, maxItems int) bool {
+	if s.items >= maxItems || s.textBytes+textBytes > maxListTextBytes {
+		return false
+	}
+	s.items++
+	s.textBytes += textBytes
+	return true
+}
+
+// checkItems returns an error if changes of ACLs or quotas cannot be written as one entry.
+func (c *Controller) checkItems(changes []metadata.Change) *kerr.Error {
+	switch {
+	case len(changes) > 0 && c.image.MetadataVersion() < metadata.SecurityMetadataVersion:
+		return errOldMetadata
+	case len(changes) > maxRequestItems || len(metadata.Encode(changes)) > maxRequestBytes:
+		return errManyItems
+	}
+	return nil
+}
+
+var errManyACLs = wire.Errorf(kerr.PolicyViolation, "A cluster can have at most %d ACLs with %d MiB of names. Delete some, or use prefixed patterns.",
+	maxACLs, maxListTextBytes>>20)
+
+func (c *Controller) createACLs(request *kmsg.CreateACLsRequest, response *kmsg.CreateACLsResponse) *kerr.Error {
+	if len(request.Creations) > maxRequestItems {
+		return errManyItems
+	}
+	size, added := newListSize(c.image.ACLs().Size()), map[metadata.ACL]bool{}
+	var changes []metadata.Change
+	response.Results = make([]kmsg.CreateACLsResponseResult, len(request.Creations))
+	for i := range request.Creations {
+		acl, result := metadata.CreatedACL(&request.Creations[i]), &response.Results[i]
+		switch err := acl.Validate(); {
+		case err != nil:
+			setError(&result.ErrorCode, &result.ErrorMessage, wire.Errorf(kerr.InvalidRequest, "%v", err))
+		case added[acl] || c.image.ACLs().Contains(&acl):
+		case !size.add(acl.TextBytes(), maxACLs):
+			// A part of the request could allow what the rest denies.
+			return errManyACLs
+		default:
+			added[acl] = true
+			changes = append(changes, &metadata.ACLChange{ACL: acl})
+		}
+	}
+	if err := c.checkItems(changes); err != nil {
+		return err
+	}
+	c.propose(changes)
+	return nil
+}
+
+func (c *Controller) deleteACLs(request *kmsg.DeleteACLsRequest, response *kmsg.DeleteACLsResponse) *kerr.Error {
+	var changes []metadata.Change // with an ACL twice if two filters match it, which does no harm
+	comparisons := 0
+	response.Results = make([]kmsg.DeleteACLsResponseResult, len(request.Filters))
+	for i := range request.Filters {
+		filter, result := (*metadata.ACLFilter)(&request.Filters[i]), &response.Results[i]
+		if err := filter.Validate(); err != nil {
+			setError(&result.ErrorCode, &result.ErrorMessage, wire.Errorf(kerr.InvalidRequest, "%v", err))
+			continue
+		}
+		candidates := c.image.ACLs().Candidates(filter)
+		if comparisons += len(candidates); comparisons > maxComparisons {
+			return wire.Errorf(kerr.PolicyViolation, "The request has too many filters that name neither a principal nor a resource. Split it.")
+		}
+		for _, a := range candidates {
+			if !filter.Matches(a) {
+				continue
+			}
+			if len(changes) == maxRequestItems {
+				return errManyItems
+			}
+			changes = append(changes, &metadata.ACLChange{ACL: *a, Removed: true})
+			result.MatchingACLs = append(result.MatchingACLs, kmsg.DeleteACLsResponseResultMatchingACL{ResourceType: a.Resource, ResourceName: a.Name,
+				ResourcePatternType: a.Pattern, Principal: a.Principal, Host: a.Host, Operation: a.Operation, PermissionType: a.Permission})
+		}
+	}
+	if err := c.checkItems(changes); err != nil {
+		return err
+	}
+	c.propose(changes)
+	return nil
+}

@@ -1,0 +1,139 @@
+package controller
+
+import (
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+// AlterPartition (KIP-497, KIP-841, KIP-903): a leader asks for other in-sync replicas. A leader
+// that leaves itself out resigns, because its log is damaged or its disk is full or failing.
+// Another replica then becomes the leader, if possible. With fewer than min.insync.replicas in
+// sync, the resigned one stays eligible, because it has all acknowledged records. A follower leaves
+// itself out if its log is damaged, and is no longer eligible.
+
+func (c *Controller) alterPartition(request *kmsg.AlterPartitionRequest, response *kmsg.AlterPartitionResponse) *kerr.Error {
+	b, err := c.registered(request.BrokerID, request.BrokerEpoch)
+	if err != nil {
+		return err
+	}
+	var changes []metadata.Change
+	seen := map[partitionID]bool{}
+	for _, t := range request.Topics {
+		result := kmsg.AlterPartitionResponseTopic{TopidID: t.TopicID}
+		topic, known := c.image.TopicByID(t.TopicID)
+		var rules partitionRules
+		if known {
+			rules = c.rules(topic)
+		}
+		for n := range t.Partitions {
+			p := &t.Partitions[n]
+			answer := kmsg.NewAlterPartitionResponseTopicPartition()
+			answer.Partition = p.Partition
+			id := partitionID{t.TopicID, p.Partition}
+			switch {
+			case !known:
+				answer.ErrorCode = kerr.UnknownTopicID.Code
+			case seen[id]:
+				answer.ErrorCode = kerr.InvalidRequest.Code
+			default:
+				change, err := c.alterISR(b.ID, topic, rules, p, &answer)
+				if err != nil {
+					answer.ErrorCode = err.Code
+				}
+				if change != nil {
+					changes = append(changes, change)
+				}
+			}
+			seen[id] = true
+			result.Partitions = append(result.Partitions, answer)
+		}
+		response.Topics = append(response.Topics, result)
+	}
+	c.propose(changes)
+	return nil
+}
+
+type partitionID struct {
+	topic     metadata.UUID
+	partition int32
+}
+
+// alterISR decides on one partition and fills in the answer. If it returns a change and an error,
+// the change is made and another broker leads the partition.
+func (c *Controller) alterISR(leader int32, topic *metadata.Topic, rules partitionRules,
+	asked *kmsg.AlterPartitionRequestTopicPartition, answer *kmsg.AlterPartitionResponseTopicPartition) (metadata.Change, *kerr.Error) {
+	if asked.Partition < 0 || int(asked.Partition) >= len(topic.Partitions) {
+		return nil, kerr.UnknownTopicOrPartition
+	}
+	p := &topic.Partitions[asked.Partition]
+	isr := make([]int32, len(asked.NewEpochISR))
+	for n, member := range asked.NewEpochISR {
+		isr[n] = member.BrokerID
+	}
+	switch {
+	case asked.LeaderEpoch > p.LeaderEpoch || asked.PartitionEpoch > p.PartitionEpoch:
+		// The broker has applied more of the metadata log than this controller.
+		return nil, kerr.NotController
+	case asked.LeaderEpoch < p.LeaderEpoch:
+		return nil, kerr.FencedLeaderEpoch
+	case leader != p.Leader && !withdraws(leader, p, isr):
+		return nil, kerr.InvalidRequest
+	case asked.PartitionEpoch < p.PartitionEpoch:
+		return nil, kerr.InvalidUpdateVersion
+	case !containsAll(p.Replicas, isr) || hasDuplicates(isr):
+		return nil, kerr.InvalidRequest
+	}
+	for _, member := range asked.NewEpochISR {
+		b, known := c.image.Broker(member.BrokerID)
+		if !known || !c.image.Active(b.ID) || member.BrokerEpoch >= 0 && member.BrokerEpoch != b.Epoch {
+			return nil, kerr.IneligibleReplica
+		}
+	}
+	edit := editPartition(topic.ID, p, rules)
+	edit.next.ISR = isr
+	givesUp := !slices.Contains(isr, leader)
+	if givesUp {
+		edit.resigned, edit.elect = leader, online
+		if leader != p.Leader {
+			edit.suspect, edit.logs = leader, logsLost
+		}
+	}
+	change := edit.finish()
+	if givesUp && (change == nil || change.Leader < 0) {
+		return nil, kerr.IneligibleReplica
+	}
+	if change == nil {
+		change = p.Change(topic.ID)
+		fillAlterPartition(answer, change)
+		return nil, nil
+	}
+	if change.Leader != leader {
+		return change, kerr.NewLeaderElected
+	}
+	fillAlterPartition(answer, change)
+	return change, nil
+}
+
+// withdraws reports whether a follower leaves the in-sync replicas because its log is lost: it
+// proposes them unchanged except for itself.
+func withdraws(replica int32, p *metadata.Partition, isr []int32) bool {
+	return p.Leader >= 0 && (slices.Contains(p.ISR, replica) || remembers(p, replica)) && slices.Equal(isr, without(p.ISR, replica))
+}
+
+func fillAlterPartition(answer *kmsg.AlterPartitionResponseTopicPartition, p *metadata.PartitionChange) {
+	answer.LeaderID, answer.LeaderEpoch, answer.PartitionEpoch = p.Leader, p.LeaderEpoch, p.PartitionEpoch
+	answer.ISR = slices.Clone(p.ISR)
+}
+
+func hasDuplicates(ids []int32) bool {
+	for n, id := range ids {
+		if slices.Contains(ids[:n], id) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,98 @@
+package controller
+
+import (
+	"iter"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/wire"
+)
+
+// apis has a row for each API that the controller decides: the function that proposes the
+// changes and fills in the response. An error refuses the whole request.
+//
+// The requests have the meaning of their highest version, whatever version they are set to.
+var apis = map[kmsg.Key]decideFunc{
+	kmsg.CreateTopics:              row((*Controller).createTopics),
+	kmsg.DeleteTopics:              row((*Controller).deleteTopics),
+	kmsg.CreatePartitions:          row((*Controller).createPartitions),
+	kmsg.AlterConfigs:              row((*Controller).alterConfigs),
+	kmsg.IncrementalAlterConfigs:   row((*Controller).incrementalAlterConfigs),
+	kmsg.CreateACLs:                row((*Controller).createACLs),
+	kmsg.DeleteACLs:                row((*Controller).deleteACLs),
+	kmsg.AlterClientQuotas:         row((*Controller).alterQuotas),
+	kmsg.ElectLeaders:              row((*Controller).electLeaders),
+	kmsg.AlterPartitionAssignments: row((*Controller).alterReassignments),
+	kmsg.UpdateFeatures:            row((*Controller).updateFeatures),
+	kmsg.AlterUserSCRAMCredentials: row((*Controller).alterCredentials),
+	kmsg.AlterPartition:            row((*Controller).alterPartition),
+	kmsg.BrokerRegistration:        row((*Controller).registerBroker),
+	kmsg.BrokerHeartbeat:           row((*Controller).heartbeat),
+	kmsg.UnregisterBroker:          row((*Controller).unregisterBroker),
+	kmsg.AllocateProducerIDs:       row((*Controller).allocateProducerIDs),
+}
+
+type decideFunc func(*Controller, kmsg.Request, kmsg.Response) *kerr.Error
+
+func row[Q kmsg.Request, R kmsg.Response](decide func(*Controller, Q, R) *kerr.Error) decideFunc {
+	return func(c *Controller, request kmsg.Request, response kmsg.Response) *kerr.Error {
+		return decide(c, request.(Q), response.(R))
+	}
+}
+
+// request decides a request and answers it when everything that was proposed so far is
+// committed. That includes refusals, and requests that proposed nothing: the image that they
+// were decided on may contain uncommitted changes.
+func (c *Controller) request(r Request) {
+	decide, known := apis[kmsg.Key(r.Body.Key())]
+	switch {
+	case !c.active:
+		c.refuse(r, kerr.NotController)
+		return
+	case !known:
+		c.refuse(r, kerr.UnsupportedVersion)
+		return
+	}
+	response := r.Body.ResponseKind()
+	if err := decide(c, r.Body, response); err != nil {
+		response = wire.Refuse(r.Body, err)
+	}
+	// No commit shows that this node still leads if the request proposed nothing. This matters for
+	// heartbeats too: a broker takes the answer as proof that nobody has replaced it.
+	c.whenCommitted(waiting{request: r, answer: Answer{ID: r.ID, Response: response, Confirm: len(c.out.Proposals) == 0}})
+}
+
+func (c *Controller) refuse(r Request, err *kerr.Error) {
+	c.out.Answers = append(c.out.Answers, Answer{ID: r.ID, Response: wire.Refuse(r.Body, err)})
+}
+
+// setError fills in the error of an item of a response, if there is one.
+func setError(code *int16, message **string, err *kerr.Error) {
+	if err != nil {
+		*code, *message = err.Code, &err.Description
+	}
+}
+
+// distinct yields the first item with each key, and whether others have the same key.
+func distinct[T any, K comparable](items []T, key func(*T) K) iter.Seq2[*T, bool] {
+	counts := countBy(items, key)
+	return func(yield func(*T, bool) bool) {
+		for i := range items {
+			k := key(&items[i])
+			count := counts[k]
+			delete(counts, k)
+			if count > 0 && !yield(&items[i], count > 1) {
+				return
+			}
+		}
+	}
+}
+
+func countBy[T any, K comparable](items []T, key func(*T) K) map[K]int {
+	counts := make(map[K]int, len(items))
+	for i := range items {
+		counts[key(&items[i])]++
+	}
+	return counts
+}

@@ -1,0 +1,225 @@
+package controller
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/mutant"
+)
+
+// wake gives all brokers a new session if the controller was suspended for so long that it may have
+// missed heartbeats.
+func (c *Controller) wake(now time.Time) {
+	if asleep := now.Sub(c.now); !c.now.IsZero() && asleep > c.cfg.Session/2 {
+		for _, s := range c.sessions {
+			s.deadline = now.Add(c.cfg.Session)
+		}
+	}
+	c.now = now
+}
+
+// NextDeadline returns when the controller needs the next Tick, zero for never. While there are
+// sessions, it ticks often enough to notice a suspension of its own, so that it does not fence
+// brokers for it.
+func (c *Controller) NextDeadline() time.Time {
+	var next time.Time
+	for _, s := range c.sessions {
+		if next.IsZero() || s.deadline.Before(next) {
+			next = s.deadline
+		}
+	}
+	if c.active && c.cfg.Imbalance.Check > 0 {
+		if check := c.balanced.Add(c.cfg.Imbalance.Check); next.IsZero() || check.Before(next) {
+			next = check
+		}
+	}
+	if look := c.nextLook(); !look.IsZero() && (next.IsZero() || look.Before(next)) {
+		next = look
+	}
+	if awake := c.now.Add(c.cfg.Session / 4); !next.IsZero() && awake.Before(next) {
+		next = awake
+	}
+	return next
+}
+
+// rebalance makes preferred replicas the leaders again, if it is time for the next check.
+func (c *Controller) rebalance() {
+	if !c.active || c.cfg.Imbalance.Check <= 0 || c.now.Sub(c.balanced) < c.cfg.Imbalance.Check {
+		return
+	}
+	c.balanced = c.now
+	c.propose(c.balance())
+}
+
+// expire fences the brokers whose session has ended.
+func (c *Controller) expire() {
+	if !c.active {
+		return
+	}
+	for _, id := range slices.Sorted(maps.Keys(c.sessions)) {
+		if s := c.sessions[id]; c.now.Before(s.deadline) {
+			continue
+		}
+		delete(c.sessions, id)
+		if b, ok := c.image.Broker(id); ok && !b.Fenced {
+			c.fence(b)
+		}
+	}
+}
+
+// brokerGone fences a broker that has died.
+func (c *Controller) brokerGone(e BrokerGone) {
+	if !c.active { // it resigned while the broker was probed
+		return
+	}
+	b, known := c.image.Broker(e.Broker)
+	s := c.sessions[e.Broker]
+	if !known || b.Fenced || b.Epoch != e.BrokerEpoch || s != nil && s.last.After(e.Since) {
+		return
+	}
+	delete(c.sessions, e.Broker)
+	c.fence(b)
+}
+
+func (c *Controller) registerBroker(request *kmsg.BrokerRegistrationRequest, response *kmsg.BrokerRegistrationResponse) *kerr.Error {
+	next := registeredBroker(request)
+	b, known := c.image.Broker(next.ID)
+	s := c.sessions[next.ID]
+	switch {
+	case next.ID < 0:
+		return kerr.InvalidRequest
+	case request.ClusterID != "" && request.ClusterID != c.image.ClusterID():
+		return kerr.InconsistentClusterID
+	case next.Features != nil && !supportsAll(next.Features, c.image):
+		return kerr.UnsupportedVersion
+	case known && b.Incarnation == next.Incarnation: // the response was lost, and the same process asks again
+		response.BrokerEpoch = b.Epoch
+		return nil
+	case known && s != nil && s.heard && c.now.Before(s.deadline) && !succeeds(b, next, request.PreviousBrokerEpoch):
+		return kerr.DuplicateBrokerRegistration
+	}
+	left := logsKept
+	switch {
+	case mutant.Is(mutant.LostLogKeptInSync):
+	case !known: // it has no replicas
+	case next.Directory != b.Directory && !b.Directory.IsZero():
+		left = logsLost
+	case request.PreviousBrokerEpoch < b.LogsEpoch || request.PreviousBrokerEpoch > b.Epoch:
+		left = logsUncertain
+	}
+	next.Epoch, next.Fenced = c.image.NextBrokerEpoch(), true
+	if c.image.MetadataVersion() < 27 {
+		next.Directory, next.Features = metadata.UUID{}, nil
+	}
+	c.propose([]metadata.Change{next.Change()})
+	c.propose(c.deactivate(next.ID, left))
+	s = &session{epoch: next.Epoch, deadline: c.now.Add(c.cfg.Session), heard: true, last: c.now, registered: -1, shutdown: -1}
+	c.sessions[next.ID] = s
+	c.afterCommit(func(image *metadata.Image) { s.registered = image.Offset() })
+	response.BrokerEpoch = next.Epoch
+	return nil
+}
+
+// succeeds reports whether the process that held the registration b has ended. This is certain
+// if the new process has the same data directory, which only one process can open, and has read
+// there the epoch that the old process was given.
+func succeeds(b *metadata.Broker, next *metadata.Broker, previousEpoch int64) bool {
+	return !next.Directory.IsZero() && next.Directory == b.Directory && previousEpoch == b.Epoch
+}
+
+// registered returns the broker that a request comes from, and an error if it is not the one
+// that holds the registration.
+func (c *Controller) registered(id int32, epoch int64) (*metadata.Broker, *kerr.Error) {
+	b, known := c.image.Broker(id)
+	if !known || b.Epoch != epoch {
+		return nil, kerr.StaleBrokerEpoch
+	}
+	return b, nil
+}
+
+func (c *Controller) heartbeat(request *kmsg.BrokerHeartbeatRequest, response *kmsg.BrokerHeartbeatResponse) *kerr.Error {
+	b, err := c.registered(request.BrokerID, request.BrokerEpoch)
+	if err != nil {
+		return err
+	}
+	s := c.sessions[b.ID]
+	if s == nil { // the broker was fenced because it was silent, or an earlier controller registered it
+		s = &session{epoch: b.Epoch, registered: c.image.Offset(), shutdown: -1}
+		c.sessions[b.ID] = s
+	}
+	s.deadline, s.heard, s.last = c.now.Add(c.cfg.Session), true, c.now
+	if request.WantShutdown {
+		response.IsCaughtUp, response.ShouldShutdown = true, c.shutDown(b, s, request.CurrentMetadataOffset)
+		response.IsFenced = response.ShouldShutdown
+		return nil
+	}
+	caughtUp := s.registered >= 0 && request.CurrentMetadataOffset >= s.registered
+	switch {
+	case request.WantFence && !b.Fenced:
+		c.fence(b)
+	case !request.WantFence && b.Fenced && !b.ControlledShutdown && caughtUp:
+		c.propose([]metadata.Change{&metadata.BrokerFenceChange{ID: b.ID, Epoch: b.Epoch}})
+		c.propose(c.activate(b.ID))
+		if c.holdsNothing(b.ID) {
+			c.note(BrokerHoldsNothing{b.ID})
+		}
+	}
+	response.IsCaughtUp, response.IsFenced = caughtUp, !c.image.Alive(b.ID)
+	return nil
+}
+
+// shutDown reports whether a broker that is stopping may stop. Its first heartbeat that asks for
+// this moves its leaders to other brokers. It may stop when it has applied that, or is fenced.
+func (c *Controller) shutDown(b *metadata.Broker, s *session, offset int64) bool {
+	if !b.Fenced && !b.ControlledShutdown && c.image.MetadataVersion() >= 27 {
+		c.propose([]metadata.Change{&metadata.BrokerFenceChange{ID: b.ID, Epoch: b.Epoch, ControlledShutdown: true}})
+		c.propose(c.deactivate(b.ID, logsKept))
+		c.afterCommit(func(image *metadata.Image) { s.shutdown = image.Offset() })
+		return false
+	}
+	if b.ControlledShutdown && s.shutdown < 0 && c.settled == c.proposed {
+		s.shutdown = c.image.Offset() // an earlier controller moved its leaders
+	}
+	if !b.Fenced && b.ControlledShutdown && (s.shutdown < 0 || offset < s.shutdown) {
+		return false
+	}
+	if !b.Fenced {
+		c.fence(b)
+	}
+	delete(c.sessions, b.ID)
+	return true
+}
+
+// unregisterBroker removes a broker from the cluster, and from the in-sync replicas: a broker
+// that registers later with the same id may have other logs.
+func (c *Controller) unregisterBroker(request *kmsg.UnregisterBrokerRequest, _ *kmsg.UnregisterBrokerResponse) *kerr.Error {
+	id := request.BrokerID
+	if _, known := c.image.Broker(id); !known {
+		return kerr.BrokerIDNotRegistered
+	}
+	delete(c.sessions, id)
+	changes := []metadata.Change{&metadata.BrokerRemovedChange{ID: id}}
+	if _, cordoned := c.image.BrokerConfig(id)[metadata.CordonedLogDirs]; cordoned {
+		// An operator cordoned the broker to remove it. A new broker with its id is to get replicas.
+		changes = append(changes, &metadata.ConfigChange{Resource: metadata.BrokerResource, Name: strconv.Itoa(int(id)), Key: metadata.CordonedLogDirs})
+	}
+	c.propose(changes)
+	c.propose(c.deactivate(id, logsUncertain))
+	return nil
+}
+
+func (c *Controller) allocateProducerIDs(request *kmsg.AllocateProducerIDsRequest, response *kmsg.AllocateProducerIDsResponse) *kerr.Error {
+	b, err := c.registered(request.BrokerID, request.BrokerEpoch)
+	if err != nil {
+		return err
+	}
+	response.ProducerIDStart, response.ProducerIDLen = c.image.NextProducerID(), producerIDBlock
+	c.propose([]metadata.Change{&metadata.ProducerIDsChange{Broker: b.ID, BrokerEpoch: b.Epoch, Next: response.ProducerIDStart + producerIDBlock}})
+	return nil
+}

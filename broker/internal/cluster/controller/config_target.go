@@ -1,0 +1,173 @@
+package controller
+
+import (
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
+)
+
+// configTarget is a resource whose configuration is altered.
+type configTarget struct {
+	resource metadata.Resource
+	name     string
+	was      map[string]string
+}
+
+// target returns a resource with its current configuration. A broker without a name stands for all
+// brokers.
+func (c *Controller) target(kind kmsg.ConfigResourceType, name string, count int) (configTarget, *kerr.Error) {
+	if count > 1 {
+		return configTarget{}, wire.Errorf(kerr.InvalidRequest, "Each resource must appear at most once.")
+	}
+	switch kind {
+	case kmsg.ConfigResourceTypeTopic:
+		t, err := c.findTopic(&name, metadata.UUID{})
+		if err != nil {
+			return configTarget{}, err
+		}
+		return configTarget{metadata.TopicResource, name, t.Config}, nil
+	case kmsg.ConfigResourceTypeBroker:
+		if name == "" {
+			return configTarget{metadata.BrokerResource, "", c.image.BrokerConfig(-1)}, nil
+		}
+		id, err := strconv.ParseInt(name, 10, 32)
+		if err != nil || id < 0 {
+			return configTarget{}, wire.Errorf(kerr.InvalidRequest, "Invalid broker name %.100s", name)
+		}
+		if _, ok := c.image.Broker(int32(id)); !ok {
+			return configTarget{}, wire.Errorf(kerr.BrokerIDNotRegistered, "No broker with id %d found.", id)
+		}
+		return configTarget{metadata.BrokerResource, strconv.Itoa(int(id)), c.image.BrokerConfig(int32(id))}, nil
+	case kmsg.ConfigResourceTypeBrokerLogger:
+		return configTarget{}, wire.Errorf(kerr.InvalidRequest, "The levels of loggers cannot be changed at run time. Set the level at the start.")
+	}
+	return configTarget{}, wire.Errorf(kerr.InvalidRequest, "Configurations of resource type %d are not supported by this version.", kind)
+}
+
+// key returns whether a configuration is a list, and its default. It fails if the target does not
+// have the configuration or it cannot be changed.
+func (t *configTarget) key(name string) (list bool, otherwise string, err *kerr.Error) {
+	if t.resource == metadata.TopicResource {
+		key, ok := metadata.LookupTopicKey(name)
+		if !ok {
+			return false, "", wire.Errorf(kerr.InvalidConfig, "Unknown topic config name: %.100s", name)
+		}
+		return key.Type == metadata.ListConfig, key.Default, nil
+	}
+	key, ok := metadata.LookupDynamicKey(name)
+	switch {
+	case !ok:
+		return false, "", wire.Errorf(kerr.InvalidRequest, "Cannot update these configs dynamically: Set(%.100s)", name)
+	case key.ClusterOnly && t.name != "":
+		return false, "", wire.Errorf(kerr.InvalidConfig, "%s cannot be set for one broker. Set it for all brokers.", name)
+	}
+	return key.Type == metadata.ListConfig, key.Default, nil
+}
+
+// knows reports whether the target can have the configuration.
+func (t *configTarget) knows(name string) bool {
+	_, ok := metadata.LookupDynamicKey(name)
+	if t.resource == metadata.TopicResource {
+		_, ok = metadata.LookupTopicKey(name)
+	}
+	return ok
+}
+
+// checkTargetConfig checks the whole new configuration of the target.
+func (c *Controller) checkTargetConfig(t *configTarget, next map[string]string) *kerr.Error {
+	if t.resource == metadata.TopicResource {
+		return c.checkConfig(next)
+	}
+	if err := checkSizes(next); err != nil {
+		return err
+	}
+	for _, name := range metadata.ConfigNames(next) {
+		if _, _, err := t.key(name); err != nil {
+			return err
+		}
+		key, _ := metadata.LookupDynamicKey(name)
+		if err := invalidConfig(key.Validate(next[name])); err != nil {
+			return err
+		}
+	}
+	const minInSync = "min.insync.replicas"
+	_, has := next[minInSync]
+	if _, had := t.was[minInSync]; had && !has && t.name == "" && c.image.FeatureLevel(metadata.ELRFeature) >= 1 {
+		return wire.Errorf(kerr.InvalidConfig, "Cluster-level %s cannot be removed while ELR is enabled.", minInSync)
+	}
+	return nil
+}
+
+// proposeConfigs proposes changes of configurations, and in the same entry the changes of
+// partitions that follow from them. With another min.insync.replicas, no replica stays eligible,
+// because the high watermark may advance without it. Enabling unclean elections can give partitions
+// a leader.
+func (c *Controller) proposeConfigs(changes []metadata.Change) {
+	var topics []*metadata.Topic
+	seen := map[string]bool{}
+	for _, change := range changes {
+		config, ok := change.(*metadata.ConfigChange)
+		switch {
+		case !ok:
+		case config.Resource == metadata.BrokerResource && config.Name == "":
+			for _, t := range c.image.Topics() {
+				if !seen[t.Name] {
+					seen[t.Name] = true
+					topics = append(topics, t)
+				}
+			}
+		case config.Resource == metadata.TopicResource:
+			if t, ok := c.image.Topic(config.Name); ok && !seen[t.Name] {
+				seen[t.Name] = true
+				topics = append(topics, t)
+			}
+		}
+	}
+	before := make([]partitionRules, len(topics))
+	for n, t := range topics {
+		before[n] = c.rules(t)
+	}
+	was := c.image
+	c.speculate(changes)
+	var edits []metadata.Change
+	for n, t := range topics {
+		now, _ := c.image.TopicByID(t.ID)
+		rules := c.rules(now)
+		if rules.minInSync == before[n].minInSync && rules.unclean == before[n].unclean {
+			continue
+		}
+		for m := range now.Partitions {
+			p := &now.Partitions[m]
+			edit := editPartition(now.ID, p, rules)
+			if rules.minInSync != before[n].minInSync && len(p.ISR) > 0 {
+				edit.next.ELR, edit.next.LastKnownELR = nil, nil
+			}
+			if change := edit.finish(); change != nil {
+				edits = append(edits, change)
+			}
+		}
+	}
+	c.image = was
+	c.propose(append(edits, changes...))
+}
+
+// minInSyncDefault stores the default of min.insync.replicas in the metadata log, because all nodes
+// must use the same one for eligible leader replicas.
+func (c *Controller) minInSyncDefault() []metadata.Change {
+	const name = "min.insync.replicas"
+	if _, ok := c.image.BrokerConfig(-1)[name]; ok {
+		return nil
+	}
+	value, ok := c.cfg.TopicDefaults[name]
+	if !ok {
+		key, _ := metadata.LookupTopicKey(name)
+		value = key.Default
+	}
+	value = strings.TrimSpace(value)
+	return []metadata.Change{&metadata.ConfigChange{Resource: metadata.BrokerResource, Key: name, Value: &value}}
+}

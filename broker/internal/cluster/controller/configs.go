@@ -1,0 +1,189 @@
+package controller
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
+)
+
+// maxConfigBytes bounds the value of a configuration.
+const maxConfigBytes = 64 << 10
+
+// checkConfig checks the whole configuration of a topic.
+func (c *Controller) checkConfig(config map[string]string) *kerr.Error {
+	if err := checkSizes(config); err != nil {
+		return err
+	}
+	_, err := metadata.ParseTopicConfig(c.topicDefaults(), config)
+	return invalidConfig(err)
+}
+
+func checkSizes(config map[string]string) *kerr.Error {
+	for _, name := range metadata.ConfigNames(config) {
+		if size := len(config[name]); size > maxConfigBytes {
+			return wire.Errorf(kerr.InvalidConfig, "The value of %.100s has %d bytes, at most %d are allowed.", name, size, maxConfigBytes)
+		}
+	}
+	return nil
+}
+
+// invalidConfig returns the error for the client, with the same message as Kafka.
+func invalidConfig(err error) *kerr.Error {
+	if err == nil {
+		return nil
+	}
+	return wire.Errorf(kerr.InvalidConfig, "%s", strings.Replace(err.Error(), metadata.ErrConfig.Error()+": ", "", 1))
+}
+
+// configEdit changes the configurations of the resources in a request.
+type configEdit struct {
+	c       *Controller
+	counts  map[configResource]int
+	left    *budget
+	changes []metadata.Change
+}
+
+type configResource struct {
+	kind kmsg.ConfigResourceType
+	name string
+}
+
+// change replaces the configuration of a resource by the one that next returns.
+func (e *configEdit) change(r configResource, next func(*configTarget) (map[string]string, *kerr.Error)) *kerr.Error {
+	t, err := e.c.target(r.kind, r.name, e.counts[r])
+	if err != nil {
+		return err
+	}
+	config, err := next(&t)
+	if err != nil {
+		return err
+	}
+	if err := e.c.checkTargetConfig(&t, config); err != nil {
+		return err
+	}
+	var changes []metadata.Change
+	for _, key := range metadata.ConfigNames(t.was) {
+		if _, ok := config[key]; !ok {
+			changes = append(changes, &metadata.ConfigChange{Resource: t.resource, Name: t.name, Key: key})
+		}
+	}
+	for _, key := range metadata.ConfigNames(config) {
+		value := config[key]
+		if old, ok := t.was[key]; !ok || old != value {
+			changes = append(changes, &metadata.ConfigChange{Resource: t.resource, Name: t.name, Key: key, Value: &value})
+		}
+	}
+	if err := e.left.take(changes); err != nil {
+		return err
+	}
+	e.changes = append(e.changes, changes...)
+	return nil
+}
+
+func (c *Controller) incrementalAlterConfigs(request *kmsg.IncrementalAlterConfigsRequest, response *kmsg.IncrementalAlterConfigsResponse) *kerr.Error {
+	edit := configEdit{c: c, left: newBudget(), counts: countBy(request.Resources, func(r *kmsg.IncrementalAlterConfigsRequestResource) configResource {
+		return configResource{r.ResourceType, r.ResourceName}
+	})}
+	for _, r := range request.Resources {
+		result := kmsg.IncrementalAlterConfigsResponseResource{ResourceType: r.ResourceType, ResourceName: r.ResourceName}
+		err := edit.change(configResource{r.ResourceType, r.ResourceName}, func(t *configTarget) (map[string]string, *kerr.Error) { return t.alter(r.Configs) })
+		setError(&result.ErrorCode, &result.ErrorMessage, err)
+		response.Resources = append(response.Resources, result)
+	}
+	if !request.ValidateOnly {
+		c.proposeConfigs(edit.changes)
+	}
+	return nil
+}
+
+// alterConfigs replaces the whole configuration of each resource.
+func (c *Controller) alterConfigs(request *kmsg.AlterConfigsRequest, response *kmsg.AlterConfigsResponse) *kerr.Error {
+	edit := configEdit{c: c, left: newBudget(), counts: countBy(request.Resources, func(r *kmsg.AlterConfigsRequestResource) configResource {
+		return configResource{r.ResourceType, r.ResourceName}
+	})}
+	for _, r := range request.Resources {
+		result := kmsg.AlterConfigsResponseResource{ResourceType: r.ResourceType, ResourceName: r.ResourceName}
+		err := edit.change(configResource{r.ResourceType, r.ResourceName}, func(*configTarget) (map[string]string, *kerr.Error) {
+			next := map[string]string{}
+			for _, kv := range r.Configs {
+				if kv.Value == nil {
+					return nil, wire.Errorf(kerr.InvalidRequest, "Null value not supported for : %.100s", kv.Name)
+				}
+				next[kv.Name] = *kv.Value
+			}
+			return next, nil
+		})
+		setError(&result.ErrorCode, &result.ErrorMessage, err)
+		response.Resources = append(response.Resources, result)
+	}
+	if !request.ValidateOnly {
+		c.proposeConfigs(edit.changes)
+	}
+	return nil
+}
+
+// alter returns the configuration of the target after the operations.
+func (t *configTarget) alter(ops []kmsg.IncrementalAlterConfigsRequestResourceConfig) (map[string]string, *kerr.Error) {
+	next := maps.Clone(t.was)
+	if next == nil {
+		next = map[string]string{}
+	}
+	seen := map[string]bool{}
+	for _, op := range ops {
+		if seen[op.Name] {
+			return nil, wire.Errorf(kerr.InvalidRequest, "Error due to duplicate config keys: %.100s", op.Name)
+		}
+		seen[op.Name] = true
+		if op.Op == kmsg.IncrementalAlterConfigOpDelete && !t.knows(op.Name) {
+			continue // Kafka's tools remove throttles even if none are set
+		}
+		list, otherwise, err := t.key(op.Name)
+		if err != nil {
+			return nil, err
+		}
+		if op.Op == kmsg.IncrementalAlterConfigOpDelete {
+			delete(next, op.Name)
+			continue
+		}
+		if op.Value == nil {
+			return nil, wire.Errorf(kerr.InvalidRequest, "Null value not supported for : %s", op.Name)
+		}
+		switch op.Op {
+		case kmsg.IncrementalAlterConfigOpSet:
+			next[op.Name] = *op.Value
+		case kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract:
+			if !list {
+				return nil, wire.Errorf(kerr.InvalidConfig, "Can't APPEND or SUBTRACT to key %s because its type is not LIST.", op.Name)
+			}
+			current, ok := next[op.Name]
+			if !ok {
+				current = otherwise
+			}
+			next[op.Name] = alterList(current, *op.Value, op.Op == kmsg.IncrementalAlterConfigOpAppend)
+		default:
+			return nil, wire.Errorf(kerr.InvalidRequest, "Unknown operation %d for %s", op.Op, op.Name)
+		}
+	}
+	return next, nil
+}
+
+// alterList adds items to the value of a list, or removes them.
+func alterList(current, items string, add bool) string {
+	list := metadata.SplitList(current)
+	for _, item := range metadata.SplitList(items) {
+		n := slices.Index(list, item)
+		switch {
+		case add && n < 0:
+			list = append(list, item)
+		case !add && n >= 0:
+			list = slices.Delete(list, n, n+1)
+		}
+	}
+	return strings.Join(list, ",")
+}

@@ -1,0 +1,233 @@
+package controller
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/mutant"
+)
+
+// Config configures a Controller. All fields except TopicDefaults, Imbalance and Spread are required.
+type Config struct {
+	NodeID        int32
+	Partitions    int32         // for topics created with -1 partitions (num.partitions)
+	Replication   int16         // for topics created with -1 replicas (default.replication.factor)
+	Session       time.Duration // a broker that sends no heartbeat for so long is fenced
+	NewTopicID    func() (metadata.UUID, error)
+	TopicDefaults map[string]string // defaults by the names of topic configurations
+	Imbalance     Imbalance
+	Spread        Spread
+}
+
+// Imbalance configures when preferred replicas become the leaders again.
+type Imbalance struct {
+	Check   time.Duration // interval of the checks (leader.imbalance.check.interval.seconds), 0 for never
+	Percent int32         // allowed share of partitions whose preferred replica does not lead (leader.imbalance.per.broker.percentage)
+}
+
+// producerIDBlock is the number of producer ids that a broker gets at once, as in Kafka.
+const producerIDBlock = 1000
+
+// maxChanges bounds a proposal, so that it fits into an entry of the metadata log. The changes of
+// one request are always fewer, so they are atomic. Changes to the partitions of a broker may need
+// several proposals.
+const maxChanges = 20_000
+
+// Controller is the active or standby controller of this node. It is not safe for
+// concurrent use.
+type Controller struct {
+	cfg       Config
+	active    bool
+	epoch     int32
+	clusterID metadata.UUID   // for a cluster that has no id yet
+	image     *metadata.Image // speculative: includes uncommitted proposals
+	proposed  uint64          // id of the last proposal
+	settled   uint64          // id of the last proposal that was committed or has failed
+	waiting   []waiting       // sorted by proposal
+	sessions  map[int32]*session
+	balanced  time.Time // time of the last check of the leaders
+	spread    spreading
+	now       time.Time // of the current or last step
+	// topic defaults for the image defaultsOf, see topicDefaults
+	defaults   map[string]string
+	defaultsOf *metadata.Image
+	out        *Effects
+}
+
+// waiting is what happens when a proposal is committed: a request is answered, or commit is called.
+type waiting struct {
+	proposal uint64
+	request  Request
+	answer   Answer
+	commit   func(*metadata.Image)
+}
+
+// session is the liveness of a broker, as the active controller knows it.
+type session struct {
+	epoch      int64
+	deadline   time.Time
+	heard      bool      // it has sent a heartbeat to this controller
+	last       time.Time // time of the last heartbeat
+	registered int64     // metadata offset of the registration, -1 until it is committed
+	shutdown   int64     // metadata offset of the controlled shutdown, -1 until it is committed
+}
+
+// New returns a controller that is not active.
+func New(cfg Config) *Controller {
+	return &Controller{cfg: cfg, sessions: map[int32]*session{}}
+}
+
+// Active reports whether this node is the active controller.
+func (c *Controller) Active() bool { return c.active }
+
+// Step handles an event that happened at now, and returns what the shell must do. now must not
+// decrease. The caller owns the result.
+func (c *Controller) Step(now time.Time, event Event) Effects {
+	var out Effects
+	c.out = &out
+	c.wake(now)
+	switch e := event.(type) {
+	case BecameLeader:
+		c.becameLeader(e)
+	case Resigned:
+		c.resigned()
+	case Committed:
+		c.committed(e)
+	case Failed:
+		c.fail(e)
+	case Tick:
+		c.expire()
+		c.rebalance()
+		c.spreadReplicas()
+	case BrokerGone:
+		c.brokerGone(e)
+	case Request:
+		c.request(e)
+	default:
+		panic(fmt.Sprintf("controller: event of type %T", event))
+	}
+	c.out = nil
+	return out
+}
+
+func (c *Controller) becameLeader(e BecameLeader) {
+	c.resigned()
+	c.active, c.epoch, c.image = true, e.Epoch, e.Image
+	c.clusterID, c.balanced, c.spread = e.ClusterID, c.now, spreading{looked: c.now}
+	c.begin()
+}
+
+// begin proposes the first changes of a leadership, unless they are in the image already. Each
+// broker that is not fenced gets a new session, so that a new controller fences no live broker.
+func (c *Controller) begin() {
+	for _, b := range c.image.Brokers() {
+		if !b.Fenced && c.sessions[b.ID] == nil {
+			c.sessions[b.ID] = &session{epoch: b.Epoch, deadline: c.now.Add(c.cfg.Session), registered: c.image.Offset(), shutdown: -1}
+		}
+	}
+	var changes []metadata.Change
+	if id, epoch := c.image.Controller(); id != c.cfg.NodeID || epoch != c.epoch {
+		changes = append(changes, &metadata.ControllerChange{ID: c.cfg.NodeID, Epoch: c.epoch})
+	}
+	if c.image.ClusterID() == "" {
+		changes = append(changes, &metadata.ClusterChange{ID: c.clusterID.String()})
+		changes = append(changes, newClusterFeatures()...)
+		changes = append(changes, c.minInSyncDefault()...)
+	}
+	c.propose(changes)
+	c.propose(c.settle())
+}
+
+// resigned refuses the requests that wait and drops the speculative image.
+func (c *Controller) resigned() {
+	c.failWaiting()
+	c.active, c.image, c.settled = false, nil, c.proposed
+	clear(c.sessions)
+}
+
+func (c *Controller) failWaiting() {
+	for _, w := range c.waiting {
+		if w.request.Body != nil {
+			c.refuse(w.request, kerr.NotController)
+		}
+	}
+	c.waiting = nil
+}
+
+func (c *Controller) fail(e Failed) {
+	c.failWaiting()
+	if !c.active {
+		return
+	}
+	c.image, c.settled = e.Image, c.proposed
+	// The registration of a broker may have failed. The broker tries again.
+	for _, id := range slices.Sorted(maps.Keys(c.sessions)) {
+		if b, ok := c.image.Broker(id); !ok || b.Epoch != c.sessions[id].epoch {
+			delete(c.sessions, id)
+		}
+	}
+	c.begin() // its changes, or the fence of a broker, may have failed
+}
+
+func (c *Controller) committed(e Committed) {
+	if !c.active {
+		return
+	}
+	c.settled = max(c.settled, e.Proposal)
+	if c.settled == c.proposed {
+		c.image = e.Image // with the same content, so that the speculative copy can be freed
+	}
+	n := 0
+	for ; n < len(c.waiting) && c.waiting[n].proposal <= e.Proposal; n++ {
+		c.finish(c.waiting[n], e.Image)
+	}
+	c.waiting = slices.Delete(c.waiting, 0, n)
+}
+
+// note adds an event that the shell logs.
+func (c *Controller) note(n Notice) { c.out.Notices = append(c.out.Notices, n) }
+
+// propose adds changes to the speculative image and to the proposals of this step.
+func (c *Controller) propose(changes []metadata.Change) {
+	for part := range slices.Chunk(changes, maxChanges) {
+		c.speculate(part)
+		c.proposed++
+		c.out.Proposals = append(c.out.Proposals, Proposal{ID: c.proposed, Changes: part})
+	}
+}
+
+// speculate applies changes to the speculative image only.
+func (c *Controller) speculate(changes []metadata.Change) {
+	image, _, err := c.image.Apply(c.image.Offset(), c.epoch, changes)
+	if err != nil {
+		// The changes were derived from this image.
+		panic(fmt.Sprintf("controller: own changes do not apply: %v", err))
+	}
+	c.image = image
+}
+
+// afterCommit calls f with the image that contains everything that was proposed so far. It is
+// not called if that cannot be committed.
+func (c *Controller) afterCommit(f func(*metadata.Image)) { c.whenCommitted(waiting{commit: f}) }
+
+func (c *Controller) whenCommitted(w waiting) {
+	w.proposal = c.proposed
+	if c.settled == c.proposed || mutant.Is(mutant.ControllerAnswersBeforeCommit) {
+		c.finish(w, c.image)
+		return
+	}
+	c.waiting = append(c.waiting, w)
+}
+
+func (c *Controller) finish(w waiting, image *metadata.Image) {
+	if w.commit != nil {
+		w.commit(image)
+		return
+	}
+	c.out.Answers = append(c.out.Answers, w.answer)
+}

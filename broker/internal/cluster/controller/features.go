@@ -1,0 +1,156 @@
+package controller
+
+import (
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
+)
+
+// newClusterFeatures returns the default levels for a new cluster.
+func newClusterFeatures() []metadata.Change {
+	var changes []metadata.Change
+	for _, f := range metadata.SupportedFeatures() {
+		if f.Default > 0 {
+			changes = append(changes, &metadata.FeatureChange{Name: f.Name, Level: f.Default})
+		}
+	}
+	return changes
+}
+
+// supportsAll reports whether a program that supports these ranges can join the cluster.
+func supportsAll(ranges []metadata.FeatureRange, image *metadata.Image) bool {
+	for _, name := range image.FeatureNames() {
+		if !supports(ranges, name, image.FeatureLevel(name)) {
+			return false
+		}
+	}
+	return true
+}
+
+func supports(ranges []metadata.FeatureRange, name string, level int16) bool {
+	for _, r := range ranges {
+		if r.Name == name {
+			return level >= r.Min && level <= r.Max
+		}
+	}
+	return level == 0
+}
+
+// Types of feature updates.
+const (
+	upgrade         int8 = 1
+	safeDowngrade   int8 = 2
+	unsafeDowngrade int8 = 3
+)
+
+func (c *Controller) updateFeatures(request *kmsg.UpdateFeaturesRequest, _ *kmsg.UpdateFeaturesResponse) *kerr.Error {
+	var changes []metadata.Change
+	for u, repeated := range distinct(request.FeatureUpdates, func(u *kmsg.UpdateFeaturesRequestFeatureUpdate) string { return u.Feature }) {
+		if repeated {
+			return wire.Errorf(kerr.InvalidRequest, "The feature %.100s is in the request more than once.", u.Feature)
+		}
+		if err := c.checkFeature(u); err != nil {
+			return err
+		}
+		if u.MaxVersionLevel != c.image.FeatureLevel(u.Feature) {
+			changes = append(changes, c.leaveLevel(u.Feature, u.MaxVersionLevel)...)
+			changes = append(changes, &metadata.FeatureChange{Name: u.Feature, Level: u.MaxVersionLevel})
+		}
+	}
+	if !request.ValidateOnly {
+		c.propose(changes)
+	}
+	return nil
+}
+
+func (c *Controller) checkFeature(u *kmsg.UpdateFeaturesRequestFeatureUpdate) *kerr.Error {
+	level, kind := u.MaxVersionLevel, u.UpgradeType
+	no := func(format string, args ...any) *kerr.Error {
+		return wire.Errorf(kerr.InvalidUpdateVersion, "Invalid update version %d for feature %.100s. %s", level, u.Feature, fmt.Sprintf(format, args...))
+	}
+	f, known := metadata.LookupFeature(u.Feature)
+	now := c.image.FeatureLevel(u.Feature)
+	switch {
+	case kind != upgrade && kind != safeDowngrade && kind != unsafeDowngrade:
+		return no("The upgrade type %d is unknown.", kind)
+	case !known:
+		return no("Local controller %d does not support this feature.", c.cfg.NodeID)
+	case level < f.Min || level > f.Max:
+		return no("Local controller %d only supports versions %d-%d", c.cfg.NodeID, f.Min, f.Max)
+	case kind == upgrade && level < now:
+		return no("Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe downgrade.")
+	case kind != upgrade && level > now:
+		return no("Can't downgrade to a newer version.")
+	}
+	for _, b := range c.image.Brokers() {
+		if b.Features != nil && !supports(b.Features, u.Feature, level) {
+			return no("Broker %d does not support this version.", b.ID)
+		}
+	}
+	if u.Feature == metadata.VersionFeature && level < metadata.SecurityMetadataVersion && level < now {
+		if c.image.CredentialCount() > 0 {
+			return no("The older version does not support SCRAM. Delete all users first.")
+		}
+		acls, _ := c.image.ACLs().Size()
+		if quotas, _ := c.image.Quotas().Size(); acls+quotas > 0 {
+			return no("The older version does not support ACLs and quotas. Delete them first.")
+		}
+	}
+	if u.Feature == metadata.VersionFeature && level < 27 && now >= 27 {
+		if t, p := c.reassigning(); p != nil {
+			return no("The older version does not support reassignments. Wait until %s is reassigned, or cancel it.", partitionName(t.Name, p.ID))
+		}
+	}
+	return nil
+}
+
+// reassigning returns a partition that is being reassigned, nil if there is none.
+func (c *Controller) reassigning() (*metadata.Topic, *metadata.Partition) {
+	for t, p := range c.image.Partitions() {
+		if len(p.Adding) > 0 || len(p.Removing) > 0 {
+			return t, p
+		}
+	}
+	return nil, nil
+}
+
+// leaveLevel returns the changes that the new level of a feature requires: they remove what a lower
+// level cannot express, and add what a higher one needs. They are committed together with the new
+// level.
+func (c *Controller) leaveLevel(name string, level int16) []metadata.Change {
+	var changes []metadata.Change
+	switch {
+	case name == metadata.ELRFeature && level > 0:
+		return c.minInSyncDefault()
+	case name == metadata.VersionFeature && level < 27:
+		for n := range c.image.Brokers() {
+			change := c.image.Brokers()[n].Change()
+			if change.ControlledShutdown {
+				change.Fenced = true
+			}
+			change.Directory, change.ControlledShutdown, change.Features = metadata.UUID{}, false, nil
+			changes = append(changes, change)
+		}
+	case name == metadata.ELRFeature && level == 0:
+		for t, p := range c.image.Partitions() {
+			if len(p.ELR) == 0 && len(p.LastKnownELR) == 0 {
+				continue
+			}
+			change := p.Change(t.ID)
+			if len(p.ISR) == 0 {
+				// Without eligible replicas, only replicas in sync can lead.
+				if change.ISR = p.ELR; len(p.ELR) == 0 {
+					change.ISR = p.LastKnownELR
+				}
+			}
+			change.ELR, change.LastKnownELR = nil, nil
+			change.PartitionEpoch++
+			changes = append(changes, change)
+		}
+	}
+	return changes
+}

@@ -1,0 +1,107 @@
+package controller
+
+import (
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
+)
+
+// AlterPartitionReassignments (KIP-455): new replicas are added, copy the log and join the in-sync
+// replicas. AlterPartition then completes the reassignment and removes the old replicas.
+
+func (c *Controller) alterReassignments(request *kmsg.AlterPartitionAssignmentsRequest, response *kmsg.AlterPartitionAssignmentsResponse) *kerr.Error {
+	counts := map[string]int{}
+	for _, t := range request.Topics {
+		for _, p := range t.Partitions {
+			counts[partitionName(t.Topic, p.Partition)]++
+		}
+	}
+	left := newBudget()
+	var changes []metadata.Change
+	for _, t := range request.Topics {
+		topic := kmsg.AlterPartitionAssignmentsResponseTopic{Topic: t.Topic}
+		for n := range t.Partitions {
+			p := &t.Partitions[n]
+			var change *metadata.PartitionChange
+			var err *kerr.Error
+			if name := partitionName(t.Topic, p.Partition); counts[name] > 1 {
+				err = wire.Errorf(kerr.InvalidRequest, "The partition %s is in the request more than once.", name)
+			} else {
+				change, err = c.reassign(t.Topic, p, request.AllowReplicationFactorChange)
+			}
+			if err == nil && change != nil {
+				if err = left.take([]metadata.Change{change}); err == nil {
+					changes = append(changes, change)
+				}
+			}
+			result := kmsg.AlterPartitionAssignmentsResponseTopicPartition{Partition: p.Partition}
+			setError(&result.ErrorCode, &result.ErrorMessage, err)
+			topic.Partitions = append(topic.Partitions, result)
+		}
+		response.Topics = append(response.Topics, topic)
+	}
+	response.AllowReplicationFactorChange = request.AllowReplicationFactorChange
+	c.propose(changes)
+	return nil
+}
+
+// reassign decides on one partition. The change is nil if the partition already has the replicas.
+func (c *Controller) reassign(name string, asked *kmsg.AlterPartitionAssignmentsRequestTopicPartition, anyWidth bool) (*metadata.PartitionChange, *kerr.Error) {
+	t, ok := c.image.Topic(name)
+	if !ok {
+		return nil, wire.Errorf(kerr.UnknownTopicOrPartition, "Unable to find a topic named %.249s.", name)
+	}
+	if asked.Partition < 0 || int(asked.Partition) >= len(t.Partitions) {
+		return nil, wire.Errorf(kerr.UnknownTopicOrPartition, "Unable to find partition %s.", partitionName(name, asked.Partition))
+	}
+	if c.image.MetadataVersion() < 27 {
+		return nil, wire.Errorf(kerr.UnsupportedVersion, "Reassignments require metadata.version 27. Upgrade it first.")
+	}
+	p := &t.Partitions[asked.Partition]
+	edit := editPartition(t.ID, p, c.rules(t))
+	if asked.Replicas == nil {
+		return cancel(p, edit)
+	}
+	if err := c.checkTarget(p, asked.Replicas, anyWidth); err != nil {
+		return nil, err
+	}
+	// Replicas that an earlier reassignment is adding still have to be added if they stay.
+	original := withoutAll(p.Replicas, p.Adding)
+	removing := withoutAll(p.Replicas, asked.Replicas)
+	slices.Sort(removing)
+	adding := withoutAll(asked.Replicas, original)
+	slices.Sort(adding)
+	edit.next.Replicas = append(slices.Clone(asked.Replicas), removing...)
+	edit.next.Adding, edit.next.Removing = adding, removing
+	return edit.finish(), nil
+}
+
+// cancel returns to the replicas from before the reassignment.
+func cancel(p *metadata.Partition, edit *partitionEdit) (*metadata.PartitionChange, *kerr.Error) {
+	if len(p.Adding) == 0 && len(p.Removing) == 0 {
+		return nil, kerr.NoReassignmentInProgress
+	}
+	n := edit.next
+	n.Replicas, n.ISR = withoutAll(p.Replicas, p.Adding), withoutAll(p.ISR, p.Adding)
+	n.ELR, n.LastKnownELR = withoutAll(p.ELR, p.Adding), withoutAll(p.LastKnownELR, p.Adding)
+	n.Adding, n.Removing = nil, nil
+	if len(n.Replicas) == 0 || len(p.ISR) > 0 && len(n.ISR) == 0 {
+		return nil, wire.Errorf(kerr.InvalidReplicaAssignment,
+			"The reassignment cannot be cancelled: none of the original replicas is in sync.")
+	}
+	return edit.finish(), nil
+}
+
+func (c *Controller) checkTarget(p *metadata.Partition, target []int32, anyWidth bool) *kerr.Error {
+	if err := c.checkAssignment(int(p.ID), target, p.Replicas, 0); err != nil {
+		return err
+	}
+	if width := len(p.Replicas) - len(p.Removing); !anyWidth && len(target) != width {
+		return wire.Errorf(kerr.InvalidReplicationFactor, "The replication factor is changed from %d to %d", width, len(target))
+	}
+	return nil
+}

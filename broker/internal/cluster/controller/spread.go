@@ -1,0 +1,166 @@
+package controller
+
+import (
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/balance"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+// The controller can balance replicas without an operator. If a broker has many more replicas than
+// another and the cluster is healthy, the controller makes a plan with [balance.Plan] and reassigns
+// some partitions at a time until the plan is done.
+
+// Spread configures when the controller moves replicas to balance the brokers.
+type Spread struct {
+	// Check is the interval of the checks, 0 for never.
+	Check time.Duration
+	// Percent is the allowed difference between the brokers with the most and the fewest replicas,
+	// as a share of the average.
+	Percent int32
+	// AtOnce is the maximum number of partitions that are reassigned at the same time.
+	AtOnce int
+}
+
+// spreadPause is the interval of the checks while a plan is carried out.
+const spreadPause = time.Second
+
+// spreading is the state of a plan.
+type spreading struct {
+	looked time.Time      // time of the last check
+	moves  []balance.Move // that remain
+	under  bool           // a plan is being carried out
+}
+
+// nextLook returns the time of the next check, zero for never.
+func (c *Controller) nextLook() time.Time {
+	switch {
+	case !c.active || c.cfg.Spread.Check <= 0:
+		return time.Time{}
+	case c.spread.under:
+		return c.spread.looked.Add(spreadPause)
+	}
+	return c.spread.looked.Add(c.cfg.Spread.Check)
+}
+
+// spreadReplicas makes a plan or continues with it, if it is time for a check.
+func (c *Controller) spreadReplicas() {
+	if next := c.nextLook(); next.IsZero() || c.now.Before(next) {
+		return
+	}
+	c.spread.looked = c.now
+	if !c.healthy() {
+		return // for example because the last moves are not finished
+	}
+	if !c.spread.under {
+		if c.spread.moves = c.spreadPlan(); len(c.spread.moves) == 0 {
+			return
+		}
+		c.spread.under = true
+		c.note(RebalanceBegun{Partitions: len(c.spread.moves), Copies: copies(c.spread.moves)})
+	}
+	if c.moveSome() {
+		return
+	}
+	c.spread.moves, c.spread.under = nil, false
+	c.note(RebalanceEnded{})
+	if c.cfg.Imbalance.Check > 0 {
+		c.propose(c.balance())
+	}
+}
+
+// moveSome reassigns the next partitions of the plan. It reports whether there were any. Partitions
+// that have changed since the plan was made are skipped.
+func (c *Controller) moveSome() bool {
+	var changes []metadata.Change
+	for len(c.spread.moves) > 0 && len(changes) < c.cfg.Spread.AtOnce {
+		m := c.spread.moves[0]
+		c.spread.moves = c.spread.moves[1:]
+		t, ok := c.image.Topic(m.Topic)
+		if !ok || int(m.Partition) >= len(t.Partitions) || !slices.Equal(t.Partitions[m.Partition].Replicas, m.From) {
+			continue
+		}
+		asked := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
+		asked.Partition, asked.Replicas = m.Partition, m.To
+		if change, err := c.reassign(m.Topic, &asked, false); err == nil && change != nil {
+			changes = append(changes, change)
+		}
+	}
+	c.propose(changes)
+	return len(changes) > 0
+}
+
+// healthy reports whether all replicas are in sync and none are being reassigned.
+func (c *Controller) healthy() bool {
+	if c.image.MetadataVersion() < 27 {
+		return false
+	}
+	for _, p := range c.image.Partitions() {
+		if len(p.ISR) != len(p.Replicas) || len(p.Adding) > 0 || len(p.Removing) > 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// spreadPlan returns the replicas to move. There are none if the brokers differ only a little.
+func (c *Controller) spreadPlan() []balance.Move {
+	var brokers []balance.Broker
+	load := map[int32]int{}
+	for _, b := range c.image.Brokers() {
+		if c.image.Active(b.ID) {
+			brokers = append(brokers, balance.Broker{ID: b.ID, Rack: b.Rack, Cordoned: c.image.Cordoned(b.ID)})
+		}
+	}
+	var partitions []balance.Partition
+	total := 0
+	for t, p := range c.image.Partitions() {
+		partitions = append(partitions, balance.Partition{Topic: t.Name, Partition: p.ID, Replicas: p.Replicas})
+		total += len(p.Replicas)
+		for _, id := range p.Replicas {
+			load[id]++
+		}
+	}
+	if !c.uneven(brokers, load, total) {
+		return nil
+	}
+	moves, err := balance.Plan(brokers, partitions)
+	if err != nil || copies(moves) == 0 {
+		return nil // racks or cordoned brokers do not allow better places
+	}
+	return moves
+}
+
+// uneven reports whether a broker has too many replicas compared with one that can take some.
+func (c *Controller) uneven(brokers []balance.Broker, load map[int32]int, total int) bool {
+	most, fewest := 0, -1
+	for _, b := range brokers {
+		most = max(most, load[b.ID])
+		if !b.Cordoned && (fewest < 0 || load[b.ID] < fewest) {
+			fewest = load[b.ID]
+		}
+	}
+	more := most - fewest
+	return fewest >= 0 && more > 1 && more*100*len(brokers) > total*int(c.cfg.Spread.Percent)
+}
+
+func copies(moves []balance.Move) int {
+	count := 0
+	for n := range moves {
+		count += moves[n].Copies()
+	}
+	return count
+}
+
+// holdsNothing reports whether an active broker has no replicas although it could get some.
+func (c *Controller) holdsNothing(broker int32) bool {
+	for _, p := range c.image.Partitions() {
+		if slices.Contains(p.Replicas, broker) {
+			return false
+		}
+	}
+	return c.image.PartitionCount() > 0 && !c.image.Cordoned(broker)
+}

@@ -1,0 +1,154 @@
+package node
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"path"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/broker/internal/cluster/quorum"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/broker/internal/net/gossip"
+	"github.com/leatlog/leat/broker/internal/net/peer"
+)
+
+// AddressBook stores what a node must know after a restart: its own addresses, those of the other
+// nodes, and the epoch of the broker. Without it a restart takes longer, and the broker leaves the
+// in-sync replicas. It is safe for concurrent use.
+type AddressBook struct {
+	disk vfs.FS
+	dir  string
+
+	mu   sync.Mutex
+	page AddressPage
+}
+
+// AddressPage is the content of an [AddressBook].
+type AddressPage struct {
+	Internal string         `json:"internal,omitempty"` // inter-node address of this node
+	Gossip   string         `json:"gossip,omitempty"`   // gossip address of this node
+	Members  []knownAddress `json:"members,omitempty"`  // the other nodes, sorted by name
+	// BrokerEpoch is the epoch of the last registration of the broker. The logs on disk are at
+	// least as new.
+	BrokerEpoch *int64 `json:"broker_epoch,omitempty"`
+	// Voted is the data directory with which this node was a voter of the metadata quorum. If an
+	// operator removes its vote, the node does not ask for another one.
+	Voted quorum.Directory `json:"voted,omitempty"`
+	// History is that of this data directory. Seen has the ends of those of other nodes, by their ids.
+	History peer.History       `json:"history,omitempty"`
+	Seen    map[int32]sighting `json:"seen,omitempty"`
+}
+
+type knownAddress struct {
+	Name     string `json:"name"`
+	Node     int32  `json:"node"`
+	Gossip   string `json:"gossip"`
+	Internal string `json:"internal"`
+}
+
+const (
+	membersFile = "members.json"
+	// maxKnown limits the number of stored nodes.
+	maxKnown = 1000
+)
+
+// OpenAddressBook reads the address book of a data directory.
+func OpenAddressBook(disk vfs.FS, dir string, logger zerolog.Logger) (*AddressBook, error) {
+	b := &AddressBook{disk: disk, dir: dir}
+	content, err := vfs.ReadFile(disk, path.Join(dir, membersFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return b, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := json.Unmarshal(content, &b.page); err != nil {
+		logger.Warn().Err(err).Msg("cannot read the stored addresses of the other nodes. Searching for the nodes again")
+		b.page = AddressPage{}
+	}
+	return b, nil
+}
+
+// Page returns the current content.
+func (b *AddressBook) Page() AddressPage {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.page
+}
+
+// Keep changes the content. It writes the file first.
+func (b *AddressBook) Keep(change func(*AddressPage)) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	next := b.page
+	change(&next)
+	if reflect.DeepEqual(next, b.page) {
+		return nil
+	}
+	data, err := json.MarshalIndent(next, "", "  ")
+	if err != nil {
+		return err
+	}
+	if err := vfs.ReplaceFile(b.disk, b.dir, membersFile, append(data, '\n')); err != nil {
+		return err
+	}
+	b.page = next
+	return nil
+}
+
+// remember stores the nodes that gossip has found, except this one, whose address is own. It keeps
+// nodes that have disappeared, because the whole cluster may restart, until another node has the
+// same name, address or id.
+func (b *AddressBook) remember(members []gossip.Member, own string) error {
+	return b.Keep(func(p *AddressPage) {
+		known := slices.Clone(p.Members)
+		for _, m := range members {
+			if m.Address == own {
+				continue
+			}
+			k := knownAddress{m.Name, m.Node, m.Address, m.Internal}
+			known = slices.DeleteFunc(known, func(x knownAddress) bool {
+				return x.Name == k.Name || x.Gossip == k.Gossip || k.Node >= 0 && x.Node == k.Node
+			})
+			known = append(known, k)
+		}
+		slices.SortFunc(known, func(a, b knownAddress) int { return strings.Compare(a.Name, b.Name) })
+		p.Members = known[:min(len(known), maxKnown)]
+	})
+}
+
+// address returns the last known address of a node's inter-node listener.
+func (b *AddressBook) address(node int32) (string, bool) {
+	for _, k := range b.Page().Members {
+		if k.Node == node && k.Internal != "" {
+			return k.Internal, true
+		}
+	}
+	return "", false
+}
+
+// Gossip returns the last known gossip addresses of the other nodes.
+func (b *AddressBook) Gossip() []string {
+	var list []string
+	for _, k := range b.Page().Members {
+		list = append(list, k.Gossip)
+	}
+	return list
+}
+
+// Backup returns the path and the content of the file for a backup. With onlyAddresses, it omits what
+// describes the state of the data directories, which is wrong if other nodes have continued.
+func (b *AddressBook) Backup(onlyAddresses bool) (name string, content []byte, err error) {
+	p := b.Page()
+	if onlyAddresses {
+		p.BrokerEpoch, p.History, p.Seen = nil, nil, nil
+	}
+	content, err = json.Marshal(p)
+	return path.Join(b.dir, membersFile), content, err
+}

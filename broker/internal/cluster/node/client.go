@@ -1,0 +1,126 @@
+package node
+
+import (
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/wire"
+)
+
+const (
+	// controllerTimeout limits a request to the active controller, with all attempts.
+	controllerTimeout = 30 * time.Second
+	// attemptTimeout limits one attempt to reach another node.
+	attemptTimeout = 10 * time.Second
+	// controllerPause is the time between two attempts.
+	controllerPause = 20 * time.Millisecond
+)
+
+// Decide implements [handler.Controller] for clients. It sends a request to the active controller,
+// on this or another node. Like a broker of Kafka, it tries again if the controller has moved or
+// cannot be reached. So a request can be executed twice, and the second time changes nothing.
+func (n *Node) Decide(request kmsg.Request, done func(kmsg.Response)) {
+	search := func() {
+		n.cfg.Go(func() {
+			response := n.search(request, attemptTimeout)
+			n.awaitPublished(response)
+			done(response)
+		})
+	}
+	if leader, _ := n.Log.Leader(); leader != n.ID {
+		search()
+		return
+	}
+	localController{n}.Decide(request, func(response kmsg.Response) {
+		if moved(response) {
+			search()
+		} else {
+			done(response)
+		}
+	})
+}
+
+// localController is the controller of this node. It serves the other nodes, which look for the
+// active controller themselves.
+type localController struct{ n *Node }
+
+// Decide implements [handler.Controller].
+func (c localController) Decide(request kmsg.Request, done func(kmsg.Response)) {
+	if aboutQuorum(request) {
+		c.n.cfg.Go(func() { done(c.n.answerOnQuorum(request)) })
+		return
+	}
+	c.n.Controller.Submit(request, done)
+}
+
+// moved reports whether a response says that its node is not the active controller.
+func moved(response kmsg.Response) bool {
+	err := wire.ErrorOf(response)
+	return err == kerr.NotController || err == kerr.NotLeaderForPartition
+}
+
+// search sends a request to the active controller. It repeats the request until there is a response
+// or the time is over.
+func (n *Node) search(request kmsg.Request, attempt time.Duration) kmsg.Response {
+	timeout, refusal := controllerTimeout, kerr.NotController
+	if aboutQuorum(request) {
+		timeout = quorumTimeout(request)
+		attempt, refusal = timeout, kerr.RequestTimedOut
+	}
+	for end := n.cfg.Now().Add(timeout); ; {
+		response, err := n.try(request, attempt)
+		if err == nil && !moved(response) {
+			return response
+		}
+		if !n.cfg.Now().Before(end) || !n.cfg.Sleep(controllerPause) {
+			return wire.Refuse(request, refusal)
+		}
+	}
+}
+
+var errNoController = errors.New("there is no active controller")
+
+// try sends a request once to the leader of the metadata log.
+func (n *Node) try(request kmsg.Request, timeout time.Duration) (response kmsg.Response, err error) {
+	switch leader, _ := n.Log.Leader(); {
+	case leader == n.ID:
+		response, ok := await(&n.cfg.Runtime, func(done func(kmsg.Response)) { localController{n}.Decide(request, done) })
+		if !ok {
+			return nil, errNoController
+		}
+		return response, nil
+	case leader < 0 || n.cfg.Network == nil:
+		return nil, errNoController
+	default:
+		response, err = n.cfg.Network.Ask(leader, request, timeout)
+		if err != nil {
+			n.cfg.Logger.Debug().Int32("controller", leader).Err(err).Msg("the active controller did not respond. Trying again")
+		}
+		return response, err
+	}
+}
+
+// ask sends a request of this broker to the active controller. It returns the error in the response
+// as an error. An attempt takes at most a third of the session: a suspended controller may have
+// been replaced, and the broker would be fenced if it waited for the response.
+func (n *Node) ask(request kmsg.Request) (kmsg.Response, error) {
+	response := n.search(request, min(attemptTimeout, n.cfg.Controller.Session/3))
+	if err := wire.ErrorOf(response); err != nil {
+		return nil, err
+	}
+	return response, nil
+}
+
+// askNode sends a request to another node.
+func (n *Node) askNode(node int32, request kmsg.Request, done func(kmsg.Response, error)) {
+	n.cfg.Go(func() {
+		if n.cfg.Network == nil {
+			done(nil, kerr.BrokerNotAvailable)
+			return
+		}
+		done(n.cfg.Network.Ask(node, request, attemptTimeout))
+	})
+}

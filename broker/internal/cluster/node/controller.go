@@ -1,0 +1,245 @@
+package node
+
+import (
+	"errors"
+	"io"
+	"sync/atomic"
+	"time"
+
+	"github.com/rs/zerolog"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/broker/internal/cluster/controller"
+	"github.com/leatlog/leat/broker/internal/cluster/quorum"
+	"github.com/leatlog/leat/broker/internal/workqueue"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
+)
+
+// maxEntryBytes is the size up to which several proposals are written as one entry.
+const maxEntryBytes = 4 << 20
+
+// ControllerConfig configures a [Controller].
+type ControllerConfig struct {
+	Runtime
+	Core   *controller.Controller
+	Log    *MetadataLog
+	Random io.Reader
+	Logger zerolog.Logger
+	// ClusterID returns the id with which the cluster was formed. If it is empty, the first active
+	// controller creates one.
+	ClusterID func() string
+	// Activated is called after this node became the active controller. It must not block.
+	Activated func()
+}
+
+// Proposer is the quorum as a [Controller] uses it.
+type Proposer interface {
+	Propose(epoch int32, value []byte, done func(offset int64, err error))
+	Confirm(epoch int32, done func(error))
+}
+
+// Controller runs the pure controller. It passes events to it one at a time, and commits its
+// proposals. It writes one entry at a time. The next entry contains all proposals that were made in
+// the meantime, so that many requests need few fsyncs. If an entry fails, the proposals after it
+// are dropped.
+type Controller struct {
+	cfg    ControllerConfig
+	core   *controller.Controller
+	quorum Proposer // set before this node leads
+	events workqueue.Queue
+	active atomic.Bool
+
+	// Only the functions in events use the following fields.
+	waiting    map[uint64]pendingRequest
+	lastID     uint64
+	proposals  []controller.Proposal
+	inFlight   bool
+	generation int // number of the leadership; results of earlier ones are ignored
+	epoch      int32
+	alarm      time.Time   // time of the next Tick, or zero
+	stopAlarm  func() bool // nil before the first alarm
+}
+
+type pendingRequest struct {
+	body kmsg.Request
+	done func(kmsg.Response)
+}
+
+// NewController returns a controller that is not active.
+func NewController(cfg ControllerConfig) *Controller {
+	c := &Controller{cfg: cfg, core: cfg.Core, waiting: map[uint64]pendingRequest{}}
+	c.events.Go, c.events.Settle = cfg.Go, c.settleEvents
+	return c
+}
+
+// Active reports whether this node is the active controller.
+func (c *Controller) Active() bool { return c.active.Load() }
+
+// settleEvents runs after each batch of events.
+func (c *Controller) settleEvents() {
+	c.propose()
+	c.setAlarm()
+	if active := c.core.Active(); c.active.Swap(active) != active && active {
+		c.cfg.Activated()
+	}
+}
+
+// setAlarm schedules a Tick at the next deadline of the core. A Tick that is too early does no
+// harm.
+func (c *Controller) setAlarm() {
+	deadline := c.core.NextDeadline()
+	if deadline.IsZero() || !c.alarm.IsZero() && !deadline.Before(c.alarm) {
+		return
+	}
+	if c.stopAlarm != nil {
+		c.stopAlarm()
+	}
+	c.alarm = deadline
+	c.stopAlarm = c.cfg.AfterFunc(deadline.Sub(c.cfg.Now()), func() {
+		c.events.Put(func() {
+			c.alarm = time.Time{}
+			c.step(controller.Tick{})
+		})
+	})
+}
+
+// LeaderChanged must be called when the leader of the metadata log changes.
+func (c *Controller) LeaderChanged(self bool, epoch int32, image *metadata.Image) {
+	event := controller.Event(controller.Resigned{})
+	if self {
+		id, err := c.newClusterID()
+		if err != nil {
+			c.cfg.Logger.Error().Err(err).Msg("cannot create a cluster id. This node does not become the active controller")
+			return
+		}
+		event = controller.BecameLeader{Epoch: epoch, Image: image, ClusterID: id}
+	}
+	c.events.Put(func() {
+		// Proposals of an earlier leadership are invalid.
+		c.proposals, c.inFlight, c.epoch = nil, false, epoch
+		c.generation++
+		c.step(event)
+	})
+}
+
+// newClusterID returns the id for a cluster whose metadata log has none yet.
+func (c *Controller) newClusterID() (metadata.UUID, error) {
+	if id := c.cfg.ClusterID(); id != "" {
+		return metadata.ParseUUID(id)
+	}
+	return metadata.NewUUID(c.cfg.Random)
+}
+
+// Submit passes a request to the controller. It calls done exactly once. done must not block.
+func (c *Controller) Submit(request kmsg.Request, done func(kmsg.Response)) {
+	if !c.events.Put(func() {
+		c.lastID++
+		c.waiting[c.lastID] = pendingRequest{request, done}
+		c.step(controller.Request{ID: c.lastID, Body: request})
+	}) {
+		done(wire.Refuse(request, kerr.NotController))
+	}
+}
+
+// BrokerGone reports that the process of a broker has ended.
+func (c *Controller) BrokerGone(e controller.BrokerGone) { c.events.Put(func() { c.step(e) }) }
+
+// Close refuses all requests that wait for a response, and all later ones.
+func (c *Controller) Close() {
+	c.events.Close(func() { c.step(controller.Resigned{}) })
+}
+
+func (c *Controller) step(e controller.Event) {
+	fx := c.core.Step(c.cfg.Now(), e)
+	c.proposals = append(c.proposals, fx.Proposals...)
+	for _, n := range fx.Notices {
+		c.notice(n)
+	}
+	for _, a := range fx.Answers {
+		r := c.waiting[a.ID]
+		delete(c.waiting, a.ID)
+		if a.Confirm {
+			c.confirm(r, a.Response)
+		} else {
+			r.done(a.Response)
+		}
+	}
+}
+
+// confirm sends a response after the quorum has confirmed that this node still leads.
+func (c *Controller) confirm(r pendingRequest, response kmsg.Response) {
+	c.quorum.Confirm(c.epoch, func(err error) {
+		if err != nil {
+			response = wire.Refuse(r.body, kerr.NotController)
+		}
+		if !c.events.Put(func() { r.done(response) }) {
+			r.done(response)
+		}
+	})
+}
+
+// notice logs events that operators want to know about.
+func (c *Controller) notice(n controller.Notice) {
+	switch n := n.(type) {
+	case controller.BrokerHoldsNothing:
+		c.cfg.Logger.Info().Int32("broker", n.Broker).
+			Msg("a broker has no replicas. Move some with `leat cluster rebalance --run`, or set auto.partition.rebalance.enable")
+	case controller.RebalanceBegun:
+		c.cfg.Logger.Info().Int("partitions", n.Partitions).Int("copies", n.Copies).Msg("moving replicas to balance the brokers")
+	case controller.RebalanceEnded:
+		c.cfg.Logger.Info().Msg("the brokers are balanced")
+	}
+}
+
+// propose writes the next proposals as one entry, unless an entry is being committed.
+func (c *Controller) propose() {
+	if c.inFlight || len(c.proposals) == 0 {
+		return
+	}
+	value := metadata.Encode(c.proposals[0].Changes)
+	size, n := len(value), 1
+	for ; n < len(c.proposals); n++ {
+		if size += len(metadata.Encode(c.proposals[n].Changes)); size > maxEntryBytes {
+			break
+		}
+	}
+	if n > 1 {
+		var changes []metadata.Change
+		for _, p := range c.proposals[:n] {
+			changes = append(changes, p.Changes...)
+		}
+		value = metadata.Encode(changes)
+	}
+	last, generation := c.proposals[n-1].ID, c.generation
+	c.proposals, c.inFlight = c.proposals[n:], true
+	c.quorum.Propose(c.epoch, value, func(offset int64, err error) {
+		image := c.cfg.Log.Image()
+		settle := func() { c.events.Put(func() { c.settle(generation, last, image, err) }) }
+		if err != nil {
+			settle()
+			return
+		}
+		c.cfg.Log.WhenPublished(offset, settle)
+	})
+}
+
+// settle passes the result of an entry to the core.
+func (c *Controller) settle(generation int, last uint64, image *metadata.Image, err error) {
+	if generation != c.generation {
+		return
+	}
+	c.inFlight = false
+	if err == nil {
+		c.step(controller.Committed{Proposal: last, Image: image})
+		return
+	}
+	c.proposals = nil
+	event := c.cfg.Logger.Warn()
+	if errors.Is(err, quorum.ErrClosed) {
+		event = c.cfg.Logger.Debug()
+	}
+	event.Err(err).Msg("a change of the metadata was not committed. Clients will retry")
+	c.step(controller.Failed{Image: image})
+}

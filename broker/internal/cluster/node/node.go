@@ -1,0 +1,256 @@
+package node
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"github.com/rs/zerolog"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/broker/internal/access/audit"
+	"github.com/leatlog/leat/broker/internal/access/quota"
+	"github.com/leatlog/leat/broker/internal/cluster/controller"
+	"github.com/leatlog/leat/broker/internal/cluster/quorum"
+	"github.com/leatlog/leat/broker/internal/coordinator/group"
+	"github.com/leatlog/leat/broker/internal/coordinator/service"
+	"github.com/leatlog/leat/broker/internal/coordinator/txn"
+	"github.com/leatlog/leat/broker/internal/handler"
+	"github.com/leatlog/leat/broker/internal/log/replica"
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
+)
+
+// Config configures a [Node]. All fields are required unless their comment says otherwise.
+type Config struct {
+	Runtime
+	// Membership provides the id of the cluster and that of this node.
+	Membership *Membership
+	Random     io.Reader // safe for concurrent use
+	Logger     zerolog.Logger
+	// Network reaches the other nodes. Alone means that there are none and will never be any.
+	Network Network
+	Alone   bool
+	// Fatal is called if the node must stop.
+	Fatal func(error)
+
+	// Directory holds the logs. The caller closes it after the node.
+	Directory *storage.Directory
+	// Tick is the interval of raft's clock.
+	Tick time.Duration
+	// Heartbeat is the interval between two heartbeats of the broker.
+	Heartbeat time.Duration
+	// Registration registers the broker, see [RegistrationConfig].Request.
+	Registration *kmsg.BrokerRegistrationRequest
+	// Unfenced is called when the broker is unfenced for the first time.
+	Unfenced func()
+
+	// Audit and Quotas apply to the requests of clients. They may be nil.
+	Audit  *audit.Log
+	Quotas *quota.Meter
+
+	// These are settings. The node sets the fields that connect its parts.
+	Controller   controller.Config
+	Replicas     replica.Config
+	Groups       group.Config
+	Transactions txn.Config
+	Handlers     handler.Config
+}
+
+// Network connects a node with the others.
+type Network interface {
+	// Ask sends a request to a node and waits for the response until the timeout. It may change the
+	// version of the request.
+	Ask(node int32, request kmsg.Request, timeout time.Duration) (kmsg.Response, error)
+	// Fetch is Ask on the connection of a lane. Only requests of the same lane delay it.
+	Fetch(ctx context.Context, node int32, lane string, request kmsg.Request) (kmsg.Response, error)
+	// Probe tries to connect to a node for a short time. The error wraps syscall.ECONNREFUSED if no
+	// process listens at the address.
+	Probe(node int32) error
+}
+
+// InterNode is the name of the listener that only nodes of the cluster connect to.
+const InterNode = "INTERNAL"
+
+// Node is a running node.
+type Node struct {
+	ID           int32
+	Log          *MetadataLog
+	Controller   *Controller
+	Registration *Registration
+	Suspicions   *Suspicions
+	Replicas     *replica.Manager
+	Coordinators *service.Coordinators
+	Quorum       *quorum.Node // nil before Start
+
+	cfg     Config
+	ids     *handler.ProducerIDs
+	cluster *clusterTopic
+}
+
+// New returns a node that does nothing until Start.
+func New(cfg Config) (*Node, error) {
+	n := &Node{ID: cfg.Membership.Outcome().Node, cfg: cfg}
+	n.cluster, n.Suspicions = newClusterTopic(n), newSuspicions(n)
+	n.Log = NewMetadataLog(MetadataLogConfig{Runtime: cfg.Runtime, Logger: cfg.Logger, Fatal: cfg.Fatal,
+		Listen: func(image *metadata.Image, delta *metadata.Delta) {
+			n.Replicas.Apply(image, delta)
+			n.Coordinators.TopicsChanged(delta)
+			n.cluster.grown()
+		},
+		Leader: func(leader, epoch int32, image *metadata.Image) {
+			n.Controller.LeaderChanged(leader == n.ID, epoch, image)
+		},
+	})
+	n.Registration = NewRegistration(RegistrationConfig{Runtime: cfg.Runtime, Log: n.Log, Logger: cfg.Logger,
+		Request: cfg.Registration, Heartbeat: cfg.Heartbeat, Session: cfg.Controller.Session,
+		Ask: n.ask, Unfenced: cfg.Unfenced,
+		Keep: func(epoch int64) error {
+			return cfg.Membership.cfg.Book.Keep(func(p *AddressPage) { p.BrokerEpoch = &epoch })
+		},
+		Start: func(image *metadata.Image) error {
+			err := n.Replicas.Start(image)
+			if err != nil {
+				cfg.Fatal(err)
+			}
+			return err
+		},
+	})
+	n.ids = &handler.ProducerIDs{Controller: n, NodeID: n.ID, Epoch: n.Registration.Epoch}
+	cfg.Controller.NodeID = n.ID
+	cfg.Controller.NewTopicID = func() (metadata.UUID, error) { return metadata.NewUUID(cfg.Random) }
+	n.Controller = NewController(ControllerConfig{Runtime: cfg.Runtime, Core: controller.New(cfg.Controller), Log: n.Log,
+		Random: cfg.Random, Logger: cfg.Logger, ClusterID: cfg.Membership.ClusterID, Activated: n.Suspicions.RaiseAll})
+	n.coordinate()
+	return n, n.replicate()
+}
+
+func (n *Node) replicate() (err error) {
+	cfg := n.cfg.Replicas
+	cfg.NodeID, cfg.Directory, cfg.Logger, cfg.Current = n.ID, n.cfg.Directory, n.cfg.Logger, n.Registration.Current
+	cfg.OnRole = n.Coordinators.RoleChanged
+	if !n.cfg.Alone {
+		cfg.Cluster = replicaLink{n}
+	}
+	n.Replicas, err = replica.NewManager(cfg)
+	return err
+}
+
+func (n *Node) coordinate() {
+	groups := n.cfg.Groups
+	groups.NewID = func() string {
+		id, err := metadata.NewUUID(n.cfg.Random)
+		if err != nil {
+			n.cfg.Fatal(err)
+		}
+		return id.String()
+	}
+	groups.Authorize = n.cfg.Handlers.Authorization.Enable
+	groups.Image = n.Log.Image
+	groups.TopicExists = func(topic string) bool {
+		_, ok := n.Log.Image().Topic(topic)
+		return ok
+	}
+	n.Coordinators = service.New(service.Config{NodeID: n.ID, Image: n.Log.Published, Replica: func(topic metadata.UUID, partition int32) (*replica.Replica, *kerr.Error) {
+		return n.Replicas.Replica(topic, partition)
+	},
+		Now: n.cfg.Now, AfterFunc: func(d time.Duration, f func()) func() {
+			stop := n.cfg.AfterFunc(d, f)
+			return func() { stop() }
+		},
+		Go: n.cfg.Go, Ask: n.askNode, Current: n.Registration.Current,
+		NewProducerID: n.ids.Next, Groups: groups, Transactions: n.cfg.Transactions, Logger: n.cfg.Logger})
+}
+
+// Start starts the quorum. It sets the fields of cfg that describe this node. The caller sets the
+// state machine: n.Log, or one that calls n.Log.
+func (n *Node) Start(cfg quorum.Config) error {
+	o := n.cfg.Membership.Outcome()
+	cfg.Directory, cfg.Voters, cfg.Joining = o.Directory, o.Voters, n.cfg.Membership.formation != nil && o.Voters == nil
+	cfg.NodeID, cfg.Now, cfg.Logger, cfg.Failed = n.ID, n.cfg.Now, n.cfg.Logger, n.cfg.Fatal
+	q, err := quorum.Open(cfg)
+	if err != nil {
+		return err
+	}
+	n.Quorum, n.Controller.quorum = q, q
+	n.cfg.Membership.node.Store(n)
+	q.Start()
+	n.tick()
+	return nil
+}
+
+// tick advances the clock of raft until the quorum is closed.
+func (n *Node) tick() {
+	if n.Quorum.Tick() {
+		n.cfg.AfterFunc(n.cfg.Tick, n.tick)
+	}
+}
+
+// Close stops the controller and the quorum. The caller then closes n.Coordinators and n.Replicas,
+// in this order.
+func (n *Node) Close() error {
+	n.Controller.Close()
+	n.Log.Close()
+	return n.Quorum.Close()
+}
+
+// resignTimeout limits how long Resign waits for the next leader.
+const resignTimeout = time.Second
+
+// Resign makes another node the leader of the metadata log, if there is one. Without it, the
+// cluster would need an election after this node has stopped.
+func (n *Node) Resign() {
+	if begun, ok := await(&n.cfg.Runtime, n.Quorum.TransferLeadership); !ok || !begun {
+		return
+	}
+	for end := n.cfg.Now().Add(resignTimeout); n.cfg.Now().Before(end); {
+		if leader, _ := n.Log.Leader(); leader >= 0 && leader != n.ID || !n.cfg.Sleep(5*time.Millisecond) {
+			return
+		}
+	}
+}
+
+// Handler returns the handler for requests of clients.
+func (n *Node) Handler() *handler.Handler {
+	d := n.dependencies()
+	d.Audit, d.Quotas = n.cfg.Audit, n.cfg.Quotas
+	return handler.New(d)
+}
+
+// NodeHandler returns the APIs for other nodes and the function that handles their requests.
+// Requests to the controller are refused if this node is not the active one.
+func (n *Node) NodeHandler() (*wire.Table, func(context.Context, *wire.Request, wire.Responder)) {
+	d := n.dependencies()
+	d.Controller, d.Nodes = localController{n}, true
+	d.InterNode, d.Config.Authorization = InterNode, handler.Authorization{}
+	h := handler.New(d)
+	return h.Table(), func(ctx context.Context, r *wire.Request, respond wire.Responder) {
+		h.Handle(ctx, r, n.withPublishedOffset(respond))
+	}
+}
+
+func (n *Node) dependencies() handler.Dependencies {
+	c := n.Coordinators
+	return handler.Dependencies{NodeID: n.ID, Image: n.Log.Published, AwaitImage: n.Log.When, Now: n.cfg.Now, Go: n.cfg.Go,
+		Logger: n.cfg.Logger, Controller: n, Partitions: partitions{n.Replicas, n.cluster}, Groups: c.Groups, Transactions: c.Transactions,
+		ProducerIDs: n.ids, LogDirs: n.logDirs, Brokers: n.cfg.Membership.Brokers, Config: n.cfg.Handlers}
+}
+
+// replicaLink implements [replica.Cluster].
+type replicaLink struct{ n *Node }
+
+func (l replicaLink) BrokerEpoch() int64 { return l.n.Registration.Epoch() }
+
+func (l replicaLink) Request(ctx context.Context, node int32, lane string, request kmsg.Request) (kmsg.Response, error) {
+	return l.n.cfg.Network.Fetch(ctx, node, lane, request)
+}
+
+func (l replicaLink) AlterPartition(_ context.Context, request *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error) {
+	response, err := l.n.ask(request)
+	if err != nil {
+		return nil, err
+	}
+	return response.(*kmsg.AlterPartitionResponse), nil
+}

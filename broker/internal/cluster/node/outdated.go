@@ -1,0 +1,71 @@
+package node
+
+import (
+	"fmt"
+	"maps"
+
+	"github.com/leatlog/leat/broker/internal/cluster/quorum"
+	"github.com/leatlog/leat/broker/internal/net/peer"
+)
+
+// sighting is the end of the history that a node last showed.
+type sighting struct {
+	Directory string `json:"directory"`
+	At        int64  `json:"at"`
+}
+
+// Witness stores the end of another node's history. It reports whether that node runs from an old copy
+// of its directory, even if it returns an error.
+func (b *AddressBook) Witness(other peer.Identity, h peer.History) (outdated bool, err error) {
+	err = b.Keep(func(p *AddressPage) {
+		if last := p.Seen[other.Node]; last.Directory == other.Directory {
+			if outdated = h.Lacks(last.At); outdated || h.End() <= last.At {
+				return
+			}
+		}
+		seen := map[int32]sighting{}
+		maps.Copy(seen, p.Seen)
+		seen[other.Node] = sighting{other.Directory, h.End()}
+		p.Seen = seen
+	})
+	return outdated, err
+}
+
+// voterClaim is the claim that a replica is a voter according to the metadata up to End.
+type voterClaim struct {
+	Replica quorum.Replica `json:"replica"`
+	End     int64          `json:"end"`
+}
+
+// CheckVote asks the other nodes whether the quorum removed this voter in its absence, and fails the node
+// if so. Raft never tells a removed member, which would wait for a leader forever. Call it after [Node.Start].
+func (m *Membership) CheckVote() {
+	o, q := m.Outcome(), m.node.Load().Quorum
+	q.Status(func(s quorum.Status) {
+		if q.Role() != quorum.Voter {
+			return // it asks to join by itself
+		}
+		for _, x := range m.members() {
+			if x.Cluster == o.Cluster && x.Node != o.Node {
+				m.send(x.Name, envelope{Claim: &voterClaim{quorum.Replica{Node: o.Node, Directory: o.Directory}, s.End}})
+			}
+		}
+	})
+}
+
+// checkClaim denies a claim if later metadata lacks the replica. That is committed, so any node can answer.
+func (m *Membership) checkClaim(from string, c *voterClaim) {
+	if n := m.node.Load(); n != nil {
+		n.Quorum.Status(func(s quorum.Status) {
+			if s.End > c.End && !s.Has(c.Replica) {
+				m.send(from, envelope{Denied: c})
+			}
+		})
+	}
+}
+
+func (m *Membership) denied(c *voterClaim) {
+	if o := m.Outcome(); o != nil && o.Directory == c.Replica.Directory {
+		m.cfg.Fatal(fmt.Errorf("%w: the cluster has removed it from the metadata quorum, or replaced it with another directory of this node", quorum.ErrOutdated))
+	}
+}

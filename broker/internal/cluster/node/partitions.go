@@ -1,0 +1,46 @@
+package node
+
+import (
+	"path/filepath"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/leatlog/leat/broker/internal/handler"
+	"github.com/leatlog/leat/broker/internal/log/partition"
+	"github.com/leatlog/leat/broker/internal/log/replica"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+// partitions adds the metadata log to the replicas of this broker.
+type partitions struct {
+	*replica.Manager
+	cluster *clusterTopic
+}
+
+func (p partitions) Partition(topic metadata.UUID, index int32) (partition.Partition, *kerr.Error) {
+	if topic != metadata.ClusterTopicID {
+		return p.Manager.Partition(topic, index)
+	}
+	if index != 0 {
+		return nil, kerr.UnknownTopicOrPartition
+	}
+	return p.cluster, nil
+}
+
+// logDirs describes the data directory for DescribeLogDirs.
+func (n *Node) logDirs() []handler.LogDir {
+	directory := n.cfg.Directory
+	dir := handler.LogDir{Path: directory.Root(), Failed: directory.Damaged() != nil, Total: -1, Usable: -1}
+	if absolute, err := filepath.Abs(dir.Path); err == nil {
+		dir.Path = absolute
+	}
+	if free, total, err := directory.Space(); err == nil {
+		dir.Usable, dir.Total = int64(free), int64(total)
+	}
+	n.Replicas.Each(func(r *replica.Replica) {
+		if log := r.Log(); log != nil {
+			dir.Logs = append(dir.Logs, handler.LogSize{Topic: r.Topic(), Partition: r.Index(), Bytes: log.Size()})
+		}
+	})
+	return []handler.LogDir{dir}
+}

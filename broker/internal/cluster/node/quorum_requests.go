@@ -1,0 +1,139 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/broker/internal/cluster/quorum"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
+)
+
+// aboutQuorum reports whether a request is about the quorum: DescribeQuorum (KIP-595, KIP-836),
+// AddRaftVoter or RemoveRaftVoter (KIP-853). The node that leads the quorum answers these.
+func aboutQuorum(request kmsg.Request) bool {
+	switch request.(type) {
+	case *kmsg.DescribeQuorumRequest, *kmsg.AddRaftVoterRequest, *kmsg.RemoveRaftVoterRequest:
+		return true
+	}
+	return false
+}
+
+// longestVoterWait bounds how long a new voter may take to catch up while a client waits for it.
+const longestVoterWait = time.Minute
+
+// quorumTimeout returns how long a client waits for the answer to a request about the quorum.
+func quorumTimeout(request kmsg.Request) time.Duration {
+	if r, ok := request.(*kmsg.AddRaftVoterRequest); ok {
+		return min(time.Duration(max(0, r.TimeoutMillis))*time.Millisecond, longestVoterWait)
+	}
+	return controllerTimeout
+}
+
+// answerOnQuorum answers with NOT_LEADER_OR_FOLLOWER if this node does not lead the quorum.
+func (n *Node) answerOnQuorum(request kmsg.Request) kmsg.Response {
+	switch r := request.(type) {
+	case *kmsg.DescribeQuorumRequest:
+		return n.describeQuorum(r)
+	case *kmsg.AddRaftVoterRequest:
+		return n.changeVoters(request, r.ClusterID, r.VoterID, r.VoterDirectoryID, n.Quorum.AddVoter)
+	case *kmsg.RemoveRaftVoterRequest:
+		return n.changeVoters(request, r.ClusterID, r.VoterID, r.VoterDirectoryID, n.Quorum.RemoveVoter)
+	}
+	return wire.Refuse(request, kerr.InvalidRequest)
+}
+
+// refuse refuses a request and tells the client the reason.
+func refuse(request kmsg.Request, err *kerr.Error, reason string) kmsg.Response {
+	return wire.Refuse(request, wire.Errorf(err, "%s", reason))
+}
+
+func (n *Node) describeQuorum(request *kmsg.DescribeQuorumRequest) kmsg.Response {
+	status, ok := await(&n.cfg.Runtime, n.Quorum.Status)
+	if !ok || status.Leader != n.ID {
+		return refuse(request, kerr.NotLeaderForPartition, fmt.Sprintf("node %d does not lead the quorum", n.ID))
+	}
+	response := request.ResponseKind().(*kmsg.DescribeQuorumResponse)
+	for _, topic := range request.Topics {
+		described := kmsg.DescribeQuorumResponseTopic{Topic: topic.Topic}
+		for _, p := range topic.Partitions {
+			one := kmsg.DescribeQuorumResponseTopicPartition{Partition: p.Partition, LeaderID: -1, LeaderEpoch: -1, HighWatermark: -1}
+			if topic.Topic != metadata.ClusterTopic || p.Partition != 0 {
+				one.ErrorCode = kerr.UnknownTopicOrPartition.Code
+			} else {
+				one.LeaderID, one.LeaderEpoch, one.HighWatermark = status.Leader, status.Epoch, status.End
+				one.CurrentVoters, one.Observers = n.replicaStates(status.Voters), n.replicaStates(status.Learners)
+			}
+			described.Partitions = append(described.Partitions, one)
+		}
+		response.Topics = append(response.Topics, described)
+	}
+	for _, r := range status.Voters {
+		listed := kmsg.DescribeQuorumResponseNode{NodeID: r.Node}
+		address, _ := n.cfg.Membership.Address(r.Node)
+		if host, text, err := net.SplitHostPort(address); err == nil {
+			if port, err := strconv.ParseUint(text, 10, 16); err == nil {
+				listed.Listeners = append(listed.Listeners, kmsg.DescribeQuorumResponseNodeListener{Name: InterNode, Host: host, Port: uint16(port)})
+			}
+		}
+		response.Nodes = append(response.Nodes, listed)
+	}
+	return response
+}
+
+func (n *Node) replicaStates(replicas []quorum.ReplicaStatus) []kmsg.DescribeQuorumResponseTopicPartitionReplicaState {
+	now, tick := n.cfg.Now(), n.cfg.Tick
+	at := func(ticks int) int64 {
+		if ticks < 0 {
+			return -1
+		}
+		return now.Add(-time.Duration(ticks) * tick).UnixMilli()
+	}
+	var list []kmsg.DescribeQuorumResponseTopicPartitionReplicaState
+	for _, r := range replicas {
+		list = append(list, kmsg.DescribeQuorumResponseTopicPartitionReplicaState{ReplicaID: r.Node, ReplicaDirectoryID: r.Directory.ID(),
+			LogEndOffset: r.End, LastFetchTimestamp: at(r.Heard), LastCaughtUpTimestamp: at(r.CaughtUp)})
+	}
+	return list
+}
+
+// changeVoters adds or removes a voter. It tries again until the request times out while another
+// change is in progress, and while a new voter has not caught up.
+func (n *Node) changeVoters(request kmsg.Request, cluster *string, node int32, directory [16]byte,
+	change func(quorum.Replica, func(error))) kmsg.Response {
+	if cluster != nil && *cluster != n.cfg.Membership.ClusterID() {
+		return refuse(request, kerr.InconsistentClusterID, fmt.Sprintf("this is cluster %s", n.cfg.Membership.ClusterID()))
+	}
+	d, ok := quorum.DirectoryOf(directory)
+	if !ok || node < 0 {
+		return refuse(request, kerr.VoterNotFound, "no node has this id and directory id: DescribeQuorum lists the nodes")
+	}
+	_, removes := request.(*kmsg.RemoveRaftVoterRequest)
+	for end := n.cfg.Now().Add(quorumTimeout(request)); ; {
+		err, ok := await(&n.cfg.Runtime, func(done func(error)) { change(quorum.Replica{Node: node, Directory: d}, done) })
+		again := errors.Is(err, quorum.ErrChangePending) || !removes && (errors.Is(err, quorum.ErrLagging) || errors.Is(err, quorum.ErrNotMember))
+		switch {
+		case !ok:
+			return refuse(request, kerr.NotLeaderForPartition, "this node stops")
+		case err == nil:
+			return request.ResponseKind()
+		case again && n.cfg.Now().Before(end) && n.cfg.Sleep(controllerPause):
+		case again:
+			return refuse(request, kerr.RequestTimedOut, err.Error())
+		case errors.Is(err, quorum.ErrAlreadyVoter):
+			return refuse(request, kerr.DuplicateVoter, err.Error())
+		case errors.Is(err, quorum.ErrNotMember):
+			return refuse(request, kerr.VoterNotFound, err.Error())
+		case errors.Is(err, quorum.ErrLastVoter):
+			return refuse(request, kerr.InvalidRequest, err.Error())
+		default:
+			return refuse(request, kerr.NotLeaderForPartition, err.Error())
+		}
+	}
+}

@@ -1,0 +1,50 @@
+package node
+
+import (
+	"bytes"
+
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// redactBytes limits a read of the metadata log by a client, because redact holds it in memory.
+const redactBytes = 1 << 20
+
+// redact returns a slice of the metadata log without the credentials of users, which no client may
+// see. After an error the slice is released.
+func redact(slice storage.Slice) (storage.Slice, error) {
+	data, err := slice.AppendTo(nil)
+	if err != nil {
+		slice.Failed()
+	}
+	changed := false
+	for rest := data; err == nil && len(rest) > 0; {
+		var batch record.Batch
+		if batch, rest, err = record.Parse(rest); err == nil {
+			err = batch.ValidateChecksum() // a new CRC must not hide damage
+		}
+		if err == nil && metadata.Redact(batch.Records()) {
+			batch.SetCRC()
+			changed = true
+		}
+	}
+	if err == nil && !changed {
+		return slice, nil
+	}
+	slice.Release()
+	if err != nil {
+		return storage.Slice{}, err
+	}
+	return storage.Slice{File: redacted{data: bytes.NewReader(data)}, Size: len(data), End: slice.End}, nil
+}
+
+// redacted has the methods of a file that readers of a slice use.
+type redacted struct {
+	vfs.File
+	data *bytes.Reader
+}
+
+func (r redacted) ReadAt(p []byte, at int64) (int, error) { return r.data.ReadAt(p, at) }
+func (r redacted) Fd() (uintptr, bool)                    { return 0, false }

@@ -1,0 +1,225 @@
+package node
+
+import (
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/rs/zerolog"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+const (
+	// settleDelay is the pause between two heartbeats of a broker that is fenced or stopping. It is
+	// about as long as a commit, so that a start does not wait for the heartbeat interval.
+	settleDelay = 2 * time.Millisecond
+	// leaveTimeout limits how long a stopping broker waits until other brokers lead its partitions.
+	// silentTimeout limits how long it waits for one response of the controller.
+	leaveTimeout  = 10 * time.Second
+	silentTimeout = time.Second
+)
+
+// RegistrationConfig configures a [Registration].
+type RegistrationConfig struct {
+	Runtime
+	Log    *MetadataLog
+	Logger zerolog.Logger
+	// Request registers the broker, see [controller.RegistrationRequest]. Its PreviousBrokerEpoch
+	// is the epoch of the last registration with the same logs, or -1.
+	Request *kmsg.BrokerRegistrationRequest
+	// Heartbeat is the interval between two heartbeats. Session is the time without a heartbeat
+	// after which the controller fences the broker.
+	Heartbeat, Session time.Duration
+	// Ask sends a request to the active controller and waits for the response. It returns an error
+	// of the whole request as a *kerr.Error.
+	Ask func(kmsg.Request) (kmsg.Response, error)
+	// Keep stores the epoch of a registration for the next start.
+	Keep func(epoch int64) error
+	// Start starts the replicas after the first registration. The image contains the registration.
+	// If Start fails, the broker stays fenced and sends no heartbeats.
+	Start func(*metadata.Image) error
+	// Unfenced is called when the broker is unfenced for the first time.
+	Unfenced func()
+}
+
+// Registration registers the broker with the active controller and sends its heartbeats. If the
+// epoch of the registration is stale, it registers the broker again.
+type Registration struct {
+	cfg     RegistrationConfig
+	epoch   atomic.Int64              // -1 while the broker is not registered
+	heard   atomic.Pointer[time.Time] // when the last heartbeat was sent after which the broker was not fenced, or nil
+	leaving atomic.Bool
+	left    atomic.Bool // this broker leads no partition
+	started bool
+}
+
+// NewRegistration returns a registration that does nothing until Run is called.
+func NewRegistration(cfg RegistrationConfig) *Registration {
+	r := &Registration{cfg: cfg}
+	r.epoch.Store(-1)
+	return r
+}
+
+// Epoch returns the epoch of the broker, or -1 while it is not registered.
+func (r *Registration) Epoch() int64 { return r.epoch.Load() }
+
+// Current reports whether the metadata of this broker is new enough to act on: no other broker can
+// have replaced it as a leader without its knowledge. The controller does not fence a broker within
+// a third of a session after its last heartbeat, unless its process has ended; see [Suspicions].
+// This requires that all clocks run at the same speed.
+func (r *Registration) Current() bool {
+	heard := r.heard.Load()
+	return heard != nil && r.cfg.Now().Sub(*heard) < r.cfg.Session/3
+}
+
+// Run registers the broker and sends heartbeats until the node stops or the broker leaves.
+func (r *Registration) Run() {
+	var reported string
+	for first := true; !r.leaving.Load(); {
+		fenced, err := r.turn()
+		switch {
+		case errors.Is(err, errNotStarted):
+			return
+		case err == nil && !fenced && first:
+			first = false
+			r.cfg.Unfenced()
+		}
+		reported = r.report(err, reported)
+		pause := r.cfg.Heartbeat
+		if fenced || err != nil {
+			pause = settleDelay
+		}
+		if !r.cfg.Sleep(pause) {
+			return
+		}
+	}
+}
+
+// errNotStarted means that the replicas did not start.
+var errNotStarted = errors.New("the replicas did not start")
+
+func (r *Registration) turn() (fenced bool, err error) {
+	if r.Epoch() < 0 {
+		if err := r.register(); err != nil {
+			return true, err
+		}
+	}
+	answer, err := r.beat()
+	return err != nil || answer.IsFenced, err
+}
+
+// report logs an error unless the previous attempt had the same one.
+func (r *Registration) report(err error, reported string) string {
+	if err == nil {
+		return ""
+	}
+	if err.Error() != reported && !errors.Is(err, kerr.NotController) {
+		r.cfg.Logger.Warn().Err(err).Msg("the controller refuses the heartbeats of this broker. Trying again")
+	}
+	return err.Error()
+}
+
+func (r *Registration) register() error {
+	response, err := r.cfg.Ask(r.cfg.Request)
+	if err != nil {
+		return err
+	}
+	epoch := response.(*kmsg.BrokerRegistrationResponse).BrokerEpoch
+	if err := r.cfg.Keep(epoch); err != nil {
+		return err
+	}
+	r.cfg.Request.PreviousBrokerEpoch = epoch
+	image, ok := r.registered(epoch)
+	if !ok {
+		return errNotStarted
+	}
+	// Set the epoch before the replicas start: their first fetch contains it, and a leader adds only
+	// replicas with the current epoch to the in-sync replicas.
+	r.epoch.Store(epoch)
+	if !r.started {
+		r.started = true
+		if err := r.cfg.Start(image); err != nil {
+			r.epoch.Store(-1)
+			return errors.Join(errNotStarted, err)
+		}
+	}
+	return nil
+}
+
+// registered waits for a published image that contains the registration. The first image of a node
+// is as old as its last checkpoint. With it, replicas could lead in an old epoch, and accept and
+// serve records that later leaders have replaced.
+func (r *Registration) registered(epoch int64) (image *metadata.Image, ok bool) {
+	ok = r.cfg.Wait(func(wake func()) {
+		r.cfg.Log.When(func(image *metadata.Image) bool {
+			b, known := image.Broker(r.cfg.Request.BrokerID)
+			return known && b.Epoch >= epoch
+		}, 0, func(*metadata.Image) { wake() })
+	})
+	return r.cfg.Log.Published(), ok
+}
+
+// beat sends a heartbeat.
+func (r *Registration) beat() (*kmsg.BrokerHeartbeatResponse, error) {
+	sent := r.cfg.Now()
+	request := kmsg.NewPtrBrokerHeartbeatRequest()
+	request.BrokerID, request.BrokerEpoch = r.cfg.Request.BrokerID, r.Epoch()
+	request.CurrentMetadataOffset, request.WantShutdown = r.cfg.Log.Published().Offset(), r.leaving.Load()
+	response, err := r.cfg.Ask(request)
+	if errors.Is(err, kerr.StaleBrokerEpoch) {
+		r.epoch.Store(-1)
+	}
+	if err != nil {
+		return nil, err
+	}
+	answer := response.(*kmsg.BrokerHeartbeatResponse)
+	r.hear(answer, sent)
+	return answer, nil
+}
+
+// hear stores the time of a heartbeat unless the broker is fenced. A fenced broker may not know yet
+// which brokers lead its partitions.
+func (r *Registration) hear(answer *kmsg.BrokerHeartbeatResponse, sent time.Time) {
+	if !answer.IsFenced {
+		r.heard.Store(&sent)
+	}
+}
+
+// Leave asks the controller to make other brokers the leaders of all partitions that this one
+// leads. It returns false if the controller does not do that in time.
+func (r *Registration) Leave() bool {
+	begun := r.cfg.Now()
+	r.leaving.Store(true)
+	r.cfg.Go(r.handOver)
+	for !r.left.Load() {
+		now, last := r.cfg.Now(), begun
+		if heard := r.heard.Load(); heard != nil && heard.After(begun) {
+			last = *heard
+		}
+		if now.Sub(last) > silentTimeout || now.Sub(begun) > leaveTimeout {
+			r.cfg.Logger.Warn().Msg("the controller did not choose other leaders in time. Partitions of this broker have no leader until the controller fences it")
+			return false
+		}
+		if !r.cfg.Sleep(settleDelay) {
+			return false
+		}
+	}
+	return true
+}
+
+// handOver sends heartbeats until this broker leads no partition.
+func (r *Registration) handOver() {
+	for r.Epoch() >= 0 {
+		answer, err := r.beat()
+		if err == nil && answer.ShouldShutdown {
+			break
+		}
+		if !r.cfg.Sleep(settleDelay) {
+			return
+		}
+	}
+	r.left.Store(true)
+}

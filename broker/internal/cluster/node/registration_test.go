@@ -1,0 +1,72 @@
+package node
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/broker/internal/cluster/quorum"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+// A restarted node led partitions by the image of its last checkpoint when the controller, on
+// another node, answered its registration before the metadata arrived.
+func TestReplicasStartWithAnImageThatHoldsTheRegistration(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := newTestLog(t, ignore)
+		images := make(chan *metadata.Image, 1)
+		r := NewRegistration(RegistrationConfig{Runtime: real, Log: log, Request: &kmsg.BrokerRegistrationRequest{BrokerID: 1},
+			Ask: func(kmsg.Request) (kmsg.Response, error) {
+				return &kmsg.BrokerRegistrationResponse{BrokerEpoch: 7}, nil
+			},
+			Keep: func(int64) error { return nil },
+			Start: func(image *metadata.Image) error {
+				images <- image
+				return nil
+			},
+		})
+		go func() {
+			if err := r.register(); err != nil {
+				t.Error(err)
+			}
+		}()
+		for offset, epoch := range []int64{3, 7} { // of the registration before, and of this one
+			time.Sleep(time.Minute)
+			synctest.Wait()
+			select {
+			case image := <-images:
+				t.Fatalf("it starts with the image at offset %d", image.Offset())
+			default:
+			}
+			log.Apply(quorum.Entry{Offset: int64(offset), Epoch: 1, Value: metadata.Encode([]metadata.Change{&metadata.BrokerChange{Broker: metadata.Broker{ID: 1, Epoch: epoch}}})})
+		}
+		if b, ok := (<-images).Broker(1); !ok || b.Epoch != 7 {
+			t.Errorf("it starts with the registration %+v, want epoch 7", b)
+		}
+	})
+}
+
+// A broker that comes back is answered at once, before it hears that others lead now.
+func TestFencedBrokerMayBeBehind(t *testing.T) {
+	start := time.Now()
+	now := start
+	r := NewRegistration(RegistrationConfig{Session: 9 * time.Second, Runtime: Runtime{Now: func() time.Time { return now }}})
+	step := func(after time.Duration, want bool, answer *kmsg.BrokerHeartbeatResponse) {
+		t.Helper()
+		if now = start.Add(after); answer != nil {
+			r.hear(answer, now)
+		}
+		if got := r.Current(); got != want {
+			t.Errorf("after %v: current is %v", after, got)
+		}
+	}
+	step(0, false, nil)
+	step(time.Second, false, &kmsg.BrokerHeartbeatResponse{IsFenced: true})
+	step(2*time.Second, true, &kmsg.BrokerHeartbeatResponse{IsCaughtUp: true})
+	step(4*time.Second, true, nil)
+	step(6*time.Second, false, nil)
+	step(20*time.Second, false, &kmsg.BrokerHeartbeatResponse{IsFenced: true})
+	step(21*time.Second, true, &kmsg.BrokerHeartbeatResponse{IsCaughtUp: true})
+}

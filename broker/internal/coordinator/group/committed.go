@@ -1,0 +1,85 @@
+package group
+
+import (
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/broker/internal/coordinator"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+// Committed is a committed offset of a group.
+type Committed struct {
+	GroupID string
+	metadata.TopicPartition
+	Offset int64
+}
+
+// EachCommitted calls visit with the committed offsets of all groups that this node coordinates, in
+// no particular order. A shard is locked during the call: visit must be quick and must not call the
+// service. Shards that are being loaded are skipped.
+func (s *Service) EachCommitted(visit func(Committed)) {
+	s.eachGroup(func(_ *Shard, g *group) {
+		for partition, o := range g.offsets {
+			visit(Committed{g.id, partition, o.Offset})
+		}
+	})
+}
+
+// EachUncommitted calls visit with the partitions that a member reads and for which its group has
+// not committed an offset. Only the members know where they begin to read such a partition. The
+// rules of EachCommitted apply.
+func (s *Service) EachUncommitted(visit func(groupID string, p metadata.TopicPartition)) {
+	s.eachGroup(func(shard *Shard, g *group) {
+		shard.eachAssigned(g, func(p metadata.TopicPartition) {
+			if _, committed := g.offsets[p]; !committed {
+				visit(g.id, p)
+			}
+		})
+	})
+}
+
+func (s *Service) eachGroup(visit func(*Shard, *group)) {
+	partitions := s.runtime.Partitions()
+	slices.Sort(partitions)
+	for _, p := range partitions {
+		_ = s.on(p, func(shard *Shard, _ time.Time) coordinator.Result {
+			for _, g := range shard.groups {
+				visit(shard, g)
+			}
+			return coordinator.Result{}
+		})
+	}
+}
+
+// eachAssigned calls visit with the partitions that are assigned to members of a group. The
+// coordinator can read the assignments of classic groups only if they are groups of consumers.
+func (s *Shard) eachAssigned(g *group, visit func(metadata.TopicPartition)) {
+	if g.consumer != nil {
+		image := s.cfg.Image()
+		for _, m := range g.consumer.members {
+			for id, partitions := range m.assigned {
+				topic, ok := image.TopicByID(id)
+				for _, p := range partitions {
+					if ok {
+						visit(metadata.TopicPartition{Topic: topic.Name, Partition: p})
+					}
+				}
+			}
+		}
+		return
+	}
+	for _, m := range g.members {
+		assigned := kmsg.NewConsumerMemberAssignment()
+		if g.protocolType != "consumer" || assigned.ReadFrom(m.assignment) != nil {
+			continue
+		}
+		for _, t := range assigned.Topics {
+			for _, p := range t.Partitions {
+				visit(metadata.TopicPartition{Topic: t.Topic, Partition: p})
+			}
+		}
+	}
+}

@@ -1,0 +1,93 @@
+package group
+
+import (
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+// Config configures the group coordinator. The comments name Kafka's settings.
+type Config struct {
+	// Authorize means that regular expressions match only topics that their members may describe.
+	Authorize bool
+
+	// MinSessionTimeout is group.min.session.timeout.ms.
+	MinSessionTimeout time.Duration
+	// MaxSessionTimeout is group.max.session.timeout.ms.
+	MaxSessionTimeout time.Duration
+	// InitialRebalanceDelay is group.initial.rebalance.delay.ms: how long an empty group waits for
+	// more members after the first one.
+	InitialRebalanceDelay time.Duration
+	// MaxSize is group.max.size.
+	MaxSize int
+	// OffsetsRetention is offsets.retention.minutes.
+	OffsetsRetention time.Duration
+	// OffsetsRetentionCheck is offsets.retention.check.interval.ms.
+	OffsetsRetentionCheck time.Duration
+	// OffsetMetadataMaxSize is offset.metadata.max.bytes.
+	OffsetMetadataMaxSize int
+	// ConsumerSessionTimeout is group.consumer.session.timeout.ms.
+	ConsumerSessionTimeout time.Duration
+	// ConsumerHeartbeatInterval is group.consumer.heartbeat.interval.ms: the interval that members
+	// of the consumer protocol are told to use.
+	ConsumerHeartbeatInterval time.Duration
+	// ConsumerMaxSize is group.consumer.max.size.
+	ConsumerMaxSize int
+	// ConsumerBatchFrom is the number of members from which a group gets at most one new assignment per second.
+	// With 0, every group gets it at once.
+	ConsumerBatchFrom int
+	// ConsumerAssignors is group.consumer.assignors: the assignors that members may choose. The
+	// first one is the default.
+	ConsumerAssignors []string
+	// MigrationPolicy is group.consumer.migration.policy.
+	MigrationPolicy MigrationPolicy
+	// Image returns the newest metadata of this node.
+	Image func() *metadata.Image
+	// TopicExists reports whether a topic exists in the newest metadata of this node. Commits for
+	// other topics are refused. A shard removes the offsets of such topics after it was loaded,
+	// because they may have been deleted while it had no coordinator. nil: every topic exists.
+	TopicExists func(topic string) bool
+	// NewID returns a unique text, which ends new member ids.
+	NewID func() string
+}
+
+// DefaultConfig returns Kafka's defaults. The caller must set NewID and Image.
+func DefaultConfig() Config {
+	return Config{
+		MinSessionTimeout:     6 * time.Second,
+		MaxSessionTimeout:     30 * time.Minute,
+		InitialRebalanceDelay: 3 * time.Second,
+		MaxSize:               1<<31 - 1,
+		OffsetsRetention:      7 * 24 * time.Hour,
+		OffsetsRetentionCheck: 10 * time.Minute,
+		OffsetMetadataMaxSize: 4096,
+
+		ConsumerSessionTimeout:    45 * time.Second,
+		ConsumerHeartbeatInterval: 5 * time.Second,
+		ConsumerBatchFrom:         100,
+		ConsumerMaxSize:           1<<31 - 1,
+		ConsumerAssignors:         Assignors(),
+		MigrationPolicy:           MigrateBoth,
+	}
+}
+
+// newMemberJoinTimeout limits the join of a new member, whatever its session timeout is.
+const newMemberJoinTimeout = 5 * time.Minute
+
+// PartitionFor returns the partition of `__consumer_offsets` with a group: Java's hash code of its
+// id, modulo the number of partitions.
+func PartitionFor(groupID string, partitions int32) int32 {
+	var hash int32
+	for _, r := range groupID {
+		if r >= 0x10000 { // Java hashes UTF-16 units
+			r -= 0x10000
+			hash = 31*hash + 0xd800 + r>>10
+			r = 0xdc00 + r&0x3ff
+		}
+		hash = 31*hash + r
+	}
+	if hash == -1<<31 {
+		return 0
+	}
+	return max(hash, -hash) % partitions
+}

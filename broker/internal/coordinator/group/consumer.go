@@ -1,0 +1,301 @@
+package group
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+// These are the states of a group of the consumer protocol, besides Empty and Stable.
+const (
+	// Assigning says that the target assignment is older than the group epoch.
+	Assigning State = "Assigning"
+	// Reconciling says that some members do not have their target assignment yet.
+	Reconciling State = "Reconciling"
+)
+
+// A member sends these epochs when it leaves.
+const (
+	leaveEpoch       = -1
+	leaveStaticEpoch = -2 // a static member that will return
+)
+
+// memberState is the progress of a member towards its target assignment.
+type memberState int8
+
+const (
+	// memberStable has the target assignment of its epoch.
+	memberStable memberState = 0
+	// memberUnrevoked must revoke partitions before it gets new ones.
+	memberUnrevoked memberState = 1
+	// memberUnreleased waits for partitions that other members must revoke.
+	memberUnreleased memberState = 2
+)
+
+// assignment is a set of partitions by topic. The partitions are sorted, and each topic has at
+// least one. It is immutable.
+type assignment map[metadata.UUID][]int32
+
+func (a assignment) equal(b assignment) bool {
+	return maps.EqualFunc(a, b, func(x, y []int32) bool { return slices.Equal(x, y) })
+}
+
+func (a assignment) has(topic metadata.UUID, partition int32) bool {
+	_, ok := slices.BinarySearch(a[topic], partition)
+	return ok
+}
+
+// topics returns the topics in a fixed order.
+func (a assignment) topics() []metadata.UUID {
+	return slices.SortedFunc(maps.Keys(a), compareIDs)
+}
+
+func compareIDs(a, b metadata.UUID) int { return slices.Compare(a[:], b[:]) }
+
+// subsetOf reports whether b contains all partitions of a.
+func (a assignment) subsetOf(b assignment) bool {
+	for topic, partitions := range a {
+		for _, p := range partitions {
+			if !b.has(topic, p) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// split divides a into the partitions that b contains and the rest.
+func (a assignment) split(b assignment) (both, rest assignment) {
+	both, rest = assignment{}, assignment{}
+	for topic, partitions := range a {
+		for _, p := range partitions {
+			if b.has(topic, p) {
+				both[topic] = append(both[topic], p)
+			} else {
+				rest[topic] = append(rest[topic], p)
+			}
+		}
+	}
+	return both, rest
+}
+
+// union returns the partitions of both, which must not overlap.
+func (a assignment) union(b assignment) assignment {
+	all := assignment{}
+	for _, from := range []assignment{a, b} {
+		for topic, partitions := range from {
+			all[topic] = append(slices.Clone(all[topic]), partitions...)
+			slices.Sort(all[topic])
+		}
+	}
+	return all
+}
+
+// partitionID identifies a partition by the id of its topic.
+type partitionID struct {
+	topic     metadata.UUID
+	partition int32
+}
+
+// consumerMember is a member of a group of the consumer protocol, as it is in the log. It is
+// immutable: changes replace it.
+type consumerMember struct {
+	id                   string
+	instanceID, rackID   *string
+	clientID, clientHost string
+	topics               []string // subscribed topics, sorted
+	regex                string   // regular expression of subscribed topics, or empty
+	rebalanceTimeout     time.Duration
+	assignor             *string
+	// classic is set if the member uses the classic protocol.
+	classic *classicMember
+
+	epoch, previousEpoch int32
+	state                memberState
+	assigned             assignment
+	revoking             assignment // partitions that the member must revoke
+	// left is the time of the record with which a static member left temporarily.
+	left time.Time
+}
+
+// classicMember is additional state of a member that uses the classic protocol.
+type classicMember struct {
+	sessionTimeout time.Duration
+	protocols      []Protocol
+}
+
+// sameMetadata reports whether the two differ only in their epochs and assignments.
+func (m *consumerMember) sameMetadata(other *consumerMember) bool {
+	same := func(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
+	return same(m.instanceID, other.instanceID) && same(m.rackID, other.rackID) && m.clientID == other.clientID &&
+		m.clientHost == other.clientHost && slices.Equal(m.topics, other.topics) && m.regex == other.regex &&
+		m.rebalanceTimeout == other.rebalanceTimeout && same(m.assignor, other.assignor) && m.sameClassic(other)
+}
+
+func (m *consumerMember) sameClassic(other *consumerMember) bool {
+	a, b := m.classic, other.classic
+	if a == nil || b == nil {
+		return a == b
+	}
+	return a.sessionTimeout == b.sessionTimeout && (&member{protocols: a.protocols}).sameProtocols(b.protocols)
+}
+
+// sameAssignment reports whether the two have the same epochs, state and assignments.
+func (m *consumerMember) sameAssignment(other *consumerMember) bool {
+	return m.epoch == other.epoch && m.previousEpoch == other.previousEpoch && m.state == other.state &&
+		m.assigned.equal(other.assigned) && m.revoking.equal(other.revoking)
+}
+
+// liveness is the part of a member's state that is not durable.
+type liveness struct {
+	expires  time.Time // when its session ends
+	revokeBy time.Time // when it must have revoked its partitions, or zero
+	// revokeEpoch is the member epoch to which revokeBy belongs.
+	revokeEpoch int32
+	// joinBy and syncBy are the deadlines of a member of the classic protocol for its next
+	// JoinGroup and SyncGroup, or zero.
+	joinBy, syncBy time.Time
+	// describable has the permissions of the last heartbeat of a member with a regular expression.
+	describable Describable
+}
+
+// resolvedRegex is a regular expression with its matching topics.
+type resolvedRegex struct {
+	topics    []string // sorted
+	version   int64    // version of the metadata
+	timestamp int64    // ms
+}
+
+// consumerGroup is the state of a group of the consumer protocol (KIP-848). Only Replay changes it,
+// except for the last fields.
+type consumerGroup struct {
+	epoch           int32
+	assignmentEpoch int32
+	metadataHash    int64 // hash of the subscribed topics
+	members         map[string]*consumerMember
+	static          map[string]string     // instance id to member id
+	targets         map[string]assignment // by member id
+	regexes         map[string]resolvedRegex
+	owners          map[partitionID]string // members that have a partition or must revoke it
+
+	alive map[string]*liveness // by member id
+	// checked is the version of the last metadata that was compared with the subscriptions.
+	checked int64
+	// assigned is when this coordinator last computed the target assignment.
+	assigned time.Time
+}
+
+func newConsumerGroup() *consumerGroup {
+	return &consumerGroup{members: map[string]*consumerMember{}, static: map[string]string{}, targets: map[string]assignment{},
+		regexes: map[string]resolvedRegex{}, owners: map[partitionID]string{}, alive: map[string]*liveness{}, checked: -1}
+}
+
+func (c *consumerGroup) state() State {
+	switch {
+	case len(c.members) == 0:
+		return Empty
+	case c.epoch > c.assignmentEpoch:
+		return Assigning
+	}
+	for _, m := range c.members {
+		if m.state != memberStable || m.epoch != c.assignmentEpoch {
+			return Reconciling
+		}
+	}
+	return Stable
+}
+
+func (c *consumerGroup) sortedIDs() []string { return slices.Sorted(maps.Keys(c.members)) }
+
+// put adds a member, or replaces the one with the same id.
+func (c *consumerGroup) put(m *consumerMember) {
+	c.release(c.members[m.id])
+	c.members[m.id] = m
+	if m.instanceID != nil {
+		c.static[*m.instanceID] = m.id
+	}
+	for _, a := range []assignment{m.assigned, m.revoking} {
+		for topic, partitions := range a {
+			for _, p := range partitions {
+				c.owners[partitionID{topic, p}] = m.id
+			}
+		}
+	}
+}
+
+// release removes a member as the owner of its partitions.
+func (c *consumerGroup) release(m *consumerMember) {
+	if m == nil {
+		return
+	}
+	for _, a := range []assignment{m.assigned, m.revoking} {
+		for topic, partitions := range a {
+			for _, p := range partitions {
+				if id := (partitionID{topic, p}); c.owners[id] == m.id {
+					delete(c.owners, id)
+				}
+			}
+		}
+	}
+}
+
+func (c *consumerGroup) remove(id string) {
+	m := c.members[id]
+	if m == nil {
+		return
+	}
+	c.release(m)
+	delete(c.members, id)
+	delete(c.alive, id)
+	if m.instanceID != nil && c.static[*m.instanceID] == id {
+		delete(c.static, *m.instanceID)
+	}
+}
+
+// subscribed reports whether a member reads the topic.
+func (c *consumerGroup) subscribed(topic string) bool {
+	for _, m := range c.members {
+		if _, ok := slices.BinarySearch(m.topics, topic); ok {
+			return true
+		}
+	}
+	for _, r := range c.regexes {
+		if _, ok := slices.BinarySearch(r.topics, topic); ok {
+			return true
+		}
+	}
+	return false
+}
+
+// assignorOf returns the assignor that most members prefer, and the first by name if several have
+// as many. It returns "" if no member has a preference.
+func assignorOf(members map[string]*consumerMember) string {
+	votes := map[string]int{}
+	for _, m := range members {
+		if m.assignor != nil && *m.assignor != "" {
+			votes[*m.assignor]++
+		}
+	}
+	best := ""
+	for _, name := range slices.SortedFunc(maps.Keys(votes), strings.Compare) {
+		if best == "" || votes[name] > votes[best] {
+			best = name
+		}
+	}
+	return best
+}
+
+// nextDeadline returns the earliest deadline of a member, or zero.
+func (c *consumerGroup) nextDeadline() (next time.Time) {
+	for _, l := range c.alive {
+		for _, t := range []time.Time{l.expires, l.revokeBy, l.joinBy, l.syncBy} {
+			if !t.IsZero() && (next.IsZero() || t.Before(next)) {
+				next = t
+			}
+		}
+	}
+	return next
+}

@@ -1,0 +1,251 @@
+package group
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/broker/internal/coordinator"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+// MigrationPolicy is group.consumer.migration.policy: which groups can change their protocol while
+// they have members.
+type MigrationPolicy string
+
+// These are Kafka's names.
+const (
+	// MigrateBoth allows Upgrade and Downgrade.
+	MigrateBoth MigrationPolicy = "bidirectional"
+	// Upgrade changes a classic group to the consumer protocol when a member with that protocol
+	// joins.
+	Upgrade MigrationPolicy = "upgrade"
+	// Downgrade changes a group to the classic protocol when the last member with the consumer
+	// protocol leaves and others remain.
+	Downgrade MigrationPolicy = "downgrade"
+	// NoMigration allows neither.
+	NoMigration MigrationPolicy = "disabled"
+)
+
+// MigrationPolicies returns all policies.
+func MigrationPolicies() []MigrationPolicy {
+	return []MigrationPolicy{MigrateBoth, Upgrade, Downgrade, NoMigration}
+}
+
+// memberSubscription is the subscription of a member of the classic protocol.
+type memberSubscription = kmsg.ConsumerMemberMetadata
+
+// maxEmbedded limits the size of subscriptions and assignments that are decoded, because the
+// decoder allocates memory for the lengths that they claim.
+const maxEmbedded = 1 << 20
+
+var errEmbedded = errors.New("cannot be decoded")
+
+func readSubscription(b []byte) (*memberSubscription, error) {
+	s := kmsg.NewConsumerMemberMetadata()
+	if len(b) > maxEmbedded {
+		return nil, errEmbedded
+	}
+	if err := s.ReadFrom(b); err != nil || s.Version < 0 {
+		return nil, fmt.Errorf("subscription: %w", errEmbedded)
+	}
+	return &s, nil
+}
+
+// assignmentByID returns the assignment with topic ids instead of names. It leaves out missing
+// topics.
+func (e *edit) assignmentByID(owned []kmsg.ConsumerMemberMetadataOwnedPartition) assignment {
+	topics := map[metadata.UUID][]int32{}
+	for _, t := range owned {
+		if known, ok := e.image.Topic(t.Topic); ok {
+			topics[known.ID] = append(topics[known.ID], t.Partitions...)
+		}
+	}
+	return assignmentOf(topics)
+}
+
+// classicAssignment encodes an assignment for a member of the classic protocol, in the version of
+// its subscription.
+func (s *Shard) classicAssignment(m *consumerMember, a assignment) []byte {
+	out := kmsg.NewConsumerMemberAssignment()
+	if said, err := readSubscription(m.classic.protocols[0].Metadata); err == nil {
+		out.Version = min(said.Version, 3)
+	}
+	image := s.cfg.Image()
+	for _, id := range a.topics() {
+		if t, ok := image.TopicByID(id); ok {
+			out.Topics = append(out.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: t.Name, Partitions: a[id]})
+		}
+	}
+	return out.AppendTo(nil)
+}
+
+// upgrade begins an edit that changes a classic group to the consumer protocol. Each member keeps
+// its generation and its assignment, and uses the classic protocol until it joins with the other
+// one. Groups with data of their own assignors are not upgraded, because that data would be lost.
+func (s *Shard) upgrade(g *group, now time.Time) (*edit, *refusal) {
+	if p := s.cfg.MigrationPolicy; p != MigrateBoth && p != Upgrade || g.protocolType != "consumer" || len(g.members) > s.cfg.ConsumerMaxSize {
+		return nil, refuse(kerr.GroupIDNotFound, "group %s uses the classic protocol and cannot be upgraded", g.id)
+	}
+	e := s.edit(g, now)
+	e.own()
+	e.epoch, e.assignmentEpoch, e.owners = g.generation, g.generation, map[partitionID]string{}
+	e.add(coordinator.Record{Key: groupKey(g.id)})
+	for _, m := range g.sorted() {
+		upgraded, err := e.upgraded(g, m)
+		if err != nil {
+			return nil, refuse(kerr.GroupIDNotFound, "cannot upgrade group %s: member %s: %v", g.id, m.id, err)
+		}
+		e.members[m.id], e.targets[m.id] = upgraded, upgraded.assigned
+	}
+	for _, id := range sortedKeys(e.members) {
+		e.add(memberRecord(g.id, e.members[id]))
+	}
+	e.hash = e.hashTopics()
+	e.add(epochRecord(g.id, e.epoch, e.hash))
+	for _, id := range sortedKeys(e.members) {
+		e.add(targetOfRecord(g.id, id, e.targets[id]))
+	}
+	e.add(targetRecord(g.id, e.epoch))
+	for _, id := range sortedKeys(e.members) {
+		e.add(assignmentRecord(g.id, e.members[id]))
+	}
+	return e, nil
+}
+
+// upgraded converts a member of a classic group.
+func (e *edit) upgraded(g *group, m *member) (*consumerMember, error) {
+	protocol := g.protocol
+	if protocol == "" {
+		protocol = m.protocols[0].Name
+	}
+	said, err := readSubscription(m.metadata(protocol))
+	if err != nil {
+		return nil, err
+	}
+	var given kmsg.ConsumerMemberAssignment
+	if len(m.assignment) > maxEmbedded || len(m.assignment) > 0 && given.ReadFrom(m.assignment) != nil {
+		return nil, fmt.Errorf("assignment: %w", errEmbedded)
+	}
+	if len(said.UserData)+len(given.UserData) > 0 {
+		return nil, errors.New("it has data of a client-side assignor")
+	}
+	topics := map[metadata.UUID][]int32{}
+	for _, t := range given.Topics {
+		known, ok := e.image.Topic(t.Topic)
+		for _, p := range t.Partitions {
+			if !ok || e.owners[partitionID{known.ID, p}] != "" {
+				continue
+			}
+			topics[known.ID] = append(topics[known.ID], p)
+			e.owners[partitionID{known.ID, p}] = m.id
+		}
+	}
+	return &consumerMember{
+		id: m.id, instanceID: m.instanceID, rackID: said.Rack, clientID: m.clientID, clientHost: m.clientHost,
+		topics: slices.Compact(slices.Sorted(slices.Values(said.Topics))), rebalanceTimeout: m.rebalanceTimeout,
+		classic: &classicMember{m.sessionTimeout, m.protocols},
+		epoch:   g.generation, previousEpoch: g.generation, assigned: assignmentOf(topics),
+	}, nil
+}
+
+// fenceConsumers removes members. If all remaining members use the classic protocol, the group may
+// become a classic one.
+func (s *Shard) fenceConsumers(e *edit, ids []string) coordinator.Result {
+	if !s.downgrades(e.group.consumer, ids, 0) {
+		e.fence(ids...)
+		return coordinator.Result{Records: e.records}
+	}
+	g, c := e.group, e.group.consumer
+	e.add(c.tombstones(g.id)...)
+	s.becomeClassic(g, ids, e.now)
+	e.add(groupRecord(g, e.now))
+	result := s.maybeRebalance(g, e.now)
+	s.schedule(g)
+	e.add(result.Records...)
+	return coordinator.Result{Records: e.records, Done: func(now time.Time, err error) coordinator.Result {
+		s.undoDowngrade(g, c, err, now)
+		return coordinator.Result{}
+	}}
+}
+
+// undoDowngrade restores the group if the records of its downgrade do not fit into a batch. Other
+// errors end the shard.
+func (s *Shard) undoDowngrade(g *group, c *consumerGroup, err error, now time.Time) {
+	if !errors.Is(err, coordinator.ErrTooLarge) {
+		return
+	}
+	*g = group{id: g.id, state: Empty, offsets: g.offsets, unstable: g.unstable, due: g.due, consumer: c,
+		members: map[string]*member{}, static: map[string]string{}, pending: map[string]time.Time{}}
+	s.loadedConsumers(g, now)
+}
+
+// replaceAndDowngrade handles a static member that was the last one with the consumer protocol and
+// returns with the classic protocol. The group becomes a classic one with this member. The other
+// members do not notice.
+func (s *Shard) replaceAndDowngrade(g *group, held *consumerMember, r *JoinRequest, now time.Time, respond func(*kmsg.JoinGroupResponse)) coordinator.Result {
+	c := g.consumer
+	records := c.tombstones(g.id)
+	in := *held
+	in.classic = &classicMember{sessionTimeout: time.Duration(r.SessionTimeoutMillis) * time.Millisecond, protocols: r.Protocols}
+	c.members[held.id] = &in
+	s.becomeClassic(g, nil, now)
+	c.members[held.id] = held
+	record := groupRecord(g, now)
+	g.note(record.Value) // the join follows in the same batch
+	records = append(records, record)
+	result := s.Join(r, now, respond)
+	done := result.Done
+	return coordinator.Result{Records: append(records, result.Records...), Done: func(now time.Time, err error) coordinator.Result {
+		s.undoDowngrade(g, c, err, now)
+		if done == nil {
+			return coordinator.Result{}
+		}
+		return done(now, err)
+	}}
+}
+
+// downgrades reports whether the group may become a classic one if some members leave and others
+// join with the classic protocol. Then at least one member must remain, and none with the consumer
+// protocol.
+func (s *Shard) downgrades(c *consumerGroup, gone []string, joining int) bool {
+	if p := s.cfg.MigrationPolicy; p != MigrateBoth && p != Downgrade {
+		return false
+	}
+	left := joining
+	for id, m := range c.members {
+		switch leaves := slices.Contains(gone, id); {
+		case leaves:
+		case m.classic == nil:
+			return false
+		default:
+			left++
+		}
+	}
+	return left > 0 && left <= s.cfg.MaxSize
+}
+
+// becomeClassic changes the group to the classic protocol without the members in gone. The group
+// epoch becomes the generation, and the target assignments become the assignments.
+func (s *Shard) becomeClassic(g *group, gone []string, now time.Time) {
+	c := g.consumer
+	g.consumer = nil
+	g.protocolType, g.generation = "consumer", c.epoch
+	for _, id := range c.sortedIDs() {
+		m := c.members[id]
+		if slices.Contains(gone, id) {
+			continue
+		}
+		g.add(&member{
+			id: id, instanceID: m.instanceID, clientID: m.clientID, clientHost: m.clientHost, sessionTimeout: m.classic.sessionTimeout,
+			rebalanceTimeout: m.rebalanceTimeout, protocols: m.classic.protocols, assignment: s.classicAssignment(m, c.targets[id]),
+			expires: now.Add(m.classic.sessionTimeout),
+		})
+	}
+	g.protocol = g.choose()
+	g.become(Stable, now)
+}

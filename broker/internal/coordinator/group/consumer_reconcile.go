@@ -1,0 +1,84 @@
+package group
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/mutant"
+)
+
+// reconcile moves a member one step towards its target assignment (KIP-848). The member first
+// revokes partitions that it must give up, then gets the new epoch, and then the partitions that no
+// other member has. owned is what the member says it has, or nil if it does not say. owner reports
+// whether a partition has an owner.
+//
+//	Stable ----newer target----> Unrevoked --revoked--> Stable or Unreleased
+//	   \---nothing to revoke---> Unreleased --others revoked--> Stable
+func reconcile(m *consumerMember, targetEpoch int32, target assignment, owner func(partitionID) bool, owned *assignment) *consumerMember {
+	switch m.state {
+	case memberStable:
+		if m.epoch == targetEpoch {
+			return m
+		}
+		return nextAssignment(m, m.epoch, targetEpoch, target, owner, owned)
+	case memberUnrevoked:
+		if owned == nil || owned.overlaps(m.revoking) {
+			return m
+		}
+		return nextAssignment(m, m.epoch+1, targetEpoch, target, owner, owned)
+	}
+	return nextAssignment(m, m.epoch, targetEpoch, target, owner, owned)
+}
+
+func nextAssignment(m *consumerMember, epoch, targetEpoch int32, target assignment, owner func(partitionID) bool, owned *assignment) *consumerMember {
+	kept, revoking := m.assigned.split(target)
+	_, missing := target.split(kept)
+	adding, unreleased := assignment{}, false
+	for _, topic := range missing.topics() {
+		for _, p := range missing[topic] {
+			if owner(partitionID{topic, p}) && !mutant.Is(mutant.PartitionAssignedTwice) {
+				unreleased = true
+			} else {
+				adding[topic] = append(adding[topic], p)
+			}
+		}
+	}
+	next := *m
+	next.previousEpoch = m.epoch
+	switch {
+	case len(revoking) > 0 && (owned == nil || owned.overlaps(revoking)):
+		next.epoch, next.state, next.assigned, next.revoking = epoch, memberUnrevoked, kept, revoking
+	case unreleased:
+		next.epoch, next.state, next.assigned, next.revoking = targetEpoch, memberUnreleased, kept.union(adding), nil
+	default:
+		next.epoch, next.state, next.assigned, next.revoking = targetEpoch, memberStable, kept.union(adding), nil
+	}
+	if next.epoch == m.epoch && next.state == m.state && next.assigned.equal(m.assigned) && next.revoking.equal(m.revoking) {
+		return m
+	}
+	return &next
+}
+
+// overlaps reports whether the two have a partition in common.
+func (a assignment) overlaps(b assignment) bool {
+	for topic, partitions := range a {
+		if slices.ContainsFunc(partitions, func(p int32) bool { return b.has(topic, p) }) {
+			return true
+		}
+	}
+	return false
+}
+
+// assignmentOf returns the assignment that a client sent, sorted and without duplicates.
+func assignmentOf(topics map[metadata.UUID][]int32) assignment {
+	a := assignment{}
+	for topic, partitions := range topics {
+		if len(partitions) == 0 {
+			continue
+		}
+		sorted := slices.Clone(partitions)
+		slices.Sort(sorted)
+		a[topic] = slices.Compact(sorted)
+	}
+	return a
+}

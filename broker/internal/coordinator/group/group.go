@@ -1,0 +1,278 @@
+package group
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/broker/internal/timerqueue"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+// State is the state of a group.
+type State string
+
+// These are Kafka's names.
+const (
+	Empty               State = "Empty"
+	PreparingRebalance  State = "PreparingRebalance"
+	CompletingRebalance State = "CompletingRebalance"
+	Stable              State = "Stable"
+	Dead                State = "Dead"
+)
+
+type group struct {
+	id           string
+	state        State
+	stateSince   int64 // ms since the epoch; durable
+	generation   int32
+	protocolType string
+	protocol     string
+	leader       string
+
+	members map[string]*member
+	static  map[string]string    // instance id -> member id
+	pending map[string]time.Time // member ids that were issued but have not joined (KIP-394), with their deadlines
+	joined  int64                // number of members that have joined, for member.order
+	// joining counts the members that wait for the response to a JoinGroup request, and supporters those that support each
+	// protocol. A join uses them, so that its time does not grow with the group.
+	joining    int
+	supporters map[string]int
+	// recorded is the value of the last record of the group, if it has static members.
+	recorded []byte
+	offsets  map[metadata.TopicPartition]Offset
+	unstable map[metadata.TopicPartition]int // number of open transactions with an offset of the partition
+	// consumer is set for a group of the consumer protocol. The fields above then describe an empty
+	// group, except for the offsets.
+	consumer *consumerGroup
+	due      timerqueue.Item[*group] // the earliest deadline of the group
+
+	// joinBy is the end of the join phase, or zero. An empty group first waits for more members:
+	// then initial is set, and initialLeft is the rest of the rebalance timeout for this.
+	joinBy      time.Time
+	initial     bool
+	initialLeft time.Duration
+	newMember   bool // a member has joined since the initial wait began or was extended
+	// syncBy is the deadline of members for their SyncGroup, or zero.
+	syncBy time.Time
+}
+
+func newGroup(id string) *group {
+	g := &group{
+		id: id, state: Empty,
+		members: map[string]*member{}, static: map[string]string{}, pending: map[string]time.Time{}, offsets: map[metadata.TopicPartition]Offset{},
+		unstable: map[metadata.TopicPartition]int{}, supporters: map[string]int{},
+	}
+	g.due.Value = g
+	return g
+}
+
+// becomeConsumer makes the group an empty one of the consumer protocol. Waiting members of the
+// classic protocol are told to join again.
+func (g *group) becomeConsumer() {
+	for _, m := range g.sorted() {
+		g.answerJoin(m, joinError(kerr.RebalanceInProgress, m.id))
+		m.answerSync(syncError(kerr.RebalanceInProgress))
+	}
+	g.removeAll()
+	clear(g.pending)
+	g.recorded = nil
+	g.joinBy, g.syncBy, g.initial = time.Time{}, time.Time{}, false
+	g.consumer = newConsumerGroup()
+	g.state, g.generation, g.protocolType, g.protocol, g.leader = Empty, 0, "", "", ""
+}
+
+// currentState returns the state of a group of either protocol.
+func (g *group) currentState() State {
+	if g.consumer != nil {
+		return g.consumer.state()
+	}
+	return g.state
+}
+
+func (g *group) become(s State, now time.Time) {
+	g.state, g.stateSince = s, now.UnixMilli()
+}
+
+// sorted returns the members in the order in which they joined.
+func (g *group) sorted() []*member {
+	list := make([]*member, 0, len(g.members))
+	for _, m := range g.members {
+		list = append(list, m)
+	}
+	slices.SortFunc(list, func(a, b *member) int {
+		if a.order != b.order {
+			return int(a.order - b.order)
+		}
+		return strings.Compare(a.id, b.id)
+	})
+	return list
+}
+
+func (g *group) add(m *member) {
+	m.order = g.joined
+	g.joined++
+	if len(g.members) == 0 {
+		g.leader = m.id
+	}
+	g.members[m.id] = m
+	g.countProtocols(m, 1)
+	if m.instanceID != nil {
+		g.static[*m.instanceID] = m.id
+	}
+}
+
+// remove removes a member. It must not wait for a response.
+func (g *group) remove(m *member) {
+	delete(g.members, m.id)
+	g.countProtocols(m, -1)
+	if m.instanceID != nil && g.static[*m.instanceID] == m.id {
+		delete(g.static, *m.instanceID)
+	}
+	if g.leader == m.id {
+		g.leader = ""
+		if rest := g.sorted(); len(rest) > 0 {
+			g.leader = rest[0].id
+		}
+	}
+}
+
+// removeAll removes all members. None must wait for a response.
+func (g *group) removeAll() {
+	clear(g.members)
+	clear(g.static)
+	clear(g.supporters)
+}
+
+// update copies the settings of a member from its JoinGroup request.
+func (g *group) update(m *member, r *JoinRequest) {
+	g.countProtocols(m, -1)
+	m.protocols = r.Protocols
+	g.countProtocols(m, 1)
+	m.clientID, m.clientHost = r.ClientID, r.ClientHost
+	m.sessionTimeout = time.Duration(r.SessionTimeoutMillis) * time.Millisecond
+	m.rebalanceTimeout = time.Duration(r.RebalanceTimeoutMillis) * time.Millisecond
+}
+
+// countProtocols adds change to the supporters of each protocol of a member.
+func (g *group) countProtocols(m *member, change int) {
+	for i, p := range m.protocols {
+		if slices.ContainsFunc(m.protocols[:i], func(earlier Protocol) bool { return earlier.Name == p.Name }) {
+			continue // a client can name a protocol twice
+		}
+		if g.supporters[p.Name] += change; g.supporters[p.Name] == 0 {
+			delete(g.supporters, p.Name)
+		}
+	}
+}
+
+// common reports whether all members support a protocol.
+func (g *group) common(p Protocol) bool { return g.supporters[p.Name] == len(g.members) }
+
+// awaitJoin keeps the JoinGroup request of a member until answerJoin. The member must not have one already.
+func (g *group) awaitJoin(m *member, respond func(*kmsg.JoinGroupResponse)) {
+	m.joining = respond
+	g.joining++
+}
+
+// answerJoin answers the JoinGroup request of a member, if one waits.
+func (g *group) answerJoin(m *member, r *kmsg.JoinGroupResponse) {
+	if answer := m.joining; answer != nil {
+		m.joining = nil
+		g.joining--
+		answer(r)
+	}
+}
+
+// rebalanceTimeout returns the longest rebalance timeout of the members. It can be zero, because
+// clients choose it.
+func (g *group) rebalanceTimeout() time.Duration {
+	var longest time.Duration
+	for _, m := range g.members {
+		longest = max(longest, m.rebalanceTimeout)
+	}
+	return longest
+}
+
+// accepts reports whether a member with these protocols can join: it needs the protocol type of the
+// group and a protocol that all members support.
+func (g *group) accepts(protocolType string, protocols []Protocol) bool {
+	if g.state == Empty {
+		return protocolType != "" && len(protocols) > 0
+	}
+	return protocolType == g.protocolType && slices.ContainsFunc(protocols, g.common)
+}
+
+// choose returns the protocol that most members prefer among those that all support. If several
+// have as many votes, it returns the one that the earliest member prefers.
+func (g *group) choose() string {
+	votes := map[string]int{}
+	var order []string
+	for _, m := range g.sorted() {
+		for _, p := range m.protocols {
+			if g.common(p) {
+				if votes[p.Name] == 0 {
+					order = append(order, p.Name)
+				}
+				votes[p.Name]++
+				break
+			}
+		}
+	}
+	best := ""
+	for _, name := range order {
+		if best == "" || votes[name] > votes[best] {
+			best = name
+		}
+	}
+	return best
+}
+
+// allJoined reports whether all members have joined.
+func (g *group) allJoined() bool { return g.joining == len(g.members) && len(g.pending) == 0 }
+
+// nextDeadline returns the earliest deadline of the group, or zero.
+func (g *group) nextDeadline() time.Time {
+	var next time.Time
+	consider := func(t time.Time) {
+		if !t.IsZero() && (next.IsZero() || t.Before(next)) {
+			next = t
+		}
+	}
+	if g.consumer != nil {
+		consider(g.consumer.nextDeadline())
+	}
+	consider(g.joinBy)
+	consider(g.syncBy)
+	for _, m := range g.members {
+		if !m.waiting() || m.isNew {
+			consider(m.expires)
+		}
+	}
+	for _, t := range g.pending {
+		consider(t)
+	}
+	return next
+}
+
+// joinAnswer returns the JoinGroup response for a member of the current generation.
+func (g *group) joinAnswer(m *member) *kmsg.JoinGroupResponse {
+	protocolType, protocol := g.protocolType, g.protocol
+	r := kmsg.NewPtrJoinGroupResponse()
+	r.Generation, r.ProtocolType, r.Protocol, r.LeaderID, r.MemberID = g.generation, &protocolType, &protocol, g.leader, m.id
+	if m.id == g.leader {
+		for _, other := range g.sorted() {
+			r.Members = append(r.Members, kmsg.JoinGroupResponseMember{MemberID: other.id, InstanceID: other.instanceID, ProtocolMetadata: other.metadata(g.protocol)})
+		}
+	}
+	return r
+}
+
+// syncAnswer returns the SyncGroup response with the assignment of a member.
+func (g *group) syncAnswer(m *member) *kmsg.SyncGroupResponse {
+	protocolType, protocol := g.protocolType, g.protocol
+	return &kmsg.SyncGroupResponse{ProtocolType: &protocolType, Protocol: &protocol, MemberAssignment: m.assignment}
+}

@@ -1,0 +1,276 @@
+package group
+
+import (
+	"encoding/binary"
+	"errors"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/broker/internal/coordinator"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+// Commit handles OffsetCommit. It calls respond with an error for the whole request, or with nil
+// and the errors of each offset.
+func (s *Shard) Commit(r *CommitRequest, now time.Time, respond func(*kerr.Error, []*kerr.Error)) coordinator.Result {
+	var g string
+	var err *kerr.Error
+	if r.Transaction != nil {
+		g, err = s.transactionalCommitter(r)
+	} else {
+		g, err = s.committer(r, now)
+	}
+	if err != nil {
+		return refused(err, func(err *kerr.Error) { respond(err, nil) })
+	}
+	errs := make([]*kerr.Error, len(r.Offsets))
+	var records []coordinator.Record
+	for i, o := range r.Offsets {
+		if !s.exists(o.Topic) {
+			errs[i] = kerr.UnknownTopicOrPartition
+			continue
+		}
+		if len(o.Metadata) > s.cfg.OffsetMetadataMaxSize {
+			errs[i] = kerr.OffsetMetadataTooLarge
+			continue
+		}
+		o.CommitTimestamp, o.ExpireTimestamp = now.UnixMilli(), -1
+		if r.RetentionMillis >= 0 {
+			o.ExpireTimestamp = o.CommitTimestamp + r.RetentionMillis
+		}
+		records = append(records, offsetRecord(g, o.TopicPartition, o.Offset))
+	}
+	return coordinator.Result{Records: records, Transaction: r.Transaction, Done: func(_ time.Time, err error) coordinator.Result {
+		switch {
+		case errors.Is(err, coordinator.ErrTooLarge):
+			respond(kerr.InvalidCommitOffsetSize, nil)
+		case err != nil:
+			respond(errorOf(err), nil)
+		default:
+			respond(nil, errs)
+		}
+		return coordinator.Result{}
+	}}
+}
+
+// committer checks whether the request may commit offsets, and returns the group id. A commit
+// without member id and generation comes from a consumer that assigns its own partitions. It is
+// allowed while the group has no members.
+func (s *Shard) committer(r *CommitRequest, now time.Time) (string, *kerr.Error) {
+	g := s.groups[r.GroupID]
+	if g == nil {
+		if r.Generation >= 0 {
+			return "", kerr.GroupIDNotFound
+		}
+		return r.GroupID, nil
+	}
+	if g.consumer != nil {
+		return g.id, g.consumer.validateCommit(r)
+	}
+	if r.Generation < 0 && g.state == Empty {
+		return g.id, nil
+	}
+	if r.Generation < 0 && r.MemberID == "" && r.InstanceID == nil {
+		return "", kerr.UnknownMemberID
+	}
+	m, err := g.validate(r.MemberID, r.InstanceID, r.Generation)
+	if err != nil {
+		return "", err
+	}
+	if g.state == CompletingRebalance {
+		return "", kerr.RebalanceInProgress
+	}
+	s.heard(g, m, now)
+	return g.id, nil
+}
+
+// Fetch handles OffsetFetch for one group, with all its offsets if the request has no topics. With
+// stable, it refuses to return an offset that an open transaction may replace (KIP-447). The
+// response waits until the offsets are committed: otherwise a crash could revert them, or a newer
+// coordinator could have replaced them.
+func (s *Shard) Fetch(r *kmsg.OffsetFetchRequestGroup, stable bool, respond func(*kerr.Error, []kmsg.OffsetFetchResponseGroupTopic)) coordinator.Result {
+	g := s.groups[r.Group]
+	if g != nil && g.consumer != nil && (r.MemberID != nil || r.MemberEpoch >= 0) {
+		if err := g.consumer.validateMember(orEmpty(r.MemberID), r.MemberEpoch); err != nil {
+			respond(err, nil)
+			return coordinator.Result{}
+		}
+	}
+	var asked []metadata.TopicPartition
+	for _, t := range r.Topics {
+		for _, p := range t.Partitions {
+			asked = append(asked, metadata.TopicPartition{Topic: t.Topic, Partition: p})
+		}
+	}
+	var topics []kmsg.OffsetFetchResponseGroupTopic
+	for _, o := range s.fetch(r.Group, asked, r.Topics == nil) {
+		if n := len(topics); n == 0 || topics[n-1].Topic != o.Topic {
+			topics = append(topics, kmsg.OffsetFetchResponseGroupTopic{Topic: o.Topic})
+		}
+		p := kmsg.OffsetFetchResponseGroupTopicPartition{Partition: o.Partition, Offset: o.Offset.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: &o.Metadata}
+		if stable && g != nil && g.unstable[o.TopicPartition] > 0 {
+			p.Offset, p.LeaderEpoch, p.Metadata, p.ErrorCode = -1, -1, new(string), kerr.UnstableOffsetCommit.Code
+		}
+		last := &topics[len(topics)-1]
+		last.Partitions = append(last.Partitions, p)
+	}
+	return coordinator.Result{Certain: true, Done: done(func(err *kerr.Error) { respond(err, topics) })}
+}
+
+// fetch returns the committed offsets of the given partitions, or of all with all, sorted by topic
+// and partition. A partition without a committed offset has offset -1.
+func (s *Shard) fetch(groupID string, partitions []metadata.TopicPartition, all bool) []PartitionOffset {
+	g := s.groups[groupID]
+	if g == nil {
+		g = newGroup(groupID)
+	}
+	if all {
+		partitions = make([]metadata.TopicPartition, 0, len(g.offsets))
+		for p := range g.offsets {
+			partitions = append(partitions, p)
+		}
+		slices.SortFunc(partitions, metadata.TopicPartition.Compare)
+	}
+	list := make([]PartitionOffset, 0, len(partitions))
+	for _, p := range partitions {
+		o, ok := g.offsets[p]
+		if !ok {
+			o = Offset{Offset: -1, LeaderEpoch: -1}
+		}
+		list = append(list, PartitionOffset{p, o})
+	}
+	return list
+}
+
+// DeleteOffsets handles OffsetDelete. It refuses topics to which the group subscribes.
+func (s *Shard) DeleteOffsets(groupID string, partitions []metadata.TopicPartition, respond func(*kerr.Error, []*kerr.Error)) coordinator.Result {
+	g := s.groups[groupID]
+	if g == nil {
+		respond(kerr.GroupIDNotFound, nil)
+		return coordinator.Result{}
+	}
+	subscribed := func(string) bool { return false }
+	switch {
+	case g.consumer != nil:
+		subscribed = g.consumer.subscribed
+	case g.state != Empty:
+		if g.protocolType != "consumer" {
+			respond(kerr.NonEmptyGroup, nil)
+			return coordinator.Result{}
+		}
+		topics := g.subscriptions()
+		subscribed = func(topic string) bool { return topics[topic] }
+	}
+	errs := make([]*kerr.Error, len(partitions))
+	var records []coordinator.Record
+	for i, p := range partitions {
+		if subscribed(p.Topic) {
+			errs[i] = kerr.GroupSubscribedToTopic
+		} else if _, ok := g.offsets[p]; ok || g.unstable[p] > 0 {
+			records = append(records, coordinator.Record{Key: offsetKey(g.id, p)})
+		}
+	}
+	return coordinator.Result{Records: records, Several: true, Done: done(func(err *kerr.Error) { respond(err, errs) })}
+}
+
+func (s *Shard) exists(topic string) bool {
+	return s.cfg.TopicExists == nil || s.cfg.TopicExists(topic)
+}
+
+// DeleteTopics removes the offsets of deleted topics from all groups, even from those that
+// subscribe to them. A new topic of the same name has other records at these offsets.
+func (s *Shard) DeleteTopics(deleted func(topic string) bool) coordinator.Result {
+	var records []coordinator.Record
+	for _, id := range s.sortedIDs() {
+		for _, p := range s.groups[id].committed() {
+			if deleted(p.Topic) {
+				records = append(records, coordinator.Record{Key: offsetKey(id, p)})
+			}
+		}
+	}
+	return coordinator.Result{Records: records, Several: true}
+}
+
+// subscriptions returns the topics to which members of a classic group subscribe.
+func (g *group) subscriptions() map[string]bool {
+	topics := map[string]bool{}
+	for _, m := range g.members {
+		for _, p := range m.protocols {
+			for t := range subscribedTopics(p.Metadata) {
+				topics[t] = true
+			}
+		}
+	}
+	return topics
+}
+
+// subscribedTopics yields the topics of a ConsumerProtocolSubscription. It ignores the fields after
+// them. The data comes from a client: the sequence ends at the first error, and no memory is
+// allocated for claimed lengths.
+func subscribedTopics(subscription []byte) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		b := subscription
+		if len(b) < 6 {
+			return
+		}
+		count := int32(binary.BigEndian.Uint32(b[2:]))
+		b = b[6:]
+		for ; count > 0 && len(b) >= 2; count-- {
+			n := int(binary.BigEndian.Uint16(b))
+			if b = b[2:]; n > len(b) || !yield(string(b[:n])) {
+				return
+			}
+			b = b[n:]
+		}
+	}
+}
+
+// expireOffsets removes offsets that have not been used for the retention time (KIP-211): those of
+// empty groups, and those of topics to which a group no longer subscribes. It also removes empty
+// groups without offsets. It keeps offsets that an open transaction is about to replace.
+func (s *Shard) expireOffsets(now time.Time) coordinator.Result {
+	var records []coordinator.Record
+	for _, id := range s.sortedIDs() {
+		g := s.groups[id]
+		subscribed := func(string) bool { return false }
+		switch {
+		case g.consumer != nil:
+			subscribed = g.consumer.subscribed
+		case g.state == Stable && g.protocolType == "consumer":
+			topics := g.subscriptions()
+			subscribed = func(topic string) bool { return topics[topic] }
+		case g.state != Empty || len(g.pending) > 0:
+			continue
+		}
+		left := len(g.offsets)
+		for _, o := range s.fetch(id, nil, true) {
+			if !subscribed(o.Topic) && g.unstable[o.TopicPartition] == 0 && s.expired(g, o.Offset, now) {
+				records = append(records, coordinator.Record{Key: offsetKey(id, o.TopicPartition)})
+				left--
+			}
+		}
+		if left == 0 && len(g.unstable) == 0 && g.currentState() == Empty && (g.generation > 0 || g.consumer != nil) {
+			records = append(records, g.tombstones()...)
+		}
+	}
+	return coordinator.Result{Records: records, Several: true}
+}
+
+func (s *Shard) idleSince(millis int64, now time.Time) bool {
+	return now.UnixMilli()-millis >= s.cfg.OffsetsRetention.Milliseconds()
+}
+
+func (s *Shard) expired(g *group, o Offset, now time.Time) bool {
+	switch {
+	case o.ExpireTimestamp >= 0:
+		return now.UnixMilli() >= o.ExpireTimestamp
+	case g.protocolType == "" || g.state != Empty:
+		return s.idleSince(o.CommitTimestamp, now)
+	}
+	// The retention time begins when the group became empty, or at a later commit.
+	return s.idleSince(max(o.CommitTimestamp, g.stateSince), now)
+}

@@ -1,0 +1,120 @@
+package group
+
+import (
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/broker/internal/coordinator"
+	"github.com/leatlog/leat/broker/internal/workqueue"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+func (s *Service) ConsumerGroupHeartbeat(r *kmsg.ConsumerGroupHeartbeatRequest, clientID, clientHost string, describable Describable, respond func(*kmsg.ConsumerGroupHeartbeatResponse)) {
+	beat := &ConsumerHeartbeatRequest{ConsumerGroupHeartbeatRequest: r, ClientID: clientID, ClientHost: clientHost, Describable: describable}
+	if r.Topics != nil {
+		owned := map[metadata.UUID][]int32{}
+		for _, t := range r.Topics {
+			owned[t.TopicID] = append(owned[t.TopicID], t.Partitions...)
+		}
+		a := assignmentOf(owned)
+		if beat.Owned = &a; len(a) < len(owned) {
+			a[metadata.UUID{}] = nil // a topic without partitions is different from no topics
+		}
+	}
+	answer := func(a ConsumerHeartbeatResponse) {
+		out := r.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
+		if out.ErrorCode = coordinator.Code(a.Err); a.Err != nil {
+			if a.Message != "" {
+				out.ErrorMessage = &a.Message
+			}
+			respond(out)
+			return
+		}
+		out.MemberID, out.MemberEpoch = &a.MemberID, a.MemberEpoch
+		if a.MemberEpoch >= 0 {
+			out.HeartbeatIntervalMillis = int32(s.heartbeatInterval.Milliseconds())
+		}
+		if a.Assignment != nil {
+			out.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{}
+			for _, id := range a.Assignment.topics() {
+				topic := kmsg.NewConsumerGroupHeartbeatResponseAssignmentTopic()
+				topic.TopicID, topic.Partitions = id, (*a.Assignment)[id]
+				out.Assignment.Topics = append(out.Assignment.Topics, topic)
+			}
+		}
+		respond(out)
+	}
+	if err := s.do(r.Group, func(shard *Shard, now time.Time) coordinator.Result {
+		return shard.ConsumerHeartbeat(beat, now, answer)
+	}); err != nil {
+		answer(ConsumerHeartbeatResponse{Err: err})
+	}
+}
+
+func (s *Service) ConsumerGroupDescribe(r *kmsg.ConsumerGroupDescribeRequest, respond func(*kmsg.ConsumerGroupDescribeResponse)) {
+	out := r.ResponseKind().(*kmsg.ConsumerGroupDescribeResponse)
+	out.Groups = make([]kmsg.ConsumerGroupDescribeResponseGroup, len(r.Groups))
+	each := workqueue.Gather(len(r.Groups), func() { respond(out) })
+	for i, id := range r.Groups {
+		answer := func(one kmsg.ConsumerGroupDescribeResponseGroup, err *kerr.Error) {
+			if err != nil {
+				one = kmsg.NewConsumerGroupDescribeResponseGroup()
+				one.ErrorCode = err.Code
+			}
+			if one.Group = id; err == kerr.GroupIDNotFound {
+				message := "Group " + id + " is not a consumer group."
+				one.ErrorMessage = &message
+			}
+			each(func() { out.Groups[i] = one })
+		}
+		if id == "" {
+			answer(kmsg.ConsumerGroupDescribeResponseGroup{}, kerr.InvalidGroupID)
+			continue
+		}
+		if err := s.do(id, func(shard *Shard, _ time.Time) coordinator.Result { return shard.DescribeConsumers(id, answer) }); err != nil {
+			answer(kmsg.ConsumerGroupDescribeResponseGroup{}, err)
+		}
+	}
+}
+
+// DescribeConsumers handles ConsumerGroupDescribe for one group. The response waits until its
+// content is committed.
+func (s *Shard) DescribeConsumers(groupID string, respond func(kmsg.ConsumerGroupDescribeResponseGroup, *kerr.Error)) coordinator.Result {
+	one := kmsg.NewConsumerGroupDescribeResponseGroup()
+	g := s.groups[groupID]
+	if g == nil || g.consumer == nil {
+		respond(one, kerr.GroupIDNotFound)
+		return coordinator.Result{}
+	}
+	e := s.edit(g, time.Time{})
+	c := g.consumer
+	one.State, one.Epoch, one.AssignmentEpoch, one.AssignorName = string(c.state()), c.epoch, c.assignmentEpoch, e.assignor()
+	for _, id := range c.sortedIDs() {
+		m := c.members[id]
+		member := kmsg.NewConsumerGroupDescribeResponseGroupMember()
+		member.MemberID, member.InstanceID, member.RackID, member.MemberEpoch = id, m.instanceID, m.rackID, m.epoch
+		member.ClientID, member.ClientHost, member.SubscribedTopics = m.clientID, m.clientHost, slices.Clone(m.topics)
+		member.SubscribedTopicRegex = &m.regex
+		member.Assignment, member.TargetAssignment = s.described(e, m.assigned), s.described(e, c.targets[id])
+		if member.MemberType = 1; m.classic != nil {
+			member.MemberType = 0
+		}
+		one.Members = append(one.Members, member)
+	}
+	return coordinator.Result{Done: done(func(err *kerr.Error) { respond(one, err) })}
+}
+
+// described returns an assignment with topic names. It leaves out deleted topics.
+func (s *Shard) described(e *edit, a assignment) (out kmsg.Assignment) {
+	for _, id := range a.topics() {
+		if t, ok := e.image.TopicByID(id); ok {
+			one := kmsg.NewAssignmentTopicPartition()
+			one.TopicID, one.Topic, one.Partitions = id, t.Name, a[id]
+			out.TopicPartitions = append(out.TopicPartitions, one)
+		}
+	}
+	return out
+}

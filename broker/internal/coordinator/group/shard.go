@@ -1,0 +1,233 @@
+package group
+
+import (
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/leatlog/leat/broker/internal/coordinator"
+	"github.com/leatlog/leat/broker/internal/timerqueue"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+// Shard holds the groups of one partition. It implements coordinator.Shard, and the runtime holds a
+// lock during each call. Each request gets exactly one response, through its callback.
+type Shard struct {
+	cfg       Config
+	groups    map[string]*group
+	deadlines timerqueue.Queue[*group]
+	// transactions holds the open transactions by producer id.
+	transactions map[int64]*transaction
+	// offsetsReplayed counts offsets, to number them in the order of the log.
+	offsetsReplayed int64
+	// live is set after loading: replayed records are then the shard's own.
+	live bool
+	// unloaded is set when requests can no longer wait, because they would get no response.
+	unloaded bool
+	// retentionAt is the time of the next check for expired offsets.
+	retentionAt time.Time
+}
+
+var _ coordinator.Shard = (*Shard)(nil)
+
+func NewShard(cfg Config) *Shard {
+	return &Shard{cfg: cfg, groups: map[string]*group{}, transactions: map[int64]*transaction{}}
+}
+
+// errorOf returns Kafka's error code for a failed append.
+func errorOf(err error) *kerr.Error {
+	if err == nil {
+		return nil
+	}
+	if errors.Is(err, coordinator.ErrTooLarge) {
+		return kerr.UnknownServerError // like Kafka; OffsetCommit has its own error
+	}
+	if errors.Is(err, coordinator.ErrTransactionEnded) {
+		return kerr.CoordinatorLoadInProgress // the client retries, and the transaction is verified again
+	}
+	var code *kerr.Error
+	if errors.As(err, &code) {
+		switch code {
+		case kerr.NotEnoughReplicas, kerr.NotEnoughReplicasAfterAppend, kerr.UnknownTopicOrPartition, kerr.RequestTimedOut:
+			return kerr.CoordinatorNotAvailable
+		case kerr.NotLeaderForPartition, kerr.KafkaStorageError:
+			return kerr.NotCoordinator
+		}
+		return code
+	}
+	return kerr.NotCoordinator
+}
+
+// done calls respond with the error code of an append, or nil.
+func done(respond func(*kerr.Error)) func(time.Time, error) coordinator.Result {
+	return func(_ time.Time, err error) coordinator.Result {
+		respond(errorOf(err))
+		return coordinator.Result{}
+	}
+}
+
+// refused responds with an error. FENCED_INSTANCE_ID and UNRELEASED_INSTANCE_ID end a client for
+// good. So the coordinator first makes sure that no other coordinator has replaced it: a
+// coordinator that was suspended may only know the predecessor of the member.
+func refused(err *kerr.Error, respond func(*kerr.Error)) coordinator.Result {
+	if err != kerr.FencedInstanceID && err != kerr.UnreleasedInstanceID {
+		respond(err)
+		return coordinator.Result{}
+	}
+	return coordinator.Result{Certain: true, Done: func(_ time.Time, failed error) coordinator.Result {
+		if failed != nil {
+			err = errorOf(failed)
+		}
+		respond(err)
+		return coordinator.Result{}
+	}}
+}
+
+// schedule updates the deadline of the group. Call it after every event that can make the deadline earlier. It looks at
+// all members.
+func (s *Shard) schedule(g *group) {
+	if next := g.nextDeadline(); next.IsZero() {
+		s.deadlines.Remove(&g.due)
+	} else {
+		s.deadlines.Set(&g.due, next)
+	}
+	s.forget(g)
+}
+
+// sooner is schedule for an additional deadline.
+func (s *Shard) sooner(g *group, at time.Time) {
+	if !s.deadlines.Has(&g.due) || at.Before(g.due.At) {
+		s.deadlines.Set(&g.due, at)
+	}
+}
+
+// heard extends the session of a member. For a new member, that can be earlier than the end of its time to join.
+// If the deadline of the group moves later instead, it is corrected when it is due.
+func (s *Shard) heard(g *group, m *member, now time.Time) {
+	m.heard(now)
+	s.sooner(g, m.expires)
+}
+
+// Nothing implements coordinator.Shard: a tombstone for an offset that cannot exist.
+func (s *Shard) Nothing() coordinator.Record {
+	return coordinator.Record{Key: offsetKey("", metadata.TopicPartition{})}
+}
+
+// NextDeadline implements coordinator.Shard.
+func (s *Shard) NextDeadline() (time.Time, bool) {
+	next := s.deadlines.Earlier(s.retentionAt)
+	return next, !next.IsZero()
+}
+
+// Expire implements coordinator.Shard. Each call returns at most one result. The runtime calls it
+// again for the rest.
+func (s *Shard) Expire(now time.Time) coordinator.Result {
+	for first := s.deadlines.First(); first != nil && !first.At.After(now); first = s.deadlines.First() {
+		g := first.Value
+		result := s.expireGroup(g, now)
+		s.schedule(g)
+		if len(result.Records) > 0 || result.Done != nil {
+			return result
+		}
+	}
+	if !s.retentionAt.IsZero() && !s.retentionAt.After(now) {
+		s.retentionAt = now.Add(s.cfg.OffsetsRetentionCheck)
+		return s.expireOffsets(now)
+	}
+	return coordinator.Result{}
+}
+
+func (s *Shard) expireGroup(g *group, now time.Time) coordinator.Result {
+	if g.consumer != nil {
+		return s.expireConsumers(g, now)
+	}
+	removed := false
+	for id, until := range g.pending {
+		if !until.After(now) {
+			delete(g.pending, id)
+		}
+	}
+	if !g.joinBy.IsZero() && !g.joinBy.After(now) {
+		return s.joinTimeout(g, now)
+	}
+	if !g.syncBy.IsZero() && !g.syncBy.After(now) {
+		g.syncBy = time.Time{}
+		for _, m := range g.sorted() {
+			if m.syncPending {
+				s.removeMember(g, m, kerr.UnknownMemberID)
+				removed = true
+			}
+		}
+	}
+	for _, m := range g.sorted() {
+		if (!m.waiting() || m.isNew) && !m.expires.After(now) {
+			s.removeMember(g, m, kerr.UnknownMemberID)
+			removed = true
+		}
+	}
+	if removed {
+		return s.afterRemoval(g, now)
+	}
+	return s.maybeCompleteJoin(g, now)
+}
+
+// Loaded implements coordinator.Shard. It starts the sessions of all members and removes the
+// offsets of deleted topics.
+func (s *Shard) Loaded(now time.Time) coordinator.Result {
+	for _, id := range s.sortedIDs() {
+		g := s.groups[id]
+		for _, m := range g.members {
+			m.heard(now)
+		}
+		if g.consumer != nil {
+			s.loadedConsumers(g, now)
+		}
+		s.schedule(g)
+	}
+	s.live = true
+	s.retentionAt = now.Add(s.cfg.OffsetsRetentionCheck)
+	return s.DeleteTopics(func(topic string) bool { return !s.exists(topic) })
+}
+
+// Unload implements coordinator.Shard.
+func (s *Shard) Unload() {
+	s.unloaded = true
+	for _, id := range s.sortedIDs() {
+		g := s.groups[id]
+		for _, m := range g.sorted() {
+			g.answerJoin(m, joinError(kerr.NotCoordinator, m.id))
+			m.answerSync(syncError(kerr.NotCoordinator))
+		}
+	}
+}
+
+// group returns a group. It creates a missing one.
+func (s *Shard) group(id string) *group {
+	g := s.groups[id]
+	if g == nil {
+		g = newGroup(id)
+		s.groups[id] = g
+	}
+	return g
+}
+
+// validate checks that a request comes from a member of the current generation.
+func (g *group) validate(memberID string, instanceID *string, generation int32) (*member, *kerr.Error) {
+	if instanceID != nil {
+		switch id, ok := g.static[*instanceID]; {
+		case !ok:
+			return nil, kerr.UnknownMemberID
+		case id != memberID:
+			return nil, kerr.FencedInstanceID
+		}
+	}
+	m := g.members[memberID]
+	if m == nil {
+		return nil, kerr.UnknownMemberID
+	}
+	if generation != g.generation {
+		return nil, kerr.IllegalGeneration
+	}
+	return m, nil
+}

@@ -1,0 +1,66 @@
+package service
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/leatlog/leat/broker/internal/coordinator"
+	"github.com/leatlog/leat/broker/internal/log/partition"
+	"github.com/leatlog/leat/broker/internal/log/replica"
+	"github.com/leatlog/leat/internal/mutant"
+)
+
+// partitionLog is a partition of an internal topic as the log of a coordinator.
+type partitionLog struct{ replica *replica.Replica }
+
+var _ coordinator.TransactionalLog = partitionLog{}
+
+func (l partitionLog) Append(batch []byte, done func(error)) {
+	l.replica.Append(batch, -1, time.Time{}, 0, sink(done))
+}
+
+func (l partitionLog) AppendInTransaction(batch []byte, ended uint32, done func(error)) error {
+	err := l.replica.AppendOffsets(batch, ended, sink(done))
+	if errors.Is(err, replica.ErrTransactionEnded) {
+		return fmt.Errorf("%w: %w", coordinator.ErrTransactionEnded, err)
+	}
+	return err
+}
+
+func (l partitionLog) TransactionState(producerID int64, epoch int16) (open bool, ended uint32) {
+	state := l.replica.TransactionState(producerID, epoch)
+	return state.Open, state.Ended
+}
+
+// Read reads up to the high watermark. Records above it may be lost: a coordinator that used them
+// could acknowledge something that was never committed.
+func (l partitionLog) Read(dst []byte, offset int64, maxBytes int) ([]byte, error) {
+	end := l.replica.HighWatermark()
+	if mutant.Is(mutant.CoordinatorLoadsUncommitted) {
+		end = l.replica.Log().EndOffset()
+	}
+	return l.replica.Log().Read(dst, offset, end, maxBytes, true)
+}
+
+// Offsets returns the end of the log, not the high watermark. The high watermark of a new leader
+// may be behind, and everything in its log will be committed.
+func (l partitionLog) Offsets() (start, end int64) {
+	return l.replica.Log().StartOffset(), l.replica.Log().EndOffset()
+}
+
+// sink calls a function with the result of an append.
+type sink func(error)
+
+var _ partition.AppendSink = sink(nil)
+
+// Appended implements partition.AppendSink.
+func (done sink) Appended(_ int, err *kerr.Error, _, _, _ int64) {
+	if err != nil {
+		done(err)
+		return
+	}
+	done(nil)
+}

@@ -1,0 +1,213 @@
+package service
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/broker/internal/coordinator/txn"
+	"github.com/leatlog/leat/broker/internal/handler"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+const (
+	// markerPause is the pause before markers are written again that failed.
+	markerPause = 20 * time.Millisecond
+	// completePause is the pause between two attempts to store that all markers are written.
+	completePause = 20 * time.Millisecond
+)
+
+// prepared writes the markers of a transaction to its partitions. It continues until all have one,
+// or until this broker is no longer the coordinator. The next coordinator starts again: a second
+// marker has no effect. If a shard is loaded again, it may report a transaction again, and the
+// current work continues.
+func (t *Transactions) prepared(partition int32, p txn.Prepared) {
+	w := &markerWork{Transactions: t, shard: partition, prepared: p, left: map[metadata.TopicPartition]bool{}}
+	for _, tp := range p.Partitions {
+		w.left[tp] = true
+	}
+	t.mu.Lock()
+	epoch, ok := t.epochs[partition]
+	if before := t.ending[p.TransactionalID]; before != nil && before.epoch == epoch && before.prepared.Decided == p.Decided {
+		ok = false
+	}
+	if ok {
+		w.epoch = epoch
+		t.ending[p.TransactionalID] = w
+	}
+	t.mu.Unlock()
+	if !ok {
+		return
+	}
+	t.cfg.Go(w.round) // the caller holds the lock of the shard
+}
+
+// markerWork writes the markers of one transaction.
+type markerWork struct {
+	*Transactions
+	shard, epoch int32
+	prepared     txn.Prepared
+
+	mu      sync.Mutex
+	left    map[metadata.TopicPartition]bool
+	waiting int // number of responses that the round waits for
+}
+
+// current reports whether the work must continue: this broker coordinates the transaction in the
+// epoch of its markers, and no later transaction of the id is ending.
+func (w *markerWork) current() bool {
+	t := w.Transactions
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.ending[w.prepared.TransactionalID] != w {
+		return false
+	}
+	if epoch, ok := t.epochs[w.shard]; !ok || epoch != w.epoch {
+		delete(t.ending, w.prepared.TransactionalID)
+		return false
+	}
+	return true
+}
+
+// over ends the work.
+func (w *markerWork) over() {
+	t := w.Transactions
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.ending[w.prepared.TransactionalID] == w {
+		delete(t.ending, w.prepared.TransactionalID)
+	}
+}
+
+// round tries all remaining partitions once. The last response starts the next step.
+func (w *markerWork) round() {
+	if !w.current() {
+		return
+	}
+	byNode := w.byLeader()
+	w.mu.Lock()
+	w.waiting = 1 // 1 for this function, until it has sent all requests
+	for node, partitions := range byNode {
+		if node == w.cfg.NodeID {
+			w.waiting += len(partitions)
+		} else {
+			w.waiting++
+		}
+	}
+	w.mu.Unlock()
+	for _, node := range slices.Sorted(maps.Keys(byNode)) {
+		if node != w.cfg.NodeID {
+			w.send(node, byNode[node])
+			continue
+		}
+		for _, tp := range byNode[node] {
+			w.WriteMarker(tp.Topic, tp.Partition, w.marker(), func(err *kerr.Error) {
+				w.written(tp, err)
+				w.answered()
+			})
+		}
+	}
+	w.answered()
+}
+
+// answered counts a response. The next step runs on another goroutine, because the caller may hold
+// the lock of a partition.
+func (w *markerWork) answered() {
+	w.mu.Lock()
+	w.waiting--
+	over, left := w.waiting == 0, len(w.left)
+	w.mu.Unlock()
+	switch {
+	case !over:
+	case left == 0:
+		w.cfg.Go(w.complete)
+	default:
+		w.cfg.AfterFunc(markerPause, w.round)
+	}
+}
+
+// complete stores that all markers are written. It retries while the shard is being loaded.
+func (w *markerWork) complete() {
+	if !w.current() {
+		return
+	}
+	w.Complete(w.shard, &w.prepared, func(err *kerr.Error) {
+		if err != nil {
+			w.cfg.AfterFunc(completePause, w.complete)
+			return
+		}
+		w.over()
+	})
+}
+
+// byLeader returns the remaining partitions by leader, sorted.
+func (w *markerWork) byLeader() map[int32][]metadata.TopicPartition {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	image := w.cfg.Image()
+	byNode := map[int32][]metadata.TopicPartition{}
+	for _, tp := range w.prepared.Partitions {
+		if !w.left[tp] {
+			continue
+		}
+		topic, ok := image.Topic(tp.Topic)
+		switch {
+		case !ok || int(tp.Partition) >= len(topic.Partitions):
+			delete(w.left, tp) // the partition was deleted
+		case topic.Partitions[tp.Partition].Leader >= 0:
+			leader := topic.Partitions[tp.Partition].Leader
+			byNode[leader] = append(byNode[leader], tp)
+		}
+	}
+	return byNode
+}
+
+func (w *markerWork) marker() handler.Marker {
+	return handler.Marker{ProducerID: w.prepared.ProducerID, Epoch: w.prepared.Epoch, Commit: w.prepared.Commit, CoordinatorEpoch: w.epoch, Raised: w.prepared.Raised}
+}
+
+// send asks another node to write markers to the partitions that it leads.
+func (w *markerWork) send(node int32, partitions []metadata.TopicPartition) {
+	m := kmsg.NewWriteTxnMarkersRequestMarker()
+	m.ProducerID, m.ProducerEpoch, m.Committed, m.CoordinatorEpoch = w.prepared.ProducerID, w.prepared.Epoch, w.prepared.Commit, w.epoch
+	if w.prepared.Raised {
+		m.TransactionVersion = int8(txn.V2)
+	}
+	for _, tp := range partitions {
+		m.Topics = append(m.Topics, kmsg.WriteTxnMarkersRequestMarkerTopic{Topic: tp.Topic, Partitions: []int32{tp.Partition}})
+	}
+	r := kmsg.NewPtrWriteTxnMarkersRequest()
+	r.Markers = []kmsg.WriteTxnMarkersRequestMarker{m}
+	w.cfg.Ask(node, r, func(response kmsg.Response, err error) {
+		defer w.answered()
+		if err != nil {
+			return // the next round tries again
+		}
+		for _, m := range response.(*kmsg.WriteTxnMarkersResponse).Markers {
+			for _, topic := range m.Topics {
+				for _, p := range topic.Partitions {
+					w.written(metadata.TopicPartition{Topic: topic.Topic, Partition: p.Partition}, errorFor(p.ErrorCode))
+				}
+			}
+		}
+	})
+}
+
+// written handles the result of a marker. Failures are retried, unless the partition knows a newer
+// epoch of the producer or the coordinator: then another coordinator has ended the transaction
+// there.
+func (w *markerWork) written(tp metadata.TopicPartition, err *kerr.Error) {
+	switch err {
+	case nil, kerr.InvalidProducerEpoch, kerr.TransactionCoordinatorFenced:
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		delete(w.left, tp)
+	default:
+		w.cfg.Logger.Debug().Err(err).Str("topic", tp.Topic).Int32("partition", tp.Partition).Str("transactional_id", w.prepared.TransactionalID).
+			Msg("cannot write the markers of a transaction. Trying again")
+	}
+}

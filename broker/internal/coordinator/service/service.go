@@ -1,0 +1,131 @@
+// Package service connects the coordinators of groups and transactions with the partitions
+// that the broker leads, and with the other nodes. Packages group and txn make the decisions.
+// [Config] provides goroutines, timers and the network, so that a simulation runs the same code.
+package service
+
+import (
+	"time"
+
+	"github.com/rs/zerolog"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/broker/internal/coordinator"
+	"github.com/leatlog/leat/broker/internal/coordinator/group"
+	"github.com/leatlog/leat/broker/internal/coordinator/txn"
+	"github.com/leatlog/leat/broker/internal/log/replica"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+// Config configures [Coordinators]. All fields except Logger are required.
+type Config struct {
+	// NodeID is the id of this broker.
+	NodeID int32
+	// Image returns the metadata that the broker has applied.
+	Image func() *metadata.Image
+	// Replica returns this broker's replica of a partition.
+	Replica func(topic metadata.UUID, partition int32) (*replica.Replica, *kerr.Error)
+	// Now returns the current time.
+	Now func() time.Time
+	// AfterFunc calls f once after d on another goroutine, unless stop is called before.
+	AfterFunc func(d time.Duration, f func()) (stop func())
+	// Go starts a goroutine.
+	Go func(f func())
+	// Ask sends a request to another node. It calls done once on another goroutine, with the
+	// response or with an error if there is none in time.
+	Ask func(node int32, request kmsg.Request, done func(kmsg.Response, error))
+	// Current reports whether the last contact with the controller is so recent that no other node
+	// can have replaced this coordinator.
+	Current func() bool
+	// NewProducerID allocates an unused producer id.
+	NewProducerID func(done func(id int64, err *kerr.Error))
+	// Groups and Transactions configure the coordinators. New sets Transactions.Prepared.
+	Groups       group.Config
+	Transactions txn.Config
+	Logger       zerolog.Logger
+}
+
+// Coordinators holds the coordinators of a broker. Safe for concurrent use.
+type Coordinators struct {
+	// Groups handles the requests of consumer groups.
+	Groups *group.Service
+	// Transactions handles the requests of transactions.
+	Transactions *Transactions
+
+	groups       *coordinator.Runtime
+	transactions *coordinator.Runtime
+}
+
+// New returns the coordinators. They become active when the broker leads partitions of their
+// topics.
+func New(cfg Config) *Coordinators {
+	runtime := func(shard func(partition int32) coordinator.Shard) *coordinator.Runtime {
+		return coordinator.NewRuntime(coordinator.Config{Now: cfg.Now, AfterFunc: cfg.AfterFunc, Go: cfg.Go, NewShard: shard, Current: cfg.Current, Logger: cfg.Logger})
+	}
+	partitions := func(topic string) func() int32 {
+		return func() int32 {
+			if t, ok := cfg.Image().Topic(topic); ok {
+				return int32(len(t.Partitions))
+			}
+			return 0
+		}
+	}
+	c := &Coordinators{}
+	c.groups = runtime(func(int32) coordinator.Shard { return group.NewShard(cfg.Groups) })
+	c.Groups = group.NewService(c.groups, cfg.Groups, partitions(metadata.OffsetsTopic))
+
+	c.Transactions = &Transactions{cfg: cfg, groups: c.Groups, epochs: map[int32]int32{}, ending: map[string]*markerWork{}}
+	settings := cfg.Transactions
+	settings.Prepared = c.Transactions.prepared
+	c.transactions = runtime(func(p int32) coordinator.Shard { return txn.NewShard(p, settings) })
+	c.Transactions.Service = txn.NewService(c.transactions, txn.ServiceConfig{
+		Partitions: partitions(metadata.TransactionsTopic), PartitionFor: group.PartitionFor,
+		AfterFunc:     func(d time.Duration, f func()) { cfg.AfterFunc(d, f) },
+		NewProducerID: cfg.NewProducerID,
+	})
+	return c
+}
+
+// RoleChanged starts or stops the coordinator of a partition when the role of its replica has
+// changed.
+func (c *Coordinators) RoleChanged(r *replica.Replica, role replica.Role, epoch int32) {
+	leads := role == replica.Leader
+	switch r.Topic() {
+	case metadata.OffsetsTopic:
+		follow(c.groups, r, leads, epoch)
+	case metadata.TransactionsTopic:
+		if leads {
+			c.Transactions.lead(r.Index(), epoch) // before the shard needs it
+		} else {
+			c.Transactions.resign(r.Index())
+		}
+		follow(c.transactions, r, leads, epoch)
+	}
+}
+
+func follow(runtime *coordinator.Runtime, r *replica.Replica, leads bool, epoch int32) {
+	if leads {
+		runtime.Lead(r.Index(), epoch, partitionLog{r})
+	} else {
+		runtime.Resign(r.Index())
+	}
+}
+
+// TopicsChanged removes the committed offsets of deleted topics.
+func (c *Coordinators) TopicsChanged(delta *metadata.Delta) {
+	if len(delta.TopicsRemoved) == 0 {
+		return
+	}
+	names := make([]string, len(delta.TopicsRemoved))
+	for i, t := range delta.TopicsRemoved {
+		names[i] = t.Name
+	}
+	c.Groups.DeleteTopics(names)
+}
+
+// Close answers waiting requests and stops the coordinators.
+func (c *Coordinators) Close() {
+	c.groups.Close()
+	c.transactions.Close()
+	c.Transactions.close()
+}

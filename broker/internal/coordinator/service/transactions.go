@@ -1,0 +1,149 @@
+package service
+
+import (
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/broker/internal/coordinator/group"
+	"github.com/leatlog/leat/broker/internal/coordinator/txn"
+	"github.com/leatlog/leat/broker/internal/handler"
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+// Transactions is the transaction coordinator of a broker.
+type Transactions struct {
+	*txn.Service
+	cfg    Config
+	groups *group.Service
+
+	mu     sync.Mutex
+	closed bool
+	epochs map[int32]int32        // leader epochs of the partitions of __transaction_state that this broker leads
+	ending map[string]*markerWork // by transactional id
+}
+
+var _ handler.Transactions = (*Transactions)(nil)
+
+// lead and resign are called when the leadership of a partition of __transaction_state changes.
+func (t *Transactions) lead(partition, epoch int32) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.closed {
+		t.epochs[partition] = epoch
+	}
+}
+
+func (t *Transactions) resign(partition int32) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.epochs, partition)
+}
+
+// close stops writing markers.
+func (t *Transactions) close() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.closed = true
+	clear(t.epochs)
+}
+
+// ListTransactions implements handler.Transactions.
+func (t *Transactions) ListTransactions(r *kmsg.ListTransactionsRequest, respond func(*kmsg.ListTransactionsResponse)) {
+	t.Service.ListTransactions(r, t.cfg.Now().UnixMilli(), respond)
+}
+
+// VerifyPartition implements handler.Transactions. It asks the coordinator, which may be another
+// node.
+func (t *Transactions) VerifyPartition(id string, producerID int64, epoch int16, topic string, partition int32, add bool, done func(*kerr.Error)) {
+	r := &txn.Partitions{TransactionalID: id, ProducerID: producerID, ProducerEpoch: epoch, VerifyOnly: !add,
+		Topics: []kmsg.AddPartitionsToTxnRequestTransactionTopic{{Topic: topic, Partitions: []int32{partition}}}}
+	// The lock of the shard is held during the answer. Continue on another goroutine.
+	later := func(err *kerr.Error) { t.cfg.Go(func() { done(err) }) }
+	switch node := t.coordinator(id); {
+	case node < 0:
+		done(kerr.CoordinatorNotAvailable)
+	case node != t.cfg.NodeID:
+		request := kmsg.NewPtrAddPartitionsToTxnRequest()
+		request.Transactions = []txn.Partitions{*r}
+		t.cfg.Ask(node, request, func(response kmsg.Response, err error) {
+			if err != nil {
+				done(kerr.NetworkException)
+				return
+			}
+			done(worst(response.(*kmsg.AddPartitionsToTxnResponse)))
+		})
+	case add:
+		t.AddPartitions(r, true, later)
+	default:
+		t.VerifyPartitions(r, func(err *kerr.Error, each []*kerr.Error) {
+			if err == nil {
+				err = each[0]
+			}
+			later(err)
+		})
+	}
+}
+
+// coordinator returns the node that coordinates a transactional id, or -1.
+func (t *Transactions) coordinator(id string) int32 {
+	topic, ok := t.cfg.Image().Topic(metadata.TransactionsTopic)
+	if !ok || len(topic.Partitions) == 0 {
+		return -1
+	}
+	return topic.Partitions[group.PartitionFor(id, int32(len(topic.Partitions)))].Leader
+}
+
+// worst returns the error in a response about one partition, from whichever field has it.
+func worst(response *kmsg.AddPartitionsToTxnResponse) *kerr.Error {
+	code := response.ErrorCode
+	for _, x := range response.Transactions {
+		for _, topic := range x.Topics {
+			for _, p := range topic.Partitions {
+				code = max(code, p.ErrorCode)
+			}
+		}
+	}
+	return errorFor(code)
+}
+
+// errorFor returns the error for a code, or nil for 0.
+func errorFor(code int16) *kerr.Error {
+	if code == 0 {
+		return nil
+	}
+	if err, ok := kerr.ErrorForCode(code).(*kerr.Error); ok {
+		return err
+	}
+	return kerr.UnknownServerError
+}
+
+// WriteMarker implements handler.Transactions.
+func (t *Transactions) WriteMarker(topic string, partition int32, m handler.Marker, done func(*kerr.Error)) {
+	known, ok := t.cfg.Image().Topic(topic)
+	if !ok {
+		done(kerr.UnknownTopicOrPartition)
+		return
+	}
+	r, err := t.cfg.Replica(known.ID, partition)
+	if err != nil {
+		done(err)
+		return
+	}
+	batch := storage.AppendMarker(nil, m.ProducerID, m.Epoch, m.Commit, m.CoordinatorEpoch, t.cfg.Now().UnixMilli())
+	r.AppendMarker(batch, m.Raised, markerSink(func(err *kerr.Error) {
+		if err == nil && topic == metadata.OffsetsTopic {
+			// This comes before a client learns that the transaction ended.
+			t.groups.CompleteTransaction(partition, m.ProducerID, m.Epoch, m.Commit)
+		}
+		done(err)
+	}))
+}
+
+// markerSink calls a function with the result of a marker.
+type markerSink func(*kerr.Error)
+
+// Appended implements served.AppendSink.
+func (done markerSink) Appended(_ int, err *kerr.Error, _, _, _ int64) { done(err) }

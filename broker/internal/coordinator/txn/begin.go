@@ -1,0 +1,159 @@
+package txn
+
+import (
+	"maps"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/broker/internal/coordinator"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/mutant"
+)
+
+// Answer has the producer id and epoch of a transactional id. With an error, both are -1.
+type Answer struct {
+	// Err is nil, an error code for the client, or errNeedsID.
+	Err        *kerr.Error
+	ProducerID int64
+	Epoch      int16
+}
+
+// failure returns the answer with an error.
+func failure(err *kerr.Error) Answer { return Answer{Err: err, ProducerID: -1, Epoch: -1} }
+
+// errNeedsID says that the request must be repeated with a new producer id.
+var errNeedsID = &kerr.Error{Message: "NEEDS_PRODUCER_ID", Code: -2, Description: "a producer id must be allocated first"}
+
+// InitProducerID returns the producer id of a transactional id with a new epoch, which fences
+// earlier producers. If a transaction is open, it first aborts it. Until that is done, the answer
+// is CONCURRENT_TRANSACTIONS. fresh is an unused producer id, or -1 if none was allocated yet.
+func (s *Shard) InitProducerID(r *kmsg.InitProducerIDRequest, fresh int64, now time.Time, answer func(Answer)) coordinator.Result {
+	refuse := func(err *kerr.Error) coordinator.Result {
+		return say(func(err *kerr.Error) { answer(failure(err)) }, err)
+	}
+	timeout := time.Duration(r.TransactionTimeoutMillis) * time.Millisecond
+	if timeout <= 0 || timeout > s.cfg.MaxTimeout {
+		return refuse(kerr.InvalidTransactionTimeout)
+	}
+	t := s.ids[*r.TransactionalID]
+	switch {
+	case t == nil && fresh < 0:
+		return refuse(errNeedsID)
+	case t == nil:
+		return s.give(transaction{id: *r.TransactionalID, producerID: fresh, previousID: -1, nextID: -1, timeout: timeout,
+			state: Empty, started: -1, updated: now.UnixMilli()}, answer)
+	case r.ProducerID >= 0 && !t.knows(r.ProducerID, r.ProducerEpoch):
+		return refuse(kerr.ProducerFenced)
+	case t.state.preparing():
+		return refuse(kerr.ConcurrentTransactions)
+	case t.state == Ongoing:
+		return s.fence(t, now, func(err *kerr.Error) {
+			if err == nil {
+				err = kerr.ConcurrentTransactions
+			}
+			answer(failure(err))
+		})
+	}
+	next := t.with(Empty, now)
+	next.timeout, next.started, next.partitions, next.nextID = timeout, -1, nil, -1
+	last := int16(-1)
+	switch {
+	case r.ProducerID < 0 || r.ProducerID == t.producerID && r.ProducerEpoch == t.epoch:
+		if t.exhausted() && fresh < 0 {
+			return refuse(errNeedsID)
+		}
+		if r.ProducerID >= 0 {
+			last = t.epoch
+		}
+		if t.exhausted() {
+			next.previousID, next.producerID, next.epoch = t.producerID, fresh, 0
+		} else {
+			next.epoch++
+		}
+	case r.ProducerEpoch == t.lastEpoch:
+		last = t.lastEpoch // a retry gets the same answer
+	default:
+		return refuse(kerr.ProducerFenced)
+	}
+	t.lastEpoch = last
+	return s.give(next, answer)
+}
+
+// knows reports whether the producer id belongs to the transactional id, or did until its epochs
+// were used up.
+func (t *transaction) knows(producerID int64, epoch int16) bool {
+	return producerID == t.producerID || producerID == t.previousID && epoch >= lastUsableEpoch
+}
+
+func (s *Shard) give(t transaction, answer func(Answer)) coordinator.Result {
+	return record(t, func(err *kerr.Error) {
+		if err != nil {
+			answer(failure(err))
+			return
+		}
+		answer(Answer{ProducerID: t.producerID, Epoch: t.epoch})
+	})
+}
+
+// owner returns the transactional id of a producer, after checking its epoch.
+func (s *Shard) owner(id string, producerID int64, epoch int16) (*transaction, *kerr.Error) {
+	t := s.ids[id]
+	switch {
+	case t == nil || t.producerID != producerID:
+		return nil, kerr.InvalidProducerIDMapping
+	case t.epoch != epoch && !mutant.Is(mutant.ZombieProducerAccepted):
+		return nil, kerr.ProducerFenced
+	case t.state.preparing():
+		return nil, kerr.ConcurrentTransactions
+	}
+	return t, nil
+}
+
+// Partitions are partitions of a transaction.
+type Partitions = kmsg.AddPartitionsToTxnRequestTransaction
+
+// AddPartitions adds partitions to a transaction. The first one begins it. byBroker reports that a
+// broker adds them when it receives records, which the second version of the protocol allows.
+func (s *Shard) AddPartitions(r *Partitions, byBroker bool, now time.Time, answer func(*kerr.Error)) coordinator.Result {
+	t, err := s.owner(r.TransactionalID, r.ProducerID, r.ProducerEpoch)
+	if err != nil {
+		return say(answer, err)
+	}
+	next := t.with(Ongoing, now)
+	if next.version = V1; byBroker {
+		next.version = V2
+	}
+	if t.state == Ongoing {
+		next.partitions = maps.Clone(t.partitions)
+	} else {
+		next.started, next.partitions = now.UnixMilli(), map[metadata.TopicPartition]struct{}{}
+	}
+	for _, topic := range r.Topics {
+		for _, p := range topic.Partitions {
+			next.partitions[metadata.TopicPartition{Topic: topic.Topic, Partition: p}] = struct{}{}
+		}
+	}
+	if t.state == Ongoing && len(next.partitions) == len(t.partitions) {
+		return say(answer, nil)
+	}
+	return record(next, answer)
+}
+
+// VerifyPartitions checks for each partition whether it is part of the open transaction: the result
+// is nil or TRANSACTION_ABORTABLE. err applies to all partitions.
+func (s *Shard) VerifyPartitions(r *Partitions, answer func(err *kerr.Error, each []*kerr.Error)) coordinator.Result {
+	t, err := s.owner(r.TransactionalID, r.ProducerID, r.ProducerEpoch)
+	var each []*kerr.Error
+	for _, topic := range r.Topics {
+		for _, p := range topic.Partitions {
+			var missing *kerr.Error
+			if err == nil && !t.includes(topic.Topic, p) {
+				missing = kerr.TransactionAbortable
+			}
+			each = append(each, missing)
+		}
+	}
+	return say(func(err *kerr.Error) { answer(err, each) }, err)
+}

@@ -1,0 +1,153 @@
+package txn
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/leatlog/leat/broker/internal/coordinator"
+	"github.com/leatlog/leat/broker/internal/timerqueue"
+)
+
+// Config configures the transaction coordinator.
+type Config struct {
+	// MaxTimeout is transaction.max.timeout.ms.
+	MaxTimeout time.Duration
+	// Expiration is transactional.id.expiration.ms: unused transactional ids are removed after this
+	// time.
+	Expiration time.Duration
+	// ExpirationCheck is transaction.remove.expired.transaction.cleanup.interval.ms.
+	ExpirationCheck time.Duration
+	// Prepared is called for each transaction whose end is decided and durable. The lock of the
+	// shard is held, so Prepared must not block.
+	Prepared func(partition int32, p Prepared)
+}
+
+// DefaultConfig returns Kafka's defaults. The caller must set Prepared.
+func DefaultConfig() Config {
+	return Config{MaxTimeout: 15 * time.Minute, Expiration: 7 * 24 * time.Hour, ExpirationCheck: time.Hour}
+}
+
+// Shard holds the transactional ids of one partition of `__transaction_state`. It implements
+// coordinator.Shard, and the runtime holds a lock during each call. Each request gets exactly one
+// answer, through its callback.
+type Shard struct {
+	cfg       Config
+	partition int32
+	ids       map[string]*transaction
+	deadlines timerqueue.Queue[*transaction]
+	expireAt  time.Time // time of the next check for expired ids
+}
+
+var _ coordinator.Shard = (*Shard)(nil)
+
+func NewShard(partition int32, cfg Config) *Shard {
+	return &Shard{cfg: cfg, partition: partition, ids: map[string]*transaction{}}
+}
+
+// Loaded implements coordinator.Shard. It continues transactions whose end is decided.
+func (s *Shard) Loaded(now time.Time) coordinator.Result {
+	s.expireAt = now.Add(s.cfg.ExpirationCheck)
+	for _, id := range slices.Sorted(maps.Keys(s.ids)) {
+		switch t := s.ids[id]; {
+		case t.state.preparing():
+			s.cfg.Prepared(s.partition, t.prepared())
+		case t.state == Ongoing:
+			// The start time may come from the clock of another coordinator, or from before a clock
+			// change.
+			left := time.Duration(t.started-now.UnixMilli())*time.Millisecond + t.timeout
+			s.deadlines.Set(&t.due, now.Add(min(max(left, 0), t.timeout)))
+		}
+	}
+	return coordinator.Result{}
+}
+
+// Unload implements coordinator.Shard. No requests wait here.
+func (s *Shard) Unload() {}
+
+// Nothing implements coordinator.Shard: a tombstone for an id that cannot exist.
+func (s *Shard) Nothing() coordinator.Record { return coordinator.Record{Key: recordKey("")} }
+
+// NextDeadline implements coordinator.Shard.
+func (s *Shard) NextDeadline() (time.Time, bool) {
+	next := s.deadlines.Earlier(s.expireAt)
+	return next, !next.IsZero()
+}
+
+// Expire implements coordinator.Shard. Each call aborts one transaction that is open for too long
+// and fences its producer, or removes expired transactional ids.
+func (s *Shard) Expire(now time.Time) coordinator.Result {
+	if first := s.deadlines.First(); first != nil && !first.At.After(now) {
+		return s.fence(first.Value, now, func(*kerr.Error) {})
+	}
+	if s.expireAt.After(now) {
+		return coordinator.Result{}
+	}
+	s.expireAt = now.Add(s.cfg.ExpirationCheck)
+	var idle []coordinator.Record
+	limit := now.Add(-s.cfg.Expiration).UnixMilli()
+	for _, id := range slices.Sorted(maps.Keys(s.ids)) {
+		if t := s.ids[id]; t.state != Ongoing && !t.state.preparing() && t.updated <= limit {
+			idle = append(idle, coordinator.Record{Key: recordKey(id)})
+		}
+	}
+	return coordinator.Result{Records: idle, Several: true}
+}
+
+// say answers when everything that the answer depends on is committed. Many errors are final for
+// producers, so a coordinator that was replaced must not send them.
+func say(answer func(*kerr.Error), err *kerr.Error) coordinator.Result {
+	return coordinator.Result{Certain: true, Done: func(_ time.Time, failed error) coordinator.Result {
+		if failed != nil {
+			err = errorOf(failed)
+		}
+		answer(err)
+		return coordinator.Result{}
+	}}
+}
+
+// record writes the new state of a transactional id and answers when it is committed.
+func record(t transaction, answer func(*kerr.Error)) coordinator.Result {
+	result := say(answer, nil)
+	result.Records = []coordinator.Record{t.record()}
+	return result
+}
+
+// prepare writes the decision how a transaction ends, and then calls Config.Prepared.
+func (s *Shard) prepare(t transaction, answer func(*kerr.Error)) coordinator.Result {
+	p := t.prepared()
+	return record(t, func(err *kerr.Error) {
+		if err == nil {
+			s.cfg.Prepared(s.partition, p)
+		}
+		answer(err)
+	})
+}
+
+// fence aborts an open transaction and increases the epoch, so that its producer can append nothing
+// more.
+func (s *Shard) fence(t *transaction, now time.Time, answer func(*kerr.Error)) coordinator.Result {
+	next := t.with(PrepareAbort, now)
+	next.epoch, next.raised = next.epoch+1, true // lastUsableEpoch leaves one epoch for this
+	t.lastEpoch = -1
+	return s.prepare(next, answer)
+}
+
+// errorOf returns Kafka's error code for a failed append.
+func errorOf(err error) *kerr.Error {
+	var code *kerr.Error
+	switch {
+	case errors.Is(err, coordinator.ErrTooLarge):
+		return kerr.UnknownServerError
+	case !errors.As(err, &code):
+		return kerr.NotCoordinator
+	}
+	switch code {
+	case kerr.NotEnoughReplicas, kerr.NotEnoughReplicasAfterAppend, kerr.UnknownTopicOrPartition, kerr.RequestTimedOut:
+		return kerr.CoordinatorNotAvailable
+	}
+	return kerr.NotCoordinator
+}

@@ -1,0 +1,116 @@
+package txn
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/broker/internal/timerqueue"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+// State is the state of a transactional id. The numbers are those in the records.
+type State int8
+
+const (
+	Empty          State = 0
+	Ongoing        State = 1
+	PrepareCommit  State = 2
+	PrepareAbort   State = 3
+	CompleteCommit State = 4
+	CompleteAbort  State = 5
+)
+
+var stateNames = []string{"Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort", "Dead", "PrepareEpochFence"}
+
+// String returns Kafka's name of the state.
+func (s State) String() string {
+	if s < 0 || int(s) >= len(stateNames) {
+		return "Unknown"
+	}
+	return stateNames[s]
+}
+
+// preparing reports whether the end is decided and the markers are being written.
+func (s State) preparing() bool { return s == PrepareCommit || s == PrepareAbort }
+
+// These are the versions of the protocol.
+const (
+	// V1 keeps the epoch of the producer when a transaction ends.
+	V1 int16 = 0
+	// V2 increases it (transaction.version 2).
+	V2 int16 = 2
+)
+
+// lastUsableEpoch is the largest epoch that a producer can get. The next one is reserved for
+// fencing it.
+const lastUsableEpoch = math.MaxInt16 - 1
+
+// transaction is a transactional id with its producer and its open transaction. Replay replaces the
+// durable part as a whole.
+type transaction struct {
+	id         string
+	producerID int64
+	epoch      int16
+	previousID int64 // the last producer id before this one, or -1
+	nextID     int64 // the producer id after this transaction, or -1 if it does not change
+	timeout    time.Duration
+	state      State
+	version    int16 // of the client's protocol
+	partitions map[metadata.TopicPartition]struct{}
+	started    int64 // ms, or -1 without a transaction
+	updated    int64 // ms
+
+	// lastEpoch is the previous epoch, or -1 if the producer did not ask for the new one. It is not
+	// durable, and is used to answer retries.
+	lastEpoch int16
+	// raised reports that this state came with a new epoch, as the end of a V2 transaction does. It
+	// is not durable: a new coordinator recognizes its markers by its own coordinator epoch.
+	raised bool
+
+	due timerqueue.Item[*transaction] // when it is aborted, by a monotonic clock
+}
+
+// with returns a copy with a new state, to be changed and written.
+func (t *transaction) with(state State, now time.Time) transaction {
+	next := *t
+	// Each change gets a later time, even if the clock was set back, so that the time identifies a
+	// decision.
+	next.state, next.updated, next.raised = state, max(now.UnixMilli(), t.updated+1), false
+	return next
+}
+
+// includes reports whether a partition is part of the open transaction.
+func (t *transaction) includes(topic string, partition int32) bool {
+	_, ok := t.partitions[metadata.TopicPartition{Topic: topic, Partition: partition}]
+	return ok && t.state == Ongoing
+}
+
+// exhausted reports whether the producer id has no epoch left.
+func (t *transaction) exhausted() bool { return t.epoch >= lastUsableEpoch }
+
+// sorted returns the partitions, sorted.
+func (t *transaction) sorted() []metadata.TopicPartition {
+	return slices.SortedFunc(maps.Keys(t.partitions), metadata.TopicPartition.Compare)
+}
+
+// Prepared is a transaction whose end is decided and durable. Write its markers, and then call
+// Shard.Complete.
+type Prepared struct {
+	TransactionalID string
+	ProducerID      int64
+	Epoch           int16
+	Commit          bool
+	// Decided is the time of the decision in ms. With the first protocol, it is the only difference
+	// between two transactions of a producer.
+	Decided int64
+	// Raised reports that no record of the transaction has Epoch. Records with that epoch belong to
+	// the next transaction, which these markers must not end (KIP-1228).
+	Raised     bool
+	Partitions []metadata.TopicPartition
+}
+
+func (t *transaction) prepared() Prepared {
+	return Prepared{TransactionalID: t.id, ProducerID: t.producerID, Epoch: t.epoch, Commit: t.state == PrepareCommit, Decided: t.updated, Raised: t.raised, Partitions: t.sorted()}
+}

@@ -1,0 +1,141 @@
+// Package partition defines the interface of the partitions that this broker serves. Package replica
+// implements it for replicas, the broker for the metadata log. Package handler uses it.
+package partition
+
+import (
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// Partition is one replica on this broker. It is safe for concurrent use.
+type Partition interface {
+	// Leader returns the broker that leads the partition, or -1 without a leader, and the leader epoch.
+	Leader() (id, epoch int32)
+
+	// Validate checks the records in a batch of a client, like Kafka's LogValidator. The caller has
+	// checked its header. Validate corrects the largest timestamp in place. It returns the number of
+	// bytes that it has decompressed, also with an error.
+	//
+	// If the batch grows more than [FreeRatio] times or is unusually large, Validate calls awaitTurn before it continues,
+	// unless that is nil. If awaitTurn reports false, Validate returns REQUEST_TIMED_OUT.
+	Validate(batch record.Batch, awaitTurn func() bool) (unpacked int, err *kerr.Error)
+	// Append appends one record batch. The caller has checked its header. Append verifies the
+	// CRC, sets the offset and the leader epoch in place, and does not keep the batch. It blocks
+	// on the write, not on the sync.
+	//
+	// Append calls sink exactly once, possibly before it returns: with acks 0 and 1 when the
+	// leader has the batch on disk, with acks -1 when all in-sync replicas have it on disk, or at
+	// the deadline with REQUEST_TIMED_OUT. A zero deadline means none.
+	Append(batch []byte, acks int16, deadline time.Time, tag int, sink AppendSink)
+	// AppendVerified is Append for a transactional batch. The caller has verified the
+	// transaction with its coordinator after ended transactions of the producer had ended in
+	// this partition (see [storage.TransactionState]). AppendVerified returns false and does
+	// nothing if another transaction has ended since and none is open: then the caller must
+	// verify the transaction again.
+	AppendVerified(batch []byte, ended uint32, acks int16, deadline time.Time, tag int, sink AppendSink) bool
+	// TransactionState returns the state of a producer's transaction in this partition.
+	TransactionState(producerID int64, epoch int16) storage.TransactionState
+	// Producers returns the known producers, ordered by id.
+	Producers() ([]storage.Producer, *kerr.Error)
+
+	// Read finds whole batches as a range of a log file. The caller must release the slice.
+	Read(r ReadRequest) ReadResult
+	// Wait registers w until more than position becomes readable in this leader epoch. Position
+	// is that of a [ReadResult]. Wait may call w before it returns.
+	Wait(w Waiter, position int64, leaderEpoch int32) (token uint64)
+	// ReadFollower is Read for a follower that is registered with brokerEpoch. It reads up to the
+	// end of the log. The request confirms that the follower has all records below its offset on
+	// disk. An offset of -1 means that the follower has lost its log: the answer is
+	// OFFSET_OUT_OF_RANGE with the LogStart to copy from.
+	ReadFollower(r ReadRequest, replica int32, brokerEpoch int64) ReadResult
+	// WaitEnd is Wait for followers: it registers w until the log grows beyond end.
+	WaitEnd(w Waiter, end int64, leaderEpoch int32) (token uint64)
+	// Unwait ends a registration. It ignores tokens that are 0 or no longer registered.
+	Unwait(token uint64)
+
+	// ListOffset finds an offset by time or by one of the special timestamps of ListOffsets:
+	// -1 latest, -2 earliest, -3 largest timestamp, -4 earliest local, -5 latest tiered. It
+	// returns the offset -1 if there is none.
+	ListOffset(timestamp int64, committed bool, currentLeaderEpoch int32) (Listed, *kerr.Error)
+	// EpochEnd returns the largest epoch that is not larger than epoch, and its end offset. Both
+	// are -1 if the epoch is unknown (KIP-101, KIP-279).
+	EpochEnd(currentLeaderEpoch, epoch int32) (found int32, end int64, err *kerr.Error)
+	// DeleteBefore removes all records below offset and returns the new log start. An offset of
+	// -1 stands for the high watermark. DeleteBefore does I/O.
+	DeleteBefore(offset int64) (logStart int64, err *kerr.Error)
+}
+
+// AppendSink receives the outcome of an append, exactly once. It is called on any goroutine
+// without locks held and must not block. On an error all offsets except logStart are -1.
+type AppendSink interface {
+	Appended(tag int, err *kerr.Error, baseOffset, logAppendTime, logStart int64)
+}
+
+// Waiter waits for a partition to change. It is called on any goroutine without locks held and
+// must not block. It may still be called while or shortly after Unwait returns.
+type Waiter interface {
+	// Readable reports how many bytes became readable since the last call, or since the position
+	// with which the waiter was registered.
+	Readable(bytes int64)
+	// Interrupted reports that the leadership changed or ended. The registration has ended. The
+	// next read returns the reason.
+	Interrupted()
+}
+
+// ReadRequest describes a read.
+type ReadRequest struct {
+	Offset   int64
+	MaxBytes int32
+	// AtLeastOne returns the first batch even if it is larger than MaxBytes.
+	AtLeastOne bool
+	// CurrentLeaderEpoch is the leader epoch that the reader knows (KIP-320), or -1.
+	CurrentLeaderEpoch int32
+	// LastFetchedEpoch is the epoch of the record before Offset, or -1. If the log has another
+	// epoch there, the result diverges.
+	LastFetchedEpoch int32
+	// Committed reads up to the last stable offset instead of the high watermark.
+	Committed bool
+	// Nearby allows a follower to answer, up to its own high watermark (KIP-392).
+	Nearby bool
+	// Near lists the brokers that are close to the reader (KIP-392). A leader that is not one of
+	// them returns the one to read from in [ReadResult.Preferred], if any can serve the read.
+	Near []int32
+}
+
+// ReadResult is the answer to a [ReadRequest]. If Err is set, only LeaderEpoch, Position and, for
+// followers, LogStart are valid.
+type ReadResult struct {
+	Err              *kerr.Error
+	Slice            storage.Slice // Size 0 if there is nothing to read
+	HighWatermark    int64
+	LastStableOffset int64
+	LogStart         int64
+	// Aborted lists the aborted transactions in Slice if the request set Committed. Readers skip
+	// the batches of their producers from FirstOffset on.
+	Aborted     []storage.AbortedTxn
+	LeaderEpoch int32
+	// Position is an argument for [Partition.Wait].
+	Position int64
+	// DivergingEpoch is -1 if the log of the reader agrees with this one.
+	DivergingEpoch int32
+	DivergingEnd   int64
+	// Preferred is the broker to read from instead, or 0. If it is set, nothing was read.
+	Preferred int32
+	// End is the end of the log, an argument for [Partition.WaitEnd].
+	End int64
+}
+
+// Listed is the answer of [Partition.ListOffset]. Unknown values are -1.
+type Listed struct {
+	Offset      int64
+	Timestamp   int64 // ms
+	LeaderEpoch int32
+}
+
+// FreeRatio is how many times a batch may grow when it is decompressed, before it counts as expensive. Real data stays far
+// below.
+const FreeRatio = 200

@@ -1,0 +1,114 @@
+package replica
+
+import (
+	"time"
+
+	"github.com/leatlog/leat/broker/internal/log/storage"
+)
+
+// every runs step repeatedly, with a pause of interval after each run. It does nothing if interval
+// is negative.
+func (m *Manager) every(d *Deadline, interval time.Duration, step func()) {
+	m.after(d, interval, func() time.Duration {
+		step()
+		return interval
+	})
+}
+
+// after runs step after delay, and then again after the time that step returned. Each run has its
+// own goroutine, because it does I/O, which would block other deadlines. It does nothing if delay
+// is negative.
+func (m *Manager) after(d *Deadline, delay time.Duration, step func() time.Duration) {
+	if delay < 0 {
+		return
+	}
+	m.deadlines.Set(d, m.clock.Now().Add(delay), func() {
+		if !m.begin() {
+			return
+		}
+		m.cfg.Go(func() {
+			defer m.running.Done()
+			m.after(d, step(), step)
+		})
+	})
+}
+
+// begin counts a background step. It returns false if the manager is closed.
+func (m *Manager) begin() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.stopping {
+		return false
+	}
+	m.running.Add(1)
+	return true
+}
+
+// Retain applies the retention of all topics. It runs every Config.RetentionInterval.
+func (m *Manager) Retain() {
+	now := m.clock.Now()
+	m.Each(func(r *Replica) {
+		if r.log == nil || r.Failure() != nil {
+			return
+		}
+		r.log.FirstUnstableOffset(r.HighWatermark()) // removes ended transactions that no reader asked for
+		removed, err := r.log.ApplyRetention(now, r.HighWatermark())
+		if err != nil {
+			m.logger.Error().Err(err).Str("topic", r.name).Int32("partition", r.partition).Msg("retention failed")
+		} else if removed > 0 {
+			m.logger.Debug().Str("topic", r.name).Int32("partition", r.partition).Int("segments", removed).
+				Int64("log_start", r.log.StartOffset()).Msg("retention removed segments")
+		}
+	})
+}
+
+// Compact compacts the logs that are due, up to their last stable offsets. It runs every
+// Config.CleanerInterval. Do not call it concurrently.
+func (m *Manager) Compact() {
+	var candidates []storage.CleanCandidate
+	m.Each(func(r *Replica) {
+		if r.log == nil || r.Failure() != nil {
+			return
+		}
+		stable := r.HighWatermark()
+		if first, ok := r.log.FirstUnstableOffset(stable); ok {
+			stable = min(stable, first)
+		}
+		candidates = append(candidates, storage.CleanCandidate{Log: r.log, LastStable: stable})
+	})
+	m.cleaner.CleanAll(m.clock.Now(), candidates)
+}
+
+// Compaction returns the statistics of log compaction.
+func (m *Manager) Compaction() storage.CleanerStats { return m.cleaner.Stats() }
+
+// flush requests a sync of every log with unsynced data.
+func (m *Manager) flush() {
+	m.Each(func(r *Replica) {
+		if r.log != nil && r.Failure() == nil && r.log.SyncedOffset() < r.log.EndOffset() {
+			m.committer.Request(r.log, r.onSynced)
+		}
+	})
+}
+
+// diskFull logs a full disk, at most every ten seconds.
+func (m *Manager) diskFull(err error) {
+	now := m.clock.Now()
+	m.mu.Lock()
+	say := now.Sub(m.fullSaid) > 10*time.Second
+	if say {
+		m.fullSaid = now
+	}
+	m.mu.Unlock()
+	if say {
+		m.logger.Error().Err(err).Msg("disk full: refusing appends until there is space")
+	}
+}
+
+// checkLag removes followers that are too far behind from the ISR.
+func (m *Manager) checkLag() {
+	now := m.clock.Now()
+	m.Each(func(r *Replica) {
+		r.step(func(p *Partition, fx *Effects) { p.Tick(now, fx) })
+	})
+}

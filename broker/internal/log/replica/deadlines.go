@@ -1,0 +1,133 @@
+package replica
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/broker/internal/timerqueue"
+)
+
+// Clock provides the time. Nil functions use that of the machine.
+type Clock struct {
+	Now func() time.Time
+	// AfterFunc calls f after d on any goroutine, unless stop was called before.
+	AfterFunc func(d time.Duration, f func()) (stop func() bool)
+	// Sleep returns after d or when ctx ends.
+	Sleep func(ctx context.Context, d time.Duration)
+}
+
+func (c *Clock) fill() {
+	if c.Now == nil {
+		c.Now = time.Now
+	}
+	if c.AfterFunc == nil {
+		c.AfterFunc = func(d time.Duration, f func()) func() bool { return time.AfterFunc(d, f).Stop }
+	}
+	if c.Sleep == nil {
+		c.Sleep = sleep
+	}
+}
+
+func sleep(ctx context.Context, d time.Duration) {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+}
+
+// Deadline is an entry of [Deadlines]. Embed one in what waits.
+type Deadline = timerqueue.Item[func()]
+
+// Deadlines calls functions at given times. All of them share one queue and one timer. Safe for
+// concurrent use.
+type Deadlines struct {
+	clock Clock
+
+	mu     sync.Mutex
+	queue  timerqueue.Queue[func()]
+	armed  time.Time // when the timer fires, or zero
+	stop   func() bool
+	closed bool
+}
+
+func NewDeadlines(clock Clock) *Deadlines {
+	clock.fill()
+	return &Deadlines{clock: clock}
+}
+
+// Set calls expire at the given time or soon after it, on the goroutine of the timer. expire must
+// not block. If the deadline is already set, it is moved.
+func (d *Deadlines) Set(e *Deadline, at time.Time, expire func()) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.closed {
+		return
+	}
+	e.Value = expire
+	d.queue.Set(e, at)
+	d.arm()
+}
+
+// Cancel removes a deadline. Its function may still run if it has already begun.
+func (d *Deadlines) Cancel(e *Deadline) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.queue.Remove(e) {
+		e.Value = nil
+	}
+}
+
+// Len returns the number of deadlines.
+func (d *Deadlines) Len() int {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.queue.Len()
+}
+
+// Close removes all deadlines and stops the timer.
+func (d *Deadlines) Close() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.closed = true
+	for e := d.queue.First(); e != nil; e = d.queue.First() {
+		d.queue.Remove(e)
+		e.Value = nil
+	}
+	if d.stop != nil {
+		d.stop()
+	}
+}
+
+// arm sets the timer for the first deadline. If the timer is set to an earlier time, because of a
+// removed deadline, it fires and is set again.
+func (d *Deadlines) arm() {
+	next := d.queue.First()
+	if next == nil || d.closed || !d.armed.IsZero() && !next.At.Before(d.armed) {
+		return
+	}
+	if d.stop != nil {
+		d.stop()
+	}
+	d.armed = next.At
+	d.stop = d.clock.AfterFunc(max(next.At.Sub(d.clock.Now()), 0), d.fire)
+}
+
+func (d *Deadlines) fire() {
+	var overdue []func()
+	d.mu.Lock()
+	now := d.clock.Now()
+	for e := d.queue.First(); e != nil && !e.At.After(now); e = d.queue.First() {
+		d.queue.Remove(e)
+		overdue = append(overdue, e.Value)
+		e.Value = nil
+	}
+	d.armed = time.Time{}
+	d.arm()
+	d.mu.Unlock()
+	for _, expire := range overdue {
+		expire()
+	}
+}

@@ -1,0 +1,269 @@
+package replica
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/mutant"
+)
+
+// FetchPoint is the position at which a follower continues.
+type FetchPoint struct {
+	LeaderEpoch int32 // epoch of the leader
+	// Offset is the end of the follower's log, which is synced up to there. It is -1 if the log is
+	// lost and must be copied again.
+	Offset int64
+	// LastEpoch is the newest epoch in the log, or -1. It may have no records, if this broker led
+	// the partition in it.
+	LastEpoch int32
+	LogStart  int64
+}
+
+// Followed is the leader's answer to a [FetchPoint].
+type Followed struct {
+	Err            *kerr.Error
+	Records        []byte
+	HighWatermark  int64
+	LogStart       int64
+	DivergingEpoch int32 // -1 if the logs match
+	DivergingEnd   int64
+}
+
+// FollowResult says what the follower must do next.
+type FollowResult int8
+
+const (
+	FollowIdle    FollowResult = iota // nothing
+	FollowMoved                       // send the new fetch point
+	FollowGrew                        // sync the log, then send the new fetch point
+	FollowBackOff                     // fetch again later
+	FollowStale                       // ignore: the answer belongs to an old fetch point
+)
+
+// following returns the leader to fetch from and its epoch. ok is false if this broker does not
+// follow. A damaged replica follows to be copied again.
+func (r *Replica) following() (leader, epoch int32, ok bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.meta == nil || r.meta.Leader < 0 || r.meta.Leader == r.manager.cfg.NodeID || !slices.Contains(r.meta.Replicas, r.manager.cfg.NodeID) {
+		return -1, -1, false
+	}
+	if r.core.Role() != Follower && r.failure == nil {
+		return -1, -1, false
+	}
+	return r.meta.Leader, r.meta.LeaderEpoch, true
+}
+
+// FetchPoint returns the position at which the log continues. epoch is the one that following
+// returned.
+func (r *Replica) FetchPoint(epoch int32) FetchPoint {
+	if r.Failure() != nil || r.log == nil || r.leaves() {
+		return FetchPoint{LeaderEpoch: epoch, Offset: -1, LastEpoch: -1, LogStart: -1}
+	}
+	return FetchPoint{LeaderEpoch: epoch, Offset: r.log.EndOffset(), LastEpoch: r.log.LatestEpoch(), LogStart: r.log.StartOffset()}
+}
+
+// fullPause is the pause of a replica after its disk was full. Without the pause, it would join the
+// ISR as soon as it has nothing to append, and leave with the next batch.
+const fullPause = time.Second
+
+// leaves reports whether the disk is full and the replica must leave the ISR, or was full just now.
+// The replica then reports its log as lost, so that no append waits for it.
+func (r *Replica) leaves() bool {
+	now := r.manager.clock.Now()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.full && r.meta != nil && (now.Sub(r.fullSince) < fullPause || slices.Contains(r.meta.ISR, r.manager.cfg.NodeID))
+}
+
+// durable reports whether the log is synced, if the flush mode requires that.
+func (r *Replica) durable() bool {
+	return r.manager.cfg.Flush != FlushSync || mutant.Is(mutant.FollowerAckBeforeSync) || r.log == nil || r.Failure() != nil || r.log.SyncedOffset() >= r.log.EndOffset()
+}
+
+// Follow handles the leader's answer to a fetch point. It appends the bytes of the leader
+// unchanged, and truncates the log where the leader epochs differ, never to the high watermark
+// (KIP-101, KIP-595). It does I/O.
+func (r *Replica) Follow(asked FetchPoint, a *Followed) FollowResult {
+	fx := effectsPool.Get().(*Effects)
+	result, err := r.follow(asked, a, fx)
+	r.carryOut(fx)
+	if err != nil {
+		r.followError(err)
+		return FollowBackOff
+	}
+	return result
+}
+
+func (r *Replica) follow(asked FetchPoint, a *Followed, fx *Effects) (FollowResult, error) {
+	r.appendMu.Lock()
+	defer r.appendMu.Unlock()
+	leader, epoch, ok := r.following()
+	switch {
+	case !ok || epoch != asked.LeaderEpoch:
+		return FollowStale, nil
+	case asked.Offset < 0:
+		return r.copyAnew(a, leader, fx), nil
+	case r.log == nil || asked.Offset != r.log.EndOffset():
+		return FollowStale, nil
+	case a.Err == kerr.OffsetOutOfRange:
+		return FollowMoved, r.restart(a, fx)
+	case a.Err != nil:
+		return FollowBackOff, nil
+	case a.DivergingEpoch >= 0:
+		return FollowMoved, r.truncate(a, fx)
+	case len(a.Records) == 0:
+		return FollowIdle, r.keepUp(a, fx)
+	}
+	if err := r.appendFetched(a.Records, fx); err != nil {
+		return FollowBackOff, err
+	}
+	return FollowGrew, r.keepUp(a, fx)
+}
+
+// followError handles an error of one replica without affecting others.
+func (r *Replica) followError(err error) {
+	switch {
+	case errors.Is(err, vfs.ErrNoSpace):
+		r.manager.diskFull(err)
+		now := r.manager.clock.Now()
+		r.mu.Lock()
+		r.full, r.fullSince = true, now
+		r.mu.Unlock()
+	case errors.Is(err, errStillInSync):
+		r.manager.logger.Error().Err(err).Str("topic", r.name).Int32("partition", r.partition).Msg("waiting until the controller removes this replica from the ISR, to copy the log again")
+	case errors.Is(err, storage.ErrFenced), errors.Is(err, storage.ErrDamaged):
+		r.damaged(err)
+	case errors.Is(err, storage.ErrClosed):
+	default:
+		r.manager.logger.Error().Err(err).Str("topic", r.name).Int32("partition", r.partition).Msg("cannot append the records of the leader. Fetching them again")
+	}
+}
+
+func (r *Replica) appendFetched(records []byte, fx *Effects) error {
+	if err := r.log.AppendFollower(records); err != nil {
+		return err
+	}
+	end := r.log.EndOffset()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.full = false
+	r.core.FollowerAppended(end, int64(len(records)))
+	if r.manager.cfg.Flush != FlushSync {
+		r.core.Synced(end, fx)
+	}
+	return nil
+}
+
+// keepUp applies the leader's high watermark and log start.
+func (r *Replica) keepUp(a *Followed, fx *Effects) error {
+	r.mu.Lock()
+	r.core.LeaderHigh(a.HighWatermark, fx)
+	high := r.core.HighWatermark()
+	r.mu.Unlock()
+	if start := min(a.LogStart, high); start > r.log.StartOffset() {
+		return r.log.AdvanceStart(start)
+	}
+	return nil
+}
+
+// truncate truncates the log to the part that it may share with the leader's. The leader answered
+// with its largest epoch up to the follower's last epoch, and with the end of that epoch.
+func (r *Replica) truncate(a *Followed, fx *Effects) error {
+	target := min(a.DivergingEnd, r.log.EndOffset())
+	if _, end := r.log.EndOffsetForEpoch(a.DivergingEpoch); end >= 0 {
+		target = min(target, end)
+	}
+	r.manager.logger.Info().Str("topic", r.name).Int32("partition", r.partition).Int64("from", r.log.EndOffset()).Int64("to", target).
+		Int32("epoch", a.DivergingEpoch).Msg("truncated the log to match the leader")
+	var err error
+	if target < r.log.StartOffset() {
+		err = r.resetTo(target)
+	} else {
+		err = r.log.TruncateTo(target)
+	}
+	if err != nil {
+		return err
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.core.Truncated(r.log.EndOffset(), fx)
+	return nil
+}
+
+// errStillInSync says that the log must not be emptied, because the replica is in the ISR.
+var errStillInSync = errors.New("replica: the log does not match the leader's, but the replica is in the ISR")
+
+// resetTo empties the log, unless acknowledged records may depend on it.
+func (r *Replica) resetTo(offset int64) error {
+	r.mu.Lock()
+	counts := slices.Contains(r.meta.ISR, r.manager.cfg.NodeID) && r.core.HighWatermark() > 0
+	r.mu.Unlock()
+	if counts {
+		return errStillInSync
+	}
+	return r.log.ResetTo(offset)
+}
+
+// restart empties the log and continues at the start of the leader's log, because the leader has
+// deleted the records in between.
+func (r *Replica) restart(a *Followed, fx *Effects) error {
+	r.manager.logger.Warn().Str("topic", r.name).Int32("partition", r.partition).Int64("log_end", r.log.EndOffset()).Int64("leader_start", a.LogStart).
+		Msg("the log ends before the start of the leader's log. Copying the leader's log from its start")
+	if err := r.resetTo(max(a.LogStart, 0)); err != nil {
+		return err
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.core.Truncated(r.log.EndOffset(), fx)
+	return nil
+}
+
+// copyAnew empties a damaged log, so that it is copied again. It waits until the controller has
+// removed the replica from the ISR and from the replicas that are eligible to lead. Until then, the
+// log may be the last copy of acknowledged records.
+func (r *Replica) copyAnew(a *Followed, leader int32, fx *Effects) FollowResult {
+	r.mu.Lock()
+	meta, failure := r.meta, r.failure
+	r.mu.Unlock()
+	if r.log == nil || failure == nil || a.Err != kerr.OffsetOutOfRange ||
+		slices.Contains(meta.ISR, r.manager.cfg.NodeID) || slices.Contains(meta.ELR, r.manager.cfg.NodeID) {
+		return FollowBackOff
+	}
+	if err := r.log.ResetTo(max(a.LogStart, 0)); err != nil {
+		return FollowBackOff // the directory failed: only a restart on a working disk helps
+	}
+	r.manager.logger.Warn().Str("topic", r.name).Int32("partition", r.partition).Int32("leader", leader).AnErr("failure", failure).
+		Msg("emptied the damaged log. Copying it again from the leader")
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.failure, r.syncing = nil, false
+	r.core.Recovered(r.log.EndOffset(), fx)
+	r.core.Become(meta, fx)
+	return FollowMoved
+}
+
+// syncFollowed syncs the log, updates the core, and then calls done.
+func (r *Replica) syncFollowed(done func()) {
+	if mutant.Is(mutant.FollowerAckBeforeSync) {
+		done()
+		done = func() {}
+	}
+	if r.manager.cfg.Flush != FlushSync {
+		done()
+		return
+	}
+	r.manager.committer.Request(r.log, func(synced int64, err error) {
+		if err != nil {
+			r.damaged(err)
+		} else {
+			r.step(func(p *Partition, fx *Effects) { r.noteSynced(p, synced, fx) })
+		}
+		done()
+	})
+}

@@ -1,0 +1,101 @@
+package replica
+
+import (
+	"errors"
+	"syscall"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/leatlog/leat/broker/internal/log/partition"
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+)
+
+// A damaged log was emptied as soon as its replica was not in sync, though that could still be
+// elected: the others then cut theirs to nothing.
+func TestDamagedLogIsKeptWhileItMayBeElected(t *testing.T) {
+	w := newWorld(t, vfs.NewMem(), nil, nil)
+	defer w.close()
+	w.create("orders", 1)
+	if got := w.append("orders", 0, "a"); got != "0 ok" {
+		t.Fatal(got)
+	}
+	r := w.replica("orders", 0)
+	r.damaged(r.log.Fence(&storage.DamageError{File: "some file", Err: errors.New("a bit flipped")}))
+	eligible := led("orders", 0, 2, 1, 1)
+	eligible.ISR, eligible.ELR = []int32{2}, []int32{1}
+	w.apply(eligible)
+	asked, lost := r.FetchPoint(1), &Followed{Err: kerr.OffsetOutOfRange, DivergingEpoch: -1}
+	if result := r.Follow(asked, lost); result != FollowBackOff || r.log.EndOffset() != 1 {
+		t.Errorf("a replica that is eligible to lead: %v, its log ends at %d", result, r.log.EndOffset())
+	}
+	out := led("orders", 0, 2, 1, 2)
+	out.ISR = []int32{2}
+	w.apply(out)
+	if result := r.Follow(asked, lost); result != FollowMoved || r.log.EndOffset() != 0 || r.Failure() != nil {
+		t.Errorf("a replica that cannot lead: %v, its log ends at %d, failure %v", result, r.log.EndOffset(), r.Failure())
+	}
+}
+
+// A flipped bit in the leader epoch of the last batch passed for a later leader: as a leader the
+// replica took no records, since its log was ahead of it.
+func TestLogFromTheFutureIsDamaged(t *testing.T) {
+	w := newWorld(t, vfs.NewMem(), nil, nil)
+	defer w.directory.Close() // reports the damage
+	defer w.crash()
+	w.create("orders", 1)
+	r := w.replica("orders", 0)
+	next := led("orders", 0, 2, 7, 1)
+	next.ISR = []int32{2}
+	r.log.AssignEpoch(7)
+	if w.apply(next); r.Failure() != nil {
+		t.Fatalf("a log that ends in the partition's leader epoch: %v", r.Failure())
+	}
+	r.log.AssignEpoch(135)
+	next = led("orders", 0, 2, 8, 2)
+	next.ISR = []int32{2}
+	if w.apply(next); !errors.Is(r.Failure(), storage.ErrDamaged) {
+		t.Errorf("a log that is ahead of its partition: %v, want damage", r.Failure())
+	}
+}
+
+// TestUnreadableLeaderGivesUp shows that a leader that cannot read its log lets another in-sync
+// replica lead, and that it stays in service if there is none.
+func TestUnreadableLeaderGivesUp(t *testing.T) {
+	for _, isr := range [][]int32{{1, 2}, {1}} {
+		bad := false
+		w := newWorld(t, vfs.NewFaulty(vfs.NewMem(), func(o vfs.Operation) error {
+			if bad && o.Kind == vfs.KindRead {
+				return syscall.EIO
+			}
+			return nil
+		}), nil, nil)
+		w.create("orders", 1)
+		if got := w.append("orders", 0, "a"); got != "0 ok" {
+			t.Fatal(got)
+		}
+		change := led("orders", 0, 1, 0, 1)
+		change.ISR = isr
+		w.apply(change)
+		r := w.replica("orders", 0)
+		read := func() partition.ReadResult {
+			return r.Read(partition.ReadRequest{MaxBytes: 1 << 20, AtLeastOne: true, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1})
+		}
+		result := read()
+		bad = true
+		result.Slice.Failed()
+		result.Slice.Release()
+		bad = false
+		result = read()
+		result.Slice.Release()
+		if len(isr) > 1 {
+			if result.Err != kerr.KafkaStorageError || r.core.proposal == nil || len(r.core.proposal.ISR) != 1 || r.core.proposal.ISR[0].ID != 2 {
+				t.Errorf("with another replica in sync: %v, proposal %+v", result.Err, r.core.proposal)
+			}
+		} else if result.Err != nil || r.Failure() != nil {
+			t.Errorf("alone: %v, failure %v", result.Err, r.Failure())
+		}
+		w.close()
+	}
+}

@@ -1,0 +1,442 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/rs/zerolog"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/leatlog/leat/broker/internal/log/partition"
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+// FlushMode determines when a record counts as durable. Only then can the high watermark pass it,
+// and the producer get its acknowledgement.
+type FlushMode int8
+
+const (
+	// FlushSync: a record is durable after the group commit has synced it. This is the default.
+	FlushSync FlushMode = iota
+	// FlushInterval: a record counts as durable after the write. Logs are synced every
+	// Config.FlushInterval. A crash of the machine can lose acknowledged records.
+	FlushInterval
+	// FlushOS: a record counts as durable after the write. The operating system decides when to
+	// sync.
+	FlushOS
+)
+
+// Config configures a [Manager].
+type Config struct {
+	NodeID int32
+	// Directory holds the logs. The caller closes it after the manager.
+	Directory *storage.Directory
+	Clock     Clock
+	Logger    zerolog.Logger
+	Flush     FlushMode
+	// FlushInterval is the time between two syncs with that flush mode. Default 1 s.
+	FlushInterval time.Duration
+	// RetentionInterval is log.retention.check.interval.ms. Default 5 minutes. Negative: never.
+	RetentionInterval time.Duration
+	// CleanerInterval is log.cleaner.backoff.ms: the time between two searches for logs to compact.
+	// Default 15 s. Negative: never.
+	CleanerInterval time.Duration
+	// Cleaner configures log compaction.
+	Cleaner storage.CleanerConfig
+	// Verify configures the search for damage.
+	Verify VerifyConfig
+	// TopicDefaults are the topic configurations of this broker, by name.
+	TopicDefaults map[string]string
+	// ProducerExpiration is producer.id.expiration.ms. Default 1 day.
+	ProducerExpiration time.Duration
+	// Cluster reaches the other brokers. Without it, nothing is replicated.
+	Cluster Cluster
+	// Lag is replica.lag.time.max.ms. Default 30 s.
+	Lag time.Duration
+	// OnRole, if set, is called after the role or the leader epoch of a replica has changed, also
+	// to Offline, in the order of the changes. It must not block, and must not call Apply or Close.
+	OnRole func(r *Replica, role Role, epoch int32)
+	// Current, if set, reports whether the last contact with the controller is so recent that no
+	// other broker can have taken over the partitions that this broker leads. It may be called at
+	// any time.
+	Current func() bool
+	// Go starts a goroutine. Default: the go statement.
+	Go func(f func())
+	// NewBell returns a new bell. Default: one for goroutines.
+	NewBell func() Bell
+	// Committer syncs the logs. The manager closes it. Default: a storage.Committer for Directory.
+	Committer Committer
+}
+
+type key struct {
+	topic     metadata.UUID
+	partition int32
+}
+
+// Manager manages the replicas of a broker. It opens, creates and deletes their logs as the
+// metadata changes. Safe for concurrent use.
+type Manager struct {
+	cfg       Config
+	clock     Clock
+	logger    zerolog.Logger
+	committer Committer
+	alterer   *alterer
+	bring     func(*Replica, *Proposal) // sends it to the controller
+	deadlines *Deadlines
+	cleaner   *storage.Cleaner
+
+	applyMu   sync.Mutex // one change at a time
+	started   bool
+	deleted   map[metadata.UUID]bool // topics that were deleted before the start
+	image     *metadata.Image        // the last one that was applied
+	offset    int64                  // of image, or -1
+	unopened  []key                  // replicas whose logs could not be opened
+	defaults  map[string]string      // topic configurations: TopicDefaults and dynamic changes
+	closed    bool
+	retention Deadline
+	cleaning  Deadline
+	flushing  Deadline
+	lagging   Deadline
+	verifying Deadline
+	reopening Deadline
+	verifier  verifier
+	fetchers  map[int32]*fetcher // by leader
+	// reopenDelay is the pause before the next attempt to open these logs, or 0 if there are none.
+	reopenDelay time.Duration
+	// leading and following limit replication from and to this broker.
+	leading, following throttle
+	running            sync.WaitGroup // background steps
+	unpacker           unpacker
+
+	mu       sync.RWMutex
+	replicas map[key]*Replica
+	stopping bool
+	fullSaid time.Time // when a full disk was last logged
+}
+
+// Committer syncs logs, see [storage.Committer].
+type Committer interface {
+	Request(l *storage.Log, tell func(synced int64, err error))
+	Close()
+}
+
+// NewManager returns a manager without replicas. Call Start next.
+func NewManager(cfg Config) (*Manager, error) {
+	if cfg.Directory == nil {
+		return nil, errors.New("replica: Config.Directory is required")
+	}
+	if cfg.FlushInterval == 0 {
+		cfg.FlushInterval = time.Second
+	}
+	if cfg.RetentionInterval == 0 {
+		cfg.RetentionInterval = 5 * time.Minute
+	}
+	if cfg.CleanerInterval == 0 {
+		cfg.CleanerInterval = 15 * time.Second
+	}
+	if cfg.FlushInterval < 0 {
+		return nil, fmt.Errorf("replica: flush interval %v: must be positive", cfg.FlushInterval)
+	}
+	cfg.Verify.fill()
+	cfg.Clock.fill()
+	cfg.fill()
+	if cfg.Lag == 0 {
+		cfg.Lag = DefaultLag
+	}
+	m := &Manager{cfg: cfg, clock: cfg.Clock, logger: cfg.Logger, defaults: cfg.TopicDefaults, committer: cfg.Committer,
+		deadlines: NewDeadlines(cfg.Clock), cleaner: storage.NewCleaner(cfg.Cleaner), offset: -1, deleted: map[metadata.UUID]bool{}, replicas: map[key]*Replica{}, fetchers: map[int32]*fetcher{},
+		unpacker: newUnpacker()}
+	m.alterer = newAlterer(m)
+	m.bring = m.alterer.bring
+	cfg.Directory.OnFence(func(cause error) {
+		// The caller may hold the lock of a log, and a sink may append. So this needs its own
+		// goroutine.
+		cfg.Go(func() { m.Each(func(r *Replica) { r.damaged(cause) }) })
+	})
+	return m, nil
+}
+
+func (c *Config) fill() {
+	if c.Go == nil {
+		c.Go = func(f func()) { go f() }
+	}
+	if c.NewBell == nil {
+		c.NewBell = newChannelBell
+	}
+	if c.Committer == nil {
+		c.Committer = storage.NewCommitter(c.Directory)
+	}
+}
+
+// Deadlines returns the deadlines of the manager, which other packages may use too.
+func (m *Manager) Deadlines() *Deadlines { return m.deadlines }
+
+// Replica returns the replica of a partition, or UNKNOWN_TOPIC_OR_PARTITION.
+func (m *Manager) Replica(topic metadata.UUID, partition int32) (*Replica, *kerr.Error) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	if r, ok := m.replicas[key{topic, partition}]; ok {
+		return r, nil
+	}
+	return nil, kerr.UnknownTopicOrPartition
+}
+
+// Partition is [Manager.Replica] for request handlers.
+func (m *Manager) Partition(topic metadata.UUID, index int32) (partition.Partition, *kerr.Error) {
+	r, err := m.Replica(topic, index)
+	if err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+// Schedule calls expire at the given time or shortly after it. expire must not block.
+func (m *Manager) Schedule(at time.Time, expire func()) (cancel func()) {
+	d := new(Deadline)
+	m.deadlines.Set(d, at, expire)
+	return func() { m.deadlines.Cancel(d) }
+}
+
+// Each calls f for every replica, sorted by topic and partition.
+func (m *Manager) Each(f func(*Replica)) {
+	m.mu.RLock()
+	list := make([]*Replica, 0, len(m.replicas))
+	for _, r := range m.replicas {
+		list = append(list, r)
+	}
+	m.mu.RUnlock()
+	slices.SortFunc(list, func(a, b *Replica) int {
+		if a.name != b.name {
+			if a.name < b.name {
+				return -1
+			}
+			return 1
+		}
+		return int(a.partition) - int(b.partition)
+	})
+	for _, r := range list {
+		f(r)
+	}
+}
+
+// Start opens the replicas of an image. The image must be as new as the quorum: with an older one,
+// logs of newer topics would look unused. Start deletes the logs of topics that were deleted, and
+// of replicas that were moved, while the broker was down. It logs the names of other logs without a
+// topic, and keeps them.
+func (m *Manager) Start(image *metadata.Image) error {
+	m.applyMu.Lock()
+	defer m.applyMu.Unlock()
+	if m.started || m.closed {
+		return errors.New("replica: the manager was started or closed before")
+	}
+	m.started = true
+	m.apply(image, metadata.Diff(metadata.Empty(), image))
+	if err := m.settleStrays(image); err != nil {
+		return err
+	}
+	m.every(&m.retention, m.cfg.RetentionInterval, m.Retain)
+	m.every(&m.cleaning, m.cfg.CleanerInterval, m.Compact)
+	m.after(&m.verifying, min(m.cfg.Verify.Interval, firstVerification), m.verify)
+	if m.cfg.Cluster != nil {
+		m.every(&m.lagging, m.cfg.Lag/4, m.checkLag)
+	}
+	if m.cfg.Flush == FlushInterval {
+		m.every(&m.flushing, m.cfg.FlushInterval, m.flush)
+	}
+	return nil
+}
+
+// Apply applies the changes from one image to the next. It ignores images that Start or an earlier
+// Apply has handled. Before Start, it only notes which topics are deleted.
+func (m *Manager) Apply(image *metadata.Image, delta *metadata.Delta) {
+	m.applyMu.Lock()
+	defer m.applyMu.Unlock()
+	switch {
+	case !m.started:
+		for _, t := range delta.TopicsRemoved {
+			m.deleted[t.ID] = true
+		}
+	case !m.closed && image.Offset() > m.offset:
+		m.apply(image, delta)
+	}
+}
+
+func (m *Manager) apply(image *metadata.Image, delta *metadata.Delta) {
+	m.offset, m.image = image.Offset(), image
+	if slices.Contains(delta.BrokerConfigsChanged, -1) || slices.Contains(delta.BrokerConfigsChanged, m.cfg.NodeID) {
+		m.leading.set(image.ThrottleRate(metadata.LeaderThrottle, m.cfg.NodeID))
+		m.following.set(image.ThrottleRate(metadata.FollowerThrottle, m.cfg.NodeID))
+		m.defaults = image.TopicConfigDefaults(m.cfg.NodeID, m.cfg.TopicDefaults)
+		for _, t := range image.Topics() {
+			m.configure(t)
+		}
+	}
+	for _, t := range delta.TopicsRemoved {
+		for i := range t.Partitions {
+			m.remove(t, t.Partitions[i].ID)
+		}
+	}
+	for _, t := range delta.TopicConfigs {
+		m.configure(t)
+	}
+	for i := range delta.PartitionsChanged {
+		d := &delta.PartitionsChanged[i]
+		if _, still := image.TopicByID(d.Topic.ID); !still {
+			continue
+		}
+		if slices.Contains(d.New.Replicas, m.cfg.NodeID) {
+			m.become(d.Topic, d.New)
+		} else if d.Old != nil && slices.Contains(d.Old.Replicas, m.cfg.NodeID) {
+			m.remove(d.Topic, d.New.ID)
+		}
+	}
+	if slices.ContainsFunc(delta.BrokersChanged, image.Active) {
+		now := m.clock.Now()
+		m.Each(func(r *Replica) {
+			r.step(func(p *Partition, fx *Effects) { p.BrokersJoined(now, fx) })
+		})
+	}
+}
+
+// become applies the state of a partition. It opens the log first if necessary.
+func (m *Manager) become(t *metadata.Topic, p *metadata.Partition) {
+	r, _ := m.Replica(t.ID, p.ID)
+	if r == nil {
+		r = m.open(t, p.ID)
+	}
+	before, epoch := r.Role(), r.leaderEpoch()
+	r.checkEpochs(p)
+	r.become(p)
+	m.follow(r)
+	m.tell(r, before, epoch)
+	if before == Offline { // visible only after its role is known
+		m.mu.Lock()
+		m.replicas[key{t.ID, p.ID}] = r
+		m.mu.Unlock()
+	}
+}
+
+func (m *Manager) tell(r *Replica, before Role, epoch int32) {
+	if role, now := r.Role(), r.leaderEpoch(); m.cfg.OnRole != nil && (role != before || now != epoch) {
+		m.cfg.OnRole(r, role, now)
+	}
+}
+
+// open opens or creates a log. If that fails, the replica is offline until reopen succeeds.
+func (m *Manager) open(t *metadata.Topic, partition int32) *Replica {
+	r := &Replica{manager: m, topic: t.ID, name: t.Name, partition: partition}
+	r.onSynced = r.synced
+	cfg, c := m.config(t)
+	r.throttle(c.LeaderThrottled, c.FollowerThrottled)
+	r.setCodec(&c)
+	log, err := m.openLog(t, partition, cfg)
+	if err != nil {
+		m.openLater(key{t.ID, partition})
+		r.core = NewPartition(m.cfg.NodeID, 0)
+		r.damaged(err)
+		return r
+	}
+	r.log = log
+	r.core = NewPartition(m.cfg.NodeID, log.EndOffset())
+	r.core.SetMinISR(int(c.MinInSyncReplicas))
+	r.core.SetLag(m.cfg.Lag)
+	if err := log.Damaged(); err != nil {
+		r.damaged(err)
+	}
+	return r
+}
+
+// config returns the configuration of a topic.
+func (m *Manager) config(t *metadata.Topic) (storage.Config, metadata.TopicConfig) {
+	c, err := metadata.ParseTopicConfig(m.defaults, t.Config)
+	if err != nil {
+		// The controller validates configurations, so this one comes from a newer version.
+		m.logger.Error().Err(err).Str("topic", t.Name).Msg("invalid topic configuration: using the defaults of the broker")
+		if c, err = metadata.ParseTopicConfig(m.defaults); err != nil {
+			c, _ = metadata.ParseTopicConfig()
+		}
+	}
+	out := storage.DefaultConfig()
+	out.SegmentBytes, out.SegmentAge = int64(c.SegmentBytes), metadata.Duration(c.SegmentMs)
+	out.SegmentIndexBytes, out.IndexInterval = int(c.SegmentIndexBytes), int(c.IndexIntervalBytes)
+	out.RetentionBytes, out.RetentionAge = c.RetentionBytes, metadata.Duration(c.RetentionMs)
+	out.MaxBatchBytes, out.Compact, out.Delete = int(c.MaxMessageBytes), c.Compact, c.Delete
+	out.LogAppendTime = c.LogAppendTime
+	out.TimestampBeforeMax, out.TimestampAfterMax = metadata.Duration(c.TimestampBeforeMaxMs), metadata.Duration(c.TimestampAfterMaxMs)
+	out.MinCleanableRatio, out.DeleteRetention = c.MinCleanableRatio, metadata.Duration(c.DeleteRetentionMs)
+	out.MinCompactionLag, out.MaxCompactionLag = metadata.Duration(c.MinCompactionLagMs), metadata.Duration(c.MaxCompactionLagMs)
+	if m.cfg.ProducerExpiration > 0 {
+		out.ProducerExpiration = m.cfg.ProducerExpiration
+	}
+	return out, c
+}
+
+// configure applies a changed configuration to the replicas of a topic.
+func (m *Manager) configure(t *metadata.Topic) {
+	cfg, c := m.config(t)
+	for i := range t.Partitions {
+		r, _ := m.Replica(t.ID, t.Partitions[i].ID)
+		if r == nil || r.log == nil {
+			continue
+		}
+		if err := r.log.SetConfig(cfg); err != nil {
+			m.logger.Error().Err(err).Str("topic", t.Name).Msg("invalid topic configuration: keeping the old one")
+			return
+		}
+		r.step(func(p *Partition, _ *Effects) { p.SetMinISR(int(c.MinInSyncReplicas)) })
+		r.throttle(c.LeaderThrottled, c.FollowerThrottled)
+		r.setCodec(&c)
+	}
+}
+
+// remove removes a replica and deletes its log.
+func (m *Manager) remove(t *metadata.Topic, partition int32) {
+	k := key{t.ID, partition}
+	m.mu.Lock()
+	r := m.replicas[k]
+	delete(m.replicas, k)
+	m.mu.Unlock()
+	m.unopened = slices.DeleteFunc(m.unopened, func(other key) bool { return other == k })
+	if r == nil {
+		return
+	}
+	before, epoch := r.Role(), r.leaderEpoch()
+	m.unfollow(r, -1)
+	r.end(kerr.UnknownTopicOrPartition)
+	m.tell(r, before, epoch)
+	if err := m.cfg.Directory.Delete(t.Name, partition); err != nil {
+		m.logger.Error().Err(err).Str("topic", t.Name).Int32("partition", partition).Msg("cannot remove the log of a deleted partition")
+	}
+}
+
+// Close removes all replicas from service, answers parked requests with NOT_LEADER_OR_FOLLOWER, and
+// stops the group commit after its open requests. The logs stay open until Directory.Close.
+func (m *Manager) Close() error {
+	m.applyMu.Lock()
+	defer m.applyMu.Unlock()
+	if m.closed {
+		return nil
+	}
+	m.closed = true
+	m.mu.Lock()
+	m.stopping = true
+	m.mu.Unlock()
+	m.deadlines.Close()
+	m.cleaner.Stop()
+	for _, f := range m.fetchers {
+		f.close()
+	}
+	m.alterer.close()
+	m.running.Wait()
+	m.Each(func(r *Replica) {
+		before, epoch := r.Role(), r.leaderEpoch()
+		r.end(kerr.NotLeaderForPartition)
+		m.tell(r, before, epoch)
+	})
+	m.committer.Close()
+	return nil
+}

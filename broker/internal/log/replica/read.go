@@ -1,0 +1,269 @@
+package replica
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/leatlog/leat/broker/internal/log/partition"
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/mutant"
+)
+
+// look is the state of the core at one moment.
+type look struct {
+	err          *kerr.Error
+	high, stable int64
+	position     int64
+	epoch        int32
+	behind       bool // the high watermark of the leader has not reached its epoch (KIP-207)
+}
+
+func (r *Replica) look(currentLeaderEpoch int32, nearby bool) look {
+	now := r.lookCore(currentLeaderEpoch, nearby)
+	if r.log != nil {
+		if first, ok := r.log.FirstUnstableOffset(now.high); ok {
+			now.stable = min(now.stable, first)
+		}
+	}
+	return now
+}
+
+func (r *Replica) lookCore(currentLeaderEpoch int32, nearby bool) look {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := look{high: r.core.HighWatermark(), stable: r.core.HighWatermark(),
+		position: r.core.Position(), epoch: r.core.LeaderEpoch(), behind: r.core.HighWatermark() < r.core.EpochStart()}
+	if nearby {
+		now.err = r.core.CheckReplica(currentLeaderEpoch)
+	} else {
+		now.err = r.core.CheckLeader(currentLeaderEpoch)
+	}
+	return now
+}
+
+// Read implements [partition.Partition].
+func (r *Replica) Read(q partition.ReadRequest) partition.ReadResult {
+	now := r.look(q.CurrentLeaderEpoch, q.Nearby)
+	result := now.result()
+	if result.Err != nil {
+		return result
+	}
+	if !r.agrees(&q, &result) {
+		result.Err = r.verdict(result.Err)
+		return result
+	}
+	if len(q.Near) > 0 {
+		if result.Preferred = r.near(q.Near, q.Offset); result.Preferred != 0 {
+			return result
+		}
+	}
+	limit := now.high
+	if q.Committed && !mutant.Is(mutant.ReadBeyondLastStable) {
+		limit = now.stable
+	}
+	if mutant.Is(mutant.ReadBeyondHighWatermark) {
+		limit = result.End
+	}
+	r.slice(&q, limit, &result)
+	if q.Committed && result.Slice.Size > 0 && !mutant.Is(mutant.AbortedNotListed) {
+		var err error
+		if result.Aborted, err = r.log.AbortedTransactions(nil, q.Offset, result.Slice.End); err != nil {
+			result.Slice.Release()
+			result.Slice, result.Err = storage.Slice{}, r.readError(err)
+		}
+	}
+	r.traffic.sent(result.Slice.Size)
+	return result
+}
+
+// near returns the broker among ids to which a consumer at offset is sent, or 0.
+func (r *Replica) near(ids []int32, offset int64) int32 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.core.Near(ids, offset)
+}
+
+func (now *look) result() partition.ReadResult {
+	return partition.ReadResult{Err: now.err, HighWatermark: now.high, LastStableOffset: now.stable, LeaderEpoch: now.epoch,
+		Position: now.position, DivergingEpoch: -1}
+}
+
+// agrees reports whether the reader's log matches the beginning of this one. If not, the result has
+// the error, in Kafka's order.
+func (r *Replica) agrees(q *partition.ReadRequest, result *partition.ReadResult) bool {
+	result.LogStart, result.End = r.log.StartOffset(), r.log.EndOffset()
+	if q.Offset < result.LogStart {
+		result.Err = kerr.OffsetOutOfRange
+		return false
+	}
+	if q.LastFetchedEpoch >= 0 && !mutant.Is(mutant.NoEpochCheck) {
+		epoch, end := r.log.EndOffsetForEpoch(q.LastFetchedEpoch)
+		if epoch < 0 || end < 0 {
+			result.Err = kerr.OffsetOutOfRange
+			return false
+		}
+		if epoch < q.LastFetchedEpoch || end < q.Offset {
+			result.DivergingEpoch, result.DivergingEnd = epoch, end
+			return false
+		}
+	}
+	if q.Offset > result.End {
+		result.Err = kerr.OffsetOutOfRange
+		return false
+	}
+	return true
+}
+
+func (r *Replica) slice(q *partition.ReadRequest, limit int64, result *partition.ReadResult) {
+	if q.Offset >= limit {
+		return
+	}
+	if err := r.log.Damaged(); err != nil {
+		result.Err = r.readError(err) // another request found the damage
+		return
+	}
+	// Another replica can serve this part of the log. If there is none, the other parts can still
+	// be read.
+	if err := r.log.Unreadable(); err != nil && r.replaceable() {
+		r.damaged(err)
+		result.Err = kerr.KafkaStorageError
+		return
+	}
+	slice, err := r.log.Slice(q.Offset, limit, int(q.MaxBytes), q.AtLeastOne)
+	if err != nil {
+		result.Err = r.readError(err)
+		return
+	}
+	result.Slice = slice
+}
+
+// ReadFollower implements [partition.Partition].
+func (r *Replica) ReadFollower(q partition.ReadRequest, replica int32, brokerEpoch int64) partition.ReadResult {
+	r.mu.Lock()
+	known := slices.Contains(r.core.replicas, replica)
+	throttled := r.throttledLeader.Load() && r.meta != nil && !slices.Contains(r.meta.ISR, replica)
+	r.mu.Unlock()
+	now := r.look(q.CurrentLeaderEpoch, false)
+	result := now.result()
+	if result.Err == nil && !known {
+		result.Err = kerr.NotLeaderForPartition // new metadata with this replica will arrive
+	}
+	if result.Err != nil {
+		return result
+	}
+	if !r.agrees(&q, &result) && q.Offset >= 0 {
+		return result
+	}
+	at := r.manager.clock.Now()
+	r.step(func(p *Partition, fx *Effects) {
+		if p.LeaderEpoch() == now.epoch {
+			p.FollowerFetched(replica, brokerEpoch, q.Offset, at, fx)
+		}
+		result.HighWatermark, result.Position = p.HighWatermark(), p.Position()
+	})
+	if result.Err != nil || throttled && r.manager.leading.wait(at) > 0 {
+		return result
+	}
+	r.slice(&q, result.End, &result)
+	if throttled {
+		r.manager.leading.took(at, result.Slice.Size)
+	}
+	return result
+}
+
+// These are the special timestamps of ListOffsets.
+const (
+	latestTimestamp        = -1
+	earliestTimestamp      = -2
+	maxTimestamp           = -3 // KIP-734
+	earliestLocalTimestamp = -4 // KIP-405: the same as earliest without tiered storage
+	latestTieredTimestamp  = -5 // KIP-1005: none without tiered storage
+)
+
+// ListOffset implements [partition.Partition].
+func (r *Replica) ListOffset(timestamp int64, committed bool, currentLeaderEpoch int32) (partition.Listed, *kerr.Error) {
+	none := partition.Listed{Offset: -1, Timestamp: -1, LeaderEpoch: -1}
+	now := r.look(currentLeaderEpoch, false)
+	if now.err != nil {
+		return none, now.err
+	}
+	if now.behind && (timestamp == latestTimestamp || timestamp == maxTimestamp || timestamp >= 0) {
+		return none, kerr.OffsetNotAvailable // KIP-207
+	}
+	limit := now.high
+	if committed {
+		limit = now.stable
+	}
+	switch timestamp {
+	case latestTimestamp:
+		return partition.Listed{Offset: limit, Timestamp: -1, LeaderEpoch: now.epoch}, nil
+	case earliestTimestamp, earliestLocalTimestamp:
+		start := r.log.StartOffset()
+		return partition.Listed{Offset: start, Timestamp: -1, LeaderEpoch: r.log.EpochAt(start)}, nil
+	case maxTimestamp:
+		offset, at, epoch := r.log.MaxTimestamp()
+		if offset < 0 || offset >= limit {
+			return none, nil
+		}
+		return partition.Listed{Offset: offset, Timestamp: at, LeaderEpoch: epoch}, nil
+	}
+	if timestamp < 0 {
+		return none, nil
+	}
+	offset, at, epoch, err := r.log.OffsetForTimestamp(timestamp)
+	switch {
+	case err != nil:
+		return none, r.readError(err)
+	case offset < 0 || offset >= limit:
+		return none, nil
+	}
+	return partition.Listed{Offset: offset, Timestamp: at, LeaderEpoch: epoch}, nil
+}
+
+// EpochEnd implements [partition.Partition].
+func (r *Replica) EpochEnd(currentLeaderEpoch, epoch int32) (found int32, end int64, err *kerr.Error) {
+	if now := r.look(currentLeaderEpoch, false); now.err != nil {
+		return -1, -1, now.err
+	}
+	found, end = r.log.EndOffsetForEpoch(epoch)
+	return found, end, nil
+}
+
+// DeleteBefore implements [partition.Partition].
+func (r *Replica) DeleteBefore(offset int64) (logStart int64, err *kerr.Error) {
+	now := r.look(-1, false)
+	if now.err != nil {
+		return -1, now.err
+	}
+	if offset == -1 {
+		offset = now.high
+	}
+	if offset < 0 || offset > now.high {
+		return -1, kerr.OffsetOutOfRange
+	}
+	if offset > r.log.StartOffset() {
+		if failure := r.log.AdvanceStart(offset); failure != nil {
+			return -1, r.readError(failure)
+		}
+	}
+	return r.log.StartOffset(), nil
+}
+
+// readError returns the error code for a failed read. Only damage fences the replica. Invalid data
+// of a producer and single read errors do not.
+func (r *Replica) readError(err error) *kerr.Error {
+	switch {
+	case errors.Is(err, storage.ErrOffsetOutOfRange):
+		return kerr.OffsetOutOfRange
+	case errors.Is(err, storage.ErrDamaged), errors.Is(err, storage.ErrFenced):
+		r.damaged(err)
+	case errors.Is(err, record.ErrCorrupt), errors.Is(err, record.ErrTruncated), errors.Is(err, record.ErrTooLarge), errors.Is(err, record.ErrCodec):
+		return kerr.CorruptMessage
+	default:
+		r.manager.logger.Error().Err(err).Str("topic", r.name).Int32("partition", r.partition).Msg("read failed")
+	}
+	return kerr.KafkaStorageError
+}

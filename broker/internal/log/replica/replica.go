@@ -1,0 +1,454 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/leatlog/leat/broker/internal/log/partition"
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/mutant"
+)
+
+// Replica is this broker's copy of a partition. It connects the core with a log. Safe for
+// concurrent use.
+type Replica struct {
+	manager   *Manager
+	topic     metadata.UUID
+	name      string
+	partition int32
+	log       *storage.Log // nil if it could not be opened
+	onSynced  func(synced int64, err error)
+
+	// verifyMu prevents that a marker is appended between the check of a transaction and the append
+	// of its batch. Take it before appendMu.
+	verifyMu sync.Mutex
+	appendMu sync.Mutex
+
+	mu        sync.Mutex
+	core      *Partition
+	failure   error
+	full      bool      // the disk was full when the last records of the leader arrived
+	fullSince time.Time // time of the last such error
+	gaveUp    time.Time // when it last gave up its leadership because of a full disk
+	syncing   bool      // a sync is requested
+	deadline  Deadline
+	expires   time.Time           // value of deadline, or zero
+	meta      *metadata.Partition // the last metadata that was applied
+
+	fetched atomic.Pointer[followed] // set by the fetcher that copies it
+
+	traffic traffic
+	codec   atomic.Int32 // record.Codec of the topic or keepCodec, see convert.go
+	// throttledLeader reports whether other replicas are throttled while they copy this one, and
+	// throttledFollower whether this one is throttled. Both apply only to replicas that are not in
+	// sync.
+	throttledLeader, throttledFollower atomic.Bool
+}
+
+// throttle applies the lists of throttled replicas of the topic.
+func (r *Replica) throttle(leader, follower metadata.ThrottledReplicas) {
+	node := r.manager.cfg.NodeID
+	r.throttledLeader.Store(leader.Has(r.partition, node))
+	r.throttledFollower.Store(follower.Has(r.partition, node))
+}
+
+// catchesUp reports whether this broker is not in the ISR, by its metadata.
+func (r *Replica) catchesUp() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.meta == nil || !slices.Contains(r.meta.ISR, r.manager.cfg.NodeID)
+}
+
+func (r *Replica) logStart() int64 {
+	if r.log == nil {
+		return -1
+	}
+	return r.log.StartOffset()
+}
+
+// effectsPool holds unused Effects.
+var effectsPool = sync.Pool{New: func() any { return new(Effects) }}
+
+// TopicID, Topic and Index identify the partition.
+func (r *Replica) TopicID() metadata.UUID { return r.topic }
+func (r *Replica) Topic() string          { return r.name }
+func (r *Replica) Index() int32           { return r.partition }
+
+// Log returns the log, or nil if it could not be opened. Do not append to it directly.
+func (r *Replica) Log() *storage.Log { return r.log }
+
+// Leader implements [partition.Partition].
+func (r *Replica) Leader() (id, epoch int32) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.core.Leader(), r.core.LeaderEpoch()
+}
+
+func (r *Replica) leaderEpoch() int32 {
+	_, epoch := r.Leader()
+	return epoch
+}
+
+// Role returns the role of this broker for the partition.
+func (r *Replica) Role() Role {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.core.Role()
+}
+
+// UnderMinISR reports whether this broker leads the partition with fewer in-sync replicas than
+// min.insync.replicas. Then it refuses appends with acks=all.
+func (r *Replica) UnderMinISR() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.core.Role() == Leader && r.core.underMin()
+}
+
+// HighWatermark returns the offset below which all records are durable on all in-sync replicas.
+func (r *Replica) HighWatermark() int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.core.HighWatermark()
+}
+
+// step runs a step of the core and then its effects.
+func (r *Replica) step(f func(*Partition, *Effects)) {
+	fx := effectsPool.Get().(*Effects)
+	r.mu.Lock()
+	f(r.core, fx)
+	r.mu.Unlock()
+	r.carryOut(fx)
+}
+
+// carryOut calls sinks and waiters, and returns fx to the pool. The caller must hold no lock.
+func (r *Replica) carryOut(fx *Effects) {
+	start := int64(-1)
+	if len(fx.Answered) > 0 {
+		start = r.logStart()
+	}
+	for i := range fx.Answered {
+		a := &fx.Answered[i]
+		if a.Err != nil {
+			a.Sink.Appended(a.Tag, a.Err, -1, -1, start)
+		} else {
+			a.Sink.Appended(a.Tag, nil, a.BaseOffset, a.LogAppendTime, start)
+		}
+	}
+	for i := range fx.Woken {
+		if w := &fx.Woken[i]; w.Bytes < 0 {
+			w.Waiter.Interrupted()
+		} else {
+			w.Waiter.Readable(w.Bytes)
+		}
+	}
+	if fx.Proposal != nil {
+		r.manager.bring(r, fx.Proposal)
+	}
+	fx.Reset()
+	effectsPool.Put(fx)
+}
+
+// Append implements [partition.Partition].
+func (r *Replica) Append(batch []byte, acks int16, deadline time.Time, tag int, sink partition.AppendSink) {
+	o := r.offer(batch, acks, deadline, tag, sink)
+	r.tell(&o)
+}
+
+// offered is the result of an append, before sinks and waiters are called.
+type offered struct {
+	fx      *Effects
+	refused *kerr.Error
+	tag     int
+	sink    partition.AppendSink
+}
+
+// offer appends a batch. Call tell next, without holding a lock.
+func (r *Replica) offer(batch []byte, acks int16, deadline time.Time, tag int, sink partition.AppendSink) offered {
+	o := offered{fx: effectsPool.Get().(*Effects), tag: tag, sink: sink}
+	batch, failure := r.convert(batch)
+	if failure != nil {
+		o.refused = r.appendError(failure)
+		return o
+	}
+	parked := Parked{Sink: sink, Tag: tag, LeaderOnly: acks != -1}
+	if acks == -1 {
+		parked.Deadline = deadline
+	}
+	o.refused, failure = r.append(batch, acks, parked, o.fx)
+	if failure != nil {
+		o.refused = r.verdict(r.appendError(failure))
+	}
+	return o
+}
+
+// tell calls the sink if the batch was refused, and runs the other effects.
+func (r *Replica) tell(o *offered) {
+	if o.refused != nil {
+		o.sink.Appended(o.tag, o.refused, -1, -1, r.logStart())
+	}
+	r.settle(o)
+}
+
+// settle is tell without the call of the sink.
+func (r *Replica) settle(o *offered) {
+	r.requestSync()
+	r.carryOut(o.fx)
+}
+
+// AppendVerified implements [partition.Partition].
+func (r *Replica) AppendVerified(batch []byte, ended uint32, acks int16, deadline time.Time, tag int, sink partition.AppendSink) bool {
+	o, ok := r.offerVerified(batch, ended, acks, deadline, tag, sink)
+	if ok {
+		r.tell(&o)
+	}
+	return ok
+}
+
+// offerVerified is offer. It returns false if a transaction of the producer ended in the meantime
+// and none is open.
+func (r *Replica) offerVerified(batch []byte, ended uint32, acks int16, deadline time.Time, tag int, sink partition.AppendSink) (o offered, ok bool) {
+	if r.log == nil {
+		return r.offer(batch, acks, deadline, tag, sink), true // returns the error
+	}
+	header := record.Batch(batch)
+	r.verifyMu.Lock()
+	defer r.verifyMu.Unlock()
+	if s := r.log.TransactionState(header.ProducerID(), header.ProducerEpoch()); !s.Open && s.Ended != ended {
+		return o, false
+	}
+	return r.offer(batch, acks, deadline, tag, sink), true
+}
+
+// ErrTransactionEnded is returned by AppendOffsets where AppendVerified returns false.
+var ErrTransactionEnded = errors.New("another transaction of the producer ended after this one was verified")
+
+// AppendOffsets is AppendVerified for the records of a coordinator in a client's transaction, with
+// acks=all. If it returns an error, it does not call the sink.
+func (r *Replica) AppendOffsets(batch []byte, ended uint32, sink partition.AppendSink) error {
+	o, ok := r.offerVerified(batch, ended, -1, time.Time{}, 0, sink)
+	if !ok {
+		return ErrTransactionEnded
+	}
+	r.settle(&o)
+	if o.refused != nil {
+		return o.refused
+	}
+	return nil
+}
+
+// AppendMarker appends a transaction marker (storage.AppendMarker) with acks=all. With raised, the
+// marker belongs to the transaction before its epoch. If a transaction is open in that epoch, the
+// marker is late and refused with INVALID_PRODUCER_EPOCH.
+func (r *Replica) AppendMarker(batch []byte, raised bool, sink partition.AppendSink) {
+	r.verifyMu.Lock()
+	if b := record.Batch(batch); raised && r.TransactionState(b.ProducerID(), b.ProducerEpoch()).Open {
+		r.verifyMu.Unlock()
+		sink.Appended(0, kerr.InvalidProducerEpoch, -1, -1, -1)
+		return
+	}
+	o := r.offer(batch, -1, time.Time{}, 0, sink)
+	r.verifyMu.Unlock()
+	r.tell(&o)
+}
+
+// TransactionState implements [partition.Partition].
+func (r *Replica) TransactionState(producerID int64, epoch int16) storage.TransactionState {
+	if r.log == nil {
+		return storage.TransactionState{}
+	}
+	return r.log.TransactionState(producerID, epoch)
+}
+
+// Producers implements [partition.Partition].
+func (r *Replica) Producers() ([]storage.Producer, *kerr.Error) {
+	if now := r.lookCore(-1, true); now.err != nil {
+		return nil, now.err
+	}
+	return r.log.Producers(), nil
+}
+
+// append writes the batch and updates the core, which answers parked. If it returns an error, the
+// caller must answer.
+func (r *Replica) append(batch []byte, acks int16, parked Parked, fx *Effects) (refused *kerr.Error, failure error) {
+	r.appendMu.Lock()
+	defer r.appendMu.Unlock()
+	r.mu.Lock()
+	refused, epoch := r.core.CheckAppend(acks), r.core.LeaderEpoch()
+	r.mu.Unlock()
+	if refused != nil {
+		return refused, nil
+	}
+	info, failure := r.log.Append(batch, epoch)
+	if failure != nil {
+		return nil, failure
+	}
+	parked.BaseOffset, parked.LogAppendTime = info.BaseOffset, info.LogAppendTime
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !info.Duplicate {
+		r.traffic.appended(batch)
+		r.core.Appended(info.LastOffset+1, int64(len(batch)), parked, fx)
+	} else {
+		parked.End = info.LastOffset + 1
+		r.core.Park(parked, fx)
+	}
+	if r.manager.cfg.Flush != FlushSync {
+		r.core.Synced(info.LastOffset+1, fx)
+	}
+	r.expireAt(parked.Deadline)
+	return nil, nil
+}
+
+// requestSync requests a sync if there is unsynced data and no request is open. One request serves
+// all appends until then.
+func (r *Replica) requestSync() {
+	r.mu.Lock()
+	request := !r.syncing && r.core.end > r.core.synced && r.core.fault == nil
+	r.syncing = r.syncing || request
+	r.mu.Unlock()
+	if request {
+		r.manager.committer.Request(r.log, r.onSynced)
+	}
+}
+
+// synced handles the result of a sync.
+func (r *Replica) synced(synced int64, err error) {
+	if err != nil {
+		r.damaged(err)
+		return
+	}
+	r.step(func(p *Partition, fx *Effects) {
+		r.syncing = false
+		r.noteSynced(p, synced, fx)
+	})
+	r.requestSync()
+}
+
+// noteSynced tells the core how far the log is synced. The log may have been truncated in the
+// meantime. The caller holds mu.
+func (r *Replica) noteSynced(p *Partition, synced int64, fx *Effects) {
+	p.Synced(min(synced, r.log.SyncedOffset()), fx)
+}
+
+// expireAt moves the deadline of the replica to an earlier time. The caller holds mu.
+func (r *Replica) expireAt(at time.Time) {
+	if at.IsZero() || !r.expires.IsZero() && !at.Before(r.expires) {
+		return
+	}
+	r.expires = at
+	r.manager.deadlines.Set(&r.deadline, at, r.expire)
+}
+
+// expire answers the appends whose deadline has passed. Usually there are none, because they were
+// answered before.
+func (r *Replica) expire() {
+	now := r.manager.clock.Now()
+	r.step(func(p *Partition, fx *Effects) {
+		p.Expire(now, fx)
+		r.expires = time.Time{}
+		r.expireAt(p.NextDeadline())
+	})
+}
+
+// damaged takes this replica offline because its log failed. Other replicas are not affected.
+func (r *Replica) damaged(err error) {
+	r.step(func(p *Partition, fx *Effects) {
+		if p.fault != nil {
+			return
+		}
+		r.failure = err
+		r.manager.logger.Error().Err(err).Str("topic", r.name).Int32("partition", r.partition).
+			Msg("replica offline: its log is damaged or its disk failed. If another replica is in sync, it takes over and this one is copied again. Otherwise restore the log from a backup, or restart the broker if the disk works again")
+		if errors.Is(err, storage.ErrDamaged) {
+			p.Damaged(fx)
+		} else {
+			p.Fault(kerr.KafkaStorageError, fx)
+		}
+	})
+	if p := r.fetched.Load(); p != nil {
+		r.manager.cfg.Go(p.mark) // locks are held here; the leader counts on this replica until it is told
+	}
+}
+
+// Failure returns why the replica is offline because of its log or disk, or nil.
+func (r *Replica) Failure() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.failure
+}
+
+// checkEpochs fences a log with a leader epoch that its partition has not reached. The leader epoch
+// of a batch is not covered by its checksum, and after a crash the history of epochs comes from the
+// last segment. So a flipped bit could look like a later leader, and the log would accept nothing
+// from the real one. Without another replica, fencing would not help.
+func (r *Replica) checkEpochs(p *metadata.Partition) {
+	if r.log == nil || r.Failure() != nil || len(p.Replicas) < 2 || r.log.LatestEpoch() <= p.LeaderEpoch {
+		return
+	}
+	r.damaged(r.log.Fence(&storage.DamageError{File: r.log.Dir(), Offset: r.log.EndOffset(),
+		Err: fmt.Errorf("it has records of leader epoch %d, but the partition is in epoch %d", r.log.LatestEpoch(), p.LeaderEpoch)}))
+}
+
+// become applies metadata. It waits for a running append, so that no record is written in an epoch
+// that has ended.
+func (r *Replica) become(meta *metadata.Partition) {
+	fx := effectsPool.Get().(*Effects)
+	r.appendMu.Lock()
+	r.mu.Lock()
+	if meta.Leader == r.manager.cfg.NodeID && meta.LeaderEpoch > r.core.LeaderEpoch() && r.log != nil && r.failure == nil {
+		r.log.AssignEpoch(meta.LeaderEpoch) // before a follower can ask for the ends of earlier epochs
+	}
+	r.meta = meta
+	was := r.core.LeaderEpoch()
+	r.core.Become(meta, fx)
+	if mutant.Is(mutant.TruncateByHighWatermark) && r.core.Role() == Follower && was != meta.LeaderEpoch && r.log != nil && r.failure == nil {
+		if r.log.TruncateTo(max(r.core.HighWatermark(), r.log.StartOffset())) == nil {
+			r.core.Truncated(r.log.EndOffset(), fx)
+		}
+	}
+	r.mu.Unlock()
+	r.appendMu.Unlock()
+	r.carryOut(fx)
+}
+
+// end takes the replica out of service. Clients get err from now on. The caller keeps the log.
+func (r *Replica) end(err *kerr.Error) {
+	fx := effectsPool.Get().(*Effects)
+	r.appendMu.Lock()
+	r.mu.Lock()
+	r.core.Fault(err, fx)
+	r.mu.Unlock()
+	r.appendMu.Unlock()
+	r.manager.deadlines.Cancel(&r.deadline)
+	r.carryOut(fx)
+}
+
+// Wait implements [partition.Partition].
+func (r *Replica) Wait(w partition.Waiter, position int64, leaderEpoch int32) (token uint64) {
+	r.step(func(p *Partition, fx *Effects) { token = p.Wait(w, position, leaderEpoch, fx) })
+	return token
+}
+
+// WaitEnd implements [partition.Partition].
+func (r *Replica) WaitEnd(w partition.Waiter, end int64, leaderEpoch int32) (token uint64) {
+	r.step(func(p *Partition, fx *Effects) { token = p.WaitEnd(w, end, leaderEpoch, fx) })
+	return token
+}
+
+// Unwait implements [partition.Partition].
+func (r *Replica) Unwait(token uint64) {
+	if token == 0 {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.core.Unwait(token)
+}

@@ -1,0 +1,43 @@
+package replica
+
+import (
+	"sync/atomic"
+
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// Traffic counts the data of a replica since the node started.
+type Traffic struct {
+	// Batches, Records and Received count the batches, records and bytes that clients appended.
+	// Retries of existing batches do not count.
+	Batches, Records, Received int64
+	// Sent counts the bytes that consumers fetched.
+	Sent int64
+}
+
+// Add adds the numbers of another replica.
+func (t *Traffic) Add(other Traffic) {
+	t.Batches += other.Batches
+	t.Records += other.Records
+	t.Received += other.Received
+	t.Sent += other.Sent
+}
+
+type traffic struct {
+	batches, records, received, sentBytes atomic.Int64
+}
+
+// appended counts a batch. It reads only the header.
+func (t *traffic) appended(batch []byte) {
+	t.batches.Add(1)
+	t.records.Add(int64(record.Batch(batch).Count()))
+	t.received.Add(int64(len(batch)))
+}
+
+func (t *traffic) sent(size int) { t.sentBytes.Add(int64(size)) }
+
+// Traffic returns the numbers of this replica. Safe for concurrent use.
+func (r *Replica) Traffic() Traffic {
+	return Traffic{Batches: r.traffic.batches.Load(), Records: r.traffic.records.Load(),
+		Received: r.traffic.received.Load(), Sent: r.traffic.sentBytes.Load()}
+}

@@ -1,0 +1,165 @@
+package storage
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// abortedTxn is an entry of a segment's .txnindex, which lists the aborted transactions whose
+// markers are in the segment. The format is Kafka's, big-endian:
+//
+//	version int16 = 0 | producer id int64 | first offset int64 |
+//	last offset int64, of the marker | last stable offset int64
+//
+// The CRC-32C of all entries follows. Its 4 bytes are no whole entry, so Kafka's tools ignore them.
+// Without the checksum, a flipped bit could show aborted records to consumers of committed records.
+// Older versions wrote none.
+type abortedTxn struct {
+	producerID       int64
+	firstOffset      int64
+	lastOffset       int64
+	lastStableOffset int64
+}
+
+const (
+	abortedEntrySize = 34
+	abortedSumSize   = 4
+)
+
+var errAborted = errors.New("storage: transaction index is damaged")
+
+func (t abortedTxn) appendTo(dst []byte) []byte {
+	dst = binary.BigEndian.AppendUint16(dst, 0)
+	dst = binary.BigEndian.AppendUint64(dst, uint64(t.producerID))
+	dst = binary.BigEndian.AppendUint64(dst, uint64(t.firstOffset))
+	dst = binary.BigEndian.AppendUint64(dst, uint64(t.lastOffset))
+	return binary.BigEndian.AppendUint64(dst, uint64(t.lastStableOffset))
+}
+
+func encodeAborted(list []abortedTxn) []byte {
+	b := make([]byte, 0, len(list)*abortedEntrySize+abortedSumSize)
+	for _, t := range list {
+		b = t.appendTo(b)
+	}
+	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+}
+
+func decodeAborted(b []byte) ([]abortedTxn, error) {
+	if entries := len(b) - abortedSumSize; entries >= 0 && entries%abortedEntrySize == 0 {
+		if sum := binary.BigEndian.Uint32(b[entries:]); sum != crc32.Checksum(b[:entries], castagnoli) {
+			return nil, fmt.Errorf("%w: its checksum does not match", errAborted)
+		}
+		b = b[:entries]
+	}
+	if len(b)%abortedEntrySize != 0 {
+		return nil, fmt.Errorf("%w: %d bytes, entries have %d", errAborted, len(b), abortedEntrySize)
+	}
+	var list []abortedTxn
+	previous := int64(-1)
+	for ; len(b) > 0; b = b[abortedEntrySize:] {
+		if v := binary.BigEndian.Uint16(b); v != 0 {
+			return nil, fmt.Errorf("%w: version %d", errAborted, v)
+		}
+		t := abortedTxn{int64(binary.BigEndian.Uint64(b[2:])), int64(binary.BigEndian.Uint64(b[10:])),
+			int64(binary.BigEndian.Uint64(b[18:])), int64(binary.BigEndian.Uint64(b[26:]))}
+		if t.producerID < 0 || t.firstOffset < 0 || t.lastOffset < t.firstOffset || t.lastOffset <= previous {
+			return nil, fmt.Errorf("%w: entry %+v after offset %d", errAborted, t, previous)
+		}
+		previous = t.lastOffset
+		list = append(list, t)
+	}
+	return list, nil
+}
+
+// noteAborted adds an aborted transaction to the active segment. The index is written when the
+// segment is full. After a crash, recovery reads the transactions from the batches.
+func (s *segment) noteAborted(t completedTxn, lastStable int64) {
+	s.aborted = append(s.aborted, abortedTxn{t.producerID, t.firstOffset, t.lastOffset, lastStable})
+	s.abortedDirty = true
+}
+
+// loadAborted reads the transaction index of a segment. It rebuilds a damaged one from the batches.
+// A missing one is empty. The caller holds mu.
+func (l *Log) loadAborted(s *segment) error {
+	if s.abortedKnown {
+		return nil
+	}
+	data, err := vfs.ReadSmallFile(l.env.FS, l.path(segmentName(s.base, abortedSuffix)), snapshotLimit)
+	if err == nil {
+		s.aborted, err = decodeAborted(data)
+	}
+	if errors.Is(err, errAborted) || errors.Is(err, vfs.ErrTooLarge) {
+		l.logger().Warn().Err(err).Int64("segment", s.base).Msg("rebuilding the damaged index of aborted transactions from the batches")
+		err = l.remakeAborted(s)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	s.abortedKnown = true
+	return nil
+}
+
+// remakeAborted rebuilds the transaction index of a segment: it restores the producers at the start
+// of the segment and replays its batches. The caller holds mu.
+func (l *Log) remakeAborted(s *segment) error {
+	own := l.producers
+	defer func() { l.producers = own }()
+	l.producers = producers{}
+	if err := l.restoreProducers(s, s.base); err != nil {
+		return err
+	}
+	f, err := s.file.acquire()
+	if err != nil {
+		return err
+	}
+	defer s.file.release()
+	s.aborted = nil
+	position, bad, err := scan(f, 0, s.size.Load(), func(b record.Batch, _ int64) error {
+		done, ended, err := l.producers.replay(b)
+		if ended && done.aborted {
+			s.noteAborted(done, l.producers.stableAfter(done))
+		}
+		return err
+	})
+	if err == nil && bad != nil {
+		return l.damaged(s, position, s.base, bad)
+	}
+	return errors.Join(err, vfs.WriteFile(l.env.FS, l.path(segmentName(s.base, abortedSuffix)), encodeAborted(s.aborted), true))
+}
+
+// AbortedTxn is an aborted transaction, as Fetch responses list them.
+type AbortedTxn struct {
+	ProducerID  int64
+	FirstOffset int64
+}
+
+// AbortedTransactions appends to dst the aborted transactions that may have records within [from,
+// to).
+func (l *Log) AbortedTransactions(dst []AbortedTxn, from, to int64) ([]AbortedTxn, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for i, s := range l.segments {
+		// A transaction is in the index of the segment with its marker, which may be a later one.
+		if i+1 < len(l.segments) && l.segments[i+1].base <= from {
+			continue
+		}
+		if err := l.loadAborted(s); err != nil {
+			return dst, err
+		}
+		for _, t := range s.aborted {
+			if t.lastOffset >= from && t.firstOffset < to {
+				dst = append(dst, AbortedTxn{t.producerID, t.firstOffset})
+			}
+			if t.lastStableOffset >= to {
+				return dst, nil
+			}
+		}
+	}
+	return dst, nil
+}

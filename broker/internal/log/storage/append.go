@@ -1,0 +1,447 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/mutant"
+)
+
+// AppendInfo is the result of [Log.Append].
+type AppendInfo struct {
+	BaseOffset    int64
+	LastOffset    int64
+	LogAppendTime int64 // ms, -1 if the records keep their own timestamps
+	// Duplicate reports that the batch is a retry, and that the log already has it at these
+	// offsets. It may not be durable yet.
+	Duplicate bool
+}
+
+// Append appends batches as the leader in epoch. It checks each batch, its CRC, the producer's
+// sequence numbers and the configuration. It sets the base offset, the leader epoch and, if
+// configured, the append time in place. It appends all batches or none, and does not keep the
+// bytes.
+//
+// Errors: record.ErrCRC, ErrCorrupt, ErrMagic, ErrCodec and ErrTruncated; ErrInvalidBatch,
+// ErrRecordTooLarge, ErrInvalidTimestamp, ErrOutOfOrderSequence, ErrInvalidProducerEpoch,
+// ErrInvalidTxnState and ErrCoordinatorFenced; ErrFenced and ErrClosed. After vfs.ErrNoSpace the
+// log is unchanged, and later appends may succeed.
+func (l *Log) Append(batches []byte, epoch int32) (AppendInfo, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	info := AppendInfo{BaseOffset: l.end.Load(), LogAppendTime: -1}
+	if err := l.canAppend(); err != nil {
+		return info, err
+	}
+	if err := l.checkEpoch(epoch); err != nil {
+		return info, err
+	}
+	l.updates = l.updates[:0]
+	next := info.BaseOffset
+	for rest := batches; ; {
+		batch, after, err := record.Parse(rest)
+		if err != nil {
+			return info, err
+		}
+		if old, duplicate, err := l.checkBatch(batch, len(after) == 0 && len(l.updates) == 0); err != nil {
+			return info, err
+		} else if duplicate {
+			info.BaseOffset, info.LastOffset, info.Duplicate = old.lastOffset-int64(old.offsetDelta), old.lastOffset, true
+			if l.config().LogAppendTime {
+				info.LogAppendTime = old.timestamp
+			}
+			return info, nil
+		}
+		batch.SetBaseOffset(next)
+		batch.SetLeaderEpoch(epoch)
+		if l.config().LogAppendTime {
+			if info.LogAppendTime < 0 {
+				info.LogAppendTime = l.env.Now().UnixMilli()
+			}
+			batch.SetLogAppendTime(info.LogAppendTime)
+		}
+		if err := l.checkProducer(batch); err != nil {
+			return info, err
+		}
+		next = batch.NextOffset()
+		if rest = after; len(rest) == 0 {
+			break
+		}
+	}
+	info.LastOffset = next - 1
+	if err := l.write(batches, info.BaseOffset, next); err != nil {
+		return info, err
+	}
+	return info, nil
+}
+
+// AppendFollower appends batches that the leader sent, with their offsets and epochs. It checks the
+// batches, but does not repeat the decisions of the leader. It returns the errors of [Log.Append].
+func (l *Log) AppendFollower(batches []byte) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.canAppend(); err != nil {
+		return err
+	}
+	first, next := int64(-1), l.end.Load()
+	for rest := batches; len(rest) > 0; {
+		batch, after, err := record.Parse(rest)
+		if err != nil {
+			return err
+		}
+		if err := batch.Validate(); err != nil {
+			return err
+		}
+		if base := batch.BaseOffset(); base < next {
+			return fmt.Errorf("%w: base offset %d, the log ends at %d", ErrInvalidBatch, base, next)
+		} else if base > next && !l.mayHaveGaps() {
+			// The leader compacted its log under an earlier configuration.
+			if err := l.allowGaps(); err != nil {
+				return l.failed("allow gaps in", err)
+			}
+		}
+		if err := l.checkEpoch(batch.LeaderEpoch()); err != nil {
+			return err
+		}
+		if batch.IsControl() && batch.ProducerID() >= 0 {
+			if _, _, err := parseMarker(batch); err != nil {
+				return err
+			}
+		}
+		if first < 0 {
+			first = batch.BaseOffset()
+		}
+		next = batch.NextOffset()
+		rest = after
+	}
+	if first < 0 {
+		return nil
+	}
+	err := l.write(batches, first, next)
+	if mutant.Is(mutant.FollowerForgetsProducers) {
+		clear(l.producers.byID)
+	}
+	return err
+}
+
+func (l *Log) canAppend() error {
+	if l.closed {
+		return fmt.Errorf("%w: %s", ErrClosed, l.dir)
+	}
+	return l.writable()
+}
+
+// checkEpoch refuses a leader epoch that is lower than the last one in the log.
+func (l *Log) checkEpoch(epoch int32) error {
+	if latest := l.epochs.latest(); epoch < latest {
+		return fmt.Errorf("%w: leader epoch %d, the log has %d", ErrInvalidBatch, epoch, latest)
+	}
+	return nil
+}
+
+// checkBatch checks a batch of a client. lone reports whether it is the only batch of the append:
+// only then can it be a duplicate.
+func (l *Log) checkBatch(b record.Batch, lone bool) (old producerBatch, duplicate bool, err error) {
+	if len(b) > l.config().MaxBatchBytes {
+		return old, false, fmt.Errorf("%w: %d bytes, at most %d", ErrRecordTooLarge, len(b), l.config().MaxBatchBytes)
+	}
+	if err := b.Validate(); err != nil {
+		return old, false, err
+	}
+	if count := b.Count(); count < 1 || b.LastOffsetDelta() != count-1 {
+		return old, false, fmt.Errorf("%w: %d records with last offset delta %d", ErrInvalidBatch, count, b.LastOffsetDelta())
+	}
+	if lone && b.ProducerID() >= 0 {
+		if p, known := l.producers.byID[b.ProducerID()]; known {
+			if old, duplicate = p.duplicate(b); duplicate {
+				return old, true, nil
+			}
+		}
+	}
+	return old, false, l.checkTime(b)
+}
+
+// IsRetry reports whether Append would find that the log already has the batch.
+func (l *Log) IsRetry(b record.Batch) (retry bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if p, known := l.producers.byID[b.ProducerID()]; known {
+		_, retry = p.duplicate(b)
+	}
+	return retry
+}
+
+// checkTime checks the timestamps in the header: the one of the first record and the largest.
+func (l *Log) checkTime(b record.Batch) error {
+	if l.config().LogAppendTime || l.config().TimestampBeforeMax < 0 && l.config().TimestampAfterMax < 0 {
+		return nil
+	}
+	now := l.env.Now().UnixMilli()
+	for _, t := range [2]int64{b.BaseTimestamp(), b.MaxTimestamp()} {
+		if t == record.NoTimestamp {
+			continue
+		}
+		if limit := l.config().TimestampBeforeMax; limit >= 0 && t < now-limit.Milliseconds() {
+			return fmt.Errorf("%w: %d is more than %v before now, %d", ErrInvalidTimestamp, t, limit, now)
+		}
+		if limit := l.config().TimestampAfterMax; limit >= 0 && t > now+limit.Milliseconds() {
+			return fmt.Errorf("%w: %d is more than %v after now, %d", ErrInvalidTimestamp, t, limit, now)
+		}
+	}
+	return nil
+}
+
+// checkProducer checks a batch against the state of its producer. l.updates holds the state after
+// the earlier batches of the same append, until all of them are written.
+func (l *Log) checkProducer(b record.Batch) error {
+	id := b.ProducerID()
+	if id < 0 {
+		return nil
+	}
+	var state *producer
+	for i := range l.updates {
+		if l.updates[i].id == id {
+			state = &l.updates[i]
+		}
+	}
+	if state == nil {
+		if known, ok := l.producers.byID[id]; ok {
+			l.updates = append(l.updates, *known)
+		} else {
+			l.updates = append(l.updates, newProducer(id))
+		}
+		state = &l.updates[len(l.updates)-1]
+	}
+	if b.IsControl() {
+		marker, ok, err := parseMarker(b)
+		if err != nil || !ok {
+			return err
+		}
+		if err := state.checkMarker(b, marker); err != nil {
+			return err
+		}
+		state.appendMarker(b, marker)
+		return nil
+	}
+	if err := state.check(b); err != nil {
+		return err
+	}
+	state.append(b)
+	return nil
+}
+
+// write appends batches that have been checked and updates everything that is derived from them.
+// The caller holds mu.
+func (l *Log) write(batches []byte, first, next int64) error {
+	if err := l.rollIfDue(batches, first, next); err != nil {
+		return err
+	}
+	s := l.active()
+	room, err := l.room(s, int64(len(batches)))
+	if err != nil {
+		return err
+	}
+	if err := s.pin(); err != nil {
+		return l.fence(err)
+	}
+	f := s.file.file // pinned
+	position := s.size.Load()
+	wasMarked, before := s.marked, s.allocated
+	s.reserve(f, int64(len(batches)), l.config().SegmentBytes, room)
+	if s.marked && (!wasMarked || s.allocated != before) {
+		// The file grew, so the mark moves to the new end.
+		if err := l.mark(s, f); err != nil {
+			return l.fence(err)
+		}
+	}
+	if _, err := f.WriteAt(batches, position); err != nil {
+		return l.undoWrite(s, f, err)
+	}
+	s.allocated = max(s.allocated, position+int64(len(batches)))
+	for rest := batches; len(rest) > 0; {
+		batch, after, err := record.Parse(rest)
+		if err != nil {
+			return l.fence(err) // it was parsed before
+		}
+		s.note(batch, position, l.config().IndexInterval)
+		l.epochs.assign(batch.LeaderEpoch(), batch.BaseOffset())
+		done, ended, err := l.producers.replay(batch)
+		if err != nil {
+			return l.fence(err) // it was parsed before
+		}
+		if batch.IsTransactional() {
+			l.unstable.Store(true)
+		}
+		if batch.ProducerID() >= 0 {
+			l.producers.see(batch.ProducerID(), l.env.Now().UnixMilli())
+		}
+		if ended && done.aborted {
+			s.noteAborted(done, l.producers.stableAfter(done))
+		}
+		position += int64(len(batch))
+		rest = after
+	}
+	s.end.Store(next)
+	s.size.Store(position)
+	l.end.Store(next)
+	return nil
+}
+
+// room returns by how many bytes the file of a segment may grow to hold need more bytes. It looks
+// up the free space only if the file has to grow.
+func (l *Log) room(s *segment, need int64) (int64, error) {
+	if l.env.KeepFree <= 0 || s.fits(need) {
+		return math.MaxInt64, nil
+	}
+	free, _, err := l.env.FS.Space(l.dir)
+	if err != nil {
+		return math.MaxInt64, nil // the write will fail if the disk is full
+	}
+	if room := int64(min(free, math.MaxInt64)) - l.env.KeepFree; room >= need {
+		return room, nil
+	}
+	return 0, fmt.Errorf("storage: append to %s: %w: %d bytes are free, and %d are reserved for the metadata",
+		s.file.name(), vfs.ErrNoSpace, free, l.env.KeepFree)
+}
+
+// mark writes the sync mark of the active segment. Everything before the segment is durable, so the
+// mark is never below its base offset.
+func (l *Log) mark(s *segment, f vfs.File) error {
+	return s.writeMark(f, s.syncedSize, max(l.settled, s.base))
+}
+
+// undoWrite cuts off a partial write, so that a later recovery does not find it.
+func (l *Log) undoWrite(s *segment, f vfs.File, cause error) error {
+	cause = fmt.Errorf("storage: append to %s: %w", s.file.name(), cause)
+	if !errors.Is(cause, vfs.ErrNoSpace) {
+		return l.fence(cause)
+	}
+	s.marked = false
+	s.allocated = s.size.Load()
+	if err := f.Truncate(s.allocated); err != nil {
+		return l.fence(fmt.Errorf("%w; truncating the file failed too: %w", cause, err))
+	}
+	return cause
+}
+
+// rollIfDue starts a new segment if the active one is full or too old, by the rules of Kafka.
+func (l *Log) rollIfDue(batches []byte, first, next int64) error {
+	s := l.active()
+	size := s.size.Load()
+	if size == 0 && s.accepts(next) {
+		return nil
+	}
+	newest := record.Batch(batches).MaxTimestamp()
+	now := l.env.Now().UnixMilli()
+	age := now - s.created
+	// The age is the difference between timestamps of records. Control batches of the quorum have
+	// none.
+	if s.firstTime > 0 && newest > 0 {
+		age = newest - s.firstTime
+	}
+	limit := l.config().SegmentAge
+	if l.config().Compact {
+		// The active segment cannot be compacted.
+		limit = min(limit, l.config().MaxCompactionLag)
+	}
+	if size+int64(len(batches)) <= l.config().SegmentBytes && (size == 0 || age <= limit.Milliseconds()) &&
+		s.accepts(next) && (s.index.count()+1)*indexEntrySize <= l.config().SegmentIndexBytes && size <= math.MaxInt32-int64(len(batches)) {
+		return nil
+	}
+	return l.roll(first)
+}
+
+// roll starts a new active segment at base. The order guarantees that a segment with a successor is
+// durable, with everything that is derived from it:
+//
+// 1. Sync the indexes, the producer snapshot, the epochs and the data, and then their names. 2.
+// Create the file of the new segment and sync its name. 3. Trim the old file.
+//
+// The caller holds mu.
+func (l *Log) roll(base int64) error {
+	s := l.active()
+	if err := l.settleNames(); err != nil {
+		return l.failed("roll", err)
+	}
+	if err := l.persistDerived(s, true); err != nil {
+		return l.failed("roll", err)
+	}
+	if err := s.pin(); err != nil {
+		return l.fence(err)
+	}
+	f := s.file.file
+	if err := f.Sync(); err != nil {
+		return l.fence(fmt.Errorf("storage: sync %s: %w", s.file.name(), err))
+	}
+	s.syncedSize = s.size.Load()
+	l.setSynced(l.end.Load())
+	if err := l.mark(s, f); err != nil {
+		return l.failed("roll", err)
+	}
+	if err := l.env.FS.SyncDir(l.dir); err != nil {
+		return l.fence(fmt.Errorf("storage: sync %s: %w", l.dir, err))
+	}
+	added, err := l.createSegment(base, true)
+	if err != nil {
+		return l.failed("roll", err)
+	}
+	added.created = l.env.Now().UnixMilli()
+	l.readMu.Lock()
+	l.segments = append(l.segments, added)
+	l.readMu.Unlock()
+	if err := s.trim(f, true); err != nil {
+		return l.fence(err)
+	}
+	s.unpin()
+	return nil
+}
+
+// failed fences the log, unless the disk is full: then the caller can try again later.
+func (l *Log) failed(what string, err error) error {
+	err = fmt.Errorf("storage: %s %s: %w", what, l.dir, err)
+	if errors.Is(err, vfs.ErrNoSpace) {
+		return err
+	}
+	return l.fence(err)
+}
+
+// persistDerived writes the indexes of the active segment, the producer snapshot and the epochs.
+// With sync, their content is durable, but not yet their names.
+func (l *Log) persistDerived(s *segment, sync bool) error {
+	s.noteTime()
+	for _, x := range []*index{&s.index, &s.times} {
+		if err := x.flush(sync); err != nil {
+			return err
+		}
+		if s.size.Load() == 0 {
+			continue
+		}
+		if err := x.ensureFile(); err != nil {
+			return err
+		}
+	}
+	if s.abortedDirty {
+		if err := vfs.WriteFile(l.env.FS, l.path(segmentName(s.base, abortedSuffix)), encodeAborted(s.aborted), sync); err != nil {
+			return err
+		}
+		s.abortedDirty = false
+	}
+	end := l.end.Load()
+	if end > l.snapshotAt && end > s.base {
+		name := l.path(segmentName(end, snapshotSuffix))
+		if err := vfs.WriteFile(l.env.FS, name, encodeSnapshot(l.producers.sorted()), sync); err != nil {
+			return err
+		}
+		l.snapshotAt = end
+	}
+	if l.epochs.dirty {
+		if err := vfs.WriteFile(l.env.FS, l.path(epochCheckpointName), l.epochs.encode(), sync); err != nil {
+			return err
+		}
+		l.epochs.dirty = false
+	}
+	return nil
+}

@@ -1,0 +1,176 @@
+package storage
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"path"
+	"slices"
+
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+)
+
+// Backup is the content of logs at one instant. Their files look as after kill -9, and need no journal,
+// because appends write to the segments first. A backup keeps all segments open, so that retention,
+// compaction and deletion can continue. The caller must close it.
+type Backup struct{ logs []*logBackup }
+
+type logBackup struct {
+	log         *Log
+	truncations uint32
+	end         int64
+	segments    []segmentBackup
+	files       map[string][]byte // small files by name
+}
+
+type segmentBackup struct {
+	segment *segment
+	file    vfs.File
+	size    int64
+}
+
+// Archive receives the files of a backup. name is the path of the original.
+type Archive func(name string, size int64, content io.Reader) error
+
+// Bytes adds a file that is in memory.
+func (a Archive) Bytes(name string, content []byte) error {
+	return a(name, int64(len(content)), bytes.NewReader(content))
+}
+
+// Backup begins a backup of all open logs. Appends wait while it opens the segments.
+func (d *Directory) Backup() (*Backup, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	var logs []*Log
+	segments := 0
+	for _, name := range slices.Sorted(maps.Keys(d.logs)) {
+		logs = append(logs, d.logs[name])
+		segments += d.logs[name].Segments()
+	}
+	// A log that cannot open a file is fenced.
+	if limit := vfs.OpenFileLimit(); uint64(segments) > limit/2 {
+		return nil, fmt.Errorf("storage: %d segments are too many for a limit of %d open files: raise the limit of the broker to %d", segments, limit, 2*segments)
+	}
+	return beginBackup(logs)
+}
+
+// Backup begins a backup of a log without a directory.
+func (l *Log) Backup() (*Backup, error) { return beginBackup([]*Log{l}) }
+
+// beginBackup keeps each log locked until it has the last one. Otherwise the backup could contain the
+// commit of a transaction or of an offset, but not the records before it.
+func beginBackup(logs []*Log) (*Backup, error) {
+	b := &Backup{}
+	for _, l := range logs {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		c := &logBackup{log: l}
+		b.logs = append(b.logs, c)
+		if err := c.begin(); err != nil {
+			b.Close()
+			return nil, err
+		}
+	}
+	return b, nil
+}
+
+// begin keeps all that cannot be derived from the batches later. The caller holds mu.
+func (c *logBackup) begin() error {
+	l := c.log
+	if err := l.canAppend(); err != nil {
+		return err
+	}
+	c.truncations, c.end = l.truncations, l.end.Load()
+	c.files = map[string][]byte{epochCheckpointName: l.epochs.encode(), logStartName: encodeOffset(l.topic, l.partition, l.start.Load())}
+	if l.gaps.Load() {
+		c.files[cleanerCheckpointName] = encodeOffset(l.topic, l.partition, max(l.cleanedTo, 0))
+	}
+	for _, s := range l.segments {
+		if err := l.loadAborted(s); err != nil {
+			return err
+		}
+		if len(s.aborted) > 0 {
+			c.files[segmentName(s.base, abortedSuffix)] = encodeAborted(s.aborted)
+		}
+		f, err := l.env.FS.Open(s.file.name())
+		if err != nil {
+			return err
+		}
+		c.segments = append(c.segments, segmentBackup{s, f, s.size.Load()})
+	}
+	// Recovery continues from the snapshot at the start of the last segment.
+	return errors.Join(c.read(partitionMetadata), c.read(segmentName(l.active().base, snapshotSuffix)))
+}
+
+// read adds a file of the log to c.files if it exists.
+func (c *logBackup) read(name string) error {
+	data, err := c.log.readIfExists(name)
+	if data != nil {
+		c.files[name] = data
+	}
+	return err
+}
+
+// Write passes all files to an archive. It fails if a log was truncated in the meantime.
+func (b *Backup) Write(archive Archive) error {
+	for _, c := range b.logs {
+		err := c.write(archive)
+		c.log.mu.Lock()
+		if c.truncations != c.log.truncations {
+			err = fmt.Errorf("storage: %s was truncated after a change of its leader: try again", path.Base(c.log.dir))
+		}
+		c.log.mu.Unlock()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *logBackup) write(archive Archive) error {
+	for i, s := range c.segments {
+		var tail []byte
+		if i == len(c.segments)-1 { // without the mark, damage to the backup would look like a torn tail
+			var mark [markSize]byte
+			syncMark{base: s.segment.base, position: s.size, offset: c.end}.encode(&mark)
+			tail = append(make([]byte, blockSize), mark[:]...)
+		} else if err := c.readDerived(s.segment); err != nil {
+			return err
+		}
+		content := io.MultiReader(io.NewSectionReader(s.file, 0, s.size), bytes.NewReader(tail))
+		if err := archive(c.log.path(segmentName(s.segment.base, logSuffix)), s.size+int64(len(tail)), content); err != nil {
+			return err
+		}
+		for _, name := range slices.Sorted(maps.Keys(c.files)) {
+			if err := archive.Bytes(c.log.path(name), c.files[name]); err != nil {
+				return err
+			}
+		}
+		clear(c.files)
+	}
+	return nil
+}
+
+// readDerived reads the indexes and the snapshot of a full segment. If the segment is gone by now, the
+// restored log rebuilds them.
+func (c *logBackup) readDerived(s *segment) error {
+	c.log.mu.Lock()
+	defer c.log.mu.Unlock()
+	if c.log.closed || !slices.Contains(c.log.segments, s) {
+		return nil
+	}
+	s.health.Lock()
+	defer s.health.Unlock()
+	return errors.Join(c.read(segmentName(s.base, indexSuffix)), c.read(segmentName(s.base, timesSuffix)), c.read(segmentName(s.base, snapshotSuffix)))
+}
+
+// Close closes the segments.
+func (b *Backup) Close() {
+	for _, c := range b.logs {
+		for _, s := range c.segments {
+			s.file.Close()
+		}
+	}
+}

@@ -1,0 +1,146 @@
+package storage
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"strconv"
+
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+)
+
+// Checkpoint files have Kafka's format: lines with the version, the number of entries, and the
+// entries.
+//
+//	0
+//	2
+//	<entry>
+//	<entry>
+
+var errCheckpoint = errors.New("storage: checkpoint file is malformed")
+
+const (
+	checkpointVersion   = 0
+	checkpointLimit     = 64 << 20
+	epochCheckpointName = "leader-epoch-checkpoint"
+	recoveryPointName   = "recovery-point-offset-checkpoint"
+	logStartName        = "log-start-offset-checkpoint"
+	// The log is compacted below this offset. Kafka has one such file for all logs of a directory.
+	cleanerCheckpointName = "cleaner-offset-checkpoint"
+	partitionMetadata     = "partition.metadata"
+	metadataFileVersion   = 0
+	maxPartitionMetadata  = 4096
+)
+
+func appendCheckpointHeader(dst []byte, entries int) []byte {
+	dst = strconv.AppendInt(dst, checkpointVersion, 10)
+	dst = append(dst, '\n')
+	dst = strconv.AppendInt(dst, int64(entries), 10)
+	return append(dst, '\n')
+}
+
+// parseCheckpoint calls entry with the fields of each line. It fails if the number of lines is not
+// the one in the header.
+func parseCheckpoint(data []byte, entry func(fields [][]byte) error) error {
+	next := func() ([]byte, bool) {
+		line, rest, found := bytes.Cut(data, []byte{'\n'})
+		data = rest
+		return line, found
+	}
+	version, ok := next()
+	if !ok || string(version) != strconv.Itoa(checkpointVersion) {
+		return fmt.Errorf("%w: version %.20q, want %d", errCheckpoint, version, checkpointVersion)
+	}
+	count, ok := next()
+	entries, err := strconv.Atoi(string(count))
+	if !ok || err != nil || entries < 0 {
+		return fmt.Errorf("%w: %.20q entries", errCheckpoint, count)
+	}
+	for i := range entries {
+		line, ok := next()
+		if !ok {
+			return fmt.Errorf("%w: %d entries, %d announced", errCheckpoint, i, entries)
+		}
+		if err := entry(bytes.Fields(line)); err != nil {
+			return err
+		}
+	}
+	if len(data) > 0 {
+		return fmt.Errorf("%w: bytes after %d entries", errCheckpoint, entries)
+	}
+	return nil
+}
+
+func parseField(fields [][]byte, i int) (int64, error) {
+	v, err := strconv.ParseInt(string(fields[i]), 10, 64)
+	if err != nil {
+		return 0, fmt.Errorf("%w: %.40q is not a number", errCheckpoint, fields[i])
+	}
+	return v, nil
+}
+
+// encodeOffset encodes the checkpoint of one partition's offset. Unlike in Kafka, the entry ends
+// with its CRC-32C: a flipped bit in the start offset could put it beyond the end of the log, which
+// would then be emptied.
+func encodeOffset(topic string, partition int32, offset int64) []byte {
+	entry := fmt.Sprintf("%s %d %d", topic, partition, offset)
+	return fmt.Appendf(appendCheckpointHeader(nil, 1), "%s %s\n", entry, sumOf(entry))
+}
+
+func sumOf(entry string) string {
+	return fmt.Sprintf("crc=%08x", crc32.Checksum([]byte(entry), castagnoli))
+}
+
+// decodeOffset decodes what encodeOffset wrote. It ignores the name, since the file is in the
+// directory of its partition. Older versions wrote no checksum.
+func decodeOffset(data []byte) (int64, error) {
+	offset, found := int64(0), false
+	err := parseCheckpoint(data, func(fields [][]byte) error {
+		if len(fields) != 3 && len(fields) != 4 || found {
+			return fmt.Errorf("%w: one topic, partition and offset expected", errCheckpoint)
+		}
+		if len(fields) == 4 && string(fields[3]) != sumOf(string(bytes.Join(fields[:3], []byte{' '}))) {
+			return fmt.Errorf("%w: %.40q is not the checksum", errCheckpoint, fields[3])
+		}
+		var err error
+		offset, err = parseField(fields, 2)
+		found = true
+		return err
+	})
+	if err == nil && (!found || offset < 0) {
+		err = fmt.Errorf("%w: no offset", errCheckpoint)
+	}
+	return offset, err
+}
+
+// readOffset returns the offset in a checkpoint file of the log, or false if the file is missing or
+// damaged. An unreadable disk is an error, because the file may hold another offset.
+func (l *Log) readOffset(name string) (int64, bool, error) {
+	data, err := vfs.ReadSmallFile(l.env.FS, l.path(name), checkpointLimit)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return 0, false, nil
+	case err != nil && !errors.Is(err, vfs.ErrTooLarge):
+		return 0, false, err
+	}
+	offset := int64(0)
+	if err == nil {
+		offset, err = decodeOffset(data)
+	}
+	if err != nil {
+		l.logger().Warn().Err(err).Str("file", name).Msg("ignoring a damaged offset checkpoint")
+		return 0, false, nil
+	}
+	return offset, true, nil
+}
+
+// writeOffset writes a checkpoint file of the log. With durably, content and name are synced.
+func (l *Log) writeOffset(name string, offset int64, durably bool) error {
+	data := encodeOffset(l.topic, l.partition, offset)
+	if durably {
+		return vfs.ReplaceFile(l.env.FS, l.dir, name, data)
+	}
+	return vfs.WriteFile(l.env.FS, l.path(name), data, false)
+}

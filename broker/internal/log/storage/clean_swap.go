@@ -1,0 +1,211 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+)
+
+// A compacted segment replaces a group of segments in these steps. After a crash at any time, the
+// log has either the group or the new segment:
+//
+// 1. Write and sync <base>.log.cleaned and <base>.txnindex.cleaned. After a crash, the next
+//     start removes these files.
+// 2. Rename <base>.log.cleaned to <base>.log.swap, durably. From now on the new segment counts,
+//     and the next start completes the remaining steps (finishSwaps).
+// 3. Give the new segment to readers. Remove the other segments of the group and the indexes of
+//     the first one. Rename the new .txnindex, durably.
+// 4. Rename <base>.log.swap to <base>.log, durably.
+//
+// If a crash comes before the last segments of the group are removed, and the new segment has no
+// batch from them, the next start keeps them. Then a smaller part of the log is compacted, which is
+// correct.
+
+// replaceSegments replaces a group of segments by a compacted one, whose file is complete. It does
+// nothing if the log no longer has the group.
+func (l *Log) replaceSegments(group []*segment, s *segment, f vfs.File) error {
+	if err := f.Sync(); err != nil {
+		return l.fence(fmt.Errorf("storage: sync %s: %w", s.file.name(), err))
+	}
+	aborted := l.path(segmentName(s.base, abortedSuffix))
+	if err := vfs.WriteFile(l.env.FS, aborted+cleanedSuffix, encodeAborted(s.aborted), true); err != nil {
+		l.discardCleaned(s)
+		return l.failed("compact", err)
+	}
+	if err := l.env.FS.SyncDir(l.dir); err != nil {
+		return l.fence(fmt.Errorf("storage: sync %s: %w", l.dir, err))
+	}
+	// A truncation or retention in between would be undone by the next start.
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	at := slices.Index(l.segments, group[0])
+	if err := l.canAppend(); err != nil || at < 0 || at+len(group) >= len(l.segments) || !slices.Equal(l.segments[at:at+len(group)], group) {
+		l.discardCleaned(s)
+		return err
+	}
+	if err := l.allowGaps(); err != nil {
+		l.discardCleaned(s)
+		return l.failed("compact", err)
+	}
+	if err := l.swap(at, group, s); err != nil {
+		return l.fence(fmt.Errorf("storage: compact %s: %w", l.dir, err))
+	}
+	for _, x := range []*index{&s.index, &s.times} {
+		// If the disk is full, the indexes stay in memory.
+		if err := x.settle(); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
+			return l.failed("compact", err)
+		}
+	}
+	return nil
+}
+
+// swap runs steps 2 to 4. The caller holds mu.
+func (l *Log) swap(at int, group []*segment, s *segment) error {
+	if err := l.rename(s, logSuffix+swapSuffix); err != nil {
+		return err
+	}
+	if err := l.env.FS.SyncDir(l.dir); err != nil {
+		return err
+	}
+	l.readMu.Lock()
+	l.segments = slices.Replace(slices.Clone(l.segments), at, at+len(group), s)
+	l.hints.clear()
+	l.readMu.Unlock()
+	for _, old := range group {
+		old.drop()
+		if old.base == s.base {
+			continue
+		}
+		if err := l.removeSegmentFiles(old.base); err != nil {
+			return err
+		}
+	}
+	if err := l.settleDerived(s.base, true); err != nil {
+		return err
+	}
+	if err := l.rename(s, logSuffix); err != nil {
+		return err
+	}
+	return l.env.FS.SyncDir(l.dir)
+}
+
+// rename changes the suffix of the segment's file. Readers open the file by its name, so rename
+// keeps them out in the meantime.
+func (l *Log) rename(s *segment, suffix string) error {
+	l.readMu.Lock()
+	defer l.readMu.Unlock()
+	if err := l.env.FS.Rename(s.file.name(), l.path(segmentName(s.base, suffix))); err != nil {
+		return err
+	}
+	s.file.suffix = suffix
+	return nil
+}
+
+// settleDerived removes the indexes of the first segment of a group. With rename, it also gives the
+// new transaction index its final name.
+func (l *Log) settleDerived(base int64, rename bool) error {
+	for _, suffix := range []string{indexSuffix, timesSuffix} {
+		if err := l.env.FS.Remove(l.path(segmentName(base, suffix))); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	if rename {
+		aborted := l.path(segmentName(base, abortedSuffix))
+		if err := l.env.FS.Rename(aborted+cleanedSuffix, aborted); err != nil {
+			return err
+		}
+	}
+	return l.env.FS.SyncDir(l.dir)
+}
+
+// discardCleaned removes the files of a compacted segment that is not used. The next attempt or
+// start removes what cannot be removed now.
+func (l *Log) discardCleaned(s *segment) {
+	s.file.drop()
+	_ = l.env.FS.Remove(l.path(segmentName(s.base, logSuffix) + cleanedSuffix))
+	_ = l.env.FS.Remove(l.path(segmentName(s.base, abortedSuffix) + cleanedSuffix))
+}
+
+// finishSwaps completes replacements that a crash interrupted. It returns the names of the files
+// that are left.
+func (l *Log) finishSwaps(names []string) ([]string, error) {
+	changed := false
+	for _, name := range names {
+		base, ok := parseSegmentName(name, logSuffix+swapSuffix)
+		if !ok {
+			continue
+		}
+		changed = true
+		if err := l.finishSwap(base, names); err != nil {
+			return nil, fmt.Errorf("put %s in its place: %w", name, err)
+		}
+	}
+	for _, name := range names {
+		if !strings.HasSuffix(name, cleanedSuffix) {
+			continue
+		}
+		changed = true
+		if err := l.env.FS.Remove(l.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+	}
+	if !changed {
+		return names, nil
+	}
+	return l.env.FS.List(l.dir)
+}
+
+func (l *Log) finishSwap(base int64, names []string) error {
+	final := l.path(segmentName(base, logSuffix))
+	end, err := l.endOfFile(final+swapSuffix, base)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if other, ok := parseSegmentName(name, logSuffix); ok && other > base && other < end {
+			if err := l.removeSegmentFiles(other); err != nil {
+				return err
+			}
+		}
+	}
+	if err := l.settleDerived(base, slices.Contains(names, segmentName(base, abortedSuffix)+cleanedSuffix)); err != nil {
+		return err
+	}
+	if err := l.env.FS.Rename(final+swapSuffix, final); err != nil {
+		return err
+	}
+	return l.env.FS.SyncDir(l.dir)
+}
+
+// endOfFile returns the offset after the last batch in a segment file. It reads only headers: the
+// file was synced, and readers detect damage.
+func (l *Log) endOfFile(name string, base int64) (int64, error) {
+	f, err := l.env.FS.Open(name)
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	size, err := f.Size()
+	if err != nil {
+		return 0, err
+	}
+	w := windows.Get().(*window)
+	defer windows.Put(w)
+	w.reset(f)
+	end := base
+	for position := int64(0); position < size; {
+		h, err := w.header(position, size)
+		if errors.Is(err, errBadHeader) {
+			return end, nil
+		} else if err != nil {
+			return 0, err
+		}
+		end = h.NextOffset()
+		position += int64(h.Size())
+	}
+	return end, nil
+}

@@ -1,0 +1,102 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+)
+
+// Close syncs the log, trims its files and stores that everything is durable, so that the next
+// [Open] is fast. It only closes the files of a fenced log. Calls after the first do nothing.
+func (l *Log) Close() error {
+	if l.Damaged() == nil {
+		// A failure fences the log, which is then closed like any other fenced log.
+		_ = l.Sync()
+	}
+	l.syncMu.Lock()
+	defer l.syncMu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	err := l.closeDurably()
+	l.readMu.Lock()
+	defer l.readMu.Unlock()
+	for _, s := range l.segments {
+		s.drop()
+	}
+	if err != nil {
+		return fmt.Errorf("storage: close %s: %w", l.dir, err)
+	}
+	return l.Damaged()
+}
+
+// closeDurably ends appends and stores that nothing needs recovery. If the log could not be synced,
+// its files stay as after a crash.
+func (l *Log) closeDurably() error {
+	if l.closed {
+		return nil
+	}
+	l.closed = true
+	if l.Damaged() != nil || l.end.Load() != l.settled || !l.needsCheckpointLocked() {
+		return nil
+	}
+	err := l.checkpoint(true)
+	if err == nil {
+		err = l.trimActive(true)
+	}
+	if errors.Is(err, vfs.ErrNoSpace) {
+		l.logger().Warn().Err(err).Msg("the disk is full: the next start must read the last segment again")
+		return nil
+	}
+	return err
+}
+
+// These are the steps to close many logs at once. After each step, the caller syncs the whole file
+// system.
+
+// closeDerived ends appends and writes what is derived from the batches.
+func (l *Log) closeDerived() error {
+	l.syncMu.Lock()
+	defer l.syncMu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.closed = true
+	return l.persistDerived(l.active(), false)
+}
+
+// closePoint stores that everything is durable.
+func (l *Log) closePoint() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.unnamed = false
+	l.setSynced(l.end.Load())
+	return l.setRecoveryPoint(l.end.Load(), false)
+}
+
+func (l *Log) closeTail() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.trimActive(false)
+}
+
+// needsCheckpoint reports whether closing the log has to write anything.
+func (l *Log) needsCheckpoint() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.needsCheckpointLocked()
+}
+
+func (l *Log) needsCheckpointLocked() bool {
+	s := l.active()
+	return l.recoveryPoint != l.end.Load() && (l.end.Load() > s.base || l.recoveryPoint >= 0) || s.allocated != s.size.Load() || l.epochs.dirty
+}
+
+func (l *Log) trimActive(sync bool) error {
+	s := l.active()
+	f, err := s.file.acquire()
+	if err != nil {
+		return err
+	}
+	defer s.file.release()
+	return s.trim(f, sync)
+}

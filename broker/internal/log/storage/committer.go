@@ -1,0 +1,178 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+)
+
+// syncAllFrom is the number of unsynced logs from which one sync of the whole file system is faster
+// than a sync of each log: 10 to 20 ms against 0.1 to 0.2 ms for each log.
+const syncAllFrom = 64
+
+// CommitRequest asks for a sync of everything that was appended to a log.
+type CommitRequest struct {
+	Log *Log
+	// Tell is called once, with the new SyncedOffset or the error of the sync. It must not block.
+	Tell func(synced int64, err error)
+}
+
+// Committer syncs logs in groups: a round serves all requests that came during the round before. It has
+// one goroutine.
+type Committer struct {
+	directory *Directory
+
+	mu       sync.Mutex
+	wake     sync.Cond
+	requests []CommitRequest
+	closed   bool
+	done     chan struct{}
+
+	round []CommitRequest // used only by the goroutine
+}
+
+// NewCommitter starts the committer of a directory. Stop it with Close.
+func NewCommitter(d *Directory) *Committer {
+	c := &Committer{directory: d, done: make(chan struct{})}
+	c.wake.L = &c.mu
+	go c.run()
+	return c
+}
+
+// Request asks for a sync of everything that was appended to the log. The committer calls tell
+// once, on its goroutine, with the new SyncedOffset or the error of the sync. tell must not block.
+// It may call Request.
+func (c *Committer) Request(l *Log, tell func(synced int64, err error)) {
+	c.mu.Lock()
+	if !c.closed {
+		c.requests = append(c.requests, CommitRequest{l, tell})
+		c.mu.Unlock()
+		c.wake.Signal()
+		return
+	}
+	c.mu.Unlock()
+	tell(l.SyncedOffset(), fmt.Errorf("%w: the committer of %s", ErrClosed, c.directory.root))
+}
+
+// Close serves the open requests and stops the committer.
+func (c *Committer) Close() {
+	c.mu.Lock()
+	c.closed = true
+	c.mu.Unlock()
+	c.wake.Signal()
+	<-c.done
+}
+
+func (c *Committer) run() {
+	defer close(c.done)
+	for {
+		c.mu.Lock()
+		for len(c.requests) == 0 && !c.closed {
+			c.wake.Wait()
+		}
+		c.round, c.requests = c.requests, c.round[:0]
+		c.mu.Unlock()
+		if len(c.round) == 0 {
+			return
+		}
+		c.directory.Commit(c.round)
+		clear(c.round)
+	}
+}
+
+// Commit serves requests with as few syncs as possible. Only one goroutine at a time may call it.
+func (d *Directory) Commit(requests []CommitRequest) {
+	begin, logs := d.env.Now(), 0
+	entries, alone := d.entries[:0], d.alone[:0]
+	for _, r := range requests {
+		l := r.Log
+		if l.inRound {
+			continue
+		}
+		l.inRound = true
+		logs++
+		if l.end.Load() == l.synced.Load() { // the round before had the records
+			l.roundErr = l.Damaged()
+		} else if e, ok := l.beginCommit(); ok {
+			entries = append(entries, e)
+		} else {
+			alone = append(alone, l)
+		}
+	}
+	for rest := entries; len(rest) > 0; {
+		n, size := 1, rest[0].size
+		for n < min(len(rest), journaledLogs) && size+rest[n].size <= roundBytes {
+			size += rest[n].size
+			n++
+		}
+		err := d.journal.write(rest[:n])
+		for i := range rest[:n] {
+			if l := rest[i].log; errors.Is(err, errNoJournal) {
+				rest[i].segment.file.release()
+				alone = append(alone, l)
+			} else {
+				l.roundErr = l.endCommit(&rest[i], err)
+			}
+		}
+		rest = rest[n:]
+	}
+	for _, r := range requests {
+		r.Log.inRound = false
+	}
+	for _, l := range alone {
+		l.inRound = true
+	}
+	// A log that is synced alone may take longer, so the others do not wait for it.
+	tell(requests, false)
+	d.syncLogs(alone, func(l *Log, err error) { l.roundErr = err })
+	tell(requests, true)
+	for _, l := range alone {
+		l.inRound = false
+	}
+	if d.env.Synced != nil {
+		d.env.Synced(d.env.Now().Sub(begin), logs)
+	}
+	clear(entries)
+	clear(alone)
+	d.entries, d.alone = entries, alone
+}
+
+// tell answers the requests whose logs are in the round, or the others.
+func tell(requests []CommitRequest, inRound bool) {
+	for _, r := range requests {
+		if r.Log.inRound == inRound {
+			r.Tell(r.Log.SyncedOffset(), r.Log.roundErr)
+		}
+	}
+}
+
+// together reports whether one sync of the whole file system is faster than one for each of n logs.
+func together(n int) bool { return vfs.SyncsAll && n >= syncAllFrom }
+
+// syncLogs syncs the files of logs, and calls done with the result of each.
+func (d *Directory) syncLogs(logs []*Log, done func(*Log, error)) {
+	if !together(len(logs)) {
+		for _, l := range logs {
+			done(l, l.Sync())
+		}
+		return
+	}
+	// Two goroutines that lock many logs in a different order would wait for each other.
+	d.syncAll.Lock()
+	defer d.syncAll.Unlock()
+	targets, failures := make([]syncTarget, len(logs)), make([]error, len(logs))
+	for i, l := range logs {
+		l.syncMu.Lock()
+		targets[i], failures[i] = l.beginSync(true)
+	}
+	failed := d.env.FS.SyncAll(d.root)
+	for i, l := range logs {
+		if targets[i].file != nil {
+			failures[i] = l.endSync(targets[i], failed)
+		}
+		l.syncMu.Unlock()
+		done(l, failures[i])
+	}
+}

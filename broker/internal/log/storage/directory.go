@@ -1,0 +1,434 @@
+package storage
+
+import (
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+)
+
+// These names are Kafka's.
+const (
+	lockName  = ".lock"
+	cleanName = ".kafka_cleanshutdown"
+)
+
+// LogID identifies a log of a [Directory].
+type LogID struct {
+	Topic     string
+	Partition int32
+	TopicID   [16]byte // zero if unknown
+}
+
+// Directory is a data directory with the logs of many partitions. A lock keeps other processes out.
+// A marker shows whether the last process closed the directory cleanly. A failed fsync fences all
+// logs of the directory. Safe for concurrent use.
+type Directory struct {
+	env    Env
+	root   string
+	lock   io.Closer
+	clean  bool
+	fenced atomic.Pointer[fencedError]
+
+	mu      sync.Mutex
+	logs    map[string]*Log // the open ones, by the name of their directory
+	closed  bool
+	deletes uint32 // number of the last deleted log
+	remover remover
+
+	journal journal
+	syncAll sync.Mutex // held while many logs are synced together
+	// Used only by Commit.
+	entries []entry
+	alone   []*Log // synced without the journal
+
+	fenceMu sync.Mutex // apart from mu, because a log may fail while mu is held
+	onFence []func(error)
+}
+
+// OpenDirectory locks a data directory, which it creates if it is missing. vfs.ErrLocked says that
+// another process uses it.
+func OpenDirectory(env Env, root string) (*Directory, error) {
+	env.fill()
+	if env.Files == nil {
+		env.Files = NewFileCache(DefaultOpenFiles)
+	}
+	d := &Directory{env: env, root: root, logs: make(map[string]*Log)}
+	d.env.directory = d
+	d.remover.init(d)
+	d.journal.init(d)
+	if err := d.open(); err != nil {
+		d.remover.close()
+		if d.lock != nil {
+			d.lock.Close()
+		}
+		return nil, fmt.Errorf("storage: open data directory %s: %w", root, err)
+	}
+	return d, nil
+}
+
+func (d *Directory) open() error {
+	if err := makeDir(d.env.FS, d.root); err != nil {
+		return err
+	}
+	lock, err := d.env.FS.Lock(path.Join(d.root, lockName))
+	if err != nil {
+		return err
+	}
+	d.lock = lock
+	marker := path.Join(d.root, cleanName)
+	switch _, err := d.env.FS.Stat(marker); {
+	case err == nil:
+		d.clean = true
+		if err := d.env.FS.Remove(marker); err != nil {
+			return err
+		}
+		if err := d.env.FS.SyncDir(d.root); err != nil {
+			return err
+		}
+	case !errors.Is(err, fs.ErrNotExist):
+		return err
+	default:
+		if err := d.restore(); err != nil {
+			return err
+		}
+	}
+	names, err := d.env.FS.List(d.root)
+	if err != nil {
+		return err
+	}
+	if slices.Contains(names, repairingName) {
+		if err := d.finishRepair(); err != nil {
+			return err
+		}
+	}
+	var deleted []string
+	for _, name := range names {
+		if n, ok := parseDeleted(name); ok {
+			deleted = append(deleted, path.Join(d.root, name))
+			d.deletes = max(d.deletes, n)
+		}
+	}
+	d.remover.add(deleted...)
+	return nil
+}
+
+func (d *Directory) Root() string { return d.root }
+
+// Clean reports whether the last process closed the directory cleanly.
+func (d *Directory) Clean() bool { return d.clean }
+
+// Damaged returns why the directory accepts no writes, or nil.
+func (d *Directory) Damaged() error {
+	if f := d.fenced.Load(); f != nil {
+		return f
+	}
+	return nil
+}
+
+// OnFence registers a function that is called once when the directory is fenced. It must not block.
+func (d *Directory) OnFence(f func(cause error)) {
+	d.fenceMu.Lock()
+	d.onFence = append(d.onFence, f)
+	d.fenceMu.Unlock()
+}
+
+// fence ends all writes to the directory until the process restarts.
+func (d *Directory) fence(cause error) error {
+	if !d.fenced.CompareAndSwap(nil, &fencedError{dir: d.root, cause: cause}) {
+		return d.fenced.Load()
+	}
+	d.env.Logger.Error().Err(cause).Str("directory", d.root).
+		Msg("disk failed: the data directory accepts no more writes. Check the disk and restart the broker")
+	d.fenceMu.Lock()
+	told := slices.Clone(d.onFence)
+	d.fenceMu.Unlock()
+	for _, f := range told {
+		f(cause)
+	}
+	return d.fenced.Load()
+}
+
+// Space returns the size of the disk and its free space, in bytes.
+func (d *Directory) Space() (free, total uint64, err error) { return d.env.FS.Space(d.root) }
+
+// List returns the logs on disk, sorted by topic and partition.
+func (d *Directory) List() ([]LogID, error) {
+	names, err := d.env.FS.List(d.root)
+	if err != nil {
+		return nil, fmt.Errorf("storage: list %s: %w", d.root, err)
+	}
+	var list []LogID
+	for _, name := range names {
+		topic, partition, ok := parseLogDir(name)
+		if !ok {
+			continue
+		}
+		id, err := d.readTopicID(name)
+		if err != nil {
+			d.env.Logger.Warn().Err(err).Msg("cannot read the topic id of a log. It is written again if the log is empty")
+		}
+		list = append(list, LogID{Topic: topic, Partition: partition, TopicID: id})
+	}
+	slices.SortFunc(list, func(a, b LogID) int {
+		if c := strings.Compare(a.Topic, b.Topic); c != 0 {
+			return c
+		}
+		return int(a.Partition) - int(b.Partition)
+	})
+	return list, nil
+}
+
+func logDirName(topic string, partition int32) string { return fmt.Sprintf("%s-%d", topic, partition) }
+
+// Log opens the log of a partition, or creates it with the id of the topic. It returns the same Log
+// while that is open. [ErrStaleLog] says that the log on disk belongs to a deleted topic of the
+// same name: remove it with [Directory.Delete].
+func (d *Directory) Log(id LogID, cfg Config) (*Log, error) {
+	name := logDirName(id.Topic, id.Partition)
+	if id.Topic == "" || id.Topic == "." || id.Topic == ".." || strings.ContainsAny(id.Topic, "/\\\x00") || id.Partition < 0 {
+		return nil, fmt.Errorf("storage: invalid log name %q", name)
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.closed {
+		return nil, fmt.Errorf("%w: %s", ErrClosed, d.root)
+	}
+	if l, ok := d.logs[name]; ok {
+		return l, nil
+	}
+	dir := path.Join(d.root, name)
+	var illegible error // why the topic id cannot be read
+	if _, err := d.env.FS.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+		if err := d.Damaged(); err != nil {
+			return nil, err
+		}
+		if err := d.create(dir, id.TopicID); err != nil {
+			return nil, fmt.Errorf("storage: create %s: %w", dir, err)
+		}
+	} else if err != nil {
+		return nil, fmt.Errorf("storage: open %s: %w", dir, err)
+	} else if found, err := d.readTopicID(name); err != nil && !errors.Is(err, errTopicID) {
+		return nil, err
+	} else if err != nil && d.wasSynced(dir) {
+		illegible = err
+	} else if err != nil || found == [16]byte{} {
+		// The log was created without a directory, or a crash came before its first batch.
+		if err := d.writeTopicID(dir, id.TopicID); err != nil {
+			return nil, fmt.Errorf("storage: write %s of %s: %w", partitionMetadata, dir, err)
+		}
+	} else if found != id.TopicID {
+		return nil, fmt.Errorf("%w: %s has topic id %s, wanted %s", ErrStaleLog, dir, formatTopicID(found), formatTopicID(id.TopicID))
+	}
+	l, err := open(&d.env, dir, cfg)
+	if err != nil {
+		return nil, err
+	}
+	if illegible != nil {
+		l.owner = &id.TopicID
+		_ = l.fence(&DamageError{File: path.Join(dir, partitionMetadata), Offset: l.StartOffset(), Err: illegible}) // reported by Damaged
+	}
+	d.logs[name] = l
+	return l, nil
+}
+
+// ErrStaleLog says that a log belongs to a deleted topic of the same name.
+var ErrStaleLog = errors.New("storage: log of a deleted topic of the same name")
+
+// wasSynced reports whether a log may have been synced. If not, none of its records was
+// acknowledged, and a crash may have left incomplete files.
+func (d *Directory) wasSynced(dir string) bool {
+	names, err := d.env.FS.List(dir)
+	if err != nil || slices.Contains(names, recoveryPointName) {
+		return true
+	}
+	segments := 0
+	for _, name := range names {
+		base, ok := parseSegmentName(name, logSuffix)
+		if !ok {
+			continue
+		}
+		f, err := d.env.FS.Open(path.Join(dir, name))
+		if err != nil {
+			return true
+		}
+		size, err := f.Size()
+		if err != nil {
+			f.Close()
+			return true
+		}
+		mark, marked, err := (&segment{base: base}).readMark(f, size)
+		f.Close()
+		if segments++; err != nil || segments > 1 || marked && mark.offset > base {
+			return true
+		}
+	}
+	return false
+}
+
+func (d *Directory) create(dir string, id [16]byte) error {
+	if err := d.journal.forget(dir); errors.Is(err, vfs.ErrNoSpace) {
+		return err
+	} else if err != nil {
+		return d.fence(err)
+	}
+	if err := d.env.FS.MkdirAll(dir); err != nil {
+		return err
+	}
+	return d.writeTopicID(dir, id)
+}
+
+// abandon closes a log without a sync, because it will be deleted.
+func (l *Log) abandon() {
+	l.syncMu.Lock()
+	defer l.syncMu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.closed = true
+	if d := l.env.directory; d != nil {
+		d.journal.leave(l)
+	}
+	l.readMu.Lock()
+	defer l.readMu.Unlock()
+	for _, s := range l.segments {
+		s.drop()
+	}
+}
+
+// Close closes all logs and unlocks the directory. If all logs could be synced, it leaves the
+// marker of a clean shutdown. The next OpenDirectory removes the rest of the deleted logs.
+func (d *Directory) Close() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.closed {
+		return nil
+	}
+	d.closed = true
+	d.remover.close()
+	var failed []error
+	if err := d.closeTogether(); err != nil {
+		failed = append(failed, err)
+	}
+	for _, name := range slices.Sorted(maps.Keys(d.logs)) {
+		if err := d.logs[name].Close(); err != nil {
+			failed = append(failed, err)
+		}
+	}
+	older := d.journal.close()
+	if len(failed) == 0 && d.Damaged() == nil {
+		if err := d.removeJournal(older); err != nil {
+			failed = append(failed, fmt.Errorf("storage: remove the journal of %s: %w", d.root, err))
+		} else if err := vfs.ReplaceFile(d.env.FS, d.root, cleanName, []byte(`{"version":0,"brokerEpoch":-1}`)); err != nil {
+			failed = append(failed, fmt.Errorf("storage: mark %s as cleanly closed: %w", d.root, err))
+		}
+	}
+	if err := d.lock.Close(); err != nil {
+		failed = append(failed, fmt.Errorf("storage: unlock %s: %w", d.root, err))
+	}
+	return errors.Join(failed...)
+}
+
+// closeTogether closes many logs with a few syncs of the whole file system instead of several syncs
+// for each log.
+func (d *Directory) closeTogether() error {
+	var logs []*Log
+	for _, name := range slices.Sorted(maps.Keys(d.logs)) {
+		if l := d.logs[name]; l.Damaged() == nil && l.needsCheckpoint() {
+			logs = append(logs, l)
+		}
+	}
+	if !together(len(logs)) || d.Damaged() != nil {
+		return nil
+	}
+	// Each step requires that the one before is durable.
+	for _, step := range []func(*Log) error{(*Log).closeDerived, (*Log).closePoint, (*Log).closeTail} {
+		for _, l := range logs {
+			if err := step(l); err != nil {
+				return err
+			}
+		}
+		if err := d.env.FS.SyncAll(d.root); err != nil {
+			return d.fence(fmt.Errorf("storage: sync %s: %w", d.root, err))
+		}
+	}
+	return nil
+}
+
+// partition.metadata holds the id of the topic:
+//
+//	version: 0
+//	topic_id: <base64url without padding>
+//	crc: <CRC-32C of the lines before, in hex>
+//
+// Kafka neither writes nor reads the last line. Without it, a log with a flipped bit in its topic
+// id would be deleted, as that of a deleted topic. The file becomes durable with the first batch.
+// Before that, a crash may leave a file that cannot be read.
+func (d *Directory) writeTopicID(dir string, id [16]byte) error {
+	if id == [16]byte{} {
+		return nil
+	}
+	return vfs.WriteFile(d.env.FS, path.Join(dir, partitionMetadata), encodeTopicID(id), false)
+}
+
+func formatTopicID(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
+
+func encodeTopicID(id [16]byte) []byte {
+	b := fmt.Appendf(nil, "version: %d\ntopic_id: %s\n", metadataFileVersion, formatTopicID(id))
+	return fmt.Appendf(b, "crc: %08x\n", crc32.Checksum(b, castagnoli))
+}
+
+var errTopicID = errors.New("storage: partition.metadata is malformed")
+
+func decodeTopicID(data []byte) (id [16]byte, err error) {
+	version, found, before := "", "", 0
+	for line := range strings.Lines(string(data)) {
+		name, value, ok := strings.Cut(strings.TrimSpace(line), ": ")
+		switch {
+		case ok && name == "crc" && found != "":
+			if sum := fmt.Sprintf("%08x", crc32.Checksum(data[:before], castagnoli)); value != sum {
+				return id, fmt.Errorf("%w: checksum %.20q, computed %s", errTopicID, value, sum)
+			}
+		case ok && name == "version" && version == "":
+			version = value
+		case ok && name == "topic_id" && found == "":
+			found = value
+		default:
+			return id, fmt.Errorf("%w: line %.60q", errTopicID, line)
+		}
+		before += len(line)
+	}
+	raw, err := base64.RawURLEncoding.DecodeString(found)
+	if version != "0" || err != nil || len(raw) != len(id) {
+		return id, fmt.Errorf("%w: version %.20q, topic id %.60q", errTopicID, version, found)
+	}
+	copy(id[:], raw)
+	return id, nil
+}
+
+// readTopicID returns the topic id of a log on disk, or zero if the file is missing.
+func (d *Directory) readTopicID(name string) (id [16]byte, err error) {
+	data, err := vfs.ReadSmallFile(d.env.FS, path.Join(d.root, name, partitionMetadata), maxPartitionMetadata)
+	if errors.Is(err, fs.ErrNotExist) {
+		return id, nil
+	}
+	switch {
+	case err == nil:
+		id, err = decodeTopicID(data)
+	case errors.Is(err, vfs.ErrTooLarge):
+		err = fmt.Errorf("%w: %w", errTopicID, err)
+	}
+	if err != nil {
+		return id, fmt.Errorf("storage: read %s of %s: %w", partitionMetadata, path.Join(d.root, name), err)
+	}
+	return id, nil
+}

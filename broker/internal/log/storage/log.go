@@ -1,0 +1,351 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"path"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+)
+
+// Env is shared by the logs of a directory. FS and Now are required.
+type Env struct {
+	FS     vfs.FS
+	Now    func() time.Time
+	Logger zerolog.Logger
+	// KeepFree is the disk space, in bytes, that appends leave free for other files, such as the
+	// metadata log. Appends fail with vfs.ErrNoSpace when less is free. Default 0.
+	KeepFree int64
+	// Files limits the number of open files. Default: a new cache.
+	Files *FileCache
+	// JournalBytes is the size of the first file of the journal. Default: 1 MiB.
+	JournalBytes int64
+	// Synced, if set, gets the duration of each round of group commit and the number of logs that
+	// it synced. One goroutine calls it. It must not block.
+	Synced func(took time.Duration, logs int)
+	// Go starts a goroutine, and Sleep returns after d or when stop is closed. They run the removal
+	// of deleted logs. Default: those of the Go runtime.
+	Go    func(f func())
+	Sleep func(d time.Duration, stop <-chan struct{})
+
+	directory *Directory // nil for a log without a directory
+}
+
+// Log is one partition on disk. Only one goroutine at a time may append. All methods are safe for
+// concurrent use.
+//
+// Lock order: syncMu, mu, readMu. During an fsync only syncMu is held, except when a new segment
+// begins or the log is truncated.
+type Log struct {
+	env       *Env // shared by the logs of a directory
+	dir       string
+	topic     string
+	partition int32
+
+	start  atomic.Int64
+	end    atomic.Int64
+	synced atomic.Int64
+	fenced atomic.Pointer[fencedError]
+	damage atomic.Pointer[DamageError]
+	unread atomic.Pointer[error] // see Unreadable
+	gaps   atomic.Bool           // offsets may be missing, whatever the configuration says
+
+	syncMu sync.Mutex // one sync or truncation at a time
+
+	cfg atomic.Pointer[Config] // never modified after it was stored
+
+	// Used only by the committer of the directory.
+	inRound  bool
+	roundErr error
+
+	generation uint32 // see journal.forget; guarded by mu of the journal
+
+	// unstable is false if no transaction can hold back the last stable offset. Then reads take no
+	// lock.
+	unstable atomic.Bool
+
+	mu            sync.Mutex // held by appends
+	producers     producers
+	epochs        epochs
+	snapshotAt    int64 // offset of the newest snapshot, or -1
+	recoveryPoint int64 // as in the file: data and indexes below are durable; -1 without one
+	cleanedTo     int64 // as in the file: the log is compacted below; -1 without one
+	settled       int64 // the files of the log are durable below; above, synced counts the journal
+	closed        bool
+	truncations   uint32 // tells a Backup that bytes of the segments have changed
+	// unnamed reports that the names of a new log are not durable yet. Until its first sync, a
+	// crash may remove the log. So creating one needs no sync.
+	unnamed bool
+	updates []producer // reused by appends
+	// owner is the id of the topic if partition.metadata cannot be read, and nil otherwise. A reset
+	// writes the file again.
+	owner *[16]byte
+
+	// readMu is locked for writing while segments are added, truncated or removed.
+	readMu   sync.RWMutex
+	segments []*segment // by base offset; there is at least one, and the last is active
+	hints    hints
+}
+
+// Open opens the log in a directory, or creates one. It runs the recovery if the log was not closed
+// cleanly. The last element of dir must be <topic>-<partition>.
+//
+// A log with damaged data opens fenced: [Log.Damaged] returns the damage, records before it can be
+// read, writes fail with [ErrFenced], and [Log.ResetTo] empties the log for a new copy.
+func Open(env Env, dir string, cfg Config) (*Log, error) {
+	if env.Files == nil {
+		env.Files = NewFileCache(DefaultOpenFiles)
+	}
+	return open(&env, dir, cfg)
+}
+
+func open(env *Env, dir string, cfg Config) (*Log, error) {
+	if err := cfg.validate(); err != nil {
+		return nil, err
+	}
+	topic, partition, ok := parseLogDir(path.Base(dir))
+	if !ok {
+		return nil, fmt.Errorf("storage: open %s: the directory must be named <topic>-<partition>", dir)
+	}
+	l := &Log{env: env, dir: dir, topic: topic, partition: partition, snapshotAt: -1, recoveryPoint: -1}
+	l.cfg.Store(&cfg)
+	if err := l.load(); err != nil {
+		for _, s := range l.segments {
+			s.drop()
+		}
+		return nil, fmt.Errorf("storage: open %s: %w", dir, err)
+	}
+	l.unstable.Store(true) // the first read finds out
+	return l, nil
+}
+
+// parseLogDir splits <topic>-<partition>.
+func parseLogDir(name string) (topic string, partition int32, ok bool) {
+	i := strings.LastIndexByte(name, '-')
+	if i <= 0 {
+		return "", 0, false
+	}
+	n, err := strconv.ParseInt(name[i+1:], 10, 32)
+	if err != nil || n < 0 || strconv.FormatInt(n, 10) != name[i+1:] {
+		return "", 0, false
+	}
+	return name[:i], int32(n), true
+}
+
+func (l *Log) path(name string) string { return path.Join(l.dir, name) }
+
+// logger returns a logger with the name of the log. It is not stored, because it would be a third
+// of the memory of an idle log.
+func (l *Log) logger() *zerolog.Logger {
+	logger := l.env.Logger.With().Str("log", path.Base(l.dir)).Logger()
+	return &logger
+}
+
+// Topic, Partition and Dir identify the log.
+func (l *Log) Topic() string    { return l.topic }
+func (l *Log) Partition() int32 { return l.partition }
+func (l *Log) Dir() string      { return l.dir }
+
+// StartOffset returns the first offset that can be read.
+func (l *Log) StartOffset() int64 { return l.start.Load() }
+
+// EndOffset returns the offset of the next record.
+func (l *Log) EndOffset() int64 { return l.end.Load() }
+
+// SyncedOffset returns the offset below which everything is durable, in the files of the log or in the
+// journal of its directory.
+func (l *Log) SyncedOffset() int64 { return l.synced.Load() }
+
+// Damaged returns why the log accepts no writes: a [DamageError], or the failure of the disk. It
+// returns nil if the log is writable.
+func (l *Log) Damaged() error {
+	if d := l.damage.Load(); d != nil {
+		return d
+	}
+	return l.writable()
+}
+
+// writable returns the error of writes to a fenced log or directory, or nil.
+func (l *Log) writable() error {
+	if f := l.fenced.Load(); f != nil {
+		return f
+	}
+	if d := l.env.directory; d != nil {
+		if err := d.Damaged(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// fence ends all writes to the log until it is reset or the process restarts. If the disk failed,
+// it fences the whole directory.
+func (l *Log) fence(cause error) error {
+	f := &fencedError{dir: l.dir, cause: cause}
+	if !l.fenced.CompareAndSwap(nil, f) {
+		return l.fenced.Load()
+	}
+	if damage := new(DamageError); errors.As(cause, &damage) {
+		l.damage.Store(damage)
+		l.logger().Error().Err(cause).Msg("log damaged: it accepts no more writes. If no other replica has its records, stop the broker and run `leat log repair`")
+		return f
+	}
+	l.logger().Error().Err(cause).Msg("disk failed: the log accepts no more writes. Check the disk and restart the broker")
+	if d := l.env.directory; d != nil {
+		d.fence(cause)
+	}
+	return f
+}
+
+// damaged fences the log because durable data has changed.
+func (l *Log) damaged(s *segment, position, offset int64, err error) error {
+	return l.fence(&DamageError{File: s.file.name(), Position: position, Offset: offset, Err: err})
+}
+
+// SetConfig replaces the configuration. The next append or retention uses it.
+func (l *Log) SetConfig(cfg Config) error {
+	if err := cfg.validate(); err != nil {
+		return err
+	}
+	l.cfg.Store(&cfg)
+	return nil
+}
+
+func (l *Log) Config() Config { return *l.cfg.Load() }
+
+func (l *Log) config() *Config { return l.cfg.Load() }
+
+// Size returns the size of all batches in bytes.
+func (l *Log) Size() int64 {
+	l.readMu.RLock()
+	defer l.readMu.RUnlock()
+	size := int64(0)
+	for _, s := range l.segments {
+		size += s.size.Load()
+	}
+	return size
+}
+
+func (l *Log) Segments() int {
+	l.readMu.RLock()
+	defer l.readMu.RUnlock()
+	return len(l.segments)
+}
+
+// active returns the segment that gets new batches. The caller holds mu or readMu.
+func (l *Log) active() *segment { return l.segments[len(l.segments)-1] }
+
+// LatestEpoch returns the newest leader epoch, or -1.
+func (l *Log) LatestEpoch() int32 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.epochs.latest()
+}
+
+// AssignEpoch notes that epoch begins at the end of the log. A new leader calls it at once, so that
+// EndOffsetForEpoch knows epochs without records.
+func (l *Log) AssignEpoch(epoch int32) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.epochs.assign(epoch, l.end.Load())
+}
+
+// EndOffsetForEpoch returns the largest epoch that is not larger than epoch, and its end: the start
+// of the next epoch or the end of the log (KIP-101, KIP-279). It returns -1, -1 if the epoch is
+// unknown.
+func (l *Log) EndOffsetForEpoch(epoch int32) (found int32, end int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.epochs.end(epoch, l.end.Load())
+}
+
+// EpochAt returns the leader epoch of an offset, or -1.
+func (l *Log) EpochAt(offset int64) int32 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.epochs.at(offset)
+}
+
+// Producer is the state of an idempotent producer, as DescribeProducers returns it.
+type Producer struct {
+	ID               int64
+	Epoch            int16
+	LastSequence     int32 // -1 if unknown
+	LastTimestamp    int64 // ms
+	CoordinatorEpoch int32 // -1 if unknown
+	TxnStartOffset   int64 // -1 without an open transaction
+}
+
+// Producers returns the known producers, sorted by id.
+func (l *Log) Producers() []Producer {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	list := make([]Producer, 0, len(l.producers.byID))
+	for _, p := range l.producers.sorted() {
+		list = append(list, Producer{ID: p.id, Epoch: p.epoch, LastSequence: p.lastSequence(), LastTimestamp: p.timestamp,
+			CoordinatorEpoch: p.coordinatorEpoch, TxnStartOffset: p.txnStart})
+	}
+	return list
+}
+
+// FirstUnstableOffset returns the first offset of the oldest transaction that is open or ends at or
+// above the high watermark. ok is false if there is none. The last stable offset is this offset or,
+// without one, the high watermark.
+func (l *Log) FirstUnstableOffset(highWatermark int64) (offset int64, ok bool) {
+	if !l.unstable.Load() {
+		return 0, false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if offset, ok = l.producers.firstUnstable(highWatermark); !ok {
+		l.unstable.Store(false)
+	}
+	return offset, ok
+}
+
+// TransactionState is the part of a producer's state that decides whether a leader accepts a
+// transactional batch.
+type TransactionState struct {
+	// Known reports whether the partition has the state of the producer.
+	Known bool
+	// Open reports whether the producer has an open transaction in this partition, in the given
+	// epoch.
+	Open bool
+	// Ended counts the transactions that ended here since the log was opened. If it changes between
+	// the verification of a transaction and the append of its batch, the transaction may have ended
+	// (KIP-890).
+	Ended uint32
+}
+
+func (l *Log) TransactionState(producerID int64, epoch int16) TransactionState {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	p, ok := l.producers.byID[producerID]
+	if !ok {
+		return TransactionState{}
+	}
+	return TransactionState{Known: true, Open: p.txnStart >= 0 && p.epoch == epoch, Ended: p.ended}
+}
+
+// CheckProducer returns ErrInvalidProducerEpoch or ErrCoordinatorFenced if a batch of the producer
+// would be refused. With a coordinatorEpoch of 0 or more, it checks a transaction marker.
+func (l *Log) CheckProducer(producerID int64, epoch int16, coordinatorEpoch int32) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	p, ok := l.producers.byID[producerID]
+	switch {
+	case !ok:
+	case epoch < p.epoch:
+		return fmt.Errorf("%w: producer %d has epoch %d, newest is %d", ErrInvalidProducerEpoch, producerID, epoch, p.epoch)
+	case coordinatorEpoch >= 0 && coordinatorEpoch < p.coordinatorEpoch:
+		return fmt.Errorf("%w: coordinator epoch %d, newest is %d", ErrCoordinatorFenced, coordinatorEpoch, p.coordinatorEpoch)
+	}
+	return nil
+}

@@ -1,0 +1,409 @@
+package storage
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// scanBytes is the size of the buffer of a scan. Larger batches are checked in parts, so that a
+// damaged length costs no memory.
+const scanBytes = 256 << 10
+
+var scanBuffers = sync.Pool{New: func() any {
+	b := make([]byte, scanBytes)
+	return &b
+}}
+
+// scan reads and checks the batches from position to size. It calls visit with each one. A batch
+// that is larger than scanBytes comes as its header only. scan returns the position after the last
+// valid batch, and what is wrong with the next one (bad), or nil at the end of the file. failed is
+// an error of the disk or of visit.
+func scan(f io.ReaderAt, position, size int64, visit func(b record.Batch, position int64) error) (end int64, bad, failed error) {
+	scratch := scanBuffers.Get().(*[]byte)
+	defer scanBuffers.Put(scratch)
+	buffer := *scratch
+	start, valid := position, 0 // buffer[:valid] has the bytes of the file from start on
+	for position < size {
+		left := size - position
+		if left < record.HeaderSize {
+			return position, fmt.Errorf("%w: %d bytes left", record.ErrTruncated, left), nil
+		}
+		at := int(position - start)
+		if valid-at < record.HeaderSize {
+			start, at, valid = position, 0, int(min(left, scanBytes))
+			if err := vfs.ReadFull(f, buffer[:valid], start); err != nil {
+				return position, nil, err
+			}
+		}
+		b := record.Batch(buffer[at : at+record.HeaderSize])
+		if err := b.ValidateFields(); err != nil {
+			return position, err, nil
+		}
+		batchSize := int64(b.Size())
+		if batchSize > left {
+			return position, fmt.Errorf("%w: batch of %d bytes, %d left", record.ErrTruncated, batchSize, left), nil
+		}
+		if batchSize > int64(valid-at) {
+			start, at, valid = position, 0, int(min(left, scanBytes))
+			if err := vfs.ReadFull(f, buffer[:valid], start); err != nil {
+				return position, nil, err
+			}
+		}
+		if batchSize <= int64(valid-at) {
+			b = record.Batch(buffer[at : at+int(batchSize)])
+			if err := b.Validate(); err != nil {
+				return position, err, nil
+			}
+			if err := visit(b, position); err != nil {
+				return position, nil, err
+			}
+			position += batchSize
+			continue
+		}
+		// The batch does not fit. Copy its header, because the buffer is reused.
+		b = append(make(record.Batch, 0, record.HeaderSize), buffer[at:at+record.HeaderSize]...)
+		sum := record.UpdateChecksum(0, buffer[at+record.ChecksumFrom:valid])
+		for done := int64(valid - at); done < batchSize; {
+			n := min(batchSize-done, scanBytes)
+			if err := vfs.ReadFull(f, buffer[:n], position+done); err != nil {
+				return position, nil, err
+			}
+			sum = record.UpdateChecksum(sum, buffer[:n])
+			done += n
+		}
+		if sum != b.CRC() {
+			return position, fmt.Errorf("%w: stored %#08x, computed %#08x", record.ErrCRC, b.CRC(), sum), nil
+		}
+		if err := visit(b, position); err != nil {
+			return position, nil, err
+		}
+		position += batchSize
+		start, valid = position, 0
+	}
+	return position, nil, nil
+}
+
+// errOutOfPlace says that a valid batch is at the wrong position.
+var errOutOfPlace = errors.New("storage: batch does not follow the one before")
+
+// recovery is what the opening of a log learns about its last segment.
+type recovery struct {
+	fileSize int64
+	marked   bool // the file ends in a sync mark
+	// Data below the offset durable and the position durableSize was synced.
+	durable     int64
+	durableSize int64
+	// The scan begins at position, where the batch with offset begins.
+	position int64
+	offset   int64
+	bad      error // why the scan ended
+}
+
+// recoverLast finds the last valid batch of the last segment. If it ends before data that is known
+// to be durable, the log is damaged.
+func (l *Log) recoverLast(s *segment) error {
+	f, err := s.file.acquire()
+	if err != nil {
+		return err
+	}
+	defer s.file.release()
+	r := recovery{durable: s.base, offset: s.base}
+	if r.fileSize, err = f.Size(); err != nil {
+		return err
+	}
+	s.allocated = r.fileSize
+	if mark, ok, err := s.readMark(f, r.fileSize); err != nil {
+		return err
+	} else if ok {
+		r.durable, r.durableSize = max(mark.offset, r.durable), mark.position
+		r.marked = true
+	}
+	if err := l.skipToRecoveryPoint(s, f, &r); err != nil {
+		return err
+	}
+	s.size.Store(r.position)
+	if err := l.restoreProducers(s, r.offset); err != nil {
+		return err
+	}
+	l.epochs.truncateEnd(r.offset)
+	if err := l.scanLast(s, f, &r); err != nil {
+		return err
+	}
+	size, end := s.size.Load(), s.end.Load()
+	if size < r.durableSize || end < r.durable {
+		if r.bad == nil {
+			r.bad = errors.New("the file is shorter than its synced part")
+		}
+		l.end.Store(end)
+		l.setSynced(end)
+		l.damaged(s, size, end, r.bad)
+		return nil
+	}
+	// Without a sync, an earlier process did not sync the names either.
+	l.unnamed = len(l.segments) == 1 && r.durable == s.base
+	if end > s.base {
+		if err := l.settleNames(); err != nil {
+			return err
+		}
+	}
+	l.end.Store(end)
+	l.setSynced(end)
+	return l.settle(s, f, &r)
+}
+
+// skipToRecoveryPoint moves the start of the scan to the recovery point, if that is in the segment
+// and the index has its position.
+func (l *Log) skipToRecoveryPoint(s *segment, f io.ReaderAt, r *recovery) error {
+	if l.recoveryPoint <= s.base {
+		return l.discardIndexes(s)
+	}
+	r.durable = max(r.durable, l.recoveryPoint)
+	position, err := l.positionOf(s, f, l.recoveryPoint, r.fileSize)
+	if err != nil {
+		l.logger().Warn().Err(err).Int64("offset", l.recoveryPoint).Msg("the index does not have the recovery point: reading the segment from its start")
+		return l.discardIndexes(s)
+	}
+	r.position, r.offset = position, l.recoveryPoint
+	r.durableSize = max(r.durableSize, position)
+	return nil
+}
+
+// positionOf returns the position of the batch that begins at offset, from the index. It truncates
+// the index there.
+func (l *Log) positionOf(s *segment, f io.ReaderAt, offset, size int64) (int64, error) {
+	entries, err := s.index.all()
+	if err != nil {
+		return 0, err
+	}
+	times, err := s.times.all()
+	if err != nil {
+		return 0, err
+	}
+	keep, position := 0, int64(0)
+	for ; keep < len(entries)/indexEntrySize; keep++ {
+		relative, at := indexEntry(entries[keep*indexEntrySize:])
+		if s.base+int64(relative) >= offset {
+			break
+		}
+		position = int64(at)
+	}
+	if err := validIndex(entries[:keep*indexEntrySize], size, offset-s.base); err != nil {
+		return 0, err
+	}
+	keepTimes := 0
+	for ; keepTimes < len(times)/timeEntrySize; keepTimes++ {
+		if _, relative := timeEntry(times[keepTimes*timeEntrySize:]); s.base+int64(relative) >= offset {
+			break
+		}
+	}
+	if err := validTimes(times[:keepTimes*timeEntrySize], offset-s.base); err != nil {
+		return 0, err
+	}
+	if keepTimes > 0 {
+		timestamp, relative := timeEntry(times[(keepTimes-1)*timeEntrySize:])
+		s.maxTime.Store(timestamp)
+		s.maxOffset.Store(s.base + int64(relative))
+	}
+	w := windows.Get().(*window)
+	defer windows.Put(w)
+	w.reset(f)
+	first, err := w.header(0, size)
+	if err != nil {
+		return 0, err
+	}
+	s.firstTime = first.MaxTimestamp()
+	indexed := position
+	for next := int64(-1); next != offset; {
+		h, err := w.header(position, size)
+		if err != nil {
+			return 0, err
+		}
+		next = h.NextOffset()
+		position += int64(h.Size())
+		if next > offset {
+			return 0, fmt.Errorf("%w: no batch begins at offset %d", errIndex, offset)
+		}
+	}
+	s.sinceIndex = int(position - indexed)
+	if err := s.index.truncate(keep); err != nil {
+		return 0, err
+	}
+	return position, s.times.truncate(keepTimes)
+}
+
+func (l *Log) discardIndexes(s *segment) error {
+	s.maxTime.Store(-1)
+	s.maxOffset.Store(-1)
+	s.firstTime = -1
+	if err := s.index.discard(); err != nil {
+		return err
+	}
+	return s.times.discard()
+}
+
+// scanLast reads the last segment from the recovery point on, and derives from its batches what
+// their appends had.
+func (l *Log) scanLast(s *segment, f io.ReaderAt, r *recovery) error {
+	if err := l.loadAborted(s); err != nil {
+		return err
+	}
+	for n := len(s.aborted); n > 0 && s.aborted[n-1].lastOffset >= r.offset; n-- {
+		s.aborted, s.abortedDirty = s.aborted[:n-1], true
+	}
+	next := r.offset
+	end, bad, err := scan(f, r.position, r.fileSize, func(b record.Batch, position int64) error {
+		if base := b.BaseOffset(); base < next || base > next && !l.mayHaveGaps() {
+			return fmt.Errorf("%w: base offset %d, expected %d", errOutOfPlace, base, next)
+		}
+		if epoch, latest := b.LeaderEpoch(), l.epochs.latest(); epoch < latest {
+			return fmt.Errorf("%w: leader epoch %d after %d", errOutOfPlace, epoch, latest)
+		}
+		done, ended, err := l.producers.replay(b)
+		if err != nil {
+			return fmt.Errorf("%w: %w", errOutOfPlace, err)
+		}
+		if ended && done.aborted {
+			s.noteAborted(done, l.producers.stableAfter(done))
+		}
+		l.epochs.assign(b.LeaderEpoch(), b.BaseOffset())
+		s.note(b, position, l.config().IndexInterval)
+		next = b.NextOffset()
+		return nil
+	})
+	if errors.Is(err, errOutOfPlace) {
+		bad, err = err, nil
+	}
+	if err != nil {
+		return fmt.Errorf("read %s: %w", s.file.name(), err)
+	}
+	r.bad = bad
+	s.end.Store(next)
+	s.size.Store(end)
+	s.hasTimes.Store(true)
+	s.checked.Store(true)
+	return nil
+}
+
+// settle makes the batches after the last known sync durable, and cuts off everything after them.
+//
+// It writes these batches again before it syncs them. If an earlier process failed to sync them,
+// the kernel may hold their pages as clean, and a sync alone would do nothing.
+func (l *Log) settle(s *segment, f vfs.File, r *recovery) error {
+	size, end := s.size.Load(), s.end.Load()
+	s.syncedSize = size
+	if size > r.durableSize {
+		// Some file systems need new blocks to overwrite a file. A full disk must not prevent the
+		// start.
+		if err := rewrite(f, r.durableSize, size); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
+			return fmt.Errorf("write %s again: %w", s.file.name(), err)
+		}
+		if err := f.Sync(); err != nil {
+			return fmt.Errorf("sync %s: %w", s.file.name(), err)
+		}
+	}
+	if r.fileSize == size {
+		return nil
+	}
+	if r.keepTail(f, size) {
+		// Reuse the preallocated tail.
+		s.marked = true
+		if err := l.mark(s, f); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
+			return err
+		}
+		return nil // the existing mark is older, but correct
+	}
+	if r.bad != nil && !r.tailIsBlank(f, size) {
+		l.logger().Warn().Err(r.bad).Int64("offset", end).Int64("position", size).
+			Msg("removed the incomplete end of the log after a crash. No acknowledged record is lost")
+	}
+	// The cut removes the mark, so the recovery point must first say what is durable.
+	if err := l.checkpoint(true); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
+		return err
+	}
+	return s.trim(f, true)
+}
+
+// keepTail reports whether the preallocated tail can be reused, because it has only zeros and a
+// mark. Otherwise it must be cut off: a later recovery could read its bytes as batches.
+func (r *recovery) keepTail(f io.ReaderAt, size int64) bool {
+	blank := r.fileSize - markSize - size
+	if !r.marked || blank < 0 || blank > 4*scanBytes {
+		return false
+	}
+	scratch := scanBuffers.Get().(*[]byte)
+	defer scanBuffers.Put(scratch)
+	for blank > 0 {
+		b := (*scratch)[:min(blank, scanBytes)]
+		if vfs.ReadFull(f, b, size) != nil {
+			return false
+		}
+		for _, c := range b {
+			if c != 0 {
+				return false
+			}
+		}
+		size += int64(len(b))
+		blank -= int64(len(b))
+	}
+	return true
+}
+
+// tailIsBlank reports whether the first bytes after the last batch are zero, as in an unused tail.
+func (r *recovery) tailIsBlank(f io.ReaderAt, size int64) bool {
+	b := make([]byte, min(r.fileSize-size, record.HeaderSize))
+	return vfs.ReadFull(f, b, size) == nil && len(bytes.Trim(b, "\x00")) == 0
+}
+
+// rewrite writes a range of a file with its own content.
+func rewrite(f vfs.File, from, to int64) error {
+	scratch := scanBuffers.Get().(*[]byte)
+	defer scanBuffers.Put(scratch)
+	for from < to {
+		b := (*scratch)[:min(to-from, scanBytes)]
+		if err := vfs.ReadFull(f, b, from); err != nil {
+			return err
+		}
+		if _, err := f.WriteAt(b, from); err != nil {
+			return err
+		}
+		from += int64(len(b))
+	}
+	return nil
+}
+
+// checkpoint makes everything that is derived from the batches durable. Then it moves the recovery
+// point to the end of the log, which must be durable. The caller holds mu or has the only reference
+// to the log.
+func (l *Log) checkpoint(durably bool) error {
+	if err := l.persistDerived(l.active(), durably); err != nil {
+		return err
+	}
+	if durably {
+		// A log with a recovery point counts as synced.
+		if err := l.settleNames(); err != nil {
+			return err
+		}
+		if err := l.env.FS.SyncDir(l.dir); err != nil {
+			return err
+		}
+		return l.setRecoveryPoint(l.end.Load(), true)
+	}
+	return nil
+}
+
+func (l *Log) setRecoveryPoint(offset int64, durably bool) error {
+	if l.recoveryPoint == offset {
+		return nil
+	}
+	if err := l.writeOffset(recoveryPointName, offset, durably); err != nil {
+		return err
+	}
+	l.recoveryPoint = offset
+	return nil
+}

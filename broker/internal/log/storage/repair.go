@@ -1,0 +1,178 @@
+package storage
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"path"
+	"slices"
+
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// These directories are next to the logs.
+const (
+	repairingName = "repairing" // has the new log until it replaces the damaged one
+	damagedName   = "damaged"   // has the originals, by the time of their repair
+)
+
+// Repaired is the result of [Repair].
+type Repaired struct {
+	Missing   []Missing // sorted by offset
+	Corrected []string  // damage that cost no records
+	Original  string    // where the damaged log is now; empty if it was not replaced
+}
+
+// Missing is a range of lost offsets. To is exclusive.
+type Missing struct {
+	From, To int64
+	Reason   string
+}
+
+// Damaged reports whether there was anything to repair.
+func (r *Repaired) Damaged() bool { return len(r.Missing)+len(r.Corrected) > 0 }
+
+// Repair replaces a damaged log in the data directory root with its valid batches. Batches without
+// records fill the holes, as after a compaction, so no offset is used twice. After a crash, the directory
+// has either the old or the new log. Repair needs memory for a segment and disk space for the log.
+func Repair(env Env, root, name string, dryRun bool) (result Repaired, err error) {
+	if _, _, ok := parseLogDir(name); !ok {
+		return result, fmt.Errorf("storage: %q is not a partition: name a directory <topic>-<partition>", name)
+	}
+	d, err := OpenDirectory(env, root) // this copies the journal to the logs
+	if err != nil {
+		return result, err
+	}
+	defer func() { err = errors.Join(err, d.release()) }()
+	s, err := openSalvage(&d.env, path.Join(root, name))
+	if err != nil {
+		return result, err
+	}
+	// The first pass finds the damage, and decides the outcome of the transactions that it affects.
+	transactions, err := openFates(s)
+	if err != nil {
+		return result, err
+	}
+	result.Corrected, err = s.walk(func(b record.Batch, _ bool) error { transactions.note(b); return nil }, func(h hole) error {
+		result.Missing = append(result.Missing, Missing{h.from, h.to, "damaged or absent"})
+		result.Missing = append(result.Missing, transactions.cross(h)...)
+		return nil
+	})
+	if err != nil {
+		return result, err
+	}
+	slices.SortFunc(result.Missing, func(a, b Missing) int { return cmp.Compare(a.From, b.From) })
+	id, err := d.readTopicID(name)
+	if errors.Is(err, errTopicID) {
+		id = [16]byte{}
+		result.Corrected = append(result.Corrected, partitionMetadata+", which the broker writes again")
+	} else if err != nil {
+		return result, err
+	}
+	if dryRun || !result.Damaged() {
+		return result, nil
+	}
+	fresh := path.Join(root, repairingName, name)
+	err = makeDir(env.FS, fresh)
+	if err == nil {
+		err = d.writeTopicID(fresh, id)
+	}
+	if err == nil {
+		err = rebuild(env, fresh, s, transactions)
+	}
+	if err == nil {
+		result.Original, err = d.setAside(name)
+	}
+	return result, errors.Join(err, d.finishRepair())
+}
+
+// release closes a directory without open logs. It does not mark it as clean if the logs still need a recovery.
+func (d *Directory) release() error {
+	if d.clean {
+		return d.Close()
+	}
+	d.remover.close()
+	return d.lock.Close()
+}
+
+// rebuild appends the valid batches to a new log, which derives its indexes and producers from them.
+func rebuild(env Env, dir string, s *salvage, transactions *fates) (err error) {
+	cfg := DefaultConfig()
+	cfg.SegmentBytes, cfg.SegmentAge = maxSegmentBytes, math.MaxInt64 // segments begin where the old ones did
+	l, err := Open(env, dir, cfg)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, l.Close()) }()
+	if err := l.ResetTo(s.bases[0]); err != nil {
+		return err
+	}
+	timestamp := int64(0) // of the last batch, so that a hole does not change retention
+	_, err = s.walk(func(b record.Batch, first bool) error {
+		if first && l.active().size.Load() > 0 {
+			if err := l.roll(l.EndOffset()); err != nil {
+				return err
+			}
+		}
+		timestamp = b.MaxTimestamp()
+		return l.AppendFollower(transactions.apply(b))
+	}, func(h hole) error {
+		for from := h.from; from < h.to; from += math.MaxInt32 {
+			if err := l.AppendFollower(record.Placeholder(from, min(h.to, from+math.MaxInt32), max(l.LatestEpoch(), 0), timestamp)); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return l.AdvanceStart(s.start)
+}
+
+// setAside moves a log out of its place, durably, and returns its new path.
+func (d *Directory) setAside(name string) (string, error) {
+	dir := path.Join(d.root, damagedName, d.env.Now().UTC().Format("20060102T150405.000Z"))
+	if err := makeDir(d.env.FS, dir); err != nil {
+		return "", err
+	}
+	if err := d.env.FS.Rename(path.Join(d.root, name), path.Join(dir, name)); err != nil {
+		return "", err
+	}
+	return path.Join(dir, name), errors.Join(d.env.FS.SyncDir(dir), d.env.FS.SyncDir(d.root))
+}
+
+// finishRepair puts a new log in its place if the original was set aside, which shows that the new one is
+// complete. Otherwise it removes the new one.
+func (d *Directory) finishRepair() error {
+	dir := path.Join(d.root, repairingName)
+	names, err := d.env.FS.List(dir)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		_, err := d.env.FS.Stat(path.Join(d.root, name))
+		if errors.Is(err, fs.ErrNotExist) {
+			err = d.env.FS.Rename(path.Join(dir, name), path.Join(d.root, name))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if err := d.env.FS.SyncDir(d.root); err != nil {
+		return err
+	}
+	return d.env.FS.RemoveAll(dir)
+}
+
+// readIfExists returns a file of a log, or nothing if it is missing.
+func (l *Log) readIfExists(name string) ([]byte, error) {
+	data, err := vfs.ReadFile(l.env.FS, l.path(name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return data, err
+}

@@ -1,0 +1,189 @@
+package storage
+
+import (
+	"fmt"
+	"math"
+	"math/bits"
+
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// salvage reads the valid batches of a damaged log.
+type salvage struct {
+	log              *Log // not open: it only has the checkpoints
+	bases, snapshots []int64
+	start            int64
+	// derived is the offset below which the transaction indexes, snapshots and epochs on disk are complete.
+	derived int64
+}
+
+// hole is a range of offsets without valid batches.
+type hole struct {
+	from, to int64
+	// data reports whether the hole is known to be one batch of a producer, and not a transaction marker.
+	data bool
+	// absent reports whether no bytes are left of it. A segment can be gone with its transaction index.
+	absent bool
+}
+
+func openSalvage(env *Env, dir string) (*salvage, error) {
+	l := &Log{env: env, dir: dir}
+	s := &salvage{log: l}
+	names, err := env.FS.List(dir)
+	if err != nil {
+		return nil, err
+	}
+	if names, err = l.finishSwaps(names); err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		if base, ok := parseSegmentName(name, logSuffix); ok {
+			s.bases = append(s.bases, base)
+		} else if at, ok := parseSegmentName(name, snapshotSuffix); ok {
+			s.snapshots = append(s.snapshots, at)
+		}
+	}
+	if len(s.bases) == 0 {
+		return nil, fmt.Errorf("storage: %s has no segments: restore it from a backup", dir)
+	}
+	if s.start, _, err = l.readOffset(logStartName); err != nil {
+		return nil, err
+	}
+	for len(s.bases) > 1 && s.bases[1] <= s.start {
+		s.bases = s.bases[1:]
+	}
+	if l.recoveryPoint, _, err = l.readOffset(recoveryPointName); err != nil {
+		return nil, err
+	}
+	s.derived = max(l.recoveryPoint, s.bases[len(s.bases)-1])
+	if err := l.loadCleaned(); err != nil {
+		return nil, err
+	}
+	return s, l.loadEpochs()
+}
+
+// salvageWalk is one pass over the log.
+type salvageWalk struct {
+	*salvage
+	visit     func(b record.Batch, firstOfSegment bool) error
+	miss      func(hole) error
+	next      int64 // offset after the last batch or hole
+	epoch     int32 // of the last batch
+	corrected []string
+}
+
+// walk calls visit and miss in the order of the offsets. It returns what it has corrected in the batches.
+func (s *salvage) walk(visit func(b record.Batch, firstOfSegment bool) error, miss func(hole) error) ([]string, error) {
+	w := salvageWalk{salvage: s, visit: visit, miss: miss, next: s.bases[0]}
+	for i, base := range s.bases {
+		data, err := vfs.ReadFile(s.log.env.FS, s.log.path(segmentName(base, logSuffix)))
+		if err != nil {
+			return nil, err
+		}
+		end, last := max(s.derived, s.start), i == len(s.bases)-1
+		if !last {
+			end = s.bases[i+1]
+		}
+		if mark, ok := decodeMark(data[max(0, len(data)-markSize):], base, int64(len(data))); ok {
+			if end = max(end, mark.offset); !last {
+				data = data[:mark.position] // a crash came before the trim
+			}
+		}
+		if err := w.segment(data, end, last); err != nil {
+			return nil, err
+		}
+	}
+	return w.corrected, nil
+}
+
+// segment reads a segment that was durable up to the offset end. Only the last one can have more.
+func (w *salvageWalk) segment(data []byte, end int64, last bool) error {
+	var skipped []byte // the first bytes that were left out since the last batch
+	first := true
+	for found := record.Find(data); ; {
+		if len(skipped) == 0 {
+			skipped = found.Skipped
+		}
+		b, mended := found.Batch, found.Mended
+		if b == nil {
+			return w.reach(end, skipped, last)
+		}
+		found = record.Find(found.Rest)
+		limit := end
+		if last && w.next >= end {
+			limit = math.MaxInt64
+		}
+		base, ok := w.place(b, found.Batch, len(skipped) > 0, limit)
+		if !ok {
+			if len(skipped) == 0 {
+				skipped = b
+			}
+			continue
+		}
+		epoch := w.epochOf(b, found.Batch, base)
+		if mended || base != b.BaseOffset() || epoch != b.LeaderEpoch() || len(skipped) > 0 && base == w.next {
+			w.corrected = append(w.corrected, fmt.Sprintf("the batch at offset %d", base))
+		}
+		b.SetBaseOffset(base)
+		b.SetLeaderEpoch(epoch)
+		if err := w.reach(base, skipped, false); err != nil {
+			return err
+		}
+		w.next, w.epoch = b.NextOffset(), epoch
+		if err := w.visit(b, first); err != nil {
+			return err
+		}
+		skipped, first = nil, false
+	}
+}
+
+// reach moves on to an offset. The offsets in between are a hole, unless compaction can explain them.
+func (w *salvageWalk) reach(offset int64, skipped []byte, endOfLog bool) error {
+	h := hole{from: w.next, to: offset, absent: len(skipped) == 0}
+	w.next = max(w.next, offset)
+	if h.from >= h.to || len(skipped) == 0 && w.log.gaps.Load() && !endOfLog {
+		return nil
+	}
+	if len(skipped) >= record.HeaderSize {
+		// The header has the number of offsets twice, so one flipped bit leaves one of them.
+		b, offsets := record.Batch(skipped), h.to-h.from
+		h.data = len(skipped) > record.MarkerSize && b.Size() > record.MarkerSize && b.Size() <= len(skipped) &&
+			(int64(b.Count()) == offsets || int64(b.LastOffsetDelta())+1 == offsets)
+		h.data = h.data || len(skipped) == b.Size() && b.Size() < record.MarkerSize
+	}
+	return w.miss(h)
+}
+
+// place returns the base offset of a batch, which its checksum does not cover, or false if the neighbors
+// contradict it and leave more than one possibility. following can be nil. The batch ends at limit at the latest.
+func (w *salvageWalk) place(b, following record.Batch, afterHole bool, limit int64) (int64, bool) {
+	base, offsets, bound := b.BaseOffset(), int64(b.LastOffsetDelta())+1, limit
+	if following != nil && following.BaseOffset() >= w.next+offsets {
+		bound = min(bound, following.BaseOffset())
+	}
+	switch {
+	case w.next+offsets > limit:
+		return 0, false
+	case !afterHole && w.next+offsets == bound:
+		return w.next, true
+	case bound == math.MaxInt64 || base == w.next:
+		return base, base == w.next
+	}
+	return base, base > w.next && base <= bound-offsets
+}
+
+// epochOf returns the leader epoch of a batch, which its checksum does not cover. When in doubt, it returns the
+// lower one: an epoch that the partition has not reached would fence the log.
+func (w *salvageWalk) epochOf(b, following record.Batch, base int64) int32 {
+	epoch := b.LeaderEpoch()
+	switch known := w.log.epochs.at(base); {
+	case known >= 0 && base < w.derived:
+		epoch = min(epoch, known)
+	case following != nil && following.LeaderEpoch() >= w.epoch:
+		epoch = min(epoch, following.LeaderEpoch())
+	case following == nil && base >= w.derived && bits.OnesCount32(uint32(epoch^w.epoch)) == 1:
+		epoch = w.epoch
+	}
+	return max(epoch, w.epoch)
+}

@@ -1,0 +1,261 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// These are the suffixes of the files of a segment. The name begins with the base offset or, for a
+// producer snapshot, with its offset.
+const (
+	logSuffix      = ".log"
+	indexSuffix    = ".index"
+	timesSuffix    = ".timeindex"
+	abortedSuffix  = ".txnindex"
+	snapshotSuffix = ".snapshot"
+	cleanedSuffix  = ".cleaned" // follows another suffix: compaction is writing the file
+	swapSuffix     = ".swap"    // follows another suffix: the file is about to replace the segments it compacts
+)
+
+// The preallocated size starts small, because most partitions are small, and doubles up to steps of
+// preallocateStep.
+const (
+	preallocateFirst = 16 << 10
+	preallocateStep  = 16 << 20
+	blockSize        = 4 << 10
+)
+
+// roundUp returns the next multiple of blockSize.
+func roundUp(size int64) int64 { return (size + blockSize - 1) / blockSize * blockSize }
+
+// segment is a part of a log: a file with batches from a base offset on, and its indexes.
+type segment struct {
+	base   int64
+	file   handle
+	index  index
+	times  index
+	health sync.Mutex // held while the indexes are checked or rebuilt
+
+	// Readers load size before end. Writers store end first, so end is never behind the batches
+	// within size.
+	end  atomic.Int64 // offset after the last batch
+	size atomic.Int64 // size of the whole batches
+
+	checked   atomic.Bool // a quick check found that the indexes fit the segment
+	hasTimes  atomic.Bool // maxTime and maxOffset are known
+	maxTime   atomic.Int64
+	maxOffset atomic.Int64 // last offset of the batch with the largest timestamp
+
+	// These belong to the active segment. They are guarded by mu of the log.
+	allocated  int64 // size of the file, with the preallocated tail
+	syncedSize int64 // size of the durable part
+	journaled  int64 // size of the part that is durable in the file or in the journal; 0 if that is syncedSize
+	created    int64 // ms, when the segment was created or opened
+	sinceIndex int   // bytes since the last index entry
+	firstTime  int64 // largest timestamp of the first batch, or -1 if unknown
+	pinned     bool  // the file stays open because it has unsynced data
+	marked     bool  // the last markSize bytes of the file are reserved for the sync mark
+	markBytes  [markSize]byte
+	aborted    []abortedTxn
+	// abortedKnown reports whether aborted is complete, and abortedDirty whether it differs from
+	// the file.
+	abortedKnown, abortedDirty bool
+}
+
+func segmentName(base int64, suffix string) string { return fmt.Sprintf("%020d%s", base, suffix) }
+
+// parseSegmentName returns the offset in a file name with the given suffix.
+func parseSegmentName(name, suffix string) (int64, bool) {
+	digits, found := strings.CutSuffix(name, suffix)
+	if !found || len(digits) != 20 {
+		return 0, false
+	}
+	base, err := strconv.ParseInt(digits, 10, 64)
+	return base, err == nil && base >= 0
+}
+
+func (l *Log) newSegment(base int64) *segment {
+	handleOf := func(suffix string) handle {
+		return handle{cache: l.env.Files, fs: l.env.FS, dir: l.dir, base: base, suffix: suffix, writable: true}
+	}
+	s := &segment{base: base, firstTime: -1}
+	s.file = handleOf(logSuffix)
+	s.index.file, s.index.entry = handleOf(indexSuffix), indexEntrySize
+	s.times.file, s.times.entry = handleOf(timesSuffix), timeEntrySize
+	s.end.Store(base)
+	s.maxTime.Store(-1)
+	s.maxOffset.Store(-1)
+	return s
+}
+
+// createSegment creates the file of a new segment. With durably, its name is synced.
+func (l *Log) createSegment(base int64, durably bool) (*segment, error) {
+	s := l.newSegment(base)
+	// A failed attempt or a reset log may have left these files.
+	for _, suffix := range []string{logSuffix, indexSuffix, timesSuffix, abortedSuffix} {
+		if err := l.env.FS.Remove(l.path(segmentName(base, suffix))); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, fmt.Errorf("storage: create segment: %w", err)
+		}
+	}
+	f, err := l.env.FS.Create(s.file.name())
+	if err != nil {
+		return nil, fmt.Errorf("storage: create segment: %w", err)
+	}
+	s.file.adopt(f)
+	defer s.file.release()
+	if durably {
+		if err := l.env.FS.SyncDir(l.dir); err != nil {
+			s.file.drop()
+			_ = l.env.FS.Remove(s.file.name())
+			return nil, fmt.Errorf("storage: create segment: %w", err)
+		}
+	}
+	s.index.reset()
+	s.times.reset()
+	s.checked.Store(true)
+	s.hasTimes.Store(true)
+	s.abortedKnown = true
+	return s, nil
+}
+
+func (s *segment) drop() {
+	s.unpin()
+	s.file.drop()
+	s.index.file.drop()
+	s.times.file.drop()
+}
+
+// pin keeps the file open while it has unsynced data.
+func (s *segment) pin() error {
+	if s.pinned {
+		return nil
+	}
+	if _, err := s.file.acquire(); err != nil {
+		return err
+	}
+	s.pinned = true
+	return nil
+}
+
+func (s *segment) unpin() {
+	if s.pinned {
+		s.pinned = false
+		s.file.release()
+	}
+}
+
+// offsets returns the number of offsets in the segment.
+func (s *segment) offsets() int64 { return s.end.Load() - s.base }
+
+// fits reports whether the file has space for need more bytes and the mark.
+func (s *segment) fits(need int64) bool {
+	return s.size.Load()+need+markSize <= s.allocated && s.marked
+}
+
+// reserve enlarges the file for need more bytes and the mark, but by no more than room bytes beyond
+// that. If it fails, the write itself enlarges the file.
+func (s *segment) reserve(f vfs.File, need, limit, room int64) {
+	if s.fits(need) {
+		return
+	}
+	size := s.size.Load()
+	step := min(max(s.allocated, preallocateFirst), preallocateStep, room)
+	target := max(s.allocated+step, size+need+markSize)
+	target = min(target, max(limit, size+need)+markSize)
+	target = roundUp(target)
+	s.marked = false
+	failed := f.Preallocate(target)
+	// Not all file systems can preallocate, and the file may have grown only in part.
+	if length, err := f.Size(); err == nil {
+		s.allocated = length
+		s.marked = failed == nil && length >= size+need+markSize
+	}
+}
+
+// writeMark stores how far the segment is durable.
+func (s *segment) writeMark(f vfs.File, position, offset int64) error {
+	if !s.marked {
+		return nil
+	}
+	syncMark{base: s.base, position: position, offset: offset}.encode(&s.markBytes)
+	_, err := f.WriteAt(s.markBytes[:], s.allocated-markSize)
+	return err
+}
+
+// readMark returns the sync mark at the end of the file, or false if there is none. An unreadable
+// disk is an error, because without the mark damage looks like a torn tail.
+func (s *segment) readMark(f vfs.File, fileSize int64) (syncMark, bool, error) {
+	if fileSize < markSize {
+		return syncMark{}, false, nil
+	}
+	var b [markSize]byte
+	if err := vfs.ReadFull(f, b[:], fileSize-markSize); err != nil {
+		return syncMark{}, false, fmt.Errorf("storage: read the sync mark of %s: %w", s.file.name(), err)
+	}
+	mark, ok := decodeMark(b[:], s.base, fileSize)
+	return mark, ok, nil
+}
+
+// trim cuts off the preallocated tail with the mark.
+func (s *segment) trim(f vfs.File, sync bool) error {
+	size := s.size.Load()
+	if s.allocated == size {
+		return nil
+	}
+	s.marked = false
+	if err := f.Truncate(size); err != nil {
+		return fmt.Errorf("storage: trim %s: %w", s.file.name(), err)
+	}
+	s.allocated = size
+	if sync {
+		if err := f.Sync(); err != nil {
+			return fmt.Errorf("storage: sync %s: %w", s.file.name(), err)
+		}
+	}
+	return nil
+}
+
+// note adds a batch at position to the indexes. Like Kafka, it adds an entry for the first batch
+// that begins at least interval bytes after the last entry.
+func (s *segment) note(b record.Batch, position int64, interval int) {
+	if s.firstTime < 0 {
+		s.firstTime = b.MaxTimestamp()
+	}
+	if t := b.MaxTimestamp(); t > s.maxTime.Load() {
+		s.maxTime.Store(t)
+		s.maxOffset.Store(b.LastOffset())
+	}
+	if s.sinceIndex > interval {
+		var entry [indexEntrySize]byte
+		s.index.append(appendIndexEntry(entry[:0], int32(b.LastOffset()-s.base), int32(position)))
+		s.noteTime()
+		s.sinceIndex = 0
+	}
+	s.sinceIndex += b.Size()
+}
+
+// noteTime adds the largest timestamp so far to the time index, if it is new.
+func (s *segment) noteTime() {
+	if s.maxOffset.Load() < 0 {
+		return
+	}
+	var scratch [timeEntrySize]byte
+	if last := s.times.lastEntry(scratch[:0]); len(last) > 0 {
+		if timestamp, offset := timeEntry(last); timestamp >= s.maxTime.Load() || int64(offset) >= s.maxOffset.Load()-s.base {
+			return
+		}
+	}
+	s.times.append(appendTimeEntry(scratch[:0], s.maxTime.Load(), int32(s.maxOffset.Load()-s.base)))
+}
+
+// accepts reports whether the offset last fits into the int32 offsets of the segment.
+func (s *segment) accepts(last int64) bool { return last-s.base <= math.MaxInt32 }

@@ -1,0 +1,459 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math"
+
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// TruncateTo removes all records from offset on, durably. It removes the whole batch that contains
+// offset, so EndOffset can be lower afterwards. If offset is the end of the log, it only removes
+// epochs without records. If offset is higher, it does nothing. Below StartOffset it returns
+// [ErrOffsetOutOfRange].
+func (l *Log) TruncateTo(offset int64) error {
+	l.syncMu.Lock()
+	defer l.syncMu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.canAppend(); err != nil {
+		return err
+	}
+	if offset >= l.end.Load() {
+		// Remove epochs that began at the end and have no records.
+		l.epochs.truncateEnd(offset)
+		return nil
+	}
+	l.truncations++
+	l.unstable.Store(true) // a transaction whose marker is removed is open again
+	if offset < l.start.Load() {
+		return fmt.Errorf("%w: truncate to %d, the log starts at %d", ErrOffsetOutOfRange, offset, l.start.Load())
+	}
+	l.readMu.Lock()
+	defer l.readMu.Unlock()
+	target := l.segments[l.segmentOf(offset)]
+	position, end, err := l.boundary(target, offset)
+	if err != nil {
+		return err
+	}
+	if end < l.start.Load() {
+		// The batch with the first record is removed, and so everything is.
+		return l.reset("truncate", l.start.Load())
+	}
+	if err := l.settleNames(); err != nil {
+		return l.failed("truncate", err)
+	}
+	if err := l.leaveJournal(); err != nil {
+		return l.failed("truncate", err)
+	}
+	if err := l.lowerCleaned(end); err != nil {
+		return l.failed("truncate", err)
+	}
+	// A later recovery must not expect the removed data. It must also read the rest of the segment,
+	// because what is derived from that is not durable.
+	if l.recoveryPoint > target.base {
+		if err := l.setRecoveryPoint(target.base, true); err != nil {
+			return l.failed("truncate", err)
+		}
+	}
+	l.hints.clear()
+	// The newest segment is removed first, and each removal is durable, so a crash leaves no gap.
+	for l.active() != target {
+		if err := l.removeActive(); err != nil {
+			return l.fence(fmt.Errorf("storage: truncate %s: %w", l.dir, err))
+		}
+	}
+	if err := l.truncateActive(position, end); err != nil {
+		return l.fence(fmt.Errorf("storage: truncate %s: %w", l.dir, err))
+	}
+	return nil
+}
+
+func (l *Log) removeActive() error {
+	s := l.active()
+	s.drop()
+	if err := l.removeSegmentFiles(s.base); err != nil {
+		return err
+	}
+	if err := l.env.FS.SyncDir(l.dir); err != nil {
+		return err
+	}
+	l.segments = l.segments[:len(l.segments)-1]
+	if len(l.segments) > 0 {
+		l.end.Store(s.base)
+		l.setSynced(min(l.settled, s.base))
+		return l.reopen(l.active())
+	}
+	return nil
+}
+
+// reopen makes a full segment the active one.
+func (l *Log) reopen(s *segment) error {
+	if err := l.ensureIndexes(s); err != nil {
+		return err
+	}
+	if err := l.loadTimes(s); err != nil {
+		return err
+	}
+	s.created = l.env.Now().UnixMilli()
+	f, err := s.file.acquire()
+	if err != nil {
+		return err
+	}
+	defer s.file.release()
+	if s.size.Load() > 0 {
+		w := windows.Get().(*window)
+		defer windows.Put(w)
+		w.reset(f)
+		first, err := w.header(0, s.size.Load())
+		if err != nil {
+			return l.unreadable(s, 0, s.base, err)
+		}
+		s.firstTime = first.MaxTimestamp()
+	}
+	return l.loadAborted(s)
+}
+
+// boundary returns the position of the batch that contains offset, and the end offset of the batch
+// before it.
+func (l *Log) boundary(s *segment, offset int64) (position, end int64, err error) {
+	size := s.size.Load()
+	f, err := s.file.acquire()
+	if err != nil {
+		return 0, 0, err
+	}
+	defer s.file.release()
+	w := windows.Get().(*window)
+	defer windows.Put(w)
+	w.reset(f)
+	if position, err = l.lookup(s, w, offset-1, size); err != nil {
+		return 0, 0, err
+	}
+	end = s.base
+	for position < size {
+		h, err := w.header(position, size)
+		if err != nil {
+			return 0, 0, l.unreadable(s, position, offset, err)
+		}
+		if h.NextOffset() > offset {
+			break
+		}
+		end = h.NextOffset()
+		position += int64(h.Size())
+	}
+	return position, end, nil
+}
+
+// truncateActive truncates the active segment at the end of a batch.
+func (l *Log) truncateActive(position, end int64) error {
+	s := l.active()
+	f, err := s.file.acquire()
+	if err != nil {
+		return err
+	}
+	defer s.file.release()
+	if s.marked && s.syncedSize > position {
+		s.syncedSize = position
+		err := s.writeMark(f, position, end)
+		if err == nil {
+			err = f.Sync()
+		}
+		// Some file systems need new blocks to overwrite the mark, and the disk may be full. The
+		// truncation removes the mark anyway.
+		if err != nil && !errors.Is(err, vfs.ErrNoSpace) {
+			return err
+		}
+	}
+	if err := f.Truncate(position); err != nil {
+		return err
+	}
+	if err := f.Sync(); err != nil {
+		return err
+	}
+	s.end.Store(end)
+	s.size.Store(position)
+	s.allocated, s.syncedSize, s.journaled, s.marked = position, position, 0, false
+	s.unpin()
+	l.end.Store(end)
+	l.setSynced(end)
+	return l.truncateDerived(s, f, end)
+}
+
+// truncateDerived truncates everything that is derived from the batches.
+func (l *Log) truncateDerived(s *segment, f io.ReaderAt, end int64) error {
+	s.maxTime.Store(-1)
+	s.maxOffset.Store(-1)
+	s.sinceIndex, s.firstTime = 0, -1
+	if end == s.base {
+		if err := l.discardIndexes(s); err != nil {
+			return err
+		}
+	} else if _, err := l.positionOf(s, f, end, s.size.Load()); err == nil {
+		if err := l.noteLastTimes(s, f); err != nil {
+			return err
+		}
+	} else {
+		// The index does not fit its segment. Rebuild it.
+		if err := l.discardIndexes(s); err != nil {
+			return err
+		}
+		position, bad, err := scan(f, 0, s.size.Load(), func(b record.Batch, at int64) error {
+			s.note(b, at, l.config().IndexInterval)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		if bad != nil {
+			return l.damaged(s, position, end, bad)
+		}
+	}
+	for n := len(s.aborted); n > 0 && s.aborted[n-1].lastOffset >= end; n-- {
+		s.aborted, s.abortedDirty = s.aborted[:n-1], true
+	}
+	l.epochs.truncateEnd(end)
+	if err := l.removeSnapshots(end, math.MaxInt64); err != nil {
+		return err
+	}
+	if err := l.restoreProducers(s, end); err != nil {
+		return err
+	}
+	return l.Damaged()
+}
+
+// noteLastTimes finds the largest timestamp of the batches after the last index entry, which the
+// time index does not cover.
+func (l *Log) noteLastTimes(s *segment, f io.ReaderAt) error {
+	position := int64(0)
+	if last := s.index.lastEntry(nil); len(last) > 0 {
+		_, at := indexEntry(last)
+		position = int64(at)
+	}
+	w := windows.Get().(*window)
+	defer windows.Put(w)
+	w.reset(f)
+	for size := s.size.Load(); position < size; {
+		h, err := w.header(position, size)
+		if err != nil {
+			return l.unreadable(s, position, s.end.Load(), err)
+		}
+		if t := h.MaxTimestamp(); t > s.maxTime.Load() {
+			s.maxTime.Store(t)
+			s.maxOffset.Store(h.LastOffset())
+		}
+		position += int64(h.Size())
+	}
+	return nil
+}
+
+// removeSnapshots removes the producer snapshots with from < offset < to, durably. If one came back
+// after a power failure, it would describe batches that others have replaced.
+func (l *Log) removeSnapshots(from, to int64) error {
+	names, err := l.env.FS.List(l.dir)
+	if err != nil {
+		return err
+	}
+	l.snapshotAt = -1
+	removed := false
+	for _, name := range names {
+		at, ok := parseSegmentName(name, snapshotSuffix)
+		if !ok {
+			continue
+		}
+		if at <= from || at >= to {
+			l.snapshotAt = max(l.snapshotAt, at)
+		} else if err := l.env.FS.Remove(l.path(name)); err != nil {
+			return err
+		} else {
+			removed = true
+		}
+	}
+	if !removed {
+		return nil
+	}
+	return l.env.FS.SyncDir(l.dir)
+}
+
+// ResetTo removes everything and starts the log at offset, durably. A damaged log accepts writes
+// again afterwards.
+func (l *Log) ResetTo(offset int64) error {
+	if offset < 0 {
+		return fmt.Errorf("%w: reset to %d", ErrOffsetOutOfRange, offset)
+	}
+	l.syncMu.Lock()
+	defer l.syncMu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closed {
+		return fmt.Errorf("%w: %s", ErrClosed, l.dir)
+	}
+	if l.damage.Load() == nil {
+		if err := l.writable(); err != nil {
+			return err
+		}
+	}
+	l.readMu.Lock()
+	defer l.readMu.Unlock()
+	if err := l.reset("reset", offset); err != nil {
+		return err
+	}
+	if l.damage.Swap(nil) != nil {
+		l.fenced.Store(nil)
+	}
+	return nil
+}
+
+// reset implements ResetTo. A crash leaves the first part of the old log or nothing of it. If the
+// disk is full before anything was removed, the log is unchanged. If it is full later, the log
+// counts as damaged until the next ResetTo, and other logs of the directory are not affected. The
+// caller holds all locks.
+func (l *Log) reset(what string, offset int64) error {
+	l.hints.clear()
+	if err := l.forgetJournal(); err != nil {
+		return l.failed(what, err)
+	}
+	if err := l.prepareReset(); err != nil {
+		return l.failed(what, err)
+	}
+	err := l.restartAt(offset)
+	if err == nil {
+		return nil
+	}
+	if len(l.segments) == 0 {
+		l.segments = append(l.segments, l.newSegment(offset)) // has no file, but readers expect a segment
+		l.start.Store(offset)
+		l.end.Store(offset)
+		l.setSynced(offset)
+	}
+	if errors.Is(err, vfs.ErrNoSpace) {
+		return l.fence(&DamageError{File: l.dir, Offset: offset, Err: err})
+	}
+	return l.fence(fmt.Errorf("storage: %s %s: %w", what, l.dir, err))
+}
+
+// prepareReset makes sure that a later recovery does not expect the removed data.
+func (l *Log) prepareReset() error {
+	if err := l.settleNames(); err != nil {
+		return err
+	}
+	if err := l.lowerCleaned(0); err != nil {
+		return err
+	}
+	if l.recoveryPoint > 0 {
+		return l.setRecoveryPoint(0, true)
+	}
+	return nil
+}
+
+// restartAt removes everything and creates an empty log at offset.
+func (l *Log) restartAt(offset int64) error {
+	for len(l.segments) > 0 {
+		s := l.active()
+		s.drop()
+		if err := l.removeSegmentFiles(s.base); err != nil {
+			return err
+		}
+		if err := l.env.FS.SyncDir(l.dir); err != nil {
+			return err
+		}
+		l.segments = l.segments[:len(l.segments)-1]
+	}
+	if err := l.removeSnapshots(-1, math.MaxInt64); err != nil {
+		return err
+	}
+	l.epochs = epochs{dirty: true}
+	l.producers.clear()
+	if err := l.env.FS.Remove(l.path(epochCheckpointName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if l.owner != nil {
+		if err := vfs.ReplaceFile(l.env.FS, l.dir, partitionMetadata, encodeTopicID(*l.owner)); err != nil {
+			return err
+		}
+		l.owner = nil
+	}
+	if err := l.writeOffset(logStartName, offset, true); err != nil {
+		return err
+	}
+	s, err := l.createSegment(offset, true)
+	if err != nil {
+		return err
+	}
+	s.created = l.env.Now().UnixMilli()
+	l.segments = append(l.segments, s)
+	l.start.Store(offset)
+	l.end.Store(offset)
+	l.setSynced(offset)
+	return nil
+}
+
+// AdvanceStart makes offset the first readable one, durably, and removes the segments below it. It
+// does nothing at or below StartOffset, and returns [ErrOffsetOutOfRange] above EndOffset.
+func (l *Log) AdvanceStart(offset int64) error {
+	if offset <= l.start.Load() {
+		return nil
+	}
+	if offset > l.synced.Load() {
+		// After a crash, the start must not be beyond the end.
+		if err := l.Sync(); err != nil {
+			return err
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.canAppend(); err != nil {
+		return err
+	}
+	if offset > l.synced.Load() {
+		return fmt.Errorf("%w: advance the start to %d, the log ends at %d", ErrOffsetOutOfRange, offset, l.end.Load())
+	}
+	if offset <= l.start.Load() {
+		return nil
+	}
+	if err := l.writeOffset(logStartName, offset, true); err != nil {
+		return l.failed("advance start of", err)
+	}
+	return l.startAt(offset)
+}
+
+// startAt moves the start, which the checkpoint already has, and removes the segments below it. The
+// caller holds mu.
+func (l *Log) startAt(offset int64) error {
+	l.start.Store(offset)
+	l.epochs.truncateStart(offset)
+	l.readMu.Lock()
+	keep := 0
+	for keep+1 < len(l.segments) && l.segments[keep+1].base <= offset {
+		keep++
+	}
+	removed := l.segments[:keep]
+	l.segments = append([]*segment(nil), l.segments[keep:]...)
+	l.readMu.Unlock()
+	for _, s := range removed {
+		s.drop()
+		if err := l.removeSegmentFiles(s.base); err != nil {
+			return l.failed("remove a segment of", err)
+		}
+	}
+	if len(removed) > 0 {
+		if err := l.removeSnapshots(-1, l.segments[0].base); err != nil {
+			return l.failed("remove a snapshot of", err)
+		}
+	}
+	return nil
+}
+
+// removeSegmentFiles removes the data of a segment last, so that after a crash the next start finds
+// and removes the rest.
+func (l *Log) removeSegmentFiles(base int64) error {
+	for _, suffix := range []string{indexSuffix, timesSuffix, abortedSuffix, logSuffix} {
+		if err := l.env.FS.Remove(l.path(segmentName(base, suffix))); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,165 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"sort"
+
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// Verifier reads a log from its first segment to its end and checks the checksums, the order of
+// offsets and the leader epochs. It finds damage before the other replicas are lost too: readers do
+// not, because the log sends them batches without checking them. It may see data in the page cache
+// instead of the disk. Only one goroutine may use a Verifier. The log may be read, written,
+// truncated and compacted at the same time.
+type Verifier struct {
+	log       *Log
+	base      int64 // base of the current segment, or the lowest possible base of the next one
+	following int64 // base of the segment after it, or -1
+	position  int64 // position in the file
+	next      int64 // next offset
+	epochs    epochs
+}
+
+// Verifier returns a verifier that begins at the start of the log.
+func (l *Log) Verifier() *Verifier { return &Verifier{log: l} }
+
+// errEnough ends a scan that has read enough.
+var errEnough = errors.New("storage: the scan has read enough")
+
+// Step checks about maxBytes more, but at least one batch. It returns how many bytes it read. done
+// is true at the end of the log. A DamageError describes damage, which Step neither logs nor fences
+// (see [Log.Fence]); the next step continues after the damaged segment. Other errors say that the
+// disk could not be read.
+func (v *Verifier) Step(maxBytes int64) (read int64, done bool, err error) {
+	l := v.log
+	l.readMu.RLock()
+	s, ok := v.segment()
+	if !ok {
+		l.readMu.RUnlock()
+		return 0, true, nil
+	}
+	from := v.position
+	f, err := s.file.acquire()
+	size := s.size.Load() // load it before the epochs, which may be ahead
+	l.readMu.RUnlock()
+	if err != nil {
+		return 0, false, err
+	}
+	l.mu.Lock()
+	v.learnEpochs()
+	l.mu.Unlock()
+	bad, err := v.scan(f, size, maxBytes)
+	s.file.release()
+	if err == nil && bad != nil {
+		// The log may have been truncated and written again, or compacted, in the meantime. Read
+		// the segment again from its start while the locks prevent that.
+		err = v.scanAgain()
+	}
+	if err != nil {
+		return 0, false, err
+	}
+	read = max(v.position-from, 0)
+	switch {
+	case v.position < s.size.Load():
+		return read, false, nil
+	case v.following < 0:
+		return read, true, nil
+	}
+	v.begin(v.following)
+	return read, false, nil
+}
+
+func (v *Verifier) begin(base int64) { v.base, v.position, v.next = base, 0, base }
+
+// segment returns the first segment that has not been checked completely. The caller holds readMu.
+func (v *Verifier) segment() (s *segment, ok bool) {
+	list := v.log.segments
+	i := sort.Search(len(list), func(i int) bool { return list[i].base >= v.base })
+	if i == len(list) {
+		return nil, false
+	}
+	s, v.following = list[i], -1
+	if s.base != v.base || v.position == 0 {
+		v.begin(s.base)
+	}
+	if i+1 < len(list) {
+		v.following = list[i+1].base
+	}
+	return s, true
+}
+
+// learnEpochs copies the epochs of the log. The caller holds mu.
+func (v *Verifier) learnEpochs() {
+	v.epochs.entries = append(v.epochs.entries[:0], v.log.epochs.entries...)
+}
+
+// scan checks a segment from the current position on.
+func (v *Verifier) scan(f io.ReaderAt, size, maxBytes int64) (bad, err error) {
+	gaps := v.log.mayHaveGaps()
+	from := v.position
+	v.position, bad, err = scan(f, from, size, func(b record.Batch, position int64) error {
+		switch base := b.BaseOffset(); {
+		case position > from && position-from >= maxBytes:
+			return errEnough
+		case base < v.next || base > v.next && !gaps:
+			return fmt.Errorf("%w: base offset %d, expected %d", errOutOfPlace, base, v.next)
+		}
+		if epoch := v.epochs.at(b.BaseOffset()); epoch >= 0 && epoch != b.LeaderEpoch() {
+			return fmt.Errorf("%w: leader epoch %d, expected %d", errOutOfPlace, b.LeaderEpoch(), epoch)
+		}
+		// If the history of epochs was damaged, it begins late. Earlier epochs must be lower.
+		if known := v.epochs.entries; len(known) > 0 && b.BaseOffset() < known[0].start && b.LeaderEpoch() > known[0].epoch {
+			return fmt.Errorf("%w: leader epoch %d before that of %d", errOutOfPlace, b.LeaderEpoch(), known[0].epoch)
+		}
+		v.next = b.NextOffset()
+		return nil
+	})
+	switch {
+	case errors.Is(err, errEnough):
+		return nil, nil
+	case errors.Is(err, errOutOfPlace), errors.Is(err, io.ErrUnexpectedEOF):
+		return err, nil
+	case err != nil:
+		return nil, fmt.Errorf("storage: verify: %w", err)
+	case bad != nil:
+		return bad, nil
+	case v.following >= 0 && (v.next > v.following || v.next < v.following && !gaps):
+		return fmt.Errorf("%w: the segment ends at offset %d, the next one begins at %d", errOutOfPlace, v.next, v.following), nil
+	}
+	return nil, nil
+}
+
+// scanAgain checks the segment from its start while nothing can change it. It returns a DamageError
+// if the segment is damaged.
+func (v *Verifier) scanAgain() error {
+	v.log.mu.Lock()
+	defer v.log.mu.Unlock()
+	v.log.readMu.RLock()
+	defer v.log.readMu.RUnlock()
+	v.position = 0
+	s, ok := v.segment()
+	if !ok {
+		return nil
+	}
+	f, err := s.file.acquire()
+	if err != nil {
+		return err
+	}
+	defer s.file.release()
+	v.learnEpochs()
+	size := s.size.Load()
+	bad, err := v.scan(f, size, size)
+	if err != nil || bad == nil {
+		return err
+	}
+	damage := &DamageError{File: s.file.name(), Position: v.position, Offset: v.next, Err: bad}
+	v.begin(s.base + 1)
+	return damage
+}
+
+// Fence ends all writes to the log because a [Verifier] found damage. It returns the error that
+// writes get. [Log.ResetTo] empties the log for a new copy.
+func (l *Log) Fence(damage *DamageError) error { return l.fence(damage) }

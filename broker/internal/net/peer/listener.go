@@ -1,0 +1,226 @@
+package peer
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/broker/internal/access/lobby"
+)
+
+// ListenerConfig configures a [Listener].
+type ListenerConfig struct {
+	// Self is this node.
+	Self Identity
+	// ClusterID returns the id of the cluster, or "" if there is none yet. It is required.
+	ClusterID func() string
+	// Keys returns the keys of the cluster, if there are any. The first one proves, and all of them are
+	// accepted. Default: none.
+	Keys func() [][]byte
+	// TLS encrypts the connections, and must verify that the other end is a node. Default: none.
+	TLS *tls.Config
+	// Refused is called after a failed handshake. It is optional and must not block.
+	Refused func(error)
+	// Outdated reports whether an authenticated node must be refused because of its history. Then its
+	// votes and acknowledgements never arrive. It is optional.
+	Outdated func(Identity, History) bool
+	// APIs returns the requests that this node supports. It is required.
+	APIs func() []API
+	// Receive receives a message of another node and owns the slice. Each connection calls it from one
+	// goroutine. If it blocks, it slows the sender down.
+	Receive func(from Identity, message []byte)
+	// Guest gets a connection of [Client.DialFor], and reports whether it has taken it over. It is optional.
+	Guest func(conn net.Conn, principal string, client net.Addr) bool
+	// Ended is called after the connection for messages of a node ended and all its messages were
+	// received. It is optional and must not block.
+	Ended  func(from Identity)
+	Logger zerolog.Logger
+}
+
+// Listener is the inter-node listener of this node. It performs the handshakes and serves the
+// connections for messages itself. [Listener.Accept] returns the connections for requests.
+type Listener struct {
+	net.Listener
+	cfg    ListenerConfig
+	accept chan net.Conn
+	closed chan struct{}
+	tasks  sync.WaitGroup
+	lobby  lobby.Lobby
+
+	mu    sync.Mutex
+	ended bool
+	err   error // why accepting ended
+	open  map[net.Conn]bool
+}
+
+// maxPeers limits the number of connections in a handshake or for messages.
+const maxPeers = 1024
+
+// Conn is a connection after its handshake.
+type Conn struct {
+	net.Conn
+	identity Identity
+}
+
+// Peer returns the node at the other end.
+func (c *Conn) Peer() int32 { return c.identity.Node }
+
+// Inner returns the underlying connection, which sendfile needs.
+func (c *Conn) Inner() net.Conn { return c.Conn }
+
+// NewListener accepts connections on inner and closes it with the Listener.
+func NewListener(inner net.Listener, cfg ListenerConfig) *Listener {
+	if cfg.Keys == nil {
+		cfg.Keys = noKeys
+	}
+	l := &Listener{Listener: inner, cfg: cfg, accept: make(chan net.Conn), closed: make(chan struct{}), open: map[net.Conn]bool{}}
+	l.tasks.Go(l.run)
+	return l
+}
+
+const acceptPause = 250 * time.Millisecond
+
+func (l *Listener) run() {
+	for {
+		conn, err := l.Listener.Accept()
+		if err != nil {
+			var temporary interface{ Temporary() bool }
+			if errors.As(err, &temporary) && temporary.Temporary() {
+				l.cfg.Logger.Warn().Err(err).Msg("cannot accept a connection of a node: close clients or raise the limit of open files")
+				select { // retrying at once would use a whole CPU until a file descriptor is free
+				case <-time.After(acceptPause):
+				case <-l.closed:
+				}
+				continue
+			}
+			l.mu.Lock()
+			l.err = err
+			l.mu.Unlock()
+			l.shut()
+			return
+		}
+		if guest := l.lobby.Enter(conn); l.note(guest) {
+			l.tasks.Go(func() { l.serve(guest) })
+		}
+	}
+}
+
+// note registers a connection, so that Close can close it. It reports false if it refused the connection.
+func (l *Listener) note(conn net.Conn) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.ended || len(l.open) >= maxPeers {
+		conn.Close()
+		return false
+	}
+	l.open[conn] = true
+	return true
+}
+
+func (l *Listener) forget(conn net.Conn) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.open, conn)
+}
+
+func (l *Listener) serve(guest *lobby.Conn) {
+	defer l.forget(guest)
+	conn, theirs, err := l.handshake(guest)
+	if err != nil {
+		guest.Close()
+		l.cfg.Logger.Debug().Stringer("address", guest.RemoteAddr()).Int32("node", theirs.Node).Err(err).Msg("handshake of a node failed")
+		if l.cfg.Refused != nil && !hungUp(err) {
+			l.cfg.Refused(fmt.Errorf("connection from %s: %w", guest.RemoteAddr(), err))
+		}
+		return
+	}
+	guest.Admit()
+	identity := Identity{theirs.Node, theirs.Directory}
+	if l.serveGuest(conn, theirs.Lane) {
+		return
+	}
+	if theirs.Lane != messageLane {
+		select {
+		case l.accept <- &Conn{conn, identity}:
+		case <-l.closed:
+			conn.Close()
+		}
+		return
+	}
+	defer conn.Close()
+	err = receive(conn, func(message []byte) { l.cfg.Receive(identity, message) })
+	l.cfg.Logger.Debug().Int32("node", theirs.Node).AnErr("reason", err).Msg("connection from a node ended")
+	if l.cfg.Ended != nil {
+		l.cfg.Ended(identity)
+	}
+}
+
+// handshake authenticates the other end, and returns the connection to use from then on.
+func (l *Listener) handshake(guest *lobby.Conn) (net.Conn, hello, error) {
+	conn := guest.Conn // without TLS, maxHello limits the memory, and sendfile needs the socket itself
+	if l.cfg.TLS != nil {
+		if err := guest.Await(handshakeTimeout); err != nil {
+			return nil, hello{}, err
+		}
+		secured, err := guest.Handshake(l.cfg.TLS)
+		if err != nil {
+			return nil, hello{}, err
+		}
+		conn = tlsConn{secured}
+	}
+	theirs, err := hearHello(conn, &l.cfg)
+	return conn, theirs, err
+}
+
+// hungUp reports whether an error only says that one side closed the connection, as nodes do when they stop.
+func hungUp(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+}
+
+// Accept returns the next connection for requests, a [*Conn]. It speaks Kafka's protocol.
+func (l *Listener) Accept() (net.Conn, error) {
+	select {
+	case conn := <-l.accept:
+		return conn, nil
+	case <-l.closed:
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if l.err != nil {
+			return nil, l.err
+		}
+		return nil, net.ErrClosed
+	}
+}
+
+// shut stops accepting and closes the connections for messages.
+func (l *Listener) shut() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.ended {
+		return
+	}
+	l.ended = true
+	close(l.closed)
+	for conn := range l.open {
+		conn.Close()
+	}
+}
+
+// Close closes the listener and the connections for messages. It does not close connections that
+// Accept returned.
+func (l *Listener) Close() error {
+	l.shut()
+	err := l.Listener.Close()
+	l.tasks.Wait()
+	if errors.Is(err, net.ErrClosed) {
+		return nil
+	}
+	return err
+}

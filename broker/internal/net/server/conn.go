@@ -1,0 +1,529 @@
+package server
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"runtime/debug"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/kafka/wire"
+)
+
+// readBufferBytes is the size of the buffer of a reader. The rest of a larger request is read
+// directly into its own memory.
+const readBufferBytes = 16 << 10
+
+// readBuffers has the buffers that no reader uses. Without it, a flood of short connections keeps the garbage collector busy.
+var readBuffers = sync.Pool{New: func() any { return new([readBufferBytes]byte) }}
+
+// The reasons to close a connection.
+var (
+	errTooLarge = errors.New("request is too large")
+	errTooSmall = errors.New("request is smaller than a header")
+	errIdle     = errors.New("connection was idle for too long")
+	errPanic    = errors.New("handler panicked")
+	errAsked    = errors.New("handler asked to close the connection")
+	errDrained  = errors.New("server shut down")
+)
+
+// conn is one connection.
+//
+// The goroutine that sets closed closes the socket. Responses that were taken from the queue before are
+// released by the goroutine that took them.
+type conn struct {
+	server *Server
+	socket net.Conn
+	info   wire.Conn
+	logger zerolog.Logger
+	ctx    context.Context
+	cancel context.CancelFunc
+
+	session *session // nil on a listener without TLS and SASL
+
+	// Only the reader uses these.
+	buffer     []byte
+	start, end int // of the unread bytes in buffer
+	batch      []*pending
+	completeBy time.Time    // deadline of the request that is being read; zero until the reader waits for it
+	reading    *hold        // its memory, or nil
+	progress   int          // bytes of it since reading was extended
+	unread     wire.Request // see awaitQuotaToRead
+
+	// Only the goroutine that calls the handler uses these.
+	calling          *pending
+	hasTurn, isFirst bool  // see turns
+	parked           int64 // what calling has added to turns.parked
+
+	account  *account     // set before the first request
+	budgeted atomic.Bool  // whether it has ever used a budget
+	ended    atomic.Int32 // number of its two goroutines that have ended
+
+	mu       sync.Mutex
+	ready    sync.Cond // the first request in queue has a response, or the connection ends
+	room     sync.Cond // the queue has room, or the connection ends
+	queue    []*pending
+	bytes    int       // size of the requests in queue
+	deferred int       // number of requests at the end of queue that must wait for earlier ones
+	open     int       // number of requests in the handler that have no response
+	produces bool      // whether these are Produce requests
+	busy     bool      // whether the reader will call sendReady, so that respond need not wake the writer
+	sending  bool      // whether the reader or the writer sends responses that it took from the queue
+	sent     time.Time // when the last responses were sent
+	draining bool      // whether the reader must stop
+	closed   bool
+}
+
+// pending is a request in the queue of its connection.
+type pending struct {
+	conn       *conn
+	request    *wire.Request
+	frame      *frame
+	arrived    time.Time
+	response   wire.Response
+	answered   bool
+	sent       int  // size of the response
+	read, work hold // its memory before and after the handler got it
+}
+
+// peerConn is a connection of another node after the handshake. Peer returns the id of the node, and
+// Inner the socket.
+type peerConn interface {
+	Peer() int32
+	Inner() net.Conn
+}
+
+func newConn(s *Server, socket net.Conn, listener string) *conn {
+	c := &conn{server: s, socket: socket}
+	c.info.ID, c.info.Listener, c.info.Principal = s.lastID.Add(1), listener, "User:ANONYMOUS"
+	c.info.RemoteAddr = socket.RemoteAddr()
+	c.info.Peer = -1
+	if node, ok := socket.(peerConn); ok {
+		c.info.Peer, c.socket = node.Peer(), node.Inner()
+	}
+	if !s.cfg.Overlap {
+		c.info.AwaitTurn, c.info.EndTurn = c.awaitTurn, c.endTurn
+	}
+	c.secure()
+	c.logger = s.cfg.Logger.With().Uint64("connection", c.info.ID).Stringer("client", c.info.RemoteAddr).Logger()
+	c.ready.L, c.room.L = &c.mu, &c.mu
+	c.ctx, c.cancel = context.WithCancel(context.Background())
+	return c
+}
+
+// close closes the connection. Only the first call has an effect.
+func (c *conn) close(reason error) {
+	c.mu.Lock()
+	if c.closed {
+		c.mu.Unlock()
+		return
+	}
+	c.closed = true
+	var releases []func() // respond releases later responses
+	for _, p := range c.queue {
+		if p.answered && p.response.Release != nil {
+			releases = append(releases, p.response.Release)
+		}
+	}
+	c.queue, c.bytes = nil, 0
+	c.ready.Broadcast()
+	c.room.Broadcast()
+	c.mu.Unlock()
+	c.cancel()
+	c.socket.Close()
+	for _, release := range releases {
+		release()
+	}
+	c.logger.Debug().AnErr("reason", reason).Msg("connection closed")
+}
+
+// drain stops the reader and asks the handler to answer waiting requests. Then the writer closes the
+// connection.
+func (c *conn) drain() {
+	c.mu.Lock()
+	c.draining = true
+	c.room.Broadcast()
+	c.ready.Broadcast()
+	c.mu.Unlock()
+	_ = c.socket.SetReadDeadline(time.Unix(1, 0)) // interrupts a read
+	c.cancel()
+}
+
+// read runs the reader.
+func (c *conn) read() {
+	defer c.closeAccount()
+	defer c.survive("panic while decoding a request or encoding a response")
+	defer c.handOver()
+	defer c.releaseBuffer() // a waiting request can keep the connection in memory
+	if err := c.awaitConnectionQuota(); err != nil {
+		c.refuse(err)
+		return
+	}
+	if err := c.logIn(); err != nil {
+		c.close(err)
+		return
+	}
+	if err := c.openAccount(); err != nil {
+		c.refuse(err)
+		return
+	}
+	defer c.releaseMemory()
+	for c.sendReady() && c.waitForRoom() {
+		p, err := c.next()
+		if err != nil {
+			c.refuse(err)
+			return
+		}
+		if c.start == c.end {
+			c.releaseBuffer() // the request may wait long for a quota, for memory or for a penalty
+		}
+		p.request.Conn = &c.info
+		if err := c.awaitProduceQuota(p.request); err != nil {
+			c.server.frames.put(p.frame)
+			c.refuse(err)
+			return
+		}
+		queued, now := c.push(p)
+		switch {
+		case !queued:
+			c.server.frames.put(p.frame)
+			return
+		case now:
+			c.handle(p)
+		}
+	}
+}
+
+// handle calls the handler. The caller has checked with begin that the request need not wait.
+func (c *conn) handle(p *pending) {
+	defer c.survive("panic while handling a request")
+	if c.session != nil && c.session.intercept(p) {
+		return
+	}
+	c.pay(c.info.TakePenalty()) // for the last response
+	if err := c.reserve(p); err != nil {
+		c.close(err)
+		return
+	}
+	c.call(p)
+	penalty := c.info.TakePenalty()
+	c.returnGuess(p, penalty > 0)
+	c.pay(penalty)
+}
+
+// call calls the handler, which can take turns meanwhile.
+func (c *conn) call(p *pending) {
+	c.calling = p
+	defer c.leaveTurns()
+	c.server.cfg.Handle(c.ctx, p.request, p.respond)
+}
+
+// handOver lets the writer send the responses, because the reader has to wait or ends.
+func (c *conn) handOver() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.busy = false
+	c.ready.Signal()
+}
+
+// survive recovers from a panic that a request caused, and closes the connection.
+func (c *conn) survive(what string) {
+	if v := recover(); v != nil {
+		c.logger.Error().Interface("panic", v).Bytes("stack", debug.Stack()).Msg(what + ", closing the connection: please report this")
+		c.close(errPanic)
+	}
+}
+
+// refuse ends the reader after an error.
+func (c *conn) refuse(err error) {
+	c.mu.Lock()
+	draining := c.draining
+	c.mu.Unlock()
+	if draining {
+		return // the writer closes the connection after the last response
+	}
+	var network net.Error
+	switch {
+	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, errIdle), errors.As(err, &network),
+		errors.Is(err, io.ErrClosedPipe):
+	default:
+		c.server.cfg.Metrics.RequestRefused()
+	}
+	c.close(err)
+}
+
+// sendReady sends the responses that are ready, unless another request has arrived after a Produce request: then
+// their responses go together. Handlers answer most requests at once, and waking the writer would cost more
+// than a small response. It reports false if the reader must stop.
+func (c *conn) sendReady() bool {
+	c.mu.Lock()
+	if !c.busy || c.produces && c.complete() && !c.full() {
+		c.mu.Unlock()
+		return true
+	}
+	c.busy = false
+	if c.sending || len(c.queue) == 0 || !c.queue[0].answered {
+		if c.deferred > 0 {
+			c.ready.Signal() // the writer handles it, if it need not wait any longer
+		}
+		c.mu.Unlock()
+		return true
+	}
+	c.batch = c.take(c.batch[:0])
+	c.mu.Unlock()
+	err := c.send(c.batch)
+	clear(c.batch)
+	if err != nil {
+		c.close(err)
+	}
+	return err == nil
+}
+
+// complete reports whether the buffer has all bytes of the next request.
+func (c *conn) complete() bool {
+	unread := c.buffer[c.start:c.end]
+	return len(unread) >= 4 && int64(len(unread)-4) >= int64(binary.BigEndian.Uint32(unread))
+}
+
+// full reports whether the reader must wait for responses. The caller holds mu.
+func (c *conn) full() bool {
+	limits := &c.server.cfg.Limits
+	deferred := 0
+	for _, p := range c.queue[max(len(c.queue)-c.deferred, 0):] {
+		deferred += p.memory()
+	}
+	return deferred >= deferredBytes || len(c.queue) >= limits.InFlight || c.bytes >= limits.InFlightBytes
+}
+
+// waitForRoom waits until the queue has room. It reports false if the reader must stop.
+func (c *conn) waitForRoom() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.closed && !c.draining && c.full() {
+		// The server cannot notice that the client disconnected while it does not read.
+		timer := time.AfterFunc(c.server.cfg.Limits.Idle, func() { c.close(errIdle) })
+		defer timer.Stop()
+	}
+	for !c.closed && !c.draining && c.full() {
+		c.room.Wait()
+	}
+	return !c.closed && !c.draining
+}
+
+// push adds a request to the queue unless the connection is closed. If now is true, the reader must
+// handle the request. Otherwise the writer does so later, and the reader continues to read, so that it
+// notices when the client disconnects.
+func (c *conn) push(p *pending) (queued, now bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed {
+		return false, false
+	}
+	c.queue = append(c.queue, p)
+	c.bytes += p.request.Size
+	if c.deferred > 0 || !c.begin(p) {
+		c.deferred++
+		return true, false
+	}
+	// Callers that share a connection of a node must not wait while a large response is sent.
+	c.busy = !c.server.cfg.Overlap
+	return true, true
+}
+
+// begin counts a request as being handled. It reports false if the request must wait for earlier
+// ones, as the package documentation describes. The caller holds mu.
+func (c *conn) begin(p *pending) bool {
+	produce := p.pipelined()
+	// Responses can be large, so a client that does not read them gets no more.
+	unsent := !produce && (c.sending || c.queue[0] != p)
+	if (unsent || c.open > 0 && !(produce && c.produces)) && !c.server.cfg.Overlap {
+		return false
+	}
+	c.open++
+	c.produces = produce
+	return true
+}
+
+// next reads and decodes one request.
+func (c *conn) next() (*pending, error) {
+	c.completeBy = time.Time{}
+	if err := c.fill(4+wire.HeaderPrefix, true); err != nil {
+		return nil, err
+	}
+	size := int(int32(binary.BigEndian.Uint32(c.buffer[c.start:])))
+	if size < wire.HeaderPrefix {
+		return nil, fmt.Errorf("%w: %d bytes", errTooSmall, size)
+	}
+	limit, pooled := c.server.cfg.Limits.OrdinaryBytes, false
+	key := wire.PeekKey(c.buffer[c.start+4:])
+	if key == wire.ProduceKey {
+		limit, pooled = c.server.cfg.Limits.RequestBytes, true
+	}
+	if size > limit {
+		return nil, fmt.Errorf("%w: %s has %d bytes, the limit is %d", errTooLarge, wire.Name(key), size, limit)
+	}
+	c.start += 4
+	// A client must fill the buffer before it gets more memory.
+	if err := c.fill(min(size, readBufferBytes-4), false); err != nil {
+		return nil, err
+	}
+	p := &pending{conn: c}
+	f, err := c.readFrame(p, size, pooled)
+	if err != nil {
+		return nil, err
+	}
+	request, err := c.server.cfg.Table.Decode(f.bytes)
+	if err != nil {
+		c.server.frames.put(f)
+		if size > spoolBytes {
+			c.slowSpools()
+		}
+		return nil, err
+	}
+	p.request, p.frame, p.arrived = request, f, time.Now()
+	p.read.extend(request.Decoded, c.server.cfg.Limits.RequestTime) // it may wait for earlier requests or a quota
+	return p, nil
+}
+
+// frame reads size bytes into new or pooled memory.
+func (c *conn) frame(size int, pooled bool) (*frame, error) {
+	frames := &c.server.frames
+	f := frames.get(min(size, firstFrameBytes), pooled)
+	n := copy(f.bytes[:min(size, cap(f.bytes))], c.buffer[c.start:c.end])
+	f.bytes = f.bytes[:n]
+	c.start += n
+	for len(f.bytes) < size {
+		if len(f.bytes) == cap(f.bytes) {
+			f = frames.grow(f, size, pooled)
+		}
+		n, err := c.receive(f.bytes[len(f.bytes):min(size, cap(f.bytes))], false)
+		f.bytes = f.bytes[:len(f.bytes)+n]
+		if err != nil {
+			frames.put(f)
+			return nil, err
+		}
+	}
+	return f, nil
+}
+
+// fill reads until the buffer has n unread bytes. between means that the next request may not have
+// begun to arrive.
+func (c *conn) fill(n int, between bool) error {
+	if c.buffer == nil {
+		c.buffer = readBuffers.Get().(*[readBufferBytes]byte)[:]
+	}
+	if c.start == c.end {
+		c.start, c.end = 0, 0
+	} else if len(c.buffer)-c.start < n {
+		c.end = copy(c.buffer, c.buffer[c.start:c.end])
+		c.start = 0
+	}
+	for c.end-c.start < n {
+		got, err := c.receive(c.buffer[c.end:], between && c.start == c.end)
+		c.end += got
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// releaseBuffer gives up the buffer with its unread bytes.
+func (c *conn) releaseBuffer() {
+	if c.buffer != nil {
+		readBuffers.Put((*[readBufferBytes]byte)(c.buffer))
+	}
+	c.buffer, c.start, c.end = nil, 0, 0
+}
+
+// receive reads at least one byte from the socket. Between requests, an idle connection is an error
+// only if no request waits for its response and the last response was sent long ago.
+func (c *conn) receive(b []byte, between bool) (int, error) {
+	idle := c.server.cfg.Limits.Idle
+	now := time.Now()
+	until := now.Add(idle)
+	if !between && c.completeBy.IsZero() {
+		c.completeBy = now.Add(c.server.cfg.Limits.RequestTime)
+	}
+	timed := !between && c.completeBy.Before(until)
+	if timed {
+		until = c.completeBy
+	}
+	for {
+		if err := c.setReadDeadline(until); err != nil {
+			return 0, err
+		}
+		n, err := c.socket.Read(b)
+		switch {
+		case n > 0:
+			c.received(n)
+			return n, nil
+		case err == nil:
+			continue
+		case !errors.Is(err, os.ErrDeadlineExceeded):
+			return 0, err
+		}
+		if now = time.Now(); timed && !now.Before(until) { // drain also interrupts a read
+			return 0, c.exceeds(timeSetting)
+		}
+		if until = c.lastMove(now).Add(idle); !between || !until.After(now) {
+			return 0, errIdle
+		}
+	}
+}
+
+// lastMove returns when the last response was sent, or now if a request waits for its response.
+func (c *conn) lastMove(now time.Time) time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.queue) > 0 || c.sending {
+		return now
+	}
+	return c.sent
+}
+
+// setReadDeadline sets the deadline of the next read, unless drain has set its own.
+func (c *conn) setReadDeadline(until time.Time) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.draining {
+		return errDrained
+	}
+	return c.socket.SetReadDeadline(until)
+}
+
+// respond is the wire.Responder of the request.
+func (p *pending) respond(r wire.Response) {
+	c := p.conn
+	c.mu.Lock()
+	if p.answered {
+		c.mu.Unlock()
+		c.logger.Error().Str("api", wire.Name(p.request.Key)).Msg("second response to a request ignored: please report this")
+		if r.Release != nil {
+			r.Release()
+		}
+		return
+	}
+	p.answered, p.response = true, r
+	c.open--
+	closed := c.closed
+	if !closed && !c.busy && c.queue[0] == p {
+		c.ready.Signal()
+	}
+	c.mu.Unlock()
+	c.server.frames.put(p.frame)
+	if p.pipelined() {
+		p.work.release()
+	}
+	if closed && r.Release != nil {
+		r.Release()
+	}
+}

@@ -1,0 +1,312 @@
+// Package server moves requests and responses over connections.
+//
+// A connection has two goroutines with a bounded queue between them. The reader decodes requests
+// and calls the handler, which keeps the Responder of a request that has to wait. Responses are sent
+// in the order of the requests: by the reader if they are ready before it has to wait, and otherwise
+// by the writer. The writer also handles requests that the reader deferred. The reader stops while too
+// many requests, or too many bytes, wait for a response. Then TCP slows the client down.
+//
+// # Order
+//
+// Requests on one connection take effect in order, even if the client does not wait for the
+// responses. As in Kafka, the server handles a request after all earlier ones have a response. So a
+// ListOffsets request finds the records of the Produce request before it, and a long-polling Fetch
+// request delays the requests after it.
+//
+// The exception is a Produce request if only Produce requests wait. The server handles it at once, so
+// that all of them can share one fsync. The log appends their records in the order of the calls.
+//
+// # Buffers
+//
+// A reader has a pooled buffer of 16 KiB while it reads. The memory of a request grows with the bytes that arrive, not with
+// the size that the client claims. Produce requests use pooled memory, because they are large and
+// nothing refers to them after their response. A writer has a buffer only while it sends. On Linux,
+// large ranges of files go from the page cache to the socket with sendfile.
+//
+// Beyond that, a request needs memory of a budget, of which each client has a share (memory.go).
+//
+// # Invalid requests
+//
+// An invalid request closes its connection and is logged at level debug. A panic in a handler closes
+// only the connection of the request and is logged as an error with its stack.
+package server
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/broker/internal/access/login"
+	"github.com/leatlog/leat/internal/kafka/wire"
+)
+
+// ErrClosed is returned by [Server.Serve] after [Server.Shutdown].
+var ErrClosed = errors.New("server closed")
+
+// Config configures a [Server].
+type Config struct {
+	Table *wire.Table // the supported APIs
+	// Handle answers a request through respond. It is called in the order of the requests on a
+	// connection and must not block, except in AwaitTurn of the request's Conn. ctx ends with the
+	// connection, or when the server shuts down and waiting requests have to be answered.
+	Handle func(ctx context.Context, request *wire.Request, respond wire.Responder)
+	// Logins has the login policy of each listener, by name. Clients of other listeners are anonymous.
+	Logins map[string]*login.Policy
+	// Overlap handles every request at once, even if earlier ones have no response yet. It is for
+	// connections between nodes, which independent callers share: an earlier request may even need a
+	// later one to finish.
+	Overlap bool
+	Limits  Limits
+	Quotas  Quotas
+	Logger  zerolog.Logger
+	// Metrics may be nil.
+	Metrics Metrics
+}
+
+// Limits limit the resources that clients use. Fields that are zero or nil have the default.
+type Limits struct {
+	// RequestBytes is the maximum size of a Produce request. Default: 100 MiB.
+	RequestBytes int
+	// OrdinaryBytes is the maximum size of any other request. Default: 8 MiB, or RequestBytes if that
+	// is smaller.
+	OrdinaryBytes int
+	// Connections is the maximum number of connections. Default: 10,000.
+	Connections *int
+	// ConnectionsOfIP returns the maximum number of connections from an address, and ConnectionsPerUser
+	// is that of a user who has logged in. Default: no limit.
+	ConnectionsOfIP    func(netip.Addr) int
+	ConnectionsPerUser int
+	// Memory limits the bytes of all requests and responses. Default: no limit.
+	Memory int
+	// Spool creates a file for a large request of size bytes. Default: it is read into memory.
+	Spool func(size int) (SpoolFile, error)
+	// RequestTime limits how long a request takes to arrive, and how long it waits for memory or a turn.
+	// Default: Idle.
+	RequestTime time.Duration
+	// Reached is called with the name of a setting when it closes a connection. It must not block.
+	Reached func(setting string, client wire.Client)
+	// Slowed is called when a connection begins to wait for the penalties of its client. There are only a few
+	// different causes, and each says what to do. It must not block.
+	Slowed func(cause string, client wire.Client)
+	// InFlight is the maximum number of requests of a connection that wait for their response.
+	// Default: 64.
+	InFlight int
+	// InFlightBytes is the maximum size of these requests together. A single request can be larger.
+	// Default: 16 MiB.
+	InFlightBytes int
+	// Idle is the time after which a connection is closed if it transfers nothing and no request waits
+	// for its response. Default: 10 minutes.
+	Idle time.Duration
+}
+
+func (l *Limits) setDefaults() {
+	orDefault := func(v *int, otherwise int) {
+		if *v <= 0 {
+			*v = otherwise
+		}
+	}
+	orDefault(&l.RequestBytes, 100<<20)
+	orDefault(&l.OrdinaryBytes, min(8<<20, l.RequestBytes))
+	orDefault(&l.InFlight, 64)
+	orDefault(&l.InFlightBytes, 16<<20)
+	if l.Connections == nil {
+		l.Connections = new(10_000)
+	}
+	if l.Idle <= 0 {
+		l.Idle = 10 * time.Minute
+	}
+	if l.RequestTime <= 0 {
+		l.RequestTime = l.Idle
+	}
+}
+
+// Metrics receives events. Its methods are called concurrently and must not block.
+type Metrics interface {
+	ConnectionOpened()
+	ConnectionClosed()
+	// RequestServed is called after a response was sent. took is the time since the request arrived.
+	RequestServed(key int16, requestBytes, responseBytes int, took time.Duration)
+	// RequestRefused is called when an invalid request closes its connection.
+	RequestRefused()
+	// ClientSlowed is called when a connection waits for a penalty.
+	ClientSlowed(wait time.Duration)
+}
+
+type noMetrics struct{}
+
+func (noMetrics) ConnectionOpened()                            {}
+func (noMetrics) ConnectionClosed()                            {}
+func (noMetrics) RequestServed(int16, int, int, time.Duration) {}
+func (noMetrics) ClientSlowed(time.Duration)                   {}
+func (noMetrics) RequestRefused()                              {}
+
+// Server serves connections. It is safe for concurrent use.
+type Server struct {
+	cfg    Config
+	frames framePool
+	lastID atomic.Uint64
+
+	budgets     *budgets     // nil without a limit
+	outputs     atomic.Int32 // number of large buffers in use
+	spoolLogger zerolog.Logger
+
+	mu        sync.Mutex
+	closed    bool
+	listeners map[net.Listener]bool
+	conns     map[*conn]bool
+	perIP     map[netip.Addr]int
+	perUser   map[string]int
+	accounts  map[wire.Client]*account
+	goroutine sync.WaitGroup // Serve calls and connections
+}
+
+// New returns a server without listeners.
+func New(cfg Config) *Server {
+	cfg.Limits.setDefaults()
+	if cfg.Metrics == nil {
+		cfg.Metrics = noMetrics{}
+	}
+	s := &Server{cfg: cfg, listeners: map[net.Listener]bool{}, conns: map[*conn]bool{},
+		perIP: map[netip.Addr]int{}, perUser: map[string]int{}, accounts: map[wire.Client]*account{},
+		spoolLogger: cfg.Logger.Sample(&zerolog.BurstSampler{Burst: 1, Period: time.Minute})}
+	if cfg.Limits.Memory > 0 {
+		s.budgets = newBudgets(cfg.Limits.Memory)
+	}
+	return s
+}
+
+// Connections returns the number of open connections.
+func (s *Server) Connections() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.conns)
+}
+
+// Serve accepts connections until the listener fails or the server shuts down, and then closes the
+// listener. name is the name of the listener in the addresses that brokers register (see wire.Conn).
+// A connection with the methods of peerConn belongs to another node.
+func (s *Server) Serve(listener net.Listener, name string) error {
+	defer listener.Close()
+	s.mu.Lock()
+	if s.closed {
+		s.mu.Unlock()
+		return ErrClosed
+	}
+	s.listeners[listener] = true
+	s.goroutine.Add(1)
+	s.mu.Unlock()
+	defer s.goroutine.Done()
+	pause := time.Duration(0)
+	for {
+		socket, err := listener.Accept()
+		if s.isClosed() {
+			if err == nil {
+				socket.Close()
+			}
+			return ErrClosed
+		}
+		if err == nil {
+			pause = 0
+			s.add(socket, name)
+			continue
+		}
+		if !transient(err) {
+			return err
+		}
+		// No file descriptor is free, or a connection ended before Accept.
+		pause = min(max(2*pause, 5*time.Millisecond), time.Second)
+		s.cfg.Logger.Warn().Err(err).Dur("pause", pause).
+			Msg("cannot accept a connection: close clients or raise the limit of open files")
+		time.Sleep(pause)
+	}
+}
+
+// transient reports whether a later Accept can succeed.
+func transient(err error) bool {
+	var temporary interface{ Temporary() bool }
+	return errors.As(err, &temporary) && temporary.Temporary()
+}
+
+func (s *Server) isClosed() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.closed
+}
+
+// add serves a connection, or refuses it if there are too many.
+func (s *Server) add(socket net.Conn, listener string) {
+	c := newConn(s, socket, listener)
+	s.mu.Lock()
+	setting := s.refusedBy(c)
+	if setting != "" || s.closed {
+		s.mu.Unlock()
+		socket.Close()
+		if setting != "" {
+			c.logger.Debug().Err(c.exceeds(setting)).Msg("connection refused")
+			s.cfg.Metrics.RequestRefused()
+		}
+		return
+	}
+	s.conns[c] = true
+	s.perIP[c.info.IP()]++
+	s.goroutine.Add(2)
+	s.mu.Unlock()
+	s.cfg.Metrics.ConnectionOpened()
+	go func() {
+		defer s.goroutine.Done()
+		c.read()
+	}()
+	go func() {
+		defer s.goroutine.Done()
+		defer s.remove(c)
+		c.write()
+	}()
+}
+
+func (s *Server) remove(c *conn) {
+	s.mu.Lock()
+	delete(s.conns, c)
+	countDown(s.perIP, c.info.IP())
+	s.mu.Unlock()
+	s.cfg.Metrics.ConnectionClosed()
+}
+
+// Shutdown stops accepting connections and reading requests, and closes each connection after all
+// its responses were sent. If ctx ends first, it closes the remaining connections and returns the
+// error of ctx.
+func (s *Server) Shutdown(ctx context.Context) error {
+	s.mu.Lock()
+	s.closed = true
+	for l := range s.listeners {
+		l.Close()
+	}
+	conns := make([]*conn, 0, len(s.conns))
+	for c := range s.conns {
+		conns = append(conns, c)
+	}
+	s.mu.Unlock()
+	for _, c := range conns {
+		c.drain()
+	}
+	done := make(chan struct{})
+	go func() {
+		s.goroutine.Wait()
+		close(done)
+	}()
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+	}
+	for _, c := range conns {
+		c.close(ctx.Err())
+	}
+	<-done
+	return ctx.Err()
+}

@@ -1,0 +1,84 @@
+package server
+
+import (
+	"encoding/binary"
+	"errors"
+	"net/netip"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/wire"
+)
+
+// Quotas slow clients down. The functions may be nil, and must not block.
+type Quotas struct {
+	// Connect returns how long a new connection must wait, and false if it must be closed.
+	Connect func(netip.Addr) (time.Duration, bool)
+	// Produce returns 0 if a Produce request can be handled, or else the time after which to ask
+	// again. The server reads nothing from the connection meanwhile. It also asks before it reads a large
+	// request. Then the request has no Body, and must not be charged.
+	Produce func(*wire.Request) time.Duration
+}
+
+var (
+	errConnectionRate = errors.New("the address exceeds its connection_creation_rate")
+	errThrottled      = errors.New("a request waited for its quota for longer than connections.max.idle.ms")
+)
+
+// awaitConnectionQuota waits until the quota of the address allows the connection.
+func (c *conn) awaitConnectionQuota() error {
+	connect := c.server.cfg.Quotas.Connect
+	if connect == nil {
+		return nil
+	}
+	switch wait, ok := connect(c.info.IP()); {
+	case !ok:
+		return errConnectionRate
+	case wait > 0:
+		return c.pause(wait)
+	}
+	return nil
+}
+
+// awaitProduceQuota waits until the quota of the client allows a request.
+func (c *conn) awaitProduceQuota(request *wire.Request) error {
+	admit := c.server.cfg.Quotas.Produce
+	if admit == nil || request.Key != wire.ProduceKey {
+		return nil
+	}
+	// The server cannot notice that the client disconnected while it does not read.
+	for left := c.server.cfg.Limits.Idle; left > 0; {
+		wait := admit(request)
+		if wait == 0 {
+			return nil
+		}
+		if err := c.pause(wait); err != nil {
+			return err
+		}
+		left -= wait
+	}
+	return errThrottled
+}
+
+// awaitQuotaToRead is awaitProduceQuota for a Produce request whose beginning is in the buffer. A request
+// that waited in memory would keep that from clients without a quota.
+func (c *conn) awaitQuotaToRead() error {
+	const clientIDAt = 8 // after the key, the version and the correlation id
+	field := c.buffer[c.start+clientIDAt : c.end]
+	size := max(int(int16(binary.BigEndian.Uint16(field))), 0)
+	if id := field[2:min(2+size, len(field))]; string(id) != c.unread.ClientID {
+		c.unread.ClientID = string(id)
+	}
+	c.unread.Key, c.unread.Conn = wire.ProduceKey, &c.info
+	return c.awaitProduceQuota(&c.unread)
+}
+
+// pause lets the reader sleep. The writer sends the responses meanwhile.
+func (c *conn) pause(d time.Duration) error {
+	c.handOver()
+	select {
+	case <-time.After(d):
+		return nil
+	case <-c.ctx.Done():
+		return errDrained
+	}
+}

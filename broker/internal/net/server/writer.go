@@ -1,0 +1,269 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/wire"
+)
+
+const (
+	// flushBytes is the size from which collected responses are sent.
+	flushBytes = 256 << 10
+	// copyBytes is the size of the pieces in which a file is read.
+	copyBytes = 64 << 10
+	// copiedBytes is the size up to which a chunk is copied behind the others.
+	copiedBytes = 1 << 10
+	// sendfileFrom is the size from which sendfile is faster than reading and writing.
+	sendfileFrom = 64 << 10
+)
+
+// write runs the writer until the connection ends, and closes it.
+func (c *conn) write() {
+	defer c.closeAccount()
+	defer c.survive("panic while encoding a response")
+	defer c.releaseMemory()
+	var batch []*pending
+	for {
+		batch = c.pop(batch[:0])
+		if len(batch) == 0 {
+			c.close(errDrained) // unless it is closed already
+			return
+		}
+		if err := c.send(batch); err != nil {
+			c.close(err)
+			return
+		}
+		clear(batch)
+	}
+}
+
+// pop waits until the first request in the queue has a response, and takes it with take. It returns
+// none if the connection ends. Meanwhile it handles deferred requests that need not wait any longer.
+func (c *conn) pop(batch []*pending) []*pending {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for !c.closed {
+		switch {
+		case c.sending: // the reader
+			c.ready.Wait()
+		case len(c.queue) > 0 && c.queue[0].answered:
+			return c.take(batch)
+		case len(c.queue) == 0 && c.draining:
+			return nil
+		case c.deferred > 0 && c.begin(c.queue[len(c.queue)-c.deferred]):
+			c.handleDeferred()
+		default:
+			c.ready.Wait()
+		}
+	}
+	return nil
+}
+
+// take removes the first request from the queue, and the following ones that have a response too. The
+// caller holds mu, and must pass them to send.
+func (c *conn) take(batch []*pending) []*pending {
+	for _, p := range c.queue {
+		if !p.answered {
+			break
+		}
+		batch = append(batch, p)
+		c.bytes -= p.request.Size
+	}
+	n := copy(c.queue, c.queue[len(batch):])
+	clear(c.queue[n:])
+	c.queue = c.queue[:n]
+	c.room.Signal()
+	c.sending = true
+	return batch
+}
+
+// handleDeferred handles the first deferred request. The caller holds mu.
+func (c *conn) handleDeferred() {
+	p := c.queue[len(c.queue)-c.deferred]
+	c.mu.Unlock()
+	c.handle(p)
+	c.mu.Lock()
+	c.deferred-- // not before: the reader handles nothing while there is one
+	c.room.Signal()
+}
+
+// output collects responses to send them together.
+type output struct {
+	conn    *conn
+	head    []byte      // headers, encoded bodies, small chunks
+	sealed  int         // number of bytes of head that are in list
+	list    net.Buffers // in order: parts of head and large chunks
+	sending net.Buffers // list, while it is sent
+	size    int         // number of collected bytes
+	limit   int         // size of head from which it is sent
+}
+
+var (
+	smallOutputPool = sync.Pool{New: func() any { return &output{limit: freeBytes} }}
+	largeOutputPool = sync.Pool{New: func() any { return &output{limit: flushBytes} }}
+)
+
+// send sends the responses of a batch and releases them.
+func (c *conn) send(batch []*pending) error {
+	pool := &smallOutputPool
+	if c.takeLargeOutput(batch) {
+		defer c.returnLargeOutput()
+		pool = &largeOutputPool
+	}
+	o := pool.Get().(*output)
+	o.conn = c
+	defer func() { // also when encoding panics
+		for _, p := range batch {
+			p.read.release() // if the handler did not get the request
+			p.work.release()
+			if p.response.Release != nil {
+				p.response.Release()
+			}
+		}
+		o.free(pool)
+	}()
+	for _, p := range batch {
+		if err := o.add(p); err != nil {
+			return err
+		}
+		if p.response.Close {
+			if err := o.flush(); err != nil {
+				return err
+			}
+			return errAsked
+		}
+	}
+	if err := o.flush(); err != nil {
+		return err
+	}
+	now := time.Now()
+	for _, p := range batch {
+		c.server.cfg.Metrics.RequestServed(p.request.Key, p.request.Size, p.sent, now.Sub(p.arrived))
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.sending, c.sent = false, now
+	if len(c.queue) > 0 || c.draining {
+		c.ready.Signal() // the writer may have waited for the reader
+	}
+	return nil
+}
+
+// free returns the memory to the pool. All writes must have ended.
+func (o *output) free(pool *sync.Pool) {
+	if cap(o.head) > 2*o.limit {
+		o.head = nil
+	}
+	list := o.list[:cap(o.list)]
+	clear(list)
+	*o = output{head: o.head[:0], list: list[:0], limit: o.limit}
+	pool.Put(o)
+}
+
+// add collects a response, and sends the collected ones if they are large enough.
+func (o *output) add(p *pending) error {
+	if p.response.Empty() {
+		return nil
+	}
+	before := len(o.head)
+	var err error
+	if o.head, err = wire.AppendResponse(o.head, p.request, &p.response); err != nil {
+		o.conn.logger.Error().Err(err).Msg("invalid response from a handler, closing the connection: please report this")
+		return err
+	}
+	p.sent = len(o.head) - before
+	o.size += p.sent
+	p.encoded(p.sent)
+	for i := range p.response.Chunks {
+		chunk := &p.response.Chunks[i]
+		if chunk.File != nil {
+			err = o.addFile(chunk)
+		} else {
+			o.addBytes(chunk.Bytes)
+		}
+		if err != nil {
+			if errors.Is(err, errUnreadable) {
+				chunk.File.Unreadable()
+			}
+			return err
+		}
+		p.sent += chunk.Len()
+	}
+	if o.size >= flushBytes {
+		return o.flush()
+	}
+	return nil
+}
+
+// addBytes copies a small chunk, which is cheaper than another buffer for the kernel.
+func (o *output) addBytes(b []byte) {
+	o.size += len(b)
+	if len(b) <= copiedBytes && len(o.head) < o.limit {
+		o.head = append(o.head, b...)
+		return
+	}
+	o.seal()
+	o.list = append(o.list, b)
+}
+
+// errUnreadable means that the file of a chunk cannot be read.
+var errUnreadable = errors.New("cannot read a log")
+
+// addFile sends a large range of a file with sendfile, and reads a small one.
+func (o *output) addFile(chunk *wire.Chunk) error {
+	if chunk.Size >= sendfileFrom {
+		if err := o.flush(); err != nil {
+			return err
+		}
+		if sent, err := o.sendFile(chunk); sent || err != nil {
+			return err
+		}
+	}
+	for at := 0; at < chunk.Size; {
+		n := min(chunk.Size-at, copyBytes, max(o.limit-o.size, copiedBytes))
+		start := len(o.head)
+		o.head = append(o.head, make([]byte, n)...)
+		if _, err := chunk.File.ReadAt(o.head[start:], chunk.Position+int64(at)); err != nil {
+			return fmt.Errorf("%w: %d bytes at %d: %w", errUnreadable, n, chunk.Position+int64(at), err)
+		}
+		at += n
+		if o.size += n; o.size >= o.limit {
+			if err := o.flush(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// seal adds the new bytes of head to list.
+func (o *output) seal() {
+	if n := len(o.head); n > o.sealed {
+		o.list = append(o.list, o.head[o.sealed:n:n])
+		o.sealed = n
+	}
+}
+
+// flush sends everything that was collected.
+func (o *output) flush() error {
+	o.seal()
+	if len(o.list) == 0 {
+		return nil
+	}
+	if err := o.extendDeadline(); err != nil {
+		return err
+	}
+	o.sending = o.list
+	_, err := o.sending.WriteTo(o.conn.socket)
+	o.list, o.head, o.sealed, o.size = o.list[:0], o.head[:0], 0, 0
+	return err
+}
+
+// extendDeadline allows the client another Limits.Idle to receive data.
+func (o *output) extendDeadline() error {
+	return o.conn.socket.SetWriteDeadline(time.Now().Add(o.conn.server.cfg.Limits.Idle))
+}

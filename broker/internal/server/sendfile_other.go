@@ -1,8 +1,0 @@
-//go:build !linux
-
-package server
-
-import "github.com/leatlog/leat/internal/wire"
-
-// sendFile reports false, because this system has no sendfile with an explicit offset.
-func (o *output) sendFile(*wire.Chunk) (bool, error) { return false, nil }

@@ -1,0 +1,27 @@
+package plan_test
+
+import (
+	"math"
+	"testing"
+
+	"github.com/leatlog/leat/internal/app/plan"
+)
+
+func TestNotes(t *testing.T) {
+	for _, id := range [][16]byte{{}, {1}, {255, 254, 253, 15: 1}} {
+		for _, streamTime := range []int64{-1, 0, 1234, math.MaxInt64} {
+			n := plan.Note{StreamTime: streamTime, Commits: 7, Topic: id}
+			if got := plan.ParseNote(n.String()); got != n || !plan.IsNote(n.String()) {
+				t.Errorf("%q says %+v, want %+v", n, got, n)
+			}
+		}
+	}
+	if got := plan.ParseNote("leat1:1234"); got != (plan.Note{StreamTime: 1234}) {
+		t.Errorf("a note of an earlier release says %+v", got)
+	}
+	for _, s := range []string{"", "leat", "leat2:", "leat2:x:y", "leat2:::", "a note of another tool"} {
+		if got := plan.ParseNote(s); got != (plan.Note{StreamTime: -1}) {
+			t.Errorf("%q says %+v", s, got)
+		}
+	}
+}

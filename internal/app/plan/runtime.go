@@ -1,0 +1,219 @@
+package plan
+
+import (
+	"errors"
+	"fmt"
+	"path"
+	"runtime"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/state"
+)
+
+// Header is the header of a record.
+type Header = record.Header
+
+// Record is an encoded record. It is valid only during the call that gets it.
+type Record = record.Record
+
+// TaskID identifies a task: one partition of one sub-topology.
+type TaskID struct {
+	SubTopology int
+	Partition   int32
+}
+
+// String returns the id as "<sub-topology>_<partition>", as in Kafka Streams.
+func (t TaskID) String() string { return fmt.Sprintf("%d_%d", t.SubTopology, t.Partition) }
+
+// Context gives the operators access to their task. Only the goroutine of the task uses it, during
+// SubTopology.New and the methods of [Processor]. Timestamps are in milliseconds since the Unix epoch.
+type Context interface {
+	// Task returns the id of the task.
+	Task() TaskID
+	// TopicName returns the name in the cluster of the topic of a source, an index into
+	// SubTopology.Sources.
+	TopicName(source int) string
+	// Store returns a store of the sub-topology, which is already restored. It panics if there is no
+	// store with this name.
+	Store(name string) state.Store
+	// Global returns the global table of a topic in Physical.Globals. The table changes while the task
+	// runs. Global panics if there is no such table.
+	Global(topic string) state.Reader
+	// Emit writes a record to a sink, an index into SubTopology.Sinks, and copies the record. It chooses
+	// the partition of a key like Kafka's Java client. Records without a key go to all partitions in turn,
+	// in batches. ErrRejected concerns only this record, and any other error the task.
+	Emit(sink int, r *Record) error
+	// Advance moves the event time of the task to the timestamp of a record. The processor calls it for
+	// each record, before the operators get the record. An earlier timestamp has no effect.
+	Advance(source int, timestamp int64)
+	// StreamTime returns the event time of the task: the greatest timestamp passed to Advance, or -1
+	// before the first record. It continues after a restart. Timers use it, but operators with windows
+	// have event times of their own.
+	StreamTime() int64
+	// Commits returns the number of completed commits of the task, over all its runs. Operators write the
+	// number of the current commit to some rows. After a restart they recognize by it rows of a commit
+	// that was not completed, which a changelog can contain without transactions.
+	Commits() int64
+	// WallTime returns the current time.
+	WallTime() int64
+	// Progress returns how far the app has processed the input that leads to the task. It is measured only
+	// if SubTopology.NeedsProgress reports true.
+	Progress() Progress
+	// Dropped counts a record that an operator drops. err is the cause for DropError, DropDeadLetter
+	// and DropUnmatched, and nil otherwise.
+	Dropped(operator string, reason DropReason, err error)
+	// Lost reports offsets of a source, from first to last, that are skipped because they cannot be read.
+	Lost(source int, first, last int64, err error)
+	// Changed tells the task that Processor.Punctuate has changed something, so that a commit is
+	// necessary even without new records.
+	Changed()
+	// CacheBytes returns the size of the write-back caches of all operators of the task together. When
+	// they are full, the operators flush early.
+	CacheBytes() int
+	// Interrupted reports whether the task has something else to do, such as a commit. Process calls it
+	// after each record, so it must be fast.
+	Interrupted() bool
+	// Careful reports whether the task processes records again to find the one that made a flush fail or
+	// a function panic. The operators then check each result at once, so that the error policy applies to
+	// the right record. The value is constant for a Processor.
+	Careful() bool
+	// Attempts returns how often the current record has failed before. If behindStore is set, it returns
+	// how often the task has failed behind a store since the last commit, because results of a store do
+	// not belong to one record.
+	Attempts(behindStore bool) int
+	// RowSize returns the compressed size of a row in the changelog of a store, and the maximum size, or 0
+	// if there is none. Both are in bytes.
+	RowSize(store string, row []byte) (size, limit int)
+	// Warn reports a problem that will become an error, such as a row that approaches its limit. The task
+	// limits how often it logs this.
+	Warn(operator string, err error)
+}
+
+// DropReason is the reason for which an operator drops a record.
+type DropReason string
+
+// The reasons.
+const (
+	// DropLate: the windows of the record are closed, or the record is before the history of a versioned table.
+	DropLate DropReason = "late"
+	// DropError: a function or serde failed, and the error policy of the operator is to skip the record.
+	DropError DropReason = "error"
+	// DropDeadLetter: like DropError, but the record was written to the dead-letter topic.
+	DropDeadLetter DropReason = "dead-letter"
+	// DropNullKey: the record has no key, but the operator needs one.
+	DropNullKey DropReason = "null-key"
+	// DropNullValue: the record has no value, but the operator needs one.
+	DropNullValue DropReason = "null-value"
+	// DropDuplicate: a record with the same key has passed recently.
+	DropDuplicate DropReason = "duplicate"
+	// DropUnmatched: the record has waited in vain for the row of a table.
+	DropUnmatched DropReason = "unmatched"
+)
+
+// Processor runs the operators of a sub-topology in one task. It starts no goroutine and uses no clock except
+// that of [Context]. Only the goroutine of the task uses it. After an error the task calls only Close, and
+// starts again at its last commit with a new Processor.
+type Processor interface {
+	// Process processes records of a source, an index into SubTopology.Sources, in order. It returns how
+	// many it has processed. That can be fewer, but at least one, if Context.Interrupted reports true. It
+	// does not keep the records. If a record fails and the error policy is not to drop it, Process returns
+	// its index and an [*OperatorError].
+	//
+	// Source len(SubTopology.Sources)+i is for dead letters of source i. They continue at the operator that
+	// failed.
+	Process(source int, records []Record) (int, error)
+	// Unreadable applies the error policy of a source to offsets that cannot be read, from first to last.
+	// It returns nil if the task must skip them.
+	Unreadable(source int, first, last int64, err error) error
+	// Punctuate does what is due by event time or by the clock, such as emitting the results of closed
+	// windows. The task calls it after each Process and at least once a second.
+	Punctuate() error
+	// Flush writes the changed entries of all caches to their stores and emits the results. The task calls
+	// it before each commit.
+	Flush() error
+	// Pending returns roughly how many results the next Flush will emit. The task estimates with it how
+	// long the flush takes.
+	Pending() int
+	// Close releases the processor. It does not flush.
+	Close() error
+}
+
+// OperatorError says which operator failed, and on which record.
+type OperatorError struct {
+	// Operator is the name of the operator.
+	Operator string
+	// Key is the key of the record or aggregate as text, or "" if there is none.
+	Key string
+	// Topic, Partition and Offset identify the source record. If there was none, as when a window closes,
+	// Offset is -1.
+	Topic     string
+	Partition int32
+	Offset    int64
+	// RetryAfter is the pause before the record is processed again, or 0 if the error policy does not
+	// retry.
+	RetryAfter time.Duration
+	// Err is the error of the function, serde or store.
+	Err error
+}
+
+// Error implements error.
+func (e *OperatorError) Error() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "topology: operator %q failed", e.Operator)
+	if e.Offset >= 0 {
+		fmt.Fprintf(&b, " on the record at %s-%d@%d", e.Topic, e.Partition, e.Offset)
+	} else {
+		fmt.Fprintf(&b, " in partition %d", e.Partition)
+	}
+	if e.Key != "" {
+		fmt.Fprintf(&b, ", key %s", e.Key)
+	}
+	fmt.Fprintf(&b, ": %v", e.Err)
+	return b.String()
+}
+
+// Unwrap returns the cause.
+func (e *OperatorError) Unwrap() error { return e.Err }
+
+// ErrUnattributed is the error of a flush that fails because of an unknown record: a cache combines the results
+// of many records. The task finds the record by processing those since the last commit again, see
+// Context.Careful.
+var ErrUnattributed = errors.New("the cause is one of the records since the last commit")
+
+// ErrRejected is the error for a record that is too large for its topic or has a timestamp that the topic does not
+// accept.
+var ErrRejected = errors.New("the cluster rejects the record")
+
+// PanicError is the panic of a user function.
+type PanicError struct {
+	// Value is the argument of panic.
+	Value any
+	// Where has the function, file and line.
+	Where string
+}
+
+// Error implements error.
+func (e *PanicError) Error() string { return fmt.Sprintf("panic: %v (%s)", e.Value, e.Where) }
+
+// Recovered returns the error for a result of recover. Call it directly in the deferred function, because it finds
+// the place of the panic on the stack.
+func Recovered(value any) *PanicError {
+	e := &PanicError{Value: value, Where: "unknown place"}
+	var callers [64]uintptr
+	frames := runtime.CallersFrames(callers[:runtime.Callers(2, callers[:])])
+	panicked := false
+	for {
+		frame, more := frames.Next()
+		inRuntime := strings.HasPrefix(frame.Function, "runtime.")
+		if panicked && !inRuntime {
+			e.Where = fmt.Sprintf("%s at %s:%d", frame.Function, path.Base(frame.File), frame.Line)
+			return e
+		}
+		panicked = panicked || frame.Function == "runtime.gopanic"
+		if !more {
+			return e
+		}
+	}
+}

@@ -1,0 +1,306 @@
+// Package redrive returns dead letters to their app. See stream.Redrive.
+package redrive
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// redriveBatch is the number of dead letters in one transaction.
+const redriveBatch = 5000
+
+// Options describe a redrive.
+type Options struct {
+	App, Topic string
+	// DryRun changes nothing. Discard marks the dead letters as done without processing them.
+	DryRun, Discard bool
+	Codec           record.Codec
+	// Replication is that of new topics, or -1 for the default of the cluster.
+	Replication int16
+	Now         func() time.Time
+	// Each gets each waiting dead letter of the app, which is valid during the call. Its error ends the redrive. It can be nil.
+	Each func(partition int32, letter *plan.Record, stateful bool) error
+	// CheckWrite is called before the redrive creates or writes a topic. Its error ends the redrive. It can be nil.
+	CheckWrite func(topic string) error
+}
+
+// Report is documented at stream.RedriveReport.
+type Report struct {
+	App      string `json:"app"`
+	Topic    string `json:"topic"`
+	Redriven int64  `json:"redriven"`
+	Stateful int64  `json:"stateful"`
+	Others   int64  `json:"others"`
+}
+
+// Run redrives the dead letters that were not redriven before. After an error, the report counts those that it has read.
+func Run(ctx context.Context, c *client.Client, o Options) (Report, error) {
+	if o.CheckWrite == nil {
+		o.CheckWrite = func(string) error { return nil }
+	}
+	r := &redrive{client: c, options: o, targets: make(map[string]*client.ProducerTopic), report: Report{App: o.App, Topic: o.Topic}}
+	err := r.run(ctx)
+	return r.report, err
+}
+
+// WriterOf returns the app that has written the dead letters of a topic.
+func WriterOf(ctx context.Context, c *client.Client, topic string) (string, error) {
+	apps := make(map[string]bool)
+	_, err := eachLetter(ctx, c, topic, nil, func(_ int32, r *plan.Record) error {
+		if _, about := plan.SplitLetter(r.Headers); about != nil && about[plan.HeaderApp] != nil {
+			apps[string(about[plan.HeaderApp])] = true
+		}
+		return nil
+	})
+	names := slices.Sorted(maps.Keys(apps))
+	switch {
+	case err != nil:
+		return "", err
+	case len(names) == 0:
+		return "", errors.New("it has no dead letters that name their app")
+	case len(names) > 1:
+		return "", fmt.Errorf("it has dead letters of several apps: name one of %s", strings.Join(names, ", "))
+	}
+	return names[0], nil
+}
+
+// eachLetter calls each with the committed records of a topic from some offsets on. It returns the offsets that it has reached.
+func eachLetter(ctx context.Context, c *client.Client, topic string, from []int64, each func(partition int32, r *plan.Record) error) ([]int64, error) {
+	topics, err := c.Topics(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	if topics[topic] == nil {
+		return nil, client.ErrUnknownTopic
+	}
+	var partitions []client.Partition
+	for i := range topics[topic].Partitions {
+		partitions = append(partitions, client.Partition{Topic: topic, Partition: int32(i)})
+	}
+	starts, err := c.ListOffsets(ctx, partitions, client.EarliestOffset, false)
+	if err != nil {
+		return nil, err
+	}
+	ends, err := c.ListOffsets(ctx, partitions, client.LatestOffset, true)
+	if err != nil {
+		return nil, err
+	}
+	reached := make([]int64, len(partitions))
+	for i, p := range partitions {
+		begin := starts[p]
+		if i < len(from) {
+			begin = max(begin, from[i])
+		}
+		reached[i] = max(begin, ends[p])
+		if err := c.ReadRange(ctx, p, begin, ends[p], true, func(r *plan.Record) error { return each(p.Partition, r) }); err != nil {
+			return nil, err
+		}
+	}
+	return reached, nil
+}
+
+// redrive is a Run in progress.
+type redrive struct {
+	client   *client.Client
+	options  Options
+	producer *client.Producer // nil for a dry run
+	progress progress
+	targets  map[string]*client.ProducerTopic // by source topic
+	open     int                              // number of dead letters in the open transaction
+	report   Report
+}
+
+// progress is the progress of all redrives of a dead-letter topic. It is a record of the plan topic.
+type progress struct {
+	// ID is the id of the topic. The offsets are invalid in another topic with the same name.
+	ID string `json:"id"`
+	// Offsets has the next offset to redrive for each partition.
+	Offsets []int64 `json:"offsets"`
+}
+
+func (r *redrive) progressKey() string { return r.report.App + "/redriven/" + r.report.Topic }
+
+func (r *redrive) run(ctx context.Context) error {
+	topics, err := r.client.Topics(ctx, r.report.Topic)
+	if err != nil {
+		return err
+	}
+	if topics[r.report.Topic] == nil {
+		return client.ErrUnknownTopic
+	}
+	if !r.options.DryRun {
+		if err := r.openProducer(ctx); err != nil {
+			return err
+		}
+		defer r.producer.Close()
+	}
+	if err := r.readProgress(ctx, fmt.Sprintf("%x", topics[r.report.Topic].ID)); err != nil {
+		return err
+	}
+	reached, err := eachLetter(ctx, r.client, r.report.Topic, slices.Clone(r.progress.Offsets), func(partition int32, letter *plan.Record) error {
+		if err := r.take(ctx, partition, letter); err != nil {
+			return err
+		}
+		for int(partition) >= len(r.progress.Offsets) { // the topic can get partitions at any time
+			r.progress.Offsets = append(r.progress.Offsets, 0)
+		}
+		r.progress.Offsets[partition] = letter.Offset + 1
+		if r.open < redriveBatch {
+			return nil
+		}
+		return r.commit(ctx)
+	})
+	if err != nil {
+		if r.producer != nil {
+			err = errors.Join(err, r.producer.EndTransaction(ctx, false))
+		}
+		return err
+	}
+	r.progress.Offsets = reached
+	return r.commit(ctx)
+}
+
+// openProducer creates the producer, which fences another Run of the app. The progress of that one is final afterwards.
+func (r *redrive) openProducer(ctx context.Context) error {
+	if err := r.options.CheckWrite(plan.ManifestTopicName(r.report.App)); err != nil {
+		return err
+	}
+	c := r.client
+	cfg := client.ProducerConfig{Codec: r.options.Codec, TransactionalID: r.report.App + "-redrive", TransactionTimeout: time.Minute}
+	if _, err := c.TransactionVersion(ctx); errors.Is(err, client.ErrNoTransactions) {
+		cfg.TransactionalID = "" // an interrupted Run may then process dead letters twice
+	} else if err != nil {
+		return err
+	}
+	if err := plantopic.Create(ctx, r.client, plantopic.Describe(r.report.App, r.options.Replication)); err != nil && !errors.Is(err, client.ErrTopicExists) {
+		return err
+	}
+	var err error
+	r.producer, err = c.NewProducer(ctx, cfg)
+	return err
+}
+
+// readProgress reads how far the topic with this id was redriven.
+func (r *redrive) readProgress(ctx context.Context, id string) error {
+	planTopic := plan.ManifestTopicName(r.report.App)
+	_, err := eachLetter(ctx, r.client, planTopic, nil, func(_ int32, record *plan.Record) error {
+		if string(record.Key) != r.progressKey() || record.Value == nil {
+			return nil
+		}
+		r.progress = progress{}
+		if err := json.Unmarshal(record.Value, &r.progress); err != nil {
+			return fmt.Errorf("the progress of the last redrive, at offset %d of topic %q, is invalid: %w", record.Offset, planTopic, err)
+		}
+		return nil
+	})
+	if errors.Is(err, client.ErrUnknownTopic) {
+		err = nil // a dry run for an app without a plan topic
+	}
+	if r.progress.ID != id {
+		r.progress = progress{ID: id}
+	}
+	return err
+}
+
+// take redrives a dead letter, or counts why that is not possible.
+func (r *redrive) take(ctx context.Context, from int32, letter *plan.Record) error {
+	_, about := plan.SplitLetter(letter.Headers)
+	if string(about[plan.HeaderApp]) != r.report.App {
+		r.report.Others++
+		return nil
+	}
+	partition, err := strconv.ParseInt(string(about[plan.HeaderPartition]), 10, 32)
+	stateful := about[plan.HeaderRedrives] == nil || err != nil
+	if r.options.Each != nil {
+		if err := r.options.Each(from, letter, stateful); err != nil {
+			return err
+		}
+	}
+	if stateful {
+		r.report.Stateful++
+		return nil
+	}
+	r.report.Redriven++
+	if r.options.DryRun || r.options.Discard {
+		return nil
+	}
+	to, err := r.target(ctx, string(about[plan.HeaderTopic]))
+	if err != nil {
+		return err
+	}
+	if int32(partition) >= to.Partitions() {
+		return fmt.Errorf("the dead letter at offset %d comes from partition %d of topic %q, which no longer has this partition: "+
+			"add partitions to it, or discard the dead letters", letter.Offset, partition, about[plan.HeaderTopic])
+	}
+	r.open++
+	return to.Append(int32(partition), letter.Timestamp, letter.Key, letter.Value, letter.Headers)
+}
+
+// target returns the topic through which the app reads the dead letters of a source. It creates the topic with as many
+// partitions as the source has.
+func (r *redrive) target(ctx context.Context, source string) (*client.ProducerTopic, error) {
+	if t := r.targets[source]; t != nil {
+		return t, nil
+	}
+	name := plan.RedriveTopic(r.report.App, source)
+	if err := r.options.CheckWrite(name); err != nil {
+		return nil, err
+	}
+	topics, err := r.client.Topics(ctx, source, name)
+	if err != nil {
+		return nil, err
+	}
+	if topics[source] == nil {
+		return nil, fmt.Errorf("source topic %q of the dead letters: %w: create it, or discard the dead letters", source, client.ErrUnknownTopic)
+	}
+	n := len(topics[source].Partitions)
+	switch existing := topics[name]; {
+	case existing == nil:
+		err = plantopic.Create(ctx, r.client, client.NewTopic{Name: name, Partitions: int32(n), Replication: r.options.Replication, Config: plantopic.Config("delete")})
+	case len(existing.Partitions) < n:
+		err = r.client.AddPartitions(ctx, n, name)
+	}
+	if err != nil {
+		return nil, err
+	}
+	r.targets[source], err = r.producer.Topic(ctx, name)
+	return r.targets[source], err
+}
+
+// commit commits the dead letters together with the progress.
+func (r *redrive) commit(ctx context.Context) error {
+	if r.options.DryRun {
+		return nil
+	}
+	value, err := json.Marshal(r.progress)
+	if err != nil {
+		return err
+	}
+	to, err := r.producer.Topic(ctx, plan.ManifestTopicName(r.report.App))
+	if err != nil {
+		return err
+	}
+	if err := r.producer.Flush(ctx); err != nil { // without transactions, the letters come first
+		return err
+	}
+	if err := to.Append(0, r.options.Now().UnixMilli(), []byte(r.progressKey()), value, nil); err != nil {
+		return err
+	}
+	if err := r.producer.Flush(ctx); err != nil {
+		return err
+	}
+	r.open = 0
+	return r.producer.EndTransaction(ctx, true)
+}

@@ -1,0 +1,162 @@
+package status
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/rs/zerolog"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/leatlog/leat/internal/security/certs"
+	"github.com/leatlog/leat/internal/security/httpguard"
+)
+
+// TLSPrefix begins the published address of a port with TLS.
+const TLSPrefix = "https://"
+
+const tokenVariable = "LEAT_QUERY_TOKEN"
+
+// Credentials give access to query ports. The zero value is sufficient for ports that are not secured.
+type Credentials struct {
+	Token string
+	certs.Files
+}
+
+// CredentialsFrom reads the variables LEAT_QUERY_TOKEN, LEAT_QUERY_KEYSTORE and LEAT_QUERY_TRUSTSTORE.
+func CredentialsFrom(getenv func(string) string) Credentials {
+	return Credentials{getenv(tokenVariable), certs.Files{KeyStore: getenv("LEAT_QUERY_KEYSTORE"), TrustStore: getenv("LEAT_QUERY_TRUSTSTORE")}}
+}
+
+// Client asks query ports. It is safe for concurrent use.
+//
+// Their addresses are untrusted. So the client sends no secret, takes only host and port from an address, follows no redirect,
+// and does not quote what other kinds of servers answer.
+type Client struct {
+	token  string
+	http   http.Client
+	memory *semaphore.Weighted // see Lease
+}
+
+const (
+	requestTimeout = 10 * time.Second
+	// maxResponse limits a response of Get in bytes. maxCommas limits its elements, each of which can become a large struct.
+	maxResponse, maxCommas = 2 << 20, 1 << 17
+)
+
+// NewClient returns a client. It reads the files now, and again for each connection.
+func NewClient(with Credentials, logger zerolog.Logger) (*Client, error) {
+	store, err := certs.Open(with.Files, logger)
+	if err != nil {
+		return nil, fmt.Errorf("certificates for query ports: %w", err)
+	}
+	dialer := &net.Dialer{Timeout: requestTimeout}
+	return &Client{token: with.Token, memory: semaphore.NewWeighted(clientMemory), http: http.Client{
+		Timeout:       requestTimeout,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		Transport: &http.Transport{
+			MaxIdleConns: 1024, MaxIdleConnsPerHost: 16, IdleConnTimeout: 30 * time.Second, DisableCompression: true, MaxResponseHeaderBytes: 16 << 10,
+			DialContext: dialer.DialContext,
+			DialTLSContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+				return (&tls.Dialer{NetDialer: dialer, Config: store.Client()}).DialContext(ctx, network, address)
+			},
+		},
+	}}, nil
+}
+
+// Close closes the idle connections.
+func (c *Client) Close() { c.http.CloseIdleConnections() }
+
+// Do sends a request to a published address. target is the path and the query.
+func (c *Client) Do(ctx context.Context, method, address, target string, body []byte) (*http.Response, error) {
+	scheme := "http://"
+	if strings.HasPrefix(address, TLSPrefix) {
+		scheme, address = TLSPrefix, address[len(TLSPrefix):]
+	}
+	r, err := http.NewRequestWithContext(ctx, method, scheme+address+target, bytes.NewReader(body))
+	if err != nil || r.URL.Host != address || r.URL.Port() == "" {
+		return nil, fmt.Errorf("the process has published the invalid address %q", address)
+	}
+	if c.token != "" {
+		r.Header.Set("Authorization", signature(c.token, address, r, hashOf(body), time.Now().Unix()))
+	}
+	resp, err := c.http.Do(r)
+	if err != nil {
+		return nil, noResponse(address, err)
+	}
+	return resp, nil
+}
+
+// noResponse explains an error of the transport. Most of these errors quote the server, so it passes on only some.
+func noResponse(address string, err error) error {
+	network, isNetwork := errors.AsType[*net.OpError](err)
+	certificate, isCertificate := errors.AsType[*tls.CertificateVerificationError](err)
+	switch {
+	case isCertificate:
+		return fmt.Errorf("%s: %w: check the trust store and the hosts of the certificate", address, certificate)
+	case isNetwork && network.Op == "dial" && httpguard.IsLoopback(address):
+		return fmt.Errorf("%w: if the process runs on another machine, give the app a Config.QueryToken", network)
+	case isNetwork:
+		return fmt.Errorf("%s: %w", address, network)
+	case errors.Is(err, context.DeadlineExceeded):
+		return fmt.Errorf("%s has not answered in time", address)
+	}
+	return notAPort(address)
+}
+
+func notAPort(address string) error {
+	return fmt.Errorf("%s does not answer like the query port of an app", address)
+}
+
+// ErrNoPort is the error for a process that has published no address.
+var ErrNoPort = errors.New("the process has no query port: see Config.QueryListen")
+
+// Get decodes the JSON at a path of a process into result. If the process refuses the request, the error is an [*Error].
+//
+// The request names the app and the process, and any other process refuses it. Otherwise the member of one group could publish the
+// address of another app, and read that app with the credentials of this client.
+func (c *Client) Get(ctx context.Context, p Process, path string, parameters url.Values, result any) error {
+	l := c.Lease()
+	defer l.Release()
+	return l.Get(ctx, p, path, parameters, result)
+}
+
+// Get is [Client.Get] for a caller that keeps many results. It fails if the lease or its client is full.
+func (l *Lease) Get(ctx context.Context, p Process, path string, parameters url.Values, result any) error {
+	if p.Address == "" {
+		return ErrNoPort
+	}
+	query := url.Values{}
+	maps.Copy(query, parameters)
+	query.Set("app", p.App)
+	query.Set("process", p.ID)
+	resp, err := l.client.Do(ctx, http.MethodGet, p.Address, path+"?"+query.Encode(), nil)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if resp.Header.Get(PortHeader) == "" {
+		return notAPort(p.Address)
+	}
+	body, err := io.ReadAll(&leasedBody{lease: l, body: http.MaxBytesReader(nil, resp.Body, maxResponse)})
+	if err != nil {
+		return fmt.Errorf("read the response of %s: %w", p.Address, err)
+	}
+	if refused := new(Error); resp.StatusCode != http.StatusOK && json.Unmarshal(body, refused) == nil && refused.Message != "" {
+		return refused
+	}
+	if err := json.Unmarshal(body, result); err != nil { // the health comes with any status
+		return fmt.Errorf("invalid response of %s: %w", p.Address, err)
+	}
+	return nil
+}

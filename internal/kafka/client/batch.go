@@ -1,0 +1,63 @@
+package client
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// maxDecompressBytes is the size up to which the client decompresses a batch.
+const maxDecompressBytes = 256 << 20
+
+// UnreadableError means that a batch is damaged. The records after it can be read.
+type UnreadableError struct {
+	Topic     string
+	Partition int32
+	// First and Last are the offsets of the first and the last record in the batch.
+	First, Last int64
+	// Err is the reason.
+	Err error
+}
+
+// Error implements error.
+func (e *UnreadableError) Error() string {
+	return fmt.Sprintf("client: partition %s-%d: cannot read offsets %d to %d: %v", e.Topic, e.Partition, e.First, e.Last, e.Err)
+}
+
+// Unwrap returns the reason.
+func (e *UnreadableError) Unwrap() error { return e.Err }
+
+// wholeBatches returns the whole batches at the beginning of raw that have a valid checksum, and the
+// offset after them, or from if there are none. Brokers may cut the last batch of an answer, which is no
+// error. If the next batch is damaged, the error is an [UnreadableError].
+func wholeBatches(raw []byte, from int64) (whole []byte, next int64, err error) {
+	rest := raw
+	next = from
+	for {
+		b, after, err := split(rest)
+		if err == nil {
+			if err = checksum(b); err != nil {
+				err = &UnreadableError{First: max(next, b.BaseOffset()), Last: lastOfDamaged(b, after, next), Err: err}
+			}
+		}
+		if errors.Is(err, record.ErrTruncated) {
+			return raw[:len(raw)-len(rest)], next, nil
+		}
+		if err != nil {
+			return raw[:len(raw)-len(rest)], next, err
+		}
+		next = max(next, lastOffset(b)+1)
+		rest = after
+	}
+}
+
+// lastOfDamaged returns the last offset of a damaged batch, whose first offset is at least next. The
+// header of the batch after it is more reliable than the damaged one.
+func lastOfDamaged(b record.Batch, after []byte, next int64) int64 {
+	if len(after) > magicAt && after[magicAt] == record.Magic {
+		return max(next, int64(binary.BigEndian.Uint64(after))-1)
+	}
+	return max(next, lastOffset(b))
+}

@@ -1,0 +1,130 @@
+package client
+
+import (
+	"fmt"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// Fetched is the part of a fetch response that belongs to one partition: whole batches, an error, or
+// neither if the reader has reached the end. It is not safe for concurrent use.
+type Fetched struct {
+	// Partition is the partition that was read.
+	Partition Partition
+	// HighWatermark was the end of the readable records, which is the last stable offset for readers of
+	// committed records. It is -1 with an error.
+	HighWatermark int64
+	// Err is the error that ended the fetching of the partition. Fetching continues only after an
+	// [*UnreadableError].
+	Err error
+
+	raw     []byte
+	from    int64 // leaves out records below
+	next    int64 // offset after the last batch
+	aborted []kmsg.FetchResponseTopicPartitionAbortedTransaction
+	skip    map[int64]struct{} // producers whose current transaction was aborted
+	size    int
+	owner   *fetchPartition
+}
+
+// End returns the offset after the last batch.
+func (f *Fetched) End() int64 { return f.next }
+
+// Done reports whether all batches have been decoded.
+func (f *Fetched) Done() bool { return len(f.raw) == 0 }
+
+// Decode appends records to r until r contains at least want records or all batches are decoded. It leaves
+// out control batches, records below the requested offset and, for readers of committed records, aborted
+// transactions. The records alias the fetched bytes.
+//
+// Decode returns an [*UnreadableError] for a damaged batch. Then r contains the records before it, and the
+// next call continues after it.
+func (f *Fetched) Decode(r *Records, want int) error {
+	if f.Done() && r.Next < f.next {
+		r.Next = f.next
+	}
+	for len(f.raw) > 0 && len(r.Records) < want {
+		b, rest, err := split(f.raw)
+		if err != nil { // impossible: wholeBatches checked it
+			return fmt.Errorf("client: partition %s: %w", f.Partition, err)
+		}
+		f.raw = rest
+		if isOld(b) || f.wanted(b) {
+			if err := r.addBatch(b, f.from); err != nil {
+				return &UnreadableError{Topic: f.Partition.Topic, Partition: f.Partition.Partition, First: max(f.from, b.BaseOffset()), Last: lastOffset(b), Err: err}
+			}
+		}
+		r.Next, r.LeaderEpoch = lastOffset(b)+1, -1
+		if !isOld(b) {
+			r.LeaderEpoch = b.LeaderEpoch()
+		}
+	}
+	return nil
+}
+
+// wanted reports whether the reader gets the records of a batch. It must see all batches in order, because it
+// tracks which producers are in an aborted transaction.
+func (f *Fetched) wanted(b record.Batch) bool {
+	for len(f.aborted) > 0 && f.aborted[0].FirstOffset <= b.LastOffset() {
+		if f.skip == nil {
+			f.skip = make(map[int64]struct{})
+		}
+		f.skip[f.aborted[0].ProducerID] = struct{}{}
+		f.aborted = f.aborted[1:]
+	}
+	if b.IsControl() {
+		delete(f.skip, b.ProducerID()) // a control batch ends the transaction
+		return false
+	}
+	if !b.IsTransactional() {
+		return true
+	}
+	_, aborted := f.skip[b.ProducerID()]
+	return !aborted
+}
+
+// Release returns the memory to the fetcher, which then continues to fetch the partition. Decoded records
+// must not be used afterwards.
+func (f *Fetched) Release() {
+	if f.owner == nil {
+		return
+	}
+	f.owner.release(f.size)
+	f.owner, f.raw = nil, nil
+}
+
+// Inbox collects the results of fetchers for one goroutine. Create it with [NewInbox].
+type Inbox struct {
+	mu    sync.Mutex
+	list  []*Fetched
+	ready chan struct{}
+}
+
+// NewInbox returns an empty inbox.
+func NewInbox() *Inbox { return &Inbox{ready: make(chan struct{}, 1)} }
+
+// Ready returns a channel that receives a value if something has arrived since the last Take.
+func (q *Inbox) Ready() <-chan struct{} { return q.ready }
+
+// Take moves everything from the inbox to the end of dst, oldest first.
+func (q *Inbox) Take(dst []*Fetched) []*Fetched {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	dst = append(dst, q.list...)
+	clear(q.list)
+	q.list = q.list[:0]
+	return dst
+}
+
+func (q *Inbox) put(f *Fetched) {
+	q.mu.Lock()
+	q.list = append(q.list, f)
+	q.mu.Unlock()
+	select {
+	case q.ready <- struct{}{}:
+	default:
+	}
+}

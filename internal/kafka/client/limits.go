@@ -1,0 +1,202 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// limits are the limits of a topic. The producer checks them for each record, because the cluster rejects a
+// whole batch if one of its records is invalid, and does not always say which.
+type limits struct {
+	// batchBytes is the largest size of a batch, compressed and with its header.
+	batchBytes int
+	// before and after are the largest distances of a timestamp from the clock in milliseconds, or
+	// math.MaxInt64.
+	before, after int64
+	// seen is an earlier time of the clock in milliseconds. A timestamp that is valid for it is also valid now,
+	// which saves reading the clock.
+	seen int64
+}
+
+var unlimited = limits{batchBytes: math.MaxInt, before: math.MaxInt64, after: math.MaxInt64}
+
+// limitsOf returns the limits from the settings of a topic. Missing settings mean no limit.
+func limitsOf(config map[string]ConfigEntry) limits {
+	l := unlimited
+	number := func(name string, otherwise int64) int64 {
+		if n, err := strconv.ParseInt(config[name].Value, 10, 64); err == nil {
+			return n
+		}
+		return otherwise
+	}
+	l.batchBytes = int(number("max.message.bytes", math.MaxInt))
+	if config["message.timestamp.type"].Value == "LogAppendTime" {
+		return l // the timestamps are replaced
+	}
+	// Before Kafka 3.6 there was one setting for both (KIP-937).
+	both := number("message.timestamp.difference.max.ms", math.MaxInt64)
+	l.before, l.after = number("message.timestamp.before.max.ms", both), number("message.timestamp.after.max.ms", both)
+	return l
+}
+
+// checkTime returns an error if the cluster would reject a timestamp.
+func (l *limits) checkTime(topic string, timestamp int64) error {
+	if l.before == math.MaxInt64 && (l.after == math.MaxInt64 || timestamp <= l.seen || timestamp-l.seen <= l.after) {
+		return nil
+	}
+	l.seen = time.Now().UnixMilli()
+	switch {
+	case timestamp > l.seen && timestamp-l.seen > l.after:
+		return refusedTime(topic, timestamp, "ahead of", l.after, "message.timestamp.after.max.ms")
+	case timestamp < l.seen && l.seen-timestamp > l.before:
+		return refusedTime(topic, timestamp, "behind", l.before, "message.timestamp.before.max.ms")
+	}
+	return nil
+}
+
+func refusedTime(topic string, timestamp int64, where string, limit int64, setting string) error {
+	return fmt.Errorf("%w: its timestamp %s is more than %v %s the clock: correct the timestamp or increase %s of topic %q",
+		plan.ErrRejected, time.UnixMilli(timestamp).UTC().Format(time.RFC3339), time.Duration(limit)*time.Millisecond, where, setting, topic)
+}
+
+// learnLimits requests the limits of topics.
+func (p *Producer) learnLimits(ctx context.Context, names []string) {
+	for name, l := range p.client.limitsOf(ctx, names...) {
+		p.topics[name].limits = l
+	}
+}
+
+// limitsOf requests the limits of topics. Without a response there are no limits, and the cluster rejects invalid
+// records.
+func (c *Client) limitsOf(ctx context.Context, names ...string) map[string]limits {
+	all := make(map[string]limits, len(names))
+	resources := make([]Resource, len(names))
+	for i, name := range names {
+		all[name], resources[i] = unlimited, TopicResource(name)
+	}
+	configs, err := c.configs(ctx, resources)
+	if err != nil {
+		c.log.Debug().Err(err).Strs("topics", names).Msg("cannot read the limits of topics, so records that exceed them fail later")
+		return all
+	}
+	for i, name := range names {
+		config := make(map[string]ConfigEntry)
+		for _, e := range configs[resources[i]] {
+			config[e.Name] = e
+		}
+		all[name] = limitsOf(config)
+	}
+	return all
+}
+
+// recordOverhead is an upper bound for the size of a record without key, value and headers.
+const recordOverhead = 40
+
+// recordBound returns an upper bound for the size of a record in a batch.
+func recordBound(key, value []byte, headers []record.Header) int {
+	size := recordOverhead + len(key) + len(value)
+	for i := range headers {
+		size += 10 + len(headers[i].Key) + len(headers[i].Value)
+	}
+	return size
+}
+
+// appendLarge adds a record that may exceed the limit of the topic. It gets its own batch if it is small enough
+// after compression.
+func (t *ProducerTopic) appendLarge(pp *producerPartition, timestamp int64, key, value []byte, headers []record.Header) error {
+	p := t.producer
+	if err := p.seal(pp, true); err != nil {
+		return err
+	}
+	pp.builder.Append(timestamp, key, value, headers)
+	if built := pp.builder.Build(nil); len(built) > t.limits.batchBytes {
+		pp.builder.Reset()
+		return fmt.Errorf("%w: it has %d bytes, %d compressed, but topic %q accepts only %d: make it smaller or increase max.message.bytes of the topic",
+			plan.ErrRejected, len(key)+len(value), len(built), t.name, t.limits.batchBytes)
+	}
+	return p.seal(pp, true)
+}
+
+// RowSize returns the approximate size of a record with this value, compressed if it is large, and the limit of
+// the topic, or 0 if it is unknown.
+func (t *ProducerTopic) RowSize(value []byte) (size, limit int) {
+	if t.limits.batchBytes == math.MaxInt {
+		return len(value), 0
+	}
+	limit = t.limits.batchBytes - record.HeaderSize - recordOverhead
+	if len(value) <= limit/2 || t.producer.cfg.Codec == record.CodecNone {
+		return len(value), limit
+	}
+	if packed, err := record.Compress(nil, t.producer.cfg.Codec, value); err == nil && len(packed) < len(value) {
+		return len(packed), limit
+	}
+	return len(value), limit
+}
+
+// RefusedError means that the cluster rejected a batch because of a record that the producer considered valid.
+// The producer has failed.
+type RefusedError struct {
+	Topic     string
+	Partition int32
+	Err       error
+}
+
+// Error implements error.
+func (e *RefusedError) Error() string {
+	return fmt.Sprintf("the cluster rejected a batch for %s-%d: %v", e.Topic, e.Partition, e.Err)
+}
+
+// Unwrap returns [ErrProducerFailed] and the error of the cluster.
+func (e *RefusedError) Unwrap() []error { return []error{ErrProducerFailed, e.Err} }
+
+// refuses reports whether the error of a batch is about its records, so that retries are useless.
+func refuses(err error) bool {
+	return errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.RecordListTooLarge) ||
+		errors.Is(err, kerr.InvalidTimestamp) || errors.Is(err, kerr.InvalidRecord) || errors.Is(err, kerr.PolicyViolation)
+}
+
+// AppendAlone sends a record in its own batch and waits for the acknowledgement. If the cluster rejects the
+// record, the error wraps [plan.ErrRejected] and the producer can continue. It finds the invalid record after a
+// [RefusedError], but needs a round trip for each record.
+func (t *ProducerTopic) AppendAlone(ctx context.Context, partition int32, timestamp int64, key, value []byte, headers []record.Header) error {
+	p := t.producer
+	if err := p.Flush(ctx); err != nil {
+		return err
+	}
+	pp := t.partitions[partition]
+	alone := func(alone bool) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		pp.alone, pp.refused = alone, nil
+	}
+	alone(true)
+	defer alone(false)
+	if err := t.Append(partition, timestamp, key, value, headers); err != nil {
+		return err
+	}
+	if err := p.Flush(ctx); err != nil {
+		return err
+	}
+	if pp.refused != nil {
+		return fmt.Errorf("%w: topic %q: %w", plan.ErrRejected, t.name, pp.refused)
+	}
+	return nil
+}
+
+// refusedLocked removes a rejected batch. The next batch gets its sequence number.
+func (p *Producer) refusedLocked(pp *producerPartition, err error) {
+	pp.refused = err
+	pp.sequence = pp.queue[0].sequence
+	p.bytes -= len(pp.queue[0].bytes)
+	pp.sent, pp.queue = false, nil
+	delete(p.queued, pp)
+}

@@ -1,0 +1,82 @@
+package client
+
+import (
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// Topics that were written before Kafka 0.11, or later with an old message.format.version, contain
+// messages of the formats 0 and 1 instead of batches:
+//
+//	offset (8) | length (4) | CRC-32 of the rest (4) | magic (1) | attributes (1) | ...
+//
+// A compressed message contains other messages and has the offset of the last one.
+const (
+	crcAt          = 12
+	magicAt        = 16 // also in batches
+	oldMessageSize = 26 // with the lengths of an empty key and value
+)
+
+// isOld reports whether b begins with a message of an old format.
+func isOld(b []byte) bool { return len(b) > magicAt && b[magicAt] < record.Magic }
+
+// split splits the first batch or old message off b. It returns [record.ErrTruncated] if b does not
+// contain all of it.
+func split(b []byte) (batch record.Batch, rest []byte, err error) {
+	if !isOld(b) {
+		return record.Parse(b)
+	}
+	size := record.SizeOf(b)
+	switch {
+	case size < oldMessageSize:
+		return nil, b, fmt.Errorf("%w: a message of %d bytes", record.ErrCorrupt, size)
+	case size > int64(len(b)):
+		return nil, b, record.ErrTruncated
+	}
+	return b[:size:size], b[size:], nil
+}
+
+func checksum(b record.Batch) error {
+	if !isOld(b) {
+		return b.ValidateChecksum()
+	}
+	if stored, sum := binary.BigEndian.Uint32(b[crcAt:]), crc32.ChecksumIEEE(b[magicAt:]); stored != sum {
+		return fmt.Errorf("%w: stored %#08x, computed %#08x", record.ErrCRC, stored, sum)
+	}
+	return nil
+}
+
+func lastOffset(b record.Batch) int64 {
+	if isOld(b) {
+		return b.BaseOffset()
+	}
+	return b.LastOffset()
+}
+
+// decompressor limits the size of decompressed messages.
+type decompressor struct{}
+
+// Decompress implements [kgo.Decompressor].
+func (decompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
+	return record.Decompress(nil, record.Codec(codec), src, maxDecompressBytes)
+}
+
+// addOld decodes an old message. Old messages are rare, so the speed of kgo is sufficient.
+func (r *Records) addOld(b record.Batch, from int64) error {
+	part := kmsg.NewFetchResponseTopicPartition()
+	part.RecordBatches = b
+	fetched, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Offset: from}, &part, decompressor{}, nil)
+	if fetched.Err != nil {
+		return fmt.Errorf("%w: %w", record.ErrCorrupt, fetched.Err)
+	}
+	for _, in := range fetched.Records {
+		r.Records = append(r.Records, record.Record{Offset: in.Offset, Timestamp: in.Timestamp.UnixMilli(), Key: in.Key, Value: in.Value})
+	}
+	return nil
+}

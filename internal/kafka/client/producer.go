@@ -1,0 +1,418 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// ProducerConfig configures a [Producer].
+type ProducerConfig struct {
+	// Codec compresses the batches. The default is no compression.
+	Codec record.Codec
+	// BatchBytes is the size before compression at which a batch is sent. It must be smaller than
+	// max.message.bytes of the topics. The default is 512 KiB.
+	BatchBytes int
+	// BufferBytes limits the batches that are not acknowledged. Append blocks at the limit. The default is 32
+	// MiB.
+	BufferBytes int
+	// DeliveryTimeout limits the retries of a batch. Then the producer fails. The default is 2 minutes.
+	DeliveryTimeout time.Duration
+	// TransactionalID makes all records part of a transaction that EndTransaction ends. A new producer fences
+	// the previous one with the same id and aborts its open transaction.
+	TransactionalID string
+	// TransactionTimeout is the time after which the cluster aborts a transaction. The default is 10 s.
+	TransactionTimeout time.Duration
+}
+
+// Producer sends record batches in order and idempotently, with acks=all. If a response is lost, it sends the
+// batch again, and the log still contains it once. It has one request in flight for each broker, with one batch
+// of each partition, so that retries keep the order.
+//
+// Topics, Grow, Topic, Known, Append, Send, Flush, InTransaction, SendOffsets and EndTransaction must be called
+// by one goroutine.
+type Producer struct {
+	client *Client
+	cfg    ProducerConfig
+	ctx    context.Context
+	cancel context.CancelFunc
+	wait   sync.WaitGroup
+	// kgo has the connections. version is their transaction protocol, or 0 without transactions.
+	kgo     *kgo.Client
+	version int16
+
+	topics map[string]*ProducerTopic // used only by the goroutine that appends
+	open   []*producerPartition      // partitions with an open batch, used only by the goroutine that appends
+
+	mu         sync.Mutex
+	id         int64
+	epoch      int16
+	txn        transaction
+	changed    *sync.Cond
+	queued     map[*producerPartition]struct{} // partitions with batches that are not acknowledged
+	inFlight   map[int32]bool                  // by broker
+	bytes      int                             // in batches that are not acknowledged
+	acked      int64                           // number of records
+	err        error                           // why the producer has failed
+	refreshing bool
+	flushing   bool     // Flush is waiting
+	late       bool     // set by SendLate
+	free       [][]byte // buffers of acknowledged batches
+}
+
+// ProducerTopic is a topic that a producer writes to.
+type ProducerTopic struct {
+	producer   *Producer
+	name       string
+	partitions []*producerPartition
+	limits     limits
+}
+
+type producerPartition struct {
+	topic     *ProducerTopic
+	partition int32
+	builder   *record.Builder
+	sequence  int32 // of the next batch built
+	open      bool  // in Producer.open
+	alone     bool  // AppendAlone waits for the batch. refused is the error of the cluster.
+	refused   error
+
+	// Under Producer.mu.
+	id     [16]byte
+	leader int32
+	queue  []producerBatch
+	sent   bool  // the first of queue is in flight
+	paused bool  // waits until the previous transaction has ended
+	added  bool  // the partition is part of the transaction (first protocol only)
+	next   int64 // offset after the last acknowledged batch, or -1
+}
+
+type producerBatch struct {
+	bytes    []byte
+	records  int32
+	sequence int32 // of its first record
+	since    time.Time
+}
+
+// NewProducer returns a producer with a new producer id. It waits until the cluster assigns one.
+func (c *Client) NewProducer(ctx context.Context, cfg ProducerConfig) (*Producer, error) {
+	if cfg.BatchBytes <= 0 {
+		cfg.BatchBytes = 512 << 10
+	}
+	if cfg.BufferBytes <= 0 {
+		cfg.BufferBytes = 32 << 20
+	}
+	if cfg.DeliveryTimeout <= 0 {
+		cfg.DeliveryTimeout = 2 * time.Minute
+	}
+	if cfg.TransactionTimeout <= 0 {
+		cfg.TransactionTimeout = 10 * time.Second
+	}
+	p := &Producer{
+		client: c, cfg: cfg, kgo: c.kgo,
+		topics: make(map[string]*ProducerTopic), queued: make(map[*producerPartition]struct{}),
+		inFlight: make(map[int32]bool),
+	}
+	p.changed = sync.NewCond(&p.mu)
+	if cfg.TransactionalID != "" {
+		var err error
+		if p.kgo, p.version, err = c.transactional(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if err := p.initialise(ctx); err != nil {
+		return nil, err
+	}
+	p.ctx, p.cancel = context.WithCancel(context.Background())
+	return p, nil
+}
+
+// initialise gets a producer id. If the transactional id has an open transaction, it waits until that is
+// aborted.
+func (p *Producer) initialise(ctx context.Context) error {
+	req := kmsg.NewPtrInitProducerIDRequest()
+	req.ProducerID, req.ProducerEpoch = -1, -1
+	if p.cfg.TransactionalID != "" {
+		req.TransactionalID = kmsg.StringPtr(p.cfg.TransactionalID)
+		req.TransactionTimeoutMillis = int32(p.cfg.TransactionTimeout.Milliseconds())
+	}
+	if err := p.client.patience().retry(ctx, func() error {
+		resp, err := req.RequestWith(ctx, p.kgo)
+		if err == nil {
+			p.id, p.epoch = resp.ProducerID, resp.ProducerEpoch
+			err = codeError(resp.ErrorCode)
+		}
+		return p.client.closedOr(err)
+	}); err != nil {
+		return fmt.Errorf("client: producer id: %w", err)
+	}
+	return nil
+}
+
+// Close closes the producer and waits for requests in flight. Records that were not flushed are lost.
+func (p *Producer) Close() {
+	p.fail(ErrClosed)
+	p.cancel()
+	p.wait.Wait()
+}
+
+// Topics prepares the producer for topics.
+func (p *Producer) Topics(ctx context.Context, names ...string) error {
+	var missing []string
+	for _, name := range names {
+		if p.topics[name] == nil {
+			missing = append(missing, name)
+		}
+	}
+	if len(missing) == 0 {
+		return nil
+	}
+	if err := p.client.patience().retry(ctx, func() error {
+		topics, err := p.client.topics(ctx, false, missing)
+		if err != nil {
+			return err
+		}
+		return p.take(missing, topics)
+	}); err != nil {
+		return err
+	}
+	p.learnLimits(ctx, missing)
+	return nil
+}
+
+// take adds topics. All of them must exist.
+func (p *Producer) take(names []string, topics map[string]*Topic) error {
+	for _, name := range names {
+		info, ok := topics[name]
+		if !ok {
+			return fmt.Errorf("client: produce to topic %q: %w: create it first", name, ErrUnknownTopic)
+		}
+		t := &ProducerTopic{producer: p, name: name, limits: unlimited}
+		t.grow(info)
+		p.topics[name] = t
+	}
+	return nil
+}
+
+// Grow adds the new partitions of topics. The argument is the current metadata.
+func (p *Producer) Grow(topics map[string]*Topic) {
+	for name, t := range p.topics {
+		if info, ok := topics[name]; ok {
+			t.grow(info)
+		}
+	}
+}
+
+// grow adds the partitions that the producer does not know yet.
+func (t *ProducerTopic) grow(info *Topic) {
+	for i := len(t.partitions); i < len(info.Partitions); i++ {
+		t.partitions = append(t.partitions, &producerPartition{
+			topic: t, partition: int32(i), id: info.ID, leader: info.Partitions[i].Leader, next: -1, builder: record.NewBuilder(t.producer.cfg.Codec),
+		})
+	}
+}
+
+// Topic returns a topic and prepares the producer for it if necessary.
+func (p *Producer) Topic(ctx context.Context, name string) (*ProducerTopic, error) {
+	if err := p.Topics(ctx, name); err != nil {
+		return nil, err
+	}
+	return p.topics[name], nil
+}
+
+// Known returns a topic, or nil if the producer is not prepared for it.
+func (p *Producer) Known(name string) *ProducerTopic { return p.topics[name] }
+
+// Partitions returns the number of partitions.
+func (t *ProducerTopic) Partitions() int32 { return int32(len(t.partitions)) }
+
+// NextOffset returns the offset after this producer's last acknowledged record in the partition, or -1.
+func (t *ProducerTopic) NextOffset(partition int32) int64 {
+	t.producer.mu.Lock()
+	defer t.producer.mu.Unlock()
+	return t.partitions[partition].next
+}
+
+// Append copies a record into the open batch of a partition. The timestamp is in milliseconds. Append sends full
+// batches, and blocks while too many bytes are not acknowledged. It returns [plan.ErrRejected] if the topic does
+// not accept the size or the timestamp of the record. After any other error the producer has failed.
+func (t *ProducerTopic) Append(partition int32, timestamp int64, key, value []byte, headers []record.Header) error {
+	if partition < 0 || int(partition) >= len(t.partitions) {
+		return fmt.Errorf("client: produce to %s-%d: %w: the topic has %d partitions", t.name, partition, ErrUnknownTopic, len(t.partitions))
+	}
+	if err := t.limits.checkTime(t.name, timestamp); err != nil {
+		return err
+	}
+	pp := t.partitions[partition]
+	if !pp.open {
+		// Nobody may flush a closed producer any more, and then the record would be lost without an error.
+		if err := t.producer.failure(); err != nil {
+			return err
+		}
+		pp.open = true
+		t.producer.open = append(t.producer.open, pp)
+	}
+	if size := recordBound(key, value, headers); size > t.limits.batchBytes-pp.builder.Size() {
+		if size > t.limits.batchBytes-record.HeaderSize {
+			return t.appendLarge(pp, timestamp, key, value, headers)
+		}
+		if err := t.producer.seal(pp, true); err != nil {
+			return err
+		}
+	}
+	pp.builder.Append(timestamp, key, value, headers)
+	if pp.builder.Size() >= t.producer.cfg.BatchBytes {
+		return t.producer.seal(pp, true)
+	}
+	return nil
+}
+
+// failure returns why the producer has failed, or nil.
+func (p *Producer) failure() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.err
+}
+
+// AppendByKey is [ProducerTopic.Append] for the partition of the key.
+func (t *ProducerTopic) AppendByKey(timestamp int64, key, value []byte, headers []record.Header) error {
+	return t.Append(PartitionOf(key, t.Partitions()), timestamp, key, value, headers)
+}
+
+// seal builds the open batch of a partition and queues it.
+func (p *Producer) seal(pp *producerPartition, wait bool) error {
+	records := int32(pp.builder.Count())
+	if records == 0 {
+		return nil
+	}
+	// Only this goroutine changes id, epoch and sequence while batches are built.
+	first := pp.sequence
+	pp.builder.SetProducer(p.id, p.epoch, first)
+	if p.cfg.TransactionalID != "" {
+		pp.builder.SetTransactional()
+	}
+	batch := pp.builder.Build(p.buffer())
+	pp.builder.Reset()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	pp.sequence = record.AddSequence(first, records)
+	pp.queue = append(pp.queue, producerBatch{bytes: batch, records: records, sequence: first, since: time.Now()})
+	p.queued[pp] = struct{}{}
+	p.bytes += len(batch)
+	p.dispatchLocked()
+	for wait && p.bytes > p.cfg.BufferBytes && p.err == nil {
+		p.changed.Wait()
+	}
+	return p.err
+}
+
+// buffer returns reused memory for a batch.
+func (p *Producer) buffer() []byte {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if n := len(p.free); n > 0 {
+		b := p.free[n-1]
+		p.free = p.free[:n-1]
+		return b[:0]
+	}
+	return nil
+}
+
+// Send sends the open batches of partitions that have no batch in flight, without waiting. The others continue
+// to grow, so that frequent calls do not create many small batches.
+func (p *Producer) Send() error { return p.sealOpen(false) }
+
+// SendLate sets whether the producer waits for Flush before it sends anything, unless the buffer is full. Then a
+// transaction lasts only as long as the flush, even if records are appended slowly.
+func (p *Producer) SendLate(late bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.late = late
+	p.dispatchLocked()
+}
+
+// sealOpen builds all open batches, or only those that can be sent at once.
+func (p *Producer) sealOpen(all bool) error {
+	var first error
+	kept := p.open[:0]
+	for _, pp := range p.open {
+		if !all && p.isQueued(pp) {
+			kept = append(kept, pp)
+			continue
+		}
+		pp.open = false
+		if err := p.seal(pp, false); err != nil && first == nil {
+			first = err
+		}
+	}
+	clear(p.open[len(kept):])
+	p.open = kept
+	return first
+}
+
+// isQueued reports whether a partition has batches that are not acknowledged.
+func (p *Producer) isQueued(pp *producerPartition) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(pp.queue) > 0
+}
+
+// Flush sends all open batches and waits until everything is acknowledged. After an error other than that of
+// ctx, the producer has failed.
+func (p *Producer) Flush(ctx context.Context) error {
+	if err := p.sealOpen(true); err != nil {
+		return err
+	}
+	stop := context.AfterFunc(ctx, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.changed.Broadcast()
+	})
+	defer stop()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.flushing = true
+	defer func() { p.flushing = false }()
+	p.dispatchLocked()
+	for len(p.queued) > 0 && p.err == nil && ctx.Err() == nil {
+		p.changed.Wait()
+	}
+	if p.err != nil {
+		return p.err
+	}
+	if len(p.queued) > 0 {
+		return fmt.Errorf("client: flush: %w", ctx.Err())
+	}
+	return nil
+}
+
+// Acknowledged returns the number of acknowledged records. It is safe for concurrent use.
+func (p *Producer) Acknowledged() int64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.acked
+}
+
+// Abort fails the producer and unblocks its calls. Records that were not acknowledged may be in the log. It is
+// safe for concurrent use.
+func (p *Producer) Abort() { p.fail(fmt.Errorf("%w: it was aborted", ErrProducerFailed)) }
+
+// fail makes all further calls return err.
+func (p *Producer) fail(err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.failLocked(err)
+}
+
+func (p *Producer) failLocked(err error) {
+	if p.err == nil {
+		p.err = err
+	}
+	p.changed.Broadcast()
+}

@@ -1,0 +1,163 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// The methods in this file serve monitors, which prefer a quick and partial result to retries.
+
+// EndOffsets returns the high watermarks of partitions. With an error, the result is partial.
+func (c *Client) EndOffsets(ctx context.Context, partitions []Partition) (map[Partition]int64, error) {
+	offsets := make(map[Partition]int64, len(partitions))
+	if len(partitions) == 0 {
+		return offsets, nil
+	}
+	_, err := c.listOffsetsOnce(ctx, partitions, LatestOffset, false, offsets)
+	return offsets, err
+}
+
+// OffsetsOfGroups returns the committed offsets of groups, with one request for each coordinator (KIP-709). It does not
+// wait for open transactions, and leaves out groups that the client may not describe. With an error, the result is partial.
+func (c *Client) OffsetsOfGroups(ctx context.Context, groups []string) (map[string]map[Partition]Offset, error) {
+	if len(groups) == 0 {
+		return nil, nil
+	}
+	req := kmsg.NewPtrOffsetFetchRequest()
+	for _, name := range groups {
+		g := kmsg.NewOffsetFetchRequestGroup()
+		g.Group = name
+		req.Groups = append(req.Groups, g)
+	}
+	resp, failed := req.RequestWith(ctx, c.kgo)
+	all := make(map[string]map[Partition]Offset, len(groups))
+	for i := 0; resp != nil && i < len(resp.Groups); i++ {
+		offsets, err := c.committed(&kmsg.OffsetFetchResponse{Groups: resp.Groups[i : i+1]})
+		if err == nil {
+			all[resp.Groups[i].Group] = offsets
+		} else if !errors.Is(err, ErrNotAuthorized) {
+			failed = cmp.Or(failed, err)
+		}
+	}
+	return all, known(c.closedOr(failed))
+}
+
+// Peek is a range of offsets for [Client.Peek].
+type Peek struct {
+	Topic     *Topic
+	Partition int32
+	// To is the offset after the range. It must not exceed the end of the readable records.
+	From, To int64
+	// Uncommitted includes the records of open and aborted transactions.
+	Uncommitted bool
+}
+
+// Peek calls each with the first records of a range, as many as one fetch returns, until each returns false. A record is
+// valid only during the call. Peek returns the offset at which to continue, also with an [*UnreadableError].
+//
+// Unlike [Client.ReadRange] it does not fetch ahead, so it suits many small reads.
+func (c *Client) Peek(ctx context.Context, p Peek, each func(*record.Record) bool) (next int64, err error) {
+	rp, err := c.fetchOnce(ctx, p)
+	if errors.Is(err, ErrOffsetOutOfRange) {
+		if start, _ := c.ListOffset(ctx, Partition{p.Topic.Name, p.Partition}, EarliestOffset); start > p.From {
+			return min(start, p.To), nil // retention has deleted the records
+		}
+	}
+	if err != nil {
+		return p.From, fmt.Errorf("client: read partition %s-%d: %w", p.Topic.Name, p.Partition, err)
+	}
+	raw, next, err := wholeBatches(rp.RecordBatches, p.From)
+	if len(raw) == 0 {
+		if damage, ok := errors.AsType[*UnreadableError](err); ok {
+			damage.Topic, damage.Partition = p.Topic.Name, p.Partition
+			return min(max(damage.Last, p.From)+1, p.To), damage
+		}
+		end := rp.LastStableOffset
+		if p.Uncommitted {
+			end = rp.HighWatermark
+		}
+		if p.From >= end {
+			return p.To, err
+		}
+		return p.To, &UnreadableError{p.Topic.Name, p.Partition, p.From, p.To - 1, cmp.Or(err, errors.New("the broker has returned no batch"))}
+	}
+	f := Fetched{aborted: rp.AbortedTransactions}
+	slices.SortFunc(f.aborted, func(a, b kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
+		return cmp.Compare(a.FirstOffset, b.FirstOffset)
+	})
+	for len(raw) > 0 && ctx.Err() == nil {
+		var b record.Batch
+		b, raw, _ = split(raw) // wholeBatches has checked it
+		if !isOld(b) && !f.wanted(b) {
+			continue
+		}
+		err := iterate(b, func(r *record.Record) error {
+			if r.Offset >= p.To || r.Offset >= p.From && !each(r) {
+				next = r.Offset + 1
+				return io.EOF
+			}
+			return nil
+		})
+		if err == io.EOF {
+			break
+		}
+		if err != nil {
+			return min(lastOffset(b)+1, p.To), &UnreadableError{p.Topic.Name, p.Partition, b.BaseOffset(), lastOffset(b), err}
+		}
+	}
+	return min(max(next, p.From+1), p.To), ctx.Err()
+}
+
+// iterate is [record.Batch.Iterate] for all formats.
+func iterate(b record.Batch, visit func(*record.Record) error) error {
+	if !isOld(b) {
+		return b.Iterate(visit)
+	}
+	var old Records
+	err := old.addOld(b, 0)
+	for i := 0; err == nil && i < len(old.Records); i++ {
+		err = visit(&old.Records[i])
+	}
+	return err
+}
+
+func (c *Client) fetchOnce(ctx context.Context, p Peek) (*kmsg.FetchResponseTopicPartition, error) {
+	leader := p.Topic.Partitions[p.Partition].Leader
+	if leader < 0 {
+		return nil, kerr.LeaderNotAvailable
+	}
+	rp := kmsg.NewFetchRequestTopicPartition()
+	// 4 KiB for each record, up to 1 MiB. The broker returns the first batch in any case.
+	rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes = p.Partition, p.From, int32(min(p.To-p.From, 256))<<12
+	req := kmsg.NewPtrFetchRequest()
+	req.Topics = []kmsg.FetchRequestTopic{{Topic: p.Topic.Name, TopicID: p.Topic.ID, Partitions: []kmsg.FetchRequestTopicPartition{rp}}}
+	if !p.Uncommitted {
+		req.IsolationLevel = 1
+	}
+	for {
+		// All readers share a connection, which ends if one of them gives up its request. So the others repeat theirs.
+		answer, err := c.kgo.Broker(int(leader)).RetriableRequest(ctx, req)
+		if err != nil {
+			return nil, c.closedOr(err)
+		}
+		resp := answer.(*kmsg.FetchResponse)
+		if len(resp.Topics) == 1 && len(resp.Topics[0].Partitions) == 1 {
+			if got := &resp.Topics[0].Partitions[0]; resp.ThrottleMillis <= 0 || got.ErrorCode != 0 || len(got.RecordBatches) > 0 {
+				return got, codeError(got.ErrorCode)
+			}
+		}
+		// The response to a client that exceeds its quota is empty (KIP-219). kgo delays the next request.
+		if resp.ThrottleMillis <= 0 {
+			return nil, cmp.Or(codeError(resp.ErrorCode), errors.New("the response does not contain the partition"))
+		}
+	}
+}

@@ -1,0 +1,225 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// ErrUnacknowledged means that the cluster has not acknowledged a write. The records may be in the log, or get there
+// later.
+var ErrUnacknowledged = errors.New("the cluster has not acknowledged the write, so its records may have been written or not")
+
+// Writer writes to one topic for any number of goroutines. Their records share batches, and each call gets its own
+// result. A [Producer] needs half the processor time for a record, but it belongs to one goroutine and fails as a whole.
+type Writer struct {
+	client *Client
+	topic  string
+	kgo    *kgo.Client
+	// room limits the bytes that are not acknowledged, also those of calls that have returned.
+	room *semaphore.Weighted
+	// limits is nil until the topic was found.
+	limits     atomic.Pointer[limits]
+	forgetting sync.Mutex
+}
+
+const (
+	writerRoom = 64 << 20
+	// standardBatchBytes is the default of max.message.bytes in old versions of Kafka, and a little less than in others.
+	standardBatchBytes = 1_000_012
+)
+
+// NewWriter returns a writer. It does not connect yet.
+func (c *Client) NewWriter(topic string, codec record.Codec) (*Writer, error) {
+	w := &Writer{client: c, topic: topic, room: semaphore.NewWeighted(writerRoom)}
+	codecs := []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()}
+	k, err := kgo.NewClient(append(c.options(),
+		kgo.ProducerBatchCompression(codecs[codec]),
+		kgo.ProducerLinger(0), // while requests are in flight, records gather for the next one
+		kgo.ProducerBatchMaxBytesFn(func(string) int32 { return int32(w.batchBytes()) }),
+		kgo.MaxBufferedRecords(math.MaxInt32), // room limits them
+		kgo.RecordPartitioner(writerPartitioner{}),
+	)...)
+	if err != nil {
+		return nil, fmt.Errorf("client: %w", err)
+	}
+	w.kgo = k
+	return w, nil
+}
+
+// Close closes the writer. Calls of Write that wait return an [ErrUnacknowledged].
+func (w *Writer) Close() { w.kgo.Close() }
+
+// Write writes records to the partitions of their keys, and those without a key to any partition. It waits until all
+// in-sync replicas have them. After any error but [ErrUnacknowledged], none of the records was written. It is a
+// [plan.ErrRejected] if the topic does not accept the size or the timestamp of a record.
+func (w *Writer) Write(ctx context.Context, records ...plan.Record) error {
+	return w.write(ctx, records, func(int) int32 { return -1 })
+}
+
+// WriteToAll is [Writer.Write] for a copy of the record in each partition.
+func (w *Writer) WriteToAll(ctx context.Context, r plan.Record) error {
+	topics, err := w.client.Topics(ctx, w.topic)
+	if err != nil {
+		return err
+	}
+	if topics[w.topic] == nil {
+		return ErrUnknownTopic
+	}
+	copies := slices.Repeat([]plan.Record{r}, len(topics[w.topic].Partitions))
+	return w.write(ctx, copies, func(i int) int32 { return int32(i) })
+}
+
+// write writes record i to partition(i), or to that of its key if it is negative.
+func (w *Writer) write(ctx context.Context, records []plan.Record, partition func(i int) int32) error {
+	limits, err := w.find(ctx)
+	if err != nil {
+		return err
+	}
+	sizes, err := limits.check(w.topic, w.batchBytes(), records)
+	if err != nil {
+		return err
+	}
+	results := make(chan error, len(records))
+	for i := range records {
+		if err := w.room.Acquire(ctx, sizes[i]); err != nil {
+			if i > 0 {
+				err = fmt.Errorf("%w: %w", ErrUnacknowledged, err)
+			}
+			return err
+		}
+		// kgo fails all waiting records of a partition if the context of the first one ends.
+		w.kgo.Produce(context.WithoutCancel(ctx), w.record(&records[i], partition(i)), func(_ *kgo.Record, err error) {
+			w.room.Release(sizes[i])
+			results <- err
+		})
+	}
+	var failed error
+	unwritten := 0
+	for range records {
+		select {
+		case err := <-results:
+			if err == nil {
+				continue
+			}
+			err = known(w.client.closedOr(err))
+			if failed = cmp.Or(failed, err); errors.Is(err, ErrUnknownTopic) || errors.Is(err, ErrNotAuthorized) || refuses(err) {
+				unwritten++
+			}
+		case <-ctx.Done():
+			return fmt.Errorf("%w: %w", ErrUnacknowledged, ctx.Err())
+		}
+	}
+	switch {
+	case failed == nil:
+		return nil
+	case unwritten < len(records):
+		return fmt.Errorf("%w: %w", ErrUnacknowledged, failed)
+	case errors.Is(failed, ErrUnknownTopic):
+		w.forget(limits)
+		if _, err := w.find(ctx); err != nil {
+			return err
+		}
+		return w.write(ctx, records, partition) // to the new topic with this name
+	case refuses(failed):
+		return fmt.Errorf("%w: %w", plan.ErrRejected, failed)
+	}
+	return failed
+}
+
+// record copies the headers, because the record can outlast the call.
+func (w *Writer) record(r *plan.Record, partition int32) *kgo.Record {
+	out := &kgo.Record{Topic: w.topic, Partition: partition, Key: r.Key, Value: r.Value, Timestamp: time.UnixMilli(r.Timestamp)}
+	for _, h := range r.Headers {
+		out.Headers = append(out.Headers, kgo.RecordHeader{Key: h.Key, Value: slices.Clone(h.Value)})
+	}
+	return out
+}
+
+// forget makes the next write look up the topic again. kgo never finds a topic that was deleted and created again.
+func (w *Writer) forget(found *limits) {
+	w.forgetting.Lock()
+	defer w.forgetting.Unlock()
+	if w.limits.Load() == found { // otherwise another call did it
+		w.kgo.PurgeTopicsFromProducing(w.topic)
+		w.limits.Store(nil)
+	}
+}
+
+// find returns the limits of the topic. It looks them up for the first write.
+func (w *Writer) find(ctx context.Context) (*limits, error) {
+	if l := w.limits.Load(); l != nil {
+		return l, nil
+	}
+	topics, err := w.client.Topics(ctx, w.topic)
+	if err != nil {
+		return nil, err
+	}
+	if topics[w.topic] == nil {
+		return nil, ErrUnknownTopic
+	}
+	w.client.Outlast() // the addresses are right
+	l := w.client.limitsOf(ctx, w.topic)[w.topic]
+	w.limits.Store(&l)
+	return &l, nil
+}
+
+// check returns the sizes of records, or an error if the cluster would reject one of them. The cluster would reject the
+// whole batch, with records of other calls.
+func (l limits) check(topic string, batchBytes int, records []plan.Record) ([]int64, error) {
+	sizes := make([]int64, len(records))
+	for i := range records {
+		r := &records[i]
+		size := recordBound(r.Key, r.Value, r.Headers)
+		if limit := batchBytes - record.HeaderSize; size > limit {
+			return nil, fmt.Errorf("%w: it has %d bytes, but topic %q accepts only %d: make it smaller or increase max.message.bytes of the topic",
+				plan.ErrRejected, len(r.Key)+len(r.Value), topic, limit)
+		}
+		if err := l.checkTime(topic, r.Timestamp); err != nil {
+			return nil, err
+		}
+		sizes[i] = int64(size)
+	}
+	return sizes, nil
+}
+
+// batchBytes returns the largest size of a batch before compression.
+func (w *Writer) batchBytes() int {
+	if l := w.limits.Load(); l != nil && l.batchBytes != math.MaxInt {
+		return min(max(l.batchBytes, 512), writerRoom)
+	}
+	return standardBatchBytes
+}
+
+// writerPartitioner chooses the same partitions for keys as a [Producer].
+type writerPartitioner struct{}
+
+func (writerPartitioner) ForTopic(string) kgo.TopicPartitioner { return writerPartitioner{} }
+
+// RequiresConsistency reports whether the record must wait if its partition has no leader.
+func (writerPartitioner) RequiresConsistency(r *kgo.Record) bool {
+	return r.Key != nil || r.Partition >= 0
+}
+
+func (writerPartitioner) Partition(r *kgo.Record, n int) int {
+	switch {
+	case r.Partition >= 0:
+		return int(r.Partition) % n
+	case r.Key == nil:
+		return rand.IntN(n)
+	}
+	return int(PartitionOf(r.Key, int32(n)))
+}

@@ -1,0 +1,307 @@
+package metadata
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/leatlog/leat/internal/kafka/scram"
+)
+
+// Apply returns the image after an entry, and what the entry changed. offset and epoch are those of
+// the entry. offset must not decrease. On an error, which wraps [ErrInconsistent] or [ErrVersion],
+// the image is unchanged. A node that cannot apply a committed entry must stop, because the other
+// nodes may have applied it.
+func (i *Image) Apply(offset int64, epoch int32, changes []Change) (*Image, *Delta, error) {
+	if offset < i.offset {
+		return nil, nil, fmt.Errorf("%w: entry at offset %d applied after offset %d", ErrInconsistent, offset, i.offset)
+	}
+	a := newApplier(i, offset, epoch)
+	for n, c := range changes {
+		if err := c.apply(a); err != nil {
+			return nil, nil, fmt.Errorf("entry at offset %d: change %d of %d, %s: %w", offset, n+1, len(changes), c.kind(), err)
+		}
+	}
+	return a.finish()
+}
+
+// applier builds the next image. It copies a topic or a map before it changes it for the first
+// time.
+type applier struct {
+	old, next *Image
+	names     *edit[string, *Topic]
+	ids       *edit[UUID, *Topic]
+	ownTopic  map[UUID]bool // topics that were copied or created for next, so that they can be changed
+	ownConfig map[UUID]bool
+	touched   []UUID // ids of the topics in the order of their first change
+	seen      map[UUID]bool
+	delta     *Delta
+
+	acls        map[ACL]bool // whether next has them
+	quotas      *edit[QuotaEntity, Rates]
+	credentials *edit[credentialKey, scram.Credential]
+}
+
+func newApplier(i *Image, offset int64, epoch int32) *applier {
+	next := &Image{
+		offset: offset, epoch: epoch, clusterID: i.clusterID, acls: i.acls, quotas: i.quotas, credentials: i.credentials,
+		controllerID: i.controllerID, controllerEpoch: i.controllerEpoch,
+		brokers: i.brokers, byName: i.byName, byID: i.byID, partitions: i.partitions,
+		brokerConfigs: i.brokerConfigs, features: i.features,
+		nextProducerID: i.nextProducerID, nextBrokerEpoch: i.nextBrokerEpoch,
+	}
+	return &applier{old: i, next: next, delta: &Delta{Offset: offset},
+		ownTopic: map[UUID]bool{}, ownConfig: map[UUID]bool{}, seen: map[UUID]bool{}}
+}
+
+func (c *ControllerChange) apply(a *applier) error {
+	a.next.controllerID, a.next.controllerEpoch = c.ID, c.Epoch
+	a.delta.ControllerChanged = true
+	return nil
+}
+
+func (c *ProducerIDsChange) apply(a *applier) error {
+	if c.Next < a.next.nextProducerID {
+		return fmt.Errorf("%w: next producer id %d is below %d", ErrInconsistent, c.Next, a.next.nextProducerID)
+	}
+	a.next.nextProducerID = c.Next
+	return nil
+}
+
+func (c *ClusterChange) apply(a *applier) error {
+	if c.ID == "" || (a.next.clusterID != "" && a.next.clusterID != c.ID) {
+		return fmt.Errorf("%w: cluster id %.40q differs from %q", ErrInconsistent, c.ID, a.next.clusterID)
+	}
+	a.next.clusterID = c.ID
+	a.next.nextBrokerEpoch = max(a.next.nextBrokerEpoch, c.NextBrokerEpoch)
+	a.delta.ClusterChanged = true
+	return nil
+}
+
+func (c *BrokerChange) apply(a *applier) error {
+	if c.ID < 0 {
+		return fmt.Errorf("%w: negative broker id %d", ErrInconsistent, c.ID)
+	}
+	b := c.Broker
+	b.LogsEpoch = c.Epoch
+	if was, known := a.next.Broker(c.ID); known && c.Fenced && was.Directory == c.Directory {
+		b.LogsEpoch = was.LogsEpoch
+	}
+	a.setBroker(b)
+	a.next.nextBrokerEpoch = max(a.next.nextBrokerEpoch, c.Epoch+1)
+	return nil
+}
+
+func (a *applier) setBroker(b Broker) {
+	brokers := slices.Clone(a.next.brokers)
+	n, ok := slices.BinarySearchFunc(brokers, b.ID, func(x Broker, id int32) int { return int(x.ID) - int(id) })
+	if ok {
+		brokers[n] = b
+	} else {
+		brokers = slices.Insert(brokers, n, b)
+	}
+	a.next.brokers = brokers
+	a.delta.BrokersChanged = append(a.delta.BrokersChanged, b.ID)
+}
+
+func (c *BrokerRemovedChange) apply(a *applier) error {
+	if _, ok := a.next.Broker(c.ID); !ok {
+		return fmt.Errorf("%w: broker %d is not registered", ErrInconsistent, c.ID)
+	}
+	a.next.brokers = slices.DeleteFunc(slices.Clone(a.next.brokers), func(b Broker) bool { return b.ID == c.ID })
+	a.delta.BrokersChanged = append(a.delta.BrokersChanged, c.ID)
+	return nil
+}
+
+func (c *BrokerFenceChange) apply(a *applier) error {
+	b, ok := a.next.Broker(c.ID)
+	if !ok || b.Epoch != c.Epoch {
+		return fmt.Errorf("%w: broker %d with epoch %d is not registered", ErrInconsistent, c.ID, c.Epoch)
+	}
+	changed := *b
+	changed.Fenced, changed.ControlledShutdown = c.Fenced, c.ControlledShutdown
+	if !c.Fenced {
+		changed.LogsEpoch = c.Epoch
+	}
+	a.setBroker(changed)
+	return nil
+}
+
+func (c *FeatureChange) apply(a *applier) error {
+	features := maps.Clone(a.next.features)
+	if features == nil {
+		features = map[string]int16{}
+	}
+	if c.Level == 0 {
+		delete(features, c.Name)
+	} else {
+		features[c.Name] = c.Level
+	}
+	a.next.features = features
+	a.delta.FeaturesChanged = true
+	return nil
+}
+
+func (a *applier) lookup(id UUID) (*Topic, bool) { return a.next.byID.get(hashID(id), id) }
+
+// put stores t under its name and its id in the next image.
+func (a *applier) put(t *Topic) {
+	a.editTopics()
+	a.names.set(hashName(t.Name), t.Name, t)
+	a.ids.set(hashID(t.ID), t.ID, t)
+	a.ownTopic[t.ID] = true
+}
+
+func (a *applier) editTopics() {
+	if a.names == nil {
+		a.names, a.ids = a.next.byName.edit(), a.next.byID.edit()
+		a.next.byName, a.next.byID = a.names.next, a.ids.next
+	}
+}
+
+func (a *applier) touch(id UUID) {
+	if !a.seen[id] {
+		a.seen[id] = true
+		a.touched = append(a.touched, id)
+	}
+}
+
+// own returns a topic that can be changed.
+func (a *applier) own(id UUID) (*Topic, error) {
+	t, ok := a.lookup(id)
+	if !ok {
+		return nil, fmt.Errorf("%w: no topic with id %s", ErrInconsistent, id)
+	}
+	a.touch(id)
+	if !a.ownTopic[id] {
+		copied := *t
+		copied.Partitions = slices.Clone(t.Partitions)
+		t = &copied
+		a.put(t)
+	}
+	return t, nil
+}
+
+func (c *TopicChange) apply(a *applier) error {
+	if err := ValidateTopicName(c.Name); err != nil {
+		return fmt.Errorf("%w: %w", ErrInconsistent, err)
+	}
+	if _, ok := a.next.Topic(c.Name); ok {
+		return fmt.Errorf("%w: topic %q exists", ErrInconsistent, c.Name)
+	}
+	if _, ok := a.lookup(c.ID); ok || c.ID.IsZero() {
+		return fmt.Errorf("%w: topic %q: id %s exists or is zero", ErrInconsistent, c.Name, c.ID)
+	}
+	a.touch(c.ID)
+	a.put(&Topic{Name: c.Name, ID: c.ID})
+	a.ownConfig[c.ID] = true
+	return nil
+}
+
+func (c *TopicRemovedChange) apply(a *applier) error {
+	t, ok := a.lookup(c.ID)
+	if !ok {
+		return fmt.Errorf("%w: no topic with id %s", ErrInconsistent, c.ID)
+	}
+	a.touch(c.ID)
+	a.editTopics()
+	a.names.remove(hashName(t.Name), t.Name)
+	a.ids.remove(hashID(t.ID), t.ID)
+	a.next.partitions -= len(t.Partitions)
+	return nil
+}
+
+func (c *PartitionChange) apply(a *applier) error {
+	t, err := a.own(c.Topic)
+	if err != nil {
+		return err
+	}
+	if len(c.Replicas) == 0 {
+		return fmt.Errorf("%w: %s-%d has no replicas", ErrInconsistent, t.Name, c.ID)
+	}
+	p := c.Partition
+	switch n := int(c.ID); {
+	case n == len(t.Partitions):
+		t.Partitions = append(t.Partitions, p)
+		a.next.partitions++
+	case n >= 0 && n < len(t.Partitions):
+		if was := &t.Partitions[n]; p.LeaderEpoch < was.LeaderEpoch || p.PartitionEpoch < was.PartitionEpoch {
+			return fmt.Errorf("%w: %s-%d: leader epoch %d and partition epoch %d are lower than %d and %d", ErrInconsistent,
+				t.Name, n, p.LeaderEpoch, p.PartitionEpoch, was.LeaderEpoch, was.PartitionEpoch)
+		}
+		t.Partitions[n] = p
+	default:
+		return fmt.Errorf("%w: partition %d of topic %q, which has %d partitions", ErrInconsistent, n, t.Name, len(t.Partitions))
+	}
+	return nil
+}
+
+func (c *ConfigChange) apply(a *applier) error {
+	switch c.Resource {
+	case TopicResource:
+		named, ok := a.next.Topic(c.Name)
+		if !ok {
+			return fmt.Errorf("%w: no topic %q", ErrInconsistent, c.Name)
+		}
+		t, err := a.own(named.ID)
+		if err != nil {
+			return err
+		}
+		if !a.ownConfig[t.ID] {
+			t.Config = maps.Clone(t.Config)
+			a.ownConfig[t.ID] = true
+		}
+		t.Config = setConfig(t.Config, c)
+	case BrokerResource:
+		id := int64(-1)
+		if c.Name != "" {
+			var err error
+			if id, err = strconv.ParseInt(c.Name, 10, 32); err != nil || id < 0 {
+				return fmt.Errorf("%w: invalid broker id %.40q", ErrInconsistent, c.Name)
+			}
+		}
+		configs := maps.Clone(a.next.brokerConfigs)
+		if configs == nil {
+			configs = map[int32]map[string]string{}
+		}
+		if config := setConfig(maps.Clone(configs[int32(id)]), c); len(config) > 0 {
+			configs[int32(id)] = config
+		} else {
+			delete(configs, int32(id))
+		}
+		a.next.brokerConfigs = configs
+		a.delta.BrokerConfigsChanged = append(a.delta.BrokerConfigsChanged, int32(id))
+	default:
+		return fmt.Errorf("%w: configuration of resource %.40q", ErrVersion, c.Resource)
+	}
+	return nil
+}
+
+func setConfig(config map[string]string, c *ConfigChange) map[string]string {
+	if c.Value == nil {
+		delete(config, c.Key)
+		return config
+	}
+	if config == nil {
+		config = map[string]string{}
+	}
+	config[c.Key] = *c.Value
+	return config
+}
+
+func (a *applier) finish() (*Image, *Delta, error) {
+	if a.acls != nil {
+		a.next.acls = a.old.acls.with(a.acls)
+	}
+	for _, id := range a.touched {
+		before, _ := a.old.TopicByID(id)
+		after, _ := a.next.TopicByID(id)
+		a.delta.topic(before, after)
+	}
+	slices.Sort(a.delta.BrokersChanged)
+	a.delta.BrokersChanged = slices.Compact(a.delta.BrokersChanged)
+	slices.Sort(a.delta.BrokerConfigsChanged)
+	a.delta.BrokerConfigsChanged = slices.Compact(a.delta.BrokerConfigsChanged)
+	return a.next, a.delta, nil
+}

@@ -1,0 +1,272 @@
+package metadata
+
+import (
+	"iter"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/leatlog/leat/internal/kafka/scram"
+)
+
+// Image is the state of the cluster after the metadata entry at an offset. It is immutable. Callers
+// must not change what its methods return.
+type Image struct {
+	offset          int64
+	epoch           int32
+	clusterID       string
+	controllerID    int32
+	controllerEpoch int32
+	brokers         []Broker // sorted by id
+	byName          *shards[string, *Topic]
+	byID            *shards[UUID, *Topic]
+	partitions      int
+	credentials     *shards[credentialKey, scram.Credential]
+	brokerConfigs   map[int32]map[string]string // -1 is the default of all brokers
+	features        map[string]int16
+	nextProducerID  int64
+	nextBrokerEpoch int64
+	acls            *ACLs
+	quotas          Quotas
+
+	sortOnce sync.Once
+	sorted   []*Topic
+}
+
+type Topic struct {
+	Name       string
+	ID         UUID
+	Partitions []Partition       // Partitions[n] has the id n
+	Config     map[string]string // what was set on the topic, without defaults
+}
+
+// Partition is a partition in an [Image] and in a [PartitionChange].
+type Partition struct {
+	ID             int32   `json:"partition"`
+	Replicas       []int32 `json:"replicas"`                 // in order of preference
+	ISR            []int32 `json:"isr"`                      // in-sync replicas
+	ELR            []int32 `json:"elr,omitempty"`            // eligible leader replicas (KIP-966)
+	LastKnownELR   []int32 `json:"last_known_elr,omitempty"` // KIP-966
+	Leader         int32   `json:"leader"`                   // -1 for none
+	LeaderEpoch    int32   `json:"leader_epoch"`             // increases with every change of the leader
+	PartitionEpoch int32   `json:"partition_epoch"`          // increases with every change
+	// Adding are the replicas that a reassignment adds, Removing those that leave when all new
+	// replicas are in sync. Both are part of Replicas and exist since metadata.version 27.
+	Adding   []int32 `json:"adding,omitempty"`
+	Removing []int32 `json:"removing,omitempty"`
+}
+
+// Broker is a registered broker in an [Image] and in a [BrokerChange].
+type Broker struct {
+	ID          int32      `json:"id"`
+	Incarnation UUID       `json:"incarnation"` // new at each start of the process
+	Epoch       int64      `json:"epoch"`       // of the registration, larger than all earlier ones in the cluster
+	Rack        string     `json:"rack,omitempty"`
+	Listeners   []Listener `json:"listeners"`
+	Roles       []string   `json:"roles,omitempty"` // "broker", "controller"
+	Fenced      bool       `json:"fenced"`          // it leads no partitions and is hidden from clients
+	// The following fields exist since metadata.version 27.
+	Directory UUID `json:"directory,omitzero"` // id of its data directory
+	// ControlledShutdown means that the broker is stopping. It leads no partitions and cannot join the
+	// in-sync replicas, but still answers requests.
+	ControlledShutdown bool           `json:"controlled_shutdown,omitempty"`
+	Features           []FeatureRange `json:"features,omitempty"` // supported by its program
+	// LogsEpoch is the epoch of the last registration under which the broker was not fenced. Its logs
+	// may have changed since then. A broker that did not get the answer to a later registration still
+	// has the logs of this one. It follows from the order of the changes.
+	LogsEpoch int64 `json:"-"`
+}
+
+// Listener is an address of a broker.
+type Listener struct {
+	Name string `json:"name"`
+	Host string `json:"host"`
+	Port int32  `json:"port"`
+}
+
+// Listener returns the listener with a name.
+func (b *Broker) Listener(name string) (Listener, bool) {
+	for _, l := range b.Listeners {
+		if l.Name == name {
+			return l, true
+		}
+	}
+	return Listener{}, false
+}
+
+// Empty returns the image before the first entry. Its offset is -1.
+func Empty() *Image {
+	return &Image{
+		offset: -1, controllerID: -1, controllerEpoch: -1,
+		acls: &ACLs{}, quotas: Quotas{entities: &shards[QuotaEntity, Rates]{}},
+		byName:      &shards[string, *Topic]{},
+		byID:        &shards[UUID, *Topic]{},
+		credentials: &shards[credentialKey, scram.Credential]{},
+	}
+}
+
+// Offset returns the offset of the last applied entry, -1 if there is none.
+func (i *Image) Offset() int64 { return i.offset }
+
+// Epoch returns the leader epoch of the last applied entry.
+func (i *Image) Epoch() int32 { return i.epoch }
+
+// ClusterID returns the id of the cluster in Kafka's text form, or "" if it has none yet.
+func (i *Image) ClusterID() string { return i.clusterID }
+
+// Controller returns the node that last became the active controller, and its epoch; -1 and -1 if
+// there was none.
+func (i *Image) Controller() (id, epoch int32) { return i.controllerID, i.controllerEpoch }
+
+// NextProducerID returns the lowest producer id that no broker has got yet.
+func (i *Image) NextProducerID() int64 { return i.nextProducerID }
+
+// NextBrokerEpoch returns an epoch that is larger than that of every registration.
+func (i *Image) NextBrokerEpoch() int64 { return i.nextBrokerEpoch }
+
+func (i *Image) TopicCount() int { return i.byName.count }
+
+func (i *Image) PartitionCount() int { return i.partitions }
+
+// Brokers returns all registered brokers, including fenced ones, sorted by id.
+func (i *Image) Brokers() []Broker { return i.brokers }
+
+func (i *Image) Broker(id int32) (*Broker, bool) {
+	n, ok := slices.BinarySearchFunc(i.brokers, id, func(b Broker, id int32) int { return int(b.ID) - int(id) })
+	if !ok {
+		return nil, false
+	}
+	return &i.brokers[n], true
+}
+
+// Alive reports whether the broker is registered and not fenced.
+func (i *Image) Alive(id int32) bool {
+	b, ok := i.Broker(id)
+	return ok && !b.Fenced
+}
+
+// Active reports whether the broker can lead partitions and be in sync: it is registered, not
+// fenced and not in controlled shutdown.
+func (i *Image) Active(id int32) bool {
+	b, ok := i.Broker(id)
+	return ok && !b.Fenced && !b.ControlledShutdown
+}
+
+func (i *Image) Topic(name string) (*Topic, bool) { return i.byName.get(hashName(name), name) }
+
+func (i *Image) TopicByID(id UUID) (*Topic, bool) { return i.byID.get(hashID(id), id) }
+
+// Topics returns all topics, sorted by name.
+func (i *Image) Topics() []*Topic {
+	i.sortOnce.Do(func() {
+		i.sorted = make([]*Topic, 0, i.byName.count)
+		for _, part := range i.byName.part {
+			for _, t := range part {
+				i.sorted = append(i.sorted, t)
+			}
+		}
+		slices.SortFunc(i.sorted, func(a, b *Topic) int { return strings.Compare(a.Name, b.Name) })
+	})
+	return i.sorted
+}
+
+// Partitions returns all partitions with their topics, sorted by topic.
+func (i *Image) Partitions() iter.Seq2[*Topic, *Partition] {
+	return func(yield func(*Topic, *Partition) bool) {
+		for _, t := range i.Topics() {
+			for n := range t.Partitions {
+				if !yield(t, &t.Partitions[n]) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// TopicConfig returns the configurations that were set on a topic. It may be nil.
+func (i *Image) TopicConfig(name string) map[string]string {
+	if t, ok := i.Topic(name); ok {
+		return t.Config
+	}
+	return nil
+}
+
+// BrokerConfig returns the dynamic configuration of a broker. Id -1 stands for the default of all
+// brokers.
+func (i *Image) BrokerConfig(id int32) map[string]string { return i.brokerConfigs[id] }
+
+// Features returns the finalized levels of features.
+func (i *Image) Features() map[string]int16 { return i.features }
+
+// FeatureNames returns the names of the finalized features, sorted.
+func (i *Image) FeatureNames() []string { return slices.Sorted(maps.Keys(i.features)) }
+
+// ConfigNames returns the names of the configurations, sorted.
+func ConfigNames(config map[string]string) []string { return slices.Sorted(maps.Keys(config)) }
+
+// changes returns the changes that create the image.
+func (i *Image) changes() []Change {
+	var cs []Change
+	if i.clusterID != "" {
+		cs = append(cs, &ClusterChange{ID: i.clusterID, NextBrokerEpoch: i.nextBrokerEpoch})
+	}
+	if i.controllerID >= 0 {
+		cs = append(cs, &ControllerChange{ID: i.controllerID, Epoch: i.controllerEpoch})
+	}
+	for _, name := range i.FeatureNames() {
+		cs = append(cs, &FeatureChange{Name: name, Level: i.features[name]})
+	}
+	for _, b := range i.brokers {
+		if b.LogsEpoch != b.Epoch { // the fenced registration below inherits it from this one
+			earlier := b.Change()
+			earlier.Epoch = b.LogsEpoch
+			cs = append(cs, earlier)
+		}
+		cs = append(cs, b.Change())
+	}
+	for _, id := range slices.Sorted(maps.Keys(i.brokerConfigs)) {
+		cs = appendConfig(cs, BrokerResource, brokerConfigName(id), i.brokerConfigs[id])
+	}
+	cs = i.appendCredentials(cs)
+	if i.nextProducerID > 0 {
+		cs = append(cs, &ProducerIDsChange{Broker: -1, BrokerEpoch: -1, Next: i.nextProducerID})
+	}
+	for _, t := range i.Topics() {
+		cs = append(cs, &TopicChange{Name: t.Name, ID: t.ID})
+		for n := range t.Partitions {
+			cs = append(cs, t.Partitions[n].Change(t.ID))
+		}
+		cs = appendConfig(cs, TopicResource, t.Name, t.Config)
+	}
+	for _, acl := range i.acls.all {
+		cs = append(cs, &ACLChange{ACL: *acl})
+	}
+	return i.quotas.appendChanges(cs)
+}
+
+// Change returns the change that registers the broker as it is. It shares the slices of b.
+func (b *Broker) Change() *BrokerChange { return &BrokerChange{Broker: *b} }
+
+// Change returns the change that sets the partition to its current state. Callers edit it. They
+// must replace its slices, not write to them, because it shares them with p.
+func (p *Partition) Change(topic UUID) *PartitionChange {
+	return &PartitionChange{Topic: topic, Partition: *p}
+}
+
+func appendConfig(cs []Change, r Resource, name string, config map[string]string) []Change {
+	for _, key := range ConfigNames(config) {
+		value := config[key]
+		cs = append(cs, &ConfigChange{Resource: r, Name: name, Key: key, Value: &value})
+	}
+	return cs
+}
+
+// brokerConfigName returns the name of a broker in a ConfigChange, "" for the default.
+func brokerConfigName(id int32) string {
+	if id < 0 {
+		return ""
+	}
+	return strconv.Itoa(int(id))
+}

@@ -1,0 +1,154 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/tool/inspect"
+	"github.com/leatlog/leat/stream"
+)
+
+// app returns the configuration for operations on an app that this process does not run.
+func (c *connection) app(id string) stream.Config {
+	return stream.Config{AppID: id, Bootstrap: c.cluster.Bootstrap, TLS: c.cluster.TLS, SASL: c.cluster.SASL, StartTimeout: c.timeout}
+}
+
+func appReset(c *connection) *cobra.Command {
+	var (
+		to     string
+		dryRun bool
+	)
+	cmd := &cobra.Command{
+		Use:   "reset APP",
+		Short: "Restart a stopped app with empty state",
+		Long: `Restart a stopped app with empty state. The app reads its inputs again from --to, and its state
+is deleted in all of its processes. Records that it has written to its output topics stay there, so
+output can appear twice.
+
+--to is start, an offset, a time (2026-01-31T15:04:05Z, or a date) or a time ago (1h30m). A time stands
+for the first record at or after it, or the end if there is none.
+
+If a reset was interrupted, run the command again. The app does not start before the reset is complete.`,
+		Example: "  leat app reset orders --dry-run\n  leat app reset orders --to 2026-01-31",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			options, err := resetOptions(to, time.Now())
+			if err != nil {
+				return err
+			}
+			options.DryRun = dryRun
+			return c.run(cmd, func(ctx context.Context, s *session) error {
+				report, err := stream.Reset(ctx, s.app(args[0]), options)
+				if err != nil {
+					return err
+				}
+				return s.print(report, func(w io.Writer) { printReset(w, report, options.DryRun) })
+			})
+		},
+	}
+	cmd.Flags().StringVar(&to, "to", "start", "where to read the inputs from: start, offset, time, or time ago")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would change")
+	return cmd
+}
+
+// resetOptions reads the value of --to.
+func resetOptions(to string, now time.Time) (options stream.ResetOptions, err error) {
+	t, err := inspect.ParseTarget(to, now)
+	switch {
+	case err == nil && t.Kind == inspect.ToOffset:
+		options.Offset = t.N
+	case err == nil && t.Kind == inspect.ToTime && t.N >= 0:
+		options.Time = time.UnixMilli(t.N)
+	case to != "start":
+		err = fmt.Errorf("invalid --to %q: use start, an offset, a time such as 2026-01-31T15:04:05Z, or a time ago such as 1h30m", to)
+	}
+	return options, err
+}
+
+func printReset(w io.Writer, report *stream.ResetReport, dryRun bool) {
+	row(w, "INPUT", "PARTITION", "FROM", "TO")
+	for _, in := range report.Inputs {
+		row(w, in.Topic, in.Partition, known(in.From), in.To)
+	}
+	deleted, result := "\nDELETED TOPIC", "app "+report.App+" is reset and starts with empty state"
+	if dryRun {
+		deleted, result = "\nTOPIC TO DELETE", "nothing was changed"
+	}
+	if len(report.Deleted) > 0 {
+		row(w, deleted)
+	}
+	for _, name := range report.Deleted {
+		row(w, name)
+	}
+	for _, name := range report.Unwritten {
+		fmt.Fprintf(w, "\nwarning: the reset deletes records in %s that may not have reached the target of the sink\n", name)
+	}
+	fmt.Fprintln(w, "\n"+result)
+}
+
+// refuseState returns an error if one of the groups belongs to a stream app that has state. Without
+// offsets the app would count all records again.
+func (s *session) refuseState(ctx context.Context, groups []string) error {
+	var refused []error
+	for _, group := range groups {
+		// Other errors are of groups that are not apps, or appear again when the group is deleted.
+		if manifest, err := plantopic.ReadManifest(ctx, s.Client, group); manifest != nil || errors.Is(err, plan.ErrManifest) {
+			refused = append(refused, fmt.Errorf("group %q belongs to a stream app that has state: run `leat app reset %s` first to delete it", group, group))
+		}
+	}
+	return errors.Join(refused...)
+}
+
+func appRedrive(c *connection) *cobra.Command {
+	var (
+		app     string
+		options stream.RedriveOptions
+	)
+	cmd := &cobra.Command{
+		Use:   "redrive TOPIC",
+		Short: "Process the dead letters of an app again",
+		Long: `Process the dead letters of a topic again after the cause of their failure is fixed. Only the app
+that wrote them processes them, beginning with the operator that failed, so that nothing counts twice.
+Key, value, headers and timestamp are those of the source record. A record that fails again returns to the
+dead-letter topic with the number of attempts in its header leat.redrives.
+
+The command skips letters that were redriven before. The app may be running or start later.`,
+		Example: "  leat app redrive orders-dead-letters --dry-run\n  leat app redrive orders-dead-letters",
+		Args:    cobra.ExactArgs(1),
+		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
+			report, err := stream.Redrive(ctx, s.app(app), args[0], options)
+			if err != nil {
+				return err
+			}
+			return s.print(report, func(w io.Writer) { printRedrive(w, report, options) })
+		}),
+	}
+	cmd.Flags().StringVar(&app, "app", "", "`ID` of the app, if several apps write to the topic")
+	cmd.Flags().BoolVar(&options.DryRun, "dry-run", false, "only count the letters")
+	cmd.Flags().BoolVar(&options.Discard, "discard", false, "mark the letters as done without processing them")
+	return cmd
+}
+
+func printRedrive(w io.Writer, report *stream.RedriveReport, options stream.RedriveOptions) {
+	done := "returned to app %s, which processes them when it runs"
+	switch {
+	case options.DryRun:
+		done = "can be processed again by app %s"
+	case options.Discard:
+		done = "discarded for app %s"
+	}
+	fmt.Fprintf(w, "%d dead letters "+done+"\n", report.Redriven, report.App)
+	if report.Stateful > 0 {
+		fmt.Fprintf(w, "%d cannot be processed again, because they failed after an operator that keeps state or in the target of a sink\n", report.Stateful)
+	}
+	if report.Others > 0 {
+		fmt.Fprintf(w, "%d records are not dead letters of this app\n", report.Others)
+	}
+}

@@ -1,0 +1,280 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rs/zerolog"
+	"github.com/spf13/cobra"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/security/printable"
+	"github.com/leatlog/leat/internal/tool/inspect"
+	"github.com/leatlog/leat/stream"
+)
+
+// appJSON is a described app in JSON output.
+type appJSON struct {
+	App string `json:"app"`
+	// State is running, rebalancing, restoring, stopped, or resetting if a reset is incomplete.
+	State     string        `json:"state"`
+	Lag       int64         `json:"lag"`
+	Processes []processJSON `json:"processes"`
+	Sources   []sourceJSON  `json:"sources"`
+}
+
+// processJSON is a process of an app. Health is nil if the process does not answer queries.
+type processJSON struct {
+	ID         string         `json:"id"`
+	InstanceID string         `json:"instance_id,omitempty"`
+	Host       string         `json:"host"`
+	Address    string         `json:"query_address,omitempty"`
+	Tasks      []string       `json:"tasks"`
+	Standbys   []string       `json:"standbys"`
+	Health     *stream.Health `json:"health,omitempty"`
+	NoHealth   string         `json:"no_health,omitempty"` // the reason
+}
+
+// sourceJSON is a topic that an app reads.
+type sourceJSON struct {
+	Topic      string `json:"topic"`
+	Partitions int    `json:"partitions"`
+	Lag        int64  `json:"lag"`
+	// Furthest is the partition with the largest lag.
+	Furthest int32 `json:"furthest_behind"`
+}
+
+func appList(c *connection) *cobra.Command {
+	return &cobra.Command{
+		Use:   "list",
+		Short: "List stream apps, running or not",
+		Args:  cobra.NoArgs,
+		RunE: c.connected(func(ctx context.Context, s *session, _ []string) error {
+			names, err := s.findApps(ctx)
+			if err != nil {
+				return err
+			}
+			apps := []*appJSON{}
+			for _, name := range names {
+				app, err := s.describeApp(ctx, name)
+				if err != nil {
+					return err
+				}
+				apps = append(apps, app)
+			}
+			return s.print(apps, func(w io.Writer) {
+				row(w, "APP", "STATE", "PROCESSES", "TASKS", "LAG")
+				for _, app := range apps {
+					tasks := 0
+					for _, p := range app.Processes {
+						tasks += len(p.Tasks)
+					}
+					row(w, app.App, app.State, len(app.Processes), tasks, app.Lag)
+				}
+			})
+		}),
+	}
+}
+
+// findApps returns the apps that have left a plan, offsets or members in the cluster. It returns the apps
+// that it has found together with an error.
+func (s *session) findApps(ctx context.Context) ([]string, error) {
+	topics, err := s.Topics(ctx)
+	if err != nil {
+		return nil, err
+	}
+	groups, err := s.Groups(ctx)
+	if err != nil {
+		return nil, err
+	}
+	candidates := make(map[string]bool)
+	for name := range topics {
+		if app, ok := strings.CutSuffix(name, plan.ManifestTopicName("")); ok && app != "" {
+			candidates[app] = true
+		}
+	}
+	for _, g := range groups {
+		candidates[g.Group] = true
+	}
+	var apps []string
+	var failed []error
+	for _, name := range slices.Sorted(maps.Keys(candidates)) {
+		is, err := plantopic.IsApp(ctx, s.Client, name)
+		if is {
+			apps = append(apps, name)
+		}
+		failed = append(failed, err)
+	}
+	return apps, errors.Join(failed...)
+}
+
+func appDescribe(c *connection) *cobra.Command {
+	return &cobra.Command{
+		Use:   "describe APP",
+		Short: "Show an app's processes, tasks, lag, restores and errors",
+		Long: `Show an app's processes, tasks, lag, restores and errors. Restores and errors come from the
+query ports of the processes. If these are secured, set LEAT_QUERY_TOKEN, or LEAT_QUERY_KEYSTORE and
+LEAT_QUERY_TRUSTSTORE.`,
+		Args: cobra.ExactArgs(1),
+		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
+			is, err := plantopic.IsApp(ctx, s.Client, args[0])
+			if err != nil {
+				return err
+			}
+			if !is {
+				return fmt.Errorf("app %q: %w", args[0], stream.ErrNoApp)
+			}
+			app, err := s.describeApp(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			return s.print(app, func(w io.Writer) { printApp(w, app) })
+		}),
+	}
+}
+
+func (s *session) describeApp(ctx context.Context, name string) (*appJSON, error) {
+	app := &appJSON{App: name, State: "stopped", Processes: []processJSON{}, Sources: []sourceJSON{}}
+	manifest, err := plantopic.ReadManifest(ctx, s.Client, name)
+	if err != nil && !errors.Is(err, plan.ErrManifest) {
+		return nil, err
+	}
+	group, err := s.DescribeGroup(ctx, name)
+	if errors.Is(err, client.ErrUnknownGroup) {
+		group, err = &client.GroupDescription{}, nil
+	} else if err == nil {
+		err = app.addSources(ctx, s)
+	}
+	if err != nil {
+		return nil, err
+	}
+	ports, err := status.NewClient(status.CredentialsFrom(os.Getenv), zerolog.Nop())
+	if err != nil {
+		return nil, err
+	}
+	defer ports.Close()
+	for _, m := range group.Members {
+		app.Processes = append(app.Processes, describeProcess(ctx, ports, name, m))
+	}
+	switch {
+	case manifest != nil && manifest.Resetting:
+		app.State = "resetting"
+	case len(group.Members) == 0:
+	case group.State != "Stable":
+		app.State = "rebalancing"
+	default:
+		app.State = "running"
+		for _, p := range app.Processes {
+			if p.Health != nil && p.Health.State != stream.Running {
+				app.State = p.Health.State.String()
+			}
+		}
+	}
+	return app, nil
+}
+
+// addSources adds the topics that the app reads, with their lag.
+func (a *appJSON) addSources(ctx context.Context, s *session) error {
+	group, err := inspect.DescribeGroup(ctx, s.Client, a.App)
+	if err != nil {
+		return err
+	}
+	var furthest int64
+	for _, o := range group.Offsets { // by topic
+		if n := len(a.Sources); n == 0 || a.Sources[n-1].Topic != o.Topic {
+			a.Sources = append(a.Sources, sourceJSON{Topic: o.Topic})
+			furthest = -1
+		}
+		source := &a.Sources[len(a.Sources)-1]
+		source.Partitions++
+		if o.Lag == nil {
+			continue
+		}
+		source.Lag += *o.Lag
+		a.Lag += *o.Lag
+		if *o.Lag > furthest {
+			furthest, source.Furthest = *o.Lag, o.Partition
+		}
+	}
+	return nil
+}
+
+// describeProcess returns what the group and the process itself report about a process.
+func describeProcess(ctx context.Context, ports *status.Client, app string, m client.GroupMember) processJSON {
+	found := status.ProcessOf(app, m)
+	p := processJSON{ID: m.ID, InstanceID: m.InstanceID, Host: found.Host, Address: found.Address, Tasks: found.Tasks, Standbys: found.Standbys}
+	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
+	defer cancel()
+	health := &stream.Health{}
+	if err := ports.Get(ctx, found, status.HealthPath, nil, health); err != nil {
+		p.NoHealth = err.Error()
+		return p
+	}
+	p.Health = health
+	return p
+}
+
+// healthTimeout bounds the wait for each process.
+const healthTimeout = 2 * time.Second
+
+func printApp(w io.Writer, app *appJSON) {
+	fmt.Fprintf(w, "app %s, %s, lag %d\n", printable.String(app.App), app.State, app.Lag)
+	if app.State == "resetting" {
+		fmt.Fprintf(w, "a reset is incomplete: run `leat app reset %s` again\n", app.App)
+	}
+	fmt.Fprintln(w)
+	row(w, "SOURCE", "PARTITIONS", "LAG", "FURTHEST BEHIND")
+	for _, s := range app.Sources {
+		furthest := "-"
+		if s.Lag > 0 {
+			furthest = fmt.Sprintf("partition %d", s.Furthest)
+		}
+		row(w, s.Topic, s.Partitions, s.Lag, furthest)
+	}
+	for i := range app.Processes {
+		printProcess(w, &app.Processes[i])
+	}
+}
+
+func printProcess(w io.Writer, p *processJSON) {
+	fmt.Fprintf(w, "\nprocess %s at %s", printable.String(cmp.Or(p.InstanceID, p.ID)), printable.String(p.Host))
+	if p.Health != nil {
+		fmt.Fprintf(w, ", %s", p.Health.State)
+		if p.Health.Paused {
+			fmt.Fprint(w, ", paused")
+		}
+	}
+	fmt.Fprintln(w)
+	row(w, "  tasks:", cmp.Or(strings.Join(p.Tasks, " "), "none"))
+	if len(p.Standbys) > 0 {
+		row(w, "  standbys:", strings.Join(p.Standbys, " "))
+	}
+	if p.Health == nil {
+		row(w, "  restores, errors:", "unknown: "+p.NoHealth)
+		return
+	}
+	for _, t := range p.Health.Tasks {
+		for _, r := range t.Restores {
+			row(w, "  restoring:", fmt.Sprintf("task %s, store %s: %d of %d changelog offsets", t.Task, r.Store, r.Restored, r.Total))
+		}
+	}
+	for _, t := range p.Health.Tasks {
+		if f := t.Failure; f != nil {
+			row(w, "  failing:", fmt.Sprintf("task %s, %d times in a row, next attempt at %s: %s", t.Task, f.Attempts, f.RetryAt.Format(time.RFC3339), f.Error))
+		}
+	}
+	if e := p.Health.LastError; e != nil {
+		row(w, "  last error:", fmt.Sprintf("%s: %s", e.Time.Format(time.RFC3339), e.Message))
+	}
+}

@@ -1,0 +1,209 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/rs/zerolog"
+	"github.com/spf13/cobra"
+
+	"github.com/leatlog/leat/broker"
+	"github.com/leatlog/leat/internal/tool/console"
+)
+
+// shutdownTimeout bounds a clean shutdown.
+const shutdownTimeout = 30 * time.Second
+
+// flags holds the command line of `leat broker`.
+type flags struct {
+	config, logLevel string
+	set              []string
+	console          bool
+	consoleExclude   []string
+}
+
+// settingFlags are the flags for settings of the broker. A flag has the default of its setting
+// unless it has its own.
+var settingFlags = []struct {
+	name, setting, value string
+	list, onOff          bool
+}{
+	{name: "data-dir", setting: "log.dirs", value: "leat-data"},
+	{name: "listen", setting: "listeners"},
+	{name: "advertise", setting: "advertised.listeners"},
+	{name: "gossip", setting: "gossip.listener"},
+	{name: "join", setting: "gossip.join", list: true},
+	{name: "bootstrap-expect", setting: "bootstrap.expect"},
+	{name: "rejoin", setting: "rejoin.enable", onOff: true},
+	{name: "node-id", setting: "node.id"},
+	{name: "roles", setting: "process.roles", list: true},
+	{name: "admin", setting: "admin.listener", value: "127.0.0.1:9644"},
+}
+
+func brokerCommand() *cobra.Command {
+	var f flags
+	c := &cobra.Command{
+		Use:   "broker",
+		Short: "Run a broker",
+		Long: `Run a broker that speaks the Apache Kafka protocol, until SIGTERM or Ctrl-C.
+
+The broker prints one line to the standard output when it is ready, and logs to the standard error.
+Settings come from --config, then --set, then the other flags. Later ones override earlier ones.
+
+A single broker is a cluster of one. To form a cluster of three, start three brokers in any order with
+--bootstrap-expect 3, and give all but one of them --join with the --gossip address of another. To join an
+existing cluster, use only --join.`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			config, err := f.resolve(c)
+			if err != nil {
+				return err
+			}
+			logger, err := newLogger(c.ErrOrStderr(), f.logLevel)
+			if err != nil {
+				return err
+			}
+			config.Environment.Logger = &logger
+			ctx, stop := signal.NotifyContext(c.Context(), os.Interrupt, syscall.SIGTERM)
+			defer stop()
+			if f.console && config.Admin != "" {
+				pages, err := console.New(console.Config{Visitor: console.AdminCaller, ExcludeTopics: f.consoleExclude, Logger: logger})
+				if err != nil {
+					return err
+				}
+				defer pages.Close()
+				context.AfterFunc(ctx, pages.Close) // otherwise live pages would delay the shutdown
+				config.AdminHandler = pages
+			}
+			return run(ctx, c.OutOrStdout(), config)
+		},
+	}
+	f.register(c)
+	c.AddCommand(brokerBackup())
+	return c
+}
+
+func (f *flags) register(c *cobra.Command) {
+	p := c.Flags()
+	settings := map[string]broker.Setting{}
+	for _, s := range broker.Settings() {
+		settings[s.Name] = s
+	}
+	for _, flag := range settingFlags {
+		s := settings[flag.setting]
+		value := cmp.Or(flag.value, strings.TrimPrefix(s.Default, "PLAINTEXT://"))
+		if flag.list {
+			p.StringSlice(flag.name, strings.FieldsFunc(value, func(r rune) bool { return r == ',' }), s.Description)
+		} else if flag.onOff {
+			p.Bool(flag.name, value == "true", s.Description)
+		} else {
+			p.String(flag.name, value, s.Description)
+		}
+	}
+	p.StringVar(&f.config, "config", "", "File with lines of name=value, like Kafka's server.properties.")
+	p.StringArrayVar(&f.set, "set", nil, "name=value of a setting in docs/configuration.md. Repeatable.")
+	p.BoolVar(&f.console, "console", true, "Whether the address of --admin serves the web console.")
+	p.StringSliceVar(&f.consoleExclude, "console-exclude-topics", nil, "Patterns of topics that the web console neither shows nor changes, such as payroll-*.")
+	p.StringVar(&f.logLevel, "log-level", "info", "Lowest level that is logged: debug, info, warn or error.")
+}
+
+// resolve returns the configuration. Flags override --set, which overrides the file, which
+// overrides the defaults of flags.
+func (f *flags) resolve(c *cobra.Command) (broker.Config, error) {
+	var config broker.Config
+	if err := applyFlags(&config, c, false); err != nil {
+		return config, err
+	}
+	if f.config != "" {
+		file, err := os.Open(f.config)
+		if err != nil {
+			return config, fmt.Errorf("configuration file: %w", err)
+		}
+		defer file.Close()
+		if err := config.SetFrom(file); err != nil {
+			return config, fmt.Errorf("%s: %w", f.config, err)
+		}
+	}
+	for _, s := range f.set {
+		name, value, ok := strings.Cut(s, "=")
+		if !ok {
+			return config, fmt.Errorf("invalid --set %.200q: use name=value", s)
+		}
+		if err := config.Set(name, value); err != nil {
+			return config, err
+		}
+	}
+	return config, applyFlags(&config, c, true)
+}
+
+// applyFlags sets the settings of the flags that the user gave, or of all others.
+func applyFlags(config *broker.Config, c *cobra.Command, given bool) error {
+	for _, s := range settingFlags {
+		flag := c.Flags().Lookup(s.name)
+		value := flag.Value.String()
+		if list, ok := flag.Value.(interface{ GetSlice() []string }); ok {
+			value = strings.Join(list.GetSlice(), ",")
+		}
+		if flag.Changed != given || !given && value == "" {
+			continue
+		}
+		if err := config.Set(s.setting, value); err != nil {
+			return fmt.Errorf("--%s: %w", s.name, err)
+		}
+	}
+	return nil
+}
+
+func newLogger(w io.Writer, level string) (zerolog.Logger, error) {
+	l, err := zerolog.ParseLevel(level)
+	if err != nil || level == "" {
+		return zerolog.Nop(), fmt.Errorf("invalid --log-level %.40q: use debug, info, warn or error", level)
+	}
+	out := zerolog.ConsoleWriter{Out: w, TimeFormat: time.RFC3339, NoColor: true}
+	return zerolog.New(out).Level(l).With().Timestamp().Logger(), nil
+}
+
+// run runs a broker until ctx ends or it stops by itself.
+func run(ctx context.Context, out io.Writer, config broker.Config) error {
+	b, err := broker.Start(ctx, config)
+	if err != nil {
+		if ctx.Err() != nil {
+			return nil // the user stopped it
+		}
+		return err
+	}
+	stopBackups, err := serveBackups(b, config.DataDir)
+	if err != nil {
+		config.Environment.Logger.Warn().Err(err).Msg("cannot create a socket in the data directory: `leat broker backup` will not work")
+		stopBackups = func() {}
+	}
+	admin := b.AdminAddr()
+	if admin == "" {
+		admin = "none"
+	}
+	pages := "none"
+	if config.AdminHandler != nil {
+		pages = consoleURL(b)
+	}
+	fmt.Fprintf(out, "leat broker ready: node %d, clients %s, admin %s, data %s, cluster %s, console %s\n",
+		b.NodeID(), b.Addr(), admin, config.DataDir, b.ClusterID(), pages)
+	select {
+	case <-ctx.Done():
+	case <-b.Done():
+	}
+	stopBackups()
+	stopping, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
+	defer cancel()
+	err = b.Shutdown(stopping)
+	if failed := b.Err(); failed != nil {
+		return fmt.Errorf("the broker stopped: %w", failed)
+	}
+	return err
+}

@@ -1,0 +1,58 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leatlog/leat/internal/security/certs"
+)
+
+func gossipKeyCommand() *cobra.Command {
+	c := &cobra.Command{Use: "gossip-key", Short: "Create and rotate the key that nodes without certificates share",
+		Long: `Manage the file that gossip.encryption.key.file names. A node sends with the first key in it, and accepts all.
+
+To rotate the key, run add, switch and retire. After each step, copy the file to all nodes, and wait until
+each has logged "file reloaded".`}
+	c.AddCommand(
+		&cobra.Command{Use: "create FILE", Short: "Create a file with a new key", Args: cobra.ExactArgs(1),
+			RunE: func(c *cobra.Command, args []string) error {
+				if _, err := os.Lstat(args[0]); err == nil {
+					return fmt.Errorf("%s exists: use `leat cert gossip-key add` to begin a rotation", args[0])
+				}
+				return writeGossipKeys(c, args[0], certs.GossipKeys{certs.NewGossipKey()})
+			}},
+		gossipKeyStep("add", "Accept a new key, too", 1, func(k certs.GossipKeys) certs.GossipKeys { return append(k, certs.NewGossipKey()) }),
+		gossipKeyStep("switch", "Send with the other key", 2, func(k certs.GossipKeys) certs.GossipKeys { return certs.GossipKeys{k[1], k[0]} }),
+		gossipKeyStep("retire", "Stop accepting the key that nodes do not send with", 2, func(k certs.GossipKeys) certs.GossipKeys { return k[:1] }),
+	)
+	return c
+}
+
+// gossipKeyStep returns a command that changes a file with an expected number of keys.
+func gossipKeyStep(name, short string, expected int, change func(certs.GossipKeys) certs.GossipKeys) *cobra.Command {
+	return &cobra.Command{Use: name + " FILE", Short: short, Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			text, err := os.ReadFile(args[0])
+			if err != nil {
+				return err
+			}
+			keys, err := certs.ParseGossipKeys(string(text))
+			if err != nil {
+				return fmt.Errorf("%s: %w", args[0], err)
+			}
+			if len(keys) != expected {
+				return fmt.Errorf("the number of keys in %s is %d, not %d: run add, switch and retire in this order", args[0], len(keys), expected)
+			}
+			return writeGossipKeys(c, args[0], change(keys))
+		}}
+}
+
+func writeGossipKeys(c *cobra.Command, file string, keys certs.GossipKeys) error {
+	if err := keys.Write(file); err != nil {
+		return err
+	}
+	fmt.Fprintf(c.OutOrStdout(), "wrote %s: copy it to all nodes\n", file)
+	return nil
+}

@@ -1,0 +1,258 @@
+// Package cli implements the subcommands of `leat`.
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"strconv"
+	"strings"
+	"syscall"
+	"text/tabwriter"
+	"time"
+
+	"github.com/rs/zerolog"
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/properties"
+	"github.com/leatlog/leat/internal/security/printable"
+	"github.com/leatlog/leat/stream"
+)
+
+// Commands returns the subcommands of `leat`.
+func Commands() []*cobra.Command {
+	config := group("config", "Show and change the settings of topics and brokers", configGet, configSet)
+	config.Long = `Show and change settings, which have the same names as in Apache Kafka. The resource is
+"topic NAME", "broker ID", or "brokers" for the defaults of all brokers.`
+	return escaping([]*cobra.Command{
+		brokerCommand(), certCommand(), clusterCommand(), logCommand(), produceCommand(), consumeCommand(), consoleCommand(), config,
+		group("topic", "Create, list, describe, change and delete topics",
+			topicCreate, topicList, topicDescribe, topicAlter, topicAddPartitions, topicDelete),
+		group("group", "List, describe, move and delete consumer groups", groupList, groupDescribe, groupResetOffsets, groupDelete),
+		group("acl", "Add, list and remove permissions", aclAdd, aclList, aclRemove),
+		group("quota", "Set, list and remove quotas of clients", quotaSet, quotaList, quotaRemove),
+		group("user", "Create, list and delete users with passwords", userSet, userList, userDelete),
+		group("txn", "List, describe and abort transactions", txnList, txnDescribe, txnAbort),
+		group("topology", "Inspect the topologies of stream apps, and the permissions that they need", topologyPlan, topologyACLs),
+		group("app", "List, describe and reset stream apps, and redrive their dead letters", appList, appDescribe, appReset, appRedrive),
+	})
+}
+
+// group returns a command that has only subcommands, which share the flags of a connection.
+func group(use, short string, subcommands ...func(*connection) *cobra.Command) *cobra.Command {
+	var c connection
+	cmd := &cobra.Command{Use: use, Short: short}
+	c.addFlags(cmd)
+	for _, subcommand := range subcommands {
+		cmd.AddCommand(subcommand(&c))
+	}
+	return cmd
+}
+
+// connection holds the flags that all commands share that talk to a cluster.
+type connection struct {
+	bootstrap       []string
+	config, profile string
+	json            bool
+	timeout         time.Duration
+
+	cluster    properties.Connection         // what the flags and the environment mean
+	unreadable func(*client.UnreadableError) // see client.Config
+}
+
+func (c *connection) addFlags(cmd *cobra.Command) {
+	f := cmd.PersistentFlags()
+	f.StringSliceVar(&c.bootstrap, "bootstrap", nil, "`HOST:PORT` of a broker; separate several with commas (default "+properties.Default+")")
+	f.StringVar(&c.config, "command-config", "", "connect as a client.properties `FILE` of Kafka says")
+	f.StringVar(&c.profile, "profile", "", "connect as the file `NAME`.properties in the directory leat of your user configuration says")
+	f.BoolVar(&c.json, "json", false, "write JSON")
+	f.DurationVar(&c.timeout, "timeout", 10*time.Second, "how long to wait for a broker to answer")
+}
+
+// session is a command that is connected to a cluster.
+type session struct {
+	*client.Client
+	*connection
+	cmd *cobra.Command
+	out io.Writer
+}
+
+// connected returns a cobra.Command.RunE that connects and calls do.
+func (c *connection) connected(do func(ctx context.Context, s *session, args []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		return c.run(cmd, func(ctx context.Context, s *session) error { return do(ctx, s, args) })
+	}
+}
+
+// resolve finds out which cluster the user means.
+func (c *connection) resolve() (err error) {
+	c.cluster, err = properties.Resolve(strings.Join(c.bootstrap, ","), c.config, c.profile, os.Getenv)
+	return err
+}
+
+// run connects and calls do. A command that the user interrupts ends without an error.
+func (c *connection) run(cmd *cobra.Command, do func(ctx context.Context, s *session) error) error {
+	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	if err := c.resolve(); err != nil {
+		return err
+	}
+	cl, err := client.New(client.Config{
+		Bootstrap: c.cluster.Bootstrap, TLS: c.cluster.TLS, SASL: c.cluster.SASL,
+		ClientID: "leat-cli", Logger: zerolog.Nop(), RetryTimeout: c.timeout, Unreadable: c.unreadable,
+	})
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	ping, cancel := context.WithTimeout(ctx, c.timeout)
+	err = cl.Ping(ping)
+	cancel()
+	if err == nil {
+		err = explain(do(ctx, &session{cl, c, cmd, cmd.OutOrStdout()}))
+	} else if ctx.Err() == nil && !errors.Is(err, client.ErrAccess) {
+		err = fmt.Errorf("no broker answers at %s: start one with `leat broker`, or name another with --bootstrap: %w",
+			strings.Join(c.cluster.Bootstrap, ", "), errors.Unwrap(err))
+	}
+	if err == nil || ctx.Err() != nil && errors.Is(err, ctx.Err()) {
+		return nil
+	}
+	return plainError{err}
+}
+
+// plainError hides the name of the package that an error comes from.
+type plainError struct{ error }
+
+// Error implements error.
+func (e plainError) Error() string { return strings.ReplaceAll(e.error.Error(), "client: ", "") }
+
+// Unwrap returns the error itself.
+func (e plainError) Unwrap() error { return e.error }
+
+// explain adds the command that helps to errors that users often see.
+func explain(err error) error {
+	for _, known := range []struct {
+		err  error
+		hint string
+	}{
+		{client.ErrUnknownTopic, "`leat topic list` shows all topics"},
+		{client.ErrGroupNotEmpty, "`leat group describe` shows the members, which must stop first"},
+		{client.ErrUnknownGroup, "`leat group list` shows all groups"},
+		{kerr.TransactionalIDNotFound, "`leat txn list` shows all transactional ids"},
+		{client.ErrNotAuthorized, "an administrator of the cluster can add the permission; `leat topology acls` prints those that an app needs"},
+		{stream.ErrNoApp, "`leat app list` shows all apps"},
+	} {
+		if errors.Is(err, known.err) {
+			return fmt.Errorf("%w; %s", err, known.hint)
+		}
+	}
+	return err
+}
+
+// print writes view if --json is set, and otherwise what text writes, with tabs aligned.
+func (s *session) print(view any, text func(w io.Writer)) error {
+	if s.json {
+		return writeJSON(s.out, view)
+	}
+	w := tabwriter.NewWriter(s.out, 0, 0, 2, ' ', 0)
+	text(w)
+	return w.Flush()
+}
+
+// report writes what a command has changed: view if --json is set, and otherwise a sentence.
+func (s *session) report(view any, format string, args ...any) error {
+	return s.print(view, func(w io.Writer) { fmt.Fprintf(w, format+"\n", args...) })
+}
+
+// reportEach writes what a command did, such as "deleted", to each of some resources of a kind.
+func (s *session) reportEach(did, kind string, names []string) error {
+	return s.print(map[string]any{did: names}, func(w io.Writer) {
+		for _, name := range names {
+			fmt.Fprintln(w, did, kind, printable.String(name))
+		}
+	})
+}
+
+func writeJSON(w io.Writer, v any) error {
+	e := json.NewEncoder(w)
+	e.SetIndent("", "  ")
+	e.SetEscapeHTML(false)
+	return e.Encode(v)
+}
+
+// row writes the cells of a table. An unknown number, a nil pointer, becomes "-".
+func row(w io.Writer, cells ...any) {
+	for i, cell := range cells {
+		if n, ok := cell.(*int64); ok {
+			cell = orDash(n)
+		}
+		if i > 0 {
+			fmt.Fprint(w, "\t")
+		}
+		fmt.Fprint(w, printable.String(fmt.Sprint(cell)))
+	}
+	fmt.Fprintln(w)
+}
+
+func orDash(n *int64) string {
+	if n == nil {
+		return "-"
+	}
+	return strconv.FormatInt(*n, 10)
+}
+
+// known returns nil for a negative number, which stands for an unknown one.
+func known(n int64) *int64 {
+	if n < 0 {
+		return nil
+	}
+	return &n
+}
+
+// parseID reads the id of a broker or another node.
+func parseID(text string) (int32, error) {
+	id, err := strconv.ParseInt(text, 10, 32)
+	if err != nil || id < 0 {
+		return 0, fmt.Errorf("invalid broker %.40q: use the broker's id, a number", text)
+	}
+	return int32(id), nil
+}
+
+// topic returns the state of one topic.
+func (s *session) topic(ctx context.Context, name string) (*client.Topic, error) {
+	topics, err := s.Topics(ctx, name)
+	if err == nil && topics[name] == nil {
+		err = fmt.Errorf("topic %q: %w", name, client.ErrUnknownTopic)
+	}
+	return topics[name], err
+}
+
+// partitions reads TOPIC, which stands for all of its partitions, or TOPIC:0,2.
+func (s *session) partitions(ctx context.Context, value string) ([]client.Partition, error) {
+	name, list, some := strings.Cut(value, ":")
+	t, err := s.topic(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	var out []client.Partition
+	if !some {
+		for i := range t.Partitions {
+			out = append(out, client.Partition{Topic: name, Partition: int32(i)})
+		}
+		return out, nil
+	}
+	for field := range strings.SplitSeq(list, ",") {
+		i, err := strconv.Atoi(field)
+		if err != nil || i < 0 || i >= len(t.Partitions) {
+			return nil, fmt.Errorf("invalid partition %q: topic %q has partitions 0 to %d", field, name, len(t.Partitions)-1)
+		}
+		out = append(out, client.Partition{Topic: name, Partition: int32(i)})
+	}
+	return out, nil
+}

@@ -1,0 +1,60 @@
+package cli
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/slow"
+)
+
+// TestFeaturesCommands returns to the first metadata format and back, with a restart of all nodes in between.
+func TestFeaturesCommands(t *testing.T) {
+	slow.Test(t)
+	t.Parallel()
+	c := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk())
+	address := c.Addrs()[0]
+	level := func(want int16) {
+		t.Helper()
+		waitUntil(t, "the level", func() bool {
+			out, err := runCluster("features", "describe", "--json", "--bootstrap", address)
+			var list []feature
+			if err != nil || json.Unmarshal([]byte(out), &list) != nil {
+				return false
+			}
+			return slices.ContainsFunc(list, func(f feature) bool {
+				return f.Name == "metadata.version" && f.Level == want && f.Lowest <= 26 && f.Highest >= 28
+			})
+		})
+	}
+	set := func(args ...string) (string, error) {
+		return runCluster(append([]string{"features", "set", "--bootstrap", address}, args...)...)
+	}
+	level(28)
+	if out, err := set("metadata.version=26"); err != nil || out != "the cluster now uses metadata.version=26\n" {
+		t.Fatalf("%q, %v", out, err)
+	}
+	level(26)
+	c.Stop()
+	c.Restart()
+	level(26)
+	if out, err := set("metadata.version=28", "--json"); err != nil || !strings.Contains(out, "metadata.version=28") {
+		t.Fatalf("%q, %v", out, err)
+	}
+	level(28)
+	if out, err := runCluster("features", "describe", "--bootstrap", address); err != nil || !strings.Contains(out, "metadata.version ") {
+		t.Errorf("%q, %v", out, err)
+	}
+	for args, want := range map[string]string{
+		"metadata.version=99": "Local controller",
+		"metadata.version=1":  "INVALID_UPDATE_VERSION",
+		"metadata.version":    "use FEATURE=LEVEL",
+		"nonsense=1":          "unknown feature",
+	} {
+		if _, err := set(args); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", args, err, want)
+		}
+	}
+}

@@ -1,0 +1,97 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/tool/inspect"
+)
+
+// clusterQuorum returns `leat cluster quorum`.
+func clusterQuorum(c *connection) *cobra.Command {
+	cmd := &cobra.Command{Use: "quorum", Short: "Show and change the voters on the cluster's metadata"}
+	cmd.AddCommand(&cobra.Command{
+		Use:   "describe",
+		Short: "Show the voters and observers, and how far they are behind the leader",
+		Args:  cobra.NoArgs,
+		RunE:  c.connected(func(ctx context.Context, s *session, _ []string) error { return s.describeQuorum(ctx) }),
+	}, &cobra.Command{
+		Use:   "add NODE",
+		Short: "Make an observer a voter",
+		Long: `Make a controller that observes the metadata quorum a voter. It also replaces the vote that the node
+had before it lost its disk. The command waits up to --timeout until the node has caught up.`,
+		Args: cobra.ExactArgs(1),
+		RunE: c.changeVoter("observer", "now a voter", func(s *session, m inspect.QuorumMember) kmsg.Request {
+			request := kmsg.NewPtrAddRaftVoterRequest()
+			request.VoterID, request.VoterDirectoryID, request.TimeoutMillis = m.Node, m.DirectoryID, int32(s.timeout.Milliseconds())
+			return request
+		}),
+	}, &cobra.Command{
+		Use:   "remove NODE",
+		Short: "Remove a voter from the quorum",
+		Long: `Remove a voter from the quorum. If the node is running, it becomes an observer until you add it again.
+Keep an odd number of voters, and remove a lost voter before you lose another one.`,
+		Args: cobra.ExactArgs(1),
+		RunE: c.changeVoter("voter", "no longer a voter", func(_ *session, m inspect.QuorumMember) kmsg.Request {
+			return &kmsg.RemoveRaftVoterRequest{VoterID: m.Node, VoterDirectoryID: m.DirectoryID}
+		}),
+	})
+	return cmd
+}
+
+// changeVoter returns a cobra.Command.RunE that sends a request about the membership of a node. role is the role
+// that the node must have, and result describes it afterwards.
+func (c *connection) changeVoter(role, result string, request func(*session, inspect.QuorumMember) kmsg.Request) func(*cobra.Command, []string) error {
+	return c.connected(func(ctx context.Context, s *session, args []string) error {
+		id, err := parseID(args[0])
+		if err != nil {
+			return err
+		}
+		d, err := inspect.DescribeQuorum(ctx, s.Client)
+		if err != nil {
+			return err
+		}
+		i := slices.IndexFunc(d.Members, func(m inspect.QuorumMember) bool {
+			return m.Node == id && (role == "observer") == (m.Role == "observer")
+		})
+		if i < 0 {
+			return fmt.Errorf("node %d is not a member with the role %s: `leat cluster quorum describe` shows the members", id, role)
+		}
+		response, err := s.Request(ctx, request(s, d.Members[i]))
+		switch r := response.(type) {
+		case *kmsg.AddRaftVoterResponse:
+			err = inspect.AnswerError(fmt.Sprintf("add node %d", id), r.ErrorCode, r.ErrorMessage)
+		case *kmsg.RemoveRaftVoterResponse:
+			err = inspect.AnswerError(fmt.Sprintf("remove node %d", id), r.ErrorCode, r.ErrorMessage)
+		}
+		if err != nil {
+			return err
+		}
+		return s.report(map[string]any{"node": id, "done": true}, "node %d is %s", id, result)
+	})
+}
+
+func (s *session) describeQuorum(ctx context.Context) error {
+	d, err := inspect.DescribeQuorum(ctx, s.Client)
+	if err != nil {
+		return err
+	}
+	ago := func(ms int64) string {
+		if ms < 0 {
+			return "-"
+		}
+		return fmt.Sprint(ms, " ms ago")
+	}
+	return s.print(d, func(w io.Writer) {
+		fmt.Fprintf(w, "leader %d, epoch %d, high watermark %d\n", d.Leader, d.Epoch, d.HighWatermark)
+		row(w, "NODE", "ROLE", "DIRECTORY", "LOG END", "LAG", "LAST HEARD", "CAUGHT UP")
+		for _, m := range d.Members {
+			row(w, m.Node, m.Role, m.Directory, known(m.End), known(m.Lag), ago(m.SinceLastHeard), ago(m.SinceLastCaughtUp))
+		}
+	})
+}

@@ -1,0 +1,119 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+// watchedChange is a change in JSON output.
+type watchedChange struct {
+	Offset int64           `json:"offset"`
+	Epoch  int32           `json:"epoch"`
+	Time   time.Time       `json:"time"`
+	Change json.RawMessage `json:"change"`
+}
+
+func clusterWatch(c *connection) *cobra.Command {
+	from, limit := "end", 0
+	cmd := &cobra.Command{
+		Use:   "watch",
+		Short: "Print each change of topics, partitions, brokers and settings",
+		Long: `Print each change of the cluster's metadata when it is committed: topics, partitions with their
+leaders and in-sync replicas, brokers, and settings. The changes are records of the topic
+__cluster_metadata. With --json each line is an object, which docs/metadata.md describes. If the broker
+fails, the command continues with another one.
+
+The log begins at the last checkpoint, so older changes are not shown.`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if limit < 0 {
+				return fmt.Errorf("invalid --count %d: use a positive number, or 0 for no limit", limit)
+			}
+			return c.run(cmd, func(ctx context.Context, s *session) error {
+				begin, _, err := s.positions(ctx, []client.Partition{{Topic: metadata.ClusterTopic}}, from, false)
+				if err != nil {
+					return err
+				}
+				left := limit
+				return s.Read(ctx, client.FetcherConfig{}, client.ResetFail, begin, func(_ client.Partition, records *client.Records) error {
+					for i := range records.Records {
+						changes, err := changesOf(records, i)
+						if err != nil {
+							return err
+						}
+						for _, change := range changes {
+							if err := s.printChange(change); err != nil {
+								return err
+							}
+							if left--; left == 0 {
+								return io.EOF
+							}
+						}
+					}
+					return nil
+				})
+			})
+		},
+	}
+	cmd.Flags().StringVar(&from, "from", from, "first change: start, end, an `OFFSET`, or -N for those of the last N records")
+	cmd.Flags().IntVar(&limit, "count", 0, "end after this many changes; 0 means no limit")
+	return cmd
+}
+
+// changesOf returns the changes in record i.
+func changesOf(records *client.Records, i int) (changes []watchedChange, err error) {
+	r := &records.Records[i]
+	var entry struct {
+		Changes []json.RawMessage `json:"changes"`
+	}
+	if err := json.Unmarshal(r.Value, &entry); err != nil {
+		return nil, fmt.Errorf("invalid record at offset %d of %s: %w", r.Offset, metadata.ClusterTopic, err)
+	}
+	for _, change := range entry.Changes {
+		changes = append(changes, watchedChange{r.Offset, records.LeaderEpoch, time.UnixMilli(r.Timestamp).UTC(), change})
+	}
+	return changes, nil
+}
+
+func (s *session) printChange(c watchedChange) error {
+	if s.json {
+		return json.NewEncoder(s.out).Encode(c)
+	}
+	_, err := fmt.Fprintf(s.out, "%d  %s  %s\n", c.Offset, c.Time.Format(time.RFC3339Nano), sentence(c.Change))
+	return err
+}
+
+// sentence formats a change as its type and its members, in their order.
+func sentence(change json.RawMessage) string {
+	d := json.NewDecoder(strings.NewReader(string(change)))
+	if t, err := d.Token(); err != nil || t != json.Delim('{') {
+		return string(change)
+	}
+	var words []string
+	for d.More() {
+		name, err := d.Token()
+		if err != nil {
+			return string(change)
+		}
+		var value json.RawMessage
+		if err := d.Decode(&value); err != nil {
+			return string(change)
+		}
+		text := strings.Trim(string(value), `"`)
+		if name == "type" {
+			words = append([]string{text}, words...)
+		} else {
+			words = append(words, fmt.Sprintf("%s=%s", name, text))
+		}
+	}
+	return strings.Join(words, " ")
+}

@@ -1,0 +1,139 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// settingJSON is a setting in JSON output.
+type settingJSON struct {
+	Name      string `json:"name"`
+	Value     string `json:"value"`
+	Default   bool   `json:"default,omitempty"`
+	Source    string `json:"source"`
+	ReadOnly  bool   `json:"read_only,omitempty"`
+	Sensitive bool   `json:"sensitive,omitempty"` // the cluster hides its value
+}
+
+func settingViews(entries []client.ConfigEntry) []settingJSON {
+	views := []settingJSON{}
+	for _, e := range entries {
+		views = append(views, settingJSON{e.Name, e.Value, e.Default, e.Source, e.ReadOnly, e.Sensitive})
+	}
+	return views
+}
+
+// parseResource reads the resource at the beginning of args and returns the other arguments.
+func parseResource(args []string) (client.Resource, []string, error) {
+	switch {
+	case len(args) > 0 && args[0] == "brokers":
+		return client.BrokersResource(), args[1:], nil
+	case len(args) < 2:
+		return client.Resource{}, nil, errors.New(`name a resource: "topic NAME", "broker ID" or "brokers"`)
+	case args[0] == "topic":
+		return client.TopicResource(args[1]), args[2:], nil
+	case args[0] == "broker":
+		id, err := parseID(args[1])
+		return client.BrokerResource(id), args[2:], err
+	}
+	return client.Resource{}, nil, fmt.Errorf(`unknown resource %q: use "topic NAME", "broker ID" or "brokers"`, args[0])
+}
+
+func configGet(c *connection) *cobra.Command {
+	var changed bool
+	cmd := &cobra.Command{
+		Use:     "get topic NAME | broker ID | brokers [SETTING...]",
+		Short:   "Show all settings, or only the named ones",
+		Example: "  leat config get topic orders retention.ms\n  leat config get broker 1 --changed",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			resource, names, err := parseResource(args)
+			if err != nil {
+				return err
+			}
+			return c.run(cmd, func(ctx context.Context, s *session) error {
+				entries, err := s.Configs(ctx, resource)
+				if err != nil {
+					return err
+				}
+				for _, name := range names {
+					if !slices.ContainsFunc(entries, func(e client.ConfigEntry) bool { return e.Name == name }) {
+						return fmt.Errorf("%s has no setting %q: omit the names to see all settings", resource, name)
+					}
+				}
+				views := settingViews(slices.DeleteFunc(entries, func(e client.ConfigEntry) bool {
+					return changed && e.Default || len(names) > 0 && !slices.Contains(names, e.Name)
+				}))
+				return s.print(views, func(w io.Writer) {
+					row(w, "SETTING", "VALUE", "FROM")
+					for _, v := range views {
+						if v.Sensitive {
+							v.Value = "(hidden)"
+						}
+						if v.ReadOnly {
+							v.Source += ", needs a restart to change"
+						}
+						row(w, v.Name, v.Value, v.Source)
+					}
+				})
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&changed, "changed", false, "show only settings that the resource sets itself")
+	return cmd
+}
+
+func configSet(c *connection) *cobra.Command {
+	var remove []string
+	cmd := &cobra.Command{
+		Use:     "set topic NAME | broker ID | brokers SETTING=VALUE...",
+		Short:   "Change settings, all of them or none",
+		Example: "  leat config set topic orders retention.ms=86400000 --unset max.message.bytes",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			resource, pairs, err := parseResource(args)
+			if err != nil {
+				return err
+			}
+			return c.alter(cmd, resource, pairs, remove)
+		},
+	}
+	cmd.Flags().StringArrayVar(&remove, "unset", nil, "return `SETTING` to its default; may be repeated")
+	return cmd
+}
+
+// parseSettings reads name=value pairs.
+func parseSettings(pairs []string) (map[string]string, error) {
+	set := make(map[string]string)
+	for _, pair := range pairs {
+		name, value, ok := strings.Cut(pair, "=")
+		if !ok || name == "" {
+			return nil, fmt.Errorf("invalid setting %q: use name=value, for example retention.ms=86400000", pair)
+		}
+		set[name] = value
+	}
+	return set, nil
+}
+
+// alter changes the settings in pairs, name=value each, and removes others.
+func (c *connection) alter(cmd *cobra.Command, resource client.Resource, pairs, remove []string) error {
+	set, err := parseSettings(pairs)
+	if err != nil {
+		return err
+	}
+	if len(set)+len(remove) == 0 {
+		return fmt.Errorf("%s: nothing to change: give name=value or --unset name", resource)
+	}
+	return c.run(cmd, func(ctx context.Context, s *session) error {
+		if err := s.AlterConfigs(ctx, resource, set, remove...); err != nil {
+			return err
+		}
+		return s.report(map[string]any{"resource": resource.String(), "set": set, "unset": append([]string{}, remove...)}, "changed %s", resource)
+	})
+}

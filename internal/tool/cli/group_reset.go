@@ -1,0 +1,90 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leatlog/leat/internal/tool/inspect"
+)
+
+func groupResetOffsets(c *connection) *cobra.Command {
+	var (
+		topics []string
+		to     string
+		dryRun bool
+	)
+	cmd := &cobra.Command{
+		Use:   "reset-offsets GROUP",
+		Short: "Change the offsets of a group without members",
+		Long: `Change the offsets of a group without members. Its consumers continue there. The command creates
+the group if it does not exist. Without --topic it changes all topics for which the group has offsets.
+
+--to is one of
+  start or end
+  42                     an offset
+  +10 or -10             records from the current offset of the group
+  2026-01-31T15:04:05Z   the first record at or after a time; 2026-01-31 also works
+  1h30m                  the first record at or after that time ago
+Offsets outside of a partition become its start or end.`,
+		Example: "  leat group reset-offsets billing --topic orders --to start\n  leat group reset-offsets billing --topic orders:0,2 --to 1h --dry-run",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			target, err := inspect.ParseTarget(to, time.Now())
+			if err != nil {
+				return err
+			}
+			return c.run(cmd, func(ctx context.Context, s *session) error {
+				if err := inspect.RefuseMove(ctx, s.Client, args[0]); err != nil {
+					return err
+				}
+				moves, err := s.planOffsets(ctx, args[0], topics, target)
+				if err == nil && !dryRun {
+					err = inspect.Reset(ctx, s.Client, args[0], moves)
+				}
+				if err != nil {
+					return err
+				}
+				return s.print(moves, func(w io.Writer) {
+					row(w, "TOPIC", "PARTITION", "FROM", "TO")
+					for _, m := range moves {
+						row(w, m.Topic, m.Partition, known(m.From), m.To)
+					}
+				})
+			})
+		},
+	}
+	cmd.Flags().StringArrayVar(&topics, "topic", nil, "change `TOPIC`, or TOPIC:0,2 for some of its partitions; may be repeated")
+	cmd.Flags().StringVar(&to, "to", "", "new position: start, end, offset, +N, -N, time, or time ago")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would change")
+	_ = cmd.MarkFlagRequired("to")
+	return cmd
+}
+
+// planOffsets returns what a reset changes, ordered by partition. topics are the values of --topic.
+func (s *session) planOffsets(ctx context.Context, group string, topics []string, to inspect.Target) ([]inspect.Move, error) {
+	committed, err := s.CommittedOffsets(ctx, group, nil)
+	if err != nil {
+		return nil, err
+	}
+	partitions := slices.Collect(maps.Keys(committed))
+	if len(topics) > 0 {
+		partitions = nil
+	}
+	for _, value := range topics {
+		named, err := s.partitions(ctx, value)
+		if err != nil {
+			return nil, err
+		}
+		partitions = append(partitions, named...)
+	}
+	if len(partitions) == 0 {
+		return nil, fmt.Errorf("group %q has no offsets: name the topics with --topic", group)
+	}
+	return inspect.PlanReset(ctx, s.Client, group, committed, partitions, to)
+}

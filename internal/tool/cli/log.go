@@ -1,0 +1,87 @@
+package cli
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leatlog/leat/broker"
+	"github.com/leatlog/leat/internal/tool/dump"
+)
+
+func logCommand() *cobra.Command {
+	c := &cobra.Command{Use: "log", Short: "Inspect and repair a broker's files"}
+	c.AddCommand(logDump(), logRepair())
+	return c
+}
+
+func logDump() *cobra.Command {
+	var options dump.Options
+	c := &cobra.Command{
+		Use:   "dump FILE...",
+		Short: "Decode segments, indexes and checkpoints",
+		Long: `Decode files of a data directory: segments (.log) with batches and records, .index, .timeindex,
+.txnindex, producer snapshots (.snapshot) and metadata checkpoints (.checkpoint). The name of the
+directory decides how the records of __consumer_offsets, __transaction_state and __cluster_metadata are
+decoded. The command verifies checksums, and prints the position of damage and fails. The broker may be
+running.`,
+		Example: "  leat log dump leat-data/greetings-0/00000000000000000000.log\n  leat log dump --json leat-data/__consumer_offsets-12/*.log",
+		Args:    cobra.MinimumNArgs(1),
+		RunE: func(c *cobra.Command, paths []string) error {
+			out := bufio.NewWriterSize(c.OutOrStdout(), 64<<10)
+			for _, path := range paths {
+				if len(paths) > 1 && !options.JSON {
+					fmt.Fprintf(out, "%s\n", path)
+				}
+				err := dumpFile(out, path, options)
+				if flushed := out.Flush(); err == nil {
+					err = flushed
+				}
+				if err != nil {
+					return err
+				}
+			}
+			return nil
+		},
+	}
+	c.Flags().BoolVar(&options.JSON, "json", false, "write JSON, one object per line")
+	c.Flags().BoolVar(&options.HeadersOnly, "headers-only", false, "omit the records of batches")
+	return c
+}
+
+func logRepair() *cobra.Command {
+	var dryRun bool
+	c := &cobra.Command{
+		Use:   "repair DIRECTORY",
+		Short: "Keep the valid records of a damaged partition",
+		Long: `Replace a damaged partition with its valid records, before and after the damage, and print the missing
+offsets. Records keep their offsets. The original moves to the directory "damaged" in the data directory.
+Stop the broker first, and run the command as its user.
+
+Use it only for the last copy of a partition. A cluster repairs other replicas by itself, without losing records.`,
+		Example: "  leat log repair --dry-run leat-data/orders-0\n  leat log repair leat-data/orders-0",
+		Args:    cobra.ExactArgs(1),
+		RunE:    func(c *cobra.Command, args []string) error { return broker.RepairLog(args[0], dryRun, c.OutOrStdout()) },
+	}
+	c.Flags().BoolVar(&dryRun, "dry-run", false, "only print what is damaged")
+	return c
+}
+
+func dumpFile(w io.Writer, path string, options dump.Options) error {
+	file, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	info, err := file.Stat()
+	if err != nil {
+		return err
+	}
+	if info.IsDir() {
+		return fmt.Errorf("%s is a directory: name files in it, for example %s/*.log", path, path)
+	}
+	return dump.File(w, path, file, info.Size(), options)
+}

@@ -1,0 +1,249 @@
+package cli
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/tool/inspect"
+)
+
+// produceFlags are the flags of `leat produce`.
+type produceFlags struct {
+	connection
+	separator string
+	codec     string
+	partition int32
+	headers   []string
+	null      bool
+}
+
+// maxLine bounds a line of input.
+const maxLine = 64 << 20
+
+// sendInterval is how long a line may wait for others of its batch.
+const sendInterval = 20 * time.Millisecond
+
+func produceCommand() *cobra.Command {
+	var f produceFlags
+	cmd := &cobra.Command{
+		Use:   "produce TOPIC",
+		Short: "Write the lines of the standard input to a topic",
+		Long: `Write each line of the standard input as a record. All in-sync replicas acknowledge the records. Records
+without a key are spread over the partitions. Records with the same key go to the same partition, which is
+also the one that Kafka's clients choose. If the topic does not exist and the cluster allows it
+(auto.create.topics.enable), the command creates the topic with the cluster's defaults.
+
+With --json each line is a record as "leat consume --json" writes it. The command keeps key, value, headers
+and timestamp. The key decides the partition, and a record without a key stays in its partition.
+
+The command ends at the first line that it cannot parse or that the cluster rejects. The lines before it are
+written, and the error message contains their number.`,
+		Example: "  echo 'alice:hello' | leat produce greetings --key-separator :\n  leat consume orders --until-end --json | leat produce copy --json",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			codec, ok := record.ParseCodec(f.codec)
+			if !ok {
+				return fmt.Errorf("invalid --compression %q: use none, gzip, snappy, lz4 or zstd", f.codec)
+			}
+			headers, err := f.parseHeaders()
+			if err != nil {
+				return err
+			}
+			if f.json && (f.separator != "" || f.null) {
+				return errors.New("--json records contain their keys and null values: omit --key-separator and --null-value")
+			}
+			return f.run(cmd, func(ctx context.Context, s *session) error {
+				n, err := f.produce(ctx, s, args[0], codec, headers)
+				if err != nil || !f.json {
+					return err
+				}
+				return writeJSON(s.out, map[string]any{"topic": args[0], "records": n})
+			})
+		},
+	}
+	f.addFlags(cmd)
+	cmd.PersistentFlags().Lookup("json").Usage = `read records as "leat consume --json" writes them, and write the result as JSON`
+	cmd.Flags().StringVar(&f.separator, "key-separator", "", "text that ends the key of a line; without it records have no key")
+	cmd.Flags().StringVar(&f.codec, "compression", "none", "none, gzip, snappy, lz4 or zstd")
+	cmd.Flags().Int32Var(&f.partition, "partition", -1, "write to this partition; -1 chooses it by the key")
+	cmd.Flags().StringArrayVar(&f.headers, "header", nil, "header for every record, `name=value`; may be repeated")
+	cmd.Flags().BoolVar(&f.null, "null-value", false, "write empty values as null, which deletes the key in a compacted topic")
+	return cmd
+}
+
+func (f *produceFlags) parseHeaders() ([]plan.Header, error) {
+	var headers []plan.Header
+	for _, h := range f.headers {
+		name, value, ok := strings.Cut(h, "=")
+		if !ok {
+			return nil, fmt.Errorf("invalid --header %q: use name=value", h)
+		}
+		headers = append(headers, plan.Header{Key: name, Value: []byte(value)})
+	}
+	return headers, nil
+}
+
+// produce writes the lines of the input and returns their number. Without an error, all are acknowledged.
+func (f *produceFlags) produce(ctx context.Context, s *session, topic string, codec record.Codec, headers []plan.Header) (int, error) {
+	p, err := s.NewProducer(ctx, client.ProducerConfig{Codec: codec, DeliveryTimeout: 3 * f.timeout})
+	if err != nil {
+		return 0, err
+	}
+	defer p.Close()
+	create, cancel := context.WithTimeout(ctx, f.timeout)
+	_, err = s.AutoCreateTopic(create, topic)
+	cancel()
+	if err != nil {
+		return 0, err
+	}
+	to, err := p.Topic(ctx, topic)
+	if err != nil {
+		return 0, err
+	}
+	if f.partition >= to.Partitions() {
+		return 0, fmt.Errorf("invalid --partition %d: topic %q has partitions 0 to %d", f.partition, topic, to.Partitions()-1)
+	}
+	l := lineWriter{flags: f, producer: p, to: to, headers: headers, notes: s.cmd.ErrOrStderr()}
+	wrong, err := l.writeAll(ctx, s.cmd.InOrStdin())
+	if err == nil {
+		flush, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*f.timeout)
+		defer cancel()
+		err = p.Flush(flush)
+	}
+	switch {
+	case err != nil:
+		return l.count, fmt.Errorf("%w (records written: %d of %d)", err, p.Acknowledged(), l.count)
+	case wrong != nil:
+		return l.count, fmt.Errorf("%w (records written before it: %d)", wrong, l.count)
+	}
+	return l.count, nil
+}
+
+// lineWriter writes lines as records.
+type lineWriter struct {
+	flags    *produceFlags
+	producer *client.Producer
+	to       *client.ProducerTopic
+	headers  []plan.Header // of every record
+	notes    io.Writer
+	count    int // lines that became records
+}
+
+// writeAll sends the lines of in until they end, one is invalid or ctx ends. wrong is an error of the input,
+// and err is an error of the producer.
+func (l *lineWriter) writeAll(ctx context.Context, in io.Reader) (wrong, err error) {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	lines := make(chan []byte, 1024)
+	readError := make(chan error, 1)
+	go readLines(ctx, in, lines, readError)
+	ticker := time.NewTicker(sendInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case line, ok := <-lines:
+			if !ok {
+				select {
+				case wrong = <-readError:
+				default:
+				}
+				return wrong, nil
+			}
+			r, partition, wrong := l.parse(line)
+			if wrong != nil {
+				return fmt.Errorf("line %d: %w: %.60q", l.count+1, wrong, line), nil
+			}
+			err := l.to.Append(partition, r.Timestamp, r.Key, r.Value, r.Headers)
+			if errors.Is(err, plan.ErrRejected) {
+				return fmt.Errorf("line %d: %w", l.count+1, err), nil
+			}
+			if err != nil {
+				return nil, err
+			}
+			l.count++
+		case <-ticker.C: // do not delay lines that a user types
+			if err := l.producer.Send(); err != nil {
+				return nil, err
+			}
+		case <-ctx.Done():
+			return nil, nil
+		}
+	}
+}
+
+// parse reads a record from a line and chooses its partition.
+func (l *lineWriter) parse(line []byte) (r plan.Record, partition int32, err error) {
+	now := time.Now().UnixMilli()
+	partition = int32(l.count/1000) % l.to.Partitions() // a batch for each partition in turn
+	if l.flags.json {
+		var before int32
+		if r, before, err = inspect.ParseJSON(line, now); err != nil {
+			return r, 0, fmt.Errorf(`not a record in the format of "leat consume --json": %w`, err)
+		}
+		if before >= 0 {
+			partition = before % l.to.Partitions()
+		}
+	} else {
+		l.noteJSON(line)
+		r = plan.Record{Timestamp: now, Value: line}
+		if l.flags.separator != "" {
+			key, value, ok := bytes.Cut(line, []byte(l.flags.separator))
+			if !ok {
+				return r, 0, fmt.Errorf("missing key separator %q", l.flags.separator)
+			}
+			r.Key, r.Value = key, value
+		}
+		if l.flags.null && len(r.Value) == 0 {
+			r.Value = nil
+		}
+	}
+	r.Headers = append(r.Headers, l.headers...)
+	switch {
+	case l.flags.partition >= 0:
+		partition = l.flags.partition
+	case r.Key != nil:
+		partition = client.PartitionOf(r.Key, l.to.Partitions())
+	}
+	return r, partition, nil
+}
+
+// noteJSON suggests --json if the first line looks like output of "leat consume --json".
+func (l *lineWriter) noteJSON(line []byte) {
+	if l.count > 0 || !bytes.HasPrefix(line, []byte(`{"topic":`)) {
+		return
+	}
+	if _, partition, err := inspect.ParseJSON(line, 0); err == nil && partition >= 0 {
+		fmt.Fprintln(l.notes, `note: the input looks like output of "leat consume --json": use --json to write the records instead of the lines`)
+	}
+}
+
+// readLines sends the lines of in without their line breaks, and then closes lines.
+func readLines(ctx context.Context, in io.Reader, lines chan<- []byte, failed chan<- error) {
+	defer close(lines)
+	s := bufio.NewScanner(in)
+	s.Buffer(make([]byte, 64<<10), maxLine)
+	for s.Scan() {
+		select {
+		case lines <- bytes.Clone(s.Bytes()):
+		case <-ctx.Done():
+			return
+		}
+	}
+	if err := s.Err(); err != nil {
+		if errors.Is(err, bufio.ErrTooLong) {
+			err = fmt.Errorf("the line is longer than %d MiB", maxLine>>20)
+		}
+		failed <- fmt.Errorf("read the input: %w", err)
+	}
+}

@@ -1,0 +1,159 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/tool/inspect"
+)
+
+// withEntityFlags adds the flags that select the clients of a quota.
+func withEntityFlags(cmd *cobra.Command, e *metadata.QuotaEntity) *cobra.Command {
+	for kind, noun := range map[string]string{metadata.UserEntity: "user", metadata.ClientIDEntity: "client id", metadata.IPEntity: "IP address"} {
+		cmd.Flags().StringVar(&e.Part(kind).Name, kind, "", "select this "+noun)
+		cmd.Flags().BoolVar(&e.Part(kind).Default, "default-"+kind, false, "select each "+noun+" that has no quota of its own")
+		cmd.MarkFlagsMutuallyExclusive(kind, "default-"+kind)
+	}
+	// Quotas name users without the type that ACLs need.
+	cmd.PreRun = func(*cobra.Command, []string) { e.User.Name = strings.TrimPrefix(e.User.Name, "User:") }
+	return cmd
+}
+
+func quotaSet(c *connection) *cobra.Command {
+	var entity metadata.QuotaEntity
+	return withEntityFlags(&cobra.Command{
+		Use:   "set QUOTA=RATE...",
+		Short: "Set quotas",
+		Long: `Set quotas. Each is a rate per second on each broker.
+
+  producer_byte_rate        bytes that a user or client id writes
+  consumer_byte_rate        bytes that a user or client id reads
+  controller_mutation_rate  partitions that a user or client id creates and deletes
+  connection_creation_rate  connections that an IP address opens`,
+		Example: `  leat quota set --user shop producer_byte_rate=10MiB
+  leat quota set --default-user consumer_byte_rate=50MiB controller_mutation_rate=10
+  leat quota set --default-ip connection_creation_rate=100`,
+		Args: cobra.MinimumNArgs(1),
+		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
+			var ops []kmsg.AlterClientQuotasRequestEntryOp
+			for _, arg := range args {
+				key, text, _ := strings.Cut(arg, "=")
+				rate, err := strconv.ParseFloat(text, 64)
+				if err != nil {
+					bytes, err := humanize.ParseBytes(text)
+					if err != nil {
+						return fmt.Errorf("invalid quota %q: use QUOTA=RATE, such as producer_byte_rate=10MiB", arg)
+					}
+					rate = float64(bytes)
+				}
+				ops = append(ops, kmsg.AlterClientQuotasRequestEntryOp{Key: key, Value: rate})
+			}
+			return s.alterQuotas(ctx, entity, ops, "set", args)
+		}),
+	}, &entity)
+}
+
+func quotaRemove(c *connection) *cobra.Command {
+	var entity metadata.QuotaEntity
+	return withEntityFlags(&cobra.Command{
+		Use:     "remove QUOTA...",
+		Short:   "Remove quotas",
+		Example: "  leat quota remove --user shop producer_byte_rate",
+		Args:    cobra.MinimumNArgs(1),
+		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
+			var ops []kmsg.AlterClientQuotasRequestEntryOp
+			for _, key := range args {
+				ops = append(ops, kmsg.AlterClientQuotasRequestEntryOp{Key: key, Remove: true})
+			}
+			return s.alterQuotas(ctx, entity, ops, "removed", args)
+		}),
+	}, &entity)
+}
+
+func (s *session) alterQuotas(ctx context.Context, entity metadata.QuotaEntity, ops []kmsg.AlterClientQuotasRequestEntryOp, did string, args []string) error {
+	entry := kmsg.AlterClientQuotasRequestEntry{Ops: ops}
+	for kind, name := range entity.Parts {
+		entry.Entity = append(entry.Entity, kmsg.AlterClientQuotasRequestEntryEntity{Type: kind, Name: name})
+	}
+	if len(entry.Entity) == 0 {
+		return errors.New("no clients are selected: give --user, --client-id, --ip, or a default such as --default-user")
+	}
+	request := kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{entry}}
+	response, err := request.RequestWith(ctx, s)
+	if err != nil {
+		return err
+	}
+	for _, r := range response.Entries {
+		if err := inspect.AnswerError("change quotas", r.ErrorCode, r.ErrorMessage); err != nil {
+			return err
+		}
+	}
+	return s.report(map[string]any{"entity": entity, did: args}, "%s %s for %s", did, strings.Join(args, ", "), entity)
+}
+
+// quotaJSON is a quota in JSON output.
+type quotaJSON struct {
+	Entity metadata.QuotaEntity `json:"entity"`
+	Quota  string               `json:"quota"`
+	Rate   float64              `json:"rate"`
+
+	clients string // Entity as text
+}
+
+func quotaList(c *connection) *cobra.Command {
+	var wanted metadata.QuotaEntity
+	return withEntityFlags(&cobra.Command{
+		Use:   "list",
+		Short: "List all quotas, or those that match the flags",
+		Args:  cobra.NoArgs,
+		RunE: c.connected(func(ctx context.Context, s *session, _ []string) error {
+			var request kmsg.DescribeClientQuotasRequest
+			for kind, name := range wanted.Parts {
+				component := kmsg.DescribeClientQuotasRequestComponent{EntityType: kind, Match: name}
+				if name == nil {
+					component.MatchType = kmsg.QuotasMatchTypeDefault
+				}
+				request.Components = append(request.Components, component)
+			}
+			response, err := request.RequestWith(ctx, s)
+			if err == nil {
+				err = inspect.AnswerError("list quotas", response.ErrorCode, response.ErrorMessage)
+			}
+			if err != nil {
+				return err
+			}
+			views := []quotaJSON{}
+			for _, entry := range response.Entries {
+				var entity metadata.QuotaEntity
+				for _, e := range entry.Entity {
+					if part := entity.Part(e.Type); part != nil {
+						*part = metadata.QuotaName{Name: *cmp.Or(e.Name, new("")), Default: e.Name == nil}
+					}
+				}
+				for _, v := range entry.Values {
+					views = append(views, quotaJSON{entity, v.Key, v.Value, entity.String()})
+				}
+			}
+			slices.SortFunc(views, func(a, b quotaJSON) int {
+				return cmp.Or(cmp.Compare(a.clients, b.clients), cmp.Compare(a.Quota, b.Quota))
+			})
+			return s.print(views, func(w io.Writer) {
+				row(w, "CLIENTS", "QUOTA", "PER SECOND")
+				for _, v := range views {
+					row(w, v.clients, v.Quota, strconv.FormatFloat(v.Rate, 'f', -1, 64))
+				}
+			})
+		}),
+	}, &wanted)
+}

@@ -1,0 +1,77 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// lastRecords returns the offset of the first of the last -n records of each partition. n is negative, as on
+// the command line.
+func lastRecords(ctx context.Context, cl *client.Client, n int64, starts, ends map[client.Partition]int64, committed bool) (map[client.Partition]int64, error) {
+	var (
+		wait   sync.WaitGroup
+		mu     sync.Mutex
+		begin  = make(map[client.Partition]int64)
+		failed []error
+	)
+	for p := range starts {
+		wait.Go(func() {
+			at, err := firstOfLast(-max(n, starts[p]-ends[p]), starts[p], ends[p], func(from, to int64, each func(offset int64) error) error {
+				return cl.ReadRange(ctx, p, from, to, committed, func(r *plan.Record) error { return each(r.Offset) })
+			})
+			mu.Lock()
+			defer mu.Unlock()
+			begin[p] = at
+			failed = append(failed, err)
+		})
+	}
+	wait.Wait()
+	return begin, errors.Join(failed...)
+}
+
+// nextStep is the minimum number of offsets in the second step, about as many as one fetch returns.
+const nextStep = 1000
+
+// errFound stops reading when the offset is found.
+var errFound = errors.New("found")
+
+// firstOfLast returns the offset of the first of the last n records between start and end, or start if there
+// are fewer. read calls each with the offsets of the records in a range.
+//
+// Transaction markers, aborted records and records that compaction has removed also occupy offsets, so the
+// function counts records. It reads backwards from the end in growing steps. One step is enough if there are
+// no gaps.
+func firstOfLast(n, start, end int64, read func(from, to int64, each func(offset int64) error) error) (int64, error) {
+	for from, to, step := end, end, n; from > start; step = max(4*step, nextStep) {
+		from, to = max(start, from-step), from
+		var found int64
+		if err := read(from, to, func(int64) error { found++; return nil }); err != nil {
+			return 0, err
+		}
+		if found < n {
+			n -= found
+			continue
+		}
+		extra := found - n
+		if extra == 0 {
+			return from, nil
+		}
+		err := read(from, to, func(offset int64) error {
+			if extra == 0 {
+				from = offset
+				return errFound
+			}
+			extra--
+			return nil
+		})
+		if err != nil && !errors.Is(err, errFound) {
+			return 0, err
+		}
+		return from, nil
+	}
+	return start, nil
+}

@@ -1,0 +1,120 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// transactions writes transactions to a partition, each of them some words that are its records,
+// and waits until the last one has ended there.
+func (l *leat) transactions(topic string, partition int32, values ...string) {
+	l.t.Helper()
+	c, err := client.New(client.Config{Bootstrap: []string{l.addr}})
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	defer c.Close()
+	newProducer := func() *client.Producer {
+		p, err := c.NewProducer(l.t.Context(), client.ProducerConfig{TransactionalID: topic})
+		if err != nil {
+			l.t.Fatal(err)
+		}
+		return p
+	}
+	p := newProducer()
+	defer p.Close()
+	to, err := p.Topic(l.t.Context(), topic)
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	for _, records := range values {
+		records, aborted := strings.CutSuffix(records, " aborted")
+		for value := range strings.FieldsSeq(records) {
+			if err := to.Append(partition, 1, nil, []byte(value), nil); err != nil {
+				l.t.Fatal(err)
+			}
+		}
+		if err := p.Flush(l.t.Context()); err != nil {
+			l.t.Fatal(err)
+		}
+		if err := p.EndTransaction(l.t.Context(), !aborted); err != nil {
+			l.t.Fatal(err)
+		}
+	}
+	newProducer().Close() // the id is given again when nothing of it is open
+}
+
+func TestLastRecordsOfTransactions(t *testing.T) {
+	l := newLeat(t)
+	topic := name("transactions")
+	l.run("", "topic", "create", topic, "--partitions", "2", "--replication-factor", "1")
+	l.transactions(topic, 0, "a b", "c", "x y z aborted")
+	l.transactions(topic, 1, "d")
+	for _, c := range []struct{ from, flag, want string }{
+		{"-1", "--read-committed", "c d"},
+		{"-2", "--read-committed", "b c d"},
+		{"-3", "--read-committed", "a b c d"},
+		{"-100", "--read-committed", "a b c d"},
+		{"-9223372036854775808", "--read-committed", "a b c d"},
+		{"-1", "--read-committed=false", "d z"},
+		{"-4", "--read-committed=false", "c d x y z"},
+	} {
+		got := strings.Fields(l.run("", "consume", topic, "--from", c.from, c.flag, "--until-end"))
+		slices.Sort(got)
+		if strings.Join(got, " ") != c.want {
+			t.Errorf("--from %s %s shows %v, want %s", c.from, c.flag, got, c.want)
+		}
+	}
+}
+
+// Logs with any gaps: the last n records are found, and little more than they need is read.
+func TestLastRecordsWithGaps(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		start := rapid.Int64Range(0, 100).Draw(t, "start")
+		end := start
+		var records []int64
+		for _, gap := range rapid.SliceOf(rapid.OneOf(rapid.Just(0), rapid.IntRange(0, 5000))).Draw(t, "gaps") {
+			end += int64(gap)
+			records = append(records, end)
+			end++
+		}
+		end += rapid.Int64Range(0, 5000).Draw(t, "gap before the end")
+		n := rapid.IntRange(1, 50).Draw(t, "n")
+		lowest := end
+		got, err := firstOfLast(int64(n), start, end, func(from, to int64, each func(int64) error) error {
+			if from < start || from >= to || to > end {
+				return fmt.Errorf("read from %d to %d of %d to %d", from, to, start, end)
+			}
+			lowest = min(lowest, from)
+			for _, offset := range records {
+				if offset >= from && offset < to {
+					if err := each(offset); err != nil {
+						return err
+					}
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		shown := 0
+		for _, offset := range records {
+			if offset >= got {
+				shown++
+			}
+		}
+		if want := min(n, len(records)); shown != want {
+			t.Fatalf("from offset %d on there are %d records, want %d", got, shown, want)
+		}
+		if needed := end - got; end-lowest > 6*needed+2*nextStep {
+			t.Fatalf("read %d offsets back to find a record %d back", end-lowest, needed)
+		}
+	})
+}

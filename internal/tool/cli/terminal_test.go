@@ -1,0 +1,74 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+	"unicode/utf8"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+func TestNamesAreEscaped(t *testing.T) {
+	t.Parallel()
+	const bad = "evil\x1b[2J\xff\u009b\nforged"
+	l := &leat{t: t, addr: brokertest.Start(t).Addr()}
+	l.run("", "topic", "create", "t")
+	l.joinWith("t", bad, bad, 0)
+	for _, args := range [][]string{{"group", "list"}, {"group", "list", "--json"}, {"group", "describe", bad}, {"group", "describe", bad, "--json"}} {
+		out := l.run("", args...)
+		if !strings.Contains(out, `evil\u001b`) || !utf8.ValidString(out) || strings.ContainsAny(out, "\x1b\u009b") || strings.Contains(out, "\nforged") {
+			t.Errorf("%q prints %q", args, out)
+		}
+	}
+	l.run(bad+"\n", "produce", "t")
+	if out := l.run("", "consume", "t", "--until-end"); out != bad+"\n" {
+		t.Errorf("a pipe gets the records as %q", out)
+	}
+}
+
+func TestConsumeSkipsUnreadable(t *testing.T) {
+	t.Parallel()
+	l := &leat{t: t, addr: brokertest.Start(t, brokertest.Set("batch.validation.enable", "false")).Addr()}
+	l.run("", "topic", "create", "t")
+	raw, err := kgo.NewClient(kgo.SeedBrokers(l.addr))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer raw.Close()
+	builder := record.NewBuilder(record.CodecNone)
+	builder.Append(1, nil, nil, nil)
+	corrupt := record.Batch(builder.Build(nil))
+	corrupt.Records()[0] = 0x7e
+	corrupt.SetCRC()
+	for _, value := range []string{"first\n", "second\n"} {
+		l.run(value, "produce", "t")
+		metadata, err := kmsg.NewPtrMetadataRequest().RequestWith(t.Context(), raw)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, topic := range metadata.Topics {
+			if *topic.Topic != "t" {
+				continue
+			}
+			request := &kmsg.ProduceRequest{Acks: -1, TimeoutMillis: 60_000, Topics: []kmsg.ProduceRequestTopic{{Topic: "t", TopicID: topic.TopicID, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: corrupt}}}}}
+			if _, err := request.RequestWith(t.Context(), raw.Broker(int(topic.Partitions[0].Leader))); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	if _, err := l.try(t.Context(), "", "consume", "t", "--until-end"); err == nil || !strings.Contains(err.Error(), "--skip-unreadable") {
+		t.Errorf("without the flag: %v", err)
+	}
+	for _, from := range []string{"start", "-2"} {
+		out := l.run("", "consume", "t", "--until-end", "--skip-unreadable", "--from", from)
+		for _, want := range []string{"first\n", "offsets 1 to 1", "second\n", "offsets 3 to 3"} {
+			if !strings.Contains(out, want) {
+				t.Errorf("from %s: %q is not in %q", from, want, out)
+			}
+		}
+	}
+}

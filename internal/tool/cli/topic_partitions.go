@@ -1,0 +1,157 @@
+package cli
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+)
+
+func topicAddPartitions(c *connection) *cobra.Command {
+	var (
+		total int
+		yes   bool
+	)
+	cmd := &cobra.Command{
+		Use:   "add-partitions TOPIC...",
+		Short: "Add partitions to topics",
+		Long: `Add partitions to topics. Existing records stay where they are, but later records of a key
+may go to another partition.
+
+Stream apps also read the new partitions of their inputs. This does not work for an app whose
+state is partitioned by the topic, because the state of a key stays in its old partition. The
+command warns about such apps and asks for confirmation before it changes anything.`,
+		Example: "  leat topic add-partitions orders --total 12",
+		Args:    cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, names []string) error {
+			if total < 1 {
+				return fmt.Errorf("invalid --total %d: give the number of partitions that the topic will have", total)
+			}
+			return c.run(cmd, func(ctx context.Context, s *session) error {
+				if err := s.warnOfApps(ctx, names, total, yes); err != nil {
+					return err
+				}
+				if err := s.AddPartitions(ctx, total, names...); err != nil {
+					return err
+				}
+				return s.print(map[string]any{"topics": names, "partitions": total}, func(w io.Writer) {
+					for _, name := range names {
+						fmt.Fprintf(w, "topic %s has %d partitions\n", name, total)
+					}
+				})
+			})
+		},
+	}
+	cmd.Flags().IntVar(&total, "total", 0, "number of partitions that the topic will have")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask, even if the state of stream apps is partitioned by a topic")
+	return cmd
+}
+
+// warnOfApps prints what more partitions mean for the stream apps that read the topics. It returns an
+// error if an app would lose access to its state and the user does not accept that.
+func (s *session) warnOfApps(ctx context.Context, names []string, total int, yes bool) error {
+	topics, err := s.Topics(ctx)
+	if err != nil {
+		return err
+	}
+	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		return topics[name] == nil || len(topics[name].Partitions) >= total // the cluster refuses these
+	})
+	if len(names) == 0 {
+		return nil
+	}
+	out := s.cmd.ErrOrStderr()
+	readers, err := s.appsThatRead(ctx, names)
+	if err != nil { // a user who may not read the plans of apps may still add partitions
+		fmt.Fprintf(out, "warning: some stream apps could not be checked: %v\n", err)
+	}
+	split := false
+	for _, r := range readers {
+		if len(r.stores) == 0 {
+			fmt.Fprintf(out, "note: app %s reads topic %s and will also read the new partitions\n", r.app, r.topic)
+			continue
+		}
+		split = true
+		fmt.Fprintf(out, `warning: the state of app %s is partitioned by topic %s, which has %d partitions: %s.
+  With %d partitions, the state of many keys would be in the wrong partition, so the app stops with an error.
+  To keep the state, put a Repartition before these stores and start the new program before you add partitions.
+  To give up the state, add partitions, run "leat app reset %s", and start the app again.
+`, r.app, r.topic, len(topics[r.topic].Partitions), strings.Join(r.stores, ", "), total, r.app)
+	}
+	if !split || yes || confirm(s.cmd.InOrStdin(), out, "Add partitions anyway?") {
+		return nil
+	}
+	return errors.New("nothing was changed, because a stream app would lose access to its state: use --yes to add partitions anyway")
+}
+
+// confirm asks a question if in is a terminal, and reports whether the answer is yes.
+func confirm(in io.Reader, out io.Writer, question string) bool {
+	f, ok := in.(*os.File)
+	if !ok {
+		return false
+	}
+	if info, err := f.Stat(); err != nil || info.Mode()&os.ModeCharDevice == 0 {
+		return false
+	}
+	fmt.Fprintf(out, "%s [y/N] ", question)
+	answer, err := bufio.NewReader(f).ReadString('\n')
+	if err != nil {
+		fmt.Fprintln(out) // the input ended without a line break
+	}
+	return slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(answer)))
+}
+
+// appReader is a stream app that reads a topic.
+type appReader struct {
+	app, topic string
+	stores     []string // that are partitioned like the topic
+}
+
+// appsThatRead finds the stream apps that read some of these topics, running or not. It returns the
+// apps that it has found together with an error.
+func (s *session) appsThatRead(ctx context.Context, names []string) ([]appReader, error) {
+	apps, err := s.findApps(ctx)
+	failed := []error{err}
+	var readers []appReader
+	for _, app := range apps {
+		manifest, err := plantopic.ReadManifest(ctx, s.Client, app)
+		failed = append(failed, err)
+		if manifest == nil {
+			manifest = &plan.Manifest{} // an app without state
+		}
+		committed, err := s.CommittedOffsets(ctx, app, nil)
+		failed = append(failed, err)
+		for _, name := range names {
+			stores, reads := readsFrom(manifest, name)
+			for p := range committed {
+				reads = reads || p.Topic == name
+			}
+			if reads {
+				readers = append(readers, appReader{app, name, stores})
+			}
+		}
+	}
+	return readers, errors.Join(failed...)
+}
+
+// readsFrom reports whether an app reads a topic, and which of its stores are partitioned like the topic.
+func readsFrom(m *plan.Manifest, topic string) (stores []string, reads bool) {
+	for _, s := range m.Stores {
+		if s.Changelog == topic || slices.Contains(s.Sources, topic) {
+			stores = append(stores, s.Name)
+		}
+	}
+	reads = len(stores) > 0 || slices.ContainsFunc(slices.Concat(m.Topics, m.Repartitions), func(t plan.ManifestTopic) bool {
+		return t.Topic == topic && t.Role != "sink"
+	})
+	return stores, reads
+}

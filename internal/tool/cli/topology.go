@@ -1,0 +1,97 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+)
+
+// IncompatiblePlanError reports that a plan would misread the state of an app.
+type IncompatiblePlanError struct{ App string }
+
+// Error implements error.
+func (e *IncompatiblePlanError) Error() string {
+	return fmt.Sprintf("the plan is incompatible with the state of app %q in the cluster", e.App)
+}
+
+// ExitCode returns the exit status of the program.
+func (e *IncompatiblePlanError) ExitCode() int { return 2 }
+
+func topologyPlan(c *connection) *cobra.Command {
+	var app, file string
+	cmd := &cobra.Command{
+		Use:   "plan",
+		Short: "Show the plan of an app, or compare another plan with it",
+		Long: `Show the plan that an app runs or ran last: its topics, stores and serdes.
+
+With --file, compare the plan of a program with it. Each difference is safe, new, orphaned or
+incompatible. The exit status is 2 if the program would refuse to start.
+
+A program gets the contents of the file from stream.ComparePlan and Export. The examples write it with
+--plan=export.`,
+		Example: `  leat topology plan --app orders
+  go run ./examples/orders --bootstrap 127.0.0.1:9092 --plan=export > plan.json
+  leat topology plan --file plan.json`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			var program *plan.Manifest
+			if file != "" {
+				var err error
+				if program, err = readPlan(file, app); err != nil {
+					return err
+				}
+				app = program.App
+			}
+			if app == "" {
+				return errors.New("--app is missing: name the app by its id, or give the plan of its program with --file")
+			}
+			return c.run(cmd, func(ctx context.Context, s *session) error { return s.plan(ctx, app, program) })
+		},
+	}
+	cmd.Flags().StringVar(&app, "app", "", "`ID` of the app")
+	cmd.Flags().StringVar(&file, "file", "", "compare the plan of a program in `FILE`")
+	return cmd
+}
+
+// readPlan reads the plan of a program. It must be a program of the app, unless app is "".
+func readPlan(file, app string) (*plan.Manifest, error) {
+	data, err := os.ReadFile(file)
+	if err != nil {
+		return nil, fmt.Errorf("--file: %w", err)
+	}
+	program, err := plan.DecodeManifest(data)
+	if err != nil {
+		return nil, fmt.Errorf("--file %s: %w", file, err)
+	}
+	if app != "" && program.App != app {
+		return nil, fmt.Errorf("--file %s: it is the plan of app %q, but --app is %q: omit --app, or give the file of that app", file, program.App, app)
+	}
+	return program, nil
+}
+
+// plan prints the plan that runs, or its comparison with program.
+func (s *session) plan(ctx context.Context, app string, program *plan.Manifest) error {
+	running, err := plantopic.ReadManifest(ctx, s.Client, app)
+	if err != nil {
+		return err
+	}
+	if program == nil {
+		if running == nil {
+			return fmt.Errorf("app %q has no plan in the cluster: it never ran, keeps no state, or has another id; `leat app list` shows all apps", app)
+		}
+		return s.print(running, func(w io.Writer) { fmt.Fprint(w, running) })
+	}
+	compared := plan.NewComparison(running, program)
+	err = s.print(compared, func(w io.Writer) { fmt.Fprint(w, compared) })
+	if err == nil && compared.Class == plan.Incompatible {
+		err = &IncompatiblePlanError{app}
+	}
+	return err
+}

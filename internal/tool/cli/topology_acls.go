@@ -1,0 +1,204 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/state"
+)
+
+func topologyACLs(c *connection) *cobra.Command {
+	var app, file, principal string
+	var also others
+	var apply bool
+	cmd := &cobra.Command{
+		Use:   "acls",
+		Short: "Print the permissions that an app needs",
+		Long: `Print the permissions (ACLs) that an app needs, as commands for kafka-acls.sh of Apache Kafka. They allow nothing
+else, except the transactional ids of other apps whose ids begin with the one of this app and "-".
+
+The plan comes from the cluster, if the app has run, or from a file as for "leat topology plan". After a change of the
+topology, print them again: new stores, repartitions and sinks need new permissions.
+
+Clusters before Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
+		Example: `  leat topology acls --app orders --principal User:orders
+  leat topology acls --file plan.json --principal User:orders --command-config admin.properties --apply`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if principal == "" {
+				return errors.New("--principal is missing: name the user of the app as the cluster does, such as User:orders")
+			}
+			if file != "" {
+				program, err := readPlan(file, app)
+				if err == nil && apply {
+					return c.run(cmd, func(ctx context.Context, s *session) error { return s.grant(ctx, program, principal, also) })
+				}
+				if err == nil {
+					err = c.resolve()
+				}
+				if err != nil {
+					return err
+				}
+				return (&session{connection: c, out: cmd.OutOrStdout()}).acls(program, principal, also)
+			}
+			if app == "" {
+				return errors.New("--app is missing: name the app by its id, or give the plan of its program with --file")
+			}
+			return c.run(cmd, func(ctx context.Context, s *session) error {
+				running, err := plantopic.ReadManifest(ctx, s.Client, app)
+				if err == nil && running == nil {
+					err = fmt.Errorf("app %q has no plan in the cluster: export the plan of its program, and use --file", app)
+				}
+				if err != nil {
+					return err
+				}
+				if apply {
+					return s.grant(ctx, running, principal, also)
+				}
+				return s.acls(running, principal, also)
+			})
+		},
+	}
+	cmd.Flags().StringVar(&app, "app", "", "`ID` of the app")
+	cmd.Flags().StringVar(&file, "file", "", "use the plan of a program in `FILE`")
+	cmd.Flags().StringVar(&principal, "principal", "", "`USER` of the app, such as User:orders")
+	cmd.Flags().BoolVar(&apply, "apply", false, "add the permissions to the cluster instead of printing commands")
+	cmd.Flags().BoolVar(&also.admin, "admin", false, "also allow the commands \"leat app reset\" and \"leat app redrive\"")
+	cmd.Flags().StringSliceVar(&also.write, "write", nil, "`TOPIC` that the program also writes outside its topology, for example with stream.NewWriter; may be repeated")
+	cmd.Flags().StringSliceVar(&also.read, "read", nil, "`TOPIC` that the program also reads outside its topology, for example with stream.Read; may be repeated")
+	return cmd
+}
+
+// others are permissions for what a program does outside its topology.
+type others struct {
+	admin       bool
+	write, read []string
+}
+
+// permission allows operations on resources of one type.
+type permission struct {
+	Purpose    string   `json:"purpose"`
+	Operations []string `json:"operations"`
+	Type       string   `json:"type"`    // topic, group or transactional-id
+	Pattern    string   `json:"pattern"` // literal or prefixed
+	Names      []string `json:"names"`
+}
+
+// permissionsOf returns what a program with this plan needs, according to the authorizer of Kafka. An admin can also reset the app
+// and redrive its dead letters.
+func permissionsOf(m *plan.Manifest, also others) []permission {
+	inputs, outputs, letters := slices.Clone(m.Globals), []string(nil), []string(nil)
+	for _, t := range m.Topics {
+		switch {
+		case t.Role == "source":
+			inputs = append(inputs, t.Topic)
+		case t.Value == "": // dead letters have no serde
+			letters = append(letters, t.Topic)
+		default:
+			outputs = append(outputs, t.Topic)
+		}
+	}
+	var redriven []string
+	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
+		if t.Role != "sink" && len(letters) > 0 {
+			redriven = append(redriven, plan.RedriveTopic(m.App, t.Topic))
+		}
+	}
+	kept, purged := []string{plan.ManifestTopicName(m.App)}, []string(nil)
+	for _, t := range m.Repartitions {
+		purged = append(purged, t.Topic)
+	}
+	for _, s := range m.Stores {
+		switch s.Kind {
+		case state.Window.String(), state.Session.String():
+			purged = append(purged, s.Changelog)
+		default:
+			kept = append(kept, s.Changelog)
+		}
+	}
+	retired := (&plan.Manifest{RetiredStores: m.RetiredStores, RetiredRepartitions: m.RetiredRepartitions}).OwnTopics()
+
+	with := func(operations string, forAdmin string) []string {
+		if also.admin {
+			operations += " " + forAdmin
+		}
+		return strings.Fields(operations)
+	}
+	const topic, literal, own = "topic", "literal", "Create Read Write DescribeConfigs AlterConfigs"
+	all := []permission{
+		{"read the inputs", with("Read", ""), topic, literal, inputs},
+		{"write the outputs", with("Write DescribeConfigs", ""), topic, literal, outputs},
+		{"write dead letters", with("Write DescribeConfigs", "Read"), topic, literal, letters},
+		{"process dead letters again after a redrive", with("Read Delete", "Create Write Alter DescribeConfigs"), topic, literal, redriven},
+		{"keep the plan and the state", with(own, "Delete"), topic, literal, kept},
+		{"keep repartition topics, sinks and windows, and delete processed and expired records", with(own+" Delete", ""), topic, literal, purged},
+		{"look for the state of earlier plans", with("Describe", "Delete"), topic, literal, retired},
+		{"share the work between processes", with("Read", "Delete"), "group", literal, []string{m.App}},
+		{"write in transactions", with("Write", ""), "transactional-id", "prefixed", []string{m.App + "-"}},
+		{"write topics outside the topology", with("Write DescribeConfigs", ""), topic, literal, also.write},
+		{"read topics outside the topology", with("Read", ""), topic, literal, also.read},
+	}
+	for i := range all {
+		slices.Sort(all[i].Names)
+		all[i].Names = slices.DeleteFunc(slices.Compact(all[i].Names), func(name string) bool { return name == "" })
+	}
+	return slices.DeleteFunc(all, func(p permission) bool { return len(p.Names) == 0 })
+}
+
+// grant adds the permissions for a plan to the cluster.
+func (s *session) grant(ctx context.Context, m *plan.Manifest, principal string, also others) error {
+	var all []metadata.ACL
+	for _, p := range permissionsOf(m, also) {
+		flags := aclFlags{principals: []string{principal}, operations: p.Operations, prefixed: p.Pattern == "prefixed", names: map[string]*[]string{p.Type: &p.Names}}
+		acls, err := flags.acls()
+		if err != nil {
+			return err
+		}
+		all = append(all, acls...)
+	}
+	return s.addACLs(ctx, all)
+}
+
+// acls prints the permissions for a plan.
+func (s *session) acls(m *plan.Manifest, principal string, also others) error {
+	permissions := permissionsOf(m, also)
+	if s.json {
+		return writeJSON(s.out, permissions)
+	}
+	command := "kafka-acls.sh --bootstrap-server " + strings.Join(s.cluster.Bootstrap, ",")
+	if s.cluster.File != "" {
+		command += " --command-config " + quote(s.cluster.File)
+	}
+	for _, p := range permissions {
+		fmt.Fprintf(s.out, "# %s\n%s --add --allow-principal %s", p.Purpose, command, quote(principal))
+		for _, operation := range p.Operations {
+			fmt.Fprint(s.out, " --operation ", operation)
+		}
+		if p.Pattern != "literal" {
+			fmt.Fprint(s.out, " --resource-pattern-type ", p.Pattern)
+		}
+		for _, name := range p.Names {
+			fmt.Fprintf(s.out, " --%s %s", p.Type, name)
+		}
+		fmt.Fprintln(s.out)
+	}
+	return nil
+}
+
+// quote quotes an argument for a shell, if that is necessary.
+func quote(argument string) string {
+	if strings.ContainsFunc(argument, func(r rune) bool {
+		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-_./:=,@+", r))
+	}) {
+		return "'" + strings.ReplaceAll(argument, "'", `'\''`) + "'"
+	}
+	return argument
+}

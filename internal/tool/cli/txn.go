@@ -1,0 +1,382 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// txnStates are the states of transactional ids. In openStates, a transaction is open.
+var (
+	txnStates  = []string{"Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort"}
+	openStates = txnStates[1:4]
+)
+
+// txnJSON is a transactional id in JSON output.
+type txnJSON struct {
+	ID          string `json:"transactional_id"`
+	State       string `json:"state"`
+	ProducerID  int64  `json:"producer_id"`
+	Coordinator int32  `json:"coordinator"`
+}
+
+func txnList(c *connection) *cobra.Command {
+	var (
+		states    []string
+		producers []int64
+		openFor   time.Duration
+	)
+	cmd := &cobra.Command{
+		Use:     "list",
+		Short:   "List transactional ids",
+		Example: "  leat txn list --state Ongoing --open-for 1m",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			for _, state := range states {
+				if !slices.Contains(txnStates, state) {
+					return fmt.Errorf("unknown --state %q: use %s", state, strings.Join(txnStates, ", "))
+				}
+			}
+			return c.run(cmd, func(ctx context.Context, s *session) error {
+				listed, err := s.Admin().ListTransactions(ctx, producers, states)
+				if err == nil && openFor > 0 && len(listed) > 0 {
+					var described kadm.DescribedTransactions
+					described, err = s.Admin().DescribeTransactions(ctx, listed.TransactionalIDs()...)
+					for id := range listed {
+						if started := startOf(described[id]); started.IsZero() || time.Since(started) <= openFor {
+							delete(listed, id)
+						}
+					}
+				}
+				if err != nil {
+					return err
+				}
+				views := []txnJSON{}
+				for _, t := range listed.Sorted() {
+					views = append(views, txnJSON{t.TxnID, t.State, t.ProducerID, t.Coordinator})
+				}
+				return s.print(views, func(w io.Writer) {
+					row(w, "TRANSACTIONAL ID", "STATE", "PRODUCER", "COORDINATOR")
+					for _, v := range views {
+						row(w, v.ID, v.State, v.ProducerID, v.Coordinator)
+					}
+				})
+			})
+		},
+	}
+	cmd.Flags().StringSliceVar(&states, "state", nil, "only those in this `STATE`, such as Ongoing; separate several with commas")
+	cmd.Flags().Int64SliceVar(&producers, "producer-id", nil, "only those of this producer id; separate several with commas")
+	cmd.Flags().DurationVar(&openFor, "open-for", 0, "only those whose transaction has been open for longer than this")
+	return cmd
+}
+
+// startOf returns when an open transaction began, and the zero time if none is open.
+func startOf(t kadm.DescribedTransaction) time.Time {
+	if t.StartTimestamp < 0 || !slices.Contains(openStates, t.State) {
+		return time.Time{}
+	}
+	return time.UnixMilli(t.StartTimestamp)
+}
+
+// txnDescriptionJSON is a described transactional id in JSON output.
+type txnDescriptionJSON struct {
+	txnJSON
+	Epoch      int16    `json:"producer_epoch"`
+	Timeout    int64    `json:"timeout_ms"`
+	Started    *int64   `json:"started"`
+	OpenFor    *int64   `json:"open_for_ms"`
+	Partitions []string `json:"partitions"`
+}
+
+func txnDescribe(c *connection) *cobra.Command {
+	var topic string
+	cmd := &cobra.Command{
+		Use:   "describe TRANSACTIONAL-ID | --topic TOPIC",
+		Short: "Show a transactional id, or the producers of a topic's partitions",
+		Long: `Show the state of a transactional id, the timeout of its transactions, and the start and
+partitions of its open transaction.
+
+With --topic, show the producers that the leaders of the partitions know, and where their open
+transactions start. "leat txn abort --topic" needs these values.`,
+		Example: "  leat txn describe billing-1\n  leat txn describe --topic orders:0,2",
+		Args:    cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if (len(args) == 1) == (topic != "") {
+				return errors.New("give either a transactional id or --topic, not both")
+			}
+			return c.run(cmd, func(ctx context.Context, s *session) error {
+				if topic != "" {
+					return s.describeProducers(ctx, topic)
+				}
+				d, err := s.transaction(ctx, args[0])
+				if err != nil {
+					return err
+				}
+				return s.printTransaction(d)
+			})
+		},
+	}
+	cmd.Flags().StringVar(&topic, "topic", "", "show the producers of `TOPIC`, or TOPIC:0,2 for some of its partitions")
+	return cmd
+}
+
+// transaction describes a transactional id.
+func (s *session) transaction(ctx context.Context, id string) (kadm.DescribedTransaction, error) {
+	described, err := s.Admin().DescribeTransactions(ctx, id)
+	d := described[id]
+	if err = cmp.Or(err, d.Err); err != nil {
+		err = fmt.Errorf("describe transactional id %q: %w", id, err)
+	}
+	return d, err
+}
+
+func (s *session) printTransaction(d kadm.DescribedTransaction) error {
+	view := txnDescriptionJSON{txnJSON{d.TxnID, d.State, d.ProducerID, d.Coordinator}, d.ProducerEpoch, int64(d.TimeoutMillis), nil, nil, []string{}}
+	for _, t := range d.Topics.Sorted() {
+		for _, p := range t.Partitions {
+			view.Partitions = append(view.Partitions, fmt.Sprintf("%s-%d", t.Topic, p))
+		}
+	}
+	started, openFor := "-", "-"
+	if at := startOf(d); !at.IsZero() {
+		open := time.Since(at)
+		view.Started, view.OpenFor = new(at.UnixMilli()), new(open.Milliseconds())
+		started, openFor = at.Format(time.RFC3339), open.Round(time.Millisecond).String()
+	}
+	return s.print(view, func(w io.Writer) {
+		row(w, "transactional id", view.ID)
+		row(w, "state", view.State)
+		row(w, "producer", fmt.Sprintf("%d, epoch %d", view.ProducerID, view.Epoch))
+		row(w, "coordinator", view.Coordinator)
+		row(w, "timeout", time.Duration(view.Timeout)*time.Millisecond)
+		row(w, "started", started)
+		row(w, "open for", openFor)
+		row(w, "partitions", strings.Join(view.Partitions, " "))
+	})
+}
+
+// producerJSON is a producer of a partition in JSON output.
+type producerJSON struct {
+	Topic            string `json:"topic"`
+	Partition        int32  `json:"partition"`
+	ProducerID       int64  `json:"producer_id"`
+	Epoch            int16  `json:"producer_epoch"`
+	CoordinatorEpoch int32  `json:"coordinator_epoch"`
+	LastSequence     int32  `json:"last_sequence"`
+	LastTimestamp    int64  `json:"last_timestamp"`
+	Start            *int64 `json:"start_offset"` // of its open transaction, or null
+}
+
+// producers returns the producers of partitions that the leaders know.
+func (s *session) producers(ctx context.Context, partitions []client.Partition) ([]producerJSON, error) {
+	var wanted kadm.TopicsSet
+	for _, p := range partitions {
+		wanted.Add(p.Topic, p.Partition)
+	}
+	described, err := s.Admin().DescribeProducers(ctx, wanted)
+	views := []producerJSON{}
+	for _, p := range described.SortedPartitions() {
+		if p.Err != nil {
+			err = errors.Join(err, fmt.Errorf("%s-%d: %w", p.Topic, p.Partition, p.Err))
+		}
+		for _, a := range p.ActiveProducers.Sorted() {
+			views = append(views, producerJSON{a.Topic, a.Partition, a.ProducerID, a.ProducerEpoch, a.CoordinatorEpoch, a.LastSequence,
+				a.LastTimestamp, known(a.CurrentTxnStartOffset)})
+		}
+	}
+	return views, err
+}
+
+func (s *session) describeProducers(ctx context.Context, topic string) error {
+	partitions, err := s.partitions(ctx, topic)
+	if err != nil {
+		return err
+	}
+	views, err := s.producers(ctx, partitions)
+	if err != nil {
+		return err
+	}
+	return s.print(views, func(w io.Writer) {
+		row(w, "TOPIC", "PARTITION", "PRODUCER", "EPOCH", "LAST WRITTEN", "OPEN TRANSACTION FROM")
+		for _, p := range views {
+			from := "-"
+			if p.Start != nil {
+				from = fmt.Sprintf("offset %d", *p.Start)
+			}
+			row(w, p.Topic, p.Partition, p.ProducerID, p.Epoch, time.UnixMilli(p.LastTimestamp).Format(time.RFC3339), from)
+		}
+	})
+}
+
+// abortFlags select the transaction that `leat txn abort` aborts in one partition.
+type abortFlags struct {
+	topic      string
+	partition  int32
+	start      int64
+	producerID int64
+	force      bool
+}
+
+func txnAbort(c *connection) *cobra.Command {
+	var a abortFlags
+	cmd := &cobra.Command{
+		Use:   "abort TRANSACTIONAL-ID | --topic TOPIC --partition N (--start-offset N | --producer-id N)",
+		Short: "Abort the transaction of a transactional id, or one that hangs in a partition",
+		Long: `With a transactional id, abort its open transaction in all partitions and fence its producer.
+
+With --topic, abort a transaction in one partition. Select it by the offset where it starts or by its
+producer id. Use this for hanging transactions: no coordinator knows them, so they never end, and
+consumers of committed records cannot read past them. "leat txn describe --topic" shows open
+transactions. If a coordinator knows the transaction, only part of it would be aborted, so the command
+refuses unless you add --force.`,
+		Example: "  leat txn abort billing-1\n  leat txn abort --topic orders --partition 2 --start-offset 1207",
+		Args:    cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := a.check(cmd, args); err != nil {
+				return err
+			}
+			return c.run(cmd, func(ctx context.Context, s *session) error {
+				if len(args) == 0 {
+					return s.abortInPartition(ctx, &a)
+				}
+				if err := s.fence(ctx, args[0]); err != nil {
+					return err
+				}
+				return s.report(map[string]any{"aborted": args[0]}, "transactional id %s has no open transaction, and its producer is fenced", args[0])
+			})
+		},
+	}
+	cmd.Flags().StringVar(&a.topic, "topic", "", "topic of the hanging transaction")
+	cmd.Flags().Int32Var(&a.partition, "partition", -1, "partition of the hanging transaction")
+	cmd.Flags().Int64Var(&a.start, "start-offset", -1, "offset where the transaction starts")
+	cmd.Flags().Int64Var(&a.producerID, "producer-id", -1, "id of the producer")
+	cmd.Flags().BoolVar(&a.force, "force", false, "abort the transaction in this partition even if a coordinator knows it")
+	return cmd
+}
+
+// check reports missing and contradicting arguments.
+func (a *abortFlags) check(cmd *cobra.Command, args []string) error {
+	inPartition := slices.ContainsFunc([]string{"topic", "partition", "start-offset", "producer-id", "force"}, cmd.Flags().Changed)
+	switch {
+	case len(args) == 1 && inPartition:
+		return errors.New("give either a transactional id or --topic, not both")
+	case len(args) == 1:
+		return nil
+	case a.topic == "":
+		return errors.New("name a transactional id (`leat txn list` shows them), or the --topic and --partition of a hanging transaction")
+	case a.partition < 0:
+		return fmt.Errorf("--partition is missing: name the partition of topic %q in which the transaction hangs", a.topic)
+	case (a.start < 0) == (a.producerID < 0):
+		return fmt.Errorf("give either --start-offset or --producer-id; `leat txn describe --topic %s` shows both", a.topic)
+	}
+	return nil
+}
+
+// fence aborts the open transaction of a transactional id and fences its producer, as a new producer with
+// that id would. It returns when the abort is complete.
+func (s *session) fence(ctx context.Context, id string) error {
+	d, err := s.transaction(ctx, id)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+	defer cancel()
+	req := kmsg.NewPtrInitProducerIDRequest()
+	req.TransactionalID, req.TransactionTimeoutMillis, req.ProducerID, req.ProducerEpoch = &id, d.TimeoutMillis, -1, -1
+	for {
+		resp, err := req.RequestWith(ctx, s)
+		if err == nil {
+			err = kerr.ErrorForCode(resp.ErrorCode)
+		}
+		// CONCURRENT_TRANSACTIONS means that the abort is in progress.
+		if err == nil || !errors.Is(err, kerr.ConcurrentTransactions) && !kerr.IsRetriable(err) {
+			return err
+		}
+		select {
+		case <-time.After(50 * time.Millisecond):
+		case <-ctx.Done():
+			return fmt.Errorf("fence the producer of transactional id %q: %w", id, err)
+		}
+	}
+}
+
+// abortInPartition aborts a transaction in one partition (KIP-664).
+func (s *session) abortInPartition(ctx context.Context, a *abortFlags) error {
+	p, err := s.findProducer(ctx, a)
+	if err != nil {
+		return err
+	}
+	at := client.Partition{Topic: p.Topic, Partition: p.Partition}
+	if owner, err := s.ownerOf(ctx, p); err != nil {
+		return err
+	} else if owner != nil && !a.force {
+		return fmt.Errorf("the transaction does not hang: it belongs to transactional id %q, whose coordinator aborts it after %v; "+
+			"`leat txn abort %s` aborts it now in all partitions, and --force only in this one",
+			owner.TxnID, time.Duration(owner.TimeoutMillis)*time.Millisecond, owner.TxnID)
+	}
+	var topics kadm.TopicsSet
+	topics.Add(p.Topic, p.Partition)
+	written, err := s.Admin().WriteTxnMarkers(ctx, kadm.TxnMarkers{ProducerID: p.ProducerID, ProducerEpoch: p.Epoch,
+		CoordinatorEpoch: max(0, p.CoordinatorEpoch), Topics: topics}) // -1: no coordinator has ended a transaction here
+	if err == nil {
+		result, ok := written[p.ProducerID].Topics[p.Topic].Partitions[p.Partition]
+		if err = result.Err; !ok {
+			err = errors.New("the broker did not answer for the partition")
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("abort the transaction of producer %d in %s: %w", p.ProducerID, at, err)
+	}
+	return s.report(map[string]any{"aborted": p}, "aborted the transaction of producer %d, epoch %d, that started at offset %d of %s",
+		p.ProducerID, p.Epoch, *p.Start, at)
+}
+
+// findProducer returns the producer of the open transaction that the flags select.
+func (s *session) findProducer(ctx context.Context, a *abortFlags) (p producerJSON, err error) {
+	partitions, err := s.partitions(ctx, fmt.Sprintf("%s:%d", a.topic, a.partition))
+	if err != nil {
+		return p, err
+	}
+	producers, err := s.producers(ctx, partitions)
+	if err != nil {
+		return p, err
+	}
+	for _, p := range producers {
+		if p.Start != nil && (*p.Start == a.start || p.ProducerID == a.producerID) {
+			return p, nil
+		}
+	}
+	selected := fmt.Sprintf("starts at offset %d", a.start)
+	if a.start < 0 {
+		selected = fmt.Sprintf("belongs to producer %d", a.producerID)
+	}
+	return p, fmt.Errorf("no open transaction in %s %s; `leat txn describe --topic %s` shows the open ones", partitions[0], selected, a.topic)
+}
+
+// ownerOf returns the transactional id whose coordinator knows the transaction of a producer in its
+// partition and will end it, or nil.
+func (s *session) ownerOf(ctx context.Context, p producerJSON) (*kadm.DescribedTransaction, error) {
+	listed, err := s.Admin().ListTransactions(ctx, []int64{p.ProducerID}, nil)
+	if err != nil || len(listed) == 0 {
+		return nil, err
+	}
+	described, err := s.Admin().DescribeTransactions(ctx, listed.TransactionalIDs()...)
+	for _, d := range described {
+		if d.Err == nil && d.ProducerID == p.ProducerID && d.Topics.Lookup(p.Topic, p.Partition) {
+			return &d, nil
+		}
+	}
+	return nil, err
+}

@@ -1,0 +1,163 @@
+package cli
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/scram"
+	"github.com/leatlog/leat/internal/tool/inspect"
+)
+
+func userSet(c *connection) *cobra.Command {
+	var stdin bool
+	var mechanism string
+	var iterations int32
+	cmd := &cobra.Command{
+		Use:   "set NAME",
+		Short: "Create a user, or change its password",
+		Long: `Create a user, or change its password. The command prints a new random password, unless you pass one
+with --password-stdin. Only a hash of it reaches the cluster. Open connections stay logged in.`,
+		Example: "  leat user set orders\n  leat user set orders --password-stdin < password.txt",
+		Args:    cobra.ExactArgs(1),
+		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
+			mechanisms, err := chooseMechanisms(mechanism)
+			if err != nil {
+				return err
+			}
+			if iterations < scram.MinIterations || iterations > scram.MaxIterations {
+				return fmt.Errorf("invalid --iterations %d: use %d to %d", iterations, scram.MinIterations, scram.MaxIterations)
+			}
+			user, password := args[0], rand.Text()
+			if stdin {
+				if password, err = readPassword(s.cmd.InOrStdin()); err != nil {
+					return err
+				}
+			}
+			for _, m := range mechanisms { // a request can change only one credential of a user
+				u, err := m.Salt(user, password, []byte(rand.Text()), iterations)
+				if err == nil {
+					err = s.alterCredential(ctx, fmt.Sprintf("set the password of %q for %s", user, m), &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []scram.Upsertion{u}})
+				}
+				if err != nil {
+					return err
+				}
+			}
+			if stdin {
+				return s.report(map[string]string{"user": user}, "set the password of user %s", user)
+			}
+			return s.report(map[string]string{"user": user, "password": password}, "user %s has the password %s", user, password)
+		}),
+	}
+	cmd.Flags().BoolVar(&stdin, "password-stdin", false, "read the password from the standard input")
+	cmd.Flags().StringVar(&mechanism, "mechanism", "", "change only the password for this `MECHANISM`: SCRAM-SHA-256 or SCRAM-SHA-512")
+	cmd.Flags().Int32Var(&iterations, "iterations", scram.MinIterations, "number of iterations of the password hash")
+	return cmd
+}
+
+func readPassword(r io.Reader) (string, error) {
+	const maxBytes = 1024
+	data, err := io.ReadAll(io.LimitReader(r, maxBytes+1))
+	password := strings.TrimRight(string(data), "\r\n")
+	if err == nil && (password == "" || len(data) > maxBytes || strings.ContainsAny(password, "\x00\n")) {
+		err = fmt.Errorf("invalid password: pass one line of at most %d bytes", maxBytes)
+	}
+	return password, err
+}
+
+func userDelete(c *connection) *cobra.Command {
+	var mechanism string
+	cmd := &cobra.Command{
+		Use:   "delete NAME",
+		Short: "Delete the passwords of a user",
+		Long: `Delete the passwords of a user. Its open connections stay logged in until connections.max.reauth.ms has
+passed. To stop them at once, delete its ACLs too.`,
+		Args: cobra.ExactArgs(1),
+		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
+			mechanisms, err := chooseMechanisms(mechanism)
+			if err != nil {
+				return err
+			}
+			var deleted []string
+			for _, m := range mechanisms {
+				err := s.alterCredential(ctx, fmt.Sprintf("delete user %q", args[0]), &kmsg.AlterUserSCRAMCredentialsRequest{
+					Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: args[0], Mechanism: int8(m)}}})
+				if err == nil {
+					deleted = append(deleted, m.String())
+				} else if !errors.Is(err, kerr.ResourceNotFound) {
+					return err
+				}
+			}
+			if deleted == nil {
+				return fmt.Errorf("user %q has no such password: `leat user list` shows all users", args[0])
+			}
+			return s.report(map[string]any{"user": args[0], "deleted": deleted}, "deleted the password of user %s for %s", args[0], strings.Join(deleted, " and "))
+		}),
+	}
+	cmd.Flags().StringVar(&mechanism, "mechanism", "", "delete only the password for this `MECHANISM`")
+	return cmd
+}
+
+func userList(c *connection) *cobra.Command {
+	type credential struct {
+		User       string `json:"user"`
+		Mechanism  string `json:"mechanism"`
+		Iterations int32  `json:"iterations"`
+	}
+	return &cobra.Command{
+		Use:   "list",
+		Short: "List the users that have a password",
+		Args:  cobra.NoArgs,
+		RunE: c.connected(func(ctx context.Context, s *session, _ []string) error {
+			response, err := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest().RequestWith(ctx, s)
+			if err == nil {
+				err = inspect.AnswerError("list users", response.ErrorCode, response.ErrorMessage)
+			}
+			if err != nil {
+				return err
+			}
+			list := []credential{}
+			for _, r := range response.Results {
+				for _, info := range r.CredentialInfos {
+					list = append(list, credential{r.User, scram.Mechanism(info.Mechanism).String(), info.Iterations})
+				}
+			}
+			return s.print(list, func(w io.Writer) {
+				row(w, "USER", "MECHANISM", "ITERATIONS")
+				for _, x := range list {
+					row(w, x.User, x.Mechanism, x.Iterations)
+				}
+			})
+		}),
+	}
+}
+
+// chooseMechanisms returns the mechanism with a name, or all for "".
+func chooseMechanisms(name string) ([]scram.Mechanism, error) {
+	if name == "" {
+		return scram.Mechanisms, nil
+	}
+	m, ok := scram.Named(strings.ToUpper(name))
+	if !ok {
+		return nil, fmt.Errorf("invalid --mechanism %.40q: use SCRAM-SHA-256 or SCRAM-SHA-512", name)
+	}
+	return []scram.Mechanism{m}, nil
+}
+
+func (s *session) alterCredential(ctx context.Context, action string, request *kmsg.AlterUserSCRAMCredentialsRequest) error {
+	response, err := request.RequestWith(ctx, s)
+	if err != nil {
+		return err
+	}
+	for _, r := range response.Results {
+		err = errors.Join(err, inspect.AnswerError(action, r.ErrorCode, r.ErrorMessage))
+	}
+	return err
+}

@@ -1,0 +1,346 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+const (
+	// maxProcesses and maxGraphParts limit the work for an app, whose members can report anything.
+	maxProcesses, maxGraphParts = 100, 5000
+	// askedAtOnce is the number of processes of an app, and of apps, that are asked at the same time.
+	askedAtOnce = 8
+)
+
+// What a visitor may see of an app. The query ports have no ACLs, so the console derives it from the topics of the app. All of
+// them count, because records of one topic reach many operators and stores.
+const (
+	// seeTasks applies if a topic is excluded or may not be described. Operators have the names of topics.
+	seeTasks = "tasks"
+	// seeFigures applies if a topic may not be read.
+	seeFigures = "figures"
+	seeRecords = "records"
+)
+
+// appHead is the part of an app that all its pages show.
+type appHead struct {
+	App string `json:"app"`
+	// State is stopped, failing, paused, or the state of a process.
+	State  string `json:"state"`
+	Access string `json:"access"`
+}
+
+// app is a stream app as a visitor may see it.
+type app struct {
+	appHead
+	lag       *int64
+	processes []processRow
+	graph     status.Graph
+	// plan is that of a process. If none answers, it is the one that ran last, or nil.
+	plan *plan.Manifest
+}
+
+type processRow struct {
+	status.Process
+	// State is "" if the process has not answered. Unreachable is the reason.
+	State         string `json:"state,omitempty"`
+	Unreachable   string `json:"unreachable,omitempty"`
+	LastError     string `json:"last_error,omitempty"`
+	LastErrorTime int64  `json:"last_error_ms,omitempty"`
+
+	status *status.Status
+}
+
+// Name is the id of the process, or the beginning of a random one.
+func (p processRow) Name() string {
+	if len(p.ID) == 26 && p.ID == strings.ToUpper(p.ID) {
+		return p.ID[:8]
+	}
+	return p.ID
+}
+
+// app returns the app that the path names.
+func (r *request) app(ctx context.Context) (*app, error) {
+	s, err := r.snapshot()
+	if err != nil {
+		return nil, err
+	}
+	for _, g := range s.groups {
+		if g.App && g.Name == r.name("app") {
+			return r.loadApp(ctx, r.ports, g)
+		}
+	}
+	return nil, notFound("app %q does not exist, or you may not describe its group", r.name("app"))
+}
+
+// appWithRecords is app for pages that show or change records.
+func (r *request) appWithRecords(ctx context.Context) (*app, error) {
+	a, err := r.app(ctx)
+	if err == nil && a.Access != seeRecords {
+		return nil, errAppRecords
+	}
+	return a, err
+}
+
+var (
+	errAppRecords = statusError{http.StatusForbidden, "the records of this app are hidden: you must be allowed to read all its topics, and none may be missing or excluded from the console"}
+	errNoProcess  = statusError{http.StatusServiceUnavailable, "no process of the app answers: look at its tasks"}
+)
+
+func (s *session) loadApp(ctx context.Context, ports *status.Lease, g groupRow) (*app, error) {
+	group, err := s.client.DescribeGroup(ctx, g.Name)
+	if err != nil {
+		return nil, err
+	}
+	a := &app{appHead: appHead{App: g.Name}, lag: g.Lag, processes: []processRow{}}
+	for _, m := range group.Members {
+		a.processes = append(a.processes, processRow{Process: status.ProcessOf(g.Name, m)})
+	}
+	asking, cancel := context.WithTimeout(ctx, s.console.partTimeout)
+	defer cancel()
+	a.ask(asking, s.console, ports)
+	topics := &status.Graph{}
+	for _, p := range a.answering() {
+		topics.Add(&status.Graph{Topics: p.status.Topics})
+		a.plan = cmp.Or(a.plan, p.status.Plan)
+	}
+	if len(a.answering()) == 0 {
+		var hidden bool
+		if a.plan, hidden, err = s.storedPlan(ctx, a.App); err != nil {
+			return nil, err
+		}
+		if topics = topicsOf(a.plan); hidden {
+			topics.Topics = []string{plan.ManifestTopicName(a.App)} // everyone may read an empty list of topics
+		}
+	}
+	if a.Access, err = s.accessTo(ctx, topics.Topics); err != nil {
+		return nil, err
+	}
+	a.graph.Add(topics)
+	a.combine()
+	a.State = a.stateIn(group.State)
+	return a, nil
+}
+
+// ask gets the status of the processes.
+func (a *app) ask(ctx context.Context, c *Console, ports *status.Lease) {
+	var asking errgroup.Group
+	asking.SetLimit(askedAtOnce)
+	for i := range a.processes {
+		p := &a.processes[i]
+		if i >= maxProcesses {
+			p.Unreachable = fmt.Sprintf("the console asks only %d processes of an app", maxProcesses)
+			continue
+		}
+		asking.Go(func() error {
+			if err := c.contain(func() error { return p.ask(ctx, ports) }); err != nil {
+				p.Unreachable = quoted(err.Error())
+			}
+			return nil
+		})
+	}
+	_ = asking.Wait() // each process has its own error
+}
+
+func (p *processRow) ask(ctx context.Context, ports *status.Lease) error {
+	answer := &status.Status{}
+	if err := ports.Get(ctx, p.Process, status.StatusPath, nil, answer); err != nil {
+		return err
+	}
+	if !plausible(&answer.Graph) || len(answer.Tasks) > maxGraphParts || partsOf(answer.Plan) > maxGraphParts {
+		return errors.New("its answer is too large or has invalid numbers")
+	}
+	p.status = answer
+	return nil
+}
+
+// plausible reports whether a graph can be added to others in little time and without an overflow.
+func plausible(g *status.Graph) bool {
+	parts := len(g.Operators) + len(g.Edges) + len(g.Sources) + len(g.Stores) + len(g.Topics) + len(g.DeadLetters)
+	for _, o := range g.Operators {
+		if parts += len(o.HotKeys) + len(o.Dropped); min(o.InRate, o.OutRate, o.Busy) < 0 || max(o.InRate, o.OutRate, o.Busy) > 1e15 {
+			return false
+		}
+	}
+	return parts <= maxGraphParts
+}
+
+// partsOf returns the size of a plan, which can be nil.
+func partsOf(m *plan.Manifest) int {
+	if m == nil {
+		return 0
+	}
+	return len(m.Topics) + len(m.Globals) + len(m.Operators) + len(m.Stores) + len(m.Repartitions) + len(m.RetiredStores) + len(m.RetiredRepartitions)
+}
+
+func (a *app) answering() []processRow {
+	return slices.DeleteFunc(slices.Clone(a.processes), func(p processRow) bool { return p.status == nil })
+}
+
+// storedPlan returns the plan that an app ran last. It is nil if there is none that the visitor can read. hidden reports
+// that an ACL or an exclusion is the reason.
+func (s *session) storedPlan(ctx context.Context, name string) (m *plan.Manifest, hidden bool, err error) {
+	if hidden = s.console.excludes(plan.ManifestTopicName(name)); hidden || !plan.ValidName(name) {
+		return nil, hidden, nil
+	}
+	m, err = plantopic.ReadManifest(ctx, s.client, name)
+	if hidden = errors.Is(err, client.ErrNotAuthorized); hidden || errors.Is(err, plan.ErrManifest) {
+		return nil, hidden, nil
+	}
+	return m, false, err
+}
+
+// topicsOf returns a graph with only the topics of a plan, which can be nil.
+func topicsOf(m *plan.Manifest) *status.Graph {
+	g := &status.Graph{}
+	if m == nil {
+		return g
+	}
+	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
+		if g.Topics = append(g.Topics, t.Topic); t.Role == "sink" && t.Value == "" { // only dead letters have no serde
+			g.DeadLetters = append(g.DeadLetters, t.Topic)
+		}
+	}
+	for _, s := range m.Stores {
+		if s.Changelog != "" {
+			g.Topics = append(g.Topics, s.Changelog)
+		}
+	}
+	g.Add(&status.Graph{Topics: m.Globals})
+	return g
+}
+
+func (s *session) accessTo(ctx context.Context, topics []string) (string, error) {
+	if len(topics) > maxGraphParts || slices.ContainsFunc(topics, s.console.excludes) {
+		return seeTasks, nil
+	}
+	switch describe, read, err := s.client.TopicAccess(ctx, topics); {
+	case read:
+		return seeRecords, nil
+	case describe:
+		return seeFigures, nil
+	default:
+		return seeTasks, err
+	}
+}
+
+// combine adds up what the visitor may see of the processes.
+func (a *app) combine() {
+	for i := range a.processes {
+		p := &a.processes[i]
+		if p.status == nil {
+			continue
+		}
+		if a.Access != seeRecords {
+			p.status.Withhold()
+		}
+		if p.State, p.LastError = p.status.State, p.status.LastError; p.LastError != "" {
+			p.LastErrorTime = p.status.LastErrorTime.UnixMilli()
+		}
+		if p.status.Paused {
+			p.State = "paused"
+		}
+		if plausible(&a.graph) {
+			a.graph.Add(&p.status.Graph)
+		}
+	}
+	if len(a.processes) > 0 && len(a.answering()) == len(a.processes) && a.Access != seeTasks {
+		a.lag = nil // that of the group is from another time, and lacks partitions without a commit
+		for _, s := range a.graph.Sources {
+			add(&a.lag, &s.Lag)
+		}
+	}
+	// Only Topics were checked, and any member can name a dead-letter topic.
+	a.graph.DeadLetters = slices.DeleteFunc(a.graph.DeadLetters, func(name string) bool { return !slices.Contains(a.graph.Topics, name) })
+	if a.Access == seeTasks {
+		a.graph, a.plan = status.Graph{}, nil
+	}
+}
+
+func (a *app) stateIn(groupState string) string {
+	switch {
+	case len(a.processes) == 0:
+		return "stopped"
+	case len(a.failures()) > 0:
+		return "failing"
+	case groupState != "Stable":
+		return "rebalancing"
+	}
+	for _, p := range a.answering() {
+		if p.State != "running" {
+			return fmt.Sprintf("%.20s", p.State)
+		}
+	}
+	return "running"
+}
+
+// failures returns the reasons why parts of a running app make no progress.
+func (a *app) failures() (reasons []string) {
+	for _, p := range a.answering() {
+		if p.State == "out-of-space" {
+			reasons = append(reasons, fmt.Sprintf("Free some space on the disk of process %s at %s.", quoted(p.Name()), p.Host))
+		}
+		if missing := p.status.MissingTopics; len(missing) > 0 && a.Access == seeTasks {
+			reasons = append(reasons, "Create its deleted topics again.")
+		} else if len(missing) > 0 {
+			reasons = append(reasons, "Create its deleted topics again: "+quoted(list(missing))+".")
+		}
+		for _, t := range p.status.Tasks {
+			if t.State == status.TaskFailing {
+				reasons = append(reasons, fmt.Sprintf("Task %s has failed %s: %s. Fix the cause, or give the operator a policy with `OnError`.",
+					quoted(t.ID), count(t.Attempts, "time"), quoted(strings.TrimPrefix(t.Failure, "task "+t.ID+": topology: "))))
+			}
+		}
+		for _, o := range p.status.Operators {
+			if o.Failure != "" {
+				reasons = append(reasons, "Check the target of its sink: "+quoted(o.Failure))
+			}
+		}
+	}
+	return reasons
+}
+
+// quoted prepares a text of an app for the action of a problem. A record in an error must not look like a suggested command.
+func quoted(text string) string { return fmt.Sprintf("%.300s", strings.ReplaceAll(text, "`", "'")) }
+
+// problems returns what belongs on the overview. A process that has failed for good has left the group, like one that was stopped.
+func (a *app) problems() []problem {
+	tasks := link("apps", a.App, "tasks")
+	switch failures := a.failures(); {
+	case len(failures) > 0: // not State, which a process can choose
+		return []problem{{critical, fmt.Sprintf("App %s is failing", a.App), failures[0], tasks, "Show tasks"}}
+	case a.State == "stopped" && orZero(a.lag) > 0:
+		return []problem{{warning, fmt.Sprintf("App %s is not running and is %s behind", a.App, count(a.lag, "record")),
+			"Start it. If it has failed, the end of its log has the reason.", link("groups", a.App), "Show lag"}}
+	}
+	return nil
+}
+
+// gaps explains what the pages of the app leave out.
+func (a *app) gaps() (problems []problem) {
+	if i := slices.IndexFunc(a.processes, func(p processRow) bool { return p.status == nil }); i >= 0 && a.State != "rebalancing" {
+		problems = append(problems, problem{Severity: warning, Action: a.processes[i].Unreachable + ".",
+			Title: fmt.Sprintf("The figures lack %d of %d processes", len(a.processes)-len(a.answering()), len(a.processes))})
+	}
+	switch {
+	case a.Access == seeTasks:
+		problems = append(problems, problem{Severity: info, Title: "The topology is hidden", Action: "The app uses a topic that you may not describe, or that is excluded from the console."})
+	case a.Access == seeFigures:
+		problems = append(problems, problem{Severity: info, Title: "Records, keys and errors are hidden", Action: "They need the permission to read all topics of the app, including the internal ones."})
+	case slices.ContainsFunc(a.answering(), func(p processRow) bool { return p.status.Withheld }):
+		problems = append(problems, problem{Severity: info, Title: "The app shows no records, keys and errors", Action: "Its cluster is secured. Give the app and the console the same `LEAT_QUERY_TOKEN`."})
+	}
+	return problems
+}

@@ -1,0 +1,81 @@
+package console
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
+)
+
+func TestBrowserFindsTheOperatorThatDropsRecords(t *testing.T) {
+	slow.Test(t)
+	t.Parallel()
+	needBrowser(t)
+	a := newFixture(t).newRevenue("out")
+	a.start()
+	b := a.open("/apps")
+	b.follow("table a", "revenue")
+	b.see("#dropped", "None")
+	now := time.Now()
+	a.sell("SE", "EUR", now)
+	a.sell("SE", "EUR", now.Add(-time.Hour))
+	b.follow(".graph .drops a", "") // without a reload
+	b.see("h1", "totals")
+	b.see("#dropped", "Increase Grace")
+
+	const hostile = "<img src=x onerror=alert(1)>"
+	b.follow(".crumbs a", "revenue")
+	b.follow(".graph .edge", "from by-country.repartition to totals")
+	await.True(t, "the page shows a sample", func() bool {
+		a.sell(hostile, "EUR", now)
+		time.Sleep(200 * time.Millisecond)
+		return b.eval(`document.querySelector("#samples td.key")?.innerText`) == hostile
+	})
+
+	b.follow(".crumbs a", "revenue")
+	b.follow(".graph .store", "totals")
+	b.fill("prefix", "S")
+	b.fill("from", "30m")
+	b.follow("#query button", "Show")
+	b.see("#rows h2", "1 row")
+	b.see("#rows td.content", "7")
+}
+
+func TestBrowserReprocessesADeadLetter(t *testing.T) {
+	slow.Test(t)
+	t.Parallel()
+	needBrowser(t)
+	a := newFixture(t).newRevenue("out")
+	a.topic("revenue-sales-redrive", 2) // the app would need some seconds to notice a new topic
+	a.start()
+	a.sell("JP", "JPY", time.Now())
+	a.until("/api/apps/revenue/dead-letters", `"waiting": 1`)
+	b := a.open("/apps/revenue")
+	b.follow(".tabs a", "Dead letters")
+	b.see(".letters", "no exchange rate for JPY")
+	b.see(".letters", `"country":"JP"`)
+	a.knowsYen.Store(true)
+	b.follow("button", "Reprocess")
+	b.see(".notice", "Sent 1 dead letter back")
+	b.see(".empty", "No dead letters are waiting")
+	a.until("/api/apps/revenue/stores/totals?key=JP", `"value": "7"`)
+}
+
+func TestBrowserComparesTwoPlans(t *testing.T) {
+	slow.Test(t)
+	t.Parallel()
+	needBrowser(t)
+	a := newFixture(t).newRevenue("out")
+	a.start()
+	b := a.open("/apps/revenue/plan")
+	b.eval(fmt.Sprintf(`{const d = new DataTransfer(); d.items.add(new File([%q], "plan.json")); document.querySelector("[type=file]").files = d.files; 0}`, a.export(time.Hour)))
+	b.follow("button", "Compare")
+	b.see(".notice", "would refuse to start")
+	b.see("#differences li:has(.critical)", "totals")
+	b.fill("plan", a.export(time.Minute))
+	b.follow("button", "Compare")
+	b.see(".notice", "can start")
+	b.see("#differences li:has(.info)", "rates")
+}

@@ -1,0 +1,161 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net/url"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/status"
+)
+
+const maxSamples = 20
+
+type operatorRow struct {
+	status.Operator
+	Link string `json:"-"`
+}
+
+func (a *app) operators() []operatorRow {
+	rows := []operatorRow{}
+	for _, o := range a.graph.Operators {
+		rows = append(rows, operatorRow{o, link("apps", a.App, "operators", o.Name)})
+	}
+	return rows
+}
+
+// AllDropped returns the number of dropped records, without those that a filter has rejected.
+func (o operatorRow) AllDropped() (sum uint64) {
+	for _, n := range o.Dropped {
+		sum += n
+	}
+	return sum
+}
+
+// Loses reports whether the operator has dropped records although that is not its purpose.
+func (o operatorRow) Loses() bool {
+	return slices.ContainsFunc(o.Reasons(), func(r dropReason) bool { return r.Severity != "" })
+}
+
+// Role returns the kind as a noun.
+func (o operatorRow) Role() string {
+	return cmp.Or(map[string]string{"from": "source", "to": "sink"}[o.Kind], o.Kind)
+}
+
+// PerRecord returns the time for one record.
+func (o operatorRow) PerRecord() string {
+	if o.Busy == 0 || o.InRate == 0 {
+		return unknown
+	}
+	seconds := o.Busy / o.InRate
+	switch {
+	case seconds >= 1e-3:
+		return rate(seconds*1e3) + " ms"
+	case seconds >= 1e-6:
+		return rate(seconds*1e6) + " µs"
+	}
+	return number(seconds*1e9) + " ns"
+}
+
+// dropReason is a reason for which an operator leaves out records. Severity is "" if that is its purpose.
+type dropReason struct {
+	Name, Severity, Advice string
+	Records                uint64
+}
+
+var dropReasons = map[plan.DropReason]dropReason{
+	plan.DropLate:       {Name: "Late", Severity: warning, Advice: "They arrived after their window had closed. Increase `Grace`, or read them with `Late`."},
+	plan.DropError:      {Name: "Error", Severity: critical, Advice: "A function or a serde has failed. The log of the app has the errors. Use `DeadLetter` to keep such records."},
+	plan.DropDeadLetter: {Name: "Dead letter", Severity: warning, Advice: "A function or a serde has failed. Fix the cause, and reprocess the dead letters."},
+	plan.DropNullKey:    {Name: "No key", Severity: warning, Advice: "The operator needs a key. Set one in the producer, or use `GroupBy`."},
+	plan.DropNullValue:  {Name: "No value", Advice: "The operator needs a value, so it leaves out tombstones."},
+	plan.DropDuplicate:  {Name: "Duplicate", Advice: "A record with the same key had passed shortly before."},
+	plan.DropUnmatched:  {Name: "Unmatched", Severity: warning, Advice: "The table had no row in time. Wait longer, or read the second stream of the join."},
+}
+
+// Reasons returns why the operator has left out records.
+func (o operatorRow) Reasons() (reasons []dropReason) {
+	for _, name := range slices.Sorted(maps.Keys(o.Dropped)) {
+		r := cmp.Or(dropReasons[plan.DropReason(name)], dropReason{Name: name})
+		r.Records = o.Dropped[name]
+		reasons = append(reasons, r)
+	}
+	if explained := o.Out + o.AllDropped(); o.Kind == "filter" && o.In > explained {
+		reasons = append(reasons, dropReason{Name: "Filtered", Advice: "The function of the filter has returned false.", Records: o.In - explained})
+	}
+	return reasons
+}
+
+type operatorData struct {
+	appHead
+	Problems []problem       `json:"problems"`
+	Operator operatorRow     `json:"operator"`
+	Samples  []status.Sample `json:"samples"`
+	// NoSamples is the reason why samples are missing.
+	NoSamples string `json:"no_samples,omitempty"`
+	// Outputs are the operators that have the samples of this one, if it has only side outputs.
+	Outputs []string `json:"-"`
+}
+
+func operatorPage(ctx context.Context, r *request) (any, error) {
+	a, err := r.app(ctx)
+	if err != nil {
+		return nil, err
+	}
+	o := a.graph.Operator(r.name("operator"))
+	if o == nil {
+		return nil, a.lacks("operator", r.name("operator"))
+	}
+	d := operatorData{appHead: a.appHead, Problems: bySeverity(a.gaps()), Operator: operatorRow{Operator: *o}, Samples: []status.Sample{}}
+	sampled := o.Name
+	for _, e := range a.graph.Edges {
+		if e.To == o.Name && o.Kind == "to" {
+			sampled = e.From // a sink writes what it gets
+		} else if e.From == o.Name && e.Carries == e.To && o.Store == "" {
+			d.Outputs = append(d.Outputs, e.To)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.console.partTimeout)
+	defer cancel()
+	if err = errAppRecords; a.Access == seeRecords {
+		d.Samples, err = a.samples(ctx, r.ports, sampled)
+	}
+	if err != nil {
+		d.NoSamples = errorText(err)
+	}
+	return d, nil
+}
+
+// lacks returns the error for a part of the app that the graph does not have.
+func (a *app) lacks(kind, name string) error {
+	switch {
+	case a.Access == seeTasks:
+		return errAppRecords
+	case len(a.answering()) == 0:
+		return errNoProcess
+	}
+	return notFound("app %q has no %s %q", a.App, kind, name)
+}
+
+// samples returns the latest samples of all processes, even if some of them fail.
+func (a *app) samples(ctx context.Context, ports *status.Lease, operator string) ([]status.Sample, error) {
+	found := make([][]status.Sample, len(a.processes))
+	var asking errgroup.Group
+	asking.SetLimit(askedAtOnce)
+	for i, p := range a.answering() {
+		asking.Go(func() error {
+			var some []status.Sample
+			err := ports.Get(ctx, p.Process, status.SamplesPath, url.Values{"operator": {operator}}, &some)
+			found[i] = slices.Clone(some[:min(len(some), maxSamples)])
+			return err
+		})
+	}
+	err := asking.Wait()
+	all := append([]status.Sample{}, slices.Concat(found...)...)
+	slices.SortStableFunc(all, func(a, b status.Sample) int { return b.Seen.Compare(a.Seen) })
+	return all[:min(len(all), maxSamples)], err
+}

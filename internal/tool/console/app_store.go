@@ -1,0 +1,69 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/tool/inspect"
+)
+
+type storeData struct {
+	appHead
+	Store   storeRow     `json:"store"`
+	Rows    []status.Row `json:"rows"`
+	Next    string       `json:"next,omitempty"`
+	Mistake string       `json:"-"`
+}
+
+// Window formats the window of a row. It does not repeat the day.
+func (storeData) Window(r status.Row) string {
+	const clock = "15:04:05.999"
+	start, end := time.UnixMilli(orZero(r.WindowStart)).UTC(), time.UnixMilli(orZero(r.WindowEnd)).UTC()
+	text := start.Format(time.DateOnly+" "+clock) + " – "
+	if day := end.Format(time.DateOnly); day != start.Format(time.DateOnly) {
+		text += day + " "
+	}
+	return text + end.Format(clock)
+}
+
+func storePage(ctx context.Context, r *request) (any, error) {
+	a, err := r.appWithRecords(ctx)
+	if err != nil {
+		return nil, err
+	}
+	name := r.name("store")
+	for _, p := range a.answering() {
+		if s := a.graph.Store(name); s != nil && p.status.Store(name) != nil { // it asks the other processes for their rows
+			rows, err := r.browse(ctx, p.Process, name)
+			d := storeData{appHead: a.appHead, Store: storeRow{Store: *s}, Rows: rows.Rows[:min(len(rows.Rows), rowsPerPage)], Next: rows.Next}
+			d.Mistake, err = r.mistake(err)
+			return d, err
+		}
+	}
+	return nil, a.lacks("store", name)
+}
+
+func (r *request) browse(ctx context.Context, p status.Process, store string) (rows status.Rows, err error) {
+	query := url.Values{"name": {store}, "key": {r.FormValue("key")}, "prefix": {r.FormValue("prefix")}, "cursor": {r.FormValue("cursor")}}
+	for _, name := range []string{"from", "to"} {
+		if text := r.FormValue(name); text != "" {
+			at, err := parseTarget(text)
+			if err != nil || at.Kind == inspect.ByRecords || at.N < 0 {
+				return rows, invalid("invalid time %q: use a time such as `2026-01-31 15:04:05` (UTC), or a time ago such as `15m`", text)
+			}
+			query.Set(name, fmt.Sprint(at.N))
+		}
+	}
+	err = r.ports.Get(ctx, p, status.StorePath, query, &rows)
+	if refused, ok := errors.AsType[*status.Error](err); ok && refused.Reason == "invalid" {
+		err = invalid("%v", err)
+	} else if ok && refused.Reason == "withheld" {
+		err = statusError{http.StatusForbidden, refused.Message}
+	}
+	return rows, err
+}

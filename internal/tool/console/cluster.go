@@ -1,0 +1,75 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/tool/inspect"
+)
+
+type clusterData struct {
+	listing
+	ClusterID string          `json:"cluster_id"`
+	Problems  []problem       `json:"problems"`
+	Brokers   []brokerRow     `json:"brokers"`
+	Quorum    *inspect.Quorum `json:"quorum"`
+	Moves     []moveRow       `json:"moves"`
+	// MovesError is the reason why the moves are unknown.
+	MovesError string `json:"moves_error,omitempty"`
+}
+
+// moveRow is a partition whose replicas move to other brokers.
+type moveRow struct {
+	Topic     string  `json:"topic"`
+	Partition int32   `json:"partition"`
+	Adding    []int32 `json:"adding"`
+	Removing  []int32 `json:"removing"`
+	Copied    int64   `json:"copied_bytes"`
+	Total     int64   `json:"total_bytes"`
+}
+
+func clusterPage(ctx context.Context, r *request) (any, error) {
+	s, err := r.snapshot()
+	if err != nil {
+		return nil, err
+	}
+	d := clusterData{ClusterID: s.clusterID, Brokers: s.brokers, Quorum: s.quorum, Problems: bySeverity(s.nodeProblems(), s.partitionProblems(), s.gaps)}
+	ctx, cancel := context.WithTimeout(ctx, r.console.partTimeout)
+	defer cancel()
+	moves, err := s.moves(ctx, r.client)
+	if err != nil {
+		d.MovesError = errorText(err)
+	}
+	d.Moves, d.listing = paginate(r, moves)
+	return d, nil
+}
+
+func (s *snapshot) moves(ctx context.Context, c *client.Client) (moves []moveRow, err error) {
+	response, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range response.Topics {
+		if s.topics[t.Topic] == nil {
+			continue
+		}
+		for _, moving := range t.Partitions {
+			p := client.Partition{Topic: t.Topic, Partition: moving.Partition}
+			m := moveRow{Topic: p.Topic, Partition: p.Partition, Adding: moving.AddingReplicas, Removing: moving.RemovingReplicas}
+			for _, id := range m.Adding {
+				m.Copied += s.copies[replica{p, id}]
+				m.Total += s.sizes[p]
+			}
+			moves = append(moves, m)
+		}
+	}
+	slices.SortFunc(moves, func(a, b moveRow) int {
+		return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	})
+	return moves, inspect.AnswerError("list reassignments", response.ErrorCode, response.ErrorMessage)
+}

@@ -1,0 +1,167 @@
+// Package decode turns the keys and values of records into text for people. It accepts any bytes.
+package decode
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/leatlog/leat/internal/app/statekey"
+)
+
+// Value is a decoded key or value.
+type Value struct {
+	// Format is null, string, json, bool, int32, int64, uint64, float64 or hex.
+	Format string `json:"format"`
+	// Text is valid UTF-8. It can contain control characters: see [Visible].
+	Text string `json:"text"`
+	// Note describes the window of a key, or the time of a row of a store.
+	Note string `json:"note,omitempty"`
+	// Size is the number of bytes before decoding.
+	Size      int  `json:"size"`
+	Truncated bool `json:"truncated,omitempty"`
+}
+
+// Bytes decodes b to a text of at most about limit bytes, which shares no memory with b. format is the name of a serde,
+// "hex", or a result of [FormatsOf]. Bytes guesses if the format is empty or unknown, or if b does not have it.
+func Bytes(format string, b []byte, limit int) Value {
+	if b == nil {
+		return Value{Format: "null"}
+	}
+	v, ok := as(format, b, limit)
+	if !ok {
+		v, _ = as(guess(b), b, limit)
+	}
+	v.Size = len(b)
+	return v
+}
+
+// maxFormat limits the recursion, because formats come from requests and from manifests.
+const maxFormat = 512
+
+func as(format string, b []byte, limit int) (v Value, ok bool) {
+	name, inner, _ := strings.Cut(strings.TrimSuffix(format[:min(len(format), maxFormat)], ")"), "(")
+	v.Format = name
+	switch {
+	case name == "string" && utf8.Valid(b), name == "json" && utf8.Valid(b) && json.Valid(b):
+		n := min(len(b), limit)
+		for n < len(b) && !utf8.RuneStart(b[n]) {
+			n--
+		}
+		v.Text, v.Truncated = string(b[:n]), n < len(b)
+	case name == "hex":
+		n := min(len(b), limit/3)
+		v.Text, v.Truncated = fmt.Sprintf("% x", b[:n]), n < len(b)
+	case name == "bool" && len(b) == 1 && b[0] <= 1:
+		v.Text = strconv.FormatBool(b[0] == 1)
+	case name == "int32" && len(b) == 4:
+		v.Text = strconv.Itoa(int(int32(binary.BigEndian.Uint32(b))))
+	case name == "int64" && len(b) == 8:
+		v.Text = strconv.FormatInt(int64At(b), 10)
+	case name == "uint64" && len(b) == 8:
+		v.Text = strconv.FormatUint(binary.BigEndian.Uint64(b), 10)
+	case name == "float64" && len(b) == 8:
+		v.Text = fmt.Sprint(math.Float64frombits(binary.BigEndian.Uint64(b)))
+	default:
+		return wrapped(name, inner, b, limit)
+	}
+	return v, true
+}
+
+// wrapped decodes the formats that add something to an inner format.
+func wrapped(name, inner string, b []byte, limit int) (v Value, ok bool) {
+	n, note := len(b), ""
+	switch {
+	case name == "pointer":
+	case name == "windowed" && n >= 8:
+		b, note = b[:n-8], "window from "+timeText(int64At(b[n-8:]))
+		if i := strings.LastIndexByte(inner, ','); i >= 0 {
+			if size, err := time.ParseDuration(inner[i+1:]); err == nil {
+				inner, note = inner[:i], note+" for "+size.String()
+			}
+		}
+	case name == "session" && n >= 16:
+		b, note = b[:n-16], "session from "+timeText(int64At(b[n-8:]))+" to "+timeText(int64At(b[n-16:]))
+	case name == "row" && n >= statekey.TimestampSize && int64At(b) >= 0 && int64At(b) < year2100:
+		b, note = b[statekey.TimestampSize:], "as of "+timeText(int64At(b))
+	case name == "versioned":
+		key, from, ok := statekey.SplitVersionKey([]byte{}, b)
+		if !ok {
+			return v, false
+		}
+		b, note = key, "version from "+timeText(from)
+	case name == "version" && n == 1 && b[0] == statekey.RemovedVersion:
+		b, note = nil, "removed"
+	case name == "version" && n >= 1 && b[0] == statekey.ValueVersion:
+		b = b[1:]
+	default:
+		return v, false
+	}
+	v = Bytes(inner, b, limit)
+	v.Note = strings.Trim(v.Note+", "+note, ", ")
+	return v, true
+}
+
+// Eight bytes between these numbers of milliseconds are probably a time.
+const year2000, year2100 = 946684800e3, 4102444800e3
+
+// guess returns a format that b has.
+func guess(b []byte) string {
+	n := len(b)
+	isTime := func(b []byte) bool { return int64At(b) >= year2000 && int64At(b) < year2100 }
+	switch {
+	case isText(b):
+		if start := bytes.TrimSpace(b); len(start) > 0 && (start[0] == '{' || start[0] == '[') && json.Valid(b) {
+			return "json"
+		}
+		return "string"
+	case n == 4 && (b[0] == 0 || b[0] == 0xff):
+		return "int32"
+	case n == 8 && (b[0] == 0 || b[0] == 0xff):
+		return "int64"
+	case n == 8 && b[0]&0x7f >= 0x3e && b[0]&0x7f <= 0x42: // about 1e-9 to 1e14
+		return "float64"
+	case n > 16 && isTime(b[n-8:]) && isTime(b[n-16:]) && isText(b[:n-16]):
+		return "session"
+	case n > 8 && isTime(b[n-8:]) && isText(b[:n-8]):
+		return "windowed"
+	}
+	return "hex"
+}
+
+// isText reports whether b is UTF-8 without the control characters that are typical of binary data.
+func isText(b []byte) bool {
+	for _, c := range b {
+		if c < '\a' {
+			return false
+		}
+	}
+	return utf8.Valid(b)
+}
+
+func int64At(b []byte) int64 { return int64(binary.BigEndian.Uint64(b)) }
+
+func timeText(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339Nano) }
+
+// Visible replaces invalid bytes, and characters that are invisible or change the direction of text, by escapes such as
+// \x1b. It keeps line feeds and tabs.
+func Visible(text string) string {
+	var out strings.Builder
+	out.Grow(len(text))
+	for text != "" {
+		r, n := utf8.DecodeRuneInString(text)
+		if r == '\n' || r == '\t' || strconv.IsGraphic(r) && (r != utf8.RuneError || n > 1) {
+			out.WriteString(text[:n])
+		} else {
+			out.WriteString(strings.Trim(strconv.Quote(text[:n]), `"`))
+		}
+		text = text[n:]
+	}
+	return out.String()
+}

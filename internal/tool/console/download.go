@@ -1,0 +1,102 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/tool/inspect"
+)
+
+// downloadBuffer is the size at which a download sends its lines.
+const downloadBuffer = 1 << 20
+
+// download sends whole records in the format of `leat consume --json`: those of the parameters record, or else all of
+// the selection.
+func download(w http.ResponseWriter, r *request) error {
+	t, err := r.topic(r.Context(), r.name("topic"))
+	if err != nil {
+		return err
+	}
+	f := &recordFile{w: w, topic: t}
+	if picked := r.URL.Query()["record"]; len(picked) > 0 {
+		err = f.addPicked(r, picked)
+	} else {
+		err = f.addSelection(r)
+	}
+	if err == nil {
+		err = f.flush(0)
+	}
+	if err != nil && f.started {
+		if r.Context().Err() == nil {
+			r.console.cfg.Logger.Warn().Err(err).Str("topic", t.Name).Msg("a download from the console is incomplete")
+		}
+		panic(http.ErrAbortHandler) // otherwise the browser would take the file for complete
+	}
+	return err
+}
+
+// recordFile is a download in progress.
+type recordFile struct {
+	w       http.ResponseWriter
+	topic   *client.Topic
+	lines   []byte
+	started bool
+}
+
+func (f *recordFile) add(partition int32, r *record.Record) {
+	f.lines, _ = inspect.AppendJSON(f.lines, f.topic.Name, partition, r) // numbers, strings and bytes have no errors
+}
+
+// flush sends the lines if they have at least this many bytes.
+func (f *recordFile) flush(least int) error {
+	if len(f.lines) < least {
+		return nil
+	}
+	f.w.Header().Set("Content-Type", "application/jsonl")
+	f.w.Header().Set("Content-Disposition", fmt.Sprintf("attachment; filename=%q", f.topic.Name+".jsonl"))
+	err := write(f.w, f.lines)
+	f.lines, f.started = f.lines[:0], true
+	return err
+}
+
+func (f *recordFile) addPicked(r *request, picked []string) error {
+	for _, text := range picked {
+		partition, offset, _ := strings.Cut(text, ":")
+		at, err := recordAt(f.topic, partition, offset)
+		if err != nil {
+			return err
+		}
+		at.Uncommitted = true
+		err = r.withRecord(r.Context(), at, func(found *record.Record) { f.add(at.Partition, found) })
+		if err = cmp.Or(err, f.flush(downloadBuffer)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (f *recordFile) addSelection(r *request) error {
+	s, err := r.selection(r.Context(), f.topic)
+	if err != nil {
+		return err
+	}
+	if len(s.skipped) > 0 {
+		return fmt.Errorf("%s: download the other partitions one by one", s.skipped[0])
+	}
+	for _, l := range s.lanes {
+		for l.from < l.to {
+			l.from, err = s.read(r.Context(), l.partition.Partition, l.from, l.to, func(*record.Record) {}, func(found *record.Record) bool {
+				f.add(l.partition.Partition, found)
+				return len(f.lines) < 8*downloadBuffer
+			})
+			if err = cmp.Or(err, f.flush(downloadBuffer)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,144 @@
+package filter
+
+import (
+	"bytes"
+	"encoding/json"
+	"io"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/tool/console/decode"
+)
+
+// Record is a record that is decoded only as far as a filter needs it.
+type Record struct {
+	*record.Record
+	Partition int32
+	Formats   decode.Formats
+	// Canceled reports whether the caller has given up. The result of a filter is then meaningless. It can be nil.
+	Canceled func() bool
+
+	key, value decode.Value
+}
+
+// maxHex limits the bytes that filters see as hex, which triples their size.
+const maxHex = 1 << 20
+
+func decoded(v *decode.Value, format string, b []byte) *decode.Value {
+	if v.Format == "" {
+		*v = decode.Bytes(format, b, max(len(b), 3*maxHex))
+	}
+	return v
+}
+
+func (r *Record) decodedKey() *decode.Value   { return decoded(&r.key, r.Formats.Key, r.Key) }
+func (r *Record) decodedValue() *decode.Value { return decoded(&r.value, r.Formats.Value, r.Value) }
+
+// HasKey reports whether the bytes of the key, or the text that the console shows for it, are equal to key.
+func (r *Record) HasKey(key string) bool { return string(r.Key) == key || r.decodedKey().Text == key }
+
+func (r *Record) contains(text string) bool {
+	in := func(b []byte) bool { return bytes.Contains(b, []byte(text)) }
+	return in(r.Key) || in(r.Value) || slices.ContainsFunc(r.Headers, func(h record.Header) bool { return in(h.Value) }) ||
+		strings.Contains(r.decodedKey().Text, text) || strings.Contains(r.decodedValue().Text, text)
+}
+
+// matches reports whether a text matches. For a long text that can take minutes, so it ends when the record is canceled.
+func (r *Record) matches(pattern *regexp.Regexp, text string) bool {
+	const long = 16 << 10
+	if len(text) < long || r.Canceled == nil {
+		return pattern.MatchString(text)
+	}
+	return pattern.MatchReader(cancelableText{strings.NewReader(text), r.Canceled})
+}
+
+type cancelableText struct {
+	text     *strings.Reader
+	canceled func() bool
+}
+
+// ReadRune implements io.RuneReader.
+func (t cancelableText) ReadRune() (r rune, size int, err error) {
+	if t.canceled() {
+		return 0, 0, io.EOF
+	}
+	return t.text.ReadRune()
+}
+
+// field returns a part of a record. found is false if the part is missing or null.
+type field func(*Record) (text string, found bool)
+
+// fieldOf returns nil for an unknown name.
+func fieldOf(name string) field {
+	if header, ok := strings.CutPrefix(name, "header."); ok {
+		return func(r *Record) (string, bool) {
+			for _, h := range slices.Backward(r.Headers) {
+				if h.Key == header {
+					return decoded(new(decode.Value), "", h.Value).Text, h.Value != nil
+				}
+			}
+			return "", false
+		}
+	}
+	steps := strings.Split(strings.NewReplacer("[", ".", "]", "").Replace(name), ".")
+	switch {
+	case name == "partition":
+		return func(r *Record) (string, bool) { return strconv.Itoa(int(r.Partition)), true }
+	case name == "offset":
+		return func(r *Record) (string, bool) { return strconv.FormatInt(r.Offset, 10), true }
+	case name == "timestamp":
+		return func(r *Record) (string, bool) { return strconv.FormatInt(r.Timestamp, 10), true }
+	case steps[0] == "key":
+		return func(r *Record) (string, bool) { return within(r.decodedKey(), steps[1:]) }
+	case steps[0] == "value":
+		return func(r *Record) (string, bool) { return within(r.decodedValue(), steps[1:]) }
+	}
+	return nil
+}
+
+// within follows names and indexes into JSON. It builds no tree, which could be many times larger than the record.
+func within(v *decode.Value, steps []string) (text string, found bool) {
+	if len(steps) == 0 {
+		return v.Text, v.Format != "null"
+	}
+	d := json.NewDecoder(strings.NewReader(v.Text))
+	for _, step := range steps {
+		if !enter(d, step) {
+			return "", false
+		}
+	}
+	var raw json.RawMessage
+	if d.Decode(&raw) != nil || string(raw) == "null" {
+		return "", false
+	}
+	if raw[0] != '"' {
+		return string(raw), true
+	}
+	err := json.Unmarshal(raw, &text)
+	return text, err == nil
+}
+
+// enter moves to a member or an element of the next value, and reports whether it exists.
+func enter(d *json.Decoder, step string) bool {
+	start, _ := d.Token() // nil after an error
+	if start != json.Delim('{') && start != json.Delim('[') {
+		return false
+	}
+	var skipped json.RawMessage
+	for i := 0; d.More(); i++ {
+		if start == json.Delim('{') {
+			if name, _ := d.Token(); name == step {
+				return true
+			}
+		} else if strconv.Itoa(i) == step {
+			return true
+		}
+		if d.Decode(&skipped) != nil {
+			break
+		}
+	}
+	return false
+}

@@ -1,0 +1,115 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/tool/inspect"
+)
+
+type groupsData struct {
+	listing
+	Problems []problem  `json:"problems"`
+	Groups   []groupRow `json:"groups"`
+}
+
+func groupsPage(_ context.Context, r *request) (any, error) {
+	s, err := r.snapshot()
+	if err != nil {
+		return nil, err
+	}
+	rows := slices.DeleteFunc(slices.Clone(s.groups), func(g groupRow) bool { return !r.asksFor(g.Name) })
+	sortRows(r, rows, map[string]func(groupRow) float64{
+		"lag":  func(g groupRow) float64 { return float64(orZero(g.Lag)) },
+		"rate": func(g groupRow) float64 { return orZero(g.Consumed) },
+	})
+	d := groupsData{Problems: bySeverity(s.gaps)}
+	d.Groups, d.listing = paginate(r, rows)
+	return d, nil
+}
+
+type groupData struct {
+	listing
+	*inspect.Group
+	Offsets  []offsetRow `json:"offsets"`
+	Problems []problem   `json:"problems"`
+	Lag      *int64      `json:"lag"`
+	Written  *float64    `json:"written_per_second"`
+	Consumed *float64    `json:"consumed_per_second"`
+	History  []point     `json:"lag_history"`
+}
+
+type offsetRow struct {
+	inspect.GroupOffset
+	Start *int64 `json:"start"`
+	// Stable is the offset at which the first open transaction begins, or the end.
+	Stable   *int64   `json:"last_stable"`
+	Written  *float64 `json:"written_per_second"`
+	Consumed *float64 `json:"consumed_per_second"`
+	// Reader is the client id and the host of the member.
+	Reader string `json:"-"`
+	stuck  time.Duration
+}
+
+func (o offsetRow) partition() client.Partition {
+	return client.Partition{Topic: o.Topic, Partition: o.Partition}
+}
+
+// Stored returns the largest lag that a partition without a commit can have.
+func (o offsetRow) Stored() int64 { return max(0, orZero(o.End)-orZero(o.Start)) }
+
+// Next returns the address of the records that the group reads next.
+func (o offsetRow) Next() string {
+	return fmt.Sprintf("%s?partition=%d&order=oldest&from=%d", link("topics", o.Topic), o.Partition, orZero(o.Committed))
+}
+
+func groupPage(ctx context.Context, r *request) (any, error) {
+	g, err := inspect.DescribeGroup(ctx, r.client, r.name("group"))
+	if err != nil {
+		return nil, err
+	}
+	s, err := r.snapshot()
+	if err != nil {
+		return nil, err
+	}
+	readers := map[string]string{}
+	for i := range g.Members {
+		m := &g.Members[i]
+		m.Host = strings.TrimPrefix(m.Host, "/")
+		m.Partitions = slices.DeleteFunc(m.Partitions, func(p string) bool { return r.console.excludes(p[:strings.LastIndexByte(p, '-')]) })
+		readers[m.ID] = cmp.Or(m.InstanceID, m.ClientID) + " on " + m.Host
+	}
+	d := &groupData{Group: g, History: r.history.lagOf(g.Group)}
+	var led []client.Partition
+	for _, o := range g.Offsets {
+		if r.console.excludes(o.Topic) {
+			continue
+		}
+		row := offsetRow{GroupOffset: o, Reader: readers[o.Member]}
+		if d.Offsets = append(d.Offsets, row); o.End != nil {
+			led = append(led, row.partition())
+		}
+	}
+	starts, stable, err := inspect.Bounds(ctx, r.client, led, true)
+	for i := range d.Offsets {
+		o, p := &d.Offsets[i], d.Offsets[i].partition()
+		o.Start, o.Stable, o.Written, o.Consumed = lookUp(starts, p), lookUp(stable, p), s.writeRate(p), s.consumeRate(g.Group, p)
+		o.stuck = s.stuckFor(g.Group, p, orZero(o.Committed))
+		add(&d.Lag, o.Lag)
+		add(&d.Written, o.Written)
+		add(&d.Consumed, o.Consumed)
+	}
+	var observed time.Duration
+	if len(s.before) > 0 {
+		observed = s.at.Sub(s.before[0].at)
+	}
+	d.Problems = bySeverity(d.explainLag(observed), d.explainOffsets())
+	sortRows(r, d.Offsets, map[string]func(offsetRow) float64{"lag": func(o offsetRow) float64 { return float64(orZero(o.Lag)) }})
+	d.Offsets, d.listing = paginate(r, d.Offsets)
+	return d, err
+}

@@ -1,0 +1,93 @@
+package console
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+const (
+	// rateSpan is the time over which rates are averages. It covers several commits of a consumer.
+	rateSpan = 20 * time.Second
+	// historySpan and maxPoints limit a chart.
+	historySpan = time.Hour
+	maxPoints   = 120
+)
+
+// progress contains the offsets from which rates are computed.
+type progress struct {
+	at        time.Time
+	ends      map[client.Partition]int64
+	committed map[string]map[client.Partition]client.Offset
+}
+
+// history is what a session keeps of earlier snapshots. It is safe for concurrent use.
+type history struct {
+	mu                sync.Mutex
+	recent            []progress
+	written, consumed []point
+	lag               map[string][]point
+}
+
+// base notes the present progress, and returns the earlier ones to compare it with.
+func (h *history) base(now progress) []progress {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for len(h.recent) > 1 && now.at.Sub(h.recent[1].at) >= rateSpan {
+		h.recent = slices.Delete(h.recent, 0, 1)
+	}
+	before := slices.Clone(h.recent)
+	if len(h.recent) == 0 || now.at.Sub(h.recent[len(h.recent)-1].at) >= rateSpan/4 {
+		h.recent = append(h.recent, now)
+	}
+	return before
+}
+
+func (h *history) add(s *snapshot) {
+	if len(s.gaps) > 0 {
+		return // sums would be too low
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	at := s.at.UnixMilli()
+	if s.written != nil {
+		h.written, h.consumed = extend(h.written, point{at, *s.written}), extend(h.consumed, point{at, *s.consumed})
+	}
+	lag := make(map[string][]point, len(s.groups))
+	for _, g := range s.groups {
+		if g.Lag != nil {
+			lag[g.Name] = extend(h.lag[g.Name], point{at, float64(*g.Lag)})
+		}
+	}
+	h.lag = lag
+}
+
+// extend appends a point. If there are too many, it removes one where they are closest together.
+func extend(points []point, p point) []point {
+	points = slices.DeleteFunc(append(points, p), func(old point) bool { return p.Time-old.Time > historySpan.Milliseconds() })
+	if len(points) <= maxPoints {
+		return points
+	}
+	gap := func(i int) int64 { return points[i+1].Time - points[i-1].Time }
+	densest := 1
+	for i := 2; i < len(points)-1; i++ {
+		if gap(i) < gap(densest) {
+			densest = i
+		}
+	}
+	return slices.Delete(points, densest, densest+1)
+}
+
+func (h *history) throughput() (written, consumed []point) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return append([]point{}, h.written...), append([]point{}, h.consumed...)
+}
+
+func (h *history) lagOf(group string) []point {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return append([]point{}, h.lag[group]...)
+}

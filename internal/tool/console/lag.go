@@ -1,0 +1,84 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// commitSpan is the time in which a healthy consumer commits at least once. The default of Kafka's clients is 5 s.
+const commitSpan = 10 * time.Second
+
+// explainLag returns the most likely reason for the lag of a group. Its rates are averages over the time observed.
+func (d *groupData) explainLag(observed time.Duration) []problem {
+	if orZero(d.Lag) > 0 && len(d.Members) == 0 && orZero(d.Consumed) == 0 { // consumers can also commit without joining
+		return []problem{{Severity: warning, Title: "The group has no members",
+			Action: "Start its consumers. If it is no longer used, delete it with `leat group delete`."}}
+	}
+	behind := slices.DeleteFunc(slices.Clone(d.Offsets), func(o offsetRow) bool { return o.Lag == nil || !lagging(o.Lag, o.Written) && o.stuck < rateSpan })
+	if len(behind) == 0 {
+		if !lagging(d.Lag, d.Written) {
+			return nil
+		}
+		behind = d.Offsets
+	}
+	worst := slices.MaxFunc(behind, func(a, b offsetRow) int { return cmp.Compare(orZero(a.Lag), orZero(b.Lag)) })
+	name, reader := worst.partition().String(), cmp.Or(worst.Reader, "its consumer")
+	measured := observed >= commitSpan && worst.Consumed != nil
+	gain := orZero(d.Consumed) - orZero(d.Written)
+	p := problem{Severity: warning, Link: worst.Next(), LinkText: "Show the next record"}
+	switch {
+	case d.State != "Stable" && d.State != "Empty":
+		p.Title, p.Link = "The group is rebalancing", ""
+		p.Action = "If this lasts, look for a member that restarts, or needs more than `max.poll.interval.ms` for its records."
+	case worst.Member == "" && len(d.Members) > 0:
+		p.Title, p.Action = "No member reads "+name, "Check that the consumers still subscribe to this topic."
+	case worst.Committed != nil && orZero(worst.Stable) < orZero(worst.End) && uint64(orZero(worst.Stable)-*worst.Committed) <= 1: // or a marker lies between
+		p.Title, p.Link = "An open transaction blocks "+name, ""
+		p.Action = "Consumers of committed records wait until it ends. Find it with `leat txn list`."
+	case worst.stuck >= commitSpan:
+		p.Title = fmt.Sprintf("Partition %s is stuck at offset %s", name, number(worst.Committed))
+		p.Action = fmt.Sprintf("The offset has not moved for at least %s. Read the log of %s, which may fail on the next record.", duration(worst.stuck), reader)
+	case measured && gain > orZero(d.Written)/10:
+		p.Severity, p.Title, p.Link = info, "The group is catching up", ""
+		p.Action = "At this rate it needs about " + duration(1000*float64(*d.Lag)/gain) + "."
+	case len(d.Offsets) > 1 && *worst.Lag >= *d.Lag/4*3:
+		p.Title = fmt.Sprintf("Partition %s has %d%% of the lag", name, *worst.Lag*100 / *d.Lag)
+		p.Action = fmt.Sprintf("More consumers will not help. Look for a hot key, or for a record on which %s fails.", reader)
+	case measured:
+		p.Title, p.Link = "The consumers are too slow to catch up", ""
+		p.Action = "Each partition has its own member, so make the consumers faster or add partitions."
+		if len(d.Members) < len(d.Offsets) {
+			p.Action = fmt.Sprintf("Add consumers: the group has %s for %s.", count(len(d.Members), "member"), count(len(d.Offsets), "partition"))
+		}
+	default:
+		p.Severity, p.Title, p.Link = info, "Measuring the speed of the consumers", ""
+		p.Action = "This takes " + duration(commitSpan) + " after their first commit."
+	}
+	return []problem{p}
+}
+
+// explainOffsets reports the partitions whose lag does not tell the whole truth.
+func (d *groupData) explainOffsets() (problems []problem) {
+	report := func(severity, title, action string, applies func(offsetRow) bool) {
+		var partitions []client.Partition
+		for _, o := range d.Offsets {
+			if applies(o) {
+				partitions = append(partitions, o.partition())
+			}
+		}
+		if len(partitions) > 0 {
+			problems = append(problems, problem{Severity: severity, Title: title + list(partitions), Action: action})
+		}
+	}
+	report(critical, "Records were deleted before the group read them in ", "Increase `retention.ms` of the topic, or consume faster.",
+		func(o offsetRow) bool { return o.Committed != nil && *o.Committed < orZero(o.Start) })
+	report(warning, "There is no leader for ", "Check that the topic exists, and start the brokers that store it.",
+		func(o offsetRow) bool { return o.End == nil })
+	report(info, "Nothing is committed for ", "The lag there depends on `auto.offset.reset` of the consumers. Check that they commit.",
+		func(o offsetRow) bool { return o.End != nil && o.Lag == nil })
+	return problems
+}

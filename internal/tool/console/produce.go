@@ -1,0 +1,120 @@
+package console
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+type produceData struct {
+	Topic      string   `json:"topic"`
+	Partitions int      `json:"partition_count"`
+	Formats    []string `json:"formats"`
+}
+
+var produceFormats = []string{"string", "json", "int32", "int64", "float64", "hex", "null"}
+
+func producePage(ctx context.Context, r *request) (any, error) {
+	t, err := r.topic(ctx, r.name("topic"))
+	if err != nil {
+		return nil, err
+	}
+	return produceData{t.Name, len(t.Partitions), produceFormats}, nil
+}
+
+func produce(ctx context.Context, r *request) (result any, next string, err error) {
+	t, err := r.topic(ctx, r.name("topic"))
+	if err != nil {
+		return nil, "", err
+	}
+	entered, err := r.enteredRecord()
+	partition := rand.Int32N(int32(len(t.Partitions)))
+	if text := r.FormValue("partition"); err == nil && text != "" {
+		partition, err = parsePartition(t, text)
+	} else if entered.Key != nil {
+		partition = client.PartitionOf(entered.Key, int32(len(t.Partitions)))
+	}
+	if err != nil {
+		return nil, "", err
+	}
+	producer, err := r.client.NewProducer(ctx, client.ProducerConfig{DeliveryTimeout: loadTimeout})
+	if err != nil {
+		return nil, "", err
+	}
+	defer producer.Close()
+	to, err := producer.Topic(ctx, t.Name)
+	if err != nil {
+		return nil, "", err
+	}
+	if err := to.Append(partition, time.Now().UnixMilli(), entered.Key, entered.Value, entered.Headers); err != nil {
+		return nil, "", err
+	}
+	if err := producer.Flush(ctx); err != nil {
+		return nil, "", err
+	}
+	offset := to.NextOffset(partition) - 1
+	return map[string]any{"partition": partition, "offset": offset}, link("topics", t.Name, "records", partition, offset), nil
+}
+
+// enteredRecord returns the record of the form. An empty key is null.
+func (r *request) enteredRecord() (entered record.Record, err error) {
+	if text := r.FormValue("key"); text != "" {
+		if entered.Key, err = encode(r.FormValue("key_format"), text); err != nil {
+			return entered, invalid("invalid key: %v", err)
+		}
+	}
+	// Browsers send every line break as CR LF.
+	if entered.Value, err = encode(r.FormValue("value_format"), strings.ReplaceAll(r.FormValue("value"), "\r\n", "\n")); err != nil {
+		return entered, invalid("invalid value: %v", err)
+	}
+	for line := range strings.FieldsFuncSeq(r.FormValue("headers"), func(c rune) bool { return c == '\r' || c == '\n' }) {
+		name, value, ok := strings.Cut(line, "=")
+		if !ok {
+			return entered, invalid("invalid header %.80q: use name=value", line)
+		}
+		entered.Headers = append(entered.Headers, record.Header{Key: name, Value: []byte(value)})
+	}
+	return entered, nil
+}
+
+func encode(format, text string) (b []byte, err error) {
+	var (
+		n int64
+		f float64
+	)
+	switch word := strings.TrimSpace(text); format {
+	case "", "string":
+		return []byte(text), nil
+	case "json":
+		return []byte(text), json.Unmarshal([]byte(text), new(json.RawMessage))
+	case "null":
+		return nil, nil
+	case "hex":
+		b, err = hex.DecodeString(strings.Join(strings.Fields(text), ""))
+	case "int32":
+		n, err = strconv.ParseInt(word, 10, 32)
+		b = binary.BigEndian.AppendUint32(nil, uint32(n))
+	case "int64":
+		n, err = strconv.ParseInt(word, 10, 64)
+		b = binary.BigEndian.AppendUint64(nil, uint64(n))
+	case "float64":
+		f, err = strconv.ParseFloat(word, 64)
+		b = binary.BigEndian.AppendUint64(nil, math.Float64bits(f))
+	default:
+		return nil, fmt.Errorf("unknown format %q: use one of %s", format, list(produceFormats))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%.40q does not have the format %s: correct it, or choose another format", text, format)
+	}
+	return b, nil
+}

@@ -1,0 +1,117 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/tool/console/decode"
+	"github.com/leatlog/leat/internal/tool/dump"
+)
+
+const (
+	// cellBytes and pageBytes limit the text of a key or a value in a table, and on the page of its record.
+	cellBytes, pageBytes = 300, 64 << 10
+	// maxHeaders and headerBytes limit the headers on the page of a record.
+	maxHeaders, headerBytes = 100, 4 << 10
+)
+
+// recordRow is a decoded record. It shares no memory with its batch.
+type recordRow struct {
+	Partition   int32        `json:"partition"`
+	Offset      int64        `json:"offset"`
+	Timestamp   int64        `json:"timestamp"`
+	Key         decode.Value `json:"key"`
+	Value       decode.Value `json:"value"`
+	HeaderCount int          `json:"header_count"`
+	Link        string       `json:"link"`
+}
+
+func newRecordRow(p client.Partition, r *record.Record, formats decode.Formats, limit int) recordRow {
+	value := decode.Bytes(formats.Value, readable(p.Topic, r).Value, limit)
+	value.Size = len(r.Value)
+	return recordRow{p.Partition, r.Offset, r.Timestamp, decode.Bytes(formats.Key, r.Key, limit), value, len(r.Headers),
+		link("topics", p.Topic, "records", p.Partition, r.Offset)}
+}
+
+// readable returns a record of a coordinator with JSON as its value, and other records as they are.
+func readable(topic string, r *record.Record) *record.Record {
+	if !strings.HasPrefix(topic, "__") {
+		return r
+	}
+	decoded := *r
+	if state := dump.StateJSON(topic, r); state != nil {
+		decoded.Value = state
+	}
+	return &decoded
+}
+
+func (r *request) chosenFormats(topic string) decode.Formats {
+	declared := r.formatsOf(topic)
+	return decode.Formats{Key: cmp.Or(r.FormValue("key_format"), declared.Key), Value: cmp.Or(r.FormValue("value_format"), declared.Value)}
+}
+
+type recordData struct {
+	Topic string `json:"topic"`
+	recordRow
+	Headers []headerRow `json:"headers"`
+	// Uncommitted reports whether the transaction of the record is open or aborted.
+	Uncommitted bool `json:"uncommitted"`
+}
+
+type headerRow struct {
+	Name  string       `json:"name"`
+	Value decode.Value `json:"value"`
+}
+
+// recordAt returns the range of one record.
+func recordAt(t *client.Topic, partition, offset string) (client.Peek, error) {
+	at, err := strconv.ParseUint(offset, 10, 62)
+	if err != nil {
+		return client.Peek{}, invalid("invalid offset %q: use a number", offset)
+	}
+	p, err := parsePartition(t, partition)
+	return client.Peek{Topic: t, Partition: p, From: int64(at), To: int64(at) + 1}, err
+}
+
+// withRecord calls use with the record of a range from recordAt, or returns an error.
+func (s *session) withRecord(ctx context.Context, at client.Peek, use func(*record.Record)) error {
+	found := false
+	_, err := s.peek(ctx, at, func(r *record.Record) bool {
+		use(r)
+		found = true
+		return false
+	})
+	if !found && (err == nil || errors.Is(err, client.ErrOffsetOutOfRange)) {
+		return notFound("partition %s-%d has no record at offset %d: retention or compaction may have removed it", at.Topic.Name, at.Partition, at.From)
+	}
+	return err
+}
+
+func recordPage(ctx context.Context, r *request) (any, error) {
+	t, err := r.topic(ctx, r.name("topic"))
+	if err != nil {
+		return nil, err
+	}
+	at, err := recordAt(t, r.name("partition"), r.name("offset"))
+	if err != nil {
+		return nil, err
+	}
+	d, formats := recordData{Topic: t.Name, Headers: []headerRow{}}, r.chosenFormats(t.Name)
+	fill := func(found *record.Record) {
+		d.recordRow = newRecordRow(client.Partition{Topic: t.Name, Partition: at.Partition}, found, formats, pageBytes)
+		for _, h := range found.Headers[:min(len(found.Headers), maxHeaders)] {
+			d.Headers = append(d.Headers, headerRow{h.Key[:min(len(h.Key), headerBytes)], decode.Bytes("", h.Value, headerBytes)})
+		}
+	}
+	if err = r.withRecord(ctx, at, fill); err != nil && statusOf(err) == http.StatusNotFound {
+		at.Uncommitted, d.Uncommitted = true, true
+		err = r.withRecord(ctx, at, fill)
+	}
+	return d, err
+}

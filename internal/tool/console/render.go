@@ -1,0 +1,116 @@
+package console
+
+import (
+	"embed"
+	"encoding/json"
+	"html/template"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync"
+
+	"github.com/leatlog/leat/internal/tool/console/decode"
+)
+
+//go:embed templates static
+var files embed.FS
+
+// templates holds the templates of the pages that have been shown, by name.
+var templates sync.Map
+
+func templateOf(name string) (*template.Template, error) {
+	if t, ok := templates.Load(name); ok {
+		return t.(*template.Template), nil
+	}
+	t, err := template.New(name).Funcs(template.FuncMap{
+		"link": link, "number": number, "bytes": size, "rate": rate, "duration": duration, "time": timeText, "count": count,
+		"percent": percent, "list": list, "prose": prose, "chart": newChart, "highlight": highlight, "sections": func() any { return sections },
+	}).ParseFS(files, "templates/layout.html", "templates/app-parts.html", "templates/"+name+".html")
+	if err == nil {
+		templates.Store(name, t)
+	}
+	return t, err
+}
+
+// view is the argument of the templates "title" and "content".
+type view struct {
+	Data        any
+	Page        string // the name of the template
+	Path        string // escaped, without /events
+	Query       url.Values
+	User, Token string
+}
+
+// In reports whether the page belongs to the section with this path.
+func (v view) In(section string) bool {
+	return v.Path == section || strings.HasPrefix(v.Path, section+"/")
+}
+
+// With returns the query of the page, with "?", in which some pairs of name and value are replaced. It leaves out empty
+// values.
+func (v view) With(pairs ...string) template.URL {
+	query := url.Values{}
+	for name, values := range v.Query {
+		if values[0] != "" {
+			query[name] = values
+		}
+	}
+	for i := 0; i+1 < len(pairs); i += 2 {
+		if query.Set(pairs[i], pairs[i+1]); pairs[i+1] == "" {
+			query.Del(pairs[i])
+		}
+	}
+	return template.URL("?" + query.Encode())
+}
+
+// render executes a part of a page. Clients choose most names on a page, so all of it is made visible.
+func (c *Console) render(r *http.Request, name, part string, data any) (string, error) {
+	t, err := templateOf(name)
+	if err != nil {
+		return "", err
+	}
+	user := c.cfg.Visitor(r).User
+	var html strings.Builder
+	err = t.ExecuteTemplate(&html, part, view{data, name, strings.TrimPrefix(r.URL.EscapedPath(), "/events"), r.URL.Query(), user, c.token(user)})
+	return decode.Visible(html.String()), err
+}
+
+// respond writes data as JSON or as a page. After an error it has written nothing.
+func (c *Console) respond(w http.ResponseWriter, r *http.Request, status int, name string, data any) error {
+	if wantsJSON(r) {
+		return writeJSON(w, status, data)
+	}
+	html, err := c.render(r, name, "layout", data)
+	if err == nil {
+		writeAll(w, status, "text/html; charset=utf-8", []byte(html))
+	}
+	return err
+}
+
+func writeJSON(w http.ResponseWriter, status int, data any) error {
+	text, err := json.MarshalIndent(data, "", "  ")
+	if err == nil {
+		writeAll(w, status, "application/json", append(text, '\n'))
+	}
+	return err
+}
+
+func writeAll(w http.ResponseWriter, status int, contentType string, body []byte) {
+	w.Header().Set("Content-Type", contentType)
+	w.WriteHeader(status)
+	_ = write(w, body) // the visitor has left
+}
+
+func (c *Console) writeError(w http.ResponseWriter, r *http.Request, err error) {
+	status := statusOf(err)
+	data := struct {
+		Title string `json:"-"`
+		Error string `json:"error"`
+	}{http.StatusText(status), errorText(err)}
+	if status == http.StatusBadGateway {
+		data.Title = "The request failed"
+	}
+	if c.respond(w, r, status, "error", data) != nil {
+		http.Error(w, data.Error, status)
+	}
+}

@@ -1,0 +1,186 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/tool/console/decode"
+	"github.com/leatlog/leat/internal/tool/console/filter"
+	"github.com/leatlog/leat/internal/tool/inspect"
+)
+
+// selection is the records of a topic that the parameters of a request describe.
+type selection struct {
+	session *session
+	topic   *client.Topic
+	formats decode.Formats
+	key     string
+	filter  filter.Filter
+	forward bool    // oldest first
+	lanes   []*lane // ordered by partition
+	// skipped describes the first partitions and batches that could not be read.
+	skipped []string
+}
+
+// selection reads the parameters partition, order, from, cursor, key, filter, key_format and value_format.
+func (r *request) selection(ctx context.Context, t *client.Topic) (_ *selection, err error) {
+	s := &selection{session: r.session, topic: t, formats: r.chosenFormats(t.Name), key: r.FormValue("key"), forward: r.FormValue("order") == "oldest"}
+	if order := r.FormValue("order"); !slices.Contains([]string{"", "newest", "oldest", "live"}, order) {
+		return nil, invalid("invalid order %q: use newest, oldest or live", order)
+	}
+	if s.filter, err = filter.Parse(r.FormValue("filter")); err != nil {
+		return nil, invalid("%v", err)
+	}
+	only := int32(-1)
+	if text := r.FormValue("partition"); text != "" {
+		if only, err = parsePartition(t, text); err != nil {
+			return nil, err
+		}
+	}
+	var led []client.Partition
+	for p, state := range partitionsOf(t) {
+		if only >= 0 && p.Partition != only {
+			continue
+		}
+		if s.lanes = append(s.lanes, &lane{partition: p}); state.Leader >= 0 {
+			led = append(led, p)
+		} else {
+			s.skip(fmt.Sprintf("partition %s has no leader", p))
+		}
+	}
+	starts, ends, err := inspect.Bounds(ctx, r.client, led, true)
+	if err != nil {
+		return nil, err
+	}
+	for _, l := range s.lanes {
+		l.from, l.to = starts[l.partition], max(starts[l.partition], ends[l.partition])
+	}
+	if r.FormValue("order") == "live" {
+		return s, nil
+	}
+	if cursor := r.FormValue("cursor"); cursor != "" {
+		return s, s.resume(cursor)
+	}
+	return s, s.startAt(ctx, led, strings.TrimSpace(r.FormValue("from")))
+}
+
+func parsePartition(t *client.Topic, text string) (int32, error) {
+	n, err := strconv.Atoi(text)
+	if err != nil || n < 0 || n >= len(t.Partitions) {
+		return 0, invalid("invalid partition %q: topic %q has partitions 0 to %d", text, t.Name, len(t.Partitions)-1)
+	}
+	return int32(n), nil
+}
+
+// parseTarget also accepts offsets and times as the console shows them. Times without a zone are in UTC.
+func parseTarget(text string) (inspect.Target, error) {
+	return inspect.ParseTarget(strings.NewReplacer(" ", "T", ",", "").Replace(strings.TrimSpace(text)), time.Now().UTC())
+}
+
+// startAt leaves out the records that come before an offset or a time, in the order of the selection.
+func (s *selection) startAt(ctx context.Context, led []client.Partition, from string) error {
+	if from == "" {
+		return nil
+	}
+	at, err := parseTarget(from)
+	if err != nil || at.Kind == inspect.ByRecords || at.N < 0 {
+		return invalid("invalid start %q: use an offset, a time such as 2026-01-31 15:04:05, or a time ago such as 15m", from)
+	}
+	if !s.forward && at.N < math.MaxInt64 {
+		at.N++ // the end of a lane is not part of it
+	}
+	var offsets map[client.Partition]int64
+	if at.Kind == inspect.ToTime {
+		offsets, err = s.session.client.ListOffsets(ctx, led, at.N, true)
+	}
+	for _, l := range s.lanes {
+		switch offset := offsets[l.partition]; {
+		case at.Kind == inspect.ToOffset:
+			s.seek(l, at.N)
+		case offset < 0: // all records are older
+			s.seek(l, l.to)
+		default:
+			s.seek(l, offset)
+		}
+	}
+	return err
+}
+
+// seek moves the side of a lane at which the selection reads.
+func (s *selection) seek(l *lane, offset int64) {
+	if offset = min(max(offset, l.from), l.to); s.forward {
+		l.from = offset
+	} else {
+		l.to = offset
+	}
+}
+
+// cursor returns the positions after the records that were taken, or "" if nothing is left.
+func (s *selection) cursor() string {
+	if s.first() == nil {
+		return ""
+	}
+	var positions []string
+	for _, l := range s.lanes {
+		at := l.to
+		switch {
+		case s.forward && len(l.found) > 0:
+			at = l.found[0].Offset
+		case s.forward:
+			at = l.from
+		case len(l.found) > 0:
+			at = l.found[0].Offset + 1
+		}
+		positions = append(positions, strconv.FormatInt(at, 36))
+	}
+	return strings.Join(positions, ".")
+}
+
+func (s *selection) resume(cursor string) error {
+	positions := strings.Split(cursor, ".")
+	for i, text := range positions {
+		at, err := strconv.ParseInt(text, 36, 64)
+		if err != nil || len(positions) != len(s.lanes) {
+			return invalid("the cursor does not fit the partitions of the topic: search again")
+		}
+		s.seek(s.lanes[i], at)
+	}
+	return nil
+}
+
+func (s *selection) skip(reason string) {
+	if len(s.skipped) < 5 && !slices.Contains(s.skipped, reason) {
+		s.skipped = append(s.skipped, reason)
+	}
+}
+
+// read calls each with the selected records of one fetch until it returns false. It returns the next offset. seen gets the
+// records that are not selected, too.
+func (s *selection) read(ctx context.Context, partition int32, from, to int64, seen func(*record.Record), each func(*record.Record) bool) (int64, error) {
+	var candidate filter.Record
+	canceled := func() bool { return ctx.Err() != nil }
+	return s.session.peek(ctx, client.Peek{Topic: s.topic, Partition: partition, From: from, To: to}, func(r *record.Record) bool {
+		seen(r)
+		candidate = filter.Record{Record: readable(s.topic.Name, r), Partition: partition, Formats: s.formats, Canceled: canceled}
+		selected := (s.key == "" || candidate.HasKey(s.key)) && s.filter(&candidate)
+		return !canceled() && (!selected || each(r))
+	})
+}
+
+// peek is [client.Client.Peek] with a limit on the reads that hold a batch at the same time.
+func (s *session) peek(ctx context.Context, p client.Peek, each func(*record.Record) bool) (int64, error) {
+	select {
+	case s.readers <- struct{}{}:
+		defer func() { <-s.readers }()
+		return s.client.Peek(ctx, p, each)
+	case <-ctx.Done():
+		return p.From, ctx.Err()
+	}
+}

@@ -1,0 +1,308 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/tool/inspect"
+)
+
+const defaultPartTimeout = 3 * time.Second
+
+// snapshot is the cluster at one time, as a visitor may see it and without excluded topics. It is immutable.
+type snapshot struct {
+	progress
+	// before is the progress at some times since about rateSpan ago, oldest first. It is empty in the first snapshot.
+	before []progress
+
+	clusterID string
+	topics    map[string]*client.Topic
+	sizes     map[client.Partition]int64
+	copies    map[replica]int64 // sizes
+	brokers   []brokerRow
+	groups    []groupRow      // ordered by name
+	quorum    *inspect.Quorum // nil if the cluster does not tell
+	// written and consumed are records per second.
+	written, consumed *float64
+	// gaps are the parts that could not be loaded.
+	gaps []problem
+}
+
+type replica struct {
+	client.Partition
+	broker int32
+}
+
+// brokerRow is a broker in a table. Unknown values are nil, as in all data of pages.
+type brokerRow struct {
+	*inspect.Broker
+	Controller bool     `json:"controller"`
+	Rate       *float64 `json:"records_per_second"`
+	Data       *int64   `json:"data_bytes"`
+	// DiskUsed belongs to the fullest directory.
+	DiskUsed *int64 `json:"disk_used_percent"`
+}
+
+// groupRow is a group in a table. Its numbers cover the partitions that have a committed offset.
+type groupRow struct {
+	Name  string `json:"group"`
+	State string `json:"state"`
+	// App reports whether the group belongs to a stream app.
+	App      bool     `json:"app"`
+	Topics   []string `json:"topics"`
+	Lag      *int64   `json:"lag"`
+	Written  *float64 `json:"written_per_second"`
+	Consumed *float64 `json:"consumed_per_second"`
+	// Lagging reports whether the lag of the group, or of one of its partitions, is a problem.
+	Lagging bool `json:"lagging"`
+}
+
+// snapshot returns a recent snapshot. Requests share it, so it does not depend on the context of one.
+func (s *session) snapshot() (*snapshot, error) {
+	return s.snapshots.get(s.console.refresh/2, func() (*snapshot, error) {
+		now, err := s.survey()
+		if err == nil {
+			now.before = s.history.base(now.progress)
+			now.summarize()
+			s.history.add(now)
+		}
+		return now, err
+	})
+}
+
+// survey asks the cluster. The number of its requests does not depend on the number of topics and groups.
+func (s *session) survey() (*snapshot, error) {
+	ctx, cancel := context.WithTimeout(s.ctx, loadTimeout)
+	defer cancel()
+	topics, err := s.client.Topics(ctx)
+	if err != nil {
+		return nil, err
+	}
+	maps.DeleteFunc(topics, func(name string, _ *client.Topic) bool { return s.console.excludes(name) })
+	now := &snapshot{topics: topics, progress: progress{at: time.Now()}, groups: []groupRow{}, copies: map[replica]int64{}}
+	ctx, cancel = context.WithTimeout(ctx, s.console.partTimeout)
+	defer cancel()
+	var (
+		parts                                     sync.WaitGroup
+		endsErr, groupsErr, brokersErr, quorumErr error
+	)
+	start := func(result *error, load func() error) { parts.Go(func() { *result = s.console.contain(load) }) }
+	start(&endsErr, func() (err error) {
+		var led []client.Partition
+		for _, t := range topics {
+			led = append(led, ledPartitions(t)...)
+		}
+		now.ends, err = s.client.EndOffsets(ctx, led)
+		return err
+	})
+	start(&groupsErr, func() error { return now.loadGroups(ctx, s.client) })
+	hidden := s.client.ClusterHidden(ctx) // polling must not fill the audit log with denials
+	start(&brokersErr, func() error { return now.loadBrokers(ctx, s.client, !hidden) })
+	if !hidden {
+		start(&quorumErr, func() (err error) {
+			now.quorum, err = inspect.DescribeQuorum(ctx, s.client)
+			return err
+		})
+	}
+	parts.Wait()
+	if !errors.Is(quorumErr, context.DeadlineExceeded) && !kerr.IsRetriable(quorumErr) {
+		quorumErr = nil // the cluster has no quorum, or does not show it to this user
+	}
+	gap := func(part string, err error) {
+		if err != nil && !errors.Is(err, client.ErrNotAuthorized) {
+			now.gaps = append(now.gaps, problem{Severity: warning, Title: "The console could not load " + part,
+				Action: "Numbers and problems may be missing. Check that all nodes run and can be reached: " + errorText(err)})
+		}
+	}
+	gap("all offsets", endsErr)
+	gap("all groups", groupsErr)
+	gap("the brokers", brokersErr)
+	gap("the state of the quorum", quorumErr)
+	return now, nil
+}
+
+// ledPartitions returns the partitions that have a leader. Requests about the others would wait in vain.
+func ledPartitions(t *client.Topic) (led []client.Partition) {
+	for p, state := range partitionsOf(t) {
+		if state.Leader >= 0 {
+			led = append(led, p)
+		}
+	}
+	return led
+}
+
+func partitionsOf(t *client.Topic) iter.Seq2[client.Partition, client.PartitionState] {
+	return func(yield func(client.Partition, client.PartitionState) bool) {
+		for i, state := range t.Partitions {
+			if !yield(client.Partition{Topic: t.Name, Partition: int32(i)}, state) {
+				return
+			}
+		}
+	}
+}
+
+func (s *snapshot) loadGroups(ctx context.Context, c *client.Client) error {
+	groups, err := c.Groups(ctx)
+	if err != nil {
+		return err
+	}
+	var names []string
+	for _, g := range groups {
+		names = append(names, g.Group)
+		s.groups = append(s.groups, groupRow{Name: g.Group, State: g.State, Topics: []string{}})
+	}
+	s.committed, err = c.OffsetsOfGroups(ctx, names)
+	return err
+}
+
+func (s *snapshot) loadBrokers(ctx context.Context, c *client.Client, withDirs bool) (err error) {
+	if s.clusterID, err = c.ClusterID(ctx); err != nil {
+		return err
+	}
+	brokers, err := c.Brokers(ctx)
+	if !withDirs {
+		for _, b := range inspect.Brokers(brokers, s.topics, nil) {
+			s.brokers = append(s.brokers, brokerRow{Broker: b})
+		}
+		return err
+	}
+	dirs := inspect.LogDirs(ctx, c, nil)
+	s.sizes = inspect.PartitionSizes(dirs)
+	for _, d := range dirs {
+		for topic, partitions := range d.Topics {
+			for i, p := range partitions {
+				s.copies[replica{client.Partition{Topic: topic, Partition: i}, d.Broker}] = p.Size
+			}
+		}
+	}
+	for _, b := range inspect.Brokers(brokers, s.topics, dirs) {
+		row := brokerRow{Broker: b}
+		row.Data, _, _ = b.Sizes()
+		for _, d := range b.Directories {
+			if disk := orZero(d.Disk); disk > 0 {
+				row.DiskUsed = new(max(orZero(row.DiskUsed), (disk-*d.Free)*100/disk))
+			}
+		}
+		s.brokers = append(s.brokers, row)
+	}
+	return err
+}
+
+// summarize computes the sums of brokers, of groups and of the cluster.
+func (s *snapshot) summarize() {
+	if len(s.before) > 0 {
+		s.written, s.consumed = new(0.0), new(0.0)
+	}
+	byLeader := map[int32]float64{}
+	for _, t := range s.topics {
+		if t.Internal {
+			continue
+		}
+		for p, state := range partitionsOf(t) {
+			written := s.writeRate(p)
+			add(&s.written, written)
+			byLeader[state.Leader] += orZero(written)
+		}
+	}
+	for i := range s.brokers {
+		b := &s.brokers[i]
+		b.Controller = s.quorum != nil && s.quorum.Leader == b.ID
+		if s.written != nil {
+			b.Rate = new(byLeader[b.ID])
+		}
+	}
+	for i := range s.groups {
+		g := &s.groups[i]
+		g.App = plantopic.HasNotes(s.committed[g.Name]) || s.topics[plan.ManifestTopicName(g.Name)] != nil
+		for p, o := range s.committed[g.Name] {
+			if end, ok := s.ends[p]; ok {
+				g.Topics = append(g.Topics, p.Topic)
+				lag, written := new(max(0, end-o.Offset)), s.writeRate(p)
+				g.Lagging = g.Lagging || lagging(lag, written)
+				add(&g.Lag, lag)
+				add(&g.Written, written)
+				add(&g.Consumed, s.consumeRate(g.Name, p))
+			}
+		}
+		g.Lagging = g.Lagging || lagging(g.Lag, g.Written)
+		slices.Sort(g.Topics)
+		g.Topics = slices.Compact(g.Topics)
+		add(&s.consumed, g.Consumed)
+	}
+}
+
+// writeRate returns the offsets per second by which a partition grows.
+func (s *snapshot) writeRate(p client.Partition) *float64 {
+	to, has := s.ends[p]
+	for _, then := range s.before {
+		if from, had := then.ends[p]; had && has {
+			return s.perSecond(to-from, then)
+		}
+	}
+	return nil
+}
+
+// consumeRate returns the offsets per second by which a group advances in a partition.
+func (s *snapshot) consumeRate(group string, p client.Partition) *float64 {
+	to, has := s.committed[group][p]
+	for _, then := range s.before {
+		if from, had := then.committed[group][p]; had && has {
+			return s.perSecond(to.Offset-from.Offset, then)
+		}
+	}
+	return nil
+}
+
+func (s *snapshot) perSecond(change int64, since progress) *float64 {
+	if change < 0 || !s.at.After(since.at) {
+		return nil
+	}
+	return new(float64(change) / s.at.Sub(since.at).Seconds())
+}
+
+// stuckFor returns for how long a group has at least been at an offset although there were records behind it. A single
+// offset does not count, because it can be the marker of a transaction.
+func (s *snapshot) stuckFor(group string, p client.Partition, offset int64) time.Duration {
+	for _, then := range s.before {
+		if o, had := then.committed[group][p]; had && o.Offset == offset && then.ends[p] > offset+1 {
+			return s.at.Sub(then.at)
+		}
+	}
+	return 0
+}
+
+// add adds to a sum, which is unknown until one of its terms is known.
+func add[N int64 | float64](sum **N, term *N) {
+	if term == nil {
+		return
+	}
+	if *sum == nil {
+		*sum = new(N)
+	}
+	**sum += *term
+}
+
+func orZero[N any](n *N) (value N) {
+	if n != nil {
+		value = *n
+	}
+	return value
+}
+
+// lookUp returns nil if the map does not contain the key.
+func lookUp[K comparable, V any](m map[K]V, key K) *V {
+	if v, ok := m[key]; ok {
+		return &v
+	}
+	return nil
+}

@@ -1,0 +1,157 @@
+package console
+
+import (
+	"context"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/tool/inspect"
+)
+
+type topicRow struct {
+	Topic           string   `json:"topic"`
+	Internal        bool     `json:"internal"`
+	Count           int      `json:"partition_count"`
+	Replication     int      `json:"replication"`
+	Offline         int      `json:"offline"`
+	UnderReplicated int      `json:"under_replicated"`
+	Size            *int64   `json:"size_bytes"`
+	Rate            *float64 `json:"records_per_second"`
+}
+
+func (s *snapshot) topicRow(t *client.Topic) topicRow {
+	row := topicRow{Topic: t.Name, Internal: t.Internal, Count: len(t.Partitions)}
+	for p, state := range partitionsOf(t) {
+		row.Replication = max(row.Replication, len(state.Replicas))
+		add(&row.Size, lookUp(s.sizes, p))
+		add(&row.Rate, s.writeRate(p))
+		if state.Leader < 0 {
+			row.Offline++
+		} else if len(outOfSync(state)) > 0 {
+			row.UnderReplicated++
+		}
+	}
+	return row
+}
+
+type topicsData struct {
+	listing
+	Problems []problem  `json:"problems"`
+	Topics   []topicRow `json:"topics"`
+}
+
+func topicsPage(_ context.Context, r *request) (any, error) {
+	s, err := r.snapshot()
+	if err != nil {
+		return nil, err
+	}
+	var rows, internal []topicRow
+	for _, name := range slices.Sorted(maps.Keys(s.topics)) {
+		switch t := s.topics[name]; {
+		case !r.asksFor(name):
+		case t.Internal:
+			internal = append(internal, s.topicRow(t))
+		default:
+			rows = append(rows, s.topicRow(t))
+		}
+	}
+	rows = append(rows, internal...)
+	sortRows(r, rows, map[string]func(topicRow) float64{
+		"size":   func(t topicRow) float64 { return float64(orZero(t.Size)) },
+		"rate":   func(t topicRow) float64 { return orZero(t.Rate) },
+		"health": func(t topicRow) float64 { return float64(t.Offline) + float64(t.UnderReplicated)/float64(t.Count+1) },
+	})
+	d := topicsData{Problems: bySeverity(s.gaps)}
+	d.Topics, d.listing = paginate(r, rows)
+	return d, nil
+}
+
+type partitionsData struct {
+	listing
+	topicRow
+	Groups     []string       `json:"groups"`
+	Partitions []partitionRow `json:"partitions"`
+}
+
+type partitionRow struct {
+	Partition int32    `json:"partition"`
+	Leader    int32    `json:"leader"`
+	Replicas  []int32  `json:"replicas"`
+	OutOfSync []int32  `json:"out_of_sync,omitempty"`
+	Start     *int64   `json:"start"`
+	End       *int64   `json:"end"`
+	Size      *int64   `json:"size_bytes"`
+	Rate      *float64 `json:"records_per_second"`
+}
+
+func partitionsPage(ctx context.Context, r *request) (any, error) {
+	t, err := r.topic(ctx, r.name("topic"))
+	if err != nil {
+		return nil, err
+	}
+	s, err := r.snapshot()
+	if err != nil {
+		return nil, err
+	}
+	starts, ends, err := inspect.Bounds(ctx, r.client, ledPartitions(t), false)
+	d := partitionsData{topicRow: s.topicRow(t), Groups: []string{}}
+	for p, state := range partitionsOf(t) {
+		d.Partitions = append(d.Partitions, partitionRow{p.Partition, state.Leader, state.Replicas, outOfSync(state),
+			lookUp(starts, p), lookUp(ends, p), lookUp(s.sizes, p), s.writeRate(p)})
+	}
+	for _, g := range s.groups {
+		if slices.Contains(g.Topics, t.Name) {
+			d.Groups = append(d.Groups, g.Name)
+		}
+	}
+	d.Partitions, d.listing = paginate(r, d.Partitions)
+	return d, err
+}
+
+type configData struct {
+	Topic    string       `json:"topic"`
+	Settings []settingRow `json:"settings"`
+}
+
+type settingRow struct {
+	Name   string `json:"name"`
+	Value  string `json:"value"`
+	Source string `json:"source"`
+	// Changed reports whether the topic sets the value itself.
+	Changed bool `json:"changed"`
+}
+
+// Meaning returns a time or a size in a readable unit, or "".
+func (s settingRow) Meaning() string {
+	n, _ := strconv.ParseInt(s.Value, 10, 64) // other values have no unit
+	switch {
+	case n == math.MaxInt64, n == -1 && strings.Contains(s.Name, "retention"):
+		return "unlimited"
+	case n >= 1000 && strings.HasSuffix(s.Name, ".ms"):
+		return duration(n)
+	case n >= 1024 && strings.HasSuffix(s.Name, ".bytes"):
+		return size(n)
+	}
+	return ""
+}
+
+func configPage(ctx context.Context, r *request) (any, error) {
+	t, err := r.topic(ctx, r.name("topic"))
+	if err != nil {
+		return nil, err
+	}
+	entries, err := r.client.TopicConfig(ctx, t.Name)
+	d := configData{Topic: t.Name}
+	for _, changed := range []bool{true, false} {
+		for _, e := range entries {
+			if e.Default != changed {
+				d.Settings = append(d.Settings, settingRow{e.Name, e.Value, e.Source, changed})
+			}
+		}
+	}
+	return d, err
+}

@@ -1,0 +1,127 @@
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// Broker is a broker with its load.
+type Broker struct {
+	ID          int32    `json:"id"`
+	Address     string   `json:"address"`
+	Rack        string   `json:"rack,omitempty"`
+	State       string   `json:"state"`
+	Partitions  int      `json:"partitions"`
+	Leads       int      `json:"leads"`
+	Directories []LogDir `json:"directories"`
+}
+
+// LogDir is a log directory, without the sizes that are not known.
+type LogDir struct {
+	Path  string `json:"path"`
+	Error string `json:"error,omitempty"`
+	Data  *int64 `json:"data_bytes,omitempty"`
+	Free  *int64 `json:"free_bytes,omitempty"`
+	Disk  *int64 `json:"disk_bytes,omitempty"`
+}
+
+// Brokers adds the replicas and the log directories to brokers.
+func Brokers(brokers []client.BrokerInfo, topics map[string]*client.Topic, dirs []kadm.DescribedLogDir) []*Broker {
+	views := []*Broker{}
+	byID := make(map[int32]*Broker)
+	for _, b := range brokers {
+		v := &Broker{ID: b.ID, Address: net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), Rack: b.Rack, State: "up", Directories: []LogDir{}}
+		if b.Fenced {
+			v.State = "down"
+		}
+		views, byID[b.ID] = append(views, v), v
+	}
+	for _, t := range topics {
+		for _, p := range t.Partitions {
+			for _, id := range p.Replicas {
+				if v := byID[id]; v != nil {
+					v.Partitions++
+				}
+			}
+			if v := byID[p.Leader]; v != nil {
+				v.Leads++
+			}
+		}
+	}
+	for _, d := range dirs {
+		if v := byID[d.Broker]; v != nil {
+			v.add(d)
+		}
+	}
+	return views
+}
+
+func (v *Broker) add(d kadm.DescribedLogDir) {
+	dir, state := LogDir{Path: d.Dir}, ""
+	if d.Err != nil {
+		dir.Error, state = d.Err.Error(), ", disk failed"
+	} else {
+		dir.Data = new(d.Size())
+	}
+	if d.IsCordoned {
+		state = ", cordoned"
+	}
+	if d.UsableBytes >= 0 && d.TotalBytes >= 0 {
+		dir.Free, dir.Disk = &d.UsableBytes, &d.TotalBytes
+	}
+	if !strings.Contains(v.State, state) {
+		v.State += state
+	}
+	v.Directories = append(v.Directories, dir)
+}
+
+// Sizes returns the sums over all directories. A sum is nil if no directory has the value.
+func (v *Broker) Sizes() (data, free, disk *int64) {
+	add := func(sum, n *int64) *int64 {
+		if sum == nil || n == nil {
+			return cmp.Or(sum, n)
+		}
+		return new(*sum + *n)
+	}
+	for _, d := range v.Directories {
+		data, free, disk = add(data, d.Data), add(free, d.Free), add(disk, d.Disk)
+	}
+	return data, free, disk
+}
+
+// sizesTimeout bounds the wait for the sizes of logs, which are shown beside other data.
+const sizesTimeout = 3 * time.Second
+
+// LogDirs returns the log directories of the brokers, with the replicas of these partitions, or of all. It leaves
+// out brokers that do not answer, do not support the request or do not allow it.
+func LogDirs(ctx context.Context, c *client.Client, partitions []client.Partition) []kadm.DescribedLogDir {
+	ctx, cancel := context.WithTimeout(ctx, sizesTimeout)
+	defer cancel()
+	var wanted kadm.TopicsSet
+	for _, p := range partitions {
+		wanted.Add(p.Topic, p.Partition)
+	}
+	dirs, _ := c.Admin().DescribeAllLogDirs(ctx, wanted) // sizes are optional
+	return dirs.Sorted()
+}
+
+// PartitionSizes returns the size of the largest replica of each partition, because other replicas may not have
+// caught up.
+func PartitionSizes(dirs []kadm.DescribedLogDir) map[client.Partition]int64 {
+	sizes := make(map[client.Partition]int64)
+	for _, d := range dirs {
+		d.Topics.Each(func(p kadm.DescribedLogDirPartition) {
+			at := client.Partition{Topic: p.Topic, Partition: p.Partition}
+			sizes[at] = max(sizes[at], p.Size)
+		})
+	}
+	return sizes
+}

@@ -1,0 +1,124 @@
+package inspect
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// Group is a described group.
+type Group struct {
+	Group       string        `json:"group"`
+	State       string        `json:"state"`
+	Protocol    string        `json:"protocol,omitempty"`
+	Coordinator int32         `json:"coordinator"`
+	Members     []Member      `json:"members"`
+	Offsets     []GroupOffset `json:"offsets"`
+}
+
+// Member is a member of a group.
+type Member struct {
+	ID         string   `json:"id"`
+	InstanceID string   `json:"instance_id,omitempty"`
+	ClientID   string   `json:"client_id"`
+	Host       string   `json:"host"`
+	Partitions []string `json:"partitions"`
+}
+
+// GroupOffset is a partition that a group reads or has read. Unknown values are null.
+type GroupOffset struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Committed *int64 `json:"committed"`
+	End       *int64 `json:"end"`
+	Lag       *int64 `json:"lag"`
+	Member    string `json:"member,omitempty"`
+}
+
+// DescribeGroup returns the members and the lag of a group.
+func DescribeGroup(ctx context.Context, c *client.Client, name string) (*Group, error) {
+	d, err := c.DescribeGroup(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	view := &Group{Group: d.Group, State: d.State, Protocol: d.Protocol, Coordinator: d.Coordinator, Members: []Member{}}
+	reader := make(map[client.Partition]string)
+	for _, m := range d.Members {
+		v := Member{ID: m.ID, InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.Host, Partitions: []string{}}
+		for _, p := range m.Partitions {
+			reader[p] = m.ID
+			v.Partitions = append(v.Partitions, p.String())
+		}
+		view.Members = append(view.Members, v)
+	}
+	view.Offsets, err = groupOffsets(ctx, c, d, reader)
+	return view, err
+}
+
+// groupOffsets returns the progress of a group in all partitions that have a committed offset or a reader.
+func groupOffsets(ctx context.Context, c *client.Client, group *client.GroupDescription, reader map[client.Partition]string) ([]GroupOffset, error) {
+	rows := []GroupOffset{}
+	committed, err := c.CommittedOffsets(ctx, group.Group, nil)
+	if err != nil {
+		return nil, err
+	}
+	all, topics := maps.Clone(reader), make(map[string]bool)
+	for p := range committed {
+		all[p] = reader[p]
+	}
+	for p := range all {
+		topics[p.Topic] = true
+	}
+	if len(all) == 0 {
+		return rows, nil
+	}
+	exist, err := c.Topics(ctx, slices.Sorted(maps.Keys(topics))...)
+	if err != nil {
+		return nil, err
+	}
+	var there []client.Partition // without those that were deleted or have no leader
+	for p := range all {
+		if t, ok := exist[p.Topic]; ok && int(p.Partition) < len(t.Partitions) && t.Partitions[p.Partition].Leader >= 0 {
+			there = append(there, p)
+		}
+	}
+	starts, ends, err := Bounds(ctx, c, there, false)
+	if err != nil {
+		return nil, err
+	}
+	isApp := strings.HasPrefix(group.Protocol, assign.ProtocolPrefix)
+	if isApp {
+		if starts, err = plantopic.BeginsAt(ctx, c, group.Group, there); err != nil {
+			return nil, err
+		}
+	}
+	for _, p := range slices.SortedFunc(maps.Keys(all), client.Partition.Compare) {
+		r := GroupOffset{Topic: p.Topic, Partition: p.Partition, Member: all[p]}
+		start := starts[p]
+		o, isCommitted := committed[p]
+		if isCommitted {
+			r.Committed, start = &o.Offset, o.Offset
+		}
+		if end, ok := ends[p]; ok {
+			r.End = &end
+			if isCommitted || isApp || start == end {
+				r.Lag = new(max(0, end-start))
+			}
+		}
+		rows = append(rows, r)
+	}
+	return rows, nil
+}
+
+// Bounds returns the first offsets of partitions and their ends: with committed, the ends of what is committed.
+func Bounds(ctx context.Context, c *client.Client, partitions []client.Partition, committed bool) (starts, ends map[client.Partition]int64, err error) {
+	if starts, err = c.ListOffsets(ctx, partitions, client.EarliestOffset, false); err == nil {
+		ends, err = c.ListOffsets(ctx, partitions, client.LatestOffset, committed)
+	}
+	return starts, ends, err
+}

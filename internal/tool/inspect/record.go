@@ -1,0 +1,114 @@
+package inspect
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"io"
+	"unicode/utf8"
+
+	"github.com/leatlog/leat/internal/app/plan"
+)
+
+// Record is a record in the JSON of `leat consume` and `leat produce`.
+// Bytes that are not valid UTF-8 are in a separate field, as base64.
+type Record struct {
+	Topic       string   `json:"topic"`
+	Partition   int32    `json:"partition"`
+	Offset      int64    `json:"offset"`
+	Timestamp   int64    `json:"timestamp"`
+	Key         *string  `json:"key"`
+	KeyBase64   []byte   `json:"key_base64,omitempty"`
+	Value       *string  `json:"value"`
+	ValueBase64 []byte   `json:"value_base64,omitempty"`
+	Headers     []Header `json:"headers,omitempty"`
+}
+
+// Header is a header of a [Record].
+type Header struct {
+	Name   string  `json:"name"`
+	Value  *string `json:"value"`
+	Base64 []byte  `json:"value_base64,omitempty"`
+}
+
+// AppendJSON appends a [Record] as one line.
+func AppendJSON(dst []byte, topic string, partition int32, r *plan.Record) ([]byte, error) {
+	v := Record{Topic: topic, Partition: partition, Offset: r.Offset, Timestamp: r.Timestamp}
+	v.Key, v.KeyBase64 = textOrBytes(r.Key)
+	v.Value, v.ValueBase64 = textOrBytes(r.Value)
+	for _, h := range r.Headers {
+		text, encoded := textOrBytes(h.Value)
+		v.Headers = append(v.Headers, Header{h.Key, text, encoded})
+	}
+	b, err := json.Marshal(v)
+	return append(append(dst, b...), '\n'), err
+}
+
+func textOrBytes(b []byte) (*string, []byte) {
+	if b == nil {
+		return nil, nil
+	}
+	if !utf8.Valid(b) {
+		return nil, b
+	}
+	s := string(b)
+	return &s, nil
+}
+
+// recordLine is a Record in the input. Fields that may be missing are pointers.
+type recordLine struct {
+	Record
+	Partition *int32    `json:"partition"`
+	Timestamp *int64    `json:"timestamp"`
+	Value     valueJSON `json:"value"`
+}
+
+// valueJSON distinguishes a null value from a missing one. Null deletes the key in a compacted topic, so a
+// missing value must be an error.
+type valueJSON struct {
+	given bool
+	text  *string
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (v *valueJSON) UnmarshalJSON(b []byte) error {
+	v.given = true
+	return json.Unmarshal(b, &v.text)
+}
+
+// ParseJSON reads a line that AppendJSON has written. The partition is -1 if the line has none. A record
+// without a timestamp gets the time now.
+func ParseJSON(line []byte, now int64) (r plan.Record, partition int32, err error) {
+	var v recordLine
+	d := json.NewDecoder(bytes.NewReader(line))
+	d.DisallowUnknownFields()
+	if err := d.Decode(&v); err != nil {
+		return r, -1, err
+	}
+	if _, err := d.Token(); err != io.EOF {
+		return r, -1, errors.New("unexpected text after the record")
+	}
+	if !v.Value.given && v.ValueBase64 == nil {
+		return r, -1, errors.New(`"value" is missing; null deletes the key in a compacted topic`)
+	}
+	r = plan.Record{Timestamp: now, Key: bytesOf(v.Key, v.KeyBase64), Value: bytesOf(v.Value.text, v.ValueBase64)}
+	for _, h := range v.Headers {
+		r.Headers = append(r.Headers, plan.Header{Key: h.Name, Value: bytesOf(h.Value, h.Base64)})
+	}
+	partition = -1
+	if v.Partition != nil {
+		partition = *v.Partition
+	}
+	if v.Timestamp != nil {
+		r.Timestamp = *v.Timestamp
+	}
+	return r, partition, nil
+}
+
+// bytesOf reverses textOrBytes.
+func bytesOf(text *string, encoded []byte) []byte {
+	if text != nil {
+		return []byte(*text)
+	}
+	return encoded
+}

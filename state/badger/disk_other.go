@@ -1,0 +1,20 @@
+//go:build !unix
+
+package badger
+
+import (
+	"math"
+	"os"
+)
+
+// diskSpace is not available here, so there is no protection against full disks.
+func diskSpace(string) (free, size int64, err error) { return math.MaxInt64, math.MaxInt64, nil }
+
+const locksDirectory = false
+
+// lockFile does nothing, because Badger locks each database.
+func lockFile(*os.File) error { return nil }
+
+func unlockFile(*os.File) error { return nil }
+
+func isResourceError(error) bool { return false }

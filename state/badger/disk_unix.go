@@ -1,0 +1,40 @@
+//go:build unix
+
+package badger
+
+import (
+	"errors"
+	"os"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+func diskSpace(path string) (free, size int64, err error) {
+	var s unix.Statfs_t
+	if err := unix.Statfs(path, &s); err != nil {
+		return 0, 0, err
+	}
+	return int64(s.Bavail) * int64(s.Bsize), int64(s.Blocks) * int64(s.Bsize), nil
+}
+
+// locksDirectory reports whether lockFile keeps other processes out.
+const locksDirectory = true
+
+func lockFile(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) }
+
+// unlockFile must precede closing the file. A child process that is starting at that moment has a copy of its descriptor,
+// which would keep the lock.
+func unlockFile(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_UN) }
+
+// isResourceError reports whether an error is caused by a lack of files, memory or disk space. It
+// also compares texts, because Badger does not wrap all errors.
+func isResourceError(err error) bool {
+	for _, number := range []syscall.Errno{unix.EMFILE, unix.ENFILE, unix.ENOMEM, unix.ENOSPC, unix.EDQUOT} {
+		if errors.Is(err, number) || strings.Contains(err.Error(), number.Error()) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,40 @@
+package changelog
+
+import (
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/state"
+)
+
+// A windowed store that goes on for long leaves little more than a retention in its changelog, also
+// after restarts, though its mark is in each commit.
+func TestExpiredBeginningOfAChangelogCanBeDeleted(t *testing.T) {
+	spec := state.Spec{Name: "w", Kind: state.Window, WindowSize: time.Second, Retention: time.Minute}
+	e, log := newCrashEngine(), topic{}
+	mark := statekey.WindowKey(nil, -1, nil)
+	now, last := int64(0), int64(0)
+	for restart := range 3 {
+		l, err := New(Config{Spec: spec, Engine: e, Append: log.append})
+		must(t, err)
+		must(t, l.Begin(log.end))
+		for range 1000 { // one window and one offset each second, and the mark
+			now += 1000
+			must(t, l.Put(statekey.WindowKey(nil, now, []byte("k")), []byte("v"), now))
+			must(t, l.Put(mark, []byte("m"), now))
+			must(t, l.DeleteBefore(statekey.WindowKey(nil, max(0, now-60_000), nil)))
+			log.commit(false)
+			must(t, l.Commit())
+			l.CommittedAt(log.end)
+			before := l.ExpiredBefore()
+			if before > 0 && before < last {
+				t.Fatalf("restart %d: %d after %d", restart, before, last)
+			}
+			last = max(last, before)
+		}
+		if kept := log.end - last; kept < 2*60 || kept > 2*70 {
+			t.Errorf("restart %d: %d of %d offsets are kept, want those of 60 to 70 s", restart, kept, log.end)
+		}
+	}
+}

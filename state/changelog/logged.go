@@ -1,0 +1,250 @@
+// Package changelog connects a state store with its changelog. [Logged] is the store that operators
+// use. It sends writes to the changelog at once, and to the engine only after the commit, so that
+// the engine is never ahead of the committed changelog (docs/architecture.md). [Restorer] replays
+// the changelog into an engine when a task starts, or continuously for a standby.
+//
+// Both are pure: the caller passes the time and the records.
+//
+// A write goes through these steps:
+//
+//	Put, Delete     the overlay has it, and Append sends it to the changelog
+//	(the changelog, the outputs and the offsets are committed)
+//	Commit          the engine has it
+//	Checkpoint      the files of the engine have it, at a changelog offset
+//
+// After a crash before Commit, or an abort, the engine has the state of an earlier commit. After a
+// crash between Commit and Checkpoint, the position of the engine is lower than its content. In
+// both cases, replaying the committed changelog from that position restores the last commit,
+// because each record sets one key.
+package changelog
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/mutant"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/internal/rowtable"
+)
+
+// Config configures a [Logged].
+type Config struct {
+	Spec   state.Spec
+	Engine state.Engine
+	// Append sends a changelog record. It must copy key and value. A nil value is a tombstone.
+	// timestamp is in ms. Required unless Spec.NoChangelog is set.
+	Append func(key, value []byte, timestamp int64) error
+	// CheckpointBytes is the size of the committed writes after which a checkpoint is due. It
+	// limits how much a restart replays. Default 16 MiB.
+	CheckpointBytes int64
+	// CheckpointInterval is the time after a commit when a checkpoint is due. Default 10 s.
+	CheckpointInterval time.Duration
+}
+
+const (
+	defaultCheckpointBytes    = 16 << 20
+	defaultCheckpointInterval = 10 * time.Second
+)
+
+// Logged is the store of a task. Not safe for concurrent use.
+type Logged struct {
+	cfg     Config
+	overlay overlay
+	batch   state.Batch // reused
+	key     []byte      // reused
+	expired *expired    // nil if rows do not expire or there is no changelog
+
+	uncheckpointed int64     // bytes committed since the last checkpoint
+	checkpointed   time.Time // time of the last checkpoint, or of the first call of CheckpointDue
+	closed         bool
+}
+
+var _ state.Store = (*Logged)(nil)
+
+// New returns a store for an engine with the committed state, see [Restorer]. The store owns the
+// engine.
+func New(cfg Config) (*Logged, error) {
+	if err := cfg.Spec.Validate(); err != nil {
+		return nil, err
+	}
+	if cfg.Append == nil && !cfg.Spec.NoChangelog {
+		return nil, fmt.Errorf("changelog: store %q has a changelog and Config.Append is nil: set it or set Spec.NoChangelog", cfg.Spec.Name)
+	}
+	if cfg.CheckpointBytes == 0 {
+		cfg.CheckpointBytes = defaultCheckpointBytes
+	}
+	if cfg.CheckpointInterval == 0 {
+		cfg.CheckpointInterval = defaultCheckpointInterval
+	}
+	if cfg.CheckpointBytes < 0 || cfg.CheckpointInterval < 0 {
+		return nil, fmt.Errorf("changelog: store %q: checkpoints every %d bytes and %v: neither may be negative",
+			cfg.Spec.Name, cfg.CheckpointBytes, cfg.CheckpointInterval)
+	}
+	l := &Logged{cfg: cfg}
+	if cfg.Spec.Kind.Expires() && cfg.Append != nil {
+		l.expired = newExpired(cfg.Spec.Retention.Milliseconds())
+	}
+	return l, nil
+}
+
+// Engine returns the engine, which has the committed state.
+func (l *Logged) Engine() state.Engine { return l.cfg.Engine }
+
+// Size returns the approximate size of the committed state in bytes.
+func (l *Logged) Size() int64 { return l.cfg.Engine.Size() }
+
+// Get implements state.Reader.
+func (l *Logged) Get(dst, key []byte) ([]byte, bool, error) {
+	if l.closed {
+		return dst, false, state.ErrClosed
+	}
+	if row, ok := l.overlay.rows.Get(key); ok {
+		if row.Deleted {
+			return dst, false, nil
+		}
+		return append(dst, row.Value()...), true, nil
+	}
+	if l.overlay.expired(key) {
+		return dst, false, nil
+	}
+	return l.cfg.Engine.Get(dst, key)
+}
+
+// Scan implements state.Reader. fn must not write to the store.
+func (l *Logged) Scan(from, to []byte, reverse bool, fn func(key, value []byte) bool) error {
+	if l.closed {
+		return state.ErrClosed
+	}
+	if from != nil && to != nil && bytes.Compare(from, to) >= 0 {
+		return nil
+	}
+	newer := l.overlay.within(from, to, reverse)
+	if l.overlay.expired(from) {
+		from = l.overlay.floor
+	}
+	return rowtable.Merge(newer, func(visit rowtable.Visitor) error {
+		if to != nil && bytes.Compare(from, to) >= 0 {
+			return nil
+		}
+		return l.cfg.Engine.Scan(from, to, reverse, visit)
+	}, reverse, fn)
+}
+
+// Put implements state.Store. Each call writes a changelog record. The caches of operators reduce
+// this to one call per key and commit.
+func (l *Logged) Put(key, value []byte, timestamp int64) error {
+	if err := l.log(key, value, timestamp); err != nil {
+		return err
+	}
+	l.overlay.put(key, value)
+	return nil
+}
+
+// Delete implements state.Store.
+func (l *Logged) Delete(key []byte, timestamp int64) error { return l.Put(key, nil, timestamp) }
+
+// DeleteBefore implements state.Store.
+func (l *Logged) DeleteBefore(bound []byte) error {
+	if l.closed {
+		return state.ErrClosed
+	}
+	l.overlay.removeBefore(bound)
+	if l.expired != nil {
+		time, _, _ := statekey.SplitWindowKey(bound)
+		l.expired.nextFloor = max(l.expired.nextFloor, time)
+	}
+	return nil
+}
+
+func (l *Logged) log(key, value []byte, timestamp int64) error {
+	if l.closed {
+		return state.ErrClosed
+	}
+	var ok bool
+	if l.key, ok = statekey.ChangelogKey(l.key[:0], l.cfg.Spec.Kind, key); !ok {
+		return fmt.Errorf("changelog: store %q: key %x is too short for a %v store: build it with statekey.WindowKey or statekey.SessionKey",
+			l.cfg.Spec.Name, key, l.cfg.Spec.Kind)
+	}
+	if l.cfg.Append == nil {
+		return nil
+	}
+	if err := l.cfg.Append(l.key, value, timestamp); err != nil {
+		return fmt.Errorf("changelog: store %q: %w", l.cfg.Spec.Name, err)
+	}
+	if l.expired != nil {
+		l.expired.wrote(key)
+	}
+	return nil
+}
+
+// Dirty reports whether there are writes since the last Commit or Abort.
+func (l *Logged) Dirty() bool { return l.overlay.rows.Len() > 0 || l.overlay.floor != nil }
+
+// Commit applies the writes since the last Commit to the engine. Call it after the changelog
+// records are committed. After an error, restart the task: the store is then restored from the
+// changelog.
+func (l *Logged) Commit() error {
+	if l.closed {
+		return state.ErrClosed
+	}
+	if !l.Dirty() {
+		return nil
+	}
+	l.batch.Reset()
+	l.overlay.appendTo(&l.batch)
+	if err := l.cfg.Engine.Apply(&l.batch); err != nil {
+		return fmt.Errorf("changelog: store %q: apply a commit: %w", l.cfg.Spec.Name, err)
+	}
+	l.uncheckpointed += int64(l.batch.Bytes()) + 1
+	l.overlay.reset()
+	return nil
+}
+
+// Abort drops the writes since the last Commit.
+func (l *Logged) Abort() {
+	if !mutant.Is(mutant.AbortedWritesKept) {
+		l.overlay.reset()
+	}
+	if l.expired != nil {
+		l.expired.aborted()
+	}
+}
+
+// CheckpointDue reports whether it is time for a checkpoint. It returns false if nothing was
+// committed since the last one.
+func (l *Logged) CheckpointDue(now time.Time) bool {
+	if l.checkpointed.IsZero() {
+		l.checkpointed = now
+	}
+	return l.uncheckpointed > 0 &&
+		(l.uncheckpointed >= l.cfg.CheckpointBytes || now.Sub(l.checkpointed) >= l.cfg.CheckpointInterval)
+}
+
+// Checkpoint makes the committed state durable. All changelog records before p.Offset must be
+// committed and applied, as after Commit.
+func (l *Logged) Checkpoint(p state.Position, now time.Time) error {
+	if l.closed {
+		return state.ErrClosed
+	}
+	if err := l.cfg.Engine.Checkpoint(p); err != nil {
+		return fmt.Errorf("changelog: store %q: checkpoint at offset %d: %w", l.cfg.Spec.Name, p.Offset, err)
+	}
+	l.uncheckpointed, l.checkpointed = 0, now
+	return nil
+}
+
+// Close drops uncommitted writes and closes the engine without a checkpoint.
+func (l *Logged) Close() error {
+	if l.closed {
+		return state.ErrClosed
+	}
+	l.closed = true
+	l.overlay.reset()
+	return l.cfg.Engine.Close()
+}
+
+// ErrChangelog says that a changelog contains a record that does not belong to the store.
+var ErrChangelog = errors.New("changelog: the topic has a record that does not belong to the store")

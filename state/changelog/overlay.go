@@ -1,0 +1,107 @@
+package changelog
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/internal/rowtable"
+)
+
+// overlay has the uncommitted writes: the latest of each key, and a bound below which all keys of the engine are
+// deleted.
+type overlay struct {
+	rows  rowtable.Table
+	floor []byte // or nil
+	// keys lists the keys of rows, but only from the first scan on, because most stores are never scanned. The first
+	// ones, up to sorted, are in order.
+	keys    [][]byte
+	sorted  int
+	scanned bool
+}
+
+// expired reports whether removeBefore has deleted the engine's value of key.
+func (o *overlay) expired(key []byte) bool { return o.floor != nil && bytes.Compare(key, o.floor) < 0 }
+
+// put records a write. A nil value is a deletion.
+func (o *overlay) put(key, value []byte) {
+	if value == nil {
+		o.rows.Delete(key)
+	} else {
+		o.rows.Put(key, value)
+	}
+	if o.scanned && len(o.keys) < o.rows.Len() {
+		row, _ := o.rows.Get(key)
+		o.keys = append(o.keys, row.Key())
+	}
+}
+
+func (o *overlay) removeBefore(bound []byte) {
+	if o.floor == nil || bytes.Compare(bound, o.floor) > 0 {
+		o.floor = append([]byte{}, bound...)
+	}
+	o.rows.DeleteBefore(bound)
+}
+
+// sort sorts the keys. A scan after one write only inserts that key.
+func (o *overlay) sort() {
+	if !o.scanned {
+		for row := range o.rows.All() {
+			o.keys = append(o.keys, row.Key())
+		}
+		o.scanned = true
+	}
+	const few = 8
+	if len(o.keys)-o.sorted > few {
+		slices.SortFunc(o.keys, bytes.Compare)
+		o.sorted = len(o.keys)
+	}
+	for ; o.sorted < len(o.keys); o.sorted++ {
+		key := o.keys[o.sorted]
+		at, _ := slices.BinarySearchFunc(o.keys[:o.sorted], key, bytes.Compare)
+		copy(o.keys[at+1:o.sorted+1], o.keys[at:o.sorted])
+		o.keys[at] = key
+	}
+}
+
+// within returns a function that returns the rows in [from, to) one by one. A nil bound is open.
+func (o *overlay) within(from, to []byte, reverse bool) func() (rowtable.Row, bool) {
+	o.sort()
+	first, _ := slices.BinarySearchFunc(o.keys, from, bytes.Compare)
+	end := len(o.keys)
+	if to != nil {
+		end, _ = slices.BinarySearchFunc(o.keys, to, bytes.Compare)
+	}
+	return func() (rowtable.Row, bool) {
+		switch {
+		case first >= end:
+			return rowtable.Row{}, false
+		case reverse:
+			end--
+			return o.rows.Get(o.keys[end])
+		}
+		first++
+		return o.rows.Get(o.keys[first-1])
+	}
+}
+
+// appendTo adds the writes to a batch.
+func (o *overlay) appendTo(b *state.Batch) {
+	if o.floor != nil {
+		b.DeleteBefore(o.floor)
+	}
+	for row := range o.rows.All() {
+		switch {
+		case !row.Deleted:
+			b.Put(row.Key(), row.Value())
+		case !o.expired(row.Key()):
+			b.Delete(row.Key())
+		}
+	}
+}
+
+func (o *overlay) reset() {
+	o.rows.Reset()
+	clear(o.keys)
+	o.keys, o.sorted, o.scanned, o.floor = o.keys[:0], 0, false, nil
+}

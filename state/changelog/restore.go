@@ -1,0 +1,240 @@
+package changelog
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/state"
+)
+
+// Record is a record of a changelog. A nil value is a tombstone.
+type Record = record.Record
+
+// Header is a header of a [Record]. Changelogs do not use headers.
+type Header = record.Header
+
+// Bounds describes the range of a changelog partition.
+type Bounds struct {
+	// Log identifies the changelog.
+	Log state.LogID
+	// Start is the first offset, and End the offset after the last committed record.
+	Start, End int64
+	// Time is when the offsets were looked up. TombstoneRetention is the minimum time for which the
+	// changelog keeps tombstones. Both are in ms, and 0 if unknown.
+	Time, TombstoneRetention int64
+}
+
+// Reason says where a restore began, and why.
+type Reason string
+
+const (
+	// FromCheckpoint: the changelog contains the position of the engine. Only later records are
+	// replayed.
+	FromCheckpoint Reason = "from its checkpoint"
+	// NoCheckpoint: the engine has no position.
+	NoCheckpoint Reason = "from the beginning: the store has no checkpoint"
+	// BeforeStart: the changelog no longer has the records after the position. They may have
+	// deleted keys, so the engine was cleared.
+	BeforeStart Reason = "from the beginning: the changelog no longer holds what follows the checkpoint"
+	// OtherLog: the position belongs to another changelog, because the topic was deleted and
+	// created again, or because the store belongs to another app or cluster. The engine was
+	// cleared.
+	OtherLog Reason = "from the beginning: the checkpoint is of another changelog"
+	// TooOld: compaction may have removed tombstones of keys that were deleted after the
+	// checkpoint. The engine was cleared.
+	TooOld Reason = "from the beginning: the checkpoint is older than the changelog keeps deletions of keys"
+	// AfterEnd: the changelog has lost records, or was created again by brokers without topic ids.
+	// The engine was cleared.
+	AfterEnd Reason = "from the beginning: the checkpoint is past the end of the changelog"
+)
+
+// loadBytes is the size of the writes that are passed to the engine at once.
+const loadBytes = 256 << 10
+
+// Restorer replays a changelog into an engine. Fetch records from Next on and call Add until Done
+// returns true. Then call Finish. Not safe for concurrent use.
+type Restorer struct {
+	spec   state.Spec
+	engine state.Engine
+	reason Reason
+	log    state.LogID
+	asOf   int64
+
+	from, next, end int64
+	epoch           int32
+	records         int64
+	bytes           int64
+	expired         int64
+
+	newest int64 // highest timestamp of a record
+	batch  state.Batch
+	key    []byte
+}
+
+// NewRestorer decides where to begin. It clears the engine if the changelog does not contain its
+// position.
+func NewRestorer(spec state.Spec, engine state.Engine, bounds Bounds) (*Restorer, error) {
+	if bounds.Start < 0 || bounds.End < bounds.Start {
+		return nil, fmt.Errorf("changelog: restore store %q: the changelog's offsets are %d to %d", spec.Name, bounds.Start, bounds.End)
+	}
+	r := &Restorer{spec: spec, engine: engine, log: bounds.Log, asOf: bounds.Time, end: bounds.End, epoch: -1, newest: -1}
+	position, found := engine.Position()
+	switch {
+	case !found:
+		r.reason = NoCheckpoint
+	case !position.Log.Matches(bounds.Log):
+		r.reason = OtherLog
+	case position.Offset < bounds.Start:
+		r.reason = BeforeStart
+	case position.Offset > bounds.End:
+		r.reason = AfterEnd
+	case position.Offset < bounds.End && position.AsOf > 0 && bounds.TombstoneRetention > 0 &&
+		bounds.Time-position.AsOf >= bounds.TombstoneRetention:
+		r.reason = TooOld
+	default:
+		r.reason, r.next, r.epoch = FromCheckpoint, position.Offset, position.LeaderEpoch
+	}
+	if r.reason != FromCheckpoint {
+		r.next = bounds.Start
+		// An engine that was used but never had a checkpoint has content and no position.
+		if found || engine.Size() > 0 {
+			if err := engine.Clear(); err != nil {
+				return nil, fmt.Errorf("changelog: restore store %q: clear it: %w", spec.Name, err)
+			}
+		}
+	}
+	r.from = r.next
+	return r, nil
+}
+
+// Reason returns where the restore began, and why.
+func (r *Restorer) Reason() Reason { return r.reason }
+
+// Next returns the offset to fetch next.
+func (r *Restorer) Next() int64 { return r.next }
+
+// Done reports whether all records before the end were added. Call Finish next.
+func (r *Restorer) Done() bool { return r.next >= r.end }
+
+// CaughtUp notes that the changelog had no records after Next at the given time, in ms.
+func (r *Restorer) CaughtUp(at int64) { r.asOf = max(r.asOf, at) }
+
+// Extend moves the end, because the changelog has grown. Standbys use it.
+func (r *Restorer) Extend(end int64) { r.end = max(r.end, end) }
+
+// Add replays committed records, which must be sorted by offset. It skips those before Next, and
+// those at and after the end. next is the offset after the fetched records, and epoch its leader
+// epoch, or -1 if it is unknown. The last record alone does not determine next, because transaction
+// markers or compacted records may follow it.
+func (r *Restorer) Add(records []Record, next int64, epoch int32) error {
+	for i := range records {
+		record := &records[i]
+		if record.Offset < r.next || record.Offset >= r.end {
+			continue
+		}
+		if err := r.add(record); err != nil {
+			return err
+		}
+		r.next = record.Offset + 1
+	}
+	r.next = max(r.next, min(next, r.end))
+	r.epoch = max(r.epoch, epoch)
+	if r.batch.Bytes() >= loadBytes {
+		return r.load()
+	}
+	return nil
+}
+
+func (r *Restorer) add(record *Record) error {
+	var ok bool
+	if r.key, ok = statekey.StoreKey(r.key[:0], r.spec.Kind, record.Key); !ok {
+		return fmt.Errorf("%w: store %q, offset %d: key %x is too short for a %v store: check that nothing else writes to the topic",
+			ErrChangelog, r.spec.Name, record.Offset, record.Key, r.spec.Kind)
+	}
+	r.records++
+	r.bytes += int64(len(record.Key) + len(record.Value))
+	r.newest = max(r.newest, record.Timestamp)
+	if r.spec.Kind.Expires() {
+		// Rows before time zero are notes of operators, not windows. The keys of windows and
+		// sessions begin with the time that counts.
+		if start, _, _ := statekey.SplitWindowKey(r.key); start >= 0 && start < r.expiry() {
+			r.expired++
+			return nil
+		}
+	}
+	if record.Value == nil {
+		r.batch.Delete(r.key)
+	} else {
+		r.batch.Put(r.key, record.Value)
+	}
+	return nil
+}
+
+// expiry returns the time before which windows and sessions have expired, according to the newest
+// record of the changelog.
+func (r *Restorer) expiry() int64 {
+	return max(0, r.newest-r.spec.Retention.Milliseconds())
+}
+
+func (r *Restorer) load() error {
+	if r.batch.Len() == 0 {
+		return nil
+	}
+	if err := r.engine.Load(&r.batch); err != nil {
+		return fmt.Errorf("changelog: restore store %q at offset %d: %w", r.spec.Name, r.next, err)
+	}
+	r.batch.Reset()
+	return nil
+}
+
+// Finish makes the restored state readable and durable, with a checkpoint at Next. A standby
+// continues after it.
+func (r *Restorer) Finish() error {
+	if err := r.load(); err != nil {
+		return err
+	}
+	if bound := r.expiry(); r.spec.Kind.Expires() && bound > 0 {
+		r.batch.DeleteBefore(statekey.WindowKey(nil, bound, nil))
+		if err := r.load(); err != nil {
+			return err
+		}
+	}
+	if err := r.engine.Checkpoint(state.Position{Log: r.log, Offset: r.next, LeaderEpoch: r.epoch, AsOf: r.asOf}); err != nil {
+		return fmt.Errorf("changelog: restore store %q: checkpoint at offset %d: %w", r.spec.Name, r.next, err)
+	}
+	return nil
+}
+
+// Progress is the progress of a restore.
+type Progress struct {
+	// From, Next and End are the changelog offsets of its beginning, its current position and its
+	// end.
+	From, Next, End int64
+	// Records and Bytes count the replayed records. Expired counts the records of expired windows,
+	// which were skipped.
+	Records, Bytes, Expired int64
+}
+
+func (r *Restorer) Progress() Progress {
+	return Progress{From: r.from, Next: r.next, End: r.end, Records: r.records, Bytes: r.bytes, Expired: r.expired}
+}
+
+// Done returns the restored part, from 0 to 1.
+func (p Progress) Done() float64 {
+	if p.End <= p.From {
+		return 1
+	}
+	return float64(p.Next-p.From) / float64(p.End-p.From)
+}
+
+// Rate returns the records per second and the remaining time, for a restore that has run for
+// elapsed. Both are 0 if elapsed is 0.
+func (p Progress) Rate(elapsed time.Duration) (recordsPerSecond float64, left time.Duration) {
+	if elapsed <= 0 || p.Next <= p.From {
+		return 0, 0
+	}
+	offsets := float64(p.Next-p.From) / elapsed.Seconds()
+	return float64(p.Records) / elapsed.Seconds(), time.Duration(float64(p.End-p.Next) / offsets * float64(time.Second))
+}
