@@ -1,15 +1,3 @@
-// Package coordinator runs sharded coordinators. The state of each shard is stored in one partition
-// of an internal topic, for example in a partition of `__consumer_offsets` for consumer groups.
-//
-// A [Shard] makes the decisions: an event returns records to append, and a function to call when
-// they are committed. Only the replay of records changes the durable state, so a shard that was
-// loaded from the log has the same state as its predecessor. [Runtime] appends records, replays
-// them at once, and calls the function after the log has committed them. It loads a partition when
-// this node becomes its leader, and drops it when the leadership ends. The design is that of
-// Kafka's CoordinatorRuntime, with a lock for each shard instead of an event loop.
-//
-// A later event sees records that are not committed yet. This is safe because its own result is
-// released after theirs, even if it has no records.
 package coordinator
 
 import (

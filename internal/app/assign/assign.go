@@ -1,16 +1,3 @@
-// Package assign says which member of an app's group runs which task, and how
-// many partitions the app's internal topics have. It is pure: equal arguments
-// give equal answers, in any order of members.
-//
-// What members tell when they join, and what the leader tells them, travels as
-// bytes (integers are unsigned varints):
-//
-//	joining:   version (1) | capacity | asked | n | n × task | s | s × task | m | m × { task, restored } | address | process | liveness
-//	assigned:  version (1) | copy of | gives up (0, 1) | n | n × task | s | s × { task, warm-up (0, 1) } | m | m × { address, n | n × task, s | s × task } | p | p × peer
-//	peer:      member | process | workers | liveness
-//	liveness:  address | token
-//	task:      sub-topology | partition
-//	address, member, process, token, copy of:  length | bytes
 package assign
 
 import (

@@ -1,6 +1,3 @@
-// Package service connects the coordinators of groups and transactions with the partitions
-// that the broker leads, and with the other nodes. Packages group and txn make the decisions.
-// [Config] provides goroutines, timers and the network, so that a simulation runs the same code.
 package service
 
 import (
