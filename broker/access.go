@@ -9,8 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/broker/internal/access/quota"
-	"github.com/leatlog/leat/broker/internal/handler"
+	"github.com/leatlog/leat/broker/internal/access/authorize"
+	"github.com/leatlog/leat/broker/internal/access/limit"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
@@ -50,8 +50,8 @@ func splitPrincipals(list string) (principals []string) {
 	return principals
 }
 
-func (s *ACLSettings) authorization() handler.Authorization {
-	return handler.Authorization{Enable: s.Enable, SuperUsers: splitPrincipals(s.SuperUsers), AllowEveryone: s.AllowEveryone}
+func (s *ACLSettings) authorization() authorize.Config {
+	return authorize.Config{Enable: s.Enable, SuperUsers: splitPrincipals(s.SuperUsers), AllowEveryone: s.AllowEveryone}
 }
 
 // warnAboutACLs warns if the settings allow everything or nothing by mistake.
@@ -66,14 +66,14 @@ func (b *Broker) warnAboutACLs() {
 }
 
 // newQuotaMeter returns the meter of the quotas, with its metric and its log lines.
-func (b *Broker) newQuotaMeter() *quota.Meter {
+func (b *Broker) newQuotaMeter() *limit.Meter {
 	throttled := prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "leat", Name: "quota_exceeded_total",
 		Help: "Number of requests and connections that exceeded a quota."}, []string{"quota"})
 	b.metrics.registry.MustRegister(throttled)
 	var counters [metadata.QuotaKinds]prometheus.Counter
 	var loggers [metadata.QuotaKinds]zerolog.Logger
 	s := &b.cfg.Quotas
-	cfg := quota.Config{Now: b.env.Now, Quotas: func() *metadata.Quotas { return b.node.Log.Published().Quotas() },
+	cfg := limit.MeterConfig{Now: b.env.Now, Quotas: func() *metadata.Quotas { return b.node.Log.Published().Quotas() },
 		Throttled: func(kind metadata.QuotaKind, clients metadata.QuotaEntity, delay time.Duration) {
 			counters[kind].Inc()
 			if e := loggers[kind].Info(); e.Enabled() {
@@ -88,5 +88,5 @@ func (b *Broker) newQuotaMeter() *quota.Meter {
 		cfg.Burst[kind] = time.Duration(max(s.Windows-1, 1)) * s.Window
 	}
 	cfg.Burst[metadata.MutationQuota] = time.Duration(s.MutationWindows) * s.MutationWindow
-	return quota.NewMeter(cfg)
+	return limit.NewMeter(cfg)
 }

@@ -23,7 +23,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/broker/internal/access/audit"
-	"github.com/leatlog/leat/broker/internal/access/quota"
+	"github.com/leatlog/leat/broker/internal/access/limit"
 	"github.com/leatlog/leat/broker/internal/cluster/node"
 	"github.com/leatlog/leat/broker/internal/cluster/quorum"
 	"github.com/leatlog/leat/broker/internal/log/storage"
@@ -43,7 +43,7 @@ type Broker struct {
 	logins    logins
 	metrics   *metrics
 	audit     *audit.Log
-	quotas    *quota.Meter
+	quotas    *limit.Meter
 	admin     *adminServer
 	directory *storage.Directory
 	node      *node.Node

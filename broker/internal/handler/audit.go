@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/internal/access/audit"
+	"github.com/leatlog/leat/broker/internal/access/authorize"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
@@ -21,7 +22,7 @@ func (h *Handler) decideFor(cause *wire.Request, request kmsg.Request, done func
 		h.Controller.Decide(request, done)
 		return
 	}
-	client, api := auditClient(cause), wire.Name(cause.Key)
+	client, api := authorize.AuditClient(cause), wire.Name(cause.Key)
 	h.Controller.Decide(request, func(response kmsg.Response) {
 		eachChange(request, response, func(code int16, name, format string, args ...any) {
 			if code == 0 || uncertain(code) {
@@ -34,7 +35,7 @@ func (h *Handler) decideFor(cause *wire.Request, request kmsg.Request, done func
 
 // auditDeletion audits a deletion that does not involve the controller.
 func (h *Handler) auditDeletion(cause *wire.Request, name, detail string) {
-	h.Audit.Changed(auditClient(cause), audit.Change{API: wire.Name(cause.Key), Name: name, Detail: detail})
+	h.Audit.Changed(authorize.AuditClient(cause), audit.Change{API: wire.Name(cause.Key), Name: name, Detail: detail})
 }
 
 // uncertain reports whether a change may have been made in spite of an error.

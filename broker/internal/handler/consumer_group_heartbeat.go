@@ -18,5 +18,5 @@ func consumerGroupHeartbeat(h *Handler, _ context.Context, request *wire.Request
 		respond(wire.Response{Body: wire.Refuse(body, kerr.UnsupportedVersion)})
 		return
 	}
-	h.Groups.ConsumerGroupHeartbeat(body, request.ClientID, clientHost(request), h.caller(request).describable(), bodyOf[*kmsg.ConsumerGroupHeartbeatResponse](respond))
+	h.Groups.ConsumerGroupHeartbeat(body, request.ClientID, clientHost(request), h.authorizer.Caller(request).Describable(), bodyOf[*kmsg.ConsumerGroupHeartbeatResponse](respond))
 }

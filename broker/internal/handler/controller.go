@@ -27,8 +27,8 @@ type Controller interface {
 
 // forward serves the APIs that the controller answers.
 func forward(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	h.decideFor(request, latest(request.Body), func(response kmsg.Response) {
-		respond(wire.Response{Body: answerAt(request.Body, response)})
+	h.decideFor(request, wire.Latest(request.Body), func(response kmsg.Response) {
+		respond(wire.Response{Body: wire.AnswerAt(request.Body, response)})
 	})
 }
 
@@ -55,7 +55,7 @@ func deleteTopics(h *Handler, ctx context.Context, request *wire.Request, respon
 }
 
 func refuse(request *wire.Request, err *kerr.Error, respond wire.Responder) {
-	respond(wire.Response{Body: answerAt(request.Body, wire.Refuse(latest(request.Body), err))})
+	respond(wire.Response{Body: wire.AnswerAt(request.Body, wire.Refuse(wire.Latest(request.Body), err))})
 }
 
 // deadline calls expired after a time, unless finish is called earlier. finish reports whether it

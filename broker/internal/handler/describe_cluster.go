@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/broker/internal/access/authorize"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
@@ -34,7 +35,7 @@ func describeCluster(h *Handler, _ context.Context, request *wire.Request, respo
 	image := h.Image()
 	response.ClusterID, response.ControllerID = image.ClusterID(), controllerFor(image)
 	if body.IncludeClusterAuthorizedOperations {
-		response.ClusterAuthorizedOperations = h.caller(request).operations(onCluster, theCluster)
+		response.ClusterAuthorizedOperations = h.authorizer.Caller(request).Operations(authorize.OnCluster, authorize.TheCluster)
 	}
 	brokers := image.Brokers()
 	for i := range brokers {

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/broker/internal/access/authorize"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
@@ -21,7 +22,7 @@ func describeTopicPartitions(h *Handler, _ context.Context, request *wire.Reques
 	body := request.Body.(*kmsg.DescribeTopicPartitionsRequest)
 	response := body.ResponseKind().(*kmsg.DescribeTopicPartitionsResponse)
 	image := h.Image()
-	who := h.caller(request)
+	who := h.authorizer.Caller(request)
 	names := describedNames(image, body)
 	if c := body.Cursor; c != nil {
 		at, found := slices.BinarySearch(names, c.Topic)
@@ -33,9 +34,9 @@ func describeTopicPartitions(h *Handler, _ context.Context, request *wire.Reques
 	}
 	names = slices.DeleteFunc(names, func(name string) bool {
 		if len(body.Topics) == 0 {
-			return !who.may(opDescribe, onTopic, name)
+			return !who.May(authorize.Describe, authorize.OnTopic, name)
 		}
-		err := who.needs(opDescribe, onTopic, name)
+		err := who.Needs(authorize.Describe, authorize.OnTopic, name)
 		if err != nil {
 			denied := kmsg.NewDescribeTopicPartitionsResponseTopic()
 			denied.Topic, denied.ErrorCode = &name, err.Code
@@ -69,7 +70,7 @@ func describeTopicPartitions(h *Handler, _ context.Context, request *wire.Reques
 		}
 	}
 	for i := denied; i < len(response.Topics); i++ {
-		response.Topics[i].AuthorizedOperations = who.operations(onTopic, *response.Topics[i].Topic)
+		response.Topics[i].AuthorizedOperations = who.Operations(authorize.OnTopic, *response.Topics[i].Topic)
 	}
 	respond(wire.Response{Body: response})
 }

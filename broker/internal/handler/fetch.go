@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/broker/internal/access/authorize"
 	"github.com/leatlog/leat/broker/internal/log/partition"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
@@ -109,7 +110,7 @@ func (op *fetchOp) minBytes() int64 { return int64(min(op.body.MinBytes, op.maxB
 // refuseReplica refuses a client that claims to be a broker.
 func (op *fetchOp) refuseReplica() {
 	err := kerr.ClusterAuthorizationFailed
-	if op.h.caller(op.request).needs(opClusterAction, onCluster, theCluster) != nil {
+	if op.h.authorizer.Caller(op.request).Needs(authorize.ClusterAction, authorize.OnCluster, authorize.TheCluster) != nil {
 		err = kerr.TopicAuthorizationFailed // as in Kafka
 	}
 	for i := range op.items {
@@ -120,7 +121,7 @@ func (op *fetchOp) refuseReplica() {
 
 // read reads all partitions. ready reports whether the response must be sent at once.
 func (op *fetchOp) read() (bytes int64, ready bool) {
-	image, who := op.h.Image(), op.h.caller(op.request)
+	image, who := op.h.Image(), op.h.authorizer.Caller(op.request)
 	left, atLeastOne := op.maxBytes, true
 	for i := range op.items {
 		item := &op.items[i]
@@ -138,9 +139,9 @@ func (op *fetchOp) read() (bytes int64, ready bool) {
 }
 
 // read finds and reads the partition of the item.
-func (item *fetchItem) read(op *fetchOp, who caller, image *metadata.Image, left int32, atLeastOne bool) {
+func (item *fetchItem) read(op *fetchOp, who authorize.Caller, image *metadata.Image, left int32, atLeastOne bool) {
 	item.result, item.records = partition.ReadResult{DivergingEpoch: -1}, nil
-	id, _, err := who.topic(opRead, image, op.body.Version >= 13, item.name, item.id)
+	id, _, err := resolveTopicFor(who, authorize.Read, image, op.body.Version >= 13, item.name, item.id)
 	item.committed = op.body.IsolationLevel == 1
 	if err == nil {
 		item.partition, err = op.h.Partitions.Partition(id, item.fetchKey.partition)

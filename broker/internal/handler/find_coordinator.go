@@ -10,12 +10,6 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// Types of coordinators.
-const (
-	coordinatorGroup       = 0
-	coordinatorTransaction = 1
-)
-
 // FindCoordinator (key 10), versions 0 to 6, with several keys since version 4 (KIP-699). The first
 // request creates the topic of the coordinators.
 func findCoordinator(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
@@ -45,7 +39,7 @@ func findCoordinator(h *Handler, _ context.Context, request *wire.Request, respo
 }
 
 // coordinatorTopics are the topics in which the coordinators store their state.
-var coordinatorTopics = map[int8]string{coordinatorGroup: metadata.OffsetsTopic, coordinatorTransaction: metadata.TransactionsTopic}
+var coordinatorTopics = map[int8]string{wire.GroupCoordinator: metadata.OffsetsTopic, wire.TransactionCoordinator: metadata.TransactionsTopic}
 
 // createInternalTopic creates a topic and then calls done, even if that failed. Clients ask again
 // until there is a coordinator.
@@ -87,7 +81,7 @@ func (h *Handler) coordinator(kind int8, key, listener string) kmsg.FindCoordina
 	switch {
 	case !ok:
 		return fail(kerr.InvalidRequest, "unknown type of coordinator")
-	case key == "" && kind == coordinatorGroup:
+	case key == "" && kind == wire.GroupCoordinator:
 		return fail(kerr.InvalidGroupID, "the group id is empty")
 	case key == "":
 		return fail(kerr.InvalidRequest, "the transactional id is empty")

@@ -54,12 +54,12 @@ func find(c *cluster, version int16, kind int8, keys ...string) *kmsg.FindCoordi
 
 func TestFindCoordinatorMakesTheTopic(t *testing.T) {
 	c := newCluster(t, func(d *Dependencies) { d.Groups = &fakeGroups{}; d.Config.AutoCreateTopics = false })
-	find(c, 6, coordinatorTransaction, "id")
+	find(c, 6, wire.TransactionCoordinator, "id")
 	if _, ok := c.image.Topic(metadata.OffsetsTopic); ok {
 		t.Fatal("the topic was made for a transaction")
 	}
 	for version := int16(0); version <= 6; version++ {
-		out := find(c, version, coordinatorGroup, "a group")
+		out := find(c, version, wire.GroupCoordinator, "a group")
 		one := kmsg.FindCoordinatorResponseCoordinator{ErrorCode: out.ErrorCode, NodeID: out.NodeID, Host: out.Host, Port: out.Port}
 		if version >= 4 {
 			one = out.Coordinators[0]
@@ -79,17 +79,17 @@ func TestFindCoordinatorMakesTheTopic(t *testing.T) {
 		}
 		return codes
 	}
-	if got := codes(find(c, 4, coordinatorGroup, "a", "", "b")); !slices.Equal(got, []int16{0, kerr.InvalidGroupID.Code, 0}) {
+	if got := codes(find(c, 4, wire.GroupCoordinator, "a", "", "b")); !slices.Equal(got, []int16{0, kerr.InvalidGroupID.Code, 0}) {
 		t.Errorf("three groups: %v", got)
 	}
-	if got := codes(find(c, 4, coordinatorTransaction, "a")); !slices.Equal(got, []int16{kerr.CoordinatorNotAvailable.Code}) {
+	if got := codes(find(c, 4, wire.TransactionCoordinator, "a")); !slices.Equal(got, []int16{kerr.CoordinatorNotAvailable.Code}) {
 		t.Errorf("transaction: %v", got)
 	}
 	if got := codes(find(c, 6, 2, "a")); !slices.Equal(got, []int16{kerr.InvalidRequest.Code}) {
 		t.Errorf("unknown kind: %v", got)
 	}
 	c.conn.Listener = "NONE"
-	if got := codes(find(c, 4, coordinatorGroup, "a")); !slices.Equal(got, []int16{kerr.CoordinatorNotAvailable.Code}) {
+	if got := codes(find(c, 4, wire.GroupCoordinator, "a")); !slices.Equal(got, []int16{kerr.CoordinatorNotAvailable.Code}) {
 		t.Errorf("no such listener: %v", got)
 	}
 }
@@ -98,7 +98,7 @@ func TestFindCoordinatorMakesTheTopic(t *testing.T) {
 // be created.
 func TestFindCoordinatorWithoutBrokersEnough(t *testing.T) {
 	c := newCluster(t, func(d *Dependencies) { d.Groups = &fakeGroups{}; d.Config.OffsetsReplication = 3 })
-	if out := find(c, 4, coordinatorGroup, "a"); out.Coordinators[0].ErrorCode != kerr.CoordinatorNotAvailable.Code {
+	if out := find(c, 4, wire.GroupCoordinator, "a"); out.Coordinators[0].ErrorCode != kerr.CoordinatorNotAvailable.Code {
 		t.Fatalf("answered %+v", out)
 	}
 }

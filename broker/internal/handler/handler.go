@@ -17,7 +17,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/broker/internal/access/audit"
-	"github.com/leatlog/leat/broker/internal/access/quota"
+	"github.com/leatlog/leat/broker/internal/access/authorize"
+	"github.com/leatlog/leat/broker/internal/access/limit"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
@@ -44,7 +45,7 @@ type Dependencies struct {
 	Nodes bool
 	// Audit and Quotas may be nil.
 	Audit  *audit.Log
-	Quotas *quota.Meter
+	Quotas *limit.Meter
 	// LogDirs returns the directories with logs.
 	LogDirs func() []LogDir
 	// Brokers returns the number of brokers in the cluster, including those that are about to
@@ -75,7 +76,7 @@ type Config struct {
 	FetchSessions           int   // max.incremental.fetch.session.cache.slots
 	// TopicDefaults are the defaults that the broker sets, by the names of topic configurations.
 	TopicDefaults map[string]string
-	Authorization Authorization
+	Authorization authorize.Config
 	Limits        Limits
 	// Broker contains the settings of the broker for DescribeConfigs, sorted by name.
 	Broker []BrokerSetting
@@ -90,15 +91,16 @@ type BrokerSetting struct {
 // Handler answers requests. It is safe for concurrent use.
 type Handler struct {
 	Dependencies
-	table     *wire.Table
-	serve     []serveFunc // by API key
-	sessions  *fetchSessions
-	followers followerSessions
-	workers   workers
-	creating  creating
-	verifying verifying
-	copied    atomic.Int64 // see maxCopied
-	cached    atomic.Pointer[cachedMetadata]
+	table      *wire.Table
+	serve      []authorize.Serve // by API key
+	authorizer authorize.Authorizer
+	sessions   *fetchSessions
+	followers  followerSessions
+	workers    workers
+	creating   creating
+	verifying  verifying
+	copied     atomic.Int64 // see maxCopied
+	cached     atomic.Pointer[cachedMetadata]
 
 	// These are nil without a limit.
 	producers                    *ledger[producerPlace]
@@ -109,6 +111,7 @@ func New(d Dependencies) *Handler {
 	h := &Handler{Dependencies: d, workers: workers{limit: 4, start: d.Go, logger: d.Logger},
 		sessions: newFetchSessions(d.Config.FetchSessions, maxFetchSessionPartitions)}
 	h.followers.h = h
+	h.authorizer = authorize.Authorizer{Config: d.Config.Authorization, Image: d.Image, Audit: d.Audit}
 	h.openLedgers()
 	served := apis
 	if d.Nodes {
@@ -123,8 +126,13 @@ func New(d Dependencies) *Handler {
 		for len(h.serve) <= int(a.key) {
 			h.serve = append(h.serve, nil)
 		}
-		a.serve = limited(a.serve)
-		h.serve[a.key] = h.authorized(a)
+		serve := limited(a.serve)
+		h.serve[a.key] = func(ctx context.Context, request *wire.Request, respond wire.Responder) {
+			serve(h, ctx, request, respond)
+		}
+		if !d.Nodes { // nodes trust each other
+			h.serve[a.key] = h.authorizer.Guard(a.key, h.serve[a.key])
+		}
 	}
 	table, err := wire.NewTable(rows)
 	if err != nil {
@@ -140,5 +148,5 @@ func (h *Handler) Table() *wire.Table { return h.table }
 // Handle answers a request that Table has decoded. ctx ends with the connection. Handle calls
 // respond exactly once, possibly later and on another goroutine.
 func (h *Handler) Handle(ctx context.Context, request *wire.Request, respond wire.Responder) {
-	h.serve[request.Key](h, ctx, request, respond)
+	h.serve[request.Key](ctx, request, respond)
 }

@@ -53,7 +53,7 @@ func idWeight(id string) int { return 1 + len(id)/256 }
 func limited(serve serveFunc) serveFunc {
 	return func(h *Handler, ctx context.Context, request *wire.Request, respond wire.Responder) {
 		if err := h.checkLimits(request); err != nil {
-			respond(wire.Response{Body: denial(request.Body, err)})
+			respond(wire.Response{Body: wire.Denial(request.Body, err)})
 			return
 		}
 		removeRepetitions(request.Body)

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/broker/internal/access/authorize"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
@@ -22,7 +23,7 @@ import (
 
 func topicMetadata(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
 	body := request.Body.(*kmsg.MetadataRequest)
-	image, who := h.Image(), h.caller(request)
+	image, who := h.Image(), h.authorizer.Caller(request)
 	if body.Topics == nil || body.Version == 0 && len(body.Topics) == 0 {
 		respond(wire.Response{Chunks: []wire.Chunk{{Bytes: h.allTopics(image, who, body)}}})
 		return
@@ -53,11 +54,11 @@ func metadataNamesAllowed(body *kmsg.MetadataRequest) bool {
 	return true
 }
 
-func newMetadataResponse(image *metadata.Image, who caller, body *kmsg.MetadataRequest) *kmsg.MetadataResponse {
+func newMetadataResponse(image *metadata.Image, who authorize.Caller, body *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	response := body.ResponseKind().(*kmsg.MetadataResponse)
 	brokers := image.Brokers()
 	for i := range brokers {
-		if e, ok := endpointOf(&brokers[i], who.request.Conn.Listener); ok && !brokers[i].Fenced {
+		if e, ok := endpointOf(&brokers[i], who.Request().Conn.Listener); ok && !brokers[i].Fenced {
 			response.Brokers = append(response.Brokers, kmsg.MetadataResponseBroker{NodeID: e.id, Host: e.host, Port: e.port, Rack: e.rack})
 		}
 	}
@@ -66,7 +67,7 @@ func newMetadataResponse(image *metadata.Image, who caller, body *kmsg.MetadataR
 		response.ClusterID = &id
 	}
 	if body.IncludeClusterAuthorizedOperations {
-		response.AuthorizedOperations = who.operations(onCluster, theCluster)
+		response.AuthorizedOperations = who.Operations(authorize.OnCluster, authorize.TheCluster)
 	}
 	return response
 }
@@ -87,7 +88,7 @@ func controllerFor(image *metadata.Image) int32 {
 	return -1
 }
 
-func metadataByID(image *metadata.Image, who caller, body *kmsg.MetadataRequest) []kmsg.MetadataResponseTopic {
+func metadataByID(image *metadata.Image, who authorize.Caller, body *kmsg.MetadataRequest) []kmsg.MetadataResponseTopic {
 	var topics []kmsg.MetadataResponseTopic
 	seen := make(map[metadata.UUID]bool, len(body.Topics))
 	for i := range body.Topics {
@@ -96,7 +97,7 @@ func metadataByID(image *metadata.Image, who caller, body *kmsg.MetadataRequest)
 			continue
 		}
 		seen[id] = true
-		if _, _, err := who.topic(opDescribe, image, true, "", id); err != nil {
+		if _, _, err := resolveTopicFor(who, authorize.Describe, image, true, "", id); err != nil {
 			refused := kmsg.NewMetadataResponseTopic()
 			refused.TopicID, refused.ErrorCode = id, err.Code
 			topics = append(topics, refused)
@@ -109,7 +110,7 @@ func metadataByID(image *metadata.Image, who caller, body *kmsg.MetadataRequest)
 	return topics
 }
 
-func (h *Handler) metadataByName(image *metadata.Image, who caller, body *kmsg.MetadataRequest) []kmsg.MetadataResponseTopic {
+func (h *Handler) metadataByName(image *metadata.Image, who authorize.Caller, body *kmsg.MetadataRequest) []kmsg.MetadataResponseTopic {
 	create := h.Config.AutoCreateTopics && (body.Version < 4 || body.AllowAutoTopicCreation)
 	topics := make([]kmsg.MetadataResponseTopic, 0, len(body.Topics))
 	var missing []string
@@ -123,9 +124,9 @@ func (h *Handler) metadataByName(image *metadata.Image, who caller, body *kmsg.M
 			continue
 		}
 		seen[name] = true
-		_, _, err := who.topic(opDescribe, image, false, name, [16]byte{})
+		_, _, err := resolveTopicFor(who, authorize.Describe, image, false, name, [16]byte{})
 		if create && err == kerr.UnknownTopicOrPartition {
-			err = who.needsToCreate(name)
+			err = who.NeedsToCreate(name)
 		}
 		if err == kerr.TopicAuthorizationFailed {
 			denied := kmsg.NewMetadataResponseTopic()
@@ -144,7 +145,7 @@ func (h *Handler) metadataByName(image *metadata.Image, who caller, body *kmsg.M
 		t := kmsg.NewMetadataResponseTopic()
 		t.Topic, t.IsInternal = &name, metadata.IsInternal(name)
 		if body.IncludeTopicAuthorizedOperations {
-			t.AuthorizedOperations = who.operations(onTopic, name)
+			t.AuthorizedOperations = who.Operations(authorize.OnTopic, name)
 		}
 		if t.ErrorCode = missingTopicCode(name); t.ErrorCode == kerr.UnknownTopicOrPartition.Code {
 			missing = append(missing, name)
@@ -152,7 +153,7 @@ func (h *Handler) metadataByName(image *metadata.Image, who caller, body *kmsg.M
 		topics = append(topics, t)
 	}
 	if create && len(missing) > 0 {
-		h.createMissing(who.request, missing)
+		h.createMissing(who.Request(), missing)
 	}
 	return topics
 }
@@ -165,12 +166,12 @@ func missingTopicCode(name string) int16 {
 	return kerr.UnknownTopicOrPartition.Code
 }
 
-func describeTopic(image *metadata.Image, who caller, topic *metadata.Topic, body *kmsg.MetadataRequest) kmsg.MetadataResponseTopic {
-	listener := who.request.Conn.Listener
+func describeTopic(image *metadata.Image, who authorize.Caller, topic *metadata.Topic, body *kmsg.MetadataRequest) kmsg.MetadataResponseTopic {
+	listener := who.Request().Conn.Listener
 	t := kmsg.NewMetadataResponseTopic()
 	t.Topic, t.TopicID, t.IsInternal = &topic.Name, topic.ID, metadata.IsInternal(topic.Name)
 	if body.IncludeTopicAuthorizedOperations {
-		t.AuthorizedOperations = who.operations(onTopic, topic.Name)
+		t.AuthorizedOperations = who.Operations(authorize.OnTopic, topic.Name)
 	}
 	t.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(topic.Partitions))
 	for i := range topic.Partitions {
@@ -227,8 +228,8 @@ type metadataKey struct {
 }
 
 // allTopics returns the encoded response for all topics.
-func (h *Handler) allTopics(image *metadata.Image, who caller, body *kmsg.MetadataRequest) []byte {
-	if who.acls != nil {
+func (h *Handler) allTopics(image *metadata.Image, who authorize.Caller, body *kmsg.MetadataRequest) []byte {
+	if !who.Unrestricted() {
 		return encodeAllTopics(image, who, body)
 	}
 	c := h.cached.Load()
@@ -236,7 +237,7 @@ func (h *Handler) allTopics(image *metadata.Image, who caller, body *kmsg.Metada
 		c = &cachedMetadata{image: image, bytes: map[metadataKey][]byte{}}
 		h.cached.Store(c)
 	}
-	key := metadataKey{body.Version, who.request.Conn.Listener, body.IncludeTopicAuthorizedOperations, body.IncludeClusterAuthorizedOperations}
+	key := metadataKey{body.Version, who.Request().Conn.Listener, body.IncludeTopicAuthorizedOperations, body.IncludeClusterAuthorizedOperations}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	encoded, ok := c.bytes[key]
@@ -247,10 +248,10 @@ func (h *Handler) allTopics(image *metadata.Image, who caller, body *kmsg.Metada
 	return encoded
 }
 
-func encodeAllTopics(image *metadata.Image, who caller, body *kmsg.MetadataRequest) []byte {
+func encodeAllTopics(image *metadata.Image, who authorize.Caller, body *kmsg.MetadataRequest) []byte {
 	response := newMetadataResponse(image, who, body)
 	for _, t := range image.Topics() {
-		if who.may(opDescribe, onTopic, t.Name) {
+		if who.May(authorize.Describe, authorize.OnTopic, t.Name) {
 			response.Topics = append(response.Topics, describeTopic(image, who, t, body))
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/broker/internal/access/authorize"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
@@ -14,7 +15,7 @@ import (
 func offsetCommit(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
 	body := request.Body.(*kmsg.OffsetCommitRequest)
 	response := wire.Refuse(body, kerr.UnknownTopicOrPartition).(*kmsg.OffsetCommitResponse)
-	c := offsetCommitOp{who: h.caller(request), topics: body.Topics, byID: body.Version >= 10, respond: func() { respond(wire.Response{Body: response}) },
+	c := offsetCommitOp{who: h.authorizer.Caller(request), topics: body.Topics, byID: body.Version >= 10, respond: func() { respond(wire.Response{Body: response}) },
 		code: func(topic, partition int) *int16 { return &response.Topics[topic].Partitions[partition].ErrorCode }}
 	h.commitOffsets(&c, func(known []kmsg.OffsetCommitRequestTopic, done func(codes []int16)) {
 		if !h.admitOffsets(request, body.Group, known, done) {
@@ -28,7 +29,7 @@ func offsetCommit(h *Handler, _ context.Context, request *wire.Request, respond 
 
 // offsetCommitOp is a request to commit offsets.
 type offsetCommitOp struct {
-	who     caller // for topic ids; the rule of the API checks names
+	who     authorize.Caller // for topic ids; the rule of the API checks names
 	topics  []kmsg.OffsetCommitRequestTopic
 	byID    bool                              // the topics have ids instead of names
 	code    func(topic, partition int) *int16 // error code in the response, at first that of an unknown partition
@@ -53,7 +54,7 @@ func (h *Handler) commitOffsets(c *offsetCommitOp, commit func(known []kmsg.Offs
 			refusal := kerr.UnknownTopicID
 			if c.byID {
 				if topic, ok = image.TopicByID(t.TopicID); ok {
-					refusal = c.who.needs(opRead, onTopic, topic.Name)
+					refusal = c.who.Needs(authorize.Read, authorize.OnTopic, topic.Name)
 					ok = refusal == nil
 				}
 			}

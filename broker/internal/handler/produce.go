@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/broker/internal/access/authorize"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/kafka/wire"
@@ -48,15 +49,15 @@ func produce(h *Handler, _ context.Context, request *wire.Request, respond wire.
 		deadline = h.Now().Add(time.Duration(max(body.TimeoutMillis, 0)) * time.Millisecond)
 	}
 	image := h.Image()
-	who := h.caller(request)
+	who := h.authorizer.Caller(request)
 	var denied *kerr.Error
 	if body.TransactionID != nil {
-		denied = who.needs(opWrite, onTransaction, *body.TransactionID)
+		denied = who.Needs(authorize.Write, authorize.OnTransaction, *body.TransactionID)
 	}
 	tag := 0
 	for i := range body.Topics {
 		t := &body.Topics[i]
-		id, name, err := who.topic(opWrite, image, body.Version >= 13, t.Topic, t.TopicID)
+		id, name, err := resolveTopicFor(who, authorize.Write, image, body.Version >= 13, t.Topic, t.TopicID)
 		if denied != nil {
 			err = denied
 		}
@@ -104,7 +105,7 @@ func (op *produceOp) append(body *kmsg.ProduceRequest, name string, id metadata.
 		op.refuse(tag, kerr.InvalidRequiredAcks, "")
 		return
 	}
-	if metadata.IsInternal(name) && (op.request.ClientID != adminClientID || op.h.caller(op.request).needs(opClusterAction, onCluster, theCluster) != nil) {
+	if metadata.IsInternal(name) && (op.request.ClientID != adminClientID || op.h.authorizer.Caller(op.request).Needs(authorize.ClusterAction, authorize.OnCluster, authorize.TheCluster) != nil) {
 		op.refuse(tag, kerr.InvalidTopicException, "only the broker can write to internal topics")
 		return
 	}

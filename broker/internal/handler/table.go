@@ -19,7 +19,7 @@ type api struct {
 // apis are the APIs that clients can use. The lowest versions are those of Kafka 4 (KIP-896), the
 // highest those of Kafka 4.2. Produce is advertised from version 0 on, because clients with
 // librdkafka before 2.0 silently disable compression otherwise. Requests below version 3 close the
-// connection. Each API also needs a row in rules.
+// connection. Each API also needs a rule in package authorize.
 var apis = []api{
 	{0, 3, 13, produce},
 	{1, 4, 18, fetch},

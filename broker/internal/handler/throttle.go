@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker/internal/access/quota"
+	"github.com/leatlog/leat/broker/internal/access/limit"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
@@ -22,7 +22,7 @@ const throttleStep = 500 * time.Millisecond
 
 // throttle is the quota of a request.
 type throttle struct {
-	quota.Account
+	limit.Account
 	h     *Handler
 	until *time.Time // in the connection
 }
@@ -103,7 +103,9 @@ func mutation(strictSince int16, serve serveFunc) serveFunc {
 			serve(h, ctx, request, respond)
 		case strict || !t.postpone(ctx, request, respond, mutation(strictSince, serve)):
 			m := &mutationOp{throttle: t, strict: strict, charged: map[string]int{}}
-			screen(m.check)(serve)(h, ctx, request, respond)
+			s := &wire.Screening{Request: request.Body, Respond: respond}
+			m.check(s)
+			s.Pass(func(respond wire.Responder) { serve(h, ctx, request, respond) })
 		}
 	}
 }
@@ -138,8 +140,8 @@ func (m *mutationOp) settle(topic string, code int16) {
 	}
 }
 
-func (m *mutationOp) check(s *screening, request kmsg.Request) *kerr.Error {
-	image := s.h.Image()
+func (m *mutationOp) check(s *wire.Screening) {
+	image := m.h.Image()
 	size := func(name string) int {
 		if t, ok := image.Topic(name); ok {
 			return len(t.Partitions)
@@ -153,38 +155,38 @@ func (m *mutationOp) check(s *screening, request kmsg.Request) *kerr.Error {
 		_, known, _ := resolveTopic(image, true, "", id)
 		return known
 	}
-	amend(s, func(response kmsg.Response) {
+	wire.Amend(s, func(response kmsg.Response) {
 		refund := 0
 		for _, partitions := range m.charged {
 			refund += partitions
 		}
 		response.(kmsg.SetThrottleResponse).SetThrottle(m.charge(-refund))
 	})
-	switch r := request.(type) {
+	switch r := s.Request.(type) {
 	case *kmsg.CreateTopicsRequest:
-		sift(s, &r.Topics, func(t *kmsg.CreateTopicsRequestTopic) *kerr.Error {
+		wire.Sift(s, &r.Topics, func(t *kmsg.CreateTopicsRequestTopic) *kerr.Error {
 			partitions := max(int(t.NumPartitions), len(t.ReplicaAssignment))
 			switch {
 			case r.ValidateOnly || size(t.Topic) > 0:
 				return nil
 			case partitions == 0:
-				partitions = int(s.h.Config.DefaultPartitions)
+				partitions = int(m.h.Config.DefaultPartitions)
 			}
 			return m.take(t.Topic, min(partitions, maxMutation))
 		})
-		amend(s, func(response *kmsg.CreateTopicsResponse) {
+		wire.Amend(s, func(response *kmsg.CreateTopicsResponse) {
 			for _, t := range response.Topics {
 				m.settle(t.Topic, t.ErrorCode)
 			}
 		})
 	case *kmsg.CreatePartitionsRequest:
-		sift(s, &r.Topics, func(t *kmsg.CreatePartitionsRequestTopic) *kerr.Error {
+		wire.Sift(s, &r.Topics, func(t *kmsg.CreatePartitionsRequestTopic) *kerr.Error {
 			if r.ValidateOnly {
 				return nil
 			}
 			return m.take(t.Topic, min(int(t.Count)-size(t.Topic), maxMutation))
 		})
-		amend(s, func(response *kmsg.CreatePartitionsResponse) {
+		wire.Amend(s, func(response *kmsg.CreatePartitionsResponse) {
 			for _, t := range response.Topics {
 				m.settle(t.Topic, t.ErrorCode)
 			}
@@ -192,15 +194,14 @@ func (m *mutationOp) check(s *screening, request kmsg.Request) *kerr.Error {
 	case *kmsg.DeleteTopicsRequest:
 		byName := func(name *string) *kerr.Error { return m.take(*name, size(*name)) }
 		if r.Version < 6 {
-			sift(s, &r.TopicNames, byName)
+			wire.Sift(s, &r.TopicNames, byName)
 		} else {
-			sift(s, &r.Topics, func(t *kmsg.DeleteTopicsRequestTopic) *kerr.Error { return byName(new(nameOf(t.Topic, t.TopicID))) })
+			wire.Sift(s, &r.Topics, func(t *kmsg.DeleteTopicsRequestTopic) *kerr.Error { return byName(new(nameOf(t.Topic, t.TopicID))) })
 		}
-		amend(s, func(response *kmsg.DeleteTopicsResponse) {
+		wire.Amend(s, func(response *kmsg.DeleteTopicsResponse) {
 			for _, t := range response.Topics {
 				m.settle(nameOf(t.Topic, t.TopicID), t.ErrorCode)
 			}
 		})
 	}
-	return nil
 }

@@ -5,7 +5,9 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/broker/internal/access/authorize"
 	"github.com/leatlog/leat/broker/internal/log/partition"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
@@ -70,6 +72,22 @@ func resolveTopic(image *metadata.Image, byID bool, name string, id [16]byte) (m
 		return t.ID, t.Name, nil
 	}
 	return metadata.UUID{}, "", kerr.UnknownTopicOrPartition
+}
+
+// resolveTopicFor is resolveTopic for a caller that needs a permission. The error for a name does not reveal
+// whether the topic exists.
+func resolveTopicFor(who authorize.Caller, operation kmsg.ACLOperation, image *metadata.Image, byID bool, name string, id [16]byte) (metadata.UUID, string, *kerr.Error) {
+	found, known, err := resolveTopic(image, byID, name, id)
+	if who.Unrestricted() || byID && err != nil {
+		return found, known, err
+	}
+	if byID {
+		name = known
+	}
+	if denial := who.Needs(operation, authorize.OnTopic, name); denial != nil {
+		return metadata.UUID{}, "", denial
+	}
+	return found, known, err
 }
 
 // partition returns a partition of the topic with a name.

@@ -16,7 +16,7 @@ import (
 func txnOffsetCommit(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
 	body := request.Body.(*kmsg.TxnOffsetCommitRequest)
 	response := wire.Refuse(body, kerr.UnknownTopicOrPartition).(*kmsg.TxnOffsetCommitResponse)
-	c := offsetCommitOp{who: h.caller(request), topics: make([]kmsg.OffsetCommitRequestTopic, len(body.Topics)), respond: func() { respond(wire.Response{Body: response}) },
+	c := offsetCommitOp{who: h.authorizer.Caller(request), topics: make([]kmsg.OffsetCommitRequestTopic, len(body.Topics)), respond: func() { respond(wire.Response{Body: response}) },
 		code: func(topic, partition int) *int16 { return &response.Topics[topic].Partitions[partition].ErrorCode }}
 	for i, t := range body.Topics {
 		c.topics[i].Topic = t.Topic

@@ -89,3 +89,9 @@ const (
 	ProduceKey     = 0
 	APIVersionsKey = 18
 )
+
+// The types of coordinators in FindCoordinator.
+const (
+	GroupCoordinator       = 0
+	TransactionCoordinator = 1
+)

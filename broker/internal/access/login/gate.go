@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/broker/internal/access/lobby"
+	"github.com/leatlog/leat/broker/internal/access/limit"
 )
 
 // The reasons for which a gate ends a login.
@@ -40,7 +40,7 @@ type Gate struct {
 	turn    chan struct{} // held while waiting for CPU time
 	workers chan struct{} // held during work, so that logins never occupy all CPUs at once
 
-	suspects lobby.Suspects
+	suspects limit.Suspects
 
 	mu    sync.Mutex
 	hosts map[netip.Prefix]*host

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/leatlog/leat/broker/internal/access/lobby"
+	"github.com/leatlog/leat/broker/internal/access/limit"
 )
 
 func TestSuspectsAreSlowed(t *testing.T) {
@@ -32,7 +32,7 @@ func TestSuspectsAreSlowed(t *testing.T) {
 			g, began := NewGate(logins, 10*time.Second, 1), time.Now()
 			failing := &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1)}
 			g.Record(failing, c.first)
-			for range lobby.SuspectFailures {
+			for range limit.SuspectFailures {
 				g.Record(failing, c.repeated)
 			}
 			var admitted atomic.Int32

@@ -10,7 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/internal/access/audit"
-	"github.com/leatlog/leat/broker/internal/access/quota"
+	"github.com/leatlog/leat/broker/internal/access/authorize"
+	"github.com/leatlog/leat/broker/internal/access/limit"
 	"github.com/leatlog/leat/broker/internal/cluster/controller"
 	"github.com/leatlog/leat/broker/internal/cluster/quorum"
 	"github.com/leatlog/leat/broker/internal/coordinator/group"
@@ -49,7 +50,7 @@ type Config struct {
 
 	// Audit and Quotas apply to the requests of clients. They may be nil.
 	Audit  *audit.Log
-	Quotas *quota.Meter
+	Quotas *limit.Meter
 
 	// These are settings. The node sets the fields that connect its parts.
 	Controller   controller.Config
@@ -224,7 +225,7 @@ func (n *Node) Handler() *handler.Handler {
 func (n *Node) NodeHandler() (*wire.Table, func(context.Context, *wire.Request, wire.Responder)) {
 	d := n.dependencies()
 	d.Controller, d.Nodes = localController{n}, true
-	d.InterNode, d.Config.Authorization = InterNode, handler.Authorization{}
+	d.InterNode, d.Config.Authorization = InterNode, authorize.Config{}
 	h := handler.New(d)
 	return h.Table(), func(ctx context.Context, r *wire.Request, respond wire.Responder) {
 		h.Handle(ctx, r, n.withPublishedOffset(respond))

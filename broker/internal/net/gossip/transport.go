@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/leatlog/leat/broker/internal/access/lobby"
+	"github.com/leatlog/leat/broker/internal/access/limit"
 )
 
 // transport protects memberlist from strangers. With TLS, only nodes reach it: see transport_tls.go.
@@ -23,7 +23,7 @@ type transport struct {
 	cfg     *Config
 	packets chan *memberlist.Packet
 	streams chan net.Conn
-	lobby   lobby.Lobby
+	lobby   limit.Lobby
 	ctx     context.Context // ends before the sockets are closed
 	cancel  context.CancelFunc
 	tasks   sync.WaitGroup
@@ -60,7 +60,7 @@ func (t *transport) screenPacket(p *memberlist.Packet) {
 	}
 }
 
-func (t *transport) screenStream(guest *lobby.Conn) {
+func (t *transport) screenStream(guest *limit.Conn) {
 	defer context.AfterFunc(t.ctx, func() { guest.Close() })()
 	if err := guest.Await(streamTimeout); err != nil {
 		guest.Close() // perhaps a health check
@@ -165,7 +165,7 @@ func (c *guardedConn) Read(p []byte) (int, error) {
 	switch header := c.head[len(c.head)-streamHeader:]; {
 	case header[streamHeader-1] == 0:
 		err = errOldEncryption
-	case binary.BigEndian.Uint32(header[1:]) > lobby.MaxBytes: // the lobby would close it after reading that much
+	case binary.BigEndian.Uint32(header[1:]) > limit.LobbyBytes: // the lobby would close it after reading that much
 		err = errLargeStream
 	default:
 		return n, err

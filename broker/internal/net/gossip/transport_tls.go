@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/leatlog/leat/broker/internal/access/lobby"
+	"github.com/leatlog/leat/broker/internal/access/limit"
 )
 
 // With TLS, gossip uses no UDP. The first byte of a connection is its kind.
@@ -83,7 +83,7 @@ func (t *transport) sendPackets(address string, queue <-chan []byte) {
 	}
 }
 
-func (t *transport) serveTLS(guest *lobby.Conn) {
+func (t *transport) serveTLS(guest *limit.Conn) {
 	var kind [1]byte
 	conn, err := guest.Handshake(t.cfg.TLS)
 	if err == nil {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/broker/internal/access/lobby"
+	"github.com/leatlog/leat/broker/internal/access/limit"
 )
 
 // ListenerConfig configures a [Listener].
@@ -52,7 +52,7 @@ type Listener struct {
 	accept chan net.Conn
 	closed chan struct{}
 	tasks  sync.WaitGroup
-	lobby  lobby.Lobby
+	lobby  limit.Lobby
 
 	mu    sync.Mutex
 	ended bool
@@ -130,7 +130,7 @@ func (l *Listener) forget(conn net.Conn) {
 	delete(l.open, conn)
 }
 
-func (l *Listener) serve(guest *lobby.Conn) {
+func (l *Listener) serve(guest *limit.Conn) {
 	defer l.forget(guest)
 	conn, theirs, err := l.handshake(guest)
 	if err != nil {
@@ -163,7 +163,7 @@ func (l *Listener) serve(guest *lobby.Conn) {
 }
 
 // handshake authenticates the other end, and returns the connection to use from then on.
-func (l *Listener) handshake(guest *lobby.Conn) (net.Conn, hello, error) {
+func (l *Listener) handshake(guest *limit.Conn) (net.Conn, hello, error) {
 	conn := guest.Conn // without TLS, maxHello limits the memory, and sendfile needs the socket itself
 	if l.cfg.TLS != nil {
 		if err := guest.Await(handshakeTimeout); err != nil {

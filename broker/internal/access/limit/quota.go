@@ -1,8 +1,4 @@
-// Package quota measures how much of their quotas clients use on this broker.
-//
-// The clients that share a quota have a token bucket. It fills at the rate of the quota, up to a
-// burst. A request may take more than the bucket has. The client then waits until this debt is paid.
-package quota
+package limit
 
 import (
 	"hash/maphash"
@@ -28,8 +24,8 @@ const (
 	maxConnectionDelay = time.Second
 )
 
-// Config configures a [Meter]. All fields are required.
-type Config struct {
+// MeterConfig configures a [Meter]. All fields are required.
+type MeterConfig struct {
 	Quotas func() *metadata.Quotas
 	Now    func() time.Time
 	// Burst is how long unused quota accumulates, by its kind.
@@ -38,9 +34,14 @@ type Config struct {
 	Throttled func(kind metadata.QuotaKind, clients metadata.QuotaEntity, delay time.Duration)
 }
 
-// Meter holds the buckets of a broker. It is safe for concurrent use. A nil Meter limits nothing.
+// Meter measures how much of their quotas clients use on this broker.
+//
+// The clients that share a quota have a token bucket. It fills at the rate of the quota, up to a
+// burst. A request may take more than the bucket has. The client then waits until this debt is paid.
+//
+// It is safe for concurrent use. A nil Meter limits nothing.
 type Meter struct {
-	cfg  Config
+	cfg  MeterConfig
 	seed maphash.Seed
 
 	mu      sync.Mutex
@@ -59,7 +60,7 @@ func (b *bucket) usedAt(now time.Time) float64 {
 }
 
 // NewMeter returns a meter whose buckets are all full.
-func NewMeter(cfg Config) *Meter {
+func NewMeter(cfg MeterConfig) *Meter {
 	return &Meter{cfg: cfg, seed: maphash.MakeSeed(), buckets: map[uint64]*bucket{}}
 }
 

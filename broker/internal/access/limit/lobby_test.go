@@ -1,4 +1,4 @@
-package lobby
+package limit
 
 import (
 	"crypto/tls"
@@ -31,8 +31,8 @@ func TestFloodClosesOnlyItsOwnConnections(t *testing.T) {
 	for range 2 * places {
 		l.Enter(&fake{host: 2})
 	}
-	_, _ = inside.Read(make([]byte, 2*MaxBytes))
-	_, _ = l.Enter(loud).Read(make([]byte, MaxBytes))
+	_, _ = inside.Read(make([]byte, 2*LobbyBytes))
+	_, _ = l.Enter(loud).Read(make([]byte, LobbyBytes))
 	_, _ = waiting.Read(make([]byte, 1))
 	if node.closed || admitted.closed || !silent.closed || !loud.closed || len(l.conns) > places {
 		t.Errorf("closed: node %v, admitted %v, silent %v, loud %v; %d are left", node.closed, admitted.closed, silent.closed, loud.closed, len(l.conns))

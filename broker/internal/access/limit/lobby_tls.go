@@ -1,4 +1,4 @@
-package lobby
+package limit
 
 import (
 	"crypto/tls"

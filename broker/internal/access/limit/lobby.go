@@ -1,8 +1,4 @@
-// Package lobby limits what connections can cost before they have proved that they come from a node.
-//
-// A full lobby closes an old connection instead of refusing a new one. Otherwise a few silent
-// connections would keep all nodes out. The logins of clients use [Suspects] too.
-package lobby
+package limit
 
 import (
 	"io"
@@ -16,11 +12,16 @@ import (
 const (
 	// places limits the number of connections.
 	places = 128
-	// MaxBytes limits what has been read from all of them, which their readers may hold in memory.
-	MaxBytes = 2 << 20
+	// LobbyBytes limits what has been read from all of them, which their readers may hold in memory.
+	LobbyBytes = 2 << 20
 )
 
-// Lobby is a set of connections. The zero value is empty. It is safe for concurrent use.
+// Lobby limits what connections can cost before they have proved that they come from a node.
+//
+// A full lobby closes an old connection instead of refusing a new one. Otherwise a few silent
+// connections would keep all nodes out.
+//
+// The zero value is empty. It is safe for concurrent use.
 type Lobby struct {
 	suspects Suspects
 
@@ -112,7 +113,7 @@ func (c *Conn) Read(p []byte) (int, error) {
 	defer l.mu.Unlock()
 	if !c.left {
 		c.bytes += n
-		if l.bytes += n; l.bytes > MaxBytes {
+		if l.bytes += n; l.bytes > LobbyBytes {
 			l.evict(func(a, b *Conn) int { return a.bytes - b.bytes })
 		}
 	}

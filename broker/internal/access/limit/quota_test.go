@@ -1,4 +1,4 @@
-package quota
+package limit
 
 import (
 	"strconv"
@@ -16,7 +16,7 @@ func meterFor(t *testing.T, e metadata.QuotaEntity, now *time.Time) (m *Meter, u
 	if err != nil {
 		t.Fatal(err)
 	}
-	m = NewMeter(Config{Quotas: image.Quotas, Now: func() time.Time { return *now }, Burst: [metadata.QuotaKinds]time.Duration{time.Second},
+	m = NewMeter(MeterConfig{Quotas: image.Quotas, Now: func() time.Time { return *now }, Burst: [metadata.QuotaKinds]time.Duration{time.Second},
 		Throttled: func(metadata.QuotaKind, metadata.QuotaEntity, time.Duration) {}})
 	return m, func(user, clientID string, bytes int) time.Duration {
 		account, _ := m.Account(metadata.ProduceQuota, "User:"+user, clientID)

@@ -1,48 +1,36 @@
-package handler
+package wire
 
 import (
-	"context"
 	"reflect"
 	"slices"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// screening is a request on the way to its handler. A screen can remove parts of the request, and
-// change the response.
-type screening struct {
-	caller
-	respond wire.Responder
-	// nothingLeft means that the handler must not see the request. The response begins empty.
-	nothingLeft bool
+// Screening is a request on the way to its handler. ACLs and quotas use it to refuse some items of the request, such
+// as topics, while the handler serves the others.
+type Screening struct {
+	Request kmsg.Request
+	// Respond is the responder for the handler. It applies the changes of [Amend] and [Sift].
+	Respond Responder
+	// NothingLeft means that the handler must not see the request. The response begins empty.
+	NothingLeft bool
 }
 
-// screen returns a rule that calls check before the handler. An error refuses the whole request.
-func screen[Q kmsg.Request](check func(*screening, Q) *kerr.Error) rule {
-	return func(serve serveFunc) serveFunc {
-		return func(h *Handler, ctx context.Context, request *wire.Request, respond wire.Responder) {
-			s := &screening{caller: h.caller(request), respond: respond}
-			switch err := check(s, request.Body.(Q)); {
-			case err != nil:
-				request.Conn.Penalize(time.Duration(request.Size>>10) * denialPenalty) // for decoding it
-				respond(wire.Response{Body: denial(request.Body, err)})
-			case s.nothingLeft:
-				s.respond(wire.Response{Body: request.Body.ResponseKind()})
-			default:
-				serve(h, ctx, request, s.respond)
-			}
-		}
+// Pass calls the handler, or responds itself if nothing is left of the request.
+func (s *Screening) Pass(handle func(Responder)) {
+	if s.NothingLeft {
+		s.Respond(Response{Body: s.Request.ResponseKind()})
+		return
 	}
+	handle(s.Respond)
 }
 
-// amend calls change with the response, before the functions of earlier calls.
-func amend[R kmsg.Response](s *screening, change func(R)) {
-	respond := s.respond
-	s.respond = func(r wire.Response) {
+// Amend calls change with the response, before the functions of earlier calls.
+func Amend[R kmsg.Response](s *Screening, change func(R)) {
+	respond := s.Respond
+	s.Respond = func(r Response) {
 		if r.Body != nil {
 			change(r.Body.(R))
 		}
@@ -50,9 +38,9 @@ func amend[R kmsg.Response](s *screening, change func(R)) {
 	}
 }
 
-// sift removes the items for which check returns an error from a list in the request. The response
+// Sift removes the items for which check returns an error from a list in the request. The response
 // gets these items with their errors.
-func sift[T any](s *screening, list *[]T, check func(*T) *kerr.Error) {
+func Sift[T any](s *Screening, list *[]T, check func(*T) *kerr.Error) {
 	var errs []*kerr.Error
 	var refused map[*kerr.Error][]T
 	kept := (*list)[:0]
@@ -73,11 +61,11 @@ func sift[T any](s *screening, list *[]T, check func(*T) *kerr.Error) {
 	}
 	for _, err := range errs {
 		*list = refused[err]
-		part := refusal(s.request.Body, err)
-		amend(s, func(response kmsg.Response) { appendItems(response, part) })
+		part := refusal(s.Request, err)
+		Amend(s, func(response kmsg.Response) { appendItems(response, part) })
 	}
 	*list = kept
-	s.nothingLeft = len(kept) == 0 && len(errs) > 0
+	s.NothingLeft = len(kept) == 0 && len(errs) > 0
 }
 
 // appendItems appends the lists of part to those of a response of the same type.
@@ -90,9 +78,9 @@ func appendItems(response, part kmsg.Response) {
 	}
 }
 
-// refusal is [wire.Refuse] with the values that Kafka puts into refused items.
+// refusal is [Refuse] with the values that Kafka puts into refused items.
 func refusal(request kmsg.Request, err *kerr.Error) kmsg.Response {
-	response := answerAt(request, wire.Refuse(latest(request), err))
+	response := AnswerAt(request, Refuse(Latest(request), err))
 	switch r := response.(type) {
 	case *kmsg.DeleteRecordsResponse:
 		for _, t := range r.Topics {
@@ -122,8 +110,8 @@ func refusal(request kmsg.Request, err *kerr.Error) kmsg.Response {
 	return response
 }
 
-// denial returns the response with which Kafka denies a whole request. For some APIs it has no items.
-func denial(request kmsg.Request, err *kerr.Error) kmsg.Response {
+// Denial returns the response with which Kafka denies a whole request. For some APIs it has no items.
+func Denial(request kmsg.Request, err *kerr.Error) kmsg.Response {
 	response := refusal(request, err)
 	switch r := response.(type) {
 	case *kmsg.OffsetFetchResponse:

@@ -1,4 +1,4 @@
-package handler
+package wire
 
 import (
 	"reflect"
@@ -7,10 +7,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// latest returns a copy of a request that has the same meaning at the highest version of its API.
+// Latest returns a copy of a request that has the same meaning at the highest version of its API.
 // So the controller does not depend on the versions of clients, and a node can forward the request
 // at another version.
-func latest(request kmsg.Request) kmsg.Request {
+func Latest(request kmsg.Request) kmsg.Request {
 	value := reflect.New(reflect.TypeOf(request).Elem())
 	value.Elem().Set(reflect.ValueOf(request).Elem())
 	copied := value.Interface().(kmsg.Request)
@@ -37,8 +37,8 @@ func latest(request kmsg.Request) kmsg.Request {
 	return copied
 }
 
-// answerAt converts a response of any version to the version of the request.
-func answerAt(request kmsg.Request, response kmsg.Response) kmsg.Response {
+// AnswerAt converts a response of any version to the version of the request.
+func AnswerAt(request kmsg.Request, response kmsg.Response) kmsg.Response {
 	response.SetVersion(request.GetVersion())
 	if r, ok := response.(*kmsg.UpdateFeaturesResponse); ok && r.ErrorCode == 0 && r.Version < 2 {
 		for _, u := range request.(*kmsg.UpdateFeaturesRequest).FeatureUpdates {

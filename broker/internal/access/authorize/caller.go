@@ -1,0 +1,151 @@
+package authorize
+
+import (
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/broker/internal/access/audit"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
+)
+
+// Short names for operations and for types of resources.
+const (
+	Read            = kmsg.ACLOperationRead
+	Write           = kmsg.ACLOperationWrite
+	Create          = kmsg.ACLOperationCreate
+	Delete          = kmsg.ACLOperationDelete
+	Alter           = kmsg.ACLOperationAlter
+	Describe        = kmsg.ACLOperationDescribe
+	ClusterAction   = kmsg.ACLOperationClusterAction
+	DescribeConfigs = kmsg.ACLOperationDescribeConfigs
+	AlterConfigs    = kmsg.ACLOperationAlterConfigs
+	IdempotentWrite = kmsg.ACLOperationIdempotentWrite
+
+	OnTopic       = kmsg.ACLResourceTypeTopic
+	OnGroup       = kmsg.ACLResourceTypeGroup
+	OnCluster     = kmsg.ACLResourceTypeCluster
+	OnTransaction = kmsg.ACLResourceTypeTransactionalId
+
+	TheCluster = metadata.ClusterResource
+)
+
+// resources has for each type of resource the error of a denial, and the operations that exist as
+// bits (KIP-430).
+var resources = [...]struct {
+	denial     *kerr.Error
+	operations int32
+}{
+	OnTopic: {kerr.TopicAuthorizationFailed,
+		1<<Read | 1<<Write | 1<<Create | 1<<Delete | 1<<Alter | 1<<Describe | 1<<DescribeConfigs | 1<<AlterConfigs},
+	OnGroup: {kerr.GroupAuthorizationFailed, 1<<Read | 1<<Delete | 1<<Describe | 1<<DescribeConfigs | 1<<AlterConfigs},
+	OnCluster: {kerr.ClusterAuthorizationFailed,
+		1<<Create | 1<<Alter | 1<<Describe | 1<<ClusterAction | 1<<DescribeConfigs | 1<<AlterConfigs | 1<<IdempotentWrite},
+	OnTransaction: {kerr.TransactionalIDAuthorizationFailed, 1<<Write | 1<<Describe},
+}
+
+// Caller decides what the sender of a request may do. It allocates nothing unless it denies.
+type Caller struct {
+	authorizer *Authorizer
+	request    *wire.Request
+	acls       *metadata.ACLs // nil if the caller may do everything
+}
+
+// Caller returns the sender of a request with the current ACLs.
+func (a *Authorizer) Caller(request *wire.Request) Caller {
+	c := Caller{authorizer: a, request: request}
+	if a.Enable && !slices.Contains(a.SuperUsers, request.Conn.Principal) {
+		c.acls = a.Image().ACLs()
+	}
+	return c
+}
+
+// Request returns the request that the caller has sent.
+func (c Caller) Request() *wire.Request { return c.request }
+
+// Unrestricted reports whether the caller may do everything.
+func (c Caller) Unrestricted() bool { return c.acls == nil }
+
+func (c Caller) access(operation kmsg.ACLOperation, resource kmsg.ACLResourceType) metadata.Access {
+	return metadata.Access{Principal: c.request.Conn.Principal, Host: c.request.Conn.IP(), Operation: operation, Resource: resource,
+		Default: c.authorizer.AllowEveryone}
+}
+
+// required returns the permission that an operation needs. The metadata log contains all names, ACLs
+// and credentials, so a permission for all topics must not include it.
+func required(operation kmsg.ACLOperation, resource kmsg.ACLResourceType, name string) (kmsg.ACLOperation, kmsg.ACLResourceType, string) {
+	if resource == OnTopic && name == metadata.ClusterTopic {
+		return ClusterAction, OnCluster, TheCluster
+	}
+	return operation, resource, name
+}
+
+// May reports whether an operation is allowed. It is for filters and alternatives, which are not
+// audited.
+func (c Caller) May(operation kmsg.ACLOperation, resource kmsg.ACLResourceType, name string) bool {
+	if c.acls == nil {
+		return true
+	}
+	operation, resource, name = required(operation, resource, name)
+	access := c.access(operation, resource)
+	return c.acls.Allow(&access, name)
+}
+
+// denialPenalty slows down clients that repeat denied requests without a pause.
+const denialPenalty = 100 * time.Microsecond
+
+// Needs returns nil if an operation is allowed. Otherwise it audits the denial and returns its error.
+func (c Caller) Needs(operation kmsg.ACLOperation, resource kmsg.ACLResourceType, name string) *kerr.Error {
+	if c.acls == nil || c.May(operation, resource, name) {
+		return nil
+	}
+	c.request.Conn.Penalize(denialPenalty)
+	err := resources[resource].denial
+	operation, resource, name = required(operation, resource, name)
+	c.authorizer.Audit.Denied(AuditClient(c.request), wire.Name(c.request.Key), operation.String(), resource.String(), name)
+	return err
+}
+
+// NeedsToCreate is Needs for the creation of a topic.
+func (c Caller) NeedsToCreate(topic string) *kerr.Error {
+	if c.May(Create, OnCluster, TheCluster) {
+		return nil
+	}
+	return c.Needs(Create, OnTopic, topic)
+}
+
+// Operations returns the allowed operations on a resource as bits (KIP-430).
+func (c Caller) Operations(resource kmsg.ACLResourceType, name string) int32 {
+	if resource == OnCluster && !c.May(Describe, resource, name) {
+		return 0
+	}
+	bits := resources[resource].operations
+	for operation := Read; operation <= IdempotentWrite; operation++ {
+		if bits&(1<<operation) != 0 && !c.May(operation, resource, name) {
+			bits &^= 1 << operation
+		}
+	}
+	return bits
+}
+
+// Describable returns a function that reports whether the caller may describe a topic according to a
+// later image. It is nil without authorization.
+func (c Caller) Describable() func(*metadata.Image, string) bool {
+	if !c.authorizer.Enable {
+		return nil
+	}
+	super, access := c.acls == nil, c.access(Describe, OnTopic)
+	return func(image *metadata.Image, topic string) bool { return super || image.ACLs().Allow(&access, topic) }
+}
+
+// AuditClient returns the sender of a request as the audit log names it.
+func AuditClient(request *wire.Request) audit.Client {
+	c := audit.Client{Principal: request.Conn.Principal, ClientID: request.ClientID}
+	if ip := request.Conn.IP(); ip.IsValid() {
+		c.Host = ip.String()
+	}
+	return c
+}
