@@ -20,8 +20,6 @@ import (
 //	| first segment (8) | next segment (8) |
 //	| file count (4) | files | CRC-32C of all before (4) |
 //
-// Version 2 of the format added the second line, and version 3 the third. All can be read.
-//
 //	file: | name length (1) | name | length in bytes (8) | CRC-32C (4) |
 type checkpoint struct {
 	kind     state.Kind
@@ -42,17 +40,13 @@ type fileMark struct {
 	crc  uint32
 }
 
-// The last byte is the version of the format.
-const (
-	checkpointMagic         = "LEATCKP\x03"
-	checkpointWithoutBuffer = "LEATCKP\x02"
-	checkpointWithoutIDs    = "LEATCKP\x01"
-)
+// checkpointMagic ends with the version of the format. A store with another version is restored from its changelog.
+const checkpointMagic = "LEATCKP\x03"
 
 const (
 	checkpointName = "checkpoint"
-	// smallestCheckpoint is the size without ids and files.
-	smallestCheckpoint = len(checkpointMagic) + 1 + 8 + 4 + 8 + 4 + 4
+	// smallestCheckpoint is the size without a cluster id and files.
+	smallestCheckpoint = len(checkpointMagic) + (1 + 8 + 4 + 8) + (8 + 16 + 1) + (8 + 8) + (4 + 4)
 	smallestFileMark   = 1 + 1 + 8 + 4
 	// maxCheckpointSize is far above the size for any real database.
 	maxCheckpointSize = 16 << 20
@@ -98,9 +92,8 @@ func decodeCheckpoint(b []byte) (*checkpoint, error) {
 	if len(b) < smallestCheckpoint {
 		return bad("it has %d bytes, less than its header", len(b))
 	}
-	magic := string(b[:len(checkpointMagic)])
-	if magic != checkpointMagic && magic != checkpointWithoutBuffer && magic != checkpointWithoutIDs {
-		return bad("it begins with %q", magic)
+	if magic := string(b[:len(checkpointMagic)]); magic != checkpointMagic {
+		return bad("it begins with %q instead of %q", magic, checkpointMagic)
 	}
 	body, sum := b[:len(b)-4], binary.BigEndian.Uint32(b[len(b)-4:])
 	if got := crc32.Checksum(body, castagnoli); got != sum {
@@ -112,21 +105,14 @@ func decodeCheckpoint(b []byte) (*checkpoint, error) {
 	c.position.LeaderEpoch = int32(binary.BigEndian.Uint32(rest[9:]))
 	c.number = binary.BigEndian.Uint64(rest[13:])
 	rest = rest[21:]
-	if magic != checkpointWithoutIDs {
-		if len(rest) < 25 || len(rest) < 25+int(rest[24])+4 {
-			return bad("its ids are cut")
-		}
-		end := 25 + int(rest[24])
-		c.position.AsOf = int64(binary.BigEndian.Uint64(rest))
-		c.position.Log = state.LogID{Topic: [16]byte(rest[8:24]), Cluster: string(rest[25:end])}
-		rest = rest[end:]
+	end := 25 + int(rest[24])
+	if len(rest) < end+16+4 {
+		return bad("its cluster id is cut")
 	}
-	if magic == checkpointMagic {
-		if len(rest) < 16+4 {
-			return bad("its segments are cut")
-		}
-		c.segments, rest = segmentRange{binary.BigEndian.Uint64(rest), binary.BigEndian.Uint64(rest[8:])}, rest[16:]
-	}
+	c.position.AsOf = int64(binary.BigEndian.Uint64(rest))
+	c.position.Log = state.LogID{Topic: [16]byte(rest[8:24]), Cluster: string(rest[25:end])}
+	c.segments = segmentRange{binary.BigEndian.Uint64(rest[end:]), binary.BigEndian.Uint64(rest[end+8:])}
+	rest = rest[end+16:]
 	count := binary.BigEndian.Uint32(rest)
 	rest = rest[4:]
 	if c.position.Offset < 0 {

@@ -4,17 +4,14 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"reflect"
-	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -405,7 +402,6 @@ func FuzzDecodeCheckpoint(f *testing.F) {
 	}}
 	f.Add(c.encode(nil))
 	f.Add((&checkpoint{}).encode(nil))
-	f.Add(withoutIDs(c))
 	f.Add([]byte(checkpointMagic))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -416,35 +412,16 @@ func FuzzDecodeCheckpoint(f *testing.F) {
 			}
 			return
 		}
-		if !bytes.HasPrefix(b, []byte(checkpointMagic)) {
-			return // it is written in the new format from now on
-		}
 		if again := c.encode(nil); !bytes.Equal(again, b) {
 			t.Fatalf("%x decodes to %+v, which encodes to %x", b, c, again)
 		}
 	})
 }
 
-// withoutIDs encodes a checkpoint as the first version of the format did.
-func withoutIDs(c *checkpoint) []byte {
-	b := c.encode(nil)
-	ids := len(checkpointMagic) + 1 + 8 + 4 + 8
-	b = slices.Delete(b[:len(b)-4], ids, ids+25+len(c.position.Log.Cluster)+16)
-	copy(b, checkpointWithoutIDs)
-	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
-}
-
-func TestCheckpointOfTheFirstFormatIsRead(t *testing.T) {
+func TestCheckpointIsReadAsWritten(t *testing.T) {
 	c := &checkpoint{
 		kind: state.Session, number: 3, files: []fileMark{{name: "a", size: 10, crc: 1}},
 		position: state.Position{Log: state.LogID{Cluster: "cluster", Topic: [16]byte{1}}, Offset: 7, LeaderEpoch: 2, AsOf: 9},
-	}
-	old, err := decodeCheckpoint(withoutIDs(c))
-	must(t, err)
-	want := *c
-	want.position.Log, want.position.AsOf = state.LogID{}, 0
-	if !reflect.DeepEqual(old, &want) {
-		t.Errorf("got %+v, want %+v", old, want)
 	}
 	if now, err := decodeCheckpoint(c.encode(nil)); err != nil || !reflect.DeepEqual(now, c) {
 		t.Errorf("got %+v, %v, want %+v", now, err, c)

@@ -135,7 +135,7 @@ func TestRestoreBeginsOverWhenThePositionIsNotInTheChangelog(t *testing.T) {
 		{5, log, Bounds{Log: recreated, Start: 0, End: 10}, OtherLog, 0, false},
 		{5, log, Bounds{Log: recreated, Start: 3, End: 10}, OtherLog, 3, false},
 		{5, log, Bounds{Log: elsewhere, Start: 0, End: 10}, OtherLog, 0, false},
-		{5, state.LogID{}, Bounds{Log: log, Start: 0, End: 10}, FromCheckpoint, 5, true}, // of an earlier release
+		{5, state.LogID{}, Bounds{Log: log, Start: 0, End: 10}, FromCheckpoint, 5, true}, // of brokers without ids
 		{5, log, Bounds{Start: 0, End: 10}, FromCheckpoint, 5, true},                     // brokers without ids
 		{5, log, week(10, 100+6), FromCheckpoint, 5, true},
 		{5, log, week(10, 100+7), TooOld, 0, false},

@@ -13,11 +13,7 @@ import (
 // programs would misread a manifest. New fields that they can ignore do not change it.
 const ManifestFormat = 1
 
-// resettingFormat is the format of a manifest with Resetting. Programs that do not know the field must
-// not start with it.
-const resettingFormat = 2
-
-// ErrManifest is the error for bytes that are not a manifest or have a later format.
+// ErrManifest is the error for bytes that are not a manifest or have another format.
 var ErrManifest = errors.New("plan: this program cannot read the manifest")
 
 // Manifest describes the durable state of an app. [Compare] uses it to decide whether another plan of
@@ -283,11 +279,6 @@ func (m *Manifest) OwnTopics() []string {
 
 // Encode returns the manifest as JSON on one line. Equal manifests give equal bytes.
 func (m *Manifest) Encode() ([]byte, error) {
-	if m.Resetting {
-		resetting := *m
-		resetting.Format = resettingFormat
-		m = &resetting
-	}
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
@@ -303,8 +294,8 @@ func DecodeManifest(data []byte) (*Manifest, error) {
 	if err := json.Unmarshal(data, m); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrManifest, err)
 	}
-	if m.Format < 1 || m.Format > resettingFormat {
-		return nil, fmt.Errorf("%w: it has format %d, but the latest known format is %d: use the version of Leat that wrote it, or a later one", ErrManifest, m.Format, resettingFormat)
+	if m.Format != ManifestFormat {
+		return nil, fmt.Errorf("%w: it has format %d, but this program knows format %d: use the version of Leat that wrote it", ErrManifest, m.Format, ManifestFormat)
 	}
 	if m.App == "" {
 		return nil, fmt.Errorf("%w: it has no app id", ErrManifest)

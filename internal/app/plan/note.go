@@ -24,10 +24,8 @@ type Note struct {
 
 // As text, a note is "leat2:<stream time>:<number of the commit>:<topic id, base64url>". The id is
 // missing on brokers without topic ids. ":calling=<time>" can follow.
-// Earlier releases wrote "leat1:<stream time>".
 const (
-	earlierNote = "leat1:"
-	presentNote = "leat2:"
+	notePrefix  = "leat2:"
 	callingNote = ":calling="
 )
 
@@ -37,7 +35,7 @@ func (n Note) String() string {
 	if n.Topic != ([16]byte{}) {
 		id = base64.RawURLEncoding.EncodeToString(n.Topic[:])
 	}
-	text := fmt.Sprintf("%s%d:%d:%s", presentNote, n.StreamTime, n.Commits, id)
+	text := fmt.Sprintf("%s%d:%d:%s", notePrefix, n.StreamTime, n.Commits, id)
 	if n.Calling != 0 {
 		text += callingNote + strconv.FormatInt(n.Calling, 10)
 	}
@@ -52,7 +50,7 @@ func ParseNote(s string) Note {
 		return unknown
 	}
 	var n Note
-	s, calling, _ := strings.Cut(s[len(presentNote):], callingNote)
+	s, calling, _ := strings.Cut(s[len(notePrefix):], callingNote)
 	n.Calling, _ = strconv.ParseInt(calling, 10, 64)
 	fields := strings.Split(s, ":")
 	var err error
@@ -69,6 +67,4 @@ func ParseNote(s string) Note {
 }
 
 // IsNote reports whether a stream app has written the metadata of a committed offset.
-func IsNote(s string) bool {
-	return strings.HasPrefix(s, earlierNote) || strings.HasPrefix(s, presentNote)
-}
+func IsNote(s string) bool { return strings.HasPrefix(s, notePrefix) }

@@ -16,9 +16,6 @@ func TestNotes(t *testing.T) {
 			}
 		}
 	}
-	if got := plan.ParseNote("leat1:1234"); got != (plan.Note{StreamTime: 1234}) {
-		t.Errorf("a note of an earlier release says %+v", got)
-	}
 	for _, s := range []string{"", "leat", "leat2:", "leat2:x:y", "leat2:::", "a note of another tool"} {
 		if got := plan.ParseNote(s); got != (plan.Note{StreamTime: -1}) {
 			t.Errorf("%q says %+v", s, got)

@@ -237,7 +237,7 @@ func TestBeginSettlesTheStart(t *testing.T) {
 	if got := f.Offsets(nil); !f.Dirty() || len(got) != 1 || got[0].Offset != 42 {
 		t.Errorf("offsets = %v", got)
 	}
-	f.Begin(0, 50, true, "leat1:1234") // of an older version
+	f.Begin(0, 50, true, "leat2:1234:0:")
 	if f.StreamTime() != 1234 {
 		t.Errorf("stream time = %d", f.StreamTime())
 	}
