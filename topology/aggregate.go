@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/window"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -117,7 +118,7 @@ func aggregate[R, K, V, A any](name string, kind graph.Kind, g Grouping[R, K, V]
 		if windows == nil {
 			return run.Keyed(spec, i, n)
 		}
-		return run.Windowed(spec, i, n)
+		return window.Windowed(spec, i, n)
 	}
 	table := &Table[R, A]{t: s.t, node: op.addCode(run.Code{Compile: compile, Rows: plan.NewRowFormat(s.key, value)}), key: g.resultSerde(), value: value, stored: value}
 	if windows != nil {

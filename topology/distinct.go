@@ -7,6 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/window"
 )
 
 // DistinctOption is an option of [Stream.Distinct]: [InMemory], [OnError], [Formerly].
@@ -25,7 +26,7 @@ func (withStore) ofDistinct() {}
 // [Stream.Repartition] first.
 func (s *Stream[K, V]) Distinct(name string, within time.Duration, opts ...DistinctOption) *Stream[K, V] {
 	op := flowOf(s).distinct(name, within, opts)
-	return streamAt(s, op.add(run.Distinct(inputOf(s, op.policy), within.Milliseconds())))
+	return streamAt(s, op.add(window.Distinct(inputOf(s, op.policy), within.Milliseconds())))
 }
 
 func (s *flow) distinct(name string, within time.Duration, opts []DistinctOption) *operator {

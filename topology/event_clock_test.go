@@ -1,13 +1,11 @@
 package topology_test
 
 import (
-	"encoding/binary"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -136,36 +134,6 @@ func TestClosedAgainAfterABrokenCommit(t *testing.T) {
 			d.commit()
 			d.expect()
 		})
-	}
-}
-
-// Marks of older versions have the stream time of the task instead of the number of the commit.
-func TestClocksOfOlderStores(t *testing.T) {
-	for _, c := range []struct{ time, streamTime, before, want int64 }{
-		{time: 50, streamTime: 60, before: 20, want: 50},
-		{time: 50, streamTime: 61, before: 20, want: 20}, // of a commit that broke off
-		{time: 1<<63 - 1, streamTime: 60, before: 20, want: 0},
-	} {
-		d := newDriver(t, windowTopology(topology.Tumbling(10*ms), 10*ms))
-		mark := binary.BigEndian.AppendUint64(nil, uint64(c.time))
-		mark = binary.BigEndian.AppendUint64(mark, uint64(c.streamTime))
-		mark = binary.BigEndian.AppendUint64(mark, uint64(c.before))
-		if err := d.tasks[0].stores["n"].Put(statekey.WindowKey(nil, -1, nil), mark, 0); err != nil {
-			t.Fatal(err)
-		}
-		d.tasks[0].committed = 60
-		d.restart()
-		for range 2 {
-			if c.want > 0 {
-				d.send("in", rec("a", "", c.want-10))
-				d.expect("dropped by n: late")
-			}
-			d.send("in", rec("a", "", c.want))
-			d.expect()
-			d.commit()
-			d.output = nil
-			d.restart()
-		}
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/join"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -43,7 +44,7 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, a *Table[K, A
 		t.mistake(name, "there is no serde for the values of the second table, of type %s: call WithValueSerde on it", reflect.TypeFor[B]())
 	}
 	policy := t.policyOf(name, o)
-	spec := &run.ForeignJoin[K, A, FK, B, R]{
+	spec := &join.ForeignJoin[K, A, FK, B, R]{
 		Policy: policy, Name: name, A: a.node, B: b.node, Key: a.key, Foreign: b.key, Value: b.value,
 		ForeignKey: foreignKey, Left: kind == "left-join-foreign", F: f,
 	}

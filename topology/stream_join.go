@@ -7,6 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/join"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -63,7 +64,7 @@ func (w JoinWindows) complaint() string {
 // is <app>-<name>-changelog. The topics of both streams must have the same number of partitions,
 // which the app checks at its start. Records without a key or a value are dropped and counted.
 func JoinStreams[K, A, B, R any](name string, a *Stream[K, A], b *Stream[K, B], within JoinWindows, f func(A, B) R, opts ...JoinOption) *Stream[K, R] {
-	return joinStreams(name, "join-streams", a, b, within, f != nil, run.StreamJoin[K, A, B, R]{Both: f}, opts)
+	return joinStreams(name, "join-streams", a, b, within, f != nil, join.StreamJoin[K, A, B, R]{Both: f}, opts)
 }
 
 // LeftJoinStreams is [JoinStreams] that also emits the records of the first stream that found no
@@ -73,7 +74,7 @@ func JoinStreams[K, A, B, R any](name string, a *Stream[K, A], b *Stream[K, B], 
 // without a key never find a partner.
 func LeftJoinStreams[K, A, B, R any](name string, a *Stream[K, A], b *Stream[K, B], within JoinWindows, f func(a A, b B, found bool) R, opts ...JoinOption) *Stream[K, R] {
 	var noB B
-	return joinStreams(name, "left-join-streams", a, b, within, f != nil, run.StreamJoin[K, A, B, R]{
+	return joinStreams(name, "left-join-streams", a, b, within, f != nil, join.StreamJoin[K, A, B, R]{
 		Both:  func(a A, b B) R { return f(a, b, true) },
 		OnlyA: func(a A) R { return f(a, noB, false) },
 	}, opts)
@@ -84,7 +85,7 @@ func LeftJoinStreams[K, A, B, R any](name string, a *Stream[K, A], b *Stream[K, 
 func OuterJoinStreams[K, A, B, R any](name string, a *Stream[K, A], b *Stream[K, B], within JoinWindows, f func(a A, hasA bool, b B, hasB bool) R, opts ...JoinOption) *Stream[K, R] {
 	var noA A
 	var noB B
-	return joinStreams(name, "outer-join-streams", a, b, within, f != nil, run.StreamJoin[K, A, B, R]{
+	return joinStreams(name, "outer-join-streams", a, b, within, f != nil, join.StreamJoin[K, A, B, R]{
 		Both:  func(a A, b B) R { return f(a, true, b, true) },
 		OnlyA: func(a A) R { return f(a, true, noB, false) },
 		OnlyB: func(b B) R { return f(noA, false, b, true) },
@@ -92,7 +93,7 @@ func OuterJoinStreams[K, A, B, R any](name string, a *Stream[K, A], b *Stream[K,
 }
 
 func joinStreams[K, A, B, R any](name string, kind graph.Kind, a *Stream[K, A], b *Stream[K, B], within JoinWindows, given bool,
-	spec run.StreamJoin[K, A, B, R], opts []JoinOption) *Stream[K, R] {
+	spec join.StreamJoin[K, A, B, R], opts []JoinOption) *Stream[K, R] {
 	t, o := a.t, collect(opts)
 	if !given {
 		t.mistake(name, "the function of this %s is nil", kind)

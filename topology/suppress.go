@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/window"
 )
 
 // Suppression defines which updates of a table are held back, and how long. [UntilWindowCloses] and
@@ -55,7 +56,7 @@ func (s Suppression) EmitEarly() Suppression {
 }
 
 // ErrSuppressionFull reports that more updates are held back than MaxRecords or MaxBytes allow.
-var ErrSuppressionFull = run.ErrSuppressionFull
+var ErrSuppressionFull = window.ErrSuppressionFull
 
 // String returns a description such as "until window closes, at most 1000 records".
 func (s Suppression) String() string {
@@ -100,9 +101,9 @@ func (s Suppression) complaint() string {
 func (table *Table[K, V]) Suppress(name string, s Suppression, opts ...SuppressOption) *Table[K, V] {
 	updates := table.updates()
 	op := flowOf(updates).suppress(name, s, table.versioned, table.closesAt != nil, opts)
-	rule := run.Suppression{UntilClose: s.untilClose, Limit: s.limit.Milliseconds(), Records: s.records, Bytes: s.bytes, Early: s.early}
+	rule := window.Suppression{UntilClose: s.untilClose, Limit: s.limit.Milliseconds(), Records: s.records, Bytes: s.bytes, Early: s.early}
 	suppressed := *table
-	suppressed.node, suppressed.suppressed = op.add(run.Suppress(inputOf(updates, op.policy), rule, table.closesAt)), true
+	suppressed.node, suppressed.suppressed = op.add(window.Suppress(inputOf(updates, op.policy), rule, table.closesAt)), true
 	return &suppressed
 }
 

@@ -2,7 +2,7 @@ package topology
 
 import (
 	"github.com/leatlog/leat/topology/internal/graph"
-	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/join"
 )
 
 // JoinTable joins each record of the stream with the value that the table has for its key at that
@@ -29,7 +29,7 @@ func joinTable[K, V, T, R any](s *Stream[K, V], table *Table[K, T], kind graph.K
 		n.Inputs, n.Lookups = []int{table.node}, 1
 	}
 	op := flowOf(s).stateless(n, given, opts)
-	id := op.add(run.JoinTable(inputOf(s, op.policy), table.node, kind == "left-join-table", f))
+	id := op.add(join.JoinTable(inputOf(s, op.policy), table.node, kind == "left-join-table", f))
 	mustBeJoinable(table, s.t, op.node.Name)
 	return &Stream[K, R]{t: s.t, node: id, key: s.key, value: serdeOf[R](s.value)}
 }
@@ -71,7 +71,7 @@ func joinTables[K, A, B, R any](a *Table[K, A], b *Table[K, B], kind graph.Kind,
 		n.Inputs = []int{b.node}
 	}
 	op := flowOf(a.updates()).stateless(n, given, opts)
-	id := op.add(run.TableJoin[K, A, B, R]{A: a.node, B: b.node, NeedA: kind != "outer-join-tables", NeedB: kind == "join-tables", F: f}.Compile)
+	id := op.add(join.TableJoin[K, A, B, R]{A: a.node, B: b.node, NeedA: kind != "outer-join-tables", NeedB: kind == "join-tables", F: f}.Compile)
 	joined := &Table[K, R]{t: a.t, node: id, key: a.key}
 	mustBeJoinable(a, a.t, joined.name())
 	mustBeJoinable(b, a.t, joined.name())
@@ -118,7 +118,7 @@ func LeftJoinGlobal[K, V, G, T, R any](s *Stream[K, V], table *GlobalTable[G, T]
 func joinGlobal[K, V, G, T, R any](s *Stream[K, V], table *GlobalTable[G, T], kind graph.Kind, key func(K, V) G, given bool, f func(V, T, bool) R, opts []StreamOption) *Stream[K, R] {
 	topic := table.topic
 	op := flowOf(s).stateless(graph.Node{Kind: kind, Detail: "global table of " + topic.Name}, given && key != nil, opts)
-	id := op.add(run.JoinGlobal(inputOf(s, op.policy), topic.Name, topic.Key, topic.Value, kind == "left-join-global-table", key, f))
+	id := op.add(join.JoinGlobal(inputOf(s, op.policy), topic.Name, topic.Key, topic.Value, kind == "left-join-global-table", key, f))
 	if table.t != s.t {
 		s.t.mistake(op.node.Name, "it joins with a global table of another topology: declare both in one")
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology/internal/join"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -36,7 +37,7 @@ func JoinTableWithin[K, V, T, R any](name string, s *Stream[K, V], table *Table[
 	if table.t == t {
 		n.Inputs = append(n.Inputs, table.node)
 	}
-	spec := &run.WaitingJoin[K, V, T, R]{Input: inputOf(s, policy), Table: table.node, Wait: wait, F: f}
+	spec := &join.WaitingJoin[K, V, T, R]{Input: inputOf(s, policy), Table: table.node, Wait: wait, F: f}
 	id := t.add(n, run.Code{Compile: spec.Compile})
 	unmatched = sideOutput(t, id, "unmatched", s.key, s.value)
 	spec.Unmatched = unmatched.node

@@ -51,12 +51,12 @@ type Windows struct {
 
 // Keyed aggregates by key.
 func Keyed[R, K, V, A any](spec Aggregation[R, K, V, A], i *Instance, n *graph.Node) any {
-	spec = checked(spec, i, n)
-	t, in := newTable(i, n, spec.Key, spec.Aggregate, newEmitter(next[R, A](i, n), spec.ResultKey)), newInput(i, n, spec.Input)
-	return sink[K, V](func(r *Record[K, V]) error {
-		e, err := t.entry(r.Key)
+	spec = Checked(spec, i, n)
+	t, in := NewKeyedTable(i, n, spec.Key, spec.Aggregate, NewEmitter(Next[R, A](i, n), spec.ResultKey)), NewInlet(i, n, spec.Input)
+	return Sink[K, V](func(r *Record[K, V]) error {
+		e, err := t.Entry(r.Key)
 		if err != nil {
-			return in.settle(err, r)
+			return in.Settle(err, r)
 		}
 		value, found := t.current(e)
 		value, err = spec.Step(value, found, r)
@@ -64,21 +64,21 @@ func Keyed[R, K, V, A any](spec Aggregation[R, K, V, A], i *Instance, n *graph.N
 		case err == ErrUnchanged:
 			return nil
 		case err != nil:
-			return in.handle(err, r)
+			return in.Handle(err, r)
 		}
-		t.cache.renew(e, r.Timestamp)
-		t.set(e, value, r.Timestamp)
-		return t.cache.relieve()
+		t.Cache.renew(e, r.Timestamp)
+		t.Set(e, value, r.Timestamp)
+		return t.Cache.Relieve()
 	})
 }
 
-// checked returns a specification for careful tasks, see [guarded]. Its functions leave the aggregate
+// Checked returns a specification for careful tasks, see [guarded]. Its functions leave the aggregate
 // as it was if they fail, and they fail if the store could not keep the result.
-func checked[R, K, V, A any](spec Aggregation[R, K, V, A], i *Instance, n *graph.Node) Aggregation[R, K, V, A] {
-	if !i.ctx.Careful() {
+func Checked[R, K, V, A any](spec Aggregation[R, K, V, A], i *Instance, n *graph.Node) Aggregation[R, K, V, A] {
+	if !i.Ctx.Careful() {
 		return spec
 	}
-	copyOf, check := copier(spec.Aggregate, spec.Mutable), valueCheck(i, n, spec.Aggregate)
+	copyOf, check := Copier(spec.Aggregate, spec.Mutable), valueCheck(i, n, spec.Aggregate)
 	step, merge := spec.Step, spec.Merge
 	spec.Step = func(a A, found bool, r *Record[K, V]) (result A, err error) {
 		defer recoverTo(&err)

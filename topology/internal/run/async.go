@@ -24,56 +24,56 @@ type Async[K, V, R any] struct {
 // caller keeps each record in its backlog until the result is emitted. So a commit contains either
 // the record or its result, and never waits for a call.
 type caller[K, V, R any] struct {
-	*backlog[K, V]
+	*Backlog[K, V]
 	spec Async[K, V, R]
 	ctx  plan.CallContext
-	next *outlet[K, R]
+	next *Outlet[K, R]
 	// ready has the records that are the first of their key and have no call yet.
-	ready   minHeap[*waiter]
+	ready   MinHeap[*Waiter]
 	running int
 	blocks  bool
 	out     Record[K, R]
 }
 
-func (w *waiter) before(other *waiter) bool { return w.sequence < other.sequence }
+func (w *Waiter) Before(other *Waiter) bool { return w.sequence < other.sequence }
 
 // Compile creates the operator.
 func (spec Async[K, V, R]) Compile(i *Instance, n *graph.Node) any {
 	final := spec.Input
 	final.Policy.Attempts = 0 // the operator retries by itself, without a restart of the task
-	c := &caller[K, V, R]{backlog: newBacklog(i, n, final), spec: spec, ctx: i.ctx.(plan.CallContext), next: next[K, R](i, n)}
-	i.stateful = append(i.stateful, c)
-	return sink[K, V](c.process)
+	c := &caller[K, V, R]{Backlog: NewBacklog(i, n, final), spec: spec, ctx: i.Ctx.(plan.CallContext), next: Next[K, R](i, n)}
+	i.Stateful = append(i.Stateful, c)
+	return Sink[K, V](c.process)
 }
 
-func (c *caller[K, V, R]) open() error {
-	if err := c.backlog.open(); err != nil {
+func (c *caller[K, V, R]) Open() error {
+	if err := c.Backlog.Open(); err != nil {
 		return err
 	}
-	for e := c.all.Front(); e != nil; e = e.Next() {
-		if w := e.Value.(*waiter); c.isFirst(w) {
-			c.ready.push(w)
+	for e := c.All.Front(); e != nil; e = e.Next() {
+		if w := e.Value.(*Waiter); c.isFirst(w) {
+			c.ready.Push(w)
 		}
 	}
 	return c.dispatch()
 }
 
-func (c *caller[K, V, R]) punctuate() error { return nil }
+func (c *caller[K, V, R]) Punctuate() error { return nil }
 
-func (c *caller[K, V, R]) flush() error {
-	if oldest := c.all.Front(); oldest != nil {
-		c.ctx.Calling(oldest.Value.(*waiter).wallTime)
+func (c *caller[K, V, R]) Flush() error {
+	if oldest := c.All.Front(); oldest != nil {
+		c.ctx.Calling(oldest.Value.(*Waiter).WallTime)
 	}
-	return c.backlog.flush()
+	return c.Backlog.Flush()
 }
 
 func (c *caller[K, V, R]) process(r *Record[K, V]) error {
-	w, err := c.add(r)
+	w, err := c.Add(r)
 	if err != nil {
-		return c.in.settle(err, r)
+		return c.In.Settle(err, r)
 	}
 	if c.isFirst(w) {
-		c.ready.push(w)
+		c.ready.Push(w)
 	}
 	return c.dispatch()
 }
@@ -81,13 +81,13 @@ func (c *caller[K, V, R]) process(r *Record[K, V]) error {
 // dispatch starts as many calls as it may, and blocks the input while the backlog is full.
 func (c *caller[K, V, R]) dispatch() error {
 	for ; len(c.ready) > 0 && c.running < c.spec.Concurrency; c.running++ {
-		a := &asyncCall[K, V, R]{caller: c, waiter: c.ready.pop()}
-		if err := c.read(a.waiter, &a.record); err != nil {
+		a := &asyncCall[K, V, R]{caller: c, waiter: c.ready.Pop()}
+		if err := c.Read(a.waiter, &a.record); err != nil {
 			return err
 		}
 		a.start(0)
 	}
-	if full := c.all.Len()/backlogPerCall >= c.spec.Concurrency; full != c.blocks {
+	if full := c.All.Len()/backlogPerCall >= c.spec.Concurrency; full != c.blocks {
 		c.blocks = full
 		c.ctx.Block(full)
 	}
@@ -97,7 +97,7 @@ func (c *caller[K, V, R]) dispatch() error {
 // asyncCall is the call for one record, with all its attempts. It implements plan.Work.
 type asyncCall[K, V, R any] struct {
 	caller   *caller[K, V, R]
-	waiter   *waiter
+	waiter   *Waiter
 	record   Record[K, V]
 	result   R
 	attempts int
@@ -106,7 +106,7 @@ type asyncCall[K, V, R any] struct {
 func (a *asyncCall[K, V, R]) start(delay time.Duration) {
 	c := a.caller
 	a.attempts++
-	c.ctx.Start(plan.Call{Work: a, Operator: c.in.operator, Delay: delay, Timeout: c.spec.Timeout})
+	c.ctx.Start(plan.Call{Work: a, Operator: c.In.Operator, Delay: delay, Timeout: c.spec.Timeout})
 }
 
 // Run implements plan.Work.
@@ -125,20 +125,20 @@ func (a *asyncCall[K, V, R]) Finish(err error) error {
 	case err == nil:
 		err = c.emit(&a.record, a.result)
 	case again:
-		c.ctx.Warn(c.in.operator, fmt.Errorf("the call for key %s failed and is repeated in %v: %w", keyText(a.record.Key), pause, err))
+		c.ctx.Warn(c.In.Operator, fmt.Errorf("the call for key %s failed and is repeated in %v: %w", KeyText(a.record.Key), pause, err))
 		a.start(pause)
 		return nil
 	default:
-		err = c.in.handle(err, &a.record)
+		err = c.In.Handle(err, &a.record)
 	}
 	if err != nil {
 		return err
 	}
-	if err := c.remove(a.waiter); err != nil {
+	if err := c.Remove(a.waiter); err != nil {
 		return err
 	}
-	if w := a.waiter.behind; w != nil {
-		c.ready.push(w)
+	if w := a.waiter.Behind; w != nil {
+		c.ready.Push(w)
 	}
 	c.running--
 	return c.dispatch()
@@ -147,7 +147,7 @@ func (a *asyncCall[K, V, R]) Finish(err error) error {
 func (c *caller[K, V, R]) emit(r *Record[K, V], result R) error {
 	c.out = *WithValue(r, result)
 	if r.nullValue {
-		c.out.nullValue = !nullCheck[R]().possible()
+		c.out.nullValue = !NullCheck[R]().possible()
 	}
-	return c.next.send(&c.out)
+	return c.next.Send(&c.out)
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// The store of a [backlog] has a row for each record, under its sequence number (8):
+// The store of a [Backlog] has a row for each record, under its sequence number (8):
 //
 //	| stamp (8) | stream time (8) | wall time (8) | timestamp (8) | key | value | header key | header value | ...
 //	field: | 0 (1) | for null, or | 1 (1) | length (4) | bytes (n) |
@@ -26,15 +26,15 @@ type backlogRow struct {
 }
 
 // appendBacklogRow appends the row of a record that arrives now.
-func appendBacklogRow[K, V any](row []byte, in *input[K, V], r *Record[K, V]) (_ []byte, err error) {
-	for _, n := range [...]int64{0, in.i.ctx.StreamTime(), in.i.ctx.WallTime(), r.Timestamp} {
+func appendBacklogRow[K, V any](row []byte, in *Inlet[K, V], r *Record[K, V]) (_ []byte, err error) {
+	for _, n := range [...]int64{0, in.I.Ctx.StreamTime(), in.I.Ctx.WallTime(), r.Timestamp} {
 		row = binary.BigEndian.AppendUint64(row, uint64(n))
 	}
-	if row, err = appendField(row, in.Key, r.Key, in.noKey(r)); err != nil {
-		return nil, wrap("key", err)
+	if row, err = appendField(row, in.Key, r.Key, in.NoKey(r)); err != nil {
+		return nil, Wrap("key", err)
 	}
-	if row, err = appendField(row, in.Value, r.Value, in.noValue(r)); err != nil {
-		return nil, wrap("value", err)
+	if row, err = appendField(row, in.Value, r.Value, in.NoValue(r)); err != nil {
+		return nil, Wrap("value", err)
 	}
 	for _, h := range r.Headers { // these serdes do not fail
 		row, _ = appendField(row, serde.String, h.Key, false)
@@ -47,7 +47,7 @@ func appendField[T any](dst []byte, s Serde[T], v T, null bool) ([]byte, error) 
 	if null {
 		return append(dst, 0), nil
 	}
-	return appendSized(append(dst, 1), s, v)
+	return AppendSized(append(dst, 1), s, v)
 }
 
 func parseBacklogRow(row []byte) (r backlogRow, err error) {
@@ -64,7 +64,7 @@ func parseBacklogRow(row []byte) (r backlogRow, err error) {
 		case rest[0] == 0:
 			rest = rest[1:]
 		default:
-			f, rest, ok = cutSized(rest[1:])
+			f, rest, ok = CutSized(rest[1:])
 		}
 		return f
 	}

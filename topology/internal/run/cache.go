@@ -8,198 +8,198 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// entry is a cached value.
-type entry struct {
-	// raw has the bytes of the key.
-	raw       string
-	cell      anyCell
-	timestamp int64
+// Entry is a cached value.
+type Entry struct {
+	// Raw has the bytes of the key.
+	Raw       string
+	Cell      AnyCell
+	Timestamp int64
 	// size is the last known size of the encoded value.
 	size int32
-	// present is set if there is a value. stored is set if the store has a row for the key; for a
-	// versioned store, if the readers of the table know a value. dirty is set if the entry differs
+	// Present is set if there is a value. stored is set if the store has a row for the key; for a
+	// versioned store, if the readers of the table know a value. Dirty is set if the entry differs
 	// from the store. used is set if the entry was used since the cache last looked for entries to
 	// evict.
-	present, stored, dirty, used bool
-	page                         *page
+	Present, stored, Dirty, used bool
+	Page                         *Page
 }
 
-// page has the cached entries of a store or of one window of it.
-type page struct {
-	// start is the start of the window, or 0.
-	start int64
-	// entries and list have the same entries. The list is in order of arrival, because results must
+// Page has the cached entries of a store or of one window of it.
+type Page struct {
+	// Start is the start of the window, or 0.
+	Start int64
+	// Entries and List have the same entries. The list is in order of arrival, because results must
 	// not depend on the order of a map.
-	entries map[string]*entry
-	list    []*entry
-	// complete is set if the store has no other entries.
-	complete bool
+	Entries map[string]*Entry
+	List    []*Entry
+	// Complete is set if the store has no other entries.
+	Complete bool
 	// closed is set if the window is closed. Its entries are not written any more.
 	closed bool
 }
 
-func newPage(start int64, complete bool) *page {
-	return &page{start: start, complete: complete, entries: map[string]*entry{}}
+func NewPage(start int64, complete bool) *Page {
+	return &Page{Start: start, Complete: complete, Entries: map[string]*Entry{}}
 }
 
 // cache is a write-back cache of decoded values. It encodes and writes a value at most once per
 // flush.
 type cache struct {
-	rows
+	Rows
 	// windowed is set if the keys of the store begin with the start of a window.
 	windowed bool
-	// dirty has the entries to write, in the order of their first change.
-	dirty []*entry
+	// Dirty has the entries to write, in the order of their first change.
+	Dirty []*Entry
 	// free has evicted entries for reuse. So an entry must not be used after an eviction.
-	free []*entry
+	free []*Entry
 	// load reads an entry of a store whose rows the cache does not know. Then the operator writes the
 	// rows itself. It is nil for other stores.
-	load func(*entry) error
+	load func(*Entry) error
 }
 
-func newCache(i *Instance, n *graph.Node, cells *cellType, windowed bool) cache {
+func newCache(i *Instance, n *graph.Node, cells *CellType, windowed bool) cache {
 	const mapAndList = 64 // bytes for each entry
-	return cache{rows: newRows(i, n, cells, reflect.TypeFor[entry]().Size()+mapAndList), windowed: windowed}
+	return cache{Rows: NewRows(i, n, cells, reflect.TypeFor[Entry]().Size()+mapAndList), windowed: windowed}
 }
 
-// cached returns the entry of a key, or nil if the page has none.
-func (c *cache) cached(p *page, raw []byte) *entry {
-	e := p.entries[string(raw)]
+// Cached returns the entry of a key, or nil if the page has none.
+func (c *cache) Cached(p *Page, raw []byte) *Entry {
+	e := p.Entries[string(raw)]
 	if e != nil {
 		e.used = true
-		c.counted.Hits++
+		c.Counted.Hits++
 	}
 	return e
 }
 
-// find returns the entry for the key of a cell, whose bytes are raw. It creates the entry if the page has none.
-func (c *cache) find(p *page, raw []byte, key anyCell) (*entry, error) {
-	if e := c.cached(p, raw); e != nil {
+// Find returns the entry for the key of a cell, whose bytes are raw. It creates the entry if the page has none.
+func (c *cache) Find(p *Page, raw []byte, key AnyCell) (*Entry, error) {
+	if e := c.Cached(p, raw); e != nil {
 		return e, nil
 	}
-	return c.add(p, raw, key)
+	return c.Add(p, raw, key)
 }
 
-// findEncoded is find for the bytes of a key that comes from the store.
-func (c *cache) findEncoded(p *page, raw []byte) (*entry, error) {
-	if e := c.cached(p, raw); e != nil {
+// FindEncoded is Find for the bytes of a key that comes from the store.
+func (c *cache) FindEncoded(p *Page, raw []byte) (*Entry, error) {
+	if e := c.Cached(p, raw); e != nil {
 		return e, nil
 	}
-	key := c.cells.newEntry().cell
-	if err := c.cells.decodeKey(key, raw); err != nil {
-		return nil, c.broken(wrap("stored key", err))
+	key := c.Cells.NewEntry().Cell
+	if err := c.Cells.DecodeKey(key, raw); err != nil {
+		return nil, c.Broken(Wrap("stored key", err))
 	}
-	return c.add(p, raw, key)
+	return c.Add(p, raw, key)
 }
 
-// add is find for a key that is not cached. Hot paths call cached and add, so that they fill a cell only after a miss.
-func (c *cache) add(p *page, raw []byte, key anyCell) (*entry, error) {
+// Add is Find for a key that is not cached. Hot paths call Cached and Add, so that they fill a cell only after a miss.
+func (c *cache) Add(p *Page, raw []byte, key AnyCell) (*Entry, error) {
 	e := c.newEntry(p, raw, key)
-	if p.complete {
-		c.counted.Hits++
+	if p.Complete {
+		c.Counted.Hits++
 	} else if err := c.read(e); err != nil {
-		return nil, c.broken(err)
+		return nil, c.Broken(err)
 	}
-	p.entries[e.raw] = e
-	p.list = append(p.list, e)
-	c.bytes += c.weight(e)
+	p.Entries[e.Raw] = e
+	p.List = append(p.List, e)
+	c.Bytes += c.weight(e)
 	return e, nil
 }
 
 // newEntry returns an entry without a value. A key that is a string shares its memory with raw.
-func (c *cache) newEntry(p *page, raw []byte, key anyCell) (e *entry) {
+func (c *cache) newEntry(p *Page, raw []byte, key AnyCell) (e *Entry) {
 	last := len(c.free) - 1
 	if last >= 0 {
 		e, c.free[last], c.free = c.free[last], nil, c.free[:last]
 	} else {
-		e = c.cells.newEntry()
+		e = c.Cells.NewEntry()
 	}
-	e.timestamp, e.used, e.page = -1, true, p
-	switch s := c.cells.copyKey(e.cell, key); {
+	e.Timestamp, e.used, e.Page = -1, true, p
+	switch s := c.Cells.CopyKey(e.Cell, key); {
 	case s == nil || *s != string(raw):
-		e.raw = string(raw)
+		e.Raw = string(raw)
 	case last >= 0: // the cache is full, so the entry may not stay long enough to be worth an allocation
-		e.raw = *s
+		e.Raw = *s
 	default: // a copy releases the block of the key, see decodeFunc
-		e.raw = string(raw)
-		*s = e.raw
+		e.Raw = string(raw)
+		*s = e.Raw
 	}
 	return e
 }
 
 // recycle empties an evicted entry and keeps it for reuse.
-func (c *cache) recycle(e *entry) {
-	c.cells.reset(e.cell)
-	*e = entry{cell: e.cell}
+func (c *cache) recycle(e *Entry) {
+	c.Cells.reset(e.Cell)
+	*e = Entry{Cell: e.Cell}
 	c.free = append(c.free, e)
 }
 
 // read fills a new entry from the store.
-func (c *cache) read(e *entry) error {
-	c.counted.Misses++
+func (c *cache) read(e *Entry) error {
+	c.Counted.Misses++
 	if c.load != nil {
 		return c.load(e)
 	}
-	stored, found, err := c.store.Get(c.valueBuf[:0], c.rowKey(e))
+	stored, found, err := c.Store.Get(c.ValueBuf[:0], c.rowKey(e))
 	if err != nil || !found {
 		return err
 	}
-	c.valueBuf = stored[:0]
-	return c.fill(e, stored)
+	c.ValueBuf = stored[:0]
+	return c.Fill(e, stored)
 }
 
-// fill sets an entry to a stored row.
-func (c *cache) fill(e *entry, stored []byte) (err error) {
-	if e.timestamp, err = c.decode(e.cell, stored); err != nil {
+// Fill sets an entry to a stored row.
+func (c *cache) Fill(e *Entry, stored []byte) (err error) {
+	if e.Timestamp, err = c.Decode(e.Cell, stored); err != nil {
 		return err
 	}
-	e.size, e.present, e.stored = int32(len(stored)), true, true
+	e.size, e.Present, e.stored = int32(len(stored)), true, true
 	return nil
 }
 
-func (c *cache) rowKey(e *entry) []byte {
-	c.keyBuf = c.keyBuf[:0]
+func (c *cache) rowKey(e *Entry) []byte {
+	c.KeyBuf = c.KeyBuf[:0]
 	if c.windowed {
-		c.keyBuf = binary.BigEndian.AppendUint64(c.keyBuf, uint64(e.page.start))
+		c.KeyBuf = binary.BigEndian.AppendUint64(c.KeyBuf, uint64(e.Page.Start))
 	}
-	c.keyBuf = append(c.keyBuf, e.raw...)
-	return c.keyBuf
+	c.KeyBuf = append(c.KeyBuf, e.Raw...)
+	return c.KeyBuf
 }
 
-func (c *cache) weight(e *entry) int { return c.overhead + len(e.raw) + int(e.size) }
+func (c *cache) weight(e *Entry) int { return c.Overhead + len(e.Raw) + int(e.size) }
 
 // resize notes the size of the row of an entry.
-func (c *cache) resize(e *entry, size int) {
-	c.bytes += size - int(e.size)
+func (c *cache) resize(e *Entry, size int) {
+	c.Bytes += size - int(e.size)
 	e.size = int32(size)
 }
 
-// changed notes that the cell of an entry has a new value, which is null unless present is set. The entry keeps the latest
+// Changed notes that the cell of an entry has a new value, which is null unless present is set. The entry keeps the latest
 // timestamp of its inputs.
-func (c *cache) changed(e *entry, present bool, timestamp int64) {
-	e.present, e.timestamp = present, max(e.timestamp, timestamp)
-	if !e.dirty {
-		e.dirty = true
-		c.i.pending++
-		c.dirty = append(c.dirty, e)
+func (c *cache) Changed(e *Entry, present bool, timestamp int64) {
+	e.Present, e.Timestamp = present, max(e.Timestamp, timestamp)
+	if !e.Dirty {
+		e.Dirty = true
+		c.I.Unflushed++
+		c.Dirty = append(c.Dirty, e)
 	}
 }
 
-// remove removes the value of an entry.
-func (c *cache) remove(e *entry, timestamp int64) {
-	c.cells.clearValue(e.cell)
-	c.changed(e, false, timestamp)
+// Remove removes the value of an entry.
+func (c *cache) Remove(e *Entry, timestamp int64) {
+	c.Cells.ClearValue(e.Cell)
+	c.Changed(e, false, timestamp)
 }
 
-// flushEntries writes the dirty entries and calls emit for each, if it is not nil.
-func (c *cache) flushEntries(emit func(*entry) error) error {
-	for _, e := range c.dirty {
-		if !e.dirty || e.page.closed {
+// FlushEntries writes the dirty entries and calls emit for each, if it is not nil.
+func (c *cache) FlushEntries(emit func(*Entry) error) error {
+	for _, e := range c.Dirty {
+		if !e.Dirty || e.Page.closed {
 			continue
 		}
-		written, err := c.write(e)
+		written, err := c.Write(e)
 		if err != nil {
-			return c.broken(err)
+			return c.Broken(err)
 		}
 		if !written || emit == nil {
 			continue
@@ -208,28 +208,28 @@ func (c *cache) flushEntries(emit func(*entry) error) error {
 			return err
 		}
 	}
-	clear(c.dirty)
-	c.dirty = c.dirty[:0]
+	clear(c.Dirty)
+	c.Dirty = c.Dirty[:0]
 	return nil
 }
 
-// write writes a dirty entry. It returns false if there is nothing to write, because the value was
+// Write writes a dirty entry. It returns false if there is nothing to write, because the value was
 // added and removed since the last flush.
-func (c *cache) write(e *entry) (written bool, err error) {
-	e.dirty = false
-	if !e.present && !e.stored {
+func (c *cache) Write(e *Entry) (written bool, err error) {
+	e.Dirty = false
+	if !e.Present && !e.stored {
 		return false, nil
 	}
 	if c.load != nil {
-		e.stored = e.present
+		e.stored = e.Present
 		return true, nil
 	}
-	if !e.present {
+	if !e.Present {
 		e.stored = false
-		c.counted.Writes++
-		return true, c.store.Delete(c.rowKey(e), e.timestamp)
+		c.Counted.Writes++
+		return true, c.Store.Delete(c.rowKey(e), e.Timestamp)
 	}
-	size, err := c.put(c.rowKey(e), e.cell, e.timestamp)
+	size, err := c.Put(c.rowKey(e), e.Cell, e.Timestamp)
 	if err != nil {
 		return false, err
 	}
@@ -238,21 +238,21 @@ func (c *cache) write(e *entry) (written bool, err error) {
 	return true, nil
 }
 
-// evict removes entries from the pages until the cache has room again, see keeps.
-func (c *cache) evict(pages ...*page) {
-	target := c.limit / 4 * 3
+// Evict removes entries from the pages until the cache has room again, see Keeps.
+func (c *cache) Evict(pages ...*Page) {
+	target := c.Limit / 4 * 3
 	for range 2 {
 		for _, p := range pages {
-			if c.bytes <= target {
+			if c.Bytes <= target {
 				return
 			}
-			p.list = slices.DeleteFunc(p.list, func(e *entry) bool {
-				if c.keeps(e.dirty, &e.used, target) {
+			p.List = slices.DeleteFunc(p.List, func(e *Entry) bool {
+				if c.Keeps(e.Dirty, &e.used, target) {
 					return false
 				}
-				delete(p.entries, e.raw)
-				c.bytes -= c.weight(e)
-				p.complete = false
+				delete(p.Entries, e.Raw)
+				c.Bytes -= c.weight(e)
+				p.Complete = false
 				c.recycle(e)
 				return true
 			})
@@ -261,19 +261,19 @@ func (c *cache) evict(pages ...*page) {
 }
 
 // evictAll removes all entries of the only page, after a flush.
-func (c *cache) evictAll(p *page) {
-	for _, e := range p.list {
+func (c *cache) evictAll(p *Page) {
+	for _, e := range p.List {
 		c.recycle(e)
 	}
-	c.bytes = 0
-	clear(p.list)
-	p.entries, p.list, p.complete = make(map[string]*entry, len(p.list)), p.list[:0], false
+	c.Bytes = 0
+	clear(p.List)
+	p.Entries, p.List, p.Complete = make(map[string]*Entry, len(p.List)), p.List[:0], false
 }
 
 // drop removes a page.
-func (c *cache) drop(p *page) {
-	for _, e := range p.list {
-		c.bytes -= c.weight(e)
+func (c *cache) drop(p *Page) {
+	for _, e := range p.List {
+		c.Bytes -= c.weight(e)
 	}
-	p.entries, p.list = nil, nil
+	p.Entries, p.List = nil, nil
 }

@@ -8,11 +8,11 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// markStart is the window start under which window and session stores keep the mark of their
-// [eventClock]. It is the last one in the order of the store.
-const markStart = -1
+// MarkStart is the window start under which window and session stores keep the mark of their
+// [EventClock]. It is the last one in the order of the store.
+const MarkStart = -1
 
-// eventClock is the event time of one operator: the greatest timestamp of the records that have
+// EventClock is the event time of one operator: the greatest timestamp of the records that have
 // reached it, as in Kafka Streams. A record that a filter removes before the operator does not
 // count, so it cannot make others late.
 //
@@ -20,79 +20,70 @@ const markStart = -1
 // closed window must not be emitted again. The store of the operator keeps the time in a row, the
 // mark. Its fields have 8 bytes each, big-endian, and times are in milliseconds:
 //
-//	| time | stamp of the commit, see [Instance.stamp] | time of the mark before |
+//	| time | stamp of the commit, see [Instance.Stamp] | time of the mark before |
 //
 // Without transactions, a crash during a commit can leave the mark in the changelog although the
 // results of that commit were never written. Then the time of the mark before counts, and results
 // are emitted twice rather than never.
-type eventClock struct {
+type EventClock struct {
 	i        *Instance
 	operator string
 	store    state.Store
-	// key is the key of the mark.
-	key []byte
-	// time is -1 before the first record. marked is the time in the mark.
-	time, marked int64
+	// Key is the key of the mark.
+	Key []byte
+	// Time is -1 before the first record. Marked is the time in the mark.
+	Time, Marked int64
 	// void is set if the commit of the mark was never completed. The next flush must replace the mark,
 	// because the next commit has the same stamp.
 	void bool
-	// active is set if a record has arrived since the wall time quietSince, see idleLimit.
+	// active is set if a record has arrived since the wall time quietSince, see IdleLimit.
 	active     bool
 	quietSince int64
 }
 
-func newEventClock(i *Instance, operator string, store state.Store, key []byte) eventClock {
-	return eventClock{i: i, operator: operator, store: store, key: key, time: -1, marked: -1, quietSince: i.ctx.WallTime()}
+func NewEventClock(i *Instance, operator string, store state.Store, key []byte) EventClock {
+	return EventClock{i: i, operator: operator, store: store, Key: key, Time: -1, Marked: -1, quietSince: i.Ctx.WallTime()}
 }
 
-// open reads the mark.
-func (c *eventClock) open() error {
-	mark, found, err := c.store.Get(nil, c.key)
-	if found && err == nil && len(mark) != 3*timestampSize {
-		err = fmt.Errorf("the mark of a store has %d bytes, want %d", len(mark), 3*timestampSize)
+// Open reads the mark.
+func (c *EventClock) Open() error {
+	mark, found, err := c.store.Get(nil, c.Key)
+	if found && err == nil && len(mark) != 3*TimestampSize {
+		err = fmt.Errorf("the mark of a store has %d bytes, want %d", len(mark), 3*TimestampSize)
 	}
 	if err != nil || !found {
-		return broken(c.i, c.operator, err)
+		return Broken(c.i, c.operator, err)
 	}
-	c.time = int64(binary.BigEndian.Uint64(mark))
-	if c.void = !c.i.committed(int64(binary.BigEndian.Uint64(mark[timestampSize:]))); c.void {
-		c.time = int64(binary.BigEndian.Uint64(mark[2*timestampSize:]))
+	c.Time = int64(binary.BigEndian.Uint64(mark))
+	if c.void = !c.i.Committed(int64(binary.BigEndian.Uint64(mark[TimestampSize:]))); c.void {
+		c.Time = int64(binary.BigEndian.Uint64(mark[2*TimestampSize:]))
 	}
-	if c.time > maxTimestamp {
-		c.time = -1 // older versions accepted such timestamps: all other records would be late for ever
-	}
-	c.marked = c.time
+	c.Marked = c.Time
 	return nil
 }
 
-// observe takes the timestamp of a record that reaches the operator.
-func (c *eventClock) observe(timestamp int64) { c.time, c.active = max(c.time, timestamp), true }
+// Observe takes the timestamp of a record that reaches the operator.
+func (c *EventClock) Observe(timestamp int64) { c.Time, c.active = max(c.Time, timestamp), true }
 
-// flush writes the mark. It warns if the time is more than an hour ahead of the clock.
-func (c *eventClock) flush() error {
-	if c.time == c.marked && !c.void {
+// Flush writes the mark. It warns if the time is more than an hour ahead of the clock.
+func (c *EventClock) Flush() error {
+	if c.Time == c.Marked && !c.void {
 		return nil
 	}
-	if limit := c.i.ctx.WallTime() + time.Hour.Milliseconds(); c.time > limit && c.marked <= limit {
-		c.i.ctx.Warn(c.operator, fmt.Errorf("a record moved the event time to %s, which is ahead of the clock: earlier records are late now; if the clock of a producer is wrong, use MaxAhead at the source",
-			time.UnixMilli(c.time).UTC().Format(time.RFC3339)))
+	if limit := c.i.Ctx.WallTime() + time.Hour.Milliseconds(); c.Time > limit && c.Marked <= limit {
+		c.i.Ctx.Warn(c.operator, fmt.Errorf("a record moved the event time to %s, which is ahead of the clock: earlier records are late now; if the clock of a producer is wrong, use MaxAhead at the source",
+			time.UnixMilli(c.Time).UTC().Format(time.RFC3339)))
 	}
-	mark := binary.BigEndian.AppendUint64(make([]byte, 0, 3*timestampSize), uint64(c.time))
-	mark = binary.BigEndian.AppendUint64(mark, uint64(c.i.stamp()))
-	mark = binary.BigEndian.AppendUint64(mark, uint64(c.marked))
-	c.marked, c.void = c.time, false
-	return broken(c.i, c.operator, c.store.Put(c.key, mark, c.time))
+	mark := binary.BigEndian.AppendUint64(make([]byte, 0, 3*TimestampSize), uint64(c.Time))
+	mark = binary.BigEndian.AppendUint64(mark, uint64(c.i.Stamp()))
+	mark = binary.BigEndian.AppendUint64(mark, uint64(c.Marked))
+	c.Marked, c.void = c.Time, false
+	return Broken(c.i, c.operator, c.store.Put(c.Key, mark, c.Time))
 }
 
-// stamp identifies the current commit in a row of a store. Commit n has the stamp -1-n.
-func (i *Instance) stamp() int64 { return -2 - i.ctx.Commits() }
+// Stamp identifies the current commit in a row of a store. Commit n has the stamp -1-n.
+func (i *Instance) Stamp() int64 { return -2 - i.Ctx.Commits() }
 
-// committed reports whether the commit with this stamp was completed. It is valid before the first
-// record only. In stores of older versions a stamp is the stream time of the task, which is at least
-// -1.
-func (i *Instance) committed(stamp int64) bool {
-	if stamp >= -1 {
-		return stamp <= i.ctx.StreamTime()
-	}
-	return -1-stamp <= i.ctx.Commits()
-}
+// Committed reports whether the commit with this stamp was completed. It is valid before the first
+// record only.
+func (i *Instance) Committed(stamp int64) bool { return -1-stamp <= i.Ctx.Commits() }

@@ -4,22 +4,22 @@ import (
 	"reflect"
 )
 
-// copier returns the function that copies an aggregate, so that the copy can change without the original. mutable is set
+// Copier returns the function that copies an aggregate, so that the copy can change without the original. mutable is set
 // if user functions may change an aggregate in place.
 //
 //go:noinline
-func copier[A any](values Serde[A], mutable bool) func(A) (A, error) {
-	assignable, null := !mutable || plain(reflect.TypeFor[A]()), nullCheck[A]()
+func Copier[A any](values Serde[A], mutable bool) func(A) (A, error) {
+	assignable, null := !mutable || plain(reflect.TypeFor[A]()), NullCheck[A]()
 	var buf []byte
 	return func(v A) (_ A, err error) {
-		if assignable || null.isNull(v) {
+		if assignable || null.IsNull(v) {
 			return v, nil
 		}
 		if buf, err = values.Append(buf[:0], v); err == nil {
 			v, err = values.Decode(buf)
 		}
 		if err != nil {
-			return v, wrap("copy an aggregate", err)
+			return v, Wrap("copy an aggregate", err)
 		}
 		return v, nil
 	}

@@ -51,24 +51,24 @@ type Decider[K, S, C, E any, A ~struct {
 
 // Compile creates the operator.
 func (spec *Decider[K, S, C, E, A, J]) Compile(i *Instance, n *graph.Node) any {
-	t, in := newTable(i, n, spec.Key, spec.States, newEmitter(next[K, A](i, n), sameKey[K])), newInput(i, n, spec.Input)
-	events, rejections := side[K, E](i, spec.Events), side[K, J](i, spec.Rejections)
+	t, in := NewKeyedTable(i, n, spec.Key, spec.States, NewEmitter(Next[K, A](i, n), sameKey[K])), NewInlet(i, n, spec.Input)
+	events, rejections := Side[K, E](i, spec.Events), Side[K, J](i, spec.Rejections)
 	reject := func(r *Record[K, C], reason string, version int64) error {
-		return rejections.send(&Record[K, J]{Key: r.Key, Value: J(rejection[C]{r.Value, reason, version}), Timestamp: r.Timestamp, Headers: r.Headers})
+		return rejections.Send(&Record[K, J]{Key: r.Key, Value: J(rejection[C]{r.Value, reason, version}), Timestamp: r.Timestamp, Headers: r.Headers})
 	}
-	return sink[K, C](func(r *Record[K, C]) error {
+	return Sink[K, C](func(r *Record[K, C]) error {
 		switch {
-		case in.noKey(r):
-			return in.drop(plan.DropNullKey)
-		case in.noValue(r):
-			return in.drop(plan.DropNullValue)
+		case in.NoKey(r):
+			return in.Drop(plan.DropNullKey)
+		case in.NoValue(r):
+			return in.Drop(plan.DropNullValue)
 		}
-		e, err := t.entry(r.Key)
+		e, err := t.Entry(r.Key)
 		if err != nil {
-			return in.settle(err, r)
+			return in.Settle(err, r)
 		}
-		now := versioned[S](t.cell(e).value)
-		if !e.present && spec.Initial != nil {
+		now := versioned[S](t.Cell(e).Value)
+		if !e.Present && spec.Initial != nil {
 			now.State = spec.Initial()
 		}
 		if spec.Expects != nil {
@@ -82,7 +82,7 @@ func (spec *Decider[K, S, C, E, A, J]) Compile(i *Instance, n *graph.Node) any {
 		case errors.As(err, &rejected):
 			return reject(r, rejected.Reason, now.Version)
 		case err != nil:
-			return in.handle(err, r)
+			return in.Handle(err, r)
 		case len(decided) == 0:
 			return nil
 		}
@@ -91,15 +91,15 @@ func (spec *Decider[K, S, C, E, A, J]) Compile(i *Instance, n *graph.Node) any {
 			now.Version++
 		}
 		if err := t.check(A(now)); err != nil {
-			return in.handle(err, r)
+			return in.Handle(err, r)
 		}
-		t.set(e, A(now), r.Timestamp)
+		t.Set(e, A(now), r.Timestamp)
 		for _, event := range decided {
-			if err := events.send(&Record[K, E]{Key: r.Key, Value: event, Timestamp: r.Timestamp, Headers: r.Headers}); err != nil {
+			if err := events.Send(&Record[K, E]{Key: r.Key, Value: event, Timestamp: r.Timestamp, Headers: r.Headers}); err != nil {
 				return err
 			}
 		}
-		return t.cache.relieve()
+		return t.Cache.Relieve()
 	})
 }
 

@@ -22,7 +22,7 @@ type expiry struct {
 	rows map[string]*agedKey
 	// oldest has each of these keys with this timestamp or an earlier one, so that renewing a row does not change
 	// the heap. It can also have duplicates and removed keys.
-	oldest minHeap[agedKey]
+	oldest MinHeap[agedKey]
 	// wall and complete are the wall time and plan.Progress.Complete at the last punctuation.
 	wall, complete int64
 }
@@ -32,13 +32,13 @@ type agedKey struct {
 	raw       string
 }
 
-func (k agedKey) before(other agedKey) bool {
+func (k agedKey) Before(other agedKey) bool {
 	return k.timestamp < other.timestamp || k.timestamp == other.timestamp && k.raw < other.raw
 }
 
 // expired reports whether a row with this timestamp has expired.
 func (x *expiry) expired(timestamp int64) bool {
-	now := x.cache.i.ctx.StreamTime()
+	now := x.cache.I.Ctx.StreamTime()
 	if x.ttl.Wall {
 		now = max(min(now, x.wall), x.complete)
 	}
@@ -46,18 +46,18 @@ func (x *expiry) expired(timestamp int64) bool {
 }
 
 func (x *expiry) readClock() {
-	if ctx := x.cache.i.ctx; x.ttl.Wall {
+	if ctx := x.cache.I.Ctx; x.ttl.Wall {
 		x.wall, x.complete = ctx.WallTime(), ctx.Progress().Complete
 	}
 }
 
-// open reads the timestamps of all rows.
-func (x *expiry) open() error {
+// Open reads the timestamps of all rows.
+func (x *expiry) Open() error {
 	c := x.cache
 	x.readClock()
-	return eachRow(c.i, c.operator, c.store, nil, nil, func(key, row []byte) error {
-		if len(row) < timestampSize {
-			return c.broken(errTooShort)
+	return EachRow(c.I, c.Operator, c.Store, nil, nil, func(key, row []byte) error {
+		if len(row) < TimestampSize {
+			return c.Broken(ErrTooShort)
 		}
 		x.written(string(key), true, int64(binary.BigEndian.Uint64(row)))
 		return nil
@@ -74,25 +74,25 @@ func (x *expiry) written(raw string, present bool, timestamp int64) {
 	default:
 		row = &agedKey{timestamp, strings.Clone(raw)} // raw can keep a whole block alive, see decodeFunc
 		x.rows[row.raw] = row
-		x.oldest.push(*row)
+		x.oldest.Push(*row)
 	}
 	if len(x.oldest) > 2*len(x.rows)+1000 { // most of the heap is obsolete
 		x.oldest = nil
 		for _, row := range x.rows {
-			x.oldest.push(*row)
+			x.oldest.Push(*row)
 		}
 	}
 }
 
-// punctuate removes expired rows, in the order of their timestamps and keys.
-func (x *expiry) punctuate() error {
+// Punctuate removes expired rows, in the order of their timestamps and keys.
+func (x *expiry) Punctuate() error {
 	x.readClock()
 	for removed := 0; removed < maxExpired && len(x.oldest) > 0 && x.expired(x.oldest[0].timestamp); {
-		k := x.oldest.pop()
+		k := x.oldest.Pop()
 		switch row := x.rows[k.raw]; {
 		case row == nil:
 		case row.timestamp > k.timestamp:
-			x.oldest.push(*row)
+			x.oldest.Push(*row)
 		default:
 			removed++
 			if err := x.remove(k.raw); err != nil {
@@ -107,19 +107,19 @@ func (x *expiry) punctuate() error {
 func (x *expiry) remove(raw string) error {
 	c := x.cache
 	delete(x.rows, raw)
-	e, err := c.findEncoded(c.page, []byte(raw))
+	e, err := c.FindEncoded(c.page, []byte(raw))
 	if err != nil {
 		return err
 	}
-	if e.present && x.expired(e.timestamp) {
-		c.remove(e, e.timestamp+x.ttl.MS)
-		c.i.ctx.Changed()
+	if e.Present && x.expired(e.Timestamp) {
+		c.Remove(e, e.Timestamp+x.ttl.MS)
+		c.I.Ctx.Changed()
 	}
-	return c.relieve()
+	return c.Relieve()
 }
 
-// flush runs after that of the table, which may have written rows that are already expired.
-func (x *expiry) flush() error { return inOrder(x.punctuate, x.cache.flush) }
+// Flush runs after that of the table, which may have written rows that are already expired.
+func (x *expiry) Flush() error { return InOrder(x.Punctuate, x.cache.Flush) }
 
 // expired reports whether the table has a time-to-live that has passed for this timestamp.
 func (c *keyValueCache) expired(timestamp int64) bool {
@@ -128,8 +128,8 @@ func (c *keyValueCache) expired(timestamp int64) bool {
 
 // renew prepares an entry for a new value. With a time-to-live, a new row does not inherit the timestamp of a removal,
 // which only the cache remembers.
-func (c *keyValueCache) renew(e *entry, timestamp int64) {
-	if c.expiry != nil && !e.present {
-		e.timestamp = timestamp
+func (c *keyValueCache) renew(e *Entry, timestamp int64) {
+	if c.expiry != nil && !e.Present {
+		e.Timestamp = timestamp
 	}
 }

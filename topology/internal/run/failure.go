@@ -42,9 +42,9 @@ func (p Policy) pause(failed int) (time.Duration, bool) {
 // site is an input of an operator without its types. It has no methods, because generic types embed it.
 type site struct {
 	Policy   Policy
-	i        *Instance
+	I        *Instance
 	node     int
-	operator string
+	Operator string
 	// sink is the index of the dead-letter topic.
 	sink int
 	// lags reports that records reach the operator during a flush, when their source record is not
@@ -55,7 +55,7 @@ type site struct {
 
 //go:noinline
 func newSite(i *Instance, n *graph.Node, policy Policy) *site {
-	return &site{Policy: policy, i: i, node: n.ID, operator: n.Name, lags: n.Lags, sink: i.deadLetters[policy.DeadLetter]}
+	return &site{Policy: policy, I: i, node: n.ID, Operator: n.Name, lags: n.Lags, sink: i.deadLetters[policy.DeadLetter]}
 }
 
 // failure is an error of an operator.
@@ -75,8 +75,8 @@ func (f *failure) handle() error {
 	if errors.Is(err, state.ErrDamaged) || errors.Is(err, state.ErrNoSpace) || errors.Is(err, state.ErrClosed) || errors.Is(err, state.ErrRestoring) {
 		return f.failed(err)
 	}
-	ctx := f.i.ctx
-	if pause, again := f.Policy.pause(ctx.Attempts(f.lags || f.i.record == nil) + 1); again {
+	ctx := f.I.Ctx
+	if pause, again := f.Policy.pause(ctx.Attempts(f.lags || f.I.record == nil) + 1); again {
 		e := f.failed(err)
 		e.RetryAfter = pause
 		return e
@@ -85,7 +85,7 @@ func (f *failure) handle() error {
 		return f.failed(err)
 	}
 	if f.Policy.DeadLetter == "" {
-		ctx.Dropped(f.operator, plan.DropError, err)
+		ctx.Dropped(f.Operator, plan.DropError, err)
 		return nil
 	}
 	letter := f.letter()
@@ -99,22 +99,22 @@ func (f *failure) handle() error {
 	} else if rejected != nil {
 		return rejected
 	}
-	ctx.Dropped(f.operator, plan.DropDeadLetter, err)
+	ctx.Dropped(f.Operator, plan.DropDeadLetter, err)
 	return nil
 }
 
 // failed returns an error that names the operator and the record.
 func (f *failure) failed(err error) *plan.OperatorError {
-	ctx := f.i.ctx
-	e := &plan.OperatorError{Operator: f.operator, Partition: ctx.Task().Partition, Offset: -1, Err: err}
-	if f.i.record != nil && !f.lags {
-		e.Topic, e.Offset = ctx.TopicName(f.i.source), f.i.record.Offset
+	ctx := f.I.Ctx
+	e := &plan.OperatorError{Operator: f.Operator, Partition: ctx.Task().Partition, Offset: -1, Err: err}
+	if f.I.record != nil && !f.lags {
+		e.Topic, e.Offset = ctx.TopicName(f.I.source), f.I.record.Offset
 	}
 	switch {
 	case f.hasKey:
-		e.Key = keyText(f.key)
-	case f.encode == nil && f.i.record != nil:
-		e.Key = keyText(f.i.record.Key)
+		e.Key = KeyText(f.key)
+	case f.encode == nil && f.I.record != nil:
+		e.Key = KeyText(f.I.record.Key)
 	}
 	return e
 }
@@ -127,15 +127,15 @@ const longestError = 2000
 func (f *failure) letter() *plan.Record {
 	f.out = plan.Record{}
 	added := []plan.Header{
-		{Key: plan.HeaderOperator, Value: []byte(f.operator)},
+		{Key: plan.HeaderOperator, Value: []byte(f.Operator)},
 		{Key: plan.HeaderError, Value: []byte(shorten(f.err.Error(), longestError))},
-		{Key: plan.HeaderPartition, Value: strconv.AppendInt(nil, int64(f.i.ctx.Task().Partition), 10)},
+		{Key: plan.HeaderPartition, Value: strconv.AppendInt(nil, int64(f.I.Ctx.Task().Partition), 10)},
 	}
-	if source := f.i.record; source != nil && !f.lags {
+	if source := f.I.record; source != nil && !f.lags {
 		f.out = *source
-		added = append(added, plan.Header{Key: plan.HeaderTopic, Value: []byte(f.i.ctx.TopicName(f.i.source))},
+		added = append(added, plan.Header{Key: plan.HeaderTopic, Value: []byte(f.I.Ctx.TopicName(f.I.source))},
 			plan.Header{Key: plan.HeaderOffset, Value: strconv.AppendInt(nil, source.Offset, 10)})
-		added = append(added, f.i.redriveHeaders(f.node)...)
+		added = append(added, f.I.redriveHeaders(f.node)...)
 	} else if f.encode != nil {
 		f.encode(&f.out)
 	}

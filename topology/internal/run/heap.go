@@ -1,17 +1,17 @@
 package run
 
 // ordered is a type whose values have a strict order.
-type ordered[T any] interface{ before(T) bool }
+type ordered[T any] interface{ Before(T) bool }
 
-// minHeap is a heap with the least item at index 0.
-type minHeap[T ordered[T]] []T
+// MinHeap is a heap with the least item at index 0.
+type MinHeap[T ordered[T]] []T
 
-func (h *minHeap[T]) push(item T) {
+func (h *MinHeap[T]) Push(item T) {
 	*h = append(*h, item)
 	list := *h
 	for at := len(list) - 1; at > 0; {
 		parent := (at - 1) / 2
-		if !list[at].before(list[parent]) {
+		if !list[at].Before(list[parent]) {
 			return
 		}
 		list[at], list[parent] = list[parent], list[at]
@@ -19,8 +19,8 @@ func (h *minHeap[T]) push(item T) {
 	}
 }
 
-// pop removes and returns the least item.
-func (h *minHeap[T]) pop() T {
+// Pop removes and returns the least item.
+func (h *MinHeap[T]) Pop() T {
 	list := *h
 	var none T
 	first, last := list[0], len(list)-1
@@ -30,7 +30,7 @@ func (h *minHeap[T]) pop() T {
 	for at := 0; ; {
 		least := at
 		for child := 2*at + 1; child <= 2*at+2 && child < len(list); child++ {
-			if list[child].before(list[least]) {
+			if list[child].Before(list[least]) {
 				least = child
 			}
 		}

@@ -16,61 +16,63 @@ type Input[K, V any] struct {
 	Value  Serde[V]
 }
 
-// input is an [Input] in a task.
-type input[K, V any] struct {
+// Inlet is an [Input] in a task.
+type Inlet[K, V any] struct {
 	*site
 	Key       Serde[K]
 	Value     Serde[V]
-	nullKey   nulls[K]
-	nullValue nulls[V]
+	nullKey   Nulls[K]
+	nullValue Nulls[V]
 }
 
-// newInput returns the input of an operator with user functions.
+// NewInlet returns the input of an operator with user functions.
 //
 //go:noinline
-func newInput[K, V any](i *Instance, n *graph.Node, spec Input[K, V]) *input[K, V] {
+func NewInlet[K, V any](i *Instance, n *graph.Node, spec Input[K, V]) *Inlet[K, V] {
 	in := unguardedInput(i, n, spec)
 	i.policies[n.ID] = append(i.policies[n.ID], in)
 	return in
 }
 
 // unguardedInput returns the input of an operator that cannot panic, see [guarded].
-func unguardedInput[K, V any](i *Instance, n *graph.Node, spec Input[K, V]) *input[K, V] {
-	return &input[K, V]{newSite(i, n, spec.Policy), spec.Key, spec.Value, nullCheck[K](), nullCheck[V]()}
+func unguardedInput[K, V any](i *Instance, n *graph.Node, spec Input[K, V]) *Inlet[K, V] {
+	return &Inlet[K, V]{newSite(i, n, spec.Policy), spec.Key, spec.Value, NullCheck[K](), NullCheck[V]()}
 }
 
-func (in *input[K, V]) noKey(r *Record[K, V]) bool { return r.nullKey || in.nullKey.isNull(r.Key) }
+func (in *Inlet[K, V]) NoKey(r *Record[K, V]) bool { return r.nullKey || in.nullKey.IsNull(r.Key) }
 
-func (in *input[K, V]) noValue(r *Record[K, V]) bool {
-	return r.nullValue || in.nullValue.isNull(r.Value)
+func (in *Inlet[K, V]) NoValue(r *Record[K, V]) bool {
+	return r.nullValue || in.nullValue.IsNull(r.Value)
 }
 
-// drop counts a record that the operator leaves out.
-func (in *input[K, V]) drop(reason plan.DropReason) error {
-	in.i.ctx.Dropped(in.operator, reason, nil)
+// Drop counts a record that the operator leaves out.
+func (in *Inlet[K, V]) Drop(reason plan.DropReason) error {
+	in.I.Ctx.Dropped(in.Operator, reason, nil)
 	return nil
 }
 
-// recordError is an error of a table or store that concerns one record only, such as a key that does
+// RecordError is an error of a table or store that concerns one record only, such as a key that does
 // not encode. Any other error of a table stops the task.
-type recordError struct{ error }
+type RecordError struct{ Err error }
 
-// settle applies the policy to a [recordError]. It returns any other error.
-func (in *input[K, V]) settle(err error, r *Record[K, V]) error {
-	if e, ok := err.(recordError); ok {
-		return in.handle(e.error, r)
+func (e RecordError) Error() string { return e.Err.Error() }
+
+// Settle applies the policy to a [RecordError]. It returns any other error.
+func (in *Inlet[K, V]) Settle(err error, r *Record[K, V]) error {
+	if e, ok := err.(RecordError); ok {
+		return in.Handle(e.Err, r)
 	}
 	return err
 }
 
-// handle applies the policy to an error of a record, see [failure.handle]. r is nil if the error has no record.
-func (in *input[K, V]) handle(err error, r *Record[K, V]) error {
+// Handle applies the policy to an error of a record, see [failure.handle]. r is nil if the error has no record.
+func (in *Inlet[K, V]) Handle(err error, r *Record[K, V]) error {
 	f := failure{site: in.site, err: err}
 	if r != nil {
 		f.key, f.hasKey = r.Key, !r.nullKey
 		f.encode = func(out *plan.Record) {
 			out.Timestamp, out.Headers = r.Timestamp, r.Headers
-			out.Key, out.Value = bestEffort(in.Key, r.Key, in.noKey(r)), bestEffort(in.Value, r.Value, in.noValue(r))
+			out.Key, out.Value = bestEffort(in.Key, r.Key, in.NoKey(r)), bestEffort(in.Value, r.Value, in.NoValue(r))
 		}
 	}
 	return f.handle()
@@ -88,21 +90,21 @@ func bestEffort[T any](s Serde[T], v T, null bool) []byte {
 	return encoded
 }
 
-// wrap says what an error is about. It keeps generic code small, because the compiler would inline fmt.Errorf.
+// Wrap says what an error is about. It keeps generic code small, because the compiler would inline fmt.Errorf.
 //
 //go:noinline
-func wrap(what string, err error) error { return fmt.Errorf("%s: %w", what, err) }
+func Wrap(what string, err error) error { return fmt.Errorf("%s: %w", what, err) }
 
-// broken names the operator in an error that no policy covers, such as a failed store. It returns
+// Broken names the operator in an error that no policy covers, such as a failed store. It returns
 // nil for nil.
-func broken(i *Instance, operator string, err error) error {
+func Broken(i *Instance, operator string, err error) error {
 	if err == nil {
 		return nil
 	}
-	if e, ok := err.(recordError); ok {
-		err = e.error
+	if e, ok := err.(RecordError); ok {
+		err = e.Err
 	}
-	e := &plan.OperatorError{Operator: operator, Partition: i.ctx.Task().Partition, Offset: -1, Err: err}
+	e := &plan.OperatorError{Operator: operator, Partition: i.Ctx.Task().Partition, Offset: -1, Err: err}
 	var row *rowError
 	if errors.As(err, &row) {
 		e.Key = row.key
@@ -118,13 +120,13 @@ func broken(i *Instance, operator string, err error) error {
 // panic.
 //
 //go:noinline
-func guarded[K, V any](i *Instance, operator int, s sink[K, V]) sink[K, V] {
+func guarded[K, V any](i *Instance, operator int, s Sink[K, V]) Sink[K, V] {
 	for _, policy := range i.policies[operator] {
-		if in, fits := policy.(*input[K, V]); fits {
+		if in, fits := policy.(*Inlet[K, V]); fits {
 			return func(r *Record[K, V]) (err error) {
 				defer func() {
 					if value := recover(); value != nil {
-						err = in.handle(plan.Recovered(value), r)
+						err = in.Handle(plan.Recovered(value), r)
 					}
 				}()
 				return s(r)

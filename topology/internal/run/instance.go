@@ -2,6 +2,9 @@
 // [Compile] function for each from this package. [New] composes the operators of one sub-topology
 // into a processor for one task.
 //
+// This package has what all operators share: records, error policies, the caches in front of stores, and the simple
+// operators. Packages window and join build on it, and most exported names exist for them.
+//
 // The operators call each other's typed functions, so a record passes from one to the next without
 // a channel, an allocation or a conversion to an interface.
 //
@@ -27,16 +30,16 @@ type (
 // KindLate is the kind of a node that reads the late records of an aggregation.
 const KindLate graph.Kind = "late"
 
-// sink processes one record. It must not keep the record.
-type sink[K, V any] func(*Record[K, V]) error
+// Sink processes one record. It must not keep the record.
+type Sink[K, V any] func(*Record[K, V]) error
 
-// ports are the sinks of an operator whose inputs have different types.
-type ports []any
+// Ports are the sinks of an operator whose inputs have different types.
+type Ports []any
 
-// Compile creates an operator in a task. It returns a sink[K, V], or ports.
+// Compile creates an operator in a task. It returns a Sink[K, V], or ports.
 //
 // Functions that return one are marked go:noinline. The compiler copies the closures of a function that it inlines, and inlines
-// nothing in the copies. That would cost a call of [outlet.send] for each record.
+// nothing in the copies. That would cost a call of [Outlet.Send] for each record.
 type Compile func(*Instance, *graph.Node) any
 
 // Code runs a node of the graph.
@@ -52,35 +55,35 @@ type Code struct {
 
 // stateful is an operator with a store or timers.
 type stateful interface {
-	// open reads the store, once, before the first record.
-	open() error
-	// punctuate emits the results that are due.
-	punctuate() error
-	// flush writes the changed entries to the store and emits them.
-	flush() error
+	// Open reads the store, once, before the first record.
+	Open() error
+	// Punctuate emits the results that are due.
+	Punctuate() error
+	// Flush writes the changed entries to the store and emits them.
+	Flush() error
 }
 
 // Instance is a sub-topology in one task. It implements plan.Processor.
 type Instance struct {
-	ctx   plan.Context
-	graph *graph.Graph
+	Ctx   plan.Context
+	Graph *graph.Graph
 	part  *graph.SubTopology
 	code  []Code
-	// inputs has the sink[K, V] or the ports of each node.
+	// inputs has the Sink[K, V] or the ports of each node.
 	inputs map[int]any
-	// tables has the lookup[K, V] of each node that other operators look up.
-	tables map[int]any
+	// Tables has the Lookup[K, V] of each node that other operators look up.
+	Tables map[int]any
 	// sinks and deadLetters are indexes into plan.SubTopology.Sinks, by node and by topic.
 	sinks       map[int]int
 	deadLetters map[string]int
 	sources     []func([]plan.Record) (int, error)
 	// unreadable applies the policy of each source to offsets that cannot be read.
 	unreadable []func(first, last int64, err error) error
-	stateful   []stateful
-	// policies has the *input[K, V] of each node.
+	Stateful   []stateful
+	// policies has the *Inlet[K, V] of each node.
 	policies map[int][]any
-	// pending is the number of entries that changed since the last flush.
-	pending int
+	// Unflushed is the number of entries that changed since the last flush.
+	Unflushed int
 	// source and record are the source and the record that is being processed. record is nil
 	// during a flush or punctuation.
 	source int
@@ -96,8 +99,8 @@ type Instance struct {
 // needs the sinks of its readers.
 func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code, sinks map[int]int, deadLetters map[string]int) (*Instance, error) {
 	i := &Instance{
-		ctx: ctx, graph: g, part: part, code: code, sinks: sinks, deadLetters: deadLetters, observer: newObserver(g, part),
-		inputs: map[int]any{}, tables: map[int]any{}, policies: map[int][]any{}, elements: map[int]*int{},
+		Ctx: ctx, Graph: g, part: part, code: code, sinks: sinks, deadLetters: deadLetters, observer: newObserver(g, part),
+		inputs: map[int]any{}, Tables: map[int]any{}, policies: map[int][]any{}, elements: map[int]*int{},
 	}
 	for _, id := range slices.Backward(part.Nodes) {
 		n := g.Nodes[id]
@@ -109,9 +112,9 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 			i.inputs[id] = code[id].Compile(i, n)
 		}
 	}
-	slices.Reverse(i.stateful)
-	for _, s := range i.stateful {
-		if err := s.open(); err != nil {
+	slices.Reverse(i.Stateful)
+	for _, s := range i.Stateful {
+		if err := s.Open(); err != nil {
 			return nil, err
 		}
 	}
@@ -149,8 +152,8 @@ func (i *Instance) Unreadable(source int, first, last int64, err error) error {
 
 // Punctuate implements plan.Processor.
 func (i *Instance) Punctuate() error {
-	for _, s := range i.stateful {
-		if err := s.punctuate(); err != nil {
+	for _, s := range i.Stateful {
+		if err := s.Punctuate(); err != nil {
 			return err
 		}
 	}
@@ -159,9 +162,9 @@ func (i *Instance) Punctuate() error {
 
 // Flush implements plan.Processor.
 func (i *Instance) Flush() error {
-	i.pending = 0
-	for _, s := range i.stateful {
-		if err := s.flush(); err != nil {
+	i.Unflushed = 0
+	for _, s := range i.Stateful {
+		if err := s.Flush(); err != nil {
 			return err
 		}
 	}
@@ -169,22 +172,22 @@ func (i *Instance) Flush() error {
 }
 
 // Pending implements plan.Processor.
-func (i *Instance) Pending() int { return i.pending }
+func (i *Instance) Pending() int { return i.Unflushed }
 
 // Close implements plan.Processor.
 func (i *Instance) Close() error { return nil }
 
 // Caches implements plan.Cached.
 func (i *Instance) Caches(tell func(plan.CacheFigures)) {
-	for _, s := range i.stateful {
-		if c, ok := s.(interface{ figures() plan.CacheFigures }); ok {
-			tell(c.figures())
+	for _, s := range i.Stateful {
+		if c, ok := s.(interface{ Figures() plan.CacheFigures }); ok {
+			tell(c.Figures())
 		}
 	}
 }
 
-// inOrder runs steps until one fails.
-func inOrder(steps ...func() error) error {
+// InOrder runs steps until one fails.
+func InOrder(steps ...func() error) error {
 	for _, step := range steps {
 		if err := step(); err != nil {
 			return err
@@ -193,8 +196,8 @@ func inOrder(steps ...func() error) error {
 	return nil
 }
 
-// cacheShare returns how many bytes one store may cache.
-func (i *Instance) cacheShare() int { return i.ctx.CacheBytes() / len(i.part.Stores) }
+// CacheShare returns how many bytes one store may cache.
+func (i *Instance) CacheShare() int { return i.Ctx.CacheBytes() / len(i.part.Stores) }
 
 // NoRecords is the code of a node that gets no records.
 func NoRecords(*Instance, *graph.Node) any { return nil }

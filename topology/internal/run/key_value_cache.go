@@ -10,8 +10,8 @@ import (
 // keyValueCache caches a key-value store and emits the changed values at each flush.
 type keyValueCache struct {
 	cache
-	emit emitter
-	page *page
+	emit Emitter
+	page *Page
 	// expiry is nil unless the rows have a time-to-live.
 	expiry *expiry
 	// flushing keeps a lookup from evicting the entries of a flush.
@@ -22,8 +22,8 @@ type keyValueCache struct {
 	bypassUntil uint64
 }
 
-func newKeyValueCache(i *Instance, n *graph.Node, cells *cellType, emit emitter) *keyValueCache {
-	return &keyValueCache{cache: newCache(i, n, cells, false), emit: emit, page: newPage(0, false)}
+func newKeyValueCache(i *Instance, n *graph.Node, cells *CellType, emit Emitter) *keyValueCache {
+	return &keyValueCache{cache: newCache(i, n, cells, false), emit: emit, page: NewPage(0, false)}
 }
 
 // register lets the task open, punctuate and flush the cache.
@@ -32,9 +32,9 @@ func newKeyValueCache(i *Instance, n *graph.Node, cells *cellType, emit emitter)
 func (c *keyValueCache) register(n *graph.Node) {
 	if n.TTL.MS > 0 {
 		c.expiry = &expiry{cache: c, ttl: n.TTL, rows: map[string]*agedKey{}}
-		c.i.stateful = append(c.i.stateful, c.expiry) // New reverses the list
+		c.I.Stateful = append(c.I.Stateful, c.expiry) // New reverses the list
 	}
-	c.i.stateful = append(c.i.stateful, c)
+	c.I.Stateful = append(c.I.Stateful, c)
 }
 
 // beforeLookup makes room for a key that is only read. Such keys fill the cache, too.
@@ -42,53 +42,53 @@ func (c *keyValueCache) register(n *graph.Node) {
 // A lookup must not flush, because the updates could reach an operator that is in the middle of a record or flush. So it
 // evicts only clean entries, once there are enough of them to be worth a pass.
 func (c *keyValueCache) beforeLookup() {
-	if c.full() && !c.flushing && 4*len(c.dirty) <= 3*len(c.page.list) {
+	if c.Full() && !c.flushing && 4*len(c.Dirty) <= 3*len(c.page.List) {
 		c.makeRoom()
 	}
 }
 
-// open finds out whether the store is empty. If it is, the cache never needs to read it.
-func (c *keyValueCache) open() error {
-	if s, ok := c.store.(interface{ Size() int64 }); ok && s.Size() > 1<<20 {
+// Open finds out whether the store is empty. If it is, the cache never needs to read it.
+func (c *keyValueCache) Open() error {
+	if s, ok := c.Store.(interface{ Size() int64 }); ok && s.Size() > 1<<20 {
 		return nil // it is hardly empty, and a scan of a large store is slow to begin
 	}
-	c.page.complete = true
-	return c.broken(c.store.Scan(nil, nil, false, func(_, _ []byte) bool {
-		c.page.complete = false
+	c.page.Complete = true
+	return c.Broken(c.Store.Scan(nil, nil, false, func(_, _ []byte) bool {
+		c.page.Complete = false
 		return false
 	}))
 }
 
-func (c *keyValueCache) punctuate() error { return nil }
+func (c *keyValueCache) Punctuate() error { return nil }
 
-func (c *keyValueCache) flush() error {
+func (c *keyValueCache) Flush() error {
 	c.flushing = true
 	defer func() { c.flushing = false }()
-	err := c.flushEntries(c.emitEntry)
-	if err == nil && c.counted.Misses < c.bypassUntil {
+	err := c.FlushEntries(c.emitEntry)
+	if err == nil && c.Counted.Misses < c.bypassUntil {
 		c.evictAll(c.page)
-		c.evicted = c.counted
+		c.evicted = c.Counted
 	}
 	return err
 }
 
-func (c *keyValueCache) emitEntry(e *entry) error {
+func (c *keyValueCache) emitEntry(e *Entry) error {
 	if c.expiry != nil {
-		c.expiry.written(e.raw, e.present, e.timestamp)
+		c.expiry.written(e.Raw, e.Present, e.Timestamp)
 	}
-	return c.emit(e.cell, Window{}, e.present, e.timestamp)
+	return c.emit(e.Cell, Window{}, e.Present, e.Timestamp)
 }
 
-// relieve flushes early and makes room if the cache is full. It must stay small enough to be inlined.
-func (c *keyValueCache) relieve() error {
-	if !c.full() {
+// Relieve flushes early and makes room if the cache is full. It must stay small enough to be inlined.
+func (c *keyValueCache) Relieve() error {
+	if !c.Full() {
 		return nil
 	}
 	return c.flushEarly()
 }
 
 func (c *keyValueCache) flushEarly() error {
-	if err := c.flush(); err != nil {
+	if err := c.Flush(); err != nil {
 		return err
 	}
 	c.makeRoom()
@@ -102,11 +102,11 @@ func (c *keyValueCache) flushEarly() error {
 // for a while.
 func (c *keyValueCache) makeRoom() {
 	const missesPerHit, refills = 4, 64
-	if hits, misses := c.counted.Hits-c.evicted.Hits, c.counted.Misses-c.evicted.Misses; misses > missesPerHit*hits {
-		c.bypassUntil = c.counted.Misses + refills*uint64(len(c.page.list))
+	if hits, misses := c.Counted.Hits-c.evicted.Hits, c.Counted.Misses-c.evicted.Misses; misses > missesPerHit*hits {
+		c.bypassUntil = c.Counted.Misses + refills*uint64(len(c.page.List))
 	}
-	c.evicted = c.counted
-	c.evict(c.page)
+	c.evicted = c.Counted
+	c.Evict(c.page)
 }
 
 // scanChunk is how many rows are read before they are passed to the user.
@@ -116,20 +116,20 @@ const scanChunk = 256
 // change the store. last reports whether f does not need the rows behind a key.
 func (c *keyValueCache) scan(from, to []byte, reverse bool, last func(key []byte) bool, f func(key, row []byte) (bool, error)) error {
 	for {
-		if err := c.flush(); err != nil {
+		if err := c.Flush(); err != nil {
 			return err
 		}
 		var rows [][2][]byte
-		err := c.store.Scan(from, to, reverse, func(key, row []byte) bool {
+		err := c.Store.Scan(from, to, reverse, func(key, row []byte) bool {
 			rows = append(rows, [2][]byte{bytes.Clone(key), bytes.Clone(row)})
 			return len(rows) < scanChunk && !last(key)
 		})
 		if err != nil {
-			return c.broken(err)
+			return c.Broken(err)
 		}
 		for _, row := range rows {
 			if more, err := f(row[0], row[1]); err != nil || !more {
-				return c.broken(err)
+				return c.Broken(err)
 			}
 		}
 		if len(rows) < scanChunk {

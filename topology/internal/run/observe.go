@@ -96,7 +96,7 @@ func (o *observer) exclude(begin time.Duration) { o.others += o.elapsed() - begi
 
 // sample keeps a result of an operator as text. The time since begin does not count for the operator.
 func (i *Instance) sample(p *probe, begin time.Duration, timestamp int64, key any, hasKey bool, value any, hasValue bool) {
-	s := plan.Sample{Timestamp: timestamp, Partition: i.ctx.Task().Partition}
+	s := plan.Sample{Timestamp: timestamp, Partition: i.Ctx.Task().Partition}
 	if hasKey {
 		s.Key = new(plan.Text(key))
 	}
@@ -120,7 +120,7 @@ func (i *Instance) examineSource(p *probe, source int, records []plan.Record) (i
 	n, err := i.sources[source](records[:min(left, len(records))])
 	i.leave(p, m)
 	p.Timed, p.left = p.Timed+n, left-n
-	if err != nil || n == len(records) || i.ctx.Interrupted() {
+	if err != nil || n == len(records) || i.Ctx.Interrupted() {
 		return n, err
 	}
 	more, err := i.sources[source](records[n:])

@@ -4,15 +4,15 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// outlet passes the results of an operator on to its readers, and counts them.
+// Outlet passes the results of an operator on to its readers, and counts them.
 //
 // To examine records, an observation replaces the function to. So other records pay for no check, only for the count.
-type outlet[K, V any] struct {
+type Outlet[K, V any] struct {
 	sent uint64
-	// to is direct or examining.
-	to, direct, examining sink[K, V]
+	// To is direct or examining.
+	To, direct, examining Sink[K, V]
 	// examined calls the readers and measures each of them.
-	examined sink[K, V]
+	examined Sink[K, V]
 	i        *Instance
 	probe    *probe
 }
@@ -25,24 +25,24 @@ type anyOutlet interface {
 	intercept()
 }
 
-// send must stay small enough to be inlined.
-func (o *outlet[K, V]) send(r *Record[K, V]) error {
+// Send must stay small enough to be inlined.
+func (o *Outlet[K, V]) Send(r *Record[K, V]) error {
 	o.sent++
-	return o.to(r)
+	return o.To(r)
 }
 
-func (o *outlet[K, V]) take() (sent uint64) {
+func (o *Outlet[K, V]) take() (sent uint64) {
 	sent, o.sent = o.sent, 0
 	return sent
 }
 
-func (o *outlet[K, V]) intercept() { o.to = o.examining }
+func (o *Outlet[K, V]) intercept() { o.To = o.examining }
 
 // examine examines a record if the observation wants more of this outlet, or if it results from an examined record.
-func (o *outlet[K, V]) examine(r *Record[K, V]) error {
+func (o *Outlet[K, V]) examine(r *Record[K, V]) error {
 	p := o.probe
 	if p.left <= 0 && o.i.depth == 0 {
-		o.to = o.direct
+		o.To = o.direct
 		return o.direct(r)
 	}
 	p.left--
@@ -52,19 +52,19 @@ func (o *outlet[K, V]) examine(r *Record[K, V]) error {
 	return o.examined(r)
 }
 
-// readersOf returns the operators of this task that read a node, and the sink[K, V] of each.
+// readersOf returns the operators of this task that read a node, and the Sink[K, V] of each.
 func (i *Instance) readersOf(n *graph.Node) (ids []int, sinks []any) {
-	for _, id := range i.graph.Readers(n.ID) {
+	for _, id := range i.Graph.Readers(n.ID) {
 		input, ours := i.inputs[id]
 		if !ours {
 			continue // another sub-topology reads the node, through a topic
 		}
-		for port, from := range i.graph.Nodes[id].Flows() {
+		for port, from := range i.Graph.Nodes[id].Flows() {
 			if from != n.ID {
 				continue
 			}
 			reader := input
-			if byPort, several := input.(ports); several {
+			if byPort, several := input.(Ports); several {
 				reader = byPort[port]
 			}
 			ids, sinks = append(ids, id), append(sinks, reader)
@@ -73,26 +73,26 @@ func (i *Instance) readersOf(n *graph.Node) (ids []int, sinks []any) {
 	return ids, sinks
 }
 
-// next creates the outlet of a node.
-func next[K, V any](i *Instance, n *graph.Node) *outlet[K, V] {
+// Next creates the outlet of a node.
+func Next[K, V any](i *Instance, n *graph.Node) *Outlet[K, V] {
 	ids, readers := i.readersOf(n)
-	direct, examined := make([]sink[K, V], len(ids)), make([]sink[K, V], len(ids))
+	direct, examined := make([]Sink[K, V], len(ids)), make([]Sink[K, V], len(ids))
 	for j, id := range ids {
-		to := readers[j].(sink[K, V])
-		if i.ctx.Careful() {
+		to := readers[j].(Sink[K, V])
+		if i.Ctx.Careful() {
 			to = guarded(i, id, to)
 		}
 		direct[j], examined[j] = to, measured(i, id, to)
 	}
-	o := &outlet[K, V]{i: i, probe: i.probes[n.ID], direct: fanOut(i, n, direct, ids), examined: fanOut(i, n, examined, ids)}
-	o.to, o.examining, o.probe.outlet = o.direct, o.examine, o
+	o := &Outlet[K, V]{i: i, probe: i.probes[n.ID], direct: fanOut(i, n, direct, ids), examined: fanOut(i, n, examined, ids)}
+	o.To, o.examining, o.probe.outlet = o.direct, o.examine, o
 	return o
 }
 
 // fanOut returns the sink that passes records on to all readers of a node.
 //
 //go:noinline
-func fanOut[K, V any](i *Instance, n *graph.Node, readers []sink[K, V], ids []int) sink[K, V] {
+func fanOut[K, V any](i *Instance, n *graph.Node, readers []Sink[K, V], ids []int) Sink[K, V] {
 	switch len(readers) {
 	case 0:
 		return func(*Record[K, V]) error { return nil }
@@ -115,10 +115,10 @@ func fanOut[K, V any](i *Instance, n *graph.Node, readers []sink[K, V], ids []in
 // measured returns a sink that notes the keys and the time of an operator.
 //
 //go:noinline
-func measured[K, V any](i *Instance, node int, operator sink[K, V]) sink[K, V] {
+func measured[K, V any](i *Instance, node int, operator Sink[K, V]) Sink[K, V] {
 	p := i.probes[node]
 	if p.forwards {
-		operator = side[K, V](i, node).examine
+		operator = Side[K, V](i, node).examine
 	}
 	return func(r *Record[K, V]) error {
 		if p.node.ByKey && len(p.Keys) < recordsPerObservation && r.HasKey() {
@@ -136,28 +136,28 @@ func measured[K, V any](i *Instance, node int, operator sink[K, V]) sink[K, V] {
 func Forward[K, V any]() Compile {
 	return func(i *Instance, n *graph.Node) any {
 		i.probes[n.ID].forwards = true
-		return next[K, V](i, n).direct
+		return Next[K, V](i, n).direct
 	}
 }
 
-// side returns the outlet of a [Forward] node, for an operator that sends it other records than its results.
-func side[K, V any](i *Instance, node int) *outlet[K, V] {
-	return i.probes[node].outlet.(*outlet[K, V])
+// Side returns the outlet of a [Forward] node, for an operator that sends it other records than its results.
+func Side[K, V any](i *Instance, node int) *Outlet[K, V] {
+	return i.probes[node].outlet.(*Outlet[K, V])
 }
 
-// lateSink returns the sink for late records of an aggregation.
+// LateSink returns the sink for late records of an aggregation.
 //
 //go:noinline
-func lateSink[K, V any](i *Instance, n *graph.Node) sink[K, V] {
-	var readers []*outlet[K, V]
-	for _, id := range i.graph.Readers(n.ID) {
-		if _, fits := i.inputs[id].(sink[K, V]); fits && i.graph.Nodes[id].Kind == KindLate {
-			readers = append(readers, side[K, V](i, id))
+func LateSink[K, V any](i *Instance, n *graph.Node) Sink[K, V] {
+	var readers []*Outlet[K, V]
+	for _, id := range i.Graph.Readers(n.ID) {
+		if _, fits := i.inputs[id].(Sink[K, V]); fits && i.Graph.Nodes[id].Kind == KindLate {
+			readers = append(readers, Side[K, V](i, id))
 		}
 	}
 	return func(r *Record[K, V]) error {
 		for _, reader := range readers {
-			if err := reader.send(r); err != nil {
+			if err := reader.Send(r); err != nil {
 				return err
 			}
 		}

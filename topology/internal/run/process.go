@@ -28,24 +28,24 @@ type Context struct {
 }
 
 // Task returns the id of the task.
-func (c *Context) Task() plan.TaskID { return c.i.ctx.Task() }
+func (c *Context) Task() plan.TaskID { return c.i.Ctx.Task() }
 
 // StreamTime returns the event time of the task, or the zero time before the first record.
 func (c *Context) StreamTime() time.Time {
-	if ms := c.i.ctx.StreamTime(); ms >= 0 {
+	if ms := c.i.Ctx.StreamTime(); ms >= 0 {
 		return time.UnixMilli(ms).UTC()
 	}
 	return time.Time{}
 }
 
 // WallTime returns the current time.
-func (c *Context) WallTime() time.Time { return time.UnixMilli(c.i.ctx.WallTime()).UTC() }
+func (c *Context) WallTime() time.Time { return time.UnixMilli(c.i.Ctx.WallTime()).UTC() }
 
 // fail returns an error of a store or an operator to the processor. It stops the task unless the error is a
-// [recordError].
+// [RecordError].
 func (c *Context) fail(err error) error {
-	if e, ok := err.(recordError); ok {
-		return e.error
+	if e, ok := err.(RecordError); ok {
+		return e.Err
 	}
 	if c.failed == nil {
 		c.failed = err
@@ -55,7 +55,7 @@ func (c *Context) fail(err error) error {
 
 // undeclared returns the error for a store or output that the processor does not declare.
 func (c *Context) undeclared(what, name string) error {
-	return c.fail(broken(c.i, c.operator, fmt.Errorf("it uses the %s %q without declaring it: add it to the %[1]ss of the processor", what, name)))
+	return c.fail(Broken(c.i, c.operator, fmt.Errorf("it uses the %s %q without declaring it: add it to the %[1]ss of the processor", what, name)))
 }
 
 // Processor describes a processor. C is topology.ProcessorContext.
@@ -83,7 +83,7 @@ type Timer[C any] struct {
 // processing runs a processor in a task.
 type processing[C, K, V any] struct {
 	Processor[C, K, V]
-	in      *input[K, V]
+	in      *Inlet[K, V]
 	context *C
 	c       *Context
 	// due is when each timer runs next, in milliseconds. nextStream is the first one by event time.
@@ -101,26 +101,26 @@ func (spec *Processor[C, K, V]) Compile(i *Instance, n *graph.Node) any {
 func ProcessPair[C, K, A, B any](spec Processor[C, K, A], second Input[K, B], f func(*C, *Record[K, B]) error) Compile {
 	return func(i *Instance, n *graph.Node) any {
 		p := spec.start(i, n)
-		return ports{processorSink(p, p.in, spec.F), processorSink(p, newInput(i, n, second), f)}
+		return Ports{processorSink(p, p.in, spec.F), processorSink(p, NewInlet(i, n, second), f)}
 	}
 }
 
 func (spec *Processor[C, K, V]) start(i *Instance, n *graph.Node) *processing[C, K, V] {
-	p := &processing[C, K, V]{Processor: *spec, in: newInput(i, n, spec.Input), due: make([]int64, len(spec.Timers))}
+	p := &processing[C, K, V]{Processor: *spec, in: NewInlet(i, n, spec.Input), due: make([]int64, len(spec.Timers))}
 	p.context, p.c = spec.NewContext()
 	*p.c = Context{i: i, operator: n.Name, stores: spec.Stores, outputs: spec.Outputs}
 	for j, t := range spec.Timers {
-		switch now := i.ctx.StreamTime(); {
+		switch now := i.Ctx.StreamTime(); {
 		case t.Wall:
-			p.due[j] = i.ctx.WallTime() + t.Interval.Milliseconds()
+			p.due[j] = i.Ctx.WallTime() + t.Interval.Milliseconds()
 		case now >= 0:
 			p.due[j] = t.after(now)
 		}
 	}
 	p.schedule()
-	i.stateful = append(i.stateful, p)
+	i.Stateful = append(i.Stateful, p)
 	for j, store := range spec.Stores {
-		p.c.tables = append(p.c.tables, store.open(i, i.graph.Nodes[spec.StoreNodes[j]]))
+		p.c.tables = append(p.c.tables, store.open(i, i.Graph.Nodes[spec.StoreNodes[j]]))
 	}
 	for _, node := range *spec.OutputNodes {
 		p.c.outlets = append(p.c.outlets, i.probes[node].outlet)
@@ -129,7 +129,7 @@ func (spec *Processor[C, K, V]) start(i *Instance, n *graph.Node) *processing[C,
 }
 
 // processorSink returns the sink for one input of a processor.
-func processorSink[C, K, V, X any](p *processing[C, K, V], in *input[K, X], f func(*C, *Record[K, X]) error) sink[K, X] {
+func processorSink[C, K, V, X any](p *processing[C, K, V], in *Inlet[K, X], f func(*C, *Record[K, X]) error) Sink[K, X] {
 	return func(r *Record[K, X]) error {
 		p.c.now, p.c.headers = r.Timestamp, r.Headers
 		err := f(p.context, r)
@@ -138,11 +138,11 @@ func processorSink[C, K, V, X any](p *processing[C, K, V], in *input[K, X], f fu
 		case p.c.failed != nil:
 			return p.c.failed
 		case err != nil:
-			if err := in.handle(err, r); err != nil {
+			if err := in.Handle(err, r); err != nil {
 				return err
 			}
 		}
-		if p.in.i.ctx.StreamTime() < p.nextStream {
+		if p.in.I.Ctx.StreamTime() < p.nextStream {
 			return nil
 		}
 		return p.runTimers(false)
@@ -167,12 +167,12 @@ func (p *processing[C, K, V]) schedule() {
 // runTimers runs the timers that are due. Those by the clock are due only if wall is set.
 func (p *processing[C, K, V]) runTimers(wall bool) error {
 	for j, t := range p.Timers {
-		now := p.in.i.ctx.StreamTime()
+		now := p.in.I.Ctx.StreamTime()
 		if t.Wall {
 			if !wall {
 				continue
 			}
-			now = p.in.i.ctx.WallTime()
+			now = p.in.I.Ctx.WallTime()
 		}
 		if now < p.due[j] {
 			continue
@@ -187,18 +187,18 @@ func (p *processing[C, K, V]) runTimers(wall bool) error {
 		case p.c.failed != nil:
 			return p.c.failed
 		case err != nil:
-			return broken(p.in.i, p.in.operator, err)
+			return Broken(p.in.I, p.in.Operator, err)
 		case p.c.changed:
-			p.in.i.ctx.Changed()
+			p.in.I.Ctx.Changed()
 		}
 	}
 	p.schedule()
 	return nil
 }
 
-func (p *processing[C, K, V]) open() error      { return nil }
-func (p *processing[C, K, V]) punctuate() error { return p.runTimers(true) }
-func (p *processing[C, K, V]) flush() error     { return nil }
+func (p *processing[C, K, V]) Open() error      { return nil }
+func (p *processing[C, K, V]) Punctuate() error { return p.runTimers(true) }
+func (p *processing[C, K, V]) Flush() error     { return nil }
 
 // Send forwards a record to an output of a processor. It takes the current time and headers if the record has
 // none of its own.
@@ -208,7 +208,7 @@ func Send[K, V any](c *Context, output any, name string, r *Record[K, V]) error 
 		return c.undeclared("output", name)
 	}
 	c.changed = true
-	if err := c.outlets[j].(*outlet[K, V]).send(r); err != nil {
+	if err := c.outlets[j].(*Outlet[K, V]).Send(r); err != nil {
 		return c.fail(err)
 	}
 	return nil

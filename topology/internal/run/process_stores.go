@@ -32,19 +32,19 @@ type KeyValueStore[K, V any] struct {
 }
 
 func (s *KeyValueStore[K, V]) open(i *Instance, n *graph.Node) any {
-	if _, opened := i.tables[n.ID]; !opened {
-		newTable(i, n, s.Key, s.Value, discard)
+	if _, opened := i.Tables[n.ID]; !opened {
+		NewKeyedTable(i, n, s.Key, s.Value, Discard)
 	}
-	return i.tables[n.ID]
+	return i.Tables[n.ID]
 }
 
 // Get returns the value of a key.
 func (s *KeyValueStore[K, V]) Get(c *Context, key K) (value V, found bool, err error) {
-	t, err := tableOf[*table[K, V]](c, s, s.Name)
+	t, err := tableOf[*KeyedTable[K, V]](c, s, s.Name)
 	if err != nil {
 		return value, false, err
 	}
-	if value, found, err = t.lookup(key, Latest); err != nil {
+	if value, found, err = t.Lookup(key, Latest); err != nil {
 		return value, false, c.fail(err)
 	}
 	return value, found, nil
@@ -52,24 +52,24 @@ func (s *KeyValueStore[K, V]) Get(c *Context, key K) (value V, found bool, err e
 
 // Put sets a key. remove removes it.
 func (s *KeyValueStore[K, V]) Put(c *Context, key K, value V, remove bool) error {
-	t, err := tableOf[*table[K, V]](c, s, s.Name)
+	t, err := tableOf[*KeyedTable[K, V]](c, s, s.Name)
 	if err != nil {
 		return err
 	}
-	e, err := t.entry(key)
+	e, err := t.Entry(key)
 	if err != nil {
 		return c.fail(err)
 	}
 	if remove {
-		t.cache.remove(e, c.now)
+		t.Cache.Remove(e, c.now)
 	} else if err := t.check(value); err != nil {
-		return fmt.Errorf("store %q, key %s: %w", s.Name, keyText(key), err)
+		return fmt.Errorf("store %q, key %s: %w", s.Name, KeyText(key), err)
 	} else {
-		t.cache.renew(e, c.now)
-		t.set(e, value, c.now)
+		t.Cache.renew(e, c.now)
+		t.Set(e, value, c.now)
 	}
 	c.changed = true
-	if err := t.cache.relieve(); err != nil {
+	if err := t.Cache.Relieve(); err != nil {
 		return c.fail(err)
 	}
 	return nil
@@ -84,30 +84,30 @@ func (s *KeyValueStore[K, V]) Scan(c *Context, f func(K, V) bool) error {
 func (s *KeyValueStore[K, V]) Range(c *Context, from, to K, f func(K, V) bool) error {
 	first, err := s.Key.Append(nil, from)
 	if err != nil {
-		return wrap("key", err)
+		return Wrap("key", err)
 	}
 	last, err := s.Key.Append(nil, to)
 	if err != nil {
-		return wrap("key", err)
+		return Wrap("key", err)
 	}
-	return s.scan(c, notNil(first), append(last, 0), f)
+	return s.scan(c, NotNil(first), append(last, 0), f)
 }
 
 func (s *KeyValueStore[K, V]) scan(c *Context, from, to []byte, f func(K, V) bool) error {
-	t, err := tableOf[*table[K, V]](c, s, s.Name)
+	t, err := tableOf[*KeyedTable[K, V]](c, s, s.Name)
 	if err != nil {
 		return err
 	}
-	err = t.cache.scan(from, to, false, func([]byte) bool { return false }, func(raw, row []byte) (bool, error) {
-		timestamp, err := t.cache.decode(&t.spare, row)
+	err = t.Cache.scan(from, to, false, func([]byte) bool { return false }, func(raw, row []byte) (bool, error) {
+		timestamp, err := t.Cache.Decode(&t.spare, row)
 		if err != nil {
 			return false, err
 		}
-		if t.cache.expired(timestamp) {
+		if t.Cache.expired(timestamp) {
 			return true, nil
 		}
 		key, err := s.Key.Decode(raw)
-		return err == nil && f(key, t.spare.value), err
+		return err == nil && f(key, t.spare.Value), err
 	})
 	if err != nil {
 		return c.fail(err)
@@ -123,10 +123,10 @@ type VersionedStore[K, V any] struct {
 }
 
 func (s *VersionedStore[K, V]) open(i *Instance, n *graph.Node) any {
-	if _, opened := i.tables[n.ID]; !opened {
-		newVersionedTable(i, n, s.Key, s.Value, discard)
+	if _, opened := i.Tables[n.ID]; !opened {
+		newVersionedTable(i, n, s.Key, s.Value, Discard)
 	}
-	return i.tables[n.ID]
+	return i.Tables[n.ID]
 }
 
 // Put adds a version. A null value, or remove, adds a removal.
@@ -139,9 +139,9 @@ func (s *VersionedStore[K, V]) Put(c *Context, key K, value V, remove bool, at t
 	if err != nil {
 		return false, fmt.Errorf("a version for store %q: %w", s.Name, err)
 	}
-	if stored, err = v.put(key, value, remove || v.table.null.isNull(value), timestamp); err == nil {
+	if stored, err = v.put(key, value, remove || v.table.null.IsNull(value), timestamp); err == nil {
 		c.changed = c.changed || stored
-		err = v.versions.relieve()
+		err = v.versions.Relieve()
 	}
 	if err != nil {
 		return false, c.fail(err)
@@ -174,10 +174,10 @@ func (s *VersionedStore[K, V]) Versions(c *Context, key K, from, to time.Time, f
 		return err
 	}
 	v.versions.beforeLookup()
-	e, err := v.table.entry(key)
+	e, err := v.table.Entry(key)
 	if err == nil {
 		spare := &v.table.spare
-		err = v.versions.each(e, from.UnixMilli(), to.UnixMilli(), spare, func(from, to time.Time) bool { return f(spare.value, from, to) })
+		err = v.versions.each(e, from.UnixMilli(), to.UnixMilli(), spare, func(from, to time.Time) bool { return f(spare.Value, from, to) })
 	}
 	if err != nil {
 		return c.fail(err)

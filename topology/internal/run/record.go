@@ -30,10 +30,10 @@ type Record[K, V any] struct {
 func (r *Record[K, V]) Time() time.Time { return time.UnixMilli(r.Timestamp).UTC() }
 
 // HasKey reports whether the key is not null. Key is a zero value if it is.
-func (r *Record[K, V]) HasKey() bool { return !r.nullKey && !nullCheck[K]().isNull(r.Key) }
+func (r *Record[K, V]) HasKey() bool { return !r.nullKey && !NullCheck[K]().IsNull(r.Key) }
 
 // HasValue reports whether the value is not null. Value is a zero value if it is.
-func (r *Record[K, V]) HasValue() bool { return !r.nullValue && !nullCheck[V]().isNull(r.Value) }
+func (r *Record[K, V]) HasValue() bool { return !r.nullValue && !NullCheck[V]().IsNull(r.Value) }
 
 // Header returns the value of the last header with a key, or nil if there is none.
 func (r *Record[K, V]) Header(key string) []byte {
@@ -46,26 +46,29 @@ func (r *Record[K, V]) Header(key string) []byte {
 }
 
 // nullRecord returns a record with a null value.
-func nullRecord[K, V any]() Record[K, V] { return Record[K, V]{nullValue: !nullCheck[V]().possible()} }
+func nullRecord[K, V any]() Record[K, V] { return Record[K, V]{nullValue: !NullCheck[V]().possible()} }
 
-// nulls detects null values of a type. The zero value is for types that cannot represent null.
-type nulls[T any] struct{ check func(T) bool }
+// Nulls detects null values of a type. The zero value is for types that cannot represent null.
+type Nulls[T any] struct{ check func(T) bool }
 
-// nullCheck returns the nulls of T. Pointers, interfaces and []byte represent null as nil.
-func nullCheck[T any]() nulls[T] {
+// NullCheck returns the nulls of T. Pointers, interfaces and []byte represent null as nil.
+func NullCheck[T any]() Nulls[T] {
 	switch t := reflect.TypeFor[T](); {
 	case t.Kind() == reflect.Pointer, t.Kind() == reflect.Interface:
 		var null T
-		return nulls[T]{func(v T) bool { return any(v) == any(null) }}
+		return Nulls[T]{func(v T) bool { return any(v) == any(null) }}
 	case t == reflect.TypeFor[[]byte]():
-		return nulls[T]{func(v T) bool { return any(v).([]byte) == nil }}
+		return Nulls[T]{func(v T) bool { return any(v).([]byte) == nil }}
 	}
-	return nulls[T]{}
+	return Nulls[T]{}
 }
 
-func (n nulls[T]) possible() bool { return n.check != nil }
+func (n Nulls[T]) possible() bool { return n.check != nil }
 
-func (n nulls[T]) isNull(v T) bool { return n.check != nil && n.check(v) }
+func (n Nulls[T]) IsNull(v T) bool { return n.check != nil && n.check(v) }
+
+// HasValue is [Record.HasValue] without the cost of [NullCheck].
+func HasValue[K, V any](r *Record[K, V], n Nulls[V]) bool { return !r.nullValue && !n.IsNull(r.Value) }
 
 // maxTimestamp is the greatest event time in milliseconds, the end of the year 9999. Operators add
 // windows, grace and retention to timestamps without a check for overflow, which this limit
@@ -99,8 +102,8 @@ func Total(durations ...time.Duration) time.Duration {
 	return sum
 }
 
-// keyText returns a key for an error message.
-func keyText(key any) string {
+// KeyText returns a key for an error message.
+func KeyText(key any) string {
 	const longest = 100
 	text := ""
 	switch k := key.(type) {
@@ -125,8 +128,8 @@ func shorten(text string, longest int) string {
 	return strings.ToValidUTF8(text[:longest], "") + "..."
 }
 
-// notNil returns an empty slice for nil, which would mean null.
-func notNil(b []byte) []byte {
+// NotNil returns an empty slice for nil, which would mean null.
+func NotNil(b []byte) []byte {
 	if b == nil {
 		return []byte{}
 	}

@@ -63,7 +63,7 @@ func (i *Instance) redrive(source int, letters []plan.Record) (int, error) {
 		if err != nil {
 			return j, err
 		}
-		if i.ctx.Interrupted() {
+		if i.Ctx.Interrupted() {
 			return j + 1, nil
 		}
 	}
@@ -74,7 +74,7 @@ func (i *Instance) redrive(source int, letters []plan.Record) (int, error) {
 func (i *Instance) openLetter(source int, letter *plan.Record) (record plan.Record, err error) {
 	own, about := plan.SplitLetter(letter.Headers)
 	operator := string(about[plan.HeaderOperator])
-	id := slices.IndexFunc(i.graph.Nodes, func(n *graph.Node) bool { return n.Name == operator })
+	id := slices.IndexFunc(i.Graph.Nodes, func(n *graph.Node) bool { return n.Name == operator })
 	if id < 0 {
 		return record, fmt.Errorf("the topology has no operator %q any more, which failed on the record before: give the operator that name with Named", operator)
 	}
@@ -116,10 +116,10 @@ func (i *Instance) returnLetter(letter *plan.Record, reason error) error {
 		returned.Headers = append(returned.Headers, h)
 	}
 	topics := slices.Sorted(maps.Keys(i.deadLetters))
-	if err := i.ctx.Emit(i.deadLetters[topics[0]], &returned); err != nil {
+	if err := i.Ctx.Emit(i.deadLetters[topics[0]], &returned); err != nil {
 		return err
 	}
-	i.ctx.Dropped(operator, plan.DropDeadLetter, reason)
+	i.Ctx.Dropped(operator, plan.DropDeadLetter, reason)
 	return nil
 }
 
@@ -134,7 +134,7 @@ func (i *Instance) pathTo(operator, source int) map[int]bool {
 			path[id] = true
 			return
 		}
-		n := i.graph.Nodes[id]
+		n := i.Graph.Nodes[id]
 		for _, input := range n.Flows() {
 			if visit(input); path[input] {
 				path[id] = true
@@ -152,7 +152,7 @@ func (i *Instance) pathTo(operator, source int) map[int]bool {
 // keepsState reports whether an operator has a store or is a processor that declares one.
 func (i *Instance) keepsState(n *graph.Node) bool {
 	return n.Store != nil || slices.ContainsFunc(n.Inputs[len(n.Flows()):], func(lookup int) bool {
-		kind := i.graph.Nodes[lookup].Kind
+		kind := i.Graph.Nodes[lookup].Kind
 		return kind == KindStore || kind == KindVersionedStore
 	})
 }

@@ -2,8 +2,8 @@ package run
 
 import "encoding/binary"
 
-// appendSized appends a value behind its length, which has 4 bytes, big-endian.
-func appendSized[T any](dst []byte, s Serde[T], v T) ([]byte, error) {
+// AppendSized appends a value behind its length, which has 4 bytes, big-endian.
+func AppendSized[T any](dst []byte, s Serde[T], v T) ([]byte, error) {
 	start := len(dst) + 4
 	dst, err := s.Append(append(dst, 0, 0, 0, 0), v)
 	if err != nil {
@@ -13,8 +13,8 @@ func appendSized[T any](dst []byte, s Serde[T], v T) ([]byte, error) {
 	return dst, nil
 }
 
-// cutSized splits src behind a value with its length. ok is false if src is too short.
-func cutSized(src []byte) (sized, rest []byte, ok bool) {
+// CutSized splits src behind a value with its length. ok is false if src is too short.
+func CutSized(src []byte) (sized, rest []byte, ok bool) {
 	if len(src) < 4 || uint64(binary.BigEndian.Uint32(src)) > uint64(len(src)-4) {
 		return nil, nil, false
 	}

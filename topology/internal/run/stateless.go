@@ -12,19 +12,19 @@ import (
 //go:noinline
 func Filter[K, V any](spec Input[K, V], f func(*Record[K, V]) (bool, error)) Compile {
 	return func(i *Instance, n *graph.Node) any {
-		next, in := next[K, V](i, n), newInput(i, n, spec)
-		return sink[K, V](func(r *Record[K, V]) error {
+		next, in := Next[K, V](i, n), NewInlet(i, n, spec)
+		return Sink[K, V](func(r *Record[K, V]) error {
 			if r.nullValue {
-				return next.send(r)
+				return next.Send(r)
 			}
 			keep, err := f(r)
 			if err != nil {
-				return in.handle(err, r)
+				return in.Handle(err, r)
 			}
 			if !keep {
 				return nil
 			}
-			return next.send(r)
+			return next.Send(r)
 		})
 	}
 }
@@ -34,17 +34,17 @@ func Filter[K, V any](spec Input[K, V], f func(*Record[K, V]) (bool, error)) Com
 //go:noinline
 func Map[K, V, K2, V2 any](spec Input[K, V], f func(*Record[K, V]) (K2, V2, error)) Compile {
 	return func(i *Instance, n *graph.Node) any {
-		next, in, out := next[K2, V2](i, n), newInput(i, n, spec), new(Record[K2, V2])
-		return sink[K, V](func(r *Record[K, V]) error {
+		next, in, out := Next[K2, V2](i, n), NewInlet(i, n, spec), new(Record[K2, V2])
+		return Sink[K, V](func(r *Record[K, V]) error {
 			if r.nullValue {
-				return in.drop(plan.DropNullValue)
+				return in.Drop(plan.DropNullValue)
 			}
 			var err error
 			if out.Key, out.Value, err = f(r); err != nil {
-				return in.handle(err, r)
+				return in.Handle(err, r)
 			}
 			out.Timestamp, out.Headers = r.Timestamp, r.Headers
-			return next.send(out)
+			return next.Send(out)
 		})
 	}
 }
@@ -54,20 +54,20 @@ func Map[K, V, K2, V2 any](spec Input[K, V], f func(*Record[K, V]) (K2, V2, erro
 //go:noinline
 func MapValues[K, V, V2 any](spec Input[K, V], f func(*Record[K, V]) (V2, error)) Compile {
 	return func(i *Instance, n *graph.Node) any {
-		next, in, out := next[K, V2](i, n), newInput(i, n, spec), new(Record[K, V2])
+		next, in, out := Next[K, V2](i, n), NewInlet(i, n, spec), new(Record[K, V2])
 		null := nullRecord[K, V2]()
-		return sink[K, V](func(r *Record[K, V]) error {
+		return Sink[K, V](func(r *Record[K, V]) error {
 			if r.nullValue {
 				*out = null
 			} else {
 				value, err := f(r)
 				if err != nil {
-					return in.handle(err, r)
+					return in.Handle(err, r)
 				}
 				out.Value, out.nullValue = value, false
 			}
 			out.Key, out.nullKey, out.Timestamp, out.Headers = r.Key, r.nullKey, r.Timestamp, r.Headers
-			return next.send(out)
+			return next.Send(out)
 		})
 	}
 }
@@ -85,14 +85,14 @@ func FlatMap[K, V, K2, V2 any, P ~struct {
 	Value V2
 }](spec Input[K, V], f func(*Record[K, V]) ([]P, error)) Compile {
 	return func(i *Instance, n *graph.Node) any {
-		next, in, out, at := next[K2, V2](i, n), newInput(i, n, spec), new(Record[K2, V2]), i.element(n.ID)
-		return sink[K, V](func(r *Record[K, V]) error {
+		next, in, out, at := Next[K2, V2](i, n), NewInlet(i, n, spec), new(Record[K2, V2]), i.element(n.ID)
+		return Sink[K, V](func(r *Record[K, V]) error {
 			if r.nullValue {
-				return in.drop(plan.DropNullValue)
+				return in.Drop(plan.DropNullValue)
 			}
 			pairs, err := f(r)
 			if err != nil {
-				return in.handle(err, r)
+				return in.Handle(err, r)
 			}
 			out.Timestamp, out.Headers = r.Timestamp, r.Headers
 			for j := range pairs {
@@ -101,7 +101,7 @@ func FlatMap[K, V, K2, V2 any, P ~struct {
 				}
 				p := pair[K2, V2](pairs[j])
 				out.Key, out.Value = p.Key, p.Value
-				if err := next.send(out); err != nil {
+				if err := next.Send(out); err != nil {
 					return err
 				}
 			}
@@ -115,14 +115,14 @@ func FlatMap[K, V, K2, V2 any, P ~struct {
 //go:noinline
 func FlatMapValues[K, V, V2 any](spec Input[K, V], f func(*Record[K, V]) ([]V2, error)) Compile {
 	return func(i *Instance, n *graph.Node) any {
-		next, in, out, at := next[K, V2](i, n), newInput(i, n, spec), new(Record[K, V2]), i.element(n.ID)
-		return sink[K, V](func(r *Record[K, V]) error {
+		next, in, out, at := Next[K, V2](i, n), NewInlet(i, n, spec), new(Record[K, V2]), i.element(n.ID)
+		return Sink[K, V](func(r *Record[K, V]) error {
 			if r.nullValue {
-				return in.drop(plan.DropNullValue)
+				return in.Drop(plan.DropNullValue)
 			}
 			values, err := f(r)
 			if err != nil {
-				return in.handle(err, r)
+				return in.Handle(err, r)
 			}
 			out.Key, out.nullKey, out.Timestamp, out.Headers = r.Key, r.nullKey, r.Timestamp, r.Headers
 			for j := range values {
@@ -130,7 +130,7 @@ func FlatMapValues[K, V, V2 any](spec Input[K, V], f func(*Record[K, V]) ([]V2, 
 					continue
 				}
 				out.Value = values[j]
-				if err := next.send(out); err != nil {
+				if err := next.Send(out); err != nil {
 					return err
 				}
 			}
@@ -145,20 +145,20 @@ func FlatMapValues[K, V, V2 any](spec Input[K, V], f func(*Record[K, V]) ([]V2, 
 //go:noinline
 func Split[K, V any](spec Input[K, V], predicates []func(V) bool) Compile {
 	return func(i *Instance, n *graph.Node) any {
-		in := newInput(i, n, spec)
-		var branches []*outlet[K, V]
-		for _, reader := range i.graph.Readers(n.ID) {
-			branches = append(branches, side[K, V](i, reader))
+		in := NewInlet(i, n, spec)
+		var branches []*Outlet[K, V]
+		for _, reader := range i.Graph.Readers(n.ID) {
+			branches = append(branches, Side[K, V](i, reader))
 		}
-		return sink[K, V](func(r *Record[K, V]) error {
+		return Sink[K, V](func(r *Record[K, V]) error {
 			if r.nullValue {
-				return in.drop(plan.DropNullValue)
+				return in.Drop(plan.DropNullValue)
 			}
 			chosen := slices.IndexFunc(predicates, func(p func(V) bool) bool { return p(r.Value) })
 			if chosen < 0 {
 				chosen = len(predicates)
 			}
-			return branches[chosen].send(r)
+			return branches[chosen].Send(r)
 		})
 	}
 }
@@ -168,15 +168,15 @@ func Split[K, V any](spec Input[K, V], predicates []func(V) bool) Compile {
 //go:noinline
 func GroupByKey[K, V any](spec Input[K, V]) Compile {
 	return func(i *Instance, n *graph.Node) any {
-		next, in := next[K, V](i, n), unguardedInput(i, n, spec)
-		return sink[K, V](func(r *Record[K, V]) error {
+		next, in := Next[K, V](i, n), unguardedInput(i, n, spec)
+		return Sink[K, V](func(r *Record[K, V]) error {
 			switch {
-			case in.noKey(r):
-				return in.drop(plan.DropNullKey)
-			case in.noValue(r):
-				return in.drop(plan.DropNullValue)
+			case in.NoKey(r):
+				return in.Drop(plan.DropNullKey)
+			case in.NoValue(r):
+				return in.Drop(plan.DropNullValue)
 			}
-			return next.send(r)
+			return next.Send(r)
 		})
 	}
 }
@@ -186,20 +186,20 @@ func GroupByKey[K, V any](spec Input[K, V]) Compile {
 //go:noinline
 func GroupBy[K, V, K2 any](spec Input[K, V], f func(*Record[K, V]) (K2, error)) Compile {
 	return func(i *Instance, n *graph.Node) any {
-		next, in, out, nullKey := next[K2, V](i, n), newInput(i, n, spec), new(Record[K2, V]), nullCheck[K2]()
-		return sink[K, V](func(r *Record[K, V]) error {
-			if in.noValue(r) {
-				return in.drop(plan.DropNullValue)
+		next, in, out, nullKey := Next[K2, V](i, n), NewInlet(i, n, spec), new(Record[K2, V]), NullCheck[K2]()
+		return Sink[K, V](func(r *Record[K, V]) error {
+			if in.NoValue(r) {
+				return in.Drop(plan.DropNullValue)
 			}
 			key, err := f(r)
 			if err != nil {
-				return in.handle(err, r)
+				return in.Handle(err, r)
 			}
-			if nullKey.isNull(key) {
-				return in.drop(plan.DropNullKey)
+			if nullKey.IsNull(key) {
+				return in.Drop(plan.DropNullKey)
 			}
 			*out = Record[K2, V]{Key: key, Value: r.Value, Timestamp: r.Timestamp, Headers: r.Headers}
-			return next.send(out)
+			return next.Send(out)
 		})
 	}
 }
@@ -210,13 +210,13 @@ func GroupBy[K, V, K2 any](spec Input[K, V], f func(*Record[K, V]) (K2, error)) 
 //go:noinline
 func Into[K, V, U any](newUpdate func(current **Record[K, V]) U) Compile {
 	return func(i *Instance, n *graph.Node) any {
-		next, out := next[K, U](i, n), new(Record[K, U])
+		next, out := Next[K, U](i, n), new(Record[K, U])
 		current := new(*Record[K, V])
 		update := newUpdate(current)
-		return sink[K, V](func(r *Record[K, V]) error {
+		return Sink[K, V](func(r *Record[K, V]) error {
 			*current = r
 			*out = Record[K, U]{Key: r.Key, Value: update, Timestamp: r.Timestamp, Headers: r.Headers}
-			return next.send(out)
+			return next.Send(out)
 		})
 	}
 }

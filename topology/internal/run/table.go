@@ -5,69 +5,69 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// table keeps the latest value of each key. It is the typed side of a [keyValueCache].
-type table[K, V any] struct {
-	cache *keyValueCache
+// KeyedTable keeps the latest value of each key. It is the typed side of a [keyValueCache].
+type KeyedTable[K, V any] struct {
+	Cache *keyValueCache
 	keys  Serde[K]
-	null  nulls[V]
+	null  Nulls[V]
 	// check is the [valueCheck] of the store.
 	check func(V) error
 	// raw has the bytes of the key that was used last.
 	raw []byte
 	// spare passes a key to the cache, or takes a value that is not cached.
-	spare cell[K, V]
+	spare Cell[K, V]
 }
 
-// newTable returns the table of a node, which passes its updates to emit.
-func newTable[K, V any](i *Instance, n *graph.Node, keys Serde[K], values Serde[V], emit emitter) *table[K, V] {
+// NewKeyedTable returns the table of a node, which passes its updates to emit.
+func NewKeyedTable[K, V any](i *Instance, n *graph.Node, keys Serde[K], values Serde[V], emit Emitter) *KeyedTable[K, V] {
 	t := makeTable(i, n, keys, values, emit)
-	t.cache.register(n)
-	i.tables[n.ID] = t
+	t.Cache.register(n)
+	i.Tables[n.ID] = t
 	return t
 }
 
-// makeTable is [newTable] for a table that is part of another operator.
+// makeTable is [NewKeyedTable] for a table that is part of another operator.
 //
 //go:noinline
-func makeTable[K, V any](i *Instance, n *graph.Node, keys Serde[K], values Serde[V], emit emitter) *table[K, V] {
-	return &table[K, V]{cache: newKeyValueCache(i, n, newCellType(keys, values), emit), keys: keys, null: nullCheck[V](), check: valueCheck(i, n, values)}
+func makeTable[K, V any](i *Instance, n *graph.Node, keys Serde[K], values Serde[V], emit Emitter) *KeyedTable[K, V] {
+	return &KeyedTable[K, V]{Cache: newKeyValueCache(i, n, NewCellType(keys, values), emit), keys: keys, null: NullCheck[V](), check: valueCheck(i, n, values)}
 }
 
-// entry returns the entry of a key, or a [recordError] if the key does not encode.
-func (t *table[K, V]) entry(key K) (*entry, error) {
+// Entry returns the entry of a key, or a [RecordError] if the key does not encode.
+func (t *KeyedTable[K, V]) Entry(key K) (*Entry, error) {
 	raw, err := t.keys.Append(t.raw[:0], key)
 	if err != nil {
-		return nil, recordError{wrap("key", err)}
+		return nil, RecordError{Err: Wrap("key", err)}
 	}
 	t.raw = raw
-	if e := t.cache.cached(t.cache.page, raw); e != nil {
+	if e := t.Cache.Cached(t.Cache.page, raw); e != nil {
 		return e, nil
 	}
-	t.spare.key = key
-	return t.cache.add(t.cache.page, raw, &t.spare)
+	t.spare.Key = key
+	return t.Cache.Add(t.Cache.page, raw, &t.spare)
 }
 
-// cell returns the key and the value of an entry.
-func (t *table[K, V]) cell(e *entry) *cell[K, V] { return e.cell.(*cell[K, V]) }
+// Cell returns the key and the value of an entry.
+func (t *KeyedTable[K, V]) Cell(e *Entry) *Cell[K, V] { return e.Cell.(*Cell[K, V]) }
 
 // current returns the value of an entry, unless it has expired.
-func (t *table[K, V]) current(e *entry) (value V, found bool) {
-	if t.cache.expired(e.timestamp) {
+func (t *KeyedTable[K, V]) current(e *Entry) (value V, found bool) {
+	if t.Cache.expired(e.Timestamp) {
 		return value, false
 	}
-	return e.cell.(*cell[K, V]).value, e.present
+	return e.Cell.(*Cell[K, V]).Value, e.Present
 }
 
-// set changes an entry.
-func (t *table[K, V]) set(e *entry, value V, timestamp int64) {
-	e.cell.(*cell[K, V]).value = value
-	t.cache.changed(e, !t.null.isNull(value), timestamp)
+// Set changes an entry.
+func (t *KeyedTable[K, V]) Set(e *Entry, value V, timestamp int64) {
+	e.Cell.(*Cell[K, V]).Value = value
+	t.Cache.Changed(e, !t.null.IsNull(value), timestamp)
 }
 
-// lookup implements [lookup]. It returns the current value, flushed or not.
-func (t *table[K, V]) lookup(key K, _ int64) (value V, found bool, err error) {
-	t.cache.beforeLookup()
-	e, err := t.entry(key)
+// Lookup implements [Lookup]. It returns the current value, flushed or not.
+func (t *KeyedTable[K, V]) Lookup(key K, _ int64) (value V, found bool, err error) {
+	t.Cache.beforeLookup()
+	e, err := t.Entry(key)
 	if err != nil {
 		return value, false, err
 	}
@@ -77,42 +77,42 @@ func (t *table[K, V]) lookup(key K, _ int64) (value V, found bool, err error) {
 
 // Table keeps the last value of each key.
 func Table[K, V any](spec Input[K, V], i *Instance, n *graph.Node) any {
-	t, in := newTable(i, n, spec.Key, spec.Value, newEmitter(next[K, V](i, n), sameKey[K])), newInput(i, n, spec)
-	return sink[K, V](func(r *Record[K, V]) error {
-		if in.noKey(r) {
-			return in.drop(plan.DropNullKey)
+	t, in := NewKeyedTable(i, n, spec.Key, spec.Value, NewEmitter(Next[K, V](i, n), sameKey[K])), NewInlet(i, n, spec)
+	return Sink[K, V](func(r *Record[K, V]) error {
+		if in.NoKey(r) {
+			return in.Drop(plan.DropNullKey)
 		}
-		e, err := t.entry(r.Key)
+		e, err := t.Entry(r.Key)
 		switch {
 		case err != nil:
-			return in.settle(err, r)
-		case in.noValue(r):
-			t.cache.remove(e, r.Timestamp)
+			return in.Settle(err, r)
+		case in.NoValue(r):
+			t.Cache.Remove(e, r.Timestamp)
 		default:
 			if err := t.check(r.Value); err != nil {
-				return in.handle(err, r)
+				return in.Handle(err, r)
 			}
-			t.set(e, r.Value, r.Timestamp)
+			t.Set(e, r.Value, r.Timestamp)
 		}
-		e.timestamp = r.Timestamp // even if it is earlier, because the value is that of this record
-		return t.cache.relieve()
+		e.Timestamp = r.Timestamp // even if it is earlier, because the value is that of this record
+		return t.Cache.Relieve()
 	})
 }
 
 // VersionedTable keeps the values of each key by event time.
 func VersionedTable[K, V any](spec Input[K, V], i *Instance, n *graph.Node) any {
-	v, in := newVersionedTable(i, n, spec.Key, spec.Value, newEmitter(next[K, V](i, n), sameKey[K])), newInput(i, n, spec)
-	return sink[K, V](func(r *Record[K, V]) error {
-		if in.noKey(r) {
-			return in.drop(plan.DropNullKey)
+	v, in := newVersionedTable(i, n, spec.Key, spec.Value, NewEmitter(Next[K, V](i, n), sameKey[K])), NewInlet(i, n, spec)
+	return Sink[K, V](func(r *Record[K, V]) error {
+		if in.NoKey(r) {
+			return in.Drop(plan.DropNullKey)
 		}
-		stored, err := v.put(r.Key, r.Value, in.noValue(r), r.Timestamp)
+		stored, err := v.put(r.Key, r.Value, in.NoValue(r), r.Timestamp)
 		switch {
 		case err != nil:
-			return in.settle(err, r)
+			return in.Settle(err, r)
 		case !stored:
-			return in.drop(plan.DropLate)
+			return in.Drop(plan.DropLate)
 		}
-		return v.versions.relieve()
+		return v.versions.Relieve()
 	})
 }

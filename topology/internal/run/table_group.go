@@ -33,9 +33,9 @@ func (s ChangeSerde[V]) Append(dst []byte, c Change[V]) (_ []byte, err error) {
 	case !c.HasOld:
 		dst = append(dst, 2, 0, 0, 0, 0)
 	case c.HasNew:
-		dst, err = appendSized(append(dst, 3), s.Value, c.Old)
+		dst, err = AppendSized(append(dst, 3), s.Value, c.Old)
 	default:
-		dst, err = appendSized(append(dst, 1), s.Value, c.Old)
+		dst, err = AppendSized(append(dst, 1), s.Value, c.Old)
 	}
 	if err != nil || !c.HasNew {
 		return dst, err
@@ -49,7 +49,7 @@ func (s ChangeSerde[V]) Decode(src []byte) (c Change[V], err error) {
 		return c, fmt.Errorf("%w: invalid flags", errChange)
 	}
 	c.HasOld, c.HasNew = src[0]&1 != 0, src[0]&2 != 0
-	old, rest, ok := cutSized(src[1:])
+	old, rest, ok := CutSized(src[1:])
 	if !ok || !c.HasOld && len(old) > 0 {
 		return c, fmt.Errorf("%w: invalid length of the old value", errChange)
 	}
@@ -73,7 +73,7 @@ type contribution[K, V any] struct {
 }
 
 func (c *contribution[K, V]) rawKey() []byte {
-	key, _, _ := cutSized(c.encoded)
+	key, _, _ := CutSized(c.encoded)
 	return key
 }
 
@@ -84,7 +84,7 @@ type contributionSerde[K, V any] struct {
 
 // encode sets encoded.
 func (s contributionSerde[K, V]) encode(c *contribution[K, V]) error {
-	encoded, err := appendSized(make([]byte, 0, 64), s.key, c.key)
+	encoded, err := AppendSized(make([]byte, 0, 64), s.key, c.key)
 	if err != nil {
 		return fmt.Errorf("new key: %w", err)
 	}
@@ -107,7 +107,7 @@ func (s contributionSerde[K, V]) Append(dst []byte, c *contribution[K, V]) ([]by
 // Decode implements Serde.
 func (s contributionSerde[K, V]) Decode(src []byte) (*contribution[K, V], error) {
 	c := &contribution[K, V]{encoded: bytes.Clone(src)}
-	key, value, ok := cutSized(c.encoded)
+	key, value, ok := CutSized(c.encoded)
 	if !ok {
 		return nil, fmt.Errorf("%w: the key of the group is truncated", errChange)
 	}
@@ -134,31 +134,31 @@ func (spec *TableGrouping[K, V, K2, V2]) Format() string {
 // Compile creates the operator, which turns changes of rows into changes of groups. It emits them at once,
 // because the table before it has already combined the changes of a commit.
 func (spec *TableGrouping[K, V, K2, V2]) Compile(i *Instance, n *graph.Node) any {
-	next, in, out := next[K2, Change[V2]](i, n), newInput(i, n, spec.Input), new(Record[K2, Change[V2]])
+	next, in, out := Next[K2, Change[V2]](i, n), NewInlet(i, n, spec.Input), new(Record[K2, Change[V2]])
 	serde := contributionSerde[K2, V2]{spec.NewKey, spec.NewValue}
-	rows := newTable[K, *contribution[K2, V2]](i, n, spec.Key, serde, discard)
-	nullKey, nullValue := nullCheck[K2](), nullCheck[V2]()
+	rows := NewKeyedTable[K, *contribution[K2, V2]](i, n, spec.Key, serde, Discard)
+	nullKey, nullValue := NullCheck[K2](), NullCheck[V2]()
 	emit := func(key K2, c Change[V2], r *Record[K, V]) error {
 		*out = Record[K2, Change[V2]]{Key: key, Value: c, Timestamp: r.Timestamp}
-		return next.send(out)
+		return next.Send(out)
 	}
-	return sink[K, V](func(r *Record[K, V]) error {
-		e, err := rows.entry(r.Key)
+	return Sink[K, V](func(r *Record[K, V]) error {
+		e, err := rows.Entry(r.Key)
 		if err != nil {
-			return in.settle(err, r)
+			return in.Settle(err, r)
 		}
 		var now *contribution[K2, V2]
-		if !in.noValue(r) {
+		if !in.NoValue(r) {
 			key, value := spec.F(r.Key, r.Value)
-			if !nullKey.isNull(key) && !nullValue.isNull(value) {
+			if !nullKey.IsNull(key) && !nullValue.IsNull(value) {
 				now = &contribution[K2, V2]{key: key, value: value}
 				if err := serde.encode(now); err != nil {
-					return in.handle(err, r)
+					return in.Handle(err, r)
 				}
 			}
 		}
-		before := rows.cell(e).value
-		rows.set(e, now, r.Timestamp)
+		before := rows.Cell(e).Value
+		rows.Set(e, now, r.Timestamp)
 		if before != nil && now != nil && bytes.Equal(before.rawKey(), now.rawKey()) {
 			// One record, so that no commit can separate the removal from the addition (KIP-904).
 			err = emit(now.key, Change[V2]{before.value, now.value, true, true}, r)
@@ -173,6 +173,6 @@ func (spec *TableGrouping[K, V, K2, V2]) Compile(i *Instance, n *graph.Node) any
 		if err != nil {
 			return err
 		}
-		return rows.cache.relieve()
+		return rows.Cache.Relieve()
 	})
 }

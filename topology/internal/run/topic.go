@@ -37,9 +37,9 @@ func NewTopic[K, V any](spec Input[K, V], eventTime func(V) time.Time) *Topic {
 	return &Topic{
 		KeyFormat: NameOf(spec.Key), ValueFormat: NameOf(spec.Value), policy: spec.Policy,
 		read: func(s *source, n *graph.Node) func([]plan.Record) (int, error) {
-			return readTopic(s, decoder(spec.Key, spec.Value, eventTime, s.blockSize), next[K, V](s.i, n))
+			return readTopic(s, decoder(spec.Key, spec.Value, eventTime, s.blockSize), Next[K, V](s.I, n))
 		},
-		write: func(i *Instance, n *graph.Node) any { return writeTopic(newInput(i, n, spec), i.sinks[n.ID]) },
+		write: func(i *Instance, n *graph.Node) any { return writeTopic(NewInlet(i, n, spec), i.sinks[n.ID]) },
 	}
 }
 
@@ -82,7 +82,7 @@ func (s *source) latest() int64 {
 	if s.ahead == nil {
 		return math.MaxInt64
 	}
-	return s.i.ctx.WallTime() + s.aheadLimit.Milliseconds()
+	return s.I.Ctx.WallTime() + s.aheadLimit.Milliseconds()
 }
 
 // undecodable applies the policy to a record that cannot be decoded.
@@ -97,18 +97,18 @@ func (s *source) tooFarAhead(timestamp int64) error {
 
 // unreadable applies the policy to offsets that cannot be read.
 func (s *source) unreadable(first, last int64, err error) error {
-	ctx := s.i.ctx
+	ctx := s.I.Ctx
 	if !s.Policy.Skip {
-		return &plan.OperatorError{Operator: s.operator, Topic: ctx.TopicName(s.i.source), Partition: ctx.Task().Partition, Offset: first, Err: err}
+		return &plan.OperatorError{Operator: s.Operator, Topic: ctx.TopicName(s.I.source), Partition: ctx.Task().Partition, Offset: first, Err: err}
 	}
-	ctx.Lost(s.i.source, first, last, err)
+	ctx.Lost(s.I.source, first, last, err)
 	return nil
 }
 
 //go:noinline
-func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) error, next *outlet[K, V]) func([]plan.Record) (int, error) {
-	i, r := s.i, new(Record[K, V])
-	if i.ctx.Careful() {
+func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) error, next *Outlet[K, V]) func([]plan.Record) (int, error) {
+	i, r := s.I, new(Record[K, V])
+	if i.Ctx.Careful() {
 		unguarded := decode
 		decode = func(record *plan.Record, r *Record[K, V]) (err error) {
 			defer recoverTo(&err)
@@ -127,13 +127,13 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 			case r.Timestamp > allowed && r.Timestamp > s.latest(): // the clock may have advanced
 				err = s.tooFarAhead(r.Timestamp)
 			default:
-				i.ctx.Advance(s.index, r.Timestamp)
-				err = next.send(r)
+				i.Ctx.Advance(s.index, r.Timestamp)
+				err = next.Send(r)
 			}
 			if err != nil {
 				return j, err
 			}
-			if i.ctx.Interrupted() {
+			if i.Ctx.Interrupted() {
 				i.record = nil
 				return j + 1, nil
 			}
@@ -154,22 +154,22 @@ func Decode[K, V any](keys Serde[K], values Serde[V], in *plan.Record) (*Record[
 
 // decoder returns the function that decodes a record. See [NewTopic] for eventTime, and [decodeFunc] for blockSize.
 func decoder[K, V any](keys Serde[K], values Serde[V], eventTime func(V) time.Time, blockSize int) func(*plan.Record, *Record[K, V]) error {
-	nullKey, nullValue := nullCheck[K](), nullCheck[V]()
+	nullKey, nullValue := NullCheck[K](), NullCheck[V]()
 	key, value := decodeFunc(keys, blockSize), decodeFunc(values, blockSize)
 	return func(in *plan.Record, r *Record[K, V]) (err error) {
 		*r = Record[K, V]{Timestamp: in.Timestamp, Headers: in.Headers}
 		if in.Key == nil {
 			r.nullKey = !nullKey.possible()
 		} else if r.Key, err = key(in.Key); err != nil {
-			return wrap("key", err)
+			return Wrap("key", err)
 		}
 		if in.Value == nil {
 			r.nullValue = !nullValue.possible()
 		} else if r.Value, err = value(in.Value); err != nil {
-			return wrap("value", err)
+			return Wrap("value", err)
 		} else if eventTime != nil {
 			if r.Timestamp, err = timestampOf(eventTime(r.Value)); err != nil {
-				return wrap("EventTime", err)
+				return Wrap("EventTime", err)
 			}
 			return nil
 		}
@@ -180,23 +180,23 @@ func decoder[K, V any](keys Serde[K], values Serde[V], eventTime func(V) time.Ti
 // writeTopic returns the operator that writes to a topic. to is its index in plan.SubTopology.Sinks.
 //
 //go:noinline
-func writeTopic[K, V any](in *input[K, V], to int) sink[K, V] {
+func writeTopic[K, V any](in *Inlet[K, V], to int) Sink[K, V] {
 	key, value := make([]byte, 0, 64), make([]byte, 0, 256)
-	ctx, out := in.i.ctx, new(plan.Record)
+	ctx, out := in.I.Ctx, new(plan.Record)
 	return func(r *Record[K, V]) error {
 		var err error
 		*out = plan.Record{Timestamp: r.Timestamp, Headers: r.Headers}
-		if !in.noKey(r) {
+		if !in.NoKey(r) {
 			if key, err = in.Key.Append(key[:0], r.Key); err != nil {
-				return in.handle(wrap("key", err), r)
+				return in.Handle(Wrap("key", err), r)
 			}
-			out.Key = notNil(key)
+			out.Key = NotNil(key)
 		}
-		if !in.noValue(r) {
+		if !in.NoValue(r) {
 			if value, err = in.Value.Append(value[:0], r.Value); err != nil {
-				return in.handle(wrap("value", err), r)
+				return in.Handle(Wrap("value", err), r)
 			}
-			out.Value = notNil(value)
+			out.Value = NotNil(value)
 		}
 		err = ctx.Emit(to, out)
 		if err == nil || !errors.Is(err, plan.ErrRejected) {
@@ -205,14 +205,14 @@ func writeTopic[K, V any](in *input[K, V], to int) sink[K, V] {
 		if emitNow(in.site, to, out, err) {
 			return nil
 		}
-		return in.handle(err, r)
+		return in.Handle(err, r)
 	}
 }
 
 // emitNow writes a rejected result with the current time, and reports whether that worked. A result has the latest
 // timestamp of its inputs. One input with a wrong clock must not prevent all later results of its key.
 func emitNow(at *site, to int, out *plan.Record, rejected error) bool {
-	ctx := at.i.ctx
+	ctx := at.I.Ctx
 	now := ctx.WallTime()
 	if !at.lags || out.Timestamp == now {
 		return false
@@ -220,6 +220,6 @@ func emitNow(at *site, to int, out *plan.Record, rejected error) bool {
 	if out.Timestamp = now; ctx.Emit(to, out) != nil {
 		return false
 	}
-	ctx.Warn(at.operator, fmt.Errorf("the topic rejected the timestamp of a result, which was written with the current time: %w", rejected))
+	ctx.Warn(at.Operator, fmt.Errorf("the topic rejected the timestamp of a result, which was written with the current time: %w", rejected))
 	return true
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // A versioned store has a row for each version of a key, under statekey.VersionKey, and the mark of its
-// [eventClock] under statekey.VersionNote. The rows of versions are
+// [EventClock] under statekey.VersionNote. The rows of versions are
 //
 //	a value    | 1 (1) | value (n) |
 //	a removal  | 0 (1) |
@@ -30,7 +30,7 @@ var errVersion = errors.New("a stored version is neither a value nor a removal")
 type versions struct {
 	*keyValueCache
 	// clock is the time of the store, the greatest one of its versions (KIP-889).
-	clock   eventClock
+	clock   EventClock
 	history int64
 	sweeper versionSweeper
 	row     []byte
@@ -40,60 +40,60 @@ type versions struct {
 func newVersions(n *graph.Node, latest *keyValueCache) *versions {
 	v := &versions{keyValueCache: latest, history: n.Store.Retention.Milliseconds()}
 	v.load = v.loadLatest
-	v.clock = newEventClock(v.i, n.Name, v.store, statekey.VersionNote())
-	v.sweeper.store = v.store
-	v.i.stateful = append(v.i.stateful, v)
+	v.clock = NewEventClock(v.I, n.Name, v.Store, statekey.VersionNote())
+	v.sweeper.store = v.Store
+	v.I.Stateful = append(v.I.Stateful, v)
 	return v
 }
 
 // decodeVersion sets the value of a cell to that of a row, unless the row is a removal.
-func (v *versions) decodeVersion(to anyCell, row []byte) (present bool, err error) {
+func (v *versions) decodeVersion(to AnyCell, row []byte) (present bool, err error) {
 	switch {
 	case len(row) == 1 && row[0] == removedVersion:
 		return false, nil
 	case len(row) < 1 || row[0] != valueVersion:
 		return false, errVersion
 	}
-	if err := v.cells.decodeValue(to, row[1:]); err != nil {
-		return false, wrap("stored version", err)
+	if err := v.Cells.decodeValue(to, row[1:]); err != nil {
+		return false, Wrap("stored version", err)
 	}
 	return true, nil
 }
 
 // loadLatest reads the latest version of a key. Its timestamp stays -1 if there is none.
-func (v *versions) loadLatest(e *entry) error {
+func (v *versions) loadLatest(e *Entry) error {
 	var failed error
-	_, err := statekey.VersionAsOf(v.store, []byte(e.raw), math.MaxInt64, func(from int64, row []byte) {
-		e.timestamp, e.size = from, int32(len(row))
-		e.present, failed = v.decodeVersion(e.cell, row)
-		e.stored = e.present
+	_, err := statekey.VersionAsOf(v.Store, []byte(e.Raw), math.MaxInt64, func(from int64, row []byte) {
+		e.Timestamp, e.size = from, int32(len(row))
+		e.Present, failed = v.decodeVersion(e.Cell, row)
+		e.stored = e.Present
 	})
 	return cmp.Or(err, failed)
 }
 
 // horizon is the time before which only the latest versions are known.
-func (v *versions) horizon() int64 { return v.clock.time - v.history }
+func (v *versions) horizon() int64 { return v.clock.Time - v.history }
 
 // putVersion stores the value of a cell as a version of the key of an entry, whose bytes are raw. It stores a removal if
 // the cell is nil. It reports whether the version is the latest one. Then the caller must change the entry.
-func (v *versions) putVersion(e *entry, raw []byte, value anyCell, at int64) (latest bool, err error) {
+func (v *versions) putVersion(e *Entry, raw []byte, value AnyCell, at int64) (latest bool, err error) {
 	v.row = append(v.row[:0], removedVersion)
 	if value != nil {
 		v.row[0] = valueVersion
-		row, err := v.cells.appendValue(v.row, value)
+		row, err := v.Cells.appendValue(v.row, value)
 		if err != nil {
-			return false, recordError{wrap("value", err)}
+			return false, RecordError{Err: Wrap("value", err)}
 		}
 		v.row = row
 	}
-	v.keyBuf = statekey.VersionKey(v.keyBuf[:0], raw, at)
-	if err := v.store.Put(v.keyBuf, v.row, at); err != nil {
-		return false, v.broken(err)
+	v.KeyBuf = statekey.VersionKey(v.KeyBuf[:0], raw, at)
+	if err := v.Store.Put(v.KeyBuf, v.row, at); err != nil {
+		return false, v.Broken(err)
 	}
-	v.counted.Writes++
+	v.Counted.Writes++
 	v.sweeper.written++
-	v.clock.observe(at)
-	if at < e.timestamp {
+	v.clock.Observe(at)
+	if at < e.Timestamp {
 		return false, nil // it changes the past only, which is not emitted (KIP-914)
 	}
 	v.resize(e, len(v.row))
@@ -101,27 +101,27 @@ func (v *versions) putVersion(e *entry, raw []byte, value anyCell, at int64) (la
 }
 
 // findStored reads the version of a key at a time into a cell, and returns the time from which it is valid.
-func (v *versions) findStored(raw []byte, at int64, to anyCell) (from int64, found bool, err error) {
+func (v *versions) findStored(raw []byte, at int64, to AnyCell) (from int64, found bool, err error) {
 	var failed error
-	_, err = statekey.VersionAsOf(v.store, raw, at, func(time int64, row []byte) {
+	_, err = statekey.VersionAsOf(v.Store, raw, at, func(time int64, row []byte) {
 		from = time
 		found, failed = v.decodeVersion(to, row)
 	})
-	return from, found, v.broken(cmp.Or(err, failed))
+	return from, found, v.Broken(cmp.Or(err, failed))
 }
 
 // each calls f for the versions of the key of an entry that are valid between first and last, the newest first, until
 // it returns false. Before each call, it decodes the version into the cell to.
-func (v *versions) each(e *entry, first, last int64, to anyCell, f func(from, until time.Time) bool) error {
+func (v *versions) each(e *Entry, first, last int64, to AnyCell, f func(from, until time.Time) bool) error {
 	if last < v.horizon() { // as in findAsOf, only the latest version is known
-		first = max(0, first, e.timestamp)
+		first = max(0, first, e.Timestamp)
 	} else {
 		first = max(0, first, v.horizon())
 	}
 	if first > last {
 		return nil
 	}
-	raw := []byte(e.raw)
+	raw := []byte(e.Raw)
 	until, err := v.until(raw, last)
 	if err != nil {
 		return err
@@ -147,41 +147,41 @@ func (v *versions) each(e *entry, first, last int64, to anyCell, f func(from, un
 
 // until returns the time of the next version of a key, or the zero time if there is none.
 func (v *versions) until(raw []byte, at int64) (time.Time, error) {
-	if e := v.page.entries[string(raw)]; e != nil && at >= e.timestamp {
+	if e := v.page.Entries[string(raw)]; e != nil && at >= e.Timestamp {
 		return time.Time{}, nil
 	}
-	next, found, err := statekey.VersionAfter(v.store, raw, at)
+	next, found, err := statekey.VersionAfter(v.Store, raw, at)
 	if err != nil || !found {
-		return time.Time{}, v.broken(err)
+		return time.Time{}, v.Broken(err)
 	}
 	return time.UnixMilli(next).UTC(), nil
 }
 
-func (v *versions) open() error { return inOrder(v.clock.open, v.keyValueCache.open) }
+func (v *versions) Open() error { return InOrder(v.clock.Open, v.keyValueCache.Open) }
 
-func (v *versions) flush() error {
-	if err := v.keyValueCache.flush(); err != nil {
+func (v *versions) Flush() error {
+	if err := v.keyValueCache.Flush(); err != nil {
 		return err
 	}
 	// Sweep to the history of the last completed commit. Without transactions the records of this commit
 	// may be processed again, and need the same history.
-	horizon := v.clock.marked - v.history
-	if err := v.clock.flush(); err != nil {
+	horizon := v.clock.Marked - v.history
+	if err := v.clock.Flush(); err != nil {
 		return err
 	}
-	return v.broken(v.sweeper.sweep(horizon, v.clock.time))
+	return v.Broken(v.sweeper.sweep(horizon, v.clock.Time))
 }
 
 // versionedTable is the typed side of [versions].
 type versionedTable[K, V any] struct {
-	table    *table[K, V]
+	table    *KeyedTable[K, V]
 	versions *versions
 }
 
-func newVersionedTable[K, V any](i *Instance, n *graph.Node, keys Serde[K], values Serde[V], emit emitter) *versionedTable[K, V] {
+func newVersionedTable[K, V any](i *Instance, n *graph.Node, keys Serde[K], values Serde[V], emit Emitter) *versionedTable[K, V] {
 	t := makeTable(i, n, keys, values, emit)
-	v := &versionedTable[K, V]{t, newVersions(n, t.cache)}
-	i.tables[n.ID] = v
+	v := &versionedTable[K, V]{t, newVersions(n, t.Cache)}
+	i.Tables[n.ID] = v
 	return v
 }
 
@@ -192,25 +192,25 @@ func (v *versionedTable[K, V]) put(key K, value V, null bool, at int64) (stored 
 		return false, nil
 	}
 	t := v.table
-	e, err := t.entry(key)
+	e, err := t.Entry(key)
 	if err != nil {
 		return false, err
 	}
-	var version anyCell
+	var version AnyCell
 	if !null {
-		t.spare.value, version = value, &t.spare
+		t.spare.Value, version = value, &t.spare
 	}
 	latest, err := v.versions.putVersion(e, t.raw, version, at)
 	if latest && null {
-		t.cache.remove(e, at)
+		t.Cache.Remove(e, at)
 	} else if latest {
-		t.set(e, value, at)
+		t.Set(e, value, at)
 	}
 	return err == nil, err
 }
 
-// lookup implements [lookup].
-func (v *versionedTable[K, V]) lookup(key K, at int64) (value V, found bool, err error) {
+// Lookup implements [Lookup].
+func (v *versionedTable[K, V]) Lookup(key K, at int64) (value V, found bool, err error) {
 	_, value, found, err = v.findAsOf(key, at)
 	return value, found, err
 }
@@ -219,18 +219,18 @@ func (v *versionedTable[K, V]) lookup(key K, at int64) (value V, found bool, err
 // it finds only versions that are still the latest, as in Kafka Streams.
 func (v *versionedTable[K, V]) findAsOf(key K, at int64) (from int64, value V, found bool, err error) {
 	t := v.table
-	t.cache.beforeLookup()
-	e, err := t.entry(key)
+	t.Cache.beforeLookup()
+	e, err := t.Entry(key)
 	switch {
 	case err != nil:
 		return 0, value, false, err
-	case at >= e.timestamp:
-		return e.timestamp, t.cell(e).value, e.present, nil
+	case at >= e.Timestamp:
+		return e.Timestamp, t.Cell(e).Value, e.Present, nil
 	case at < v.versions.horizon():
 		return 0, value, false, nil
 	}
 	if from, found, err = v.versions.findStored(t.raw, at, &t.spare); found {
-		value = t.spare.value
+		value = t.spare.Value
 	}
 	return from, value, found, err
 }

@@ -7,45 +7,45 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// windowCache caches a window store, one page for each window.
-type windowCache struct {
+// WindowCache caches a window store, one page for each window.
+type WindowCache struct {
 	cache
-	clock eventClock
-	// pages are the open windows by start. last is the one that was used last.
-	pages []*page
-	last  *page
-	// The store keeps windows for retention after their start. Windows start at multiples of
-	// advance. expired is the start of the last one that was deleted.
-	retention, advance, expired int64
+	Clock EventClock
+	// Pages are the open windows by start. last is the one that was used last.
+	Pages []*Page
+	last  *Page
+	// The store keeps windows for Retention after their start. Windows start at multiples of
+	// Advance. expired is the start of the last one that was deleted.
+	Retention, Advance, expired int64
 }
 
-func newWindowCache(i *Instance, n *graph.Node, cells *cellType, retention, advance int64) windowCache {
-	c := windowCache{cache: newCache(i, n, cells, true), retention: retention, advance: advance, expired: -1}
-	c.clock = newEventClock(i, n.Name, c.store, statekey.WindowKey(nil, markStart, nil))
+func NewWindowCache(i *Instance, n *graph.Node, cells *CellType, retention, advance int64) WindowCache {
+	c := WindowCache{cache: newCache(i, n, cells, true), Retention: retention, Advance: advance, expired: -1}
+	c.Clock = NewEventClock(i, n.Name, c.Store, statekey.WindowKey(nil, MarkStart, nil))
 	return c
 }
 
-func pageOrder(p *page, start int64) int {
-	return int(min(1, max(-1, p.start-start)))
+func PageOrder(p *Page, start int64) int {
+	return int(min(1, max(-1, p.Start-start)))
 }
 
-// pageAt returns the page of the window that starts at start.
-func (c *windowCache) pageAt(start int64) *page {
-	if c.last != nil && c.last.start == start {
+// PageAt returns the page of the window that starts at start.
+func (c *WindowCache) PageAt(start int64) *Page {
+	if c.last != nil && c.last.Start == start {
 		return c.last
 	}
-	index, found := slices.BinarySearchFunc(c.pages, start, pageOrder)
+	index, found := slices.BinarySearchFunc(c.Pages, start, PageOrder)
 	if !found {
-		c.pages = slices.Insert(c.pages, index, newPage(start, true))
+		c.Pages = slices.Insert(c.Pages, index, NewPage(start, true))
 	}
-	c.last = c.pages[index]
+	c.last = c.Pages[index]
 	return c.last
 }
 
-// dropFirst removes the first page, whose window is closed.
-func (c *windowCache) dropFirst() {
-	p := c.pages[0]
-	c.pages = slices.Delete(c.pages, 0, 1)
+// DropFirst removes the first page, whose window is closed.
+func (c *WindowCache) DropFirst() {
+	p := c.Pages[0]
+	c.Pages = slices.Delete(c.Pages, 0, 1)
 	if c.last == p {
 		c.last = nil
 	}
@@ -53,15 +53,15 @@ func (c *windowCache) dropFirst() {
 	c.drop(p)
 }
 
-// expire deletes the windows whose retention has passed.
-func (c *windowCache) expire() error {
-	if c.clock.time < c.retention {
+// Expire deletes the windows whose retention has passed.
+func (c *WindowCache) Expire() error {
+	if c.Clock.Time < c.Retention {
 		return nil
 	}
-	last := (c.clock.time - c.retention) / c.advance * c.advance
+	last := (c.Clock.Time - c.Retention) / c.Advance * c.Advance
 	if last <= c.expired {
 		return nil
 	}
 	c.expired = last
-	return c.broken(c.store.DeleteBefore(statekey.WindowKey(nil, last+1, nil)))
+	return c.Broken(c.Store.DeleteBefore(statekey.WindowKey(nil, last+1, nil)))
 }

@@ -1,4 +1,4 @@
-package run
+package window
 
 import (
 	"cmp"
@@ -11,15 +11,16 @@ import (
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
 )
 
 // span is a window of one key whose bounds come from its records: a session or a sliding window.
 type span struct {
 	of     *spansOf
-	window Window
+	window run.Window
 	// timestamp is the latest timestamp of its records.
 	timestamp int64
-	cell      anyCell
+	cell      run.AnyCell
 	// size is the last known size of the encoded value.
 	size int
 	// loaded is set if the aggregate is in memory, and used if it was used since the last eviction. dirty is
@@ -27,10 +28,10 @@ type span struct {
 	// if it was removed or merged into another span.
 	loaded, used, dirty, closed, gone bool
 	// row is the window under which the store has the span, if stored is set.
-	row    Window
+	row    run.Window
 	stored bool
 	// replaced has the rows of spans that were merged into this one.
-	replaced []Window
+	replaced []run.Window
 }
 
 // spansOf has the spans of a key, by start. There is at least one.
@@ -41,11 +42,11 @@ type spansOf struct {
 
 // dueSpan is a span in the order of closing. window has the bounds at the time when it was added.
 type dueSpan struct {
-	window Window
+	window run.Window
 	span   *span
 }
 
-func (d dueSpan) before(other dueSpan) bool {
+func (d dueSpan) Before(other dueSpan) bool {
 	return cmp.Or(cmp.Compare(d.window.End, other.window.End), cmp.Compare(d.window.Start, other.window.Start),
 		strings.Compare(d.span.of.raw, other.span.of.raw)) < 0
 }
@@ -54,13 +55,13 @@ func (d dueSpan) before(other dueSpan) bool {
 // change are in memory. The aggregates are cached, and read from the store one at a time.
 //
 // The keys of the store are those of statekey.SessionKey for sessions and of statekey.WindowKey for
-// sliding windows. The store also has the mark of the [eventClock].
+// sliding windows. The store also has the mark of the [run.EventClock].
 type spans struct {
-	rows
+	run.Rows
 	fold  *fold
 	idle  int64 // see Windows
 	kind  state.Kind
-	clock eventClock
+	clock run.EventClock
 	// difference is the length of sliding windows, and 0 for sessions.
 	difference int64
 	// A window is closed when the event time has passed its end plus closing. It is not needed any more
@@ -69,7 +70,7 @@ type spans struct {
 	closing, keep, retention int64
 	keys                     map[string]*spansOf
 	// due has the open windows. old has the closed windows that are still needed, by end.
-	due minHeap[dueSpan]
+	due run.MinHeap[dueSpan]
 	old []*span
 	// dirty and loaded have the spans in the order in which they became dirty or loaded. held is how
 	// many of the latter are still loaded.
@@ -79,44 +80,44 @@ type spans struct {
 	expired int64
 }
 
-func newSpans(i *Instance, n *graph.Node, w Windows, f *fold) *spans {
+func newSpans(i *run.Instance, n *graph.Node, w run.Windows, f *fold) *spans {
 	s := &spans{
-		rows: newRows(i, n, f.cells, reflect.TypeFor[span]().Size()), fold: f, idle: w.Idle, kind: n.Store.Kind,
+		Rows: run.NewRows(i, n, f.cells, reflect.TypeFor[span]().Size()), fold: f, idle: w.Idle, kind: n.Store.Kind,
 		closing: w.Closing, keep: w.Keep, retention: w.Retention, keys: map[string]*spansOf{},
 	}
-	s.clock = newEventClock(i, n.Name, s.store, slices.Clone(s.rowKey(Window{Start: markStart, End: markStart}, "")))
-	i.stateful = append(i.stateful, s)
+	s.clock = run.NewEventClock(i, n.Name, s.Store, slices.Clone(s.rowKey(run.Window{Start: run.MarkStart, End: run.MarkStart}, "")))
+	i.Stateful = append(i.Stateful, s)
 	return s
 }
 
 // rowKey returns the key of a window in the store. It is valid until the next call.
-func (s *spans) rowKey(w Window, raw string) []byte {
+func (s *spans) rowKey(w run.Window, raw string) []byte {
 	if s.kind == state.Session {
-		s.keyBuf = binary.BigEndian.AppendUint64(s.keyBuf[:0], uint64(w.End))
-		s.keyBuf = binary.BigEndian.AppendUint64(s.keyBuf, uint64(w.Start))
+		s.KeyBuf = binary.BigEndian.AppendUint64(s.KeyBuf[:0], uint64(w.End))
+		s.KeyBuf = binary.BigEndian.AppendUint64(s.KeyBuf, uint64(w.Start))
 	} else {
-		s.keyBuf = binary.BigEndian.AppendUint64(s.keyBuf[:0], uint64(w.Start))
+		s.KeyBuf = binary.BigEndian.AppendUint64(s.KeyBuf[:0], uint64(w.Start))
 	}
-	s.keyBuf = append(s.keyBuf, raw...)
-	return s.keyBuf
+	s.KeyBuf = append(s.KeyBuf, raw...)
+	return s.KeyBuf
 }
 
 // closed reports whether a window is closed at a time.
-func (s *spans) closed(w Window, now int64) bool { return w.End+s.closing < now }
+func (s *spans) closed(w run.Window, now int64) bool { return w.End+s.closing < now }
 
-// open reads the mark and the bounds of the windows that are still needed.
-func (s *spans) open() error {
-	if err := s.clock.open(); err != nil {
+// Open reads the mark and the bounds of the windows that are still needed.
+func (s *spans) Open() error {
+	if err := s.clock.Open(); err != nil {
 		return err
 	}
-	from := max(0, s.clock.marked-s.keep-s.difference)
-	return eachRow(s.i, s.operator, s.store, statekey.WindowKey(nil, from, nil), s.clock.key, func(key, value []byte) error {
-		return s.broken(s.openRow(key, value))
+	from := max(0, s.clock.Marked-s.keep-s.difference)
+	return run.EachRow(s.I, s.Operator, s.Store, statekey.WindowKey(nil, from, nil), s.clock.Key, func(key, value []byte) error {
+		return s.Broken(s.openRow(key, value))
 	})
 }
 
 func (s *spans) openRow(row, value []byte) error {
-	var w Window
+	var w run.Window
 	var raw []byte
 	if s.kind == state.Session {
 		w.Start, w.End, raw, _ = statekey.SplitSessionKey(row)
@@ -124,27 +125,27 @@ func (s *spans) openRow(row, value []byte) error {
 		w.Start, raw, _ = statekey.SplitWindowKey(row)
 		w.End = w.Start + s.difference
 	}
-	if len(value) < timestampSize {
-		return errTooShort
+	if len(value) < run.TimestampSize {
+		return run.ErrTooShort
 	}
 	key := s.fold.spare(0)
 	if s.keys[string(raw)] == nil {
-		if err := s.cells.decodeKey(key, raw); err != nil {
-			return wrap("stored key", err)
+		if err := s.Cells.DecodeKey(key, raw); err != nil {
+			return run.Wrap("stored key", err)
 		}
 	}
 	p := s.insert(raw, key, w)
 	p.timestamp, p.size, p.row, p.stored = int64(binary.BigEndian.Uint64(value)), len(value), w, true
-	if p.closed = s.closed(w, s.clock.marked); p.closed {
+	if p.closed = s.closed(w, s.clock.Marked); p.closed {
 		s.old = append(s.old, p)
 	} else {
-		s.due.push(dueSpan{w, p})
+		s.due.Push(dueSpan{w, p})
 	}
 	return nil
 }
 
 // insert creates a span for the key of a cell, whose bytes are raw. It does not use the cell if the key already has spans.
-func (s *spans) insert(raw []byte, key anyCell, w Window) *span {
+func (s *spans) insert(raw []byte, key run.AnyCell, w run.Window) *span {
 	of := s.keys[string(raw)]
 	if of == nil {
 		of = &spansOf{raw: string(raw)}
@@ -152,9 +153,9 @@ func (s *spans) insert(raw []byte, key anyCell, w Window) *span {
 	} else {
 		key = of.list[0].cell // so that all spans of a key share its memory
 	}
-	p := s.cells.newSpan()
+	p := s.fold.newSpan()
 	p.of, p.window, p.timestamp = of, w, -1
-	s.cells.copyKey(p.cell, key)
+	s.Cells.CopyKey(p.cell, key)
 	at := len(of.list)
 	for at > 0 && of.list[at-1].window.Start > w.Start {
 		at--
@@ -164,9 +165,9 @@ func (s *spans) insert(raw []byte, key anyCell, w Window) *span {
 }
 
 // add opens a window for the key of the current record.
-func (s *spans) add(raw []byte, w Window) *span {
+func (s *spans) add(raw []byte, w run.Window) *span {
 	p := s.insert(raw, s.fold.key(), w)
-	s.due.push(dueSpan{w, p})
+	s.due.Push(dueSpan{w, p})
 	s.hold(p)
 	return p
 }
@@ -175,41 +176,41 @@ func (s *spans) add(raw []byte, w Window) *span {
 func (s *spans) hold(p *span) {
 	p.loaded, p.used = true, true
 	s.loaded = append(s.loaded, p)
-	s.bytes += s.weight(p)
+	s.Bytes += s.weight(p)
 	s.held++
 }
 
-func (s *spans) weight(p *span) int { return s.overhead + len(p.of.raw) + p.size }
+func (s *spans) weight(p *span) int { return s.Overhead + len(p.of.raw) + p.size }
 
 // load reads the aggregate of a span unless it is in memory.
 func (s *spans) load(p *span) error {
 	p.used = true
 	if p.loaded {
-		s.counted.Hits++
+		s.Counted.Hits++
 		return nil
 	}
-	s.counted.Misses++
-	stored, _, err := s.store.Get(s.valueBuf[:0], s.rowKey(p.row, p.of.raw))
+	s.Counted.Misses++
+	stored, _, err := s.Store.Get(s.ValueBuf[:0], s.rowKey(p.row, p.of.raw))
 	if err != nil {
-		return s.broken(err)
+		return s.Broken(err)
 	}
-	s.valueBuf = stored[:0]
-	if _, err = s.decode(p.cell, stored); err != nil {
-		return s.broken(fmt.Errorf("window %v of key %x: %w", p.row, p.of.raw, err))
+	s.ValueBuf = stored[:0]
+	if _, err = s.Decode(p.cell, stored); err != nil {
+		return s.Broken(fmt.Errorf("window %v of key %x: %w", p.row, p.of.raw, err))
 	}
 	s.hold(p)
 	return nil
 }
 
 // set moves the aggregate of a spare cell into a span, which must be loaded. A null aggregate removes the span.
-func (s *spans) set(p *span, from anyCell, timestamp int64) {
+func (s *spans) set(p *span, from run.AnyCell, timestamp int64) {
 	p.timestamp = max(p.timestamp, timestamp)
 	if present := s.fold.move(p.cell, from); !present {
 		s.drop(p)
 	}
 	if !p.dirty {
 		p.dirty = true
-		s.i.pending++
+		s.I.Unflushed++
 		s.dirty = append(s.dirty, p)
 	}
 }
@@ -231,8 +232,8 @@ func (s *spans) drop(p *span) {
 func (s *spans) release(p *span) {
 	if p.loaded {
 		p.loaded = false
-		s.cells.clearValue(p.cell)
-		s.bytes -= s.weight(p)
+		s.Cells.ClearValue(p.cell)
+		s.Bytes -= s.weight(p)
 		s.held--
 	}
 }
@@ -247,21 +248,21 @@ func (s *spans) absorb(into, p *span) {
 	s.drop(p)
 }
 
-// punctuate closes the windows that are due, in the order of their ends, starts and keys. It emits them
+// Punctuate closes the windows that are due, in the order of their ends, starts and keys. It emits them
 // if results wait for that.
-func (s *spans) punctuate() error {
-	now := max(s.clock.time, s.clock.idleLimit(s.idle))
+func (s *spans) Punctuate() error {
+	now := max(s.clock.Time, s.clock.IdleLimit(s.idle))
 	for len(s.due) > 0 && s.closed(s.due[0].window, now) {
-		d := s.due.pop()
+		d := s.due.Pop()
 		p := d.span
 		switch {
 		case p.gone:
 			continue
 		case p.window != d.window:
-			s.due.push(dueSpan{p.window, p})
+			s.due.Push(dueSpan{p.window, p})
 			continue
 		}
-		s.clock.skipTo(p.window.End + s.closing + 1)
+		s.clock.SkipTo(p.window.End + s.closing + 1)
 		p.closed = true
 		s.old = append(s.old, p)
 		if !s.fold.onClose {
@@ -284,11 +285,11 @@ func (s *spans) emitSpan(p *span) error {
 	return s.fold.emit(p.cell, p.window, true, p.timestamp)
 }
 
-func (s *spans) flush() error {
-	if err := inOrder(s.punctuate, s.flushDirty); err != nil {
+func (s *spans) Flush() error {
+	if err := run.InOrder(s.Punctuate, s.flushDirty); err != nil {
 		return err
 	}
-	now := s.clock.time
+	now := s.clock.Time
 	old := 0
 	for ; old < len(s.old) && s.old[old].window.End+s.keep < now; old++ {
 		if p := s.old[old]; !p.gone {
@@ -297,9 +298,9 @@ func (s *spans) flush() error {
 	}
 	s.old = slices.Delete(s.old, 0, old)
 	if len(s.loaded) > 64 && s.held < len(s.loaded)/2 {
-		s.evict(s.limit) // most spans of the list are not loaded any more
+		s.evict(s.Limit) // most spans of the list are not loaded any more
 	}
-	return inOrder(s.clock.flush, s.expire)
+	return run.InOrder(s.clock.Flush, s.expire)
 }
 
 // flushDirty writes the changed spans and emits them, unless results wait for the close. It deletes
@@ -323,11 +324,11 @@ func (s *spans) flushDirty() error {
 		if p.gone {
 			continue
 		}
-		size, err := s.put(s.rowKey(p.window, p.of.raw), p.cell, p.timestamp)
+		size, err := s.Put(s.rowKey(p.window, p.of.raw), p.cell, p.timestamp)
 		if err != nil {
-			return s.broken(err)
+			return s.Broken(err)
 		}
-		s.bytes += size - p.size
+		s.Bytes += size - p.size
 		p.size, p.stored, p.row = size, true, p.window
 		if s.fold.onClose {
 			continue
@@ -342,13 +343,13 @@ func (s *spans) flushDirty() error {
 }
 
 // remove deletes a row of a span and emits that it is gone, unless results wait for the close.
-func (s *spans) remove(p *span, w Window) error {
+func (s *spans) remove(p *span, w run.Window) error {
 	timestamp := w.End
 	if s.kind == state.Window {
 		timestamp = p.timestamp
 	}
-	if err := s.store.Delete(s.rowKey(w, p.of.raw), timestamp); err != nil {
-		return s.broken(err)
+	if err := s.Store.Delete(s.rowKey(w, p.of.raw), timestamp); err != nil {
+		return s.Broken(err)
 	}
 	if s.fold.onClose {
 		return nil
@@ -358,36 +359,36 @@ func (s *spans) remove(p *span, w Window) error {
 
 // expire deletes the rows whose retention has passed, a sixteenth of the retention at a time.
 func (s *spans) expire() error {
-	last := s.clock.time - s.retention
+	last := s.clock.Time - s.retention
 	last -= last % max(1, s.retention/16)
 	if last <= s.expired {
 		return nil
 	}
 	s.expired = last
-	return s.broken(s.store.DeleteBefore(statekey.WindowKey(nil, last, nil)))
+	return s.Broken(s.Store.DeleteBefore(statekey.WindowKey(nil, last, nil)))
 }
 
 // relieve makes room if the cache is full. It flushes early and evicts aggregates.
 func (s *spans) relieve() error {
-	if !s.full() {
+	if !s.Full() {
 		return nil
 	}
-	if err := inOrder(s.punctuate, s.flushDirty); err != nil {
+	if err := run.InOrder(s.Punctuate, s.flushDirty); err != nil {
 		return err
 	}
-	target := s.limit / 4 * 3
+	target := s.Limit / 4 * 3
 	for range 2 {
-		if s.bytes > target {
+		if s.Bytes > target {
 			s.evict(target)
 		}
 	}
 	return nil
 }
 
-// evict removes aggregates from memory, see keeps.
+// evict removes aggregates from memory, see Keeps.
 func (s *spans) evict(target int) {
 	s.loaded = slices.DeleteFunc(s.loaded, func(p *span) bool {
-		if p.loaded && s.keeps(p.dirty, &p.used, target) {
+		if p.loaded && s.Keeps(p.dirty, &p.used, target) {
 			return false
 		}
 		s.release(p)

@@ -1,6 +1,10 @@
-package run
+package window
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/leatlog/leat/topology/internal/run"
+)
 
 // sessionAggregation aggregates by key and session.
 //
@@ -16,7 +20,7 @@ type sessionAggregation struct {
 
 func (a *sessionAggregation) process(raw []byte, timestamp int64) error {
 	w := a.join(raw, timestamp)
-	if len(a.joined) == 0 && a.spans.closed(w, a.spans.clock.time) {
+	if len(a.joined) == 0 && a.spans.closed(w, a.spans.clock.Time) {
 		return a.dropLate()
 	}
 	for _, p := range a.joined {
@@ -44,14 +48,14 @@ func (a *sessionAggregation) process(raw []byte, timestamp int64) error {
 
 // join sets joined to the open sessions that a record joins, by start. It returns the bounds of the
 // resulting session.
-func (a *sessionAggregation) join(raw []byte, timestamp int64) Window {
+func (a *sessionAggregation) join(raw []byte, timestamp int64) run.Window {
 	a.joined = a.joined[:0]
-	w := Window{Start: timestamp, End: timestamp}
+	w := run.Window{Start: timestamp, End: timestamp}
 	of := a.spans.keys[string(raw)]
 	if of == nil {
 		return w
 	}
-	now := a.spans.clock.time
+	now := a.spans.clock.Time
 	for _, p := range slices.Backward(of.list) {
 		if p.window.Start > timestamp+a.gap || a.spans.closed(p.window, now) {
 			continue
@@ -67,15 +71,15 @@ func (a *sessionAggregation) join(raw []byte, timestamp int64) Window {
 }
 
 // aggregate merges the joined sessions, adds the record, and puts the result into a cell.
-func (a *sessionAggregation) aggregate(to anyCell) error {
-	var from anyCell
+func (a *sessionAggregation) aggregate(to run.AnyCell) error {
+	var from run.AnyCell
 	for _, p := range a.joined {
 		if from == nil {
 			from = p.cell
 			continue
 		}
 		if err := a.merge(to, from, p.cell); err != nil {
-			return wrap("merge sessions", err)
+			return run.Wrap("merge sessions", err)
 		}
 		from = to
 	}

@@ -1,4 +1,4 @@
-package run
+package join
 
 import (
 	"bytes"
@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/leatlog/leat/topology/internal/run"
 )
 
 // A join of streams keeps the records of a key and a span of time, of both streams, in one row of its
@@ -71,8 +73,8 @@ func between[V any](list []joinRecord[V], from, to int64) []joinRecord[V] {
 var errJoinRow = errors.New("a stored row of a join is truncated")
 
 type joinRowsSerde[A, B any] struct {
-	a Serde[A]
-	b Serde[B]
+	a run.Serde[A]
+	b run.Serde[B]
 }
 
 // Name implements Serde.
@@ -119,12 +121,12 @@ func appendJoinRecords[V any](dst []byte, list []joinRecord[V]) []byte {
 	return dst
 }
 
-func decodeJoinRecord[V any](list []joinRecord[V], src []byte, value Serde[V]) ([]joinRecord[V], []byte, error) {
+func decodeJoinRecord[V any](list []joinRecord[V], src []byte, value run.Serde[V]) ([]joinRecord[V], []byte, error) {
 	if len(src) < joinRecordHeader {
 		return nil, nil, errJoinRow
 	}
 	r := joinRecord[V]{timestamp: int64(binary.BigEndian.Uint64(src)), joined: src[8] != 0}
-	encoded, rest, ok := cutSized(src[9:])
+	encoded, rest, ok := run.CutSized(src[9:])
 	if !ok {
 		return nil, nil, errJoinRow
 	}
@@ -146,7 +148,7 @@ type dueRecord struct {
 	raw   string
 }
 
-func (d dueRecord) before(other dueRecord) bool {
+func (d dueRecord) Before(other dueRecord) bool {
 	if order := cmp.Compare(d.deadline, other.deadline); order != 0 || d.second != other.second {
 		return order < 0 || order == 0 && other.second
 	}

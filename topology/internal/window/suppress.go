@@ -1,4 +1,4 @@
-package run
+package window
 
 import (
 	"cmp"
@@ -10,17 +10,18 @@ import (
 
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
 )
 
 // The store of a suppression has a row for each key with a suppressed update, and the mark of its
-// [eventClock]. Numbers are big-endian, and times are in milliseconds since the Unix epoch.
+// [run.EventClock]. Numbers are big-endian, and times are in milliseconds since the Unix epoch.
 //
 //	mark  | 0 (1) |
 //	row   | 1 (1) | key (n) |  ->  | due (8) | timestamp (8) | kind (1) | stamp (8) | value (n) |
 //
 // Without transactions, a crash during a commit can leave in the changelog that an update was emitted,
 // although the output was never written. Therefore the row of an emitted update is kept for another
-// commit, with the stamp of the commit that emitted it, see [Instance.stamp]. If that commit was not
+// commit, with the stamp of the commit that emitted it, see [run.Instance.Stamp]. If that commit was not
 // completed, the update is suppressed again and emitted twice rather than never.
 const (
 	markRow byte = iota
@@ -69,22 +70,22 @@ type heldUpdate struct {
 	stored, dirty, gone bool
 }
 
-func (h *heldUpdate) before(other *heldUpdate) bool {
+func (h *heldUpdate) Before(other *heldUpdate) bool {
 	return cmp.Or(cmp.Compare(h.due, other.due), strings.Compare(h.raw, other.raw)) < 0
 }
 
 type suppressor struct {
 	Suppression
-	i     *Instance
+	i     *run.Instance
 	name  string
 	store state.Store
-	clock eventClock
+	clock run.EventClock
 	// decodeKey and send know the types of the table.
 	decodeKey func([]byte) (any, error)
 	send      func(*heldUpdate) error
 	// held has the updates by key. due has them by time, and also those that are gone.
 	held map[string]*heldUpdate
-	due  minHeap[*heldUpdate]
+	due  run.MinHeap[*heldUpdate]
 	// dirty has the updates in the order in which they became dirty.
 	dirty []*heldUpdate
 	// sent has the keys of rows that were emitted since the last flush, leaving those of the flush before,
@@ -100,9 +101,9 @@ type suppressor struct {
 // Suppress holds updates back. closesAt returns when the window of a key closes. Only UntilClose needs it.
 //
 //go:noinline
-func Suppress[K, V any](spec Input[K, V], rule Suppression, closesAt func(K) int64) Compile {
-	return func(i *Instance, n *graph.Node) any {
-		in, updates, s := newInput(i, n, spec), newUpdates[K, V](i, n), newSuppressor(i, n, rule)
+func Suppress[K, V any](spec run.Input[K, V], rule Suppression, closesAt func(K) int64) run.Compile {
+	return func(i *run.Instance, n *graph.Node) any {
+		in, updates, s := run.NewInlet(i, n, spec), run.NewUpdates[K, V](i, n), newSuppressor(i, n, rule)
 		s.decodeKey = func(raw []byte) (any, error) {
 			key, err := in.Key.Decode(raw)
 			return &key, err
@@ -111,21 +112,21 @@ func Suppress[K, V any](spec Input[K, V], rule Suppression, closesAt func(K) int
 			var value V
 			if !h.null {
 				if value, err = in.Value.Decode(h.encoded); err != nil {
-					return s.broken(wrap("a suppressed update", err))
+					return s.broken(run.Wrap("a suppressed update", err))
 				}
 			}
-			return updates.emit(*h.key.(*K), h.timestamp, value, !h.null, true)
+			return updates.Emit(*h.key.(*K), h.timestamp, value, !h.null, true)
 		}
 		var raw []byte
-		return sink[K, V](func(r *Record[K, V]) (err error) {
+		return run.Sink[K, V](func(r *run.Record[K, V]) (err error) {
 			if err := s.settle(); err != nil {
 				return err
 			}
-			s.clock.observe(r.Timestamp)
+			s.clock.Observe(r.Timestamp)
 			if raw, err = in.Key.Append(raw[:0], r.Key); err != nil {
-				return in.handle(wrap("key", err), r)
+				return in.Handle(run.Wrap("key", err), r)
 			}
-			h, null := s.held[string(raw)], in.noValue(r)
+			h, null := s.held[string(raw)], in.NoValue(r)
 			if null && s.UntilClose {
 				s.withdraw(h)
 				return nil
@@ -133,7 +134,7 @@ func Suppress[K, V any](spec Input[K, V], rule Suppression, closesAt func(K) int
 			var encoded []byte
 			if !null {
 				if encoded, err = in.Value.Append([]byte{}, r.Value); err != nil {
-					return in.handle(wrap("value", err), r)
+					return in.Handle(run.Wrap("value", err), r)
 				}
 			}
 			if h == nil {
@@ -153,14 +154,14 @@ func Suppress[K, V any](spec Input[K, V], rule Suppression, closesAt func(K) int
 	}
 }
 
-func newSuppressor(i *Instance, n *graph.Node, rule Suppression) *suppressor {
-	s := &suppressor{Suppression: rule, i: i, name: n.Name, store: i.ctx.Store(n.Store.Name), held: map[string]*heldUpdate{}, share: i.cacheShare()}
-	s.clock = newEventClock(i, n.Name, s.store, []byte{markRow})
-	i.stateful = append(i.stateful, s)
+func newSuppressor(i *run.Instance, n *graph.Node, rule Suppression) *suppressor {
+	s := &suppressor{Suppression: rule, i: i, name: n.Name, store: i.Ctx.Store(n.Store.Name), held: map[string]*heldUpdate{}, share: i.CacheShare()}
+	s.clock = run.NewEventClock(i, n.Name, s.store, []byte{markRow})
+	i.Stateful = append(i.Stateful, s)
 	return s
 }
 
-func (s *suppressor) broken(err error) error { return broken(s.i, s.name, err) }
+func (s *suppressor) broken(err error) error { return run.Broken(s.i, s.name, err) }
 
 // withdraw removes an update without emitting it. h may be nil.
 func (s *suppressor) withdraw(h *heldUpdate) {
@@ -189,7 +190,7 @@ func (s *suppressor) update(h *heldUpdate, encoded []byte, null bool, timestamp 
 // hold adds an update.
 func (s *suppressor) hold(h *heldUpdate) {
 	s.held[h.raw] = h
-	s.due.push(h)
+	s.due.Push(h)
 	s.heldBytes += int64(len(h.raw) + h.size)
 }
 
@@ -241,7 +242,7 @@ func (s *suppressor) remove(h *heldUpdate) {
 
 // emitDue emits the updates that are due, in the order of times and keys.
 func (s *suppressor) emitDue() error {
-	for len(s.due) > 0 && (s.due[0].gone || s.due[0].due <= s.clock.time) {
+	for len(s.due) > 0 && (s.due[0].gone || s.due[0].due <= s.clock.Time) {
 		if err := s.emitNext(); err != nil {
 			return err
 		}
@@ -250,7 +251,7 @@ func (s *suppressor) emitDue() error {
 }
 
 func (s *suppressor) emitNext() error {
-	h := s.due.pop()
+	h := s.due.Pop()
 	if h.gone {
 		return nil
 	}
@@ -281,7 +282,7 @@ func (s *suppressor) settle() error {
 		if s.held[raw] != nil {
 			continue // the row belongs to another update
 		}
-		if err := s.store.Delete(s.rowKey(raw), s.clock.time); err != nil {
+		if err := s.store.Delete(s.rowKey(raw), s.clock.Time); err != nil {
 			return s.broken(err)
 		}
 	}
@@ -289,8 +290,8 @@ func (s *suppressor) settle() error {
 	return nil
 }
 
-func (s *suppressor) punctuate() error {
-	if err := inOrder(s.settle, s.emitDue); err != nil {
+func (s *suppressor) Punctuate() error {
+	if err := run.InOrder(s.settle, s.emitDue); err != nil {
 		return err
 	}
 	if !s.Early && s.over() {
@@ -299,12 +300,12 @@ func (s *suppressor) punctuate() error {
 	return nil
 }
 
-func (s *suppressor) flush() error {
-	if err := s.punctuate(); err != nil {
+func (s *suppressor) Flush() error {
+	if err := s.Punctuate(); err != nil {
 		return err
 	}
 	s.sent, s.leaving = s.leaving, s.sent
-	return inOrder(s.write, s.clock.flush)
+	return run.InOrder(s.write, s.clock.Flush)
 }
 
 // write writes the dirty updates to the store.
@@ -321,7 +322,7 @@ func (s *suppressor) write() error {
 			}
 			h.stored = true
 		case h.stored && s.held[h.raw] == nil:
-			if err := s.store.Delete(s.rowKey(h.raw), s.clock.time); err != nil {
+			if err := s.store.Delete(s.rowKey(h.raw), s.clock.Time); err != nil {
 				return s.broken(err)
 			}
 		}
@@ -343,17 +344,17 @@ func (s *suppressor) writeRow(h *heldUpdate, kind byte) error {
 	}
 	row := binary.BigEndian.AppendUint64(s.valueBuf[:0], uint64(h.due))
 	row = binary.BigEndian.AppendUint64(row, uint64(h.timestamp))
-	row = binary.BigEndian.AppendUint64(append(row, kind), uint64(s.i.stamp()))
+	row = binary.BigEndian.AppendUint64(append(row, kind), uint64(s.i.Stamp()))
 	s.valueBuf = append(row, h.encoded...)
 	return s.store.Put(s.rowKey(h.raw), s.valueBuf, h.timestamp)
 }
 
-// open reads the mark and the suppressed updates.
-func (s *suppressor) open() error {
-	if err := s.clock.open(); err != nil {
+// Open reads the mark and the suppressed updates.
+func (s *suppressor) Open() error {
+	if err := s.clock.Open(); err != nil {
 		return err
 	}
-	return eachRow(s.i, s.name, s.store, []byte{updateRow}, []byte{updateRow + 1}, func(key, row []byte) error {
+	return run.EachRow(s.i, s.name, s.store, []byte{updateRow}, []byte{updateRow + 1}, func(key, row []byte) error {
 		return s.broken(s.openRow(key[1:], row))
 	})
 }
@@ -364,13 +365,13 @@ func (s *suppressor) openRow(raw, row []byte) error {
 	}
 	kind, stamp := row[16], int64(binary.BigEndian.Uint64(row[17:]))
 	sent := kind == sentValue || kind == sentNull
-	if sent && s.i.committed(stamp) {
+	if sent && s.i.Committed(stamp) {
 		s.leaving = append(s.leaving, string(raw))
 		return nil
 	}
 	key, err := s.decodeKey(raw)
 	if err != nil {
-		return wrap("stored key", err)
+		return run.Wrap("stored key", err)
 	}
 	h := &heldUpdate{
 		raw: string(raw), key: key, due: int64(binary.BigEndian.Uint64(row)), timestamp: int64(binary.BigEndian.Uint64(row[8:])),

@@ -1,4 +1,4 @@
-package run
+package window
 
 import (
 	"bytes"
@@ -7,6 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -16,9 +17,9 @@ import (
 //
 // Without transactions, a crash during a commit can leave a key in the changelog although its record
 // was never written to the output. The record would then be dropped as its own duplicate. Therefore
-// the value of a row is the stamp of its commit, see [Instance.stamp].
+// the value of a row is the stamp of its commit, see [run.Instance.Stamp].
 type distinct struct {
-	windowCache
+	run.WindowCache
 	// spare passes the empty key to the cache, and takes stamps that are not cached.
 	spare  stampCell
 	within int64
@@ -27,53 +28,53 @@ type distinct struct {
 }
 
 // stampCell has the stamp of a key. The operator needs only the bytes of the key, which its entry has.
-type stampCell = cell[struct{}, int64]
+type stampCell = run.Cell[struct{}, int64]
 
 // lastStampKey is the key of a row with the stamp of the last commit that has added keys. It is
 // written before these keys.
-var lastStampKey = statekey.WindowKey(nil, markStart-1, nil)
+var lastStampKey = statekey.WindowKey(nil, run.MarkStart-1, nil)
 
 // Distinct passes on a record, and drops others with its key for within milliseconds of event time.
 //
 //go:noinline
-func Distinct[K, V any](spec Input[K, V], within int64) Compile {
-	return func(i *Instance, n *graph.Node) any {
-		next, in := next[K, V](i, n), newInput(i, n, spec)
+func Distinct[K, V any](spec run.Input[K, V], within int64) run.Compile {
+	return func(i *run.Instance, n *graph.Node) any {
+		next, in := run.Next[K, V](i, n), run.NewInlet(i, n, spec)
 		clock, admit := newDistinct(i, n, within)
 		var raw []byte
-		return sink[K, V](func(r *Record[K, V]) (err error) {
-			clock.observe(r.Timestamp)
-			if in.noKey(r) || in.noValue(r) {
-				return next.send(r)
+		return run.Sink[K, V](func(r *run.Record[K, V]) (err error) {
+			clock.Observe(r.Timestamp)
+			if in.NoKey(r) || in.NoValue(r) {
+				return next.Send(r)
 			}
 			if raw, err = in.Key.Append(raw[:0], r.Key); err != nil {
-				return in.handle(wrap("key", err), r)
+				return in.Handle(run.Wrap("key", err), r)
 			}
 			switch first, err := admit(raw); {
 			case err != nil:
 				return err
 			case !first:
-				return in.drop(plan.DropDuplicate)
+				return in.Drop(plan.DropDuplicate)
 			}
-			return next.send(r)
+			return next.Send(r)
 		})
 	}
 }
 
 // newDistinct returns the clock and [distinct.admit]. If it returned the type, each program would compile its cell.
-func newDistinct(i *Instance, n *graph.Node, within int64) (*eventClock, func(raw []byte) (bool, error)) {
-	d := &distinct{windowCache: newWindowCache(i, n, newCellType[struct{}](nil, serde.Int64), 2*within, within), within: within}
-	i.stateful = append(i.stateful, d)
-	return &d.clock, d.admit
+func newDistinct(i *run.Instance, n *graph.Node, within int64) (*run.EventClock, func(raw []byte) (bool, error)) {
+	d := &distinct{WindowCache: run.NewWindowCache(i, n, run.NewCellType[struct{}](nil, serde.Int64), 2*within, within), within: within}
+	i.Stateful = append(i.Stateful, d)
+	return &d.Clock, d.admit
 }
 
 // admit reports whether a record with this key passes, and then remembers the key.
 func (d *distinct) admit(raw []byte) (bool, error) {
-	if d.full() {
-		if err := d.flushEntries(nil); err != nil {
+	if d.Full() {
+		if err := d.FlushEntries(nil); err != nil {
 			return false, err
 		}
-		d.evict(d.pages...)
+		d.Evict(d.Pages...)
 	}
 	if seen, err := d.seen(raw); seen || err != nil {
 		return false, err
@@ -83,58 +84,58 @@ func (d *distinct) admit(raw []byte) (bool, error) {
 
 // seen reports whether a key has passed within the time range.
 func (d *distinct) seen(raw []byte) (bool, error) {
-	for j := len(d.pages) - 1; j >= 0 && d.recent(d.pages[j]); j-- {
-		p := d.pages[j]
-		if p.complete && p.entries[string(raw)] == nil {
+	for j := len(d.Pages) - 1; j >= 0 && d.recent(d.Pages[j]); j-- {
+		p := d.Pages[j]
+		if p.Complete && p.Entries[string(raw)] == nil {
 			continue
 		}
-		e, err := d.find(p, raw, &d.spare)
+		e, err := d.Find(p, raw, &d.spare)
 		if err != nil {
 			return false, err
 		}
-		if e.present {
-			return d.clock.time-e.timestamp < d.within, nil
+		if e.Present {
+			return d.Clock.Time-e.Timestamp < d.within, nil
 		}
 	}
 	return false, nil
 }
 
 // recent reports whether a page belongs to one of the last two windows.
-func (d *distinct) recent(p *page) bool { return d.clock.time-p.start < d.retention }
+func (d *distinct) recent(p *run.Page) bool { return d.Clock.Time-p.Start < d.Retention }
 
 // remember adds a key to the last window.
 func (d *distinct) remember(raw []byte) error {
-	now := d.clock.time
-	if stamp := d.i.stamp(); stamp != d.stamp {
+	now := d.Clock.Time
+	if stamp := d.I.Stamp(); stamp != d.stamp {
 		d.stamp = stamp
-		if err := d.store.Put(lastStampKey, binary.BigEndian.AppendUint64(nil, uint64(stamp)), now); err != nil {
-			return d.broken(err)
+		if err := d.Store.Put(lastStampKey, binary.BigEndian.AppendUint64(nil, uint64(stamp)), now); err != nil {
+			return d.Broken(err)
 		}
 	}
-	e, err := d.find(d.pageAt(now-now%d.within), raw, &d.spare)
+	e, err := d.Find(d.PageAt(now-now%d.within), raw, &d.spare)
 	if err != nil {
 		return err
 	}
-	e.cell.(*stampCell).value = d.stamp
-	d.changed(e, true, now)
+	e.Cell.(*stampCell).Value = d.stamp
+	d.Changed(e, true, now)
 	return nil
 }
 
-func (d *distinct) open() error {
-	if err := d.clock.open(); err != nil {
+func (d *distinct) Open() error {
+	if err := d.Clock.Open(); err != nil {
 		return err
 	}
-	if now := d.clock.time; now >= 0 {
+	if now := d.Clock.Time; now >= 0 {
 		for start := max(0, now-now%d.within-d.within); start <= now; start += d.within {
-			d.pageAt(start).complete = false
+			d.PageAt(start).Complete = false
 		}
 	}
-	row, found, err := d.store.Get(nil, lastStampKey)
+	row, found, err := d.Store.Get(nil, lastStampKey)
 	if err != nil || !found {
-		return d.broken(err)
+		return d.Broken(err)
 	}
-	if stamp, err := serde.Int64.Decode(row); err != nil || d.i.committed(stamp) {
-		return d.broken(err)
+	if stamp, err := serde.Int64.Decode(row); err != nil || d.I.Committed(stamp) {
+		return d.Broken(err)
 	}
 	return d.forgetUncommitted()
 }
@@ -142,32 +143,32 @@ func (d *distinct) open() error {
 // forgetUncommitted deletes the keys of a commit that was not completed.
 func (d *distinct) forgetUncommitted() error {
 	var keys [][]byte
-	err := eachRow(d.i, d.operator, d.store, nil, lastStampKey, func(key, row []byte) error {
-		_, err := d.decode(&d.spare, row)
-		if err == nil && !d.i.committed(d.spare.value) {
+	err := run.EachRow(d.I, d.Operator, d.Store, nil, lastStampKey, func(key, row []byte) error {
+		_, err := d.Decode(&d.spare, row)
+		if err == nil && !d.I.Committed(d.spare.Value) {
 			keys = append(keys, bytes.Clone(key))
 		}
-		return d.broken(err)
+		return d.Broken(err)
 	})
 	if err != nil {
 		return err
 	}
 	for _, key := range keys {
-		if err := d.store.Delete(key, max(0, d.clock.time)); err != nil {
-			return d.broken(err)
+		if err := d.Store.Delete(key, max(0, d.Clock.Time)); err != nil {
+			return d.Broken(err)
 		}
 	}
 	return nil
 }
 
-func (d *distinct) punctuate() error { return nil }
+func (d *distinct) Punctuate() error { return nil }
 
-func (d *distinct) flush() error {
-	for len(d.pages) > 0 && !d.recent(d.pages[0]) {
-		d.dropFirst()
+func (d *distinct) Flush() error {
+	for len(d.Pages) > 0 && !d.recent(d.Pages[0]) {
+		d.DropFirst()
 	}
-	if err := d.flushEntries(nil); err != nil {
+	if err := d.FlushEntries(nil); err != nil {
 		return err
 	}
-	return inOrder(d.clock.flush, d.expire)
+	return run.InOrder(d.Clock.Flush, d.Expire)
 }

@@ -1,4 +1,4 @@
-package run
+package join
 
 import (
 	"bytes"
@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -13,13 +14,13 @@ import (
 // three operators. Rows subscribes each row of A to its foreign key, through a topic. Subscribers answers with
 // the row of B, now and at each change, through another topic. Result joins the answer with the row of A.
 type ForeignJoin[K, A, FK, B, R any] struct {
-	Policy Policy
+	Policy run.Policy
 	// Name is the name of the join. A and B are the nodes of the tables, and Node is the node of Result.
 	Name       string
 	A, B, Node int
-	Key        Serde[K]
-	Foreign    Serde[FK]
-	Value      Serde[B]
+	Key        run.Serde[K]
+	Foreign    run.Serde[FK]
+	Value      run.Serde[B]
 	ForeignKey func(K, A) FK
 	// Left keeps the rows of A without a row of B.
 	Left bool
@@ -27,51 +28,51 @@ type ForeignJoin[K, A, FK, B, R any] struct {
 }
 
 // Subscriptions returns the code of the topic between Rows and Subscribers.
-func (spec *ForeignJoin[K, A, FK, B, R]) Subscriptions() Code {
-	return Code{Compile: Forward[FK, subscription](), Topic: NewTopic(Input[FK, subscription]{spec.Policy, spec.Foreign, subscriptionSerde{}}, nil)}
+func (spec *ForeignJoin[K, A, FK, B, R]) Subscriptions() run.Code {
+	return run.Code{Compile: run.Forward[FK, subscription](), Topic: run.NewTopic(run.Input[FK, subscription]{Policy: spec.Policy, Key: spec.Foreign, Value: subscriptionSerde{}}, nil)}
 }
 
 // Responses returns the code of the topic between Subscribers and Result.
-func (spec *ForeignJoin[K, A, FK, B, R]) Responses() Code {
-	var responses Serde[foreignRow[B]]
+func (spec *ForeignJoin[K, A, FK, B, R]) Responses() run.Code {
+	var responses run.Serde[foreignRow[B]]
 	if spec.Value != nil {
 		responses = foreignRowSerde[B]{spec.Value}
 	}
-	return Code{Compile: Forward[K, foreignRow[B]](), Topic: NewTopic(Input[K, foreignRow[B]]{spec.Policy, spec.Key, responses}, nil)}
+	return run.Code{Compile: run.Forward[K, foreignRow[B]](), Topic: run.NewTopic(run.Input[K, foreignRow[B]]{Policy: spec.Policy, Key: spec.Key, Value: responses}, nil)}
 }
 
 // foreignResult is the result in the task of the rows of A.
 type foreignResult[K, A, FK, B, R any] struct {
 	*ForeignJoin[K, A, FK, B, R]
-	i       *Instance
-	rows    *table[K, *foreignRow[B]] // set by Rows, which is compiled later
-	updates *updates[K, R]
-	null    nulls[FK]
+	i       *run.Instance
+	rows    *run.KeyedTable[K, *foreignRow[B]] // set by Rows, which is compiled later
+	updates *run.Updates[K, R]
+	null    run.Nulls[FK]
 	raw     []byte
 }
 
 // Result creates the operator that joins a row of A with the answer for its foreign key.
-func (spec *ForeignJoin[K, A, FK, B, R]) Result(i *Instance, n *graph.Node) any {
-	result := &foreignResult[K, A, FK, B, R]{ForeignJoin: spec, i: i, updates: newUpdates[K, R](i, n), null: nullCheck[FK]()}
-	i.tables[n.ID] = result
-	in := newInput(i, n, Input[K, foreignRow[B]]{Policy: spec.Policy, Key: spec.Key})
-	return sink[K, foreignRow[B]](func(r *Record[K, foreignRow[B]]) error {
+func (spec *ForeignJoin[K, A, FK, B, R]) Result(i *run.Instance, n *graph.Node) any {
+	result := &foreignResult[K, A, FK, B, R]{ForeignJoin: spec, i: i, updates: run.NewUpdates[K, R](i, n), null: run.NullCheck[FK]()}
+	i.Tables[n.ID] = result
+	in := run.NewInlet(i, n, run.Input[K, foreignRow[B]]{Policy: spec.Policy, Key: spec.Key})
+	return run.Sink[K, foreignRow[B]](func(r *run.Record[K, foreignRow[B]]) error {
 		a, err := lookUp[K, A](i, spec.A, r.Key)
 		if err != nil {
-			return broken(i, spec.Name, err)
+			return run.Broken(i, spec.Name, err)
 		}
-		e, err := result.rows.entry(r.Key)
+		e, err := result.rows.Entry(r.Key)
 		if err != nil {
-			return in.settle(err, r)
+			return in.Settle(err, r)
 		}
-		stored := result.rows.cell(e).value
+		stored := result.rows.Cell(e).Value
 		if stored == nil || !bytes.Equal(stored.foreignKey, r.Value.foreignKey) {
 			return nil // the row has another foreign key by now
 		}
 		row := *stored
 		row.pending, row.found, row.value = false, r.Value.found, r.Value.value
 		if matches, err := result.matches(r.Key, a, &row); err != nil || !matches { // the change of the row has not arrived yet
-			result.rows.set(e, &row, r.Timestamp)
+			result.rows.Set(e, &row, r.Timestamp)
 			return nil
 		}
 		return result.show(e, a.value, row, r.Timestamp)
@@ -79,7 +80,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Result(i *Instance, n *graph.Node) any 
 }
 
 // show emits the result of a row, or its removal.
-func (result *foreignResult[K, A, FK, B, R]) show(e *entry, a A, row foreignRow[B], timestamp int64) error {
+func (result *foreignResult[K, A, FK, B, R]) show(e *run.Entry, a A, row foreignRow[B], timestamp int64) error {
 	var value R
 	found := row.found || result.Left
 	if found {
@@ -87,8 +88,8 @@ func (result *foreignResult[K, A, FK, B, R]) show(e *entry, a A, row foreignRow[
 	}
 	removed := row.shown && !found
 	row.shown = found
-	result.rows.set(e, &row, timestamp)
-	return result.updates.emit(result.rows.cell(e).key, timestamp, value, found, removed)
+	result.rows.Set(e, &row, timestamp)
+	return result.updates.Emit(result.rows.Cell(e).Key, timestamp, value, found, removed)
 }
 
 // matches reports whether a row of A still has the foreign key that is stored for it.
@@ -104,7 +105,7 @@ func (result *foreignResult[K, A, FK, B, R]) matches(key K, a tableValue[A], row
 // next call.
 func (result *foreignResult[K, A, FK, B, R]) rawForeignKey(key K, a A) ([]byte, error) {
 	foreign := result.ForeignKey(key, a)
-	if result.null.isNull(foreign) {
+	if result.null.IsNull(foreign) {
 		return nil, nil
 	}
 	raw, err := result.Foreign.Append(result.raw[:0], foreign)
@@ -112,25 +113,25 @@ func (result *foreignResult[K, A, FK, B, R]) rawForeignKey(key K, a A) ([]byte, 
 		return nil, fmt.Errorf("foreign key: %w", err)
 	}
 	result.raw = raw
-	return notNil(raw), nil
+	return run.NotNil(raw), nil
 }
 
-// lookup implements [lookup].
-func (result *foreignResult[K, A, FK, B, R]) lookup(key K, _ int64) (value R, found bool, err error) {
+// Lookup implements [run.Lookup].
+func (result *foreignResult[K, A, FK, B, R]) Lookup(key K, _ int64) (value R, found bool, err error) {
 	a, err := lookUp[K, A](result.i, result.A, key)
 	if err != nil {
 		return value, false, err
 	}
-	e, err := result.rows.entry(key)
+	e, err := result.rows.Entry(key)
 	if err != nil {
 		return value, false, err
 	}
-	row := result.rows.cell(e).value
+	row := result.rows.Cell(e).Value
 	if row == nil || row.pending || !row.found && !result.Left {
 		return value, false, nil
 	}
 	if matches, err := result.matches(key, a, row); err != nil {
-		return value, false, recordError{err}
+		return value, false, run.RecordError{Err: err}
 	} else if !matches {
 		return value, false, nil
 	}
@@ -138,35 +139,35 @@ func (result *foreignResult[K, A, FK, B, R]) lookup(key K, _ int64) (value R, fo
 }
 
 // Rows creates the operator that subscribes the rows of A to their foreign keys.
-func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *Instance, n *graph.Node) any {
-	subscribe, out := next[FK, subscription](i, n), new(Record[FK, subscription])
-	result := i.tables[spec.Node].(*foreignResult[K, A, FK, B, R])
-	rows := newTable(i, n, spec.Key, serde.Pointer[foreignRow[B]](foreignRowSerde[B]{spec.Value}), discard)
+func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *run.Instance, n *graph.Node) any {
+	subscribe, out := run.Next[FK, subscription](i, n), new(run.Record[FK, subscription])
+	result := i.Tables[spec.Node].(*foreignResult[K, A, FK, B, R])
+	rows := run.NewKeyedTable(i, n, spec.Key, serde.Pointer[foreignRow[B]](foreignRowSerde[B]{spec.Value}), run.Discard)
 	result.rows = rows
-	in := newInput(i, n, Input[K, A]{Policy: spec.Policy, Key: spec.Key})
-	tell := func(raw []byte, e *entry, subscribed bool, timestamp int64) error {
+	in := run.NewInlet(i, n, run.Input[K, A]{Policy: spec.Policy, Key: spec.Key})
+	tell := func(raw []byte, e *run.Entry, subscribed bool, timestamp int64) error {
 		foreign, err := spec.Foreign.Decode(raw)
 		if err != nil {
-			return broken(i, n.Name, err)
+			return run.Broken(i, n.Name, err)
 		}
-		*out = Record[FK, subscription]{Key: foreign, Value: subscription{[]byte(e.raw), subscribed}, Timestamp: timestamp}
-		return subscribe.send(out)
+		*out = run.Record[FK, subscription]{Key: foreign, Value: subscription{[]byte(e.Raw), subscribed}, Timestamp: timestamp}
+		return subscribe.Send(out)
 	}
-	return sink[K, A](func(r *Record[K, A]) error {
-		e, err := rows.entry(r.Key)
+	return run.Sink[K, A](func(r *run.Record[K, A]) error {
+		e, err := rows.Entry(r.Key)
 		if err != nil {
-			return in.settle(err, r)
+			return in.Settle(err, r)
 		}
 		var before foreignRow[B]
-		stored := rows.cell(e).value
+		stored := rows.Cell(e).Value
 		if stored != nil {
 			before = *stored
 		}
-		removed := in.noValue(r)
+		removed := in.NoValue(r)
 		var raw []byte
 		if !removed {
 			if raw, err = result.rawForeignKey(r.Key, r.Value); err != nil {
-				return in.handle(err, r)
+				return in.Handle(err, r)
 			}
 		}
 		if stored != nil && raw != nil && bytes.Equal(raw, before.foreignKey) {
@@ -183,66 +184,66 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *Instance, n *graph.Node) any {
 		var none R
 		switch {
 		case removed:
-			rows.cache.remove(e, r.Timestamp)
-			err = result.updates.emit(r.Key, r.Timestamp, none, false, before.shown)
+			rows.Cache.Remove(e, r.Timestamp)
+			err = result.updates.Emit(r.Key, r.Timestamp, none, false, before.shown)
 		case raw == nil:
 			err = result.show(e, r.Value, foreignRow[B]{shown: before.shown}, r.Timestamp)
 		default:
 			row := &foreignRow[B]{foreignKey: bytes.Clone(raw), pending: true, shown: before.shown}
-			rows.set(e, row, r.Timestamp)
+			rows.Set(e, row, r.Timestamp)
 			err = tell(row.foreignKey, e, true, r.Timestamp)
 		}
 		if err != nil {
 			return err
 		}
-		return rows.cache.relieve()
+		return rows.Cache.Relieve()
 	})
 }
 
 // Subscribers creates the operator that answers subscriptions, in the task of table B.
-func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *Instance, n *graph.Node) any {
-	next, out, store := next[K, foreignRow[B]](i, n), new(Record[K, foreignRow[B]]), i.ctx.Store(n.Store.Name)
-	subscriptions := newInput(i, n, Input[FK, subscription]{spec.Policy, spec.Foreign, subscriptionSerde{}})
-	changes := newInput(i, n, Input[FK, B]{spec.Policy, spec.Foreign, spec.Value})
+func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.Node) any {
+	next, out, store := run.Next[K, foreignRow[B]](i, n), new(run.Record[K, foreignRow[B]]), i.Ctx.Store(n.Store.Name)
+	subscriptions := run.NewInlet(i, n, run.Input[FK, subscription]{Policy: spec.Policy, Key: spec.Foreign, Value: subscriptionSerde{}})
+	changes := run.NewInlet(i, n, run.Input[FK, B]{Policy: spec.Policy, Key: spec.Foreign, Value: spec.Value})
 	// prefix is the length and the bytes of a foreign key. The keys of its subscribers follow in the store.
 	var prefix []byte
 	setPrefix := func(key FK) (err error) {
-		prefix, err = appendSized(prefix[:0], spec.Foreign, key)
+		prefix, err = run.AppendSized(prefix[:0], spec.Foreign, key)
 		return err
 	}
 	answer := func(row []byte, b tableValue[B], timestamp int64) error {
 		key, err := spec.Key.Decode(row)
 		if err != nil {
-			return broken(i, n.Name, err)
+			return run.Broken(i, n.Name, err)
 		}
-		*out = Record[K, foreignRow[B]]{Key: key, Value: foreignRow[B]{foreignKey: prefix[4:], value: b.value, found: b.found}, Timestamp: timestamp}
-		return next.send(out)
+		*out = run.Record[K, foreignRow[B]]{Key: key, Value: foreignRow[B]{foreignKey: prefix[4:], value: b.value, found: b.found}, Timestamp: timestamp}
+		return next.Send(out)
 	}
-	return ports{
-		sink[FK, subscription](func(r *Record[FK, subscription]) error {
+	return run.Ports{
+		run.Sink[FK, subscription](func(r *run.Record[FK, subscription]) error {
 			b, err := lookUp[FK, B](i, spec.B, r.Key)
 			if err != nil {
-				return broken(i, n.Name, err)
+				return run.Broken(i, n.Name, err)
 			}
 			if err := setPrefix(r.Key); err != nil {
-				return subscriptions.handle(err, r)
+				return subscriptions.Handle(err, r)
 			}
 			key := append(prefix, r.Value.row...)
 			prefix = key[:len(prefix)] // append may have moved it
 			if !r.Value.subscribed {
-				return broken(i, n.Name, store.Delete(key, r.Timestamp))
+				return run.Broken(i, n.Name, store.Delete(key, r.Timestamp))
 			}
 			if err := store.Put(key, subscribedValue, r.Timestamp); err != nil {
-				return broken(i, n.Name, err)
+				return run.Broken(i, n.Name, err)
 			}
 			return answer(r.Value.row, b, r.Timestamp)
 		}),
-		sink[FK, B](func(r *Record[FK, B]) error {
+		run.Sink[FK, B](func(r *run.Record[FK, B]) error {
 			if err := setPrefix(r.Key); err != nil {
-				return changes.handle(err, r)
+				return changes.Handle(err, r)
 			}
-			b := tableValue[B]{r.Value, !changes.noValue(r)}
-			return eachRow(i, n.Name, store, prefix, statekey.PrefixEnd(prefix), func(key, _ []byte) error {
+			b := tableValue[B]{r.Value, !changes.NoValue(r)}
+			return run.EachRow(i, n.Name, store, prefix, statekey.PrefixEnd(prefix), func(key, _ []byte) error {
 				return answer(key[len(prefix):], b, r.Timestamp)
 			})
 		}),

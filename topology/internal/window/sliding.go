@@ -1,6 +1,10 @@
-package run
+package window
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/leatlog/leat/topology/internal/run"
+)
 
 // slidingAggregation aggregates by key and sliding window (KIP-450).
 //
@@ -36,17 +40,17 @@ type nearWindows struct {
 type slidingTarget struct {
 	// span is nil for a new window.
 	span   *span
-	window Window
+	window run.Window
 	// from has the aggregate without the record, and is nil if there is none. to is a spare cell for the result.
-	from, to anyCell
+	from, to run.AnyCell
 }
 
-func (a *slidingAggregation) window(start int64) Window {
-	return Window{Start: start, End: start + a.spans.difference}
+func (a *slidingAggregation) window(start int64) run.Window {
+	return run.Window{Start: start, End: start + a.spans.difference}
 }
 
 func (a *slidingAggregation) process(raw []byte, timestamp int64) error {
-	if a.spans.closed(a.window(timestamp), a.spans.clock.time) { // then all windows that hold it are closed
+	if a.spans.closed(a.window(timestamp), a.spans.clock.Time) { // then all windows that hold it are closed
 		return a.dropLate()
 	}
 	a.look(raw, timestamp)
@@ -62,7 +66,7 @@ func (a *slidingAggregation) process(raw []byte, timestamp int64) error {
 	for n, target := range a.targets {
 		if a.skips && target.from != nil && n+1 < len(a.targets) { // a later step may fail, and drop the record from all windows
 			if err := a.copy(target.to, target.from); err != nil {
-				return a.spans.broken(err)
+				return a.spans.Broken(err)
 			}
 			target.from = target.to
 		}
@@ -99,7 +103,7 @@ func (a *slidingAggregation) look(raw []byte, timestamp int64) {
 	for _, p := range slices.Backward(of.list) {
 		switch w := p.window; {
 		case w.Start > timestamp+1:
-		case w.End+a.spans.keep < a.spans.clock.time, w.Start < timestamp-2*a.spans.difference:
+		case w.End+a.spans.keep < a.spans.clock.Time, w.Start < timestamp-2*a.spans.difference:
 			return
 		case w.Start == timestamp+1:
 			a.near.right = true
@@ -124,15 +128,15 @@ func (a *slidingAggregation) originOfRight(timestamp int64) *span {
 }
 
 // copyOf copies the aggregate of a window into a cell.
-func (a *slidingAggregation) copyOf(to anyCell, p *span) error {
+func (a *slidingAggregation) copyOf(to run.AnyCell, p *span) error {
 	if err := a.spans.load(p); err != nil {
 		return err
 	}
-	return a.spans.broken(a.copy(to, p.cell))
+	return a.spans.Broken(a.copy(to, p.cell))
 }
 
 // addTarget adds a target and returns it. Spare cell 0 is kept for the right window.
-func (a *slidingAggregation) addTarget(p *span, w Window, from anyCell) *slidingTarget {
+func (a *slidingAggregation) addTarget(p *span, w run.Window, from run.AnyCell) *slidingTarget {
 	a.targets = append(a.targets, slidingTarget{p, w, from, a.spare(1 + len(a.targets))})
 	return &a.targets[len(a.targets)-1]
 }
@@ -142,7 +146,7 @@ func (a *slidingAggregation) addTarget(p *span, w Window, from anyCell) *sliding
 func (a *slidingAggregation) target(timestamp int64) error {
 	clear(a.targets)
 	a.targets = a.targets[:0]
-	now := a.spans.clock.time
+	now := a.spans.clock.Time
 	existing := func(p *span) error {
 		if p == nil || a.spans.closed(p.window, now) {
 			return nil

@@ -1,10 +1,11 @@
-package run
+package join
 
 import (
 	"bytes"
 	"errors"
 	"fmt"
 
+	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -55,7 +56,7 @@ type foreignRow[B any] struct {
 	found, pending, shown bool
 }
 
-type foreignRowSerde[B any] struct{ value Serde[B] }
+type foreignRowSerde[B any] struct{ value run.Serde[B] }
 
 // Name implements Serde.
 func (s foreignRowSerde[B]) Name() string { return "response(" + s.value.Name() + ")" }
@@ -68,7 +69,7 @@ func (s foreignRowSerde[B]) Append(dst []byte, r foreignRow[B]) ([]byte, error) 
 			flags |= 1 << bit
 		}
 	}
-	dst, err := appendSized(append(dst, flags), serde.Bytes, r.foreignKey)
+	dst, err := run.AppendSized(append(dst, flags), serde.Bytes, r.foreignKey)
 	if err != nil || !r.found {
 		return dst, err
 	}
@@ -81,7 +82,7 @@ func (s foreignRowSerde[B]) Decode(src []byte) (r foreignRow[B], err error) {
 		return r, errForeign
 	}
 	flags := src[0]
-	key, value, ok := cutSized(src[1:])
+	key, value, ok := run.CutSized(src[1:])
 	if !ok {
 		return r, fmt.Errorf("%w: invalid length in %d bytes", errForeign, len(src))
 	}

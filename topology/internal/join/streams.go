@@ -1,4 +1,4 @@
-package run
+package join
 
 import (
 	"maps"
@@ -7,14 +7,15 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
 )
 
 // StreamJoin describes a join of two streams.
 type StreamJoin[K, A, B, R any] struct {
-	Policy Policy
-	Key    Serde[K]
-	A      Serde[A]
-	B      Serde[B]
+	Policy run.Policy
+	Key    run.Serde[K]
+	A      run.Serde[A]
+	B      run.Serde[B]
 	// A record of the second stream is a partner if it is at most Before milliseconds earlier and After
 	// milliseconds later than the record of the first stream.
 	Before, After, Grace int64
@@ -41,9 +42,9 @@ func (spec *StreamJoin[K, A, B, R]) Bucket() int64 {
 // event time of the operator, not on when punctuate is called: after its deadline a record has no partners
 // any more, whether it was emitted or not.
 type streamJoiner[K, A, B, R any] struct {
-	cache windowCache
+	cache run.WindowCache
 	// spare passes the key of the current record to the cache, and takes rows that are not cached.
-	spare cell[K, *joinRows[A, B]]
+	spare run.Cell[K, *joinRows[A, B]]
 	spec  StreamJoin[K, A, B, R]
 	// bucket and span are those of spec.
 	bucket, span int64
@@ -53,9 +54,9 @@ type streamJoiner[K, A, B, R any] struct {
 	// last one is.
 	overflow map[fullKey]int64
 	// due has the records that are emitted without a partner if they do not find one.
-	due  minHeap[dueRecord]
-	next *outlet[K, R]
-	out  Record[K, R]
+	due  run.MinHeap[dueRecord]
+	next *run.Outlet[K, R]
+	out  run.Record[K, R]
 	raw  []byte
 }
 
@@ -67,7 +68,7 @@ type fullKey struct {
 
 // joinSide joins the records X of one stream with their partners Y.
 type joinSide[K, A, B, X, Y, R any] struct {
-	*input[K, X]
+	*run.Inlet[K, X]
 	// second is set for the second stream.
 	second bool
 	// before and after, in milliseconds, limit the partners of a record.
@@ -81,28 +82,28 @@ type joinSide[K, A, B, X, Y, R any] struct {
 }
 
 // Compile creates the operator.
-func (spec *StreamJoin[K, A, B, R]) Compile(i *Instance, n *graph.Node) any {
-	cells := newCellType[K, *joinRows[A, B]](spec.Key, joinRowsSerde[A, B]{spec.A, spec.B})
+func (spec *StreamJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any {
+	cells := run.NewCellType[K, *joinRows[A, B]](spec.Key, joinRowsSerde[A, B]{spec.A, spec.B})
 	j := &streamJoiner[K, A, B, R]{
-		cache: newWindowCache(i, n, cells, spec.span()+spec.Bucket(), spec.Bucket()), spec: *spec,
-		bucket: spec.Bucket(), span: spec.span(), next: next[K, R](i, n), overflow: map[fullKey]int64{},
+		cache: run.NewWindowCache(i, n, cells, spec.span()+spec.Bucket(), spec.Bucket()), spec: *spec,
+		bucket: spec.Bucket(), span: spec.span(), next: run.Next[K, R](i, n), overflow: map[fullKey]int64{},
 		first: joinSide[K, A, B, A, B, R]{
-			input: newInput(i, n, Input[K, A]{spec.Policy, spec.Key, spec.A}), before: spec.Before, after: spec.After,
+			Inlet: run.NewInlet(i, n, run.Input[K, A]{Policy: spec.Policy, Key: spec.Key, Value: spec.A}), before: spec.Before, after: spec.After,
 			both: spec.Both, only: spec.OnlyA, partnersWait: spec.OnlyB != nil,
 			mine:   func(rows *joinRows[A, B]) *[]joinRecord[A] { return &rows.a },
 			theirs: func(rows *joinRows[A, B]) []joinRecord[B] { return rows.b },
 		},
 		second: joinSide[K, A, B, B, A, R]{
-			input: newInput(i, n, Input[K, B]{spec.Policy, spec.Key, spec.B}), second: true, before: spec.After, after: spec.Before,
+			Inlet: run.NewInlet(i, n, run.Input[K, B]{Policy: spec.Policy, Key: spec.Key, Value: spec.B}), second: true, before: spec.After, after: spec.Before,
 			both: func(b B, a A) R { return spec.Both(a, b) }, only: spec.OnlyB, partnersWait: spec.OnlyA != nil,
 			mine:   func(rows *joinRows[A, B]) *[]joinRecord[B] { return &rows.b },
 			theirs: func(rows *joinRows[A, B]) []joinRecord[A] { return rows.a },
 		},
 	}
-	i.stateful = append(i.stateful, j)
-	return ports{
-		sink[K, A](func(r *Record[K, A]) error { return processJoin(j, &j.first, r) }),
-		sink[K, B](func(r *Record[K, B]) error { return processJoin(j, &j.second, r) }),
+	i.Stateful = append(i.Stateful, j)
+	return run.Ports{
+		run.Sink[K, A](func(r *run.Record[K, A]) error { return processJoin(j, &j.first, r) }),
+		run.Sink[K, B](func(r *run.Record[K, B]) error { return processJoin(j, &j.second, r) }),
 	}
 }
 
@@ -111,27 +112,27 @@ func (s *joinSide[K, A, B, X, Y, R]) deadline(timestamp, grace int64) int64 {
 	return timestamp + max(s.after, 0) + grace
 }
 
-func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], r *Record[K, X]) error {
-	j.cache.clock.observe(r.Timestamp)
+func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], r *run.Record[K, X]) error {
+	j.cache.Clock.Observe(r.Timestamp)
 	switch {
-	case s.noValue(r):
-		return s.drop(plan.DropNullValue)
-	case s.noKey(r) && s.only == nil:
-		return s.drop(plan.DropNullKey)
-	case s.noKey(r):
-		j.out = Record[K, R]{nullKey: r.nullKey, Key: r.Key, Value: s.only(r.Value), Timestamp: r.Timestamp, Headers: r.Headers}
-		return j.next.send(&j.out)
-	case s.deadline(r.Timestamp, j.spec.Grace) < j.cache.clock.time:
-		return s.drop(plan.DropLate)
+	case s.NoValue(r):
+		return s.Drop(plan.DropNullValue)
+	case s.NoKey(r) && s.only == nil:
+		return s.Drop(plan.DropNullKey)
+	case s.NoKey(r):
+		j.out = *run.WithValue(r, s.only(r.Value))
+		return j.next.Send(&j.out)
+	case s.deadline(r.Timestamp, j.spec.Grace) < j.cache.Clock.Time:
+		return s.Drop(plan.DropLate)
 	}
 	var err error
 	if j.raw, err = j.spec.Key.Append(j.raw[:0], r.Key); err != nil {
-		return s.handle(wrap("key", err), r)
+		return s.Handle(run.Wrap("key", err), r)
 	}
-	j.spare.key = r.Key
+	j.spare.Key = r.Key
 	encoded, err := s.Value.Append([]byte{}, r.Value)
 	if err != nil {
-		return s.handle(wrap("value", err), r)
+		return s.Handle(run.Wrap("value", err), r)
 	}
 	joined, err := joinPartners(j, s, r)
 	if err != nil {
@@ -142,65 +143,65 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	if err != nil {
 		return err
 	}
-	rows := j.cell(e).value
+	rows := j.cell(e).Value
 	if rows == nil {
 		rows = &joinRows[A, B]{}
 	}
 	mine := s.mine(rows)
 	*mine = insert(*mine, record)
 	rows.size += record.size()
-	j.cell(e).value = rows
-	j.cache.changed(e, true, r.Timestamp)
+	j.cell(e).Value = rows
+	j.cache.Changed(e, true, r.Timestamp)
 	if !joined && s.only != nil {
-		j.due.push(dueRecord{s.deadline(r.Timestamp, j.spec.Grace), r.Timestamp, s.second, e.page.start, e.raw})
+		j.due.Push(dueRecord{s.deadline(r.Timestamp, j.spec.Grace), r.Timestamp, s.second, e.Page.Start, e.Raw})
 	}
-	if j.cache.full() {
+	if j.cache.Full() {
 		return j.relieve()
 	}
 	return nil
 }
 
 // cell returns the key and the row of an entry.
-func (j *streamJoiner[K, A, B, R]) cell(e *entry) *cell[K, *joinRows[A, B]] {
-	return e.cell.(*cell[K, *joinRows[A, B]])
+func (j *streamJoiner[K, A, B, R]) cell(e *run.Entry) *run.Cell[K, *joinRows[A, B]] {
+	return e.Cell.(*run.Cell[K, *joinRows[A, B]])
 }
 
-func (j *streamJoiner[K, A, B, R]) figures() plan.CacheFigures { return j.cache.figures() }
+func (j *streamJoiner[K, A, B, R]) Figures() plan.CacheFigures { return j.cache.Figures() }
 
 // rowFor returns the row for a record of the current key: the first one of its bucket that is not full.
-func (j *streamJoiner[K, A, B, R]) rowFor(timestamp int64, size int) (*entry, error) {
+func (j *streamJoiner[K, A, B, R]) rowFor(timestamp int64, size int) (*run.Entry, error) {
 	first := max(0, timestamp) / j.bucket * j.bucket
 	start := first
 	if len(j.overflow) > 0 {
 		start += j.overflow[fullKey{first, string(j.raw)}]
 	}
 	for {
-		e, err := j.cache.find(j.cache.pageAt(start), j.raw, &j.spare)
+		e, err := j.cache.Find(j.cache.PageAt(start), j.raw, &j.spare)
 		if err != nil {
 			return nil, err
 		}
-		if rows := j.cell(e).value; rows == nil || rows.size+size <= fullJoinRow || rows.size == 0 || start+1 == first+j.bucket {
+		if rows := j.cell(e).Value; rows == nil || rows.size+size <= fullJoinRow || rows.size == 0 || start+1 == first+j.bucket {
 			return e, nil
 		}
 		start++
-		j.overflow[fullKey{first, e.raw}] = start - first
+		j.overflow[fullKey{first, e.Raw}] = start - first
 	}
 }
 
 // joinPartners emits the results of a record with its partners. It reports whether there are any.
-func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], r *Record[K, X]) (joined bool, err error) {
-	from, to, now := max(0, r.Timestamp-s.before), r.Timestamp+s.after, j.cache.clock.time
-	first, _ := slices.BinarySearchFunc(j.cache.pages, from/j.bucket*j.bucket, pageOrder)
-	for at := first; at < len(j.cache.pages) && j.cache.pages[at].start/j.bucket*j.bucket <= to; at++ {
-		p := j.cache.pages[at]
-		e := p.entries[string(j.raw)]
-		if e == nil && p.complete {
+func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], r *run.Record[K, X]) (joined bool, err error) {
+	from, to, now := max(0, r.Timestamp-s.before), r.Timestamp+s.after, j.cache.Clock.Time
+	first, _ := slices.BinarySearchFunc(j.cache.Pages, from/j.bucket*j.bucket, run.PageOrder)
+	for at := first; at < len(j.cache.Pages) && j.cache.Pages[at].Start/j.bucket*j.bucket <= to; at++ {
+		p := j.cache.Pages[at]
+		e := p.Entries[string(j.raw)]
+		if e == nil && p.Complete {
 			continue
 		}
-		if e, err = j.cache.find(p, j.raw, &j.spare); err != nil {
+		if e, err = j.cache.Find(p, j.raw, &j.spare); err != nil {
 			return false, err
 		}
-		rows := j.cell(e).value
+		rows := j.cell(e).Value
 		if rows == nil {
 			continue
 		}
@@ -215,37 +216,37 @@ func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide
 				partner.joined, changed = true, true
 			}
 			joined = true
-			j.out = Record[K, R]{Key: r.Key, Value: s.both(r.Value, partner.value), Timestamp: max(r.Timestamp, partner.timestamp), Headers: r.Headers}
-			if err := j.next.send(&j.out); err != nil {
+			j.out = run.Record[K, R]{Key: r.Key, Value: s.both(r.Value, partner.value), Timestamp: max(r.Timestamp, partner.timestamp), Headers: r.Headers}
+			if err := j.next.Send(&j.out); err != nil {
 				return false, err
 			}
 		}
 		if changed {
-			j.cache.changed(e, true, r.Timestamp)
+			j.cache.Changed(e, true, r.Timestamp)
 		}
 	}
 	return joined, nil
 }
 
-// open reads the mark, the buckets and the records that wait for a partner.
-func (j *streamJoiner[K, A, B, R]) open() error {
-	if err := j.cache.clock.open(); err != nil {
+// Open reads the mark, the buckets and the records that wait for a partner.
+func (j *streamJoiner[K, A, B, R]) Open() error {
+	if err := j.cache.Clock.Open(); err != nil {
 		return err
 	}
-	return eachRow(j.cache.i, j.cache.operator, j.cache.store, nil, j.cache.clock.key, func(key, stored []byte) error {
+	return run.EachRow(j.cache.I, j.cache.Operator, j.cache.Store, nil, j.cache.Clock.Key, func(key, stored []byte) error {
 		start, raw, _ := statekey.SplitWindowKey(key)
-		if len(j.cache.pages) == 0 || j.cache.pages[len(j.cache.pages)-1].start != start {
-			j.cache.pages = append(j.cache.pages, newPage(start, false))
+		if len(j.cache.Pages) == 0 || j.cache.Pages[len(j.cache.Pages)-1].Start != start {
+			j.cache.Pages = append(j.cache.Pages, run.NewPage(start, false))
 		}
 		if j.first.only == nil && j.second.only == nil {
 			return nil
 		}
-		_, err := j.cache.decode(&j.spare, stored)
+		_, err := j.cache.Decode(&j.spare, stored)
 		if err == nil {
-			await(j, &j.first, j.spare.value, start, string(raw))
-			await(j, &j.second, j.spare.value, start, string(raw))
+			await(j, &j.first, j.spare.Value, start, string(raw))
+			await(j, &j.second, j.spare.Value, start, string(raw))
 		}
-		return j.cache.broken(err)
+		return j.cache.Broken(err)
 	})
 }
 
@@ -256,16 +257,16 @@ func await[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, 
 	}
 	for _, r := range *s.mine(rows) {
 		// Records that were due at the last flush were emitted then, but a changelog may still have them.
-		if deadline := s.deadline(r.timestamp, j.spec.Grace); !r.joined && deadline >= j.cache.clock.time {
-			j.due.push(dueRecord{deadline, r.timestamp, s.second, start, raw})
+		if deadline := s.deadline(r.timestamp, j.spec.Grace); !r.joined && deadline >= j.cache.Clock.Time {
+			j.due.Push(dueRecord{deadline, r.timestamp, s.second, start, raw})
 		}
 	}
 }
 
-// punctuate emits the records that cannot find a partner any more.
-func (j *streamJoiner[K, A, B, R]) punctuate() error {
-	for now := j.cache.clock.time; len(j.due) > 0 && j.due[0].deadline < now; {
-		d := j.due.pop()
+// Punctuate emits the records that cannot find a partner any more.
+func (j *streamJoiner[K, A, B, R]) Punctuate() error {
+	for now := j.cache.Clock.Time; len(j.due) > 0 && j.due[0].deadline < now; {
+		d := j.due.Pop()
 		var err error
 		if d.second {
 			err = emitAlone(j, &j.second, d)
@@ -281,15 +282,15 @@ func (j *streamJoiner[K, A, B, R]) punctuate() error {
 
 // emitAlone emits and removes the records of d that have not found a partner.
 func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], d dueRecord) error {
-	p := j.cache.pageAt(d.start)
-	e := p.entries[d.raw]
+	p := j.cache.PageAt(d.start)
+	e := p.Entries[d.raw]
 	if e == nil {
 		var err error
-		if e, err = j.cache.findEncoded(p, []byte(d.raw)); err != nil {
+		if e, err = j.cache.FindEncoded(p, []byte(d.raw)); err != nil {
 			return err
 		}
 	}
-	key, rows := j.cell(e).key, j.cell(e).value
+	key, rows := j.cell(e).Key, j.cell(e).Value
 	if rows == nil {
 		return nil
 	}
@@ -300,8 +301,8 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 			kept = append(kept, r)
 			continue
 		}
-		j.out = Record[K, R]{Key: key, Value: s.only(r.value), Timestamp: r.timestamp}
-		if err := j.next.send(&j.out); err != nil {
+		j.out = run.Record[K, R]{Key: key, Value: s.only(r.value), Timestamp: r.timestamp}
+		if err := j.next.Send(&j.out); err != nil {
 			return err
 		}
 		rows.size -= r.size()
@@ -311,33 +312,33 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 	}
 	*mine = kept
 	if len(rows.a)+len(rows.b) == 0 {
-		j.cache.remove(e, d.timestamp)
+		j.cache.Remove(e, d.timestamp)
 	} else {
-		j.cache.changed(e, true, d.timestamp)
+		j.cache.Changed(e, true, d.timestamp)
 	}
 	return nil
 }
 
-func (j *streamJoiner[K, A, B, R]) flush() error {
-	if err := j.punctuate(); err != nil {
+func (j *streamJoiner[K, A, B, R]) Flush() error {
+	if err := j.Punctuate(); err != nil {
 		return err
 	}
-	for len(j.cache.pages) > 0 && j.cache.pages[0].start+j.bucket-1+j.span < j.cache.clock.time {
-		start := j.cache.pages[0].start
-		j.cache.dropFirst()
+	for len(j.cache.Pages) > 0 && j.cache.Pages[0].Start+j.bucket-1+j.span < j.cache.Clock.Time {
+		start := j.cache.Pages[0].Start
+		j.cache.DropFirst()
 		maps.DeleteFunc(j.overflow, func(k fullKey, _ int64) bool { return k.start <= start-j.bucket })
 	}
-	if err := j.cache.flushEntries(nil); err != nil {
+	if err := j.cache.FlushEntries(nil); err != nil {
 		return err
 	}
-	return inOrder(j.cache.clock.flush, j.cache.expire)
+	return run.InOrder(j.cache.Clock.Flush, j.cache.Expire)
 }
 
 // relieve makes room in a full cache. It flushes early and evicts entries, the oldest ones first.
 func (j *streamJoiner[K, A, B, R]) relieve() error {
-	if err := j.cache.flushEntries(nil); err != nil {
+	if err := j.cache.FlushEntries(nil); err != nil {
 		return err
 	}
-	j.cache.evict(j.cache.pages...)
+	j.cache.Evict(j.cache.Pages...)
 	return nil
 }
