@@ -98,6 +98,7 @@ func (m *metrics) background(gauge func(name, help string, value func() float64)
 	counter("compaction_unreadable_batches_total", "Batches that compaction kept because it cannot read them. Each compaction counts them again.", func() int64 { return compaction().Unreadable })
 	gauge("compaction_max_dirty_ratio", "Largest share of a log that is not compacted yet, from 0 to 1, at the last check.", func() float64 { return compaction().MaxDirtyRatio })
 	gauge("compaction_working", "1 while a log is being compacted.", func() float64 { return truth(compaction().Working) })
+	counter("compaction_recopied_replicas_total", "Number of replicas that were copied again because they had missed tombstones or transaction markers.", func() int64 { return b.node.Replicas.Recopies() })
 
 	verification := func() replica.Verification { return b.node.Replicas.Verification() }
 	counter("verification_passes_total", "Number of completed verifications of all logs on this node.", func() int64 { return verification().Passes })

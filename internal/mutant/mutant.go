@@ -32,6 +32,9 @@ const (
 	JoinsBelowEpochStart Name = "joins-below-epoch-start"
 	// CommitsBelowMinISR: the high watermark moves with too few in sync (KIP-966).
 	CommitsBelowMinISR Name = "commits-below-min-isr"
+	// MissedTombstonesIgnored: a follower continues although compaction has removed tombstones or
+	// markers that it never got.
+	MissedTombstonesIgnored Name = "missed-tombstones-ignored"
 	// OutOfSyncElected: any live replica may lead.
 	OutOfSyncElected Name = "out-of-sync-elected"
 	// LeaderEpochStays: another leader, the same epoch.

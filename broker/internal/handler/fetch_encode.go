@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/leatlog/leat/broker/internal/log/partition"
 )
 
 // fetchHead is the part of a Fetch response that does not concern a partition.
@@ -116,7 +118,7 @@ func appendAborted(dst []byte, flexible bool, item *fetchItem) []byte {
 }
 
 // appendFetchPartitionTags appends the diverging epoch (tag 0), and since version 16 the current
-// leader (tag 1).
+// leader (tag 1). Followers may also get [partition.RemovalsTag].
 func appendFetchPartitionTags(dst []byte, version int16, item *fetchItem) []byte {
 	r := &item.result
 	diverges := r.Err == nil && r.DivergingEpoch >= 0
@@ -126,6 +128,9 @@ func appendFetchPartitionTags(dst []byte, version int16, item *fetchItem) []byte
 		n++
 	}
 	if moved {
+		n++
+	}
+	if r.Incomplete {
 		n++
 	}
 	dst = append(dst, byte(n))
@@ -140,6 +145,10 @@ func appendFetchPartitionTags(dst []byte, version int16, item *fetchItem) []byte
 		dst = appendInt32(dst, item.leaderID)
 		dst = appendInt32(dst, r.LeaderEpoch)
 		dst = append(dst, 0)
+	}
+	if r.Incomplete {
+		dst = append(dst, partition.RemovalsTag, 8)
+		dst = appendInt64(dst, r.Removals)
 	}
 	return dst
 }

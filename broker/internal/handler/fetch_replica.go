@@ -19,6 +19,8 @@ import (
 //   - The fetch offset is the end of what the follower has on disk, so it acknowledges the records
 //     before it. The offset -1 means that the log is lost. The answer is OFFSET_OUT_OF_RANGE with
 //     the log start from which to copy.
+//   - If compaction has removed tombstones or markers that the follower may need, the records come
+//     with the tagged field partition.RemovalsTag.
 //   - After records, a diverging epoch or an error, the leader does not mention a partition again
 //     until the follower has.
 //   - The next fetch of a session ends the wait of the one before.

@@ -127,7 +127,16 @@ type ReadResult struct {
 	Preferred int32
 	// End is the end of the log, an argument for [Partition.WaitEnd].
 	End int64
+	// Incomplete reports that compaction has removed tombstones or transaction markers that the
+	// follower may need. It must then copy the log from its start. Removals changes with each
+	// further removal.
+	Incomplete bool
+	Removals   int64
 }
+
+// RemovalsTag is the tagged field of a partition in a Fetch response to a follower that carries
+// [ReadResult.Removals], as an int64. It is present if the result is incomplete. Kafka has no such field.
+const RemovalsTag = 100
 
 // Listed is the answer of [Partition.ListOffset]. Unknown values are -1.
 type Listed struct {

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/log/storage"
@@ -53,7 +54,7 @@ func (m *Manager) Retain() {
 		}
 		r.log.FirstUnstableOffset(r.HighWatermark()) // removes ended transactions that no reader asked for
 		removed, err := r.log.ApplyRetention(now, r.HighWatermark())
-		if err != nil {
+		if err != nil && !errors.Is(err, storage.ErrClosed) { // closed: deleted or moved in the meantime
 			m.logger.Error().Err(err).Str("topic", r.name).Int32("partition", r.partition).Msg("retention failed")
 		} else if removed > 0 {
 			m.logger.Debug().Str("topic", r.name).Int32("partition", r.partition).Int("segments", removed).
@@ -65,6 +66,7 @@ func (m *Manager) Retain() {
 // Compact compacts the logs that are due, up to their last stable offsets. It runs every
 // Config.CleanerInterval. Do not call it concurrently.
 func (m *Manager) Compact() {
+	now := m.clock.Now()
 	var candidates []storage.CleanCandidate
 	m.Each(func(r *Replica) {
 		if r.log == nil || r.Failure() != nil {
@@ -74,9 +76,9 @@ func (m *Manager) Compact() {
 		if first, ok := r.log.FirstUnstableOffset(stable); ok {
 			stable = min(stable, first)
 		}
-		candidates = append(candidates, storage.CleanCandidate{Log: r.log, LastStable: stable})
+		candidates = append(candidates, storage.CleanCandidate{Log: r.log, LastStable: stable, KeepDeletions: r.beingCopied(now)})
 	})
-	m.cleaner.CleanAll(m.clock.Now(), candidates)
+	m.cleaner.CleanAll(now, candidates)
 }
 
 // Compaction returns the statistics of log compaction.

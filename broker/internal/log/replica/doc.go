@@ -21,6 +21,8 @@
 //     with the same offset and epoch have the same history up to that record.
 //  3. A follower removes records only where its epochs differ from the leader's. It empties its log
 //     only after the controller has removed it from the ISR.
+//  4. Each replica compacts its own log, so the logs can differ below the high watermark. But a
+//     consumer that reads any of them to the end gets the same last value for each key.
 //
 // With flush=interval and flush=os, a written record counts as synced, as in Apache Kafka. The first
 // invariant then does not survive a power failure.
@@ -76,6 +78,9 @@
 // proposes to remove it at once. A leader in that state proposes an ISR without itself, and the
 // controller elects another one (give_up.go). A damaged log is emptied and copied again only when
 // the controller can no longer elect it, because until then it may be the last copy of a record.
+//
+// A follower also copies the log again if it was away for so long that the leader no longer has what
+// it needs: the records after its end, or a tombstone or transaction marker (recopy.go).
 //
 // # Rejected designs
 //

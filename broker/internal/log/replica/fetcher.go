@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
 	"slices"
 	"sync"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/broker/internal/log/partition"
 )
 
 // These limits are Kafka's replica.fetch.wait.max.ms, replica.fetch.max.bytes and
@@ -461,6 +464,11 @@ func (f *fetcher) takePartition(number int64, k key, t *kmsg.FetchResponseTopicP
 	e, _ := kerr.ErrorForCode(t.ErrorCode).(*kerr.Error)
 	followed := Followed{Err: e, Records: t.RecordBatches, HighWatermark: t.HighWatermark, LogStart: t.LogStartOffset,
 		DivergingEpoch: t.DivergingEpoch.Epoch, DivergingEnd: t.DivergingEpoch.EndOffset}
+	t.UnknownTags.Each(func(tag uint32, value []byte) {
+		if tag == partition.RemovalsTag && len(value) == 8 {
+			followed.Incomplete, followed.Removals = true, int64(binary.BigEndian.Uint64(value))
+		}
+	})
 	switch p.replica.Follow(p.asked, &followed) {
 	case FollowGrew:
 		p.failures = 0

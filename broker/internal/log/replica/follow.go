@@ -32,6 +32,9 @@ type Followed struct {
 	LogStart       int64
 	DivergingEpoch int32 // -1 if the logs match
 	DivergingEnd   int64
+	// Incomplete and Removals are those of [partition.ReadResult].
+	Incomplete bool
+	Removals   int64
 }
 
 // FollowResult says what the follower must do next.
@@ -117,6 +120,8 @@ func (r *Replica) follow(asked FetchPoint, a *Followed, fx *Effects) (FollowResu
 		return FollowBackOff, nil
 	case a.DivergingEpoch >= 0:
 		return FollowMoved, r.truncate(a, fx)
+	case a.Incomplete && r.copying != (copyStart{true, epoch, a.Removals}):
+		return FollowMoved, r.recopy(epoch, a, fx)
 	case len(a.Records) == 0:
 		return FollowIdle, r.keepUp(a, fx)
 	}
@@ -215,7 +220,12 @@ func (r *Replica) resetTo(offset int64) error {
 func (r *Replica) restart(a *Followed, fx *Effects) error {
 	r.manager.logger.Warn().Str("topic", r.name).Int32("partition", r.partition).Int64("log_end", r.log.EndOffset()).Int64("leader_start", a.LogStart).
 		Msg("the log ends before the start of the leader's log. Copying the leader's log from its start")
-	if err := r.resetTo(max(a.LogStart, 0)); err != nil {
+	return r.startOver(a.LogStart, fx)
+}
+
+// startOver empties the log and continues at the start of the leader's log.
+func (r *Replica) startOver(leaderStart int64, fx *Effects) error {
+	if err := r.resetTo(max(leaderStart, 0)); err != nil {
 		return err
 	}
 	r.mu.Lock()

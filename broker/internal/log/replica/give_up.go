@@ -14,7 +14,7 @@ import (
 // log is complete, another replica may have lost its own, and producers with acks=all would gain
 // nothing.
 func (p *Partition) GiveUp(fx *Effects) {
-	if p.remembered && p.damaged && p.leader >= 0 && p.leader != p.self && p.proposal == nil && !p.hold {
+	if slices.Contains(p.elr, p.self) && p.damaged && p.leader >= 0 && p.leader != p.self && p.proposal == nil && !p.hold {
 		p.withdraw(fx)
 		return
 	}
@@ -67,7 +67,7 @@ func (p *Partition) stepAside(meta *metadata.Partition, fx *Effects) {
 	p.leader, p.leaderEpoch, p.partitionEpoch = meta.Leader, meta.LeaderEpoch, meta.PartitionEpoch
 	p.replicas = append(p.replicas[:0], meta.Replicas...)
 	p.isr = append(p.isr[:0], meta.ISR...)
-	p.remembered = slices.Contains(meta.ELR, p.self)
+	p.elr = append(p.elr[:0], meta.ELR...)
 	if slices.Contains(p.replicas, p.self) {
 		p.GiveUp(fx)
 	}

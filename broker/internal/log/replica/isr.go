@@ -23,6 +23,8 @@ type follower struct {
 	caughtUp time.Time // when it last had all records
 	fetched  time.Time // time of its last fetch
 	endThen  int64     // end of the leader's log at that time
+
+	copied time.Time // when it last made progress in copying the whole log, or zero; see recopy.go
 }
 
 // Member is a proposed in-sync replica.
@@ -132,9 +134,10 @@ func (p *Partition) FollowerFetched(id int32, brokerEpoch, offset int64, now tim
 	case offset >= f.endThen && f.fetched.After(f.caughtUp):
 		f.caughtUp = f.fetched
 	}
+	p.noteCopied(f, offset, now)
 	f.synced, f.fetched, f.endThen = offset, now, p.end
 	p.advance(fx)
-	if in := slices.Contains(p.isr, id); in && f.lost || !in && !f.lost && p.eligible(f) {
+	if in := slices.Contains(p.isr, id); in && f.lost || !in && !f.lost && p.eligible(f.synced) {
 		p.propose(now, fx)
 	}
 }
@@ -157,10 +160,10 @@ func (p *Partition) Near(ids []int32, offset int64) int32 {
 	return p.followers[best].id
 }
 
-// eligible reports whether a follower has all committed records: those below the high watermark,
-// and those with which this leader began.
-func (p *Partition) eligible(f *follower) bool {
-	return f.synced >= p.high && (f.synced >= p.epochStart || mutant.Is(mutant.JoinsBelowEpochStart))
+// eligible reports whether a follower that is synced up to an offset has all committed records:
+// those below the high watermark, and those with which this leader began.
+func (p *Partition) eligible(synced int64) bool {
+	return synced >= p.high && (synced >= p.epochStart || mutant.Is(mutant.JoinsBelowEpochStart))
 }
 
 // Tick proposes to remove the followers that have been behind for longer than
@@ -202,7 +205,7 @@ func (p *Partition) propose(now time.Time, fx *Effects) {
 	for i := range p.followers {
 		f := &p.followers[i]
 		was := slices.Contains(p.isr, f.id)
-		is := f.synced >= 0 && f.brokerEpoch >= 0 && !f.refused && p.eligible(f) && !(p.oneByOne && joins)
+		is := f.synced >= 0 && f.brokerEpoch >= 0 && !f.refused && p.eligible(f.synced) && !(p.oneByOne && joins)
 		joins = joins || is && !was
 		if was {
 			is = !f.lost && (f.synced == p.end || now.Sub(f.caughtUp) <= p.lag || f.caughtUp.IsZero())

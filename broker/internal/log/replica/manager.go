@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -111,6 +112,7 @@ type Manager struct {
 	leading, following throttle
 	running            sync.WaitGroup // background steps
 	unpacker           unpacker
+	recopies           atomic.Int64
 
 	mu       sync.RWMutex
 	replicas map[key]*Replica

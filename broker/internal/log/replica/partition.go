@@ -101,8 +101,8 @@ type Partition struct {
 	partitionEpoch int32
 	replicas       []int32
 	isr            []int32
-	remembered     bool // not in sync, but eligible to lead (KIP-966)
-	damaged        bool // the log has lost or changed records; otherwise the disk may only have failed
+	elr            []int32 // not in sync, but eligible to lead (KIP-966)
+	damaged        bool    // the log has lost or changed records; otherwise the disk may only have failed
 	minISR         int
 
 	// These belong to a leader, see isr.go.
@@ -208,7 +208,7 @@ func (p *Partition) Become(meta *metadata.Partition, fx *Effects) {
 	p.leader, p.leaderEpoch, p.partitionEpoch = meta.Leader, meta.LeaderEpoch, meta.PartitionEpoch
 	p.replicas = append(p.replicas[:0], meta.Replicas...)
 	p.isr = append(p.isr[:0], meta.ISR...)
-	p.remembered = slices.Contains(meta.ELR, p.self)
+	p.elr = append(p.elr[:0], meta.ELR...)
 	switch {
 	case meta.Leader == p.self:
 		p.role = Leader

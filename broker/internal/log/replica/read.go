@@ -168,6 +168,10 @@ func (r *Replica) ReadFollower(q partition.ReadRequest, replica int32, brokerEpo
 		return result
 	}
 	r.slice(&q, result.End, &result)
+	if removed := r.log.Removals(); q.Offset < removed.Below && result.Slice.Size > 0 && !mutant.Is(mutant.MissedTombstonesIgnored) {
+		r.step(func(p *Partition, _ *Effects) { result.Incomplete = p.BehindRemovals(replica, q.Offset, at) })
+		result.Removals = removed.Count
+	}
 	if throttled {
 		r.manager.leading.took(at, result.Slice.Size)
 	}
@@ -258,6 +262,8 @@ func (r *Replica) readError(err error) *kerr.Error {
 	switch {
 	case errors.Is(err, storage.ErrOffsetOutOfRange):
 		return kerr.OffsetOutOfRange
+	case errors.Is(err, storage.ErrClosed):
+		return kerr.NotLeaderForPartition // the replica was deleted or moved during the read
 	case errors.Is(err, storage.ErrDamaged), errors.Is(err, storage.ErrFenced):
 		r.damaged(err)
 	case errors.Is(err, record.ErrCorrupt), errors.Is(err, record.ErrTruncated), errors.Is(err, record.ErrTooLarge), errors.Is(err, record.ErrCodec):

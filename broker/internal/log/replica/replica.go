@@ -31,6 +31,7 @@ type Replica struct {
 	// of its batch. Take it before appendMu.
 	verifyMu sync.Mutex
 	appendMu sync.Mutex
+	copying  copyStart // guarded by appendMu
 
 	mu        sync.Mutex
 	core      *Partition

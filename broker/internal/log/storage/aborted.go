@@ -90,7 +90,7 @@ func (l *Log) loadAborted(s *segment) error {
 	if s.abortedKnown {
 		return nil
 	}
-	data, err := vfs.ReadSmallFile(l.env.FS, l.path(segmentName(s.base, abortedSuffix)), snapshotLimit)
+	data, err := vfs.ReadSmallFile(&l.fs, l.path(segmentName(s.base, abortedSuffix)), snapshotLimit)
 	if err == nil {
 		s.aborted, err = decodeAborted(data)
 	}
@@ -130,7 +130,7 @@ func (l *Log) remakeAborted(s *segment) error {
 	if err == nil && bad != nil {
 		return l.damaged(s, position, s.base, bad)
 	}
-	return errors.Join(err, vfs.WriteFile(l.env.FS, l.path(segmentName(s.base, abortedSuffix)), encodeAborted(s.aborted), true))
+	return errors.Join(err, vfs.WriteFile(&l.fs, l.path(segmentName(s.base, abortedSuffix)), encodeAborted(s.aborted), true))
 }
 
 // AbortedTxn is an aborted transaction, as Fetch responses list them.

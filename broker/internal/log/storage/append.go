@@ -86,7 +86,7 @@ func (l *Log) AppendFollower(batches []byte) error {
 	if err := l.canAppend(); err != nil {
 		return err
 	}
-	first, next := int64(-1), l.end.Load()
+	first, next, removed := int64(-1), l.end.Load(), int64(0)
 	for rest := batches; len(rest) > 0; {
 		batch, after, err := record.Parse(rest)
 		if err != nil {
@@ -114,11 +114,17 @@ func (l *Log) AppendFollower(batches []byte) error {
 		if first < 0 {
 			first = batch.BaseOffset()
 		}
+		if lacksRecords(batch, next) {
+			removed = batch.NextOffset()
+		}
 		next = batch.NextOffset()
 		rest = after
 	}
 	if first < 0 {
 		return nil
+	}
+	if err := l.noteRemoved(removed); err != nil {
+		return l.failed("note removed records of", err)
 	}
 	err := l.write(batches, first, next)
 	if mutant.Is(mutant.FollowerForgetsProducers) {
@@ -296,7 +302,7 @@ func (l *Log) room(s *segment, need int64) (int64, error) {
 	if l.env.KeepFree <= 0 || s.fits(need) {
 		return math.MaxInt64, nil
 	}
-	free, _, err := l.env.FS.Space(l.dir)
+	free, _, err := l.fs.Space(l.dir)
 	if err != nil {
 		return math.MaxInt64, nil // the write will fail if the disk is full
 	}
@@ -357,8 +363,9 @@ func (l *Log) rollIfDue(batches []byte, first, next int64) error {
 // roll starts a new active segment at base. The order guarantees that a segment with a successor is
 // durable, with everything that is derived from it:
 //
-// 1. Sync the indexes, the producer snapshot, the epochs and the data, and then their names. 2.
-// Create the file of the new segment and sync its name. 3. Trim the old file.
+//  1. Sync the indexes, the producer snapshot, the epochs and the data, and then their names.
+//  2. Create the file of the new segment and sync its name.
+//  3. Trim the old file.
 //
 // The caller holds mu.
 func (l *Log) roll(base int64) error {
@@ -381,7 +388,7 @@ func (l *Log) roll(base int64) error {
 	if err := l.mark(s, f); err != nil {
 		return l.failed("roll", err)
 	}
-	if err := l.env.FS.SyncDir(l.dir); err != nil {
+	if err := l.fs.SyncDir(l.dir); err != nil {
 		return l.fence(fmt.Errorf("storage: sync %s: %w", l.dir, err))
 	}
 	added, err := l.createSegment(base, true)
@@ -424,7 +431,7 @@ func (l *Log) persistDerived(s *segment, sync bool) error {
 		}
 	}
 	if s.abortedDirty {
-		if err := vfs.WriteFile(l.env.FS, l.path(segmentName(s.base, abortedSuffix)), encodeAborted(s.aborted), sync); err != nil {
+		if err := vfs.WriteFile(&l.fs, l.path(segmentName(s.base, abortedSuffix)), encodeAborted(s.aborted), sync); err != nil {
 			return err
 		}
 		s.abortedDirty = false
@@ -432,13 +439,13 @@ func (l *Log) persistDerived(s *segment, sync bool) error {
 	end := l.end.Load()
 	if end > l.snapshotAt && end > s.base {
 		name := l.path(segmentName(end, snapshotSuffix))
-		if err := vfs.WriteFile(l.env.FS, name, encodeSnapshot(l.producers.sorted()), sync); err != nil {
+		if err := vfs.WriteFile(&l.fs, name, encodeSnapshot(l.producers.sorted()), sync); err != nil {
 			return err
 		}
 		l.snapshotAt = end
 	}
 	if l.epochs.dirty {
-		if err := vfs.WriteFile(l.env.FS, l.path(epochCheckpointName), l.epochs.encode(), sync); err != nil {
+		if err := vfs.WriteFile(&l.fs, l.path(epochCheckpointName), l.epochs.encode(), sync); err != nil {
 			return err
 		}
 		l.epochs.dirty = false

@@ -87,6 +87,9 @@ func (c *logBackup) begin() error {
 	if l.gaps.Load() {
 		c.files[cleanerCheckpointName] = encodeOffset(l.topic, l.partition, max(l.cleanedTo, 0))
 	}
+	if below := l.removedBelow.Load(); below > 0 {
+		c.files[removalCheckpointName] = encodeOffset(l.topic, l.partition, below)
+	}
 	for _, s := range l.segments {
 		if err := l.loadAborted(s); err != nil {
 			return err
@@ -94,7 +97,7 @@ func (c *logBackup) begin() error {
 		if len(s.aborted) > 0 {
 			c.files[segmentName(s.base, abortedSuffix)] = encodeAborted(s.aborted)
 		}
-		f, err := l.env.FS.Open(s.file.name())
+		f, err := l.fs.Open(s.file.name())
 		if err != nil {
 			return err
 		}
@@ -119,7 +122,7 @@ func (b *Backup) Write(archive Archive) error {
 		err := c.write(archive)
 		c.log.mu.Lock()
 		if c.truncations != c.log.truncations {
-			err = fmt.Errorf("storage: %s was truncated after a change of its leader: try again", path.Base(c.log.dir))
+			err = fmt.Errorf("storage: %s was truncated to match its leader: try again", path.Base(c.log.dir))
 		}
 		c.log.mu.Unlock()
 		if err != nil {

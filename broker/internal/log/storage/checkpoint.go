@@ -29,6 +29,8 @@ const (
 	logStartName        = "log-start-offset-checkpoint"
 	// The log is compacted below this offset. Kafka has one such file for all logs of a directory.
 	cleanerCheckpointName = "cleaner-offset-checkpoint"
+	// Tombstones and markers below this offset may be missing. Kafka has no such file.
+	removalCheckpointName = "removal-offset-checkpoint"
 	partitionMetadata     = "partition.metadata"
 	metadataFileVersion   = 0
 	maxPartitionMetadata  = 4096
@@ -118,7 +120,7 @@ func decodeOffset(data []byte) (int64, error) {
 // readOffset returns the offset in a checkpoint file of the log, or false if the file is missing or
 // damaged. An unreadable disk is an error, because the file may hold another offset.
 func (l *Log) readOffset(name string) (int64, bool, error) {
-	data, err := vfs.ReadSmallFile(l.env.FS, l.path(name), checkpointLimit)
+	data, err := vfs.ReadSmallFile(&l.fs, l.path(name), checkpointLimit)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return 0, false, nil
@@ -140,7 +142,7 @@ func (l *Log) readOffset(name string) (int64, bool, error) {
 func (l *Log) writeOffset(name string, offset int64, durably bool) error {
 	data := encodeOffset(l.topic, l.partition, offset)
 	if durably {
-		return vfs.ReplaceFile(l.env.FS, l.dir, name, data)
+		return vfs.ReplaceFile(&l.fs, l.dir, name, data)
 	}
-	return vfs.WriteFile(l.env.FS, l.path(name), data, false)
+	return vfs.WriteFile(&l.fs, l.path(name), data, false)
 }

@@ -26,13 +26,22 @@ import (
 // Records of aborted transactions are removed at once. Records without a key stay, although Kafka
 // removes them. They are from before the topic was compacted, or were not validated. Batches that
 // cannot be read stay too.
+//
+// A pass holds no lock while it reads and writes, so the log can be truncated, emptied, shortened by
+// retention or deleted under it. The pass notices that when a read fails or when it wants to replace
+// segments. It then ends with errObsolete, and the next one begins at the same offset. It must not
+// skip the segments that have changed: it could remove a tombstone and leave the value.
+
+// errObsolete says that the log has changed under a pass. This is no failure.
+var errObsolete = errors.New("storage: the log has changed during its compaction")
 
 // cleanable describes the part of a log that can be compacted.
 type cleanable struct {
-	from, bound int64 // the part that has not been compacted and may be
-	dirty       int64 // bytes of this part in full segments
-	clean       int64 // bytes before this part
-	overdue     bool  // max.compaction.lag.ms has passed
+	from, bound int64  // the part that has not been compacted and may be
+	dirty       int64  // bytes of this part in full segments
+	clean       int64  // bytes before this part
+	overdue     bool   // max.compaction.lag.ms has passed
+	truncations uint32 // of the log
 }
 
 // ratio returns the share of bytes that have not been compacted.
@@ -48,10 +57,14 @@ func (l *Log) cleanable(now time.Time, lastStable int64) (cleanable, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	cfg := l.config()
+	if first, ok := l.producers.firstOpen(-1); ok {
+		// The log may have been emptied and copied in part since the caller looked at it.
+		lastStable = min(lastStable, first)
+	}
 	if mutant.Is(mutant.CompactionBeyondLastStable) {
 		lastStable = l.end.Load()
 	}
-	c := cleanable{from: max(l.cleanedTo, l.start.Load()), bound: lastStable}
+	c := cleanable{from: max(l.cleanedTo, l.start.Load()), bound: lastStable, truncations: l.truncations}
 	if !cfg.Compact || l.canAppend() != nil {
 		return cleanable{}, nil
 	}
@@ -131,31 +144,40 @@ func (l *Log) loadCleaned() error {
 	if ok {
 		l.cleanedTo = offset
 		l.gaps.Store(true)
-	} else if _, err := l.env.FS.Stat(l.path(cleanerCheckpointName)); !errors.Is(err, fs.ErrNotExist) {
+	} else if _, err := l.fs.Stat(l.path(cleanerCheckpointName)); !errors.Is(err, fs.ErrNotExist) {
 		l.gaps.Store(true) // damaged: compact everything again
 	}
 	return nil
 }
 
 // cleanedSegments is what a pass knows of the log: full segments, which the appender no longer
-// changes. A truncation, retention or reset can make it obsolete, which replaceSegments detects.
+// changes.
 type cleanedSegments struct {
 	segments  []*segment // with the first segment that is not compacted, for its base offset
 	aborted   map[int64][]abortedTxn
 	producers map[int64]producer
 }
 
-// cleanView returns the full segments below end, their aborted transactions and the producers.
-func (l *Log) cleanView(end int64) (cleanedSegments, error) {
+// stillCleanable returns an error if the log accepts no writes, or was truncated after work was
+// planned. The caller holds mu.
+func (l *Log) stillCleanable(work cleanable) error {
+	if l.truncations != work.truncations {
+		return errObsolete
+	}
+	return l.canAppend()
+}
+
+// cleanView returns the full segments below the bound, their aborted transactions and the producers.
+func (l *Log) cleanView(work cleanable) (cleanedSegments, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	v := cleanedSegments{aborted: map[int64][]abortedTxn{}, producers: map[int64]producer{}}
-	if err := l.canAppend(); err != nil {
+	if err := l.stillCleanable(work); err != nil {
 		return v, err
 	}
 	for i, s := range l.segments {
 		v.segments = append(v.segments, s)
-		if s.base >= end || i == len(l.segments)-1 {
+		if s.base >= work.bound || i == len(l.segments)-1 {
 			break
 		}
 	}
@@ -165,7 +187,7 @@ func (l *Log) cleanView(end int64) (cleanedSegments, error) {
 		}
 		for _, t := range s.aborted {
 			// The records of transactions whose end is not replicated yet are above the last stable
-			// offset, and so above end.
+			// offset, and so above the bound.
 			v.aborted[t.producerID] = append(v.aborted[t.producerID], t)
 		}
 	}

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -10,9 +11,10 @@ import (
 )
 
 // readBatches calls visit with each batch of a segment that begins below end, after it has checked
-// the batch. It stops if visit returns false. The bytes are valid during the call.
+// the batch. It stops if visit returns false. The bytes are valid during the call. It returns a
+// DamageError without fencing the log, because the segment may only have been truncated.
 func (c *Cleaner) readBatches(l *Log, s *segment, end int64, visit func(record.Batch) (bool, error)) error {
-	f, err := s.file.acquire()
+	f, err := l.acquireCurrent(s)
 	if err != nil {
 		return err
 	}
@@ -23,19 +25,24 @@ func (c *Cleaner) readBatches(l *Log, s *segment, end int64, visit func(record.B
 		buffer = make([]byte, cleanBufferBytes)
 	}
 	defer func() { c.read = buffer }()
+	damaged := func(position int64, err error) error {
+		return &DamageError{File: s.file.name(), Position: position, Offset: s.base, Err: err}
+	}
 	for position := int64(0); position < size; {
 		n := int(min(size-position, int64(len(buffer))))
 		if err := c.pace(l, n); err != nil {
 			return err
 		}
-		if err := vfs.ReadFull(f, buffer[:n], position); err != nil {
-			return l.unreadable(s, position, s.base, err)
+		if err := vfs.ReadFull(f, buffer[:n], position); errors.Is(err, io.ErrUnexpectedEOF) {
+			return damaged(position, err)
+		} else if err != nil {
+			return fmt.Errorf("read %s at byte %d: %w", s.file.name(), position, err)
 		}
 		rest := buffer[:n]
 		for len(rest) >= record.HeaderSize {
 			if need := record.SizeOf(rest); need > int64(len(rest)) {
 				if need > size-position {
-					return l.damaged(s, position, s.base, fmt.Errorf("%w: batch of %d bytes, %d left", record.ErrTruncated, need, size-position))
+					return damaged(position, fmt.Errorf("%w: batch of %d bytes, %d left", record.ErrTruncated, need, size-position))
 				}
 				if need > int64(len(buffer)) {
 					buffer = make([]byte, need)
@@ -47,7 +54,7 @@ func (c *Cleaner) readBatches(l *Log, s *segment, end int64, visit func(record.B
 				err = b.Validate()
 			}
 			if err != nil {
-				return l.damaged(s, position, s.base, err)
+				return damaged(position, err)
 			}
 			if b.BaseOffset() >= end {
 				return nil
@@ -58,10 +65,21 @@ func (c *Cleaner) readBatches(l *Log, s *segment, end int64, visit func(record.B
 			position += int64(len(b))
 		}
 		if len(rest) > 0 && int64(len(rest)) == size-position && len(rest) < record.HeaderSize {
-			return l.damaged(s, position, s.base, io.ErrUnexpectedEOF)
+			return damaged(position, io.ErrUnexpectedEOF)
 		}
 	}
 	return nil
+}
+
+// acquireCurrent opens the file of a segment, unless the log has lost the segment. Another one may
+// have its name by now.
+func (l *Log) acquireCurrent(s *segment) (vfs.File, error) {
+	l.readMu.RLock()
+	defer l.readMu.RUnlock()
+	if l.segments[l.segmentOf(s.base)] != s {
+		return nil, errObsolete
+	}
+	return s.file.acquire()
 }
 
 // isAborted reports whether a batch belongs to an aborted transaction.

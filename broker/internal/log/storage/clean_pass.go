@@ -36,6 +36,7 @@ func (w *cleanWriter) flush() error {
 // clean rewrites a group of segments and replaces them by the result.
 func (p *cleanPass) clean(group []*segment) (err error) {
 	l, w := p.log, &p.writer
+	p.removedBelow = 0
 	if err := p.create(group[0].base); err != nil {
 		return err
 	}
@@ -67,7 +68,8 @@ func (p *cleanPass) clean(group []*segment) (err error) {
 			if err := w.flush(); err != nil {
 				return false, err
 			}
-			return true, p.cleaner.wait(n)
+			p.cleaner.wait(l, n)
+			return true, nil
 		})
 		if err != nil {
 			return err
@@ -91,8 +93,11 @@ func (p *cleanPass) clean(group []*segment) (err error) {
 	s.size.Store(w.written)
 	s.end.Store(last.end.Load())
 	s.allocated, s.syncedSize = w.written, w.written
+	if err := l.syncCleaned(s, w.file); err != nil {
+		return err
+	}
 	swapping = true
-	return l.replaceSegments(group, s, w.file)
+	return p.replaceSegments(group, s)
 }
 
 // create creates the file of a compacted segment.
@@ -105,7 +110,7 @@ func (p *cleanPass) create(base int64) error {
 	s.times.reset()
 	s.abortedKnown = true
 	l.discardCleaned(s)
-	f, err := l.env.FS.Create(s.file.name())
+	f, err := l.fs.Create(s.file.name())
 	if err != nil {
 		return fmt.Errorf("storage: create %s: %w", s.file.name(), err)
 	}
@@ -166,10 +171,13 @@ func (p *cleanPass) decideRecords(b record.Batch) (retained int, horizon int64, 
 	}
 	p.keep = p.keep[:0]
 	aborted := p.view.isAborted(b)
-	old, hasHorizon := b.DeleteHorizon()
+	_, hasHorizon := b.DeleteHorizon()
 	tombstones := false
 	err = b.Iterate(func(r *record.Record) error {
-		keep := !aborted && (r.Key == nil || r.Offset >= p.keys.get(r.Key) && (r.Value != nil || !hasHorizon || p.now < old || p.hidden))
+		keep := !aborted && (r.Key == nil || r.Offset >= p.keys.get(r.Key))
+		if keep && r.Key != nil && r.Value == nil && p.expired(b) && !p.hidden {
+			keep, p.removedBelow = false, r.Offset+1
+		}
 		p.keep = append(p.keep, keep)
 		if keep {
 			retained++
@@ -181,6 +189,12 @@ func (p *cleanPass) decideRecords(b record.Batch) (retained int, horizon int64, 
 		return retained, p.horizon, err
 	}
 	return retained, -1, err
+}
+
+// expired reports whether the tombstones or the marker of a batch may be removed.
+func (p *cleanPass) expired(b record.Batch) bool {
+	horizon, ok := b.DeleteHorizon()
+	return ok && horizon <= p.now && !p.keepDeletions
 }
 
 // decideMarker is decideRecords for a control batch. A transaction marker is removed when no pass
@@ -197,9 +211,12 @@ func (p *cleanPass) decideMarker(b record.Batch) (retained int, horizon int64, e
 	}
 	met := p.open[b.ProducerID()]
 	delete(p.open, b.ProducerID())
-	old, hasHorizon := b.DeleteHorizon()
-	if !met && hasHorizon && old <= p.now {
+	_, hasHorizon := b.DeleteHorizon()
+	if !met && p.expired(b) {
 		clear(p.keep)
+		if count > 0 {
+			p.removedBelow = b.NextOffset()
+		}
 		return 0, -1, nil
 	}
 	// The transaction stays in the index as long as its marker: a consumer may have read its

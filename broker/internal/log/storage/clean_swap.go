@@ -23,35 +23,36 @@ import (
 //
 // If a crash comes before the last segments of the group are removed, and the new segment has no
 // batch from them, the next start keeps them. Then a smaller part of the log is compacted, which is
-// correct.
+// correct. The segments are removed in order, each one durably. Otherwise a crash could keep a value
+// without the tombstone that follows it.
 
-// replaceSegments replaces a group of segments by a compacted one, whose file is complete. It does
-// nothing if the log no longer has the group.
-func (l *Log) replaceSegments(group []*segment, s *segment, f vfs.File) error {
+// syncCleaned runs step 1. The log does not depend on these files yet, so their errors do not fence it.
+func (l *Log) syncCleaned(s *segment, f vfs.File) error {
 	if err := f.Sync(); err != nil {
-		return l.fence(fmt.Errorf("storage: sync %s: %w", s.file.name(), err))
+		return fmt.Errorf("storage: sync %s: %w", s.file.name(), err)
 	}
-	aborted := l.path(segmentName(s.base, abortedSuffix))
-	if err := vfs.WriteFile(l.env.FS, aborted+cleanedSuffix, encodeAborted(s.aborted), true); err != nil {
-		l.discardCleaned(s)
-		return l.failed("compact", err)
+	if err := vfs.WriteFile(&l.fs, l.path(segmentName(s.base, abortedSuffix))+cleanedSuffix, encodeAborted(s.aborted), true); err != nil {
+		return err
 	}
-	if err := l.env.FS.SyncDir(l.dir); err != nil {
+	if err := l.fs.SyncDir(l.dir); err != nil {
 		return l.fence(fmt.Errorf("storage: sync %s: %w", l.dir, err))
 	}
+	return nil
+}
+
+// replaceSegments replaces a group of segments by a compacted one, whose files are durable. It
+// returns errObsolete if the log no longer has the group.
+func (p *cleanPass) replaceSegments(group []*segment, s *segment) error {
+	l := p.log
 	// A truncation or retention in between would be undone by the next start.
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	at := slices.Index(l.segments, group[0])
-	if err := l.canAppend(); err != nil || at < 0 || at+len(group) >= len(l.segments) || !slices.Equal(l.segments[at:at+len(group)], group) {
+	if err := p.prepareSwap(at); err != nil {
 		l.discardCleaned(s)
 		return err
 	}
-	if err := l.allowGaps(); err != nil {
-		l.discardCleaned(s)
-		return l.failed("compact", err)
-	}
-	if err := l.swap(at, group, s); err != nil {
+	if err := l.swap(at, group, s, p.removedBelow > 0); err != nil {
 		return l.fence(fmt.Errorf("storage: compact %s: %w", l.dir, err))
 	}
 	for _, x := range []*index{&s.index, &s.times} {
@@ -63,17 +64,41 @@ func (l *Log) replaceSegments(group []*segment, s *segment, f vfs.File) error {
 	return nil
 }
 
-// swap runs steps 2 to 4. The caller holds mu.
-func (l *Log) swap(at int, group []*segment, s *segment) error {
+// prepareSwap checks that the group, which begins at an index, is unchanged. It then stores what will
+// be missing from the log. The caller holds mu.
+func (p *cleanPass) prepareSwap(at int) error {
+	l := p.log
+	if err := l.stillCleanable(p.work); err != nil {
+		return err
+	}
+	if at < 0 {
+		return errObsolete // retention has removed the first segment
+	}
+	err := l.allowGaps()
+	if err == nil {
+		err = l.noteRemoved(p.removedBelow)
+	}
+	if err != nil {
+		return l.failed("compact", err)
+	}
+	return nil
+}
+
+// swap runs steps 2 to 4. removes says that s lacks a tombstone or marker of the group. The caller
+// holds mu.
+func (l *Log) swap(at int, group []*segment, s *segment, removes bool) error {
 	if err := l.rename(s, logSuffix+swapSuffix); err != nil {
 		return err
 	}
-	if err := l.env.FS.SyncDir(l.dir); err != nil {
+	if err := l.fs.SyncDir(l.dir); err != nil {
 		return err
 	}
 	l.readMu.Lock()
 	l.segments = slices.Replace(slices.Clone(l.segments), at, at+len(group), s)
 	l.hints.clear()
+	if removes {
+		l.removals.Add(1)
+	}
 	l.readMu.Unlock()
 	for _, old := range group {
 		old.drop()
@@ -83,6 +108,9 @@ func (l *Log) swap(at int, group []*segment, s *segment) error {
 		if err := l.removeSegmentFiles(old.base); err != nil {
 			return err
 		}
+		if err := l.fs.SyncDir(l.dir); err != nil {
+			return err
+		}
 	}
 	if err := l.settleDerived(s.base, true); err != nil {
 		return err
@@ -90,7 +118,7 @@ func (l *Log) swap(at int, group []*segment, s *segment) error {
 	if err := l.rename(s, logSuffix); err != nil {
 		return err
 	}
-	return l.env.FS.SyncDir(l.dir)
+	return l.fs.SyncDir(l.dir)
 }
 
 // rename changes the suffix of the segment's file. Readers open the file by its name, so rename
@@ -98,7 +126,7 @@ func (l *Log) swap(at int, group []*segment, s *segment) error {
 func (l *Log) rename(s *segment, suffix string) error {
 	l.readMu.Lock()
 	defer l.readMu.Unlock()
-	if err := l.env.FS.Rename(s.file.name(), l.path(segmentName(s.base, suffix))); err != nil {
+	if err := l.fs.Rename(s.file.name(), l.path(segmentName(s.base, suffix))); err != nil {
 		return err
 	}
 	s.file.suffix = suffix
@@ -109,25 +137,25 @@ func (l *Log) rename(s *segment, suffix string) error {
 // new transaction index its final name.
 func (l *Log) settleDerived(base int64, rename bool) error {
 	for _, suffix := range []string{indexSuffix, timesSuffix} {
-		if err := l.env.FS.Remove(l.path(segmentName(base, suffix))); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := l.fs.Remove(l.path(segmentName(base, suffix))); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
 	if rename {
 		aborted := l.path(segmentName(base, abortedSuffix))
-		if err := l.env.FS.Rename(aborted+cleanedSuffix, aborted); err != nil {
+		if err := l.fs.Rename(aborted+cleanedSuffix, aborted); err != nil {
 			return err
 		}
 	}
-	return l.env.FS.SyncDir(l.dir)
+	return l.fs.SyncDir(l.dir)
 }
 
 // discardCleaned removes the files of a compacted segment that is not used. The next attempt or
 // start removes what cannot be removed now.
 func (l *Log) discardCleaned(s *segment) {
 	s.file.drop()
-	_ = l.env.FS.Remove(l.path(segmentName(s.base, logSuffix) + cleanedSuffix))
-	_ = l.env.FS.Remove(l.path(segmentName(s.base, abortedSuffix) + cleanedSuffix))
+	_ = l.fs.Remove(l.path(segmentName(s.base, logSuffix) + cleanedSuffix))
+	_ = l.fs.Remove(l.path(segmentName(s.base, abortedSuffix) + cleanedSuffix))
 }
 
 // finishSwaps completes replacements that a crash interrupted. It returns the names of the files
@@ -149,14 +177,14 @@ func (l *Log) finishSwaps(names []string) ([]string, error) {
 			continue
 		}
 		changed = true
-		if err := l.env.FS.Remove(l.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := l.fs.Remove(l.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
 	}
 	if !changed {
 		return names, nil
 	}
-	return l.env.FS.List(l.dir)
+	return l.fs.List(l.dir)
 }
 
 func (l *Log) finishSwap(base int64, names []string) error {
@@ -175,16 +203,16 @@ func (l *Log) finishSwap(base int64, names []string) error {
 	if err := l.settleDerived(base, slices.Contains(names, segmentName(base, abortedSuffix)+cleanedSuffix)); err != nil {
 		return err
 	}
-	if err := l.env.FS.Rename(final+swapSuffix, final); err != nil {
+	if err := l.fs.Rename(final+swapSuffix, final); err != nil {
 		return err
 	}
-	return l.env.FS.SyncDir(l.dir)
+	return l.fs.SyncDir(l.dir)
 }
 
 // endOfFile returns the offset after the last batch in a segment file. It reads only headers: the
 // file was synced, and readers detect damage.
 func (l *Log) endOfFile(name string, base int64) (int64, error) {
-	f, err := l.env.FS.Open(name)
+	f, err := l.fs.Open(name)
 	if err != nil {
 		return 0, err
 	}

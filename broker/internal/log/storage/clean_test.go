@@ -247,7 +247,7 @@ func (r *cleanRun) fill(batches int) {
 }
 
 func (r *cleanRun) clean() {
-	if err := r.cleaner.Clean(r.log, r.now, r.lastStable(r.log)); err != nil {
+	if err := r.cleaner.Clean(CleanCandidate{Log: r.log, LastStable: r.lastStable(r.log)}, r.now); err != nil {
 		r.t.Fatal(err)
 	}
 }
@@ -439,7 +439,7 @@ func TestCrashWhileCompacting(t *testing.T) {
 						t.Fatalf("seed %d, before %s of %s, loss %d: %v", seed, o.Kind, o.Path, loss, err)
 					}
 					// It can be compacted on, and names nothing that is left over.
-					if err := NewCleaner(CleanerConfig{}).Clean(l, r.now, r.lastStable(l)); err != nil {
+					if err := NewCleaner(CleanerConfig{}).Clean(CleanCandidate{Log: l, LastStable: r.lastStable(l)}, r.now); err != nil {
 						t.Fatal(err)
 					}
 					if err := r.check(l); err != nil {
@@ -482,7 +482,7 @@ func TestCompactionOnAFullDisk(t *testing.T) {
 	r.fill(100)
 	size := r.log.Size()
 	full = true
-	if err := r.cleaner.Clean(r.log, r.now, r.lastStable(r.log)); !errors.Is(err, vfs.ErrNoSpace) {
+	if err := r.cleaner.Clean(CleanCandidate{Log: r.log, LastStable: r.lastStable(r.log)}, r.now); !errors.Is(err, vfs.ErrNoSpace) {
 		t.Fatal(err)
 	}
 	if r.log.Size() != size || r.log.Damaged() != nil {

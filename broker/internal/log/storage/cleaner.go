@@ -79,34 +79,28 @@ func (c *Cleaner) Stats() CleanerStats {
 // pace counts bytes that were read, and waits if the limit of I/O requires it. It returns an error
 // if the compaction must stop.
 func (c *Cleaner) pace(l *Log, bytes int) error {
+	c.bytesRead.Add(int64(bytes))
+	c.wait(l, bytes)
 	select {
 	case <-c.stop:
 		return ErrStopped
 	default:
 	}
-	if err := l.writable(); err != nil {
-		return err
+	if l.fs.isDeleted() {
+		return ErrClosed
 	}
-	c.bytesRead.Add(int64(bytes))
-	return c.wait(bytes)
+	return l.writable()
 }
 
-func (c *Cleaner) wait(bytes int) error {
+// wait sleeps for as long as the limit of I/O allows for some bytes.
+func (c *Cleaner) wait(l *Log, bytes int) {
 	if c.cfg.BytesPerSecond <= 0 {
-		return nil
+		return
 	}
 	c.debt += time.Duration(float64(bytes) / c.cfg.BytesPerSecond * float64(time.Second))
-	if c.debt < 5*time.Millisecond {
-		return nil
-	}
-	timer := time.NewTimer(c.debt)
-	defer timer.Stop()
-	c.debt = 0
-	select {
-	case <-timer.C:
-		return nil
-	case <-c.stop:
-		return ErrStopped
+	if c.debt >= 5*time.Millisecond {
+		l.env.Sleep(c.debt, c.stop)
+		c.debt = 0
 	}
 }
 
@@ -114,6 +108,8 @@ func (c *Cleaner) wait(bytes int) error {
 type CleanCandidate struct {
 	Log        *Log
 	LastStable int64
+	// KeepDeletions keeps all tombstones and transaction markers, even after delete.retention.ms.
+	KeepDeletions bool
 }
 
 // CleanAll compacts the logs that are due, beginning with the largest share of bytes that are not
@@ -140,7 +136,7 @@ func (c *Cleaner) CleanAll(now time.Time, candidates []CleanCandidate) {
 	c.dirtiest.Store(int64(dirtiest * 1e6))
 	slices.SortStableFunc(list, func(a, b found) int { return cmp.Compare(b.ratio, a.ratio) })
 	for _, f := range list {
-		if err := c.Clean(f.Log, now, f.LastStable); errors.Is(err, ErrStopped) {
+		if err := c.Clean(f.CleanCandidate, now); errors.Is(err, ErrStopped) {
 			return
 		} else if err != nil {
 			c.failed(f.Log, err)
@@ -156,23 +152,27 @@ func (c *Cleaner) failed(l *Log, err error) {
 	l.logger().Error().Err(err).Msg("compaction failed and will be retried: the log keeps all its records until then. Check the disk if this continues")
 }
 
-// Clean compacts a log below its last stable offset, whether it is due or not. Errors: ErrStopped,
-// ErrClosed and ErrFenced. After vfs.ErrNoSpace the log is unchanged.
-func (c *Cleaner) Clean(l *Log, now time.Time, lastStable int64) error {
+// Clean compacts a log below its last stable offset, whether it is due or not. It ends early,
+// without an error, if the log is truncated or loses segments in the meantime. Errors: ErrStopped,
+// ErrClosed and ErrFenced. After any other error the log is intact.
+func (c *Cleaner) Clean(candidate CleanCandidate, now time.Time) error {
+	l := candidate.Log
 	c.working.Store(true)
 	defer c.working.Store(false)
 	started, before := l.env.Now(), l.Size()
 	passes := 0
 	removed := c.recordsRemoved.Load()
 	for {
-		work, err := l.cleanable(now, lastStable)
+		work, err := l.cleanable(now, candidate.LastStable)
 		if err != nil {
 			return err
 		}
 		if work.from >= work.bound {
 			break
 		}
-		if err := c.pass(l, now, work); err != nil {
+		if err := c.pass(candidate, now, work); errors.Is(err, errObsolete) {
+			break
+		} else if err != nil {
 			return fmt.Errorf("storage: compact %s: %w", l.dir, err)
 		}
 		passes++
@@ -187,32 +187,41 @@ func (c *Cleaner) Clean(l *Log, now time.Time, lastStable int64) error {
 }
 
 // pass compacts the part of the log whose keys fit into one map.
-func (c *Cleaner) pass(l *Log, now time.Time, work cleanable) error {
-	view, err := l.cleanView(work.bound)
+func (c *Cleaner) pass(candidate CleanCandidate, now time.Time, work cleanable) error {
+	l := candidate.Log
+	view, err := l.cleanView(work)
 	if err != nil {
 		return err
 	}
-	m, end, err := c.buildMap(l, &view, work.from, work.bound)
-	if err != nil {
-		return err
-	}
-	p := &cleanPass{cleaner: c, log: l, view: &view, keys: m, end: end, now: now.UnixMilli(),
+	p := &cleanPass{cleaner: c, log: l, work: work, view: &view, now: now.UnixMilli(), keepDeletions: candidate.KeepDeletions,
 		horizon: now.Add(l.config().DeleteRetention).UnixMilli(), open: map[int64]bool{}}
-	for _, group := range l.groupSegments(view.segments, end) {
+	failed := p.run()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.stillCleanable(work); err != nil {
+		return err
+	}
+	if failed == nil {
+		if err := l.setCleaned(p.end); err != nil {
+			return l.failed("note the compaction of", err)
+		}
+		return nil
+	}
+	if errors.Is(failed, ErrDamaged) {
+		return l.fence(failed)
+	}
+	return failed
+}
+
+// run reads the keys and rewrites the segments.
+func (p *cleanPass) run() (err error) {
+	if p.keys, p.end, err = p.cleaner.buildMap(p.log, p.view, p.work.from, p.work.bound); err != nil {
+		return err
+	}
+	for _, group := range p.log.groupSegments(p.view.segments, p.end) {
 		if err := p.clean(group); err != nil {
 			return err
 		}
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if err := l.canAppend(); err != nil {
-		return err
-	}
-	if l.end.Load() < end || l.cleanedTo > end {
-		return nil // truncated in the meantime
-	}
-	if err := l.setCleaned(end); err != nil {
-		return l.failed("note the compaction of", err)
 	}
 	return nil
 }
@@ -240,13 +249,18 @@ func (l *Log) groupSegments(segments []*segment, end int64) [][]*segment {
 
 // cleanPass is one pass over a log.
 type cleanPass struct {
-	cleaner *Cleaner
-	log     *Log
-	view    *cleanedSegments
-	keys    *offsetMap
-	end     int64 // records from this offset on stay
-	now     int64 // ms
-	horizon int64 // ms, the new delete horizon
+	cleaner       *Cleaner
+	log           *Log
+	work          cleanable
+	view          *cleanedSegments
+	keys          *offsetMap
+	end           int64 // records from this offset on stay
+	now           int64 // ms
+	horizon       int64 // ms, the new delete horizon
+	keepDeletions bool
+	// removedBelow is the offset after the last tombstone or marker that was removed from the current
+	// group of segments, or 0.
+	removedBelow int64
 	// open holds the producers with records of a transaction whose marker the pass has not read.
 	open   map[int64]bool
 	keep   []bool // reused for the records of each batch

@@ -295,6 +295,7 @@ func (l *Log) abandon() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.closed = true
+	l.fs.delete()
 	if d := l.env.directory; d != nil {
 		d.journal.leave(l)
 	}

@@ -14,6 +14,8 @@
 //	  leader-epoch-checkpoint                 start offset of each leader epoch
 //	  recovery-point-offset-checkpoint        batches and indexes below are durable
 //	  log-start-offset-checkpoint             records below are deleted
+//	  cleaner-offset-checkpoint               the log is compacted below
+//	  removal-offset-checkpoint               tombstones and markers below may be missing
 //	  00000000000000000042.log                batches from offset 42 on
 //	  00000000000000000042.index              offset -> position, sparse
 //	  00000000000000000042.timeindex          time -> offset, sparse

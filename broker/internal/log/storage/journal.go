@@ -284,7 +284,7 @@ func (j *journal) enlarge(f *journalFile, name string, size int64) error {
 func (j *journal) settle(f *journalFile, logs []*Log) {
 	if !mutant.Is(mutant.JournalReusedEarly) {
 		j.directory.syncLogs(logs, func(l *Log, err error) {
-			if errors.Is(err, ErrDamaged) {
+			if err != nil && j.directory.Damaged() == nil { // only this log is fenced
 				l.syncDamaged()
 			}
 		})

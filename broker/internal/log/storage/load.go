@@ -13,7 +13,7 @@ import (
 
 // load finds the segments of the log, or creates the first one, and runs the recovery.
 func (l *Log) load() error {
-	names, err := l.env.FS.List(l.dir)
+	names, err := l.fs.List(l.dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -89,12 +89,12 @@ func (l *Log) finishLoad(snapshots []int64) error {
 
 // loadEmpty begins a log without segments.
 func (l *Log) loadEmpty(start int64, snapshots []int64) error {
-	if err := l.env.FS.MkdirAll(l.dir); err != nil {
+	if err := l.fs.MkdirAll(l.dir); err != nil {
 		return err
 	}
 	l.unnamed = true
 	for _, at := range snapshots {
-		if err := l.env.FS.Remove(l.path(segmentName(at, snapshotSuffix))); err != nil {
+		if err := l.fs.Remove(l.path(segmentName(at, snapshotSuffix))); err != nil {
 			return err
 		}
 	}
@@ -133,20 +133,20 @@ func (l *Log) settleNames() error {
 
 // syncNames syncs the names on the path to the log's files, and the file with the topic id.
 func (l *Log) syncNames() error {
-	f, err := l.env.FS.OpenReadWrite(l.path(partitionMetadata))
+	f, err := l.fs.OpenReadWrite(l.path(partitionMetadata))
 	if err == nil {
 		err = errors.Join(f.Sync(), f.Close())
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := l.env.FS.SyncDir(l.dir); err != nil {
+	if err := l.fs.SyncDir(l.dir); err != nil {
 		return err
 	}
 	if d := l.env.directory; d != nil {
 		return d.env.FS.SyncDir(d.root)
 	}
-	return syncParents(l.env.FS, l.dir)
+	return syncParents(&l.fs, l.dir)
 }
 
 // sortFiles returns the base offsets of the segments and the offsets of the producer snapshots,
@@ -159,7 +159,7 @@ func (l *Log) sortFiles(names []string) (bases, snapshots []int64, err error) {
 		} else if at, ok := parseSegmentName(name, snapshotSuffix); ok {
 			snapshots = append(snapshots, at)
 		} else if strings.HasSuffix(name, vfs.TemporarySuffix) {
-			if err := l.env.FS.Remove(l.path(name)); err != nil {
+			if err := l.fs.Remove(l.path(name)); err != nil {
 				return nil, nil, err
 			}
 		} else {
@@ -174,7 +174,7 @@ func (l *Log) sortFiles(names []string) (bases, snapshots []int64, err error) {
 			if _, found := slices.BinarySearch(bases, base); !ok || found {
 				continue
 			}
-			if err := l.env.FS.Remove(l.path(name)); err != nil {
+			if err := l.fs.Remove(l.path(name)); err != nil {
 				return nil, nil, err
 			}
 		}
@@ -190,7 +190,7 @@ func newestSnapshot(snapshots []int64) int64 {
 }
 
 func (l *Log) loadEpochs() error {
-	data, err := vfs.ReadSmallFile(l.env.FS, l.path(epochCheckpointName), checkpointLimit)
+	data, err := vfs.ReadSmallFile(&l.fs, l.path(epochCheckpointName), checkpointLimit)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
@@ -208,7 +208,7 @@ func (l *Log) loadEpochs() error {
 
 // loadSealed loads a segment with a successor, which is durable as a whole.
 func (l *Log) loadSealed(s *segment, nextBase int64) error {
-	info, err := l.env.FS.Stat(s.file.name())
+	info, err := l.fs.Stat(s.file.name())
 	if err != nil {
 		return err
 	}
@@ -276,7 +276,7 @@ func (l *Log) restoreProducers(s *segment, offset int64) error {
 	l.producers.clear()
 	from := l.start.Load()
 	for _, at := range l.snapshotsUpTo(offset) {
-		data, err := vfs.ReadSmallFile(l.env.FS, l.path(segmentName(at, snapshotSuffix)), snapshotLimit)
+		data, err := vfs.ReadSmallFile(&l.fs, l.path(segmentName(at, snapshotSuffix)), snapshotLimit)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			continue
@@ -314,7 +314,7 @@ func (l *Log) restoreProducers(s *segment, offset int64) error {
 
 // snapshotsUpTo returns the offsets of the snapshots up to offset, newest first.
 func (l *Log) snapshotsUpTo(offset int64) []int64 {
-	names, err := l.env.FS.List(l.dir)
+	names, err := l.fs.List(l.dir)
 	if err != nil {
 		return nil
 	}
@@ -378,7 +378,7 @@ func (l *Log) pruneSnapshots(snapshots []int64) error {
 		if at == newest || atBase && at <= end {
 			continue
 		}
-		if err := l.env.FS.Remove(l.path(segmentName(at, snapshotSuffix))); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := l.fs.Remove(l.path(segmentName(at, snapshotSuffix))); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		beyond = beyond || at > end
@@ -386,5 +386,5 @@ func (l *Log) pruneSnapshots(snapshots []int64) error {
 	if !beyond {
 		return nil
 	}
-	return l.env.FS.SyncDir(l.dir) // see removeSnapshots
+	return l.fs.SyncDir(l.dir) // see removeSnapshots
 }

@@ -3,11 +3,14 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -31,7 +34,7 @@ type Env struct {
 	// it synced. One goroutine calls it. It must not block.
 	Synced func(took time.Duration, logs int)
 	// Go starts a goroutine, and Sleep returns after d or when stop is closed. They run the removal
-	// of deleted logs. Default: those of the Go runtime.
+	// of deleted logs and slow down compaction. Default: those of the Go runtime.
 	Go    func(f func())
 	Sleep func(d time.Duration, stop <-chan struct{})
 
@@ -45,6 +48,7 @@ type Env struct {
 // begins or the log is truncated.
 type Log struct {
 	env       *Env // shared by the logs of a directory
+	fs        logFS
 	dir       string
 	topic     string
 	partition int32
@@ -56,6 +60,8 @@ type Log struct {
 	damage atomic.Pointer[DamageError]
 	unread atomic.Pointer[error] // see Unreadable
 	gaps   atomic.Bool           // offsets may be missing, whatever the configuration says
+
+	removedBelow, removals atomic.Int64 // see Removals
 
 	syncMu sync.Mutex // one sync or truncation at a time
 
@@ -79,7 +85,7 @@ type Log struct {
 	cleanedTo     int64 // as in the file: the log is compacted below; -1 without one
 	settled       int64 // the files of the log are durable below; above, synced counts the journal
 	closed        bool
-	truncations   uint32 // tells a Backup that bytes of the segments have changed
+	truncations   uint32 // tells a Backup and the cleaner that bytes of the segments have changed
 	// unnamed reports that the names of a new log are not durable yet. Until its first sync, a
 	// crash may remove the log. So creating one needs no sync.
 	unnamed bool
@@ -100,6 +106,7 @@ type Log struct {
 // A log with damaged data opens fenced: [Log.Damaged] returns the damage, records before it can be
 // read, writes fail with [ErrFenced], and [Log.ResetTo] empties the log for a new copy.
 func Open(env Env, dir string, cfg Config) (*Log, error) {
+	env.fill()
 	if env.Files == nil {
 		env.Files = NewFileCache(DefaultOpenFiles)
 	}
@@ -114,9 +121,13 @@ func open(env *Env, dir string, cfg Config) (*Log, error) {
 	if !ok {
 		return nil, fmt.Errorf("storage: open %s: the directory must be named <topic>-<partition>", dir)
 	}
-	l := &Log{env: env, dir: dir, topic: topic, partition: partition, snapshotAt: -1, recoveryPoint: -1}
+	l := &Log{env: env, fs: logFS{FS: env.FS}, dir: dir, topic: topic, partition: partition, snapshotAt: -1, recoveryPoint: -1}
 	l.cfg.Store(&cfg)
-	if err := l.load(); err != nil {
+	err := l.load()
+	if err == nil {
+		err = l.loadRemoved()
+	}
+	if err != nil {
 		for _, s := range l.segments {
 			s.drop()
 		}
@@ -186,8 +197,11 @@ func (l *Log) writable() error {
 }
 
 // fence ends all writes to the log until it is reset or the process restarts. If the disk failed,
-// it fences the whole directory.
+// it fences the whole directory. Other causes concern only this log.
 func (l *Log) fence(cause error) error {
+	if l.fs.isDeleted() {
+		return fmt.Errorf("%w: %s was deleted", ErrClosed, l.dir)
+	}
 	f := &fencedError{dir: l.dir, cause: cause}
 	if !l.fenced.CompareAndSwap(nil, f) {
 		return l.fenced.Load()
@@ -197,11 +211,22 @@ func (l *Log) fence(cause error) error {
 		l.logger().Error().Err(cause).Msg("log damaged: it accepts no more writes. If no other replica has its records, stop the broker and run `leat log repair`")
 		return f
 	}
+	if concernsOneFile(cause) {
+		l.logger().Error().Err(cause).Msg("cannot use a file of the log: it accepts no more writes. Correct the cause and restart the broker")
+		return f
+	}
 	l.logger().Error().Err(cause).Msg("disk failed: the log accepts no more writes. Check the disk and restart the broker")
 	if d := l.env.directory; d != nil {
 		d.fence(cause)
 	}
 	return f
+}
+
+// concernsOneFile reports whether an error says nothing about the disk: a file is missing, is in the
+// way, has the wrong owner, or cannot be opened because too many are open.
+func concernsOneFile(err error) bool {
+	return slices.ContainsFunc([]error{fs.ErrNotExist, fs.ErrExist, fs.ErrPermission, syscall.EISDIR, syscall.ENOTDIR, syscall.EMFILE, syscall.ENFILE},
+		func(target error) bool { return errors.Is(err, target) })
 }
 
 // damaged fences the log because durable data has changed.

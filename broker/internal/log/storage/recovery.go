@@ -389,7 +389,7 @@ func (l *Log) checkpoint(durably bool) error {
 		if err := l.settleNames(); err != nil {
 			return err
 		}
-		if err := l.env.FS.SyncDir(l.dir); err != nil {
+		if err := l.fs.SyncDir(l.dir); err != nil {
 			return err
 		}
 		return l.setRecoveryPoint(l.end.Load(), true)

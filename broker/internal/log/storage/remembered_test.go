@@ -125,7 +125,7 @@ func TestProducersAreRemembered(t *testing.T) {
 				if first, open := r.log.FirstUnstableOffset(stable); open {
 					stable = first
 				}
-				if err := NewCleaner(CleanerConfig{}).Clean(r.log, epochStart, stable); err != nil {
+				if err := NewCleaner(CleanerConfig{}).Clean(CleanCandidate{Log: r.log, LastStable: stable}, epochStart); err != nil {
 					t.Fatal(err)
 				}
 				what += ", compacted"

@@ -170,7 +170,7 @@ func (d *Directory) finishRepair() error {
 
 // readIfExists returns a file of a log, or nothing if it is missing.
 func (l *Log) readIfExists(name string) ([]byte, error) {
-	data, err := vfs.ReadFile(l.env.FS, l.path(name))
+	data, err := vfs.ReadFile(&l.fs, l.path(name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

@@ -28,7 +28,7 @@ type hole struct {
 }
 
 func openSalvage(env *Env, dir string) (*salvage, error) {
-	l := &Log{env: env, dir: dir}
+	l := &Log{env: env, fs: logFS{FS: env.FS}, dir: dir}
 	s := &salvage{log: l}
 	names, err := env.FS.List(dir)
 	if err != nil {

@@ -85,7 +85,7 @@ func parseSegmentName(name, suffix string) (int64, bool) {
 
 func (l *Log) newSegment(base int64) *segment {
 	handleOf := func(suffix string) handle {
-		return handle{cache: l.env.Files, fs: l.env.FS, dir: l.dir, base: base, suffix: suffix, writable: true}
+		return handle{cache: l.env.Files, fs: &l.fs, dir: l.dir, base: base, suffix: suffix, writable: true}
 	}
 	s := &segment{base: base, firstTime: -1}
 	s.file = handleOf(logSuffix)
@@ -102,20 +102,20 @@ func (l *Log) createSegment(base int64, durably bool) (*segment, error) {
 	s := l.newSegment(base)
 	// A failed attempt or a reset log may have left these files.
 	for _, suffix := range []string{logSuffix, indexSuffix, timesSuffix, abortedSuffix} {
-		if err := l.env.FS.Remove(l.path(segmentName(base, suffix))); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := l.fs.Remove(l.path(segmentName(base, suffix))); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, fmt.Errorf("storage: create segment: %w", err)
 		}
 	}
-	f, err := l.env.FS.Create(s.file.name())
+	f, err := l.fs.Create(s.file.name())
 	if err != nil {
 		return nil, fmt.Errorf("storage: create segment: %w", err)
 	}
 	s.file.adopt(f)
 	defer s.file.release()
 	if durably {
-		if err := l.env.FS.SyncDir(l.dir); err != nil {
+		if err := l.fs.SyncDir(l.dir); err != nil {
 			s.file.drop()
-			_ = l.env.FS.Remove(s.file.name())
+			_ = l.fs.Remove(s.file.name())
 			return nil, fmt.Errorf("storage: create segment: %w", err)
 		}
 	}

@@ -134,7 +134,7 @@ func (l *Log) endCommit(e *entry, failed error) error {
 	return nil
 }
 
-// syncDamaged syncs the active segment of a damaged log, which accepts no other sync. It may be the last copy of
+// syncDamaged syncs the active segment of a fenced log, which accepts no other sync. It may be the last copy of
 // acknowledged records.
 func (l *Log) syncDamaged() {
 	l.mu.Lock()

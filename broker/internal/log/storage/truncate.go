@@ -79,7 +79,7 @@ func (l *Log) removeActive() error {
 	if err := l.removeSegmentFiles(s.base); err != nil {
 		return err
 	}
-	if err := l.env.FS.SyncDir(l.dir); err != nil {
+	if err := l.fs.SyncDir(l.dir); err != nil {
 		return err
 	}
 	l.segments = l.segments[:len(l.segments)-1]
@@ -253,7 +253,7 @@ func (l *Log) noteLastTimes(s *segment, f io.ReaderAt) error {
 // removeSnapshots removes the producer snapshots with from < offset < to, durably. If one came back
 // after a power failure, it would describe batches that others have replaced.
 func (l *Log) removeSnapshots(from, to int64) error {
-	names, err := l.env.FS.List(l.dir)
+	names, err := l.fs.List(l.dir)
 	if err != nil {
 		return err
 	}
@@ -266,7 +266,7 @@ func (l *Log) removeSnapshots(from, to int64) error {
 		}
 		if at <= from || at >= to {
 			l.snapshotAt = max(l.snapshotAt, at)
-		} else if err := l.env.FS.Remove(l.path(name)); err != nil {
+		} else if err := l.fs.Remove(l.path(name)); err != nil {
 			return err
 		} else {
 			removed = true
@@ -275,7 +275,7 @@ func (l *Log) removeSnapshots(from, to int64) error {
 	if !removed {
 		return nil
 	}
-	return l.env.FS.SyncDir(l.dir)
+	return l.fs.SyncDir(l.dir)
 }
 
 // ResetTo removes everything and starts the log at offset, durably. A damaged log accepts writes
@@ -312,6 +312,7 @@ func (l *Log) ResetTo(offset int64) error {
 // counts as damaged until the next ResetTo, and other logs of the directory are not affected. The
 // caller holds all locks.
 func (l *Log) reset(what string, offset int64) error {
+	l.truncations++
 	l.hints.clear()
 	if err := l.forgetJournal(); err != nil {
 		return l.failed(what, err)
@@ -357,7 +358,7 @@ func (l *Log) restartAt(offset int64) error {
 		if err := l.removeSegmentFiles(s.base); err != nil {
 			return err
 		}
-		if err := l.env.FS.SyncDir(l.dir); err != nil {
+		if err := l.fs.SyncDir(l.dir); err != nil {
 			return err
 		}
 		l.segments = l.segments[:len(l.segments)-1]
@@ -367,11 +368,11 @@ func (l *Log) restartAt(offset int64) error {
 	}
 	l.epochs = epochs{dirty: true}
 	l.producers.clear()
-	if err := l.env.FS.Remove(l.path(epochCheckpointName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := l.fs.Remove(l.path(epochCheckpointName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	if l.owner != nil {
-		if err := vfs.ReplaceFile(l.env.FS, l.dir, partitionMetadata, encodeTopicID(*l.owner)); err != nil {
+		if err := vfs.ReplaceFile(&l.fs, l.dir, partitionMetadata, encodeTopicID(*l.owner)); err != nil {
 			return err
 		}
 		l.owner = nil
@@ -451,7 +452,7 @@ func (l *Log) startAt(offset int64) error {
 // and removes the rest.
 func (l *Log) removeSegmentFiles(base int64) error {
 	for _, suffix := range []string{indexSuffix, timesSuffix, abortedSuffix, logSuffix} {
-		if err := l.env.FS.Remove(l.path(segmentName(base, suffix))); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := l.fs.Remove(l.path(segmentName(base, suffix))); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}

@@ -24,7 +24,7 @@ func TestCompactionPassesUnreadableBatches(t *testing.T) {
 		}
 		mustAppend(t, l, b)
 	}
-	if err := r.cleaner.Clean(l, r.now, l.EndOffset()); err != nil {
+	if err := r.cleaner.Clean(CleanCandidate{Log: l, LastStable: l.EndOffset()}, r.now); err != nil {
 		t.Fatal(err)
 	}
 	if stats := r.cleaner.Stats(); stats.RecordsRemoved != 1 || stats.Unreadable != 1 {
