@@ -39,7 +39,7 @@ func TestRedriveCommand(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- app.Run(ctx) }()
-	l.run("", "consume", dead, "--count", "6", "--read-committed") // this waits for the dead letters
+	l.run("", "consume", dead, "--count", "6") // this waits for the dead letters
 	cancel()
 	if err := <-ended; err != nil {
 		t.Fatal(err)

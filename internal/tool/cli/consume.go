@@ -35,7 +35,11 @@ func consumeCommand() *cobra.Command {
 		Long: `Write a topic's records to the standard output. The command ends after --count records, at the end of
 the topic with --until-end, or with Ctrl-C. It reads all partitions and does not join a group. With
 --json each record is one line of JSON, and bytes that are not valid UTF-8 are base64. On a terminal,
-control characters are escaped. Files and pipes get the records unchanged.`,
+control characters are escaped. Files and pipes get the records unchanged.
+
+It shows only committed records, so the topic ends where its oldest open transaction begins. With
+--read-committed=false it also shows the records of open and aborted transactions. The output of an
+exactly-once app then seems to have duplicates after a crash.`,
 		Example: `  leat consume greetings --from start --count 10 --format '%p@%o %k: %s\n'`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -49,7 +53,9 @@ control characters are escaped. Files and pipes get the records unchanged.`,
 			if f.skip {
 				f.unreadable = func(err *client.UnreadableError) { cmd.PrintErrln("skipped:", plainError{err}) }
 			}
-			err = f.run(cmd, func(ctx context.Context, s *session) error { return f.consume(ctx, s, args[0], parsed) })
+			err = f.run(cmd, func(ctx context.Context, s *session) error {
+				return f.consume(ctx, s, args[0], parsed, cmd.ErrOrStderr())
+			})
 			if _, ok := errors.AsType[*client.UnreadableError](err); ok {
 				return fmt.Errorf("%w; --skip-unreadable continues after them", err)
 			}
@@ -62,13 +68,13 @@ control characters are escaped. Files and pipes get the records unchanged.`,
 	cmd.Flags().StringVar(&f.format, "format", `%s\n`, formatHelp)
 	cmd.Flags().Int32Var(&f.partition, "partition", -1, "read only this partition")
 	cmd.Flags().BoolVar(&f.untilEnd, "until-end", false, "end after the records that exist at the start")
-	cmd.Flags().BoolVar(&f.committed, "read-committed", false, "skip records of open and aborted transactions")
+	cmd.Flags().BoolVar(&f.committed, "read-committed", true, "skip aborted transactions and wait for open ones; =false shows all records")
 	cmd.Flags().BoolVar(&f.skip, "skip-unreadable", false, "report batches that cannot be read, and continue after them")
 	return cmd
 }
 
 // consume reads until it is done or ctx ends.
-func (f *consumeFlags) consume(ctx context.Context, s *session, topic string, layout *format) error {
+func (f *consumeFlags) consume(ctx context.Context, s *session, topic string, layout *format, notes io.Writer) error {
 	value := topic
 	if f.partition >= 0 {
 		value = fmt.Sprintf("%s:%d", topic, f.partition)
@@ -81,6 +87,11 @@ func (f *consumeFlags) consume(ctx context.Context, s *session, topic string, la
 	if err != nil {
 		return err
 	}
+	if f.committed && f.untilEnd {
+		if err := s.noteOpenTransactions(ctx, partitions, ends, notes); err != nil {
+			return err
+		}
+	}
 	c := consumer{flags: f, topic: topic, format: layout, out: bufio.NewWriterSize(exact(s.out), 64<<10), ends: ends}
 	defer c.out.Flush()
 	if f.untilEnd {
@@ -90,6 +101,25 @@ func (f *consumeFlags) consume(ctx context.Context, s *session, topic string, la
 		}
 	}
 	return s.Read(ctx, client.FetcherConfig{ReadCommitted: f.committed}, client.ResetFail, begin, c.write)
+}
+
+// noteOpenTransactions tells the user which partitions end early, because an open transaction hides the rest.
+func (s *session) noteOpenTransactions(ctx context.Context, partitions []client.Partition, stable map[client.Partition]int64, notes io.Writer) error {
+	ends, err := s.ListOffsets(ctx, partitions, client.LatestOffset, false)
+	if err != nil {
+		return err
+	}
+	// A partition that only got more records since stable was looked up has a new stable offset too.
+	still, err := s.ListOffsets(ctx, partitions, client.LatestOffset, true)
+	if err != nil {
+		return err
+	}
+	for _, p := range partitions {
+		if ends[p] > stable[p] && still[p] == stable[p] {
+			fmt.Fprintf(notes, "note: an open transaction hides partition %d from offset %d on: --read-committed=false shows the rest\n", p.Partition, stable[p])
+		}
+	}
+	return nil
 }
 
 // positions returns the offsets that from, the value of --from, stands for, and the ends of the partitions.

@@ -1,11 +1,14 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"pgregory.net/rapid"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -70,6 +73,27 @@ func TestLastRecordsOfTransactions(t *testing.T) {
 		if strings.Join(got, " ") != c.want {
 			t.Errorf("--from %s %s shows %v, want %s", c.from, c.flag, got, c.want)
 		}
+	}
+}
+
+func TestConsumeShowsCommittedRecords(t *testing.T) {
+	l := newLeat(t)
+	topic := name("committed")
+	l.run("", "topic", "create", topic, "--partitions", "1", "--replication-factor", "1")
+	l.transactions(topic, 0, "a aborted", "a")
+	if got := l.run("", "consume", topic, "--until-end"); got != "a\n" {
+		t.Errorf("got %q, want the record once", got)
+	}
+	open, err := kgo.NewClient(kgo.SeedBrokers(l.addr), kgo.TransactionalID(topic), kgo.TransactionTimeout(10*time.Minute))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer open.Close()
+	if err := errors.Join(open.BeginTransaction(), open.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Value: []byte("b")}).FirstErr()); err != nil {
+		t.Fatal(err)
+	}
+	if got := l.run("", "consume", topic, "--until-end"); !strings.HasSuffix(got, "rest\na\n") || !strings.Contains(got, "hides partition 0 from offset 4 on") {
+		t.Errorf("got %q, want a note about the open transaction, and the committed record", got)
 	}
 }
 

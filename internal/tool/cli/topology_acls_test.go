@@ -122,7 +122,7 @@ func TestTopologyACLs(t *testing.T) {
 		ended <- err
 	}()
 	l.run("a\nb\n", "produce", "words", "--command-config", settings("admin"))
-	if out, err := l.try(ctx, "", "consume", "totals", "--count", "2", "--read-committed", "--command-config", settings("admin")); err != nil || out == "" {
+	if out, err := l.try(ctx, "", "consume", "totals", "--count", "2", "--command-config", settings("admin")); err != nil || out == "" {
 		t.Errorf("the app has written %q, error %v", out, err)
 	}
 	await.True(t, "the sink has written", func() bool { return len(target.Records()) == 2 })

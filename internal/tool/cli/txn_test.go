@@ -145,7 +145,7 @@ func TestAbortTransactions(t *testing.T) {
 		t.Errorf("the fenced producer commits: %v", err)
 	}
 	read[map[string]string](l, "txn", "abort", id)
-	out := l.run("", "consume", topic, "--partition", "0", "--from", "start", "--until-end", "--format", `%s\n`, "--read-committed")
+	out := l.run("", "consume", topic, "--partition", "0", "--from", "start", "--until-end", "--format", `%s\n`)
 	if out != "first\n" {
 		t.Errorf("committed records: %q", out)
 	}
