@@ -208,9 +208,9 @@ func (r *Replica) ListOffset(timestamp int64, committed bool, currentLeaderEpoch
 		start := r.log.StartOffset()
 		return partition.Listed{Offset: start, Timestamp: -1, LeaderEpoch: r.log.EpochAt(start)}, nil
 	case maxTimestamp:
-		offset, at, epoch := r.log.MaxTimestamp()
-		if offset < 0 || offset >= limit {
-			return none, nil
+		offset, at, epoch, err := r.log.MaxTimestamp(limit)
+		if err != nil {
+			return none, r.readError(err)
 		}
 		return partition.Listed{Offset: offset, Timestamp: at, LeaderEpoch: epoch}, nil
 	}

@@ -98,7 +98,7 @@ func TestLogAppendTime(t *testing.T) {
 	if info.LogAppendTime != epochStart.UnixMilli() || record.Batch(b).Validate() != nil || record.Batch(b).MaxTimestamp() != epochStart.UnixMilli() {
 		t.Errorf("%+v, batch at %d", info, record.Batch(b).MaxTimestamp())
 	}
-	if offset, ts, epoch := l.MaxTimestamp(); offset != 0 || ts != epochStart.UnixMilli() || epoch != 0 {
+	if offset, ts, epoch, err := l.MaxTimestamp(l.EndOffset()); err != nil || offset != 0 || ts != epochStart.UnixMilli() || epoch != 0 {
 		t.Errorf("largest timestamp %d at %d, epoch %d", ts, offset, epoch)
 	}
 	mustAppend(t, l, idempotentBatch(1, 0, 0, 1))
@@ -112,7 +112,7 @@ func TestMaxTimestampAndEpochs(t *testing.T) {
 	cfg := smallConfig()
 	cfg.SegmentBytes = 200
 	l := mustOpen(t, disk, cfg)
-	if offset, ts, epoch := l.MaxTimestamp(); offset != -1 || ts != -1 || epoch != -1 {
+	if offset, ts, epoch, err := l.MaxTimestamp(l.EndOffset()); err != nil || offset != -1 || ts != -1 || epoch != -1 {
 		t.Error("an empty log has a largest timestamp")
 	}
 	for i, times := range [][]time.Duration{{0, 5}, {30, 50, 40}, {10}, {50}, {1, 2, 3}} {
@@ -125,7 +125,7 @@ func TestMaxTimestampAndEpochs(t *testing.T) {
 	}
 	check := func(l *Log) {
 		t.Helper()
-		if offset, ts, epoch := l.MaxTimestamp(); offset != 3 || ts != epochStart.Add(50*time.Second).UnixMilli() || epoch != 1 {
+		if offset, ts, epoch, err := l.MaxTimestamp(l.EndOffset()); err != nil || offset != 3 || ts != epochStart.Add(50*time.Second).UnixMilli() || epoch != 1 {
 			t.Errorf("largest timestamp %d at offset %d, epoch %d", ts, offset, epoch)
 		}
 		for _, c := range [][4]int64{{0, 2, 0, 2}, {1, 5, 1, 5}, {3, 7, 3, 7}, {4, 10, 4, 10}, {9, -1, -1, -1}, {-1, -1, -1, -1}} {

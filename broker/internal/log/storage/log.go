@@ -322,7 +322,8 @@ func (l *Log) Producers() []Producer {
 
 // FirstUnstableOffset returns the first offset of the oldest transaction that is open or ends at or
 // above the high watermark. ok is false if there is none. The last stable offset is this offset or,
-// without one, the high watermark.
+// without one, the high watermark. If the first records of the transaction were deleted, it is the
+// start of the log, because consumers cannot fetch before that.
 func (l *Log) FirstUnstableOffset(highWatermark int64) (offset int64, ok bool) {
 	if !l.unstable.Load() {
 		return 0, false
@@ -331,8 +332,9 @@ func (l *Log) FirstUnstableOffset(highWatermark int64) (offset int64, ok bool) {
 	defer l.mu.Unlock()
 	if offset, ok = l.producers.firstUnstable(highWatermark); !ok {
 		l.unstable.Store(false)
+		return 0, false
 	}
-	return offset, ok
+	return max(offset, l.start.Load()), true
 }
 
 // TransactionState is the part of a producer's state that decides whether a leader accepts a

@@ -64,6 +64,46 @@ func (l *Log) headerOf(s *segment, offset int64) (record.Batch, error) {
 	}
 }
 
+// eachHeader calls visit with the header and the position of each batch of a segment, from the one that
+// contains offset on, as long as visit returns true. The header is valid only during the call.
+func (l *Log) eachHeader(s *segment, offset int64, visit func(h record.Batch, position int64) (bool, error)) error {
+	f, err := s.file.acquire()
+	if err != nil {
+		return err
+	}
+	defer s.file.release()
+	w := windows.Get().(*window)
+	defer windows.Put(w)
+	w.reset(f)
+	size := s.size.Load()
+	position, err := l.lookup(s, w, offset, size)
+	for more := true; more && err == nil && position < size; {
+		var h record.Batch
+		if h, err = w.header(position, size); err != nil {
+			return l.unreadable(s, position, offset, err)
+		}
+		if h.LastOffset() >= offset {
+			more, err = visit(h, position)
+		}
+		position += int64(h.Size())
+	}
+	return err
+}
+
+// batchAt reads the batch that has this position, offset and size.
+func (l *Log) batchAt(s *segment, position, offset int64, size int) (record.Batch, error) {
+	f, err := s.file.acquire()
+	if err != nil {
+		return nil, err
+	}
+	defer s.file.release()
+	batch := make(record.Batch, size)
+	if err := vfs.ReadFull(f, batch, position); err != nil {
+		return nil, l.unreadable(s, position, offset, err)
+	}
+	return batch, nil
+}
+
 // OffsetForTimestamp returns the offset, timestamp and leader epoch of the first record with a
 // timestamp, in ms, at or after the given one. All are -1 if there is none.
 func (l *Log) OffsetForTimestamp(at int64) (offset, timestamp int64, epoch int32, err error) {
@@ -96,51 +136,48 @@ func (l *Log) findTime(s *segment, from, at int64) (offset, timestamp int64, epo
 	if err != nil {
 		return none(err)
 	}
-	f, err := s.file.acquire()
-	if err != nil {
-		return none(err)
-	}
-	defer s.file.release()
-	w := windows.Get().(*window)
-	defer windows.Put(w)
-	w.reset(f)
-	size := s.size.Load()
-	position, err := l.lookup(s, w, start, size)
-	if err != nil {
-		return none(err)
-	}
-	for position < size {
-		h, err := w.header(position, size)
+	offset, timestamp, epoch = -1, -1, -1
+	err = l.eachHeader(s, start, func(h record.Batch, position int64) (bool, error) {
+		if h.MaxTimestamp() < at || h.IsControl() {
+			return true, nil
+		}
+		batch, err := l.batchAt(s, position, h.BaseOffset(), h.Size())
 		if err != nil {
-			return none(l.unreadable(s, position, start, err))
+			return false, err
 		}
-		batchSize := int64(h.Size())
-		if h.LastOffset() >= start && h.MaxTimestamp() >= at && !h.IsControl() {
-			batch := make(record.Batch, batchSize)
-			if err := vfs.ReadFull(f, batch, position); err != nil {
-				return none(l.unreadable(s, position, start, err))
-			}
-			offset, timestamp, err = firstAt(batch, from, at)
-			if err != nil {
-				return none(fmt.Errorf("storage: %s at byte %d: %w", s.file.name(), position, err))
-			}
-			if offset >= 0 {
-				return offset, timestamp, batch.LeaderEpoch(), nil
-			}
+		if offset, timestamp, err = firstAt(batch, from, at); err != nil {
+			return false, fmt.Errorf("storage: %s at byte %d: %w", s.file.name(), position, err)
 		}
-		position += batchSize
+		if offset >= 0 {
+			epoch = batch.LeaderEpoch()
+		}
+		return offset < 0, nil
+	})
+	if err != nil {
+		return none(err)
 	}
-	return none(nil)
+	return offset, timestamp, epoch, nil
 }
 
 // startOfTime returns an offset from which to search: all earlier records of the segment have
-// smaller timestamps than at. It uses the time index if the entry agrees with its batch.
+// smaller timestamps than at.
 func (l *Log) startOfTime(s *segment, from, at int64) (int64, error) {
+	h, err := l.indexedByTime(s, func(timestamp, _ int64) bool { return timestamp >= at })
+	if h == nil {
+		return from, err
+	}
+	return max(from, h.NextOffset()), nil
+}
+
+// indexedByTime returns the header of the batch that has the last entry of the time index before those for
+// which after is true. That batch has a larger timestamp than all earlier ones of the segment. The result
+// is nil if there is no such entry, or if the entry does not agree with its batch.
+func (l *Log) indexedByTime(s *segment, after func(timestamp, offset int64) bool) (record.Batch, error) {
 	for range 2 {
 		scratch := scratches.Get().(*[]byte)
 		entry, ok, err := s.times.search(*scratch, func(e []byte) bool {
-			t, _ := timeEntry(e)
-			return t >= at
+			timestamp, relative := timeEntry(e)
+			return after(timestamp, s.base+int64(relative))
 		})
 		timestamp, relative := int64(0), int32(0)
 		if ok {
@@ -148,23 +185,23 @@ func (l *Log) startOfTime(s *segment, from, at int64) (int64, error) {
 		}
 		scratches.Put(scratch)
 		if err != nil || !ok {
-			return from, err
+			return nil, err
 		}
 		h, err := l.headerOf(s, s.base+int64(relative))
 		if err != nil {
-			return from, err
+			return nil, err
 		}
 		if h.MaxTimestamp() == timestamp && h.LastOffset() == s.base+int64(relative) {
-			return max(from, h.NextOffset()), nil
+			return h, nil
 		}
 		if s == l.active() {
-			return from, nil // only the appender changes this index
+			break // only the appender changes this index
 		}
 		if err := l.rebuildIndexes(s, "a time is not that of its batch"); err != nil {
-			return from, err
+			return nil, err
 		}
 	}
-	return from, nil
+	return nil, nil
 }
 
 // firstAt returns the first record of a batch, from an offset on, with a timestamp of at least at.
@@ -182,30 +219,4 @@ func firstAt(batch record.Batch, from, at int64) (offset, timestamp int64, err e
 		return -1, -1, nil
 	}
 	return max(from, batch.BaseOffset()), batch.MaxTimestamp(), batch.ValidateChecksum()
-}
-
-// MaxTimestamp returns the offset, timestamp and leader epoch of the first record with the largest
-// timestamp, in ms (KIP-734). All are -1 if there is none or if it cannot be read.
-func (l *Log) MaxTimestamp() (offset, timestamp int64, epoch int32) {
-	l.readMu.RLock()
-	defer l.readMu.RUnlock()
-	newest := int64(-1)
-	from := l.start.Load()
-	for _, s := range l.segments[l.segmentOf(from):] {
-		if t, err := l.largestTimestamp(s); err == nil {
-			newest = max(newest, t)
-		}
-	}
-	if newest < 0 {
-		return -1, -1, -1
-	}
-	for _, s := range l.segments[l.segmentOf(from):] {
-		if s.maxTime.Load() < newest {
-			continue
-		}
-		if offset, timestamp, epoch, err := l.findTime(s, max(from, s.base), newest); err == nil && offset >= 0 {
-			return offset, timestamp, epoch
-		}
-	}
-	return -1, -1, -1
 }
