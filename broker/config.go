@@ -330,9 +330,14 @@ func (c *Config) complete() error {
 			return err
 		}
 	}
-	if _, err := metadata.ParseTopicConfig(c.Topics.Defaults); err != nil {
+	defaults, err := metadata.NormalizeTopicConfig(c.Topics.Defaults)
+	if err == nil {
+		_, err = metadata.ParseTopicConfig(defaults)
+	}
+	if err != nil {
 		return fmt.Errorf("%w: topic defaults: %w", ErrConfig, err)
 	}
+	c.Topics.Defaults = defaults
 	if _, err := c.listeners(); err != nil {
 		return err
 	}

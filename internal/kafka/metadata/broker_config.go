@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"math"
 	"slices"
 	"strings"
 )
@@ -28,9 +29,6 @@ func makeDynamicKeys() []DynamicKey {
 			Doc: "Set to '*' on a broker that must not get more replicas. Its replicas stay."}},
 	}
 	for _, k := range topicKeys {
-		if k.Unused != "" {
-			continue
-		}
 		for _, s := range k.Synonyms {
 			key := DynamicKey{ConfigKey: k, topicDefault: true, ClusterOnly: s.Name == "min.insync.replicas" || s.Name == "unclean.leader.election.enable"}
 			key.Name, key.Doc = s.Name, "The default of the topic configuration "+k.Name+". "+k.Doc
@@ -51,11 +49,16 @@ func LookupDynamicKey(name string) (*DynamicKey, bool) {
 	return &dynamicKeys[n], true
 }
 
-// Validate checks a value for the configuration.
-func (k *DynamicKey) Validate(value string) error {
-	if k.topicDefault { // possibly in another unit than the topic configuration
-		_, _, _, _, err := TopicDefault(k.Name, value)
-		return err
+// Normalize checks a value and returns its normal form. See [ConfigKey.Normalize].
+func (k *DynamicKey) Normalize(value string) (string, error) {
+	if !k.topicDefault {
+		return k.ConfigKey.Normalize(value)
 	}
-	return k.ConfigKey.Validate(value)
+	if _, _, _, _, err := TopicDefault(k.Name, value); err != nil {
+		return "", err
+	}
+	// The bounds of the topic configuration may be in another unit, and TopicDefault has checked them.
+	unbounded := k.ConfigKey
+	unbounded.min = math.MinInt64
+	return unbounded.Normalize(value)
 }

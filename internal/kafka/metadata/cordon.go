@@ -13,8 +13,8 @@ func (i *Image) Cordoned(broker int32) bool {
 	return len(SplitList(text)) > 0
 }
 
-func checkCordon(items []string) string {
-	if len(items) == 0 || len(items) == 1 && items[0] == "*" {
+func checkCordon(list string) string {
+	if list == "" || list == "*" {
 		return ""
 	}
 	return "must be '*', for the one directory of the broker, or empty"

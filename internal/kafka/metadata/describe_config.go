@@ -29,10 +29,13 @@ func AddConfigValue(values []ConfigValue, source kmsg.ConfigSource, set map[stri
 // DescribeTopicConfigs returns all configurations of a topic, sorted by name. set are those that
 // were set on the topic. broker and static are as for [Image.TopicConfigDefaults].
 func (i *Image) DescribeTopicConfigs(set map[string]string, broker int32, static map[string]string) []DescribedConfig {
-	configs := make([]DescribedConfig, len(topicKeys))
+	configs := make([]DescribedConfig, 0, len(topicKeys))
 	for n := range topicKeys {
 		k := &topicKeys[n]
 		values := AddConfigValue(nil, kmsg.ConfigSourceDynamicTopicConfig, set, k.Name)
+		if k.hidden && values == nil {
+			continue
+		}
 		brokerName := k.Name
 		if len(k.Synonyms) > 0 {
 			brokerName = k.Synonyms[0].Name
@@ -51,7 +54,7 @@ func (i *Image) DescribeTopicConfigs(set map[string]string, broker int32, static
 		value, ok = static[k.Name]
 		add(value, ok, kmsg.ConfigSourceStaticBrokerConfig)
 		add(k.Default, true, kmsg.ConfigSourceDefaultConfig)
-		configs[n] = k.Describe(values)
+		configs = append(configs, k.Describe(values))
 	}
 	return configs
 }

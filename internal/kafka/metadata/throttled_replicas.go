@@ -26,7 +26,8 @@ func (t ThrottledReplicas) Has(partition, broker int32) bool {
 }
 
 // checkThrottled returns what is wrong with a list of throttled replicas, or "".
-func checkThrottled(items []string) string {
+func checkThrottled(list string) string {
+	items := SplitList(list)
 	for _, item := range items {
 		partition, broker, pair := strings.Cut(item, ":")
 		_, errP := strconv.ParseUint(partition, 10, 31)

@@ -3,6 +3,7 @@ package metadata
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -24,54 +25,99 @@ func LookupTopicKey(name string) (*ConfigKey, bool) {
 	return &topicKeys[n], true
 }
 
-// Validate checks a value for the configuration, as Kafka does.
-func (k *ConfigKey) Validate(value string) error {
-	invalid := func(format string, args ...any) error {
-		return fmt.Errorf("%w: Invalid value %.100s for configuration %s: %s", ErrConfig, value, k.Name, fmt.Sprintf(format, args...))
+// LookupKey returns the description of a configuration that clients can set on resources of this kind.
+func (r Resource) LookupKey(name string) (*ConfigKey, bool) {
+	if r == TopicResource {
+		return LookupTopicKey(name)
 	}
+	if k, ok := LookupDynamicKey(name); ok {
+		return &k.ConfigKey, true
+	}
+	return nil, false
+}
+
+// Normalize checks a value and returns it in the form in which Kafka shows it: "+01 " becomes "1", "TRUE"
+// becomes "true", and "compact, delete" becomes "compact,delete". Tools parse the values that they
+// get from DescribeConfigs, and some fail on any other form.
+func (k *ConfigKey) Normalize(value string) (string, error) {
+	normal, complaint := k.parse(strings.TrimSpace(value))
+	if complaint == "" && k.check != nil {
+		complaint = k.check(normal)
+	}
+	if complaint != "" {
+		return "", fmt.Errorf("%w: Invalid value %.100s for configuration %s: %s", ErrConfig, value, k.Name, complaint)
+	}
+	return normal, nil
+}
+
+// parse returns the normal form of a value, or what is wrong with it in Kafka's words.
+func (k *ConfigKey) parse(value string) (normal, complaint string) {
 	switch k.Type {
 	case BooleanConfig:
-		if !strings.EqualFold(value, "true") && !strings.EqualFold(value, "false") {
-			return invalid("Expected value to be either true or false")
+		if normal = strings.ToLower(value); normal != "true" && normal != "false" {
+			return "", "Expected value to be either true or false"
 		}
+		return normal, ""
 	case IntConfig, LongConfig:
-		bits, name := 64, "LONG"
+		bits := 64
 		if k.Type == IntConfig {
-			bits, name = 32, "INT"
+			bits = 32
 		}
-		n, err := strconv.ParseInt(strings.TrimSpace(value), 10, bits)
-		if err != nil {
-			return invalid("Not a number of type %s", name)
+		n, err := strconv.ParseInt(value, 10, bits)
+		switch {
+		case err != nil:
+			return "", "Not a number of type " + k.Type.String()
+		case n < k.min:
+			return "", fmt.Sprint("Value must be at least ", k.min)
+		case k.max != 0 && n > k.max:
+			return "", fmt.Sprint("Value must be no more than ", k.max)
 		}
-		if float64(n) < k.min {
-			return invalid("Value must be at least %v", k.min)
-		}
+		return strconv.FormatInt(n, 10), ""
 	case DoubleConfig:
-		n, err := strconv.ParseFloat(strings.TrimSpace(value), 64)
-		if err != nil || math.IsNaN(n) {
-			return invalid("Not a number of type DOUBLE")
+		n, err := strconv.ParseFloat(value, 64)
+		switch {
+		case err != nil || math.IsNaN(n):
+			return "", "Not a number of type DOUBLE"
+		case n < float64(k.min) || n > float64(k.max):
+			return "", fmt.Sprintf("Value must be between %d and %d", k.min, k.max)
 		}
-		if n < k.min || n > k.max {
-			return invalid("Value must be between %v and %v", k.min, k.max)
-		}
-	case StringConfig:
-		if k.oneOf != nil && !slices.Contains(k.oneOf, value) {
-			return invalid("String must be one of: %s", strings.Join(k.oneOf, ", "))
-		}
-	case ListConfig:
-		items := SplitList(value)
-		for _, item := range items {
-			if k.oneOf != nil && !slices.Contains(k.oneOf, item) {
-				return invalid("String must be one of: %s", strings.Join(k.oneOf, ", "))
-			}
-		}
-		if k.check != nil {
-			if complaint := k.check(items); complaint != "" {
-				return invalid("%s", complaint)
-			}
-		}
+		return javaDouble(n), ""
 	}
-	return nil
+	items := []string{value}
+	if k.Type == ListConfig {
+		items = distinct(SplitList(value))
+	}
+	if k.oneOf != nil && slices.ContainsFunc(items, func(item string) bool { return !slices.Contains(k.oneOf, item) }) {
+		return "", "String must be one of: " + strings.Join(k.oneOf, ", ")
+	}
+	return strings.Join(items, ","), ""
+}
+
+// javaDouble formats a number like Java's Double.toString: 1.0, 0.001, 1.0E-4.
+func javaDouble(n float64) string {
+	format := byte('f')
+	if size := math.Abs(n); size != 0 && (size < 1e-3 || size >= 1e7) {
+		format = 'E'
+	}
+	digits, exponent, scientific := strings.Cut(strconv.FormatFloat(n, format, -1, 64), "E")
+	if !strings.Contains(digits, ".") {
+		digits += ".0"
+	}
+	if !scientific {
+		return digits
+	}
+	power, _ := strconv.Atoi(exponent) // removes the plus sign and zeros
+	return digits + "E" + strconv.Itoa(power)
+}
+
+// distinct removes repeated items and keeps the order.
+func distinct(items []string) []string {
+	seen := make(map[string]bool, len(items))
+	return slices.DeleteFunc(items, func(item string) bool {
+		repeated := seen[item]
+		seen[item] = true
+		return repeated
+	})
 }
 
 // SplitList splits the value of a list configuration.
@@ -85,27 +131,36 @@ func SplitList(value string) []string {
 	return items
 }
 
-// ValidateTopicConfig checks the name and the value of a topic configuration.
-func ValidateTopicConfig(name, value string) error {
-	k, ok := LookupTopicKey(name)
-	if !ok {
-		return fmt.Errorf("%w: Unknown topic config name: %.100s", ErrConfig, name)
+// NormalizeTopicConfig checks the names and values of a topic's configuration, and returns a copy with
+// the values in their normal form. See [ConfigKey.Normalize].
+func NormalizeTopicConfig(config map[string]string) (map[string]string, error) {
+	normal := make(map[string]string, len(config))
+	for _, name := range ConfigNames(config) {
+		k, ok := LookupTopicKey(name)
+		if !ok {
+			return nil, fmt.Errorf("%w: Unknown topic config name: %.100s", ErrConfig, name)
+		}
+		var err error
+		if normal[name], err = k.Normalize(config[name]); err != nil {
+			return nil, err
+		}
 	}
-	return k.Validate(value)
+	return normal, nil
 }
 
 // TopicConfig is the configuration of a topic, including defaults. [Duration] converts its times.
 type TopicConfig struct {
 	Delete, Compact       bool // cleanup.policy
 	CompressionType       string
-	RetentionMs           int64 // -1 for no limit
-	RetentionBytes        int64 // -1 for no limit
+	RetentionMs           int64 // negative for no limit
+	RetentionBytes        int64 // negative for no limit
 	SegmentBytes          int32
 	SegmentMs             int64
 	SegmentIndexBytes     int32
 	IndexIntervalBytes    int32
 	MaxMessageBytes       int32
-	LogAppendTime         bool // message.timestamp.type
+	MaxRecordBytes        int32 // max.decompressed.message.bytes
+	LogAppendTime         bool  // message.timestamp.type
 	TimestampBeforeMaxMs  int64
 	TimestampAfterMaxMs   int64
 	MinInSyncReplicas     int32
@@ -123,20 +178,21 @@ type TopicConfig struct {
 // ones, and all over Kafka's defaults. Usually the layers are the defaults of the broker and what
 // is set on the topic. Unknown names and invalid values fail with ErrConfig.
 func ParseTopicConfig(layers ...map[string]string) (TopicConfig, error) {
+	v := values{}
 	for _, layer := range layers {
-		for _, name := range ConfigNames(layer) {
-			if err := ValidateTopicConfig(name, layer[name]); err != nil {
-				return TopicConfig{}, err
-			}
+		normal, err := NormalizeTopicConfig(layer)
+		if err != nil {
+			return TopicConfig{}, err
 		}
+		maps.Copy(v, normal)
 	}
-	v := values(layers)
 	c := TopicConfig{
 		CompressionType: v.text("compression.type"),
 		RetentionMs:     v.number("retention.ms"), RetentionBytes: v.number("retention.bytes"),
 		SegmentBytes: int32(v.number("segment.bytes")), SegmentMs: v.number("segment.ms"),
 		SegmentIndexBytes: int32(v.number("segment.index.bytes")), IndexIntervalBytes: int32(v.number("index.interval.bytes")),
 		MaxMessageBytes:      int32(v.number("max.message.bytes")),
+		MaxRecordBytes:       int32(v.number("max.decompressed.message.bytes")),
 		LogAppendTime:        v.text("message.timestamp.type") == "LogAppendTime",
 		TimestampBeforeMaxMs: v.number("message.timestamp.before.max.ms"),
 		TimestampAfterMaxMs:  v.number("message.timestamp.after.max.ms"),
@@ -144,9 +200,12 @@ func ParseTopicConfig(layers ...map[string]string) (TopicConfig, error) {
 		DeleteRetentionMs:    v.number("delete.retention.ms"),
 		MinCompactionLagMs:   v.number("min.compaction.lag.ms"), MaxCompactionLagMs: v.number("max.compaction.lag.ms"),
 		FileDeleteDelayMs:     v.number("file.delete.delay.ms"),
-		UncleanLeaderElection: strings.EqualFold(v.text("unclean.leader.election.enable"), "true"),
+		UncleanLeaderElection: v.text("unclean.leader.election.enable") == "true",
 	}
-	c.MinCleanableRatio, _ = strconv.ParseFloat(strings.TrimSpace(v.text("min.cleanable.dirty.ratio")), 64)
+	if size := v.number("internal.segment.bytes"); size > 0 {
+		c.SegmentBytes = int32(size)
+	}
+	c.MinCleanableRatio, _ = strconv.ParseFloat(v.text("min.cleanable.dirty.ratio"), 64)
 	c.LeaderThrottled, c.FollowerThrottled = SplitList(v.text(LeaderThrottledReplicas)), SplitList(v.text(FollowerThrottleReplicas))
 	policies := SplitList(v.text("cleanup.policy"))
 	c.Delete, c.Compact = slices.Contains(policies, "delete"), slices.Contains(policies, "compact")
@@ -157,21 +216,19 @@ func ParseTopicConfig(layers ...map[string]string) (TopicConfig, error) {
 	return c, nil
 }
 
-// values returns the value of the last layer that has one. The values are valid.
-type values []map[string]string
+// values are the configurations that are set, in their normal form.
+type values map[string]string
 
 func (v values) text(name string) string {
-	for n := len(v) - 1; n >= 0; n-- {
-		if value, ok := v[n][name]; ok {
-			return value
-		}
+	if value, ok := v[name]; ok {
+		return value
 	}
 	k, _ := LookupTopicKey(name)
 	return k.Default
 }
 
 func (v values) number(name string) int64 {
-	n, _ := strconv.ParseInt(strings.TrimSpace(v.text(name)), 10, 64)
+	n, _ := strconv.ParseInt(v.text(name), 10, 64)
 	return n
 }
 
@@ -195,17 +252,17 @@ func TopicDefault(name, value string) (topicName, topicValue string, rank int, o
 			if s.Name != name {
 				continue
 			}
-			if s.Factor != 1 {
-				number, err := strconv.ParseInt(strings.TrimSpace(value), 10, 64)
-				if err != nil || number > math.MaxInt64/s.Factor || number < -1 {
-					return "", "", 0, true, fmt.Errorf("%w: Invalid value %.100s for configuration %s: Not a number of type INT", ErrConfig, value, name)
-				}
-				if number >= 0 {
-					number *= s.Factor
-				}
-				value = strconv.FormatInt(number, 10)
+			number, err := strconv.ParseInt(strings.TrimSpace(value), 10, 64)
+			switch {
+			case err == nil && number < 0 && k.Name == "retention.ms":
+				value = "-1" // for brokers, but not for topics, Kafka takes any negative time as no limit
+			case s.Factor == 1:
+			case err != nil || number > math.MaxInt32 || number < math.MinInt32:
+				return "", "", 0, true, fmt.Errorf("%w: Invalid value %.100s for configuration %s: Not a number of type INT", ErrConfig, value, name)
+			default:
+				value = strconv.FormatInt(number*s.Factor, 10)
 			}
-			if err := k.Validate(value); err != nil {
+			if value, err = k.Normalize(value); err != nil {
 				return "", "", 0, true, fmt.Errorf("%s: %w", name, err)
 			}
 			return k.Name, value, rank, true, nil

@@ -1,6 +1,10 @@
 package metadata
 
-import "github.com/twmb/franz-go/pkg/kmsg"
+import (
+	"math"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
 
 // ConfigType is the type of a configuration value, as DescribeConfigs reports it (KIP-569).
 type ConfigType = kmsg.ConfigType
@@ -28,9 +32,10 @@ type ConfigKey struct {
 	Unused string
 	Doc    string
 
-	min, max float64                     // bounds of numbers; max is for DoubleConfig only
-	oneOf    []string                    // allowed strings or items of a list; nil for any
-	check    func(items []string) string // returns what is wrong with a list, or ""; may be nil
+	hidden   bool                      // DescribeConfigs shows it only if it is set
+	min, max int64                     // bounds of numbers; a max of 0 is no bound
+	oneOf    []string                  // allowed strings or items of a list; nil for any
+	check    func(value string) string // returns what else is wrong with a normalized value, or ""; may be nil
 }
 
 // Synonym is a broker configuration that sets the default of a topic configuration. Its value times
@@ -41,23 +46,50 @@ type Synonym struct {
 }
 
 const (
-	notFlushed = "the setting flush of the broker decides when records are on disk"
-	maxInt64   = "9223372036854775807"
-	hour       = 3_600_000 // in milliseconds
+	notFlushed    = "the setting flush of the broker decides when records are on disk"
+	notTiered     = "Leat has no tiered storage, and keeps all records on its disks"
+	noShareGroups = "Leat has no share groups"
+	oneLevel      = "the broker keeps the batches of producers, or converts them at the default level of the codec"
+	maxInt64      = "9223372036854775807"
+	hour          = 3_600_000 // in milliseconds
 )
+
+// refuse returns a check that refuses one value.
+func refuse(refused, complaint string) func(string) string {
+	return func(value string) string {
+		if value == refused {
+			return complaint
+		}
+		return ""
+	}
+}
 
 func same(name string) []Synonym { return []Synonym{{name, 1}} }
 
-// topicKeys is sorted by name. Defaults are those of Kafka 4.
+// topicKeys has every topic configuration of Kafka 4.4 with its default, sorted by name. None may be missing,
+// even if it has no effect: when CreateTopics refuses one, MirrorMaker continues with a topic that has none
+// of its configurations, and so the wrong retention.
 var topicKeys = []ConfigKey{
 	{Name: "cleanup.policy", Type: ListConfig, Default: "delete", Synonyms: same("log.cleanup.policy"),
 		oneOf: []string{"delete", "compact"},
 		Doc:   "How old segments are cleaned up: delete removes them after retention.ms or above retention.bytes, compact keeps the last record of each key. An empty value keeps everything."},
+	{Name: "compression.gzip.level", Type: IntConfig, Default: "-1", Synonyms: same("compression.gzip.level"),
+		min: -1, max: 9, check: refuse("0", "Value must be between 1 and 9 or equal to -1"), Unused: oneLevel,
+		Doc: "Level of compression with compression.type=gzip."},
+	{Name: "compression.lz4.level", Type: IntConfig, Default: "9", Synonyms: same("compression.lz4.level"),
+		min: 1, max: 17, Unused: oneLevel,
+		Doc: "Level of compression with compression.type=lz4."},
 	{Name: "compression.type", Type: StringConfig, Default: "producer", Synonyms: same("compression.type"),
 		oneOf: []string{"uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"},
 		Doc:   "Codec of the stored batches. The leader converts batches that have another one. producer keeps the codec of the producer and costs nothing."},
+	{Name: "compression.zstd.level", Type: IntConfig, Default: "3", Synonyms: same("compression.zstd.level"),
+		min: -131072, max: 22, Unused: oneLevel,
+		Doc: "Level of compression with compression.type=zstd."},
 	{Name: "delete.retention.ms", Type: LongConfig, Default: "86400000", Synonyms: same("log.cleaner.delete.retention.ms"),
 		Doc: "How long compaction keeps tombstones, in milliseconds."},
+	{Name: "errors.deadletterqueue.group.enable", Type: BooleanConfig, Default: "false",
+		Unused: noShareGroups,
+		Doc:    "Whether share groups may write the records that they cannot deliver to this topic."},
 	{Name: "file.delete.delay.ms", Type: LongConfig, Default: "60000", Synonyms: same("log.segment.delete.delay.ms"),
 		Unused: "files are deleted at once",
 		Doc:    "How long the file of a deleted segment stays on disk, in milliseconds."},
@@ -72,12 +104,24 @@ var topicKeys = []ConfigKey{
 		Doc:   "Replicas whose replication is throttled on the follower: '*' for all, or partition:broker for each."},
 	{Name: "index.interval.bytes", Type: IntConfig, Default: "4096", Synonyms: same("log.index.interval.bytes"),
 		Doc: "Bytes of log between two entries of the offset index."},
+	{Name: "internal.segment.bytes", Type: IntConfig, hidden: true,
+		min: 1,
+		Doc: "Overrides segment.bytes. Tests that were written for Kafka use it to get small segments."},
 	{Name: "leader.replication.throttled.replicas", Type: ListConfig, Default: "",
 		check: checkThrottled,
 		Doc:   "Replicas whose replication is throttled on the leader: '*' for all, or partition:broker for each."},
+	{Name: "local.retention.bytes", Type: LongConfig, Default: "-2", Synonyms: same("log.local.retention.bytes"),
+		min: -2, Unused: notTiered,
+		Doc: "Size above which segments remain only in remote storage, in bytes."},
+	{Name: "local.retention.ms", Type: LongConfig, Default: "-2", Synonyms: same("log.local.retention.ms"),
+		min: -2, Unused: notTiered,
+		Doc: "Age at which segments remain only in remote storage, in milliseconds."},
 	{Name: "max.compaction.lag.ms", Type: LongConfig, Default: maxInt64, Synonyms: same("log.cleaner.max.compaction.lag.ms"),
 		min: 1,
 		Doc: "Maximum time before a record is compacted, in milliseconds."},
+	{Name: "max.decompressed.message.bytes", Type: IntConfig, Default: "2147483639", Synonyms: same("max.decompressed.message.bytes"),
+		min: 1, max: 2147483639,
+		Doc: "Maximum size of one record of a compressed batch after decompression, in bytes. It is checked when the batch is produced, unless batch.validation.enable is false."},
 	{Name: "max.message.bytes", Type: IntConfig, Default: "1048588", Synonyms: same("message.max.bytes"),
 		Doc: "Maximum size of a record batch, in bytes."},
 	{Name: "message.timestamp.after.max.ms", Type: LongConfig, Default: "3600000", Synonyms: same("log.message.timestamp.after.max.ms"),
@@ -98,8 +142,24 @@ var topicKeys = []ConfigKey{
 	{Name: "preallocate", Type: BooleanConfig, Default: "false", Synonyms: same("log.preallocate"),
 		Unused: "active segments are always preallocated",
 		Doc:    "Whether the disk space of a new segment is allocated at once."},
+	{Name: "remote.copy.lag.bytes", Type: LongConfig, Default: "-1", Synonyms: same("log.remote.copy.lag.bytes"),
+		min: -1, Unused: notTiered,
+		Doc: "Size of newer records after which a segment is copied to remote storage, in bytes."},
+	{Name: "remote.copy.lag.ms", Type: LongConfig, Default: "0", Synonyms: same("log.remote.copy.lag.ms"),
+		min: -1, Unused: notTiered,
+		Doc: "Age at which a segment is copied to remote storage, in milliseconds."},
+	{Name: "remote.log.copy.disable", Type: BooleanConfig, Default: "false",
+		Unused: notTiered,
+		Doc:    "Whether copying segments to remote storage is paused."},
+	{Name: "remote.log.delete.on.disable", Type: BooleanConfig, Default: "false",
+		Unused: notTiered,
+		Doc:    "Whether remote segments are deleted when remote storage is turned off."},
+	// The owner of such a topic counts on its records not filling the disks. Kafka also refuses it without tiered storage.
+	{Name: "remote.storage.enable", Type: BooleanConfig, Default: "false",
+		check: refuse("true", notTiered+": remove the configuration, and choose a retention that fits them"),
+		Doc:   "Whether old segments move to remote storage. Only false is accepted: " + notTiered + "."},
 	{Name: "retention.bytes", Type: LongConfig, Default: "-1", Synonyms: same("log.retention.bytes"),
-		min: -1,
+		min: math.MinInt64,
 		Doc: "Size above which the oldest segments of a partition are deleted, in bytes; -1 for no limit."},
 	{Name: "retention.ms", Type: LongConfig, Default: "604800000",
 		Synonyms: []Synonym{{"log.retention.ms", 1}, {"log.retention.minutes", 60_000}, {"log.retention.hours", hour}},

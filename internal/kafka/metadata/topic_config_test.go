@@ -15,8 +15,8 @@ func TestTopicKeysAreSoundAndSorted(t *testing.T) {
 		t.Error("topicKeys is not sorted by name")
 	}
 	for _, k := range topicKeys {
-		if err := k.Validate(k.Default); err != nil {
-			t.Errorf("the default of %s is not valid: %v", k.Name, err)
+		if normal, err := k.Normalize(k.Default); !k.hidden && (err != nil || normal != k.Default) {
+			t.Errorf("the default of %s is not valid or not in its normal form: %v", k.Name, err)
 		}
 		if k.Doc == "" {
 			t.Errorf("%s has no documentation", k.Name)
@@ -40,15 +40,40 @@ func TestValidateTopicConfig(t *testing.T) {
 		{"preallocate", "yes", "true or false"},
 		{"min.cleanable.dirty.ratio", "1.5", "between 0 and 1"},
 		{"min.cleanable.dirty.ratio", "NaN", "DOUBLE"},
+		{"compression.gzip.level", "0", "between 1 and 9 or equal to -1"},
+		{"compression.zstd.level", "23", "no more than 22"},
+		{"remote.storage.enable", " True", "no tiered storage"},
 		{"retention.years", "1", "Unknown topic config name: retention.years"},
 	} {
-		err := ValidateTopicConfig(test.name, test.value)
+		_, err := NormalizeTopicConfig(map[string]string{test.name: test.value})
 		if test.message == "" {
 			if err != nil {
 				t.Errorf("%s=%s: %v", test.name, test.value, err)
 			}
 		} else if !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), test.message) {
 			t.Errorf("%s=%s: %v; want %q", test.name, test.value, err, test.message)
+		}
+	}
+}
+
+// The results are those of DescribeConfigs on Apache Kafka 4.4.
+func TestValuesAreNormalized(t *testing.T) {
+	for _, test := range [][3]string{
+		{"min.insync.replicas", "\t+02 ", "2"},
+		{"retention.bytes", "-5", "-5"},
+		{"preallocate", " TRUE ", "true"},
+		{"compression.type", " zstd ", "zstd"},
+		{"cleanup.policy", " compact , delete,compact ", "compact,delete"},
+		{"leader.replication.throttled.replicas", "0:1, 1:2", "0:1,1:2"},
+		{"min.cleanable.dirty.ratio", ".50", "0.5"},
+		{"min.cleanable.dirty.ratio", "1", "1.0"},
+		{"min.cleanable.dirty.ratio", "0", "0.0"},
+		{"min.cleanable.dirty.ratio", "1e-3", "0.001"},
+		{"min.cleanable.dirty.ratio", "0.0001", "1.0E-4"},
+	} {
+		got, err := NormalizeTopicConfig(map[string]string{test[0]: test[1]})
+		if err != nil || got[test[0]] != test[2] {
+			t.Errorf("%s=%q: got %q, %v, want %q", test[0], test[1], got[test[0]], err, test[2])
 		}
 	}
 }
@@ -87,6 +112,8 @@ func TestTopicDefault(t *testing.T) {
 	}{
 		{"log.retention.hours", "2", "retention.ms", "7200000", true},
 		{"log.retention.hours", "-1", "retention.ms", "-1", true},
+		{"log.retention.minutes", "-2", "retention.ms", "-1", true},
+		{"log.cleanup.policy", " compact , delete", "cleanup.policy", "compact,delete", true},
 		{"log.retention.ms", "12", "retention.ms", "12", true},
 		{"message.max.bytes", "99", "max.message.bytes", "99", true},
 		{"min.insync.replicas", "2", "min.insync.replicas", "2", true},
@@ -97,7 +124,7 @@ func TestTopicDefault(t *testing.T) {
 			t.Errorf("TopicDefault(%s, %s) = %s, %s, %v, %v", test.name, test.value, topic, value, ok, err)
 		}
 	}
-	for _, value := range []string{"x", "9223372036854775807", "-2"} {
+	for _, value := range []string{"x", "2147483648"} {
 		if _, _, _, _, err := TopicDefault("log.retention.hours", value); !errors.Is(err, ErrConfig) {
 			t.Errorf("log.retention.hours=%s: %v", value, err)
 		}

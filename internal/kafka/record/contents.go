@@ -19,6 +19,8 @@ type Contents struct {
 	MinTimestamp, MaxTimestamp int64
 	// Keyless reports whether a record has no key.
 	Keyless bool
+	// LargestRecord is the size of the largest record in bytes, without its length.
+	LargestRecord int
 }
 
 // CheckRecords checks the decompressed records of a produced batch: their number is that in the
@@ -38,6 +40,7 @@ func (b Batch) CheckRecords(records []byte) (Contents, error) {
 			return c, fmt.Errorf("%w: record %d of %d is missing or incomplete", ErrCorrupt, n, count)
 		}
 		end := next + int(length>>1)
+		c.LargestRecord = max(c.LargestRecord, end-next)
 
 		at = next + 1 // after the attributes
 		delta, next := shortVarint(records, at)

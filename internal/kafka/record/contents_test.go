@@ -2,6 +2,7 @@ package record
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math/bits"
@@ -41,6 +42,10 @@ func TestCheckRecordsAgreesWithIterator(t *testing.T) {
 			}
 			return nil
 		}))
+		for rest := b.Records(); err == nil && len(rest) > 0; {
+			length, n := binary.Varint(rest)
+			want.LargestRecord, rest = max(want.LargestRecord, int(length)), rest[n+int(length):]
+		}
 		if want.MinTimestamp = min(want.MinTimestamp, want.MaxTimestamp); err != nil || got != want {
 			t.Fatalf("%x: %+v, want %+v: %v", b, got, want, err)
 		}

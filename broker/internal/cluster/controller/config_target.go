@@ -2,7 +2,6 @@ package controller
 
 import (
 	"strconv"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -69,38 +68,32 @@ func (t *configTarget) key(name string) (list bool, otherwise string, err *kerr.
 	return key.Type == metadata.ListConfig, key.Default, nil
 }
 
-// knows reports whether the target can have the configuration.
-func (t *configTarget) knows(name string) bool {
-	_, ok := metadata.LookupDynamicKey(name)
+// normalizeTargetConfig checks the whole new configuration of the target, and returns it as it is to be stored.
+func (c *Controller) normalizeTargetConfig(t *configTarget, next map[string]string) (map[string]string, *kerr.Error) {
 	if t.resource == metadata.TopicResource {
-		_, ok = metadata.LookupTopicKey(name)
-	}
-	return ok
-}
-
-// checkTargetConfig checks the whole new configuration of the target.
-func (c *Controller) checkTargetConfig(t *configTarget, next map[string]string) *kerr.Error {
-	if t.resource == metadata.TopicResource {
-		return c.checkConfig(next)
+		return c.normalizeConfig(next)
 	}
 	if err := checkSizes(next); err != nil {
-		return err
+		return nil, err
 	}
+	normal := make(map[string]string, len(next))
 	for _, name := range metadata.ConfigNames(next) {
 		if _, _, err := t.key(name); err != nil {
-			return err
+			return nil, err
 		}
 		key, _ := metadata.LookupDynamicKey(name)
-		if err := invalidConfig(key.Validate(next[name])); err != nil {
-			return err
+		value, err := key.Normalize(next[name])
+		if err != nil {
+			return nil, invalidConfig(err)
 		}
+		normal[name] = value
 	}
 	const minInSync = "min.insync.replicas"
 	_, has := next[minInSync]
 	if _, had := t.was[minInSync]; had && !has && t.name == "" && c.image.FeatureLevel(metadata.ELRFeature) >= 1 {
-		return wire.Errorf(kerr.InvalidConfig, "Cluster-level %s cannot be removed while ELR is enabled.", minInSync)
+		return nil, wire.Errorf(kerr.InvalidConfig, "Cluster-level %s cannot be removed while ELR is enabled.", minInSync)
 	}
-	return nil
+	return normal, nil
 }
 
 // proposeConfigs proposes changes of configurations, and in the same entry the changes of
@@ -168,6 +161,5 @@ func (c *Controller) minInSyncDefault() []metadata.Change {
 		key, _ := metadata.LookupTopicKey(name)
 		value = key.Default
 	}
-	value = strings.TrimSpace(value)
 	return []metadata.Change{&metadata.ConfigChange{Resource: metadata.BrokerResource, Key: name, Value: &value}}
 }

@@ -15,13 +15,16 @@ import (
 // maxConfigBytes bounds the value of a configuration.
 const maxConfigBytes = 64 << 10
 
-// checkConfig checks the whole configuration of a topic.
-func (c *Controller) checkConfig(config map[string]string) *kerr.Error {
+// normalizeConfig checks the whole configuration of a topic, and returns it as it is to be stored.
+func (c *Controller) normalizeConfig(config map[string]string) (map[string]string, *kerr.Error) {
 	if err := checkSizes(config); err != nil {
-		return err
+		return nil, err
 	}
-	_, err := metadata.ParseTopicConfig(c.topicDefaults(), config)
-	return invalidConfig(err)
+	config, err := metadata.NormalizeTopicConfig(config)
+	if err == nil {
+		_, err = metadata.ParseTopicConfig(c.topicDefaults(), config)
+	}
+	return config, invalidConfig(err)
 }
 
 func checkSizes(config map[string]string) *kerr.Error {
@@ -39,6 +42,17 @@ func invalidConfig(err error) *kerr.Error {
 		return nil
 	}
 	return wire.Errorf(kerr.InvalidConfig, "%s", strings.Replace(err.Error(), metadata.ErrConfig.Error()+": ", "", 1))
+}
+
+// noteConfigsWithoutEffect reports the changes that ask for something that the brokers will not do.
+func (c *Controller) noteConfigsWithoutEffect(changes []metadata.Change) {
+	for _, change := range changes {
+		if set, ok := change.(*metadata.ConfigChange); ok && set.Value != nil {
+			if key, ok := set.Resource.LookupKey(set.Key); ok && key.Unused != "" && *set.Value != key.Default {
+				c.note(ConfigWithoutEffect{Resource: set.Resource, Name: set.Name, Key: set.Key, Reason: key.Unused})
+			}
+		}
+	}
 }
 
 // configEdit changes the configurations of the resources in a request.
@@ -64,7 +78,7 @@ func (e *configEdit) change(r configResource, next func(*configTarget) (map[stri
 	if err != nil {
 		return err
 	}
-	if err := e.c.checkTargetConfig(&t, config); err != nil {
+	if config, err = e.c.normalizeTargetConfig(&t, config); err != nil {
 		return err
 	}
 	var changes []metadata.Change
@@ -140,7 +154,7 @@ func (t *configTarget) alter(ops []kmsg.IncrementalAlterConfigsRequestResourceCo
 			return nil, wire.Errorf(kerr.InvalidRequest, "Error due to duplicate config keys: %.100s", op.Name)
 		}
 		seen[op.Name] = true
-		if op.Op == kmsg.IncrementalAlterConfigOpDelete && !t.knows(op.Name) {
+		if _, known := t.resource.LookupKey(op.Name); !known && op.Op == kmsg.IncrementalAlterConfigOpDelete {
 			continue // Kafka's tools remove throttles even if none are set
 		}
 		list, otherwise, err := t.key(op.Name)

@@ -194,6 +194,7 @@ func (c *Controller) note(n Notice) { c.out.Notices = append(c.out.Notices, n) }
 
 // propose adds changes to the speculative image and to the proposals of this step.
 func (c *Controller) propose(changes []metadata.Change) {
+	c.noteConfigsWithoutEffect(changes)
 	for part := range slices.Chunk(changes, maxChanges) {
 		c.speculate(part)
 		c.proposed++

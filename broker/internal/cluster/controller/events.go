@@ -98,8 +98,15 @@ type (
 	}
 	// RebalanceEnded reports that the controller has moved all replicas.
 	RebalanceEnded struct{}
+	// ConfigWithoutEffect reports that a client has given a configuration of Kafka that Leat ignores
+	// a value other than its default.
+	ConfigWithoutEffect struct {
+		Resource          metadata.Resource
+		Name, Key, Reason string
+	}
 )
 
-func (BrokerHoldsNothing) notice() {}
-func (RebalanceBegun) notice()     {}
-func (RebalanceEnded) notice()     {}
+func (BrokerHoldsNothing) notice()  {}
+func (RebalanceBegun) notice()      {}
+func (RebalanceEnded) notice()      {}
+func (ConfigWithoutEffect) notice() {}

@@ -3,7 +3,6 @@ package controller
 import (
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/mutant"
@@ -53,7 +52,7 @@ func (c *Controller) rules(t *metadata.Topic) partitionRules {
 		key, _ := metadata.LookupTopicKey(name)
 		return key.Default
 	}
-	minInSync, err := strconv.Atoi(strings.TrimSpace(value("min.insync.replicas")))
+	minInSync, err := strconv.Atoi(value("min.insync.replicas"))
 	if err != nil {
 		minInSync = 1 // never happens, since stored values are valid
 	}
@@ -61,7 +60,7 @@ func (c *Controller) rules(t *metadata.Topic) partitionRules {
 		active:    c.image.Active,
 		elr:       c.image.FeatureLevel(metadata.ELRFeature) >= 1,
 		minInSync: minInSync,
-		unclean:   strings.EqualFold(value("unclean.leader.election.enable"), "true"),
+		unclean:   value("unclean.leader.election.enable") == "true",
 	}
 }
 

@@ -87,7 +87,8 @@ func (c *Controller) createTopic(t *kmsg.CreateTopicsRequestTopic, repeated bool
 		}
 		config[kv.Name] = *kv.Value
 	}
-	if err := c.checkConfig(config); err != nil {
+	config, err := c.normalizeConfig(config)
+	if err != nil {
 		return nil, err
 	}
 	partitions, err := c.assign(t)

@@ -190,6 +190,9 @@ func (c *Controller) notice(n controller.Notice) {
 		c.cfg.Logger.Info().Int("partitions", n.Partitions).Int("copies", n.Copies).Msg("moving replicas to balance the brokers")
 	case controller.RebalanceEnded:
 		c.cfg.Logger.Info().Msg("the brokers are balanced")
+	case controller.ConfigWithoutEffect:
+		c.cfg.Logger.Warn().Str("resource", string(n.Resource)).Str("name", n.Name).Str("setting", n.Key).
+			Msg("a setting is stored, but has no effect: " + n.Reason)
 	}
 }
 

@@ -11,13 +11,14 @@ import (
 // keepCodec is the value of Replica.codec if producers choose the codec.
 const keepCodec = -1
 
-// setCodec applies the compression.type of the topic.
-func (r *Replica) setCodec(c *metadata.TopicConfig) {
+// setCompression applies the configurations of the topic that are about compressed batches.
+func (r *Replica) setCompression(c *metadata.TopicConfig) {
 	next := int32(keepCodec)
 	if codec, ok := record.ParseCodec(c.CompressionType); ok {
 		next = int32(codec)
 	}
 	r.codec.Store(next)
+	r.maxRecord.Store(c.MaxRecordBytes)
 }
 
 // convert returns a produced batch with the codec of the topic. It returns the batch itself if that

@@ -334,7 +334,7 @@ func (m *Manager) open(t *metadata.Topic, partition int32) *Replica {
 	r.onSynced = r.synced
 	cfg, c := m.config(t)
 	r.throttle(c.LeaderThrottled, c.FollowerThrottled)
-	r.setCodec(&c)
+	r.setCompression(&c)
 	log, err := m.openLog(t, partition, cfg)
 	if err != nil {
 		m.openLater(key{t.ID, partition})
@@ -364,7 +364,7 @@ func (m *Manager) config(t *metadata.Topic) (storage.Config, metadata.TopicConfi
 	}
 	out := storage.DefaultConfig()
 	out.SegmentBytes, out.SegmentAge = int64(c.SegmentBytes), metadata.Duration(c.SegmentMs)
-	out.SegmentIndexBytes, out.IndexInterval = int(c.SegmentIndexBytes), int(c.IndexIntervalBytes)
+	out.SegmentIndexBytes, out.IndexInterval = max(int(c.SegmentIndexBytes), storage.MinIndexBytes), int(c.IndexIntervalBytes)
 	out.RetentionBytes, out.RetentionAge = c.RetentionBytes, metadata.Duration(c.RetentionMs)
 	out.MaxBatchBytes, out.Compact, out.Delete = int(c.MaxMessageBytes), c.Compact, c.Delete
 	out.LogAppendTime = c.LogAppendTime
@@ -391,7 +391,7 @@ func (m *Manager) configure(t *metadata.Topic) {
 		}
 		r.step(func(p *Partition, _ *Effects) { p.SetMinISR(int(c.MinInSyncReplicas)) })
 		r.throttle(c.LeaderThrottled, c.FollowerThrottled)
-		r.setCodec(&c)
+		r.setCompression(&c)
 	}
 }
 

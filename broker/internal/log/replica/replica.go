@@ -46,8 +46,9 @@ type Replica struct {
 
 	fetched atomic.Pointer[followed] // set by the fetcher that copies it
 
-	traffic traffic
-	codec   atomic.Int32 // record.Codec of the topic or keepCodec, see convert.go
+	traffic   traffic
+	codec     atomic.Int32 // record.Codec of the topic or keepCodec, see convert.go
+	maxRecord atomic.Int32 // max.decompressed.message.bytes of the topic
 	// throttledLeader reports whether other replicas are throttled while they copy this one, and
 	// throttledFollower whether this one is throttled. Both apply only to replicas that are not in
 	// sync.

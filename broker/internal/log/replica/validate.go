@@ -42,6 +42,9 @@ func (r *Replica) Validate(batch record.Batch, awaitTurn func() bool) (unpacked 
 		refusal = wire.Errorf(kerr.MessageTooLarge, "%v: send smaller batches or raise max.message.bytes", err)
 	case err != nil:
 		refusal = wire.Errorf(kerr.InvalidRecord, "%v", err)
+	case batch.Codec() != record.CodecNone && contents.LargestRecord > int(r.maxRecord.Load()):
+		refusal = wire.Errorf(kerr.InvalidRecord, "a record has %d bytes after decompression, but max.decompressed.message.bytes is %d",
+			contents.LargestRecord, r.maxRecord.Load())
 	case contents.Keyless && cfg.Compact:
 		refusal = wire.Errorf(kerr.InvalidRecord, "a record has no key, but the topic is compacted")
 	case cfg.LogAppendTime && batch.IsLogAppendTime():

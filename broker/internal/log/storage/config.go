@@ -55,6 +55,9 @@ func DefaultConfig() Config {
 	}
 }
 
+// MinIndexBytes is the least Config.SegmentIndexBytes: room for one entry. Kafka accepts less for a topic.
+const MinIndexBytes = indexEntrySize
+
 // maxSegmentBytes makes positions fit into the int32 of an index entry.
 const maxSegmentBytes = math.MaxInt32 - preallocateStep
 
