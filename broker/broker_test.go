@@ -81,6 +81,20 @@ func TestLifecycle(t *testing.T) {
 	}
 }
 
+func TestDirectoryOfAnotherFormatIsRefused(t *testing.T) {
+	c := testConfig()
+	disk := c.Environment.FS
+	if err := errors.Join(disk.MkdirAll("data"), vfs.ReplaceFile(disk, "data", identityFile, []byte("version=1\nnode.id=1\n"))); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Start(context.Background(), c); err == nil || !strings.Contains(err.Error(), "another version of Leat wrote the directory") {
+		t.Errorf("start: %v", err)
+	}
+	if names, err := disk.List("data"); err != nil || len(names) != 1 {
+		t.Errorf("the directory has %v, %v", names, err)
+	}
+}
+
 func TestStartFails(t *testing.T) {
 	defer goleak.VerifyNone(t)
 	taken, err := net.Listen("tcp", "127.0.0.1:0")

@@ -16,10 +16,14 @@ import (
 // identityFile names the node that a data directory belongs to, like Kafka's file of that name.
 const identityFile = "meta.properties"
 
+// dataFormat is the version of the formats of all files in a data directory. A broker refuses a directory
+// with another one.
+const dataFormat = "1"
+
 // identity is the content of that file.
 type identity struct {
-	node      int32  // 0: the directory is new
-	cluster   string // empty in a directory of an earlier version
+	node      int32 // 0: the directory is new
+	cluster   string
 	directory string
 }
 
@@ -53,35 +57,26 @@ func (i identity) keep(files vfs.FS, dir string, o *quorum.Outcome) error {
 	switch {
 	case i.node > 0 && i.node != o.Node:
 		return invalid("node.id", strconv.Itoa(int(o.Node)), fmt.Sprintf("data directory %s belongs to node %d", dir, i.node))
-	case i.cluster != "" && o.Cluster != "" && i.cluster != o.Cluster:
+	case i.cluster != "" && i.cluster != o.Cluster:
 		return fmt.Errorf("%w: data directory %s belongs to cluster %s, but the other nodes are in cluster %s: join the former, or use another directory",
 			ErrConfig, dir, i.cluster, o.Cluster)
 	}
-	next := identity{o.Node, o.Cluster, ""}
-	if o.Directory != 0 {
-		next.directory = metadata.UUID(o.Directory.ID()).String()
-	}
+	next := identity{o.Node, o.Cluster, metadata.UUID(o.Directory.ID()).String()}
 	if next == i {
 		return nil
 	}
-	content := fmt.Sprintf("version=1\nnode.id=%d\n", next.node)
-	if next.cluster != "" {
-		content += "cluster.id=" + next.cluster + "\n"
-	}
-	if next.directory != "" {
-		content += "directory.id=" + next.directory + "\n"
-	}
+	content := fmt.Sprintf("version=1\nleat.format=%s\nnode.id=%d\ncluster.id=%s\ndirectory.id=%s\n", dataFormat, next.node, next.cluster, next.directory)
 	return vfs.ReplaceFile(files, dir, identityFile, []byte(content))
 }
 
 func parseIdentity(content string) (identity, error) {
 	var i identity
-	version, node := "", ""
+	format, node := "", ""
 	for line := range strings.Lines(content) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), "=")
 		switch name {
-		case "version":
-			version = value
+		case "leat.format":
+			format = value
 		case "node.id":
 			node = value
 		case "cluster.id":
@@ -90,8 +85,9 @@ func parseIdentity(content string) (identity, error) {
 			i.directory = value
 		}
 	}
-	if version != "1" {
-		return i, fmt.Errorf("unsupported version %.20q: this program reads version 1", version)
+	if format != dataFormat {
+		return i, fmt.Errorf("leat.format is %.20q, but this program reads only %q. Apache Kafka or another version of Leat wrote the directory: "+
+			"start that program with it, or use an empty directory", format, dataFormat)
 	}
 	id, err := strconv.ParseInt(node, 10, 32)
 	if err != nil {

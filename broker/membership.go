@@ -61,13 +61,6 @@ func (b *Broker) openMembership(identity identity, known func()) error {
 	if b.cfg.clustered() {
 		cfg.Gossip = &b.gossip
 	}
-	old, err := quorum.WithoutFormation(b.env.FS, b.cfg.quorumDir())
-	if err != nil {
-		return err
-	}
-	if old {
-		cfg.Formed = &quorum.Outcome{Cluster: identity.cluster, Node: identity.node}
-	}
 	self := quorum.Candidate{Node: b.cfg.NodeID, Controller: controls, Expect: b.cfg.BootstrapExpect, Address: b.cfg.Gossip}
 	if identity.node > 0 {
 		self.Node = identity.node
@@ -80,6 +73,7 @@ func (b *Broker) openMembership(identity identity, known func()) error {
 		self.Expect = 0
 	}
 	cfg.Formation = quorum.FormationConfig{Dir: b.cfg.quorumDir(), FS: b.env.FS, Self: self}
+	var err error
 	if b.membership, err = node.OpenMembership(cfg); err != nil {
 		return err
 	}

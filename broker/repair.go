@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -25,7 +24,9 @@ func RepairLog(dir string, dryRun bool, report io.Writer) error {
 		return err
 	}
 	root := filepath.Dir(dir)
-	if _, err := os.Stat(filepath.Join(root, identityFile)); err != nil {
+	if owner, err := readIdentity(vfs.OS{}, root); err != nil {
+		return err
+	} else if owner == (identity{}) {
 		return fmt.Errorf("%s is not a partition of a topic: name a directory such as leat-data/orders-0. The metadata log cannot be repaired", dir)
 	}
 	logger := zerolog.New(zerolog.ConsoleWriter{Out: report, NoColor: true, PartsExclude: []string{zerolog.TimestampFieldName}}).Level(zerolog.WarnLevel)

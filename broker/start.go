@@ -70,6 +70,10 @@ func (b *Broker) openDirectory(context.Context) error {
 	if err := b.checkRestored(); err != nil {
 		return err
 	}
+	// Opening the directory changes files, so their format must be checked first.
+	if _, err := readIdentity(b.env.FS, b.cfg.DataDir); err != nil {
+		return err
+	}
 	directory, err := storage.OpenDirectory(storage.Env{FS: b.env.FS, Now: b.env.Now, Logger: b.logger,
 		Synced: b.metrics.synced, KeepFree: *b.cfg.MinFree}, b.cfg.DataDir)
 	if err != nil {

@@ -31,8 +31,6 @@ func TestAsKafka(t *testing.T) {
 	var do func(kmsg.Request) kmsg.Response
 	if oracle == "" {
 		do = newCluster(t, nil).do
-		do(&kmsg.UpdateFeaturesRequest{Version: 2, TimeoutMillis: 10_000, FeatureUpdates: []kmsg.UpdateFeaturesRequestFeatureUpdate{
-			{Feature: "metadata.version", MaxVersionLevel: 27, UpgradeType: 2}}}) // downgrade to the level of Kafka 4.1
 	} else {
 		do = kafkaAt(t, oracle)
 	}

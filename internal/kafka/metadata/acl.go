@@ -141,7 +141,7 @@ func (f *ACLFilter) Matches(a *ACL) bool {
 	return a.Name == Wildcard
 }
 
-// ACLChange adds or removes an ACL. It exists since metadata.version 28.
+// ACLChange adds or removes an ACL.
 type ACLChange struct {
 	typed
 	ACL

@@ -72,7 +72,7 @@ type BrokerFenceChange struct {
 	Epoch  int64 `json:"epoch"`
 	Fenced bool  `json:"fenced"`
 	// ControlledShutdown means that the broker is stopping. It is not fenced yet but leads no
-	// partitions. It exists since metadata.version 27.
+	// partitions.
 	ControlledShutdown bool `json:"controlled_shutdown,omitempty"`
 }
 

@@ -8,8 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/scram"
 )
 
-// CredentialChange sets the SCRAM credential of a user for one mechanism (KIP-554). It exists since
-// metadata.version 28. See [Redact].
+// CredentialChange sets the SCRAM credential of a user for one mechanism (KIP-554). See [Redact].
 type CredentialChange struct {
 	typed
 	User string `json:"user"`

@@ -8,8 +8,7 @@ import (
 // Features with a finalized level in the metadata log (KIP-584, KIP-1022).
 const (
 	// VersionFeature is the format of the metadata log. It has the same numbers as in Kafka, so
-	// that tools show a release for them. 26 is the format of the first version of Leat. The
-	// comments of the changes describe what later levels add.
+	// that tools show a release for them.
 	VersionFeature = "metadata.version"
 	// ELRFeature enables eligible leader replicas at level 1 (KIP-966).
 	ELRFeature = "eligible.leader.replicas.version"
@@ -19,12 +18,8 @@ const (
 	TransactionFeature = "transaction.version"
 )
 
-// Levels of metadata.version.
-const (
-	FirstMetadataVersion    int16 = 26
-	SecurityMetadataVersion int16 = 28 // adds users, ACLs and quotas
-	LatestMetadataVersion         = SecurityMetadataVersion
-)
+// metadataVersion is the only level of metadata.version so far. It is that of Kafka 4.1.
+const metadataVersion = 27
 
 type Feature struct {
 	Name     string
@@ -36,7 +31,7 @@ type Feature struct {
 var features = []Feature{
 	{Name: ELRFeature, Max: 1, Default: 1},
 	{Name: GroupFeature, Max: 1, Default: 1},
-	{Name: VersionFeature, Min: FirstMetadataVersion, Max: LatestMetadataVersion, Default: LatestMetadataVersion},
+	{Name: VersionFeature, Min: metadataVersion, Max: metadataVersion, Default: metadataVersion},
 	{Name: TransactionFeature, Max: 2, Default: 2},
 }
 
@@ -63,9 +58,6 @@ func LookupFeature(name string) (Feature, bool) {
 
 // FeatureLevel returns the finalized level of a feature, 0 if there is none.
 func (i *Image) FeatureLevel(name string) int16 { return i.features[name] }
-
-// MetadataVersion returns the finalized metadata.version, or the first one if there is none.
-func (i *Image) MetadataVersion() int16 { return max(i.features[VersionFeature], FirstMetadataVersion) }
 
 // TopicConfigDefaults returns the defaults for topics that do not set a configuration, by the name
 // of the topic configuration. The dynamic configuration of the broker takes precedence over that of

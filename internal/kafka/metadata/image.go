@@ -53,7 +53,7 @@ type Partition struct {
 	LeaderEpoch    int32   `json:"leader_epoch"`             // increases with every change of the leader
 	PartitionEpoch int32   `json:"partition_epoch"`          // increases with every change
 	// Adding are the replicas that a reassignment adds, Removing those that leave when all new
-	// replicas are in sync. Both are part of Replicas and exist since metadata.version 27.
+	// replicas are in sync. Both are part of Replicas.
 	Adding   []int32 `json:"adding,omitempty"`
 	Removing []int32 `json:"removing,omitempty"`
 }
@@ -65,10 +65,9 @@ type Broker struct {
 	Epoch       int64      `json:"epoch"`       // of the registration, larger than all earlier ones in the cluster
 	Rack        string     `json:"rack,omitempty"`
 	Listeners   []Listener `json:"listeners"`
-	Roles       []string   `json:"roles,omitempty"` // "broker", "controller"
-	Fenced      bool       `json:"fenced"`          // it leads no partitions and is hidden from clients
-	// The following fields exist since metadata.version 27.
-	Directory UUID `json:"directory,omitzero"` // id of its data directory
+	Roles       []string   `json:"roles,omitempty"`    // "broker", "controller"
+	Fenced      bool       `json:"fenced"`             // it leads no partitions and is hidden from clients
+	Directory   UUID       `json:"directory,omitzero"` // id of its data directory
 	// ControlledShutdown means that the broker is stopping. It leads no partitions and cannot join the
 	// in-sync replicas, but still answers requests.
 	ControlledShutdown bool           `json:"controlled_shutdown,omitempty"`

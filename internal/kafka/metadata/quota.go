@@ -208,7 +208,7 @@ func (q *Quotas) appendChanges(changes []Change) []Change {
 	return changes
 }
 
-// QuotaChange sets a quota, or removes it if Value is nil. It exists since metadata.version 28.
+// QuotaChange sets a quota, or removes it if Value is nil.
 type QuotaChange struct {
 	typed
 	QuotaEntity

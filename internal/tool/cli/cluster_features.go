@@ -96,7 +96,7 @@ func (s *session) setFeatures(ctx context.Context, args []string) error {
 		name, text, _ := strings.Cut(arg, "=")
 		level, err := strconv.ParseInt(text, 10, 16)
 		if err != nil || level < 0 {
-			return fmt.Errorf("invalid argument %.100q: use FEATURE=LEVEL, such as metadata.version=28", arg)
+			return fmt.Errorf("invalid argument %.100q: use FEATURE=LEVEL, such as metadata.version=27", arg)
 		}
 		n := slices.IndexFunc(list, func(x feature) bool { return x.Name == name })
 		if n < 0 {

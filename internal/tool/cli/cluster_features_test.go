@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
-// TestFeaturesCommands returns to the first metadata format and back, with a restart of all nodes in between.
+// TestFeaturesCommands lowers the level of a feature and raises it again, with a restart of all nodes in between.
 func TestFeaturesCommands(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
@@ -25,25 +25,25 @@ func TestFeaturesCommands(t *testing.T) {
 				return false
 			}
 			return slices.ContainsFunc(list, func(f feature) bool {
-				return f.Name == "metadata.version" && f.Level == want && f.Lowest <= 26 && f.Highest >= 28
+				return f.Name == "transaction.version" && f.Level == want && f.Lowest == 0 && f.Highest == 2
 			})
 		})
 	}
 	set := func(args ...string) (string, error) {
 		return runCluster(append([]string{"features", "set", "--bootstrap", address}, args...)...)
 	}
-	level(28)
-	if out, err := set("metadata.version=26"); err != nil || out != "the cluster now uses metadata.version=26\n" {
+	level(2)
+	if out, err := set("transaction.version=1"); err != nil || out != "the cluster now uses transaction.version=1\n" {
 		t.Fatalf("%q, %v", out, err)
 	}
-	level(26)
+	level(1)
 	c.Stop()
 	c.Restart()
-	level(26)
-	if out, err := set("metadata.version=28", "--json"); err != nil || !strings.Contains(out, "metadata.version=28") {
+	level(1)
+	if out, err := set("transaction.version=2", "--json"); err != nil || !strings.Contains(out, "transaction.version=2") {
 		t.Fatalf("%q, %v", out, err)
 	}
-	level(28)
+	level(2)
 	if out, err := runCluster("features", "describe", "--bootstrap", address); err != nil || !strings.Contains(out, "metadata.version ") {
 		t.Errorf("%q, %v", out, err)
 	}

@@ -62,8 +62,7 @@ func TestOperationsAsWritten(t *testing.T) {
 		w.produce()
 	}
 	w.shows("now uses metadata.version=27", "leat cluster features set metadata.version=27")
-	w.shows("now uses metadata.version=28", "leat cluster features set metadata.version=28")
-	w.shows(`metadata.version +28`, "leat cluster features describe")
+	w.shows(`metadata.version +27`, "leat cluster features describe")
 
 	// Kill a node, and delete the disk of another one.
 	killed := w.running()[0]

@@ -21,9 +21,6 @@ const (
 
 var errManyItems = wire.Errorf(kerr.PolicyViolation, "A request can change at most %d items with %d MiB. Split it.", maxRequestItems, maxRequestBytes>>20)
 
-var errOldMetadata = wire.Errorf(kerr.UnsupportedVersion,
-	"Users, ACLs and quotas require metadata.version %d. Upgrade all nodes, and then raise it with `leat cluster features set`.", metadata.SecurityMetadataVersion)
-
 // listSize is the size of the ACLs or of the quotas.
 type listSize struct{ items, textBytes int }
 
@@ -41,10 +38,7 @@ func (s *listSize) add(textBytes, maxItems int) bool {
 
 // checkItems returns an error if changes of ACLs or quotas cannot be written as one entry.
 func (c *Controller) checkItems(changes []metadata.Change) *kerr.Error {
-	switch {
-	case len(changes) > 0 && c.image.MetadataVersion() < metadata.SecurityMetadataVersion:
-		return errOldMetadata
-	case len(changes) > maxRequestItems || len(metadata.Encode(changes)) > maxRequestBytes:
+	if len(changes) > maxRequestItems || len(metadata.Encode(changes)) > maxRequestBytes {
 		return errManyItems
 	}
 	return nil

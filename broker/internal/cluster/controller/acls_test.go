@@ -59,36 +59,3 @@ func TestListsAreBounded(t *testing.T) {
 		}
 	}
 }
-
-// A node that supports only metadata.version 27 cannot read users, ACLs and quotas.
-func TestSecurityNeedsItsMetadataVersion(t *testing.T) {
-	level := func(level int16, kind int8) kmsg.Request {
-		return &kmsg.UpdateFeaturesRequest{Version: 2, FeatureUpdates: []kmsg.UpdateFeaturesRequestFeatureUpdate{
-			{Feature: metadata.VersionFeature, MaxVersionLevel: level, UpgradeType: kind}}}
-	}
-	for _, change := range []kmsg.Request{
-		&kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{{ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: "a", Host: "*", Principal: "User:a",
-			ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral, Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeAllow}}},
-		&kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{{Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user"}},
-			Ops: []kmsg.AlterClientQuotasRequestEntryOp{{Key: "producer_byte_rate", Value: 1}}}}},
-		&kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
-			{Name: "a", Mechanism: 1, Iterations: 4096, Salt: []byte("salt"), SaltedPassword: make([]byte, 32)}}},
-	} {
-		decide := activeController()
-		for n, step := range []struct {
-			request kmsg.Request
-			want    *kerr.Error
-		}{
-			{level(27, safeDowngrade), nil},
-			{change, kerr.UnsupportedVersion},
-			{level(28, upgrade), nil},
-			{change, nil},
-			{level(27, safeDowngrade), kerr.InvalidUpdateVersion},
-			{level(26, safeDowngrade), kerr.InvalidUpdateVersion},
-		} {
-			if _, err := decide(step.request); err != step.want {
-				t.Errorf("%T, step %d: got %v, want %v", change, n, err, step.want)
-			}
-		}
-	}
-}

@@ -108,15 +108,12 @@ func (c *Controller) registerBroker(request *kmsg.BrokerRegistrationRequest, res
 	switch {
 	case mutant.Is(mutant.LostLogKeptInSync):
 	case !known: // it has no replicas
-	case next.Directory != b.Directory && !b.Directory.IsZero():
+	case next.Directory != b.Directory:
 		left = logsLost
 	case request.PreviousBrokerEpoch < b.LogsEpoch || request.PreviousBrokerEpoch > b.Epoch:
 		left = logsUncertain
 	}
 	next.Epoch, next.Fenced = c.image.NextBrokerEpoch(), true
-	if c.image.MetadataVersion() < 27 {
-		next.Directory, next.Features = metadata.UUID{}, nil
-	}
 	c.propose([]metadata.Change{next.Change()})
 	c.propose(c.deactivate(next.ID, left))
 	s = &session{epoch: next.Epoch, deadline: c.now.Add(c.cfg.Session), heard: true, last: c.now, registered: -1, shutdown: -1}
@@ -177,7 +174,7 @@ func (c *Controller) heartbeat(request *kmsg.BrokerHeartbeatRequest, response *k
 // shutDown reports whether a broker that is stopping may stop. Its first heartbeat that asks for
 // this moves its leaders to other brokers. It may stop when it has applied that, or is fenced.
 func (c *Controller) shutDown(b *metadata.Broker, s *session, offset int64) bool {
-	if !b.Fenced && !b.ControlledShutdown && c.image.MetadataVersion() >= 27 {
+	if !b.Fenced && !b.ControlledShutdown {
 		c.propose([]metadata.Change{&metadata.BrokerFenceChange{ID: b.ID, Epoch: b.Epoch, ControlledShutdown: true}})
 		c.propose(c.deactivate(b.ID, logsKept))
 		c.afterCommit(func(image *metadata.Image) { s.shutdown = image.Offset() })

@@ -19,10 +19,7 @@ const (
 // alterCredentials decides AlterUserScramCredentials (KIP-554). As in Kafka, a request can change only
 // one credential of each user.
 func (c *Controller) alterCredentials(request *kmsg.AlterUserSCRAMCredentialsRequest, response *kmsg.AlterUserSCRAMCredentialsResponse) *kerr.Error {
-	switch {
-	case c.image.MetadataVersion() < metadata.SecurityMetadataVersion:
-		return errOldMetadata
-	case len(request.Deletions)+len(request.Upsertions) > maxCredentialChanges:
+	if len(request.Deletions)+len(request.Upsertions) > maxCredentialChanges {
 		return wire.Errorf(kerr.PolicyViolation, "Change at most %d credentials at once.", maxCredentialChanges)
 	}
 	type alteration struct {

@@ -91,31 +91,7 @@ func (c *Controller) checkFeature(u *kmsg.UpdateFeaturesRequestFeatureUpdate) *k
 			return no("Broker %d does not support this version.", b.ID)
 		}
 	}
-	if u.Feature == metadata.VersionFeature && level < metadata.SecurityMetadataVersion && level < now {
-		if c.image.CredentialCount() > 0 {
-			return no("The older version does not support SCRAM. Delete all users first.")
-		}
-		acls, _ := c.image.ACLs().Size()
-		if quotas, _ := c.image.Quotas().Size(); acls+quotas > 0 {
-			return no("The older version does not support ACLs and quotas. Delete them first.")
-		}
-	}
-	if u.Feature == metadata.VersionFeature && level < 27 && now >= 27 {
-		if t, p := c.reassigning(); p != nil {
-			return no("The older version does not support reassignments. Wait until %s is reassigned, or cancel it.", partitionName(t.Name, p.ID))
-		}
-	}
 	return nil
-}
-
-// reassigning returns a partition that is being reassigned, nil if there is none.
-func (c *Controller) reassigning() (*metadata.Topic, *metadata.Partition) {
-	for t, p := range c.image.Partitions() {
-		if len(p.Adding) > 0 || len(p.Removing) > 0 {
-			return t, p
-		}
-	}
-	return nil, nil
 }
 
 // leaveLevel returns the changes that the new level of a feature requires: they remove what a lower
@@ -126,15 +102,6 @@ func (c *Controller) leaveLevel(name string, level int16) []metadata.Change {
 	switch {
 	case name == metadata.ELRFeature && level > 0:
 		return c.minInSyncDefault()
-	case name == metadata.VersionFeature && level < 27:
-		for n := range c.image.Brokers() {
-			change := c.image.Brokers()[n].Change()
-			if change.ControlledShutdown {
-				change.Fenced = true
-			}
-			change.Directory, change.ControlledShutdown, change.Features = metadata.UUID{}, false, nil
-			changes = append(changes, change)
-		}
 	case name == metadata.ELRFeature && level == 0:
 		for t, p := range c.image.Partitions() {
 			if len(p.ELR) == 0 && len(p.LastKnownELR) == 0 {

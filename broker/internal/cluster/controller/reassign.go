@@ -58,9 +58,6 @@ func (c *Controller) reassign(name string, asked *kmsg.AlterPartitionAssignments
 	if asked.Partition < 0 || int(asked.Partition) >= len(t.Partitions) {
 		return nil, wire.Errorf(kerr.UnknownTopicOrPartition, "Unable to find partition %s.", partitionName(name, asked.Partition))
 	}
-	if c.image.MetadataVersion() < 27 {
-		return nil, wire.Errorf(kerr.UnsupportedVersion, "Reassignments require metadata.version 27. Upgrade it first.")
-	}
 	p := &t.Partitions[asked.Partition]
 	edit := editPartition(t.ID, p, c.rules(t))
 	if asked.Replicas == nil {

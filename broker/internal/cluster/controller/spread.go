@@ -95,9 +95,6 @@ func (c *Controller) moveSome() bool {
 
 // healthy reports whether all replicas are in sync and none are being reassigned.
 func (c *Controller) healthy() bool {
-	if c.image.MetadataVersion() < 27 {
-		return false
-	}
 	for _, p := range c.image.Partitions() {
 		if len(p.ISR) != len(p.Replicas) || len(p.Adding) > 0 || len(p.Removing) > 0 {
 			return false

@@ -26,9 +26,6 @@ type MembershipConfig struct {
 	Logger zerolog.Logger
 	// Formation configures how this node forms the first quorum.
 	Formation quorum.FormationConfig
-	// Formed is the cluster of a directory without a formation record; see
-	// [quorum.WithoutFormation]. Default: the directory has such a record.
-	Formed *quorum.Outcome
 	// Meta describes this node to the others.
 	Meta gossip.Meta
 	// Gossip finds the other nodes. It is nil for a cluster of one node.
@@ -54,7 +51,7 @@ type Gossip interface {
 // it keeps this node in the quorum.
 type Membership struct {
 	cfg       MembershipConfig
-	formation *quorum.Formation // nil with MembershipConfig.Formed
+	formation *quorum.Formation
 	outcome   atomic.Pointer[quorum.Outcome]
 	started   atomic.Bool
 	node      atomic.Pointer[Node] // nil before [Node.Start]
@@ -106,11 +103,6 @@ func directoryOf(name string) (quorum.Directory, bool) {
 func OpenMembership(cfg MembershipConfig) (*Membership, error) {
 	m := &Membership{cfg: cfg}
 	m.events.Go = cfg.Go
-	if cfg.Formed != nil {
-		m.outcome.Store(cfg.Formed)
-		cfg.Known()
-		return m, nil
-	}
 	f := cfg.Formation
 	f.Logger = cfg.Logger
 	f.NewDirectory = func() (quorum.Directory, error) { return quorum.NewDirectory(cfg.Random) }
@@ -131,9 +123,7 @@ func (m *Membership) Start() {
 	if m.cfg.Gossip == nil {
 		return
 	}
-	if m.formation != nil {
-		m.formation.Located(m.cfg.Gossip.Address())
-	}
+	m.formation.Located(m.cfg.Gossip.Address())
 	m.started.Store(true)
 	m.next()
 }
@@ -166,12 +156,7 @@ func (m *Membership) Close() { m.events.Close(func() {}) }
 func (m *Membership) Outcome() *quorum.Outcome { return m.outcome.Load() }
 
 // Name returns the gossip name of this node.
-func (m *Membership) Name() string {
-	if m.formation == nil {
-		return MemberName(0)
-	}
-	return MemberName(m.formation.Self().Directory)
-}
+func (m *Membership) Name() string { return MemberName(m.formation.Self().Directory) }
 
 // ClusterID returns the id of the cluster, or "" if there is none yet.
 func (m *Membership) ClusterID() string {
@@ -200,10 +185,7 @@ func (m *Membership) members() []gossip.Member {
 // Meta returns the description of this node for gossip.
 func (m *Membership) Meta() gossip.Meta {
 	meta := m.cfg.Meta
-	meta.Node = -1
-	if m.formation != nil {
-		meta.Expect, meta.Node = m.formation.Self().Expect, m.formation.Self().Node
-	}
+	meta.Expect, meta.Node = m.formation.Self().Expect, m.formation.Self().Node
 	if o := m.Outcome(); o != nil {
 		meta.Node, meta.Cluster = o.Node, m.ClusterID()
 	}
@@ -251,10 +233,8 @@ func (m *Membership) Address(node int32) (string, bool) {
 
 func (m *Membership) tick() error {
 	members := m.members()
-	if m.formation != nil {
-		if err := errors.Join(m.formation.See(candidates(members)), m.formation.Tick(), m.conclude()); err != nil {
-			return err
-		}
+	if err := errors.Join(m.formation.See(candidates(members)), m.formation.Tick(), m.conclude()); err != nil {
+		return err
 	}
 	if err := m.cfg.Book.remember(members, m.cfg.Gossip.Address()); err != nil {
 		return err
@@ -300,7 +280,7 @@ func (m *Membership) conclude() error {
 // does not ask for its vote again, because an operator may have removed it.
 func (m *Membership) join(members []gossip.Member) {
 	o, n := m.Outcome(), m.node.Load()
-	if o == nil || m.formation == nil || n == nil && o.Node >= 0 { // the node is starting
+	if o == nil || n == nil && o.Node >= 0 { // the node is starting
 		return
 	}
 	request := joinRequest{Directory: o.Directory, Node: o.Node, Voter: m.cfg.Voter && m.cfg.Book.Page().Voted != o.Directory}
@@ -359,11 +339,11 @@ func (m *Membership) receive(from string, message []byte) error {
 		return nil
 	}
 	switch {
-	case e.Formation != nil && m.formation != nil:
+	case e.Formation != nil:
 		return errors.Join(m.formation.Receive(e.Formation), m.conclude())
 	case e.Join != nil:
 		m.accept(from, *e.Join)
-	case e.Joined != nil && m.formation != nil:
+	case e.Joined != nil:
 		return m.joined(*e.Joined)
 	case e.Claim != nil:
 		m.checkClaim(from, e.Claim)

@@ -169,7 +169,7 @@ func (n *Node) coordinate() {
 // state machine: n.Log, or one that calls n.Log.
 func (n *Node) Start(cfg quorum.Config) error {
 	o := n.cfg.Membership.Outcome()
-	cfg.Directory, cfg.Voters, cfg.Joining = o.Directory, o.Voters, n.cfg.Membership.formation != nil && o.Voters == nil
+	cfg.Directory, cfg.Voters, cfg.Joining = o.Directory, o.Voters, o.Voters == nil
 	cfg.NodeID, cfg.Now, cfg.Logger, cfg.Failed = n.ID, n.cfg.Now, n.cfg.Logger, n.cfg.Fatal
 	q, err := quorum.Open(cfg)
 	if err != nil {

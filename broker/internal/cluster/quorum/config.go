@@ -97,8 +97,7 @@ type Transport interface {
 type Config struct {
 	// NodeID is the id of this node, 0 or more.
 	NodeID int32
-	// Directory identifies the data directory. Default 0, for a quorum of one node that an earlier
-	// version created.
+	// Directory identifies the data directory.
 	Directory Directory
 	// Voters is the first quorum. It is used only on the first start. Default: this replica alone.
 	Voters []Replica

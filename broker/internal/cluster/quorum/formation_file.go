@@ -36,7 +36,7 @@ func writeFormation(disk vfs.FS, dir string, r *formationRecord) error {
 func readFormation(disk vfs.FS, dir string) (r formationRecord, found bool, err error) {
 	data, err := vfs.ReadFile(disk, path.Join(dir, formationFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return r, false, nil
+		return r, false, checkUnused(disk, dir)
 	}
 	if err != nil {
 		return r, false, fmt.Errorf("quorum: read %s: %w", formationFile, err)
@@ -51,16 +51,15 @@ func readFormation(disk vfs.FS, dir string) (r formationRecord, found bool, err 
 	return r, true, nil
 }
 
-// WithoutFormation reports whether a directory has a metadata log but no formation record. Then it
-// comes from a version that only supported clusters of one node.
-func WithoutFormation(disk vfs.FS, dir string) (bool, error) {
+// checkUnused returns an error if a directory without a formation record has a metadata log. The node
+// would otherwise take a new identity, and use the log and the votes of the old one.
+func checkUnused(disk vfs.FS, dir string) error {
 	names, err := disk.List(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
-	}
 	if err != nil {
-		return false, fmt.Errorf("quorum: list %s: %w", dir, err)
+		return fmt.Errorf("quorum: list %s: %w", dir, err)
 	}
-	isCheckpoint := func(name string) bool { return path.Ext(name) == checkpointSuffix }
-	return slices.ContainsFunc(names, isCheckpoint) && !slices.Contains(names, formationFile), nil
+	if slices.ContainsFunc(names, func(name string) bool { return path.Ext(name) == checkpointSuffix }) {
+		return fmt.Errorf("quorum: %s is missing: restore it, or remove the quorum directory and join the cluster again", path.Join(dir, formationFile))
+	}
+	return nil
 }

@@ -33,7 +33,7 @@ func replicasOf(raftIDs []uint64) []Replica {
 	return list
 }
 
-// Directory identifies a data directory by a random number. Directories of older versions have 0.
+// Directory identifies a data directory by a random number. 0 means that it is unknown.
 type Directory uint32
 
 // NewDirectory returns a random id.

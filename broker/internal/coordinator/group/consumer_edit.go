@@ -150,7 +150,7 @@ func (e *edit) resolve(version int64) {
 	for _, regex := range sortedKeys(wanted) {
 		compiled, err := compileRegex(regex)
 		if err != nil {
-			continue // accepted by Kafka or an earlier version
+			continue // only Kafka accepts its syntax
 		}
 		found := resolvedRegex{topics: []string{}, version: version, timestamp: e.now.UnixMilli()}
 		for _, t := range e.image.Topics() {

@@ -19,7 +19,6 @@ import (
 //
 // The CRC-32C of all entries follows. Its 4 bytes are no whole entry, so Kafka's tools ignore them.
 // Without the checksum, a flipped bit could show aborted records to consumers of committed records.
-// Older versions wrote none.
 type abortedTxn struct {
 	producerID       int64
 	firstOffset      int64
@@ -51,15 +50,14 @@ func encodeAborted(list []abortedTxn) []byte {
 }
 
 func decodeAborted(b []byte) ([]abortedTxn, error) {
-	if entries := len(b) - abortedSumSize; entries >= 0 && entries%abortedEntrySize == 0 {
-		if sum := binary.BigEndian.Uint32(b[entries:]); sum != crc32.Checksum(b[:entries], castagnoli) {
-			return nil, fmt.Errorf("%w: its checksum does not match", errAborted)
-		}
-		b = b[:entries]
-	}
-	if len(b)%abortedEntrySize != 0 {
+	entries := len(b) - abortedSumSize
+	if entries < 0 || entries%abortedEntrySize != 0 {
 		return nil, fmt.Errorf("%w: %d bytes, entries have %d", errAborted, len(b), abortedEntrySize)
 	}
+	if sum := binary.BigEndian.Uint32(b[entries:]); sum != crc32.Checksum(b[:entries], castagnoli) {
+		return nil, fmt.Errorf("%w: its checksum does not match", errAborted)
+	}
+	b = b[:entries]
 	var list []abortedTxn
 	previous := int64(-1)
 	for ; len(b) > 0; b = b[abortedEntrySize:] {

@@ -96,14 +96,14 @@ func sumOf(entry string) string {
 }
 
 // decodeOffset decodes what encodeOffset wrote. It ignores the name, since the file is in the
-// directory of its partition. Older versions wrote no checksum.
+// directory of its partition.
 func decodeOffset(data []byte) (int64, error) {
 	offset, found := int64(0), false
 	err := parseCheckpoint(data, func(fields [][]byte) error {
-		if len(fields) != 3 && len(fields) != 4 || found {
-			return fmt.Errorf("%w: one topic, partition and offset expected", errCheckpoint)
+		if len(fields) != 4 || found {
+			return fmt.Errorf("%w: one topic, partition, offset and checksum expected", errCheckpoint)
 		}
-		if len(fields) == 4 && string(fields[3]) != sumOf(string(bytes.Join(fields[:3], []byte{' '}))) {
+		if string(fields[3]) != sumOf(string(bytes.Join(fields[:3], []byte{' '}))) {
 			return fmt.Errorf("%w: %.40q is not the checksum", errCheckpoint, fields[3])
 		}
 		var err error

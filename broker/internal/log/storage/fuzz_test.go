@@ -51,7 +51,6 @@ func FuzzSnapshot(f *testing.F) {
 	f.Add(encodeSnapshot(s.sorted()))
 	index := encodeAborted([]abortedTxn{{1, 2, 3, 4}, {5, 6, 7, 8}})
 	f.Add(index)
-	f.Add(index[:2*abortedEntrySize]) // of an older version, which wrote no checksum
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if list, err := decodeSnapshot(data); err == nil {
 			pointers := make([]*producer, len(list))

@@ -22,12 +22,12 @@ func (c *Client) DialFor(ctx context.Context, node int32, principal string, clie
 	if err != nil {
 		return nil, err
 	}
-	// An older node would take the lane for one of its peers. So the connection is not used without a confirmation.
+	// The other node confirms that it treats the connection as that of a client, and not as that of a node.
 	err = conn.SetDeadline(time.Now().Add(handshakeTimeout))
 	_, confirmation, readErr := readHello(conn)
 	if err = cmp.Or(err, readErr, conn.SetDeadline(time.Time{})); err != nil || confirmation.Lane != lane {
 		conn.Close()
-		return nil, fmt.Errorf("node %d has not accepted the connection of a client: upgrade it if it is older: %w", node, cmp.Or(err, ErrRefused))
+		return nil, fmt.Errorf("node %d has not accepted the connection of a client: %w", node, cmp.Or(err, ErrRefused))
 	}
 	return conn, nil
 }
