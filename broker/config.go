@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"bufio"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -19,9 +18,10 @@ import (
 	"github.com/leatlog/leat/broker/internal/cluster/controller"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/properties"
 )
 
-// ErrConfig means that a setting is invalid. The message is one line that names the
+// ErrConfig means that settings are invalid. The message has one line for each, which names the
 // setting, its value and the allowed values.
 var ErrConfig = errors.New("invalid setting")
 
@@ -112,9 +112,10 @@ type Config struct {
 	Cluster      ClusterSettings
 	Environment  Environment
 
-	ignored      []string       // Kafka's settings that were given but have no effect
-	overrides    []override     // settings of single listeners
-	defaultRanks map[string]int // which synonym set a default of Topics.Defaults
+	controllerListeners []string                // controller.listener.names
+	ignored             map[string]ignoredValue // Kafka's settings that were given but have no effect
+	overrides           []override              // settings of single listeners
+	defaultRanks        map[string]int          // which synonym set a default of Topics.Defaults
 }
 
 // TopicSettings configure topics.
@@ -138,6 +139,7 @@ type GroupSettings struct {
 	MaxSession            time.Duration  // group.max.session.timeout.ms
 	MaxSize               int32          // group.max.size
 	OffsetsRetention      time.Duration  // offsets.retention.minutes
+	OffsetsCheck          time.Duration  // offsets.retention.check.interval.ms
 	OffsetMetadataBytes   *int32         // offset.metadata.max.bytes
 	Consumer              ConsumerGroupSettings
 }
@@ -154,11 +156,12 @@ type ConsumerGroupSettings struct {
 
 // TransactionSettings configure transactions.
 type TransactionSettings struct {
-	Partitions  int32         // transaction.state.log.num.partitions
-	Replication int16         // transaction.state.log.replication.factor
-	MinISR      int16         // transaction.state.log.min.isr
-	MaxTimeout  time.Duration // transaction.max.timeout.ms
-	Expiration  time.Duration // transactional.id.expiration.ms
+	Partitions      int32         // transaction.state.log.num.partitions
+	Replication     int16         // transaction.state.log.replication.factor
+	MinISR          int16         // transaction.state.log.min.isr
+	MaxTimeout      time.Duration // transaction.max.timeout.ms
+	Expiration      time.Duration // transactional.id.expiration.ms
+	ExpirationCheck time.Duration // transaction.remove.expired.transaction.cleanup.interval.ms
 }
 
 // CleanerSettings configure log compaction.
@@ -254,6 +257,11 @@ type Environment struct {
 // another.
 func (c *Config) Set(name, value string) error {
 	value = strings.TrimSpace(value)
+	if same, ok := kafkaValues[[2]string{name, value}]; ok {
+		if value = same; value == "" {
+			return nil
+		}
+	}
 	table := c.settings()
 	if n := slices.IndexFunc(table, func(s setting) bool { return s.name == name }); n >= 0 {
 		return table[n].set(value)
@@ -267,16 +275,12 @@ func (c *Config) Set(name, value string) error {
 		return fmt.Errorf("%w: %w", ErrConfig, err)
 	case ok:
 		c.setTopicDefault(topicName, topicValue, rank)
+		if key, _ := metadata.LookupTopicKey(topicName); key.Unused != "" {
+			c.ignored = with(c.ignored, name, ignoredValue{value, key.Unused})
+		}
 		return nil
 	}
-	if reason, ok := ignoredSettings[name]; ok {
-		c.ignored = append(c.ignored, name+": "+reason)
-		return nil
-	}
-	if strings.Contains(name, "password") || strings.Contains(name, "key") || strings.HasPrefix(name, "ssl.") || strings.HasPrefix(name, "sasl.") {
-		value = "(hidden)"
-	}
-	return invalid(name, value, "unknown setting: see docs/configuration.md")
+	return c.setForeign(name, name, value)
 }
 
 // setTopicDefault keeps the value of the strongest synonym: log.retention.ms overrides
@@ -299,24 +303,29 @@ func with[V any](m map[string]V, key string, value V) map[string]V {
 	return m
 }
 
-// SetFrom reads settings from a file in the format of Kafka's server.properties: lines of
-// name=value, blank lines, and comments that begin with # or !. An error names the line.
+// SetFrom reads settings from a file like Kafka's server.properties, in the syntax of Java's
+// properties. If the file declares config.providers, values can refer to environment variables and
+// other files (KIP-297). The error names every invalid setting with its line.
 func (c *Config) SetFrom(file io.Reader) error {
-	lines := bufio.NewScanner(file)
-	for n := 1; lines.Scan(); n++ {
-		line := strings.TrimSpace(lines.Text())
-		if line == "" || line[0] == '#' || line[0] == '!' {
-			continue
+	data, err := io.ReadAll(file)
+	if err != nil {
+		return err
+	}
+	entries, err := properties.Read(data)
+	var mistakes []error
+	if err != nil {
+		mistakes = append(mistakes, fmt.Errorf("%w: %w", ErrConfig, err))
+	}
+	hasDirs := slices.ContainsFunc(entries, func(e properties.Entry) bool { return e.Name == "log.dirs" })
+	for _, e := range entries {
+		if e.Name == "log.dir" && hasDirs {
+			continue // Kafka prefers log.dirs, wherever it stands
 		}
-		name, value, ok := strings.Cut(line, "=")
-		if !ok {
-			return fmt.Errorf("%w: line %d: %.100q is not name=value", ErrConfig, n, line)
-		}
-		if err := c.Set(strings.TrimSpace(name), value); err != nil {
-			return fmt.Errorf("line %d: %w", n, err)
+		if err := c.Set(e.Name, e.Value); err != nil {
+			mistakes = append(mistakes, fmt.Errorf("line %d: %w", e.Line, err))
 		}
 	}
-	return lines.Err()
+	return errors.Join(mistakes...)
 }
 
 // complete fills in the defaults and checks all settings. Afterwards no pointer to a setting
@@ -325,35 +334,48 @@ func (c *Config) complete() error {
 	if c.Gossip == "" && (len(c.Join) > 0 || c.BootstrapExpect > 1) {
 		c.Gossip = DefaultGossip
 	}
+	var mistakes []error
+	checked := map[any]bool{} // some fields have two names
 	for _, s := range c.settings() {
-		if err := s.complete(); err != nil {
-			return err
+		if !checked[s.field] {
+			checked[s.field] = true
+			mistakes = append(mistakes, s.complete())
 		}
 	}
 	defaults, err := metadata.NormalizeTopicConfig(c.Topics.Defaults)
 	if err == nil {
+		c.Topics.Defaults = defaults
 		_, err = metadata.ParseTopicConfig(defaults)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: topic defaults: %w", ErrConfig, err)
+		mistakes = append(mistakes, fmt.Errorf("%w: topic defaults: %w", ErrConfig, err))
 	}
-	c.Topics.Defaults = defaults
-	if _, err := c.listeners(); err != nil {
+	if err := errors.Join(mistakes...); err != nil {
 		return err
 	}
-	switch groups, cluster := &c.Groups, &c.Cluster; {
-	case c.DataDir == "":
-		return invalid("log.dirs", "", "set the directory for the files of the broker")
-	case !slices.Contains(c.Roles, ControllerRole) && len(c.Join) == 0:
-		return invalid("process.roles", strings.Join(c.Roles, ","), "a node that is not a controller must join others: set gossip.join")
-	case *groups.MinSession > groups.MaxSession:
-		return invalid("group.min.session.timeout.ms", groups.MinSession.String(), "must not exceed group.max.session.timeout.ms")
-	case groups.Consumer.Heartbeat > groups.Consumer.Session:
-		return invalid("group.consumer.heartbeat.interval.ms", groups.Consumer.Heartbeat.String(), "must not exceed group.consumer.session.timeout.ms")
-	case cluster.Heartbeat > cluster.Session:
-		return invalid("broker.heartbeat.interval.ms", cluster.Heartbeat.String(), "must not exceed broker.session.timeout.ms")
+	return c.checkCombinations()
+}
+
+// checkCombinations checks the settings that depend on one another. Each one is valid by itself.
+func (c *Config) checkCombinations() error {
+	_, err := c.listeners()
+	mistakes := []error{err, c.checkNodeProtocol()}
+	refuse := func(wrong bool, name, value, problem string) {
+		if wrong {
+			mistakes = append(mistakes, invalid(name, value, problem))
+		}
 	}
-	return nil
+	groups, cluster := &c.Groups, &c.Cluster
+	refuse(c.DataDir == "", "log.dirs", "", "set the directory for the files of the broker")
+	refuse(!slices.Contains(c.Roles, ControllerRole) && len(c.Join) == 0,
+		"process.roles", strings.Join(c.Roles, ","), "a node that is not a controller must join others: set gossip.join")
+	refuse(*groups.MinSession > groups.MaxSession,
+		"group.min.session.timeout.ms", groups.MinSession.String(), "must not exceed group.max.session.timeout.ms")
+	refuse(groups.Consumer.Heartbeat > groups.Consumer.Session,
+		"group.consumer.heartbeat.interval.ms", groups.Consumer.Heartbeat.String(), "must not exceed group.consumer.session.timeout.ms")
+	refuse(cluster.Heartbeat > cluster.Session,
+		"broker.heartbeat.interval.ms", cluster.Heartbeat.String(), "must not exceed broker.session.timeout.ms")
+	return errors.Join(mistakes...)
 }
 
 // gossipKeys decodes the keys of a complete configuration.
@@ -365,6 +387,9 @@ func (c *Config) gossipKeys() [][]byte {
 	}
 	return keys
 }
+
+// hidden stands for a value that may be a secret.
+const hidden = "(hidden)"
 
 func invalid(name, value, problem string) error {
 	return fmt.Errorf("%w: %s=%.200s: %s", ErrConfig, name, value, problem)

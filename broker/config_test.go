@@ -2,6 +2,7 @@ package broker
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -73,7 +74,7 @@ func TestSet(t *testing.T) {
 	for _, s := range [][2]string{
 		{"no.such.setting", "1"}, {"node.id", "x"}, {"node.id", "0"}, {"num.partitions", "99999999999"}, {"default.replication.factor", "70000"},
 		{"listeners", ""}, {"listeners", "SSL://h:1,ssl://h:2"}, {"listeners", "PLAINTEXT://h"}, {"auto.create.topics.enable", "maybe"},
-		{"connections.max.idle.ms", "-1"}, {"connections.max.idle.ms", "9223372036854775807"}, {"log.retention.hours", "x"},
+		{"connections.max.idle.ms", "-2"}, {"connections.max.idle.ms", "9223372036854775808"}, {"log.retention.hours", "x"},
 		{"message.max.bytes", "-1"}, {"group.initial.rebalance.delay.ms", "-1"}, {"log.cleaner.io.max.bytes.per.second", "NaN"},
 	} {
 		if err := c.Set(s[0], s[1]); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), s[0]) || !strings.Contains(err.Error(), s[1]) {
@@ -131,10 +132,33 @@ func TestSetFrom(t *testing.T) {
 	if c.NodeID != 3 || c.Rack != "a=b" {
 		t.Errorf("%+v", c)
 	}
-	for _, text := range []string{"a line", "node.id=1\nnonsense=2"} {
-		if err := c.SetFrom(strings.NewReader(text)); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "line ") {
-			t.Errorf("%q: %v", text, err)
+	t.Setenv("RACK_OF_TEST", "r1")
+	if err := c.SetFrom(strings.NewReader(`node.id=overridden
+node.id: 4
+log.dirs /data
+log.dir=/tmp/kafka-logs
+gossip.join=a:1,\
+    b:2
+config.providers=env
+config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider
+broker.rack=${env:RACK_OF_TEST}`)); err != nil || c.NodeID != 4 || c.DataDir != "/data" || len(c.Join) != 2 || c.Rack != "r1" {
+		t.Errorf("%v: %+v", err, c)
+	}
+}
+
+func TestAllMistakesOfAFileAreReported(t *testing.T) {
+	err := new(Config).SetFrom(strings.NewReader("a line\nnode.id=1\n\n# comment\nnum.partitions=\\\n many\nx=\\u12\ncreate.topic.policy.class.name=Strict\n"))
+	if !errors.Is(err, ErrConfig) {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"line 1: invalid setting: a=line: unknown", "line 5: invalid setting: num.partitions=many", "line 7: x: invalid", "line 8: "} {
+		if !strings.Contains(err.Error(), want) {
+			t.Errorf("%q is missing in:\n%v", want, err)
 		}
+	}
+	c := Config{Listen: ":9092", Roles: []string{BrokerRole}}
+	if err := c.complete(); err == nil || strings.Count(err.Error(), "\n") != 2 {
+		t.Errorf("got %v, want the listener, the directory and the roles", err)
 	}
 }
 
@@ -151,7 +175,7 @@ func TestSettingsAreDescribedOnce(t *testing.T) {
 		if s.Value != s.Default && s.Name != "log.dirs" && s.Name != "log.dir" {
 			t.Errorf("%s is %q, not its default %q", s.Name, s.Value, s.Default)
 		}
-		if _, ignored := ignoredSettings[s.Name]; ignored {
+		if slices.ContainsFunc(ignoredSettings, func(i ignoredSetting) bool { return matches(i.names, s.Name) }) {
 			t.Errorf("setting %q is both known and ignored", s.Name)
 		}
 	}

@@ -2,9 +2,7 @@ package broker
 
 import (
 	"fmt"
-	"maps"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 
@@ -62,7 +60,8 @@ Set the configuration of a topic when you create it, or later:
     leat topic create orders --config retention.ms=3600000
     leat topic alter orders --config retention.ms=3600000
 
-The broker settings in the last column change the default for all topics.
+These are all topic configurations of Apache Kafka 4.4. The controller logs a warning when one without effect
+is given another value than its default. The broker settings in the last column change the default for all topics.
 
 | name | default | description | broker setting |
 |---|---|---|---|
@@ -81,17 +80,33 @@ The broker settings in the last column change the default for all topics.
 	b.WriteString(`
 ## Settings without effect
 
-The broker accepts these settings of Kafka, so that you can use an existing configuration file. It
-logs a line for each of them when it starts.
+The broker knows every setting of Apache Kafka 4.4, so that you can use an existing configuration file
+(TestEverySettingOfKafka). It accepts the following ones, and logs at its start that they have no effect.
+A * stands for any text.
 
-| name | reason |
+| names | reason |
 |---|---|
 `)
-	for _, name := range slices.Sorted(maps.Keys(ignoredSettings)) {
-		fmt.Fprintf(&b, "| `%s` | %s |\n", name, ignoredSettings[name])
+	for _, s := range ignoredSettings {
+		fmt.Fprintf(&b, "| %s | %s |\n", cells(strings.Fields(s.names)), s.reason)
+	}
+	b.WriteString(`
+## Settings that are refused
+
+Ignoring these settings would break a promise, so the broker does not start with them. It also refuses users in
+sasl.jaas.config, TLS between the brokers of a cluster without inter.node.ssl.keystore.location, and names that
+it does not know. It reports all invalid lines of a file together.
+
+| names | reason | accepted besides an empty value |
+|---|---|---|
+`)
+	for _, s := range unsupportedSettings {
+		fmt.Fprintf(&b, "| %s | %s | %s |\n", cells(strings.Fields(s.names)), s.advice, cells(s.harmless))
 	}
 	return b.String()
 }
+
+func cells(values []string) string { return cell(strings.Join(values, "`, `")) }
 
 func cell(value string) string {
 	if value == "" {

@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/broker/internal/access/login"
-	"github.com/leatlog/leat/broker/internal/cluster/node"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
@@ -35,6 +34,7 @@ func endpoints(list string) []endpoint {
 	return all
 }
 
+// listenerName must not match node.InterNode.
 var listenerName = regexp.MustCompile(`^[A-Za-z0-9_-]{1,100}$`)
 
 func isListenerList(list string) bool {
@@ -63,28 +63,48 @@ type clientListener struct {
 	policy *login.Policy // nil for PLAINTEXT
 }
 
+// protocolOf returns the security protocol of a listener, which may be invalid.
+func (c *Config) protocolOf(listener string) string {
+	protocol := listener
+	for _, item := range c.ListenerProtocols {
+		if mapped, ok := strings.CutPrefix(strings.ToUpper(item), listener+":"); ok {
+			protocol = mapped
+		}
+	}
+	return protocol
+}
+
+// forControllers reports whether Kafka would use a listener only for its controllers. Such a listener often has no login, because
+// a firewall protects it, and must not become another way in for clients.
+func (c *Config) forControllers(listener string) bool {
+	return slices.ContainsFunc(c.controllerListeners, func(name string) bool { return strings.EqualFold(name, listener) })
+}
+
 // listeners returns the configured listeners, which are not bound yet.
 func (c *Config) listeners() ([]*clientListener, error) {
 	var all []*clientListener
 	for _, e := range endpoints(c.Listen) {
-		l := &clientListener{endpoint: e, protocol: e.name}
-		for _, item := range c.ListenerProtocols {
-			if protocol, ok := strings.CutPrefix(strings.ToUpper(item), e.name+":"); ok {
-				l.protocol = protocol
-			}
-		}
+		l := &clientListener{endpoint: e, protocol: c.protocolOf(e.name)}
 		switch {
-		case e.name == node.InterNode || e.name == adminName: // the handlers trust requests from InterNode
-			return nil, invalid("listeners", c.Listen, "the name "+e.name+" is reserved: choose another one, and see inter.node.listener and admin.listener")
+		case c.forControllers(e.name):
+			continue
+		case e.name == adminName:
+			return nil, invalid("listeners", c.Listen, "the name "+e.name+" is reserved: choose another one, and see admin.listener")
 		case !slices.Contains(protocols, l.protocol):
 			return nil, invalid("listeners", c.Listen, "listener "+e.name+" has no protocol: add it to listener.security.protocol.map")
 		}
 		all = append(all, l)
 	}
+	if all == nil {
+		return nil, invalid("listeners", c.Listen, "every node needs a listener that is not in controller.listener.names: add one, such as PLAINTEXT://127.0.0.1:9092")
+	}
 	index := func(name string) int {
 		return slices.IndexFunc(all, func(l *clientListener) bool { return l.name == name })
 	}
 	for _, e := range endpoints(c.Advertise) {
+		if c.forControllers(e.name) {
+			continue
+		}
 		n := index(e.name)
 		if n < 0 && e.address != c.Advertise { // a single address without a name is for the first listener
 			return nil, invalid("advertised.listeners", c.Advertise, "there is no listener "+e.name+": add it to listeners")
@@ -97,7 +117,7 @@ func (c *Config) listeners() ([]*clientListener, error) {
 		}
 	}
 	for _, o := range c.overrides {
-		if index(o.listener) < 0 && (o.listener != adminName || c.AdminProtocol == "") {
+		if index(o.listener) < 0 && !c.forControllers(o.listener) && (o.listener != adminName || c.AdminProtocol == "") {
 			return nil, invalid(o.fullName(), o.value, "there is no such listener: add it to listeners or, for admin, set admin.security.protocol")
 		}
 	}

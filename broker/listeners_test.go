@@ -10,18 +10,28 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/broker/internal/access/login"
+	"github.com/leatlog/leat/broker/internal/cluster/node"
 )
 
 func TestInvalidListeners(t *testing.T) {
 	const oauth = "listeners=SASL_PLAINTEXT://127.0.0.1:0 sasl.enabled.mechanisms=OAUTHBEARER sasl.oauthbearer.expected.issuer=i "
 	for _, c := range [][2]string{
-		{"listeners=internal://h:1 listener.security.protocol.map=INTERNAL:PLAINTEXT", "INTERNAL is reserved"},
+		{"listeners=admin://h:1 listener.security.protocol.map=ADMIN:PLAINTEXT", "ADMIN is reserved"},
+		{"listeners=" + node.InterNode + "://h:1", "must be a list of NAME"},
+		{"listeners=C://h:1 controller.listener.names=c", "every node needs a listener"},
 		{"listeners=OTHER://h:1", "OTHER has no protocol"},
 		{"listeners=h:1,SSL://:2 advertised.listeners=h:1", "all interfaces"},
 		{"advertised.listeners=SSL://h:1", "no listener SSL"},
 		{"listener.name.typo.ssl.client.auth=required", "no such listener"},
-		{"listener.name.a.plain.sasl.jaas.config=hunter2", "unknown setting"},
-		{"ssl.keystore.password=hunter2", "unknown setting"},
+		{"listener.name.a.plain.sasl.jaas.conf=hunter2", "unknown setting"},
+		{"listener.name.a.plain.sasl.jaas.config=user_alice=hunter2", "passwords from JAAS"},
+		{"ssl.keystore.pasword=hunter2", "unknown setting"},
+		{"ssl.keystore.key=hunter2", "only from files"},
+		{"listener.name.a.ssl.cipher.suites=TLS_AES_256_GCM_SHA384", "cannot be restricted"},
+		{"listeners=SASL_PLAINTEXT://127.0.0.1:0 sasl.enabled.mechanisms=PLAIN,GSSAPI", "no Kerberos"},
+		{"listeners=SSL://127.0.0.1:0 ssl.keystore.location=k ssl.keystore.type=JKS", "only PEM"},
+		{"bootstrap.expect=3 security.inter.broker.protocol=SASL_SSL", "without encryption"},
+		{"bootstrap.expect=3 inter.broker.listener.name=b listener.security.protocol.map=B:SSL", "without encryption"},
 		{"gossip.encryption.keys=hunter2", "unknown setting"},
 		{"listeners=SSL://127.0.0.1:0", "needs a certificate"},
 		{"listeners=SSL://127.0.0.1:0 ssl.keystore.location=k ssl.client.auth=required", "ssl.truststore.location"},

@@ -47,7 +47,7 @@ func (b *Broker) newPolicy(listener, protocol string) (p *login.Policy, err erro
 	ownAuth := false
 	for _, o := range c.overrides {
 		if o.listener == listener {
-			_ = o.apply(&c) // setOverride has checked it
+			_, _ = o.apply(&c) // setOverride has checked it
 			ownAuth = ownAuth || o.name == "ssl.client.auth"
 		}
 	}
@@ -65,7 +65,9 @@ func (b *Broker) newPolicy(listener, protocol string) (p *login.Policy, err erro
 		return nil, err
 	}
 	if strings.HasPrefix(protocol, "SASL") {
-		p.Mechanisms = c.SASL.Mechanisms
+		if p.Mechanisms = c.SASL.Mechanisms; slices.Contains(p.Mechanisms, kerberos) {
+			return nil, invalid("sasl.enabled.mechanisms", strings.Join(p.Mechanisms, ","), "Leat has no Kerberos: remove GSSAPI for listener "+listener)
+		}
 		b.logins.passwords = b.logins.passwords || p.Passwords()
 	}
 	if strings.HasSuffix(protocol, "SSL") {
@@ -90,6 +92,10 @@ func (b *Broker) newTLS(listener string, s TLSSettings, clients tls.ClientAuthTy
 	switch {
 	case s.KeyStore == "":
 		return nil, invalid("ssl.keystore.location", "", "TLS needs a certificate: create one with `leat cert init`")
+	case s.keyStoreType != "PEM":
+		return nil, invalid("ssl.keystore.type", s.keyStoreType, "Leat reads only PEM: convert the store with keytool and `openssl pkcs12 -nodes`")
+	case s.TrustStore != "" && s.trustStoreType != "PEM":
+		return nil, invalid("ssl.truststore.type", s.trustStoreType, "Leat reads only PEM: export the certificates with `keytool -list -rfc`")
 	case s.TrustStore == "" && clients != tls.NoClientCert:
 		return nil, invalid("ssl.client.auth", s.ClientAuth, "set ssl.truststore.location to the authorities that sign client certificates")
 	}

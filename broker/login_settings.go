@@ -19,7 +19,7 @@ type TLSSettings struct {
 	PrincipalRules string   // ssl.principal.mapping.rules
 	Versions       []string // ssl.enabled.protocols
 
-	storeType string
+	keyStoreType, trustStoreType string
 }
 
 // SASLSettings configure the listeners with the protocols SASL_PLAINTEXT and SASL_SSL.
@@ -45,6 +45,15 @@ type LoginSettings struct {
 	FailureDelay *time.Duration // connection.failed.authentication.delay.ms
 }
 
+// Kafka's defaults are Kerberos and a store of Java, so they are in many files of brokers that use neither. They are refused
+// only when a listener needs them.
+const kerberos = "GSSAPI"
+
+var (
+	mechanisms = []string{login.Plain, scram.SHA256.String(), scram.SHA512.String(), login.OAuthBearer, kerberos}
+	storeTypes = oneOf("PEM", "JKS", "PKCS12")
+)
+
 // listenerSettings returns the rows of the table that can differ between listeners.
 func (c *Config) listenerSettings() []setting {
 	tls, sasl, text := &c.TLS, &c.SASL, upToBytes(4096)
@@ -57,14 +66,14 @@ func (c *Config) listenerSettings() []setting {
 		{"ssl.keystore.location", &tls.KeyStore, nil, text, "PEM file with the certificate chain of the broker and its unencrypted private key. With the prefix listener.name.NAME., this setting and all below apply to one listener."},
 		{"ssl.key.location", &tls.Key, nil, text, "PEM file with the private key, if that is not in the key store."},
 		{"ssl.truststore.location", &tls.TrustStore, nil, text, "PEM file with the authorities that sign client certificates."},
-		{"ssl.keystore.type", &tls.storeType, "PEM", oneOf("PEM"), "Format of the key store."},
-		{"ssl.truststore.type", &tls.storeType, "PEM", oneOf("PEM"), "Format of the trust store."},
+		{"ssl.keystore.type", &tls.keyStoreType, "PEM", storeTypes, "Format of the key store. A listener with TLS needs PEM."},
+		{"ssl.truststore.type", &tls.trustStoreType, "PEM", storeTypes, "Format of the trust store. A listener that uses it needs PEM."},
 		{"ssl.enabled.protocols", &tls.Versions, []string{"TLSv1.2", "TLSv1.3"}, oneOf("TLSv1.2", "TLSv1.3"), "Versions of TLS."},
 		{"ssl.client.auth", &tls.ClientAuth, "none", oneOf("none", "requested", "required", "sufficient"),
 			"Whether clients need a certificate. With sufficient, a client logs in with either a certificate or SASL. As in Kafka, requested and required apply to a SASL_SSL listener only with its prefix."},
 		{"ssl.principal.mapping.rules", &tls.PrincipalRules, "DEFAULT", rules, "Rules that map the subject of a client certificate to a user. The first one that matches applies. DEFAULT keeps the subject."},
 
-		{"sasl.enabled.mechanisms", &sasl.Mechanisms, []string{sha256, sha512}, oneOf(login.Plain, sha256, sha512, login.OAuthBearer), "Mechanisms with which clients can log in. PLAIN uses the passwords of SCRAM."},
+		{"sasl.enabled.mechanisms", &sasl.Mechanisms, []string{sha256, sha512}, oneOf(mechanisms...), "Mechanisms with which clients can log in. PLAIN uses the passwords of SCRAM. A listener with SASL cannot have GSSAPI."},
 		{"sasl.server.max.receive.size", &sasl.MessageBytes, 32 << 10, between(1024, 1<<20), "Maximum size of a request during a login."},
 		{"connections.max.reauth.ms", &sasl.Session, nil, atLeast(0), "Time after which a SASL client must log in again (KIP-368). By default, only a token that expires ends a session."},
 		{"sasl.oauthbearer.jwks.endpoint.url", &sasl.KeySet, nil, text, "https: or file: URL of the keys that sign tokens. OAUTHBEARER requires it."},
@@ -86,25 +95,32 @@ func (o override) fullName() string {
 	return overridePrefix + strings.ToLower(o.listener) + "." + o.name
 }
 
-func (o override) apply(c *Config) error {
+// apply sets the setting in c. known is false if listeners have no setting of this name.
+func (o override) apply(c *Config) (known bool, err error) {
 	for _, s := range c.listenerSettings() {
 		if s.name == o.name {
 			if err := s.set(o.value); err != nil {
-				return err
+				return true, err
 			}
-			return s.complete()
+			return true, s.complete()
 		}
 	}
-	// The value may be a password, as in Kafka's sasl.jaas.config.
-	return invalid(o.fullName(), "(hidden)", "unknown setting of a listener: see docs/security.md")
+	return false, nil
 }
 
-// setOverride sets LISTENER.SETTING.
-func (c *Config) setOverride(name, value string) error {
-	listener, name, _ := strings.Cut(name, ".")
+// setOverride sets LISTENER.SETTING. Kafka has the name of a SASL mechanism between the two for some settings.
+// Here they apply to all mechanisms of the listener.
+func (c *Config) setOverride(rest, value string) error {
+	listener, name, _ := strings.Cut(rest, ".")
+	if mechanism, setting, _ := strings.Cut(name, "."); slices.Contains(mechanisms, strings.ToUpper(mechanism)) {
+		name = setting
+	}
 	o := override{strings.ToUpper(listener), name, value}
-	if err := o.apply(new(Config)); err != nil {
+	switch known, err := o.apply(new(Config)); {
+	case err != nil:
 		return err
+	case !known:
+		return c.setForeign(overridePrefix+rest, name, value)
 	}
 	c.overrides = append(slices.Clip(c.overrides), o) // copies of the Config share the array
 	return nil

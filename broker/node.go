@@ -216,6 +216,7 @@ func (c *Config) groups() group.Config {
 	g.MinSessionTimeout, g.MaxSessionTimeout = *c.Groups.MinSession, c.Groups.MaxSession
 	g.InitialRebalanceDelay = *c.Groups.InitialRebalanceDelay
 	g.MaxSize, g.OffsetsRetention = int(c.Groups.MaxSize), c.Groups.OffsetsRetention
+	g.OffsetsRetentionCheck = c.Groups.OffsetsCheck
 	g.OffsetMetadataMaxSize = int(*c.Groups.OffsetMetadataBytes)
 	consumer := c.Groups.Consumer
 	g.ConsumerSessionTimeout, g.ConsumerHeartbeatInterval = consumer.Session, consumer.Heartbeat
@@ -227,6 +228,6 @@ func (c *Config) groups() group.Config {
 // transactions returns the settings of transactions.
 func (c *Config) transactions() txn.Config {
 	t := txn.DefaultConfig()
-	t.MaxTimeout, t.Expiration = c.Transactions.MaxTimeout, c.Transactions.Expiration
+	t.MaxTimeout, t.Expiration, t.ExpirationCheck = c.Transactions.MaxTimeout, c.Transactions.Expiration, c.Transactions.ExpirationCheck
 	return t
 }

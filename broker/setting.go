@@ -161,6 +161,9 @@ func (s *setting) parse(text string) (reflect.Value, error) {
 		v.SetFloat(n)
 	default:
 		n, err := strconv.ParseInt(text, 10, 64)
+		if s.unit() > 1 && s.rule.most == math.MaxInt64 {
+			n = min(n, s.most()) // users of Kafka write the largest number for "never", and 292 years will do
+		}
 		ok = err == nil && n >= s.rule.least && n <= s.most()
 		v.SetInt(n * int64(s.unit()))
 	}
@@ -168,7 +171,7 @@ func (s *setting) parse(text string) (reflect.Value, error) {
 		return v, nil
 	}
 	if s.rule.secret {
-		text = "(hidden)"
+		text = hidden
 	}
 	return v, invalid(s.name, text, "must be "+s.allowed())
 }

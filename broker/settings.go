@@ -41,6 +41,7 @@ func (c *Config) nodeSettings() []setting {
 		{"listeners", &c.Listen, "127.0.0.1:9092", listener, "Addresses that clients connect to. NAME is PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL or a name in listener.security.protocol.map. Port 0 chooses a free port."},
 		{"advertised.listeners", &c.Advertise, nil, listener, "Address that the broker tells the clients of each listener to connect to. By default, it is the address that the broker listens on. Required if that is all interfaces (0.0.0.0 or ::)."},
 		{"listener.security.protocol.map", &c.ListenerProtocols, nil, rule{form: "NAME:PROTOCOL", accepts: isProtocolMapping}, "Protocols of listeners that are not named after theirs."},
+		{"controller.listener.names", &c.controllerListeners, nil, upToBytes(100), "Names of the controller listeners in a configuration of Kafka. The node does not open them, because controllers use inter.node.listener."},
 		{"admin.listener", &c.Admin, nil, address, "Address of the HTTP endpoints /healthz, /readyz and /metrics, and of the web console of leat broker. If it is empty, there are none."},
 		{"admin.security.protocol", &c.AdminProtocol, nil, oneOf(protocols...), "Encryption and login of admin.listener. By default, they are those of the first listener. /healthz and /readyz need no login."},
 		{"admin.allowed.hosts", &c.AdminHosts, nil, upToBytes(255), "Host names under which admin.listener can be reached, besides its own, localhost and the advertised ones. IP addresses are always allowed."},
@@ -94,6 +95,7 @@ func (c *Config) brokerSettings() []setting {
 		{"offsets.topic.num.partitions", &topics.OffsetsPartitions, 50, between(1, maxPartitions), "Number of partitions of __consumer_offsets when it is created."},
 		{"offsets.topic.replication.factor", &topics.OffsetsReplication, nil, atLeast(1), "Replication factor of __consumer_offsets when it is created. By default, it is 3, or the number of brokers if there are fewer."},
 		{"offsets.retention.minutes", &groups.OffsetsRetention, 7 * 24 * time.Hour, atLeast(1), "Time after which the offsets of a group without members are deleted."},
+		{"offsets.retention.check.interval.ms", &groups.OffsetsCheck, 10 * time.Minute, atLeast(1), "Time between two checks for offsets to delete."},
 		{"offset.metadata.max.bytes", &groups.OffsetMetadataBytes, 4096, atLeast(0), "Maximum size of the text that a client commits with an offset."},
 		{"group.initial.rebalance.delay.ms", &groups.InitialRebalanceDelay, 3 * time.Second, between(0, math.MaxInt32), "Time that the first member of an empty group waits for more members."},
 		{"group.min.session.timeout.ms", &groups.MinSession, 6 * time.Second, between(0, math.MaxInt32), "Minimum session timeout of group members."},
@@ -110,6 +112,7 @@ func (c *Config) brokerSettings() []setting {
 		{"transaction.state.log.min.isr", &transactions.MinISR, 2, atLeast(1), "Value of min.insync.replicas for __transaction_state, or its number of replicas if that is smaller."},
 		{"transaction.max.timeout.ms", &transactions.MaxTimeout, 15 * time.Minute, between(1, math.MaxInt32), "Maximum transaction timeout that a client can ask for."},
 		{"transactional.id.expiration.ms", &transactions.Expiration, 7 * 24 * time.Hour, atLeast(1), "Time without use after which a transactional id is deleted."},
+		{"transaction.remove.expired.transaction.cleanup.interval.ms", &transactions.ExpirationCheck, time.Hour, atLeast(1), "Time between two checks for transactional ids to delete."},
 		{"producer.id.expiration.ms", &limits.ProducerIDExpiration, 24 * time.Hour, atLeast(1), "Time without use after which the state of an idempotent producer is deleted."},
 
 		{"log.cleaner.enable", &cleaner.Enable, true, onOff, "Whether topics with cleanup.policy=compact are compacted."},
@@ -156,25 +159,6 @@ func migrationPolicies() []string {
 	return names
 }
 
-// ignoredSettings maps settings of Kafka that have no effect in Leat to the reason. Leat accepts
-// them, because many configuration files contain them, and logs them at start.
-var ignoredSettings = map[string]string{
-	"num.network.threads":                              "each connection has its own goroutine",
-	"num.io.threads":                                   "there is no pool of request threads",
-	"num.recovery.threads.per.data.dir":                "recovery reads one segment of each partition",
-	"num.replica.fetchers":                             "there is one fetcher for each leader",
-	"socket.send.buffer.bytes":                         "the operating system sizes socket buffers",
-	"socket.receive.buffer.bytes":                      "the operating system sizes socket buffers",
-	"log.cleaner.threads":                              "one goroutine compacts logs",
-	"log.cleaner.io.buffer.size":                       "log compaction has buffers of a fixed size",
-	"share.coordinator.state.topic.replication.factor": "this version has no share groups",
-	"share.coordinator.state.topic.min.isr":            "this version has no share groups",
-	"controller.quorum.voters":                         "controllers find each other: use gossip.join and bootstrap.expect",
-	"controller.quorum.bootstrap.servers":              "nodes find each other by gossip: use gossip.join",
-	"controller.listener.names":                        "controllers listen on inter.node.listener",
-	"inter.broker.listener.name":                       "brokers connect to each other at inter.node.listener",
-}
-
 // Setting describes a setting that [Config.Set] changes.
 type Setting struct {
 	Name        string
@@ -219,6 +203,11 @@ func (c *Config) describe() []handler.BrokerSetting {
 			value = k.Default
 		}
 		list = append(list, handler.BrokerSetting{Name: k.Synonyms[0].Name, Value: value, Default: k.Default, Doc: "Default of " + k.Name + " for topics. " + k.Doc, Type: k.Type})
+	}
+	for name, s := range c.ignored {
+		if !slices.ContainsFunc(list, func(listed handler.BrokerSetting) bool { return listed.Name == name }) {
+			list = append(list, handler.BrokerSetting{Name: name, Value: s.value, Doc: "It has no effect: " + s.reason + ".", Type: metadata.StringConfig})
+		}
 	}
 	slices.SortFunc(list, func(a, b handler.BrokerSetting) int { return strings.Compare(a.Name, b.Name) })
 	return list

@@ -39,9 +39,7 @@ func (e Environment) withDefaults() Environment {
 
 // start starts the parts in order. Shutdown stops them, also after an error.
 func (b *Broker) start(ctx context.Context) error {
-	for _, reason := range b.cfg.ignored {
-		b.logger.Warn().Msg("setting without effect: " + reason)
-	}
+	b.warnAboutIgnoredSettings()
 	if !*b.cfg.Limits.ValidateBatches {
 		b.logger.Warn().Msg("batch.validation.enable is false: a faulty producer can store records that consumers cannot read")
 	}

@@ -1,8 +1,11 @@
 package properties
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"iter"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -10,9 +13,46 @@ import (
 
 const blanks = " \t\f"
 
-// parse reads the syntax of java.util.Properties. Java expects ISO 8859-1. Many editors write UTF-8, so parse
-// accepts that, too.
+// Entry is a setting in a file.
+type Entry struct {
+	Line        int // where it begins; the first line is 1
+	Name, Value string
+}
+
+// Read returns the settings of a file in their order, with the references to config.providers replaced. Of a
+// name that appears twice, it returns the last value. After an error, it returns the settings that it could read.
+func Read(data []byte) ([]Entry, error) {
+	entries, err := parseEntries(data)
+	values := lastValues(entries)
+	err = errors.Join(err, provide(values))
+	var last []Entry
+	for _, e := range slices.Backward(entries) {
+		if value, ok := values[e.Name]; ok {
+			last = append(last, Entry{e.Line, e.Name, value})
+			delete(values, e.Name)
+		}
+	}
+	slices.Reverse(last)
+	return last, err
+}
+
+// parse returns the values of a file by name.
 func parse(data []byte) (map[string]string, error) {
+	entries, err := parseEntries(data)
+	return lastValues(entries), err
+}
+
+func lastValues(entries []Entry) map[string]string {
+	values := make(map[string]string, len(entries))
+	for _, e := range entries {
+		values[e.Name] = e.Value
+	}
+	return values
+}
+
+// parseEntries reads the syntax of java.util.Properties, and skips invalid lines. Java expects ISO 8859-1. Many
+// editors write UTF-8, so it accepts that, too.
+func parseEntries(data []byte) (entries []Entry, err error) {
 	text := string(data)
 	if !utf8.ValidString(text) {
 		runes := make([]rune, len(data))
@@ -21,33 +61,36 @@ func parse(data []byte) (map[string]string, error) {
 		}
 		text = string(runes)
 	}
-	values := make(map[string]string)
-	for line := range logicalLines(text) {
+	for number, line := range logicalLines(text) {
 		end := keyLength(line)
 		rest := strings.TrimLeft(line[end:], blanks)
 		if rest != "" && (rest[0] == '=' || rest[0] == ':') {
 			rest = strings.TrimLeft(rest[1:], blanks)
 		}
-		key, err := unescape(line[:end])
-		if err != nil {
-			return nil, err
+		name, errName := unescape(line[:end])
+		value, errValue := unescape(rest)
+		if invalid := cmp.Or(errName, errValue); invalid != nil {
+			err = errors.Join(err, fmt.Errorf("line %d: %s: %w", number, line[:end], invalid))
+			continue
 		}
-		if values[key], err = unescape(rest); err != nil {
-			return nil, fmt.Errorf("%s: %w", key, err)
-		}
+		entries = append(entries, Entry{number, name, value})
 	}
-	return values, nil
+	return entries, err
 }
 
-// logicalLines joins the lines that end with an escaped line break, and skips comments.
-func logicalLines(text string) iter.Seq[string] {
-	return func(yield func(string) bool) {
+// logicalLines joins the lines that end with an escaped line break, and skips comments. Each line has the number
+// of its first part.
+func logicalLines(text string) iter.Seq2[int, string] {
+	return func(yield func(int, string) bool) {
 		text = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text)
-		line, continued := "", false
-		for natural := range strings.SplitSeq(text+"\n", "\n") {
+		line, first, continued := "", 0, false
+		for n, natural := range strings.Split(text+"\n", "\n") {
 			natural = strings.TrimLeft(natural, blanks)
 			if !continued && (natural == "" || natural[0] == '#' || natural[0] == '!') {
 				continue
+			}
+			if !continued {
+				first = n + 1
 			}
 			line += natural
 			if (len(natural)-len(strings.TrimRight(natural, `\`)))%2 == 1 {
@@ -56,7 +99,7 @@ func logicalLines(text string) iter.Seq[string] {
 				continue
 			}
 			continued = false
-			if !yield(line) {
+			if !yield(first, line) {
 				return
 			}
 			line = ""
@@ -96,7 +139,7 @@ func unescape(s string) (string, error) {
 		}
 		code, err := strconv.ParseUint(string(runes[i+1:min(i+5, len(runes))]), 16, 16)
 		if err != nil || i+5 > len(runes) {
-			return "", fmt.Errorf(`invalid \u in %q: write four hexadecimal digits, or \\ for a backslash`, s)
+			return "", errors.New(`invalid \u: write four hexadecimal digits, or \\ for a backslash`) // s may be a password
 		}
 		out = append(out, rune(code))
 		i += 4

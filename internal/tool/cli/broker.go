@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -121,6 +122,7 @@ func (f *flags) resolve(c *cobra.Command) (broker.Config, error) {
 	if err := applyFlags(&config, c, false); err != nil {
 		return config, err
 	}
+	var mistakes []error
 	if f.config != "" {
 		file, err := os.Open(f.config)
 		if err != nil {
@@ -128,19 +130,17 @@ func (f *flags) resolve(c *cobra.Command) (broker.Config, error) {
 		}
 		defer file.Close()
 		if err := config.SetFrom(file); err != nil {
-			return config, fmt.Errorf("%s: %w", f.config, err)
+			mistakes = append(mistakes, fmt.Errorf("%s: %w", f.config, err))
 		}
 	}
 	for _, s := range f.set {
-		name, value, ok := strings.Cut(s, "=")
-		if !ok {
-			return config, fmt.Errorf("invalid --set %.200q: use name=value", s)
-		}
-		if err := config.Set(name, value); err != nil {
-			return config, err
+		if name, value, ok := strings.Cut(s, "="); ok {
+			mistakes = append(mistakes, config.Set(name, value))
+		} else {
+			mistakes = append(mistakes, fmt.Errorf("invalid --set %.200q: use name=value", s))
 		}
 	}
-	return config, applyFlags(&config, c, true)
+	return config, errors.Join(append(mistakes, applyFlags(&config, c, true))...)
 }
 
 // applyFlags sets the settings of the flags that the user gave, or of all others.

@@ -72,8 +72,9 @@ type Network interface {
 	Probe(node int32) error
 }
 
-// InterNode is the name of the listener that only nodes of the cluster connect to.
-const InterNode = "INTERNAL"
+// InterNode is the name of the listener that only nodes of the cluster connect to. The handlers trust its
+// requests. Users cannot give a listener this name, because it has a dot.
+const InterNode = "INTER.NODE"
 
 // Node is a running node.
 type Node struct {
