@@ -17,9 +17,12 @@ import (
 
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/properties"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/member"
+	"github.com/leatlog/leat/stream/internal/query"
 )
 
 // Guarantee says how often the effects of a record are visible after a failure.
@@ -209,9 +212,6 @@ func LoadProperties(path string) (Config, error) {
 	return Config{Bootstrap: c.Bootstrap, TLS: c.TLS, SASL: c.SASL}, nil
 }
 
-// maxWorkers is the maximum of Config.Workers.
-const maxWorkers = 1024
-
 type systemClock struct{}
 
 func (systemClock) Now() time.Time { return time.Now() }
@@ -223,7 +223,7 @@ func (c *Config) checkAppID() error {
 	switch {
 	case c.AppID == "":
 		return errors.New("stream: Config.AppID is empty: name the app")
-	case strings.ContainsFunc(c.AppID, notInTopicName):
+	case strings.ContainsFunc(c.AppID, member.NotInName):
 		return fmt.Errorf("stream: Config.AppID is %q: use letters, digits, '.', '_' and '-'", c.AppID)
 	case len(c.AppID) > 80:
 		return fmt.Errorf("stream: Config.AppID has %d bytes: use at most 80", len(c.AppID))
@@ -264,7 +264,7 @@ func (c *Config) completeOthers() error {
 	if c.Clock == nil {
 		c.Clock = systemClock{}
 	}
-	if strings.ContainsFunc(c.InstanceID, notInTopicName) || len(c.InstanceID) > 64 {
+	if strings.ContainsFunc(c.InstanceID, member.NotInName) || len(c.InstanceID) > 64 {
 		wrong.add("InstanceID is %q: use at most 64 letters, digits, '.', '_' and '-'", c.InstanceID)
 	}
 	if len(c.Bootstrap) == 0 {
@@ -276,8 +276,8 @@ func (c *Config) completeOthers() error {
 	if c.Guarantee == ExactlyOnce && c.TransactionTimeout < 2*c.CommitInterval {
 		wrong.add("TransactionTimeout is %v: use at least twice CommitInterval, which is %v", c.TransactionTimeout, c.CommitInterval)
 	}
-	if c.Workers > maxWorkers {
-		wrong.add("Workers is %d: use at most %d", c.Workers, maxWorkers)
+	if c.Workers > member.MaxWorkers {
+		wrong.add("Workers is %d: use at most %d", c.Workers, member.MaxWorkers)
 	}
 	if c.StandbyReplicas > 16 {
 		wrong.add("StandbyReplicas is %d: use at most 16", c.StandbyReplicas)
@@ -315,10 +315,6 @@ func orZero[T ~int64](wrong *mistakes, name string, field **T, standard T) {
 	}
 }
 
-func notInTopicName(r rune) bool {
-	return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '_' || r == '-')
-}
-
 // checkQueries checks the settings of the query port.
 func (c *Config) checkQueries(wrong *mistakes) {
 	if n := len(c.QueryToken); n > 0 && n < status.MinTokenLength {
@@ -327,14 +323,14 @@ func (c *Config) checkQueries(wrong *mistakes) {
 	if (c.QueryKeyStore == "") != (c.QueryTrustStore == "") {
 		wrong.add("QueryKeyStore is %q and QueryTrustStore is %q: set both", c.QueryKeyStore, c.QueryTrustStore)
 	}
-	if c.QueryListen == queryOff && c.QueryAdvertise == "" {
+	if c.QueryListen == query.Off && c.QueryAdvertise == "" {
 		return
 	}
 	for _, a := range []struct{ name, address string }{{"QueryListen", c.QueryListen}, {"QueryAdvertise", c.QueryAdvertise}} {
 		if a.address == "" {
 			continue
 		}
-		if _, _, err := net.SplitHostPort(a.address); err != nil || len(c.published(a.address)) > assign.MaxAddress {
+		if _, _, err := net.SplitHostPort(a.address); err != nil || len(c.queryPort().Published(a.address)) > assign.MaxAddress {
 			wrong.add("%s is %q: use HOST:PORT", a.name, a.address)
 		}
 	}
@@ -350,11 +346,11 @@ func (c *Config) checkQueries(wrong *mistakes) {
 
 // checkLiveness checks the address of the liveness port.
 func (c *Config) checkLiveness(wrong *mistakes) {
-	if c.LivenessListen == "" || c.LivenessListen == livenessOff {
+	if c.LivenessListen == "" || c.LivenessListen == member.LivenessOff {
 		return
 	}
 	if host, _, err := net.SplitHostPort(c.LivenessListen); err != nil || net.ParseIP(host).IsUnspecified() {
-		wrong.add("LivenessListen is %q: use :PORT, HOST:PORT with a host that other processes connect to, or %q", c.LivenessListen, livenessOff)
+		wrong.add("LivenessListen is %q: use :PORT, HOST:PORT with a host that other processes connect to, or %q", c.LivenessListen, member.LivenessOff)
 	}
 }
 
@@ -362,4 +358,17 @@ func (c *Config) checkLiveness(wrong *mistakes) {
 func (c *Config) codec() record.Codec {
 	codec, _ := record.ParseCodec(c.Compression)
 	return codec
+}
+
+func (c *Config) queryPort() query.Port {
+	return query.Port{Listen: c.QueryListen, Advertise: c.QueryAdvertise, Token: c.QueryToken, KeyStore: c.QueryKeyStore, TrustStore: c.QueryTrustStore}
+}
+
+func newClient(cfg Config) (*client.Client, error) { return client.New(cfg.client()) }
+
+func (c *Config) client() client.Config {
+	return client.Config{
+		Bootstrap: c.Bootstrap, Dialer: c.Dialer, TLS: c.TLS, SASL: c.SASL,
+		ClientID: c.AppID, Logger: c.Logger.With().Str("app", c.AppID).Logger(), RetryTimeout: c.StartTimeout,
+	}
 }

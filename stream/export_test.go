@@ -3,7 +3,6 @@ package stream
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -11,37 +10,6 @@ import (
 
 // errKilled ends an App that a test has killed.
 var errKilled = errors.New("killed by the test")
-
-// Kill ends the App as kill -9 would: without a commit, and without a word to
-// the group. cut is called in between and must cut its connections.
-func (a *App) Kill(cut func()) {
-	a.mu.Lock()
-	workers := slices.Clone(a.workers)
-	a.mu.Unlock()
-	if len(workers) < a.cfg.Workers {
-		workers = nil // still connecting: they have no task, and may never run
-	}
-	for _, w := range workers {
-		w.interrupt()
-		w.await(w.call(func() {
-			w.stopped = true
-			w.closeTasks(func(*running) bool { return true }, false)
-		}))
-	}
-	cut()
-	a.RefusePeers()
-	a.fail(errKilled)
-	if workers != nil {
-		a.client.Close() // otherwise Run tries for seconds to leave the group
-	}
-}
-
-// RefusePeers closes the liveness port, so that other processes take this one for dead.
-func (a *App) RefusePeers() {
-	if l := a.alive.Load(); l != nil {
-		l.Close()
-	}
-}
 
 // SetWatchInterval sets the time between two checks of the topics. Call it before Run.
 func (a *App) SetWatchInterval(d time.Duration) { a.watchInterval = d }
@@ -75,8 +43,36 @@ func BeginReset(ctx context.Context, cfg Config, options ResetOptions, steps int
 	return steps < len(all), nil
 }
 
+// Kill ends the App as kill -9 would: without a commit, and without a word to
+// the group. cut is called in between and must cut its connections.
+func (a *App) Kill(cut func()) {
+	p := a.process.Load() // nil while it connects
+	if p != nil {
+		for _, r := range p.runners {
+			r.Kill()
+		}
+	}
+	cut()
+	a.RefusePeers()
+	a.monitor.Fail(errKilled)
+	if p != nil {
+		p.client.Close() // otherwise Run tries for seconds to leave the group
+	}
+}
+
+// RefusePeers closes the liveness port, so that other processes take this one for dead.
+func (a *App) RefusePeers() {
+	if p := a.process.Load(); p != nil && p.member.Liveness != nil {
+		p.member.Liveness.Close()
+	}
+}
+
 // Reopen tells the App that a topic was deleted and created again.
-func (a *App) Reopen(topic *client.Topic) { a.reopen(topic) }
+func (a *App) Reopen(topic *client.Topic) {
+	for _, r := range a.process.Load().runners {
+		r.TopicsChecked(nil, []*client.Topic{topic})
+	}
+}
 
 // Purge deletes the records of internal topics that are of no more use.
-func (a *App) Purge(ctx context.Context) { a.purgeOnce(ctx, make(map[client.Partition]int64)) }
+func (a *App) Purge(ctx context.Context) { a.process.Load().topics.Purge(ctx) }

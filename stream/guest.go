@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"sync"
 
 	"github.com/rs/zerolog"
 
@@ -37,33 +36,14 @@ type Host struct {
 	Logger            zerolog.Logger
 }
 
-// topic implements Host.Topic.
-func (a *App) topic(ctx context.Context, name string) (state.LogID, error) {
-	ids, err := a.ids.lookUp(ctx, a.client, name)
-	return ids[name], err
-}
-
-// startGuests runs the guests. stop ends them and waits for them.
-func (a *App) startGuests() (stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	var wait sync.WaitGroup
-	for _, g := range a.cfg.Guests {
-		wait.Go(func() {
-			err := g.Run(ctx, Host{
-				Topic: a.topic,
-				AppID: a.cfg.AppID, Bootstrap: a.cfg.Bootstrap, Dialer: a.cfg.client().LoggedIn(), Stores: a.disk,
-				ReplicationFactor: a.cfg.ReplicationFactor, Logger: a.log.With().Str("guest", g.Name()).Logger(),
-			})
-			switch {
-			case err != nil:
-				a.fail(fmt.Errorf("guest %q: %w", g.Name(), err))
-			case ctx.Err() == nil:
-				a.fail(fmt.Errorf("guest %q has ended before the app", g.Name()))
-			}
-		})
+// runGuest runs a guest until ctx ends.
+func runGuest(ctx context.Context, g Guest, host Host) error {
+	host.Logger = host.Logger.With().Str("guest", g.Name()).Logger()
+	switch err := g.Run(ctx, host); {
+	case err != nil:
+		return fmt.Errorf("guest %q: %w", g.Name(), err)
+	case ctx.Err() == nil:
+		return fmt.Errorf("guest %q has ended before the app", g.Name())
 	}
-	return func() {
-		cancel()
-		wait.Wait()
-	}
+	return nil
 }

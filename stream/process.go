@@ -2,107 +2,265 @@ package stream
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
-	"strings"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/badger"
+	"github.com/leatlog/leat/state/memory"
+	"github.com/leatlog/leat/stream/internal/global"
+	"github.com/leatlog/leat/stream/internal/keys"
+	"github.com/leatlog/leat/stream/internal/member"
+	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/internal/query"
+	"github.com/leatlog/leat/stream/internal/runner"
+	"github.com/leatlog/leat/stream/internal/sinks"
+	"github.com/leatlog/leat/stream/internal/standby"
+	"github.com/leatlog/leat/stream/internal/topics"
+	"github.com/leatlog/leat/stream/internal/worker"
 )
 
-// processFile is the file in the state directory that has the process id.
-const processFile = "process.id"
+const (
+	// watchInterval is the time between two checks of the topics.
+	watchInterval = 5 * time.Second
+	// tidyInterval is the time between two deletions of records that the app no longer needs.
+	tidyInterval = 30 * time.Second
+	// formerTimeout is the time that the last user of the state directory has to show that it is alive.
+	formerTimeout = 200 * time.Millisecond
+)
 
-// identify sets the process id.
-func (a *App) identify(context.Context) error {
-	id, err := a.processID()
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.process = id
+// process has the parts of a running App. This file creates and connects them, and is the only place that knows all
+// of them. Each part gets the parts below it that it needs, and single functions of those above it:
+//
+//	query      answers queries, and serves the query port
+//	sinks      writes topics to external targets
+//	member     joins the group and applies its assignments to the runners and standbys
+//	standby    copies the state of other processes
+//	runner     runs a worker, which is the engine, on a goroutine
+//	global     follows the global tables
+//	topics     creates, checks and watches the topics
+//	monitor    collects the state, the health, the metrics and errors
+//
+// Locks are taken in this order, and any of them can be left out:
+//
+//  1. App.pausing, Member.updating, Disk.mu, or the lock of the topics' watch. No two of these are held together.
+//  2. Monitor.listen, which is held while the listeners of Config run.
+//  3. The lock of the freshness of a task, which asks the fetcher.
+//  4. All other locks. They protect a few fields, and no other part is called while one is held.
+//
+// The listeners can call the methods of the App, which take no lock of the first two groups except App.pausing. That one
+// is never held during a call of the monitor.
+type process struct {
+	client       *client.Client
+	disk, memory state.Backend // they are the same without a state directory
+	topics       *topics.Manager
+	runners      []*runner.Runner
+	standbys     *standby.Set
+	member       *member.Member
+	sinks        *sinks.Sinks
+	queries      *query.Service
+	// closers close what connect has opened, the last one first.
+	closers []func() error
+}
+
+// atEnd makes close call a function.
+func (p *process) atEnd(end func()) {
+	p.closers = append(p.closers, func() error { end(); return nil })
+}
+
+// close closes what connect has opened. The workers and the membership have ended.
+func (p *process) close() error {
+	var failed []error
+	for _, end := range slices.Backward(p.closers) {
+		failed = append(failed, end())
+	}
+	return errors.Join(failed...)
+}
+
+// connect connects to the cluster, prepares the topics and creates the parts.
+func (a *App) connect(ctx context.Context, p *process) (err error) {
+	if p.client, err = newClient(a.cfg); err != nil {
+		return err
+	}
+	p.atEnd(p.client.Close)
+	p.topics = a.newTopics(p.client)
+	if err := p.client.Reach(ctx); err != nil {
+		return err
+	}
+	if err := a.checkTransactions(ctx, p.client); err != nil {
+		return err
+	}
+	if err := p.topics.Prepare(ctx); err != nil {
+		return err
+	}
+	if err := a.openBackends(p); err != nil {
+		return err
+	}
+	if err := a.createParts(ctx, p); err != nil {
+		return err
+	}
+	p.client.Outlast() // The addresses are right, so any broker that does not answer from now on will return.
+	return nil
+}
+
+func (a *App) newTopics(c *client.Client) *topics.Manager {
+	return topics.New(topics.Config{
+		App: a.cfg.AppID, Plan: a.plan, Client: c, Monitor: a.monitor,
+		Now: a.cfg.Clock.Now, ReplicationFactor: a.cfg.ReplicationFactor, AcceptIncompatiblePlan: a.cfg.AcceptIncompatiblePlan,
+	})
+}
+
+// checkTransactions returns an error if the cluster does not support the guarantee.
+func (a *App) checkTransactions(ctx context.Context, c *client.Client) error {
+	if a.cfg.Guarantee != ExactlyOnce {
+		return nil
+	}
+	version, err := c.TransactionVersion(ctx)
+	if errors.Is(err, client.ErrNoTransactions) {
+		return fmt.Errorf("Config.Guarantee is ExactlyOnce, which needs transactions: %w at %v: set Guarantee to AtLeastOnce, or use a cluster that supports them",
+			err, a.cfg.Bootstrap)
+	}
+	a.monitor.Log.Info().Int16("transaction_version", version).Msg("commits are transactions")
 	return err
 }
 
-func (a *App) currentProcess() string {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.process
-}
-
-// processID returns the id of this process within the app. The transactional ids of the workers begin with it, so that a process
-// which restarts with the same id can abort its own open transactions at once. The id is the InstanceID, or the one in the state
-// directory, or random.
-func (a *App) processID() (string, error) {
+func (a *App) openBackends(p *process) error {
+	p.memory = memory.New()
+	p.closers = append(p.closers, p.memory.Close)
 	switch {
-	case a.cfg.InstanceID != "":
-		return a.cfg.InstanceID, nil
-	case a.cfg.StateDir == "":
-		return rand.Text(), nil
-	}
-	path := filepath.Join(a.cfg.StateDir, processFile)
-	content, err := os.ReadFile(path)
-	if err == nil {
-		id := strings.TrimSpace(string(content))
-		if id != "" && len(id) <= 64 && strings.IndexFunc(id, notInTopicName) < 0 {
-			return id, nil
+	case a.cfg.Stores != nil:
+		p.disk = a.cfg.Stores
+	case a.cfg.StateDir != "":
+		disk, err := badger.New(badger.Config{Dir: a.cfg.StateDir, BufferBytes: a.cfg.WriteBufferBytes, Logger: a.monitor.Log})
+		if err != nil {
+			return err
 		}
-		a.log.Warn().Str("file", path).Msg("the process id is invalid; creating a new one")
-	} else if !errors.Is(err, fs.ErrNotExist) {
-		return "", fmt.Errorf("process id: %w", err)
+		p.disk = disk
+		p.closers = append(p.closers, disk.Close)
+	default:
+		p.disk = p.memory
 	}
-	return a.newProcessID()
+	return nil
 }
 
-// newProcessID creates an id and writes it to the state directory.
-func (a *App) newProcessID() (string, error) {
-	id := rand.Text()
-	if a.cfg.StateDir == "" {
-		return id, nil
-	}
-	// If a crash leaves the file incomplete, the next start creates another id.
-	if err := os.WriteFile(filepath.Join(a.cfg.StateDir, processFile), []byte(id+"\n"), 0o644); err != nil {
-		return "", fmt.Errorf("process id: %w", err)
-	}
-	return id, nil
-}
-
-// stopSharing changes the process id if the group's leader has found that another process has the same one. Both were started
-// with copies of one state directory and would abort each other's transactions. The stores stay valid, because each of them
-// matches its own checkpoint.
-func (a *App) stopSharing(copied string) (changed bool, err error) {
-	a.mu.Lock()
-	shares := copied != "" && copied == a.process
-	a.mu.Unlock()
-	if !shares {
-		return false, nil
-	}
-	err = fmt.Errorf("another process of the app runs with a copy of the state directory %q; this process continues with a new id: "+
-		"give a new process an empty directory", a.cfg.StateDir)
-	a.log.Warn().Err(err).Str("process", copied).Msg("two processes had the same id")
-	a.status.report(err)
-	id, err := a.newProcessID()
+// createParts creates the parts that need the topics and the backends.
+func (a *App) createParts(ctx context.Context, p *process) (err error) {
+	cfg, m := &a.cfg, a.monitor
+	// Aborted records are never input. Changelogs can have some even with AtLeastOnce, if the guarantee was another one before.
+	committed := client.FetcherConfig{BufferBytes: cfg.BufferBytes, ReadCommitted: true}
+	engine := a.workerConfig(p)
+	globals, err := global.Open(ctx, global.Config{
+		Topics: a.plan.Globals, Backend: p.memory, Client: p.client, Fetcher: p.client.NewFetcher(committed), Monitor: m, Skipped: engine.SkipUnreadable(),
+	})
 	if err != nil {
-		return false, err
+		return err
 	}
-	a.mu.Lock()
-	a.process = id
-	a.mu.Unlock()
-	for _, w := range a.workers {
-		w.await(w.call(func() { w.restart() }))
+	p.closers = append(p.closers, globals.Close)
+	if p.member, err = member.New(a.memberConfig(p)); err != nil {
+		return err
 	}
-	return true, nil
+	p.atEnd(p.member.Close)
+	p.standbys = standby.New(standby.Config{
+		Worker: engine, Fetcher: p.client.NewFetcher(committed), Monitor: m, Rejoin: p.member.Group.Rejoin, AcceptableLag: *cfg.AcceptableRecoveryLag,
+	})
+	p.atEnd(p.standbys.Close)
+	engine.Globals, engine.Standby = globals.Readers(), p.standbys.Claim
+
+	committed.AwaitTopics, committed.Moved = true, m.Lost
+	fetcher := p.client.NewFetcher(committed)
+	p.atEnd(fetcher.Close)
+	m.Seen = fetcher.Seen
+	p.sinks, err = sinks.Open(sinks.Config{
+		App: cfg.AppID, Plan: a.plan, Client: p.client, Fetcher: fetcher, Group: p.member.Group, Topics: p.topics, Monitor: m, Tasks: p.member.Tasks,
+		Codec: cfg.codec(), Now: cfg.Clock.Now, StopTimeout: cfg.StopTimeout, AcceptLostRecords: cfg.AcceptLostRecords,
+	})
+	if p.closers = append(p.closers, p.sinks.Close); err != nil {
+		return err
+	}
+	if p.queries, err = query.Start(query.Config{
+		App: cfg.AppID, Plan: a.plan, Client: p.client, Topics: p.topics, Monitor: m, Port: cfg.queryPort(),
+		SecuredCluster: cfg.TLS != nil || cfg.SASL != nil, Static: cfg.InstanceID != "", Process: p.member.Process, Health: a.Health,
+	}); err != nil {
+		return err
+	}
+	p.atEnd(p.queries.Close)
+
+	shared := &runner.Config{
+		Worker: engine, Client: p.client, Fetcher: fetcher, Group: p.member.Group, Topics: p.topics, Monitor: m,
+		Codec: cfg.codec(), StopTimeout: cfg.StopTimeout, TransactionalID: p.member.TransactionalID, Fenced: p.member.Fenced,
+		Keys: keys.Watches(a.plan, m.FoundPartitioner),
+	}
+	for i := range cfg.Workers {
+		r, err := runner.New(ctx, shared, i)
+		if err != nil {
+			return err
+		}
+		p.atEnd(r.Close)
+		p.runners = append(p.runners, r)
+	}
+	p.topics.Checked = func(found map[string]*client.Topic, recreated []*client.Topic) {
+		globals.Look(found)
+		for _, r := range p.runners {
+			r.TopicsChecked(found, recreated)
+		}
+	}
+	return nil
 }
 
-// transactionalID returns the transactional id of a worker, "" without transactions.
-func (a *App) transactionalID(worker int) string {
-	if a.cfg.Guarantee != ExactlyOnce {
-		return ""
+func (a *App) workerConfig(p *process) *worker.Config {
+	cfg, m := &a.cfg, a.monitor
+	return &worker.Config{
+		App: cfg.AppID, Plan: a.plan, ExactlyOnce: cfg.Guarantee == ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, RestartTask: cfg.RestartTask,
+		CommitInterval: cfg.CommitInterval, TransactionTimeout: cfg.TransactionTimeout, CheckpointInterval: cfg.CheckpointInterval, IdleTimeout: *cfg.IdleTimeout,
+		Now: cfg.Clock.Now, Topics: p.topics, Observer: m, Failpoint: a.failpoint,
+		Disk:       &runner.Disk{Backend: p.disk, Monitor: m, Timeout: cfg.DiskTimeout},
+		CacheBytes: func() int { return int(*cfg.CacheBytes / int64(max(1, len(m.Owned())))) },
+		Backend: func(spec state.Spec) state.Backend {
+			if spec.InMemory {
+				return p.memory
+			}
+			return p.disk
+		},
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.transactionalIDOf(a.process, worker)
 }
 
-func (a *App) transactionalIDOf(process string, worker int) string {
-	return fmt.Sprintf("%s-%s-%d", a.cfg.AppID, process, worker)
+func (a *App) memberConfig(p *process) member.Config {
+	cfg := &a.cfg
+	return member.Config{
+		App: cfg.AppID, Plan: a.plan, Client: p.client, Topics: p.topics, Monitor: a.monitor, Disk: p.disk, FormerTimeout: a.formerTimeout,
+		Goal:       assign.Goal{Standbys: cfg.StandbyReplicas, AcceptableLag: uint64(*cfg.AcceptableRecoveryLag), WarmUps: cfg.MaxWarmupReplicas},
+		InstanceID: cfg.InstanceID, StateDir: cfg.StateDir, LivenessListen: cfg.LivenessListen, Workers: cfg.Workers,
+		SessionTimeout: cfg.SessionTimeout, TransactionTimeout: cfg.TransactionTimeout, ExactlyOnce: cfg.Guarantee == ExactlyOnce,
+	}
+}
+
+// startWorkers runs the workers. stop makes them commit, waits until they have ended and returns the errors of these commits.
+func (p *process) startWorkers() (stop func() error) {
+	failed := make([]error, len(p.runners))
+	var running sync.WaitGroup
+	for i, r := range p.runners {
+		running.Go(func() { failed[i] = r.Run() })
+	}
+	return func() error {
+		for _, r := range p.runners {
+			r.Stop()
+		}
+		running.Wait()
+		return errors.Join(failed...)
+	}
+}
+
+// tidy regularly deletes old records of internal topics and looks for workers that are stuck, until ctx ends.
+func (p *process) tidy(ctx context.Context) {
+	for pause.For(ctx, tidyInterval) {
+		for _, r := range p.runners {
+			r.ReportStuck()
+		}
+		p.topics.Purge(ctx)
+	}
 }

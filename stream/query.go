@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -22,33 +23,21 @@ var (
 	// ErrNotRunning is returned before the App has connected and after it has stopped.
 	ErrNotRunning = errors.New("stream: the app does not run")
 	// ErrNoStore is returned if the topology of the App has no such store.
-	ErrNoStore = errors.New("stream: the app has no such store")
+	ErrNoStore = query.ErrNoStore
 	// ErrNotOwner is returned if the task with the key runs in another process that cannot be asked, or if the task is moving.
 	// The error is a [*NotOwnerError].
-	ErrNotOwner = errors.New("stream: the task does not run in this process")
+	ErrNotOwner = query.ErrNotOwner
 	// ErrRestoring is returned if the task belongs to this process but its stores are not restored yet.
-	ErrRestoring = errors.New("stream: the store is being restored")
+	ErrRestoring = query.ErrRestoring
 	// ErrStale is returned if the store is older than MaxStaleness allows.
-	ErrStale = errors.New("stream: the store is too far behind its input")
+	ErrStale = query.ErrStale
+	// ErrUnreachable is returned if the owner of the task did not answer. It may have ended a moment ago.
+	ErrUnreachable = query.ErrUnreachable
 )
 
-// NotOwnerError is an [ErrNotOwner] with the owner of the task.
-type NotOwnerError struct {
-	Task plan.TaskID
-	// Address is the query address of the owner. It is "" if the owner has none, or if the task has no owner at the moment.
-	Address string
-}
-
-// Error implements error.
-func (e *NotOwnerError) Error() string {
-	if e.Address == "" {
-		return fmt.Sprintf("%v: task %s moves, or its owner has no query port", ErrNotOwner, e.Task)
-	}
-	return fmt.Sprintf("%v: task %s runs at %s", ErrNotOwner, e.Task, e.Address)
-}
-
-// Is reports whether target is [ErrNotOwner].
-func (e *NotOwnerError) Is(target error) bool { return target == ErrNotOwner }
+// NotOwnerError is an [ErrNotOwner] with the Task and the query Address of its owner. The address is "" if the owner has
+// none, or if the task has no owner at the moment.
+type NotOwnerError = query.NotOwnerError
 
 // Entry is a key of a store with its value.
 type Entry[K, V any] struct {
@@ -130,14 +119,14 @@ func (v *View[K, V]) Range(ctx context.Context, from, to K, opts ...QueryOption)
 			yield(Entry[K, V]{}, err)
 			return
 		}
-		v.scan(ctx, pageRequest{From: low, To: high}, queryOptionsOf(opts), yield)
+		v.scan(ctx, query.Request{From: low, To: high}, queryOptionsOf(opts), yield)
 	}
 }
 
 // All yields every entry in the order of the encoded keys. An error ends the range.
 func (v *View[K, V]) All(ctx context.Context, opts ...QueryOption) iter.Seq2[Entry[K, V], error] {
 	return func(yield func(Entry[K, V], error) bool) {
-		v.scan(ctx, pageRequest{}, queryOptionsOf(opts), yield)
+		v.scan(ctx, query.Request{}, queryOptionsOf(opts), yield)
 	}
 }
 
@@ -173,7 +162,7 @@ func (v *WindowView[K, V]) Fetch(ctx context.Context, key K, from, to time.Time,
 			return
 		}
 		req := v.span(from, to)
-		req.Key, req.OneKey = keyPart(v.rows.Kind(), stored), true
+		req.Key, req.OneKey = query.KeyPart(v.rows.Kind(), stored), true
 		v.scan(ctx, req, queryOptionsOf(opts), yield)
 	}
 }
@@ -186,15 +175,15 @@ func (v *WindowView[K, V]) FetchAll(ctx context.Context, from, to time.Time, opt
 }
 
 // span returns a request for the windows of a time.
-func (v *WindowView[K, V]) span(from, to time.Time) pageRequest {
+func (v *WindowView[K, V]) span(from, to time.Time) query.Request {
 	first, last := max(0, from.UnixMilli()), to.UnixMilli()
-	req := pageRequest{From: statekey.WindowKey(nil, first, nil), LatestStart: last}
+	req := query.Request{From: statekey.WindowKey(nil, first, nil), LatestStart: last}
 	switch {
 	case last < 0:
 		req.To = req.From
 	case v.rows.Kind() == state.Window:
 		req.To = statekey.WindowKey(nil, last+1, nil)
-	default: // Keys of sessions begin with the end. readPage leaves out sessions that begin after LatestStart.
+	default: // Keys of sessions begin with the end. The query leaves out sessions that begin after LatestStart.
 		req.To = statekey.WindowKey(nil, -1, nil) // behind it, the operator keeps its time
 	}
 	return req
@@ -202,9 +191,9 @@ func (v *WindowView[K, V]) span(from, to time.Time) pageRequest {
 
 // storeView is the common part of all views.
 type storeView[K, V any] struct {
-	app  *App
-	rows statekey.Reader[K, V]
-	sub  int
+	queries func() *query.Service // returns nil unless the app runs
+	rows    statekey.Reader[K, V]
+	sub     int
 }
 
 // newStoreView returns the common part of a view. function is the name of the function that the user has called.
@@ -227,7 +216,7 @@ func newStoreView[K, V any](app *App, of topology.Queryable[K, V], function stri
 	for i := range app.plan.SubTopologies {
 		for _, spec := range app.plan.SubTopologies[i].Stores {
 			if spec.Name == rows.Store() && spec.Kind == rows.Kind() {
-				return &storeView[K, V]{app: app, rows: rows, sub: i}, nil
+				return &storeView[K, V]{queries: app.queries, rows: rows, sub: i}, nil
 			}
 		}
 	}
@@ -235,19 +224,19 @@ func newStoreView[K, V any](app *App, of topology.Queryable[K, V], function stri
 }
 
 // request returns a request for the partition of a key. From is the encoded key.
-func (v *storeView[K, V]) request(key K, opts []QueryOption) (*queries, pageRequest, error) {
-	q := v.app.queries.Load()
+func (v *storeView[K, V]) request(key K, opts []QueryOption) (*query.Service, query.Request, error) {
+	q := v.queries()
 	if q == nil {
-		return nil, pageRequest{}, ErrNotRunning
+		return nil, query.Request{}, ErrNotRunning
 	}
 	stored, err := v.rows.AppendKey([]byte{}, key)
 	o := queryOptionsOf(opts)
 	if err == nil && o.partition < 0 {
-		o.partition = client.PartitionOf(keyPart(v.rows.Kind(), stored), q.counts[v.sub])
+		o.partition = client.PartitionOf(query.KeyPart(v.rows.Kind(), stored), q.Partitions(v.sub))
 	}
-	return q, pageRequest{
+	return q, query.Request{
 		Task: plan.TaskID{SubTopology: v.sub, Partition: o.partition}, Store: v.rows.Store(), From: stored,
-		LatestStart: math.MaxInt64, MaxStaleness: o.staleness, here: o.here,
+		LatestStart: math.MaxInt64, MaxStaleness: o.staleness, Here: o.here,
 	}, err
 }
 
@@ -257,14 +246,14 @@ func (v *storeView[K, V]) get(ctx context.Context, key K, opts []QueryOption) (e
 		return e, false, err
 	}
 	req.To, req.Limit = append(slices.Clip(req.From), 0), 1
-	page, err := q.page(ctx, req)
+	page, err := q.Page(ctx, req)
 	if err != nil || len(page.Rows) == 0 {
 		return e, false, err
 	}
 	return v.entry(page.Rows[0])
 }
 
-func (v *storeView[K, V]) entry(r row) (e Entry[K, V], found bool, err error) {
+func (v *storeView[K, V]) entry(r query.Row) (e Entry[K, V], found bool, err error) {
 	var timestamp int64
 	e.Key, e.Value, timestamp, found, err = v.rows.Decode(r.Key, r.Value)
 	e.Timestamp = time.UnixMilli(timestamp).UTC()
@@ -272,32 +261,32 @@ func (v *storeView[K, V]) entry(r row) (e Entry[K, V], found bool, err error) {
 }
 
 // scan yields the rows of one or all partitions in order.
-func (v *storeView[K, V]) scan(ctx context.Context, req pageRequest, o queryOptions, yield func(Entry[K, V], error) bool) {
+func (v *storeView[K, V]) scan(ctx context.Context, req query.Request, o queryOptions, yield func(Entry[K, V], error) bool) {
 	fail := func(err error) { yield(Entry[K, V]{}, err) }
-	q := v.app.queries.Load()
+	q := v.queries()
 	if q == nil {
 		fail(ErrNotRunning)
 		return
 	}
-	req.Store, req.Reverse, req.MaxStaleness, req.here, req.Limit = v.rows.Store(), o.reverse, o.staleness, o.here, pageRows
+	req.Store, req.Reverse, req.MaxStaleness, req.Here, req.Limit = v.rows.Store(), o.reverse, o.staleness, o.here, query.PageRows
 	var partitions []int32
 	switch {
 	case o.partition >= 0:
 		partitions = []int32{o.partition}
 	case req.OneKey:
-		partitions = []int32{client.PartitionOf(req.Key, q.counts[v.sub])}
+		partitions = []int32{client.PartitionOf(req.Key, q.Partitions(v.sub))}
 	default:
-		for p := range q.counts[v.sub] {
+		for p := range q.Partitions(v.sub) {
 			partitions = append(partitions, p)
 		}
 	}
-	var readers []*pageReader
+	var readers []*query.Reader
 	for _, p := range partitions {
 		req.Task = plan.TaskID{SubTopology: v.sub, Partition: p}
-		readers = append(readers, &pageReader{queries: q, request: req})
+		readers = append(readers, q.Reader(req))
 	}
 	for {
-		r, more, err := nextRow(ctx, readers, o.reverse)
+		r, more, err := query.NextRow(ctx, readers, o.reverse)
 		if err == nil && !more {
 			return
 		}

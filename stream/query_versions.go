@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -114,7 +115,7 @@ func (v *VersionView[K, V]) show(ctx context.Context, k *versionedKey, first, la
 
 // backward yields versions, the newest first, down to the one that was valid at first. next is the version after them,
 // if there is one.
-func (v *VersionView[K, V]) backward(ctx context.Context, rows *pageReader, next versionHead, first int64, yield func(topology.Version[V], error) bool) error {
+func (v *VersionView[K, V]) backward(ctx context.Context, rows *query.Reader, next versionHead, first int64, yield func(topology.Version[V], error) bool) error {
 	for {
 		row, more, err := takeVersion(ctx, rows)
 		if err != nil || !more {
@@ -133,7 +134,7 @@ func (v *VersionView[K, V]) backward(ctx context.Context, rows *pageReader, next
 }
 
 // forward yields versions, the oldest first, up to the one that was valid at last.
-func (v *VersionView[K, V]) forward(ctx context.Context, rows *pageReader, last int64, yield func(topology.Version[V], error) bool) error {
+func (v *VersionView[K, V]) forward(ctx context.Context, rows *query.Reader, last int64, yield func(topology.Version[V], error) bool) error {
 	row, more, err := takeVersion(ctx, rows)
 	for more && err == nil && row.from <= last {
 		version, found, failed := v.version(row)
@@ -161,8 +162,8 @@ func (v *VersionView[K, V]) version(head versionHead) (version topology.Version[
 
 // versionedKey requests the versions of a key, which are all in one partition.
 type versionedKey struct {
-	queries *queries
-	request pageRequest // From is the encoded key
+	queries *query.Service
+	request query.Request // From is the encoded key
 }
 
 func (v *VersionView[K, V]) key(key K, opts []QueryOption) (*versionedKey, error) {
@@ -171,39 +172,39 @@ func (v *VersionView[K, V]) key(key K, opts []QueryOption) (*versionedKey, error
 }
 
 // span requests the versions that begin between two times, inclusive.
-func (k *versionedKey) span(from, to int64, reverse bool) pageRequest {
+func (k *versionedKey) span(from, to int64, reverse bool) query.Request {
 	r := k.request
 	r.From, r.To, r.Reverse = statekey.VersionKey(nil, r.From, from), append(statekey.VersionKey(nil, r.From, to), 0), reverse
 	return r
 }
 
 // before requests the versions that begin at a time or earlier, the newest first.
-func (k *versionedKey) before(at int64) pageRequest { return k.span(0, at, true) }
+func (k *versionedKey) before(at int64) query.Request { return k.span(0, at, true) }
 
 // since requests the versions that begin at a time or later, the oldest first.
-func (k *versionedKey) since(at int64) pageRequest { return k.span(at, math.MaxInt64, false) }
+func (k *versionedKey) since(at int64) query.Request { return k.span(at, math.MaxInt64, false) }
 
 // behind requests the versions that begin after a time, the oldest first.
-func (k *versionedKey) behind(at int64) pageRequest {
+func (k *versionedKey) behind(at int64) query.Request {
 	r := k.since(at)
 	r.From = append(r.From, 0)
 	return r
 }
 
-func (k *versionedKey) reader(r pageRequest) *pageReader {
-	r.Limit = pageRows
-	return &pageReader{queries: k.queries, request: r}
+func (k *versionedKey) reader(r query.Request) *query.Reader {
+	r.Limit = query.PageRows
+	return k.queries.Reader(r)
 }
 
 // head returns the first version of a request.
-func (k *versionedKey) head(ctx context.Context, r pageRequest) (versionHead, bool, error) {
+func (k *versionedKey) head(ctx context.Context, r query.Request) (versionHead, bool, error) {
 	r.Limit = 1
-	return takeVersion(ctx, &pageReader{queries: k.queries, request: r})
+	return takeVersion(ctx, k.queries.Reader(r))
 }
 
 // versionHead is the row of a version with the note of its page. The zero value means that there is no version.
 type versionHead struct {
-	row  row
+	row  query.Row
 	from int64
 	note []byte
 	ok   bool
@@ -218,15 +219,14 @@ func (h versionHead) time() time.Time {
 }
 
 // takeVersion removes the next version from a reader.
-func takeVersion(ctx context.Context, rows *pageReader) (h versionHead, found bool, err error) {
-	next, found, err := rows.head(ctx)
+func takeVersion(ctx context.Context, rows *query.Reader) (h versionHead, found bool, err error) {
+	next, found, err := query.NextRow(ctx, []*query.Reader{rows}, false)
 	if err != nil || !found {
 		return h, false, err
 	}
-	rows.page.Rows = rows.page.Rows[1:]
 	_, from, ok := statekey.SplitVersionKey(nil, next.Key)
 	if !ok {
-		return h, false, fmt.Errorf("stream: store %q has an invalid key: %x", rows.request.Store, next.Key)
+		return h, false, fmt.Errorf("stream: a versioned store has an invalid key: %x", next.Key)
 	}
-	return versionHead{row: next, from: from, note: rows.page.Note, ok: true}, true, nil
+	return versionHead{row: next, from: from, note: rows.Note(), ok: true}, true, nil
 }

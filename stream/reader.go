@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -64,7 +63,7 @@ func Read[K, V any](ctx context.Context, config Config, topic topology.Topic[K, 
 				return errEnough
 			}
 			for _, raw := range records {
-				r, err := topic.Decode(raw.Key, raw.Value, raw.Timestamp, ownHeaders(raw.Headers))
+				r, err := topic.Decode(raw.Key, raw.Value, raw.Timestamp, plan.CloneHeaders(raw.Headers))
 				if err != nil {
 					err = wrap(fmt.Errorf("partition %d, offset %d: %w", partition, raw.Offset, err))
 				}
@@ -82,15 +81,6 @@ func Read[K, V any](ctx context.Context, config Config, topic topology.Topic[K, 
 
 // errEnough ends the reading.
 var errEnough = errors.New("enough records")
-
-// ownHeaders copies headers.
-func ownHeaders(headers []plan.Header) []plan.Header {
-	headers = slices.Clone(headers)
-	for i := range headers {
-		headers[i].Value = slices.Clone(headers[i].Value)
-	}
-	return headers
-}
 
 func readTopic(ctx context.Context, c *client.Client, topic string, o readOptions, take takeFunc) error {
 	t, err := openTail(ctx, c, topic, o.at)

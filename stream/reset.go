@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/pause"
 )
 
 // ErrNoApp is returned by [Reset] if the cluster has no data of the app.
@@ -293,7 +294,7 @@ func (r *reset) delete(ctx context.Context, names ...string) error {
 	if err := r.client.DeleteTopics(ctx, names...); err != nil {
 		return err
 	}
-	for pauseFor(ctx, deletePoll) {
+	for pause.For(ctx, deletePoll) {
 		topics, err := r.client.Topics(ctx, names...)
 		if err != nil || len(topics) == 0 {
 			return err

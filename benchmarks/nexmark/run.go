@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/state"
@@ -32,18 +33,17 @@ func NewRun(top *topology.Topology, cacheBytes int, out func(topic string, r *pl
 	r := &Run{cacheBytes: cacheBytes, out: out}
 	backend := memory.New()
 	for i := range p.SubTopologies {
-		t := &task{run: r, part: &p.SubTopologies[i], stores: map[string]*changelog.Logged{}, streamTime: -1}
+		t := &task{run: r, part: &p.SubTopologies[i], stores: map[string]*changelog.Store{}, streamTime: -1}
 		for _, spec := range t.part.Stores {
-			engine, err := backend.Open(context.Background(), fmt.Sprint(i), spec)
+			s, err := changelog.Open(context.Background(), backend, fmt.Sprint(i), spec, changelog.Bounds{}, time.Hour)
+			if err == nil {
+				err = s.Restored()
+			}
 			if err != nil {
 				return nil, err
 			}
-			if t.stores[spec.Name], err = changelog.New(changelog.Config{Spec: spec, Engine: engine, Append: func(_, _ []byte, _ int64) error {
-				r.Changes++
-				return nil
-			}}); err != nil {
-				return nil, err
-			}
+			s.WriteTo(changeCounter{r})
+			t.stores[spec.Name] = s
 		}
 		for range t.part.Sources {
 			t.arrived = append(t.arrived, &queue{})
@@ -174,7 +174,7 @@ type task struct {
 	run        *Run
 	part       *plan.SubTopology
 	processor  plan.Processor
-	stores     map[string]*changelog.Logged
+	stores     map[string]*changelog.Store
 	arrived    []*queue // by source
 	sinks      []*queue // by sink, nil for output topics
 	streamTime int64
@@ -222,3 +222,9 @@ func (t *task) Emit(sink int, r *plan.Record) error {
 }
 
 func (t *task) Global(topic string) state.Reader { panic("no global table of " + topic) }
+
+// changeCounter is a changelog that only counts its records.
+type changeCounter struct{ run *Run }
+
+func (c changeCounter) Append(int64, []byte, []byte) error { c.run.Changes++; return nil }
+func (c changeCounter) NextOffset() int64                  { return int64(c.run.Changes) }

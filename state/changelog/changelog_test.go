@@ -25,12 +25,12 @@ func must(t testing.TB, err error) {
 }
 
 func TestConfigIsChecked(t *testing.T) {
-	for _, c := range []Config{
+	for _, c := range []loggedConfig{
 		{Spec: state.Spec{Name: "a b"}},
 		{Spec: state.Spec{Name: "s"}},
 		{Spec: state.Spec{Name: "s", NoChangelog: true}, CheckpointBytes: -1},
 	} {
-		if _, err := New(c); err == nil {
+		if _, err := newLogged(c); err == nil {
 			t.Errorf("%+v was taken", c)
 		}
 	}
@@ -39,7 +39,7 @@ func TestConfigIsChecked(t *testing.T) {
 func TestRecordsCarryChangelogKeys(t *testing.T) {
 	var log topic
 	spec := state.Spec{Name: "w", Kind: state.Window, WindowSize: time.Second, Retention: time.Minute}
-	l, err := New(Config{Spec: spec, Engine: newCrashEngine(), Append: log.append})
+	l, err := newLogged(loggedConfig{Spec: spec, Engine: newCrashEngine(), Append: log.append})
 	must(t, err)
 	must(t, l.Put(statekey.WindowKey(nil, 7, []byte("key")), []byte("v"), 100))
 	must(t, l.Put(statekey.WindowKey(nil, 8, []byte("key")), []byte{}, 101))
@@ -65,7 +65,7 @@ func TestRecordsCarryChangelogKeys(t *testing.T) {
 }
 
 func TestFailedAppendWritesNothing(t *testing.T) {
-	l, err := New(Config{Spec: state.Spec{Name: "s"}, Engine: newCrashEngine(), Append: func(_, _ []byte, _ int64) error { return errTopic }})
+	l, err := newLogged(loggedConfig{Spec: state.Spec{Name: "s"}, Engine: newCrashEngine(), Append: func(_, _ []byte, _ int64) error { return errTopic }})
 	must(t, err)
 	for name, err := range map[string]error{"put": l.Put([]byte("k"), []byte("v"), 0), "delete": l.Delete([]byte("k"), 0)} {
 		if !errors.Is(err, errTopic) || !strings.Contains(err.Error(), `store "s"`) {
@@ -85,7 +85,7 @@ func TestFailedAppendWritesNothing(t *testing.T) {
 }
 
 func TestCheckpointIsDueByBytesOrTime(t *testing.T) {
-	l, err := New(Config{
+	l, err := newLogged(loggedConfig{
 		Spec: state.Spec{Name: "s", NoChangelog: true}, Engine: newCrashEngine(),
 		CheckpointBytes: 100, CheckpointInterval: 10 * time.Second,
 	})
@@ -106,7 +106,7 @@ func TestCheckpointIsDueByBytesOrTime(t *testing.T) {
 	write(10)
 	due(9*time.Second, false)
 	due(10*time.Second, true)
-	must(t, l.Checkpoint(state.Position{Offset: 1}, begin.Add(10*time.Second)))
+	must(t, l.checkpoint(state.Position{Offset: 1}, begin.Add(10*time.Second)))
 	due(11*time.Second, false)
 	write(50)
 	due(11*time.Second, false)
@@ -147,22 +147,22 @@ func TestRestoreBeginsOverWhenThePositionIsNotInTheChangelog(t *testing.T) {
 		if c.position >= 0 {
 			must(t, e.Checkpoint(state.Position{Log: c.of, Offset: c.position, AsOf: 100}))
 		}
-		r, err := NewRestorer(state.Spec{Name: "s"}, e, c.bounds)
+		r, err := newRestorer(state.Spec{Name: "s"}, e, c.bounds)
 		must(t, err)
 		_, kept := e.Model["old"]
 		if r.Reason() != c.reason || r.Next() != c.next || kept != c.kept {
 			t.Errorf("position %d in %v: %s, next %d, kept %v", c.position, c.bounds, r.Reason(), r.Next(), kept)
 		}
 	}
-	if _, err := NewRestorer(state.Spec{Name: "s"}, newCrashEngine(), Bounds{Start: 5, End: 4}); err == nil {
+	if _, err := newRestorer(state.Spec{Name: "s"}, newCrashEngine(), Bounds{Start: 5, End: 4}); err == nil {
 		t.Error("bounds from 5 to 4 were taken")
 	}
 }
 
-func TestRestoreReportsProgress(t *testing.T) {
+func TestRestoreSkipsExpiredWindows(t *testing.T) {
 	spec := state.Spec{Name: "w", Kind: state.Window, WindowSize: time.Second, Retention: 10 * time.Second}
 	e := newCrashEngine()
-	r, err := NewRestorer(spec, e, Bounds{Start: 100, End: 205})
+	r, err := newRestorer(spec, e, Bounds{Start: 100, End: 205})
 	must(t, err)
 	var records []record.Record
 	for i := range int64(100) {
@@ -172,17 +172,12 @@ func TestRestoreReportsProgress(t *testing.T) {
 	late, _ := statekey.ChangelogKey(nil, state.Window, statekey.WindowKey(nil, 1000, []byte("late")))
 	records = append(records, record.Record{Offset: 200, Timestamp: 0, Key: late, Value: []byte("v")})
 	must(t, r.Add(records[:50], 150, 4))
-	p := r.Progress()
-	if p.From != 100 || p.Next != 150 || p.End != 205 || p.Records != 50 || p.Done() < 0.47 || p.Done() > 0.48 || r.Done() {
-		t.Errorf("progress %+v, %v", p, p.Done())
-	}
-	rate, left := p.Rate(2 * time.Second)
-	if rate != 25 || left.Round(100*time.Millisecond) != 2200*time.Millisecond {
-		t.Errorf("rate %v, left %v", rate, left)
+	if r.Next() != 150 || r.Done() {
+		t.Errorf("next offset %d, done: %v", r.Next(), r.Done())
 	}
 	must(t, r.Add(records[50:], 205, 4))
-	if p := r.Progress(); !r.Done() || p.Expired != 1 || p.Done() != 1 {
-		t.Errorf("progress %+v", p)
+	if !r.Done() {
+		t.Errorf("not done at offset %d", r.Next())
 	}
 	must(t, r.Finish())
 	if len(e.Model) != 11 { // starts 89 s to 99 s
@@ -192,7 +187,7 @@ func TestRestoreReportsProgress(t *testing.T) {
 		t.Errorf("position %v", got)
 	}
 	// A standby goes on.
-	r.Extend(206)
+	r.end = 206
 	must(t, r.Add([]record.Record{{Offset: 205, Timestamp: 100_000, Key: late, Value: nil}}, 206, 5))
 	must(t, r.Finish())
 	if got, _ := e.Position(); got.Offset != 206 || len(e.Model) != 10 {
@@ -201,8 +196,8 @@ func TestRestoreReportsProgress(t *testing.T) {
 	if err := r.Add([]record.Record{{Offset: 206, Key: []byte("short")}}, 207, 5); err != nil {
 		t.Errorf("a record past the end was looked at: %v", err)
 	}
-	r.Extend(207)
-	if err := r.Add([]record.Record{{Offset: 206, Key: []byte("short")}}, 207, 5); !errors.Is(err, ErrChangelog) {
+	r.end = 207
+	if err := r.Add([]record.Record{{Offset: 206, Key: []byte("short")}}, 207, 5); !errors.Is(err, errForeignRecord) {
 		t.Errorf("short key: %v", err)
 	}
 }
@@ -218,7 +213,7 @@ func TestOverBadger(t *testing.T) {
 	for round := range 4 {
 		engine, err := backend.Open(context.Background(), "0_0", spec)
 		must(t, err)
-		r, err := NewRestorer(spec, engine, Bounds{End: log.end})
+		r, err := newRestorer(spec, engine, Bounds{End: log.end})
 		must(t, err)
 		if want := []Reason{NoCheckpoint, FromCheckpoint, FromCheckpoint, FromCheckpoint}[round]; r.Reason() != want {
 			t.Errorf("round %d: %s, want %s", round, r.Reason(), want)
@@ -226,7 +221,7 @@ func TestOverBadger(t *testing.T) {
 		must(t, r.Add(log.records, log.end, 0))
 		must(t, r.Finish())
 		storetest.MustEqual(t, engine, m)
-		l, err := New(Config{Spec: spec, Engine: engine, Append: log.append})
+		l, err := newLogged(loggedConfig{Spec: spec, Engine: engine, Append: log.append})
 		must(t, err)
 		for commit := range 10 {
 			for i := range 50 {
@@ -238,7 +233,7 @@ func TestOverBadger(t *testing.T) {
 			log.commit(true)
 			must(t, l.Commit())
 			if commit == 5 {
-				must(t, l.Checkpoint(state.Position{Offset: log.end}, time.Unix(0, 0)))
+				must(t, l.checkpoint(state.Position{Offset: log.end}, time.Unix(0, 0)))
 			}
 		}
 		must(t, l.Put([]byte("never committed"), []byte("v"), 0))
@@ -249,7 +244,7 @@ func TestOverBadger(t *testing.T) {
 }
 
 func BenchmarkPutCommit(b *testing.B) {
-	l, err := New(Config{Spec: state.Spec{Name: "s"}, Engine: discard{newCrashEngine()}, Append: func(_, _ []byte, _ int64) error { return nil }})
+	l, err := newLogged(loggedConfig{Spec: state.Spec{Name: "s"}, Engine: discard{newCrashEngine()}, Append: func(_, _ []byte, _ int64) error { return nil }})
 	must(b, err)
 	key, value := make([]byte, 0, 32), make([]byte, 32)
 	b.ReportAllocs()

@@ -138,7 +138,7 @@ type machine struct {
 	spec      state.Spec
 	topic     topic
 	engine    *crashEngine
-	store     *Logged
+	store     *logged
 	committed storetest.Model
 	seen      storetest.Model
 	now       int64
@@ -149,11 +149,11 @@ type machine struct {
 const retention = 20
 
 func (m *machine) open(t *rapid.T) {
-	store, err := New(Config{Spec: m.spec, Engine: m.engine, Append: m.topic.append})
+	store, err := newLogged(loggedConfig{Spec: m.spec, Engine: m.engine, Append: m.topic.append})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := store.Begin(m.topic.end); err != nil {
+	if err := store.begin(m.topic.end); err != nil {
 		t.Fatal(err)
 	}
 	m.store, m.seen = store, maps.Clone(m.committed)
@@ -222,7 +222,7 @@ func (m *machine) commit(t *rapid.T) {
 	if m.store.Dirty() {
 		t.Fatal("dirty after Commit")
 	}
-	m.store.CommittedAt(m.topic.end)
+	m.store.committedAt(m.topic.end)
 	m.restoreWithout(t, m.store.ExpiredBefore())
 	if !maps.Equal(m.engine.Model, m.committed) {
 		t.Fatalf("the engine holds %q after Commit, want %q", m.engine.Model, m.committed)
@@ -237,7 +237,7 @@ func (m *machine) abort(*rapid.T) {
 
 func (m *machine) checkpoint(t *rapid.T) {
 	m.commit(t)
-	if err := m.store.Checkpoint(state.Position{Offset: m.topic.end}, time.Unix(0, 0)); err != nil {
+	if err := m.store.checkpoint(state.Position{Offset: m.topic.end}, time.Unix(0, 0)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -266,7 +266,7 @@ func (m *machine) crash(t *rapid.T) {
 // restoreWithout restores another engine from a changelog that has lost its beginning.
 func (m *machine) restoreWithout(t *rapid.T, before int64) {
 	e := newCrashEngine()
-	r, err := NewRestorer(m.spec, e, Bounds{Start: before, End: m.topic.end})
+	r, err := newRestorer(m.spec, e, Bounds{Start: before, End: m.topic.end})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -282,7 +282,7 @@ func (m *machine) restoreWithout(t *rapid.T, before int64) {
 }
 
 func (m *machine) restore(t *rapid.T) {
-	r, err := NewRestorer(m.spec, m.engine, Bounds{End: m.topic.end})
+	r, err := newRestorer(m.spec, m.engine, Bounds{End: m.topic.end})
 	if err != nil {
 		t.Fatal(err)
 	}

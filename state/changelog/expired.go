@@ -110,16 +110,16 @@ func (e *expired) before() int64 {
 	return dead
 }
 
-// Begin sets the changelog offset of the store. Call it once after the restore.
-func (l *Logged) Begin(offset int64) error {
+// begin sets the changelog offset of the store. Call it once after the restore.
+func (l *logged) begin(offset int64) error {
 	if l.expired == nil {
 		return nil
 	}
 	return l.expired.begin(l, offset)
 }
 
-// CommittedAt is called when the changelog records up to the last Commit are before offset.
-func (l *Logged) CommittedAt(offset int64) {
+// committedAt is called when the changelog records up to the last Commit are before offset.
+func (l *logged) committedAt(offset int64) {
 	if l.expired != nil {
 		l.expired.committed(offset)
 	}
@@ -127,7 +127,7 @@ func (l *Logged) CommittedAt(offset int64) {
 
 // ExpiredBefore returns the changelog offset before which all rows have expired, so that the
 // records can be deleted. It returns 0 for stores whose rows do not expire.
-func (l *Logged) ExpiredBefore() int64 {
+func (l *logged) ExpiredBefore() int64 {
 	if l.expired == nil {
 		return 0
 	}

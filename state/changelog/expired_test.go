@@ -16,9 +16,9 @@ func TestExpiredBeginningOfAChangelogCanBeDeleted(t *testing.T) {
 	mark := statekey.WindowKey(nil, -1, nil)
 	now, last := int64(0), int64(0)
 	for restart := range 3 {
-		l, err := New(Config{Spec: spec, Engine: e, Append: log.append})
+		l, err := newLogged(loggedConfig{Spec: spec, Engine: e, Append: log.append})
 		must(t, err)
-		must(t, l.Begin(log.end))
+		must(t, l.begin(log.end))
 		for range 1000 { // one window and one offset each second, and the mark
 			now += 1000
 			must(t, l.Put(statekey.WindowKey(nil, now, []byte("k")), []byte("v"), now))
@@ -26,7 +26,7 @@ func TestExpiredBeginningOfAChangelogCanBeDeleted(t *testing.T) {
 			must(t, l.DeleteBefore(statekey.WindowKey(nil, max(0, now-60_000), nil)))
 			log.commit(false)
 			must(t, l.Commit())
-			l.CommittedAt(log.end)
+			l.committedAt(log.end)
 			before := l.ExpiredBefore()
 			if before > 0 && before < last {
 				t.Fatalf("restart %d: %d after %d", restart, before, last)

@@ -1,21 +1,3 @@
-// Package changelog connects a state store with its changelog. [Logged] is the store that operators
-// use. It sends writes to the changelog at once, and to the engine only after the commit, so that
-// the engine is never ahead of the committed changelog (docs/architecture.md). [Restorer] replays
-// the changelog into an engine when a task starts, or continuously for a standby.
-//
-// Both are pure: the caller passes the time and the records.
-//
-// A write goes through these steps:
-//
-//	Put, Delete     the overlay has it, and Append sends it to the changelog
-//	(the changelog, the outputs and the offsets are committed)
-//	Commit          the engine has it
-//	Checkpoint      the files of the engine have it, at a changelog offset
-//
-// After a crash before Commit, or an abort, the engine has the state of an earlier commit. After a
-// crash between Commit and Checkpoint, the position of the engine is lower than its content. In
-// both cases, replaying the committed changelog from that position restores the last commit,
-// because each record sets one key.
 package changelog
 
 import (
@@ -30,8 +12,8 @@ import (
 	"github.com/leatlog/leat/state/internal/rowtable"
 )
 
-// Config configures a [Logged].
-type Config struct {
+// loggedConfig configures a [logged].
+type loggedConfig struct {
 	Spec   state.Spec
 	Engine state.Engine
 	// Append sends a changelog record. It must copy key and value. A nil value is a tombstone.
@@ -49,9 +31,10 @@ const (
 	defaultCheckpointInterval = 10 * time.Second
 )
 
-// Logged is the store of a task. Not safe for concurrent use.
-type Logged struct {
-	cfg     Config
+// logged is the part of a [Store] that operators use. It sends writes to the changelog at once, and keeps them in an
+// overlay until Commit.
+type logged struct {
+	cfg     loggedConfig
 	overlay overlay
 	batch   state.Batch // reused
 	key     []byte      // reused
@@ -62,16 +45,16 @@ type Logged struct {
 	closed         bool
 }
 
-var _ state.Store = (*Logged)(nil)
+var _ state.Store = (*logged)(nil)
 
-// New returns a store for an engine with the committed state, see [Restorer]. The store owns the
+// newLogged returns a store for an engine with the committed state, see [restorer]. The store owns the
 // engine.
-func New(cfg Config) (*Logged, error) {
+func newLogged(cfg loggedConfig) (*logged, error) {
 	if err := cfg.Spec.Validate(); err != nil {
 		return nil, err
 	}
 	if cfg.Append == nil && !cfg.Spec.NoChangelog {
-		return nil, fmt.Errorf("changelog: store %q has a changelog and Config.Append is nil: set it or set Spec.NoChangelog", cfg.Spec.Name)
+		return nil, fmt.Errorf("changelog: store %q has a changelog and loggedConfig.Append is nil: set it or set Spec.NoChangelog", cfg.Spec.Name)
 	}
 	if cfg.CheckpointBytes == 0 {
 		cfg.CheckpointBytes = defaultCheckpointBytes
@@ -83,7 +66,7 @@ func New(cfg Config) (*Logged, error) {
 		return nil, fmt.Errorf("changelog: store %q: checkpoints every %d bytes and %v: neither may be negative",
 			cfg.Spec.Name, cfg.CheckpointBytes, cfg.CheckpointInterval)
 	}
-	l := &Logged{cfg: cfg}
+	l := &logged{cfg: cfg}
 	if cfg.Spec.Kind.Expires() && cfg.Append != nil {
 		l.expired = newExpired(cfg.Spec.Retention.Milliseconds())
 	}
@@ -91,13 +74,13 @@ func New(cfg Config) (*Logged, error) {
 }
 
 // Engine returns the engine, which has the committed state.
-func (l *Logged) Engine() state.Engine { return l.cfg.Engine }
+func (l *logged) Engine() state.Engine { return l.cfg.Engine }
 
 // Size returns the approximate size of the committed state in bytes.
-func (l *Logged) Size() int64 { return l.cfg.Engine.Size() }
+func (l *logged) Size() int64 { return l.cfg.Engine.Size() }
 
 // Get implements state.Reader.
-func (l *Logged) Get(dst, key []byte) ([]byte, bool, error) {
+func (l *logged) Get(dst, key []byte) ([]byte, bool, error) {
 	if l.closed {
 		return dst, false, state.ErrClosed
 	}
@@ -114,7 +97,7 @@ func (l *Logged) Get(dst, key []byte) ([]byte, bool, error) {
 }
 
 // Scan implements state.Reader. fn must not write to the store.
-func (l *Logged) Scan(from, to []byte, reverse bool, fn func(key, value []byte) bool) error {
+func (l *logged) Scan(from, to []byte, reverse bool, fn func(key, value []byte) bool) error {
 	if l.closed {
 		return state.ErrClosed
 	}
@@ -135,7 +118,7 @@ func (l *Logged) Scan(from, to []byte, reverse bool, fn func(key, value []byte) 
 
 // Put implements state.Store. Each call writes a changelog record. The caches of operators reduce
 // this to one call per key and commit.
-func (l *Logged) Put(key, value []byte, timestamp int64) error {
+func (l *logged) Put(key, value []byte, timestamp int64) error {
 	if err := l.log(key, value, timestamp); err != nil {
 		return err
 	}
@@ -144,10 +127,10 @@ func (l *Logged) Put(key, value []byte, timestamp int64) error {
 }
 
 // Delete implements state.Store.
-func (l *Logged) Delete(key []byte, timestamp int64) error { return l.Put(key, nil, timestamp) }
+func (l *logged) Delete(key []byte, timestamp int64) error { return l.Put(key, nil, timestamp) }
 
 // DeleteBefore implements state.Store.
-func (l *Logged) DeleteBefore(bound []byte) error {
+func (l *logged) DeleteBefore(bound []byte) error {
 	if l.closed {
 		return state.ErrClosed
 	}
@@ -159,7 +142,7 @@ func (l *Logged) DeleteBefore(bound []byte) error {
 	return nil
 }
 
-func (l *Logged) log(key, value []byte, timestamp int64) error {
+func (l *logged) log(key, value []byte, timestamp int64) error {
 	if l.closed {
 		return state.ErrClosed
 	}
@@ -181,12 +164,12 @@ func (l *Logged) log(key, value []byte, timestamp int64) error {
 }
 
 // Dirty reports whether there are writes since the last Commit or Abort.
-func (l *Logged) Dirty() bool { return l.overlay.rows.Len() > 0 || l.overlay.floor != nil }
+func (l *logged) Dirty() bool { return l.overlay.rows.Len() > 0 || l.overlay.floor != nil }
 
 // Commit applies the writes since the last Commit to the engine. Call it after the changelog
 // records are committed. After an error, restart the task: the store is then restored from the
 // changelog.
-func (l *Logged) Commit() error {
+func (l *logged) Commit() error {
 	if l.closed {
 		return state.ErrClosed
 	}
@@ -204,7 +187,7 @@ func (l *Logged) Commit() error {
 }
 
 // Abort drops the writes since the last Commit.
-func (l *Logged) Abort() {
+func (l *logged) Abort() {
 	if !mutant.Is(mutant.AbortedWritesKept) {
 		l.overlay.reset()
 	}
@@ -215,7 +198,7 @@ func (l *Logged) Abort() {
 
 // CheckpointDue reports whether it is time for a checkpoint. It returns false if nothing was
 // committed since the last one.
-func (l *Logged) CheckpointDue(now time.Time) bool {
+func (l *logged) CheckpointDue(now time.Time) bool {
 	if l.checkpointed.IsZero() {
 		l.checkpointed = now
 	}
@@ -223,9 +206,9 @@ func (l *Logged) CheckpointDue(now time.Time) bool {
 		(l.uncheckpointed >= l.cfg.CheckpointBytes || now.Sub(l.checkpointed) >= l.cfg.CheckpointInterval)
 }
 
-// Checkpoint makes the committed state durable. All changelog records before p.Offset must be
+// checkpoint makes the committed state durable. All changelog records before p.Offset must be
 // committed and applied, as after Commit.
-func (l *Logged) Checkpoint(p state.Position, now time.Time) error {
+func (l *logged) checkpoint(p state.Position, now time.Time) error {
 	if l.closed {
 		return state.ErrClosed
 	}
@@ -237,7 +220,7 @@ func (l *Logged) Checkpoint(p state.Position, now time.Time) error {
 }
 
 // Close drops uncommitted writes and closes the engine without a checkpoint.
-func (l *Logged) Close() error {
+func (l *logged) Close() error {
 	if l.closed {
 		return state.ErrClosed
 	}
@@ -246,5 +229,5 @@ func (l *Logged) Close() error {
 	return l.cfg.Engine.Close()
 }
 
-// ErrChangelog says that a changelog contains a record that does not belong to the store.
-var ErrChangelog = errors.New("changelog: the topic has a record that does not belong to the store")
+// errForeignRecord means that a changelog contains a record that does not belong to the store.
+var errForeignRecord = errors.New("changelog: the topic has a record that does not belong to the store")

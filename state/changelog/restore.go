@@ -2,7 +2,6 @@ package changelog
 
 import (
 	"fmt"
-	"time"
 
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/internal/kafka/record"
@@ -33,6 +32,8 @@ const (
 	// FromCheckpoint: the changelog contains the position of the engine. Only later records are
 	// replayed.
 	FromCheckpoint Reason = "from its checkpoint"
+	// FromStandby: the store was the copy of a standby, and lacks only the latest records.
+	FromStandby Reason = "continues the copy of a standby"
 	// NoCheckpoint: the engine has no position.
 	NoCheckpoint Reason = "from the beginning: the store has no checkpoint"
 	// BeforeStart: the changelog no longer has the records after the position. They may have
@@ -53,33 +54,31 @@ const (
 // loadBytes is the size of the writes that are passed to the engine at once.
 const loadBytes = 256 << 10
 
-// Restorer replays a changelog into an engine. Fetch records from Next on and call Add until Done
+// restorer replays a changelog into an engine. Fetch records from Next on and call Add until Done
 // returns true. Then call Finish. Not safe for concurrent use.
-type Restorer struct {
+type restorer struct {
 	spec   state.Spec
 	engine state.Engine
 	reason Reason
 	log    state.LogID
 	asOf   int64
 
-	from, next, end int64
-	epoch           int32
-	records         int64
-	bytes           int64
-	expired         int64
+	next, end int64
+	epoch     int32
+	records   int64
 
 	newest int64 // highest timestamp of a record
 	batch  state.Batch
 	key    []byte
 }
 
-// NewRestorer decides where to begin. It clears the engine if the changelog does not contain its
+// newRestorer decides where to begin. It clears the engine if the changelog does not contain its
 // position.
-func NewRestorer(spec state.Spec, engine state.Engine, bounds Bounds) (*Restorer, error) {
+func newRestorer(spec state.Spec, engine state.Engine, bounds Bounds) (*restorer, error) {
 	if bounds.Start < 0 || bounds.End < bounds.Start {
 		return nil, fmt.Errorf("changelog: restore store %q: the changelog's offsets are %d to %d", spec.Name, bounds.Start, bounds.End)
 	}
-	r := &Restorer{spec: spec, engine: engine, log: bounds.Log, asOf: bounds.Time, end: bounds.End, epoch: -1, newest: -1}
+	r := &restorer{spec: spec, engine: engine, log: bounds.Log, asOf: bounds.Time, end: bounds.End, epoch: -1, newest: -1}
 	position, found := engine.Position()
 	switch {
 	case !found:
@@ -105,30 +104,23 @@ func NewRestorer(spec state.Spec, engine state.Engine, bounds Bounds) (*Restorer
 			}
 		}
 	}
-	r.from = r.next
 	return r, nil
 }
 
 // Reason returns where the restore began, and why.
-func (r *Restorer) Reason() Reason { return r.reason }
+func (r *restorer) Reason() Reason { return r.reason }
 
 // Next returns the offset to fetch next.
-func (r *Restorer) Next() int64 { return r.next }
+func (r *restorer) Next() int64 { return r.next }
 
 // Done reports whether all records before the end were added. Call Finish next.
-func (r *Restorer) Done() bool { return r.next >= r.end }
-
-// CaughtUp notes that the changelog had no records after Next at the given time, in ms.
-func (r *Restorer) CaughtUp(at int64) { r.asOf = max(r.asOf, at) }
-
-// Extend moves the end, because the changelog has grown. Standbys use it.
-func (r *Restorer) Extend(end int64) { r.end = max(r.end, end) }
+func (r *restorer) Done() bool { return r.next >= r.end }
 
 // Add replays committed records, which must be sorted by offset. It skips those before Next, and
 // those at and after the end. next is the offset after the fetched records, and epoch its leader
 // epoch, or -1 if it is unknown. The last record alone does not determine next, because transaction
 // markers or compacted records may follow it.
-func (r *Restorer) Add(records []Record, next int64, epoch int32) error {
+func (r *restorer) Add(records []Record, next int64, epoch int32) error {
 	for i := range records {
 		record := &records[i]
 		if record.Offset < r.next || record.Offset >= r.end {
@@ -147,20 +139,18 @@ func (r *Restorer) Add(records []Record, next int64, epoch int32) error {
 	return nil
 }
 
-func (r *Restorer) add(record *Record) error {
+func (r *restorer) add(record *Record) error {
 	var ok bool
 	if r.key, ok = statekey.StoreKey(r.key[:0], r.spec.Kind, record.Key); !ok {
 		return fmt.Errorf("%w: store %q, offset %d: key %x is too short for a %v store: check that nothing else writes to the topic",
-			ErrChangelog, r.spec.Name, record.Offset, record.Key, r.spec.Kind)
+			errForeignRecord, r.spec.Name, record.Offset, record.Key, r.spec.Kind)
 	}
 	r.records++
-	r.bytes += int64(len(record.Key) + len(record.Value))
 	r.newest = max(r.newest, record.Timestamp)
 	if r.spec.Kind.Expires() {
 		// Rows before time zero are notes of operators, not windows. The keys of windows and
 		// sessions begin with the time that counts.
 		if start, _, _ := statekey.SplitWindowKey(r.key); start >= 0 && start < r.expiry() {
-			r.expired++
 			return nil
 		}
 	}
@@ -174,11 +164,11 @@ func (r *Restorer) add(record *Record) error {
 
 // expiry returns the time before which windows and sessions have expired, according to the newest
 // record of the changelog.
-func (r *Restorer) expiry() int64 {
+func (r *restorer) expiry() int64 {
 	return max(0, r.newest-r.spec.Retention.Milliseconds())
 }
 
-func (r *Restorer) load() error {
+func (r *restorer) load() error {
 	if r.batch.Len() == 0 {
 		return nil
 	}
@@ -191,7 +181,7 @@ func (r *Restorer) load() error {
 
 // Finish makes the restored state readable and durable, with a checkpoint at Next. A standby
 // continues after it.
-func (r *Restorer) Finish() error {
+func (r *restorer) Finish() error {
 	if err := r.load(); err != nil {
 		return err
 	}
@@ -205,36 +195,4 @@ func (r *Restorer) Finish() error {
 		return fmt.Errorf("changelog: restore store %q: checkpoint at offset %d: %w", r.spec.Name, r.next, err)
 	}
 	return nil
-}
-
-// Progress is the progress of a restore.
-type Progress struct {
-	// From, Next and End are the changelog offsets of its beginning, its current position and its
-	// end.
-	From, Next, End int64
-	// Records and Bytes count the replayed records. Expired counts the records of expired windows,
-	// which were skipped.
-	Records, Bytes, Expired int64
-}
-
-func (r *Restorer) Progress() Progress {
-	return Progress{From: r.from, Next: r.next, End: r.end, Records: r.records, Bytes: r.bytes, Expired: r.expired}
-}
-
-// Done returns the restored part, from 0 to 1.
-func (p Progress) Done() float64 {
-	if p.End <= p.From {
-		return 1
-	}
-	return float64(p.Next-p.From) / float64(p.End-p.From)
-}
-
-// Rate returns the records per second and the remaining time, for a restore that has run for
-// elapsed. Both are 0 if elapsed is 0.
-func (p Progress) Rate(elapsed time.Duration) (recordsPerSecond float64, left time.Duration) {
-	if elapsed <= 0 || p.Next <= p.From {
-		return 0, 0
-	}
-	offsets := float64(p.Next-p.From) / elapsed.Seconds()
-	return float64(p.Records) / elapsed.Seconds(), time.Duration(float64(p.End-p.Next) / offsets * float64(time.Second))
 }

@@ -1,5 +1,5 @@
-// Package streamtest runs a topology in a test, without a broker. Topics are in memory, and the test moves the clock. Tasks and stores
-// are those of a real app.
+// Package streamtest runs a topology in a test, without a broker. Topics are in memory, and the test moves the clock. The engine is
+// that of a real app, so tasks, stores, commits and error policies work in the same way.
 //
 //	d := streamtest.New(t, top, streamtest.Partitions(4))
 //	requests := streamtest.NewInput(d, httpRequests)
@@ -13,7 +13,8 @@
 // at-least-once.
 //
 // With [ManualCommit], tasks process records at once, but flush their caches and write to topics only when the test calls
-// [Driver.Commit]. That shows how a cache combines updates.
+// [Driver.Commit]. That shows how a cache combines updates. As in an app, a task also commits before and after a record
+// that it retries.
 //
 // The calls of topology.MapValuesAsync run one after the other within Send. A retry runs when the test has moved the clock.
 package streamtest
@@ -22,16 +23,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/state/changelog"
 	"github.com/leatlog/leat/state/memory"
-	"github.com/leatlog/leat/stream/internal/task"
+	"github.com/leatlog/leat/stream/internal/memcluster"
+	"github.com/leatlog/leat/stream/internal/worker"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -67,33 +69,31 @@ func CacheBytes(n int) Option { return func(d *Driver) { d.cacheBytes = n } }
 type Driver struct {
 	t          testing.TB
 	plan       *plan.Physical
-	layout     *assign.Layout
-	log        cluster
-	committed  map[topicPartition]task.Offset
-	tasks      []*driven
+	cluster    *memcluster.Cluster
+	hosts      []*memcluster.Host // one for each task
 	backend    state.Backend
 	now        time.Time
-	progress   plan.Progress
 	partitions int32
 	counts     map[string]int32
 	manual     bool
 	cacheBytes int
-	dropped    map[string]int
+	observer   observer
 	err        error              // of the topology, until the next start
 	globals    map[string]*global // by topic
 }
 
-// driven is a task with its files and positions.
-type driven struct {
-	*task.Task
-	sub     *plan.SubTopology
-	stores  []*task.LoggedStore
-	pending *pending
-	next    []int64 // by source, the offset of the next record to read
-	outputs []task.Output
-	calls   []dueCall
-	recovery
+// observer notes what the workers report.
+type observer struct {
+	worker.Unobserved
+	dropped  map[string]int
+	reported []error
 }
+
+func (o *observer) Dropped(operator string, reason plan.DropReason, _ error) {
+	o.dropped[operator+" "+string(reason)]++
+}
+
+func (o *observer) Report(err error) { o.reported = append(o.reported, err) }
 
 // New starts a topology. The test fails if the topology has mistakes.
 func New(t testing.TB, top *topology.Topology, options ...Option) *Driver {
@@ -103,8 +103,8 @@ func New(t testing.TB, top *topology.Topology, options ...Option) *Driver {
 		t.Fatal(err)
 	}
 	d := &Driver{
-		t: t, plan: plan.Open(p), log: cluster{}, committed: make(map[topicPartition]task.Offset), counts: make(map[string]int32),
-		now: time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), partitions: 1, cacheBytes: 1 << 20, dropped: make(map[string]int),
+		t: t, plan: plan.Open(p), counts: make(map[string]int32), observer: observer{dropped: make(map[string]int)},
+		now: time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), partitions: 1, cacheBytes: 1 << 20,
 	}
 	for _, o := range options {
 		o(d)
@@ -127,7 +127,6 @@ func (d *Driver) createTopics() {
 		if n, ok := d.counts[t.Name]; ok {
 			external[t.Name] = n
 		}
-		d.log[t.Name] = make([][]plan.Record, external[t.Name])
 	}
 	for _, s := range d.plan.SubTopologies {
 		for _, source := range s.Sources {
@@ -147,106 +146,48 @@ func (d *Driver) createTopics() {
 	}
 	layout, err := assign.NewLayout(d.plan, appID, external)
 	d.must(err)
-	d.layout = layout
-	for name, n := range layout.Partitions {
-		d.log[name] = make([][]plan.Record, n)
-	}
-	for _, id := range layout.Tasks { // in the order of their partitions
-		for _, spec := range d.plan.SubTopologies[id.SubTopology].Stores {
-			topic := plan.ChangelogTopic(appID, spec.Name)
-			d.log[topic] = append(d.log[topic], nil)
-		}
-	}
+	maps.Copy(external, layout.Partitions)
+	d.cluster = memcluster.New(d.plan, appID, layout, external)
 }
 
-// start opens all tasks at their last commit and restores their stores.
+// start opens all tasks at their last commit and restores their stores. Each task has its own worker, so that a
+// failure does not make other tasks process records again.
 func (d *Driver) start() {
 	d.t.Helper()
 	d.backend = memory.New()
-	d.must(d.openGlobals())
-	for _, id := range d.layout.Tasks {
-		r, err := d.open(id)
-		if err != nil {
-			d.t.Fatalf("streamtest: task %s: %v", id, err)
+	globals, err := d.openGlobals()
+	d.must(err)
+	cfg := &worker.Config{
+		App: appID, Plan: d.plan, ExactlyOnce: true, Now: d.Now, Topics: d.cluster, Observer: &d.observer, Globals: globals,
+		CommitInterval: never, TransactionTimeout: never, CheckpointInterval: never,
+		RestartTask: func(worker.TaskFailure) bool { return false },
+		Backend:     func(state.Spec) state.Backend { return d.backend },
+		CacheBytes:  func() int { return d.cacheBytes },
+	}
+	for _, id := range d.cluster.Layout().Tasks {
+		h := d.cluster.NewHost(cfg)
+		d.hosts = append(d.hosts, h)
+		h.Open([]plan.TaskID{id})
+		for worked := true; worked && !h.Tasks()[0].Running(); {
+			worked, err = h.Step(context.Background())
+			d.must(err)
 		}
-		d.tasks = append(d.tasks, r)
 	}
 }
 
-func (d *Driver) open(id plan.TaskID) (*driven, error) {
-	sub := &d.plan.SubTopologies[id.SubTopology]
-	r := &driven{sub: sub, pending: &pending{log: d.log}, next: make([]int64, len(sub.Sources))}
-	cfg := task.Config{
-		App: appID, Sub: sub, ID: id, PartitionOf: client.PartitionOf, CacheBytes: d.cacheBytes,
-		WallTime: func() int64 { return d.now.UnixMilli() }, Globals: make(map[string]state.Reader),
-		Progress: func() plan.Progress { return d.progress },
-		Dropped: func(operator string, reason plan.DropReason, _ error) {
-			d.dropped[operator+" "+string(reason)]++
-		},
-		Call: func(c plan.Call) { r.calls = append(r.calls, dueCall{c, d.now.Add(c.Delay)}) },
-	}
-	for topic, g := range d.globals {
-		cfg.Globals[topic] = g.Reader()
-	}
-	for _, s := range sub.Sources {
-		cfg.Partitions = append(cfg.Partitions, d.layout.Partitions[s.FullName(appID)])
-	}
-	for _, s := range sub.Sinks {
-		cfg.Outputs = append(cfg.Outputs, output{r.pending, s.FullName(appID)})
-	}
-	r.outputs = cfg.Outputs
-	for _, spec := range sub.Stores {
-		s, err := d.restore(id, spec, r.pending)
-		if err != nil {
-			return nil, fmt.Errorf("store %q: %w", spec.Name, err)
-		}
-		r.stores = append(r.stores, s)
-		cfg.Stores = append(cfg.Stores, s)
-	}
-	t, err := task.New(cfg)
-	if err != nil {
-		return nil, err
-	}
-	r.Task = t
-	for i, s := range sub.Sources {
-		if !t.Reads(i) {
-			continue
-		}
-		c, ok := d.committed[topicPartition{s.FullName(appID), id.Partition}]
-		t.Begin(i, c.Offset, ok, c.Note)
-		r.next[i] = c.Offset
-	}
-	return r, t.Start()
-}
-
-// restore opens a store and restores it from its changelog.
-func (d *Driver) restore(id plan.TaskID, spec state.Spec, p *pending) (*task.LoggedStore, error) {
-	if spec.NoChangelog {
-		return task.OpenStore(context.Background(), d.backend, id, spec, nil, changelog.Bounds{}, time.Hour)
-	}
-	topic := plan.ChangelogTopic(appID, spec.Name)
-	records := d.log[topic][id.Partition]
-	end := int64(len(records))
-	w := changelogWriter{output{p, topic}, id.Partition}
-	s, err := task.OpenStore(context.Background(), d.backend, id, spec, w, changelog.Bounds{End: end}, time.Hour)
-	if err != nil {
-		return nil, err
-	}
-	if err := s.Restore(records, end, -1); err != nil {
-		return nil, err
-	}
-	return s, s.Restored()
-}
+// never is the duration of intervals and timeouts that the driver does not use.
+const never = 200 * 365 * 24 * time.Hour
 
 func (d *Driver) close() {
-	var failed []error
-	for _, r := range d.tasks {
-		failed = append(failed, r.Close())
+	d.observer.reported = nil
+	for _, h := range d.hosts {
+		h.Lose()
 	}
+	failed := d.observer.reported
 	for _, g := range d.globals {
 		failed = append(failed, g.Close())
 	}
-	d.tasks, d.globals = nil, nil
+	d.hosts, d.globals = nil, nil
 	if err := errors.Join(append(failed, d.backend.Close())...); err != nil {
 		d.t.Errorf("streamtest: %v", err)
 	}
@@ -292,16 +233,15 @@ func (d *Driver) Crash() {
 // their offsets. The tasks then process the records since the last commit again, as can happen with at-least-once.
 func (d *Driver) CrashInCommit() {
 	d.t.Helper()
-	for _, r := range d.tasks {
-		d.must(r.Prepare())
-		r.pending.write()
+	for _, h := range d.hosts {
+		d.must(h.CrashInCommit())
 	}
 	d.Crash()
 }
 
 // Dropped returns the number of records that an operator has dropped for a reason. The reasons are "late", "error", "dead-letter",
 // "null-key", "null-value", "duplicate" and "unmatched", as in the metric leat_stream_dropped_records_total.
-func (d *Driver) Dropped(operator, reason string) int { return d.dropped[operator+" "+reason] }
+func (d *Driver) Dropped(operator, reason string) int { return d.observer.dropped[operator+" "+reason] }
 
 func (d *Driver) must(err error) {
 	if err != nil {
@@ -328,16 +268,27 @@ func (d *Driver) settle(punctuate bool) error {
 	return d.err
 }
 
+// punctuate lets the tasks do what is due by the clock.
+func (d *Driver) punctuate() error {
+	if !slices.ContainsFunc(d.hosts, (*memcluster.Host).Behind) {
+		d.cluster.Complete = d.now
+	}
+	for _, h := range d.hosts {
+		if err := h.Punctuate(context.Background()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // runAll processes the records of all topics once. Results reach other tasks only with a commit.
 func (d *Driver) runAll() error {
 	if err := d.followGlobals(); err != nil {
 		return err
 	}
-	for _, r := range d.tasks {
-		for err := d.run(r); err != nil; err = d.run(r) {
-			if err := d.retry(r, err); err != nil {
-				return err
-			}
+	for _, h := range d.hosts {
+		if err := h.Run(); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -345,70 +296,20 @@ func (d *Driver) runAll() error {
 
 // commitAll processes and commits until no task has anything left to do.
 func (d *Driver) commitAll() error {
-	for dirty := true; dirty; {
+	for again := true; again; {
+		commits := d.cluster.Commits
 		if err := d.runAll(); err != nil {
 			return err
 		}
-		dirty = false
-		for _, r := range d.tasks {
-			if !r.Dirty() {
-				continue
-			}
-			dirty = true
-			if err := d.commitTask(r); err != nil {
-				if err := d.retry(r, err); err != nil {
+		again = d.cluster.Commits != commits // a worker commits by itself around a record that has failed
+		for _, h := range d.hosts {
+			if slices.ContainsFunc(h.Tasks(), (*worker.Task).Dirty) {
+				again = true
+				if err := h.Commit(context.Background()); err != nil {
 					return err
 				}
 			}
 		}
 	}
 	return nil
-}
-
-// run processes the records of one task.
-func (d *Driver) run(r *driven) error {
-	if r.waits(d.now) {
-		return nil
-	}
-	for {
-		for i, s := range r.sub.Sources {
-			if !r.Needs(i) {
-				continue
-			}
-			records := d.log[s.FullName(appID)][r.ID().Partition]
-			if end := int64(len(records)); r.next[i] < end {
-				r.Add(i, records[r.next[i]:], end, -1)
-				r.next[i] = end
-			}
-			r.CaughtUp(i)
-		}
-		if err := d.runCalls(r); err != nil {
-			return err
-		}
-		n, err := r.Process(1 << 20)
-		if err != nil {
-			return err
-		}
-		if n == 0 && (!r.AtApart() || d.now.Before(r.resume)) {
-			return nil
-		}
-		if n == 0 {
-			if err := r.ProcessApart(); err != nil {
-				return err
-			}
-			r.attempts = 0
-		}
-	}
-}
-
-// commitTask commits the output and changelogs of a task, then its offsets and then its stores.
-func (d *Driver) commitTask(r *driven) error {
-	if err := r.Prepare(); err != nil {
-		return err
-	}
-	r.pending.write()
-	for _, o := range r.Offsets(nil) {
-		d.committed[topicPartition{o.Topic, r.ID().Partition}] = o
-	}
-	return r.Committed()
 }

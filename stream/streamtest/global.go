@@ -3,6 +3,7 @@ package streamtest
 import (
 	"context"
 
+	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/task"
 )
 
@@ -13,23 +14,24 @@ type global struct {
 }
 
 // openGlobals opens the global tables and reads their topics.
-func (d *Driver) openGlobals() error {
+func (d *Driver) openGlobals() (map[string]state.Reader, error) {
 	d.globals = make(map[string]*global)
+	readers := make(map[string]state.Reader)
 	for _, topic := range d.plan.Globals {
 		g, err := task.NewGlobal(context.Background(), d.backend, topic)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		d.globals[topic] = &global{g, make([]int64, len(d.log[topic]))}
+		d.globals[topic], readers[topic] = &global{g, make([]int64, len(d.cluster.Log[topic]))}, g.Reader()
 	}
-	return d.followGlobals()
+	return readers, d.followGlobals()
 }
 
 // followGlobals applies the new records of their topics to the global tables.
 func (d *Driver) followGlobals() error {
 	for topic, g := range d.globals {
 		for p := range g.next {
-			records := d.log[topic][p]
+			records := d.cluster.Log[topic][p]
 			if err := g.Apply(records[g.next[p]:]); err != nil {
 				return err
 			}

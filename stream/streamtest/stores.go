@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/internal/task"
+	"github.com/leatlog/leat/state/changelog"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -40,11 +40,12 @@ func newView[K, V any](d *Driver, operator string, kind state.Kind, key func(sta
 }
 
 // stores returns the store of each task that has it.
-func (v view[K, V]) stores() (list []*task.LoggedStore) {
-	for _, r := range v.driver.tasks {
-		for i, spec := range r.sub.Stores {
-			if spec.Name == v.rows.Store() {
-				list = append(list, r.stores[i])
+func (v view[K, V]) stores() (list []*changelog.Store) {
+	for _, h := range v.driver.hosts {
+		t := h.Tasks()[0]
+		for i, s := range t.Stores {
+			if t.Sub.Stores[i].Name == v.rows.Store() {
+				list = append(list, s)
 			}
 		}
 	}
@@ -53,7 +54,7 @@ func (v view[K, V]) stores() (list []*task.LoggedStore) {
 
 // look returns what read finds for the encoded key. It ends the test if two partitions have the key, because then the records of the
 // key are in different partitions.
-func look[K, V, R any](v view[K, V], key K, read func(s *task.LoggedStore, raw []byte) (R, bool, error)) (result R, found bool) {
+func look[K, V, R any](v view[K, V], key K, read func(s *changelog.Store, raw []byte) (R, bool, error)) (result R, found bool) {
 	t := v.driver.t
 	t.Helper()
 	raw, err := v.rows.AppendKey(nil, key)
@@ -74,7 +75,7 @@ func look[K, V, R any](v view[K, V], key K, read func(s *task.LoggedStore, raw [
 
 func (v view[K, V]) get(key K) (V, bool) {
 	v.driver.t.Helper()
-	return look(v, key, func(s *task.LoggedStore, raw []byte) (value V, found bool, err error) {
+	return look(v, key, func(s *changelog.Store, raw []byte) (value V, found bool, err error) {
 		stored, found, err := s.Get(nil, raw)
 		if err == nil && found {
 			_, value, _, found, err = v.rows.Decode(raw, stored)

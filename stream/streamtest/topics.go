@@ -26,7 +26,7 @@ func NewInput[K, V any](d *Driver, topic topology.Topic[K, V]) *Input[K, V] {
 
 func (d *Driver) check(topic string) {
 	d.t.Helper()
-	if _, ok := d.log[topic]; !ok {
+	if _, ok := d.cluster.Log[topic]; !ok {
 		d.t.Fatalf("streamtest: the topology neither reads nor writes topic %q", topic)
 	}
 }
@@ -61,14 +61,14 @@ func (in *Input[K, V]) SendRaw(key, value []byte, at time.Time) error {
 
 func (in *Input[K, V]) send(r plan.Record) error {
 	d := in.driver
-	to := topicPartition{in.topic.Name, in.turn}
-	n := int32(len(d.log[to.topic]))
+	to := client.Partition{Topic: in.topic.Name, Partition: in.turn}
+	n := int32(len(d.cluster.Log[to.Topic]))
 	if r.Key != nil {
-		to.partition = client.PartitionBy(d.partitionerOf(to.topic), r.Key, n)
+		to.Partition = client.PartitionBy(d.partitionerOf(to.Topic), r.Key, n)
 	} else {
 		in.turn = (in.turn + 1) % n
 	}
-	d.log.append(to, r)
+	d.cluster.Append(to, r)
 	return d.settle(false)
 }
 
@@ -119,7 +119,7 @@ type Output[K, V any] struct {
 func NewOutput[K, V any](d *Driver, topic topology.Topic[K, V]) *Output[K, V] {
 	d.t.Helper()
 	d.check(topic.Name)
-	return &Output[K, V]{driver: d, topic: topic, next: make([]int, len(d.log[topic.Name]))}
+	return &Output[K, V]{driver: d, topic: topic, next: make([]int, len(d.cluster.Log[topic.Name]))}
 }
 
 // Read returns the records that were written since the last Read, partition by partition.
@@ -127,7 +127,7 @@ func (out *Output[K, V]) Read() []Record[K, V] {
 	d := out.driver
 	d.t.Helper()
 	var list []Record[K, V]
-	for p, records := range d.log[out.topic.Name] {
+	for p, records := range d.cluster.Log[out.topic.Name] {
 		for ; out.next[p] < len(records); out.next[p]++ {
 			list = append(list, out.decode(int32(p), &records[out.next[p]]))
 		}

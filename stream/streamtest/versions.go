@@ -8,7 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/internal/task"
+	"github.com/leatlog/leat/state/changelog"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -36,7 +36,7 @@ func (s *VersionedStore[K, V]) GetAsOf(key K, at time.Time) (topology.Version[V]
 
 func (s *VersionedStore[K, V]) asOf(key K, at int64) (topology.Version[V], bool) {
 	s.driver.t.Helper()
-	return look(s.view, key, func(store *task.LoggedStore, raw []byte) (version topology.Version[V], found bool, err error) {
+	return look(s.view, key, func(store *changelog.Store, raw []byte) (version topology.Version[V], found bool, err error) {
 		var failed error
 		_, err = statekey.VersionAsOf(store, raw, at, func(from int64, row []byte) {
 			version.From = time.UnixMilli(from).UTC()

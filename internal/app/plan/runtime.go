@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -216,4 +217,13 @@ func Recovered(value any) *PanicError {
 			return e
 		}
 	}
+}
+
+// CloneHeaders returns a copy of headers that shares no memory with them.
+func CloneHeaders(headers []Header) []Header {
+	headers = slices.Clone(headers)
+	for i := range headers {
+		headers[i].Value = slices.Clone(headers[i].Value)
+	}
+	return headers
 }

@@ -99,8 +99,8 @@ func (c taskContext) Attempts(behindStore bool) int {
 	switch {
 	case behindStore:
 		return c.t.again
-	case c.t.apart.running:
-		return c.t.apart.attempts
+	case c.t.isolated.running:
+		return c.t.isolated.attempts
 	}
 	return 0
 }

@@ -80,7 +80,7 @@ func (t *Task) choose() int {
 			best, lowest = i, ts
 		}
 	}
-	if holds || best >= 0 && t.apart.stops(best, &t.queues[best]) {
+	if holds || best >= 0 && t.isolated.stops(best, &t.queues[best]) {
 		return -1
 	}
 	return best
@@ -95,7 +95,7 @@ func (t *Task) holdsBack(q *queue) bool {
 // no record waits.
 func (t *Task) WaitsUntil() (int64, bool) {
 	until, waiting := int64(0), false
-	if t.apart.reached {
+	if t.isolated.reached {
 		return 0, false
 	}
 	for i := range t.queues {
@@ -120,7 +120,7 @@ func (t *Task) runLength(i, limit int) int {
 			bound = min(bound, o.records[o.at].Timestamp)
 		}
 	}
-	limit = t.apart.bound(i, q, min(limit, len(q.records)-q.at))
+	limit = t.isolated.bound(i, q, min(limit, len(q.records)-q.at))
 	if bound == math.MaxInt64 {
 		return limit
 	}

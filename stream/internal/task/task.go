@@ -2,7 +2,7 @@
 // through the operators in the order of their timestamps, passes the results to outputs, and knows the offsets to
 // commit. It gets records, time and outputs as arguments, so that tests and simulations can run it step by step.
 //
-// The owner of a task is a worker of package stream, or package streamtest. It calls:
+// The owner of a task is a worker, see package worker. It calls:
 //
 //	Start            after all stores are restored
 //	Add, Process     for new records, and Punctuate at least once a second
@@ -12,7 +12,7 @@
 //	Close            at the end
 //
 // After an error of Process, Punctuate, Prepare or Start, the task must return to its last commit. If the outputs have
-// discarded everything since then, Rewind does that. Otherwise the owner creates a new task. RunApart then separates the
+// discarded everything since then, Rewind does that. Otherwise the owner creates a new task. Isolate then separates the
 // failed record from the others.
 package task
 
@@ -104,7 +104,7 @@ type Task struct {
 	emitted    uint64
 	dirty      bool // there is something to commit
 	careful    bool
-	apart      apart
+	isolated   isolated
 	again      int    // number of failures since the last commit that belong to no record
 	last       Record // last processed record; its offset is -1 before the first one
 	// flushLimit is the maximum number of results that wait for a flush, or 0.
@@ -181,9 +181,10 @@ func (t *Task) Begin(source int, offset int64, committed bool, note string) {
 	t.settled = t.streamTime
 }
 
-// Start creates the operators. The stores must be restored.
-func (t *Task) Start() (err error) {
+// Start creates the operators. The stores must be restored. careful is the result of [plan.Context] Careful.
+func (t *Task) Start(careful bool) (err error) {
 	defer t.recoverTo(&err)
+	t.careful = careful
 	p, err := t.cfg.Sub.New(taskContext{t})
 	if err != nil {
 		return t.wrap(err)
@@ -221,7 +222,7 @@ func (t *Task) Caches(tell func(plan.CacheFigures)) {
 func (t *Task) Dirty() bool { return t.dirty }
 
 // Process processes up to budget records and returns their number. It returns early if a queue is empty and the owner
-// has to fill it, if Config.Interrupt is set, if an operator blocks the input, and before the record of RunApart.
+// has to fill it, if Config.Interrupt is set, if an operator blocks the input, and before the record of Isolate.
 func (t *Task) Process(budget int) (int, error) {
 	done := 0
 	for done < budget && t.blocked == 0 {
@@ -328,7 +329,7 @@ func (t *Task) Committed() error {
 
 // Rewind returns the task to its last commit. It discards the changes of the stores and creates new operators. The owner
 // must have discarded the output since that commit, and adds the records from Position on again. outputs replace the
-// former ones. careful is the result of [plan.Context] Careful. After an error, the task must be closed.
+// former ones, and careful is as for Start. After an error, the task must be closed.
 func (t *Task) Rewind(outputs []Output, careful bool) error {
 	if t.processor != nil {
 		err := t.processor.Close()
@@ -340,7 +341,7 @@ func (t *Task) Rewind(outputs []Output, careful bool) error {
 	for _, s := range t.cfg.Stores {
 		s.Abort()
 	}
-	t.dirty, t.careful, t.streamTime, t.apart, t.again = false, careful, t.settled, apart{}, 0
+	t.dirty, t.streamTime, t.isolated, t.again = false, t.settled, isolated{}, 0
 	t.last.Offset, t.blocked, t.calls = -1, 0, 0
 	for i := range t.queues {
 		q := &t.queues[i]
@@ -349,7 +350,7 @@ func (t *Task) Rewind(outputs []Output, careful bool) error {
 		t.dirty = t.dirty || q.reads && q.committed < 0
 	}
 	t.WriteTo(outputs)
-	return t.Start()
+	return t.Start(careful)
 }
 
 // Unreadable applies the policy of a source to offsets, from first to last, that cannot be read. It returns nil if the

@@ -103,7 +103,7 @@ func newFixture(t *testing.T, sources int, partition int32) *fixture {
 	for i := range sources {
 		task.Begin(i, 0, true, "")
 	}
-	if err := task.Start(); err != nil {
+	if err := task.Start(false); err != nil {
 		t.Fatal(err)
 	}
 	return f
@@ -363,7 +363,7 @@ func benchmark(b *testing.B, processor func(plan.Context) plan.Processor, stores
 		b.Fatal(err)
 	}
 	task.Begin(0, 0, true, "")
-	if err := task.Start(); err != nil {
+	if err := task.Start(false); err != nil {
 		b.Fatal(err)
 	}
 	const n = 1024

@@ -27,7 +27,7 @@ var tested = []struct {
 	{mutant.CompactionBeyondLastStable, "broker/internal/log/storage", "TestCompactionAgainstModel", nil},
 	{mutant.PartitionAssignedTwice, "broker/internal/coordinator/group", "TestNobodySharesAPartition", []string{"-rapid.nofailfile"}},
 	{mutant.AbortedWritesKept, "state/changelog", "TestCrashAtEachStepRestoresWhatWasCommitted", []string{"-rapid.nofailfile"}},
-	{mutant.StoreCheckpointAhead, "stream/internal/task", "TestStoreEqualsItsChangelog", nil},
+	{mutant.StoreCheckpointAhead, "state/changelog", "TestStoreEqualsItsChangelog", nil},
 }
 
 // runTests runs each of the tests with its mutant. It returns 1 if one of them passes.

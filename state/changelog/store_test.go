@@ -1,0 +1,115 @@
+package changelog
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/internal/testenv/storetest"
+	"github.com/leatlog/leat/state/badger"
+)
+
+// testChangelog is a changelog partition. Records count when they are committed.
+type testChangelog struct {
+	records, pending []Record
+	next             int64
+}
+
+func (l *testChangelog) Append(timestamp int64, key, value []byte) error {
+	l.pending = append(l.pending, Record{Offset: l.next + int64(len(l.pending)), Timestamp: timestamp, Key: bytes.Clone(key), Value: bytes.Clone(value)})
+	return nil
+}
+
+func (l *testChangelog) NextOffset() int64 { return l.next }
+
+func (l *testChangelog) commit() {
+	l.records = append(l.records, l.pending...)
+	l.next += int64(len(l.pending))
+	l.pending = nil
+}
+
+func (l *testChangelog) contents() storetest.Model {
+	m := storetest.Model{}
+	for _, r := range l.records {
+		if r.Value == nil {
+			delete(m, string(r.Key))
+		} else {
+			m[string(r.Key)] = string(r.Value)
+		}
+	}
+	return m
+}
+
+// TestStoreEqualsItsChangelog ends tasks at each step of a commit. The next task opens the same
+// directories, restores from the checkpoint it finds, and must have what a replay of the whole
+// changelog gives.
+func TestStoreEqualsItsChangelog(t *testing.T) {
+	backend, err := badger.New(badger.Config{Dir: t.TempDir()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer backend.Close()
+	for seed := range slow.Size[uint64](1, 4) {
+		random := rand.New(rand.NewPCG(seed, 1))
+		log, id := &testChangelog{}, fmt.Sprintf("0_%d", seed)
+		fromCheckpoint := 0
+		for round := range 8 {
+			s, err := Open(context.Background(), backend, id, storetest.Spec, Bounds{End: log.next}, time.Hour)
+			if err != nil {
+				t.Fatal(err)
+			}
+			s.WriteTo(log)
+			if next, _, reason := s.RestoreFrom(); reason == FromCheckpoint && next > 0 {
+				fromCheckpoint++
+			}
+			check := func(err error) {
+				t.Helper()
+				if err != nil {
+					t.Fatalf("seed %d, round %d: %v", seed, round, err)
+				}
+			}
+			check(s.Restore(log.records, log.next, -1))
+			check(s.Restored())
+			difference, err := storetest.Difference(s, log.contents())
+			check(err)
+			if difference != "" {
+				t.Fatalf("seed %d, round %d: the store differs from its changelog: %s", seed, round, difference)
+			}
+			write := func() {
+				for range 1 + random.IntN(3) {
+					key, value := fmt.Appendf(nil, "key-%d", random.IntN(20)), fmt.Append(nil, random.Uint32())
+					if random.IntN(4) == 0 {
+						value = nil
+					}
+					check(s.Put(key, value, 1))
+				}
+			}
+			for range random.IntN(4) {
+				write()
+				log.commit()
+				check(s.Commit())
+				if random.IntN(2) == 0 {
+					check(s.Checkpoint(time.UnixMilli(1)))
+				}
+			}
+			write()
+			switch random.IntN(3) {
+			case 0: // before the transaction is committed
+				log.pending = nil
+			case 1: // before the store knows
+				log.commit()
+			case 2:
+				log.commit()
+				check(s.Commit())
+			}
+			check(s.Close())
+		}
+		if fromCheckpoint < 4 {
+			t.Errorf("seed %d: only %d restores began at a checkpoint: the test shows nothing", seed, fromCheckpoint)
+		}
+	}
+}

@@ -1,0 +1,246 @@
+// Package global keeps the global tables of an app up to date. Every process reads all of their partitions, without the group.
+package global
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/intake"
+	"github.com/leatlog/leat/stream/internal/monitor"
+	"github.com/leatlog/leat/stream/internal/task"
+)
+
+// Config configures [Tables].
+type Config struct {
+	// Topics are the topics of the tables, and Backend keeps their rows.
+	Topics  []string
+	Backend state.Backend
+	Client  *client.Client
+	// Fetcher must not be that of the workers, because a task may read the same partition. Close closes it.
+	Fetcher *client.Fetcher
+	Monitor *monitor.Monitor
+	// Skipped is as for [intake.New].
+	Skipped func(topic string, first, last int64, err error)
+}
+
+// Tables contains the global tables of an app.
+type Tables struct {
+	cfg    Config
+	tables map[string]*task.Global // by topic
+	intake *intake.Intake
+	feeds  map[client.Partition]*feed
+	sizes  map[string]int // numbers of partitions at the last Look
+	grown  chan struct{}  // signals that topics may have new partitions
+	stop   context.CancelFunc
+	done   sync.WaitGroup
+}
+
+// feed is a partition of a table. next is the offset after the applied records, and target the end of the partition when
+// the reading began.
+type feed struct {
+	*intake.Feed
+	next, target int64
+}
+
+// Open reads the topics to their ends. Then it starts a goroutine that follows them.
+func Open(ctx context.Context, cfg Config) (*Tables, error) {
+	follow, stop := context.WithCancel(context.Background())
+	g := &Tables{
+		cfg: cfg, tables: make(map[string]*task.Global), intake: intake.New(cfg.Fetcher, cfg.Skipped),
+		feeds: make(map[client.Partition]*feed), sizes: make(map[string]int), grown: make(chan struct{}, 1), stop: stop,
+	}
+	if err := g.restore(ctx); err != nil {
+		return nil, errors.Join(err, g.Close())
+	}
+	g.done.Go(func() {
+		for g.await(follow) == nil {
+			if err := g.apply(follow); err != nil && follow.Err() == nil {
+				cfg.Monitor.Fail(err)
+				return
+			}
+		}
+	})
+	return g, nil
+}
+
+// restore reads the topics up to their present ends.
+func (g *Tables) restore(ctx context.Context) error {
+	begin := time.Now()
+	for _, name := range g.cfg.Topics {
+		table, err := task.NewGlobal(ctx, g.cfg.Backend, name)
+		if err != nil {
+			return fmt.Errorf("global table of topic %q: %w", name, err)
+		}
+		g.tables[name] = table
+		if err := g.read(ctx, name); err != nil {
+			return err
+		}
+	}
+	for slices.ContainsFunc(g.cfg.Topics, g.incomplete) {
+		if err := g.await(ctx); err != nil {
+			return err
+		}
+		if err := g.apply(ctx); err != nil {
+			return err
+		}
+	}
+	for name, table := range g.tables {
+		g.cfg.Monitor.Log.Info().Str("topic", name).Int64("bytes", table.Bytes()).Dur("took", time.Since(begin)).Msg("restored a global table")
+	}
+	return nil
+}
+
+// read starts to read the partitions of a topic that are not read yet.
+func (g *Tables) read(ctx context.Context, name string) error {
+	topics, err := g.cfg.Client.Topics(ctx, name)
+	if err != nil {
+		return err
+	}
+	t, ok := topics[name]
+	if !ok {
+		return fmt.Errorf("topic %q of a global table does not exist: create it", name)
+	}
+	var partitions []client.Partition
+	for i := range t.Partitions {
+		if p := (client.Partition{Topic: name, Partition: int32(i)}); g.feeds[p] == nil {
+			partitions = append(partitions, p)
+		}
+	}
+	if len(partitions) == 0 {
+		return nil
+	}
+	ends, err := g.cfg.Client.ListOffsets(ctx, partitions, client.LatestOffset, true)
+	if err != nil {
+		return err
+	}
+	begins, err := g.cfg.Client.ListOffsets(ctx, partitions, client.EarliestOffset, false)
+	if err != nil {
+		return err
+	}
+	for _, p := range partitions {
+		g.feeds[p] = &feed{g.intake.AddState(p, t.ID, begins[p], client.ResetEarliest), begins[p], ends[p]}
+	}
+	return nil
+}
+
+// readAgain replaces the table of a topic that was deleted and created again, because the new topic lacks the old records. Lookups
+// use the old table until the new one is complete.
+func (g *Tables) readAgain(ctx context.Context, name string, cause error) error {
+	g.cfg.Monitor.Reset(name, fmt.Errorf("global table of topic %q: %w: reading the new topic", name, cause))
+	for p, f := range g.feeds {
+		if p.Topic == name {
+			f.Close()
+			delete(g.feeds, p)
+		}
+	}
+	g.tables[name].BeginAnew()
+	return g.read(ctx, name)
+}
+
+// incomplete reports whether a table lacks records that its topic had when the reading began.
+func (g *Tables) incomplete(name string) bool {
+	for p, f := range g.feeds {
+		if p.Topic == name && f.next < f.target {
+			return true
+		}
+	}
+	return false
+}
+
+// await waits for fetched records.
+func (g *Tables) await(ctx context.Context) error {
+	select {
+	case <-g.intake.Ready():
+		return nil
+	case <-g.grown:
+		for _, name := range g.cfg.Topics {
+			// A deleted topic is read again after it is created again.
+			if err := g.read(ctx, name); err != nil && ctx.Err() == nil {
+				g.cfg.Monitor.Log.Warn().Err(err).Str("topic", name).Msg("looking for new partitions of a global table failed")
+			}
+		}
+		return ctx.Err()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// apply applies fetched records.
+func (g *Tables) apply(ctx context.Context) error {
+	g.intake.Take()
+	for _, name := range g.cfg.Topics {
+		err := g.applyTopic(name)
+		if errors.Is(err, client.ErrTopicRecreated) {
+			err = g.readAgain(ctx, name, err)
+		}
+		if err == nil && !g.incomplete(name) {
+			err = g.tables[name].Replace()
+		}
+		if err != nil {
+			return fmt.Errorf("global table of topic %q: %w", name, err)
+		}
+	}
+	return nil
+}
+
+func (g *Tables) applyTopic(name string) error {
+	for p, f := range g.feeds {
+		for p.Topic == name {
+			chunk, err := f.Next()
+			if err != nil {
+				return fmt.Errorf("partition %d: %w", p.Partition, err)
+			}
+			if chunk == nil {
+				break
+			}
+			if err := g.tables[name].Apply(chunk.Records); err != nil {
+				return err
+			}
+			f.next = max(f.next, chunk.Next)
+		}
+	}
+	return nil
+}
+
+// Look makes the tables follow new partitions. Call it regularly with the present topics, from one goroutine at a time.
+func (g *Tables) Look(topics map[string]*client.Topic) {
+	for _, name := range g.cfg.Topics {
+		t, there := topics[name]
+		if !there || len(t.Partitions) == g.sizes[name] {
+			continue
+		}
+		g.sizes[name] = len(t.Partitions)
+		select {
+		case g.grown <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// Readers returns the tables for lookups of tasks.
+func (g *Tables) Readers() map[string]state.Reader {
+	out := make(map[string]state.Reader, len(g.tables))
+	for name, table := range g.tables {
+		out[name] = table.Reader()
+	}
+	return out
+}
+
+// Close ends the goroutine and closes the tables. The tasks have ended.
+func (g *Tables) Close() error {
+	g.stop()
+	g.done.Wait()
+	g.cfg.Fetcher.Close()
+	g.intake.Close()
+	var failed []error
+	for _, table := range g.tables {
+		failed = append(failed, table.Close())
+	}
+	return errors.Join(failed...)
+}

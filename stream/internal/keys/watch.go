@@ -1,0 +1,99 @@
+package keys
+
+import (
+	"fmt"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+)
+
+// PartitionerError means that the producers of a topic use another partitioner than Kafka's clients, but an operator of
+// the app relies on the partitions of the keys.
+type PartitionerError struct {
+	Topic string
+	// Partitioner is the partitioner of the producers: topology.SaramaHash or topology.LibrdkafkaHash.
+	Partitioner plan.Partitioner
+}
+
+// Error implements error.
+func (e *PartitionerError) Error() string {
+	clients, option, setting := "sarama and goka", "SaramaHash", "sarama.NewMurmur2Partitioner"
+	if e.Partitioner == plan.LibrdkafkaHash {
+		clients, option, setting = "librdkafka and clients based on it", "LibrdkafkaHash", "partitioner=murmur2_random"
+	}
+	return fmt.Sprintf("topic %q has its keys in the partitions that %s choose by default, not in those of Kafka's clients, "+
+		"so joins with topics of other producers miss most matches, and queries by key miss most keys: "+
+		"add topology.PartitionedBy(topology.%s) to the From of this topic, or set %s in its producers and write the topic again",
+		e.Topic, clients, option, setting)
+}
+
+// sampleInterval is the time between two samples of the keys of a topic. A producer with another partitioner can start
+// at any time.
+const sampleInterval = 10 * time.Minute
+
+// Watch checks samples of the keys of a topic, and reports if the producers use another partitioner than Kafka's
+// clients. A sample has keys of all partitions that this process reads. Watch is safe for concurrent use.
+type Watch struct {
+	topic string
+	// found is called once. by is plan.OtherHash if the partitioner is not known.
+	found func(topic string, by plan.Partitioner)
+
+	next atomic.Int64 // begin of the next sample, in nanoseconds since the epoch
+
+	mu     sync.Mutex
+	sample Sample
+	others int // consecutive samples with plan.OtherHash
+}
+
+// Look adds records of a partition to the current sample, if there is one.
+func (w *Watch) Look(now time.Time, partition, partitions int32, records []plan.Record) {
+	if now.UnixNano() < w.next.Load() {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if now.UnixNano() < w.next.Load() {
+		return
+	}
+	for i := range records {
+		if w.sample.Add(records[i].Key, partition, partitions) {
+			w.conclude(now)
+			return
+		}
+	}
+}
+
+// conclude ends a sample.
+func (w *Watch) conclude(now time.Time) {
+	by := w.sample.Partitioner()
+	w.sample = Sample{}
+	w.next.Store(now.Add(sampleInterval).UnixNano())
+	if by == plan.OtherHash {
+		w.others++
+	} else {
+		w.others = 0
+	}
+	// When a topic gets more partitions, producers may use them before the app knows them.
+	if by == plan.KafkaHash || by == plan.OtherHash && w.others < 2 {
+		return
+	}
+	w.next.Store(math.MaxInt64)
+	w.found(w.topic, by)
+}
+
+// Watches returns a [Watch] for each source topic of a plan whose keys must be in the partitions that Kafka's clients choose.
+// found is called at most once for each topic, with plan.OtherHash if the partitioner is not known.
+func Watches(p *plan.Physical, found func(topic string, by plan.Partitioner)) map[string]*Watch {
+	watches := make(map[string]*Watch)
+	for _, sub := range p.SubTopologies {
+		for _, s := range sub.Sources {
+			if s.Keyed && !s.Internal && !s.Redrive {
+				watches[s.Name] = &Watch{topic: s.Name, found: found}
+			}
+		}
+	}
+	return watches
+}

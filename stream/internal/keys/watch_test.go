@@ -1,0 +1,58 @@
+package keys
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// TestKeyWatch follows topics over hours: one sample at a time, and one report.
+func TestKeyWatch(t *testing.T) {
+	var found []plan.Partitioner
+	watch := func() *Watch {
+		found = nil
+		return &Watch{topic: "orders", found: func(_ string, by plan.Partitioner) { found = append(found, by) }}
+	}
+	now := time.Unix(1e9, 0)
+	key := 0
+	records := func(by func(key []byte) int32, partition int32) (out []plan.Record) {
+		for len(out) < 600 {
+			k := fmt.Appendf(nil, "key-%d", key)
+			if key++; by(k) == partition {
+				out = append(out, plan.Record{Key: k})
+			}
+		}
+		return out
+	}
+	kafka := func(key []byte) int32 { return client.PartitionOf(key, 4) }
+	sarama := func(key []byte) int32 { return client.PartitionBy(plan.SaramaHash, key, 4) }
+	own := func(key []byte) int32 { return int32(key[len(key)-1]) % 4 }
+
+	w := watch()
+	w.Look(now, 3, 4, records(kafka, 3))
+	w.Look(now.Add(sampleInterval-1), 3, 4, records(sarama, 3)) // between two samples
+	if len(found) != 0 {
+		t.Errorf("found %q", found)
+	}
+	for i := range 3 { // a program with sarama has begun to write
+		w.Look(now.Add(sampleInterval*time.Duration(i+1)), 3, 4, records(sarama, 3))
+	}
+	if len(found) != 1 || found[0] != plan.SaramaHash {
+		t.Errorf("found %q", found)
+	}
+
+	w = watch()
+	w.Look(now, 3, 4, records(own, 3)) // or the topic has just got more partitions
+	if len(found) != 0 {
+		t.Errorf("found %q", found)
+	}
+	for i := range 3 {
+		w.Look(now.Add(sampleInterval*time.Duration(i+1)), 3, 4, records(own, 3))
+	}
+	if len(found) != 1 || found[0] != plan.OtherHash {
+		t.Errorf("found %q", found)
+	}
+}

@@ -1,0 +1,254 @@
+package member
+
+import (
+	"context"
+	"fmt"
+	"hash/fnv"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/internal/runner"
+)
+
+// protocol returns the name of the group protocol with a hash of the tasks: the sub-topologies and the topics that each
+// of them reads. A group has members of one protocol at a time, so programs with different tasks never share them.
+func (m *Member) protocol() string {
+	h := fnv.New64a()
+	for i := range m.cfg.Plan.SubTopologies {
+		var topics []string
+		for _, s := range m.cfg.Plan.SubTopologies[i].Sources {
+			if !s.Redrive { // another version of Leat may not know it
+				topics = append(topics, s.FullName(m.cfg.App))
+			}
+		}
+		slices.Sort(topics)
+		fmt.Fprintln(h, i, topics)
+	}
+	return fmt.Sprintf("%s-%016x", assign.Protocol, h.Sum64())
+}
+
+// awaitOthers reports that the group does not admit this process yet.
+func (m *Member) awaitOthers(err error) {
+	err = fmt.Errorf("the group has processes with another topology, whose tasks differ: this process waits until they have left: %w", err)
+	m.log.Warn().Err(err).Msg("waiting for processes with another topology")
+	m.cfg.Monitor.Report(err)
+}
+
+// held returns the standbys of this process, and how many changelog offsets it has of the state of each task: everything
+// for running tasks, the progress of standbys, and the checkpoints of other stores on disk.
+func (m *Member) held() (standbys []plan.TaskID, out []assign.Restored) {
+	_, reached := m.parts.Standbys.Following()
+	standbys = slices.SortedFunc(maps.Keys(reached), assign.CompareTasks)
+	disk, _ := m.cfg.Disk.(interface {
+		Held(task, store string) (state.Position, bool)
+	})
+	for _, id := range m.cfg.Topics.Layout().Tasks {
+		specs := m.cfg.Plan.Of(id).Logged()
+		if len(specs) == 0 {
+			continue
+		}
+		sum, followed := reached[id]
+		if !followed && disk != nil {
+			for _, spec := range specs {
+				// A checkpoint of a deleted changelog is useless.
+				log := m.cfg.Topics.LastID(plan.ChangelogTopic(m.cfg.App, spec.Name))
+				if p, ok := disk.Held(id.String(), spec.Name); ok && !spec.InMemory && p.Log.Matches(log) {
+					sum += uint64(max(0, p.Offset))
+				}
+			}
+		}
+		if m.cfg.Monitor.Task(id) != nil {
+			sum = assign.Current
+		}
+		if sum > 0 {
+			out = append(out, assign.Restored{Task: id, Offset: sum})
+		}
+	}
+	return standbys, out
+}
+
+// endsTimeout limits how long an assignment waits for the ends of the changelogs.
+const endsTimeout = 5 * time.Second
+
+// changelogEnds returns the sum of the changelog ends of each task with state. If the cluster does not answer, it uses
+// the highest offset that a member has.
+func (m *Member) changelogEnds(ctx context.Context, members []assign.Member) map[plan.TaskID]uint64 {
+	ends := make(map[plan.TaskID]uint64)
+	var partitions []client.Partition
+	tasks := m.cfg.Topics.Layout().Tasks
+	for _, id := range tasks {
+		for _, spec := range m.cfg.Plan.Of(id).Logged() {
+			ends[id] = 0
+			partitions = append(partitions, m.changelog(id, spec))
+		}
+	}
+	if len(partitions) == 0 {
+		return ends
+	}
+	ctx, cancel := context.WithTimeout(ctx, endsTimeout)
+	defer cancel()
+	offsets, err := m.cfg.Client.ListOffsets(ctx, partitions, client.LatestOffset, true)
+	if err != nil {
+		m.log.Warn().Err(err).Msg("looking up the ends of the changelogs failed; assigning tasks to the processes with most of their state")
+		for _, other := range members {
+			for _, r := range other.Restored {
+				if _, stateful := ends[r.Task]; stateful && r.Offset != assign.Current {
+					ends[r.Task] = max(ends[r.Task], r.Offset)
+				}
+			}
+		}
+		return ends
+	}
+	for _, id := range tasks {
+		for _, spec := range m.cfg.Plan.Of(id).Logged() {
+			ends[id] += uint64(max(0, offsets[m.changelog(id, spec)]))
+		}
+	}
+	return ends
+}
+
+// learnTimeout limits how long a process waits until its broker knows the partitions of an assigned task.
+const learnTimeout = 30 * time.Second
+
+// learn waits until this process knows all tasks of an assignment. The leader may have seen new partitions earlier.
+func (m *Member) learn(told assign.Told) error {
+	tasks := slices.Clone(told.Tasks)
+	for _, s := range told.Standbys {
+		tasks = append(tasks, s.Task)
+	}
+	unknown := func() int {
+		layout := m.cfg.Topics.Layout()
+		return slices.IndexFunc(tasks, func(id plan.TaskID) bool { return !layout.Has(id) })
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), learnTimeout)
+	defer cancel()
+	for unknown() >= 0 && !m.stopping.Load() {
+		if _, err := m.cfg.Topics.Refresh(ctx); err != nil && ctx.Err() == nil {
+			return err
+		}
+		if i := unknown(); i >= 0 && !pause.For(ctx, learnTimeout/100) {
+			return fmt.Errorf("the leader of the group has assigned task %s, but this process finds no topic with such a partition: "+
+				"check that all processes of the app use the same cluster", tasks[i])
+		}
+	}
+	return nil
+}
+
+func (m *Member) changelog(id plan.TaskID, spec state.Spec) client.Partition {
+	return client.Partition{Topic: plan.ChangelogTopic(m.cfg.App, spec.Name), Partition: id.Partition}
+}
+
+// userData returns what this process tells the leader of the group.
+func (m *Member) userData() []byte {
+	m.cfg.Monitor.SetAssigned(false)
+	self := assign.Member{Capacity: m.cfg.Workers, Address: m.parts.Address, Liveness: m.endpoint()}
+	m.mu.Lock()
+	self.Process, self.Asked, self.Owned = m.process, m.asked, m.placement.Tasks()
+	m.mu.Unlock()
+	self.Standbys, self.Restored = m.held()
+	return assign.AppendMember(nil, self)
+}
+
+// lead assigns the tasks to the members. Only the leader of the group calls it.
+func (m *Member) lead(ctx context.Context, joined []client.Member) ([]client.Assignment, error) {
+	members := make([]assign.Member, len(joined))
+	for i, j := range joined {
+		var err error
+		if members[i], err = assign.DecodeMember(j.UserData); err != nil {
+			return nil, fmt.Errorf("member %q of group %q: %w", j.ID, m.cfg.App, err)
+		}
+		members[i].ID = j.ID
+	}
+	soon, cancel := context.WithTimeout(ctx, endsTimeout) // all members wait for the leader
+	defer cancel()
+	if _, err := m.cfg.Topics.Refresh(soon); err != nil {
+		m.cfg.Monitor.Fail(err)
+	}
+	layout, goal := m.cfg.Topics.Layout(), m.cfg.Goal
+	goal.Tasks, goal.Ends = layout.Tasks, m.changelogEnds(ctx, members)
+	told, moving := assign.Lead(goal, members)
+	out := make([]client.Assignment, len(joined))
+	standbys := 0
+	for i, j := range joined {
+		standbys += len(told[j.ID].Standbys)
+		out[i] = client.Assignment{Member: j.ID, UserData: assign.AppendTold(nil, told[j.ID]), Partitions: make(map[string][]int32)}
+		for _, p := range m.cfg.Topics.Reads(layout, told[j.ID].Tasks...) {
+			out[i].Partitions[p.Topic] = append(out[i].Partitions[p.Topic], p.Partition)
+		}
+	}
+	m.log.Info().Int("members", len(members)).Int("tasks", len(layout.Tasks)).Int("moving", moving).Int("standbys", standbys).Msg("assigned the tasks")
+	return out, nil
+}
+
+// assigned applies an assignment. It first commits and closes the tasks that leave, then opens the new ones, and then
+// starts the standbys, which may follow tasks that have just left. It returns true to request another assignment if this
+// process has given up tasks that wait for a new owner, if it replaces a process that died before it could request
+// one, or if the other processes must learn its new id.
+func (m *Member) assigned(userData []byte) (rejoin bool, err error) {
+	if m.stopping.Load() {
+		return false, nil
+	}
+	told, err := assign.DecodeTold(userData)
+	if err != nil {
+		return false, err
+	}
+	renamed, err := m.stopSharing(told.CopyOf)
+	if err != nil {
+		return false, err
+	}
+	m.watchPeers(told.Peers)
+	m.parts.SetOwners(told.Owners)
+	if err := m.learn(told); err != nil {
+		return false, err
+	}
+	layout := m.cfg.Topics.Layout()
+	change := m.Tasks().Place(told.Tasks, m.cfg.Workers, func(id plan.TaskID) bool { // it reads more partitions than before
+		return m.assignedBy != layout && !slices.Equal(m.cfg.Topics.Reads(m.assignedBy, id), m.cfg.Topics.Reads(layout, id))
+	})
+	m.assignedBy = layout
+	m.eachRunner(func(i int, r *runner.Runner) func() {
+		if len(change.Revoke[i]) == 0 {
+			return func() {}
+		}
+		return r.Revoke(change.Revoke[i])
+	})
+	m.parts.Standbys.Settle(told.Standbys, change.Next)
+	rejoin = told.GivesUp || renamed || change.GivesUp
+	m.update(func() {
+		m.placement = change.Next
+		if rejoin {
+			m.asked++
+		}
+	})
+	for i, r := range m.parts.Runners {
+		r.Open(change.Open[i])
+	}
+	m.parts.Standbys.Follow(told.Standbys)
+	m.log.Info().Int("tasks", len(change.Next)).Int("standbys", len(told.Standbys)).Bool("more_to_come", rejoin).Msg("applied the assignment")
+	m.cfg.Monitor.SetAssigned(!rejoin)
+	return rejoin, nil
+}
+
+// lost closes all tasks, because the group has assigned them to other processes.
+func (m *Member) lost(err error) {
+	m.log.Warn().Err(err).Msg("the group has removed this process; its tasks start again from their last commit")
+	m.cfg.Monitor.Report(err)
+	m.cfg.Monitor.SetAssigned(false)
+	m.eachRunner(func(_ int, r *runner.Runner) func() { return r.Lose() })
+	m.update(func() { m.placement = nil })
+}
+
+// Fenced is called when a worker has closed its tasks without a request of the group. Another process may have them now.
+func (m *Member) Fenced(worker int) {
+	m.update(func() {
+		m.placement = maps.Clone(m.placement) // assigned may still read the old map
+		maps.DeleteFunc(m.placement, func(_ plan.TaskID, at int) bool { return at == worker })
+	})
+	m.Group.Rejoin()
+}

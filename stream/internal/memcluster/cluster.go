@@ -1,0 +1,89 @@
+// Package memcluster lets workers run without a broker, on one goroutine: topics are slices, a transaction is a list of
+// records that waits for its commit, and jobs run at once. Package streamtest and the scripted tests of the worker use it.
+package memcluster
+
+import (
+	"context"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/changelog"
+	"github.com/leatlog/leat/stream/internal/worker"
+)
+
+// Cluster has the topics and the committed offsets of one app. It implements [worker.Topics].
+type Cluster struct {
+	// Log has the committed records by topic and partition. The offset of a record is its index.
+	Log map[string][][]plan.Record
+	// Commits is the number of commits so far.
+	Commits int
+	// Complete is the time up to which all input is processed, see [plan.Progress]. The owner sets it.
+	Complete time.Time
+
+	layout    *assign.Layout
+	committed map[client.Partition]client.Offset
+}
+
+// New returns a cluster with empty topics: those in partitions, which has their sizes, and the changelogs of the plan.
+func New(p *plan.Physical, app string, layout *assign.Layout, partitions map[string]int32) *Cluster {
+	c := &Cluster{Log: make(map[string][][]plan.Record), layout: layout, committed: make(map[client.Partition]client.Offset)}
+	for name, n := range partitions {
+		c.Log[name] = make([][]plan.Record, n)
+	}
+	for _, id := range layout.Tasks { // in the order of their partitions
+		for _, spec := range p.Of(id).Stores {
+			topic := plan.ChangelogTopic(app, spec.Name)
+			c.Log[topic] = append(c.Log[topic], nil)
+		}
+	}
+	return c
+}
+
+// Append adds a record, which the cluster keeps.
+func (c *Cluster) Append(to client.Partition, r plan.Record) {
+	r.Offset = c.end(to)
+	c.Log[to.Topic][to.Partition] = append(c.Log[to.Topic][to.Partition], r)
+}
+
+func (c *Cluster) end(p client.Partition) int64 { return int64(len(c.Log[p.Topic][p.Partition])) }
+
+// Positions implements worker.Topics, as do the methods after it.
+func (c *Cluster) Positions(_ context.Context, _ plan.TaskID, partitions []client.Partition) (map[client.Partition]worker.Position, bool, error) {
+	at := make(map[client.Partition]worker.Position)
+	for _, p := range partitions {
+		o, ok := c.committed[p]
+		at[p] = worker.Position{Offset: o.Offset, Committed: ok, Note: o.Metadata}
+	}
+	return at, false, nil
+}
+
+func (c *Cluster) Bounds(_ context.Context, p client.Partition) (changelog.Bounds, error) {
+	return changelog.Bounds{End: c.end(p)}, nil
+}
+
+func (c *Cluster) Progress(int) plan.Progress {
+	return plan.Progress{Complete: max(0, c.Complete.UnixMilli())}
+}
+
+func (c *Cluster) Layout() *assign.Layout            { return c.layout }
+func (c *Cluster) PlanID() state.LogID               { return state.LogID{} }
+func (c *Cluster) Processed(client.Partition, int64) {}
+func (c *Cluster) Expired(client.Partition, int64)   {}
+
+// feed reads a partition. It is always caught up.
+type feed struct {
+	cluster   *Cluster
+	partition client.Partition
+	next      int64
+}
+
+func (f *feed) Next() (*worker.Chunk, error) {
+	records := f.cluster.Log[f.partition.Topic][f.partition.Partition][f.next:]
+	f.next += int64(len(records))
+	return &worker.Chunk{Records: records, Next: f.next, LeaderEpoch: -1, CaughtUp: true}, nil
+}
+
+func (f *feed) Close() {}

@@ -1,0 +1,177 @@
+package monitor
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/status"
+)
+
+const (
+	// observeFor is how long after a request the operators examine records. Without requests they only count them.
+	observeFor = time.Minute
+	// rateSeconds is the time over which rates are averaged.
+	rateSeconds = 5
+	// keptSamples and keptKeys limit the memory for an operator.
+	keptSamples = 20
+	keptKeys    = 64
+	// recentRecords is the number of examined records after which the earlier ones count half.
+	recentRecords = 1024
+)
+
+// flow collects the figures of the operators of all tasks. The workers push them, so that a request never waits for a worker. It
+// is safe for concurrent use.
+type flow struct {
+	mu        sync.Mutex
+	operators map[operatorID]*operatorFlow
+	asked     time.Time            // last request
+	sampled   map[string]*sampling // by operator
+}
+
+// operatorID distinguishes the two halves of a repartition.
+type operatorID struct {
+	sub  int
+	name string
+}
+
+type operatorFlow struct {
+	in, out meter
+	// spent is the time in seconds for timed records.
+	spent, timed float64
+	// keys has the estimated number of records of the most frequent keys, among keyed records.
+	keys  map[string]float64
+	keyed float64
+}
+
+type sampling struct {
+	asked   time.Time
+	samples []status.Sample // the oldest first
+}
+
+// meter counts events and their recent rate.
+type meter struct {
+	total   uint64
+	seconds [rateSeconds + 1]struct {
+		at int64
+		n  uint64
+	}
+}
+
+func (m *meter) add(now time.Time, n uint64) {
+	s := &m.seconds[now.Unix()%int64(len(m.seconds))]
+	if s.at != now.Unix() {
+		s.at, s.n = now.Unix(), 0
+	}
+	s.n, m.total = s.n+n, m.total+n
+}
+
+// rate leaves out the current second, which is not complete.
+func (m *meter) rate(now time.Time) float64 {
+	var n uint64
+	for _, s := range m.seconds {
+		if age := now.Unix() - s.at; age > 0 && age <= rateSeconds {
+			n += s.n
+		}
+	}
+	return float64(n) / rateSeconds
+}
+
+// collect takes the figures of the operators of a task, and tells them what to examine next.
+func (f *flow) collect(now time.Time, sub int, operators plan.Observable) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	maps.DeleteFunc(f.sampled, func(_ string, s *sampling) bool { return now.Sub(s.asked) > observeFor })
+	operators.Operators(func(figures plan.OperatorFigures) {
+		id := operatorID{sub, figures.Operator}
+		if f.operators[id] == nil {
+			f.operators[id] = &operatorFlow{keys: map[string]float64{}}
+		}
+		f.operators[id].add(now, figures)
+		if s := f.sampled[figures.Operator]; s != nil {
+			for _, sample := range figures.Samples {
+				s.samples = append(s.samples, status.Sample{Sample: sample, Seen: now})
+			}
+			s.samples = slices.Delete(s.samples, 0, max(0, len(s.samples)-keptSamples))
+		}
+	})
+	if now.Sub(f.asked) <= observeFor {
+		operators.Observe(plan.Observation{Elapsed: func() time.Duration { return time.Since(now) }, Sampled: slices.Collect(maps.Keys(f.sampled))})
+	}
+}
+
+func (o *operatorFlow) add(now time.Time, figures plan.OperatorFigures) {
+	o.in.add(now, figures.In)
+	o.out.add(now, figures.Out)
+	if o.timed >= recentRecords {
+		o.scale(0.5)
+	}
+	o.spent, o.timed = o.spent+figures.Spent.Seconds(), o.timed+float64(figures.Timed)
+	for _, key := range figures.Keys {
+		// Each task examines the same number of records, so those of a busy task stand for more.
+		weight := float64(figures.In) / float64(len(figures.Keys))
+		o.keys[key] += weight
+		o.keyed += weight
+	}
+	if len(o.keys) > 2*keptKeys {
+		limit := slices.Sorted(maps.Values(o.keys))[len(o.keys)-keptKeys-1]
+		maps.DeleteFunc(o.keys, func(_ string, n float64) bool { return n <= limit })
+	}
+}
+
+// scale changes the weight of the records that were examined so far.
+func (o *operatorFlow) scale(by float64) {
+	o.spent, o.timed, o.keyed = o.spent*by, o.timed*by, o.keyed*by
+	for key := range o.keys {
+		o.keys[key] *= by
+	}
+}
+
+// ask starts or extends the observation. The estimates of an earlier one are out of date.
+func (f *flow) ask(now time.Time) {
+	if now.Sub(f.asked) > observeFor {
+		for _, o := range f.operators {
+			o.scale(0)
+		}
+	}
+	f.asked = now
+}
+
+// addTo adds the figures to the graph of the plan.
+func (f *flow) addTo(now time.Time, g *status.Graph) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.ask(now)
+	for id, o := range f.operators {
+		part := status.Operator{In: o.in.total, Out: o.out.total, InRate: o.in.rate(now), OutRate: o.out.rate(now)}
+		if part.Busy = o.spent / max(1, o.timed); part.In > 0 {
+			part.Busy *= part.InRate
+		} else { // it reads a repartition topic
+			part.Busy *= part.OutRate
+		}
+		for key, n := range o.keys {
+			if n > o.keyed/100 {
+				part.HotKeys = append(part.HotKeys, status.HotKey{Key: key, Share: n / o.keyed})
+			}
+		}
+		g.Operator(id.name).Add(part)
+	}
+}
+
+// Samples returns the latest samples of an operator, the newest first, and starts or extends the sampling.
+func (m *Monitor) Samples(operator string) []status.Sample {
+	f, now := &m.flow, time.Now()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.ask(now)
+	if f.sampled[operator] == nil {
+		f.sampled[operator] = &sampling{}
+	}
+	s := f.sampled[operator]
+	s.asked = now
+	out := append([]status.Sample{}, s.samples...)
+	slices.Reverse(out)
+	return out
+}

@@ -1,0 +1,87 @@
+package monitor
+
+import (
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// freshness tracks how much of its input a task has committed. It is safe for concurrent use.
+type freshness struct {
+	seen func(client.Partition) (end int64, at time.Time, known bool)
+
+	mu      sync.Mutex
+	sources []freshSource
+}
+
+// freshSource is an input partition of a task.
+type freshSource struct {
+	partition client.Partition
+	committed int64
+	// end is the end of the input at the time at. When committed reaches end, the state contains all input up to that time, and
+	// reached becomes at.
+	end     int64
+	at      time.Time
+	reached time.Time
+}
+
+// commit records the committed offsets.
+func (f *freshness) commit(offsets map[client.Partition]client.Offset) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for i := range f.sources {
+		s := &f.sources[i]
+		if o, moved := offsets[s.partition]; moved {
+			s.committed = o.Offset
+		}
+		f.look(s)
+	}
+}
+
+// look replaces end with the last known end, but only after committed has reached end. With constant input it would
+// never reach the latest one.
+func (f *freshness) look(s *freshSource) {
+	if !s.at.IsZero() && s.committed < s.end {
+		return
+	}
+	s.reached = s.at
+	end, at, known := f.seen(s.partition)
+	if !known || !at.After(s.at) {
+		return
+	}
+	if s.end, s.at = end, at; s.committed >= end {
+		s.reached = at
+	}
+}
+
+// AsOf returns the time up to which the committed state contains all input, or the zero time if that is not known yet.
+func (f *freshness) AsOf() time.Time {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var oldest time.Time
+	for i := range f.sources {
+		s := &f.sources[i]
+		f.look(s)
+		if i == 0 || s.reached.Before(oldest) {
+			oldest = s.reached
+		}
+	}
+	return oldest
+}
+
+// inputs returns the progress in each input.
+func (f *freshness) inputs() []InputHealth {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var out []InputHealth
+	for i := range f.sources {
+		s := &f.sources[i]
+		in := InputHealth{Topic: s.partition.Topic, Partition: s.partition.Partition, Committed: s.committed, End: s.committed}
+		if end, _, known := f.seen(s.partition); known {
+			in.End, in.Lag = end, max(0, end-s.committed)
+		}
+		out = append(out, in)
+	}
+	return out
+}

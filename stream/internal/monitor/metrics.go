@@ -1,0 +1,156 @@
+package monitor
+
+import (
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/status"
+)
+
+const metricPrefix = "leat_stream_"
+
+// Metrics contains the Prometheus metrics of an app. Other parts update the exported ones.
+type Metrics struct {
+	registry    *prometheus.Registry // contains all metrics
+	records     *prometheus.CounterVec
+	emitted     *prometheus.CounterVec
+	Dropped     *prometheus.CounterVec
+	lost        *prometheus.CounterVec
+	Lag         *prometheus.GaugeVec
+	streamTime  *prometheus.GaugeVec
+	watermark   *prometheus.GaugeVec
+	calls       *prometheus.GaugeVec
+	Denied      prometheus.Counter
+	restoreLeft *prometheus.GaugeVec
+	behind      *prometheus.GaugeVec
+	busy        *prometheus.CounterVec
+	failures    *prometheus.CounterVec
+	hits        *prometheus.CounterVec
+	misses      *prometheus.CounterVec
+	writes      *prometheus.CounterVec
+	cacheBytes  *prometheus.GaugeVec
+	storeBytes  *prometheus.GaugeVec
+	commits     prometheus.Histogram
+	tasks       prometheus.Gauge
+	Standbys    prometheus.Gauge
+	StandbyLag  *prometheus.GaugeVec
+	resets      *prometheus.CounterVec
+	OutOfSpace  prometheus.Gauge
+	Watched     prometheus.Gauge
+	Removed     *prometheus.CounterVec
+	SinkRecords *prometheus.CounterVec
+	SinkErrors  *prometheus.CounterVec
+	SinkLag     *prometheus.GaugeVec
+}
+
+func newMetrics(r prometheus.Registerer, app string) (*Metrics, error) {
+	registry := prometheus.NewRegistry()
+	f := promauto.With(prometheus.WrapRegistererWith(prometheus.Labels{"app": app}, prometheus.WrapRegistererWithPrefix(metricPrefix, registry)))
+	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
+		return f.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels)
+	}
+	gauge := func(name, help string, labels ...string) *prometheus.GaugeVec {
+		return f.NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help}, labels)
+	}
+	m := &Metrics{
+		registry:    registry,
+		records:     counter("records_total", "Number of processed records.", "task"),
+		emitted:     counter("emitted_records_total", "Number of records written to topics.", "task"),
+		Dropped:     counter("dropped_records_total", "Number of records that operators dropped.", "operator", "reason"),
+		lost:        counter("lost_records_total", "Number of offsets that were not processed, because the cluster lost the records or they cannot be read.", "topic", "partition"),
+		Lag:         gauge("lag_records", "Number of offsets between the last commit and the end of a source partition.", "topic", "partition"),
+		streamTime:  gauge("stream_time_seconds", "Event time of a task in seconds since the epoch.", "task"),
+		watermark:   gauge("watermark_seconds", "Highest event time that a task has read from a topic, in seconds since the epoch.", "task", "topic"),
+		calls:       gauge("pending_calls", "Number of calls of asynchronous operators that run or wait for their next attempt.", "task"),
+		Denied:      counter("query_denied_total", "Number of requests without the token and of failed TLS handshakes at the query port.").WithLabelValues(),
+		restoreLeft: gauge("restore_left_records", "Number of changelog offsets that a store still has to restore.", "task", "store"),
+		behind:      gauge("behind_seconds", "Age of the oldest input that a task may not have committed, which is the latency of the task and the staleness of queries.", "task"),
+		busy:        counter("busy_seconds_total", "Time that a worker spent on a task, without commits.", "task"),
+		failures:    counter("task_failures_total", "Number of failures after which a task continued at its last commit.", "task"),
+		hits:        counter("cache_hits_total", "Number of rows that an operator found in its cache.", "task", "store"),
+		misses:      counter("cache_misses_total", "Number of rows that an operator read from its store.", "task", "store"),
+		writes:      counter("store_writes_total", "Number of rows written to a store and its changelog.", "task", "store"),
+		cacheBytes:  gauge("cache_bytes", "Size of the cache of a store.", "task", "store"),
+		storeBytes:  gauge("store_bytes", "Estimated size of a store.", "task", "store"),
+		SinkRecords: counter("sink_records_total", "Number of records that the target of a sink has confirmed.", "sink"),
+		SinkErrors:  counter("sink_failures_total", "Number of failures after which a sink tried again.", "sink"),
+		SinkLag:     gauge("sink_lag_records", "Number of offsets that wait for the target of a sink.", "sink", "partition"),
+		commits: f.NewHistogram(prometheus.HistogramOpts{
+			Name: "commit_seconds", Help: "Duration of the commits of a worker.", Buckets: prometheus.ExponentialBuckets(0.0005, 2, 14),
+		}),
+		tasks:      gauge("tasks", "Number of tasks of this process.").WithLabelValues(),
+		Standbys:   gauge("standbys", "Number of tasks of other processes whose state this process copies.").WithLabelValues(),
+		StandbyLag: gauge("standby_lag_records", "Number of changelog offsets that the copy of a store lacks.", "task", "store"),
+		resets:     counter("resets_total", "Number of source partitions and stores that began again, because their topic was deleted and created again.", "topic"),
+		OutOfSpace: gauge("out_of_space", "1 while tasks wait for free space on the disk of their stores.").WithLabelValues(),
+		Watched:    gauge("watched_processes", "Number of other processes whose liveness port this process has reached.").WithLabelValues(),
+		Removed:    counter("removed_processes_total", "Number of processes that this process removed from the group before their session timeout.", "reason"),
+	}
+	if r == nil {
+		return m, nil
+	}
+	if err := r.Register(registry); err != nil {
+		return nil, fmt.Errorf("stream: metrics of app %q: %w: give each App of a process its own AppID or registerer", app, err)
+	}
+	return m, nil
+}
+
+// forget removes the metrics of a task that has left.
+func (m *Metrics) forget(id plan.TaskID) {
+	for _, gauge := range []*prometheus.GaugeVec{m.streamTime, m.watermark, m.calls, m.behind, m.cacheBytes, m.storeBytes, m.restoreLeft} {
+		gauge.DeletePartialMatch(prometheus.Labels{"task": id.String()})
+	}
+}
+
+// addTo adds the figures that are metrics to a status, so that both always agree.
+func (m *Metrics) addTo(s *status.Status) error {
+	families, err := m.registry.Gather()
+	calls := map[string]int64{}
+	for _, family := range families {
+		name := strings.TrimPrefix(family.GetName(), metricPrefix)
+		for _, metric := range family.GetMetric() {
+			labels := map[string]string{}
+			for _, l := range metric.GetLabel() {
+				labels[l.GetName()] = l.GetValue()
+			}
+			value := metric.GetCounter().GetValue() + metric.GetGauge().GetValue()
+			// A dead letter can name an operator that the plan does not have any more, and redrive topics are not sources.
+			switch operator, source, store := s.Operator(labels["operator"]), s.Source(labels["topic"]), s.Store(labels["store"]); {
+			case name == "pending_calls":
+				calls[labels["task"]] = int64(value)
+			case name == "dropped_records_total" && operator != nil:
+				operator.Drop(labels["reason"], uint64(value))
+			case name == "lag_records" && source != nil:
+				source.Lag += int64(value)
+			case name == "watermark_seconds" && source != nil:
+				source.AddWatermark(time.UnixMilli(int64(math.Round(value * 1000))).UTC())
+			case store == nil:
+			case name == "store_bytes":
+				store.Bytes += int64(value)
+			case name == "cache_bytes":
+				store.CacheBytes += int64(value)
+			case name == "cache_hits_total":
+				store.CacheHits += int64(value)
+			case name == "cache_misses_total":
+				store.CacheMisses += int64(value)
+			}
+		}
+	}
+	for i := range s.Tasks {
+		s.Tasks[i].PendingCalls = calls[s.Tasks[i].ID]
+	}
+	return err
+}
+
+// AddFigures adds the figures of operators, sources, stores and tasks to a status. The operators examine records for a
+// minute after this call.
+func (m *Monitor) AddFigures(s *status.Status) error {
+	m.flow.addTo(time.Now(), &s.Graph)
+	return m.Metrics.addTo(s)
+}

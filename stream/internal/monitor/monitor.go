@@ -1,0 +1,184 @@
+// Package monitor collects what a process reports about itself: its state, health, metrics and errors. All other parts of
+// an app report to one [Monitor], which calls none of them. It is also the [worker.Observer] of all workers.
+package monitor
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/keys"
+	"github.com/leatlog/leat/stream/internal/worker"
+)
+
+// Config configures a [Monitor]. The fields are those of stream.Config.
+type Config struct {
+	App       string
+	Log       zerolog.Logger
+	Metrics   prometheus.Registerer
+	OnState   func(from, to State)
+	OnRestore func(RestoreProgress)
+	OnError   func(error)
+}
+
+// Monitor collects what a process reports about itself. It is safe for concurrent use.
+type Monitor struct {
+	Log     zerolog.Logger
+	Metrics *Metrics
+	// Seen is [client.Fetcher.Seen] for the sources of tasks. Set it before the first task starts.
+	Seen func(client.Partition) (end int64, at time.Time, known bool)
+
+	cfg   Config
+	flow  flow
+	fatal chan error
+
+	// listen is held during the calls of the user's listeners, so that they come one at a time and in order. It is taken
+	// before mu, which is not held during the calls. So a listener can ask for the state or the health.
+	listen sync.Mutex
+
+	mu        sync.RWMutex
+	state     State
+	assigned  bool // the group has settled
+	full      bool // tasks wait for space on the disk
+	owned     []plan.TaskID
+	running   map[plan.TaskID]*RunningTask
+	restores  map[plan.TaskID]map[string]RestoreHealth
+	failures  map[plan.TaskID]*FailureHealth // of tasks that will try again
+	lastError *HealthError
+	noted     map[string]*noted // see Seldom
+}
+
+// New returns a monitor and registers its metrics.
+func New(cfg Config) (*Monitor, error) {
+	metrics, err := newMetrics(cfg.Metrics, cfg.App)
+	if err != nil {
+		return nil, err
+	}
+	return &Monitor{
+		Log: cfg.Log, Metrics: metrics, cfg: cfg, fatal: make(chan error, 1), noted: make(map[string]*noted),
+		running: make(map[plan.TaskID]*RunningTask), restores: make(map[plan.TaskID]map[string]RestoreHealth),
+		failures: make(map[plan.TaskID]*FailureHealth),
+		flow:     flow{operators: make(map[operatorID]*operatorFlow), sampled: make(map[string]*sampling)},
+	}, nil
+}
+
+// Close unregisters the metrics, so that another app can use the same id.
+func (m *Monitor) Close() {
+	if m.cfg.Metrics != nil {
+		m.cfg.Metrics.Unregister(m.Metrics.registry)
+	}
+}
+
+// Fail asks the app to stop with an error. Only the first error counts.
+func (m *Monitor) Fail(err error) {
+	select {
+	case m.fatal <- err:
+	default:
+	}
+}
+
+// Fatal receives the error of Fail.
+func (m *Monitor) Fatal() <-chan error { return m.fatal }
+
+// Report passes an error to the health and to Config.OnError.
+func (m *Monitor) Report(err error) {
+	m.mu.Lock()
+	m.lastError = &HealthError{Time: time.Now(), Message: err.Error()}
+	m.mu.Unlock()
+	if m.cfg.OnError == nil {
+		return
+	}
+	m.listen.Lock()
+	defer m.listen.Unlock()
+	m.cfg.OnError(err)
+}
+
+// Dropped counts a record that an operator has dropped.
+func (m *Monitor) Dropped(operator string, reason plan.DropReason, err error) {
+	m.Metrics.Dropped.WithLabelValues(operator, string(reason)).Inc()
+	if err != nil {
+		m.Seldom(operator+" "+string(reason), func(times int) {
+			m.Log.Warn().Err(err).Str("operator", operator).Str("reason", string(reason)).Int("records", times).
+				Msg("operators drop records; this is the last one, and dropped_records_total counts all")
+		})
+	}
+}
+
+// noted is the time of the last log line about something frequent, and the number of times since then.
+type noted struct {
+	at    time.Time
+	times int
+}
+
+// Seldom limits frequent log lines. It calls tell at most every ten seconds for the same event, with the number of times
+// since the last call.
+func (m *Monitor) Seldom(what string, tell func(times int)) {
+	m.mu.Lock()
+	n := m.noted[what]
+	if n == nil {
+		n = &noted{}
+		m.noted[what] = n
+	}
+	n.times++
+	now := time.Now()
+	due, times := now.Sub(n.at) >= 10*time.Second, n.times
+	if due {
+		*n = noted{at: now}
+	}
+	m.mu.Unlock()
+	if due {
+		tell(times)
+	}
+}
+
+// Unreadable reports offsets of a source that are skipped because they cannot be read. err names them.
+func (m *Monitor) Unreadable(topic string, first, last int64, err error) {
+	var where *client.UnreadableError
+	if errors.As(err, &where) {
+		m.Metrics.lost.WithLabelValues(topic, strconv.Itoa(int(where.Partition))).Add(float64(last - first + 1))
+	}
+	m.Log.Error().Err(err).Str("topic", topic).Int64("first", first).Int64("last", last).Msg("skipped records that cannot be read")
+	m.Report(err)
+}
+
+// Warn reports a problem that does not stop an operator.
+func (m *Monitor) Warn(operator string, err error) {
+	m.Seldom(operator, func(int) {
+		m.Log.Warn().Err(err).Str("operator", operator).Msg("warning of an operator")
+		m.Report(fmt.Errorf("operator %q: %w", operator, err))
+	})
+}
+
+// Lost reports lost records after which the app continues.
+func (m *Monitor) Lost(p client.Partition, from, to int64) {
+	m.Metrics.lost.WithLabelValues(p.Topic, strconv.Itoa(int(p.Partition))).Add(float64(max(to-from, from-to)))
+	err := &worker.LostRecordsError{Topic: p.Topic, Partition: p.Partition, From: from, To: to}
+	m.Log.Warn().Err(err).Str("topic", p.Topic).Int32("partition", p.Partition).Int64("from", from).Int64("to", to).Msg("the cluster has lost records; continuing without them")
+	m.Report(err)
+}
+
+// Reset reports that offsets or state are not used, because they belong to a deleted topic with the same name.
+func (m *Monitor) Reset(topic string, err error) {
+	m.Metrics.resets.WithLabelValues(topic).Inc()
+	m.Log.Warn().Err(err).Str("topic", topic).Msg("ignoring offsets or state of a deleted topic with the same name")
+	m.Report(err)
+}
+
+// FoundPartitioner reports that the producers of a topic use another partitioner than Kafka's clients.
+func (m *Monitor) FoundPartitioner(topic string, by plan.Partitioner) {
+	if by == plan.OtherHash {
+		m.Log.Info().Str("topic", topic).Msg("the producers of this topic use another partitioner than Kafka's clients; " +
+			"if you join it with topics of other producers, add topology.PartitionedBy(topology.OtherHash) to its From")
+		return
+	}
+	err := &keys.PartitionerError{Topic: topic, Partitioner: by}
+	m.Log.Warn().Err(err).Str("topic", topic).Msg("the keys of a topic are in the wrong partitions")
+	m.Report(err)
+}

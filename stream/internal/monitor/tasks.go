@@ -1,0 +1,140 @@
+package monitor
+
+import (
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/worker"
+)
+
+var _ worker.Observer = (*Monitor)(nil)
+
+// sizesInterval is the time between two updates of the sizes of stores, which are expensive.
+const sizesInterval = 5 * time.Second
+
+// RunningTask is a task that runs in this process.
+type RunningTask struct {
+	// Sub is its sub-topology, and Engines has the committed state of each of Sub.Stores.
+	Sub     *plan.SubTopology
+	Engines []state.Reader
+	freshness
+
+	// These are the values at the last update of the metrics. Only the worker of the task uses them.
+	records, emitted uint64
+	busy             time.Duration
+	caches           map[string]plan.CacheFigures
+	sizedAt          time.Time
+}
+
+// Task returns a task if it runs in this process, or nil.
+func (m *Monitor) Task(id plan.TaskID) *RunningTask {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.running[id]
+}
+
+// Restoring implements worker.Observer, as do the other methods in this file.
+func (m *Monitor) Restoring(id plan.TaskID, store string, restored, total int64) {
+	m.Metrics.restoreLeft.WithLabelValues(id.String(), store).Set(float64(total - restored))
+	m.mu.Lock()
+	if m.restores[id] == nil {
+		m.restores[id] = make(map[string]RestoreHealth)
+	}
+	m.restores[id][store] = RestoreHealth{Store: store, Restored: restored, Total: total}
+	m.mu.Unlock()
+	if m.cfg.OnRestore != nil {
+		m.listen.Lock()
+		defer m.listen.Unlock()
+		m.cfg.OnRestore(RestoreProgress{Task: id, Store: store, Restored: restored, Total: total})
+	}
+}
+
+func (m *Monitor) Started(t *worker.Task) {
+	if r := m.Task(t.ID); r != nil {
+		clear(r.caches) // the new operators count from zero
+		return
+	}
+	r := &RunningTask{Sub: t.Sub, freshness: freshness{seen: m.Seen}, caches: make(map[string]plan.CacheFigures)}
+	for _, s := range t.Stores {
+		r.Engines = append(r.Engines, s.Engine())
+	}
+	for i, p := range t.Sources {
+		if t.Operators.Reads(i) {
+			r.sources = append(r.sources, freshSource{partition: p, committed: t.Operators.Position(i)})
+		}
+	}
+	m.update(func() {
+		m.running[t.ID] = r
+		delete(m.restores, t.ID)
+	})
+}
+
+func (m *Monitor) Sample(t *worker.Task) {
+	if operators := t.Operators.Observable(); operators != nil {
+		m.flow.collect(time.Now(), t.Sub.ID, operators)
+	}
+}
+
+func (m *Monitor) Measure(t *worker.Task) {
+	x, r, ops, name := m.Metrics, m.Task(t.ID), t.Operators, t.ID.String()
+	x.records.WithLabelValues(name).Add(float64(ops.Records() - r.records))
+	x.emitted.WithLabelValues(name).Add(float64(ops.Emitted() - r.emitted))
+	x.busy.WithLabelValues(name).Add(max(0, t.Busy-r.busy).Seconds())
+	r.records, r.emitted, r.busy = ops.Records(), ops.Emitted(), t.Busy
+	if asOf := r.AsOf(); !asOf.IsZero() {
+		x.behind.WithLabelValues(name).Set(time.Since(asOf).Seconds())
+	}
+	x.calls.WithLabelValues(name).Set(float64(ops.PendingCalls()))
+	for i, p := range t.Sources {
+		if at := ops.Watermark(i); at >= 0 {
+			x.watermark.WithLabelValues(name, p.Topic).Set(float64(at) / 1000)
+		}
+	}
+	if at := ops.StreamTime(); at >= 0 {
+		x.streamTime.WithLabelValues(name).Set(float64(at) / 1000)
+	}
+	ops.Caches(func(now plan.CacheFigures) {
+		before := r.caches[now.Store]
+		x.hits.WithLabelValues(name, now.Store).Add(float64(now.Hits - before.Hits))
+		x.misses.WithLabelValues(name, now.Store).Add(float64(now.Misses - before.Misses))
+		x.writes.WithLabelValues(name, now.Store).Add(float64(now.Writes - before.Writes))
+		x.cacheBytes.WithLabelValues(name, now.Store).Set(float64(now.Bytes))
+		r.caches[now.Store] = now
+	})
+	if now := time.Now(); now.Sub(r.sizedAt) >= sizesInterval {
+		r.sizedAt = now
+		for i, s := range t.Stores {
+			x.storeBytes.WithLabelValues(name, t.Sub.Stores[i].Name).Set(float64(s.Size()))
+		}
+	}
+}
+
+func (m *Monitor) Committed(tasks []*worker.Task, offsets map[client.Partition]client.Offset, took time.Duration) {
+	for _, t := range tasks {
+		m.Task(t.ID).commit(offsets)
+	}
+	m.Metrics.commits.Observe(took.Seconds())
+}
+
+func (m *Monitor) Failed(id plan.TaskID, err error, attempts int, retryAt time.Time) {
+	m.Metrics.failures.WithLabelValues(id.String()).Inc()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.failures[id] = &FailureHealth{Error: err.Error(), Attempts: attempts, RetryAt: retryAt}
+}
+
+func (m *Monitor) Recovered(id plan.TaskID) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.failures, id)
+}
+
+func (m *Monitor) Closed(id plan.TaskID) {
+	m.update(func() {
+		delete(m.running, id)
+		delete(m.restores, id)
+	})
+	m.Metrics.forget(id)
+}

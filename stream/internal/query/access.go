@@ -1,0 +1,119 @@
+package query
+
+import (
+	"bytes"
+	"crypto/tls"
+	"fmt"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/security/certs"
+	"github.com/leatlog/leat/internal/security/httpguard"
+)
+
+// Off is the value of Config.QueryListen that opens no port.
+const Off = "off"
+
+// Port has the settings of the query port. They are the fields of stream.Config that begin with Query.
+type Port struct{ Listen, Advertise, Token, KeyStore, TrustStore string }
+
+func (p Port) credentials() status.Credentials {
+	return status.Credentials{Token: p.Token, Files: certs.Files{KeyStore: p.KeyStore, TrustStore: p.TrustStore}}
+}
+
+// secured reports whether callers of the query port need credentials.
+func (p Port) secured() bool { return p.Token != "" || p.KeyStore != "" }
+
+// Published returns the address of a query port of this app in the form of the group's metadata.
+func (p Port) Published(address string) string {
+	if address != "" && p.KeyStore != "" {
+		return status.TLSPrefix + address
+	}
+	return address
+}
+
+// withholdsRecords reports whether the query port shows only figures. If the cluster protects the records, a port that the user
+// has not asked for must not give them to every account of the machine.
+func (q *Service) withholdsRecords() bool {
+	return q.cfg.SecuredCluster && q.cfg.Port.Listen == "" && !q.cfg.Port.secured()
+}
+
+// openQueryPort returns the listener of the query port, or nil if the process has none.
+func (q *Service) openQueryPort() (net.Listener, error) {
+	address, local := q.cfg.Port.Listen, q.cfg.Client.LocalHost()
+	switch {
+	case address == Off, address == "" && local == "": // an app that reaches its brokers without TCP opens no socket
+		return nil, nil
+	case address == "" && q.cfg.Port.secured():
+		address = net.JoinHostPort(local, "0")
+	case address == "":
+		address = "127.0.0.1:0"
+	}
+	store, err := certs.Open(q.cfg.Port.credentials().Files, q.cfg.Monitor.Log)
+	if err != nil {
+		return nil, fmt.Errorf("Config.QueryKeyStore and QueryTrustStore: %w", err)
+	}
+	listener, err := net.Listen("tcp", address)
+	if err != nil {
+		return nil, fmt.Errorf("Config.QueryListen: %w: use another address or %q", err, Off)
+	}
+	switch {
+	case q.cfg.Port.KeyStore != "" && q.cfg.Port.Token != "":
+		return tls.NewListener(listener, store.Server(tls.NoClientCert)), nil
+	case q.cfg.Port.KeyStore != "":
+		return tls.NewListener(listener, store.Server(tls.RequireAndVerifyClientCert)), nil
+	case httpguard.IsLoopback(listener.Addr().String()):
+	case q.cfg.Port.Token == "":
+		q.cfg.Monitor.Log.Warn().Stringer("address", listener.Addr()).Msg("any client that reaches the query port can read the stores and records of the app: set Config.QueryToken or QueryKeyStore")
+	default:
+		q.cfg.Monitor.Log.Warn().Stringer("address", listener.Addr()).Msg("the query port sends stores and records without encryption: set Config.QueryKeyStore")
+	}
+	return listener, nil
+}
+
+// guard passes on the requests that are allowed and are meant for this process.
+func (q *Service) guard(next http.Handler) http.Handler {
+	return httpguard.Protect(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r.Body = http.MaxBytesReader(w, r.Body, maxQueryBytes)
+		if token := q.cfg.Port.Token; token != "" {
+			if err := status.Verify(r, token, q.address, time.Now()); err != nil {
+				q.denied(fmt.Errorf("%s: %w", r.RemoteAddr, err))
+				w.Header().Set("WWW-Authenticate", "Bearer")
+				q.refuse(w, http.StatusUnauthorized, "denied", err.Error())
+				return
+			}
+		}
+		switch asked := r.URL.Query(); {
+		case asked.Has("app") && asked.Get("app") != q.cfg.App, asked.Has("process") && asked.Get("process") != q.cfg.Process():
+			q.refuse(w, http.StatusMisdirectedRequest, "other-process", "the address belongs to another process")
+		case q.withholdsRecords() && r.URL.Path != status.StatusPath && r.URL.Path != status.HealthPath:
+			q.refuse(w, http.StatusForbidden, "withheld", "the cluster of the app is secured, but its query port is not: set Config.QueryToken or QueryKeyStore")
+		default:
+			next.ServeHTTP(w, r)
+		}
+	}), q.cfg.Port.Listen, q.cfg.Port.Advertise)
+}
+
+func (q *Service) denied(err error) {
+	q.cfg.Monitor.Metrics.Denied.Inc()
+	q.cfg.Monitor.Seldom("query denied", func(times int) {
+		q.cfg.Monitor.Log.Warn().Err(err).Int("times", times).Msg("the query port has rejected a caller")
+	})
+}
+
+// serverLog is the log of the HTTP server.
+type serverLog struct{ *Service }
+
+// Write receives the log of the HTTP server, which is the only report of failed TLS handshakes.
+func (q serverLog) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte("TLS handshake error")) {
+		q.denied(fmt.Errorf("%.300s", bytes.TrimSpace(line)))
+	} else {
+		q.cfg.Monitor.Seldom("query port", func(times int) {
+			q.cfg.Monitor.Log.Warn().Bytes("error", line).Int("times", times).Msg("a request to the query port has failed")
+		})
+	}
+	return len(line), nil
+}

@@ -1,0 +1,209 @@
+package query
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/state"
+)
+
+const (
+	// browseRows is the number of rows on a page of the console.
+	browseRows = 50
+	// browseBudget is the number of rows after which a page ends, even if few of them have matched.
+	browseBudget = 100_000
+)
+
+var errParameter = errors.New("invalid parameter")
+
+// browsing is a request for rows as text. It asks all partitions even for one key, so the partitioner does not matter.
+type browsing struct {
+	sub      *plan.SubTopology
+	spec     state.Spec
+	format   *plan.RowFormat
+	calendar *plan.Calendar
+	request  Request
+	// key is encoded, and nil for all keys. prefix applies to the text of keys.
+	key    []byte
+	prefix string
+	// from and to are inclusive limits in milliseconds.
+	from, to int64
+	// cursor has the key and the partition of the first row, or is nil.
+	cursor *Row
+}
+
+// store answers with status.Rows, from whichever processes have them.
+func (q *Service) store(w http.ResponseWriter, r *http.Request) {
+	var rows status.Rows
+	b, err := newBrowsing(q.cfg.Plan, r.URL.Query())
+	if err == nil {
+		rows, err = b.read(r.Context(), q)
+	}
+	if err != nil {
+		q.fail(w, err)
+		return
+	}
+	q.answer(w, http.StatusOK, rows)
+}
+
+func newBrowsing(p *plan.Physical, parameters url.Values) (*browsing, error) {
+	name := parameters.Get("name")
+	for i := range p.SubTopologies {
+		sub := &p.SubTopologies[i]
+		at := slices.IndexFunc(sub.Stores, func(s state.Spec) bool { return s.Name == name })
+		if at < 0 {
+			continue
+		}
+		b := &browsing{sub: sub, spec: sub.Stores[at], format: sub.RowFormat(name), prefix: parameters.Get("prefix"), to: math.MaxInt64 - 1}
+		for _, o := range sub.Operators {
+			if o.Store == name && o.Windows != nil {
+				b.calendar = o.Windows.Calendar
+			}
+		}
+		if err := b.parse(parameters); err != nil {
+			return nil, fmt.Errorf("%w: %w", errParameter, err)
+		}
+		b.narrow()
+		return b, nil
+	}
+	return nil, fmt.Errorf("%w: %q", ErrNoStore, name)
+}
+
+func (b *browsing) parse(parameters url.Values) (err error) {
+	for name, limit := range map[string]*int64{"from": &b.from, "to": &b.to} {
+		if text := parameters.Get(name); text != "" {
+			if *limit, err = strconv.ParseInt(text, 10, 63); err != nil || *limit < 0 {
+				return fmt.Errorf("%s is %q: use milliseconds since 1970", name, text)
+			}
+		}
+	}
+	if text := parameters.Get("cursor"); text != "" {
+		raw, err := hex.DecodeString(text)
+		if err != nil || len(raw) < 4 {
+			return fmt.Errorf("cursor is %q: use the field next of the previous page", text)
+		}
+		b.cursor = &Row{partition: int32(binary.BigEndian.Uint32(raw)), Key: raw[4:]}
+	}
+	if text := parameters.Get("key"); text != "" {
+		b.key, err = b.format.ParseKey(text)
+	}
+	return err
+}
+
+// narrow sets the request to a range that contains all matching rows.
+func (b *browsing) narrow() {
+	req := Request{Store: b.spec.Name, Limit: PageRows, LatestStart: b.to}
+	switch kind := b.spec.Kind; {
+	case kind.Expires(): // the latest windows first
+		req.Reverse, req.OneKey, req.Key = true, b.key != nil, b.key
+		req.From, req.To = statekey.WindowKey(nil, max(0, b.from-b.spec.WindowSize.Milliseconds()), nil), statekey.WindowKey(nil, b.to+1, nil)
+		if kind == state.Session {
+			req.To = statekey.WindowKey(nil, math.MaxInt64, nil)
+		}
+	case b.key != nil && kind == state.Versioned:
+		req.From, req.To = statekey.VersionKey(nil, b.key, b.from), statekey.VersionKey(nil, b.key, b.to+1)
+	case b.key != nil:
+		req.From, req.To = b.key, append(slices.Clip(b.key), 0)
+	case b.prefix != "" && b.spec.KeyFormat == "string":
+		req.From, req.To = []byte(b.prefix), statekey.PrefixEnd([]byte(b.prefix))
+	}
+	b.request = req
+}
+
+// requestOf returns the request for a partition. Rows with the same key come in the order of their partitions.
+func (b *browsing) requestOf(partition int32) Request {
+	req := b.request
+	req.Task = plan.TaskID{SubTopology: b.sub.ID, Partition: partition}
+	if b.cursor == nil {
+		return req
+	}
+	limit := b.cursor.Key
+	if shown := partition < b.cursor.partition; shown != req.Reverse {
+		limit = append(slices.Clip(limit), 0)
+	}
+	if req.Reverse {
+		req.To = limit
+	} else {
+		req.From = limit
+	}
+	return req
+}
+
+func (b *browsing) read(ctx context.Context, q *Service) (status.Rows, error) {
+	out := status.Rows{Rows: []status.Row{}}
+	if b.from > b.to {
+		return out, nil
+	}
+	var readers []*Reader
+	for p := range q.counts[b.sub.ID] {
+		readers = append(readers, q.Reader(b.requestOf(p)))
+	}
+	for seen := 0; ; seen++ {
+		r, more, err := NextRow(ctx, readers, b.request.Reverse)
+		if err != nil || !more {
+			return out, err
+		}
+		if len(out.Rows) == browseRows || seen == browseBudget {
+			out.Next = fmt.Sprintf("%08x%x", r.partition, r.Key)
+			return out, nil
+		}
+		if shown, matches := b.show(r); matches {
+			out.Rows = append(out.Rows, shown)
+		}
+	}
+}
+
+// show returns a row as text, and reports whether it matches the request.
+func (b *browsing) show(r Row) (out status.Row, matches bool) {
+	key, value, valid := r.Key, r.Value, true
+	if b.format.Value != nil && b.spec.Kind != state.Versioned && len(value) >= statekey.TimestampSize {
+		out.Timestamp, value = new(int64(binary.BigEndian.Uint64(value))), value[statekey.TimestampSize:]
+	}
+	// The row covers the times from first to last.
+	first, last := *cmp.Or(out.Timestamp, &b.from), *cmp.Or(out.Timestamp, &b.to)
+	removed := false
+	switch b.spec.Kind {
+	case state.Window:
+		first, key, valid = statekey.SplitWindowKey(key)
+		end := first + b.spec.WindowSize.Milliseconds()
+		if b.calendar != nil {
+			end = b.calendar.Window(first).End
+		}
+		out.WindowStart, out.WindowEnd, last = &first, &end, end-1
+	case state.Session:
+		first, last, key, valid = statekey.SplitSessionKey(key)
+		out.WindowStart, out.WindowEnd = &first, &last
+	case state.Versioned:
+		key, first, valid = statekey.SplitVersionKey(nil, key)
+		removed = !bytes.HasPrefix(value, []byte{statekey.ValueVersion})
+		out.Timestamp, last, value = &first, first, value[min(1, len(value)):]
+	}
+	if !valid || last < b.from || first > b.to {
+		return out, false
+	}
+	out.Key, out.Partition = b.format.Key(key), r.partition
+	switch {
+	case !strings.HasPrefix(out.Key, b.prefix):
+		return out, false
+	case removed:
+	case b.format.Value == nil:
+		out.Value = new(plan.Text(value))
+	default:
+		out.Value = new(b.format.Value(value))
+	}
+	return out, true
+}

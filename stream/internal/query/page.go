@@ -1,0 +1,285 @@
+package query
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/state"
+)
+
+const (
+	// PageRows and pageBytes limit the size of a page.
+	PageRows  = 256
+	pageBytes = 1 << 20
+	// seekAfter is the number of rows of other keys that readPage skips before it seeks the next window of the key. A
+	// new iterator costs as much as some rows.
+	seekAfter = 64
+)
+
+// Request asks a task for rows of a store.
+type Request struct {
+	App   string
+	Task  plan.TaskID
+	Store string
+	// From and To limit the keys: From <= key < To. If they are nil, there is no limit.
+	From, To []byte
+	Reverse  bool
+	// OneKey restricts windows and sessions to those of Key.
+	OneKey bool
+	Key    []byte
+	// LatestStart leaves out sessions that begin later. It is in milliseconds since the epoch.
+	LatestStart int64
+	Limit       int
+	// MaxStaleness is 0 if any age is accepted.
+	MaxStaleness time.Duration
+	// Here is true if other processes must not be asked.
+	Here bool `json:"-"`
+}
+
+// Row is an encoded row of a store.
+type Row struct {
+	Key   []byte `json:"key"`
+	Value []byte `json:"value"`
+	// partition is set by NextRow.
+	partition int32
+}
+
+// Page is a part of the requested rows, in order.
+type Page struct {
+	Rows []Row `json:"rows"`
+	// More is true if there can be more rows. Then Next is the From of the next request, or its To in reverse order.
+	More bool   `json:"more"`
+	Next []byte `json:"next,omitempty"`
+	// Note is the row of statekey.VersionNote. It has the time of a versioned store, which determines the versions that
+	// are too old.
+	Note []byte `json:"note,omitempty"`
+}
+
+// local answers a request from a task of this process.
+func (q *Service) local(req Request) (Page, error) {
+	t := q.cfg.Monitor.Task(req.Task)
+	if t == nil {
+		return Page{}, q.absent(req.Task)
+	}
+	store := slices.IndexFunc(t.Sub.Stores, func(s state.Spec) bool { return s.Name == req.Store })
+	if store < 0 {
+		return Page{}, fmt.Errorf("%w: task %s has no store %q", ErrNoStore, req.Task, req.Store)
+	}
+	if req.MaxStaleness > 0 {
+		// The rows, which are read later, are at least as fresh.
+		asOf := t.AsOf()
+		if asOf.IsZero() {
+			return Page{}, fmt.Errorf("%w: task %s has not caught up since it was opened", ErrStale, req.Task)
+		}
+		if age := time.Since(asOf); age > req.MaxStaleness {
+			return Page{}, fmt.Errorf("%w: task %s lacks input that is %v old, and MaxStaleness is %v", ErrStale, req.Task, age.Round(time.Millisecond), req.MaxStaleness)
+		}
+	}
+	p, err := readPage(t.Engines[store], t.Sub.Stores[store].Kind, req)
+	switch {
+	case errors.Is(err, state.ErrClosed): // the task has just left
+		return Page{}, q.absent(req.Task)
+	case errors.Is(err, state.ErrRestoring):
+		return Page{}, fmt.Errorf("%w: store %q of task %s", ErrRestoring, req.Store, req.Task)
+	case err != nil:
+		return Page{}, fmt.Errorf("stream: query of store %q of task %s: %w", req.Store, req.Task, err)
+	}
+	return p, nil
+}
+
+// absent returns the reason why a task does not run in this process.
+func (q *Service) absent(id plan.TaskID) error {
+	if slices.Contains(q.cfg.Monitor.Owned(), id) {
+		return fmt.Errorf("%w: task %s", ErrRestoring, id)
+	}
+	return &NotOwnerError{Task: id, Address: q.ownerElsewhere(id)}
+}
+
+// readPage copies rows of an engine.
+func readPage(engine state.Reader, kind state.Kind, req Request) (Page, error) {
+	var p Page
+	if kind == state.Versioned {
+		// Read the note first. The rows then include all versions that are valid at its time.
+		note, _, err := engine.Get(nil, statekey.VersionNote())
+		if err != nil {
+			return Page{}, err
+		}
+		p.Note = note
+	}
+	size := 0
+	limit := max(1, min(req.Limit, PageRows))
+	from, to := req.From, req.To
+	for again := true; again; {
+		again = false
+		passed := 0
+		err := engine.Scan(from, to, req.Reverse, func(key, value []byte) bool {
+			if len(p.Rows) == limit || size >= pageBytes {
+				p.More = true
+				return false
+			}
+			if !req.wants(kind, key) {
+				if passed++; passed < seekAfter || !req.OneKey {
+					return true
+				}
+				// Continue at the next position that the key can have, in this window or the next one.
+				next := req.seek(kind, key)
+				if req.Reverse {
+					to = next
+				} else {
+					from = next
+				}
+				again = true
+				return false
+			}
+			passed = 0
+			p.Rows = append(p.Rows, Row{Key: bytes.Clone(key), Value: append([]byte{}, value...)})
+			size += len(key) + len(value)
+			return true
+		})
+		if err != nil {
+			return Page{}, err
+		}
+	}
+	if p.More {
+		last := p.Rows[len(p.Rows)-1].Key
+		if p.Next = last; !req.Reverse {
+			p.Next = append(last[:len(last):len(last)], 0)
+		}
+	}
+	return p, nil
+}
+
+// wants reports whether the request includes a row.
+func (req *Request) wants(kind state.Kind, key []byte) bool {
+	if req.OneKey && !bytes.Equal(KeyPart(kind, key), req.Key) {
+		return false
+	}
+	if kind == state.Session {
+		start, _, _, ok := statekey.SplitSessionKey(key)
+		return !ok || start <= req.LatestStart
+	}
+	return true
+}
+
+// seek returns the limit at which to continue after a row of another key.
+func (req *Request) seek(kind state.Kind, key []byte) []byte {
+	part := KeyPart(kind, key)
+	at := bytes.Clone(key[:len(key)-len(part)])
+	order := bytes.Compare(part, req.Key)
+	switch {
+	case req.Reverse && order > 0: // the key in the same window, which the limit includes
+		return append(append(at, req.Key...), 0)
+	case req.Reverse:
+		return at
+	case order < 0:
+		return append(at, req.Key...)
+	}
+	return nextTime(at)
+}
+
+// nextTime increments the time of a window (8 bytes) or session (16 bytes).
+func nextTime(next []byte) []byte {
+	for at := len(next) - 8; at >= 0; at -= 8 {
+		if n := binary.BigEndian.Uint64(next[at:]); n < math.MaxUint64 {
+			binary.BigEndian.PutUint64(next[at:], n+1)
+			return next
+		}
+		binary.BigEndian.PutUint64(next[at:], 0)
+	}
+	return bytes.Repeat([]byte{0xff}, len(next)+1) // there is no later time
+}
+
+// KeyPart returns the user's key in a key of a store.
+func KeyPart(kind state.Kind, stored []byte) []byte {
+	switch kind {
+	case state.Window:
+		return stored[min(statekey.WindowStartSize, len(stored)):]
+	case state.Session:
+		return stored[min(statekey.SessionSpanSize, len(stored)):]
+	}
+	return stored
+}
+
+// Reader reads the rows of a task in pages.
+type Reader struct {
+	service *Service
+	request Request
+	begun   bool
+	page    Page
+}
+
+// Reader returns a reader for the rows of a request.
+func (q *Service) Reader(req Request) *Reader { return &Reader{service: q, request: req} }
+
+// Note returns Page.Note of the last page that was read.
+func (r *Reader) Note() []byte { return r.page.Note }
+
+// head returns the next row and does not remove it.
+func (r *Reader) head(ctx context.Context) (Row, bool, error) {
+	for len(r.page.Rows) == 0 {
+		if r.begun && !r.page.More {
+			return Row{}, false, nil
+		}
+		if r.begun {
+			if r.request.Reverse {
+				r.request.To = r.page.Next
+			} else {
+				r.request.From = r.page.Next
+			}
+		}
+		p, err := r.service.Page(ctx, r.request)
+		if err != nil {
+			return Row{}, false, err
+		}
+		r.page, r.begun = p, true
+	}
+	return r.page.Rows[0], true, nil
+}
+
+// NextRow removes the first row, or in reverse order the last one, of several tasks.
+func NextRow(ctx context.Context, readers []*Reader, reverse bool) (best Row, found bool, err error) {
+	var from *Reader
+	for _, r := range readers {
+		head, more, err := r.head(ctx)
+		if err != nil {
+			return Row{}, false, err
+		}
+		if !more {
+			continue
+		}
+		if order := bytes.Compare(head.Key, best.Key); from == nil || order < 0 && !reverse || order > 0 && reverse {
+			best, from = head, r
+		}
+	}
+	if from == nil {
+		return Row{}, false, nil
+	}
+	from.page.Rows = from.page.Rows[1:]
+	best.partition = from.request.Task.Partition
+	return best, true, nil
+}
+
+// Page answers a request. If another process has the task, it asks that one.
+func (q *Service) Page(ctx context.Context, req Request) (Page, error) {
+	if err := ctx.Err(); err != nil {
+		return Page{}, err
+	}
+	if n := q.counts[req.Task.SubTopology]; req.Task.Partition >= n {
+		return Page{}, fmt.Errorf("%w: store %q has %d partitions and no partition %d", ErrNoStore, req.Store, n, req.Task.Partition)
+	}
+	p, err := q.local(req)
+	var elsewhere *NotOwnerError
+	if req.Here || !errors.As(err, &elsewhere) || elsewhere.Address == "" {
+		return p, err
+	}
+	req.App = q.cfg.App
+	return q.follow(ctx, elsewhere.Address, req)
+}

@@ -1,0 +1,199 @@
+// Package query answers interactive queries. It reads pages of encoded rows from the stores of this process, asks the owner
+// for those of other processes, and serves the query port, which also reports the health and what the console shows. Package
+// stream adds the types of keys and values.
+package query
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/monitor"
+	"github.com/leatlog/leat/stream/internal/topics"
+)
+
+const (
+	// maxQueryBytes limits a request. Keys can be as large as in records.
+	maxQueryBytes = 8 << 20
+	// stopQueries is the time that open queries have when the app ends.
+	stopQueries = time.Second
+)
+
+// rowsPath is the path for queries of other processes. Package status has the other paths.
+const rowsPath = "/rows"
+
+// queryReasons contains the errors that a response can name.
+var queryReasons = []struct {
+	reason string
+	err    error
+	code   int
+}{
+	{"no-store", ErrNoStore, http.StatusNotFound},
+	{"not-owner", ErrNotOwner, http.StatusMisdirectedRequest},
+	{"restoring", ErrRestoring, http.StatusServiceUnavailable},
+	{"unreachable", ErrUnreachable, http.StatusBadGateway},
+	{"invalid", errParameter, http.StatusBadRequest},
+	{"stale", ErrStale, http.StatusServiceUnavailable},
+}
+
+// Config configures a [Service].
+type Config struct {
+	App     string
+	Plan    *plan.Physical
+	Client  *client.Client
+	Topics  *topics.Manager
+	Monitor *monitor.Monitor
+	Port    Port
+	// SecuredCluster reports whether the connections to brokers use TLS or SASL, and Static whether the processes are
+	// static members of their group.
+	SecuredCluster, Static bool
+	// Process returns the id of this process, and Health its complete health.
+	Process func() string
+	Health  func() monitor.Health
+}
+
+// Service answers the queries of a running app. It is safe for concurrent use.
+type Service struct {
+	cfg     Config
+	counts  []int32 // number of tasks of each sub-topology
+	client  *status.Client
+	address string // at which other processes reach the port, or ""
+	http    http.Server
+	served  sync.WaitGroup
+	// lookedUp is the time of the last lookUpOwner in seconds since the epoch.
+	lookedUp atomic.Int64
+
+	mu     sync.RWMutex           // never held during a call of another part
+	owners map[plan.TaskID]string // query addresses of all tasks of the app
+}
+
+// Start returns a service, and opens the query port unless it is off.
+func Start(cfg Config) (q *Service, err error) {
+	q = &Service{cfg: cfg}
+	for i := range cfg.Plan.SubTopologies {
+		q.counts = append(q.counts, cfg.Topics.TaskCount(i))
+	}
+	if q.client, err = status.NewClient(cfg.Port.credentials(), cfg.Monitor.Log); err != nil {
+		return nil, err
+	}
+	listener, err := q.openQueryPort()
+	if err != nil {
+		q.client.Close()
+		return nil, err
+	}
+	if listener != nil {
+		q.serve(listener)
+	}
+	return q, nil
+}
+
+func (q *Service) serve(listener net.Listener) {
+	q.address = cmp.Or(q.cfg.Port.Advertise, listener.Addr().String())
+	mux := http.NewServeMux()
+	mux.HandleFunc("POST "+rowsPath, q.rows)
+	mux.HandleFunc("GET "+status.HealthPath, q.health)
+	mux.HandleFunc("GET "+status.StatusPath, q.status)
+	mux.HandleFunc("GET "+status.SamplesPath, q.samples)
+	mux.HandleFunc("GET "+status.StorePath, q.store)
+	q.http = http.Server{
+		Handler: q.guard(mux), ErrorLog: log.New(serverLog{q}, "", 0), MaxHeaderBytes: 16 << 10,
+		ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute, IdleTimeout: time.Minute,
+	}
+	q.served.Go(func() {
+		if err := q.http.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
+			q.cfg.Monitor.Log.Warn().Err(err).Msg("the query endpoint has ended; other processes cannot query the stores of this one")
+		}
+	})
+	q.cfg.Monitor.Log.Info().Str("address", q.address).Msg("answering queries")
+}
+
+// Address returns the address, HOST:PORT, at which other processes reach the query port, or "" if there is none.
+func (q *Service) Address() string { return q.address }
+
+// Partitions returns the number of tasks of a sub-topology.
+func (q *Service) Partitions(sub int) int32 { return q.counts[sub] }
+
+// Close closes the query port and the connections to other processes.
+func (q *Service) Close() {
+	ctx, cancel := context.WithTimeout(context.Background(), stopQueries)
+	defer cancel()
+	if err := q.http.Shutdown(ctx); err != nil {
+		_ = q.http.Close() // open queries fail
+	}
+	q.served.Wait()
+	q.client.Close()
+}
+
+// rows answers a Request with a page or with a redirect to the owner of the task.
+func (q *Service) rows(w http.ResponseWriter, r *http.Request) {
+	var req Request
+	if err := json.NewDecoder(r.Body).Decode(&req); err != nil {
+		http.Error(w, fmt.Sprintf("invalid query: %v", err), http.StatusBadRequest)
+		return
+	}
+	p, err := q.local(req)
+	if req.App != q.cfg.App {
+		err = fmt.Errorf("%w: the address belongs to app %q, not to app %q", ErrNoStore, q.cfg.App, req.App)
+	}
+	var elsewhere *NotOwnerError
+	switch {
+	case err == nil:
+		q.answer(w, http.StatusOK, p)
+	case errors.As(err, &elsewhere) && elsewhere.Address != "":
+		http.Redirect(w, r, "//"+elsewhere.Address+rowsPath, http.StatusTemporaryRedirect) // with the same scheme
+	default:
+		q.fail(w, err)
+	}
+}
+
+// fail answers with an error.
+func (q *Service) fail(w http.ResponseWriter, err error) {
+	for _, known := range queryReasons {
+		if errors.Is(err, known.err) {
+			q.refuse(w, known.code, known.reason, err.Error())
+			return
+		}
+	}
+	if !errors.Is(err, context.Canceled) {
+		q.cfg.Monitor.Log.Warn().Err(err).Msg("a query has failed")
+	}
+	q.refuse(w, http.StatusInternalServerError, "", err.Error())
+}
+
+func (q *Service) refuse(w http.ResponseWriter, code int, reason, message string) {
+	q.answer(w, code, status.Error{Reason: reason, Message: message})
+}
+
+// health answers with the Health of the app. The status is 503 if the app has stopped or is stopping.
+func (q *Service) health(w http.ResponseWriter, _ *http.Request) {
+	h := q.cfg.Health()
+	if q.withholdsRecords() {
+		withhold(&h)
+	}
+	code := http.StatusOK
+	if h.State >= monitor.Stopping {
+		code = http.StatusServiceUnavailable
+	}
+	q.answer(w, code, h)
+}
+
+func (q *Service) answer(w http.ResponseWriter, code int, body any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.Header().Set(status.PortHeader, "1")
+	w.WriteHeader(code)
+	if err := json.NewEncoder(w).Encode(body); err != nil {
+		q.cfg.Monitor.Log.Debug().Err(err).Msg("answering a query failed")
+	}
+}

@@ -1,0 +1,90 @@
+package query
+
+import (
+	"fmt"
+	"net/http"
+
+	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/stream/internal/monitor"
+)
+
+// status answers with a status.Status.
+func (q *Service) status(w http.ResponseWriter, _ *http.Request) {
+	h := q.cfg.Health()
+	out := &status.Status{
+		App: h.App, Process: q.cfg.Process(), State: h.State.String(), Paused: h.Paused, MissingTopics: h.MissingTopics,
+		Graph: status.NewGraph(q.cfg.Plan, h.App), Tasks: taskStatus(&h), Plan: q.cfg.Topics.Manifest(),
+	}
+	if e := h.LastError; e != nil {
+		out.LastError, out.LastErrorTime = shortError(e.Message), e.Time
+	}
+	for _, sink := range h.Sinks {
+		if o := out.Operator(sink.Sink); o != nil && sink.Failure != nil {
+			o.Failure = shortError(sink.Failure.Error)
+		}
+	}
+	if err := q.cfg.Monitor.AddFigures(out); err != nil {
+		q.fail(w, err)
+		return
+	}
+	if q.withholdsRecords() {
+		out.Withhold()
+	}
+	q.answer(w, http.StatusOK, out)
+}
+
+// shortError cuts the text of an error, which can quote a large record.
+func shortError(text string) string { return fmt.Sprintf("%.2000s", text) }
+
+func taskStatus(h *monitor.Health) []status.Task {
+	tasks := []status.Task{}
+	for _, t := range h.Tasks {
+		task := status.Task{ID: t.Task, State: status.TaskRunning, Lag: t.Lag}
+		if !t.Running {
+			task.State = status.TaskRestoring
+		}
+		if f := t.Failure; f != nil {
+			task.State, task.Failure, task.Attempts = status.TaskFailing, shortError(f.Error), f.Attempts
+		}
+		for _, r := range t.Restores {
+			task.Restored, task.ToRestore = task.Restored+r.Restored, task.ToRestore+r.Total
+		}
+		tasks = append(tasks, task)
+	}
+	for _, b := range h.Standbys {
+		task := status.Task{ID: b.Task, State: status.TaskStandby, Lag: b.Lag}
+		if b.WarmUp {
+			task.State = status.TaskWarmingUp
+		}
+		tasks = append(tasks, task)
+	}
+	return tasks
+}
+
+// withhold removes the texts of errors. It replaces them, because the app shares them.
+func withhold(h *monitor.Health) {
+	hide := func(f **monitor.FailureHealth) {
+		if *f != nil {
+			*f = &monitor.FailureHealth{Error: status.WithheldText, Attempts: (*f).Attempts, RetryAt: (*f).RetryAt}
+		}
+	}
+	if h.LastError != nil {
+		h.LastError = &monitor.HealthError{Time: h.LastError.Time, Message: status.WithheldText}
+	}
+	for i := range h.Tasks {
+		hide(&h.Tasks[i].Failure)
+	}
+	for i := range h.Sinks {
+		hide(&h.Sinks[i].Failure)
+	}
+}
+
+// samples answers with the latest samples of an operator's results.
+func (q *Service) samples(w http.ResponseWriter, r *http.Request) {
+	name := r.URL.Query().Get("operator")
+	if g := status.NewGraph(q.cfg.Plan, q.cfg.App); g.Operator(name) == nil {
+		q.refuse(w, http.StatusNotFound, "no-operator", fmt.Sprintf("the app has no operator %q", name))
+		return
+	}
+	q.answer(w, http.StatusOK, q.cfg.Monitor.Samples(name))
+}

@@ -1,0 +1,129 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/intake"
+	"github.com/leatlog/leat/stream/internal/keys"
+	"github.com/leatlog/leat/stream/internal/worker"
+)
+
+// cluster implements [worker.Cluster] with package client.
+type cluster struct {
+	cfg      *Config
+	index    int
+	intake   *intake.Intake
+	producer atomic.Pointer[client.Producer] // the last one, even if it is closed
+}
+
+func newCluster(cfg *Config, index int) *cluster {
+	return &cluster{cfg: cfg, index: index, intake: intake.New(cfg.Fetcher, cfg.Worker.SkipUnreadable())}
+}
+
+func (c *cluster) FetchChangelog(p client.Partition, topic [16]byte, from int64) worker.Feed {
+	return c.intake.AddState(p, topic, from, client.ResetFail) // a store must not skip records that the changelog has lost
+}
+
+func (c *cluster) FetchSource(s plan.Source, p client.Partition, topic [16]byte, from int64) worker.Feed {
+	reset := client.ResetNearest // the retention of an input topic may delete records before the app reads them
+	if c.cfg.Topics.Internal(p.Topic) && !c.cfg.Worker.AcceptLostRecords {
+		reset = client.ResetFail
+	}
+	f := &sourceFeed{Feed: c.intake.Add(p, topic, from, reset), cfg: c.cfg.Worker, partitions: c.cfg.Topics.Layout().Partitions[p.Topic]}
+	if s.Keyed && f.partitions > 1 {
+		f.keys = c.cfg.Keys[p.Topic]
+	}
+	return f
+}
+
+// sourceFeed explains lost records, and shows the keys to their watch.
+type sourceFeed struct {
+	*intake.Feed
+	cfg        *worker.Config
+	keys       *keys.Watch // nil if the partitions of the keys do not matter
+	partitions int32
+}
+
+func (f *sourceFeed) Next() (*worker.Chunk, error) {
+	chunk, err := f.Feed.Next()
+	if outside, ok := errors.AsType[*client.OffsetError](err); ok {
+		lost := &worker.LostRecordsError{Topic: f.Partition.Topic, Partition: f.Partition.Partition, From: outside.Offset, To: outside.Start}
+		if outside.Offset > outside.End {
+			lost.To = outside.End
+		}
+		return nil, worker.RefuseLoss(f.cfg.App, lost)
+	}
+	if chunk != nil && f.keys != nil {
+		f.keys.Look(f.cfg.Now(), f.Partition.Partition, f.partitions, chunk.Records)
+	}
+	return chunk, err
+}
+
+func (c *cluster) ReplaceProducer(ctx context.Context) (worker.Producer, error) {
+	if old := c.producer.Load(); old != nil {
+		old.Close()
+	}
+	w := c.cfg.Worker
+	p, err := c.cfg.Client.NewProducer(ctx, client.ProducerConfig{
+		Codec: c.cfg.Codec, TransactionalID: c.cfg.TransactionalID(c.index), TransactionTimeout: w.TransactionTimeout,
+	})
+	if err != nil {
+		return nil, err
+	}
+	_, written, changelogs := w.Plan.Topics(w.App)
+	if err := p.Topics(ctx, slices.Concat(written, changelogs)...); err != nil {
+		p.Close()
+		return nil, err
+	}
+	c.producer.Store(p)
+	return producer{p, c.cfg}, nil
+}
+
+// abort unblocks a task that waits for room in the buffer of the producer. It is safe for concurrent use.
+func (c *cluster) abort() { c.producer.Load().Abort() }
+
+// abortTimeout limits the abort of a transaction when the app ends. Otherwise, the cluster aborts it after the
+// transaction timeout.
+const abortTimeout = 2 * time.Second
+
+// close closes the producer. It aborts the open transaction first, so that the next owners of the tasks need not wait
+// for its timeout.
+func (c *cluster) close(log zerolog.Logger) {
+	p := c.producer.Load()
+	defer p.Close()
+	if !p.InTransaction() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), abortTimeout)
+	defer cancel()
+	if err := p.EndTransaction(ctx, false); err != nil {
+		log.Debug().Err(err).Msg("aborting the transaction failed; the cluster aborts it after its timeout")
+	}
+}
+
+// producer implements [worker.Producer].
+type producer struct {
+	*client.Producer
+	cfg *Config
+}
+
+func (p producer) Output(topic string) worker.Output { return p.Known(topic) }
+func (p producer) Defer(on bool)                     { p.SendLate(on) }
+func (p producer) Send()                             { _ = p.Producer.Send() } // the next commit reports the error
+
+func (p producer) CommitTransaction(ctx context.Context) error { return p.EndTransaction(ctx, true) }
+
+func (p producer) CommitOffsets(ctx context.Context, offsets map[client.Partition]client.Offset) error {
+	if !p.cfg.Worker.ExactlyOnce {
+		return p.cfg.Group.Commit(ctx, offsets)
+	}
+	return p.SendOffsets(ctx, p.cfg.Group, offsets)
+}

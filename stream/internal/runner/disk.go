@@ -1,0 +1,74 @@
+package runner
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/monitor"
+	"github.com/leatlog/leat/stream/internal/pause"
+)
+
+// spaceInterval is the time between two checks of a task that waits for free space.
+const spaceInterval = 100 * time.Millisecond
+
+// Disk implements [worker.Disk], and reports while tasks wait. It is safe for concurrent use.
+type Disk struct {
+	// Backend has the stores. Some backends cannot tell whether they have space, and then they always do.
+	Backend state.Backend
+	Monitor *monitor.Monitor
+	// Timeout is the time after which AwaitRoom fails.
+	Timeout time.Duration
+
+	mu      sync.Mutex // taken before the locks of the monitor, so that the reports are in order
+	waiting int
+}
+
+// Room implements worker.Disk.
+func (d *Disk) Room() error {
+	if b, ok := d.Backend.(interface{ Room() error }); ok {
+		return b.Room()
+	}
+	return nil
+}
+
+// AwaitRoom implements worker.Disk.
+func (d *Disk) AwaitRoom(ctx context.Context) error {
+	full := d.Room()
+	if full == nil {
+		return nil
+	}
+	d.countWaiting(1, full)
+	defer d.countWaiting(-1, nil)
+	for begin := time.Now(); pause.For(ctx, spaceInterval); {
+		if d.Room() == nil {
+			return nil
+		}
+		if time.Since(begin) >= d.Timeout {
+			return fmt.Errorf("the disk was full for %v (Config.DiskTimeout): %w", d.Timeout, full)
+		}
+	}
+	return ctx.Err()
+}
+
+// countWaiting changes the number of tasks that wait for space. It reports the first one, and when none waits any longer.
+func (d *Disk) countWaiting(change int, full error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	m := d.Monitor
+	switch d.waiting += change; {
+	case d.waiting == 1 && change > 0:
+		m.Metrics.OutOfSpace.Set(1)
+		m.Log.Warn().Err(full).Dur("at_most", d.Timeout).Msg("the disk is full; tasks with state wait for free space")
+		m.SetOutOfSpace(true)
+		m.Report(full)
+	case d.waiting == 0:
+		m.Metrics.OutOfSpace.Set(0)
+		m.SetOutOfSpace(false)
+		if d.Room() == nil {
+			m.Log.Info().Msg("the disk has free space again")
+		}
+	}
+}

@@ -1,0 +1,61 @@
+package runner
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/internal/worker"
+)
+
+// host implements [worker.Host] with goroutines.
+type host struct{ *Runner }
+
+// job is closed when its work has returned.
+type job chan struct{}
+
+func (j job) Wait() { <-j }
+
+func (j job) Done() bool {
+	select {
+	case <-j:
+		return true
+	default:
+		return false
+	}
+}
+
+func (h host) Start(work func()) worker.Job {
+	j := make(job)
+	go func() {
+		work()
+		close(j)
+		h.wakeUp()
+	}()
+	return j
+}
+
+func (h host) Call(ctx context.Context, call plan.Call, done func(error)) {
+	go func() {
+		// The pause varies, so that calls that failed together are not repeated together.
+		if call.Delay > 0 && !pause.For(ctx, call.Delay+rand.N(call.Delay)/4) {
+			return
+		}
+		limited, cancel := context.WithTimeout(ctx, call.Timeout)
+		defer cancel()
+		stuck := time.AfterFunc(max(call.Timeout, call.Timeout+stuckAfter), func() { // the sum can overflow
+			if ctx.Err() == nil {
+				h.cfg.Monitor.Warn(call.Operator, fmt.Errorf("a call ignores its timeout of %v and blocks its key: return when the context ends", call.Timeout))
+			}
+		})
+		defer stuck.Stop()
+		err := call.Run(limited)
+		h.post(func() { done(err) })
+	}()
+}
+
+func (h host) Jitter() float64 { return rand.Float64() }
+func (h host) Fenced()         { h.cfg.Fenced(h.index) }

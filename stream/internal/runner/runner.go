@@ -1,0 +1,265 @@
+// Package runner runs a [worker.Worker] in an app. It gives the worker a goroutine, timers, a disk and connections to a Kafka
+// cluster, and makes no decisions of its own. Other goroutines do not touch the worker. They post functions, which run
+// between two of its steps.
+package runner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/stream/internal/keys"
+	"github.com/leatlog/leat/stream/internal/monitor"
+	"github.com/leatlog/leat/stream/internal/topics"
+	"github.com/leatlog/leat/stream/internal/worker"
+)
+
+// stuckAfter is the duration of a turn or a call after which it is reported. A turn normally ends with the record that runs
+// when a commit is due.
+const stuckAfter = 30 * time.Second
+
+// Config is what the runners of a process share.
+type Config struct {
+	Worker  *worker.Config
+	Client  *client.Client
+	Fetcher *client.Fetcher
+	Group   *client.Group
+	Topics  *topics.Manager
+	Monitor *monitor.Monitor
+	// Keys checks the partitioners of source topics, see [keys.Watches].
+	Keys  map[string]*keys.Watch
+	Codec record.Codec
+	// StopTimeout limits the last commit, and the commit before tasks move.
+	StopTimeout time.Duration
+	// TransactionalID returns the transactional id of a worker, or "" without transactions.
+	TransactionalID func(worker int) string
+	// Fenced is called when a worker has closed its tasks, because the group has refused its offsets.
+	Fenced func(worker int)
+}
+
+// Runner runs one worker. It is safe for concurrent use.
+type Runner struct {
+	cfg   *Config
+	index int
+	log   zerolog.Logger
+
+	// Only the goroutine of Run uses these, apart from the methods of the worker that allow more.
+	worker    *worker.Worker
+	cluster   *cluster
+	stopped   bool
+	stopError error
+
+	wake  chan struct{}
+	ended chan struct{} // closed when Run has returned
+
+	// mu is never held during a call of another package.
+	mu       sync.Mutex
+	posted   []func()
+	ctx      context.Context // of the worker's steps; it ends when the process loses its tasks
+	cancel   context.CancelFunc
+	reported time.Time // begin of the last turn that was reported as stuck
+}
+
+// New returns a runner whose worker has a producer. That aborts the transaction of the last run of this process.
+func New(ctx context.Context, cfg *Config, index int) (*Runner, error) {
+	r := &Runner{
+		cfg: cfg, index: index, log: cfg.Monitor.Log.With().Int("worker", index).Logger(),
+		wake: make(chan struct{}, 1), ended: make(chan struct{}),
+	}
+	r.cluster = newCluster(cfg, index)
+	r.worker = worker.New(cfg.Worker, host{r}, r.cluster, r.log)
+	r.renewContext()
+	return r, r.worker.Connect(ctx)
+}
+
+// Run steps the worker until Stop. It returns the error of the last commit.
+func (r *Runner) Run() error {
+	defer close(r.ended)
+	now := r.cfg.Worker.Now
+	commitDue, sleep := time.AfterFunc(time.Hour, r.worker.Yield), time.NewTimer(time.Hour)
+	defer commitDue.Stop()
+	for r.runPosted(); !r.stopped; r.runPosted() {
+		r.cluster.intake.Take()
+		if left := r.worker.NextCommit().Sub(now()); left > 0 {
+			commitDue.Reset(left)
+		}
+		worked, err := r.worker.Step(r.context())
+		if err != nil {
+			r.cfg.Monitor.Fail(err)
+		}
+		if worked {
+			continue
+		}
+		sleep.Reset(max(time.Millisecond, r.worker.Idle().Sub(now())))
+		select {
+		case <-r.cluster.intake.Ready():
+		case <-r.wake:
+		case <-sleep.C:
+		}
+	}
+	return r.stopError
+}
+
+func (r *Runner) runPosted() {
+	r.mu.Lock()
+	posted := r.posted
+	r.posted = nil
+	r.mu.Unlock()
+	for _, f := range posted {
+		if !r.stopped {
+			f()
+		}
+	}
+}
+
+// post runs f on the goroutine of the worker, before its next step.
+func (r *Runner) post(f func()) {
+	r.mu.Lock()
+	r.posted = append(r.posted, f)
+	r.mu.Unlock()
+	r.wakeUp()
+}
+
+// wakeUp ends the present or next sleep of the worker.
+func (r *Runner) wakeUp() {
+	select {
+	case r.wake <- struct{}{}:
+	default:
+	}
+}
+
+// do is post for something that should not wait for the end of a turn. wait returns when f has run or the worker has stopped.
+func (r *Runner) do(f func()) (wait func()) {
+	done := make(chan struct{})
+	r.post(func() {
+		defer close(done)
+		f()
+	})
+	r.worker.Yield()
+	return func() {
+		select {
+		case <-done:
+		case <-r.ended:
+		}
+	}
+}
+
+func (r *Runner) context() context.Context {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.ctx
+}
+
+func (r *Runner) renewContext() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.ctx, r.cancel = context.WithCancel(context.Background())
+}
+
+// interrupt ends the present request to the cluster. The worker does nothing more until it gets a new context.
+func (r *Runner) interrupt() {
+	r.mu.Lock()
+	r.cancel()
+	r.mu.Unlock()
+	r.cluster.abort()
+}
+
+// Open adds tasks to the worker.
+func (r *Runner) Open(ids []plan.TaskID) { r.do(func() { r.worker.Open(ids) }) }
+
+// Revoke commits and closes tasks.
+func (r *Runner) Revoke(ids []plan.TaskID) (wait func()) {
+	return r.do(func() {
+		ctx, cancel := context.WithTimeout(r.context(), r.cfg.StopTimeout)
+		defer cancel()
+		r.worker.Revoke(ctx, ids)
+	})
+}
+
+// Lose closes all tasks without a commit.
+func (r *Runner) Lose() (wait func()) {
+	r.interrupt()
+	return r.do(func() {
+		r.worker.Lose()
+		r.renewContext()
+	})
+}
+
+// Reopen opens all tasks again, with a producer that has the present transactional id.
+func (r *Runner) Reopen() (wait func()) { return r.do(r.worker.Reopen) }
+
+// Pause stops or continues the processing of records.
+func (r *Runner) Pause(paused bool) {
+	r.worker.Pause(paused)
+	r.wakeUp()
+}
+
+// TopicsChecked takes the result of a check of the topics, see topics.Manager.Checked.
+func (r *Runner) TopicsChecked(found map[string]*client.Topic, recreated []*client.Topic) {
+	r.post(func() {
+		r.cluster.producer.Load().Grow(found)
+		for _, t := range recreated {
+			r.worker.Recreated(t.Name, t.ID)
+		}
+	})
+}
+
+// Stop makes the last commit and ends Run.
+func (r *Runner) Stop() {
+	late := time.AfterFunc(r.cfg.StopTimeout, r.interrupt) // the worker may wait for a cluster that does not answer
+	r.do(func() {
+		inTime := late.Stop()
+		r.stopped = true
+		ctx, cancel := context.WithTimeout(r.context(), r.cfg.StopTimeout)
+		defer cancel()
+		// If the process has lost its tasks, others have taken over, and that is no error.
+		err := r.worker.Stop(ctx)
+		if lost := errors.Is(err, client.ErrFenced) || r.context().Err() != nil; err != nil && (!inTime || !lost) {
+			r.stopError = fmt.Errorf("the last commit failed, so the next start processes its records again: %w", err)
+		}
+	})
+}
+
+// Kill ends Run without a commit or a checkpoint, as a crash would. It is for tests.
+func (r *Runner) Kill() {
+	r.interrupt()
+	r.do(func() {
+		r.worker.Lose()
+		r.stopped = true
+	})()
+}
+
+// Close aborts the open transaction and closes the producer. Run must not be running.
+func (r *Runner) Close() { r.cluster.close(r.log) }
+
+// ReportStuck reports a user function that does not return, which blocks the worker. It reports each one once.
+func (r *Runner) ReportStuck() {
+	t, since := r.worker.Turn()
+	took := r.cfg.Worker.Now().Sub(since)
+	if t == nil || took < stuckAfter {
+		return
+	}
+	r.mu.Lock()
+	known := since.Equal(r.reported)
+	r.reported = since
+	r.mu.Unlock()
+	if known {
+		return
+	}
+	var inputs []string
+	for _, p := range t.Sources {
+		inputs = append(inputs, p.String())
+	}
+	err := fmt.Errorf("task %s has been busy with one record of %s for %v: a function does not return: set timeouts for the calls that it makes",
+		t.ID, strings.Join(inputs, " or "), took.Round(time.Second))
+	r.log.Error().Err(err).Msg("a worker is stuck")
+	r.cfg.Monitor.Report(err)
+}

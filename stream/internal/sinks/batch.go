@@ -1,0 +1,135 @@
+package sinks
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/topology/sink"
+)
+
+// maxBatch is the largest number of records in one call of a target.
+const maxBatch = 10_000
+
+// writeFetched writes the records of fetches. It combines them, so that a slow target gets larger batches.
+func (w *writer) writeFetched(ctx context.Context, fetched []*client.Fetched) error {
+	var batch client.Records
+	defer batch.Reset()
+	for i, f := range fetched {
+		defer f.Release()
+		for more := true; more; more = !f.Done() {
+			err := f.Err
+			if err == nil {
+				err = f.Decode(&batch, maxBatch)
+			}
+			if err == nil && len(batch.Records) < maxBatch && i < len(fetched)-1 {
+				continue
+			}
+			if err := cmp.Or(w.write(ctx, batch.Records, batch.Next), err); err != nil {
+				return err
+			}
+			batch.Reset()
+		}
+		if w.position.Load() >= f.HighWatermark {
+			w.recovered()
+		}
+	}
+	return nil
+}
+
+// write advances the position to an offset. It halves batches that are too large or contain a rejected record.
+func (w *writer) write(ctx context.Context, records []plan.Record, to int64) error {
+	if to <= w.position.Load() {
+		return nil
+	}
+	if len(records) == 1 {
+		return w.writeOne(ctx, records[0], to)
+	}
+	if len(records) <= maxBatch {
+		if err := w.store(ctx, records, to); len(records) == 0 || !errors.Is(err, sink.ErrRejected) {
+			return err
+		}
+	}
+	half := len(records) / 2
+	if err := w.write(ctx, records[:half], records[half].Offset); err != nil {
+		return err
+	}
+	return w.write(ctx, records[half:], to)
+}
+
+// writeOne writes a record, and applies the error policy if the target rejects it.
+func (w *writer) writeOne(ctx context.Context, r plan.Record, to int64) error {
+	for attempt := 1; ctx.Err() == nil; attempt++ {
+		err := w.store(ctx, []plan.Record{r}, to)
+		if !errors.Is(err, sink.ErrRejected) {
+			return err
+		}
+		err = fmt.Errorf("offset %d: %w", r.Offset, err)
+		switch {
+		case attempt < w.Target.Attempts:
+			w.backOff(ctx, err, w.Target.Backoff, time.Minute)
+		case w.Target.Skip:
+			return w.drop(ctx, r, to, err)
+		default:
+			return fmt.Errorf("%w: change the target, or give the sink topology.OnError with DeadLetter or Skip", err)
+		}
+	}
+	return ctx.Err()
+}
+
+// drop continues without a record. The dead letter comes first, so a failure can repeat it, but cannot lose it.
+func (w *writer) drop(ctx context.Context, r plan.Record, to int64, cause error) error {
+	reason := plan.DropError
+	if w.letters != nil {
+		reason = plan.DropDeadLetter
+		if err := w.letters.Write(ctx, w.letter(r, cause)); err != nil {
+			return fmt.Errorf("write a dead letter to topic %q: %w", w.Target.DeadLetter, err)
+		}
+	}
+	w.cfg.Monitor.Metrics.Dropped.WithLabelValues(w.Operator, string(reason)).Inc()
+	w.cfg.Monitor.Seldom("dropped by sink "+w.Operator, func(times int) {
+		w.log.Warn().Err(cause).Str("reason", string(reason)).Int("times", times).Msg("a sink has dropped a record")
+	})
+	return w.store(ctx, nil, to)
+}
+
+func (w *writer) letter(r plan.Record, cause error) plan.Record {
+	number := func(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
+	r.Key, r.Value = slices.Clone(r.Key), slices.Clone(r.Value) // the writer can keep them after an error
+	r.Headers = append(plan.CloneHeaders(r.Headers), []plan.Header{
+		{Key: plan.HeaderOperator, Value: []byte(w.Operator)},
+		{Key: plan.HeaderError, Value: fmt.Appendf(nil, "%.1000s", cause)},
+		{Key: plan.HeaderTopic, Value: []byte(w.partition.Topic)},
+		{Key: plan.HeaderPartition, Value: number(int64(w.partition.Partition))},
+		{Key: plan.HeaderOffset, Value: number(r.Offset)},
+		{Key: plan.HeaderTimestamp, Value: number(r.Timestamp)},
+		{Key: plan.HeaderApp, Value: []byte(w.cfg.App)},
+	}...)
+	r.Timestamp = w.cfg.Now().UnixMilli() // the topic may reject the event time
+	return r
+}
+
+// store passes one batch to the target.
+func (w *writer) store(ctx context.Context, records []plan.Record, to int64) error {
+	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
+	defer cancel()
+	if err := w.Target.Write(ctx, w.id, w.position.Load(), to, records); err != nil {
+		return err
+	}
+	w.position.Store(to)
+	w.cfg.Monitor.Metrics.SinkRecords.WithLabelValues(w.Operator).Add(float64(len(records)))
+	w.recovered()
+	return nil
+}
+
+func (w *writer) recovered() {
+	if w.failure.Swap(nil) != nil {
+		w.log.Info().Msg("a sink has recovered")
+	}
+}

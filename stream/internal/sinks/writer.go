@@ -1,0 +1,222 @@
+package sinks
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/monitor"
+	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/internal/worker"
+	"github.com/leatlog/leat/topology/sink"
+)
+
+const (
+	// targetTimeout limits each call of a target.
+	targetTimeout = time.Minute
+	// checkInterval is how often positions are checked and committed, and the lag is measured.
+	checkInterval = time.Second
+	// retention is the least time for which written records stay in their topic. A target can lose its last
+	// transactions, for example in a failover, and then needs them again.
+	retention = 10 * time.Minute
+)
+
+// writer writes one partition to a target. Only the target knows what it has stored, so the writer reads the position
+// again after every failure.
+type writer struct {
+	*sinkTopic
+	cfg       *Config
+	owned     func() map[client.Partition]*sinkTopic // see Sinks.owned
+	partition client.Partition
+	log       zerolog.Logger
+	stop      func()
+
+	position, end atomic.Int64
+	failure       atomic.Pointer[monitor.FailureHealth]
+
+	// Only the goroutine of the writer uses the rest, until it has stopped.
+	id        sink.Partition
+	committed int64
+	// The records before purgeTo are deleted at purgeAt.
+	purgeTo int64
+	purgeAt time.Time
+}
+
+func (s *Sinks) startWriter(t *sinkTopic, p client.Partition) *writer {
+	ctx, cancel := context.WithCancel(context.Background())
+	var wait sync.WaitGroup
+	w := &writer{
+		sinkTopic: t, cfg: s.cfg, owned: s.owned, partition: p, stop: func() { cancel(); wait.Wait() },
+		log: s.cfg.Monitor.Log.With().Str("sink", t.Operator).Int32("partition", p.Partition).Logger(),
+	}
+	w.position.Store(-1)
+	wait.Go(func() {
+		for ctx.Err() == nil {
+			w.backOff(ctx, w.follow(ctx), 100*time.Millisecond, 10*time.Second)
+		}
+	})
+	return w
+}
+
+func (w *writer) health() monitor.SinkHealth {
+	h := monitor.SinkHealth{Sink: w.Operator, Partition: w.partition.Partition, Position: w.position.Load(), Failure: w.failure.Load()}
+	h.Lag = max(0, w.end.Load()-max(0, h.Position))
+	return h
+}
+
+// backOff reports a failure and waits. The pause doubles with each consecutive failure.
+func (w *writer) backOff(ctx context.Context, err error, first, longest time.Duration) {
+	if ctx.Err() != nil {
+		return
+	}
+	attempts := 1
+	if f := w.failure.Load(); f != nil {
+		attempts += f.Attempts
+	}
+	wait := min(min(first, longest)<<min(attempts-1, 16), longest)
+	wait -= rand.N(wait / 4)
+	w.failure.Store(&monitor.FailureHealth{Error: err.Error(), Attempts: attempts, RetryAt: time.Now().Add(wait)})
+	w.cfg.Monitor.Metrics.SinkErrors.WithLabelValues(w.Operator).Inc()
+	w.cfg.Monitor.Report(w.explain(err))
+	w.cfg.Monitor.Seldom("sink "+w.Operator, func(times int) {
+		w.log.Warn().Err(err).Int("times", times).Msg("a sink has failed and tries again; its records wait")
+	})
+	pause.For(ctx, wait)
+}
+
+func (w *writer) explain(err error) error {
+	return fmt.Errorf("sink %q, partition %d: %w", w.Operator, w.partition.Partition, err)
+}
+
+// follow writes records from the stored position on, until it fails.
+func (w *writer) follow(ctx context.Context) error {
+	topic, err := w.open(ctx)
+	if err != nil {
+		return err
+	}
+	inbox := client.NewInbox()
+	w.cfg.Fetcher.AddOf(topic, w.partition, w.position.Load(), client.ResetFail, inbox)
+	defer w.cfg.Fetcher.Remove(w.partition)
+	check := time.NewTicker(checkInterval)
+	defer check.Stop()
+	for err == nil {
+		select {
+		case <-ctx.Done():
+			err = ctx.Err()
+		case <-check.C:
+			err = w.check(ctx)
+		case <-inbox.Ready():
+			err = w.writeFetched(ctx, inbox.Take(nil))
+		}
+	}
+	return w.handleLoss(ctx, err)
+}
+
+// open reads the position and returns the id of the topic.
+func (w *writer) open(ctx context.Context) (topic [16]byte, err error) {
+	name := w.partition.Topic
+	current, err := w.cfg.Topics.ID(ctx, name)
+	if err != nil {
+		return topic, err
+	}
+	if topic = current.Topic; topic == [16]byte{} {
+		return topic, fmt.Errorf("topic %q has no id: it was deleted, or the cluster is older than Kafka 2.8", name)
+	}
+	id := sink.Partition{Topic: name, TopicID: base64.RawURLEncoding.EncodeToString(topic[:]), Number: w.partition.Partition}
+	if w.id.TopicID != "" && w.id != id {
+		w.cfg.Monitor.Reset(name, w.explain(fmt.Errorf("%w: records that were waiting in it are lost", client.ErrTopicRecreated)))
+		w.purgeTo = 0
+	}
+	w.id = id
+	position, err := w.stored(ctx)
+	if err != nil {
+		return topic, err
+	}
+	w.position.Store(position)
+	// A process that was suspended must not continue at the position of its successor. The commit fails if the group has
+	// removed the process, and a process that has joined again knows its tasks.
+	if err := w.commit(ctx); err != nil {
+		return topic, err
+	}
+	if w.owned()[w.partition] == nil {
+		return topic, errors.New("the partition has moved to another process")
+	}
+	return topic, nil
+}
+
+// stored returns the position that the target has.
+func (w *writer) stored(ctx context.Context) (int64, error) {
+	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
+	defer cancel()
+	return w.Target.Position(ctx, w.id)
+}
+
+// commit copies the position to the group, where tools can see it. The writer never reads this copy.
+func (w *writer) commit(ctx context.Context) error {
+	position := w.position.Load()
+	err := w.cfg.Group.Commit(ctx, map[client.Partition]client.Offset{w.partition: {Offset: position, LeaderEpoch: -1}})
+	if err == nil {
+		w.committed = position
+	}
+	return err
+}
+
+// check detects a target that has lost its last batches, even if no record follows them. It also deletes old records.
+func (w *writer) check(ctx context.Context) error {
+	position, err := w.stored(ctx)
+	if err != nil {
+		return err
+	}
+	if expected := w.position.Load(); position != expected {
+		return fmt.Errorf("the position in the target has changed from %d to %d", expected, position)
+	}
+	if now := w.cfg.Now(); now.After(w.purgeAt) {
+		w.purge(ctx, min(w.purgeTo, position))
+		w.purgeTo, w.purgeAt = position, now.Add(retention)
+	}
+	if position == w.committed {
+		return nil
+	}
+	return w.commit(ctx)
+}
+
+// purge deletes the records before an offset. The request names the topic, so purge checks the id first.
+func (w *writer) purge(ctx context.Context, before int64) {
+	if before == 0 {
+		return
+	}
+	current, err := w.cfg.Topics.ID(ctx, w.id.Topic)
+	if err == nil && base64.RawURLEncoding.EncodeToString(current.Topic[:]) == w.id.TopicID {
+		err = w.cfg.Client.DeleteRecords(ctx, map[client.Partition]int64{w.partition: before})
+	}
+	if err != nil && ctx.Err() == nil {
+		w.log.Warn().Err(err).Msg("deleting written records failed; the topic of the sink grows")
+	}
+}
+
+// handleLoss fails the app if err means that records are gone, or skips them with Config.AcceptLostRecords. It returns the
+// error to report.
+func (w *writer) handleLoss(ctx context.Context, err error) error {
+	lost := &worker.LostRecordsError{Topic: w.partition.Topic, Partition: w.partition.Partition, From: w.position.Load()}
+	if outside, ok := errors.AsType[*client.OffsetError](err); ok {
+		lost.To = min(max(outside.Offset, outside.Start), outside.End)
+	} else if damaged, ok := errors.AsType[*client.UnreadableError](err); ok && w.cfg.AcceptLostRecords {
+		lost.To = damaged.Last + 1
+	} else {
+		return err
+	}
+	if !w.cfg.AcceptLostRecords {
+		w.cfg.Monitor.Fail(w.explain(worker.RefuseLoss(w.cfg.App, lost)))
+		return lost
+	}
+	w.cfg.Monitor.Lost(w.partition, lost.From, lost.To)
+	return errors.Join(err, w.store(ctx, nil, lost.To))
+}

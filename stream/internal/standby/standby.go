@@ -1,0 +1,350 @@
+// Package standby keeps copies of the state of other processes' tasks, so that these tasks can move here without a long
+// restore. Each standby has its own goroutine, so neither workers nor other standbys wait for it. Package changelog
+// explains how a store follows its changelog.
+package standby
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/state/changelog"
+	"github.com/leatlog/leat/stream/internal/intake"
+	"github.com/leatlog/leat/stream/internal/monitor"
+	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/internal/worker"
+)
+
+const (
+	// standbyInterval is the time between two progress reports of a standby.
+	standbyInterval = 500 * time.Millisecond
+	// standbyRetry is the pause after the first failure of a standby. It doubles each time, up to longestStandbyRetry.
+	standbyRetry        = time.Second
+	longestStandbyRetry = 30 * time.Second
+	// askAgain is the time after which a warm-up that has caught up requests another assignment again.
+	askAgain = 10 * time.Second
+)
+
+// Config configures a [Set].
+type Config struct {
+	// Worker opens the stores, in the same way as for a task.
+	Worker *worker.Config
+	// Fetcher must not be that of the workers, because a task may read what a standby has just left. The set closes it.
+	Fetcher *client.Fetcher
+	Monitor *monitor.Monitor
+	// Rejoin requests another assignment. It is called when a warm-up lacks at most AcceptableLag offsets.
+	Rejoin        func()
+	AcceptableLag int64
+}
+
+// Set has the standbys of a process. One goroutine calls Settle, Follow and Close. The other methods are safe for
+// concurrent use. The lock of the set and that of a standby are never held together.
+type Set struct {
+	cfg Config
+
+	mu     sync.Mutex
+	copies map[plan.TaskID]*standby
+	handed map[plan.TaskID][]*changelog.Store // stores of standbys whose tasks have moved to this process, until the tasks are opened
+	closed bool
+}
+
+// standby follows the changelogs of the stores of a task.
+type standby struct {
+	set    *Set
+	id     plan.TaskID
+	log    zerolog.Logger
+	intake *intake.Intake
+	cancel context.CancelFunc
+	done   chan struct{} // closed when the goroutine has ended
+	warmUp atomic.Bool   // the task will move to this process when the standby has caught up
+
+	// Only the goroutine uses these until it ends.
+	stores  []*followed // the stores with a changelog, in the order of the plan
+	whole   bool        // all stores are open and valid
+	asked   time.Time
+	attempt int
+
+	mu     sync.Mutex
+	health monitor.StandbyHealth
+	held   uint64 // sum of the offsets that the stores have reached
+}
+
+// followed is a store of a standby.
+type followed struct {
+	name  string
+	store *changelog.Store
+	feed  *intake.Feed
+	// next is the offset after the applied records, and target the end of the changelog when the store was opened.
+	next, target int64
+	keptAt       time.Time // last checkpoint; zero until the store has caught up for the first time
+}
+
+// end returns the end of the changelog, as far as it is known.
+func (f *followed) end() int64 { return max(f.target, f.feed.End, f.next) }
+
+// New returns a set without standbys.
+func New(cfg Config) *Set {
+	return &Set{cfg: cfg, copies: make(map[plan.TaskID]*standby), handed: make(map[plan.TaskID][]*changelog.Store)}
+}
+
+// Settle ends the standbys that are no longer wanted. If the task of a standby comes to this process, its stores wait
+// for the task (see Claim). Otherwise they are checkpointed and closed.
+func (s *Set) Settle(wanted []assign.Standby, coming assign.Placement) {
+	s.mu.Lock()
+	var ended []*standby
+	for id, b := range s.copies {
+		if !slices.ContainsFunc(wanted, func(w assign.Standby) bool { return w.Task == id }) {
+			ended = append(ended, b)
+			delete(s.copies, id)
+			b.cancel()
+		}
+	}
+	s.mu.Unlock()
+	for _, b := range ended {
+		<-b.done
+		if _, comes := coming[b.id]; comes && b.whole {
+			s.mu.Lock()
+			s.handed[b.id] = b.takeStores()
+			s.mu.Unlock()
+		} else {
+			for _, f := range b.stores {
+				if err := f.store.Keep(); err != nil {
+					b.log.Warn().Err(err).Str("store", f.name).Msg("the checkpoint of a standby's store failed; the next start restores more of it")
+				}
+			}
+			s.closeStores(b.takeStores())
+		}
+		s.cfg.Monitor.Metrics.StandbyLag.DeletePartialMatch(prometheus.Labels{"task": b.id.String()})
+	}
+}
+
+// Follow starts the standbys that do not run yet. The tasks that have left this process must be closed.
+func (s *Set) Follow(wanted []assign.Standby) {
+	for _, w := range wanted {
+		s.closeStores(s.Claim(w.Task)) // the task has left again before it was opened
+		s.mu.Lock()
+		b := s.copies[w.Task]
+		if b == nil && !s.closed {
+			b = s.newStandby(w.Task)
+			s.copies[w.Task] = b
+		}
+		if b != nil {
+			b.warmUp.Store(w.WarmUp)
+		}
+		s.mu.Unlock()
+	}
+	s.cfg.Monitor.Metrics.Standbys.Set(float64(len(wanted)))
+}
+
+func (s *Set) newStandby(id plan.TaskID) *standby {
+	ctx, cancel := context.WithCancel(context.Background())
+	b := &standby{
+		set: s, id: id, log: s.cfg.Monitor.Log.With().Stringer("task", id).Logger(), intake: intake.New(s.cfg.Fetcher, s.cfg.Worker.SkipUnreadable()),
+		cancel: cancel, done: make(chan struct{}), health: monitor.StandbyHealth{Task: id.String()},
+	}
+	go b.run(ctx)
+	return b
+}
+
+// Claim returns the stores that a standby has left for its task: all that have a changelog, in the order of the plan, or
+// none.
+func (s *Set) Claim(id plan.TaskID) []*changelog.Store {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	w := s.handed[id]
+	delete(s.handed, id)
+	return w
+}
+
+// Close ends all standbys after a checkpoint of their stores.
+func (s *Set) Close() {
+	s.mu.Lock()
+	s.closed = true
+	s.mu.Unlock()
+	s.Settle(nil, nil)
+	for _, stores := range s.handed {
+		s.closeStores(stores)
+	}
+	s.cfg.Fetcher.Close()
+}
+
+func (s *Set) closeStores(stores []*changelog.Store) {
+	for _, store := range stores {
+		if err := store.Close(); err != nil {
+			s.cfg.Monitor.Log.Warn().Err(err).Msg("closing a standby's store failed")
+		}
+	}
+}
+
+// takeStores removes the stores from the standby.
+func (b *standby) takeStores() (stores []*changelog.Store) {
+	for _, f := range b.stores {
+		stores = append(stores, f.store)
+	}
+	b.stores = nil
+	return stores
+}
+
+// run follows the changelogs until ctx ends. Then the stores are still open if the standby is whole.
+func (b *standby) run(ctx context.Context) {
+	defer close(b.done)
+	for {
+		err := b.followOnce(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		b.whole = false
+		b.set.closeStores(b.takeStores())
+		b.mu.Lock()
+		b.held, b.health.Following = 0, false
+		b.mu.Unlock()
+		wait := min(longestStandbyRetry, standbyRetry<<min(b.attempt, 10))
+		b.attempt++
+		b.log.Warn().Err(err).Dur("again_in", wait).Msg("a standby has failed; its task continues in another process")
+		b.set.cfg.Monitor.Report(fmt.Errorf("standby of task %s: %w", b.id, err))
+		if !pause.For(ctx, wait) {
+			return
+		}
+	}
+}
+
+// followOnce opens the stores and follows their changelogs until ctx ends or an error occurs.
+func (b *standby) followOnce(ctx context.Context) error {
+	defer b.intake.Close()
+	if err := b.open(ctx); err != nil {
+		return err
+	}
+	ticker := time.NewTicker(standbyInterval)
+	defer ticker.Stop()
+	if err := b.keepDue(b.set.cfg.Worker.Now()); err != nil {
+		return err
+	}
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-b.intake.Ready():
+			if err := b.apply(ctx); err != nil {
+				return err
+			}
+		case <-ticker.C:
+		}
+		if err := b.keepDue(b.set.cfg.Worker.Now()); err != nil {
+			return err
+		}
+		b.tell()
+	}
+}
+
+// open opens the stores that have a changelog.
+func (b *standby) open(ctx context.Context) error {
+	cfg := b.set.cfg.Worker
+	for _, spec := range cfg.Plan.Of(b.id).Logged() {
+		store, err := cfg.OpenStore(ctx, b.id, spec)
+		if err != nil {
+			return fmt.Errorf("store %q: %w", spec.Name, err)
+		}
+		next, end, reason := store.RestoreFrom()
+		feed := b.intake.AddState(cfg.Changelog(b.id, spec), store.LogID().Topic, next, client.ResetFail)
+		b.stores = append(b.stores, &followed{name: spec.Name, store: store, feed: feed, next: next, target: end})
+		b.log.Info().Str("store", spec.Name).Int64("offsets", end-next).Str("reason", string(reason)).Msg("a standby follows the changelog of a store")
+	}
+	b.whole = true
+	b.tell()
+	return nil
+}
+
+// apply applies fetched records. It checks ctx between chunks, because a task may wait for the stores.
+func (b *standby) apply(ctx context.Context) error {
+	b.intake.Take()
+	for _, f := range b.stores {
+		for ctx.Err() == nil {
+			chunk, err := f.feed.Next()
+			if err != nil {
+				return fmt.Errorf("changelog of store %q: %w", f.name, err)
+			}
+			if chunk == nil {
+				break
+			}
+			if err := f.store.Follow(chunk.Records, chunk.Next, chunk.LeaderEpoch); err != nil {
+				b.whole = false
+				return fmt.Errorf("store %q: %w", f.name, err)
+			}
+			f.next = max(f.next, chunk.Next)
+		}
+	}
+	return nil
+}
+
+// keepDue makes checkpoints: when a store has caught up for the first time, and then at each checkpoint interval.
+func (b *standby) keepDue(now time.Time) error {
+	for _, f := range b.stores {
+		switch {
+		case f.keptAt.IsZero():
+			if f.next < f.target {
+				continue
+			}
+			b.log.Info().Str("store", f.name).Int64("offset", f.next).Msg("a standby has caught up with a store")
+		case now.Sub(f.keptAt) < b.set.cfg.Worker.CheckpointIntervalOf(b.id):
+			continue
+		}
+		if f.next >= f.end() {
+			f.store.CaughtUp(now)
+		}
+		if err := f.store.Keep(); err != nil {
+			b.whole = false
+			return fmt.Errorf("store %q: %w", f.name, err)
+		}
+		f.keptAt = now
+		b.attempt = 0
+	}
+	return nil
+}
+
+// tell updates the health and the metrics, and requests another assignment when the task can move to this process.
+func (b *standby) tell() {
+	cfg := b.set.cfg
+	h := monitor.StandbyHealth{Task: b.id.String(), WarmUp: b.warmUp.Load(), Following: b.whole}
+	held, warm := uint64(0), b.whole
+	for _, f := range b.stores {
+		lag := f.end() - f.next
+		h.Lag += lag
+		h.Stores = append(h.Stores, monitor.StandbyStore{Store: f.name, Offset: f.next, End: f.next + lag})
+		cfg.Monitor.Metrics.StandbyLag.WithLabelValues(h.Task, f.name).Set(float64(lag))
+		held += uint64(f.next)
+		warm = warm && !f.keptAt.IsZero()
+	}
+	b.mu.Lock()
+	b.health, b.held = h, held
+	b.mu.Unlock()
+	if warm && h.WarmUp && h.Lag <= cfg.AcceptableLag && time.Since(b.asked) >= askAgain {
+		b.asked = time.Now()
+		b.log.Info().Int64("lag", h.Lag).Msg("a standby has caught up; requesting its task")
+		cfg.Rejoin()
+	}
+}
+
+// Following returns the health of the standbys in order, and the sum of the offsets that the stores of each have reached.
+func (s *Set) Following() (health []monitor.StandbyHealth, reached map[plan.TaskID]uint64) {
+	s.mu.Lock()
+	copies := maps.Clone(s.copies)
+	s.mu.Unlock()
+	reached = make(map[plan.TaskID]uint64)
+	for _, id := range slices.SortedFunc(maps.Keys(copies), assign.CompareTasks) {
+		b := copies[id]
+		b.mu.Lock()
+		health, reached[id] = append(health, b.health), b.held
+		b.mu.Unlock()
+	}
+	return health, reached
+}

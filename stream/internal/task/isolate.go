@@ -1,0 +1,89 @@
+package task
+
+import (
+	"errors"
+	"sort"
+
+	"github.com/leatlog/leat/internal/app/plan"
+)
+
+// Record identifies a record of a task.
+type Record struct {
+	// Source is the index of its source.
+	Source int
+	Offset int64
+}
+
+// isolated is a record that runs alone because it has failed. The owner first commits everything before it, so that no
+// other record runs again if it fails once more.
+type isolated struct {
+	set      bool
+	record   Record
+	attempts int  // number of failures
+	reached  bool // it is the next record
+	running  bool
+}
+
+// stops reports whether the next record of a queue is the one that runs alone.
+func (a *isolated) stops(source int, q *queue) bool {
+	if !a.set || source != a.record.Source {
+		return false
+	}
+	a.reached = q.records[q.at].Offset == a.record.Offset
+	if q.records[q.at].Offset > a.record.Offset {
+		*a = isolated{} // it is not in the log any more
+	}
+	return a.reached
+}
+
+// bound returns the number of records of a queue, at most limit, before the one that runs alone.
+func (a *isolated) bound(source int, q *queue, limit int) int {
+	if !a.set || source != a.record.Source {
+		return limit
+	}
+	return sort.Search(limit, func(n int) bool { return q.records[q.at+n].Offset >= a.record.Offset })
+}
+
+// Isolate makes Process stop before a record. failed is the number of its failures.
+func (t *Task) Isolate(r Record, failed int) {
+	t.isolated = isolated{set: true, record: r, attempts: failed}
+}
+
+// RunAgain sets the number of failures since the last commit that belong to no single record. See [plan.Context] Attempts.
+func (t *Task) RunAgain(failed int) { t.again = failed }
+
+// Isolates reports whether the record of Isolate has not run yet.
+func (t *Task) Isolates() bool { return t.isolated.set }
+
+// AtIsolated reports whether the record of Isolate is the next one.
+func (t *Task) AtIsolated() bool { return t.isolated.reached }
+
+// ProcessIsolated processes the record of Isolate. Commit before and after it, so that no other record runs again if one
+// of them fails.
+func (t *Task) ProcessIsolated() error {
+	source := t.isolated.record.Source
+	q := &t.queues[source]
+	t.isolated.running = true
+	_, err := t.run(source, q.records[q.at:q.at+1])
+	if err == nil {
+		t.isolated = isolated{}
+	}
+	return err
+}
+
+// Last returns the last processed record. It returns false if there was none since the last Rewind.
+func (t *Task) Last() (Record, bool) { return t.last, t.last.Offset >= 0 }
+
+// Blame returns the record that caused an error of the task. It returns false if the error belongs to no single record.
+func (t *Task) Blame(err error) (Record, bool) {
+	var failed *plan.OperatorError
+	if !errors.As(err, &failed) || failed.Offset < 0 {
+		return Record{}, false
+	}
+	for i := range t.queues {
+		if t.queues[i].topic == failed.Topic {
+			return Record{Source: i, Offset: failed.Offset}, true
+		}
+	}
+	return Record{}, false
+}

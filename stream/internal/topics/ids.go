@@ -1,0 +1,130 @@
+package topics
+
+import (
+	"context"
+	"encoding/base64"
+	"slices"
+	"sync"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/state"
+)
+
+// topicIDs contains the ids of the topics that the app uses. A topic that was deleted and created again has the same name, but
+// another id, and offsets and state of the old one are invalid. topicIDs is safe for concurrent use.
+type topicIDs struct {
+	cluster string // set before the workers start
+
+	mu     sync.Mutex
+	first  map[string]state.LogID // results of the first lookups
+	latest map[string]state.LogID
+}
+
+// lookUpIDs looks up the ids of the cluster and of all topics of the app.
+func (m *Manager) lookUpIDs(ctx context.Context) (err error) {
+	if m.ids.cluster, err = m.client.ClusterID(ctx); err != nil {
+		return err
+	}
+	m.watched.ids, err = m.lookUp(ctx, append(m.usedTopics(), plan.ManifestTopicName(m.app))...)
+	return err
+}
+
+// lookUp returns the current ids of topics. Topics that do not exist are missing.
+func (m *Manager) lookUp(ctx context.Context, names ...string) (map[string]state.LogID, error) {
+	found := make(map[string]state.LogID, len(names))
+	if len(names) == 0 {
+		return found, nil
+	}
+	topics, err := m.client.Topics(ctx, slices.Compact(slices.Sorted(slices.Values(names)))...)
+	if err != nil {
+		return nil, err
+	}
+	m.ids.note(topics)
+	for name, topic := range topics {
+		found[name] = state.LogID{Cluster: m.ids.cluster, Topic: topic.ID}
+	}
+	return found, nil
+}
+
+// note records the ids of topics.
+func (t *topicIDs) note(topics map[string]*client.Topic) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.latest == nil {
+		t.first, t.latest = make(map[string]state.LogID), make(map[string]state.LogID)
+	}
+	for name, topic := range topics {
+		id := state.LogID{Cluster: t.cluster, Topic: topic.ID}
+		t.latest[name] = id
+		if _, known := t.first[name]; !known {
+			t.first[name] = id
+		}
+	}
+}
+
+// noteSources adds the ids of the topics that the app reads to its manifest.
+func (m *Manager) noteSources(ctx context.Context, manifest *plan.Manifest) error {
+	var names []string
+	for _, t := range manifest.Topics {
+		if t.Role == "source" {
+			names = append(names, t.Topic)
+		}
+	}
+	ids, err := m.lookUp(ctx, names...)
+	if err != nil {
+		return err
+	}
+	for i := range manifest.Topics {
+		t := &manifest.Topics[i]
+		if id := ids[t.Topic].Topic; t.Role == "source" && id != [16]byte{} {
+			t.ID = base64.RawURLEncoding.EncodeToString(id[:])
+		}
+	}
+	return nil
+}
+
+// ranWith takes over the ids of the last run. They show which topics were deleted and created again in the meantime, even if the
+// committed offsets were deleted with the topic.
+func (t *topicIDs) ranWith(old *plan.Manifest) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, topic := range old.Topics {
+		id, err := base64.RawURLEncoding.DecodeString(topic.ID)
+		if _, known := t.first[topic.Topic]; known && err == nil && len(id) == 16 {
+			t.first[topic.Topic] = state.LogID{Topic: [16]byte(id)}
+		}
+	}
+}
+
+// ID returns the current id of a topic, or zero if it does not exist.
+func (m *Manager) ID(ctx context.Context, name string) (state.LogID, error) {
+	ids, err := m.lookUp(ctx, name)
+	return ids[name], err
+}
+
+// LastID returns the result of the last lookup of a topic.
+func (m *Manager) LastID(name string) state.LogID {
+	m.ids.mu.Lock()
+	defer m.ids.mu.Unlock()
+	return m.ids.latest[name]
+}
+
+// PlanID implements worker.Topics.
+func (m *Manager) PlanID() state.LogID { return m.LastID(plan.ManifestTopicName(m.app)) }
+
+// changed reports whether a topic was deleted and created again since the last run, or since this process started.
+func (t *topicIDs) changed(name string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return !t.first[name].Matches(t.latest[name])
+}
+
+// topicNames returns the topics of ordered partitions.
+func topicNames(partitions []client.Partition) []string {
+	names := make([]string, len(partitions))
+	for i, p := range partitions {
+		names[i] = p.Topic
+	}
+	return slices.Compact(names)
+}

@@ -1,0 +1,129 @@
+package topics
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/changelog"
+	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/internal/worker"
+)
+
+// settleBeginnings determines where the sources with plan.Latest begin. That depends on the first start of the app.
+func (m *Manager) settleBeginnings(ctx context.Context) (err error) {
+	ids := make(map[string]string)
+	for i := range m.plan.SubTopologies {
+		for _, s := range m.plan.SubTopologies[i].Sources {
+			if s.Start == plan.Latest && !s.Internal {
+				ids[s.Name] = plantopic.TopicID(m.LastID(s.Name).Topic)
+			}
+		}
+	}
+	if len(ids) == 0 {
+		return nil
+	}
+	if err := m.createInternal(ctx, []client.NewTopic{m.planTopic()}); err != nil {
+		return err
+	}
+	m.beginnings, err = plantopic.Settle(ctx, m.client, m.app, ids, func(topic string) ([]int64, error) { return m.firstBeginning(ctx, topic) }, m.cfg.Now)
+	return err
+}
+
+// firstBeginning returns the ends of a topic's partitions. It returns nothing if the app has read the topic before, without
+// plan.Latest: partitions without an offset were added since then.
+func (m *Manager) firstBeginning(ctx context.Context, topic string) (offsets []int64, err error) {
+	var partitions []client.Partition
+	for i := range m.Layout().Partitions[topic] {
+		partitions = append(partitions, client.Partition{Topic: topic, Partition: i})
+	}
+	committed, err := m.client.CommittedOffsets(ctx, m.app, partitions)
+	if err != nil || len(committed) > 0 {
+		return nil, err
+	}
+	ends, err := m.client.ListOffsets(ctx, partitions, client.LatestOffset, false)
+	for _, p := range partitions {
+		offsets = append(offsets, ends[p])
+	}
+	return offsets, err
+}
+
+// beginAt returns where a source without a committed offset begins.
+func (m *Manager) beginAt(ctx context.Context, p client.Partition, start plan.Offset) (int64, error) {
+	offset, err := m.client.ListOffset(ctx, p, client.EarliestOffset)
+	for errors.Is(err, client.ErrUnknownTopic) && pause.For(ctx, time.Second) { // a broker may not know the topic yet
+		offset, err = m.client.ListOffset(ctx, p, client.EarliestOffset)
+	}
+	if start == plan.Latest {
+		offset = max(offset, m.beginnings.Of(p, plantopic.TopicID(m.LastID(p.Topic).Topic)))
+	}
+	return offset, err
+}
+
+// Positions implements worker.Topics.
+func (m *Manager) Positions(ctx context.Context, id plan.TaskID, partitions []client.Partition) (at map[client.Partition]worker.Position, forgotten bool, err error) {
+	committed, err := m.client.CommittedOffsets(ctx, m.app, partitions)
+	if err != nil {
+		return nil, false, err
+	}
+	names := topicNames(slices.SortedFunc(slices.Values(partitions), client.Partition.Compare))
+	ids, err := m.lookUp(ctx, names...)
+	for err == nil && len(ids) < len(names) && pause.For(ctx, time.Second) { // a deleted topic may be created again
+		ids, err = m.lookUp(ctx, names...)
+	}
+	if err == nil && len(committed) == 0 && !slices.ContainsFunc(names, m.ids.changed) {
+		forgotten, err = m.hasNoOffsets(ctx)
+	}
+	at = make(map[client.Partition]worker.Position)
+	for _, s := range m.plan.Of(id).Sources {
+		p := client.Partition{Topic: s.FullName(m.app), Partition: id.Partition}
+		if err != nil || !slices.Contains(partitions, p) {
+			continue
+		}
+		o, ok := committed[p]
+		// Some brokers delete committed offsets together with the topic, others keep them.
+		noted := state.LogID{Topic: plan.ParseNote(o.Metadata).Topic}
+		if ok && !noted.Matches(ids[p.Topic]) || !ok && m.ids.changed(p.Topic) {
+			m.monitor.Reset(p.Topic, fmt.Errorf("%s: %w: reading the new topic from its beginning", p, client.ErrTopicRecreated))
+			o, ok = client.Offset{}, false
+		}
+		if !ok {
+			o.Offset, err = m.beginAt(ctx, p, s.Start)
+		}
+		at[p] = worker.Position{Topic: ids[p.Topic].Topic, Offset: o.Offset, Committed: ok, Note: o.Metadata}
+	}
+	return at, forgotten, err
+}
+
+// hasNoOffsets reports whether the group has no offsets of any task. Sinks may have committed since these were lost.
+func (m *Manager) hasNoOffsets(ctx context.Context) (bool, error) {
+	all, err := m.client.CommittedOffsets(ctx, m.app, nil)
+	for _, sub := range m.plan.SubTopologies {
+		for _, s := range sub.Sinks {
+			maps.DeleteFunc(all, func(p client.Partition, _ client.Offset) bool { return s.Target != nil && p.Topic == s.FullName(m.app) })
+		}
+	}
+	return len(all) == 0, err
+}
+
+// Bounds implements worker.Topics.
+func (m *Manager) Bounds(ctx context.Context, p client.Partition) (b changelog.Bounds, err error) {
+	b.TombstoneRetention = m.tombstones[p.Topic]
+	if b.Start, err = m.client.ListOffset(ctx, p, client.EarliestOffset); err != nil {
+		return b, err
+	}
+	if b.End, err = m.client.ListOffset(ctx, p, client.LatestOffset); err != nil {
+		return b, err
+	}
+	// Look up the id last. If the topic was deleted and created again in the meantime, the store has the new id and the
+	// ends of the old topic. Then the restore fails and is repeated.
+	b.Log, err = m.ID(ctx, p.Topic)
+	return b, err
+}

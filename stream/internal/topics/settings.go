@@ -1,0 +1,78 @@
+package topics
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/state"
+)
+
+// changelogPolicy returns the cleanup policy of a changelog. Nothing is deleted by age or size. But the app deletes
+// expired windows, and Kafka allows that only with the policy "delete".
+func changelogPolicy(spec state.Spec) string {
+	if spec.Kind.Expires() {
+		return "compact,delete"
+	}
+	return "compact"
+}
+
+// settleConfigs corrects the settings of internal topics. It returns an error if records are at risk and the app may not
+// change the setting.
+func (m *Manager) settleConfigs(ctx context.Context, wanted []client.NewTopic) error {
+	names := make([]string, len(wanted))
+	for i, t := range wanted {
+		names[i] = t.Name
+	}
+	found, err := m.client.TopicConfigs(ctx, names...)
+	if errors.Is(err, client.ErrNotAuthorized) {
+		m.log.Warn().Err(err).Strs("topics", names).Msg("the app may not read the settings of its internal topics: allow DESCRIBE_CONFIGS, " +
+			"or check that they do not delete records by age or size and do not change timestamps")
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	for _, t := range wanted {
+		required, useful := plantopic.CompareConfig(found[t.Name], t.Config)
+		if len(required) > 0 {
+			if err := m.client.AlterConfigs(ctx, client.TopicResource(t.Name), required); err != nil {
+				return fmt.Errorf("the settings of internal topic %q would delete or reject records or change their timestamps, "+
+					"and the app may not correct them: run\n\t%s\n%w", t.Name, alterCommand(t.Name, required), err)
+			}
+			m.log.Warn().Str("topic", t.Name).Any("settings", required).Any("before", valuesOf(found[t.Name], required)).
+				Msg("corrected settings of an internal topic that would delete or reject records or change their timestamps")
+		}
+		if len(useful) > 0 {
+			if err := m.client.AlterConfigs(ctx, client.TopicResource(t.Name), useful); err != nil {
+				m.log.Info().Err(err).Str("topic", t.Name).Any("settings", useful).Msg("the cluster does not allow better settings of an internal topic; continuing without them")
+			}
+		}
+		// The former value counts even if it was raised now, because compaction may already have removed deletions.
+		if ms, err := strconv.ParseInt(found[t.Name]["delete.retention.ms"].Value, 10, 64); err == nil {
+			m.tombstones[t.Name] = ms
+		}
+	}
+	return nil
+}
+
+func valuesOf(found map[string]client.ConfigEntry, of map[string]string) map[string]string {
+	out := make(map[string]string, len(of))
+	for name := range of {
+		out[name] = found[name].Value
+	}
+	return out
+}
+
+func alterCommand(topic string, config map[string]string) string {
+	command := "leat topic alter " + topic
+	for _, name := range slices.Sorted(maps.Keys(config)) {
+		command += " --config " + name + "=" + config[name]
+	}
+	return command
+}

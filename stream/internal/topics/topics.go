@@ -1,0 +1,242 @@
+// Package topics keeps the topics of an app in order. At the start it compares the plan with that of the last run, and
+// creates and checks the internal topics. Later it notices topics that are deleted, created again or enlarged, measures
+// lag and progress, and deletes records that are no longer needed. It tells workers where their tasks continue.
+package topics
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/monitor"
+	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/internal/worker"
+)
+
+// Config configures a [Manager].
+type Config struct {
+	App     string
+	Plan    *plan.Physical
+	Client  *client.Client
+	Monitor *monitor.Monitor
+	// These are those of stream.Config.
+	Now                    func() time.Time
+	ReplicationFactor      int16
+	AcceptIncompatiblePlan bool
+}
+
+// Manager knows the topics of an app. After Prepare it is safe for concurrent use.
+type Manager struct {
+	// Checked gets the topics after each check, and those that were deleted and created again since the last one. Set it
+	// before Watch and Refresh. It must not block.
+	Checked func(found map[string]*client.Topic, recreated []*client.Topic)
+
+	cfg     Config
+	app     string
+	plan    *plan.Physical
+	client  *client.Client
+	monitor *monitor.Monitor
+	log     zerolog.Logger
+
+	// Prepare sets these. repartition contains the internal topics whose processed records are deleted. tombstones is
+	// the time in milliseconds for which each changelog keeps the deletion of a key.
+	repartition map[string]bool
+	tombstones  map[string]int64
+	beginnings  plantopic.Beginnings
+
+	layout   atomic.Pointer[assign.Layout]
+	progress sync.Map // plan.Progress by sub-topology
+	// Each of these has a lock. That of watched is taken first, and the others are never held together.
+	watched watched
+	ids     topicIDs
+	purge   purge
+}
+
+var _ worker.Topics = (*Manager)(nil)
+
+// New returns a manager. It does not ask the cluster yet.
+func New(cfg Config) *Manager {
+	return &Manager{
+		cfg: cfg, app: cfg.App, plan: cfg.Plan, client: cfg.Client, monitor: cfg.Monitor, log: cfg.Monitor.Log,
+		repartition: make(map[string]bool), tombstones: make(map[string]int64), watched: watched{missing: make(map[string]int)},
+		purge: purge{due: make(map[client.Partition]int64), done: make(map[client.Partition]int64)},
+	}
+}
+
+// Layout combines the plan with the topics of the cluster. The layout is replaced when topics get more partitions, so call
+// Layout once if all parts of a decision must see the same one.
+func (m *Manager) Layout() *assign.Layout { return m.layout.Load() }
+
+// Internal reports whether a source is a topic of the app itself, which must not lose records.
+func (m *Manager) Internal(source string) bool { return m.repartition[source] }
+
+// Prepare combines the plan with the topics of the cluster, compares it with the plan of the last run and creates
+// missing internal topics. It writes the plan first, so that no internal topic exists without one.
+func (m *Manager) Prepare(ctx context.Context) error {
+	ran, err := m.layOut(ctx)
+	if err != nil {
+		return err
+	}
+	m.client.ExpectTopics() // from here on, the app asks only about topics that it has seen or created
+	if err := m.settlePlan(ctx, ran); err != nil {
+		return err
+	}
+	if err := m.settleBeginnings(ctx); err != nil {
+		return err
+	}
+	wanted := m.internalTopics()
+	if ran || len(wanted) > 0 {
+		wanted = append(wanted, m.planTopic())
+	}
+	if err := m.createInternal(ctx, wanted); err != nil {
+		return err
+	}
+	return m.lookUpIDs(ctx)
+}
+
+// planTopic describes the topic that contains the plan of the app.
+func (m *Manager) planTopic() client.NewTopic {
+	return plantopic.Describe(m.app, m.cfg.ReplicationFactor)
+}
+
+// layOut combines the plan with the topics of the cluster. ran reports whether the cluster has a plan of the app.
+func (m *Manager) layOut(ctx context.Context) (ran bool, err error) {
+	manifest := plan.ManifestTopicName(m.app)
+	names := m.usedTopics()
+	if slices.Contains(names, manifest) {
+		return false, fmt.Errorf("the topology uses topic %q, which contains the plan of the app: use another topic or AppID", manifest)
+	}
+	topics, err := m.client.Topics(ctx, append(names, manifest)...)
+	if err != nil {
+		return false, err
+	}
+	_, ran = topics[manifest]
+	counts := make(map[string]int32)
+	for name, t := range topics {
+		counts[name] = int32(len(t.Partitions))
+	}
+	m.ids.note(topics)
+	layout, err := assign.NewLayout(m.plan, m.app, counts)
+	m.layout.Store(layout)
+	return ran, err
+}
+
+// usedTopics returns the topics that the plan reads and writes, with all internal topics, in order.
+func (m *Manager) usedTopics() []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(m.plan.Topics(m.app)))))
+}
+
+// Reads returns the partitions that tasks read, in order.
+func (m *Manager) Reads(layout *assign.Layout, tasks ...plan.TaskID) []client.Partition {
+	var out []client.Partition
+	for _, id := range tasks {
+		for _, topic := range layout.Reads(m.plan, m.app, id) {
+			out = append(out, client.Partition{Topic: topic, Partition: id.Partition})
+		}
+	}
+	slices.SortFunc(out, client.Partition.Compare)
+	return slices.Compact(out)
+}
+
+// internalTopics describes the repartition and changelog topics, ordered by name.
+func (m *Manager) internalTopics() []client.NewTopic {
+	byName := make(map[string]client.NewTopic)
+	add := func(name string, partitions int32, config map[string]string) {
+		byName[name] = client.NewTopic{Name: name, Partitions: partitions, Replication: m.cfg.ReplicationFactor, Config: config}
+	}
+	repartition := func(t plan.Topic) {
+		if name := t.FullName(m.app); t.Internal {
+			// Records are never deleted by age, because a late reader needs all of them. See Purge.
+			m.repartition[name] = true
+			add(name, m.Layout().Partitions[name], plantopic.Config("delete"))
+		}
+	}
+	for i := range m.plan.SubTopologies {
+		s := &m.plan.SubTopologies[i]
+		for _, source := range s.Sources {
+			if source.Redrive {
+				m.repartition[source.Name] = true
+			}
+			repartition(source.Topic)
+		}
+		for _, sink := range s.Sinks {
+			repartition(sink.Topic)
+		}
+		for _, spec := range s.Logged() {
+			add(plan.ChangelogTopic(m.app, spec.Name), m.TaskCount(s.ID), plantopic.Config(changelogPolicy(spec)))
+		}
+	}
+	out := make([]client.NewTopic, 0, len(byName))
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		out = append(out, byName[name])
+	}
+	return out
+}
+
+// TaskCount returns the number of tasks of a sub-topology.
+func (m *Manager) TaskCount(sub int) int32 {
+	var n int32
+	for _, t := range m.Layout().Tasks {
+		if t.SubTopology == sub {
+			n++
+		}
+	}
+	return n
+}
+
+// createInternal creates missing internal topics and checks the partitions of the others. Another process may create the same
+// topics at the same time.
+func (m *Manager) createInternal(ctx context.Context, wanted []client.NewTopic) error {
+	if len(wanted) == 0 {
+		return nil
+	}
+	names := make([]string, len(wanted))
+	for i, t := range wanted {
+		names[i] = t.Name
+	}
+	for try := 0; ; try++ {
+		topics, err := m.client.Topics(ctx, names...)
+		if err != nil {
+			return err
+		}
+		var missing []client.NewTopic
+		for _, w := range wanted {
+			t, ok := topics[w.Name]
+			if !ok {
+				missing = append(missing, w)
+				continue
+			}
+			if n := int32(len(t.Partitions)); n != w.Partitions {
+				return fmt.Errorf("internal topic %q has %d partitions, but the topology needs %d, because its input has changed: "+
+					"start the app over with `leat app reset %s`, or run it under another AppID", w.Name, n, w.Partitions, m.app)
+			}
+		}
+		if len(missing) == 0 {
+			return m.settleConfigs(ctx, wanted)
+		}
+		if try > 100 {
+			return fmt.Errorf("internal topic %q was created, but the brokers do not list it: check that Config.Bootstrap names brokers of one cluster", missing[0].Name)
+		}
+		for _, t := range missing {
+			err := plantopic.Create(ctx, m.client, t)
+			if errors.Is(err, client.ErrTopicExists) && pause.For(ctx, 20*time.Millisecond) {
+				continue // another process has just created it
+			}
+			if err != nil {
+				return err
+			}
+			m.log.Info().Str("topic", t.Name).Int32("partitions", t.Partitions).Msg("created an internal topic")
+		}
+	}
+}

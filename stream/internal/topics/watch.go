@@ -1,0 +1,176 @@
+package topics
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/pause"
+)
+
+var (
+	// ErrTopicDeleted means that a topic of the app was deleted. The app continues with it after it is created again.
+	ErrTopicDeleted = errors.New("topic was deleted")
+	// ErrPartitionsAdded means that a topic by which the state of the app is partitioned has more partitions than before. The app
+	// fails, because keys are now in other partitions than their state.
+	ErrPartitionsAdded = errors.New("the number of partitions of a topic has changed, but the state of the app depends on it")
+)
+
+// watched is the result of the last check of the topics.
+type watched struct {
+	mu      sync.Mutex
+	missing map[string]int // how often in a row a topic was not there
+	// ids are those of the last check. Manager.ids can be newer, because a task looks up its topics when it opens. The other
+	// tasks do not learn of a change from that.
+	ids map[string]state.LogID
+}
+
+// deletedAfter is the number of consecutive checks after which a missing topic counts as deleted. A broker that has just
+// started may not know the topic yet.
+const deletedAfter = 2
+
+// Watch checks the topics at an interval until ctx ends. It calls reassign if the group has to assign new tasks. static
+// reports whether this process is a static member.
+func (m *Manager) Watch(ctx context.Context, interval time.Duration, static bool, reassign func()) {
+	// A static member that comes back gets its former assignment, without a new one for the group. No process may have noticed
+	// changes of the topics in the meantime.
+	mayLack := static
+	for pause.For(ctx, interval) {
+		changed, err := m.Refresh(ctx)
+		if mayLack && err == nil && !changed {
+			changed, mayLack = m.lacksReader(ctx), false
+		}
+		if err != nil {
+			m.monitor.Fail(err)
+			return
+		}
+		if changed {
+			reassign()
+		}
+	}
+}
+
+// lacksReader reports whether a partition has no task. The first commit of a task covers all partitions that it reads.
+func (m *Manager) lacksReader(ctx context.Context) bool {
+	layout := m.Layout()
+	partitions := m.Reads(layout, layout.Tasks...)
+	committed, err := m.client.CommittedOffsets(ctx, m.app, partitions)
+	return err == nil && slices.ContainsFunc(partitions, func(p client.Partition) bool {
+		_, ok := committed[p]
+		return !ok
+	})
+}
+
+// Refresh applies the plan to the present topics. changed reports whether the app has to read other partitions. After an error
+// the app cannot continue.
+//
+// Processes may notice a change at different times. The first one asks for a new assignment. The leader of the group calls
+// it before it assigns tasks, and so does a process that gets an unknown task.
+func (m *Manager) Refresh(ctx context.Context) (changed bool, err error) {
+	used := m.usedTopics()
+	topics, err := m.client.Topics(ctx, slices.Concat(used, m.plan.Globals)...)
+	if err != nil {
+		if ctx.Err() == nil {
+			m.log.Debug().Err(err).Msg("looking for changes of topics failed; trying again")
+		}
+		return false, nil
+	}
+	w := &m.watched
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	before := m.Layout()
+	for _, name := range used {
+		if n, known := before.Partitions[name]; n > 0 || !known { // it was there
+			m.notePresence(name, topics[name] != nil)
+		}
+	}
+	now := maps.Clone(before.Partitions)
+	for name := range now {
+		t, there := topics[name]
+		if !there {
+			continue // its partitions count until it is back
+		}
+		// A lower number comes from a broker that does not know the new partitions yet, or from a topic that was deleted
+		// and created again.
+		if n := int32(len(t.Partitions)); n > now[name] || !w.ids[name].Matches(state.LogID{Topic: t.ID}) {
+			now[name] = n
+		}
+	}
+	var recreated []*client.Topic
+	for name, t := range topics {
+		if !w.ids[name].Matches(state.LogID{Topic: t.ID}) {
+			recreated = append(recreated, t)
+		}
+		w.ids[name] = state.LogID{Topic: t.ID}
+	}
+	m.ids.note(topics)
+	if !maps.Equal(now, before.Partitions) {
+		if changed, err = m.resize(before, now); err != nil {
+			return false, err
+		}
+	}
+	m.Checked(topics, recreated)
+	return changed, nil
+}
+
+// resize replaces the layout after the numbers of partitions have changed. It reports whether tasks read other partitions now.
+func (m *Manager) resize(before *assign.Layout, now map[string]int32) (bool, error) {
+	if store, topic, moved := before.Moved(m.plan, m.app, now); moved {
+		return false, fmt.Errorf("topic %q had %d partitions and has %d: %w: tasks of store %q would get keys whose state is in other tasks: "+
+			"start the app over with `leat app reset %s`. Or add a Repartition before the store and start again. That keeps the %d partitions of the store and its state, "+
+			"but records that were processed since the change may have been counted in the wrong partition",
+			topic, before.Partitions[topic], now[topic], ErrPartitionsAdded, store, m.app, before.Partitions[topic])
+	}
+	layout, err := assign.NewLayout(m.plan, m.app, now)
+	if err != nil {
+		return false, fmt.Errorf("the numbers of partitions of topics have changed: %w", err)
+	}
+	m.layout.Store(layout)
+	for name, n := range now {
+		if was := before.Partitions[name]; n != was {
+			m.log.Info().Str("topic", name).Int32("before", was).Int32("partitions", n).Msg("the number of partitions of a topic has changed")
+		}
+	}
+	read, _, _ := m.plan.Topics(m.app)
+	return slices.ContainsFunc(read, func(name string) bool { return before.Partitions[name] != now[name] }), nil
+}
+
+// notePresence reports the deletion of a topic, and its return.
+func (m *Manager) notePresence(topic string, there bool) {
+	missing := m.watched.missing
+	switch {
+	case there:
+		if missing[topic] >= deletedAfter {
+			m.log.Info().Str("topic", topic).Msg("a deleted topic was created again")
+		}
+		delete(missing, topic)
+	case missing[topic] < deletedAfter:
+		missing[topic]++
+		if missing[topic] == deletedAfter {
+			err := fmt.Errorf("topic %q: %w: the app waits until it is created again", topic, ErrTopicDeleted)
+			m.log.Warn().Str("topic", topic).Msg("a topic was deleted; waiting until it is created again")
+			m.monitor.Report(err)
+		}
+	}
+}
+
+// Missing returns the deleted topics in order.
+func (m *Manager) Missing() []string {
+	m.watched.mu.Lock()
+	defer m.watched.mu.Unlock()
+	var out []string
+	for topic, looks := range m.watched.missing {
+		if looks >= deletedAfter {
+			out = append(out, topic)
+		}
+	}
+	slices.Sort(out)
+	return out
+}

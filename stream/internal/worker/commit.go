@@ -1,0 +1,145 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// commitDue commits, schedules the next commit, and ends the recoveries that have waited for a commit.
+func (w *Worker) commitDue() error {
+	if w.state == Deferring && w.overdue() > w.cfg.TransactionTimeout/4 {
+		w.enter(Deferring) // the functions are still as slow
+	}
+	w.eachRunning(w.cfg.Observer.Measure)
+	w.nextCommit = w.now.Add(w.cfg.CommitInterval)
+	if err := w.commit(w.ctx); err != nil {
+		return err
+	}
+	return w.settle()
+}
+
+// overdue returns for how long the present step has delayed the commit.
+func (w *Worker) overdue() time.Duration {
+	now := w.cfg.Now()
+	return min(now.Sub(w.nextCommit), now.Sub(w.began))
+}
+
+// commit runs the five steps of the package comment. After an error, the tasks must return to their last commit.
+func (w *Worker) commit(ctx context.Context) error {
+	var dirty []*Task
+	for _, t := range w.tasks {
+		if t.Dirty() {
+			dirty = append(dirty, t)
+		}
+	}
+	if len(dirty) == 0 {
+		return nil
+	}
+	if ctx.Err() != nil || w.producer == nil || w.state == Failed {
+		return errInterrupted
+	}
+	w.ctx = ctx
+	begin := w.cfg.Now()
+	offsets := make(map[client.Partition]client.Offset)
+	for _, t := range dirty {
+		if err := w.flush(t); err != nil {
+			return t.blame(err)
+		}
+		for _, o := range t.Operators.Offsets(nil) {
+			p := client.Partition{Topic: o.Topic, Partition: t.ID.Partition}
+			offsets[p] = client.Offset{Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: o.Note}
+		}
+	}
+	if err := w.publish(ctx, offsets); err != nil {
+		return err
+	}
+	w.failpoint("before store apply")
+	if err := w.apply(dirty); err != nil {
+		return err
+	}
+	for p, o := range offsets {
+		w.cfg.Topics.Processed(p, o.Offset)
+	}
+	w.restarts, w.slow = restarts{}, nil
+	w.cfg.Observer.Committed(dirty, offsets, w.cfg.Now().Sub(begin))
+	w.failpoint("before checkpoint")
+	defer w.failpoint("after checkpoint")
+	return w.checkpoint()
+}
+
+// flush writes the caches of a task. If the operators behind its stores are slow, fewer results may wait for the next
+// flush, so that a commit takes less time than a transaction may.
+func (w *Worker) flush(t *Task) error {
+	waiting, begin := t.Operators.Pending(), w.cfg.Now()
+	if err := t.Operators.Prepare(); err != nil {
+		return err
+	}
+	bound := w.cfg.TransactionTimeout / 8
+	switch took := w.cfg.Now().Sub(begin); {
+	case took > bound && waiting > 0:
+		t.Operators.LimitFlush(max(1, int(int64(waiting)*int64(bound)/int64(took))))
+	case took < bound/4 && t.Operators.Full():
+		t.Operators.LimitFlush(2 * waiting)
+	}
+	return nil
+}
+
+// publish commits the output and the offsets.
+func (w *Worker) publish(ctx context.Context, offsets map[client.Partition]client.Offset) error {
+	w.failpoint("before produce")
+	if err := w.producer.Flush(ctx); err != nil {
+		return err
+	}
+	w.failpoint("after produce")
+	if err := w.producer.CommitOffsets(ctx, offsets); err != nil || !w.cfg.ExactlyOnce {
+		return err
+	}
+	w.failpoint("after offsets")
+	if err := w.producer.CommitTransaction(ctx); err != nil {
+		return err
+	}
+	w.failpoint("after end")
+	return nil
+}
+
+// apply applies a commit to the stores.
+func (w *Worker) apply(committed []*Task) error {
+	var failed []error
+	for _, t := range committed {
+		t.logged = false
+		failed = append(failed, t.Operators.Committed())
+		if r := w.recoveries[t.ID]; r != nil {
+			r.committed(t.position())
+			t.Operators.RunAgain(r.ofTask.attempts)
+		}
+		for i, s := range t.Stores {
+			if before := s.ExpiredBefore(); before > 0 {
+				w.cfg.Topics.Expired(w.cfg.Changelog(t.ID, t.Sub.Stores[i]), before)
+			}
+		}
+	}
+	return errors.Join(failed...)
+}
+
+// checkpoint makes the checkpoints that are due. Call it directly after a commit.
+func (w *Worker) checkpoint() error {
+	now := w.cfg.Now()
+	var failed []error
+	w.eachRunning(func(t *Task) {
+		for _, s := range t.Stores {
+			if s.CheckpointDue(now) {
+				failed = append(failed, s.Checkpoint(now))
+			}
+		}
+	})
+	return errors.Join(failed...)
+}
+
+func (w *Worker) failpoint(step string) {
+	if w.cfg.Failpoint != nil {
+		w.cfg.Failpoint(step)
+	}
+}

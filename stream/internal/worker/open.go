@@ -1,0 +1,203 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/changelog"
+	"github.com/leatlog/leat/stream/internal/task"
+)
+
+// found is the result of the jobs of a task.
+type found struct {
+	positions map[client.Partition]Position
+	forgotten bool // see Topics.Positions
+	stores    []*changelog.Store
+	err       error
+}
+
+// background starts work as the job of the task, unless it has started before. It reports whether the work is done. Then
+// t.found.err is its result.
+func (t *Task) background(work func(context.Context) error) bool {
+	if t.job == nil {
+		var ctx context.Context
+		ctx, t.cancel = context.WithCancel(context.Background())
+		t.job = t.worker.host.Start(func() { t.found.err = work(ctx) })
+	}
+	if !t.job.Done() {
+		return false
+	}
+	t.cancel()
+	t.job = nil
+	return true
+}
+
+// open is the turn of a task that is opening.
+func (t *Task) open() (worked bool, err error) {
+	if !t.background(t.lookUpWithRoom) {
+		return false, nil
+	}
+	if err = t.found.err; err == nil {
+		err = t.create()
+	}
+	if err != nil {
+		return true, unrecoverable{fmt.Errorf("task %s: open: %w", t.ID, err)}
+	}
+	return true, nil
+}
+
+// lookUpWithRoom calls lookUp when the disk has space for the stores. A task without space keeps opening: it stays in
+// this process, which stays in the group, and it keeps no transaction open.
+func (t *Task) lookUpWithRoom(ctx context.Context) error {
+	disk := t.worker.cfg.Disk
+	if disk == nil || !t.onDisk() {
+		return t.lookUp(ctx)
+	}
+	for {
+		if err := disk.AwaitRoom(ctx); err != nil {
+			return err
+		}
+		if err := t.lookUp(ctx); !errors.Is(err, state.ErrNoSpace) || disk.Room() == nil {
+			return err
+		}
+		closeAll(t.found.stores) // the disk has become full in the meantime
+		t.found.stores = nil
+	}
+}
+
+// lookUp finds the offsets at which the task continues, and then opens its stores. The package comment explains the order.
+func (t *Task) lookUp(ctx context.Context) (err error) {
+	cfg := t.worker.cfg
+	var read []client.Partition
+	for _, topic := range t.layout.Reads(cfg.Plan, cfg.App, t.ID) {
+		read = append(read, client.Partition{Topic: topic, Partition: t.ID.Partition})
+	}
+	if t.found.positions, t.found.forgotten, err = cfg.Topics.Positions(ctx, t.ID, read); err != nil {
+		return err
+	}
+	var copies []*changelog.Store
+	if cfg.Standby != nil {
+		copies = cfg.Standby(t.ID)
+	}
+	defer func() { closeAll(copies) }()
+	for _, spec := range t.Sub.Stores {
+		var copied *changelog.Store
+		if !spec.NoChangelog && len(copies) > 0 {
+			copied, copies = copies[0], copies[1:]
+		}
+		s, err := cfg.takeOver(ctx, t.ID, spec, copied)
+		if err != nil {
+			return fmt.Errorf("store %q: %w", spec.Name, err)
+		}
+		t.found.stores = append(t.found.stores, s)
+	}
+	return nil
+}
+
+// closeAll closes stores that no operator has written to.
+func closeAll(stores []*changelog.Store) {
+	for _, s := range stores {
+		_ = s.Close() // the next opening verifies the store
+	}
+}
+
+// takeOver continues with the copy that a standby has left of a store. If there is no usable one, it opens the store.
+func (c *Config) takeOver(ctx context.Context, id plan.TaskID, spec state.Spec, copied *changelog.Store) (*changelog.Store, error) {
+	if copied != nil {
+		bounds, err := c.Topics.Bounds(ctx, c.Changelog(id, spec))
+		if err == nil && copied.Promote(bounds) {
+			return copied, nil
+		}
+		closeAll([]*changelog.Store{copied})
+	}
+	return c.OpenStore(ctx, id, spec)
+}
+
+// OpenStore looks up the ends of the changelog of a store, and opens the store for a task or a standby.
+func (c *Config) OpenStore(ctx context.Context, id plan.TaskID, spec state.Spec) (s *changelog.Store, err error) {
+	p, bounds := c.Changelog(id, spec), changelog.Bounds{Log: c.Topics.PlanID()}
+	if !spec.NoChangelog {
+		asked := c.Now()
+		if bounds, err = c.Topics.Bounds(ctx, p); err != nil {
+			return nil, err
+		}
+		bounds.Time = asked.UnixMilli()
+	}
+	if s, err = changelog.Open(ctx, c.Backend(spec), id.String(), spec, bounds, c.CheckpointIntervalOf(id)); err != nil {
+		return nil, err
+	}
+	_, _, reason := s.RestoreFrom()
+	if reason == changelog.OtherLog {
+		c.Observer.Reset(p.Topic, fmt.Errorf("task %s: store %q contains the state of another changelog: "+
+			"the topic was deleted, or the state directory belongs to another app or cluster: restoring the store from the present changelog", id, spec.Name))
+	}
+	// Compaction keeps the latest record of each key. Only changelogs of windows, which expire, lose their beginning regularly.
+	if bounds.Start > 0 && !spec.Kind.Expires() && reason != changelog.FromCheckpoint {
+		if !c.AcceptLostRecords {
+			closeAll([]*changelog.Store{s})
+			return nil, RefuseLoss(c.App, &LostRecordsError{Topic: p.Topic, Partition: p.Partition, To: bounds.Start})
+		}
+		c.Observer.Lost(p, 0, bounds.Start)
+	}
+	return s, nil
+}
+
+// Changelog returns the changelog partition of a store.
+func (c *Config) Changelog(id plan.TaskID, spec state.Spec) client.Partition {
+	return client.Partition{Topic: plan.ChangelogTopic(c.App, spec.Name), Partition: id.Partition}
+}
+
+// CheckpointIntervalOf returns a slightly different interval for each task, so that not all checkpoints happen at the same time.
+func (c *Config) CheckpointIntervalOf(id plan.TaskID) time.Duration {
+	return c.CheckpointInterval - c.CheckpointInterval/16*time.Duration((id.SubTopology*3+int(id.Partition))%8)
+}
+
+// create creates the queues of the task and begins to restore its stores.
+func (t *Task) create() (err error) {
+	w := t.worker
+	observer := w.cfg.Observer
+	cfg := task.Config{
+		App: w.cfg.App, Sub: t.Sub, ID: t.ID, PartitionOf: client.PartitionOf, Outputs: t.connect(), RowSize: t.rowSize,
+		WallTime:   func() int64 { return w.now.UnixMilli() },
+		Progress:   func() plan.Progress { return w.cfg.Topics.Progress(t.Sub.ID) },
+		CacheBytes: w.cfg.CacheBytes(), IdleTimeout: w.cfg.IdleTimeout, Globals: w.cfg.Globals,
+		Dropped: observer.Dropped, Lost: observer.Unreadable, Warn: observer.Warn, Interrupt: &w.yield, Call: t.queueCall,
+	}
+	for _, p := range t.Sources {
+		cfg.Partitions = append(cfg.Partitions, t.layout.Partitions[p.Topic])
+		cfg.TopicIDs = append(cfg.TopicIDs, t.found.positions[p].Topic)
+	}
+	for i, s := range t.found.stores {
+		cfg.Stores = append(cfg.Stores, s)
+		if !t.Sub.Stores[i].NoChangelog {
+			s.WriteTo(changelogWriter{t, i})
+		}
+	}
+	if t.Operators, err = task.New(cfg); err != nil {
+		return err
+	}
+	t.Stores, t.phase = t.found.stores, restoring
+	for i, p := range t.Sources {
+		if at := t.found.positions[p]; t.Operators.Reads(i) {
+			t.Operators.Begin(i, at.Offset, at.Committed, at.Note)
+		}
+	}
+	for i := range t.Stores {
+		t.beginRestore(i)
+	}
+	return nil
+}
+
+// SkipUnreadable returns the function that reports skipped records of changelogs and global tables, or nil if records
+// that cannot be read must not be skipped.
+func (c *Config) SkipUnreadable() func(topic string, first, last int64, err error) {
+	if !c.AcceptLostRecords {
+		return nil
+	}
+	return c.Observer.Unreadable
+}

@@ -1,0 +1,302 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/changelog"
+	"github.com/leatlog/leat/stream/internal/task"
+)
+
+// taskBudget is the number of records after which the next task gets its turn.
+const taskBudget = 4096
+
+// phase is a part of the life of a task, see the package comment.
+type phase uint8
+
+const (
+	opening phase = iota
+	restoring
+	running
+)
+
+// Task is a task with its connections to the cluster. Only its worker changes the exported fields.
+type Task struct {
+	ID  plan.TaskID
+	Sub *plan.SubTopology
+	// Sources has the partition of each of Sub.Sources. The task reads only those that exist.
+	Sources []client.Partition
+	// Operators and Stores are nil while the task is opening. Stores has one for each of Sub.Stores.
+	Operators *task.Task
+	Stores    []*changelog.Store
+	// Busy is the duration of all turns so far.
+	Busy time.Duration
+
+	worker *Worker
+	layout *assign.Layout // at the time of the opening
+	phase  phase
+
+	// job opens the task or finishes its restore. It owns found, and the stores in it, until it is done.
+	job    Job
+	cancel context.CancelFunc
+	found  found
+
+	restores   []*restore
+	feeds      []Feed   // of the sources, nil for those that are not fetched
+	changelogs []Output // of the stores, nil for those without one
+	logged     bool     // a changelog was written since the last commit
+	calls      *calls   // nil before the first call of an operator
+}
+
+func newTask(w *Worker, id plan.TaskID) *Task {
+	t := &Task{ID: id, Sub: w.cfg.Plan.Of(id), worker: w, layout: w.cfg.Topics.Layout()}
+	for _, s := range t.Sub.Sources {
+		t.Sources = append(t.Sources, client.Partition{Topic: s.FullName(w.cfg.App), Partition: id.Partition})
+	}
+	t.feeds = make([]Feed, len(t.Sources))
+	return t
+}
+
+// Running reports whether the task is restored and has started.
+func (t *Task) Running() bool { return t.phase == running }
+
+// Dirty reports whether a commit would change something.
+func (t *Task) Dirty() bool { return t.phase == running && (t.logged || t.Operators.Dirty()) }
+
+// turn runs the task for a while.
+func (t *Task) turn() (worked bool, err error) {
+	switch t.phase {
+	case opening:
+		return t.open()
+	case restoring:
+		return t.restore()
+	}
+	return t.process()
+}
+
+// process runs at most taskBudget records.
+func (t *Task) process() (worked bool, err error) {
+	if worked, err = t.advanceCalls(); err != nil {
+		return worked, err
+	}
+	for done := 0; done < taskBudget; {
+		for i := range t.feeds {
+			if err := t.fill(i); err != nil {
+				return worked, err
+			}
+		}
+		n, err := t.Operators.Process(taskBudget - done)
+		if err != nil || n == 0 {
+			return worked, err
+		}
+		done += n
+		worked = true
+		if t.worker.yield.Load() {
+			t.worker.noteSlow(t)
+			break
+		}
+	}
+	return worked, nil
+}
+
+// fill fills the queue of a source if it is empty.
+func (t *Task) fill(source int) error {
+	for t.Operators.Needs(source) {
+		chunk, err := t.feeds[source].Next()
+		if unreadable, ok := errors.AsType[*client.UnreadableError](err); ok {
+			if err := t.Operators.Unreadable(source, unreadable.First, unreadable.Last, unreadable); err != nil {
+				return err
+			}
+			t.Operators.Add(source, nil, unreadable.Last+1, -1)
+			continue
+		}
+		if err != nil {
+			return fmt.Errorf("task %s: source %q: %w", t.ID, t.Sub.Sources[source].Operator, err)
+		}
+		if chunk != nil {
+			t.Operators.Add(source, chunk.Records, chunk.Next, chunk.LeaderEpoch)
+			if chunk.CaughtUp {
+				t.Operators.CaughtUp(source)
+			}
+		}
+		break
+	}
+	return nil
+}
+
+// position returns a number that grows with each record of the task.
+func (t *Task) position() (sum int64) {
+	for i := range t.Sources {
+		if t.Operators.Reads(i) {
+			sum += t.Operators.Position(i)
+		}
+	}
+	return sum
+}
+
+// run lets new operators continue where the task is: it tells them about its failures, and fetches the sources.
+func (t *Task) run() {
+	w := t.worker
+	t.phase = running
+	if r := w.recoveries[t.ID]; r != nil {
+		t.Operators.RunAgain(r.ofTask.attempts)
+		if r.record != nil {
+			t.Operators.Isolate(*r.record, r.ofRecord.attempts)
+		}
+	}
+	for i, p := range t.Sources {
+		if t.Operators.Reads(i) {
+			t.feeds[i] = w.cluster.FetchSource(t.Sub.Sources[i], p, t.found.positions[p].Topic, t.Operators.Position(i))
+		}
+	}
+	w.cfg.Observer.Started(t)
+}
+
+// halt ends what run has started, before the operators are discarded.
+func (t *Task) halt() {
+	for i, f := range t.feeds {
+		if f != nil {
+			f.Close()
+			t.feeds[i] = nil
+		}
+	}
+	t.discardCalls()
+	if t.phase == running {
+		t.worker.cfg.Observer.Sample(t)
+	}
+}
+
+// rewind returns the task to its last commit and connects it with the present producer.
+func (t *Task) rewind() error {
+	switch t.phase {
+	case restoring:
+		t.Operators.WriteTo(t.connect())
+	case running:
+		t.halt()
+		t.logged = false
+		if err := t.Operators.Rewind(t.connect(), t.worker.state >= Searching); err != nil {
+			return err
+		}
+		t.run()
+	}
+	return nil
+}
+
+// connect takes the changelogs of the present producer, and returns its outputs for the sinks.
+func (t *Task) connect() []task.Output {
+	w := t.worker
+	t.changelogs = make([]Output, len(t.Sub.Stores))
+	for i, spec := range t.Sub.Stores {
+		if !spec.NoChangelog {
+			t.changelogs[i] = w.producer.Output(w.cfg.Changelog(t.ID, spec).Topic)
+		}
+	}
+	var outputs []task.Output
+	for _, s := range t.Sub.Sinks {
+		name := s.FullName(w.cfg.App)
+		out := w.producer.Output(name)
+		if w.singly[name] {
+			out = singleOutput{out, w}
+		}
+		outputs = append(outputs, out)
+	}
+	return outputs
+}
+
+// singleOutput sends each record in its own batch, to find the one that the cluster refuses.
+type singleOutput struct {
+	Output
+	worker *Worker
+}
+
+// Append implements task.Output.
+func (o singleOutput) Append(partition int32, timestamp int64, key, value []byte, headers []plan.Header) error {
+	return o.AppendAlone(o.worker.ctx, partition, timestamp, key, value, headers)
+}
+
+// changelogWriter writes the changelog of a store with the present producer.
+type changelogWriter struct {
+	task  *Task
+	store int
+}
+
+// Append implements changelog.Writer.
+func (c changelogWriter) Append(timestamp int64, key, value []byte) error {
+	c.task.logged = true
+	return c.task.changelogs[c.store].Append(c.task.ID.Partition, timestamp, key, value, nil)
+}
+
+// NextOffset implements changelog.Writer.
+func (c changelogWriter) NextOffset() int64 {
+	return c.task.changelogs[c.store].NextOffset(c.task.ID.Partition)
+}
+
+// rowSize implements task.Config.RowSize.
+func (t *Task) rowSize(store string, row []byte) (size, limit int) {
+	for i, spec := range t.Sub.Stores {
+		if spec.Name == store && t.changelogs[i] != nil {
+			return t.changelogs[i].RowSize(row)
+		}
+	}
+	return len(row), 0
+}
+
+// onDisk reports whether the task has stores on disk.
+func (t *Task) onDisk() bool {
+	return slices.ContainsFunc(t.Sub.Stores, func(spec state.Spec) bool { return !spec.InMemory })
+}
+
+// usesPredecessor reports whether a source or changelog of the task has the name of a topic, but another id.
+func (t *Task) usesPredecessor(topic string, id [16]byte) bool {
+	if t.phase == opening {
+		return false
+	}
+	now := state.LogID{Topic: id}
+	for p, at := range t.found.positions {
+		if p.Topic == topic && !now.Matches(state.LogID{Topic: at.Topic}) {
+			return true
+		}
+	}
+	for i, spec := range t.Sub.Stores {
+		if !spec.NoChangelog && t.worker.cfg.Changelog(t.ID, spec).Topic == topic && !now.Matches(t.Stores[i].LogID()) {
+			return true
+		}
+	}
+	return false
+}
+
+// close ends the task. committed reports whether the last commit contains everything. Then the stores make a
+// checkpoint, and the next start does not need to restore them.
+func (t *Task) close(committed bool) {
+	w := t.worker
+	t.halt()
+	w.cfg.Observer.Closed(t.ID)
+	if t.job != nil {
+		t.cancel()
+		t.job.Wait()
+	}
+	for _, r := range t.restores {
+		r.feed.Close()
+	}
+	if t.phase == opening {
+		closeAll(t.found.stores)
+		return
+	}
+	var failed []error
+	if committed && t.phase == running {
+		for _, s := range t.Stores {
+			failed = append(failed, s.Checkpoint(w.cfg.Now()))
+		}
+	}
+	if err := errors.Join(append(failed, t.Operators.Close())...); err != nil {
+		w.log.Warn().Err(err).Stringer("task", t.ID).Msg("closing a task failed; the next start restores more of its stores")
+		w.cfg.Observer.Report(err)
+	}
+}
