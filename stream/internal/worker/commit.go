@@ -14,8 +14,9 @@ func (w *Worker) commitDue() error {
 		w.enter(Deferring) // the functions are still as slow
 	}
 	w.eachRunning(w.cfg.Observer.Measure)
-	w.nextCommit = w.now.Add(w.cfg.CommitInterval)
-	if err := w.commit(w.ctx); err != nil {
+	err := w.commit(w.ctx)
+	w.nextCommit, w.turnsEnd = w.now.Add(w.cfg.CommitInterval), w.cfg.Now().Add(w.cfg.CommitInterval)
+	if err != nil {
 		return err
 	}
 	return w.settle()
@@ -24,7 +25,7 @@ func (w *Worker) commitDue() error {
 // overdue returns for how long the present step has delayed the commit.
 func (w *Worker) overdue() time.Duration {
 	now := w.cfg.Now()
-	return min(now.Sub(w.nextCommit), now.Sub(w.began))
+	return min(now.Sub(w.turnsEnd), now.Sub(w.began))
 }
 
 // commit runs the five steps of the package comment. After an error, the tasks must return to their last commit.

@@ -45,6 +45,7 @@ type world struct {
 	cluster *memcluster.Cluster
 	host    *memcluster.Host
 	faults  map[string][]error // the next errors of each request
+	latency time.Duration      // of each commit
 	shown   [2]int             // number of output records that the script has seen
 	out     strings.Builder
 }
@@ -98,6 +99,9 @@ func (w *world) start(t *testing.T, exactlyOnce bool) {
 		CacheBytes:  func() int { return 1 << 20 },
 	})
 	w.host.Fault = func(request string) (err error) {
+		if request == "flush" {
+			w.now = w.now.Add(w.latency)
+		}
 		if next := w.faults[request]; len(next) > 0 {
 			err, w.faults[request] = next[0], next[1:]
 			w.say("request %q fails", request)
@@ -136,6 +140,7 @@ func (w *world) Failed(id plan.TaskID, _ error, attempts int, retryAt time.Time)
 //	send partition=N words=(a,b)      appends input
 //	fault request=R errors=(a,b)      makes the next requests of a kind fail
 //	advance by=D                      moves the clock
+//	latency of=D                      makes each commit take that long
 //	open, revoke partition=N; lose; stop
 //
 // Then it steps the worker until it is idle, and prints what has happened.
@@ -164,6 +169,8 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 		var by time.Duration
 		d.ScanArgs(t, "by", &by)
 		w.now = w.now.Add(by)
+	case "latency":
+		d.ScanArgs(t, "of", &w.latency)
 	case "open":
 		w.host.Open(task)
 	case "revoke":

@@ -47,6 +47,9 @@ type Worker struct {
 	ctx                                   context.Context
 	began, now                            time.Time
 	nextCommit, nextPunctuate, nextSample time.Time
+	// turnsEnd is the time at which turns are cut short for the commit. It counts from the end of the last commit, and
+	// nextCommit from its beginning. Otherwise a commit that takes longer than the interval would leave time for one record.
+	turnsEnd time.Time
 
 	yield, paused atomic.Bool
 	turnOf        atomic.Pointer[Task]
@@ -55,8 +58,9 @@ type Worker struct {
 
 // New returns a worker without tasks.
 func New(cfg *Config, host Host, cluster Cluster, log zerolog.Logger) *Worker {
+	first := cfg.Now().Add(cfg.CommitInterval)
 	return &Worker{
-		cfg: cfg, host: host, cluster: cluster, log: log, state: Normal, nextCommit: cfg.Now().Add(cfg.CommitInterval),
+		cfg: cfg, host: host, cluster: cluster, log: log, state: Normal, nextCommit: first, turnsEnd: first,
 		singly: make(map[string]bool), recoveries: make(map[plan.TaskID]*recovery),
 	}
 }
@@ -67,8 +71,8 @@ func (w *Worker) State() State { return w.state }
 // Tasks returns the tasks in order. The slice is valid until the next call of another method.
 func (w *Worker) Tasks() []*Task { return w.tasks }
 
-// NextCommit returns the time at which the next commit is due.
-func (w *Worker) NextCommit() time.Time { return w.nextCommit }
+// NextCommit returns the time at which the tasks have to yield to the next commit.
+func (w *Worker) NextCommit() time.Time { return w.turnsEnd }
 
 // Yield ends the present or next step after the record that is being processed.
 func (w *Worker) Yield() { w.yield.Store(true) }
@@ -164,7 +168,7 @@ func (w *Worker) Stop(ctx context.Context) (err error) {
 func (w *Worker) Step(ctx context.Context) (worked bool, err error) {
 	defer w.yield.Store(false)
 	err = w.attempt(ctx, func() error {
-		if !w.now.Before(w.nextCommit) {
+		if !w.now.Before(w.turnsEnd) {
 			w.Yield()
 		}
 		worked = true // also after an error, which changes the tasks
