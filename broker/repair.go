@@ -42,6 +42,9 @@ func RepairLog(dir string, dryRun bool, report io.Writer) error {
 	for _, m := range r.Missing {
 		fmt.Fprintf(report, "missing: offsets %d to %d: %s\n", m.From, m.To-1, m.Reason)
 	}
+	if r.Journal != "" {
+		fmt.Fprintln(report, "journal:", r.Journal)
+	}
 	switch {
 	case r.Original != "":
 		_, err = fmt.Fprintf(report, "repaired %s; the original is in %s\n", dir, r.Original)

@@ -13,6 +13,13 @@ const (
 	AckBeforeSync Name = "ack-before-sync"
 	// JournalReusedEarly: a journal file is used again before its records are durable in their logs.
 	JournalReusedEarly Name = "journal-reused-early"
+	// JournalEndsAtDamage: a start takes a damaged header for the end of the journal.
+	JournalEndsAtDamage Name = "journal-ends-at-damage"
+	// JournalTrustsNames: after damage to the journal, a start copies its entries to any log with their name, over
+	// what is there.
+	JournalTrustsNames Name = "journal-trusts-names"
+	// DoubtfulLogLeads: a broker does not tell the controller that it has dropped the last write of a log.
+	DoubtfulLogLeads Name = "doubtful-log-leads"
 	// FollowerAckBeforeSync: a follower fetches on from what it did not sync.
 	FollowerAckBeforeSync Name = "follower-ack-before-sync"
 	// NoEpochCheck: a leader does not look whether a follower's log fits its own.

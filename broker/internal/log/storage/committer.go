@@ -19,8 +19,42 @@ type CommitRequest struct {
 	Tell func(synced int64, err error)
 }
 
-// Committer syncs logs in groups: a round serves all requests that came during the round before. It has
-// one goroutine.
+// Committer syncs logs in groups. This is known as group commit.
+//
+// # The problem
+//
+// A producer gets its acknowledgement when its batch is on disk. A sync takes about as long for a hundred
+// small batches as for one, so a sync for each batch would limit the broker to a few thousand batches per
+// second, however many producers wait.
+//
+// # Outline
+//
+// An append only writes to the page cache. The replica then calls [Committer.Request], and its producer waits
+// without a goroutine. One goroutine repeats these steps:
+//
+//  1. Take all requests that have arrived. They are the next round.
+//  2. Note how far each of their logs reaches now. Appends continue, and belong to a later round.
+//  3. Copy the new batches of these logs to the [journal], sync it, and answer their requests.
+//  4. Sync the files of the remaining logs, and answer theirs. A log remains if the journal would not help: it is
+//     the only one and has little to write, it has so much that a second write costs more than a sync, its
+//     names are not durable yet, or the journal has no room.
+//
+// The size of a round therefore follows the load. A lone request is synced at once. Under load, the requests
+// that arrive during one sync share the next one.
+//
+// # Invariants
+//
+//   - SyncedOffset moves only after a sync has returned, and only to an end that the log had before the sync began.
+//   - Each request is answered exactly once, by a round that began after it arrived.
+//   - No lock of a log that appends need is held during the sync of a round. If a log is truncated meanwhile, its
+//     generation changes, and the round does not move its SyncedOffset.
+//   - A failed sync is never repeated. The kernel may have dropped the pages, and would report success.
+//
+// # Rejected designs
+//
+// A timer that collects requests for a millisecond makes larger rounds, but delays each write of a quiet
+// broker. A goroutine for each log syncs in parallel, but the disk has to flush its cache for each of them,
+// so many partitions still need many syncs (docs/decisions/fsync-before-acknowledgement.md).
 type Committer struct {
 	directory *Directory
 

@@ -234,9 +234,13 @@ func (d *Directory) Log(id LogID, cfg Config) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
+	l.topicID, l.generation = id.TopicID, d.journal.generations.Add(1)
 	if illegible != nil {
 		l.owner = &id.TopicID
 		_ = l.fence(&DamageError{File: path.Join(dir, partitionMetadata), Offset: l.StartOffset(), Err: illegible}) // reported by Damaged
+	}
+	if l.damage.Load() != nil {
+		l.doubtful.Store(true)
 	}
 	d.logs[name] = l
 	return l, nil
@@ -325,9 +329,9 @@ func (d *Directory) Close() error {
 			failed = append(failed, err)
 		}
 	}
-	older := d.journal.close()
+	d.journal.close()
 	if len(failed) == 0 && d.Damaged() == nil {
-		if err := d.removeJournal(older); err != nil {
+		if err := d.removeJournal(); err != nil {
 			failed = append(failed, fmt.Errorf("storage: remove the journal of %s: %w", d.root, err))
 		} else if err := vfs.ReplaceFile(d.env.FS, d.root, cleanName, []byte(`{"version":0,"brokerEpoch":-1}`)); err != nil {
 			failed = append(failed, fmt.Errorf("storage: mark %s as cleanly closed: %w", d.root, err))

@@ -16,6 +16,7 @@
 //	  log-start-offset-checkpoint             records below are deleted
 //	  cleaner-offset-checkpoint               the log is compacted below
 //	  removal-offset-checkpoint               tombstones and markers below may be missing
+//	  doubtful, incomplete                    what a recovery has found, see doubt.go
 //	  00000000000000000042.log                batches from offset 42 on
 //	  00000000000000000042.index              offset -> position, sparse
 //	  00000000000000000042.timeindex          time -> offset, sparse
@@ -23,6 +24,7 @@
 //	  00000000000000000042.snapshot           idempotent producers before offset 42
 //	<topic>-<partition>.<unique>-delete/      a deleted log, about to be removed
 //	damaged/<time>/<topic>-<partition>/       the original of a repaired log
+//	damaged/journal-<checksum>/               a journal of which a part was invalid
 //
 // The active segment is preallocated, so that a sync writes no metadata of the file system. Zeros
 // follow its last batch, and the sync mark (mark.go) is at the end of the file. This tail is cut
@@ -58,8 +60,9 @@
 // since the last sync. Recovery reads and checks the batches of the last segment from the recovery
 // point on. It stops at the first batch that is invalid or does not follow the one before:
 //
-//   - At or after the last synced position, this is a torn tail. Nothing in it was acknowledged.
-//     Recovery cuts it off and logs that.
+//   - At or after the last synced position, this is a torn tail, or damage to the last sync. Recovery
+//     cuts it off and logs that. The log is doubtful: it must be compared with other replicas before it
+//     leads (doubt.go).
 //   - Before that position, this is damage: durable data has changed. Recovery cuts nothing. The log
 //     opens fenced, Damaged returns a DamageError with file, position and offset, the records before
 //     the damage can be read, and only ResetTo makes the log writable again.

@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -11,57 +10,84 @@ import (
 	"path"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// The journal makes the new records of many logs durable with one sync, as in BookKeeper. They are in
-// the files of their logs too, but not synced there. A sync costs the same for one log and for all of
-// them, so the throughput does not depend on the number of partitions.
+// journal makes the new records of many logs durable with one sync.
 //
-// The journal has two files, which it uses in turn. When one is full, the logs with records in it are
-// synced in the background, and then the file is free again. A clean shutdown syncs all logs and removes
-// the journal. After a crash, [OpenDirectory] copies the records from the journal to their logs before
-// these are opened.
+// # The problem
 //
-// # Format
+// The broker acknowledges a record only when it is on disk, and a disk completes a few thousand syncs
+// per second. If a Produce request has one small batch for each of 100 partitions, a sync of each log
+// takes 25 ms. So the [Committer] copies the new batches of all logs into one write to the journal,
+// called a round, and syncs only that. The batches are in their segments too, where consumers read them,
+// but there they are only in the page cache. The journal is read only after a crash.
 //
-// A file is a sequence of rounds. Each begins at a multiple of blockSize. All numbers are big-endian:
+// # Outline
 //
-//	magic           8 bytes "LEATROUN"
-//	sequence        uint64, one more than that of the round before
-//	size            uint32, bytes of the round without the padding
-//	header size     uint32, bytes up to and including the CRC
-//	entries, each:
-//	  base offset   int64, of the segment
-//	  position      int64, in the segment; -1: forget the earlier entries of the log
-//	  end           int64, offset after the last record
-//	  size          uint32, bytes of the batches
-//	  CRC-32C       uint32 of the batches
-//	  name          uint16 length, and the name of the directory of the log
-//	CRC-32C         uint32 of the header before
-//	batches of all entries
+// The journal has two files, which it uses in turn:
 //
-// A used file keeps its old rounds after the new ones. Their sequence numbers do not continue those
-// before, which ends the new part.
+//  1. write appends a round to the current file and syncs it. The records now count as durable.
+//  2. When that file is full, room switches to the other one, and settle syncs the logs with records in
+//     the full file, in the background. If the other file is still being settled, the logs are synced
+//     one by one for a while. The journal never makes an append wait.
+//  3. Before a settled file is overwritten, a round without entries declares its rounds obsolete.
+//  4. Before a log is truncated, emptied or created again, forget writes an entry that cancels its
+//     earlier ones.
+//  5. A clean shutdown syncs all logs and removes the journal. After a crash, [OpenDirectory] copies the
+//     records back to their logs before it opens them (journal_restore.go).
+//
+// # Invariants
+//
+//   - Each record below the SyncedOffset of its log is synced in its segment, or is in a round that is not
+//     obsolete.
+//   - A round is written only after the one before it is durable. So a crash can tear only the last round.
+//     Any other invalid round was valid once, and its records may have been acknowledged.
+//   - Each round repeats the header of the one before. So if a round is destroyed, the next one still
+//     tells which logs had records in it, and the other logs are not affected (journal_format.go).
+//   - An entry identifies its log by the topic id, and by a generation that changes when the log loses
+//     records. The name of the directory alone could mean a new topic with the name of a deleted one.
+//   - The restore never overwrites a valid batch with another one.
+//
+// # Rejected designs
+//
+// One sync of the whole file system (syncfs) writes each record only once, but takes 10 to 20 ms and also
+// waits for the files of other programs. It is used only where no client waits, or for many new logs.
+//
+// A shared log as the only copy, with an index for each partition, also writes each record once. But
+// retention, compaction and reads of one partition would have to deal with the records of all others, and
+// Kafka's tools could not read the files. BookKeeper has a journal for the same reason.
+//
+// A second sync after each round, of a note that the round is complete, would prove that an invalid last
+// round was never acknowledged. It would double the latency of each write. Instead, the logs of such a round
+// are doubtful, and are compared with other replicas before they lead (doubt.go).
 type journal struct {
 	directory *Directory
+
+	generations atomic.Uint32 // the last one that a log got
 
 	mu       sync.Mutex // held during a sync of the journal; take the locks of a log before
 	settled  sync.Cond  // a file has been settled
 	files    [2]journalFile
 	current  int    // the file that gets the next round
-	sequence uint64 // of the last round
+	id       uint64 // see header
+	sequence uint64 // of the last round; the first one has 1
+	oldest   uint64 // the rounds before this one are obsolete
+	previous []byte // the header of the last round
 	buffer   []byte
 	retry    time.Time // of the next attempt to enlarge a file, after a failure
 }
 
 type journalFile struct {
-	file vfs.File // nil before the first use
-	size int64    // allocated bytes
-	used int64
+	file   vfs.File // nil before the first use
+	size   int64    // allocated bytes
+	length int64    // of the file; less than size if the file system cannot preallocate
+	used   int64
+	first  uint64 // sequence of its first round
 	// logs has the logs with records in the file, by directory. A start would copy them until the file is used
 	// again.
 	logs map[string]*Log
@@ -81,20 +107,17 @@ const (
 	// they are synced, and a process cannot open many files.
 	journaledLogs = DefaultOpenFiles / 4
 
-	journalHead  = 24 // bytes of a header before the entries
-	journalEntry = 34 // bytes of an entry without the name
 	journalRetry = time.Minute
 )
 
-var journalMagic = []byte("LEATROUN")
-
 var journalNames = [2]string{"journal.0", "journal.1"}
+
+// journalDoneName is the name of a file of the journal during its removal, see removeJournal.
+const journalDoneName = "journal.done"
 
 func (j *journal) init(d *Directory) {
 	j.directory = d
-	// Each process begins with another number. So a client cannot guess the next one, and records that look like a
-	// round are not taken for one.
-	j.sequence = uint64(d.env.Now().UnixNano())
+	j.id, j.oldest = uint64(d.env.Now().UnixNano()), 1
 	j.settled.L = &j.mu
 }
 
@@ -122,34 +145,31 @@ func (j *journal) write(entries []entry) error {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	head, size := journalHead+4, 0
+	head, size := 0, 0
 	for i := range entries {
-		head += journalEntry + len(path.Base(entries[i].log.dir))
+		head += entrySize(path.Base(entries[i].log.dir))
 		size += int(entries[i].size)
 	}
-	f, err := j.room(int64(head + size))
+	f, err := j.room(int64(j.startOfBatches(head) + size))
 	if err != nil {
 		return err
 	}
-	b, records := j.begin(head+size), head
+	b, end := j.begin(head, size)
 	for i := range entries {
 		e := &entries[i]
 		if e.log.generation != e.generation {
 			continue
 		}
-		batches := j.buffer[records : records+int(e.size)]
+		batches := j.buffer[end : end+int(e.size)]
 		if e.failed = vfs.ReadFull(e.file, batches, e.position); e.failed != nil {
 			continue
 		}
-		b = appendEntry(b, path.Base(e.log.dir), e.segment.base, e.position, e.end, batches)
-		records += len(batches)
+		b = (&journaled{log: path.Base(e.log.dir), topic: e.log.topicID, generation: e.generation, base: e.segment.base,
+			position: e.position, end: e.end, size: e.size, sum: crc32.Checksum(batches, castagnoli)}).appendTo(b)
+		end += len(batches)
 		f.logs[e.log.dir] = e.log
 	}
-	if unused := head - 4 - len(b); unused > 0 { // entries were left out
-		copy(j.buffer[len(b)+4:], j.buffer[head:records])
-		records -= unused
-	}
-	err = j.end(f, b, records)
+	err = j.end(b, end)
 	if errors.Is(err, vfs.ErrNoSpace) {
 		return errNoJournal // some file systems need new blocks to overwrite a file
 	} else if err != nil {
@@ -158,29 +178,27 @@ func (j *journal) write(entries []entry) error {
 	return nil
 }
 
-// begin returns the start of a header. It lies in buffer, which has room for size bytes.
-func (j *journal) begin(size int) []byte {
-	j.buffer = slices.Grow(j.buffer[:0], size)[:size]
-	b := append(j.buffer[:0], journalMagic...)
-	b = binary.BigEndian.AppendUint64(b, j.sequence+1)
-	return append(b, 0, 0, 0, 0, 0, 0, 0, 0) // the sizes, see end
+// startOfBatches returns the position of the batches in the next round, if its entries need so many bytes.
+func (j *journal) startOfBatches(entries int) int {
+	return headerFixed + entries + headerSum + len(j.previous)
 }
 
-func appendEntry(b []byte, name string, base, position, end int64, batches []byte) []byte {
-	b = binary.BigEndian.AppendUint64(b, uint64(base))
-	b = binary.BigEndian.AppendUint64(b, uint64(position))
-	b = binary.BigEndian.AppendUint64(b, uint64(end))
-	b = binary.BigEndian.AppendUint32(b, uint32(len(batches)))
-	b = binary.BigEndian.AppendUint32(b, crc32.Checksum(batches, castagnoli))
-	b = binary.BigEndian.AppendUint16(b, uint16(len(name)))
-	return append(b, name...)
+// begin starts a round of the current file in buffer, with room for so many bytes of entries and batches. It
+// returns the header, to which the caller appends the entries, and the position of the first batch.
+func (j *journal) begin(entries, batches int) (head []byte, start int) {
+	f := &j.files[j.current]
+	start = j.startOfBatches(entries)
+	j.buffer = slices.Grow(j.buffer[:0], start+batches)[:start+batches]
+	clear(j.buffer[:start]) // entries may be left out
+	h := header{id: j.id, sequence: j.sequence + 1, oldest: j.oldest, file: j.current, length: f.length, position: f.used, start: int64(start)}
+	return h.appendTo(j.buffer[:0]), start
 }
 
 // end completes the header, which begin returned, and writes and syncs a round of size bytes.
-func (j *journal) end(f *journalFile, header []byte, size int) error {
-	binary.BigEndian.PutUint32(header[16:], uint32(size))
-	binary.BigEndian.PutUint32(header[20:], uint32(len(header)+4))
-	binary.BigEndian.AppendUint32(header, crc32.Checksum(header, castagnoli))
+func (j *journal) end(head []byte, size int) error {
+	f := &j.files[j.current]
+	head = sealHeader(head)
+	copy(j.buffer[len(head):], j.previous)
 	if _, err := f.file.WriteAt(j.buffer[:size], f.used); err != nil {
 		return fmt.Errorf("storage: write the journal of %s: %w", j.directory.root, err)
 	}
@@ -188,6 +206,7 @@ func (j *journal) end(f *journalFile, header []byte, size int) error {
 		return fmt.Errorf("storage: sync the journal of %s: %w", j.directory.root, err)
 	}
 	j.sequence++
+	j.previous = append(j.previous[:0], head...)
 	f.used += roundUp(int64(size))
 	return nil
 }
@@ -234,28 +253,18 @@ func (j *journal) prepare(n int, size int64) bool {
 		return false
 	}
 	if f.used > 0 {
-		// After a crash, a start must not find a part of the old rounds.
-		if err := j.blank(f); errors.Is(err, vfs.ErrNoSpace) {
+		// Without this round, a start would take the overwritten rounds for damage. It goes to the current
+		// file, which may grow for it.
+		j.oldest = j.files[j.current].first
+		if err := j.end(j.begin(0, 0)); errors.Is(err, vfs.ErrNoSpace) {
 			return false
 		} else if err != nil {
 			_ = d.fence(err) // fence logs it
 			return false
 		}
 	}
-	f.used, f.logs = 0, map[string]*Log{}
+	f.used, f.first, f.logs = 0, j.sequence+1, map[string]*Log{}
 	return true
-}
-
-// blank overwrites the first header of a file, durably. Without it, the rounds of the file do not count.
-func (j *journal) blank(f *journalFile) error {
-	_, err := f.file.WriteAt(make([]byte, blockSize), 0)
-	if err == nil {
-		err = f.file.Sync()
-	}
-	if err != nil {
-		return fmt.Errorf("storage: clear the journal of %s: %w", j.directory.root, err)
-	}
-	return nil
 }
 
 // enlarge preallocates a file, which it creates if it is missing.
@@ -276,7 +285,11 @@ func (j *journal) enlarge(f *journalFile, name string, size int64) error {
 	if err := f.file.Preallocate(size); err != nil {
 		return err
 	}
-	f.size = size
+	length, err := f.file.Size()
+	if err != nil {
+		return err
+	}
+	f.size, f.length = size, length
 	return nil
 }
 
@@ -298,7 +311,7 @@ func (j *journal) settle(f *journalFile, logs []*Log) {
 // leave keeps a log out of a round that is about to be written. The caller holds mu of the log.
 func (j *journal) leave(l *Log) {
 	j.mu.Lock()
-	l.generation++
+	l.generation = j.generations.Add(1)
 	j.mu.Unlock()
 }
 
@@ -310,10 +323,10 @@ func (j *journal) forget(dir string) error {
 	if j.files[0].logs[dir] == nil && j.files[1].logs[dir] == nil {
 		return nil
 	}
-	name, f := path.Base(dir), &j.files[j.current]
-	size := journalHead + journalEntry + len(name) + 4
-	f.size = max(f.size, f.used+roundUp(int64(size))) // it may grow, because the other file may be busy
-	if err := j.end(f, appendEntry(j.begin(size), name, 0, -1, 0, nil), size); err != nil {
+	// The current file may grow for this round, because the other one may be busy.
+	note := journaled{log: path.Base(dir), position: forgotten}
+	b, size := j.begin(entrySize(note.log), 0)
+	if err := j.end(note.appendTo(b), size); err != nil {
 		return err
 	}
 	delete(j.files[0].logs, dir)
@@ -321,8 +334,8 @@ func (j *journal) forget(dir string) error {
 	return nil
 }
 
-// close closes the files when they are not needed to sync logs any more. It returns the number of the older one.
-func (j *journal) close() (older int) {
+// close closes the files when they are not needed to sync logs any more.
+func (j *journal) close() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for j.files[0].busy || j.files[1].busy {
@@ -332,21 +345,23 @@ func (j *journal) close() (older int) {
 		closeFile(j.files[i].file)
 		j.files[i] = journalFile{}
 	}
-	return 1 - j.current
 }
 
-// removeJournal removes the files of the journal, the older one first: the newer one may say that records in it
-// were truncated.
-func (d *Directory) removeJournal(older int) error {
-	for _, n := range []int{older, 1 - older} {
-		err := d.env.FS.Remove(path.Join(d.root, journalNames[n]))
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
+// removeJournal removes the files of the journal when the logs have all their records. If a crash left only one
+// of them, the next start would report the other as lost. So it first gives one the name journalDoneName,
+// which makes both obsolete, and removes that one last.
+func (d *Directory) removeJournal() error {
+	disk, done := d.env.FS, path.Join(d.root, journalDoneName)
+	for _, change := range []func() error{
+		func() error { return disk.Rename(path.Join(d.root, journalNames[0]), done) },
+		func() error { return disk.Remove(path.Join(d.root, journalNames[1])) },
+		func() error { return disk.Remove(done) },
+	} {
+		err := change()
 		if err == nil {
-			err = d.env.FS.SyncDir(d.root)
+			err = disk.SyncDir(d.root)
 		}
-		if err != nil {
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}

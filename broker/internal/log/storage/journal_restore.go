@@ -1,174 +1,145 @@
 package storage
 
 import (
-	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io/fs"
-	"maps"
 	"path"
 	"slices"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/mutant"
 )
 
 // maxJournalBytes limits the memory that a damaged file costs.
 const maxJournalBytes = 64 << 20
 
-// round is a round of the journal, as it was found after a crash.
-type round struct {
-	sequence uint64
-	records  []journaled
-	torn     bool // some batches are invalid
-}
-
-// journaled has records of a log.
-type journaled struct {
-	log                 string // the name of its directory
-	base, position, end int64
-	size                int64
-	batches             []byte // nil if they are invalid
-}
-
-// restore copies the records of the journal to their logs, and removes the journal.
+// restore copies the records of the journal to their logs, and removes the journal. If a part of the journal is
+// invalid, it keeps a copy of the files, and marks the logs that may lack records (doubt.go):
+//
+//	what is invalid                           which logs                          they are
+//	a header, and the next round has it       none
+//	batches, and the segment has them         none
+//	batches of the last round                 the log of the entry                doubtful
+//	the header of the last round              all                                 doubtful
+//	batches of an earlier round               the log of the entry                incomplete
+//	an earlier header and its copy, a file    all without an entry after that     incomplete
+//
+// An entry after lost rounds proves how long its log was. If the segment lacks records before that entry,
+// the recovery of the log finds the hole.
 func (d *Directory) restore() error {
-	rounds, older, err := d.readJournal()
+	if _, err := d.env.FS.Stat(path.Join(d.root, journalDoneName)); err == nil {
+		return d.removeJournal()
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	var files journalFiles
+	for n, name := range journalNames {
+		data, err := vfs.ReadSmallFile(d.env.FS, path.Join(d.root, name), maxJournalBytes)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		files[n] = data
+	}
+	r := restoring{journalContent: decodeJournal(files), directory: d, disk: d.env.FS}
+	err := r.run(files)
+	if errors.Is(err, vfs.ErrNoSpace) {
+		return fmt.Errorf("%w: free some disk space and start again", err)
+	} else if err != nil {
+		return err
+	}
+	return d.removeJournal()
+}
+
+// restoring is the state of restore.
+type restoring struct {
+	journalContent
+	directory            *Directory
+	disk                 vfs.FS
+	together             bool   // one sync of the file system follows at the end
+	kept                 string // directory with the copy of a damaged journal
+	doubtful, incomplete int    // numbers of logs
+}
+
+func (r *restoring) run(files journalFiles) error {
+	var unkept error
+	if r.damaged {
+		unkept = r.keep(files)
+	}
+	byLog := map[string][]journaled{}
+	for _, e := range r.entries {
+		// The generation also changes if the entry that cancels the earlier ones is lost.
+		before := byLog[e.log]
+		replaced := len(before) > 0 && (e.position == forgotten || e.generation != before[0].generation)
+		if replaced && !(r.damaged && mutant.Is(mutant.JournalTrustsNames)) {
+			byLog[e.log] = nil
+		}
+		byLog[e.log] = append(byLog[e.log], e)
+	}
+	names, err := r.disk.List(r.directory.root)
 	if err != nil {
 		return err
 	}
-	// A crash tears only the last round, and nothing in that was acknowledged.
-	if last := len(rounds) - 1; last >= 0 && rounds[last].torn {
-		rounds = rounds[:last]
-	}
-	byLog := map[string][]journaled{}
-	for _, r := range rounds {
-		for _, records := range r.records {
-			if records.position < 0 {
-				delete(byLog, records.log)
-			} else {
-				byLog[records.log] = append(byLog[records.log], records)
-			}
+	names = slices.DeleteFunc(names, func(name string) bool {
+		_, _, isLog := parseLogDir(name)
+		return !isLog || byLog[name] == nil && r.unknown == 0 && !r.lastUnknown
+	})
+	r.together = together(len(names))
+	for _, name := range names {
+		if err := r.restoreLog(name, byLog[name]); err != nil {
+			return fmt.Errorf("copy records from the journal to %s: %w", path.Join(r.directory.root, name), err)
 		}
 	}
-	together := together(len(byLog))
-	for _, name := range slices.Sorted(maps.Keys(byLog)) {
-		err := d.restoreLog(name, byLog[name], !together)
-		if errors.Is(err, vfs.ErrNoSpace) {
-			err = fmt.Errorf("%w: free some disk space and start again", err)
-		}
-		if err != nil {
-			return fmt.Errorf("copy records from the journal to %s: %w", path.Join(d.root, name), err)
-		}
+	// The copy can help only with incomplete logs. Without any, a full disk must not prevent the start.
+	if unkept != nil && (r.incomplete > 0 || !errors.Is(unkept, vfs.ErrNoSpace)) {
+		return fmt.Errorf("keep a copy of the damaged journal: %w", unkept)
 	}
-	if together {
-		if err := d.env.FS.SyncAll(d.root); err != nil {
-			return err
-		}
+	r.report()
+	if r.together {
+		return r.disk.SyncAll(r.directory.root)
 	}
-	return d.removeJournal(older)
+	return nil
 }
 
-// readJournal returns the rounds of both files in order, and the number of the older file.
-func (d *Directory) readJournal() (all []round, older int, err error) {
-	var files [2][]round
-	damaged := false
-	for n, name := range journalNames {
-		data, err := vfs.ReadSmallFile(d.env.FS, path.Join(d.root, name), maxJournalBytes)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		} else if err != nil {
-			return nil, 0, err
-		}
-		var rest []byte
-		if files[n], rest = decodeJournal(data); len(files[n]) > 0 {
-			damaged = damaged || laterRound(rest, files[n][len(files[n])-1].sequence+1)
+// keep copies the files to the directory for damaged files. The name depends only on their content, so a start
+// that fails again and again does not fill the disk.
+func (r *restoring) keep(files journalFiles) error {
+	sum := crc32.Update(crc32.Checksum(files[0], castagnoli), castagnoli, files[1])
+	dir := path.Join(r.directory.root, damagedName, fmt.Sprintf("journal-%08x", sum))
+	err := makeDir(r.disk, dir)
+	for n, data := range files {
+		if err == nil && data != nil {
+			err = vfs.ReplaceFile(r.disk, dir, journalNames[n], data)
 		}
 	}
-	if len(files[0]) > 0 && len(files[1]) > 0 {
-		if files[0][0].sequence > files[1][0].sequence {
-			older = 1
-		}
-		before, after := files[older], files[1-older]
-		damaged = damaged || after[0].sequence != before[len(before)-1].sequence+1
+	if err != nil {
+		return errors.Join(err, r.disk.RemoveAll(dir))
 	}
-	if damaged {
-		d.env.Logger.Error().Str("directory", d.root).
-			Msg("the journal is damaged: the newest acknowledged records may be missing. Compare the logs with other replicas, or restore them from a backup")
-	}
-	return slices.Concat(files[older], files[1-older]), older, nil
+	r.kept = dir
+	return nil
 }
 
-// decodeJournal returns the rounds at the start of a file, and the rest.
-func decodeJournal(data []byte) (rounds []round, rest []byte) {
-	for {
-		r, size := decodeRound(data)
-		if size == 0 || len(rounds) > 0 && r.sequence != rounds[len(rounds)-1].sequence+1 {
-			return rounds, data
-		}
-		rounds = append(rounds, r)
-		data = data[min(roundUp(int64(size)), int64(len(data))):]
+func (r *restoring) report() {
+	switch logger := r.directory.env.Logger.With().Str("directory", r.directory.root).Str("copy", r.kept).Logger(); {
+	case r.incomplete > 0:
+		logger.Error().Int("fenced", r.incomplete).Int("doubtful", r.doubtful).
+			Msg("the journal is damaged: logs that may lack acknowledged records are fenced. A cluster copies them from other replicas. " +
+				"If there is no other replica, stop the broker and run `leat log repair`")
+	case r.doubtful > 0:
+		logger.Warn().Int("doubtful", r.doubtful).
+			Msg("the last write to the journal is incomplete or damaged, and was dropped. " + doubtAdvice)
+	case r.damaged:
+		logger.Warn().Msg("a part of the journal is invalid, but all its records were restored. Check the disk unless the power has failed")
 	}
 }
 
-// laterRound reports whether a round after the round next follows somewhere. A round is written only after
-// the one before it is durable, so the round next was not torn by a crash.
-func laterRound(data []byte, next uint64) bool {
-	for ; len(data) > journalHead; data = data[min(blockSize, len(data)):] {
-		if bytes.HasPrefix(data, journalMagic) && binary.BigEndian.Uint64(data[8:]) > next {
-			if _, size := decodeRound(data); size > 0 {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-// decodeRound decodes the round at the start of data. size is 0 if there is none.
-func decodeRound(data []byte) (r round, size int) {
-	if len(data) < journalHead+4 || !bytes.HasPrefix(data, journalMagic) {
-		return r, 0
-	}
-	r.sequence = binary.BigEndian.Uint64(data[8:])
-	size, head := int(binary.BigEndian.Uint32(data[16:])), int(binary.BigEndian.Uint32(data[20:]))
-	if head < journalHead+4 || size < head || size > len(data) ||
-		crc32.Checksum(data[:head-4], castagnoli) != binary.BigEndian.Uint32(data[head-4:]) {
-		return r, 0
-	}
-	batches := data[head:size]
-	for b := data[journalHead : head-4]; len(b) >= journalEntry; {
-		records := journaled{
-			base:     int64(binary.BigEndian.Uint64(b)),
-			position: int64(binary.BigEndian.Uint64(b[8:])),
-			end:      int64(binary.BigEndian.Uint64(b[16:])),
-		}
-		length, sum := int(binary.BigEndian.Uint32(b[24:])), binary.BigEndian.Uint32(b[28:])
-		records.size = int64(length)
-		name := int(binary.BigEndian.Uint16(b[32:]))
-		if b = b[journalEntry:]; name > len(b) || length > len(batches) {
-			return r, 0
-		}
-		records.log, b = string(b[:name]), b[name:]
-		if crc32.Checksum(batches[:length], castagnoli) == sum {
-			records.batches = batches[:length]
-		} else {
-			r.torn = true
-		}
-		batches = batches[length:]
-		r.records = append(r.records, records)
-	}
-	return r, size
-}
-
-// restoreLog copies records to the last segment of a log. Full segments were synced. It also marks them as
-// durable, so that the log counts as damaged if they are not all there.
-func (d *Directory) restoreLog(name string, records []journaled, sync bool) error {
-	dir := path.Join(d.root, name)
-	files, err := d.env.FS.List(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil // deleted
-	} else if err != nil {
+// restoreLog copies the entries of a log to its last segment. Full segments were synced.
+func (r *restoring) restoreLog(name string, entries []journaled) error {
+	dir := path.Join(r.directory.root, name)
+	files, err := r.disk.List(dir)
+	if err != nil {
 		return err
 	}
 	s := &segment{base: -1}
@@ -178,15 +149,50 @@ func (d *Directory) restoreLog(name string, records []journaled, sync bool) erro
 		}
 	}
 	s.file = handle{dir: dir, base: s.base, suffix: logSuffix}
-	if last := records[len(records)-1]; last.base > s.base {
-		d.env.Logger.Error().Str("directory", dir).Int64("offset", last.base).
-			Msg("the last segment of a log is missing, with acknowledged records. Copy the partition from another replica or restore the file")
+	// A log whose id cannot be read is fenced when it is opened. It gets the records for its repair.
+	topic, err := r.directory.readTopicID(name)
+	if err != nil && !errors.Is(err, errTopicID) {
+		return err
 	}
-	records = slices.DeleteFunc(records, func(r journaled) bool { return r.base != s.base })
-	if len(records) == 0 {
-		return nil
+	if topic != [16]byte{} && !mutant.Is(mutant.JournalTrustsNames) {
+		entries = slices.DeleteFunc(entries, func(e journaled) bool { return e.topic != topic && e.position != forgotten })
 	}
-	f, err := d.env.FS.OpenReadWrite(s.file.name())
+	found := findings{doubtful: r.lastUnknown}
+	if n := len(entries); r.unknown > 0 && (n == 0 || entries[n-1].sequence < r.unknown) {
+		found.lost = "a part of the journal is lost, and may have had the last records of this log"
+	}
+	entries = slices.DeleteFunc(entries, func(e journaled) bool { return e.position == forgotten || e.base < s.base })
+	if n := len(entries); n > 0 && entries[n-1].base > s.base {
+		found.lost = fmt.Sprintf("the journal has records of the segment %s, which is missing", segmentName(entries[n-1].base, logSuffix))
+	} else if n > 0 {
+		if err := r.restoreSegment(s, entries, &found); err != nil {
+			return err
+		}
+	}
+	switch {
+	case found.lost != "":
+		r.incomplete++
+		if r.kept != "" {
+			found.lost += " (the journal is kept in " + r.kept + ")"
+		}
+		return writeFinding(r.disk, dir, incompleteName, found.lost, !r.together)
+	case found.doubtful:
+		r.doubtful++
+		return writeFinding(r.disk, dir, doubtfulName, "", !r.together)
+	}
+	return nil
+}
+
+// findings say what the restore of a log could not prove.
+type findings struct {
+	doubtful bool
+	lost     string // why the log is incomplete, or empty
+}
+
+// restoreSegment writes entries to a segment. It also moves the sync mark to their end, so that the log counts
+// as damaged if records before them are missing.
+func (r *restoring) restoreSegment(s *segment, entries []journaled, found *findings) error {
+	f, err := r.disk.OpenReadWrite(s.file.name())
 	if err != nil {
 		return err
 	}
@@ -199,15 +205,26 @@ func (d *Directory) restoreLog(name string, records []journaled, sync bool) erro
 	if err != nil {
 		return err
 	}
-	// The log may have been synced later than the journal.
-	position, end := mark.position, max(mark.offset, s.base)
-	for _, r := range records {
-		position, end = max(position, r.position+r.size), max(end, r.end)
-		if _, err := f.WriteAt(r.batches, r.position); errors.Is(err, vfs.ErrNoSpace) && holds(f, r.batches, r.position) {
-			continue // a full disk prevents the start only if the log has lost the records
-		} else if err != nil {
+	target := restoreTarget{file: f, size: size, valid: -1}
+	position, end := mark.position, max(mark.offset, s.base) // the log may have been synced later than the journal
+	for i := range entries {
+		e := &entries[i]
+		outcome, err := target.restore(e, e.sequence == r.last)
+		if err != nil {
 			return err
 		}
+		if outcome == entryTorn {
+			found.doubtful = true
+			break
+		}
+		if outcome == entryConflicts {
+			found.lost = fmt.Sprintf("the journal and the segment have different records before offset %d", e.end)
+			break
+		}
+		if outcome == entryDamaged {
+			found.lost = fmt.Sprintf("records before offset %d were only in the journal, and are damaged there", e.end)
+		}
+		position, end = max(position, e.position+e.size), max(end, e.end)
 	}
 	if s.allocated = size; !marked || position > size-markSize {
 		s.allocated = roundUp(max(size, position) + markSize)
@@ -216,14 +233,99 @@ func (d *Directory) restoreLog(name string, records []journaled, sync bool) erro
 	if err := s.writeMark(f, position, end); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
 		return err
 	}
-	if !sync {
+	if r.together {
 		return nil
 	}
 	return f.Sync()
 }
 
-// holds reports whether a file has these bytes at position.
-func holds(f vfs.File, b []byte, position int64) bool {
-	found := make([]byte, len(b))
-	return vfs.ReadFull(f, found, position) == nil && bytes.Equal(found, b)
+// restoreTarget is a segment that gets the batches of entries.
+type restoreTarget struct {
+	file  vfs.File
+	size  int64 // before the restore
+	valid int64 // size of the valid batches at the start of the file; -1 until that is needed
+}
+
+type entryOutcome int8
+
+const (
+	entryRestored  entryOutcome = iota
+	entryTorn                   // its batches are invalid, and it is in the last round
+	entryDamaged                // its batches are invalid, and were durable
+	entryConflicts              // the segment has other valid batches in its place
+)
+
+// restore writes the batches of an entry, unless that would destroy valid ones.
+func (t *restoreTarget) restore(e *journaled, last bool) (entryOutcome, error) {
+	have := make([]byte, e.size)
+	if err := vfs.ReadFull(t.file, have[:min(max(t.size-e.position, 0), e.size)], e.position); err != nil {
+		return 0, err
+	}
+	switch {
+	case e.matches(have):
+		// After a failed sync, the kernel may have the bytes only in its cache, and not write them by itself. A
+		// full disk prevents the start only if the log has lost records.
+		if _, err := t.file.WriteAt(have, e.position); !errors.Is(err, vfs.ErrNoSpace) {
+			return entryRestored, err
+		}
+		return entryRestored, nil
+	case e.matches(e.batches):
+		if conflict, err := t.conflicts(e, have); conflict || err != nil {
+			return entryConflicts, err
+		}
+		_, err := t.file.WriteAt(e.batches, e.position)
+		return entryRestored, err
+	case last:
+		return entryTorn, nil
+	}
+	// Usually only one of the batches is damaged. The others go to the segment for `leat log repair`, after the
+	// last valid batch that it has.
+	from := 0
+	for found := record.Find(have); found.Batch != nil; found = record.Find(found.Rest) {
+		from = len(have) - len(found.Rest)
+	}
+	if conflict, err := t.overlaps(e.position+int64(from), have[from:], e.batches[min(from, len(e.batches)):]); conflict || err != nil {
+		return entryDamaged, err
+	}
+	_, err := t.file.WriteAt(e.batches[min(from, len(e.batches)):], e.position+int64(from))
+	return entryDamaged, err
+}
+
+// conflicts reports whether the valid batches of an entry would replace other valid batches. have is what the
+// segment has in their place.
+func (t *restoreTarget) conflicts(e *journaled, have []byte) (bool, error) {
+	if mutant.Is(mutant.JournalTrustsNames) {
+		return false, nil
+	}
+	for at := 0; at < len(e.batches); {
+		b, _, err := record.Parse(e.batches[at:])
+		if err != nil {
+			return false, err
+		}
+		// With the same checksum it is the same batch. Then the journal corrects any damage in the segment.
+		if there := record.Batch(have[at : at+len(b)]); there.CRC() != b.CRC() {
+			if conflict, err := t.overlaps(e.position+int64(at), there, b); conflict || err != nil {
+				return conflict, err
+			}
+		}
+		at += len(b)
+	}
+	return false, nil
+}
+
+// overlaps reports whether a write of next would change the valid batches at the start of the segment, which has
+// the bytes have at that position. Where a crash has lost a write, the segment usually has zeros. It is read
+// from its start only if other bytes would change.
+func (t *restoreTarget) overlaps(position int64, have, next []byte) (bool, error) {
+	if slices.EqualFunc(have[:len(next)], next, func(old, new byte) bool { return old == 0 || old == new }) {
+		return false, nil
+	}
+	if t.valid < 0 {
+		valid, _, err := scan(t.file, 0, t.size, func(record.Batch, int64) error { return nil })
+		if err != nil {
+			return false, err
+		}
+		t.valid = valid
+	}
+	return position < t.valid, nil
 }

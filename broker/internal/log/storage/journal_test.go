@@ -436,19 +436,14 @@ func FuzzJournal(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	data = data[:d.journal.files[0].used]
-	if rounds, rest := decodeJournal(data); len(rounds) != 3 || len(rest) > 0 || rounds[2].torn {
-		f.Fatalf("%d rounds, %d more bytes", len(rounds), len(rest))
+	if c := decodeJournal(journalFiles{data}); len(c.entries) != 3 || c.damaged {
+		f.Fatalf("%d entries, damaged: %v", len(c.entries), c.damaged)
 	}
-	f.Add(data)
-	f.Fuzz(func(t *testing.T, data []byte) {
-		rounds, rest := decodeJournal(data)
-		laterRound(rest, 1)
-		for _, r := range rounds {
-			for _, records := range r.records {
-				if records.size > int64(len(data)) {
-					t.Fatalf("%d bytes of records in a journal of %d", records.size, len(data))
-				}
+	f.Add(data[:d.journal.files[0].used], []byte{})
+	f.Fuzz(func(t *testing.T, first, second []byte) {
+		for _, e := range decodeJournal(journalFiles{first, second}).entries {
+			if e.size > journaledBytes {
+				t.Fatalf("an entry has %d bytes", e.size)
 			}
 		}
 	})

@@ -17,6 +17,13 @@ func (l *Log) load() error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+	l.doubtful.Store(slices.Contains(names, doubtfulName))
+	var incomplete error
+	if slices.Contains(names, incompleteName) {
+		if incomplete, err = l.readIncomplete(); err != nil {
+			return err
+		}
+	}
 	if err := l.loadCleaned(); err != nil {
 		return err
 	}
@@ -46,7 +53,11 @@ func (l *Log) load() error {
 	}
 	l.snapshotAt = newestSnapshot(snapshots)
 	if len(bases) == 0 {
-		return l.loadEmpty(start, snapshots)
+		if err := l.loadEmpty(start, snapshots); err != nil || incomplete == nil {
+			return err
+		}
+		_ = l.damaged(l.active(), 0, start, incomplete) // reported by Damaged
+		return nil
 	}
 	for i, base := range bases {
 		s := l.newSegment(base)
@@ -63,7 +74,7 @@ func (l *Log) load() error {
 			return err
 		}
 	}
-	if err := l.recoverLast(l.active()); err != nil {
+	if err := l.recoverLast(l.active(), incomplete); err != nil {
 		return err
 	}
 	l.active().created = l.env.Now().UnixMilli()

@@ -52,14 +52,16 @@ type Log struct {
 	dir       string
 	topic     string
 	partition int32
+	topicID   [16]byte // zero for a log without a directory
 
-	start  atomic.Int64
-	end    atomic.Int64
-	synced atomic.Int64
-	fenced atomic.Pointer[fencedError]
-	damage atomic.Pointer[DamageError]
-	unread atomic.Pointer[error] // see Unreadable
-	gaps   atomic.Bool           // offsets may be missing, whatever the configuration says
+	start    atomic.Int64
+	end      atomic.Int64
+	synced   atomic.Int64
+	fenced   atomic.Pointer[fencedError]
+	damage   atomic.Pointer[DamageError]
+	unread   atomic.Pointer[error] // see Unreadable
+	doubtful atomic.Bool           // see Doubtful
+	gaps     atomic.Bool           // offsets may be missing, whatever the configuration says
 
 	removedBelow, removals atomic.Int64 // see Removals
 
@@ -71,7 +73,7 @@ type Log struct {
 	inRound  bool
 	roundErr error
 
-	generation uint32 // see journal.forget; guarded by mu of the journal
+	generation uint32 // changes when the log loses records, see journal.leave; guarded by mu of the journal
 
 	// unstable is false if no transaction can hold back the last stable offset. Then reads take no
 	// lock.
@@ -84,6 +86,7 @@ type Log struct {
 	recoveryPoint int64 // as in the file: data and indexes below are durable; -1 without one
 	cleanedTo     int64 // as in the file: the log is compacted below; -1 without one
 	settled       int64 // the files of the log are durable below; above, synced counts the journal
+	hiddenEnd     int64 // end of a log that opened damaged, see Reached
 	closed        bool
 	truncations   uint32 // tells a Backup and the cleaner that bytes of the segments have changed
 	// unnamed reports that the names of a new log are not durable yet. Until its first sync, a

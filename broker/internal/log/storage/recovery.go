@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -106,8 +107,9 @@ type recovery struct {
 }
 
 // recoverLast finds the last valid batch of the last segment. If it ends before data that is known
-// to be durable, the log is damaged.
-func (l *Log) recoverLast(s *segment) error {
+// to be durable, the log is damaged. It is also damaged if incomplete, a finding about the journal, is
+// not nil.
+func (l *Log) recoverLast(s *segment, incomplete error) error {
 	f, err := s.file.acquire()
 	if err != nil {
 		return err
@@ -136,14 +138,17 @@ func (l *Log) recoverLast(s *segment) error {
 		return err
 	}
 	size, end := s.size.Load(), s.end.Load()
-	if size < r.durableSize || end < r.durable {
-		if r.bad == nil {
-			r.bad = errors.New("the file is shorter than its synced part")
-		}
+	if size < r.durableSize || end < r.durable || incomplete != nil {
 		l.end.Store(end)
 		l.setSynced(end)
-		l.damaged(s, size, end, r.bad)
-		return nil
+		l.damaged(s, size, end, cmp.Or(incomplete, r.bad, errors.New("the file is shorter than its synced part")))
+		// The mark may be one sync behind, so more acknowledged batches can follow it.
+		l.hiddenEnd = r.durable
+		_, _, err := scan(f, max(size, r.durableSize), r.fileSize, func(b record.Batch, _ int64) error {
+			l.hiddenEnd = max(l.hiddenEnd, b.NextOffset())
+			return nil
+		})
+		return err
 	}
 	// Without a sync, an earlier process did not sync the names either.
 	l.unnamed = len(l.segments) == 1 && r.durable == s.base
@@ -320,7 +325,10 @@ func (l *Log) settle(s *segment, f vfs.File, r *recovery) error {
 	}
 	if r.bad != nil && !r.tailIsBlank(f, size) {
 		l.logger().Warn().Err(r.bad).Int64("offset", end).Int64("position", size).
-			Msg("removed the incomplete end of the log after a crash. No acknowledged record is lost")
+			Msg("removed the incomplete end of the log after a crash. " + doubtAdvice)
+		if err := l.doubt(); err != nil {
+			return err
+		}
 	}
 	// The cut removes the mark, so the recovery point must first say what is durable.
 	if err := l.checkpoint(true); err != nil && !errors.Is(err, vfs.ErrNoSpace) {

@@ -16,13 +16,14 @@ import (
 // These directories are next to the logs.
 const (
 	repairingName = "repairing" // has the new log until it replaces the damaged one
-	damagedName   = "damaged"   // has the originals, by the time of their repair
+	damagedName   = "damaged"   // has the originals, by the time of their repair, and damaged journals
 )
 
 // Repaired is the result of [Repair].
 type Repaired struct {
 	Missing   []Missing // sorted by offset
 	Corrected []string  // damage that cost no records
+	Journal   string    // why a damaged journal may have cost records, also after the last known offset
 	Original  string    // where the damaged log is now; empty if it was not replaced
 }
 
@@ -33,7 +34,7 @@ type Missing struct {
 }
 
 // Damaged reports whether there was anything to repair.
-func (r *Repaired) Damaged() bool { return len(r.Missing)+len(r.Corrected) > 0 }
+func (r *Repaired) Damaged() bool { return len(r.Missing)+len(r.Corrected) > 0 || r.Journal != "" }
 
 // Repair replaces a damaged log in the data directory root with its valid batches. Batches without
 // records fill the holes, as after a compaction, so no offset is used twice. After a crash, the directory
@@ -71,6 +72,11 @@ func Repair(env Env, root, name string, dryRun bool) (result Repaired, err error
 		result.Corrected = append(result.Corrected, partitionMetadata+", which the broker writes again")
 	} else if err != nil {
 		return result, err
+	}
+	if reason, err := s.log.readIncomplete(); err != nil {
+		return result, err
+	} else if reason != nil {
+		result.Journal = reason.Error()
 	}
 	if dryRun || !result.Damaged() {
 		return result, nil

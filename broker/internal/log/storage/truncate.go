@@ -371,6 +371,10 @@ func (l *Log) restartAt(offset int64) error {
 	if err := l.fs.Remove(l.path(epochCheckpointName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+	if err := l.removeFinding(incompleteName); err != nil {
+		return err
+	}
+	l.hiddenEnd = 0
 	if l.owner != nil {
 		if err := vfs.ReplaceFile(&l.fs, l.dir, partitionMetadata, encodeTopicID(*l.owner)); err != nil {
 			return err
