@@ -3,6 +3,7 @@ package node
 import (
 	"encoding/json"
 	"errors"
+	"hash/crc32"
 	"io/fs"
 	"path"
 	"reflect"
@@ -45,6 +46,26 @@ type AddressPage struct {
 	Seen    map[int32]sighting `json:"seen,omitempty"`
 }
 
+// storedPage is the content of the file. Without the checksum, a flipped bit in a history could make this node, or
+// another one, look like an old copy of itself.
+type storedPage struct {
+	AddressPage
+	Checksum uint32 `json:"checksum"` // CRC-32C of the page as compact JSON
+}
+
+func (p AddressPage) sum() uint32 {
+	data, err := json.Marshal(p)
+	if err != nil {
+		panic(err) // plain data
+	}
+	return crc32.Checksum(data, crc32.MakeTable(crc32.Castagnoli))
+}
+
+func (p AddressPage) encode() ([]byte, error) {
+	data, err := json.MarshalIndent(storedPage{p, p.sum()}, "", "  ")
+	return append(data, '\n'), err
+}
+
 type knownAddress struct {
 	Name     string `json:"name"`
 	Node     int32  `json:"node"`
@@ -68,10 +89,16 @@ func OpenAddressBook(disk vfs.FS, dir string, logger zerolog.Logger) (*AddressBo
 	if err != nil {
 		return nil, err
 	}
-	if err := json.Unmarshal(content, &b.page); err != nil {
-		logger.Warn().Err(err).Msg("cannot read the stored addresses of the other nodes. Searching for the nodes again")
-		b.page = AddressPage{}
+	var stored storedPage
+	if err = json.Unmarshal(content, &stored); err == nil && stored.Checksum != stored.sum() {
+		err = errors.New("wrong checksum")
 	}
+	if err != nil {
+		logger.Warn().Err(err).Str("file", path.Join(dir, membersFile)).
+			Msg("ignoring a damaged file. This node searches for the others again, and its logs are compared with other replicas before they lead")
+		return b, nil
+	}
+	b.page = stored.AddressPage
 	return b, nil
 }
 
@@ -91,11 +118,11 @@ func (b *AddressBook) Keep(change func(*AddressPage)) error {
 	if reflect.DeepEqual(next, b.page) {
 		return nil
 	}
-	data, err := json.MarshalIndent(next, "", "  ")
+	data, err := next.encode()
 	if err != nil {
 		return err
 	}
-	if err := vfs.ReplaceFile(b.disk, b.dir, membersFile, append(data, '\n')); err != nil {
+	if err := vfs.ReplaceFile(b.disk, b.dir, membersFile, data); err != nil {
 		return err
 	}
 	b.page = next
@@ -149,6 +176,6 @@ func (b *AddressBook) Backup(onlyAddresses bool) (name string, content []byte, e
 	if onlyAddresses {
 		p.BrokerEpoch, p.History, p.Seen = nil, nil, nil
 	}
-	content, err = json.Marshal(p)
+	content, err = p.encode()
 	return path.Join(b.dir, membersFile), content, err
 }
