@@ -100,6 +100,8 @@ func (m *metrics) background(gauge func(name, help string, value func() float64)
 	gauge("compaction_working", "1 while a log is being compacted.", func() float64 { return truth(compaction().Working) })
 	counter("compaction_recopied_replicas_total", "Number of replicas that were copied again because they had missed tombstones or transaction markers.", func() int64 { return b.node.Replicas.Recopies() })
 
+	counter("doubtful_logs_total", "Number of logs whose last write was unreadable after a crash, or that were damaged at the start.", func() int64 { return b.node.Replicas.Doubts() })
+
 	verification := func() replica.Verification { return b.node.Replicas.Verification() }
 	counter("verification_passes_total", "Number of completed verifications of all logs on this node.", func() int64 { return verification().Passes })
 	counter("verification_read_bytes_total", "Bytes read by verification.", func() int64 { return verification().Bytes })

@@ -145,12 +145,17 @@ func (c *Controller) heartbeat(request *kmsg.BrokerHeartbeatRequest, response *k
 	if err != nil {
 		return err
 	}
+	reports, err := logReports(request)
+	if err != nil {
+		return err
+	}
 	s := c.sessions[b.ID]
 	if s == nil { // the broker was fenced because it was silent, or an earlier controller registered it
 		s = &session{epoch: b.Epoch, registered: c.image.Offset(), shutdown: -1}
 		c.sessions[b.ID] = s
 	}
 	s.deadline, s.heard, s.last = c.now.Add(c.cfg.Session), true, c.now
+	c.takeReports(b.ID, s, reports) // before the broker is unfenced, and can be elected
 	if request.WantShutdown {
 		response.IsCaughtUp, response.ShouldShutdown = true, c.shutDown(b, s, request.CurrentMetadataOffset)
 		response.IsFenced = response.ShouldShutdown
@@ -167,6 +172,7 @@ func (c *Controller) heartbeat(request *kmsg.BrokerHeartbeatRequest, response *k
 			c.note(BrokerHoldsNothing{b.ID})
 		}
 	}
+	c.compareLogs(b.ID, s, reports)
 	response.IsCaughtUp, response.IsFenced = caughtUp, !c.image.Alive(b.ID)
 	return nil
 }

@@ -71,10 +71,11 @@ type waiting struct {
 type session struct {
 	epoch      int64
 	deadline   time.Time
-	heard      bool      // it has sent a heartbeat to this controller
-	last       time.Time // time of the last heartbeat
-	registered int64     // metadata offset of the registration, -1 until it is committed
-	shutdown   int64     // metadata offset of the controlled shutdown, -1 until it is committed
+	heard      bool                     // it has sent a heartbeat to this controller
+	last       time.Time                // time of the last heartbeat
+	registered int64                    // metadata offset of the registration, -1 until it is committed
+	shutdown   int64                    // metadata offset of the controlled shutdown, -1 until it is committed
+	logs       map[partitionID]reported // of the last heartbeat
 }
 
 // New returns a controller that is not active.

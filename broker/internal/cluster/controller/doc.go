@@ -27,6 +27,11 @@
 // by the active controller only, the fences are in the metadata log. A controller that was
 // suspended gives every broker a new session, because it may have missed heartbeats.
 //
+// # Who may lead
+//
+// partition_edit.go computes every change of a partition, and elects only replicas that have all
+// acknowledged records. comparison.go handles the case that no replica can prove that.
+//
 // Messages and error codes follow Apache Kafka's ReplicationControlManager and
 // ConfigurationControlManager (KIP-500, KIP-631).
 package controller

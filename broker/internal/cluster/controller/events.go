@@ -98,6 +98,8 @@ type (
 	}
 	// RebalanceEnded reports that the controller has moved all replicas.
 	RebalanceEnded struct{}
+	// LogsCompared reports that partitions without an eligible replica got the most complete one as their leader.
+	LogsCompared struct{ Partitions int }
 	// ConfigWithoutEffect reports that a client has given a configuration of Kafka that Leat ignores
 	// a value other than its default.
 	ConfigWithoutEffect struct {
@@ -110,3 +112,4 @@ func (BrokerHoldsNothing) notice()  {}
 func (RebalanceBegun) notice()      {}
 func (RebalanceEnded) notice()      {}
 func (ConfigWithoutEffect) notice() {}
+func (LogsCompared) notice()        {}

@@ -110,11 +110,11 @@ func (c *Controller) leaveLevel(name string, level int16) []metadata.Change {
 			change := p.Change(t.ID)
 			if len(p.ISR) == 0 {
 				// Without eligible replicas, only replicas in sync can lead.
-				if change.ISR = p.ELR; len(p.ELR) == 0 {
-					change.ISR = p.LastKnownELR
-				}
+				change.ISR = p.ELR
 			}
-			change.ELR, change.LastKnownELR = nil, nil
+			if change.ELR = nil; len(change.ISR) > 0 {
+				change.LastKnownELR = nil
+			}
 			change.PartitionEpoch++
 			changes = append(changes, change)
 		}

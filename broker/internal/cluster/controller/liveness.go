@@ -44,10 +44,7 @@ func (c *Controller) deactivate(broker int32, left logs) []metadata.Change {
 	return c.editPartitions(func(p *metadata.Partition) bool {
 		return slices.Contains(p.Replicas, broker) &&
 			(p.Leader == broker || slices.Contains(p.ISR, broker) || left != logsKept && remembers(p, broker))
-	}, func(e *partitionEdit) {
-		e.next.ISR = without(e.was.ISR, broker)
-		e.suspect, e.logs = broker, left
-	})
+	}, func(e *partitionEdit) { e.remove(broker, left) })
 }
 
 // remembers reports whether a replica that is not in sync may be elected.

@@ -10,7 +10,8 @@ import (
 
 // Every change of a partition is computed here, so that these rules always hold: the leader is
 // active and in sync, the in-sync replicas are replicas, and eligible leader replicas (KIP-966)
-// have all records below the high watermark although they are not in sync.
+// have all records below the high watermark although they are not in sync. LastKnownELR has the
+// replicas that would be eligible if they had not lost records, or might have (comparison.go).
 
 // election is a rule for choosing the leader.
 type election int
@@ -84,14 +85,22 @@ type partitionEdit struct {
 	logs    logs
 	// resigned is a broker that must not become the leader, -1 for none.
 	resigned int32
+	// mostComplete is the replica that leads if none is eligible, -1 for none.
+	mostComplete int32
 }
 
 func editPartition(topic metadata.UUID, p *metadata.Partition, rules partitionRules) *partitionEdit {
-	e := &partitionEdit{rules: rules, was: p, next: p.Change(topic), suspect: -1, resigned: -1}
+	e := &partitionEdit{rules: rules, was: p, next: p.Change(topic), suspect: -1, resigned: -1, mostComplete: -1}
 	if rules.unclean {
 		e.elect = unclean
 	}
 	return e
+}
+
+// remove takes a broker out of the in-sync replicas. left says what is left of its log.
+func (e *partitionEdit) remove(broker int32, left logs) {
+	e.next.ISR = without(e.was.ISR, broker)
+	e.suspect, e.logs = broker, left
 }
 
 // finish returns the change to the next state, or nil if nothing changes.
@@ -133,50 +142,26 @@ func (e *partitionEdit) completeReassignment() {
 // replicas stay eligible.
 func (e *partitionEdit) followISR() {
 	n := e.next
-	if !e.rules.elr {
-		n.ELR, n.LastKnownELR = nil, nil
-		if len(n.ISR) == 0 && e.logs != logsLost {
-			n.ISR = e.was.ISR // only the last replica in sync can lead again
-		}
-		return
-	}
-	if len(n.ISR) >= min(e.rules.minInSync, len(n.Replicas)) {
+	if len(n.ISR) >= min(e.rules.minInSync, len(n.Replicas)) || !e.rules.elr && len(n.ISR) > 0 {
 		n.ELR, n.LastKnownELR = nil, nil
 		return
 	}
-	elr := withoutAll(n.ELR, n.ISR)
+	elr, lastKnown := withoutAll(n.ELR, n.ISR), withoutAll(n.LastKnownELR, n.ISR)
 	for _, id := range e.was.ISR {
 		if !slices.Contains(n.ISR, id) && !slices.Contains(elr, id) && slices.Contains(n.Replicas, id) {
 			elr = append(elr, id)
 		}
 	}
-	if e.logs != logsKept {
-		elr = without(elr, e.suspect)
-	}
-	n.ELR = elr
-	if e.logs == logsLost {
-		n.LastKnownELR = without(n.LastKnownELR, e.suspect)
-	}
-	if len(n.ISR) == 0 && e.was.Leader >= 0 {
-		n.LastKnownELR = nil
-		if e.was.Leader != e.suspect || e.logs != logsLost {
-			n.LastKnownELR = []int32{e.was.Leader}
-		}
-	} else if last := lastInSync(e.was); len(n.ISR) == 0 && len(elr) == 0 && len(n.LastKnownELR) == 0 &&
-		last == e.suspect && e.logs == logsUncertain {
-		n.LastKnownELR = []int32{last} // no other replica can have all records
-	}
-}
-
-// lastInSync returns the only replica that can lead p, -1 if there are none or several.
-func lastInSync(p *metadata.Partition) int32 {
 	switch {
-	case len(p.ISR) == 1:
-		return p.ISR[0]
-	case len(p.ISR) == 0 && len(p.ELR) == 1:
-		return p.ELR[0]
+	case e.logs == logsLost:
+		elr, lastKnown = without(elr, e.suspect), without(lastKnown, e.suspect)
+	case e.logs == logsUncertain && slices.Contains(elr, e.suspect):
+		elr, lastKnown = without(elr, e.suspect), append(lastKnown, e.suspect)
 	}
-	return -1
+	n.ELR, n.LastKnownELR = elr, lastKnown
+	if !e.rules.elr {
+		n.ISR, n.ELR = elr, nil // the last replicas in sync stay so, because only they can lead again
+	}
 }
 
 func (e *partitionEdit) electLeader() {
@@ -195,9 +180,11 @@ func (e *partitionEdit) electLeader() {
 		}
 	}
 	switch {
-	case e.rules.elr && len(n.ISR) == 0 && len(n.ELR) == 0 && len(n.LastKnownELR) == 1 && e.rules.active(n.LastKnownELR[0]) &&
-		n.LastKnownELR[0] != e.resigned && slices.Contains(n.Replicas, n.LastKnownELR[0]):
-		e.lead(n.LastKnownELR[0])
+	case e.mostComplete >= 0:
+		e.lead(e.mostComplete)
+		return
+	case len(n.Replicas) == 1 && slices.Equal(n.LastKnownELR, n.Replicas) && e.rules.active(n.Replicas[0]):
+		e.lead(n.Replicas[0]) // there is no other log to compare it with
 		return
 	case e.elect == unclean:
 		for _, id := range n.Replicas {
@@ -225,9 +212,9 @@ func (e *partitionEdit) lead(id int32) {
 		return
 	}
 	wasEligible := slices.Contains(n.ELR, id)
-	n.ISR, n.ELR, n.LastKnownELR = []int32{id}, without(n.ELR, id), nil
+	n.ISR, n.ELR = []int32{id}, without(n.ELR, id)
 	if !wasEligible || len(n.ISR) >= min(e.rules.minInSync, len(n.Replicas)) {
-		n.ELR = nil // after an unclean election, the other replicas may have records that the leader does not have
+		n.ELR, n.LastKnownELR = nil, nil // after an unclean election, the other replicas may have records that the leader does not have
 	}
 }
 

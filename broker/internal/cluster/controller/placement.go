@@ -161,13 +161,18 @@ func (c *Controller) checkAssignment(partition int, replicas, has []int32, width
 }
 
 // newPartition returns the change that creates a partition. Its active replicas are in sync, and
-// the first of them leads.
-func (c *Controller) newPartition(topic metadata.UUID, partition int, replicas []int32) *metadata.PartitionChange {
-	var isr []int32
+// the first of them leads. If they are fewer than min.insync.replicas, nothing can be committed
+// without the others. So these are eligible, as if they had just left the in-sync replicas.
+func (c *Controller) newPartition(topic metadata.UUID, partition int, replicas []int32, rules partitionRules) *metadata.PartitionChange {
+	p := metadata.Partition{ID: int32(partition), Replicas: replicas}
 	for _, id := range replicas {
 		if c.image.Active(id) {
-			isr = append(isr, id)
+			p.ISR = append(p.ISR, id)
 		}
 	}
-	return &metadata.PartitionChange{Topic: topic, Partition: metadata.Partition{ID: int32(partition), Replicas: replicas, ISR: isr, Leader: isr[0]}}
+	p.Leader = p.ISR[0]
+	if rules.elr && len(p.ISR) < min(rules.minInSync, len(replicas)) {
+		p.ELR = withoutAll(replicas, p.ISR)
+	}
+	return &metadata.PartitionChange{Topic: topic, Partition: p}
 }

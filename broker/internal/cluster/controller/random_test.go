@@ -236,7 +236,20 @@ func (c *cluster) beat(id int32) {
 		return
 	}
 	n.epoch = b.Epoch
-	c.ask(1, &kmsg.BrokerHeartbeatRequest{BrokerID: id, BrokerEpoch: n.epoch, CurrentMetadataOffset: c.offset - int64(c.r.IntN(2))})
+	request := &kmsg.BrokerHeartbeatRequest{BrokerID: id, BrokerEpoch: n.epoch, CurrentMetadataOffset: c.offset - int64(c.r.IntN(2))}
+	var reports []LogReport
+	for t, p := range c.committed.Partitions() {
+		if p.Leader >= 0 {
+			continue
+		}
+		r := LogReport{Topic: t.ID, Partition: p.ID, LeaderEpoch: p.LeaderEpoch}
+		if c.complete[place{t.ID, p.ID}][id] {
+			r.End = 1
+		}
+		reports = append(reports, r)
+	}
+	SetLogReports(request, reports)
+	c.ask(1, request)
 }
 
 func (c *cluster) createTopic() {
@@ -410,7 +423,7 @@ func (c *cluster) followLeaders(before, after *metadata.Image) {
 }
 
 // followLeader checks that a new leader has all acknowledged records. The other replicas copy them.
-// Only the last known leader may have lost some, if no other replica has all of them.
+// Only a leader that was elected by comparison may have lost some.
 func (c *cluster) followLeader(at place, old, p *metadata.Partition) {
 	have, acknowledged := c.complete[at]
 	if p.Leader < 0 && old.Leader >= 0 {
@@ -421,7 +434,7 @@ func (c *cluster) followLeader(at place, old, p *metadata.Partition) {
 		switch {
 		case slices.Contains(old.ELR, p.Leader):
 			c.seen.fromELR++
-		case slices.Contains(old.LastKnownELR, p.Leader) && !slices.Contains(old.ISR, p.Leader):
+		case len(old.LastKnownELR) > 0 && len(old.ISR)+len(old.ELR) == 0:
 			c.seen.lastKnown++
 			delete(c.complete, at)
 			return

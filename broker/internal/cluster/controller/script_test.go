@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -240,6 +241,27 @@ func (w *world) alterPartition(d *datadriven.TestData, id uint64, broker int32) 
 	w.ask(id, e)
 }
 
+// heartbeat reads reports of logs, in lines like "t 0 3 100": topic, partition, last epoch and end. "doubtful",
+// "damaged" and "stale" (of the leader epoch before) can follow.
+func (w *world) heartbeat(d *datadriven.TestData, id uint64, broker int32) {
+	e := &kmsg.BrokerHeartbeatRequest{BrokerID: broker, BrokerEpoch: int64(number(d, "epoch", 0)),
+		CurrentMetadataOffset: int64(number(d, "offset", int(w.offset))), WantFence: d.HasArg("fence"), WantShutdown: d.HasArg("shutdown")}
+	var reports []LogReport
+	for line := range strings.Lines(d.Input) {
+		words := strings.Fields(line)
+		topic, _ := w.committed.Topic(words[0])
+		p := &topic.Partitions[ids(words[1])[0]]
+		r := LogReport{Topic: topic.ID, Partition: p.ID, LeaderEpoch: p.LeaderEpoch, LastEpoch: ids(words[2])[0], End: int64(ids(words[3])[0]),
+			Doubtful: slices.Contains(words, "doubtful"), Damaged: slices.Contains(words, "damaged")}
+		if slices.Contains(words, "stale") {
+			r.LeaderEpoch--
+		}
+		reports = append(reports, r)
+	}
+	SetLogReports(e, reports)
+	w.ask(id, e)
+}
+
 // elect reads lines like "t 0,1": a topic and its partitions. Without a line, all partitions are
 // elected.
 func (w *world) elect(d *datadriven.TestData, id uint64) {
@@ -327,8 +349,7 @@ func (w *world) command(d *datadriven.TestData) {
 		r.PreviousBrokerEpoch = int64(number(d, "previous", -1))
 		w.ask(id, r)
 	case "heartbeat":
-		w.ask(id, &kmsg.BrokerHeartbeatRequest{BrokerID: broker, BrokerEpoch: int64(number(d, "epoch", 0)),
-			CurrentMetadataOffset: int64(number(d, "offset", int(w.offset))), WantFence: d.HasArg("fence"), WantShutdown: d.HasArg("shutdown")})
+		w.heartbeat(d, id, broker)
 	case "gone":
 		w.step(BrokerGone{Broker: broker, BrokerEpoch: int64(number(d, "epoch", 0)), Since: w.now.Add(-time.Duration(number(d, "since-ms", 0)) * time.Millisecond)})
 	case "unregister":

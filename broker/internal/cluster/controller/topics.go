@@ -101,8 +101,9 @@ func (c *Controller) createTopic(t *kmsg.CreateTopicsRequestTopic, repeated bool
 	}
 	changes := make([]metadata.Change, 0, 1+len(partitions)+len(config))
 	changes = append(changes, &metadata.TopicChange{Name: t.Topic, ID: id})
+	rules := c.rules(&metadata.Topic{Config: config})
 	for n, replicas := range partitions {
-		changes = append(changes, c.newPartition(id, n, replicas))
+		changes = append(changes, c.newPartition(id, n, replicas, rules))
 	}
 	for _, key := range metadata.ConfigNames(config) {
 		value := config[key]
@@ -286,8 +287,9 @@ func (c *Controller) morePartitions(t *kmsg.CreatePartitionsRequestTopic, repeat
 		return nil, err
 	}
 	var changes []metadata.Change
+	rules := c.rules(topic)
 	for n, replicas := range partitions {
-		changes = append(changes, c.newPartition(topic.ID, have+n, replicas))
+		changes = append(changes, c.newPartition(topic.ID, have+n, replicas, rules))
 	}
 	return changes, nil
 }

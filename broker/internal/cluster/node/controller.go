@@ -188,6 +188,9 @@ func (c *Controller) notice(n controller.Notice) {
 			Msg("a broker has no replicas. Move some with `leat cluster rebalance --run`, or set auto.partition.rebalance.enable")
 	case controller.RebalanceBegun:
 		c.cfg.Logger.Info().Int("partitions", n.Partitions).Int("copies", n.Copies).Msg("moving replicas to balance the brokers")
+	case controller.LogsCompared:
+		c.cfg.Logger.Warn().Int("partitions", n.Partitions).
+			Msg("no replica could prove that it has all acknowledged records after a crash, so the most complete one leads. Records are lost only if no replica has them")
 	case controller.RebalanceEnded:
 		c.cfg.Logger.Info().Msg("the brokers are balanced")
 	case controller.ConfigWithoutEffect:

@@ -108,7 +108,7 @@ func New(cfg Config) (*Node, error) {
 	})
 	n.Registration = NewRegistration(RegistrationConfig{Runtime: cfg.Runtime, Log: n.Log, Logger: cfg.Logger,
 		Request: cfg.Registration, Heartbeat: cfg.Heartbeat, Session: cfg.Controller.Session,
-		Ask: n.ask, Unfenced: cfg.Unfenced,
+		Ask: n.askWithReports, Unfenced: cfg.Unfenced,
 		Keep: func(epoch int64) error {
 			return cfg.Membership.cfg.Book.Keep(func(p *AddressPage) { p.BrokerEpoch = &epoch })
 		},

@@ -89,6 +89,7 @@ type Manager struct {
 	bring     func(*Replica, *Proposal) // sends it to the controller
 	deadlines *Deadlines
 	cleaner   *storage.Cleaner
+	reports   reports
 
 	applyMu   sync.Mutex // one change at a time
 	started   bool
@@ -152,6 +153,7 @@ func NewManager(cfg Config) (*Manager, error) {
 	m := &Manager{cfg: cfg, clock: cfg.Clock, logger: cfg.Logger, defaults: cfg.TopicDefaults, committer: cfg.Committer,
 		deadlines: NewDeadlines(cfg.Clock), cleaner: storage.NewCleaner(cfg.Cleaner), offset: -1, deleted: map[metadata.UUID]bool{}, replicas: map[key]*Replica{}, fetchers: map[int32]*fetcher{},
 		unpacker: newUnpacker()}
+	m.reports.doubtful, m.reports.leaderless = map[key]*storage.Log{}, map[key]*Replica{}
 	m.alterer = newAlterer(m)
 	m.bring = m.alterer.bring
 	cfg.Directory.OnFence(func(cause error) {
@@ -313,6 +315,7 @@ func (m *Manager) become(t *metadata.Topic, p *metadata.Partition) {
 	before, epoch := r.Role(), r.leaderEpoch()
 	r.checkEpochs(p)
 	r.become(p)
+	m.reports.noteLeader(r, p.Leader)
 	m.follow(r)
 	m.tell(r, before, epoch)
 	if before == Offline { // visible only after its role is known
@@ -342,6 +345,7 @@ func (m *Manager) open(t *metadata.Topic, partition int32) *Replica {
 		r.damaged(err)
 		return r
 	}
+	m.reports.noteDoubt(key{t.ID, partition}, log)
 	r.log = log
 	r.core = NewPartition(m.cfg.NodeID, log.EndOffset())
 	r.core.SetMinISR(int(c.MinInSyncReplicas))
@@ -403,6 +407,7 @@ func (m *Manager) remove(t *metadata.Topic, partition int32) {
 	delete(m.replicas, k)
 	m.mu.Unlock()
 	m.unopened = slices.DeleteFunc(m.unopened, func(other key) bool { return other == k })
+	m.reports.forget(k)
 	if r == nil {
 		return
 	}

@@ -51,7 +51,9 @@ func (m *Manager) reopen() time.Duration {
 			continue
 		}
 		cfg, _ := m.config(t)
-		if _, err := m.openLog(t, k.partition, cfg); err == nil {
+		// The broker is not fenced any more, and may be the leader. So a doubtful log waits for the next attempt,
+		// until the controller knows of it.
+		if log, err := m.openLog(t, k.partition, cfg); err == nil && !m.reports.noteDoubt(k, log) {
 			m.replace(t, k)
 		}
 	}

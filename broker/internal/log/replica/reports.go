@@ -1,0 +1,133 @@
+package replica
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/mutant"
+)
+
+// Report describes a log to the controller, which decides whether it may lead. See controller.LogReport for the
+// fields.
+type Report struct {
+	Topic       metadata.UUID
+	Partition   int32
+	LeaderEpoch int32
+	LastEpoch   int32
+	End         int64
+	Doubtful    bool
+	Damaged     bool
+}
+
+// reports has the logs that the controller must hear of. Usually there are none, and a heartbeat then costs
+// nothing for each partition.
+type reports struct {
+	mu         sync.Mutex // no other lock is taken while it is held
+	doubtful   map[key]*storage.Log
+	leaderless map[key]*Replica
+	doubts     int64 // number of doubtful logs since the start
+}
+
+// noteDoubt adds a log that was just opened, if it is doubtful, and reports whether it is.
+func (s *reports) noteDoubt(k key, log *storage.Log) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !log.Doubtful() || mutant.Is(mutant.DoubtfulLogLeads) {
+		return false
+	}
+	if s.doubtful[k] == nil {
+		s.doubtful[k] = log
+		s.doubts++
+	}
+	return true
+}
+
+// noteLeader is called after a replica has applied metadata.
+func (s *reports) noteLeader(r *Replica, leader int32) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if k := (key{r.topic, r.partition}); leader < 0 && r.log != nil {
+		s.leaderless[k] = r
+	} else {
+		delete(s.leaderless, k)
+	}
+}
+
+// forget is called when a replica is removed.
+func (s *reports) forget(k key) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.doubtful, k)
+	delete(s.leaderless, k)
+}
+
+// Reports returns the logs that are doubtful, and those of partitions without a leader, in a fixed order.
+func (m *Manager) Reports() []Report {
+	m.reports.mu.Lock()
+	doubtful, leaderless := maps.Clone(m.reports.doubtful), maps.Clone(m.reports.leaderless)
+	m.reports.mu.Unlock()
+	var list []Report
+	for k, r := range leaderless {
+		report := r.report()
+		report.Doubtful = doubtful[k] != nil
+		delete(doubtful, k)
+		list = append(list, report)
+	}
+	for k := range doubtful {
+		list = append(list, Report{Topic: k.topic, Partition: k.partition, LeaderEpoch: -1, Doubtful: true})
+	}
+	slices.SortFunc(list, func(a, b Report) int {
+		return cmp.Or(bytes.Compare(a.Topic[:], b.Topic[:]), cmp.Compare(a.Partition, b.Partition))
+	})
+	return list
+}
+
+func (r *Replica) report() Report {
+	report := Report{Topic: r.topic, Partition: r.partition, LeaderEpoch: -1}
+	r.mu.Lock()
+	if r.meta.Leader < 0 {
+		report.LeaderEpoch = r.meta.LeaderEpoch
+	}
+	report.End, report.Damaged = min(r.core.synced, r.core.end), errors.Is(r.failure, storage.ErrDamaged)
+	r.mu.Unlock()
+	if report.LastEpoch = r.log.LatestEpoch(); report.Damaged {
+		report.End = r.log.Reached()
+	}
+	if report.LastEpoch > report.LeaderEpoch { // a bit has flipped, see checkEpochs
+		report.LastEpoch = -1
+	}
+	return report
+}
+
+// Reported ends the doubts in a result of Reports. Call it when the controller has accepted them, and its
+// changes have been applied.
+func (m *Manager) Reported(list []Report) {
+	for _, report := range list {
+		k := key{report.Topic, report.Partition}
+		m.reports.mu.Lock()
+		log := m.reports.doubtful[k]
+		m.reports.mu.Unlock()
+		if log == nil || !report.Doubtful {
+			continue
+		}
+		if err := log.Trust(); err != nil {
+			m.logger.Warn().Err(err).Msg("cannot store that a log was reported as doubtful. The next start reports it again")
+		}
+		m.reports.mu.Lock()
+		delete(m.reports.doubtful, k)
+		m.reports.mu.Unlock()
+	}
+}
+
+// Doubts returns how many logs were doubtful or damaged when they were opened.
+func (m *Manager) Doubts() int64 {
+	m.reports.mu.Lock()
+	defer m.reports.mu.Unlock()
+	return m.reports.doubts
+}
