@@ -31,10 +31,7 @@ func (x *admin) run() {
 			pause /= 10
 		}
 		c.s.sleep(pause)
-		if c.healed || c.losesDisks {
-			// In such a cluster a disk may be lost while it has the only replica in sync: of a
-			// partition that was moved, or of a topic that was created while no other broker was
-			// active.
+		if c.healed {
 			continue
 		}
 		switch n := c.s.random.IntN(4); {
@@ -42,7 +39,7 @@ func (x *admin) run() {
 			x.create()
 		case n == 1:
 			x.remove()
-		default:
+		case !c.losesDisks: // a move can leave a partition with one replica, whose disk may then be lost
 			x.move()
 		}
 	}

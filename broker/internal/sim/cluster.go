@@ -167,7 +167,7 @@ func (c *Cluster) boot(id int32) {
 		c.wipe(n)
 		err = n.boot()
 	}
-	lacksRecords := n.lostPower || slices.ContainsFunc(c.damaged, func(d damaged) bool { return d.node == id })
+	lacksRecords := n.needsSpace || slices.ContainsFunc(c.damaged, func(d damaged) bool { return d.node == id })
 	if n.full && lacksRecords && errors.Is(err, vfs.ErrNoSpace) {
 		// The node must copy records from the journal to their logs, and asks the operator for space.
 		n.empty()

@@ -1,11 +1,13 @@
 package sim
 
 import (
+	"bytes"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/log/replica"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
 // Files of a partition, by their suffixes.
@@ -13,7 +15,8 @@ var (
 	segmentFiles    = []string{".log"}
 	indexFiles      = []string{".index", ".timeindex", ".txnindex"}
 	snapshotFiles   = []string{".snapshot"}
-	checkpointFiles = []string{"leader-epoch-checkpoint", "recovery-point-offset-checkpoint", "log-start-offset-checkpoint", "partition.metadata"}
+	checkpointFiles = []string{"leader-epoch-checkpoint", "recovery-point-offset-checkpoint", "log-start-offset-checkpoint", "partition.metadata",
+		"cleaner-offset-checkpoint", "removal-offset-checkpoint"}
 )
 
 // damaged is a replica with a damaged log that has not been repaired yet.
@@ -28,8 +31,7 @@ func (c *Cluster) suspect(node int32, tp topicPartition) bool {
 	return slices.Contains(c.damaged, damaged{node, tp})
 }
 
-// flip kills a node and flips a bit in one of its files. The node does not lose its power, because
-// damage to records that were synced last would look like a torn tail.
+// flip kills a node and flips a bit in one of its files.
 func (c *Cluster) flip(n *machine, kinds []string) {
 	c.stop(n, false)
 	if file, tp := c.anyFile(n, kinds); file != "" {
@@ -38,6 +40,33 @@ func (c *Cluster) flip(n *machine, kinds []string) {
 		}
 		c.flipBit(n, file)
 	}
+}
+
+// flipEnd cuts the power, and flips a bit at the end of a log: in its sync mark, or in its last batch, whose sync the
+// mark may not know of yet.
+func (c *Cluster) flipEnd(n *machine) {
+	c.crashForDamage(n)
+	file, tp := c.anyFile(n, segmentFiles)
+	data, err := vfs.ReadFile(n.disk, file)
+	if err != nil || len(data) <= markSize {
+		return
+	}
+	end := len(data)
+	if c.s.random.IntN(4) > 0 {
+		end = max(len(bytes.TrimRight(data[:end-markSize], "\x00")), markSize)
+	}
+	c.damaged = append(c.damaged, damaged{n.id, tp})
+	c.flipAt(n, file, int64(end-1-c.s.random.IntN(markSize)))
+}
+
+// markSize is the size of the sync mark at the end of a segment.
+const markSize = 40
+
+// flipAddressBook flips a bit in the file that has the last epoch of a broker, with which it proves that it has
+// kept its logs.
+func (c *Cluster) flipAddressBook(n *machine) {
+	c.crashForDamage(n)
+	c.flipBit(n, "data/members.json")
 }
 
 // anyFile draws a file of a node's partitions.
@@ -69,10 +98,10 @@ func (c *Cluster) anyFile(n *machine, kinds []string) (file string, tp topicPart
 	return "data/" + file, tp
 }
 
-// partitionOf returns the partition of a directory, if clients use its topic.
+// partitionOf returns the partition of a directory.
 func partitionOf(directory string) (topicPartition, bool) {
 	dash := strings.LastIndexByte(directory, '-')
-	if dash < 0 || strings.HasPrefix(directory, "__") || len(directory) != dash+2 {
+	if dash < 0 || len(directory) != dash+2 {
 		return topicPartition{}, false
 	}
 	return topicPartition{directory[:dash], int32(directory[dash+1] - '0')}, true
@@ -101,17 +130,37 @@ func (c *Cluster) flipBit(n *machine, file string) (at int64, was byte) {
 			break
 		}
 	}
+	c.flipAt(n, file, at)
+	return at, b[0]
+}
+
+// flipAt flips a bit in one byte of a file.
+func (c *Cluster) flipAt(n *machine, file string, at int64) {
 	bit := c.s.random.IntN(8)
 	c.say("bit %d of byte %d of %s on node %d flips", bit, at, file, n.id)
-	was = b[0]
-	b[0] ^= 1 << bit
-	if _, err := f.WriteAt(b[:], at); err != nil {
+	c.overwrite(n, file, at, func(b []byte) { b[0] ^= 1 << bit })
+}
+
+// overwrite changes up to a block of a file from a position on, durably.
+func (c *Cluster) overwrite(n *machine, file string, at int64, change func([]byte)) {
+	f, err := n.disk.OpenReadWrite(file)
+	if err != nil {
+		c.fail("I11: %v", err)
+		return
+	}
+	defer f.Close()
+	b := make([]byte, vfs.BlockSize)
+	size, _ := f.ReadAt(b, at) // the file may end earlier
+	if size == 0 {
+		return
+	}
+	change(b[:size])
+	if _, err = f.WriteAt(b[:size], at); err == nil {
+		err = f.Sync()
+	}
+	if err != nil {
 		c.fail("I11: %v", err)
 	}
-	if err := f.Sync(); err != nil {
-		c.fail("I11: %v", err)
-	}
-	return at, was
 }
 
 // tear kills a node. When others are in sync without it, tear truncates one of its segments. If

@@ -89,16 +89,5 @@ func (c *Cluster) flipBack() {
 	if now := around(v.node.disk, v.file, v.at); now == nil || !bytes.Equal(now, v.around) {
 		return
 	}
-	f, err := v.node.disk.OpenReadWrite(v.file)
-	if err != nil {
-		c.fail("I11: %v", err)
-		return
-	}
-	defer f.Close()
-	if _, err := f.WriteAt([]byte{v.was}, v.at); err != nil {
-		c.fail("I11: %v", err)
-	}
-	if err := f.Sync(); err != nil {
-		c.fail("I11: %v", err)
-	}
+	c.overwrite(v.node, v.file, v.at, func(b []byte) { b[0] = v.was })
 }

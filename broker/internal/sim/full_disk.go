@@ -3,6 +3,7 @@ package sim
 import (
 	"errors"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
@@ -30,6 +31,7 @@ func (n *machine) room(o vfs.Operation) error {
 	err := n.quota.Before(o)
 	if errors.Is(err, vfs.ErrNoSpace) {
 		n.c.stats.RefusedWrites++
+		n.needsSpace = n.needsSpace || strings.HasPrefix(o.Path, "data/journal.") // a part of a round may be left
 	}
 	return err
 }

@@ -96,7 +96,7 @@ func (c *Cluster) minority(wrong func() bool) {
 	if !c.s.run(c.s.now+healTime, func() bool {
 		for _, p := range c.producers {
 			if !p.moved && p.acked < before[p]+3 {
-				return wrong()
+				return wrong() || c.waitsFor(id)
 			}
 		}
 		return true
@@ -106,6 +106,18 @@ func (c *Cluster) minority(wrong func() bool) {
 	for _, p := range c.producers {
 		p.goOn = false
 	}
+}
+
+// waitsFor reports whether a partition rightly has no leader until a node is back, because the other replicas that
+// were eligible have dropped a torn write after a power failure.
+func (c *Cluster) waitsFor(node int32) bool {
+	for _, p := range c.newest.Partitions() {
+		doubtful := slices.ContainsFunc(p.LastKnownELR, func(id int32) bool { return id != node })
+		if p.Leader < 0 && doubtful && (slices.Equal(p.ELR, []int32{node}) || len(p.ELR) == 0 && slices.Contains(p.LastKnownELR, node)) {
+			return true
+		}
+	}
+	return false
 }
 
 // whole reports whether the cluster has recovered.

@@ -46,7 +46,7 @@ type machine struct {
 	failsOften int
 	failed     bool // an operation has failed since the process was started
 	full       bool // only quota bytes are free
-	lostPower  bool // when the last process ended
+	needsSpace bool // the next start may have to copy from the journal
 	quota      vfs.Quota
 	wall       wallClock
 	starting   *process // a process that is not in a cluster yet
@@ -157,7 +157,7 @@ func (p *process) begin() error {
 	if err := p.start(); err != nil {
 		return err
 	}
-	n.process, n.starting = p, nil
+	n.process, n.starting, n.needsSpace = p, nil, false
 	p.life.Go(p.Registration.Run)
 	return nil
 }
@@ -282,7 +282,7 @@ func (n *machine) kill(power bool) {
 	n.process, n.starting = nil, nil
 	p.life.kill()
 	n.c.outside.after(n.c.s.between(0, 500*time.Millisecond), func() { n.c.miss(n) })
-	if n.lostPower = power; power {
+	if n.needsSpace = n.needsSpace || power; power {
 		n.disk = n.disk.Crash(n.c.s.random)
 	} else {
 		n.disk = n.disk.Kill()
