@@ -91,6 +91,19 @@ const (
 	StoreCheckpointAhead Name = "store-checkpoint-ahead"
 	// AbortedWritesKept: a store applies what an aborted transaction wrote.
 	AbortedWritesKept Name = "aborted-writes-kept"
+	// StoresAppliedEarly: a worker applies writes to its stores before their transaction has ended.
+	StoresAppliedEarly Name = "stores-applied-early"
+	// NoRewindAfterAbort: after an abort, the tasks that have not failed continue where they are.
+	NoRewindAfterAbort Name = "no-rewind-after-abort"
+	// RevokedTaskCommits: a task that has moved to another process keeps running, and commits in the
+	// new generation.
+	RevokedTaskCommits Name = "revoked-task-commits"
+	// LeftTaskNotAborted: a task leaves without a commit, and its output stays in the transaction of
+	// the other tasks.
+	LeftTaskNotAborted Name = "left-task-not-aborted"
+	// RestoreEndsAtLastStable: a restore ends at the last stable offset of the changelog, instead of
+	// its high watermark.
+	RestoreEndsAtLastStable Name = "restore-ends-at-last-stable"
 	// ComparisonDropped: the checker itself leaves out every tenth comparison. The
 	// simulation cannot see that; the checker's own test does.
 	ComparisonDropped Name = "comparison-dropped"

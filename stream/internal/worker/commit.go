@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/mutant"
 )
 
 // commitDue commits, schedules the next commit, and ends the recoveries that have waited for a commit.
@@ -48,6 +49,11 @@ func (w *Worker) commit(ctx context.Context) error {
 	for _, t := range dirty {
 		if err := w.flush(t); err != nil {
 			return t.blame(err)
+		}
+		if mutant.Is(mutant.StoresAppliedEarly) {
+			for _, s := range t.Stores {
+				_ = s.Commit()
+			}
 		}
 		for _, o := range t.Operators.Offsets(nil) {
 			p := client.Partition{Topic: o.Topic, Partition: t.ID.Partition}

@@ -44,9 +44,10 @@ type world struct {
 	now     time.Time
 	cluster *memcluster.Cluster
 	host    *memcluster.Host
-	faults  map[string][]error // the next errors of each request
-	latency time.Duration      // of each commit
-	shown   [2]int             // number of output records that the script has seen
+	faults  map[string][]error   // the next errors of each request
+	failing map[plan.TaskID]bool // the tasks that health would show as failed
+	latency time.Duration        // of each commit
+	shown   [2]int               // number of output records that the script has seen
 	out     strings.Builder
 }
 
@@ -89,7 +90,7 @@ func (w *world) start(t *testing.T, exactlyOnce bool) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	*w = world{now: time.Unix(1e9, 0), cluster: memcluster.New(p, "app", layout, layout.Partitions), faults: map[string][]error{}}
+	*w = world{now: time.Unix(1e9, 0), cluster: memcluster.New(p, "app", layout, layout.Partitions), faults: map[string][]error{}, failing: map[plan.TaskID]bool{}}
 	backend := memory.New()
 	w.host = w.cluster.NewHost(&worker.Config{
 		App: "app", Plan: p, ExactlyOnce: exactlyOnce, Now: func() time.Time { return w.now }, Topics: w.cluster, Observer: w,
@@ -127,12 +128,15 @@ func (w *world) Committed(tasks []*worker.Task, offsets map[client.Partition]cli
 }
 
 func (w *world) Failed(id plan.TaskID, _ error, attempts int, retryAt time.Time) {
+	w.failing[id] = true
 	if retryAt.IsZero() {
 		w.say("%s gives up after %d failures", id, attempts)
 		return
 	}
 	w.say("%s pauses for %v after failure %d", id, retryAt.Sub(w.now), attempts)
 }
+
+func (w *world) Recovered(id plan.TaskID) { delete(w.failing, id) }
 
 // run executes a command of a script:
 //
@@ -141,6 +145,7 @@ func (w *world) Failed(id plan.TaskID, _ error, attempts int, retryAt time.Time)
 //	fault request=R errors=(a,b)      makes the next requests of a kind fail
 //	advance by=D                      moves the clock
 //	latency of=D                      makes each commit take that long
+//	health                            prints the number of failed tasks
 //	open, revoke partition=N; lose; stop
 //
 // Then it steps the worker until it is idle, and prints what has happened.
@@ -171,6 +176,8 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 		w.now = w.now.Add(by)
 	case "latency":
 		d.ScanArgs(t, "of", &w.latency)
+	case "health":
+		w.say("failed tasks: %d", len(w.failing))
 	case "open":
 		w.host.Open(task)
 	case "revoke":

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/changelog"
 	"github.com/leatlog/leat/stream/internal/task"
@@ -168,6 +169,9 @@ func (t *Task) halt() {
 		}
 	}
 	t.discardCalls()
+	if slow := t.worker.slow; slow != nil && slow.task == t {
+		t.worker.slow = nil // its record is not part of the next transaction
+	}
 	if t.phase == running {
 		t.worker.cfg.Observer.Sample(t)
 	}
@@ -179,6 +183,10 @@ func (t *Task) rewind() error {
 	case restoring:
 		t.Operators.WriteTo(t.connect())
 	case running:
+		if mutant.Is(mutant.NoRewindAfterAbort) && t.worker.recoveries[t.ID] == nil {
+			t.Operators.WriteTo(t.connect())
+			return nil
+		}
 		t.halt()
 		t.logged = false
 		if err := t.Operators.Rewind(t.connect(), t.worker.state >= Searching); err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/mutant"
 )
 
 const (
@@ -117,10 +118,12 @@ func (w *Worker) Open(ids []plan.TaskID) {
 func (w *Worker) Revoke(ctx context.Context, ids []plan.TaskID) {
 	leaves := func(t *Task) bool { return slices.Contains(ids, t.ID) }
 	var err error
-	if slices.ContainsFunc(w.tasks, func(t *Task) bool { return leaves(t) && t.Dirty() }) {
+	if slices.ContainsFunc(w.tasks, func(t *Task) bool { return leaves(t) && t.Dirty() }) && !mutant.Is(mutant.LeftTaskNotAborted) {
 		err = w.commit(ctx)
 	}
-	w.closeTasks(leaves, err == nil)
+	if !mutant.Is(mutant.RevokedTaskCommits) {
+		w.closeTasks(leaves, err == nil)
+	}
 	for _, id := range ids {
 		w.forget(id)
 	}
@@ -140,18 +143,23 @@ func (w *Worker) Revoke(ctx context.Context, ids []plan.TaskID) {
 
 // Lose closes all tasks without a commit, because the group has given them to others.
 func (w *Worker) Lose() {
-	w.closeTasks(allTasks, false)
-	w.producer = nil
+	for _, id := range w.abandon() {
+		w.forget(id)
+	}
 }
 
-// Reopen opens all tasks again at their last commit, with a new producer.
-func (w *Worker) Reopen() {
+// Reopen opens all tasks again at their last commit, with a new producer. Their failures still count.
+func (w *Worker) Reopen() { w.Open(w.abandon()) }
+
+// abandon closes all tasks without a commit and returns their ids. The next step aborts the transaction.
+func (w *Worker) abandon() []plan.TaskID {
 	ids := make([]plan.TaskID, len(w.tasks))
 	for i, t := range w.tasks {
 		ids[i] = t.ID
 	}
-	w.Lose()
-	w.Open(ids)
+	w.closeTasks(allTasks, false)
+	w.producer = nil
+	return ids
 }
 
 // Stop makes the last commit and closes all tasks. It returns the error of the commit.
