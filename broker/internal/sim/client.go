@@ -102,6 +102,12 @@ func (x *client) leader(tp topicPartition) (int32, bool) {
 // makeTopics creates the topics of the workload.
 func (c *Cluster) makeTopics() {
 	x := c.newClient()
+	for _, name := range c.appTopics() {
+		x.makeTopic(name, appPartitions, c.minISR, "CreateTime")
+	}
+	if c.cfg.OnlyApp {
+		return
+	}
 	c.topics = []string{"t0", "t1"}
 	movedMinISR := c.minISR
 	if !c.losesDisks {
@@ -111,9 +117,6 @@ func (c *Cluster) makeTopics() {
 	x.makeTopic("t1", 2, c.minISR, "LogAppendTime")
 	x.makeTopic(movedTopic, 2, movedMinISR, "CreateTime")
 	x.makeTopic(transactedTopic, transactedPartitions, c.minISR, "CreateTime")
-	for _, name := range c.processTopics() {
-		x.makeTopic(name, 2, c.minISR, "CreateTime")
-	}
 }
 
 // makeTopic creates a topic with a replica on each node. It tries until it succeeds.
@@ -130,6 +133,12 @@ func (x *client) makeTopic(name string, partitions int32, minISR int, timestamps
 
 // work starts the clients.
 func (c *Cluster) work() {
+	c.guest.client = c.newClient()
+	c.outside.Go(c.guest.run)
+	c.startApp()
+	if c.cfg.OnlyApp {
+		return
+	}
 	for n := range 5 {
 		p := &producer{client: c.newClient(), topics: c.topics, sequences: map[topicPartition]int32{}}
 		if p.moved = n == 4; p.moved {
@@ -149,8 +158,5 @@ func (c *Cluster) work() {
 		c.transactors = append(c.transactors, t)
 		c.outside.Go(t.run)
 	}
-	c.guest.client = c.newClient()
-	c.outside.Go(c.guest.run)
 	c.startReaders()
-	c.startApp()
 }

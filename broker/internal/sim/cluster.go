@@ -26,6 +26,9 @@ type Config struct {
 	// Duration is the virtual time under faults. Healing and the last comparison follow. Default 2
 	// minutes.
 	Duration time.Duration
+	// OnlyApp leaves out the other clients and their topics, so that the stream engine gets more of
+	// the time. Without it, the clusters with odd seeds have an app.
+	OnlyApp bool
 	// Log, if it is set, gets the logs of the nodes and of the simulation.
 	Log io.Writer
 }
@@ -72,7 +75,7 @@ type Cluster struct {
 	guest  *guest
 	groups []*watchedGroup
 	unsure map[string]bool // members whose last heartbeat was answered by a coordinator that did not know the group yet
-	app    *streamApp      // nil on a cluster without stream processors
+	app    *streamApp      // nil on a cluster without an app
 }
 
 // randomness is locked while a cluster runs, because raft uses crypto/rand, which is global.
@@ -193,7 +196,10 @@ func (c *Cluster) say(format string, args ...any) {
 }
 
 // logger returns the logger of a node.
-func (c *Cluster) logger(id int32) zerolog.Logger {
+func (c *Cluster) logger(id int32) zerolog.Logger { return c.loggerOf(fmt.Sprintf("node%d", id)) }
+
+// loggerOf returns a logger whose lines begin with the virtual time and a name.
+func (c *Cluster) loggerOf(name string) zerolog.Logger {
 	if c.cfg.Log == nil {
 		return zerolog.Nop()
 	}
@@ -201,16 +207,16 @@ func (c *Cluster) logger(id int32) zerolog.Logger {
 	if os.Getenv("LEAT_SIM_DEBUG") != "" {
 		level = zerolog.DebugLevel
 	}
-	return zerolog.New(lineWriter{c, id}).Level(level)
+	return zerolog.New(lineWriter{c, name}).Level(level)
 }
 
 type lineWriter struct {
-	c  *Cluster
-	id int32
+	c    *Cluster
+	name string
 }
 
 func (w lineWriter) Write(p []byte) (int, error) {
-	fmt.Fprintf(w.c.cfg.Log, "%12.6f node%d %s\n", w.c.s.now.Seconds(), w.id, strings.TrimSpace(string(p)))
+	fmt.Fprintf(w.c.cfg.Log, "%12.6f %s %s\n", w.c.s.now.Seconds(), w.name, strings.TrimSpace(string(p)))
 	return len(p), nil
 }
 
@@ -258,6 +264,9 @@ func (c *Cluster) describe() string {
 	}
 	for _, g := range c.groups {
 		b.WriteString(g.describe())
+	}
+	if what := c.app.waitsFor(); what != "" {
+		fmt.Fprintf(&b, "\n  app: %s", what)
 	}
 	return b.String()
 }

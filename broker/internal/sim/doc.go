@@ -8,6 +8,24 @@
 // Only one goroutine runs at any moment, so that a seed always gives the same run. Result.Trace is a
 // hash of every request, response and metadata record with its time, and must repeat.
 //
+// # The app
+//
+// Half of the clusters also run a stream app (app.go) in two or three processes with one or two
+// workers each. The workers, tasks, operators, changelogs and the assignment are the code that we
+// ship. The simulator replaces what package stream and the Kafka client put around them, because
+// those use goroutines and sockets:
+//
+//	app_process.go   membership of the group, and applying an assignment to the workers
+//	app_worker.go    the loop that steps a worker, its jobs and its calls
+//	app_reading.go   fetching, and the lookups of offsets and changelog ends
+//	app_producer.go  the transactional producer
+//	app_standby.go   the loop of a standby
+//	app_disk.go      stores that outlive their process, with some of the writes after their checkpoint
+//
+// app_host.go kills, pauses, stops and adds processes, often in the middle of a commit, and wipes
+// their disks. User functions return errors, panic and take longer than a transaction may. The app
+// uses exactly-once. Its topics keep all records, and are never deleted or resized.
+//
 // # What is checked
 //
 //   - I1: after healing, each acknowledged record is at its offset on every replica.
@@ -20,8 +38,8 @@
 //   - I6: the committed offset of a group never decreases and never exceeds the high watermark. No
 //     partition has two members. A static member is fenced only if another one has joined with its
 //     instance id. After healing each partition has a member, and all records are consumed.
-//   - I7: the output of stream processors is what their topology makes of the input, exactly once and
-//     in order, and the changelog restores the same table.
+//   - I7: the committed output of the app equals a batch computation over its input, and each of its
+//     stores equals the replay of its changelog. No worker fails without a cause.
 //   - I8: all nodes apply the same metadata. At the end they know the topics whose creation was
 //     acknowledged, and none whose deletion was. An epoch of the quorum has one leader, and in each
 //     leader epoch at most one node acknowledges records.

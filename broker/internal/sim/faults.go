@@ -124,6 +124,10 @@ func (c *Cluster) disturb() {
 		c.calmDown() // a disk may be lost only when the others have everything
 		pause = c.s.between(3*time.Second, 8*time.Second)
 	}
+	if c.cfg.OnlyApp && c.s.chance(250) {
+		c.calmDown() // an app that only waits for its cluster does not race with itself
+		pause = c.s.between(3*time.Second, 12*time.Second)
+	}
 	c.outside.after(pause, c.disturb)
 }
 

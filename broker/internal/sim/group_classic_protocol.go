@@ -9,12 +9,25 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// classicProtocol is the protocol of JoinGroup and SyncGroup. The members stop before each
-// rebalance, and one of them assigns the partitions.
+// classicProtocol is the protocol of JoinGroup and SyncGroup. One of the members assigns the
+// partitions.
 type classicProtocol struct {
 	*membership
-	joined bool   // and it has its assignment
-	claim  *claim // by which a static member got its id
+	assignor assignor
+	joined   bool   // and it has its assignment
+	claim    *claim // by which a static member got its id
+}
+
+// assignor is the part of the classic protocol that the members agree on among themselves.
+type assignor interface {
+	// joining is called before each join. It returns the user data for the leader, or false to
+	// begin the join again.
+	joining() (userData []byte, ok bool)
+	// assign is called on the leader. It returns an assignment for each of the members, which are
+	// ordered by id.
+	assign([]kmsg.JoinGroupResponseMember) []kmsg.ConsumerMemberAssignment
+	// assigned gets the user data of each assignment of the member.
+	assigned(userData []byte)
 }
 
 func (m *classicProtocol) begin() {
@@ -85,19 +98,14 @@ func (m *classicProtocol) refused(code int16) bool {
 	return true
 }
 
-// join takes part in a rebalance. The member gives up its partitions first.
+// join takes part in a rebalance.
 func (m *classicProtocol) join() {
-	if id := m.id; len(m.owned) > 0 {
-		if m.losing(m.owned); m.id != id {
-			return // the membership has begun again
-		}
-		for _, tp := range m.owned {
-			m.checks.released(m.holder(), tp)
-		}
-		m.owned = nil
+	userData, ok := m.assignor.joining()
+	if !ok {
+		return
 	}
 	metadata := kmsg.NewConsumerMemberMetadata()
-	metadata.Topics = m.topics
+	metadata.Topics, metadata.UserData = m.topics, userData
 	protocol := kmsg.NewJoinGroupRequestProtocol()
 	protocol.Name, protocol.Metadata = "range", metadata.AppendTo(nil)
 	r := kmsg.NewPtrJoinGroupRequest()
@@ -151,6 +159,7 @@ func (m *classicProtocol) sync(join *kmsg.JoinGroupResponse) {
 			x.c.fail("I6: member %s of group %s cannot read its assignment: %v", m.id, m.checks.group, err)
 		}
 	}
+	m.release()
 	for _, t := range assignment.Topics {
 		for _, p := range t.Partitions {
 			m.owned = append(m.owned, topicPartition{t.Topic, p})
@@ -160,17 +169,13 @@ func (m *classicProtocol) sync(join *kmsg.JoinGroupResponse) {
 	m.joined, m.due = true, s.now+memberHeartbeat
 	x.c.say("member %s of group %s has %v in generation %d", m.id, m.checks.group, m.owned, m.epoch)
 	m.hold(asked, authority)
+	m.assignor.assigned(assignment.UserData)
 }
 
-// assign distributes the partitions over the members. Partitions of one topic stay together.
+// assign returns the assignments of all members.
 func (m *classicProtocol) assign(members []kmsg.JoinGroupResponseMember) (list []kmsg.SyncGroupRequestGroupAssignment) {
 	slices.SortFunc(members, func(a, b kmsg.JoinGroupResponseMember) int { return strings.Compare(a.MemberID, b.MemberID) })
-	partitions := partitionsOf(m.topics)
-	for n := range members {
-		assignment := kmsg.NewConsumerMemberAssignment()
-		for _, tp := range partitions[len(partitions)*n/len(members) : len(partitions)*(n+1)/len(members)] {
-			assignment.Topics = append(assignment.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: tp.topic, Partitions: []int32{tp.partition}})
-		}
+	for n, assignment := range m.assignor.assign(members) {
 		one := kmsg.NewSyncGroupRequestGroupAssignment()
 		one.MemberID, one.MemberAssignment = members[n].MemberID, assignment.AppendTo(nil)
 		list = append(list, one)
@@ -190,3 +195,29 @@ func (m *classicProtocol) leave() {
 	r.Group, r.Members = m.checks.group, append(r.Members, member)
 	_, _ = m.client.askCoordinator(m.key(), r)
 }
+
+// eagerAssignor is the assignor of members that give up all partitions before each rebalance.
+type eagerAssignor struct{ *membership }
+
+func (m eagerAssignor) joining() (userData []byte, ok bool) {
+	if id := m.id; len(m.owned) > 0 {
+		if m.losing(m.owned); m.id != id {
+			return nil, false // the membership has begun again
+		}
+		m.release()
+	}
+	return nil, true
+}
+
+// assign keeps the partitions of one topic together.
+func (m eagerAssignor) assign(members []kmsg.JoinGroupResponseMember) []kmsg.ConsumerMemberAssignment {
+	list, partitions := make([]kmsg.ConsumerMemberAssignment, len(members)), partitionsOf(m.topics)
+	for n := range members {
+		for _, tp := range partitions[len(partitions)*n/len(members) : len(partitions)*(n+1)/len(members)] {
+			list[n].Topics = append(list[n].Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: tp.topic, Partitions: []int32{tp.partition}})
+		}
+	}
+	return list
+}
+
+func (eagerAssignor) assigned([]byte) {}

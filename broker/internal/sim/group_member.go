@@ -1,9 +1,12 @@
 package sim
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	kafka "github.com/leatlog/leat/internal/kafka/client"
 )
 
 // membership is a member of a group with either protocol. Only one task at a time calls its
@@ -46,7 +49,7 @@ func (g *watchedGroup) newMember(x *client, instance string, losing, lost func([
 	m := &membership{client: x, checks: g.checks, topics: g.topics, losing: losing, lost: lost}
 	m.protocol = &consumerProtocol{membership: m}
 	if g.classic {
-		m.protocol = &classicProtocol{membership: m}
+		m.protocol = &classicProtocol{membership: m, assignor: eagerAssignor{m}}
 		if instance != "" {
 			m.instance = &instance
 		}
@@ -68,11 +71,16 @@ func (m *membership) holder() string {
 // drop gives up all partitions without a commit.
 func (m *membership) drop() {
 	owned := m.owned
-	m.owned = nil
-	for _, tp := range owned {
+	m.release()
+	m.lost(owned)
+}
+
+// release ends the leases of all partitions.
+func (m *membership) release() {
+	for _, tp := range m.owned {
 		m.checks.released(m.holder(), tp)
 	}
-	m.lost(owned)
+	m.owned = nil
 }
 
 // hold notes that an answer confirmed the member. asked is when the request was sent, and authority
@@ -85,14 +93,14 @@ func (m *membership) hold(asked time.Duration, authority coordinatorship) {
 
 // committedOffsets returns the committed offsets of partitions that the member owns. It returns nil
 // if there is no answer, or one that the member must not use.
-func (m *membership) committedOffsets(partitions []topicPartition) map[topicPartition]int64 {
+func (m *membership) committedOffsets(partitions []topicPartition) map[topicPartition]kafka.Offset {
 	r := kmsg.NewOffsetFetchRequestGroup()
 	m.protocol.asker(&r)
 	return m.client.fetchOffsets(m.checks, r, partitions)
 }
 
 // fetchOffsets returns the committed offsets of a group.
-func (x *client) fetchOffsets(k *groupChecks, group kmsg.OffsetFetchRequestGroup, partitions []topicPartition) map[topicPartition]int64 {
+func (x *client) fetchOffsets(k *groupChecks, group kmsg.OffsetFetchRequestGroup, partitions []topicPartition) map[topicPartition]kafka.Offset {
 	key := coordinated{groupKey, k.group}
 	group.Group = k.group
 	for _, tp := range partitions {
@@ -115,7 +123,7 @@ func (x *client) fetchOffsets(k *groupChecks, group kmsg.OffsetFetchRequestGroup
 		x.forget(key)
 		return nil
 	}
-	offsets := map[topicPartition]int64{}
+	offsets := map[topicPartition]kafka.Offset{}
 	for _, t := range answer.Topics {
 		for _, p := range t.Partitions {
 			if p.ErrorCode != 0 {
@@ -123,7 +131,7 @@ func (x *client) fetchOffsets(k *groupChecks, group kmsg.OffsetFetchRequestGroup
 			}
 			tp := topicPartition{t.Topic, p.Partition}
 			k.fetched(x.place, tp, p.Offset, promised)
-			offsets[tp] = p.Offset
+			offsets[tp] = kafka.Offset{Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, Metadata: *cmp.Or(p.Metadata, new(""))}
 		}
 	}
 	return offsets

@@ -179,10 +179,10 @@ func (p *readingProcess) read(tp topicPartition) {
 			p.due = 0 // it may have lost the partition
 			return
 		}
-		p.committed[tp] = offsets[tp]
-		p.at[tp] = max(offsets[tp], 0)
+		p.committed[tp] = offsets[tp].Offset
+		p.at[tp] = max(offsets[tp].Offset, 0)
 	}
-	if got := p.client.read(tp, p.at[tp], readAll); got != nil && len(got.batches) > 0 {
+	if got := p.client.read(tp, p.at[tp], readAll, 100*time.Millisecond); got != nil && len(got.batches) > 0 {
 		p.at[tp] = got.batches[len(got.batches)-1].NextOffset()
 	}
 }

@@ -6,6 +6,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	kafka "github.com/leatlog/leat/internal/kafka/client"
 )
 
 // watchedGroup is a group whose committed offsets a client checks again and again.
@@ -15,8 +17,8 @@ type watchedGroup struct {
 	classic bool // of the classic protocol
 	members int  // without faults
 	watcher *client
-	seen    map[topicPartition]int64 // the last known committed offsets
-	state   string                   // of the group, after healing
+	seen    map[topicPartition]kafka.Offset // the last known committed offsets
+	state   string                          // of the group, after healing
 }
 
 func (c *Cluster) watchGroup(name string, members int, topics ...string) *watchedGroup {
@@ -96,7 +98,7 @@ func (g *watchedGroup) settled() bool {
 		return false
 	}
 	for _, tp := range g.partitions() {
-		if g.checks.leases[tp].until <= g.checks.c.s.now || g.seen[tp] != g.checks.c.endOf(tp) {
+		if g.checks.leases[tp].until <= g.checks.c.s.now || g.seen[tp].Offset != g.checks.c.endOf(tp) {
 			return false
 		}
 	}
@@ -107,7 +109,7 @@ func (g *watchedGroup) settled() bool {
 func (g *watchedGroup) describe() string {
 	text := fmt.Sprintf("\n  group %s: %s", g.checks.group, g.state)
 	for _, tp := range g.partitions() {
-		text += fmt.Sprintf("\n    %v: held by %s until %v, committed %d of %d", tp, g.checks.leases[tp].member, g.checks.leases[tp].until, g.seen[tp], g.checks.c.checks.partition(tp).end)
+		text += fmt.Sprintf("\n    %v: held by %s until %v, committed %d of %d", tp, g.checks.leases[tp].member, g.checks.leases[tp].until, g.seen[tp].Offset, g.checks.c.checks.partition(tp).end)
 	}
 	return text
 }

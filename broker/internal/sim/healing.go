@@ -154,5 +154,5 @@ func (c *Cluster) whole() bool {
 			}
 		}
 	}
-	return c.flipped == nil && c.quorumWhole() && c.repaired() && !slices.ContainsFunc(c.groups, func(g *watchedGroup) bool { return !g.settled() }) && c.app.quiet()
+	return c.flipped == nil && c.quorumWhole() && c.repaired() && !slices.ContainsFunc(c.groups, func(g *watchedGroup) bool { return !g.settled() }) && c.app.waitsFor() == ""
 }

@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"time"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -21,16 +23,17 @@ type portion struct {
 	stable  int64 // the last stable offset
 }
 
-// read fetches from a partition's leader. It sends the leader epoch, so that a former leader
-// refuses. If the request fails, read returns nil, and the next call looks for the leader again.
-func (x *client) read(tp topicPartition, offset int64, isolation int8) *portion {
+// read fetches from a partition's leader, which may wait for records. It sends the leader epoch, so
+// that a former leader refuses. If the request fails, read returns nil, and the next call looks for
+// the leader again.
+func (x *client) read(tp topicPartition, offset int64, isolation int8, wait time.Duration) *portion {
 	leader, ok := x.leader(tp)
 	if !ok {
 		return nil
 	}
 	r := kmsg.NewPtrFetchRequest()
 	r.SetVersion(12)
-	r.MaxWaitMillis, r.MinBytes, r.MaxBytes, r.IsolationLevel = 100, 1, 1<<18, isolation
+	r.MaxWaitMillis, r.MinBytes, r.MaxBytes, r.IsolationLevel = int32(wait.Milliseconds()), 1, 1<<18, isolation
 	q := kmsg.NewFetchRequestTopicPartition()
 	q.Partition, q.FetchOffset, q.PartitionMaxBytes, q.CurrentLeaderEpoch = tp.partition, offset, 1<<17, x.epochs[tp]
 	t := kmsg.NewFetchRequestTopic()
@@ -65,7 +68,9 @@ func (x *client) read(tp topicPartition, offset int64, isolation int8) *portion 
 		if batch.BaseOffset() > offset && len(p.batches) == 0 {
 			x.c.fail("I1: client %d asked node %d for %v at %d and got a batch at %d", x.place, leader, tp, offset, batch.BaseOffset())
 		}
-		x.c.checks.committedBatch(leader, tp, batch)
+		if batch.BaseOffset() <= x.c.checks.partition(tp).end { // a restore can begin after what the checker has seen
+			x.c.checks.committedBatch(leader, tp, batch)
+		}
 		p.batches = append(p.batches, batch)
 	}
 	x.c.stats.Consumed += len(p.batches)

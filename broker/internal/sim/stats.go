@@ -21,9 +21,11 @@ type Stats struct {
 	// Members of groups and their faults.
 	MembersLeft, MembersKilled, MembersPaused, MembersFenced, MembersReplaced, RebalanceStorms int
 	OffsetsCommitted, OffsetsFetched                                                           int
-	// Stream processors and their faults.
-	ProcessorsKilled, ProcessorsPaused, ProcessorsStopped                                               int
-	StreamCommits, StreamCommitsFailed, TasksStarted, ChangelogReads, RecordsProcessed, ResultsCompared int
+	// The app and its faults.
+	ProcessesAdded, ProcessesKilled, ProcessesPaused, ProcessesStopped, ProcessesGivenUp                           int
+	FailpointsHit, StateWiped, StoresDamaged, BatchesRefused, FunctionsFailed, FunctionsPanicked, FunctionsStalled int
+	StreamCommits, ProducersReplaced, WorkersFenced, TasksStarted, TasksFailed, TasksRevoked                       int
+	RestoresFromZero, RestoresContinued, StandbysPromoted, ResultsCompared                                         int
 	// Checks.
 	ComparedBatches, MetadataEntries, AckedOffsets int
 }

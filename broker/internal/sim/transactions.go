@@ -1,6 +1,13 @@
 package sim
 
-import "fmt"
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/kafka/record"
+)
 
 // transactedPartitions is the number of partitions of transactedTopic.
 const transactedPartitions = 3
@@ -99,4 +106,41 @@ func (k *transactions) replay(tp topicPartition, found map[string][]int64) {
 			k.c.fail("I4: a reader got the wrong state of the record at %v %d: committed %v", tp, offset, was)
 		}
 	}
+}
+
+// committedRecords returns the committed records of a partition, from the batches that were
+// committed and the markers of their transactions.
+func (k *checks) committedRecords(tp topicPartition) []record.Record {
+	p := k.partition(tp)
+	var all []record.Record
+	open := map[int64][]record.Record{} // by producer
+	for offset := int64(0); offset < p.end; {
+		batch := p.committed[offset].Batch
+		if batch == nil {
+			k.c.fail("I2: no committed batch of %v is known at %d", tp, offset)
+			return nil
+		}
+		var records []record.Record
+		_ = batch.Iterate(func(r *record.Record) error {
+			records = append(records, *r)
+			return nil
+		})
+		switch producer := batch.ProducerID(); {
+		case batch.IsControl():
+			if key := records[0].Key; binary.BigEndian.Uint16(key[2:]) == 1 { // 0 is an abort
+				all = append(all, open[producer]...)
+			}
+			delete(open, producer)
+		case batch.IsTransactional():
+			open[producer] = append(open[producer], records...)
+		default:
+			all = append(all, records...)
+		}
+		offset = batch.NextOffset()
+	}
+	if len(open) > 0 {
+		k.c.fail("I5: %d transactions are open in %v at the end", len(open), tp)
+	}
+	slices.SortFunc(all, func(a, b record.Record) int { return cmp.Compare(a.Offset, b.Offset) })
+	return all
 }

@@ -1,7 +1,7 @@
 //go:build mutant
 
-// Command mutants simulates brokers with known bugs, and fails if the simulator does not catch one. The
-// broker without bugs must pass the same seeds.
+// Command mutants simulates brokers and apps with known bugs, and fails if the simulator does not catch
+// one. The code without bugs must pass the same seeds.
 //
 //	go run -tags mutant ./broker/internal/sim/mutants
 //
@@ -26,10 +26,14 @@ import (
 )
 
 // bugs lists the mutants, and the number of seeds within which each must be caught.
-var bugs = []struct {
+var bugs = slices.Concat(brokerBugs, engineBugs)
+
+type bug struct {
 	name  mutant.Name
 	seeds int
-}{
+}
+
+var brokerBugs = []bug{
 	{mutant.AckBeforeSync, 100},
 	{mutant.JournalReusedEarly, 100},
 	{mutant.FollowerAckBeforeSync, 100},
@@ -58,6 +62,15 @@ var bugs = []struct {
 	{mutant.ReplacementForgotten, 1500},
 }
 
+// engineBugs are simulated in clusters that have only an app.
+var engineBugs = []bug{
+	{mutant.StoresAppliedEarly, 100},
+	{mutant.NoRewindAfterAbort, 30},
+	{mutant.RevokedTaskCommits, 30},
+	{mutant.LeftTaskNotAborted, 100},
+	{mutant.RestoreEndsAtLastStable, 300},
+}
+
 func main() {
 	clusters := pool.New(run)
 	first := flag.Uint64("seed", 1, "first seed")
@@ -76,14 +89,15 @@ func main() {
 
 func run(j pool.Job) sim.Result {
 	mutant.Set(j.Mutant)
-	return sim.Run(sim.Config{Seed: j.Seed, Duration: j.Duration})
+	return sim.Run(sim.Config{Seed: j.Seed, Duration: j.Duration, OnlyApp: j.OnlyApp})
 }
 
 // seeds returns the jobs for a mutant. The first violation ends them.
 func seeds(name mutant.Name, first uint64, count int, duration time.Duration) []pool.Job {
 	jobs := make([]pool.Job, count)
+	onlyApp := slices.ContainsFunc(engineBugs, func(b bug) bool { return b.name == name })
 	for n := range jobs {
-		jobs[n] = pool.Job{Seed: first + uint64(n), Duration: duration, Mutant: name}
+		jobs[n] = pool.Job{Seed: first + uint64(n), Duration: duration, Mutant: name, OnlyApp: onlyApp}
 	}
 	return jobs
 }
@@ -112,7 +126,8 @@ func hunt(clusters *pool.Pool, parallel int, first uint64, duration time.Duratio
 		}
 	}
 	fmt.Printf("%-34s %-7s %-9s %s\n", "mutant", "within", "caught by", "first violation")
-	most, n, begin := 0, 0, time.Now()
+	var clean []pool.Job // the runs that have caught a bug, and those before them
+	n, begin := 0, time.Now()
 	for results := range clusters.Run(parallel, slices.Values(hunts)) {
 		last := &results[len(results)-1]
 		by, what := fmt.Sprintf("seed %d", last.Job.Seed), ""
@@ -122,14 +137,18 @@ func hunt(clusters *pool.Pool, parallel int, first uint64, duration time.Duratio
 			fmt.Println(last.Err)
 		case len(last.Violations) > 0:
 			what = strings.SplitN(last.Violations[0], "\n", 2)[0]
-			most = max(most, len(results))
+			for _, j := range hunts[n][:len(results)] {
+				if j.Mutant = ""; !slices.Contains(clean, j) {
+					clean = append(clean, j)
+				}
+			}
 		default:
 			by, what, failed = "-", "NOT CAUGHT", 1
 		}
 		fmt.Printf("%-34s %-7d %-9s %.150s\n", last.Job.Mutant, len(hunts[n]), by, what)
 		n++
 	}
-	for results := range clusters.Run(parallel, slices.Chunk(seeds("", first, most, duration), 1)) {
+	for results := range clusters.Run(parallel, slices.Chunk(clean, 1)) {
 		if results[0].Err != nil {
 			fmt.Printf("without a mutant: %v\n", results[0].Err)
 			failed = 1
@@ -139,6 +158,6 @@ func hunt(clusters *pool.Pool, parallel int, first uint64, duration time.Duratio
 			failed = 1
 		}
 	}
-	fmt.Printf("%d seeds passed without a mutant; %v\n", most, time.Since(begin).Round(time.Second))
+	fmt.Printf("%d runs passed without a mutant; %v\n", len(clean), time.Since(begin).Round(time.Second))
 	return failed
 }

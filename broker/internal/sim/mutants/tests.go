@@ -14,8 +14,8 @@ import (
 
 const module = "github.com/leatlog/leat/"
 
-// tested lists the mutants that a package test must catch. The simulator misses them, because it
-// keeps stores in memory and its producers are seldom idle.
+// tested lists the mutants that a package test must catch. The simulator misses them or needs
+// many seeds, for example because its producers are seldom idle.
 var tested = []struct {
 	name     mutant.Name
 	pkg, run string

@@ -18,6 +18,7 @@ type Job struct {
 	Seed     uint64
 	Duration time.Duration
 	Mutant   mutant.Name `json:",omitempty"` // the bug of the broker
+	OnlyApp  bool        `json:",omitempty"`
 	Log      bool        `json:",omitempty"` // print the logs
 }
 

@@ -1,0 +1,222 @@
+package sim
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/engine"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// waitsFor says why the app may still write something, or returns "". Whether it has read all input
+// is a matter of its group, see [watchedGroup.settled].
+func (a *streamApp) waitsFor() string {
+	if a == nil {
+		return ""
+	}
+	tasks := 0
+	for _, w := range a.workers() {
+		for _, t := range w.tasks() {
+			if tasks++; w.busy || !t.Running() || t.Dirty() {
+				return fmt.Sprintf("worker %s is %v, and its task %v is not idle", w.name, w.State(), t.ID)
+			}
+		}
+		for _, id := range a.layout.Tasks {
+			if _, placed := w.p.placement[id]; w.p.failing[id] && !placed {
+				return fmt.Sprintf("process %s reports a failure of task %v, which it does not have", w.p.name, id)
+			}
+		}
+	}
+	if tasks != len(a.layout.Tasks) {
+		return fmt.Sprintf("%d of %d tasks run", tasks, len(a.layout.Tasks))
+	}
+	for _, tp := range a.partitions() {
+		if plan.ParseNote(a.seen[tp].Metadata).Calling != 0 {
+			return fmt.Sprintf("records of %v wait for their calls", tp)
+		}
+	}
+	for _, tp := range partitionsOf(a.written()) {
+		if a.c.hasOpenTransaction(tp) {
+			return fmt.Sprintf("a transaction is open in %v", tp)
+		}
+	}
+	return ""
+}
+
+// workers returns the workers of the latest process of each host.
+func (a *streamApp) workers() (list []*appWorker) {
+	for _, h := range a.hosts {
+		if h.process != nil && !h.process.life.dead {
+			list = append(list, h.process.workers...)
+		}
+	}
+	return list
+}
+
+// hasOpenTransaction reports whether a partition has an open transaction on the first node, or may
+// have one.
+func (c *Cluster) hasOpenTransaction(tp topicPartition) bool {
+	n := c.nodes[1]
+	if n.process == nil {
+		return true
+	}
+	t, ok := n.Log.Published().Topic(tp.topic)
+	if !ok {
+		return true
+	}
+	r, err := n.Replicas.Replica(t.ID, tp.partition)
+	if err != nil || r.Log() == nil {
+		return true
+	}
+	_, open := r.Log().FirstUnstableOffset(r.HighWatermark())
+	return open
+}
+
+// check compares the committed output of the app with a batch computation over its input, and each
+// store with its changelog (I7). The computation uses no code of the engine or of package topology.
+func (a *streamApp) check() {
+	if a == nil {
+		return
+	}
+	var orders, invalidOrders []record.Record
+	for _, r := range a.committed(orderTopic) {
+		if invalid(string(r.Value)) {
+			invalidOrders = append(invalidOrders, r)
+		} else {
+			orders = append(orders, r)
+		}
+	}
+	a.compare(letterTopic, byKey(a.committed(letterTopic)), byKey(invalidOrders))
+	a.compare(shippedTopic, byKey(a.committed(shippedTopic)), byKey(orders))
+	a.checkJoin(orders, a.committed(paymentTopic))
+	a.checkCounts(orders)
+	for _, w := range a.workers() {
+		for _, t := range w.tasks() {
+			a.checkStores(t)
+		}
+	}
+}
+
+// committed returns the committed records of a topic, partition by partition.
+func (a *streamApp) committed(topic string) (all []record.Record) {
+	for _, tp := range partitionsOf([]string{topic}) {
+		all = append(all, a.c.checks.committedRecords(tp)...)
+	}
+	return all
+}
+
+// results are what a topic or store has for each key.
+type results map[string][]string
+
+func (r results) add(key []byte, value any, timestamp int64) {
+	r[string(key)] = append(r[string(key)], fmt.Sprintf("%s at %d", value, timestamp))
+}
+
+// byKey returns the records of each key in their order.
+func byKey(records []record.Record) results {
+	out := results{}
+	for _, r := range records {
+		out.add(r.Key, r.Value, r.Timestamp)
+	}
+	return out
+}
+
+// compare reports the first difference.
+func (a *streamApp) compare(what string, got, want results) {
+	for _, key := range slices.Sorted(slices.Values(slices.AppendSeq(slices.Collect(maps.Keys(got)), maps.Keys(want)))) {
+		has, wants := got[key], want[key]
+		if slices.Equal(has, wants) {
+			continue
+		}
+		same := 0
+		for same < min(len(has), len(wants)) && has[same] == wants[same] {
+			same++
+		}
+		a.c.fail("I7: %s has %d results for key %q, expected %d: after %d equal ones it has %q, expected %q",
+			what, len(has), key, len(wants), same, has[same:min(same+2, len(has))], wants[same:min(same+2, len(wants))])
+		return
+	}
+	for _, values := range got {
+		a.c.stats.ResultsCompared += len(values)
+	}
+}
+
+// checkJoin checks that each pair of an order and a payment is joined once. The order of the pairs
+// depends on timing.
+func (a *streamApp) checkJoin(orders, payments []record.Record) {
+	got, want := byKey(a.committed(paidTopic)), results{}
+	for _, o := range orders {
+		for _, p := range payments {
+			if distance := o.Timestamp - p.Timestamp; string(o.Key) == string(p.Key) && max(distance, -distance) <= payWithin.Milliseconds() {
+				if pair := fmt.Sprintf("%s by %s", o.Value, p.Value); !a.refused(pair) {
+					want.add(o.Key, pair, max(o.Timestamp, p.Timestamp))
+				}
+			}
+		}
+	}
+	for _, pairs := range []results{got, want} {
+		for _, values := range pairs {
+			slices.Sort(values)
+		}
+	}
+	a.compare(paidTopic, got, want)
+}
+
+// checkCounts checks that the count of each colour and window only grows, and ends at the number of
+// its orders. The counts in between depend on timing.
+func (a *streamApp) checkCounts(orders []record.Record) {
+	name := func(colour string, start int64) string { return fmt.Sprintf("%s from %d", colour, start) }
+	counted, truth := map[string]int64{}, map[string]int64{}
+	for _, o := range orders {
+		colour, _, _ := strings.Cut(string(o.Value), " ")
+		truth[name(colour, o.Timestamp-o.Timestamp%countWindow.Milliseconds())]++
+	}
+	for _, r := range a.committed(countTopic) {
+		window, keyErr := countKeys.Decode(r.Key)
+		count, err := serde.Int64.Decode(r.Value)
+		key := name(window.Key, window.Start)
+		if keyErr != nil || err != nil || count <= counted[key] {
+			a.c.fail("I7: %s has %d for %q at offset %d, after %d (%v, %v)", countTopic, count, key, r.Offset, counted[key], keyErr, err)
+			return
+		}
+		counted[key] = count
+	}
+	asResults := func(counts map[string]int64) results {
+		out := results{}
+		for key, count := range counts {
+			out[key] = []string{fmt.Sprint(count)}
+		}
+		return out
+	}
+	a.compare(countTopic, asResults(counted), asResults(truth))
+}
+
+// checkStores checks that each store of a task equals the replay of its changelog.
+func (a *streamApp) checkStores(t *engine.Task) {
+	for i, spec := range t.Sub.Stores {
+		a.checkStore(t.Stores[i].Engine(), spec, t.ID)
+	}
+}
+
+func (a *streamApp) checkStore(store state.Reader, spec state.Spec, id plan.TaskID) {
+	got, want := results{}, results{}
+	for _, r := range a.c.checks.committedRecords(topicPartition{plan.ChangelogTopic(appName, spec.Name), id.Partition}) {
+		key, _ := statekey.StoreKey(nil, spec.Kind, r.Key)
+		if want[string(key)] = []string{string(r.Value)}; r.Value == nil {
+			delete(want, string(key))
+		}
+	}
+	if err := store.Scan(nil, nil, false, func(key, value []byte) bool {
+		got[string(key)] = []string{string(value)}
+		return true
+	}); err != nil {
+		a.c.fail("I7: store %s of task %v: %v", spec.Name, id, err)
+	}
+	a.compare(fmt.Sprintf("store %s of task %v", spec.Name, id), got, want)
+}

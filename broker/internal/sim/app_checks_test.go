@@ -1,0 +1,140 @@
+package sim
+
+import (
+	"encoding/binary"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/memory"
+)
+
+// history writes what was committed of an app's topics.
+type history struct {
+	c    *Cluster
+	ends map[topicPartition]int64
+}
+
+func newHistory() *history {
+	c := &Cluster{}
+	c.s = newScheduler(1, c.fail)
+	c.checks = newChecks(c)
+	return &history{c, map[topicPartition]int64{}}
+}
+
+func (h *history) commit(tp topicPartition, batch record.Batch) {
+	batch.SetBaseOffset(h.ends[tp])
+	h.ends[tp] = batch.NextOffset()
+	h.c.checks.committedBatch(1, tp, batch)
+}
+
+// write writes a record, in a transaction of a producer above 0.
+func (h *history) write(topic string, producer int64, key string, value []byte) {
+	b := record.NewBuilder(record.CodecNone)
+	if producer > 0 {
+		b.SetProducer(producer, 0, 0)
+		b.SetTransactional()
+	}
+	b.Append(1, []byte(key), value, nil)
+	h.commit(topicPartition{topic, 0}, b.Build(nil))
+}
+
+func (h *history) end(topic string, producer int64, commit bool) {
+	h.commit(topicPartition{topic, 0}, storage.AppendMarker(nil, producer, 0, commit, 0, 1))
+}
+
+func number(n int64) []byte { return binary.BigEndian.AppendUint64(nil, uint64(n)) }
+
+// window is the key of a count of the first window.
+func window(colour string) string { return colour + string(number(0)) }
+
+// TestCheckerNoticesWrongResults shows the check of the app a run that is right, and then such runs
+// with one thing more.
+func TestCheckerNoticesWrongResults(t *testing.T) {
+	also := func(topic, key string, value []byte) func(*history) {
+		return func(h *history) { h.write(topic, 0, key, value) }
+	}
+	for name, test := range map[string]struct {
+		violation string
+		more      func(h *history)
+	}{
+		"nothing more": {"", func(*history) {}},
+		"an aborted result": {"", func(h *history) {
+			h.write(shippedTopic, 9, "a", []byte("red 1"))
+			h.end(shippedTopic, 9, false)
+		}},
+		"an open transaction":         {"open", func(h *history) { h.write(shippedTopic, 9, "a", []byte("red 2")) }},
+		"an order shipped twice":      {shippedTopic, also(shippedTopic, "a", []byte("red 2"))},
+		"an order without results":    {shippedTopic, also(orderTopic, "b", []byte("red 4"))},
+		"a dead letter twice":         {letterTopic, also(letterTopic, "a", []byte("red 50"))},
+		"a missing dead letter":       {letterTopic, also(orderTopic, "a", []byte("red 100"))},
+		"a pair twice":                {paidTopic, also(paidTopic, "a", []byte("red 1 by blue 3"))},
+		"a payment without its pairs": {paidTopic, also(paymentTopic, "a", []byte("blue 4"))},
+		"a count too high":            {countTopic, also(countTopic, window("red"), number(3))},
+		"a count without orders":      {countTopic, also(countTopic, window("blue"), number(1))},
+		"a count that goes back": {countTopic, func(h *history) {
+			h.write(countTopic, 0, window("red"), number(1))
+			h.write(countTopic, 0, window("red"), number(2))
+		}},
+		"results in the wrong order": {shippedTopic, func(h *history) {
+			for _, n := range []string{"4", "5"} {
+				h.write(orderTopic, 0, "b", []byte("red "+n))
+			}
+			for _, n := range []string{"5", "4"} {
+				h.write(shippedTopic, 0, "b", []byte("red "+n))
+			}
+		}},
+	} {
+		h := newHistory()
+		h.write(orderTopic, 0, "a", []byte("red 50"))
+		h.write(letterTopic, 0, "a", []byte("red 50"))
+		h.write(paymentTopic, 0, "a", []byte("blue 3"))
+		for n := int64(1); n <= 2; n++ {
+			order := fmt.Sprintf("red %d", n)
+			h.write(orderTopic, 0, "a", []byte(order))
+			h.write(shippedTopic, 7, "a", []byte(order))
+			h.end(shippedTopic, 7, true)
+			h.write(paidTopic, 0, "a", []byte(order+" by blue 3"))
+			h.write(countTopic, 8, window("red"), number(n))
+			h.end(countTopic, 8, true)
+		}
+		test.more(h)
+		(&streamApp{c: h.c}).check()
+		if got := strings.Join(h.c.errs, "\n"); (got == "") != (test.violation == "") || !strings.Contains(got, test.violation) {
+			t.Errorf("%s: got the violations %q, want one about %q", name, got, test.violation)
+		}
+	}
+}
+
+func TestCheckerComparesStoresWithChangelogs(t *testing.T) {
+	spec := state.Spec{Name: "rows"}
+	for rows, equal := range map[string]bool{"a=2": true, "a=1": false, "": false, "a=2 b=1": false, "a=2 c=1": false} {
+		h, log := newHistory(), plan.ChangelogTopic(appName, spec.Name)
+		h.write(log, 0, "a", []byte("1"))
+		h.write(log, 0, "a", []byte("2"))
+		h.write(log, 0, "b", []byte("1"))
+		h.write(log, 0, "b", nil)
+		h.write(log, 7, "c", []byte("1"))
+		h.end(log, 7, false)
+		var batch state.Batch
+		for row := range strings.FieldsSeq(rows) {
+			key, value, _ := strings.Cut(row, "=")
+			batch.Put([]byte(key), []byte(value))
+		}
+		store, err := memory.New().Open(t.Context(), "0_0", spec)
+		if err == nil {
+			err = store.Apply(&batch)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		(&streamApp{c: h.c}).checkStore(store, spec, plan.TaskID{})
+		if (len(h.c.errs) == 0) != equal {
+			t.Errorf("a store with the rows %q: got the violations %q", rows, h.c.errs)
+		}
+	}
+}

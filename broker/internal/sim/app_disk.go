@@ -1,0 +1,114 @@
+package sim
+
+import (
+	"context"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/memory"
+)
+
+// appDisk is the state directory of the processes of a host. It keeps no more than [state.Engine]
+// promises: a store that is opened again has its last checkpoint, and any number of the writes
+// after it.
+type appDisk struct {
+	process string // the id of the processes that use it
+	stores  map[string]*storeFile
+}
+
+// storeFile has all writes to a store since it was cleared.
+type storeFile struct {
+	writes   []*state.Batch
+	durable  int             // number of writes before the checkpoint
+	position *state.Position // nil without a checkpoint
+}
+
+// diskBackend implements [state.Backend] for one process.
+type diskBackend struct {
+	*memory.Backend // has the contents of the open stores
+	disk            *appDisk
+	c               *Cluster
+}
+
+func (d *appDisk) mount(c *Cluster) *diskBackend { return &diskBackend{memory.New(), d, c} }
+
+func (b *diskBackend) file(task, store string) *storeFile {
+	name := task + "/" + store
+	if b.disk.stores[name] == nil {
+		b.disk.stores[name] = &storeFile{}
+	}
+	return b.disk.stores[name]
+}
+
+// checkpoints returns the sum of the changelog offsets at which the stores of a task would begin.
+func (b *diskBackend) checkpoints(id plan.TaskID, stores []state.Spec) (sum uint64) {
+	for _, spec := range stores {
+		if at := b.file(id.String(), spec.Name).position; at != nil {
+			sum += uint64(at.Offset)
+		}
+	}
+	return sum
+}
+
+func (b *diskBackend) Open(ctx context.Context, task string, spec state.Spec) (state.Engine, error) {
+	engine, err := b.Backend.Open(ctx, task, spec)
+	if err != nil {
+		return nil, err
+	}
+	f, s := b.file(task, spec.Name), b.c.s
+	if s.chance(500) {
+		f.writes = f.writes[:f.durable+s.random.IntN(len(f.writes)-f.durable+1)]
+	}
+	for _, batch := range f.writes {
+		if err := engine.Apply(batch); err != nil {
+			return nil, err
+		}
+	}
+	if f.position != nil {
+		err = engine.Checkpoint(*f.position)
+	}
+	return diskEngine{engine, f, b.c}, err
+}
+
+// diskEngine is a store in memory that also writes to its file.
+type diskEngine struct {
+	state.Engine
+	file *storeFile
+	c    *Cluster
+}
+
+// Apply sometimes finds that the store is damaged. It is then empty when it is opened again.
+func (e diskEngine) Apply(b *state.Batch) error {
+	if !e.c.healed && e.c.s.chance(5) {
+		e.c.stats.StoresDamaged++
+		*e.file = storeFile{}
+		return state.ErrDamaged
+	}
+	return e.Load(b)
+}
+
+func (e diskEngine) Load(b *state.Batch) error {
+	copied := &state.Batch{}
+	for i := range b.Len() {
+		switch op, key, value := b.Entry(i); op {
+		case state.OpPut:
+			copied.Put(key, value)
+		case state.OpDelete:
+			copied.Delete(key)
+		case state.OpDeleteBefore:
+			copied.DeleteBefore(key)
+		}
+	}
+	e.file.writes = append(e.file.writes, copied)
+	return e.Engine.Apply(b)
+}
+
+func (e diskEngine) Checkpoint(p state.Position) error {
+	e.file.durable, e.file.position = len(e.file.writes), &p
+	return e.Engine.Checkpoint(p)
+}
+
+func (e diskEngine) Clear() error {
+	*e.file = storeFile{}
+	return e.Engine.Clear()
+}

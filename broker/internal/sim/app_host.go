@@ -1,0 +1,126 @@
+package sim
+
+import (
+	"fmt"
+	"time"
+)
+
+// appHost is a machine that runs one process of the app after the other, and injects faults into
+// them. After healing it keeps its process.
+type appHost struct {
+	app    *streamApp
+	client *client
+	name   string
+	static bool // its processes are static members, with the name as their instance id
+	spare  bool // it is added to the app and removed again
+
+	disk    *appDisk
+	disks   int         // number of disks so far
+	process *appProcess // the latest one, or nil while the host is removed
+}
+
+func (h *appHost) live() {
+	c, s := h.app.c, h.app.c.s
+	h.replaceDisk()
+	for {
+		if h.spare && s.chance(600) {
+			h.process = nil
+			for s.sleep(s.between(time.Second, 30*time.Second)); c.healed; {
+				s.sleep(time.Hour)
+			}
+			c.stats.ProcessesAdded++
+		}
+		if s.chance(150) {
+			c.stats.StateWiped++
+			h.replaceDisk()
+		}
+		h.app.members++
+		h.process = h.start()
+		for !h.disturb(h.process) {
+		}
+		h.app.members--
+	}
+}
+
+// replaceDisk gives the host an empty disk. A dynamic member keeps its id on its disk, so its next
+// process cannot abort the transactions of the last one. They stay open until their timeout.
+func (h *appHost) replaceDisk() {
+	h.disks++
+	h.disk = &appDisk{process: h.name, stores: map[string]*storeFile{}}
+	if !h.static {
+		h.disk.process = fmt.Sprintf("%s.%d", h.name, h.disks)
+	}
+}
+
+// disturb lets a process run for a while, and then injects a fault. It reports whether the host
+// needs a new process.
+func (h *appHost) disturb(p *appProcess) (ended bool) {
+	c, s := h.app.c, h.app.c.s
+	for end := s.now + s.between(time.Second, 25*time.Second); (s.now < end || c.healed) && !p.gone; {
+		s.sleep(200 * time.Millisecond)
+	}
+	if p.gone {
+		c.end(p.life)
+		return true
+	}
+	if s.random.IntN(3) > 0 {
+		p.catchInCommit()
+	}
+	switch s.random.IntN(5) {
+	case 0, 1:
+		c.say("process %s dies", p.name)
+		c.stats.ProcessesKilled++
+		c.end(p.life)
+		s.sleep(s.between(0, 3*time.Second))
+	case 2, 3:
+		c.say("process %s is paused", p.name)
+		c.stats.ProcessesPaused++
+		p.life.pause()
+		s.sleep(s.between(100*time.Millisecond, 2*memberSession))
+		if s.random.IntN(3) > 0 {
+			p.life.resume()
+			return false
+		}
+		// Another process has its place when it resumes. That one cannot lock the same disk.
+		c.outside.after(s.between(0, 3*time.Second), p.life.resume)
+		c.outside.after(6*time.Second, p.life.kill)
+		h.replaceDisk()
+	default:
+		c.say("process %s is stopped", p.name)
+		c.stats.ProcessesStopped++
+		p.life.resume()
+		p.stopping = true
+		for end := s.now + 2*stopTimeout; !p.gone && s.now < end; {
+			s.sleep(50 * time.Millisecond)
+		}
+		c.end(p.life)
+	}
+	return true
+}
+
+// catchInCommit waits until the process is paused at a failpoint of a commit, or runs shortly after
+// one, when its requests are under way. It gives up if the process does not commit soon.
+func (p *appProcess) catchInCommit() {
+	s := p.life.s
+	steps, exactly := s.random.IntN(7), s.chance(600)
+	s.park(func(wake func()) {
+		s.after(3*time.Second, wake)
+		p.atFailpoint = func(step string) {
+			if steps--; steps >= 0 {
+				return
+			}
+			p.atFailpoint = nil
+			wake()
+			if exactly {
+				p.app.c.say("process %s is at the failpoint %q", p.name, step)
+				p.app.c.stats.FailpointsHit++
+				p.life.pause()
+				s.sleep(0)
+			}
+		}
+	})
+	p.atFailpoint = nil
+	if !exactly {
+		s.sleep(s.between(0, 10*time.Millisecond))
+	}
+}

@@ -1,0 +1,263 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/plan"
+	kafka "github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/engine"
+)
+
+// stopTimeout limits the commit before tasks move or a process stops.
+const stopTimeout = 4 * time.Second
+
+// appProcess is a process of the app. It is to the engine what package stream is in a real
+// process: it is a member of the group, and tells its workers which tasks they run. The leader
+// of the group and each process decide that with package assign.
+type appProcess struct {
+	app    *streamApp
+	client *client
+	life   *life
+	name   string // for the log
+	stores *diskBackend
+	cfg    *engine.Config
+	member *classicProtocol
+
+	workers   []*appWorker
+	placement assign.Placement
+	standbys  map[plan.TaskID]*appStandby
+	failing   map[plan.TaskID]bool // the tasks that its health would show as failed
+	asked     uint64               // number of rebalances that it has requested
+
+	applying       bool // it applies an assignment. Heartbeats continue, but it does not join again.
+	fenced         bool // the group has refused the offsets of a worker
+	rejoin         bool // it wants another assignment
+	stopping, gone bool
+	atFailpoint    func(step string) // can be nil
+}
+
+// start starts a process with one or two workers.
+func (h *appHost) start() *appProcess {
+	a, s := h.app, h.app.c.s
+	p := &appProcess{
+		app: a, client: h.client, life: s.newLife(), name: h.disk.process,
+		standbys: map[plan.TaskID]*appStandby{}, failing: map[plan.TaskID]bool{},
+	}
+	p.stores = h.disk.mount(a.c)
+	instance := ""
+	if h.static {
+		instance = h.name
+	}
+	p.member = a.newMember(h.client, instance, nil, p.lost).protocol.(*classicProtocol)
+	p.member.assignor = p
+	p.cfg = &engine.Config{
+		App: appName, Plan: a.plan, ExactlyOnce: true, Now: s.time, Topics: appTopics{p}, Observer: appObserver{p: p},
+		CommitInterval: a.commitInterval, TransactionTimeout: transactionTimeout, IdleTimeout: 100 * time.Millisecond,
+		CheckpointInterval: s.between(time.Second, 20*time.Second),
+		RestartTask:        func(engine.TaskFailure) bool { return true },
+		Backend:            func(state.Spec) state.Backend { return p.stores },
+		CacheBytes:         func() int { return 256 << s.random.IntN(8) }, // small caches also overflow
+		Standby:            p.promote,
+		Failpoint: func(step string) {
+			if p.atFailpoint != nil {
+				p.atFailpoint(step)
+			}
+		},
+	}
+	for n := range 1 + s.random.IntN(2) {
+		p.workers = append(p.workers, p.newWorker(fmt.Sprintf("%s-%d", h.disk.process, n)))
+	}
+	a.c.say("process %s starts with %d workers", p.name, len(p.workers))
+	p.life.Go(p.run)
+	return p
+}
+
+// run keeps the process in the group until it stops.
+func (p *appProcess) run() {
+	s, m := p.life.s, p.member
+	for m.begin(); p.applying || !p.stopping && !m.replaced; s.sleep(s.between(10*time.Millisecond, 150*time.Millisecond)) {
+		if !p.applying && (p.fenced || p.rejoin) {
+			if p.fenced {
+				m.drop()
+			}
+			p.fenced, p.rejoin, m.joined = false, false, false
+			p.asked++
+		}
+		if m.joined || !p.applying {
+			m.beat()
+		}
+	}
+	p.onWorkers(func(w *appWorker, _ int) {
+		ctx, cancel := p.timeout(w.ctx, stopTimeout)
+		defer cancel()
+		if err := w.Stop(ctx); err != nil {
+			p.app.c.say("the last commit of worker %s failed: %v", w.name, err)
+		}
+		w.stopped = true
+	})
+	p.keepStandbys(nil, nil)
+	if !m.replaced {
+		m.leave()
+	}
+	p.gone = true
+}
+
+// timeout is [context.WithTimeout] in virtual time.
+func (p *appProcess) timeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	p.life.after(d, cancel)
+	return ctx, cancel
+}
+
+// onWorkers has each worker call f between two steps, and waits for all of them. It interrupts
+// workers that do not get there in time.
+func (p *appProcess) onWorkers(f func(w *appWorker, index int)) {
+	left, done := len(p.workers), &bell{s: p.life.s}
+	for i, w := range p.workers {
+		inTime := func() bool { return false }
+		if p.stopping {
+			inTime = p.life.AfterFunc(stopTimeout, w.interrupt)
+		}
+		w.post(func() {
+			inTime()
+			f(w, i)
+			left--
+			done.Ring()
+		})
+	}
+	for left > 0 {
+		done.Wait()
+	}
+}
+
+// fail stops the process because a worker cannot continue. A process may give up after its producer
+// or its stores have failed several times in a row. No other error has a cause in a simulation.
+func (p *appProcess) fail(w *appWorker, err error) {
+	if c := p.app.c; !errors.Is(err, kafka.ErrProducerFailed) && !errors.Is(err, state.ErrDamaged) {
+		c.fail("I7: worker %s has failed: %v", w.name, err)
+	} else if !p.stopping {
+		c.say("worker %s gives up: %v", w.name, err)
+		c.stats.ProcessesGivenUp++
+	}
+	p.stopping = true
+}
+
+// lost closes all tasks without a commit, because other processes may have them.
+func (p *appProcess) lost([]topicPartition) {
+	for p.applying {
+		p.life.s.sleep(10 * time.Millisecond)
+	}
+	for _, w := range p.workers {
+		w.interrupt()
+	}
+	p.onWorkers(func(w *appWorker, _ int) {
+		if !w.stopped {
+			w.Lose()
+			w.ctx, w.cancel = context.WithCancel(context.Background())
+		}
+	})
+	p.placement = nil
+}
+
+// joining implements assignor. The process keeps its tasks.
+func (p *appProcess) joining() (userData []byte, ok bool) {
+	m := assign.Member{Capacity: len(p.workers), Asked: p.asked, Owned: p.placement.Tasks()}
+	for _, id := range p.app.layout.Tasks {
+		held := p.stores.checkpoints(id, p.app.plan.Of(id).Logged())
+		if b := p.standbys[id]; b != nil {
+			m.Standbys, held = append(m.Standbys, id), b.reached()
+		}
+		if p.runs(id) {
+			held = assign.Current
+		}
+		if held > 0 {
+			m.Restored = append(m.Restored, assign.Restored{Task: id, Offset: held})
+		}
+	}
+	return assign.AppendMember(nil, m), true
+}
+
+// runs reports whether a task is restored and has started.
+func (p *appProcess) runs(id plan.TaskID) bool {
+	w, ok := p.placement[id]
+	return ok && slices.ContainsFunc(p.workers[w].tasks(), func(t *engine.Task) bool { return t.ID == id && t.Running() })
+}
+
+// assign implements assignor.
+func (p *appProcess) assign(joined []kmsg.JoinGroupResponseMember) []kmsg.ConsumerMemberAssignment {
+	a := p.app
+	members := make([]assign.Member, len(joined))
+	for i := range joined {
+		metadata := kmsg.NewConsumerMemberMetadata()
+		err := metadata.ReadFrom(joined[i].ProtocolMetadata)
+		if err == nil {
+			members[i], err = assign.DecodeMember(metadata.UserData)
+		}
+		if err != nil {
+			a.c.fail("I7: process %s cannot read the metadata of member %s: %v", p.name, joined[i].MemberID, err)
+		}
+		members[i].ID = joined[i].MemberID
+	}
+	goal := a.goal
+	goal.Ends = p.changelogEnds()
+	told, _ := assign.Lead(goal, members)
+	list := make([]kmsg.ConsumerMemberAssignment, len(members))
+	for i := range members {
+		share := told[members[i].ID]
+		list[i].UserData = assign.AppendTold(nil, share)
+		for _, id := range share.Tasks {
+			for _, topic := range a.layout.Reads(a.plan, appName, id) {
+				list[i].Topics = append(list[i].Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: topic, Partitions: []int32{id.Partition}})
+			}
+		}
+	}
+	return list
+}
+
+// changelogEnds returns the sum of the changelog ends of each task. The ends only tell where a task
+// would start soonest, so the leader takes them from the checker instead of asking the cluster.
+func (p *appProcess) changelogEnds() map[plan.TaskID]uint64 {
+	ends := map[plan.TaskID]uint64{}
+	for _, id := range p.app.layout.Tasks {
+		for _, spec := range p.app.plan.Of(id).Logged() {
+			ends[id] += uint64(p.app.c.checks.partition(fromKafka(p.cfg.Changelog(id, spec))).end)
+		}
+	}
+	return ends
+}
+
+// assigned implements assignor. It applies the assignment in the background.
+func (p *appProcess) assigned(userData []byte) {
+	told, err := assign.DecodeTold(userData)
+	if err != nil {
+		p.app.c.fail("I7: process %s cannot read its assignment: %v", p.name, err)
+		return
+	}
+	p.app.c.say("process %s gets the tasks %v and the standbys %v", p.name, told.Tasks, told.Standbys)
+	p.applying = true
+	p.life.Go(func() {
+		change := p.placement.Place(told.Tasks, len(p.workers), func(plan.TaskID) bool { return false })
+		if slices.ContainsFunc(change.Revoke, func(ids []plan.TaskID) bool { return len(ids) > 0 }) {
+			p.onWorkers(func(w *appWorker, i int) {
+				p.app.c.stats.TasksRevoked += len(change.Revoke[i])
+				ctx, cancel := p.timeout(w.ctx, stopTimeout)
+				defer cancel()
+				w.Revoke(ctx, change.Revoke[i])
+			})
+		}
+		p.placement = change.Next
+		p.keepStandbys(told.Standbys, change.Next)
+		for i, w := range p.workers {
+			w.post(func() { w.Open(change.Open[i]) })
+		}
+		p.rejoin, p.applying = told.GivesUp || change.GivesUp, false
+	})
+}

@@ -1,0 +1,297 @@
+package sim
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	kafka "github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/stream/engine"
+)
+
+const (
+	// fullBatch is the number of records at which a batch is sent without waiting for the commit.
+	fullBatch = 16
+	// deliveryTimeout limits the retries of a batch.
+	deliveryTimeout = 10 * time.Second
+)
+
+// appProducer implements [engine.Producer] with the second version of the transaction protocol
+// (KIP-890). It retries the same errors as [kafka.Producer], and returns the same ones.
+type appProducer struct {
+	w     *appWorker
+	id    int64
+	epoch int16
+
+	sequences map[topicPartition]int32
+	open      map[topicPartition]*record.Builder
+	next      map[topicPartition]int64 // the offsets after the acknowledged records
+	refusal   error                    // what the cluster answers to the open batches, or nil
+	deferring bool
+	sending   bool
+	changed   bell  // rings when a delivery has ended
+	err       error // why the producer has failed
+
+	// offsets belong to the open transaction, and promised are the committed ones from before them.
+	offsets  map[kafka.Partition]kafka.Offset
+	promised map[topicPartition]int64
+}
+
+// ReplaceProducer implements engine.Cluster.
+func (w *appWorker) ReplaceProducer(ctx context.Context) (engine.Producer, error) {
+	if w.producer != nil {
+		w.producer.err = kafka.ErrClosed
+		w.p.app.c.stats.ProducersReplaced++
+	}
+	p := &appProducer{
+		w: w, changed: bell{s: w.p.life.s},
+		sequences: map[topicPartition]int32{}, open: map[topicPartition]*record.Builder{}, next: map[topicPartition]int64{},
+	}
+	w.producer = p
+	r := kmsg.NewPtrInitProducerIDRequest()
+	r.SetVersion(5)
+	r.TransactionalID, r.TransactionTimeoutMillis = &w.name, int32(transactionTimeout.Milliseconds())
+	return p, p.askCoordinator(ctx, r, func(response kmsg.Response) int16 {
+		answer := response.(*kmsg.InitProducerIDResponse)
+		p.id, p.epoch = answer.ProducerID, answer.ProducerEpoch
+		return answer.ErrorCode
+	})
+}
+
+// askCoordinator sends a request to the transaction coordinator until it succeeds. read gets each
+// response and returns its error code.
+func (p *appProducer) askCoordinator(ctx context.Context, r kmsg.Request, read func(kmsg.Response) int16) error {
+	x, key := p.w.p.client, coordinated{transactionKey, p.w.name}
+	return x.insist(ctx, func() error {
+		response, err := x.askCoordinator(key, r)
+		if err != nil {
+			return err
+		}
+		return x.coordinatorError(key, read(response))
+	})
+}
+
+// fail makes the producer fail, and returns the first error.
+func (p *appProducer) fail(err error) error {
+	switch err {
+	case kerr.InvalidProducerEpoch, kerr.ProducerFenced, kerr.InvalidTxnState, kerr.InvalidProducerIDMapping:
+		err = fmt.Errorf("%w: %w", kafka.ErrTimedOut, err)
+	}
+	if p.err == nil {
+		p.err = fmt.Errorf("%w: %w", kafka.ErrProducerFailed, err)
+	}
+	return p.err
+}
+
+func (p *appProducer) Output(topic string) engine.Output { return appOutput{p, topic} }
+func (p *appProducer) Defer(on bool)                     { p.deferring = on }
+
+// Send sends only sometimes, like a producer whose last request is still in flight. That saves most
+// of the requests of a simulated app.
+func (p *appProducer) Send() {
+	if !p.deferring && len(p.open) > 0 && p.w.p.life.s.chance(100) {
+		p.send()
+	}
+}
+
+// send delivers the open batches in the background, unless others are under way.
+func (p *appProducer) send() {
+	if p.sending || p.err != nil {
+		return
+	}
+	var batches []*outgoing
+	for _, tp := range slices.SortedFunc(maps.Keys(p.open), topicPartition.compare) {
+		b := p.open[tp]
+		b.SetProducer(p.id, p.epoch, p.sequences[tp])
+		b.SetTransactional()
+		p.sequences[tp] += int32(b.Count())
+		batches = append(batches, &outgoing{topicPartition: tp, batch: b.Build(nil), records: b.Count()})
+	}
+	clear(p.open)
+	refusal := p.refusal
+	p.sending = true
+	p.w.p.life.Go(func() {
+		if p.deliver(batches); p.err == nil && refusal != nil {
+			p.w.p.app.c.stats.BatchesRefused++
+			p.err = refusal
+		}
+		p.sending = false
+		p.changed.Ring()
+	})
+}
+
+func (p *appProducer) deliver(batches []*outgoing) {
+	x, left := p.w.p.client, batches
+	ctx, cancel := p.w.p.timeout(context.Background(), deliveryTimeout)
+	defer cancel()
+	err := x.insist(ctx, func() (err error) {
+		if p.err == nil {
+			left, err = x.deliver(&p.w.name, left)
+		}
+		return err
+	})
+	switch {
+	case errors.Is(err, context.Canceled):
+		_ = p.fail(fmt.Errorf("%w: a batch was not acknowledged within %v", kafka.ErrTimedOut, deliveryTimeout))
+	case err != nil:
+		_ = p.fail(err)
+	default:
+		for _, b := range batches {
+			p.next[b.topicPartition] = b.offset + int64(b.records)
+		}
+	}
+}
+
+func (p *appProducer) Flush(ctx context.Context) error {
+	for p.err == nil && (p.sending || len(p.open) > 0) {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		p.send()
+		stop := p.w.p.life.AfterFunc(500*time.Millisecond, p.changed.Ring) // to look at ctx
+		p.changed.Wait()
+		stop()
+	}
+	return p.err
+}
+
+// CommitOffsets uses the generation that the process has at each attempt. So a task that stays in
+// the process can commit across a rebalance.
+func (p *appProducer) CommitOffsets(ctx context.Context, offsets map[kafka.Partition]kafka.Offset) error {
+	process, m := p.w.p, p.w.p.member
+	p.offsets, p.promised = offsets, m.checks.promised()
+	refusals := 0
+	err := process.client.insist(ctx, func() error {
+		if m.id == "" {
+			return kerr.UnknownMemberID
+		}
+		generation := m.epoch
+		err := p.sendOffsets()
+		if err == kerr.IllegalGeneration && m.epoch == generation && (m.joined || process.applying) {
+			refusals++ // there is no rebalance to wait for
+		}
+		if err == kerr.RebalanceInProgress || err == kerr.IllegalGeneration && refusals <= 3 {
+			return errUnreachable
+		}
+		return err
+	})
+	switch err {
+	case nil:
+		return nil
+	case kerr.UnknownMemberID, kerr.FencedInstanceID, kerr.IllegalGeneration:
+		return fmt.Errorf("%w: %w", kafka.ErrFenced, err)
+	}
+	return p.fail(err)
+}
+
+func (p *appProducer) sendOffsets() error {
+	x, m := p.w.p.client, p.w.p.member
+	r := kmsg.NewPtrTxnOffsetCommitRequest()
+	r.SetVersion(5)
+	r.TransactionalID, r.ProducerID, r.ProducerEpoch = p.w.name, p.id, p.epoch
+	r.Group, r.MemberID, r.InstanceID, r.Generation = m.checks.group, m.id, m.instance, m.epoch
+	for _, at := range p.committing() {
+		if n := len(r.Topics); n == 0 || r.Topics[n-1].Topic != at.Topic {
+			r.Topics = append(r.Topics, kmsg.TxnOffsetCommitRequestTopic{Topic: at.Topic})
+		}
+		o, q, t := p.offsets[at], kmsg.NewTxnOffsetCommitRequestTopicPartition(), &r.Topics[len(r.Topics)-1]
+		q.Partition, q.Offset, q.LeaderEpoch, q.Metadata = at.Partition, o.Offset, o.LeaderEpoch, &o.Metadata
+		t.Partitions = append(t.Partitions, q)
+	}
+	response, err := x.askCoordinator(m.key(), r)
+	if err != nil {
+		return err
+	}
+	for _, t := range response.(*kmsg.TxnOffsetCommitResponse).Topics {
+		for _, q := range t.Partitions {
+			if err := x.coordinatorError(m.key(), q.ErrorCode); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// committing returns the partitions of the offsets in order.
+func (p *appProducer) committing() []kafka.Partition {
+	return slices.SortedFunc(maps.Keys(p.offsets), func(a, b kafka.Partition) int { return fromKafka(a).compare(fromKafka(b)) })
+}
+
+func (p *appProducer) CommitTransaction(ctx context.Context) error {
+	if p.err != nil {
+		return p.err
+	}
+	r := kmsg.NewPtrEndTxnRequest()
+	r.SetVersion(5)
+	r.TransactionalID, r.ProducerID, r.ProducerEpoch, r.Commit = p.w.name, p.id, p.epoch, true
+	if err := p.askCoordinator(ctx, r, func(response kmsg.Response) int16 {
+		answer := response.(*kmsg.EndTxnResponse)
+		p.id, p.epoch = answer.ProducerID, answer.ProducerEpoch
+		return answer.ErrorCode
+	}); err != nil {
+		return p.fail(err)
+	}
+	clear(p.sequences)
+	c, m := p.w.p.app.c, p.w.p.member
+	c.stats.StreamCommits++
+	for _, at := range p.committing() {
+		c.say("worker %s has committed offset %d of %v", p.w.name, p.offsets[at].Offset, at)
+		m.checks.acknowledged(m.id, fromKafka(at), p.offsets[at].Offset, p.promised)
+	}
+	return nil
+}
+
+// appOutput implements [engine.Output]. It also stands in for the cluster where that refuses a
+// record, see [streamApp.refused].
+type appOutput struct {
+	*appProducer
+	topic string
+}
+
+func (o appOutput) Partitions() int32                      { return appPartitions }
+func (o appOutput) RowSize(value []byte) (size, limit int) { return len(value), 0 }
+
+func (o appOutput) NextOffset(partition int32) int64 {
+	if next, ok := o.next[topicPartition{o.topic, partition}]; ok {
+		return next
+	}
+	return -1
+}
+
+func (o appOutput) Append(partition int32, timestamp int64, key, value []byte, headers []plan.Header) error {
+	if o.err != nil {
+		return o.err
+	}
+	if o.refuses(value) {
+		o.refusal = &kafka.RefusedError{Topic: o.topic, Partition: partition, Err: kerr.PolicyViolation}
+	}
+	tp := topicPartition{o.topic, partition}
+	if o.open[tp] == nil {
+		o.open[tp] = record.NewBuilder(record.CodecNone)
+	}
+	o.open[tp].Append(timestamp, key, value, headers)
+	if o.open[tp].Count() >= fullBatch && !o.deferring {
+		o.send()
+	}
+	return nil
+}
+
+func (o appOutput) AppendAlone(ctx context.Context, partition int32, timestamp int64, key, value []byte, headers []plan.Header) error {
+	if o.refuses(value) {
+		return cmp.Or(o.Flush(ctx), fmt.Errorf("%w: topic %q: %w", plan.ErrRejected, o.topic, kerr.PolicyViolation))
+	}
+	return cmp.Or(o.Append(partition, timestamp, key, value, headers), o.Flush(ctx))
+}
+
+func (o appOutput) refuses(value []byte) bool {
+	return o.topic == paidTopic && o.w.p.app.refused(string(value))
+}

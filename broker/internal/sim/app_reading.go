@@ -1,0 +1,179 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/plan"
+	kafka "github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/mutant"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/changelog"
+	"github.com/leatlog/leat/stream/engine"
+)
+
+func fromKafka(p kafka.Partition) topicPartition { return topicPartition{p.Topic, p.Partition} }
+
+// insist repeats a request while its errors are temporary, until ctx ends.
+func (x *client) insist(ctx context.Context, try func() error) error {
+	s := x.c.s
+	for pause := 10 * time.Millisecond; ctx.Err() == nil; pause = min(2*pause, 500*time.Millisecond) {
+		if err := try(); err == nil || !again(err) {
+			return err
+		}
+		s.sleep(s.between(pause/2, pause))
+	}
+	return ctx.Err()
+}
+
+// appTopics implements [engine.Topics]. The topics of the app are never deleted or resized, and keep
+// all records.
+type appTopics struct{ *appProcess }
+
+func (t appTopics) Layout() *assign.Layout           { return t.app.layout }
+func (t appTopics) PlanID() state.LogID              { return state.LogID{} }
+func (t appTopics) Progress(int) plan.Progress       { return plan.Progress{} }
+func (t appTopics) Processed(kafka.Partition, int64) {}
+func (t appTopics) Expired(kafka.Partition, int64)   {}
+
+func (t appTopics) Positions(ctx context.Context, _ plan.TaskID, partitions []kafka.Partition) (map[kafka.Partition]engine.Position, bool, error) {
+	var list []topicPartition
+	for _, p := range partitions {
+		list = append(list, fromKafka(p))
+	}
+	at := map[kafka.Partition]engine.Position{}
+	return at, false, t.client.insist(ctx, func() error {
+		offsets := t.member.committedOffsets(list)
+		if offsets == nil {
+			return errUnreachable
+		}
+		for _, p := range partitions {
+			o := offsets[fromKafka(p)]
+			at[p] = engine.Position{Offset: max(o.Offset, 0), Committed: o.Offset >= 0, Note: o.Metadata}
+		}
+		return nil
+	})
+}
+
+func (t appTopics) Bounds(ctx context.Context, p kafka.Partition) (bounds changelog.Bounds, err error) {
+	isolation := readAll
+	if mutant.Is(mutant.RestoreEndsAtLastStable) {
+		isolation = readCommitted
+	}
+	err = t.client.insist(ctx, func() (err error) {
+		bounds.End, err = t.client.end(fromKafka(p), isolation)
+		return err
+	})
+	return bounds, err
+}
+
+// end returns the high watermark of a partition, or its last stable offset.
+func (x *client) end(tp topicPartition, isolation int8) (int64, error) {
+	leader, ok := x.leader(tp)
+	if !ok {
+		return 0, errUnreachable
+	}
+	q := kmsg.NewListOffsetsRequestTopicPartition()
+	q.Partition, q.Timestamp, q.CurrentLeaderEpoch = tp.partition, -1, x.epochs[tp]
+	r := kmsg.NewPtrListOffsetsRequest()
+	r.SetVersion(7)
+	r.IsolationLevel = isolation
+	r.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: tp.topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{q}}}
+	response, err := x.ask(leader, r)
+	if err == nil {
+		answer := &response.(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
+		if err = kerr.ErrorForCode(answer.ErrorCode); err == nil {
+			return answer.Offset, nil
+		}
+	}
+	delete(x.leaders, tp)
+	return 0, errors.Join(errUnreachable, err)
+}
+
+// FetchSource implements engine.Cluster.
+func (w *appWorker) FetchSource(_ plan.Source, p kafka.Partition, _ [16]byte, from int64) engine.Feed {
+	return sourceFeed{w.p.fetch(fromKafka(p), from, &w.wake)}
+}
+
+// FetchChangelog implements engine.Cluster.
+func (w *appWorker) FetchChangelog(p kafka.Partition, _ [16]byte, from int64) engine.Feed {
+	if c := w.p.app.c; from > 0 {
+		c.stats.RestoresContinued++
+	} else {
+		c.stats.RestoresFromZero++
+	}
+	return w.p.fetch(fromKafka(p), from, &w.wake)
+}
+
+// appFeed implements [engine.Feed]. It fetches the next chunk when the last one was taken.
+type appFeed struct {
+	ready    *engine.Chunk // fetched and not taken, or nil
+	taken    bell
+	next     int64 // the offset to fetch
+	epoch    int32 // of the last batch
+	caughtUp bool
+	closed   bool
+}
+
+// fetch begins to read the committed records of a partition. It rings arrived after each fetch.
+func (p *appProcess) fetch(tp topicPartition, from int64, arrived *bell) *appFeed {
+	s := p.life.s
+	f := &appFeed{taken: bell{s: s}, next: from, epoch: -1}
+	p.life.Go(func() {
+		for wait := time.Duration(0); !f.closed; {
+			got := p.client.read(tp, f.next, readCommitted, wait)
+			if got == nil {
+				s.sleep(s.between(20*time.Millisecond, time.Second))
+				continue
+			}
+			f.add(got)
+			arrived.Ring()
+			for wait = time.Second; f.ready != nil && !f.closed; {
+				f.taken.Wait()
+			}
+		}
+	})
+	return f
+}
+
+func (f *appFeed) add(got *portion) {
+	if len(got.batches) == 0 {
+		f.caughtUp = f.next >= got.stable
+		return
+	}
+	records := slices.DeleteFunc(got.committed(), func(r plan.Record) bool { return r.Offset < f.next })
+	f.next, f.epoch = got.next(), got.batches[len(got.batches)-1].LeaderEpoch()
+	f.caughtUp = f.next >= got.stable
+	f.ready = &engine.Chunk{Records: records, Next: f.next, LeaderEpoch: f.epoch, CaughtUp: f.caughtUp}
+}
+
+func (f *appFeed) Next() (*engine.Chunk, error) {
+	chunk := f.ready
+	if chunk != nil {
+		f.ready = nil
+		f.taken.Ring()
+	}
+	return chunk, nil
+}
+
+func (f *appFeed) Close() {
+	f.closed = true
+	f.taken.Ring()
+}
+
+// sourceFeed also tells its task that a partition has no further records, so that the other sources
+// of the task need not wait for it.
+type sourceFeed struct{ *appFeed }
+
+func (f sourceFeed) Next() (*engine.Chunk, error) {
+	if f.ready == nil && f.caughtUp {
+		return &engine.Chunk{Next: f.next, LeaderEpoch: f.epoch, CaughtUp: true}, nil
+	}
+	return f.appFeed.Next()
+}

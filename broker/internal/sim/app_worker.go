@@ -1,0 +1,179 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	kafka "github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/engine"
+)
+
+// appWorker runs a worker of the engine on a task of the scheduler. It is the [engine.Host] and the
+// [engine.Cluster] of that worker.
+type appWorker struct {
+	*engine.Worker
+	p    *appProcess
+	name string // its transactional id
+
+	wake     bell
+	posted   []func() // run between two steps
+	ctx      context.Context
+	cancel   context.CancelFunc
+	producer *appProducer // nil before the first one
+	busy     bool         // it is not waiting for work
+	stopped  bool
+}
+
+func (p *appProcess) newWorker(name string) *appWorker {
+	w := &appWorker{p: p, name: name, wake: bell{s: p.life.s}}
+	w.ctx, w.cancel = context.WithCancel(context.Background())
+	w.Worker = engine.New(p.cfg, w, w, p.app.c.loggerOf(name))
+	p.life.Go(w.run)
+	return w
+}
+
+// run is the loop of the package comment of the engine.
+func (w *appWorker) run() {
+	l, s := w.p.life, w.p.life.s
+	var yieldAt time.Time
+	for {
+		w.busy = true
+		for len(w.posted) > 0 {
+			f := w.posted[0]
+			w.posted = w.posted[1:]
+			f()
+		}
+		if w.stopped {
+			w.wake.Wait()
+			continue
+		}
+		if at := w.NextCommit(); !at.Equal(yieldAt) {
+			yieldAt = at
+			l.after(at.Sub(s.time()), w.Yield)
+		}
+		worked, err := w.Step(w.ctx)
+		switch {
+		case err != nil:
+			w.p.fail(w, err)
+			w.wake.Wait()
+		case worked:
+			s.sleep(s.between(10*time.Microsecond, time.Millisecond)) // a step takes time
+		default:
+			stop := l.AfterFunc(max(time.Millisecond, w.Idle().Sub(s.time())), w.wake.Ring)
+			w.busy = false
+			w.wake.Wait()
+			stop()
+		}
+	}
+}
+
+// post has the worker call f after its present step.
+func (w *appWorker) post(f func()) {
+	w.posted = append(w.posted, f)
+	w.Yield()
+	w.wake.Ring()
+}
+
+// interrupt ends the present call of the worker.
+func (w *appWorker) interrupt() {
+	w.cancel()
+	if w.producer != nil {
+		w.producer.changed.Ring()
+	}
+}
+
+// tasks returns the tasks of the worker, which may be in the middle of closing some.
+func (w *appWorker) tasks() (list []*engine.Task) {
+	for _, t := range w.Tasks() {
+		if t != nil {
+			list = append(list, t)
+		}
+	}
+	return list
+}
+
+// Start implements engine.Host.
+func (w *appWorker) Start(work func()) engine.Job {
+	return w.p.startJob(func() {
+		work()
+		w.wake.Ring()
+	})
+}
+
+// Call implements engine.Host.
+func (w *appWorker) Call(ctx context.Context, call plan.Call, done func(error)) {
+	w.p.life.goAfter(call.Delay, func() {
+		if ctx.Err() != nil {
+			return
+		}
+		within, cancel := w.p.timeout(ctx, call.Timeout)
+		defer cancel()
+		err := call.Run(within)
+		w.posted = append(w.posted, func() { done(err) })
+		w.wake.Ring()
+	})
+}
+
+// Jitter implements engine.Host.
+func (w *appWorker) Jitter() float64 { return w.p.life.s.random.Float64() }
+
+// Fenced implements engine.Host.
+func (w *appWorker) Fenced() {
+	w.p.app.c.stats.WorkersFenced++
+	w.p.fenced = true
+}
+
+// job implements engine.Job.
+type job struct {
+	done  bool
+	ended bell
+}
+
+func (p *appProcess) startJob(work func()) *job {
+	j := &job{ended: bell{s: p.life.s}}
+	p.life.Go(func() {
+		work()
+		j.done = true
+		j.ended.Ring()
+	})
+	return j
+}
+
+func (j *job) Done() bool { return j.done }
+
+func (j *job) Wait() {
+	for !j.done {
+		j.ended.Wait()
+	}
+}
+
+// appObserver counts what workers do, and reports what must not happen to the app.
+type appObserver struct {
+	engine.Unobserved
+	p *appProcess
+}
+
+func (o appObserver) Started(*engine.Task) { o.p.app.c.stats.TasksStarted++ }
+
+func (o appObserver) Failed(id plan.TaskID, _ error, _ int, _ time.Time) {
+	o.p.app.c.stats.TasksFailed++
+	o.p.failing[id] = true
+}
+
+func (o appObserver) Recovered(id plan.TaskID) { delete(o.p.failing, id) }
+
+func (o appObserver) Dropped(operator string, reason plan.DropReason, err error) {
+	if operator != "validate" && !errors.Is(err, plan.ErrRejected) {
+		o.p.app.c.fail("I7: operator %s has dropped a record: %s, %v", operator, reason, err)
+	}
+}
+
+func (o appObserver) Lost(p kafka.Partition, from, to int64) {
+	o.p.app.c.fail("I7: the app has skipped the offsets %d to %d of %v", from, to, p)
+}
+
+func (o appObserver) Reset(topic string, err error) {
+	o.p.app.c.fail("I7: the app has reset topic %s: %v", topic, err)
+}
