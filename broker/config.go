@@ -152,6 +152,19 @@ type ConsumerGroupSettings struct {
 	MaxSize   int32         // group.consumer.max.size
 	Assignors []string      // group.consumer.assignors
 	Migration string        // group.consumer.migration.policy
+
+	MinSession   time.Duration // group.consumer.min.session.timeout.ms
+	MaxSession   time.Duration // group.consumer.max.session.timeout.ms
+	MinHeartbeat time.Duration // group.consumer.min.heartbeat.interval.ms
+	MaxHeartbeat time.Duration // group.consumer.max.heartbeat.interval.ms
+}
+
+func (s *ConsumerGroupSettings) rules() metadata.GroupRules {
+	return metadata.GroupRules{
+		Default: metadata.GroupTimes{Session: s.Session, Heartbeat: s.Heartbeat},
+		Min:     metadata.GroupTimes{Session: s.MinSession, Heartbeat: s.MinHeartbeat},
+		Max:     metadata.GroupTimes{Session: s.MaxSession, Heartbeat: s.MaxHeartbeat},
+	}
 }
 
 // TransactionSettings configure transactions.

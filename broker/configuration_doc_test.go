@@ -78,6 +78,25 @@ is given another value than its default. The broker settings in the last column 
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", k.Name, cell(k.Default), doc, strings.Join(names, ", "))
 	}
 	b.WriteString(`
+## Groups
+
+In the consumer protocol (KIP-848), the broker chooses the times of the members. Give a group other times than
+the broker's, within the minimum and maximum of the broker:
+
+    leat config set group billing consumer.session.timeout.ms=60000
+
+| name | default | description |
+|---|---|---|
+`)
+	for _, k := range metadata.GroupKeys() {
+		if k.Unused == "" {
+			fmt.Fprintf(&b, "| `%s` | that of `group.%[1]s` | %s |\n", k.Name, k.Doc)
+		}
+	}
+	b.WriteString(`
+The other group configurations of Kafka 4.4 are stored, but have no effect. They are for share groups and streams
+groups, apart from consumer.assignment.interval.ms.
+
 ## Settings without effect
 
 The broker knows every setting of Apache Kafka 4.4, so that you can use an existing configuration file

@@ -63,8 +63,6 @@ var ignoredSettings = []ignoredSetting{
 		offsets.topic.compression.codec transaction.state.log.load.buffer.size`},
 	{"the internal topics are created with segments of 100 MiB: change segment.bytes of the topic", `offsets.topic.segment.bytes
 		transaction.state.log.segment.bytes`},
-	{"groups have the settings of the broker", `group.consumer.min.session.timeout.ms group.consumer.max.session.timeout.ms
-		group.consumer.min.heartbeat.interval.ms group.consumer.max.heartbeat.interval.ms`},
 	{"groups can always use the classic and the consumer protocol", `group.coordinator.rebalance.protocols`},
 	{"groups get a new assignment at once or, from 100 members on, within a second", `group.consumer.assignment.interval.ms
 		group.consumer.min.assignment.interval.ms group.consumer.max.assignment.interval.ms`},

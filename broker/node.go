@@ -32,7 +32,8 @@ func (b *Broker) startNode(context.Context) error {
 		Directory: b.directory, Tick: b.cfg.Cluster.Tick, Heartbeat: b.cfg.Cluster.Heartbeat, Registration: registration,
 		Unfenced: func() { close(b.unfenced) }, Audit: b.audit, Quotas: b.quotas,
 		Controller: controller.Config{Partitions: b.cfg.Topics.Partitions, Replication: b.cfg.Topics.Replication,
-			Session: b.cfg.Cluster.Session, TopicDefaults: b.cfg.Topics.Defaults, Imbalance: b.cfg.Cluster.imbalance(), Spread: b.cfg.Cluster.spread()},
+			Session: b.cfg.Cluster.Session, TopicDefaults: b.cfg.Topics.Defaults, Groups: b.cfg.Groups.Consumer.rules(),
+			Imbalance: b.cfg.Cluster.imbalance(), Spread: b.cfg.Cluster.spread()},
 		Replicas: b.cfg.replicas(), Groups: b.cfg.groups(), Transactions: b.cfg.transactions(), Handlers: b.cfg.handlers(b.handlerLimits()),
 	})
 	if err != nil {

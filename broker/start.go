@@ -158,5 +158,5 @@ func (c *Config) handlers(limits handler.Limits) handler.Config {
 		OffsetsPartitions: c.Topics.OffsetsPartitions, OffsetsReplication: c.Topics.OffsetsReplication, RackAware: c.RackAware,
 		TransactionsPartitions: c.Transactions.Partitions, TransactionsReplication: c.Transactions.Replication, TransactionsMinISR: c.Transactions.MinISR,
 		Limits: limits, FetchMaxBytes: c.Limits.FetchBytes, FetchSessions: int(*c.Limits.FetchSessions),
-		TopicDefaults: c.Topics.Defaults, Broker: c.describe()}
+		TopicDefaults: c.Topics.Defaults, GroupDefaults: c.Groups.Consumer.rules().Default, Broker: c.describe()}
 }

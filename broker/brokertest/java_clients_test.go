@@ -17,8 +17,7 @@ const javaClients = "../../benchmarks/compatibility/clients.sh"
 // javaDeviations are the cases that Apache Kafka passes and the broker does not, with a
 // part of what it says.
 var javaDeviations = map[string]string{
-	"admin: configurations of groups": "InvalidRequestException",
-	"admin: levels of loggers":        "InvalidRequestException",
+	"admin: levels of loggers": "InvalidRequestException",
 }
 
 // TestJavaClients has Apache Kafka's Java clients, whose jars lie in the folder that

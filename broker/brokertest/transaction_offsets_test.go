@@ -1,6 +1,7 @@
 package brokertest_test
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -106,10 +107,9 @@ func ask[R kmsg.Response](t *testing.T, client *kgo.Client, r kmsg.Request) R {
 	return out.(R)
 }
 
-// askVersion asks the coordinator once, in a version that the client would not choose; the
-// connection may have ended with the broker.
+// askVersion asks the coordinator once. It uses a connection of its own, because kgo would replace
+// the version by the highest one.
 func askVersion[R kmsg.Response](t *testing.T, client *kgo.Client, r kmsg.Request, version int16) (response R, ok bool) {
-	r.SetVersion(version)
 	a := kadm.NewClient(client)
 	coordinator := a.FindTxnCoordinators(testContext(t), "app")["app"]
 	if _, ofGroup := r.(*kmsg.TxnOffsetCommitRequest); ofGroup {
@@ -118,7 +118,7 @@ func askVersion[R kmsg.Response](t *testing.T, client *kgo.Client, r kmsg.Reques
 	if coordinator.Err != nil {
 		return response, false
 	}
-	out, err := client.Broker(int(coordinator.NodeID)).Request(testContext(t), r)
+	out, err := connectAs(t, fmt.Sprint(coordinator.Host, ":", coordinator.Port), "").request(r, version)
 	if err != nil {
 		return response, false
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// ApiVersions (key 18), versions 0 to 4: KIP-35, KIP-511 (software of the client; unknown versions
-// are answered in version 0), KIP-584 (features).
+// ApiVersions (key 18), versions 0 to 5: KIP-35, KIP-511 (software of the client; unknown versions
+// are answered in version 0), KIP-584 (features), KIP-1242 (the node that the client expects).
 
 func apiVersions(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
 	body := request.Body.(*kmsg.ApiVersionsRequest)
@@ -25,6 +25,11 @@ func apiVersions(h *Handler, _ context.Context, request *wire.Request, respond w
 		}
 	case body.Version >= 3 && (!softwareText(body.ClientSoftwareName) || !softwareText(body.ClientSoftwareVersion)):
 		response.ErrorCode = kerr.InvalidRequest.Code
+	case body.Version >= 5 && (body.ClusterID == nil) != (body.NodeID == -1):
+		response.ErrorCode = kerr.InvalidRequest.Code
+	case body.Version >= 5 && body.ClusterID != nil && (*body.ClusterID != h.Image().ClusterID() || body.NodeID != h.NodeID):
+		// The address belongs to another node than the client's metadata says, for example after pods have exchanged addresses.
+		response.ErrorCode = kerr.RebootstrapRequired.Code
 	default:
 		request.Conn.SetSoftware(wire.Software{Name: body.ClientSoftwareName, Version: body.ClientSoftwareVersion})
 		rows := h.table.Rows()

@@ -41,7 +41,7 @@ func TestAPIVersionsTellsTheTable(t *testing.T) {
 func TestAPIVersionsOfUnknownVersion(t *testing.T) {
 	c := newCluster(t, nil)
 	response := c.doFrame([]byte{0, 18, 0, 99, 0, 0, 0, 1, 0xff, 0xff}).(*kmsg.ApiVersionsResponse)
-	want := []kmsg.ApiVersionsResponseApiKey{{ApiKey: 18, MaxVersion: 4}}
+	want := []kmsg.ApiVersionsResponseApiKey{{ApiKey: 18, MaxVersion: 5}}
 	if response.ErrorCode != kerr.UnsupportedVersion.Code || !reflect.DeepEqual(response.ApiKeys, want) {
 		t.Fatalf("answered %+v", response)
 	}

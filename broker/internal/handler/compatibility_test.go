@@ -37,11 +37,11 @@ func TestCompatibilityTable(t *testing.T) {
 	}
 }
 
-// compatibilityTable lists the APIs of Kafka 4.2.
+// compatibilityTable lists the APIs of Kafka 4.4.
 func compatibilityTable(served *wire.Table) string {
 	var b strings.Builder
-	b.WriteString("\n| key | API | served | Kafka 4.2's highest |\n|---|---|---|---|\n")
-	kafka := kversion.V4_2_0()
+	b.WriteString("\n| key | API | served | Kafka 4.4's highest |\n|---|---|---|---|\n")
+	kafka := kversion.V4_4_0()
 	for key := int16(0); key <= kmsg.MaxKey; key++ {
 		highest, known := kafka.LookupMaxKeyVersion(key)
 		row, ok := served.Lookup(key)

@@ -9,7 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// DeleteGroups (key 42), versions 0 to 2: KIP-229.
+// DeleteGroups (key 42), versions 0 to 3: KIP-229. Version 3 has room for error messages. Like Kafka, the
+// coordinator sends none for consumer groups, because the codes say it all.
 func deleteGroups(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
 	h.Groups.DeleteGroups(request.Body.(*kmsg.DeleteGroupsRequest), func(response *kmsg.DeleteGroupsResponse) {
 		for _, g := range response.Groups {

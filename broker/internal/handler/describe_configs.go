@@ -66,6 +66,11 @@ func (h *Handler) describeResource(image *metadata.Image, r *kmsg.DescribeConfig
 			return nil, wire.Errorf(kerr.UnknownTopicOrPartition, "This server does not host this topic-partition.")
 		}
 		return image.DescribeTopicConfigs(t.Config, h.NodeID, h.Config.TopicDefaults), nil
+	case kmsg.ConfigResourceTypeGroupConfig:
+		if r.ResourceName == "" {
+			return nil, wire.Errorf(kerr.InvalidRequest, "Group name must not be empty")
+		}
+		return image.DescribeGroupConfigs(r.ResourceName, h.Config.GroupDefaults), nil
 	case kmsg.ConfigResourceTypeBroker:
 		if r.ResourceName == "" {
 			return clusterConfigs(image.BrokerConfig(-1)), nil

@@ -76,6 +76,8 @@ type Config struct {
 	FetchSessions           int   // max.incremental.fetch.session.cache.slots
 	// TopicDefaults are the defaults that the broker sets, by the names of topic configurations.
 	TopicDefaults map[string]string
+	// GroupDefaults are the times of groups without a configuration.
+	GroupDefaults metadata.GroupTimes
 	Authorization authorize.Config
 	Limits        Limits
 	// Broker contains the settings of the broker for DescribeConfigs, sorted by name.

@@ -12,7 +12,7 @@ import (
 )
 
 // ListConfigResources (key 74), versions 0 and 1: KIP-1000, KIP-1142. This broker has no
-// configurations of client metrics, groups and loggers.
+// configurations of client metrics and loggers.
 
 // Types of resources besides topics and brokers.
 const (
@@ -55,6 +55,11 @@ func listConfigResources(h *Handler, _ context.Context, request *wire.Request, r
 			if !b.Fenced {
 				add(brokers, strconv.Itoa(int(b.ID)))
 			}
+		}
+	}
+	if slices.Contains(wanted, groupResource) {
+		for _, id := range image.ConfiguredGroups() {
+			add(groupResource, id)
 		}
 	}
 	respond(wire.Response{Body: response})

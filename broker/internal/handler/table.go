@@ -17,7 +17,7 @@ type api struct {
 }
 
 // apis are the APIs that clients can use. The lowest versions are those of Kafka 4 (KIP-896), the
-// highest those of Kafka 4.2. Produce is advertised from version 0 on, because clients with
+// highest those of Kafka 4.4. Produce is advertised from version 0 on, because clients with
 // librdkafka before 2.0 silently disable compression otherwise. Requests below version 3 close the
 // connection. Each API also needs a rule in package authorize.
 var apis = []api{
@@ -35,7 +35,7 @@ var apis = []api{
 	{15, 0, 6, byGroups(Groups.DescribeGroups)}, // KIP-1043
 	{16, 0, 5, byGroups(Groups.ListGroups)},     // KIP-518, KIP-848
 	{17, 0, 1, unexpectedSASL},
-	{18, 0, 4, apiVersions},
+	{18, 0, 5, apiVersions},
 	{19, 2, 7, mutation(6, decide)},       // CreateTopics: KIP-4, KIP-195, KIP-464, KIP-516, KIP-525
 	{20, 1, 6, mutation(5, deleteTopics)}, // KIP-4, KIP-516
 	{21, 0, 2, deleteRecords},
@@ -45,7 +45,7 @@ var apis = []api{
 	{25, 0, 4, addOffsetsToTxn},
 	{26, 0, 5, endTxn},
 	{27, 1, 2, writeTxnMarkers},
-	{28, 0, 5, txnOffsetCommit},
+	{28, 0, 6, txnOffsetCommit},
 	{29, 1, 3, describeACLs},
 	{30, 1, 3, alterACLs},
 	{31, 1, 3, alterACLs},
@@ -54,7 +54,7 @@ var apis = []api{
 	{35, 1, 5, describeLogDirs},
 	{36, 0, 2, unexpectedSASL},
 	{37, 0, 3, mutation(3, decide)}, // CreatePartitions: KIP-195
-	{42, 0, 2, deleteGroups},        // KIP-229
+	{42, 0, 3, deleteGroups},        // KIP-229
 	{43, 0, 2, decide},              // ElectLeaders: KIP-183, KIP-460
 	{44, 0, 1, forward},             // IncrementalAlterConfigs: KIP-339
 	{45, 0, 1, decide},              // AlterPartitionReassignments: KIP-455, KIP-860

@@ -10,16 +10,17 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// TxnOffsetCommit (key 28), versions 0 to 5: commits the offsets of a group in a transaction
+// TxnOffsetCommit (key 28), versions 0 to 6: commits the offsets of a group in a transaction
 // (KIP-98), with the member and its generation since version 3 (KIP-447), and without
-// AddOffsetsToTxn since version 5 (KIP-890).
+// AddOffsetsToTxn since version 5 (KIP-890). Version 6 uses topic ids.
 func txnOffsetCommit(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
 	body := request.Body.(*kmsg.TxnOffsetCommitRequest)
 	response := wire.Refuse(body, kerr.UnknownTopicOrPartition).(*kmsg.TxnOffsetCommitResponse)
-	c := offsetCommitOp{who: h.authorizer.Caller(request), topics: make([]kmsg.OffsetCommitRequestTopic, len(body.Topics)), respond: func() { respond(wire.Response{Body: response}) },
-		code: func(topic, partition int) *int16 { return &response.Topics[topic].Partitions[partition].ErrorCode }}
+	c := offsetCommitOp{who: h.authorizer.Caller(request), topics: make([]kmsg.OffsetCommitRequestTopic, len(body.Topics)), byID: body.Version >= 6,
+		respond: func() { respond(wire.Response{Body: response}) },
+		code:    func(topic, partition int) *int16 { return &response.Topics[topic].Partitions[partition].ErrorCode }}
 	for i, t := range body.Topics {
-		c.topics[i].Topic = t.Topic
+		c.topics[i].Topic, c.topics[i].TopicID = t.Topic, t.TopicID
 		for _, p := range t.Partitions {
 			c.topics[i].Partitions = append(c.topics[i].Partitions, kmsg.OffsetCommitRequestTopicPartition{
 				Partition: p.Partition, Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, Metadata: p.Metadata})

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Resource is a topic, a broker or the defaults of all brokers. Each has its own configuration.
+// Resource is a topic, a group, a broker or the defaults of all brokers. Each has its own configuration.
 type Resource struct {
 	kind kmsg.ConfigResourceType
 	name string
@@ -20,6 +20,9 @@ type Resource struct {
 
 // TopicResource returns the resource of a topic.
 func TopicResource(name string) Resource { return Resource{kmsg.ConfigResourceTypeTopic, name} }
+
+// GroupResource returns the resource of a consumer group.
+func GroupResource(id string) Resource { return Resource{kmsg.ConfigResourceTypeGroupConfig, id} }
 
 // BrokerResource returns the resource of a broker.
 func BrokerResource(id int32) Resource {
@@ -34,6 +37,8 @@ func (r Resource) String() string {
 	switch {
 	case r.kind == kmsg.ConfigResourceTypeTopic:
 		return fmt.Sprintf("topic %q", r.name)
+	case r.kind == kmsg.ConfigResourceTypeGroupConfig:
+		return fmt.Sprintf("group %q", r.name)
 	case r.name == "":
 		return "all brokers"
 	}
@@ -46,7 +51,7 @@ type ConfigEntry struct {
 	Name, Value string
 	// Default reports whether the resource does not set the value itself.
 	Default bool
-	// Source is the origin of the value: "topic", "broker", "all brokers", "broker's start" or "default".
+	// Source is the origin of the value: "topic", "group", "broker", "all brokers", "broker's start" or "default".
 	Source string
 	// ReadOnly settings require a restart of the broker.
 	ReadOnly, Sensitive bool
@@ -54,6 +59,7 @@ type ConfigEntry struct {
 
 var configSources = map[kmsg.ConfigSource]string{
 	kmsg.ConfigSourceDynamicTopicConfig:         "topic",
+	kmsg.ConfigSourceGroupConfig:                "group",
 	kmsg.ConfigSourceDynamicBrokerConfig:        "broker",
 	kmsg.ConfigSourceDynamicDefaultBrokerConfig: "all brokers",
 	kmsg.ConfigSourceStaticBrokerConfig:         "broker's start",
@@ -65,6 +71,8 @@ func (r Resource) ownSource() kmsg.ConfigSource {
 	switch {
 	case r.kind == kmsg.ConfigResourceTypeTopic:
 		return kmsg.ConfigSourceDynamicTopicConfig
+	case r.kind == kmsg.ConfigResourceTypeGroupConfig:
+		return kmsg.ConfigSourceGroupConfig
 	case r.name == "":
 		return kmsg.ConfigSourceDynamicDefaultBrokerConfig
 	}

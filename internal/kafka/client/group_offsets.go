@@ -48,7 +48,7 @@ func (g *Group) refused(ctx context.Context, p *patience, generation int32, err 
 	switch {
 	case errors.Is(err, kerr.RebalanceInProgress):
 		g.awaitChange(ctx, generation) // the next generation accepts the commit
-	case errors.Is(err, kerr.IllegalGeneration):
+	case errors.Is(err, kerr.IllegalGeneration), errors.Is(err, kerr.GroupIDNotFound): // older versions use the first for both
 		if !g.awaitChange(ctx, generation) && p.tries > 3 {
 			return fmt.Errorf("%w: %w", ErrFenced, err)
 		}

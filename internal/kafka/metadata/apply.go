@@ -41,6 +41,7 @@ type applier struct {
 	acls        map[ACL]bool // whether next has them
 	quotas      *edit[QuotaEntity, Rates]
 	credentials *edit[credentialKey, scram.Credential]
+	groups      *edit[string, map[string]string]
 }
 
 func newApplier(i *Image, offset int64, epoch int32) *applier {
@@ -48,7 +49,7 @@ func newApplier(i *Image, offset int64, epoch int32) *applier {
 		offset: offset, epoch: epoch, clusterID: i.clusterID, acls: i.acls, quotas: i.quotas, credentials: i.credentials,
 		controllerID: i.controllerID, controllerEpoch: i.controllerEpoch,
 		brokers: i.brokers, byName: i.byName, byID: i.byID, partitions: i.partitions,
-		brokerConfigs: i.brokerConfigs, features: i.features,
+		brokerConfigs: i.brokerConfigs, groupConfigs: i.groupConfigs, features: i.features,
 		nextProducerID: i.nextProducerID, nextBrokerEpoch: i.nextBrokerEpoch,
 	}
 	return &applier{old: i, next: next, delta: &Delta{Offset: offset},
@@ -253,6 +254,8 @@ func (c *ConfigChange) apply(a *applier) error {
 			a.ownConfig[t.ID] = true
 		}
 		t.Config = setConfig(t.Config, c)
+	case GroupResource:
+		a.setGroupConfig(c)
 	case BrokerResource:
 		id := int64(-1)
 		if c.Name != "" {

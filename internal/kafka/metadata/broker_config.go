@@ -28,6 +28,14 @@ func makeDynamicKeys() []DynamicKey {
 		{ConfigKey: ConfigKey{Name: CordonedLogDirs, Type: ListConfig, check: checkCordon,
 			Doc: "Set to '*' on a broker that must not get more replicas. Its replicas stay."}},
 	}
+	// Operators of Kafka tune these while the broker runs, and tools that manage a cluster set them.
+	for name, standard := range map[string]string{
+		"background.threads": "10", "log.cleaner.io.buffer.size": "524288", "log.cleaner.threads": "1", "num.io.threads": "8",
+		"num.network.threads": "3", "num.recovery.threads.per.data.dir": "2", "num.replica.fetchers": "1",
+	} {
+		keys = append(keys, DynamicKey{ConfigKey: ConfigKey{Name: name, Type: IntConfig, Default: standard,
+			Doc: "Size of a thread pool or buffer of Kafka.", Unused: "Leat has no such pool or buffer"}})
+	}
 	for _, k := range topicKeys {
 		for _, s := range k.Synonyms {
 			key := DynamicKey{ConfigKey: k, topicDefault: true, ClusterOnly: s.Name == "min.insync.replicas" || s.Name == "unclean.leader.election.enable"}

@@ -100,7 +100,7 @@ type PartitionChange struct {
 type ConfigChange struct {
 	typed
 	Resource Resource `json:"resource"`
-	Name     string   `json:"name"` // topic name; broker id, or "" for the default of all brokers
+	Name     string   `json:"name"` // topic name; group id; broker id, or "" for the default of all brokers
 	Key      string   `json:"key"`
 	Value    *string  `json:"value"`
 }
@@ -111,6 +111,7 @@ type Resource string
 const (
 	TopicResource  Resource = "topic"
 	BrokerResource Resource = "broker"
+	GroupResource  Resource = "group"
 )
 
 // ProducerIDsChange gives the producer ids from [Image.NextProducerID] to Next-1 to a broker.

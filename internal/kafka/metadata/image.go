@@ -25,6 +25,7 @@ type Image struct {
 	partitions      int
 	credentials     *shards[credentialKey, scram.Credential]
 	brokerConfigs   map[int32]map[string]string // -1 is the default of all brokers
+	groupConfigs    *shards[string, map[string]string]
 	features        map[string]int16
 	nextProducerID  int64
 	nextBrokerEpoch int64
@@ -100,9 +101,10 @@ func Empty() *Image {
 	return &Image{
 		offset: -1, controllerID: -1, controllerEpoch: -1,
 		acls: &ACLs{}, quotas: Quotas{entities: &shards[QuotaEntity, Rates]{}},
-		byName:      &shards[string, *Topic]{},
-		byID:        &shards[UUID, *Topic]{},
-		credentials: &shards[credentialKey, scram.Credential]{},
+		byName:       &shards[string, *Topic]{},
+		byID:         &shards[UUID, *Topic]{},
+		credentials:  &shards[credentialKey, scram.Credential]{},
+		groupConfigs: &shards[string, map[string]string]{},
 	}
 }
 
@@ -227,6 +229,9 @@ func (i *Image) changes() []Change {
 	}
 	for _, id := range slices.Sorted(maps.Keys(i.brokerConfigs)) {
 		cs = appendConfig(cs, BrokerResource, brokerConfigName(id), i.brokerConfigs[id])
+	}
+	for _, id := range i.ConfiguredGroups() {
+		cs = appendConfig(cs, GroupResource, id, i.GroupConfig(id))
 	}
 	cs = i.appendCredentials(cs)
 	if i.nextProducerID > 0 {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,18 +18,24 @@ var ErrConfig = errors.New("invalid configuration")
 // TopicKeys returns all topic configurations, sorted by name. The slice is shared.
 func TopicKeys() []ConfigKey { return topicKeys }
 
-func LookupTopicKey(name string) (*ConfigKey, bool) {
-	n, ok := slices.BinarySearchFunc(topicKeys, name, func(k ConfigKey, name string) int { return strings.Compare(k.Name, name) })
+func LookupTopicKey(name string) (*ConfigKey, bool) { return lookupKey(topicKeys, name) }
+
+// lookupKey searches keys that are sorted by name.
+func lookupKey(keys []ConfigKey, name string) (*ConfigKey, bool) {
+	n, ok := slices.BinarySearchFunc(keys, name, func(k ConfigKey, name string) int { return strings.Compare(k.Name, name) })
 	if !ok {
 		return nil, false
 	}
-	return &topicKeys[n], true
+	return &keys[n], true
 }
 
 // LookupKey returns the description of a configuration that clients can set on resources of this kind.
 func (r Resource) LookupKey(name string) (*ConfigKey, bool) {
-	if r == TopicResource {
+	switch r {
+	case TopicResource:
 		return LookupTopicKey(name)
+	case GroupResource:
+		return lookupKey(groupKeys, name)
 	}
 	if k, ok := LookupDynamicKey(name); ok {
 		return &k.ConfigKey, true
@@ -74,7 +81,7 @@ func (k *ConfigKey) parse(value string) (normal, complaint string) {
 		}
 		return strconv.FormatInt(n, 10), ""
 	case DoubleConfig:
-		n, err := strconv.ParseFloat(value, 64)
+		n, err := strconv.ParseFloat(javaSuffix.ReplaceAllString(value, "$1"), 64)
 		switch {
 		case err != nil || math.IsNaN(n):
 			return "", "Not a number of type DOUBLE"
@@ -92,6 +99,9 @@ func (k *ConfigKey) parse(value string) (normal, complaint string) {
 	}
 	return strings.Join(items, ","), ""
 }
+
+// javaSuffix matches the letter that Java allows after a number, as in 0.5d.
+var javaSuffix = regexp.MustCompile(`([0-9.])[dDfF]$`)
 
 // javaDouble formats a number like Java's Double.toString: 1.0, 0.001, 1.0E-4.
 func javaDouble(n float64) string {
@@ -134,11 +144,15 @@ func SplitList(value string) []string {
 // NormalizeTopicConfig checks the names and values of a topic's configuration, and returns a copy with
 // the values in their normal form. See [ConfigKey.Normalize].
 func NormalizeTopicConfig(config map[string]string) (map[string]string, error) {
+	return normalizeConfig(TopicResource, config)
+}
+
+func normalizeConfig(r Resource, config map[string]string) (map[string]string, error) {
 	normal := make(map[string]string, len(config))
 	for _, name := range ConfigNames(config) {
-		k, ok := LookupTopicKey(name)
+		k, ok := r.LookupKey(name)
 		if !ok {
-			return nil, fmt.Errorf("%w: Unknown topic config name: %.100s", ErrConfig, name)
+			return nil, fmt.Errorf("%w: Unknown %s config name: %.100s", ErrConfig, r, name)
 		}
 		var err error
 		if normal[name], err = k.Normalize(config[name]); err != nil {

@@ -11,10 +11,11 @@ import (
 )
 
 func TestTopicKeysAreSoundAndSorted(t *testing.T) {
-	if !slices.IsSortedFunc(topicKeys, func(a, b ConfigKey) int { return strings.Compare(a.Name, b.Name) }) {
-		t.Error("topicKeys is not sorted by name")
+	byName := func(a, b ConfigKey) int { return strings.Compare(a.Name, b.Name) }
+	if !slices.IsSortedFunc(topicKeys, byName) || !slices.IsSortedFunc(groupKeys, byName) {
+		t.Error("topicKeys or groupKeys is not sorted by name")
 	}
-	for _, k := range topicKeys {
+	for _, k := range slices.Concat(topicKeys, groupKeys) {
 		if normal, err := k.Normalize(k.Default); !k.hidden && (err != nil || normal != k.Default) {
 			t.Errorf("the default of %s is not valid or not in its normal form: %v", k.Name, err)
 		}
@@ -66,6 +67,7 @@ func TestValuesAreNormalized(t *testing.T) {
 		{"cleanup.policy", " compact , delete,compact ", "compact,delete"},
 		{"leader.replication.throttled.replicas", "0:1, 1:2", "0:1,1:2"},
 		{"min.cleanable.dirty.ratio", ".50", "0.5"},
+		{"min.cleanable.dirty.ratio", "0.5d", "0.5"},
 		{"min.cleanable.dirty.ratio", "1", "1.0"},
 		{"min.cleanable.dirty.ratio", "0", "0.0"},
 		{"min.cleanable.dirty.ratio", "1e-3", "0.001"},

@@ -37,20 +37,22 @@ func parseResource(args []string) (client.Resource, []string, error) {
 	case len(args) > 0 && args[0] == "brokers":
 		return client.BrokersResource(), args[1:], nil
 	case len(args) < 2:
-		return client.Resource{}, nil, errors.New(`name a resource: "topic NAME", "broker ID" or "brokers"`)
+		return client.Resource{}, nil, errors.New(`name a resource: "topic NAME", "group ID", "broker ID" or "brokers"`)
 	case args[0] == "topic":
 		return client.TopicResource(args[1]), args[2:], nil
+	case args[0] == "group":
+		return client.GroupResource(args[1]), args[2:], nil
 	case args[0] == "broker":
 		id, err := parseID(args[1])
 		return client.BrokerResource(id), args[2:], err
 	}
-	return client.Resource{}, nil, fmt.Errorf(`unknown resource %q: use "topic NAME", "broker ID" or "brokers"`, args[0])
+	return client.Resource{}, nil, fmt.Errorf(`unknown resource %q: use "topic NAME", "group ID", "broker ID" or "brokers"`, args[0])
 }
 
 func configGet(c *connection) *cobra.Command {
 	var changed bool
 	cmd := &cobra.Command{
-		Use:     "get topic NAME | broker ID | brokers [SETTING...]",
+		Use:     "get topic NAME | group ID | broker ID | brokers [SETTING...]",
 		Short:   "Show all settings, or only the named ones",
 		Example: "  leat config get topic orders retention.ms\n  leat config get broker 1 --changed",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -93,7 +95,7 @@ func configGet(c *connection) *cobra.Command {
 func configSet(c *connection) *cobra.Command {
 	var remove []string
 	cmd := &cobra.Command{
-		Use:     "set topic NAME | broker ID | brokers SETTING=VALUE...",
+		Use:     "set topic NAME | group ID | broker ID | brokers SETTING=VALUE...",
 		Short:   "Change settings, all of them or none",
 		Example: "  leat config set topic orders retention.ms=86400000 --unset max.message.bytes",
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -49,7 +49,7 @@ func screenAddOffsetsToTxn(s *screening, r *kmsg.AddOffsetsToTxnRequest) *kerr.E
 
 func screenTxnOffsetCommit(s *screening, r *kmsg.TxnOffsetCommitRequest) *kerr.Error {
 	err := cmp.Or(s.Needs(Write, OnTransaction, r.TransactionalID), s.Needs(Read, OnGroup, r.Group))
-	if err == nil {
+	if err == nil && r.Version < 6 { // later versions have topic ids, which the handler checks
 		wire.Sift(&s.Screening, &r.Topics, func(t *kmsg.TxnOffsetCommitRequestTopic) *kerr.Error { return s.Needs(Read, OnTopic, t.Topic) })
 	}
 	return err

@@ -10,6 +10,13 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
+// A group need not exist to get a configuration, and every node keeps all of them in memory. These limits
+// keep that below about 100 MiB.
+const (
+	maxConfiguredGroups  = 25_000
+	maxConfiguredGroupID = 1024
+)
+
 // configTarget is a resource whose configuration is altered.
 type configTarget struct {
 	resource metadata.Resource
@@ -30,6 +37,14 @@ func (c *Controller) target(kind kmsg.ConfigResourceType, name string, count int
 			return configTarget{}, err
 		}
 		return configTarget{metadata.TopicResource, name, t.Config}, nil
+	case kmsg.ConfigResourceTypeGroupConfig:
+		switch {
+		case name == "":
+			return configTarget{}, wire.Errorf(kerr.InvalidRequest, "Default group resources are not allowed.")
+		case len(name) > maxConfiguredGroupID:
+			return configTarget{}, wire.Errorf(kerr.InvalidRequest, "The id of a group with a configuration can have at most %d bytes.", maxConfiguredGroupID)
+		}
+		return configTarget{metadata.GroupResource, name, c.image.GroupConfig(name)}, nil
 	case kmsg.ConfigResourceTypeBroker:
 		if name == "" {
 			return configTarget{metadata.BrokerResource, "", c.image.BrokerConfig(-1)}, nil
@@ -51,10 +66,10 @@ func (c *Controller) target(kind kmsg.ConfigResourceType, name string, count int
 // key returns whether a configuration is a list, and its default. It fails if the target does not
 // have the configuration or it cannot be changed.
 func (t *configTarget) key(name string) (list bool, otherwise string, err *kerr.Error) {
-	if t.resource == metadata.TopicResource {
-		key, ok := metadata.LookupTopicKey(name)
+	if t.resource != metadata.BrokerResource {
+		key, ok := t.resource.LookupKey(name)
 		if !ok {
-			return false, "", wire.Errorf(kerr.InvalidConfig, "Unknown topic config name: %.100s", name)
+			return false, "", wire.Errorf(kerr.InvalidConfig, "Unknown %s config name: %.100s", t.resource, name)
 		}
 		return key.Type == metadata.ListConfig, key.Default, nil
 	}
@@ -70,8 +85,12 @@ func (t *configTarget) key(name string) (list bool, otherwise string, err *kerr.
 
 // normalizeTargetConfig checks the whole new configuration of the target, and returns it as it is to be stored.
 func (c *Controller) normalizeTargetConfig(t *configTarget, next map[string]string) (map[string]string, *kerr.Error) {
-	if t.resource == metadata.TopicResource {
+	switch t.resource {
+	case metadata.TopicResource:
 		return c.normalizeConfig(next)
+	case metadata.GroupResource:
+		normal, err := c.cfg.Groups.Normalize(next)
+		return normal, invalidConfig(err)
 	}
 	if err := checkSizes(next); err != nil {
 		return nil, err

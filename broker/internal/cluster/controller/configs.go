@@ -57,10 +57,11 @@ func (c *Controller) noteConfigsWithoutEffect(changes []metadata.Change) {
 
 // configEdit changes the configurations of the resources in a request.
 type configEdit struct {
-	c       *Controller
-	counts  map[configResource]int
-	left    *budget
-	changes []metadata.Change
+	c         *Controller
+	counts    map[configResource]int
+	left      *budget
+	changes   []metadata.Change
+	newGroups int // that get their first configuration
 }
 
 type configResource struct {
@@ -93,8 +94,15 @@ func (e *configEdit) change(r configResource, next func(*configTarget) (map[stri
 			changes = append(changes, &metadata.ConfigChange{Resource: t.resource, Name: t.name, Key: key, Value: &value})
 		}
 	}
+	newGroup := t.resource == metadata.GroupResource && len(t.was) == 0 && len(config) > 0
+	if newGroup && e.c.image.ConfiguredGroupCount()+e.newGroups >= maxConfiguredGroups {
+		return wire.Errorf(kerr.PolicyViolation, "At most %d groups can have a configuration. Remove those of groups that are no longer used.", maxConfiguredGroups)
+	}
 	if err := e.left.take(changes); err != nil {
 		return err
+	}
+	if newGroup {
+		e.newGroups++
 	}
 	e.changes = append(e.changes, changes...)
 	return nil

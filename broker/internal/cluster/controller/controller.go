@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// Config configures a Controller. All fields except TopicDefaults, Imbalance and Spread are required.
+// Config configures a Controller. All fields except TopicDefaults, Groups, Imbalance and Spread are required.
 type Config struct {
 	NodeID        int32
 	Partitions    int32         // for topics created with -1 partitions (num.partitions)
@@ -20,6 +20,7 @@ type Config struct {
 	Session       time.Duration // a broker that sends no heartbeat for so long is fenced
 	NewTopicID    func() (metadata.UUID, error)
 	TopicDefaults map[string]string // defaults by the names of topic configurations
+	Groups        metadata.GroupRules
 	Imbalance     Imbalance
 	Spread        Spread
 }

@@ -87,7 +87,7 @@ func (c *Controller) createTopic(t *kmsg.CreateTopicsRequestTopic, repeated bool
 		}
 		config[kv.Name] = *kv.Value
 	}
-	config, err := c.normalizeConfig(config)
+	normal, err := c.normalizeConfig(config)
 	if err != nil {
 		return nil, err
 	}
@@ -106,10 +106,11 @@ func (c *Controller) createTopic(t *kmsg.CreateTopicsRequestTopic, repeated bool
 		changes = append(changes, c.newPartition(id, n, replicas, rules))
 	}
 	for _, key := range metadata.ConfigNames(config) {
-		value := config[key]
+		value := normal[key]
 		changes = append(changes, &metadata.ConfigChange{Resource: metadata.TopicResource, Name: t.Topic, Key: key, Value: &value})
 	}
 	result.TopicID, result.NumPartitions, result.ReplicationFactor = id, int32(len(partitions)), int16(len(partitions[0]))
+	// As in Kafka, this response repeats the values of the request as they were written.
 	for _, c := range c.image.DescribeTopicConfigs(config, -1, c.cfg.TopicDefaults) {
 		result.Configs = append(result.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: c.Name, Value: c.Value, Source: int8(c.Source)})
 	}

@@ -71,6 +71,12 @@ func DefaultConfig() Config {
 	}
 }
 
+// times returns the times of a group in the consumer protocol. A change of its configuration reaches each member with
+// the next heartbeat.
+func (c *Config) times(groupID string) metadata.GroupTimes {
+	return c.Image().GroupTimes(groupID, metadata.GroupTimes{Session: c.ConsumerSessionTimeout, Heartbeat: c.ConsumerHeartbeatInterval})
+}
+
 // newMemberJoinTimeout limits the join of a new member, whatever its session timeout is.
 const newMemberJoinTimeout = 5 * time.Minute
 

@@ -306,7 +306,8 @@ func (s *Shard) consumerHeard(g *group, id string, now time.Time) {
 		return
 	}
 	if l := g.consumer.alive[id]; l != nil {
-		l.expires = now.Add(s.cfg.ConsumerSessionTimeout)
+		l.expires = now.Add(s.cfg.times(g.id).Session)
+		s.sooner(g, l.expires) // the group may have got a shorter session timeout
 	}
 }
 
@@ -323,7 +324,7 @@ func (s *Shard) armMember(g *group, kind int16, id string, now time.Time) {
 		c.alive[id] = l
 	}
 	if kind == memberKind {
-		l.expires = now.Add(s.sessionOf(m))
+		l.expires = now.Add(s.sessionOf(g, m))
 		s.sooner(g, l.expires)
 		return
 	}
@@ -336,7 +337,7 @@ func (s *Shard) armMember(g *group, kind int16, id string, now time.Time) {
 		if left.After(now) {
 			left = now
 		}
-		l.revokeBy, l.expires = time.Time{}, left.Add(s.sessionOf(m))
+		l.revokeBy, l.expires = time.Time{}, left.Add(s.sessionOf(g, m))
 		s.sooner(g, l.expires)
 	case m.state != memberUnrevoked:
 		l.revokeBy = time.Time{}
@@ -346,11 +347,11 @@ func (s *Shard) armMember(g *group, kind int16, id string, now time.Time) {
 	}
 }
 
-func (s *Shard) sessionOf(m *consumerMember) time.Duration {
+func (s *Shard) sessionOf(g *group, m *consumerMember) time.Duration {
 	if m.classic != nil {
 		return m.classic.sessionTimeout
 	}
-	return s.cfg.ConsumerSessionTimeout
+	return s.cfg.times(g.id).Session
 }
 
 // expireConsumers fences the members whose deadlines have passed.

@@ -16,14 +16,13 @@ import (
 type Service struct {
 	runtime    *coordinator.Runtime
 	partitions func() int32
-	// heartbeatInterval is the interval that members of the consumer protocol are told to use.
-	heartbeatInterval time.Duration
+	cfg        Config
 }
 
 // NewService returns a service for shards with the same configuration. partitions returns the
 // number of partitions of `__consumer_offsets`.
 func NewService(runtime *coordinator.Runtime, cfg Config, partitions func() int32) *Service {
-	return &Service{runtime: runtime, partitions: partitions, heartbeatInterval: cfg.ConsumerHeartbeatInterval}
+	return &Service{runtime: runtime, partitions: partitions, cfg: cfg}
 }
 
 // do runs an event on the shard of a group, or returns why it cannot.

@@ -35,7 +35,7 @@ func (s *Service) ConsumerGroupHeartbeat(r *kmsg.ConsumerGroupHeartbeatRequest, 
 		}
 		out.MemberID, out.MemberEpoch = &a.MemberID, a.MemberEpoch
 		if a.MemberEpoch >= 0 {
-			out.HeartbeatIntervalMillis = int32(s.heartbeatInterval.Milliseconds())
+			out.HeartbeatIntervalMillis = int32(s.cfg.times(r.Group).Heartbeat.Milliseconds())
 		}
 		if a.Assignment != nil {
 			out.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{}

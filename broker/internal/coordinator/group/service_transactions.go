@@ -18,6 +18,10 @@ const implicitAddVersion = 5
 // TRANSACTION_ABORTABLE.
 const abortableVersion = 4
 
+// groupErrorsVersion is the first version of TxnOffsetCommit whose clients know GROUP_ID_NOT_FOUND and
+// STALE_MEMBER_EPOCH. Older ones get ILLEGAL_GENERATION for both.
+const groupErrorsVersion = 6
+
 // TxnOffsetCommit handles a TxnOffsetCommit request. It commits the offsets in topics, which exist,
 // instead of those in r. They become valid when the transaction commits, see
 // [Service.CompleteTransaction]. respond gets the error codes of the partitions, in the order of
@@ -37,6 +41,8 @@ func (s *Service) TxnOffsetCommit(r *kmsg.TxnOffsetCommitRequest, topics []kmsg.
 			err = kerr.CoordinatorNotAvailable // producers before 2.0 do not handle the other error
 		case err == kerr.TransactionAbortable && r.Version < abortableVersion:
 			err = kerr.InvalidTxnState
+		case (err == kerr.GroupIDNotFound || err == kerr.StaleMemberEpoch) && r.Version < groupErrorsVersion:
+			err = kerr.IllegalGeneration
 		}
 		respond(codes(len(commit.Offsets), err, errs))
 	}

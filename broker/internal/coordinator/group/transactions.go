@@ -116,15 +116,11 @@ func (s *Shard) transactionalCommitter(r *CommitRequest) (string, *kerr.Error) {
 		if r.Generation < 0 && r.MemberID == "" && r.InstanceID == nil {
 			return g.id, nil
 		}
-		err := g.consumer.validateCommit(r)
-		if err == kerr.StaleMemberEpoch {
-			err = kerr.IllegalGeneration
-		}
-		return g.id, err
+		return g.id, g.consumer.validateCommit(r)
 	}
 	switch {
 	case g == nil && r.Generation >= 0:
-		return "", kerr.IllegalGeneration
+		return "", kerr.GroupIDNotFound
 	case g == nil,
 		r.Generation < 0 && g.state == Empty,
 		r.Generation < 0 && r.MemberID == "" && r.InstanceID == nil:
