@@ -147,10 +147,6 @@ type Config struct {
 	// Compression is the codec for output, repartition and changelog topics: none, gzip, snappy, lz4
 	// or zstd. Default: snappy, which is the fastest (see docs/benchmarks.md).
 	Compression string
-	// NoCompression turns compression off.
-	//
-	// Deprecated: Set Compression to "none".
-	NoCompression bool
 	// ReplicationFactor is that of internal topics. Default: the default of the cluster.
 	ReplicationFactor int16
 	// SessionTimeout is the time without a heartbeat after which the tasks of a process move to others.
@@ -251,9 +247,6 @@ func (c *Config) completeOthers() error {
 	orZero(&wrong, "CacheBytes", &c.CacheBytes, 64<<20)
 	orZero(&wrong, "IdleTimeout", &c.IdleTimeout, time.Second)
 
-	if c.NoCompression {
-		c.Compression = record.CodecNone.String()
-	}
 	c.Compression = cmp.Or(c.Compression, record.CodecSnappy.String())
 	if _, ok := record.ParseCodec(c.Compression); !ok {
 		wrong.add("Compression is %q: use none, gzip, snappy, lz4 or zstd", c.Compression)
