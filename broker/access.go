@@ -83,7 +83,7 @@ func (b *Broker) newQuotaMeter() *limit.Meter {
 		}}
 	for kind := range metadata.QuotaKinds {
 		counters[kind] = throttled.WithLabelValues(kind.String())
-		loggers[kind] = b.logger.Sample(&zerolog.BurstSampler{Burst: 1, Period: time.Minute})
+		loggers[kind] = b.perMinute(1)
 		// Kafka measures a rate over at least all windows but one.
 		cfg.Burst[kind] = time.Duration(max(s.Windows-1, 1)) * s.Window
 	}

@@ -8,8 +8,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/rs/zerolog"
-
 	"github.com/leatlog/leat/broker/internal/access/login"
 	"github.com/leatlog/leat/internal/security/httpguard"
 )
@@ -66,7 +64,7 @@ func (b *Broker) startAdmin(context.Context) error {
 // at most one each minute.
 func (b *Broker) adminDropReporter() func(net.Addr) {
 	count := b.metrics.limited.WithLabelValues("admin.listener")
-	logger := b.logger.Sample(&zerolog.BurstSampler{Burst: 1, Period: time.Minute})
+	logger := b.perMinute(1)
 	return func(client net.Addr) {
 		count.Inc()
 		logger.Warn().Stringer("client", client).Msg("the admin port has too many connections and closed one: check its clients")

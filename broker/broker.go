@@ -26,6 +26,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/access/limit"
 	"github.com/leatlog/leat/broker/internal/cluster/node"
 	"github.com/leatlog/leat/broker/internal/cluster/quorum"
+	"github.com/leatlog/leat/broker/internal/handler"
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/net/peer"
 	"github.com/leatlog/leat/internal/kafka/wire"
@@ -36,6 +37,9 @@ type Broker struct {
 	cfg    Config
 	env    Environment
 	logger zerolog.Logger
+
+	logLevel handler.LogLevel
+	limits   atomic.Pointer[LimitSettings] // cfg.Limits with the changes at run time
 
 	listeners []*clientListener
 	advertise advertised      // of the first listener
@@ -75,7 +79,7 @@ type Broker struct {
 	closed   chan struct{} // closed when all parts have stopped
 	closeErr error
 
-	limitLogs sync.Map // a zerolog.Sampler for each key of logClient
+	limitLogs sync.Map // the loggers of logLimit
 }
 
 // part is a part of the broker that Shutdown stops.
@@ -100,7 +104,8 @@ func Start(ctx context.Context, cfg Config) (*Broker, error) {
 	b := &Broker{cfg: cfg, failed: make(chan struct{}), closed: make(chan struct{}), unfenced: make(chan struct{})}
 	b.stopped, b.stop = context.WithCancel(context.Background())
 	b.env = cfg.Environment.withDefaults()
-	b.logger = *b.env.Logger
+	b.setLogger(*b.env.Logger)
+	b.limits.Store(&b.cfg.Limits)
 	b.metrics = newMetrics(b)
 	b.logins, b.local = newLogins(cfg.Login, b.metrics.registry), NewMemoryListener("local:0")
 	if err := b.start(ctx); err != nil {

@@ -201,14 +201,13 @@ type LimitSettings struct {
 	Connections          *int32        // max.connections
 	ConnectionsPerIP     *int32        // max.connections.per.ip
 	ConnectionOverrides  []string      // max.connections.per.ip.overrides
-	ConnectionsPerUser   int32         // max.connections.per.user
 	RequestMemory        int64         // queued.max.request.bytes
 	RequestReadTimeout   time.Duration // socket.request.read.timeout.ms
 	ConnectionIdle       time.Duration // connections.max.idle.ms
 	ValidateBatches      *bool         // batch.validation.enable
-	ProducerIDs          int32         // max.producer.ids.per.client
-	TransactionalIDs     int32         // max.transactional.ids.per.client
-	GroupBytes           int32         // max.group.bytes.per.client
+	ProducerIDs          int32         // max.producer.ids
+	TransactionalIDs     int32         // max.transactional.ids
+	GroupBytes           int64         // max.group.bytes
 	ProducerIDExpiration time.Duration // producer.id.expiration.ms
 }
 
@@ -261,7 +260,8 @@ type Environment struct {
 	Now func() time.Time
 	// Random provides the random bits of ids. Default: crypto/rand.
 	Random io.Reader
-	// Logger receives the log of the broker. Default: none.
+	// Logger receives the log of the broker. Default: none. Clients can change its level at run time, and for that the
+	// broker replaces the sampler of its copy.
 	Logger *zerolog.Logger
 }
 

@@ -13,7 +13,7 @@ func TestDefaultsAreValid(t *testing.T) {
 	if err := c.complete(); err != nil {
 		t.Fatal(err)
 	}
-	if c.Listen != "127.0.0.1:9092" || c.Gossip != "" || c.NodeID != 0 || c.Flush != FlushSync || !*c.Topics.AutoCreate || *c.Limits.Connections != 10_000 {
+	if c.Listen != "127.0.0.1:9092" || c.Gossip != "" || c.NodeID != 0 || c.Flush != FlushSync || !*c.Topics.AutoCreate || *c.Limits.Connections != 50_000 {
 		t.Errorf("%+v", c)
 	}
 }

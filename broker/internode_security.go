@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/security/certs"
 )
@@ -63,7 +62,7 @@ func (b *Broker) secureNodes(internal string) error {
 	refusals := prometheus.NewCounter(prometheus.CounterOpts{Namespace: "leat", Name: "node_refusals_total",
 		Help: "Number of connections and packets at the ports for nodes that failed authentication."})
 	b.metrics.registry.MustRegister(refusals)
-	logger := b.logger.Sample(&zerolog.BurstSampler{Burst: 3, Period: time.Minute})
+	logger := b.perMinute(3)
 	s.refused = func(err error) {
 		refusals.Inc()
 		if line := logger.Warn(); line.Enabled() {

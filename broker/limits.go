@@ -3,29 +3,89 @@ package broker
 import (
 	"context"
 	"errors"
-	"fmt"
+	"maps"
 	"net"
 	"net/netip"
-	"path"
-	"strconv"
-	"strings"
-	"sync/atomic"
+	"runtime"
 	"time"
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/broker/internal/coordinator/txn"
 	"github.com/leatlog/leat/broker/internal/handler"
-	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/broker/internal/log/replica"
 	"github.com/leatlog/leat/broker/internal/net/server"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
+// followLimits applies the limits that clients have set for this node or for all nodes (KIP-226), now and after each change.
+func (b *Broker) followLimits(s *server.Server) {
+	var applied map[string]string
+	apply := func() {
+		applied = b.node.Log.Published().Limits(b.cfg.NodeID)
+		if err := b.applyLimits(s, applied); err != nil {
+			b.logger.Error().Err(err).Msg("cannot apply the changed limits, so the previous ones stay: correct them with kafka-configs.sh")
+		} else {
+			b.logger.Info().Interface("limits", applied).Msg("limits changed")
+		}
+	}
+	if len(b.node.Log.Published().Limits(b.cfg.NodeID)) > 0 {
+		apply()
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for {
+			changed, known := make(chan struct{}), applied
+			b.node.Log.When(func(image *metadata.Image) bool { return !maps.Equal(image.Limits(b.cfg.NodeID), known) }, 0,
+				func(*metadata.Image) { close(changed) })
+			select {
+			case <-changed:
+				apply() // on this goroutine, because it may have to resolve names
+			case <-ctx.Done():
+				return
+			}
+		}
+	}()
+	b.started("limits", func(context.Context) error {
+		cancel()
+		<-done
+		return nil
+	})
+}
+
+// applyLimits applies the configured limits with changes, or nothing after an error.
+func (b *Broker) applyLimits(s *server.Server, changes map[string]string) error {
+	c := b.cfg
+	for name, value := range changes {
+		if err := c.Set(name, value); err != nil {
+			return err
+		}
+	}
+	if *c.Limits.ConnectionsPerIP == 0 && len(c.Limits.ConnectionOverrides) == 0 {
+		return errors.New("max.connections.per.ip=0 without overrides would also keep out the client that could correct it")
+	}
+	limits, err := b.serverLimits(b.stopped, &c.Limits)
+	if err != nil {
+		return err
+	}
+	s.SetLimits(limits)
+	b.logins.gate.SetLimits(c.Login.gateLimits())
+	b.limits.Store(&c.Limits)
+	return nil
+}
+
+func (s *LoginSettings) gateLimits() (places int, timeout time.Duration, cores float64) {
+	return int(s.Connections), s.Timeout, float64(runtime.GOMAXPROCS(0)) * float64(s.CPUPercent) / 100
+}
+
 // serverLimits returns the limits of client connections.
-func (b *Broker) serverLimits(ctx context.Context) (server.Limits, error) {
-	l := &b.cfg.Limits
+func (b *Broker) serverLimits(ctx context.Context, l *LimitSettings) (server.Limits, error) {
 	overrides := map[netip.Addr]int{}
 	for _, text := range l.ConnectionOverrides {
-		host, count, _ := splitOverride(text)
+		host, count, _ := metadata.SplitConnectionOverride(text)
 		ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 		if err != nil {
 			return server.Limits{}, invalid("max.connections.per.ip.overrides", text, err.Error())
@@ -40,77 +100,77 @@ func (b *Broker) serverLimits(ctx context.Context) (server.Limits, error) {
 		}
 		return int(*l.ConnectionsPerIP)
 	}
-	s := &spool{fs: b.env.FS, dir: path.Join(b.cfg.DataDir, spoolDir), keepFree: *b.cfg.MinFree}
+	connections := min(int(*l.Connections), openFilesLimit()/4*3) // the logs need the rest
 	return server.Limits{RequestBytes: int(l.RequestBytes), Idle: l.ConnectionIdle, RequestTime: l.RequestReadTimeout, Memory: int(l.RequestMemory),
-		Connections: new(int(*l.Connections)), ConnectionsOfIP: ofIP, ConnectionsPerUser: int(l.ConnectionsPerUser),
-		Spool: s.create, Reached: b.limitReached, Slowed: b.clientSlowed}, s.fs.RemoveAll(s.dir)
-}
-
-// handlerLimits returns the limits of what clients store.
-func (b *Broker) handlerLimits() handler.Limits {
-	l := &b.cfg.Limits
-	return handler.Limits{TrustBatches: !*l.ValidateBatches, ProducerIDs: l.ProducerIDs, TransactionalIDs: l.TransactionalIDs,
-		GroupBytes: l.GroupBytes, Reached: b.limitReached}
+		Connections: &connections, ConnectionsOfIP: ofIP, Reached: b.limitReached, Waited: b.clientWaited}, nil
 }
 
 var connectionOverride = rule{form: "HOST:COUNT", accepts: func(s string) bool {
-	_, _, ok := splitOverride(s)
+	_, _, ok := metadata.SplitConnectionOverride(s)
 	return ok
 }}
 
-// splitOverride splits HOST:COUNT. As in Kafka, an IPv6 address needs no brackets.
-func splitOverride(text string) (host string, count int, ok bool) {
-	colon := strings.LastIndexByte(text, ':')
-	count, err := strconv.Atoi(text[colon+1:])
-	return strings.Trim(text[:max(colon, 0)], "[]"), count, colon > 0 && err == nil && count >= 0
+// handlerLimits returns the limits of groups and batches.
+func (b *Broker) handlerLimits() handler.Limits {
+	return handler.Limits{TrustBatches: !*b.cfg.Limits.ValidateBatches, Reached: b.limitReached,
+		GroupBytes: func() int { return int(b.limits.Load().GroupBytes) }}
+}
+
+// producerLimit returns the limit of producer ids.
+func (b *Broker) producerLimit() replica.ProducerLimit {
+	return replica.ProducerLimit{IDs: func() int { return int(b.limits.Load().ProducerIDs) },
+		Expired: func(topic string, partition int32, ids int, idle time.Duration) {
+			b.idsExpired("max.producer.ids", ids).Str("topic", topic).Int32("partition", partition).Stringer("idle", idle).
+				Msg("too many producer ids, so the longest idle ones expire early and their retries would be duplicates: reuse producers or raise the setting")
+		}}
+}
+
+// transactionRoom returns the limit of transactional ids. A hash distributes them evenly over the partitions.
+func (b *Broker) transactionRoom() txn.Room {
+	const setting = "max.transactional.ids"
+	return txn.Room{
+		IDs: func() int {
+			partitions := 1
+			if t, ok := b.node.Log.Published().Topic(metadata.TransactionsTopic); ok {
+				partitions = len(t.Partitions)
+			}
+			return int(b.limits.Load().TransactionalIDs) / partitions
+		},
+		Expired: func(client wire.Client, ids int) {
+			withClient(b.idsExpired(setting, ids), client).
+				Msg("too many transactional ids, so the longest idle ones expire early and their producers must start again: reuse ids or raise the setting")
+		},
+		Refused: func(client wire.Client) { b.limitReached(setting, client) }}
 }
 
 // limitReached counts and logs that a client was refused because of a setting.
 func (b *Broker) limitReached(setting string, client wire.Client) {
 	b.metrics.limited.WithLabelValues(setting).Inc()
-	b.logClient(zerolog.WarnLevel, setting, client).Str("setting", setting).
-		Msg("client refused at a limit: fix the client or raise the setting")
+	withClient(b.logLimit(zerolog.WarnLevel, "refused", setting), client).Msg("client refused at a limit: fix the client or raise the setting")
 }
 
-// clientSlowed logs that a client has to wait. It is not a warning, because the wait causes no error.
-func (b *Broker) clientSlowed(cause string, client wire.Client) {
-	b.logClient(zerolog.InfoLevel, cause, client).Msgf("client slowed down because %s", cause)
+// clientWaited counts and logs that a request was delayed. It is not a warning, because the wait causes no error.
+func (b *Broker) clientWaited(setting string, client wire.Client, wait time.Duration) {
+	b.metrics.waited.WithLabelValues(setting).Add(wait.Seconds())
+	withClient(b.logLimit(zerolog.InfoLevel, "waited", setting), client).Stringer("wait", wait).
+		Msg("client slowed down at a limit: raise the setting if this happens often")
 }
 
-// logClient begins a log line about a client. The line is written at most once a minute for each key.
-func (b *Broker) logClient(level zerolog.Level, key string, client wire.Client) *zerolog.Event {
-	sampler, _ := b.limitLogs.LoadOrStore(key, &zerolog.BurstSampler{Burst: 1, Period: time.Minute})
-	logger := b.logger.Sample(sampler.(zerolog.Sampler))
-	return logger.WithLevel(level).Str("principal", client.Principal).Stringer("ip", client.IP)
+// idsExpired counts ids that expired early, and begins their log line.
+func (b *Broker) idsExpired(setting string, ids int) *zerolog.Event {
+	b.metrics.expired.WithLabelValues(setting).Add(float64(ids))
+	return b.logLimit(zerolog.WarnLevel, "expired", setting).Int("ids", ids)
 }
 
-// spoolDir is the directory, in the data directory, of large requests that are not complete yet.
-const spoolDir = "requests.tmp"
-
-// spool creates the files of such requests.
-type spool struct {
-	fs       vfs.FS
-	dir      string
-	keepFree int64
-	last     atomic.Int64
+// logLimit begins a log line about a setting. The line is written at most once a minute for each kind of event.
+func (b *Broker) logLimit(level zerolog.Level, event, setting string) *zerolog.Event {
+	logger, _ := b.limitLogs.LoadOrStore([2]string{event, setting}, new(b.perMinute(1)))
+	return logger.(*zerolog.Logger).WithLevel(level).Str("setting", setting)
 }
 
-func (s *spool) create(size int) (server.SpoolFile, error) {
-	if err := s.fs.MkdirAll(s.dir); err != nil {
-		return nil, err
+func withClient(e *zerolog.Event, client wire.Client) *zerolog.Event {
+	if client == (wire.Client{}) {
+		return e // the coordinator has loaded the ids, and does not know their clients
 	}
-	if free, _, err := s.fs.Space(s.dir); err == nil && free < uint64(s.keepFree)+uint64(size) {
-		return nil, vfs.ErrNoSpace
-	}
-	name := path.Join(s.dir, fmt.Sprint(s.last.Add(1)))
-	file, err := s.fs.Create(name)
-	return spoolFile{file, s.fs, name}, err
+	return e.Str("principal", client.Principal).Stringer("ip", client.IP)
 }
-
-type spoolFile struct {
-	vfs.File
-	fs   vfs.FS
-	name string
-}
-
-func (f spoolFile) Close() error { return errors.Join(f.File.Close(), f.fs.Remove(f.name)) }

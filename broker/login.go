@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -28,7 +27,7 @@ type logins struct {
 
 func newLogins(s LoginSettings, registry *prometheus.Registry) logins {
 	l := logins{
-		gate: login.NewGate(int(s.Connections), s.Timeout, float64(runtime.GOMAXPROCS(0))*float64(s.CPUPercent)/100),
+		gate: login.NewGate(s.gateLimits()),
 		attempts: prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "leat", Name: "logins_total",
 			Help: "Number of logins by result: ok, failed, or limited if there were too many or one took too long."}, []string{"listener", "result"}),
 		keySetFailures: prometheus.NewCounter(prometheus.CounterOpts{Namespace: "leat", Name: "jwks_failures_total", Help: "Number of failed loads of the keys that sign tokens."}),

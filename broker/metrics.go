@@ -25,7 +25,8 @@ type metrics struct {
 	received    prometheus.Counter
 	sent        prometheus.Counter
 	limited     *prometheus.CounterVec
-	slowed      prometheus.Counter
+	waited      *prometheus.CounterVec
+	expired     *prometheus.CounterVec
 	syncs       prometheus.Histogram
 	// took observes the duration of requests in seconds, by API key. A series exists after the
 	// first request.
@@ -50,15 +51,22 @@ func newMetrics(b *Broker) *metrics {
 	for key := range m.took {
 		m.took[key] = sync.OnceValue(func() prometheus.Observer { return took.WithLabelValues(wire.Name(int16(key))) })
 	}
-	m.limited = prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "leat", Name: "limit_refusals_total", Help: "Connections and requests refused at a limit, by its setting."}, []string{"setting"})
-	for _, setting := range []string{"max.connections", "max.connections.per.ip", "max.connections.per.user", "queued.max.request.bytes",
-		"socket.request.read.timeout.ms", "max.producer.ids.per.client", "max.transactional.ids.per.client", "max.group.bytes.per.client"} {
-		m.limited.WithLabelValues(setting) // an alert sees the first refusal only if the series was 0 before
-	}
-	m.slowed = prometheus.NewCounter(prometheus.CounterOpts{Namespace: "leat", Name: "penalty_seconds_total", Help: "Time that connections waited after invalid or expensive requests."})
-	m.registry.MustRegister(m.limited, m.slowed)
+	m.limited = m.bySetting("limit_refusals_total", "Connections and requests refused at a limit, by its setting.", "max.connections",
+		"max.connections.per.ip", "queued.max.request.bytes", "socket.request.read.timeout.ms", "max.transactional.ids", "max.group.bytes")
+	m.waited = m.bySetting("limit_wait_seconds_total", "Time that requests waited at a limit, by its setting.", "queued.max.request.bytes")
+	m.expired = m.bySetting("limit_expired_ids_total", "Idle ids that expired early at a limit, by its setting.", "max.producer.ids", "max.transactional.ids")
 	m.gauges(b)
 	return m
+}
+
+// bySetting registers a counter for each of some settings.
+func (m *metrics) bySetting(name, help string, settings ...string) *prometheus.CounterVec {
+	counters := prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "leat", Name: name, Help: help}, []string{"setting"})
+	for _, setting := range settings {
+		counters.WithLabelValues(setting) // an alert sees the first event only if the series was 0 before
+	}
+	m.registry.MustRegister(counters)
+	return counters
 }
 
 // gauges registers the metrics that are read at each scrape.
@@ -121,8 +129,6 @@ func (m *metrics) synced(took time.Duration, _ int) { m.syncs.Observe(took.Secon
 func (m *metrics) ConnectionOpened() { m.connections.Inc() }
 func (m *metrics) ConnectionClosed() { m.connections.Dec() }
 func (m *metrics) RequestRefused()   { m.refused.Inc() }
-
-func (m *metrics) ClientSlowed(wait time.Duration) { m.slowed.Add(wait.Seconds()) }
 
 func (m *metrics) RequestServed(key int16, requestBytes, responseBytes int, took time.Duration) {
 	m.received.Add(float64(requestBytes))

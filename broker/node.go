@@ -26,6 +26,8 @@ func (b *Broker) startNode(context.Context) error {
 		return err
 	}
 	b.quotas = b.newQuotaMeter()
+	replicas, transactions, handlers := b.cfg.replicas(), b.cfg.transactions(), b.cfg.handlers(b.handlerLimits())
+	replicas.Producers, transactions.Room, handlers.LogLevel = b.producerLimit(), b.transactionRoom(), &b.logLevel
 	b.node, err = node.New(node.Config{
 		Runtime: b.runtime(), Membership: b.membership, Random: b.env.Random, Logger: b.logger, Network: network{b}, Alone: b.peers == nil,
 		Fatal:     b.fail,
@@ -34,7 +36,7 @@ func (b *Broker) startNode(context.Context) error {
 		Controller: controller.Config{Partitions: b.cfg.Topics.Partitions, Replication: b.cfg.Topics.Replication,
 			Session: b.cfg.Cluster.Session, TopicDefaults: b.cfg.Topics.Defaults, Groups: b.cfg.Groups.Consumer.rules(),
 			Imbalance: b.cfg.Cluster.imbalance(), Spread: b.cfg.Cluster.spread()},
-		Replicas: b.cfg.replicas(), Groups: b.cfg.groups(), Transactions: b.cfg.transactions(), Handlers: b.cfg.handlers(b.handlerLimits()),
+		Replicas: replicas, Groups: b.cfg.groups(), Transactions: transactions, Handlers: handlers,
 	})
 	if err != nil {
 		return err

@@ -90,13 +90,14 @@ func (b *Broker) serve(ctx context.Context) error {
 		policies[l.name] = l.policy
 	}
 	h := b.node.Handler()
-	limits, err := b.serverLimits(ctx)
+	limits, err := b.serverLimits(ctx, &b.cfg.Limits)
 	if err != nil {
 		return err
 	}
 	s := server.New(server.Config{Table: h.Table(), Handle: h.Handle, Logins: policies, Logger: b.logger, Metrics: b.metrics,
-		Quotas: server.Quotas{Connect: b.quotas.Connect, Produce: h.AdmitProduce},
+		Quotas: server.Quotas{Connect: b.quotas.Connect, Admit: h.Admit, Worked: h.Worked},
 		Limits: limits})
+	b.followLimits(s)
 	var serving sync.WaitGroup
 	serve := func(socket net.Listener, name string) {
 		serving.Go(func() {

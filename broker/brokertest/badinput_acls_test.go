@@ -46,6 +46,7 @@ func (a *attack) startWithACLs() *wireConn {
 // sendHugeLists sends a list that is too long, and then adds items until the cluster is full.
 func sendHugeLists(a *attack, limit int, list func(from, to int) kmsg.Request) {
 	admin, alice := a.startWithACLs(), connectAs(a.t, a.address, "alice")
+	a.allow(sized(0, 64<<20)) // the lists have fixed limits
 	const step = 1000
 	huge := list(0, sized(10_001, 30_000))
 	var requests []kmsg.Request
@@ -56,7 +57,7 @@ func sendHugeLists(a *attack, limit int, list func(from, to int) kmsg.Request) {
 		if err := wire.ErrorOf(alice.exchange(huge, 1)); err != kerr.ClusterAuthorizationFailed {
 			a.t.Errorf("a huge request without the permission: %v", err)
 		}
-		if fullSize && wire.ErrorOf(admin.exchange(huge, 1)) != kerr.PolicyViolation { // its penalty takes seconds
+		if wire.ErrorOf(admin.exchange(huge, 1)) != kerr.PolicyViolation {
 			a.t.Error("a huge request was not refused")
 		}
 		stored := 0

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,7 +15,6 @@ import (
 	"time"
 
 	"github.com/klauspost/compress/zstd"
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -163,9 +161,10 @@ func (a *attack) floodWith(topic string, connections int, batches []lie) {
 // sendBombs sends batches that grow as much as each codec allows within max.message.bytes.
 func sendBombs(a *attack) {
 	a.start(nil)
-	header, zeros := record.NewBuilder(record.CodecNone).Build(nil), make([]byte, sized(17, 200)<<20)
+	a.allow(unpackBudget)
+	header, zeros := record.NewBuilder(record.CodecNone).Build(nil), make([]byte, sized(65, 200)<<20)
 	var bombs []lie
-	for codec, size := range map[record.Codec]int{record.CodecGzip: len(zeros), record.CodecLZ4: len(zeros), record.CodecSnappy: 17 << 20} {
+	for codec, size := range map[record.Codec]int{record.CodecGzip: len(zeros), record.CodecLZ4: len(zeros), record.CodecSnappy: 65 << 20} {
 		packed, err := record.Compress(nil, codec, zeros[:size])
 		a.must(err)
 		bombs = append(bombs, lie{name: codec.String(), batch: withRecords(header, codec, 1, packed), code: kerr.MessageTooLarge.Code})
@@ -184,11 +183,11 @@ func (a *attack) zstdBomb(records []byte) lie {
 	return lie{name: "zstd", batch: withRecords(header, record.CodecZstd, 1, stream.Bytes()), code: kerr.MessageTooLarge.Code}
 }
 
-// sendBombsAtOnce sends one bomb on each of many connections, before the first one has a penalty. Every other one has acks=0.
-// Then the broker closes the connection, which must not end the penalty.
+// sendBombsAtOnce sends one bomb on each of many connections. Every other one has acks=0.
 func sendBombsAtOnce(a *attack) {
 	a.start(nil)
-	bomb := produceOf("bystander", a.zstdBomb(make([]byte, 17<<20)).batch).(*kmsg.ProduceRequest)
+	a.allow(unpackBudget)
+	bomb := produceOf("bystander", a.zstdBomb(make([]byte, 65<<20)).batch).(*kmsg.ProduceRequest)
 	bomb.Version = 9
 	unanswered := *bomb
 	unanswered.Acks = 0
@@ -212,7 +211,6 @@ func sendBombsAtOnce(a *attack) {
 		}
 		await.True(a.t, "the broker refuses three bombs", func() bool { return refused.Load() >= 3 })
 	})
-	a.awaitLog("client slowed down because its batches grow")
 }
 
 // smallBomb returns a valid batch of about 200 bytes that grows to 1 MiB.
@@ -222,7 +220,7 @@ func smallBomb() []byte {
 	return builder.Build(nil)
 }
 
-// sendSmallBombs sends such batches on many connections. The broker must accept all of them, but slowly.
+// sendSmallBombs sends such batches on many connections. The broker must accept all of them.
 func sendSmallBombs(a *attack) {
 	a.start(nil)
 	a.createTopic("small", 1, nil)
@@ -231,25 +229,12 @@ func sendSmallBombs(a *attack) {
 		conns[n] = a.dial()
 	}
 	a.measure(func() {
-		began := time.Now()
-		var sent atomic.Int32
 		a.flood(len(conns), func(n int) {
 			if code := conns[n].produce("small", bomb); code != 0 {
 				a.t.Errorf("error %d", code)
 			}
-			sent.Add(1)
 		})
-		a.checkBombRate(int64(sent.Load()), began)
 	})
-}
-
-// checkBombRate fails the test if the broker has accepted too many small bombs since began. A client gets 50 of them in a
-// second, and some more at first.
-func (a *attack) checkBombRate(accepted int64, began time.Time) {
-	a.t.Helper()
-	if took := time.Since(began); float64(accepted) > 55*took.Seconds()+6+float64(runtime.NumCPU()/16) {
-		a.t.Errorf("the broker has decompressed %d batches in %v", accepted, took)
-	}
 }
 
 // sendWideBombs is sendBombsAtOnce for requests with many small bombs.
@@ -258,9 +243,7 @@ func sendWideBombs(a *attack) {
 	a.createTopic("wide", 1, nil)
 	bomb := produceOf("wide", smallBomb()).(*kmsg.ProduceRequest)
 	bomb.Version, bomb.Topics[0].Partitions = 9, slices.Repeat(bomb.Topics[0].Partitions, 40)
-	var began time.Time
 	a.measure(func() {
-		began = time.Now()
 		answers := make(chan error, 100)
 		for range sized(4, cap(answers)) {
 			c := a.dial()
@@ -275,16 +258,9 @@ func sendWideBombs(a *attack) {
 			a.must(<-answers)
 		}
 	})
-	ends, err := kadm.NewClient(a.honest).ListEndOffsets(testContext(a.t), "wide")
-	a.must(err)
-	written := ends["wide"][0].Offset
-	a.checkBombRate(written, began)
-	if written < 3*40 || fullSize && written > 50*40 {
-		a.t.Errorf("the broker has decompressed %d batches", written)
-	}
 }
 
-// Valid batches that need a turn must all get one.
+// Valid batches that wait for a large buffer must all get one.
 func TestLargeBatchesOfOneClient(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t)
@@ -308,45 +284,5 @@ func TestLargeBatchesOfOneClient(t *testing.T) {
 	producers.Wait()
 	if end := endOffset(t, b, "large", 0); end != 24 {
 		t.Errorf("%d records were written, want 24", end)
-	}
-}
-
-// The first batch of a producer gets no turn. The second one needs none, and must not overtake it.
-func TestBatchWithoutATurnKeepsItsPlace(t *testing.T) {
-	t.Parallel()
-	oneNodeOnly(t, "the test does not look for the leader")
-	b := brokertest.Start(t, brokertest.Set("socket.request.read.timeout.ms", "100"))
-	createTopic(t, b, "ordered", 1, nil)
-	batchOf := func(sequence int32, size int) []byte {
-		builder := record.NewBuilder(record.CodecZstd)
-		builder.SetProducer(7, 0, sequence)
-		builder.Append(time.Now().UnixMilli(), nil, make([]byte, size), nil)
-		return builder.Build(nil)
-	}
-	bomb, batches := batchOf(0, 17<<20), [][]byte{batchOf(0, 1<<20), batchOf(1, 1)}
-	// send pipelines batches on a new connection, and reports whether the broker has accepted all of them.
-	send := func(batches ...[]byte) bool {
-		conn, err := b.Dial(t.Context(), "tcp", b.Addr())
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer conn.Close()
-		c, accepted := &wireConn{conn, t}, true
-		var request kmsg.Request
-		for _, batch := range batches {
-			request = produceOf("ordered", batch)
-			request.SetVersion(9)
-			_, _ = c.Write(encode(request)) // answer fails too if the broker has closed the connection
-		}
-		for range batches {
-			response, err := c.answer(request)
-			accepted = accepted && err == nil && response.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode == 0
-		}
-		return accepted
-	}
-	send(bomb) // the next turn begins after about 230 ms
-	await.True(t, "both batches are accepted", func() bool { return send(batches...) })
-	if end := endOffset(t, b, "ordered", 0); end != 2 {
-		t.Errorf("%d records were written, want 2", end)
 	}
 }

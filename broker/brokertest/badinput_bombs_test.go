@@ -21,7 +21,7 @@ func sendDecompressionBombs(i *badInput) {
 	snappy := "snappy"
 	createTopic(i.t, i.b, "bombs", 1, map[string]*string{"compression.type": &snappy})
 	bombs := makeBombs()
-	i.restHeap()
+	i.restHeap(unpackBudget)
 	var clients sync.WaitGroup
 	for n := range byte(4) {
 		clients.Go(func() {
@@ -45,7 +45,7 @@ func sendDecompressionBombs(i *badInput) {
 	}
 }
 
-// dialFrom connects from ip if the system has it, so that the client has its own penalties.
+// dialFrom connects from ip if the system has it, so that it is a client of its own.
 func (i *badInput) dialFrom(ip net.IP) *wireConn {
 	c, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: ip}}).Dial("tcp", i.address)
 	if err != nil {
@@ -65,11 +65,11 @@ func makeBombs() (bombs [][]byte) {
 	return bombs
 }
 
-// restHeap has the memory that is in use now count for nothing: it is the test's.
-func (i *badInput) restHeap() {
+// restHeap exempts the memory that is in use now, which belongs to the test, and a budget of the broker.
+func (i *badInput) restHeap(budget uint64) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	runtime.GC()
 	runtime.GC() // pools let go at the second one
-	i.heap, i.peak = max(i.heap, heapBytes()), 0
+	i.heap, i.peak = max(i.heap, heapBytes())+budget, 0
 }

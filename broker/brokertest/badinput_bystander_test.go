@@ -3,6 +3,7 @@ package brokertest_test
 import (
 	"bufio"
 	"context"
+	"crypto/rand"
 	"fmt"
 	"os"
 	"slices"
@@ -31,7 +32,7 @@ func newHonestClient(file string) (*kgo.Client, error) {
 }
 
 // runBystander is a well-behaved client that writes and reads the topic "bystander". It works from one line of its standard
-// input to the next, and then prints the p99 of its round trips in nanoseconds. The last round trip begins after the second line.
+// input to the next, and then prints its longest round trip in nanoseconds. The last round trip begins after the second line.
 func runBystander(file string) error {
 	client, err := newHonestClient(file)
 	if err != nil {
@@ -41,7 +42,7 @@ func runBystander(file string) error {
 	for lines := questions(); ; {
 		<-lines
 		var took []time.Duration
-		for last := false; !last; time.Sleep(sized(20*time.Millisecond, time.Millisecond)) {
+		for last := false; !last; time.Sleep(20 * time.Millisecond) {
 			select {
 			case <-lines:
 				last = true
@@ -53,16 +54,17 @@ func runBystander(file string) error {
 			}
 			took = append(took, time.Since(began))
 		}
-		slices.Sort(took)
-		fmt.Println(took[len(took)*99/100].Nanoseconds())
+		fmt.Println(slices.Max(took).Nanoseconds())
 	}
 }
 
-// roundTrip writes a record and reads it.
+// roundTrip writes a record and reads it. The record is large enough to need the budgets and a buffer for decompression.
 func roundTrip(client *kgo.Client) error {
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
-	written, err := client.ProduceSync(ctx, &kgo.Record{Topic: "bystander", Value: make([]byte, 100)}).First()
+	value := make([]byte, 40<<10)
+	rand.Read(value[:20<<10])
+	written, err := client.ProduceSync(ctx, &kgo.Record{Topic: "bystander", Value: value}).First()
 	for err == nil {
 		fetches := client.PollFetches(ctx)
 		if slices.ContainsFunc(fetches.Records(), func(r *kgo.Record) bool { return r.Offset == written.Offset }) {

@@ -20,6 +20,7 @@ func init() {
 	badInputClass("incomplete requests", sendIncomplete)
 	badInputClass("clients that never read", neverRead)
 	badInputClass("connections of one address", openConnections)
+	badInputClass("all connections", takeAllConnections)
 }
 
 // sendSlowly sends requests byte by byte on many connections.
@@ -38,17 +39,17 @@ func sendSlowly(a *attack) {
 	})
 }
 
-// sendIncomplete sends most of eight huge requests and of many ordinary ones, and then nothing.
+// sendIncomplete sends most of many large and ordinary requests, and then nothing.
 func sendIncomplete(a *attack) {
 	a.start(nil)
 	zeros := make([]byte, 100_000)
 	a.measure(func() {
 		var senders sync.WaitGroup
-		end := time.Now().Add(sized(300*time.Millisecond, 2*floodTime)) // the broker does not read all of it
-		for n := range 8 + sized(20, 200) {
+		end := time.Now().Add(sized(time.Second, 2*floodTime)) // the broker does not read all of it
+		for n := range 40 + sized(100, 1000) {
 			size, sent := 1_000_000, 900_000
-			if n < 8 {
-				size, sent = 100_000_000, sized(2_000_000, 90_000_000)
+			if n < 40 {
+				size, sent = requestBytes, requestBytes*9/10
 			}
 			c := a.dial()
 			_ = c.SetDeadline(end)
@@ -124,7 +125,7 @@ var fewGroupPartitions = "offsets.topic.num.partitions=" + sized("1", "50")
 // openConnections opens more connections than an address may have.
 func openConnections(a *attack) {
 	limit := sized(20, 1000)
-	a.start(sized([]string{fmt.Sprintf("max.connections.per.ip.overrides=%v:%d", attackerIP(), limit)}, nil))
+	a.start([]string{fmt.Sprintf("max.connections.per.ip.overrides=%v:%d", attackerIP(), limit)})
 	a.measure(func() {
 		served := 0
 		for range 2 * limit {
@@ -138,6 +139,22 @@ func openConnections(a *attack) {
 		}
 	})
 	a.expectWarning("max.connections.per.ip")
+}
+
+// takeAllConnections fills max.connections. A new client at another address must still get in.
+func takeAllConnections(a *attack) {
+	if attackerIP().String() == "127.0.0.1" {
+		a.t.Skip("the attacker needs its own address")
+	}
+	limit := sized(30, 1000)
+	a.start([]string{fmt.Sprint("max.connections=", limit)})
+	a.measure(func() {
+		for range 2 * limit {
+			a.dial()
+		}
+		a.expectWarning("max.connections")
+		a.send(connectAs(a.t, a.address, ""), kmsg.NewPtrApiVersionsRequest(), 0)
+	})
 }
 
 // expectWarning waits until the broker has logged that a client reached a setting.

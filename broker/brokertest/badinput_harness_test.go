@@ -2,21 +2,18 @@ package brokertest_test
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"io"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
-	"text/tabwriter"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -27,8 +24,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
-// fullSize runs the classes of bad input at full size, one after the other, and also checks the
-// latency of the bystander. It needs an idle machine.
+// fullSize runs the classes of bad input at full size, one after the other.
 var fullSize = os.Getenv("LEAT_TEST_FULL_SIZE") != ""
 
 // attackClass is a class of bad input that TestBadInput sends to a broker of its own.
@@ -37,11 +33,7 @@ type attackClass struct {
 	run  func(*attack)
 }
 
-// attackClasses begins with the control of the experiment.
-var attackClasses = []attackClass{{"no attack", func(a *attack) {
-	a.start(nil)
-	a.measure(func() {})
-}}}
+var attackClasses []attackClass
 
 // quickClasses are the classes that run without LEAT_TEST_SLOW, one of each kind. Each class costs a process.
 var quickClasses = []string{"slow requests", "corrupt batches", "decompression bombs", "failed login floods", "denied requests",
@@ -66,14 +58,25 @@ type attack struct {
 	address string      // of the broker's listener, also known before start
 	dir     string      // for the files of the class; the broker uses data and broker.log in it
 	honest  *kgo.Client // connects like the bystander
-	note    string      // what the class reports in the table
+	note    string      // what the class logs
+	allowed uint64      // bytes by which the broker may grow
 
 	broker, bystander child
-
-	// The results of measure.
-	grown            uint64
-	alone, meanwhile time.Duration
+	measured          bool
 }
+
+// The budgets of a broker under attack are small, so that a quick attack can exceed them.
+const (
+	requestBudget = 32 << 20
+	requestBytes  = 4 << 20
+	// unpackBudget is the buffers for the largest decompressed batches, on up to 15 cores.
+	unpackBudget = (16 + 64) << 20
+	// stateBudget is the memory of the ids or groups that a class allows.
+	stateBudget = 16 << 20
+)
+
+// allow lets the broker grow by another budget. The garbage collector of Go lets the heap grow by half of what is in use.
+func (a *attack) allow(budget int) { a.allowed += uint64(budget) * 3 / 2 }
 
 // child is a process of the test binary that answers lines of its standard input with numbers.
 type child struct {
@@ -83,80 +86,19 @@ type child struct {
 
 // runAttacks runs the classes of badInputClass as subtests.
 func runAttacks(t *testing.T) {
-	table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
-	if fullSize {
-		defer table.Flush()
-		fmt.Fprintln(table, "class\textra memory\tp99 alone\tp99 meanwhile\tfactor\tof all runs\t")
-		// Collecting the garbage of the attacker would take processors from the broker.
-		defer debug.SetGCPercent(debug.SetGCPercent(1000))
-		keepCPUsAwake(t)
-	}
 	for _, class := range attackClasses {
 		t.Run(class.name, func(t *testing.T) {
-			if fullSize {
-				class.repeat(t, table)
-				return
+			if !fullSize {
+				if !slices.Contains(quickClasses, class.name) {
+					slow.Test(t)
+				}
+				t.Parallel()
 			}
-			if !slices.Contains(quickClasses, class.name) {
-				slow.Test(t)
+			a := &attack{t: t, address: brokertest.FreeAddress(t), dir: t.TempDir()}
+			if class.run(a); !a.measured {
+				t.Fatal("the class did not call measure")
 			}
-			t.Parallel()
-			class.once(t)
 		})
-	}
-}
-
-func (class attackClass) once(t *testing.T) *attack {
-	a := &attack{t: t, address: brokertest.FreeAddress(t), dir: t.TempDir()}
-	if class.run(a); a.alone == 0 {
-		t.Fatal("the class did not call measure")
-	}
-	return a
-}
-
-// repeat runs a class for a minute, an odd number of times and at least three times. In the median run, the p99 of the
-// bystander may at most double. A single run proves little: the class "no attack" shows how much the p99 changes by itself.
-func (class attackClass) repeat(t *testing.T, table io.Writer) {
-	var runs []*attack
-	for began := time.Now(); time.Since(began) < time.Minute || len(runs) < 3 || len(runs)%2 == 0; {
-		before := len(runs)
-		if t.Run(fmt.Sprint("run ", before+1), func(t *testing.T) { runs = append(runs, class.once(t)) }); len(runs) == before {
-			return // it was skipped, or ended early
-		}
-	}
-	slices.SortFunc(runs, func(a, b *attack) int { return cmp.Compare(a.factor(), b.factor()) })
-	var grown uint64
-	var factors []float64
-	for _, a := range runs {
-		grown, factors = max(grown, a.grown), append(factors, a.factor())
-	}
-	median := runs[len(runs)/2]
-	fmt.Fprintf(table, "%s\t%d MiB\t%v\t%v\t%.2f\t%.1f\t%s\n", class.name, grown>>20,
-		median.alone.Round(time.Microsecond), median.meanwhile.Round(time.Microsecond), median.factor(), factors, median.note)
-	if median.factor() > 2 {
-		t.Errorf("the p99 of the bystander rose from %v to %v", median.alone, median.meanwhile)
-	}
-}
-
-// factor returns how many times longer the p99 of the bystander was during the attack.
-func (a *attack) factor() float64 { return float64(a.meanwhile) / float64(a.alone) }
-
-// keepCPUsAwake lets each CPU run a loop whenever it would be idle, until the test ends. The host of a virtual machine can
-// take milliseconds to resume an idle CPU. That happens at random, and changes the p99 more than an attack does.
-//
-// It needs the programs of util-linux. The loop makes no system calls, because they would delay the bystander.
-func keepCPUsAwake(t *testing.T) {
-	for cpu := range runtime.NumCPU() {
-		loop := exec.CommandContext(t.Context(), "setpriv", "--pdeathsig", "KILL", "taskset", "--cpu-list", fmt.Sprint(cpu),
-			"chrt", "--idle", "0", "sh", "-c", "while :; do :; done")
-		ended := make(chan struct{})
-		go func() {
-			defer close(ended)
-			if out, err := loop.CombinedOutput(); t.Context().Err() == nil {
-				t.Logf("latencies will vary more, because CPU %d can sleep: %v %s", cpu, err, out)
-			}
-		}()
-		t.Cleanup(func() { <-ended })
 	}
 }
 
@@ -168,14 +110,15 @@ func sized[T any](small, full T) T {
 	return small
 }
 
-// start starts the broker and the bystander. The broker has a plaintext listener at a.address and default settings, unless
-// settings (name=value) change that. client has the lines of the bystander's client.properties.
+// start starts the broker and the bystander. The broker has a plaintext listener at a.address and default settings apart from
+// the budgets, unless settings (name=value) change that. client has the lines of the bystander's client.properties.
 func (a *attack) start(settings []string, client ...string) {
 	t := a.t
 	t.Helper()
-	settings = append([]string{"alone=", "memory=", "log.dirs=" + filepath.Join(a.dir, "data"), "listeners=PLAINTEXT://" + a.address}, settings...)
-	// On a busy machine the garbage collector falls behind, so small runs allow less garbage.
-	a.broker = a.spawn("broker", nodeEnv+"="+strings.Join(settings, "\n"), sized("GOGC=50", "GOGC=100"))
+	settings = append([]string{"alone=", "memory=", "log.dirs=" + filepath.Join(a.dir, "data"), "listeners=PLAINTEXT://" + a.address,
+		fmt.Sprint("queued.max.request.bytes=", requestBudget), fmt.Sprint("socket.request.max.bytes=", requestBytes)}, settings...)
+	a.allow(requestBudget + stateBudget)
+	a.broker = a.spawn("broker", nodeEnv+"="+strings.Join(settings, "\n"), "GOGC=50")
 	await.True(t, "the broker is ready", func() bool { return strings.Contains(a.log(), "broker ready") })
 
 	file := filepath.Join(a.dir, "client.properties")
@@ -185,9 +128,8 @@ func (a *attack) start(settings []string, client ...string) {
 	a.must(err)
 	t.Cleanup(a.honest.Close)
 	a.createTopic("bystander", 1, nil)
-	// Its own garbage collection would raise the p99 without an attack, and so hide the effect of one.
-	a.bystander = a.spawn("bystander", bystanderEnv+"="+file, "GOGC=1000")
-	a.p99During(func() {}, 0) // it connects
+	a.bystander = a.spawn("bystander", bystanderEnv+"="+file)
+	a.slowestDuring(func() {}) // it connects
 }
 
 // spawn starts the test binary with more variables in its environment. Its log is name.log in a.dir.
@@ -274,7 +216,7 @@ func (a *attack) limitSendBuffer(c net.Conn) {
 	}
 }
 
-// floodTime is how long a flood lasts at full size, and the shortest time of a measurement.
+// floodTime is how long a flood lasts at full size.
 const floodTime = 3 * time.Second
 
 // flood calls send on several goroutines: once on each, or at full size again and again.
@@ -291,25 +233,25 @@ func (a *attack) flood(goroutines int, send func(goroutine int)) {
 	all.Wait()
 }
 
-// measure calls send while the bystander works. The bystander must see no error, and the broker must
-// need less than maxGrowth of extra memory.
+// measure calls send while the bystander works. The bystander must complete each round trip without an error, and the
+// broker must stay within its budgets.
 func (a *attack) measure(send func()) {
 	a.t.Helper()
-	a.alone = a.p99During(func() {}, sized(0, floodTime))
+	a.measured = true
 	a.askFor(a.broker)
-	a.meanwhile = a.p99During(send, sized(0, floodTime))
-	if a.grown = a.askFor(a.broker); a.grown >= maxGrowth {
-		a.t.Errorf("the broker grew by %d MiB", a.grown>>20)
+	slowest := a.slowestDuring(send)
+	grown := a.askFor(a.broker)
+	a.t.Logf("%d MiB more memory, slowest round trip %v %s", grown>>20, slowest.Round(time.Millisecond), a.note)
+	if grown > a.allowed {
+		a.t.Errorf("the broker grew by %d MiB, but its budgets allow %d MiB", grown>>20, a.allowed>>20)
 	}
 }
 
-// p99During returns the p99 of the bystander's round trips while f runs, or for atLeast if that is longer.
-func (a *attack) p99During(f func(), atLeast time.Duration) time.Duration {
+// slowestDuring returns the longest round trip of the bystander while f runs.
+func (a *attack) slowestDuring(f func()) time.Duration {
 	a.t.Helper()
 	fmt.Fprintln(a.bystander.ask)
-	end := time.After(atLeast)
 	f()
-	<-end
 	return time.Duration(a.askFor(a.bystander))
 }
 

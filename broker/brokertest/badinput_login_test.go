@@ -72,6 +72,7 @@ func floodBeforeLogin(a *attack) {
 	}
 	small := []string{"login.max.connections=8", "max.connections=40", "login.timeout.ms=600000"}
 	s := a.startSecured(sized(small, []string{"max.connections=2000"})...)
+	a.allow(sized(0, 64<<20)) // for the connections
 	record := append([]byte{22, 3, 1, 0x40, 0}, make([]byte, 16_000)...)
 	a.measure(func() {
 		var open atomic.Int32

@@ -102,44 +102,68 @@ func storeBadNames(a *attack) {
 	}
 }
 
+// useProducerIDs floods a partition with new producers. Its oldest ones must give way, and not those of other partitions.
 func useProducerIDs(a *attack) {
-	a.start(sized([]string{"max.producer.ids.per.client=100"}, nil))
+	limit := sized(100, 50_000)
+	a.start([]string{fmt.Sprint("max.producer.ids=", limit)})
+	a.allow(sized(0, 100<<20)) // the ids of one second
 	a.createTopic("ids", 1, nil)
+	a.createTopic("quiet", 1, nil)
 	c, builder := a.dial(), record.NewBuilder(record.CodecNone)
 	builder.Append(time.Now().UnixMilli(), nil, nil, nil)
-	send := func(first, count int, sequence int32) []kmsg.ProduceResponseTopicPartition {
+	send := func(topic string, first, count int) (offset int64) {
 		batches := make([]kmsg.ProduceRequestTopicPartition, count)
 		for n := range batches {
-			builder.SetProducer(int64(1e9+first+n), 0, sequence)
+			builder.SetProducer(int64(1e9+first+n), 0, 0)
 			batches[n].Records = builder.Build(nil)
 		}
-		r := &kmsg.ProduceRequest{Acks: 1, Topics: []kmsg.ProduceRequestTopic{{Topic: "ids", Partitions: batches}}}
-		return a.send(c, r, 9).(*kmsg.ProduceResponse).Topics[0].Partitions
-	}
-	const atOnce = 100
-	var answers []kmsg.ProduceResponseTopicPartition
-	a.measureLimit(sized(300, 1_000_000), kerr.PolicyViolation, func(n int) int16 {
-		if n%atOnce == 0 {
-			answers = send(n, atOnce, 0)
+		r := &kmsg.ProduceRequest{Acks: 1, Topics: []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: batches}}}
+		for _, p := range a.send(c, r, 9).(*kmsg.ProduceResponse).Topics[0].Partitions {
+			a.must(kerr.ErrorForCode(p.ErrorCode))
+			offset = p.BaseOffset
 		}
-		return answers[n%atOnce].ErrorCode
+		return offset
+	}
+	send("quiet", 0, 1)
+	const atOnce = 100
+	ids := sized(1000, 2_000_000)
+	a.measure(func() {
+		for n := 0; n < ids; n += atOnce {
+			send("ids", n, atOnce)
+		}
+		await.True(a.t, "the partition forgets producers", func() bool {
+			r := &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "ids", Partitions: []int32{0}}}}
+			return len(a.send(c, r, 0).(*kmsg.DescribeProducersResponse).Topics[0].Partitions[0].ActiveProducers) <= limit
+		})
 	})
-	a.expectWarning("max.producer.ids.per.client")
-	if retry, next := send(0, 1, 0)[0], send(0, 1, 1)[0]; retry.ErrorCode != 0 || retry.BaseOffset != 0 || next.ErrorCode != 0 {
-		a.t.Errorf("the oldest producer is forgotten or refused: %+v, %+v", retry, next)
+	a.expectWarning("max.producer.ids")
+	if quiet, newest := send("quiet", 0, 1), send("ids", ids-1, 1); quiet != 0 || newest != int64(ids-1) {
+		a.t.Errorf("retries got the offsets %d and %d, want 0 and %d", quiet, newest, ids-1)
 	}
 }
 
+// useTransactionalIDs takes many more ids than the broker has room for. The idle id of another client must stay.
 func useTransactionalIDs(a *attack) {
-	a.start(append(sized([]string{"max.transactional.ids.per.client=5"}, nil), oneTransactionPartition))
+	limit := sized(20, 10_000)
+	a.start([]string{fmt.Sprint("max.transactional.ids=", limit), oneTransactionPartition})
 	c := a.dial()
 	a.awaitTransactions(c)
-	a.measureLimit(sized(10, 12_000), kerr.PolicyViolation, func(n int) int16 { return a.initTransactions(c, fmt.Sprint("id-", n)) })
-	a.must(kerr.ErrorForCode(a.initTransactions(c, "first"))) // it can still fence its predecessor
+	a.must(kerr.ErrorForCode(a.initTransactions(connectAs(a.t, a.address, ""), "honest")))
+	a.measure(func() {
+		for n := range 3 * limit {
+			a.must(kerr.ErrorForCode(a.initTransactions(c, fmt.Sprint("id-", n))))
+		}
+	})
+	a.expectWarning("max.transactional.ids")
+	ids, err := kadm.NewClient(a.honest).ListTransactions(testContext(a.t), nil, nil)
+	a.must(err)
+	if _, kept := ids["honest"]; len(ids) > limit || !kept && attackerIP().String() != "127.0.0.1" {
+		a.t.Errorf("the broker has %d ids; that of the other client: %v", len(ids), kept)
+	}
 }
 
 func createGroups(a *attack) {
-	a.start(append(sized([]string{"max.group.bytes.per.client=10000"}, nil), fewGroupPartitions))
+	a.start([]string{fmt.Sprint("max.group.bytes=", sized(20_000, stateBudget)), fewGroupPartitions})
 	a.awaitGroups()
 	c := a.dial()
 	a.measureLimit(sized(20, 50_000), kerr.PolicyViolation, func(n int) int16 { return a.commit(c, fmt.Sprint("group-", n)) })
@@ -153,7 +177,7 @@ func createGroups(a *attack) {
 // joinClassicGroup joins on a new connection each time, because the responses wait for the rebalance.
 func joinClassicGroup(a *attack) {
 	limit := sized(5, 2000)
-	a.start(append(sized([]string{"group.max.size=5", "group.initial.rebalance.delay.ms=600000"}, nil), fewGroupPartitions))
+	a.start(append(sized([]string{"group.initial.rebalance.delay.ms=600000"}, nil), fmt.Sprint("group.max.size=", limit), fewGroupPartitions))
 	a.awaitGroups()
 	join := encode(&kmsg.JoinGroupRequest{Version: 3, Group: "crowd", ProtocolType: "x", SessionTimeoutMillis: 600_000, RebalanceTimeoutMillis: 600_000,
 		Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "x", Metadata: make([]byte, 100)}}})
@@ -186,7 +210,7 @@ func joinConsumerGroup(a *attack) {
 	a.start(append(sized([]string{"group.consumer.max.size=5"}, nil), fewGroupPartitions))
 	a.awaitGroups()
 	c := a.dial()
-	a.measureLimit(sized(10, 10_000), kerr.GroupMaxSizeReached, func(n int) int16 {
+	a.measureLimit(sized(10, 12_000), kerr.GroupMaxSizeReached, func(n int) int16 {
 		return a.send(c, joinOf("crowd", fmt.Sprint("member-", n)), 1).(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode
 	})
 }

@@ -31,6 +31,10 @@ func TestKafkaToolsForACLsAndQuotas(t *testing.T) {
 		{"admin", configs + "--describe --entity-type users --entity-type clients", `(?m)'alice', the default client-id are controller_mutation_rate=1.5$`, false},
 		{"admin", configs + "--alter --ip 192.0.2.1 --add-config connection_creation_rate=5", "Completed updating", false},
 		{"admin", configs + "--describe --entity-type ips", `'192.0.2.1' are connection_creation_rate=5`, false},
+		{"admin", configs + "--alter --user bob --add-config request_percentage=12.5", "Completed updating", false},
+		{"admin", configs + "--alter --broker 1 --add-config max.connections.per.ip=500", "Completed updating", false},
+		{"admin", configs + "--alter --broker-logger 1 --add-config root=DEBUG", "Completed updating", false},
+		{"admin", configs + "--describe --broker-logger 1", "root=DEBUG", false},
 		{"admin", acls + "--remove --force --topic shop- --resource-pattern-type prefixed", "", false},
 		{"alice", tools + "TopicCommand --describe --topic shop-orders", "does not exist|TopicAuthorizationException", true},
 	} {

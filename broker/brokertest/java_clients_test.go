@@ -16,9 +16,7 @@ const javaClients = "../../benchmarks/compatibility/clients.sh"
 
 // javaDeviations are the cases that Apache Kafka passes and the broker does not, with a
 // part of what it says.
-var javaDeviations = map[string]string{
-	"admin: levels of loggers": "InvalidRequestException",
-}
+var javaDeviations = map[string]string{}
 
 // TestJavaClients has Apache Kafka's Java clients, whose jars lie in the folder that
 // LEAT_TEST_KAFKA_LIB names, do their work on the broker, or on the Apache Kafka that

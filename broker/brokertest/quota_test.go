@@ -9,6 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 // startForQuotas starts a broker whose quotas allow a burst of one second. All users may do
@@ -132,5 +134,38 @@ func TestConnectionRateQuota(t *testing.T) {
 	}
 	if took := time.Since(began); served < 3 || float64(served) > 2+2*took.Seconds() {
 		t.Errorf("%d connections were served in %v", served, took)
+	}
+}
+
+func TestRequestQuota(t *testing.T) {
+	t.Parallel()
+	address, admin := startForQuotas(t)
+	alice, requests := connectAs(t, address, "alice"), dataRequests(admin, 100)
+	requests["all topics"], requests["groups"] = &kmsg.MetadataRequest{}, &kmsg.ListGroupsRequest{}
+	const tiny = 0.00001 // less than a request in each second
+	for name, request := range requests {
+		throttle := func(c *wireConn) time.Duration { return throttleOf(c.succeed(request, min(request.MaxVersion(), 12))) }
+		admin.succeed(quotaRequest("user=alice", "request_percentage", tiny), 1)
+		var got time.Duration
+		await.True(t, name+" is throttled", func() bool {
+			got = throttle(alice)
+			return got > 0
+		})
+		if other := throttle(admin); got > time.Second || other != 0 {
+			t.Errorf("%s: throttle time %v, and %v for another user", name, got, other)
+		}
+		admin.succeed(quotaRequest("user=alice", "request_percentage", 1000), 1)
+		await.True(t, name+" is within the raised quota", func() bool { return throttle(alice) == 0 })
+	}
+
+	admin.succeed(quotaRequest("user=bob", "request_percentage", tiny), 1)
+	bob, request := connectAs(t, address, "bob"), &kmsg.MetadataRequest{}
+	var began time.Time
+	await.True(t, "bob is throttled", func() bool {
+		began = time.Now()
+		return throttleOf(bob.succeed(request, 12)) > 0
+	})
+	if connectAs(t, address, "bob").succeed(request, 12); time.Since(began) < 900*time.Millisecond {
+		t.Errorf("a client that reconnects instead of waiting needed only %v", time.Since(began))
 	}
 }

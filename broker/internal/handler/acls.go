@@ -2,7 +2,6 @@ package handler
 
 import (
 	"context"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -22,29 +21,6 @@ func alterACLs(h *Handler, ctx context.Context, request *wire.Request, respond w
 		refuse(request, errNoAuthorizer, respond)
 		return
 	}
-	alterList(h, ctx, request, respond)
-}
-
-// A client waits for each ACL or quota that it changes. Each takes about 20 µs, so an import keeps a CPU busy for 1 % of
-// the time. More would show in the p99 latency of other clients. The longest penalty stays below the timeouts of clients,
-// so a request with more than 2,500 changes gets a discount.
-const (
-	listItemPenalty = 2 * time.Millisecond
-	maxListPenalty  = 5 * time.Second
-)
-
-// alterList is forward for changes of ACLs and quotas.
-func alterList(h *Handler, ctx context.Context, request *wire.Request, respond wire.Responder) {
-	items := 0
-	switch r := request.Body.(type) {
-	case *kmsg.CreateACLsRequest:
-		items = len(r.Creations)
-	case *kmsg.DeleteACLsRequest:
-		items = len(r.Filters)
-	case *kmsg.AlterClientQuotasRequest:
-		items = len(r.Entries)
-	}
-	request.Conn.Penalize(min(time.Duration(items)*listItemPenalty, maxListPenalty))
 	forward(h, ctx, request, respond)
 }
 

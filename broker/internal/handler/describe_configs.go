@@ -71,6 +71,8 @@ func (h *Handler) describeResource(image *metadata.Image, r *kmsg.DescribeConfig
 			return nil, wire.Errorf(kerr.InvalidRequest, "Group name must not be empty")
 		}
 		return image.DescribeGroupConfigs(r.ResourceName, h.Config.GroupDefaults), nil
+	case kmsg.ConfigResourceTypeBrokerLogger:
+		return h.describeLogger(r.ResourceName)
 	case kmsg.ConfigResourceTypeBroker:
 		if r.ResourceName == "" {
 			return clusterConfigs(image.BrokerConfig(-1)), nil

@@ -104,13 +104,15 @@ func (op *fetchOp) answer() {
 	}
 	b.body, b.cuts = appendFetchResponse(b.body, &head, items, b.cuts)
 	b.assemble(items)
+	throttle := op.request.ThrottleMillis
 	if t, ok := op.h.throttle(metadata.FetchQuota, op.request); ok {
 		size := 0
 		for i := range b.chunks {
 			size += b.chunks[i].Len()
 		}
-		binary.BigEndian.PutUint32(b.body, uint32(t.charge(size))) // the throttle time is the first field
+		throttle = max(throttle, t.charge(size))
 	}
+	binary.BigEndian.PutUint32(b.body, uint32(throttle)) // the throttle time is the first field
 	clear(op.items)
 	*op.pooled = op.items[:0]
 	itemsPool.Put(op.pooled)

@@ -34,10 +34,9 @@ type Groups interface {
 	DescribeGroups(r *kmsg.DescribeGroupsRequest, respond func(*kmsg.DescribeGroupsResponse))
 	ListGroups(r *kmsg.ListGroupsRequest, respond func(*kmsg.ListGroupsResponse))
 	DeleteGroups(r *kmsg.DeleteGroupsRequest, respond func(*kmsg.DeleteGroupsResponse))
-	// Size estimates the bytes of a group, and Growth those that a request would add. For a join it
-	// also returns the number of members.
+	// Size estimates the bytes of a group, and Growth those that a request would add.
 	Size(group string) int
-	Growth(group, clientID string, r kmsg.Request) (bytes, members int)
+	Growth(group, clientID string, r kmsg.Request) int
 	// PartitionFor returns the partition of `__consumer_offsets` for a group.
 	PartitionFor(group string, partitions int32) int32
 }

@@ -80,6 +80,7 @@ type Config struct {
 	GroupDefaults metadata.GroupTimes
 	Authorization authorize.Config
 	Limits        Limits
+	LogLevel      *LogLevel // nil if clients cannot change it
 	// Broker contains the settings of the broker for DescribeConfigs, sorted by name.
 	Broker []BrokerSetting
 }
@@ -104,9 +105,7 @@ type Handler struct {
 	copied     atomic.Int64 // see maxCopied
 	cached     atomic.Pointer[cachedMetadata]
 
-	// These are nil without a limit.
-	producers                    *ledger[producerPlace]
-	groupBytes, transactionalIDs *ledger[string]
+	groupMemory groupMemory
 }
 
 func New(d Dependencies) *Handler {
@@ -114,7 +113,6 @@ func New(d Dependencies) *Handler {
 		sessions: newFetchSessions(d.Config.FetchSessions, maxFetchSessionPartitions)}
 	h.followers.h = h
 	h.authorizer = authorize.Authorizer{Config: d.Config.Authorization, Image: d.Image, Audit: d.Audit}
-	h.openLedgers()
 	served := apis
 	if d.Nodes {
 		served = append(slices.Clone(apis), nodeAPIs...)

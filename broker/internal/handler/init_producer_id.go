@@ -26,7 +26,7 @@ func initProducerID(h *Handler, _ context.Context, request *wire.Request, respon
 	case body.Version >= 3 && (body.ProducerID < 0) != (body.ProducerEpoch < 0):
 		answer(-1, -1, kerr.InvalidRequest)
 	case body.TransactionalID != nil:
-		h.Transactions.InitProducerID(body, bodyOf[*kmsg.InitProducerIDResponse](respond))
+		h.Transactions.InitProducerID(body, request.Conn.Client(), bodyOf[*kmsg.InitProducerIDResponse](respond))
 	default:
 		h.ProducerIDs.Next(func(id int64, err *kerr.Error) {
 			if err != nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"regexp/syntax"
 	"slices"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -12,43 +11,22 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// Limits limit what one client can make the broker keep. A limit of 0 means none.
+// Limits limit what clients can make the broker keep.
 type Limits struct {
-	TrustBatches     bool  // the opposite of batch.validation.enable
-	ProducerIDs      int32 // max.producer.ids.per.client
-	TransactionalIDs int32 // max.transactional.ids.per.client
-	GroupBytes       int32 // max.group.bytes.per.client
-	// Reached is called when one of these settings refuses a request. It must not block.
+	TrustBatches bool       // the opposite of batch.validation.enable
+	GroupBytes   func() int // max.group.bytes; nil for no limit
+	// Reached is called when that setting refuses a request. It must not block.
 	Reached func(setting string, client wire.Client)
 }
 
 const (
-	// growthPenalty limits how fast a client can try to add groups, members and transactional ids.
-	growthPenalty = 500 * time.Microsecond
-	// memberPenalty is added for each member of the group, because a join makes all of them rebalance.
-	memberPenalty = 8 * time.Microsecond
 	// maxProtocols bounds the protocols of a member, which the coordinator compares with each other.
 	maxProtocols = 32
 	// maxPattern bounds the instructions of a compiled regular expression.
 	maxPattern = 10_000
 )
 
-func (h *Handler) openLedgers() {
-	l := &h.Config.Limits
-	h.producers = newLedger("max.producer.ids.per.client", l.ProducerIDs, h.producerPlaceSize, l.Reached)
-	h.groupBytes = newLedger("max.group.bytes.per.client", l.GroupBytes, func(id string) int { return h.Groups.Size(id) }, l.Reached)
-	h.transactionalIDs = newLedger("max.transactional.ids.per.client", l.TransactionalIDs, func(id string) int {
-		if exists, _ := h.Transactions.Exists(id); exists {
-			return idWeight(id)
-		}
-		return 0
-	}, l.Reached)
-}
-
-// idWeight lets a long transactional id count as several.
-func idWeight(id string) int { return 1 + len(id)/256 }
-
-// limited applies the limits to a request that is authorized. The handlers of Produce and of commits
+// limited applies the limits to a request that is authorized. The handlers of commits
 // do that themselves.
 func limited(serve serveFunc) serveFunc {
 	return func(h *Handler, ctx context.Context, request *wire.Request, respond wire.Responder) {
@@ -63,13 +41,6 @@ func limited(serve serveFunc) serveFunc {
 
 func (h *Handler) checkLimits(request *wire.Request) *kerr.Error {
 	switch r := request.Body.(type) {
-	case *kmsg.InitProducerIDRequest:
-		if id := r.TransactionalID; id != nil && h.transactionalIDs != nil {
-			if exists, err := h.Transactions.Exists(*id); !exists && err == nil {
-				request.Conn.Penalize(growthPenalty)
-				return h.transactionalIDs.charge(request.Conn.Client(), *id, idWeight(*id), h.Now())
-			}
-		}
 	case *kmsg.ListTransactionsRequest:
 		return checkPattern(r.TransactionalIDPattern)
 	case *kmsg.JoinGroupRequest:
@@ -86,36 +57,6 @@ func (h *Handler) checkLimits(request *wire.Request) *kerr.Error {
 		return h.chargeGroup(request, r.Group, r)
 	}
 	return nil
-}
-
-// chargeGroup charges the client for the memory that body adds to a group.
-func (h *Handler) chargeGroup(request *wire.Request, group string, body kmsg.Request) *kerr.Error {
-	if h.groupBytes == nil {
-		return nil
-	}
-	bytes, members := h.Groups.Growth(group, request.ClientID, body)
-	if bytes <= 0 {
-		return nil
-	}
-	err := h.groupBytes.charge(request.Conn.Client(), group, bytes, h.Now())
-	if request.Conn.Penalize(growthPenalty); err == nil {
-		request.Conn.Penalize(time.Duration(members) * memberPenalty)
-	}
-	return err
-}
-
-// admitOffsets reports whether the client may commit offsets. Otherwise it calls refuse with the error
-// codes of the partitions.
-func (h *Handler) admitOffsets(request *wire.Request, group string, topics []kmsg.OffsetCommitRequestTopic, refuse func(codes []int16)) bool {
-	err := h.chargeGroup(request, group, &kmsg.OffsetCommitRequest{Topics: topics})
-	if err != nil {
-		partitions := 0
-		for _, t := range topics {
-			partitions += len(t.Partitions)
-		}
-		refuse(slices.Repeat([]int16{err.Code}, partitions))
-	}
-	return err == nil
 }
 
 // checkPattern refuses a regular expression that is short but expensive, such as many (a|b){1000}.

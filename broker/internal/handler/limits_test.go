@@ -11,29 +11,26 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-func TestLedger(t *testing.T) {
-	exists, now := map[int]int{}, time.Unix(1000, 0)
-	l := newLedger("limit", 2, func(key int) int { return exists[key] }, func(string, wire.Client) {})
-	expect := func(why string, client, key int, want bool) {
-		t.Helper()
-		if err := l.charge(wire.Client{Principal: fmt.Sprint(client)}, key, 1, now); (err == nil) != want {
-			t.Fatalf("%s: %v", why, err)
+func TestGroupMemory(t *testing.T) {
+	var m groupMemory
+	sizes, now := map[string]int{}, time.Unix(1000, 0)
+	// fill creates groups of 10 bytes until the client is refused, and returns their number.
+	fill := func(user string) (groups int) {
+		for m.grow(wire.Client{Principal: user}, fmt.Sprint(user, len(sizes)), 10, 1000, now, func(group string) int { return sizes[group] }) {
+			sizes[fmt.Sprint(user, len(sizes))] = 10
+			groups++
 		}
+		return groups
 	}
-	expect("first", 0, 1, true)
-	expect("second", 0, 2, true)
-	expect("both are being created", 0, 3, false)
-	exists[1], exists[2], now = 1, 1, now.Add(recountPause)
-	expect("both exist", 0, 3, false)
-	exists[1], now = 0, now.Add(recountPause)
-	expect("one has expired", 0, 3, true)
-	for client := 1; client <= 2*fullClients-2; client++ {
-		expect("other clients", client, 4, true)
+	if first, second := fill("a"), fill("b"); first != 50 || second != 25 {
+		t.Errorf("the clients got %d and %d groups, want half of what was free", first, second)
 	}
-	expect("the broker is full", 100, 5, false)
-	now = now.Add(recountPause)
-	if expect("the others have created nothing", 100, 5, true); len(l.accounts) != 2 {
-		t.Errorf("%d accounts are left", len(l.accounts))
+	if now = now.Add(recountPause); fill("a") != 0 {
+		t.Error("a recount has made room although all groups exist")
+	}
+	clear(sizes)
+	if now = now.Add(recountPause); fill("b") != 50 || len(m.groups) != 50 {
+		t.Errorf("%d groups are counted after the old ones were deleted", len(m.groups))
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 // ListConfigResources (key 74), versions 0 and 1: KIP-1000, KIP-1142. This broker has no
-// configurations of client metrics and loggers.
+// configurations of client metrics.
 
 // Types of resources besides topics and brokers.
 const (
@@ -50,10 +50,10 @@ func listConfigResources(h *Handler, _ context.Context, request *wire.Request, r
 			add(topics, t.Name)
 		}
 	}
-	if slices.Contains(wanted, brokers) {
+	for _, kind := range []int8{brokers, brokerLoggerResource} {
 		for _, b := range image.Brokers() {
-			if !b.Fenced {
-				add(brokers, strconv.Itoa(int(b.ID)))
+			if !b.Fenced && slices.Contains(wanted, kind) {
+				add(kind, strconv.Itoa(int(b.ID)))
 			}
 		}
 	}

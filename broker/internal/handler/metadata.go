@@ -56,6 +56,7 @@ func metadataNamesAllowed(body *kmsg.MetadataRequest) bool {
 
 func newMetadataResponse(image *metadata.Image, who authorize.Caller, body *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	response := body.ResponseKind().(*kmsg.MetadataResponse)
+	response.ThrottleMillis = who.Request().ThrottleMillis
 	brokers := image.Brokers()
 	for i := range brokers {
 		if e, ok := endpointOf(&brokers[i], who.Request().Conn.Listener); ok && !brokers[i].Fenced {
@@ -229,7 +230,7 @@ type metadataKey struct {
 
 // allTopics returns the encoded response for all topics.
 func (h *Handler) allTopics(image *metadata.Image, who authorize.Caller, body *kmsg.MetadataRequest) []byte {
-	if !who.Unrestricted() {
+	if !who.Unrestricted() || who.Request().ThrottleMillis > 0 {
 		return encodeAllTopics(image, who, body)
 	}
 	c := h.cached.Load()

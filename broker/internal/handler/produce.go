@@ -29,16 +29,14 @@ const adminClientID = "__admin_client"
 
 // produceOp is a Produce request in progress.
 type produceOp struct {
-	h        *Handler
-	request  *wire.Request
-	respond  wire.Responder
-	acks     int16
-	response *kmsg.ProduceResponse
-	flat     []kmsg.ProduceResponseTopicPartition // of all topics; the tag of an append is its index here
-	waiting  atomic.Int32                         // appends without a result, plus one until all were started
-	unpacked int64                                // bytes that validation has decompressed
-	invalid  bool                                 // whether a batch was refused because of its bytes
-	noTurn   bool                                 // whether a batch got no turn, so the connection is closed
+	h         *Handler
+	request   *wire.Request
+	respond   wire.Responder
+	acks      int16
+	response  *kmsg.ProduceResponse
+	flat      []kmsg.ProduceResponseTopicPartition // of all topics; the tag of an append is its index here
+	waiting   atomic.Int32                         // appends without a result, plus one until all were started
+	unwritten atomic.Int32                         // transactional batches that wait to be verified, plus one until all appends were started
 }
 
 func produce(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
@@ -72,14 +70,13 @@ func produce(h *Handler, _ context.Context, request *wire.Request, respond wire.
 			tag++
 		}
 	}
-	op.penalize()
+	op.written()
 	op.done()
 }
 
 func newProduceOp(h *Handler, request *wire.Request, body *kmsg.ProduceRequest, respond wire.Responder) *produceOp {
 	op := &produceOp{h: h, request: request, respond: respond, acks: body.Acks}
 	op.response = body.ResponseKind().(*kmsg.ProduceResponse)
-	op.response.ThrottleMillis = request.ThrottleMillis
 	n := 0
 	for i := range body.Topics {
 		n += len(body.Topics[i].Partitions)
@@ -96,6 +93,7 @@ func newProduceOp(h *Handler, request *wire.Request, body *kmsg.ProduceRequest, 
 		n += count
 	}
 	op.waiting.Store(int32(n) + 1)
+	op.unwritten.Store(1)
 	return op
 }
 
@@ -110,7 +108,6 @@ func (op *produceOp) append(body *kmsg.ProduceRequest, name string, id metadata.
 		return
 	}
 	if err := checkProduced(body.Version, p.Records); err != nil {
-		op.invalid = true
 		op.refuse(tag, produceError(err), err.Error())
 		return
 	}
@@ -119,9 +116,11 @@ func (op *produceOp) append(body *kmsg.ProduceRequest, name string, id metadata.
 		op.refuse(tag, err, "")
 		return
 	}
-	if err := op.admit(partition, id, p.Partition, p.Records); err != nil {
-		op.refuse(tag, err, err.Description)
-		return
+	if !op.h.Config.Limits.TrustBatches {
+		if err := partition.Validate(p.Records, op.request.Conn.Line); err != nil {
+			op.refuse(tag, err, err.Description)
+			return
+		}
 	}
 	if record.Batch(p.Records).IsTransactional() {
 		op.appendTransactional(body, name, id, partition, p, tag, deadline)
@@ -193,6 +192,14 @@ func (op *produceOp) Appended(tag int, err *kerr.Error, baseOffset, logAppendTim
 	p.ErrorCode = errorCode(err)
 	p.BaseOffset, p.LogAppendTime, p.LogStartOffset = baseOffset, logAppendTime, logStart
 	op.done()
+}
+
+// written counts a part of the request whose records are in the log or refused. After the last one, the request only
+// waits for disks and replicas. That can take long, so its memory must be free for other requests meanwhile.
+func (op *produceOp) written() {
+	if op.unwritten.Add(-1) == 0 && op.request.Frame != nil {
+		op.request.Frame.ReleaseRecords()
+	}
 }
 
 // done counts a finished part of the request. The last one sends the response.

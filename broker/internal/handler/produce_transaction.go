@@ -63,6 +63,7 @@ func (op *produceOp) appendTransactional(body *kmsg.ProduceRequest, name string,
 	a := &transactionalAppend{op: op, partition: partition, id: *body.TransactionID, topic: name, batch: batch, acks: body.Acks,
 		deadline: deadline, tag: tag, tries: verifyTries, add: body.Version >= implicitAddVersion,
 		place: producerPlace{id, p.Partition, batch.ProducerID()}}
+	op.unwritten.Add(1)
 	v := &op.h.verifying
 	v.mu.Lock()
 	if v.queues == nil {
@@ -84,7 +85,11 @@ func (h *Handler) appendWaiting(place producerPlace) {
 	defer v.mu.Unlock()
 	for queue := v.queues[place]; len(queue) > 0; queue = v.queues[place] {
 		v.mu.Unlock()
-		settled := queue[0].try()
+		a := queue[0]
+		settled := a.try()
+		if settled {
+			a.op.written()
+		}
 		v.mu.Lock()
 		if !settled {
 			return
@@ -123,6 +128,7 @@ func (a *transactionalAppend) try() bool {
 			return
 		}
 		a.op.refuse(a.tag, a.refusal(err), "")
+		a.op.written()
 		h.skipWaiting(place)
 	})
 	return false

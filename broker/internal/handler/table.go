@@ -56,12 +56,12 @@ var apis = []api{
 	{37, 0, 3, mutation(3, decide)}, // CreatePartitions: KIP-195
 	{42, 0, 3, deleteGroups},        // KIP-229
 	{43, 0, 2, decide},              // ElectLeaders: KIP-183, KIP-460
-	{44, 0, 1, forward},             // IncrementalAlterConfigs: KIP-339
-	{45, 0, 1, decide},              // AlterPartitionReassignments: KIP-455, KIP-860
+	{44, 0, 1, incrementalAlterConfigs},
+	{45, 0, 1, decide}, // AlterPartitionReassignments: KIP-455, KIP-860
 	{46, 0, 0, listPartitionReassignments},
 	{47, 0, 0, offsetDelete},         // KIP-496
 	{48, 0, 1, describeClientQuotas}, // KIP-546
-	{49, 0, 1, alterList},            // AlterClientQuotas: KIP-546
+	{49, 0, 1, forward},              // AlterClientQuotas: KIP-546
 	{50, 0, 0, describeUserSCRAMCredentials},
 	{51, 0, 0, forward}, // AlterUserScramCredentials: KIP-554
 	{55, 0, 2, forward}, // DescribeQuorum: KIP-595, KIP-836, KIP-853

@@ -39,6 +39,8 @@ func (h *Handler) throttle(kind metadata.QuotaKind, request *wire.Request) (thro
 		until = &request.Conn.Throttled.Produce
 	case metadata.FetchQuota:
 		until = &request.Conn.Throttled.Fetch
+	case metadata.RequestQuota:
+		until = &request.Conn.Throttled.Request
 	}
 	return throttle{account, h, until}, true
 }
@@ -76,19 +78,33 @@ func (t throttle) postpone(ctx context.Context, request *wire.Request, respond w
 	return true
 }
 
-// AdmitProduce charges a Produce request to its quota and returns 0. Or it returns a time after which
-// the server must ask again. The server waits, because it must also stop reading meanwhile. A
-// request without a Body is not charged.
-func (h *Handler) AdmitProduce(request *wire.Request) time.Duration {
-	t, ok := h.throttle(metadata.ProduceQuota, request)
-	if !ok {
-		return 0
+// Admit applies request_percentage, and producer_byte_rate to a Produce request. It returns 0, or a time after which
+// the server must ask again. The server waits, because it must also stop reading meanwhile. A request without a Body is
+// not charged.
+func (h *Handler) Admit(request *wire.Request) (wait time.Duration) {
+	work, timed := h.throttle(metadata.RequestQuota, request)
+	if timed {
+		wait = work.wait()
 	}
-	wait := t.wait()
-	if wait == 0 && request.Body != nil {
-		request.ThrottleMillis = t.charge(request.Size)
+	if wait == 0 && request.Key == wire.ProduceKey {
+		if bytes, ok := h.throttle(metadata.ProduceQuota, request); ok {
+			if wait = bytes.wait(); wait == 0 && request.Body != nil {
+				request.ThrottleMillis = bytes.charge(request.Size)
+			}
+		}
+	}
+	if timed && wait == 0 && request.Body != nil {
+		// The time of this request is known only afterwards, so its response reports the debt of the earlier ones.
+		request.Timed, request.ThrottleMillis = true, max(request.ThrottleMillis, work.charge(0))
 	}
 	return wait
+}
+
+// Worked charges the time that a request has taken to request_percentage (KIP-124).
+func (h *Handler) Worked(request *wire.Request, took time.Duration) {
+	if account, ok := h.Quotas.Account(metadata.RequestQuota, request.Conn.Principal, request.ClientID); ok {
+		account.Use(int(took.Microseconds()) + 1)
+	}
 }
 
 // mutation applies the quota for created and deleted partitions to an API (KIP-599). From the version

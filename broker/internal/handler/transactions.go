@@ -14,9 +14,7 @@ import (
 // block.
 type Transactions interface {
 	// InitProducerID gets only requests with a transactional id.
-	InitProducerID(r *kmsg.InitProducerIDRequest, respond func(*kmsg.InitProducerIDResponse))
-	// Exists reports whether a transactional id exists, or returns why this node does not know.
-	Exists(id string) (bool, *kerr.Error)
+	InitProducerID(r *kmsg.InitProducerIDRequest, client wire.Client, respond func(*kmsg.InitProducerIDResponse))
 	// AddPartitions adds partitions to a transaction. byBroker reports that a broker adds them when it
 	// receives records (KIP-890).
 	AddPartitions(r *kmsg.AddPartitionsToTxnRequestTransaction, byBroker bool, done func(*kerr.Error))

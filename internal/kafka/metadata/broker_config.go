@@ -36,6 +36,9 @@ func makeDynamicKeys() []DynamicKey {
 		keys = append(keys, DynamicKey{ConfigKey: ConfigKey{Name: name, Type: IntConfig, Default: standard,
 			Doc: "Size of a thread pool or buffer of Kafka.", Unused: "Leat has no such pool or buffer"}})
 	}
+	for _, k := range limitKeys {
+		keys = append(keys, DynamicKey{ConfigKey: k})
+	}
 	for _, k := range topicKeys {
 		for _, s := range k.Synonyms {
 			key := DynamicKey{ConfigKey: k, topicDefault: true, ClusterOnly: s.Name == "min.insync.replicas" || s.Name == "unclean.leader.election.enable"}

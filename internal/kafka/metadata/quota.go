@@ -19,10 +19,11 @@ const (
 	FetchQuota                       // bytes per second (KIP-13)
 	MutationQuota                    // created and deleted partitions per second (KIP-599)
 	ConnectionQuota                  // new connections per second (KIP-612)
+	RequestQuota                     // percent of one CPU for handling requests (KIP-124)
 	QuotaKinds                       // the number of kinds
 )
 
-var quotaKeys = [QuotaKinds]string{"producer_byte_rate", "consumer_byte_rate", "controller_mutation_rate", "connection_creation_rate"}
+var quotaKeys = [QuotaKinds]string{"producer_byte_rate", "consumer_byte_rate", "controller_mutation_rate", "connection_creation_rate", "request_percentage"}
 
 // String returns the name of the quota in Kafka.
 func (k QuotaKind) String() string { return quotaKeys[k] }
@@ -227,11 +228,11 @@ func (c *QuotaChange) Validate() (QuotaKind, error) {
 	case !c.IP.IsZero() && kind != ConnectionQuota:
 		return 0, fmt.Errorf("unsupported quota %.100q for an IP address: use %s", c.Key, ConnectionQuota)
 	case c.IP.IsZero() && (kind < 0 || kind == ConnectionQuota):
-		return 0, fmt.Errorf("unsupported quota %.100q for users and client ids: use %s, %s or %s", c.Key, ProduceQuota, FetchQuota, MutationQuota)
+		return 0, fmt.Errorf("unsupported quota %.100q for users and client ids: use %s, %s, %s or %s", c.Key, ProduceQuota, FetchQuota, RequestQuota, MutationQuota)
 	case c.Value == nil:
 	case !(*c.Value > 0) || math.IsInf(*c.Value, 0):
 		return 0, fmt.Errorf("invalid %s %v: use a number above 0", kind, *c.Value)
-	case kind != MutationQuota && (*c.Value != math.Trunc(*c.Value) || *c.Value > math.MaxInt64):
+	case kind != MutationQuota && kind != RequestQuota && (*c.Value != math.Trunc(*c.Value) || *c.Value > math.MaxInt64):
 		return 0, fmt.Errorf("invalid %s %v: use an integer of at most 64 bits", kind, *c.Value)
 	}
 	return kind, nil

@@ -1,12 +1,9 @@
 package wire
 
-import (
-	"net/netip"
-	"time"
-)
+import "net/netip"
 
-// Client is what per-client limits apply to: a user at an address. It does not include the client
-// id, because a client can choose any.
+// Client is a user at an address. It can be many programs behind one proxy, so it only decides which connections give way
+// when a resource of the broker is short. It does not include the client id, because a client can choose any.
 type Client struct {
 	Principal string
 	IP        netip.Addr
@@ -14,9 +11,3 @@ type Client struct {
 
 // Client returns the client of the connection.
 func (c *Conn) Client() Client { return Client{c.Principal, c.IP()} }
-
-// Penalize makes the connection wait for d, because its request was invalid or expensive.
-func (c *Conn) Penalize(d time.Duration) { c.penalty.Add(int64(d)) }
-
-// TakePenalty returns the sum of the penalties since its last call.
-func (c *Conn) TakePenalty() time.Duration { return time.Duration(c.penalty.Swap(0)) }

@@ -19,6 +19,19 @@ func PeekKey(prefix []byte) int16 { return int16(binary.BigEndian.Uint16(prefix)
 // The caller sets Conn. The byte slices of Body alias the frame. Like Kafka, Decode ignores bytes
 // after the body.
 func (t *Table) Decode(frame []byte) (*Request, error) {
+	r, err := t.Check(frame)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.DecodeBody(); err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+// Check is the first half of [Table.Decode]: it checks the frame and leaves Body empty. A decoded body can be many times
+// larger than its frame, so a server waits for [Request.Decoded] bytes of memory before it calls [Request.DecodeBody].
+func (t *Table) Check(frame []byte) (*Request, error) {
 	if len(frame) < HeaderPrefix {
 		return nil, fmt.Errorf("%w of %d bytes: %w", ErrMalformed, len(frame), errShort)
 	}
@@ -40,17 +53,34 @@ func (t *Table) Decode(frame []byte) (*Request, error) {
 		return r, nil
 	}
 	r.Body.SetVersion(r.Version)
-	if err := t.decodeRest(r, frame[HeaderPrefix:]); err != nil {
-		return nil, fmt.Errorf("%w: %s version %d of %d bytes from client %.50q %w", ErrMalformed, Name(r.Key), r.Version, len(frame), r.ClientID, err)
+	if err := t.checkRest(r, frame[HeaderPrefix:]); err != nil {
+		return nil, r.malformed(err)
 	}
 	return r, nil
+}
+
+// DecodeBody fills Body after [Table.Check].
+func (r *Request) DecodeBody() error {
+	if r.Unsupported {
+		return nil
+	}
+	body := r.encoded
+	r.encoded = nil
+	if err := r.Body.ReadFrom(body); err != nil {
+		return r.malformed(err)
+	}
+	return nil
+}
+
+func (r *Request) malformed(err error) error {
+	return fmt.Errorf("%w: %s version %d of %d bytes from client %.50q %w", ErrMalformed, Name(r.Key), r.Version, r.Size, r.ClientID, err)
 }
 
 // clientIDField is the last field of the header. Its length is never compact.
 var clientIDField = field{kind: stringKind}
 
-// decodeRest decodes the client id, the tags of the header, and the body.
-func (t *Table) decodeRest(r *Request, rest []byte) error {
+// checkRest decodes the client id, and checks the tags of the header and the body.
+func (t *Table) checkRest(r *Request, rest []byte) error {
 	g := guard{rest: rest, version: r.Version}
 	n, err := g.length(&clientIDField, false)
 	if err != nil {
@@ -70,6 +100,6 @@ func (t *Table) decodeRest(r *Request, rest []byte) error {
 	if err := g.structure(root); err != nil {
 		return err
 	}
-	r.Decoded = g.memory
-	return r.Body.ReadFrom(body)
+	r.Decoded, r.encoded = g.memory, body
+	return nil
 }

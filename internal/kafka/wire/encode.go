@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // ErrEncode means that a handler returned an invalid response.
@@ -26,6 +28,9 @@ func AppendResponse(dst []byte, request *Request, r *Response) ([]byte, error) {
 			return dst[:start], fmt.Errorf("%w: %s version %d answered with %s version %d", ErrEncode,
 				Name(request.Key), request.Body.GetVersion(), Name(r.Body.Key()), r.Body.GetVersion())
 		}
+		if request.ThrottleMillis > 0 {
+			raiseThrottle(r.Body, request.ThrottleMillis)
+		}
 		dst = r.Body.AppendTo(dst)
 	}
 	for i := range r.Chunks {
@@ -37,6 +42,17 @@ func AppendResponse(dst []byte, request *Request, r *Response) ([]byte, error) {
 	}
 	binary.BigEndian.PutUint32(dst[start:], uint32(size))
 	return dst, nil
+}
+
+// raiseThrottle makes the throttle time of a response at least millis, if its API has one.
+func raiseThrottle(response kmsg.Response, millis int32) {
+	if r, ok := response.(interface {
+		kmsg.ThrottleResponse
+		kmsg.SetThrottleResponse
+	}); ok {
+		own, _ := r.Throttle()
+		r.SetThrottle(max(own, millis))
+	}
 }
 
 // Empty reports whether nothing must be sent.

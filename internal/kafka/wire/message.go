@@ -4,6 +4,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,7 +22,7 @@ type Header struct {
 // Request is a decoded request.
 //
 // The byte slices in Body alias the received frame. For Produce they are valid until the Responder
-// is called, because the buffer is reused. For all other APIs they stay valid and keep the frame in
+// or [Frame.ReleaseRecords] is called, because the buffer is reused. For all other APIs they stay valid and keep the frame in
 // memory.
 type Request struct {
 	Header
@@ -31,10 +32,22 @@ type Request struct {
 	// Unsupported means that this is an ApiVersions request with a version that is not supported.
 	// Body is then empty and at version 0, the version of the response (KIP-511).
 	Unsupported bool
-	// ThrottleMillis is the throttle time for the response to a Produce request.
+	// Timed means that a quota is charged with the time that the request takes.
+	Timed bool
+	// ThrottleMillis is the least throttle time of the response. [AppendResponse] sets it in a response with a Body.
 	ThrottleMillis int32
 	Conn           *Conn
-	Size           int // of the frame in bytes, without the size field
+	Size           int   // of the frame in bytes, without the size field
+	Frame          Frame // nil if the request did not come from a server
+
+	encoded []byte // the body, between Table.Check and DecodeBody
+}
+
+// Frame is the memory in which a request has arrived.
+type Frame interface {
+	// ReleaseRecords frees a Produce request before its response. The handler calls it at most once, and must not use
+	// the topics of the request afterwards.
+	ReleaseRecords()
 }
 
 // Response is the answer to a request. Either Body or Chunks is set, or neither if nothing is sent,
@@ -98,16 +111,13 @@ type Conn struct {
 
 	// Throttled has the times before which quotas allow no further request of each kind. They need no
 	// lock, because a connection admits the requests of a kind one at a time.
-	Throttled struct{ Produce, Fetch, Mutation time.Time }
+	Throttled struct{ Produce, Fetch, Mutation, Request time.Time }
 
-	// AwaitTurn lets a handler wait before expensive work, and EndTurn reports the penalty for that work. The next turn
-	// of the client begins when the penalty is over. If AwaitTurn reports false, it has closed the connection. Both are
-	// nil if nothing limits the client. EndTurn does nothing without a turn.
-	AwaitTurn func() bool
-	EndTurn   func(penalty time.Duration)
+	// Line is shared by the connections of a [Client]. A handler holds it while it waits for something that all clients
+	// compete for. So each client has one place in that queue, however many connections it has. It may be nil.
+	Line *sync.Mutex
 
 	software atomic.Pointer[Software]
-	penalty  atomic.Int64
 }
 
 // IP returns the address of the client without a zone. It is invalid for a connection in memory.

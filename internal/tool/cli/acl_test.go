@@ -33,7 +33,7 @@ func TestACLAndQuotaCommands(t *testing.T) {
 		{"quota remove --user a --default-client-id controller_mutation_rate", "<default>"},
 		{"quota list", "SECOND ip=::2 connection_creation_rate 5 user=a client-id=<default> producer_byte_rate 1048576"},
 		{"quota list --default-user", "PER SECOND"},
-		{"quota set --user a request_percentage=5", "or controller_mutation_rate"},
+		{"quota set --user a request_rate=5", "or controller_mutation_rate"},
 		{"quota set --user a controller_mutation_rate=NaN", "use a number above 0"},
 		{"quota set producer_byte_rate=5", "--default-user"},
 	} {

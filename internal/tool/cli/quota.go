@@ -39,6 +39,7 @@ func quotaSet(c *connection) *cobra.Command {
 
   producer_byte_rate        bytes that a user or client id writes
   consumer_byte_rate        bytes that a user or client id reads
+  request_percentage        percent of one CPU for the requests of a user or client id
   controller_mutation_rate  partitions that a user or client id creates and deletes
   connection_creation_rate  connections that an IP address opens`,
 		Example: `  leat quota set --user shop producer_byte_rate=10MiB

@@ -8,7 +8,6 @@ package authorize
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -48,7 +47,6 @@ func (a *Authorizer) Guard(key int16, serve Serve) Serve {
 	return func(ctx context.Context, request *wire.Request, respond wire.Responder) {
 		s := &screening{a.Caller(request), wire.Screening{Request: request.Body, Respond: respond}}
 		if err := check(s, request.Body); err != nil {
-			request.Conn.Penalize(time.Duration(request.Size>>10) * denialPenalty) // for decoding it
 			respond(wire.Response{Body: wire.Denial(request.Body, err)})
 			return
 		}

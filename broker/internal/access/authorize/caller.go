@@ -2,7 +2,6 @@ package authorize
 
 import (
 	"slices"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -94,15 +93,11 @@ func (c Caller) May(operation kmsg.ACLOperation, resource kmsg.ACLResourceType, 
 	return c.acls.Allow(&access, name)
 }
 
-// denialPenalty slows down clients that repeat denied requests without a pause.
-const denialPenalty = 100 * time.Microsecond
-
 // Needs returns nil if an operation is allowed. Otherwise it audits the denial and returns its error.
 func (c Caller) Needs(operation kmsg.ACLOperation, resource kmsg.ACLResourceType, name string) *kerr.Error {
 	if c.acls == nil || c.May(operation, resource, name) {
 		return nil
 	}
-	c.request.Conn.Penalize(denialPenalty)
 	err := resources[resource].denial
 	operation, resource, name = required(operation, resource, name)
 	c.authorizer.Audit.Denied(AuditClient(c.request), wire.Name(c.request.Key), operation.String(), resource.String(), name)

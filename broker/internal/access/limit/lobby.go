@@ -23,7 +23,7 @@ const (
 //
 // The zero value is empty. It is safe for concurrent use.
 type Lobby struct {
-	suspects Suspects
+	suspects suspects
 
 	mu    sync.Mutex
 	conns []*Conn // oldest first

@@ -71,11 +71,11 @@ func TestHandshakesOfSuspectsAreLimited(t *testing.T) {
 				c := l.Enter(near)
 				defer c.Close()
 				if hasNode {
-					l.suspects.Record(c.host, true)
+					l.suspects.record(c.host, true)
 				}
 				_, _ = c.Handshake(config)
 			}
-			for range SuspectFailures {
+			for range suspectFailures {
 				attempt()
 			}
 			var all sync.WaitGroup
@@ -83,7 +83,7 @@ func TestHandshakesOfSuspectsAreLimited(t *testing.T) {
 				all.Go(attempt)
 			}
 			all.Wait()
-			if got := expensive.Load() - SuspectFailures; got != want {
+			if got := expensive.Load() - suspectFailures; got != want {
 				t.Errorf("with a node on the host: %v: %d handshakes began, want %d", hasNode, got, want)
 			}
 		})
@@ -91,9 +91,9 @@ func TestHandshakesOfSuspectsAreLimited(t *testing.T) {
 }
 
 func TestHistoriesAreLimited(t *testing.T) {
-	var s Suspects
+	var s suspects
 	for n := range 2 * maxHistories {
-		s.Record(hostOf(&net.TCPAddr{IP: net.IPv4(10, 0, byte(n>>8), byte(n))}), false)
+		s.record(hostOf(&net.TCPAddr{IP: net.IPv4(10, 0, byte(n>>8), byte(n))}), false)
 	}
 	if n := len(s.hosts); n != maxHistories {
 		t.Errorf("%d hosts are remembered", n)

@@ -26,7 +26,7 @@ func (c *Conn) Handshake(config *tls.Config) (*tls.Conn, error) {
 	}})
 	err := conn.Handshake()
 	if attempted {
-		c.lobby.suspects.Record(c.host, err == nil)
+		c.lobby.suspects.record(c.host, err == nil)
 	}
 	return conn, err
 }
@@ -34,7 +34,7 @@ func (c *Conn) Handshake(config *tls.Config) (*tls.Conn, error) {
 // awaitSlot delays a suspect. One without a slot waits too, because it would otherwise retry at once.
 func (c *Conn) awaitSlot() error {
 	suspects, latest := &c.lobby.suspects, time.Now().Add(longestWait)
-	slot, suspect := suspects.Reserve(c.host, handshakeInterval, latest)
+	slot, suspect := suspects.reserve(c.host, handshakeInterval, latest)
 	if !suspect {
 		return nil
 	}
@@ -43,7 +43,7 @@ func (c *Conn) awaitSlot() error {
 	case <-c.gone:
 		return net.ErrClosed
 	}
-	if slot.After(latest) && suspects.Contains(c.host) { // another handshake may have succeeded meanwhile
+	if slot.After(latest) && suspects.contains(c.host) { // another handshake may have succeeded meanwhile
 		return errSuspect
 	}
 	return nil

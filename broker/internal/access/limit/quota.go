@@ -22,6 +22,9 @@ const (
 	maxDelay = math.MaxInt32 * time.Millisecond
 	// maxConnectionDelay is how long a new connection may wait before it is closed instead (KIP-612).
 	maxConnectionDelay = time.Second
+	// maxRequestDelay is the longest delay for request_percentage, as in Kafka. It also applies to heartbeats, and a
+	// longer one would end the sessions of consumers.
+	maxRequestDelay = time.Second
 )
 
 // MeterConfig configures a [Meter]. All fields are required.
@@ -89,6 +92,9 @@ func (m *Meter) Account(kind metadata.QuotaKind, principal, clientID string) (Ac
 	}
 	_, user, _ := strings.Cut(principal, ":")
 	rate, clients := quotas.ForClient(kind, user, clientID)
+	if kind == metadata.RequestQuota {
+		rate *= 10_000 // from percent to microseconds per second
+	}
 	if clients.User.Default {
 		clients.User = metadata.QuotaName{Name: user}
 	}
@@ -122,16 +128,22 @@ func (a Account) Burst() float64 { return a.rate * a.meter.cfg.Burst[a.key.kind]
 // Delay returns the time until the account has no debt.
 func (a Account) Delay() time.Duration { return a.Use(0) }
 
-// Use takes an amount, or gives it back if it is negative. It returns the new [Account.Delay].
+// Use takes an amount, or gives it back if it is negative. It returns the new [Account.Delay]. The amount of
+// request_percentage is in microseconds.
 func (a Account) Use(amount int) time.Duration {
 	m := a.meter
 	m.mu.Lock()
 	now := m.cfg.Now()
 	b := m.bucket(a.key, now)
 	*b = bucket{used: max(0, b.usedAt(now)+float64(amount)), rate: a.rate, at: now}
+	longest := maxDelay
+	if a.key.kind == metadata.RequestQuota {
+		// The measured time includes stalls of the disk, for which a client must not pay for hours.
+		b.used, longest = min(b.used, 2*a.Burst()), maxRequestDelay
+	}
 	debt := max(0, b.used-a.Burst())
 	m.mu.Unlock()
-	delay := time.Duration(math.Ceil(min(debt/a.rate, maxDelay.Seconds())*1000)) * time.Millisecond
+	delay := time.Duration(math.Ceil(min(debt/a.rate, longest.Seconds())*1000)) * time.Millisecond
 	if delay > 0 && amount > 0 {
 		m.cfg.Throttled(a.key.kind, a.key.clients, delay)
 	}

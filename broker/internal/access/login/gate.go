@@ -9,8 +9,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/leatlog/leat/broker/internal/access/limit"
 )
 
 // The reasons for which a gate ends a login.
@@ -34,18 +32,21 @@ const (
 // Gate limits the number, the duration and the CPU time of logins. It shares places and CPU time equally
 // between hosts, so that a flood from one host does not lock out the others. It is safe for concurrent use.
 type Gate struct {
+	turn   chan struct{} // held while waiting for CPU time
+	vacant chan struct{} // wakes one call of Await when a place becomes free
+
+	mu     sync.Mutex
+	limits *gateLimits // for new logins
+	hosts  map[netip.Prefix]*host
+	count  int
+	paid   time.Time // when the CPU time that was used so far is within the limit
+}
+
+type gateLimits struct {
 	places  int
 	timeout time.Duration
 	cores   float64
-	turn    chan struct{} // held while waiting for CPU time
 	workers chan struct{} // held during work, so that logins never occupy all CPUs at once
-
-	suspects limit.Suspects
-
-	mu    sync.Mutex
-	hosts map[netip.Prefix]*host
-	count int
-	paid  time.Time // when the CPU time that was used so far is within the limit
 }
 
 type host struct {
@@ -56,8 +57,16 @@ type host struct {
 // NewGate returns a gate for a number of concurrent logins. Together they use at most cores seconds of
 // CPU time per second.
 func NewGate(places int, timeout time.Duration, cores float64) *Gate {
-	return &Gate{places: places, timeout: timeout, cores: cores, turn: make(chan struct{}, 1), hosts: map[netip.Prefix]*host{},
-		workers: make(chan struct{}, int(math.Ceil(cores)))}
+	g := &Gate{turn: make(chan struct{}, 1), vacant: make(chan struct{}), hosts: map[netip.Prefix]*host{}}
+	g.SetLimits(places, timeout, cores)
+	return g
+}
+
+// SetLimits changes the arguments of [NewGate] for further logins.
+func (g *Gate) SetLimits(places int, timeout time.Duration, cores float64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.limits = &gateLimits{places, timeout, cores, make(chan struct{}, int(math.Ceil(cores)))}
 }
 
 // Ticket is the place of one login. Its methods are not safe for concurrent use.
@@ -66,6 +75,7 @@ type Ticket struct {
 	Context context.Context
 
 	gate    *Gate
+	limits  *gateLimits
 	network netip.Prefix
 	host    *host
 	entered time.Time
@@ -73,8 +83,6 @@ type Ticket struct {
 	release *time.Timer // frees the worker; nil before the first Work
 	cancel  context.CancelCauseFunc
 	timer   *time.Timer
-
-	needsSlot bool // see SlowSuspect
 
 	// The lock of the gate guards these.
 	queued bool          // whether Work waits now
@@ -94,7 +102,7 @@ func (g *Gate) Enter(ctx context.Context, client net.Addr) (*Ticket, error) {
 	network := networkOf(client)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.count >= g.places && !g.evictFor(network) {
+	if g.count >= g.limits.places && !g.evictFor(network) {
 		return nil, ErrCrowded
 	}
 	h := g.hosts[network]
@@ -102,12 +110,32 @@ func (g *Gate) Enter(ctx context.Context, client net.Addr) (*Ticket, error) {
 		h = &host{turn: make(chan struct{}, 1)}
 		g.hosts[network] = h
 	}
-	t := &Ticket{gate: g, network: network, host: h, entered: time.Now()}
+	t := &Ticket{gate: g, limits: g.limits, network: network, host: h, entered: time.Now()}
 	t.Context, t.cancel = context.WithCancelCause(ctx)
-	t.timer = time.AfterFunc(g.timeout, func() { t.cancel(ErrTimeout) })
+	t.timer = time.AfterFunc(g.limits.timeout, func() { t.cancel(ErrTimeout) })
 	h.tickets = append(h.tickets, t)
 	g.count++
 	return t, nil
+}
+
+// Await is [Gate.Enter], but waits for a place for as long as a login may take. After a restart of the broker, thousands
+// of clients can connect at once.
+func (g *Gate) Await(ctx context.Context, client net.Addr) (*Ticket, error) {
+	g.mu.Lock()
+	deadline := time.Now().Add(g.limits.timeout)
+	g.mu.Unlock()
+	for {
+		t, err := g.Enter(ctx, client)
+		if err == nil || !time.Now().Before(deadline) {
+			return t, err
+		}
+		select {
+		case <-g.vacant:
+		case <-time.After(min(patience, time.Until(deadline))): // a stalled login can lose its place by now
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
 }
 
 // evictFor ends the oldest login of the host with the most, and reports whether it did. It spares a
@@ -151,7 +179,7 @@ func (g *Gate) Pending() int {
 func (t *Ticket) Work() error {
 	t.Pause()
 	defer t.dequeue(t.enqueue())
-	if err := t.lockHost(); err != nil {
+	if err := t.take(t.host.turn); err != nil {
 		return err
 	}
 	defer func() { <-t.host.turn }()
@@ -159,15 +187,15 @@ func (t *Ticket) Work() error {
 		return err
 	}
 	defer func() { <-t.gate.turn }()
-	t.gate.workers <- struct{}{} // for at most longestWork
+	t.limits.workers <- struct{}{} // for at most longestWork
 	t.gate.mu.Lock()
 	wait := time.Until(t.gate.paid)
 	t.gate.mu.Unlock()
 	if err := Sleep(t.Context, wait); err != nil {
-		<-t.gate.workers
+		<-t.limits.workers
 		return err
 	}
-	t.working, t.release = time.Now(), time.AfterFunc(longestWork, func() { <-t.gate.workers })
+	t.working, t.release = time.Now(), time.AfterFunc(longestWork, func() { <-t.limits.workers })
 	return nil
 }
 
@@ -199,13 +227,13 @@ func (t *Ticket) Pause() {
 		return
 	}
 	g, now := t.gate, time.Now()
-	cost, limit := time.Duration(float64(now.Sub(t.working))/g.cores), time.Duration(float64(burst)/g.cores)
+	cost, limit := time.Duration(float64(now.Sub(t.working))/t.limits.cores), time.Duration(float64(burst)/t.limits.cores)
 	t.working = time.Time{}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.paid = now.Add(min(max(g.paid.Sub(now), -limit)+cost, limit))
 	if t.release != nil && t.release.Stop() {
-		<-g.workers
+		<-t.limits.workers
 	}
 }
 
@@ -216,7 +244,12 @@ func (t *Ticket) Leave() {
 	t.cancel(nil)
 	t.gate.mu.Lock()
 	defer t.gate.mu.Unlock()
-	t.gate.remove(t)
+	if t.gate.remove(t); t.gate.count < t.gate.limits.places {
+		select {
+		case t.gate.vacant <- struct{}{}:
+		default:
+		}
+	}
 }
 
 // Sleep waits for d. If ctx ends first, it returns the cause.

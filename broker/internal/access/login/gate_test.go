@@ -146,3 +146,26 @@ func TestGateAdmitsAReconnectStorm(t *testing.T) {
 		})
 	}
 }
+
+func TestLoginsWaitForAPlace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, began := NewGate(10, 10*time.Second, 1), time.Now()
+		var all sync.WaitGroup
+		for range 500 {
+			all.Go(func() {
+				ticket, err := g.Await(t.Context(), from("10.0.0.1"))
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				defer ticket.Leave()
+				if err := Sleep(ticket.Context, 10*time.Millisecond); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		if all.Wait(); time.Since(began) != 500*time.Millisecond {
+			t.Errorf("50 rounds of 10 ms took %v", time.Since(began))
+		}
+	})
+}

@@ -22,7 +22,7 @@ type Socket struct {
 // Guard calls login, which may read a number of bytes. It closes the connection if the login loses its
 // place or takes too long, or if ctx ends. Meanwhile no other goroutine may read or write.
 func (s *Socket) Guard(ctx context.Context, g *Gate, bytes int, login func(*Ticket) error) error {
-	t, err := g.Enter(ctx, s.RemoteAddr())
+	t, err := g.Await(ctx, s.RemoteAddr())
 	if err != nil {
 		return err
 	}

@@ -58,7 +58,7 @@ func (c *Controller) target(kind kmsg.ConfigResourceType, name string, count int
 		}
 		return configTarget{metadata.BrokerResource, strconv.Itoa(int(id)), c.image.BrokerConfig(int32(id))}, nil
 	case kmsg.ConfigResourceTypeBrokerLogger:
-		return configTarget{}, wire.Errorf(kerr.InvalidRequest, "The levels of loggers cannot be changed at run time. Set the level at the start.")
+		return configTarget{}, wire.Errorf(kerr.InvalidRequest, "AlterConfigs cannot change the level of a logger. Use IncrementalAlterConfigs.")
 	}
 	return configTarget{}, wire.Errorf(kerr.InvalidRequest, "Configurations of resource type %d are not supported by this version.", kind)
 }

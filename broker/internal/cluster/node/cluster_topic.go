@@ -52,7 +52,7 @@ func (c *clusterTopic) TransactionState(int64, int16) storage.TransactionState {
 }
 
 // Validate implements partition.Partition. Append refuses every batch.
-func (c *clusterTopic) Validate(record.Batch, func() bool) (int, *kerr.Error) { return 0, nil }
+func (c *clusterTopic) Validate(record.Batch, *sync.Mutex) *kerr.Error { return nil }
 
 // AppendVerified implements partition.Partition.
 func (c *clusterTopic) AppendVerified(_ []byte, _ uint32, acks int16, deadline time.Time, tag int, sink partition.AppendSink) bool {

@@ -30,9 +30,8 @@ func (s *Service) Size(groupID string) (bytes int) {
 }
 
 // Growth estimates by how many bytes a JoinGroup, SyncGroup, ConsumerGroupHeartbeat or OffsetCommit
-// request would enlarge a group. It is at most 0 for a request that only replaces what exists. For a
-// join, Growth also returns the number of members that it takes time for.
-func (s *Service) Growth(groupID, clientID string, request kmsg.Request) (bytes, members int) {
+// request would enlarge a group. It is at most 0 for a request that only replaces what exists.
+func (s *Service) Growth(groupID, clientID string, request kmsg.Request) (bytes int) {
 	_ = s.do(groupID, func(shard *Shard, _ time.Time) coordinator.Result {
 		g := shard.groups[groupID]
 		if g == nil {
@@ -46,25 +45,12 @@ func (s *Service) Growth(groupID, clientID string, request kmsg.Request) (bytes,
 			bytes = g.syncGrowth(r)
 		case *kmsg.JoinGroupRequest:
 			bytes += g.joinGrowth(r, clientID)
-			if _, counted := g.pending[r.MemberID]; !counted { // a new member sends two requests (KIP-394)
-				members = g.memberCount()
-			}
 		case *kmsg.ConsumerGroupHeartbeatRequest:
 			bytes += g.heartbeatGrowth(r, clientID)
-			if g.memberCount() < shard.cfg.ConsumerMaxSize { // a full group refuses at once
-				members = g.memberCount()
-			}
 		}
 		return coordinator.Result{}
 	})
-	return bytes, members
-}
-
-func (g *group) memberCount() int {
-	if g.consumer != nil {
-		return len(g.consumer.members)
-	}
-	return len(g.members) + len(g.pending)
+	return bytes
 }
 
 func (g *group) size() int {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/coordinator"
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
 	"github.com/leatlog/leat/internal/mutant"
 )
 
@@ -29,7 +30,7 @@ var errNeedsID = &kerr.Error{Message: "NEEDS_PRODUCER_ID", Code: -2, Description
 // InitProducerID returns the producer id of a transactional id with a new epoch, which fences
 // earlier producers. If a transaction is open, it first aborts it. Until that is done, the answer
 // is CONCURRENT_TRANSACTIONS. fresh is an unused producer id, or -1 if none was allocated yet.
-func (s *Shard) InitProducerID(r *kmsg.InitProducerIDRequest, fresh int64, now time.Time, answer func(Answer)) coordinator.Result {
+func (s *Shard) InitProducerID(r *kmsg.InitProducerIDRequest, client wire.Client, fresh int64, now time.Time, answer func(Answer)) coordinator.Result {
 	refuse := func(err *kerr.Error) coordinator.Result {
 		return say(func(err *kerr.Error) { answer(failure(err)) }, err)
 	}
@@ -42,8 +43,15 @@ func (s *Shard) InitProducerID(r *kmsg.InitProducerIDRequest, fresh int64, now t
 	case t == nil && fresh < 0:
 		return refuse(errNeedsID)
 	case t == nil:
-		return s.give(transaction{id: *r.TransactionalID, producerID: fresh, previousID: -1, nextID: -1, timeout: timeout,
+		tombstones, ok := s.makeRoom(client, *r.TransactionalID)
+		if !ok {
+			return refuse(kerr.CoordinatorLoadInProgress) // the client tries again, until one of its transactions has ended
+		}
+		s.creator = client
+		result := s.give(transaction{id: *r.TransactionalID, producerID: fresh, previousID: -1, nextID: -1, timeout: timeout,
 			state: Empty, started: -1, updated: now.UnixMilli()}, answer)
+		result.Records, result.Several = append(tombstones, result.Records...), true
+		return result
 	case r.ProducerID >= 0 && !t.knows(r.ProducerID, r.ProducerEpoch):
 		return refuse(kerr.ProducerFenced)
 	case t.state.preparing():

@@ -59,6 +59,7 @@ func (s *Shard) Replay(r coordinator.Record, at time.Time) error {
 	old := s.ids[key.TransactionalID]
 	if old != nil {
 		s.deadlines.Remove(&old.due)
+		s.shares.Add(old.client, -weight(old.id))
 	}
 	if r.Value == nil {
 		delete(s.ids, key.TransactionalID)
@@ -75,9 +76,10 @@ func (s *Shard) Replay(r coordinator.Record, at time.Time) error {
 	if err != nil {
 		return err
 	}
-	if old != nil {
-		t.lastEpoch = old.lastEpoch
+	if t.client = s.creator; old != nil {
+		t.lastEpoch, t.client = old.lastEpoch, old.client
 	}
+	s.shares.Add(t.client, weight(t.id))
 	s.ids[t.id] = t
 	if t.state == Ongoing {
 		at = at.Add(t.timeout)

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/internal/coordinator"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // Service handles the transaction APIs. It finds the shard of a transactional id, and converts
@@ -101,14 +102,14 @@ func fenced(err *kerr.Error, old bool) *kerr.Error {
 	return err
 }
 
-func (s *Service) InitProducerID(r *kmsg.InitProducerIDRequest, respond func(*kmsg.InitProducerIDResponse)) {
+func (s *Service) InitProducerID(r *kmsg.InitProducerIDRequest, client wire.Client, respond func(*kmsg.InitProducerIDResponse)) {
 	self := s.start(*r.TransactionalID)
 	s.again(*r.TransactionalID, func(shard *Shard, now time.Time, fresh int64, answer func(Answer)) coordinator.Result {
 		if s.replaced(self) {
 			answer(failure(errReplaced))
 			return coordinator.Result{}
 		}
-		return shard.InitProducerID(r, fresh, now, answer)
+		return shard.InitProducerID(r, client, fresh, now, answer)
 	}, func(a Answer) {
 		if a.Err == errReplaced {
 			a.Err = kerr.ConcurrentTransactions
@@ -154,15 +155,6 @@ func (s *Service) started(self *starter) {
 	if s.starting[self.id] == self {
 		delete(s.starting, self.id)
 	}
-}
-
-// Exists reports whether a transactional id exists, or returns why this node does not know.
-func (s *Service) Exists(id string) (exists bool, err *kerr.Error) {
-	err = s.do(id, func(shard *Shard, _ time.Time) coordinator.Result {
-		exists = shard.ids[id] != nil
-		return coordinator.Result{}
-	})
-	return exists, err
 }
 
 // AddPartitions calls [Shard.AddPartitions].

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/internal/coordinator"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // emptyLog takes everything and keeps nothing.
@@ -45,7 +46,7 @@ func TestRequestThatWasGivenUpFencesNobody(t *testing.T) {
 		r, answer := kmsg.NewPtrInitProducerIDRequest(), &kmsg.InitProducerIDResponse{ProducerEpoch: -7}
 		r.SetVersion(5)
 		r.TransactionalID, r.TransactionTimeoutMillis, r.ProducerID, r.ProducerEpoch = kmsg.StringPtr("app"), 60_000, -1, -1
-		s.InitProducerID(r, func(x *kmsg.InitProducerIDResponse) { *answer = *x })
+		s.InitProducerID(r, wire.Client{}, func(x *kmsg.InitProducerIDResponse) { *answer = *x })
 		return answer
 	}
 	ask()

@@ -8,8 +8,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/leatlog/leat/broker/internal/access/limit"
 	"github.com/leatlog/leat/broker/internal/coordinator"
 	"github.com/leatlog/leat/broker/internal/timerqueue"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // Config configures the transaction coordinator.
@@ -21,6 +23,8 @@ type Config struct {
 	Expiration time.Duration
 	// ExpirationCheck is transaction.remove.expired.transaction.cleanup.interval.ms.
 	ExpirationCheck time.Duration
+	// Room is max.transactional.ids.
+	Room Room
 	// Prepared is called for each transaction whose end is decided and durable. The lock of the
 	// shard is held, so Prepared must not block.
 	Prepared func(partition int32, p Prepared)
@@ -40,6 +44,9 @@ type Shard struct {
 	ids       map[string]*transaction
 	deadlines timerqueue.Queue[*transaction]
 	expireAt  time.Time // time of the next check for expired ids
+
+	shares  limit.Shares[wire.Client] // of Config.Room
+	creator wire.Client               // of the next new id that is replayed; zero while the shard loads
 }
 
 var _ coordinator.Shard = (*Shard)(nil)
@@ -90,7 +97,7 @@ func (s *Shard) Expire(now time.Time) coordinator.Result {
 	var idle []coordinator.Record
 	limit := now.Add(-s.cfg.Expiration).UnixMilli()
 	for _, id := range slices.Sorted(maps.Keys(s.ids)) {
-		if t := s.ids[id]; t.state != Ongoing && !t.state.preparing() && t.updated <= limit {
+		if t := s.ids[id]; t.idle() && t.updated <= limit {
 			idle = append(idle, coordinator.Record{Key: recordKey(id)})
 		}
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/coordinator"
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // bench drives a shard as the runtime does, with a log that a test can load anew.
@@ -72,10 +73,10 @@ func (b *bench) init(id int64, epoch int16) string {
 	b.t.Helper()
 	var got Answer
 	r := initRequest(time.Minute, id, epoch)
-	b.take(b.shard.InitProducerID(r, -1, b.now, func(a Answer) { got = a }))
+	b.take(b.shard.InitProducerID(r, wire.Client{}, -1, b.now, func(a Answer) { got = a }))
 	if got.Err == errNeedsID {
 		b.fresh++
-		b.take(b.shard.InitProducerID(r, b.fresh-1, b.now, func(a Answer) { got = a }))
+		b.take(b.shard.InitProducerID(r, wire.Client{}, b.fresh-1, b.now, func(a Answer) { got = a }))
 	}
 	if got.Err != nil {
 		return got.Err.Message
@@ -355,7 +356,7 @@ func TestInvalidTimeouts(t *testing.T) {
 	b := newBench(t)
 	for _, timeout := range []time.Duration{-1, 0, 16 * time.Minute} {
 		var got Answer
-		b.take(b.shard.InitProducerID(initRequest(timeout, -1, -1), 1, b.now, func(a Answer) { got = a }))
+		b.take(b.shard.InitProducerID(initRequest(timeout, -1, -1), wire.Client{}, 1, b.now, func(a Answer) { got = a }))
 		if got.Err != kerr.InvalidTransactionTimeout {
 			t.Errorf("%v: %v", timeout, got.Err)
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/timerqueue"
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // State is the state of a transactional id. The numbers are those in the records.
@@ -68,6 +69,8 @@ type transaction struct {
 	// raised reports that this state came with a new epoch, as the end of a V2 transaction does. It
 	// is not durable: a new coordinator recognizes its markers by its own coordinator epoch.
 	raised bool
+	// client has created the id. It is not durable, see makeRoom.
+	client wire.Client
 
 	due timerqueue.Item[*transaction] // when it is aborted, by a monotonic clock
 }

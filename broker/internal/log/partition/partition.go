@@ -3,6 +3,7 @@
 package partition
 
 import (
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -17,12 +18,9 @@ type Partition interface {
 	Leader() (id, epoch int32)
 
 	// Validate checks the records in a batch of a client, like Kafka's LogValidator. The caller has
-	// checked its header. Validate corrects the largest timestamp in place. It returns the number of
-	// bytes that it has decompressed, also with an error.
-	//
-	// If the batch grows more than [FreeRatio] times or is unusually large, Validate calls awaitTurn before it continues,
-	// unless that is nil. If awaitTurn reports false, Validate returns REQUEST_TIMED_OUT.
-	Validate(batch record.Batch, awaitTurn func() bool) (unpacked int, err *kerr.Error)
+	// checked its header. Validate corrects the largest timestamp in place. While it waits for a buffer
+	// to decompress the batch, it holds line, unless that is nil.
+	Validate(batch record.Batch, line *sync.Mutex) *kerr.Error
 	// Append appends one record batch. The caller has checked its header. Append verifies the
 	// CRC, sets the offset and the leader epoch in place, and does not keep the batch. It blocks
 	// on the write, not on the sync.
@@ -144,7 +142,3 @@ type Listed struct {
 	Timestamp   int64 // ms
 	LeaderEpoch int32
 }
-
-// FreeRatio is how many times a batch may grow when it is decompressed, before it counts as expensive. Real data stays far
-// below.
-const FreeRatio = 200

@@ -37,7 +37,7 @@ func (r *Replica) convert(batch []byte) ([]byte, error) {
 		limit = min(limit, r.log.Config().MaxBatchBytes) // the append refuses larger batches
 	}
 	var converted []byte
-	err := r.manager.unpacker.with(limit, func(buffer []byte, limit int) (err error) {
+	err := r.manager.unpacker.with(limit, nil, func(buffer []byte, limit int) (err error) {
 		converted, err = b.Recompress(make([]byte, 0, len(batch)), record.Codec(to), limit, &buffer)
 		return err
 	})

@@ -54,6 +54,8 @@ type Config struct {
 	TopicDefaults map[string]string
 	// ProducerExpiration is producer.id.expiration.ms. Default 1 day.
 	ProducerExpiration time.Duration
+	// Producers is max.producer.ids.
+	Producers ProducerLimit
 	// Cluster reaches the other brokers. Without it, nothing is replicated.
 	Cluster Cluster
 	// Lag is replica.lag.time.max.ms. Default 30 s.
@@ -103,6 +105,7 @@ type Manager struct {
 	cleaning  Deadline
 	flushing  Deadline
 	lagging   Deadline
+	limiting  Deadline
 	verifying Deadline
 	reopening Deadline
 	verifier  verifier
@@ -247,6 +250,9 @@ func (m *Manager) Start(image *metadata.Image) error {
 	m.after(&m.verifying, min(m.cfg.Verify.Interval, firstVerification), m.verify)
 	if m.cfg.Cluster != nil {
 		m.every(&m.lagging, m.cfg.Lag/4, m.checkLag)
+	}
+	if m.cfg.Producers.IDs != nil {
+		m.every(&m.limiting, producerCheck, m.limitProducers)
 	}
 	if m.cfg.Flush == FlushInterval {
 		m.every(&m.flushing, m.cfg.FlushInterval, m.flush)

@@ -9,18 +9,21 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// smallBatch is the decompressed size up to which all cores can work on batches. Fewer work on larger
-// ones, so decompression bombs can neither fill the memory nor delay ordinary batches.
-const smallBatch = 2 << 20
+const (
+	// smallBatch is the decompressed size up to which all cores can work on batches. Fewer work on larger
+	// ones, so decompression bombs can neither fill the memory nor delay ordinary batches.
+	smallBatch = 2 << 20
+	// mediumBatch is the size of the first large buffer. Few brokers ever need the largest one.
+	mediumBatch = 16 << 20
+)
 
-// unpackLimit returns the largest decompressed size of a batch for a value of max.message.bytes.
-func unpackLimit(maxBatch int) int {
-	return max(maxBatch, 16*min(max(maxBatch, 1<<20), record.DefaultLimit/16))
-}
+// unpackLimit returns the largest decompressed size of a batch for a value of max.message.bytes. Compaction could not
+// read a larger batch.
+func unpackLimit(maxBatch int) int { return max(maxBatch, record.DefaultLimit) }
 
 var smallBuffers = sync.Pool{New: func() any { return new(make([]byte, 0, smallBatch+record.UnpackSlack)) }}
 
-// unpacker bounds the memory for decompressed batches.
+// unpacker bounds the memory for decompressed batches. Each channel has an element for each buffer that is free.
 type unpacker struct {
 	small chan struct{}
 	large chan weak.Pointer[[]byte] // a sync.Pool would keep one buffer for each core
@@ -29,51 +32,53 @@ type unpacker struct {
 func newUnpacker() unpacker {
 	cores := runtime.GOMAXPROCS(0)
 	u := unpacker{make(chan struct{}, cores+1), make(chan weak.Pointer[[]byte], 1+cores/16)}
+	for range cap(u.small) {
+		u.small <- struct{}{}
+	}
 	for range cap(u.large) {
 		u.large <- weak.Pointer[[]byte]{}
 	}
 	return u
 }
 
-var errNoTurn = errors.New("the client got no turn")
-
-// inTurn is like with, but calls awaitTurn before it allows more than free bytes. Ordinary batches never wait for a turn.
-func (u unpacker) inTurn(free, limit int, awaitTurn func() bool, use func(buffer []byte, limit int) error) error {
-	if awaitTurn == nil {
-		return u.with(limit, use)
-	}
-	switch err := u.withSmall(min(free, smallBatch), use); {
-	case !errors.Is(err, record.ErrTooLarge):
-		return err
-	case !awaitTurn():
-		return errNoTurn
-	case free < smallBatch:
-		return u.with(limit, use)
-	}
-	return u.withLarge(limit, use)
-}
-
-// with calls use with a small buffer, and after record.ErrTooLarge again with one for limit bytes.
-func (u unpacker) with(limit int, use func(buffer []byte, limit int) error) error {
-	if err := u.withSmall(min(limit, smallBatch), use); limit <= smallBatch || !errors.Is(err, record.ErrTooLarge) {
+// with calls use with a small buffer, and after record.ErrTooLarge again with larger ones, up to limit bytes. line is
+// that of the client, or nil.
+func (u unpacker) with(limit int, line *sync.Mutex, use func(buffer []byte, limit int) error) error {
+	if err := u.withSmall(min(limit, smallBatch), line, use); limit <= smallBatch || !errors.Is(err, record.ErrTooLarge) {
 		return err
 	}
-	return u.withLarge(limit, use)
-}
-
-func (u unpacker) withLarge(limit int, use func(buffer []byte, limit int) error) error {
-	buffer := (<-u.large).Value()
-	if buffer == nil || cap(*buffer) < limit+record.UnpackSlack {
-		buffer = new(make([]byte, 0, limit+record.UnpackSlack))
-	}
+	buffer := takeInTurn(u.large, line).Value()
 	defer func() { u.large <- weak.Make(buffer) }()
-	return use(*buffer, limit)
+	for size := min(limit, mediumBatch); ; size = limit {
+		if buffer == nil || cap(*buffer) < size+record.UnpackSlack {
+			buffer = new(make([]byte, 0, size+record.UnpackSlack))
+		}
+		size = min(limit, cap(*buffer)-record.UnpackSlack)
+		if err := use(*buffer, size); size == limit || !errors.Is(err, record.ErrTooLarge) {
+			return err
+		}
+	}
 }
 
-func (u unpacker) withSmall(limit int, use func(buffer []byte, limit int) error) error {
-	u.small <- struct{}{}
-	defer func() { <-u.small }()
+func (u unpacker) withSmall(limit int, line *sync.Mutex, use func(buffer []byte, limit int) error) error {
+	takeInTurn(u.small, line)
+	defer func() { u.small <- struct{}{} }()
 	buffer := smallBuffers.Get().(*[]byte)
 	defer smallBuffers.Put(buffer)
 	return use(*buffer, limit)
+}
+
+// takeInTurn takes a buffer. If none is free, only the first request of each client waits at the channel, so the clients
+// take turns. A client with a thousand connections then delays another one by one batch, not by a thousand.
+func takeInTurn[T any](free chan T, line *sync.Mutex) T {
+	select {
+	case buffer := <-free:
+		return buffer
+	default:
+	}
+	if line != nil {
+		line.Lock()
+		defer line.Unlock()
+	}
+	return <-free
 }

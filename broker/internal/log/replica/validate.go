@@ -2,44 +2,40 @@ package replica
 
 import (
 	"errors"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/leatlog/leat/broker/internal/log/partition"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // Validate implements [partition.Partition].
-func (r *Replica) Validate(batch record.Batch, awaitTurn func() bool) (unpacked int, refusal *kerr.Error) {
+func (r *Replica) Validate(batch record.Batch, line *sync.Mutex) (refusal *kerr.Error) {
 	if r.log == nil {
-		return 0, nil // the append fails
+		return nil // the append fails
 	}
 	cfg := r.log.Config()
 	if len(batch) > cfg.MaxBatchBytes {
-		return 0, kerr.MessageTooLarge
+		return kerr.MessageTooLarge
 	}
 	var contents record.Contents
 	var err error
 	if batch.Codec() == record.CodecNone {
 		contents, err = batch.CheckRecords(batch.Records())
 	} else {
-		err = r.manager.unpacker.inTurn(partition.FreeRatio*len(batch), unpackLimit(cfg.MaxBatchBytes), awaitTurn, func(buffer []byte, limit int) error {
+		err = r.manager.unpacker.with(unpackLimit(cfg.MaxBatchBytes), line, func(buffer []byte, limit int) error {
 			records, err := batch.Unpack(buffer, limit)
 			if err != nil {
-				unpacked = limit // not every decoder reports how much it decompressed
 				return err
 			}
-			unpacked = len(records)
 			contents, err = batch.CheckRecords(records)
 			return err
 		})
 	}
 	switch {
-	case errors.Is(err, errNoTurn):
-		return unpacked, kerr.RequestTimedOut
 	case errors.Is(err, record.ErrTooLarge):
-		refusal = wire.Errorf(kerr.MessageTooLarge, "%v: send smaller batches or raise max.message.bytes", err)
+		refusal = wire.Errorf(kerr.MessageTooLarge, "%v: send smaller batches", err)
 	case err != nil:
 		refusal = wire.Errorf(kerr.InvalidRecord, "%v", err)
 	case batch.Codec() != record.CodecNone && contents.LargestRecord > int(r.maxRecord.Load()):
@@ -50,20 +46,20 @@ func (r *Replica) Validate(batch record.Batch, awaitTurn func() bool) (unpacked 
 	case cfg.LogAppendTime && batch.IsLogAppendTime():
 		refusal = wire.Errorf(kerr.InvalidTimestamp, "only the broker can set the timestamp type LogAppendTime")
 	case cfg.LogAppendTime:
-		return unpacked, nil
+		return nil
 	// The log checks the first and the largest timestamp, after it has recognized retries.
 	case cfg.TimestampBeforeMax >= 0 && contents.MinTimestamp != batch.BaseTimestamp() && contents.MinTimestamp != record.NoTimestamp &&
 		contents.MinTimestamp < r.manager.clock.Now().UnixMilli()-cfg.TimestampBeforeMax.Milliseconds() && !r.log.IsRetry(batch):
 		refusal = wire.Errorf(kerr.InvalidTimestamp, "timestamp %d is older than message.timestamp.before.max.ms allows", contents.MinTimestamp)
 	case contents.MaxTimestamp == batch.MaxTimestamp() && !batch.IsLogAppendTime():
-		return unpacked, nil
+		return nil
 	}
 	// Producers retry a batch that was damaged on its way, and a new checksum must not hide damage.
 	if batch.ValidateChecksum() != nil {
-		return unpacked, kerr.CorruptMessage
+		return kerr.CorruptMessage
 	}
 	if refusal == nil {
 		batch.SetCreateTime(contents.MaxTimestamp) // like Kafka, because some clients do not set it
 	}
-	return unpacked, refusal
+	return refusal
 }

@@ -343,8 +343,6 @@ func (l *Log) FirstUnstableOffset(highWatermark int64) (offset int64, ok bool) {
 // TransactionState is the part of a producer's state that decides whether a leader accepts a
 // transactional batch.
 type TransactionState struct {
-	// Known reports whether the partition has the state of the producer.
-	Known bool
 	// Open reports whether the producer has an open transaction in this partition, in the given
 	// epoch.
 	Open bool
@@ -361,7 +359,7 @@ func (l *Log) TransactionState(producerID int64, epoch int16) TransactionState {
 	if !ok {
 		return TransactionState{}
 	}
-	return TransactionState{Known: true, Open: p.txnStart >= 0 && p.epoch == epoch, Ended: p.ended}
+	return TransactionState{Open: p.txnStart >= 0 && p.epoch == epoch, Ended: p.ended}
 }
 
 // CheckProducer returns ErrInvalidProducerEpoch or ErrCoordinatorFenced if a batch of the producer

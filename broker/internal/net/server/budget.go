@@ -4,26 +4,28 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/leatlog/leat/broker/internal/access/limit"
 )
 
 var errEvicted = errors.New("the connection held memory that other requests waited for")
 
-// budget limits one kind of memory, in total and for each client. As in Kafka, a request gets its
-// memory while the budget is not used up, even if it needs more than is left. So no request is too
-// large, and small requests cannot starve large ones.
+// budget is one half of Limits.Memory. A request waits until [limit.Shares] allows its client the memory, and then gets
+// all of it at once.
 //
-// A request gets all its memory of a budget at once, and takes budgets in a fixed order. So requests
-// wait only for clients and disks, never for each other in a cycle.
+// A connection can keep memory for long, for example if its client sends half a request and stops. That harms no other
+// client while memory is plentiful, so the budget does nothing about it. But while a request waits, the budget closes the
+// connections that are overdue and whose client has reached its share.
 type budget struct {
-	total, share int // in bytes
+	limits *atomic.Pointer[Limits]
 
 	mu      sync.Mutex
-	used    int
-	usedBy  map[*account]int
-	holds   map[*hold]time.Time // from when each can be evicted; zero for never
-	waiting []waiter            // oldest first; the budget of each is used up
-	timer   *time.Timer         // runs evict while requests wait
+	shares  limit.Shares[uint64] // by conn.clientKey
+	holds   map[*hold]bool
+	waiting []waiter    // oldest first
+	timer   *time.Timer // runs evict while requests wait
 }
 
 // hold is memory of a budget. The lock of the budget guards size and guess.
@@ -31,34 +33,28 @@ type hold struct {
 	budget *budget // nil if the request needs none
 	conn   *conn
 	size   int
-	guess  int // the part of size that is for a response of unknown size
+	guess  int          // the part of size that is for a response of unknown size
+	due    atomic.Int64 // from when it is overdue, as a time since the start of the server
 }
 
 type waiter struct {
 	*hold
-	patience time.Duration
-	granted  chan struct{}
+	granted chan struct{}
 }
 
 // evictionCheck is the time between two searches for connections to evict.
 const evictionCheck = 250 * time.Millisecond
 
-func newBudget(total, share int) *budget {
-	return &budget{total: total, share: min(share, total/2), usedBy: map[*account]int{}, holds: map[*hold]time.Time{}}
-}
-
-// acquire waits for size bytes and the guess of h. The connection may keep them for patience, or for
-// ever if that is 0. Afterwards it is closed if another request waits for them.
-func (b *budget) acquire(h *hold, c *conn, size int, patience time.Duration) error {
+// acquire waits for size bytes and the guess of h. They are overdue after stallTime, unless the caller extends that.
+func (b *budget) acquire(h *hold, c *conn, size int) error {
 	h.budget, h.conn, h.size = b, c, size+h.guess
 	c.budgeted.Store(true)
 	b.mu.Lock()
-	if b.allows(c.account) {
-		b.grant(h, patience)
+	if b.grant(h) {
 		b.mu.Unlock()
 		return nil
 	}
-	w := waiter{h, patience, make(chan struct{})}
+	w := waiter{h, make(chan struct{})}
 	b.waiting = append(b.waiting, w)
 	if b.timer == nil {
 		b.timer = time.AfterFunc(evictionCheck, b.evict)
@@ -66,12 +62,13 @@ func (b *budget) acquire(h *hold, c *conn, size int, patience time.Duration) err
 	b.mu.Unlock()
 
 	c.handOver()
-	err := errDrained
+	limits, began, err := c.limits(), time.Now(), errDrained
+	defer func() { limits.Waited(memorySetting, c.client(), time.Since(began)) }()
 	select {
 	case <-w.granted:
 		return nil
 	case <-c.ctx.Done():
-	case <-time.After(c.server.cfg.Limits.RequestTime):
+	case <-time.After(limits.RequestTime):
 		err = c.exceeds(memorySetting)
 	}
 	b.mu.Lock()
@@ -81,63 +78,54 @@ func (b *budget) acquire(h *hold, c *conn, size int, patience time.Duration) err
 	return err
 }
 
-func (b *budget) allows(a *account) bool { return b.used < b.total && b.usedBy[a] < b.share }
-
-func (b *budget) grant(h *hold, patience time.Duration) {
-	var due time.Time
-	if patience > 0 {
-		due = time.Now().Add(patience)
-	}
-	b.holds[h] = due
-	b.count(h.conn.account, h.size)
+func (b *budget) allows(h *hold) bool {
+	return b.shares.Allows(h.conn.clientKey, h.size, b.limits.Load().Memory/2)
 }
 
-func (b *budget) count(a *account, bytes int) {
-	b.used += bytes
-	if b.usedBy[a] += bytes; b.usedBy[a] == 0 {
-		delete(b.usedBy, a)
+// grant gives h its memory if its client can have it, and reports whether it did.
+func (b *budget) grant(h *hold) bool {
+	if !b.allows(h) {
+		return false
 	}
+	h.extend(stallTime)
+	b.holds[h] = true
+	b.shares.Add(h.conn.clientKey, h.size)
+	return true
 }
 
 // remove frees the memory of h, if it has any, and passes it on.
 func (b *budget) remove(h *hold) {
-	if _, ok := b.holds[h]; !ok {
-		return
+	if b.holds[h] {
+		delete(b.holds, h)
+		b.shares.Add(h.conn.clientKey, -h.size)
+		b.wake()
 	}
-	delete(b.holds, h)
-	b.count(h.conn.account, -h.size)
-	b.wake()
 }
 
 func (b *budget) wake() {
 	b.waiting = slices.DeleteFunc(b.waiting, func(w waiter) bool {
-		ok := b.allows(w.conn.account)
-		if ok {
-			b.grant(w.hold, w.patience)
+		granted := b.grant(w.hold)
+		if granted {
 			close(w.granted)
 		}
-		return ok
+		return granted
 	})
 }
 
-// evict closes the connections that have used up their patience and keep a request waiting.
+// evict closes overdue connections if requests still wait.
 func (b *budget) evict() {
 	b.mu.Lock()
-	blocked, anyone := map[*account]bool{}, false
-	for _, w := range b.waiting {
-		blocked[w.conn.account] = true
-		anyone = anyone || b.usedBy[w.conn.account] < b.share // it waits for the total
+	if b.wake(); len(b.waiting) == 0 { // the budget may have been raised
+		b.timer = nil
+		b.mu.Unlock()
+		return
 	}
+	b.timer.Reset(evictionCheck)
 	var late []*conn
-	for h, due := range b.holds {
-		if (anyone || blocked[h.conn.account]) && h.size-h.guess > freeBytes && !due.IsZero() && time.Now().After(due) {
+	for h := range b.holds {
+		if h.size-h.guess > freeBytes && h.conn.server.uptime() > time.Duration(h.due.Load()) && !b.allows(h) {
 			late = append(late, h.conn)
 		}
-	}
-	if len(b.waiting) > 0 {
-		b.timer.Reset(evictionCheck)
-	} else {
-		b.timer = nil
 	}
 	b.mu.Unlock()
 	for _, c := range late {
@@ -165,21 +153,25 @@ func (h *hold) release() {
 	}
 }
 
-// extend replaces the guess by memory that is already allocated, and lets the connection keep all of
-// it for patience.
-func (h *hold) extend(bytes int, patience time.Duration) {
+// extend lets the connection keep the memory for patience from now on.
+func (h *hold) extend(patience time.Duration) {
+	if h.budget != nil {
+		h.due.Store(int64(h.conn.server.uptime() + patience))
+	}
+}
+
+// settle replaces the guess by bytes that are already allocated.
+func (h *hold) settle(bytes int) {
 	b := h.budget
 	if b == nil {
 		return
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if _, ok := b.holds[h]; ok {
-		b.holds[h] = time.Now().Add(patience)
+	if b.holds[h] {
 		bytes -= h.guess
 		h.size, h.guess = h.size+bytes, 0
-		if b.count(h.conn.account, bytes); bytes < 0 {
-			b.wake()
-		}
+		b.shares.Add(h.conn.clientKey, bytes)
+		b.wake()
 	}
 }

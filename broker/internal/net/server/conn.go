@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"io"
 	"net"
 	"os"
@@ -58,14 +59,8 @@ type conn struct {
 	progress   int          // bytes of it since reading was extended
 	unread     wire.Request // see awaitQuotaToRead
 
-	// Only the goroutine that calls the handler uses these.
-	calling          *pending
-	hasTurn, isFirst bool  // see turns
-	parked           int64 // what calling has added to turns.parked
-
-	account  *account     // set before the first request
-	budgeted atomic.Bool  // whether it has ever used a budget
-	ended    atomic.Int32 // number of its two goroutines that have ended
+	clientKey uint64      // a hash of its wire.Client; set before the first request
+	budgeted  atomic.Bool // whether it has ever used a budget
 
 	mu       sync.Mutex
 	ready    sync.Cond // the first request in queue has a response, or the connection ends
@@ -86,12 +81,12 @@ type conn struct {
 type pending struct {
 	conn       *conn
 	request    *wire.Request
-	frame      *frame
+	frame      atomic.Pointer[frame] // nil after releaseFrame
 	arrived    time.Time
 	response   wire.Response
 	answered   bool
 	sent       int  // size of the response
-	read, work hold // its memory before and after the handler got it
+	read, work hold // its memory in the two budgets
 }
 
 // peerConn is a connection of another node after the handshake. Peer returns the id of the node, and
@@ -109,14 +104,20 @@ func newConn(s *Server, socket net.Conn, listener string) *conn {
 	if node, ok := socket.(peerConn); ok {
 		c.info.Peer, c.socket = node.Peer(), node.Inner()
 	}
-	if !s.cfg.Overlap {
-		c.info.AwaitTurn, c.info.EndTurn = c.awaitTurn, c.endTurn
-	}
 	c.secure()
 	c.logger = s.cfg.Logger.With().Uint64("connection", c.info.ID).Stringer("client", c.info.RemoteAddr).Logger()
 	c.ready.L, c.room.L = &c.mu, &c.mu
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c
+}
+
+func (c *conn) limits() *Limits { return c.server.limits.Load() }
+
+// client returns the client of the connection. Other goroutines can call it while the reader logs in.
+func (c *conn) client() wire.Client {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.info.Client()
 }
 
 // close closes the connection. Only the first call has an effect.
@@ -159,7 +160,6 @@ func (c *conn) drain() {
 
 // read runs the reader.
 func (c *conn) read() {
-	defer c.closeAccount()
 	defer c.survive("panic while decoding a request or encoding a response")
 	defer c.handOver()
 	defer c.releaseBuffer() // a waiting request can keep the connection in memory
@@ -171,10 +171,8 @@ func (c *conn) read() {
 		c.close(err)
 		return
 	}
-	if err := c.openAccount(); err != nil {
-		c.refuse(err)
-		return
-	}
+	c.clientKey = maphash.Comparable(c.server.seed, c.client())
+	c.info.Line = &c.server.lines[c.clientKey%uint64(len(c.server.lines))]
 	defer c.releaseMemory()
 	for c.sendReady() && c.waitForRoom() {
 		p, err := c.next()
@@ -183,18 +181,17 @@ func (c *conn) read() {
 			return
 		}
 		if c.start == c.end {
-			c.releaseBuffer() // the request may wait long for a quota, for memory or for a penalty
+			c.releaseBuffer() // the request may wait long for a quota or for memory
 		}
-		p.request.Conn = &c.info
-		if err := c.awaitProduceQuota(p.request); err != nil {
-			c.server.frames.put(p.frame)
+		if err := c.awaitQuota(p.request); err != nil {
+			p.releaseFrame()
 			c.refuse(err)
 			return
 		}
 		queued, now := c.push(p)
 		switch {
 		case !queued:
-			c.server.frames.put(p.frame)
+			p.releaseFrame()
 			return
 		case now:
 			c.handle(p)
@@ -202,28 +199,25 @@ func (c *conn) read() {
 	}
 }
 
-// handle calls the handler. The caller has checked with begin that the request need not wait.
+// handle decodes a request and calls the handler. The caller has checked with begin that the request need not wait.
 func (c *conn) handle(p *pending) {
 	defer c.survive("panic while handling a request")
-	if c.session != nil && c.session.intercept(p) {
-		return
-	}
-	c.pay(c.info.TakePenalty()) // for the last response
 	if err := c.reserve(p); err != nil {
 		c.close(err)
 		return
 	}
-	c.call(p)
-	penalty := c.info.TakePenalty()
-	c.returnGuess(p, penalty > 0)
-	c.pay(penalty)
-}
-
-// call calls the handler, which can take turns meanwhile.
-func (c *conn) call(p *pending) {
-	c.calling = p
-	defer c.leaveTurns()
-	c.server.cfg.Handle(c.ctx, p.request, p.respond)
+	if p.request.Timed {
+		defer c.chargeTime(p.request, time.Now())
+	}
+	if err := p.request.DecodeBody(); err != nil {
+		c.server.cfg.Metrics.RequestRefused()
+		c.close(err)
+		return
+	}
+	if c.session == nil || !c.session.intercept(p) {
+		c.server.cfg.Handle(c.ctx, p.request, p.respond)
+	}
+	c.returnGuess(p)
 }
 
 // handOver lets the writer send the responses, because the reader has to wait or ends.
@@ -295,10 +289,10 @@ func (c *conn) complete() bool {
 
 // full reports whether the reader must wait for responses. The caller holds mu.
 func (c *conn) full() bool {
-	limits := &c.server.cfg.Limits
+	limits := c.limits()
 	deferred := 0
 	for _, p := range c.queue[max(len(c.queue)-c.deferred, 0):] {
-		deferred += p.memory()
+		deferred += p.request.Size
 	}
 	return deferred >= deferredBytes || len(c.queue) >= limits.InFlight || c.bytes >= limits.InFlightBytes
 }
@@ -309,7 +303,7 @@ func (c *conn) waitForRoom() bool {
 	defer c.mu.Unlock()
 	if !c.closed && !c.draining && c.full() {
 		// The server cannot notice that the client disconnected while it does not read.
-		timer := time.AfterFunc(c.server.cfg.Limits.Idle, func() { c.close(errIdle) })
+		timer := time.AfterFunc(c.limits().Idle, func() { c.close(errIdle) })
 		defer timer.Stop()
 	}
 	for !c.closed && !c.draining && c.full() {
@@ -352,7 +346,7 @@ func (c *conn) begin(p *pending) bool {
 	return true
 }
 
-// next reads and decodes one request.
+// next reads and checks one request. Its body is decoded later, when there is memory for that.
 func (c *conn) next() (*pending, error) {
 	c.completeBy = time.Time{}
 	if err := c.fill(4+wire.HeaderPrefix, true); err != nil {
@@ -362,10 +356,10 @@ func (c *conn) next() (*pending, error) {
 	if size < wire.HeaderPrefix {
 		return nil, fmt.Errorf("%w: %d bytes", errTooSmall, size)
 	}
-	limit, pooled := c.server.cfg.Limits.OrdinaryBytes, false
+	limit, pooled := c.limits().OrdinaryBytes, false
 	key := wire.PeekKey(c.buffer[c.start+4:])
 	if key == wire.ProduceKey {
-		limit, pooled = c.server.cfg.Limits.RequestBytes, true
+		limit, pooled = c.limits().RequestBytes, true
 	}
 	if size > limit {
 		return nil, fmt.Errorf("%w: %s has %d bytes, the limit is %d", errTooLarge, wire.Name(key), size, limit)
@@ -380,16 +374,14 @@ func (c *conn) next() (*pending, error) {
 	if err != nil {
 		return nil, err
 	}
-	request, err := c.server.cfg.Table.Decode(f.bytes)
+	request, err := c.server.cfg.Table.Check(f.bytes)
 	if err != nil {
 		c.server.frames.put(f)
-		if size > spoolBytes {
-			c.slowSpools()
-		}
 		return nil, err
 	}
-	p.request, p.frame, p.arrived = request, f, time.Now()
-	p.read.extend(request.Decoded, c.server.cfg.Limits.RequestTime) // it may wait for earlier requests or a quota
+	request.Conn, request.Frame = &c.info, p
+	p.request, p.arrived = request, time.Now()
+	p.frame.Store(f)
 	return p, nil
 }
 
@@ -447,11 +439,11 @@ func (c *conn) releaseBuffer() {
 // receive reads at least one byte from the socket. Between requests, an idle connection is an error
 // only if no request waits for its response and the last response was sent long ago.
 func (c *conn) receive(b []byte, between bool) (int, error) {
-	idle := c.server.cfg.Limits.Idle
+	idle := c.limits().Idle
 	now := time.Now()
 	until := now.Add(idle)
 	if !between && c.completeBy.IsZero() {
-		c.completeBy = now.Add(c.server.cfg.Limits.RequestTime)
+		c.completeBy = now.Add(c.limits().RequestTime)
 	}
 	timed := !between && c.completeBy.Before(until)
 	if timed {
@@ -519,9 +511,8 @@ func (p *pending) respond(r wire.Response) {
 		c.ready.Signal()
 	}
 	c.mu.Unlock()
-	c.server.frames.put(p.frame)
-	if p.pipelined() {
-		p.work.release()
+	if p.request.Key == wire.ProduceKey {
+		p.releaseFrame() // the response to another request can refer to its bytes
 	}
 	if closed && r.Release != nil {
 		r.Release()

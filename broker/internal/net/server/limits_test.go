@@ -5,7 +5,7 @@ import (
 	"context"
 	"net"
 	"net/netip"
-	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -46,13 +46,8 @@ func limited(t *testing.T, cfg Config, run func(t *testing.T, dial func(host byt
 			c.Close()
 		}
 		s.stop()
-		time.Sleep(time.Hour) // accounts stay until their penalties are over
 		synctest.Wait()
-		left := len(s.perIP) + len(s.perUser) + len(s.accounts) + int(s.outputs.Load())
-		if all := s.budgets; all != nil {
-			left += all.reading.used + all.readingLarge.used + all.producing.used + all.answering.used
-		}
-		if left != 0 {
+		if left := len(s.conns) + s.count + int(s.outputs.Load()) + s.reading.shares.Used() + s.working.shares.Used(); left != 0 {
 			t.Errorf("%d connections and bytes are still counted", left)
 		}
 	})
@@ -67,30 +62,112 @@ func (c *client) exchange(frame []byte) time.Duration {
 	return time.Since(began)
 }
 
-func TestStalledRequestDelaysOnlyItsClient(t *testing.T) {
+// stall sends half of a request on a new connection.
+func stall(dial func(byte, string) *client, host byte, frame []byte) *client {
+	c := dial(host, anonymous)
+	go c.Write(frame[:len(frame)/2])
+	synctest.Wait()
+	return c
+}
+
+func TestStalledRequestsDelayOnlyTheirClient(t *testing.T) {
 	limited(t, Config{Handle: answerAll, Limits: Limits{Memory: 4 << 20}}, func(t *testing.T, dial func(byte, string) *client) {
 		frame := produceFrame(1, 1, make([]byte, 100<<10))
-		stalled := dial(1, anonymous)
-		stalled.Write(frame[:50<<10])
+		first, light := stall(dial, 1, frame), stall(dial, 3, frame)
+		time.Sleep(10 * stallTime)
+		if took := dial(1, anonymous).exchange(frame); took > 0 {
+			t.Errorf("a request waited for %v although there is enough memory", took)
+		}
+		for range 9 {
+			stall(dial, 1, frame)
+		}
 		if took := dial(2, anonymous).exchange(frame) + dial(1, anonymous).exchange(produceFrame(1, 1, nil)); took > 0 {
 			t.Errorf("another client and a small request waited for %v", took)
 		}
-		if took := dial(1, anonymous).exchange(frame); took < stallTime || took > stallTime+evictionCheck {
+		if took := dial(1, anonymous).exchange(frame); took == 0 || took > stallTime+evictionCheck {
 			t.Errorf("the same client waited for %v", took)
 		}
-		stalled.expectClosed()
+		first.expectClosed()
+		light.exchange(frame[len(frame)/2:])
 	})
 }
 
 func TestStalledClientsCannotKeepAllMemory(t *testing.T) {
 	limited(t, Config{Handle: answerAll, Limits: Limits{Memory: 1 << 20}}, func(t *testing.T, dial func(byte, string) *client) {
 		frame := produceFrame(1, 1, make([]byte, 100<<10))
-		for host := range byte(3) {
-			dial(host, anonymous).Write(frame[:50<<10])
+		for host := range byte(5) {
+			stall(dial, host, frame)
 		}
 		if took := dial(9, anonymous).exchange(frame); took < stallTime || took > stallTime+evictionCheck {
 			t.Errorf("the request waited for %v", took)
 		}
+	})
+}
+
+// The producers behind a proxy need four times its share of the memory. They must wait, but lose no connection.
+func TestSlowProducersTakeTurns(t *testing.T) {
+	var waited atomic.Int32
+	limits := Limits{Memory: 20 << 20, RequestTime: time.Minute, Waited: func(string, wire.Client, time.Duration) { waited.Add(1) }}
+	limited(t, Config{Handle: answerAll, Limits: limits}, func(t *testing.T, dial func(byte, string) *client) {
+		frame := produceFrame(1, 1, make([]byte, 500_000))
+		var producers sync.WaitGroup
+		for range 40 {
+			c := dial(1, anonymous)
+			producers.Go(func() {
+				for piece := range slices.Chunk(frame, 5000) {
+					time.Sleep(100 * time.Millisecond)
+					c.Write(piece)
+				}
+				if _, _, err := c.receive(); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		if producers.Wait(); waited.Load() != 30 {
+			t.Errorf("%d requests have waited, want 30", waited.Load())
+		}
+	})
+}
+
+func TestWrittenRecordsHoldNoMemory(t *testing.T) {
+	p := newParked()
+	write := func(ctx context.Context, r *wire.Request, respond wire.Responder) {
+		r.Frame.ReleaseRecords()
+		p.handle(ctx, r, respond)
+	}
+	limited(t, Config{Handle: write, Limits: Limits{Memory: 1 << 20}}, func(t *testing.T, dial func(byte, string) *client) {
+		for range 10 {
+			go dial(1, anonymous).Write(bytes.Repeat(produceFrame(1, 1, make([]byte, 100<<10)), 5))
+		}
+		if synctest.Wait(); len(p.all) != 50 || p.all[0].Body.(*kmsg.ProduceRequest).Topics != nil {
+			t.Errorf("the handler has %d of 50 requests, or they still refer to their records", len(p.all))
+		}
+		for _, respond := range p.queue {
+			respond(wire.Response{})
+		}
+	})
+}
+
+func TestConnectionsOfAnAddressAreLimited(t *testing.T) {
+	limited(t, Config{Handle: answerAll, Limits: Limits{ConnectionsOfIP: func(netip.Addr) int { return 1 }}}, func(t *testing.T, dial func(byte, string) *client) {
+		first := dial(1, anonymous)
+		dial(1, "User:a").expectClosed()
+		dial(2, anonymous).exchange(metadataFrame(1))
+		first.Close()
+		synctest.Wait()
+		dial(1, anonymous).exchange(metadataFrame(1))
+	})
+}
+
+func TestHeaviestAddressGivesWay(t *testing.T) {
+	limited(t, Config{Handle: answerAll, Limits: Limits{Connections: new(3)}}, func(t *testing.T, dial func(byte, string) *client) {
+		oldest, second, newest := dial(1, anonymous), dial(1, anonymous), dial(1, anonymous)
+		dial(1, anonymous).expectClosed()
+		dial(2, anonymous).exchange(metadataFrame(1))
+		newest.expectClosed()
+		dial(2, anonymous).expectClosed() // it would only swap the shares
+		oldest.exchange(metadataFrame(1))
+		second.exchange(metadataFrame(1))
 	})
 }
 
@@ -140,12 +217,12 @@ func TestUnreadResponsesAreLimited(t *testing.T) {
 		respond(wire.Response{Chunks: []wire.Chunk{{Bytes: make([]byte, 100<<10)}}})
 	}
 	limited(t, Config{Handle: large, Limits: Limits{Memory: 4 << 20}}, func(t *testing.T, dial func(byte, string) *client) {
-		for range 10 {
+		for range 30 {
 			dial(1, anonymous).Write(bytes.Repeat(metadataFrame(1), 10))
 			synctest.Wait()
 		}
-		if n := handled.Load(); n != 2 {
-			t.Errorf("%d responses of 100 KiB are in a share of 128 KiB", n)
+		if n := handled.Load(); n < 2 || n > 10 {
+			t.Errorf("%d responses of 100 KiB are in a share of 1 MiB", n)
 		}
 		if took := dial(2, anonymous).exchange(metadataFrame(1)); took > 0 {
 			t.Errorf("another client waited for %v", took)
@@ -165,124 +242,6 @@ func TestWaitingRequestsLeaveRoom(t *testing.T) {
 		}
 		for _, respond := range p.queue {
 			respond(wire.Response{})
-		}
-	})
-}
-
-func TestLargeRequestIsSpooled(t *testing.T) {
-	records, dir := bytes.Repeat([]byte("records"), spoolBytes/7+1), t.TempDir()
-	limited(t, Config{Limits: Limits{Memory: 1 << 20, Spool: func(int) (SpoolFile, error) { return os.CreateTemp(dir, "") }},
-		Handle: func(_ context.Context, r *wire.Request, respond wire.Responder) {
-			files, _ := os.ReadDir(dir)
-			if len(files) != 1 || !bytes.Equal(r.Body.(*kmsg.ProduceRequest).Topics[0].Partitions[0].Records, records) {
-				t.Errorf("the records have changed, or there are %d files", len(files))
-			}
-			answer(r, respond)
-		}}, func(_ *testing.T, dial func(byte, string) *client) {
-		dial(1, anonymous).exchange(produceFrame(1, 1, records))
-	})
-}
-
-func TestIncompleteLargeRequestSlowsTheNextOnes(t *testing.T) {
-	const slow = spoolBytes / firstFrameBytes * slowSpoolPause
-	frame, dir := produceFrame(1, 1, make([]byte, spoolBytes)), t.TempDir()
-	// The pauses must not count as time of the request.
-	limits := Limits{Memory: 1 << 20, RequestTime: slow / 2, Spool: func(int) (SpoolFile, error) { return os.CreateTemp(dir, "") }}
-	malformed := bytes.Clone(frame)
-	malformed[6] = 0x7f // an unknown version
-	for _, wasted := range [][]byte{frame[:1<<20], malformed} {
-		limited(t, Config{Limits: limits, Handle: answerAll}, func(t *testing.T, dial func(byte, string) *client) {
-			c := dial(1, anonymous)
-			c.Write(wasted)
-			c.Close()
-			time.Sleep(slowSpoolTime / 2)
-			if took := dial(2, anonymous).exchange(frame) + dial(1, anonymous).exchange(produceFrame(1, 1, make([]byte, 1<<20))); took > 0 {
-				t.Errorf("another client and an ordinary request waited for %v", took)
-			}
-			if took := dial(1, anonymous).exchange(frame); took < slow {
-				t.Errorf("the next large request took only %v", took)
-			}
-			time.Sleep(slowSpoolTime / 2)
-			if took := dial(1, anonymous).exchange(frame); took > 0 {
-				t.Errorf("a large request waited for %v after the penalty", took)
-			}
-		})
-	}
-}
-
-func TestConnectionsOfAClientAreLimited(t *testing.T) {
-	limits := Limits{ConnectionsOfIP: func(netip.Addr) int { return 2 }, ConnectionsPerUser: 1}
-	limited(t, Config{Handle: answerAll, Limits: limits}, func(t *testing.T, dial func(byte, string) *client) {
-		first := dial(1, "User:a")
-		dial(1, anonymous).exchange(metadataFrame(1))
-		dial(1, anonymous).expectClosed()
-		dial(2, "User:a").expectClosed()
-		dial(2, anonymous).exchange(metadataFrame(1))
-		first.Close()
-		synctest.Wait()
-		dial(1, "User:a").exchange(metadataFrame(1))
-	})
-}
-
-func penalizeProduce(_ context.Context, r *wire.Request, respond wire.Responder) {
-	if r.Key == wire.ProduceKey {
-		r.Conn.Penalize(freePenalty)
-	}
-	answer(r, respond)
-}
-
-func TestReconnectingKeepsPenalties(t *testing.T) {
-	limited(t, Config{Handle: penalizeProduce}, func(t *testing.T, dial func(byte, string) *client) {
-		for n, want := range []time.Duration{0, freePenalty, freePenalty} {
-			c := dial(1, anonymous)
-			if took := c.exchange(produceFrame(1, 1, nil)); took != want {
-				t.Errorf("connection %d waited for %v, want %v", n, took, want)
-			}
-			c.Close()
-			synctest.Wait()
-		}
-	})
-}
-
-func TestPenaltiesOfAClientAddUp(t *testing.T) {
-	limited(t, Config{Handle: penalizeProduce}, func(t *testing.T, dial func(byte, string) *client) {
-		bad := produceFrame(1, 1, nil)
-		for range 3 {
-			dial(1, anonymous).Write(bad)
-		}
-		if took := dial(2, anonymous).exchange(bad) + dial(1, anonymous).exchange(metadataFrame(1)); took > 0 {
-			t.Errorf("a first mistake and a good request waited for %v", took)
-		}
-		if took := dial(1, anonymous).exchange(bad); took != 3*freePenalty {
-			t.Errorf("the fourth mistake waited for %v", took)
-		}
-	})
-}
-
-// The writer can still handle a deferred request when the reader has noticed that the client is gone.
-func TestDisconnectingDuringARequestKeepsItsPenalty(t *testing.T) {
-	handle := func(ctx context.Context, r *wire.Request, respond wire.Responder) {
-		if r.Key != wire.ProduceKey {
-			time.AfterFunc(time.Second, func() { answer(r, respond) })
-			return
-		}
-		time.Sleep(time.Second)
-		r.Conn.Penalize(time.Minute)
-		answer(r, respond)
-	}
-	limited(t, Config{Handle: handle}, func(t *testing.T, dial func(byte, string) *client) {
-		c := dial(1, anonymous)
-		c.Write(append(metadataFrame(1), produceFrame(2, 1, nil)...))
-		c.expect(1)
-		synctest.Wait()
-		c.Close()
-		time.Sleep(2 * time.Second)
-		next := dial(1, anonymous)
-		began := time.Now()
-		next.Write(produceFrame(1, 1, nil))
-		_ = next.SetReadDeadline(began.Add(90 * time.Second))
-		if _, err := next.Read(make([]byte, 1)); err == nil {
-			t.Errorf("the second penalty was over after %v", time.Since(began))
 		}
 	})
 }

@@ -49,9 +49,6 @@ func (c *conn) logIn() error {
 		return nil
 	}
 	err := s.socket.Guard(c.ctx, s.policy.Gate, login.HandshakeBytes+s.policy.MessageBytes, func(ticket *login.Ticket) (err error) {
-		if s.policy.FailureDelay > 0 {
-			ticket.SlowSuspect()
-		}
 		secured, ok := c.socket.(tlsConn)
 		if !ok {
 			return c.sasl(&s.socket, ticket)
@@ -72,9 +69,9 @@ func (c *conn) logIn() error {
 		s.report(err)
 	}
 	if err == nil && s.user != "" {
+		c.mu.Lock()
 		c.info.Principal = login.Principal(s.user)
-	} else if err == nil {
-		s.policy.Gate.Record(s.client, nil) // the listener requires only TLS
+		c.mu.Unlock()
 	}
 	return err
 }

@@ -20,10 +20,10 @@
 //
 // A reader has a pooled buffer of 16 KiB while it reads. The memory of a request grows with the bytes that arrive, not with
 // the size that the client claims. Produce requests use pooled memory, because they are large and
-// nothing refers to them after their response. A writer has a buffer only while it sends. On Linux,
+// nothing refers to them once their records are in the logs. A writer has a buffer only while it sends. On Linux,
 // large ranges of files go from the page cache to the socket with sendfile.
 //
-// Beyond that, a request needs memory of a budget, of which each client has a share (memory.go).
+// Beyond that, a request needs memory of two budgets (memory.go).
 //
 // # Invalid requests
 //
@@ -34,8 +34,11 @@ package server
 import (
 	"context"
 	"errors"
+	"hash/maphash"
+	"maps"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -53,7 +56,7 @@ var ErrClosed = errors.New("server closed")
 type Config struct {
 	Table *wire.Table // the supported APIs
 	// Handle answers a request through respond. It is called in the order of the requests on a
-	// connection and must not block, except in AwaitTurn of the request's Conn. ctx ends with the
+	// connection and must not block. ctx ends with the
 	// connection, or when the server shuts down and waiting requests have to be answered.
 	Handle func(ctx context.Context, request *wire.Request, respond wire.Responder)
 	// Logins has the login policy of each listener, by name. Clients of other listeners are anonymous.
@@ -62,7 +65,7 @@ type Config struct {
 	// connections between nodes, which independent callers share: an earlier request may even need a
 	// later one to finish.
 	Overlap bool
-	Limits  Limits
+	Limits  Limits // until [Server.SetLimits]
 	Quotas  Quotas
 	Logger  zerolog.Logger
 	// Metrics may be nil.
@@ -78,22 +81,17 @@ type Limits struct {
 	OrdinaryBytes int
 	// Connections is the maximum number of connections. Default: 10,000.
 	Connections *int
-	// ConnectionsOfIP returns the maximum number of connections from an address, and ConnectionsPerUser
-	// is that of a user who has logged in. Default: no limit.
-	ConnectionsOfIP    func(netip.Addr) int
-	ConnectionsPerUser int
+	// ConnectionsOfIP returns the maximum number of connections from an address. Default: no limit.
+	ConnectionsOfIP func(netip.Addr) int
 	// Memory limits the bytes of all requests and responses. Default: no limit.
 	Memory int
-	// Spool creates a file for a large request of size bytes. Default: it is read into memory.
-	Spool func(size int) (SpoolFile, error)
-	// RequestTime limits how long a request takes to arrive, and how long it waits for memory or a turn.
+	// RequestTime limits how long a request takes to arrive, and how long it waits for memory.
 	// Default: Idle.
 	RequestTime time.Duration
 	// Reached is called with the name of a setting when it closes a connection. It must not block.
 	Reached func(setting string, client wire.Client)
-	// Slowed is called when a connection begins to wait for the penalties of its client. There are only a few
-	// different causes, and each says what to do. It must not block.
-	Slowed func(cause string, client wire.Client)
+	// Waited is called after a setting has delayed a request. It must not block.
+	Waited func(setting string, client wire.Client, wait time.Duration)
 	// InFlight is the maximum number of requests of a connection that wait for their response.
 	// Default: 64.
 	InFlight int
@@ -124,6 +122,12 @@ func (l *Limits) setDefaults() {
 	if l.RequestTime <= 0 {
 		l.RequestTime = l.Idle
 	}
+	if l.Reached == nil {
+		l.Reached = func(string, wire.Client) {}
+	}
+	if l.Waited == nil {
+		l.Waited = func(string, wire.Client, time.Duration) {}
+	}
 }
 
 // Metrics receives events. Its methods are called concurrently and must not block.
@@ -134,8 +138,6 @@ type Metrics interface {
 	RequestServed(key int16, requestBytes, responseBytes int, took time.Duration)
 	// RequestRefused is called when an invalid request closes its connection.
 	RequestRefused()
-	// ClientSlowed is called when a connection waits for a penalty.
-	ClientSlowed(wait time.Duration)
 }
 
 type noMetrics struct{}
@@ -143,49 +145,56 @@ type noMetrics struct{}
 func (noMetrics) ConnectionOpened()                            {}
 func (noMetrics) ConnectionClosed()                            {}
 func (noMetrics) RequestServed(int16, int, int, time.Duration) {}
-func (noMetrics) ClientSlowed(time.Duration)                   {}
 func (noMetrics) RequestRefused()                              {}
 
 // Server serves connections. It is safe for concurrent use.
 type Server struct {
-	cfg    Config
-	frames framePool
-	lastID atomic.Uint64
+	cfg     Config
+	limits  atomic.Pointer[Limits]
+	frames  framePool
+	lastID  atomic.Uint64
+	started time.Time
 
-	budgets     *budgets     // nil without a limit
-	outputs     atomic.Int32 // number of large buffers in use
-	spoolLogger zerolog.Logger
+	reading, working budget       // see memory.go
+	outputs          atomic.Int32 // number of large buffers in use
+	seed             maphash.Seed // for conn.clientKey
+	// lines has the wire.Conn.Line of each client. It does little harm if a few clients share one.
+	lines [256]sync.Mutex
 
 	mu        sync.Mutex
 	closed    bool
 	listeners map[net.Listener]bool
-	conns     map[*conn]bool
-	perIP     map[netip.Addr]int
-	perUser   map[string]int
-	accounts  map[wire.Client]*account
+	conns     map[netip.Addr]map[*conn]bool
+	count     int            // of conns
 	goroutine sync.WaitGroup // Serve calls and connections
 }
 
 // New returns a server without listeners.
 func New(cfg Config) *Server {
-	cfg.Limits.setDefaults()
 	if cfg.Metrics == nil {
 		cfg.Metrics = noMetrics{}
 	}
-	s := &Server{cfg: cfg, listeners: map[net.Listener]bool{}, conns: map[*conn]bool{},
-		perIP: map[netip.Addr]int{}, perUser: map[string]int{}, accounts: map[wire.Client]*account{},
-		spoolLogger: cfg.Logger.Sample(&zerolog.BurstSampler{Burst: 1, Period: time.Minute})}
-	if cfg.Limits.Memory > 0 {
-		s.budgets = newBudgets(cfg.Limits.Memory)
+	s := &Server{cfg: cfg, started: time.Now(), seed: maphash.MakeSeed(), listeners: map[net.Listener]bool{}, conns: map[netip.Addr]map[*conn]bool{}}
+	for _, b := range []*budget{&s.reading, &s.working} {
+		b.limits, b.holds = &s.limits, map[*hold]bool{}
 	}
+	s.SetLimits(cfg.Limits)
 	return s
 }
+
+// SetLimits replaces the limits. Open connections stay, even if there are now too many.
+func (s *Server) SetLimits(limits Limits) {
+	limits.setDefaults()
+	s.limits.Store(&limits)
+}
+
+func (s *Server) uptime() time.Duration { return time.Since(s.started) }
 
 // Connections returns the number of open connections.
 func (s *Server) Connections() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.conns)
+	return s.count
 }
 
 // Serve accepts connections until the listener fails or the server shuts down, and then closes the
@@ -239,24 +248,31 @@ func (s *Server) isClosed() bool {
 	return s.closed
 }
 
-// add serves a connection, or refuses it if there are too many.
+// add serves a connection. If there are too many, it closes this one or another.
 func (s *Server) add(socket net.Conn, listener string) {
 	c := newConn(s, socket, listener)
 	s.mu.Lock()
-	setting := s.refusedBy(c)
-	if setting != "" || s.closed {
+	if s.closed {
 		s.mu.Unlock()
 		socket.Close()
-		if setting != "" {
-			c.logger.Debug().Err(c.exceeds(setting)).Msg("connection refused")
-			s.cfg.Metrics.RequestRefused()
-		}
 		return
 	}
-	s.conns[c] = true
-	s.perIP[c.info.IP()]++
-	s.goroutine.Add(2)
+	excess, setting := s.admit(c)
+	if excess != nil {
+		s.unregister(excess.info.IP(), excess)
+	}
+	if excess != c {
+		s.register(c.info.IP(), c)
+		s.goroutine.Add(2)
+	}
 	s.mu.Unlock()
+	if excess != nil {
+		s.cfg.Metrics.RequestRefused()
+		excess.close(excess.exceeds(setting))
+	}
+	if excess == c {
+		return
+	}
 	s.cfg.Metrics.ConnectionOpened()
 	go func() {
 		defer s.goroutine.Done()
@@ -271,8 +287,7 @@ func (s *Server) add(socket net.Conn, listener string) {
 
 func (s *Server) remove(c *conn) {
 	s.mu.Lock()
-	delete(s.conns, c)
-	countDown(s.perIP, c.info.IP())
+	s.unregister(c.info.IP(), c)
 	s.mu.Unlock()
 	s.cfg.Metrics.ConnectionClosed()
 }
@@ -286,9 +301,9 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	for l := range s.listeners {
 		l.Close()
 	}
-	conns := make([]*conn, 0, len(s.conns))
-	for c := range s.conns {
-		conns = append(conns, c)
+	var conns []*conn
+	for _, ofIP := range s.conns {
+		conns = slices.AppendSeq(conns, maps.Keys(ofIP))
 	}
 	s.mu.Unlock()
 	for _, c := range conns {

@@ -544,4 +544,3 @@ func (c *counting) ConnectionOpened()                            { c.open.Add(1)
 func (c *counting) ConnectionClosed()                            { c.open.Add(-1) }
 func (c *counting) RequestServed(int16, int, int, time.Duration) { c.served.Add(1) }
 func (c *counting) RequestRefused()                              { c.refused.Add(1) }
-func (c *counting) ClientSlowed(time.Duration)                   {}

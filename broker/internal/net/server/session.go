@@ -39,7 +39,6 @@ func (s *session) report(err error) {
 	if s.exchange != nil {
 		attempt.Mechanism, attempt.User = s.exchange.Mechanism, s.exchange.User
 	}
-	s.policy.Gate.Record(s.client, err)
 	s.policy.Report(attempt)
 }
 
@@ -112,7 +111,7 @@ func (s *session) reauthenticate(p *pending) kmsg.Response {
 		s.report(login.ErrTooMuch)
 		return nil
 	}
-	ticket, err := s.policy.Gate.Enter(p.conn.ctx, s.client)
+	ticket, err := s.policy.Gate.Await(p.conn.ctx, s.client)
 	if err == nil {
 		defer ticket.Leave()
 		err = ticket.Work()

@@ -13,10 +13,12 @@ import (
 type Quotas struct {
 	// Connect returns how long a new connection must wait, and false if it must be closed.
 	Connect func(netip.Addr) (time.Duration, bool)
-	// Produce returns 0 if a Produce request can be handled, or else the time after which to ask
-	// again. The server reads nothing from the connection meanwhile. It also asks before it reads a large
-	// request. Then the request has no Body, and must not be charged.
-	Produce func(*wire.Request) time.Duration
+	// Admit returns 0 if a request can be handled, or else the time after which to ask again. The
+	// server reads nothing from the connection meanwhile. It also asks before it reads a large request.
+	// Then the request has no Body, and must not be charged.
+	Admit func(*wire.Request) time.Duration
+	// Worked gets the time for handling a request that Admit has marked as Timed, and for encoding its response.
+	Worked func(*wire.Request, time.Duration)
 }
 
 var (
@@ -39,14 +41,14 @@ func (c *conn) awaitConnectionQuota() error {
 	return nil
 }
 
-// awaitProduceQuota waits until the quota of the client allows a request.
-func (c *conn) awaitProduceQuota(request *wire.Request) error {
-	admit := c.server.cfg.Quotas.Produce
-	if admit == nil || request.Key != wire.ProduceKey {
+// awaitQuota waits until the quotas of the client allow a request.
+func (c *conn) awaitQuota(request *wire.Request) error {
+	admit := c.server.cfg.Quotas.Admit
+	if admit == nil {
 		return nil
 	}
 	// The server cannot notice that the client disconnected while it does not read.
-	for left := c.server.cfg.Limits.Idle; left > 0; {
+	for left := c.limits().Idle; left > 0; {
 		wait := admit(request)
 		if wait == 0 {
 			return nil
@@ -59,7 +61,7 @@ func (c *conn) awaitProduceQuota(request *wire.Request) error {
 	return errThrottled
 }
 
-// awaitQuotaToRead is awaitProduceQuota for a Produce request whose beginning is in the buffer. A request
+// awaitQuotaToRead is awaitQuota for a request whose beginning is in the buffer. A request
 // that waited in memory would keep that from clients without a quota.
 func (c *conn) awaitQuotaToRead() error {
 	const clientIDAt = 8 // after the key, the version and the correlation id
@@ -68,8 +70,13 @@ func (c *conn) awaitQuotaToRead() error {
 	if id := field[2:min(2+size, len(field))]; string(id) != c.unread.ClientID {
 		c.unread.ClientID = string(id)
 	}
-	c.unread.Key, c.unread.Conn = wire.ProduceKey, &c.info
-	return c.awaitProduceQuota(&c.unread)
+	c.unread.Key, c.unread.Conn = wire.PeekKey(c.buffer[c.start:]), &c.info
+	return c.awaitQuota(&c.unread)
+}
+
+// chargeTime reports the time since began as work for a request.
+func (c *conn) chargeTime(request *wire.Request, began time.Time) {
+	c.server.cfg.Quotas.Worked(request, time.Since(began))
 }
 
 // pause lets the reader sleep. The writer sends the responses meanwhile.

@@ -12,7 +12,7 @@ import (
 
 func TestThrottledProducersHoldNoMemory(t *testing.T) {
 	var until time.Time
-	quotas := Quotas{Produce: func(r *wire.Request) time.Duration {
+	quotas := Quotas{Admit: func(r *wire.Request) time.Duration {
 		if r.ClientID != "greedy" {
 			return 0
 		}

@@ -23,7 +23,6 @@ const (
 
 // write runs the writer until the connection ends, and closes it.
 func (c *conn) write() {
-	defer c.closeAccount()
 	defer c.survive("panic while encoding a response")
 	defer c.releaseMemory()
 	var batch []*pending
@@ -118,7 +117,7 @@ func (c *conn) send(batch []*pending) error {
 	o.conn = c
 	defer func() { // also when encoding panics
 		for _, p := range batch {
-			p.read.release() // if the handler did not get the request
+			p.releaseFrame()
 			p.work.release()
 			if p.response.Release != nil {
 				p.response.Release()
@@ -170,8 +169,8 @@ func (o *output) add(p *pending) error {
 		return nil
 	}
 	before := len(o.head)
-	var err error
-	if o.head, err = wire.AppendResponse(o.head, p.request, &p.response); err != nil {
+	err := o.encode(p)
+	if err != nil {
 		o.conn.logger.Error().Err(err).Msg("invalid response from a handler, closing the connection: please report this")
 		return err
 	}
@@ -197,6 +196,15 @@ func (o *output) add(p *pending) error {
 		return o.flush()
 	}
 	return nil
+}
+
+// encode appends a response without its chunks to head.
+func (o *output) encode(p *pending) (err error) {
+	if p.request.Timed {
+		defer o.conn.chargeTime(p.request, time.Now())
+	}
+	o.head, err = wire.AppendResponse(o.head, p.request, &p.response)
+	return err
 }
 
 // addBytes copies a small chunk, which is cheaper than another buffer for the kernel.
@@ -265,5 +273,5 @@ func (o *output) flush() error {
 
 // extendDeadline allows the client another Limits.Idle to receive data.
 func (o *output) extendDeadline() error {
-	return o.conn.socket.SetWriteDeadline(time.Now().Add(o.conn.server.cfg.Limits.Idle))
+	return o.conn.socket.SetWriteDeadline(time.Now().Add(o.conn.limits().Idle))
 }

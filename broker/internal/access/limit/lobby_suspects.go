@@ -7,17 +7,17 @@ import (
 )
 
 const (
-	// SuspectFailures is the number of failures after which a host without a success is a suspect.
-	SuspectFailures = 10
+	// suspectFailures is the number of failures after which a host without a success is a suspect.
+	suspectFailures = 10
 	// maxHistories limits the hosts that are remembered. A forgotten host begins without failures.
 	maxHistories = 10_000
 )
 
-// Suspects slows down hosts that have always failed to authenticate. One success exempts a host. Many programs can
-// share an address, and those with wrong credentials must not lock out the others.
+// suspects slows down hosts that have always failed to authenticate. One success exempts a host. This is only for
+// the ports for nodes. Many clients can share an address, and one with a wrong password must not delay the others.
 //
 // The zero value knows no hosts. It is safe for concurrent use.
-type Suspects struct {
+type suspects struct {
 	mu    sync.Mutex
 	hosts map[netip.Prefix]history
 }
@@ -28,17 +28,17 @@ type history struct {
 	next      time.Time // the first free slot
 }
 
-func (h history) suspect() bool { return !h.succeeded && h.failures >= SuspectFailures }
+func (h history) suspect() bool { return !h.succeeded && h.failures >= suspectFailures }
 
-// Contains reports whether a host is a suspect.
-func (s *Suspects) Contains(network netip.Prefix) bool {
+// contains reports whether a host is a suspect.
+func (s *suspects) contains(network netip.Prefix) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.hosts[network].suspect()
 }
 
-// Record notes the result of an attempt.
-func (s *Suspects) Record(network netip.Prefix, succeeded bool) {
+// record notes the result of an attempt.
+func (s *suspects) record(network netip.Prefix, succeeded bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.hosts == nil {
@@ -54,14 +54,14 @@ func (s *Suspects) Record(network netip.Prefix, succeeded bool) {
 	if succeeded {
 		h.succeeded = true
 	} else {
-		h.failures = min(h.failures+1, SuspectFailures)
+		h.failures = min(h.failures+1, suspectFailures)
 	}
 	s.hosts[network] = h
 }
 
-// Reserve reports whether a host is a suspect, and returns the time for its next attempt. Such slots are interval apart.
+// reserve reports whether a host is a suspect, and returns the time for its next attempt. Such slots are interval apart.
 // A slot after latest stays free.
-func (s *Suspects) Reserve(network netip.Prefix, interval time.Duration, latest time.Time) (slot time.Time, suspect bool) {
+func (s *suspects) reserve(network netip.Prefix, interval time.Duration, latest time.Time) (slot time.Time, suspect bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := s.hosts[network]

@@ -1,0 +1,38 @@
+package limit
+
+// Shares counts how much of a budget each client holds, and decides which clients can have more.
+//
+// The rule is that a client never holds more than it leaves free. Take a budget of 100. A client that is alone can have 50.
+// A second one that also wants all it can get then has 25, and a client that needs 1 still gets it at once. So nothing
+// is limited while half of the budget is free, and the heaviest client always reaches its limit first. Network switches
+// divide their buffers like this (Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet switches").
+//
+// The zero value is an unused budget. It is not safe for concurrent use.
+type Shares[K comparable] struct {
+	used int
+	held map[K]int
+}
+
+// Allows reports whether a client can take an amount of a budget of total. The amount counts as at most a quarter of the
+// total, so that nothing is too large to ever get its turn. One such amount can therefore exceed the budget.
+func (s *Shares[K]) Allows(client K, amount, total int) bool {
+	amount = min(amount, total/4)
+	return s.held[client]+amount <= total-s.used-amount
+}
+
+// Add counts an amount that a client takes. A negative amount gives back.
+func (s *Shares[K]) Add(client K, amount int) {
+	if s.held == nil {
+		s.held = map[K]int{}
+	}
+	s.used += amount
+	if s.held[client] += amount; s.held[client] == 0 {
+		delete(s.held, client)
+	}
+}
+
+// Held returns what a client holds.
+func (s *Shares[K]) Held(client K) int { return s.held[client] }
+
+// Used returns what all clients hold together.
+func (s *Shares[K]) Used() int { return s.used }

@@ -1,0 +1,54 @@
+package replica
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// producerCheck is the time between two calls of limitProducers.
+const producerCheck = time.Second
+
+// ProducerLimit limits the producer ids that the logs of a broker remember. The zero value means no limit.
+type ProducerLimit struct {
+	// IDs returns the limit. An id counts once for each partition that it has written to.
+	IDs func() int
+	// Expired is called after a partition has forgotten ids early. Each of them had not written for at least idle.
+	Expired func(topic string, partition int32, ids int, idle time.Duration)
+}
+
+// limitProducers lets the longest idle producers expire early if there are too many. It takes them from the partitions
+// that have the most, so a flood of ids does not affect other partitions. Followers do the same, because they keep the
+// same state. Appends never wait for this, and a new producer is never refused.
+//
+// A partition that has forgotten a producer accepts its next batch, as after producer.id.expiration.ms. It only fails to
+// recognize a retry of a batch from before that.
+func (m *Manager) limitProducers() {
+	type usage struct {
+		replica *Replica
+		ids     int
+	}
+	var all []usage
+	total := 0
+	m.Each(func(r *Replica) {
+		if r.log != nil {
+			ids := r.log.ProducerCount()
+			all, total = append(all, usage{r, ids}), total+ids
+		}
+	})
+	left := m.cfg.Producers.IDs()
+	if total <= left {
+		return
+	}
+	left -= left / 8 // so that the next new producer does not cause another round
+	slices.SortStableFunc(all, func(a, b usage) int { return cmp.Compare(a.ids, b.ids) })
+	for n, u := range all {
+		keep := min(u.ids, left/(len(all)-n)) // an equal share of what the smaller partitions have left
+		if left -= keep; keep == u.ids {
+			continue
+		}
+		if ids, newest := u.replica.log.ForgetProducers(u.ids - keep); ids > 0 {
+			m.cfg.Producers.Expired(u.replica.name, u.replica.partition, ids, m.clock.Now().Sub(newest))
+		}
+	}
+}

@@ -1,0 +1,37 @@
+package storage
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+)
+
+// ProducerCount returns the number of producers whose state the log has.
+func (l *Log) ProducerCount() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.producers.byID)
+}
+
+// ForgetProducers removes the n producers that have been idle longest, but none with an open transaction. It returns how
+// many it has removed, and when the last of them wrote.
+func (l *Log) ForgetProducers(n int) (removed int, newest time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	idle := make([]*producer, 0, len(l.producers.byID))
+	for _, p := range l.producers.byID {
+		if p.txnStart < 0 {
+			idle = append(idle, p)
+		}
+	}
+	// The timestamps of batches do not count, because producers choose them.
+	slices.SortFunc(idle, func(a, b *producer) int { return cmp.Or(cmp.Compare(a.seen, b.seen), cmp.Compare(a.id, b.id)) })
+	idle = idle[:min(n, len(idle))]
+	for _, p := range idle {
+		delete(l.producers.byID, p.id)
+		newest = time.UnixMilli(p.seen)
+	}
+	l.producers.byID = maps.Collect(maps.All(l.producers.byID)) // a map keeps the memory of deleted entries
+	return len(idle), newest
+}
