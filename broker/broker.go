@@ -28,6 +28,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/cluster/quorum"
 	"github.com/leatlog/leat/broker/internal/handler"
 	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/broker/internal/net/peer"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
@@ -49,6 +50,7 @@ type Broker struct {
 	audit     *audit.Log
 	quotas    *limit.Meter
 	admin     *adminServer
+	disk      *vfs.Watched // the same as env.FS
 	directory *storage.Directory
 	node      *node.Node
 	tasks     tasks           // of the node
@@ -104,6 +106,8 @@ func Start(ctx context.Context, cfg Config) (*Broker, error) {
 	b := &Broker{cfg: cfg, failed: make(chan struct{}), closed: make(chan struct{}), unfenced: make(chan struct{})}
 	b.stopped, b.stop = context.WithCancel(context.Background())
 	b.env = cfg.Environment.withDefaults()
+	b.disk = vfs.NewWatched(b.env.FS)
+	b.env.FS = b.disk
 	b.setLogger(*b.env.Logger)
 	b.limits.Store(&b.cfg.Limits)
 	b.metrics = newMetrics(b)
@@ -230,7 +234,7 @@ func (b *Broker) healthy() error {
 	if err := b.Err(); err != nil {
 		return err
 	}
-	return b.directory.Damaged()
+	return errors.Join(b.directory.Damaged(), b.node.Disk.Hung())
 }
 
 // serving returns why the broker does not serve clients, nil if it does.

@@ -102,6 +102,7 @@ type Config struct {
 	Flush         FlushMode     // flush
 	FlushInterval time.Duration // flush.interval.ms
 	MinFree       *int64        // disk.min.free.bytes
+	DiskTimeout   time.Duration // disk.timeout.ms
 
 	Topics       TopicSettings
 	Groups       GroupSettings

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 // TestDiskFull: a client is refused with the storage error while the disk is full,
@@ -43,5 +44,79 @@ func TestDiskFull(t *testing.T) {
 	}
 	if got := readAll(t, b, "orders")[0]; len(got) != 2 || got[0] != "before" || got[1] != "after" {
 		t.Errorf("records: %v", got)
+	}
+}
+
+// smallDisk is a disk in memory that reports how much of its size the files leave.
+type smallDisk struct {
+	*vfs.Mem
+	size int64
+}
+
+func (d smallDisk) Space(string) (free, total uint64, err error) {
+	return uint64(max(0, d.size-d.used("data"))), uint64(d.size), nil
+}
+
+func (d smallDisk) used(name string) (bytes int64) {
+	if info, err := d.Stat(name); err == nil && !info.IsDir() {
+		return info.Size()
+	}
+	names, _ := d.List(name) // it may have been removed in the meantime
+	for _, inside := range names {
+		bytes += d.used(name + "/" + inside)
+	}
+	return bytes
+}
+
+// TestFullDiskIsFreedByRetention: a partition with a single segment fills the disk. A new group can
+// still read and commit. A lower retention helps long before the next regular check, although what it
+// keeps is larger than the free space.
+func TestFullDiskIsFreedByRetention(t *testing.T) {
+	for setting, value := range map[string]string{"retention.ms": "1", "retention.bytes": "3000000"} {
+		t.Run(setting, func(t *testing.T) {
+			t.Parallel()
+			b := brokertest.Start(t, onDisk(smallDisk{vfs.NewMem(), 10 << 20}), brokertest.Set("disk.min.free.bytes", "2097152"),
+				brokertest.Set("log.retention.check.interval.ms", "3600000"))
+			ctx, admin := crashContext(t), kadm.NewClient(crashClient(t, b))
+			if _, err := admin.CreateTopic(ctx, 1, 1, nil, "orders"); err != nil {
+				t.Fatal(err)
+			}
+			c := crashClient(t, b, kgo.RecordRetries(0), kgo.DisableIdempotentWrite(), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0))
+			produce := func(size int) error {
+				return c.ProduceSync(ctx, &kgo.Record{Topic: "orders", Value: make([]byte, size)}).FirstErr()
+			}
+			for _, size := range []int{200_000, 10_000, 500} {
+				err := produce(size)
+				for err == nil {
+					err = produce(size)
+				}
+				if !errors.Is(err, kerr.KafkaStorageError) {
+					t.Fatal(err)
+				}
+			}
+
+			member := crashClient(t, b, kgo.ConsumerGroup("new"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
+			if err := member.PollRecords(ctx, 1).Err(); err != nil {
+				t.Fatalf("read in a new group: %v", err)
+			}
+			if err := member.CommitUncommittedOffsets(ctx); err != nil {
+				t.Fatalf("commit in a new group: %v", err)
+			}
+
+			if _, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: setting, Value: &value}}, "orders"); err != nil {
+				t.Fatal(err)
+			}
+			await.True(t, "retention to remove records", func() bool {
+				starts, err := admin.ListStartOffsets(ctx, "orders")
+				return err == nil && starts["orders"][0].Offset > 0
+			})
+			await.True(t, "a write to succeed", func() bool { return produce(200_000) == nil })
+			if setting == "retention.bytes" {
+				dirs, err := admin.DescribeBrokerLogDirs(ctx, b.Running().NodeID(), kadm.TopicsSet{"orders": {0: {}}})
+				if kept := dirs.Size(); err != nil || kept < 3_000_000 {
+					t.Errorf("only %d bytes were kept: %v", kept, err)
+				}
+			}
+		})
 	}
 }

@@ -81,8 +81,12 @@ func (m *metrics) gauges(b *Broker) {
 	gauge("partitions", "Partitions in the cluster.", func() float64 { return float64(b.node.Log.Image().PartitionCount()) })
 	gauge("directory_damaged", "1 if the data directory accepts no writes because its disk failed.",
 		func() float64 { return truth(b.directory.Damaged() != nil) })
+	gauge("disk_hung", "1 while a disk operation has been running for longer than disk.timeout.ms.", func() float64 { return truth(b.node.Disk.Hung() != nil) })
 	gauge("flush_sync", "1 if records are synced to disk before they are acknowledged, which is the default.", func() float64 { return truth(b.cfg.Flush == FlushSync) })
 	gauge("disk_free_bytes", "Free space for the data directory in bytes.", func() float64 {
+		if b.node.Disk.Hung() != nil {
+			return -1
+		}
 		free, _, err := b.directory.Space()
 		if err != nil {
 			return -1

@@ -56,6 +56,9 @@ type topicTotals struct {
 // Collect implements prometheus.Collector.
 func (m *topicMetrics) Collect(out chan<- prometheus.Metric) {
 	b := m.broker
+	if b.node.Disk.Hung() != nil {
+		return // logs and groups may be locked by a write that hangs, and the scrape must report that
+	}
 	image := b.node.Log.Published()
 	topics := make(map[string]*topicTotals)
 	var led, underMinISR, underReplicated, failed int

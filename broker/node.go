@@ -31,7 +31,8 @@ func (b *Broker) startNode(context.Context) error {
 	b.node, err = node.New(node.Config{
 		Runtime: b.runtime(), Membership: b.membership, Random: b.env.Random, Logger: b.logger, Network: network{b}, Alone: b.peers == nil,
 		Fatal:     b.fail,
-		Directory: b.directory, Tick: b.cfg.Cluster.Tick, Heartbeat: b.cfg.Cluster.Heartbeat, Registration: registration,
+		Directory: b.directory, Disk: b.disk, DiskTimeout: b.cfg.DiskTimeout,
+		Tick: b.cfg.Cluster.Tick, Heartbeat: b.cfg.Cluster.Heartbeat, Registration: registration,
 		Unfenced: func() { close(b.unfenced) }, Audit: b.audit, Quotas: b.quotas,
 		Controller: controller.Config{Partitions: b.cfg.Topics.Partitions, Replication: b.cfg.Topics.Replication,
 			Session: b.cfg.Cluster.Session, TopicDefaults: b.cfg.Topics.Defaults, Groups: b.cfg.Groups.Consumer.rules(),

@@ -84,7 +84,8 @@ func (c *Config) brokerSettings() []setting {
 		{"flush", &c.Flush, string(FlushSync), oneOf(string(FlushSync), string(FlushInterval), string(FlushOS)),
 			"When records are synced to disk: before they are acknowledged, every flush.interval.ms, or when the operating system does it. Only sync keeps acknowledged records when the machine crashes."},
 		{"flush.interval.ms", &c.FlushInterval, time.Second, atLeast(1), "Time between two syncs with flush=interval."},
-		{"disk.min.free.bytes", &c.MinFree, 64 << 20, atLeast(0), "Free disk space reserved for the metadata of the cluster. With less, the broker refuses records as if the disk were full."},
+		{"disk.min.free.bytes", &c.MinFree, 64 << 20, atLeast(0), "Free disk space reserved for the metadata of the cluster, the offsets of groups and the ends of transactions. With less, the broker refuses records as if the disk were full."},
+		{"disk.timeout.ms", &c.DiskTimeout, 15 * time.Second, atLeast(100), "Time after which a disk operation counts as hung. The node then hands its partitions over and fails its health check, until the operation returns."},
 
 		{"auto.create.topics.enable", &topics.AutoCreate, true, onOff, "Whether a metadata request for an unknown topic creates it."},
 		{"delete.topic.enable", &topics.AllowDelete, true, onOff, "Whether topics can be deleted."},

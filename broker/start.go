@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/broker/internal/net/server"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 func (e Environment) withDefaults() Environment {
@@ -94,7 +95,7 @@ func (b *Broker) serve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s := server.New(server.Config{Table: h.Table(), Handle: h.Handle, Logins: policies, Logger: b.logger, Metrics: b.metrics,
+	s := server.New(server.Config{Table: h.Table(), Handle: b.unlessHung(h.Handle), Logins: policies, Logger: b.logger, Metrics: b.metrics,
 		Quotas: server.Quotas{Connect: b.quotas.Connect, Admit: h.Admit, Worked: h.Worked},
 		Limits: limits})
 	b.followLimits(s)
@@ -132,6 +133,18 @@ func (b *Broker) serve(ctx context.Context) error {
 	b.logger.Info().Int32("node", b.cfg.NodeID).Str("address", b.Addr()).Str("cluster", b.ClusterID()).
 		Str("flush", string(b.cfg.Flush)).Msg("broker ready")
 	return nil
+}
+
+// unlessHung closes the connections of clients while other brokers serve in the place of this one. A
+// node with a hung disk cannot store new metadata, so it would keep naming itself as the leader.
+func (b *Broker) unlessHung(handle func(context.Context, *wire.Request, wire.Responder)) func(context.Context, *wire.Request, wire.Responder) {
+	return func(ctx context.Context, request *wire.Request, respond wire.Responder) {
+		if b.node.Disk.HandsOver() {
+			respond(wire.Response{Close: true})
+			return
+		}
+		handle(ctx, request, respond)
+	}
 }
 
 // nodesDrainTimeout bounds how long a stop waits for responses to other nodes.

@@ -42,6 +42,10 @@ const (
 	// MissedTombstonesIgnored: a follower continues although compaction has removed tombstones or
 	// markers that it never got.
 	MissedTombstonesIgnored Name = "missed-tombstones-ignored"
+	// HungDiskKeepsLeading: a broker whose disk hangs sends heartbeats as before.
+	HungDiskKeepsLeading Name = "hung-disk-keeps-leading"
+	// DeletionFailsTheDisk: compaction takes the deletion of its log for a failure of the disk.
+	DeletionFailsTheDisk Name = "deletion-fails-the-disk"
 	// OutOfSyncElected: any live replica may lead.
 	OutOfSyncElected Name = "out-of-sync-elected"
 	// LeaderEpochStays: another leader, the same epoch.

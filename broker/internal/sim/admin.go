@@ -16,6 +16,7 @@ type admin struct {
 	client *client
 	made   int
 	asker  *client  // asks whether topics exist
+	writer *client  // writes to the topics
 	last   string   // the topic that was created or deleted last
 	steps  int      // changes when a change of it begins or ends
 	exists []string // topics whose creation was acknowledged
@@ -25,6 +26,7 @@ type admin struct {
 func (x *admin) run() {
 	c := x.client.c
 	c.outside.Go(x.look)
+	c.outside.Go(x.scribble)
 	for {
 		pause := c.s.between(100*time.Millisecond, 3*time.Second)
 		if c.s.random.IntN(3) > 0 {
@@ -50,12 +52,12 @@ func (x *admin) run() {
 func (x *admin) create() {
 	c := x.client.c
 	x.made++
-	name := fmt.Sprintf("made%d", x.made)
+	name := fmt.Sprint(scratchPrefix, x.made)
 	if len(x.gone) > 0 && c.s.random.IntN(2) == 0 {
 		name, x.gone = x.gone[0], x.gone[1:]
 	}
 	x.begin(name)
-	response, err := x.client.ask(x.client.anyNode(), creation(name, 1, c.minISR))
+	response, err := x.client.ask(x.client.anyNode(), creation(name, 1, c.minISR, scratchConfig...))
 	if err != nil || len(response.(*kmsg.CreateTopicsResponse).Topics) != 1 {
 		return
 	}
@@ -74,6 +76,7 @@ func (x *admin) remove() {
 	}
 	n := c.s.random.IntN(len(x.exists))
 	name := x.exists[n]
+	c.awaitCompaction(name)
 	x.exists = append(x.exists[:n], x.exists[n+1:]...)
 	x.begin(name)
 	r := kmsg.NewPtrDeleteTopicsRequest()
@@ -166,7 +169,9 @@ func (x *admin) move() {
 	p := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
 	p.Partition = c.s.random.Int32N(2)
 	nodes := nodeCount
-	if c.guest.usable() {
+	if len(x.exists) > 0 && c.s.random.IntN(4) == 0 {
+		t.Topic, p.Partition = x.exists[c.s.random.IntN(len(x.exists))], 0
+	} else if c.guest.usable() {
 		nodes = guestID
 	}
 	for _, n := range c.s.random.Perm(nodes)[:1+c.s.random.IntN(nodeCount)] {

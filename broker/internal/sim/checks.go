@@ -119,7 +119,7 @@ func (c *Cluster) answered(n *machine, request *wire.Request, r *wire.Response) 
 	alone := len(response.Topics) == 1 && len(response.Topics[0].Partitions) == 1
 	for _, t := range response.Topics {
 		known, ok := n.Log.Published().Topic(t.Topic)
-		if !ok {
+		if !ok || strings.HasPrefix(t.Topic, scratchPrefix) { // these names return, with the same epochs
 			continue
 		}
 		for _, p := range t.Partitions {
@@ -201,8 +201,9 @@ func (c *Cluster) compareSome() {
 		if n.process == nil || n.life.paused {
 			continue
 		}
+		c.checkBackground(n)
 		n.Replicas.Each(func(r *replica.Replica) {
-			if r.Log() == nil || r.Failure() != nil || r.Role() == replica.Offline || strings.HasPrefix(r.Topic(), "__") {
+			if r.Log() == nil || r.Failure() != nil || r.Role() == replica.Offline || strings.HasPrefix(r.Topic(), "__") || !c.keepsAllRecords(r.Topic()) {
 				return
 			}
 			key := topicPartition{r.Topic(), r.Index()}
@@ -284,8 +285,12 @@ func (k *checks) compareAll() {
 					c.fail("I1: node %d has no replica of %v: %v", id, tp, err)
 					continue
 				}
-				k.compare(id, r, r.Log().StartOffset(), r.Log().EndOffset())
-				k.acked(id, tp, r)
+				if tp == tablePartition {
+					c.table.check(id, r.Log())
+				} else if c.keepsAllRecords(t.Name) {
+					k.compare(id, r, r.Log().StartOffset(), r.Log().EndOffset())
+					k.acked(id, tp, r)
+				}
 			}
 			if slices.Contains(c.topics, t.Name) || t.Name == movedTopic {
 				k.sequences(tp)

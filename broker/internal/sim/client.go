@@ -117,12 +117,17 @@ func (c *Cluster) makeTopics() {
 	x.makeTopic("t1", 2, c.minISR, "LogAppendTime")
 	x.makeTopic(movedTopic, 2, movedMinISR, "CreateTime")
 	x.makeTopic(transactedTopic, transactedPartitions, c.minISR, "CreateTime")
+	x.create(creation(tableTopic, 1, c.minISR, tableConfig...))
 }
 
-// makeTopic creates a topic with a replica on each node. It tries until it succeeds.
+// makeTopic creates a topic with a replica on each node, which keeps all its records.
 func (x *client) makeTopic(name string, partitions int32, minISR int, timestamps string) {
+	x.create(creation(name, partitions, minISR, [][2]string{{"segment.bytes", "16384"}, {"message.timestamp.type", timestamps}, {"retention.ms", "-1"}}...))
+}
+
+// create sends a request for a topic until it succeeds.
+func (x *client) create(r *kmsg.CreateTopicsRequest) {
 	for code := int16(-1); code != 0 && code != kerr.TopicAlreadyExists.Code; {
-		r := creation(name, partitions, minISR, [][2]string{{"segment.bytes", "16384"}, {"message.timestamp.type", timestamps}, {"retention.ms", "-1"}}...)
 		code = -1
 		if response, err := x.ask(x.anyNode(), r); err == nil && len(response.(*kmsg.CreateTopicsResponse).Topics) == 1 {
 			code = response.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode
@@ -147,7 +152,7 @@ func (c *Cluster) work() {
 		c.producers = append(c.producers, p)
 		c.outside.Go(p.run)
 	}
-	c.outside.Go((&admin{client: c.newClient(), asker: c.newClient()}).run)
+	c.outside.Go((&admin{client: c.newClient(), asker: c.newClient(), writer: c.newClient()}).run)
 	for n := range 2 {
 		x := &consumer{client: c.newClient(), committed: n == 1}
 		c.outside.Go(x.run)
@@ -158,5 +163,6 @@ func (c *Cluster) work() {
 		c.transactors = append(c.transactors, t)
 		c.outside.Go(t.run)
 	}
+	c.startTable()
 	c.startReaders()
 }

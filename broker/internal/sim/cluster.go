@@ -57,6 +57,8 @@ type Cluster struct {
 	minISR      int
 	losesDisks  bool   // disks are lost for good, so that the cluster may make no progress while a node is away
 	wrongClocks bool   // clocks of nodes may be wrong
+	compactsAll bool   // the topics of the coordinators are compacted too, so their replicas may differ
+	tightDisks  bool   // disks report little free space
 	strike      string // the fault that follows the next acknowledgement
 	damaged     []damaged
 	newest      *metadata.Image // of any node
@@ -73,6 +75,7 @@ type Cluster struct {
 	zombieHunter *client // takes over transactional ids
 
 	guest  *guest
+	table  *table
 	groups []*watchedGroup
 	unsure map[string]bool // members whose last heartbeat was answered by a coordinator that did not know the group yet
 	app    *streamApp      // nil on a cluster without an app
@@ -103,6 +106,7 @@ func Run(cfg Config) Result {
 func (c *Cluster) start() {
 	c.minISR = 1 + min(c.s.random.IntN(4), 1)
 	c.wrongClocks = c.s.random.IntN(2) == 0
+	c.tightDisks, c.compactsAll = c.s.random.IntN(2) == 0, c.s.random.IntN(3) == 0
 	c.losesDisks = c.minISR == 2 && c.s.random.IntN(2) == 0
 	for id := int32(1); id <= nodeCount; id++ {
 		directory, _ := metadata.NewUUID(reader{c.s})
@@ -149,6 +153,10 @@ func (c *Cluster) live() {
 		c.minority(wrong)
 	}
 	if !wrong() {
+		c.healAll(wrong)
+	}
+	if !wrong() && c.s.random.IntN(2) == 0 {
+		c.hangAlone(wrong)
 		c.healAll(wrong)
 	}
 	if !wrong() {

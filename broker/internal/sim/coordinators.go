@@ -21,7 +21,11 @@ const (
 // topicDefaults returns the settings of topics that are created without any. The topics of the
 // coordinators must be as safe as the others.
 func (c *Cluster) topicDefaults() map[string]string {
-	return map[string]string{"min.insync.replicas": fmt.Sprint(c.minISR)}
+	defaults := map[string]string{"min.insync.replicas": fmt.Sprint(c.minISR)}
+	if c.compactsAll {
+		defaults["segment.ms"], defaults["delete.retention.ms"] = "5000", "1000"
+	}
+	return defaults
 }
 
 // groupConfig returns the settings of groups.

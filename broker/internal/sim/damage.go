@@ -77,7 +77,8 @@ func (c *Cluster) anyFile(n *machine, kinds []string) (file string, tp topicPart
 	}
 	var files []string
 	for _, name := range names {
-		if _, ok := partitionOf(name); !ok {
+		// In a compacted log, a wrong base offset or a missing batch can look like a gap.
+		if tp, ok := partitionOf(name); !ok || !c.keepsAllRecords(tp.topic) && slices.Equal(kinds, segmentFiles) {
 			continue
 		}
 		inside, err := n.disk.List("data/" + name)

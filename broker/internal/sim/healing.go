@@ -40,6 +40,7 @@ func (c *Cluster) revive(id int32) {
 	n := c.nodes[id]
 	n.empty()
 	n.cure()
+	n.thaw()
 	n.wall = wallClock{}
 	if n.process != nil && n.leaving {
 		n.kill(false)
@@ -67,7 +68,7 @@ func (c *Cluster) minority(wrong func() bool) {
 	defer func() { c.oneAway = false }()
 	c.stats.hit(leftAlone)
 	id := 1 + c.s.random.Int32N(nodeCount)
-	c.say("only node %d stays stopped", id)
+	c.say("only node %d stays away", id)
 	c.healed = true // no other faults
 	c.calmDown()
 	for other := int32(1); other <= nodeCount; other++ {
@@ -76,9 +77,12 @@ func (c *Cluster) minority(wrong func() bool) {
 		}
 	}
 	c.reviveGuest()
-	if c.s.random.IntN(2) == 0 {
-		c.nodes[id].kill(true)
-	} else {
+	switch n, how := c.nodes[id], c.s.random.IntN(3); {
+	case how == 0:
+		n.kill(true)
+	case how == 1 && n.process != nil:
+		c.hangDisk(n)
+	default:
 		for other := int32(1); other <= guestID; other++ {
 			c.cut(id, other)
 			c.cut(other, id)
@@ -101,7 +105,7 @@ func (c *Cluster) minority(wrong func() bool) {
 		}
 		return true
 	}) {
-		c.fail("I9: while node %d was stopped, some producers made no progress for %v%s", id, healTime, c.describe())
+		c.fail("I9: while node %d was away, some producers made no progress for %v%s", id, healTime, c.describe())
 	}
 	for _, p := range c.producers {
 		p.goOn = false

@@ -30,6 +30,7 @@ const (
 	heartbeat      = 400 * time.Millisecond
 	replicaLag     = 2 * time.Second
 	verifyInterval = 3 * time.Second
+	diskTimeout    = 1500 * time.Millisecond
 )
 
 const clientListener = "PLAINTEXT"
@@ -44,9 +45,11 @@ type machine struct {
 	sick       bool // operations in fails fail, one in failsOften
 	fails      []vfs.Kind
 	failsOften int
-	failed     bool // an operation has failed since the process was started
-	full       bool // only quota bytes are free
-	needsSpace bool // the next start may have to copy from the journal
+	failed     bool  // an operation has failed since the process was started
+	refused    bool  // an operation has failed since then, or has found the disk full
+	hang       *hang // nil while the disk answers
+	full       bool  // only quota bytes are free
+	needsSpace bool  // the next start may have to copy from the journal
 	quota      vfs.Quota
 	wall       wallClock
 	starting   *process // a process that is not in a cluster yet
@@ -70,6 +73,8 @@ type process struct {
 	syncs     []storage.CommitRequest
 	syncing   bool
 	checked   map[topicPartition]int64 // records below these offsets were compared
+
+	compactions, recopies int64 // that Stats has counted
 }
 
 // endpoint is a listener.
@@ -105,7 +110,7 @@ func (n *machine) running() *process {
 // holds none.
 func (n *machine) boot() error {
 	c := n.c
-	n.sick, n.failed = false, false // the disk was replaced
+	n.sick, n.failed, n.refused, n.hang = false, false, false, nil // the disk was replaced
 	p := &process{node: n, life: c.s.newLife(), previous: -1, checked: map[topicPartition]int64{}}
 	p.gossip = &gossipView{p: p, seen: map[int32]sighting{}}
 	n.starting = p
@@ -165,7 +170,11 @@ func (p *process) begin() error {
 func (p *process) start() error {
 	c, n := p.node.c, p.node
 	logger := c.logger(n.id)
-	directory, err := storage.OpenDirectory(storage.Env{FS: vfs.NewFaulty(n.disk, n.operate), Now: n.time, Logger: logger, Go: p.life.Go,
+	disk := vfs.NewWatched(vfs.NewFaulty(n.disk, n.operate))
+	if c.tightDisks {
+		disk.FS = tightDisk{disk.FS}
+	}
+	directory, err := storage.OpenDirectory(storage.Env{FS: disk, Now: n.time, Logger: logger, Go: p.life.Go,
 		Sleep: func(d time.Duration, _ <-chan struct{}) { c.s.sleep(d) }, JournalBytes: 16 << 10}, "data")
 	if err != nil {
 		return err
@@ -173,12 +182,13 @@ func (p *process) start() error {
 	p.directory = directory
 	p.Node, err = node.New(node.Config{
 		Runtime: p.runtime(), Membership: p.membership, Random: reader{c.s}, Logger: logger, Network: p, Fatal: p.fatal,
-		Directory: directory, Tick: tick, Heartbeat: heartbeat, Registration: p.registration(),
+		Directory: directory, Disk: disk, DiskTimeout: diskTimeout, Tick: tick, Heartbeat: heartbeat, Registration: p.registration(),
 		Unfenced: func() { p.listens = true },
 		Controller: controller.Config{Partitions: 1, Replication: 3, Session: session, TopicDefaults: c.topicDefaults(),
 			Imbalance: controller.Imbalance{Check: 20 * time.Second, Percent: 0}},
 		Replicas: replica.Config{Clock: replica.Clock{Now: n.time, AfterFunc: p.life.AfterFunc, Sleep: p.life.Sleep}, TopicDefaults: c.topicDefaults(),
-			RetentionInterval: -1, CleanerInterval: -1, Verify: replica.VerifyConfig{Interval: verifyInterval}, Lag: replicaLag, Go: p.life.Go,
+			RetentionInterval: retentionInterval, CleanerInterval: cleanerInterval, Cleaner: storage.CleanerConfig{BytesPerSecond: cleanerBytesPerSecond},
+			Verify: replica.VerifyConfig{Interval: verifyInterval}, Lag: replicaLag, Go: p.life.Go,
 			NewBell: func() replica.Bell { return &bell{s: c.s} }, Committer: p},
 		Groups: groupConfig(), Transactions: txn.DefaultConfig(),
 		Handlers: handler.Config{FetchSessions: 1000, DeleteTopics: true, OffsetsPartitions: 2, OffsetsReplication: 3, TransactionsPartitions: 2, TransactionsReplication: 3, TransactionsMinISR: 2,
@@ -193,7 +203,7 @@ func (p *process) start() error {
 	p.nodes.table, p.nodes.handle = p.NodeHandler()
 	return p.Start(quorum.Config{Dir: "data/quorum", FS: n.disk,
 		StateMachine: observedLog{p.Log, p}, Transport: p, SnapshotEntries: 60, KeepEntries: 20,
-		Go: func(f func()) { p.life.after(c.syncTime()/2, f) }})
+		Go: func(f func()) { p.onDisk(true, c.syncTime()/2, f) }})
 }
 
 // registration returns the request that registers the broker.
@@ -297,7 +307,7 @@ func (p *process) Request(l *storage.Log, tell func(int64, error)) {
 		return
 	}
 	p.syncing = true
-	p.life.after(p.node.c.syncTime(), p.commit)
+	p.onDisk(false, p.node.c.syncTime(), p.commit)
 }
 
 func (p *process) commit() {
@@ -305,7 +315,7 @@ func (p *process) commit() {
 	p.syncs = nil
 	p.directory.Commit(round)
 	if p.syncing = len(p.syncs) > 0; p.syncing {
-		p.life.after(p.node.c.syncTime(), p.commit)
+		p.onDisk(false, p.node.c.syncTime(), p.commit)
 	}
 }
 

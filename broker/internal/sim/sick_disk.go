@@ -40,14 +40,16 @@ func (c *Cluster) sicken(n *machine, fails []vfs.Kind) {
 
 // operate is called before each disk operation of a process.
 func (n *machine) operate(o vfs.Operation) error {
+	n.awaitDisk(o)
 	if err := n.room(o); err != nil {
+		n.refused = true
 		return err
 	}
 	if !n.sick || !slices.Contains(n.fails, o.Kind) || strings.Contains(o.Path, "quorum") || n.c.s.random.IntN(n.failsOften) > 0 {
 		return nil
 	}
 	n.c.stats.FailedOperations++
-	n.failed = true
+	n.failed, n.refused = true, true
 	return errSick
 }
 

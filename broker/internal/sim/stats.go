@@ -18,6 +18,8 @@ type Stats struct {
 	TransactionalStarts, Committed, TimedOut, Takeovers                  int
 	ControllerElections, SnapshotsRestored, LeaderChanges, BrokersProbed int
 	TopicsCreated, TopicsDeleted, TopicsLookedFor, Reassignments         int
+	// Compaction.
+	TableChanges, Compactions, Recopies int
 	// Members of groups and their faults.
 	MembersLeft, MembersKilled, MembersPaused, MembersFenced, MembersReplaced, RebalanceStorms int
 	OffsetsCommitted, OffsetsFetched                                                           int

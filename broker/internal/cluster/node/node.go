@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/handler"
 	"github.com/leatlog/leat/broker/internal/log/replica"
 	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
@@ -39,6 +40,10 @@ type Config struct {
 
 	// Directory holds the logs. The caller closes it after the node.
 	Directory *storage.Directory
+	// Disk is the file system of the logs and the quorum. It counts as hung while an operation has been
+	// running for DiskTimeout.
+	Disk        *vfs.Watched
+	DiskTimeout time.Duration
 	// Tick is the interval of raft's clock.
 	Tick time.Duration
 	// Heartbeat is the interval between two heartbeats of the broker.
@@ -83,6 +88,7 @@ type Node struct {
 	Controller   *Controller
 	Registration *Registration
 	Suspicions   *Suspicions
+	Disk         *DiskWatch
 	Replicas     *replica.Manager
 	Coordinators *service.Coordinators
 	Quorum       *quorum.Node // nil before Start
@@ -95,7 +101,7 @@ type Node struct {
 // New returns a node that does nothing until Start.
 func New(cfg Config) (*Node, error) {
 	n := &Node{ID: cfg.Membership.Outcome().Node, cfg: cfg}
-	n.cluster, n.Suspicions = newClusterTopic(n), newSuspicions(n)
+	n.cluster, n.Suspicions, n.Disk = newClusterTopic(n), newSuspicions(n), &DiskWatch{node: n}
 	n.Log = NewMetadataLog(MetadataLogConfig{Runtime: cfg.Runtime, Logger: cfg.Logger, Fatal: cfg.Fatal,
 		Listen: func(image *metadata.Image, delta *metadata.Delta) {
 			n.Replicas.Apply(image, delta)
@@ -108,7 +114,7 @@ func New(cfg Config) (*Node, error) {
 	})
 	n.Registration = NewRegistration(RegistrationConfig{Runtime: cfg.Runtime, Log: n.Log, Logger: cfg.Logger,
 		Request: cfg.Registration, Heartbeat: cfg.Heartbeat, Session: cfg.Controller.Session,
-		Ask: n.askWithReports, Unfenced: cfg.Unfenced,
+		Ask: n.askWithReports, Unfenced: cfg.Unfenced, WantFence: n.Disk.HandsOver,
 		Keep: func(epoch int64) error {
 			return cfg.Membership.cfg.Book.Keep(func(p *AddressPage) { p.BrokerEpoch = &epoch })
 		},
@@ -180,6 +186,7 @@ func (n *Node) Start(cfg quorum.Config) error {
 	n.cfg.Membership.node.Store(n)
 	q.Start()
 	n.tick()
+	n.Disk.start()
 	return nil
 }
 

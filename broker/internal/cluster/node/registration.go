@@ -43,6 +43,8 @@ type RegistrationConfig struct {
 	Start func(*metadata.Image) error
 	// Unfenced is called when the broker is unfenced for the first time.
 	Unfenced func()
+	// WantFence reports whether the broker cannot serve its partitions at the moment.
+	WantFence func() bool
 }
 
 // Registration registers the broker with the active controller and sends its heartbeats. If the
@@ -89,7 +91,7 @@ func (r *Registration) Run() {
 		}
 		reported = r.report(err, reported)
 		pause := r.cfg.Heartbeat
-		if fenced || err != nil {
+		if (fenced || err != nil) && !r.cfg.WantFence() {
 			pause = settleDelay
 		}
 		if !r.cfg.Sleep(pause) {
@@ -168,6 +170,7 @@ func (r *Registration) beat() (*kmsg.BrokerHeartbeatResponse, error) {
 	request := kmsg.NewPtrBrokerHeartbeatRequest()
 	request.BrokerID, request.BrokerEpoch = r.cfg.Request.BrokerID, r.Epoch()
 	request.CurrentMetadataOffset, request.WantShutdown = r.cfg.Log.Published().Offset(), r.leaving.Load()
+	request.WantFence = r.cfg.WantFence()
 	response, err := r.cfg.Ask(request)
 	if errors.Is(err, kerr.StaleBrokerEpoch) {
 		r.epoch.Store(-1)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
 // every runs step repeatedly, with a pause of interval after each run. It does nothing if interval
@@ -45,21 +46,62 @@ func (m *Manager) begin() bool {
 	return true
 }
 
-// Retain applies the retention of all topics. It runs every Config.RetentionInterval.
+// Retain applies the retention of all topics. It runs every Config.RetentionInterval, and also soon
+// after a topic was configured or an append found the disk full.
 func (m *Manager) Retain() {
 	now := m.clock.Now()
+	m.eachIntact("retention failed", func(r *Replica) error {
+		r.log.FirstUnstableOffset(r.HighWatermark()) // removes ended transactions that no reader asked for
+		removed, err := r.log.ApplyRetention(now, r.HighWatermark())
+		if err == nil && removed > 0 {
+			m.logger.Debug().Str("topic", r.name).Int32("partition", r.partition).Int("segments", removed).
+				Int64("log_start", r.log.StartOffset()).Msg("retention removed segments")
+		}
+		return err
+	})
+	if !m.cfg.Directory.Full() {
+		return
+	}
+	m.eachIntact("cannot free the space of expired records", func(r *Replica) error {
+		freed, err := r.log.ReclaimSpace(now, r.HighWatermark())
+		if err == nil && freed > 0 {
+			m.logger.Info().Str("topic", r.name).Int32("partition", r.partition).Int64("bytes", freed).
+				Int64("log_start", r.log.StartOffset()).Msg("the disk is full: removed expired records from the first segment")
+		}
+		return err
+	})
+}
+
+// eachIntact runs a job for each replica with a usable log. An error concerns only that replica.
+func (m *Manager) eachIntact(failed string, job func(*Replica) error) {
 	m.Each(func(r *Replica) {
 		if r.log == nil || r.Failure() != nil {
 			return
 		}
-		r.log.FirstUnstableOffset(r.HighWatermark()) // removes ended transactions that no reader asked for
-		removed, err := r.log.ApplyRetention(now, r.HighWatermark())
-		if err != nil && !errors.Is(err, storage.ErrClosed) { // closed: deleted or moved in the meantime
-			m.logger.Error().Err(err).Str("topic", r.name).Int32("partition", r.partition).Msg("retention failed")
-		} else if removed > 0 {
-			m.logger.Debug().Str("topic", r.name).Int32("partition", r.partition).Int("segments", removed).
-				Int64("log_start", r.log.StartOffset()).Msg("retention removed segments")
+		switch err := job(r); {
+		case err == nil, errors.Is(err, storage.ErrClosed): // closed: deleted or moved in the meantime
+		case errors.Is(err, storage.ErrFenced):
+			r.damaged(err)
+		case errors.Is(err, vfs.ErrNoSpace):
+			m.diskFull(err)
+		default:
+			m.logger.Error().Err(err).Str("topic", r.name).Int32("partition", r.partition).Msg(failed)
 		}
+	})
+}
+
+// urgentDelay is the time after which retainSoon runs the retention. One run serves all calls until then.
+const urgentDelay = time.Second
+
+// retainSoon applies the retention without waiting for its interval.
+func (m *Manager) retainSoon() {
+	if m.cfg.RetentionInterval < 0 || m.urgentSet.Swap(true) {
+		return
+	}
+	m.after(&m.urgent, urgentDelay, func() time.Duration {
+		m.urgentSet.Store(false)
+		m.Retain()
+		return -1
 	})
 }
 
@@ -93,8 +135,9 @@ func (m *Manager) flush() {
 	})
 }
 
-// diskFull logs a full disk, at most every ten seconds.
+// diskFull tries to free space, and logs the full disk at most every ten seconds.
 func (m *Manager) diskFull(err error) {
+	m.retainSoon()
 	now := m.clock.Now()
 	m.mu.Lock()
 	say := now.Sub(m.fullSaid) > 10*time.Second
@@ -103,7 +146,7 @@ func (m *Manager) diskFull(err error) {
 	}
 	m.mu.Unlock()
 	if say {
-		m.logger.Error().Err(err).Msg("disk full: refusing appends until there is space")
+		m.logger.Error().Err(err).Msg("disk full: refusing appends until there is space. Delete a topic, or lower its retention.ms or retention.bytes")
 	}
 }
 

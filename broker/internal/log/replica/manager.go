@@ -122,6 +122,9 @@ type Manager struct {
 	replicas map[key]*Replica
 	stopping bool
 	fullSaid time.Time // when a full disk was last logged
+
+	urgent    Deadline // of retainSoon
+	urgentSet atomic.Bool
 }
 
 // Committer syncs logs, see [storage.Committer].
@@ -377,7 +380,7 @@ func (m *Manager) config(t *metadata.Topic) (storage.Config, metadata.TopicConfi
 	out.SegmentIndexBytes, out.IndexInterval = max(int(c.SegmentIndexBytes), storage.MinIndexBytes), int(c.IndexIntervalBytes)
 	out.RetentionBytes, out.RetentionAge = c.RetentionBytes, metadata.Duration(c.RetentionMs)
 	out.MaxBatchBytes, out.Compact, out.Delete = int(c.MaxMessageBytes), c.Compact, c.Delete
-	out.LogAppendTime = c.LogAppendTime
+	out.LogAppendTime, out.Essential = c.LogAppendTime, metadata.IsInternal(t.Name)
 	out.TimestampBeforeMax, out.TimestampAfterMax = metadata.Duration(c.TimestampBeforeMaxMs), metadata.Duration(c.TimestampAfterMaxMs)
 	out.MinCleanableRatio, out.DeleteRetention = c.MinCleanableRatio, metadata.Duration(c.DeleteRetentionMs)
 	out.MinCompactionLag, out.MaxCompactionLag = metadata.Duration(c.MinCompactionLagMs), metadata.Duration(c.MaxCompactionLagMs)
@@ -402,6 +405,7 @@ func (m *Manager) configure(t *metadata.Topic) {
 		r.step(func(p *Partition, _ *Effects) { p.SetMinISR(int(c.MinInSyncReplicas)) })
 		r.throttle(c.LeaderThrottled, c.FollowerThrottled)
 		r.setCompression(&c)
+		m.retainSoon() // the operator may have lowered the retention to free a full disk
 	}
 }
 

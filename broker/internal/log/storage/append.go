@@ -246,7 +246,7 @@ func (l *Log) write(batches []byte, first, next int64) error {
 		return err
 	}
 	s := l.active()
-	room, err := l.room(s, int64(len(batches)))
+	room, err := l.room(s, int64(len(batches)), l.config().Essential || record.Batch(batches).IsControl())
 	if err != nil {
 		return err
 	}
@@ -294,23 +294,6 @@ func (l *Log) write(batches []byte, first, next int64) error {
 	s.size.Store(position)
 	l.end.Store(next)
 	return nil
-}
-
-// room returns by how many bytes the file of a segment may grow to hold need more bytes. It looks
-// up the free space only if the file has to grow.
-func (l *Log) room(s *segment, need int64) (int64, error) {
-	if l.env.KeepFree <= 0 || s.fits(need) {
-		return math.MaxInt64, nil
-	}
-	free, _, err := l.fs.Space(l.dir)
-	if err != nil {
-		return math.MaxInt64, nil // the write will fail if the disk is full
-	}
-	if room := int64(min(free, math.MaxInt64)) - l.env.KeepFree; room >= need {
-		return room, nil
-	}
-	return 0, fmt.Errorf("storage: append to %s: %w: %d bytes are free, and %d are reserved for the metadata",
-		s.file.name(), vfs.ErrNoSpace, free, l.env.KeepFree)
 }
 
 // mark writes the sync mark of the active segment. Everything before the segment is durable, so the

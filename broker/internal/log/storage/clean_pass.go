@@ -11,8 +11,9 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// cleanWriter writes the segment that replaces a group.
+// cleanWriter writes the segment that replaces a group, or a piece of a segment.
 type cleanWriter struct {
+	log     *Log
 	segment *segment
 	file    vfs.File
 	buffer  []byte
@@ -25,7 +26,11 @@ func (w *cleanWriter) flush() error {
 	if len(w.buffer) == 0 {
 		return nil
 	}
-	if _, err := w.file.WriteAt(w.buffer, w.written); err != nil {
+	_, err := w.log.env.spare(w.log.dir, keepForCopies, int64(len(w.buffer)))
+	if err == nil {
+		_, err = w.file.WriteAt(w.buffer, w.written)
+	}
+	if err != nil {
 		return fmt.Errorf("storage: write %s: %w", w.segment.file.name(), err)
 	}
 	w.written += int64(len(w.buffer))
@@ -33,11 +38,29 @@ func (w *cleanWriter) flush() error {
 	return nil
 }
 
+// finish writes the rest, and completes the segment, which ends at an offset.
+func (w *cleanWriter) finish(end int64) error {
+	if err := w.flush(); err != nil {
+		return err
+	}
+	s := w.segment
+	if w.written > math.MaxInt32 {
+		return fmt.Errorf("storage: %s grew to %d bytes", s.file.name(), w.written)
+	}
+	s.noteTime()
+	s.hasTimes.Store(true)
+	s.checked.Store(true)
+	s.size.Store(w.written)
+	s.end.Store(end)
+	s.allocated, s.syncedSize = w.written, w.written
+	return nil
+}
+
 // clean rewrites a group of segments and replaces them by the result.
 func (p *cleanPass) clean(group []*segment) (err error) {
 	l, w := p.log, &p.writer
 	p.removedBelow = 0
-	if err := p.create(group[0].base); err != nil {
+	if *w, err = l.createCleaned(group[0].base, p.cleaner.out[:0]); err != nil {
 		return err
 	}
 	defer w.segment.file.release()
@@ -80,29 +103,18 @@ func (p *cleanPass) clean(group []*segment) (err error) {
 		return nil
 	}
 	p.cleaner.bytesWritten.Add(int64(len(w.buffer)))
-	if err := w.flush(); err != nil {
+	if err := w.finish(group[len(group)-1].end.Load()); err != nil {
 		return err
 	}
-	if w.written > math.MaxInt32 {
-		return fmt.Errorf("storage: %s grew to %d bytes", w.segment.file.name(), w.written)
-	}
-	s, last := w.segment, group[len(group)-1]
-	s.noteTime()
-	s.hasTimes.Store(true)
-	s.checked.Store(true)
-	s.size.Store(w.written)
-	s.end.Store(last.end.Load())
-	s.allocated, s.syncedSize = w.written, w.written
-	if err := l.syncCleaned(s, w.file); err != nil {
+	if err := l.syncCleaned(w, abortedSuffix+cleanedSuffix); err != nil {
 		return err
 	}
 	swapping = true
-	return p.replaceSegments(group, s)
+	return p.replaceSegments(group, w.segment)
 }
 
-// create creates the file of a compacted segment.
-func (p *cleanPass) create(base int64) error {
-	l := p.log
+// createCleaned creates the temporary file of a new segment. The caller must release the file.
+func (l *Log) createCleaned(base int64, buffer []byte) (cleanWriter, error) {
 	s := l.newSegment(base)
 	s.file.suffix = logSuffix + cleanedSuffix
 	s.index.inMemory, s.times.inMemory = true, true
@@ -112,11 +124,10 @@ func (p *cleanPass) create(base int64) error {
 	l.discardCleaned(s)
 	f, err := l.fs.Create(s.file.name())
 	if err != nil {
-		return fmt.Errorf("storage: create %s: %w", s.file.name(), err)
+		return cleanWriter{}, fmt.Errorf("storage: create %s: %w", s.file.name(), err)
 	}
 	s.file.adopt(f)
-	p.writer = cleanWriter{segment: s, file: f, buffer: p.cleaner.out[:0]}
-	return nil
+	return cleanWriter{log: l, segment: s, file: f, buffer: buffer}, nil
 }
 
 // copy copies the records of a batch that stay. It reports whether those are all of them.

@@ -26,12 +26,14 @@ import (
 // correct. The segments are removed in order, each one durably. Otherwise a crash could keep a value
 // without the tombstone that follows it.
 
-// syncCleaned runs step 1. The log does not depend on these files yet, so their errors do not fence it.
-func (l *Log) syncCleaned(s *segment, f vfs.File) error {
-	if err := f.Sync(); err != nil {
+// syncCleaned runs step 1. The name of the transaction index gets the given suffix. The log does not
+// depend on these files yet, so their errors do not fence it.
+func (l *Log) syncCleaned(w *cleanWriter, suffix string) error {
+	s := w.segment
+	if err := w.file.Sync(); err != nil {
 		return fmt.Errorf("storage: sync %s: %w", s.file.name(), err)
 	}
-	if err := vfs.WriteFile(&l.fs, l.path(segmentName(s.base, abortedSuffix))+cleanedSuffix, encodeAborted(s.aborted), true); err != nil {
+	if err := vfs.WriteFile(&l.fs, l.path(segmentName(s.base, suffix)), encodeAborted(s.aborted), true); err != nil {
 		return err
 	}
 	if err := l.fs.SyncDir(l.dir); err != nil {
@@ -55,10 +57,15 @@ func (p *cleanPass) replaceSegments(group []*segment, s *segment) error {
 	if err := l.swap(at, group, s, p.removedBelow > 0); err != nil {
 		return l.fence(fmt.Errorf("storage: compact %s: %w", l.dir, err))
 	}
+	return l.settleIndexes(s)
+}
+
+// settleIndexes writes the indexes of a new segment.
+func (l *Log) settleIndexes(s *segment) error {
 	for _, x := range []*index{&s.index, &s.times} {
 		// If the disk is full, the indexes stay in memory.
 		if err := x.settle(); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
-			return l.failed("compact", err)
+			return l.failed("write an index of", err)
 		}
 	}
 	return nil
@@ -126,6 +133,11 @@ func (l *Log) swap(at int, group []*segment, s *segment, removes bool) error {
 func (l *Log) rename(s *segment, suffix string) error {
 	l.readMu.Lock()
 	defer l.readMu.Unlock()
+	return l.renameLocked(s, suffix)
+}
+
+// renameLocked is rename for a caller that holds readMu.
+func (l *Log) renameLocked(s *segment, suffix string) error {
 	if err := l.fs.Rename(s.file.name(), l.path(segmentName(s.base, suffix))); err != nil {
 		return err
 	}
@@ -158,17 +170,18 @@ func (l *Log) discardCleaned(s *segment) {
 	_ = l.fs.Remove(l.path(segmentName(s.base, abortedSuffix) + cleanedSuffix))
 }
 
-// finishSwaps completes replacements that a crash interrupted. It returns the names of the files
-// that are left.
+// finishSwaps completes replacements and splits that a crash interrupted. It returns the names of the
+// files that are left.
 func (l *Log) finishSwaps(names []string) ([]string, error) {
 	changed := false
 	for _, name := range names {
-		base, ok := parseSegmentName(name, logSuffix+swapSuffix)
-		if !ok {
-			continue
+		var err error
+		if base, ok := parseSegmentName(name, logSuffix+swapSuffix); ok {
+			changed, err = true, l.finishSwap(base, names)
+		} else if p, ok := parseSplitName(name); ok {
+			changed, err = true, l.finishSplit(name, p, names)
 		}
-		changed = true
-		if err := l.finishSwap(base, names); err != nil {
+		if err != nil {
 			return nil, fmt.Errorf("put %s in its place: %w", name, err)
 		}
 	}

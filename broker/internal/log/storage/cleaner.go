@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/leatlog/leat/internal/mutant"
 )
 
 // cleanBufferBytes is the size of the buffers of a cleaner.
@@ -196,6 +198,9 @@ func (c *Cleaner) pass(candidate CleanCandidate, now time.Time, work cleanable) 
 	p := &cleanPass{cleaner: c, log: l, work: work, view: &view, now: now.UnixMilli(), keepDeletions: candidate.KeepDeletions,
 		horizon: now.Add(l.config().DeleteRetention).UnixMilli(), open: map[int64]bool{}}
 	failed := p.run()
+	if mutant.Is(mutant.DeletionFailsTheDisk) && errors.Is(failed, ErrClosed) {
+		return l.env.directory.fence(failed)
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.stillCleanable(work); err != nil {

@@ -28,6 +28,8 @@ type Config struct {
 	// ProducerExpiration is producer.id.expiration.ms: how long the log remembers the sequence
 	// numbers of an idle producer.
 	ProducerExpiration time.Duration
+	// Essential lets appends use a part of Env.KeepFree, because consumers cannot read without them.
+	Essential bool
 
 	// These apply with Compact only.
 	MinCleanableRatio float64       // min.cleanable.dirty.ratio
@@ -57,6 +59,11 @@ func DefaultConfig() Config {
 
 // MinIndexBytes is the least Config.SegmentIndexBytes: room for one entry. Kafka accepts less for a topic.
 const MinIndexBytes = indexEntrySize
+
+// tooOld reports whether RetentionAge has passed since a timestamp in ms, which is negative if unknown.
+func (c *Config) tooOld(timestamp int64, now time.Time) bool {
+	return c.RetentionAge >= 0 && timestamp >= 0 && now.UnixMilli()-timestamp > c.RetentionAge.Milliseconds()
+}
 
 // maxSegmentBytes makes positions fit into the int32 of an index entry.
 const maxSegmentBytes = math.MaxInt32 - preallocateStep

@@ -24,7 +24,7 @@ type Env struct {
 	Now    func() time.Time
 	Logger zerolog.Logger
 	// KeepFree is the disk space, in bytes, that appends leave free for other files, such as the
-	// metadata log. Appends fail with vfs.ErrNoSpace when less is free. Default 0.
+	// metadata log. Appends fail with vfs.ErrNoSpace when less is free (see space.go). Default 0.
 	KeepFree int64
 	// Files limits the number of open files. Default: a new cache.
 	Files *FileCache

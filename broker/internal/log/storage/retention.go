@@ -38,7 +38,7 @@ func (l *Log) ApplyRetention(now time.Time, highWatermark int64) (removedSegment
 			if err != nil {
 				return 0, err
 			}
-			byAge = newest >= 0 && now.UnixMilli()-newest > cfg.RetentionAge.Milliseconds()
+			byAge = cfg.tooOld(newest, now)
 		}
 		if !bySize && !byAge {
 			break

@@ -1,0 +1,242 @@
+package storage
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// Retention removes whole segments. That does not help on a full disk if a partition has one segment
+// of 900 MiB, of which the newest 500 MiB must be kept. A file system cannot remove the beginning of a
+// file, and there is no space for a copy of the rest. Removing the whole segment would delete records
+// that the topic promises to keep.
+//
+// So ReclaimSpace moves the records that stay into new segments, piece by piece from the end. It
+// truncates the old file after each piece, so it never needs more space than one piece. What is left
+// of the old segment lies below the start of the log, and is removed. One piece takes these steps:
+//
+//  1. Write and sync <base>.log.cleaned and the transaction index of the piece. After a crash, the
+//     next start removes these files.
+//  2. Rename the piece to <base>.log.split-<position>, durably. From now on it counts, and the next
+//     start completes the remaining steps (finishSplit).
+//  3. Truncate the segment before it at that position, durably.
+//  4. Rename the piece to <base>.log, durably.
+
+// splitSuffix and a position follow logSuffix in the name of a piece that is about to become a segment.
+const splitSuffix = ".split-"
+
+// maxPieceBytes limits the size of a piece, unless a single batch is larger.
+const maxPieceBytes = 32 << 20
+
+// piece is a part of a segment. It ends where the next one begins.
+type piece struct{ base, position int64 }
+
+// ReclaimSpace applies the retention to the single batches of the first segment, and frees the space
+// of all records below StartOffset. Call it after [Log.ApplyRetention], and only on a full disk: it
+// copies up to a segment while appends wait. It returns the number of freed bytes. After
+// vfs.ErrNoSpace the log is intact, and a later call continues.
+func (l *Log) ReclaimSpace(now time.Time, highWatermark int64) (freed int64, err error) {
+	l.syncMu.Lock()
+	defer l.syncMu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.canAppend(); err != nil {
+		return 0, err
+	}
+	s := l.segments[0]
+	kept, err := l.firstKept(s, now, highWatermark)
+	if err != nil || kept.position == 0 {
+		return 0, err
+	}
+	if s == l.active() {
+		if err := l.roll(l.end.Load()); err != nil {
+			return 0, err
+		}
+	}
+	// After a crash, the journal must not restore what is truncated.
+	if err := l.leaveJournal(); err != nil {
+		return 0, l.failed("reclaim space of", err)
+	}
+	start := max(kept.base, l.start.Load())
+	if err := l.writeOffset(logStartName, start, true); err != nil {
+		return 0, l.failed("advance start of", err)
+	}
+	l.start.Store(start)
+	pieces, err := l.planPieces(s, kept.base)
+	if err != nil {
+		return 0, err
+	}
+	for _, p := range slices.Backward(pieces) {
+		if err := l.splitOff(s, p); err != nil {
+			return 0, err
+		}
+	}
+	return kept.position, l.startAt(start)
+}
+
+// firstKept returns the first batch of the first segment that retention keeps, or the end of the
+// segment. The caller holds mu.
+func (l *Log) firstKept(s *segment, now time.Time, highWatermark int64) (piece, error) {
+	cfg, size := l.config(), l.Size()
+	kept := piece{l.end.Load(), s.size.Load()}
+	if len(l.segments) > 1 {
+		kept.base = l.segments[1].base
+	}
+	next := s.base
+	err := l.eachHeader(s, s.base, func(h record.Batch, position int64) (bool, error) {
+		// No checksum covers the base offset, and a wrong one could become the start of the log.
+		if base := h.BaseOffset(); base < next || base > next && !l.mayHaveGaps() || h.NextOffset() > s.end.Load() {
+			return false, l.damaged(s, position, next, fmt.Errorf("%w: base offset %d, expected %d", errOutOfPlace, base, next))
+		}
+		next = h.NextOffset()
+		bySize := cfg.RetentionBytes >= 0 && size-position-int64(h.Size()) >= cfg.RetentionBytes
+		due := cfg.Delete && h.NextOffset() <= highWatermark && (bySize || cfg.tooOld(h.MaxTimestamp(), now))
+		if due || h.NextOffset() <= l.start.Load() {
+			return true, nil
+		}
+		kept = piece{h.BaseOffset(), position}
+		return false, nil
+	})
+	return kept, err
+}
+
+// planPieces divides a segment, from an offset on, into pieces that fit into the free space.
+func (l *Log) planPieces(s *segment, from int64) (pieces []piece, err error) {
+	spare, err := l.env.spare(l.dir, keepForCopies, 0)
+	if err != nil {
+		return nil, err
+	}
+	limit := min(max(spare/2, cleanBufferBytes), maxPieceBytes, l.config().SegmentBytes)
+	err = l.eachHeader(s, from, func(h record.Batch, position int64) (bool, error) {
+		if n := len(pieces); n == 0 || position+int64(h.Size())-pieces[n-1].position > limit {
+			pieces = append(pieces, piece{h.BaseOffset(), position})
+		}
+		return true, nil
+	})
+	return pieces, err
+}
+
+// splitOff makes the last piece of the first segment s a segment of its own. The caller holds mu.
+func (l *Log) splitOff(s *segment, p piece) error {
+	from, err := s.file.acquire()
+	if err != nil {
+		return err
+	}
+	defer s.file.release()
+	w, err := l.createCleaned(p.base, nil)
+	if err != nil {
+		return err
+	}
+	added := w.segment
+	defer added.file.release()
+	if err := l.copyPiece(&w, s, from, p); err != nil {
+		l.discardCleaned(added)
+		return err
+	}
+	l.truncations++
+	l.readMu.Lock()
+	defer l.readMu.Unlock()
+	s.size.Store(p.position)
+	s.end.Store(p.base)
+	s.aborted = s.aborted[:len(s.aborted)-len(added.aborted)]
+	l.segments = slices.Insert(slices.Clone(l.segments), 1, added)
+	l.hints.clear()
+	// The indexes of s list the piece. A reader that needs them before s is removed rebuilds them.
+	s.checked.Store(false)
+	s.hasTimes.Store(false)
+	if err = l.discardIndexes(s); err == nil {
+		err = l.commitPiece(added, from, p.position)
+	}
+	if err != nil {
+		return l.fence(fmt.Errorf("storage: split %s: %w", s.file.name(), err))
+	}
+	return l.settleIndexes(added)
+}
+
+// copyPiece runs step 1.
+func (l *Log) copyPiece(w *cleanWriter, s *segment, from vfs.File, p piece) error {
+	if err := l.loadAborted(s); err != nil {
+		return err
+	}
+	position, bad, err := scan(from, p.position, s.size.Load(), func(b record.Batch, _ int64) error {
+		w.segment.note(b, w.position(), l.config().IndexInterval)
+		if w.buffer = append(w.buffer, b...); len(w.buffer) < cleanBufferBytes {
+			return nil
+		}
+		return w.flush()
+	})
+	if err != nil {
+		return err
+	}
+	if bad != nil {
+		return l.damaged(s, position, p.base, bad)
+	}
+	if err := w.finish(s.end.Load()); err != nil {
+		return err
+	}
+	// After a crash, the transaction index of s may also list pieces that were split off before.
+	s.aborted = slices.DeleteFunc(s.aborted, func(t abortedTxn) bool { return t.lastOffset >= s.end.Load() })
+	w.segment.aborted = slices.DeleteFunc(slices.Clone(s.aborted), func(t abortedTxn) bool { return t.lastOffset < p.base })
+	return l.syncCleaned(w, abortedSuffix)
+}
+
+// commitPiece runs steps 2 to 4. The caller holds readMu.
+func (l *Log) commitPiece(added *segment, before vfs.File, position int64) error {
+	if err := l.renameLocked(added, logSuffix+splitSuffix+strconv.FormatInt(position, 10)); err != nil {
+		return err
+	}
+	if err := l.truncateBefore(before, position); err != nil {
+		return err
+	}
+	if err := l.renameLocked(added, logSuffix); err != nil {
+		return err
+	}
+	return l.fs.SyncDir(l.dir)
+}
+
+// truncateBefore makes the name of a piece durable, and then runs step 3.
+func (l *Log) truncateBefore(before vfs.File, position int64) error {
+	if err := l.fs.SyncDir(l.dir); err != nil {
+		return err
+	}
+	if err := before.Truncate(position); err != nil {
+		return err
+	}
+	return before.Sync()
+}
+
+// parseSplitName returns the piece that a file name describes.
+func parseSplitName(name string) (p piece, ok bool) {
+	name, position, _ := strings.Cut(name, splitSuffix)
+	p.base, ok = parseSegmentName(name, logSuffix)
+	var err error
+	p.position, err = strconv.ParseInt(position, 10, 64)
+	return p, ok && err == nil
+}
+
+// finishSplit completes steps 3 and 4 after a crash. names are the sorted files of the log.
+func (l *Log) finishSplit(name string, p piece, names []string) error {
+	before := ""
+	for _, other := range names {
+		if base, ok := parseSegmentName(other, logSuffix); ok && base < p.base {
+			before = other
+		}
+	}
+	f, err := l.fs.OpenReadWrite(l.path(before))
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if err := l.truncateBefore(f, p.position); err != nil {
+		return err
+	}
+	if err := l.fs.Rename(l.path(name), l.path(segmentName(p.base, logSuffix))); err != nil {
+		return err
+	}
+	return l.fs.SyncDir(l.dir)
+}

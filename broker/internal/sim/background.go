@@ -1,0 +1,98 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/broker/internal/log/replica"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// Compaction and retention run often. Compaction is also slow, and sleeps between its reads. So topics
+// are deleted, replicas are moved and logs are truncated in the middle of it.
+const (
+	cleanerInterval       = 300 * time.Millisecond
+	cleanerBytesPerSecond = 50 << 10
+	retentionInterval     = time.Second
+)
+
+// scratchPrefix begins the names of the topics that the admin creates, moves and deletes. Their records
+// only give compaction and retention something to do.
+const scratchPrefix = "made"
+
+// scratchConfig makes every time limit of a topic pass within seconds.
+var scratchConfig = [][2]string{{"cleanup.policy", "compact,delete"}, {"segment.bytes", "2048"}, {"segment.ms", "2000"},
+	{"retention.bytes", "6000"}, {"retention.ms", "10000"}, {"delete.retention.ms", "200"}, {"min.cleanable.dirty.ratio", "0.1"},
+	{"min.compaction.lag.ms", "100"}, {"max.compaction.lag.ms", "3000"}}
+
+// keepsAllRecords reports whether the replicas of a topic must have the same batches for ever.
+func (c *Cluster) keepsAllRecords(topic string) bool {
+	return topic != tableTopic && !strings.HasPrefix(topic, scratchPrefix) && !(c.compactsAll && metadata.IsInternal(topic))
+}
+
+// scribble writes to the scratch topics. It ignores errors.
+func (x *admin) scribble() {
+	writer, c := x.writer, x.writer.c
+	for {
+		c.s.sleep(c.s.between(10*time.Millisecond, 150*time.Millisecond))
+		if c.healed || len(x.exists) == 0 {
+			continue
+		}
+		b := record.NewBuilder(record.CodecNone)
+		for range 1 + c.s.random.IntN(4) {
+			var value []byte
+			if c.s.random.IntN(4) > 0 {
+				value = make([]byte, c.s.random.IntN(400))
+			}
+			b.Append(c.s.time().UnixMilli(), fmt.Append(nil, c.s.random.IntN(30)), value, nil)
+		}
+		clear(writer.epochs) // a topic that is created again begins with epoch 0
+		_, _ = writer.append(topicPartition{x.exists[c.s.random.IntN(len(x.exists))], 0}, 11, nil, b.Build(nil))
+	}
+}
+
+// awaitCompaction waits until a node is writing a compacted segment of a scratch topic, but at most
+// for two seconds.
+func (c *Cluster) awaitCompaction(topic string) {
+	for end := c.s.now + 2*time.Second; c.s.now < end; c.s.sleep(10 * time.Millisecond) {
+		names, _ := c.anyNode().disk.List("data/" + topic + "-0") // the node may have no replica
+		if slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(name, ".cleaned") }) {
+			return
+		}
+	}
+}
+
+// tightDisk always reports little free space, so that retention also splits segments.
+type tightDisk struct{ vfs.FS }
+
+func (tightDisk) Space(string) (free, total uint64, err error) { return 8 << 20, 1 << 40, nil }
+
+// checkBackground checks that a node whose disk has refused nothing has not fenced its directory, and
+// that compaction and retention have neither failed nor fenced a log (I11).
+func (c *Cluster) checkBackground(n *machine) {
+	compaction, recopies := n.Replicas.Compaction(), n.Replicas.Recopies()
+	c.stats.Compactions += int(compaction.Runs - n.compactions)
+	c.stats.Recopies += int(recopies - n.recopies)
+	n.compactions, n.recopies = compaction.Runs, recopies
+	if n.refused {
+		return
+	}
+	if err := n.process.directory.Damaged(); err != nil {
+		c.fail("I11: node %d fenced its directory, but its disk has not failed: %v", n.id, err)
+	}
+	if c.losesDisks {
+		return // its files may be damaged on purpose
+	}
+	if compaction.Failures > 0 {
+		c.fail("I11: compaction failed on node %d, but its disk has not", n.id)
+	}
+	n.Replicas.Each(func(r *replica.Replica) {
+		if r.Log() != nil && !c.keepsAllRecords(r.Topic()) && r.Log().Damaged() != nil {
+			c.fail("I11: node %d fenced %s-%d, but its disk has not failed: %v", n.id, r.Topic(), r.Index(), r.Log().Damaged())
+		}
+	})
+}

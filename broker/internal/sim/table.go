@@ -1,0 +1,204 @@
+package sim
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// tableTopic is a compacted topic whose tombstones and markers are removed so soon that most absences
+// of a node outlast them.
+const tableTopic = "table"
+
+var (
+	tablePartition = topicPartition{tableTopic, 0}
+	tableConfig    = [][2]string{{"cleanup.policy", "compact"}, {"segment.bytes", "1024"}, {"delete.retention.ms", "200"}, {"min.cleanable.dirty.ratio", "0.01"}}
+)
+
+// table checks I12: each replica of tableTopic has the last committed value of each key, and no other key.
+type table struct {
+	c *Cluster
+	// possible has the values that a key may have, with "" for none. There are several after a commit
+	// without a response. A key that is not listed must have no value.
+	possible map[string][]string
+}
+
+// tableKeys are the keys of one writer. A deleted key is never used again, so that no later record can
+// hide its return.
+type tableKeys struct {
+	table  *table
+	prefix string
+	oldest int
+}
+
+// draw returns a change: the deletion of the oldest key, with the value "", or a value for a later one.
+func (k *tableKeys) draw() (key, value string) {
+	s := k.table.c.s
+	if s.random.IntN(3) == 0 {
+		return fmt.Sprint(k.prefix, k.oldest), ""
+	}
+	return fmt.Sprint(k.prefix, k.oldest+s.random.IntN(8)), fmt.Sprint(s.now, strings.Repeat(" ", s.random.IntN(400)))
+}
+
+// changed notes a committed change.
+func (k *tableKeys) changed(key, value string) {
+	k.table.c.stats.TableChanges++
+	if k.table.possible[key] = []string{value}; value == "" {
+		delete(k.table.possible, key)
+		k.oldest++
+	}
+}
+
+// mayHaveChanged notes a change whose commit got no response.
+func (k *tableKeys) mayHaveChanged(key, value string) {
+	k.table.possible[key] = append(k.table.values(key), value)
+}
+
+func (t *table) values(key string) []string {
+	if values, ok := t.possible[key]; ok {
+		return values
+	}
+	return []string{""}
+}
+
+// batch returns a batch with one change.
+func (t *table) batch(b *record.Builder, key, value string) []byte {
+	var bytes []byte
+	if value != "" {
+		bytes = []byte(value)
+	}
+	b.Append(t.c.s.time().UnixMilli(), []byte(key), bytes, nil)
+	return b.Build(nil)
+}
+
+// startTable starts an idempotent and a transactional writer.
+func (c *Cluster) startTable() {
+	c.table = &table{c: c, possible: map[string][]string{}}
+	p := &producer{client: c.newClient(), moved: true} // it writes nothing after the faults have ended
+	t := &transactor{client: c.newClient(), second: true}
+	c.producers, c.transactors = append(c.producers, p), append(c.transactors, t)
+	c.outside.Go(func() { c.table.write(p) })
+	c.outside.Go(func() { c.table.transact(t) })
+}
+
+// rest waits between two changes, and for ever after the faults have ended.
+func (t *table) rest(busy *bool) {
+	*busy = false
+	for t.c.s.sleep(t.c.s.between(time.Millisecond, 200*time.Millisecond)); t.c.healed; {
+		t.c.s.sleep(time.Minute)
+	}
+	*busy = true
+}
+
+// write changes keys without transactions. It repeats each batch until it is acknowledged.
+func (t *table) write(p *producer) {
+	keys := tableKeys{table: t, prefix: "plain"}
+	p.begin()
+	for sequence := int32(0); ; sequence++ {
+		t.rest(&p.busy)
+		key, value := keys.draw()
+		b := record.NewBuilder(record.CodecNone)
+		b.SetProducer(p.id, 0, sequence)
+		for batch := t.batch(b, key, value); ; t.c.s.sleep(20 * time.Millisecond) {
+			_, err := p.client.append(tablePartition, 11, nil, batch)
+			if err == nil {
+				break
+			}
+			if p.state = "the table: " + err.Error(); err == kerr.OutOfOrderSequenceNumber {
+				t.c.fail("I3: producer %d got the error %v for sequence %d of the table, but all earlier ones were acknowledged", p.id, err, sequence)
+			}
+		}
+		keys.changed(key, value)
+	}
+}
+
+// transact changes a key in each transaction. It aborts some.
+func (t *table) transact(x *transactor) {
+	keys := tableKeys{table: t, prefix: "transacted"}
+	x.begin()
+	for {
+		t.rest(&x.busy)
+		x.current, x.began = &transaction{}, t.c.s.now
+		key, value := keys.draw()
+		commit := !t.c.s.chance(300)
+		if !commit {
+			key, value = fmt.Sprint("aborted at ", t.c.s.now), "aborted"
+		}
+		b := record.NewBuilder(record.CodecNone)
+		b.SetProducer(x.producerID, x.epoch, 0) // each transaction has a new epoch
+		b.SetTransactional()
+		batch := t.batch(b, key, value)
+		err := x.until("the table", func() error {
+			_, err := x.client.append(tablePartition, 12, &x.id, batch)
+			return err
+		})
+		if err == nil {
+			t.c.s.sleep(t.c.s.between(0, 100*time.Millisecond)) // a follower may get the record and miss the marker
+			if err = x.end(commit); err != nil && commit {
+				keys.mayHaveChanged(key, value)
+			}
+		}
+		if err != nil {
+			x.over(err)
+		} else if commit {
+			keys.changed(key, value)
+		}
+	}
+}
+
+// check compares a replica with what the writers were told.
+func (t *table) check(node int32, log *storage.Log) {
+	rows, err := committedRows(log)
+	if err != nil {
+		t.c.fail("I12: node %d cannot read the table: %v", node, err)
+		return
+	}
+	for _, key := range slices.Concat(slices.Sorted(maps.Keys(rows)), slices.Sorted(maps.Keys(t.possible))) {
+		if !slices.Contains(t.values(key), rows[key]) {
+			t.c.fail("I12: key %q of the table is %.12q on node %d, but was committed as %.12q", key, rows[key], node, t.values(key))
+			return
+		}
+	}
+}
+
+// committedRows returns the last committed value of each key of a log.
+func committedRows(log *storage.Log) (map[string]string, error) {
+	rows, open := map[string]string{}, map[int64][]record.Batch{}
+	for offset := log.StartOffset(); offset < log.EndOffset(); {
+		data, err := log.Read(nil, offset, log.EndOffset(), 1, true)
+		if err != nil {
+			return nil, err
+		}
+		b, _, err := record.Parse(data)
+		if err != nil {
+			return nil, err
+		}
+		offset = b.NextOffset()
+		committed := []record.Batch{b}
+		if id := b.ProducerID(); b.IsControl() {
+			commit, _, _ := storage.ParseMarker(b)
+			if committed = open[id]; !commit {
+				committed = nil
+			}
+			delete(open, id)
+		} else if b.IsTransactional() {
+			open[id], committed = append(open[id], b), nil
+		}
+		for _, b := range committed {
+			if err := b.Iterate(func(r *record.Record) error {
+				rows[string(r.Key)] = string(r.Value)
+				return nil
+			}); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return rows, nil
+}
