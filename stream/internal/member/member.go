@@ -68,6 +68,7 @@ type Member struct {
 	parts     Parts
 	log       zerolog.Logger
 	stopping  atomic.Bool
+	fenced    atomic.Bool     // a worker has closed tasks that placement still has
 	replacing sync.Once       // removes the former member of the state directory
 	open      context.Context // ends with Close
 	close     context.CancelFunc

@@ -144,8 +144,11 @@ func (m *Member) changelog(id plan.TaskID, spec state.Spec) client.Partition {
 	return client.Partition{Topic: plan.ChangelogTopic(m.cfg.App, spec.Name), Partition: id.Partition}
 }
 
-// userData returns what this process tells the leader of the group.
+// userData returns what this process tells the leader of the group. It is called before each join.
 func (m *Member) userData() []byte {
+	if m.fenced.Load() {
+		m.lost(client.ErrFenced)
+	}
 	m.cfg.Monitor.SetAssigned(false)
 	self := assign.Member{Capacity: m.cfg.Workers, Address: m.parts.Address, Liveness: m.endpoint()}
 	m.mu.Lock()
@@ -241,14 +244,16 @@ func (m *Member) lost(err error) {
 	m.cfg.Monitor.Report(err)
 	m.cfg.Monitor.SetAssigned(false)
 	m.eachRunner(func(_ int, r *runner.Runner) func() { return r.Lose() })
+	m.fenced.Store(false)
 	m.update(func() { m.placement = nil })
 }
 
-// Fenced is called when a worker has closed its tasks without a request of the group. Another process may have them now.
-func (m *Member) Fenced(worker int) {
-	m.update(func() {
-		m.placement = maps.Clone(m.placement) // assigned may still read the old map
-		maps.DeleteFunc(m.placement, func(_ plan.TaskID, at int) bool { return at == worker })
-	})
+// Fenced is called when a worker has closed its tasks, because the group has refused its offsets. All workers commit as
+// the same member, so the process gives up all tasks before it joins again.
+//
+// The goroutine of the group does that. It may be applying an assignment right now, so a change of the placement from
+// here could be overwritten, or remove tasks that the worker is about to open.
+func (m *Member) Fenced() {
+	m.fenced.Store(true)
 	m.Group.Rejoin()
 }

@@ -58,4 +58,4 @@ func (h host) Call(ctx context.Context, call plan.Call, done func(error)) {
 }
 
 func (h host) Jitter() float64 { return rand.Float64() }
-func (h host) Fenced()         { h.cfg.Fenced(h.index) }
+func (h host) Fenced()         { h.cfg.Fenced() }

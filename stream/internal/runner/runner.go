@@ -42,14 +42,13 @@ type Config struct {
 	// TransactionalID returns the transactional id of a worker, or "" without transactions.
 	TransactionalID func(worker int) string
 	// Fenced is called when a worker has closed its tasks, because the group has refused its offsets.
-	Fenced func(worker int)
+	Fenced func()
 }
 
 // Runner runs one worker. It is safe for concurrent use.
 type Runner struct {
-	cfg   *Config
-	index int
-	log   zerolog.Logger
+	cfg *Config
+	log zerolog.Logger
 
 	// Only the goroutine of Run uses these, apart from the methods of the worker that allow more.
 	worker    *worker.Worker
@@ -71,7 +70,7 @@ type Runner struct {
 // New returns a runner whose worker has a producer. That aborts the transaction of the last run of this process.
 func New(ctx context.Context, cfg *Config, index int) (*Runner, error) {
 	r := &Runner{
-		cfg: cfg, index: index, log: cfg.Monitor.Log.With().Int("worker", index).Logger(),
+		cfg: cfg, log: cfg.Monitor.Log.With().Int("worker", index).Logger(),
 		wake: make(chan struct{}, 1), ended: make(chan struct{}),
 	}
 	r.cluster = newCluster(cfg, index)
