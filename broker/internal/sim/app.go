@@ -202,6 +202,10 @@ func (c *Cluster) startApp() {
 		a.hosts = append(a.hosts, h)
 		c.outside.Go(h.live)
 	}
+	if s.chance(500) {
+		x := c.newClient()
+		c.outside.Go(func() { a.abandonTransactions(x) })
+	}
 	c.outside.Go((&customer{client: c.newClient()}).run)
 }
 

@@ -3,6 +3,8 @@ package sim
 import (
 	"fmt"
 	"time"
+
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // appHost is a machine that runs one process of the app after the other, and injects faults into
@@ -122,5 +124,29 @@ func (p *appProcess) catchInCommit() {
 	p.atFailpoint = nil
 	if !exactly {
 		s.sleep(s.between(0, 10*time.Millisecond))
+	}
+}
+
+// abandonTransactions acts like former owners of tasks that wake up, write to a changelog, and die
+// before the group refuses their offsets. Such a transaction stays open until its timeout, and holds
+// the last stable offset before records that the present owner commits. The faults of the processes
+// cause this, too, but seldom.
+func (a *streamApp) abandonTransactions(x *client) {
+	c, s := a.c, a.c.s
+	_, _, changelogs := a.plan.Topics(appName)
+	for id := appName + "-zombie"; !c.healed; s.sleep(s.between(2*time.Second, 15*time.Second)) {
+		producerID, epoch := x.initTransactions(id, func(string) {})
+		var batches []*outgoing
+		for _, tp := range partitionsOf(changelogs) {
+			if s.chance(500) && !c.healed {
+				b := record.NewBuilder(record.CodecNone)
+				b.SetProducer(producerID, epoch, 0)
+				b.SetTransactional()
+				b.Append(s.time().UnixMilli(), []byte("a row that is never committed"), []byte("?"), nil)
+				batches = append(batches, &outgoing{topicPartition: tp, batch: b.Build(nil)})
+			}
+		}
+		left, _ := x.deliver(&id, batches)
+		c.stats.ChangelogsBlocked += len(batches) - len(left)
 	}
 }

@@ -24,10 +24,10 @@ type Stats struct {
 	MembersLeft, MembersKilled, MembersPaused, MembersFenced, MembersReplaced, RebalanceStorms int
 	OffsetsCommitted, OffsetsFetched                                                           int
 	// The app and its faults.
-	ProcessesAdded, ProcessesKilled, ProcessesPaused, ProcessesStopped, ProcessesGivenUp                           int
-	FailpointsHit, StateWiped, StoresDamaged, BatchesRefused, FunctionsFailed, FunctionsPanicked, FunctionsStalled int
-	StreamCommits, ProducersReplaced, WorkersFenced, TasksStarted, TasksFailed, TasksRevoked                       int
-	RestoresFromZero, RestoresContinued, StandbysPromoted, ResultsCompared                                         int
+	ProcessesAdded, ProcessesKilled, ProcessesPaused, ProcessesStopped, ProcessesGivenUp                                              int
+	FailpointsHit, StateWiped, StoresDamaged, ChangelogsBlocked, BatchesRefused, FunctionsFailed, FunctionsPanicked, FunctionsStalled int
+	StreamCommits, ProducersReplaced, WorkersFenced, TasksStarted, TasksFailed, TasksRevoked                                          int
+	RestoresFromZero, RestoresContinued, StandbysPromoted, ResultsCompared                                                            int
 	// Checks.
 	ComparedBatches, MetadataEntries, AckedOffsets int
 }

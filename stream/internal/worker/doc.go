@@ -26,10 +26,11 @@
 //	restoring   The stores read their changelogs up to these ends.
 //	running     The task processes records in turns. A turn ends after 4,096 records, or when a commit is due.
 //
-// The order of the lookups matters. The lookup of offsets waits while a transaction of the former owner has offsets
-// pending, and the group refuses offsets that the former owner sends later. So the changelog ends that follow cover
-// exactly the state that belongs to these offsets. In the other order, a commit between the two lookups would leave the
-// task with new offsets and old state.
+// The offsets and the state must belong to the same commit, although the former owner may still be running. The lookup
+// of offsets waits while one of its transactions has offsets pending, and the group refuses offsets that it sends later.
+// So the lookup finds its last commit. The changelog records of that commit were acknowledged before its offsets were
+// sent, so they are below the high watermarks. The restores end there, and not at the last stable offsets, which a
+// transaction that will be aborted can hold back.
 //
 // # Commits
 //

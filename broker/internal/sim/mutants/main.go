@@ -71,7 +71,7 @@ var engineBugs = []bug{
 	{mutant.NoRewindAfterAbort, 30},
 	{mutant.RevokedTaskCommits, 30},
 	{mutant.LeftTaskNotAborted, 100},
-	{mutant.RestoreEndsAtLastStable, 300},
+	{mutant.RestoreEndsAtLastStable, 100},
 }
 
 func main() {
