@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
-	"os"
 	"os/exec"
 	"strings"
 	"testing"
@@ -16,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/thirdparty"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 )
@@ -24,10 +24,7 @@ import (
 // far ahead. With Skip here, and a production exception handler that goes on there, all others
 // are written.
 func TestKafkaStreamsRejectedRecords(t *testing.T) {
-	jars := os.Getenv("LEAT_TEST_STREAMS_LIB")
-	if jars == "" {
-		t.Skip("LEAT_TEST_STREAMS_LIB is not set")
-	}
+	jars := thirdparty.KafkaJars(t)
 	for _, program := range []string{"Leat", "Kafka Streams"} {
 		t.Run(program, func(t *testing.T) {
 			address := brokertest.Start(t).Addr()

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"math"
 	"math/rand/v2"
-	"os"
 	"os/exec"
 	"slices"
 	"strconv"
@@ -15,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/testenv/thirdparty"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -302,10 +302,7 @@ func folded(list []came, state map[string]came) []string {
 
 // kafkaStreams runs Streams.java with a script, and returns the lines that it prints.
 func kafkaStreams(t *testing.T, script *bytes.Buffer) []string {
-	jars := os.Getenv("LEAT_TEST_STREAMS_LIB")
-	if jars == "" {
-		t.Skip("LEAT_TEST_STREAMS_LIB is not set")
-	}
+	jars := thirdparty.KafkaJars(t)
 	command := exec.Command("compatibility/streams.sh", jars)
 	command.Stdin = script
 	printed, err := command.Output()
@@ -320,8 +317,7 @@ func kafkaStreams(t *testing.T, script *bytes.Buffer) []string {
 }
 
 // TestEqualsKafkaStreams gives random records to topologies of Leat and of Kafka Streams
-// and compares what comes out, record by record. LEAT_TEST_STREAMS_LIB names the folder of
-// jars; see compatibility/streams.sh.
+// and compares what comes out, record by record. Run it with .ci/compatibility streams.
 func TestEqualsKafkaStreams(t *testing.T) {
 	const seeds, n = 3, 200
 	var script bytes.Buffer

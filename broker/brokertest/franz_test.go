@@ -3,6 +3,7 @@ package brokertest_test
 import (
 	"bytes"
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/thirdparty"
 )
 
 // testVerdict is a line of `go test -v` about a test or one of its parts.
@@ -45,44 +47,51 @@ func complaints(out []byte) (lines []string) {
 	return lines
 }
 
-// TestFranz runs franz-go's own tests of kgo, unmodified, with LEAT_FRANZ=1 against a
-// broker, with LEAT_FRANZ=kill against one that is killed and started again every five
-// seconds, and with LEAT_FRANZ=HOST:PORT against that one. With LEAT_TEST_NODES=3 it is a
-// cluster of three, topics have three replicas, and every 20 seconds one node, each in
-// turn, is killed and started again. KGO_TEST_CHAOS=1 has connections die as well. Tests that a
-// kill ends early, for one of the excuses, have to pass in one of two more tries.
+// TestFranz runs franz-go's own tests of kgo, unmodified, against a broker, against a cluster of LEAT_TEST_NODES nodes, or
+// against the Apache Kafka that LEAT_TEST_KAFKA names. Each one is a subtest, so -run TestFranz/TestPing selects one.
 //
-// KGO_TEST_RECORDS is how many records they write, half a million by default, and
-// LEAT_FRANZ_RUN a regular expression for the tests to run.
+// The variables of franz-go apply: KGO_TEST_RECORDS is the number of records, half a million by default, and
+// KGO_TEST_CHAOS=1 breaks connections.
 func TestFranz(t *testing.T) {
-	address := os.Getenv("LEAT_FRANZ")
-	if address == "" {
-		t.Skip("LEAT_FRANZ is not set")
-	}
+	thirdparty.Test(t)
 	folder, binary := buildTests(t, "github.com/twmb/franz-go", "pkg/kgo")
-	killed := address == "kill"
-	switch {
-	case address == "1":
+	address := os.Getenv("LEAT_TEST_KAFKA")
+	if address == "" {
 		address = brokertest.Start(t).Addr()
-	case killed && nodes() > 1:
-		c := brokertest.StartCluster(t, nodes(), brokertest.Set("default.replication.factor", "3"))
-		address = strings.Join(c.Addrs(), ",")
-		next := -1
-		again(t, 20*time.Second, func() {
-			next = (next + 1) % c.Size()
-			c.Kill(next)
-			c.Restart(next)
-		})
-	case killed:
+	}
+	testFranz(t, folder, binary, address, false)
+}
+
+// TestKillsDuringFranz is TestFranz with a broker that is killed and restarted every five seconds. Of a cluster, each
+// node is killed in turn, one every 20 seconds. A test that a kill ends early, for one of the excuses, has to pass in one of
+// two more tries.
+func TestKillsDuringFranz(t *testing.T) {
+	thirdparty.Test(t)
+	folder, binary := buildTests(t, "github.com/twmb/franz-go", "pkg/kgo")
+	if nodes() == 1 {
 		b := brokertest.Start(t)
-		address = b.Addr()
+		address := b.Addr()
 		again(t, 5*time.Second, func() {
 			b.Kill()
 			b.Restart()
 		})
+		testFranz(t, folder, binary, address, true)
+		return
 	}
+	c := brokertest.StartCluster(t, nodes(), brokertest.Set("default.replication.factor", "3"))
+	address, next := strings.Join(c.Addrs(), ","), -1
+	again(t, 20*time.Second, func() {
+		next = (next + 1) % c.Size()
+		c.Kill(next)
+		c.Restart(next)
+	})
+	testFranz(t, folder, binary, address, true)
+}
+
+func testFranz(t *testing.T, folder, binary, address string, killed bool) {
 	environment := append(os.Environ(), "KGO_SEEDS="+address, fmt.Sprint("KGO_TEST_RF=", min(nodes(), 3)), "KGO_LOG_LEVEL=none")
-	passed, pattern := 0, os.Getenv("LEAT_FRANZ_RUN")
+	_, pattern, _ := strings.Cut(flag.Lookup("test.run").Value.String(), "/")
+	passed := 0
 	for tries := 1; ; tries++ {
 		out, err := runFranz(folder, binary, environment, pattern)
 		excused := excusedFailures(out)
@@ -107,7 +116,7 @@ func TestFranz(t *testing.T) {
 			}
 		}
 		if len(excused) == 0 {
-			if err != nil || passed < 5 {
+			if err != nil || passed == 0 {
 				t.Errorf("%v\n%s\n%s", err, strings.Join(complaints(out), "\n"), tail(out))
 			}
 			return

@@ -20,6 +20,7 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/thirdparty"
 )
 
 // gokaTests is the package whose tests need a Kafka cluster.
@@ -35,18 +36,16 @@ var describeConfigs = regexp.MustCompile(`Error getting config for topic [0-9a-f
 // of its own, several at a time. Eight of them create topics with two replicas: a
 // relay before the broker, which has no peers, makes that one.
 //
-// They take a minute of waiting and so run with LEAT_GOKA=1 only, best with
-// -parallel 4. With LEAT_TEST_NODES=3 they run on a cluster of three, and with
-// LEAT_GOKA=HOST:PORT on that one, of two brokers or more, without a relay.
+// They wait most of the time, so use -parallel 4. With LEAT_TEST_NODES=3 they run on a cluster of three, and with
+// LEAT_TEST_KAFKA=HOST:PORT on that one, of two brokers or more, without a relay.
 func TestGokaSystemTests(t *testing.T) {
-	address := os.Getenv("LEAT_GOKA")
-	if address == "" {
-		t.Skip("LEAT_GOKA is not set")
-	}
+	thirdparty.Test(t)
+	address := os.Getenv("LEAT_TEST_KAFKA")
 	switch {
-	case address == "1" && nodes() > 1:
+	case address != "":
+	case nodes() > 1:
 		address = strings.Join(brokertest.StartCluster(t, nodes()).Addrs(), ",")
-	case address == "1":
+	default:
 		relay := listenRelay(t)
 		b := brokertest.Start(t, brokertest.Configure(func(c *broker.Config) { c.Advertise = relay.address() }))
 		relay.serve(b.Listening())

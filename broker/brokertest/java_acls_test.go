@@ -6,14 +6,14 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/leatlog/leat/internal/testenv/thirdparty"
 )
 
 // TestKafkaToolsForACLsAndQuotas runs kafka-acls.sh and kafka-configs.sh, and Java clients with the
-// permissions that the first one grants. It needs the jars of Kafka 4.4.
+// permissions that the first one grants.
 func TestKafkaToolsForACLsAndQuotas(t *testing.T) {
-	if os.Getenv("LEAT_TEST_KAFKA_LIB") == "" {
-		t.Skip("LEAT_TEST_KAFKA_LIB names no folder with the jars of Apache Kafka's tools")
-	}
+	thirdparty.Test(t)
 	address := startWithACLs(t)
 	const tools = "org.apache.kafka.tools."
 	const acls, configs = tools + "AclCommand ", tools + "ConfigCommand "

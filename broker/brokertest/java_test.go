@@ -15,28 +15,29 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/thirdparty"
 )
 
-// kafkaTool runs a command-line tool of Apache Kafka, whose jars lie in the folder
-// that LEAT_TEST_KAFKA_LIB names, and returns what it writes.
+// kafkaTool runs a command-line tool of Apache Kafka and returns what it writes.
 func kafkaTool(t *testing.T, input string, args ...string) (string, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(testContext(t), time.Minute)
 	defer cancel()
-	java := []string{"-cp", filepath.Join(os.Getenv("LEAT_TEST_KAFKA_LIB"), "*"), "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"}
-	cmd := exec.CommandContext(ctx, "java", append(java, args...)...)
+	java := thirdparty.Java(thirdparty.KafkaJars(t), args...)
+	cmd := exec.CommandContext(ctx, java[0], java[1:]...)
 	cmd.Stdin = strings.NewReader(input)
 	out, err := cmd.CombinedOutput()
-	return string(out), err
+	return noLogger.ReplaceAllString(string(out), ""), err
 }
+
+// noLogger matches the lines in which a Java program says that the jars have no library for logging.
+var noLogger = regexp.MustCompile(`(?m)^SLF4J: .*\n`)
 
 // TestKafkaTools runs Apache Kafka's own command-line tools, which are Java, against
 // the broker, or against the Apache Kafka that LEAT_TEST_KAFKA names, which passes as
 // well.
 func TestKafkaTools(t *testing.T) {
-	if os.Getenv("LEAT_TEST_KAFKA_LIB") == "" {
-		t.Skip("LEAT_TEST_KAFKA_LIB names no folder with the jars of Apache Kafka's tools")
-	}
+	thirdparty.Test(t)
 	address := os.Getenv("LEAT_TEST_KAFKA")
 	if address == "" {
 		address = brokertest.Start(t).Addr()
@@ -89,6 +90,8 @@ func TestKafkaTools(t *testing.T) {
 		{"next-generation-delete", "", []string{groups, "--delete", "--group", next, "--group", next + "-regex"}, "was successful"},
 		{"config-alter", "", []string{tools + "ConfigCommand", "--alter", "--entity-type", "topics", "--entity-name", topic, "--add-config", "retention.ms=100000"}, "Completed updating config"},
 		{"config-describe", "", []string{tools + "ConfigCommand", "--describe", "--entity-type", "topics", "--entity-name", topic}, "retention.ms=100000"},
+		{"config-group-alter", "", []string{tools + "ConfigCommand", "--alter", "--entity-type", "groups", "--entity-name", next, "--add-config", "consumer.session.timeout.ms=50000"}, "Completed updating config"},
+		{"config-group", "", []string{tools + "ConfigCommand", "--describe", "--entity-type", "groups", "--entity-name", next}, "consumer.session.timeout.ms=50000"},
 		{"config-broker", "", []string{tools + "ConfigCommand", "--describe", "--entity-type", "brokers", "--entity-name", "1", "--all"}, "num.partitions=1"},
 		{"offsets", "", []string{tools + "GetOffsetShell", "--topic", topic}, `(?m)^` + topic + `:1:\d+$`},
 		{"offsets-earliest", "", []string{tools + "GetOffsetShell", "--topic", topic, "--time", "earliest"}, topic + `:1:0`},
@@ -131,9 +134,7 @@ func TestKafkaTools(t *testing.T) {
 
 // TestKafkaTransactionsTool runs Apache Kafka's tool for transactions.
 func TestKafkaTransactionsTool(t *testing.T) {
-	if os.Getenv("LEAT_TEST_KAFKA_LIB") == "" {
-		t.Skip("LEAT_TEST_KAFKA_LIB names no folder with the jars of Apache Kafka's tools")
-	}
+	thirdparty.Test(t)
 	address := os.Getenv("LEAT_TEST_KAFKA")
 	if address == "" {
 		address = brokertest.Start(t).Addr()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/thirdparty"
 )
 
 const saramaModule = "github.com/IBM/sarama"
@@ -45,32 +46,25 @@ var saramaSoon = []string{
 	"failed to delete records: kafka server: The requested offset is outside the range",
 }
 
-// TestSaramaFunctionalTests runs sarama's own functional tests, unmodified, with
-// LEAT_SARAMA=5 on a cluster of five nodes as they expect, or 3, with LEAT_SARAMA=1 on one node,
-// before which a relay makes all topics have one replica, and with LEAT_SARAMA=HOST:PORT
-// so on that broker, which has to advertise 127.0.0.1:29091. Between tests and brokers are proxies that break connections and
-// slow them down when tests ask for it, as sarama has them from Toxiproxy; nodes are
-// stopped and started when a test asks docker for it.
+// TestSaramaFunctionalTests runs sarama's own functional tests, unmodified, each as a subtest. They expect a cluster of
+// five nodes, LEAT_TEST_NODES=5. With one node, a relay reduces all topics to one replica. With LEAT_TEST_KAFKA=HOST:PORT
+// they run on that broker, which has to advertise 127.0.0.1:29091.
 //
-// It needs the ports 29091 to 29095, and some ten minutes. LEAT_SARAMA_RUN is a regular
-// expression for the tests to run.
+// Proxies between the tests and the brokers break connections and slow them down when a test asks Toxiproxy for
+// that. Nodes are stopped and started when a test asks docker. It needs the ports 29091 to 29095, and about ten minutes.
 func TestSaramaFunctionalTests(t *testing.T) {
-	setting := os.Getenv("LEAT_SARAMA")
-	if setting == "" {
-		t.Skip("LEAT_SARAMA is not set")
-	}
-	address, upstreams := "", []string(nil)
-	var nodes *brokertest.Cluster
-	if count, err := strconv.Atoi(setting); err != nil {
-		address, upstreams = setting, []string{setting}
-	} else {
-		nodes = saramaNodes(t, count)
-		for i := range count {
-			upstreams = append(upstreams, nodes.Node(i).Listening())
+	thirdparty.Test(t)
+	address := os.Getenv("LEAT_TEST_KAFKA")
+	upstreams := []string{address}
+	var cluster *brokertest.Cluster
+	if address == "" {
+		cluster, upstreams = saramaNodes(t, nodes()), nil
+		for i := range nodes() {
+			upstreams = append(upstreams, cluster.Node(i).Listening())
 		}
 	}
 	api := serveToxics(t, upstreams)
-	docker := serveDocker(t, nodes)
+	docker := serveDocker(t, cluster)
 	folder, binary := buildTests(t, saramaModule, ".", "-tags", "functional")
 	run := func(args ...string) ([]byte, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), 6*time.Minute)
@@ -80,11 +74,7 @@ func TestSaramaFunctionalTests(t *testing.T) {
 		c.Env = append(os.Environ(), "TOXIPROXY_ADDR="+api, "KAFKA_VERSION=4.1.0", "PATH="+docker+string(os.PathListSeparator)+os.Getenv("PATH"))
 		return c.CombinedOutput()
 	}
-	wanted := os.Getenv("LEAT_SARAMA_RUN")
-	if wanted == "" {
-		wanted = "^Test"
-	}
-	list, err := run("-test.list", wanted)
+	list, err := run("-test.list", "^Test")
 	if err != nil {
 		t.Fatalf("%v\n%s", err, tail(list))
 	}

@@ -14,6 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"github.com/leatlog/leat/internal/testenv/thirdparty"
 )
 
 var saslMechanisms = []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"}
@@ -91,12 +93,9 @@ func TestSaramaOverSASLSSL(t *testing.T) {
 	}
 }
 
-// TestClientsOverSASLSSL runs with LEAT_TEST_CLIENTS=1. It needs kcat, python3 with confluent-kafka, and
-// the jars of Apache Kafka in the folder that LEAT_TEST_KAFKA_LIB names.
+// TestClientsOverSASLSSL runs the clients of Java, librdkafka and franz-go, kcat, and kafka-configs.sh.
 func TestClientsOverSASLSSL(t *testing.T) {
-	if os.Getenv("LEAT_TEST_CLIENTS") == "" {
-		t.Skip("LEAT_TEST_CLIENTS is not set")
-	}
+	jars := thirdparty.KafkaJars(t)
 	run := func(t *testing.T, input, want, program string, args ...string) {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -107,12 +106,9 @@ func TestClientsOverSASLSSL(t *testing.T) {
 			t.Fatalf("%s: %v, want %q in:\n%s", program, err, want, tail(out))
 		}
 	}
-	java := func(args ...string) []string {
-		return append([]string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", os.Getenv("LEAT_TEST_KAFKA_LIB") + "/*"}, args...)
-	}
 	// These programs work for longer than a session lasts, and try one wrong password. Clients hide an
 	// expired session by connecting again, so the test reads the audit log.
-	for name, command := range map[string][]string{"Java": append([]string{"java"}, java("testdata/Secured.java")...), "librdkafka": {"python3", "testdata/secured.py"}} {
+	for name, command := range map[string][]string{"Java": thirdparty.Java(jars, "testdata/Secured.java"), "librdkafka": {thirdparty.Python(t), "testdata/secured.py"}} {
 		t.Run(name, func(t *testing.T) {
 			s := newSecured(t)
 			log := s.write("audit.log", "")
@@ -136,16 +132,16 @@ func TestClientsOverSASLSSL(t *testing.T) {
 	t.Run("kafka-configs.sh", func(t *testing.T) {
 		s := newSecured(t)
 		address := s.startWithTopics()
-		args := java("org.apache.kafka.tools.ConfigCommand", "--bootstrap-server", address, "--entity-type", "users", "--entity-name", "bob", "--command-config",
+		java := thirdparty.Java(jars, "org.apache.kafka.tools.ConfigCommand", "--bootstrap-server", address, "--entity-type", "users", "--entity-name", "bob", "--command-config",
 			s.write("client.properties", fmt.Sprintf(`security.protocol=SASL_SSL
 sasl.mechanism=SCRAM-SHA-512
 sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="admin" password="admin-secret";
 ssl.truststore.type=PEM
 ssl.truststore.location=%s`, s.files.TrustStore)))
-		run(t, "", "Completed", "java", append(args, "--alter", "--add-config", "SCRAM-SHA-256=[iterations=8192,password=bob-secret]")...)
+		run(t, "", "Completed", java[0], append(java[1:], "--alter", "--add-config", "SCRAM-SHA-256=[iterations=8192,password=bob-secret]")...)
 		s.must(s.ping(address, s.as("bob")...))
-		run(t, "", "SCRAM-SHA-256=iterations=8192", "java", append(args, "--describe")...)
-		run(t, "", "Completed", "java", append(args, "--alter", "--delete-config", "SCRAM-SHA-256")...)
+		run(t, "", "SCRAM-SHA-256=iterations=8192", java[0], append(java[1:], "--describe")...)
+		run(t, "", "Completed", java[0], append(java[1:], "--alter", "--delete-config", "SCRAM-SHA-256")...)
 		if s.ping(address, s.as("bob")...) == nil {
 			t.Error("the deleted user can log in")
 		}

@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"path"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -14,20 +13,19 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/testenv/thirdparty"
 )
 
 // complaint is what DumpLogSegments writes about files that it does not like.
 var complaint = regexp.MustCompile(`(?i)mismatch|out of order|exception|corrupt|invalid|unable|error|not found|consecutive|bytes after`)
 
-// dumpSegments runs Apache Kafka's DumpLogSegments, whose jars lie in the folder
-// that LEAT_TEST_KAFKA_LIB names.
+// dumpSegments runs Apache Kafka's DumpLogSegments.
 func dumpSegments(t *testing.T, files []string, options ...string) (string, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	args := append([]string{"-cp", filepath.Join(os.Getenv("LEAT_TEST_KAFKA_LIB"), "*"), "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
-		"kafka.tools.DumpLogSegments", "--files", strings.Join(files, ",")}, options...)
-	out, err := exec.CommandContext(ctx, "java", args...).CombinedOutput()
+	java := thirdparty.Java(thirdparty.KafkaJars(t), append([]string{"org.apache.kafka.tools.DumpLogSegments", "--files", strings.Join(files, ",")}, options...)...)
+	out, err := exec.CommandContext(ctx, java[0], java[1:]...).CombinedOutput()
 	return string(out), err
 }
 
@@ -58,9 +56,7 @@ func fillForDump(t *testing.T, l *Log) {
 
 // TestKafkaReadsOurFiles has Kafka's own tool read closed and live logs.
 func TestKafkaReadsOurFiles(t *testing.T) {
-	if os.Getenv("LEAT_TEST_KAFKA_LIB") == "" {
-		t.Skip("LEAT_TEST_KAFKA_LIB names no folder with the jars of Apache Kafka's tools")
-	}
+	thirdparty.Test(t)
 	cfg := smallConfig()
 	for _, live := range []bool{false, true} {
 		root := t.TempDir()

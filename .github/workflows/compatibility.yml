@@ -1,0 +1,34 @@
+# Runs the programs of other projects against Leat every night. `.ci/compatibility` defines the suites, so that they are
+# the same here and on your machine.
+name: compatibility
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  suites:
+    runs-on: ubuntu-latest # it has Maven and Python
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: .go-version
+      - uses: actions/setup-java@v4
+        with:
+          distribution: temurin
+          java-version: 21
+          cache: maven
+      - run: sudo apt-get update -q && sudo apt-get install -y -q kcat
+      - run: .ci/compatibility
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: logs
+          path: ~/.cache/leat/third-party/logs
+          include-hidden-files: true
