@@ -275,9 +275,12 @@ func laterRounds(files journalFiles, known []header, end int64) (count int) {
 // come from rounds. If they cannot all come from the first one, more than a torn round is lost.
 func withoutRounds(files journalFiles) journalContent {
 	first, second := bytes.TrimRight(files[0], "\x00"), bytes.TrimRight(files[1], "\x00")
-	more := len(second) > 0 || len(first) > maxHeader+roundBytes || files[0] == nil && files[1] != nil
+	more := len(first) > 0 && len(second) > 0 || files[0] == nil && files[1] != nil
+	if len(first) == 0 {
+		first = second // the disk was too full for the first file
+	}
 	for at := blockSize; at < len(first); at += blockSize {
-		more = more || bytes.HasPrefix(first[at:], journalMagic)
+		more = more || at > maxHeader+roundBytes || bytes.HasPrefix(first[at:], journalMagic)
 	}
 	if more {
 		return journalContent{last: math.MaxUint64, unknown: math.MaxUint64, damaged: true}
