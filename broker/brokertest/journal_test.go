@@ -52,6 +52,15 @@ func expectRecords(t *testing.T, addrs []string, topic, text string, times int) 
 	}
 }
 
+// killAll kills all nodes at once.
+func killAll(c *brokertest.Cluster) {
+	var all sync.WaitGroup
+	for n := range c.Size() {
+		all.Go(c.Node(n).Kill)
+	}
+	all.Wait()
+}
+
 // flipInJournal flips a bit in the journal of a broker that is not running. place chooses it, from the content of
 // the first file and the positions of its rounds.
 func flipInJournal(t *testing.T, b *brokertest.Broker, place func(journal []byte, rounds []int) int) {
@@ -97,11 +106,7 @@ func TestDamagedJournalLosesNoReplicatedRecords(t *testing.T) {
 			c := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk())
 			newTopic(t, "orders", journalPartitions, 3, minInSync(test.minInSync), c.Addrs()...)
 			produceThroughJournal(t, c.Addrs(), "orders", "order", 10)
-			var all sync.WaitGroup
-			for n := range 3 {
-				all.Go(c.Node(n).Kill)
-			}
-			all.Wait()
+			killAll(c)
 			for n, place := range test.places {
 				env := &c.Node(n).Config().Environment
 				env.FS = env.FS.(*vfs.Mem).Crash(nil)
@@ -117,6 +122,21 @@ func TestDamagedJournalLosesNoReplicatedRecords(t *testing.T) {
 			expectRecords(t, c.Addrs(), "orders", "order", 10)
 		})
 	}
+}
+
+// TestMostCompleteReplicaLeadsWithoutSyncs restarts brokers that can never prove that they have their records. One
+// of them has lost all that it did not sync.
+func TestMostCompleteReplicaLeadsWithoutSyncs(t *testing.T) {
+	slow.Test(t)
+	t.Parallel()
+	c := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk(), brokertest.Set("flush", "os"))
+	newTopic(t, "orders", journalPartitions, 3, minInSync(1), c.Addrs()...)
+	produceThroughJournal(t, c.Addrs(), "orders", "order", 3)
+	killAll(c)
+	env := &c.Node(0).Config().Environment
+	env.FS = env.FS.(*vfs.Mem).Crash(nil)
+	c.Restart()
+	expectRecords(t, c.Addrs(), "orders", "order", 3)
 }
 
 func TestDamagedJournalDoesNotBringBackADeletedTopic(t *testing.T) {

@@ -66,7 +66,9 @@ const markSize = 40
 // kept its logs.
 func (c *Cluster) flipAddressBook(n *machine) {
 	c.crashForDamage(n)
-	c.flipBit(n, "data/members.json")
+	if _, err := n.disk.Stat("data/members.json"); err == nil {
+		c.flipBit(n, "data/members.json")
+	}
 }
 
 // anyFile draws a file of a node's partitions.

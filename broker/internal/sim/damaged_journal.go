@@ -68,6 +68,23 @@ func (c *Cluster) flipJournal(n *machine) {
 	}
 }
 
+// flipHeaders cuts the power of all nodes, and flips a bit in a header of each, but not in the last one. The next
+// round has a copy, so this must cost nothing in any cluster. It spares nodes whose last round may be torn.
+func (c *Cluster) flipHeaders(*machine) {
+	for id := int32(1); id <= guestID; id++ {
+		n := c.nodes[id]
+		sound := n.process != nil && !n.failed && !n.needsSpace
+		c.stop(n, true)
+		if !sound {
+			continue
+		}
+		if all := n.rounds(); len(all) > 1 {
+			r := all[len(all)-2-c.s.random.IntN(min(len(all)-1, 20))]
+			c.flipAt(n, r.file, r.position+c.s.random.Int64N(r.parts[2]))
+		}
+	}
+}
+
 // flipLastRounds cuts the power of all nodes, and flips a bit in the last round of two of them. These may be the
 // only ones that are eligible when the cluster is back.
 func (c *Cluster) flipLastRounds(n *machine) {

@@ -73,6 +73,7 @@ var faults = []fault{
 	{name: "flipped bits in the last write of two journals", weight: 30, may: mayLose, inject: (*Cluster).flipLastRounds},
 	{name: "blocks of the journal lost", weight: 30, may: mayLose, inject: (*Cluster).loseRounds},
 	{name: "flipped bit in the address book", weight: 15, may: mayLose, inject: (*Cluster).flipAddressBook},
+	{name: "flipped bits in headers of all journals", weight: 1, inject: (*Cluster).flipHeaders},
 	{name: "flipped bit in an index", weight: 3, may: isUp, inject: func(c *Cluster, n *machine) { c.flip(n, indexFiles) }},
 	{name: "flipped bit in a producer snapshot", weight: 3, may: isUp, inject: func(c *Cluster, n *machine) { c.flip(n, snapshotFiles) }},
 	{name: tornTail, weight: 30, may: mayLose, inject: (*Cluster).tear, armed: true},

@@ -36,6 +36,8 @@ type bug struct {
 var brokerBugs = []bug{
 	{mutant.AckBeforeSync, 100},
 	{mutant.JournalReusedEarly, 100},
+	{mutant.JournalEndsAtDamage, 100},
+	{mutant.DoubtfulLogLeads, 600},
 	{mutant.FollowerAckBeforeSync, 100},
 	{mutant.NoEpochCheck, 30},
 	{mutant.TruncateByHighWatermark, 30},
