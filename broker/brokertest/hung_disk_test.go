@@ -1,6 +1,7 @@
 package brokertest_test
 
 import (
+	"net"
 	"net/http"
 	"strings"
 	"sync"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/rs/zerolog"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
@@ -27,6 +29,20 @@ func TestHungDiskHandsOver(t *testing.T) {
 		slow.Test(t)
 		hungDiskHandsOver(t, true)
 	})
+}
+
+// answers reports whether a broker responds to a request for metadata, or else closes the connection.
+func answers(t *testing.T, addr string) bool {
+	conn, err := net.Dial("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if _, err := conn.Write(kmsg.NewRequestFormatter().AppendRequest(nil, kmsg.NewPtrMetadataRequest(), 1)); err != nil {
+		t.Fatal(err)
+	}
+	_, err = conn.Read(make([]byte, 1))
+	return err == nil
 }
 
 func hungDiskHandsOver(t *testing.T, controller bool) {
@@ -61,14 +77,15 @@ func hungDiskHandsOver(t *testing.T, controller bool) {
 	frozen.Store(int32(sick + 1))
 	await.True(t, "others to take over", func() bool { return withoutNode(shown("orders"), running.NodeID()) })
 	client.produce()
+	await.True(t, "the node to log why it handed over", func() bool { return nodes[sick].logged("the disk does not answer") })
 	if status, text := get(t, url+"/healthz"); status != http.StatusServiceUnavailable || !strings.Contains(text, "the disk hangs") {
 		t.Errorf("/healthz: %d %s", status, text)
 	}
+	if answers(t, c.Addrs()[sick]) {
+		t.Error("the node still answers clients, with metadata that it cannot update")
+	}
 	if _, text := get(t, url+"/metrics"); !strings.Contains(text, "\nleat_disk_hung 1\n") {
 		t.Error("leat_disk_hung is not 1")
-	}
-	if !nodes[sick].logged("the disk does not answer") {
-		t.Error("the log does not say why the node handed over")
 	}
 
 	thaw()

@@ -252,6 +252,9 @@ func (r *Replica) DeleteBefore(offset int64) (logStart int64, err *kerr.Error) {
 		if failure := r.log.AdvanceStart(offset); failure != nil {
 			return -1, r.readError(failure)
 		}
+		if r.manager.cfg.Directory.Full() {
+			r.manager.retainSoon() // it frees the deleted part of the first segment
+		}
 	}
 	return r.log.StartOffset(), nil
 }

@@ -7,6 +7,7 @@
 // The layout and the formats are Kafka's, so Kafka's tools can read the files.
 //
 //	.lock                                     keeps other processes out
+//	.probe                                    written now and then, to notice a hung disk
 //	.kafka_cleanshutdown                      exists while the directory is closed cleanly
 //	journal.0, journal.1                      new records of all logs, while the directory is open
 //	<topic>-<partition>/
