@@ -48,7 +48,7 @@ var brokerBugs = []bug{
 	{mutant.CommitsBelowMinISR, 100},
 	{mutant.MissedTombstonesIgnored, 30},
 	{mutant.HungDiskKeepsLeading, 100},
-	{mutant.DeletionFailsTheDisk, 200},
+	{mutant.DeletionFailsTheDisk, 30},
 	{mutant.OutOfSyncElected, 30},
 	{mutant.LeaderEpochStays, 30},
 	{mutant.LostLogKeptInSync, 300},
