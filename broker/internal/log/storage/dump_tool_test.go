@@ -17,7 +17,7 @@ import (
 )
 
 // complaint is what DumpLogSegments writes about files that it does not like.
-var complaint = regexp.MustCompile(`(?i)mismatch|out of order|exception|corrupt|invalid|unable|error|not found|consecutive|bytes after`)
+var complaint = regexp.MustCompile(`(?i)mismatch|out of order|exception|corrupt|invalid|unable|error|not found|consecutive|is followed by|bytes after`)
 
 // dumpSegments runs Apache Kafka's DumpLogSegments.
 func dumpSegments(t *testing.T, files []string, options ...string) (string, error) {
@@ -26,8 +26,12 @@ func dumpSegments(t *testing.T, files []string, options ...string) (string, erro
 	defer cancel()
 	java := thirdparty.Java(thirdparty.KafkaJars(t), append([]string{"org.apache.kafka.tools.DumpLogSegments", "--files", strings.Join(files, ",")}, options...)...)
 	out, err := exec.CommandContext(ctx, java[0], java[1:]...).CombinedOutput()
-	return string(out), err
+	return falseGap.ReplaceAllString(string(out), ""), err
 }
+
+// falseGap matches a wrong complaint of the tool of Kafka 4.4 about each file that does not begin at offset 0. A real gap
+// leaves another line with "is followed by".
+var falseGap = regexp.MustCompile(`(?m)^Non-consecutive offsets in \S+\n  -1 is followed by \d+\n`)
 
 // preallocated is how the tool ends on the zeros after the last batch of a live
 // segment, which Apache Kafka's own have with preallocate=true.
