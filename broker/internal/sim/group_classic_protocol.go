@@ -133,6 +133,10 @@ func (m *classicProtocol) join() {
 		m.claim.over = min(m.claim.over, m.client.c.s.now)
 	}
 	if !m.refused(answer.ErrorCode) {
+		if len(m.owned) > 0 && answer.Generation > m.epoch+1 {
+			m.drop() // others may have got its partitions in the generation that it has missed
+			return
+		}
 		m.id, m.epoch = answer.MemberID, answer.Generation
 		m.sync(answer)
 	}

@@ -43,8 +43,8 @@ type GroupConfig struct {
 	// OtherProtocol is called each time the group rejects this member because the others use another Protocol.
 	// The member tries again until they have left. Run fails if OtherProtocol is nil.
 	OtherProtocol func(err error)
-	// Lost is called when the group has removed this member. Other members now own its partitions, and its
-	// commits are rejected.
+	// Lost is called when the group has removed this member, or has rebalanced without it. Other members may own
+	// its partitions now, and its commits are rejected.
 	Lost func(err error)
 }
 
@@ -174,9 +174,9 @@ func (g *Group) generationOnce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	g.mu.Lock()
-	g.member, g.generation = join.MemberID, join.Generation
-	g.mu.Unlock()
+	if !g.enter(join) {
+		return errRejoin
+	}
 	userData, err := g.sync(ctx, join)
 	if err != nil {
 		return err
@@ -208,6 +208,27 @@ func (g *Group) generationOnce(ctx context.Context) error {
 		return beatErr
 	}
 	return err
+}
+
+// enter begins the generation of a join. It reports false, after a call of Lost, if the member has missed a generation.
+//
+// A static member stays in the group if it does not join within the rebalance timeout. The leader then sees the user data
+// of its last join, which lacks what it was assigned after that, and can give these partitions to another member. If the
+// first member kept them, both could commit in the new generation. So it gives up everything, and joins again to say so.
+func (g *Group) enter(join *kmsg.JoinGroupResponse) bool {
+	g.mu.Lock()
+	last := g.generation
+	missed := last >= 0 && join.Generation > last+1
+	g.member, g.generation = join.MemberID, join.Generation
+	if missed {
+		g.generation = -1
+		g.changed.Broadcast()
+	}
+	g.mu.Unlock()
+	if missed {
+		g.cfg.Lost(fmt.Errorf("%w: it has missed the rebalances between generations %d and %d", ErrFenced, last, join.Generation))
+	}
+	return !missed
 }
 
 func (g *Group) setStable(stable bool) {

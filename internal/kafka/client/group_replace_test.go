@@ -3,6 +3,8 @@ package client_test
 import (
 	"context"
 	"errors"
+	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -41,5 +43,50 @@ func TestReplacingTheLastMemberSkipsTheInitialDelay(t *testing.T) {
 		if !errors.Is(err, dies) {
 			t.Fatal(err)
 		}
+	}
+}
+
+// A static member stays in the group while it misses a rebalance, in which others can get its partitions.
+func TestStaticMemberThatMissesARebalanceLosesItsPartitions(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t)
+	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer cancel()
+	start := func(instance string, beforeJoin func()) (next func() string) {
+		c, err := client.New(client.Config{Bootstrap: []string{b.Addr()}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(c.Close)
+		var joins byte // user data changes with what the member owns
+		events := make(chan string, 1000)
+		g := c.NewGroup(client.GroupConfig{
+			Group: "g", InstanceID: instance, Protocol: "p", SessionTimeout: 10 * time.Minute, RebalanceTimeout: 500 * time.Millisecond,
+			UserData: func() []byte { beforeJoin(); joins++; return []byte{joins} },
+			Assign:   func(context.Context, []client.Member) ([]client.Assignment, error) { return nil, nil },
+			Assigned: func([]byte) (bool, error) { events <- "assigned"; return false, nil },
+			Lost:     func(error) { events <- "lost" },
+		})
+		running.Go(func() { _ = g.Run(ctx) }) // it ends with ctx
+		return func() string {
+			select {
+			case event := <-events:
+				return event
+			case <-ctx.Done():
+				return "nothing"
+			}
+		}
+	}
+	var away sync.Mutex // the first member cannot join while it is locked
+	first := start("first", func() { away.Lock(); defer away.Unlock() })
+	got := []string{first()}
+	away.Lock()
+	got = append(got, start("second", func() {})())
+	away.Unlock()
+	got = append(got, first(), first())
+	if want := []string{"assigned", "assigned", "lost", "assigned"}; !slices.Equal(got, want) {
+		t.Errorf("the members got %q, want %q", got, want)
 	}
 }
