@@ -38,6 +38,19 @@ func TestSimulatedClusters(t *testing.T) {
 	}
 }
 
+// TestSeedsThatFoundBugsInTheEngine repeats runs that have failed. A seed gives another run after
+// most changes of the broker or the simulator, so each bug also has a script in package worker.
+func TestSeedsThatFoundBugsInTheEngine(t *testing.T) {
+	slow.Test(t)
+	for seed, bug := range map[uint64]string{
+		15: "a lost task stayed in the health of its process",
+	} {
+		for _, v := range Run(Config{Seed: seed, Duration: time.Minute, OnlyApp: true}).Violations {
+			t.Errorf("%s (this seed once found that %s)", v, bug)
+		}
+	}
+}
+
 func TestSeedRepeats(t *testing.T) {
 	cfg := Config{Seed: 7, Duration: slow.Size(5*time.Second, 30*time.Second)}
 	first, second := Run(cfg), Run(cfg)
