@@ -103,7 +103,10 @@ func (x *client) leader(tp topicPartition) (int32, bool) {
 func (c *Cluster) makeTopics() {
 	x := c.newClient()
 	for _, name := range c.appTopics() {
-		x.makeTopic(name, appPartitions, c.minISR, "CreateTime")
+		// A broker whose clock has jumped back must not refuse results, or they would depend on the faults.
+		x.create(creation(name, appPartitions, c.minISR, [][2]string{
+			{"segment.bytes", "16384"}, {"retention.ms", "-1"}, {"message.timestamp.after.max.ms", "9223372036854775807"},
+		}...))
 	}
 	if c.cfg.OnlyApp {
 		return
