@@ -22,8 +22,8 @@ type Header struct {
 // Request is a decoded request.
 //
 // The byte slices in Body alias the received frame. For Produce they are valid until the Responder
-// or [Frame.ReleaseRecords] is called, because the buffer is reused. For all other APIs they stay valid and keep the frame in
-// memory.
+// or [Frame.ReleaseRecords] is called, because the buffer is reused. For all other APIs they stay
+// valid and keep the frame in memory.
 type Request struct {
 	Header
 	Body kmsg.Request

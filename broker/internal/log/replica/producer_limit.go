@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 )
@@ -28,20 +29,23 @@ func (m *Manager) limitProducers() {
 		replica *Replica
 		ids     int
 	}
+	m.mu.RLock()
+	replicas := slices.Collect(maps.Values(m.replicas)) // Each would sort them every second
+	m.mu.RUnlock()
 	var all []usage
 	total := 0
-	m.Each(func(r *Replica) {
+	for _, r := range replicas {
 		if r.log != nil {
 			ids := r.log.ProducerCount()
 			all, total = append(all, usage{r, ids}), total+ids
 		}
-	})
+	}
 	left := m.cfg.Producers.IDs()
 	if total <= left {
 		return
 	}
 	left -= left / 8 // so that the next new producer does not cause another round
-	slices.SortStableFunc(all, func(a, b usage) int { return cmp.Compare(a.ids, b.ids) })
+	slices.SortFunc(all, func(a, b usage) int { return cmp.Compare(a.ids, b.ids) })
 	for n, u := range all {
 		keep := min(u.ids, left/(len(all)-n)) // an equal share of what the smaller partitions have left
 		if left -= keep; keep == u.ids {
