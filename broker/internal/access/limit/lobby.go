@@ -23,7 +23,7 @@ const (
 //
 // The zero value is empty. It is safe for concurrent use.
 type Lobby struct {
-	suspects suspects
+	turn sync.Mutex // see Conn.Handshake
 
 	mu    sync.Mutex
 	conns []*Conn // oldest first
@@ -36,8 +36,7 @@ type Conn struct {
 	net.Conn
 	lobby *Lobby
 	host  netip.Prefix
-	gone  chan struct{} // closed when it leaves the lobby
-	first []byte        // what Await has read and Read has not returned yet
+	first []byte // what Await has read and Read has not returned yet
 
 	// Guarded by mu of the lobby.
 	bytes int
@@ -46,7 +45,7 @@ type Conn struct {
 
 // Enter adds a connection. If there is no place, it closes the oldest one of the host with the most.
 func (l *Lobby) Enter(conn net.Conn) *Conn {
-	c := &Conn{Conn: conn, lobby: l, host: hostOf(conn.RemoteAddr()), gone: make(chan struct{})}
+	c := &Conn{Conn: conn, lobby: l, host: hostOf(conn.RemoteAddr())}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.hosts == nil {
@@ -83,7 +82,6 @@ func (l *Lobby) remove(c *Conn) {
 		return
 	}
 	c.left = true
-	close(c.gone)
 	l.bytes -= c.bytes
 	l.conns = slices.DeleteFunc(l.conns, func(x *Conn) bool { return x == c })
 	if l.hosts[c.host]--; l.hosts[c.host] == 0 {

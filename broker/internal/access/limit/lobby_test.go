@@ -5,10 +5,10 @@ import (
 	"errors"
 	"io"
 	"net"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 )
 
@@ -55,47 +55,36 @@ func TestAwaitKeepsTheFirstByte(t *testing.T) {
 	}
 }
 
-func TestHandshakesOfSuspectsAreLimited(t *testing.T) {
+func TestHandshakesComputeOneAtATime(t *testing.T) {
 	const flood = 50
-	for hasNode, want := range map[bool]int32{false: 1 + int32(longestWait/handshakeInterval), true: flood} {
-		synctest.Test(t, func(t *testing.T) {
-			var l Lobby
-			var expensive atomic.Int32
-			config := &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-				expensive.Add(1)
-				return nil, errors.New("not a node")
-			}}
-			attempt := func() {
-				near, far := net.Pipe()
-				go tls.Client(far, &tls.Config{ServerName: "node"}).Handshake()
-				c := l.Enter(near)
-				defer c.Close()
-				if hasNode {
-					l.suspects.record(c.host, true)
-				}
-				_, _ = c.Handshake(config)
-			}
-			for range suspectFailures {
-				attempt()
-			}
-			var all sync.WaitGroup
-			for range flood {
-				all.Go(attempt)
-			}
-			all.Wait()
-			if got := expensive.Load() - suspectFailures; got != want {
-				t.Errorf("with a node on the host: %v: %d handshakes began, want %d", hasNode, got, want)
-			}
-		})
+	var l Lobby
+	var computing, began atomic.Int32
+	config := &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+		began.Add(1)
+		defer computing.Add(-1)
+		if computing.Add(1) > 1 {
+			t.Error("two handshakes compute at once")
+		}
+		runtime.Gosched()
+		return nil, errors.New("not a node")
+	}}
+	attempt := func(near net.Conn) {
+		c := l.Enter(near)
+		defer c.Close()
+		_, _ = c.Handshake(config)
 	}
-}
-
-func TestHistoriesAreLimited(t *testing.T) {
-	var s suspects
-	for n := range 2 * maxHistories {
-		s.record(hostOf(&net.TCPAddr{IP: net.IPv4(10, 0, byte(n>>8), byte(n))}), false)
+	var all, stalled sync.WaitGroup
+	near, silent := net.Pipe()
+	stalled.Go(func() { attempt(near) })
+	_, _ = silent.Write([]byte{22}) // its handshake has begun, and must not keep the turn
+	for range flood {
+		near, far := net.Pipe()
+		all.Go(func() { _ = tls.Client(far, &tls.Config{ServerName: "node"}).Handshake() })
+		all.Go(func() { attempt(near) })
 	}
-	if n := len(s.hosts); n != maxHistories {
-		t.Errorf("%d hosts are remembered", n)
+	all.Wait()
+	silent.Close()
+	if stalled.Wait(); began.Load() != flood {
+		t.Errorf("%d of %d handshakes began", began.Load(), flood)
 	}
 }
