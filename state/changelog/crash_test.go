@@ -201,6 +201,11 @@ func (m *machine) expire(t *rapid.T) {
 	if !m.spec.Kind.Expires() || m.pending <= retention {
 		return
 	}
+	mark := statekey.SessionKey(nil, -1, -1, []byte("mark")) // a note in both kinds of stores
+	if err := m.store.Put(mark, []byte("time"), m.pending); err != nil {
+		t.Fatal(err)
+	}
+	m.seen[string(mark)] = "time"
 	bound := statekey.WindowKey(nil, m.pending-retention, nil)
 	if err := m.store.DeleteBefore(bound); err != nil {
 		t.Fatal(err)

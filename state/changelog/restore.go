@@ -67,7 +67,7 @@ type restorer struct {
 	epoch     int32
 	records   int64
 
-	newest int64 // highest timestamp of a record
+	newest int64 // highest timestamp of a note
 	batch  state.Batch
 	key    []byte
 }
@@ -146,11 +146,13 @@ func (r *restorer) add(record *Record) error {
 			errForeignRecord, r.spec.Name, record.Offset, record.Key, r.spec.Kind)
 	}
 	r.records++
-	r.newest = max(r.newest, record.Timestamp)
 	if r.spec.Kind.Expires() {
 		// Rows before time zero are notes of operators, not windows. The keys of windows and
 		// sessions begin with the time that counts.
-		if start, _, _ := statekey.SplitWindowKey(r.key); start >= 0 && start < r.expiry() {
+		switch start, _, _ := statekey.SplitWindowKey(r.key); {
+		case start < 0:
+			r.newest = max(r.newest, record.Timestamp)
+		case start < r.expiry():
 			return nil
 		}
 	}
@@ -162,8 +164,9 @@ func (r *restorer) add(record *Record) error {
 	return nil
 }
 
-// expiry returns the time before which windows and sessions have expired, according to the newest
-// record of the changelog.
+// expiry returns the time before which windows and sessions have expired. It goes by the notes, whose
+// timestamp is the watermark of the operator. The timestamps of windows prove nothing: in a replay,
+// one input partition can be hours ahead while the windows of the others are still open.
 func (r *restorer) expiry() int64 {
 	return max(0, r.newest-r.spec.Retention.Milliseconds())
 }
