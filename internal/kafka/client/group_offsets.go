@@ -129,8 +129,18 @@ func (g *Group) commitOnce(ctx context.Context, member string, generation int32,
 // CommittedOffsets returns the committed offsets of a group for some partitions, or for all if none are given.
 // Partitions without a committed offset are missing.
 func (c *Client) CommittedOffsets(ctx context.Context, group string, partitions []Partition) (map[Partition]Offset, error) {
+	return c.fetchOffsets(ctx, group, partitions, true)
+}
+
+// CommittedSoFar is [Client.CommittedOffsets] that does not wait for transactions with newer offsets. It is for observers,
+// which would rarely find a moment without one. The owner of a partition must not start from its result.
+func (c *Client) CommittedSoFar(ctx context.Context, group string, partitions []Partition) (map[Partition]Offset, error) {
+	return c.fetchOffsets(ctx, group, partitions, false)
+}
+
+func (c *Client) fetchOffsets(ctx context.Context, group string, partitions []Partition, stable bool) (map[Partition]Offset, error) {
 	req := kmsg.NewPtrOffsetFetchRequest()
-	req.RequireStable = true
+	req.RequireStable = stable
 	rg := kmsg.NewOffsetFetchRequestGroup()
 	rg.Group = group
 	for _, topic := range byTopic(slices.Values(partitions)) {
