@@ -71,7 +71,8 @@ func (windowText) Decode([]byte) (k topology.WindowedKey[string], err error) {
 
 // good reads a topic without the records that say "bad", as Streams.java does.
 func good(top *topology.Topology, topic topology.Topic[string, string]) *topology.Stream[string, string] {
-	return topology.From(top, topic).Filter(func(v string) bool { return v != "bad" })
+	isGood := func(v string) bool { return v != "bad" }
+	return topology.From(top, topic, topology.MovesTime(isGood)).Filter(isGood)
 }
 
 func concatenate(a, b string) string { return a + b }
@@ -159,10 +160,10 @@ func comparisons() []comparison {
 			comparison{words: "time 20 6 10 " + mode, step: 3, grain: 1, disorder: 40, bad: true, build: windows(topology.Hopping(20*ms, 6*ms).Grace(10*ms), mode)},
 			// Kafka Streams' suppress lets go of a sliding window 1 ms before it closes, and once
 			// more if a record comes in that time.
-			comparison{words: "sliding 20 15 " + mode, step: 3, grain: 1, disorder: 40, bad: true, late: mode == "suppress", more: true, build: windows(topology.Sliding(20*ms).Grace(15*ms), mode)},
+			comparison{words: "sliding 20 15 " + mode, step: 3, grain: 1, disorder: 15, bad: true, late: mode == "suppress", more: true, build: windows(topology.Sliding(20*ms).Grace(15*ms), mode)},
 			// Even times, and an odd gap plus grace: in the last millisecond of a session Kafka
 			// Streams is not of one mind whether it is open.
-			comparison{words: "session 12 11 " + mode, step: 3, grain: 2, disorder: 60, bad: true, build: windows(topology.Session(12*ms).Grace(11*ms), mode)},
+			comparison{words: "session 12 11 " + mode, step: 3, grain: 2, disorder: 10, bad: true, build: windows(topology.Session(12*ms).Grace(11*ms), mode)},
 		)
 	}
 	// The last seconds of the year 9999, the greatest event times that Leat takes.
@@ -222,6 +223,9 @@ func (c comparison) leat(t *testing.T, records []sent) [][]came {
 			inputs[r.topic].SendNull(r.key, time.UnixMilli(r.at))
 		} else {
 			inputs[r.topic].Send(r.key, r.value, time.UnixMilli(r.at))
+		}
+		if r.value == "end" {
+			d.Advance(time.Minute) // the other input is idle
 		}
 		var list []came
 		for _, o := range output.Read() {

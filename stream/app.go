@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/watermark"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/monitor"
@@ -110,7 +111,9 @@ func (a *App) run(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, stopWorkers()) }()
 	defer start(p.tidy)()
 	defer start(p.topics.MeasureLag)()
-	defer start(p.topics.MeasureProgress)()
+	defer start(func(ctx context.Context) {
+		p.topics.MeasureProgress(ctx, watermark.Limits{Order: *a.cfg.OrderDelay, Idle: *a.cfg.IdleTimeout}, p.wakeWorkers)
+	})()
 	defer start(func(ctx context.Context) {
 		p.topics.Watch(ctx, a.watchInterval, a.cfg.InstanceID != "", p.member.Reassign)
 	})()
@@ -160,6 +163,25 @@ func (a *App) applyPause() {
 			r.Pause(a.paused.Load())
 		}
 	}
+}
+
+// EmitOpenWindows is for input that has ended, such as a file. Call it when the app has processed that input. The tasks of
+// this process then emit the results that wait for their windows to close, as they are now, and commit them.
+//
+// The results are provisional: the windows stay open, and when later records close them, their final results follow with
+// the same keys. An operator whose results lead to more state, such as the first step of a rollup, emits nothing and
+// reports that to Config.OnError and in the log.
+func (a *App) EmitOpenWindows() error {
+	p := a.process.Load()
+	if p == nil {
+		return fmt.Errorf("stream: emit open windows: %w", ErrNotRunning)
+	}
+	for _, r := range p.runners {
+		if err := r.EmitOpen(); err != nil {
+			return fmt.Errorf("stream: emit open windows: %w", err)
+		}
+	}
+	return nil
 }
 
 // QueryAddress returns the address, HOST:PORT, of the query endpoint. It is "" if the App does not run or has no

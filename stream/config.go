@@ -17,6 +17,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/app/watermark"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/properties"
 	"github.com/leatlog/leat/internal/kafka/record"
@@ -153,8 +154,11 @@ type Config struct {
 	// They move earlier if the process is known to have ended: see LivenessListen and StateDir.
 	// Default: 10 seconds.
 	SessionTimeout time.Duration
-	// IdleTimeout is the time that a task waits for records of an empty partition before it processes
-	// later records of its other partitions. Default: 1 second.
+	// OrderDelay is the time that a join or another ordered operator waits for earlier records of an input
+	// that has no unread records. It should cover the differences between the delays of producers. Default: 100 ms.
+	OrderDelay *time.Duration
+	// IdleTimeout is the time without unread records after which a partition stops holding back watermarks, so
+	// that windows close without it. Default: 30 seconds.
 	IdleTimeout *time.Duration
 	// StartTimeout is the time that a starting app waits for brokers before Run fails, because an
 	// address may be wrong. A running app waits without a limit. Default: 1 minute.
@@ -245,7 +249,8 @@ func (c *Config) completeOthers() error {
 	number(&wrong, "WriteBufferBytes", &c.WriteBufferBytes, 256<<20, 1)
 	orZero(&wrong, "AcceptableRecoveryLag", &c.AcceptableRecoveryLag, 10_000)
 	orZero(&wrong, "CacheBytes", &c.CacheBytes, 64<<20)
-	orZero(&wrong, "IdleTimeout", &c.IdleTimeout, time.Second)
+	orZero(&wrong, "IdleTimeout", &c.IdleTimeout, watermark.DefaultLimits.Idle)
+	orZero(&wrong, "OrderDelay", &c.OrderDelay, watermark.DefaultLimits.Order)
 
 	c.Compression = cmp.Or(c.Compression, record.CodecSnappy.String())
 	if _, ok := record.ParseCodec(c.Compression); !ok {

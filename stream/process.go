@@ -32,6 +32,8 @@ const (
 	tidyInterval = 30 * time.Second
 	// formerTimeout is the time that the last user of the state directory has to show that it is alive.
 	formerTimeout = 200 * time.Millisecond
+	// sortBytes is the memory for the records of one partition of a repartition topic that wait for their turn.
+	sortBytes = 64 << 20
 )
 
 // process has the parts of a running App. This file creates and connects them, and is the only place that knows all
@@ -216,8 +218,8 @@ func (a *App) workerConfig(p *process) *worker.Config {
 	cfg, m := &a.cfg, a.monitor
 	return &worker.Config{
 		App: cfg.AppID, Plan: a.plan, ExactlyOnce: cfg.Guarantee == ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, RestartTask: cfg.RestartTask,
-		CommitInterval: cfg.CommitInterval, TransactionTimeout: cfg.TransactionTimeout, CheckpointInterval: cfg.CheckpointInterval, IdleTimeout: *cfg.IdleTimeout,
-		Now: cfg.Clock.Now, Topics: p.topics, Observer: m, Failpoint: a.failpoint,
+		CommitInterval: cfg.CommitInterval, TransactionTimeout: cfg.TransactionTimeout, CheckpointInterval: cfg.CheckpointInterval, SortBytes: sortBytes,
+		Now: cfg.Clock.Now, Topics: p.topics, Observer: m, Failpoint: a.failpoint, Hurry: p.topics.Hurry,
 		Disk:       &runner.Disk{Backend: p.disk, Monitor: m, Timeout: cfg.DiskTimeout},
 		CacheBytes: func() int { return int(*cfg.CacheBytes / int64(max(1, len(m.Owned())))) },
 		Backend: func(spec state.Spec) state.Backend {
@@ -252,6 +254,12 @@ func (p *process) startWorkers() (stop func() error) {
 		}
 		running.Wait()
 		return errors.Join(failed...)
+	}
+}
+
+func (p *process) wakeWorkers() {
+	for _, r := range p.runners {
+		r.WakeUp()
 	}
 }
 

@@ -37,7 +37,8 @@ func TestClockWaitsForBacklogAfterRestart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.produce(in, plan.Record{Value: []byte("passes"), Timestamp: 1}, plan.Record{Value: []byte("waits"), Timestamp: 2})
+	c.produce(in, plan.Record{Value: []byte("passes"), Timestamp: 1}, plan.Record{Value: []byte("gives the first its turn"), Timestamp: 2},
+		plan.Record{Value: []byte("waits"), Timestamp: 2})
 	app := c.start(p, func(*stream.Config) {})
 	newCounts().reach(c.reader(totals), 1, "all")
 	time.Sleep(1200 * time.Millisecond) // a punctuation that must do nothing
@@ -46,7 +47,7 @@ func TestClockWaitsForBacklogAfterRestart(t *testing.T) {
 	released.Store(true)
 	app = c.start(p, func(*stream.Config) {})
 	c.reader(daily).until("the idle window", func(r plan.Record) bool {
-		if got := text(t, serde.Calendar(serde.String), r); got != "all 0 to 86400: 2" {
+		if got := text(t, serde.Calendar(serde.String), r); got != "all 0 to 86400: 3" {
 			t.Errorf("the window is %q", got)
 		}
 		return true
@@ -63,7 +64,7 @@ func TestClockWaitsForBacklogAfterRestart(t *testing.T) {
 	}
 	await.True(t, "a query finds the day", func() bool {
 		for e, err := range view.Fetch(t.Context(), "all", time.Unix(0, 0), time.Now()) {
-			return err == nil && e.Value == 2 && e.Key.End == 86_400_000
+			return err == nil && e.Value == 3 && e.Key.End == 86_400_000
 		}
 		return false
 	})

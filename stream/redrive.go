@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/redrive"
@@ -24,7 +23,7 @@ func withRedrives(p *plan.Physical, app string) *plan.Physical {
 		for _, source := range s.Sources {
 			sources = append(sources, plan.Source{
 				Topic: plan.Topic{Name: plan.RedriveTopic(app, source.FullName(app))}, Operator: source.Operator,
-				Redrive: true, IdleTimeout: time.Millisecond, // nothing waits for letters
+				Redrive: true,
 			})
 		}
 		s.Sources = sources

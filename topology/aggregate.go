@@ -170,6 +170,7 @@ func (s *flow) aggregate(name string, kind graph.Kind, windows *Windows, value r
 		}
 	}
 	n := t.storeNode(name, kind, policy, o, store, s.node)
+	n.Final = o.onClose
 	n.Windows, n.Detail = planned, cmp.Or(detail, n.Detail)
 	return &operator{t, n, policy}, timing
 }

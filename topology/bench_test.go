@@ -27,7 +27,6 @@ func (*benchContext) Global(topic string) state.Reader { panic("no global table 
 
 func (c *benchContext) Store(string) state.Store               { return c.store }
 func (c *benchContext) Emit(int, *plan.Record) error           { c.emitted++; return nil }
-func (c *benchContext) Advance(_ int, timestamp int64)         { c.streamTime = max(c.streamTime, timestamp) }
 func (c *benchContext) StreamTime() int64                      { return c.streamTime }
 func (c *benchContext) Commits() int64                         { return 0 }
 func (c *benchContext) WallTime() int64                        { return 0 }
@@ -35,6 +34,15 @@ func (c *benchContext) Progress() plan.Progress                { return plan.Pro
 func (c *benchContext) Changed()                               {}
 func (c *benchContext) CacheBytes() int                        { return 64 << 20 }
 func (c *benchContext) Dropped(string, plan.DropReason, error) { c.late++ }
+
+func (c *benchContext) Reads(int) bool               { return true }
+func (c *benchContext) Watermark(int) plan.Watermark { return plan.Watermark{Time: c.streamTime} }
+
+// Advance implements plan.Context. All sources share one time, as if they were one partition.
+func (c *benchContext) Advance(r *plan.Record, eventTime int64) plan.Stamp {
+	c.streamTime = max(c.streamTime, eventTime)
+	return plan.Stamp{Time: c.streamTime, Offset: r.Offset}
+}
 
 // benchmark processes records in runs of 1000, with a flush after every 100 runs, and reports the
 // cost of a record.

@@ -29,13 +29,13 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 			start = plan.Latest
 		}
 		s.Sources = append(s.Sources, plan.Source{Topic: t.topicOf(n), Operator: n.Name, Start: start, IdleTimeout: n.IdleTimeout,
-			Partitioner: plan.Partitioner(n.Partitioner), Keyed: n.Keyed})
+			Partitioner: plan.Partitioner(n.Partitioner), Keyed: n.Keyed, Guards: n.Guards, LoadFirst: n.LoadFirst, Timed: n.Timed, Ordered: n.Merged, Depth: n.Depth})
 	}
 	sinks := map[int]int{}
 	for _, sink := range part.Sinks {
 		n := g.Nodes[sink]
 		sinks[sink] = len(s.Sinks)
-		s.Sinks = append(s.Sinks, plan.Sink{Topic: t.topicOf(n), Operator: n.Name})
+		s.Sinks = append(s.Sinks, plan.Sink{Topic: t.topicOf(n), Operator: n.Name, Feeds: feedsOf(g, part, n)})
 	}
 	deadLetters := map[string]int{}
 	letters := func(n *graph.Node) {
@@ -65,6 +65,25 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 		return run.New(ctx, g, part, code, sinks, deadLetters)
 	}
 	return s
+}
+
+// feedsOf returns plan.Sink.Feeds for a node that writes a topic.
+func feedsOf(g *graph.Graph, part *graph.SubTopology, sink *graph.Node) (feeds []int) {
+	if sink.Kind != graph.Repartition || !sink.Timed {
+		return nil
+	}
+	seen := map[int]bool{}
+	for next := slices.Clone(sink.Senders()); len(next) > 0; next = next[1:] {
+		switch id, source := next[0], slices.Index(part.Sources, next[0]); {
+		case seen[id]:
+		case source >= 0:
+			feeds = append(feeds, source)
+		default:
+			next = append(next, g.Nodes[id].Senders()...)
+		}
+		seen[next[0]] = true
+	}
+	return feeds
 }
 
 func (t *Topology) topicOf(n *graph.Node) plan.Topic {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -85,7 +86,7 @@ func Decide[K, S, C, E any](name string, commands *Stream[K, C], of Serde[S], d 
 		Input: inputOf(commands, policy), States: states,
 		Initial: d.Initial, Decide: d.Decide, Evolve: d.Evolve, Expects: d.Expects, OtherVersion: ReasonVersion,
 	}
-	n := t.storeNode(name, "decide", policy, o, state.Spec{KeyFormat: run.NameOf(commands.key), ValueFormat: run.NameOf(states)}, commands.node)
+	n := t.storeNode(name, graph.Decide, policy, o, state.Spec{KeyFormat: run.NameOf(commands.key), ValueFormat: run.NameOf(states)}, commands.node)
 	id := t.add(n, run.Code{Compile: spec.Compile, Rows: plan.NewRowFormat(commands.key, states)})
 	out := &Decisions[K, S, C, E]{
 		Events:     sideOutput[K, E](t, id, "events", commands.key, nil),

@@ -16,7 +16,7 @@ type DistinctOption interface{ ofDistinct() }
 func (withStore) ofDistinct() {}
 
 // Distinct passes on the first record of each key at once. It drops and counts other records with
-// that key until the event time of the operator has advanced by within. Duplicates do not extend
+// that key until the time of the input partitions has advanced by within. Duplicates do not extend
 // this time, and no record is late.
 //
 //	unique := payments.Distinct("seen-payments", 24*time.Hour)
@@ -42,6 +42,7 @@ func (s *flow) distinct(name string, within time.Duration, opts []DistinctOption
 	n := t.storeNode(name, "distinct", policy, o, state.Spec{
 		Kind: state.Window, WindowSize: within, Retention: run.Total(within, within), KeyFormat: run.NameOf(s.key), ValueFormat: "seen",
 	}, s.node)
+	n.Ordered = true
 	n.Detail, n.Windows = fmt.Sprintf("within %v", within), &plan.Windows{Kind: "tumbling", SizeMS: within.Milliseconds()}
 	return &operator{t, n, policy}
 }

@@ -219,7 +219,6 @@ func (f *fakeTask) Emit(sink int, r *plan.Record) error {
 	return nil
 }
 
-func (f *fakeTask) Advance(_ int, timestamp int64)          { f.streamTime = max(f.streamTime, timestamp) }
 func (f *fakeTask) StreamTime() int64                       { return f.streamTime }
 func (f *fakeTask) Commits() int64                          { return f.commits }
 func (f *fakeTask) WallTime() int64                         { return f.d.wallTime }
@@ -231,6 +230,15 @@ func (f *fakeTask) Careful() bool                           { return f.d.careful
 func (f *fakeTask) Attempts(bool) int                       { return f.d.attempts }
 func (f *fakeTask) RowSize(_ string, row []byte) (int, int) { return len(row), f.d.rowLimit }
 
+func (f *fakeTask) Reads(int) bool               { return true }
+func (f *fakeTask) Watermark(int) plan.Watermark { return plan.Watermark{Time: f.streamTime} }
+
+// Advance implements plan.Context. All sources share one time, as if they were one partition.
+func (f *fakeTask) Advance(r *plan.Record, eventTime int64) plan.Stamp {
+	f.streamTime = max(f.streamTime, eventTime)
+	return plan.Stamp{Time: f.streamTime, Offset: r.Offset}
+}
+
 func (f *fakeTask) Warn(operator string, err error) {
 	f.d.warnings = append(f.d.warnings, operator+": "+err.Error())
 }
@@ -241,7 +249,7 @@ func (f *fakeTask) Lost(source int, first, last int64, err error) {
 
 func (f *fakeTask) Dropped(operator string, reason plan.DropReason, err error) {
 	line := fmt.Sprintf("dropped by %s: %s", operator, reason)
-	if err != nil {
+	if err != nil && reason != plan.DropLate && reason != plan.DropClosed {
 		line += ": " + err.Error()
 	}
 	f.d.dropped = append(f.d.dropped, line)

@@ -13,15 +13,18 @@ import (
 // future is the timestamp of a device whose clock is in the year 2099.
 var future = time.Date(2099, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli()
 
-// good drops the records with the value "bad".
-func good(s *stream) *stream { return s.Filter(func(v string) bool { return v != "bad" }) }
+// good reads a topic without the records with the value "bad", which do not move time either.
+func good(top *topology.Topology, topic topology.Topic[string, string]) *stream {
+	isGood := func(v string) bool { return v != "bad" }
+	return topology.From(top, topic, topology.MovesTime(isGood)).Filter(isGood)
+}
 
 // clocks has a topology for each operator with its own event time. A filter drops some records
 // before the operator.
 func clocks() map[string]func(*topology.Topology) {
 	windows := func(w topology.Windows, opts ...topology.CountOption) func(*topology.Topology) {
 		return func(top *topology.Topology) {
-			group := good(topology.From(top, in)).GroupByKey().Window(w)
+			group := good(top, in).GroupByKey().Window(w)
 			topology.To(topology.Count("n", group, opts...).Stream(), topology.NewTopic("out", readable, serde.Int64))
 		}
 	}
@@ -35,23 +38,23 @@ func clocks() map[string]func(*topology.Topology) {
 		"sliding closing":  windows(topology.Sliding(10*ms), topology.OnWindowClose()),
 		"session closing":  windows(topology.Session(10*ms), topology.OnWindowClose()),
 		"versioned table": func(top *topology.Topology) {
-			topology.To(topology.ToVersionedTable("n", good(topology.From(top, in)), 10*ms).Stream(), out)
+			topology.To(topology.ToVersionedTable("n", good(top, in), 10*ms).Stream(), out)
 		},
 		"suppression": func(top *topology.Topology) {
-			table := topology.ToTable("table", good(topology.From(top, in)))
+			table := topology.ToTable("table", good(top, in))
 			topology.To(table.Suppress("n", topology.UntilTimeLimit(10*ms)).Stream(), out)
 		},
 		"join": func(top *topology.Topology) {
-			a, b := good(topology.From(top, in)), good(topology.From(top, strings2("other")))
+			a, b := good(top, in), good(top, strings2("other"))
 			joined := topology.OuterJoinStreams("n", a, b, topology.Within(10*ms), func(a string, _ bool, b string, _ bool) string { return a + "+" + b })
 			topology.To(joined.WithValueSerde(serde.String), out)
 		},
 	}
 }
 
-// A record that does not reach an operator does not move its event time: the results are the same
+// A record that MovesTime rejects does not move event time: the results are the same
 // with and without it, also after a restart.
-func TestFilteredRecordsDoNotMoveTime(t *testing.T) {
+func TestMovesTime(t *testing.T) {
 	for name, build := range clocks() {
 		t.Run(name, func(t *testing.T) {
 			run := func(bad bool) []string {
@@ -79,19 +82,6 @@ func TestFilteredRecordsDoNotMoveTime(t *testing.T) {
 				t.Errorf("got\n\t%s\nwant\n\t%s", strings.Join(got, "\n\t"), strings.Join(want, "\n\t"))
 			}
 		})
-	}
-}
-
-// The records of both streams of a join move its event time.
-func TestJoinGoesByTheTimeOfBothStreams(t *testing.T) {
-	for _, topic := range []string{"in", "other"} {
-		top := topology.New()
-		clocks()["join"](top)
-		d := newDriver(t, top)
-		d.send(topic, rec("z", "later", 100))
-		d.send("in", rec("a", "1", 0))
-		d.send("other", rec("a", "1", 0))
-		d.expect("dropped by n: late", "dropped by n: late")
 	}
 }
 

@@ -4,7 +4,7 @@ import "time"
 
 // OnWindowCloseOrIdle is [OnWindowClose] for input that can stop. A window also closes when no record has
 // reached the operator in its partition for the time idle, and the clock is that much past the end of the
-// window plus grace. Later records for the window are late, so choose more than producers need to deliver one.
+// window plus grace. Later records for the window are dropped, so choose more than producers need to deliver one.
 //
 // Input is not idle while it waits to be processed, as during a backlog, a restore or a pause. The time begins
 // again when a task starts and after an outage of the cluster.

@@ -13,7 +13,7 @@ import (
 // all of its windows are closed.
 func TestLate(t *testing.T) {
 	for _, windows := range []topology.Windows{
-		topology.Tumbling(10 * ms), topology.Hopping(10*ms, 5*ms), topology.Session(9 * ms), topology.Sliding(9 * ms).Grace(10 * ms),
+		topology.Tumbling(10 * ms), topology.Hopping(10*ms, 5*ms), topology.Session(9 * ms).Grace(7 * ms), topology.Sliding(9 * ms).Grace(10 * ms),
 	} {
 		for _, option := range []topology.CountOption{topology.OnUpdate(), topology.OnWindowClose()} {
 			top := topology.New()
@@ -31,13 +31,12 @@ func TestLate(t *testing.T) {
 	}
 }
 
-// Late records can be counted with windows that have more grace. These windows have their own event
-// time, so not even the first late record is late there.
+// Late records can be counted with windows that have more grace.
 func TestLateIsAggregatedAgain(t *testing.T) {
 	top := topology.New()
 	group := topology.GroupBy("by-value", topology.From(top, in), serde.String, func(v string) string { return v }).Window(topology.Tumbling(10 * ms))
 	late := topology.Late(group, topology.Count("n", group))
-	again := topology.Count("again", late.GroupByKey().Window(topology.Tumbling(10*ms).Grace(50*ms)))
+	again := topology.Count("again", late.GroupByKey().Window(topology.Tumbling(10*ms).Grace(51*ms)))
 	topology.To(again.Stream(), topology.NewTopic("out", serde.Windowed(serde.String, 10*ms), serde.Int64))
 	d := newDriver(t, top)
 	for n := range 8 {

@@ -16,7 +16,7 @@ type (
 	// TopicOption is an option of [NewTopic]: [Partitions], [Retention], [Compacted].
 	TopicOption interface{ ofTopic() }
 	// SourceOption is an option of [From]: [Named], [OnError], [EventTime], [StartLatest],
-	// [MaxAhead], [IdleTimeout], [PartitionedBy].
+	// [MaxAhead], [MovesTime], [TimeGuards], [LoadFirst], [IdleTimeout], [PartitionedBy].
 	SourceOption interface{ ofSource() }
 	// SinkOption is an option of [To]: [Named], [OnError].
 	SinkOption interface{ ofSink() }
@@ -67,8 +67,11 @@ type options struct {
 	formerly    *string
 	policy      *ErrorPolicy
 	eventTime   any
+	movesTime   any
+	guards      *[2]time.Duration
 	ahead       *aheadLimit
 	latest      bool
+	loadFirst   bool
 	idleTimeout time.Duration
 	partitioner Partitioner
 	partitions  int32
@@ -183,6 +186,39 @@ func EventTime[V any](f func(V) time.Time) SourceOption {
 	return sourceFunc(func(s *options) { s.eventTime = f })
 }
 
+// MovesTime lets only the records that f accepts move the time of their partition. The others are processed
+// as usual, but close no windows and make no record late. Records without a value do not move time either. V
+// must be the value type of the topic.
+//
+//	readings := topology.From(t, topic, topology.MovesTime(Reading.HasGoodClock))
+//
+// By default all records move time, also those that a filter removes later.
+func MovesTime[V any](f func(V) bool) SourceOption {
+	return sourceFunc(func(s *options) { s.movesTime = f })
+}
+
+// TimeGuards sets which event times are taken for those of a wrong clock. Such a record is processed and
+// reported, but does not move the time of its partition, so it makes no other record late.
+//
+// An event time does not count if it is more than ahead after the Kafka timestamp of its record. If it is more
+// than jump after the time of its partition, it counts only when the next record confirms it. The defaults are
+// an hour and 31 days, and 0 turns a guard off. Neither uses the clock, so a replay decides the same.
+func TimeGuards(ahead, jump time.Duration) SourceOption {
+	return sourceFunc(func(s *options) { s.guards = &[2]time.Duration{ahead, jump} })
+}
+
+// guardsOf returns the setting of [TimeGuards].
+func (t *Topology) guardsOf(source string, o *options) plan.Guards {
+	ahead, jump := time.Hour, 31*24*time.Hour
+	if o.guards != nil {
+		ahead, jump = o.guards[0], o.guards[1]
+	}
+	if ahead < 0 || jump < 0 || ahead%time.Millisecond != 0 || jump%time.Millisecond != 0 {
+		t.mistake(source, "TimeGuards has %v and %v: both must be whole milliseconds, or 0 for no limit", ahead, jump)
+	}
+	return plan.Guards{AheadMS: ahead.Milliseconds(), JumpMS: jump.Milliseconds()}
+}
+
 // aheadLimit is the setting of [MaxAhead].
 type aheadLimit struct {
 	limit  time.Duration
@@ -194,10 +230,9 @@ type aheadLimit struct {
 //
 //	hits := topology.From(t, topic, topology.EventTime(Hit.Time), topology.MaxAhead(time.Hour, topology.Skip()))
 //
-// Without a limit, one device with a wrong clock makes the records of all others late, because
-// its records close the windows. Leave room for clocks that are slightly wrong. By default there
-// is no limit, as in Kafka Streams. Old records are never too far ahead, so the limit does not
-// affect a backfill.
+// [TimeGuards] keep most wrong clocks from moving time, but do not remove their records. Leave room for
+// clocks that are slightly wrong. By default there is no limit. Old records are never too far ahead, so
+// the limit does not affect a backfill.
 func MaxAhead(limit time.Duration, policy ErrorPolicy) SourceOption {
 	return sourceFunc(func(s *options) { s.ahead = &aheadLimit{limit, policy} })
 }
@@ -219,8 +254,16 @@ func StartLatest() SourceOption {
 	return sourceFunc(func(s *options) { s.latest = true })
 }
 
-// IdleTimeout sets how long an empty partition of this topic delays the other partitions of its
-// task, by the clock of the app. The default is the setting of the app.
+// LoadFirst is for the topic of a table that is newer than the stream that looks it up, such as customers
+// that were imported today and the orders of last year. The records that the topic has when the app first
+// starts, or starts after a reset, come before all others and do not move time. Later records take their turn
+// by event time.
+func LoadFirst() SourceOption {
+	return sourceFunc(func(s *options) { s.loadFirst = true })
+}
+
+// IdleTimeout sets after how long without unread records a partition of this topic stops holding back
+// watermarks, so that windows close without it. The default is the setting of the app.
 func IdleTimeout(d time.Duration) SourceOption {
 	return sourceFunc(func(s *options) { s.idleTimeout = d })
 }

@@ -21,6 +21,9 @@ var optionValues = map[string]string{
 	"EventTime":     `topology.EventTime(func(string) time.Time { return time.Time{} })`,
 	"StartLatest":   `topology.StartLatest()`,
 	"MaxAhead":      `topology.MaxAhead(time.Hour, topology.Skip())`,
+	"LoadFirst":     `topology.LoadFirst()`,
+	"MovesTime":     `topology.MovesTime(func(string) bool { return true })`,
+	"TimeGuards":    `topology.TimeGuards(0, 0)`,
 	"IdleTimeout":   `topology.IdleTimeout(time.Second)`,
 	"PartitionedBy": `topology.PartitionedBy(topology.SaramaHash)`,
 	"Partitions":    `topology.Partitions(3)`,
@@ -40,7 +43,7 @@ var optionValues = map[string]string{
 var operatorOptions = []struct{ call, options string }{
 	{`topology.New(`, "OnError"},
 	{`topology.New().Build(`, "Trace"},
-	{`topology.From(t, in, `, "Named OnError EventTime StartLatest MaxAhead IdleTimeout PartitionedBy"},
+	{`topology.From(t, in, `, "Named OnError EventTime StartLatest MaxAhead MovesTime TimeGuards LoadFirst IdleTimeout PartitionedBy"},
 	{`topology.To(s, in, `, "Named OnError"},
 	{`s.Filter(nil, `, "Named OnError"},
 	{`topology.Map(s, pair, `, "Named OnError"},

@@ -84,6 +84,7 @@ func process[K, V any](s *Stream[K, V], n graph.Node, p Processor[K, V], opts []
 	var timers []string
 	for _, timer := range p.Punctuations {
 		spec.Timers, timers = append(spec.Timers, timer.timer), append(timers, timer.String())
+		n.Ordered = n.Ordered || !timer.timer.Wall
 	}
 	n.Detail, n.Inputs, n.Lookups = strings.Join(timers, ", "), append(n.Inputs, spec.StoreNodes...), len(spec.StoreNodes)
 	op := flowOf(s).stateless(n, p.Process != nil, opts)

@@ -17,10 +17,10 @@ type PairProcessor[K, A, B any] struct {
 }
 
 // ProcessPair runs a processor for each record of two streams. As in a join, the records of a key
-// reach the same task, which reads its topics in the order of their timestamps. The topics of both
+// reach the same task, which reads its topics in the order of their event times. The topics of both
 // streams must have the same number of partitions, which the app checks at its start.
 func ProcessPair[K, A, B any](a *Stream[K, A], b *Stream[K, B], p PairProcessor[K, A, B], opts ...StreamOption) *Processed {
-	n := graph.Node{Kind: "process-pair", ByKey: true}
+	n := graph.Node{Kind: "process-pair", ByKey: true, Ordered: true}
 	if b.t == a.t {
 		n.Inputs = []int{b.node}
 	}

@@ -74,14 +74,14 @@ func TestSessionsOnUpdate(t *testing.T) {
 // joins, plus gap plus grace.
 func TestLateSessions(t *testing.T) {
 	d := newDriver(t, sessionTopology(topology.Session(10*ms).Grace(5*ms)))
-	d.send("in", rec("a", "", 100), rec("x", "", 115))
-	d.send("in", rec("a", "", 100)) // 100+10+5 is not passed
+	d.send("in", rec("a", "", 100), rec("x", "", 105))
+	d.send("in", rec("a", "", 100)) // 100+5 is not passed
 	d.commit()
-	d.expect("out: a[100,100]=#2 @100", "out: x[115,115]=#1 @115")
-	d.send("in", rec("x", "", 116), rec("a", "", 100)) // now it is
-	d.send("in", rec("x", "", 105), rec("a", "", 101)) // 105 joins an open session; 101 would be open, but a closed one is left alone
+	d.expect("out: a[100,100]=#2 @100", "out: x[105,105]=#1 @105")
+	d.send("in", rec("x", "", 106), rec("a", "", 100)) // now it is, although the session is still open
+	d.send("in", rec("x", "", 101), rec("a", "", 101))
 	d.commit()
-	d.expect("out: x[115,115]=null @115", "out: x[105,116]=#3 @116", "out: a[101,101]=#1 @101", "dropped by n: late")
+	d.expect("out: x[105,105]=null @105", "out: x[101,106]=#3 @106", "out: a[100,100]=null @100", "out: a[100,101]=#3 @101", "dropped by n: late")
 	d.send("in", rec("x", "", 1000), rec("x", "", 900))
 	d.commit()
 	d.expect("out: x[1000,1000]=#1 @1000", "dropped by n: late")
@@ -93,7 +93,7 @@ func TestLateSessions(t *testing.T) {
 // Each session is emitted once, when it closes, in the order of end, start and key.
 func TestSessionsOnClose(t *testing.T) {
 	d := newDriver(t, sessionTopology(topology.Session(10*ms).Grace(5*ms), topology.OnWindowClose()))
-	d.send("in", rec("b", "", 100), rec("c", "", 92), rec("a", "", 100), rec("c", "", 100), rec("z", "", 99))
+	d.send("in", rec("c", "", 92), rec("b", "", 100), rec("a", "", 100), rec("c", "", 100), rec("z", "", 99))
 	d.commit()
 	d.expect()
 	d.restart()
@@ -260,7 +260,7 @@ func (m *sessionModel) send(key string, at int64) {
 		}
 		s = modelSession{min(s.start, o.start), max(s.end, o.end), s.count + o.count}
 	}
-	if s.end+m.gap+m.grace < m.now {
+	if at+m.grace < m.now {
 		m.late++
 		return
 	}

@@ -73,12 +73,12 @@ func TestLateInSlidingWindows(t *testing.T) {
 	d.commit()
 	d.expect("out: k[90,100]=ab @100", "out: x[106,116]=y @106", "out: x[96,106]=xy @106", "dropped by t: late")
 	d.send("in", rec("k", "d", 102)) // behind a's left window, which is closed, and in a's right one
-	d.send("in", rec("x", "z", 116))
 	d.send("in", rec("k", "e", 101)) // in a's right window, and its own right window has d
+	d.send("in", rec("x", "z", 116))
 	d.commit()
-	d.expect("out: k[101,111]=de @102", "out: k[92,102]=abd @102",
-		"out: x[106,116]=yz @116", "out: x[107,117]=z @116", "out: k[102,112]=d @102")
-	d.send("in", rec("x", "x", 117), rec("k", "f", 101))
+	d.expect("out: k[101,111]=de @102", "out: k[92,102]=abde @102", "out: k[102,112]=d @102", "out: k[91,101]=abe @101",
+		"out: x[106,116]=yz @116", "out: x[107,117]=z @116")
+	d.send("in", rec("x", "x", 117), rec("k", "f", 111)) // late, although a window that holds it is open
 	d.commit()
 	d.output = nil
 	d.expect("dropped by t: late")

@@ -104,9 +104,14 @@ func From[K, V any](t *Topology, topic Topic[K, V], opts ...SourceOption) *Strea
 	case eventTime == nil:
 		t.mistake(name, "the function of EventTime is nil")
 	}
+	if moves, fits := o.movesTime.(func(V) bool); o.movesTime != nil && (!fits || moves == nil) {
+		t.mistake(name, "MovesTime has a %T, but the values of topic %q are %s: give it a func(%[3]s) bool that is not nil",
+			o.movesTime, topic.Name, reflect.TypeFor[V]())
+	}
 	declareTopic(t, name, &topic)
 	op, s := t.source(name, topic.Name, o), &Stream[K, V]{t: t, key: topic.Key, value: topic.Value}
 	code := run.NewTopic(inputOf(s, op.policy), eventTime)
+	code.MovesTime = o.movesTime
 	if o.ahead != nil {
 		code.Ahead = &run.Ahead{Limit: o.ahead.limit, Policy: o.ahead.policy.policy}
 	}
@@ -122,7 +127,8 @@ func (t *Topology) source(name, topic string, o *options) *operator {
 	}
 	policy := t.policyOf(name, o)
 	n := graph.Node{
-		Name: name, Kind: graph.Source, Topic: topic, Partitioner: string(o.partitioner), Latest: o.latest, IdleTimeout: o.idleTimeout, DeadLetter: policy.DeadLetter,
+		Name: name, Kind: graph.Source, Topic: topic, Partitioner: string(o.partitioner), Latest: o.latest, DeadLetter: policy.DeadLetter,
+		IdleTimeout: o.idleTimeout, Guards: t.guardsOf(name, o), LoadFirst: o.loadFirst,
 	}
 	if t.complain(name, o.ahead.complaint()); o.ahead != nil {
 		n.AheadLetter = o.ahead.policy.policy.DeadLetter

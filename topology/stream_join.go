@@ -30,8 +30,8 @@ func (w JoinWindows) After(d time.Duration) JoinWindows {
 	return w
 }
 
-// Grace sets how long, in event time, a late record is still joined after the last moment at which
-// it could find a partner. The default is 0. Later records are dropped and counted.
+// Grace sets how far the event time of a record may be behind the greatest one of its input partition.
+// The default is 0. Later records are dropped and counted.
 func (w JoinWindows) Grace(grace time.Duration) JoinWindows {
 	w.grace = grace
 	return w
@@ -110,8 +110,9 @@ func joinStreams[K, A, B, R any](name string, kind graph.Kind, a *Stream[K, A], 
 		Kind: state.Window, WindowSize: bucket, Retention: run.Total(bucket, max(within.before, 0), max(within.after, 0), within.grace),
 		KeyFormat: run.NameOf(a.key), ValueFormat: "joined(" + run.NameOf(a.value) + "," + run.NameOf(b.value) + ")",
 	}, a.node)
-	n.Detail = within.String()
+	n.Ordered, n.Detail = true, within.String()
 	n.Windows = &plan.Windows{Kind: "join", BeforeMS: spec.Before, AfterMS: spec.After, GraceMS: spec.Grace, OnClose: kind != "join-streams"}
+	n.Final = n.Windows.OnClose
 	if b.t == t {
 		n.Inputs = append(n.Inputs, b.node)
 	} else {

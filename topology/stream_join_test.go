@@ -40,35 +40,31 @@ func streamsTopology(within topology.JoinWindows) *topology.Topology {
 }
 
 func TestStreamStreamJoins(t *testing.T) {
-	d := newDriver(t, streamsTopology(topology.Within(10*ms).Grace(5*ms)))
+	d := newDriver(t, streamsTopology(topology.Within(10*ms).Grace(10*ms)))
 	d.send("left", rec("k", "a", 100))
 	d.expect()
-	d.send("right", rec("k", "B", 110), rec("k", "C", 111), rec("other", "D", 100))
+	d.send("right", rec("other", "D", 100), rec("k", "B", 110), rec("k", "C", 111))
 	d.expect("inner: k=aB @110", "left-join: k=aB @110", "outer: k=aB @110")
 	d.commit()
 	d.restart()
 	// A record that is out of order but not late finds earlier partners in their order.
 	d.send("left", rec("k", "b", 101))
 	d.expect("inner: k=bB @110", "inner: k=bC @111", "left-join: k=bB @110", "left-join: k=bC @111", "outer: k=bB @110", "outer: k=bC @111")
-	d.send("left", rec("k", "c", 116)) // its own window holds B and C
-	d.expect("inner: k=cB @116", "inner: k=cC @116", "left-join: k=cB @116", "left-join: k=cC @116", "outer: k=cB @116", "outer: k=cC @116",
-		"outer: other=-D @100") // which waited for a partner until 115 had passed
-	d.send("left", rec("x", "z", 116))
+	d.send("left", rec("k", "c", 121)) // its own window holds C
+	d.expect("inner: k=cC @121", "left-join: k=cC @121", "outer: k=cC @121",
+		"outer: other=-D @100") // which waited for a partner until 120 had passed
+	d.send("left", rec("x", "z", 121))
 	d.commit()
-	// z waits until 131 has passed.
-	d.send("right", rec("y", "Y", 131))
+	// z waits until 141 has passed.
+	d.send("right", rec("y", "Y", 141))
 	d.expect()
-	d.send("right", rec("y", "Y", 132))
-	d.expect("left-join: x=z- @116", "outer: x=z- @116")
-	// Z is not late, but z has its result. The inner join has none to spoil.
-	d.send("right", rec("x", "Z", 117))
-	d.expect("inner: x=zZ @117")
-	// After that, no record waits for it.
-	d.send("right", rec("x", "Z", 116))
-	d.send("left", rec("k", "late", 116))
-	d.expect("dropped by i: late", "dropped by l: late", "dropped by o: late", "dropped by i: late", "dropped by l: late", "dropped by o: late")
-	d.send("right", rec("w", "w", 200))
-	d.expect("outer: x=-Z @117", "outer: y=-Y @131", "outer: y=-Y @132")
+	d.send("right", rec("y", "Y", 142))
+	d.expect("left-join: x=z- @121", "outer: x=z- @121")
+	// From then on, its partners are late.
+	d.send("right", rec("x", "Z", 131))
+	d.expect("dropped by i: late", "dropped by l: late", "dropped by o: late")
+	d.send("right", rec("x", "Z", 132), rec("w", "w", 200))
+	d.expect("outer: x=-Z @132", "outer: y=-Y @141", "outer: y=-Y @142")
 }
 
 func TestStreamStreamJoinOfNulls(t *testing.T) {
@@ -116,11 +112,10 @@ type joinModel struct {
 }
 
 type modelRecord struct {
-	right       bool
-	key, value  string
-	at          int64
-	joinedLeft  bool // by the left join
-	joinedOuter bool
+	right      bool
+	key, value string
+	at         int64
+	joined     bool
 }
 
 func (m *joinModel) deadline(r *modelRecord) int64 {
@@ -136,7 +131,7 @@ func (m *joinModel) emit(kind, key, a, b string, at int64) {
 
 func (m *joinModel) take(r *modelRecord) {
 	m.now = max(m.now, r.at)
-	if m.deadline(r) < m.now {
+	if r.at+m.grace < m.now {
 		return
 	}
 	for _, p := range m.kept {
@@ -147,35 +142,27 @@ func (m *joinModel) take(r *modelRecord) {
 		if p.right == r.right || p.key != r.key || b.at < a.at-m.before || b.at > a.at+m.after {
 			continue
 		}
-		at, over := max(a.at, b.at), m.deadline(p) < m.now
-		m.emit("inner", r.key, a.value, b.value, at)
-		if p.right || p.joinedLeft || !over {
-			m.emit("left-join", r.key, a.value, b.value, at)
-			a.joinedLeft = true
+		for _, kind := range []string{"inner", "left-join", "outer"} {
+			m.emit(kind, r.key, a.value, b.value, max(a.at, b.at))
 		}
-		if p.joinedOuter || !over {
-			m.emit("outer", r.key, a.value, b.value, at)
-			a.joinedOuter, b.joinedOuter = true, true
-		}
+		a.joined, b.joined = true, true
 	}
 	m.kept = append(m.kept, r)
 }
 
 func (m *joinModel) end() []string {
 	for _, r := range m.kept {
-		if m.deadline(r) >= m.now {
+		if r.joined || m.deadline(r) >= m.now {
 			continue
 		}
 		a, b := r.value, "-"
 		if r.right {
 			a, b = b, a
 		}
-		if !r.right && !r.joinedLeft {
+		if !r.right {
 			m.emit("left-join", r.key, a, b, r.at)
 		}
-		if !r.joinedOuter {
-			m.emit("outer", r.key, a, b, r.at)
-		}
+		m.emit("outer", r.key, a, b, r.at)
 	}
 	slices.Sort(m.results)
 	return m.results
@@ -195,7 +182,7 @@ func TestStreamStreamJoinsAgainstModel(t *testing.T) {
 		}
 		for n := range 400 {
 			at += random.Int64N(5)
-			r := &modelRecord{right: random.IntN(2) == 0, key: fmt.Sprint("k", random.IntN(5)), value: fmt.Sprint(n, tail), at: max(0, at-random.Int64N(80))}
+			r := &modelRecord{right: random.IntN(2) == 0, key: fmt.Sprint("k", random.IntN(5)), value: fmt.Sprint(n, tail), at: max(0, at-random.Int64N(40))}
 			m.take(r)
 			topic := "left"
 			if r.right {

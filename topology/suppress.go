@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/window"
 )
@@ -96,8 +97,7 @@ func (s Suppression) complaint() string {
 //
 //	final := counts.Suppress("final-counts", topology.UntilWindowCloses())
 //
-// The time that counts is the greatest timestamp of the updates. So an update is emitted only when
-// a later one arrives.
+// Only event time counts. So an update is emitted only when later records arrive.
 func (table *Table[K, V]) Suppress(name string, s Suppression, opts ...SuppressOption) *Table[K, V] {
 	updates := table.updates()
 	op := flowOf(updates).suppress(name, s, table.versioned, table.closesAt != nil, opts)
@@ -118,7 +118,7 @@ func (s *flow) suppress(name string, rule Suppression, versioned, windowed bool,
 	}
 	t.complain(name, s.unwritable())
 	policy := t.policyOf(name, o)
-	n := t.storeNode(name, "suppress", policy, o, state.Spec{KeyFormat: run.NameOf(s.key), ValueFormat: "suppressed(" + run.NameOf(s.value) + ")"}, s.node)
-	n.ByKey, n.Detail = false, rule.String()
+	n := t.storeNode(name, graph.Suppress, policy, o, state.Spec{KeyFormat: run.NameOf(s.key), ValueFormat: "suppressed(" + run.NameOf(s.value) + ")"}, s.node)
+	n.ByKey, n.Final, n.Detail = false, rule.untilClose, rule.String()
 	return &operator{t, n, policy}
 }

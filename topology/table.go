@@ -90,6 +90,7 @@ func tableOf[K, V any](name string, kind graph.Kind, s *Stream[K, V], store stat
 	policy := t.policyOf(name, o)
 	store.KeyFormat, store.ValueFormat = run.NameOf(s.key), run.NameOf(s.value)
 	n := t.storeNode(name, kind, policy, o, store, s.node)
+	n.Ordered = true
 	if store.Kind == state.Versioned {
 		n.Detail = historyText(store.Retention)
 	}

@@ -24,7 +24,7 @@ func LeftJoinTable[K, V, T, R any](s *Stream[K, V], table *Table[K, T], f func(v
 }
 
 func joinTable[K, V, T, R any](s *Stream[K, V], table *Table[K, T], kind graph.Kind, given bool, f func(V, T, bool) R, opts []StreamOption) *Stream[K, R] {
-	n := graph.Node{Kind: kind, ByKey: true}
+	n := graph.Node{Kind: kind, ByKey: true, Ordered: true}
 	if table.t == s.t {
 		n.Inputs, n.Lookups = []int{table.node}, 1
 	}

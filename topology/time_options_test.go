@@ -36,7 +36,7 @@ func TestIdleTimeBeginsAgain(t *testing.T) {
 	at(1300, "out: a#0=#1 @1")
 	d.restart()
 	d.send("in", rec("a", "", 9), rec("a", "", 10))
-	at(1400, "out: a#10=#1 @10", "dropped by n: late")
+	at(1400, "out: a#10=#1 @10", "dropped by n: window-closed")
 }
 
 func TestTTLOfExistingRows(t *testing.T) {

@@ -36,13 +36,13 @@
 //
 // # Time
 //
-// Each aggregation with windows, join of streams, suppression and versioned table has its own event
-// time: the greatest timestamp of the records that have reached it, as in Kafka Streams. It
-// continues after a restart. A window closes when this time reaches the end of the window plus its
-// grace. Later records for the window are dropped and counted as late. [Late] returns them.
+// Results do not depend on how fast the input arrives. A record is late if its own input partition has
+// already reached the end of its window plus the grace. Late records are dropped and counted, and [Late]
+// returns them. A window closes when all partitions that feed it have reached that time or are idle, also
+// behind a repartition. Joins see their inputs in the order of event time. docs/time.md explains the rules
+// and their exceptions.
 //
-// One record with a timestamp far in the future makes all others late at the same operator.
-// [MaxAhead] prevents that at the source.
+// [TimeGuards], [MovesTime] and [MaxAhead] protect the other records from one with a wrong clock.
 //
 // Event times must lie in the years 1970 to 9999. Any other timestamp is an error of the record,
 // which the [OnError] policy of the source handles.

@@ -20,8 +20,7 @@ type TTLOption struct {
 //
 //	carts := topology.ToTable("carts", updates, topology.TTL(24*time.Hour))
 //
-// One record with a timestamp far in the future removes all other rows of its partition. [MaxAhead] prevents
-// that. The keys of all rows are in memory, and a task reads the whole store when it starts.
+// The keys of all rows are in memory, and a task reads the whole store when it starts.
 func TTL(d time.Duration) TTLOption { return TTLOption{d: d} }
 
 // WallTTL is [TTL] by the clock, so rows also expire if no more records arrive. Like the retention of a topic, d
@@ -44,7 +43,7 @@ func (t *Topology) setTTL(n *graph.Node, o *options) {
 	case o.ttl.d < time.Millisecond:
 		t.mistake(n.Name, "the time-to-live is %v: it must be at least 1ms", o.ttl.d)
 	default:
-		n.TTL = plan.TTL{MS: o.ttl.d.Milliseconds(), Wall: o.ttl.wall}
+		n.Ordered, n.TTL = true, plan.TTL{MS: o.ttl.d.Milliseconds(), Wall: o.ttl.wall}
 		n.Detail = "time-to-live " + n.TTL.String()
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/join"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -26,8 +27,8 @@ func JoinTableWithin[K, V, T, R any](name string, s *Stream[K, V], table *Table[
 	opts ...JoinOption) (joined *Stream[K, R], unmatched *Stream[K, V]) {
 	t, o := s.t, collect(opts)
 	policy := t.policyOf(name, o)
-	n := t.storeNode(name, "join-table-within", policy, o, flowOf(s).backlogStore(), s.node)
-	n.Detail = fmt.Sprintf("waits %v", wait)
+	n := t.storeNode(name, graph.WaitingJoin, policy, o, flowOf(s).backlogStore(), s.node)
+	n.Ordered, n.Detail = true, fmt.Sprintf("waits %v", wait)
 	if f == nil {
 		t.mistake(name, "the function of this %s is nil", n.Kind)
 	}
@@ -46,5 +47,5 @@ func JoinTableWithin[K, V, T, R any](name string, s *Stream[K, V], table *Table[
 
 // backlogStore describes a store in which records of the stream wait.
 func (s *flow) backlogStore() state.Spec {
-	return state.Spec{KeyFormat: "sequence", ValueFormat: "waiting(" + run.NameOf(s.key) + "," + run.NameOf(s.value) + ")"}
+	return state.Spec{KeyFormat: "sequence", ValueFormat: "backlog(" + run.NameOf(s.key) + "," + run.NameOf(s.value) + ")"}
 }

@@ -51,9 +51,10 @@ func Sliding(difference time.Duration) Windows {
 	return Windows{kind: slidingWindows, size: difference}
 }
 
-// Grace returns the windows with a time after their end, in event time, during which they accept late
-// records. The default is 0. Later records are dropped and counted, and [Late] returns them. A session ends
-// in this sense when the gap after its last record has passed.
+// Grace returns the windows with a time after their end, in event time, during which they accept records
+// that are out of order. The default is 0. Later records are dropped and counted, and [Late] returns them.
+// Sessions and sliding windows accept records that are at most grace behind the greatest event time of
+// their input partition.
 func (w Windows) Grace(grace time.Duration) Windows {
 	w.grace = grace
 	return w

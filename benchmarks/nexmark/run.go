@@ -197,7 +197,6 @@ func (t *task) arrivals() (some bool, err error) {
 func (t *task) Task() plan.TaskID                      { return plan.TaskID{SubTopology: t.part.ID} }
 func (t *task) TopicName(source int) string            { return t.part.Sources[source].FullName("nexmark") }
 func (t *task) Store(name string) state.Store          { return t.stores[name] }
-func (t *task) Advance(_ int, timestamp int64)         { t.streamTime = max(t.streamTime, timestamp) }
 func (t *task) StreamTime() int64                      { return t.streamTime }
 func (t *task) Commits() int64                         { return 0 }
 func (t *task) WallTime() int64                        { return 0 }
@@ -211,6 +210,15 @@ func (t *task) Attempts(bool) int                      { return 0 }
 func (t *task) RowSize(string, []byte) (int, int)      { return 0, 0 }
 func (t *task) Warn(string, error)                     {}
 func (t *task) Lost(int, int64, int64, error)          {}
+
+func (t *task) Reads(int) bool               { return true }
+func (t *task) Watermark(int) plan.Watermark { return plan.Watermark{Time: t.streamTime} }
+
+// Advance implements plan.Context. All sources share one time, as if they were one partition.
+func (t *task) Advance(r *plan.Record, eventTime int64) plan.Stamp {
+	t.streamTime = max(t.streamTime, eventTime)
+	return plan.Stamp{Time: t.streamTime, Offset: r.Offset}
+}
 
 func (t *task) Emit(sink int, r *plan.Record) error {
 	if q := t.sinks[sink]; q != nil {

@@ -14,7 +14,7 @@ import (
 const maxLine = 1 << 20
 
 // ReadLines writes each line of the standard input to a topic. When the input ends, the program processes everything that is in
-// its topics, and ends.
+// its topics, emits the windows that are still open (see [stream.App.EmitOpenWindows]), and ends.
 //
 // If the input is a pipe or a file, the program works like a filter. It starts without old data, unless it uses a cluster or
 // --data-dir, and [Print] prints only the final result.
@@ -54,7 +54,7 @@ func ReadLines[K any](topic topology.Topic[K, string]) Part {
 		if err := <-failed; err != nil {
 			return fmt.Errorf("read the standard input: %w", err)
 		}
-		if err := r.awaitProcessed(ctx); err != nil {
+		if err := r.finish(ctx); err != nil {
 			return err
 		}
 		return errProcessed

@@ -10,6 +10,20 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
+// finish waits until the app has processed all input, and the provisional results of its open windows.
+func (r *Running) finish(ctx context.Context) error {
+	if err := r.AwaitReady(ctx); err != nil {
+		return err
+	}
+	if err := r.awaitProcessed(ctx); err != nil {
+		return err
+	}
+	if err := r.App.EmitOpenWindows(); err != nil {
+		return err
+	}
+	return r.awaitProcessed(ctx)
+}
+
 // awaitProcessed waits until the app has processed all records of its topics and written the results.
 //
 // One look is enough if it takes the committed offsets first: the results of everything before them are in the topics, and a

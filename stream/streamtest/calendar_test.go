@@ -90,6 +90,7 @@ func TestCalendarWindowsAgainstBatch(t *testing.T) {
 				}
 			}
 			in.Send("last", "", now.AddDate(1, 0, 0))
+			in.Send("last", "", now.AddDate(1, 0, 0)) // confirms the jump
 			r.Commit()
 			if got := finalCounts(r.Driver); !maps.Equal(got, want) {
 				t.Errorf("got %v\nwant %v", got, want)

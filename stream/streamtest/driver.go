@@ -110,6 +110,7 @@ func New(t testing.TB, top *topology.Topology, options ...Option) *Driver {
 		o(d)
 	}
 	d.createTopics()
+	d.cluster.Look(d.now) // the idle time of empty partitions begins
 	d.start()
 	t.Cleanup(d.close)
 	return d
@@ -159,7 +160,7 @@ func (d *Driver) start() {
 	d.must(err)
 	cfg := &worker.Config{
 		App: appID, Plan: d.plan, ExactlyOnce: true, Now: d.Now, Topics: d.cluster, Observer: &d.observer, Globals: globals,
-		CommitInterval: never, TransactionTimeout: never, CheckpointInterval: never,
+		CommitInterval: never, TransactionTimeout: never, CheckpointInterval: never, SortBytes: max(d.cacheBytes, 16<<10),
 		RestartTask: func(worker.TaskFailure) bool { return false },
 		Backend:     func(state.Spec) state.Backend { return d.backend },
 		CacheBytes:  func() int { return d.cacheBytes },
@@ -196,9 +197,10 @@ func (d *Driver) close() {
 // Now returns the time of the driver's clock.
 func (d *Driver) Now() time.Time { return d.now }
 
-// Advance moves the clock, runs the timers that are due and commits. Only records move event time, so Advance closes
-// windows only with [topology.OnWindowCloseOrIdle] and removes rows only with [topology.WallTTL]. Both compare timestamps with
-// the clock (see [StartAt]), and wait while any input is not committed.
+// Advance moves the clock, runs the timers that are due and commits. After 30 seconds, partitions without new records are
+// idle, so windows close without them. Otherwise only records move event time, and Advance closes windows only with
+// [topology.OnWindowCloseOrIdle] and removes rows only with [topology.WallTTL]. Both compare timestamps with the clock (see
+// [StartAt]), and wait while any input is not committed.
 func (d *Driver) Advance(by time.Duration) {
 	d.t.Helper()
 	d.now = d.now.Add(by)
@@ -239,7 +241,7 @@ func (d *Driver) CrashInCommit() {
 	d.Crash()
 }
 
-// Dropped returns the number of records that an operator has dropped for a reason. The reasons are "late", "error", "dead-letter",
+// Dropped returns the number of records that an operator has dropped for a reason. The reasons are "late", "window-closed", "error", "dead-letter",
 // "null-key", "null-value", "duplicate" and "unmatched", as in the metric leat_stream_dropped_records_total.
 func (d *Driver) Dropped(operator, reason string) int { return d.observer.dropped[operator+" "+reason] }
 
@@ -270,9 +272,7 @@ func (d *Driver) settle(punctuate bool) error {
 
 // punctuate lets the tasks do what is due by the clock.
 func (d *Driver) punctuate() error {
-	if !slices.ContainsFunc(d.hosts, (*memcluster.Host).Behind) {
-		d.cluster.Complete = d.now
-	}
+	d.cluster.Look(d.now)
 	for _, h := range d.hosts {
 		if err := h.Punctuate(context.Background()); err != nil {
 			return err
@@ -286,9 +286,14 @@ func (d *Driver) runAll() error {
 	if err := d.followGlobals(); err != nil {
 		return err
 	}
-	for _, h := range d.hosts {
-		if err := h.Run(); err != nil {
-			return err
+	// A task remembers its watermarks at one look, and lets them pass idle partitions two looks later. That can happen
+	// twice in a row, for the writers of a topic and for the inputs of an operator.
+	for looks, more := 0, true; looks < 4 && more; looks++ {
+		more = d.cluster.Look(d.now)
+		for _, h := range d.hosts {
+			if err := h.Run(); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

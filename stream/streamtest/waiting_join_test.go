@@ -117,7 +117,7 @@ func TestWaitingJoinAgainstModel(t *testing.T) {
 		for key, times := range events {
 			for _, at := range times {
 				result := fmt.Sprint(at)
-				if rowAt[key] > 0 && rowAt[key] <= at+10 {
+				if rowAt[key] > 0 && rowAt[key] < at+10 {
 					result += "+row"
 				}
 				want[key] = append(want[key], result)

@@ -34,8 +34,9 @@ type appProcess struct {
 	workers   []*appWorker
 	placement assign.Placement
 	standbys  map[plan.TaskID]*appStandby
-	failing   map[plan.TaskID]bool // the tasks that its health would show as failed
-	asked     uint64               // number of rebalances that it has requested
+	failing   map[plan.TaskID]bool  // the tasks that its health would show as failed
+	progress  map[int]plan.Progress // by sub-topology
+	asked     uint64                // number of rebalances that it has requested
 
 	applying       bool // it applies an assignment. Heartbeats continue, but it does not join again.
 	fenced         bool // the group has refused the offsets of a worker
@@ -49,7 +50,7 @@ func (h *appHost) start() *appProcess {
 	a, s := h.app, h.app.c.s
 	p := &appProcess{
 		app: a, client: h.client, life: s.newLife(), name: h.disk.process,
-		standbys: map[plan.TaskID]*appStandby{}, failing: map[plan.TaskID]bool{},
+		standbys: map[plan.TaskID]*appStandby{}, failing: map[plan.TaskID]bool{}, progress: map[int]plan.Progress{},
 	}
 	p.stores = h.disk.mount(a.c)
 	instance := ""
@@ -60,7 +61,7 @@ func (h *appHost) start() *appProcess {
 	p.member.assignor = p
 	p.cfg = &engine.Config{
 		App: appName, Plan: a.plan, ExactlyOnce: true, Now: s.time, Topics: appTopics{p}, Observer: appObserver{p: p},
-		CommitInterval: a.commitInterval, TransactionTimeout: transactionTimeout, IdleTimeout: 100 * time.Millisecond,
+		CommitInterval: a.commitInterval, TransactionTimeout: transactionTimeout,
 		CheckpointInterval: s.between(time.Second, 20*time.Second),
 		RestartTask:        func(engine.TaskFailure) bool { return true },
 		Backend:            func(state.Spec) state.Backend { return p.stores },
@@ -77,6 +78,11 @@ func (h *appHost) start() *appProcess {
 	}
 	a.c.say("process %s starts with %d workers", p.name, len(p.workers))
 	p.life.Go(p.run)
+	for _, sub := range a.plan.SubTopologies {
+		if sub.NeedsProgress() {
+			p.life.Go(func() { p.track(sub.ID) })
+		}
+	}
 	return p
 }
 

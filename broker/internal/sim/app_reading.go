@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/watermark"
 	kafka "github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/state"
@@ -38,7 +39,7 @@ type appTopics struct{ *appProcess }
 
 func (t appTopics) Layout() *assign.Layout           { return t.app.layout }
 func (t appTopics) PlanID() state.LogID              { return state.LogID{} }
-func (t appTopics) Progress(int) plan.Progress       { return plan.Progress{} }
+func (t appTopics) Progress(sub int) plan.Progress   { return t.progress[sub] }
 func (t appTopics) Processed(kafka.Partition, int64) {}
 func (t appTopics) Expired(kafka.Partition, int64)   {}
 
@@ -71,6 +72,46 @@ func (t appTopics) Bounds(ctx context.Context, p kafka.Partition) (bounds change
 		return err
 	})
 	return bounds, err
+}
+
+// track measures the progress of a sub-topology until the process ends.
+func (p *appProcess) track(sub int) {
+	s, tracker := p.life.s, watermark.NewTracker(p.app.plan, appName, sub, watermark.DefaultLimits)
+	for ; !p.gone; s.sleep(s.between(200*time.Millisecond, time.Second)) {
+		look, err := p.look(partitionsOf(tracker.Topics()))
+		if err != nil {
+			tracker.Fail()
+			continue
+		}
+		p.progress[sub] = tracker.Observe(look)
+		for _, w := range p.workers {
+			w.wake.Ring()
+		}
+	}
+}
+
+// look reads the committed offsets of partitions, and then their ends.
+func (p *appProcess) look(partitions []topicPartition) (*watermark.Look, error) {
+	s := p.life.s
+	ctx, cancel := p.timeout(context.Background(), 5*time.Second)
+	defer cancel()
+	look := &watermark.Look{Began: s.time().UnixMilli()}
+	return look, p.client.insist(ctx, func() error {
+		committed := p.client.fetchOffsets(p.member.checks, kmsg.NewOffsetFetchRequestGroup(), partitions)
+		if committed == nil {
+			return errUnreachable
+		}
+		look.Topics = map[string][]watermark.Partition{}
+		for _, tp := range partitions {
+			end, err := p.client.end(tp, readAll)
+			if err != nil {
+				return err
+			}
+			look.Add(tp.topic, max(0, committed[tp].Offset), committed[tp].Metadata, end)
+		}
+		look.Ended = s.time().UnixMilli()
+		return nil
+	})
 }
 
 // end returns the high watermark of a partition, or its last stable offset.

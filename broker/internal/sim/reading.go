@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -88,7 +89,7 @@ func (p *portion) committed() (records []plan.Record) {
 			continue
 		}
 		_ = b.Iterate(func(r *record.Record) error {
-			records = append(records, plan.Record{Offset: r.Offset, Timestamp: r.Timestamp, Key: r.Key, Value: r.Value})
+			records = append(records, plan.Record{Offset: r.Offset, Timestamp: r.Timestamp, Key: r.Key, Value: r.Value, Headers: slices.Clone(r.Headers)})
 			return nil
 		})
 	}

@@ -31,25 +31,47 @@ type Progress struct {
 	Complete int64
 	// Available is the time from which the input topics were available, at least until Complete.
 	Available int64
+	// Looks is the number of looks at the cluster so far. The next one may have begun already.
+	Looks int64
+	// Inputs has an element for each source, or none before the first look.
+	Inputs []InputProgress
 }
 
-// NeedsProgress reports whether an operator of the sub-topology calls Context.Progress.
+// InputProgress is what is proven about a source. Due, Needed, Ends and Idle have an element for each partition.
+type InputProgress struct {
+	// Due and Needed are the latest proof of order, or nil. The records below Due have waited long enough. Once a task has
+	// read all ordered sources up to Needed, it has all records that they have to wait for.
+	Due, Needed []int64
+	// Ends are the ends at the last look, and Idle is set for the partitions that were idle then.
+	Ends []int64
+	Idle []bool
+	// IdleWriters is set for the tasks that write a repartition topic and were idle. All their records are below Ends.
+	IdleWriters []bool
+}
+
+// NeedsProgress reports whether the tasks of the sub-topology depend on [Progress]: a source is loaded first, an
+// operator follows the clock, or a watermark has several parts, of which some can be without records.
 func (s *SubTopology) NeedsProgress() bool {
-	return slices.ContainsFunc(s.Operators, func(o Operator) bool {
+	if slices.ContainsFunc(s.Sources, func(source Source) bool { return source.LoadFirst }) {
+		return true
+	}
+	timed := slices.DeleteFunc(slices.Clone(s.Sources), func(source Source) bool { return !source.Timed })
+	return len(timed) > 1 || len(timed) == 1 && timed[0].Internal || slices.ContainsFunc(s.Operators, func(o Operator) bool {
 		return o.TTL.Wall || o.Kind == "join-table-within" || o.Windows != nil && o.Windows.IdleMS > 0
 	})
 }
 
 // Upstream returns the full names of the topics whose records can reach a sub-topology, grouped by the
-// sub-topology that reads them. The groups are in the order in which records pass them.
-func (p *Physical) Upstream(app string, id int) (stages [][]string) {
+// sub-topology that reads them. The groups are in the order in which records pass them, so its own sources
+// come last. It follows only those of its own sources that through accepts.
+func (p *Physical) Upstream(app string, last int, through func(Source) bool) (stages [][]string) {
 	seen := map[int]bool{}
 	var visit func(id int)
 	visit = func(id int) {
 		seen[id] = true
 		var topics []string
 		for _, source := range p.SubTopologies[id].Sources {
-			if !source.Redrive {
+			if !source.Redrive && (id != last || through(source)) {
 				topics = append(topics, source.FullName(app))
 			}
 		}
@@ -61,6 +83,6 @@ func (p *Physical) Upstream(app string, id int) (stages [][]string) {
 		}
 		stages = append(stages, topics)
 	}
-	visit(id)
+	visit(last)
 	return stages
 }

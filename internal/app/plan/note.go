@@ -20,13 +20,16 @@ type Note struct {
 	// Calling is the wall time since which the oldest record before the offset waits for an asynchronous
 	// call, or 0 if none does.
 	Calling int64
+	// Input is how far event time has got in the partition, as the task encodes it. It has no colon.
+	Input string
 }
 
 // As text, a note is "leat2:<stream time>:<number of the commit>:<topic id, base64url>". The id is
-// missing on brokers without topic ids. ":calling=<time>" can follow.
+// missing on brokers without topic ids. ":calling=<time>" and ":input=<text>" can follow.
 const (
 	notePrefix  = "leat2:"
 	callingNote = ":calling="
+	inputNote   = ":input="
 )
 
 // String returns the note as it is committed.
@@ -39,6 +42,9 @@ func (n Note) String() string {
 	if n.Calling != 0 {
 		text += callingNote + strconv.FormatInt(n.Calling, 10)
 	}
+	if n.Input != "" {
+		text += inputNote + n.Input
+	}
 	return text
 }
 
@@ -50,6 +56,7 @@ func ParseNote(s string) Note {
 		return unknown
 	}
 	var n Note
+	s, n.Input, _ = strings.Cut(s, inputNote)
 	s, calling, _ := strings.Cut(s[len(notePrefix):], callingNote)
 	n.Calling, _ = strconv.ParseInt(calling, 10, 64)
 	fields := strings.Split(s, ":")

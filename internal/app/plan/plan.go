@@ -160,8 +160,19 @@ type Source struct {
 	Operator string
 	// Start is the position at which it starts without a committed offset.
 	Start Offset
-	// IdleTimeout is how long an empty partition delays the others, by the clock. 0 is the default of the app.
+	// IdleTimeout is the time without unread records after which a partition stops holding back watermarks. 0 is the
+	// default of the app.
 	IdleTimeout time.Duration
+	// Guards protect the time of its partitions from wrong clocks.
+	Guards Guards
+	// LoadFirst is set if the records that the topic has at the first start come before all others.
+	LoadFirst bool
+	// Timed is set if an operator depends on its watermark, in this sub-topology or a later one.
+	Timed bool
+	// Ordered is set if the task merges it with its other ordered sources, and waits for it.
+	Ordered bool
+	// Depth breaks ties in that order, the greatest first. A table is deeper than the stream that looks it up.
+	Depth int
 	// Partitioner is the partitioner of the producers.
 	Partitioner Partitioner
 	// Keyed is set if an operator by key reads the topic without a repartition, so that it relies on the
@@ -170,6 +181,15 @@ type Source struct {
 	// Redrive is set if the topic has dead letters of another source that are to be processed again. The app
 	// owns the topic, which may not exist.
 	Redrive bool
+}
+
+// Guards are the limits beyond which an event time does not move the time of its partition. They are in milliseconds, and 0
+// is no limit.
+type Guards struct {
+	// AheadMS is how far it may be after the Kafka timestamp of its record.
+	AheadMS int64
+	// JumpMS is how far it may be after the partition time, unless the next record confirms it.
+	JumpMS int64
 }
 
 // Partitioner is a method to choose the partition of a key.
@@ -194,6 +214,9 @@ type Sink struct {
 	Operator string
 	// DeadLetter is set for a dead-letter topic.
 	DeadLetter bool
+	// Feeds is set for a repartition topic that needs markers. It has the sources whose records reach the sink, as indexes
+	// into SubTopology.Sources.
+	Feeds []int
 }
 
 // Operator describes an operator.

@@ -46,12 +46,14 @@ type Context interface {
 	// the partition of a key like Kafka's Java client. Records without a key go to all partitions in turn,
 	// in batches. ErrRejected concerns only this record, and any other error the task.
 	Emit(sink int, r *Record) error
-	// Advance moves the event time of the task to the timestamp of a record. The processor calls it for
-	// each record, before the operators get the record. An earlier timestamp has no effect.
-	Advance(source int, timestamp int64)
-	// StreamTime returns the event time of the task: the greatest timestamp passed to Advance, or -1
-	// before the first record. It continues after a restart. Timers use it, but operators with windows
-	// have event times of their own.
+	// Reads reports whether the topic of a source has the partition of the task.
+	Reads(source int) bool
+	// Advance returns the stamp of a record, and moves the time of its partition and of the task. The processor calls it
+	// for each record, before the operators get the record. eventTime is [NoTime] if the record must not move time.
+	Advance(r *Record, eventTime int64) Stamp
+	// Watermark returns the watermark of a source. It is valid between records.
+	Watermark(source int) Watermark
+	// StreamTime returns the greatest time of the stamps so far, or [NoTime]. It continues after a restart.
 	StreamTime() int64
 	// Commits returns the number of completed commits of the task, over all its runs. Operators write the
 	// number of the current commit to some rows. After a restart they recognize by it rows of a commit
@@ -62,8 +64,7 @@ type Context interface {
 	// Progress returns how far the app has processed the input that leads to the task. It is measured only
 	// if SubTopology.NeedsProgress reports true.
 	Progress() Progress
-	// Dropped counts a record that an operator drops. err is the cause for DropError, DropDeadLetter
-	// and DropUnmatched, and nil otherwise.
+	// Dropped counts a record that an operator drops. err is the cause, or nil if the reason says it all.
 	Dropped(operator string, reason DropReason, err error)
 	// Lost reports offsets of a source, from first to last, that are skipped because they cannot be read.
 	Lost(source int, first, last int64, err error)
@@ -97,8 +98,11 @@ type DropReason string
 
 // The reasons.
 const (
-	// DropLate: the windows of the record are closed, or the record is before the history of a versioned table.
+	// DropLate: the source partition of the record had passed its windows, or the record is before the history of a
+	// versioned table.
 	DropLate DropReason = "late"
+	// DropClosed: the record is not late, but its windows have closed, because its partition was idle or by the clock.
+	DropClosed DropReason = "window-closed"
 	// DropError: a function or serde failed, and the error policy of the operator is to skip the record.
 	DropError DropReason = "error"
 	// DropDeadLetter: like DropError, but the record was written to the dead-letter topic.
@@ -125,6 +129,14 @@ type Processor interface {
 	// Source len(SubTopology.Sources)+i is for dead letters of source i. They continue at the operator that
 	// failed.
 	Process(source int, records []Record) (int, error)
+	// EventTime returns what Process will pass to Context.Advance for a record of an input topic, or [NoTime] if the record
+	// is invalid. If the record is the next one that Process gets of the source, it is decoded only once.
+	EventTime(source int, r *Record) int64
+	// Watermark returns the watermark of a sink with Feeds after the last Flush.
+	Watermark(sink int) Watermark
+	// SkipIdle moves the watermarks of operators past their idle sources, and reports whether any has moved. idle must
+	// describe a moment after the previous call.
+	SkipIdle(idle func(source int) bool) bool
 	// Unreadable applies the error policy of a source to offsets that cannot be read, from first to last.
 	// It returns nil if the task must skip them.
 	Unreadable(source int, first, last int64, err error) error
@@ -134,6 +146,9 @@ type Processor interface {
 	// Flush writes the changed entries of all caches to their stores and emits the results. The task calls
 	// it before each commit.
 	Flush() error
+	// EmitOpen emits the results that wait for their windows to close, as they are now, and keeps them. It is for input
+	// that has ended and is processed. Operators that cannot do so report that through Context.Warn.
+	EmitOpen() error
 	// Pending returns roughly how many results the next Flush will emit. The task estimates with it how
 	// long the flush takes.
 	Pending() int

@@ -68,6 +68,7 @@ type dropReason struct {
 }
 
 var dropReasons = map[plan.DropReason]dropReason{
+	plan.DropClosed:     {Name: "Window closed", Severity: warning, Advice: "Their window had closed while their partition was idle. Increase the idle time."},
 	plan.DropLate:       {Name: "Late", Severity: warning, Advice: "They arrived after their window had closed. Increase `Grace`, or read them with `Late`."},
 	plan.DropError:      {Name: "Error", Severity: critical, Advice: "A function or a serde has failed. The log of the app has the errors. Use `DeadLetter` to keep such records."},
 	plan.DropDeadLetter: {Name: "Dead letter", Severity: warning, Advice: "A function or a serde has failed. Fix the cause, and reprocess the dead letters."},

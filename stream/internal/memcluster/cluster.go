@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/watermark"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/changelog"
@@ -20,16 +21,23 @@ type Cluster struct {
 	Log map[string][][]plan.Record
 	// Commits is the number of commits so far.
 	Commits int
-	// Complete is the time up to which all input is processed, see [plan.Progress]. The owner sets it.
-	Complete time.Time
 
 	layout    *assign.Layout
 	committed map[client.Partition]client.Offset
+	// trackers and progress are by sub-topology.
+	trackers map[int]*watermark.Tracker
+	progress map[int]plan.Progress
 }
 
 // New returns a cluster with empty topics: those in partitions, which has their sizes, and the changelogs of the plan.
 func New(p *plan.Physical, app string, layout *assign.Layout, partitions map[string]int32) *Cluster {
 	c := &Cluster{Log: make(map[string][][]plan.Record), layout: layout, committed: make(map[client.Partition]client.Offset)}
+	c.trackers, c.progress = make(map[int]*watermark.Tracker), make(map[int]plan.Progress)
+	for _, s := range p.SubTopologies {
+		if s.NeedsProgress() { // producers have no delay here, so ordered tasks need not wait for them
+			c.trackers[s.ID] = watermark.NewTracker(p, app, s.ID, watermark.Limits{Idle: watermark.DefaultLimits.Idle})
+		}
+	}
 	for name, n := range partitions {
 		c.Log[name] = make([][]plan.Record, n)
 	}
@@ -50,6 +58,21 @@ func (c *Cluster) Append(to client.Partition, r plan.Record) {
 
 func (c *Cluster) end(p client.Partition) int64 { return int64(len(c.Log[p.Topic][p.Partition])) }
 
+// Look measures the progress of all sub-topologies. It returns false if none needs that.
+func (c *Cluster) Look(now time.Time) bool {
+	for sub, tracker := range c.trackers {
+		look := &watermark.Look{Began: now.UnixMilli(), Ended: now.UnixMilli(), Topics: make(map[string][]watermark.Partition)}
+		for _, topic := range tracker.Topics() {
+			for p, records := range c.Log[topic] {
+				o := c.committed[client.Partition{Topic: topic, Partition: int32(p)}]
+				look.Add(topic, o.Offset, o.Metadata, int64(len(records)))
+			}
+		}
+		c.progress[sub] = tracker.Observe(look)
+	}
+	return len(c.trackers) > 0
+}
+
 // Positions implements worker.Topics, as do the methods after it.
 func (c *Cluster) Positions(_ context.Context, _ plan.TaskID, partitions []client.Partition) (map[client.Partition]worker.Position, bool, error) {
 	at := make(map[client.Partition]worker.Position)
@@ -64,10 +87,7 @@ func (c *Cluster) Bounds(_ context.Context, p client.Partition) (changelog.Bound
 	return changelog.Bounds{End: c.end(p)}, nil
 }
 
-func (c *Cluster) Progress(int) plan.Progress {
-	return plan.Progress{Complete: max(0, c.Complete.UnixMilli())}
-}
-
+func (c *Cluster) Progress(sub int) plan.Progress    { return c.progress[sub] }
 func (c *Cluster) Layout() *assign.Layout            { return c.layout }
 func (c *Cluster) PlanID() state.LogID               { return state.LogID{} }
 func (c *Cluster) Processed(client.Partition, int64) {}

@@ -69,21 +69,6 @@ func (h *Host) runCall() bool {
 	return true
 }
 
-// Behind reports whether a task has input that it has not committed, or calls without a result.
-func (h *Host) Behind() bool {
-	return slices.ContainsFunc(h.Tasks(), func(t *worker.Task) bool {
-		if !t.Running() {
-			return true
-		}
-		for i, p := range t.Sources {
-			if t.Operators.Reads(i) && h.cluster.committed[p].Offset < h.cluster.end(p) {
-				return true
-			}
-		}
-		return t.Operators.PendingCalls() > 0
-	})
-}
-
 // CrashInCommit begins a commit without a transaction, and interrupts the worker before it commits the offsets.
 func (h *Host) CrashInCommit() error {
 	ctx, crash := context.WithCancel(context.Background())

@@ -45,6 +45,8 @@ type TaskHealth struct {
 	Lag int64 `json:"lag"`
 	// Inputs are the partitions that the task reads. It is empty until the task runs.
 	Inputs []InputHealth `json:"inputs,omitempty"`
+	// WaitsFor is a topic that may still get earlier records, for which a join or another ordered operator waits, or "".
+	WaitsFor string `json:"waits_for,omitempty"`
 	// Failure is the last failure of a task that has not recovered, or nil.
 	Failure *FailureHealth `json:"failure,omitempty"`
 	// Restores are the stores that are being restored. It is empty while the task runs.
@@ -129,6 +131,7 @@ func (m *Monitor) taskHealth(id plan.TaskID) TaskHealth {
 	m.mu.RUnlock()
 	if r != nil {
 		t.Running, t.AsOf, t.Inputs = true, r.AsOf(), r.inputs()
+		t.WaitsFor, _ = r.waitsFor.Load().(string)
 	}
 	for _, in := range t.Inputs {
 		t.Lag += in.Lag

@@ -21,6 +21,7 @@ type Metrics struct {
 	records     *prometheus.CounterVec
 	emitted     *prometheus.CounterVec
 	Dropped     *prometheus.CounterVec
+	outOfOrder  *prometheus.CounterVec
 	lost        *prometheus.CounterVec
 	Lag         *prometheus.GaugeVec
 	streamTime  *prometheus.GaugeVec
@@ -63,10 +64,11 @@ func newMetrics(r prometheus.Registerer, app string) (*Metrics, error) {
 		records:     counter("records_total", "Number of processed records.", "task"),
 		emitted:     counter("emitted_records_total", "Number of records written to topics.", "task"),
 		Dropped:     counter("dropped_records_total", "Number of records that operators dropped.", "operator", "reason"),
+		outOfOrder:  counter("out_of_order_records_total", "Number of records that reached a task with an ordered operator after their turn.", "topic"),
 		lost:        counter("lost_records_total", "Number of offsets that were not processed, because the cluster lost the records or they cannot be read.", "topic", "partition"),
 		Lag:         gauge("lag_records", "Number of offsets between the last commit and the end of a source partition.", "topic", "partition"),
 		streamTime:  gauge("stream_time_seconds", "Event time of a task in seconds since the epoch.", "task"),
-		watermark:   gauge("watermark_seconds", "Highest event time that a task has read from a topic, in seconds since the epoch.", "task", "topic"),
+		watermark:   gauge("watermark_seconds", "Watermark of a topic in a task, in seconds since the epoch.", "task", "topic"),
 		calls:       gauge("pending_calls", "Number of calls of asynchronous operators that run or wait for their next attempt.", "task"),
 		Denied:      counter("query_denied_total", "Number of requests without the token and of failed TLS handshakes at the query port.").WithLabelValues(),
 		restoreLeft: gauge("restore_left_records", "Number of changelog offsets that a store still has to restore.", "task", "store"),

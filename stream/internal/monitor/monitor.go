@@ -37,6 +37,7 @@ type Monitor struct {
 
 	cfg   Config
 	flow  flow
+	late  lateRecords
 	fatal chan error
 
 	// listen is held during the calls of the user's listeners, so that they come one at a time and in order. It is taken
@@ -64,13 +65,14 @@ func New(cfg Config) (*Monitor, error) {
 	return &Monitor{
 		Log: cfg.Log, Metrics: metrics, cfg: cfg, fatal: make(chan error, 1), noted: make(map[string]*noted),
 		running: make(map[plan.TaskID]*RunningTask), restores: make(map[plan.TaskID]map[string]RestoreHealth),
-		failures: make(map[plan.TaskID]*FailureHealth),
-		flow:     flow{operators: make(map[operatorID]*operatorFlow), sampled: make(map[string]*sampling)},
+		failures: make(map[plan.TaskID]*FailureHealth), late: lateRecords{of: make(map[lateKind]*lateSummary)},
+		flow: flow{operators: make(map[operatorID]*operatorFlow), sampled: make(map[string]*sampling)},
 	}, nil
 }
 
-// Close unregisters the metrics, so that another app can use the same id.
+// Close logs the last late records. It unregisters the metrics, so that another app can use the same id.
 func (m *Monitor) Close() {
+	m.logLate(time.Now(), true)
 	if m.cfg.Metrics != nil {
 		m.cfg.Metrics.Unregister(m.Metrics.registry)
 	}
@@ -103,7 +105,9 @@ func (m *Monitor) Report(err error) {
 // Dropped counts a record that an operator has dropped.
 func (m *Monitor) Dropped(operator string, reason plan.DropReason, err error) {
 	m.Metrics.Dropped.WithLabelValues(operator, string(reason)).Inc()
-	if err != nil {
+	if reason == plan.DropLate || reason == plan.DropClosed {
+		m.noteLate(lateKind{operator, reason}, err)
+	} else if err != nil {
 		m.Seldom(operator+" "+string(reason), func(times int) {
 			m.Log.Warn().Err(err).Str("operator", operator).Str("reason", string(reason)).Int("records", times).
 				Msg("operators drop records; this is the last one, and dropped_records_total counts all")

@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -20,6 +21,7 @@ type RunningTask struct {
 	Sub     *plan.SubTopology
 	Engines []state.Reader
 	freshness
+	waitsFor atomic.Value // string, see TaskHealth
 
 	// These are the values at the last update of the metrics. Only the worker of the task uses them.
 	records, emitted uint64
@@ -86,6 +88,8 @@ func (m *Monitor) Measure(t *worker.Task) {
 	if asOf := r.AsOf(); !asOf.IsZero() {
 		x.behind.WithLabelValues(name).Set(time.Since(asOf).Seconds())
 	}
+	m.noteWait(t, r)
+	m.logLate(time.Now(), false)
 	x.calls.WithLabelValues(name).Set(float64(ops.PendingCalls()))
 	for i, p := range t.Sources {
 		if at := ops.Watermark(i); at >= 0 {

@@ -33,7 +33,7 @@ func (h host) Start(work func()) worker.Job {
 	go func() {
 		work()
 		close(j)
-		h.wakeUp()
+		h.WakeUp()
 	}()
 	return j
 }

@@ -124,11 +124,11 @@ func (r *Runner) post(f func()) {
 	r.mu.Lock()
 	r.posted = append(r.posted, f)
 	r.mu.Unlock()
-	r.wakeUp()
+	r.WakeUp()
 }
 
-// wakeUp ends the present or next sleep of the worker.
-func (r *Runner) wakeUp() {
+// WakeUp ends the present or next sleep of the worker.
+func (r *Runner) WakeUp() {
 	select {
 	case r.wake <- struct{}{}:
 	default:
@@ -195,10 +195,17 @@ func (r *Runner) Lose() (wait func()) {
 // Reopen opens all tasks again, with a producer that has the present transactional id.
 func (r *Runner) Reopen() (wait func()) { return r.do(r.worker.Reopen) }
 
+// EmitOpen runs [worker.Worker.EmitOpen] and waits for it.
+func (r *Runner) EmitOpen() error {
+	err := context.Canceled // if the worker stops first
+	r.do(func() { err = r.worker.EmitOpen(r.context()) })()
+	return err
+}
+
 // Pause stops or continues the processing of records.
 func (r *Runner) Pause(paused bool) {
 	r.worker.Pause(paused)
-	r.wakeUp()
+	r.WakeUp()
 }
 
 // TopicsChecked takes the result of a check of the topics, see topics.Manager.Checked.

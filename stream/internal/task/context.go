@@ -55,12 +55,18 @@ func (c taskContext) Emit(i int, r *plan.Record) error {
 	return nil
 }
 
+// Reads implements plan.Context.
+func (c taskContext) Reads(source int) bool { return c.t.queues[source].reads }
+
 // Advance implements plan.Context.
-func (c taskContext) Advance(_ int, timestamp int64) {
-	if t := c.t; timestamp > t.watermark {
-		t.watermark, t.streamTime = timestamp, max(t.streamTime, timestamp)
-	}
+func (c taskContext) Advance(r *plan.Record, eventTime int64) plan.Stamp {
+	stamp := c.t.stamp(r, eventTime)
+	c.t.streamTime = max(c.t.streamTime, stamp.Time)
+	return stamp
 }
+
+// Watermark implements plan.Context.
+func (c taskContext) Watermark(source int) plan.Watermark { return c.t.queues[source].watermark() }
 
 // StreamTime implements plan.Context.
 func (c taskContext) StreamTime() int64 { return c.t.streamTime }

@@ -29,19 +29,19 @@ func (a *isolated) stops(source int, q *queue) bool {
 	if !a.set || source != a.record.Source {
 		return false
 	}
-	a.reached = q.records[q.at].Offset == a.record.Offset
-	if q.records[q.at].Offset > a.record.Offset {
+	a.reached = q.head()[0].Offset == a.record.Offset
+	if q.position() > a.record.Offset {
 		*a = isolated{} // it is not in the log any more
 	}
 	return a.reached
 }
 
-// bound returns the number of records of a queue, at most limit, before the one that runs alone.
-func (a *isolated) bound(source int, q *queue, limit int) int {
+// bound returns the next records of a source without the one that runs alone, unless that is the first.
+func (a *isolated) bound(source int, records []plan.Record) []plan.Record {
 	if !a.set || source != a.record.Source {
-		return limit
+		return records
 	}
-	return sort.Search(limit, func(n int) bool { return q.records[q.at+n].Offset >= a.record.Offset })
+	return records[:max(1, sort.Search(len(records), func(n int) bool { return records[n].Offset >= a.record.Offset }))]
 }
 
 // Isolate makes Process stop before a record. failed is the number of its failures.
@@ -61,10 +61,8 @@ func (t *Task) AtIsolated() bool { return t.isolated.reached }
 // ProcessIsolated processes the record of Isolate. Commit before and after it, so that no other record runs again if one
 // of them fails.
 func (t *Task) ProcessIsolated() error {
-	source := t.isolated.record.Source
-	q := &t.queues[source]
 	t.isolated.running = true
-	_, err := t.run(source, q.records[q.at:q.at+1])
+	err := t.run(t.isolated.record.Source, 1)
 	if err == nil {
 		t.isolated = isolated{}
 	}

@@ -1,13 +1,13 @@
 package task
 
 import (
-	"math"
-
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/watermark"
 )
 
 // queue contains the waiting records of a source partition, one chunk at a time.
 type queue struct {
+	source     *plan.Source
 	topic      string
 	topicID    [16]byte // zero if it is not known
 	reads      bool
@@ -20,26 +20,58 @@ type queue struct {
 	caughtUp   bool          // all records of the partition were added
 	calling    int64         // Calling of the committed note
 	emptySince int64         // wall time at which the queue became empty
-	watermark  int64         // highest event time since the task has started, or -1
-	idle       int64         // time in ms that other queues wait while this one is empty
+	noted      string        // Input of the committed note
+
+	// time is the time of an input topic. writers has the markers of a repartition topic, and sorter is set if that is ordered.
+	time    watermark.PartitionTime
+	writers watermark.Minimum
+	sorter  *sorter
+	// loaded is the offset below which records are loaded first, or -1 until that is known. See plan.Source.LoadFirst.
+	loaded int64
+	// turn is the place of the next record, if peeked is set. promise is its partition time.
+	peeked  bool
+	turn    place
+	promise int64
 }
 
-// position returns the offset of the next record.
-func (q *queue) position() int64 {
+// read returns the offset of the first record that the task has neither processed nor sorted.
+func (q *queue) read() int64 {
 	if q.at < len(q.records) {
 		return q.records[q.at].Offset
 	}
 	return q.next
 }
 
-func (q *queue) empty(now int64) {
-	q.records, q.at, q.caughtUp, q.emptySince = nil, 0, false, now
+// position returns the offset of the oldest record that is not processed.
+func (q *queue) position() int64 {
+	if q.sorter != nil {
+		return min(q.read(), q.sorter.oldest())
+	}
+	return q.read()
 }
+
+// rereads reports whether the task is behind a point that it had read before, see [sorter].
+func (q *queue) rereads() bool { return q.sorter != nil && q.read() < q.sorter.reread }
+
+// head returns the records that can run next, in their order, or none.
+func (q *queue) head() []plan.Record {
+	switch s := q.sorter; {
+	case s == nil:
+		return q.records[q.at:]
+	case s.overdue:
+		return q.records[q.at : q.at+1]
+	case len(s.heap) > 0:
+		return s.heap[0].record[:]
+	}
+	return nil
+}
+
+func (q *queue) empty(now int64) { q.records, q.at, q.emptySince = nil, 0, now }
 
 // Needs reports whether the queue of a source is empty. Only then Add may be called.
 func (t *Task) Needs(source int) bool {
 	q := &t.queues[source]
-	return q.reads && q.at == len(q.records)
+	return q.reads && q.at == len(q.records) && q.loaded >= 0 && (q.sorter == nil || !q.sorter.seeks)
 }
 
 // Add adds the next records of a source. next is the offset after them, and epoch the leader epoch of the last one. The
@@ -59,76 +91,18 @@ func (t *Task) Add(source int, records []plan.Record, next int64, epoch int32) {
 	q.records, q.at, q.next = records, 0, next
 }
 
-// CaughtUp tells the task that all records of a source were added. Other sources then do not wait for it.
+// CaughtUp tells the task that all records of a source were added. Sources that are not ordered then do not wait for it.
 func (t *Task) CaughtUp(source int) { t.queues[source].caughtUp = true }
 
-// choose returns the queue whose next record has the lowest timestamp. It returns -1 if there is none, or if an empty
-// queue may get a record with a lower one.
-func (t *Task) choose() int {
-	best, holds := -1, false
-	lowest := int64(math.MaxInt64)
-	for i := range t.queues {
-		q := &t.queues[i]
-		if !q.reads {
-			continue
-		}
-		if q.at == len(q.records) {
-			holds = holds || t.holdsBack(q)
-			continue
-		}
-		if ts := q.records[q.at].Timestamp; best < 0 || ts < lowest {
-			best, lowest = i, ts
-		}
+// Reread reports whether the task needs the records of a source again, because they did not fit into Config.SortBytes. The
+// owner then discards what it has fetched, and adds the records from Position on.
+func (t *Task) Reread(source int) bool {
+	s := t.queues[source].sorter
+	if s == nil || !s.seeks {
+		return false
 	}
-	if holds || best >= 0 && t.isolated.stops(best, &t.queues[best]) {
-		return -1
-	}
-	return best
-}
-
-// holdsBack reports whether the other queues wait for an empty one.
-func (t *Task) holdsBack(q *queue) bool {
-	return !q.caughtUp && len(t.queues) > 1 && t.cfg.WallTime()-q.emptySince < q.idle
-}
-
-// WaitsUntil returns the wall time in milliseconds at which Process stops waiting for empty queues. It returns false if
-// no record waits.
-func (t *Task) WaitsUntil() (int64, bool) {
-	until, waiting := int64(0), false
-	if t.isolated.reached {
-		return 0, false
-	}
-	for i := range t.queues {
-		q := &t.queues[i]
-		switch {
-		case !q.reads:
-		case q.at < len(q.records):
-			waiting = true
-		case t.holdsBack(q):
-			until = max(until, q.emptySince+q.idle)
-		}
-	}
-	return until, waiting && until > 0
-}
-
-// runLength returns the number of records of queue i, at most limit, that are due before the next record of any other queue.
-func (t *Task) runLength(i, limit int) int {
-	q := &t.queues[i]
-	bound := int64(math.MaxInt64)
-	for j := range t.queues {
-		if o := &t.queues[j]; j != i && o.at < len(o.records) {
-			bound = min(bound, o.records[o.at].Timestamp)
-		}
-	}
-	limit = t.isolated.bound(i, q, min(limit, len(q.records)-q.at))
-	if bound == math.MaxInt64 {
-		return limit
-	}
-	n := 1
-	for n < limit && q.records[q.at+n].Timestamp <= bound {
-		n++
-	}
-	return n
+	s.seeks = false
+	return true
 }
 
 // Offset is an offset to commit.
@@ -142,16 +116,16 @@ type Offset struct {
 	Note string
 }
 
-// Offsets appends the offsets of the sources whose offset or Note.Calling has changed since the last commit. If there are
+// Offsets appends the offsets of the sources whose offset or note has changed since the last commit. If there are
 // none, for example after a timer, it appends the first one, because the commit needs a note.
 func (t *Task) Offsets(dst []Offset) []Offset {
 	add := func(q *queue) {
-		note := plan.Note{StreamTime: t.streamTime, Commits: t.commits + 1, Topic: q.topicID, Calling: t.calling}
+		note := plan.Note{StreamTime: t.streamTime, Commits: t.commits + 1, Topic: q.topicID, Calling: t.calling, Input: q.note()}
 		dst = append(dst, Offset{Topic: q.topic, Offset: q.position(), LeaderEpoch: q.epoch, Note: note.String()})
 	}
 	before := len(dst)
 	for i := range t.queues {
-		if q := &t.queues[i]; q.reads && q.position() >= 0 && (q.position() != q.committed || q.calling != t.calling) {
+		if q := &t.queues[i]; q.reads && q.position() >= 0 && (q.position() != q.committed || q.calling != t.calling || q.noted != q.note()) {
 			add(q)
 		}
 	}
@@ -163,5 +137,5 @@ func (t *Task) Offsets(dst []Offset) []Offset {
 	return dst
 }
 
-// Position returns the next offset of a source to process.
+// Position returns the offset of the oldest record of a source that is not processed.
 func (t *Task) Position(source int) int64 { return t.queues[source].position() }

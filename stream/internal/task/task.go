@@ -1,5 +1,5 @@
 // Package task runs one partition of a sub-topology. A task queues the records of its source partitions, runs them
-// through the operators in the order of their timestamps, passes the results to outputs, and knows the offsets to
+// through the operators in the order of their event times, passes the results to outputs, and knows the offsets to
 // commit. It gets records, time and outputs as arguments, so that tests and simulations can run it step by step.
 //
 // The owner of a task is a worker, see package worker. It calls:
@@ -14,14 +14,14 @@
 // After an error of Process, Punctuate, Prepare or Start, the task must return to its last commit. If the outputs have
 // discarded everything since then, Rewind does that. Otherwise the owner creates a new task. Isolate then separates the
 // failed record from the others.
+//
+// Package watermark explains how tasks deal with event time.
 package task
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"sync/atomic"
-	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/state"
@@ -58,11 +58,16 @@ type Config struct {
 	WallTime func() int64
 	// Progress returns the progress of the sub-topology. It can be nil unless Sub.NeedsProgress reports true.
 	Progress func() plan.Progress
+	// Hurry is called while records wait for a proof of order, see [plan.InputProgress]. The owner then looks at the cluster
+	// more often. It can be nil.
+	Hurry func()
+	// SortBytes limits the records of one repartition topic that wait for their turn in memory, or is 0. The owner of a task
+	// with a limit must call Reread.
+	SortBytes int
+	// OutOfOrder is called for each record of a topic that an ordered task gets after its turn. It can be nil.
+	OutOfOrder func(topic string)
 	// CacheBytes is the size of the write-back caches of all operators together.
 	CacheBytes int
-	// IdleTimeout is the time that the task waits for records of an empty partition before it processes later records of
-	// the others. A source can have its own value.
-	IdleTimeout time.Duration
 	// Dropped is called for each record that an operator drops.
 	Dropped func(operator string, reason plan.DropReason, err error)
 	// Lost is called for offsets of a topic, from first to last, that are skipped because they cannot be read. It can be nil.
@@ -97,7 +102,7 @@ type Task struct {
 	sinks      []sink
 	stores     map[string]Store
 	streamTime int64
-	watermark  int64  // that of the queue that is being processed; never above streamTime
+	running    *queue // the one that is being processed
 	settled    int64  // streamTime at the last commit
 	commits    int64  // number of commits over all runs of the task
 	records    uint64 // number of processed records since the start
@@ -112,6 +117,7 @@ type Task struct {
 	blocked    int   // number of operators that accept no input
 	calls      int   // number of calls that have started and not finished
 	calling    int64 // Note.Calling at the last flush
+	merge
 }
 
 // maxRun is the maximum number of records between two punctuations.
@@ -122,7 +128,8 @@ type sink struct {
 	out        Output
 	partitions int32
 	sticky     int32
-	letters    bool // it is a dead-letter topic
+	letters    bool           // it is a dead-letter topic
+	announced  plan.Watermark // in the last markers
 }
 
 // New returns a task that has not started.
@@ -137,11 +144,10 @@ func New(cfg Config) (*Task, error) {
 	for i, s := range cfg.Sub.Stores {
 		t.stores[s.Name] = cfg.Stores[i]
 	}
-	for i, source := range cfg.Sub.Sources {
-		t.queues = append(t.queues, queue{
-			topic: source.FullName(cfg.App), reads: cfg.ID.Partition < cfg.Partitions[i],
-			idle: cmp.Or(source.IdleTimeout, cfg.IdleTimeout).Milliseconds(), next: -1, watermark: -1,
-		})
+	for i := range cfg.Sub.Sources {
+		source := &cfg.Sub.Sources[i]
+		t.queues = append(t.queues, queue{source: source, topic: source.FullName(cfg.App), reads: cfg.ID.Partition < cfg.Partitions[i], next: -1})
+		t.queues[i].restore(cfg.SortBytes)
 	}
 	for i, id := range cfg.TopicIDs {
 		t.queues[i].topicID = id
@@ -155,7 +161,9 @@ func (t *Task) WriteTo(outputs []Output) {
 	t.sinks = t.sinks[:0]
 	for i, out := range outputs {
 		n := out.Partitions()
-		t.sinks = append(t.sinks, sink{out: out, partitions: n, sticky: t.cfg.ID.Partition % n, letters: t.cfg.Sub.Sinks[i].DeadLetter})
+		t.sinks = append(t.sinks, sink{
+			out: out, partitions: n, sticky: t.cfg.ID.Partition % n, letters: t.cfg.Sub.Sinks[i].DeadLetter, announced: plan.Watermark{Time: plan.NoTime},
+		})
 	}
 }
 
@@ -171,12 +179,13 @@ func (t *Task) Reads(source int) bool { return t.queues[source].reads }
 func (t *Task) Begin(source int, offset int64, committed bool, note string) {
 	q := &t.queues[source]
 	q.next, q.committed, q.begin, q.epoch = offset, offset, offset, -1
-	q.emptySince = t.cfg.WallTime()
 	if !committed {
 		q.committed, t.dirty = -1, true
 	}
 	n := plan.ParseNote(note)
 	q.calling, t.dirty = n.Calling, t.dirty || n.Calling != 0 // a changed topology may have no calls that clear the note
+	q.noted = n.Input
+	q.restore(t.cfg.SortBytes)
 	t.streamTime, t.commits = max(t.streamTime, n.StreamTime), max(t.commits, n.Commits)
 	t.settled = t.streamTime
 }
@@ -185,6 +194,7 @@ func (t *Task) Begin(source int, offset int64, committed bool, note string) {
 func (t *Task) Start(careful bool) (err error) {
 	defer t.recoverTo(&err)
 	t.careful = careful
+	t.startMerge()
 	p, err := t.cfg.Sub.New(taskContext{t})
 	if err != nil {
 		return t.wrap(err)
@@ -196,8 +206,8 @@ func (t *Task) Start(careful bool) (err error) {
 // StreamTime returns the highest event time so far in milliseconds since the epoch, or -1.
 func (t *Task) StreamTime() int64 { return t.streamTime }
 
-// Watermark returns the highest event time of a source since the start in milliseconds since the epoch, or -1.
-func (t *Task) Watermark(source int) int64 { return t.queues[source].watermark }
+// Watermark returns the watermark of a source in milliseconds since the epoch, or -1.
+func (t *Task) Watermark(source int) int64 { return t.queues[source].watermark().Time }
 
 // Observable returns the operators, or nil if the task has none that can be observed. Rewind replaces them.
 func (t *Task) Observable() plan.Observable {
@@ -221,49 +231,48 @@ func (t *Task) Caches(tell func(plan.CacheFigures)) {
 // Dirty reports whether there is something to commit.
 func (t *Task) Dirty() bool { return t.dirty }
 
-// Process processes up to budget records and returns their number. It returns early if a queue is empty and the owner
-// has to fill it, if Config.Interrupt is set, if an operator blocks the input, and before the record of Isolate.
+// Process processes up to budget records and returns their number. That includes records that it only sorts, and markers,
+// so 0 means that the task waits. It returns early if a queue is empty and the owner has to fill it, if Config.Interrupt is
+// set, if an operator blocks the input, and before the record of Isolate.
 func (t *Task) Process(budget int) (int, error) {
-	done := 0
-	for done < budget && t.blocked == 0 {
-		i := t.choose()
-		if i < 0 {
-			return done, nil
+	t.taken, t.emptied = 0, false
+	t.followProgress()
+	for t.taken < budget && t.blocked == 0 {
+		q := t.choose()
+		if q < 0 {
+			break
 		}
-		q := &t.queues[i]
-		run := q.records[q.at : q.at+t.runLength(i, min(budget-done, maxRun))]
-		n, err := t.run(i, run)
-		done += n
-		if err != nil || q.records == nil || n < len(run) {
-			return done, err
+		if err := t.run(q, min(max(1, budget-t.taken), maxRun)); err != nil {
+			return t.taken, err
+		}
+		if t.emptied || (taskContext{t}).Interrupted() {
+			break
 		}
 	}
-	return done, nil
+	return t.taken, nil
 }
 
-// run processes the next records of a source and returns their number.
-func (t *Task) run(source int, records []plan.Record) (n int, err error) {
+// run processes up to limit records of a source, as long as it has the turn.
+func (t *Task) run(source, limit int) (err error) {
 	defer t.recoverTo(&err)
-	t.dirty = true
 	q := &t.queues[source]
-	t.watermark = q.watermark
-	n, err = t.processor.Process(source, records)
-	q.watermark = t.watermark
-	if n > 0 {
-		t.last = Record{Source: source, Offset: records[n-1].Offset}
+	t.dirty, t.running = true, q
+	for more := true; more; more = limit > 0 && !t.emptied && !(taskContext{t}).Interrupted() && t.choose() == source {
+		records := t.nextRecords(source, limit)
+		n, err := t.processor.Process(source, records)
+		if n > 0 {
+			t.last = Record{Source: source, Offset: records[n-1].Offset}
+			t.consume(q, n)
+		}
+		if err != nil {
+			return t.wrap(err)
+		}
+		limit -= n
 	}
-	q.at += n
-	t.records += uint64(n)
-	if err == nil {
-		err = t.processor.Punctuate()
+	if err := t.processor.Punctuate(); err != nil {
+		return t.wrap(err)
 	}
-	if err != nil {
-		return n, t.wrap(err)
-	}
-	if q.at == len(q.records) {
-		q.empty(t.cfg.WallTime())
-	}
-	return n, nil
+	return nil
 }
 
 // recoverTo turns a panic into an error. Defer it.
@@ -289,6 +298,17 @@ func (t *Task) Punctuate() (err error) {
 	return nil
 }
 
+// EmitOpen emits provisional results for the windows that are still open, see [plan.Processor].
+func (t *Task) EmitOpen() (err error) {
+	defer t.recoverTo(&err)
+	before := t.emitted
+	if err := t.processor.EmitOpen(); err != nil {
+		return t.wrap(err)
+	}
+	t.dirty = t.dirty || t.emitted != before
+	return nil
+}
+
 // Prepare writes the caches to stores, changelogs and outputs. Then these contain all results of the records up to the offsets.
 func (t *Task) Prepare() (err error) {
 	if t.processor == nil {
@@ -299,7 +319,7 @@ func (t *Task) Prepare() (err error) {
 	if err := t.processor.Flush(); err != nil {
 		return t.wrap(err)
 	}
-	return nil
+	return t.announce()
 }
 
 // Committed applies the changes to the stores. Outputs, changelogs and offsets must be committed.
@@ -313,7 +333,7 @@ func (t *Task) Committed() error {
 	for i := range t.queues {
 		q := &t.queues[i]
 		q.committed = q.position()
-		q.begin, q.calling = q.committed, t.calling
+		q.begin, q.calling, q.noted = q.committed, t.calling, q.note()
 	}
 	t.settled = t.streamTime
 	t.again = 0
@@ -346,7 +366,8 @@ func (t *Task) Rewind(outputs []Output, careful bool) error {
 	for i := range t.queues {
 		q := &t.queues[i]
 		q.empty(t.cfg.WallTime())
-		q.next, q.epoch, q.watermark = q.begin, -1, min(q.watermark, t.settled)
+		q.next, q.epoch, q.caughtUp = q.begin, -1, false
+		q.restore(t.cfg.SortBytes)
 		t.dirty = t.dirty || q.reads && q.committed < 0
 	}
 	t.WriteTo(outputs)

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/state"
@@ -29,7 +28,7 @@ func (s *script) Process(source int, records []plan.Record) (int, error) {
 	var values []string
 	for i := range records {
 		r := &records[i]
-		s.ctx.Advance(source, r.Timestamp)
+		s.ctx.Advance(r, r.Timestamp)
 		if s.fail != "" && string(r.Value) == s.fail {
 			return i, &plan.OperatorError{Operator: "map-it", Topic: s.ctx.TopicName(source), Partition: s.ctx.Task().Partition, Offset: r.Offset, Err: errors.New("boom")}
 		}
@@ -47,6 +46,10 @@ func (s *script) Process(source int, records []plan.Record) (int, error) {
 	s.lines = append(s.lines, fmt.Sprintf("%d:%s", source, strings.Join(values, ",")))
 	return len(records), nil
 }
+func (s *script) EventTime(_ int, r *plan.Record) int64     { return r.Timestamp }
+func (s *script) Watermark(int) plan.Watermark              { return plan.Watermark{} }
+func (s *script) SkipIdle(func(int) bool) bool              { return false }
+func (s *script) EmitOpen() error                           { return nil }
 func (s *script) Pending() int                              { return 0 }
 func (s *script) Unreadable(int, int64, int64, error) error { return nil }
 func (s *script) Punctuate() error                          { return nil }
@@ -94,7 +97,7 @@ func newFixture(t *testing.T, sources int, partition int32) *fixture {
 	task, err := New(Config{
 		App: "app", Sub: sub, ID: plan.TaskID{Partition: partition}, Partitions: counts, Outputs: []Output{f.out},
 		PartitionOf: func(key []byte, n int32) int32 { return int32(key[0]) % n },
-		WallTime:    func() int64 { return f.now }, IdleTimeout: time.Second,
+		WallTime:    func() int64 { return f.now },
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -141,8 +144,8 @@ func TestLowestTimestampFirst(t *testing.T) {
 	f.Add(0, records(0, 10, 11, 30, 31), 4, 1)
 	f.Add(1, records(0, 20, 30, 40), 3, 1)
 	f.process(t, 100)
-	// The tie at 30 goes to the queue that is running; source 0 runs empty then.
-	f.expect(t, "0:10,11", "1:20,30", "0:30,31")
+	// The tie at 30 goes to the first source, which then runs empty.
+	f.expect(t, "0:10", "0:11", "1:20", "0:30", "1:30", "0:31")
 	if n := f.process(t, 100); n != 0 {
 		t.Errorf("%d records ran while source 0 may bring an older one", n)
 	}
@@ -210,7 +213,7 @@ func TestOffsetsCoverWhatRan(t *testing.T) {
 	f.Add(1, nil, 3, 2)                // only records of no use
 	f.CaughtUp(1)
 	f.process(t, 1)
-	want := []Offset{{"in0", 6, 7, "leat2:10:1:"}, {"in1", 3, 2, "leat2:10:1:"}}
+	want := []Offset{{"in0", 6, 7, "leat2:10:1::input=FAEA"}, {"in1", 3, 2, "leat2:10:1:"}}
 	if got := f.Offsets(nil); !reflect.DeepEqual(got, want) {
 		t.Errorf("offsets = %v, want %v", got, want)
 	}
@@ -226,7 +229,7 @@ func TestOffsetsCoverWhatRan(t *testing.T) {
 		t.Errorf("after the commit: dirty %v, %v", f.Dirty(), err)
 	}
 	// Nothing has moved: what a timer does counts as a commit all the same.
-	if got := f.Offsets(nil); !reflect.DeepEqual(got, []Offset{{"in0", 9, 7, "leat2:20:2:"}}) {
+	if got := f.Offsets(nil); !reflect.DeepEqual(got, []Offset{{"in0", 9, 7, "leat2:20:2::input=KAEA"}}) {
 		t.Errorf("offsets = %v", got)
 	}
 }
@@ -302,7 +305,7 @@ type filter struct{ script }
 func (p *filter) Process(source int, records []plan.Record) (int, error) {
 	for i := range records {
 		r := &records[i]
-		p.ctx.Advance(source, r.Timestamp)
+		p.ctx.Advance(r, r.Timestamp)
 		if r.Value[len(r.Value)-1]&1 == 0 {
 			if err := p.ctx.Emit(0, r); err != nil {
 				return i, err
@@ -321,7 +324,7 @@ type count struct {
 func (p *count) Process(source int, records []plan.Record) (int, error) {
 	for i := range records {
 		r := &records[i]
-		p.ctx.Advance(source, r.Timestamp)
+		p.ctx.Advance(r, r.Timestamp)
 		v, found, err := p.store.Get(p.buffer[:0], r.Key)
 		if err != nil {
 			return i, err

@@ -2,109 +2,105 @@ package topics
 
 import (
 	"context"
-	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/watermark"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/pause"
 )
 
 const (
-	// progressInterval is the pause between two measurements of the progress, and between two looks at the
-	// committed offsets.
-	progressInterval = 500 * time.Millisecond
+	// lookInterval is the pause between two looks at the cluster. hurriedInterval is the pause while records wait for one.
+	lookInterval    = 500 * time.Millisecond
+	hurriedInterval = 50 * time.Millisecond
 	// outageAfter is the time after which a request without a response counts as an outage.
 	outageAfter = 5 * time.Second
 )
 
-// Progress returns the last measured progress of a sub-topology. It is safe for concurrent use.
-func (m *Manager) Progress(sub int) plan.Progress {
-	stored, _ := m.progress.Load(sub)
-	progress, _ := stored.(plan.Progress)
-	return progress
+// progress connects the tasks of a sub-topology with the goroutine that looks at the cluster for them.
+type progress struct {
+	latest atomic.Pointer[plan.Progress]
+	hurry  chan struct{}
 }
 
-// MeasureProgress measures the progress of the sub-topologies that need it, until ctx ends.
+func newProgress(p *plan.Physical) []*progress {
+	all := make([]*progress, len(p.SubTopologies))
+	for i := range all {
+		all[i] = &progress{hurry: make(chan struct{}, 1)}
+		all[i].latest.Store(&plan.Progress{})
+	}
+	return all
+}
+
+// Progress returns the last measured progress of a sub-topology.
+func (m *Manager) Progress(sub int) plan.Progress { return *m.progress[sub].latest.Load() }
+
+// Hurry brings the next look for a sub-topology forward.
+func (m *Manager) Hurry(sub int) {
+	select {
+	case m.progress[sub].hurry <- struct{}{}:
+	default:
+	}
+}
+
+// MeasureProgress measures the progress of the sub-topologies that need it, until ctx ends. It calls changed after each
+// measurement.
 //
 // It asks the cluster, because a task cannot see why it gets no records. They may wait in front of a
-// repartition topic, in a task of another process.
-func (m *Manager) MeasureProgress(ctx context.Context) {
+// repartition topic, in a task of another process. Package watermark explains the rest.
+func (m *Manager) MeasureProgress(ctx context.Context, limits watermark.Limits, changed func()) {
 	var wait sync.WaitGroup
 	for _, sub := range m.plan.SubTopologies {
 		if sub.NeedsProgress() {
-			wait.Go(func() { m.measureProgressOf(ctx, sub.ID) })
+			wait.Go(func() { m.track(ctx, watermark.NewTracker(m.plan, m.app, sub.ID, limits), m.progress[sub.ID], changed) })
 		}
 	}
 	wait.Wait()
 }
 
-func (m *Manager) measureProgressOf(ctx context.Context, sub int) {
-	stages := m.plan.Upstream(m.app, sub)
-	var available int64
-	for pause.For(ctx, progressInterval) {
-		begin := m.cfg.Now().UnixMilli()
-		if err := m.awaitProcessed(ctx, stages); err != nil {
-			if available != 0 && ctx.Err() == nil {
-				m.log.Warn().Err(err).Msg("looking for unprocessed input failed; idle windows, WallTTL and JoinTableWithin wait until it succeeds")
-			}
-			available = 0
-			continue
+func (m *Manager) track(ctx context.Context, tracker *watermark.Tracker, p *progress, changed func()) {
+	for pause.For(ctx, hurriedInterval) {
+		if look, err := m.look(ctx, tracker.Topics()); err == nil {
+			p.latest.Store(new(tracker.Observe(look)))
+			changed()
+		} else if tracker.Fail(); ctx.Err() == nil {
+			m.monitor.Seldom("progress", func(int) {
+				m.log.Warn().Err(err).Msg("looking for unprocessed input failed; joins and windows that wait for a partition without records wait until it succeeds")
+			})
 		}
-		if available == 0 {
-			available = m.cfg.Now().UnixMilli() // not begin, which may be during the outage
+		select {
+		case <-p.hurry:
+		case <-ctx.Done():
+		case <-time.After(lookInterval - hurriedInterval):
 		}
-		m.progress.Store(sub, plan.Progress{Complete: begin, Available: available})
 	}
 }
 
-// awaitProcessed waits until the records that exist now have passed all stages, see [plan.Physical.Upstream].
-// It includes the records of open transactions.
-func (m *Manager) awaitProcessed(ctx context.Context, stages [][]string) error {
-	for _, topics := range stages {
-		var partitions []client.Partition
-		for _, topic := range topics {
-			for p := range m.Layout().Partitions[topic] {
-				partitions = append(partitions, client.Partition{Topic: topic, Partition: p})
-			}
-		}
-		within, cancel := context.WithTimeout(ctx, outageAfter)
-		ends, err := m.client.ListOffsets(within, partitions, client.LatestOffset, false)
-		cancel()
-		if err != nil {
-			return err
-		}
-		if err := m.awaitCommitted(ctx, partitions, ends); err != nil {
-			return err
+// look reads the committed offsets of some topics, and then their ends.
+func (m *Manager) look(ctx context.Context, topics []string) (*watermark.Look, error) {
+	ctx, cancel := context.WithTimeout(ctx, outageAfter)
+	defer cancel()
+	look := &watermark.Look{Began: m.cfg.Now().UnixMilli(), Topics: make(map[string][]watermark.Partition)}
+	var partitions []client.Partition
+	for _, topic := range topics {
+		for p := range m.Layout().Partitions[topic] {
+			partitions = append(partitions, client.Partition{Topic: topic, Partition: p})
 		}
 	}
-	return nil
-}
-
-// awaitCommitted waits until the app has committed the partitions up to their ends, and the results of the
-// asynchronous calls for these records. It overwrites partitions.
-func (m *Manager) awaitCommitted(ctx context.Context, partitions []client.Partition, ends map[client.Partition]int64) error {
-	reached := make(map[client.Partition]int64) // wall time by which the records had arrived in their task
-	for {
-		within, cancel := context.WithTimeout(ctx, outageAfter)
-		committed, err := m.client.CommittedOffsets(within, m.app, partitions)
-		cancel()
-		if err != nil {
-			return err
-		}
-		partitions = slices.DeleteFunc(partitions, func(p client.Partition) bool {
-			if committed[p].Offset < ends[p] {
-				return false
-			}
-			if reached[p] == 0 {
-				reached[p] = m.cfg.Now().UnixMilli()
-			}
-			calling := plan.ParseNote(committed[p].Metadata).Calling
-			return calling == 0 || calling > reached[p]
-		})
-		if len(partitions) == 0 || !pause.For(ctx, progressInterval) {
-			return ctx.Err()
-		}
+	committed, err := m.client.CommittedSoFar(ctx, m.app, partitions)
+	if err != nil {
+		return nil, err
 	}
+	ends, err := m.client.ListOffsets(ctx, partitions, client.LatestOffset, false)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range partitions {
+		look.Add(p.Topic, committed[p].Offset, committed[p].Metadata, ends[p])
+	}
+	look.Ended = m.cfg.Now().UnixMilli()
+	return look, nil
 }

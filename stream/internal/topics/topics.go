@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -56,7 +55,7 @@ type Manager struct {
 	beginnings  plantopic.Beginnings
 
 	layout   atomic.Pointer[assign.Layout]
-	progress sync.Map // plan.Progress by sub-topology
+	progress []*progress // by sub-topology
 	// Each of these has a lock. That of watched is taken first, and the others are never held together.
 	watched watched
 	ids     topicIDs
@@ -68,7 +67,7 @@ var _ worker.Topics = (*Manager)(nil)
 // New returns a manager. It does not ask the cluster yet.
 func New(cfg Config) *Manager {
 	return &Manager{
-		cfg: cfg, app: cfg.App, plan: cfg.Plan, client: cfg.Client, monitor: cfg.Monitor, log: cfg.Monitor.Log,
+		cfg: cfg, app: cfg.App, plan: cfg.Plan, client: cfg.Client, monitor: cfg.Monitor, log: cfg.Monitor.Log, progress: newProgress(cfg.Plan),
 		repartition: make(map[string]bool), tombstones: make(map[string]int64), watched: watched{missing: make(map[string]int)},
 		purge: purge{due: make(map[client.Partition]int64), done: make(map[client.Partition]int64)},
 	}

@@ -19,9 +19,9 @@ type Config struct {
 	// ExactlyOnce reports whether the producers use transactions.
 	ExactlyOnce bool
 	// These have the meaning of the fields of stream.Config with the same names, but no defaults.
-	CommitInterval, TransactionTimeout, CheckpointInterval, IdleTimeout time.Duration
-	AcceptLostRecords                                                   bool
-	RestartTask                                                         func(TaskFailure) bool
+	CommitInterval, TransactionTimeout, CheckpointInterval time.Duration
+	AcceptLostRecords                                      bool
+	RestartTask                                            func(TaskFailure) bool
 
 	// Now returns the wall time.
 	Now      func() time.Time
@@ -40,6 +40,10 @@ type Config struct {
 	Disk Disk
 	// Standby takes over the stores that a standby has left for a task: one for each of the plan's Logged, or none.
 	Standby func(plan.TaskID) []*changelog.Store
+	// SortBytes is that of task.Config.
+	SortBytes int
+	// Hurry is called while records of a sub-topology wait for Topics.Progress.
+	Hurry func(sub int)
 	// Failpoint is called with the name of each step of a commit, so that tests can crash there.
 	Failpoint func(step string)
 }
@@ -55,7 +59,8 @@ type Topics interface {
 	Bounds(ctx context.Context, p client.Partition) (changelog.Bounds, error)
 	// PlanID returns the id of the plan topic. Stores without a changelog are valid until a reset deletes that topic.
 	PlanID() state.LogID
-	// Progress returns how far the input of a sub-topology is processed.
+	// Progress returns how far the input of a sub-topology is processed, see watermark.Tracker. Step the worker when it
+	// has changed, because records can wait for it.
 	Progress(sub int) plan.Progress
 	// Processed reports that the records of a source before an offset are committed, and Expired that those of a
 	// changelog have expired. The app can delete such records of its internal topics.

@@ -32,6 +32,8 @@ type Observer interface {
 	Dropped(operator string, reason plan.DropReason, err error)
 	Unreadable(topic string, first, last int64, err error)
 	Warn(operator string, err error)
+	// OutOfOrder reports a record that an ordered task has got after its turn.
+	OutOfOrder(topic string)
 	// Lost reports that the app continues without the records from one offset to before another.
 	Lost(p client.Partition, from, to int64)
 	// Reset reports that offsets or state belong to a deleted topic with the same name, and are not used.
@@ -53,5 +55,6 @@ func (Unobserved) Report(error)                                                 
 func (Unobserved) Dropped(string, plan.DropReason, error)                               {}
 func (Unobserved) Unreadable(string, int64, int64, error)                               {}
 func (Unobserved) Warn(string, error)                                                   {}
+func (Unobserved) OutOfOrder(string)                                                    {}
 func (Unobserved) Lost(client.Partition, int64, int64)                                  {}
 func (Unobserved) Reset(string, error)                                                  {}

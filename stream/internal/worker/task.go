@@ -109,6 +109,10 @@ func (t *Task) process() (worked bool, err error) {
 
 // fill fills the queue of a source if it is empty.
 func (t *Task) fill(source int) error {
+	if t.Operators.Reread(source) {
+		t.feeds[source].Close()
+		t.fetch(source)
+	}
 	for t.Operators.Needs(source) {
 		chunk, err := t.feeds[source].Next()
 		if unreadable, ok := errors.AsType[*client.UnreadableError](err); ok {
@@ -152,12 +156,18 @@ func (t *Task) run() {
 			t.Operators.Isolate(*r.record, r.ofRecord.attempts)
 		}
 	}
-	for i, p := range t.Sources {
+	for i := range t.Sources {
 		if t.Operators.Reads(i) {
-			t.feeds[i] = w.cluster.FetchSource(t.Sub.Sources[i], p, t.found.positions[p].Topic, t.Operators.Position(i))
+			t.fetch(i)
 		}
 	}
 	w.cfg.Observer.Started(t)
+}
+
+// fetch begins to read a source at the position of the task.
+func (t *Task) fetch(source int) {
+	p := t.Sources[source]
+	t.feeds[source] = t.worker.cluster.FetchSource(t.Sub.Sources[source], p, t.found.positions[p].Topic, t.Operators.Position(source))
 }
 
 // halt ends what run has started, before the operators are discarded.

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -197,6 +198,28 @@ func (w *Worker) Punctuate(ctx context.Context) error { return w.attempt(ctx, w.
 
 // Commit commits now, instead of at NextCommit. It handles errors as Step does.
 func (w *Worker) Commit(ctx context.Context) error { return w.attempt(ctx, w.commitDue) }
+
+// EmitOpen makes all tasks emit provisional results for their open windows, and commits. The worker recovers from an error
+// as in Step, but does not try again, so EmitOpen returns every error.
+func (w *Worker) EmitOpen(ctx context.Context) error {
+	var failed error
+	fatal := w.attempt(ctx, func() error {
+		for _, t := range w.tasks {
+			if t.phase != running {
+				failed = fmt.Errorf("task %s does not run yet", t.ID)
+				return nil
+			}
+		}
+		for _, t := range w.tasks {
+			if failed = t.blame(t.Operators.EmitOpen()); failed != nil {
+				return failed
+			}
+		}
+		failed = w.commitDue()
+		return failed
+	})
+	return cmp.Or(fatal, failed, ctx.Err())
+}
 
 // attempt runs a part of the work and recovers from its error. It returns an error only if the worker has failed.
 func (w *Worker) attempt(ctx context.Context, work func() error) error {

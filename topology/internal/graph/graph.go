@@ -35,6 +35,12 @@ const (
 	GroupByKey Kind = "group-by-key"
 	// Repartition writes to an internal topic and reads it, so that all records of a key are in one partition.
 	Repartition Kind = "repartition"
+	// Decide decides about commands in the order of their offsets.
+	Decide Kind = "decide"
+	// Suppress holds updates back until the watermark has passed them.
+	Suppress Kind = "suppress"
+	// WaitingJoin looks up its second input, and also gets its updates.
+	WaitingJoin Kind = "join-table-within"
 )
 
 // Node is one operator.
@@ -61,15 +67,20 @@ type Node struct {
 	Partitioner string
 	// Latest is set if a Source without a committed offset starts at the end.
 	Latest bool
-	// IdleTimeout is how long an empty partition of a Source delays the others, or 0 for the
-	// default of the app.
+	// IdleTimeout, Guards and LoadFirst are those of plan.Source, for a Source.
 	IdleTimeout time.Duration
+	Guards      plan.Guards
+	LoadFirst   bool
 	// Partitions is the number of partitions of the repartition topic, or 0 if the app chooses it.
 	Partitions int32
 	// ChangesKey is set if the operator can change keys.
 	ChangesKey bool
 	// ByKey is set if all records of a key must reach the same task.
 	ByKey bool
+	// Ordered is set if the results of the operator depend on the order of its input.
+	Ordered bool
+	// Final is set if it emits results only when their windows close.
+	Final bool
 	// Store is the store of the operator, or nil.
 	Store *state.Spec
 	// DeadLetter is the topic for records that it cannot process, or "".
@@ -99,6 +110,15 @@ type Node struct {
 	Lags bool
 	// Keyed is set if an operator by key relies on the partitions that the producers of a Source chose.
 	Keyed bool
+	// Eager is set if a table emits each update at once, because an ordered operator depends on them.
+	Eager bool
+	// Merged is set for a Source or Repartition that its tasks read in order, see plan.Source.Ordered.
+	Merged bool
+	// Depth is the greatest number of lookups between the node and the end of the graph, see plan.Source.Depth.
+	Depth int
+	// Timed is set if the node or one behind it needs a watermark. Stamped is set if the node is, or leads to, a
+	// Repartition that is Merged.
+	Timed, Stamped bool
 	// Chain is the first node of its chain. The operators of a chain call each other.
 	Chain int
 	// SubTopology is the sub-topology that runs it. For a Repartition that is the one that writes the topic.
@@ -153,6 +173,14 @@ func (g *Graph) Clone() *Graph {
 
 // Flows returns the inputs whose records flow to the node.
 func (n *Node) Flows() []int { return n.Inputs[:len(n.Inputs)-n.Lookups] }
+
+// Senders returns the inputs that send records to the node: its flows, or the operator whose side output it is.
+func (n *Node) Senders() []int {
+	if len(n.Inputs) == n.Lookups {
+		return n.Inputs
+	}
+	return n.Flows()
+}
 
 // DurableName returns the name of the store or internal topic of the node.
 func (n *Node) DurableName() string {
@@ -271,6 +299,7 @@ func (n *Node) attributes() []string {
 	value("formerly", n.Formerly)
 	flag("changes-key", n.ChangesKey)
 	flag("by-key", n.ByKey)
+	flag("ordered", n.Ordered)
 	if n.Store != nil {
 		value("store", n.Store.Name)
 	}
@@ -290,6 +319,15 @@ func (g *Graph) facts(n *Node) []string {
 	}
 	if n.Lags {
 		words = append(words, "lags")
+	}
+	if n.Eager {
+		words = append(words, "eager")
+	}
+	if n.Merged {
+		words = append(words, fmt.Sprintf("merged-at-depth=%d", n.Depth))
+	}
+	if n.Timed && n.Kind == Repartition {
+		words = append(words, "markers")
 	}
 	if n.Chain != None {
 		words = append(words, "chain="+g.Nodes[n.Chain].Name)

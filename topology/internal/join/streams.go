@@ -38,9 +38,8 @@ func (spec *StreamJoin[K, A, B, R]) Bucket() int64 {
 	return max(1, (spec.Before+spec.After)/4, spec.span()/64)
 }
 
-// streamJoiner joins two streams. The result for a record depends only on the records before it and on the
-// event time of the operator, not on when punctuate is called: after its deadline a record has no partners
-// any more, whether it was emitted or not.
+// streamJoiner joins two streams. Its results do not depend on when the watermark moves: once that has passed the deadline of
+// a record, all further partners are late.
 type streamJoiner[K, A, B, R any] struct {
 	cache run.WindowCache
 	// spare passes the key of the current record to the cache, and takes rows that are not cached.
@@ -113,7 +112,7 @@ func (s *joinSide[K, A, B, X, Y, R]) deadline(timestamp, grace int64) int64 {
 }
 
 func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], r *run.Record[K, X]) error {
-	j.cache.Clock.Observe(r.Timestamp)
+	i := j.cache.I
 	switch {
 	case s.NoValue(r):
 		return s.Drop(plan.DropNullValue)
@@ -122,8 +121,9 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	case s.NoKey(r):
 		j.out = *run.WithValue(r, s.only(r.Value))
 		return j.next.Send(&j.out)
-	case s.deadline(r.Timestamp, j.spec.Grace) < j.cache.Clock.Time:
-		return s.Drop(plan.DropLate)
+	case i.Stamp.Reached(r.Timestamp + j.spec.Grace + 1), s.deadline(r.Timestamp, j.spec.Grace) < j.cache.Clock.Time:
+		i.DropLate(s.Operator, r.Timestamp, r.Timestamp+j.spec.Grace+1)
+		return nil
 	}
 	var err error
 	if j.raw, err = j.spec.Key.Append(j.raw[:0], r.Key); err != nil {
@@ -134,7 +134,10 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	if err != nil {
 		return s.Handle(run.Wrap("value", err), r)
 	}
+	stamp := i.Stamp
+	i.Stamp.Created = true
 	joined, err := joinPartners(j, s, r)
+	i.Stamp = stamp
 	if err != nil {
 		return err
 	}
@@ -167,6 +170,26 @@ func (j *streamJoiner[K, A, B, R]) cell(e *run.Entry) *run.Cell[K, *joinRows[A, 
 }
 
 func (j *streamJoiner[K, A, B, R]) Figures() plan.CacheFigures { return j.cache.Figures() }
+
+// Follow implements run.Timed.
+func (j *streamJoiner[K, A, B, R]) Follow(watermark int64) { j.cache.Clock.SkipTo(watermark) }
+
+// Hold implements run.Timed. A record that is not late can be the grace behind, and one without a partner comes out when
+// its window has passed.
+func (j *streamJoiner[K, A, B, R]) Hold(w plan.Watermark) plan.Watermark {
+	var waits int64
+	if j.first.only != nil {
+		waits = max(waits, j.first.after)
+	}
+	if j.second.only != nil {
+		waits = max(waits, j.second.after)
+	}
+	w.Time -= j.spec.Grace + waits
+	return w
+}
+
+// HasOpen implements run.Closing. The join is not run.Provisional: a stream cannot take back a result without a partner.
+func (j *streamJoiner[K, A, B, R]) HasOpen() bool { return len(j.due) > 0 }
 
 // rowFor returns the row for a record of the current key: the first one of its bucket that is not full.
 func (j *streamJoiner[K, A, B, R]) rowFor(timestamp int64, size int) (*run.Entry, error) {
@@ -301,6 +324,7 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 			kept = append(kept, r)
 			continue
 		}
+		j.cache.I.Stamp = j.cache.I.Created(r.timestamp)
 		j.out = run.Record[K, R]{Key: key, Value: s.only(r.value), Timestamp: r.timestamp}
 		if err := j.next.Send(&j.out); err != nil {
 			return err

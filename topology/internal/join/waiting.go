@@ -25,12 +25,9 @@ type waitingJoiner[K, V, T, R any] struct {
 	table     run.Lookup[K, T]
 	next      *run.Outlet[K, R]
 	unmatched *run.Outlet[K, V]
-	// updated has keys with waiting records whose row has changed. They are joined later, outside of the
-	// flush of the table.
-	updated []string
-	out     run.Record[K, R]
-	waiting run.Record[K, V]
-	raw     []byte
+	out       run.Record[K, R]
+	waiting   run.Record[K, V]
+	raw       []byte
 }
 
 // Compile creates the operator.
@@ -52,6 +49,7 @@ func (spec *WaitingJoin[K, V, T, R]) Compile(i *run.Instance, n *graph.Node) any
 
 func (j *waitingJoiner[K, V, T, R]) Open() error {
 	j.table = j.In.I.Tables[j.spec.Table].(run.Lookup[K, T])
+	j.In.I.SetAlarm(0)
 	return j.Backlog.Open()
 }
 
@@ -67,9 +65,10 @@ func (j *waitingJoiner[K, V, T, R]) first(key K) *run.Waiter {
 	return j.Queues[string(j.raw)].First
 }
 
+// update joins the records that wait for a row. The table is eager, so they get its first value.
 func (j *waitingJoiner[K, V, T, R]) update(r *run.Record[K, T]) error {
 	if w := j.first(r.Key); w != nil {
-		j.updated = append(j.updated, w.Raw)
+		return j.release(w)
 	}
 	return nil
 }
@@ -93,8 +92,12 @@ func (j *waitingJoiner[K, V, T, R]) process(r *run.Record[K, V]) error {
 			return err
 		}
 	}
-	_, err := j.Add(r)
-	return j.In.Settle(err, r)
+	w, err := j.Add(r)
+	if err != nil {
+		return j.In.Settle(err, r)
+	}
+	j.In.I.SetAlarm(j.deadline(w))
+	return nil
 }
 
 // join emits the result of a record. done is false if the table has no row for it.
@@ -124,7 +127,10 @@ func (j *waitingJoiner[K, V, T, R]) joinWaiting(r *run.Record[K, V]) (done bool,
 
 // release emits the records of a key, from the first one up to one that must wait longer.
 func (j *waitingJoiner[K, V, T, R]) release(first *run.Waiter) error {
+	i := j.In.I
+	defer func(current plan.Stamp) { i.Stamp = current }(i.Stamp)
 	for w := first; w != nil; w = w.Behind {
+		i.Stamp = w.Stamp
 		if err := j.Read(w, &j.waiting); err != nil {
 			return err
 		}
@@ -142,11 +148,16 @@ func (j *waitingJoiner[K, V, T, R]) release(first *run.Waiter) error {
 	return nil
 }
 
+// deadline returns the event time at which a record stops waiting.
+func (j *waitingJoiner[K, V, T, R]) deadline(w *run.Waiter) int64 {
+	return w.StreamTime + j.spec.Wait.Milliseconds() + 1
+}
+
 // expired reports whether a record has waited long enough. The clock counts only as far as the app
 // has processed its input, because the row can be in the rest.
 func (j *waitingJoiner[K, V, T, R]) expired(w *run.Waiter) bool {
 	ctx, wait := j.ctx, j.spec.Wait.Milliseconds()
-	return ctx.StreamTime() > w.StreamTime+wait || ctx.WallTime() >= w.WallTime+wait && ctx.Progress().Complete >= w.WallTime+wait
+	return j.In.I.Time() >= j.deadline(w) || ctx.WallTime() >= w.WallTime+wait && ctx.Progress().Complete >= w.WallTime+wait
 }
 
 func (j *waitingJoiner[K, V, T, R]) Punctuate() error {
@@ -155,12 +166,13 @@ func (j *waitingJoiner[K, V, T, R]) Punctuate() error {
 			return err
 		}
 	}
-	for ; len(j.updated) > 0; j.updated = j.updated[1:] {
-		if err := j.release(j.Queues[j.updated[0]].First); err != nil {
-			return err
-		}
+	if oldest := j.All.Front(); oldest != nil {
+		j.In.I.SetAlarm(j.deadline(oldest.Value.(*run.Waiter)))
 	}
 	return nil
 }
+
+// Ring implements run.Alarmed. A row after the deadline is never joined.
+func (j *waitingJoiner[K, V, T, R]) Ring() error { return j.Punctuate() }
 
 func (j *waitingJoiner[K, V, T, R]) Flush() error { return run.InOrder(j.Punctuate, j.Backlog.Flush) }

@@ -54,6 +54,10 @@ func Passes() []Pass {
 			"assigns the stores to the sub-topologies of their operators and checks their specifications", placeStores},
 		{"check-copartitioning", []string{"split"},
 			"finds the sources of a sub-topology that one operator by key reads, which must have the same number of partitions", checkCopartitioning},
+		{"track-order", []string{"split"},
+			"finds the inputs that tasks must merge in order, which excludes those that their own sub-topology feeds", trackOrder},
+		{"track-time", []string{"track-order"},
+			"finds the repartition topics that must carry watermarks, for windows or for that order", trackTime},
 	}
 }
 

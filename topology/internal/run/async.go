@@ -121,6 +121,7 @@ func (a *asyncCall[K, V, R]) Run(ctx context.Context) (err error) {
 // Finish implements plan.Work.
 func (a *asyncCall[K, V, R]) Finish(err error) error {
 	c := a.caller
+	c.In.I.Stamp = a.waiter.Stamp
 	switch pause, again := c.spec.Policy.pause(a.attempts); {
 	case err == nil:
 		err = c.emit(&a.record, a.result)

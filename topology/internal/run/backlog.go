@@ -15,8 +15,8 @@ import (
 // the store, so that their offsets can be committed. Records that leave earlier are never written.
 //
 // Without transactions, a crash during a commit can leave in the changelog that a record has left,
-// although its result was never written. So its row first gets the stamp of the commit, see
-// [Instance.Stamp], and is deleted only when that commit is complete.
+// although its result was never written. So its row first gets the id of the commit, see
+// [Instance.Commit], and is deleted only when that commit is complete.
 type Backlog[K, V any] struct {
 	In        *Inlet[K, V]
 	storeName string
@@ -27,12 +27,14 @@ type Backlog[K, V any] struct {
 	// Queues has the waiters by the bytes of their key. Records without a key are in no queue.
 	Queues   map[string]waitQueue
 	sequence uint64 // of the next record
-	// left has the stamped rows, oldest first.
-	left []stampedRow
+	// left has the rows of records that have left, oldest first.
+	left []leftRow
 	// memory is the size of the rows that are not stored yet, and share its limit.
 	memory, share int
 	buf, keyBuf   []byte
 	parsed        backlogRow
+	// watermark is that of the input.
+	watermark int64
 }
 
 // Waiter is a record in a backlog.
@@ -40,8 +42,11 @@ type Waiter struct {
 	sequence uint64
 	// StreamTime and WallTime are the times of its arrival.
 	StreamTime, WallTime int64
-	keyed                bool
-	Raw                  string // the bytes of the key
+	// Stamp is the stamp for its result. watermark is that of the input at its arrival.
+	Stamp     plan.Stamp
+	watermark int64
+	keyed     bool
+	Raw       string // the bytes of the key
 	// row is nil if the store has it.
 	row     []byte
 	element *list.Element
@@ -51,15 +56,15 @@ type Waiter struct {
 
 type waitQueue struct{ First, last *Waiter }
 
-type stampedRow struct {
+type leftRow struct {
 	sequence uint64
-	stamp    int64
+	commit   int64
 }
 
 func NewBacklog[K, V any](i *Instance, n *graph.Node, spec Input[K, V]) *Backlog[K, V] {
 	return &Backlog[K, V]{
 		In: NewInlet(i, n, spec), storeName: n.Store.Name, store: i.Ctx.Store(n.Store.Name), decode: decoder(spec.Key, spec.Value, nil, 0),
-		Queues: map[string]waitQueue{}, share: i.CacheShare(),
+		Queues: map[string]waitQueue{}, share: i.CacheShare(), watermark: plan.NoTime,
 	}
 }
 
@@ -67,7 +72,7 @@ func (b *Backlog[K, V]) broken(err error) error { return Broken(b.In.I, b.In.Ope
 
 // Add adds a record. It returns a [RecordError] if the store cannot keep it.
 func (b *Backlog[K, V]) Add(r *Record[K, V]) (w *Waiter, err error) {
-	if b.buf, err = appendBacklogRow(b.buf[:0], b.In, r); err != nil {
+	if b.buf, err = appendBacklogRow(b.buf[:0], b.In, r, b.watermark); err != nil {
 		return nil, RecordError{Err: err}
 	}
 	if len(b.buf) >= largeRow {
@@ -89,7 +94,10 @@ func (b *Backlog[K, V]) Add(r *Record[K, V]) (w *Waiter, err error) {
 }
 
 func (b *Backlog[K, V]) enqueue(sequence uint64, r *backlogRow) *Waiter {
-	w := &Waiter{sequence: sequence, StreamTime: r.streamTime, WallTime: r.wallTime, keyed: r.record.Key != nil, Raw: string(r.record.Key)}
+	w := &Waiter{
+		sequence: sequence, StreamTime: r.streamTime, WallTime: r.wallTime, Stamp: r.stamp, watermark: r.watermark,
+		keyed: r.record.Key != nil, Raw: string(r.record.Key),
+	}
 	w.element = b.All.PushBack(w)
 	if !w.keyed {
 		return w
@@ -99,6 +107,17 @@ func (b *Backlog[K, V]) enqueue(sequence uint64, r *backlogRow) *Waiter {
 		first, q.last.Behind = q.First, w
 	}
 	b.Queues[w.Raw] = waitQueue{first, w}
+	return w
+}
+
+// Follow implements [Timed].
+func (b *Backlog[K, V]) Follow(watermark int64) { b.watermark = watermark }
+
+// Hold implements [Timed]. The watermark stays where it was when the oldest record arrived.
+func (b *Backlog[K, V]) Hold(w plan.Watermark) plan.Watermark {
+	if oldest := b.All.Front(); oldest != nil {
+		return plan.Watermark{Time: min(w.Time, oldest.Value.(*Waiter).watermark), Busy: true}
+	}
 	return w
 }
 
@@ -132,9 +151,9 @@ func (b *Backlog[K, V]) Remove(w *Waiter) error {
 		b.memory -= len(w.row)
 		return nil
 	}
-	stamp := b.In.I.Stamp()
-	b.left = append(b.left, stampedRow{w.sequence, stamp})
-	return b.setStamp(w, stamp)
+	commit := b.In.I.Commit()
+	b.left = append(b.left, leftRow{w.sequence, commit})
+	return b.setCommit(w, commit)
 }
 
 func (b *Backlog[K, V]) rowKey(sequence uint64) []byte {
@@ -155,12 +174,12 @@ func (b *Backlog[K, V]) put(sequence uint64, row []byte) error {
 	return b.broken(b.store.Put(b.rowKey(sequence), row, b.In.I.Ctx.WallTime()))
 }
 
-func (b *Backlog[K, V]) setStamp(w *Waiter, stamp int64) error {
+func (b *Backlog[K, V]) setCommit(w *Waiter, commit int64) error {
 	row, err := b.stored(w)
 	if err != nil {
 		return err
 	}
-	binary.BigEndian.PutUint64(row, uint64(stamp))
+	binary.BigEndian.PutUint64(row, uint64(commit))
 	return b.put(w.sequence, row)
 }
 
@@ -183,7 +202,7 @@ func (b *Backlog[K, V]) write() error {
 }
 
 func (b *Backlog[K, V]) Flush() error {
-	for ; len(b.left) > 0 && b.left[0].stamp != b.In.I.Stamp(); b.left = b.left[1:] {
+	for ; len(b.left) > 0 && b.left[0].commit != b.In.I.Commit(); b.left = b.left[1:] {
 		if err := b.store.Delete(b.rowKey(b.left[0].sequence), b.In.I.Ctx.WallTime()); err != nil {
 			return b.broken(err)
 		}
@@ -202,10 +221,10 @@ func (b *Backlog[K, V]) Open() error {
 		sequence := binary.BigEndian.Uint64(key)
 		b.sequence = sequence + 1
 		switch {
-		case r.stamp == 0:
+		case r.commit == 0:
 			b.enqueue(sequence, &r)
-		case b.In.I.Committed(r.stamp):
-			b.left = append(b.left, stampedRow{sequence, r.stamp})
+		case b.In.I.Committed(r.commit):
+			b.left = append(b.left, leftRow{sequence, r.commit})
 		default:
 			returned = append(returned, b.enqueue(sequence, &r))
 		}
@@ -215,7 +234,7 @@ func (b *Backlog[K, V]) Open() error {
 		return err
 	}
 	for _, w := range returned {
-		if err := b.setStamp(w, 0); err != nil {
+		if err := b.setCommit(w, 0); err != nil {
 			return err
 		}
 	}

@@ -3,6 +3,7 @@ package run
 import (
 	"encoding/binary"
 	"errors"
+	"slices"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology/serde"
@@ -10,24 +11,26 @@ import (
 
 // The store of a [Backlog] has a row for each record, under its sequence number (8):
 //
-//	| stamp (8) | stream time (8) | wall time (8) | timestamp (8) | key | value | header key | header value | ...
+//	| commit (8) | stream time (8) | wall time (8) | watermark (8) | timestamp (8) | key | value | header key | header value | ...
 //	field: | 0 (1) | for null, or | 1 (1) | length (4) | bytes (n) |
 //
-// The stamp is 0 while the record waits. Stream time and wall time are those of its arrival. Numbers
-// are big-endian, and times are in milliseconds since the Unix epoch.
-const backlogHeader = 4 * 8
+// commit is 0 while the record waits, see [Instance.Commit]. Stream time, wall time and watermark are those of its arrival.
+// The last header is its stamp, as in a repartition topic. Numbers are big-endian, and times are in milliseconds since the
+// Unix epoch.
+const backlogHeader = 5 * 8
 
 var errBacklogRow = errors.New("the stored row of a waiting record is missing or truncated")
 
 // backlogRow is a parsed row. The record shares the memory of the row.
 type backlogRow struct {
-	stamp, streamTime, wallTime int64
-	record                      plan.Record
+	commit, streamTime, wallTime, watermark int64
+	stamp                                   plan.Stamp
+	record                                  plan.Record
 }
 
 // appendBacklogRow appends the row of a record that arrives now.
-func appendBacklogRow[K, V any](row []byte, in *Inlet[K, V], r *Record[K, V]) (_ []byte, err error) {
-	for _, n := range [...]int64{0, in.I.Ctx.StreamTime(), in.I.Ctx.WallTime(), r.Timestamp} {
+func appendBacklogRow[K, V any](row []byte, in *Inlet[K, V], r *Record[K, V], watermark int64) (_ []byte, err error) {
+	for _, n := range [...]int64{0, in.I.Ctx.StreamTime(), in.I.Ctx.WallTime(), watermark, r.Timestamp} {
 		row = binary.BigEndian.AppendUint64(row, uint64(n))
 	}
 	if row, err = appendField(row, in.Key, r.Key, in.NoKey(r)); err != nil {
@@ -36,11 +39,16 @@ func appendBacklogRow[K, V any](row []byte, in *Inlet[K, V], r *Record[K, V]) (_
 	if row, err = appendField(row, in.Value, r.Value, in.NoValue(r)); err != nil {
 		return nil, Wrap("value", err)
 	}
-	for _, h := range r.Headers { // these serdes do not fail
+	return appendHeaders(row, r.Headers, in.I.Stamp, r.Timestamp), nil
+}
+
+func appendHeaders(row []byte, headers []plan.Header, stamp plan.Stamp, timestamp int64) []byte {
+	last := plan.Header{Key: plan.HeaderTime, Value: plan.AppendStamp(nil, stamp, timestamp)}
+	for _, h := range append(slices.Clip(headers), last) { // these serdes do not fail
 		row, _ = appendField(row, serde.String, h.Key, false)
 		row, _ = appendField(row, serde.Bytes, h.Value, h.Value == nil)
 	}
-	return row, nil
+	return row
 }
 
 func appendField[T any](dst []byte, s Serde[T], v T, null bool) ([]byte, error) {
@@ -55,7 +63,7 @@ func parseBacklogRow(row []byte) (r backlogRow, err error) {
 		return r, errBacklogRow
 	}
 	number := func(j int) int64 { return int64(binary.BigEndian.Uint64(row[8*j:])) }
-	r.stamp, r.streamTime, r.wallTime, r.record.Timestamp = number(0), number(1), number(2), number(3)
+	r.commit, r.streamTime, r.wallTime, r.watermark, r.record.Timestamp = number(0), number(1), number(2), number(3), number(4)
 	rest, ok := row[backlogHeader:], true
 	field := func() (f []byte) {
 		switch {
@@ -75,5 +83,7 @@ func parseBacklogRow(row []byte) (r backlogRow, err error) {
 	if !ok {
 		return r, errBacklogRow
 	}
+	r.stamp = plan.StampOf(&r.record)
+	r.record.Headers = plan.WithoutStamp(r.record.Headers)
 	return r, nil
 }

@@ -12,15 +12,14 @@ import (
 // [EventClock]. It is the last one in the order of the store.
 const MarkStart = -1
 
-// EventClock is the event time of one operator: the greatest timestamp of the records that have
-// reached it, as in Kafka Streams. A record that a filter removes before the operator does not
-// count, so it cannot make others late.
+// EventClock is the event time of one operator. For windows and joins of streams it follows the watermark, see
+// [EventClock.SkipTo]. It can be ahead of the watermark after a restart, and if windows close by the clock.
 //
-// In Kafka Streams, the time starts again after a restart. Here it continues, because the result of a
-// closed window must not be emitted again. The store of the operator keeps the time in a row, the
+// The time continues after a restart, because the result of a closed window must not be emitted again. A restore also learns
+// from it which windows have expired. The store of the operator keeps the time in a row, the
 // mark. Its fields have 8 bytes each, big-endian, and times are in milliseconds:
 //
-//	| time | stamp of the commit, see [Instance.Stamp] | time of the mark before |
+//	| time | id of the commit, see [Instance.Commit] | time of the mark before |
 //
 // Without transactions, a crash during a commit can leave the mark in the changelog although the
 // results of that commit were never written. Then the time of the mark before counts, and results
@@ -34,7 +33,7 @@ type EventClock struct {
 	// Time is -1 before the first record. Marked is the time in the mark.
 	Time, Marked int64
 	// void is set if the commit of the mark was never completed. The next flush must replace the mark,
-	// because the next commit has the same stamp.
+	// because the next commit has the same id.
 	void bool
 	// active is set if a record has arrived since the wall time quietSince, see IdleLimit.
 	active     bool
@@ -62,8 +61,16 @@ func (c *EventClock) Open() error {
 	return nil
 }
 
-// Observe takes the timestamp of a record that reaches the operator.
-func (c *EventClock) Observe(timestamp int64) { c.Time, c.active = max(c.Time, timestamp), true }
+// Observe moves the time for a record that reaches the operator.
+func (c *EventClock) Observe(time int64) { c.Time = max(c.Time, time) }
+
+// SkipTo moves the time without a record.
+func (c *EventClock) SkipTo(time int64) {
+	if time > c.Time {
+		c.Time = time
+		c.i.Ctx.Changed()
+	}
+}
 
 // Flush writes the mark. It warns if the time is more than an hour ahead of the clock.
 func (c *EventClock) Flush() error {
@@ -75,15 +82,15 @@ func (c *EventClock) Flush() error {
 			time.UnixMilli(c.Time).UTC().Format(time.RFC3339)))
 	}
 	mark := binary.BigEndian.AppendUint64(make([]byte, 0, 3*TimestampSize), uint64(c.Time))
-	mark = binary.BigEndian.AppendUint64(mark, uint64(c.i.Stamp()))
+	mark = binary.BigEndian.AppendUint64(mark, uint64(c.i.Commit()))
 	mark = binary.BigEndian.AppendUint64(mark, uint64(c.Marked))
 	c.Marked, c.void = c.Time, false
 	return Broken(c.i, c.operator, c.store.Put(c.Key, mark, c.Time))
 }
 
-// Stamp identifies the current commit in a row of a store. Commit n has the stamp -1-n.
-func (i *Instance) Stamp() int64 { return -2 - i.Ctx.Commits() }
+// Commit returns the id of the current commit, for a row of a store. The nth commit has the id -1-n.
+func (i *Instance) Commit() int64 { return -2 - i.Ctx.Commits() }
 
-// Committed reports whether the commit with this stamp was completed. It is valid before the first
+// Committed reports whether the commit with this id was completed. It is valid before the first
 // record only.
-func (i *Instance) Committed(stamp int64) bool { return -1-stamp <= i.Ctx.Commits() }
+func (i *Instance) Committed(commit int64) bool { return -1-commit <= i.Ctx.Commits() }

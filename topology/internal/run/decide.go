@@ -56,7 +56,7 @@ func (spec *Decider[K, S, C, E, A, J]) Compile(i *Instance, n *graph.Node) any {
 	reject := func(r *Record[K, C], reason string, version int64) error {
 		return rejections.Send(&Record[K, J]{Key: r.Key, Value: J(rejection[C]{r.Value, reason, version}), Timestamp: r.Timestamp, Headers: r.Headers})
 	}
-	return Sink[K, C](func(r *Record[K, C]) error {
+	return inSequence(i, n, func(r *Record[K, C]) error {
 		switch {
 		case in.NoKey(r):
 			return in.Drop(plan.DropNullKey)

@@ -38,7 +38,7 @@ func (k agedKey) Before(other agedKey) bool {
 
 // expired reports whether a row with this timestamp has expired.
 func (x *expiry) expired(timestamp int64) bool {
-	now := x.cache.I.Ctx.StreamTime()
+	now := x.cache.I.Time()
 	if x.ttl.Wall {
 		now = max(min(now, x.wall), x.complete)
 	}

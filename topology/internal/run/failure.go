@@ -133,6 +133,9 @@ func (f *failure) letter() *plan.Record {
 	}
 	if source := f.I.record; source != nil && !f.lags {
 		f.out = *source
+		if f.I.Graph.Nodes[f.I.part.Sources[f.I.source]].Kind == graph.Repartition {
+			f.out.Headers = plan.WithoutStamp(f.out.Headers)
+		}
 		added = append(added, plan.Header{Key: plan.HeaderTopic, Value: []byte(f.I.Ctx.TopicName(f.I.source))},
 			plan.Header{Key: plan.HeaderOffset, Value: strconv.AppendInt(nil, source.Offset, 10)})
 		added = append(added, f.I.redriveHeaders(f.node)...)

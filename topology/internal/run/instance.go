@@ -53,8 +53,8 @@ type Code struct {
 	Rows *plan.RowFormat
 }
 
-// stateful is an operator with a store or timers.
-type stateful interface {
+// Stateful is an operator with a store or timers.
+type Stateful interface {
 	// Open reads the store, once, before the first record.
 	Open() error
 	// Punctuate emits the results that are due.
@@ -77,9 +77,13 @@ type Instance struct {
 	sinks       map[int]int
 	deadLetters map[string]int
 	sources     []func([]plan.Record) (int, error)
+	// eventTimes has the function for EventTime of each source.
+	eventTimes []func(*plan.Record) int64
 	// unreadable applies the policy of each source to offsets that cannot be read.
 	unreadable []func(first, last int64, err error) error
-	Stateful   []stateful
+	Stateful   []Stateful
+	// operators has the elements of Stateful by node.
+	operators map[int][]Stateful
 	// policies has the *Inlet[K, V] of each node.
 	policies map[int][]any
 	// Unflushed is the number of entries that changed since the last flush.
@@ -93,6 +97,7 @@ type Instance struct {
 	// elements has, for each node that makes several records of one, the index of the current one.
 	elements map[int]*int
 	observer
+	timing
 }
 
 // New compiles the operators of a sub-topology, from the last to the first, because an operator
@@ -101,6 +106,7 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 	i := &Instance{
 		Ctx: ctx, Graph: g, part: part, code: code, sinks: sinks, deadLetters: deadLetters, observer: newObserver(g, part),
 		inputs: map[int]any{}, Tables: map[int]any{}, policies: map[int][]any{}, elements: map[int]*int{},
+		operators: map[int][]Stateful{}, timing: newTiming(ctx),
 	}
 	for _, id := range slices.Backward(part.Nodes) {
 		n := g.Nodes[id]
@@ -109,10 +115,14 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 		case graph.Sink, graph.Repartition:
 			i.inputs[id] = code[n.Origin].Topic.write(i, n)
 		default:
+			before := len(i.Stateful)
 			i.inputs[id] = code[id].Compile(i, n)
+			i.operators[id] = slices.Clone(i.Stateful[before:])
+			slices.Reverse(i.operators[id])
 		}
 	}
 	slices.Reverse(i.Stateful)
+	i.connectStages()
 	for _, s := range i.Stateful {
 		if err := s.Open(); err != nil {
 			return nil, err
@@ -122,7 +132,8 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 		n := g.Nodes[id]
 		topic := code[n.Origin].Topic
 		s := newSource(i, n, topic, index)
-		i.sources, i.unreadable = append(i.sources, topic.read(s, n)), append(i.unreadable, s.unreadable)
+		process, eventTime := topic.read(s, n)
+		i.sources, i.eventTimes, i.unreadable = append(i.sources, process), append(i.eventTimes, eventTime), append(i.unreadable, s.unreadable)
 	}
 	return i, nil
 }
@@ -144,6 +155,9 @@ func (i *Instance) Process(source int, records []plan.Record) (n int, err error)
 	return n, err
 }
 
+// EventTime implements plan.Processor.
+func (i *Instance) EventTime(source int, r *plan.Record) int64 { return i.eventTimes[source](r) }
+
 // Unreadable implements plan.Processor.
 func (i *Instance) Unreadable(source int, first, last int64, err error) error {
 	i.source, i.record = source, nil
@@ -151,24 +165,12 @@ func (i *Instance) Unreadable(source int, first, last int64, err error) error {
 }
 
 // Punctuate implements plan.Processor.
-func (i *Instance) Punctuate() error {
-	for _, s := range i.Stateful {
-		if err := s.Punctuate(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+func (i *Instance) Punctuate() error { return i.advance(Stateful.Punctuate) }
 
 // Flush implements plan.Processor.
 func (i *Instance) Flush() error {
 	i.Unflushed = 0
-	for _, s := range i.Stateful {
-		if err := s.Flush(); err != nil {
-			return err
-		}
-	}
-	return nil
+	return i.advance(Stateful.Flush)
 }
 
 // Pending implements plan.Processor.

@@ -14,6 +14,8 @@ type keyValueCache struct {
 	page *Page
 	// expiry is nil unless the rows have a time-to-live.
 	expiry *expiry
+	// eager is set if each change is flushed at once, see graph.Node.Eager.
+	eager bool
 	// flushing keeps a lookup from evicting the entries of a flush.
 	flushing bool
 	// evicted has the figures of the last eviction. Until the cache has counted bypassUntil misses, it keeps entries
@@ -23,7 +25,7 @@ type keyValueCache struct {
 }
 
 func newKeyValueCache(i *Instance, n *graph.Node, cells *CellType, emit Emitter) *keyValueCache {
-	return &keyValueCache{cache: newCache(i, n, cells, false), emit: emit, page: NewPage(0, false)}
+	return &keyValueCache{cache: newCache(i, n, cells, false), emit: i.Creating(emit, false), eager: n.Eager, page: NewPage(0, false)}
 }
 
 // register lets the task open, punctuate and flush the cache.
@@ -61,11 +63,22 @@ func (c *keyValueCache) Open() error {
 
 func (c *keyValueCache) Punctuate() error { return nil }
 
+// Follow implements [Timed].
+func (c *keyValueCache) Follow(int64) {}
+
+// Hold implements [Timed]. The watermark waits for the flush of cached updates.
+func (c *keyValueCache) Hold(w plan.Watermark) plan.Watermark {
+	if len(c.Dirty) > 0 {
+		w.Time = plan.NoTime
+	}
+	return w
+}
+
 func (c *keyValueCache) Flush() error {
 	c.flushing = true
 	defer func() { c.flushing = false }()
 	err := c.FlushEntries(c.emitEntry)
-	if err == nil && c.Counted.Misses < c.bypassUntil {
+	if err == nil && c.Counted.Misses < c.bypassUntil && !c.eager {
 		c.evictAll(c.page)
 		c.evicted = c.Counted
 	}
@@ -79,20 +92,20 @@ func (c *keyValueCache) emitEntry(e *Entry) error {
 	return c.emit(e.Cell, Window{}, e.Present, e.Timestamp)
 }
 
-// Relieve flushes early and makes room if the cache is full. It must stay small enough to be inlined.
+// Relieve flushes early if the cache is eager or full, and makes room. It must stay small enough to be inlined.
 func (c *keyValueCache) Relieve() error {
-	if !c.Full() {
+	if c.Bytes <= c.Limit && !c.eager {
 		return nil
 	}
 	return c.flushEarly()
 }
 
 func (c *keyValueCache) flushEarly() error {
-	if err := c.Flush(); err != nil {
-		return err
+	err := c.Flush()
+	if err == nil && c.Full() {
+		c.makeRoom()
 	}
-	c.makeRoom()
-	return nil
+	return err
 }
 
 // makeRoom evicts clean entries.

@@ -130,7 +130,7 @@ func (spec *Processor[C, K, V]) start(i *Instance, n *graph.Node) *processing[C,
 
 // processorSink returns the sink for one input of a processor.
 func processorSink[C, K, V, X any](p *processing[C, K, V], in *Inlet[K, X], f func(*C, *Record[K, X]) error) Sink[K, X] {
-	return func(r *Record[K, X]) error {
+	sink := func(r *Record[K, X]) error {
 		p.c.now, p.c.headers = r.Timestamp, r.Headers
 		err := f(p.context, r)
 		p.c.headers = nil
@@ -147,6 +147,10 @@ func processorSink[C, K, V, X any](p *processing[C, K, V], in *Inlet[K, X], f fu
 		}
 		return p.runTimers(false)
 	}
+	if len(p.Stores) == 0 {
+		return sink
+	}
+	return inSequence(in.I, in.I.Graph.Nodes[in.node], sink)
 }
 
 // after returns the next multiple of the interval after now.
@@ -180,6 +184,9 @@ func (p *processing[C, K, V]) runTimers(wall bool) error {
 		p.due[j] = t.after(now)
 		if t.Wall {
 			p.due[j] = now + t.Interval.Milliseconds()
+		}
+		if wall { // Punctuate calls, and not a record
+			p.in.I.keepOrder()
 		}
 		p.c.now, p.c.headers, p.c.changed = now, nil, false
 		err := t.F(p.context, time.UnixMilli(now).UTC())

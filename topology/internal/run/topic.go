@@ -16,10 +16,12 @@ type Topic struct {
 	KeyFormat, ValueFormat string
 	// Ahead limits how far the event time may be ahead of the clock, or is nil.
 	Ahead *Ahead
+	// MovesTime is nil, or a func(V) bool that selects the values whose event time moves the time of their partition.
+	MovesTime any
 
 	policy Policy
-	// read returns the function that processes the records of a source.
-	read  func(*source, *graph.Node) func([]plan.Record) (int, error)
+	// read returns the functions for Process and EventTime of a source.
+	read  func(*source, *graph.Node) (func([]plan.Record) (int, error), func(*plan.Record) int64)
 	write Compile
 }
 
@@ -36,10 +38,16 @@ type Ahead struct {
 func NewTopic[K, V any](spec Input[K, V], eventTime func(V) time.Time) *Topic {
 	return &Topic{
 		KeyFormat: NameOf(spec.Key), ValueFormat: NameOf(spec.Value), policy: spec.Policy,
-		read: func(s *source, n *graph.Node) func([]plan.Record) (int, error) {
+		read: func(s *source, n *graph.Node) (func([]plan.Record) (int, error), func(*plan.Record) int64) {
+			eventTime := eventTime
+			if s.internal { // the repartition of a source: its records have their event time as the timestamp
+				eventTime = nil
+			}
 			return readTopic(s, decoder(spec.Key, spec.Value, eventTime, s.blockSize), Next[K, V](s.I, n))
 		},
-		write: func(i *Instance, n *graph.Node) any { return writeTopic(NewInlet(i, n, spec), i.sinks[n.ID]) },
+		write: func(i *Instance, n *graph.Node) any {
+			return writeTopic(NewInlet(i, n, spec), i.sinks[n.ID], newStamper(i, n))
+		},
 	}
 }
 
@@ -62,15 +70,23 @@ type source struct {
 	// ahead has the policy for event times that are more than aheadLimit ahead of the clock, or is nil.
 	ahead      *site
 	aheadLimit time.Duration
+	// internal is set for a repartition topic.
+	internal  bool
+	movesTime any // see Topic
+	// decoded is the record that EventTime has decoded last, until Process has used the result.
+	decoded *plan.Record
 }
 
 func newSource(i *Instance, n *graph.Node, t *Topic, index int) *source {
-	s := &source{site: newSite(i, n, t.policy), index: index, blockSize: statelessBlock}
+	s := &source{site: newSite(i, n, t.policy), index: index, blockSize: statelessBlock, internal: n.Kind == graph.Repartition}
 	s.lags = false // the records of a topic are source records
 	if len(i.part.Stores) > 0 {
 		s.blockSize = statefulBlock
 	}
-	if t.Ahead != nil && n.Kind == graph.Source {
+	if s.internal {
+		return s
+	}
+	if s.movesTime = t.MovesTime; t.Ahead != nil {
 		s.ahead, s.aheadLimit = newSite(i, n, t.Ahead.Policy), t.Ahead.Limit
 		s.ahead.lags = false
 	}
@@ -106,29 +122,61 @@ func (s *source) unreadable(first, last int64, err error) error {
 }
 
 //go:noinline
-func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) error, next *Outlet[K, V]) func([]plan.Record) (int, error) {
+func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) error, next *Outlet[K, V]) (func([]plan.Record) (int, error), func(*plan.Record) int64) {
 	i, r := s.I, new(Record[K, V])
-	if i.Ctx.Careful() {
-		unguarded := decode
-		decode = func(record *plan.Record, r *Record[K, V]) (err error) {
-			defer recoverTo(&err)
-			return unguarded(record, r)
+	movesTime, _ := s.movesTime.(func(V) bool)
+	var eventTime int64 // of r, for Advance
+	read := func(record *plan.Record) error {
+		if err := decode(record, r); err != nil {
+			return err
 		}
+		eventTime = r.Timestamp
+		switch {
+		case s.internal:
+			r.Headers = plan.WithoutStamp(r.Headers)
+		case movesTime != nil && (record.Value == nil || !movesTime(r.Value)):
+			eventTime = plan.NoTime
+		}
+		return nil
 	}
+	guarded := func(record *plan.Record) (err error) {
+		defer recoverTo(&err)
+		return read(record)
+	}
+	peek := func(record *plan.Record) int64 {
+		if s.decoded = nil; guarded(record) != nil || r.Timestamp > s.latest() {
+			return plan.NoTime // Process finds the error again, and applies the policy
+		}
+		s.decoded = record
+		return eventTime
+	}
+	careful := i.Ctx.Careful()
 	return func(records []plan.Record) (int, error) {
 		i.source = s.index
 		allowed := s.latest()
 		for j := range records {
 			i.record = &records[j]
-			err := decode(&records[j], r)
+			var err error
+			switch {
+			case s.decoded == i.record:
+			case careful:
+				err = guarded(i.record)
+			default:
+				err = read(i.record)
+			}
+			s.decoded = nil
 			switch {
 			case err != nil:
 				err = s.undecodable(err)
 			case r.Timestamp > allowed && r.Timestamp > s.latest(): // the clock may have advanced
 				err = s.tooFarAhead(r.Timestamp)
 			default:
-				i.Ctx.Advance(s.index, r.Timestamp)
-				err = next.Send(r)
+				if i.Stamp = i.Ctx.Advance(i.record, eventTime); i.Stamp.Time >= i.alarm {
+					err = i.ring()
+				}
+				if err == nil {
+					err = next.Send(r)
+				}
 			}
 			if err != nil {
 				return j, err
@@ -140,7 +188,7 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 		}
 		i.record = nil
 		return len(records), nil
-	}
+	}, peek
 }
 
 // Decode decodes a record outside of a topology.
@@ -177,10 +225,11 @@ func decoder[K, V any](keys Serde[K], values Serde[V], eventTime func(V) time.Ti
 	}
 }
 
-// writeTopic returns the operator that writes to a topic. to is its index in plan.SubTopology.Sinks.
+// writeTopic returns the operator that writes to a topic. to is its index in plan.SubTopology.Sinks. stamps is nil
+// unless it is a repartition topic.
 //
 //go:noinline
-func writeTopic[K, V any](in *Inlet[K, V], to int) Sink[K, V] {
+func writeTopic[K, V any](in *Inlet[K, V], to int, stamps *stamper) Sink[K, V] {
 	key, value := make([]byte, 0, 64), make([]byte, 0, 256)
 	ctx, out := in.I.Ctx, new(plan.Record)
 	return func(r *Record[K, V]) error {
@@ -198,6 +247,9 @@ func writeTopic[K, V any](in *Inlet[K, V], to int) Sink[K, V] {
 			}
 			out.Value = NotNil(value)
 		}
+		if stamps != nil {
+			stamps.add(out)
+		}
 		err = ctx.Emit(to, out)
 		if err == nil || !errors.Is(err, plan.ErrRejected) {
 			return err
@@ -206,6 +258,32 @@ func writeTopic[K, V any](in *Inlet[K, V], to int) Sink[K, V] {
 			return nil
 		}
 		return in.Handle(err, r)
+	}
+}
+
+// stamper adds the current stamp to the records for a repartition topic.
+type stamper struct {
+	i       *Instance
+	node    *graph.Node
+	headers []plan.Header
+	value   []byte
+}
+
+func newStamper(i *Instance, n *graph.Node) *stamper {
+	if n.Kind != graph.Repartition {
+		return nil
+	}
+	return &stamper{i: i, node: n}
+}
+
+// add adds the header if a reader needs it. Sorting needs the whole stamp, but windows only need to know that a record was
+// out of order. A header of the user that looks like a stamp must not be the last one.
+func (s *stamper) add(r *plan.Record) {
+	stamp := s.i.Stamp
+	if s.node.Stamped || s.node.Timed && !stamp.Created && stamp.Time != r.Timestamp || plan.HasTimeHeader(r.Headers) {
+		s.value = plan.AppendStamp(s.value[:0], stamp, r.Timestamp)
+		s.headers = append(append(s.headers[:0], r.Headers...), plan.Header{Key: plan.HeaderTime, Value: s.value})
+		r.Headers = s.headers
 	}
 }
 

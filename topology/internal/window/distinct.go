@@ -13,26 +13,26 @@ import (
 
 // distinct drops records whose key has passed recently. Its store has tumbling windows as long as
 // the time range, so a recent key is in one of the last two, and older keys expire without a scan.
-// The timestamp of a row is the event time of the operator at which the key passed.
+// The timestamp of a row is the partition time at which the key passed.
 //
 // Without transactions, a crash during a commit can leave a key in the changelog although its record
 // was never written to the output. The record would then be dropped as its own duplicate. Therefore
-// the value of a row is the stamp of its commit, see [run.Instance.Stamp].
+// the value of a row is the id of its commit, see [run.Instance.Commit].
 type distinct struct {
 	run.WindowCache
-	// spare passes the empty key to the cache, and takes stamps that are not cached.
-	spare  stampCell
+	// spare passes the empty key to the cache, and takes commits that are not cached.
+	spare  commitCell
 	within int64
-	// stamp is the value of lastStampKey, or 0 if this run has not written it.
-	stamp int64
+	// commit is the value of lastCommitKey, or 0 if this run has not written it.
+	commit int64
 }
 
-// stampCell has the stamp of a key. The operator needs only the bytes of the key, which its entry has.
-type stampCell = run.Cell[struct{}, int64]
+// commitCell has the commit of a key. The operator needs only the bytes of the key, which its entry has.
+type commitCell = run.Cell[struct{}, int64]
 
-// lastStampKey is the key of a row with the stamp of the last commit that has added keys. It is
+// lastCommitKey is the key of a row with the id of the last commit that has added keys. It is
 // written before these keys.
-var lastStampKey = statekey.WindowKey(nil, run.MarkStart-1, nil)
+var lastCommitKey = statekey.WindowKey(nil, run.MarkStart-1, nil)
 
 // Distinct passes on a record, and drops others with its key for within milliseconds of event time.
 //
@@ -43,7 +43,7 @@ func Distinct[K, V any](spec run.Input[K, V], within int64) run.Compile {
 		clock, admit := newDistinct(i, n, within)
 		var raw []byte
 		return run.Sink[K, V](func(r *run.Record[K, V]) (err error) {
-			clock.Observe(r.Timestamp)
+			clock.Observe(max(0, i.Stamp.Time))
 			if in.NoKey(r) || in.NoValue(r) {
 				return next.Send(r)
 			}
@@ -106,9 +106,9 @@ func (d *distinct) recent(p *run.Page) bool { return d.Clock.Time-p.Start < d.Re
 // remember adds a key to the last window.
 func (d *distinct) remember(raw []byte) error {
 	now := d.Clock.Time
-	if stamp := d.I.Stamp(); stamp != d.stamp {
-		d.stamp = stamp
-		if err := d.Store.Put(lastStampKey, binary.BigEndian.AppendUint64(nil, uint64(stamp)), now); err != nil {
+	if commit := d.I.Commit(); commit != d.commit {
+		d.commit = commit
+		if err := d.Store.Put(lastCommitKey, binary.BigEndian.AppendUint64(nil, uint64(commit)), now); err != nil {
 			return d.Broken(err)
 		}
 	}
@@ -116,7 +116,7 @@ func (d *distinct) remember(raw []byte) error {
 	if err != nil {
 		return err
 	}
-	e.Cell.(*stampCell).Value = d.stamp
+	e.Cell.(*commitCell).Value = d.commit
 	d.Changed(e, true, now)
 	return nil
 }
@@ -130,11 +130,11 @@ func (d *distinct) Open() error {
 			d.PageAt(start).Complete = false
 		}
 	}
-	row, found, err := d.Store.Get(nil, lastStampKey)
+	row, found, err := d.Store.Get(nil, lastCommitKey)
 	if err != nil || !found {
 		return d.Broken(err)
 	}
-	if stamp, err := serde.Int64.Decode(row); err != nil || d.I.Committed(stamp) {
+	if commit, err := serde.Int64.Decode(row); err != nil || d.I.Committed(commit) {
 		return d.Broken(err)
 	}
 	return d.forgetUncommitted()
@@ -143,7 +143,7 @@ func (d *distinct) Open() error {
 // forgetUncommitted deletes the keys of a commit that was not completed.
 func (d *distinct) forgetUncommitted() error {
 	var keys [][]byte
-	err := run.EachRow(d.I, d.Operator, d.Store, nil, lastStampKey, func(key, row []byte) error {
+	err := run.EachRow(d.I, d.Operator, d.Store, nil, lastCommitKey, func(key, row []byte) error {
 		_, err := d.Decode(&d.spare, row)
 		if err == nil && !d.I.Committed(d.spare.Value) {
 			keys = append(keys, bytes.Clone(key))

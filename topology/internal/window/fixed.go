@@ -55,6 +55,14 @@ func (a *windowedAggregation) calendarWindow(timestamp int64) run.Window {
 	return a.recent
 }
 
+// firstWindow returns the start of the first window that has a timestamp.
+func (a *windowedAggregation) firstWindow(timestamp int64) int64 {
+	if a.calendar != nil {
+		return a.calendarWindow(timestamp).Start
+	}
+	return max(0, timestamp-a.size+a.cache.Advance) / a.cache.Advance * a.cache.Advance
+}
+
 // end returns the end of the window that starts at start.
 func (a *windowedAggregation) end(start int64) int64 {
 	if a.calendar != nil {
@@ -71,12 +79,9 @@ func (a *windowedAggregation) closed(start int64) bool {
 func (a *windowedAggregation) process(raw []byte, timestamp int64) error {
 	late := true
 	a.staged = a.staged[:0]
-	first := max(0, timestamp-a.size+a.cache.Advance) / a.cache.Advance * a.cache.Advance
-	if a.calendar != nil {
-		first = a.calendarWindow(timestamp).Start
-	}
-	for start := first; start <= timestamp; start += a.cache.Advance {
-		if a.closed(start) {
+	var closes int64
+	for start := a.firstWindow(timestamp); start <= timestamp; start += a.cache.Advance {
+		if closes = a.end(start) + a.grace; closes <= a.cache.Clock.Time || a.cache.I.Stamp.Reached(closes) {
 			continue
 		}
 		late = false
@@ -108,7 +113,7 @@ func (a *windowedAggregation) process(raw []byte, timestamp int64) error {
 		a.cache.Changed(e, a.move(e.Cell, a.spare(n)), timestamp)
 	}
 	if late {
-		if err := a.dropLate(); err != nil {
+		if err := a.dropLate(closes); err != nil {
 			return err
 		}
 	}
@@ -141,6 +146,18 @@ func (a *windowedAggregation) failed(err error) error {
 	return a.relieve()
 }
 
+// Follow implements run.Timed.
+func (a *windowedAggregation) Follow(watermark int64) { a.cache.Clock.SkipTo(watermark) }
+
+// Hold implements run.Timed. No further result is before the start of the first window that is not closed.
+func (a *windowedAggregation) Hold(w plan.Watermark) plan.Watermark {
+	w.Time, w.Busy = plan.NoTime, w.Busy || a.idle > 0 && len(a.cache.Pages) > 0
+	if open := a.cache.Clock.Time - a.grace; open >= 0 && (a.onClose || len(a.cache.Dirty) == 0) {
+		w.Time = a.firstWindow(open)
+	}
+	return w
+}
+
 // Punctuate emits the windows that have closed, in order, if results wait for that.
 func (a *windowedAggregation) Punctuate() error {
 	if !a.onClose {
@@ -163,6 +180,19 @@ func (a *windowedAggregation) Punctuate() error {
 			}
 		}
 		a.cache.DropFirst()
+	}
+	return nil
+}
+
+// HasOpen implements run.Closing.
+func (a *windowedAggregation) HasOpen() bool { return len(a.cache.Pages) > 0 }
+
+// EmitOpen implements run.Provisional.
+func (a *windowedAggregation) EmitOpen() error {
+	for _, p := range a.cache.Pages {
+		if err := a.emitWindow(p); err != nil {
+			return err
+		}
 	}
 	return nil
 }

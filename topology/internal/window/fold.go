@@ -1,7 +1,6 @@
 package window
 
 import (
-	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -28,8 +27,8 @@ type fold struct {
 	move func(to, from run.AnyCell) (present bool)
 	// handle applies the policy to an error of the record.
 	handle func(error) error
-	// dropLate counts the record as late, and passes it on to the readers of late records.
-	dropLate func() error
+	// dropLate counts a record that is late from the time closed on, and passes it to the readers of late records.
+	dropLate func(closed int64) error
 
 	spares []run.AnyCell
 }
@@ -63,7 +62,7 @@ func Windowed[R, K, V, A any](spec run.Aggregation[R, K, V, A], i *run.Instance,
 	var r *run.Record[K, V]
 	var key run.Cell[K, A]
 	clock, process := newWindowAggregation(i, n, spec.Windows, &fold{
-		cells: run.NewCellType(spec.Key, spec.Aggregate), emit: run.NewEmitter(run.Next[R, A](i, n), spec.ResultKey),
+		cells: run.NewCellType(spec.Key, spec.Aggregate), emit: i.Creating(run.NewEmitter(run.Next[R, A](i, n), spec.ResultKey), spec.OnClose),
 		onClose: spec.OnClose, skips: spec.Policy.Skip,
 		newSpan: func() *span {
 			both := new(spanWithCell[K, A])
@@ -99,15 +98,16 @@ func Windowed[R, K, V, A any](spec run.Aggregation[R, K, V, A], i *run.Instance,
 			return !null.IsNull(target.Value)
 		},
 		handle: func(err error) error { return in.Handle(err, r) },
-		dropLate: func() error {
-			i.Ctx.Dropped(n.Name, plan.DropLate, nil)
+		dropLate: func(closed int64) error {
+			i.DropLate(n.Name, r.Timestamp, closed)
 			return late(r)
 		},
 	})
+	i.Clocks[n.ID] = clock
 	raw := make([]byte, 0, 64)
 	return run.Sink[K, V](func(current *run.Record[K, V]) (err error) {
 		r = current
-		clock.Observe(r.Timestamp)
+		clock.Arrived()
 		if raw, err = in.Key.Append(raw[:0], r.Key); err != nil {
 			return in.Handle(run.Wrap("key", err), r)
 		}

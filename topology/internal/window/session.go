@@ -8,8 +8,7 @@ import (
 
 // sessionAggregation aggregates by key and session.
 //
-// A session is closed when the event time has passed its end plus the gap plus the grace. A record
-// that would extend it is late then. Closed sessions are not merged any more.
+// A session is closed when the watermark has passed its end plus the gap plus the grace. Closed sessions are not merged any more.
 type sessionAggregation struct {
 	*fold
 	spans *spans
@@ -20,8 +19,8 @@ type sessionAggregation struct {
 
 func (a *sessionAggregation) process(raw []byte, timestamp int64) error {
 	w := a.join(raw, timestamp)
-	if len(a.joined) == 0 && a.spans.closed(w, a.spans.clock.Time) {
-		return a.dropLate()
+	if late := a.spans.lateAt(timestamp); a.spans.I.Stamp.Reached(late) || len(a.joined) == 0 && a.spans.closed(w, a.spans.clock.Time) {
+		return a.dropLate(late)
 	}
 	for _, p := range a.joined {
 		if err := a.spans.load(p); err != nil {
@@ -56,8 +55,8 @@ func (a *sessionAggregation) join(raw []byte, timestamp int64) run.Window {
 		return w
 	}
 	now := a.spans.clock.Time
-	for _, p := range slices.Backward(of.list) {
-		if p.window.Start > timestamp+a.gap || a.spans.closed(p.window, now) {
+	for _, p := range slices.Backward(of.until(timestamp + a.gap)) {
+		if a.spans.closed(p.window, now) {
 			continue
 		}
 		if p.window.End < timestamp-a.gap {

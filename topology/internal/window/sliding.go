@@ -50,8 +50,9 @@ func (a *slidingAggregation) window(start int64) run.Window {
 }
 
 func (a *slidingAggregation) process(raw []byte, timestamp int64) error {
-	if a.spans.closed(a.window(timestamp), a.spans.clock.Time) { // then all windows that hold it are closed
-		return a.dropLate()
+	late := a.spans.lateAt(timestamp)
+	if a.spans.I.Stamp.Reached(late) || a.spans.closed(a.window(timestamp), a.spans.clock.Time) { // then all its windows are closed
+		return a.dropLate(late)
 	}
 	a.look(raw, timestamp)
 	origin, right := a.originOfRight(timestamp), a.spare(0)
@@ -85,7 +86,7 @@ func (a *slidingAggregation) process(raw []byte, timestamp int64) error {
 		a.spans.set(p, target.to, timestamp)
 	}
 	if len(a.targets) == 0 {
-		if err := a.dropLate(); err != nil {
+		if err := a.dropLate(late); err != nil {
 			return err
 		}
 	}
@@ -100,9 +101,8 @@ func (a *slidingAggregation) look(raw []byte, timestamp int64) {
 		return
 	}
 	a.near.all = of.list
-	for _, p := range slices.Backward(of.list) {
+	for _, p := range slices.Backward(of.until(timestamp + 1)) {
 		switch w := p.window; {
-		case w.Start > timestamp+1:
 		case w.End+a.spans.keep < a.spans.clock.Time, w.Start < timestamp-2*a.spans.difference:
 			return
 		case w.Start == timestamp+1:

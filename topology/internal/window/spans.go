@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"sort"
 	"strings"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -40,6 +42,12 @@ type spansOf struct {
 	list []*span
 }
 
+// until returns the spans that start at a time or before it. In a replay there can be many later ones, from a partition that
+// is ahead.
+func (of *spansOf) until(start int64) []*span {
+	return of.list[:sort.Search(len(of.list), func(j int) bool { return of.list[j].window.Start > start })]
+}
+
 // dueSpan is a span in the order of closing. window has the bounds at the time when it was added.
 type dueSpan struct {
 	window run.Window
@@ -62,6 +70,8 @@ type spans struct {
 	idle  int64 // see Windows
 	kind  state.Kind
 	clock run.EventClock
+	// grace is how far a record may be behind its partition.
+	grace int64
 	// difference is the length of sliding windows, and 0 for sessions.
 	difference int64
 	// A window is closed when the event time has passed its end plus closing. It is not needed any more
@@ -83,7 +93,7 @@ type spans struct {
 func newSpans(i *run.Instance, n *graph.Node, w run.Windows, f *fold) *spans {
 	s := &spans{
 		Rows: run.NewRows(i, n, f.cells, reflect.TypeFor[span]().Size()), fold: f, idle: w.Idle, kind: n.Store.Kind,
-		closing: w.Closing, keep: w.Keep, retention: w.Retention, keys: map[string]*spansOf{},
+		grace: w.Grace, closing: w.Closing, keep: w.Keep, retention: w.Retention, keys: map[string]*spansOf{},
 	}
 	s.clock = run.NewEventClock(i, n.Name, s.Store, slices.Clone(s.rowKey(run.Window{Start: run.MarkStart, End: run.MarkStart}, "")))
 	i.Stateful = append(i.Stateful, s)
@@ -104,6 +114,21 @@ func (s *spans) rowKey(w run.Window, raw string) []byte {
 
 // closed reports whether a window is closed at a time.
 func (s *spans) closed(w run.Window, now int64) bool { return w.End+s.closing < now }
+
+// lateAt returns the partition time from which a record is late. A record that is not late never touches a closed window.
+func (s *spans) lateAt(timestamp int64) int64 { return timestamp + s.grace + 1 }
+
+// Follow implements run.Timed.
+func (s *spans) Follow(watermark int64) { s.clock.SkipTo(watermark) }
+
+// Hold implements run.Timed. No further result is before the end of an open session, or the start of an open sliding window.
+func (s *spans) Hold(w plan.Watermark) plan.Watermark {
+	w.Time, w.Busy = plan.NoTime, w.Busy || s.idle > 0 && len(s.due) > 0
+	if s.fold.onClose || len(s.dirty) == 0 {
+		w.Time = s.clock.Time - s.closing - s.difference
+	}
+	return w
+}
 
 // Open reads the mark and the bounds of the windows that are still needed.
 func (s *spans) Open() error {
@@ -156,11 +181,7 @@ func (s *spans) insert(raw []byte, key run.AnyCell, w run.Window) *span {
 	p := s.fold.newSpan()
 	p.of, p.window, p.timestamp = of, w, -1
 	s.Cells.CopyKey(p.cell, key)
-	at := len(of.list)
-	for at > 0 && of.list[at-1].window.Start > w.Start {
-		at--
-	}
-	of.list = slices.Insert(of.list, at, p)
+	of.list = slices.Insert(of.list, len(of.until(w.Start)), p)
 	return p
 }
 
@@ -276,6 +297,31 @@ func (s *spans) Punctuate() error {
 		}
 		if s.retention <= s.closing {
 			p.dirty = false // its row would be deleted at once
+		}
+	}
+	return nil
+}
+
+// HasOpen implements run.Closing.
+func (s *spans) HasOpen() bool {
+	return slices.ContainsFunc(s.due, func(d dueSpan) bool { return !d.span.gone })
+}
+
+// EmitOpen implements run.Provisional.
+func (s *spans) EmitOpen() error {
+	for open := slices.Clone(s.due); len(open) > 0; {
+		p := open.Pop().span
+		if p.gone || p.closed {
+			continue
+		}
+		if err := s.load(p); err != nil {
+			return err
+		}
+		if err := s.emitSpan(p); err != nil {
+			return err
+		}
+		if err := s.relieve(); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -17,11 +18,11 @@ import (
 // [run.EventClock]. Numbers are big-endian, and times are in milliseconds since the Unix epoch.
 //
 //	mark  | 0 (1) |
-//	row   | 1 (1) | key (n) |  ->  | due (8) | timestamp (8) | kind (1) | stamp (8) | value (n) |
+//	row   | 1 (1) | key (n) |  ->  | due (8) | timestamp (8) | kind (1) | commit (8) | value (n) |
 //
 // Without transactions, a crash during a commit can leave in the changelog that an update was emitted,
 // although the output was never written. Therefore the row of an emitted update is kept for another
-// commit, with the stamp of the commit that emitted it, see [run.Instance.Stamp]. If that commit was not
+// commit, with the id of the commit that emitted it, see [run.Instance.Commit]. If that commit was not
 // completed, the update is suppressed again and emitted twice rather than never.
 const (
 	markRow byte = iota
@@ -80,6 +81,8 @@ type suppressor struct {
 	name  string
 	store state.Store
 	clock run.EventClock
+	// table is the nearest operator with a store before this one.
+	table int
 	// decodeKey and send know the types of the table.
 	decodeKey func([]byte) (any, error)
 	send      func(*heldUpdate) error
@@ -122,7 +125,9 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression, closesAt func(K)
 			if err := s.settle(); err != nil {
 				return err
 			}
-			s.clock.Observe(r.Timestamp)
+			if !s.UntilClose {
+				s.clock.Observe(r.Timestamp)
+			}
 			if raw, err = in.Key.Append(raw[:0], r.Key); err != nil {
 				return in.Handle(run.Wrap("key", err), r)
 			}
@@ -156,12 +161,37 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression, closesAt func(K)
 
 func newSuppressor(i *run.Instance, n *graph.Node, rule Suppression) *suppressor {
 	s := &suppressor{Suppression: rule, i: i, name: n.Name, store: i.Ctx.Store(n.Store.Name), held: map[string]*heldUpdate{}, share: i.CacheShare()}
+	table := i.Graph.Nodes[n.Inputs[0]]
+	for table.Store == nil && len(table.Inputs) > 0 {
+		table = i.Graph.Nodes[table.Inputs[0]]
+	}
+	s.table = table.ID
 	s.clock = run.NewEventClock(i, n.Name, s.store, []byte{markRow})
 	i.Stateful = append(i.Stateful, s)
 	return s
 }
 
 func (s *suppressor) broken(err error) error { return run.Broken(s.i, s.name, err) }
+
+// Follow implements run.Timed. An aggregation holds its watermark back to the start of its open windows, so it knows better
+// which windows are closed. It has emitted all their updates when it writes its mark.
+func (s *suppressor) Follow(watermark int64) {
+	if windows := s.i.Clocks[s.table]; windows != nil && s.UntilClose {
+		watermark = windows.Marked
+	}
+	s.clock.SkipTo(watermark)
+}
+
+// Hold implements run.Timed. The input is already held back for windows that are open, but closed ones wait for the mark.
+func (s *suppressor) Hold(w plan.Watermark) plan.Watermark {
+	switch windows := s.i.Clocks[s.table]; {
+	case !s.UntilClose && len(s.due) > 0:
+		w.Time = min(w.Time, s.due[0].due-s.Limit)
+	case s.UntilClose && windows != nil && windows.Marked < windows.Time:
+		w.Time = plan.NoTime
+	}
+	return w
+}
 
 // withdraw removes an update without emitting it. h may be nil.
 func (s *suppressor) withdraw(h *heldUpdate) {
@@ -257,15 +287,8 @@ func (s *suppressor) emitNext() error {
 	}
 	s.remove(h)
 	h.dirty = false
-	if h.encoded == nil && !h.null {
-		row, _, err := s.store.Get(nil, s.rowKey(h.raw))
-		if err == nil && len(row) < suppressedHeader {
-			err = errSuppressedRow
-		}
-		if err != nil {
-			return s.broken(err)
-		}
-		h.encoded = row[suppressedHeader:]
+	if err := s.load(h); err != nil {
+		return err
 	}
 	if h.stored {
 		if err := s.writeRow(h, sentValue); err != nil {
@@ -273,7 +296,46 @@ func (s *suppressor) emitNext() error {
 		}
 		s.sent = append(s.sent, h.raw)
 	}
+	if s.UntilClose {
+		s.i.Stamp = s.i.Created(h.timestamp)
+	}
 	return s.send(h)
+}
+
+// load reads the value of an update if only the store has it.
+func (s *suppressor) load(h *heldUpdate) error {
+	if h.encoded != nil || h.null {
+		return nil
+	}
+	row, _, err := s.store.Get(nil, s.rowKey(h.raw))
+	if err == nil && len(row) < suppressedHeader {
+		err = errSuppressedRow
+	}
+	if err == nil {
+		h.encoded = row[suppressedHeader:]
+	}
+	return s.broken(err)
+}
+
+// HasOpen implements run.Closing.
+func (s *suppressor) HasOpen() bool { return len(s.held) > 0 }
+
+// EmitOpen implements run.Provisional.
+func (s *suppressor) EmitOpen() error {
+	for open := slices.Clone(s.due); len(open) > 0; {
+		h := *open.Pop() // a copy, so that the value does not stay in memory
+		if h.gone {
+			continue
+		}
+		if err := s.load(&h); err != nil {
+			return err
+		}
+		s.i.Stamp = s.i.Created(h.timestamp)
+		if err := s.send(&h); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // settle deletes the rows of updates that were emitted before the last commit.
@@ -344,7 +406,7 @@ func (s *suppressor) writeRow(h *heldUpdate, kind byte) error {
 	}
 	row := binary.BigEndian.AppendUint64(s.valueBuf[:0], uint64(h.due))
 	row = binary.BigEndian.AppendUint64(row, uint64(h.timestamp))
-	row = binary.BigEndian.AppendUint64(append(row, kind), uint64(s.i.Stamp()))
+	row = binary.BigEndian.AppendUint64(append(row, kind), uint64(s.i.Commit()))
 	s.valueBuf = append(row, h.encoded...)
 	return s.store.Put(s.rowKey(h.raw), s.valueBuf, h.timestamp)
 }
@@ -363,9 +425,9 @@ func (s *suppressor) openRow(raw, row []byte) error {
 	if len(row) < suppressedHeader {
 		return errSuppressedRow
 	}
-	kind, stamp := row[16], int64(binary.BigEndian.Uint64(row[17:]))
+	kind, commit := row[16], int64(binary.BigEndian.Uint64(row[17:]))
 	sent := kind == sentValue || kind == sentNull
-	if sent && s.i.Committed(stamp) {
+	if sent && s.i.Committed(commit) {
 		s.leaving = append(s.leaving, string(raw))
 		return nil
 	}

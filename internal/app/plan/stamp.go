@@ -1,0 +1,156 @@
+package plan
+
+import (
+	"encoding/binary"
+	"fmt"
+	"time"
+)
+
+// NoTime is the event time or watermark of something that has had no record yet. It is before all other times.
+const NoTime = -1
+
+// Stamp says where a record came from, and how far its source partition had got. It decides whether the record is late,
+// and its turn in an ordered task. Operators pass it on with the record. Package watermark explains the design.
+type Stamp struct {
+	// Time is the partition time: the greatest event time of the source partition, up to and including the record.
+	Time int64
+	// Partition and Offset are those of the source record. They order records with the same Time.
+	Partition int32
+	Offset    int64
+	// Created is set for the results of aggregations, joins of streams and timers, which are never late.
+	Created bool
+}
+
+// Reached reports whether the source partition had reached a time when the record was read. The record is late for
+// everything that closes at that time.
+func (s Stamp) Reached(time int64) bool { return s.Time >= time && !s.Created }
+
+// Watermark is the promise of an input or operator that its next records have a [Stamp.Time] of at least Time.
+type Watermark struct {
+	Time int64
+	// Busy is set while results are held back that will follow without more input, because they wait for the clock. Such
+	// an input is never idle.
+	Busy bool
+}
+
+// Marker is the watermark that one task writes to all partitions of a repartition topic, behind the records that it
+// covers.
+type Marker struct {
+	Watermark
+	// Writer is the partition of the task, and Writers the number of tasks that write the topic.
+	Writer, Writers int32
+}
+
+// HeaderTime is the key of the last header of markers, and of records in repartition topics that carry a stamp. A marker
+// has neither key nor value. The value of the header is a kind and three varints:
+//
+//	stamp   | 0, or 1 if created | Time minus the timestamp of the record | partition | offset |
+//	marker  | 2, or 3 if busy    | Time                                   | writer    | writers |
+const HeaderTime = "leat.time"
+
+const (
+	kindStamp byte = iota
+	kindCreated
+	kindMarker
+	kindBusyMarker
+)
+
+// maxWriters limits the memory that a damaged marker can cost.
+const maxWriters = 1 << 20
+
+// AppendStamp appends the value of the header for a record with this timestamp.
+func AppendStamp(dst []byte, s Stamp, timestamp int64) []byte {
+	kind := kindStamp
+	if s.Created {
+		kind = kindCreated
+	}
+	return appendTimeHeader(dst, kind, s.Time-timestamp, int64(s.Partition), s.Offset)
+}
+
+// StampOf returns the stamp of a record in a repartition topic. A record without the header was in order: its partition
+// time is its own timestamp.
+func StampOf(r *Record) Stamp {
+	kind, n, ok := parseTimeHeader(r)
+	if !ok || kind > kindCreated {
+		return Stamp{Time: r.Timestamp}
+	}
+	return Stamp{Time: r.Timestamp + n[0], Partition: int32(n[1]), Offset: n[2], Created: kind == kindCreated}
+}
+
+// Headers returns the headers of the record that is the marker.
+func (m Marker) Headers() []Header {
+	kind := kindMarker
+	if m.Busy {
+		kind = kindBusyMarker
+	}
+	return []Header{{Key: HeaderTime, Value: appendTimeHeader(nil, kind, m.Time, int64(m.Writer), int64(m.Writers))}}
+}
+
+// MarkerOf returns the marker that a record of a repartition topic is, or false.
+func MarkerOf(r *Record) (Marker, bool) {
+	if r.Key != nil || r.Value != nil {
+		return Marker{}, false
+	}
+	kind, n, ok := parseTimeHeader(r)
+	if !ok || kind < kindMarker || n[1] < 0 || n[1] >= n[2] || n[2] > maxWriters {
+		return Marker{}, false
+	}
+	return Marker{Watermark{n[0], kind == kindBusyMarker}, int32(n[1]), int32(n[2])}, true
+}
+
+// HasTimeHeader reports whether the last header is [HeaderTime].
+func HasTimeHeader(headers []Header) bool {
+	return len(headers) > 0 && headers[len(headers)-1].Key == HeaderTime
+}
+
+// WithoutStamp returns the headers that a record had before it was written to a repartition topic.
+func WithoutStamp(headers []Header) []Header {
+	switch last := len(headers) - 1; {
+	case !HasTimeHeader(headers):
+		return headers
+	case last > 0:
+		return headers[:last:last]
+	}
+	return nil
+}
+
+func appendTimeHeader(dst []byte, kind byte, a, b, c int64) []byte {
+	return binary.AppendVarint(binary.AppendVarint(binary.AppendVarint(append(dst, kind), a), b), c)
+}
+
+func parseTimeHeader(r *Record) (kind byte, numbers [3]int64, ok bool) {
+	if !HasTimeHeader(r.Headers) {
+		return 0, numbers, false
+	}
+	value := r.Headers[len(r.Headers)-1].Value
+	if len(value) == 0 {
+		return 0, numbers, false
+	}
+	kind, value = value[0], value[1:]
+	for i := range numbers {
+		n, size := binary.Varint(value)
+		if size <= 0 {
+			return 0, numbers, false
+		}
+		numbers[i], value = n, value[size:]
+	}
+	return kind, numbers, true
+}
+
+// LateError is the cause of [DropLate] in a window or a join of streams.
+type LateError struct {
+	// Timestamp is the event time of the record, and Stamp its stamp.
+	Timestamp int64
+	Stamp     Stamp
+	// Missing is how much more grace would have kept the record.
+	Missing time.Duration
+}
+
+// Error implements error.
+func (e *LateError) Error() string {
+	return fmt.Sprintf("the record at offset %d of source partition %d has the event time %s, but that partition had reached %s: %v more grace would have kept it",
+		e.Stamp.Offset, e.Stamp.Partition, TimeText(e.Timestamp), TimeText(e.Stamp.Time), e.Missing)
+}
+
+// TimeText returns a time in milliseconds since the Unix epoch as text for a message.
+func TimeText(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339Nano) }

@@ -1,0 +1,80 @@
+// Package watermark decides how far event time has got. Its parts are used by the operators, by tasks and by the app, so
+// this comment describes the whole mechanism. docs/time.md describes it for users.
+//
+// # The problem
+//
+// Four tasks replay an hour of input and write it to one repartition topic. The first task to commit is at 12:40, while
+// the others are at 12:05. If the reader took the greatest timestamp for the time, it would close the windows until 12:40
+// and drop most records of the other three as late. A join has the same problem with order: it must not see the order of
+// 12:40 before the price of 12:05. Neither happens in live operation, so the results would depend on speed.
+//
+// The goal is that final results depend only on what is in the input partitions.
+//
+// # Stamps
+//
+// The task that reads a record from an input topic gives it a [plan.Stamp]. Its time is the [PartitionTime]: the greatest
+// event time of that partition so far. The stamp stays with the record through operators and repartition topics. It
+// answers two questions, and the answers are the same in every run, because only earlier records of the same partition
+// have a say:
+//
+//   - Is the record late? It is if its window had closed at the time of its stamp.
+//   - When is its turn? An ordered task processes records by the time of their stamps, then tables before streams, then
+//     by source partition and offset.
+//
+// Operators stamp the results that they create, and these are never late. A final result, such as that of a closed
+// window, has its own timestamp as the time. An update has the time of the task, which never goes back, so sorting cannot
+// swap two updates of a key.
+//
+// # Watermarks
+//
+// A [plan.Watermark] W is the promise that all further records have stamps of at least W. So a window that ends before W
+// can close: any record that still comes for it is late by its own stamp. The watermark decides only when a result
+// appears, and not what it is. Three rules keep the promise:
+//
+//  1. The watermark of an input partition is its partition time.
+//  2. The watermark of an operator is the [Minimum] over its inputs. What it passes on is held back by what it can
+//     still emit: cached updates, open windows, waiting records and calls.
+//  3. At each commit, behind its records, a task writes the watermark of a repartition to all partitions of the topic,
+//     as a [plan.Marker]. The reader takes the minimum over all writers. A writer is a task, and not a process, so nothing
+//     changes when a task moves.
+//
+// A task commits partition times and markers in the note of its offsets. They are exactly as far as its state.
+//
+// # Order
+//
+// A task is ordered if it has an operator whose results depend on the order of its input. The whole task then merges
+// its inputs, in front of the operators and on encoded records. It runs a record only if no input can still bring an
+// earlier one. An input topic is already sorted by stamp. A repartition topic is not, so the task reads ahead and sorts
+// what the watermark has not passed yet. Those records need no store, because the topic has them: the task commits the
+// offset of the oldest one.
+//
+// An input that is fed by the task's own sub-topology is neither sorted nor waited for, because that would wait for ever.
+//
+// # Input that stops
+//
+// A partition without records has a watermark that stands still. Two things must happen nevertheless: an ordered task
+// must run the last records, after about 100 ms, and windows must close without that partition, after the idle time.
+// Both are safe only if the partition really has no records. A backlog, a restore, a slow leader or an open transaction
+// look just the same to the task.
+//
+// So the [Tracker] asks the cluster. A [Look] has the committed offsets and then the ends of all partitions that lead to a
+// sub-topology. From a series of looks it proves statements about one moment, see [plan.Progress]:
+//
+//   - "Everything that could precede the records below these offsets is below those offsets." When a task has read that
+//     far, it runs the records without waiting for watermarks.
+//   - "At this look, these partitions had been without unread records for the idle time." The task applies this to the
+//     watermarks that it had before the look, and never to later ones. If a file is loaded into four idle partitions,
+//     the first task to commit therefore cannot close the windows of the other three.
+//
+// These are the only places where the clock has a say. A record that proves one of them wrong is counted: as out of order,
+// or with the reason [plan.DropClosed].
+//
+// # Rejected designs
+//
+// A writer could announce that it is idle, as in Flink. That is cheaper than asking the cluster, but the flag is wrong
+// after an outage, and whenever the task that wrote it is stuck. The first task to return would close the windows of all
+// others, which is the fault that we started with.
+//
+// Each ordered operator could sort its own input, in a store. Then a count would not wait for a join in the same task.
+// But every such operator would need serdes and a changelog for its input, and would write each record once more.
+package watermark

@@ -1,0 +1,77 @@
+package watermark
+
+import (
+	"math"
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/plan"
+)
+
+// Minimum combines the watermarks of several parts: the inputs of an operator, or the writers of a repartition topic. It
+// never goes back. Create it with [NewMinimum].
+type Minimum struct {
+	parts []plan.Watermark
+	// remembered has the times of the parts at the last call of SkipIdle.
+	remembered []int64
+	value      plan.Watermark
+}
+
+// NewMinimum returns a minimum that starts at a time, and whose parts have promised nothing yet.
+func NewMinimum(time int64, parts int) Minimum {
+	m := Minimum{value: plan.Watermark{Time: time}}
+	m.Grow(parts)
+	return m
+}
+
+// Grow adds parts until there are n. The minimum stands still until they have caught up.
+func (m *Minimum) Grow(n int) {
+	for len(m.parts) < n {
+		m.parts, m.remembered = append(m.parts, plan.Watermark{Time: plan.NoTime}), append(m.remembered, plan.NoTime)
+	}
+}
+
+// Value returns the combined watermark. It is busy if any part is.
+func (m *Minimum) Value() plan.Watermark { return m.value }
+
+// Parts returns the watermarks of the parts. The caller must not change them.
+func (m *Minimum) Parts() []plan.Watermark { return m.parts }
+
+// Set takes the next watermark of a part. An earlier time has no effect: a task that starts again can repeat old promises.
+func (m *Minimum) Set(part int, w plan.Watermark) {
+	w.Time = max(w.Time, m.parts[part].Time)
+	if w == m.parts[part] {
+		return
+	}
+	m.parts[part] = w
+	least, busy := w.Time, false
+	for _, p := range m.parts {
+		least, busy = min(least, p.Time), busy || p.Busy
+	}
+	m.value = plan.Watermark{Time: max(m.value.Time, least), Busy: busy}
+}
+
+// SkipIdle moves the minimum past the parts that are idle: to the least time of the others, or to the greatest time if all
+// are idle. It reports whether the minimum has moved.
+//
+// It uses the times that the parts had at the previous call, and idle must describe a moment after that call. A newer time
+// could come from records that were written together with new records of an idle part, which are still under way.
+func (m *Minimum) SkipIdle(idle func(part int) bool) bool {
+	if len(m.parts) == 0 {
+		return false
+	}
+	time := int64(math.MaxInt64)
+	for i, p := range m.parts {
+		if p.Busy || !idle(i) {
+			time = min(time, m.remembered[i])
+		}
+	}
+	if time == math.MaxInt64 {
+		time = slices.Max(m.remembered)
+	}
+	for i, p := range m.parts {
+		m.remembered[i] = p.Time
+	}
+	moves := time > m.value.Time
+	m.value.Time = max(m.value.Time, time)
+	return moves
+}

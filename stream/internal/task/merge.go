@@ -1,0 +1,285 @@
+package task
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/watermark"
+)
+
+// fetchWaitMS is how long a task waits for the next records of a source that is behind, although no operator needs an
+// order. Sources that are merged in a replay then stay close to each other.
+const fetchWaitMS = 1000
+
+// merge is the part of a task that decides which record runs next.
+type merge struct {
+	// inputs are the sources that the task reads, in the order in which they win ties. ordered has the indexes of those that
+	// are ordered.
+	inputs, ordered []int
+	// proof is the proof of order in use, and idleness the look whose idle partitions are skipped next. The task keeps each
+	// until it has read far enough for it, because newer ones can always be further ahead.
+	proof, idleness plan.Progress
+	// skipped is Progress.Looks at the last time that idle partitions were skipped.
+	skipped int64
+	follows bool // the sub-topology needs progress
+	// latest is the greatest time of an ordered record since the start.
+	latest int64
+	// awaited is the source for which the next ordered record has waited since a wall time, or -1.
+	awaited      int
+	awaitedSince int64
+	// taken counts the records of one Process, and emptied is set if it has finished a chunk.
+	taken   int
+	emptied bool
+}
+
+func (t *Task) startMerge() {
+	t.merge = merge{latest: plan.NoTime, skipped: -1, awaited: -1, follows: t.cfg.Sub.NeedsProgress()}
+	for i := range t.queues {
+		if q := &t.queues[i]; q.reads {
+			t.inputs, q.emptySince = append(t.inputs, i), t.cfg.WallTime()
+		}
+	}
+	slices.SortStableFunc(t.inputs, func(i, j int) int { return cmp.Compare(t.queues[j].source.Depth, t.queues[i].source.Depth) })
+	t.ordered = slices.DeleteFunc(slices.Clone(t.inputs), func(i int) bool { return !t.queues[i].source.Ordered })
+}
+
+// choose returns the source whose record runs next, or -1 if the task has none or must wait.
+func (t *Task) choose() int {
+	for _, i := range t.inputs {
+		if q := &t.queues[i]; q.source.Internal {
+			t.absorb(q)
+		}
+	}
+	best := -1
+	t.isolated.reached = false
+	if len(t.inputs) == 1 && t.queues[t.inputs[0]].sorter == nil {
+		if len(t.queues[t.inputs[0]].head()) > 0 {
+			best = t.inputs[0]
+		}
+	} else {
+		best = t.earliest()
+	}
+	if best >= 0 && t.isolated.stops(best, &t.queues[best]) {
+		return -1
+	}
+	return best
+}
+
+// earliest is choose for a task that has to merge or sort.
+func (t *Task) earliest() int {
+	ordered, other := -1, -1
+	earlier := func(i, than int) bool { return than < 0 || t.queues[i].turn.time < t.queues[than].turn.time }
+	for _, i := range t.inputs {
+		switch q := &t.queues[i]; {
+		case !t.peek(i):
+			if t.awaitsFetch(q) {
+				return -1
+			}
+		case q.sorter != nil && q.sorter.overdue:
+			return i
+		case q.source.Ordered && earlier(i, ordered):
+			ordered = i
+		case !q.source.Ordered && earlier(i, other):
+			other = i
+		}
+	}
+	if ordered < 0 || other >= 0 && earlier(other, ordered) || !t.hasTurn(ordered) {
+		return other
+	}
+	return ordered
+}
+
+// awaitsFetch reports whether the task waits for an empty queue that is not ordered, see fetchWaitMS.
+func (t *Task) awaitsFetch(q *queue) bool {
+	return !q.caughtUp && !q.source.Ordered && !q.source.Redrive && t.cfg.WallTime()-q.emptySince < fetchWaitMS
+}
+
+// WaitsUntil returns the wall time in milliseconds at which Process stops waiting for empty queues. It returns false if
+// no record waits for the clock. Records can also wait for Config.Progress, so call Process when that changes.
+func (t *Task) WaitsUntil() (int64, bool) {
+	until, waiting := int64(0), false
+	for _, i := range t.inputs {
+		switch q := &t.queues[i]; {
+		case len(q.head()) > 0:
+			waiting = true
+		case t.awaitsFetch(q):
+			until = max(until, q.emptySince+fetchWaitMS)
+		}
+	}
+	return until, waiting && until > 0 && !t.isolated.reached
+}
+
+// peek finds the turn of the next record of a source. It returns false if there is none.
+func (t *Task) peek(source int) bool {
+	q := &t.queues[source]
+	head := q.head()
+	switch {
+	case len(head) == 0, q.rereads():
+		return false
+	case q.sorter != nil && !q.sorter.overdue:
+		q.turn = q.sorter.heap[0].place
+	case q.source.Internal, q.source.Redrive:
+		q.turn = placeOf(&head[0])
+	case head[0].Offset < q.loaded:
+		q.turn.time = plan.NoTime
+	case !q.peeked:
+		after, doubt := q.time.After(t.processor.EventTime(source, &head[0]), head[0].Timestamp, q.source.Guards)
+		q.peeked, q.turn.time, q.promise = true, after.Time, after.Time
+		if doubt == watermark.Unconfirmed && !t.refutes(source, after, head[1:]) {
+			q.turn.time = after.Jump
+		}
+	}
+	return true
+}
+
+// refutes reports whether the next record shows that a jump comes from a wrong clock. Otherwise the record with the jump
+// waits for its own time, although that does not count yet: a table that changes twice a year must not get its rows half a
+// year early.
+func (t *Task) refutes(source int, jumped watermark.PartitionTime, next []plan.Record) bool {
+	if len(next) == 0 {
+		return false
+	}
+	after, _ := jumped.After(t.processor.EventTime(source, &next[0]), next[0].Timestamp, t.queues[source].source.Guards)
+	return after.Time < jumped.Jump
+}
+
+// hasTurn reports whether the next record of an ordered source may run. It is the earliest one that the task has, so the
+// question is whether an earlier one can still come.
+func (t *Task) hasTurn(source int) bool {
+	turn, winsTies := t.queues[source].turn.time, false
+	for _, i := range t.ordered {
+		q := &t.queues[i]
+		promise := q.time.Time
+		switch {
+		case q.rereads():
+			return t.await(i)
+		case q.sorter != nil:
+			promise = q.writers.Value().Time
+		case len(q.head()) > 0:
+			promise = math.MaxInt64
+		}
+		if safe := promise > turn || promise == turn && winsTies; !safe && !(t.isDue(&t.proof) && t.hasNeeded(&t.proof, i)) {
+			return t.await(i)
+		}
+		winsTies = winsTies || i == source
+	}
+	return true
+}
+
+// await notes that the task waits for a source, and returns false.
+func (t *Task) await(source int) bool {
+	if t.awaited < 0 {
+		t.awaitedSince = t.cfg.WallTime()
+	}
+	if t.awaited = source; t.cfg.Hurry != nil {
+		t.cfg.Hurry()
+	}
+	return false
+}
+
+// Awaits returns the source for which the next ordered record waits, or -1, and how long it has waited.
+func (t *Task) Awaits() (source int, waited time.Duration) {
+	return t.awaited, time.Duration(t.cfg.WallTime()-t.awaitedSince) * time.Millisecond
+}
+
+// isDue reports whether the task has a record that has waited long enough. Then so has its earliest record, because that
+// must run before it.
+func (t *Task) isDue(p *plan.Progress) bool {
+	for _, i := range t.ordered {
+		if i < len(p.Inputs) && t.queues[i].position() < ofPartition(t, p.Inputs[i].Due, 0) {
+			return true
+		}
+	}
+	return false
+}
+
+// hasNeeded reports whether the task has all records of a source that the due records wait for.
+func (t *Task) hasNeeded(p *plan.Progress, source int) bool {
+	return source < len(p.Inputs) && t.queues[source].read() >= ofPartition(t, p.Inputs[source].Needed, math.MaxInt64)
+}
+
+// ofPartition returns the element for the partition of a task.
+func ofPartition[T any](t *Task, list []T, otherwise T) T {
+	if int(t.cfg.ID.Partition) < len(list) {
+		return list[t.cfg.ID.Partition]
+	}
+	return otherwise
+}
+
+// absorb reads the markers of a repartition topic, and the records that have to be sorted. It stops as soon as a record
+// can run, so a task that waits for another source does not fill its memory.
+func (t *Task) absorb(q *queue) {
+	s := q.sorter
+	if s != nil && len(s.heap) == 0 && !s.overdue && !q.rereads() {
+		if s.ceiling == last {
+			s.released = first // so that one record from the future does not end the sorting of all others
+		} else {
+			s.reread, q.next, q.epoch = q.read(), s.forgotten, -1
+			s.ceiling, s.forgotten, s.seeks = last, math.MaxInt64, true
+			q.empty(t.cfg.WallTime())
+			t.taken, t.emptied = t.taken+1, true
+		}
+	}
+	for q.at < len(q.records) {
+		r := &q.records[q.at]
+		if s != nil && (s.overdue || r.Offset >= s.reread && s.earliest() < q.writers.Value().Time) {
+			return
+		}
+		if m, ok := plan.MarkerOf(r); ok {
+			q.writers.Grow(int(m.Writers))
+			q.writers.Set(int(m.Writer), m.Watermark)
+		} else if s == nil || !s.take(r) {
+			return
+		}
+		t.dirty = true
+		t.skip(q, 1)
+	}
+}
+
+// nextRecords returns up to limit records of the chosen source that can run without another choice.
+func (t *Task) nextRecords(source, limit int) []plan.Record {
+	q := &t.queues[source]
+	if len(t.inputs) > 1 {
+		limit = 1
+	}
+	records := q.head()
+	records = records[:min(limit, len(records))]
+	for n := 1; q.source.Internal && n < len(records); n++ {
+		if _, ok := plan.MarkerOf(&records[n]); ok {
+			records = records[:n]
+		}
+	}
+	return t.isolated.bound(source, records)
+}
+
+// consume removes the next n records of a queue, which are processed.
+func (t *Task) consume(q *queue, n int) {
+	t.records += uint64(n)
+	if q.source.Ordered {
+		if q.turn.time != plan.NoTime && q.turn.time < t.latest && (q.peeked || q.sorter != nil) && t.cfg.OutOfOrder != nil {
+			t.cfg.OutOfOrder(q.topic)
+		}
+		t.latest, t.awaited = max(t.latest, min(q.turn.time, t.streamTime)), -1
+	}
+	q.peeked = false
+	if s := q.sorter; s != nil && !s.overdue {
+		s.release()
+		t.taken++
+		return
+	} else if s != nil {
+		s.overdue = false
+	}
+	t.skip(q, n)
+}
+
+// skip moves past n records of the chunk.
+func (t *Task) skip(q *queue, n int) {
+	t.taken += n
+	if q.at += n; q.at == len(q.records) {
+		q.empty(t.cfg.WallTime())
+		t.emptied = true
+	}
+}

@@ -1,0 +1,176 @@
+package task
+
+import (
+	"cmp"
+	"container/heap"
+	"math"
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/plan"
+)
+
+// place is the turn of a record among those of its queue: its stamp, and then its own offset.
+type place struct {
+	time      int64
+	partition int32
+	origin    int64
+	offset    int64
+}
+
+func placeOf(r *plan.Record) place {
+	s := plan.StampOf(r)
+	return place{s.Time, s.Partition, s.Offset, r.Offset}
+}
+
+func (p place) compare(q place) int {
+	if p.time != q.time {
+		return cmp.Compare(p.time, q.time)
+	}
+	return cmp.Or(cmp.Compare(p.partition, q.partition), cmp.Compare(p.origin, q.origin), cmp.Compare(p.offset, q.offset))
+}
+
+// first is before the place of every record, and last after it.
+var (
+	first = place{time: math.MinInt64}
+	last  = place{time: math.MaxInt64}
+)
+
+// sorter has the records of a repartition topic that are read, but wait for their turn.
+//
+// It needs no store. The task commits the offset of the oldest waiting record, and with it two more values: how far it had
+// read, and the place of the last record that it has released. Records are released in the order of their places. So of the
+// records that were read, exactly those up to that place are processed, and the next run skips them:
+//
+//	offset   7    8    9    10   11
+//	time     50   20   60   30   40        released up to time 30, read up to offset 11
+//	         waits     waits     unread    the task commits offset 7, and skips 8 and 10 next time
+//
+// A record that arrives with an earlier place would break that rule. It is overdue: it never enters the sorter, and runs
+// before anything else is read.
+//
+// The same rule bounds the memory. If one writer is far ahead, the sorter forgets the later half of its records. When it has
+// released the rest, the task reads the topic again from the oldest record that it forgot.
+type sorter struct {
+	heap waitingHeap
+	// ring links the waiting records in the order of their offsets.
+	ring         waiting
+	bytes, limit int
+	// released is the place of the last released record, or first if no record waits.
+	released place
+	// reread is the offset up to which the records were read before. The markers are known that far, so nothing can be
+	// released until the task is there again.
+	reread int64
+	// overdue is set if the next record of the queue is overdue.
+	overdue bool
+	// The records from the place ceiling on are forgotten, or ceiling is last. forgotten is the oldest of their offsets.
+	ceiling   place
+	forgotten int64
+	// seeks is set until the owner has learned that it must read again, see [Task.Reread].
+	seeks bool
+}
+
+// waiting is a copy of a record.
+type waiting struct {
+	place
+	record       [1]plan.Record
+	size         int
+	older, newer *waiting
+}
+
+// waitingOverhead is roughly the memory of a waiting record without its bytes.
+const waitingOverhead = 240
+
+func newSorter(limit int, released place, reread int64) *sorter {
+	s := &sorter{limit: limit, released: released, reread: reread, ceiling: last, forgotten: math.MaxInt64}
+	s.ring.older, s.ring.newer, s.ring.offset = &s.ring, &s.ring, math.MaxInt64
+	return s
+}
+
+// oldest returns the offset of the oldest record that waits or is forgotten, or the greatest number.
+func (s *sorter) oldest() int64 { return min(s.ring.newer.offset, s.forgotten) }
+
+// earliest returns the least time of the records that wait or are forgotten, or the greatest number.
+func (s *sorter) earliest() int64 {
+	if len(s.heap) > 0 {
+		return s.heap[0].time
+	}
+	return s.ceiling.time
+}
+
+// take reads a record. It returns false if the record is overdue.
+func (s *sorter) take(r *plan.Record) bool {
+	switch p := placeOf(r); {
+	case p.time == plan.NoTime, p.compare(s.released) <= 0: // a table that is loaded first can be large, and has no turn to wait for
+		s.overdue = r.Offset >= s.reread // otherwise it is processed
+	case p.compare(s.ceiling) >= 0: // it is newer than those that are forgotten already
+	default:
+		w := copyOf(r, p)
+		w.older, w.newer = s.ring.older, &s.ring
+		w.older.newer, s.ring.older = w, w
+		heap.Push(&s.heap, w)
+		if s.bytes += w.size; s.limit > 0 && s.bytes > s.limit && len(s.heap) > 1 {
+			s.forgetHalf()
+		}
+	}
+	return !s.overdue
+}
+
+// release removes the first record.
+func (s *sorter) release() {
+	w := heap.Pop(&s.heap).(*waiting)
+	s.unlink(w)
+	s.released = w.place
+}
+
+func (s *sorter) unlink(w *waiting) {
+	w.older.newer, w.newer.older = w.newer, w.older
+	s.bytes -= w.size
+}
+
+func (s *sorter) forgetHalf() {
+	slices.SortFunc(s.heap, func(a, b *waiting) int { return a.compare(b.place) }) // a sorted list is a heap
+	half := len(s.heap) / 2
+	s.ceiling = s.heap[half].place
+	for _, w := range s.heap[half:] {
+		s.forgotten = min(s.forgotten, w.offset)
+		s.unlink(w)
+	}
+	s.heap = slices.Delete(s.heap, half, len(s.heap))
+}
+
+func copyOf(r *plan.Record, p place) *waiting {
+	size := len(r.Key) + len(r.Value)
+	for _, h := range r.Headers {
+		size += len(h.Value)
+	}
+	bytes := make([]byte, 0, size)
+	own := func(b []byte) []byte {
+		if b == nil {
+			return nil
+		}
+		bytes = append(bytes, b...)
+		return slices.Clip(bytes[len(bytes)-len(b):])
+	}
+	w := &waiting{place: p, size: size + waitingOverhead, record: [1]plan.Record{*r}}
+	c := &w.record[0]
+	c.Key, c.Value, c.Headers = own(r.Key), own(r.Value), slices.Clone(r.Headers)
+	for i := range c.Headers {
+		c.Headers[i].Value = own(c.Headers[i].Value)
+	}
+	return w
+}
+
+// waitingHeap implements heap.Interface.
+type waitingHeap []*waiting
+
+func (h waitingHeap) Len() int           { return len(h) }
+func (h waitingHeap) Less(i, j int) bool { return h[i].compare(h[j].place) < 0 }
+func (h waitingHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+func (h *waitingHeap) Push(w any)        { *h = append(*h, w.(*waiting)) }
+
+func (h *waitingHeap) Pop() any {
+	end := len(*h) - 1
+	w := (*h)[end]
+	(*h)[end], *h = nil, (*h)[:end]
+	return w
+}

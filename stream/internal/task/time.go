@@ -1,0 +1,198 @@
+package task
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/watermark"
+)
+
+// stamp returns the stamp of a record of the running queue, and moves the time of its partition.
+func (t *Task) stamp(r *plan.Record, eventTime int64) plan.Stamp {
+	q := t.running
+	switch {
+	case q.source.Internal:
+		return plan.StampOf(r)
+	case q.source.Redrive: // a dead letter has had its turn, and counts wherever its windows are still open
+		return plan.Stamp{Time: t.streamTime, Partition: t.cfg.ID.Partition, Created: true}
+	}
+	if r.Offset < q.loaded {
+		eventTime = plan.NoTime
+	}
+	var doubt watermark.Doubt
+	if q.time, doubt = q.time.After(eventTime, r.Timestamp, q.source.Guards); doubt != watermark.NoDoubt && q.source.Timed {
+		t.warnOfClock(q, r, eventTime, doubt)
+	}
+	return plan.Stamp{Time: q.time.Time, Partition: t.cfg.ID.Partition, Offset: r.Offset}
+}
+
+func (t *Task) warnOfClock(q *queue, r *plan.Record, eventTime int64, doubt watermark.Doubt) {
+	duration := func(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }
+	why := fmt.Sprintf("more than %v after the timestamp of the record", duration(q.source.Guards.AheadMS))
+	if doubt == watermark.Unconfirmed {
+		why = fmt.Sprintf("more than %v after the time of the partition, and the next record has to confirm it", duration(q.source.Guards.JumpMS))
+	}
+	taskContext{t}.Warn(q.source.Operator, fmt.Errorf("the event time %s at %s-%d@%d closes no windows, because it is %s: if such times are right, change TimeGuards at the source",
+		plan.TimeText(eventTime), q.topic, t.cfg.ID.Partition, r.Offset, why))
+}
+
+// watermark returns the watermark for the records that the operators have not got yet.
+func (q *queue) watermark() plan.Watermark {
+	switch {
+	case q.peeked: // otherwise a source with few records would hold back the others until its next record has its turn
+		return plan.Watermark{Time: q.promise}
+	case !q.source.Internal:
+		return plan.Watermark{Time: q.time.Time}
+	}
+	w := q.writers.Value()
+	if q.rereads() {
+		w.Time = plan.NoTime
+	} else if q.sorter != nil {
+		w.Time = min(w.Time, q.sorter.earliest())
+	}
+	return w
+}
+
+// announce writes markers to the repartition topics whose watermark has changed. It follows a flush.
+func (t *Task) announce() error {
+	for i := range t.sinks {
+		s, feeds := &t.sinks[i], t.cfg.Sub.Sinks[i].Feeds
+		if len(feeds) == 0 || t.processor.Watermark(i) == s.announced {
+			continue
+		}
+		s.announced = t.processor.Watermark(i)
+		m := plan.Marker{Watermark: s.announced, Writer: t.cfg.ID.Partition}
+		for _, source := range feeds {
+			m.Writers = max(m.Writers, t.cfg.Partitions[source])
+		}
+		headers := m.Headers()
+		for partition := range s.partitions {
+			if err := s.out.Append(partition, max(0, m.Time), nil, nil, headers); err != nil {
+				return t.wrap(fmt.Errorf("write a watermark to topic %q: %w", t.cfg.Sub.Sinks[i].FullName(t.cfg.App), err))
+			}
+		}
+	}
+	return nil
+}
+
+// followProgress takes newer proofs, and lets watermarks pass idle partitions.
+func (t *Task) followProgress() {
+	if !t.follows {
+		return
+	}
+	p := t.cfg.Progress()
+	for _, i := range t.inputs {
+		if q := &t.queues[i]; q.loaded < 0 && p.Looks > 0 {
+			if q.loaded = ofPartition(t, p.Inputs[i].Ends, -1); q.loaded >= 0 {
+				t.dirty, t.taken = true, t.taken+1
+			}
+		}
+	}
+	if !t.isDue(&t.proof) || !slices.ContainsFunc(t.ordered, func(i int) bool { return !t.hasNeeded(&p, i) }) {
+		t.proof = p
+	}
+	if p.Looks < t.skipped+2 { // the look after skipped may have begun before the watermarks were remembered
+		return
+	}
+	if t.idleness.Looks == 0 || t.hasIdleWriters(&p) {
+		t.idleness = p
+	}
+	if t.hasIdleWriters(&t.idleness) {
+		t.skipIdle(t.idleness.Inputs)
+		t.idleness, t.skipped = plan.Progress{}, p.Looks
+	}
+}
+
+// hasIdleWriters reports whether the task has read all records of the writers that were idle at a look.
+func (t *Task) hasIdleWriters(p *plan.Progress) bool {
+	return !slices.ContainsFunc(t.inputs, func(i int) bool {
+		return slices.Contains(p.Inputs[i].IdleWriters, true) && t.queues[i].read() < ofPartition(t, p.Inputs[i].Ends, 0)
+	})
+}
+
+func (t *Task) skipIdle(inputs []plan.InputProgress) {
+	for _, i := range t.inputs {
+		q, idle := &t.queues[i], inputs[i].IdleWriters
+		q.writers.Grow(len(idle))
+		// Writers beyond the end are those of an input topic that was created again with fewer partitions.
+		if q.writers.SkipIdle(func(writer int) bool { return len(idle) > 0 && (writer >= len(idle) || idle[writer]) }) {
+			t.dirty = true
+		}
+	}
+	if t.processor.SkipIdle(func(source int) bool { return ofPartition(t, inputs[source].Idle, false) }) {
+		t.dirty = true
+	}
+}
+
+// maxNoteBytes keeps a note below the 4096 bytes that brokers accept by default. It has room for about 500 writers.
+const maxNoteBytes = 2400
+
+// note returns [plan.Note.Input]: varints in base64.
+//
+//	input topic        | partition time | jump | end of the records that are loaded first |
+//	repartition topic  | watermark | offset to read again | place of the last released record (4) | writer | ... |
+//
+// A writer is twice the distance of its time from the watermark, plus 1 if it is busy. If there are too many writers, the
+// note has none. After a restart the watermark then waits until each has written another marker or is idle.
+func (q *queue) note() string {
+	var b []byte
+	add := func(numbers ...int64) {
+		for _, n := range numbers {
+			b = binary.AppendVarint(b, n)
+		}
+	}
+	switch {
+	case !q.source.Internal && q.loaded >= 0 && (q.time != watermark.NoRecords || q.source.LoadFirst):
+		add(q.time.Time, q.time.Jump, q.loaded)
+	case q.source.Internal && q.source.Timed, q.sorter != nil:
+		least, reread, released := q.writers.Value().Time, int64(0), place{}
+		if s := q.sorter; s != nil && q.position() < max(s.reread, q.read()) {
+			reread, released = max(s.reread, q.read()), s.released
+		}
+		add(least, reread, released.time, int64(released.partition), released.origin, released.offset)
+		fixed := len(b)
+		for _, w := range q.writers.Parts() {
+			n := 2 * (w.Time - least)
+			if w.Busy {
+				n++
+			}
+			add(n)
+		}
+		if len(b) > maxNoteBytes {
+			b = b[:fixed]
+		}
+	}
+	return base64.RawURLEncoding.EncodeToString(b)
+}
+
+// restore returns the time of a queue to that of its committed note.
+func (q *queue) restore(sortBytes int) {
+	var n []int64
+	b, _ := base64.RawURLEncoding.DecodeString(q.noted) // a note of another program counts as none
+	for number, size := binary.Varint(b); size > 0; number, size = binary.Varint(b) {
+		n, b = append(n, number), b[size:]
+	}
+	q.time, q.writers, q.sorter, q.peeked, q.loaded = watermark.NoRecords, watermark.NewMinimum(plan.NoTime, 0), nil, false, 0
+	released, reread := first, int64(0)
+	switch {
+	case !q.source.Internal && len(n) == 3:
+		q.time, q.loaded = watermark.PartitionTime{Time: n[0], Jump: n[1]}, n[2]
+	case q.source.LoadFirst:
+		q.loaded = -1
+	case q.source.Internal && len(n) >= 6:
+		if reread = n[1]; reread > 0 {
+			released = place{n[2], int32(n[3]), n[4], n[5]}
+		}
+		q.writers = watermark.NewMinimum(n[0], len(n[6:]))
+		for writer, w := range n[6:] {
+			q.writers.Set(writer, plan.Watermark{Time: n[0] + w>>1, Busy: w&1 != 0})
+		}
+	}
+	if q.source.Internal && q.source.Ordered || reread > 0 { // a changed topology must skip the processed records, too
+		q.sorter = newSorter(sortBytes, released, reread)
+	}
+}

@@ -1,0 +1,48 @@
+package program_test
+
+import (
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/stream/program"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// The last window is printed although nothing closes it, and a second run continues it. Most partitions stay empty.
+func TestOpenWindowsAtTheEndOfInput(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	run := func(input string, want ...string) {
+		t.Helper()
+		in := topology.NewTopic("in", serde.String, serde.String, topology.Partitions(8))
+		out := topology.NewTopic("out", serde.String, serde.Int64, topology.Compacted())
+		top := topology.New()
+		hours := topology.From(top, in, topology.EventTime(func(line string) time.Time {
+			hour, _ := strconv.Atoi(line)
+			return time.Unix(int64(hour)*3600, 0)
+		}))
+		all := topology.GroupBy("all", hours, serde.String, func(string) string { return "all" })
+		counts := topology.Count("n", all.Window(topology.Tumbling(time.Hour)), topology.OnWindowClose())
+		topology.To(topology.Map(counts.Stream(), func(k topology.WindowedKey[string], n int64) (string, int64) {
+			return "hour" + strconv.FormatInt(k.Start/3600_000, 10), n
+		}).WithKeySerde(serde.String), out)
+
+		var printed strings.Builder
+		p := program.New("file", top, program.ReadLines(in), program.Print(out))
+		p.Args = []string{"--http", "", "--data-dir", dir}
+		p.Stdin, p.Stdout, p.Stderr = strings.NewReader(input), &printed, io.Discard
+		if err := p.Run(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Fields(printed.String()); !slices.Equal(got, want) {
+			t.Errorf("printed %q, want %q", got, want)
+		}
+	}
+	run("1\n1\n2\n", "hour1", "2", "hour2", "1")
+	run("2\n3\n", "hour1", "2", "hour2", "2", "hour3", "1") // the empty partitions have kept all windows open
+}

@@ -1,0 +1,70 @@
+package streamtest_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/stream/streamtest"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// Behind a repartition, a window waits for all partitions, or until they are idle.
+func TestWindowsWaitForAllPartitions(t *testing.T) {
+	top := topology.New()
+	words := topology.GroupBy("words", topology.From(top, lines), serde.String, func(line string) string { return line })
+	topology.To(topology.Count("n", words.Window(topology.Tumbling(time.Minute)), topology.OnWindowClose()).Stream(), windowCounts)
+	d := streamtest.New(t, top, streamtest.Partitions(4))
+	in, out := streamtest.NewInput(d, lines), streamtest.NewOutput(d, windowCounts)
+	in.Send("a", "word", at(1))
+	in.Send("a", "word", at(61))
+	in.Send("a", "word", at(2))
+	d.Advance(29 * time.Second)
+	if got := out.Read(); len(got) != 0 || d.Dropped("n", "late") != 1 {
+		t.Errorf("results %v and %d late records, want none and 1", got, d.Dropped("n", "late"))
+	}
+	d.Advance(time.Second)
+	if got := out.Read(); len(got) != 1 || got[0].Value != 1 {
+		t.Errorf("results %v, want one count of 1", got)
+	}
+}
+
+// More records wait for their turn than fit into memory, so the task reads its repartition topic several times.
+func TestSortingBeyondTheMemory(t *testing.T) {
+	top := topology.New()
+	all := topology.SelectKey(topology.From(top, eventsTopic), func(string) string { return "all" }).Repartition("all")
+	topology.To(topology.JoinTable(all, topology.ToTable("rows", topology.From(top, rowsTopic)), func(v, _ string) string { return v }), resultsTopic)
+	s := newScenario(t, top, streamtest.Partitions(3), streamtest.ManualCommit(), streamtest.CacheBytes(0))
+	streamtest.NewInput(s.Driver, rowsTopic).Send("all", "row", atSecond(0))
+	var want []string
+	for n := range 500 {
+		s.events.Send(fmt.Sprint(n), fmt.Sprint(n), atSecond(n))
+		want = append(want, fmt.Sprint(n))
+	}
+	s.expect(want...)
+}
+
+// A decider takes commands as they arrive, and a later task must not sort its events into another order.
+func TestSortingKeepsTheOrderOfEvents(t *testing.T) {
+	top := topology.New()
+	commands := topology.SelectKey(topology.From(top, eventsTopic), func(string) string { return "all" }).Repartition("commands")
+	decided := topology.Decide("counter", commands, serde.Int64, topology.Decider[int64, string, string]{
+		Decide: func(n int64, _ string) ([]string, error) { return []string{fmt.Sprintf("%03d", n)}, nil },
+		Evolve: func(n int64, _ string) int64 { return n + 1 },
+	})
+	topology.To(topology.ToTable("last", decided.Events.WithValueSerde(serde.String).Repartition("events")).Stream(), resultsTopic)
+	s := newScenario(t, top, streamtest.Partitions(3), streamtest.ManualCommit(), streamtest.CacheBytes(0))
+	for n := range 30 {
+		s.events.Send(fmt.Sprint(n), "count", atSecond(n))
+	}
+	s.Commit()
+	var got []string
+	for _, r := range s.results.Read() {
+		got = append(got, r.Value)
+	}
+	if len(got) != 30 || !slices.IsSorted(got) {
+		t.Errorf("events %v", got)
+	}
+}

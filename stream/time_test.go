@@ -1,0 +1,116 @@
+package stream_test
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// Two processes replay a backlog of orders and prices through repartition topics. The values have the times, and the
+// prices were written last. Each order finds the price of its time, and each window has all of its orders.
+func TestReplayEqualsTheBatch(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	text := func(name string) topology.Topic[string, string] {
+		return topology.NewTopic(c.topic(name, 4), serde.String, serde.String)
+	}
+	orders, prices, out := text("orders"), text("prices"), text("out")
+	top := topology.New()
+	byProduct := func(name string, topic topology.Topic[string, string]) *topology.Stream[string, string] {
+		s := topology.From(top, topic, topology.EventTime(func(v string) time.Time {
+			var product, second int64
+			_, _ = fmt.Sscan(v, &product, &second)
+			return time.Unix(second, 0)
+		}))
+		return topology.SelectKey(s, func(v string) string { return strings.Fields(v)[0] }).Repartition(name)
+	}
+	priced := topology.JoinTable(byProduct("orders", orders), topology.ToTable("table", byProduct("prices", prices)),
+		func(order, price string) string { return fmt.Sprint(order == price) })
+	minutes := topology.GroupBy("by-result", priced, serde.String, func(v string) string { return v }).Window(topology.Tumbling(time.Minute))
+	topology.To(topology.Map(topology.Count("minutes", minutes, topology.OnWindowClose()).Stream(),
+		func(k topology.WindowedKey[string], n int64) (string, string) {
+			return fmt.Sprint(k.Key, " ", k.Start), fmt.Sprint(n)
+		}), out)
+	p, err := top.Build()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var records []plan.Record
+	want, got := map[string]string{}, map[string]string{}
+	for second := range 3600 + 120 { // the last two minutes close the others
+		records = append(records, plan.Record{Key: fmt.Append(nil, second), Value: fmt.Append(nil, second%7, " ", second), Timestamp: time.Now().UnixMilli()})
+		if second < 3600 {
+			want[fmt.Sprint("true ", second/60*60_000)] = "60"
+		}
+	}
+	c.produce(orders.Name, records...)
+	c.produce(prices.Name, records...)
+	apps := []*running{c.start(p, nil), c.start(p, nil)}
+	c.reader(out.Name).until("the windows of an hour", func(r plan.Record) bool {
+		if string(r.Key) != "true 3600000" {
+			got[string(r.Key)] = string(r.Value)
+		}
+		return len(got) == len(want)
+	})
+	if !maps.Equal(got, want) {
+		t.Errorf("got %v\nwant %v", got, want)
+	}
+	for _, app := range apps {
+		app.stopped()
+	}
+}
+
+// A join waits for the open transaction of a producer, and its health shows that.
+func TestJoinWaitsForAnOpenTransaction(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	text := func(name string) topology.Topic[string, string] {
+		return topology.NewTopic(c.topic(name, 1), serde.String, serde.String)
+	}
+	orders, prices, out := text("orders"), text("prices"), text("out")
+	top := topology.New()
+	topology.To(topology.LeftJoinTable(topology.From(top, orders), topology.ToTable("table", topology.From(top, prices)),
+		func(_, price string, _ bool) string { return price }), out)
+	p, err := top.Build()
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	check(err)
+	producer, err := c.client.NewProducer(t.Context(), client.ProducerConfig{TransactionalID: c.prefix + "prices", TransactionTimeout: 5 * time.Minute})
+	check(err)
+	defer producer.Close()
+	to, err := producer.Topic(t.Context(), prices.Name)
+	check(err)
+	check(to.Append(0, 1, []byte("tea"), []byte("3"), nil))
+	check(producer.Flush(t.Context()))
+	c.produce(orders.Name, plan.Record{Key: []byte("tea"), Value: []byte("order"), Timestamp: 2})
+
+	app := c.start(p, func(cfg *stream.Config) {
+		cfg.OrderDelay, cfg.IdleTimeout = new(time.Duration(0)), new(time.Duration(0))
+	})
+	await.True(t, "the task waits for the prices", func() bool {
+		tasks := app.Health().Tasks
+		return len(tasks) == 1 && tasks[0].WaitsFor == prices.Name
+	})
+	check(producer.EndTransaction(t.Context(), true))
+	c.reader(out.Name).until("the order", func(r plan.Record) bool {
+		if string(r.Value) != "3" {
+			t.Errorf("the order has the price %q", r.Value)
+		}
+		return true
+	})
+	app.stopped()
+}
