@@ -19,11 +19,11 @@ type Processor[K, V any] struct {
 	// [Record]. [OnError] handles its errors. What it has put into stores and forwarded before an
 	// error remains.
 	Process func(*ProcessorContext, *Record[K, V]) error
-	// Stores are the stores that Process and the timers use.
+	// Stores are the stores and [Timers] that the processor uses.
 	Stores []ProcessorStore
 	// Outputs are the streams to which they forward records. [Output.Of] returns a stream.
 	Outputs []ProcessorOutput
-	// Punctuations are the timers.
+	// Punctuations are functions that run at regular intervals.
 	Punctuations []Punctuation
 }
 
@@ -76,6 +76,10 @@ func process[K, V any](s *Stream[K, V], n graph.Node, p Processor[K, V], opts []
 	for _, store := range p.Stores {
 		if store != nil {
 			spec.Stores, spec.StoreNodes = append(spec.Stores, store.runtime()), append(spec.StoreNodes, store.declare(t))
+			// Whether a record cancels a timer in time depends on the order of the records.
+			if timers, ok := store.(interface{ inEventTime() bool }); ok && timers.inEventTime() {
+				n.Ordered = true
+			}
 		}
 	}
 	for _, output := range p.Outputs {

@@ -39,7 +39,7 @@ func TestTopology(t *testing.T) {
 	for second := range 40 {
 		d.Advance(time.Second)
 		if second%3 == 1 {
-			d.Crash() // timers restart, so some attempts are later
+			d.Crash()
 		}
 		for _, r := range done.Read() {
 			if doneAt[r.Key] != 0 || r.Value.Attempts != 3 || r.Value.Error != "" {
@@ -54,7 +54,7 @@ func TestTopology(t *testing.T) {
 			failedAt[r.Key] = r.Time.Sub(begin)
 		}
 	}
-	if len(doneAt) != 1 || doneAt["2"] < 3*time.Second || len(failedAt) != 1 || failedAt["1"] < 15*time.Second {
+	if len(doneAt) != 1 || doneAt["2"] != 3*time.Second || len(failedAt) != 1 || failedAt["1"] != 15*time.Second {
 		t.Errorf("done %v, failed %v", doneAt, failedAt)
 	}
 }

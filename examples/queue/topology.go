@@ -2,7 +2,6 @@ package main
 
 import (
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/leatlog/leat/topology"
@@ -38,22 +37,21 @@ const (
 //
 //	queue-jobs ── work ─┬─> queue-done
 //	              │  ↑  └─> queue-failed, after maxAttempts
-//	              waiting, until the timer finds it due
+//	              waiting, until its timer fires
 //
 // try runs a job. The first attempt is number 1.
 func queueTopology(try func(id string, j Job, attempt int) error) *topology.Topology {
 	t := topology.New(topology.OnError(topology.DeadLetter("queue-unreadable")))
-	w := worker{
-		try:     try,
-		waiting: topology.NewKeyValueStore("waiting", serde.String, serde.JSON[waitingJob]()),
-		done:    topology.NewOutput("done", serde.String, done.Value),
-		failed:  topology.NewOutput("failed", serde.String, failed.Value),
+	w := &worker{
+		try:    try,
+		done:   topology.NewOutput("done", serde.String, done.Value),
+		failed: topology.NewOutput("failed", serde.String, failed.Value),
 	}
+	w.waiting = topology.NewWallTimers("waiting", serde.String, serde.JSON[Result](), w.again)
 	work := topology.Process(topology.From(t, jobs), topology.Processor[string, Job]{
-		Process:      w.take,
-		Stores:       []topology.ProcessorStore{w.waiting},
-		Outputs:      []topology.ProcessorOutput{w.done, w.failed},
-		Punctuations: []topology.Punctuation{topology.EveryWallTime(time.Second, w.again)},
+		Process: w.take,
+		Stores:  []topology.ProcessorStore{w.waiting},
+		Outputs: []topology.ProcessorOutput{w.done, w.failed},
 	}, topology.Named("work"))
 	topology.To(w.done.Of(work), done)
 	topology.To(w.failed.Of(work), failed)
@@ -63,35 +61,25 @@ func queueTopology(try func(id string, j Job, attempt int) error) *topology.Topo
 // worker runs jobs.
 type worker struct {
 	try func(id string, j Job, attempt int) error
-	// waiting contains failed jobs, ordered by the time of their next attempt.
-	waiting      *topology.KeyValueStore[string, waitingJob]
+	// waiting has a timer for the next attempt of each failed job.
+	waiting      *topology.Timers[string, Result]
 	done, failed *topology.Output[string, Result]
 }
 
-type waitingJob struct {
-	ID string `json:"id"`
-	Result
-}
-
 // take runs a new job.
-func (w worker) take(c *topology.ProcessorContext, r *topology.Record[string, Job]) error {
+func (w *worker) take(c *topology.ProcessorContext, r *topology.Record[string, Job]) error {
 	if !r.HasKey() || !r.HasValue() {
 		return errors.New("job without an id or a value")
 	}
 	return w.attempt(c, r.Key, Result{Job: r.Value})
 }
 
-// again runs the jobs that are due.
-func (w worker) again(c *topology.ProcessorContext, now time.Time) error {
-	var failed error
-	err := w.waiting.Range(c, "", dueKey(now.Add(time.Millisecond), ""), func(key string, job waitingJob) bool {
-		failed = errors.Join(w.waiting.Delete(c, key), w.attempt(c, job.ID, job.Result))
-		return failed == nil
-	})
-	return errors.Join(err, failed)
+// again runs a job whose timer has fired.
+func (w *worker) again(c *topology.ProcessorContext, r *topology.Record[string, Result]) error {
+	return w.attempt(c, r.Key, r.Value)
 }
 
-func (w worker) attempt(c *topology.ProcessorContext, id string, r Result) error {
+func (w *worker) attempt(c *topology.ProcessorContext, id string, r Result) error {
 	r.Attempts++
 	err := w.try(id, r.Job, r.Attempts)
 	if err == nil {
@@ -103,8 +91,5 @@ func (w worker) attempt(c *topology.ProcessorContext, id string, r Result) error
 		return w.failed.Forward(c, id, r)
 	}
 	pause := firstPause << (r.Attempts - 1)
-	return w.waiting.Put(c, dueKey(c.WallTime().Add(pause), id), waitingJob{id, r})
+	return w.waiting.Set(c, id, c.WallTime().Add(pause), r)
 }
-
-// dueKey returns a key that sorts jobs by time.
-func dueKey(at time.Time, id string) string { return fmt.Sprintf("%015d/%s", at.UnixMilli(), id) }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// CallContext is the [Context] of operators that make calls outside of their task. A task
+// CallContext is the [Context] of operators that make calls outside of their task, or have timers. A task
 // that runs such operators must implement it.
 type CallContext interface {
 	Context
@@ -16,6 +16,8 @@ type CallContext interface {
 	// Block stops the input of the task after the current record, or lets it continue. Each operator
 	// alternates between true and false. Commits, timers and calls continue.
 	Block(blocked bool)
+	// WakeAt asks for a call of Processor.Punctuate at a wall time, or earlier. Each punctuation clears all such requests.
+	WakeAt(wall int64)
 }
 
 // Call is an attempt to do some work outside of the task.

@@ -1,6 +1,10 @@
 package task
 
-import "github.com/leatlog/leat/internal/app/plan"
+import (
+	"math"
+
+	"github.com/leatlog/leat/internal/app/plan"
+)
 
 var _ plan.CallContext = taskContext{}
 
@@ -27,6 +31,19 @@ func (c taskContext) Block(blocked bool) {
 	} else {
 		c.t.blocked--
 	}
+}
+
+// WakeAt implements plan.CallContext.
+func (c taskContext) WakeAt(wall int64) { c.t.wake = min(c.t.wake, wall) }
+
+// WakesAt returns the wall time in milliseconds at which an operator needs the next call of Punctuate. It returns false if
+// once a second is enough.
+func (t *Task) WakesAt() (int64, bool) { return t.wake, t.wake != math.MaxInt64 }
+
+// punctuate punctuates the operators, which then say when they need that again.
+func (t *Task) punctuate() error {
+	t.wake = math.MaxInt64
+	return t.processor.Punctuate()
 }
 
 // Finish passes the result of a call to its operator. An error is like one of Process.

@@ -21,6 +21,7 @@ package task
 import (
 	"errors"
 	"fmt"
+	"math"
 	"sync/atomic"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -114,6 +115,7 @@ type Task struct {
 	last       Record // last processed record; its offset is -1 before the first one
 	// flushLimit is the maximum number of results that wait for a flush, or 0.
 	flushLimit int
+	wake       int64 // see WakesAt
 	blocked    int   // number of operators that accept no input
 	calls      int   // number of calls that have started and not finished
 	calling    int64 // Note.Calling at the last flush
@@ -193,7 +195,7 @@ func (t *Task) Begin(source int, offset int64, committed bool, note string) {
 // Start creates the operators. The stores must be restored. careful is the result of [plan.Context] Careful.
 func (t *Task) Start(careful bool) (err error) {
 	defer t.recoverTo(&err)
-	t.careful = careful
+	t.careful, t.wake = careful, math.MaxInt64
 	t.startMerge()
 	p, err := t.cfg.Sub.New(taskContext{t})
 	if err != nil {
@@ -269,7 +271,7 @@ func (t *Task) run(source, limit int) (err error) {
 		}
 		limit -= n
 	}
-	if err := t.processor.Punctuate(); err != nil {
+	if err := t.punctuate(); err != nil {
 		return t.wrap(err)
 	}
 	return nil
@@ -291,7 +293,7 @@ func (t *Task) recoverTo(err *error) {
 func (t *Task) Punctuate() (err error) {
 	defer t.recoverTo(&err)
 	before := t.emitted
-	if err := t.processor.Punctuate(); err != nil {
+	if err := t.punctuate(); err != nil {
 		return t.wrap(err)
 	}
 	t.dirty = t.dirty || t.emitted != before

@@ -87,6 +87,12 @@ func (t *Task) process() (worked bool, err error) {
 	if worked, err = t.advanceCalls(); err != nil {
 		return worked, err
 	}
+	if t.timersDue() {
+		worked = true
+		if err := t.Operators.Punctuate(); err != nil {
+			return true, err
+		}
+	}
 	for done := 0; done < taskBudget; {
 		for i := range t.feeds {
 			if err := t.fill(i); err != nil {
@@ -105,6 +111,12 @@ func (t *Task) process() (worked bool, err error) {
 		}
 	}
 	return worked, nil
+}
+
+// timersDue reports whether an operator has asked for a punctuation that is due.
+func (t *Task) timersDue() bool {
+	at, wakes := t.Operators.WakesAt()
+	return wakes && at <= t.worker.now.UnixMilli()
 }
 
 // fill fills the queue of a source if it is empty.

@@ -187,7 +187,7 @@ func (w *Worker) Step(ctx context.Context) (worked bool, err error) {
 		}
 		w.now = w.cfg.Now()
 		resumed, err := w.runDue()
-		worked = turned || resumed || err != nil || slices.ContainsFunc(w.tasks, func(t *Task) bool { return w.runs(t) && t.hasCalls() })
+		worked = turned || resumed || err != nil || slices.ContainsFunc(w.tasks, func(t *Task) bool { return w.runs(t) && (t.hasCalls() || t.timersDue()) })
 		return err
 	})
 	return worked && err == nil && ctx.Err() == nil, err
@@ -374,6 +374,9 @@ func (w *Worker) Idle() time.Time {
 		}
 		if w.runs(t) {
 			if ms, waits := t.Operators.WaitsUntil(); waits {
+				before(time.UnixMilli(ms))
+			}
+			if ms, wakes := t.Operators.WakesAt(); wakes {
 				before(time.UnixMilli(ms))
 			}
 		}

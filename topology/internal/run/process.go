@@ -12,12 +12,13 @@ import (
 
 // Context is what a processor knows about its task. It is part of topology.ProcessorContext.
 type Context struct {
-	i        *Instance
-	operator string
-	stores   []Store
-	tables   []any // of the stores
-	outputs  []any
-	outlets  []anyOutlet // of the outputs
+	i         *Instance
+	operator  string
+	stores    []Store
+	tables    []any       // of the stores
+	schedules []*schedule // of the stores that are timers
+	outputs   []any
+	outlets   []anyOutlet // of the outputs
 	// now and headers are those of forwarded records.
 	now     int64
 	headers []plan.Header
@@ -120,7 +121,12 @@ func (spec *Processor[C, K, V]) start(i *Instance, n *graph.Node) *processing[C,
 	p.schedule()
 	i.Stateful = append(i.Stateful, p)
 	for j, store := range spec.Stores {
-		p.c.tables = append(p.c.tables, store.open(i, i.Graph.Nodes[spec.StoreNodes[j]]))
+		table := store.open(i, i.Graph.Nodes[spec.StoreNodes[j]])
+		if t, ok := table.(*timerTable); ok {
+			t.attach(p.context, p.c, n, spec.Policy)
+			p.c.schedules = append(p.c.schedules, t.schedule)
+		}
+		p.c.tables = append(p.c.tables, table)
 	}
 	for _, node := range *spec.OutputNodes {
 		p.c.outlets = append(p.c.outlets, i.probes[node].outlet)
@@ -131,6 +137,11 @@ func (spec *Processor[C, K, V]) start(i *Instance, n *graph.Node) *processing[C,
 // processorSink returns the sink for one input of a processor.
 func processorSink[C, K, V, X any](p *processing[C, K, V], in *Inlet[K, X], f func(*C, *Record[K, X]) error) Sink[K, X] {
 	sink := func(r *Record[K, X]) error {
+		for _, s := range p.c.schedules { // the source has not rung for a record that an operator has held back
+			if err := s.Ring(); err != nil {
+				return err
+			}
+		}
 		p.c.now, p.c.headers = r.Timestamp, r.Headers
 		err := f(p.context, r)
 		p.c.headers = nil

@@ -1,0 +1,172 @@
+package run
+
+import (
+	"encoding/binary"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
+)
+
+// KindTimers is the kind of the node of a [Timers].
+const KindTimers graph.Kind = "timers"
+
+// Timers implements topology.Timers. C is topology.ProcessorContext.
+//
+// The id of an entry in its [schedule] is the key, and the row is the value as a field, see backlogHeader. A second index
+// finds the timer of a key:
+//
+//	| 'k' | key |  ->  | time (8) |
+type Timers[C, K, V any] struct {
+	Name  string
+	Key   Serde[K]
+	Value Serde[V]
+	Wall  bool
+	Fire  func(*C, *Record[K, V]) error
+}
+
+// keyedSchedule is a schedule with at most one entry for each id.
+type keyedSchedule struct{ *schedule }
+
+func indexKey(id []byte) []byte { return append([]byte{'k'}, id...) }
+
+// find returns the time of the entry with an id.
+func (s keyedSchedule) find(id []byte) (due int64, found bool, err error) {
+	row, found, err := s.store.Get(nil, indexKey(id))
+	if err != nil || !found {
+		return 0, false, s.broken(err)
+	}
+	if len(row) != TimestampSize {
+		return 0, false, s.broken(ErrTooShort)
+	}
+	return int64(binary.BigEndian.Uint64(row)), true, nil
+}
+
+// set adds or replaces the entry with an id, or removes it if row is nil.
+func (s keyedSchedule) set(due int64, id, row []byte) error {
+	old, found, err := s.find(id)
+	if err != nil || row == nil && !found {
+		return err
+	}
+	var index []byte
+	if row != nil {
+		if err := s.add(due, id, row); err != nil {
+			return err
+		}
+		index = binary.BigEndian.AppendUint64(nil, uint64(due))
+	}
+	if found && (row == nil || old != due) {
+		if err := s.remove(old, id); err != nil {
+			return err
+		}
+	}
+	return s.put(indexKey(id), index)
+}
+
+// timerTable is a [Timers] in a task. attach connects it with its processor.
+type timerTable struct {
+	keyedSchedule
+	attach func(context any, c *Context, n *graph.Node, policy Policy)
+}
+
+func (t *Timers[C, K, V]) open(i *Instance, n *graph.Node) any {
+	s := keyedSchedule{newSchedule(i, n, t.Wall)}
+	s.putBack = s.set
+	return &timerTable{s, func(context any, c *Context, processor *graph.Node, policy Policy) {
+		in := unguardedInput(i, processor, Input[K, V]{Policy: policy, Key: t.Key, Value: t.Value})
+		decode := decoder(t.Key, t.Value, nil, 0)
+		call := func(r *Record[K, V]) (err error) {
+			if i.Ctx.Careful() { // otherwise the panic may be one of an operator behind this one
+				defer recoverTo(&err)
+			}
+			return t.Fire(context.(*C), r)
+		}
+		s.fire = func(due int64, id, row []byte) error {
+			if err := s.put(indexKey(id), nil); err != nil {
+				return err
+			}
+			var r Record[K, V]
+			if err := decode(&plan.Record{Timestamp: due, Key: id, Value: fieldOf(row)}, &r); err != nil {
+				return s.broken(err)
+			}
+			c.now, c.headers = due, nil
+			if err := call(&r); c.failed == nil && err != nil {
+				return in.Handle(err, &r)
+			}
+			return c.failed
+		}
+	}}
+}
+
+// fieldOf returns the bytes of a row that is one field, or nil for null.
+func fieldOf(row []byte) []byte {
+	if len(row) <= 1 {
+		return nil
+	}
+	field, _, _ := CutSized(row[1:])
+	return NotNil(field)
+}
+
+// table returns the table of the timers, and the id of a key.
+func (t *Timers[C, K, V]) table(c *Context, key K) (*timerTable, []byte, error) {
+	table, err := tableOf[*timerTable](c, t, t.Name)
+	if err != nil {
+		return nil, nil, err
+	}
+	id, err := t.Key.Append([]byte{}, key)
+	if err != nil {
+		return nil, nil, Wrap("key of a timer", err)
+	}
+	return table, id, nil
+}
+
+// Set sets or replaces the timer of a key.
+func (t *Timers[C, K, V]) Set(c *Context, key K, at time.Time, value V) error {
+	table, id, err := t.table(c, key)
+	if err != nil {
+		return err
+	}
+	due, err := timestampOf(at)
+	if err != nil {
+		return fmt.Errorf("timer %q: %w", t.Name, err)
+	}
+	row, err := appendField(nil, t.Value, value, NullCheck[V]().IsNull(value))
+	if err == nil {
+		err = table.checkSize(row)
+	}
+	if err != nil {
+		return fmt.Errorf("timer %q, key %s: %w", t.Name, KeyText(key), err)
+	}
+	return c.failIf(table.set(table.earliest(due), id, row))
+}
+
+// Cancel removes the timer of a key.
+func (t *Timers[C, K, V]) Cancel(c *Context, key K) error {
+	table, id, err := t.table(c, key)
+	if err != nil {
+		return err
+	}
+	return c.failIf(table.set(0, id, nil))
+}
+
+// When returns the time of the timer of a key.
+func (t *Timers[C, K, V]) When(c *Context, key K) (at time.Time, set bool, err error) {
+	table, id, err := t.table(c, key)
+	if err != nil {
+		return at, false, err
+	}
+	due, set, err := table.find(id)
+	if !set {
+		return at, false, c.failIf(err)
+	}
+	return time.UnixMilli(due).UTC(), true, nil
+}
+
+// failIf is fail for an error that can be nil.
+func (c *Context) failIf(err error) error {
+	if err == nil {
+		return nil
+	}
+	return c.fail(err)
+}

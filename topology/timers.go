@@ -1,0 +1,131 @@
+package topology
+
+import (
+	"time"
+
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology/internal/run"
+)
+
+// Timers are the timers of a [Processor], at most one for each key. Use them for something that has to happen when
+// nothing arrives, such as a reminder for an order that is not paid within an hour. Add them to the Stores of one
+// processor. For several timers of a key, declare several Timers.
+//
+// Timers are state like any other. They are committed together with the records that set them and with the results of
+// their firing, so each fires exactly once. They survive restarts, move with their task, and stay on disk however many
+// there are.
+type Timers[K, V any] struct {
+	options options
+	run     run.Timers[ProcessorContext, K, V]
+}
+
+// NewTimers returns timers in event time. Their changelog is <app>-<name>-changelog.
+//
+// A timer fires when event time has passed it: before the processor gets the first record of a later time, or when the
+// watermark moves beyond it. The processor therefore reads its input in order, and a replay gives the same results as a
+// live run. While no records arrive, event time stands still and no timer fires.
+//
+// fire gets a record with the key, the value and the time of the timer. It can use the stores and outputs of the
+// processor and set timers, and what it forwards has the time of the timer. The [OnError] of the processor handles its
+// errors. Timers of the same time fire in the order of their encoded keys.
+func NewTimers[K, V any](name string, key Serde[K], value Serde[V], fire func(*ProcessorContext, *Record[K, V]) error, opts ...StoreOption) *Timers[K, V] {
+	return &Timers[K, V]{*collect(opts), run.Timers[ProcessorContext, K, V]{Name: name, Key: key, Value: value, Fire: fire}}
+}
+
+// NewWallTimers is [NewTimers] for timers by the clock. They fire within milliseconds of their time, also if no records
+// arrive. Timers that became due while the app was stopped fire at its start, in order.
+func NewWallTimers[K, V any](name string, key Serde[K], value Serde[V], fire func(*ProcessorContext, *Record[K, V]) error, opts ...StoreOption) *Timers[K, V] {
+	t := NewTimers(name, key, value, fire, opts...)
+	t.run.Wall = true
+	return t
+}
+
+// Set sets the timer of a key, and replaces the one that it had. The time is rounded down to whole milliseconds, and one in
+// the past counts as the present.
+func (t *Timers[K, V]) Set(c *ProcessorContext, key K, at time.Time, value V) error {
+	return t.run.Set(&c.run, key, at, value)
+}
+
+// Cancel removes the timer of a key, if it has one.
+func (t *Timers[K, V]) Cancel(c *ProcessorContext, key K) error { return t.run.Cancel(&c.run, key) }
+
+// When returns the time of the timer of a key in UTC. set is false if the key has none, also while its timer fires.
+func (t *Timers[K, V]) When(c *ProcessorContext, key K) (at time.Time, set bool, err error) {
+	return t.run.When(&c.run, key)
+}
+
+func (t *Timers[K, V]) inEventTime() bool { return !t.run.Wall }
+
+func (t *Timers[K, V]) runtime() run.Store { return &t.run }
+
+func (t *Timers[K, V]) declare(top *Topology) int {
+	r := &t.run
+	complete := r.Key != nil && r.Value != nil && r.Fire != nil
+	return top.declareTimers(t, r.Name, &t.options, r.Wall, complete, run.NameOf(r.Key)+","+run.NameOf(r.Value))
+}
+
+// declareTimers adds the store of timers. formats names their serdes.
+func (t *Topology) declareTimers(timers ProcessorStore, name string, o *options, wall, complete bool, formats string) int {
+	if id, known := t.stores[timers]; known {
+		t.mistake(name, "two processors declare these timers, but they can fire in only one: give each processor its own")
+		return id
+	}
+	if !complete {
+		t.mistake(name, "the timers need a serde for keys, one for values, and a function")
+	}
+	n := t.storeNode(name, run.KindTimers, run.Policy{}, o, scheduleStore("timers", wall, formats))
+	n.ByKey, n.Detail = false, clockText(wall)
+	t.stores[timers] = t.add(n, run.Code{Compile: run.NoRecords}) // its processor opens it
+	return t.stores[timers]
+}
+
+// scheduleStore describes a store of timers or delayed records. Times of one clock mean nothing by the other, so the clock
+// is a part of the format.
+func scheduleStore(kind string, wall bool, formats string) state.Spec {
+	return state.Spec{KeyFormat: "schedule by " + clockText(wall), ValueFormat: kind + "(" + formats + ")"}
+}
+
+func clockText(wall bool) string {
+	if wall {
+		return "wall time"
+	}
+	return "event time"
+}
+
+// DelayOption is an option of [Stream.Delay] and [Stream.WallDelay]: [InMemory], [OnError], [Formerly].
+type DelayOption interface{ ofDelay() }
+
+func (withStore) ofDelay() {}
+
+// Delay holds each record until event time has passed the time that until returns for it. Then it passes the record on
+// with that time as its timestamp. Records leave in the order of these times, and otherwise in the order of their arrival.
+//
+//	reminders := orders.Delay("reminders", func(r *topology.Record[string, Order]) time.Time { return r.Time().Add(time.Hour) })
+//
+// A time in the past counts as the present. name is the name of the store for the waiting records, which stay on disk
+// however many there are. Its changelog is <app>-<name>-changelog. To cancel or replace what waits, use [Timers].
+func (s *Stream[K, V]) Delay(name string, until func(*Record[K, V]) time.Time, opts ...DelayOption) *Stream[K, V] {
+	return delay(s, name, false, until, opts)
+}
+
+// WallDelay is [Stream.Delay] by the clock. Records leave within milliseconds of their time, also if no others arrive.
+func (s *Stream[K, V]) WallDelay(name string, until func(*Record[K, V]) time.Time, opts ...DelayOption) *Stream[K, V] {
+	return delay(s, name, true, until, opts)
+}
+
+func delay[K, V any](s *Stream[K, V], name string, wall bool, until func(*Record[K, V]) time.Time, opts []DelayOption) *Stream[K, V] {
+	op := flowOf(s).delay(name, wall, until != nil, opts)
+	return streamAt(s, op.add(run.Delay(inputOf(s, op.policy), wall, until)))
+}
+
+func (s *flow) delay(name string, wall, given bool, opts []DelayOption) *operator {
+	t, o := s.t, collect(opts)
+	if !given {
+		t.mistake(name, "the function of this delay is nil")
+	}
+	t.complain(name, s.unwritable())
+	policy := t.policyOf(name, o)
+	n := t.storeNode(name, "delay", policy, o, scheduleStore("delayed", wall, run.NameOf(s.key)+","+run.NameOf(s.value)), s.node)
+	n.ByKey, n.Ordered, n.Detail = false, !wall, clockText(wall)
+	return &operator{t, n, policy}
+}
