@@ -25,8 +25,9 @@ type options struct {
 	query                             status.Credentials
 	reset, createTopics               bool
 
-	given map[string]bool // the flags of the command line
-	batch bool            // the input ends, and the program with it
+	given    map[string]bool // the flags of the command line
+	untilEnd bool
+	batch    bool // the input ends, and the program with it
 }
 
 // parse parses the command line. The flags of the program are those here and those of package flag.
@@ -73,7 +74,9 @@ func (p *Program) parse() (*options, error) {
 		return nil, fmt.Errorf("unexpected arguments: %q", f.Args())
 	}
 	f.Visit(func(f *flag.Flag) { o.given[f.Name] = true })
-	o.batch = slices.ContainsFunc(p.parts, func(part Part) bool { return part.isInput }) && !isTerminal(p.Stdin)
+	reads := slices.ContainsFunc(p.parts, func(part Part) bool { return part.isInput })
+	o.untilEnd = !reads && slices.ContainsFunc(p.parts, func(part Part) bool { return part.file != nil && *part.file != "" })
+	o.batch = o.untilEnd || reads && !isTerminal(p.Stdin)
 	return o, nil
 }
 

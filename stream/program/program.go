@@ -19,6 +19,7 @@
 package program
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -66,6 +67,8 @@ type Part struct {
 	run func(context.Context, *Running) error
 	// end is called after the app has processed all input and has stopped.
 	end func(context.Context, *Running) error
+	// file points to the name of the file that the part loads, or is nil.
+	file *string
 	// isInput is set if the program ends with the input of the part.
 	isInput bool
 }
@@ -255,6 +258,9 @@ func (p *Program) runParts(ctx context.Context, o *options, r *Running, c *clust
 		if part.run != nil {
 			running.Go(func() error { return part.run(runCtx, r) })
 		}
+	}
+	if o.untilEnd {
+		running.Go(func() error { return cmp.Or(r.awaitProcessed(runCtx), errProcessed) })
 	}
 	if err := running.Wait(); !errors.Is(err, errProcessed) {
 		return err

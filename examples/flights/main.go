@@ -1,0 +1,59 @@
+// Command flights replays real flights and weather reports of 2013. See README.md.
+package main
+
+import (
+	"flag"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/stream/program"
+	"github.com/leatlog/leat/topology"
+)
+
+var (
+	flightsFile = flag.String("flights", "examples/flights/data/flights.csv.gz", "`FILE` with flights, sorted by time")
+	weatherFile = flag.String("weather", "examples/flights/data/weather.csv.gz", "`FILE` with weather reports, sorted by time")
+	all         = flag.Bool("all", false, "print all results, and not only the top destinations")
+)
+
+func main() {
+	to := newTopics(4)
+	program.Main("flights", flightsTopology(to), parts(to)...)
+}
+
+func parts(to topics) []program.Part {
+	return []program.Part{
+		program.LoadCSV(to.flights, flightsFile, func(f Flight) string { return f.Number }),
+		program.LoadCSV(to.weather, weatherFile, func(w Weather) string { return w.Origin }),
+		program.PrintFunc(to.top, func(r *topology.Record[topology.WindowedKey[string], []Total]) string {
+			line := "top " + r.Key.Key
+			for _, t := range r.Value {
+				line += fmt.Sprintf(" %s:%d", t.Dest, t.Flights)
+			}
+			return line
+		}),
+		program.PrintFunc(to.totals, func(r *topology.Record[topology.WindowedKey[string], int64]) string {
+			return detail("total %s %s %d", date(r.Key.Window.Start), r.Key.Key, r.Value)
+		}),
+		program.PrintFunc(to.departures, func(r *topology.Record[string, Departure]) string {
+			f, weather := r.Value.Flight, "unknown"
+			if w := r.Value.Weather; w != nil {
+				weather = fmt.Sprintf("%s %.2f", iso(w.Time.UnixMilli()), w.Rain)
+			}
+			return detail("flight %s %s %s %s", iso(f.Departure.UnixMilli()), f.Number, f.Origin, weather)
+		}),
+		program.PrintFunc(to.sessions, func(r *topology.Record[topology.WindowedKey[string], int64]) string {
+			return detail("session %s %s %s %d", r.Key.Key, iso(r.Key.Window.Start), iso(r.Key.Window.End), r.Value)
+		}),
+	}
+}
+
+// detail returns a line that only --all prints.
+func detail(format string, arguments ...any) string {
+	if !*all {
+		return ""
+	}
+	return fmt.Sprintf(format, arguments...)
+}
+
+func iso(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }

@@ -1,0 +1,70 @@
+package main
+
+import (
+	"cmp"
+	"compress/gzip"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/stream/program"
+)
+
+// TestAnswersOfDuckDB compares every row with the answers that prepare.py has computed. LEAT_TEST_FLIGHTS names a directory
+// with more data than the week in the repository.
+func TestAnswersOfDuckDB(t *testing.T) {
+	dir := cmp.Or(os.Getenv("LEAT_TEST_FLIGHTS"), "data")
+	answers := unpack(t, filepath.Join(dir, "answers.txt.gz"))
+	for _, partitions := range []int32{4, 16}[:slow.Size(1, 2)] {
+		t.Run(fmt.Sprint(partitions, " partitions"), func(t *testing.T) {
+			to := newTopics(partitions)
+			p := program.New("flights", flightsTopology(to), parts(to)...)
+			p.Args = []string{
+				"--all", "--flights", filepath.Join(dir, "flights.csv.gz"), "--weather", filepath.Join(dir, "weather.csv.gz"),
+				"--http", "", "--listen", "127.0.0.1:0",
+			}
+			var printed strings.Builder
+			p.Stdout, p.Stderr = &printed, io.Discard
+			if err := p.Run(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			surplus, wrong := map[string]int{}, 0
+			for line := range strings.Lines(printed.String()) {
+				surplus[line]++
+			}
+			for line := range strings.Lines(answers) {
+				surplus[line]--
+			}
+			for line, n := range surplus {
+				if n == 0 {
+					continue
+				}
+				if wrong++; wrong <= 20 {
+					t.Errorf("%+d times: %s", n, strings.TrimSpace(line))
+				}
+			}
+			t.Logf("%d of %d rows differ", wrong, len(surplus))
+		})
+	}
+}
+
+func unpack(t *testing.T, name string) string {
+	file, err := os.Open(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	r, err := gzip.NewReader(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := io.ReadAll(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}

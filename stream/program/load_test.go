@@ -1,0 +1,51 @@
+package program_test
+
+import (
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/leatlog/leat/stream/program"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+type sale struct {
+	Product string `json:"product" csv:"product"`
+	Amount  int64  `json:"amount" csv:"amount"`
+}
+
+func TestLoad(t *testing.T) {
+	t.Parallel()
+	sales := topology.NewTopic("sales", serde.String, serde.JSON[sale](), topology.Partitions(2))
+	sums := topology.NewTopic("sums", serde.String, serde.Int64, topology.Compacted())
+	dir := t.TempDir() // all runs share their data, so a file with a mistake must add nothing
+	for _, c := range []struct{ name, content, printed, err string }{
+		{"bad.jsonl", `{"product":"tea","amount":100}` + "\n\n{", "", "line 3"},
+		{"bad.csv", "product,amount\ntea,100\ntea,many\n", "", "line 3"},
+		{"short.csv", "product\ntea\n", "", `"amount"`},
+		{"good.jsonl", `{"product":"tea","amount":1}` + "\n\n" + `{"product":"pen","amount":2}`, "pen 2\ntea 1\n", ""},
+		{"good.csv", "amount,shop,product\n3,a,tea\n4,b,tea\n", "tea 8\n", ""},
+	} {
+		file := filepath.Join(t.TempDir(), c.name)
+		if err := os.WriteFile(file, []byte(c.content), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		load := program.LoadJSON[string, sale]
+		if strings.HasSuffix(file, ".csv") {
+			load = program.LoadCSV[string, sale]
+		}
+		top := topology.New()
+		add := func(sum int64, s sale) int64 { return sum + s.Amount }
+		topology.To(topology.Aggregate("sums", topology.From(top, sales).GroupByKey(), serde.Int64, add).Stream(), sums)
+		p := program.New("sales", top, load(sales, &file, func(s sale) string { return s.Product }), program.Print(sums))
+		var printed strings.Builder
+		p.Args, p.Stdout, p.Stderr = []string{"--http", "", "--listen", "127.0.0.1:0", "--data-dir", dir}, &printed, io.Discard
+		err := p.Run(t.Context())
+		if (err != nil) != (c.err != "") || err != nil && !strings.Contains(err.Error(), c.err) || printed.String() != c.printed {
+			t.Errorf("%s: printed %q and returned %v, want %q and an error with %q", c.name, &printed, err, c.printed, c.err)
+		}
+	}
+}
