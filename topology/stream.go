@@ -183,6 +183,17 @@ func filter[K, V any](s *Stream[K, V], kind graph.Kind, given bool, f func(*Reco
 	return streamAt(s, op.add(run.Filter(inputOf(s, op.policy), f)))
 }
 
+// InOrder makes the task process its records in one defined order, also behind a repartition: by the time of their source
+// partitions, which is the event time if the input is in order. Put it before a function whose result depends on order,
+// such as a [Reduce] that keeps the last value. Without it, records from different partitions arrive as their tasks commit,
+// and a replay can give other results than a live run. It applies up to the next repartition.
+//
+// The task then waits for its slowest input, see docs/time.md. Joins and other ordered operators do that by themselves.
+func (s *Stream[K, V]) InOrder() *Stream[K, V] {
+	op := flowOf(s).stateless(graph.Node{Kind: "in-order", Ordered: true}, true, nil)
+	return streamAt(s, op.add(run.Forward[K, V]()))
+}
+
 // Peek calls f for every record and passes it on unchanged. After a failure, a record can be processed
 // again, so f can see a record several times.
 func (s *Stream[K, V]) Peek(f func(K, V), opts ...StreamOption) *Stream[K, V] {

@@ -256,3 +256,20 @@ func TestDelay(t *testing.T) {
 		}
 	}
 }
+
+// Without InOrder, the task behind the repartition would get the records partition by partition.
+func TestInOrder(t *testing.T) {
+	top := topology.New()
+	all := topology.SelectKey(topology.From(top, timerCommands), func(int64) string { return "all" }).Repartition("all")
+	topology.To(all.InOrder(), timerResults)
+	d := streamtest.New(t, top, streamtest.Partitions(4), streamtest.ManualCommit())
+	in := streamtest.NewInput(d, timerCommands)
+	for i := range int64(50) {
+		in.Send(fmt.Sprint(i), i, d.Now().Add(time.Duration(i)*time.Second))
+	}
+	d.Commit()
+	got := streamtest.NewOutput(d, timerResults).Read()
+	if len(got) != 50 || !slices.IsSortedFunc(got, func(a, b streamtest.Record[string, int64]) int { return cmp.Compare(a.Value, b.Value) }) {
+		t.Errorf("got %v", got)
+	}
+}
