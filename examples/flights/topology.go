@@ -68,7 +68,7 @@ func flightsTopology(to topics) *topology.Topology {
 
 	// The flights to each destination in each day.
 	byDest := topology.GroupBy("by-dest", flights, serde.String, func(f Flight) string { return f.Dest })
-	totals := topology.Count("totals", byDest.Window(days), topology.OnWindowClose()).Stream()
+	totals := topology.Count("totals", byDest.Window(days)).Stream()
 	topology.To(totals, to.totals)
 
 	// The three destinations with the most flights in each day.
@@ -96,9 +96,9 @@ func flightsTopology(to topics) *topology.Topology {
 	return t
 }
 
-// top3 adds a total to the best three. Of two with the same number of flights, the first name wins.
+// top3 adds the latest total of a destination to the best three. Of two with the same number of flights, the first name wins.
 func top3(best []Total, t Total) []Total {
-	best = append(slices.Clone(best), t)
+	best = append(slices.DeleteFunc(slices.Clone(best), func(old Total) bool { return old.Dest == t.Dest }), t)
 	slices.SortFunc(best, func(a, b Total) int { return cmp.Or(cmp.Compare(b.Flights, a.Flights), cmp.Compare(a.Dest, b.Dest)) })
 	return best[:min(3, len(best))]
 }

@@ -1,12 +1,15 @@
 package program_test
 
 import (
+	"context"
 	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -47,5 +50,43 @@ func TestLoad(t *testing.T) {
 		if (err != nil) != (c.err != "") || err != nil && !strings.Contains(err.Error(), c.err) || printed.String() != c.printed {
 			t.Errorf("%s: printed %q and returned %v, want %q and an error with %q", c.name, &printed, err, c.printed, c.err)
 		}
+	}
+}
+
+// With --until-end, a program ends although others keep writing its input, and it has processed at least what was there at its start.
+func TestUntilEnd(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t)
+	in, out := topology.NewTopic("in", serde.String, serde.String), topology.NewTopic("out", serde.String, serde.Int64)
+	run := func(parts ...program.Part) string {
+		top := topology.New()
+		all := topology.GroupBy("all", topology.From(top, in), serde.String, func(word string) string { return word })
+		topology.To(topology.Count("counts", all).Stream(), out)
+		p := program.New("app", top, parts...)
+		var printed strings.Builder
+		p.Args, p.Stdout, p.Stderr = []string{"--http", "", "--bootstrap", b.Addr(), "--data-dir", t.TempDir(), "--until-end"}, &printed, io.Discard
+		if err := p.Run(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		return printed.String()
+	}
+	run() // creates the topics
+	w, err := stream.NewWriter(stream.Config{Bootstrap: []string{b.Addr()}}, in)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Close()
+	for range 3 {
+		if err := w.Write(t.Context(), "", "old"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	printed := run(program.Print(out), program.Go(func(ctx context.Context, _ *program.Running) error {
+		for w.Write(ctx, "", "new") == nil {
+		}
+		return nil
+	}))
+	if !strings.Contains(printed, "old 3\n") {
+		t.Errorf("the program has printed %q", printed)
 	}
 }

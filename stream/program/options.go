@@ -23,11 +23,10 @@ type options struct {
 	plan                              string // one of the values of --plan, or "" for a normal run
 	queryListen, queryAdvertise       string
 	query                             status.Credentials
-	reset, createTopics               bool
+	reset, createTopics, untilEnd     bool
 
-	given    map[string]bool // the flags of the command line
-	untilEnd bool
-	batch    bool // the input ends, and the program with it
+	given map[string]bool // the flags of the command line
+	batch bool            // the input ends, and the program with it
 }
 
 // parse parses the command line. The flags of the program are those here and those of package flag.
@@ -51,6 +50,7 @@ func (p *Program) parse() (*options, error) {
 	f.StringVar(&o.consoleExclude, "console-exclude-topics", "", "keep the topics that match `PATTERN,...` out of the web console")
 	f.BoolVar(&o.createTopics, "create-topics", true, "create missing topics; with --create-topics=false the program shows the commands that create them, and ends")
 	f.BoolVar(&o.reset, "reset", false, "delete the state of the program first, and process all input again")
+	f.BoolVar(&o.untilEnd, "until-end", false, "process what is in the topics now, emit the windows that are still open, wait for the sinks, and end")
 	f.BoolFunc("plan", "compare the topology with the one that ran last, and end with status 2 if the program could not use its state; "+
 		"--plan=json writes JSON, and --plan=export writes the plan for leat topology", func(value string) error {
 		if value == "true" {
@@ -75,8 +75,12 @@ func (p *Program) parse() (*options, error) {
 	}
 	f.Visit(func(f *flag.Flag) { o.given[f.Name] = true })
 	reads := slices.ContainsFunc(p.parts, func(part Part) bool { return part.isInput })
-	o.untilEnd = !reads && slices.ContainsFunc(p.parts, func(part Part) bool { return part.file != nil && *part.file != "" })
-	o.batch = o.untilEnd || reads && !isTerminal(p.Stdin)
+	loads := slices.ContainsFunc(p.parts, func(part Part) bool { return part.file != nil && *part.file != "" })
+	if o.untilEnd && reads {
+		return nil, errors.New("the program reads its standard input and ends with it: leave out --until-end")
+	}
+	o.batch = reads && !isTerminal(p.Stdin) || !reads && loads
+	o.untilEnd = o.untilEnd || !reads && loads
 	return o, nil
 }
 

@@ -3,14 +3,17 @@ package program
 import (
 	"context"
 	"errors"
+	"fmt"
+	"maps"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/stream/internal/pause"
 )
 
-// finish waits until the app has processed all input, and the provisional results of its open windows.
+// finish waits until the app has processed the present input, and the provisional results of its open windows.
 func (r *Running) finish(ctx context.Context) error {
 	if err := r.AwaitReady(ctx); err != nil {
 		return err
@@ -24,71 +27,135 @@ func (r *Running) finish(ctx context.Context) error {
 	return r.awaitProcessed(ctx)
 }
 
-// awaitProcessed waits until the app has processed all records of its topics and written the results.
+// awaitProcessed waits until the app has processed the records that its input topics have now, and has written the results.
 //
-// One look is enough if it takes the committed offsets first: the results of everything before them are in the topics, and a
-// record that is not processed yet lies between a committed offset and an end.
+// It works in rounds. Each one looks up the ends of all topics that the app reads, and waits until it has committed them.
+// Then the results of these records are before the ends of the next round. If the ends have not moved, nothing is left.
+// If other programs keep writing to the input, they always move. Then the wait ends after enough rounds for a record to
+// pass each sub-topology twice, as in a foreign-key join, and a sink.
 func (r *Running) awaitProcessed(ctx context.Context) error {
-	look := time.NewTicker(20 * time.Millisecond)
-	defer look.Stop()
-	for {
-		if done, err := r.isProcessed(ctx); done || err != nil {
+	topics, inputs := r.readTopics()
+	partitions, err := r.partitions(ctx, topics...)
+	for err == nil && partitions == nil { // a broker does not know a new topic yet
+		if err = sleep(ctx); err == nil {
+			partitions, err = r.partitions(ctx, topics...)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	var last map[client.Partition]int64
+	for roundsWithInput := 0; roundsWithInput <= 2*len(r.plan.SubTopologies)+1; {
+		ends, err := r.client.ListOffsets(ctx, partitions, client.LatestOffset, false)
+		if err != nil || maps.Equal(ends, last) {
 			return err
 		}
-		select {
-		case <-look.C:
-		case <-ctx.Done():
-			return ctx.Err()
+		for p, end := range ends {
+			if inputs[p.Topic] && end != last[p] {
+				roundsWithInput++
+				break
+			}
+		}
+		if err := r.awaitCommitted(ctx, partitions, ends); err != nil {
+			return err
+		}
+		last = ends
+	}
+	return nil
+}
+
+// readTopics returns the topics that tasks and sinks read, and those of them that only other programs write.
+func (r *Running) readTopics() (topics []string, inputs map[string]bool) {
+	inputs = make(map[string]bool)
+	for _, s := range r.plan.SubTopologies {
+		for _, source := range s.Sources {
+			name := source.FullName(r.Config.AppID)
+			topics, inputs[name] = append(topics, name), true
+		}
+	}
+	for _, s := range r.plan.SubTopologies {
+		for _, sink := range s.Sinks {
+			delete(inputs, sink.FullName(r.Config.AppID))
+			if sink.Target != nil {
+				topics = append(topics, sink.FullName(r.Config.AppID))
+			}
+		}
+	}
+	return topics, inputs
+}
+
+// progressInterval is the time between two lines about the progress of a long wait.
+const progressInterval = 5 * time.Second
+
+// awaitCommitted waits until the app has committed the records before the ends, and the results of their asynchronous calls.
+func (r *Running) awaitCommitted(ctx context.Context, partitions []client.Partition, ends map[client.Partition]int64) error {
+	begin, shown := time.Now(), time.Now()
+	var total, reached int64 // reached is the wall time at which the records had arrived in their tasks
+	for {
+		left, oldestCall, err := r.unprocessed(ctx, partitions, ends)
+		if err != nil {
+			return err
+		}
+		if total = max(total, left); left == 0 && reached == 0 {
+			reached = time.Now().UnixMilli()
+		}
+		if left == 0 && (oldestCall == 0 || oldestCall > reached) {
+			return nil
+		}
+		if time.Since(shown) >= progressInterval && left > 0 {
+			shown = time.Now()
+			r.showProgress(total-left, total, time.Since(begin))
+		}
+		if err := sleep(ctx); err != nil {
+			return err
 		}
 	}
 }
 
-func (r *Running) isProcessed(ctx context.Context) (bool, error) {
-	var names []string
-	for _, s := range r.plan.SubTopologies {
-		for _, source := range s.Sources {
-			names = append(names, source.FullName(r.Config.AppID))
-		}
-		for _, sink := range s.Sinks {
-			if sink.Target != nil {
-				names = append(names, sink.FullName(r.Config.AppID))
-			}
-		}
+// showProgress tells how many offsets are processed, and estimates how long the others will take.
+func (r *Running) showProgress(done, total int64, took time.Duration) {
+	text := fmt.Sprintf("processed %d%% of %d waiting records", 100*done/total, total)
+	if done > 0 {
+		text += fmt.Sprintf("; about %v left", time.Duration(float64(took)*float64(total-done)/float64(done)).Round(time.Second))
 	}
-	partitions, err := r.partitions(ctx, names...)
-	if err != nil || partitions == nil {
-		return false, err
-	}
+	r.log.Info().Msg(text)
+}
+
+// unprocessed returns the number of offsets before the ends that the app has to process, and the wall time since which the
+// oldest record waits for a call, or 0.
+func (r *Running) unprocessed(ctx context.Context, partitions []client.Partition, ends map[client.Partition]int64) (left, oldestCall int64, err error) {
 	committed, err := r.client.CommittedOffsets(ctx, r.Config.AppID, partitions)
 	if err != nil {
-		return false, err
+		return 0, 0, err
 	}
 	starts, err := r.client.ListOffsets(ctx, partitions, client.EarliestOffset, false)
 	if err != nil {
-		return false, err
+		return 0, 0, err
 	}
-	ends, err := r.client.ListOffsets(ctx, partitions, client.LatestOffset, false)
-	if err != nil {
-		return false, err
-	}
+	from := func(p client.Partition) int64 { return max(starts[p], committed[p].Offset) }
 	for _, p := range partitions {
-		from := starts[p]
-		if offset, ok := committed[p]; ok {
-			if plan.ParseNote(offset.Metadata).Calling != 0 {
-				return false, nil
-			}
-			from = max(from, offset.Offset)
+		left += max(0, ends[p]-from(p))
+		if calling := plan.ParseNote(committed[p].Metadata).Calling; calling != 0 && (oldestCall == 0 || calling < oldestCall) {
+			oldestCall = calling
 		}
-		// The offsets between can belong to transactions without records for the app.
-		err := r.client.ReadRange(ctx, p, from, ends[p], true, func(*record.Record) error { return errUnprocessed })
+	}
+	// The offsets can belong to transactions without records for the app.
+	for _, p := range partitions {
+		err := r.client.ReadRange(ctx, p, from(p), ends[p], true, func(*record.Record) error { return errUnprocessed })
 		if errors.Is(err, errUnprocessed) {
-			return false, nil
+			return left, oldestCall, nil
 		}
 		if err != nil {
-			return false, err
+			return 0, 0, err
 		}
 	}
-	return true, nil
+	return 0, oldestCall, nil
+}
+
+// sleep waits between two looks at the cluster.
+func sleep(ctx context.Context) error {
+	pause.For(ctx, 50*time.Millisecond)
+	return ctx.Err()
 }
 
 // errUnprocessed means that there is a record that the app has not processed.

@@ -260,7 +260,7 @@ func (p *Program) runParts(ctx context.Context, o *options, r *Running, c *clust
 		}
 	}
 	if o.untilEnd {
-		running.Go(func() error { return cmp.Or(r.awaitProcessed(runCtx), errProcessed) })
+		running.Go(func() error { return cmp.Or(r.finish(runCtx), errProcessed) })
 	}
 	if err := running.Wait(); !errors.Is(err, errProcessed) {
 		return err
