@@ -112,7 +112,7 @@ func (r *Running) awaitCommitted(ctx context.Context, partitions []client.Partit
 	}
 }
 
-// showProgress tells how many offsets are processed, and estimates how long the others will take.
+// showProgress logs how many offsets are processed, and estimates how long the others will take.
 func (r *Running) showProgress(done, total int64, took time.Duration) {
 	text := fmt.Sprintf("processed %d%% of %d waiting records", 100*done/total, total)
 	if done > 0 {

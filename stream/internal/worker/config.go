@@ -78,7 +78,7 @@ type Position struct {
 	Note      string
 }
 
-// Disk tells whether stores have space.
+// Disk reports whether stores have space.
 type Disk interface {
 	// Room returns an error that wraps [state.ErrNoSpace] if the disk is full.
 	Room() error

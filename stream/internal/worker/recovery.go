@@ -28,7 +28,7 @@ const (
 	calm = 20 * time.Second
 )
 
-// taskState tells how a task recovers. The package comment describes the states.
+// taskState is the state of a task that recovers. The package comment describes the states.
 type taskState string
 
 const (
