@@ -23,6 +23,7 @@ type waitingTask struct {
 func (w *waitingTask) Calling(int64)     {}
 func (w *waitingTask) Start(c plan.Call) { w.calls = append(w.calls, c) }
 func (w *waitingTask) Block(bool)        {}
+func (w *waitingTask) WakeAt(int64)      {}
 
 func (w *waitingTask) finishCalls() error {
 	for i := 0; i < len(w.calls); i++ {
