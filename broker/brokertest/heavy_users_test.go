@@ -51,6 +51,9 @@ func TestHeavyUsers(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			if !c.quick {
 				slow.Test(t)
+				if testing.Short() {
+					t.Skip("this workload takes too long under the race detector")
+				}
 			}
 			c.run(&heavyUser{t: t})
 		})

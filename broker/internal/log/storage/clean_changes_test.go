@@ -10,13 +10,12 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // duringCompaction compacts a log of a directory again and again. Each time, it calls change at the
 // next point at which the cleaner holds no lock, and check when the compaction has ended.
 func duringCompaction(t *testing.T, change, check func(r *cleanRun, d *Directory)) {
-	for point := 0; ; point += slow.Size(5, 1) {
+	for point := 0; ; point += stride(5, 1) {
 		r := newCleanRun(t, 3, CleanerConfig{})
 		var d *Directory
 		left := -1

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
-	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // journalScene is a directory with four logs, whose newest records are durable only in the journal.
@@ -156,7 +155,7 @@ func TestFlippedBitsInTheJournal(t *testing.T) {
 				continue
 			}
 			last, batch := h.sequence == rounds[len(rounds)-1].sequence, h.entries[0].size
-			for at := int64(0); at < h.start+2*batch; at += slow.Size[int64](11, 3) {
+			for at := int64(0); at < h.start+2*batch; at += int64(stride(11, 3)) {
 				want := "...."
 				switch {
 				case at >= h.start:

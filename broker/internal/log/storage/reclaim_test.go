@@ -120,7 +120,7 @@ func TestCrashWhileReclaimingSpace(t *testing.T) {
 	}
 	end, crashes := r.log.EndOffset(), uint64(0)
 	crash = func(o vfs.Operation) {
-		if crashes++; crashes%slow.Size[uint64](3, 1) != 0 {
+		if crashes++; crashes%uint64(stride(3, 1)) != 0 {
 			return
 		}
 		for loss, random := range []*rand.Rand{nil, newAll(), rand.New(rand.NewPCG(crashes, 1))} {
@@ -169,4 +169,13 @@ func TestReclaimSpaceContinuesAfterAFullDisk(t *testing.T) {
 			t.Fatalf("%d bytes: %d are left, %v", bytes, r.log.Size(), err)
 		}
 	}
+}
+
+// stride is slow.Size for the distance between the points that a test tries. With -short, as under the race detector, it
+// is the quick one, because these tests run on one goroutine and take minutes there.
+func stride(quick, full int) int {
+	if testing.Short() {
+		return quick
+	}
+	return slow.Size(quick, full)
 }
