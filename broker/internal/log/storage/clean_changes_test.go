@@ -20,8 +20,9 @@ func duringCompaction(t *testing.T, change, check func(r *cleanRun, d *Directory
 		var d *Directory
 		left := -1
 		env := testEnv(vfs.NewFaulty(r.mem, func(o vfs.Operation) error {
-			// The cleaner holds the lock of a name during all other operations.
-			if left < 0 || o.Kind != vfs.KindRead && o.Kind != vfs.KindWrite && o.Kind != vfs.KindSync || !r.unlocked() {
+			// The cleaner holds the lock of a name during all other operations. The kind is checked first, because the
+			// goroutine that removes deleted logs also gets here, and must not read left.
+			if o.Kind != vfs.KindRead && o.Kind != vfs.KindWrite && o.Kind != vfs.KindSync || left < 0 || !r.unlocked() {
 				return nil
 			}
 			if left--; left < 0 {
