@@ -63,7 +63,6 @@ var brokerBugs = []bug{
 	{mutant.AbortedNotListed, 30},
 	{mutant.CoordinatorLoadsNothing, 30},
 	{mutant.CoordinatorLoadsUncommitted, 600},
-	{mutant.StaleMemberCommits, 1500},
 	{mutant.ReplacementForgotten, 1500},
 }
 

@@ -27,6 +27,7 @@ var tested = []struct {
 	{mutant.CompactionForgetsSequences, "broker/internal/log/storage", "TestProducersAreRemembered", nil},
 	{mutant.CompactionBeyondLastStable, "broker/internal/log/storage", "TestCompactionAgainstModel", nil},
 	{mutant.PartitionAssignedTwice, "broker/internal/coordinator/group", "TestNobodySharesAPartition", []string{"-rapid.nofailfile"}},
+	{mutant.StaleMemberCommits, "broker/internal/coordinator/group", "TestAsKafka", nil},
 	{mutant.AbortedWritesKept, "state/changelog", "TestCrashAtEachStepRestoresWhatWasCommitted", []string{"-rapid.nofailfile"}},
 	{mutant.StoreCheckpointAhead, "state/changelog", "TestStoreEqualsItsChangelog", nil},
 }
