@@ -19,9 +19,14 @@ type hang struct {
 
 func mayHang(_ *Cluster, n *machine) bool { return n.process != nil && n.hang == nil }
 
-// hangDisk makes the disk of a node hang until thaw is called or the node restarts.
+// hangDisk makes the disk of a node hang until thaw is called or the node restarts. If the disk
+// hangs already, the new hang replaces the old one, and the work that waits keeps waiting.
 func (c *Cluster) hangDisk(n *machine) {
-	n.hang = &hang{quorum: c.s.random.IntN(2) == 0}
+	h := &hang{quorum: c.s.random.IntN(2) == 0}
+	if old := n.hang; old != nil {
+		h.quorum, h.held = h.quorum || old.quorum, old.held
+	}
+	n.hang = h
 	c.say("the disk of node %d hangs, with the metadata log: %v", n.id, n.hang.quorum)
 }
 

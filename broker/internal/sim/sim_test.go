@@ -51,6 +51,15 @@ func TestSeedsThatFoundBugsInTheEngine(t *testing.T) {
 	}
 }
 
+// With this seed, the disk of a node hangs when it is made to hang again. The simulator once forgot
+// the syncs that waited for the first hang, so the node never caught up.
+func TestSecondHangKeepsTheWaitingSyncs(t *testing.T) {
+	slow.Test(t)
+	for _, v := range Run(Config{Seed: 4018962729, Duration: 2 * time.Minute}).Violations {
+		t.Error(v)
+	}
+}
+
 func TestSeedRepeats(t *testing.T) {
 	cfg := Config{Seed: 7, Duration: slow.Size(5*time.Second, 30*time.Second)}
 	first, second := Run(cfg), Run(cfg)
