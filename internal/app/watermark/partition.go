@@ -28,7 +28,7 @@ const (
 )
 
 // After returns the time after a record. eventTime is plan.NoTime for a record that does not move time, and written is its
-// Kafka timestamp. The first record of a partition is no jump, because there is nothing to compare it with.
+// Kafka timestamp. The first record of a partition never counts as a jump, because there is nothing to compare it with.
 func (p PartitionTime) After(eventTime, written int64, g plan.Guards) (PartitionTime, Doubt) {
 	switch {
 	case eventTime == plan.NoTime:

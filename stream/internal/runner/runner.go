@@ -226,7 +226,7 @@ func (r *Runner) Stop() {
 		r.stopped = true
 		ctx, cancel := context.WithTimeout(r.context(), r.cfg.StopTimeout)
 		defer cancel()
-		// If the process has lost its tasks, others have taken over, and that is no error.
+		// If the process has lost its tasks, others have taken over, which is not an error.
 		err := r.worker.Stop(ctx)
 		if lost := errors.Is(err, client.ErrFenced) || r.context().Err() != nil; err != nil && (!inTime || !lost) {
 			r.stopError = fmt.Errorf("the last commit failed, so the next start processes its records again: %w", err)

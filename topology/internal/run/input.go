@@ -90,7 +90,7 @@ func bestEffort[T any](s Serde[T], v T, null bool) []byte {
 	return encoded
 }
 
-// Wrap says what an error is about. It keeps generic code small, because the compiler would inline fmt.Errorf.
+// Wrap adds context to an error. It keeps generic code small, because the compiler would inline fmt.Errorf.
 //
 //go:noinline
 func Wrap(what string, err error) error { return fmt.Errorf("%s: %w", what, err) }
