@@ -31,6 +31,8 @@ type Config struct {
 	OnlyApp bool
 	// Log, if it is set, gets the logs of the nodes and of the simulation.
 	Log io.Writer
+	// Progress, if it is set, is called once in each second of virtual time.
+	Progress func()
 }
 
 // Result is the result of a run.
@@ -93,6 +95,7 @@ func Run(cfg Config) Result {
 	}
 	c := &Cluster{cfg: cfg, newest: metadata.Empty(), unsure: map[string]bool{}, nodes: map[int32]*machine{}, diskSlow: 2 * time.Millisecond}
 	c.s = newScheduler(cfg.Seed, c.fail)
+	c.s.progress = cfg.Progress
 	system := cryptorand.Reader
 	cryptorand.Reader = reader{c.s}
 	defer func() { cryptorand.Reader = system }()

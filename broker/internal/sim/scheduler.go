@@ -21,6 +21,8 @@ type scheduler struct {
 	trace   digest  // of all events
 	steps   int
 	failed  func(format string, args ...any)
+
+	progress func() // see Config.Progress
 }
 
 func newScheduler(seed uint64, failed func(string, ...any)) *scheduler {
@@ -58,6 +60,9 @@ func (s *scheduler) note(kind string, values ...int64) {
 // run runs events until end, until there are none, or until done returns true, which it reports.
 func (s *scheduler) run(end time.Duration, done func() bool) bool {
 	for at, ok := s.events.next(); ok && at <= end; at, ok = s.events.next() {
+		if s.progress != nil && at/time.Second != s.now/time.Second {
+			s.progress()
+		}
 		s.now = at
 		s.steps++
 		s.happen(s.events.pop())

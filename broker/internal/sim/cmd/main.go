@@ -49,8 +49,8 @@ func main() {
 	os.Exit(p.simulate(clusters))
 }
 
-func run(j pool.Job) sim.Result {
-	cfg := sim.Config{Seed: j.Seed, Duration: j.Duration, OnlyApp: j.OnlyApp}
+func run(j pool.Job, progress func()) sim.Result {
+	cfg := sim.Config{Seed: j.Seed, Duration: j.Duration, OnlyApp: j.OnlyApp, Progress: progress}
 	if j.Log {
 		cfg.Log = os.Stdout
 	}

@@ -10,7 +10,7 @@ import (
 
 // Seeds 3 and 4 have violations: the first is reported, and what repeats it.
 func Example_violation() {
-	clusters := pool.New(func(j pool.Job) sim.Result {
+	clusters := pool.New(func(j pool.Job, _ func()) sim.Result {
 		r := sim.Result{Seed: j.Seed, Simulated: time.Minute, Trace: 0xabc}
 		if j.Seed >= 3 {
 			r.Violations = []string{"I1: lost"}
@@ -29,7 +29,7 @@ func Example_violation() {
 // A seed whose runs differ shows that something else than the seed decides.
 func Example_anotherTrace() {
 	runs := uint64(0)
-	clusters := pool.New(func(j pool.Job) sim.Result {
+	clusters := pool.New(func(j pool.Job, _ func()) sim.Result {
 		runs++
 		return sim.Result{Seed: j.Seed, Simulated: time.Minute, Trace: runs}
 	})

@@ -91,9 +91,9 @@ func main() {
 	os.Exit(max(failed, hunt(clusters, *parallel, *first, *duration, mutant.Name(*only))))
 }
 
-func run(j pool.Job) sim.Result {
+func run(j pool.Job, progress func()) sim.Result {
 	mutant.Set(j.Mutant)
-	return sim.Run(sim.Config{Seed: j.Seed, Duration: j.Duration, OnlyApp: j.OnlyApp})
+	return sim.Run(sim.Config{Seed: j.Seed, Duration: j.Duration, OnlyApp: j.OnlyApp, Progress: progress})
 }
 
 // seeds returns the jobs for a mutant. The first violation ends them.

@@ -32,17 +32,23 @@ type Result struct {
 // bad reports whether the rest of the series can be skipped.
 func (r *Result) bad() bool { return r.Err != nil || len(r.Violations) > 0 }
 
+// RunFunc simulates a cluster. It calls progress from time to time, to show that it does not hang.
+type RunFunc func(j Job, progress func()) sim.Result
+
 // Pool simulates clusters in several processes.
 type Pool struct {
-	run func(Job) sim.Result
-	// Patience is how long a worker may take for a cluster. After that the worker is killed and
-	// prints its goroutines. Default 5 minutes.
+	run RunFunc
+	// Patience is how long a worker may go without reporting progress. After that the worker is
+	// killed and prints its goroutines. Default 5 minutes.
+	//
+	// There is no limit for a whole job. A simulation with a low priority on a busy machine needs
+	// minutes for what takes a second otherwise, and that is not a hang.
 	Patience time.Duration
 }
 
 // New returns a pool of processes that simulate clusters with run. In a worker New does not return,
 // so a command must call it first.
-func New(run func(Job) sim.Result) *Pool {
+func New(run RunFunc) *Pool {
 	serveIfWorker(run)
 	return &Pool{run: run, Patience: 5 * time.Minute}
 }
@@ -55,7 +61,7 @@ func (p *Pool) Run(workers int, series iter.Seq[[]Job]) iter.Seq[[]Result] {
 	return func(yield func([]Result) bool) {
 		if workers == 0 {
 			for jobs := range series {
-				if !yield(inTurn(jobs, func(j Job) (sim.Result, error) { return p.run(j), nil })) {
+				if !yield(inTurn(jobs, func(j Job) (sim.Result, error) { return p.run(j, func() {}), nil })) {
 					return
 				}
 			}

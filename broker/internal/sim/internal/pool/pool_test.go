@@ -24,6 +24,7 @@ const (
 	violent = 300 // has a violation
 	panicky = 400
 	endless = 500
+	lengthy = 600 // reports progress for longer than testPatience
 )
 
 // clusters is the pool, of which this program is the worker, too.
@@ -35,7 +36,7 @@ func TestMain(m *testing.M) {
 }
 
 // fake runs a cluster for small seeds. The others tell by which process they were run.
-func fake(j Job) sim.Result {
+func fake(j Job, progress func()) sim.Result {
 	r := sim.Result{Seed: j.Seed, Events: os.Getpid()}
 	done := func(seed uint64) string { return filepath.Join(os.Getenv("LEAT_POOL_TEST"), fmt.Sprint(seed)) }
 	switch {
@@ -53,6 +54,10 @@ func fake(j Job) sim.Result {
 		r.Violations = []string{"I1: lost"}
 	case j.Seed == panicky:
 		panic("of all things")
+	case j.Seed == lengthy:
+		for begin := time.Now(); time.Since(begin) < testPatience*3/2; time.Sleep(10 * time.Millisecond) {
+			progress()
+		}
 	case j.Seed == endless:
 		for {
 			time.Sleep(time.Hour)
@@ -134,6 +139,20 @@ func TestHangingClusterIsReported(t *testing.T) {
 	for results := range impatient.Run(1, each(endless)) {
 		if err := results[0].Err; err == nil || !strings.Contains(err.Error(), "seed 500") || !strings.Contains(err.Error(), "pool.fake") {
 			t.Errorf("the error does not say what hangs: %.300v", err)
+		}
+	}
+}
+
+// testPatience is long enough to start a process on a busy machine.
+const testPatience = 10 * time.Second
+
+func TestSlowClusterIsNotTakenForHanging(t *testing.T) {
+	slow.Test(t)
+	impatient := *clusters
+	impatient.Patience = testPatience
+	for results := range impatient.Run(1, each(lengthy)) {
+		if err := results[0].Err; err != nil {
+			t.Errorf("a cluster that made progress was stopped: %.300v", err)
 		}
 	}
 }

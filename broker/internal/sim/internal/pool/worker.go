@@ -18,12 +18,14 @@ import (
 const role = "LEAT_SIM_WORKER"
 
 // serveIfWorker runs jobs and ends the process if this is a worker.
-func serveIfWorker(run func(Job) sim.Result) {
+func serveIfWorker(run RunFunc) {
 	if os.Getenv(role) == "" {
 		return
 	}
-	results := json.NewEncoder(os.Stdout)
+	out := os.Stdout
 	os.Stdout = os.Stderr // standard output carries the results
+	results := json.NewEncoder(out)
+	progress := func() { _, _ = out.WriteString("\n") } // the decoder skips white space
 	jobs := json.NewDecoder(os.Stdin)
 	for {
 		var j Job
@@ -32,7 +34,7 @@ func serveIfWorker(run func(Job) sim.Result) {
 		} else if err != nil {
 			panic(err)
 		}
-		if err := results.Encode(run(j)); err != nil {
+		if err := results.Encode(run(j, progress)); err != nil {
 			panic(err)
 		}
 	}
@@ -47,6 +49,19 @@ type worker struct {
 	jobs     io.WriteCloser
 	results  *json.Decoder
 	said     *bytes.Buffer // its standard error
+	hangs    *time.Timer   // ends the process, unless the job reports progress in time
+}
+
+// progressReader reads the output of a worker, and starts its time limit again whenever there is some.
+type progressReader struct {
+	output io.Reader
+	w      *worker
+}
+
+func (r progressReader) Read(p []byte) (int, error) {
+	n, err := r.output.Read(p)
+	r.w.hangs.Reset(r.w.patience)
+	return n, err
 }
 
 func (w *worker) start() error {
@@ -68,7 +83,7 @@ func (w *worker) start() error {
 	if err != nil {
 		return err
 	}
-	w.results = json.NewDecoder(results)
+	w.results = json.NewDecoder(progressReader{results, w})
 	if err := process.Start(); err != nil {
 		return err
 	}
@@ -84,8 +99,8 @@ func (w *worker) run(j Job) (result sim.Result, err error) {
 		}
 	}
 	process := w.process.Process
-	hangs := time.AfterFunc(w.patience, func() { _ = process.Signal(syscall.SIGQUIT) }) // it prints the stacks of all goroutines
-	defer hangs.Stop()
+	w.hangs = time.AfterFunc(w.patience, func() { _ = process.Signal(syscall.SIGQUIT) }) // it prints the stacks of all goroutines
+	defer w.hangs.Stop()
 	if err = json.NewEncoder(w.jobs).Encode(j); err == nil {
 		err = w.results.Decode(&result)
 	}
