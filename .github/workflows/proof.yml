@@ -1,0 +1,24 @@
+# Runs the checks that are too long for each commit: 30 simulated hours, the mutants, the slow tests with the race detector,
+# and real processes under faults. `.ci/proof` defines them, so that they are the same here and on your machine.
+name: proof
+
+on:
+  schedule:
+    - cron: "43 1 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  proof:
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: .go-version
+      - run: sudo apt-get update -q && sudo apt-get install -y -q kcat postgresql
+      # Root can run brokers in network namespaces of their own.
+      - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" .ci/proof
