@@ -108,6 +108,8 @@ const (
 	// RestoreEndsAtLastStable: a restore ends at the last stable offset of the changelog, instead of
 	// its high watermark.
 	RestoreEndsAtLastStable Name = "restore-ends-at-last-stable"
+	// GreatestWatermark: watermarks are combined to their maximum instead of their minimum.
+	GreatestWatermark Name = "greatest-watermark"
 	// ComparisonDropped: the checker itself leaves out every tenth comparison. The
 	// simulation cannot see that; the checker's own test does.
 	ComparisonDropped Name = "comparison-dropped"

@@ -28,8 +28,8 @@ func (s Stamp) Reached(time int64) bool { return s.Time >= time && !s.Created }
 // Watermark is the promise of an input or operator that its next records have a [Stamp.Time] of at least Time.
 type Watermark struct {
 	Time int64
-	// Busy is set while results are held back that will follow without more input, because they wait for the clock. Such
-	// an input is never idle.
+	// Busy is set while results can follow without more input: they wait for the clock, or for an earlier partition to
+	// become idle. Such an input is never idle.
 	Busy bool
 }
 

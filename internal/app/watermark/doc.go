@@ -66,6 +66,10 @@
 //     watermarks that it had before the look, and never to later ones. If a file is loaded into four idle partitions,
 //     the first task to commit therefore cannot close the windows of the other three.
 //
+// A task whose input is idle is not idle yet itself. It may still have to move its own watermark past an idle partition, and
+// that closes windows. It may do so much later than its readers, for example if its process has just started. So its markers
+// say that it is busy until its watermark has reached the greatest time of its inputs, and readers wait for a busy writer.
+//
 // These are the only places where the clock has a say. A record that proves one of them wrong is counted: as out of order,
 // or with the reason [plan.DropClosed].
 //

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/mutant"
 )
 
 // Minimum combines the watermarks of several parts: the inputs of an operator, or the writers of a repartition topic. It
@@ -14,11 +15,12 @@ type Minimum struct {
 	// remembered has the times of the parts at the last call of SkipIdle.
 	remembered []int64
 	value      plan.Watermark
+	greatest   int64 // of the times of the parts
 }
 
 // NewMinimum returns a minimum that starts at a time, and whose parts have promised nothing yet.
 func NewMinimum(time int64, parts int) Minimum {
-	m := Minimum{value: plan.Watermark{Time: time}}
+	m := Minimum{value: plan.Watermark{Time: time}, greatest: plan.NoTime}
 	m.Grow(parts)
 	return m
 }
@@ -33,6 +35,12 @@ func (m *Minimum) Grow(n int) {
 // Value returns the combined watermark. It is busy if any part is.
 func (m *Minimum) Value() plan.Watermark { return m.value }
 
+// Skipping is Value for an owner that calls SkipIdle. The watermark is also busy while it is behind one of its parts, because
+// SkipIdle will move it there even if no further record comes.
+func (m *Minimum) Skipping() plan.Watermark {
+	return plan.Watermark{Time: m.value.Time, Busy: m.value.Busy || m.value.Time < m.greatest}
+}
+
 // Parts returns the watermarks of the parts. The caller must not change them.
 func (m *Minimum) Parts() []plan.Watermark { return m.parts }
 
@@ -42,10 +50,13 @@ func (m *Minimum) Set(part int, w plan.Watermark) {
 	if w == m.parts[part] {
 		return
 	}
-	m.parts[part] = w
+	m.parts[part], m.greatest = w, max(m.greatest, w.Time)
 	least, busy := w.Time, false
 	for _, p := range m.parts {
 		least, busy = min(least, p.Time), busy || p.Busy
+	}
+	if mutant.Is(mutant.GreatestWatermark) {
+		least = w.Time
 	}
 	m.value = plan.Watermark{Time: max(m.value.Time, least), Busy: busy}
 }

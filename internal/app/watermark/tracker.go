@@ -45,14 +45,9 @@ type Limits struct {
 // DefaultLimits are those of an app that sets none.
 var DefaultLimits = Limits{Order: 100 * time.Millisecond, Idle: 30 * time.Second}
 
-const (
-	// maxRounds limits the proofs of order that are in progress. They overlap, so that a record does not wait for the end
-	// of a proof that began just before it arrived.
-	maxRounds = 8
-	// settleMS is the time that a task gets to act on the idleness of its inputs. That can close windows, whose results
-	// must arrive before the task counts as idle itself.
-	settleMS = 5000
-)
+// maxRounds limits the proofs of order that are in progress. They overlap, so that a record does not wait for the end of a
+// proof that began just before it arrived.
+const maxRounds = 8
 
 // Tracker turns looks at the cluster into the [plan.Progress] of one sub-topology. It is not safe for concurrent use.
 type Tracker struct {
@@ -78,9 +73,7 @@ type quiet struct {
 	// drained is set if the app has processed all records. It has been so, without a new record, from the wall time since.
 	drained bool
 	since   int64
-	// idle is set if the partition has been idle from the wall time idleSince.
-	idle      bool
-	idleSince int64
+	idle    bool
 }
 
 // round follows the records of one moment through stages of topics. When a stage has committed them, their results are
@@ -238,9 +231,6 @@ func (d idleness) writers(s plan.Source) []bool {
 		if !drained || !q.drained || q.end != p.End {
 			*q = quiet{end: p.End, drained: drained, since: now}
 		}
-		if !q.idle {
-			q.idleSince = now
-		}
 		q.idle = drained && !fed && now-q.since >= wait
 	}
 	d.quiet[topic] = partitions
@@ -255,18 +245,14 @@ func (d idleness) writersOf(topic string) (idle []bool) {
 		if at < 0 {
 			continue
 		}
-		feeds := sub.Sinks[at].Feeds
-		for _, feed := range feeds {
-			source, settle := sub.Sources[feed], int64(0)
-			if source.Internal || len(feeds) > 1 {
-				settle = settleMS
-			}
+		for _, feed := range sub.Sinks[at].Feeds {
+			source := sub.Sources[feed]
 			d.writers(source)
 			for writer, q := range d.quiet[source.FullName(d.app)] {
 				if writer == len(idle) {
 					idle = append(idle, true)
 				}
-				idle[writer] = idle[writer] && q.idle && d.look.Began-q.idleSince >= settle
+				idle[writer] = idle[writer] && q.idle
 			}
 		}
 	}

@@ -48,7 +48,7 @@ func (q *queue) watermark() plan.Watermark {
 	case !q.source.Internal:
 		return plan.Watermark{Time: q.time.Time}
 	}
-	w := q.writers.Value()
+	w := q.writers.Skipping()
 	if q.rereads() {
 		w.Time = plan.NoTime
 	} else if q.sorter != nil {

@@ -33,6 +33,9 @@ type stage struct {
 	from   []*stage
 	in     watermark.Minimum
 	out    plan.Watermark
+	// origin is the source from which all records of the stage come, or -1 if there are several. Only then can some of its
+	// inputs be idle while others are not.
+	origin int
 	// idle is valid during SkipIdle.
 	idle      bool
 	operators []Stateful
@@ -69,6 +72,9 @@ func newTiming(ctx plan.Context) timing {
 func (i *Instance) connectStages() {
 	add := func(source int, from []*stage, operators []Stateful) *stage {
 		s := &stage{source: source, from: from, in: watermark.NewMinimum(plan.NoTime, len(from)), out: plan.Watermark{Time: plan.NoTime}, operators: operators}
+		if s.origin = source; len(from) > 0 && !slices.ContainsFunc(from, func(f *stage) bool { return f.origin != from[0].origin }) {
+			s.origin = from[0].origin
+		}
 		for _, o := range operators {
 			if t, ok := o.(Timed); ok {
 				s.timed = append(s.timed, t)
@@ -119,6 +125,9 @@ func (i *Instance) advance(step func(Stateful) error) error {
 			s.in.Set(part, from.out)
 		}
 		w := s.in.Value()
+		if s.origin < 0 {
+			w = s.in.Skipping()
+		}
 		for _, t := range s.timed {
 			t.Follow(w.Time)
 		}
@@ -147,7 +156,9 @@ func (i *Instance) SkipIdle(idle func(source int) bool) (moved bool) {
 			continue
 		}
 		s.idle = !slices.ContainsFunc(s.from, func(from *stage) bool { return !from.idle })
-		moved = s.in.SkipIdle(func(part int) bool { return s.from[part].idle }) || moved
+		if s.origin < 0 && s.in.SkipIdle(func(part int) bool { return s.from[part].idle }) {
+			moved = true
+		}
 	}
 	return moved
 }
