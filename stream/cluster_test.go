@@ -38,11 +38,18 @@ var prefixes atomic.Int64
 func newCluster(t *testing.T, options ...brokertest.Option) *cluster {
 	t.Helper()
 	// LEAT_TEST_KAFKA names a running cluster, such as an Apache Kafka.
-	c := &cluster{t: t, addr: os.Getenv("LEAT_TEST_KAFKA")}
-	if c.addr == "" {
+	addr := os.Getenv("LEAT_TEST_KAFKA")
+	if addr == "" {
 		// This broker never restarts. Syncs of a shared disk would only let parallel tests delay each other.
-		c.addr = brokertest.Start(t, append(options, brokertest.InMemoryDisk())...).Addr()
+		addr = brokertest.Start(t, append(options, brokertest.InMemoryDisk())...).Addr()
 	}
+	return clusterAt(t, addr)
+}
+
+// clusterAt connects to a running cluster.
+func clusterAt(t *testing.T, addr string) *cluster {
+	t.Helper()
+	c := &cluster{t: t, addr: addr}
 	c.prefix = fmt.Sprintf("t%d-%d-", time.Now().UnixNano(), prefixes.Add(1))
 	var err error
 	if c.client, err = client.New(client.Config{Bootstrap: []string{c.addr}}); err != nil {

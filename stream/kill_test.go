@@ -27,6 +27,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/internal/testenv/timecase"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/badger"
 	"github.com/leatlog/leat/stream"
@@ -44,6 +45,8 @@ type victim struct {
 	Dynamic bool // it has no InstanceID, and neither its session nor its transactions time out
 
 	Stops bool // it is stopped there, and not killed: it goes on when it is woken
+
+	TimeCase *timecase.Case // the topology, or nil for copyAndCount
 }
 
 const victimVariable = "LEAT_TEST_VICTIM"
@@ -63,8 +66,19 @@ func copyAndCount(t *testing.T, in, copied, counts string) *plan.Plan {
 	return p
 }
 
-// TestVictim is a process of the app under test: TestKilledAtEveryStepOfACommit and
-// TestZombiesWakeInACommit run the test binary again for it. It ends when its standard input does.
+func (v victim) plan(t *testing.T) *plan.Plan {
+	if v.TimeCase == nil {
+		return copyAndCount(t, v.In, v.Copy, v.Counts)
+	}
+	p, err := v.TimeCase.Topology(v.Prefix).Build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+// TestVictim is a process of the app under test. Tests that kill or suspend processes run the test
+// binary again for it. It ends when its standard input does.
 func TestVictim(t *testing.T) {
 	var v victim
 	if err := json.Unmarshal([]byte(os.Getenv(victimVariable)), &v); err != nil {
@@ -94,7 +108,7 @@ func TestVictim(t *testing.T) {
 		}
 		return disk
 	})
-	app, err := stream.New(copyAndCount(t, v.In, v.Copy, v.Counts), cfg)
+	app, err := stream.New(v.plan(t), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

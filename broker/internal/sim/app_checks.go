@@ -4,14 +4,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/engine"
-	"github.com/leatlog/leat/topology/serde"
 )
 
 // waitsFor says why the app may still write something, or returns "". Whether it has read all input
@@ -46,7 +44,7 @@ func (a *streamApp) waitsFor() string {
 			return fmt.Sprintf("a transaction is open in %v", tp)
 		}
 	}
-	return ""
+	return a.program.lacks()
 }
 
 // workers returns the workers of the latest process of each host.
@@ -84,18 +82,7 @@ func (a *streamApp) check() {
 	if a == nil {
 		return
 	}
-	var orders, invalidOrders []record.Record
-	for _, r := range a.committed(orderTopic) {
-		if invalid(string(r.Value)) {
-			invalidOrders = append(invalidOrders, r)
-		} else {
-			orders = append(orders, r)
-		}
-	}
-	a.compare(letterTopic, byKey(a.committed(letterTopic)), byKey(invalidOrders))
-	a.compare(shippedTopic, byKey(a.committed(shippedTopic)), byKey(orders))
-	a.checkJoin(orders, a.committed(paymentTopic))
-	a.checkCounts(orders)
+	a.program.checkOutput()
 	for _, w := range a.workers() {
 		for _, t := range w.tasks() {
 			a.checkStores(t)
@@ -147,64 +134,19 @@ func (a *streamApp) compare(what string, got, want results) {
 	}
 }
 
-// checkJoin checks that each pair of an order and a payment is joined once. The order of the pairs
-// depends on timing.
-func (a *streamApp) checkJoin(orders, payments []record.Record) {
-	got, want := byKey(a.committed(paidTopic)), results{}
-	for _, o := range orders {
-		for _, p := range payments {
-			if distance := o.Timestamp - p.Timestamp; string(o.Key) == string(p.Key) && max(distance, -distance) <= payWithin.Milliseconds() {
-				if pair := fmt.Sprintf("%s by %s", o.Value, p.Value); !a.refused(pair) {
-					want.add(o.Key, pair, max(o.Timestamp, p.Timestamp))
-				}
-			}
-		}
-	}
-	for _, pairs := range []results{got, want} {
-		for _, values := range pairs {
-			slices.Sort(values)
-		}
-	}
-	a.compare(paidTopic, got, want)
-}
-
-// checkCounts checks that the count of each colour and window only grows, and ends at the number of
-// its orders. The counts in between depend on timing.
-func (a *streamApp) checkCounts(orders []record.Record) {
-	name := func(colour string, start int64) string { return fmt.Sprintf("%s from %d", colour, start) }
-	counted, truth := map[string]int64{}, map[string]int64{}
-	for _, o := range orders {
-		colour, _, _ := strings.Cut(string(o.Value), " ")
-		truth[name(colour, o.Timestamp-o.Timestamp%countWindow.Milliseconds())]++
-	}
-	for _, r := range a.committed(countTopic) {
-		window, keyErr := countKeys.Decode(r.Key)
-		count, err := serde.Int64.Decode(r.Value)
-		key := name(window.Key, window.Start)
-		if keyErr != nil || err != nil || count <= counted[key] {
-			a.c.fail("I7: %s has %d for %q at offset %d, after %d (%v, %v)", countTopic, count, key, r.Offset, counted[key], keyErr, err)
-			return
-		}
-		counted[key] = count
-	}
-	asResults := func(counts map[string]int64) results {
-		out := results{}
-		for key, count := range counts {
-			out[key] = []string{fmt.Sprint(count)}
-		}
-		return out
-	}
-	a.compare(countTopic, asResults(counted), asResults(truth))
-}
-
 // checkStores checks that each store of a task equals the replay of its changelog.
 func (a *streamApp) checkStores(t *engine.Task) {
+	now := t.Operators.StreamTime()
+	for source := range t.Sub.Sources {
+		now = max(now, t.Operators.Watermark(source))
+	}
 	for i, spec := range t.Sub.Stores {
-		a.checkStore(t.Stores[i].Engine(), spec, t.ID)
+		a.checkStore(t.Stores[i].Engine(), spec, t.ID, now)
 	}
 }
 
-func (a *streamApp) checkStore(store state.Reader, spec state.Spec, id plan.TaskID) {
+// checkStore ignores windows and sessions that have expired at the time of the task, because they get no tombstones.
+func (a *streamApp) checkStore(store state.Reader, spec state.Spec, id plan.TaskID, now int64) {
 	got, want := results{}, results{}
 	for _, r := range a.c.checks.committedRecords(topicPartition{plan.ChangelogTopic(appName, spec.Name), id.Partition}) {
 		key, _ := statekey.StoreKey(nil, spec.Kind, r.Key)
@@ -217,6 +159,12 @@ func (a *streamApp) checkStore(store state.Reader, spec state.Spec, id plan.Task
 		return true
 	}); err != nil {
 		a.c.fail("I7: store %s of task %v: %v", spec.Name, id, err)
+	}
+	if spec.Kind == state.Window || spec.Kind == state.Session {
+		oldest := string(statekey.WindowKey(nil, max(0, now-spec.Retention.Milliseconds()), nil))
+		for _, rows := range []results{got, want} {
+			maps.DeleteFunc(rows, func(key string, _ []string) bool { return key < oldest })
+		}
 	}
 	a.compare(fmt.Sprintf("store %s of task %v", spec.Name, id), got, want)
 }

@@ -103,7 +103,7 @@ func TestCheckerNoticesWrongResults(t *testing.T) {
 			h.end(countTopic, 8, true)
 		}
 		test.more(h)
-		(&streamApp{c: h.c}).check()
+		(&shop{streamApp: &streamApp{c: h.c}}).checkOutput()
 		if got := strings.Join(h.c.errs, "\n"); (got == "") != (test.violation == "") || !strings.Contains(got, test.violation) {
 			t.Errorf("%s: got the violations %q, want one about %q", name, got, test.violation)
 		}
@@ -132,7 +132,7 @@ func TestCheckerComparesStoresWithChangelogs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		(&streamApp{c: h.c}).checkStore(store, spec, plan.TaskID{})
+		(&streamApp{c: h.c}).checkStore(store, spec, plan.TaskID{}, 0)
 		if (len(h.c.errs) == 0) != equal {
 			t.Errorf("a store with the rows %q: got the violations %q", rows, h.c.errs)
 		}

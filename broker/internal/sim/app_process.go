@@ -66,6 +66,7 @@ func (h *appHost) start() *appProcess {
 		RestartTask:        func(engine.TaskFailure) bool { return true },
 		Backend:            func(state.Spec) state.Backend { return p.stores },
 		CacheBytes:         func() int { return 256 << s.random.IntN(8) }, // small caches also overflow
+		SortBytes:          2048 << s.random.IntN(8),                      // and so do small sorters
 		Standby:            p.promote,
 		Failpoint: func(step string) {
 			if p.atFailpoint != nil {

@@ -293,5 +293,5 @@ func (o appOutput) AppendAlone(ctx context.Context, partition int32, timestamp i
 }
 
 func (o appOutput) refuses(value []byte) bool {
-	return o.topic == paidTopic && o.w.p.app.refused(string(value))
+	return o.w.p.app.program.refused(o.topic, string(value))
 }

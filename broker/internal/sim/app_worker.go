@@ -2,7 +2,6 @@ package sim
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -165,8 +164,14 @@ func (o appObserver) Failed(id plan.TaskID, _ error, _ int, _ time.Time) {
 func (o appObserver) Recovered(id plan.TaskID) { delete(o.p.failing, id) }
 
 func (o appObserver) Dropped(operator string, reason plan.DropReason, err error) {
-	if operator != "validate" && !errors.Is(err, plan.ErrRejected) {
+	if !o.p.app.program.mayDrop(operator, reason, err) {
 		o.p.app.c.fail("I7: operator %s has dropped a record: %s, %v", operator, reason, err)
+	}
+}
+
+func (o appObserver) OutOfOrder(topic string) {
+	if o.p.app.program.needsOrder() {
+		o.p.app.c.fail("I7: a record of %s has come after its turn", topic)
 	}
 }
 

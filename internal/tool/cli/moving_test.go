@@ -169,8 +169,6 @@ func newGuide(t *testing.T) *guide {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	for script, java := range map[string][]string{
-		"kafka-storage.sh":         thirdparty.Java(jars, "kafka.tools.StorageTool"),
-		"kafka-server-start.sh":    thirdparty.Java(jars, "kafka.Kafka"),
 		"kafka-consumer-groups.sh": thirdparty.Java(jars, "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand"),
 		"connect-mirror-maker.sh":  thirdparty.Java(thirdparty.MirrorMakerJars(t), "org.apache.kafka.connect.mirror.MirrorMaker"),
 	} {
@@ -252,20 +250,7 @@ func (g *guide) shows(want, script string) {
 
 // startKafka starts a Kafka whose default retention is 30 days, and returns its address.
 func (g *guide) startKafka() string {
-	g.write("server.properties", fmt.Sprintf(`process.roles=broker,controller
-node.id=1
-listeners=PLAINTEXT://%s,CONTROLLER://%s
-controller.quorum.voters=1@%[2]s
-controller.listener.names=CONTROLLER
-log.dirs=kafka-data
-log.retention.hours=720
-offsets.topic.num.partitions=1
-offsets.topic.replication.factor=1
-transaction.state.log.num.partitions=1
-transaction.state.log.replication.factor=1
-transaction.state.log.min.isr=1`, g.kafka, brokertest.FreeAddress(g.t)))
-	g.shows("Formatting", "bin/kafka-storage.sh format -t 4L6g3nShT-eMCtK--X86sw -c server.properties")
-	g.start("bin/kafka-server-start.sh server.properties")
+	thirdparty.StartKafka(g.t, g.kafka, brokertest.FreeAddress(g.t), "log.retention.hours=720")
 	g.shows("", "leat topic list --bootstrap "+g.kafka)
 	return g.kafka
 }

@@ -73,6 +73,7 @@ var engineBugs = []bug{
 	{mutant.RevokedTaskCommits, 30},
 	{mutant.LeftTaskNotAborted, 100},
 	{mutant.RestoreEndsAtLastStable, 100},
+	{mutant.GreatestWatermark, 30},
 }
 
 func main() {

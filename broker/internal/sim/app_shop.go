@@ -1,0 +1,253 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	kafka "github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// The topics of the shop. The keys of orders and payments are
+// customers. Their values are a colour and a unique number, such as "red 17".
+const (
+	orderTopic   = "orders"
+	paymentTopic = "payments"
+	shippedTopic = "shipped"
+	paidTopic    = "paid"
+	countTopic   = "counts"
+	letterTopic  = "invalid-orders"
+)
+
+const (
+	// payWithin is the greatest distance in event time between an order and a payment that are joined.
+	payWithin = time.Second
+	// countWindow is the size of the windows in which orders are counted.
+	countWindow = 5 * time.Second
+	// grace is longer than any run, so that no record is late, in whatever order the tasks run.
+	grace = 24 * time.Hour
+)
+
+// countKeys is the serde of the keys of countTopic.
+var countKeys = serde.Windowed(serde.String, countWindow)
+
+// shop is the program that tests commits and error policies. Its functions fail, and its input continues until the
+// cluster heals.
+type shop struct {
+	*streamApp
+
+	// The seed chooses these, so that some runs are not dominated by the recovery from one kind of
+	// trouble.
+	failures int  // of 1,000 calls of a function that return an error
+	panics   int  // of 1,000 calls that panic
+	stalls   int  // of 1,000 calls that take about as long as a transaction may
+	refusals bool // the cluster refuses some records of paidTopic
+}
+
+// topology returns:
+//
+//	orders -> validate -> price -+-> ship (asynchronous) ----------------------------------> shipped
+//	             |               +-> join with payments -----------------------------------> paid
+//	             v               +-> repartition by colour -> count by window -> report ---> counts
+//	       invalid-orders
+//
+// validate always fails for the same orders. price, ship and report fail at random, and their
+// policies try again without a limit. So the results do not depend on these failures.
+func (a *shop) topology() *topology.Topology {
+	c := a.c
+	text := func(name string) topology.Topic[string, string] {
+		return topology.NewTopic(name, serde.String, serde.String)
+	}
+	retry := topology.OnError(topology.Retry(topology.Unlimited, 10*time.Millisecond))
+	t := topology.New()
+	valid := topology.MapValuesRecord(topology.From(t, text(orderTopic)), validate, topology.Named("validate"),
+		topology.OnError(topology.Retry(2, 10*time.Millisecond).Then(topology.DeadLetter(letterTopic))))
+	priced := topology.MapValuesRecord(valid, func(r *topology.Record[string, string]) (string, error) {
+		return r.Value, a.callService()
+	}, topology.Named("price"), retry)
+
+	shipped := topology.MapValuesAsync("ship", priced, func(ctx context.Context, r *topology.Record[string, string]) (string, error) {
+		c.s.sleep(c.s.between(0, 50*time.Millisecond))
+		return r.Value, errors.Join(a.callService(), ctx.Err())
+	}, topology.Concurrency(4), topology.CallTimeout(2*time.Second), retry)
+	topology.To(shipped, text(shippedTopic))
+
+	paid := topology.JoinStreams("pay", priced, topology.From(t, text(paymentTopic)), topology.Within(payWithin).Grace(grace),
+		func(order, payment string) string { return order + " by " + payment })
+	topology.To(paid, text(paidTopic), topology.Named("receipt"), topology.OnError(topology.Skip()))
+
+	byColour := topology.GroupBy("by-colour", priced, serde.String, colourOf)
+	counted := topology.Count("colours", byColour.Window(topology.Tumbling(countWindow).Grace(grace)))
+	reported := topology.MapValuesRecord(counted.Stream(), func(r *topology.Record[topology.WindowedKey[string], int64]) (int64, error) {
+		return r.Value, a.callService()
+	}, topology.Named("report"))
+	topology.To(reported, topology.NewTopic(countTopic, countKeys, serde.Int64))
+	return t
+}
+
+func colourOf(order string) string {
+	colour, _, _ := strings.Cut(order, " ")
+	return colour
+}
+
+// invalid reports whether an order belongs in the dead-letter topic.
+func invalid(order string) bool {
+	_, number, _ := strings.Cut(order, " ")
+	n, _ := strconv.Atoi(number)
+	return n%50 == 0
+}
+
+// refused picks some results of the join. The app skips them.
+func (a *shop) refused(topic, pair string) bool {
+	return a.refusals && topic == paidTopic && strings.HasSuffix(pair, "7") && strings.HasPrefix(pair, "red")
+}
+
+func validate(r *topology.Record[string, string]) (string, error) {
+	if invalid(r.Value) {
+		return "", errors.New("the order is invalid")
+	}
+	return r.Value, nil
+}
+
+// callService is what user functions do: it can take long, fail and panic, until the cluster heals.
+func (a *shop) callService() error {
+	c, s := a.c, a.c.s
+	switch {
+	case c.healed:
+	case s.chance(a.failures):
+		c.stats.FunctionsFailed++
+		return errors.New("the service is unavailable")
+	case s.chance(a.panics):
+		c.stats.FunctionsPanicked++
+		panic("the client of the service has a bug")
+	case s.chance(a.stalls):
+		c.stats.FunctionsStalled++
+		s.sleep(s.between(transactionTimeout/2, 3*transactionTimeout/2))
+	case s.chance(20):
+		s.sleep(s.between(0, 200*time.Millisecond))
+	}
+	return nil
+}
+
+func (a *shop) start() {
+	c, s := a.c, a.c.s
+	sometimes := func(most int) int { return min(1, s.random.IntN(3)) * (1 + s.random.IntN(most)) }
+	a.failures, a.panics, a.stalls = sometimes(40), sometimes(10), sometimes(4)
+	a.refusals = s.chance(250)
+	a.startHosts(3)
+	c.outside.Go((&customer{client: c.newClient()}).run)
+}
+
+func (a *shop) mayDrop(operator string, _ plan.DropReason, err error) bool {
+	return operator == "validate" || errors.Is(err, plan.ErrRejected)
+}
+
+// The results of the shop do not depend on order, and its customer writes partitions independently.
+func (a *shop) needsOrder() bool { return false }
+
+func (a *shop) lacks() string { return "" }
+
+func (a *shop) checkOutput() {
+	var orders, invalidOrders []record.Record
+	for _, r := range a.committed(orderTopic) {
+		if invalid(string(r.Value)) {
+			invalidOrders = append(invalidOrders, r)
+		} else {
+			orders = append(orders, r)
+		}
+	}
+	a.compare(letterTopic, byKey(a.committed(letterTopic)), byKey(invalidOrders))
+	a.compare(shippedTopic, byKey(a.committed(shippedTopic)), byKey(orders))
+	a.checkJoin(orders, a.committed(paymentTopic))
+	a.checkCounts(orders)
+}
+
+// checkJoin checks that each pair of an order and a payment is joined once. The order of the pairs
+// depends on timing.
+func (a *shop) checkJoin(orders, payments []record.Record) {
+	got, want := byKey(a.committed(paidTopic)), results{}
+	for _, o := range orders {
+		for _, p := range payments {
+			if distance := o.Timestamp - p.Timestamp; string(o.Key) == string(p.Key) && max(distance, -distance) <= payWithin.Milliseconds() {
+				if pair := fmt.Sprintf("%s by %s", o.Value, p.Value); !a.refused(paidTopic, pair) {
+					want.add(o.Key, pair, max(o.Timestamp, p.Timestamp))
+				}
+			}
+		}
+	}
+	for _, pairs := range []results{got, want} {
+		for _, values := range pairs {
+			slices.Sort(values)
+		}
+	}
+	a.compare(paidTopic, got, want)
+}
+
+// checkCounts checks that the count of each colour and window only grows, and ends at the number of
+// its orders. The counts in between depend on timing.
+func (a *shop) checkCounts(orders []record.Record) {
+	name := func(colour string, start int64) string { return fmt.Sprintf("%s from %d", colour, start) }
+	counted, truth := map[string]int64{}, map[string]int64{}
+	for _, o := range orders {
+		colour, _, _ := strings.Cut(string(o.Value), " ")
+		truth[name(colour, o.Timestamp-o.Timestamp%countWindow.Milliseconds())]++
+	}
+	for _, r := range a.committed(countTopic) {
+		window, keyErr := countKeys.Decode(r.Key)
+		count, err := serde.Int64.Decode(r.Value)
+		key := name(window.Key, window.Start)
+		if keyErr != nil || err != nil || count <= counted[key] {
+			a.c.fail("I7: %s has %d for %q at offset %d, after %d (%v, %v)", countTopic, count, key, r.Offset, counted[key], keyErr, err)
+			return
+		}
+		counted[key] = count
+	}
+	asResults := func(counts map[string]int64) results {
+		out := results{}
+		for key, count := range counts {
+			out[key] = []string{fmt.Sprint(count)}
+		}
+		return out
+	}
+	a.compare(countTopic, asResults(counted), asResults(truth))
+}
+
+// customer writes each order and payment once: it repeats a batch until it is acknowledged.
+type customer struct {
+	client  *client
+	written int
+}
+
+func (x *customer) run() {
+	c, s := x.client.c, x.client.c.s
+	p := &producer{client: x.client, sequences: map[topicPartition]int32{}}
+	p.begin()
+	for ; ; s.sleep(s.between(20*time.Millisecond, 600*time.Millisecond)) {
+		if c.healed {
+			continue
+		}
+		key := fmt.Appendf(nil, "customer %d", s.random.IntN(6))
+		tp := topicPartition{orderTopic, kafka.PartitionOf(key, appPartitions)}
+		if s.chance(250) {
+			tp.topic = paymentTopic
+		}
+		b := record.NewBuilder(record.CodecNone)
+		b.SetProducer(p.id, 0, p.sequences[tp])
+		for range 1 + s.random.IntN(4) {
+			x.written++
+			colour := []string{"red", "green", "blue", "black", "white"}[s.random.IntN(5)]
+			at := s.time().Add(-s.between(0, 3*time.Second)) // so records are out of order
+			b.Append(at.UnixMilli(), key, fmt.Appendf(nil, "%s %d", colour, x.written), nil)
+		}
+		p.sequences[tp] += int32(b.Count())
+		x.client.deliverAll(&outgoing{topicPartition: tp, batch: b.Build(nil)})
+	}
+}
