@@ -174,7 +174,8 @@ func (c *Cluster) tear(n *machine) {
 	file, tp := c.anyFile(n, segmentFiles)
 	missed := func() bool { return c.enoughWithout(n.id, tp) }
 	c.until(missed, 10*time.Second, func() {
-		if file != "" && n.process == nil && missed() {
+		_, err := n.disk.Stat(file) // another fault may have wiped the node meanwhile
+		if file != "" && err == nil && n.process == nil && missed() {
 			c.damaged = append(c.damaged, damaged{n.id, tp})
 			c.cutOff(n, file)
 			c.stats.hit(tornTail)
