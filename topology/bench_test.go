@@ -15,7 +15,8 @@ import (
 type benchContext struct {
 	plan.Context // what the benchmark does not need
 
-	store      state.Store
+	stores     map[string]state.Store
+	commits    int64
 	streamTime int64
 	emitted    int
 	late       int
@@ -25,15 +26,24 @@ func (c *benchContext) Task() plan.TaskID              { return plan.TaskID{} }
 func (c *benchContext) TopicName(int) string           { return "in" }
 func (*benchContext) Global(topic string) state.Reader { panic("no global table of " + topic) }
 
-func (c *benchContext) Store(string) state.Store               { return c.store }
 func (c *benchContext) Emit(int, *plan.Record) error           { c.emitted++; return nil }
 func (c *benchContext) StreamTime() int64                      { return c.streamTime }
-func (c *benchContext) Commits() int64                         { return 0 }
+func (c *benchContext) Commits() int64                         { return c.commits }
 func (c *benchContext) WallTime() int64                        { return 0 }
 func (c *benchContext) Progress() plan.Progress                { return plan.Progress{} }
 func (c *benchContext) Changed()                               {}
 func (c *benchContext) CacheBytes() int                        { return 64 << 20 }
 func (c *benchContext) Dropped(string, plan.DropReason, error) { c.late++ }
+
+func (c *benchContext) Store(name string) state.Store {
+	if c.stores == nil {
+		c.stores = map[string]state.Store{}
+	}
+	if c.stores[name] == nil {
+		c.stores[name] = newFakeStore()
+	}
+	return c.stores[name]
+}
 
 func (c *benchContext) Reads(int) bool               { return true }
 func (c *benchContext) Watermark(int) plan.Watermark { return plan.Watermark{Time: c.streamTime} }
@@ -42,6 +52,10 @@ func (c *benchContext) Watermark(int) plan.Watermark { return plan.Watermark{Tim
 func (c *benchContext) Advance(r *plan.Record, eventTime int64) plan.Stamp {
 	c.streamTime = max(c.streamTime, eventTime)
 	return plan.Stamp{Time: c.streamTime, Offset: r.Offset}
+}
+
+func (c *benchContext) Approach(_ *plan.Record, eventTime int64) int64 {
+	return max(c.streamTime, eventTime)
 }
 
 // benchmark processes records in runs of 1000, with a flush after every 100 runs, and reports the
@@ -53,7 +67,7 @@ func benchmark(b *testing.B, top *topology.Topology, record func(i int) plan.Rec
 // benchmarkOverTime is benchmark with records that move forward in time each time they are
 // repeated.
 func benchmarkOverTime(b *testing.B, top *topology.Topology, shift int64, record func(i int) plan.Record) {
-	ctx := &benchContext{store: newFakeStore(), streamTime: -1}
+	ctx := &benchContext{streamTime: -1}
 	processor, err := content(b, top).SubTopologies[0].New(ctx)
 	if err != nil {
 		b.Fatal(err)
@@ -87,6 +101,7 @@ func benchmarkOverTime(b *testing.B, top *topology.Topology, shift int64, record
 			if err := processor.Flush(); err != nil {
 				b.Fatal(err)
 			}
+			ctx.commits++
 		}
 		records += run
 	}

@@ -239,6 +239,10 @@ func (f *fakeTask) Advance(r *plan.Record, eventTime int64) plan.Stamp {
 	return plan.Stamp{Time: f.streamTime, Offset: r.Offset}
 }
 
+func (f *fakeTask) Approach(_ *plan.Record, eventTime int64) int64 {
+	return max(f.streamTime, eventTime)
+}
+
 func (f *fakeTask) Warn(operator string, err error) {
 	f.d.warnings = append(f.d.warnings, operator+": "+err.Error())
 }

@@ -36,7 +36,7 @@ func TestObserveOperators(t *testing.T) {
 	branches := kept.Branch(func(v string) bool { return v == "a" })
 	counts := topology.Count("n", branches[0].Merge(branches[1], kept).GroupByKey())
 	topology.To(counts.Stream(), topology.NewTopic("out", serde.String, serde.Int64))
-	p, err := content(t, top).SubTopologies[0].New(&benchContext{store: newFakeStore(), streamTime: -1})
+	p, err := content(t, top).SubTopologies[0].New(&benchContext{streamTime: -1})
 	if err != nil {
 		t.Fatal(err)
 	}

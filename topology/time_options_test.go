@@ -48,7 +48,7 @@ func TestTTLOfExistingRows(t *testing.T) {
 	before, d := table(), table(topology.TTL(5*time.Second))
 	before.send("in", rec("a", "x", 1), rec("b", "x", 3000))
 	before.commit()
-	d.tasks[0].stores = before.tasks[0].stores
+	d.tasks[0].stores["rows"] = before.tasks[0].stores["rows"]
 	d.restart()
 	for timestamp := int64(2000); timestamp >= 2; timestamp-- { // each record shortens the life of the row
 		d.send("in", rec("b", "x", timestamp))
@@ -93,7 +93,7 @@ func TestChangesOfTimeOptions(t *testing.T) {
 		{rollup(days), rollup(topology.Tumbling(48 * time.Hour)), plan.Incompatible, "to tumbling"},
 		{rollup(topology.Weeks(time.UTC, time.Monday)), rollup(topology.Weeks(time.UTC, time.Sunday)), plan.Incompatible, "to weeks from Sunday"},
 		{rollup(days, topology.OnWindowCloseOrIdle(time.Second)), rollup(days, topology.OnWindowClose()), plan.Safe, "idle time changed from 1s"},
-		{countTopology(topology.WallTTL(time.Second)), countTopology(), plan.Safe, "from 1s of wall time to unlimited"},
+		{countTopology(), countTopology(topology.WallTTL(time.Second)), plan.Safe, "from unlimited to 1s of wall time"},
 	} {
 		encoded, err := content(t, c.old).Manifest("app", nil).Encode()
 		if err != nil {

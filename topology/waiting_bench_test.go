@@ -17,7 +17,8 @@ func benchmarkWaiting(b *testing.B, name string, declare func(s *textStream) *te
 	b.Run(name, func(b *testing.B) {
 		top := topology.New()
 		topology.To(declare(topology.From(top, in)), out)
-		task := &waitingTask{Context: &benchContext{store: newFakeStore(), streamTime: -1}}
+		ctx := &benchContext{streamTime: -1}
+		task := &waitingTask{Context: ctx}
 		p, err := content(b, top).SubTopologies[0].New(task)
 		if err != nil {
 			b.Fatal(err)
@@ -37,6 +38,7 @@ func benchmarkWaiting(b *testing.B, name string, declare func(s *textStream) *te
 			err = errors.Join(err, p.Punctuate(), task.finishCalls())
 			if done += len(run); done%100_000 == 0 {
 				err = errors.Join(err, p.Flush())
+				ctx.commits++
 			}
 			if err != nil {
 				b.Fatal(err)

@@ -21,13 +21,13 @@ import (
 // further input, but not because the app was stopped or is behind.
 //
 // The records of a key keep their order, timestamps and headers. name is the name of the store for
-// waiting records, whose changelog is <app>-<name>-changelog. Records without a key are unmatched at
-// once. Records without a value are dropped and counted.
+// waiting records, which stay on disk however many there are. Its changelog is <app>-<name>-changelog.
+// Records without a key are unmatched at once. Records without a value are dropped and counted.
 func JoinTableWithin[K, V, T, R any](name string, s *Stream[K, V], table *Table[K, T], wait time.Duration, f func(V, T) R,
 	opts ...JoinOption) (joined *Stream[K, R], unmatched *Stream[K, V]) {
 	t, o := s.t, collect(opts)
 	policy := t.policyOf(name, o)
-	n := t.storeNode(name, graph.WaitingJoin, policy, o, flowOf(s).backlogStore(), s.node)
+	n := t.storeNode(name, graph.WaitingJoin, policy, o, flowOf(s).backlogStore("queues"), s.node)
 	n.Ordered, n.Detail = true, fmt.Sprintf("waits %v", wait)
 	if f == nil {
 		t.mistake(name, "the function of this %s is nil", n.Kind)
@@ -46,6 +46,6 @@ func JoinTableWithin[K, V, T, R any](name string, s *Stream[K, V], table *Table[
 }
 
 // backlogStore describes a store in which records of the stream wait.
-func (s *flow) backlogStore() state.Spec {
-	return state.Spec{KeyFormat: "sequence", ValueFormat: "backlog(" + run.NameOf(s.key) + "," + run.NameOf(s.value) + ")"}
+func (s *flow) backlogStore(keyFormat string) state.Spec {
+	return state.Spec{KeyFormat: keyFormat, ValueFormat: "backlog(" + run.NameOf(s.key) + "," + run.NameOf(s.value) + ")"}
 }

@@ -220,6 +220,8 @@ func (t *task) Advance(r *plan.Record, eventTime int64) plan.Stamp {
 	return plan.Stamp{Time: t.streamTime, Offset: r.Offset}
 }
 
+func (t *task) Approach(_ *plan.Record, eventTime int64) int64 { return max(t.streamTime, eventTime) }
+
 func (t *task) Emit(sink int, r *plan.Record) error {
 	if q := t.sinks[sink]; q != nil {
 		q.put(r)

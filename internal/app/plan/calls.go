@@ -9,7 +9,8 @@ import (
 // that runs such operators must implement it.
 type CallContext interface {
 	Context
-	// Calling reports, during a flush, the wall time at which the oldest record without a result arrived.
+	// Calling reports, during a flush, the wall time at which the oldest record without a result arrived, or since
+	// which timers have been due.
 	Calling(since int64)
 	// Start passes a call to the owner of the task. The owner discards it when the Processor is closed.
 	Start(Call)

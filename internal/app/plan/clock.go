@@ -12,6 +12,10 @@ type TTL struct {
 	Wall bool `json:"wall,omitempty"`
 }
 
+// ExpirySuffix follows the name of a store with a time-to-live in the name of a second store, which orders its rows by
+// their timestamps. A task can rebuild that one from the first.
+const ExpirySuffix = "-expiry"
+
 // String returns a description such as "1h0m0s of event time".
 func (t TTL) String() string {
 	switch {

@@ -48,6 +48,9 @@ func (d Difference) String() string {
 // sameLayout are the kinds of operators whose stores have the same format.
 var sameLayout = []string{"count", "reduce", "aggregate", "count-table", "reduce-table", "aggregate-table", "to-table"}
 
+// expiryKind stands for the kind of the operator in a store with [ExpirySuffix].
+const expiryKind = "expiry"
+
 // Compare returns the differences between the plan that an app ran last and the one that it is to run.
 // Stores come first, then repartition topics, other topics and operators, each by name. Numbers of
 // partitions are compared only if both manifests have them.
@@ -97,6 +100,9 @@ func (c *comparison) stores() {
 	for i := range c.new.Stores {
 		now := &c.new.Stores[i]
 		c.told = append(c.told, now.Operator)
+		if now.OperatorKind == expiryKind && !c.old.hasOtherStore(now) {
+			continue // it follows its table
+		}
 		if was := find(c.old.Stores, now.Name); was != nil {
 			c.told = append(c.told, was.Operator)
 			c.store(was, now)
@@ -122,12 +128,20 @@ func (c *comparison) stores() {
 		}
 		c.told = append(c.told, was.Operator)
 		do := ""
-		if was.Changelog != "" {
+		if was.Changelog != "" && was.OperatorKind == expiryKind {
+			do = fmt.Sprintf("delete topic %s when no earlier program needs it", was.Changelog)
+		} else if was.Changelog != "" {
 			do = fmt.Sprintf("if the operator was renamed, give it Formerly(%q); otherwise delete topic %s when no earlier program needs it",
 				formerly(was.Name, was.OperatorKind), was.Changelog)
 		}
 		c.add(Orphaned, was.Operator, was.Changelog, fmt.Sprintf("store %q is not used any more", was.Name), do)
 	}
+}
+
+// hasOtherStore reports whether another kind of operator has used the name of a store.
+func (m *Manifest) hasOtherStore(s *ManifestStore) bool {
+	was := cmp.Or(find(m.Stores, s.Name), find(m.RetiredStores, s.Name))
+	return was != nil && was.OperatorKind != s.OperatorKind
 }
 
 // store compares a store with its former state.

@@ -18,7 +18,7 @@ type Note struct {
 	// topic with another id.
 	Topic [16]byte
 	// Calling is the wall time since which the oldest record before the offset waits for an asynchronous
-	// call, or 0 if none does.
+	// call, or since which the task has worked off timers that are due. It is 0 if neither is the case.
 	Calling int64
 	// Input is how far event time has got in the partition, as the task encodes it. It has no colon.
 	Input string

@@ -51,6 +51,9 @@ type Context interface {
 	// Advance returns the stamp of a record, and moves the time of its partition and of the task. The processor calls it
 	// for each record, before the operators get the record. eventTime is [NoTime] if the record must not move time.
 	Advance(r *Record, eventTime int64) Stamp
+	// Approach returns the time of the stamp that Advance will return for a record, and moves no time. The processor calls
+	// it to fire the timers before the record. A record with an earlier turn is out of order from then on.
+	Approach(r *Record, eventTime int64) int64
 	// Watermark returns the watermark of a source. It is valid between records.
 	Watermark(source int) Watermark
 	// StreamTime returns the greatest time of the stamps so far, or [NoTime]. It continues after a restart.
@@ -122,9 +125,9 @@ const (
 // starts again at its last commit with a new Processor.
 type Processor interface {
 	// Process processes records of a source, an index into SubTopology.Sources, in order. It returns how
-	// many it has processed. That can be fewer, but at least one, if Context.Interrupted reports true. It
-	// does not keep the records. If a record fails and the error policy is not to drop it, Process returns
-	// its index and an [*OperatorError].
+	// many it has processed. That can be fewer if Context.Interrupted reports true, and none if timers have
+	// fired instead. It does not keep the records. If a record fails and the error policy is not to drop it,
+	// Process returns its index and an [*OperatorError].
 	//
 	// Source len(SubTopology.Sources)+i is for dead letters of source i. They continue at the operator that
 	// failed.

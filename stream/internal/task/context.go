@@ -65,6 +65,25 @@ func (c taskContext) Advance(r *plan.Record, eventTime int64) plan.Stamp {
 	return stamp
 }
 
+// Approach implements plan.Context.
+func (c taskContext) Approach(r *plan.Record, eventTime int64) int64 {
+	t, q := c.t, c.t.running
+	time := q.time.Time
+	switch {
+	case q.source.Internal:
+		time = plan.StampOf(r).Time
+	case q.source.Redrive:
+		return t.streamTime
+	case r.Offset >= q.loaded:
+		after, _ := q.time.After(eventTime, r.Timestamp, q.source.Guards)
+		time = after.Time
+	}
+	if q.source.Ordered {
+		t.latest = max(t.latest, time)
+	}
+	return time
+}
+
 // Watermark implements plan.Context.
 func (c taskContext) Watermark(source int) plan.Watermark { return c.t.queues[source].watermark() }
 

@@ -59,11 +59,12 @@ func (t *Task) Isolates() bool { return t.isolated.set }
 func (t *Task) AtIsolated() bool { return t.isolated.reached }
 
 // ProcessIsolated processes the record of Isolate. Commit before and after it, so that no other record runs again if one
-// of them fails.
+// of them fails. If the timers before the record have used up the turn, Isolates still reports true.
 func (t *Task) ProcessIsolated() error {
+	before := t.records
 	t.isolated.running = true
 	err := t.run(t.isolated.record.Source, 1)
-	if err == nil {
+	if t.isolated.running = false; err == nil && t.records > before {
 		t.isolated = isolated{}
 	}
 	return err

@@ -265,6 +265,8 @@ func (t *Task) run(source, limit int) (err error) {
 		if n > 0 {
 			t.last = Record{Source: source, Offset: records[n-1].Offset}
 			t.consume(q, n)
+		} else {
+			t.taken++ // timers have fired, so the task does not wait
 		}
 		if err != nil {
 			return t.wrap(err)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -40,6 +41,7 @@ type world struct {
 	// surprises counts the records that were out of order or found their window closed.
 	surprises             int
 	cacheBytes, sortBytes int
+	interrupt             atomic.Bool
 }
 
 type partition struct {
@@ -98,7 +100,7 @@ func (w *world) start(p *process) {
 	cfg := task.Config{
 		App: app, Sub: p.sub, ID: p.id, PartitionOf: client.PartitionOf, CacheBytes: w.cacheBytes, SortBytes: w.sortBytes,
 		WallTime: func() int64 { return w.now }, Progress: func() plan.Progress { return w.progress[p.sub.ID] },
-		Call: func(c plan.Call) { p.calls = append(p.calls, c) }, OutOfOrder: func(string) { w.surprises++ },
+		Interrupt: &w.interrupt, Call: func(c plan.Call) { p.calls = append(p.calls, c) }, OutOfOrder: func(string) { w.surprises++ },
 		Dropped: func(_ string, reason plan.DropReason, _ error) {
 			if reason == plan.DropClosed {
 				w.surprises++
@@ -168,6 +170,8 @@ func (w *world) write(to partition, r plan.Record) {
 // step lets one task do one thing, or looks at the cluster.
 func (w *world) step() {
 	w.now += w.Int64N(10)
+	w.interrupt.Store(w.IntN(4) == 0)
+	defer w.interrupt.Store(false)
 	p := w.tasks[w.IntN(len(w.tasks))]
 	switch n := w.IntN(100); {
 	case n < 8:

@@ -166,7 +166,7 @@ func (w *Worker) runIsolated(t *Task) error {
 	if _, err := w.timed(t, func() (bool, error) { return true, t.Operators.ProcessIsolated() }); err != nil {
 		return err
 	}
-	if err := w.commit(w.ctx); err != nil {
+	if err := w.commit(w.ctx); err != nil || t.Operators.Isolates() {
 		return err
 	}
 	w.log.Info().Stringer("task", t.ID).Msg("processed the record that had failed")

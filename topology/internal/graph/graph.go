@@ -190,6 +190,13 @@ func (n *Node) DurableName() string {
 	return n.Name
 }
 
+// ExpiryStore returns the store that orders the rows of a node with a time-to-live by their timestamps.
+func (n *Node) ExpiryStore() state.Spec {
+	return state.Spec{
+		Name: n.Store.Name + plan.ExpirySuffix, InMemory: n.Store.InMemory, NoChangelog: n.Store.NoChangelog, KeyFormat: "expiry", ValueFormat: "none",
+	}
+}
+
 // Insert adds n between a node and some of its readers.
 func (g *Graph) Insert(node int, readers []int, n Node) int {
 	n.Inputs = []int{node}

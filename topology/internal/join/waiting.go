@@ -2,6 +2,7 @@ package join
 
 import (
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -19,7 +20,9 @@ type WaitingJoin[K, V, T, R any] struct {
 }
 
 type waitingJoiner[K, V, T, R any] struct {
-	*run.Backlog[K, V]
+	*run.Queues
+	in        *run.Inlet[K, V]
+	read      func(*run.Queued, *run.Record[K, V]) error
 	spec      *WaitingJoin[K, V, T, R]
 	ctx       plan.Context
 	table     run.Lookup[K, T]
@@ -33,7 +36,7 @@ type waitingJoiner[K, V, T, R any] struct {
 // Compile creates the operator.
 func (spec *WaitingJoin[K, V, T, R]) Compile(i *run.Instance, n *graph.Node) any {
 	j := &waitingJoiner[K, V, T, R]{
-		Backlog: run.NewBacklog(i, n, spec.Input), spec: spec, ctx: i.Ctx,
+		Queues: run.NewQueues(i, n), in: run.NewInlet(i, n, spec.Input), spec: spec, ctx: i.Ctx,
 		next: run.Next[K, R](i, n), unmatched: run.Side[K, V](i, spec.Unmatched),
 	}
 	if len(i.Graph.Readers(spec.Unmatched)) == 0 {
@@ -43,61 +46,56 @@ func (spec *WaitingJoin[K, V, T, R]) Compile(i *run.Instance, n *graph.Node) any
 			return nil
 		}}
 	}
+	j.read = run.QueuedReader(j.Queues, spec.Input)
 	i.Stateful = append(i.Stateful, j)
+	i.AddAlarmed(j)
 	return run.Ports{run.Sink[K, V](j.process), run.Sink[K, T](j.update)}
 }
 
 func (j *waitingJoiner[K, V, T, R]) Open() error {
-	j.table = j.In.I.Tables[j.spec.Table].(run.Lookup[K, T])
-	j.In.I.SetAlarm(0)
-	return j.Backlog.Open()
+	j.table = j.in.I.Tables[j.spec.Table].(run.Lookup[K, T])
+	return j.Queues.Open()
 }
 
-// first returns the first waiting record of a key, or nil.
-func (j *waitingJoiner[K, V, T, R]) first(key K) *run.Waiter {
-	if len(j.Queues) == 0 {
-		return nil
+// release joins the waiting records of a key as far as they find a row. It reports whether any still waits.
+func (j *waitingJoiner[K, V, T, R]) release(key K) (waits bool, err error) {
+	if j.Empty() {
+		return false, nil
 	}
-	var err error
-	if j.raw, err = j.In.Key.Append(j.raw[:0], key); err != nil {
-		return nil // such a key cannot wait
+	if j.raw, err = j.in.Key.Append(j.raw[:0], key); err != nil {
+		return false, nil // such a key cannot wait
 	}
-	return j.Queues[string(j.raw)].First
+	first, err := j.First(j.raw)
+	if first == nil {
+		return false, err
+	}
+	return j.emitQueue(first, false)
 }
 
 // update joins the records that wait for a row. The table is eager, so they get its first value.
 func (j *waitingJoiner[K, V, T, R]) update(r *run.Record[K, T]) error {
-	if w := j.first(r.Key); w != nil {
-		return j.release(w)
-	}
-	return nil
+	_, err := j.release(r.Key)
+	return err
 }
 
 func (j *waitingJoiner[K, V, T, R]) process(r *run.Record[K, V]) error {
 	switch {
-	case j.In.NoValue(r):
-		return j.In.Drop(plan.DropNullValue)
-	case j.In.NoKey(r):
+	case j.in.NoValue(r):
+		return j.in.Drop(plan.DropNullValue)
+	case j.in.NoKey(r):
 		return j.unmatched.Send(r)
 	}
-	w := j.first(r.Key)
-	if w != nil {
-		if err := j.release(w); err != nil {
-			return err
-		}
-		w = j.Queues[w.Raw].First
+	waits, err := j.release(r.Key)
+	if err != nil {
+		return err
 	}
-	if w == nil {
+	if !waits {
 		if done, err := j.join(r); done || err != nil {
 			return err
 		}
 	}
-	w, err := j.Add(r)
-	if err != nil {
-		return j.In.Settle(err, r)
-	}
-	j.In.I.SetAlarm(j.deadline(w))
-	return nil
+	j.in.I.SetAlarm(j.deadline(j.in.I.StreamTime()))
+	return j.in.Settle(run.Enqueue(j.Queues, j.in, r), r)
 }
 
 // join emits the result of a record. done is false if the table has no row for it.
@@ -105,7 +103,7 @@ func (j *waitingJoiner[K, V, T, R]) join(r *run.Record[K, V]) (done bool, err er
 	row, found, err := j.table.Lookup(r.Key, r.Timestamp)
 	switch {
 	case err != nil:
-		return true, j.In.Settle(err, r)
+		return true, j.in.Settle(err, r)
 	case !found:
 		return false, nil
 	}
@@ -118,61 +116,79 @@ func (j *waitingJoiner[K, V, T, R]) joinWaiting(r *run.Record[K, V]) (done bool,
 	if j.ctx.Careful() {
 		defer func() {
 			if value := recover(); value != nil {
-				done, err = true, j.In.Handle(plan.Recovered(value), r)
+				done, err = true, j.in.Handle(plan.Recovered(value), r)
 			}
 		}()
 	}
 	return j.join(r)
 }
 
-// release emits the records of a key, from the first one up to one that must wait longer.
-func (j *waitingJoiner[K, V, T, R]) release(first *run.Waiter) error {
-	i := j.In.I
+// emitQueue emits the records of a key, from the first one up to one that finds no row, and reports whether there is such a
+// record. If giveUp is set, the first one leaves in any case.
+func (j *waitingJoiner[K, V, T, R]) emitQueue(w *run.Queued, giveUp bool) (waits bool, err error) {
+	i := j.in.I
 	defer func(current plan.Stamp) { i.Stamp = current }(i.Stamp)
-	for w := first; w != nil; w = w.Behind {
-		i.Stamp = w.Stamp
-		if err := j.Read(w, &j.waiting); err != nil {
-			return err
+	for ; w != nil; giveUp = false {
+		if err := j.read(w, &j.waiting); err != nil {
+			return false, err
 		}
 		done, err := j.joinWaiting(&j.waiting)
-		if !done && j.expired(w) {
+		if !done && giveUp {
 			done, err = true, j.unmatched.Send(&j.waiting)
 		}
 		if !done || err != nil {
-			return err
+			return true, err
 		}
-		if err := j.Remove(w); err != nil {
-			return err
+		if more, err := j.Remove(w); !more || err != nil {
+			return false, err
+		}
+		if w, err = j.First(w.Key()); err != nil {
+			return false, err
 		}
 	}
-	return nil
+	return false, nil
 }
 
 // deadline returns the event time at which a record stops waiting.
-func (j *waitingJoiner[K, V, T, R]) deadline(w *run.Waiter) int64 {
-	return w.StreamTime + j.spec.Wait.Milliseconds() + 1
+func (j *waitingJoiner[K, V, T, R]) deadline(arrival int64) int64 {
+	return arrival + j.spec.Wait.Milliseconds() + 1
 }
 
 // expired reports whether a record has waited long enough. The clock counts only as far as the app
 // has processed its input, because the row can be in the rest.
-func (j *waitingJoiner[K, V, T, R]) expired(w *run.Waiter) bool {
-	ctx, wait := j.ctx, j.spec.Wait.Milliseconds()
-	return j.In.I.Time() >= j.deadline(w) || ctx.WallTime() >= w.WallTime+wait && ctx.Progress().Complete >= w.WallTime+wait
+func (j *waitingJoiner[K, V, T, R]) expired(w *run.Queued) bool {
+	streamTime, wallTime := w.Arrival()
+	limit := wallTime + j.spec.Wait.Milliseconds()
+	return j.in.I.Time() >= j.deadline(streamTime) || j.ctx.WallTime() >= limit && j.ctx.Progress().Complete >= limit
+}
+
+// Due implements run.Alarmed. A row after the deadline is never joined.
+func (j *waitingJoiner[K, V, T, R]) Due() (int64, error) {
+	w, err := j.Oldest()
+	if w == nil {
+		return math.MaxInt64, err
+	}
+	streamTime, _ := w.Arrival()
+	return j.deadline(streamTime), nil
+}
+
+// Fire implements run.Alarmed.
+func (j *waitingJoiner[K, V, T, R]) Fire() error {
+	w, err := j.Oldest()
+	if err == nil {
+		_, err = j.emitQueue(w, true)
+	}
+	return err
 }
 
 func (j *waitingJoiner[K, V, T, R]) Punctuate() error {
-	for e := j.All.Front(); e != nil && j.expired(e.Value.(*run.Waiter)); e = j.All.Front() {
-		if err := j.release(e.Value.(*run.Waiter)); err != nil {
-			return err
+	return j.in.I.WorkOff(func() (bool, error) {
+		w, err := j.Oldest()
+		if w == nil || !j.expired(w) {
+			return false, err
 		}
-	}
-	if oldest := j.All.Front(); oldest != nil {
-		j.In.I.SetAlarm(j.deadline(oldest.Value.(*run.Waiter)))
-	}
-	return nil
+		return true, j.Fire()
+	})
 }
 
-// Ring implements run.Alarmed. A row after the deadline is never joined.
-func (j *waitingJoiner[K, V, T, R]) Ring() error { return j.Punctuate() }
-
-func (j *waitingJoiner[K, V, T, R]) Flush() error { return run.InOrder(j.Punctuate, j.Backlog.Flush) }
+func (j *waitingJoiner[K, V, T, R]) Flush() error { return run.InOrder(j.Punctuate, j.Queues.Flush) }

@@ -1,6 +1,7 @@
 package pass
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -86,10 +87,27 @@ func placeStores(g *graph.Graph) []Problem {
 			s.Stores = append(s.Stores, id)
 			if err := n.Store.Validate(); err != nil {
 				problems = append(problems, Problem{n.Name, err.Error()})
+			} else if complaint := expiryComplaint(g, n); complaint != "" {
+				problems = append(problems, Problem{n.Name, complaint})
 			}
 		}
 	}
 	return problems
+}
+
+// expiryComplaint returns what is wrong with the second store of a node with a time-to-live, or "".
+func expiryComplaint(g *graph.Graph, n *graph.Node) string {
+	if n.TTL.MS == 0 {
+		return ""
+	}
+	spec := n.ExpiryStore()
+	if slices.ContainsFunc(g.Nodes, func(other *graph.Node) bool { return other.Store != nil && other.Store.Name == spec.Name }) {
+		return fmt.Sprintf("its time-to-live needs the store %q, but another operator has that name: rename one of them", spec.Name)
+	}
+	if err := spec.Validate(); err != nil {
+		return err.Error()
+	}
+	return ""
 }
 
 // checkCopartitioning groups the sources that one operator by key reads, and sets Keyed. The app

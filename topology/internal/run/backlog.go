@@ -4,15 +4,15 @@ import (
 	"bytes"
 	"container/list"
 	"encoding/binary"
-	"fmt"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// Backlog has the records that wait in an operator, in a queue for each key. A flush moves them to
-// the store, so that their offsets can be committed. Records that leave earlier are never written.
+// Backlog has the records that wait for their calls, in a queue for each key. Their number is limited, so the queues are in
+// memory. A flush moves the records to the store, so that their offsets can be committed. Records that leave earlier are
+// never written.
 //
 // Without transactions, a crash during a commit can leave in the changelog that a record has left,
 // although its result was never written. So its row first gets the id of the commit, see
@@ -40,8 +40,8 @@ type Backlog[K, V any] struct {
 // Waiter is a record in a backlog.
 type Waiter struct {
 	sequence uint64
-	// StreamTime and WallTime are the times of its arrival.
-	StreamTime, WallTime int64
+	// WallTime is the time of its arrival.
+	WallTime int64
 	// Stamp is the stamp for its result. watermark is that of the input at its arrival.
 	Stamp     plan.Stamp
 	watermark int64
@@ -75,10 +75,8 @@ func (b *Backlog[K, V]) Add(r *Record[K, V]) (w *Waiter, err error) {
 	if b.buf, err = appendBacklogRow(b.buf[:0], b.In, r, b.watermark); err != nil {
 		return nil, RecordError{Err: err}
 	}
-	if len(b.buf) >= largeRow {
-		if size, limit := b.In.I.Ctx.RowSize(b.storeName, b.buf); limit > 0 && size > limit {
-			return nil, RecordError{Err: fmt.Errorf("the record has %d bytes, but the changelog accepts %d: make it smaller before this operator", size, limit)}
-		}
+	if err := checkWaitingSize(b.In.I, b.storeName, b.buf); err != nil {
+		return nil, RecordError{Err: err}
 	}
 	parsed, err := parseBacklogRow(b.buf)
 	if err != nil {
@@ -95,7 +93,7 @@ func (b *Backlog[K, V]) Add(r *Record[K, V]) (w *Waiter, err error) {
 
 func (b *Backlog[K, V]) enqueue(sequence uint64, r *backlogRow) *Waiter {
 	w := &Waiter{
-		sequence: sequence, StreamTime: r.streamTime, WallTime: r.wallTime, Stamp: r.stamp, watermark: r.watermark,
+		sequence: sequence, WallTime: r.wallTime, Stamp: r.stamp, watermark: r.watermark,
 		keyed: r.record.Key != nil, Raw: string(r.record.Key),
 	}
 	w.element = b.All.PushBack(w)

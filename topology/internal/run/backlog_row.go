@@ -3,6 +3,7 @@ package run
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -30,7 +31,7 @@ type backlogRow struct {
 
 // appendBacklogRow appends the row of a record that arrives now.
 func appendBacklogRow[K, V any](row []byte, in *Inlet[K, V], r *Record[K, V], watermark int64) (_ []byte, err error) {
-	for _, n := range [...]int64{0, in.I.Ctx.StreamTime(), in.I.Ctx.WallTime(), watermark, r.Timestamp} {
+	for _, n := range [...]int64{0, in.I.StreamTime(), in.I.Ctx.WallTime(), watermark, r.Timestamp} {
 		row = binary.BigEndian.AppendUint64(row, uint64(n))
 	}
 	if row, err = appendField(row, in.Key, r.Key, in.NoKey(r)); err != nil {
@@ -40,6 +41,16 @@ func appendBacklogRow[K, V any](row []byte, in *Inlet[K, V], r *Record[K, V], wa
 		return nil, Wrap("value", err)
 	}
 	return appendHeaders(row, r.Headers, in.I.Stamp, r.Timestamp), nil
+}
+
+// checkWaitingSize returns an error if the row of a record is too large for the changelog of a store.
+func checkWaitingSize(i *Instance, store string, row []byte) error {
+	if len(row) >= largeRow {
+		if size, limit := i.Ctx.RowSize(store, row); limit > 0 && size > limit {
+			return fmt.Errorf("the record has %d bytes, but the changelog accepts %d: make it smaller before this operator", size, limit)
+		}
+	}
+	return nil
 }
 
 func appendHeaders(row []byte, headers []plan.Header, stamp plan.Stamp, timestamp int64) []byte {

@@ -1,7 +1,6 @@
 package run
 
 import (
-	"encoding/binary"
 	"time"
 
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -15,8 +14,6 @@ func Delay[K, V any](spec Input[K, V], wall bool, until func(*Record[K, V]) time
 	return func(i *Instance, n *graph.Node) any {
 		next, in, decode := Next[K, V](i, n), NewInlet(i, n, spec), decoder(spec.Key, spec.Value, nil, 0)
 		s := newSchedule(i, n, wall)
-		numbers := &sequence{schedule: s}
-		i.Stateful = append(i.Stateful, numbers)
 		s.fire = func(due int64, _, row []byte) error {
 			var r Record[K, V]
 			parsed, err := parseBacklogRow(row)
@@ -30,6 +27,7 @@ func Delay[K, V any](spec Input[K, V], wall bool, until func(*Record[K, V]) time
 			return next.Send(&r)
 		}
 		var row []byte
+		var numbers sequence
 		return Sink[K, V](func(r *Record[K, V]) error {
 			due, err := timestampOf(until(r))
 			if err == nil {
@@ -41,39 +39,11 @@ func Delay[K, V any](spec Input[K, V], wall bool, until func(*Record[K, V]) time
 			if err != nil {
 				return in.Handle(err, r)
 			}
-			return s.add(s.earliest(due), numbers.take(), row)
+			number, err := numbers.take(s.timeIndex)
+			if err != nil {
+				return err
+			}
+			return s.add(s.arm(due), appendNumber(nil, number), row)
 		})
 	}
-}
-
-// sequence numbers the entries of a schedule, also across restarts. Its row has the next number.
-type sequence struct {
-	schedule     *schedule
-	next, stored uint64
-}
-
-var sequenceKey = []byte{'s'}
-
-func (q *sequence) take() []byte {
-	q.next++
-	return binary.BigEndian.AppendUint64(nil, q.next-1)
-}
-
-func (q *sequence) Open() error {
-	row, _, err := q.schedule.store.Get(nil, sequenceKey)
-	if len(row) == 8 {
-		q.next = binary.BigEndian.Uint64(row)
-	}
-	q.stored = q.next
-	return q.schedule.broken(err)
-}
-
-func (q *sequence) Punctuate() error { return nil }
-
-func (q *sequence) Flush() error {
-	if q.next == q.stored {
-		return nil
-	}
-	q.stored = q.next
-	return q.schedule.put(sequenceKey, binary.BigEndian.AppendUint64(nil, q.next))
 }

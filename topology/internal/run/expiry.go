@@ -1,39 +1,41 @@
 package run
 
 import (
-	"encoding/binary"
+	"bytes"
 	"strings"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// maxExpired is the number of rows that one punctuation removes at most, so that commits stay short.
-const maxExpired = 1 << 16
-
-// expiry removes the rows of a table whose time-to-live has passed. It needs only the timestamps that all rows
-// have, so a store can get or lose its time-to-live at any start.
+// expiry removes the rows of a table whose time-to-live has passed. Operators ignore an expired row even before it is
+// removed. So their results do not depend on when the task punctuates.
 //
-// Operators ignore an expired row even before it is removed. So their results do not depend on when the task
-// punctuates.
+// A second store has an entry for each row, with the timestamp of the row or an earlier one. So renewing a row writes
+// nothing there. When an entry is due, it either removes its row, or moves to the timestamp that the row has by then.
+//
+// A table can get or lose its time-to-live at any start, so the index can lack rows. Each commit therefore leaves a mark in
+// it. If the mark is not that of the last commit, the task reads the table once, in steps, and adds what is missing.
+//
+//	| 'm' |  ->  | commit (8) |                          the index is complete
+//	| 'm' |  ->  | commit (8) | 0 (1) | key of a row |   it is complete before that row
 type expiry struct {
 	cache *keyValueCache
 	ttl   plan.TTL
-	// rows has the key and the timestamp of each stored row.
-	rows map[string]*agedKey
-	// oldest has each of these keys with this timestamp or an earlier one, so that renewing a row does not change
-	// the heap. It can also have duplicates and removed keys.
-	oldest MinHeap[agedKey]
+	index keyedIndex
+	// known has the time of the entry for some keys, to save reading it at each write. knownBytes is its size.
+	known      map[string]int64
+	knownBytes int
+	// unread is the key from which the rows of the table may have no entries, or nil if all have one.
+	unread []byte
 	// wall and complete are the wall time and plan.Progress.Complete at the last punctuation.
 	wall, complete int64
 }
 
-type agedKey struct {
-	timestamp int64
-	raw       string
-}
+var expiryMark = []byte{'m'}
 
-func (k agedKey) Before(other agedKey) bool {
-	return k.timestamp < other.timestamp || k.timestamp == other.timestamp && k.raw < other.raw
+func newExpiry(c *keyValueCache, n *graph.Node) *expiry {
+	return &expiry{cache: c, ttl: n.TTL, index: keyedIndex{newTimeIndex(c.I, n.Name, n.ExpiryStore().Name)}, known: map[string]int64{}}
 }
 
 // expired reports whether a row with this timestamp has expired.
@@ -42,7 +44,7 @@ func (x *expiry) expired(timestamp int64) bool {
 	if x.ttl.Wall {
 		now = max(min(now, x.wall), x.complete)
 	}
-	return timestamp+x.ttl.MS <= now
+	return timestamp <= now-x.ttl.MS
 }
 
 func (x *expiry) readClock() {
@@ -51,75 +53,116 @@ func (x *expiry) readClock() {
 	}
 }
 
-// Open reads the timestamps of all rows.
+// Open reads the mark.
 func (x *expiry) Open() error {
-	c := x.cache
 	x.readClock()
-	return EachRow(c.I, c.Operator, c.Store, nil, nil, func(key, row []byte) error {
-		if len(row) < TimestampSize {
-			return c.Broken(ErrTooShort)
-		}
-		x.written(string(key), true, int64(binary.BigEndian.Uint64(row)))
-		return nil
-	})
+	mark, err := x.index.get(expiryMark, 8)
+	if err != nil {
+		return err
+	}
+	switch commits := x.cache.I.Ctx.Commits(); {
+	case mark == nil, numberAt(mark, 0) < commits-1, numberAt(mark, 0) > commits:
+		x.unread = []byte{}
+	case len(mark) > 8:
+		x.unread = mark[9:]
+	}
+	return x.index.open(x.index.set)
 }
 
-// written notes that the store has a row, or no longer has it.
-func (x *expiry) written(raw string, present bool, timestamp int64) {
-	switch row := x.rows[raw]; {
-	case !present:
-		delete(x.rows, raw)
-	case row != nil && timestamp >= row.timestamp:
-		row.timestamp = timestamp
-	default:
-		row = &agedKey{timestamp, strings.Clone(raw)} // raw can keep a whole block alive, see decodeFunc
-		x.rows[row.raw] = row
-		x.oldest.Push(*row)
+// track makes sure that the index has an entry for a row.
+func (x *expiry) track(raw string, timestamp int64) error {
+	timestamp = max(0, timestamp)
+	if due, found := x.known[raw]; found && due <= timestamp {
+		return nil
 	}
-	if len(x.oldest) > 2*len(x.rows)+1000 { // most of the heap is obsolete
-		x.oldest = nil
-		for _, row := range x.rows {
-			x.oldest.Push(*row)
-		}
+	id := []byte(raw)
+	due, found, err := x.index.find(id)
+	if err == nil && (!found || due > timestamp) {
+		due, err = timestamp, x.index.replace(due, found, timestamp, id, []byte{})
 	}
+	const perKey = 64
+	if x.knownBytes += len(raw) + perKey; x.knownBytes > x.cache.Limit/2 {
+		x.known, x.knownBytes = map[string]int64{}, 0
+	}
+	x.known[strings.Clone(raw)] = due // raw can keep a whole block alive, see decodeFunc
+	return err
 }
 
 // Punctuate removes expired rows, in the order of their timestamps and keys.
 func (x *expiry) Punctuate() error {
 	x.readClock()
-	for removed := 0; removed < maxExpired && len(x.oldest) > 0 && x.expired(x.oldest[0].timestamp); {
-		k := x.oldest.Pop()
-		switch row := x.rows[k.raw]; {
-		case row == nil:
-		case row.timestamp > k.timestamp:
-			x.oldest.Push(*row)
-		default:
-			removed++
-			if err := x.remove(k.raw); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
+	return x.cache.I.WorkOff(x.step)
 }
 
-// remove removes a row, unless the cache has renewed it. Then the next flush calls written for it.
-func (x *expiry) remove(raw string) error {
-	c := x.cache
-	delete(x.rows, raw)
-	e, err := c.FindEncoded(c.page, []byte(raw))
-	if err != nil {
-		return err
+func (x *expiry) step() (worked bool, err error) {
+	if x.unread != nil {
+		return true, x.readRows()
 	}
-	if e.Present && x.expired(e.Timestamp) {
+	if due, err := x.index.next(); err != nil || !x.expired(due) {
+		return false, err
+	}
+	_, id, row, err := x.index.pop()
+	if err != nil || row == nil {
+		return true, err
+	}
+	delete(x.known, string(id))
+	if err := x.index.forget(id); err != nil {
+		return true, err
+	}
+	return true, x.examine(id)
+}
+
+// examine removes the row of an entry that is due, unless it was renewed.
+func (x *expiry) examine(raw []byte) error {
+	c := x.cache
+	e, err := c.FindEncoded(c.page, raw)
+	switch {
+	case err != nil:
+		return err
+	case !e.Present:
+	case x.expired(e.Timestamp):
 		c.Remove(e, e.Timestamp+x.ttl.MS)
-		c.I.Ctx.Changed()
+	default:
+		if err := x.track(e.Raw, e.Timestamp); err != nil {
+			return err
+		}
 	}
 	return c.Relieve()
 }
 
+// readRows adds the next unread rows of the table to the index.
+func (x *expiry) readRows() error {
+	c, from, read := x.cache, x.unread, 0
+	var failed error
+	x.unread = nil
+	err := c.Store.Scan(from, nil, false, func(key, row []byte) bool {
+		switch read++; {
+		case read > headKeys:
+			x.unread = bytes.Clone(key)
+		case len(row) < TimestampSize:
+			failed = c.Broken(ErrTooShort)
+		default:
+			failed = x.track(string(key), numberAt(row, 0))
+		}
+		return failed == nil && x.unread == nil
+	})
+	if failed != nil {
+		return failed
+	}
+	return c.Broken(err)
+}
+
 // Flush runs after that of the table, which may have written rows that are already expired.
-func (x *expiry) Flush() error { return InOrder(x.Punctuate, x.cache.Flush) }
+func (x *expiry) Flush() error {
+	if err := InOrder(x.Punctuate, x.cache.Flush, x.index.flush); err != nil {
+		return err
+	}
+	mark := appendNumber(nil, x.cache.I.Ctx.Commits())
+	if x.unread != nil {
+		mark = append(append(mark, 0), x.unread...)
+	}
+	return x.index.put(expiryMark, mark)
+}
 
 // expired reports whether the table has a time-to-live that has passed for this timestamp.
 func (c *keyValueCache) expired(timestamp int64) bool {

@@ -98,6 +98,7 @@ type Instance struct {
 	elements map[int]*int
 	observer
 	timing
+	alarms
 }
 
 // New compiles the operators of a sub-topology, from the last to the first, because an operator
@@ -106,7 +107,7 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 	i := &Instance{
 		Ctx: ctx, Graph: g, part: part, code: code, sinks: sinks, deadLetters: deadLetters, observer: newObserver(g, part),
 		inputs: map[int]any{}, Tables: map[int]any{}, policies: map[int][]any{}, elements: map[int]*int{},
-		operators: map[int][]Stateful{}, timing: newTiming(ctx),
+		operators: map[int][]Stateful{}, timing: newTiming(ctx), alarms: alarms{alarm: never, rung: plan.NoTime},
 	}
 	for _, id := range slices.Backward(part.Nodes) {
 		n := g.Nodes[id]
@@ -162,15 +163,6 @@ func (i *Instance) EventTime(source int, r *plan.Record) int64 { return i.eventT
 func (i *Instance) Unreadable(source int, first, last int64, err error) error {
 	i.source, i.record = source, nil
 	return i.unreadable[source%len(i.sources)](first, last, err)
-}
-
-// Punctuate implements plan.Processor.
-func (i *Instance) Punctuate() error { return i.advance(Stateful.Punctuate) }
-
-// Flush implements plan.Processor.
-func (i *Instance) Flush() error {
-	i.Unflushed = 0
-	return i.advance(Stateful.Flush)
 }
 
 // Pending implements plan.Processor.

@@ -33,7 +33,7 @@ func newKeyValueCache(i *Instance, n *graph.Node, cells *CellType, emit Emitter)
 //go:noinline
 func (c *keyValueCache) register(n *graph.Node) {
 	if n.TTL.MS > 0 {
-		c.expiry = &expiry{cache: c, ttl: n.TTL, rows: map[string]*agedKey{}}
+		c.expiry = newExpiry(c, n)
 		c.I.Stateful = append(c.I.Stateful, c.expiry) // New reverses the list
 	}
 	c.I.Stateful = append(c.I.Stateful, c)
@@ -86,8 +86,10 @@ func (c *keyValueCache) Flush() error {
 }
 
 func (c *keyValueCache) emitEntry(e *Entry) error {
-	if c.expiry != nil {
-		c.expiry.written(e.Raw, e.Present, e.Timestamp)
+	if c.expiry != nil && e.Present {
+		if err := c.expiry.track(e.Raw, e.Timestamp); err != nil {
+			return err
+		}
 	}
 	return c.emit(e.Cell, Window{}, e.Present, e.Timestamp)
 }

@@ -12,13 +12,13 @@ import (
 
 // Context is what a processor knows about its task. It is part of topology.ProcessorContext.
 type Context struct {
-	i         *Instance
-	operator  string
-	stores    []Store
-	tables    []any       // of the stores
-	schedules []*schedule // of the stores that are timers
-	outputs   []any
-	outlets   []anyOutlet // of the outputs
+	i        *Instance
+	operator string
+	stores   []Store
+	tables   []any     // of the stores
+	timers   []Alarmed // of the stores that are timers of event time
+	outputs  []any
+	outlets  []anyOutlet // of the outputs
 	// now and headers are those of forwarded records.
 	now     int64
 	headers []plan.Header
@@ -33,7 +33,7 @@ func (c *Context) Task() plan.TaskID { return c.i.Ctx.Task() }
 
 // StreamTime returns the event time of the task, or the zero time before the first record.
 func (c *Context) StreamTime() time.Time {
-	if ms := c.i.Ctx.StreamTime(); ms >= 0 {
+	if ms := c.i.StreamTime(); ms >= 0 {
 		return time.UnixMilli(ms).UTC()
 	}
 	return time.Time{}
@@ -124,9 +124,14 @@ func (spec *Processor[C, K, V]) start(i *Instance, n *graph.Node) *processing[C,
 		table := store.open(i, i.Graph.Nodes[spec.StoreNodes[j]])
 		if t, ok := table.(*timerTable); ok {
 			t.attach(p.context, p.c, n, spec.Policy)
-			p.c.schedules = append(p.c.schedules, t.schedule)
+			if !t.wall {
+				p.c.timers = slices.Insert(p.c.timers, 0, Alarmed(t.schedule)) // as in AddAlarmed
+			}
 		}
 		p.c.tables = append(p.c.tables, table)
+	}
+	for _, t := range p.c.timers {
+		t.(*schedule).group = p.c.timers
 	}
 	for _, node := range *spec.OutputNodes {
 		p.c.outlets = append(p.c.outlets, i.probes[node].outlet)
@@ -137,8 +142,9 @@ func (spec *Processor[C, K, V]) start(i *Instance, n *graph.Node) *processing[C,
 // processorSink returns the sink for one input of a processor.
 func processorSink[C, K, V, X any](p *processing[C, K, V], in *Inlet[K, X], f func(*C, *Record[K, X]) error) Sink[K, X] {
 	sink := func(r *Record[K, X]) error {
-		for _, s := range p.c.schedules { // the source has not rung for a record that an operator has held back
-			if err := s.Ring(); err != nil {
+		for more := len(p.c.timers) > 0; more; { // the source has not rung for a record that an operator has held back
+			var err error
+			if more, err = in.I.fireFirst(p.c.timers, in.I.Stamp.Time); err != nil {
 				return err
 			}
 		}

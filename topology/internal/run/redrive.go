@@ -55,12 +55,13 @@ func (i *Instance) redrive(source int, letters []plan.Record) (int, error) {
 	defer func() { i.again = nil }()
 	for j := range letters {
 		record, err := i.openLetter(source, &letters[j])
+		processed := 1
 		if err != nil {
 			err = i.returnLetter(&letters[j], err)
 		} else {
-			_, err = i.sources[source]([]plan.Record{record})
+			processed, err = i.sources[source]([]plan.Record{record})
 		}
-		if err != nil {
+		if err != nil || processed == 0 {
 			return j, err
 		}
 		if i.Ctx.Interrupted() {

@@ -23,6 +23,8 @@ const TimestampSize = statekey.TimestampSize
 // ErrTooShort reports a row without a timestamp.
 var ErrTooShort = errors.New("a stored aggregate has fewer than 8 bytes")
 
+var errShortRow = errors.New("a row of the store is truncated")
+
 // Rows reads and writes the rows of a store and measures what is cached of them.
 type Rows struct {
 	I     *Instance

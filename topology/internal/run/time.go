@@ -22,9 +22,6 @@ type Timed interface {
 	Hold(input plan.Watermark) plan.Watermark
 }
 
-// Alarmed is a [Stateful] operator that acts at exact event times, see [Instance.SetAlarm].
-type Alarmed interface{ Ring() error }
-
 // stage is a node at which the watermark can change: a source, an operator with state, or a repartition that is written.
 // Other operators emit their results at once, so watermarks skip them.
 type stage struct {
@@ -55,16 +52,14 @@ type timing struct {
 	// written has the stages of repartitions, by their index in plan.SubTopology.Sinks.
 	written map[int]*stage
 	// latest is the greatest stamp that keepOrder has seen.
-	latest plan.Stamp
-	// alarm is the earliest time of SetAlarm.
-	alarm     int64
+	latest    plan.Stamp
 	partition int32
 }
 
 func newTiming(ctx plan.Context) timing {
 	return timing{
 		Clocks: map[int]*EventClock{}, written: map[int]*stage{}, latest: plan.Stamp{Time: ctx.StreamTime()},
-		alarm: math.MaxInt64, partition: ctx.Task().Partition,
+		partition: ctx.Task().Partition,
 	}
 }
 
@@ -163,9 +158,12 @@ func (i *Instance) SkipIdle(idle func(source int) bool) (moved bool) {
 	return moved
 }
 
-// Time returns the event time of the task: that of its latest stamp, or the watermark of all sources if that is later. In an
-// ordered task no further record is before it.
-func (i *Instance) Time() int64 { return max(i.Ctx.StreamTime(), i.whole.out.Time) }
+// StreamTime returns the time of the latest stamp. On the way to the next record, it follows the entries that fire.
+func (i *Instance) StreamTime() int64 { return max(i.Ctx.StreamTime(), i.rung) }
+
+// Time returns the event time of the task: StreamTime, or the watermark of all sources if that is later. In an ordered task
+// no further record is before it.
+func (i *Instance) Time() int64 { return max(i.StreamTime(), i.whole.out.Time) }
 
 // Created returns the stamp of a result that an operator creates.
 func (i *Instance) Created(time int64) plan.Stamp {
@@ -212,25 +210,6 @@ func inSequence[K, V any](i *Instance, n *graph.Node, sink Sink[K, V]) Sink[K, V
 		i.Stamp = current
 		return err
 	}
-}
-
-// SetAlarm makes the task call Ring of all [Alarmed] operators before the first record whose stamp reaches a time. That
-// clears all alarms. Punctuate is not exact enough for results that must be the same in each run, because the number of
-// records between two calls depends on timing.
-func (i *Instance) SetAlarm(time int64) { i.alarm = min(i.alarm, time) }
-
-func (i *Instance) ring() error {
-	stamp, record := i.Stamp, i.record
-	i.alarm, i.record = math.MaxInt64, nil // errors do not belong to the record
-	for _, s := range i.Stateful {
-		if a, ok := s.(Alarmed); ok {
-			if err := a.Ring(); err != nil {
-				return err
-			}
-		}
-	}
-	i.Stamp, i.record = stamp, record
-	return nil
 }
 
 // DropLate counts the current record, for which an operator has closed at a time. The record is late if its own partition had

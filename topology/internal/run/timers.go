@@ -1,7 +1,6 @@
 package run
 
 import (
-	"encoding/binary"
 	"fmt"
 	"time"
 
@@ -14,10 +13,7 @@ const KindTimers graph.Kind = "timers"
 
 // Timers implements topology.Timers. C is topology.ProcessorContext.
 //
-// The id of an entry in its [schedule] is the key, and the row is the value as a field, see backlogHeader. A second index
-// finds the timer of a key:
-//
-//	| 'k' | key |  ->  | time (8) |
+// The id of an entry in its [keyedIndex] is the key, and the row is the value as a field, see backlogHeader.
 type Timers[C, K, V any] struct {
 	Name  string
 	Key   Serde[K]
@@ -26,54 +22,18 @@ type Timers[C, K, V any] struct {
 	Fire  func(*C, *Record[K, V]) error
 }
 
-// keyedSchedule is a schedule with at most one entry for each id.
-type keyedSchedule struct{ *schedule }
-
-func indexKey(id []byte) []byte { return append([]byte{'k'}, id...) }
-
-// find returns the time of the entry with an id.
-func (s keyedSchedule) find(id []byte) (due int64, found bool, err error) {
-	row, found, err := s.store.Get(nil, indexKey(id))
-	if err != nil || !found {
-		return 0, false, s.broken(err)
-	}
-	if len(row) != TimestampSize {
-		return 0, false, s.broken(ErrTooShort)
-	}
-	return int64(binary.BigEndian.Uint64(row)), true, nil
-}
-
-// set adds or replaces the entry with an id, or removes it if row is nil.
-func (s keyedSchedule) set(due int64, id, row []byte) error {
-	old, found, err := s.find(id)
-	if err != nil || row == nil && !found {
-		return err
-	}
-	var index []byte
-	if row != nil {
-		if err := s.add(due, id, row); err != nil {
-			return err
-		}
-		index = binary.BigEndian.AppendUint64(nil, uint64(due))
-	}
-	if found && (row == nil || old != due) {
-		if err := s.remove(old, id); err != nil {
-			return err
-		}
-	}
-	return s.put(indexKey(id), index)
-}
-
 // timerTable is a [Timers] in a task. attach connects it with its processor.
 type timerTable struct {
-	keyedSchedule
+	*schedule
+	byKey  keyedIndex
 	attach func(context any, c *Context, n *graph.Node, policy Policy)
 }
 
 func (t *Timers[C, K, V]) open(i *Instance, n *graph.Node) any {
-	s := keyedSchedule{newSchedule(i, n, t.Wall)}
-	s.putBack = s.set
-	return &timerTable{s, func(context any, c *Context, processor *graph.Node, policy Policy) {
+	s := newSchedule(i, n, t.Wall)
+	byKey := keyedIndex{s.timeIndex}
+	s.putBack = byKey.set
+	return &timerTable{s, byKey, func(context any, c *Context, processor *graph.Node, policy Policy) {
 		in := unguardedInput(i, processor, Input[K, V]{Policy: policy, Key: t.Key, Value: t.Value})
 		decode := decoder(t.Key, t.Value, nil, 0)
 		call := func(r *Record[K, V]) (err error) {
@@ -83,7 +43,7 @@ func (t *Timers[C, K, V]) open(i *Instance, n *graph.Node) any {
 			return t.Fire(context.(*C), r)
 		}
 		s.fire = func(due int64, id, row []byte) error {
-			if err := s.put(indexKey(id), nil); err != nil {
+			if err := byKey.forget(id); err != nil {
 				return err
 			}
 			var r Record[K, V]
@@ -138,7 +98,7 @@ func (t *Timers[C, K, V]) Set(c *Context, key K, at time.Time, value V) error {
 	if err != nil {
 		return fmt.Errorf("timer %q, key %s: %w", t.Name, KeyText(key), err)
 	}
-	return c.failIf(table.set(table.earliest(due), id, row))
+	return c.failIf(table.byKey.set(table.arm(due), id, row))
 }
 
 // Cancel removes the timer of a key.
@@ -147,7 +107,7 @@ func (t *Timers[C, K, V]) Cancel(c *Context, key K) error {
 	if err != nil {
 		return err
 	}
-	return c.failIf(table.set(0, id, nil))
+	return c.failIf(table.byKey.set(0, id, nil))
 }
 
 // When returns the time of the timer of a key.
@@ -156,7 +116,7 @@ func (t *Timers[C, K, V]) When(c *Context, key K) (at time.Time, set bool, err e
 	if err != nil {
 		return at, false, err
 	}
-	due, set, err := table.find(id)
+	due, set, err := table.byKey.find(id)
 	if !set {
 		return at, false, c.failIf(err)
 	}

@@ -171,12 +171,14 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 			case r.Timestamp > allowed && r.Timestamp > s.latest(): // the clock may have advanced
 				err = s.tooFarAhead(r.Timestamp)
 			default:
-				if i.Stamp = i.Ctx.Advance(i.record, eventTime); i.Stamp.Time >= i.alarm {
-					err = i.ring()
+				if i.alarm != never {
+					if done, err := i.ringBefore(i.record, eventTime); !done {
+						i.record = nil
+						return j, err
+					}
 				}
-				if err == nil {
-					err = next.Send(r)
-				}
+				i.Stamp = i.Ctx.Advance(i.record, eventTime)
+				err = next.Send(r)
 			}
 			if err != nil {
 				return j, err

@@ -1,0 +1,218 @@
+package task_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+type record = topology.Record[string, string]
+
+// remind forwards each record when its timer fires 1000 ms later, and "end" at once. Even and odd times have their own timers.
+func remind(s *stream) *stream {
+	out := topology.NewOutput("reminders", serde.String, serde.String)
+	fire := func(c *topology.ProcessorContext, r *record) error { return out.Forward(c, "any", r.Value) }
+	timers := []*topology.Timers[string, string]{
+		topology.NewTimers("even", serde.String, serde.String, fire), topology.NewTimers("odd", serde.String, serde.String, fire),
+	}
+	return out.Of(topology.Process(s, topology.Processor[string, string]{
+		Stores: []topology.ProcessorStore{timers[0], timers[1]}, Outputs: []topology.ProcessorOutput{out},
+		Process: func(c *topology.ProcessorContext, r *record) error {
+			if r.Value == "end" {
+				return out.ForwardRecord(c, r)
+			}
+			return timers[r.Timestamp%2].Set(c, r.Value, r.Time().Add(1000*ms), r.Value)
+		},
+	}))
+}
+
+// One record makes hundreds of entries due. A task that is interrupted commits between them, and may crash there. They still
+// fire once, in order, and before that record.
+func TestBurstsYieldToCommits(t *testing.T) {
+	for name, build := range map[string]func(events, rows *stream) *stream{
+		"timers": func(events, _ *stream) *stream { return remind(events) },
+		"delay": func(events, _ *stream) *stream {
+			return events.Filter(func(v string) bool { return v == "end" }).Merge(events.Delay("delay", (*record).Time).Filter(func(v string) bool { return v != "end" }))
+		},
+		"waiting join": func(events, rows *stream) *stream {
+			_, unmatched := topology.JoinTableWithin("waiting", events, topology.ToTable("table", rows), 1000*ms, pair)
+			return events.Filter(func(v string) bool { return v == "end" }).Merge(unmatched.Filter(func(v string) bool { return v != "end" }))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			top := topology.New()
+			topology.To(build(topology.From(top, topic("events")), topology.From(top, topic("rows"))).WithValueSerde(serde.String), topic("out"))
+			w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))
+			w.tasks = w.tasks[:1]
+			var want []string
+			for n := range int64(300) {
+				want = append(want, fmt.Sprint(n))
+				if name == "delay" {
+					n = 0
+				}
+				w.send(event{topic: "events", value: want[len(want)-1], at: n})
+			}
+			w.settle(0)
+			w.send(event{topic: "events", value: "end", at: endOfInput})
+			if got := w.runInterrupted(w.tasks[0]); !slices.Equal(got, append(want, "end")) {
+				t.Errorf("results %q", got)
+			}
+		})
+	}
+}
+
+// runInterrupted runs a task that always has to yield, until it has written "end". It returns the output in order.
+func (w *world) runInterrupted(p *process) (got []string) {
+	w.interrupt.Store(true)
+	for round := 0; !slices.Contains(got, "end") && round < 2000; round++ {
+		w.now += 20
+		w.look()
+		for source := range p.next {
+			w.fetch(p, source, 10)
+		}
+		w.run(p, 1000)
+		w.commit(p)
+		before := len(got)
+		got = got[:0]
+		for n := range int32(partitions) {
+			for _, r := range w.log[partition{"out", n}] {
+				got = append(got, string(r.Value))
+			}
+		}
+		if len(got) > before+10 {
+			w.t.Fatalf("one commit has %d results", len(got)-before)
+		}
+		if round%7 == 0 {
+			w.start(p)
+		}
+	}
+	return got
+}
+
+// Timers that the watermark has passed are work in progress, although all offsets are committed.
+func TestUnfinishedBurstIsInTheNote(t *testing.T) {
+	top := topology.New()
+	events := topology.From(top, topic("events")).Filter(func(v string) bool { return v != "end" })
+	topology.To(remind(events.Repartition("again")), topic("out"))
+	w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))
+	for n := range int32(partitions) {
+		for at := range int64(20) {
+			w.send(event{topic: "events", partition: n, value: fmt.Sprint(n, "/", at), at: at})
+		}
+	}
+	w.settle(0)
+	for n := range int32(partitions) {
+		w.send(event{topic: "events", partition: n, value: "end", at: endOfInput})
+	}
+	w.interrupt.Store(true)
+	busy := func() (found bool) {
+		for _, o := range w.committed {
+			found = found || plan.ParseNote(o.Note).Calling != 0
+		}
+		return found
+	}
+	for round, fired := 0, 0; fired < 60 || busy(); round++ {
+		for _, p := range w.tasks {
+			w.fetch(p, 0, 10)
+			w.run(p, 1000)
+			w.commit(p)
+		}
+		if fired = len(w.values("out")); fired > 0 && fired < 60 && !busy() || round > 100 {
+			t.Fatalf("%d timers have fired after %d rounds, and the notes report work: %v", fired, round, busy())
+		}
+	}
+}
+
+// tear is a crash during a commit without a transaction. Each partition gets only its first records, and no offset is committed.
+func (w *world) tear(p *process) {
+	check(w.t, p.Prepare())
+	for _, spec := range p.sub.Stores {
+		to := partition{plan.ChangelogTopic(app, spec.Name), p.id.Partition}
+		for _, r := range p.written[to][:w.IntN(len(p.written[to])+1)] {
+			w.write(to, r)
+		}
+	}
+	w.start(p)
+}
+
+// rows returns the number of rows in the changelog of a store.
+func (w *world) rows(store string) (count int) {
+	for n := range int32(partitions) {
+		present := map[string]bool{}
+		for _, r := range w.log[partition{plan.ChangelogTopic(app, store), n}] {
+			if present[string(r.Key)] = true; r.Value == nil {
+				delete(present, string(r.Key))
+			}
+		}
+		count += len(present)
+	}
+	return count
+}
+
+// Wherever a changelog ends, each waiting record leaves at least once, and each row expires.
+func TestTornCommits(t *testing.T) {
+	for seed := range slow.Size[uint64](4, 40) {
+		random := rand.New(rand.NewPCG(seed, 7))
+		w := newWorld(t, topologyOf(timeCase{build: func(events, rows func() *stream) *stream {
+			table := topology.ToTable("table", rows(), topology.TTL(10*ms))
+			joined, unmatched := topology.JoinTableWithin("waiting", events(), table, 30*ms, func(event, _ string) string { return event })
+			return joined.Merge(unmatched)
+		}}, func() int { return 1 }), random)
+		var want []string
+		for _, e := range generate(random, partitions) {
+			if w.send(e); e.topic == "events" && e.value != "end" {
+				want = append(want, e.value)
+			}
+		}
+		for range 10_000 {
+			if w.step(); random.IntN(20) == 0 {
+				w.tear(w.tasks[random.IntN(len(w.tasks))])
+			}
+		}
+		w.settle(2 * idleTime)
+		if slices.Sort(want); !slices.Equal(slices.Compact(w.values("out")), want) || w.rows("table") > 0 {
+			t.Errorf("seed %d: %d of %d records have left, and %d rows are left", seed, len(slices.Compact(w.values("out"))), len(want), w.rows("table"))
+		}
+	}
+}
+
+// Rows expire although they were written while the table had no time-to-live, also if it had one before.
+func TestTTLComesAndGoes(t *testing.T) {
+	table := func(opts ...topology.ToTableOption) *topology.Topology {
+		top := topology.New()
+		topology.ToTable("table", topology.From(top, topic("rows")), opts...)
+		return top
+	}
+	w := newWorld(t, table(topology.TTL(1000*ms)), rand.New(rand.NewPCG(1, 1)))
+	p := w.tasks[0]
+	deploy := func(top *topology.Topology, prefix string, rows int, at int64) {
+		built, err := top.Build()
+		check(t, err)
+		p.sub = plan.Open(built).Of(p.id)
+		w.start(p)
+		for n := range rows {
+			w.write(partition{"rows", 0}, plan.Record{Key: fmt.Append(nil, prefix, n), Value: []byte("row"), Timestamp: at})
+		}
+	}
+	deploy(table(topology.TTL(1000*ms)), "first", 10, 1)
+	w.settle(0)
+	deploy(table(), "second", 10_000, 2)
+	w.settle(0)
+	deploy(table(topology.TTL(1000*ms)), "third", 1, 3)
+	w.interrupt.Store(true)
+	w.commit(p) // it has read a part of the table
+	w.interrupt.Store(false)
+	deploy(table(topology.TTL(1000*ms)), "last", 1, 1003)
+	w.settle(0)
+	last := w.log[partition{plan.ChangelogTopic(app, "table"), 0}]
+	if n := w.rows("table"); n != 1 || !strings.HasPrefix(string(last[len(last)-1].Key), "third") {
+		t.Errorf("%d rows are left, and the last one to expire was %s", n, last[len(last)-1].Key)
+	}
+}

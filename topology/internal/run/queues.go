@@ -1,0 +1,220 @@
+package run
+
+import (
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
+)
+
+// Queues keeps waiting records on disk, in a queue for each key. Unlike a [Backlog], it needs no memory for them.
+//
+// Each record is an entry of a [timeIndex], with the number of its arrival as the time, its key as the id, and the row of a
+// backlog. So the first entry is the oldest record. Two more kinds of rows link the records of a key:
+//
+//	| 'k' | key |         ->  | number of its first record (8) | number of its last record (8) |
+//	| 'n' | number (8) |  ->  | number of the next record with the same key (8) |
+//
+// Without transactions, a crash can end the changelog after any write. A record is written before it is linked, so a link
+// never leads nowhere. A record that was never linked is deleted, because the task processes it again.
+type Queues struct {
+	index   *timeIndex
+	numbers sequence
+	// oldest is the result of Oldest, or nil if that is not known.
+	oldest *Queued
+	// watermark is that of the input.
+	watermark int64
+}
+
+// Queued is the first record of a queue.
+type Queued struct {
+	backlogRow
+	number int64
+	row    []byte
+}
+
+// Key returns the bytes of the key.
+func (w *Queued) Key() []byte { return w.record.Key }
+
+// Arrival returns the event time of the task and the wall time at which the record arrived.
+func (w *Queued) Arrival() (streamTime, wallTime int64) { return w.streamTime, w.wallTime }
+
+// NewQueues returns the queues in the store of a node. The operator must call Open and Flush.
+func NewQueues(i *Instance, n *graph.Node) *Queues {
+	return &Queues{index: newTimeIndex(i, n.Name, n.Store.Name), watermark: plan.NoTime}
+}
+
+// Enqueue adds a record, which must have a key. It returns a [RecordError] if the store cannot keep it.
+func Enqueue[K, V any](q *Queues, in *Inlet[K, V], r *Record[K, V]) error {
+	row, err := appendBacklogRow(nil, in, r, q.watermark)
+	if err != nil {
+		return RecordError{Err: err}
+	}
+	return q.add(row)
+}
+
+// QueuedReader returns the function that decodes a waiting record, and makes its stamp the current one.
+func QueuedReader[K, V any](q *Queues, spec Input[K, V]) func(*Queued, *Record[K, V]) error {
+	decode := decoder(spec.Key, spec.Value, nil, 0)
+	return func(w *Queued, r *Record[K, V]) error {
+		q.index.i.Stamp = w.stamp
+		return q.index.broken(decode(&w.record, r))
+	}
+}
+
+func (q *Queues) add(row []byte) error {
+	if err := checkWaitingSize(q.index.i, q.index.storeName, row); err != nil {
+		return RecordError{Err: err}
+	}
+	parsed, err := parseBacklogRow(row)
+	if err != nil {
+		return q.index.broken(err)
+	}
+	key := parsed.record.Key
+	number, err := q.numbers.take(q.index)
+	if err != nil {
+		return err
+	}
+	if err := q.index.add(number, key, row); err != nil {
+		return err
+	}
+	first, last, found, err := q.ends(key)
+	switch {
+	case err != nil:
+		return err
+	case !found:
+		return q.setEnds(key, number, number)
+	}
+	if err := q.link(last, number); err != nil {
+		return err
+	}
+	return q.setEnds(key, first, number)
+}
+
+// ends returns the numbers of the first and the last record of a key.
+func (q *Queues) ends(key []byte) (first, last int64, found bool, err error) {
+	row, err := q.index.get(indexKey(key), 16)
+	if row == nil {
+		return 0, 0, false, err
+	}
+	return numberAt(row, 0), numberAt(row, 8), true, nil
+}
+
+func (q *Queues) setEnds(key []byte, first, last int64) error {
+	return q.index.put(indexKey(key), appendNumber(appendNumber(make([]byte, 0, 16), first), last))
+}
+
+func linkKey(number int64) []byte { return numberKey('n', number) }
+
+func (q *Queues) link(from, to int64) error { return q.index.put(linkKey(from), appendNumber(nil, to)) }
+
+// Empty reports whether it is known without reading the store that no record waits.
+func (q *Queues) Empty() bool { return len(q.index.head) == 0 && q.index.bound == afterPending }
+
+// First returns the first record of a key, or nil.
+func (q *Queues) First(key []byte) (*Queued, error) {
+	first, _, found, err := q.ends(key)
+	if !found {
+		return nil, err
+	}
+	w := &Queued{number: first}
+	if w.row, err = q.index.get(keyOfPending(first, key), 0); err != nil {
+		return nil, err
+	}
+	if w.backlogRow, err = parseBacklogRow(w.row); err != nil {
+		return nil, q.index.broken(err)
+	}
+	return w, nil
+}
+
+// Oldest returns the record that has waited longest, or nil.
+func (q *Queues) Oldest() (*Queued, error) {
+	for q.oldest == nil {
+		number, err := q.index.next()
+		if err != nil || number == never {
+			return nil, err
+		}
+		key := q.index.head[0].id()
+		w, err := q.First(key)
+		if err != nil {
+			return nil, err
+		}
+		if w != nil && w.number == number {
+			q.oldest = w
+			break
+		}
+		q.index.head.Pop() // the record has left, or was never linked
+		row, err := q.index.get(keyOfPending(number, key), 0)
+		if row != nil {
+			err = q.index.remove(number, key)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return q.oldest, nil
+}
+
+// Remove removes the first record of a key, and reports whether another one follows it.
+func (q *Queues) Remove(w *Queued) (more bool, err error) {
+	if q.oldest != nil && q.oldest.number == w.number {
+		q.oldest = nil
+		q.index.head.Pop()
+	}
+	if err := q.index.moveAside(w.number, w.Key(), w.row); err != nil {
+		return false, err
+	}
+	_, last, _, err := q.ends(w.Key())
+	if err != nil {
+		return false, err
+	}
+	if last == w.number {
+		return false, q.index.put(indexKey(w.Key()), nil)
+	}
+	next, err := q.index.get(linkKey(w.number), 8)
+	if err == nil && next == nil {
+		err = q.index.broken(errBacklogRow)
+	}
+	if err == nil {
+		err = q.setEnds(w.Key(), numberAt(next, 0), last)
+	}
+	if err != nil {
+		return false, err
+	}
+	return true, q.index.put(linkKey(w.number), nil)
+}
+
+// Open puts the records that have left in a commit that was not completed back in front of their queues.
+func (q *Queues) Open() error {
+	return q.index.open(func(number int64, key, row []byte) error {
+		if err := q.index.add(number, key, row); err != nil {
+			return err
+		}
+		first, last, found, err := q.ends(key)
+		switch {
+		case err != nil || found && first == number:
+			return err
+		case !found:
+			return q.setEnds(key, number, number)
+		}
+		if err := q.link(number, first); err != nil {
+			return err
+		}
+		return q.setEnds(key, number, last)
+	})
+}
+
+// Flush deletes the records that have left in earlier commits.
+func (q *Queues) Flush() error { return q.index.flush() }
+
+// Follow implements [Timed].
+func (q *Queues) Follow(watermark int64) { q.watermark = watermark }
+
+// Hold implements [Timed]. The watermark stays where it was when the oldest record arrived.
+func (q *Queues) Hold(w plan.Watermark) plan.Watermark {
+	switch oldest, err := q.Oldest(); {
+	case err != nil: // the next punctuation reports it
+		return plan.Watermark{Time: plan.NoTime, Busy: true}
+	case oldest != nil:
+		return plan.Watermark{Time: min(w.Time, oldest.watermark), Busy: true}
+	}
+	return w
+}
