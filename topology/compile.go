@@ -29,7 +29,8 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 			start = plan.Latest
 		}
 		s.Sources = append(s.Sources, plan.Source{Topic: t.topicOf(n), Operator: n.Name, Start: start, IdleTimeout: n.IdleTimeout,
-			Partitioner: plan.Partitioner(n.Partitioner), Keyed: n.Keyed, Guards: n.Guards, LoadFirst: n.LoadFirst, Timed: n.Timed, Ordered: n.Merged, Depth: n.Depth})
+			Partitioner: plan.Partitioner(n.Partitioner), Keyed: n.Keyed, Guards: n.Guards, LoadFirst: n.LoadFirst, Timed: n.Timed, Ordered: n.Merged,
+			Held: n.Held, Depth: n.Depth})
 	}
 	sinks := map[int]int{}
 	for _, sink := range part.Sinks {

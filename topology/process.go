@@ -78,7 +78,7 @@ func process[K, V any](s *Stream[K, V], n graph.Node, p Processor[K, V], opts []
 			spec.Stores, spec.StoreNodes = append(spec.Stores, store.runtime()), append(spec.StoreNodes, store.declare(t))
 			// Whether a record cancels a timer in time depends on the order of the records.
 			if timers, ok := store.(interface{ inEventTime() bool }); ok && timers.inEventTime() {
-				n.Ordered = true
+				n.Fires = true
 			}
 		}
 	}
@@ -88,8 +88,9 @@ func process[K, V any](s *Stream[K, V], n graph.Node, p Processor[K, V], opts []
 	var timers []string
 	for _, timer := range p.Punctuations {
 		spec.Timers, timers = append(spec.Timers, timer.timer), append(timers, timer.String())
-		n.Ordered = n.Ordered || !timer.timer.Wall
+		n.Fires = n.Fires || !timer.timer.Wall
 	}
+	n.Ordered = n.Ordered || n.Fires
 	n.Detail, n.Inputs, n.Lookups = strings.Join(timers, ", "), append(n.Inputs, spec.StoreNodes...), len(spec.StoreNodes)
 	op := flowOf(s).stateless(n, p.Process != nil, opts)
 	spec.Input = inputOf(s, op.policy)

@@ -171,6 +171,9 @@ type Source struct {
 	Timed bool
 	// Ordered is set if the task merges it with its other ordered sources, and waits for it.
 	Ordered bool
+	// Held is set for a repartition topic if an operator before it keeps results until its watermark passes them, as
+	// windows and timers do. While its writers are busy, such results can follow although no record is unread.
+	Held bool
 	// Depth breaks ties in that order, the greatest first. A table is deeper than the stream that looks it up.
 	Depth int
 	// Partitioner is the partitioner of the producers.

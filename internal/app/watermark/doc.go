@@ -69,6 +69,8 @@
 // A task whose input is idle is not idle yet itself. It may still have to move its own watermark past an idle partition, and
 // that closes windows. It may do so much later than its readers, for example if its process has just started. So its markers
 // say that it is busy until its watermark has reached the greatest time of its inputs, and readers wait for a busy writer.
+// An ordered task does so only if results can be waiting in windows or timers, see [plan.Source.Held]. Otherwise each
+// quiet partition would delay a join by the idle time.
 //
 // These are the only places where the clock has a say. A record that proves one of them wrong is counted: as out of order,
 // or with the reason [plan.DropClosed].

@@ -46,9 +46,10 @@ func KeyOf(value string) string { key, _, _ := strings.Cut(value, "/"); return k
 const (
 	// maxDisorder is more than the grace of the operators, so some records are late.
 	maxDisorder = 40
-	// The last record of each partition has the value end and the time endOfInput. It closes all windows.
-	end        = "end"
-	endOfInput = 100_000
+	// end is the value of the last record of each partition.
+	end = "end"
+	// EndOfInput is the time of that record, which closes all windows.
+	EndOfInput = 100_000
 )
 
 // Case is a topology with its input.
@@ -83,7 +84,7 @@ func input(random *rand.Rand, partitions int32) (all []Event) {
 				reached = max(reached, at)
 				all = append(all, Event{name, n, key, fmt.Sprint(key, "/", len(all)), at, reached})
 			}
-			all = append(all, Event{name, n, "", end, endOfInput, endOfInput})
+			all = append(all, Event{name, n, "", end, EndOfInput, EndOfInput})
 		}
 	}
 	return inOrder(all)
@@ -100,6 +101,11 @@ func (c Case) Name() string { return strings.Join(append(slices.Clone(c.Stages),
 
 // Topology returns the topology. prefix is put before the names of its three topics.
 func (c Case) Topology(prefix string) *topology.Topology {
+	return c.TopologyWith(prefix, Operators[c.Operator].Build)
+}
+
+// TopologyWith is [Case.Topology] with another operator.
+func (c Case) TopologyWith(prefix string, build func(events, rows func() *stream) *stream) *topology.Topology {
 	top := topology.New()
 	topic := func(name string) topology.Topic[string, string] {
 		return topology.NewTopic(prefix+name, serde.String, serde.String)
@@ -116,7 +122,7 @@ func (c Case) Topology(prefix string) *topology.Topology {
 			return s
 		}
 	}
-	topology.To(Operators[c.Operator].Build(read("events", c.Stages...), read("rows")).WithValueSerde(serde.String), topic("out"))
+	topology.To(build(read("events", c.Stages...), read("rows")).WithValueSerde(serde.String), topic("out"))
 	return top
 }
 

@@ -25,7 +25,7 @@ type merge struct {
 	// skipped is Progress.Looks at the last time that idle partitions were skipped.
 	skipped int64
 	follows bool // the sub-topology needs progress
-	// latest is the greatest time of an ordered record since the start.
+	// latest is the greatest time of an ordered record. A task with other records knows it only since its start.
 	latest int64
 	// awaited is the source for which the next ordered record has waited since a wall time, or -1.
 	awaited      int
@@ -44,6 +44,9 @@ func (t *Task) startMerge() {
 	}
 	slices.SortStableFunc(t.inputs, func(i, j int) int { return cmp.Compare(t.queues[j].source.Depth, t.queues[i].source.Depth) })
 	t.ordered = slices.DeleteFunc(slices.Clone(t.inputs), func(i int) bool { return !t.queues[i].source.Ordered })
+	if !slices.ContainsFunc(t.inputs, func(i int) bool { return !t.queues[i].source.Ordered && !t.queues[i].source.Redrive }) {
+		t.latest = t.streamTime // only ordered records have moved it
+	}
 }
 
 // choose returns the source whose record runs next, or -1 if the task has none or must wait.
@@ -161,12 +164,18 @@ func (t *Task) hasTurn(source int) bool {
 		case len(q.head()) > 0:
 			promise = math.MaxInt64
 		}
-		if safe := promise > turn || promise == turn && winsTies; !safe && !(t.isDue(&t.proof) && t.hasNeeded(&t.proof, i)) {
+		if safe := promise > turn || promise == turn && winsTies; !safe && !t.isProvenEmpty(i) {
 			return t.await(i)
 		}
 		winsTies = winsTies || i == source
 	}
 	return true
+}
+
+// isProvenEmpty reports whether no record that could precede the next one is on its way to a source.
+func (t *Task) isProvenEmpty(source int) bool {
+	q := &t.queues[source]
+	return t.isDue(&t.proof) && t.hasNeeded(&t.proof, source) && !(q.source.Held && q.writers.Value().Busy)
 }
 
 // await notes that the task waits for a source, and returns false.

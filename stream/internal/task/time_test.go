@@ -103,6 +103,35 @@ func TestTaskThatHasNotPassedAnIdlePartitionIsNotIdle(t *testing.T) {
 	w.expect(c.Results())
 }
 
+// A record that waits for the watermark of an earlier task is still on its way. A join must not take that input for empty
+// while the watermark waits for an idle partition.
+func TestJoinWaitsForResultsThatAnIdlePartitionHoldsBack(t *testing.T) {
+	c := timecase.Case{Stages: []string{"delay"}, Operator: "table", Input: timecase.Generate(1, partitions-1).Input}
+	w := newWorld(t, c.Topology(""), rand.New(rand.NewPCG(1, 32)))
+	for _, e := range c.Input {
+		w.send(e)
+	}
+	w.settle(time.Second)
+	w.settle(2 * idleTime)
+	if w.expect(c.Results()); w.surprises > 0 {
+		t.Errorf("%d records were out of order", w.surprises)
+	}
+}
+
+// A record that comes after its turn is counted, also if the task has started again since that turn.
+func TestOutOfOrderAfterARestart(t *testing.T) {
+	w := newWorld(t, timecase.Case{Operator: "table"}.Topology(""), rand.New(rand.NewPCG(1, 1)))
+	w.send(event{Topic: "events", Value: "k/order", At: 20})
+	w.settle(time.Second)
+	for _, p := range w.tasks {
+		w.start(p)
+	}
+	w.send(event{Topic: "rows", Value: "k/price", At: 10})
+	if w.settle(time.Second); w.surprises != 1 {
+		t.Errorf("%d records were out of order, want 1", w.surprises)
+	}
+}
+
 // If only one partition gets records, a join waits for a moment, and a window for the idle time. Then nothing is written.
 func TestQuietPartitionsDelayResults(t *testing.T) {
 	join := newWorld(t, timecase.Case{Operator: "table"}.Topology(""), rand.New(rand.NewPCG(1, 1)))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/internal/testenv/timecase"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -57,10 +58,10 @@ func TestBurstsYieldToCommits(t *testing.T) {
 				if name == "delay" {
 					n = 0
 				}
-				w.send(event{topic: "events", value: want[len(want)-1], at: n})
+				w.send(event{Topic: "events", Value: want[len(want)-1], At: n})
 			}
 			w.settle(0)
-			w.send(event{topic: "events", value: "end", at: endOfInput})
+			w.send(event{Topic: "events", Value: "end", At: timecase.EndOfInput})
 			if got := w.runInterrupted(w.tasks[0]); !slices.Equal(got, append(want, "end")) {
 				t.Errorf("results %q", got)
 			}
@@ -104,12 +105,12 @@ func TestUnfinishedBurstIsInTheNote(t *testing.T) {
 	w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))
 	for n := range int32(partitions) {
 		for at := range int64(20) {
-			w.send(event{topic: "events", partition: n, value: fmt.Sprint(n, "/", at), at: at})
+			w.send(event{Topic: "events", Partition: n, Value: fmt.Sprint(n, "/", at), At: at})
 		}
 	}
 	w.settle(0)
 	for n := range int32(partitions) {
-		w.send(event{topic: "events", partition: n, value: "end", at: endOfInput})
+		w.send(event{Topic: "events", Partition: n, Value: "end", At: timecase.EndOfInput})
 	}
 	w.interrupt.Store(true)
 	busy := func() (found bool) {
@@ -160,15 +161,15 @@ func (w *world) rows(store string) (count int) {
 func TestTornCommits(t *testing.T) {
 	for seed := range slow.Size[uint64](4, 40) {
 		random := rand.New(rand.NewPCG(seed, 7))
-		w := newWorld(t, topologyOf(timeCase{build: func(events, rows func() *stream) *stream {
+		w := newWorld(t, timecase.Case{}.TopologyWith("", func(events, rows func() *stream) *stream {
 			table := topology.ToTable("table", rows(), topology.TTL(10*ms))
 			joined, unmatched := topology.JoinTableWithin("waiting", events(), table, 30*ms, func(event, _ string) string { return event })
 			return joined.Merge(unmatched)
-		}}, func() int { return 1 }), random)
+		}), random)
 		var want []string
-		for _, e := range generate(random, partitions) {
-			if w.send(e); e.topic == "events" && e.value != "end" {
-				want = append(want, e.value)
+		for _, e := range timecase.Generate(seed, partitions).Input {
+			if w.send(e); e.Topic == "events" && e.Value != "end" {
+				want = append(want, e.Value)
 			}
 		}
 		for range 10_000 {

@@ -81,6 +81,8 @@ type Node struct {
 	Ordered bool
 	// Final is set if it emits results only when their windows close.
 	Final bool
+	// Fires is set if it has timers in event time.
+	Fires bool
 	// Store is the store of the operator, or nil.
 	Store *state.Spec
 	// DeadLetter is the topic for records that it cannot process, or "".
@@ -114,6 +116,8 @@ type Node struct {
 	Eager bool
 	// Merged is set for a Source or Repartition that its tasks read in order, see plan.Source.Ordered.
 	Merged bool
+	// Held is set if the node, or one before it, keeps results until the watermark passes them. See plan.Source.Held.
+	Held bool
 	// Depth is the greatest number of lookups between the node and the end of the graph, see plan.Source.Depth.
 	Depth int
 	// Timed is set if the node or one behind it needs a watermark. Stamped is set if the node is, or leads to, a

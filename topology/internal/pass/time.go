@@ -75,8 +75,13 @@ func fedBy(g *graph.Graph, sub int) map[int]bool {
 	return fed
 }
 
-// trackTime sets Timed and Stamped, so that only the repartition topics that need them get markers and stamps.
+// trackTime sets Held. It also sets Timed and Stamped, so that only the repartition topics that need them get markers and
+// stamps.
 func trackTime(g *graph.Graph) []Problem {
+	for _, id := range g.Order() {
+		n := g.Nodes[id]
+		n.Held = n.Final || n.Fires || slices.ContainsFunc(n.Senders(), func(input int) bool { return g.Nodes[input].Held })
+	}
 	for _, id := range slices.Backward(g.Order()) {
 		n := g.Nodes[id]
 		n.Timed = n.Timed || n.Merged || n.LoadFirst || n.Windows != nil || n.Kind == graph.Suppress
