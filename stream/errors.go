@@ -11,11 +11,11 @@ import (
 	"github.com/leatlog/leat/stream/internal/worker"
 )
 
-// OperatorError says which operator failed, on which record, and why. [TaskFailure] and the errors
+// OperatorError describes a failure: the operator, the record and the cause. [TaskFailure] and the errors
 // that Config.OnError receives wrap it. Find it with [errors.As].
 type OperatorError = plan.OperatorError
 
-// UnreadableError says which offsets of a partition are skipped because a batch of records is
+// UnreadableError reports offsets of a partition that are skipped because a batch of records is
 // damaged. Config.OnError receives it. Find it with [errors.As].
 type UnreadableError = client.UnreadableError
 

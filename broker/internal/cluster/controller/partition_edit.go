@@ -97,7 +97,7 @@ func editPartition(topic metadata.UUID, p *metadata.Partition, rules partitionRu
 	return e
 }
 
-// remove takes a broker out of the in-sync replicas. left says what is left of its log.
+// remove takes a broker out of the in-sync replicas. left describes what remains of its log.
 func (e *partitionEdit) remove(broker int32, left logs) {
 	e.next.ISR = without(e.was.ISR, broker)
 	e.suspect, e.logs = broker, left

@@ -25,7 +25,7 @@ type Report struct {
 	Damaged     bool
 }
 
-// reports has the logs that the controller must hear of. Usually there are none, and a heartbeat then costs
+// reports has the logs that must be reported to the controller. Usually there are none, and a heartbeat then costs
 // nothing for each partition.
 type reports struct {
 	mu         sync.Mutex // no other lock is taken while it is held

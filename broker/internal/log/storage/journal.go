@@ -48,7 +48,7 @@ import (
 //   - A round is written only after the one before it is durable. So a crash can tear only the last round.
 //     Any other invalid round was valid once, and its records may have been acknowledged.
 //   - Each round repeats the header of the one before. So if a round is destroyed, the next one still
-//     tells which logs had records in it, and the other logs are not affected (journal_format.go).
+//     lists the logs that had records in it, and the other logs are not affected (journal_format.go).
 //   - An entry identifies its log by the topic id, and by a generation that changes when the log loses
 //     records. The name of the directory alone could mean a new topic with the name of a deleted one.
 //   - The restore never overwrites a valid batch with another one.
