@@ -43,9 +43,9 @@ func (t *Task) beginRestore(store int) {
 	}
 	w.log.Info().Stringer("task", t.ID).Str("store", spec.Name).Int64("offsets", end-next).Str("reason", string(reason)).Msg(message)
 	r := &restore{store: s, name: spec.Name, begin: next, logged: w.now}
+	t.report(r)
 	r.feed = w.cluster.FetchChangelog(w.cfg.Changelog(t.ID, spec), s.LogID().Topic, next)
 	t.restores = append(t.restores, r)
-	t.report(r)
 }
 
 // restore is the turn of a task that is restoring. It starts the task when all stores are complete.
