@@ -17,6 +17,7 @@ import (
 type generated struct {
 	*streamApp
 	timecase.Case
+	want []string
 	sent int // number of input records that were acknowledged
 }
 
@@ -25,7 +26,8 @@ func newGenerated(a *streamApp) *generated {
 	if s.chance(150) {
 		used-- // the watermark must pass the empty partition, but no other
 	}
-	return &generated{streamApp: a, Case: timecase.Generate(s.random.Uint64(), used)}
+	c := timecase.Generate(s.random.Uint64(), used)
+	return &generated{streamApp: a, Case: c, want: c.Results()}
 }
 
 func (a *generated) topology() *topology.Topology { return a.Topology("") }
@@ -80,22 +82,25 @@ func (a *generated) lacks() string {
 	if a.sent < len(a.Input) {
 		return fmt.Sprintf("%d of %d input records are written", a.sent, len(a.Input))
 	}
-	if got, want := a.output(), a.Results(); len(got) < len(want) {
-		return fmt.Sprintf("%q has %s", a.Name(), timecase.Difference(got, want))
+	if got := a.output(); len(got) < len(a.want) {
+		return fmt.Sprintf("%q has %s", a.Name(), timecase.Difference(got, a.want))
 	}
 	return ""
 }
 
 func (a *generated) output() (values []string) {
-	for _, r := range a.committed("out") {
-		values = append(values, string(r.Value))
+	for _, tp := range partitionsOf([]string{"out"}) {
+		records, _ := a.c.checks.committedSoFar(tp) // the app waits for the end of all transactions, see waitsFor
+		for _, r := range records {
+			values = append(values, string(r.Value))
+		}
 	}
 	return values
 }
 
 func (a *generated) checkOutput() {
 	got := a.output()
-	if difference := timecase.Difference(got, a.Results()); difference != "" {
+	if difference := timecase.Difference(got, a.want); difference != "" {
 		a.c.fail("I7: %q has %s", a.Name(), difference)
 	}
 	a.c.stats.ResultsCompared += len(got)

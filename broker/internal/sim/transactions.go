@@ -111,6 +111,15 @@ func (k *transactions) replay(tp topicPartition, found map[string][]int64) {
 // committedRecords returns the committed records of a partition, from the batches that were
 // committed and the markers of their transactions.
 func (k *checks) committedRecords(tp topicPartition) []record.Record {
+	all, open := k.committedSoFar(tp)
+	if open > 0 {
+		k.c.fail("I5: %d transactions are open in %v at the end", open, tp)
+	}
+	return all
+}
+
+// committedSoFar is committedRecords before the end of a run. It also returns the number of open transactions.
+func (k *checks) committedSoFar(tp topicPartition) ([]record.Record, int) {
 	p := k.partition(tp)
 	var all []record.Record
 	open := map[int64][]record.Record{} // by producer
@@ -118,7 +127,7 @@ func (k *checks) committedRecords(tp topicPartition) []record.Record {
 		batch := p.committed[offset].Batch
 		if batch == nil {
 			k.c.fail("I2: no committed batch of %v is known at %d", tp, offset)
-			return nil
+			return nil, 0
 		}
 		var records []record.Record
 		_ = batch.Iterate(func(r *record.Record) error {
@@ -138,9 +147,6 @@ func (k *checks) committedRecords(tp topicPartition) []record.Record {
 		}
 		offset = batch.NextOffset()
 	}
-	if len(open) > 0 {
-		k.c.fail("I5: %d transactions are open in %v at the end", len(open), tp)
-	}
 	slices.SortFunc(all, func(a, b record.Record) int { return cmp.Compare(a.Offset, b.Offset) })
-	return all
+	return all, len(open)
 }
