@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/query"
+	"github.com/leatlog/leat/stream/internal/task"
 )
 
 // App runs a topology. Create it with [New] and call Run once. The other methods are safe for concurrent use.
@@ -169,18 +170,22 @@ func (a *App) applyPause() {
 // this process then emit the results that wait for their windows to close, as they are now, and commit them.
 //
 // The results are provisional: the windows stay open, and when later records close them, their final results follow with
-// the same keys. An operator whose results lead to more state, such as the first step of a rollup, emits nothing and
-// reports that to Config.OnError and in the log.
+// the same keys. They pass rollups and other operators with state without changing that state. Where they cannot pass, such as
+// at a repartition that another process reads, the app reports that to Config.OnError and in the log. See docs/time.md.
 func (a *App) EmitOpenWindows() error {
 	p := a.process.Load()
 	if p == nil {
 		return fmt.Errorf("stream: emit open windows: %w", ErrNotRunning)
 	}
-	for _, r := range p.runners {
-		if err := r.EmitOpen(); err != nil {
-			return fmt.Errorf("stream: emit open windows: %w", err)
+	var results task.Provisional
+	for _, sub := range a.plan.FlowOrder() {
+		for _, r := range p.runners {
+			if err := r.EmitOpen(sub, &results); err != nil {
+				return fmt.Errorf("stream: emit open windows: %w", err)
+			}
 		}
 	}
+	results.Finish(a.monitor.Warn)
 	return nil
 }
 

@@ -46,7 +46,7 @@ func CallTimeout(d time.Duration) AsyncOption {
 func MapValuesAsync[K, V, R any](name string, s *Stream[K, V], f func(context.Context, *Record[K, V]) (R, error), opts ...AsyncOption) *Stream[K, R] {
 	t, o := s.t, collect(append([]AsyncOption{Concurrency(16), CallTimeout(30 * time.Second)}, opts...))
 	policy := t.policyOf(name, o)
-	n := t.storeNode(name, "map-values-async", policy, o, flowOf(s).backlogStore("sequence"), s.node)
+	n := t.storeNode(name, run.KindAsync, policy, o, flowOf(s).backlogStore("sequence"), s.node)
 	n.ByKey, n.Detail = false, fmt.Sprintf("concurrency %d, timeout %v", o.concurrency, o.callTimeout)
 	if f == nil {
 		t.mistake(name, "the function of this %s is nil", n.Kind)

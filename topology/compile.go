@@ -35,7 +35,7 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 	sinks := map[int]int{}
 	for _, sink := range part.Sinks {
 		n := g.Nodes[sink]
-		sinks[sink] = len(s.Sinks)
+		sinks[sink], n.Compacted = len(s.Sinks), n.Kind == graph.Sink && t.declared[n.Topic].Compacted
 		s.Sinks = append(s.Sinks, plan.Sink{Topic: t.topicOf(n), Operator: n.Name, Feeds: feedsOf(g, part, n)})
 	}
 	deadLetters := map[string]int{}

@@ -1,6 +1,7 @@
 package topology_test
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -27,34 +28,19 @@ func TestEmitOpen(t *testing.T) {
 			d.send("in", rec("a", "1", 103), rec("b", "1", 103), rec("a", "2", 103))
 			d.commit()
 			d.restart()
+			stores := map[string]*fakeStore{}
+			for name, s := range d.tasks[0].stores {
+				stores[name] = &fakeStore{keys: slices.Clone(s.keys), values: maps.Clone(s.values)}
+			}
 			if err := d.tasks[0].processor.EmitOpen(); err != nil || len(d.output) < 2 {
 				t.Fatalf("output %q, error %v", d.output, err)
 			}
 			provisional := slices.Clone(d.output)
-			d.output = nil
+			d.output, d.tasks[0].stores = nil, stores
+			d.restart()
 			d.send("in", rec("z", "1", 1000))
 			d.commit()
 			d.expect(provisional...)
 		})
-	}
-}
-
-func TestRollupsReportTheirOpenWindows(t *testing.T) {
-	top := topology.New()
-	first := topology.Count("first", topology.From(top, in).GroupByKey().Window(topology.Tumbling(10*ms)), topology.OnWindowClose())
-	all := topology.GroupBy("all", first.Stream(), serde.String, func(int64) string { return "all" })
-	second := topology.Count("second", all.Window(topology.Tumbling(100*ms)), topology.OnWindowClose())
-	topology.To(second.Stream(), topology.NewTopic("out", readable, serde.Int64))
-	d := newDriver(t, top)
-	d.send("in", rec("a", "", 1), rec("a", "", 11))
-	d.commit()
-	for _, task := range d.tasks {
-		if err := task.processor.EmitOpen(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	d.commit()
-	if d.expect(); len(d.warnings) != 2 {
-		t.Errorf("warnings %q, want one of each operator", d.warnings)
 	}
 }

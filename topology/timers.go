@@ -125,7 +125,7 @@ func (s *flow) delay(name string, wall, given bool, opts []DelayOption) *operato
 	}
 	t.complain(name, s.unwritable())
 	policy := t.policyOf(name, o)
-	n := t.storeNode(name, "delay", policy, o, scheduleStore("delayed", wall, run.NameOf(s.key)+","+run.NameOf(s.value)), s.node)
+	n := t.storeNode(name, run.KindDelay, policy, o, scheduleStore("delayed", wall, run.NameOf(s.key)+","+run.NameOf(s.value)), s.node)
 	n.ByKey, n.Ordered, n.Fires, n.Detail = false, !wall, !wall, clockText(wall)
 	return &operator{t, n, policy}
 }

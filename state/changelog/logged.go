@@ -40,9 +40,9 @@ type logged struct {
 	key     []byte      // reused
 	expired *expired    // nil if rows do not expire or there is no changelog
 
-	uncheckpointed int64     // bytes committed since the last checkpoint
-	checkpointed   time.Time // time of the last checkpoint, or of the first call of CheckpointDue
-	closed         bool
+	uncheckpointed   int64     // bytes committed since the last checkpoint
+	checkpointed     time.Time // time of the last checkpoint, or of the first call of CheckpointDue
+	closed, unlogged bool
 }
 
 var _ state.Store = (*logged)(nil)
@@ -151,7 +151,7 @@ func (l *logged) log(key, value []byte, timestamp int64) error {
 		return fmt.Errorf("changelog: store %q: key %x is too short for a %v store: build it with statekey.WindowKey or statekey.SessionKey",
 			l.cfg.Spec.Name, key, l.cfg.Spec.Kind)
 	}
-	if l.cfg.Append == nil {
+	if l.cfg.Append == nil || l.unlogged {
 		return nil
 	}
 	if err := l.cfg.Append(l.key, value, timestamp); err != nil {
@@ -186,8 +186,12 @@ func (l *logged) Commit() error {
 	return nil
 }
 
+// Unlogged keeps writes out of the changelog until the next Abort, which must come before the next Commit.
+func (l *logged) Unlogged() { l.unlogged = true }
+
 // Abort drops the writes since the last Commit.
 func (l *logged) Abort() {
+	l.unlogged = false
 	if !mutant.Is(mutant.AbortedWritesKept) {
 		l.overlay.reset()
 	}

@@ -13,7 +13,8 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// The last window is printed although nothing closes it, and a second run continues it. Most partitions stay empty.
+// The last window is printed although nothing closes it, and a second run continues it. So is the day that sums up
+// the hours behind another repartition. Most partitions stay empty.
 func TestOpenWindowsAtTheEndOfInput(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -28,9 +29,15 @@ func TestOpenWindowsAtTheEndOfInput(t *testing.T) {
 		}))
 		all := topology.GroupBy("all", hours, serde.String, func(string) string { return "all" })
 		counts := topology.Count("n", all.Window(topology.Tumbling(time.Hour)), topology.OnWindowClose())
-		topology.To(topology.Map(counts.Stream(), func(k topology.WindowedKey[string], n int64) (string, int64) {
-			return "hour" + strconv.FormatInt(k.Start/3600_000, 10), n
-		}).WithKeySerde(serde.String), out)
+		name := func(unit string, length int64) func(topology.WindowedKey[string], int64) (string, int64) {
+			return func(k topology.WindowedKey[string], n int64) (string, int64) {
+				return unit + strconv.FormatInt(k.Start/length, 10), n
+			}
+		}
+		day := topology.GroupBy("day", counts.Stream(), serde.String, func(int64) string { return "day" }).Window(topology.Tumbling(24 * time.Hour))
+		sums := topology.Reduce("sum", day, func(a, b int64) int64 { return a + b }, topology.OnWindowClose())
+		topology.To(topology.Map(counts.Stream(), name("hour", 3600_000)).WithKeySerde(serde.String), out)
+		topology.To(topology.Map(sums.Stream(), name("day", 24*3600_000)).WithKeySerde(serde.String), out)
 
 		var printed strings.Builder
 		p := program.New("file", top, program.ReadLines(in), program.Print(out))
@@ -43,6 +50,6 @@ func TestOpenWindowsAtTheEndOfInput(t *testing.T) {
 			t.Errorf("printed %q, want %q", got, want)
 		}
 	}
-	run("1\n1\n2\n", "hour1", "2", "hour2", "1")
-	run("2\n3\n", "hour1", "2", "hour2", "2", "hour3", "1") // the empty partitions have kept all windows open
+	run("1\n1\n2\n", "day0", "3", "hour1", "2", "hour2", "1")
+	run("2\n3\n", "day0", "5", "hour1", "2", "hour2", "2", "hour3", "1") // the empty partitions have kept all windows open
 }

@@ -65,6 +65,32 @@ func (s *SubTopology) NeedsProgress() bool {
 	})
 }
 
+// FlowOrder returns the ids of the sub-topologies. The writers of a repartition topic come before its reader, unless they
+// form a cycle.
+func (p *Physical) FlowOrder() (order []int) {
+	seen := map[int]bool{}
+	var visit func(id int)
+	visit = func(id int) {
+		if seen[id] {
+			return
+		}
+		seen[id] = true
+		feeds := func(sink Sink) bool {
+			return sink.Internal && slices.ContainsFunc(p.SubTopologies[id].Sources, func(s Source) bool { return s.Internal && s.Name == sink.Name })
+		}
+		for _, s := range p.SubTopologies {
+			if slices.ContainsFunc(s.Sinks, feeds) {
+				visit(s.ID)
+			}
+		}
+		order = append(order, id)
+	}
+	for id := range p.SubTopologies {
+		visit(id)
+	}
+	return order
+}
+
 // Upstream returns the full names of the topics whose records can reach a sub-topology, grouped by the
 // sub-topology that reads them. The groups are in the order in which records pass them, so its own sources
 // come last. It follows only those of its own sources that through accepts.

@@ -96,6 +96,13 @@ type Context interface {
 	Warn(operator string, err error)
 }
 
+// ProvisionalContext is the [Context] of a processor that computes provisional results at the end of the input. It gets the
+// provisional results of earlier tasks, and then Processor.EmitOpen. The task discards its changes to the stores.
+type ProvisionalContext interface {
+	Context
+	Provisional()
+}
+
 // DropReason is the reason for which an operator drops a record.
 type DropReason string
 
@@ -149,8 +156,8 @@ type Processor interface {
 	// Flush writes the changed entries of all caches to their stores and emits the results. The task calls
 	// it before each commit.
 	Flush() error
-	// EmitOpen emits the results that wait for their windows to close, as they are now, and keeps them. It is for input
-	// that has ended and is processed. Operators that cannot do so report that through Context.Warn.
+	// EmitOpen emits the results that wait for their windows to close, as they are now. It is the last call of a processor
+	// with a [ProvisionalContext]. Operators that cannot do so report that through Context.Warn.
 	EmitOpen() error
 	// Pending returns roughly how many results the next Flush will emit. The task estimates with it how
 	// long the flush takes.

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/stream/internal/keys"
 	"github.com/leatlog/leat/stream/internal/monitor"
+	"github.com/leatlog/leat/stream/internal/task"
 	"github.com/leatlog/leat/stream/internal/topics"
 	"github.com/leatlog/leat/stream/internal/worker"
 )
@@ -196,9 +197,9 @@ func (r *Runner) Lose() (wait func()) {
 func (r *Runner) Reopen() (wait func()) { return r.do(r.worker.Reopen) }
 
 // EmitOpen runs [worker.Worker.EmitOpen] and waits for it.
-func (r *Runner) EmitOpen() error {
+func (r *Runner) EmitOpen(sub int, results *task.Provisional) error {
 	err := context.Canceled // if the worker stops first
-	r.do(func() { err = r.worker.EmitOpen(r.context()) })()
+	r.do(func() { err = r.worker.EmitOpen(r.context(), sub, results) })()
 	return err
 }
 

@@ -89,6 +89,8 @@ type Store interface {
 	state.Store
 	// Commit applies the changes since the last Commit. The changelog must have them.
 	Commit() error
+	// Unlogged keeps the changes out of the changelog until the next Abort.
+	Unlogged()
 	// Abort discards the changes since the last Commit.
 	Abort()
 	// Close discards the changes since the last Commit and closes the store.
@@ -296,17 +298,6 @@ func (t *Task) Punctuate() (err error) {
 	defer t.recoverTo(&err)
 	before := t.emitted
 	if err := t.punctuate(); err != nil {
-		return t.wrap(err)
-	}
-	t.dirty = t.dirty || t.emitted != before
-	return nil
-}
-
-// EmitOpen emits provisional results for the windows that are still open, see [plan.Processor].
-func (t *Task) EmitOpen() (err error) {
-	defer t.recoverTo(&err)
-	before := t.emitted
-	if err := t.processor.EmitOpen(); err != nil {
 		return t.wrap(err)
 	}
 	t.dirty = t.dirty || t.emitted != before

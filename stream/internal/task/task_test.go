@@ -296,6 +296,7 @@ func (s *table) Put(key, value []byte, _ int64) error {
 func (s *table) Delete([]byte, int64) error { return nil }
 func (s *table) DeleteBefore([]byte) error  { return nil }
 func (s *table) Commit() error              { return nil }
+func (*table) Unlogged()                    {}
 func (s *table) Abort()                     {}
 func (s *table) Close() error               { return nil }
 

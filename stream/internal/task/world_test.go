@@ -41,6 +41,7 @@ type world struct {
 	// surprises counts the records that were out of order or found their window closed.
 	surprises             int
 	cacheBytes, sortBytes int
+	warnings              []string
 	interrupt             atomic.Bool
 }
 
@@ -101,6 +102,7 @@ func (w *world) start(p *process) {
 		App: app, Sub: p.sub, ID: p.id, PartitionOf: client.PartitionOf, CacheBytes: w.cacheBytes, SortBytes: w.sortBytes,
 		WallTime: func() int64 { return w.now }, Progress: func() plan.Progress { return w.progress[p.sub.ID] },
 		Interrupt: &w.interrupt, Call: func(c plan.Call) { p.calls = append(p.calls, c) }, OutOfOrder: func(string) { w.surprises++ },
+		Warn: w.warn,
 		Dropped: func(_ string, reason plan.DropReason, _ error) {
 			if reason == plan.DropClosed {
 				w.surprises++
@@ -131,6 +133,10 @@ func (w *world) start(p *process) {
 		p.next[i] = o.Offset
 	}
 	check(w.t, p.Start(false))
+}
+
+func (w *world) warn(operator string, err error) {
+	w.warnings = append(w.warnings, operator+": "+err.Error())
 }
 
 type output struct {
@@ -216,7 +222,7 @@ func (w *world) run(p *process, budget int) (done int) {
 }
 
 func (w *world) commit(p *process) {
-	if check(w.t, p.Punctuate()); !p.Dirty() {
+	if check(w.t, p.Punctuate()); !p.Dirty() && len(p.written) == 0 {
 		return
 	}
 	check(w.t, p.Prepare())

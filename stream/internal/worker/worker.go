@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/mutant"
+	"github.com/leatlog/leat/stream/internal/task"
 )
 
 const (
@@ -199,19 +200,24 @@ func (w *Worker) Punctuate(ctx context.Context) error { return w.attempt(ctx, w.
 // Commit commits now, instead of at NextCommit. It handles errors as Step does.
 func (w *Worker) Commit(ctx context.Context) error { return w.attempt(ctx, w.commitDue) }
 
-// EmitOpen makes all tasks emit provisional results for their open windows, and commits. The worker recovers from an error
-// as in Step, but does not try again, so EmitOpen returns every error.
-func (w *Worker) EmitOpen(ctx context.Context) error {
+// EmitOpen makes the tasks of a sub-topology emit provisional results for their open windows, and commits. See
+// [task.Task.EmitOpen] for results. The worker recovers from an error as in Step, but does not try again, so EmitOpen returns
+// every error.
+func (w *Worker) EmitOpen(ctx context.Context, sub int, results *task.Provisional) error {
 	var failed error
 	fatal := w.attempt(ctx, func() error {
-		for _, t := range w.tasks {
+		tasks := slices.DeleteFunc(slices.Clone(w.tasks), func(t *Task) bool { return t.ID.SubTopology != sub })
+		for _, t := range tasks {
 			if t.phase != running {
 				failed = fmt.Errorf("task %s does not run yet", t.ID)
 				return nil
 			}
 		}
-		for _, t := range w.tasks {
-			if failed = t.blame(t.Operators.EmitOpen()); failed != nil {
+		if failed = w.commit(ctx); failed != nil {
+			return failed
+		}
+		for _, t := range tasks {
+			if failed = t.blame(t.Operators.EmitOpen(results)); failed != nil {
 				return failed
 			}
 		}

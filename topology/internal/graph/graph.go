@@ -123,6 +123,8 @@ type Node struct {
 	// Timed is set if the node or one behind it needs a watermark. Stamped is set if the node is, or leads to, a
 	// Repartition that is Merged.
 	Timed, Stamped bool
+	// Compacted is set for a Sink whose topic is declared as compacted.
+	Compacted bool
 	// Chain is the first node of its chain. The operators of a chain call each other.
 	Chain int
 	// SubTopology is the sub-topology that runs it. For a Repartition that is the one that writes the topic.

@@ -2,6 +2,7 @@ package join
 
 import (
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -188,8 +189,14 @@ func (j *streamJoiner[K, A, B, R]) Hold(w plan.Watermark) plan.Watermark {
 	return w
 }
 
-// HasOpen implements run.Closing. The join is not run.Provisional: a stream cannot take back a result without a partner.
+// HasOpen implements run.Closing.
 func (j *streamJoiner[K, A, B, R]) HasOpen() bool { return len(j.due) > 0 }
+
+// EmitOpen implements run.Closing.
+func (j *streamJoiner[K, A, B, R]) EmitOpen() error {
+	j.cache.Clock.Time = math.MaxInt64
+	return j.Punctuate()
+}
 
 // rowFor returns the row for a record of the current key: the first one of its bucket that is not full.
 func (j *streamJoiner[K, A, B, R]) rowFor(timestamp int64, size int) (*run.Entry, error) {

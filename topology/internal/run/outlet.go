@@ -82,6 +82,12 @@ func Next[K, V any](i *Instance, n *graph.Node) *Outlet[K, V] {
 		if i.Ctx.Careful() {
 			to = guarded(i, id, to)
 		}
+		if refuse := i.refusal(id); refuse != nil {
+			to = func(*Record[K, V]) error {
+				refuse()
+				return nil
+			}
+		}
 		direct[j], examined[j] = to, measured(i, id, to)
 	}
 	o := &Outlet[K, V]{i: i, probe: i.probes[n.ID], direct: fanOut(i, n, direct, ids), examined: fanOut(i, n, examined, ids)}

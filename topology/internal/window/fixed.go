@@ -187,7 +187,7 @@ func (a *windowedAggregation) Punctuate() error {
 // HasOpen implements run.Closing.
 func (a *windowedAggregation) HasOpen() bool { return len(a.cache.Pages) > 0 }
 
-// EmitOpen implements run.Provisional.
+// EmitOpen implements run.Closing.
 func (a *windowedAggregation) EmitOpen() error {
 	for _, p := range a.cache.Pages {
 		if err := a.emitWindow(p); err != nil {

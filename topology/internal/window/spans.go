@@ -307,7 +307,7 @@ func (s *spans) HasOpen() bool {
 	return slices.ContainsFunc(s.due, func(d dueSpan) bool { return !d.span.gone })
 }
 
-// EmitOpen implements run.Provisional.
+// EmitOpen implements run.Closing.
 func (s *spans) EmitOpen() error {
 	for open := slices.Clone(s.due); len(open) > 0; {
 		p := open.Pop().span

@@ -320,18 +320,10 @@ func (s *suppressor) load(h *heldUpdate) error {
 // HasOpen implements run.Closing.
 func (s *suppressor) HasOpen() bool { return len(s.held) > 0 }
 
-// EmitOpen implements run.Provisional.
+// EmitOpen implements run.Closing.
 func (s *suppressor) EmitOpen() error {
-	for open := slices.Clone(s.due); len(open) > 0; {
-		h := *open.Pop() // a copy, so that the value does not stay in memory
-		if h.gone {
-			continue
-		}
-		if err := s.load(&h); err != nil {
-			return err
-		}
-		s.i.Stamp = s.i.Created(h.timestamp)
-		if err := s.send(&h); err != nil {
+	for len(s.due) > 0 {
+		if err := s.emitNext(); err != nil {
 			return err
 		}
 	}
