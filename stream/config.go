@@ -167,6 +167,9 @@ type Config struct {
 	StopTimeout time.Duration
 	// BufferBytes is the amount of data that is fetched ahead for each source partition. Default: 2 MiB.
 	BufferBytes int
+	// SortBytes is the memory in which the records of one partition of a repartition topic wait for their turn
+	// in a join or another ordered operator. If they need more, the task reads the topic several times. Default: 64 MiB.
+	SortBytes int
 
 	// AcceptIncompatiblePlan starts the app even if its plan would misread data that an earlier plan
 	// left in the cluster. Otherwise Run fails with a [PlanError]. The app logs the differences. It never
@@ -246,6 +249,7 @@ func (c *Config) completeOthers() error {
 	number(&wrong, "StartTimeout", &c.StartTimeout, time.Minute, time.Millisecond)
 	number(&wrong, "StopTimeout", &c.StopTimeout, 30*time.Second, time.Millisecond)
 	number(&wrong, "BufferBytes", &c.BufferBytes, 2<<20, 1)
+	number(&wrong, "SortBytes", &c.SortBytes, 64<<20, 1)
 	number(&wrong, "WriteBufferBytes", &c.WriteBufferBytes, 256<<20, 1)
 	orZero(&wrong, "AcceptableRecoveryLag", &c.AcceptableRecoveryLag, 10_000)
 	orZero(&wrong, "CacheBytes", &c.CacheBytes, 64<<20)

@@ -32,8 +32,6 @@ const (
 	tidyInterval = 30 * time.Second
 	// formerTimeout is the time that the last user of the state directory has to show that it is alive.
 	formerTimeout = 200 * time.Millisecond
-	// sortBytes is the memory for the records of one partition of a repartition topic that wait for their turn.
-	sortBytes = 64 << 20
 )
 
 // process has the parts of a running App. This file creates and connects them, and is the only place that knows all
@@ -218,7 +216,7 @@ func (a *App) workerConfig(p *process) *worker.Config {
 	cfg, m := &a.cfg, a.monitor
 	return &worker.Config{
 		App: cfg.AppID, Plan: a.plan, ExactlyOnce: cfg.Guarantee == ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, RestartTask: cfg.RestartTask,
-		CommitInterval: cfg.CommitInterval, TransactionTimeout: cfg.TransactionTimeout, CheckpointInterval: cfg.CheckpointInterval, SortBytes: sortBytes,
+		CommitInterval: cfg.CommitInterval, TransactionTimeout: cfg.TransactionTimeout, CheckpointInterval: cfg.CheckpointInterval, SortBytes: cfg.SortBytes,
 		Now: cfg.Clock.Now, Topics: p.topics, Observer: m, Failpoint: a.failpoint, Hurry: p.topics.Hurry,
 		Disk:       &runner.Disk{Backend: p.disk, Monitor: m, Timeout: cfg.DiskTimeout},
 		CacheBytes: func() int { return int(*cfg.CacheBytes / int64(max(1, len(m.Owned())))) },

@@ -60,8 +60,8 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 	for _, node := range part.Stores {
 		s.Stores = append(s.Stores, *g.Nodes[node].Store)
 		s.RowFormats[g.Nodes[node].Store.Name] = t.code[node].Rows
-		if n := g.Nodes[node]; n.TTL.MS > 0 {
-			s.Stores = append(s.Stores, n.ExpiryStore())
+		if index := g.Nodes[node].IndexStore(); index != nil {
+			s.Stores = append(s.Stores, *index)
 		}
 	}
 	code := t.code[:len(t.code):len(t.code)] // without operators that are added later

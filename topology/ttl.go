@@ -20,7 +20,7 @@ type TTLOption struct {
 //
 //	carts := topology.ToTable("carts", updates, topology.TTL(24*time.Hour))
 //
-// A second store, <name>-expiry, has the keys in the order of their timestamps, so they need no memory.
+// A second store, <name>-index, has the keys in the order of their timestamps, so they need no memory.
 func TTL(d time.Duration) TTLOption { return TTLOption{d: d} }
 
 // WallTTL is [TTL] by the clock, so rows also expire if no more records arrive. Like the retention of a topic, d

@@ -12,9 +12,12 @@ type TTL struct {
 	Wall bool `json:"wall,omitempty"`
 }
 
-// ExpirySuffix follows the name of a store with a time-to-live in the name of a second store, which orders its rows by
-// their timestamps. A task can rebuild that one from the first.
-const ExpirySuffix = "-expiry"
+// Some stores have a second one with their rows in another order: by timestamp for a time-to-live, and by key for sessions
+// and sliding windows. IndexSuffix follows the name of the first store in its name, and IndexFormat is the format of its keys.
+const (
+	IndexSuffix = "-index"
+	IndexFormat = "index"
+)
 
 // String returns a description such as "1h0m0s of event time".
 func (t TTL) String() string {

@@ -48,8 +48,8 @@ func (d Difference) String() string {
 // sameLayout are the kinds of operators whose stores have the same format.
 var sameLayout = []string{"count", "reduce", "aggregate", "count-table", "reduce-table", "aggregate-table", "to-table"}
 
-// expiryKind stands for the kind of the operator in a store with [ExpirySuffix].
-const expiryKind = "expiry"
+// indexKind stands for the kind of the operator in a store with [IndexSuffix].
+const indexKind = "index"
 
 // Compare returns the differences between the plan that an app ran last and the one that it is to run.
 // Stores come first, then repartition topics, other topics and operators, each by name. Numbers of
@@ -100,8 +100,8 @@ func (c *comparison) stores() {
 	for i := range c.new.Stores {
 		now := &c.new.Stores[i]
 		c.told = append(c.told, now.Operator)
-		if now.OperatorKind == expiryKind && !c.old.hasOtherStore(now) {
-			continue // it follows its table
+		if now.OperatorKind == indexKind && !c.old.hasOtherStore(now) {
+			continue // it follows the first store of its operator
 		}
 		if was := find(c.old.Stores, now.Name); was != nil {
 			c.told = append(c.told, was.Operator)
@@ -128,7 +128,7 @@ func (c *comparison) stores() {
 		}
 		c.told = append(c.told, was.Operator)
 		do := ""
-		if was.Changelog != "" && was.OperatorKind == expiryKind {
+		if was.Changelog != "" && was.OperatorKind == indexKind {
 			do = fmt.Sprintf("delete topic %s when no earlier program needs it", was.Changelog)
 		} else if was.Changelog != "" {
 			do = fmt.Sprintf("if the operator was renamed, give it Formerly(%q); otherwise delete topic %s when no earlier program needs it",

@@ -218,8 +218,8 @@ func (m *Manifest) addStores(s *SubTopology, partitions map[string]int32) {
 		for _, o := range s.Operators {
 			if o.Store == spec.Name {
 				store.Operator, store.OperatorKind, store.Windows, store.TTL = o.Name, o.Kind, o.Windows, o.TTL
-			} else if o.TTL.MS > 0 && o.Store+ExpirySuffix == spec.Name {
-				store.Operator, store.OperatorKind = o.Name, expiryKind
+			} else if spec.KeyFormat == IndexFormat && o.Store+IndexSuffix == spec.Name {
+				store.Operator, store.OperatorKind = o.Name, indexKind
 			}
 		}
 		m.Stores = append(m.Stores, store)

@@ -196,11 +196,12 @@ func (n *Node) DurableName() string {
 	return n.Name
 }
 
-// ExpiryStore returns the store that orders the rows of a node with a time-to-live by their timestamps.
-func (n *Node) ExpiryStore() state.Spec {
-	return state.Spec{
-		Name: n.Store.Name + plan.ExpirySuffix, InMemory: n.Store.InMemory, NoChangelog: n.Store.NoChangelog, KeyFormat: "expiry", ValueFormat: "none",
+// IndexStore returns the second store of a node, or nil if it has none. See plan.IndexSuffix.
+func (n *Node) IndexStore() *state.Spec {
+	if n.TTL.MS == 0 && (n.Windows == nil || n.Windows.Kind != "session" && n.Windows.Kind != "sliding") {
+		return nil
 	}
+	return &state.Spec{Name: n.Store.Name + plan.IndexSuffix, InMemory: n.Store.InMemory, KeyFormat: plan.IndexFormat, ValueFormat: "none"}
 }
 
 // Insert adds n between a node and some of its readers.

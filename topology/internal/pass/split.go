@@ -87,7 +87,7 @@ func placeStores(g *graph.Graph) []Problem {
 			s.Stores = append(s.Stores, id)
 			if err := n.Store.Validate(); err != nil {
 				problems = append(problems, Problem{n.Name, err.Error()})
-			} else if complaint := expiryComplaint(g, n); complaint != "" {
+			} else if complaint := indexComplaint(g, n); complaint != "" {
 				problems = append(problems, Problem{n.Name, complaint})
 			}
 		}
@@ -95,14 +95,14 @@ func placeStores(g *graph.Graph) []Problem {
 	return problems
 }
 
-// expiryComplaint returns what is wrong with the second store of a node with a time-to-live, or "".
-func expiryComplaint(g *graph.Graph, n *graph.Node) string {
-	if n.TTL.MS == 0 {
+// indexComplaint returns what is wrong with the second store of a node, or "".
+func indexComplaint(g *graph.Graph, n *graph.Node) string {
+	spec := n.IndexStore()
+	if spec == nil {
 		return ""
 	}
-	spec := n.ExpiryStore()
 	if slices.ContainsFunc(g.Nodes, func(other *graph.Node) bool { return other.Store != nil && other.Store.Name == spec.Name }) {
-		return fmt.Sprintf("its time-to-live needs the store %q, but another operator has that name: rename one of them", spec.Name)
+		return fmt.Sprintf("it needs the second store %q, but another operator has that name: rename one of them", spec.Name)
 	}
 	if err := spec.Validate(); err != nil {
 		return err.Error()

@@ -42,6 +42,17 @@ func NewPage(start int64, complete bool) *Page {
 	return &Page{Start: start, Complete: complete, Entries: map[string]*Entry{}}
 }
 
+// shrink releases the memory of a page that has lost most of its entries. Neither a map nor a list does that by itself.
+func (p *Page) shrink() {
+	if len(p.List) >= cap(p.List)/8 && len(p.List) > 0 || cap(p.List) == 0 {
+		return
+	}
+	p.List, p.Entries = append([]*Entry(nil), p.List...), make(map[string]*Entry, len(p.List))
+	for _, e := range p.List {
+		p.Entries[e.Raw] = e
+	}
+}
+
 // cache is a write-back cache of decoded values. It encodes and writes a value at most once per
 // flush.
 type cache struct {
@@ -256,6 +267,7 @@ func (c *cache) Evict(pages ...*Page) {
 				c.recycle(e)
 				return true
 			})
+			p.shrink()
 		}
 	}
 }

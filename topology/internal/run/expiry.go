@@ -35,7 +35,7 @@ type expiry struct {
 var expiryMark = []byte{'m'}
 
 func newExpiry(c *keyValueCache, n *graph.Node) *expiry {
-	return &expiry{cache: c, ttl: n.TTL, index: keyedIndex{newTimeIndex(c.I, n.Name, n.ExpiryStore().Name)}, known: map[string]int64{}}
+	return &expiry{cache: c, ttl: n.TTL, index: keyedIndex{newTimeIndex(c.I, n.Name, n.IndexStore().Name)}, known: map[string]int64{}}
 }
 
 // expired reports whether a row with this timestamp has expired.

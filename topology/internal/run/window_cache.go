@@ -1,6 +1,7 @@
 package run
 
 import (
+	"math"
 	"slices"
 
 	"github.com/leatlog/leat/internal/app/statekey"
@@ -14,13 +15,18 @@ type WindowCache struct {
 	// Pages are the open windows by start. last is the one that was used last.
 	Pages []*Page
 	last  *Page
+	// Unlisted is the start from which the store can have open windows without a page, or AllListed.
+	Unlisted int64
 	// The store keeps windows for Retention after their start. Windows start at multiples of
 	// Advance. expired is the start of the last one that was deleted.
 	Retention, Advance, expired int64
 }
 
+// AllListed is [WindowCache.Unlisted] if each open window has a page.
+const AllListed = math.MaxInt64
+
 func NewWindowCache(i *Instance, n *graph.Node, cells *CellType, retention, advance int64) WindowCache {
-	c := WindowCache{cache: newCache(i, n, cells, true), Retention: retention, Advance: advance, expired: -1}
+	c := WindowCache{cache: newCache(i, n, cells, true), Retention: retention, Advance: advance, expired: -1, Unlisted: AllListed}
 	c.Clock = NewEventClock(i, n.Name, c.Store, statekey.WindowKey(nil, MarkStart, nil))
 	return c
 }
@@ -36,10 +42,48 @@ func (c *WindowCache) PageAt(start int64) *Page {
 	}
 	index, found := slices.BinarySearchFunc(c.Pages, start, PageOrder)
 	if !found {
-		c.Pages = slices.Insert(c.Pages, index, NewPage(start, true))
+		c.Pages = slices.Insert(c.Pages, index, NewPage(start, start < c.Unlisted))
 	}
 	c.last = c.Pages[index]
 	return c.last
+}
+
+// keptPages returns the number of pages that the cache keeps although they are empty.
+func (c *WindowCache) keptPages() int { return max(2, c.Limit/1024) }
+
+// ForgetPages removes the empty pages of late windows. A partition that is far ahead can have millions of open windows.
+func (c *WindowCache) ForgetPages() {
+	keep := min(len(c.Pages), c.keptPages())
+	rest := slices.DeleteFunc(c.Pages[keep:], func(p *Page) bool {
+		if len(p.List) == 0 {
+			c.Unlisted = min(c.Unlisted, p.Start)
+		}
+		return len(p.List) == 0
+	})
+	c.Pages, c.last = c.Pages[:keep+len(rest)], nil
+}
+
+// First returns the page of the first open window, or nil. It looks in the store for the windows without a page.
+func (c *WindowCache) First() (*Page, error) {
+	if c.Unlisted != AllListed && (len(c.Pages) == 0 || c.Pages[0].Start >= c.Unlisted) {
+		for n := 0; n < c.keptPages() && c.Unlisted != AllListed; n++ {
+			next := int64(AllListed)
+			err := c.Store.Scan(statekey.WindowKey(nil, c.Unlisted, nil), c.Clock.Key, false, func(key, _ []byte) bool {
+				start, _, _ := statekey.SplitWindowKey(key)
+				c.PageAt(start)
+				next = start + 1
+				return false
+			})
+			if err != nil {
+				return nil, c.Broken(err)
+			}
+			c.Unlisted = next
+		}
+	}
+	if len(c.Pages) == 0 {
+		return nil, nil
+	}
+	return c.Pages[0], nil
 }
 
 // DropFirst removes the first page, whose window is closed.

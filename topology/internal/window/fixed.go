@@ -24,24 +24,22 @@ type windowedAggregation struct {
 	staged []*run.Entry
 }
 
-// Open reads the mark and finds the open windows of the store. The cache knows all entries of any
-// other window.
+// Open reads the mark and finds the first open windows of the store.
 func (a *windowedAggregation) Open() error {
 	if err := a.cache.Clock.Open(); err != nil {
 		return err
 	}
-	for start := max(0, a.cache.Clock.Time-a.size-a.grace+1); ; start++ {
-		more := false
-		err := a.cache.Store.Scan(statekey.WindowKey(nil, start, nil), a.cache.Clock.Key, false, func(key, _ []byte) bool {
-			start, _, more = statekey.SplitWindowKey(key)
-			return false
-		})
-		if err != nil || !more {
-			return a.cache.Broken(err)
+	a.cache.Unlisted = max(0, a.cache.Clock.Time-a.size-a.grace+1)
+	return a.dropClosed() // calendar windows are shorter than size
+}
+
+// dropClosed removes the pages of closed windows.
+func (a *windowedAggregation) dropClosed() error {
+	for {
+		if p, err := a.cache.First(); p == nil || !a.closed(p.Start) {
+			return err
 		}
-		if !a.closed(start) { // calendar windows are shorter than size
-			a.cache.Pages = append(a.cache.Pages, run.NewPage(start, false))
-		}
+		a.cache.DropFirst()
 	}
 }
 
@@ -164,24 +162,26 @@ func (a *windowedAggregation) Punctuate() error {
 		return nil
 	}
 	now := max(a.cache.Clock.Time, a.cache.Clock.IdleLimit(a.idle))
-	for len(a.cache.Pages) > 0 {
-		start := a.cache.Pages[0].Start
-		closes := a.end(start) + a.grace
-		if closes > now {
-			break
-		}
-		a.cache.Clock.SkipTo(closes)
-		if err := a.emitWindow(a.cache.Pages[0]); err != nil {
+	for {
+		p, err := a.cache.First()
+		if p == nil {
 			return err
 		}
-		if start+a.cache.Retention > closes { // the store keeps the window, so its last values count
+		closes := a.end(p.Start) + a.grace
+		if closes > now {
+			return nil
+		}
+		a.cache.Clock.SkipTo(closes)
+		if err := a.emitWindow(p); err != nil {
+			return err
+		}
+		if p.Start+a.cache.Retention > closes { // the store keeps the window, so its last values count
 			if err := a.flushWindows(); err != nil {
 				return err
 			}
 		}
 		a.cache.DropFirst()
 	}
-	return nil
 }
 
 // HasOpen implements run.Closing.
@@ -189,12 +189,8 @@ func (a *windowedAggregation) HasOpen() bool { return len(a.cache.Pages) > 0 }
 
 // EmitOpen implements run.Closing.
 func (a *windowedAggregation) EmitOpen() error {
-	for _, p := range a.cache.Pages {
-		if err := a.emitWindow(p); err != nil {
-			return err
-		}
-	}
-	return nil
+	a.cache.Clock.Time = noHorizon
+	return a.Punctuate()
 }
 
 // emitWindow emits the results of a window in the order of the bytes of their keys.
@@ -254,13 +250,7 @@ func (a *windowedAggregation) flushWindows() error {
 }
 
 func (a *windowedAggregation) Flush() error {
-	if err := run.InOrder(a.Punctuate, a.flushWindows); err != nil {
-		return err
-	}
-	for len(a.cache.Pages) > 0 && a.closed(a.cache.Pages[0].Start) {
-		a.cache.DropFirst()
-	}
-	return run.InOrder(a.cache.Clock.Flush, a.cache.Expire)
+	return run.InOrder(a.Punctuate, a.flushWindows, a.dropClosed, a.cache.Clock.Flush, a.cache.Expire)
 }
 
 // relieve makes room in a full cache. It emits closed windows, flushes early and evicts entries, those
@@ -270,5 +260,6 @@ func (a *windowedAggregation) relieve() error {
 		return err
 	}
 	a.cache.Evict(a.cache.Pages...)
+	a.cache.ForgetPages()
 	return nil
 }

@@ -18,8 +18,15 @@ type sessionAggregation struct {
 }
 
 func (a *sessionAggregation) process(raw []byte, timestamp int64) error {
+	late := a.spans.lateAt(timestamp)
+	if a.spans.I.Stamp.Reached(late) {
+		return a.dropLate(late)
+	}
+	if err := a.spans.prepare(raw, timestamp-a.gap, timestamp+a.gap); err != nil {
+		return err
+	}
 	w := a.join(raw, timestamp)
-	if late := a.spans.lateAt(timestamp); a.spans.I.Stamp.Reached(late) || len(a.joined) == 0 && a.spans.closed(w, a.spans.clock.Time) {
+	if len(a.joined) == 0 && a.spans.closed(w, a.spans.clock.Time) {
 		return a.dropLate(late)
 	}
 	for _, p := range a.joined {

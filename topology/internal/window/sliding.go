@@ -54,6 +54,9 @@ func (a *slidingAggregation) process(raw []byte, timestamp int64) error {
 	if a.spans.I.Stamp.Reached(late) || a.spans.closed(a.window(timestamp), a.spans.clock.Time) { // then all its windows are closed
 		return a.dropLate(late)
 	}
+	if err := a.spans.prepare(raw, timestamp-a.spans.difference, timestamp+1); err != nil {
+		return err
+	}
 	a.look(raw, timestamp)
 	origin, right := a.originOfRight(timestamp), a.spare(0)
 	if origin != nil {

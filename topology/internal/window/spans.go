@@ -54,22 +54,28 @@ type dueSpan struct {
 	span   *span
 }
 
-func (d dueSpan) Before(other dueSpan) bool {
+func (d dueSpan) Before(other dueSpan) bool { return d.compare(other) < 0 }
+
+func (d dueSpan) compare(other dueSpan) int {
 	return cmp.Or(cmp.Compare(d.window.End, other.window.End), cmp.Compare(d.window.Start, other.window.Start),
-		strings.Compare(d.span.of.raw, other.span.of.raw)) < 0
+		strings.Compare(d.span.of.raw, other.span.of.raw))
 }
 
-// spans aggregates by key and session or sliding window. The bounds of all windows that can still
-// change are in memory. The aggregates are cached, and read from the store one at a time.
+// spans aggregates by key and session or sliding window. The bounds of the windows that can still
+// change are in memory as far as they fit, see [farSpans]. The aggregates are cached, and read from the
+// store one at a time.
 //
 // The keys of the store are those of statekey.SessionKey for sessions and of statekey.WindowKey for
 // sliding windows. The store also has the mark of the [run.EventClock].
 type spans struct {
 	run.Rows
-	fold  *fold
-	idle  int64 // see Windows
-	kind  state.Kind
-	clock run.EventClock
+	farSpans
+	fold *fold
+	idle int64 // see Windows
+	kind state.Kind
+	// clock follows watermark, but does not close windows that are not in memory yet.
+	clock     run.EventClock
+	watermark int64
 	// grace is how far a record may be behind its partition.
 	grace int64
 	// difference is the length of sliding windows, and 0 for sessions.
@@ -79,7 +85,7 @@ type spans struct {
 	// has passed retention after the end of a session or the start of a sliding window.
 	closing, keep, retention int64
 	keys                     map[string]*spansOf
-	// due has the open windows. old has the closed windows that are still needed, by end.
+	// due has the open windows that are near. old has the closed windows that are still needed, by end.
 	due run.MinHeap[dueSpan]
 	old []*span
 	// dirty and loaded have the spans in the order in which they became dirty or loaded. held is how
@@ -95,6 +101,7 @@ func newSpans(i *run.Instance, n *graph.Node, w run.Windows, f *fold) *spans {
 		Rows: run.NewRows(i, n, f.cells, reflect.TypeFor[span]().Size()), fold: f, idle: w.Idle, kind: n.Store.Kind,
 		grace: w.Grace, closing: w.Closing, keep: w.Keep, retention: w.Retention, keys: map[string]*spansOf{},
 	}
+	s.farSpans, s.watermark = newFarSpans(i.Ctx.Store(n.IndexStore().Name), s.Limit), plan.NoTime
 	s.clock = run.NewEventClock(i, n.Name, s.Store, slices.Clone(s.rowKey(run.Window{Start: run.MarkStart, End: run.MarkStart}, "")))
 	i.Stateful = append(i.Stateful, s)
 	return s
@@ -119,29 +126,37 @@ func (s *spans) closed(w run.Window, now int64) bool { return w.End+s.closing < 
 func (s *spans) lateAt(timestamp int64) int64 { return timestamp + s.grace + 1 }
 
 // Follow implements run.Timed.
-func (s *spans) Follow(watermark int64) { s.clock.SkipTo(watermark) }
+func (s *spans) Follow(watermark int64) {
+	s.watermark = watermark
+	s.clock.SkipTo(min(watermark, s.horizon+s.closing))
+}
 
 // Hold implements run.Timed. No further result is before the end of an open session, or the start of an open sliding window.
 func (s *spans) Hold(w plan.Watermark) plan.Watermark {
-	w.Time, w.Busy = plan.NoTime, w.Busy || s.idle > 0 && len(s.due) > 0
+	w.Time, w.Busy = plan.NoTime, w.Busy || s.idle > 0 && (len(s.due) > 0 || s.horizon != noHorizon)
 	if s.fold.onClose || len(s.dirty) == 0 {
 		w.Time = s.clock.Time - s.closing - s.difference
 	}
 	return w
 }
 
-// Open reads the mark and the bounds of the windows that are still needed.
+// Open reads the mark and the bounds of the near windows that are still needed.
 func (s *spans) Open() error {
-	if err := s.clock.Open(); err != nil {
+	if err := run.InOrder(s.clock.Open, s.readHorizon); err != nil {
 		return err
 	}
 	from := max(0, s.clock.Marked-s.keep-s.difference)
-	return run.EachRow(s.I, s.Operator, s.Store, statekey.WindowKey(nil, from, nil), s.clock.Key, func(key, value []byte) error {
-		return s.Broken(s.openRow(key, value))
+	return run.EachRow(s.I, s.Operator, s.Store, statekey.WindowKey(nil, from, nil), s.horizonRow(), func(key, value []byte) error {
+		p, err := s.openRow(key, value)
+		if err == nil {
+			s.enqueue(p)
+		}
+		return s.Broken(err)
 	})
 }
 
-func (s *spans) openRow(row, value []byte) error {
+// openRow creates the span for a row of the store.
+func (s *spans) openRow(row, value []byte) (*span, error) {
 	var w run.Window
 	var raw []byte
 	if s.kind == state.Session {
@@ -151,22 +166,26 @@ func (s *spans) openRow(row, value []byte) error {
 		w.End = w.Start + s.difference
 	}
 	if len(value) < run.TimestampSize {
-		return run.ErrTooShort
+		return nil, run.ErrTooShort
 	}
 	key := s.fold.spare(0)
 	if s.keys[string(raw)] == nil {
 		if err := s.Cells.DecodeKey(key, raw); err != nil {
-			return run.Wrap("stored key", err)
+			return nil, run.Wrap("stored key", err)
 		}
 	}
 	p := s.insert(raw, key, w)
 	p.timestamp, p.size, p.row, p.stored = int64(binary.BigEndian.Uint64(value)), len(value), w, true
-	if p.closed = s.closed(w, s.clock.Marked); p.closed {
+	return p, nil
+}
+
+// enqueue puts a near span from the store into due or old.
+func (s *spans) enqueue(p *span) {
+	if p.closed = s.closed(p.window, s.clock.Marked); p.closed {
 		s.old = append(s.old, p)
 	} else {
-		s.due.Push(dueSpan{w, p})
+		s.due.Push(dueSpan{p.window, p})
 	}
-	return nil
 }
 
 // insert creates a span for the key of a cell, whose bytes are raw. It does not use the cell if the key already has spans.
@@ -179,6 +198,7 @@ func (s *spans) insert(raw []byte, key run.AnyCell, w run.Window) *span {
 		key = of.list[0].cell // so that all spans of a key share its memory
 	}
 	p := s.fold.newSpan()
+	s.count++
 	p.of, p.window, p.timestamp = of, w, -1
 	s.Cells.CopyKey(p.cell, key)
 	of.list = slices.Insert(of.list, len(of.until(w.Start)), p)
@@ -188,7 +208,9 @@ func (s *spans) insert(raw []byte, key run.AnyCell, w run.Window) *span {
 // add opens a window for the key of the current record.
 func (s *spans) add(raw []byte, w run.Window) *span {
 	p := s.insert(raw, s.fold.key(), w)
-	s.due.Push(dueSpan{w, p})
+	if !s.isFar(w) {
+		s.due.Push(dueSpan{w, p})
+	}
 	s.hold(p)
 	return p
 }
@@ -239,6 +261,7 @@ func (s *spans) set(p *span, from run.AnyCell, timestamp int64) {
 // drop removes a span from the spans of its key.
 func (s *spans) drop(p *span) {
 	p.gone = true
+	s.count--
 	list := p.of.list
 	at := slices.Index(list, p)
 	p.of.list = slices.Delete(list, at, at+1)
@@ -272,12 +295,22 @@ func (s *spans) absorb(into, p *span) {
 // Punctuate closes the windows that are due, in the order of their ends, starts and keys. It emits them
 // if results wait for that.
 func (s *spans) Punctuate() error {
-	now := max(s.clock.Time, s.clock.IdleLimit(s.idle))
+	return s.I.WorkOff(func() (more bool, err error) {
+		s.Follow(s.watermark)
+		now := max(s.clock.Time, s.watermark, s.clock.IdleLimit(s.idle))
+		if err := s.closeNear(now); err != nil || !s.closed(run.Window{End: s.horizon}, now) {
+			return false, err
+		}
+		return true, s.raiseHorizon()
+	})
+}
+
+func (s *spans) closeNear(now int64) error {
 	for len(s.due) > 0 && s.closed(s.due[0].window, now) {
 		d := s.due.Pop()
 		p := d.span
 		switch {
-		case p.gone:
+		case p.gone, s.isFar(p.window):
 			continue
 		case p.window != d.window:
 			s.due.Push(dueSpan{p.window, p})
@@ -304,27 +337,13 @@ func (s *spans) Punctuate() error {
 
 // HasOpen implements run.Closing.
 func (s *spans) HasOpen() bool {
-	return slices.ContainsFunc(s.due, func(d dueSpan) bool { return !d.span.gone })
+	return s.horizon != noHorizon || slices.ContainsFunc(s.due, func(d dueSpan) bool { return !d.span.gone })
 }
 
 // EmitOpen implements run.Closing.
 func (s *spans) EmitOpen() error {
-	for open := slices.Clone(s.due); len(open) > 0; {
-		p := open.Pop().span
-		if p.gone || p.closed {
-			continue
-		}
-		if err := s.load(p); err != nil {
-			return err
-		}
-		if err := s.emitSpan(p); err != nil {
-			return err
-		}
-		if err := s.relieve(); err != nil {
-			return err
-		}
-	}
-	return nil
+	s.watermark = noHorizon
+	return s.Punctuate()
 }
 
 func (s *spans) emitSpan(p *span) error {
@@ -335,18 +354,22 @@ func (s *spans) Flush() error {
 	if err := run.InOrder(s.Punctuate, s.flushDirty); err != nil {
 		return err
 	}
-	now := s.clock.Time
+	s.dropOld()
+	if len(s.loaded) > 64 && s.held < len(s.loaded)/2 {
+		s.evict(s.Limit) // most spans of the list are not loaded any more
+	}
+	return run.InOrder(s.clock.Flush, s.expire)
+}
+
+// dropOld removes the closed spans that are no longer needed from memory. None of them may be dirty.
+func (s *spans) dropOld() {
 	old := 0
-	for ; old < len(s.old) && s.old[old].window.End+s.keep < now; old++ {
+	for ; old < len(s.old) && s.old[old].window.End+s.keep < s.clock.Time; old++ {
 		if p := s.old[old]; !p.gone {
 			s.drop(p)
 		}
 	}
 	s.old = slices.Delete(s.old, 0, old)
-	if len(s.loaded) > 64 && s.held < len(s.loaded)/2 {
-		s.evict(s.Limit) // most spans of the list are not loaded any more
-	}
-	return run.InOrder(s.clock.Flush, s.expire)
 }
 
 // flushDirty writes the changed spans and emits them, unless results wait for the close. It deletes
@@ -369,6 +392,12 @@ func (s *spans) flushDirty() error {
 		p.replaced = nil
 		if p.gone {
 			continue
+		}
+		if !p.stored && s.isFar(p.window) {
+			s.resident[string(s.rowKey(p.window, p.of.raw))] = struct{}{}
+			if err := s.addBounds(p.of.raw, p.window); err != nil {
+				return err
+			}
 		}
 		size, err := s.Put(s.rowKey(p.window, p.of.raw), p.cell, p.timestamp)
 		if err != nil {
@@ -393,6 +422,11 @@ func (s *spans) remove(p *span, w run.Window) error {
 	timestamp := w.End
 	if s.kind == state.Window {
 		timestamp = p.timestamp
+	}
+	if s.isFar(w) {
+		if err := s.removeBounds(p.of.raw, w); err != nil {
+			return err
+		}
 	}
 	if err := s.Store.Delete(s.rowKey(w, p.of.raw), timestamp); err != nil {
 		return s.Broken(err)

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -27,6 +28,8 @@ import (
 const (
 	markRow byte = iota
 	updateRow
+	orderRow // see far_updates.go
+	horizonRow
 )
 
 // The kinds of rows. heldValue and heldNull are suppressed updates, sentValue and sentNull are emitted
@@ -71,8 +74,10 @@ type heldUpdate struct {
 	stored, dirty, gone bool
 }
 
-func (h *heldUpdate) Before(other *heldUpdate) bool {
-	return cmp.Or(cmp.Compare(h.due, other.due), strings.Compare(h.raw, other.raw)) < 0
+func (h *heldUpdate) Before(other *heldUpdate) bool { return h.compare(other) < 0 }
+
+func (h *heldUpdate) compare(other *heldUpdate) int {
+	return cmp.Or(cmp.Compare(h.due, other.due), strings.Compare(h.raw, other.raw))
 }
 
 type suppressor struct {
@@ -86,17 +91,20 @@ type suppressor struct {
 	// decodeKey and send know the types of the table.
 	decodeKey func([]byte) (any, error)
 	send      func(*heldUpdate) error
-	// held has the updates by key. due has them by time, and also those that are gone.
-	held map[string]*heldUpdate
-	due  run.MinHeap[*heldUpdate]
+	// held has the updates before horizon by key, or all if that is nil. due has them by time, and also those that are
+	// gone. budget limits its length.
+	horizon *heldUpdate
+	budget  int
+	held    map[string]*heldUpdate
+	due     run.MinHeap[*heldUpdate]
 	// dirty has the updates in the order in which they became dirty.
 	dirty []*heldUpdate
 	// sent has the keys of rows that were emitted since the last flush, leaving those of the flush before,
 	// which can be deleted.
 	sent, leaving []string
-	// heldBytes is the size of all suppressed keys and values. memory is the size of the values in memory,
-	// and share its limit.
-	heldBytes        int64
+	// count is the number of all suppressed updates, and heldBytes the size of their keys and values. memory is the size of
+	// the values in memory, and share its limit.
+	count, heldBytes int64
 	memory, share    int
 	keyBuf, valueBuf []byte
 }
@@ -131,10 +139,13 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression, closesAt func(K)
 			if raw, err = in.Key.Append(raw[:0], r.Key); err != nil {
 				return in.Handle(run.Wrap("key", err), r)
 			}
-			h, null := s.held[string(raw)], in.NoValue(r)
+			h, err := s.find(raw)
+			if err != nil {
+				return err
+			}
+			null := in.NoValue(r)
 			if null && s.UntilClose {
-				s.withdraw(h)
-				return nil
+				return s.withdraw(h)
 			}
 			var encoded []byte
 			if !null {
@@ -165,7 +176,7 @@ func newSuppressor(i *run.Instance, n *graph.Node, rule Suppression) *suppressor
 	for table.Store == nil && len(table.Inputs) > 0 {
 		table = i.Graph.Nodes[table.Inputs[0]]
 	}
-	s.table = table.ID
+	s.table, s.budget = table.ID, max(8, s.share/updateBytes)
 	s.clock = run.NewEventClock(i, n.Name, s.store, []byte{markRow})
 	i.Stateful = append(i.Stateful, s)
 	return s
@@ -184,33 +195,55 @@ func (s *suppressor) Follow(watermark int64) {
 
 // Hold implements run.Timed. The input is already held back for windows that are open, but closed ones wait for the mark.
 func (s *suppressor) Hold(w plan.Watermark) plan.Watermark {
-	switch windows := s.i.Clocks[s.table]; {
-	case !s.UntilClose && len(s.due) > 0:
-		w.Time = min(w.Time, s.due[0].due-s.Limit)
-	case s.UntilClose && windows != nil && windows.Marked < windows.Time:
+	switch windows, due := s.i.Clocks[s.table], s.nextDue(); {
+	case !s.UntilClose:
+		w.Time = min(w.Time, due-s.Limit)
+	case due <= s.clock.Time, windows != nil && windows.Marked < windows.Time:
 		w.Time = plan.NoTime
 	}
 	return w
 }
 
+// nextDue returns a time before which no update is due.
+func (s *suppressor) nextDue() int64 {
+	switch {
+	case len(s.due) > 0:
+		return s.due[0].due
+	case s.horizon != nil:
+		return s.horizon.due
+	}
+	return math.MaxInt64
+}
+
 // withdraw removes an update without emitting it. h may be nil.
-func (s *suppressor) withdraw(h *heldUpdate) {
-	if h != nil {
+func (s *suppressor) withdraw(h *heldUpdate) error {
+	switch {
+	case h == nil:
+	case s.isFar(h):
+		return s.deleteFar(h)
+	default:
 		s.remove(h)
 		s.soil(h)
 	}
+	return nil
 }
 
 // update replaces the value of an update, and emits what is due.
 func (s *suppressor) update(h *heldUpdate, encoded []byte, null bool, timestamp int64) error {
 	s.heldBytes += int64(len(encoded) - h.size)
-	s.memory += len(encoded) - len(h.encoded)
+	growth := len(encoded) - len(h.encoded)
 	h.encoded, h.size, h.null, h.timestamp = encoded, len(encoded), null, timestamp
-	s.soil(h)
+	if !s.isFar(h) {
+		s.memory += growth
+		s.soil(h)
+	} else if err := s.writeFar(h); err != nil {
+		return err
+	}
 	// The last update of a window may follow an update that closes the window, so windows wait until all
 	// updates of a flush have arrived.
-	if !s.UntilClose {
-		if err := s.emitDue(); err != nil {
+	for more := !s.UntilClose; more; {
+		var err error
+		if more, err = s.emitDue(); err != nil {
 			return err
 		}
 	}
@@ -219,15 +252,32 @@ func (s *suppressor) update(h *heldUpdate, encoded []byte, null bool, timestamp 
 
 // hold adds an update.
 func (s *suppressor) hold(h *heldUpdate) {
+	s.count, s.heldBytes = s.count+1, s.heldBytes+int64(len(h.raw)+h.size)
+	if !s.isFar(h) {
+		s.held[h.raw] = h
+		s.due.Push(h)
+	}
+}
+
+// remember puts an update from the store into memory.
+func (s *suppressor) remember(h *heldUpdate) (err error) {
+	if h.key, err = s.decodeKey([]byte(h.raw)); err != nil {
+		return s.broken(run.Wrap("stored key", err))
+	}
 	s.held[h.raw] = h
 	s.due.Push(h)
-	s.heldBytes += int64(len(h.raw) + h.size)
+	return nil
 }
 
 // bound enforces the limits of the suppression and of the cache.
 func (s *suppressor) bound() error {
 	for s.Early && s.over() {
 		if err := s.emitNext(); err != nil {
+			return err
+		}
+	}
+	if len(s.due) > s.budget {
+		if err := s.spill(); err != nil {
 			return err
 		}
 	}
@@ -252,7 +302,7 @@ func (s *suppressor) bound() error {
 
 // over reports whether a limit of the suppression is exceeded.
 func (s *suppressor) over() bool {
-	return s.Records > 0 && int64(len(s.held)) > s.Records || s.Bytes > 0 && s.heldBytes > s.Bytes
+	return s.Records > 0 && s.count > s.Records || s.Bytes > 0 && s.heldBytes > s.Bytes
 }
 
 func (s *suppressor) soil(h *heldUpdate) {
@@ -266,21 +316,29 @@ func (s *suppressor) soil(h *heldUpdate) {
 func (s *suppressor) remove(h *heldUpdate) {
 	h.gone = true
 	delete(s.held, h.raw)
-	s.heldBytes -= int64(len(h.raw) + h.size)
+	s.count, s.heldBytes = s.count-1, s.heldBytes-int64(len(h.raw)+h.size)
 	s.memory -= len(h.encoded)
 }
 
-// emitDue emits the updates that are due, in the order of times and keys.
-func (s *suppressor) emitDue() error {
+// emitDue emits the updates in memory that are due, in the order of times and keys. Then it loads far ones if these are due,
+// too, and reports whether it has done so.
+func (s *suppressor) emitDue() (more bool, err error) {
 	for len(s.due) > 0 && (s.due[0].gone || s.due[0].due <= s.clock.Time) {
 		if err := s.emitNext(); err != nil {
-			return err
+			return false, err
 		}
 	}
-	return nil
+	if s.nextDue() > s.clock.Time {
+		return false, nil
+	}
+	return true, s.raiseHorizon()
 }
 
+// emitNext emits the first update, or takes a step towards it.
 func (s *suppressor) emitNext() error {
+	if len(s.due) == 0 {
+		return s.raiseHorizon()
+	}
 	h := s.due.Pop()
 	if h.gone {
 		return nil
@@ -318,11 +376,11 @@ func (s *suppressor) load(h *heldUpdate) error {
 }
 
 // HasOpen implements run.Closing.
-func (s *suppressor) HasOpen() bool { return len(s.held) > 0 }
+func (s *suppressor) HasOpen() bool { return s.count > 0 }
 
 // EmitOpen implements run.Closing.
 func (s *suppressor) EmitOpen() error {
-	for len(s.due) > 0 {
+	for s.count > 0 {
 		if err := s.emitNext(); err != nil {
 			return err
 		}
@@ -333,7 +391,9 @@ func (s *suppressor) EmitOpen() error {
 // settle deletes the rows of updates that were emitted before the last commit.
 func (s *suppressor) settle() error {
 	for _, raw := range s.leaving {
-		if s.held[raw] != nil {
+		if h, err := s.find([]byte(raw)); err != nil {
+			return err
+		} else if h != nil {
 			continue // the row belongs to another update
 		}
 		if err := s.store.Delete(s.rowKey(raw), s.clock.Time); err != nil {
@@ -345,11 +405,14 @@ func (s *suppressor) settle() error {
 }
 
 func (s *suppressor) Punctuate() error {
-	if err := run.InOrder(s.settle, s.emitDue); err != nil {
+	if err := s.settle(); err != nil {
 		return err
 	}
-	if !s.Early && s.over() {
-		return s.broken(fmt.Errorf("%d updates of %d bytes: %w", len(s.held), s.heldBytes, ErrSuppressionFull))
+	if err := s.i.WorkOff(s.emitDue); err != nil {
+		return err
+	}
+	if !s.Early && s.over() && s.nextDue() > s.clock.Time {
+		return s.broken(fmt.Errorf("%d updates of %d bytes: %w", s.count, s.heldBytes, ErrSuppressionFull))
 	}
 	return nil
 }
@@ -403,39 +466,49 @@ func (s *suppressor) writeRow(h *heldUpdate, kind byte) error {
 	return s.store.Put(s.rowKey(h.raw), s.valueBuf, h.timestamp)
 }
 
-// Open reads the mark and the suppressed updates.
+// Open reads the mark, counts the suppressed updates, and loads those before the horizon.
 func (s *suppressor) Open() error {
-	if err := s.clock.Open(); err != nil {
+	if err := run.InOrder(s.clock.Open, s.readHorizon); err != nil {
 		return err
 	}
-	return run.EachRow(s.i, s.name, s.store, []byte{updateRow}, []byte{updateRow + 1}, func(key, row []byte) error {
-		return s.broken(s.openRow(key[1:], row))
+	var returned []*heldUpdate // they were emitted in a commit that was not completed
+	err := run.EachRow(s.i, s.name, s.store, []byte{updateRow}, []byte{updateRow + 1}, func(key, row []byte) error {
+		h, sent, err := parseUpdate(string(key[1:]), row)
+		switch {
+		case err != nil:
+			return s.broken(err)
+		case sent && s.i.Committed(int64(binary.BigEndian.Uint64(row[17:]))):
+			s.leaving = append(s.leaving, h.raw)
+			return nil
+		case sent:
+			h.encoded = slices.Clone(row[suppressedHeader:])
+			returned = append(returned, h)
+		}
+		s.count, s.heldBytes = s.count+1, s.heldBytes+int64(len(h.raw)+h.size)
+		if s.isFar(h) {
+			return nil
+		}
+		return s.remember(h)
 	})
+	for _, h := range returned { // their rows must say that they are suppressed again
+		if !s.isFar(h) {
+			s.memory += h.size
+			s.soil(h)
+		} else if h.stored = false; err == nil {
+			err = s.writeFar(h)
+		}
+	}
+	return err
 }
 
-func (s *suppressor) openRow(raw, row []byte) error {
+// parseUpdate returns the update of a row without its key and value, and reports whether it was emitted.
+func parseUpdate(raw string, row []byte) (h *heldUpdate, sent bool, err error) {
 	if len(row) < suppressedHeader {
-		return errSuppressedRow
+		return nil, false, errSuppressedRow
 	}
-	kind, commit := row[16], int64(binary.BigEndian.Uint64(row[17:]))
-	sent := kind == sentValue || kind == sentNull
-	if sent && s.i.Committed(commit) {
-		s.leaving = append(s.leaving, string(raw))
-		return nil
-	}
-	key, err := s.decodeKey(raw)
-	if err != nil {
-		return run.Wrap("stored key", err)
-	}
-	h := &heldUpdate{
-		raw: string(raw), key: key, due: int64(binary.BigEndian.Uint64(row)), timestamp: int64(binary.BigEndian.Uint64(row[8:])),
+	kind := row[16]
+	return &heldUpdate{
+		raw: raw, due: int64(binary.BigEndian.Uint64(row)), timestamp: int64(binary.BigEndian.Uint64(row[8:])),
 		null: kind == heldNull || kind == sentNull, size: len(row) - suppressedHeader, stored: true,
-	}
-	s.hold(h)
-	if sent { // the row must say that it is suppressed again
-		h.encoded = slices.Clone(row[suppressedHeader:])
-		s.memory += h.size
-		s.soil(h)
-	}
-	return nil
+	}, kind == sentValue || kind == sentNull, nil
 }

@@ -1,0 +1,158 @@
+package window
+
+import (
+	"bytes"
+	"encoding/binary"
+	"slices"
+)
+
+// This file bounds the memory of a suppression. If its updates do not fit, it sets a horizon in the order in which they are
+// due. Memory has all updates before it. Those from the horizon on are far: only the store has them, and each change is
+// written at once. Two more kinds of rows keep their order, and the horizon:
+//
+//	order    | 2 (1) | due (8) | key (n) |  ->  empty
+//	horizon  | 3 (1) |                      ->  | due (8) | key (n) |
+//
+// Without transactions, a crash can end the changelog after any write. So a far update always gets its row in the order first,
+// and loses it last.
+
+// updateBytes is roughly the memory of an update without its value.
+const updateBytes = 240
+
+func (s *suppressor) isFar(h *heldUpdate) bool { return s.horizon != nil && !h.Before(s.horizon) }
+
+func orderKey(h *heldUpdate) []byte {
+	return append(binary.BigEndian.AppendUint64([]byte{orderRow}, uint64(h.due)), h.raw...)
+}
+
+// placeOf is the inverse of orderKey, without the first byte.
+func placeOf(b []byte) (*heldUpdate, error) {
+	if len(b) < 8 {
+		return nil, errSuppressedRow
+	}
+	return &heldUpdate{due: int64(binary.BigEndian.Uint64(b)), raw: string(b[8:])}, nil
+}
+
+func (s *suppressor) readHorizon() error {
+	row, found, err := s.store.Get(nil, []byte{horizonRow})
+	if found {
+		s.horizon, err = placeOf(row)
+	}
+	return s.broken(err)
+}
+
+// setHorizon moves the horizon to an update, or removes it.
+func (s *suppressor) setHorizon(h *heldUpdate) error {
+	s.i.Ctx.Changed()
+	if s.horizon = nil; h == nil {
+		return s.broken(s.store.Delete([]byte{horizonRow}, max(0, s.clock.Time)))
+	}
+	s.horizon = &heldUpdate{due: h.due, raw: h.raw}
+	return s.broken(s.store.Put([]byte{horizonRow}, orderKey(h)[1:], h.timestamp))
+}
+
+// find returns the suppressed update of a key, or nil.
+func (s *suppressor) find(raw []byte) (*heldUpdate, error) {
+	if h := s.held[string(raw)]; h != nil || s.horizon == nil {
+		return h, nil
+	}
+	return s.findFar(string(raw))
+}
+
+// findFar reads a far update without its value, or returns nil.
+func (s *suppressor) findFar(raw string) (*heldUpdate, error) {
+	row, found, err := s.store.Get(s.valueBuf[:0], s.rowKey(raw))
+	if err != nil || !found {
+		return nil, s.broken(err)
+	}
+	s.valueBuf = row
+	h, sent, err := parseUpdate(raw, row)
+	if err != nil || sent || !s.isFar(h) {
+		return nil, s.broken(err)
+	}
+	return h, nil
+}
+
+// writeFar writes a far update.
+func (s *suppressor) writeFar(h *heldUpdate) error {
+	if !h.stored {
+		if err := s.store.Put(orderKey(h), []byte{}, h.timestamp); err != nil {
+			return s.broken(err)
+		}
+	}
+	return s.broken(s.writeRow(h, heldValue))
+}
+
+// deleteFar removes a far update.
+func (s *suppressor) deleteFar(h *heldUpdate) error {
+	s.count, s.heldBytes = s.count-1, s.heldBytes-int64(len(h.raw)+h.size)
+	if err := s.store.Delete(s.rowKey(h.raw), h.timestamp); err != nil {
+		return s.broken(err)
+	}
+	return s.broken(s.store.Delete(orderKey(h), h.timestamp))
+}
+
+// spill lowers the horizon, so that at most half of the budget stays in memory.
+func (s *suppressor) spill() error {
+	if err := s.write(); err != nil {
+		return err
+	}
+	s.due = slices.DeleteFunc(s.due, func(h *heldUpdate) bool { return h.gone })
+	slices.SortFunc(s.due, (*heldUpdate).compare) // a sorted list is a heap
+	keep := s.budget / 2
+	if len(s.due) <= keep {
+		return nil
+	}
+	for _, h := range s.due[keep:] {
+		if err := s.store.Put(orderKey(h), []byte{}, h.timestamp); err != nil {
+			return s.broken(err)
+		}
+		delete(s.held, h.raw)
+		s.memory -= len(h.encoded)
+	}
+	horizon := s.due[keep]
+	s.due = slices.Delete(s.due, keep, len(s.due))
+	return s.setHorizon(horizon)
+}
+
+// raiseHorizon loads the first far updates.
+func (s *suppressor) raiseHorizon() error {
+	var keys [][]byte
+	err := s.store.Scan(orderKey(s.horizon), []byte{orderRow + 1}, false, func(key, _ []byte) bool {
+		keys = append(keys, bytes.Clone(key))
+		return len(keys) <= s.budget/2
+	})
+	if err != nil {
+		return s.broken(err)
+	}
+	var horizon *heldUpdate
+	for j, key := range keys {
+		place, err := placeOf(key[1:])
+		if err != nil {
+			return s.broken(err)
+		}
+		if j == s.budget/2 {
+			horizon, keys = place, keys[:j]
+		} else if err := s.loadFar(place); err != nil {
+			return err
+		}
+	}
+	if err := s.setHorizon(horizon); err != nil {
+		return err
+	}
+	for _, key := range keys {
+		if err := s.store.Delete(key, max(0, s.clock.Time)); err != nil {
+			return s.broken(err)
+		}
+	}
+	return nil
+}
+
+// loadFar puts the update for a row of the order into memory, if there is one.
+func (s *suppressor) loadFar(place *heldUpdate) error {
+	h, err := s.findFar(place.raw)
+	if h == nil || h.due != place.due {
+		return err
+	}
+	return s.remember(h)
+}
