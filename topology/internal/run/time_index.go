@@ -102,7 +102,8 @@ func (x *timeIndex) add(due int64, id, row []byte) error {
 	if len(x.head) > 2*headKeys {
 		slices.Sort(x.head) // a sorted list is a heap
 		if x.head = slices.Compact(x.head); len(x.head) > headKeys {
-			x.bound, x.head = x.head[headKeys], slices.Delete(x.head, headKeys, len(x.head))
+			x.bound = x.head[headKeys]
+			x.head = slices.Delete(x.head, headKeys, len(x.head))
 		}
 	}
 	return x.put(key, row)
