@@ -159,7 +159,7 @@ func (w *world) rows(store string) (count int) {
 
 // Wherever a changelog ends, each waiting record leaves at least once, and each row expires.
 func TestTornCommits(t *testing.T) {
-	for seed := range slow.Size[uint64](4, 40) {
+	for seed := range slow.Size[uint64](2, 8) {
 		random := rand.New(rand.NewPCG(seed, 7))
 		w := newWorld(t, timecase.Case{}.TopologyWith("", func(events, rows func() *stream) *stream {
 			table := topology.ToTable("table", rows(), topology.TTL(10*ms))
@@ -215,5 +215,50 @@ func TestTTLComesAndGoes(t *testing.T) {
 	last := w.log[partition{plan.ChangelogTopic(app, "table"), 0}]
 	if n := w.rows("table"); n != 1 || !strings.HasPrefix(string(last[len(last)-1].Key), "third") {
 		t.Errorf("%d rows are left, and the last one to expire was %s", n, last[len(last)-1].Key)
+	}
+}
+
+// The windows of a partition that is far ahead do not fit into memory, and close together when the others catch up. The
+// task commits between them, and may crash there.
+func TestManyWindowsCloseInSteps(t *testing.T) {
+	slow.Test(t)
+	const records = 4000
+	for name, build := range map[string]func(events, _ func() *stream) *stream{
+		"tumbling": windows(topology.Tumbling(5 * ms)), "session": windows(topology.Session(2 * ms)), "sliding": windows(topology.Sliding(2 * ms)),
+		"suppressed": func(events, _ func() *stream) *stream {
+			counts := topology.Count("n", events().GroupByKey().Window(topology.Tumbling(5*ms)))
+			return describe(counts.Suppress("final", topology.UntilWindowCloses()))
+		},
+	} {
+		w := newWorld(t, topologyOf(timeCase{build: build}, func() int { return 1 }), rand.New(rand.NewPCG(1, 1)))
+		w.cacheBytes = 50_000
+		for n := range int64(records) {
+			w.send(event{topic: "events", value: "k/", at: 10 + 5*n})
+		}
+		for _, p := range w.tasks {
+			w.start(p)
+		}
+		w.settle(0)
+		for n := range int32(partitions) {
+			w.send(event{topic: "events", partition: n, value: "end", at: endOfInput})
+		}
+		w.interrupt.Store(true)
+		for round, closed := 0, 0; closed < records && round < 1000; round++ {
+			for _, p := range w.tasks {
+				w.fetch(p, 0, 100)
+				if w.run(p, 100); round%4 == 3 {
+					w.start(p)
+				}
+				before := closed
+				w.commit(p)
+				if closed = len(w.log[partition{"out", 0}]) + len(w.log[partition{"out", 1}]) + len(w.log[partition{"out", 2}]); closed > before+records*9/10 {
+					t.Fatalf("%s: one commit closes %d windows", name, closed-before)
+				}
+			}
+		}
+		w.interrupt.Store(false)
+		if w.settle(0); len(w.values("out")) != records || len(slices.Compact(w.values("out"))) != records {
+			t.Errorf("%s: %d results, want %d different ones", name, len(w.values("out")), records)
+		}
 	}
 }

@@ -65,25 +65,32 @@ func (c *WindowCache) ForgetPages() {
 
 // First returns the page of the first open window, or nil. It looks in the store for the windows without a page.
 func (c *WindowCache) First() (*Page, error) {
-	if c.Unlisted != AllListed && (len(c.Pages) == 0 || c.Pages[0].Start >= c.Unlisted) {
-		for n := 0; n < c.keptPages() && c.Unlisted != AllListed; n++ {
-			next := int64(AllListed)
-			err := c.Store.Scan(statekey.WindowKey(nil, c.Unlisted, nil), c.Clock.Key, false, func(key, _ []byte) bool {
-				start, _, _ := statekey.SplitWindowKey(key)
-				c.PageAt(start)
-				next = start + 1
-				return false
-			})
-			if err != nil {
+	if len(c.Pages) == 0 || c.Pages[0].Start >= c.Unlisted {
+		for enough := len(c.Pages) + c.keptPages(); c.Unlisted != AllListed && len(c.Pages) < enough; {
+			if err := c.list(); err != nil {
 				return nil, c.Broken(err)
 			}
-			c.Unlisted = next
 		}
 	}
 	if len(c.Pages) == 0 {
 		return nil, nil
 	}
 	return c.Pages[0], nil
+}
+
+// list adds pages for the first unlisted windows. It stops within a large window, which the next call skips.
+func (c *WindowCache) list() error {
+	next, rows := int64(AllListed), 0
+	err := c.Store.Scan(statekey.WindowKey(nil, c.Unlisted, nil), c.Clock.Key, false, func(key, _ []byte) bool {
+		start, _, _ := statekey.SplitWindowKey(key)
+		c.PageAt(start)
+		if rows++; rows >= min(c.keptPages(), 256) {
+			next = start + 1
+		}
+		return next == AllListed
+	})
+	c.Unlisted = next
+	return err
 }
 
 // DropFirst removes the first page, whose window is closed.

@@ -14,6 +14,10 @@ type windowedAggregation struct {
 	*fold
 	cache             run.WindowCache
 	size, grace, idle int64
+	// watermark is that of the input. The clock is behind it while closed windows wait for their turn to be emitted.
+	watermark int64
+	// emitted counts the results.
+	emitted int
 	// calendar is nil for windows of a fixed size. recent is its window that was used last.
 	calendar *plan.Calendar
 	recent   run.Window
@@ -145,7 +149,11 @@ func (a *windowedAggregation) failed(err error) error {
 }
 
 // Follow implements run.Timed.
-func (a *windowedAggregation) Follow(watermark int64) { a.cache.Clock.SkipTo(watermark) }
+func (a *windowedAggregation) Follow(watermark int64) {
+	if a.watermark = watermark; !a.onClose {
+		a.cache.Clock.SkipTo(watermark)
+	}
+}
 
 // Hold implements run.Timed. No further result is before the start of the first window that is not closed.
 func (a *windowedAggregation) Hold(w plan.Watermark) plan.Watermark {
@@ -161,26 +169,37 @@ func (a *windowedAggregation) Punctuate() error {
 	if !a.onClose {
 		return nil
 	}
-	now := max(a.cache.Clock.Time, a.cache.Clock.IdleLimit(a.idle))
-	for {
+	return a.cache.I.WorkOff(a.closeSome)
+}
+
+// closedAtOnce is the number of results after which the task may commit, before it closes the next window.
+const closedAtOnce = 1024
+
+// closeSome emits closed windows, and reports whether it has left some for the next call.
+func (a *windowedAggregation) closeSome() (more bool, err error) {
+	now := max(a.cache.Clock.Time, a.watermark, a.cache.Clock.IdleLimit(a.idle))
+	for a.emitted = 0; ; a.cache.DropFirst() {
 		p, err := a.cache.First()
-		if p == nil {
-			return err
+		if err != nil {
+			return false, err
+		}
+		if p == nil || a.end(p.Start)+a.grace > now {
+			a.cache.Clock.SkipTo(a.watermark)
+			return false, nil
 		}
 		closes := a.end(p.Start) + a.grace
-		if closes > now {
-			return nil
+		if a.emitted >= closedAtOnce && closes > a.cache.Clock.Time {
+			return true, nil
 		}
 		a.cache.Clock.SkipTo(closes)
 		if err := a.emitWindow(p); err != nil {
-			return err
+			return false, err
 		}
 		if p.Start+a.cache.Retention > closes { // the store keeps the window, so its last values count
 			if err := a.flushWindows(); err != nil {
-				return err
+				return false, err
 			}
 		}
-		a.cache.DropFirst()
 	}
 }
 
@@ -189,7 +208,7 @@ func (a *windowedAggregation) HasOpen() bool { return len(a.cache.Pages) > 0 }
 
 // EmitOpen implements run.Closing.
 func (a *windowedAggregation) EmitOpen() error {
-	a.cache.Clock.Time = noHorizon
+	a.watermark = noHorizon
 	return a.Punctuate()
 }
 
@@ -238,6 +257,7 @@ func (a *windowedAggregation) emitStored(p *run.Page) error {
 
 func (a *windowedAggregation) emitEntry(e *run.Entry) error {
 	start := e.Page.Start
+	a.emitted++
 	return a.emit(e.Cell, run.Window{Start: start, End: a.end(start)}, e.Present, e.Timestamp)
 }
 

@@ -1,6 +1,7 @@
 package window
 
 import (
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -129,7 +130,7 @@ func newWindowAggregation(i *run.Instance, n *graph.Node, w run.Windows, f *fold
 	}
 	a := &windowedAggregation{
 		fold: f, cache: run.NewWindowCache(i, n, f.cells, w.Retention, w.Advance),
-		size: w.Size, grace: w.Grace, idle: w.Idle, calendar: w.Calendar, atomic: f.skips && w.Advance < w.Size,
+		size: w.Size, grace: w.Grace, idle: w.Idle, watermark: plan.NoTime, calendar: w.Calendar, atomic: f.skips && w.Advance < w.Size,
 	}
 	i.Stateful = append(i.Stateful, a)
 	return &a.cache.Clock, a.process
