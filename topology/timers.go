@@ -27,7 +27,8 @@ type Timers[K, V any] struct {
 //
 // fire gets a record with the key, the value and the time of the timer. It can use the stores and outputs of the
 // processor and set timers, and what it forwards has the time of the timer. The [OnError] of the processor handles its
-// errors. Timers of the same time fire in the order of their encoded keys.
+// errors. All Timers of a processor fire in the order of their times, and those of one Timers with the same time in the
+// order of their encoded keys.
 func NewTimers[K, V any](name string, key Serde[K], value Serde[V], fire func(*ProcessorContext, *Record[K, V]) error, opts ...StoreOption) *Timers[K, V] {
 	return &Timers[K, V]{*collect(opts), run.Timers[ProcessorContext, K, V]{Name: name, Key: key, Value: value, Fire: fire}}
 }
