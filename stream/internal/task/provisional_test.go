@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/internal/testenv/timecase"
 	"github.com/leatlog/leat/stream/internal/task"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -60,6 +61,21 @@ func perWindow(counts *topology.Table[topology.WindowedKey[string], int64]) *str
 	}).WithKeySerde(serde.String)
 }
 
+const grace = 15
+
+// byKey returns a topology that repartitions the events and rows by the keys in their values, and writes the results of build.
+func byKey(build func(events, rows func() *stream) *stream) *topology.Topology {
+	top := topology.New()
+	input := func(name string) func() *stream {
+		return func() *stream {
+			s := topology.From(top, topic(name)).Filter(func(v string) bool { return v != "end" })
+			return topology.SelectKey(s, timecase.KeyOf).Repartition(name + "-by-key")
+		}
+	}
+	topology.To(build(input("events"), input("rows")).WithValueSerde(serde.String), topic("out"))
+	return top
+}
+
 func countWindows(s *stream) *topology.Table[topology.WindowedKey[string], int64] {
 	return topology.Count("n", s.GroupByKey().Window(topology.Tumbling(50*ms).Grace(grace*ms)), topology.OnWindowClose())
 }
@@ -95,15 +111,15 @@ var provisionalCases = map[string]func(events, rows func() *stream) *stream{
 func TestRunsOverPartsOfTheInput(t *testing.T) {
 	for name, build := range provisionalCases {
 		for seed := range slow.Size[uint64](1, 5) {
-			input := generate(rand.New(rand.NewPCG(seed, 2)), partitions)
-			open := slices.DeleteFunc(slices.Clone(input), func(e event) bool { return e.value == "end" })
+			input := timecase.Generate(seed, partitions).Input
+			open := slices.DeleteFunc(slices.Clone(input), func(e event) bool { return e.Value == "end" })
 			run := func(parts ...[]event) map[string]string {
-				w := newWorld(t, topologyOf(timeCase{build: build}, func() int { return 1 }), rand.New(rand.NewPCG(seed, 3)))
+				w := newWorld(t, byKey(build), rand.New(rand.NewPCG(seed, 3)))
 				for _, part := range parts {
 					for _, e := range part {
 						w.send(e)
 					}
-					if provisional := w.emitOpen(); len(w.warnings) > 0 || len(provisional) == 0 && part[len(part)-1].value != "end" {
+					if provisional := w.emitOpen(); len(w.warnings) > 0 || len(provisional) == 0 && part[len(part)-1].Value != "end" {
 						t.Errorf("%s: %d provisional results, warnings %q", name, len(provisional), w.warnings)
 					}
 					if p := w.tasks[w.IntN(len(w.tasks))]; seed%2 == 0 {
@@ -157,7 +173,7 @@ func TestLimitsOfProvisionalResults(t *testing.T) {
 		top := topology.New()
 		c.build(top)
 		w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))
-		w.send(event{topic: "events", value: "a", at: 10})
+		w.send(event{Topic: "events", Value: "a", At: 10})
 		output, warnings := strings.Join(w.emitOpen(w.tasks[1:]...), " "), strings.Join(w.warnings, "\n")
 		if output != c.output || !strings.Contains(warnings, c.warning) || c.warning == "" && warnings != "" {
 			t.Errorf("output %q and warnings %q, want %q and %q", output, warnings, c.output, c.warning)

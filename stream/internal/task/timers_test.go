@@ -223,24 +223,29 @@ func TestTTLComesAndGoes(t *testing.T) {
 func TestManyWindowsCloseInSteps(t *testing.T) {
 	slow.Test(t)
 	const records = 4000
+	windows := func(w topology.Windows) func(events, _ func() *stream) *stream {
+		return func(events, _ func() *stream) *stream {
+			return timecase.Describe(topology.Count("n", events().GroupByKey().Window(w), topology.OnWindowClose()))
+		}
+	}
 	for name, build := range map[string]func(events, _ func() *stream) *stream{
 		"tumbling": windows(topology.Tumbling(5 * ms)), "session": windows(topology.Session(2 * ms)), "sliding": windows(topology.Sliding(2 * ms)),
 		"suppressed": func(events, _ func() *stream) *stream {
 			counts := topology.Count("n", events().GroupByKey().Window(topology.Tumbling(5*ms)))
-			return describe(counts.Suppress("final", topology.UntilWindowCloses()))
+			return timecase.Describe(counts.Suppress("final", topology.UntilWindowCloses()))
 		},
 	} {
-		w := newWorld(t, topologyOf(timeCase{build: build}, func() int { return 1 }), rand.New(rand.NewPCG(1, 1)))
+		w := newWorld(t, byKey(build), rand.New(rand.NewPCG(1, 1)))
 		w.cacheBytes = 50_000
 		for n := range int64(records) {
-			w.send(event{topic: "events", value: "k/", at: 10 + 5*n})
+			w.send(event{Topic: "events", Value: "k/", At: 10 + 5*n})
 		}
 		for _, p := range w.tasks {
 			w.start(p)
 		}
 		w.settle(0)
 		for n := range int32(partitions) {
-			w.send(event{topic: "events", partition: n, value: "end", at: endOfInput})
+			w.send(event{Topic: "events", Partition: n, Value: "end", At: timecase.EndOfInput})
 		}
 		w.interrupt.Store(true)
 		for round, closed := 0, 0; closed < records && round < 1000; round++ {
