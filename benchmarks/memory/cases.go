@@ -1,0 +1,128 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+type (
+	textStream = topology.Stream[string, string]
+	record     = topology.Record[string, string]
+	counts     = topology.Table[topology.WindowedKey[string], int64]
+)
+
+// The input has two partitions, which get the records in turn. The value of a record is its number.
+var (
+	input  = topology.NewTopic("input", serde.String, serde.String)
+	rows   = topology.NewTopic("rows", serde.String, serde.String)
+	output = topology.NewTopic("output", serde.String, serde.String)
+)
+
+const (
+	// last is the value of one more record at the end of each partition, which only moves time.
+	last = "last"
+	// start is the first event time, 2020-01-01.
+	start = 1_577_836_800_000
+	day   = 24 * time.Hour
+)
+
+// replay is a case.
+type replay struct {
+	name  string
+	build func(*topology.Topology) *textStream
+	// time returns the event time of a record after start, and end is that of the last ones.
+	time func(n int) time.Duration
+	end  time.Duration
+	// results returns the number of results for a number of records.
+	results func(records int) int
+}
+
+func inStep(n int) time.Duration { return time.Duration(n) * time.Millisecond }
+
+// skewed puts the second partition ten days ahead, so that all its records wait until the first one ends.
+func skewed(n int) time.Duration { return inStep(n) + time.Duration(n%2)*10*day }
+
+func oneEach(records int) int { return records }
+
+func withoutLast(t *topology.Topology) *textStream {
+	return topology.From(t, input).Filter(func(v string) bool { return v != last })
+}
+
+// inOneTask makes the values keys, and sends the records of both partitions to one task.
+func inOneTask(s *textStream) *textStream {
+	return topology.SelectKey(s, func(v string) string { return v }).Repartition("by-key", topology.Partitions(1))
+}
+
+// byNumber gives each record a key of its own.
+func byNumber(t *topology.Topology) *textStream { return inOneTask(withoutLast(t)) }
+
+// fewKeys has about a thousand keys, which are the last three digits of the numbers.
+func fewKeys(t *topology.Topology) *textStream {
+	return inOneTask(topology.MapValues(withoutLast(t), func(v string) string { return v[max(0, len(v)-3):] }))
+}
+
+func asText(c *counts) *textStream {
+	return topology.Map(c.Stream(), func(k topology.WindowedKey[string], n int64) (string, string) {
+		return k.Key, strconv.FormatInt(n, 10)
+	})
+}
+
+func windows(keys func(*topology.Topology) *textStream, w topology.Windows) func(*topology.Topology) *textStream {
+	return func(t *topology.Topology) *textStream {
+		return asText(topology.Count("counts", keys(t).GroupByKey().Window(w), topology.OnWindowClose()))
+	}
+}
+
+// timers sets a timer ten days after each record.
+func timers(t *topology.Topology) *textStream {
+	out := topology.NewOutput("fired", serde.String, serde.String)
+	reminders := topology.NewTimers("timers", serde.String, serde.String, func(c *topology.ProcessorContext, r *record) error {
+		return out.ForwardRecord(c, r)
+	})
+	return out.Of(topology.Process(topology.From(t, input), topology.Processor[string, string]{
+		Stores: []topology.ProcessorStore{reminders}, Outputs: []topology.ProcessorOutput{out},
+		Process: func(c *topology.ProcessorContext, r *record) error {
+			return reminders.Set(c, r.Value, r.Time().Add(10*day), r.Value)
+		},
+	}))
+}
+
+// burst is the greatest number of timers that the last records make due.
+const burst = 1_000_000
+
+var cases = []replay{
+	{"large-windows", windows(byNumber, topology.Tumbling(day)), skewed, 20 * day, oneEach},
+	{"many-windows", windows(byNumber, topology.Tumbling(time.Millisecond)), skewed, 20 * day, oneEach},
+	{"sessions", windows(byNumber, topology.Session(100*time.Millisecond)), skewed, 20 * day, oneEach},
+	{"sliding", windows(fewKeys, topology.Sliding(10*time.Millisecond)), skewed, 20 * day, oneEach},
+	{"suppress", func(t *topology.Topology) *textStream {
+		updates := topology.Count("counts", byNumber(t).GroupByKey().Window(topology.Tumbling(day)))
+		return asText(updates.Suppress("final", topology.UntilWindowCloses()))
+	}, skewed, 20 * day, oneEach},
+	{"sorter", func(t *topology.Topology) *textStream { return byNumber(t).InOrder() }, skewed, 20 * day, oneEach},
+	{"waiting-join", func(t *topology.Topology) *textStream {
+		table := topology.ToTable("table", topology.From(t, rows).Repartition("rows-by-key", topology.Partitions(1)))
+		_, unmatched := topology.JoinTableWithin("waiting", inOneTask(topology.From(t, input)), table, 10*day, func(v, _ string) string { return v })
+		return unmatched
+	}, inStep, 20 * day, oneEach},
+	{"ttl", func(t *topology.Topology) *textStream {
+		return topology.ToTable("table", byNumber(t), topology.TTL(10*day)).Stream()
+	}, inStep, 20 * day, func(records int) int { return 2 * records }}, // each row and its removal
+	{"timers", timers, inStep, 10*day + burst*time.Millisecond, func(records int) int { return min(records, burst) }},
+}
+
+func caseNamed(name string) (replay, error) {
+	if i := slices.IndexFunc(cases, func(c replay) bool { return c.name == name }); i >= 0 {
+		return cases[i], nil
+	}
+	var names []string
+	for _, c := range cases {
+		names = append(names, c.name)
+	}
+	return replay{}, fmt.Errorf("there is no case %q: use one of %v", name, names)
+}
