@@ -59,22 +59,14 @@ func BenchmarkOperatorsDistinct(b *testing.B) {
 	}
 }
 
-// In "found" each record finds its row at once. In "missing" each one waits in vain.
+// Each record finds its row at once. The cost of a record that waits is that of the store, see benchmarks/memory.
 func BenchmarkOperatorsWaitingJoin(b *testing.B) {
-	none := func(s *textStream) *textStream { return s.Filter(func(string) bool { return false }) }
 	benchmarkWaiting(b, "found/JoinTable", func(s *textStream) *textStream {
 		return topology.JoinTable(s, topology.ToTable("rows", s), keepFirst)
 	})
 	benchmarkWaiting(b, "found/JoinTableWithin", func(s *textStream) *textStream {
 		joined, _ := topology.JoinTableWithin("op", s, topology.ToTable("rows", s), 500*ms, keepFirst)
 		return joined
-	})
-	benchmarkWaiting(b, "missing/LeftJoinStreams", func(s *textStream) *textStream {
-		return topology.LeftJoinStreams("op", s, none(s), topology.Within(500*ms), func(a, _ string, _ bool) string { return a })
-	})
-	benchmarkWaiting(b, "missing/JoinTableWithin", func(s *textStream) *textStream {
-		_, unmatched := topology.JoinTableWithin("op", s, topology.ToTable("rows", none(s)), 500*ms, keepFirst)
-		return unmatched
 	})
 }
 
