@@ -2,6 +2,7 @@ package sketch
 
 import (
 	"fmt"
+	"math"
 
 	"github.com/DataDog/sketches-go/ddsketch"
 	"github.com/DataDog/sketches-go/ddsketch/mapping"
@@ -39,8 +40,9 @@ func (q Quantiles) Count() int64 {
 	return int64(q.sketch.GetCount())
 }
 
-// Quantile estimates the number next to index p*(Count-1) of the sorted numbers. It returns 0 if
-// there are none. It panics unless p is between 0 and 1.
+// Quantile estimates the smallest of the numbers that is not less than a share p of them, as percentile_disc does in
+// PostgreSQL. For example, the p99 of 10, 20 and 900 is 900. It returns 0 if there are no numbers. It panics unless p is
+// between 0 and 1.
 func (q Quantiles) Quantile(p float64) float64 {
 	if !(p >= 0 && p <= 1) {
 		panic(fmt.Sprintf("sketch: invalid quantile %v: use a number from 0 to 1, such as 0.99", p))
@@ -48,8 +50,17 @@ func (q Quantiles) Quantile(p float64) float64 {
 	if q.Count() == 0 {
 		return 0
 	}
-	value, _ := q.sketch.GetValueAtQuantile(p) // fails only in the cases above
-	return value
+	// GetValueAtQuantile rounds the rank down, so this looks up the index among the sorted numbers itself.
+	index := max(0, math.Ceil(p*q.sketch.GetCount())-1)
+	negative := q.sketch.GetNegativeValueStore()
+	negatives, zeros := negative.TotalCount(), q.sketch.GetZeroCount()
+	switch {
+	case index < negatives:
+		return -buckets.Value(negative.KeyAtRank(negatives - 1 - index))
+	case index < negatives+zeros:
+		return 0
+	}
+	return buckets.Value(q.sketch.GetPositiveValueStore().KeyAtRank(index - negatives - zeros))
 }
 
 // Merged returns a new sketch with the numbers of both.

@@ -62,7 +62,7 @@ func compare(t *testing.T, got Stats, all []Request) {
 		t.Errorf("%d numbers, want %d", n, len(all))
 	}
 	for _, p := range []float64{0, 0.5, 0.99, 1} {
-		if q, want := got.Millis.Quantile(p), millis[int(p*float64(len(all)-1))]; math.Abs(q/want-1) > 0.01 {
+		if q, want := got.Millis.Quantile(p), percentileDisc(millis, p); math.Abs(q/want-1) > 0.01 {
 			t.Errorf("quantile %v is %v, want %v", p, q, want)
 		}
 	}
@@ -102,6 +102,31 @@ func TestInvalidInput(t *testing.T) {
 	for _, text := range []string{`{"Millis":"!"}`, `{"Millis":"Ag=="}`, `{"Users":"AQk="}`, `{"Pages":"AQk="}`} {
 		if json.Unmarshal([]byte(text), new(Stats)) == nil {
 			t.Errorf("%s was decoded", text)
+		}
+	}
+}
+
+// percentileDisc returns the first of the sorted numbers whose position is at least the share p of all.
+func percentileDisc(sorted []float64, p float64) float64 {
+	position := 1
+	for float64(position) < p*float64(len(sorted)) {
+		position++
+	}
+	return sorted[position-1]
+}
+
+func TestQuantilesOfFewNumbers(t *testing.T) {
+	numbers := []float64{-500, -30, -2, 0, 0, 10, 20, 900}
+	for from := range numbers {
+		var q sketch.Quantiles
+		for to := from; to < len(numbers); to++ {
+			_ = q.Add(numbers[to])
+			for percent := range 101 {
+				p := float64(percent) / 100
+				if got, want := q.Quantile(p), percentileDisc(numbers[from:to+1], p); math.Abs(got-want) > 0.0101*math.Abs(want) {
+					t.Fatalf("quantile %v of %v is %v, want %v", p, numbers[from:to+1], got, want)
+				}
+			}
 		}
 	}
 }
