@@ -6,8 +6,8 @@
 //		...
 //	}
 //
-// The broker listens on a free port of the loopback interface and stores its data below
-// t.TempDir(). It stops when the test ends. [Broker.Kill] and [Broker.Restart] show how a program
+// The broker listens on a free port of the loopback interface and stores its data in a
+// temporary directory. It stops when the test ends. [Broker.Kill] and [Broker.Restart] show how a program
 // handles the crash of its broker.
 //
 // With the environment variable LEAT_TEST_NODES=3 the same tests run on a cluster of three nodes,
@@ -127,13 +127,31 @@ func Start(t testing.TB, opts ...Option) *Broker {
 // networkName is unique for each process, so that nodes of different tests do not find each other.
 var networkName = sync.OnceValue(func() string { return fmt.Sprintf("test-%d-%d", os.Getpid(), time.Now().UnixNano()) })
 
+// dataDir returns a temporary directory without a comma, which log.dirs would take for a separator. The name of t.TempDir()
+// contains the name of the test.
+func dataDir(t testing.TB) string {
+	if !strings.Contains(t.Name(), ",") {
+		return t.TempDir()
+	}
+	dir, err := os.MkdirTemp("", "brokertest")
+	if err != nil {
+		t.Fatalf("brokertest: %v", err)
+	}
+	t.Cleanup(func() {
+		if err := os.RemoveAll(dir); err != nil {
+			t.Errorf("brokertest: %v", err)
+		}
+	})
+	return dir
+}
+
 // newBroker returns a broker that is not running.
 func newBroker(t testing.TB, opts []Option) *Broker {
 	var o options
 	for _, opt := range opts {
 		opt(&o)
 	}
-	c := broker.Config{DataDir: t.TempDir(), Listen: anyPort, ClusterName: networkName()}
+	c := broker.Config{DataDir: dataDir(t), Listen: anyPort, ClusterName: networkName()}
 	if !o.memoryNetwork {
 		c.Listen = FreeAddress(t)
 	}
