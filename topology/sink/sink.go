@@ -31,7 +31,7 @@ type Target[K, V any] interface {
 	// stores the records first, and can get them again after a failure.
 	//
 	// After [ErrRejected], the position must be unchanged. After any other error, the batch may be stored or not. The app
-	// then waits, reads the position and continues there.
+	// then waits, reads the position and continues there with smaller batches.
 	Write(ctx context.Context, b Batch[K, V]) error
 }
 

@@ -17,6 +17,30 @@ import (
 // maxBatch is the largest number of records in one call of a target.
 const maxBatch = 10_000
 
+// batchSize finds the size of batches that a target can take. A batch can fail because it needs longer than a timeout of the
+// database allows, and would then fail for ever. Errors do not reliably show that, so every failure makes the batches smaller.
+type batchSize struct {
+	limit     int
+	successes int // of batches near the limit, since it has changed
+}
+
+func (b *batchSize) failed(records int) {
+	if records > 1 {
+		*b = batchSize{limit: max(1, records/4)}
+	}
+}
+
+// stored lets the limit grow again. It does so slowly, because finding the limit costs a timeout.
+func (b *batchSize) stored(records int) {
+	const successesToGrow = 16
+	if records > b.limit/2 {
+		b.successes++
+	}
+	if b.successes == successesToGrow {
+		*b = batchSize{limit: min(2*b.limit, maxBatch)}
+	}
+}
+
 // writeFetched writes the records of fetches. It combines them, so that a slow target gets larger batches.
 func (w *writer) writeFetched(ctx context.Context, fetched []*client.Fetched) error {
 	var batch client.Records
@@ -51,7 +75,7 @@ func (w *writer) write(ctx context.Context, records []plan.Record, to int64) err
 	if len(records) == 1 {
 		return w.writeOne(ctx, records[0], to)
 	}
-	if len(records) <= maxBatch {
+	if len(records) <= w.size.limit {
 		if err := w.store(ctx, records, to); len(records) == 0 || !errors.Is(err, sink.ErrRejected) {
 			return err
 		}
@@ -111,7 +135,7 @@ func (w *writer) letter(r plan.Record, cause error) plan.Record {
 		{Key: plan.HeaderTimestamp, Value: number(r.Timestamp)},
 		{Key: plan.HeaderApp, Value: []byte(w.cfg.App)},
 	}...)
-	r.Timestamp = w.cfg.Now().UnixMilli() // the topic may reject the event time
+	r.Timestamp = w.cfg.Now().UnixMilli() // retention counts from the failure
 	return r
 }
 
@@ -120,8 +144,12 @@ func (w *writer) store(ctx context.Context, records []plan.Record, to int64) err
 	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
 	if err := w.Target.Write(ctx, w.id, w.position.Load(), to, records); err != nil {
+		if !errors.Is(err, sink.ErrRejected) && !errors.Is(err, sink.ErrFenced) {
+			w.size.failed(len(records))
+		}
 		return err
 	}
+	w.size.stored(len(records))
 	w.position.Store(to)
 	w.cfg.Monitor.Metrics.SinkRecords.WithLabelValues(w.Operator).Add(float64(len(records)))
 	w.recovered()

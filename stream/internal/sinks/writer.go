@@ -45,6 +45,7 @@ type writer struct {
 	// Only the goroutine of the writer uses the rest, until it has stopped.
 	id        sink.Partition
 	committed int64
+	size      batchSize
 	// The records before purgeTo are deleted at purgeAt.
 	purgeTo int64
 	purgeAt time.Time
@@ -54,7 +55,7 @@ func (s *Sinks) startWriter(t *sinkTopic, p client.Partition) *writer {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wait sync.WaitGroup
 	w := &writer{
-		sinkTopic: t, cfg: s.cfg, owned: s.owned, partition: p, stop: func() { cancel(); wait.Wait() },
+		sinkTopic: t, cfg: s.cfg, owned: s.owned, partition: p, size: batchSize{limit: maxBatch}, stop: func() { cancel(); wait.Wait() },
 		log: s.cfg.Monitor.Log.With().Str("sink", t.Operator).Int32("partition", p.Partition).Logger(),
 	}
 	w.position.Store(-1)

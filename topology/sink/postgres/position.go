@@ -2,7 +2,6 @@ package postgres
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"hash/fnv"
 	"time"
@@ -14,24 +13,44 @@ import (
 
 const positionColumns = `topic text, topic_id text, partition integer, next_offset bigint NOT NULL, PRIMARY KEY (topic, topic_id, partition)`
 
-// querier is a pool or a transaction.
-type querier interface {
-	QueryRow(ctx context.Context, sql string, arguments ...any) pgx.Row
+// otherPositions lists the tables of positions in other schemas that the role may read.
+const otherPositions = `SELECT oid::regclass::text FROM pg_class WHERE relname = 'leat_positions' AND relkind = 'r' AND relpersistence <> 't'
+	AND oid <> to_regclass($1) AND has_schema_privilege(relnamespace, 'USAGE') AND has_table_privilege(oid, 'SELECT')`
+
+// position returns the position of a partition. It belongs to the sink and not to its table. If the table has moved to another
+// schema, the position is still in the former one, so position copies it from there.
+func (t table) position(ctx context.Context, tx pgx.Tx, p sink.Partition) (int64, error) {
+	rows, _ := tx.Query(ctx, otherPositions, t.positions) // CollectRows returns the error
+	others, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	if err != nil {
+		return 0, err
+	}
+	var own, greatest int64
+	for _, name := range append(others, t.positions) {
+		err := tx.QueryRow(ctx, `SELECT coalesce(max(next_offset), 0) FROM `+name+` WHERE (topic, topic_id, partition) = ($1, $2, $3)`,
+			p.Topic, p.TopicID, p.Number).Scan(&own)
+		if err != nil {
+			return 0, err
+		}
+		greatest = max(greatest, own)
+	}
+	if greatest > own {
+		err = t.setPosition(ctx, tx, p, own, greatest)
+	}
+	return greatest, err
 }
 
-func (t table) position(ctx context.Context, q querier, p sink.Partition) (position int64, err error) {
-	err = q.QueryRow(ctx, `SELECT next_offset FROM `+t.positions+` WHERE (topic, topic_id, partition) = ($1, $2, $3)`,
-		p.Topic, p.TopicID, p.Number).Scan(&position)
-	if errors.Is(err, pgx.ErrNoRows) {
-		return 0, nil
-	}
-	return position, err
+// setPosition changes the position in the schema of the table, if it is missing there or still from.
+func (t table) setPosition(ctx context.Context, tx pgx.Tx, p sink.Partition, from, to int64) error {
+	_, err := tx.Exec(ctx, `INSERT INTO `+t.positions+` AS p VALUES ($1, $2, $3, $5)
+		ON CONFLICT (topic, topic_id, partition) DO UPDATE SET next_offset = $5 WHERE p.next_offset = $4`, p.Topic, p.TopicID, p.Number, from, to)
+	return err
 }
 
 // advance moves the position if it is still from. The transaction must be READ COMMITTED, so that it sees what the last
 // holder of the lock has written.
 func (t table) advance(ctx context.Context, tx pgx.Tx, p sink.Partition, from, to int64) error {
-	if err := lock(ctx, tx, lockKey(fmt.Sprintf("%s %s %d", t.positions, p.Topic, p.Number))); err != nil {
+	if err := lock(ctx, tx, lockKey(p.String())); err != nil {
 		return err
 	}
 	position, err := t.position(ctx, tx, p)
@@ -41,9 +60,7 @@ func (t table) advance(ctx context.Context, tx pgx.Tx, p sink.Partition, from, t
 	if position != from {
 		return sink.ErrFenced
 	}
-	_, err = tx.Exec(ctx, `INSERT INTO `+t.positions+` VALUES ($1, $2, $3, $4)
-		ON CONFLICT (topic, topic_id, partition) DO UPDATE SET next_offset = $4`, p.Topic, p.TopicID, p.Number, to)
-	return err
+	return t.setPosition(ctx, tx, p, from, to)
 }
 
 // lock takes the advisory lock of a partition until the transaction ends.

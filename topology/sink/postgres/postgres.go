@@ -4,6 +4,18 @@
 // order_id. The tag `db:"name"` sets another name, `db:"-"` leaves the field out, and `db:"name,key"` or `db:",key"` makes
 // it part of the primary key.
 //
+// A column gets what INSERT would store for the text of the value in quotes, or the row is rejected. So 12.75 becomes 12.8 in a
+// numeric(3,1), and is rejected by a bigint. The texts are:
+//
+//   - A string is passed as it is, so it can hold a value of any type. In a json or jsonb column it must be JSON.
+//   - Numbers fit columns for numbers and text, and a bool fits boolean and text.
+//   - A time.Time fits columns for dates and times. Those without a time zone get the time in the location of the value.
+//   - A time.Duration fits interval, or a column for numbers, which gets nanoseconds.
+//   - Bytes fit bytea and uuid, and slices fit arrays.
+//   - Any value but a string or a []byte is encoded with encoding/json for a json or jsonb column.
+//   - Other types need one of the methods Value (see [database/sql/driver.Valuer]), MarshalText and String.
+//   - A nil pointer, slice or map is NULL.
+//
 // The positions are in the table leat_positions, which the target creates in the schema of your table if it is missing.
 package postgres
 
@@ -12,7 +24,6 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"strings"
 	"sync"
 
 	"github.com/jackc/pgx/v5"
@@ -22,8 +33,12 @@ import (
 	"github.com/leatlog/leat/topology/sink"
 )
 
-// Option is an option of [Insert] and [Upsert]: [CreateTable].
-type Option struct{ create bool }
+// Option is an option of [Insert] and [Upsert]: [CreateTable] or [NoDeletes].
+type Option struct{ create, noDeletes bool }
+
+// NoDeletes makes [Upsert] reject null values instead of deleting rows. The key columns may then depend on the value. If records
+// with different keys have the same row, it is undefined which of them is stored last.
+func NoDeletes() Option { return Option{noDeletes: true} }
 
 // CreateTable creates the table from the type of the rows if it does not exist. It never changes a table. Columns have the types
 // boolean, bigint, double precision, text, bytea, timestamptz and interval, or jsonb for other structs, maps and slices.
@@ -38,28 +53,32 @@ func Insert[K, V, R any](url, table string, row func(K, V) R, options ...Option)
 	return newTarget(url, table, row, false, options)
 }
 
-// Upsert returns a target that inserts or replaces the row with the same key columns. These must depend only on the key of
-// the record, because records with different keys have no order. A null value deletes the row: the function then gets the
-// zero value of V, and only the key columns of its result count. The arguments are those of [Insert].
+// Upsert returns a target that inserts or replaces the row with the same key columns. The arguments are those of [Insert].
+//
+// A null value deletes the row. The function then gets a made-up value, and only the key columns of its result count. So these
+// must depend only on the key of the record, unless you pass [NoDeletes]. Upsert checks this by calling row with made-up
+// arguments, and Topology.Build reports the mistake. If only a real record shows it, the sink waits and reports it then.
 func Upsert[K, V, R any](url, table string, row func(K, V) R, options ...Option) sink.Target[K, V] {
 	return newTarget(url, table, row, true, options)
 }
 
 type target[K, V, R any] struct {
 	table          table
-	row            func(K, V) R
+	rows           rows[K, V, R]
 	upsert, create bool
 	config         *pgxpool.Config
 	mistake        error
 
-	mu   sync.Mutex
-	pool *pgxpool.Pool // nil until the tables exist
+	mu      sync.Mutex
+	pool    *pgxpool.Pool // nil before the first use
+	created bool          // the tables exist, as far as the target knows
 }
 
 func newTarget[K, V, R any](url, name string, row func(K, V) R, upsert bool, options []Option) *target[K, V, R] {
-	t := &target[K, V, R]{row: row, upsert: upsert}
+	t := &target[K, V, R]{rows: rows[K, V, R]{f: row, deletes: upsert}, upsert: upsert}
 	for _, o := range options {
 		t.create = t.create || o.create
+		t.rows.deletes = t.rows.deletes && !o.noDeletes
 	}
 	switch t.table, t.mistake = newTable(name, reflect.TypeFor[R](), t.create); {
 	case t.mistake != nil:
@@ -68,35 +87,68 @@ func newTarget[K, V, R any](url, name string, row func(K, V) R, upsert bool, opt
 	case upsert && len(t.table.keys) == 0:
 		t.mistake = fmt.Errorf("%v has no key for Upsert: tag its key fields with `db:\",key\"`", reflect.TypeFor[R]())
 	default:
-		t.config, t.mistake = pgxpool.ParseConfig(url)
+		t.rows.keys = t.table.keys
+		t.config, t.mistake = parseConfig(url)
+		t.mistake = errors.Join(t.mistake, t.rows.check())
 	}
 	return t
 }
 
+func parseConfig(url string) (*pgxpool.Config, error) {
+	config, err := pgxpool.ParseConfig(url)
+	if err != nil {
+		return nil, err
+	}
+	c := config.ConnConfig
+	// The other modes prepare a statement in one round trip and run it in the next. PgBouncer can change the connection
+	// in between.
+	c.DefaultQueryExecMode = pgx.QueryExecModeExec
+	c.RuntimeParams["client_encoding"] = "UTF8" // the default is the encoding of the database
+	if c.ValidateConnect == nil {
+		c.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite // finds the primary among several hosts
+	}
+	return config, nil
+}
+
 func (t *target[K, V, R]) Validate() error { return t.mistake }
 
-func (t *target[K, V, R]) connect(ctx context.Context) (*pgxpool.Pool, error) {
+// connect returns the pool, and creates the tables that are missing.
+func (t *target[K, V, R]) connect(ctx context.Context) (_ *pgxpool.Pool, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.pool != nil || t.mistake != nil {
+	if t.created || t.mistake != nil {
 		return t.pool, t.mistake
 	}
-	// With cached statements, COPY would still send the old type of a column after an ALTER TABLE.
-	t.config.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeDescribeExec
-	pool, err := pgxpool.NewWithConfig(ctx, t.config.Copy())
-	if err != nil {
-		return nil, err
+	if t.pool == nil {
+		if t.pool, err = pgxpool.NewWithConfig(ctx, t.config.Copy()); err != nil {
+			return nil, err
+		}
 	}
-	err = create(ctx, pool, t.table.positions, positionColumns)
+	err = create(ctx, t.pool, t.table.positions, positionColumns)
 	if err == nil && t.create {
-		err = create(ctx, pool, t.table.name.Sanitize(), t.table.definition())
+		err = create(ctx, t.pool, t.table.name.Sanitize(), t.table.definition())
 	}
-	if err != nil {
-		pool.Close()
-		return nil, err
+	t.created = err == nil
+	return t.pool, err
+}
+
+// inTransaction calls f in a transaction. After an outage, the next call starts afresh, because the same attempt would often fail
+// again: the connections can lead to a former primary, and the tables can be gone.
+func (t *target[K, V, R]) inTransaction(ctx context.Context, f func(pgx.Tx) error) error {
+	pool, err := t.connect(ctx)
+	if err == nil {
+		err = pgx.BeginTxFunc(ctx, pool, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, f)
 	}
-	t.pool = pool
-	return pool, nil
+	if isInvalidRow(err) {
+		return fmt.Errorf("%w: %w", sink.ErrRejected, err)
+	}
+	if err != nil && pool != nil && !errors.Is(err, sink.ErrRejected) && !errors.Is(err, sink.ErrFenced) {
+		pool.Reset()
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.created = false
+	}
+	return err
 }
 
 // Close closes the connections. The next app that runs the plan opens new ones.
@@ -105,84 +157,24 @@ func (t *target[K, V, R]) Close() error {
 	defer t.mu.Unlock()
 	if t.pool != nil {
 		t.pool.Close()
-		t.pool = nil
+		t.pool, t.created = nil, false
 	}
 	return nil
 }
 
-func (t *target[K, V, R]) Position(ctx context.Context, p sink.Partition) (int64, error) {
-	pool, err := t.connect(ctx)
-	if err != nil {
-		return 0, err
-	}
-	return t.table.position(ctx, pool, p)
+func (t *target[K, V, R]) Position(ctx context.Context, p sink.Partition) (position int64, err error) {
+	err = t.inTransaction(ctx, func(tx pgx.Tx) error {
+		position, err = t.table.position(ctx, tx, p)
+		return err
+	})
+	return position, err
 }
 
 func (t *target[K, V, R]) Write(ctx context.Context, b sink.Batch[K, V]) error {
-	pool, err := t.connect(ctx)
-	if err != nil {
-		return err
-	}
-	err = pgx.BeginTxFunc(ctx, pool, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, func(tx pgx.Tx) error {
+	return t.inTransaction(ctx, func(tx pgx.Tx) error {
 		if err := t.table.advance(ctx, tx, b.Partition, b.From, b.To); err != nil {
 			return err
 		}
 		return t.store(ctx, tx, b.Records)
 	})
-	if isInvalidRow(err) {
-		return fmt.Errorf("%w: %w", sink.ErrRejected, err)
-	}
-	return err
-}
-
-func (t *target[K, V, R]) store(ctx context.Context, tx pgx.Tx, records []sink.Record[K, V]) error {
-	var (
-		rows           [][]any
-		changes        pgx.Batch
-		upsert, remove = t.table.upsert(), t.table.delete()
-	)
-	for _, r := range records {
-		if r.Null && !t.upsert {
-			return fmt.Errorf("%w: the value is null: use Upsert to delete rows", sink.ErrRejected)
-		}
-		switch row, err := t.rowOf(r); {
-		case err != nil:
-			return err
-		case r.Null:
-			changes.Queue(remove, t.table.keys.values(row)...)
-		case t.upsert:
-			changes.Queue(upsert, t.table.columns.values(row)...)
-		default:
-			rows = append(rows, t.table.columns.values(row))
-		}
-	}
-	if t.upsert {
-		return tx.SendBatch(ctx, &changes).Close()
-	}
-	_, err := tx.CopyFrom(ctx, t.table.name, t.table.columns.names(), pgx.CopyFromRows(rows))
-	return err
-}
-
-func (t *target[K, V, R]) rowOf(r sink.Record[K, V]) (row reflect.Value, err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("%w: the function for the rows has panicked: %v", sink.ErrRejected, p)
-		}
-	}()
-	return reflect.ValueOf(t.row(r.Key, r.Value)), nil
-}
-
-// isInvalidRow reports whether err is a data exception, a violated constraint, or about a value that does not fit an index or
-// the type of its column. pgx has no error type for the last one.
-func isInvalidRow(err error) bool {
-	e, ok := errors.AsType[*pgconn.PgError](err)
-	if ok && (strings.HasPrefix(e.Code, "22") || strings.HasPrefix(e.Code, "23")) {
-		return true
-	}
-	// The code also stands for limits of the whole database, which are outages.
-	const limitExceeded = "54000"
-	if ok && e.Code == limitExceeded {
-		return e.ConstraintName != "" || strings.HasPrefix(e.Routine, "index_form_tuple")
-	}
-	return err != nil && strings.Contains(err.Error(), "unable to encode")
 }

@@ -33,11 +33,15 @@ func TestMain(m *testing.M) {
 		os.Exit(1)
 	}
 	m.Run()
-	if shared.process != nil {
-		_ = shared.process.Signal(syscall.SIGQUIT)
-		<-shared.ended
+	shared.remove()
+}
+
+func (s *server) remove() {
+	if s.process != nil {
+		_ = s.process.Signal(syscall.SIGQUIT)
+		<-s.ended
 	}
-	_ = os.RemoveAll(shared.dir)
+	_ = os.RemoveAll(s.dir)
 }
 
 // database returns the server without tables, or skips the test.
@@ -52,6 +56,23 @@ func database(t *testing.T) *server {
 }
 
 func (s *server) create(t *testing.T) {
+	s.prepare(t)
+	s.run(t, "initdb", "-D", s.dir, "-U", "postgres", "-E", "UTF8", "--no-locale", "--no-sync")
+}
+
+// replica starts a server that follows s until the test ends.
+func (s *server) replica(t *testing.T) *server {
+	r := new(server)
+	r.prepare(t)
+	t.Cleanup(r.remove)
+	r.run(t, "pg_basebackup", "-D", r.dir, "-d", s.url, "--write-recovery-conf", "--checkpoint=fast", "--no-sync")
+	must(t, os.Remove(filepath.Join(r.dir, ".s.PGSQL.5432.lock"))) // a copy of that of s
+	r.start(t)
+	return r
+}
+
+// prepare creates the empty directory of a server.
+func (s *server) prepare(t *testing.T) {
 	found, err := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
 	if err != nil || len(found) == 0 {
 		t.Skip("PostgreSQL is not installed: apt-get install postgresql")
@@ -67,8 +88,11 @@ func (s *server) create(t *testing.T) {
 		s.user = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
 		must(t, os.Chown(s.dir, uid, gid))
 	}
-	if out, err := s.command("initdb", "-D", s.dir, "-U", "postgres", "-E", "UTF8", "--no-locale", "--no-sync").CombinedOutput(); err != nil {
-		t.Fatalf("initdb: %v: %s", err, out)
+}
+
+func (s *server) run(t *testing.T, name string, arguments ...string) {
+	if out, err := s.command(name, arguments...).CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v: %s", name, err, out)
 	}
 }
 

@@ -113,14 +113,6 @@ func (cs columns) names() (names []string) {
 	return names
 }
 
-func (cs columns) values(row reflect.Value) []any {
-	values := make([]any, len(cs))
-	for i, c := range cs {
-		values[i] = row.FieldByIndex(c.field).Interface()
-	}
-	return values
-}
-
 // Formats for columns.list.
 const (
 	asName       = "%[1]s"
@@ -150,8 +142,17 @@ func (t table) upsert() string {
 		t.name.Sanitize(), t.columns.list(asName), t.columns.list(asParameter), t.keys.list(asName), t.columns.list(asUpdate))
 }
 
-func (t table) delete() string {
-	return fmt.Sprintf("DELETE FROM %s WHERE (%s) = (%s)", t.name.Sanitize(), t.keys.list(asName), t.keys.list(asParameter))
+// delete returns the statement that deletes a key. A column such as numeric(10,2) or timestamp(0) has rounded the key, so the
+// statement does that too.
+func (t table) delete(types columnTypes) string {
+	parameters := make([]string, len(t.keys))
+	for i, key := range t.keys {
+		parameters[i] = fmt.Sprint("$", i+1)
+		if c := types[key.name]; c.category == categoryNumber || c.category == categoryDateTime {
+			parameters[i] += "::" + c.name
+		}
+	}
+	return fmt.Sprintf("DELETE FROM %s WHERE (%s) = (%s)", t.name.Sanitize(), t.keys.list(asName), strings.Join(parameters, ", "))
 }
 
 // create creates a missing table. IF NOT EXISTS alone needs the privilege to create tables even if the table exists, and

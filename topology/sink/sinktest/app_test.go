@@ -74,6 +74,29 @@ func TestTargetLosesAnswersAndTransactions(t *testing.T) {
 	r.expect(to.Load(), "abc")
 }
 
+func TestBatchesShrinkUntilTheTargetTakesThem(t *testing.T) {
+	r := newRig(t)
+	var limit, largest atomic.Int64
+	limit.Store(5)
+	to := &target{Fail: func(b batch) error {
+		if int64(len(b.Records)) > limit.Load() {
+			return context.DeadlineExceeded
+		}
+		largest.Store(max(largest.Load(), int64(len(b.Records))))
+		return nil
+	}}
+	first, second := strings.Repeat("abcdefghij", 6), strings.Repeat("klmnopqrst", 200)
+	r.send(first)
+	r.start(to)
+	r.expect(to, first)
+	limit.Store(10_000)
+	r.send(second)
+	r.expect(to, first+second)
+	if largest.Load() <= 5 {
+		t.Error("the batches have not grown again")
+	}
+}
+
 func TestRejectedRecordsFollowThePolicy(t *testing.T) {
 	r := newRig(t)
 	r.create(letters.Name)

@@ -1,0 +1,121 @@
+package postgres
+
+import (
+	"fmt"
+	"reflect"
+	"strconv"
+	"time"
+
+	"github.com/leatlog/leat/topology/sink"
+)
+
+// rows calls the user's function for the rows.
+//
+// A record that deletes a key has no value. To find its row, the function gets a substitute. This works only if the key columns
+// do not depend on the value, so rows checks that: with made-up values before the app starts, and then with each record.
+type rows[K, V, R any] struct {
+	f       func(K, V) R
+	keys    columns
+	deletes bool // null values delete rows
+}
+
+// of returns the row of a record. If the value is null, only its key columns are valid.
+func (r rows[K, V, R]) of(record sink.Record[K, V]) (reflect.Value, error) {
+	switch {
+	case record.Null && r.deletes:
+		return r.ofKey(record.Key)
+	case record.Null:
+		return reflect.Value{}, fmt.Errorf("%w: the value is null: only Upsert without NoDeletes deletes rows", sink.ErrRejected)
+	}
+	row, err := r.call(record.Key, record.Value)
+	if err == nil && r.deletes {
+		err = r.checkKey(record.Key, row)
+	}
+	return row, err
+}
+
+// ofKey returns a row with the key columns of a key. The function may not support a zero value, for example if it divides by
+// a count. Then any other value will do.
+func (r rows[K, V, R]) ofKey(key K) (reflect.Value, error) {
+	if row, err := r.call(key, *new(V)); err == nil {
+		return row, nil
+	}
+	return r.call(key, sample[V](1))
+}
+
+func (r rows[K, V, R]) call(key K, value V) (row reflect.Value, err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("%w: the function for the rows has panicked: %v", sink.ErrRejected, p)
+		}
+	}()
+	return reflect.ValueOf(new(r.f(key, value))).Elem(), nil
+}
+
+// checkKey returns an error if deleting the key would miss its row. That is a fault of the program and not of the record.
+func (r rows[K, V, R]) checkKey(key K, row reflect.Value) error {
+	deleted, err := r.ofKey(key)
+	if err != nil {
+		return nil // a delete is then rejected, so it cannot miss the row unnoticed
+	}
+	for _, c := range r.keys {
+		if !reflect.DeepEqual(row.FieldByIndex(c.field).Interface(), deleted.FieldByIndex(c.field).Interface()) {
+			return fmt.Errorf("the key column %q depends on the value, which a delete does not have: "+
+				"take it from the key of the record (see topology.SelectKey), or add postgres.NoDeletes()", c.name)
+		}
+	}
+	return nil
+}
+
+// check looks for key columns that depend on the value.
+func (r rows[K, V, R]) check() error {
+	if !r.deletes {
+		return nil
+	}
+	key := sample[K](1)
+	row, err := r.call(key, sample[V](2))
+	if err != nil {
+		return nil // the function needs real values
+	}
+	return r.checkKey(key, row)
+}
+
+// sample returns a value whose exported parts are derived from n and are not zero.
+func sample[T any](n int) (v T) {
+	const depth = 5 // ends recursive types
+	fill(reflect.ValueOf(&v).Elem(), n, depth)
+	return v
+}
+
+func fill(v reflect.Value, n, depth int) {
+	filled := func(t reflect.Type) reflect.Value {
+		part := reflect.New(t).Elem()
+		fill(part, n, depth-1)
+		return part
+	}
+	switch t := v.Type(); {
+	case depth == 0:
+	case t.Kind() == reflect.Struct && t != reflect.TypeFor[time.Time]():
+		for _, field := range v.Fields() {
+			fill(field, n, depth-1)
+		}
+	case !v.CanSet():
+	case t.Kind() == reflect.Struct:
+		v.Set(reflect.ValueOf(time.Date(2000+n, 1, 1, 0, 0, 0, 0, time.UTC)))
+	case v.CanInt(), v.CanUint(), v.CanFloat():
+		v.Set(reflect.ValueOf(n).Convert(t))
+	case t.Kind() == reflect.Bool:
+		v.SetBool(true)
+	case t.Kind() == reflect.String:
+		v.SetString(strconv.Itoa(n))
+	case t.Kind() == reflect.Pointer:
+		v.Set(filled(t.Elem()).Addr())
+	case t.Kind() == reflect.Slice:
+		v.Set(reflect.Append(v, filled(t.Elem())))
+	case t.Kind() == reflect.Array && v.Len() > 0:
+		fill(v.Index(0), n, depth-1)
+	case t.Kind() == reflect.Map:
+		v.Set(reflect.MakeMap(t))
+		v.SetMapIndex(filled(t.Key()), filled(t.Elem()))
+	}
+}

@@ -1,0 +1,166 @@
+package postgres
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"regexp"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/leatlog/leat/topology/sink"
+)
+
+// describeTable follows domains and arrays down to the types of their values.
+const describeTable = `WITH RECURSIVE c (name, declared, type, is_array) AS (
+		SELECT attname, format_type(atttypid, atttypmod), atttypid, false
+		FROM pg_attribute WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped
+	UNION ALL
+		SELECT name, declared, CASE typtype WHEN 'd' THEN typbasetype ELSE typelem END, is_array OR typtype <> 'd'
+		FROM c JOIN pg_type ON oid = type WHERE typtype = 'd' OR typcategory = 'A')
+	SELECT name, declared, type, typcategory::text, is_array, type = 'money'::regtype AND 1.5::money::text LIKE '%1,5%'
+	FROM c JOIN pg_type ON oid = type WHERE typtype <> 'd' AND typcategory <> 'A'`
+
+// columnTypes has the types of the columns of a table by name. Each batch reads them again, because they can change.
+type columnTypes map[string]columnType
+
+func (t table) describe(ctx context.Context, tx pgx.Tx) (columnTypes, error) {
+	var (
+		types = columnTypes{}
+		name  string
+		c     columnType
+	)
+	rows, _ := tx.Query(ctx, describeTable, t.name.Sanitize()) // ForEachRow returns the error
+	_, err := pgx.ForEachRow(rows, []any{&name, &c.name, &c.oid, &c.category, &c.array, &c.decimalComma}, func() error {
+		types[name] = c
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	if len(types) == 0 {
+		return nil, fmt.Errorf("table %s does not exist: create it, or add postgres.CreateTable()", t.name.Sanitize())
+	}
+	for _, c := range t.columns {
+		if _, ok := types[c.name]; !ok {
+			return nil, fmt.Errorf("table %s has no column %q: add it, or tag the field with `db:\"-\"`", t.name.Sanitize(), c.name)
+		}
+	}
+	return types, nil
+}
+
+// texts returns the values of some columns of a row.
+func (types columnTypes) texts(row reflect.Value, of columns) (texts [][]byte, err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("%w: a method of a field has panicked: %v", sink.ErrRejected, p)
+		}
+	}()
+	texts = make([][]byte, len(of))
+	for i, c := range of {
+		if texts[i], err = types[c.name].text(row.FieldByIndex(c.field)); err != nil {
+			return nil, fmt.Errorf("%w: column %q: %w", sink.ErrRejected, c.name, err)
+		}
+	}
+	return texts, nil
+}
+
+func (t *target[K, V, R]) store(ctx context.Context, tx pgx.Tx, records []sink.Record[K, V]) error {
+	if len(records) == 0 {
+		return nil
+	}
+	types, err := t.table.describe(ctx, tx)
+	if err != nil {
+		return err
+	}
+	changes := make([]change, len(records))
+	for i, r := range records {
+		row, err := t.rows.of(r)
+		if err != nil {
+			return err
+		}
+		needed := t.table.columns
+		if r.Null {
+			needed = t.table.keys
+		}
+		changes[i].delete = r.Null
+		if changes[i].values, err = types.texts(row, needed); err != nil {
+			return err
+		}
+	}
+	if t.upsert {
+		return t.table.apply(ctx, tx.Conn().PgConn(), types, changes)
+	}
+	return t.table.copy(ctx, tx.Conn().PgConn(), changes)
+}
+
+// change is a row to write, or the key of a row to delete.
+type change struct {
+	values [][]byte
+	delete bool
+}
+
+// apply sends a statement for each change, all in one round trip. It prepares no named statements, which would outlive the
+// transaction on a connection of PgBouncer.
+func (t table) apply(ctx context.Context, conn *pgconn.PgConn, types columnTypes, changes []change) error {
+	var batch pgconn.Batch
+	upsert, remove := t.upsert(), t.delete(types)
+	for i, c := range changes {
+		switch {
+		case i > 0 && c.delete == changes[i-1].delete:
+			batch.ExecPrepared("", c.values, nil, nil) // repeats the last statement
+		case c.delete:
+			batch.ExecParams(remove, c.values, nil, nil, nil)
+		default:
+			batch.ExecParams(upsert, c.values, nil, nil, nil)
+		}
+	}
+	return conn.ExecBatch(ctx, &batch).Close()
+}
+
+var copyEscapes = strings.NewReplacer(`\`, `\\`, "\t", `\t`, "\n", `\n`, "\r", `\r`)
+
+// copy adds rows with the text format of COPY.
+func (t table) copy(ctx context.Context, conn *pgconn.PgConn, rows []change) error {
+	var data bytes.Buffer
+	for _, row := range rows {
+		for i, value := range row.values {
+			if i > 0 {
+				data.WriteByte('\t')
+			}
+			if value == nil {
+				data.WriteString(`\N`)
+			}
+			data.WriteString(copyEscapes.Replace(string(value)))
+		}
+		data.WriteByte('\n')
+	}
+	_, err := conn.CopyFrom(ctx, &data, fmt.Sprintf("COPY %s (%s) FROM STDIN", t.name.Sanitize(), t.columns.list(asName)))
+	return err
+}
+
+// whileParsing matches the context of an error in the text of a value.
+var whileParsing = regexp.MustCompile(`(?m)^(COPY .*, line \d+, column |unnamed portal parameter )`)
+
+// isInvalidRow reports whether err is a data exception, a violated constraint, or about a value that does not fit an index or
+// the type of its column.
+func isInvalidRow(err error) bool {
+	e, ok := errors.AsType[*pgconn.PgError](err)
+	if !ok || len(e.Code) < 2 {
+		return false
+	}
+	switch e.Code[:2] {
+	case "22", "23":
+		return true
+	case "42": // Some types, such as ltree, report invalid text as a syntax error.
+		const noPrivilege = "42501"
+		return e.Code != noPrivilege && whileParsing.MatchString(e.Where)
+	case "54": // The class also has the limits of the whole database, which are outages.
+		return e.ConstraintName != "" || strings.HasPrefix(e.Routine, "index_form_tuple") || whileParsing.MatchString(e.Where)
+	}
+	return false
+}

@@ -1,0 +1,238 @@
+package postgres
+
+import (
+	"database/sql/driver"
+	"encoding"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"math"
+	"reflect"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgtype"
+)
+
+// Values travel as text, which PostgreSQL parses like a quoted literal in a statement. The binary format would leave the
+// conversion to the client, and nothing would notice if the bytes of a float were read as an amount of money.
+
+// Categories of types, see pg_type.typcategory.
+const (
+	categoryBoolean  = "B"
+	categoryDateTime = "D"
+	categoryNumber   = "N"
+	categoryRange    = "R"
+	categoryString   = "S"
+	categoryInterval = "T"
+)
+
+// columnType is the type that a column has in the database.
+type columnType struct {
+	name string // such as "numeric(10,2)[]"
+	// oid and category are those of the elements for an array, and of the base type for a domain.
+	oid      uint32
+	category string
+	array    bool
+	// decimalComma is set for money in a locale that reads 1.5 as 15.
+	decimalComma bool
+}
+
+func (c columnType) isJSON() bool {
+	return !c.array && (c.oid == pgtype.JSONOID || c.oid == pgtype.JSONBOID)
+}
+
+// text returns the text of a value for the column, or nil for NULL.
+func (c columnType) text(v reflect.Value) ([]byte, error) {
+	for v.Kind() == reflect.Pointer || v.Kind() == reflect.Interface {
+		v = v.Elem()
+	}
+	if !v.IsValid() {
+		return nil, nil
+	}
+	v = addressable(v)
+	pointer := v.Addr().Interface() // it has the methods of both kinds of receivers
+	if valuer, ok := pointer.(driver.Valuer); ok {
+		value, err := valuer.Value()
+		if err != nil {
+			return nil, err
+		}
+		return c.text(reflect.ValueOf(value))
+	}
+	_, ownJSON := pointer.(json.Marshaler)
+	switch kind := v.Kind(); {
+	case (kind == reflect.Slice || kind == reflect.Map) && v.IsNil():
+		return nil, nil
+	case c.isJSON() && (ownJSON || kind != reflect.String && v.Type() != reflect.TypeFor[[]byte]()):
+		return jsonText(v)
+	case kind == reflect.String:
+		return append([]byte{}, v.String()...), nil
+	case c.array && (kind == reflect.Slice || kind == reflect.Array):
+		return c.arrayText(v)
+	case c.array:
+		return nil, c.mismatch(v)
+	}
+	return c.scalarText(v, pointer)
+}
+
+func (c columnType) mismatch(v reflect.Value) error {
+	return fmt.Errorf("a %v does not fit the type %s: convert it in the function for the rows", v.Type(), c.name)
+}
+
+// scalarText returns the text of a value that is not a string. It refuses text that the column would read as something
+// else, such as the number 20260701 as a date.
+func (c columnType) scalarText(v reflect.Value, pointer any) ([]byte, error) {
+	number, toString := v.CanInt() || v.CanUint() || v.CanFloat(), c.category == categoryString
+	switch p := pointer.(type) {
+	case *time.Time:
+		if c.category == categoryDateTime {
+			return timeText(*p), nil
+		} else if !toString {
+			return nil, c.mismatch(v)
+		}
+	case *time.Duration:
+		if c.category == categoryInterval || c.oid == pgtype.TimeOID {
+			return durationText(*p), nil
+		} else if !toString && c.category != categoryNumber {
+			return nil, c.mismatch(v)
+		}
+	}
+	marshaler, marshals := pointer.(encoding.TextMarshaler)
+	stringer, prints := pointer.(fmt.Stringer)
+	switch {
+	case number && (c.category == categoryNumber || toString && !marshals && !prints):
+		return c.numberText(v), nil
+	case v.Kind() == reflect.Bool && (c.category == categoryBoolean || toString && !marshals && !prints):
+		return strconv.AppendBool(nil, v.Bool()), nil
+	case isBytes(v.Type()) && c.oid == pgtype.ByteaOID:
+		return hex.AppendEncode([]byte(`\x`), v.Bytes()), nil
+	case isBytes(v.Type()) && c.oid == pgtype.UUIDOID && v.Len() == 16:
+		return hex.AppendEncode(nil, v.Bytes()), nil
+	case isBytes(v.Type()) && v.Kind() == reflect.Slice && (v.Type() == reflect.TypeFor[json.RawMessage]() || !marshals && !prints):
+		return v.Bytes(), nil
+	case marshals:
+		text, err := marshaler.MarshalText()
+		return append([]byte{}, text...), err
+	case prints:
+		return append([]byte{}, stringer.String()...), nil
+	case c.category == categoryRange && v.Kind() == reflect.Struct:
+		return pgtype.NewMap().Encode(c.oid, pgtype.TextFormatCode, v.Interface(), nil)
+	}
+	return nil, c.mismatch(v)
+}
+
+func isBytes(t reflect.Type) bool {
+	return (t.Kind() == reflect.Slice || t.Kind() == reflect.Array) && t.Elem() == reflect.TypeFor[byte]()
+}
+
+func addressable(v reflect.Value) reflect.Value {
+	if v.CanAddr() {
+		return v
+	}
+	copied := reflect.New(v.Type()).Elem()
+	copied.Set(v)
+	return copied
+}
+
+func (c columnType) numberText(v reflect.Value) []byte {
+	switch {
+	case v.CanInt():
+		return strconv.AppendInt(nil, v.Int(), 10)
+	case v.CanUint():
+		return strconv.AppendUint(nil, v.Uint(), 10)
+	case math.IsInf(v.Float(), 1):
+		return []byte("Infinity")
+	case math.IsInf(v.Float(), -1):
+		return []byte("-Infinity")
+	}
+	text := strconv.FormatFloat(v.Float(), 'f', -1, v.Type().Bits()) // integers and money accept no exponent
+	if c.decimalComma {
+		text = strings.Replace(text, ".", ",", 1)
+	}
+	return []byte(text)
+}
+
+func timeText(t time.Time) []byte {
+	year, era := t.Year(), ""
+	if year < 1 { // PostgreSQL has no year 0
+		year, era = 1-year, " BC"
+	}
+	return fmt.Appendf(nil, "%04d-%s%s", year, t.Format("01-02 15:04:05.999999999-07:00:00"), era)
+}
+
+func durationText(d time.Duration) []byte {
+	sign, nanos := "", uint64(d)
+	if d < 0 {
+		sign, nanos = "-", -nanos
+	}
+	seconds := nanos / 1e9
+	return fmt.Appendf(nil, "%s%d:%02d:%02d.%09d", sign, seconds/3600, seconds/60%60, seconds%60, nanos%1e9)
+}
+
+var arrayEscapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
+
+// arrayText returns an array such as {"1",NULL}. Slices in it are further dimensions, unless they are bytes or JSON.
+func (c columnType) arrayText(v reflect.Value) ([]byte, error) {
+	element, inner := c, v.Type().Elem()
+	element.array = false
+	element.array = (inner.Kind() == reflect.Slice || inner.Kind() == reflect.Array) && !isBytes(inner) && !element.isJSON()
+	array := []byte{'{'}
+	for i := range v.Len() {
+		if i > 0 {
+			array = append(array, ',')
+		}
+		switch text, err := element.text(v.Index(i)); {
+		case err != nil:
+			return nil, err
+		case text == nil:
+			array = append(array, "NULL"...)
+		case element.array:
+			array = append(array, text...)
+		default:
+			array = fmt.Appendf(array, `"%s"`, arrayEscapes.Replace(string(text)))
+		}
+	}
+	return append(array, '}'), nil
+}
+
+func jsonText(v reflect.Value) ([]byte, error) {
+	if raw, ok := v.Interface().(json.RawMessage); ok {
+		return raw, nil
+	}
+	text, err := json.Marshal(v.Addr().Interface())
+	if err != nil {
+		return nil, err
+	}
+	return text, checkMarshalers(v)
+}
+
+// checkMarshalers returns an error for a part of v whose marshal method encoding/json cannot call. For example, it
+// writes a big.Int in a map as {}, because the method needs a pointer.
+func checkMarshalers(v reflect.Value) (err error) {
+	marshals := func(t reflect.Type) bool {
+		return t.Implements(reflect.TypeFor[json.Marshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
+	}
+	switch kind := v.Kind(); {
+	case !v.IsValid() || marshals(v.Type()):
+	case marshals(reflect.PointerTo(v.Type())):
+		if !v.CanAddr() {
+			return fmt.Errorf("a %v in a map or an interface has no correct JSON: use a pointer to it", v.Type())
+		}
+	case kind == reflect.Pointer || kind == reflect.Interface:
+		return checkMarshalers(v.Elem())
+	case kind == reflect.Struct:
+		for f, field := range v.Fields() {
+			if err == nil && (f.IsExported() || f.Anonymous && f.Type.Kind() == reflect.Struct) && f.Tag.Get("json") != "-" {
+				err = checkMarshalers(field)
+			}
+		}
+	case kind == reflect.Map || kind == reflect.Slice || kind == reflect.Array:
+		for _, element := range v.Seq2() {
+			if err = checkMarshalers(element); err != nil {
+				break
+			}
+		}
+	}
+	return err
+}
