@@ -85,7 +85,8 @@ const (
 	HeaderPartition = plan.HeaderPartition
 	HeaderOffset    = plan.HeaderOffset
 	// HeaderTimestamp is the timestamp of the source record in milliseconds since the Unix epoch, as
-	// a decimal number. The dead letter itself has the same timestamp unless its topic rejects it.
+	// a decimal number. The timestamp of the dead letter itself is the time of the failure, so the
+	// retention of its topic counts from then.
 	HeaderTimestamp = plan.HeaderTimestamp
 	// HeaderRedrives is how often `leat app redrive` has processed the record again: 0 for a first
 	// failure. It is missing if the record cannot be processed again, because an operator before

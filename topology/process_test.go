@@ -104,7 +104,7 @@ func TestProcessErrors(t *testing.T) {
 	}
 	d = newDriver(t, counting(topology.OnError(topology.DeadLetter("dead"))))
 	d.send("in", rec("a", "bad", 1))
-	d.expect("dead: a=bad @1 leat.operator=counter leat.error=bad value leat.source.partition=0 leat.source.topic=in leat.source.offset=0 leat.redrives=0 leat.source.timestamp=1",
+	d.expect("dead: a=bad @0 leat.operator=counter leat.error=bad value leat.source.partition=0 leat.source.topic=in leat.source.offset=0 leat.redrives=0 leat.source.timestamp=1",
 		"pairs: stream= @1", "dropped by counter: dead-letter: bad value")
 }
 

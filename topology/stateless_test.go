@@ -168,7 +168,7 @@ func TestErrorPolicies(t *testing.T) {
 	d.expect("out: b=xx @2", "dropped by even: error: odd length")
 
 	d = stateless(t, even(topology.DeadLetter("dead")), rec("a", "x", 1), rec("b", "xx", 2))
-	d.expect("dead: a=x @1 leat.operator=even leat.error=odd length leat.source.partition=0 leat.source.topic=in leat.source.offset=0 leat.redrives=0 leat.source.timestamp=1",
+	d.expect("dead: a=x @0 leat.operator=even leat.error=odd length leat.source.partition=0 leat.source.topic=in leat.source.offset=0 leat.redrives=0 leat.source.timestamp=1",
 		"out: b=xx @2", "dropped by even: dead-letter: odd length")
 
 	d = stateless(t, even(topology.Fail()), rec("b", "xx", 1))
@@ -188,7 +188,7 @@ func TestUndecodableRecords(t *testing.T) {
 	topology.To(numbers, topology.NewTopic("out", serde.String, serde.Int64))
 	d := newDriver(t, top)
 	d.send("in", rec("a", "short", 1), rec("b", "\x00\x00\x00\x00\x00\x00\x00\x05", 2))
-	d.expect("dead: a=short @1 leat.operator=in leat.error=value: serde: bytes do not hold a value of this type: int64: got 5 bytes, want 8 "+
+	d.expect("dead: a=short @0 leat.operator=in leat.error=value: serde: bytes do not hold a value of this type: int64: got 5 bytes, want 8 "+
 		"leat.source.partition=0 leat.source.topic=in leat.source.offset=0 leat.redrives=0 leat.source.timestamp=1", "out: b=#5 @2",
 		"dropped by in: dead-letter: value: serde: bytes do not hold a value of this type: int64: got 5 bytes, want 8")
 }

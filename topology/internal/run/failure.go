@@ -88,12 +88,7 @@ func (f *failure) handle() error {
 		ctx.Dropped(f.Operator, plan.DropError, err)
 		return nil
 	}
-	letter := f.letter()
-	rejected := ctx.Emit(f.sink, letter)
-	if errors.Is(rejected, plan.ErrRejected) { // perhaps because of its timestamp
-		letter.Timestamp = ctx.WallTime()
-		rejected = ctx.Emit(f.sink, letter)
-	}
+	rejected := ctx.Emit(f.sink, f.letter())
 	if errors.Is(rejected, plan.ErrRejected) {
 		return f.failed(fmt.Errorf("the dead letter for this error was rejected: %w: %w", rejected, err))
 	} else if rejected != nil {
@@ -123,7 +118,8 @@ func (f *failure) failed(err error) *plan.OperatorError {
 // make the letter too large for its topic.
 const longestError = 2000
 
-// letter returns the dead letter for the record.
+// letter returns the dead letter for the record. Its timestamp is the time of the failure. With that of an old record, the
+// retention of the topic would delete the letter within minutes.
 func (f *failure) letter() *plan.Record {
 	f.out = plan.Record{}
 	added := []plan.Header{
@@ -144,5 +140,6 @@ func (f *failure) letter() *plan.Record {
 	}
 	added = append(added, plan.Header{Key: plan.HeaderTimestamp, Value: strconv.AppendInt(nil, f.out.Timestamp, 10)})
 	f.out.Headers = append(f.out.Headers[:len(f.out.Headers):len(f.out.Headers)], added...)
+	f.out.Timestamp = f.I.Ctx.WallTime()
 	return &f.out
 }

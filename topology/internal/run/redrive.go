@@ -106,7 +106,7 @@ func (i *Instance) openLetter(source int, letter *plan.Record) (record plan.Reco
 func (i *Instance) returnLetter(letter *plan.Record, reason error) error {
 	own, about := plan.SplitLetter(letter.Headers)
 	operator, returned := string(about[plan.HeaderOperator]), *letter
-	returned.Headers = own[:len(own):len(own)]
+	returned.Headers, returned.Timestamp = own[:len(own):len(own)], i.Ctx.WallTime()
 	for _, h := range letter.Headers[len(own):] {
 		switch h.Key {
 		case plan.HeaderApp: // the task adds it

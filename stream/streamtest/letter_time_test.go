@@ -1,0 +1,38 @@
+package streamtest_test
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/stream/streamtest"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+func TestDeadLettersHaveTheTimeOfTheFailure(t *testing.T) {
+	in, letters := topology.NewTopic("in", serde.String, serde.String), topology.NewTopic("letters", serde.String, serde.Bytes)
+	refuse := func(*topology.Record[string, string]) (string, error) { return "", errors.New("refused") }
+	top := topology.New(topology.OnError(topology.DeadLetter(letters.Name)))
+	s := topology.From(top, in)
+	topology.MapValuesRecord(s, refuse)
+	topology.MapValuesRecord(s.Repartition("spread"), refuse)
+	topology.MapValuesRecord(topology.ToTable("table", s).Stream(), refuse)
+	d := streamtest.New(t, top)
+	old := d.Now().AddDate(0, 0, -30)
+	streamtest.NewInput(d, in).Send("k", "v", old)
+	got := streamtest.NewOutput(d, letters).Read()
+	if len(got) != 3 {
+		t.Fatalf("%d dead letters, want 3", len(got))
+	}
+	for _, letter := range got {
+		headers := map[string]string{}
+		for _, h := range letter.Headers {
+			headers[h.Key] = string(h.Value)
+		}
+		if !letter.Time.Equal(d.Now()) || headers[topology.HeaderTimestamp] != fmt.Sprint(old.UnixMilli()) {
+			t.Errorf("a letter has the time %s and the headers %v", letter.Time.Format(time.DateOnly), headers)
+		}
+	}
+}
