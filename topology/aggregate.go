@@ -140,6 +140,7 @@ func (s *flow) aggregate(name string, kind graph.Kind, windows *Windows, value r
 		t.mistake(name, "there is no serde for its values, of type %s: this %s needs one, from its argument or from WithValueSerde on the stream before it is grouped",
 			valueType, kind)
 	}
+	t.complain(name, lossy(s.key, value))
 	policy := t.policyOf(name, o)
 	store := state.Spec{KeyFormat: run.NameOf(s.key), ValueFormat: run.NameOf(value)}
 	detail := ""

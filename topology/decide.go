@@ -77,6 +77,7 @@ func Decide[K, S, C, E any](name string, commands *Stream[K, C], of Serde[S], d 
 	case commands.key == nil:
 		t.mistake(name, "there is no serde for the keys of the commands: call WithKeySerde on the stream first")
 	}
+	t.complain(name, lossy(commands.key, of))
 	policy := t.policyOf(name, o)
 	var states Serde[Versioned[S]]
 	if of != nil {

@@ -34,6 +34,7 @@ func (s *flow) distinct(name string, within time.Duration, opts []DistinctOption
 	if s.key == nil {
 		t.complain(name, s.unwritable())
 	}
+	t.complain(name, lossy(s.key))
 	if complaint := millisecondsComplaint("time range", within); complaint != "" {
 		t.complain(name, complaint)
 		within = time.Millisecond // the store would report it again

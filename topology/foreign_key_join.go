@@ -43,6 +43,7 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, a *Table[K, A
 	case b.value == nil:
 		t.mistake(name, "there is no serde for the values of the second table, of type %s: call WithValueSerde on it", reflect.TypeFor[B]())
 	}
+	t.complain(name, lossy(a.key, b.key, b.value))
 	policy := t.policyOf(name, o)
 	spec := &join.ForeignJoin[K, A, FK, B, R]{
 		Policy: policy, Name: name, A: a.node, B: b.node, Key: a.key, Foreign: b.key, Value: b.value,

@@ -68,7 +68,7 @@ func GroupByRecord[K, V, K2 any](name string, s *Stream[K, V], key Serde[K2], f 
 	if key == nil {
 		s.t.mistake(name, "the serde of the new key is nil: give it one for %s", reflect.TypeFor[K2]())
 	}
-	n := graph.Node{Name: name, Kind: graph.GroupBy, Durable: true, ChangesKey: true, Inputs: []int{s.node}}
+	n := graph.Node{Name: name, Kind: graph.GroupBy, Durable: true, ChangesKey: true, Inputs: []int{s.node}, Unwritable: lossy(key, s.value)}
 	if s.value == nil {
 		n.Unwritable = flowOf(s).unwritable()
 	}

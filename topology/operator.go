@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // The generic functions of this package only connect the types. They leave names, options and checks to functions that
@@ -35,6 +36,18 @@ func (s *flow) unwritable() string {
 		return fmt.Sprintf(text, "keys", s.keyType, s.name(), "WithKeySerde")
 	case s.value == nil:
 		return fmt.Sprintf(text, "values", s.valueType, s.name(), "WithValueSerde")
+	}
+	return lossy(s.key, s.value)
+}
+
+// lossy returns why one of the serdes cannot keep state, or "". It ignores those that are nil.
+//
+//go:noinline
+func lossy(serdes ...run.Format) string {
+	for _, s := range serdes {
+		if err := serde.Check(s); err != nil {
+			return fmt.Sprintf("the serde %s loses data: %v", s.Name(), err)
+		}
 	}
 	return ""
 }

@@ -31,6 +31,7 @@ func (d *processorStore[K, V]) declareStore(t *Topology, s ProcessorStore) int {
 	if d.key == nil || d.value == nil {
 		t.mistake(d.spec.Name, "the store needs a serde for keys and one for values")
 	}
+	t.complain(d.spec.Name, lossy(d.key, d.value))
 	spec := d.spec
 	spec.KeyFormat, spec.ValueFormat = run.NameOf(d.key), run.NameOf(d.value)
 	n := t.storeNode(spec.Name, run.KindStore, run.Policy{}, &d.options, spec)

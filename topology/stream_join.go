@@ -103,6 +103,7 @@ func joinStreams[K, A, B, R any](name string, kind graph.Kind, a *Stream[K, A], 
 	if b.value == nil {
 		t.complain(name, flowOf(&Stream[K, B]{b.t, b.node, a.key, nil}).unwritable())
 	}
+	t.complain(name, lossy(b.value))
 	spec.Policy, spec.Key, spec.A, spec.B = t.policyOf(name, o), a.key, a.value, b.value
 	spec.Before, spec.After, spec.Grace = within.before.Milliseconds(), within.after.Milliseconds(), within.grace.Milliseconds()
 	bucket := time.Duration(spec.Bucket()) * time.Millisecond

@@ -38,6 +38,7 @@ func GroupTable[K, V, K2, V2 any](name string, table *Table[K, V], key Serde[K2]
 	case table.key == nil:
 		t.mistake(name, "there is no serde for the keys of the table, of type %s: call WithKeySerde on its stream", reflect.TypeFor[K]())
 	}
+	t.complain(name, lossy(table.key, key, value))
 	policy := t.policyOf(name, o)
 	spec := run.TableGrouping[K, V, K2, V2]{Input: inputOf(table.updates(), policy), F: f, NewKey: key, NewValue: value}
 	rows := t.storeNode(name, "group-table", policy, o, state.Spec{KeyFormat: run.NameOf(table.key)}, table.node)

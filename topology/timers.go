@@ -61,6 +61,7 @@ func (t *Timers[K, V]) runtime() run.Store { return &t.run }
 
 func (t *Timers[K, V]) declare(top *Topology) int {
 	r := &t.run
+	top.complain(r.Name, lossy(r.Key, r.Value))
 	complete := r.Key != nil && r.Value != nil && r.Fire != nil
 	return top.declareTimers(t, r.Name, &t.options, r.Wall, complete, run.NameOf(r.Key)+","+run.NameOf(r.Value))
 }

@@ -16,6 +16,9 @@
 // [Driver.Commit]. That shows how a cache combines updates. As in an app, a task also commits before and after a record
 // that it retries.
 //
+// At each commit, the state that has changed is encoded and decoded again. So if a serde loses a part of a value, the test
+// gets the results that an app would get after a restart.
+//
 // The calls of topology.MapValuesAsync run one after the other within Send. A retry runs when the test has moved the clock.
 package streamtest
 
@@ -109,11 +112,25 @@ func New(t testing.TB, top *topology.Topology, options ...Option) *Driver {
 	for _, o := range options {
 		o(d)
 	}
+	readBack(d.plan)
 	d.createTopics()
 	d.cluster.Look(d.now) // the idle time of empty partitions begins
 	d.start()
 	t.Cleanup(d.close)
 	return d
+}
+
+// readBack makes the tasks of a plan pass their state through its serdes at each commit.
+func readBack(p *plan.Physical) {
+	for i, s := range p.SubTopologies {
+		p.SubTopologies[i].New = func(ctx plan.Context) (plan.Processor, error) {
+			processor, err := s.New(ctx)
+			if err == nil {
+				processor.(plan.Cached).ReadBack()
+			}
+			return processor, err
+		}
+	}
 }
 
 // createTopics creates all topics of the plan.

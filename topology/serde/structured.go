@@ -1,6 +1,7 @@
 package serde
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"reflect"
@@ -11,15 +12,24 @@ import (
 // JSON encodes T with encoding/json. Every tool can read it, but decoding costs about 2 us for each
 // record. [Proto] or a serde of your own is faster. A T with a MarshalJSON method can be a key only
 // if equal values give equal text.
-func JSON[T any]() Serde[T] { return jsonSerde[T]{name: "json(" + typeName[T]() + ")"} }
+//
+// State must survive the encoding, so [Check] rejects types of which JSON loses a part, such as structs with unexported
+// fields. Tag a field with `json:"-"` if it may be lost. Two losses depend on the value and are not found: a number in a
+// field of type any returns as a float64, and bytes of a string that are not UTF-8 are replaced.
+func JSON[T any]() Serde[T] {
+	return jsonSerde[T]{name: "json(" + typeName[T]() + ")", garbled: checkJSON(reflect.TypeFor[T]()).garbled}
+}
 
-type jsonSerde[T any] struct{ name string }
+type jsonSerde[T any] struct {
+	name    string
+	garbled error // why encoding/json would write wrong values, or nil
+}
 
 func (s jsonSerde[T]) Name() string { return s.name }
 
 func (s jsonSerde[T]) Append(dst []byte, v T) ([]byte, error) {
-	encoded, err := json.Marshal(v)
-	if err != nil {
+	encoded, err := json.Marshal(&v) // without the pointer, it would not call the methods of a big.Int
+	if err = cmp.Or(s.garbled, err); err != nil {
 		return dst, fmt.Errorf("serde: %s: %w", s.name, err)
 	}
 	return append(dst, encoded...), nil

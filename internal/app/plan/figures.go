@@ -16,4 +16,7 @@ type CacheFigures struct {
 type Cached interface {
 	// Caches calls f for each cache. Only the goroutine of the task calls it.
 	Caches(f func(CacheFigures))
+	// ReadBack makes the caches decode each value that they write, and continue with the result. A test then shows at once
+	// what a serde loses, which an app would show only after a restart.
+	ReadBack()
 }

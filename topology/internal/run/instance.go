@@ -88,6 +88,8 @@ type Instance struct {
 	policies map[int][]any
 	// Unflushed is the number of entries that changed since the last flush.
 	Unflushed int
+	// readBack is set by ReadBack.
+	readBack bool
 	// source and record are the source and the record that is being processed. record is nil
 	// during a flush or punctuation.
 	source int
@@ -179,6 +181,9 @@ func (i *Instance) Caches(tell func(plan.CacheFigures)) {
 		}
 	}
 }
+
+// ReadBack implements plan.Cached.
+func (i *Instance) ReadBack() { i.readBack = true }
 
 // InOrder runs steps until one fails.
 func InOrder(steps ...func() error) error {

@@ -80,8 +80,22 @@ func (r *Rows) Put(rowKey []byte, c AnyCell, timestamp int64) (size int, err err
 			return 0, err
 		}
 	}
+	if err := r.readBack(c, row[TimestampSize:]); err != nil {
+		return 0, err
+	}
 	r.Counted.Writes++
 	return len(row), r.Store.Put(rowKey, row, timestamp)
+}
+
+// readBack replaces the value of a cell by the result of decoding it, if plan.Cached.ReadBack was called.
+func (r *Rows) readBack(c AnyCell, encoded []byte) error {
+	if !r.I.readBack {
+		return nil
+	}
+	if err := r.Cells.decodeValue(c, encoded); err != nil {
+		return Wrap("the serde cannot decode what it has encoded", err)
+	}
+	return nil
 }
 
 // EachRow calls f for the rows of a store between two keys, until f fails. It names the operator in errors of the

@@ -81,6 +81,9 @@ func (v *versions) putVersion(e *Entry, raw []byte, value AnyCell, at int64) (la
 	if value != nil {
 		v.row[0] = valueVersion
 		row, err := v.Cells.appendValue(v.row, value)
+		if err == nil {
+			err = v.readBack(value, row[1:])
+		}
 		if err != nil {
 			return false, RecordError{Err: Wrap("value", err)}
 		}
@@ -204,7 +207,7 @@ func (v *versionedTable[K, V]) put(key K, value V, null bool, at int64) (stored 
 	if latest && null {
 		t.Cache.Remove(e, at)
 	} else if latest {
-		t.Set(e, value, at)
+		t.Set(e, t.spare.Value, at)
 	}
 	return err == nil, err
 }

@@ -1,0 +1,71 @@
+package streamtest_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/stream/streamtest"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// forgetful is a serde that loses its numbers.
+type forgetful struct{ serde.Serde[int64] }
+
+func (forgetful) Decode([]byte) (int64, error) { return 0, nil }
+
+func TestStatePassesItsSerde(t *testing.T) {
+	in, out := topology.NewTopic("in", serde.String, serde.Int64), topology.NewTopic("out", serde.String, serde.Int64)
+	add := func(sum, n int64) int64 { return sum + n }
+	lossy := serde.Serde[int64](forgetful{serde.Int64})
+	type numbers = *topology.Stream[string, int64]
+	inWindows := func(w topology.Windows, options ...topology.AggregateOption) func(numbers) numbers {
+		return func(s numbers) numbers {
+			sums := topology.Aggregate("sums", s.GroupByKey().Window(w), lossy, add, options...).Stream()
+			return topology.Map(sums, func(k topology.WindowedKey[string], n int64) (string, int64) { return k.Key, n })
+		}
+	}
+	for name, sum := range map[string]func(numbers) numbers{
+		"table":    func(s numbers) numbers { return topology.Aggregate("sums", s.GroupByKey(), lossy, add).Stream() },
+		"tumbling": inWindows(topology.Tumbling(time.Hour)),
+		"session":  inWindows(topology.Session(time.Hour), topology.Merger(add)),
+	} {
+		top := topology.New()
+		topology.To(sum(topology.From(top, in)), out)
+		d := streamtest.New(t, top)
+		for range 3 {
+			streamtest.NewInput(d, in).Send("k", 1, d.Now())
+		}
+		if results := streamtest.NewOutput(d, out).Read(); results[len(results)-1].Value > 1 {
+			t.Errorf("%s: the cache has hidden that the serde loses the sum", name)
+		}
+	}
+}
+
+func TestBuildRejectsStateThatJSONLoses(t *testing.T) {
+	type lost struct{ n int }
+	type values = *topology.Stream[string, lost]
+	lossy := serde.JSON[lost]()
+	for name, use := range map[string]func(values){
+		"aggregate": func(s values) {
+			topology.Aggregate("x", s.GroupByKey(), lossy, func(a, b lost) lost { return lost{a.n + b.n} })
+		},
+		"key":   func(s values) { topology.Count("y", topology.GroupBy("x", s, lossy, func(v lost) lost { return v })) },
+		"table": func(s values) { topology.ToTable("x", s) },
+		"topic": func(s values) { s.Repartition("x") },
+		"decide": func(s values) {
+			topology.Decide("x", s, lossy, topology.Decider[lost, lost, lost]{})
+		},
+	} {
+		top := topology.New()
+		use(topology.From(top, topology.NewTopic("in", serde.String, lossy)))
+		if _, err := top.Build(); !strings.Contains(fmt.Sprint(err), "lost.n is not exported") {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+	top := topology.New() // without state, nothing is decoded again
+	topology.To(topology.From(top, topology.NewTopic("in", serde.String, lossy)), topology.NewTopic("out", serde.String, lossy))
+	streamtest.New(t, top)
+}

@@ -1,0 +1,204 @@
+package serde
+
+import (
+	"bytes"
+	"cmp"
+	"encoding"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+)
+
+// Check returns an error if a serde is known to decode other values than it has encoded. It calls the method
+// Check() error of the serde, if there is one. Topology.Build checks every serde of a store or an internal topic in this
+// way, so a serde that wraps another one should pass the call on.
+func Check(serde interface{ Name() string }) error {
+	if s, ok := serde.(interface{ Check() error }); ok {
+		return s.Check()
+	}
+	return nil
+}
+
+func (s pointerSerde[T]) Check() error  { return Check(s.inner) }
+func (s namedSerde[T]) Check() error    { return Check(s.Serde) }
+func (s windowedSerde[K]) Check() error { return Check(s.inner) }
+func (s sessionSerde[K]) Check() error  { return Check(s.inner) }
+func (s jsonSerde[T]) Check() error     { return checkJSON(reflect.TypeFor[T]()).lost }
+
+// jsonCheck finds the parts of a type that do not survive encoding/json.
+type jsonCheck struct {
+	seen map[jsonPlace]bool
+	// lost describes the first such part. garbled describes the first one whose JSON is wrong for every reader.
+	lost, garbled error
+}
+
+// jsonPlace is a type in a value. encoding/json calls methods with a pointer receiver only if it can take the address, which
+// it cannot in the values of a map.
+type jsonPlace struct {
+	reflect.Type
+	addressable bool
+}
+
+func checkJSON(t reflect.Type) *jsonCheck {
+	c := &jsonCheck{seen: map[jsonPlace]bool{}}
+	c.value(t.String(), t, true)
+	return c
+}
+
+func (c *jsonCheck) lose(format string, arguments ...any) {
+	c.lost = cmp.Or(c.lost, fmt.Errorf(format, arguments...))
+}
+
+func implements[I any](t reflect.Type) bool { return t.Implements(reflect.TypeFor[I]()) }
+
+func marshals(t reflect.Type) bool {
+	return implements[json.Marshaler](t) || implements[encoding.TextMarshaler](t)
+}
+
+func unmarshals(t reflect.Type) bool {
+	return implements[json.Unmarshaler](t) || implements[encoding.TextUnmarshaler](t)
+}
+
+// value checks a type. path names its place for messages.
+func (c *jsonCheck) value(path string, t reflect.Type, addressable bool) {
+	if c.seen[jsonPlace{t, addressable}] {
+		return
+	}
+	c.seen[jsonPlace{t, addressable}] = true
+	if c.methods(path, t, addressable) {
+		return
+	}
+	switch t.Kind() {
+	case reflect.Pointer, reflect.Slice:
+		c.value(path, t.Elem(), true)
+	case reflect.Array:
+		c.value(path, t.Elem(), addressable)
+	case reflect.Map:
+		if !isJSONKey(t.Key()) {
+			c.lose("%s has keys of type %v, which JSON cannot store: use strings, integers, or a type with MarshalText and UnmarshalText", path, t.Key())
+		}
+		c.value(path, t.Elem(), false)
+	case reflect.Struct:
+		c.fields(path, t, addressable, map[string]string{}, map[reflect.Type]bool{})
+	case reflect.Interface:
+		if t.NumMethod() > 0 {
+			c.lose("%s is the interface %v, and JSON does not store which type it holds: use a struct with one field for each type", path, t)
+		}
+	case reflect.Chan, reflect.Func, reflect.Complex64, reflect.Complex128, reflect.UnsafePointer:
+		c.lose("%s is a %v, which JSON cannot store: change its type, or tag it with `json:\"-\"`", path, t)
+	}
+}
+
+func isJSONKey(t reflect.Type) bool {
+	zero := reflect.Zero(t)
+	writes, reads := implements[encoding.TextMarshaler](t), implements[encoding.TextUnmarshaler](reflect.PointerTo(t))
+	return t.Kind() == reflect.String || writes == reads && (writes || zero.CanInt() || zero.CanUint())
+}
+
+// methods checks the methods with which a type encodes and decodes itself, and reports whether it has both.
+func (c *jsonCheck) methods(path string, t reflect.Type, addressable bool) bool {
+	writes, reads := marshals(reflect.PointerTo(t)), unmarshals(reflect.PointerTo(t))
+	if writes && !addressable && !marshals(t) {
+		err := fmt.Errorf("%s has a %v in the values of a map, where encoding/json does not call its marshal method: store pointers in the map", path, t)
+		c.lost, c.garbled = cmp.Or(c.lost, err), cmp.Or(c.garbled, err)
+	}
+	if writes != reads {
+		if text, err := marshalZero(t); err == nil && unmarshalNew(t, text) != nil {
+			c.lose("%s is a %v, which cannot decode its own JSON %s: give it both a marshal and an unmarshal method", path, t, text)
+		}
+	}
+	if writes && t.Kind() == reflect.Struct {
+		c.promoted(path, t)
+	}
+	return writes && reads
+}
+
+// promoted finds a struct that inherits its marshal method from an embedded field, such as a time.Time. The method then
+// encodes that field alone.
+func (c *jsonCheck) promoted(path string, t reflect.Type) {
+	var stored []reflect.StructField
+	for f := range t.Fields() {
+		if !isLeftOut(f) {
+			stored = append(stored, f)
+		}
+	}
+	whole, err := marshalZero(t)
+	for _, f := range stored {
+		if len(stored) < 2 || err != nil || !f.Anonymous || !marshals(reflect.PointerTo(withoutPointer(f.Type))) {
+			continue
+		}
+		if part, err := marshalZero(withoutPointer(f.Type)); err == nil && bytes.Equal(part, whole) {
+			c.lose("%s embeds %v, whose marshal method leaves out the other fields: give the embedded field a name", path, f.Type)
+		}
+	}
+}
+
+// fields checks the fields of a struct and of those that it embeds. names has their paths by their names in JSON.
+func (c *jsonCheck) fields(path string, t reflect.Type, addressable bool, names map[string]string, embedded map[reflect.Type]bool) {
+	embedded[t] = true
+	defer delete(embedded, t)
+	for f := range t.Fields() {
+		tagged, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+		name, place, inner := cmp.Or(tagged, f.Name), path+"."+f.Name, withoutPointer(f.Type)
+		embeds, pointer := f.Anonymous && inner.Kind() == reflect.Struct, inner != f.Type
+		switch {
+		case isLeftOut(f):
+		case !f.IsExported() && implements[proto.Message](reflect.PointerTo(t)): // the caches of generated code
+		case !f.IsExported() && (!embeds || pointer):
+			c.lose("%s is not exported, so JSON leaves it out: export it, or tag it with `json:\"-\"` if it may be lost", place)
+		case embeds && tagged == "" && !embedded[inner]:
+			c.fields(place, inner, addressable || pointer, names, embedded)
+		case names[name] != "":
+			c.lose("%s and %s are both called %q in JSON, which stores at most one of them: rename one with a tag", names[name], place, name)
+		default:
+			names[name] = place
+			c.value(place, f.Type, addressable)
+		}
+	}
+}
+
+// isLeftOut reports whether a field has nothing that should be stored.
+func isLeftOut(f reflect.StructField) bool {
+	return f.Tag.Get("json") == "-" || f.Name == "_" || f.Type.Size() == 0
+}
+
+func withoutPointer(t reflect.Type) reflect.Type {
+	if t.Kind() == reflect.Pointer {
+		return t.Elem()
+	}
+	return t
+}
+
+var errPanicked = errors.New("a method of the type has panicked")
+
+// marshalZero returns the JSON of a zero value whose embedded pointers are set.
+func marshalZero(t reflect.Type) (text []byte, err error) {
+	defer func() {
+		if recover() != nil { // the methods of a type need not support its zero value
+			err = errPanicked
+		}
+	}()
+	v := reflect.New(t)
+	if t.Kind() == reflect.Struct {
+		for f, value := range v.Elem().Fields() {
+			if f.Anonymous && f.IsExported() && f.Type.Kind() == reflect.Pointer {
+				value.Set(reflect.New(f.Type.Elem()))
+			}
+		}
+	}
+	return json.Marshal(v.Interface())
+}
+
+// unmarshalNew returns an error if JSON has the wrong form for a type. It ignores the errors of the type's own methods, which
+// may refuse a zero value.
+func unmarshalNew(t reflect.Type, text []byte) error {
+	defer func() { _ = recover() }() // as in marshalZero
+	if err, ok := errors.AsType[*json.UnmarshalTypeError](json.Unmarshal(text, reflect.New(t).Interface())); ok {
+		return err
+	}
+	return nil
+}
