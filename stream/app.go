@@ -52,7 +52,7 @@ func New(compiled *plan.Plan, cfg Config) (*App, error) {
 	return &App{plan: withRedrives(p, cfg.AppID), cfg: cfg, monitor: m, formerTimeout: formerTimeout, watchInterval: watchInterval}, nil
 }
 
-// Run runs the App until ctx ends. Then it commits, leaves the group and returns nil. After an error, records that were
+// Run runs the App until ctx ends, or until it has drained with Config.Drain. Then it commits, leaves the group and returns nil. After an error, records that were
 // not committed are processed again at the next start.
 func (a *App) Run(ctx context.Context) error {
 	if !a.ran.CompareAndSwap(false, true) {
@@ -119,8 +119,16 @@ func (a *App) run(ctx context.Context) (err error) {
 		p.topics.Watch(ctx, a.watchInterval, a.cfg.InstanceID != "", p.member.Reassign)
 	})()
 
+	drained := make(chan struct{})
+	defer start(func(ctx context.Context) {
+		if a.cfg.Drain && p.topics.AwaitDrained(ctx) {
+			close(drained)
+		}
+	})()
+
 	select {
 	case <-ctx.Done():
+	case <-drained:
 	case err = <-a.monitor.Fatal():
 	}
 	a.monitor.SetState(Stopping)

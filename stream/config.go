@@ -171,10 +171,15 @@ type Config struct {
 	// in a join or another ordered operator. If they need more, the task reads the topic several times. Default: 64 MiB.
 	SortBytes int
 
-	// AcceptIncompatiblePlan starts the app even if its plan would misread data that an earlier plan
+	// AcceptIncompatiblePlan starts the app even if its plan would misread or lose data that an earlier plan
 	// left in the cluster. Otherwise Run fails with a [PlanError]. The app logs the differences. It never
 	// starts if an internal topic has the wrong number of partitions.
 	AcceptIncompatiblePlan bool
+
+	// Drain prepares the deploy of a topology that removes an operator in which records wait. The app reads no input, finishes the
+	// records in its repartition topics, asynchronous calls and sinks, and then Run returns nil. It does not wait for timers and
+	// windows. Stop all other processes of the app first.
+	Drain bool
 
 	// AcceptLostRecords lets the app continue after records of its internal topics were lost. Results
 	// may be wrong from then on. Otherwise Run fails with a [LostRecordsError]. It also skips batches

@@ -111,7 +111,7 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 func (a *App) newTopics(c *client.Client) *topics.Manager {
 	return topics.New(topics.Config{
 		App: a.cfg.AppID, Plan: a.plan, Client: c, Monitor: a.monitor,
-		Now: a.cfg.Clock.Now, ReplicationFactor: a.cfg.ReplicationFactor, AcceptIncompatiblePlan: a.cfg.AcceptIncompatiblePlan,
+		Now: a.cfg.Clock.Now, ReplicationFactor: a.cfg.ReplicationFactor, AcceptIncompatiblePlan: a.cfg.AcceptIncompatiblePlan, Drain: a.cfg.Drain,
 	})
 }
 

@@ -19,37 +19,23 @@ import (
 var ErrNoApp = errors.New("stream: there is no such app")
 
 // ResetOptions choose where an app begins after a [Reset]. By default, it begins at the start of its inputs.
+//
+// Time and Offset apply only to inputs that feed no state. The others are read from their start, because the reset deletes what
+// was computed from them: a table of customers would otherwise lack everyone who has not changed since Time.
 type ResetOptions struct {
 	// Time begins each partition at its first record with this or a later timestamp, or at its end.
 	Time time.Time
 	// Offset begins each partition at this offset, or at the nearest one that exists.
 	Offset int64
+	// Partial names inputs to which Time and Offset apply although they feed state. That state then lacks their earlier records.
+	Partial []string
 	// DryRun only returns the report.
 	DryRun bool
 }
 
-// ResetReport describes what a [Reset] does.
-type ResetReport struct {
-	App string `json:"app"`
-	// Inputs are the partitions that the app reads, in order.
-	Inputs []ResetInput `json:"inputs"`
-	// Deleted are the internal topics of the app, which have its state.
-	Deleted []string `json:"deleted"`
-	// Unwritten are the deleted topics of sinks whose targets may not have all records yet.
-	Unwritten []string `json:"unwritten,omitempty"`
-}
-
-// ResetInput is a partition that an app reads.
-type ResetInput struct {
-	Topic     string `json:"topic"`
-	Partition int32  `json:"partition"`
-	// From is the committed offset, -1 if there is none. To is the new one.
-	From int64 `json:"from"`
-	To   int64 `json:"to"`
-}
-
 // Reset deletes the state of a stopped app in all of its processes and sets the offsets at which it continues. Output topics keep
-// what the app has written. cfg needs AppID and the settings of the connection, but no topology.
+// what the app has written, and get results a second time: see [ResetReport.Warnings] of a dry run. cfg
+// needs AppID and the settings of the connection, but no topology.
 //
 // Repeat a Reset that has failed or was interrupted. The app does not start before that. State directories can stay: the app
 // ignores what they have of deleted topics.
@@ -132,7 +118,21 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 			}
 		}
 	}
-	targets, err := r.targets(ctx, partitions)
+	return r.chooseOffsets(ctx, partitions, topics, committed)
+}
+
+// chooseOffsets decides where the app begins in the partitions of its inputs, and reports the consequences.
+func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition, topics map[string]*client.Topic, committed map[client.Partition]client.Offset) error {
+	for _, name := range r.options.Partial {
+		if !slices.Contains(partitions, client.Partition{Topic: name}) {
+			return fmt.Errorf("topic %q cannot be read partially, because it is not an input of the app: check its name", name)
+		}
+	}
+	state, err := r.findState(ctx)
+	if err != nil {
+		return err
+	}
+	targets, err := r.targets(ctx, partitions, state)
 	if err != nil {
 		return err
 	}
@@ -142,34 +142,38 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 		if o, ok := committed[p]; ok {
 			from = o.Offset
 		}
-		r.report.Inputs = append(r.report.Inputs, ResetInput{Topic: p.Topic, Partition: p.Partition, From: from, To: targets[p]})
+		r.report.Inputs = append(r.report.Inputs, ResetInput{Topic: p.Topic, Partition: p.Partition, From: from, To: targets[p], Feeds: state[p.Topic]})
 		r.offsets[p] = client.Offset{Offset: targets[p], LeaderEpoch: -1, Metadata: plan.Note{StreamTime: -1, Topic: topics[p.Topic].ID}.String()}
 	}
-	return r.findUnwritten(ctx, topics, committed)
-}
-
-// findUnwritten reports the topics of sinks that have records after their committed positions.
-func (r *reset) findUnwritten(ctx context.Context, topics map[string]*client.Topic, committed map[client.Partition]client.Offset) error {
-	if r.manifest == nil {
-		return nil
-	}
-	for _, t := range slices.Concat(r.manifest.Repartitions, r.manifest.RetiredRepartitions) {
-		if t.Role != "sink" || topics[t.Topic] == nil {
-			continue
-		}
-		for i := range topics[t.Topic].Partitions {
-			p := client.Partition{Topic: t.Topic, Partition: int32(i)}
-			_, err := r.client.ReadToEnd(ctx, p, committed[p].Offset, func(*plan.Record) error { return errEnough })
-			if ctx.Err() != nil {
-				return ctx.Err()
-			}
-			if err != nil { // a damaged topic must not prevent the reset
-				r.report.Unwritten = append(r.report.Unwritten, t.Topic)
-				break
-			}
-		}
+	switch {
+	case !r.report.ReadsAgain():
+	case r.manifest == nil:
+		r.report.Outputs = []string{"all of its outputs"}
+	default:
+		r.report.Outputs = r.manifest.Outputs()
 	}
 	return nil
+}
+
+// findState returns the operators whose state each input feeds. It also reports the topics of sinks in which records wait.
+func (r *reset) findState(ctx context.Context) (map[string][]string, error) {
+	if r.manifest == nil {
+		return nil, nil
+	}
+	places := r.manifest.Places()
+	sinks := map[string]bool{}
+	for _, t := range slices.Concat(r.manifest.Repartitions, r.manifest.RetiredRepartitions) {
+		if sinks[t.Topic] = t.Role == "sink"; sinks[t.Topic] && slices.Contains(r.manifest.RetiredRepartitions, t) {
+			places = append(places, plan.Place{Topic: t.Topic})
+		}
+	}
+	waiting, err := plantopic.Waiting(ctx, r.client, r.cfg.AppID, places)
+	for _, p := range waiting {
+		if sinks[p.Topic] {
+			r.report.Unwritten = append(r.report.Unwritten, p.Topic)
+		}
+	}
+	return r.manifest.StateByInput(waiting), err
 }
 
 // checkStopped returns an error if the app has members.
@@ -193,8 +197,8 @@ func (r *reset) checkStopped(ctx context.Context) error {
 		client.ErrGroupNotEmpty, strings.Join(members, ", "))
 }
 
-// targets returns the offsets at which the app begins.
-func (r *reset) targets(ctx context.Context, partitions []client.Partition) (map[client.Partition]int64, error) {
+// targets returns the offsets at which the app begins. state is the result of findState.
+func (r *reset) targets(ctx context.Context, partitions []client.Partition, state map[string][]string) (map[client.Partition]int64, error) {
 	if len(partitions) == 0 {
 		return nil, nil
 	}
@@ -218,6 +222,9 @@ func (r *reset) targets(ctx context.Context, partitions []client.Partition) (map
 			if to = at[p]; to < 0 { // no record is that late
 				to = ends[p]
 			}
+		}
+		if len(state[p.Topic]) > 0 && !slices.Contains(r.options.Partial, p.Topic) {
+			to = 0
 		}
 		at[p] = min(max(to, starts[p]), ends[p])
 	}

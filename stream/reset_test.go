@@ -21,7 +21,7 @@ func TestReset(t *testing.T) {
 	in, out := c.topic("lines", 1), c.topic("counts", 1)
 	p := wordCount(t, in, out)
 	cfg := stream.Config{AppID: c.prefix + "app", Bootstrap: []string{c.addr}}
-	end := stream.ResetOptions{Offset: 1 << 60}
+	end := stream.ResetOptions{Offset: 1 << 60, Partial: []string{in}}
 	onDisk := func(dir string) func(*stream.Config) {
 		return func(cfg *stream.Config) { cfg.StateDir = dir }
 	}
@@ -44,7 +44,7 @@ func TestReset(t *testing.T) {
 		}
 		app.stopped()
 
-		planned, err := stream.Reset(t.Context(), cfg, stream.ResetOptions{Offset: 1 << 60, DryRun: true})
+		planned, err := stream.Reset(t.Context(), cfg, stream.ResetOptions{Offset: 1 << 60, Partial: []string{in}, DryRun: true})
 		if err != nil || len(planned.Inputs) != 1 || planned.Inputs[0].To != planned.Inputs[0].From || len(planned.Deleted) != deleted {
 			t.Fatalf("planned %+v, %v", planned, err)
 		}
@@ -80,7 +80,7 @@ func TestReset(t *testing.T) {
 	for _, test := range []struct {
 		options stream.ResetOptions
 		from    int64
-	}{{stream.ResetOptions{}, 0}, {stream.ResetOptions{Time: time.UnixMilli(40)}, 40}} {
+	}{{stream.ResetOptions{}, 0}, {stream.ResetOptions{Time: time.UnixMilli(40), Partial: []string{in}}, 40}} {
 		report, err := stream.Reset(t.Context(), cfg, test.options)
 		if err != nil || len(report.Inputs) != 1 || report.Inputs[0].To != test.from {
 			t.Fatalf("%+v: %+v, %v", test.options, report, err)

@@ -24,6 +24,7 @@ type options struct {
 	queryListen, queryAdvertise       string
 	query                             status.Credentials
 	reset, createTopics, untilEnd     bool
+	yes, drain                        bool
 
 	given map[string]bool // the flags of the command line
 	batch bool            // the input ends, and the program with it
@@ -50,6 +51,8 @@ func (p *Program) parse() (*options, error) {
 	f.StringVar(&o.consoleExclude, "console-exclude-topics", "", "keep the topics that match `PATTERN,...` out of the web console")
 	f.BoolVar(&o.createTopics, "create-topics", true, "create missing topics; with --create-topics=false the program shows the commands that create them, and ends")
 	f.BoolVar(&o.reset, "reset", false, "delete the state of the program first, and process all input again")
+	f.BoolVar(&o.yes, "yes", false, "do not ask before --reset on a terminal")
+	f.BoolVar(&o.drain, "drain", false, "read no input, finish the records that wait in the app, and end; a topology that removes their operators can then start")
 	f.BoolVar(&o.untilEnd, "until-end", false, "process what is in the topics now, emit the windows that are still open, wait for the sinks, and end")
 	f.BoolFunc("plan", "compare the topology with the one that ran last, and end with status 2 if the program could not use its state; "+
 		"--plan=json writes JSON, and --plan=export writes the plan for leat topology", func(value string) error {
@@ -78,6 +81,9 @@ func (p *Program) parse() (*options, error) {
 	loads := slices.ContainsFunc(p.parts, func(part Part) bool { return part.file != nil && *part.file != "" })
 	if o.untilEnd && reads {
 		return nil, errors.New("the program reads its standard input and ends with it: leave out --until-end")
+	}
+	if o.drain && (o.reset || o.untilEnd) {
+		return nil, errors.New("--drain reads no input: leave out --reset and --until-end")
 	}
 	o.batch = reads && !isTerminal(p.Stdin) || !reads && loads
 	o.untilEnd = o.untilEnd || !reads && loads

@@ -213,22 +213,28 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 	if err := r.prepareTopics(ctx, o.createTopics && (o.plan == "" || c.broker != nil)); err != nil {
 		return err
 	}
-	if o.plan != "" {
-		return showPlan(ctx, o.plan, built, r.Config, p.Stdout)
-	}
 	if c.broker != nil {
 		// The session of the last run may not have ended yet. Its member would keep out another topology, and prevent a reset.
 		if err := r.client.RemoveInstance(ctx, r.Config.AppID, r.Config.InstanceID, "the program starts again"); err != nil {
 			return err
 		}
 	}
-	if o.reset {
-		if err := r.reset(ctx); err != nil {
-			return err
-		}
+	if o.plan != "" {
+		return showPlan(ctx, o.plan, built, r.Config, p.Stdout)
 	}
+	r.Config.Drain = r.Config.Drain || o.drain
 	if r.App, err = stream.New(built, r.Config); err != nil {
 		return err
+	}
+	return p.runParts(ctx, o, r, c)
+}
+
+// prepare starts the parts and resets the app. A reset cannot be undone, so it is the last step that can fail.
+func (p *Program) prepare(ctx context.Context, o *options, r *Running) error {
+	if o.reset {
+		if err := r.prepareReset(ctx, o.yes); err != nil {
+			return err
+		}
 	}
 	for _, part := range p.parts {
 		if part.start != nil {
@@ -237,7 +243,10 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 			}
 		}
 	}
-	return p.runParts(ctx, o, r, c)
+	if o.reset {
+		return r.reset(ctx)
+	}
+	return nil
 }
 
 // runParts runs the app, the servers and the parts until the program ends.
@@ -249,6 +258,18 @@ func (p *Program) runParts(ctx context.Context, o *options, r *Running, c *clust
 	defer stopConsole()
 	w, err := o.serve(r, c)
 	if err != nil {
+		return err
+	}
+	defer w.close()
+	if r.Config.Drain { // without the parts, which would only add input
+		draining, drained := context.WithCancel(ctx)
+		var serving errgroup.Group
+		serving.Go(func() error { return w.run(draining) })
+		err := r.App.Run(ctx)
+		drained()
+		return errors.Join(err, serving.Wait())
+	}
+	if err := p.prepare(ctx, o, r); err != nil {
 		return err
 	}
 	running, runCtx := errgroup.WithContext(ctx)
@@ -272,23 +293,6 @@ func (p *Program) runParts(ctx context.Context, o *options, r *Running, c *clust
 			}
 		}
 	}
-	return nil
-}
-
-// reset makes the app forget its state and process its input again.
-func (r *Running) reset(ctx context.Context) error {
-	report, err := stream.Reset(ctx, r.Config, stream.ResetOptions{})
-	if errors.Is(err, stream.ErrNoApp) {
-		r.log.Info().Msg("there is no state to reset")
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	if len(report.Unwritten) > 0 {
-		r.log.Warn().Strs("topics", report.Unwritten).Msg("the reset has deleted records that may not have reached the targets of their sinks")
-	}
-	r.log.Info().Strs("deleted", report.Deleted).Msg("reset: the state is deleted, and all input is processed again")
 	return nil
 }
 

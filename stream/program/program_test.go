@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -245,5 +247,30 @@ func TestFailures(t *testing.T) {
 		if _, err := run(t, "", countWords(), arguments); err == nil {
 			t.Errorf("%q: no error", arguments)
 		}
+	}
+}
+
+func TestResetComesLast(t *testing.T) {
+	t.Parallel()
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+	dir := "--data-dir=" + t.TempDir()
+	if _, err := run(t, "a", countWords(), []string{dir}); err != nil {
+		t.Fatal(err)
+	}
+	for _, option := range []string{"--http=", "--query-listen="} {
+		if _, err := run(t, "", countWords(), []string{dir, "--reset", option + taken.Addr().String()}); !errors.Is(err, syscall.EADDRINUSE) {
+			t.Errorf("%s with a port that is in use: %v", option, err)
+		}
+	}
+	if out, err := run(t, "ignored", countWords(), []string{dir, "--drain"}); out != "" || err != nil {
+		t.Errorf("--drain printed %q, %v", out, err)
+	}
+	// After a reset, the program would print the count of a again.
+	if out, err := run(t, "b", countWords(), []string{dir}); out != "b 1\n" || err != nil {
+		t.Errorf("the next run printed %q, %v", out, err)
 	}
 }

@@ -47,6 +47,13 @@ func (o *options) serve(r *Running, c *cluster) (*web, error) {
 	return w, nil
 }
 
+// close closes the port, also if run was not called.
+func (w *web) close() {
+	if w.listener != nil {
+		_ = w.listener.Close() // run may have closed it
+	}
+}
+
 // run serves until ctx ends, which also ends open requests.
 func (w *web) run(ctx context.Context) error {
 	if w.listener == nil {

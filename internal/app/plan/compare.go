@@ -262,7 +262,7 @@ func (c *comparison) repartitions() {
 				rename = "give it its former name"
 			}
 			c.add(Orphaned, was.Operator, was.Topic,
-				was.internalName()+" is not used any more, and the app does not process the records that are left in it",
+				was.internalName()+" is not used any more",
 				"if the operator was renamed, "+rename+"; otherwise delete the topic when no earlier program needs it")
 		}
 	}

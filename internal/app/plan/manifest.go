@@ -187,8 +187,11 @@ const repartitionSuffix = ".repartition"
 
 func (m *Manifest) addOperators(s *SubTopology) {
 	for _, o := range s.Operators {
-		if slices.ContainsFunc(m.Operators, func(other ManifestOperator) bool { return other.Name == o.Name }) {
-			continue // a repartition belongs to the two sub-topologies that write and read it
+		if known := find(m.Operators, o.Name); known != nil { // a repartition belongs to the two sub-topologies that write and read it
+			if len(o.Inputs) > 0 {
+				known.Inputs = o.Inputs
+			}
+			continue
 		}
 		m.Operators = append(m.Operators, ManifestOperator{
 			Name: o.Name, Kind: o.Kind, Inputs: o.Inputs, Topic: o.Topic, Store: o.Store, Formerly: o.Formerly,

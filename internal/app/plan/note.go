@@ -20,15 +20,18 @@ type Note struct {
 	// Calling is the wall time since which the oldest record before the offset waits for an asynchronous
 	// call, or since which the task has worked off timers that are due. It is 0 if neither is the case.
 	Calling int64
+	// Holding names the stores of the task in which something waits, see [HoldingText].
+	Holding string
 	// Input is how far event time has got in the partition, as the task encodes it. It has no colon.
 	Input string
 }
 
 // As text, a note is "leat2:<stream time>:<number of the commit>:<topic id, base64url>". The id is
-// missing on brokers without topic ids. ":calling=<time>" and ":input=<text>" can follow.
+// missing on brokers without topic ids. ":calling=<time>", ":holding=<text>" and ":input=<text>" can follow.
 const (
 	notePrefix  = "leat2:"
 	callingNote = ":calling="
+	holdingNote = ":holding="
 	inputNote   = ":input="
 )
 
@@ -41,6 +44,9 @@ func (n Note) String() string {
 	text := fmt.Sprintf("%s%d:%d:%s", notePrefix, n.StreamTime, n.Commits, id)
 	if n.Calling != 0 {
 		text += callingNote + strconv.FormatInt(n.Calling, 10)
+	}
+	if n.Holding != "" {
+		text += holdingNote + n.Holding
 	}
 	if n.Input != "" {
 		text += inputNote + n.Input
@@ -57,6 +63,7 @@ func ParseNote(s string) Note {
 	}
 	var n Note
 	s, n.Input, _ = strings.Cut(s, inputNote)
+	s, n.Holding, _ = strings.Cut(s, holdingNote)
 	s, calling, _ := strings.Cut(s[len(notePrefix):], callingNote)
 	n.Calling, _ = strconv.ParseInt(calling, 10, 64)
 	fields := strings.Split(s, ":")

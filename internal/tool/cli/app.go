@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,18 +23,22 @@ func (c *connection) app(id string) stream.Config {
 
 func appReset(c *connection) *cobra.Command {
 	var (
-		to     string
-		dryRun bool
+		to          string
+		partial     []string
+		dryRun, yes bool
 	)
 	cmd := &cobra.Command{
 		Use:   "reset APP",
 		Short: "Restart a stopped app with empty state",
 		Long: `Restart a stopped app with empty state. The app reads its inputs again from --to, and its state
 is deleted in all of its processes. Records that it has written to its output topics stay there, so
-output can appear twice.
+output can appear twice. The command names these outputs and asks before it changes anything.
 
 --to is start, an offset, a time (2026-01-31T15:04:05Z, or a date) or a time ago (1h30m). A time stands
 for the first record at or after it, or the end if there is none.
+
+An input that feeds state, such as a table or a count, is read from its start whatever --to says, so that
+the state is complete again. Name it with --partial if the state may lack the records before --to.
 
 If a reset was interrupted, run the command again. The app does not start before the reset is complete.`,
 		Example: "  leat app reset orders --dry-run\n  leat app reset orders --to 2026-01-31",
@@ -43,19 +48,50 @@ If a reset was interrupted, run the command again. The app does not start before
 			if err != nil {
 				return err
 			}
-			options.DryRun = dryRun
-			return c.run(cmd, func(ctx context.Context, s *session) error {
-				report, err := stream.Reset(ctx, s.app(args[0]), options)
-				if err != nil {
-					return err
-				}
-				return s.print(report, func(w io.Writer) { printReset(w, report, options.DryRun) })
-			})
+			options.DryRun, options.Partial = dryRun, partial
+			return c.run(cmd, func(ctx context.Context, s *session) error { return s.resetApp(ctx, args[0], options, yes) })
 		},
 	}
 	cmd.Flags().StringVar(&to, "to", "start", "where to read the inputs from: start, offset, time, or time ago")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would change")
+	cmd.Flags().StringSliceVar(&partial, "partial", nil, "apply --to to this input `TOPIC` although it feeds state")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask, even if results are written again or state stays incomplete")
 	return cmd
+}
+
+// resetApp resets an app. If that has consequences, it shows them and asks first.
+func (s *session) resetApp(ctx context.Context, app string, options stream.ResetOptions, yes bool) error {
+	if !options.DryRun && !yes {
+		dry := options
+		dry.DryRun = true
+		report, err := stream.Reset(ctx, s.app(app), dry)
+		if err != nil {
+			return err
+		}
+		if out := s.cmd.ErrOrStderr(); len(report.Warnings()) > 0 {
+			printResetNotes(out, report)
+			if !confirm(s.cmd.InOrStdin(), out, "Reset the app?") {
+				return fmt.Errorf("nothing was changed, because %s: use --yes to reset the app anyway", report.Warnings()[0])
+			}
+		}
+	}
+	report, err := stream.Reset(ctx, s.app(app), options)
+	if err != nil {
+		return err
+	}
+	return s.print(report, func(w io.Writer) { printReset(w, report, options.DryRun) })
+}
+
+// printResetNotes prints why inputs are read from their start, and the warnings of a reset.
+func printResetNotes(w io.Writer, report *stream.ResetReport) {
+	for _, in := range report.Inputs {
+		if in.Partition == 0 && len(in.Feeds) > 0 {
+			fmt.Fprintf(w, "note: topic %s feeds the state of %s, so --to applies to it only with --partial\n", in.Topic, strings.Join(in.Feeds, ", "))
+		}
+	}
+	for _, warning := range report.Warnings() {
+		fmt.Fprintln(w, "warning:", warning)
+	}
 }
 
 // resetOptions reads the value of --to.
@@ -87,10 +123,9 @@ func printReset(w io.Writer, report *stream.ResetReport, dryRun bool) {
 	for _, name := range report.Deleted {
 		row(w, name)
 	}
-	for _, name := range report.Unwritten {
-		fmt.Fprintf(w, "\nwarning: the reset deletes records in %s that may not have reached the target of the sink\n", name)
-	}
-	fmt.Fprintln(w, "\n"+result)
+	fmt.Fprintln(w)
+	printResetNotes(w, report)
+	fmt.Fprintln(w, result)
 }
 
 // refuseState returns an error if one of the groups belongs to a stream app that has state. Without

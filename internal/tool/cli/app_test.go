@@ -18,7 +18,8 @@ func (l *leat) runApp(id, in string) (stop func()) {
 	l.t.Helper()
 	top := topology.New()
 	byWord := topology.GroupBy("by-word", topology.From(top, topology.NewTopic(in, serde.String, serde.String)), serde.String, func(v string) string { return v })
-	topology.Count("words", byWord)
+	topology.To(topology.Count("words", byWord).Stream(), topology.NewTopic(in+"-counts", serde.String, serde.Int64))
+	l.run("", "topic", "create", in+"-counts", "--replication-factor", "1")
 	p, err := top.Build()
 	if err != nil {
 		l.t.Fatal(err)
@@ -116,7 +117,11 @@ func TestApp(t *testing.T) {
 	if lag := l.describeApp(id).Lag; lag != 0 {
 		t.Errorf("lag %d after a dry run", lag)
 	}
-	done := l.run("", "app", "reset", id)
+	l.refused("to topic "+in+"-counts: use --yes", "app", "reset", id)
+	l.refused("will write results again", "app", "reset", id, "--to", "100") // the count needs all records
+	l.refused("state of words will lack the first records", "app", "reset", id, "--to", "100", "--partial", in)
+	l.refused("not an input", "app", "reset", id, "--partial", "other", "--yes")
+	done := l.run("", "app", "reset", id, "--yes")
 	if !strings.Contains(done, "is reset") {
 		t.Errorf("reset says\n%s", done)
 	}

@@ -88,7 +88,10 @@ func (s *session) plan(ctx context.Context, app string, program *plan.Manifest) 
 		}
 		return s.print(running, func(w io.Writer) { fmt.Fprint(w, running) })
 	}
-	compared := plan.NewComparison(running, program)
+	compared, err := plantopic.Compare(ctx, s.Client, running, program)
+	if err != nil {
+		return err
+	}
 	err = s.print(compared, func(w io.Writer) { fmt.Fprint(w, compared) })
 	if err == nil && compared.Class == plan.Incompatible {
 		err = &IncompatiblePlanError{app}

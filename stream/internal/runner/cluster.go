@@ -33,6 +33,9 @@ func (c *cluster) FetchChangelog(p client.Partition, topic [16]byte, from int64)
 }
 
 func (c *cluster) FetchSource(s plan.Source, p client.Partition, topic [16]byte, from int64) worker.Feed {
+	if !c.cfg.Topics.Fetches(p.Topic) {
+		return emptyFeed{}
+	}
 	reset := client.ResetNearest // the retention of an input topic may delete records before the app reads them
 	if c.cfg.Topics.Internal(p.Topic) && !c.cfg.Worker.AcceptLostRecords {
 		reset = client.ResetFail
@@ -43,6 +46,12 @@ func (c *cluster) FetchSource(s plan.Source, p client.Partition, topic [16]byte,
 	}
 	return f
 }
+
+// emptyFeed replaces an input while the app drains.
+type emptyFeed struct{}
+
+func (emptyFeed) Next() (*worker.Chunk, error) { return nil, nil }
+func (emptyFeed) Close()                       {}
 
 // sourceFeed explains lost records, and shows the keys to their watch.
 type sourceFeed struct {

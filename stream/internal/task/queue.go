@@ -19,6 +19,7 @@ type queue struct {
 	begin      int64         // offset for Rewind: the committed one, or that of Begin
 	caughtUp   bool          // all records of the partition were added
 	calling    int64         // Calling of the committed note
+	holding    string        // Holding of the committed note
 	emptySince int64         // wall time at which the queue became empty
 	noted      string        // Input of the committed note
 
@@ -120,12 +121,12 @@ type Offset struct {
 // none, for example after a timer, it appends the first one, because the commit needs a note.
 func (t *Task) Offsets(dst []Offset) []Offset {
 	add := func(q *queue) {
-		note := plan.Note{StreamTime: t.streamTime, Commits: t.commits + 1, Topic: q.topicID, Calling: t.calling, Input: q.note()}
+		note := plan.Note{StreamTime: t.streamTime, Commits: t.commits + 1, Topic: q.topicID, Calling: t.calling, Holding: t.holding, Input: q.note()}
 		dst = append(dst, Offset{Topic: q.topic, Offset: q.position(), LeaderEpoch: q.epoch, Note: note.String()})
 	}
 	before := len(dst)
 	for i := range t.queues {
-		if q := &t.queues[i]; q.reads && q.position() >= 0 && (q.position() != q.committed || q.calling != t.calling || q.noted != q.note()) {
+		if q := &t.queues[i]; q.reads && q.position() >= 0 && (q.position() != q.committed || q.calling != t.calling || q.holding != t.holding || q.noted != q.note()) {
 			add(q)
 		}
 	}

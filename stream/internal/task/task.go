@@ -19,6 +19,7 @@
 package task
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -117,10 +118,11 @@ type Task struct {
 	last       Record // last processed record; its offset is -1 before the first one
 	// flushLimit is the maximum number of results that wait for a flush, or 0.
 	flushLimit int
-	wake       int64 // see WakesAt
-	blocked    int   // number of operators that accept no input
-	calls      int   // number of calls that have started and not finished
-	calling    int64 // Note.Calling at the last flush
+	wake       int64  // see WakesAt
+	blocked    int    // number of operators that accept no input
+	calls      int    // number of calls that have started and not finished
+	calling    int64  // Note.Calling at the last flush
+	holding    string // Note.Holding at the last flush
 	merge
 }
 
@@ -188,7 +190,7 @@ func (t *Task) Begin(source int, offset int64, committed bool, note string) {
 	}
 	n := plan.ParseNote(note)
 	q.calling, t.dirty = n.Calling, t.dirty || n.Calling != 0 // a changed topology may have no calls that clear the note
-	q.noted = n.Input
+	q.noted, q.holding, t.holding = n.Input, n.Holding, cmp.Or(t.holding, n.Holding)
 	q.restore(t.cfg.SortBytes)
 	t.streamTime, t.commits = max(t.streamTime, n.StreamTime), max(t.commits, n.Commits)
 	t.settled = t.streamTime
@@ -314,6 +316,13 @@ func (t *Task) Prepare() (err error) {
 	if err := t.processor.Flush(); err != nil {
 		return t.wrap(err)
 	}
+	if holder, ok := t.processor.(plan.Holder); ok {
+		stores, err := holder.Holding()
+		if err != nil {
+			return t.wrap(err)
+		}
+		t.holding = plan.HoldingText(stores)
+	}
 	return t.announce()
 }
 
@@ -328,7 +337,7 @@ func (t *Task) Committed() error {
 	for i := range t.queues {
 		q := &t.queues[i]
 		q.committed = q.position()
-		q.begin, q.calling, q.noted = q.committed, t.calling, q.note()
+		q.begin, q.calling, q.holding, q.noted = q.committed, t.calling, t.holding, q.note()
 	}
 	t.settled = t.streamTime
 	t.again = 0

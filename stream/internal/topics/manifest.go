@@ -12,14 +12,14 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// PlanError is the error of App.Run if the plan would misread what earlier plans of the app have left
+// PlanError is the error of App.Run if the plan would misread or lose what earlier plans of the app have left
 // in the cluster. Its text names each difference and what to do about it.
 type PlanError struct{ differences []plan.Difference }
 
 // Error implements error. Incompatible differences come first.
 func (e *PlanError) Error() string {
 	var b strings.Builder
-	b.WriteString("the topology would misread what the app has left in the cluster, so the start is refused. " +
+	b.WriteString("the topology would misread or lose what the app has left in the cluster, so the start is refused. " +
 		"Follow the advice below, or set Config.AcceptIncompatiblePlan to start anyway:")
 	for _, incompatible := range []bool{true, false} {
 		for _, d := range e.differences {
@@ -37,7 +37,16 @@ func (m *Manager) Compare(ctx context.Context) (*plan.Comparison, error) {
 		return nil, err
 	}
 	running, err := plantopic.ReadManifest(ctx, m.client, m.app)
-	return plan.NewComparison(running, m.Manifest()), err
+	if err != nil {
+		return nil, err
+	}
+	return plantopic.Compare(ctx, m.client, running, m.Manifest())
+}
+
+// Check returns an error if the topics that the plan reads and writes do not fit it. It changes nothing.
+func (m *Manager) Check(ctx context.Context) error {
+	_, err := m.layOut(ctx)
+	return err
 }
 
 // Manifest describes the durable state of the app.
@@ -136,6 +145,9 @@ func (m *Manager) judge(ctx context.Context, found [][]byte) ([]byte, error) {
 		}
 		old.Forget(exists)
 		differences = plan.Compare(old, mine)
+	}
+	if err := plantopic.FindLosses(ctx, m.client, old, differences); err != nil {
+		return nil, err
 	}
 	for _, d := range differences {
 		log := m.log.Info()

@@ -64,7 +64,11 @@ func (m *Manager) MeasureProgress(ctx context.Context, limits watermark.Limits, 
 func (m *Manager) track(ctx context.Context, tracker *watermark.Tracker, p *progress, changed func()) {
 	for pause.For(ctx, hurriedInterval) {
 		if look, err := m.look(ctx, tracker.Topics()); err == nil {
-			p.latest.Store(new(tracker.Observe(look)))
+			progress := tracker.Observe(look)
+			if m.cfg.Drain {
+				progress = withoutIdleness(progress)
+			}
+			p.latest.Store(&progress)
 			changed()
 		} else if tracker.Fail(); ctx.Err() == nil {
 			m.monitor.Seldom("progress", func(int) {
@@ -99,6 +103,9 @@ func (m *Manager) look(ctx context.Context, topics []string) (*watermark.Look, e
 		return nil, err
 	}
 	for _, p := range partitions {
+		if !m.Fetches(p.Topic) { // see withoutIdleness
+			ends[p] = committed[p].Offset
+		}
 		look.Add(p.Topic, committed[p].Offset, committed[p].Metadata, ends[p])
 	}
 	look.Ended = m.cfg.Now().UnixMilli()

@@ -30,9 +30,9 @@ type Config struct {
 	Client  *client.Client
 	Monitor *monitor.Monitor
 	// These are those of stream.Config.
-	Now                    func() time.Time
-	ReplicationFactor      int16
-	AcceptIncompatiblePlan bool
+	Now                           func() time.Time
+	ReplicationFactor             int16
+	AcceptIncompatiblePlan, Drain bool
 }
 
 // Manager knows the topics of an app. After Prepare it is safe for concurrent use.

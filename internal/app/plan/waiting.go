@@ -1,0 +1,144 @@
+package plan
+
+import (
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"strings"
+)
+
+// An app commits the offset of a record as soon as the record is safe in an internal topic or a store. Its results come later. If a
+// new plan drops that topic or store, nothing reads the record again. So a deploy and a reset first look for such records.
+
+// Holder is a [Processor] in whose stores records can wait.
+type Holder interface {
+	// Holding returns the names of the stores with records, timers or windows whose results are still to come. It follows a flush.
+	Holding() ([]string, error)
+}
+
+// HoldingText returns [Note.Holding] for the names of stores. It has a checksum of each, because a note must be short.
+func HoldingText(stores []string) string {
+	sums := make([]string, len(stores))
+	for i, name := range stores {
+		sums[i] = fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(name)))
+	}
+	return strings.Join(sums, ",")
+}
+
+// Holds reports whether something waited in a store at the commit of the note.
+func (n Note) Holds(store string) bool {
+	return strings.Contains(n.Holding, HoldingText([]string{store}))
+}
+
+// Place is an internal topic or a store in which records can wait.
+type Place struct {
+	Operator string
+	// Topic is the internal topic, or the changelog of the store.
+	Topic string
+	// Store is nil for a topic.
+	Store *ManifestStore
+}
+
+// String returns a description such as `store "calls"`.
+func (p Place) String() string {
+	if p.Store != nil {
+		return fmt.Sprintf("store %q", p.Store.Name)
+	}
+	return "topic " + p.Topic
+}
+
+// Drains reports whether the place becomes empty without further input and without waiting for a time.
+func (p Place) Drains() bool { return p.Store == nil || p.Store.OperatorKind == asyncKind }
+
+const asyncKind = "map-values-async"
+
+// isQueue reports whether the store has only records that wait, and nothing that was computed from earlier ones.
+func (s *ManifestStore) isQueue() bool {
+	return slices.Contains([]string{asyncKind, "join-table-within", "delay"}, s.OperatorKind)
+}
+
+// Places returns the places of the plan in which records can wait.
+func (m *Manifest) Places() (places []Place) {
+	for _, t := range m.Repartitions {
+		places = append(places, Place{Operator: t.Operator, Topic: t.Topic})
+	}
+	for i := range m.Stores {
+		s := &m.Stores[i]
+		if s.isQueue() || s.OperatorKind == "timers" || s.OperatorKind == "suppress" || s.Windows != nil && s.Windows.OnClose {
+			places = append(places, Place{s.Operator, s.Changelog, s})
+		}
+	}
+	return places
+}
+
+// Abandons reports whether the new plan does not continue with the contents of a place.
+func (d Difference) Abandons(p Place) bool {
+	return (d.Class == Orphaned || d.Class == Incompatible) && slices.Contains(d.Topics, p.Topic)
+}
+
+// Loses turns a difference that abandons a place into a refusal. why says that records wait there, or may do so soon.
+func (d *Difference) Loses(p Place, why string) {
+	do := "stop the app, and run the former program with --drain (Config.Drain) until it ends"
+	if !p.Drains() {
+		do = "they wait for a time, so first deploy a program that keeps the operator but passes it no new records"
+	}
+	if d.Class == Orphaned && p.Store != nil {
+		do = fmt.Sprintf("if the operator was renamed, give it Formerly(%q); otherwise %s", p.Store.Name, do)
+	} else if d.Class == Orphaned {
+		do = "if the operator was renamed, keep the name of its topic (see Formerly); otherwise " + do
+	}
+	if d.Class == Incompatible {
+		do += "; then " + d.Do
+	} else {
+		do += "; to lose their results instead, set Config.AcceptIncompatiblePlan"
+	}
+	d.Class, d.What, d.Do = Incompatible, d.What+", but "+why, do
+}
+
+// StateByInput returns, for each input topic, the operators whose state is computed from it. Records that wait in a queue or an
+// internal topic count as state only if their place is among waiting.
+func (m *Manifest) StateByInput(waiting []Place) map[string][]string {
+	state := map[string][]string{}
+	for _, o := range m.Operators {
+		if !m.keepsState(o) && !slices.ContainsFunc(waiting, func(p Place) bool { return p.Operator == o.Name }) {
+			continue
+		}
+		seen := map[string]bool{}
+		for next := []string{o.Name}; len(next) > 0; next = next[1:] {
+			if from := find(m.Operators, next[0]); from != nil && !seen[from.Name] {
+				seen[from.Name], next = true, append(next, from.Inputs...)
+				if from.Kind == "from" {
+					state[from.Topic] = append(state[from.Topic], o.Name)
+				}
+			}
+		}
+	}
+	return state
+}
+
+// keepsState reports whether an operator writes a store that is not a queue. The stores of a processor are operators without
+// inputs, which it has among its own inputs.
+func (m *Manifest) keepsState(o ManifestOperator) bool {
+	if s := find(m.Stores, o.Store); s != nil {
+		return !s.isQueue()
+	}
+	return slices.ContainsFunc(o.Inputs, func(name string) bool {
+		input := find(m.Operators, name)
+		return input != nil && input.Store != "" && len(input.Inputs) == 0
+	})
+}
+
+// Outputs describes what the app writes for others, such as "topic totals" and "sink orders".
+func (m *Manifest) Outputs() (outputs []string) {
+	for _, t := range m.Topics {
+		if t.Role == "sink" {
+			outputs = append(outputs, "topic "+t.Topic)
+		}
+	}
+	for _, t := range m.Repartitions {
+		if t.Role == "sink" {
+			outputs = append(outputs, "sink "+t.Operator)
+		}
+	}
+	return outputs
+}

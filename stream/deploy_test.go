@@ -1,0 +1,235 @@
+package stream_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+	"github.com/leatlog/leat/topology/sink"
+	"github.com/leatlog/leat/topology/sink/sinktest"
+)
+
+type texts = *topology.Stream[string, string]
+
+func textTopic(name string) topology.Topic[string, string] {
+	return topology.NewTopic(name, serde.String, serde.String)
+}
+
+// planOf builds a topology whose operators are added by a function.
+func planOf(t *testing.T, add func(from func(topic string) texts)) *plan.Plan {
+	t.Helper()
+	top := topology.New()
+	add(func(topic string) texts { return topology.From(top, textTopic(topic)) })
+	p, err := top.Build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+func (c *cluster) appConfig() stream.Config {
+	return stream.Config{AppID: c.prefix + "app", Bootstrap: []string{c.addr}}
+}
+
+// keyed returns records with the keys and timestamps from, from+1 and so on.
+func keyed(from, n int) (records []plan.Record) {
+	for i := from; i < from+n; i++ {
+		records = append(records, plan.Record{Timestamp: int64(i), Key: fmt.Append(nil, i), Value: []byte("v")})
+	}
+	return records
+}
+
+func (c *cluster) committedOffset(topic string) int64 {
+	committed, _ := c.client.CommittedSoFar(c.t.Context(), c.prefix+"app", nil)
+	return committed[client.Partition{Topic: topic}].Offset
+}
+
+func (c *cluster) awaitOffset(topic string, offset int64) {
+	c.t.Helper()
+	await.True(c.t, "the app commits "+topic, func() bool { return c.committedOffset(topic) >= offset })
+}
+
+// losses returns the operators whose removal a plan is refused for, in the order of the differences.
+func (c *cluster) losses(p *plan.Plan, why string) (operators []string) {
+	c.t.Helper()
+	compared, err := stream.ComparePlan(c.t.Context(), p, c.appConfig())
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	for line := range strings.Lines(compared.String()) {
+		if strings.Contains(line, why) && !compared.Compatible() {
+			operators = append(operators, strings.Split(line, `"`)[1])
+		}
+	}
+	return operators
+}
+
+func (c *cluster) drain(p *plan.Plan) {
+	c.t.Helper()
+	if err := c.start(p, func(cfg *stream.Config) { cfg.Drain = true }).wait(); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func TestDeployKeepsUnfinishedRecords(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	in, out := c.topic("in", 1), c.topic("out", 1)
+	var works atomic.Bool
+	outage := func() error {
+		if works.Load() {
+			return nil
+		}
+		return errors.New("down")
+	}
+	target, retry := &sinktest.Target[string, string]{Fail: func(sink.Batch[string, string]) error { return outage() }}, topology.OnError(topology.Retry(1000, time.Millisecond))
+	before := planOf(t, func(from func(string) texts) {
+		s := from(in)
+		topology.ToSink("db", s, target)
+		topology.To(topology.MapValuesRecord(s.Repartition("spread"), func(*topology.Record[string, string]) (string, error) { return "spread", outage() }, retry), textTopic(out))
+		topology.To(topology.MapValuesAsync("call", s, func(context.Context, *topology.Record[string, string]) (string, error) { return "call", outage() }, retry), textTopic(out))
+	})
+	after := planOf(t, func(from func(string) texts) { topology.To(from(in), textTopic(out)) })
+	all := []string{"call", "db", "spread"}
+
+	app := c.start(before, nil)
+	app.reach(stream.Running)
+	if got := c.losses(after, "the app is running"); !slices.Equal(got, all) {
+		t.Errorf("while the app runs, the plan is refused for %q", got)
+	}
+	c.produce(in, keyed(0, 10)...)
+	c.awaitOffset(in, 10)
+	app.stopped()
+	if got := c.losses(after, "unfinished records wait"); !slices.Equal(got, all) {
+		t.Errorf("after the stop, the plan is refused for %q", got)
+	}
+	if err := c.start(after, nil).wait(); !strings.Contains(fmt.Sprint(err), "--drain") {
+		t.Fatalf("the start of the new program: %v", err)
+	}
+
+	works.Store(true)
+	c.produce(in, keyed(10, 5)...)
+	c.drain(before)
+	c.start(after, nil)
+	got := map[string]int{}
+	c.reader(out).until("the results of the new program", func(r plan.Record) bool { got[string(r.Value)]++; return got["v"] == 5 })
+	if got["spread"] != 10 || got["call"] != 10 || len(target.Records()) != 10 {
+		t.Errorf("results: %v, and %d in the sink", got, len(target.Records()))
+	}
+}
+
+func TestDeployFindsRecordsThatWaitForATime(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	in, other := c.topic("in", 1), c.topic("other", 1)
+	before := planOf(t, func(from func(string) texts) {
+		s, rows := from(in), from(other)
+		timers := topology.NewTimers("timers", serde.String, serde.String, func(*topology.ProcessorContext, *topology.Record[string, string]) error { return nil })
+		topology.Process(s, topology.Processor[string, string]{Stores: []topology.ProcessorStore{timers}, Process: func(ctx *topology.ProcessorContext, r *topology.Record[string, string]) error {
+			if r.Value == "cancel" {
+				return timers.Cancel(ctx, r.Key)
+			}
+			return timers.Set(ctx, r.Key, time.Now().AddDate(1, 0, 0), "")
+		}})
+		s.Delay("delay", func(r *topology.Record[string, string]) time.Time { return r.Time().Add(time.Second) })
+		topology.JoinTableWithin("join", s, topology.ToTable("rows", rows), time.Second, func(a, _ string) string { return a })
+		seconds := s.GroupByKey().Window(topology.Tumbling(time.Second))
+		topology.Count("on-close", seconds, topology.OnWindowClose())
+		topology.Count("on-update", seconds).Suppress("suppress", topology.UntilTimeLimit(time.Second))
+	})
+	after := planOf(t, func(from func(string) texts) { from(in) })
+	c.produce(in, keyed(0, 1)...)
+	app := c.start(before, nil)
+	c.awaitOffset(in, 1)
+	app.stopped()
+	c.drain(before) // it ends although they wait
+	if got := c.losses(after, "unfinished records wait"); !slices.Equal(got, []string{"delay", "join", "on-close", "suppress", "timers"}) {
+		t.Errorf("the plan is refused for %q", got)
+	}
+
+	c.produce(in, plan.Record{Timestamp: 1, Key: []byte("0"), Value: []byte("cancel")})
+	app = c.start(before, nil)
+	c.awaitOffset(in, 2)
+	app.stopped()
+	if got := c.losses(after, "unfinished records wait"); !slices.Equal(got, []string{"delay", "join", "on-close", "suppress"}) {
+		t.Errorf("after the timer is cancelled, the plan is refused for %q", got)
+	}
+}
+
+// A join behind a repartition waits while its inputs may have earlier records, and a drain leaves such records unread.
+func TestDrainDoesNotWaitForUnreadInput(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	in, rows, out := c.topic("in", 1), c.topic("rows", 1), c.topic("out", 1)
+	p := planOf(t, func(from func(string) texts) {
+		topology.To(topology.JoinTable(from(in).Repartition("spread"), topology.ToTable("rows", from(rows)), func(a, _ string) string { return a }), textTopic(out))
+	})
+	c.produce(rows, keyed(0, 3)...)
+	c.produce(in, plan.Record{Timestamp: 1000, Key: []byte("1"), Value: []byte("joined")})
+	app := c.start(p, func(cfg *stream.Config) { cfg.OrderDelay = new(time.Hour) })
+	c.awaitOffset(in, 1)
+	c.awaitOffset(rows, 3)
+	app.stopped()
+	if got := c.losses(planOf(t, func(from func(string) texts) { from(in) }), "unfinished records wait"); !slices.Equal(got, []string{"spread"}) {
+		t.Fatalf("records wait in %q", got)
+	}
+	c.produce(in, keyed(2000, 1)...)
+	c.produce(rows, keyed(3, 1)...)
+	c.drain(p)
+	c.reader(out).until("the result", func(r plan.Record) bool { return string(r.Value) == "joined" })
+	if c.committedOffset(in) != 1 || c.committedOffset(rows) != 3 {
+		t.Error("the drain has read input")
+	}
+}
+
+func TestResetReadsAgainWhatFedTheState(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	want := map[string]int64{"orders": 2, "called": 2, "customers": 0, "counted": 0, "processed": 0, "delayed": 0}
+	name, out := map[string]string{}, c.topic("out", 1)
+	for topic := range want {
+		name[topic] = c.topic(topic, 1)
+		c.produce(name[topic], keyed(0, 3)...)
+	}
+	p := planOf(t, func(from func(string) texts) {
+		orders := from(name["orders"]) // the first sub-topology reads the repartition topic that a later one writes
+		customers := topology.ToTable("by-id", from(name["customers"]).Filter(func(string) bool { return true }).Repartition("spread"))
+		topology.To(topology.JoinTable(orders, customers, func(a, _ string) string { return a }), textTopic(out))
+		topology.MapValuesAsync("call", from(name["called"]), func(context.Context, *topology.Record[string, string]) (string, error) { return "", nil })
+		topology.Count("count", from(name["counted"]).GroupByKey().Window(topology.Tumbling(time.Minute)))
+		topology.Process(from(name["processed"]), topology.Processor[string, string]{
+			Stores:  []topology.ProcessorStore{topology.NewKeyValueStore("seen", serde.String, serde.String)},
+			Process: func(*topology.ProcessorContext, *topology.Record[string, string]) error { return nil },
+		})
+		from(name["delayed"]).Delay("delay", func(r *topology.Record[string, string]) time.Time { return r.Time().Add(time.Hour) })
+	})
+	app := c.start(p, nil)
+	for _, topic := range name {
+		c.awaitOffset(topic, 3)
+	}
+	app.stopped()
+	c.drain(p)
+	report, err := stream.Reset(t.Context(), c.appConfig(), stream.ResetOptions{Time: time.UnixMilli(2)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for topic, offset := range want {
+		if got := c.committedOffset(name[topic]); got != offset {
+			t.Errorf("the app continues topic %s at %d, want %d", topic, got, offset)
+		}
+	}
+	if warnings := report.Warnings(); len(warnings) != 1 || !strings.HasSuffix(warnings[0], "to topic "+out) {
+		t.Errorf("warnings: %q", warnings)
+	}
+}

@@ -1,0 +1,64 @@
+package program
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/stream"
+)
+
+// prepareReset checks what could fail after a reset, and tells the user about its consequences. On a terminal it asks.
+func (r *Running) prepareReset(ctx context.Context, yes bool) error {
+	if err := r.App.Check(ctx); err != nil {
+		return err
+	}
+	report, err := stream.Reset(ctx, r.Config, stream.ResetOptions{DryRun: true})
+	if errors.Is(err, stream.ErrNoApp) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	if report.ReadsAgain() {
+		report.Outputs = r.plan.Manifest(r.Config.AppID, nil).Outputs() // of this program, and not of the last one
+	}
+	warnings := report.Warnings()
+	for _, warning := range warnings {
+		r.log.Warn().Msg(warning)
+	}
+	if len(warnings) == 0 || yes || !isTerminal(r.stdin) {
+		return nil
+	}
+	fmt.Fprint(r.stderr, "Reset the app? [y/N] ")
+	answered := make(chan string, 1)
+	go func() {
+		answer, _ := bufio.NewReader(r.stdin).ReadString('\n') // the end of the input means no
+		answered <- strings.ToLower(strings.TrimSpace(answer))
+	}()
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case answer := <-answered:
+		if !slices.Contains([]string{"y", "yes"}, answer) {
+			return errors.New("nothing was changed: use --yes to reset without this question")
+		}
+	}
+	return nil
+}
+
+// reset makes the app forget its state and process its input again.
+func (r *Running) reset(ctx context.Context) error {
+	report, err := stream.Reset(ctx, r.Config, stream.ResetOptions{})
+	if errors.Is(err, stream.ErrNoApp) {
+		r.log.Info().Msg("there is no state to reset")
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	r.log.Info().Strs("deleted", report.Deleted).Msg("reset: the state is deleted, and all input is processed again")
+	return nil
+}

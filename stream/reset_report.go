@@ -1,0 +1,55 @@
+package stream
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// ResetReport describes what a [Reset] does.
+type ResetReport struct {
+	App string `json:"app"`
+	// Inputs are the partitions that the app reads, in order.
+	Inputs []ResetInput `json:"inputs"`
+	// Deleted are the internal topics of the app, which have its state.
+	Deleted []string `json:"deleted"`
+	// Unwritten are the deleted topics of sinks whose targets may not have all records yet.
+	Unwritten []string `json:"unwritten,omitempty"`
+	// Outputs get results a second time, such as "topic totals" and "sink orders". The cluster does not know the outputs of an
+	// app without state, so they are described as "all of its outputs".
+	Outputs []string `json:"outputs,omitempty"`
+}
+
+// ResetInput is a partition that an app reads.
+type ResetInput struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	// From is the committed offset, -1 if there is none. To is the new one.
+	From int64 `json:"from"`
+	To   int64 `json:"to"`
+	// Feeds are the operators whose state is computed from the topic. If there are any, it is read from its start, unless it is
+	// in ResetOptions.Partial.
+	Feeds []string `json:"feeds,omitempty"`
+}
+
+// ReadsAgain reports whether the app will read records that it has processed before.
+func (r *ResetReport) ReadsAgain() bool {
+	return slices.ContainsFunc(r.Inputs, func(in ResetInput) bool { return in.To < in.From })
+}
+
+// Warnings returns the consequences of the reset that a user should confirm, each as a sentence.
+func (r *ResetReport) Warnings() (warnings []string) {
+	if len(r.Outputs) > 0 {
+		warnings = append(warnings, "the app will write results again that it has written before, to "+strings.Join(r.Outputs, ", "))
+	}
+	for _, in := range r.Inputs {
+		if len(in.Feeds) > 0 && in.To > 0 {
+			warnings = append(warnings, fmt.Sprintf("the state of %s will lack the first records of topic %s, which are deleted or left out",
+				strings.Join(in.Feeds, ", "), in.Topic))
+		}
+	}
+	for _, name := range r.Unwritten {
+		warnings = append(warnings, "the reset deletes records in "+name+" that may not have reached the target of the sink")
+	}
+	return slices.Compact(warnings)
+}
