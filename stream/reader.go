@@ -120,7 +120,7 @@ type tail struct {
 }
 
 // lookInterval is the interval of the look-ups of new partitions.
-const lookInterval = 30 * time.Second
+const lookInterval = 2 * time.Second
 
 // openTail begins to read at a timestamp of client.ListOffsets.
 func openTail(ctx context.Context, c *client.Client, topic string, at int64) (*tail, error) {

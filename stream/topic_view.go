@@ -25,6 +25,8 @@ import (
 // up rows of a compacted topic, such as the results of an app. To query the stores of an app itself, use [Query]. A TopicView is
 // safe for concurrent use.
 //
+// If a key has records in several partitions, because partitions were added, the one with the later timestamp counts.
+//
 // In the background the view follows the topic. If that fails, it logs the reason, tries again until [TopicView.Close], and
 // keeps its rows meanwhile. [TopicView.Err] tells whether they are current.
 type TopicView[K, V any] struct {
@@ -146,23 +148,24 @@ func (f *follower) load(ctx context.Context) error {
 		old.close()
 	}
 	var unreadable error
-	t.take = func(_ int32, records []plan.Record, err error) error {
+	t.take = func(partition int32, records []plan.Record, err error) error {
 		if err != nil && !errors.Is(err, client.ErrOffsetOutOfRange) { // otherwise they were deleted during the load
 			f.log.Warn().Err(err).Msg("the view lacks records that cannot be read")
 			unreadable = err
 		}
-		return f.apply(records)
+		return f.apply(partition, records)
 	}
 	for !t.caughtUp() {
 		if err := t.next(ctx, false); err != nil {
 			return err
 		}
 	}
-	t.take = func(_ int32, records []plan.Record, err error) error {
+	t.take = func(partition int32, records []plan.Record, err error) error {
 		if err != nil {
 			return err
 		}
-		return f.apply(records)
+		f.table.CaughtUp()
+		return f.apply(partition, records)
 	}
 	if err := f.table.Replace(); err != nil {
 		return err
@@ -175,13 +178,13 @@ func (f *follower) load(ctx context.Context) error {
 }
 
 // apply updates the rows, which begin with the timestamp.
-func (f *follower) apply(records []plan.Record) error {
+func (f *follower) apply(partition int32, records []plan.Record) error {
 	for i := range records {
 		if r := &records[i]; r.Value != nil {
 			r.Value = append(binary.BigEndian.AppendUint64(nil, uint64(r.Timestamp)), r.Value...)
 		}
 	}
-	return f.table.Apply(records)
+	return f.table.Apply(partition, records)
 }
 
 // follow follows the topic until ctx ends. After an error, for example because the topic was deleted and created again, it reads

@@ -32,7 +32,7 @@ func (d *Driver) followGlobals() error {
 	for topic, g := range d.globals {
 		for p := range g.next {
 			records := d.cluster.Log[topic][p]
-			if err := g.Apply(records[g.next[p]:]); err != nil {
+			if err := g.Apply(int32(p), records[g.next[p]:]); err != nil {
 				return err
 			}
 			g.next[p] = int64(len(records))

@@ -38,6 +38,8 @@ type Writer struct {
 
 const (
 	writerRoom = 64 << 20
+	// writerRefresh is how often a writer looks for added partitions. Until then, it sends keys to their former partitions.
+	writerRefresh = 2 * time.Second
 	// standardBatchBytes is the default of max.message.bytes in old versions of Kafka, and a little less than in others.
 	standardBatchBytes = 1_000_012
 )
@@ -52,6 +54,7 @@ func (c *Client) NewWriter(topic string, codec record.Codec) (*Writer, error) {
 		kgo.ProducerBatchMaxBytesFn(func(string) int32 { return int32(w.batchBytes()) }),
 		kgo.MaxBufferedRecords(math.MaxInt32), // room limits them
 		kgo.RecordPartitioner(writerPartitioner{}),
+		kgo.MetadataMaxAge(writerRefresh), kgo.MetadataMinAge(writerRefresh/8),
 	)...)
 	if err != nil {
 		return nil, fmt.Errorf("client: %w", err)
@@ -79,8 +82,30 @@ func (w *Writer) WriteToAll(ctx context.Context, r plan.Record) error {
 	if topics[w.topic] == nil {
 		return ErrUnknownTopic
 	}
-	copies := slices.Repeat([]plan.Record{r}, len(topics[w.topic].Partitions))
-	return w.write(ctx, copies, func(i int) int32 { return int32(i) })
+	count := len(topics[w.topic].Partitions)
+	if err := w.awaitPartitions(ctx, int32(count)); err != nil {
+		return err
+	}
+	return w.write(ctx, slices.Repeat([]plan.Record{r}, count), func(i int) int32 { return int32(i) })
+}
+
+// awaitPartitions waits until kgo knows that the topic has so many partitions. It returns at once if kgo does not know the topic,
+// because the first write looks it up.
+func (w *Writer) awaitPartitions(ctx context.Context, count int32) error {
+	knows := func(partition int32) bool {
+		leader, _, err := w.kgo.PartitionLeader(w.topic, partition)
+		return leader >= 0 || err != nil
+	}
+	// kgo keeps the partitions of a topic that was deleted and created again. Then only a write shows the change.
+	for deadline := time.Now().Add(writerRefresh); knows(0) && !knows(count-1) && time.Now().Before(deadline); {
+		w.kgo.ForceMetadataRefresh()
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(20 * time.Millisecond):
+		}
+	}
+	return nil
 }
 
 // write writes record i to partition(i), or to that of its key if it is negative.
@@ -217,7 +242,7 @@ func (writerPartitioner) RequiresConsistency(r *kgo.Record) bool {
 func (writerPartitioner) Partition(r *kgo.Record, n int) int {
 	switch {
 	case r.Partition >= 0:
-		return int(r.Partition) % n
+		return int(r.Partition) // kgo fails the record if it does not know the partition
 	case r.Key == nil:
 		return rand.IntN(n)
 	}

@@ -180,6 +180,7 @@ func (g *Tables) apply(ctx context.Context) error {
 			err = g.readAgain(ctx, name, err)
 		}
 		if err == nil && !g.incomplete(name) {
+			g.tables[name].CaughtUp()
 			err = g.tables[name].Replace()
 		}
 		if err != nil {
@@ -199,7 +200,7 @@ func (g *Tables) applyTopic(name string) error {
 			if chunk == nil {
 				break
 			}
-			if err := g.tables[name].Apply(chunk.Records); err != nil {
+			if err := g.tables[name].Apply(p.Partition, chunk.Records); err != nil {
 				return err
 			}
 			f.next = max(f.next, chunk.Next)

@@ -2,7 +2,9 @@ package task
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"hash/fnv"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/state"
@@ -14,6 +16,22 @@ type Global struct {
 	engine state.Engine
 	batch  state.Batch
 	anew   bool // batch collects the records of the new table
+	// rows and deleted have the origin of the last record of each key, by a hash of the key.
+	rows, deleted map[uint64]origin
+}
+
+// origin is where and when a record was written.
+//
+// When a topic gets more partitions, keys move, and their old records stay in the former partitions. Partitions are read in no
+// particular order, so an old record can arrive last. Offsets order only the records of one partition. Between partitions, the
+// later timestamp wins, and then the higher partition, because keys mostly move to the new ones.
+type origin struct {
+	timestamp int64
+	partition int32
+}
+
+func (o origin) replaces(old origin) bool {
+	return o.partition == old.partition || cmp.Or(cmp.Compare(o.timestamp, old.timestamp), cmp.Compare(o.partition, old.partition)) > 0
 }
 
 // NewGlobal returns the empty table of a topic.
@@ -22,18 +40,18 @@ func NewGlobal(ctx context.Context, backend state.Backend, topic string) (*Globa
 	if err != nil {
 		return nil, err
 	}
-	return &Global{engine: engine}, nil
+	return &Global{engine: engine, rows: map[uint64]origin{}, deleted: map[uint64]origin{}}, nil
 }
 
 // Apply applies records of a partition in order. A nil value deletes the key. Records without a key are ignored. Apply
 // copies the records.
-func (g *Global) Apply(records []plan.Record) error {
+func (g *Global) Apply(partition int32, records []plan.Record) error {
 	if !g.anew {
 		g.batch.Reset()
 	}
 	for i := range records {
 		switch r := &records[i]; {
-		case r.Key == nil:
+		case r.Key == nil || !g.isLatest(partition, r):
 		case r.Value == nil:
 			g.batch.Delete(r.Key)
 		default:
@@ -46,10 +64,40 @@ func (g *Global) Apply(records []plan.Record) error {
 	return g.engine.Apply(&g.batch)
 }
 
+// isLatest reports whether a record is the latest one of its key so far, and remembers it if so.
+func (g *Global) isLatest(partition int32, r *plan.Record) bool {
+	hash := fnv.New64a()
+	hash.Write(r.Key)
+	key, now := hash.Sum64(), origin{r.Timestamp, partition}
+	old, known := g.rows[key]
+	if !known {
+		old, known = g.deleted[key]
+	}
+	if known && !now.replaces(old) {
+		return false
+	}
+	to, from := g.rows, g.deleted
+	if r.Value == nil {
+		to, from = from, to
+	}
+	to[key] = now
+	delete(from, key)
+	return true
+}
+
+// CaughtUp tells the table that it has the old records of all partitions. It can then forget deleted keys, which it remembers
+// only so that such a record does not bring them back.
+func (g *Global) CaughtUp() {
+	const remembered = 10_000 // for partitions that are a moment behind
+	if len(g.deleted) > remembered {
+		g.deleted = map[uint64]origin{}
+	}
+}
+
 // BeginAnew starts a new table for a topic that was deleted and created again. Readers see the old table until Replace.
 func (g *Global) BeginAnew() {
 	g.batch.Reset()
-	g.anew = true
+	g.anew, g.rows, g.deleted = true, map[uint64]origin{}, map[uint64]origin{}
 }
 
 // Replace replaces the old table with the one since BeginAnew. It does nothing without BeginAnew.
