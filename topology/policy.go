@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"time"
@@ -52,13 +53,41 @@ func Retry(attempts int, backoff time.Duration) ErrorPolicy {
 // [Skip] or [DeadLetter].
 func (p ErrorPolicy) Then(last ErrorPolicy) ErrorPolicy {
 	last.policy.Attempts, last.policy.Backoff = p.policy.Attempts, p.policy.Backoff
+	last.policy.PauseAfter = cmp.Or(last.policy.PauseAfter, p.policy.PauseAfter)
 	return last
+}
+
+// PauseAfter limits [Skip] and [DeadLetter] to n records in a row in each task. If that many fail, the cause is usually not in the
+// records: a service is down, or a format has changed. The task then keeps the next record, reports the failure, and tries it
+// again every 10 seconds until it succeeds. A restart of the process begins a new count. Without PauseAfter, the operator
+// continues, and reports every 1,000 consecutive failures in the log and to stream.Config.OnError.
+//
+//	topology.OnError(topology.DeadLetter("unpaid").PauseAfter(1000))
+func (p ErrorPolicy) PauseAfter(n int) ErrorPolicy {
+	p.policy.PauseAfter = n
+	return p
+}
+
+// ErrTemporary is wrapped by the errors of [Temporary].
+var ErrTemporary = plan.ErrTemporary
+
+// Temporary marks an error of a serde, a function or the target of a sink as a fault of the environment, such as a service that
+// is down. Whatever the policy is, the record is then tried again without a limit, and never dropped. The pauses are those
+// of [Retry], and begin at 100 ms if the policy has none. Temporary returns nil for nil.
+func Temporary(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: %w", ErrTemporary, err)
 }
 
 // complaint returns what is wrong with the policy, or "".
 func (p ErrorPolicy) complaint() string {
 	if attempts, backoff := p.policy.Attempts, p.policy.Backoff; attempts < 0 || attempts > 0 && backoff < time.Millisecond {
 		return fmt.Sprintf("Retry has %d attempts and pauses of %v: use at least 1 attempt and 1ms", attempts, backoff)
+	}
+	if n := p.policy.PauseAfter; n < 0 || n > 0 && !p.policy.Skip {
+		return fmt.Sprintf("PauseAfter(%d) needs a positive number, and a policy that drops records: call it on Skip or DeadLetter", n)
 	}
 	return ""
 }

@@ -2,6 +2,7 @@ package topology
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 
@@ -36,7 +37,7 @@ func ToSink[K, V any](name string, s *Stream[K, V], target sink.Target[K, V], op
 		run.Code{Topic: run.NewTopic(inputOf(s, policy), nil)})
 	s.t.targets[node] = &plan.Target{
 		Position: target.Position, Write: typed.write, Close: typed.close, Serdes: typed.topic,
-		Skip: policy.Skip, Attempts: policy.Attempts, Backoff: policy.Backoff, DeadLetter: policy.DeadLetter,
+		Skip: policy.Skip, Attempts: policy.Attempts, Backoff: policy.Backoff, PauseAfter: policy.PauseAfter, DeadLetter: policy.DeadLetter,
 	}
 }
 
@@ -50,7 +51,9 @@ func (t typedTarget[K, V]) write(ctx context.Context, p sink.Partition, from, to
 	b := sink.Batch[K, V]{Partition: p, From: from, To: to, Records: make([]sink.Record[K, V], len(records))}
 	for i, raw := range records {
 		r, err := t.topic.Decode(raw.Key, raw.Value, raw.Timestamp, nil)
-		if err != nil {
+		if errors.Is(err, ErrTemporary) {
+			return err
+		} else if err != nil {
 			return fmt.Errorf("%w: %w", sink.ErrRejected, err)
 		}
 		b.Records[i] = sink.Record[K, V]{Key: r.Key, Value: r.Value, Null: !r.HasValue(), Time: r.Time(), Offset: raw.Offset}

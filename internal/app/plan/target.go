@@ -19,6 +19,8 @@ type Target struct {
 	Skip     bool
 	Attempts int
 	Backoff  time.Duration
+	// PauseAfter is the number of consecutive records that are dropped before the sink waits, or 0.
+	PauseAfter int
 	// DeadLetter is the topic for dropped records, or "".
 	DeadLetter string
 }

@@ -76,7 +76,7 @@ func (w *writer) write(ctx context.Context, records []plan.Record, to int64) err
 		return w.writeOne(ctx, records[0], to)
 	}
 	if len(records) <= w.size.limit {
-		if err := w.store(ctx, records, to); len(records) == 0 || !errors.Is(err, sink.ErrRejected) {
+		if err := w.store(ctx, records, to); len(records) == 0 || !isRejection(err) {
 			return err
 		}
 	}
@@ -87,18 +87,28 @@ func (w *writer) write(ctx context.Context, records []plan.Record, to int64) err
 	return w.write(ctx, records[half:], to)
 }
 
+// isRejection reports whether an error of a target is the fault of a record.
+func isRejection(err error) bool {
+	return errors.Is(err, sink.ErrRejected) && !errors.Is(err, plan.ErrTemporary)
+}
+
 // writeOne writes a record, and applies the error policy if the target rejects it.
 func (w *writer) writeOne(ctx context.Context, r plan.Record, to int64) error {
 	for attempt := 1; ctx.Err() == nil; attempt++ {
 		err := w.store(ctx, []plan.Record{r}, to)
-		if !errors.Is(err, sink.ErrRejected) {
+		if !isRejection(err) {
 			return err
 		}
 		err = fmt.Errorf("offset %d: %w", r.Offset, err)
 		switch {
 		case attempt < w.Target.Attempts:
 			w.backOff(ctx, err, w.Target.Backoff, time.Minute)
+		case w.Target.PauseAfter > 0 && w.streak >= w.Target.PauseAfter:
+			return plan.PausedError(w.streak, err)
 		case w.Target.Skip:
+			if w.streak++; w.streak%plan.LongStreak == 0 {
+				w.cfg.Monitor.Warn(w.Operator, plan.StreakError(w.streak, err))
+			}
 			return w.drop(ctx, r, to, err)
 		default:
 			return fmt.Errorf("%w: change the target, or give the sink topology.OnError with DeadLetter or Skip", err)
@@ -144,12 +154,14 @@ func (w *writer) store(ctx context.Context, records []plan.Record, to int64) err
 	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
 	if err := w.Target.Write(ctx, w.id, w.position.Load(), to, records); err != nil {
-		if !errors.Is(err, sink.ErrRejected) && !errors.Is(err, sink.ErrFenced) {
+		if !isRejection(err) && !errors.Is(err, sink.ErrFenced) {
 			w.size.failed(len(records))
 		}
 		return err
 	}
-	w.size.stored(len(records))
+	if w.size.stored(len(records)); len(records) > 0 {
+		w.streak = 0
+	}
 	w.position.Store(to)
 	w.cfg.Monitor.Metrics.SinkRecords.WithLabelValues(w.Operator).Add(float64(len(records)))
 	w.recovered()

@@ -46,6 +46,7 @@ type writer struct {
 	id        sink.Partition
 	committed int64
 	size      batchSize
+	streak    int // the number of consecutive records that were dropped
 	// The records before purgeTo are deleted at purgeAt.
 	purgeTo int64
 	purgeAt time.Time

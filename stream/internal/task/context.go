@@ -138,6 +138,17 @@ func (c taskContext) RowSize(store string, row []byte) (size, limit int) {
 	return c.t.cfg.RowSize(store, row)
 }
 
+// Streak implements plan.StreakContext.
+func (c taskContext) Streak(operator string) *int {
+	if c.t.streaks == nil {
+		c.t.streaks = map[string]*int{}
+	}
+	if c.t.streaks[operator] == nil {
+		c.t.streaks[operator] = new(int)
+	}
+	return c.t.streaks[operator]
+}
+
 // Warn implements plan.Context.
 func (c taskContext) Warn(operator string, err error) {
 	if c.t.cfg.Warn != nil {

@@ -118,11 +118,12 @@ type Task struct {
 	last       Record // last processed record; its offset is -1 before the first one
 	// flushLimit is the maximum number of results that wait for a flush, or 0.
 	flushLimit int
-	wake       int64  // see WakesAt
-	blocked    int    // number of operators that accept no input
-	calls      int    // number of calls that have started and not finished
-	calling    int64  // Note.Calling at the last flush
-	holding    string // Note.Holding at the last flush
+	wake       int64           // see WakesAt
+	blocked    int             // number of operators that accept no input
+	calls      int             // number of calls that have started and not finished
+	calling    int64           // Note.Calling at the last flush
+	holding    string          // Note.Holding at the last flush
+	streaks    map[string]*int // by operator, see plan.StreakContext
 	merge
 }
 

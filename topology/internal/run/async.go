@@ -9,6 +9,9 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
+// KindAsync is the kind of an [Async] node.
+const KindAsync graph.Kind = "map-values-async"
+
 // backlogPerCall limits the records in an asynchronous operator to a multiple of its concurrency.
 // The operator reads ahead to find other keys while some are busy.
 const backlogPerCall = 16
@@ -122,7 +125,7 @@ func (a *asyncCall[K, V, R]) Run(ctx context.Context) (err error) {
 func (a *asyncCall[K, V, R]) Finish(err error) error {
 	c := a.caller
 	c.In.I.Stamp = a.waiter.Stamp
-	switch pause, again := c.spec.Policy.pause(a.attempts); {
+	switch pause, again := c.spec.Policy.pause(a.attempts, err); {
 	case err == nil:
 		err = c.emit(&a.record, a.result)
 	case again:

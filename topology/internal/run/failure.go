@@ -1,8 +1,10 @@
 package run
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -21,18 +23,23 @@ type Policy struct {
 	// the first pause between attempts.
 	Attempts int
 	Backoff  time.Duration
+	// PauseAfter is the number of consecutive records that are dropped before the task pauses, or 0.
+	PauseAfter int
 }
 
 // maxBackoff is the longest pause between attempts.
 const maxBackoff = time.Minute
 
+// temporaryBackoff is the first pause after a temporary error if the policy has none.
+const temporaryBackoff = 100 * time.Millisecond
+
 // pause returns how long to wait before a record that has failed so many times is processed again.
-// It returns false after the last attempt.
-func (p Policy) pause(failed int) (time.Duration, bool) {
-	if failed >= p.Attempts {
+// It returns false after the last attempt. A temporary error has no last attempt.
+func (p Policy) pause(failed int, err error) (time.Duration, bool) {
+	if failed >= p.Attempts && !errors.Is(err, plan.ErrTemporary) {
 		return 0, false
 	}
-	pause := p.Backoff
+	pause := cmp.Or(p.Backoff, temporaryBackoff)
 	for range min(failed-1, 30) {
 		pause = min(2*pause, maxBackoff)
 	}
@@ -49,13 +56,18 @@ type site struct {
 	sink int
 	// lags reports that records reach the operator during a flush, when their source record is not
 	// known any more.
-	lags bool
-	out  plan.Record
+	lags   bool
+	out    plan.Record
+	streak *streak
 }
 
 //go:noinline
 func newSite(i *Instance, n *graph.Node, policy Policy) *site {
-	return &site{Policy: policy, I: i, node: n.ID, Operator: n.Name, lags: n.Lags, sink: i.deadLetters[policy.DeadLetter]}
+	s := i.streaks[n.ID]
+	if s == nil {
+		s = i.trackStreak(n.ID, n.Name, n.Kind == KindAsync || slices.Contains(i.part.Sources, n.ID))
+	}
+	return &site{Policy: policy, streak: s, I: i, node: n.ID, Operator: n.Name, lags: n.Lags, sink: i.deadLetters[policy.DeadLetter]}
 }
 
 // failure is an error of an operator.
@@ -76,13 +88,17 @@ func (f *failure) handle() error {
 		return f.failed(err)
 	}
 	ctx := f.I.Ctx
-	if pause, again := f.Policy.pause(ctx.Attempts(f.lags || f.I.record == nil) + 1); again {
+	f.noteFailure()
+	if pause, again := f.Policy.pause(ctx.Attempts(f.lags || f.I.record == nil)+1, err); again {
 		e := f.failed(err)
 		e.RetryAfter = pause
 		return e
 	}
 	if !f.Policy.Skip {
 		return f.failed(err)
+	}
+	if paused := f.extendStreak(); paused != nil {
+		return paused
 	}
 	if f.Policy.DeadLetter == "" {
 		ctx.Dropped(f.Operator, plan.DropError, err)

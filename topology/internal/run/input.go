@@ -3,6 +3,7 @@ package run
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -105,6 +106,9 @@ func Broken(i *Instance, operator string, err error) error {
 		err = e.Err
 	}
 	e := &plan.OperatorError{Operator: operator, Partition: i.Ctx.Task().Partition, Offset: -1, Err: err}
+	if errors.Is(err, plan.ErrTemporary) { // of the serde of a store
+		e.RetryAfter = time.Second
+	}
 	var row *rowError
 	if errors.As(err, &row) {
 		e.Key = row.key

@@ -88,6 +88,8 @@ type Instance struct {
 	policies map[int][]any
 	// Unflushed is the number of entries that changed since the last flush.
 	Unflushed int
+	// streaks has the consecutive failures of the operators, by node.
+	streaks map[int]*streak
 	// readBack is set by ReadBack.
 	readBack bool
 	// source and record are the source and the record that is being processed. record is nil
@@ -108,7 +110,7 @@ type Instance struct {
 func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code, sinks map[int]int, deadLetters map[string]int) (*Instance, error) {
 	i := &Instance{
 		Ctx: ctx, Graph: g, part: part, code: code, sinks: sinks, deadLetters: deadLetters, observer: newObserver(g, part),
-		inputs: map[int]any{}, Tables: map[int]any{}, policies: map[int][]any{}, elements: map[int]*int{},
+		inputs: map[int]any{}, Tables: map[int]any{}, policies: map[int][]any{}, elements: map[int]*int{}, streaks: map[int]*streak{},
 		operators: map[int][]Stateful{}, timing: newTiming(ctx), alarms: alarms{alarm: never, rung: plan.NoTime},
 	}
 	for _, id := range slices.Backward(part.Nodes) {
@@ -169,9 +171,6 @@ func (i *Instance) Unreadable(source int, first, last int64, err error) error {
 
 // Pending implements plan.Processor.
 func (i *Instance) Pending() int { return i.Unflushed }
-
-// Close implements plan.Processor.
-func (i *Instance) Close() error { return nil }
 
 // Caches implements plan.Cached.
 func (i *Instance) Caches(tell func(plan.CacheFigures)) {

@@ -8,7 +8,7 @@ import (
 //
 // To examine records, an observation replaces the function to. So other records pay for no check, only for the count.
 type Outlet[K, V any] struct {
-	sent uint64
+	sent, taken uint64
 	// To is direct or examining.
 	To, direct, examining Sink[K, V]
 	// examined calls the readers and measures each of them.
@@ -21,6 +21,8 @@ type Outlet[K, V any] struct {
 type anyOutlet interface {
 	// take returns the number of records since the last call.
 	take() uint64
+	// total returns the number of all records.
+	total() uint64
 	// intercept makes the outlet decide at the next record whether to examine it.
 	intercept()
 }
@@ -32,9 +34,11 @@ func (o *Outlet[K, V]) Send(r *Record[K, V]) error {
 }
 
 func (o *Outlet[K, V]) take() (sent uint64) {
-	sent, o.sent = o.sent, 0
+	sent, o.taken = o.sent-o.taken, o.sent
 	return sent
 }
+
+func (o *Outlet[K, V]) total() uint64 { return o.sent }
 
 func (o *Outlet[K, V]) intercept() { o.To = o.examining }
 

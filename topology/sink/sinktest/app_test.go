@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/sink"
 )
 
@@ -127,6 +128,51 @@ func TestRejectedRecordsFollowThePolicy(t *testing.T) {
 	if !slices.Equal(slices.Compact(got), []string{"X out"}) {
 		t.Errorf("dead letters: %q", got)
 	}
+}
+
+func TestSinkKeepsRecordsInAnOutage(t *testing.T) {
+	r := newRig(t)
+	var failure atomic.Pointer[error]
+	to := &target{Fail: func(b batch) error {
+		if len(b.Records) == 0 {
+			return nil
+		}
+		return *failure.Load()
+	}}
+	failure.Store(new(topology.Temporary(sink.ErrRejected)))
+	r.send("abcd")
+	r.start(to, topology.OnError(topology.Skip().PauseAfter(2)))
+	r.awaitFailure("temporary failure")
+	if position := r.app.Health().Sinks[0].Position; position > 0 {
+		t.Errorf("a temporary error has moved the position to %d", position)
+	}
+	failure.Store(&sink.ErrRejected)
+	r.awaitFailure("paused after 2 records")
+	failure.Store(new(error))
+	r.expect(to, "cd")
+}
+
+func TestLongStreaksAreReported(t *testing.T) {
+	r := newRig(t)
+	var operator, toSink atomic.Bool
+	r.config.OnError = func(err error) {
+		if text := err.Error(); strings.Contains(text, "1000 records in a row") {
+			operator.CompareAndSwap(false, strings.Contains(text, "int64"))
+			toSink.CompareAndSwap(false, errors.Is(err, sink.ErrRejected))
+		}
+	}
+	top := topology.New(topology.OnError(topology.Skip()))
+	s := topology.From(top, input)
+	topology.MapValuesRecord(s, func(r *topology.Record[string, string]) (int64, error) { return serde.Int64.Decode([]byte(r.Value)) })
+	topology.ToSink("out", s, &target{Fail: func(b batch) error {
+		if len(b.Records) == 0 {
+			return nil
+		}
+		return sink.ErrRejected
+	}})
+	r.send(strings.Repeat("x", 1000))
+	r.run(top)
+	await.True(t, "the operator and the sink report their streaks", func() bool { return operator.Load() && toSink.Load() })
 }
 
 // clock is ahead of the system clock.
