@@ -42,14 +42,16 @@ func New(compiled *plan.Plan, cfg Config) (*App, error) {
 	if len(p.SubTopologies) == 0 {
 		return nil, errors.New("stream: the plan is empty: the topology reads no topic")
 	}
+	a := &App{plan: withRedrives(p, cfg.AppID), cfg: cfg, formerTimeout: formerTimeout, watchInterval: watchInterval}
 	m, err := monitor.New(monitor.Config{
 		App: cfg.AppID, Log: cfg.Logger.With().Str("app", cfg.AppID).Logger(), Metrics: cfg.Metrics,
-		OnState: cfg.OnState, OnRestore: cfg.OnRestore, OnError: cfg.OnError,
+		OnState: cfg.OnState, OnRestore: cfg.OnRestore, OnError: cfg.OnError, Plan: p, AddHealth: a.addHealth,
 	})
 	if err != nil {
 		return nil, err
 	}
-	return &App{plan: withRedrives(p, cfg.AppID), cfg: cfg, monitor: m, formerTimeout: formerTimeout, watchInterval: watchInterval}, nil
+	a.monitor = m
+	return a, nil
 }
 
 // Run runs the App until ctx ends, or until it has drained with Config.Drain. Then it commits, leaves the group and returns nil. After an error, records that were
@@ -112,6 +114,7 @@ func (a *App) run(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, stopWorkers()) }()
 	defer start(p.tidy)()
 	defer start(p.topics.MeasureLag)()
+	defer start(func(ctx context.Context) { a.countLetters(ctx, p) })()
 	defer start(func(ctx context.Context) {
 		p.topics.MeasureProgress(ctx, watermark.Limits{Order: *a.cfg.OrderDelay, Idle: *a.cfg.IdleTimeout}, p.wakeWorkers)
 	})()

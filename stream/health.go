@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"github.com/leatlog/leat/internal/app/status"
 	"github.com/leatlog/leat/stream/internal/monitor"
 )
 
@@ -32,8 +33,8 @@ const (
 // 0 at the beginning of the restore and equals Total at its end.
 type RestoreProgress = monitor.RestoreProgress
 
-// Health is the health of an App in this process: its State, its Tasks with their lag and failures, its Standbys and Sinks,
-// MissingTopics and the LastError. The query port serves it as JSON at /health.
+// Health is the health of an App in this process: its State, its Problems, its Tasks with their lag and failures, its Standbys
+// and Sinks, MissingTopics and the LastError. The query port serves it as JSON at /health.
 type Health = monitor.Health
 
 // The parts of a [Health].
@@ -48,16 +49,34 @@ type (
 	SinkHealth    = monitor.SinkHealth
 )
 
+// Problem is something in an App that needs attention, such as dead letters, late records or a sink that cannot write. Title
+// says what is wrong, and Next what to do. docs/operations.md lists the values of Kind, and says when each problem ends.
+type Problem = status.Problem
+
+// Replay is the progress of a process with a backlog. Total and Left count offsets. SecondsLeft is an estimate, and 0 while the
+// lag does not shrink.
+type Replay = status.Replay
+
 // State returns the present state.
 func (a *App) State() State { return a.monitor.State() }
 
 // Health returns the current health of the App in this process.
-func (a *App) Health() Health {
-	h := a.monitor.Health()
+func (a *App) Health() Health { return a.monitor.Health() }
+
+// addHealth adds what the monitor does not know.
+func (a *App) addHealth(h *Health) {
 	h.Paused = a.Paused()
-	if p := a.process.Load(); p != nil {
-		h.MissingTopics, h.Sinks = p.topics.Missing(), p.sinks.Health()
-		h.Standbys, _ = p.standbys.Following()
+	p := a.process.Load()
+	if p == nil {
+		return
 	}
-	return h
+	h.MissingTopics, h.Sinks = p.topics.Missing(), p.sinks.Health()
+	h.Standbys, _ = p.standbys.Following()
+	for _, r := range p.runners {
+		if id, stuck := r.Stuck(); stuck {
+			for i := range h.Tasks {
+				h.Tasks[i].Stuck = h.Tasks[i].Stuck || h.Tasks[i].Task == id.String()
+			}
+		}
+	}
 }

@@ -3,7 +3,6 @@ package program
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"time"
 
@@ -84,41 +83,24 @@ func (r *Running) readTopics() (topics []string, inputs map[string]bool) {
 	return topics, inputs
 }
 
-// progressInterval is the time between two lines about the progress of a long wait.
-const progressInterval = 5 * time.Second
-
 // awaitCommitted waits until the app has committed the records before the ends, and the results of their asynchronous calls.
 func (r *Running) awaitCommitted(ctx context.Context, partitions []client.Partition, ends map[client.Partition]int64) error {
-	begin, shown := time.Now(), time.Now()
-	var total, reached int64 // reached is the wall time at which the records had arrived in their tasks
+	var reached int64 // the wall time at which the records had arrived in their tasks
 	for {
 		left, oldestCall, err := r.unprocessed(ctx, partitions, ends)
 		if err != nil {
 			return err
 		}
-		if total = max(total, left); left == 0 && reached == 0 {
+		if left == 0 && reached == 0 {
 			reached = time.Now().UnixMilli()
 		}
 		if left == 0 && (oldestCall == 0 || oldestCall > reached) {
 			return nil
 		}
-		if time.Since(shown) >= progressInterval && left > 0 {
-			shown = time.Now()
-			r.showProgress(total-left, total, time.Since(begin))
-		}
 		if err := sleep(ctx); err != nil {
 			return err
 		}
 	}
-}
-
-// showProgress logs how many offsets are processed, and estimates how long the others will take.
-func (r *Running) showProgress(done, total int64, took time.Duration) {
-	text := fmt.Sprintf("processed %d%% of %d waiting records", 100*done/total, total)
-	if done > 0 {
-		text += fmt.Sprintf("; about %v left", time.Duration(float64(took)*float64(total-done)/float64(done)).Round(time.Second))
-	}
-	r.log.Info().Msg(text)
 }
 
 // unprocessed returns the number of offsets before the ends that the app has to process, and the wall time since which the

@@ -274,6 +274,7 @@ func (p *Program) runParts(ctx context.Context, o *options, r *Running, c *clust
 	}
 	running, runCtx := errgroup.WithContext(ctx)
 	running.Go(func() error { return r.App.Run(runCtx) })
+	running.Go(func() error { r.showProgress(runCtx); return nil })
 	running.Go(func() error { return w.run(runCtx) })
 	for _, part := range p.parts {
 		if part.run != nil {

@@ -9,6 +9,22 @@ type Observable interface {
 	Observe(Observation)
 	// Operators calls f with the figures of each operator since the last call.
 	Operators(f func(OperatorFigures))
+	// Watermarks calls f with the watermark at the input of each operator, as of the last Punctuate or Flush. It can call f
+	// for each input of an operator that merges several.
+	Watermarks(f func(OperatorWatermark))
+}
+
+// OperatorWatermark is the watermark of an operator in one task. That of a repartition belongs to the task that reads it.
+type OperatorWatermark struct {
+	Operator string
+	// Time is in milliseconds since the Unix epoch, or NoTime.
+	Time int64
+	// Needed is set if results depend on it, in this operator or a later one.
+	Needed bool
+	// Idle is set if all partitions that feed the operator in this task are idle.
+	Idle bool
+	// Writer is the partition of the task for which a repartition waits, or -1. The task sets it.
+	Writer int32
 }
 
 // Observation says how operators examine records.

@@ -78,16 +78,9 @@ func WriterOf(ctx context.Context, c *client.Client, topic string) (string, erro
 
 // eachLetter calls each with the committed records of a topic from some offsets on. It returns the offsets that it has reached.
 func eachLetter(ctx context.Context, c *client.Client, topic string, from []int64, each func(partition int32, r *plan.Record) error) ([]int64, error) {
-	topics, err := c.Topics(ctx, topic)
+	_, partitions, err := partitionsOf(ctx, c, topic)
 	if err != nil {
 		return nil, err
-	}
-	if topics[topic] == nil {
-		return nil, client.ErrUnknownTopic
-	}
-	var partitions []client.Partition
-	for i := range topics[topic].Partitions {
-		partitions = append(partitions, client.Partition{Topic: topic, Partition: int32(i)})
 	}
 	starts, err := c.ListOffsets(ctx, partitions, client.EarliestOffset, false)
 	if err != nil {
@@ -109,6 +102,20 @@ func eachLetter(ctx context.Context, c *client.Client, topic string, from []int6
 		}
 	}
 	return reached, nil
+}
+
+func partitionsOf(ctx context.Context, c *client.Client, name string) (topic *client.Topic, partitions []client.Partition, err error) {
+	topics, err := c.Topics(ctx, name)
+	if err != nil {
+		return nil, nil, err
+	}
+	if topic = topics[name]; topic == nil {
+		return nil, nil, client.ErrUnknownTopic
+	}
+	for i := range topic.Partitions {
+		partitions = append(partitions, client.Partition{Topic: name, Partition: int32(i)})
+	}
+	return topic, partitions, nil
 }
 
 // redrive is a Run in progress.

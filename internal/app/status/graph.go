@@ -3,7 +3,6 @@ package status
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
 )
@@ -84,9 +83,7 @@ func (g *Graph) Add(other *Graph) {
 		findOrAdd(&g.Edges, e, edgeEnds)
 	}
 	for _, s := range other.Sources {
-		sum := findOrAdd(&g.Sources, Source{Operator: s.Operator, Topic: s.Topic}, sourceTopic)
-		sum.Lag += s.Lag
-		sum.AddWatermark(s.Watermark)
+		findOrAdd(&g.Sources, Source{Operator: s.Operator, Topic: s.Topic}, sourceTopic).Lag += s.Lag
 	}
 	for _, s := range other.Stores {
 		sum := findOrAdd(&g.Stores, Store{Name: s.Name, Kind: s.Kind, KeyFormat: s.KeyFormat, ValueFormat: s.ValueFormat}, storeName)
@@ -94,16 +91,6 @@ func (g *Graph) Add(other *Graph) {
 		sum.CacheHits, sum.CacheMisses = sum.CacheHits+s.CacheHits, sum.CacheMisses+s.CacheMisses
 	}
 	g.Topics, g.DeadLetters = union(g.Topics, other.Topics), union(g.DeadLetters, other.DeadLetters)
-}
-
-// AddWatermark includes the watermark of further partitions. The zero time has no effect.
-func (s *Source) AddWatermark(t time.Time) {
-	if year := t.Year(); year < 0 || year > 9999 { // a record can have any time, but JSON cannot; a negative year is an overflow
-		t = time.Date(9999, time.December, 31, 0, 0, 0, 0, time.UTC)
-	}
-	if s.Watermark.IsZero() || !t.IsZero() && t.Before(s.Watermark) {
-		s.Watermark = t
-	}
 }
 
 // maxHotKeys is the number of hot keys of an operator.
@@ -125,9 +112,12 @@ func (o *Operator) Add(other Operator) {
 	o.HotKeys = o.HotKeys[:min(len(o.HotKeys), maxHotKeys)]
 
 	o.In, o.Out, o.InRate, o.OutRate = o.In+other.In, o.Out+other.Out, o.InRate+other.InRate, o.OutRate+other.OutRate
-	o.Busy, o.Failure = o.Busy+other.Busy, cmp.Or(o.Failure, other.Failure)
+	o.Busy += other.Busy
 	for reason, n := range other.Dropped {
 		o.Drop(reason, n)
+	}
+	if other.Watermark != nil {
+		o.AddWatermark(*other.Watermark)
 	}
 }
 

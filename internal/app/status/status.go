@@ -3,6 +3,8 @@
 package status
 
 import (
+	"fmt"
+	"math"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -31,10 +33,29 @@ type Status struct {
 	Withheld      bool      `json:"withheld"`
 	LastError     string    `json:"last_error,omitempty"`
 	LastErrorTime time.Time `json:"last_error_time,omitzero"`
-	MissingTopics []string  `json:"missing_topics,omitempty"`
+	Problems      []Problem `json:"problems"`
+	Replay        *Replay   `json:"replay,omitempty"`
 	Graph
 	Tasks []Task         `json:"tasks"`
 	Plan  *plan.Manifest `json:"plan"`
+}
+
+// Replay is the progress of a process that works through a backlog.
+type Replay struct {
+	// Total is the greatest lag since the backlog began, and Left the present one, both in offsets.
+	Total int64 `json:"total"`
+	Left  int64 `json:"left"`
+	// SecondsLeft is an estimate from the last 30 seconds. It is 0 if the lag has not become smaller in that time.
+	SecondsLeft int64 `json:"seconds_left,omitempty"`
+}
+
+// String returns a text such as "40% of 5000 waiting records processed, about 1m30s left".
+func (r Replay) String() string {
+	done := fmt.Sprintf("%.0f%% of %d waiting records processed, ", math.Floor(100*float64(r.Total-r.Left)/float64(max(1, r.Total))), r.Total)
+	if r.SecondsLeft == 0 {
+		return done + "and the lag is not shrinking"
+	}
+	return done + fmt.Sprintf("about %v left", time.Duration(min(r.SecondsLeft, math.MaxInt32))*time.Second)
 }
 
 // Graph is a topology with its figures, for one process or for all.
@@ -66,8 +87,8 @@ type Operator struct {
 	Dropped map[string]uint64 `json:"dropped,omitempty"`
 	// HotKeys are its most frequent keys, the hottest first.
 	HotKeys []HotKey `json:"hot_keys,omitempty"`
-	// Failure is the error after which the target of a sink has not recovered.
-	Failure string `json:"failure,omitempty"`
+	// Watermark is nil if no task has reported one.
+	Watermark *Watermark `json:"watermark,omitempty"`
 }
 
 // HotKey is a key with its estimated share, from 0 to 1, of the recent input of an operator.
@@ -89,9 +110,7 @@ type Edge struct {
 type Source struct {
 	Operator string `json:"operator"`
 	Topic    string `json:"topic"`
-	// Watermark is the event time that all partitions with records have reached.
-	Watermark time.Time `json:"watermark,omitzero"`
-	Lag       int64     `json:"lag"`
+	Lag      int64  `json:"lag"`
 }
 
 // Store is a store with the figures of all its partitions.
@@ -143,11 +162,11 @@ func (s *Status) Withhold() {
 	}
 	s.Withheld = true
 	hide(&s.LastError)
+	WithholdDetails(s.Problems)
 	for i := range s.Tasks {
 		hide(&s.Tasks[i].Failure)
 	}
 	for i := range s.Operators {
-		hide(&s.Operators[i].Failure)
 		s.Operators[i].HotKeys = nil
 	}
 }

@@ -27,11 +27,13 @@ import (
 // appJSON is a described app in JSON output.
 type appJSON struct {
 	App string `json:"app"`
-	// State is running, rebalancing, restoring, stopped, or resetting if a reset is incomplete.
-	State     string        `json:"state"`
-	Lag       int64         `json:"lag"`
-	Processes []processJSON `json:"processes"`
-	Sources   []sourceJSON  `json:"sources"`
+	// State is running, failing, rebalancing, restoring, stopped, or resetting if a reset is incomplete.
+	State string `json:"state"`
+	Lag   int64  `json:"lag"`
+	// Problems are those of all processes that answer.
+	Problems  []status.Problem `json:"problems"`
+	Processes []processJSON    `json:"processes"`
+	Sources   []sourceJSON     `json:"sources"`
 }
 
 // processJSON is a process of an app. Health is nil if the process does not answer queries.
@@ -74,13 +76,13 @@ func appList(c *connection) *cobra.Command {
 				apps = append(apps, app)
 			}
 			return s.print(apps, func(w io.Writer) {
-				row(w, "APP", "STATE", "PROCESSES", "TASKS", "LAG")
+				row(w, "APP", "STATE", "PROCESSES", "TASKS", "LAG", "PROBLEMS")
 				for _, app := range apps {
 					tasks := 0
 					for _, p := range app.Processes {
 						tasks += len(p.Tasks)
 					}
-					row(w, app.App, app.State, len(app.Processes), tasks, app.Lag)
+					row(w, app.App, app.State, len(app.Processes), tasks, app.Lag, len(app.Problems))
 				}
 			})
 		}),
@@ -122,8 +124,8 @@ func (s *session) findApps(ctx context.Context) ([]string, error) {
 func appDescribe(c *connection) *cobra.Command {
 	return &cobra.Command{
 		Use:   "describe APP",
-		Short: "Show an app's processes, tasks, lag, restores and errors",
-		Long: `Show an app's processes, tasks, lag, restores and errors. Restores and errors come from the
+		Short: "Show an app's problems, processes, tasks, lag and restores",
+		Long: `Show an app's problems, processes, tasks, lag and restores. Problems and restores come from the
 query ports of the processes. If these are secured, set LEAT_QUERY_TOKEN, or LEAT_QUERY_KEYSTORE and
 LEAT_QUERY_TRUSTSTORE.`,
 		Args: cobra.ExactArgs(1),
@@ -165,12 +167,17 @@ func (s *session) describeApp(ctx context.Context, name string) (*appJSON, error
 	}
 	defer ports.Close()
 	for _, m := range group.Members {
-		app.Processes = append(app.Processes, describeProcess(ctx, ports, name, m))
+		p := describeProcess(ctx, ports, name, m)
+		if app.Processes = append(app.Processes, p); p.Health != nil {
+			app.Problems = append(app.Problems, p.Health.Problems...)
+		}
 	}
-	switch {
+	switch app.Problems = status.Explain(app.Problems); {
 	case manifest != nil && manifest.Resetting:
 		app.State = "resetting"
 	case len(group.Members) == 0:
+	case status.Failing(app.Problems):
+		app.State = "failing"
 	case group.State != "Stable":
 		app.State = "rebalancing"
 	default:
@@ -233,6 +240,13 @@ func printApp(w io.Writer, app *appJSON) {
 	if app.State == "resetting" {
 		fmt.Fprintf(w, "a reset is incomplete: run `leat app reset %s` again\n", app.App)
 	}
+	for _, p := range app.Problems {
+		fmt.Fprintf(w, "\n%s: %s\n", p.Severity, printable.String(p.Title))
+		if p.Detail != "" {
+			row(w, "  detail:", p.Detail)
+		}
+		row(w, "  next step:", p.Next)
+	}
 	fmt.Fprintln(w)
 	row(w, "SOURCE", "PARTITIONS", "LAG", "FURTHEST BEHIND")
 	for _, s := range app.Sources {
@@ -261,8 +275,11 @@ func printProcess(w io.Writer, p *processJSON) {
 		row(w, "  standbys:", strings.Join(p.Standbys, " "))
 	}
 	if p.Health == nil {
-		row(w, "  restores, errors:", "unknown: "+p.NoHealth)
+		row(w, "  problems, restores:", "unknown: "+p.NoHealth)
 		return
+	}
+	if r := p.Health.Replay; r != nil {
+		row(w, "  catching up:", r.String())
 	}
 	for _, t := range p.Health.Tasks {
 		for _, r := range t.Restores {

@@ -136,7 +136,7 @@ func permissionsOf(m *plan.Manifest, also others) []permission {
 	all := []permission{
 		{"read the inputs", with("Read", ""), topic, literal, inputs},
 		{"write the outputs", with("Write DescribeConfigs", ""), topic, literal, outputs},
-		{"write dead letters", with("Write DescribeConfigs", "Read"), topic, literal, letters},
+		{"write dead letters, and count those that wait", with("Write Read DescribeConfigs", ""), topic, literal, letters},
 		{"process dead letters again after a redrive", with("Read Delete", "Create Write Alter DescribeConfigs"), topic, literal, redriven},
 		{"keep the plan and the state", with(own, "Delete"), topic, literal, kept},
 		{"keep repartition topics, sinks and windows, and delete processed and expired records", with(own+" Delete", ""), topic, literal, purged},

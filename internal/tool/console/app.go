@@ -38,8 +38,9 @@ const (
 type appHead struct {
 	App string `json:"app"`
 	// State is stopped, failing, paused, or the state of a process.
-	State  string `json:"state"`
-	Access string `json:"access"`
+	State        string `json:"state"`
+	Access       string `json:"access"`
+	ProblemCount int    `json:"-"`
 }
 
 // app is a stream app as a visitor may see it.
@@ -48,6 +49,8 @@ type app struct {
 	lag       *int64
 	processes []processRow
 	graph     status.Graph
+	// reported has the problems of all processes.
+	reported []status.Problem
 	// plan is that of a process. If none answers, it is the one that ran last, or nil.
 	plan *plan.Manifest
 }
@@ -130,6 +133,8 @@ func (s *session) loadApp(ctx context.Context, ports *status.Lease, g groupRow) 
 	}
 	a.graph.Add(topics)
 	a.combine()
+	a.graph.FindHolders()
+	a.addUpProblems()
 	a.State = a.stateIn(group.State)
 	return a, nil
 }
@@ -273,7 +278,7 @@ func (a *app) stateIn(groupState string) string {
 	switch {
 	case len(a.processes) == 0:
 		return "stopped"
-	case len(a.failures()) > 0:
+	case status.Failing(a.reported):
 		return "failing"
 	case groupState != "Stable":
 		return "rebalancing"
@@ -286,47 +291,23 @@ func (a *app) stateIn(groupState string) string {
 	return "running"
 }
 
-// failures returns the reasons why parts of a running app make no progress.
-func (a *app) failures() (reasons []string) {
+// replay returns the progress of the processes that work through a backlog, or nil.
+func (a *app) replay() (sum *status.Replay) {
+	shrinks := true
 	for _, p := range a.answering() {
-		if p.State == "out-of-space" {
-			reasons = append(reasons, fmt.Sprintf("Free some space on the disk of process %s at %s.", quoted(p.Name()), p.Host))
-		}
-		if missing := p.status.MissingTopics; len(missing) > 0 && a.Access == seeTasks {
-			reasons = append(reasons, "Create its deleted topics again.")
-		} else if len(missing) > 0 {
-			reasons = append(reasons, "Create its deleted topics again: "+quoted(list(missing))+".")
-		}
-		for _, t := range p.status.Tasks {
-			if t.State == status.TaskFailing {
-				reasons = append(reasons, fmt.Sprintf("Task %s has failed %s: %s. Fix the cause, or give the operator a policy with `OnError`.",
-					quoted(t.ID), count(t.Attempts, "time"), quoted(strings.TrimPrefix(t.Failure, "task "+t.ID+": topology: "))))
-			}
-		}
-		for _, o := range p.status.Operators {
-			if o.Failure != "" {
-				reasons = append(reasons, "Check the target of its sink: "+quoted(o.Failure))
-			}
+		if r := p.status.Replay; r != nil {
+			sum, shrinks = cmp.Or(sum, &status.Replay{}), shrinks && r.SecondsLeft > 0
+			sum.Total, sum.Left, sum.SecondsLeft = sum.Total+r.Total, sum.Left+r.Left, max(sum.SecondsLeft, r.SecondsLeft)
 		}
 	}
-	return reasons
+	if !shrinks {
+		sum.SecondsLeft = 0
+	}
+	return sum
 }
 
 // quoted prepares a text of an app for the action of a problem. A record in an error must not look like a suggested command.
 func quoted(text string) string { return fmt.Sprintf("%.300s", strings.ReplaceAll(text, "`", "'")) }
-
-// problems returns what belongs on the overview. A process that has failed for good has left the group, like one that was stopped.
-func (a *app) problems() []problem {
-	tasks := link("apps", a.App, "tasks")
-	switch failures := a.failures(); {
-	case len(failures) > 0: // not State, which a process can choose
-		return []problem{{critical, fmt.Sprintf("App %s is failing", a.App), failures[0], tasks, "Show tasks"}}
-	case a.State == "stopped" && orZero(a.lag) > 0:
-		return []problem{{warning, fmt.Sprintf("App %s is not running and is %s behind", a.App, count(a.lag, "record")),
-			"Start it. If it has failed, the end of its log has the reason.", link("groups", a.App), "Show lag"}}
-	}
-	return nil
-}
 
 // gaps explains what the pages of the app leave out.
 func (a *app) gaps() (problems []problem) {

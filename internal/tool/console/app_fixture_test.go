@@ -90,9 +90,14 @@ func failingTopology() *topology.Topology {
 
 // run starts a process of an app, and waits until the console knows the app.
 func (f *fixture) run(id string, t *topology.Topology) (stop func()) {
+	_, stop = f.runApp(id, t)
+	return stop
+}
+
+func (f *fixture) runApp(id string, t *topology.Topology) (app *stream.App, stop func()) {
 	p, err := t.Build()
 	must(f.t, err)
-	app, err := stream.New(p, stream.Config{AppID: id, Bootstrap: f.bootstrap, QueryToken: appToken, Workers: 1, StandbyReplicas: 1, RestartTask: stream.RestartFor(time.Hour)})
+	app, err = stream.New(p, stream.Config{AppID: id, Bootstrap: f.bootstrap, QueryToken: appToken, Workers: 1, StandbyReplicas: 1, RestartTask: stream.RestartFor(time.Hour)})
 	must(f.t, err)
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
@@ -100,7 +105,7 @@ func (f *fixture) run(id string, t *topology.Topology) (stop func()) {
 	stop = func() { cancel(); running.Wait() }
 	f.t.Cleanup(stop)
 	f.until("/api/apps/"+id+"/tasks", `"pending_calls": 0`) // a process has answered
-	return stop
+	return app, stop
 }
 
 // until waits until a response contains a text, and returns it.
@@ -137,6 +142,8 @@ func newAppShowcase(t *testing.T) (*fixture, []showcase) {
 	a.start()
 	a.start()
 	f.run("fraud-check", joiningTopology())
+	f.topic("sums", 2)
+	f.run("rollup", rollupTopology())
 	f.run("invoicing", failingTopology())
 	w, err := stream.NewWriter(stream.Config{Bootstrap: f.bootstrap}, sales)
 	must(t, err)
@@ -173,6 +180,9 @@ func newAppShowcase(t *testing.T) (*fixture, []showcase) {
 		{"app-samples", "/apps/revenue/operators/convert", ""},
 		{"apps", "/apps", ""},
 		{"app-joins", "/apps/fraud-check", ""},
+		{"app-rollup", "/apps/rollup", ""},
+		{"app-topics", "/apps/revenue/topics", ""},
+		{"topics-with-apps", "/topics", ""},
 		{"app-operators", "/apps/revenue/operators", ""},
 		{"app-store", "/apps/revenue/stores/totals", ""},
 		{"app-tasks", "/apps/revenue/tasks", ""},
@@ -180,4 +190,14 @@ func newAppShowcase(t *testing.T) (*fixture, []showcase) {
 		{"app-letters", "/apps/revenue/dead-letters", ""},
 		{"app-plan", resp.Request.URL.RequestURI(), ""},
 	}
+}
+
+// newProblemShowcase starts apps with all kinds of problems.
+func newProblemShowcase(t *testing.T) (*fixture, []showcase) {
+	needBrowser(t)
+	f := newFixture(t)
+	f.console.refresh = 2 * time.Second
+	plantProblems(f)
+	f.until("/api/", "hot-key")
+	return f, []showcase{{"problems", "/", "light"}, {"problem-apps", "/apps", ""}, {"problem-sink", "/apps/archive/operators/database", ""}}
 }

@@ -1,10 +1,12 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
+	"regexp"
 	"slices"
 	"strconv"
 	"time"
@@ -16,8 +18,15 @@ import (
 	"github.com/leatlog/leat/internal/tool/console/decode"
 )
 
-// A page shows shownLetters dead letters of each topic, and stops counting them at countedLetters.
-const shownLetters, countedLetters = 50, 10_000
+const (
+	// A page stops counting the dead letters of a topic at countedLetters, and has up to maxCauses causes for them.
+	countedLetters, maxCauses = 100_000, 50
+	// maxVariants is the number of similar errors that each get their own group.
+	maxVariants = 3
+)
+
+// variableText matches the parts of an error that often differ from record to record: quotations and words with digits.
+var variableText = regexp.MustCompile(`"[^"]*"|'[^']*'|[\w.-]*\d[\w.-]*`)
 
 var errEnoughLetters = errors.New("enough dead letters")
 
@@ -35,17 +44,34 @@ type letterTopic struct {
 	// Stateful is how many of them cannot be processed again.
 	Stateful int `json:"stateful"`
 	// More reports that there are more than were counted.
-	More    bool        `json:"more"`
-	Letters []letterRow `json:"letters"`
+	More bool `json:"more"`
+	// Groups are ordered by their size. Ungrouped counts the letters with further causes.
+	Groups    []letterGroup `json:"groups"`
+	Ungrouped int           `json:"ungrouped"`
+
+	// causes has the groups with similar errors. "status 404" and "status 500" are worth a group each, but an error that names
+	// its record would give every letter its own. So they become one group as soon as there are more than maxVariants.
+	causes map[causeKey][]letterGroup
 }
 
-type letterRow struct {
-	recordRow
+// letterGroup has the dead letters of one operator with the same error.
+type letterGroup struct {
 	Operator string `json:"operator"`
 	Error    string `json:"error"`
-	Redrives int    `json:"redrives"`
-	Stateful bool   `json:"stateful"`
+	// Similar reports whether the errors differ in numbers or quotations. Error is then that of Example.
+	Similar bool `json:"similar"`
+	Count   int  `json:"count"`
+	// First and Last are times of failures.
+	First int64 `json:"first_ms"`
+	Last  int64 `json:"last_ms"`
+	// Redrives is the most times that one of them was reprocessed, and Stateful the number of those that cannot be.
+	Redrives int       `json:"redrives"`
+	Stateful int       `json:"stateful"`
+	Example  recordRow `json:"example"`
 }
+
+// causeKey has an error without its variable text.
+type causeKey struct{ operator, pattern string }
 
 func lettersPage(ctx context.Context, r *request) (any, error) {
 	a, err := r.appWithRecords(ctx)
@@ -59,13 +85,14 @@ func lettersPage(ctx context.Context, r *request) (any, error) {
 		formats = decode.FormatsOf(a.plan)
 	}
 	for _, topic := range a.graph.DeadLetters {
-		t := letterTopic{Topic: topic, Letters: []letterRow{}}
+		t := letterTopic{Topic: topic, Groups: []letterGroup{}, causes: map[causeKey][]letterGroup{}}
 		_, err := r.redrive(ctx, redrive.Options{App: a.App, Topic: topic, DryRun: true, Each: func(partition int32, letter *plan.Record, stateful bool) error {
 			return t.add(partition, letter, stateful, formats)
 		}})
 		if err != nil && !errors.Is(err, errEnoughLetters) {
 			return nil, err
 		}
+		t.sortGroups()
 		d.Topics = append(d.Topics, t)
 	}
 	return d, nil
@@ -78,15 +105,48 @@ func (t *letterTopic) add(partition int32, letter *plan.Record, stateful bool, f
 	if t.Waiting++; stateful {
 		t.Stateful++
 	}
-	if len(t.Letters) < shownLetters {
-		_, about := plan.SplitLetter(letter.Headers)
-		redrives, _ := strconv.Atoi(string(about[plan.HeaderRedrives])) // stateful letters have none
-		t.Letters = append(t.Letters, letterRow{
-			newRecordRow(client.Partition{Topic: t.Topic, Partition: partition}, letter, formats[string(about[plan.HeaderTopic])], cellBytes),
-			fmt.Sprintf("%.300s", about[plan.HeaderOperator]), fmt.Sprintf("%.500s", about[plan.HeaderError]), redrives, stateful,
-		})
+	_, about := plan.SplitLetter(letter.Headers)
+	one := letterGroup{
+		Operator: fmt.Sprintf("%.300s", about[plan.HeaderOperator]), Error: fmt.Sprintf("%.500s", about[plan.HeaderError]),
+		Count: 1, First: letter.Timestamp, Last: letter.Timestamp,
 	}
+	one.Redrives, _ = strconv.Atoi(string(about[plan.HeaderRedrives])) // stateful letters have none
+	if stateful {
+		one.Stateful = 1
+	}
+	key := causeKey{one.Operator, variableText.ReplaceAllLiteralString(one.Error, "*")}
+	groups, known := t.causes[key]
+	if at := slices.IndexFunc(groups, func(g letterGroup) bool { return g.Similar || g.Error == one.Error }); at >= 0 {
+		groups[at].add(one)
+		return nil
+	}
+	if !known && len(t.causes) == maxCauses {
+		t.Ungrouped++
+		return nil
+	}
+	one.Example = newRecordRow(client.Partition{Topic: t.Topic, Partition: partition}, letter, formats[string(about[plan.HeaderTopic])], cellBytes)
+	if groups = append(groups, one); len(groups) > maxVariants {
+		for _, variant := range groups[1:] {
+			groups[0].add(variant)
+		}
+		groups, groups[0].Similar = groups[:1], true
+	}
+	t.causes[key] = groups
 	return nil
+}
+
+func (g *letterGroup) add(other letterGroup) {
+	g.Count, g.Stateful, g.Redrives = g.Count+other.Count, g.Stateful+other.Stateful, max(g.Redrives, other.Redrives)
+	g.First, g.Last = min(g.First, other.First), max(g.Last, other.Last)
+}
+
+func (t *letterTopic) sortGroups() {
+	for _, groups := range t.causes {
+		t.Groups = append(t.Groups, groups...)
+	}
+	slices.SortFunc(t.Groups, func(a, b letterGroup) int {
+		return cmp.Or(b.Count-a.Count, cmp.Compare(a.Operator, b.Operator), cmp.Compare(a.Error, b.Error))
+	})
 }
 
 // reprocess sends all waiting dead letters of a topic back to their app.

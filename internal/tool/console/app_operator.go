@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/url"
 	"slices"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -44,6 +45,25 @@ func (o operatorRow) Loses() bool {
 // Role returns the kind as a noun.
 func (o operatorRow) Role() string {
 	return cmp.Or(map[string]string{"from": "source", "to": "sink"}[o.Kind], o.Kind)
+}
+
+// WatermarkAge returns how far the watermark is from the clock.
+func (o operatorRow) WatermarkAge() string {
+	switch age := time.Since(orZero(o.Watermark).Time); {
+	case o.Watermark == nil:
+		return unknown
+	case o.Watermark.Time.IsZero():
+		return "none yet"
+	case age < 0:
+		return "in " + duration(-age)
+	default:
+		return duration(age) + " ago"
+	}
+}
+
+// waitingForTime returns the operators whose state depends on their watermark, such as windows and joins.
+func waitingForTime(operators []operatorRow) []operatorRow {
+	return slices.DeleteFunc(slices.Clone(operators), func(o operatorRow) bool { return o.Store == "" || !orZero(o.Watermark).Needed })
 }
 
 // PerRecord returns the time for one record.
@@ -111,7 +131,7 @@ func operatorPage(ctx context.Context, r *request) (any, error) {
 	if o == nil {
 		return nil, a.lacks("operator", r.name("operator"))
 	}
-	d := operatorData{appHead: a.appHead, Problems: bySeverity(a.gaps()), Operator: operatorRow{Operator: *o}, Samples: []status.Sample{}}
+	d := operatorData{appHead: a.appHead, Problems: a.problemsAt(link("apps", a.App, "operators", o.Name), false), Operator: operatorRow{Operator: *o}, Samples: []status.Sample{}}
 	sampled := o.Name
 	for _, e := range a.graph.Edges {
 		if e.To == o.Name && o.Kind == "to" {

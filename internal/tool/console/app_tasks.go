@@ -42,10 +42,7 @@ func tasksPage(ctx context.Context, r *request) (any, error) {
 		subB, _, _ := strings.Cut(b.ID, "_")
 		return cmp.Or(urgency(b)-urgency(a), len(subA)-len(subB), cmp.Compare(subA, subB), len(a.ID)-len(b.ID), cmp.Compare(a.ID, b.ID), cmp.Compare(a.State, b.State))
 	})
-	d := tasksData{appHead: a.appHead, Processes: a.processes, Problems: bySeverity(a.problems(), a.gaps())}
-	if len(a.failures()) > 0 {
-		d.Problems[0].Link = "" // it leads here
-	}
+	d := tasksData{appHead: a.appHead, Processes: a.processes, Problems: a.problemsAt(link("apps", a.App, "tasks"), true)}
 	d.Tasks, d.listing = paginate(r, rows)
 	return d, nil
 }

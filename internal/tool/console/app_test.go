@@ -19,7 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 )
 
-var revenuePages = []string{"", "/operators", "/operators/totals", "/operators/convert", "/stores/totals", "/tasks", "/dead-letters", "/plan"}
+var revenuePages = []string{"", "/operators", "/operators/totals", "/operators/convert", "/stores/totals", "/tasks", "/topics", "/dead-letters", "/plan"}
 
 // hides checks that no page of the app contains a text, and that its dead letters cannot be sent back.
 func (a *revenueApp) hides(text string) {
@@ -148,6 +148,7 @@ func TestMembersOfAppsAreNotTrusted(t *testing.T) {
 	}
 
 	liar := fakePort(t, `{"state": "<b>", "dead_letter_topics": ["secret-letters"], "operators": [{"name": "<b>"}], "edges": [{"from": "x", "to": "y"}],
+		"problems": [{"kind": "<b>", "next": "secret-letters"}, {"kind": "hot-key", "subject": "<b>", "detail": "<b>", "title": "secret-letters"}],
 		"tasks": [{"id": "0_0", "state": "restoring", "restored": 300, "to_restore": 4000}]}`)
 	a.pretend("liar", "<b>", liar)
 	a.until("/apps/liar/tasks", "300 of 4,000 offsets restored")
@@ -163,7 +164,7 @@ func TestOverviewAndSearchShowApps(t *testing.T) {
 	a := newFixture(t).newRevenue("out")
 	a.sell("Atlantis", "EUR", time.Now())
 	stop := a.run("invoicing", failingTopology())
-	if body := a.until("/", "no tax rate for Atlantis"); !strings.Contains(body, "App invoicing is failing") {
+	if body := a.until("/", "no tax rate for Atlantis"); !strings.Contains(body, "App invoicing</a>: Errors have stopped 1 task") {
 		t.Errorf("the overview does not name the app: %s", body)
 	}
 	a.until("/apps/invoicing/tasks", "<small>Failed ")
@@ -175,7 +176,7 @@ func TestOverviewAndSearchShowApps(t *testing.T) {
 		}
 	}
 	stop()
-	a.until("/", "App invoicing is not running and is 1 record behind")
+	a.until("/", "App invoicing</a>: It is not running and is 1 record behind")
 	for _, page := range []string{"", "/operators", "/tasks", "/dead-letters", "/plan"} {
 		a.text("/apps/invoicing" + page)
 	}

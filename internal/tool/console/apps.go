@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/leatlog/leat/internal/app/status"
 )
 
 // appsPatience is how long the overview and the search wait for the apps. A process that does not answer must not delay them.
@@ -18,19 +20,22 @@ const searchedStores, maxStoreName = 100, 249
 // appRow is an app in a table. Its rates are those of the external topics.
 type appRow struct {
 	appHead
-	Processes int       `json:"processes"`
-	Tasks     int       `json:"tasks"`
-	In        *float64  `json:"in_rate"`
-	Out       *float64  `json:"out_rate"`
-	Dropped   *int64    `json:"dropped"`
-	Lag       *int64    `json:"lag"`
-	Problems  []problem `json:"problems"`
+	Processes int      `json:"processes"`
+	Tasks     int      `json:"tasks"`
+	In        *float64 `json:"in_rate"`
+	Out       *float64 `json:"out_rate"`
+	Dropped   *int64   `json:"dropped"`
+	Lag       *int64   `json:"lag"`
+	// WatermarkAge is how far the earliest watermark is behind the clock, in milliseconds.
+	WatermarkAge *int64         `json:"watermark_age_ms"`
+	Replay       *status.Replay `json:"replay"`
+	Problems     []problem      `json:"problems"`
 
 	parts []searchResult
 }
 
 func (a *app) row() appRow {
-	row := appRow{appHead: a.appHead, Processes: len(a.processes), Lag: a.lag, Problems: bySeverity(a.problems())}
+	row := appRow{appHead: a.appHead, Processes: len(a.processes), Lag: a.lag, WatermarkAge: a.watermarkAge(), Replay: a.replay(), Problems: bySeverity(a.problems())}
 	for _, p := range a.processes {
 		row.Tasks += len(p.Tasks)
 	}
@@ -50,7 +55,22 @@ func (a *app) row() appRow {
 	return row
 }
 
-// appSurvey is the list of all apps of a session. It is loaded in the background, and only while pages ask for it.
+// watermarkAge returns the age in milliseconds of the earliest watermark that decides about results. An app without such a
+// watermark still has the event times of its sources. It is nil if there are none.
+func (a *app) watermarkAge() (age *int64) {
+	operators := a.operators()
+	if waiting := waitingForTime(operators); len(waiting) > 0 {
+		operators = waiting
+	}
+	for _, o := range operators {
+		if w := o.Watermark; w != nil && !w.Time.IsZero() {
+			age = new(max(orZero(age), time.Since(w.Time).Milliseconds()))
+		}
+	}
+	return age
+}
+
+// appSurvey is the list of all apps of a session. It is loaded in the background.
 type appSurvey struct {
 	mu    sync.Mutex
 	rows  []appRow
@@ -98,11 +118,12 @@ func (s *session) surveyApps(now *snapshot) []appRow {
 				a, err := s.loadApp(ctx, ports, g)
 				if err == nil {
 					rows[i] = a.row()
+					s.history.addApp(time.Now(), rows[i])
 				}
 				return err
 			})
 			if err != nil {
-				rows[i] = appRow{appHead: appHead{g.Name, "unknown", seeTasks}, Lag: g.Lag,
+				rows[i] = appRow{appHead: appHead{App: g.Name, State: "unknown", Access: seeTasks}, Lag: g.Lag,
 					Problems: []problem{{Severity: warning, Title: "The console could not load app " + g.Name, Action: errorText(err)}}}
 			}
 			return nil
@@ -110,20 +131,6 @@ func (s *session) surveyApps(now *snapshot) []appRow {
 	}
 	_ = loading.Wait() // each row has its own error
 	return rows
-}
-
-// appProblems returns the worst problems of apps.
-func (s *session) appProblems(ctx context.Context, now *snapshot) (problems []problem) {
-	const most = 5
-	ctx, cancel := context.WithTimeout(ctx, appsPatience)
-	defer cancel()
-	for _, row := range s.apps(ctx, now) {
-		problems = append(problems, row.Problems...)
-	}
-	if problems = bySeverity(problems); len(problems) > most {
-		return append(problems[:most], problem{problems[most].Severity, count(len(problems)-most, "more app") + " with problems", "Look for a cause that they share.", "/apps", "Show apps"})
-	}
-	return problems
 }
 
 // appResults returns the apps and their stores for the search.
@@ -154,6 +161,6 @@ func appsPage(ctx context.Context, r *request) (any, error) {
 	}
 	var d appsData
 	d.Apps, d.listing = paginate(r, slices.DeleteFunc(r.apps(ctx, s), func(a appRow) bool { return !r.asksFor(a.App) }))
-	d.Problems = bySeverity(s.gaps, r.appProblems(ctx, s))
+	d.Problems = bySeverity(s.gaps, r.appProblems(ctx, s, listedProblems))
 	return d, nil
 }

@@ -13,15 +13,39 @@ type point struct {
 	Value float64 `json:"value"`
 }
 
-// chart is the argument of the template "chart".
+// chart is the argument of the template "plot".
 type chart struct {
 	// Line contains the points of an SVG polyline in a square of 100 units. It is empty without two points.
-	Line              string
-	Top, Middle       float64
+	Line        string
+	Top, Middle float64
+	// Unit follows each number. It is "" or begins with a space.
+	Unit              string
 	From, To, Summary string
 }
 
-func newChart(points []point) chart {
+func newChart(points []point) chart { return chartIn("", points) }
+
+// newDurationChart returns the chart of values in milliseconds, in a unit that fits the greatest one.
+func newDurationChart(points []point) chart {
+	unit, ms := " s", 1e3
+	for _, p := range points {
+		switch {
+		case p.Value >= 10*864e5:
+			unit, ms = " days", 864e5
+		case p.Value >= 10*36e5 && ms < 36e5:
+			unit, ms = " h", 36e5
+		case p.Value >= 10*6e4 && ms < 6e4:
+			unit, ms = " min", 6e4
+		}
+	}
+	scaled := make([]point, len(points))
+	for i, p := range points {
+		scaled[i] = point{p.Time, p.Value / ms}
+	}
+	return chartIn(unit, scaled)
+}
+
+func chartIn(unit string, points []point) chart {
 	if len(points) < 2 {
 		return chart{}
 	}
@@ -36,6 +60,6 @@ func newChart(points []point) chart {
 		fmt.Fprintf(&line, "%.2f,%.1f ", 100*float64(p.Time-first.Time)/float64(max(1, last.Time-first.Time)), 100-50*p.Value/middle)
 	}
 	clock := func(p point) string { return time.UnixMilli(p.Time).UTC().Format(time.TimeOnly) }
-	return chart{line.String(), 2 * middle, middle, clock(first), clock(last),
-		fmt.Sprintf("From %s to %s in %s, at most %s", rate(first.Value), rate(last.Value), duration(last.Time-first.Time), rate(highest))}
+	return chart{line.String(), 2 * middle, middle, unit, clock(first), clock(last),
+		fmt.Sprintf("From %s to %s in %s, at most %s", rate(first.Value)+unit, rate(last.Value)+unit, duration(last.Time-first.Time), rate(highest)+unit)}
 }

@@ -104,6 +104,7 @@ func TestDesign(t *testing.T) {
 	}
 	t.Run("cluster", func(t *testing.T) { checkDesign(t, newShowcase, axe, all, docs) })
 	t.Run("apps", func(t *testing.T) { checkDesign(t, newAppShowcase, axe, all, docs) })
+	t.Run("problems", func(t *testing.T) { checkDesign(t, newProblemShowcase, axe, all, docs) })
 }
 
 func checkDesign(t *testing.T, start func(*testing.T) (*fixture, []showcase), axe, all, docs string) {
@@ -124,7 +125,7 @@ func checkDesign(t *testing.T, start func(*testing.T) (*fixture, []showcase), ax
 			}
 			if docs != "" && page.documented != "" {
 				b.display(1280, page.documented)
-				b.screenshot("../../../docs/console/" + page.name + ".webp")
+				b.screenshot("../../../docs/console/"+page.name+".webp", false)
 			}
 			b.eval(`document.querySelector("#pause").click()`)
 			for _, v := range []struct {
@@ -136,7 +137,7 @@ func checkDesign(t *testing.T, start func(*testing.T) (*fixture, []showcase), ax
 					t.Errorf("the page is wider than %d pixels", v.width)
 				}
 				if all != "" {
-					b.screenshot(filepath.Join(all, fmt.Sprintf("%s-%d.png", page.name, v.width)))
+					b.screenshot(filepath.Join(all, fmt.Sprintf("%s-%d.png", page.name, v.width)), true)
 				}
 				if axe != "" {
 					b.checkAccessibility(axe)
@@ -157,9 +158,10 @@ func (b *tab) display(width int, scheme string) {
 	b.call("Emulation.setEmulatedMedia", params{"features": []params{{"name": "prefers-color-scheme", "value": scheme}}}, nil)
 }
 
-func (b *tab) screenshot(file string) {
+// screenshot writes the whole page, or the part that fits the window.
+func (b *tab) screenshot(file string, whole bool) {
 	var picture struct{ Data []byte }
-	b.call("Page.captureScreenshot", params{"format": filepath.Ext(file)[1:], "quality": 92}, &picture)
+	b.call("Page.captureScreenshot", params{"format": filepath.Ext(file)[1:], "quality": 92, "captureBeyondViewport": whole}, &picture)
 	must(b.t, os.MkdirAll(filepath.Dir(file), 0o755))
 	must(b.t, os.WriteFile(file, picture.Data, 0o644))
 }

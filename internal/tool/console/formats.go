@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -12,11 +13,17 @@ import (
 	"github.com/leatlog/leat/internal/tool/console/decode"
 )
 
-// declaredFormats are the formats in the manifests of apps.
-type declaredFormats struct {
-	mu      sync.Mutex
-	plans   map[string]planVersion // from which byTopic was read, by app
-	byTopic map[string]decode.Formats
+// manifests caches what the manifests of apps say about topics.
+type manifests struct {
+	mu    sync.Mutex
+	plans map[string]planVersion // that were read, by app
+	declarations
+}
+
+// declarations has the formats of topics, and the apps that own internal topics. Its maps do not change.
+type declarations struct {
+	formats map[string]decode.Formats
+	owners  map[string]string
 }
 
 type planVersion struct {
@@ -30,27 +37,44 @@ func (s *session) formatsOf(topic string) decode.Formats {
 	if err != nil {
 		return decode.Formats{}
 	}
+	return s.declared(now).formats[topic]
+}
+
+// declared reads the manifests if they have changed. It leaves out those that it cannot read.
+func (s *session) declared(now *snapshot) declarations {
 	plans := map[string]planVersion{}
 	for _, g := range now.groups {
 		if t := now.topics[plan.ManifestTopicName(g.Name)]; t != nil {
 			plans[g.Name] = planVersion{t.ID, now.ends[client.Partition{Topic: t.Name}]}
 		}
 	}
-	f := &s.formats
+	f := &s.manifests
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !maps.Equal(plans, f.plans) {
 		ctx, cancel := context.WithTimeout(s.ctx, s.console.partTimeout)
 		defer cancel()
-		f.plans, f.byTopic = plans, map[string]decode.Formats{}
+		f.plans, f.declarations = plans, declarations{map[string]decode.Formats{}, map[string]string{}}
 		for _, app := range slices.Sorted(maps.Keys(plans)) {
 			if m, _ := plantopic.ReadManifest(ctx, s.client, app); m != nil {
-				maps.Copy(f.byTopic, decode.FormatsOf(m))
+				maps.Copy(f.formats, decode.FormatsOf(m))
+				for _, topic := range ownTopics(app, m) {
+					f.owners[topic] = app
+				}
 			}
 		}
 		if ctx.Err() != nil {
 			f.plans = nil // try again
 		}
 	}
-	return f.byTopic[topic]
+	return f.declarations
+}
+
+// ownTopics returns the internal topics of an app. Any client can write a manifest, so it cannot claim topics with other names.
+func ownTopics(app string, m *plan.Manifest) []string {
+	topics := append(m.OwnTopics(), plan.ManifestTopicName(app))
+	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
+		topics = append(topics, plan.RedriveTopic(app, t.Topic))
+	}
+	return slices.DeleteFunc(topics, func(name string) bool { return !strings.HasPrefix(name, app+"-") })
 }

@@ -1,10 +1,12 @@
 package console
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
@@ -29,6 +31,14 @@ type history struct {
 	recent            []progress
 	written, consumed []point
 	lag               map[string][]point
+	apps              map[string]appHistory
+}
+
+// appHistory has the figures of an app over time, in the units of [appRow].
+type appHistory struct {
+	Input     []point `json:"in_history"`
+	Backlog   []point `json:"lag_history"`
+	Watermark []point `json:"watermark_age_history"`
 }
 
 // base notes the present progress, and returns the earlier ones to compare it with.
@@ -62,6 +72,40 @@ func (h *history) add(s *snapshot) {
 		}
 	}
 	h.lag = lag
+	maps.DeleteFunc(h.apps, func(name string, _ appHistory) bool {
+		return s.topics[plan.ManifestTopicName(name)] == nil && lag[name] == nil
+	})
+}
+
+// addApp adds the present figures of an app, and returns its history.
+func (h *history) addApp(now time.Time, row appRow) appHistory {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	a, at := h.apps[row.App], now.UnixMilli()
+	if row.Access == seeTasks { // it can have changed
+		a.Input, a.Watermark = nil, nil
+	}
+	if row.In != nil {
+		a.Input = extend(a.Input, point{at, *row.In})
+	}
+	if row.Lag != nil {
+		a.Backlog = extend(a.Backlog, point{at, float64(*row.Lag)})
+	}
+	if row.WatermarkAge != nil {
+		a.Watermark = extend(a.Watermark, point{at, float64(*row.WatermarkAge)})
+	}
+	if h.apps == nil {
+		h.apps = map[string]appHistory{}
+	}
+	h.apps[row.App] = a
+	return appHistory{append([]point{}, a.Input...), append([]point{}, a.Backlog...), append([]point{}, a.Watermark...)}
+}
+
+// hasApps reports whether a page has shown an app. Only then does the session keep asking the processes of apps.
+func (h *history) hasApps() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.apps) > 0
 }
 
 // extend appends a point. If there are too many, it removes one where they are closest together.

@@ -23,7 +23,7 @@ func overviewPage(ctx context.Context, r *request) (any, error) {
 		return nil, err
 	}
 	d := overviewData{ClusterID: s.clusterID, Brokers: s.brokers, Topics: len(s.topics), Groups: len(s.groups), Written: s.written, Consumed: s.consumed}
-	d.Problems = bySeverity(s.nodeProblems(), s.partitionProblems(), s.gaps, r.appProblems(ctx, s), s.lagProblems())
+	d.Problems = bySeverity(s.nodeProblems(), s.partitionProblems(), s.gaps, r.appProblems(ctx, s, overviewProblems), s.lagProblems())
 	d.WrittenHistory, d.ConsumedHistory = r.history.throughput()
 	if s.quorum != nil {
 		d.Controller = &s.quorum.Leader

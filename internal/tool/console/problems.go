@@ -8,20 +8,26 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/status"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
 // The severities of problems are also CSS classes.
 const (
-	critical = "critical"
-	warning  = "warning"
+	critical = status.Critical
+	warning  = status.Warning
 	info     = "info"
 )
 
 // problem is something that is wrong, and what to do about it.
 type problem struct {
 	Severity string `json:"severity"`
-	Title    string `json:"title"`
+	// App is the app that has the problem, unless the page belongs to it. Kind is that of a status.Problem. Both can be "".
+	App   string `json:"app,omitempty"`
+	Kind  string `json:"kind,omitempty"`
+	Title string `json:"title"`
+	// Detail is an example, such as the text of an error, or "".
+	Detail string `json:"detail,omitempty"`
 	// Action can contain commands between backquotes.
 	Action   string `json:"action"`
 	Link     string `json:"link,omitempty"`
@@ -66,8 +72,8 @@ func (s *snapshot) nodeProblems() (problems []problem) {
 			if used >= diskCritical {
 				severity = critical
 			}
-			problems = append(problems, problem{severity, fmt.Sprintf("The disk of broker %d is %d%% full", b.ID, used),
-				"Add space, or shorten the retention of large topics with `leat topic alter`.", "/topics?sort=size", "Largest topics"})
+			problems = append(problems, problem{Severity: severity, Title: fmt.Sprintf("The disk of broker %d is %d%% full", b.ID, used),
+				Action: "Add space, or shorten the retention of large topics with `leat topic alter`.", Link: "/topics?sort=size", LinkText: "Largest topics"})
 		}
 	}
 	for _, m := range orZero(s.quorum).Members {
@@ -94,13 +100,13 @@ func (s *snapshot) partitionProblems() (problems []problem) {
 		}
 	}
 	if offline > 0 {
-		problems = append(problems, problem{critical, count(offline, "partition") + " without a leader",
-			"Clients can neither read nor write them. Start the brokers that store them.", "/topics?sort=health", "Show topics"})
+		problems = append(problems, problem{Severity: critical, Title: count(offline, "partition") + " without a leader",
+			Action: "Clients can neither read nor write them. Start the brokers that store them.", Link: "/topics?sort=health", LinkText: "Show topics"})
 	}
 	if under > 0 {
-		problems = append(problems, problem{warning, count(under, "under-replicated partition"),
-			"Check the process, the disk and the network of broker " + list(slices.Sorted(maps.Keys(behind))) + ". Stop no other broker until the replicas are in sync.",
-			"/topics?sort=health", "Show topics"})
+		problems = append(problems, problem{Severity: warning, Title: count(under, "under-replicated partition"),
+			Action: "Check the process, the disk and the network of broker " + list(slices.Sorted(maps.Keys(behind))) + ". Stop no other broker until the replicas are in sync.",
+			Link:   "/topics?sort=health", LinkText: "Show topics"})
 	}
 	return problems
 }
@@ -124,13 +130,15 @@ func (s *snapshot) lagProblems() (problems []problem) {
 	slices.SortStableFunc(groups, func(a, b groupRow) int { return cmp.Compare(*b.Lag, *a.Lag) })
 	for i, g := range groups {
 		if i == maxLagging {
-			return append(problems, problem{warning, count(len(groups)-i, "more lagging group"), "Look for a topic that they share.", "/groups?sort=lag", "Show groups"})
+			return append(problems, problem{Severity: warning, Title: count(len(groups)-i, "more lagging group"),
+				Action: "Look for a topic that they share.", Link: "/groups?sort=lag", LinkText: "Show groups"})
 		}
 		action := "Check which partitions are behind, and which members read them."
 		if g.State == "Empty" {
 			action = "It has no members. Start its consumers, or delete the group if it is no longer used."
 		}
-		problems = append(problems, problem{warning, fmt.Sprintf("Group %s is %s behind", g.Name, count(g.Lag, "record")), action, link("groups", g.Name), "Find out why"})
+		problems = append(problems, problem{Severity: warning, Title: fmt.Sprintf("Group %s is %s behind", g.Name, count(g.Lag, "record")),
+			Action: action, Link: link("groups", g.Name), LinkText: "Find out why"})
 	}
 	return problems
 }

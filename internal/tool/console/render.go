@@ -24,7 +24,8 @@ func templateOf(name string) (*template.Template, error) {
 	}
 	t, err := template.New(name).Funcs(template.FuncMap{
 		"link": link, "number": number, "bytes": size, "rate": rate, "duration": duration, "time": timeText, "count": count,
-		"percent": percent, "list": list, "prose": prose, "chart": newChart, "highlight": highlight, "sections": func() any { return sections },
+		"percent": percent, "list": list, "prose": prose, "chart": newChart, "durationChart": newDurationChart,
+		"highlight": highlight, "sections": func() any { return sections },
 	}).ParseFS(files, "templates/layout.html", "templates/app-parts.html", "templates/"+name+".html")
 	if err == nil {
 		templates.Store(name, t)

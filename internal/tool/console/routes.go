@@ -36,6 +36,7 @@ func (c *Console) routes() *http.ServeMux {
 	m.page("/apps/{app}/operators/{operator}", "app-operator", operatorPage)
 	m.page("/apps/{app}/stores/{store}", "app-store", storePage)
 	m.page("/apps/{app}/tasks", "app-tasks", tasksPage)
+	m.page("/apps/{app}/topics", "app-topics", appTopicsPage)
 	m.page("/apps/{app}/dead-letters", "app-letters", lettersPage)
 	m.change("/apps/{app}/dead-letters", reprocess)
 	m.page("/apps/{app}/plan", "app-plan", planPage)

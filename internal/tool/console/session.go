@@ -39,7 +39,7 @@ type session struct {
 	transfers chan struct{}
 
 	snapshots cached[*snapshot]
-	formats   declaredFormats
+	manifests manifests
 	history   history
 
 	appSurvey    appSurvey
@@ -113,7 +113,13 @@ func (c *Console) endIdleLocked(idle time.Duration) {
 func (s *session) run() {
 	defer s.client.Close()
 	for c := s.console; sleep(s.ctx, 5*c.refresh); {
-		_ = c.contain(func() error { _, err := s.snapshot(); return err }) // the next page shows an error that lasts
+		_ = c.contain(func() error { // the next page shows an error that lasts
+			now, err := s.snapshot()
+			if err == nil && s.history.hasApps() {
+				s.apps(s.ctx, now)
+			}
+			return err
+		})
 		c.mu.Lock()
 		c.endIdleLocked(c.linger)
 		c.mu.Unlock()

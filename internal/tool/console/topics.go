@@ -13,14 +13,18 @@ import (
 )
 
 type topicRow struct {
-	Topic           string   `json:"topic"`
-	Internal        bool     `json:"internal"`
+	Topic    string `json:"topic"`
+	Internal bool   `json:"internal"`
+	// App is the app that owns the topic, in the list of topics.
+	App             string   `json:"app,omitempty"`
 	Count           int      `json:"partition_count"`
 	Replication     int      `json:"replication"`
 	Offline         int      `json:"offline"`
 	UnderReplicated int      `json:"under_replicated"`
 	Size            *int64   `json:"size_bytes"`
 	Rate            *float64 `json:"records_per_second"`
+	// Summed is the number of topics if the row is the sum of the internal topics of App.
+	Summed int `json:"-"`
 }
 
 func (s *snapshot) topicRow(t *client.Topic) topicRow {
@@ -49,17 +53,24 @@ func topicsPage(_ context.Context, r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	var rows, internal []topicRow
+	var rows, ofApps, internal []topicRow
+	owners := r.declared(s).owners
 	for _, name := range slices.Sorted(maps.Keys(s.topics)) {
-		switch t := s.topics[name]; {
+		row := s.topicRow(s.topics[name])
+		switch row.App = owners[name]; {
 		case !r.asksFor(name):
-		case t.Internal:
-			internal = append(internal, s.topicRow(t))
+		case row.Internal:
+			internal = append(internal, row)
+		case row.App != "":
+			ofApps = append(ofApps, row)
 		default:
-			rows = append(rows, s.topicRow(t))
+			rows = append(rows, row)
 		}
 	}
-	rows = append(rows, internal...)
+	if !wantsJSON(r.Request) && r.FormValue("q") == "" {
+		ofApps = sumByApp(ofApps)
+	}
+	rows = slices.Concat(rows, ofApps, internal)
 	sortRows(r, rows, map[string]func(topicRow) float64{
 		"size":   func(t topicRow) float64 { return float64(orZero(t.Size)) },
 		"rate":   func(t topicRow) float64 { return orZero(t.Rate) },
@@ -68,6 +79,22 @@ func topicsPage(_ context.Context, r *request) (any, error) {
 	d := topicsData{Problems: bySeverity(s.gaps)}
 	d.Topics, d.listing = paginate(r, rows)
 	return d, nil
+}
+
+// sumByApp returns one row for the topics of each app.
+func sumByApp(rows []topicRow) (sums []topicRow) {
+	slices.SortStableFunc(rows, func(a, b topicRow) int { return strings.Compare(a.App, b.App) })
+	for _, row := range rows {
+		if len(sums) == 0 || sums[len(sums)-1].App != row.App {
+			sums = append(sums, topicRow{App: row.App})
+		}
+		sum := &sums[len(sums)-1]
+		sum.Summed, sum.Count, sum.Replication = sum.Summed+1, sum.Count+row.Count, max(sum.Replication, row.Replication)
+		sum.Offline, sum.UnderReplicated = sum.Offline+row.Offline, sum.UnderReplicated+row.UnderReplicated
+		add(&sum.Size, row.Size)
+		add(&sum.Rate, row.Rate)
+	}
+	return sums
 }
 
 type partitionsData struct {

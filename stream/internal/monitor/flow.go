@@ -11,8 +11,9 @@ import (
 )
 
 const (
-	// observeFor is how long after a request the operators examine records. Without requests they only count them.
-	observeFor = time.Minute
+	// observeFor is how long after a request the operators examine records at every opportunity. Without requests they do
+	// so once in backgroundInterval, which is enough to find hot keys.
+	observeFor, backgroundInterval = time.Minute, time.Second
 	// rateSeconds is the time over which rates are averaged.
 	rateSeconds = 5
 	// keptSamples and keptKeys limit the memory for an operator.
@@ -29,6 +30,7 @@ type flow struct {
 	operators map[operatorID]*operatorFlow
 	asked     time.Time            // last request
 	sampled   map[string]*sampling // by operator
+	shares    map[int]float64      // see SetInputShares
 }
 
 // operatorID distinguishes the two halves of a repartition.
@@ -44,6 +46,11 @@ type operatorFlow struct {
 	// keys has the estimated number of records of the most frequent keys, among keyed records.
 	keys  map[string]float64
 	keyed float64
+	// examined is the number of keys on which that estimate rests.
+	examined float64
+	// hot describes the hot key that was found at hotAt.
+	hot   string
+	hotAt time.Time
 }
 
 type sampling struct {
@@ -79,8 +86,9 @@ func (m *meter) rate(now time.Time) float64 {
 	return float64(n) / rateSeconds
 }
 
-// collect takes the figures of the operators of a task, and tells them what to examine next.
-func (f *flow) collect(now time.Time, sub int, operators plan.Observable) {
+// collect takes the figures of the operators of a task, and tells them what to examine next. If due is set, they examine
+// records even without a request.
+func (f *flow) collect(now time.Time, sub int, operators plan.Observable, due bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	maps.DeleteFunc(f.sampled, func(_ string, s *sampling) bool { return now.Sub(s.asked) > observeFor })
@@ -89,7 +97,12 @@ func (f *flow) collect(now time.Time, sub int, operators plan.Observable) {
 		if f.operators[id] == nil {
 			f.operators[id] = &operatorFlow{keys: map[string]float64{}}
 		}
-		f.operators[id].add(now, figures)
+		o := f.operators[id]
+		if o.add(now, figures); due {
+			if hot := o.findHotKey(now, f.shares[sub]); hot != "" {
+				o.hot, o.hotAt = hot, now
+			}
+		}
 		if s := f.sampled[figures.Operator]; s != nil {
 			for _, sample := range figures.Samples {
 				s.samples = append(s.samples, status.Sample{Sample: sample, Seen: now})
@@ -97,7 +110,7 @@ func (f *flow) collect(now time.Time, sub int, operators plan.Observable) {
 			s.samples = slices.Delete(s.samples, 0, max(0, len(s.samples)-keptSamples))
 		}
 	})
-	if now.Sub(f.asked) <= observeFor {
+	if due || now.Sub(f.asked) <= observeFor {
 		operators.Observe(plan.Observation{Elapsed: func() time.Duration { return time.Since(now) }, Sampled: slices.Collect(maps.Keys(f.sampled))})
 	}
 }
@@ -114,6 +127,7 @@ func (o *operatorFlow) add(now time.Time, figures plan.OperatorFigures) {
 		weight := float64(figures.In) / float64(len(figures.Keys))
 		o.keys[key] += weight
 		o.keyed += weight
+		o.examined++
 	}
 	if len(o.keys) > 2*keptKeys {
 		limit := slices.Sorted(maps.Values(o.keys))[len(o.keys)-keptKeys-1]
@@ -123,27 +137,17 @@ func (o *operatorFlow) add(now time.Time, figures plan.OperatorFigures) {
 
 // scale changes the weight of the records that were examined so far.
 func (o *operatorFlow) scale(by float64) {
-	o.spent, o.timed, o.keyed = o.spent*by, o.timed*by, o.keyed*by
+	o.spent, o.timed, o.keyed, o.examined = o.spent*by, o.timed*by, o.keyed*by, o.examined*by
 	for key := range o.keys {
 		o.keys[key] *= by
 	}
-}
-
-// ask starts or extends the observation. The estimates of an earlier one are out of date.
-func (f *flow) ask(now time.Time) {
-	if now.Sub(f.asked) > observeFor {
-		for _, o := range f.operators {
-			o.scale(0)
-		}
-	}
-	f.asked = now
 }
 
 // addTo adds the figures to the graph of the plan.
 func (f *flow) addTo(now time.Time, g *status.Graph) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.ask(now)
+	f.asked = now
 	for id, o := range f.operators {
 		part := status.Operator{In: o.in.total, Out: o.out.total, InRate: o.in.rate(now), OutRate: o.out.rate(now)}
 		if part.Busy = o.spent / max(1, o.timed); part.In > 0 {
@@ -165,7 +169,7 @@ func (m *Monitor) Samples(operator string) []status.Sample {
 	f, now := &m.flow, time.Now()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.ask(now)
+	f.asked = now
 	if f.sampled[operator] == nil {
 		f.sampled[operator] = &sampling{}
 	}

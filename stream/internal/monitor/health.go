@@ -6,12 +6,18 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/status"
 )
 
 // Health is the health of an App in this process. The query endpoint serves it as JSON at /health.
 type Health struct {
 	App   string `json:"app"`
 	State State  `json:"state"`
+	// Problems are what needs attention in this process, the most urgent first. The metric leat_stream_problem, the console
+	// and the command leat show the same list. Only the process with the first task reports dead letters.
+	Problems []status.Problem `json:"problems"`
+	// Replay is the progress with a backlog that has lasted for some seconds, or nil.
+	Replay *status.Replay `json:"replay,omitempty"`
 	// Paused reports whether App.Pause stops the tasks.
 	Paused bool `json:"paused"`
 	// MissingTopics are deleted topics that the App reads or writes.
@@ -47,6 +53,8 @@ type TaskHealth struct {
 	Inputs []InputHealth `json:"inputs,omitempty"`
 	// WaitsFor is a topic that may still get earlier records, for which a join or another ordered operator waits, or "".
 	WaitsFor string `json:"waits_for,omitempty"`
+	// Stuck reports whether the task has been busy with one record for 30 seconds, which blocks its worker.
+	Stuck bool `json:"stuck,omitempty"`
 	// Failure is the last failure of a task that has not recovered, or nil.
 	Failure *FailureHealth `json:"failure,omitempty"`
 	// Restores are the stores that are being restored. It is empty while the task runs.
@@ -111,14 +119,18 @@ type SinkHealth struct {
 	Failure *FailureHealth `json:"failure,omitempty"`
 }
 
-// Health returns the state, the last error and the tasks. The other parts of the app add the rest.
+// Health returns the present health.
 func (m *Monitor) Health() Health {
 	m.mu.RLock()
-	h := Health{App: m.cfg.App, State: m.state, LastError: m.lastError, Tasks: []TaskHealth{}}
+	h := Health{App: m.cfg.App, State: m.state, Replay: m.replay.current(), LastError: m.lastError, Tasks: []TaskHealth{}}
 	m.mu.RUnlock()
 	for _, id := range m.Owned() {
 		h.Tasks = append(h.Tasks, m.taskHealth(id))
 	}
+	if m.cfg.AddHealth != nil {
+		m.cfg.AddHealth(&h)
+	}
+	h.Problems = m.problems(time.Now(), &h)
 	return h
 }
 

@@ -2,7 +2,6 @@ package monitor
 
 import (
 	"fmt"
-	"math"
 	"strings"
 	"time"
 
@@ -20,7 +19,7 @@ type Metrics struct {
 	registry    *prometheus.Registry // contains all metrics
 	records     *prometheus.CounterVec
 	emitted     *prometheus.CounterVec
-	Dropped     *prometheus.CounterVec
+	dropped     *prometheus.CounterVec
 	outOfOrder  *prometheus.CounterVec
 	lost        *prometheus.CounterVec
 	Lag         *prometheus.GaugeVec
@@ -50,9 +49,26 @@ type Metrics struct {
 	SinkLag     *prometheus.GaugeVec
 }
 
-func newMetrics(r prometheus.Registerer, app string) (*Metrics, error) {
+// problemMetric is the metric leat_stream_problem. It calls the function at each scrape, so it always agrees with the health.
+type problemMetric func() Health
+
+var problemDesc = prometheus.NewDesc("problem", "1 for each problem that the health of this process lists.", []string{"kind", "subject", "severity"}, nil)
+
+// Describe implements prometheus.Collector.
+func (problemMetric) Describe(to chan<- *prometheus.Desc) { to <- problemDesc }
+
+// Collect implements prometheus.Collector.
+func (health problemMetric) Collect(to chan<- prometheus.Metric) {
+	for _, p := range health().Problems {
+		to <- prometheus.MustNewConstMetric(problemDesc, prometheus.GaugeValue, 1, p.Kind, p.Subject, p.Severity)
+	}
+}
+
+func newMetrics(r prometheus.Registerer, app string, health func() Health) (*Metrics, error) {
 	registry := prometheus.NewRegistry()
-	f := promauto.With(prometheus.WrapRegistererWith(prometheus.Labels{"app": app}, prometheus.WrapRegistererWithPrefix(metricPrefix, registry)))
+	own := prometheus.WrapRegistererWith(prometheus.Labels{"app": app}, prometheus.WrapRegistererWithPrefix(metricPrefix, registry))
+	own.MustRegister(problemMetric(health))
+	f := promauto.With(own)
 	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
 		return f.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels)
 	}
@@ -63,7 +79,7 @@ func newMetrics(r prometheus.Registerer, app string) (*Metrics, error) {
 		registry:    registry,
 		records:     counter("records_total", "Number of processed records.", "task"),
 		emitted:     counter("emitted_records_total", "Number of records written to topics.", "task"),
-		Dropped:     counter("dropped_records_total", "Number of records that operators dropped.", "operator", "reason"),
+		dropped:     counter("dropped_records_total", "Number of records that operators dropped.", "operator", "reason"),
 		outOfOrder:  counter("out_of_order_records_total", "Number of records that reached a task with an ordered operator after their turn.", "topic"),
 		lost:        counter("lost_records_total", "Number of offsets that were not processed, because the cluster lost the records or they cannot be read.", "topic", "partition"),
 		Lag:         gauge("lag_records", "Number of offsets between the last commit and the end of a source partition.", "topic", "partition"),
@@ -130,8 +146,6 @@ func (m *Metrics) addTo(s *status.Status) error {
 				operator.Drop(labels["reason"], uint64(value))
 			case name == "lag_records" && source != nil:
 				source.Lag += int64(value)
-			case name == "watermark_seconds" && source != nil:
-				source.AddWatermark(time.UnixMilli(int64(math.Round(value * 1000))).UTC())
 			case store == nil:
 			case name == "store_bytes":
 				store.Bytes += int64(value)
@@ -153,6 +167,8 @@ func (m *Metrics) addTo(s *status.Status) error {
 // AddFigures adds the figures of operators, sources, stores and tasks to a status. The operators examine records for a
 // minute after this call.
 func (m *Monitor) AddFigures(s *status.Status) error {
-	m.flow.addTo(time.Now(), &s.Graph)
+	now := time.Now()
+	m.flow.addTo(now, &s.Graph)
+	m.addWatermarks(now, &s.Graph)
 	return m.Metrics.addTo(s)
 }

@@ -1,5 +1,5 @@
 // Package monitor collects what a process reports about itself: its state, health, metrics and errors. All other parts of
-// an app report to one [Monitor], which calls none of them. It is also the [worker.Observer] of all workers.
+// an app report to one [Monitor], which imports none of them. It is also the [worker.Observer] of all workers.
 package monitor
 
 import (
@@ -13,12 +13,13 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/status"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/keys"
 	"github.com/leatlog/leat/stream/internal/worker"
 )
 
-// Config configures a [Monitor]. The fields are those of stream.Config.
+// Config configures a [Monitor]. The first fields are those of stream.Config.
 type Config struct {
 	App       string
 	Log       zerolog.Logger
@@ -26,6 +27,10 @@ type Config struct {
 	OnState   func(from, to State)
 	OnRestore func(RestoreProgress)
 	OnError   func(error)
+
+	Plan *plan.Physical
+	// AddHealth adds what only other parts of the app know to a health. It can be nil.
+	AddHealth func(*Health)
 }
 
 // Monitor collects what a process reports about itself. It is safe for concurrent use.
@@ -35,10 +40,10 @@ type Monitor struct {
 	// Seen is [client.Fetcher.Seen] for the sources of tasks. Set it before the first task starts.
 	Seen func(client.Partition) (end int64, at time.Time, known bool)
 
-	cfg   Config
-	flow  flow
-	late  lateRecords
-	fatal chan error
+	cfg       Config
+	flow      flow
+	incidents incidents
+	fatal     chan error
 
 	// listen is held during the calls of the user's listeners, so that they come one at a time and in order. It is taken
 	// before mu, which is not held during the calls. So a listener can ask for the state or the health.
@@ -53,26 +58,29 @@ type Monitor struct {
 	restores  map[plan.TaskID]map[string]RestoreHealth
 	failures  map[plan.TaskID]*FailureHealth // of tasks that will try again
 	lastError *HealthError
-	noted     map[string]*noted // see Seldom
+	noted     map[string]*noted         // see Seldom
+	letters   map[string]status.Problem // by topic
+	replay    replay
 }
 
 // New returns a monitor and registers its metrics.
 func New(cfg Config) (*Monitor, error) {
-	metrics, err := newMetrics(cfg.Metrics, cfg.App)
-	if err != nil {
+	m := &Monitor{
+		Log: cfg.Log, letters: make(map[string]status.Problem), cfg: cfg, fatal: make(chan error, 1), noted: make(map[string]*noted),
+		running: make(map[plan.TaskID]*RunningTask), restores: make(map[plan.TaskID]map[string]RestoreHealth),
+		failures: make(map[plan.TaskID]*FailureHealth), incidents: incidents{of: make(map[incidentKey]*incident)},
+		flow: flow{operators: make(map[operatorID]*operatorFlow), sampled: make(map[string]*sampling)},
+	}
+	var err error
+	if m.Metrics, err = newMetrics(cfg.Metrics, cfg.App, m.Health); err != nil {
 		return nil, err
 	}
-	return &Monitor{
-		Log: cfg.Log, Metrics: metrics, cfg: cfg, fatal: make(chan error, 1), noted: make(map[string]*noted),
-		running: make(map[plan.TaskID]*RunningTask), restores: make(map[plan.TaskID]map[string]RestoreHealth),
-		failures: make(map[plan.TaskID]*FailureHealth), late: lateRecords{of: make(map[lateKind]*lateSummary)},
-		flow: flow{operators: make(map[operatorID]*operatorFlow), sampled: make(map[string]*sampling)},
-	}, nil
+	return m, nil
 }
 
 // Close logs the last late records. It unregisters the metrics, so that another app can use the same id.
 func (m *Monitor) Close() {
-	m.logLate(time.Now(), true)
+	m.logSummaries(time.Now(), true)
 	if m.cfg.Metrics != nil {
 		m.cfg.Metrics.Unregister(m.Metrics.registry)
 	}
@@ -104,10 +112,12 @@ func (m *Monitor) Report(err error) {
 
 // Dropped counts a record that an operator has dropped.
 func (m *Monitor) Dropped(operator string, reason plan.DropReason, err error) {
-	m.Metrics.Dropped.WithLabelValues(operator, string(reason)).Inc()
-	if reason == plan.DropLate || reason == plan.DropClosed {
-		m.noteLate(lateKind{operator, reason}, err)
-	} else if err != nil {
+	m.Metrics.dropped.WithLabelValues(operator, string(reason)).Inc()
+	kind := problemOfDrop[reason]
+	if kind != "" {
+		m.incidents.note(time.Now(), kind, operator, 1, err)
+	}
+	if _, summed := summaries[kind]; err != nil && !summed {
 		m.Seldom(operator+" "+string(reason), func(times int) {
 			m.Log.Warn().Err(err).Str("operator", operator).Str("reason", string(reason)).Int("records", times).
 				Msg("operators drop records; this is the last one, and dropped_records_total counts all")
@@ -148,6 +158,7 @@ func (m *Monitor) Unreadable(topic string, first, last int64, err error) {
 	if errors.As(err, &where) {
 		m.Metrics.lost.WithLabelValues(topic, strconv.Itoa(int(where.Partition))).Add(float64(last - first + 1))
 	}
+	m.incidents.note(time.Now(), status.LostRecords, topic, last-first+1, err)
 	m.Log.Error().Err(err).Str("topic", topic).Int64("first", first).Int64("last", last).Msg("skipped records that cannot be read")
 	m.Report(err)
 }
@@ -164,6 +175,7 @@ func (m *Monitor) Warn(operator string, err error) {
 func (m *Monitor) Lost(p client.Partition, from, to int64) {
 	m.Metrics.lost.WithLabelValues(p.Topic, strconv.Itoa(int(p.Partition))).Add(float64(max(to-from, from-to)))
 	err := &worker.LostRecordsError{Topic: p.Topic, Partition: p.Partition, From: from, To: to}
+	m.incidents.note(time.Now(), status.LostRecords, p.Topic, max(to-from, from-to), err)
 	m.Log.Warn().Err(err).Str("topic", p.Topic).Int32("partition", p.Partition).Int64("from", from).Int64("to", to).Msg("the cluster has lost records; continuing without them")
 	m.Report(err)
 }

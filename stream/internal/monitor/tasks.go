@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -23,11 +24,15 @@ type RunningTask struct {
 	freshness
 	waitsFor atomic.Value // string, see TaskHealth
 
+	marking    sync.Mutex
+	watermarks []plan.OperatorWatermark
+
 	// These are the values at the last update of the metrics. Only the worker of the task uses them.
 	records, emitted uint64
 	busy             time.Duration
 	caches           map[string]plan.CacheFigures
 	sizedAt          time.Time
+	observedAt       time.Time
 }
 
 // Task returns a task if it runs in this process, or nil.
@@ -74,9 +79,15 @@ func (m *Monitor) Started(t *worker.Task) {
 }
 
 func (m *Monitor) Sample(t *worker.Task) {
-	if operators := t.Operators.Observable(); operators != nil {
-		m.flow.collect(time.Now(), t.Sub.ID, operators)
+	operators, r, now := t.Operators.Observable(), m.Task(t.ID), time.Now()
+	if operators == nil || r == nil {
+		return
 	}
+	due := now.Sub(r.observedAt) >= backgroundInterval
+	if due {
+		r.observedAt = now
+	}
+	m.flow.collect(now, t.Sub.ID, operators, due)
 }
 
 func (m *Monitor) Measure(t *worker.Task) {
@@ -89,7 +100,8 @@ func (m *Monitor) Measure(t *worker.Task) {
 		x.behind.WithLabelValues(name).Set(time.Since(asOf).Seconds())
 	}
 	m.noteWait(t, r)
-	m.logLate(time.Now(), false)
+	m.logSummaries(time.Now(), false)
+	r.noteWatermarks(t)
 	x.calls.WithLabelValues(name).Set(float64(ops.PendingCalls()))
 	for i, p := range t.Sources {
 		if at := ops.Watermark(i); at >= 0 {

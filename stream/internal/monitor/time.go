@@ -1,77 +1,66 @@
 package monitor
 
 import (
-	"errors"
-	"sync"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/status"
 	"github.com/leatlog/leat/stream/internal/worker"
 )
 
 const (
-	// summaryInterval is the least time between two log lines about the late records of an operator.
-	summaryInterval = time.Minute
 	// longWait is the time after which the log mentions a task that waits for an input.
 	longWait = 30 * time.Second
+	// behindAfter is the age of uncommitted input from which a task does not keep up.
+	behindAfter = 5 * time.Second
 )
-
-// lateRecords sums up late records for the log. The first one is logged at once.
-type lateRecords struct {
-	mu sync.Mutex
-	of map[lateKind]*lateSummary
-}
-
-type lateKind struct {
-	operator string
-	reason   plan.DropReason
-}
-
-// lateSummary describes the records since the last log line. worst is the cause of the one that was furthest behind.
-type lateSummary struct {
-	logged  time.Time
-	records int
-	worst   error
-	missing time.Duration
-}
-
-func (m *Monitor) noteLate(kind lateKind, cause error) {
-	m.late.mu.Lock()
-	defer m.late.mu.Unlock()
-	s := m.late.of[kind]
-	if s == nil {
-		s = &lateSummary{}
-		m.late.of[kind] = s
-	}
-	var missing time.Duration
-	if late, ok := errors.AsType[*plan.LateError](cause); ok {
-		missing = late.Missing
-	}
-	if s.records++; missing >= s.missing {
-		s.worst, s.missing = cause, missing
-	}
-}
-
-// logLate logs the summaries that are due, or all of them at the end of the app.
-func (m *Monitor) logLate(now time.Time, all bool) {
-	m.late.mu.Lock()
-	defer m.late.mu.Unlock()
-	for kind, s := range m.late.of {
-		if s.records > 0 && (all || now.Sub(s.logged) >= summaryInterval) {
-			m.Log.Warn().Err(s.worst).Str("operator", kind.operator).Str("reason", string(kind.reason)).Int("records", s.records).
-				Msg("late records are missing from the results; this one was furthest behind")
-			*s = lateSummary{logged: now}
-		}
-	}
-}
 
 // OutOfOrder counts a record that an ordered task has got after its turn.
 func (m *Monitor) OutOfOrder(topic string) {
 	m.Metrics.outOfOrder.WithLabelValues(topic).Inc()
-	m.Seldom("out of order "+topic, func(times int) {
-		m.Log.Warn().Str("topic", topic).Int("records", times).Msg("records arrived after later ones of other partitions, so a replay can have " +
-			"other results; if their producer is slow, increase Config.OrderDelay, and if a table is newer than its stream, use topology.LoadFirst")
-	})
+	m.incidents.note(time.Now(), status.OutOfOrder, topic, 1, nil)
+}
+
+// behind reports whether a task does not keep up with its input. A task that does not run is nil, and is behind.
+func (r *RunningTask) behind(now time.Time) bool { return r == nil || now.Sub(r.AsOf()) >= behindAfter }
+
+// noteWatermarks publishes the watermarks of the operators of a task.
+func (r *RunningTask) noteWatermarks(t *worker.Task) {
+	r.marking.Lock()
+	defer r.marking.Unlock()
+	r.watermarks = r.watermarks[:0]
+	t.Operators.Watermarks(func(w plan.OperatorWatermark) { r.watermarks = append(r.watermarks, w) })
+}
+
+// addWatermarks adds the watermarks of all tasks of this process to the graph of the plan.
+func (m *Monitor) addWatermarks(now time.Time, g *status.Graph) {
+	operators := make(map[string]*status.Operator, len(g.Operators))
+	for i := range g.Operators {
+		operators[g.Operators[i].Name] = &g.Operators[i]
+	}
+	for _, id := range m.Owned() {
+		var marks []plan.OperatorWatermark
+		r := m.Task(id)
+		behind := r.behind(now)
+		if r != nil {
+			r.marking.Lock()
+			marks = append(marks, r.watermarks...)
+			r.marking.Unlock()
+			awaited, _ := r.waitsFor.Load().(string)
+			behind = behind && awaited == "" // otherwise the cause is in front of the task
+		} else { // it holds back all tasks behind it
+			for _, s := range m.cfg.Plan.SubTopologies[id.SubTopology].Sources {
+				if s.Timed {
+					marks = append(marks, plan.OperatorWatermark{Operator: s.Operator, Time: plan.NoTime, Needed: true, Writer: -1})
+				}
+			}
+		}
+		for _, mark := range marks {
+			w := status.NewWatermark(mark, id.Partition)
+			w.Behind = behind
+			operators[mark.Operator].AddWatermark(w)
+		}
+	}
 }
 
 // noteWait publishes for which input a task waits.

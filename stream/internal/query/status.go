@@ -12,16 +12,11 @@ import (
 func (q *Service) status(w http.ResponseWriter, _ *http.Request) {
 	h := q.cfg.Health()
 	out := &status.Status{
-		App: h.App, Process: q.cfg.Process(), State: h.State.String(), Paused: h.Paused, MissingTopics: h.MissingTopics,
+		App: h.App, Process: q.cfg.Process(), State: h.State.String(), Paused: h.Paused, Problems: h.Problems, Replay: h.Replay,
 		Graph: status.NewGraph(q.cfg.Plan, h.App), Tasks: taskStatus(&h), Plan: q.cfg.Topics.Manifest(),
 	}
 	if e := h.LastError; e != nil {
 		out.LastError, out.LastErrorTime = shortError(e.Message), e.Time
-	}
-	for _, sink := range h.Sinks {
-		if o := out.Operator(sink.Sink); o != nil && sink.Failure != nil {
-			o.Failure = shortError(sink.Failure.Error)
-		}
 	}
 	if err := q.cfg.Monitor.AddFigures(out); err != nil {
 		q.fail(w, err)
@@ -68,6 +63,7 @@ func withhold(h *monitor.Health) {
 			*f = &monitor.FailureHealth{Error: status.WithheldText, Attempts: (*f).Attempts, RetryAt: (*f).RetryAt}
 		}
 	}
+	status.WithholdDetails(h.Problems)
 	if h.LastError != nil {
 		h.LastError = &monitor.HealthError{Time: h.LastError.Time, Message: status.WithheldText}
 	}

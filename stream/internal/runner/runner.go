@@ -247,6 +247,14 @@ func (r *Runner) Kill() {
 // Close aborts the open transaction and closes the producer. Run must not be running.
 func (r *Runner) Close() { r.cluster.close(r.log) }
 
+// Stuck returns the task whose user function does not return, or false.
+func (r *Runner) Stuck() (plan.TaskID, bool) {
+	if t, since := r.worker.Turn(); t != nil && r.cfg.Worker.Now().Sub(since) >= stuckAfter {
+		return t.ID, true
+	}
+	return plan.TaskID{}, false
+}
+
 // ReportStuck reports a user function that does not return, which blocks the worker. It reports each one once.
 func (r *Runner) ReportStuck() {
 	t, since := r.worker.Turn()

@@ -126,10 +126,7 @@ func (w *writer) drop(ctx context.Context, r plan.Record, to int64, cause error)
 			return fmt.Errorf("write a dead letter to topic %q: %w", w.Target.DeadLetter, err)
 		}
 	}
-	w.cfg.Monitor.Metrics.Dropped.WithLabelValues(w.Operator, string(reason)).Inc()
-	w.cfg.Monitor.Seldom("dropped by sink "+w.Operator, func(times int) {
-		w.log.Warn().Err(cause).Str("reason", string(reason)).Int("times", times).Msg("a sink has dropped a record")
-	})
+	w.cfg.Monitor.Dropped(w.Operator, reason, cause)
 	return w.store(ctx, nil, to)
 }
 

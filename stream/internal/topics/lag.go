@@ -17,12 +17,13 @@ const (
 	lagTimeout  = 5 * time.Second
 )
 
-// MeasureLag updates the metric lag_records until ctx ends.
+// MeasureLag updates the metric lag_records, the progress of a replay and the [inputShares] until ctx ends.
 //
 // It asks the cluster instead of the tasks. A task does not know the end of its input before it runs, and it cannot answer while
 // it restores stores or waits for a user function, which is when the lag matters most.
 func (m *Manager) MeasureLag(ctx context.Context) {
 	var told map[client.Partition]int64
+	var shares inputShares
 	for {
 		lags, err := m.lags(ctx)
 		switch {
@@ -31,7 +32,9 @@ func (m *Manager) MeasureLag(ctx context.Context) {
 		case err != nil:
 			m.log.Debug().Err(err).Msg("measuring the lag failed; trying again")
 		default:
+			var sum int64
 			for p, lag := range lags {
+				sum += lag
 				m.monitor.Metrics.Lag.WithLabelValues(p.Topic, strconv.Itoa(int(p.Partition))).Set(float64(lag))
 			}
 			for p := range told {
@@ -40,6 +43,10 @@ func (m *Manager) MeasureLag(ctx context.Context) {
 				}
 			}
 			told = lags
+			m.monitor.ObserveLag(time.Now(), sum)
+		}
+		if err := m.measureShares(ctx, &shares); err != nil {
+			m.log.Debug().Err(err).Msg("measuring the input of other processes failed; trying again")
 		}
 		if !pause.For(ctx, lagInterval) {
 			return

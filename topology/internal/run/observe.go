@@ -155,3 +155,16 @@ func (i *Instance) Operators(tell func(plan.OperatorFigures)) {
 		p.OperatorFigures = plan.OperatorFigures{}
 	}
 }
+
+// Watermarks implements plan.Observable.
+func (i *Instance) Watermarks(tell func(plan.OperatorWatermark)) {
+	for _, p := range i.ordered {
+		for _, s := range i.nearest[p.node.ID] {
+			w := plan.OperatorWatermark{Operator: p.node.Name, Time: s.out.Time, Needed: p.node.Timed, Idle: s.idle, Writer: -1}
+			if s.source < 0 && len(i.operators[p.node.ID]) > 0 { // the stage is its own
+				w.Time = s.in.Value().Time
+			}
+			tell(w)
+		}
+	}
+}

@@ -33,7 +33,7 @@ type stage struct {
 	// origin is the source from which all records of the stage come, or -1 if there are several. Only then can some of its
 	// inputs be idle while others are not.
 	origin int
-	// idle is valid during SkipIdle.
+	// idle is set if all partitions before it were idle at the last SkipIdle.
 	idle      bool
 	operators []Stateful
 	timed     []Timed
@@ -51,6 +51,8 @@ type timing struct {
 	whole  *stage
 	// written has the stages of repartitions, by their index in plan.SubTopology.Sinks.
 	written map[int]*stage
+	// nearest has the nearest stages at or before each node.
+	nearest map[int][]*stage
 	// latest is the greatest stamp that keepOrder has seen.
 	latest    plan.Stamp
 	partition int32
@@ -78,7 +80,8 @@ func (i *Instance) connectStages() {
 		i.stages = append(i.stages, s)
 		return s
 	}
-	last := map[int][]*stage{} // the nearest stages at or before each node
+	last := map[int][]*stage{}
+	i.nearest = last
 	for index, id := range i.part.Sources {
 		if i.Ctx.Reads(index) {
 			last[id] = []*stage{add(index, nil, nil)}

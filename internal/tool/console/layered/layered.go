@@ -11,8 +11,7 @@ import (
 
 // Sizes in pixels.
 const (
-	NodeWidth  = 232
-	LabelWidth = 72
+	NodeWidth = 232
 	// across is the space between the nodes of a layer, and down that between layers.
 	across, down = 24, 48
 	margin       = 4
@@ -24,8 +23,8 @@ const maxPlaces = 2000
 // Point is a position in pixels.
 type Point struct{ X, Y int }
 
-// Edge has the indexes of two nodes.
-type Edge struct{ From, To int }
+// Edge has the indexes of two nodes, and the width of its label.
+type Edge struct{ From, To, LabelWidth int }
 
 // Route is the line that an edge follows.
 type Route struct {
@@ -90,7 +89,7 @@ func New(heights []int, edges []Edge) *Layout {
 	for _, p := range places[:len(heights)] {
 		l.Nodes = append(l.Nodes, Point{int(p.x) - NodeWidth/2, tops[p.layer]})
 	}
-	l.Routes = route(ways, tops)
+	l.Routes = route(edges, ways, tops)
 	return l
 }
 
@@ -192,7 +191,7 @@ func spread(places []*place, gap float64) {
 }
 
 // route draws the edges. They bend only between layers, so they cross no node.
-func route(ways [][]*place, tops []int) []Route {
+func route(edges []Edge, ways [][]*place, tops []int) []Route {
 	routes, labels, byLayer := make([]Route, len(ways)), make([]place, len(ways)), make([][]*place, len(tops))
 	for i, way := range ways {
 		first := way[0]
@@ -201,7 +200,7 @@ func route(ways [][]*place, tops []int) []Route {
 			x0, x1, y := way[j].port(way[j].below, to), to.port(to.above, way[j]), tops[to.layer]
 			path = fmt.Appendf(path, "V%dC%.0f %d %.0f %d %.0f %dV%d", y-down, x0, y-down*2/5, x1, y-down*3/4, x1, y-6, y)
 			if j == 0 {
-				labels[i] = place{layer: to.layer, x: (x0 + x1) / 2, width: LabelWidth}
+				labels[i] = place{layer: to.layer, x: (x0 + x1) / 2, width: float64(edges[i].LabelWidth + margin)}
 				byLayer[to.layer] = append(byLayer[to.layer], &labels[i])
 			}
 		}

@@ -14,7 +14,7 @@ func TestNodesDoNotOverlap(t *testing.T) {
 		for n := range order {
 			heights = append(heights, 50+random.IntN(50))
 			for range random.IntN(min(n+1, 3)) {
-				edges = append(edges, Edge{order[random.IntN(n)], order[n]})
+				edges = append(edges, Edge{order[random.IntN(n)], order[n], 64})
 			}
 		}
 		l := New(heights, edges)
@@ -37,14 +37,14 @@ func TestNodesDoNotOverlap(t *testing.T) {
 }
 
 func TestChainsAreStraight(t *testing.T) {
-	l := New(make([]int, 4), []Edge{{0, 3}, {1, 2}})
+	l := New(make([]int, 4), []Edge{{0, 3, 0}, {1, 2, 0}})
 	if l.Nodes[0].X != l.Nodes[3].X || l.Nodes[1].X != l.Nodes[2].X {
 		t.Errorf("nodes: %v", l.Nodes)
 	}
 }
 
 func TestNoLayout(t *testing.T) {
-	if New(nil, nil) != nil || New(make([]int, 2), []Edge{{0, 1}, {1, 0}}) != nil || New(make([]int, maxPlaces+1), nil) != nil {
+	if New(nil, nil) != nil || New(make([]int, 2), []Edge{{0, 1, 0}, {1, 0, 0}}) != nil || New(make([]int, maxPlaces+1), nil) != nil {
 		t.Error("an empty, cyclic or large graph has a layout")
 	}
 }

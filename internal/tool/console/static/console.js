@@ -64,18 +64,6 @@ pause.addEventListener("click", () => {
 document.addEventListener("visibilitychange", listen);
 listen();
 
-// A topology that is wider than the screen begins at its first operator.
-const canvas = document.querySelector(".canvas");
-if (canvas) {
-  const center = element => element.getBoundingClientRect().x + element.getBoundingClientRect().width / 2;
-  let width;
-  new ResizeObserver(() => {
-    const first = canvas.querySelector(".box");
-    if (first && width !== canvas.clientWidth) canvas.scrollLeft += center(first) - center(canvas);
-    width = canvas.clientWidth;
-  }).observe(canvas);
-}
-
 // Changes. A form that fails stays on the screen with its input.
 document.addEventListener("submit", async event => {
   const form = event.target;

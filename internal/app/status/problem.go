@@ -1,0 +1,156 @@
+package status
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+)
+
+// Problem is something in an app that needs attention. Each process keeps one list of them. Its health, its metrics, the
+// console and the command leat all show that list, so they agree.
+type Problem struct {
+	// Kind is a word such as "late-records". docs/operations.md lists the kinds.
+	Kind string `json:"kind"`
+	// Subject is the operator, sink or topic that has the problem, or "".
+	Subject string `json:"subject,omitempty"`
+	// Count is the number of records or tasks that the title names, or 0.
+	Count int64 `json:"count,omitempty"`
+	// Detail is an example, such as the text of an error. It can quote a record.
+	Detail string `json:"detail,omitempty"`
+	// MissingGraceMS is how much more grace would have kept all late records, in milliseconds.
+	MissingGraceMS int64 `json:"missing_grace_ms,omitempty"`
+
+	// Severity is "critical" if a part of the app makes no progress, and otherwise "warning".
+	Severity string `json:"severity"`
+	// Title says what is wrong, and Next what to do about it. Next has commands and names of the API between backquotes.
+	Title string `json:"title"`
+	Next  string `json:"next"`
+}
+
+// The severities of a [Problem].
+const (
+	Critical = "critical"
+	Warning  = "warning"
+)
+
+// The kinds of a [Problem].
+const (
+	FailingTasks     = "failing-tasks"
+	StuckTasks       = "stuck-tasks"
+	StuckSink        = "stuck-sink"
+	MissingTopic     = "missing-topic"
+	OutOfSpace       = "out-of-space"
+	PausedTasks      = "paused-tasks"
+	LostRecords      = "lost-records"
+	DeadLetters      = "dead-letters"
+	UncountedLetters = "uncounted-dead-letters"
+	SkippedRecords   = "skipped-records"
+	LateRecords      = "late-records"
+	ClosedWindows    = "closed-windows"
+	OutOfOrder       = "out-of-order"
+	RecordsLackKey   = "records-without-key"
+	UnmatchedRecords = "unmatched-records"
+	HotKeyProblem    = "hot-key"
+)
+
+// ProblemKind explains one kind of problem.
+type ProblemKind struct {
+	Kind, Severity string
+	// Title can contain {subject}, and {count} for the number with its Unit.
+	Title, Unit string
+	Next        string
+}
+
+// ProblemKinds has all kinds, the most urgent first. docs/alerts.yaml is generated from it.
+var ProblemKinds = []ProblemKind{
+	{FailingTasks, Critical, "Errors have stopped {count}", "task",
+		"Fix the cause of the error, or give the operator a policy with `OnError`."},
+	{StuckTasks, Critical, "A function that does not return blocks {count}", "task",
+		"Set timeouts for the calls that your functions make, and restart the process."},
+	{StuckSink, Critical, "Sink {subject} cannot write", "",
+		"Check the target of the sink. Its records wait, and it tries again by itself."},
+	{MissingTopic, Critical, "Topic {subject} was deleted", "",
+		"Create the topic again. The app then continues by itself."},
+	{OutOfSpace, Critical, "The disk of the stores is full", "",
+		"Free some space in the state directory. The tasks then continue by themselves."},
+	{PausedTasks, Warning, "The program has paused {count}", "task",
+		"Call `App.Resume`, or restart the process."},
+	{LostRecords, Warning, "The app could not read {count} of topic {subject}", "offset",
+		"Check the retention of the topic and the logs of the brokers. Write the records again if you still have them."},
+	{DeadLetters, Warning, "Topic {subject} has {count}", "waiting dead letter",
+		"Fix the cause, and process them again in the console or with `leat app redrive`."},
+	{UncountedLetters, Warning, "The app may not read its dead letters in topic {subject}", "",
+		"Allow it to read the topic, so that it can report them. `leat topology acls` prints the permissions."},
+	{SkippedRecords, Warning, "Operator {subject} has skipped {count} after errors", "record",
+		"Fix the cause of the error. Use `DeadLetter` to keep such records."},
+	{LateRecords, Warning, "Operator {subject} has dropped {count}", "late record",
+		"Increase `Grace`, or read them with `Late`. For a versioned table, keep a longer history."},
+	{ClosedWindows, Warning, "Operator {subject} has dropped {count} for closed windows", "record",
+		"If their partition had been idle, increase `IdleTimeout`."},
+	{OutOfOrder, Warning, "Topic {subject} has delivered {count} out of order", "record",
+		"Such records are processed after their turn, so a replay can differ. If their producer is slow, increase `Config.OrderDelay`. " +
+			"If a table is newer than its stream, use `LoadFirst`."},
+	{RecordsLackKey, Warning, "Operator {subject} has dropped {count} without a key", "record",
+		"Set a key in the producer, or use `GroupBy`."},
+	{UnmatchedRecords, Warning, "Operator {subject} has dropped {count} without a matching row", "record",
+		"Let the join wait longer, or read its second stream."},
+	{HotKeyProblem, Warning, "Operator {subject} has a hot key", "",
+		"More processes do not help with one key. Choose a finer key, or aggregate in two steps."},
+}
+
+// Explain returns problems for people, the most urgent first. It adds up those with the same kind and subject, which come from
+// different tasks or processes.
+//
+// It takes Severity, Title and Next only from [ProblemKinds], so that a process cannot suggest commands to an operator.
+func Explain(problems []Problem) []Problem {
+	sorted := slices.Clone(problems)
+	slices.SortStableFunc(sorted, func(a, b Problem) int {
+		return cmp.Or(rankOf(a.Kind)-rankOf(b.Kind), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Subject, b.Subject), cmp.Compare(b.MissingGraceMS, a.MissingGraceMS))
+	})
+	sums := []Problem{}
+	for _, p := range sorted {
+		if last := len(sums) - 1; last >= 0 && sums[last].Kind == p.Kind && sums[last].Subject == p.Subject {
+			sums[last].Count += p.Count
+		} else {
+			sums = append(sums, p)
+		}
+	}
+	for i := range sums {
+		sums[i].explain()
+	}
+	return sums
+}
+
+// rankOf returns the index in ProblemKinds, or its length for a kind of another release.
+func rankOf(kind string) int {
+	if i := slices.IndexFunc(ProblemKinds, func(k ProblemKind) bool { return k.Kind == kind }); i >= 0 {
+		return i
+	}
+	return len(ProblemKinds)
+}
+
+func (p *Problem) explain() {
+	k := ProblemKind{Severity: Warning, Title: fmt.Sprintf("A process reports a problem of the unknown kind %.50q", p.Kind), Next: "Read the log of the app."}
+	if i := rankOf(p.Kind); i < len(ProblemKinds) {
+		k = ProblemKinds[i]
+	}
+	count := humanize.Comma(p.Count) + " " + k.Unit
+	if p.Count != 1 {
+		count += "s"
+	}
+	p.Severity, p.Next = k.Severity, k.Next
+	p.Title = strings.NewReplacer("{count}", count, "{subject}", fmt.Sprintf("%.300s", p.Subject)).Replace(k.Title)
+}
+
+// Failing reports whether a part of the app makes no progress. The problems are a result of [Explain].
+func Failing(problems []Problem) bool { return len(problems) > 0 && problems[0].Severity == Critical }
+
+// WithholdDetails removes everything from problems that can show the contents of records.
+func WithholdDetails(problems []Problem) {
+	for i := range problems {
+		problems[i].Detail = ""
+	}
+}

@@ -1,0 +1,192 @@
+package console
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/tool/console/layered"
+)
+
+// The heights of the parts of a box in pixels. The template "graph" draws them.
+const boxHeight, stripHeight = 52, 28
+
+// drawing is the picture of a topology.
+type drawing struct {
+	*layered.Layout
+	Boxes  []box
+	Arrows []arrow
+	// Folded is the number of operators that are a part of an arrow.
+	Folded int
+}
+
+// box is an operator. Strips below its name show its drops and its store.
+type box struct {
+	operatorRow
+	layered.Point
+	Height, StoreY int
+	Title          string
+	Stored         *storeRow
+}
+
+type arrow struct {
+	status.Edge
+	layered.Route
+	// Rate and Link are "" for a lookup.
+	Rate, Link string
+	// steps are the kinds of the operators that are folded into it.
+	steps []string
+}
+
+// Steps returns the folded operators for the label, or "".
+func (a arrow) Steps() string {
+	if text := strings.Join(a.steps, " › "); utf8.RuneCountInString(text) <= 22 {
+		return text
+	}
+	return count(len(a.steps), "operator")
+}
+
+// Width returns the width of the label in pixels, and Left its left side relative to its center.
+func (a arrow) Width() int { return 64 + 13*utf8.RuneCountInString(a.Steps())/2 }
+func (a arrow) Left() int  { return -a.Width() / 2 }
+
+// unnamed reports whether the operator has its default name, such as "orders.map" or "orders.map-2". Branches are numbered.
+func (o operatorRow) unnamed() bool {
+	return o.Kind == "branch" || strings.HasSuffix(o.Name, "."+o.Kind) || strings.HasSuffix(strings.TrimRight(o.Name, "0123456789"), "."+o.Kind+"-")
+}
+
+// step returns what stands for an operator that has no name.
+func (o operatorRow) step() string {
+	if o.Kind == "branch" {
+		return "branch " + o.Name[strings.LastIndexByte(o.Name, '.')+1:]
+	}
+	return o.Kind
+}
+
+// fold makes operators that need no box a part of the arrows that pass them. These have no name, no state and no problem,
+// and only pass the records of one input on. It returns the other operators.
+func fold(operators []operatorRow, arrows []arrow) ([]operatorRow, []arrow) {
+	var kept []operatorRow
+	for _, o := range operators {
+		var in, out []int
+		passes := true
+		for i, a := range arrows {
+			if a.To == o.Name {
+				in, passes = append(in, i), passes && a.Carries != ""
+			} else if a.From == o.Name {
+				out, passes = append(out, i), passes && a.Carries != a.To && a.Carries != ""
+			}
+		}
+		if !passes || len(in) != 1 || len(out) == 0 || !o.unnamed() || o.Store != "" || o.Topic != "" || o.Kind == "repartition" || o.Loses() {
+			kept = append(kept, o)
+			continue
+		}
+		before := arrows[in[0]]
+		for _, i := range out {
+			steps := slices.Concat(before.steps, []string{o.step()}, arrows[i].steps)
+			arrows[i].From, arrows[i].steps = before.From, steps[:min(len(steps), 99)] // a hostile graph must not need quadratic memory
+		}
+		arrows = slices.Delete(arrows, in[0], in[0]+1)
+	}
+	return kept, arrows
+}
+
+// Drawing returns the picture, or nil if the topology is too large for one.
+func (d topologyData) Drawing() *drawing {
+	out, byName := &drawing{}, map[string]operatorRow{}
+	for _, o := range d.Operators {
+		byName[o.Name] = o
+	}
+	for _, e := range d.Edges {
+		a := arrow{Edge: e}
+		if o, flows := byName[e.Carries]; flows {
+			a.Rate, a.Link = shortRate(o.OutRate), o.Link
+		}
+		out.Arrows = append(out.Arrows, a)
+	}
+	operators := d.Operators
+	if !d.Unfolded {
+		operators, out.Arrows = fold(operators, out.Arrows)
+	}
+	out.Folded = len(d.Operators) - len(operators)
+	var heights []int
+	var edges []layered.Edge
+	index := map[string]int{}
+	for i, o := range operators {
+		b := d.boxOf(o)
+		out.Boxes, heights, index[o.Name] = append(out.Boxes, b), append(heights, b.Height), i
+	}
+	for _, a := range out.Arrows {
+		edges = append(edges, layered.Edge{From: index[a.From], To: index[a.To], LabelWidth: a.Width()})
+	}
+	if out.Layout = layered.New(heights, edges); out.Layout == nil {
+		return nil
+	}
+	for i := range out.Boxes {
+		out.Boxes[i].Point = out.Nodes[i]
+	}
+	for i := range out.Arrows {
+		out.Arrows[i].Route = out.Routes[i]
+	}
+	return out
+}
+
+func (d topologyData) boxOf(o operatorRow) box {
+	b := box{operatorRow: o, Height: boxHeight, Title: o.Name}
+	switch {
+	case o.Kind == "to" && strings.HasSuffix(o.Name, ".to."+o.Topic):
+		b.Title = o.Topic
+	case o.Kind == "repartition":
+		b.Title = strings.TrimSuffix(o.Name, ".repartition")
+	case o.unnamed() && o.Store == "" && o.Topic == "" && !o.Loses(): // a problem names its operator
+		b.Title = o.step()
+	}
+	if b.Title = lastRunes(b.Title, 25); o.Loses() {
+		b.Height += stripHeight
+	}
+	if at := slices.IndexFunc(d.Stores, func(s storeRow) bool { return s.Name == o.Store }); at >= 0 {
+		b.Stored, b.StoreY, b.Height = &d.Stores[at], b.Height, b.Height+stripHeight
+	}
+	return b
+}
+
+// Icon returns an SVG path in a square of 16 units.
+func (b box) Icon() string {
+	switch {
+	case b.Kind == "repartition":
+		return "M2 4h2c4 0 3 8 7 8h3M2 12h2c4 0 3-8 7-8h3M12 2l2 2-2 2M12 10l2 2-2 2"
+	case b.Topic != "":
+		return "M2 4h12M2 8h12M2 12h7"
+	case b.Kind == "filter":
+		return "M2 3h12l-4.5 5.5v5l-3-1.5v-3.5z"
+	case strings.Contains(b.Kind, "join") || b.Kind == "merge":
+		return "M3 2c0 5 5 3 5 8v4M13 2c0 5-5 3-5 8"
+	case b.Kind == "split":
+		return "M3 14c0-5 5-3 5-8V2M13 14c0-5-5-3-5-8"
+	case b.Store != "":
+		return "M2 3h12v10H2zM2 6.5h12M6.5 6.5V13"
+	}
+	return "M8 2.5v11M4 9.5l4 4 4-4"
+}
+
+// lastRunes shortens a name at its beginning, because default names of operators differ at their ends.
+func lastRunes(name string, n int) string {
+	if runes := []rune(name); len(runes) > n {
+		end := string(runes[len(runes)-n:])
+		return "…" + end[strings.IndexByte(end, '.')+1:]
+	}
+	return name
+}
+
+// shortRate formats a rate for the label of an edge.
+func shortRate(perSecond float64) string {
+	switch {
+	case perSecond >= 999_500:
+		return rate(perSecond/1e6) + "M/s"
+	case perSecond >= 10_000:
+		return fmt.Sprintf("%.0fk/s", perSecond/1e3)
+	}
+	return rate(perSecond) + "/s"
+}

@@ -1,0 +1,88 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/status"
+)
+
+const (
+	// maxAppProblems limits the problems of one process, which can report anything.
+	maxAppProblems = 200
+	// overviewProblems and listedProblems are the numbers of problems of apps on the overview and below the list of apps.
+	overviewProblems, listedProblems = 10, 100
+)
+
+// addUpProblems sets the problems of the app from those of its processes.
+func (a *app) addUpProblems() {
+	var all []status.Problem
+	for _, p := range a.answering() {
+		all = append(all, p.status.Problems[:min(len(p.status.Problems), maxAppProblems)]...)
+	}
+	for i := range all {
+		if a.Access == seeTasks && all[i].Subject != "" {
+			all[i].Subject = "(hidden)"
+		}
+	}
+	a.reported = status.Explain(all)
+	a.ProblemCount = len(a.problems())
+}
+
+// problems returns what is wrong with the app. A process that has failed for good has left the group, like one that was stopped.
+func (a *app) problems() (problems []problem) {
+	if len(a.processes) == 0 && orZero(a.lag) > 0 {
+		return []problem{{Severity: warning, App: a.App, Title: "It is not running and is " + count(a.lag, "record") + " behind",
+			Action: "Start it. If it has failed, the end of its log has the reason.", Link: link("groups", a.App), LinkText: "Show lag"}}
+	}
+	for _, p := range a.reported {
+		shown := problem{Severity: p.Severity, App: a.App, Kind: p.Kind, Title: p.Title, Detail: fmt.Sprintf("%.500s", p.Detail), Action: p.Next}
+		shown.Link, shown.LinkText = a.pageOf(p)
+		problems = append(problems, shown)
+	}
+	return problems
+}
+
+// pageOf returns the page that shows the most about a problem, and the text of its link.
+func (a *app) pageOf(p status.Problem) (path, text string) {
+	switch {
+	case p.Subject == "" || a.Access == seeTasks:
+		return link("apps", a.App, "tasks"), "Show tasks"
+	case p.Kind == status.DeadLetters && a.Access == seeRecords:
+		return link("apps", a.App, "dead-letters"), "Show dead letters"
+	case p.Kind == status.StuckSink:
+		return link("apps", a.App, "operators", p.Subject), "Show the sink"
+	case slices.Contains([]string{status.DeadLetters, status.UncountedLetters, status.MissingTopic, status.LostRecords, status.OutOfOrder}, p.Kind):
+		return link("apps", a.App), "Show the app" // the subject is a topic
+	}
+	return link("apps", a.App, "operators", p.Subject), "Show the operator"
+}
+
+// problemsAt returns the problems for the page of the app with this path. They neither name the app nor lead to that page.
+func (a *app) problemsAt(path string, others bool) []problem {
+	problems := slices.DeleteFunc(a.problems(), func(p problem) bool { return !others && p.Link != path })
+	for i := range problems {
+		if problems[i].App = ""; problems[i].Link == path {
+			problems[i].Link = ""
+		}
+	}
+	return bySeverity(problems, a.gaps())
+}
+
+// appProblems returns the worst problems of all apps, and a link to the others.
+func (s *session) appProblems(ctx context.Context, now *snapshot, most int) (problems []problem) {
+	ctx, cancel := context.WithTimeout(ctx, appsPatience)
+	defer cancel()
+	for _, row := range s.apps(ctx, now) {
+		problems = append(problems, row.Problems...)
+	}
+	if problems = bySeverity(problems); len(problems) > most {
+		more := problem{Severity: problems[most].Severity, Title: "Apps have " + count(len(problems)-most, "more problem"), Action: "The page of each app lists all of its own."}
+		if most < listedProblems {
+			more.Link, more.LinkText = "/apps", "Show apps"
+		}
+		return append(problems[:most], more)
+	}
+	return problems
+}

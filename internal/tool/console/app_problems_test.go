@@ -1,0 +1,197 @@
+package console
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+	"github.com/leatlog/leat/topology/sink"
+	"github.com/leatlog/leat/topology/sink/sinktest"
+)
+
+// archiveTopology skips refunds in yen, keeps the others by key, joins them with notes, and cannot store the results.
+func archiveTopology() *topology.Topology {
+	t := topology.New()
+	checked := topology.From(t, topology.NewTopic("refunds", sales.Key, sales.Value)).PeekRecord(func(r *topology.Record[string, sale]) error {
+		if r.Value.Currency == "JPY" {
+			return errors.New("no refunds in JPY")
+		}
+		return nil
+	}, topology.Named("check"), topology.OnError(topology.Skip()))
+	topology.ToTable("last-refund", checked)
+	notes := topology.ToTable("last-note", topology.From(t, topology.NewTopic("notes", serde.String, serde.String)))
+	joined := topology.LeftJoinTable(checked, notes, func(s sale, _ string, _ bool) sale { return s }, topology.Named("add-note"))
+	topology.ToSink("database", joined.WithValueSerde(sales.Value), &sinktest.Target[string, sale]{Fail: func(sink.Batch[string, sale]) error {
+		return errors.New("dial tcp 10.0.0.7:5432: connection refused")
+	}})
+	return t
+}
+
+// plantProblems starts four apps that have nine kinds of problems.
+func plantProblems(f *fixture) {
+	a := f.newRevenue("out")
+	f.topic("refunds", 1)
+	f.topic("notes", 1)
+	a.start()
+	a.start() // a key is hot only by its share of the input of all processes
+	f.run("invoicing", failingTopology())
+	f.run("archive", archiveTopology())
+	audit := topology.New()
+	topology.ToTable("seen", topology.From(audit, topology.NewTopic("notes", serde.String, serde.String)))
+	paused, _ := f.runApp("audit", audit)
+	paused.Pause()
+
+	now := time.Now()
+	a.sell("SE", "EUR", now)
+	a.sell("SE", "EUR", now.Add(-time.Hour))
+	a.sell("JP", "JPY", now)
+	a.sell("JP", "JPY", now)
+	f.produce("refunds", 3, func(i int) (int, record.Record) {
+		return 0, record.Record{Key: [][]byte{[]byte("a"), []byte("b"), nil}[i], Value: fmt.Appendf(nil, `{"currency":%q}`, []string{"JPY", "EUR", "EUR"}[i])}
+	})
+	f.until("/api/apps/archive", status.StuckSink) // the refunds have had their turn
+	f.produce("notes", 1, func(int) (int, record.Record) {
+		return 0, record.Record{Key: []byte("b"), Value: []byte("old"), Timestamp: now.Add(-time.Minute).UnixMilli()}
+	})
+
+	w, err := stream.NewWriter(stream.Config{Bootstrap: f.bootstrap}, sales)
+	must(f.t, err)
+	var selling sync.WaitGroup
+	f.t.Cleanup(func() { selling.Wait(); w.Close() })
+	selling.Go(func() {
+		for sleep(f.t.Context(), 250*time.Millisecond) {
+			batch := make([]*topology.Record[string, sale], 400)
+			for i := range batch {
+				country := "DE"
+				if i%8 == 0 {
+					country = fmt.Sprint("country-", i)
+				}
+				batch[i] = &topology.Record[string, sale]{Key: "sale", Timestamp: now.UnixMilli(), Value: sale{country, 7, "EUR"}}
+			}
+			_ = w.WriteRecords(f.t.Context(), batch...) // the end of the test interrupts it
+		}
+	})
+}
+
+// Each problem is on the overview with its next step, and its link leads to the evidence.
+func TestBrowserFindsEachProblemFromTheOverview(t *testing.T) {
+	slow.Test(t)
+	t.Parallel()
+	needBrowser(t)
+	f := newFixture(t)
+	plantProblems(f)
+	b := f.open("/")
+	for _, c := range []struct{ title, next, where, evidence string }{
+		{"App invoicing: Errors have stopped", "OnError", "#tasks", "no tax rate for"},
+		{"App archive: Sink database cannot write", "Check the target", ".problems", "connection refused"},
+		{"App audit: The program has paused 1 task", "App.Resume", "td .badge", "Paused"},
+		{"App revenue: Topic sales-failed has 2 waiting dead letters", "leat app redrive", ".letters li", "2 letters"},
+		{"App archive: Operator check has skipped", "DeadLetter", ".problems", "no refunds in JPY"},
+		{"App revenue: Operator totals has dropped", "Increase Grace", ".problems", "more grace would have kept it"},
+		{"App archive: Topic notes has delivered", "OrderDelay", "#sources", "notes"},
+		{"App archive: Operator last-refund has dropped", "GroupBy", "#dropped", "No key"},
+		{"App revenue: Operator totals has a hot key", "finer key", "#hot tr:first-child", "DE"},
+	} {
+		b.visit("/")
+		entry := fmt.Sprintf(`[...document.querySelectorAll(".problems li")].find(e => e.innerText.includes(%q) && e.innerText.includes(%q))`, c.title, c.next)
+		b.await("%s", entry)
+		b.leave(func() { b.eval(entry + `.querySelector(".button").click()`) })
+		b.see(c.where, c.evidence)
+	}
+	b.visit("/apps")
+	b.see("table tr:has([href$=revenue])", "3 problems")
+	if b.eval(`!!document.querySelector("table .good")`) == true {
+		t.Error("an app with problems is green")
+	}
+}
+
+func TestAppNamesThePartitionThatHoldsBackAWatermark(t *testing.T) {
+	t.Parallel()
+	a := newFixture(t).newRevenue("out")
+	a.start()
+	a.start()
+	now := time.Now().Truncate(time.Millisecond)
+	await.True(t, "the older partition holds back the windows behind the repartition", func() bool {
+		a.produce("sales", 2, func(i int) (int, record.Record) { // neither becomes idle
+			return i, record.Record{Timestamp: now.Add(-time.Duration(i) * 3 * time.Hour).UnixMilli(), Key: []byte("k"), Value: []byte(`{"country":"SE"}`)}
+		})
+		time.Sleep(200 * time.Millisecond) // saves CPU
+		g := status.Graph{}
+		for _, o := range get[topologyData](a.fixture, "/apps/revenue").Operators { // none during a rebalance
+			g.Operators = append(g.Operators, o.Operator)
+		}
+		w := orZero(orZero(g.Operator("totals")).Watermark)
+		return w.Time.Equal(now.Add(-3*time.Hour)) && orZero(w.HeldBy).Topic == "sales" && w.HeldBy.Partition == 1
+	})
+	a.until("/apps/revenue", `partition 1 of <a href="/topics/sales/partitions">`)
+	a.until("/apps/revenue/operators", "3 h ago")
+	a.until("/apps/revenue", `aria-label="From 180 min to`) // the chart
+}
+
+func TestAppShowsTheProgressOfAReplay(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.topic("sales", 1)
+	f.pretend("busy", "p", fakePort(t, `{"state": "running", "replay": {"total": 50000, "left": 20000, "seconds_left": 180}}`))
+	if body := f.until("/apps/busy", "30,000 of 50,000 waiting records"); !strings.Contains(body, "About 3 min left") {
+		t.Errorf("the page lacks the time: %s", body)
+	}
+}
+
+func TestInternalTopicsAppearUnderTheirApp(t *testing.T) {
+	t.Parallel()
+	a := newFixture(t).newRevenue("out")
+	a.topic("revenue-of-users-changelog", 1) // only its name looks internal
+	a.start()
+	if list := a.until("/topics", "3 internal topics"); strings.Contains(list, "revenue-totals-changelog") || !strings.Contains(list, "revenue-of-users-changelog") {
+		t.Errorf("the list of topics: %s", list)
+	}
+	a.until("/topics?q=totals", "revenue-totals-changelog")
+	var own []string
+	for _, row := range get[appTopicsData](a.fixture, "/apps/revenue/topics").Own {
+		own = append(own, row.Topic)
+	}
+	if want := []string{"revenue-by-country-repartition", "revenue-plan", "revenue-totals-changelog"}; !slices.Equal(own, want) {
+		t.Errorf("got %q, want %q", own, want)
+	}
+}
+
+func TestDeadLettersAreGroupedByOperatorAndError(t *testing.T) {
+	topic := letterTopic{causes: map[causeKey][]letterGroup{}}
+	add := func(operator, text string, at int64) {
+		headers := []plan.Header{{Key: plan.HeaderOperator, Value: []byte(operator)}, {Key: plan.HeaderError, Value: []byte(text)}}
+		must(t, topic.add(0, &plan.Record{Timestamp: at, Headers: headers}, false, nil))
+	}
+	for i := range int64(10) {
+		add("parse", fmt.Sprintf("order o-%d has the unknown field %q", i, strings.Repeat("x", int(i))), 100-i)
+		add("call", fmt.Sprint("status ", []int{404, 500, 500}[i%3]), i)
+	}
+	add("other", "status 404", 7)
+	topic.sortGroups()
+	var got []string
+	for _, g := range topic.Groups {
+		got = append(got, fmt.Sprintf("%d %s: %s %v %d-%d", g.Count, g.Operator, g.Error, g.Similar, g.First, g.Last))
+	}
+	want := []string{`10 parse: order o-0 has the unknown field "" true 91-100`, "6 call: status 500 false 1-8", "4 call: status 404 false 0-9", "1 other: status 404 false 7-7"}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q", got)
+	}
+	for i := range maxCauses {
+		add("parse", strings.Repeat("x", i), 0)
+	}
+	if len(topic.causes) != maxCauses || topic.Ungrouped != 3 {
+		t.Errorf("%d causes and %d other letters", len(topic.causes), topic.Ungrouped)
+	}
+}

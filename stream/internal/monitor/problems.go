@@ -1,0 +1,226 @@
+package monitor
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/status"
+)
+
+const (
+	// lossLasts is how long records that were dropped, lost or out of order remain a problem after the last of them.
+	lossLasts = time.Hour
+	// summaryInterval is the least time between two log lines about the late records of an operator.
+	summaryInterval = time.Minute
+)
+
+// problemOfDrop has the reasons for which a dropped record is a problem. Dead letters are one for as long as they wait, and
+// the other reasons are the purpose of their operator.
+var problemOfDrop = map[plan.DropReason]string{
+	plan.DropLate: status.LateRecords, plan.DropClosed: status.ClosedWindows, plan.DropError: status.SkippedRecords,
+	plan.DropNullKey: status.RecordsLackKey, plan.DropUnmatched: status.UnmatchedRecords,
+}
+
+// summaries has the kinds of problems that the log sums up, with the field for their subject and the message.
+var summaries = map[string]struct{ subject, message string }{
+	status.LateRecords:   {"operator", "late records are missing from the results; this one was furthest behind"},
+	status.ClosedWindows: {"operator", "records are missing from the results, because their windows had closed"},
+	status.OutOfOrder: {"topic", "records arrived after later ones of other partitions, so a replay can have other results; " +
+		"if their producer is slow, increase Config.OrderDelay, and if a table is newer than its stream, use topology.LoadFirst"},
+}
+
+// incidents remembers the problems that consist of single records. It is safe for concurrent use.
+type incidents struct {
+	mu sync.Mutex
+	of map[incidentKey]*incident
+}
+
+type incidentKey struct{ kind, subject string }
+
+type incident struct {
+	// all covers the records since the problem began, and unlogged those since the last log line.
+	all, unlogged tally
+	last, logged  time.Time
+}
+
+// tally sums up records. example is the cause of the one that lacked the most grace, or else of a recent one.
+type tally struct {
+	records    int64
+	partitions []int32 // the source partitions of late records, in order
+	missing    time.Duration
+	example    string
+	exampleAt  time.Time
+}
+
+func (t *tally) add(now time.Time, records int64, cause error) {
+	t.records += records
+	replace := cause != nil && now.Sub(t.exampleAt) >= time.Second
+	if late, ok := errors.AsType[*plan.LateError](cause); ok {
+		replace, t.missing = late.Missing > t.missing, max(t.missing, late.Missing)
+		if at, found := slices.BinarySearch(t.partitions, late.Stamp.Partition); !found {
+			t.partitions = slices.Insert(t.partitions, at, late.Stamp.Partition)
+		}
+	}
+	if replace { // not later, because the error of a user function can refer to the memory of its record
+		t.example, t.exampleAt = cause.Error(), now
+	}
+}
+
+// note adds records to a problem. cause can be nil.
+func (in *incidents) note(now time.Time, kind, subject string, records int64, cause error) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	key := incidentKey{kind, subject}
+	i := in.of[key]
+	if i == nil || now.Sub(i.last) >= lossLasts {
+		i = &incident{}
+		in.of[key] = i
+	}
+	i.last = now
+	i.all.add(now, records, cause)
+	if _, logged := summaries[kind]; logged {
+		i.unlogged.add(now, records, cause)
+	}
+}
+
+func (in *incidents) problems(now time.Time) (problems []status.Problem) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for key, i := range in.of {
+		if now.Sub(i.last) < lossLasts {
+			problems = append(problems, status.Problem{
+				Kind: key.kind, Subject: key.subject, Count: i.all.records, Detail: i.all.example, MissingGraceMS: i.all.missing.Milliseconds(),
+			})
+		}
+	}
+	return problems
+}
+
+// logSummaries logs the summaries that are due, or all of them at the end of the app. The first one is due at once.
+func (m *Monitor) logSummaries(now time.Time, all bool) {
+	m.incidents.mu.Lock()
+	defer m.incidents.mu.Unlock()
+	for key, i := range m.incidents.of {
+		t, summary := i.unlogged, summaries[key.kind]
+		if t.records == 0 || !all && now.Sub(i.logged) < summaryInterval {
+			continue
+		}
+		line := m.Log.Warn().Str(summary.subject, key.subject).Int64("records", t.records)
+		if t.missing > 0 {
+			line.Ints32("partitions", t.partitions).Stringer("missing_grace", t.missing)
+		}
+		if t.example != "" {
+			line.Str("example", t.example)
+		}
+		line.Msg(summary.message)
+		i.unlogged, i.logged = tally{}, now
+	}
+}
+
+// SetLetters sets the problem of a dead-letter topic, or removes it if p is nil.
+func (m *Monitor) SetLetters(topic string, p *status.Problem) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if delete(m.letters, topic); p != nil {
+		m.letters[topic] = *p
+	}
+}
+
+// problems returns all problems of the process. h is its health without them.
+func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
+	recent := slices.DeleteFunc(m.incidents.problems(now), func(p status.Problem) bool {
+		return (p.Kind == status.LateRecords || p.Kind == status.ClosedWindows) && m.readsLate(p.Subject)
+	})
+	m.mu.RLock()
+	letters := slices.Collect(maps.Values(m.letters))
+	m.mu.RUnlock()
+	problems := status.Explain(slices.Concat(h.standstills(), letters, recent, m.flow.hotKeys(now)))
+	for i := range problems {
+		problems[i].Detail = fmt.Sprintf("%.1000s", problems[i].Detail) // an error can quote a large record
+	}
+	return problems
+}
+
+// readsLate reports whether the topology reads the late records of an operator, so that they are not lost.
+func (m *Monitor) readsLate(operator string) bool {
+	return slices.ContainsFunc(m.cfg.Plan.SubTopologies, func(s plan.SubTopology) bool {
+		return slices.ContainsFunc(s.Operators, func(o plan.Operator) bool { return o.Kind == "late" && slices.Contains(o.Inputs, operator) })
+	})
+}
+
+// standstills returns the reasons why parts of the process make no progress.
+func (h *Health) standstills() (problems []status.Problem) {
+	add := func(kind, subject string, count int64, detail string) {
+		problems = append(problems, status.Problem{Kind: kind, Subject: subject, Count: count, Detail: detail})
+	}
+	for _, t := range h.Tasks {
+		if t.Failure != nil {
+			add(status.FailingTasks, "", 1, t.Failure.Error)
+		}
+		if t.Stuck {
+			add(status.StuckTasks, "", 1, "task "+t.Task+" is still busy with one record")
+		}
+		if h.Paused {
+			add(status.PausedTasks, "", 1, "")
+		}
+	}
+	for _, s := range h.Sinks {
+		if s.Failure != nil {
+			add(status.StuckSink, s.Sink, 0, s.Failure.Error)
+		}
+	}
+	for _, topic := range h.MissingTopics {
+		add(status.MissingTopic, topic, 0, "")
+	}
+	if h.State == OutOfSpace {
+		add(status.OutOfSpace, "", 0, "")
+	}
+	return problems
+}
+
+// A key is hot if it has at least half of the input of an operator in all processes, and hotFactor times as many records as the next key. Equal
+// shares of a few keys are no skew, and neither is a single key, as in a total over all records. Below hotRate records per
+// second, or with fewer than hotSamples examined records, the skew does not matter or may be chance.
+const (
+	hotFactor, hotRate, hotSamples = 3, 100, 128
+	// hotLasts is how long a key remains a problem after it was last found hot.
+	hotLasts = time.Minute
+)
+
+// SetInputShares sets which part, from 0 to 1, of the input of each sub-topology goes to this process. Only sub-topologies
+// with a share can have hot keys. The monitor keeps the map.
+func (m *Monitor) SetInputShares(shares map[int]float64) {
+	m.flow.mu.Lock()
+	defer m.flow.mu.Unlock()
+	m.flow.shares = shares
+}
+
+// findHotKey returns a description of the hot key of an operator, or "". This process gets the part here of its input.
+func (o *operatorFlow) findHotKey(now time.Time, here float64) string {
+	if o.examined < hotSamples || len(o.keys) < 2 || o.in.rate(now) < hotRate {
+		return ""
+	}
+	keys := slices.SortedFunc(maps.Keys(o.keys), func(a, b string) int { return cmp.Compare(o.keys[b], o.keys[a]) })
+	share := o.keys[keys[0]] / o.keyed
+	if rate := share * o.in.rate(now); share*here >= 0.5 && rate >= hotRate && o.keys[keys[0]] >= hotFactor*o.keys[keys[1]] {
+		return fmt.Sprintf("key %.200q has %.0f%% of the input, %.0f records per second", keys[0], 100*share*here, rate)
+	}
+	return ""
+}
+
+func (f *flow) hotKeys(now time.Time) (problems []status.Problem) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for id, o := range f.operators {
+		if now.Sub(o.hotAt) < hotLasts {
+			problems = append(problems, status.Problem{Kind: status.HotKeyProblem, Subject: id.name, Detail: o.hot})
+		}
+	}
+	return problems
+}

@@ -1,0 +1,170 @@
+package monitor
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/status"
+)
+
+// newMonitor returns a monitor and its log. The topology reads the late records of the operator "handled".
+func newMonitor(t *testing.T, add func(*Health)) (*Monitor, *strings.Builder) {
+	log := &strings.Builder{}
+	p := &plan.Physical{SubTopologies: []plan.SubTopology{{Operators: []plan.Operator{{Kind: "late", Inputs: []string{"handled"}}}}}}
+	m, err := New(Config{App: "app", Log: zerolog.New(log), Plan: p, AddHealth: add})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return m, log
+}
+
+func late(partition int32, missing time.Duration) error {
+	return &plan.LateError{Stamp: plan.Stamp{Partition: partition}, Missing: missing}
+}
+
+func TestLateRecordsAreSummedUp(t *testing.T) {
+	m, log := newMonitor(t, nil)
+	expect := func(second int64, want ...string) {
+		t.Helper()
+		m.logSummaries(time.Unix(second, 0), false)
+		for _, text := range want {
+			if !strings.Contains(log.String(), text) {
+				t.Errorf("the log lacks %q: %s", text, log)
+			}
+		}
+		if lines := strings.Count(log.String(), "\n"); lines != min(1, len(want)) {
+			t.Errorf("%d lines at second %d: %s", lines, second, log)
+		}
+		log.Reset()
+	}
+	m.Dropped("minutes", plan.DropLate, late(0, time.Hour))
+	expect(0, `"operator":"minutes"`, `"records":1`)
+	m.Dropped("minutes", plan.DropLate, late(3, 5*time.Second))
+	m.Dropped("minutes", plan.DropLate, late(2, 2*time.Second))
+	expect(59)
+	expect(60, `"records":2`, `"partitions":[2,3]`, `"missing_grace":"5s"`, "source partition 3")
+	expect(200)
+	m.OutOfOrder("prices")
+	expect(201, `"topic":"prices"`, `"records":1`)
+	m.OutOfOrder("prices")
+	expect(260)
+	expect(261, `"records":1`)
+}
+
+func TestHealthAndMetricsHaveTheSameProblems(t *testing.T) {
+	m, _ := newMonitor(t, func(h *Health) {
+		down := &FailureHealth{Error: "down"}
+		h.Paused, h.MissingTopics, h.State = true, []string{"gone"}, OutOfSpace
+		h.Tasks = []TaskHealth{{Failure: down}, {Failure: down}, {Stuck: true}}
+		h.Sinks = []SinkHealth{{Sink: "db", Failure: down}, {Sink: "db", Failure: down}, {Sink: "files"}}
+	})
+	for _, reason := range []plan.DropReason{plan.DropError, plan.DropDeadLetter, plan.DropDuplicate, plan.DropNullValue, plan.DropNullKey} {
+		m.Dropped("parse", reason, errors.New("bad"))
+	}
+	m.Dropped("handled", plan.DropLate, late(0, time.Second))
+	m.Dropped("minutes", plan.DropLate, late(0, time.Second))
+	m.Dropped("minutes", plan.DropLate, late(0, time.Second))
+	m.Unreadable("in", 10, 12, errors.New("damaged"))
+	m.OutOfOrder("prices")
+	m.SetLetters("failed", &status.Problem{Kind: status.DeadLetters, Subject: "failed", Count: 20_000})
+	var titles, listed, exported []string
+	for _, p := range m.Health().Problems {
+		titles, listed = append(titles, p.Title), append(listed, fmt.Sprint("app", p.Kind, p.Severity, p.Subject))
+	}
+	want := []string{
+		"Errors have stopped 2 tasks", "A function that does not return blocks 1 task", "Sink db cannot write", "Topic gone was deleted",
+		"The disk of the stores is full", "The program has paused 3 tasks", "The app could not read 3 offsets of topic in",
+		"Topic failed has 20,000 waiting dead letters", "Operator parse has skipped 1 record after errors",
+		"Operator minutes has dropped 2 late records", "Topic prices has delivered 1 record out of order",
+		"Operator parse has dropped 1 record without a key",
+	}
+	if !slices.Equal(titles, want) {
+		t.Errorf("got\n%s", strings.Join(titles, "\n"))
+	}
+	families, err := m.Metrics.registry.Gather()
+	for _, family := range families {
+		for _, metric := range family.GetMetric() {
+			if l := metric.GetLabel(); family.GetName() == "leat_stream_problem" {
+				exported = append(exported, fmt.Sprint(l[0].GetValue(), l[1].GetValue(), l[2].GetValue(), l[3].GetValue()))
+			}
+		}
+	}
+	if slices.Sort(listed); err != nil || !slices.Equal(exported, listed) {
+		t.Errorf("the metrics have %q, and the health has %q: %v", exported, listed, err)
+	}
+}
+
+func TestDroppedRecordsAreAProblemForAnHour(t *testing.T) {
+	in := incidents{of: map[incidentKey]*incident{}}
+	minute := func(n int64) time.Time { return time.Unix(60*n, 0) }
+	in.note(minute(0), status.LateRecords, "n", 1, late(0, time.Hour))
+	in.note(minute(59), status.LateRecords, "n", 1, late(0, time.Second))
+	if got := in.problems(minute(118)); len(got) != 1 || got[0].Count != 2 || !strings.Contains(got[0].Detail, "1h0m0s more grace") {
+		t.Errorf("within the hour: %+v", got)
+	}
+	if got := in.problems(minute(119)); len(got) != 0 {
+		t.Errorf("after the hour: %+v", got)
+	}
+	in.note(minute(120), status.LateRecords, "n", 1, late(0, time.Second))
+	if got := in.problems(minute(120)); len(got) != 1 || got[0].Count != 1 || got[0].MissingGraceMS != 1000 {
+		t.Errorf("when it begins again: %+v", got)
+	}
+}
+
+func TestWhichKeysAreHot(t *testing.T) {
+	for _, c := range []struct {
+		name, keys string // one letter for each examined record of a second
+		rate       uint64
+		here       float64
+		hot        bool
+	}{
+		{"skew", strings.Repeat("aaaaaaaabc", 4), 200, 1, true},
+		{"skew in a process with little input", strings.Repeat("aaaaaaaabc", 4), 200, 0.4, false},
+		{"slow input", strings.Repeat("aaaaaaaabc", 4), 110, 1, false},
+		{"few samples", "aaaaaaaabc", 10_000, 1, false},
+		{"two equal keys", strings.Repeat("aaabb", 8), 10_000, 1, false},
+		{"a long tail", strings.Repeat("aaaabcdefg", 4), 10_000, 1, false},
+		{"one total", strings.Repeat("a", 40), 10_000, 1, false},
+	} {
+		o := &operatorFlow{keys: map[string]float64{}}
+		for second := range int64(5) {
+			o.add(time.Unix(second, 0), plan.OperatorFigures{In: c.rate, Keys: strings.Split(c.keys, "")})
+		}
+		if got := o.findHotKey(time.Unix(5, 0), c.here); strings.HasPrefix(got, `key "a" has`) != c.hot {
+			t.Errorf("%s: got %q", c.name, got)
+		}
+	}
+}
+
+func TestReplayLogsItsProgress(t *testing.T) {
+	m, log := newMonitor(t, nil)
+	m.SetOwned([]plan.TaskID{{}})
+	for second := int64(0); second <= 600; second += 2 {
+		lag := 1_000_000 - 1000*min(second, 400) // it stands still at the end
+		m.ObserveLag(time.Unix(second, 0), lag)
+		if got := m.Health().Replay; second == 2 && got != nil || second == 300 && *got != (status.Replay{Total: 1_000_000, Left: lag, SecondsLeft: 701}) {
+			t.Errorf("at second %d: %v", second, got)
+		}
+	}
+	lines := strings.Split(strings.TrimSpace(log.String()), "\n")
+	if len(lines) > 20 || !strings.Contains(lines[0], "0% of 1000000 waiting records processed, about 16m35s left") ||
+		!strings.Contains(lines[len(lines)-1], "40% of 1000000 waiting records processed, and the lag is not shrinking") {
+		t.Errorf("the log has\n%s", log)
+	}
+	if m.ObserveLag(time.Unix(602, 0), 10); m.Health().Replay != nil {
+		t.Error("the replay does not end")
+	}
+	var fast replay
+	for second := range int64(60) {
+		if fast.observe(time.Unix(second, 0), 50_000, false) || fast.current() != nil {
+			t.Fatal("an app that keeps up is replaying")
+		}
+	}
+}

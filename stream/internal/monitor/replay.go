@@ -1,0 +1,73 @@
+package monitor
+
+import (
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/status"
+)
+
+const (
+	// A process is replaying if it has had a lag of at least replayLag offsets, and input older than behindAfter, for
+	// behindAfter. A fast app can have a large lag between two commits, but its input is never old.
+	replayLag = 1000
+	// speedSpan is the time over which the speed of a replay is an average.
+	speedSpan = 30 * time.Second
+)
+
+// replay estimates how far a process has got with a backlog.
+type replay struct {
+	// recent has the measurements of about the last speedSpan, oldest first. It is empty without a backlog.
+	recent        []lagAt
+	began, logged time.Time
+	progress      status.Replay
+}
+
+type lagAt struct {
+	at  time.Time
+	lag int64
+}
+
+// observe takes a measurement of the lag, and reports whether it is time for a log line. behind says whether a task has old
+// input. The lines become rarer, down to one a minute.
+func (r *replay) observe(now time.Time, lag int64, behind bool) bool {
+	if lag < replayLag || !behind {
+		*r = replay{}
+		return false
+	}
+	if r.recent == nil {
+		r.began, r.logged = now, now
+	}
+	for r.recent = append(r.recent, lagAt{now, lag}); len(r.recent) > 2 && now.Sub(r.recent[1].at) >= speedSpan; {
+		r.recent = slices.Delete(r.recent, 0, 1)
+	}
+	r.progress = status.Replay{Total: max(r.progress.Total, lag), Left: lag}
+	if first := r.recent[0]; first.lag > lag {
+		r.progress.SecondsLeft = 1 + int64(now.Sub(first.at).Seconds()*float64(lag)/float64(first.lag-lag))
+	}
+	if now.Sub(r.logged) < min(max(behindAfter, r.logged.Sub(r.began)/2), time.Minute) {
+		return false
+	}
+	r.logged = now
+	return true
+}
+
+// current returns the progress, or nil if there is no backlog that has lasted.
+func (r *replay) current() *status.Replay {
+	if r.logged.Equal(r.began) {
+		return nil
+	}
+	return new(r.progress)
+}
+
+// ObserveLag takes the lag of all tasks of this process in offsets. It logs the progress of a replay.
+func (m *Monitor) ObserveLag(now time.Time, lag int64) {
+	behind := slices.ContainsFunc(m.Owned(), func(id plan.TaskID) bool { return m.Task(id).behind(now) })
+	m.mu.Lock()
+	due, progress := m.replay.observe(now, lag, behind), m.replay.progress
+	m.mu.Unlock()
+	if due {
+		m.Log.Info().Int64("lag", lag).Msg("catching up: " + progress.String())
+	}
+}
