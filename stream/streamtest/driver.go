@@ -88,13 +88,20 @@ type Driver struct {
 // observer notes what the workers report.
 type observer struct {
 	worker.Unobserved
-	dropped  map[string]int
-	reported []error
+	dropped    map[string]int
+	late       map[string][]LateRecord // by operator
+	outOfOrder map[string]int          // by topic
+	reported   []error
 }
 
-func (o *observer) Dropped(operator string, reason plan.DropReason, _ error) {
+func (o *observer) Dropped(operator string, reason plan.DropReason, cause error) {
 	o.dropped[operator+" "+string(reason)]++
+	if e, ok := errors.AsType[*plan.LateError](cause); ok {
+		o.late[operator] = append(o.late[operator], LateRecord{e.Stamp.Partition, e.Stamp.Offset, time.UnixMilli(e.Timestamp).UTC(), e.Missing})
+	}
 }
+
+func (o *observer) OutOfOrder(topic string) { o.outOfOrder[topic]++ }
 
 func (o *observer) Report(err error) { o.reported = append(o.reported, err) }
 
@@ -106,8 +113,9 @@ func New(t testing.TB, top *topology.Topology, options ...Option) *Driver {
 		t.Fatal(err)
 	}
 	d := &Driver{
-		t: t, plan: plan.Open(p), counts: make(map[string]int32), observer: observer{dropped: make(map[string]int)},
-		now: time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), partitions: 1, cacheBytes: 1 << 20,
+		t: t, plan: plan.Open(p), counts: make(map[string]int32),
+		observer: observer{dropped: make(map[string]int), late: make(map[string][]LateRecord), outOfOrder: make(map[string]int)},
+		now:      time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), partitions: 1, cacheBytes: 1 << 20,
 	}
 	for _, o := range options {
 		o(d)

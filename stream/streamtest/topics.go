@@ -15,6 +15,7 @@ type Input[K, V any] struct {
 	driver *Driver
 	topic  topology.Topic[K, V]
 	turn   int32 // partition of the next record without a key
+	fixed  bool  // all records go to turn
 }
 
 // NewInput returns an input for a topic.
@@ -22,6 +23,17 @@ func NewInput[K, V any](d *Driver, topic topology.Topic[K, V]) *Input[K, V] {
 	d.t.Helper()
 	d.check(topic.Name)
 	return &Input[K, V]{driver: d, topic: topic}
+}
+
+// Partition returns an input that writes all records to one partition of the topic, whatever their keys are. Use it to test
+// partitions that are ahead of others, or idle.
+func (in *Input[K, V]) Partition(n int32) *Input[K, V] {
+	d := in.driver
+	d.t.Helper()
+	if count := len(d.cluster.Log[in.topic.Name]); n < 0 || int(n) >= count {
+		d.t.Fatalf("streamtest: topic %q has no partition %d, because it has %d: set more with Partitions", in.topic.Name, n, count)
+	}
+	return &Input[K, V]{driver: d, topic: in.topic, turn: n, fixed: true}
 }
 
 func (d *Driver) check(topic string) {
@@ -63,9 +75,11 @@ func (in *Input[K, V]) send(r plan.Record) error {
 	d := in.driver
 	to := client.Partition{Topic: in.topic.Name, Partition: in.turn}
 	n := int32(len(d.cluster.Log[to.Topic]))
-	if r.Key != nil {
+	switch {
+	case in.fixed:
+	case r.Key != nil:
 		to.Partition = client.PartitionBy(d.partitionerOf(to.Topic), r.Key, n)
-	} else {
+	default:
 		in.turn = (in.turn + 1) % n
 	}
 	d.cluster.Append(to, r)
