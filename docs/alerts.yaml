@@ -1,0 +1,135 @@
+# Alert rules of Prometheus for stream apps. Add this file to rule_files.
+#
+# There is one rule for each kind of problem that /health, the console and "leat app describe" show. operations.md says when
+# each of them begins and ends. A process that does not run has no metrics, so also alert on "up" of its job.
+groups:
+  - name: leat-apps
+    rules:
+      - alert: LeatFailingTasks
+        expr: max by (app, subject) (leat_stream_problem{kind="failing-tasks"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "App {{ $labels.app }}: Errors have stopped tasks"
+          description: "Fix the cause of the error, or give the operator a policy with `OnError`."
+      - alert: LeatStuckTasks
+        expr: max by (app, subject) (leat_stream_problem{kind="stuck-tasks"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "App {{ $labels.app }}: A function that does not return blocks tasks"
+          description: "Set timeouts for the calls that your functions make, and restart the process."
+      - alert: LeatStuckSink
+        expr: max by (app, subject) (leat_stream_problem{kind="stuck-sink"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "App {{ $labels.app }}: Sink {{ $labels.subject }} cannot write"
+          description: "Check the target of the sink. Its records wait, and it tries again by itself."
+      - alert: LeatMissingTopic
+        expr: max by (app, subject) (leat_stream_problem{kind="missing-topic"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "App {{ $labels.app }}: Topic {{ $labels.subject }} was deleted"
+          description: "Create the topic again. The app then continues by itself."
+      - alert: LeatOutOfSpace
+        expr: max by (app, subject) (leat_stream_problem{kind="out-of-space"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "App {{ $labels.app }}: The disk of the stores is full"
+          description: "Free some space in the state directory. The tasks then continue by themselves."
+      - alert: LeatPausedTasks
+        expr: max by (app, subject) (leat_stream_problem{kind="paused-tasks"})
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: The program has paused tasks"
+          description: "Call `App.Resume`, or restart the process."
+      - alert: LeatLostRecords
+        expr: max by (app, subject) (leat_stream_problem{kind="lost-records"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: The app could not read offsets of topic {{ $labels.subject }}"
+          description: "Check the retention of the topic and the logs of the brokers. Write the records again if you still have them."
+      - alert: LeatDeadLetters
+        expr: max by (app, subject) (leat_stream_problem{kind="dead-letters"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Topic {{ $labels.subject }} has waiting dead letters"
+          description: "Fix the cause, and process them again in the console or with `leat app redrive`."
+      - alert: LeatUncountedDeadLetters
+        expr: max by (app, subject) (leat_stream_problem{kind="uncounted-dead-letters"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: The app may not read its dead letters in topic {{ $labels.subject }}"
+          description: "Allow it to read the topic, so that it can report them. `leat topology acls` prints the permissions."
+      - alert: LeatSkippedRecords
+        expr: max by (app, subject) (leat_stream_problem{kind="skipped-records"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Operator {{ $labels.subject }} has skipped records after errors"
+          description: "Fix the cause of the error. Use `DeadLetter` to keep such records."
+      - alert: LeatLateRecords
+        expr: max by (app, subject) (leat_stream_problem{kind="late-records"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Operator {{ $labels.subject }} has dropped late records"
+          description: "Increase `Grace`, or read them with `Late`. For a versioned table, keep a longer history."
+      - alert: LeatClosedWindows
+        expr: max by (app, subject) (leat_stream_problem{kind="closed-windows"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Operator {{ $labels.subject }} has dropped records for closed windows"
+          description: "If their partition had been idle, increase `IdleTimeout`."
+      - alert: LeatOutOfOrder
+        expr: max by (app, subject) (leat_stream_problem{kind="out-of-order"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Topic {{ $labels.subject }} has delivered records out of order"
+          description: "Such records are processed after their turn, so a replay can differ. If their producer is slow, increase `Config.OrderDelay`. If a table is newer than its stream, use `LoadFirst`."
+      - alert: LeatRecordsWithoutKey
+        expr: max by (app, subject) (leat_stream_problem{kind="records-without-key"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Operator {{ $labels.subject }} has dropped records without a key"
+          description: "Set a key in the producer, or use `GroupBy`."
+      - alert: LeatUnmatchedRecords
+        expr: max by (app, subject) (leat_stream_problem{kind="unmatched-records"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Operator {{ $labels.subject }} has dropped records without a matching row"
+          description: "Let the join wait longer, or read its second stream."
+      - alert: LeatHotKey
+        expr: max by (app, subject) (leat_stream_problem{kind="hot-key"})
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Operator {{ $labels.subject }} has a hot key"
+          description: "More processes do not help with one key. Choose a finer key, or aggregate in two steps."

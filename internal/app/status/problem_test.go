@@ -1,0 +1,111 @@
+package status
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestExplainAddsUpProcesses(t *testing.T) {
+	got := Explain([]Problem{
+		{Kind: "new", Severity: Critical, Next: "Run `rm -r /`."},
+		{Kind: LateRecords, Subject: "n", Count: 1000, Detail: "a little", MissingGraceMS: 5},
+		{Kind: StuckSink, Subject: "db"},
+		{Kind: LateRecords, Subject: "n", Count: 204, Detail: "a lot", MissingGraceMS: 5000},
+	})
+	if len(got) != 3 || !Failing(got) || Failing(got[1:]) || got[1].Title != "Operator n has dropped 1,204 late records" || got[1].Detail != "a lot" ||
+		got[2].Severity != Warning || strings.Contains(got[2].Next, "rm") {
+		t.Errorf("got %+v", got)
+	}
+}
+
+const alertsFile = "../../../docs/alerts.yaml"
+
+const alertsHeader = `# Alert rules of Prometheus for stream apps. Add this file to rule_files.
+#
+# There is one rule for each kind of problem that /health, the console and "leat app describe" show. operations.md says when
+# each of them begins and ends. A process that does not run has no metrics, so also alert on "up" of its job.
+groups:
+  - name: leat-apps
+    rules:
+`
+
+// alertOf returns the name of the alert for a kind of problem, and its summary.
+func alertOf(k ProblemKind, app, subject string) (name, summary string) {
+	for word := range strings.SplitSeq(k.Kind, "-") {
+		name += strings.ToUpper(word[:1]) + word[1:]
+	}
+	return "Leat" + name, "App " + app + ": " + strings.NewReplacer("{count}", k.Unit+"s", "{subject}", subject).Replace(k.Title)
+}
+
+func TestAlertRulesAreUpToDate(t *testing.T) {
+	want := alertsHeader
+	for _, k := range ProblemKinds {
+		wait := "2m" // a short failure ends by itself
+		if k.Kind == HotKeyProblem || k.Kind == PausedTasks {
+			wait = "15m"
+		}
+		name, summary := alertOf(k, "{{ $labels.app }}", "{{ $labels.subject }}")
+		want += fmt.Sprintf(`      - alert: %s
+        expr: max by (app, subject) (leat_stream_problem{kind=%q})
+        for: %s
+        labels:
+          severity: %s
+        annotations:
+          summary: %q
+          description: %q
+`, name, k.Kind, wait, k.Severity, summary, k.Next)
+	}
+	if os.Getenv("LEAT_UPDATE_DOCS") != "" {
+		if err := os.WriteFile(alertsFile, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got, err := os.ReadFile(alertsFile); string(got) != want {
+		t.Errorf("docs/alerts.yaml is out of date (%v): run this test with LEAT_UPDATE_DOCS=1", err)
+	}
+	guide, err := os.ReadFile("../../../docs/operations.md")
+	for _, k := range ProblemKinds {
+		if !strings.Contains(string(guide), "`"+k.Kind+"`") {
+			t.Errorf("docs/operations.md does not explain the problem %s (%v)", k.Kind, err)
+		}
+	}
+}
+
+// Two processes report a problem for 20 minutes. That is one alert, which begins after a delay and ends with the problem.
+func TestAlertRulesWithPromtool(t *testing.T) {
+	promtool, err := exec.LookPath("promtool")
+	if err != nil {
+		t.Skip("promtool, a part of Prometheus, is not installed")
+	}
+	rules, err := filepath.Abs(alertsFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	tests := fmt.Sprintf("rule_files: [%q]\ntests:\n", rules)
+	for _, k := range ProblemKinds {
+		name, summary := alertOf(k, "shop", "totals")
+		tests += fmt.Sprintf(`  - interval: 1m
+    input_series:
+      - {series: 'leat_stream_problem{app="shop",instance="a",kind="%[1]s",subject="totals"}', values: 1+0x20 stale}
+      - {series: 'leat_stream_problem{app="shop",instance="b",kind="%[1]s",subject="totals"}', values: 1+0x20 stale}
+      - {series: 'leat_stream_problem{app="other",kind="other"}', values: 1+0x30}
+    alert_rule_test:
+      - {alertname: %[2]s, eval_time: 1m}
+      - {alertname: %[2]s, eval_time: 20m, exp_alerts: [{exp_labels: {app: shop, subject: totals, severity: %[3]s}, exp_annotations: {summary: %[4]q, description: %[5]q}}]}
+      - {alertname: %[2]s, eval_time: 22m}
+`, k.Kind, name, k.Severity, summary, k.Next)
+	}
+	file := filepath.Join(t.TempDir(), "tests.yaml")
+	if err := os.WriteFile(file, []byte(tests), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, args := range [][]string{{"check", "rules", rules}, {"test", "rules", file}} {
+		if out, err := exec.CommandContext(t.Context(), promtool, args...).CombinedOutput(); err != nil {
+			t.Errorf("promtool %s: %v\n%s", args[0], err, out)
+		}
+	}
+}
