@@ -36,9 +36,10 @@ type Route struct {
 
 // Layout has the top left corners of the nodes and the routes of the edges, in the order of the arguments of [New].
 type Layout struct {
-	Width, Height int
-	Nodes         []Point
-	Routes        []Route
+	// Left is the x at which the picture begins. It is negative if a label sticks out.
+	Left, Width, Height int
+	Nodes               []Point
+	Routes              []Route
 }
 
 // place is a node, or the passage of a longer edge through a layer.
@@ -90,6 +91,12 @@ func New(heights []int, edges []Edge) *Layout {
 		l.Nodes = append(l.Nodes, Point{int(p.x) - NodeWidth/2, tops[p.layer]})
 	}
 	l.Routes = route(edges, ways, tops)
+	right := l.Width
+	for i, r := range l.Routes {
+		half := edges[i].LabelWidth/2 + margin
+		l.Left, right = min(l.Left, r.Label.X-half), max(right, r.Label.X+half)
+	}
+	l.Width = right - l.Left
 	return l
 }
 

@@ -14,12 +14,12 @@ func TestNodesDoNotOverlap(t *testing.T) {
 		for n := range order {
 			heights = append(heights, 50+random.IntN(50))
 			for range random.IntN(min(n+1, 3)) {
-				edges = append(edges, Edge{order[random.IntN(n)], order[n], 64})
+				edges = append(edges, Edge{order[random.IntN(n)], order[n], 64 + random.IntN(150)})
 			}
 		}
 		l := New(heights, edges)
 		for i, a := range l.Nodes {
-			if a.X < 0 || a.Y < 0 || a.X+NodeWidth > l.Width || a.Y+heights[i] > l.Height {
+			if a.X < l.Left || a.Y < 0 || a.X+NodeWidth > l.Left+l.Width || a.Y+heights[i] > l.Height {
 				t.Fatalf("seed %d: %v is outside of the picture", seed, a)
 			}
 			for j, b := range l.Nodes[:i] {
@@ -28,7 +28,10 @@ func TestNodesDoNotOverlap(t *testing.T) {
 				}
 			}
 		}
-		for _, e := range edges {
+		for i, e := range edges {
+			if x := l.Routes[i].Label.X; x-e.LabelWidth/2 < l.Left || x+e.LabelWidth/2 > l.Left+l.Width {
+				t.Fatalf("seed %d: the label of edge %v is outside of the picture", seed, e)
+			}
 			if l.Nodes[e.From].Y >= l.Nodes[e.To].Y {
 				t.Fatalf("seed %d: edge %v does not go down", seed, e)
 			}
