@@ -21,11 +21,8 @@ type Closing interface {
 	EmitOpen() error
 }
 
-// The kinds of operators that keep records for later.
-const (
-	KindAsync graph.Kind = "map-values-async"
-	KindDelay graph.Kind = "delay"
-)
+// KindDelay is the kind of a [Delay] node.
+const KindDelay graph.Kind = "delay"
 
 var errNoPartner = errors.New("the input has ended, but records that still wait for a partner are missing from the output, " +
 	"because a stream cannot take their results back if the partner comes: to get provisional results, " +
