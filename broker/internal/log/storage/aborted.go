@@ -119,7 +119,7 @@ func (l *Log) remakeAborted(s *segment) error {
 	defer s.file.release()
 	s.aborted = nil
 	position, bad, err := scan(f, 0, s.size.Load(), func(b record.Batch, _ int64) error {
-		done, ended, err := l.producers.replay(b)
+		done, ended, err := l.replayProducer(b)
 		if ended && done.aborted {
 			s.noteAborted(done, l.producers.stableAfter(done))
 		}

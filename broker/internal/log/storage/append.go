@@ -274,15 +274,12 @@ func (l *Log) write(batches []byte, first, next int64) error {
 		}
 		s.note(batch, position, l.config().IndexInterval)
 		l.epochs.assign(batch.LeaderEpoch(), batch.BaseOffset())
-		done, ended, err := l.producers.replay(batch)
+		done, ended, err := l.replayProducer(batch)
 		if err != nil {
 			return l.fence(err) // it was parsed before
 		}
 		if batch.IsTransactional() {
 			l.unstable.Store(true)
-		}
-		if batch.ProducerID() >= 0 {
-			l.producers.see(batch.ProducerID(), l.env.Now().UnixMilli())
 		}
 		if ended && done.aborted {
 			s.noteAborted(done, l.producers.stableAfter(done))

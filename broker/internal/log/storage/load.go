@@ -360,7 +360,7 @@ func (l *Log) replayProducers(s *segment, from, to int64) error {
 		if b.NextOffset() <= from {
 			return nil
 		}
-		_, _, err := l.producers.replay(b)
+		_, _, err := l.replayProducer(b)
 		return err
 	})
 	if errors.Is(err, errDone) {

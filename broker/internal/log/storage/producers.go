@@ -37,8 +37,8 @@ type producer struct {
 	coordinatorEpoch int32
 	txnStart         int64 // first offset of the open transaction, or -1
 	timestamp        int64 // ms, of the last batch or marker
-	// seen is when the last batch was appended here, in ms. A producer does not expire while it
-	// writes old records.
+	// seen is when the last batch was appended here or read after a restart, in ms. A producer does
+	// not expire while it writes old records.
 	seen int64
 	// number of markers that were appended since the log was opened
 	ended uint32
@@ -304,11 +304,14 @@ func (s *producers) stableAfter(t completedTxn) int64 {
 	return t.lastOffset + 1
 }
 
-// see notes that a producer wrote at a time in ms.
-func (s *producers) see(id, now int64) {
-	if p, ok := s.byID[id]; ok {
-		p.seen = now
+// replayProducer updates the state of a producer after a batch that is in the log, and starts its idle time again. That
+// also holds for a batch that is read after a restart, because its timestamp does not show when it was written.
+func (l *Log) replayProducer(b record.Batch) (done completedTxn, ended bool, err error) {
+	done, ended, err = l.producers.replay(b)
+	if p, ok := l.producers.byID[b.ProducerID()]; ok {
+		p.seen = l.env.Now().UnixMilli()
 	}
+	return done, ended, err
 }
 
 // expire removes producers that have been idle for the given time.

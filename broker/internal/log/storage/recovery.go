@@ -269,7 +269,7 @@ func (l *Log) scanLast(s *segment, f io.ReaderAt, r *recovery) error {
 		if epoch, latest := b.LeaderEpoch(), l.epochs.latest(); epoch < latest {
 			return fmt.Errorf("%w: leader epoch %d after %d", errOutOfPlace, epoch, latest)
 		}
-		done, ended, err := l.producers.replay(b)
+		done, ended, err := l.replayProducer(b)
 		if err != nil {
 			return fmt.Errorf("%w: %w", errOutOfPlace, err)
 		}

@@ -145,3 +145,27 @@ func TestProducersAreRemembered(t *testing.T) {
 		}
 	}
 }
+
+// A producer that writes old records, for example in a replay, is not idle. If a restart forgot it, the log would take the
+// retry of its last batch for a new one.
+func TestProducerOfOldRecordsOutlivesACrash(t *testing.T) {
+	oldBatch := func() []byte {
+		b := record.NewBuilder(record.CodecNone)
+		b.SetProducer(7, 0, 0)
+		b.Append(1, nil, []byte("from 1970"), nil)
+		return b.Build(nil)
+	}
+	disk := vfs.NewMem()
+	l := mustOpen(t, disk, smallConfig())
+	mustAppend(t, l, oldBatch())
+	if err := l.Sync(); err != nil {
+		t.Fatal(err)
+	}
+	l = mustOpen(t, disk.Crash(rand.New(rand.NewPCG(1, 1))), smallConfig())
+	if _, err := l.ApplyRetention(l.env.Now(), l.EndOffset()); err != nil {
+		t.Fatal(err)
+	}
+	if mustAppend(t, l, oldBatch()); l.EndOffset() != 1 {
+		t.Errorf("the log has %d records, want 1", l.EndOffset())
+	}
+}
