@@ -54,8 +54,8 @@ func New(compiled *plan.Plan, cfg Config) (*App, error) {
 	return a, nil
 }
 
-// Run runs the App until ctx ends, or until it has drained with Config.Drain. Then it commits, leaves the group and returns nil. After an error, records that were
-// not committed are processed again at the next start.
+// Run runs the App until ctx ends, or until it has drained with Config.Drain. Then it commits, leaves the group and returns
+// nil. After an error, records that were not committed are processed again at the next start.
 func (a *App) Run(ctx context.Context) error {
 	if !a.ran.CompareAndSwap(false, true) {
 		return ErrRunAgain

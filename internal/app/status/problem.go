@@ -25,7 +25,7 @@ type Problem struct {
 
 	// Severity is "critical" if a part of the app makes no progress, and otherwise "warning".
 	Severity string `json:"severity"`
-	// Title says what is wrong, and Next what to do about it. Next has commands and names of the API between backquotes.
+	// Title describes what is wrong, and Next what to do about it. Next has commands and names of the API between backquotes.
 	Title string `json:"title"`
 	Next  string `json:"next"`
 }
