@@ -164,7 +164,13 @@ func (a *shop) checkOutput() {
 			orders = append(orders, r)
 		}
 	}
-	a.compare(letterTopic, byKey(a.committed(letterTopic)), byKey(invalidOrders))
+	letters := a.committed(letterTopic)
+	for _, list := range [][]record.Record{letters, invalidOrders} {
+		for i := range list {
+			list[i].Timestamp = 0 // a dead letter has the time of its failure
+		}
+	}
+	a.compare(letterTopic, byKey(letters), byKey(invalidOrders))
 	a.compare(shippedTopic, byKey(a.committed(shippedTopic)), byKey(orders))
 	a.checkJoin(orders, a.committed(paymentTopic))
 	a.checkCounts(orders)
