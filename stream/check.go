@@ -30,7 +30,8 @@ func (a *App) Check(ctx context.Context) (err error) {
 	}
 	_, certsErr := certs.Open(certs.Files{KeyStore: a.cfg.QueryKeyStore, TrustStore: a.cfg.QueryTrustStore}, a.monitor.Log)
 	return errors.Join(a.checkTransactions(ctx, p.client), a.newTopics(p.client).Check(ctx), a.openBackends(p), certsErr,
-		checkPort("QueryListen", a.cfg.QueryListen, query.Off), checkPort("LivenessListen", a.cfg.LivenessListen, member.LivenessOff))
+		checkPort("Config.QueryListen", a.cfg.QueryListen, query.Off),
+		checkPort("Config.LivenessListen", a.cfg.LivenessListen, member.LivenessOff))
 }
 
 // checkPort returns an error if the process cannot listen at the address in a field of Config.
@@ -40,7 +41,7 @@ func checkPort(field, address, off string) error {
 	}
 	l, err := net.Listen("tcp", address)
 	if err != nil {
-		return fmt.Errorf("Config.%s: %w: use another address or %q", field, err, off)
+		return fmt.Errorf("%s: %w: use another address or %q", field, err, off)
 	}
 	return l.Close()
 }

@@ -15,6 +15,7 @@ import (
 )
 
 type (
+	//lint:ignore U1000 only reflection looks at the field
 	hidden struct{ count int }
 	base   struct{ ID string }
 	tree   struct{ Children map[string]*tree }
