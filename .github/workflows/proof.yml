@@ -1,5 +1,5 @@
 # Runs the checks that are too long for each commit: 30 simulated hours, the mutants, the slow tests with the race detector,
-# and real processes under faults. `.ci/proof` defines them, so that they are the same here and on your machine.
+# fuzzing, and real processes under faults. `.ci/proof` defines them, so that they are the same here and on your machine.
 name: proof
 
 on:
@@ -19,6 +19,6 @@ jobs:
       - uses: actions/setup-go@v5
         with:
           go-version-file: .go-version
-      - run: sudo apt-get update -q && sudo apt-get install -y -q kcat postgresql
+      - run: sudo apt-get update -q && sudo apt-get install -y -q kcat postgresql pgbouncer
       # Root can run brokers in network namespaces of their own.
       - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" .ci/proof
