@@ -22,7 +22,7 @@ type StreakContext interface {
 	Streak(operator string) *int
 }
 
-// StreakError reports that an operator has dropped so many records in a row. last is the error of the last one.
+// StreakError reports that an operator has dropped length consecutive records. last is the error of the last one.
 func StreakError(length int, last error) error {
 	return fmt.Errorf("%d records in a row have failed and were dropped, so the cause is probably not in the records: "+
 		"fix it, and use topology.Temporary or PauseAfter to keep such records: %w", length, last)

@@ -76,7 +76,7 @@ func (d Difference) Abandons(p Place) bool {
 	return (d.Class == Orphaned || d.Class == Incompatible) && slices.Contains(d.Topics, p.Topic)
 }
 
-// Loses turns a difference that abandons a place into a refusal. why says that records wait there, or may do so soon.
+// Loses turns a difference that abandons a place into a refusal. why is the reason: records wait there, or soon may.
 func (d *Difference) Loses(p Place, why string) {
 	do := "stop the app, and run the former program with --drain (Config.Drain) until it ends"
 	if !p.Drains() {

@@ -89,7 +89,7 @@ func (w *Writer) WriteToAll(ctx context.Context, r plan.Record) error {
 	return w.write(ctx, slices.Repeat([]plan.Record{r}, count), func(i int) int32 { return int32(i) })
 }
 
-// awaitPartitions waits until kgo knows that the topic has so many partitions. It returns at once if kgo does not know the topic,
+// awaitPartitions waits until kgo knows at least count partitions of the topic. It returns at once if kgo does not know the topic,
 // because the first write looks it up.
 func (w *Writer) awaitPartitions(ctx context.Context, count int32) error {
 	knows := func(partition int32) bool {

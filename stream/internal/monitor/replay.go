@@ -53,7 +53,7 @@ func (r *replay) observe(now time.Time, lag int64, behind bool) bool {
 	return true
 }
 
-// current returns the progress, or nil if there is no backlog that has lasted.
+// current returns the progress, or nil until a backlog has lasted for behindAfter.
 func (r *replay) current() *status.Replay {
 	if r.logged.Equal(r.began) {
 		return nil
