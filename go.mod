@@ -1,6 +1,6 @@
 module github.com/leatlog/leat
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/DataDog/sketches-go v1.4.8
