@@ -56,8 +56,8 @@ func stateless() (*engine, error) {
 	in := topology.NewTopic("requests", serde.String, serde.String)
 	out := topology.NewTopic("paths", serde.String, serde.String)
 	top := topology.New()
-	gets := topology.From(top, in).Filter(func(v string) bool { return v[0] == 'G' })
-	topology.To(topology.MapValues(gets, func(v string) string { return v[4:] }), out)
+	gets := top.From(in).Filter(func(v string) bool { return v[0] == 'G' })
+	gets.MapValues(func(v string) string { return v[4:] }).To(out)
 	return newEngine(top)
 }
 
@@ -66,7 +66,7 @@ func counting() (*engine, error) {
 	in := topology.NewTopic("requests", serde.String, serde.String)
 	out := topology.NewTopic("counts", serde.String, serde.Int64)
 	top := topology.New()
-	topology.To(topology.Count("by-user", topology.From(top, in).GroupByKey()).Stream(), out)
+	top.From(in).GroupByKey().Count("by-user").To(out)
 	return newEngine(top)
 }
 
@@ -75,8 +75,8 @@ func windowed() (*engine, error) {
 	in := topology.NewTopic("requests", serde.String, serde.String)
 	out := topology.NewTopic("counts", serde.Windowed(serde.String, 10*time.Second), serde.Int64)
 	top := topology.New()
-	windows := topology.From(top, in).GroupByKey().Window(topology.Tumbling(10 * time.Second).Grace(time.Second))
-	topology.To(topology.Count("by-user-window", windows).Stream(), out)
+	windows := top.From(in).GroupByKey().Window(topology.Tumbling(10 * time.Second).Grace(time.Second))
+	windows.Count("by-user-window").To(out)
 	return newEngine(top)
 }
 

@@ -112,7 +112,7 @@ func reportDrops(t *testing.T, metrics prometheus.Gatherer, to chan<- string) {
 func copyWithLeat(t *testing.T, address string, rejected chan<- string) {
 	createCopied(t, address)
 	top := topology.New(topology.OnError(topology.Skip()))
-	topology.To(topology.From(top, in), out)
+	top.From(in).To(out)
 	p, err := top.Build()
 	if err != nil {
 		t.Fatal(err)

@@ -72,7 +72,7 @@ func (windowText) Decode([]byte) (k topology.WindowedKey[string], err error) {
 // good reads a topic without the records that say "bad", as Streams.java does.
 func good(top *topology.Topology, topic topology.Topic[string, string]) *topology.Stream[string, string] {
 	isGood := func(v string) bool { return v != "bad" }
-	return topology.From(top, topic, topology.MovesTime(isGood)).Filter(isGood)
+	return top.From(topic, topology.MovesTime(isGood)).Filter(isGood)
 }
 
 func concatenate(a, b string) string { return a + b }
@@ -89,27 +89,27 @@ func leftJoin(a, b string, found bool) string {
 // windows concatenates the values of each window, in one of the three modes.
 func windows(w topology.Windows, mode string) func(*topology.Topology) {
 	return func(top *topology.Topology) {
-		var opts []topology.AggregateOption
+		var opts []topology.WindowOption
 		if mode == "close" {
 			opts = append(opts, topology.OnWindowClose())
 		}
 		if strings.HasPrefix(w.String(), "session") {
 			opts = append(opts, topology.Merger(concatenate))
 		}
-		table := topology.Aggregate("windows", good(top, in).GroupByKey().Window(w), serde.String, concatenate, opts...)
+		table := good(top, in).GroupByKey().Window(w).Aggregate("windows", concatenate, opts...)
 		if mode == "suppress" {
 			table = table.Suppress("final", topology.UntilWindowCloses())
 		}
-		topology.To(table.Stream(), topology.NewTopic("out", windowText{}, serde.String))
+		table.To(topology.NewTopic("out", windowText{}, serde.String))
 	}
 }
 
 // tables makes one table of the two inputs.
 func tables(f func(a, b *topology.Table[string, string]) *topology.Table[string, string]) func(*topology.Topology) {
 	return func(top *topology.Topology) {
-		a := topology.ToTable("a", topology.From(top, in))
-		b := topology.ToTable("b", topology.From(top, other))
-		topology.To(f(a, b).Stream(), out)
+		a := top.From(in).ToTable("a")
+		b := top.From(other).ToTable("b")
+		f(a, b).To(out)
 	}
 }
 
@@ -117,22 +117,22 @@ func comparisons() []comparison {
 	const ms = time.Millisecond
 	list := []comparison{
 		{words: "limit 25 4", step: 3, grain: 1, disorder: 10, nulls: true, build: func(top *topology.Topology) {
-			table := topology.ToTable("table", topology.From(top, in))
-			topology.To(table.Suppress("limited", topology.UntilTimeLimit(25*ms).MaxRecords(4).EmitEarly()).Stream(), out)
+			table := top.From(in).ToTable("table")
+			table.Suppress("limited", topology.UntilTimeLimit(25*ms).MaxRecords(4).EmitEarly()).To(out)
 		}},
 		{words: "left-join-streams 10 20 15", step: 2, grain: 1, disorder: 12, other: true, bad: true, late: true, build: func(top *topology.Topology) {
 			within := topology.Within(0).Before(10 * ms).After(20 * ms).Grace(15 * ms)
-			joined := topology.LeftJoinStreams("join", good(top, in), good(top, other), within, leftJoin)
-			topology.To(joined.WithValueSerde(serde.String), out)
+			joined := good(top, in).LeftJoin("join", good(top, other), within, leftJoin)
+			joined.To(out)
 		}},
 		{words: "join-tables", step: 2, grain: 1, disorder: 0, other: true, nulls: true, build: tables(func(a, b *topology.Table[string, string]) *topology.Table[string, string] {
-			return topology.JoinTables(a, b, join)
+			return a.Join(b, join)
 		})},
 		{words: "left-join-tables", step: 2, grain: 1, disorder: 0, other: true, nulls: true, build: tables(func(a, b *topology.Table[string, string]) *topology.Table[string, string] {
-			return topology.LeftJoinTables(a, b, leftJoin)
+			return a.LeftJoin(b, leftJoin)
 		})},
 		{words: "outer-join-tables", step: 2, grain: 1, disorder: 0, other: true, nulls: true, build: tables(func(a, b *topology.Table[string, string]) *topology.Table[string, string] {
-			return topology.OuterJoinTables(a, b, func(a string, hasA bool, b string, hasB bool) string {
+			return a.OuterJoin(b, func(a string, hasA bool, b string, hasB bool) string {
 				if !hasA {
 					a = "null"
 				}
@@ -140,18 +140,18 @@ func comparisons() []comparison {
 			})
 		})},
 		{words: "foreign-key-join", step: 2, grain: 1, disorder: 0, other: true, nulls: true, build: tables(func(a, b *topology.Table[string, string]) *topology.Table[string, string] {
-			return topology.JoinForeign("foreign", a, b, func(_, v string) string { return v[:1] }, join)
+			return a.JoinForeign("foreign", b, func(v string) string { return v[:1] }, join)
 		})},
 		{words: "group-table", step: 2, grain: 1, disorder: 0, nulls: true, build: func(top *topology.Topology) {
-			table := topology.ToTable("table", topology.From(top, in))
-			groups := topology.GroupTable("groups", table, serde.String, serde.String, func(_, v string) (string, string) { return v[:1], v })
+			table := top.From(in).ToTable("table")
+			groups := table.GroupBy("groups", func(_, v string) (string, string) { return v[:1], v })
 			count := func(sign int) func(string, string) string {
 				return func(sum, v string) string {
 					n, _ := strconv.Atoi(sum)
 					return strconv.Itoa(n + sign*len(v))
 				}
 			}
-			topology.To(topology.AggregateTable("lengths", groups, serde.String, count(1), count(-1)).Stream(), out)
+			groups.Aggregate("lengths", count(1), count(-1)).To(out)
 		}},
 	}
 	for _, mode := range []string{"update", "close", "suppress"} {

@@ -77,8 +77,8 @@ func TestTablesOfATopicWithAddedPartitions(t *testing.T) {
 	}
 
 	top := topology.New()
-	topology.To(topology.JoinGlobal(topology.From(top, textTopic(in)), topology.Global(top, rows),
-		func(key, _ string) string { return key }, func(_, row string) string { return row }), textTopic(out))
+	keys := top.From(textTopic(in)).Map(func(key, _ string) (string, string) { return key, key })
+	keys.JoinGlobal(top.Global(rows), func(key string) string { return key }, func(_, row string) string { return row }).To(textTopic(out))
 	c.produce(in, keyed(0, 59)...)
 	c.start(build(t, top), nil)
 	clear(got)

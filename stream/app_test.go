@@ -21,13 +21,13 @@ import (
 )
 
 // wordCount counts words through a repartition topic.
-func wordCount(t *testing.T, in, out string, options ...topology.CountOption) *plan.Plan {
+func wordCount(t *testing.T, in, out string, options ...topology.TableOption) *plan.Plan {
 	t.Helper()
 	top := topology.New()
-	text := topology.From(top, topology.NewTopic(in, serde.String, serde.String))
-	words := topology.FlatMapValues(text, strings.Fields).WithValueSerde(serde.String)
-	byWord := topology.GroupBy("by-word", words, serde.String, strings.ToLower)
-	topology.To(topology.Count("word-counts", byWord, options...).Stream(), topology.NewTopic(out, serde.String, serde.Int64))
+	text := top.From(topology.NewTopic(in, serde.String, serde.String))
+	words := text.FlatMapValues(strings.Fields)
+	byWord := words.GroupBy("by-word", strings.ToLower)
+	byWord.Count("word-counts", options...).To(topology.NewTopic(out, serde.String, serde.Int64))
 	p, err := top.Build()
 	if err != nil {
 		t.Fatal(err)
@@ -196,10 +196,10 @@ func TestWindowsCloseOnceOverRestarts(t *testing.T) {
 	c := newCluster(t)
 	in, out := c.topic("in", 1), c.topic("out", 1)
 	top := topology.New()
-	byKey := topology.From(top, topology.NewTopic(in, serde.String, serde.String)).GroupByKey()
-	minutes := topology.Count("minutes", byKey.Window(topology.Tumbling(time.Minute)), topology.OnWindowClose())
+	byKey := top.From(topology.NewTopic(in, serde.String, serde.String)).GroupByKey()
+	minutes := byKey.Window(topology.Tumbling(time.Minute)).Count("minutes", topology.OnWindowClose())
 	results := topology.NewTopic(out, serde.Windowed(serde.String, time.Minute), serde.Int64)
-	topology.To(minutes.Stream(), results)
+	minutes.To(results)
 	p, err := top.Build()
 	if err != nil {
 		t.Fatal(err)
@@ -281,14 +281,13 @@ func TestOperatorErrorStopsTheApp(t *testing.T) {
 	c := newCluster(t)
 	in, out := c.topic("in", 1), c.topic("out", 1)
 	top := topology.New()
-	parsed := topology.MapValuesRecord(topology.From(top, topology.NewTopic(in, serde.String, serde.String)),
-		func(r *topology.Record[string, string]) (string, error) {
-			if r.Value == "w3" {
-				return "", errors.New("cannot parse")
-			}
-			return r.Value, nil
-		}, topology.Named("parse"))
-	topology.To(parsed, topology.NewTopic(out, serde.String, serde.String))
+	parsed := top.From(topology.NewTopic(in, serde.String, serde.String)).MapValuesRecord(func(r *topology.Record[string, string]) (string, error) {
+		if r.Value == "w3" {
+			return "", errors.New("cannot parse")
+		}
+		return r.Value, nil
+	}, topology.Named("parse"))
+	parsed.To(topology.NewTopic(out, serde.String, serde.String))
 	p, err := top.Build()
 	if err != nil {
 		t.Fatal(err)

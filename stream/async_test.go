@@ -31,14 +31,14 @@ type asyncJob struct {
 func newAsyncJob(c *cluster, count int, call func(ctx context.Context, n int) error, opts ...topology.AsyncOption) *asyncJob {
 	in, out := c.topic("in", 1), c.topic("out", 1)
 	j, top := &asyncJob{results: c.reader(out)}, topology.New()
-	numbers := topology.MapValuesRecord(topology.From(top, topology.NewTopic(in, serde.String, serde.String)), func(r *topology.Record[string, string]) (int64, error) {
+	numbers := top.From(topology.NewTopic(in, serde.String, serde.String)).MapValuesRecord(func(r *topology.Record[string, string]) (int64, error) {
 		n, err := strconv.ParseInt(r.Value, 10, 64)
 		j.entered.Store(max(n, j.entered.Load()))
 		return n, err
 	})
-	topology.To(topology.MapValuesAsync("calls", numbers, func(ctx context.Context, r *topology.Record[string, int64]) (string, error) {
+	numbers.MapValuesAsync("calls", func(ctx context.Context, r *topology.Record[string, int64]) (string, error) {
 		return fmt.Sprint(r.Value), call(ctx, int(r.Value))
-	}, append(opts, topology.CallTimeout(time.Hour))...), topology.NewTopic(out, serde.String, serde.String))
+	}, append(opts, topology.CallTimeout(time.Hour))...).To(topology.NewTopic(out, serde.String, serde.String))
 	j.plan = must(top.Build())(c.t)
 	var records []plan.Record
 	for n := range count {

@@ -79,8 +79,8 @@ func benchmarkApp(b *testing.B, build func(in, out string, seen *atomic.Int64) (
 func BenchmarkAppStateless(b *testing.B) {
 	benchmarkApp(b, func(in, out string, seen *atomic.Int64) (*plan.Plan, error) {
 		top := topology.New()
-		s := topology.From(top, topology.NewTopic(in, serde.Bytes, serde.Bytes))
-		topology.To(s.Filter(func(v []byte) bool { seen.Add(1); return len(v) > 0 }), topology.NewTopic(out, serde.Bytes, serde.Bytes))
+		s := top.From(topology.NewTopic(in, serde.Bytes, serde.Bytes))
+		s.Filter(func(v []byte) bool { seen.Add(1); return len(v) > 0 }).To(topology.NewTopic(out, serde.Bytes, serde.Bytes))
 		return top.Build()
 	})
 }
@@ -88,9 +88,9 @@ func BenchmarkAppStateless(b *testing.B) {
 func BenchmarkAppCount(b *testing.B) {
 	benchmarkApp(b, func(in, out string, seen *atomic.Int64) (*plan.Plan, error) {
 		top := topology.New()
-		s := topology.From(top, topology.NewTopic(in, serde.String, serde.Bytes))
+		s := top.From(topology.NewTopic(in, serde.String, serde.Bytes))
 		s = s.Filter(func([]byte) bool { seen.Add(1); return true })
-		topology.To(topology.Count("counts", s.GroupByKey(), topology.InMemory()).Stream(), topology.NewTopic(out, serde.String, serde.Int64))
+		s.GroupByKey().Count("counts", topology.InMemory()).To(topology.NewTopic(out, serde.String, serde.Int64))
 		return top.Build()
 	})
 }

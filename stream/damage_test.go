@@ -452,11 +452,11 @@ func TestDamageInTheCommitBeforeTasksMove(t *testing.T) {
 		in, out := c.topic("lines", 4), c.topic("counts", 4)
 		var processed atomic.Int64
 		top := topology.New()
-		text := topology.MapValues(topology.From(top, topology.NewTopic(in, serde.String, serde.String)), func(v string) string {
+		text := top.From(topology.NewTopic(in, serde.String, serde.String)).MapValues(func(v string) string {
 			processed.Add(1)
 			return v
-		}).WithValueSerde(serde.String)
-		topology.To(topology.Count("by-key", text.GroupByKey()).Stream(), topology.NewTopic(out, serde.String, serde.Int64))
+		})
+		text.GroupByKey().Count("by-key").To(topology.NewTopic(out, serde.String, serde.Int64))
 		p, err := top.Build()
 		if err != nil {
 			t.Fatal(err)

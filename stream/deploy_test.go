@@ -30,7 +30,7 @@ func textTopic(name string) topology.Topic[string, string] {
 func planOf(t *testing.T, add func(from func(topic string) texts)) *plan.Plan {
 	t.Helper()
 	top := topology.New()
-	add(func(topic string) texts { return topology.From(top, textTopic(topic)) })
+	add(func(topic string) texts { return top.From(textTopic(topic)) })
 	p, err := top.Build()
 	if err != nil {
 		t.Fatal(err)
@@ -96,11 +96,11 @@ func TestDeployKeepsUnfinishedRecords(t *testing.T) {
 	target, retry := &sinktest.Target[string, string]{Fail: func(sink.Batch[string, string]) error { return outage() }}, topology.OnError(topology.Retry(1000, time.Millisecond))
 	before := planOf(t, func(from func(string) texts) {
 		s := from(in)
-		topology.ToSink("db", s, target)
-		topology.To(topology.MapValuesRecord(s.Repartition("spread"), func(*topology.Record[string, string]) (string, error) { return "spread", outage() }, retry), textTopic(out))
-		topology.To(topology.MapValuesAsync("call", s, func(context.Context, *topology.Record[string, string]) (string, error) { return "call", outage() }, retry), textTopic(out))
+		s.ToSink("db", target)
+		s.Repartition("spread").MapValuesRecord(func(*topology.Record[string, string]) (string, error) { return "spread", outage() }, retry).To(textTopic(out))
+		s.MapValuesAsync("call", func(context.Context, *topology.Record[string, string]) (string, error) { return "call", outage() }, retry).To(textTopic(out))
 	})
-	after := planOf(t, func(from func(string) texts) { topology.To(from(in), textTopic(out)) })
+	after := planOf(t, func(from func(string) texts) { from(in).To(textTopic(out)) })
 	all := []string{"call", "db", "spread"}
 
 	app := c.start(before, nil)
@@ -136,17 +136,17 @@ func TestDeployFindsRecordsThatWaitForATime(t *testing.T) {
 	before := planOf(t, func(from func(string) texts) {
 		s, rows := from(in), from(other)
 		timers := topology.NewTimers("timers", serde.String, serde.String, func(*topology.ProcessorContext, *topology.Record[string, string]) error { return nil })
-		topology.Process(s, topology.Processor[string, string]{Stores: []topology.ProcessorStore{timers}, Process: func(ctx *topology.ProcessorContext, r *topology.Record[string, string]) error {
+		s.Process(topology.Processor[string, string]{Stores: []topology.ProcessorStore{timers}, Process: func(ctx *topology.ProcessorContext, r *topology.Record[string, string]) error {
 			if r.Value == "cancel" {
 				return timers.Cancel(ctx, r.Key)
 			}
 			return timers.Set(ctx, r.Key, time.Now().AddDate(1, 0, 0), "")
 		}})
-		s.Delay("delay", func(r *topology.Record[string, string]) time.Time { return r.Time().Add(time.Second) })
-		topology.JoinTableWithin("join", s, topology.ToTable("rows", rows), time.Second, func(a, _ string) string { return a })
+		s.Delay("delay", func(r *topology.Record[string, string]) time.Time { return r.Time.Add(time.Second) })
+		s.JoinTableWithin("join", rows.ToTable("rows"), time.Second, func(a, _ string) string { return a })
 		seconds := s.GroupByKey().Window(topology.Tumbling(time.Second))
-		topology.Count("on-close", seconds, topology.OnWindowClose())
-		topology.Count("on-update", seconds).Suppress("suppress", topology.UntilTimeLimit(time.Second))
+		seconds.Count("on-close", topology.OnWindowClose())
+		seconds.Count("on-update").Suppress("suppress", topology.UntilTimeLimit(time.Second))
 	})
 	after := planOf(t, func(from func(string) texts) { from(in) })
 	c.produce(in, keyed(0, 1)...)
@@ -173,7 +173,7 @@ func TestDrainDoesNotWaitForUnreadInput(t *testing.T) {
 	c := newCluster(t)
 	in, rows, out := c.topic("in", 1), c.topic("rows", 1), c.topic("out", 1)
 	p := planOf(t, func(from func(string) texts) {
-		topology.To(topology.JoinTable(from(in).Repartition("spread"), topology.ToTable("rows", from(rows)), func(a, _ string) string { return a }), textTopic(out))
+		from(in).Repartition("spread").JoinTable(from(rows).ToTable("rows"), func(a, _ string) string { return a }).To(textTopic(out))
 	})
 	c.produce(rows, keyed(0, 3)...)
 	c.produce(in, plan.Record{Timestamp: 1000, Key: []byte("1"), Value: []byte("joined")})
@@ -204,15 +204,15 @@ func TestResetReadsAgainWhatFedTheState(t *testing.T) {
 	}
 	p := planOf(t, func(from func(string) texts) {
 		orders := from(name["orders"]) // the first sub-topology reads the repartition topic that a later one writes
-		customers := topology.ToTable("by-id", from(name["customers"]).Filter(func(string) bool { return true }).Repartition("spread"))
-		topology.To(topology.JoinTable(orders, customers, func(a, _ string) string { return a }), textTopic(out))
-		topology.MapValuesAsync("call", from(name["called"]), func(context.Context, *topology.Record[string, string]) (string, error) { return "", nil })
-		topology.Count("count", from(name["counted"]).GroupByKey().Window(topology.Tumbling(time.Minute)))
-		topology.Process(from(name["processed"]), topology.Processor[string, string]{
+		customers := from(name["customers"]).Filter(func(string) bool { return true }).Repartition("spread").ToTable("by-id")
+		orders.JoinTable(customers, func(a, _ string) string { return a }).To(textTopic(out))
+		from(name["called"]).MapValuesAsync("call", func(context.Context, *topology.Record[string, string]) (string, error) { return "", nil })
+		from(name["counted"]).GroupByKey().Window(topology.Tumbling(time.Minute)).Count("count")
+		from(name["processed"]).Process(topology.Processor[string, string]{
 			Stores:  []topology.ProcessorStore{topology.NewKeyValueStore("seen", serde.String, serde.String)},
 			Process: func(*topology.ProcessorContext, *topology.Record[string, string]) error { return nil },
 		})
-		from(name["delayed"]).Delay("delay", func(r *topology.Record[string, string]) time.Time { return r.Time().Add(time.Hour) })
+		from(name["delayed"]).Delay("delay", func(r *topology.Record[string, string]) time.Time { return r.Time.Add(time.Hour) })
 	})
 	app := c.start(p, nil)
 	for _, topic := range name {

@@ -43,11 +43,11 @@ func Example() {
 	}
 
 	top := topology.New()
-	lines := topology.From(top, topology.NewTopic("lines", serde.Bytes, serde.String))
-	words := topology.FlatMapValues(lines, strings.Fields).WithValueSerde(serde.String)
-	byWord := topology.GroupBy("by-word", words, serde.String, strings.ToLower)
-	counts := topology.Count("word-counts", byWord)
-	topology.To(counts.Stream(), topology.NewTopic("counts", serde.String, serde.Int64))
+	lines := top.From(topology.NewTopic("lines", serde.Bytes, serde.String))
+	words := lines.FlatMapValues(strings.Fields)
+	byWord := words.GroupBy("by-word", strings.ToLower)
+	counts := byWord.Count("word-counts")
+	counts.To(topology.NewTopic("counts", serde.String, serde.Int64))
 	plan, err := top.Build()
 	if err != nil {
 		panic(err)

@@ -67,7 +67,7 @@ func testRetry(t *testing.T, guarantee stream.Guarantee) {
 	var mu sync.Mutex
 	calls := make(map[string]int)
 	top := topology.New()
-	called := topology.MapValuesRecord(topology.From(top, topology.NewTopic(in, serde.String, serde.String)), func(r *topology.Record[string, string]) (string, error) {
+	called := top.From(topology.NewTopic(in, serde.String, serde.String)).MapValuesRecord(func(r *topology.Record[string, string]) (string, error) {
 		mu.Lock()
 		defer mu.Unlock()
 		calls[r.Value]++
@@ -76,7 +76,7 @@ func testRetry(t *testing.T, guarantee stream.Guarantee) {
 		}
 		return r.Value, nil
 	}, topology.OnError(topology.Retry(5, 300*time.Millisecond)))
-	topology.To(called.WithValueSerde(serde.String), topology.NewTopic(out, serde.String, serde.String))
+	called.To(topology.NewTopic(out, serde.String, serde.String))
 	app := c.start(build(t, top), func(cfg *stream.Config) { cfg.Guarantee = guarantee })
 	app.reach(stream.Running)
 	c.produce(in, numbered(100)...)
@@ -108,15 +108,15 @@ func TestFailuresDuringARestore(t *testing.T) {
 	calls, in, counts := c.topic("calls", 1), c.topic("in", 1), c.topic("counts", 1)
 	failures := 0
 	top := topology.New()
-	topology.From(top, topology.NewTopic(calls, serde.String, serde.String)).PeekRecord(func(*topology.Record[string, string]) error {
+	top.From(topology.NewTopic(calls, serde.String, serde.String)).PeekRecord(func(*topology.Record[string, string]) error {
 		if failures > 0 {
 			failures--
 			return errors.New("connection refused")
 		}
 		return nil
 	}, topology.OnError(topology.Retry(topology.Unlimited, time.Millisecond)))
-	n := topology.Count("n", topology.From(top, topology.NewTopic(in, serde.String, serde.String)).GroupByKey())
-	topology.To(n.Stream(), topology.NewTopic(counts, serde.String, serde.Int64))
+	n := top.From(topology.NewTopic(in, serde.String, serde.String)).GroupByKey().Count("n")
+	n.To(topology.NewTopic(counts, serde.String, serde.Int64))
 	p := build(t, top)
 	records := make([]plan.Record, 100_000)
 	for i := range records {
@@ -164,14 +164,14 @@ func TestFailedTaskStartsAgain(t *testing.T) {
 	in, out := c.topic("in", 1), c.topic("out", 1)
 	failures := 2
 	top := topology.New()
-	n := topology.Count("n", topology.From(top, topology.NewTopic(in, serde.String, serde.String)).GroupByKey())
-	topology.To(n.Stream().PeekRecord(func(r *topology.Record[string, int64]) error {
+	n := top.From(topology.NewTopic(in, serde.String, serde.String)).GroupByKey().Count("n")
+	n.Stream().PeekRecord(func(r *topology.Record[string, int64]) error {
 		if failures > 0 {
 			failures--
 			return errors.New("connection refused")
 		}
 		return nil
-	}), topology.NewTopic(out, serde.String, serde.Int64))
+	}).To(topology.NewTopic(out, serde.String, serde.Int64))
 	var told reports
 	app := c.start(build(t, top), func(cfg *stream.Config) { cfg.OnError = told.add })
 	c.produce(in, numbered(100)...)
@@ -193,26 +193,26 @@ func TestPolicyFindsTheRecordAtFault(t *testing.T) {
 	letters := c.topicWith("letters", 1, nil)
 	type sum struct{ Sum, N float64 }
 	top := topology.New(topology.OnError(topology.DeadLetter(letters)))
-	numbers := topology.MapValues(topology.From(top, topology.NewTopic(in, serde.String, serde.String)), func(v string) float64 {
+	numbers := top.From(topology.NewTopic(in, serde.String, serde.String)).MapValues(func(v string) float64 {
 		n, err := strconv.ParseFloat(v, 64)
 		if err != nil {
 			panic(err)
 		}
 		return n
-	}, topology.Named("parse")).WithValueSerde(serde.Float64)
-	topology.Aggregate("sums", numbers.GroupByKey(), serde.JSON[*sum](), func(s *sum, v float64) *sum {
+	}, topology.Named("parse"))
+	numbers.GroupByKey().Aggregate("sums", func(s *sum, v float64) *sum {
 		if s == nil {
 			s = &sum{}
 		}
 		s.Sum, s.N = s.Sum+v, s.N+1
 		return s
 	})
-	topology.To(topology.MapValues(numbers, func(v float64) string {
+	numbers.MapValues(func(v float64) string {
 		if v == 17 {
 			return incompressible(5000)
 		}
 		return fmt.Sprint(v)
-	}).WithValueSerde(serde.String), topology.NewTopic(out, serde.String, serde.String), topology.Named("write"))
+	}).To(topology.NewTopic(out, serde.String, serde.String), topology.Named("write"))
 	p := build(t, top)
 	app := c.start(p, nil)
 	records := numbered(2000)
@@ -249,11 +249,11 @@ func TestRecordThatTakesLongerThanATransaction(t *testing.T) {
 	c := newCluster(t)
 	in, out := c.topic("in", 1), c.topic("out", 1)
 	top := topology.New()
-	topology.To(topology.From(top, topology.NewTopic(in, serde.String, serde.String)).Peek(func(_, v string) {
+	top.From(topology.NewTopic(in, serde.String, serde.String)).Peek(func(v string) {
 		if v == "5" || v == "7" {
 			time.Sleep(2500 * time.Millisecond)
 		}
-	}), topology.NewTopic(out, serde.String, serde.String))
+	}).To(topology.NewTopic(out, serde.String, serde.String))
 	var told reports
 	app := c.start(build(t, top), func(cfg *stream.Config) {
 		cfg.TransactionTimeout, cfg.OnError = time.Second, told.add
@@ -282,12 +282,12 @@ func TestSlowFunctionsAreCommitted(t *testing.T) {
 	in, out := c.topic("in", 1), c.topic("out", 1)
 	var ran atomic.Int64
 	top := topology.New()
-	slow := topology.From(top, topology.NewTopic(in, serde.String, serde.String)).Peek(func(_, _ string) {
+	slow := top.From(topology.NewTopic(in, serde.String, serde.String)).Peek(func(_ string) {
 		ran.Add(1)
 		time.Sleep(time.Millisecond)
 	})
-	n := topology.Count("n", topology.GroupBy("by-value", slow, serde.String, func(v string) string { return v }))
-	topology.To(n.Stream().Peek(func(string, int64) { time.Sleep(5 * time.Millisecond) }), topology.NewTopic(out, serde.String, serde.Int64))
+	n := slow.GroupBy("by-value", func(v string) string { return v }).Count("n")
+	n.Stream().Peek(func(int64) { time.Sleep(5 * time.Millisecond) }).To(topology.NewTopic(out, serde.String, serde.Int64))
 	app := c.start(build(t, top), func(cfg *stream.Config) { cfg.Workers, cfg.TransactionTimeout = 1, time.Second })
 	c.produce(in, numbered(1000)...)
 	got, first := make(map[string]bool), int64(0)
@@ -312,7 +312,7 @@ func TestHealthShowsWhatWaits(t *testing.T) {
 	var down atomic.Bool
 	down.Store(true)
 	top := topology.New()
-	topology.From(top, topology.NewTopic(in, serde.String, serde.String)).PeekRecord(func(*topology.Record[string, string]) error {
+	top.From(topology.NewTopic(in, serde.String, serde.String)).PeekRecord(func(*topology.Record[string, string]) error {
 		if down.Load() {
 			return errors.New("connection refused")
 		}
@@ -345,7 +345,7 @@ func TestClusterRefusesARecord(t *testing.T) {
 	c := newCluster(t)
 	in, out := c.topic("in", 1), c.topic("out", 1)
 	top := topology.New()
-	large := topology.MapValues(topology.From(top, topology.NewTopic(in, serde.String, serde.String)), func(v string) string {
+	large := top.From(topology.NewTopic(in, serde.String, serde.String)).MapValues(func(v string) string {
 		switch v {
 		case "150":
 			return incompressible(5000)
@@ -353,8 +353,8 @@ func TestClusterRefusesARecord(t *testing.T) {
 			return incompressible(1500)
 		}
 		return v
-	}).WithValueSerde(serde.String)
-	topology.To(large, topology.NewTopic(out, serde.String, serde.String), topology.Named("write"), topology.OnError(topology.Skip()))
+	})
+	large.To(topology.NewTopic(out, serde.String, serde.String), topology.Named("write"), topology.OnError(topology.Skip()))
 	registry := prometheus.NewRegistry()
 	app := c.start(build(t, top), func(cfg *stream.Config) { cfg.Metrics = registry })
 	records, r, n := numbered(400), c.reader(out), 0
@@ -399,13 +399,13 @@ func TestRecordsThatComeDuringFailures(t *testing.T) {
 	const records = 600
 	var calls atomic.Int64
 	top := topology.New()
-	called := topology.From(top, topology.NewTopic(in, serde.String, serde.String)).FilterRecord(func(*topology.Record[string, string]) (bool, error) {
+	called := top.From(topology.NewTopic(in, serde.String, serde.String)).FilterRecord(func(*topology.Record[string, string]) (bool, error) {
 		if calls.Add(1)%97 == 0 {
 			return false, errors.New("connection refused")
 		}
 		return true, nil
 	}, topology.OnError(topology.Retry(topology.Unlimited, time.Millisecond)))
-	topology.To(called, topology.NewTopic(out, serde.String, serde.String))
+	called.To(topology.NewTopic(out, serde.String, serde.String))
 	app := c.start(build(t, top), nil)
 	app.reach(stream.Running)
 	var wait sync.WaitGroup
@@ -449,8 +449,8 @@ func TestResultsFromTheFutureAreWritten(t *testing.T) {
 	in := c.topicWith("in", 1, map[string]string{"message.timestamp.after.max.ms": strconv.Itoa(math.MaxInt64)})
 	out := c.topicWith("out", 1, map[string]string{"message.timestamp.after.max.ms": "3600000"})
 	top := topology.New(topology.OnError(topology.Skip()))
-	n := topology.Count("n", topology.From(top, topology.NewTopic(in, serde.String, serde.String)).GroupByKey())
-	topology.To(n.Stream(), topology.NewTopic(out, serde.String, serde.Int64), topology.Named("write"))
+	n := top.From(topology.NewTopic(in, serde.String, serde.String)).GroupByKey().Count("n")
+	n.To(topology.NewTopic(out, serde.String, serde.Int64), topology.Named("write"))
 	var told reports
 	app := c.start(build(t, top), func(cfg *stream.Config) { cfg.OnError = told.add })
 	now := time.Now()
@@ -475,14 +475,14 @@ func TestFunctionsThatFailInTurns(t *testing.T) {
 	failed := make(map[string]int)
 	retry := topology.OnError(topology.Retry(3, 10*time.Millisecond).Then(topology.Skip()))
 	top := topology.New()
-	records := topology.From(top, topology.NewTopic(in, serde.String, serde.String)).PeekRecord(func(r *topology.Record[string, string]) error {
+	records := top.From(topology.NewTopic(in, serde.String, serde.String)).PeekRecord(func(r *topology.Record[string, string]) error {
 		if r.Value == "75" {
 			return errors.New("not this record")
 		}
 		return nil
 	}, retry)
-	n := topology.Count("n", records.GroupByKey())
-	topology.To(n.Stream().PeekRecord(func(r *topology.Record[string, int64]) error {
+	n := records.GroupByKey().Count("n")
+	n.Stream().PeekRecord(func(r *topology.Record[string, int64]) error {
 		if r.Key == "k3" {
 			return errors.New("not this key")
 		}
@@ -490,7 +490,7 @@ func TestFunctionsThatFailInTurns(t *testing.T) {
 			return errors.New("not yet")
 		}
 		return nil
-	}, retry), topology.NewTopic(out, serde.String, serde.Int64))
+	}, retry).To(topology.NewTopic(out, serde.String, serde.Int64))
 	app := c.start(build(t, top), nil)
 	app.reach(stream.Running)
 	c.produce(in, numbered(100)...)
@@ -509,7 +509,7 @@ func TestDeadLetterOfALongError(t *testing.T) {
 	c := newCluster(t)
 	in, letters := c.topic("in", 1), c.topic("letters", 1)
 	top := topology.New(topology.OnError(topology.DeadLetter(letters)))
-	topology.From(top, topology.NewTopic(in, serde.String, serde.String)).PeekRecord(func(r *topology.Record[string, string]) error {
+	top.From(topology.NewTopic(in, serde.String, serde.String)).PeekRecord(func(r *topology.Record[string, string]) error {
 		return fmt.Errorf("cannot parse %q", r.Value)
 	})
 	app := c.start(build(t, top), nil)
@@ -530,12 +530,12 @@ func TestTasksMoveWithAResultThatDoesNotEncode(t *testing.T) {
 	var ran atomic.Int64
 	start := func() *running {
 		top := topology.New(topology.OnError(topology.Skip()))
-		numbers := topology.MapValuesRecord(topology.From(top, topology.NewTopic(in, serde.String, serde.String)), func(r *topology.Record[string, string]) (float64, error) {
+		numbers := top.From(topology.NewTopic(in, serde.String, serde.String)).MapValuesRecord(func(r *topology.Record[string, string]) (float64, error) {
 			ran.Add(1)
 			return strconv.ParseFloat(r.Value, 64)
-		}).WithValueSerde(serde.Float64)
-		sums := topology.Aggregate("sums", numbers.GroupByKey(), serde.JSON[sum](), func(s sum, v float64) sum { return sum{s.Sum + v, s.N + 1} })
-		topology.To(sums.Stream(), topology.NewTopic(out, serde.String, serde.JSON[sum]()))
+		})
+		sums := numbers.GroupByKey().Aggregate("sums", func(s sum, v float64) sum { return sum{s.Sum + v, s.N + 1} })
+		sums.To(topology.NewTopic(out, serde.String, serde.JSON[sum]()))
 		return c.start(build(t, top), func(cfg *stream.Config) { // they move before they commit
 			cfg.CommitInterval, cfg.TransactionTimeout = 4*time.Second, 30*time.Second
 		})
@@ -580,14 +580,14 @@ func TestFailureBehindAStoreHoldsUpNobodyElse(t *testing.T) {
 	var down atomic.Bool
 	down.Store(true)
 	top := topology.New()
-	n := topology.Count("n", topology.From(top, topology.NewTopic(in, serde.String, serde.String)).GroupByKey())
+	n := top.From(topology.NewTopic(in, serde.String, serde.String)).GroupByKey().Count("n")
 	called := n.Stream().PeekRecord(func(r *topology.Record[string, int64]) error {
 		if down.Load() && client.PartitionOf([]byte(r.Key), 2) == 0 {
 			return errors.New("connection refused")
 		}
 		return nil
 	}, topology.OnError(topology.Retry(topology.Unlimited, time.Millisecond)))
-	topology.To(called, topology.NewTopic(out, serde.String, serde.Int64))
+	called.To(topology.NewTopic(out, serde.String, serde.Int64))
 	app := c.start(build(t, top), func(cfg *stream.Config) { cfg.Workers, cfg.CommitInterval = 1, 300*time.Millisecond })
 	app.reach(stream.Running)
 	c.produce(in, numbered(100)...)

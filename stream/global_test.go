@@ -18,11 +18,11 @@ func TestGlobalTableOfTwoProcesses(t *testing.T) {
 	c := newCluster(t)
 	names, in, out := c.topic("names", 3), c.topic("in", 4), c.topic("out", 1)
 	top := topology.New()
-	table := topology.Global(top, topology.NewTopic(names, serde.String, serde.String))
-	joined := topology.LeftJoinGlobal(topology.From(top, topology.NewTopic(in, serde.String, serde.String)), table,
-		func(_, id string) string { return id },
+	table := top.Global(topology.NewTopic(names, serde.String, serde.String))
+	joined := top.From(topology.NewTopic(in, serde.String, serde.String)).LeftJoinGlobal(table,
+		func(id string) string { return id },
 		func(id, name string, found bool) string { return fmt.Sprint(id, "=", name, found) })
-	topology.To(joined.WithValueSerde(serde.String), topology.NewTopic(out, serde.String, serde.String))
+	joined.To(topology.NewTopic(out, serde.String, serde.String))
 	p := must(top.Build())(t)
 
 	record := func(key, value string) plan.Record { return plan.Record{Key: []byte(key), Value: []byte(value)} }
@@ -80,9 +80,9 @@ func TestGlobalTableWithoutItsTopic(t *testing.T) {
 	c := newCluster(t)
 	in := c.topic("in", 1)
 	top := topology.New()
-	table := topology.Global(top, topology.NewTopic(c.prefix+"nothing", serde.String, serde.String))
-	topology.JoinGlobal(topology.From(top, topology.NewTopic(in, serde.String, serde.String)), table,
-		func(_, id string) string { return id }, func(a, b string) string { return a + b })
+	table := top.Global(topology.NewTopic(c.prefix+"nothing", serde.String, serde.String))
+	top.From(topology.NewTopic(in, serde.String, serde.String)).JoinGlobal(table,
+		func(id string) string { return id }, func(a, b string) string { return a + b })
 	app := c.start(must(top.Build())(t), nil)
 	if err := app.wait(); err == nil || !strings.Contains(err.Error(), "nothing\" of a global table does not exist") {
 		t.Errorf("err = %v", err)

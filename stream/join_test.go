@@ -25,10 +25,10 @@ func TestJoinOutlivesItsProcess(t *testing.T) {
 		return topology.NewTopic(name, serde.String, serde.String)
 	}
 	top := topology.New()
-	table := topology.ToTable("users", topology.From(top, text(users)))
-	topology.To(table.Stream(), text(seen))
-	joined := topology.JoinTable(topology.From(top, text(clicks)), table, func(click, user string) string { return click + " by " + user })
-	topology.To(joined.WithValueSerde(serde.String), text(out))
+	table := top.From(text(users)).ToTable("users")
+	table.To(text(seen))
+	joined := top.From(text(clicks)).JoinTable(table, func(click, user string) string { return click + " by " + user })
+	joined.To(text(out))
 	p, err := top.Build()
 	if err != nil {
 		t.Fatal(err)
@@ -82,9 +82,9 @@ func TestStreamJoinOutlivesItsProcess(t *testing.T) {
 		return topology.NewTopic(name, serde.String, serde.String)
 	}
 	top := topology.New()
-	joined := topology.LeftJoinStreams("join", topology.From(top, text(shown)), topology.From(top, text(clicked)), topology.Within(time.Minute),
+	joined := top.From(text(shown)).LeftJoin("join", top.From(text(clicked)), topology.Within(time.Minute),
 		func(page, click string, found bool) string { return fmt.Sprint(page, click, found) })
-	topology.To(joined.WithValueSerde(serde.String), text(out))
+	joined.To(text(out))
 	p, err := top.Build()
 	if err != nil {
 		t.Fatal(err)
@@ -148,13 +148,13 @@ func TestForeignKeyJoinOutlivesItsProcess(t *testing.T) {
 		return topology.NewTopic(name, serde.String, serde.String)
 	}
 	top := topology.New()
-	table := topology.ToTable("orders", topology.From(top, text(orders), topology.Named("all-orders")))
-	names := topology.ToTable("customers", topology.From(top, text(customers), topology.Named("all-customers")))
-	of := func(_, customer string) string { return customer }
-	joined := topology.JoinForeign("named", table, names, of, func(order, name string) string { return order + " is " + name })
-	topology.To(joined.Stream().WithValueSerde(serde.String), text(out))
-	grouped := topology.GroupTable("by-customer", table, serde.String, serde.String, func(order, customer string) (string, string) { return customer, order })
-	topology.To(topology.CountTable("count", grouped).Stream(), topology.NewTopic(counts, serde.String, serde.Int64))
+	table := top.From(text(orders), topology.Named("all-orders")).ToTable("orders")
+	names := top.From(text(customers), topology.Named("all-customers")).ToTable("customers")
+	of := func(customer string) string { return customer }
+	joined := table.JoinForeign("named", names, of, func(order, name string) string { return order + " is " + name })
+	joined.To(text(out))
+	grouped := table.GroupBy("by-customer", func(order, customer string) (string, string) { return customer, order })
+	grouped.Count("count").To(topology.NewTopic(counts, serde.String, serde.Int64))
 	p, err := top.Build()
 	if err != nil {
 		t.Fatal(err)
@@ -207,9 +207,9 @@ func TestStreamJoinOfAHotKey(t *testing.T) {
 		return topology.NewTopic(name, serde.String, serde.String)
 	}
 	top := topology.New()
-	joined := topology.JoinStreams("join", topology.From(top, text(shown)), topology.From(top, text(clicked)), topology.Within(10*time.Minute),
+	joined := top.From(text(shown)).Join("join", top.From(text(clicked)), topology.Within(10*time.Minute),
 		func(shown, click string) string { return shown[:6] + click })
-	topology.To(joined.WithValueSerde(serde.String), text(out))
+	joined.To(text(out))
 	p, err := top.Build()
 	if err != nil {
 		t.Fatal(err)

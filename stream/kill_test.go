@@ -55,10 +55,10 @@ const victimVariable = "LEAT_TEST_VICTIM"
 func copyAndCount(t *testing.T, in, copied, counts string) *plan.Plan {
 	t.Helper()
 	top := topology.New()
-	lines := topology.From(top, topology.NewTopic(in, serde.String, serde.String))
-	topology.To(lines, topology.NewTopic(copied, serde.String, serde.String))
-	byWord := topology.GroupBy("by-word", lines, serde.String, func(v string) string { return v })
-	topology.To(topology.Count("word-counts", byWord).Stream(), topology.NewTopic(counts, serde.String, serde.Int64))
+	lines := top.From(topology.NewTopic(in, serde.String, serde.String))
+	lines.To(topology.NewTopic(copied, serde.String, serde.String))
+	byWord := lines.GroupBy("by-word", func(v string) string { return v })
+	byWord.Count("word-counts").To(topology.NewTopic(counts, serde.String, serde.Int64))
 	p, err := top.Build()
 	if err != nil {
 		t.Fatal(err)

@@ -25,8 +25,7 @@ func TestLagOfAStuckApp(t *testing.T) {
 	c.produce(in, lines("w%d", 30)...)
 	stuck := make(chan struct{})
 	top := topology.New()
-	topology.To(topology.From(top, topology.NewTopic(in, serde.String, serde.String)).Peek(func(string, string) { <-stuck }),
-		topology.NewTopic(c.topic("out", 1), serde.String, serde.String))
+	top.From(topology.NewTopic(in, serde.String, serde.String)).Peek(func(string) { <-stuck }).To(topology.NewTopic(c.topic("out", 1), serde.String, serde.String))
 	registry := prometheus.NewRegistry()
 	app := c.start(must(top.Build())(t), func(cfg *stream.Config) { cfg.Metrics = registry })
 	lag := func(want float64) {
@@ -58,8 +57,7 @@ func TestBeginsAt(t *testing.T) {
 	in := c.topic("lines", 2)
 	c.produce(in, lines("w%d", 30)...)
 	top := topology.New()
-	topology.To(topology.From(top, topology.NewTopic(in, serde.String, serde.String), topology.StartLatest()),
-		topology.NewTopic(c.topic("out", 1), serde.String, serde.String))
+	top.From(topology.NewTopic(in, serde.String, serde.String), topology.StartLatest()).To(topology.NewTopic(c.topic("out", 1), serde.String, serde.String))
 	app := c.start(must(top.Build())(t), nil)
 	app.reach(stream.Running)
 	app.stopped()

@@ -25,7 +25,7 @@ type counting struct {
 	group       string
 	groupWas    []topology.RepartitionOption
 	store       string
-	storeOption []topology.AggregateOption
+	storeOption []topology.TableOption
 	values      topology.Serde[int64]
 	// more is another topic to be read, by a sub-topology of its own, "" for none.
 	more string
@@ -44,12 +44,12 @@ func (c counting) plan(t *testing.T) *plan.Plan {
 	}
 	top := topology.New()
 	if c.more != "" {
-		topology.ToTable("more", topology.From(top, topology.NewTopic(c.more, serde.String, serde.String), topology.Named("more-lines")))
+		top.From(topology.NewTopic(c.more, serde.String, serde.String), topology.Named("more-lines")).ToTable("more")
 	}
-	words := topology.From(top, topology.NewTopic(c.in, serde.String, serde.String), topology.Named("lines"))
-	byWord := topology.GroupBy(c.group, words, serde.String, func(v string) string { return v }, c.groupWas...)
-	counts := topology.Aggregate(c.store, byWord, c.values, func(n int64, _ string) int64 { return n + 1 }, c.storeOption...)
-	topology.To(counts.Stream(), topology.NewTopic(c.out, serde.String, c.values), topology.Named("results"))
+	words := top.From(topology.NewTopic(c.in, serde.String, serde.String), topology.Named("lines"))
+	byWord := words.GroupBy(c.group, func(v string) string { return v }, c.groupWas...)
+	counts := byWord.Aggregate(c.store, func(n int64, _ string) int64 { return n + 1 }, append(c.storeOption, topology.ValueSerde(c.values))...)
+	counts.To(topology.NewTopic(c.out, serde.String, c.values), topology.Named("results"))
 	p, err := top.Build()
 	if err != nil {
 		t.Fatal(err)
@@ -113,7 +113,7 @@ func TestRenamedOperatorsKeepTheirState(t *testing.T) {
 	before := counting{in: c.topic("words", 2), out: c.topic("out", 2)}
 	after := before
 	after.group, after.groupWas = "by-term", []topology.RepartitionOption{topology.Formerly("by-word")}
-	after.store, after.storeOption = "terms", []topology.AggregateOption{topology.Formerly("counts")}
+	after.store, after.storeOption = "terms", []topology.TableOption{topology.Formerly("counts")}
 	dir, r, got := t.TempDir(), c.reader(before.out), newCounts()
 	for round, start := range []struct {
 		plan     *plan.Plan
@@ -240,7 +240,7 @@ func TestRollingUpgrade(t *testing.T) {
 	got.reach(r, 10, tenWords...)
 
 	renamed := counted
-	renamed.store, renamed.storeOption = "terms", []topology.AggregateOption{topology.Formerly("counts")}
+	renamed.store, renamed.storeOption = "terms", []topology.TableOption{topology.Formerly("counts")}
 	same := c.start(renamed.plan(t), nil)
 	same.reach(stream.Running)
 	c.produce(counted.in, words(10)...)
@@ -364,7 +364,7 @@ func TestStatelessAppHasNoManifest(t *testing.T) {
 	text := func(name string) topology.Topic[string, string] {
 		return topology.NewTopic(name, serde.String, serde.String)
 	}
-	topology.To(topology.From(top, text(in)), text(out))
+	top.From(text(in)).To(text(out))
 	p, err := top.Build()
 	if err != nil {
 		t.Fatal(err)

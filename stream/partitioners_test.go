@@ -40,10 +40,10 @@ func saramaOrders(t *testing.T, addr, topic string, by sarama.PartitionerConstru
 func ordersOf(t *testing.T, orders, customers, out string, opts ...topology.SourceOption) *plan.Plan {
 	t.Helper()
 	top := topology.New()
-	known := topology.ToTable("customers", topology.From(top, topology.NewTopic(customers, serde.String, serde.String)))
-	joined := topology.JoinTable(topology.From(top, topology.NewTopic(orders, serde.String, serde.String), opts...), known,
+	known := top.From(topology.NewTopic(customers, serde.String, serde.String)).ToTable("customers")
+	joined := top.From(topology.NewTopic(orders, serde.String, serde.String), opts...).JoinTable(known,
 		func(order, name string) string { return order + " of " + name })
-	topology.To(joined.WithValueSerde(serde.String), topology.NewTopic(out, serde.String, serde.String))
+	joined.To(topology.NewTopic(out, serde.String, serde.String))
 	p, err := top.Build()
 	if err != nil {
 		t.Fatal(err)

@@ -23,16 +23,16 @@ func TestClockWaitsForBacklogAfterRestart(t *testing.T) {
 	in, daily, totals := c.topic("in", 1), c.topic("daily", 1), c.topic("totals", 1)
 	var released atomic.Bool
 	top := topology.New()
-	grouped := topology.GroupByRecord("all", topology.From(top, topology.NewTopic(in, serde.String, serde.String)), serde.String,
-		func(r *topology.Record[string, string]) (string, error) {
+	grouped := top.From(topology.NewTopic(in, serde.String, serde.String)).MapRecord(
+		func(r *topology.Record[string, string]) (string, string, error) {
 			if r.Value == "waits" && !released.Load() {
-				return "", errors.New("not yet")
+				return "", "", errors.New("not yet")
 			}
-			return "all", nil
-		}, topology.OnError(topology.Retry(100, 100*time.Millisecond)))
-	days := topology.Count("days", grouped.Window(topology.Days(time.UTC)), topology.OnWindowCloseOrIdle(time.Millisecond))
-	topology.To(days.Stream(), topology.NewTopic(daily, serde.Calendar(serde.String), serde.Int64))
-	topology.To(topology.Count("total", grouped, topology.WallTTL(time.Second)).Stream(), topology.NewTopic(totals, serde.String, serde.Int64))
+			return "all", r.Value, nil
+		}, topology.OnError(topology.Retry(100, 100*time.Millisecond))).Repartition("all").GroupByKey()
+	days := grouped.Window(topology.Days(time.UTC)).Count("days", topology.OnWindowCloseOrIdle(time.Millisecond))
+	days.To(topology.NewTopic(daily, serde.Calendar(serde.String), serde.Int64))
+	grouped.Count("total", topology.WallTTL(time.Second)).To(topology.NewTopic(totals, serde.String, serde.Int64))
 	p, err := top.Build()
 	if err != nil {
 		t.Fatal(err)

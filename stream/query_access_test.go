@@ -100,8 +100,8 @@ func TestDefaultQueryPortWithholdsRecords(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	in, top := c.topic("lines", 1), topology.New()
-	topology.ToTable("table", topology.From(top, topology.NewTopic(in, serde.String, serde.String)).
-		PeekRecord(func(r *topology.Record[string, string]) error { return errors.New(r.Value) }))
+	top.From(topology.NewTopic(in, serde.String, serde.String)).
+		PeekRecord(func(r *topology.Record[string, string]) error { return errors.New(r.Value) }).ToTable("table")
 	app := c.start(must(top.Build())(t), c.overTLS)
 	p, ports := c.processes(1)[0], portClient(t, status.Credentials{})
 	c.produce(in, lines("secret", 1)...)

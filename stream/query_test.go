@@ -23,22 +23,22 @@ type queried struct {
 	plan     *plan.Plan
 	counts   *topology.Table[string, int64]
 	text     *topology.Table[string, string]
-	windows  *topology.Table[topology.WindowedKey[string], int64]
-	sessions *topology.Table[topology.WindowedKey[string], int64]
+	windows  *topology.WindowedTable[string, int64]
+	sessions *topology.WindowedTable[string, int64]
 }
 
 func newQueried(t *testing.T, in string) *queried {
 	t.Helper()
 	top := topology.New()
-	lines := topology.From(top, topology.NewTopic(in, serde.String, serde.String))
-	words := topology.FlatMapValues(lines, strings.Fields).WithValueSerde(serde.String)
-	byWord := topology.GroupBy("by-word", words, serde.String, strings.ToLower)
+	lines := top.From(topology.NewTopic(in, serde.String, serde.String))
+	words := lines.FlatMapValues(strings.Fields)
+	byWord := words.GroupBy("by-word", strings.ToLower)
 	q := &queried{
-		counts:   topology.Count("counts", byWord),
-		windows:  topology.Count("per-minute", byWord.Window(topology.Tumbling(time.Minute).Grace(time.Hour))),
-		sessions: topology.Count("sessions", byWord.Window(topology.Session(time.Second).Grace(time.Hour))),
+		counts:   byWord.Count("counts"),
+		windows:  byWord.Window(topology.Tumbling(time.Minute).Grace(time.Hour)).Count("per-minute"),
+		sessions: byWord.Window(topology.Session(time.Second).Grace(time.Hour)).Count("sessions"),
 	}
-	q.text = topology.MapTable(q.counts.Filter(func(_ string, n int64) bool { return n > 1 }), func(k string, n int64) string { return fmt.Sprint(k, "=", n) })
+	q.text = q.counts.Filter(func(n int64) bool { return n > 1 }).MapRows(func(k string, n int64) (string, bool) { return fmt.Sprint(k, "=", n), true })
 	var err error
 	if q.plan, err = top.Build(); err != nil {
 		t.Fatal(err)

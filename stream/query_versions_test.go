@@ -25,9 +25,9 @@ type versioned struct {
 func newVersioned(t *testing.T, in string) *versioned {
 	t.Helper()
 	top := topology.New()
-	s := topology.From(top, topology.NewTopic(in, serde.String, serde.String))
-	v := &versioned{table: topology.ToVersionedTable("versions", s, 100*time.Second), plain: topology.ToTable("latest", s)}
-	v.upper = topology.MapTable(v.table.Filter(func(_, v string) bool { return v != "two" }), func(_, v string) string { return strings.ToUpper(v) })
+	s := top.From(topology.NewTopic(in, serde.String, serde.String))
+	v := &versioned{table: s.ToVersionedTable("versions", 100*time.Second), plain: s.ToTable("latest")}
+	v.upper = v.table.Filter(func(v string) bool { return v != "two" }).MapValues(func(v string) string { return strings.ToUpper(v) })
 	v.plan = must(top.Build())(t)
 	return v
 }

@@ -63,7 +63,7 @@ func Read[K, V any](ctx context.Context, config Config, topic topology.Topic[K, 
 				return errEnough
 			}
 			for _, raw := range records {
-				r, err := topic.Decode(raw.Key, raw.Value, raw.Timestamp, plan.CloneHeaders(raw.Headers))
+				r, err := topic.Decode(raw.Key, raw.Value, time.UnixMilli(raw.Timestamp), plan.CloneHeaders(raw.Headers))
 				if err != nil {
 					err = wrap(fmt.Errorf("partition %d, offset %d: %w", partition, raw.Offset, err))
 				}

@@ -32,8 +32,8 @@ func (c *cluster) recreate(topic string) {
 func upper(t *testing.T, in, out string, options ...topology.SourceOption) *plan.Plan {
 	t.Helper()
 	top := topology.New()
-	text := topology.From(top, topology.NewTopic(in, serde.String, serde.String), options...)
-	topology.To(topology.MapValues(text, strings.ToUpper).WithValueSerde(serde.String), topology.NewTopic(out, serde.String, serde.String))
+	text := top.From(topology.NewTopic(in, serde.String, serde.String), options...)
+	text.MapValues(strings.ToUpper).To(topology.NewTopic(out, serde.String, serde.String))
 	p, err := top.Build()
 	if err != nil {
 		t.Fatal(err)
@@ -130,11 +130,11 @@ func TestInputIsRecreatedUnderLoad(t *testing.T) {
 			}
 			in, out := c.topic("in", 1), c.topic("out", 1)
 			top := topology.New()
-			delayed := topology.MapValues(topology.From(top, topology.NewTopic(in, serde.String, serde.String)), func(v string) string {
+			delayed := top.From(topology.NewTopic(in, serde.String, serde.String)).MapValues(func(v string) string {
 				time.Sleep(time.Millisecond)
 				return v
 			})
-			topology.To(delayed, topology.NewTopic(out, serde.String, serde.String))
+			delayed.To(topology.NewTopic(out, serde.String, serde.String))
 			app := c.start(must(top.Build())(t), func(cfg *stream.Config) { cfg.Guarantee = guarantee })
 			r := c.reader(out)
 			n := slow.Size(400, 2000)
@@ -278,11 +278,11 @@ func TestRecreatedGlobalTable(t *testing.T) {
 	c := newWatchedCluster(t)
 	names, in, out := c.topic("names", 1), c.topic("in", 1), c.topic("out", 1)
 	top := topology.New()
-	table := topology.Global(top, topology.NewTopic(names, serde.String, serde.String))
-	joined := topology.LeftJoinGlobal(topology.From(top, topology.NewTopic(in, serde.String, serde.String)), table,
-		func(_, id string) string { return id },
+	table := top.Global(topology.NewTopic(names, serde.String, serde.String))
+	joined := top.From(topology.NewTopic(in, serde.String, serde.String)).LeftJoinGlobal(table,
+		func(id string) string { return id },
 		func(id, name string, _ bool) string { return id + "=" + name })
-	topology.To(joined.WithValueSerde(serde.String), topology.NewTopic(out, serde.String, serde.String))
+	joined.To(topology.NewTopic(out, serde.String, serde.String))
 	c.produce(names, plan.Record{Key: []byte("a"), Value: []byte("old")}, plan.Record{Key: []byte("b"), Value: []byte("old")})
 	app := c.start(must(top.Build())(t), nil)
 	r := c.reader(out)

@@ -19,20 +19,20 @@ import (
 func prices(t *testing.T, in, out, copied, dead string, repartition bool, broken *atomic.Bool) *plan.Plan {
 	t.Helper()
 	top := topology.New(topology.OnError(topology.DeadLetter(dead)))
-	orders := topology.From(top, topology.NewTopic(in, serde.String, serde.String))
+	orders := top.From(topology.NewTopic(in, serde.String, serde.String))
 	toPrice := orders
 	if repartition {
 		toPrice = orders.Repartition("spread")
 	}
-	priced := topology.MapValuesRecord(toPrice, func(r *topology.Record[string, string]) (string, error) {
+	priced := toPrice.MapValuesRecord(func(r *topology.Record[string, string]) (string, error) {
 		if broken.Load() && strings.HasSuffix(r.Value, "7") {
 			return "", errors.New("no price")
 		}
 		return r.Value + "$", nil
 	}, topology.Named("price"))
-	topology.To(priced.WithValueSerde(serde.String), topology.NewTopic(out, serde.String, serde.String))
-	topology.To(orders, topology.NewTopic(copied, serde.String, serde.String))
-	topology.Count("orders-of", orders.GroupByKey()) // the app has state
+	priced.To(topology.NewTopic(out, serde.String, serde.String))
+	orders.To(topology.NewTopic(copied, serde.String, serde.String))
+	orders.GroupByKey().Count("orders-of") // the app has state
 	p, err := top.Build()
 	if err != nil {
 		t.Fatal(err)

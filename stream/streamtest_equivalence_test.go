@@ -43,11 +43,11 @@ func newRandomJob(c *cluster, seed uint64, partitions int32) *randomJob {
 		Topology: topology.New(), random: rand.New(rand.NewPCG(seed, 31)),
 		in: topic("in"), copies: topic("copies"), totals: topic("totals"), letters: topic("letters"),
 	}
-	s := topology.From(j.Topology, j.in)
+	s := j.Topology.From(j.in)
 	for i := range 2 + j.random.IntN(4) {
-		s = j.addStep(s, "step-"+strconv.Itoa(i)).WithKeySerde(serde.String).WithValueSerde(serde.Int64)
+		s = j.addStep(s, "step-"+strconv.Itoa(i))
 	}
-	topology.To(s, j.copies)
+	s.To(j.copies)
 	// Results behind a store fail by key, because the values that they see depend on the commits.
 	bad := "k" + strconv.Itoa(j.random.IntN(3))
 	checked := j.addAggregate(s).PeekRecord(func(r *numberRecord) error {
@@ -56,7 +56,7 @@ func newRandomJob(c *cluster, seed uint64, partitions int32) *randomJob {
 		}
 		return nil
 	}, topology.OnError(topology.Retry(1+j.random.IntN(2), time.Millisecond).Then(topology.Skip())))
-	topology.To(checked, j.totals)
+	checked.To(j.totals)
 	return j
 }
 
@@ -74,21 +74,21 @@ func (j *randomJob) addStep(s *numbers, name string) *numbers {
 	switch j.random.IntN(5) {
 	case 0:
 		add("map", func(key string, value int64) (string, int64, bool) { return key, value + n, true })
-		return topology.MapValues(s, func(value int64) int64 { return value + n })
+		return s.MapValues(func(value int64) int64 { return value + n })
 	case 1:
 		keyOf := func(value int64) string { return "k" + strconv.FormatInt(value%n%7, 10) }
 		add("repartition", func(_ string, value int64) (string, int64, bool) { return keyOf(value), value, true })
-		return topology.SelectKey(s, keyOf).WithKeySerde(serde.String).Repartition(name)
+		return s.SelectKey(keyOf).Repartition(name)
 	case 2:
 		add("panic", dropsSome)
-		return s.Peek(func(_ string, value int64) {
+		return s.Peek(func(value int64) {
 			if value%n == 0 {
 				panic("bad value")
 			}
 		}, topology.OnError(policy))
 	case 3:
 		add("call", dropsSome)
-		return topology.MapValuesAsync(name, s, func(_ context.Context, r *numberRecord) (int64, error) {
+		return s.MapValuesAsync(name, func(_ context.Context, r *numberRecord) (int64, error) {
 			if r.Value%n == 0 {
 				return 0, errors.New("bad value")
 			}
@@ -110,16 +110,16 @@ func (j *randomJob) addAggregate(s *numbers) *numbers {
 	switch j.random.IntN(3) {
 	case 0:
 		j.steps = append(j.steps, "sum")
-		return topology.Reduce("sums", s.GroupByKey(), plus).Stream()
+		return s.GroupByKey().Reduce("sums", plus).Stream()
 	case 1:
 		j.steps = append(j.steps, "windows")
-		counts := topology.Count("windows", s.GroupByKey().Window(topology.Tumbling(time.Minute).Grace(24*time.Hour)))
-		return topology.Map(counts.Stream(), func(key topology.WindowedKey[string], n int64) (string, int64) {
+		counts := s.GroupByKey().Window(topology.Tumbling(time.Minute).Grace(24 * time.Hour)).Count("windows")
+		return counts.Stream().Map(func(key topology.WindowedKey[string], n int64) (string, int64) {
 			return fmt.Sprint(key.Key, "@", key.Window.Start), n
 		})
 	}
 	j.steps = append(j.steps, "join")
-	return topology.JoinTables(topology.Reduce("sums", s.GroupByKey(), plus), topology.Count("counts", s.GroupByKey()),
+	return s.GroupByKey().Reduce("sums", plus).Join(s.GroupByKey().Count("counts"),
 		func(sum, count int64) int64 { return 1000*sum + count }).Stream()
 }
 

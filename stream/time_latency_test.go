@@ -32,8 +32,8 @@ func quietApp(t *testing.T, partitions int32, build func(in *textStream, rows fu
 	text := func(name string) topology.Topic[string, string] {
 		return topology.NewTopic(c.topic(name, partitions), serde.String, serde.String)
 	}
-	read := func(name string) *textStream { return topology.From(top, text(name)).Repartition(name) }
-	topology.To(build(read("in"), func() *textStream { return read("rows") }), text("out"))
+	read := func(name string) *textStream { return top.From(text(name)).Repartition(name) }
+	build(read("in"), func() *textStream { return read("rows") }).To(text("out"))
 	p, err := top.Build()
 	if err != nil {
 		t.Fatal(err)
@@ -68,7 +68,7 @@ func TestLatencyOfAJoinWithQuietPartitions(t *testing.T) {
 	}
 	plain, plainWorst := measure(func(in *textStream, _ func() *textStream) *textStream { return in })
 	joined, joinedWorst := measure(func(in *textStream, rows func() *textStream) *textStream {
-		return topology.LeftJoinTable(in, topology.ToTable("table", rows()), func(v, _ string, _ bool) string { return v })
+		return in.LeftJoinTable(rows().ToTable("table"), func(v, _ string, _ bool) string { return v })
 	})
 	t.Logf("without the join: median %v, at most %v; with it: median %v, at most %v", plain, plainWorst, joined, joinedWorst)
 	if joinedWorst-plainWorst >= 500*time.Millisecond {
@@ -78,8 +78,8 @@ func TestLatencyOfAJoinWithQuietPartitions(t *testing.T) {
 
 func TestLatencyOfAWindowWithQuietPartitions(t *testing.T) {
 	c, send, out := quietApp(t, 64, func(in *textStream, _ func() *textStream) *textStream {
-		counts := topology.Count("counts", in.GroupByKey().Window(topology.Tumbling(time.Second)), topology.OnWindowClose())
-		return topology.Map(counts.Stream(), func(k topology.WindowedKey[string], n int64) (string, string) { return k.Key, fmt.Sprint(n) })
+		counts := in.GroupByKey().Window(topology.Tumbling(time.Second)).Count("counts", topology.OnWindowClose())
+		return counts.Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) { return k.Key, fmt.Sprint(n) })
 	})
 	begin := time.Now()
 	send(begin.Add(-time.Minute))

@@ -26,20 +26,19 @@ func TestReplayEqualsTheBatch(t *testing.T) {
 	orders, prices, out := text("orders"), text("prices"), text("out")
 	top := topology.New()
 	byProduct := func(name string, topic topology.Topic[string, string]) *topology.Stream[string, string] {
-		s := topology.From(top, topic, topology.EventTime(func(v string) time.Time {
+		s := top.From(topic, topology.EventTime(func(v string) time.Time {
 			var product, second int64
 			_, _ = fmt.Sscan(v, &product, &second)
 			return time.Unix(second, 0)
 		}))
-		return topology.SelectKey(s, func(v string) string { return strings.Fields(v)[0] }).Repartition(name)
+		return s.SelectKey(func(v string) string { return strings.Fields(v)[0] }).Repartition(name)
 	}
-	priced := topology.JoinTable(byProduct("orders", orders), topology.ToTable("table", byProduct("prices", prices)),
+	priced := byProduct("orders", orders).JoinTable(byProduct("prices", prices).ToTable("table"),
 		func(order, price string) string { return fmt.Sprint(order == price) })
-	minutes := topology.GroupBy("by-result", priced, serde.String, func(v string) string { return v }).Window(topology.Tumbling(time.Minute))
-	topology.To(topology.Map(topology.Count("minutes", minutes, topology.OnWindowClose()).Stream(),
-		func(k topology.WindowedKey[string], n int64) (string, string) {
-			return fmt.Sprint(k.Key, " ", k.Start), fmt.Sprint(n)
-		}), out)
+	minutes := priced.GroupBy("by-result", func(v string) string { return v }).Window(topology.Tumbling(time.Minute))
+	minutes.Count("minutes", topology.OnWindowClose()).Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) {
+		return fmt.Sprint(k.Key, " ", k.Start), fmt.Sprint(n)
+	}).To(out)
 	p, err := top.Build()
 	if err != nil {
 		t.Fatal(err)
@@ -79,8 +78,8 @@ func TestJoinWaitsForAnOpenTransaction(t *testing.T) {
 	}
 	orders, prices, out := text("orders"), text("prices"), text("out")
 	top := topology.New()
-	topology.To(topology.LeftJoinTable(topology.From(top, orders), topology.ToTable("table", topology.From(top, prices)),
-		func(_, price string, _ bool) string { return price }), out)
+	top.From(orders).LeftJoinTable(top.From(prices).ToTable("table"),
+		func(_, price string, _ bool) string { return price }).To(out)
 	p, err := top.Build()
 	check := func(err error) {
 		t.Helper()

@@ -38,9 +38,9 @@ func TestClusterDefaultsDoNotReachInternalTopics(t *testing.T) {
 	c := newCluster(t, hostileDefaults()...)
 	in, out := c.topicWith("pages", 2, harmless), c.topicWith("counts", 2, harmless)
 	top := topology.New()
-	byPage := topology.GroupBy("by-page", topology.From(top, topology.NewTopic(in, serde.String, serde.String)), serde.String, func(page string) string { return page })
+	byPage := top.From(topology.NewTopic(in, serde.String, serde.String)).GroupBy("by-page", func(page string) string { return page })
 	key := serde.Windowed(serde.String, time.Minute)
-	topology.To(topology.Count("n", byPage.Window(topology.Tumbling(time.Minute).Grace(time.Hour))).Stream(), topology.NewTopic(out, key, serde.Int64))
+	byPage.Window(topology.Tumbling(time.Minute).Grace(time.Hour)).Count("n").To(topology.NewTopic(out, key, serde.Int64))
 	p, err := top.Build()
 	if err != nil {
 		t.Fatal(err)
@@ -116,8 +116,8 @@ func TestExpiredWindowsLeaveTheChangelog(t *testing.T) {
 	in, out := c.topic("in", 1), c.topic("counts", 1)
 	top := topology.New()
 	key := serde.Windowed(serde.String, time.Second)
-	windows := topology.From(top, topology.NewTopic(in, serde.String, serde.String)).GroupByKey().Window(topology.Tumbling(time.Second).Grace(10 * time.Second))
-	topology.To(topology.Count("n", windows).Stream(), topology.NewTopic(out, key, serde.Int64))
+	windows := top.From(topology.NewTopic(in, serde.String, serde.String)).GroupByKey().Window(topology.Tumbling(time.Second).Grace(10 * time.Second))
+	windows.Count("n").To(topology.NewTopic(out, key, serde.Int64))
 	p, err := top.Build()
 	if err != nil {
 		t.Fatal(err)

@@ -60,7 +60,7 @@ func TestWriterSharesBatchesAndKeepsPartitions(t *testing.T) {
 		key := fmt.Sprint("k", i)
 		want[key] = []string{"1", "null", "2", "3"}
 		wait.Go(func() {
-			records := []*topology.Record[string, string]{{Key: key, Value: "2", Headers: []topology.Header{{Key: "h", Value: []byte("v")}}}, {Key: key, Value: "3", Timestamp: time.Now().UnixMilli()}}
+			records := []*topology.Record[string, string]{{Key: key, Value: "2", Headers: []topology.Header{{Key: "h", Value: []byte("v")}}}, {Key: key, Value: "3", Time: time.Now()}}
 			if err := errors.Join(w.Write(t.Context(), key, "1"), w.Delete(t.Context(), key), w.WriteRecords(t.Context(), records...)); err != nil {
 				t.Error(err)
 			}
@@ -107,7 +107,7 @@ func TestWriterContinuesAfterInvalidRecords(t *testing.T) {
 	for name, r := range map[string]*topology.Record[string, string]{
 		"small accepts only":  {Key: "large", Value: strings.Repeat("x", 3000)},
 		"exclamation mark":    {Key: "odd", Value: "!"},
-		"ahead of the clock:": {Key: "future", Timestamp: time.Now().Add(48 * time.Hour).UnixMilli()},
+		"ahead of the clock:": {Key: "future", Time: time.Now().Add(48 * time.Hour)},
 	} {
 		err := w.WriteRecords(t.Context(), &topology.Record[string, string]{Key: "before"}, r)
 		if err == nil || errors.Is(err, stream.ErrUnacknowledged) || !strings.Contains(err.Error(), strings.TrimSuffix(strings.TrimPrefix(name, "small "), ":")) {
@@ -216,13 +216,13 @@ func TestReadOptionsAndUnreadableRecords(t *testing.T) {
 	begin := time.Now().Add(-time.Hour)
 	write := func(value int64) {
 		t.Helper()
-		r := &topology.Record[string, int64]{Key: "k", Value: value, Timestamp: begin.Add(time.Duration(value) * time.Minute).UnixMilli()}
+		r := &topology.Record[string, int64]{Key: "k", Value: value, Time: begin.Add(time.Duration(value) * time.Minute)}
 		if err := numbers.WriteRecords(t.Context(), r); err != nil {
 			t.Fatal(err)
 		}
 	}
 	write(1)
-	if err := text.WriteRecords(t.Context(), &topology.Record[string, string]{Key: "k", Value: "text", Timestamp: begin.UnixMilli()}); err != nil {
+	if err := text.WriteRecords(t.Context(), &topology.Record[string, string]{Key: "k", Value: "text", Time: begin}); err != nil {
 		t.Fatal(err)
 	}
 	write(2)

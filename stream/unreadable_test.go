@@ -82,7 +82,7 @@ func TestUnreadableBatches(t *testing.T) {
 				c.produce(in, records...)
 			}
 			top := topology.New()
-			topology.To(topology.From(top, topology.NewTopic(in, serde.String, serde.String), topology.OnError(test.policy)), topology.NewTopic(out, serde.String, serde.String))
+			top.From(topology.NewTopic(in, serde.String, serde.String), topology.OnError(test.policy)).To(topology.NewTopic(out, serde.String, serde.String))
 			p, err := top.Build()
 			if err != nil {
 				t.Fatal(err)
@@ -142,8 +142,8 @@ func TestUnreadableChangelog(t *testing.T) {
 	in, out := c.topic("in", 1), c.topic("out", 1)
 	start := func(change func(*stream.Config)) *running {
 		top := topology.New()
-		joined := topology.Reduce("joined", topology.From(top, topology.NewTopic(in, serde.String, serde.String)).GroupByKey(), func(a, b string) string { return a + " " + b })
-		topology.To(joined.Stream(), topology.NewTopic(out, serde.String, serde.String))
+		joined := top.From(topology.NewTopic(in, serde.String, serde.String)).GroupByKey().Reduce("joined", func(a, b string) string { return a + " " + b })
+		joined.To(topology.NewTopic(out, serde.String, serde.String))
 		return c.start(build(t, top), change)
 	}
 	app, r := start(nil), c.reader(out)

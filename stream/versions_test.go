@@ -25,12 +25,12 @@ func TestVersionedJoinOutlivesItsProcess(t *testing.T) {
 		return topology.NewTopic(name, serde.String, serde.String)
 	}
 	top := topology.New()
-	table := topology.ToVersionedTable("prices", topology.From(top, text(prices)), time.Hour)
-	topology.To(table.Stream(), text(seen))
-	priced := topology.LeftJoinTable(topology.From(top, text(orders)), table, func(order, price string, found bool) string {
+	table := top.From(text(prices)).ToVersionedTable("prices", time.Hour)
+	table.To(text(seen))
+	priced := top.From(text(orders)).LeftJoinTable(table, func(order, price string, found bool) string {
 		return fmt.Sprint(order, " at ", price, found)
 	})
-	topology.To(priced.WithValueSerde(serde.String), text(out))
+	priced.To(text(out))
 	p := must(top.Build())(t)
 	const n = 10
 	each := func(second int, value string) (list []plan.Record) {

@@ -20,13 +20,13 @@ func TestWaitingEndsWithoutInput(t *testing.T) {
 		return topology.NewTopic(c.topic(name, 1), serde.String, serde.String)
 	}
 	orders, customers, out := topic("orders"), topic("customers"), topic("out")
-	rows := topology.MapValuesAsync("slow", topology.From(top, customers), func(context.Context, *topology.Record[string, string]) (string, error) {
+	rows := top.From(customers).MapValuesAsync("slow", func(context.Context, *topology.Record[string, string]) (string, error) {
 		time.Sleep(2500 * time.Millisecond)
 		return " to Oslo", nil
 	})
-	joined, unmatched := topology.JoinTableWithin("waiting", topology.From(top, orders).Distinct("seen", time.Hour),
-		topology.ToTable("rows", rows), 100*time.Millisecond, func(a, b string) string { return a + b })
-	topology.To(joined.Merge(unmatched), out)
+	joined, unmatched := top.From(orders).Distinct("seen", time.Hour).JoinTableWithin("waiting",
+		rows.ToTable("rows"), 100*time.Millisecond, func(a, b string) string { return a + b })
+	joined.Merge(unmatched).To(out)
 	ann := plan.Record{Timestamp: time.Now().UnixMilli(), Key: []byte("ann"), Value: []byte("1")}
 	c.produce(customers.Name, ann)
 	c.produce(orders.Name, ann, ann, plan.Record{Timestamp: ann.Timestamp, Key: []byte("eve"), Value: []byte("2")})

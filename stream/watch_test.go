@@ -104,11 +104,11 @@ func (r *reader) values(want ...string) {
 // copies copies topics into another one.
 func copies(t *testing.T, out string, in ...string) *plan.Plan {
 	top := topology.New()
-	all := topology.From(top, topology.NewTopic(in[0], serde.Bytes, serde.Bytes))
+	all := top.From(topology.NewTopic(in[0], serde.Bytes, serde.Bytes))
 	for _, name := range in[1:] {
-		all = all.Merge(topology.From(top, topology.NewTopic(name, serde.Bytes, serde.Bytes)))
+		all = all.Merge(top.From(topology.NewTopic(name, serde.Bytes, serde.Bytes)))
 	}
-	topology.To(all, topology.NewTopic(out, serde.Bytes, serde.Bytes))
+	all.To(topology.NewTopic(out, serde.Bytes, serde.Bytes))
 	return build(t, top)
 }
 
@@ -171,11 +171,11 @@ func TestStateBehindARepartitionOutlivesAddedPartitions(t *testing.T) {
 // countKeys counts the records of each key, whose state is partitioned by the topic itself.
 func countKeys(t *testing.T, in, out string, repartition bool) *plan.Plan {
 	top := topology.New()
-	s := topology.From(top, topology.NewTopic(in, serde.String, serde.String))
+	s := top.From(topology.NewTopic(in, serde.String, serde.String))
 	if repartition {
 		s = s.Repartition("spread")
 	}
-	topology.To(topology.Count("n", s.GroupByKey()).Stream(), topology.NewTopic(out, serde.String, serde.Int64))
+	s.GroupByKey().Count("n").To(topology.NewTopic(out, serde.String, serde.Int64))
 	return build(t, top)
 }
 
@@ -220,7 +220,7 @@ func TestLatestIsSettledAtTheFirstStart(t *testing.T) {
 	c := newWatchedCluster(t)
 	in, out := c.topic("in", 2), c.topic("out", 1)
 	top := topology.New()
-	topology.To(topology.From(top, topology.NewTopic(in, serde.Bytes, serde.Bytes), topology.StartLatest()), topology.NewTopic(out, serde.Bytes, serde.Bytes))
+	top.From(topology.NewTopic(in, serde.Bytes, serde.Bytes), topology.StartLatest()).To(topology.NewTopic(out, serde.Bytes, serde.Bytes))
 	p := build(t, top)
 	c.write(in, "old %d", 0, 1)
 	app := c.start(p, func(cfg *stream.Config) {
@@ -371,10 +371,10 @@ func TestAddedPartitionsOfAGlobalTable(t *testing.T) {
 	c := newWatchedCluster(t)
 	names, in, out := c.topic("names", 1), c.topic("in", 1), c.topic("out", 1)
 	top := topology.New()
-	table := topology.Global(top, topology.NewTopic(names, serde.String, serde.String))
-	joined := topology.JoinGlobal(topology.From(top, topology.NewTopic(in, serde.String, serde.String)), table,
-		func(_, id string) string { return id }, func(_, name string) string { return name })
-	topology.To(joined.WithValueSerde(serde.String), topology.NewTopic(out, serde.String, serde.String))
+	table := top.Global(topology.NewTopic(names, serde.String, serde.String))
+	joined := top.From(topology.NewTopic(in, serde.String, serde.String)).JoinGlobal(table,
+		func(id string) string { return id }, func(_, name string) string { return name })
+	joined.To(topology.NewTopic(out, serde.String, serde.String))
 	c.write(names, "name %d", 0)
 	c.start(build(t, top), nil).reach(stream.Running)
 	c.grow(names, 2)

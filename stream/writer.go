@@ -66,7 +66,7 @@ func (w *Writer[K, V]) Delete(ctx context.Context, key K) error {
 	return deletions.Write(ctx, key, nil)
 }
 
-// WriteRecords writes records and waits once for all of them. A zero Timestamp stands for the current time. Records with equal
+// WriteRecords writes records and waits once for all of them. A zero Time stands for the current time. Records with equal
 // keys keep their order. They are not a transaction: readers can see some of them first, and after an [ErrUnacknowledged],
 // some may be missing.
 func (w *Writer[K, V]) WriteRecords(ctx context.Context, records ...*topology.Record[K, V]) error {
@@ -91,8 +91,8 @@ func (w *Writer[K, V]) WriteToAll(ctx context.Context, r *topology.Record[K, V])
 }
 
 func (w *Writer[K, V]) encode(r *topology.Record[K, V]) (raw plan.Record, err error) {
-	raw = plan.Record{Timestamp: r.Timestamp, Headers: r.Headers}
-	if raw.Timestamp == 0 {
+	raw = plan.Record{Timestamp: r.Time.UnixMilli(), Headers: r.Headers}
+	if r.Time.IsZero() {
 		raw.Timestamp = w.clock.Now().UnixMilli()
 	}
 	raw.Key, raw.Value, err = w.topic.Encode(r)

@@ -13,9 +13,9 @@ import (
 
 var counts = topology.NewTopic("counts", serde.String, serde.Int64)
 
-func countTopology(opts ...topology.CountOption) *topology.Topology {
+func countTopology(opts ...topology.TableOption) *topology.Topology {
 	top := topology.New()
-	topology.To(topology.Count("n", topology.From(top, in).GroupByKey(), opts...).Stream(), counts)
+	top.From(in).GroupByKey().Count("n", opts...).To(counts)
 	return top
 }
 
@@ -49,14 +49,14 @@ func TestGroupingDropsNull(t *testing.T) {
 	d.expect("dropped by in.group-by-key: null-key", "dropped by in.group-by-key: null-value")
 
 	top := topology.New()
-	s := topology.From(top, topology.NewTopic("in", serde.String, serde.Bytes))
-	g := topology.GroupBy("by-value", s, serde.Bytes, func(v []byte) []byte {
+	s := top.From(topology.NewTopic("in", serde.String, serde.Bytes))
+	g := s.GroupBy("by-value", func(v []byte) []byte {
 		if string(v) == "nobody" {
 			return nil
 		}
 		return v
 	})
-	topology.To(topology.Count("n", g).Stream(), topology.NewTopic("counts", serde.Bytes, serde.Int64))
+	g.Count("n").To(topology.NewTopic("counts", serde.Bytes, serde.Int64))
 	d = newDriver(t, top)
 	d.send("in", rec("a", "nobody", 1), plan.Record{Key: []byte("a"), Timestamp: 1}, rec("a", "x", 2))
 	d.commit()
@@ -106,13 +106,13 @@ func TestCountWithSmallCache(t *testing.T) {
 
 func TestReduce(t *testing.T) {
 	top := topology.New()
-	g := topology.GroupBy("by-first", topology.From(top, in), serde.String, func(v string) string { return v[:1] })
-	topology.To(topology.Reduce("longest", g, func(a, b string) string {
+	g := top.From(in).GroupBy("by-first", func(v string) string { return v[:1] })
+	g.Reduce("longest", func(a, b string) string {
 		if len(b) > len(a) {
 			return b
 		}
 		return a
-	}).Stream(), out)
+	}).To(out)
 	d := newDriver(t, top)
 	d.send("in", rec("1", "ab", 1), rec("2", "abc", 2), rec("3", "a", 3), rec("4", "b", 4))
 	d.commit()
@@ -126,16 +126,17 @@ func (s *sum) add(v string) *sum {
 	if v == "reset" {
 		return nil
 	}
+	if s == nil {
+		s = &sum{}
+	}
 	s.Values = append(s.Values, v)
 	return s
 }
 
 func TestAggregateInPlace(t *testing.T) {
 	top := topology.New()
-	made := 0
-	table := topology.Aggregate("sums", topology.From(top, in).GroupByKey(), serde.JSON[*sum](), (*sum).add,
-		topology.Initial(func() *sum { made++; return &sum{} }))
-	topology.To(table.Stream(), topology.NewTopic("out", serde.String, serde.JSON[*sum]()))
+	table := top.From(in).GroupByKey().Aggregate("sums", (*sum).add)
+	table.To(topology.NewTopic("out", serde.String, serde.JSON[*sum]()))
 	d := newDriver(t, top)
 	d.send("in", rec("a", "x", 1), rec("a", "y", 2), rec("b", "reset", 3))
 	d.commit()
@@ -153,21 +154,18 @@ func TestAggregateInPlace(t *testing.T) {
 	d.send("in", rec("a", "more", 5))
 	d.commit()
 	d.expect(`out: a={"Values":["z","more"]} @5`)
-	if made != 3 {
-		t.Errorf("Initial was called %d times, want 3", made)
-	}
 }
 
 func TestAggregateRecordErrors(t *testing.T) {
 	top := topology.New()
-	table := topology.AggregateRecord("last", topology.From(top, in).GroupByKey(), serde.String,
+	table := top.From(in).GroupByKey().AggregateRecord("last",
 		func(a string, r *topology.Record[string, string]) (string, error) {
 			if r.Value == "bad" {
 				return "", errors.New("bad value")
 			}
-			return a + r.Value + fmt.Sprint(r.Timestamp), nil
+			return a + r.Value + fmt.Sprint(r.Time.UnixMilli()), nil
 		}, topology.OnError(topology.Skip()), topology.InMemory())
-	topology.To(table.Stream(), out)
+	table.To(out)
 	d := newDriver(t, top)
 	d.send("in", rec("a", "x", 1), rec("a", "bad", 2), rec("a", "y", 3))
 	d.commit()
@@ -182,10 +180,10 @@ func TestAggregateRecordErrors(t *testing.T) {
 func TestErrorsBehindStores(t *testing.T) {
 	build := func(policy topology.ErrorPolicy) *driver {
 		top := topology.New()
-		counted := topology.Count("n", topology.From(top, in).GroupByKey()).Stream()
-		topology.To(counted.FilterRecord(func(*topology.Record[string, int64]) (bool, error) {
+		counted := top.From(in).GroupByKey().Count("n").Stream()
+		counted.FilterRecord(func(*topology.Record[string, int64]) (bool, error) {
 			return false, errors.New("no")
-		}, topology.OnError(policy), topology.Named("strict")), counts)
+		}, topology.OnError(policy), topology.Named("strict")).To(counts)
 		d := newDriver(t, top)
 		d.send("in", rec("a", "x", 1))
 		return d
@@ -203,13 +201,13 @@ func TestErrorsBehindStores(t *testing.T) {
 // Two aggregations share one repartition topic, and one aggregation reads another.
 func TestChainedAggregations(t *testing.T) {
 	top := topology.New()
-	words := topology.FlatMapValues(topology.From(top, in), func(v string) []string { return []string{v, v + v} }).WithValueSerde(serde.String)
-	byWord := topology.GroupBy("by-word", words, serde.String, func(v string) string { return v })
-	n := topology.Count("n", byWord).Stream()
-	topology.To(n, counts)
-	topology.To(topology.Count("updates", n.GroupByKey()).Stream(), topology.NewTopic("updates", serde.String, serde.Int64))
-	histogram := topology.GroupBy("by-count", n, serde.Int64, func(n int64) int64 { return n })
-	topology.To(topology.Count("histogram", histogram).Stream(), topology.NewTopic("histogram", serde.Int64, serde.Int64))
+	words := top.From(in).FlatMapValues(func(v string) []string { return []string{v, v + v} })
+	byWord := words.GroupBy("by-word", func(v string) string { return v })
+	n := byWord.Count("n").Stream()
+	n.To(counts)
+	n.GroupByKey().Count("updates").To(topology.NewTopic("updates", serde.String, serde.Int64))
+	histogram := n.GroupBy("by-count", func(n int64) int64 { return n })
+	histogram.Count("histogram").To(topology.NewTopic("histogram", serde.Int64, serde.Int64))
 	d := newDriver(t, top)
 	d.send("in", rec("1", "a", 1), rec("2", "aa", 2))
 	d.commit()

@@ -22,8 +22,8 @@ func millis(v string) time.Time {
 
 func aheadTopology(opts ...topology.SourceOption) *topology.Topology {
 	top := topology.New()
-	windows := topology.From(top, in, opts...).GroupByKey().Window(topology.Tumbling(10 * ms))
-	topology.To(topology.Count("n", windows, topology.OnWindowClose()).Stream(), topology.NewTopic("out", serde.Windowed(serde.String, 10*ms), serde.Int64))
+	windows := top.From(in, opts...).GroupByKey().Window(topology.Tumbling(10 * ms))
+	windows.Count("n", topology.OnWindowClose()).To(topology.NewTopic("out", serde.Windowed(serde.String, 10*ms), serde.Int64))
 	return top
 }
 

@@ -8,31 +8,21 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// AsyncOption is an option of [MapValuesAsync]: [Concurrency], [CallTimeout], [InMemory], [OnError],
-// [Formerly].
-type AsyncOption interface{ ofAsync() }
-
-type asyncFunc func(*options)
-
-func (f asyncFunc) apply(s *options) { f(s) }
-func (asyncFunc) ofAsync()           {}
-func (withStore) ofAsync()           {}
-
 // Concurrency sets how many calls each task makes at the same time. The default is 16.
 func Concurrency(calls int) AsyncOption {
-	return asyncFunc(func(s *options) { s.concurrency = calls })
+	return option(func(o *options) { o.concurrency = calls })
 }
 
 // CallTimeout sets the time after which the context of a call ends. It applies to each attempt, and
 // may be longer than the transaction timeout. The default is 30 seconds.
 func CallTimeout(d time.Duration) AsyncOption {
-	return asyncFunc(func(s *options) { s.callTimeout = d })
+	return option(func(o *options) { o.callTimeout = d })
 }
 
-// MapValuesAsync is [MapValuesRecord] for a function that waits, such as a call to a service. The
+// MapValuesAsync is [Stream.MapValuesRecord] for a function that waits, such as a call to a service. The
 // task continues and commits while f runs on other goroutines.
 //
-//	scored := topology.MapValuesAsync("scoring", payments, score, topology.Concurrency(64),
+//	scored := payments.MapValuesAsync("scoring", score, topology.Concurrency(64),
 //		topology.OnError(topology.Retry(5, time.Second).Then(topology.DeadLetter("unscored"))))
 //
 // A task calls f for the records of a key one after the other, so their results keep their order.
@@ -43,21 +33,18 @@ func CallTimeout(d time.Duration) AsyncOption {
 // [Retry] repeats only the failed call, which counts towards [Concurrency] during the pause. The
 // task stops reading while 16 times as many records as the concurrency have no result. name is the
 // name of the store for these records, whose changelog is <app>-<name>-changelog.
-func MapValuesAsync[K, V, R any](name string, s *Stream[K, V], f func(context.Context, *Record[K, V]) (R, error), opts ...AsyncOption) *Stream[K, R] {
-	t, o := s.t, collect(append([]AsyncOption{Concurrency(16), CallTimeout(30 * time.Second)}, opts...))
-	policy := t.policyOf(name, o)
-	n := t.storeNode(name, run.KindAsync, policy, o, flowOf(s).backlogStore("sequence"), s.node)
-	n.ByKey, n.Detail = false, fmt.Sprintf("concurrency %d, timeout %v", o.concurrency, o.callTimeout)
-	if f == nil {
-		t.mistake(name, "the function of this %s is nil", n.Kind)
-	}
+func (s *Stream[K, V]) MapValuesAsync[R any](name string, f func(context.Context, *Record[K, V]) (R, error), opts ...AsyncOption) *Stream[K, R] {
+	t, o := s.out.t, collect(append([]AsyncOption{Concurrency(16), CallTimeout(30 * time.Second)}, opts...))
+	in := s.out.stored(name, o)
+	op := in.stateful(name, run.KindAsync, o, in.backlogStore("sequence"))
+	op.node.ByKey, op.node.Detail = false, fmt.Sprintf("concurrency %d, timeout %v", o.concurrency, o.callTimeout)
+	t.needs(f != nil, name, run.KindAsync)
 	if o.concurrency < 1 {
 		t.mistake(name, "Concurrency is %d: use at least 1", o.concurrency)
 	}
 	if o.callTimeout < time.Millisecond {
 		t.mistake(name, "CallTimeout is %v: use at least 1ms", o.callTimeout)
 	}
-	t.complain(name, flowOf(s).unwritable())
-	spec := run.Async[K, V, R]{Input: inputOf(s, policy), Concurrency: o.concurrency, Timeout: o.callTimeout, F: f}
-	return &Stream[K, R]{t, t.add(n, run.Code{Compile: spec.Compile}), s.key, serdeOf[R](s.value)}
+	spec := run.Async[K, V, R]{Input: inputOf[K, V](in, op.policy), Concurrency: o.concurrency, Timeout: o.callTimeout, F: f}
+	return &Stream[K, R]{results[K, R](in, op.add(spec.Compile))}
 }

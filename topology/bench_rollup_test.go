@@ -7,13 +7,12 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology"
-	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/sketch"
 )
 
 func aggregateTopology[A any](f func(A, string) A) *topology.Topology {
 	top := topology.New()
-	topology.Aggregate("a", topology.From(top, in).GroupByKey(), serde.JSON[A](), f)
+	top.From(in).GroupByKey().Aggregate("a", f)
 	return top
 }
 

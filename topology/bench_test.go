@@ -115,15 +115,15 @@ func BenchmarkStateless(b *testing.B) {
 	text := func(i int) plan.Record { return rec(fmt.Sprintf("user-%04d", i%1000), "GET /index.html", int64(i)) }
 	b.Run("strings", func(b *testing.B) {
 		top := topology.New()
-		s := topology.From(top, in).Filter(func(v string) bool { return v[0] == 'G' })
-		topology.To(topology.MapValues(s, func(v string) string { return v[4:] }), out)
+		s := top.From(in).Filter(func(v string) bool { return v[0] == 'G' })
+		s.MapValues(func(v string) string { return v[4:] }).To(out)
 		benchmark(b, top, text)
 	})
 	b.Run("int64", func(b *testing.B) {
 		top := topology.New()
 		numbers := topology.NewTopic("numbers", serde.Int64, serde.Int64)
-		s := topology.From(top, numbers).Filter(func(v int64) bool { return v >= 0 })
-		topology.To(topology.MapValues(s, func(v int64) int64 { return v + 1 }), numbers)
+		s := top.From(numbers).Filter(func(v int64) bool { return v >= 0 })
+		s.MapValues(func(v int64) int64 { return v + 1 }).To(numbers)
 		benchmark(b, top, func(i int) plan.Record {
 			return rec("\x00\x00\x00\x00\x00\x00\x00\x05", "\x00\x00\x00\x00\x00\x00\x00\x05", int64(i))
 		})
@@ -141,7 +141,7 @@ func BenchmarkCount(b *testing.B) {
 	b.Run("int64-keys=1000", func(b *testing.B) {
 		top := topology.New()
 		numbers := topology.NewTopic("numbers", serde.Int64, serde.Int64)
-		topology.To(topology.Count("n", topology.From(top, numbers).GroupByKey()).Stream(), numbers)
+		top.From(numbers).GroupByKey().Count("n").To(numbers)
 		benchmark(b, top, func(i int) plan.Record {
 			key, _ := serde.Int64.Append(nil, int64(i*7919%1000))
 			return plan.Record{Key: key, Value: key, Timestamp: int64(i)}
@@ -167,12 +167,12 @@ func BenchmarkWindowedCount(b *testing.B) {
 // "merge", each third record joins two sessions. In "close", a session has four records and is
 // emitted when it closes.
 func BenchmarkSessionAggregate(b *testing.B) {
-	sessions := func(w topology.Windows, opts ...topology.AggregateOption) *topology.Topology {
+	sessions := func(w topology.Windows, opts ...topology.WindowOption) *topology.Topology {
 		top := topology.New()
 		opts = append(opts, topology.Merger(func(a, b int64) int64 { return a + b }))
-		table := topology.Aggregate("s", topology.From(top, in).GroupByKey().Window(w), serde.Int64,
+		table := top.From(in).GroupByKey().Window(w).Aggregate("s",
 			func(n int64, v string) int64 { return n + int64(len(v)) }, opts...)
-		topology.To(table.Stream(), topology.NewTopic("out", serde.Session(serde.String), serde.Int64))
+		table.To(topology.NewTopic("out", serde.Session(serde.String), serde.Int64))
 		return top
 	}
 	key := func(i int) string { return fmt.Sprintf("user-%06d", i%1000) }
@@ -196,8 +196,8 @@ func BenchmarkSessionAggregate(b *testing.B) {
 // dozen windows and opens two.
 func BenchmarkSlidingCount(b *testing.B) {
 	top := topology.New()
-	table := topology.Count("s", topology.From(top, in).GroupByKey().Window(topology.Sliding(500*ms)))
-	topology.To(table.Stream(), topology.NewTopic("out", serde.Windowed(serde.String, 500*ms), serde.Int64))
+	table := top.From(in).GroupByKey().Window(topology.Sliding(500 * ms)).Count("s")
+	table.To(topology.NewTopic("out", serde.Windowed(serde.String, 500*ms), serde.Int64))
 	benchmarkOverTime(b, top, 10_000, func(i int) plan.Record {
 		return rec(fmt.Sprintf("user-%06d", i%1000), "GET /index.html", int64(500+i/1000*100))
 	})
@@ -206,10 +206,10 @@ func BenchmarkSlidingCount(b *testing.B) {
 // A thousand keys have a hundred records in each millisecond. Half of them find a partner.
 func BenchmarkStreamStreamJoin(b *testing.B) {
 	top := topology.New()
-	s := topology.From(top, in)
+	s := top.From(in)
 	odd := s.Filter(func(v string) bool { return v[0] == '1' })
-	joined := topology.JoinStreams("pairs", s, odd, topology.Within(5*ms), func(a, _ string) string { return a })
-	topology.To(joined.WithValueSerde(serde.String), out)
+	joined := s.Join("pairs", odd, topology.Within(5*ms), func(a, _ string) string { return a })
+	joined.To(out)
 	at := int64(0)
 	benchmarkOverTime(b, top, 1000, func(i int) plan.Record {
 		if i%100 == 0 {
@@ -225,17 +225,17 @@ func BenchmarkVersionedJoin(b *testing.B) {
 	for _, versioned := range []bool{false, true} {
 		b.Run(fmt.Sprintf("versioned=%v", versioned), func(b *testing.B) {
 			top := topology.New()
-			s := topology.From(top, in)
+			s := top.From(in)
 			updates := s.Filter(func(v string) bool { return v[0] == 'u' })
 			var table *topology.Table[string, string]
 			if versioned {
-				table = topology.ToVersionedTable("t", updates, time.Second)
+				table = updates.ToVersionedTable("t", time.Second)
 			} else {
-				table = topology.ToTable("t", updates)
+				table = updates.ToTable("t")
 			}
 			clicks := s.Filter(func(v string) bool { return v[0] != 'u' })
-			joined := topology.LeftJoinTable(clicks, table, func(v, _ string, _ bool) string { return v })
-			topology.To(joined.WithValueSerde(serde.String), out)
+			joined := clicks.LeftJoinTable(table, func(v, _ string, _ bool) string { return v })
+			joined.To(out)
 			benchmarkOverTime(b, top, 100_000, func(i int) plan.Record {
 				value := "GET /index.html"
 				if i%100 == 0 {

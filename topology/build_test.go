@@ -53,13 +53,12 @@ func webTopology() *topology.Topology {
 	t := topology.New()
 	httpRequests := topology.NewTopic("http-requests", serde.String, serde.JSON[request]())
 	rollups := topology.NewTopic("rollups", serde.Windowed(serde.String, time.Minute), serde.JSON[routeStats]())
-	requests := topology.From(t, httpRequests, topology.EventTime(request.time), topology.OnError(topology.DeadLetter("bad-requests")))
-	byRoute := topology.GroupBy("by-route", requests, serde.String, request.route)
-	stats := topology.Aggregate("route-stats", byRoute.Window(topology.Tumbling(time.Minute).Grace(10*time.Second)),
-		serde.JSON[routeStats](), routeStats.add, topology.OnWindowClose())
-	topology.To(stats.Stream(), rollups)
+	requests := t.From(httpRequests, topology.EventTime(request.time), topology.OnError(topology.DeadLetter("bad-requests")))
+	byRoute := requests.GroupBy("by-route", request.route)
+	stats := byRoute.Window(topology.Tumbling(time.Minute).Grace(10*time.Second)).Aggregate("route-stats", routeStats.add, topology.OnWindowClose())
+	stats.To(rollups)
 	slow := requests.Filter(func(r request) bool { return r.Route == "/slow" }, topology.Named("slow"))
-	topology.To(topology.Count("slow-requests", slow.GroupByKey()).Stream(), counts)
+	slow.GroupByKey().Count("slow-requests").To(counts)
 	return t
 }
 
@@ -81,33 +80,33 @@ func TestManifest(t *testing.T) {
 func TestFormerly(t *testing.T) {
 	build := func(name func(string) string, former func(string) topology.FormerlyOption) *plan.Manifest {
 		top := topology.New()
-		a, b := topology.From(top, in), topology.From(top, topology.NewTopic("in-2", serde.String, serde.String))
+		a, b := top.From(in), top.From(topology.NewTopic("in-2", serde.String, serde.String))
 		n := func(s string) (string, topology.FormerlyOption) { return name(s), former(s) }
 		by, was := n("by")
 		placed, placedWas := n("placed")
 		keyed, keyedWas := n("keyed")
-		grouped := topology.GroupBy(by, a, serde.String, func(v string) string { return v }, was)
+		grouped := a.GroupBy(by, func(v string) string { return v }, was)
 		count, countWas := n("count")
-		topology.Count(count, grouped.Window(topology.Tumbling(time.Minute)), countWas, topology.OnWindowClose())
-		again := topology.SelectKey(a, func(v string) string { return v }).WithKeySerde(serde.String)
+		grouped.Window(topology.Tumbling(time.Minute)).Count(count, countWas, topology.OnWindowClose())
+		again := a.SelectKey(func(v string) string { return v })
 		reduce, reduceWas := n("reduce")
-		topology.Reduce(reduce, again.GroupByKey(topology.Named(keyed), keyedWas), func(a, _ string) string { return a }, reduceWas)
+		again.Repartition(keyed, keyedWas).GroupByKey().Reduce(reduce, func(a, _ string) string { return a }, reduceWas)
 		b = b.Repartition(placed, placedWas)
 		left, leftWas := n("left")
 		right, rightWas := n("right")
-		l, r := topology.ToTable(left, a, leftWas), topology.ToTable(right, b, rightWas)
+		l, r := a.ToTable(left, leftWas), b.ToTable(right, rightWas)
 		foreign, foreignWas := n("foreign")
-		topology.JoinForeign(foreign, l, r, func(k, v string) string { return v }, func(a, b string) string { return a + b }, foreignWas)
+		l.JoinForeign(foreign, r, func(v string) string { return v }, func(a, b string) string { return a + b }, foreignWas)
 		groups, groupsWas := n("groups")
 		counted, countedWas := n("counted")
-		topology.CountTable(counted, topology.GroupTable(groups, l, serde.String, serde.String,
-			func(k, v string) (string, string) { return v, k }, groupsWas), countedWas)
+		l.GroupBy(groups,
+			func(k, v string) (string, string) { return v, k }, groupsWas).Count(counted, countedWas)
 		joined, joinedWas := n("joined")
-		topology.JoinStreams(joined, a, b, topology.Within(time.Minute), func(a, b string) string { return a + b }, joinedWas)
+		a.Join(joined, b, topology.Within(time.Minute), func(a, b string) string { return a + b }, joinedWas)
 		versions, versionsWas := n("versions")
-		topology.ToVersionedTable(versions, a, time.Minute, versionsWas)
+		a.ToVersionedTable(versions, time.Minute, versionsWas)
 		memory, memoryWas := n("memory")
-		topology.Process(a, topology.Processor[string, string]{
+		a.Process(topology.Processor[string, string]{
 			Stores:  []topology.ProcessorStore{topology.NewVersionedStore(memory, serde.String, serde.String, time.Minute, memoryWas)},
 			Process: func(*topology.ProcessorContext, *topology.Record[string, string]) error { return nil },
 		}, topology.Named("remembering"))
@@ -137,20 +136,14 @@ func TestFormerly(t *testing.T) {
 }
 
 func TestDescribe(t *testing.T) {
-	got, err := webTopology().Describe()
+	p, err := webTopology().Build()
 	if err != nil {
 		t.Fatal(err)
 	}
-	golden(t, "describe.txt", got)
-	if got, err = webTopology().DOT(); err != nil {
-		t.Fatal(err)
-	}
-	golden(t, "describe.dot", got)
-	if got, err = webTopology().Mermaid(); err != nil {
-		t.Fatal(err)
-	}
-	golden(t, "describe.mmd", got)
-	text, err := webTopology().JSON()
+	golden(t, "describe.txt", p.Describe())
+	golden(t, "describe.dot", p.DOT())
+	golden(t, "describe.mmd", p.Mermaid())
+	text, err := json.MarshalIndent(p, "", "  ")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -166,13 +159,13 @@ func TestDescribe(t *testing.T) {
 func TestNamesLast(t *testing.T) {
 	build := func(more bool) string {
 		top := topology.New()
-		s := topology.From(top, in)
+		s := top.From(in)
 		if more {
 			s = s.Filter(func(string) bool { return true })
-			topology.To(s.Filter(func(string) bool { return true }), out)
+			s.Filter(func(string) bool { return true }).To(out)
 		}
-		g := topology.GroupBy("by-value", s, serde.String, func(v string) string { return v })
-		topology.To(topology.Count("n", g).Stream(), counts)
+		g := s.GroupBy("by-value", func(v string) string { return v })
+		g.Count("n").To(counts)
 		var names []string
 		for _, part := range content(t, top).SubTopologies {
 			for _, source := range part.Sources {
@@ -194,63 +187,64 @@ func TestNamesLast(t *testing.T) {
 func TestTableNamedLikeItsTopic(t *testing.T) {
 	top := topology.New()
 	people := topology.NewTopic("people", serde.String, serde.String)
-	topology.ToTable("people", topology.From(top, people))
+	top.From(people).ToTable("people")
 	text, err := top.Describe()
 	if err != nil || !strings.Contains(text, "people.from") {
 		t.Errorf("the topology is %s, %v", text, err)
 	}
 }
 
+// secret is a type that its default serde cannot store.
+type secret struct{ length int }
+
 func TestMistakes(t *testing.T) {
 	top := topology.New()
-	s := topology.From(top, in, topology.EventTime(request.time))
-	topology.From(top, topology.Topic[string, string]{Name: "half", Key: serde.String})
+	s := top.From(in, topology.EventTime(request.time))
+	top.From(topology.Topic[string, string]{Name: "half", Key: serde.String})
 	s.Filter(nil)
-	topology.MapValues[string, string, int](s, nil, topology.Named("lengths"))
-	lengths := topology.MapValues(s, func(v string) int { return len(v) })
-	topology.Reduce("longest", lengths.GroupByKey(), func(a, b int) int { return max(a, b) })
-	topology.GroupBy[string, string, string]("by-nothing", s, nil, nil, topology.Partitions(-1))
+	s.MapValues[int](nil, topology.Named("lengths"))
+	lengths := s.MapValues(func(v string) secret { return secret{len(v)} })
+	lengths.GroupByKey().Reduce("longest", func(a, _ secret) secret { return a })
+	s.GroupBy[int]("by-nothing", nil, topology.Partitions(-1), topology.KeySerde(serde.String))
 	g := s.GroupByKey()
-	topology.Count("early", g, topology.OnWindowClose())
-	topology.Count("tiny", g.Window(topology.Tumbling(time.Microsecond)))
-	topology.Count("wide", g.Window(topology.Hopping(time.Second, time.Minute)))
-	topology.Count("graceless", g.Window(topology.Tumbling(time.Second).Grace(-1)))
-	topology.Count("short", g.Window(topology.Tumbling(time.Minute)), topology.Retention(time.Second))
-	topology.Aggregate("wrong", g, serde.Int64, func(n int64, _ string) int64 { return n }, topology.Initial(func() string { return "" }))
-	s.Merge(topology.From(topology.New(), in))
+	g.Window(topology.Tumbling(time.Microsecond)).Count("tiny")
+	g.Window(topology.Hopping(time.Second, time.Minute)).Count("wide")
+	g.Window(topology.Tumbling(time.Second).Grace(-1)).Count("graceless")
+	g.Window(topology.Tumbling(time.Minute)).Count("short", topology.Retention(time.Second))
+	g.Aggregate("wrong", func(n int64, _ string) int64 { return n }, topology.ValueSerde(serde.String))
+	s.Merge(topology.New().From(in))
 	_, err := top.Build()
 	golden(t, "mistakes.txt", err.Error()+"\n")
 
 	// These mistakes are found by the passes.
 	top = topology.New()
-	s = topology.From(top, in)
-	topology.From(top, in)
-	topology.Count("n", s.GroupByKey())
-	topology.Reduce("n", s.GroupByKey(), func(a, _ string) string { return a })
-	topology.Count("per/user", s.GroupByKey())
+	s = top.From(in)
+	top.From(in)
+	s.GroupByKey().Count("n")
+	s.GroupByKey().Reduce("n", func(a, _ string) string { return a })
+	s.GroupByKey().Count("per/user")
 	_, err = top.Build()
 	golden(t, "mistakes-names.txt", err.Error()+"\n")
 
 	top = topology.New()
-	s = topology.From(top, in)
-	topology.Count("old", s.GroupByKey())
-	topology.Count("new", s.GroupByKey(), topology.Formerly("old"))
-	topology.Count("one", s.GroupByKey(), topology.Formerly("both"))
-	topology.Count("other", s.GroupByKey(), topology.Formerly("both"))
-	topology.Count("same", s.GroupByKey(), topology.Formerly("same"))
-	topology.Count("slash", s.GroupByKey(), topology.Formerly("a/b"))
-	topology.Count("empty", s.GroupByKey(), topology.Formerly(""))
-	topology.Count("unnamed", s.GroupByKey(topology.Formerly("by-user")))
+	s = top.From(in)
+	s.GroupByKey().Count("old")
+	s.GroupByKey().Count("new", topology.Formerly("old"))
+	s.GroupByKey().Count("one", topology.Formerly("both"))
+	s.GroupByKey().Count("other", topology.Formerly("both"))
+	s.GroupByKey().Count("same", topology.Formerly("same"))
+	s.GroupByKey().Count("slash", topology.Formerly("a/b"))
+	s.GroupByKey().Count("empty", topology.Formerly(""))
 	s.Repartition("placed", topology.Formerly("new"))
 	_, err = top.Build()
 	golden(t, "mistakes-former-names.txt", err.Error()+"\n")
 
 	top = topology.New()
-	s = topology.From(top, in)
-	rekeyed := topology.SelectKey(s, func(v string) string { return v }).WithKeySerde(serde.String)
-	topology.Count("n", rekeyed.GroupByKey())
-	topology.Count("typed", topology.GroupBy("by-length", topology.MapValues(s, func(v string) int { return len(v) }), serde.Int64, func(n int) int64 { return int64(n) }))
-	topology.Map(s, func(k, v string) (int, int) { return 1, 2 }).Repartition("ints")
+	s = top.From(in)
+	rekeyed := s.SelectKey(func(v string) string { return v })
+	rekeyed.GroupByKey().Count("n")
+	rekeyed.ToTable("rows")
+	s.SelectKey(func(v string) secret { return secret{len(v)} }).Repartition("secrets")
 	_, err = top.Build()
 	golden(t, "mistakes-keys.txt", err.Error()+"\n")
 
@@ -260,14 +254,5 @@ func TestMistakes(t *testing.T) {
 	}
 	if _, err := topology.New().Describe(); err == nil || err.Error() != "topology: 1 mistake in the program:\n\tthe topology reads no topic: begin with From" {
 		t.Errorf("error %v", err)
-	}
-	if _, err := topology.New().DOT(); err == nil {
-		t.Error("drawn without a source")
-	}
-	if _, err := topology.New().Mermaid(); err == nil {
-		t.Error("drawn for Mermaid without a source")
-	}
-	if _, err := topology.New().JSON(); err == nil {
-		t.Error("written as JSON without a source")
 	}
 }

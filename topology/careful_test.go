@@ -14,8 +14,8 @@ import (
 // the record that makes it too large.
 func TestResultThatGrowsTooLarge(t *testing.T) {
 	top := topology.New(topology.OnError(topology.Skip()))
-	n := topology.Reduce("all", topology.From(top, strings2("in")).GroupByKey(), func(a, b string) string { return a + b })
-	topology.To(n.Stream(), topology.NewTopic("out", serde.String, serde.String))
+	n := top.From(strings2("in")).GroupByKey().Reduce("all", func(a, b string) string { return a + b })
+	n.To(topology.NewTopic("out", serde.String, serde.String))
 	d := newDriver(t, top)
 	d.rowLimit = 10_000
 	chunk := strings.Repeat("x", 3000)

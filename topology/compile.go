@@ -1,12 +1,14 @@
 package topology
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/pass"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -17,6 +19,31 @@ func (t *Topology) plan(g *graph.Graph) *plan.Physical {
 		p.SubTopologies = append(p.SubTopologies, t.subTopology(g, id))
 	}
 	return p
+}
+
+// checkKeySerdes reports repartition topics whose keys have to meet those of another topic, but have another serde. The
+// bytes of a key decide its partition, so a join would find its partners with one partition, and miss most with several.
+func (t *Topology) checkKeySerdes(g *graph.Graph) (problems []pass.Problem) {
+	for _, part := range g.SubTopologies {
+		for _, group := range part.Copartitioned {
+			for _, j := range group {
+				own := g.Nodes[part.Sources[j]]
+				keys := t.keyTypes[own.Origin]
+				k := slices.IndexFunc(group, func(k int) bool {
+					other := g.Nodes[part.Sources[k]]
+					return t.keyTypes[other.Origin] == keys && t.topicOf(other).KeyFormat != t.topicOf(own).KeyFormat
+				})
+				if own.Kind != graph.Repartition || keys == nil || k < 0 {
+					continue
+				}
+				other := t.topicOf(g.Nodes[part.Sources[group[k]]])
+				problems = append(problems, pass.Problem{Operator: g.Nodes[own.Origin].Name, Message: fmt.Sprintf(
+					"its keys have to meet those of topic %q, but are encoded as %s and not as %s, so they would be in other partitions: "+
+						"repartition with KeySerde and the key serde of that topic", other.Name, t.topicOf(own).KeyFormat, other.KeyFormat)})
+			}
+		}
+	}
+	return problems
 }
 
 func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {

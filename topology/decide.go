@@ -48,14 +48,20 @@ func Reject(format string, arguments ...any) error {
 	return &run.Rejected{Reason: fmt.Sprintf(format, arguments...)}
 }
 
-// Decisions has the results of [Decide].
-type Decisions[K, S, C, E any] struct {
-	// Events has the events of all commands, in order. Write them to a topic to keep the history.
-	Events *Stream[K, E]
-	// Rejections has the rejected commands.
-	Rejections *Stream[K, Rejection[C]]
-	// State has the current state of each key.
-	State *Table[K, Versioned[S]]
+// Decisions has the results of [Stream.Decide].
+type Decisions[K, S, C, E any] struct{ events, rejections, state flow }
+
+// Events returns the events of all commands, in order. Write them to a topic to keep the history.
+func (d *Decisions[K, S, C, E]) Events() *Stream[K, E] { return &Stream[K, E]{d.events} }
+
+// Rejections returns the rejected commands. The compiler infers R.
+func (d *Decisions[K, S, C, E]) Rejections[R Rejection[C]]() *Stream[K, R] {
+	return &Stream[K, R]{d.rejections}
+}
+
+// State returns the current state of each key.
+func (d *Decisions[K, S, C, E]) State() *Table[K, Versioned[S]] {
+	return &Table[K, Versioned[S]]{table{out: d.state, hasStore: true}}
 }
 
 // Decide processes commands with a decider, the commands of each key one after the other. name is
@@ -63,37 +69,24 @@ type Decisions[K, S, C, E any] struct {
 // exactly-once, a command, its events and the new state take effect together or not at all.
 // Commands without a key or value are dropped and counted.
 //
-//	accounts := topology.Decide("accounts", commands, serde.JSON[Account](), topology.Decider[Account, Command, Event]{
-//		Decide: decide, Evolve: evolve,
-//	})
-//	topology.To(accounts.Events, eventTopic)
-func Decide[K, S, C, E any](name string, commands *Stream[K, C], of Serde[S], d Decider[S, C, E], opts ...TableOption) *Decisions[K, S, C, E] {
-	t, o := commands.t, collect(opts)
-	switch {
-	case d.Decide == nil || d.Evolve == nil:
-		t.mistake(name, "the decider needs Decide and Evolve")
-	case of == nil:
-		t.mistake(name, "the serde of the states is nil")
-	case commands.key == nil:
-		t.mistake(name, "there is no serde for the keys of the commands: call WithKeySerde on the stream first")
+//	accounts := commands.Decide("accounts", topology.Decider[Account, Command, Event]{Decide: decide, Evolve: evolve})
+//	accounts.Events().To(eventTopic)
+//
+// [ValueSerde] sets the serde of the states.
+func (s *Stream[K, V]) Decide[S, E any](name string, d Decider[S, V, E], opts ...StoreOption) *Decisions[K, S, V, E] {
+	o := collect(opts)
+	if d.Decide == nil || d.Evolve == nil {
+		s.out.t.mistake(name, "the decider needs Decide and Evolve")
 	}
-	t.complain(name, lossy(commands.key, of))
-	policy := t.policyOf(name, o)
-	var states Serde[Versioned[S]]
-	if of != nil {
-		states = run.VersionedSerde[S, Versioned[S]]{State: of}
-	}
-	spec := &run.Decider[K, S, C, E, Versioned[S], Rejection[C]]{
-		Input: inputOf(commands, policy), States: states,
+	rows := results[K, S](s.out, s.out.node).stored(name, o)
+	states := Serde[Versioned[S]](run.VersionedSerde[S, Versioned[S]]{State: rows.value.(Serde[S])})
+	op := s.out.stateful(name, graph.Decide, o, state.Spec{KeyFormat: rows.key.Name(), ValueFormat: states.Name()})
+	spec := &run.Decider[K, S, V, E, Versioned[S], Rejection[V]]{
+		Input: inputOf[K, V](s.out, op.policy), States: states,
 		Initial: d.Initial, Decide: d.Decide, Evolve: d.Evolve, Expects: d.Expects, OtherVersion: ReasonVersion,
 	}
-	n := t.storeNode(name, graph.Decide, policy, o, state.Spec{KeyFormat: run.NameOf(commands.key), ValueFormat: run.NameOf(states)}, commands.node)
-	id := t.add(n, run.Code{Compile: spec.Compile, Rows: plan.NewRowFormat(commands.key, states)})
-	out := &Decisions[K, S, C, E]{
-		Events:     sideOutput[K, E](t, id, "events", commands.key, nil),
-		Rejections: sideOutput[K, Rejection[C]](t, id, "rejections", commands.key, nil),
-		State:      &Table[K, Versioned[S]]{t: t, node: id, key: commands.key, value: states, stored: states},
-	}
-	spec.Events, spec.Rejections = out.Events.node, out.Rejections.node
+	rows.node, rows.value = op.addCode(run.Code{Compile: spec.Compile, Rows: plan.NewRowFormat(spec.Key, states)}), states
+	out := &Decisions[K, S, V, E]{sideOutput[K, E](s.out, rows.node, "events"), sideOutput[K, Rejection[V]](s.out, rows.node, "rejections"), rows}
+	spec.Events, spec.Rejections = out.events.node, out.rejections.node
 	return out
 }

@@ -40,17 +40,16 @@ var account = topology.Decider[int64, string, int64]{
 	},
 }
 
-func bank(opts ...topology.TableOption) *topology.Topology {
+func bank(opts ...topology.StoreOption) *topology.Topology {
 	top := topology.New()
-	d := topology.Decide("accounts", topology.From(top, in), serde.Int64, account, opts...)
-	topology.To(topology.MapValues(d.Events, func(n int64) string { return fmt.Sprintf("%+d", n) }).WithValueSerde(serde.String),
-		topology.NewTopic("events", serde.String, serde.String))
-	refused := topology.MapValues(d.Rejections, func(r topology.Rejection[string]) string {
+	d := top.From(in).Decide("accounts", account, opts...)
+	d.Events().MapValues(func(n int64) string { return fmt.Sprintf("%+d", n) }).To(topology.NewTopic("events", serde.String, serde.String))
+	refused := d.Rejections().MapValues(func(r topology.Rejection[string]) string {
 		return fmt.Sprintf("%s at %d: %s", r.Command, r.Version, r.Reason)
 	})
-	topology.To(refused.WithValueSerde(serde.String), topology.NewTopic("refused", serde.String, serde.String))
-	balances := topology.MapTable(d.State, func(_ string, s topology.Versioned[int64]) string { return fmt.Sprintf("%d at %d", s.State, s.Version) })
-	topology.To(balances.Stream().WithValueSerde(serde.String), topology.NewTopic("balances", serde.String, serde.String))
+	refused.To(topology.NewTopic("refused", serde.String, serde.String))
+	balances := d.State().MapValues(func(s topology.Versioned[int64]) string { return fmt.Sprintf("%d at %d", s.State, s.Version) })
+	balances.To(topology.NewTopic("balances", serde.String, serde.String))
 	return top
 }
 
@@ -129,17 +128,17 @@ func TestDecideIsAFold(t *testing.T) {
 
 func TestDecideMistakes(t *testing.T) {
 	top := topology.New()
-	s := topology.From(top, in)
-	topology.Decide("empty", s, serde.Int64, topology.Decider[int64, string, int64]{})
-	topology.Decide("stateless", s, nil, account)
-	topology.Decide("scattered", topology.SelectKey(s, strings.ToUpper).WithKeySerde(serde.String), serde.Int64, account)
+	s := top.From(in)
+	s.Decide("empty", topology.Decider[int64, string, int64]{})
+	s.Decide("stateless", account, topology.ValueSerde(serde.String))
+	s.SelectKey(strings.ToUpper).Decide("scattered", account)
 	_, err := top.Build()
 	if err == nil {
 		t.Fatal("it builds")
 	}
 	for _, want := range []string{
 		`operator "empty": the decider needs Decide and Evolve`,
-		`operator "stateless": the serde of the states is nil`,
+		`operator "stateless": ValueSerde is nil or for the type string`,
 		`operator "scattered": it works by key, but "in.select-key" changed the keys, so a repartition topic is needed before it: Repartition("...")`,
 	} {
 		if !strings.Contains(err.Error(), want) {

@@ -16,16 +16,16 @@ var future = time.Date(2099, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli()
 // good reads a topic without the records with the value "bad", which do not move time either.
 func good(top *topology.Topology, topic topology.Topic[string, string]) *stream {
 	isGood := func(v string) bool { return v != "bad" }
-	return topology.From(top, topic, topology.MovesTime(isGood)).Filter(isGood)
+	return top.From(topic, topology.MovesTime(isGood)).Filter(isGood)
 }
 
 // clocks has a topology for each operator with its own event time. A filter drops some records
 // before the operator.
 func clocks() map[string]func(*topology.Topology) {
-	windows := func(w topology.Windows, opts ...topology.CountOption) func(*topology.Topology) {
+	windows := func(w topology.Windows, opts ...topology.WindowOption) func(*topology.Topology) {
 		return func(top *topology.Topology) {
 			group := good(top, in).GroupByKey().Window(w)
-			topology.To(topology.Count("n", group, opts...).Stream(), topology.NewTopic("out", readable, serde.Int64))
+			group.Count("n", opts...).To(topology.NewTopic("out", readable, serde.Int64))
 		}
 	}
 	return map[string]func(*topology.Topology){
@@ -38,16 +38,16 @@ func clocks() map[string]func(*topology.Topology) {
 		"sliding closing":  windows(topology.Sliding(10*ms), topology.OnWindowClose()),
 		"session closing":  windows(topology.Session(10*ms), topology.OnWindowClose()),
 		"versioned table": func(top *topology.Topology) {
-			topology.To(topology.ToVersionedTable("n", good(top, in), 10*ms).Stream(), out)
+			good(top, in).ToVersionedTable("n", 10*ms).To(out)
 		},
 		"suppression": func(top *topology.Topology) {
-			table := topology.ToTable("table", good(top, in))
-			topology.To(table.Suppress("n", topology.UntilTimeLimit(10*ms)).Stream(), out)
+			table := good(top, in).ToTable("table")
+			table.Suppress("n", topology.UntilTimeLimit(10*ms)).To(out)
 		},
 		"join": func(top *topology.Topology) {
 			a, b := good(top, in), good(top, strings2("other"))
-			joined := topology.OuterJoinStreams("n", a, b, topology.Within(10*ms), func(a string, _ bool, b string, _ bool) string { return a + "+" + b })
-			topology.To(joined.WithValueSerde(serde.String), out)
+			joined := a.OuterJoin("n", b, topology.Within(10*ms), func(a string, _ bool, b string, _ bool) string { return a + "+" + b })
+			joined.To(out)
 		},
 	}
 }

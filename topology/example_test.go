@@ -32,11 +32,10 @@ func Example() {
 	rollups := topology.NewTopic("rollups", serde.Windowed(serde.String, time.Minute), serde.JSON[RouteStats]())
 
 	t := topology.New()
-	requests := topology.From(t, httpRequests, topology.EventTime(HTTPRequest.Time))
-	byRoute := topology.GroupBy("by-route", requests, serde.String, HTTPRequest.RouteName)
-	stats := topology.Aggregate("route-stats", byRoute.Window(topology.Tumbling(time.Minute).Grace(10*time.Second)),
-		serde.JSON[RouteStats](), RouteStats.Add, topology.OnWindowClose())
-	topology.To(stats.Stream(), rollups)
+	requests := t.From(httpRequests, topology.EventTime(HTTPRequest.Time))
+	byRoute := requests.GroupBy("by-route", HTTPRequest.RouteName)
+	stats := byRoute.Window(topology.Tumbling(time.Minute).Grace(10*time.Second)).Aggregate("route-stats", RouteStats.Add, topology.OnWindowClose())
+	stats.To(rollups)
 
 	description, err := t.Describe()
 	fmt.Println(description, err)
@@ -56,14 +55,14 @@ func Example() {
 
 // Words are counted: each becomes a record of its own, and meets its like through
 // a repartition topic.
-func ExampleCount() {
+func ExampleGrouped_Count() {
 	lines := topology.NewTopic("lines", serde.Bytes, serde.String)
 	counts := topology.NewTopic("counts", serde.String, serde.Int64)
 
 	t := topology.New()
-	words := topology.FlatMapValues(topology.From(t, lines), strings.Fields).WithValueSerde(serde.String)
-	byWord := topology.GroupBy("by-word", words, serde.String, strings.ToLower)
-	topology.To(topology.Count("word-counts", byWord).Stream(), counts)
+	words := t.From(lines).FlatMapValues(strings.Fields)
+	byWord := words.GroupBy("by-word", strings.ToLower)
+	byWord.Count("word-counts").To(counts)
 
 	plan, err := t.Build()
 	if err != nil {
@@ -90,11 +89,11 @@ func ExampleOnError() {
 	seconds := topology.NewTopic("seconds", serde.String, serde.Float64)
 
 	t := topology.New()
-	parsed := topology.MapValuesRecord(topology.From(t, readings), func(r *topology.Record[string, string]) (float64, error) {
+	parsed := t.From(readings).MapValuesRecord(func(r *topology.Record[string, string]) (float64, error) {
 		d, err := time.ParseDuration(r.Value)
 		return d.Seconds(), err
 	}, topology.Named("parse"), topology.OnError(topology.DeadLetter("bad-readings")))
-	topology.To(parsed, seconds)
+	parsed.To(seconds)
 
 	description, _ := t.Describe()
 	fmt.Println(description)
@@ -108,28 +107,28 @@ func ExampleOnError() {
 // Build reports every mistake at once.
 func ExampleTopology_Build() {
 	t := topology.New()
-	orders := topology.From(t, topology.NewTopic("orders", serde.String, serde.JSON[HTTPRequest]()))
-	topology.Count("per user", orders.GroupByKey())
-	topology.Count("per-route", topology.SelectKey(orders, HTTPRequest.RouteName).WithKeySerde(serde.String).GroupByKey())
+	orders := t.From(topology.NewTopic("orders", serde.String, serde.JSON[HTTPRequest]()))
+	orders.GroupByKey().Count("per user")
+	orders.SelectKey(HTTPRequest.RouteName).GroupByKey().Count("per-route")
 
 	_, err := t.Build()
 	fmt.Println(err)
 	// Output:
 	// topology: 2 mistakes in the program:
 	// 	operator "per user": the name of this count has a ' ': use letters, digits, '.', '_' and '-'
-	// 	operator "per-route": it works by key, but "orders.select-key" changed the keys, so a repartition topic is needed, and that needs a name: GroupByKey(topology.Named("..."))
+	// 	operator "per-route": it works by key, but "orders.select-key" changed the keys, so a repartition topic is needed before it: Repartition("...")
 }
 
 // Orders with the names of their customers.
-func ExampleJoinTable() {
+func ExampleStream_JoinTable() {
 	orders := topology.NewTopic("orders", serde.String, serde.String)
 	customers := topology.NewTopic("customers", serde.String, serde.String)
 	named := topology.NewTopic("named-orders", serde.String, serde.String)
 
 	t := topology.New()
-	names := topology.ToTable("customer-names", topology.From(t, customers))
-	withName := topology.JoinTable(topology.From(t, orders), names, func(order, name string) string { return order + " for " + name })
-	topology.To(withName.WithValueSerde(serde.String), named)
+	names := t.From(customers).ToTable("customer-names")
+	withName := t.From(orders).JoinTable(names, func(order, name string) string { return order + " for " + name })
+	withName.To(named)
 
 	description, err := t.Describe()
 	if err != nil {
@@ -147,15 +146,15 @@ func ExampleJoinTable() {
 
 // Orders at the price that counted when they were made, however late the price, or the order,
 // comes.
-func ExampleToVersionedTable() {
+func ExampleStream_ToVersionedTable() {
 	prices := topology.NewTopic("prices", serde.String, serde.Float64)
 	orders := topology.NewTopic("orders", serde.String, serde.Float64)
 	amounts := topology.NewTopic("amounts", serde.String, serde.Float64)
 
 	t := topology.New()
-	table := topology.ToVersionedTable("price-history", topology.From(t, prices), 24*time.Hour)
-	priced := topology.JoinTable(topology.From(t, orders), table, func(pieces, price float64) float64 { return pieces * price })
-	topology.To(priced.WithValueSerde(serde.Float64), amounts)
+	table := t.From(prices).ToVersionedTable("price-history", 24*time.Hour)
+	priced := t.From(orders).JoinTable(table, func(pieces, price float64) float64 { return pieces * price })
+	priced.To(amounts)
 
 	description, err := t.Describe()
 	if err != nil {
@@ -172,16 +171,16 @@ func ExampleToVersionedTable() {
 }
 
 // Clicks on what was shown at most a minute before, and what nobody clicked on.
-func ExampleLeftJoinStreams() {
+func ExampleStream_LeftJoin() {
 	shown := topology.NewTopic("impressions", serde.String, serde.String)
 	clicked := topology.NewTopic("clicks", serde.String, serde.Int64)
 	outcomes := topology.NewTopic("outcomes", serde.String, serde.String)
 
 	t := topology.New()
-	joined := topology.LeftJoinStreams("shown-and-clicked", topology.From(t, shown), topology.From(t, clicked),
+	joined := t.From(shown).LeftJoin("shown-and-clicked", t.From(clicked),
 		topology.Within(0).After(time.Minute).Grace(10*time.Second),
 		func(page string, button int64, found bool) string { return fmt.Sprint(page, button, found) })
-	topology.To(joined.WithValueSerde(serde.String), outcomes)
+	joined.To(outcomes)
 
 	description, err := t.Describe()
 	if err != nil {
@@ -197,14 +196,14 @@ func ExampleLeftJoinStreams() {
 }
 
 // How many employees each office has, whoever moves.
-func ExampleGroupTable() {
+func ExampleTable_GroupBy() {
 	employees := topology.NewTopic("employees", serde.String, serde.String)
 	headcounts := topology.NewTopic("headcounts", serde.String, serde.Int64)
 
 	t := topology.New()
-	offices := topology.ToTable("office-of", topology.From(t, employees))
-	byOffice := topology.GroupTable("by-office", offices, serde.String, serde.String, func(employee, office string) (string, string) { return office, employee })
-	topology.To(topology.CountTable("headcount", byOffice).Stream(), headcounts)
+	offices := t.From(employees).ToTable("office-of")
+	byOffice := offices.GroupBy("by-office", func(employee, office string) (string, string) { return office, employee })
+	byOffice.Count("headcount").To(headcounts)
 
 	description, err := t.Describe()
 	if err != nil {
@@ -227,17 +226,17 @@ func ExampleGroupTable() {
 }
 
 // Orders with the names of their customers, where both may change.
-func ExampleJoinForeign() {
+func ExampleTable_JoinForeign() {
 	orders := topology.NewTopic("orders", serde.String, serde.String) // the customer of each
 	customers := topology.NewTopic("customers", serde.String, serde.String)
 	named := topology.NewTopic("orders-of", serde.String, serde.String)
 
 	t := topology.New()
-	byID := topology.ToTable("orders-by-id", topology.From(t, orders))
-	names := topology.ToTable("customer-names", topology.From(t, customers))
-	withName := topology.JoinForeign("order-names", byID, names, func(order, customer string) string { return customer },
+	byID := t.From(orders).ToTable("orders-by-id")
+	names := t.From(customers).ToTable("customer-names")
+	withName := byID.JoinForeign("order-names", names, func(customer string) string { return customer },
 		func(customer, name string) string { return name })
-	topology.To(withName.Stream().WithValueSerde(serde.String), named)
+	withName.To(named)
 
 	plan, err := t.Build()
 	if err != nil {
@@ -259,8 +258,8 @@ func ExampleSession() {
 	visits := topology.NewTopic("visits", serde.Session(serde.String), serde.Int64)
 
 	t := topology.New()
-	byVisitor := topology.From(t, pages).GroupByKey().Window(topology.Session(30 * time.Minute).Grace(time.Minute))
-	topology.To(topology.Count("visit-pages", byVisitor, topology.OnWindowClose()).Stream(), visits)
+	byVisitor := t.From(pages).GroupByKey().Window(topology.Session(30 * time.Minute).Grace(time.Minute))
+	byVisitor.Count("visit-pages", topology.OnWindowClose()).To(visits)
 
 	description, err := t.Describe()
 	if err != nil {
@@ -282,9 +281,9 @@ func ExampleTable_Suppress() {
 	ticker := topology.NewTopic("ticker", serde.String, serde.Float64)
 
 	t := topology.New()
-	latest := topology.ToTable("latest", topology.From(t, prices))
+	latest := t.From(prices).ToTable("latest")
 	calm := latest.Suppress("calm", topology.UntilTimeLimit(10*time.Second).MaxRecords(10_000).EmitEarly())
-	topology.To(calm.Stream(), ticker)
+	calm.To(ticker)
 
 	description, err := t.Describe()
 	if err != nil {

@@ -17,9 +17,9 @@ func ExampleDays() {
 		log.Fatal(err)
 	}
 	t := topology.New()
-	orders := topology.From(t, topology.NewTopic("orders", serde.String, serde.String))
-	daily := topology.Count("daily", orders.GroupByKey().Window(topology.Days(berlin).Grace(time.Hour)))
-	topology.To(daily.Stream(), topology.NewTopic("report", serde.Calendar(serde.String), serde.Int64))
+	orders := t.From(topology.NewTopic("orders", serde.String, serde.String))
+	daily := orders.GroupByKey().Window(topology.Days(berlin).Grace(time.Hour)).Count("daily")
+	daily.To(topology.NewTopic("report", serde.Calendar(serde.String), serde.Int64))
 	fmt.Println(t.Describe())
 	// Output:
 	// sub-topology 0: reads orders; writes report
@@ -34,10 +34,10 @@ func ExampleDays() {
 // The last minute of the evening is reported 30 seconds after its end, and not with the first order of the morning.
 func ExampleOnWindowCloseOrIdle() {
 	t := topology.New()
-	orders := topology.From(t, topology.NewTopic("orders", serde.String, serde.String))
+	orders := t.From(topology.NewTopic("orders", serde.String, serde.String))
 	minutes := orders.GroupByKey().Window(topology.Tumbling(time.Minute))
-	counts := topology.Count("counts", minutes, topology.OnWindowCloseOrIdle(30*time.Second))
-	topology.To(counts.Stream(), topology.NewTopic("report", serde.Windowed(serde.String, time.Minute), serde.Int64))
+	counts := minutes.Count("counts", topology.OnWindowCloseOrIdle(30*time.Second))
+	counts.To(topology.NewTopic("report", serde.Windowed(serde.String, time.Minute), serde.Int64))
 	fmt.Println(t.Describe())
 	// Output:
 	// sub-topology 0: reads orders; writes report
@@ -52,9 +52,9 @@ func ExampleOnWindowCloseOrIdle() {
 // The topic "status" gets null for a device that has sent no heartbeat for a minute.
 func ExampleWallTTL() {
 	t := topology.New()
-	heartbeats := topology.From(t, topology.NewTopic("heartbeats", serde.String, serde.String))
-	online := topology.ToTable("online", heartbeats, topology.WallTTL(time.Minute))
-	topology.To(online.Stream(), topology.NewTopic("status", serde.String, serde.String))
+	heartbeats := t.From(topology.NewTopic("heartbeats", serde.String, serde.String))
+	online := heartbeats.ToTable("online", topology.WallTTL(time.Minute))
+	online.To(topology.NewTopic("status", serde.String, serde.String))
 	fmt.Println(t.Describe())
 	// Output:
 	// sub-topology 0: reads heartbeats; writes status

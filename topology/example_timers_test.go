@@ -18,17 +18,17 @@ func ExampleTimers() {
 		})
 
 	t := topology.New()
-	watch := topology.Process(topology.From(t, events), topology.Processor[string, string]{
+	watch := t.From(events).Process(topology.Processor[string, string]{
 		Process: func(c *topology.ProcessorContext, r *topology.Record[string, string]) error {
 			if r.Value == "paid" {
 				return deadlines.Cancel(c, r.Key)
 			}
-			return deadlines.Set(c, r.Key, r.Time().Add(time.Hour), r.Value)
+			return deadlines.Set(c, r.Key, r.Time.Add(time.Hour), r.Value)
 		},
 		Stores:  []topology.ProcessorStore{deadlines},
 		Outputs: []topology.ProcessorOutput{unpaid},
 	})
-	topology.To(unpaid.Of(watch), topology.NewTopic("unpaid-orders", serde.String, serde.String))
+	watch.Output(unpaid).To(topology.NewTopic("unpaid-orders", serde.String, serde.String))
 	_, err := t.Build()
 	fmt.Println(err)
 	// Output: <nil>

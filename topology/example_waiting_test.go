@@ -13,8 +13,8 @@ import (
 // A payment that is sent again within a day counts once. Its id is the key.
 func ExampleStream_Distinct() {
 	t := topology.New()
-	payments := topology.From(t, topology.NewTopic("payments", serde.String, serde.Int64))
-	topology.To(payments.Distinct("seen", 24*time.Hour), topology.NewTopic("unique", serde.String, serde.Int64))
+	payments := t.From(topology.NewTopic("payments", serde.String, serde.Int64))
+	payments.Distinct("seen", 24*time.Hour).To(topology.NewTopic("unique", serde.String, serde.Int64))
 	fmt.Println(t.Describe())
 	// Output:
 	// sub-topology 0: reads payments; writes unique
@@ -25,14 +25,14 @@ func ExampleStream_Distinct() {
 }
 
 // Orders wait up to a minute for the address of their customer, who is the key of both topics.
-func ExampleJoinTableWithin() {
+func ExampleStream_JoinTableWithin() {
 	t := topology.New()
-	orders := topology.From(t, topology.NewTopic("orders", serde.String, serde.String))
-	addresses := topology.ToTable("addresses", topology.From(t, topology.NewTopic("moves", serde.String, serde.String)))
-	parcels, unknown := topology.JoinTableWithin("waiting", orders, addresses, time.Minute,
+	orders := t.From(topology.NewTopic("orders", serde.String, serde.String))
+	addresses := t.From(topology.NewTopic("moves", serde.String, serde.String)).ToTable("addresses")
+	parcels, unknown := orders.JoinTableWithin("waiting", addresses, time.Minute,
 		func(order, address string) string { return order + " to " + address })
-	topology.To(parcels, topology.NewTopic("parcels", serde.String, serde.String))
-	topology.To(unknown, topology.NewTopic("unknown", serde.String, serde.String))
+	parcels.To(topology.NewTopic("parcels", serde.String, serde.String))
+	unknown.To(topology.NewTopic("unknown", serde.String, serde.String))
 	fmt.Println(t.Describe())
 	// Output:
 	// sub-topology 0: reads orders, moves; writes parcels, unknown; co-partitioned orders, moves
@@ -47,13 +47,13 @@ func ExampleJoinTableWithin() {
 }
 
 // A switch arms a sensor. The next reading above 100 raises an alarm and disarms it.
-func ExampleProcessPair() {
+func ExampleStream_ProcessPair() {
 	t := topology.New()
-	switches := topology.From(t, topology.NewTopic("switches", serde.String, serde.Bool))
-	readings := topology.From(t, topology.NewTopic("readings", serde.String, serde.Float64))
+	switches := t.From(topology.NewTopic("switches", serde.String, serde.Bool))
+	readings := t.From(topology.NewTopic("readings", serde.String, serde.Float64))
 	armed := topology.NewKeyValueStore("armed", serde.String, serde.Bool)
 	alarms := topology.NewOutput("alarms", serde.String, serde.Float64)
-	watch := topology.ProcessPair(switches, readings, topology.PairProcessor[string, bool, float64]{
+	watch := switches.ProcessPair(readings, topology.PairProcessor[string, bool, float64]{
 		Stores: []topology.ProcessorStore{armed}, Outputs: []topology.ProcessorOutput{alarms},
 		First: func(c *topology.ProcessorContext, r *topology.Record[string, bool]) error {
 			return armed.Put(c, r.Key, r.Value)
@@ -68,7 +68,7 @@ func ExampleProcessPair() {
 			return alarms.Forward(c, r.Key, r.Value)
 		},
 	}, topology.Named("watch"))
-	topology.To(alarms.Of(watch), topology.NewTopic("alarms", serde.String, serde.Float64))
+	watch.Output(alarms).To(topology.NewTopic("alarms", serde.String, serde.Float64))
 	fmt.Println(t.Describe())
 	// Output:
 	// sub-topology 0: reads switches, readings; writes alarms; co-partitioned switches, readings
@@ -82,15 +82,15 @@ func ExampleProcessPair() {
 }
 
 // Each task looks up 64 host names at a time.
-func ExampleMapValuesAsync() {
+func ExampleStream_MapValuesAsync() {
 	resolve := func(ctx context.Context, r *topology.Record[string, string]) ([]string, error) {
 		return net.DefaultResolver.LookupHost(ctx, r.Value)
 	}
 	t := topology.New()
-	hosts := topology.From(t, topology.NewTopic("hosts", serde.String, serde.String))
-	addresses := topology.MapValuesAsync("resolve", hosts, resolve, topology.Concurrency(64), topology.CallTimeout(5*time.Second),
+	hosts := t.From(topology.NewTopic("hosts", serde.String, serde.String))
+	addresses := hosts.MapValuesAsync("resolve", resolve, topology.Concurrency(64), topology.CallTimeout(5*time.Second),
 		topology.OnError(topology.Retry(3, time.Second).Then(topology.DeadLetter("unresolved"))))
-	topology.To(addresses, topology.NewTopic("addresses", serde.String, serde.JSON[[]string]()))
+	addresses.To(topology.NewTopic("addresses", serde.String, serde.JSON[[]string]()))
 	fmt.Println(t.Describe())
 	// Output:
 	// sub-topology 0: reads hosts; writes addresses, unresolved

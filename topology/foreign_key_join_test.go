@@ -16,7 +16,7 @@ import (
 var people = topology.NewTopic("people", serde.Bytes, serde.String)
 
 // customerOf returns the first word of an order, or null.
-func customerOf(_, order string) []byte {
+func customerOf(order string) []byte {
 	name, _, _ := strings.Cut(order, " ")
 	if name == "" {
 		return nil
@@ -27,18 +27,18 @@ func customerOf(_, order string) []byte {
 // ordersTopology joins orders, such as "customer item", with customers.
 func ordersTopology() *topology.Topology {
 	top := topology.New()
-	orders := topology.ToTable("orders", topology.From(top, left))
-	customers := topology.ToTable("customers", topology.From(top, people))
+	orders := top.From(left).ToTable("orders")
+	customers := top.From(people).ToTable("customers")
 	write := func(name string, table *topology.Table[string, string]) {
-		topology.To(table.Stream().WithValueSerde(serde.String), topology.NewTopic(name, serde.String, serde.String))
+		table.To(topology.NewTopic(name, serde.String, serde.String))
 	}
-	inner := topology.JoinForeign("inner", orders, customers, customerOf, func(order, customer string) string { return order + " for " + customer })
+	inner := orders.JoinForeign("inner", customers, customerOf, func(order, customer string) string { return order + " for " + customer })
 	write("inner", inner)
-	write("left-join", topology.LeftJoinForeign("all", orders, customers, customerOf, func(order, customer string, found bool) string {
+	write("left-join", orders.LeftJoinForeign("all", customers, customerOf, func(order, customer string, found bool) string {
 		return fmt.Sprint(order, " for ", customer, found)
 	}))
-	looked := topology.LeftJoinTable(topology.From(top, in), inner, func(v, of string, found bool) string { return fmt.Sprint(v, of, found) })
-	topology.To(looked.WithValueSerde(serde.String), joined)
+	looked := top.From(in).LeftJoinTable(inner, func(v, of string, found bool) string { return fmt.Sprint(v, of, found) })
+	looked.To(joined)
 	return top
 }
 
@@ -90,10 +90,10 @@ func TestForeignKeyJoin(t *testing.T) {
 // A table can be joined with itself. Then one task reads the topics that it writes.
 func TestForeignKeySelfJoin(t *testing.T) {
 	top := topology.New()
-	staff := topology.ToTable("everybody", topology.From(top, topology.NewTopic("staff", serde.Bytes, serde.String)))
-	managed := topology.JoinForeign("managed", staff, staff, func(_ []byte, v string) []byte { return customerOf("", v) },
+	staff := top.From(topology.NewTopic("staff", serde.Bytes, serde.String)).ToTable("everybody")
+	managed := staff.JoinForeign("managed", staff, func(v string) []byte { return customerOf(v) },
 		func(one, manager string) string { return one + " under " + manager })
-	topology.To(managed.Stream().WithValueSerde(serde.String), topology.NewTopic("managed", serde.Bytes, serde.String))
+	managed.To(topology.NewTopic("managed", serde.Bytes, serde.String))
 	d := newDriver(t, top)
 	d.send("staff", rec("ann", " Ann", 1), rec("bob", "ann Bob", 2))
 	d.commitAll()
@@ -169,14 +169,12 @@ func TestForeignKeyJoinAgainstModel(t *testing.T) {
 
 func TestMistakesOfForeignKeyJoins(t *testing.T) {
 	top := topology.New()
-	orders := topology.ToTable("orders", topology.From(top, left))
-	customers := topology.ToTable("customers", topology.From(top, people))
+	orders := top.From(left).ToTable("orders")
+	customers := top.From(people).ToTable("customers")
 	f := func(a, b string) string { return a + b }
-	topology.JoinForeign[string, string, []byte, string, string]("nothing", orders, customers, nil, f)
-	topology.JoinForeign("computed", orders, topology.MapTable(customers, func(_ []byte, v string) string { return v }), customerOf, f)
-	topology.JoinForeign("windows", orders, topology.Count("counts", topology.From(top, in).GroupByKey().Window(topology.Tumbling(ms))),
-		func(k, v string) topology.WindowedKey[string] { return topology.WindowedKey[string]{} }, func(a string, n int64) string { return a })
-	topology.JoinForeign("afar", orders, topology.ToTable("others", topology.From(topology.New(), people)), customerOf, f)
+	orders.JoinForeign("nothing", customers, nil, f)
+	orders.JoinForeign("held", customers.Suppress("calm", topology.UntilTimeLimit(ms)), customerOf, f)
+	orders.JoinForeign("afar", topology.New().From(people).ToTable("others"), customerOf, f)
 	_, err := top.Build()
 	golden(t, "mistakes-foreign-key-joins.txt", err.Error()+"\n")
 }

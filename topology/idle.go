@@ -9,12 +9,12 @@ import "time"
 // Input is not idle while it waits to be processed, as during a backlog, a restore or a pause. The time begins
 // again when a task starts and after an outage of the cluster.
 func OnWindowCloseOrIdle(idle time.Duration) WindowOption {
-	return WindowOption{func(s *options) { s.onClose, s.idle = true, &idle }}
+	return option(func(o *options) { o.onClose, o.idle = true, &idle })
 }
 
 // idleOf returns the time of [OnWindowCloseOrIdle] in milliseconds, or 0. input is the node that the operator reads.
 func (t *Topology) idleOf(operator string, input int, o *options) int64 {
-	if o.idle == nil || !o.onClose {
+	if o.idle == nil {
 		return 0
 	}
 	if *o.idle < time.Millisecond {

@@ -15,10 +15,11 @@ func TestLate(t *testing.T) {
 	for _, windows := range []topology.Windows{
 		topology.Tumbling(10 * ms), topology.Hopping(10*ms, 5*ms), topology.Session(9 * ms).Grace(7 * ms), topology.Sliding(9 * ms).Grace(10 * ms),
 	} {
-		for _, option := range []topology.CountOption{topology.OnUpdate(), topology.OnWindowClose()} {
+		for _, options := range [][]topology.WindowOption{nil, {topology.OnWindowClose()}} {
 			top := topology.New()
-			group := topology.From(top, in).GroupByKey().Window(windows)
-			topology.To(topology.Late(group, topology.Count("n", group, option)), strings2("late"))
+			group := top.From(in).GroupByKey().Window(windows)
+			group.Count("n", options...)
+			group.Late().To(strings2("late"))
 			d := newDriver(t, top)
 			for range 2 {
 				d.send("in", rec("a", "on time", 29), rec("a", "too late", 4), rec("b", "in time", 22), rec("c", "much too late", 5))
@@ -34,10 +35,11 @@ func TestLate(t *testing.T) {
 // Late records can be counted with windows that have more grace.
 func TestLateIsAggregatedAgain(t *testing.T) {
 	top := topology.New()
-	group := topology.GroupBy("by-value", topology.From(top, in), serde.String, func(v string) string { return v }).Window(topology.Tumbling(10 * ms))
-	late := topology.Late(group, topology.Count("n", group))
-	again := topology.Count("again", late.GroupByKey().Window(topology.Tumbling(10*ms).Grace(51*ms)))
-	topology.To(again.Stream(), topology.NewTopic("out", serde.Windowed(serde.String, 10*ms), serde.Int64))
+	group := top.From(in).GroupBy("by-value", func(v string) string { return v }).Window(topology.Tumbling(10 * ms))
+	group.Count("n")
+	late := group.Late()
+	again := late.GroupByKey().Window(topology.Tumbling(10 * ms).Grace(51 * ms)).Count("again")
+	again.To(topology.NewTopic("out", serde.Windowed(serde.String, 10*ms), serde.Int64))
 	d := newDriver(t, top)
 	for n := range 8 {
 		d.send("in", rec(fmt.Sprint(n), "x", int64(60-8*n)))
@@ -49,11 +51,8 @@ func TestLateIsAggregatedAgain(t *testing.T) {
 
 func TestLateMistakes(t *testing.T) {
 	top := topology.New()
-	s := topology.From(top, in)
-	group := s.GroupByKey().Window(topology.Tumbling(10 * ms))
-	table := topology.Count("n", group)
-	topology.Late(s.GroupByKey(topology.Named("other")).Window(topology.Tumbling(10*ms)), table)
-	if _, err := top.Build(); err == nil || !strings.Contains(err.Error(), `operator "n": Late has a group that it does not aggregate`) {
+	top.From(in).GroupByKey().Window(topology.Tumbling(10 * ms)).Late()
+	if _, err := top.Build(); err == nil || !strings.Contains(err.Error(), "Late is called before the group is aggregated") {
 		t.Errorf("err = %v", err)
 	}
 }

@@ -31,11 +31,11 @@ func TestObserveOperators(t *testing.T) {
 	var now time.Duration
 	readings := 0
 	top := topology.New()
-	words := topology.FlatMapValues(topology.From(top, in), func(v string) []string { now += 5 * ms; return strings.Fields(v) }, topology.Named("words"))
-	kept := words.WithValueSerde(serde.String).Filter(func(v string) bool { now += ms; return v != "x" }, topology.Named("kept"))
+	words := top.From(in).FlatMapValues(func(v string) []string { now += 5 * ms; return strings.Fields(v) }, topology.Named("words"))
+	kept := words.Filter(func(v string) bool { now += ms; return v != "x" }, topology.Named("kept"))
 	branches := kept.Branch(func(v string) bool { return v == "a" })
-	counts := topology.Count("n", branches[0].Merge(branches[1], kept).GroupByKey())
-	topology.To(counts.Stream(), topology.NewTopic("out", serde.String, serde.Int64))
+	counts := branches[0].Merge(branches[1], kept).GroupByKey().Count("n")
+	counts.To(topology.NewTopic("out", serde.String, serde.Int64))
 	p, err := content(t, top).SubTopologies[0].New(&benchContext{streamTime: -1})
 	if err != nil {
 		t.Fatal(err)

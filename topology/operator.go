@@ -1,55 +1,112 @@
 package topology
 
 import (
-	"fmt"
-	"reflect"
-
+	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// The generic functions of this package only connect the types. They leave names, options and checks to functions that
-// are not generic, which the compiler does not compile again for each type of a program.
+// The generic methods of this package only connect the types. They leave names, options and checks to a [flow], which has no
+// type parameters. There are two reasons.
+//
+// The compiler compiles every method of Stream[K, V] for each K and V of a program, whether it is called or not, unless the
+// method has type parameters of its own. The same then holds for Grouped[K, V], Table[K, V] and all other types that these
+// methods return. So these methods must be thin.
+//
+// For the same reason, Go rejects a method that leads from Stream[K, V] to Stream[WindowedKey[K], V]: that type would need
+// Stream[WindowedKey[WindowedKey[K]], V], and so on. Tables with windows therefore have a type of their own, which shares its
+// code with Table through a flow. The few methods that must return such a stream name its type with a type parameter, which
+// the compiler infers, as in WindowedTable.Stream.
 
-// flow is a [Stream] without its type parameters.
+// flow is the output of a node: a stream, a group or the updates of a table, without its type parameters.
 type flow struct {
 	t    *Topology
 	node int
-	// key and value are nil if they are not known.
-	key, value         run.Format
-	keyType, valueType reflect.Type
+	// key and value are a Serde[K] and a Serde[V]. They are never nil, except for the values of a cogroup.
+	key, value run.Format
 }
 
-//go:noinline
-func flowOf[K, V any](s *Stream[K, V]) *flow {
-	return &flow{s.t, s.node, s.key, s.value, reflect.TypeFor[K](), reflect.TypeFor[V]()}
-}
+func (s flow) name() string { return s.t.graph.Nodes[s.node].Name }
 
-func (s *flow) name() string { return s.t.graph.Nodes[s.node].Name }
+// at returns the output of a node whose records have the same serdes as those of s.
+func (s flow) at(node int) flow { return flow{s.t, node, s.key, s.value} }
 
-// unwritable returns why the stream cannot be written to a topic or store, or "".
-func (s *flow) unwritable() string {
-	const text = `there is no serde for its %s, of type %s, behind "%s": call %s on the stream first`
-	switch {
-	case s.key == nil:
-		return fmt.Sprintf(text, "keys", s.keyType, s.name(), "WithKeySerde")
-	case s.value == nil:
-		return fmt.Sprintf(text, "values", s.valueType, s.name(), "WithValueSerde")
-	}
-	return lossy(s.key, s.value)
-}
-
-// lossy returns why one of the serdes cannot keep state, or "". It ignores those that are nil.
+// serdeOf returns the serde for results of type T: the given one if it is for that type, or else the default one.
 //
 //go:noinline
-func lossy(serdes ...run.Format) string {
-	for _, s := range serdes {
-		if err := serde.Check(s); err != nil {
-			return fmt.Sprintf("the serde %s loses data: %v", s.Name(), err)
+func serdeOf[T any](given run.Format) Serde[T] {
+	if s, same := given.(Serde[T]); same {
+		return s
+	}
+	return serde.For[T]()
+}
+
+// results returns the output of a node that turns the records of s into records of other types.
+//
+//go:noinline
+func results[K, V any](s flow, node int) flow {
+	return flow{s.t, node, serdeOf[K](s.key), serdeOf[V](s.value)}
+}
+
+// inputOf describes the records of a flow for the runtime of an operator.
+//
+//go:noinline
+func inputOf[K, V any](s flow, policy run.Policy) run.Input[K, V] {
+	value, _ := s.value.(Serde[V])
+	return run.Input[K, V]{Policy: policy, Key: s.key.(Serde[K]), Value: value}
+}
+
+// stored returns s with the serdes with which an operator writes its records to a store or an internal topic.
+func (s flow) stored(operator string, o *options) flow {
+	s.t.settleSerdes(operator, o, &s.key, &s.value)
+	return s
+}
+
+// settleSerdes applies [KeySerde] and [ValueSerde] to the serdes of what an operator stores, and checks the result.
+func (t *Topology) settleSerdes(operator string, o *options, key *run.Format, values ...*run.Format) {
+	for _, chosen := range o.serdes {
+		option, places, used := "ValueSerde", values, false
+		if chosen.ofKeys {
+			option, places = "KeySerde", []*run.Format{key}
+		}
+		for _, place := range places {
+			if chosen.serde != nil && chosen.replaces(*place) {
+				*place, used = chosen.serde, true
+			}
+		}
+		if !used {
+			t.mistake(operator, "%s is nil or for the type %s, which this operator does not store there: give it a serde for the right type, or remove it", option, chosen.of)
 		}
 	}
-	return ""
+	t.checkSerde(operator, *key)
+	for _, value := range values {
+		t.checkSerde(operator, *value)
+	}
+}
+
+// checkSerde adds a mistake if a serde cannot keep state.
+func (t *Topology) checkSerde(operator string, s run.Format) {
+	if err := serde.Check(s); err != nil {
+		t.mistake(operator, "the serde %s loses data: %v", s.Name(), err)
+	}
+}
+
+// needs adds a mistake unless the functions that the user has passed to an operator are given, which means not nil.
+func (t *Topology) needs(given bool, operator string, kind graph.Kind) {
+	if !given {
+		t.mistake(operator, "the function of this %s is nil", kind)
+	}
+}
+
+// also adds other to the inputs of an operator that reads s, and reports whether it belongs to the same topology.
+func (s flow) also(other flow, n *graph.Node) bool {
+	if other.t != s.t {
+		s.t.mistake(n.Name, "it reads %q of another topology: declare both in one", other.name())
+		return false
+	}
+	n.Inputs = append(n.Inputs, other.node)
+	return true
 }
 
 // operator is an operator that is checked, but lacks its code.
@@ -65,22 +122,31 @@ func (op *operator) add(compile run.Compile) int { return op.addCode(run.Code{Co
 //go:noinline
 func (op *operator) addCode(code run.Code) int { return op.t.add(op.node, code) }
 
-// inputOf describes the records of a stream for the runtime of an operator.
-func inputOf[K, V any](s *Stream[K, V], policy run.Policy) run.Input[K, V] {
-	return run.Input[K, V]{Policy: policy, Key: s.key, Value: s.value}
-}
-
-// stateless returns an operator without a store. n has its kind, and its inputs other than s. given is false if a
-// function of the user is nil.
-func (s *flow) stateless(n graph.Node, given bool, opts []StreamOption) *operator {
+// stateless returns an operator without a store that reads s. n has its kind.
+func (s flow) stateless(n graph.Node, given bool, opts []Option) *operator {
 	o := collect(opts)
 	n.Name = o.nameOr(s.t, s.name()+"."+string(n.Kind))
-	if !given {
-		s.t.mistake(n.Name, "the function of this %s is nil", n.Kind)
-	}
+	s.t.needs(given, n.Name, n.Kind)
 	policy := s.t.policyOf(n.Name, o)
-	n.Inputs, n.DeadLetter = append([]int{s.node}, n.Inputs...), policy.DeadLetter
+	n.Inputs, n.DeadLetter = []int{s.node}, policy.DeadLetter
 	return &operator{s.t, n, policy}
+}
+
+// stateful returns an operator that reads s and has a store of the same name.
+func (s flow) stateful(name string, kind graph.Kind, o *options, store state.Spec) *operator {
+	policy := s.t.policyOf(name, o)
+	n := s.t.storeNode(name, kind, o, store)
+	n.ByKey, n.Inputs, n.DeadLetter = true, []int{s.node}, policy.DeadLetter
+	return &operator{s.t, n, policy}
+}
+
+// storeNode returns a node with a store of the same name.
+func (t *Topology) storeNode(name string, kind graph.Kind, o *options, store state.Spec) graph.Node {
+	store.Name, store.InMemory = name, o.inMemory
+	n := graph.Node{Name: name, Kind: kind, Durable: true, Store: &store}
+	t.setFormerName(&n, o)
+	t.setTTL(&n, o)
+	return n
 }
 
 // forward adds an operator that passes on records of a node, and returns its own node. It is named after that node and
@@ -90,7 +156,7 @@ func (t *Topology) forward(node int, suffix string, kind graph.Kind, lookups int
 	return t.add(graph.Node{Name: name, Kind: kind, Inputs: []int{node}, Lookups: lookups}, run.Code{Compile: compile})
 }
 
-// sideOutput returns the stream of records that a node sends besides its results.
-func sideOutput[K, V any](t *Topology, node int, kind graph.Kind, key Serde[K], value Serde[V]) *Stream[K, V] {
-	return &Stream[K, V]{t, t.forward(node, string(kind), kind, 1, run.Forward[K, V]()), key, value}
+// sideOutput returns the records that a node sends besides its results. They have the serdes of s if they have its types.
+func sideOutput[K, V any](s flow, node int, kind graph.Kind) flow {
+	return results[K, V](s, s.t.forward(node, string(kind), kind, 1, run.Forward[K, V]()))
 }

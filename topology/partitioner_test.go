@@ -14,11 +14,11 @@ import (
 // does not depend on them. Other operators read the source.
 func TestPartitionedBy(t *testing.T) {
 	top := topology.New()
-	orders := topology.From(top, topology.NewTopic("orders", serde.String, serde.String), topology.PartitionedBy(topology.SaramaHash))
-	customers := topology.ToTable("customers", topology.From(top, topology.NewTopic("people", serde.String, serde.String)))
-	topology.JoinTable(orders, customers, func(a, b string) string { return a + b })
-	topology.Count("orders-of", orders.GroupByKey())
-	topology.To(orders, topology.NewTopic("copy", serde.String, serde.String))
+	orders := top.From(topology.NewTopic("orders", serde.String, serde.String), topology.PartitionedBy(topology.SaramaHash))
+	customers := top.From(topology.NewTopic("people", serde.String, serde.String)).ToTable("customers")
+	orders.JoinTable(customers, func(a, b string) string { return a + b })
+	orders.GroupByKey().Count("orders-of")
+	orders.To(topology.NewTopic("copy", serde.String, serde.String))
 	p := content(t, top)
 	writer, reader := p.SubTopologies[0], p.SubTopologies[1]
 	if len(writer.Sources) != 1 || writer.Sources[0].Keyed || len(writer.Sinks) != 2 || len(writer.Stores) != 0 {
@@ -31,9 +31,9 @@ func TestPartitionedBy(t *testing.T) {
 
 func TestPartitionedByMistakes(t *testing.T) {
 	top := topology.New()
-	orders := topology.From(top, topology.NewTopic("orders", serde.String, serde.String), topology.Named("in"), topology.PartitionedBy("md5"))
-	topology.Count("by-value", topology.GroupBy("orders", orders, serde.String, func(v string) string { return v }))
-	topology.Count("by-key", orders.GroupByKey())
+	orders := top.From(topology.NewTopic("orders", serde.String, serde.String), topology.Named("in"), topology.PartitionedBy("md5"))
+	orders.GroupBy("orders", func(v string) string { return v }).Count("by-value")
+	orders.GroupByKey().Count("by-key")
 	_, err := top.Build()
 	var mistakes *topology.Error
 	if !errors.As(err, &mistakes) || len(mistakes.Mistakes) != 2 || !strings.Contains(mistakes.Mistakes[0], "use SaramaHash") ||

@@ -21,7 +21,7 @@ type Processor[K, V any] struct {
 	Process func(*ProcessorContext, *Record[K, V]) error
 	// Stores are the stores and [Timers] that the processor uses.
 	Stores []ProcessorStore
-	// Outputs are the streams to which they forward records. [Output.Of] returns a stream.
+	// Outputs are the streams to which they forward records. [Processed.Output] returns a stream.
 	Outputs []ProcessorOutput
 	// Punctuations are functions that run at regular intervals.
 	Punctuations []Punctuation
@@ -37,74 +37,90 @@ type ValuesProcessor[K, V, V2 any] struct {
 	Punctuations []Punctuation
 }
 
-// Processed is a [Processor] in a topology. [Output.Of] returns its streams.
+// Processed is a [Processor] in a topology. [Processed.Output] returns its streams.
 type Processed struct {
-	t       *Topology
-	name    string
+	// out has the node of the processor and the serdes of its input.
+	out     flow
 	outputs []ProcessorOutput
 	nodes   []int
 }
 
 // Process runs a processor for each record of a stream. Records stay in their partitions. If an
 // operator before it changed the keys and the stores are by key, use [Stream.Repartition] first.
-func Process[K, V any](s *Stream[K, V], p Processor[K, V], opts ...StreamOption) *Processed {
-	return process(s, graph.Node{Kind: "process"}, p, opts, oneInput)
+func (s *Stream[K, V]) Process(p Processor[K, V], opts ...Option) *Processed {
+	return process(s.out, nil, graph.Node{Kind: "process"}, p, opts, oneInput)
 }
 
 // ProcessValues runs a processor that keeps the keys, so no repartition is needed behind it.
-func ProcessValues[K, V, V2 any](s *Stream[K, V], p ValuesProcessor[K, V, V2], opts ...StreamOption) *Stream[K, V2] {
-	values := NewOutput[K, V2]("values", s.key, nil)
+func (s *Stream[K, V]) ProcessValues[V2 any](p ValuesProcessor[K, V, V2], opts ...Option) *Stream[K, V2] {
+	values := NewOutput[K, V2]("values", nil, nil)
 	full := Processor[K, V]{Stores: p.Stores, Outputs: []ProcessorOutput{values}, Punctuations: p.Punctuations}
 	if p.Process != nil {
 		full.Process = func(c *ProcessorContext, r *Record[K, V]) error {
 			return p.Process(c, r, func(value V2) error { return run.Send(&c.run, values, values.name, run.WithValue(r, value)) })
 		}
 	}
-	return values.Of(process(s, graph.Node{Kind: "process-values"}, full, opts, oneInput))
+	return process(s.out, nil, graph.Node{Kind: "process-values"}, full, opts, oneInput).Output(values)
 }
 
 func oneInput[K, V any](spec run.Processor[ProcessorContext, K, V]) run.Compile { return spec.Compile }
 
-// process adds a processor. n has its kind, and its inputs other than s.
-func process[K, V any](s *Stream[K, V], n graph.Node, p Processor[K, V], opts []StreamOption, compile func(run.Processor[ProcessorContext, K, V]) run.Compile) *Processed {
-	t := s.t
-	out := &Processed{t: t, outputs: p.Outputs}
-	spec := run.Processor[ProcessorContext, K, V]{F: p.Process, OutputNodes: &out.nodes, NewContext: func() (*ProcessorContext, *run.Context) {
+// process adds a processor that reads s, and second unless that is nil. n has its kind.
+//
+//go:noinline
+func process[K, V any](s flow, second *flow, n graph.Node, p Processor[K, V], opts []Option, compile func(run.Processor[ProcessorContext, K, V]) run.Compile) *Processed {
+	op, parts := s.processor(second, n, p.Process != nil, p.Stores, p.Punctuations, opts)
+	out := &Processed{outputs: p.Outputs}
+	for _, output := range p.Outputs {
+		parts.Outputs, parts.KeepsKeys = append(parts.Outputs, output), parts.KeepsKeys || output != nil && output.keepsKeys()
+	}
+	parts.OutputNodes = &out.nodes
+	out.out = s.at(op.add(compile(run.Processor[ProcessorContext, K, V]{Input: inputOf[K, V](s, op.policy), F: p.Process, ProcessorParts: parts})))
+	s.t.checkProcessor(op.node.Name, p.Stores, p.Outputs, p.Punctuations)
+	out.addOutputs(n.Kind == "process-values")
+	return out
+}
+
+// processor returns the operator of a processor, and what it needs to run besides its function and its outputs.
+func (s flow) processor(second *flow, n graph.Node, given bool, stores []ProcessorStore, punctuations []Punctuation, opts []Option) (*operator, run.ProcessorParts[ProcessorContext]) {
+	parts := run.ProcessorParts[ProcessorContext]{NewContext: func() (*ProcessorContext, *run.Context) {
 		c := &ProcessorContext{}
 		return c, &c.run
 	}}
-	for _, store := range p.Stores {
+	for _, store := range stores {
 		if store != nil {
-			spec.Stores, spec.StoreNodes = append(spec.Stores, store.runtime()), append(spec.StoreNodes, store.declare(t))
+			parts.Stores, parts.StoreNodes = append(parts.Stores, store.runtime()), append(parts.StoreNodes, store.declare(s.t))
 			// Whether a record cancels a timer in time depends on the order of the records.
 			if timers, ok := store.(interface{ inEventTime() bool }); ok && timers.inEventTime() {
 				n.Fires = true
 			}
 		}
 	}
-	for _, output := range p.Outputs {
-		spec.Outputs = append(spec.Outputs, output)
-	}
 	var timers []string
-	for _, timer := range p.Punctuations {
-		spec.Timers, timers = append(spec.Timers, timer.timer), append(timers, timer.String())
+	for _, timer := range punctuations {
+		parts.Timers, timers = append(parts.Timers, timer.timer), append(timers, timer.String())
 		n.Fires = n.Fires || !timer.timer.Wall
 	}
-	n.Ordered = n.Ordered || n.Fires
-	n.Detail, n.Inputs, n.Lookups = strings.Join(timers, ", "), append(n.Inputs, spec.StoreNodes...), len(spec.StoreNodes)
-	op := flowOf(s).stateless(n, p.Process != nil, opts)
-	spec.Input = inputOf(s, op.policy)
-	id := op.add(compile(spec))
-	out.name = t.graph.Nodes[id].Name
-	t.checkProcessor(out.name, p.Stores, p.Outputs, p.Punctuations)
-	for _, output := range p.Outputs {
+	n.Ordered, n.Detail, n.Lookups = n.Ordered || n.Fires, strings.Join(timers, ", "), len(parts.StoreNodes)
+	op := s.stateless(n, given, opts)
+	if second != nil {
+		s.also(*second, &op.node)
+	}
+	op.node.Inputs = append(op.node.Inputs, parts.StoreNodes...)
+	return op, parts
+}
+
+// addOutputs adds a node for each output. allKeepKeys is set for a processor that cannot choose keys.
+func (p *Processed) addOutputs(allKeepKeys bool) {
+	t := p.out.t
+	for _, output := range p.outputs {
 		if output != nil {
-			out.nodes = append(out.nodes, t.add(graph.Node{
-				Name: t.defaultName(out.name + "." + output.outputName()), Kind: "output", Inputs: []int{id}, ChangesKey: n.Kind != "process-values",
+			p.nodes = append(p.nodes, t.add(graph.Node{
+				Name: t.defaultName(p.out.name() + "." + output.outputName()), Kind: "output", Inputs: []int{p.out.node},
+				ChangesKey: !allKeepKeys && !output.keepsKeys(),
 			}, run.Code{Compile: output.forward()}))
 		}
 	}
-	return out
 }
 
 // checkProcessor reports the mistakes of a declaration.
@@ -153,50 +169,91 @@ func (c *ProcessorContext) WallTime() time.Time { return c.run.WallTime() }
 // ProcessorOutput is an [Output] of any types.
 type ProcessorOutput interface {
 	outputName() string
+	keepsKeys() bool
 	forward() run.Compile
 }
 
 // Output is a stream to which a [Processor] forwards records. Any number of processors can declare
 // the same output, and each of them has its own stream.
 type Output[K, V any] struct {
-	name  string
-	key   Serde[K]
-	value Serde[V]
+	name     string
+	key      Serde[K]
+	value    Serde[V]
+	sameKeys bool
 }
 
-// NewOutput returns an output. Its stream needs the serdes to pass an internal topic or a store.
-// Otherwise they can be nil.
+// NewOutput returns an output. Internal topics and stores behind it use the serdes. A nil serde means the default one.
 func NewOutput[K, V any](name string, key Serde[K], value Serde[V]) *Output[K, V] {
-	return &Output[K, V]{name, key, value}
+	return &Output[K, V]{name: name, key: key, value: value}
+}
+
+// SameKeys returns an output that only takes records with the key of the record or timer that the processor is handling.
+// Its records are then in the right partitions, so a table, an aggregation or a join behind it needs no repartition topic:
+//
+//	alerts := topology.NewOutput("alerts", serde.String, serde.JSON[Alert]()).SameKeys()
+//
+// Forwarding another key is an error, and so is setting a timer for another key in a processor with such an output. A
+// punctuation has no key, so it can do neither.
+func (o *Output[K, V]) SameKeys() *Output[K, V] {
+	same := *o
+	same.sameKeys = true
+	return &same
 }
 
 func (o *Output[K, V]) outputName() string { return o.name }
 
+func (o *Output[K, V]) keepsKeys() bool { return o.sameKeys }
+
 func (o *Output[K, V]) forward() run.Compile { return run.Forward[K, V]() }
 
-// Of returns the stream of the records that a processor forwards to the output.
-func (o *Output[K, V]) Of(p *Processed) *Stream[K, V] {
-	j := slices.Index(p.outputs, ProcessorOutput(o))
-	if j < 0 || j >= len(p.nodes) {
-		p.t.mistake(p.name, "it has no output %q: add it to the Outputs of the processor", o.name)
-		return &Stream[K, V]{p.t, p.t.add(graph.Node{Name: p.t.defaultName(p.name + "." + o.name), Kind: "output"}, run.Code{Compile: o.forward()}), o.key, o.value}
+// Output returns the stream of the records that the processor forwards to one of its outputs.
+func (p *Processed) Output[K, V any](o *Output[K, V]) *Stream[K, V] {
+	out := p.out
+	if j := slices.Index(p.outputs, ProcessorOutput(o)); j >= 0 && j < len(p.nodes) {
+		out.node = p.nodes[j]
+	} else {
+		out.t.mistake(out.name(), "it has no output %q: add it to the Outputs of the processor", o.name)
 	}
-	return &Stream[K, V]{p.t, p.nodes[j], o.key, o.value}
+	if o.key != nil && !o.sameKeys { // otherwise the serde of the input has chosen the partitions
+		out.key = o.key
+	}
+	if o.value != nil {
+		out.value = o.value
+	}
+	return &Stream[K, V]{results[K, V](out, out.node)}
+}
+
+// check returns an error if the output does not take a key.
+func (o *Output[K, V]) check(c *ProcessorContext, key K) error {
+	if o.sameKeys && !run.IsCurrentKey(&c.run, key) {
+		return fmt.Errorf("output %q has SameKeys, but gets the key %s, which is not that of the current record or timer: "+
+			"forward that key, or remove SameKeys and repartition the output", o.name, run.KeyText(key))
+	}
+	return nil
 }
 
 // Forward emits a record with the time and headers of the current one. In a timer, the record has
 // the time that the timer gets, and no headers.
 func (o *Output[K, V]) Forward(c *ProcessorContext, key K, value V) error {
+	if err := o.check(c, key); err != nil {
+		return err
+	}
 	return run.SendNow(&c.run, o, o.name, key, value)
 }
 
 // ForwardNull is [Output.Forward] with a null value, which removes the key from a table.
 func (o *Output[K, V]) ForwardNull(c *ProcessorContext, key K) error {
+	if err := o.check(c, key); err != nil {
+		return err
+	}
 	return run.SendNull[K, V](&c.run, o, o.name, key)
 }
 
 // ForwardRecord emits a record with its own time and headers.
 func (o *Output[K, V]) ForwardRecord(c *ProcessorContext, r *Record[K, V]) error {
+	if err := o.check(c, r.Key); err != nil {
+		return err
+	}
 	return run.SendRecord(&c.run, o, o.name, r)
 }
 

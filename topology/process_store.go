@@ -5,6 +5,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -28,20 +29,28 @@ func (d *processorStore[K, V]) declareStore(t *Topology, s ProcessorStore) int {
 	if id, known := t.stores[s]; known {
 		return id
 	}
-	if d.key == nil || d.value == nil {
-		t.mistake(d.spec.Name, "the store needs a serde for keys and one for values")
-	}
-	t.complain(d.spec.Name, lossy(d.key, d.value))
-	spec := d.spec
-	spec.KeyFormat, spec.ValueFormat = run.NameOf(d.key), run.NameOf(d.value)
-	n := t.storeNode(spec.Name, run.KindStore, run.Policy{}, &d.options, spec)
-	n.ByKey = false
+	spec, kind := d.spec, run.KindStore
+	spec.KeyFormat, spec.ValueFormat = d.key.Name(), d.value.Name()
 	if spec.Kind == state.Versioned {
-		n.Kind, n.Detail = run.KindVersionedStore, historyText(spec.Retention)
-		t.complain(spec.Name, historyComplaint(spec.Retention))
+		kind = run.KindVersionedStore
 	}
+	n := t.processorStoreNode(spec.Name, kind, &d.options, spec, d.key, d.value)
+	t.setHistory(&n)
 	t.stores[s] = t.add(n, run.Code{Compile: run.NoRecords, Rows: plan.NewRowFormat(d.key, d.value)}) // its processors open it
 	return t.stores[s]
+}
+
+// processorStoreNode returns the node of a store that processors use.
+func (t *Topology) processorStoreNode(name string, kind graph.Kind, o *options, store state.Spec, key, value run.Format) graph.Node {
+	if o.policy != nil {
+		t.mistake(name, "OnError is an option of operators, not of stores: pass it to Process")
+	}
+	if len(o.serdes) > 0 {
+		t.mistake(name, "the serde of this store is an argument: pass it there, and remove ValueSerde")
+	}
+	t.checkSerde(name, key)
+	t.checkSerde(name, value)
+	return t.storeNode(name, kind, o, store)
 }
 
 // KeyValueStore is a store of a [Processor], ordered by the bytes of the keys. Each task has its
@@ -55,8 +64,9 @@ type KeyValueStore[K, V any] struct {
 	run run.KeyValueStore[K, V]
 }
 
-// NewKeyValueStore returns a store. Its changelog is <app>-<name>-changelog.
-func NewKeyValueStore[K, V any](name string, key Serde[K], value Serde[V], opts ...KeyValueStoreOption) *KeyValueStore[K, V] {
+// NewKeyValueStore returns a store. Its changelog is <app>-<name>-changelog. A nil serde means the default one.
+func NewKeyValueStore[K, V any](name string, key Serde[K], value Serde[V], opts ...TableOption) *KeyValueStore[K, V] {
+	key, value = serdeOf[K](key), serdeOf[V](value)
 	return &KeyValueStore[K, V]{
 		processorStore[K, V]{state.Spec{Name: name}, key, value, *collect(opts)}, run.KeyValueStore[K, V]{Name: name, Key: key, Value: value},
 	}
@@ -116,6 +126,7 @@ type VersionedStore[K, V any] struct {
 // NewVersionedStore returns a store with a history, which must be whole milliseconds. Its changelog
 // is <app>-<name>-changelog.
 func NewVersionedStore[K, V any](name string, key Serde[K], value Serde[V], history time.Duration, opts ...StoreOption) *VersionedStore[K, V] {
+	key, value = serdeOf[K](key), serdeOf[V](value)
 	return &VersionedStore[K, V]{
 		processorStore[K, V]{state.Spec{Name: name, Kind: state.Versioned, Retention: history}, key, value, *collect(opts)},
 		run.VersionedStore[K, V]{Name: name, Key: key, Value: value},

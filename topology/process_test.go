@@ -14,7 +14,7 @@ import (
 
 // counting is a processor that counts records by key. It emits every second count, null values on
 // another output, and all counts in timers.
-func counting(opts ...topology.StreamOption) *topology.Topology {
+func counting(opts ...topology.Option) *topology.Topology {
 	top := topology.New()
 	counts := topology.NewKeyValueStore("counts", serde.String, serde.Int64)
 	pairs, nulls := topology.NewOutput("pairs", serde.String, serde.String), topology.NewOutput("nulls", serde.String, serde.String)
@@ -31,7 +31,7 @@ func counting(opts ...topology.StreamOption) *topology.Topology {
 			return pairs.Forward(c, label, strings.Join(all, " "))
 		}
 	}
-	p := topology.Process(topology.From(top, in), topology.Processor[string, string]{
+	p := top.From(in).Process(topology.Processor[string, string]{
 		Stores: []topology.ProcessorStore{counts}, Outputs: []topology.ProcessorOutput{pairs, nulls},
 		Punctuations: []topology.Punctuation{
 			topology.EveryStreamTime(10*time.Millisecond, report("stream")), topology.EveryWallTime(time.Second, report("wall")),
@@ -51,15 +51,15 @@ func counting(opts ...topology.StreamOption) *topology.Topology {
 				return err
 			}
 			if n%2 == 1 {
-				if err := pairs.ForwardRecord(c, &topology.Record[string, string]{Key: r.Key, Value: fmt.Sprint(n + 1), Timestamp: r.Timestamp + 1}); err != nil {
+				if err := pairs.ForwardRecord(c, &topology.Record[string, string]{Key: r.Key, Value: fmt.Sprint(n + 1), Time: time.UnixMilli(r.Time.UnixMilli() + 1)}); err != nil {
 					return err
 				}
 			}
 			return counts.Put(c, r.Key, n+1)
 		},
 	}, append(opts, topology.Named("counter"))...)
-	topology.To(pairs.Of(p), topology.NewTopic("pairs", serde.String, serde.String))
-	topology.To(nulls.Of(p), topology.NewTopic("nulls", serde.String, serde.String))
+	p.Output(pairs).To(topology.NewTopic("pairs", serde.String, serde.String))
+	p.Output(nulls).To(topology.NewTopic("nulls", serde.String, serde.String))
 	return top
 }
 
@@ -135,8 +135,8 @@ func TestProcessDoesNotHideFailures(t *testing.T) {
 					return nil
 				})}
 			}
-			s := out.Of(topology.Process(topology.From(top, in), p, topology.Named("code"), topology.OnError(topology.Skip())))
-			topology.To(s.PeekRecord(func(*topology.Record[string, string]) error { return errors.New("no") }, topology.Named("strict")), strings2("out"))
+			s := top.From(in).Process(p, topology.Named("code"), topology.OnError(topology.Skip())).Output(out)
+			s.PeekRecord(func(*topology.Record[string, string]) error { return errors.New("no") }, topology.Named("strict")).To(strings2("out"))
 			if err := newDriver(t, top).try("in", rec("a", "x", 1)); err == nil || !strings.Contains(err.Error(), what) {
 				t.Errorf("timer %v: err = %v, want %s", timer, err, what)
 			}
@@ -153,7 +153,7 @@ func strings2(topic string) topology.Topic[string, string] {
 func TestProcessValuesAndSharedStore(t *testing.T) {
 	top := topology.New()
 	seen := topology.NewKeyValueStore("seen", serde.String, serde.String)
-	first := topology.ProcessValues(topology.From(top, in), topology.ValuesProcessor[string, string, string]{
+	first := top.From(in).ProcessValues(topology.ValuesProcessor[string, string, string]{
 		Stores: []topology.ProcessorStore{seen},
 		Process: func(c *topology.ProcessorContext, r *topology.Record[string, string], forward func(string) error) error {
 			if !r.HasKey() {
@@ -171,9 +171,9 @@ func TestProcessValuesAndSharedStore(t *testing.T) {
 			return seen.Put(c, r.Key, r.Value)
 		},
 	}, topology.Named("changes"))
-	counts := topology.Count("counts", first.GroupByKey())
+	counts := first.GroupByKey().Count("counts")
 	listed := topology.NewOutput("listed", serde.String, serde.String)
-	p := topology.Process(counts.Stream(), topology.Processor[string, int64]{
+	p := counts.Stream().Process(topology.Processor[string, int64]{
 		Stores: []topology.ProcessorStore{seen}, Outputs: []topology.ProcessorOutput{listed},
 		Process: func(c *topology.ProcessorContext, r *topology.Record[string, int64]) error {
 			err := seen.Range(c, "b", "c", func(key, value string) bool {
@@ -185,7 +185,7 @@ func TestProcessValuesAndSharedStore(t *testing.T) {
 			return seen.Put(c, "cc", "late")
 		},
 	}, topology.Named("list"))
-	topology.To(listed.Of(p), strings2("out"))
+	p.Output(listed).To(strings2("out"))
 	if text, err := top.Describe(); err != nil || strings.Contains(text, "repartition") || !strings.Contains(text, "sub-topology 0") || strings.Contains(text, "sub-topology 1") {
 		t.Errorf("%s, %v", text, err)
 	}
@@ -206,7 +206,7 @@ func TestScanOfManyRows(t *testing.T) {
 	top := topology.New()
 	store := topology.NewKeyValueStore("rows", serde.String, serde.String, topology.InMemory())
 	out := topology.NewOutput("out", serde.String, serde.String)
-	p := topology.Process(topology.From(top, in), topology.Processor[string, string]{
+	p := top.From(in).Process(topology.Processor[string, string]{
 		Stores: []topology.ProcessorStore{store}, Outputs: []topology.ProcessorOutput{out},
 		Process: func(c *topology.ProcessorContext, r *topology.Record[string, string]) error {
 			if r.Value != "clear" {
@@ -227,7 +227,7 @@ func TestScanOfManyRows(t *testing.T) {
 			return errors.Join(err, failed, out.Forward(c, "cleared", fmt.Sprint(n)))
 		},
 	})
-	topology.To(out.Of(p), strings2("out"))
+	p.Output(out).To(strings2("out"))
 	for _, cache := range []int{0, 4 << 10, 1 << 20} {
 		d := newDriver(t, top)
 		d.cacheBytes = cache
@@ -258,14 +258,14 @@ func TestProcessDescribes(t *testing.T) {
 
 func TestProcessMistakes(t *testing.T) {
 	top := topology.New()
-	s := topology.From(top, in)
+	s := top.From(in)
 	store, out := topology.NewKeyValueStore[string, string]("half", serde.String, nil), topology.NewOutput("out", serde.String, serde.String)
 	same := topology.NewOutput("out", serde.String, serde.String)
-	p := topology.Process(s, topology.Processor[string, string]{
+	p := s.Process(topology.Processor[string, string]{
 		Stores: []topology.ProcessorStore{store, store}, Outputs: []topology.ProcessorOutput{out, same, nil},
 		Punctuations: []topology.Punctuation{topology.EveryWallTime(time.Microsecond, nil)},
 	}, topology.Named("code"))
-	topology.NewOutput("stranger", serde.String, serde.String).Of(p)
+	p.Output(topology.NewOutput("stranger", serde.String, serde.String))
 	_, err := top.Build()
 	if err == nil {
 		t.Fatal("no mistake found")

@@ -28,7 +28,7 @@ func remembering(history time.Duration) *topology.Topology {
 		}
 		return text
 	}
-	write := topology.Process(topology.From(top, in), topology.Processor[string, string]{
+	write := top.From(in).Process(topology.Processor[string, string]{
 		Stores: []topology.ProcessorStore{store}, Outputs: []topology.ProcessorOutput{out},
 		Process: func(c *topology.ProcessorContext, r *topology.Record[string, string]) error {
 			value, text, _ := strings.Cut(r.Value, " ")
@@ -45,8 +45,8 @@ func remembering(history time.Duration) *topology.Topology {
 			return out.Forward(c, r.Key, "too old")
 		},
 	}, topology.Named("writer"), topology.OnError(topology.Skip()))
-	topology.To(out.Of(write), strings2("written"))
-	ask := topology.Process(topology.From(top, users), topology.Processor[string, string]{
+	write.Output(out).To(strings2("written"))
+	ask := top.From(users).Process(topology.Processor[string, string]{
 		Stores: []topology.ProcessorStore{store}, Outputs: []topology.ProcessorOutput{out},
 		Process: func(c *topology.ProcessorContext, r *topology.Record[string, string]) error {
 			var all []string
@@ -74,7 +74,7 @@ func remembering(history time.Duration) *topology.Topology {
 			return out.Forward(c, r.Key, strings.Join(all, ", "))
 		},
 	}, topology.Named("asker"))
-	topology.To(out.Of(ask), strings2("told"))
+	ask.Output(out).To(strings2("told"))
 	return top
 }
 

@@ -14,8 +14,8 @@ import (
 func TestEmitOpen(t *testing.T) {
 	builds := clocks()
 	builds["suppressed until closing"] = func(top *topology.Topology) {
-		counts := topology.Count("n", topology.From(top, in).GroupByKey().Window(topology.Tumbling(10*ms)))
-		topology.To(counts.Suppress("final", topology.UntilWindowCloses()).Stream(), topology.NewTopic("out", readable, serde.Int64))
+		counts := top.From(in).GroupByKey().Window(topology.Tumbling(10 * ms)).Count("n")
+		counts.Suppress("final", topology.UntilWindowCloses()).To(topology.NewTopic("out", readable, serde.Int64))
 	}
 	for name, build := range builds {
 		if !strings.Contains(name, "closing") {

@@ -6,8 +6,7 @@ import (
 	"github.com/leatlog/leat/internal/app/statekey"
 )
 
-// Queryable is the argument of the interactive queries stream.Query, stream.QueryWindows and
-// stream.QueryVersions: a [Table], [KeyValueStore] or [VersionedStore].
+// Queryable is what a running app can be asked about: a [Table], [WindowedTable], [KeyValueStore] or [VersionedStore].
 type Queryable[K, V any] interface {
 	// Rows describes the rows of the store for package stream. It returns an error if there is no
 	// store to query.
@@ -17,27 +16,39 @@ type Queryable[K, V any] interface {
 // Rows describes the rows of a store. Only package stream can read it.
 type Rows[K, V any] = statekey.Rows[K, V]
 
-// Rows implements [Queryable]. A table of [Table.Filter] or [MapTable] is read from the store of
+// Rows implements [Queryable]. A table of [Table.Filter], [Table.MapValues] or [Table.MapRows] is read from the store of
 // the original table. Suppressed tables, and computed tables of other operators, cannot be queried.
-func (table *Table[K, V]) Rows() (Rows[K, V], error) {
-	n := table.t.graph.Nodes[table.node]
-	switch {
-	case table.suppressed:
-		return Rows[K, V]{}, fmt.Errorf("topology: table %q holds updates back and cannot be queried: query the table before Suppress", n.Name)
-	case table.computed != nil:
-		return table.computed()
-	case n.Store == nil || table.stored == nil || table.key == nil:
-		return Rows[K, V]{}, fmt.Errorf("topology: table %q has no store and cannot be queried: write it to a topic and read that with ToTable, or query the tables it is computed from", n.Name)
+func (t *Table[K, V]) Rows() (Rows[K, V], error) { return rowsOf[K, V](t.table) }
+
+// Rows implements [Queryable], like [Table.Rows].
+func (t *WindowedTable[K, V]) Rows() (Rows[WindowedKey[K], V], error) {
+	return rowsOf[WindowedKey[K], V](t.table)
+}
+
+//go:noinline
+func rowsOf[K, V any](t table) (Rows[K, V], error) {
+	if err := t.whyNotQueryable(); err != nil {
+		return Rows[K, V]{}, err
 	}
-	return statekey.NewRows(*n.Store, table.key, table.stored), nil
+	if t.computed != nil {
+		return t.computed.(func() (Rows[K, V], error))()
+	}
+	return statekey.NewRows(*t.out.t.graph.Nodes[t.out.node].Store, t.out.key.(Serde[K]), t.out.value.(Serde[V])), nil
+}
+
+func (t table) whyNotQueryable() error {
+	switch {
+	case t.suppressed:
+		return fmt.Errorf("topology: table %q holds updates back and cannot be queried: query the table before Suppress", t.out.name())
+	case !t.hasStore && t.computed == nil:
+		return fmt.Errorf("topology: table %q has no store and cannot be queried: write it to a topic and read that with ToTable, or query the tables it is computed from", t.out.name())
+	}
+	return nil
 }
 
 // Rows implements [Queryable].
 func (d *processorStore[K, V]) Rows() (Rows[K, V], error) {
 	spec := d.spec
-	if d.key == nil || d.value == nil {
-		return Rows[K, V]{}, fmt.Errorf("topology: store %q needs a serde for keys and one for values", spec.Name)
-	}
 	if d.options.formerly != nil {
 		spec.Name = *d.options.formerly
 	}

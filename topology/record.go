@@ -20,12 +20,12 @@ type Header = plan.Header
 
 // Record is a record that passes through the operators. It has these fields:
 //
-//	Key       K
-//	Value     V
-//	Timestamp int64    // event time in milliseconds since the Unix epoch
-//	Headers   []Header // of the source record, nil for results of aggregations
+//	Key     K
+//	Value   V
+//	Time    time.Time // the event time, in UTC and in whole milliseconds
+//	Headers []Header  // of the source record, nil for results of aggregations
 //
-// Its method Time returns the event time as a time.Time in UTC. HasKey and HasValue report whether
+// Its methods HasKey and HasValue report whether
 // the key and the value are not null. A null is a zero value. Header(key) returns the value of a header
 // as a []byte, or nil.
 //
@@ -33,7 +33,7 @@ type Header = plan.Header
 // must not keep the record or its headers, or change anything.
 type Record[K, V any] = run.Record[K, V]
 
-// KeyValue is a record made by [FlatMap].
+// KeyValue is a key and a value: a record made by [Stream.FlatMap], or an entry in a result of [WindowedTable.Top].
 type KeyValue[K, V any] struct {
 	Key   K
 	Value V

@@ -28,25 +28,25 @@ func (d *driver) redrive() {
 // manyWays is a topology with many paths for a record, on which operators can fail.
 func manyWays(fails func(operator string, words ...string) error) *topology.Topology {
 	top := topology.New(topology.OnError(topology.DeadLetter("dead")))
-	lines := topology.From(top, in)
-	topology.To(lines, topology.NewTopic("copy", serde.String, serde.String))
-	topology.Count("lines", lines.GroupByKey())
+	lines := top.From(in)
+	lines.To(topology.NewTopic("copy", serde.String, serde.String))
+	lines.GroupByKey().Count("lines")
 	step := func(name string) func(*topology.Record[string, string]) (string, error) {
 		return func(r *topology.Record[string, string]) (string, error) {
 			return r.Value + "+" + name, fails(name, r.Value)
 		}
 	}
-	words := topology.FlatMapValues(lines, strings.Fields)
-	first := topology.MapValuesRecord(words, step("first"), topology.Named("first"))
-	letters := topology.FlatMapValues(first, func(v string) []string { return strings.Split(v, "") })
-	second := topology.MapValuesRecord(letters, step("second"), topology.Named("second"))
-	topology.To(second.WithValueSerde(serde.String), topology.NewTopic("letters", serde.String, serde.String))
-	topology.To(first.WithValueSerde(serde.String), topology.NewTopic("words", serde.String, serde.String))
-	topology.Reduce("longest", first.WithValueSerde(serde.String).GroupByKey(), func(a, b string) string { return max(a, b) })
-	byWord := topology.GroupByRecord("by-word", words.WithValueSerde(serde.String), serde.String, func(r *topology.Record[string, string]) (string, error) {
-		return r.Value, fails("by-word", r.Value)
-	})
-	topology.To(topology.Count("words-of", byWord).Stream(), topology.NewTopic("counts", serde.String, serde.Int64))
+	words := lines.FlatMapValues(strings.Fields)
+	first := words.MapValuesRecord(step("first"), topology.Named("first"))
+	letters := first.FlatMapValues(func(v string) []string { return strings.Split(v, "") })
+	second := letters.MapValuesRecord(step("second"), topology.Named("second"))
+	second.To(topology.NewTopic("letters", serde.String, serde.String))
+	first.To(topology.NewTopic("words", serde.String, serde.String))
+	first.GroupByKey().Reduce("longest", func(a, b string) string { return max(a, b) })
+	byWord := words.MapRecord(func(r *topology.Record[string, string]) (string, string, error) {
+		return r.Value, r.Value, fails("by-word", r.Value)
+	}, topology.Named("by-word")).Repartition("words").GroupByKey()
+	byWord.Count("words-of").To(topology.NewTopic("counts", serde.String, serde.Int64))
 	return top
 }
 
@@ -111,15 +111,15 @@ func TestLettersThatCannotRunAgain(t *testing.T) {
 	fails := func(r *topology.Record[string, string]) (string, error) { return "", errors.New("refused") }
 	remembers := topology.NewKeyValueStore("seen", serde.String, serde.String)
 	top := topology.New(topology.OnError(topology.DeadLetter("dead")))
-	lines := topology.From(top, in)
-	topology.MapValuesRecord(topology.Count("counts", lines.GroupByKey()).Stream(), func(*topology.Record[string, int64]) (string, error) { return fails(nil) })
-	seen := topology.ProcessValues(lines, topology.ValuesProcessor[string, string, string]{
+	lines := top.From(in)
+	lines.GroupByKey().Count("counts").Stream().MapValuesRecord(func(*topology.Record[string, int64]) (string, error) { return fails(nil) })
+	seen := lines.ProcessValues(topology.ValuesProcessor[string, string, string]{
 		Stores: []topology.ProcessorStore{remembers},
 		Process: func(_ *topology.ProcessorContext, r *topology.Record[string, string], send func(string) error) error {
 			return send(r.Value)
 		},
 	})
-	topology.MapValuesRecord(seen, fails)
+	seen.MapValuesRecord(fails)
 	d := newDriver(t, top)
 	d.send("in", rec("a", "x", 1))
 	d.commit()

@@ -14,9 +14,9 @@ import (
 
 func TestRowsOfTables(t *testing.T) {
 	top := topology.New()
-	in := topology.From(top, topology.NewTopic("in", serde.String, serde.String))
-	count := topology.Count("counts", in.GroupByKey(), topology.Formerly("tallies"))
-	mapped, err := topology.MapTable(count.Filter(func(_ string, n int64) bool { return n > 1 }), func(_ string, n int64) int64 { return -n }).Rows()
+	in := top.From(topology.NewTopic("in", serde.String, serde.String))
+	count := in.GroupByKey().Count("counts", topology.Formerly("tallies"))
+	mapped, err := count.Filter(func(n int64) bool { return n > 1 }).MapValues(func(n int64) int64 { return -n }).Rows()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func TestRowsOfTables(t *testing.T) {
 		}
 	}
 
-	counted, err := topology.Count("per-minute", in.GroupByKey().Window(topology.Tumbling(time.Minute))).Rows()
+	counted, err := in.GroupByKey().Window(topology.Tumbling(time.Minute)).Count("per-minute").Rows()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ func TestRowsOfTables(t *testing.T) {
 	if of, err := store.Rows(); err != nil || statekey.ReaderOf(of).Store() != "ours" {
 		t.Errorf("store %q, %v", statekey.ReaderOf(of).Store(), err)
 	}
-	joined := topology.JoinTables(count, count, func(a, b int64) int64 { return a + b })
+	joined := count.Join(count, func(a, b int64) int64 { return a + b })
 	if _, err := joined.Rows(); err == nil || !strings.Contains(err.Error(), "no store") {
 		t.Errorf("rows of a join: %v", err)
 	}

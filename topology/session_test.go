@@ -15,10 +15,10 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-func sessionTopology(w topology.Windows, opts ...topology.CountOption) *topology.Topology {
+func sessionTopology(w topology.Windows, opts ...topology.WindowOption) *topology.Topology {
 	top := topology.New()
-	table := topology.Count("n", topology.From(top, in).GroupByKey().Window(w), opts...)
-	topology.To(table.Stream(), topology.NewTopic("out", readable, serde.Int64))
+	table := top.From(in).GroupByKey().Window(w).Count("n", opts...)
+	table.To(topology.NewTopic("out", readable, serde.Int64))
 	return top
 }
 
@@ -170,12 +170,12 @@ func TestSessionsOfNull(t *testing.T) {
 // first.
 func TestSessionsReduceAndAggregate(t *testing.T) {
 	top := topology.New()
-	sessions := topology.From(top, in).GroupByKey().Window(topology.Session(10 * ms).Grace(time.Second))
-	reduced := topology.Reduce("r", sessions, func(a, b string) string { return a + b })
-	topology.To(reduced.Stream(), topology.NewTopic("reduced", readable, serde.String))
-	lists := topology.Aggregate("l", sessions, serde.JSON[*sum](), (*sum).add, topology.Initial(func() *sum { return &sum{} }),
+	sessions := top.From(in).GroupByKey().Window(topology.Session(10 * ms).Grace(time.Second))
+	reduced := sessions.Reduce("r", func(a, b string) string { return a + b })
+	reduced.To(topology.NewTopic("reduced", readable, serde.String))
+	lists := sessions.Aggregate("l", (*sum).add,
 		topology.Merger(func(a, b *sum) *sum { return &sum{Values: slices.Concat(a.Values, b.Values)} }))
-	topology.To(lists.Stream(), topology.NewTopic("lists", readable, serde.JSON[*sum]()))
+	lists.To(topology.NewTopic("lists", readable, serde.JSON[*sum]()))
 	d := newDriver(t, top)
 	d.cacheBytes = 0 // every update comes out, and every aggregate is read back
 	d.restart()
@@ -198,14 +198,14 @@ func TestSessionsReduceAndAggregate(t *testing.T) {
 // A record that is dropped because the function failed does not join sessions.
 func TestFailedRecordsJoinNoSessions(t *testing.T) {
 	top := topology.New()
-	sessions := topology.From(top, in).GroupByKey().Window(topology.Session(10 * ms).Grace(time.Second))
-	table := topology.AggregateRecord("s", sessions, serde.String, func(s string, r *topology.Record[string, string]) (string, error) {
+	sessions := top.From(in).GroupByKey().Window(topology.Session(10 * ms).Grace(time.Second))
+	table := sessions.AggregateRecord("s", func(s string, r *topology.Record[string, string]) (string, error) {
 		if r.Value == "bad" {
 			return s, errors.New("bad value")
 		}
 		return s + r.Value, nil
 	}, topology.Merger(func(a, b string) string { return a + "+" + b }), topology.OnError(topology.Skip()))
-	topology.To(table.Stream(), topology.NewTopic("out", readable, serde.String))
+	table.To(topology.NewTopic("out", readable, serde.String))
 	d := newDriver(t, top)
 	d.send("in", rec("k", "a", 10), rec("k", "b", 30), rec("k", "bad", 20))
 	d.commit()
@@ -217,20 +217,20 @@ func TestFailedRecordsJoinNoSessions(t *testing.T) {
 
 func TestSessionMistakes(t *testing.T) {
 	top := topology.New()
-	grouped := topology.From(top, in).GroupByKey()
+	grouped := top.From(in).GroupByKey()
 	sessions := grouped.Window(topology.Session(10 * ms))
 	add := func(n int64, _ string) int64 { return n + 1 }
-	topology.Aggregate("unmerged", sessions, serde.Int64, add)
-	topology.Aggregate("typed", sessions, serde.Int64, add, topology.Merger(func(a, _ int32) int32 { return a }))
-	topology.Aggregate("needless", grouped, serde.Int64, add, topology.Merger(func(a, b int64) int64 { return a + b }))
-	topology.Count("short", sessions, topology.Retention(5*ms))
-	topology.Count("gapless", grouped.Window(topology.Session(0)))
-	topology.Count("graceless", grouped.Window(topology.Session(ms).Grace(-1)))
+	sessions.Aggregate("unmerged", add)
+	sessions.Aggregate("typed", add, topology.Merger(func(a, _ int32) int32 { return a }))
+	grouped.Window(topology.Tumbling(ms)).Aggregate("needless", add, topology.Merger(func(a, b int64) int64 { return a + b }))
+	sessions.Count("short", topology.Retention(5*ms))
+	grouped.Window(topology.Session(0)).Count("gapless")
+	grouped.Window(topology.Session(ms).Grace(-1)).Count("graceless")
 	_, err := top.Build()
 	want := `topology: 6 mistakes in the program:
 	operator "unmerged": a record can join two sessions: set the function that combines their aggregates, int64, with Merger
 	operator "typed": Merger has a func(int32, int32) int32, but the aggregates are int64: give it a func(int64, int64) int64 that is not nil
-	operator "needless": Merger is for sessions: group with Window(Session(...)) first, or remove it
+	operator "needless": Merger is only for Aggregate with sessions: remove it
 	operator "short": the retention is 5ms: it must be at least gap plus grace, 10ms
 	operator "gapless": the gap between sessions is 0s: it must be whole milliseconds, and at least one
 	operator "graceless": the grace is -1ns: it must be whole milliseconds, and not negative`
@@ -370,9 +370,9 @@ func mustEqualSorted(t *testing.T, what string, got, want []string) {
 // Behind a store, sessions use the timestamps of the updates that reach them.
 func TestSessionsBehindAnAggregation(t *testing.T) {
 	top := topology.New()
-	updates := topology.Count("n", topology.From(top, in).GroupByKey()).Stream()
-	table := topology.Count("sessions", updates.GroupByKey().Window(topology.Session(10*ms)), topology.OnWindowClose())
-	topology.To(table.Stream(), topology.NewTopic("out", readable, serde.Int64))
+	updates := top.From(in).GroupByKey().Count("n").Stream()
+	table := updates.GroupByKey().Window(topology.Session(10*ms)).Count("sessions", topology.OnWindowClose())
+	table.To(topology.NewTopic("out", readable, serde.Int64))
 	d := newDriver(t, top)
 	d.send("in", rec("a", "", 3), rec("b", "", 500))
 	d.commit()

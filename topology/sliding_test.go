@@ -15,10 +15,10 @@ import (
 )
 
 // texts joins the values of each window in the order of arrival.
-func texts(w topology.Windows, opts ...topology.CountOption) *topology.Topology {
+func texts(w topology.Windows, opts ...topology.WindowOption) *topology.Topology {
 	top := topology.New()
-	table := topology.Reduce("t", topology.From(top, in).GroupByKey().Window(w), func(a, b string) string { return a + b }, opts...)
-	topology.To(table.Stream(), topology.NewTopic("out", readable, serde.String))
+	table := top.From(in).GroupByKey().Window(w).Reduce("t", func(a, b string) string { return a + b }, opts...)
+	table.To(topology.NewTopic("out", readable, serde.String))
 	return top
 }
 
@@ -116,9 +116,9 @@ func TestSlidingOfNull(t *testing.T) {
 // its window.
 func TestSlidingAggregatesInPlace(t *testing.T) {
 	top := topology.New()
-	windows := topology.From(top, in).GroupByKey().Window(topology.Sliding(10 * ms).Grace(time.Second))
-	table := topology.Aggregate("s", windows, serde.JSON[*sum](), (*sum).add, topology.Initial(func() *sum { return &sum{} }))
-	topology.To(table.Stream(), topology.NewTopic("out", readable, serde.JSON[*sum]()))
+	windows := top.From(in).GroupByKey().Window(topology.Sliding(10 * ms).Grace(time.Second))
+	table := windows.Aggregate("s", (*sum).add)
+	table.To(topology.NewTopic("out", readable, serde.JSON[*sum]()))
 	d := newDriver(t, top)
 	d.send("in", rec("k", "a", 20), rec("k", "b", 25), rec("k", "c", 22))
 	d.commit()
@@ -135,14 +135,14 @@ func TestSlidingAggregatesInPlace(t *testing.T) {
 // A record that is dropped because the function failed is in none of its windows.
 func TestSlidingSkipsWholly(t *testing.T) {
 	top := topology.New()
-	windows := topology.From(top, in).GroupByKey().Window(topology.Sliding(10 * ms).Grace(time.Second))
-	table := topology.AggregateRecord("s", windows, serde.JSON[*sum](), func(s *sum, r *topology.Record[string, string]) (*sum, error) {
-		if r.Value == "bad" && len(s.Values) == 1 {
+	windows := top.From(in).GroupByKey().Window(topology.Sliding(10 * ms).Grace(time.Second))
+	table := windows.AggregateRecord("s", func(s *sum, r *topology.Record[string, string]) (*sum, error) {
+		if r.Value == "bad" && s != nil && len(s.Values) == 1 {
 			return s, errors.New("bad value")
 		}
 		return s.add(r.Value), nil
-	}, topology.Initial(func() *sum { return &sum{} }), topology.OnError(topology.Skip()))
-	topology.To(table.Stream(), topology.NewTopic("out", readable, serde.JSON[*sum]()))
+	}, topology.OnError(topology.Skip()))
+	table.To(topology.NewTopic("out", readable, serde.JSON[*sum]()))
 	d := newDriver(t, top)
 	d.send("in", rec("k", "a", 20), rec("k", "b", 25))
 	d.commit()
@@ -157,9 +157,9 @@ func TestSlidingSkipsWholly(t *testing.T) {
 
 func TestSlidingMistakes(t *testing.T) {
 	top := topology.New()
-	grouped := topology.From(top, in).GroupByKey()
-	topology.Count("none", grouped.Window(topology.Sliding(0)))
-	topology.Count("short", grouped.Window(topology.Sliding(10*ms).Grace(5*ms)), topology.Retention(20*ms))
+	grouped := top.From(in).GroupByKey()
+	grouped.Window(topology.Sliding(0)).Count("none")
+	grouped.Window(topology.Sliding(10*ms).Grace(5*ms)).Count("short", topology.Retention(20*ms))
 	_, err := top.Build()
 	want := `topology: 2 mistakes in the program:
 	operator "none": the time difference is 0s: it must be whole milliseconds, and at least one

@@ -23,7 +23,7 @@ type stream = topology.Stream[string, string]
 func stateless(t *testing.T, operator func(*stream) *stream, records ...plan.Record) *driver {
 	t.Helper()
 	top := topology.New()
-	topology.To(operator(topology.From(top, in)), out)
+	operator(top.From(in)).To(out)
 	d := newDriver(t, top)
 	d.send("in", records...)
 	return d
@@ -37,7 +37,7 @@ func TestFilter(t *testing.T) {
 
 	d = stateless(t, func(s *stream) *stream {
 		return s.FilterRecord(func(r *topology.Record[string, string]) (bool, error) {
-			return r.Key == "a" && r.Time().Equal(time.UnixMilli(1)) && r.HasKey(), nil
+			return r.Key == "a" && r.Time.Equal(time.UnixMilli(1)) && r.HasKey(), nil
 		})
 	}, rec("a", "x", 1), rec("b", "x", 1), rec("a", "x", 2))
 	d.expect("out: a=x @1")
@@ -46,36 +46,36 @@ func TestFilter(t *testing.T) {
 func TestPeek(t *testing.T) {
 	var seen []string
 	d := stateless(t, func(s *stream) *stream {
-		return s.Peek(func(k, v string) { seen = append(seen, k+v) })
+		return s.Peek(func(v string) { seen = append(seen, v) })
 	}, rec("a", "x", 1), plan.Record{Key: []byte("b"), Timestamp: 2})
 	d.expect("out: a=x @1", "out: b=null @2")
-	if fmt.Sprint(seen) != "[ax]" {
+	if fmt.Sprint(seen) != "[x]" {
 		t.Errorf("peeked at %v", seen)
 	}
 }
 
 func TestMapAndSelectKey(t *testing.T) {
 	d := stateless(t, func(s *stream) *stream {
-		return topology.Map(s, func(k, v string) (string, string) { return v, k })
+		return s.Map(func(k, v string) (string, string) { return v, k })
 	}, rec("a", "x", 1), plan.Record{Value: []byte("y"), Timestamp: 2}, plan.Record{Key: []byte("b"), Timestamp: 3})
 	d.expect("out: x=a @1", "out: y= @2", "dropped by in.map: null-value")
 
 	d = stateless(t, func(s *stream) *stream {
-		return topology.SelectKey(s, func(v string) string { return v[:1] })
+		return s.SelectKey(func(v string) string { return v[:1] })
 	}, rec("a", "xyz", 1))
 	d.expect("out: x=xyz @1")
 }
 
 func TestMapValues(t *testing.T) {
 	d := stateless(t, func(s *stream) *stream {
-		return topology.MapValues(topology.MapValues(s, func(v string) int { return len(v) }), func(n int) string { return fmt.Sprint(n) })
+		return s.MapValues(func(v string) int { return len(v) }).MapValues(func(n int) string { return fmt.Sprint(n) })
 	}, rec("a", "xyz", 1), plan.Record{Key: []byte("b"), Timestamp: 2}, plan.Record{Value: []byte("no key"), Timestamp: 3})
 	d.expect("out: a=3 @1", "out: b=null @2", "out: null=6 @3")
 }
 
 func TestFlatMap(t *testing.T) {
 	d := stateless(t, func(s *stream) *stream {
-		return topology.FlatMap(s, func(k, v string) []topology.KeyValue[string, string] {
+		return s.FlatMap(func(k, v string) []topology.KeyValue[string, string] {
 			var pairs []topology.KeyValue[string, string]
 			for word := range strings.FieldsSeq(v) {
 				pairs = append(pairs, topology.KeyValue[string, string]{Key: word, Value: k})
@@ -86,22 +86,22 @@ func TestFlatMap(t *testing.T) {
 	d.expect("out: x=a @1", "out: y=a @1")
 
 	d = stateless(t, func(s *stream) *stream {
-		return topology.FlatMapValues(s, strings.Fields)
+		return s.FlatMapValues(strings.Fields)
 	}, rec("a", "x y", 1), plan.Record{Key: []byte("b"), Timestamp: 2})
 	d.expect("out: a=x @1", "out: a=y @1", "dropped by in.flat-map-values: null-value")
 }
 
 func TestMergeAndBranch(t *testing.T) {
 	top := topology.New()
-	a := topology.From(top, in)
-	b := topology.From(top, topology.NewTopic("in2", serde.String, serde.String))
+	a := top.From(in)
+	b := top.From(topology.NewTopic("in2", serde.String, serde.String))
 	branches := a.Merge(b).Branch(
 		func(v string) bool { return strings.Contains(v, "x") },
 		func(v string) bool { return strings.Contains(v, "y") })
 	for i, branch := range branches {
-		topology.To(branch, topology.NewTopic(fmt.Sprintf("out%d", i), serde.String, serde.String))
+		branch.To(topology.NewTopic(fmt.Sprintf("out%d", i), serde.String, serde.String))
 	}
-	topology.To(branches[0], topology.NewTopic("twice", serde.String, serde.String))
+	branches[0].To(topology.NewTopic("twice", serde.String, serde.String))
 	d := newDriver(t, top)
 	d.send("in", rec("a", "xy", 1), rec("b", "y", 2))
 	d.send("in2", rec("c", "z", 3), plan.Record{Key: []byte("d"), Timestamp: 4})
@@ -112,9 +112,8 @@ func TestHeadersPassStatelessOperators(t *testing.T) {
 	r := rec("a", "x", 1)
 	r.Headers = []topology.Header{{Key: "trace", Value: []byte("42")}}
 	d := stateless(t, func(s *stream) *stream {
-		s = topology.Map(s, func(k, v string) (string, string) { return k, v })
-		return topology.FlatMapValues(topology.MapValues(s, strings.ToUpper), strings.Fields).
-			WithValueSerde(serde.String).WithKeySerde(serde.String).Repartition("spread")
+		s = s.Map(func(k, v string) (string, string) { return k, v })
+		return s.MapValues(strings.ToUpper).FlatMapValues(strings.Fields).Repartition("spread")
 	}, r)
 	d.expect("out: a=X @1 trace=42")
 }
@@ -122,15 +121,15 @@ func TestHeadersPassStatelessOperators(t *testing.T) {
 // Pointers and byte slices represent null as nil, which functions see.
 func TestNullAsNil(t *testing.T) {
 	top := topology.New()
-	pointers := topology.From(top, topology.NewTopic("in", serde.Bytes, serde.Pointer(serde.String)))
-	topology.To(topology.MapValues(pointers, func(v *string) *string {
+	pointers := top.From(topology.NewTopic("in", serde.Bytes, serde.Pointer(serde.String)))
+	pointers.MapValues(func(v *string) *string {
 		if v == nil {
 			v = new(string)
 			*v = "was null"
 			return v
 		}
 		return nil
-	}), topology.NewTopic("out", serde.Bytes, serde.Pointer(serde.String)))
+	}).To(topology.NewTopic("out", serde.Bytes, serde.Pointer(serde.String)))
 	d := newDriver(t, top)
 	d.send("in", rec("a", "x", 1), plan.Record{Timestamp: 2}, plan.Record{Key: []byte{}, Timestamp: 3})
 	d.expect("out: a=null @1", "out: null=was null @2", "out: =was null @3")
@@ -138,11 +137,11 @@ func TestNullAsNil(t *testing.T) {
 
 func TestEventTime(t *testing.T) {
 	top := topology.New(topology.OnError(topology.Skip()))
-	s := topology.From(top, in, topology.EventTime(func(v string) time.Time {
+	s := top.From(in, topology.EventTime(func(v string) time.Time {
 		when, _ := time.Parse(time.RFC3339, v)
 		return when
 	}))
-	topology.To(s, out)
+	s.To(out)
 	d := newDriver(t, top)
 	d.send("in", rec("a", "1970-01-01T00:00:05Z", 1), rec("a", "nonsense", 1), plan.Record{Key: []byte("a"), Timestamp: 7}, rec("a", "1970-01-01T00:00:03Z", 1))
 	d.expect("out: a=1970-01-01T00:00:05Z @5000", "out: a=null @7", "out: a=1970-01-01T00:00:03Z @3000",
@@ -156,7 +155,7 @@ func TestErrorPolicies(t *testing.T) {
 	errOdd := errors.New("odd length")
 	even := func(policy topology.ErrorPolicy) func(s *stream) *stream {
 		return func(s *stream) *stream {
-			return topology.MapValuesRecord(s, func(r *topology.Record[string, string]) (string, error) {
+			return s.MapValuesRecord(func(r *topology.Record[string, string]) (string, error) {
 				if len(r.Value)%2 == 1 {
 					return "", errOdd
 				}
@@ -184,8 +183,8 @@ func TestErrorPolicies(t *testing.T) {
 
 func TestUndecodableRecords(t *testing.T) {
 	top := topology.New()
-	numbers := topology.From(top, topology.NewTopic("in", serde.String, serde.Int64), topology.OnError(topology.DeadLetter("dead")))
-	topology.To(numbers, topology.NewTopic("out", serde.String, serde.Int64))
+	numbers := top.From(topology.NewTopic("in", serde.String, serde.Int64), topology.OnError(topology.DeadLetter("dead")))
+	numbers.To(topology.NewTopic("out", serde.String, serde.Int64))
 	d := newDriver(t, top)
 	d.send("in", rec("a", "short", 1), rec("b", "\x00\x00\x00\x00\x00\x00\x00\x05", 2))
 	d.expect("dead: a=short @0 leat.operator=in leat.error=value: serde: bytes do not hold a value of this type: int64: got 5 bytes, want 8 "+
@@ -196,7 +195,7 @@ func TestUndecodableRecords(t *testing.T) {
 // The sink handles records that do not encode.
 func TestUnencodableRecords(t *testing.T) {
 	top := topology.New(topology.OnError(topology.Skip()))
-	topology.To(topology.From(top, in), topology.NewTopic("out", serde.String, serde.FromCodec[string]("picky", picky{})))
+	top.From(in).To(topology.NewTopic("out", serde.String, serde.FromCodec[string]("picky", picky{})))
 	d := newDriver(t, top)
 	d.send("in", rec("a", "x", 1), rec("a", "bad", 2))
 	d.expect("out: a=x @1", "dropped by in.to.out: error: value: serde: codec picky: will not encode")

@@ -54,70 +54,59 @@ func (w JoinWindows) complaint() string {
 	return ""
 }
 
-// JoinStreams joins each pair of records, one from each stream, that have the same key and lie
+// Join joins each pair of records, one from each stream, that have the same key and lie
 // within the windows. The result has the later timestamp of the two, and the headers of the record
 // that arrived last.
 //
-//	paid := topology.JoinStreams("paid-orders", orders, payments, topology.Within(time.Hour), Order.Pay)
+//	paid := orders.Join("paid-orders", payments, topology.Within(time.Hour), Order.Pay)
 //
 // name is the name of the store that keeps the records while they can find partners. Its changelog
 // is <app>-<name>-changelog. The topics of both streams must have the same number of partitions,
 // which the app checks at its start. Records without a key or a value are dropped and counted.
-func JoinStreams[K, A, B, R any](name string, a *Stream[K, A], b *Stream[K, B], within JoinWindows, f func(A, B) R, opts ...JoinOption) *Stream[K, R] {
-	return joinStreams(name, "join-streams", a, b, within, f != nil, join.StreamJoin[K, A, B, R]{Both: f}, opts)
+func (s *Stream[K, V]) Join[B, R any](name string, other *Stream[K, B], within JoinWindows, f func(V, B) R, opts ...StoreOption) *Stream[K, R] {
+	return joinStreams(name, "join-streams", s.out, other.out, within, f != nil, join.StreamJoin[K, V, B, R]{Both: f}, opts)
 }
 
-// LeftJoinStreams is [JoinStreams] that also emits the records of the first stream that found no
+// LeftJoin is [Stream.Join] that also emits the records of the first stream that found no
 // partner. It emits them when they cannot find one any more, because event time has passed the end
 // of their window plus grace. For them found is false, and the value of the second stream is a zero
 // value. The result has the timestamp of the record and no headers. Records of the first stream
 // without a key never find a partner.
-func LeftJoinStreams[K, A, B, R any](name string, a *Stream[K, A], b *Stream[K, B], within JoinWindows, f func(a A, b B, found bool) R, opts ...JoinOption) *Stream[K, R] {
+func (s *Stream[K, V]) LeftJoin[B, R any](name string, other *Stream[K, B], within JoinWindows, f func(v V, b B, found bool) R, opts ...StoreOption) *Stream[K, R] {
 	var noB B
-	return joinStreams(name, "left-join-streams", a, b, within, f != nil, join.StreamJoin[K, A, B, R]{
-		Both:  func(a A, b B) R { return f(a, b, true) },
-		OnlyA: func(a A) R { return f(a, noB, false) },
+	return joinStreams(name, "left-join-streams", s.out, other.out, within, f != nil, join.StreamJoin[K, V, B, R]{
+		Both:  func(v V, b B) R { return f(v, b, true) },
+		OnlyA: func(v V) R { return f(v, noB, false) },
 	}, opts)
 }
 
-// OuterJoinStreams is [LeftJoinStreams] that emits the records of both streams that found no
-// partner. hasA and hasB report which values exist.
-func OuterJoinStreams[K, A, B, R any](name string, a *Stream[K, A], b *Stream[K, B], within JoinWindows, f func(a A, hasA bool, b B, hasB bool) R, opts ...JoinOption) *Stream[K, R] {
-	var noA A
+// OuterJoin is [Stream.LeftJoin] that emits the records of both streams that found no
+// partner. hasV and hasB report which values exist.
+func (s *Stream[K, V]) OuterJoin[B, R any](name string, other *Stream[K, B], within JoinWindows, f func(v V, hasV bool, b B, hasB bool) R, opts ...StoreOption) *Stream[K, R] {
+	var noV V
 	var noB B
-	return joinStreams(name, "outer-join-streams", a, b, within, f != nil, join.StreamJoin[K, A, B, R]{
-		Both:  func(a A, b B) R { return f(a, true, b, true) },
-		OnlyA: func(a A) R { return f(a, true, noB, false) },
-		OnlyB: func(b B) R { return f(noA, false, b, true) },
+	return joinStreams(name, "outer-join-streams", s.out, other.out, within, f != nil, join.StreamJoin[K, V, B, R]{
+		Both:  func(v V, b B) R { return f(v, true, b, true) },
+		OnlyA: func(v V) R { return f(v, true, noB, false) },
+		OnlyB: func(b B) R { return f(noV, false, b, true) },
 	}, opts)
 }
 
-func joinStreams[K, A, B, R any](name string, kind graph.Kind, a *Stream[K, A], b *Stream[K, B], within JoinWindows, given bool,
-	spec join.StreamJoin[K, A, B, R], opts []JoinOption) *Stream[K, R] {
+func joinStreams[K, A, B, R any](name string, kind graph.Kind, a, b flow, within JoinWindows, given bool, spec join.StreamJoin[K, A, B, R], opts []StoreOption) *Stream[K, R] {
 	t, o := a.t, collect(opts)
-	if !given {
-		t.mistake(name, "the function of this %s is nil", kind)
-	}
+	t.needs(given, name, kind)
 	t.complain(name, within.complaint())
-	t.complain(name, flowOf(a).unwritable())
-	if b.value == nil {
-		t.complain(name, flowOf(&Stream[K, B]{b.t, b.node, a.key, nil}).unwritable())
-	}
-	t.complain(name, lossy(b.value))
-	spec.Policy, spec.Key, spec.A, spec.B = t.policyOf(name, o), a.key, a.value, b.value
+	t.settleSerdes(name, o, &a.key, &a.value, &b.value)
 	spec.Before, spec.After, spec.Grace = within.before.Milliseconds(), within.after.Milliseconds(), within.grace.Milliseconds()
 	bucket := time.Duration(spec.Bucket()) * time.Millisecond
-	n := t.storeNode(name, kind, spec.Policy, o, state.Spec{
+	op := a.stateful(name, kind, o, state.Spec{
 		Kind: state.Window, WindowSize: bucket, Retention: run.Total(bucket, max(within.before, 0), max(within.after, 0), within.grace),
-		KeyFormat: run.NameOf(a.key), ValueFormat: "joined(" + run.NameOf(a.value) + "," + run.NameOf(b.value) + ")",
-	}, a.node)
-	n.Ordered, n.Detail = true, within.String()
-	n.Windows = &plan.Windows{Kind: "join", BeforeMS: spec.Before, AfterMS: spec.After, GraceMS: spec.Grace, OnClose: kind != "join-streams"}
-	n.Final = n.Windows.OnClose
-	if b.t == t {
-		n.Inputs = append(n.Inputs, b.node)
-	} else {
-		t.mistake(name, "it joins with a stream of another topology: declare both in one")
-	}
-	return &Stream[K, R]{t: t, node: t.add(n, run.Code{Compile: spec.Compile}), key: a.key, value: serdeOf[R](a.value)}
+		KeyFormat: a.key.Name(), ValueFormat: "joined(" + a.value.Name() + "," + b.value.Name() + ")",
+	})
+	spec.Policy, spec.Key, spec.A, spec.B = op.policy, a.key.(Serde[K]), a.value.(Serde[A]), b.value.(Serde[B])
+	n := &op.node
+	n.Ordered, n.Final, n.Detail = true, kind != "join-streams", within.String()
+	n.Windows = &plan.Windows{Kind: "join", BeforeMS: spec.Before, AfterMS: spec.After, GraceMS: spec.Grace, OnClose: n.Final}
+	a.also(b, n)
+	return &Stream[K, R]{results[K, R](a, op.add(spec.Compile))}
 }

@@ -16,18 +16,18 @@ import (
 // streamsTopology has an inner, a left and an outer join of two streams.
 func streamsTopology(within topology.JoinWindows) *topology.Topology {
 	top := topology.New()
-	a, b := topology.From(top, left), topology.From(top, right)
+	a, b := top.From(left), top.From(right)
 	write := func(name string, s *topology.Stream[string, string]) {
-		topology.To(s.WithValueSerde(serde.String), topology.NewTopic(name, serde.String, serde.String))
+		s.To(topology.NewTopic(name, serde.String, serde.String))
 	}
-	write("inner", topology.JoinStreams("i", a, b, within, func(a, b string) string { return a + b }))
-	write("left-join", topology.LeftJoinStreams("l", a, b, within, func(a, b string, found bool) string {
+	write("inner", a.Join("i", b, within, func(a, b string) string { return a + b }))
+	write("left-join", a.LeftJoin("l", b, within, func(a, b string, found bool) string {
 		if !found {
 			b = "-"
 		}
 		return a + b
 	}))
-	write("outer", topology.OuterJoinStreams("o", a, b, within, func(a string, hasA bool, b string, hasB bool) string {
+	write("outer", a.OuterJoin("o", b, within, func(a string, hasA bool, b string, hasB bool) string {
 		if !hasA {
 			a = "-"
 		}
@@ -97,8 +97,8 @@ func TestStreamStreamJoinWindows(t *testing.T) {
 // A stream can be joined with itself. Each record is its own partner.
 func TestStreamStreamSelfJoin(t *testing.T) {
 	top := topology.New()
-	a := topology.From(top, left)
-	topology.To(topology.JoinStreams("self", a, a, topology.Within(10*ms), func(a, b string) string { return a + b }).WithValueSerde(serde.String), right)
+	a := top.From(left)
+	a.Join("self", a, topology.Within(10*ms), func(a, b string) string { return a + b }).To(right)
 	d := newDriver(t, top)
 	d.send("left", rec("k", "a", 1), rec("k", "b", 2))
 	d.expect("right: k=aa @1", "right: k=ba @2", "right: k=ab @2", "right: k=bb @2")
@@ -235,14 +235,14 @@ func firstDifference(got, want []string) string {
 
 func TestMistakesOfStreamJoins(t *testing.T) {
 	top := topology.New()
-	a, b := topology.From(top, left), topology.From(top, right)
+	a, b := top.From(left), top.From(right)
 	join := func(a, b string) string { return a + b }
-	topology.JoinStreams[string, string, string, string]("nothing", a, b, topology.Within(ms), nil)
-	topology.JoinStreams("odd", a, b, topology.Within(time.Microsecond), join)
-	topology.JoinStreams("backwards", a, b, topology.Within(ms).Before(-2*ms), join)
-	topology.JoinStreams("graceless", a, b, topology.Within(ms).Grace(-ms), join)
-	topology.JoinStreams("afar", a, topology.From(topology.New(), right), topology.Within(ms), join)
-	topology.JoinStreams("unwritten", a, topology.MapValues(b, func(v string) int { return len(v) }), topology.Within(ms), func(a string, n int) string { return a })
+	a.Join[string, string]("nothing", b, topology.Within(ms), nil)
+	a.Join("odd", b, topology.Within(time.Microsecond), join)
+	a.Join("backwards", b, topology.Within(ms).Before(-2*ms), join)
+	a.Join("graceless", b, topology.Within(ms).Grace(-ms), join)
+	a.Join("afar", topology.New().From(right), topology.Within(ms), join)
+	a.Join("unwritten", b.MapValues(func(v string) secret { return secret{len(v)} }), topology.Within(ms), func(a string, _ secret) string { return a })
 	_, err := top.Build()
 	golden(t, "mistakes-stream-joins.txt", err.Error()+"\n")
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
-	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/window"
 )
 
@@ -95,30 +94,42 @@ func (s Suppression) complaint() string {
 // Suppress returns the table with some updates held back. name is the name of the store that keeps
 // them, whose changelog is <app>-<name>-changelog. Versioned tables cannot be suppressed.
 //
-//	final := counts.Suppress("final-counts", topology.UntilWindowCloses())
+//	calm := counts.Suppress("calm-counts", topology.UntilTimeLimit(time.Minute))
 //
 // Only event time counts. So an update is emitted only when later records arrive.
-func (table *Table[K, V]) Suppress(name string, s Suppression, opts ...SuppressOption) *Table[K, V] {
-	updates := table.updates()
-	op := flowOf(updates).suppress(name, s, table.versioned, table.closesAt != nil, opts)
-	rule := window.Suppression{UntilClose: s.untilClose, Limit: s.limit.Milliseconds(), Records: s.records, Bytes: s.bytes, Early: s.early}
-	suppressed := *table
-	suppressed.node, suppressed.suppressed = op.add(window.Suppress(inputOf(updates, op.policy), rule, table.closesAt)), true
-	return &suppressed
+func (t *Table[K, V]) Suppress(name string, s Suppression, opts ...StoreOption) *Table[K, V] {
+	return &Table[K, V]{suppress[K, V](t.table, name, s, nil, opts)}
 }
 
-func (s *flow) suppress(name string, rule Suppression, versioned, windowed bool, opts []SuppressOption) *operator {
-	t, o := s.t, collect(opts)
-	t.complain(name, rule.complaint())
-	if versioned {
-		t.mistake(name, "%q is versioned and cannot be suppressed: make a ToTable of its stream, and suppress that", s.name())
+// Suppress is [Table.Suppress] for a table with windows, which can also wait [UntilWindowCloses]. If nothing else needs the
+// updates of the aggregation, [OnWindowClose] does the same without a second store.
+func (t *WindowedTable[K, V]) Suppress(name string, s Suppression, opts ...StoreOption) *WindowedTable[K, V] {
+	windows := t.table.windows
+	closesAt := func(key WindowedKey[K]) int64 { return windows.closesAt(key.Window) }
+	return &WindowedTable[K, V]{suppress[WindowedKey[K], V](t.table, name, s, closesAt, opts)}
+}
+
+// suppress adds a suppression. closesAt returns the event time at which the window of a key closes, if the keys have windows.
+//
+//go:noinline
+func suppress[K, V any](t table, name string, s Suppression, closesAt func(K) int64, opts []StoreOption) table {
+	op, held := t.suppress(name, s, collect(opts))
+	rule := window.Suppression{UntilClose: s.untilClose, Limit: s.limit.Milliseconds(), Records: s.records, Bytes: s.bytes, Early: s.early}
+	t.out, t.suppressed = held.at(op.add(window.Suppress(inputOf[K, V](held, op.policy), rule, closesAt))), true
+	return t
+}
+
+// suppress returns the operator of a suppression, and the serdes of its store.
+func (t table) suppress(name string, rule Suppression, o *options) (*operator, flow) {
+	s := t.out.stored(name, o)
+	s.t.complain(name, rule.complaint())
+	if t.versioned {
+		s.t.mistake(name, "%q is versioned and cannot be suppressed: make a ToTable of its stream, and suppress that", s.name())
 	}
-	if rule.untilClose && !windowed {
-		t.mistake(name, "it waits until windows close, but the keys of %q are not windows: use UntilTimeLimit, or group with Window first", s.name())
+	if rule.untilClose && t.windows == nil {
+		s.t.mistake(name, "it waits until windows close, but the keys of %q are not windows: use UntilTimeLimit, or group with Window first", s.name())
 	}
-	t.complain(name, s.unwritable())
-	policy := t.policyOf(name, o)
-	n := t.storeNode(name, graph.Suppress, policy, o, state.Spec{KeyFormat: run.NameOf(s.key), ValueFormat: "suppressed(" + run.NameOf(s.value) + ")"}, s.node)
-	n.ByKey, n.Final, n.Detail = false, rule.untilClose, rule.String()
-	return &operator{t, n, policy}
+	op := s.stateful(name, graph.Suppress, o, state.Spec{KeyFormat: s.key.Name(), ValueFormat: "suppressed(" + s.value.Name() + ")"})
+	op.node.ByKey, op.node.Final, op.node.Detail = false, rule.untilClose, rule.String()
+	return op, s
 }

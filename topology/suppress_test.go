@@ -14,18 +14,18 @@ import (
 )
 
 // finals emits the count of each key and window once.
-func finals(w topology.Windows, s topology.Suppression, opts ...topology.SuppressOption) *topology.Topology {
+func finals(w topology.Windows, s topology.Suppression, opts ...topology.StoreOption) *topology.Topology {
 	top := topology.New()
-	table := topology.Count("n", topology.From(top, in).GroupByKey().Window(w))
-	topology.To(table.Suppress("final", s, opts...).Stream(), topology.NewTopic("out", readable, serde.Int64))
+	table := top.From(in).GroupByKey().Window(w).Count("n")
+	table.Suppress("final", s, opts...).To(topology.NewTopic("out", readable, serde.Int64))
 	return top
 }
 
 // limited keeps the latest value of each key and suppresses some updates.
 func limited(s topology.Suppression) *topology.Topology {
 	top := topology.New()
-	table := topology.ToTable("t", topology.From(top, in))
-	topology.To(table.Suppress("s", s).Stream(), out)
+	table := top.From(in).ToTable("t")
+	table.Suppress("s", s).To(out)
 	return top
 }
 
@@ -97,8 +97,8 @@ func TestSuppressEqualsOnWindowClose(t *testing.T) {
 		for seed := range uint64(15) {
 			random := rand.New(rand.NewPCG(seed, uint64(n)))
 			top := topology.New()
-			onClose := topology.Count("n", topology.From(top, in).GroupByKey().Window(windows), topology.OnWindowClose())
-			topology.To(onClose.Stream(), topology.NewTopic("out", readable, serde.Int64))
+			onClose := top.From(in).GroupByKey().Window(windows).Count("n", topology.OnWindowClose())
+			onClose.To(topology.NewTopic("out", readable, serde.Int64))
 			drivers := []*driver{newDriver(t, top), newDriver(t, finals(windows, topology.UntilWindowCloses()))}
 			for i := range 300 {
 				r := rec(fmt.Sprintf("k%d", random.IntN(4)), "", int64(max(0, i/2-random.IntN(25))))
@@ -267,11 +267,11 @@ func TestSuppressWithSmallCache(t *testing.T) {
 // suppressed.
 func TestSuppressComputedTables(t *testing.T) {
 	top := topology.New()
-	table := topology.Count("n", topology.From(top, in).GroupByKey().Window(topology.Tumbling(10*ms))).
-		Filter(func(_ topology.WindowedKey[string], n int64) bool { return n > 1 })
-	doubled := topology.MapTable(table, func(_ topology.WindowedKey[string], n int64) int64 { return 2 * n }).WithValueSerde(serde.Int64)
-	final := doubled.Suppress("final", topology.UntilWindowCloses()).Filter(func(k topology.WindowedKey[string], _ int64) bool { return k.Key != "hidden" })
-	topology.To(final.Stream(), topology.NewTopic("out", readable, serde.Int64))
+	table := top.From(in).GroupByKey().Window(topology.Tumbling(10 * ms)).Count("n").Filter(func(n int64) bool { return n > 1 })
+	doubled := table.MapValues(func(n int64) int64 { return 2 * n })
+	final := doubled.Suppress("final", topology.UntilWindowCloses()).
+		MapRows(func(k topology.WindowedKey[string], n int64) (int64, bool) { return n, k.Key != "hidden" })
+	final.To(topology.NewTopic("out", readable, serde.Int64))
 	d := newDriver(t, top)
 	d.send("in", rec("a", "", 1), rec("b", "", 2), rec("a", "", 3), rec("x", "", 14), rec("x", "", 15))
 	d.commit()
@@ -280,16 +280,16 @@ func TestSuppressComputedTables(t *testing.T) {
 
 func TestSuppressMistakes(t *testing.T) {
 	top := topology.New()
-	s := topology.From(top, in)
-	table := topology.ToTable("t", s)
-	windows := topology.Count("w", s.GroupByKey().Window(topology.Tumbling(10*ms)))
+	s := top.From(in)
+	table := s.ToTable("t")
+	windows := s.GroupByKey().Window(topology.Tumbling(10 * ms)).Count("w")
 	table.Suppress("unwindowed", topology.UntilWindowCloses())
 	windows.Suppress("hasty", topology.UntilWindowCloses().MaxRecords(5).EmitEarly())
 	table.Suppress("boundless", topology.UntilTimeLimit(ms).EmitEarly())
 	table.Suppress("none", topology.UntilTimeLimit(ms).MaxRecords(0))
 	table.Suppress("odd", topology.UntilTimeLimit(time.Microsecond))
-	topology.MapTable(table, func(_, v string) int { return len(v) }).Suppress("unwritten", topology.UntilTimeLimit(ms))
-	topology.JoinTable(s, table.Suppress("held", topology.UntilTimeLimit(ms)), func(a, b string) string { return a + b }, topology.Named("j"))
+	table.MapValues(func(v string) int { return len(v) }).Suppress("unwritten", topology.UntilTimeLimit(ms))
+	s.JoinTable(table.Suppress("held", topology.UntilTimeLimit(ms)), func(a, b string) string { return a + b }, topology.Named("j"))
 	_, err := top.Build()
 	want := `topology: 7 mistakes in the program:
 	operator "unwindowed": it waits until windows close, but the keys of "t" are not windows: use UntilTimeLimit, or group with Window first

@@ -1,6 +1,7 @@
 package topology_test
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -18,20 +19,20 @@ import (
 // city.
 func peopleTopology() *topology.Topology {
 	top := topology.New()
-	people := topology.ToTable("people", topology.From(top, in))
-	byCity := topology.GroupTable("by-city", people, serde.String, serde.Int64, func(_, v string) (string, int64) {
+	people := top.From(in).ToTable("people")
+	byCity := people.GroupBy("by-city", func(_, v string) (string, int64) {
 		city, age, _ := strings.Cut(v, " ")
 		n, _ := strconv.ParseInt(age, 10, 64)
 		return city, n
 	})
 	write := func(name string, table *topology.Table[string, int64]) {
-		text := topology.MapValues(table.Stream(), func(n int64) string { return fmt.Sprint(n) }).WithValueSerde(serde.String)
-		topology.To(text, topology.NewTopic(name, serde.String, serde.String))
+		text := table.Stream().MapValues(func(n int64) string { return fmt.Sprint(n) })
+		text.To(topology.NewTopic(name, serde.String, serde.String))
 	}
 	add, subtract := func(a, b int64) int64 { return a + b }, func(a, b int64) int64 { return a - b }
-	write("count", topology.CountTable("people-per-city", byCity))
-	write("sum", topology.ReduceTable("ages-per-city", byCity, add, subtract))
-	write("weight", topology.AggregateTable("weight-per-city", byCity, serde.Int64, add, subtract, topology.Initial(func() int64 { return 1000 })))
+	write("count", byCity.Count("people-per-city"))
+	write("sum", byCity.Reduce("ages-per-city", add, subtract))
+	write("weight", byCity.Aggregate("weight-per-city", func(a, b int64) int64 { return cmp.Or(a, 1000) + b }, subtract))
 	return top
 }
 
@@ -57,14 +58,14 @@ func TestTableAggregation(t *testing.T) {
 // Rows with a null key or a null value are in no group.
 func TestTableRowsInNoGroup(t *testing.T) {
 	top := topology.New()
-	grouped := topology.GroupTable("grouped", topology.ToTable("rows", topology.From(top, in)), serde.Bytes, serde.String, func(_, v string) ([]byte, string) {
+	grouped := top.From(in).ToTable("rows").GroupBy("grouped", func(_, v string) ([]byte, string) {
 		if v == "none" {
 			return nil, v
 		}
 		return []byte(v[:1]), v
 	})
-	topology.To(topology.ReduceTable("joined", grouped, func(a, b string) string { return a + b },
-		func(a, b string) string { return strings.Replace(a, b, "", 1) }).Stream(), topology.NewTopic("out", serde.Bytes, serde.String))
+	grouped.Reduce("joined", func(a, b string) string { return a + b },
+		func(a, b string) string { return strings.Replace(a, b, "", 1) }).To(topology.NewTopic("out", serde.Bytes, serde.String))
 	d := newDriver(t, top)
 	d.send("in", rec("1", "none", 1), rec("2", "ab", 2))
 	d.commit()
@@ -140,15 +141,15 @@ func TestTableAggregationAgainstModel(t *testing.T) {
 
 func TestMistakesOfTableGroups(t *testing.T) {
 	top := topology.New()
-	s := topology.From(top, in)
-	table := topology.ToTable("table", s)
-	topology.GroupTable[string, string, string, string]("nothing", table, serde.String, serde.String, nil)
-	topology.GroupTable("keyless", table, nil, serde.String, func(k, v string) (string, string) { return v, k })
-	topology.GroupTable("worthless", table, serde.String, nil, func(k, v string) (string, string) { return v, k })
-	g := topology.GroupTable("good", table, serde.String, serde.String, func(k, v string) (string, string) { return v, k })
-	topology.ReduceTable("half", g, func(a, b string) string { return a }, nil)
-	topology.AggregateTable("wrong", g, serde.Int64, func(n int64, _ string) int64 { return n }, func(n int64, _ string) int64 { return n },
-		topology.Initial(func() string { return "" }))
+	s := top.From(in)
+	table := s.ToTable("table")
+	table.GroupBy[string, string]("nothing", nil)
+	table.GroupBy("keyless", func(k, v string) (string, string) { return v, k }, topology.KeySerde(serde.Int64))
+	table.GroupBy("worthless", func(k, v string) (string, string) { return v, k }, topology.ValueSerde(serde.Int64))
+	g := table.GroupBy("good", func(k, v string) (string, string) { return v, k })
+	g.Reduce("half", func(a, b string) string { return a }, nil)
+	g.Aggregate("wrong", func(n int64, _ string) int64 { return n }, func(n int64, _ string) int64 { return n },
+		topology.ValueSerde(serde.String))
 	_, err := top.Build()
 	golden(t, "mistakes-table-groups.txt", err.Error()+"\n")
 }

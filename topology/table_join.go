@@ -9,73 +9,67 @@ import (
 // moment. A versioned table is looked up at the event time of the record. Records whose key is not
 // in the table are left out.
 //
-//	priced := topology.JoinTable(orders, prices, Order.WithPrice)
+//	priced := orders.JoinTable(prices, Order.WithPrice)
 //
 // The topics of both must have the same number of partitions, which the app checks at its start. f
 // can read the value of the table during the call, but must not keep or change it.
-func JoinTable[K, V, T, R any](s *Stream[K, V], table *Table[K, T], f func(V, T) R, opts ...StreamOption) *Stream[K, R] {
-	return joinTable(s, table, "join-table", f != nil, func(v V, of T, _ bool) R { return f(v, of) }, opts)
+func (s *Stream[K, V]) JoinTable[T, R any](table *Table[K, T], f func(V, T) R, opts ...Option) *Stream[K, R] {
+	return s.joinTable(table, "join-table", f != nil, func(v V, of T, _ bool) R { return f(v, of) }, opts)
 }
 
-// LeftJoinTable is [JoinTable] that keeps the records whose key is not in the table. For them found
+// LeftJoinTable is [Stream.JoinTable] that keeps the records whose key is not in the table. For them found
 // is false, and the value of the table is a zero value.
-func LeftJoinTable[K, V, T, R any](s *Stream[K, V], table *Table[K, T], f func(value V, of T, found bool) R, opts ...StreamOption) *Stream[K, R] {
-	return joinTable(s, table, "left-join-table", f != nil, f, opts)
+func (s *Stream[K, V]) LeftJoinTable[T, R any](table *Table[K, T], f func(value V, of T, found bool) R, opts ...Option) *Stream[K, R] {
+	return s.joinTable(table, "left-join-table", f != nil, f, opts)
 }
 
-func joinTable[K, V, T, R any](s *Stream[K, V], table *Table[K, T], kind graph.Kind, given bool, f func(V, T, bool) R, opts []StreamOption) *Stream[K, R] {
-	n := graph.Node{Kind: kind, ByKey: true, Ordered: true}
-	if table.t == s.t {
-		n.Inputs, n.Lookups = []int{table.node}, 1
+func (s *Stream[K, V]) joinTable[T, R any](table *Table[K, T], kind graph.Kind, given bool, f func(V, T, bool) R, opts []Option) *Stream[K, R] {
+	op := s.out.stateless(graph.Node{Kind: kind, ByKey: true, Ordered: true}, given, opts)
+	if s.out.joins(table.table, &op.node) {
+		op.node.Lookups = 1
 	}
-	op := flowOf(s).stateless(n, given, opts)
-	id := op.add(join.JoinTable(inputOf(s, op.policy), table.node, kind == "left-join-table", f))
-	mustBeJoinable(table, s.t, op.node.Name)
-	return &Stream[K, R]{t: s.t, node: id, key: s.key, value: serdeOf[R](s.value)}
+	compile := join.JoinTable(inputOf[K, V](s.out, op.policy), table.table.out.node, kind == "left-join-table", f)
+	return &Stream[K, R]{results[K, R](s.out, op.add(compile))}
 }
 
-// mustBeJoinable adds a mistake if an operator cannot look the table up.
-func mustBeJoinable[K, V any](table *Table[K, V], t *Topology, operator string) {
-	switch {
-	case table.t != t:
-		t.mistake(operator, "it joins with a table of another topology: declare both in one")
-	case table.suppressed:
-		t.mistake(operator, "it joins with %q, which holds updates back: join first, and suppress the result", table.name())
-	case table.closesAt != nil:
-		t.mistake(operator, "it joins with %q, whose keys are windows: only tables whose keys have one value can be joined", table.name())
+// joins is [flow.also] for a table that the operator looks up.
+func (s flow) joins(other table, n *graph.Node) bool {
+	other.mustBeJoinable(s.t, n.Name)
+	return s.also(other.out, n)
+}
+
+// mustBeJoinable adds a mistake to top if an operator cannot look the table up.
+func (t table) mustBeJoinable(top *Topology, operator string) {
+	if t.suppressed {
+		top.mistake(operator, "it joins with %q, which holds updates back: join first, and suppress the result", t.out.name())
 	}
 }
 
-// JoinTables returns the table of the keys that both tables have. Like all computed tables it has
+// Join returns the table of the keys that both tables have. Like all computed tables it has
 // no store: f runs for each update of either table, and again for each lookup of the result. The
 // topics of both must have the same number of partitions, which the app checks at its start. f can
 // read its arguments during the call, but must not keep or change them.
-func JoinTables[K, A, B, R any](a *Table[K, A], b *Table[K, B], f func(A, B) R, opts ...StreamOption) *Table[K, R] {
-	return joinTables(a, b, "join-tables", f != nil, func(a A, _ bool, b B, _ bool) R { return f(a, b) }, opts)
+func (t *Table[K, V]) Join[B, R any](other *Table[K, B], f func(V, B) R, opts ...Option) *Table[K, R] {
+	return t.join(other, "join-tables", f != nil, func(v V, _ bool, b B, _ bool) R { return f(v, b) }, opts)
 }
 
-// LeftJoinTables returns the table of the keys that a has. found reports whether b has the key, too.
-func LeftJoinTables[K, A, B, R any](a *Table[K, A], b *Table[K, B], f func(a A, b B, found bool) R, opts ...StreamOption) *Table[K, R] {
-	return joinTables(a, b, "left-join-tables", f != nil, func(a A, _ bool, b B, found bool) R { return f(a, b, found) }, opts)
+// LeftJoin is [Table.Join] for all keys of t. found reports whether other has the key, too.
+func (t *Table[K, V]) LeftJoin[B, R any](other *Table[K, B], f func(v V, b B, found bool) R, opts ...Option) *Table[K, R] {
+	return t.join(other, "left-join-tables", f != nil, func(v V, _ bool, b B, found bool) R { return f(v, b, found) }, opts)
 }
 
-// OuterJoinTables returns the table of the keys that at least one of the tables has. hasA and hasB
-// report which.
-func OuterJoinTables[K, A, B, R any](a *Table[K, A], b *Table[K, B], f func(a A, hasA bool, b B, hasB bool) R, opts ...StreamOption) *Table[K, R] {
-	return joinTables(a, b, "outer-join-tables", f != nil, f, opts)
+// OuterJoin is [Table.Join] for the keys that at least one of the tables has. hasV and hasB report which.
+func (t *Table[K, V]) OuterJoin[B, R any](other *Table[K, B], f func(v V, hasV bool, b B, hasB bool) R, opts ...Option) *Table[K, R] {
+	return t.join(other, "outer-join-tables", f != nil, f, opts)
 }
 
-func joinTables[K, A, B, R any](a *Table[K, A], b *Table[K, B], kind graph.Kind, given bool, f func(A, bool, B, bool) R, opts []StreamOption) *Table[K, R] {
-	n := graph.Node{Kind: kind, ByKey: true}
-	if b.t == a.t {
-		n.Inputs = []int{b.node}
-	}
-	op := flowOf(a.updates()).stateless(n, given, opts)
-	id := op.add(join.TableJoin[K, A, B, R]{A: a.node, B: b.node, NeedA: kind != "outer-join-tables", NeedB: kind == "join-tables", F: f}.Compile)
-	joined := &Table[K, R]{t: a.t, node: id, key: a.key}
-	mustBeJoinable(a, a.t, joined.name())
-	mustBeJoinable(b, a.t, joined.name())
-	return joined
+func (t *Table[K, V]) join[B, R any](other *Table[K, B], kind graph.Kind, given bool, f func(V, bool, B, bool) R, opts []Option) *Table[K, R] {
+	s := t.table.out
+	op := s.stateless(graph.Node{Kind: kind, ByKey: true}, given, opts)
+	t.table.mustBeJoinable(s.t, op.node.Name)
+	s.joins(other.table, &op.node)
+	spec := join.TableJoin[K, V, B, R]{A: s.node, B: other.table.out.node, NeedA: kind != "outer-join-tables", NeedB: kind == "join-tables", F: f}
+	return &Table[K, R]{table{out: results[K, R](s, op.add(spec.Compile))}}
 }
 
 // GlobalTable has the latest value of each key of a topic. Every process of the app has the whole
@@ -92,8 +86,8 @@ type GlobalTable[K, V any] struct {
 // Each process reads the topic at its start, before it processes the first record. After that the
 // table follows the topic independently of event time, so the result of a join depends on when it
 // looks the table up.
-func Global[K, V any](t *Topology, topic Topic[K, V]) *GlobalTable[K, V] {
-	Declare(t, topic)
+func (t *Topology) Global[K, V any](topic Topic[K, V]) *GlobalTable[K, V] {
+	t.Declare(topic)
 	if !t.globals[topic.Name] {
 		t.globals[topic.Name] = true
 		t.globalTopics = append(t.globalTopics, topic.Name)
@@ -102,25 +96,25 @@ func Global[K, V any](t *Topology, topic Topic[K, V]) *GlobalTable[K, V] {
 }
 
 // JoinGlobal joins each record of the stream with the value that the global table has at that
-// moment for the key that key returns. Records whose key is not in the table are left out. Records
+// moment for the key that key returns for its value. Records whose key is not in the table are left out. Records
 // without a value, and those for which key returns null, are dropped and counted. f must not change
 // the value of the table.
-func JoinGlobal[K, V, G, T, R any](s *Stream[K, V], table *GlobalTable[G, T], key func(K, V) G, f func(V, T) R, opts ...StreamOption) *Stream[K, R] {
-	return joinGlobal(s, table, "join-global-table", key, f != nil, func(v V, of T, _ bool) R { return f(v, of) }, opts)
+func (s *Stream[K, V]) JoinGlobal[G, T, R any](table *GlobalTable[G, T], key func(V) G, f func(V, T) R, opts ...Option) *Stream[K, R] {
+	return s.joinGlobal(table, "join-global-table", key, f != nil, func(v V, of T, _ bool) R { return f(v, of) }, opts)
 }
 
-// LeftJoinGlobal is [JoinGlobal] that keeps the records whose key is null or not in the table. For
+// LeftJoinGlobal is [Stream.JoinGlobal] that keeps the records whose key is null or not in the table. For
 // them found is false, and the value of the table is a zero value.
-func LeftJoinGlobal[K, V, G, T, R any](s *Stream[K, V], table *GlobalTable[G, T], key func(K, V) G, f func(value V, of T, found bool) R, opts ...StreamOption) *Stream[K, R] {
-	return joinGlobal(s, table, "left-join-global-table", key, f != nil, f, opts)
+func (s *Stream[K, V]) LeftJoinGlobal[G, T, R any](table *GlobalTable[G, T], key func(V) G, f func(value V, of T, found bool) R, opts ...Option) *Stream[K, R] {
+	return s.joinGlobal(table, "left-join-global-table", key, f != nil, f, opts)
 }
 
-func joinGlobal[K, V, G, T, R any](s *Stream[K, V], table *GlobalTable[G, T], kind graph.Kind, key func(K, V) G, given bool, f func(V, T, bool) R, opts []StreamOption) *Stream[K, R] {
+func (s *Stream[K, V]) joinGlobal[G, T, R any](table *GlobalTable[G, T], kind graph.Kind, key func(V) G, given bool, f func(V, T, bool) R, opts []Option) *Stream[K, R] {
 	topic := table.topic
-	op := flowOf(s).stateless(graph.Node{Kind: kind, Detail: "global table of " + topic.Name}, given && key != nil, opts)
-	id := op.add(join.JoinGlobal(inputOf(s, op.policy), topic.Name, topic.Key, topic.Value, kind == "left-join-global-table", key, f))
-	if table.t != s.t {
-		s.t.mistake(op.node.Name, "it joins with a global table of another topology: declare both in one")
+	op := s.out.stateless(graph.Node{Kind: kind, Detail: "global table of " + topic.Name}, given && key != nil, opts)
+	if table.t != s.out.t {
+		s.out.t.mistake(op.node.Name, "it joins with a global table of another topology: declare both in one")
 	}
-	return &Stream[K, R]{t: s.t, node: id, key: s.key, value: serdeOf[R](s.value)}
+	compile := join.JoinGlobal(inputOf[K, V](s.out, op.policy), topic.Name, topic.Key, topic.Value, kind == "left-join-global-table", key, f)
+	return &Stream[K, R]{results[K, R](s.out, op.add(compile))}
 }

@@ -19,20 +19,20 @@ var (
 // tablesTopology joins two tables in each way, and filters and maps them.
 func tablesTopology() *topology.Topology {
 	top := topology.New()
-	a := topology.ToTable("a", topology.From(top, left))
-	b := topology.ToTable("b", topology.From(top, right))
+	a := top.From(left).ToTable("a")
+	b := top.From(right).ToTable("b")
 	write := func(name string, table *topology.Table[string, string]) {
-		topology.To(table.Stream().WithValueSerde(serde.String), topology.NewTopic(name, serde.String, serde.String))
+		table.To(topology.NewTopic(name, serde.String, serde.String))
 	}
-	inner := topology.JoinTables(a, b, func(a, b string) string { return a + b })
+	inner := a.Join(b, func(a, b string) string { return a + b })
 	write("inner", inner)
-	write("left-join", topology.LeftJoinTables(a, b, func(a, b string, found bool) string { return fmt.Sprint(a, "+", b, found) }))
-	write("outer", topology.OuterJoinTables(a, b, func(a string, hasA bool, b string, hasB bool) string { return fmt.Sprint(a, hasA, b, hasB) }))
-	write("long", inner.Filter(func(_, v string) bool { return len(v) > 3 }, topology.Named("long")))
+	write("left-join", a.LeftJoin(b, func(a, b string, found bool) string { return fmt.Sprint(a, "+", b, found) }))
+	write("outer", a.OuterJoin(b, func(a string, hasA bool, b string, hasB bool) string { return fmt.Sprint(a, hasA, b, hasB) }))
+	write("long", inner.Filter(func(v string) bool { return len(v) > 3 }, topology.Named("long")))
 	// Computed tables can be looked up.
-	upper := topology.MapTable(inner, func(key, v string) string { return key + strings.ToUpper(v) })
-	looked := topology.LeftJoinTable(topology.From(top, in), upper, func(v, of string, found bool) string { return fmt.Sprint(v, of, found) })
-	topology.To(looked.WithValueSerde(serde.String), joined)
+	upper := inner.MapRows(func(key, v string) (string, bool) { return key + strings.ToUpper(v), true })
+	looked := top.From(in).LeftJoinTable(upper, func(v, of string, found bool) string { return fmt.Sprint(v, of, found) })
+	looked.To(joined)
 	return top
 }
 

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology"
@@ -18,12 +17,12 @@ var (
 
 func joinTopology() *topology.Topology {
 	top := topology.New()
-	table := topology.ToTable("users-table", topology.From(top, users))
-	clicks := topology.From(top, in)
-	inner := topology.JoinTable(clicks, table, func(click, user string) string { return click + " by " + user })
-	topology.To(inner.WithValueSerde(serde.String), joined)
-	left := topology.LeftJoinTable(clicks, table, func(click, user string, found bool) string { return fmt.Sprint(click, " of ", user, " ", found) })
-	topology.To(left.WithValueSerde(serde.String), topology.NewTopic("left", serde.String, serde.String))
+	table := top.From(users).ToTable("users-table")
+	clicks := top.From(in)
+	inner := clicks.JoinTable(table, func(click, user string) string { return click + " by " + user })
+	inner.To(joined)
+	left := clicks.LeftJoinTable(table, func(click, user string, found bool) string { return fmt.Sprint(click, " of ", user, " ", found) })
+	left.To(topology.NewTopic("left", serde.String, serde.String))
 	return top
 }
 
@@ -69,7 +68,7 @@ func TestStreamTableJoinOfNull(t *testing.T) {
 // has each change once.
 func TestTableStream(t *testing.T) {
 	top := topology.New()
-	topology.To(topology.ToTable("t", topology.From(top, in)).Stream(), joined)
+	top.From(in).ToTable("t").To(joined)
 	d := newDriver(t, top)
 	d.send("in", rec("a", "1", 1), rec("a", "2", 2), rec("b", "1", 3), plan.Record{Key: []byte("b"), Timestamp: 4})
 	d.commit()
@@ -86,10 +85,10 @@ func TestTableStream(t *testing.T) {
 // record.
 func TestJoinWithAggregation(t *testing.T) {
 	top := topology.New()
-	s := topology.From(top, in)
-	n := topology.Count("n", s.GroupByKey())
-	seen := topology.JoinTable(s, n, func(v string, n int64) string { return fmt.Sprint(v, " is number ", n) })
-	topology.To(seen.WithValueSerde(serde.String), joined)
+	s := top.From(in)
+	n := s.GroupByKey().Count("n")
+	seen := s.JoinTable(n, func(v string, n int64) string { return fmt.Sprint(v, " is number ", n) })
+	seen.To(joined)
 	d := newDriver(t, top)
 	d.send("in", rec("a", "x", 1), rec("a", "y", 2), rec("b", "z", 3))
 	d.expect("joined: a=x is number 1 @1", "joined: a=y is number 2 @2", "joined: b=z is number 1 @3")
@@ -115,23 +114,20 @@ func TestLookupsAreBounded(t *testing.T) {
 
 func TestTableMistakes(t *testing.T) {
 	top, other := topology.New(), topology.New()
-	s := topology.From(top, in)
-	lengths := topology.SelectKey(s, func(v string) int64 { return int64(len(v)) }).WithKeySerde(serde.Int64)
-	byLength := topology.ToTable("by-length", lengths)
-	_ = topology.JoinTable(lengths, byLength, func(a, b string) string { return a + b }, topology.Named("scattered"))
-	topology.ToTable("unwritable", topology.MapValues(s, func(string) int { return 0 }))
-	windows := topology.Count("w", s.GroupByKey().Window(topology.Tumbling(time.Minute)))
-	_ = topology.JoinTable(windows.Stream(), windows, func(a, b int64) int64 { return a + b }, topology.Named("windowed"))
-	_ = topology.JoinTable(s, topology.ToTable("elsewhere", topology.From(other, in)), func(a, b string) string { return a }, topology.Named("foreign"))
+	s := top.From(in)
+	lengths := s.SelectKey(func(v string) int64 { return int64(len(v)) })
+	byLength := lengths.ToTable("by-length")
+	_ = lengths.JoinTable(byLength, func(a, b string) string { return a + b }, topology.Named("scattered"))
+	s.MapValues(func(string) secret { return secret{} }).ToTable("unwritable")
+	_ = s.JoinTable(other.From(in).ToTable("elsewhere"), func(a, b string) string { return a }, topology.Named("foreign"))
 	_, err := top.Build()
 	if err == nil {
 		t.Fatal("it builds")
 	}
 	for _, want := range []string{
 		`operator "by-length": it works by key, but "in.select-key" changed the keys, so a repartition topic is needed before it: Repartition("...")`,
-		`operator "unwritable": there is no serde for its values, of type int, behind "in.map-values": call WithValueSerde on the stream first`,
-		`operator "windowed": it joins with "w", whose keys are windows`,
-		`operator "foreign": it joins with a table of another topology: declare both in one`,
+		`operator "unwritable": the serde json(topology_test.secret) loses data`,
+		`operator "foreign": it reads "elsewhere" of another topology: declare both in one`,
 	} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("%q is not in %v", want, err)

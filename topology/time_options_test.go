@@ -11,10 +11,10 @@ import (
 )
 
 // rollup counts records in windows of any length.
-func rollup(w topology.Windows, opts ...topology.CountOption) *topology.Topology {
+func rollup(w topology.Windows, opts ...topology.WindowOption) *topology.Topology {
 	top := topology.New()
-	table := topology.Count("n", topology.From(top, in).GroupByKey().Window(w), opts...)
-	topology.To(table.Stream(), topology.NewTopic("out", serde.Calendar(serde.String), serde.Int64))
+	table := top.From(in).GroupByKey().Window(w).Count("n", opts...)
+	table.To(topology.NewTopic("out", serde.Calendar(serde.String), serde.Int64))
 	return top
 }
 
@@ -40,9 +40,9 @@ func TestIdleTimeBeginsAgain(t *testing.T) {
 }
 
 func TestTTLOfExistingRows(t *testing.T) {
-	table := func(opts ...topology.ToTableOption) *driver {
+	table := func(opts ...topology.TableOption) *driver {
 		top := topology.New()
-		topology.To(topology.ToTable("rows", topology.From(top, in), opts...).Stream(), out)
+		top.From(in).ToTable("rows", opts...).To(out)
 		return newDriver(t, top)
 	}
 	before, d := table(), table(topology.TTL(5*time.Second))
@@ -63,8 +63,8 @@ func TestTTLOfExistingRows(t *testing.T) {
 func TestMistakesInTimeOptions(t *testing.T) {
 	days := topology.Days(time.UTC)
 	chain, idle := topology.New(), topology.OnWindowCloseOrIdle(time.Second)
-	daily := topology.Count("daily", topology.From(chain, in).GroupByKey().Window(days), idle)
-	topology.Count("monthly", daily.Stream().GroupByKey().Window(topology.Months(time.UTC)), idle)
+	daily := chain.From(in).GroupByKey().Window(days).Count("daily", idle)
+	daily.Stream().GroupByKey().Window(topology.Months(time.UTC)).Count("monthly", idle)
 	for want, top := range map[string]*topology.Topology{
 		"an idle time of at least 6s":   chain,
 		"the time zone is nil":          rollup(topology.Days(nil)),
@@ -72,8 +72,6 @@ func TestMistakesInTimeOptions(t *testing.T) {
 		"use a day such as time.Monday": rollup(topology.Weeks(time.UTC, 7)),
 		"plus a day plus grace, 48h":    rollup(days, topology.Retention(time.Hour)),
 		"the idle time is 0s":           rollup(days, topology.OnWindowCloseOrIdle(0)),
-		"group with Window first":       countTopology(topology.OnWindowCloseOrIdle(time.Second)),
-		"use Retention":                 rollup(days, topology.TTL(time.Hour)),
 		"the time-to-live is 0s":        countTopology(topology.WallTTL(0)),
 	} {
 		if _, err := top.Build(); err == nil || !strings.Contains(err.Error(), want) {

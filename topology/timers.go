@@ -30,7 +30,7 @@ type Timers[K, V any] struct {
 // errors. All Timers of a processor fire in the order of their times, and those of one Timers with the same time in the
 // order of their encoded keys.
 func NewTimers[K, V any](name string, key Serde[K], value Serde[V], fire func(*ProcessorContext, *Record[K, V]) error, opts ...StoreOption) *Timers[K, V] {
-	return &Timers[K, V]{*collect(opts), run.Timers[ProcessorContext, K, V]{Name: name, Key: key, Value: value, Fire: fire}}
+	return &Timers[K, V]{*collect(opts), run.Timers[ProcessorContext, K, V]{Name: name, Key: serdeOf[K](key), Value: serdeOf[V](value), Fire: fire}}
 }
 
 // NewWallTimers is [NewTimers] for timers by the clock. They fire within milliseconds of their time, also if no records
@@ -61,30 +61,26 @@ func (t *Timers[K, V]) runtime() run.Store { return &t.run }
 
 func (t *Timers[K, V]) declare(top *Topology) int {
 	r := &t.run
-	top.complain(r.Name, lossy(r.Key, r.Value))
-	complete := r.Key != nil && r.Value != nil && r.Fire != nil
-	return top.declareTimers(t, r.Name, &t.options, r.Wall, complete, run.NameOf(r.Key)+","+run.NameOf(r.Value))
+	return top.declareTimers(t, r.Name, &t.options, r.Wall, r.Fire != nil, r.Key, r.Value)
 }
 
-// declareTimers adds the store of timers. formats names their serdes.
-func (t *Topology) declareTimers(timers ProcessorStore, name string, o *options, wall, complete bool, formats string) int {
+// declareTimers adds the store of timers.
+func (t *Topology) declareTimers(timers ProcessorStore, name string, o *options, wall, given bool, key, value run.Format) int {
 	if id, known := t.stores[timers]; known {
 		t.mistake(name, "two processors declare these timers, but they can fire in only one: give each processor its own")
 		return id
 	}
-	if !complete {
-		t.mistake(name, "the timers need a serde for keys, one for values, and a function")
-	}
-	n := t.storeNode(name, run.KindTimers, run.Policy{}, o, scheduleStore("timers", wall, formats))
-	n.ByKey, n.Detail = false, clockText(wall)
+	t.needs(given, name, run.KindTimers)
+	n := t.processorStoreNode(name, run.KindTimers, o, scheduleStore("timers", wall, key, value), key, value)
+	n.Detail = clockText(wall)
 	t.stores[timers] = t.add(n, run.Code{Compile: run.NoRecords}) // its processor opens it
 	return t.stores[timers]
 }
 
 // scheduleStore describes a store of timers or delayed records. Times of one clock mean nothing by the other, so the clock
 // is a part of the format.
-func scheduleStore(kind string, wall bool, formats string) state.Spec {
-	return state.Spec{KeyFormat: "schedule by " + clockText(wall), ValueFormat: kind + "(" + formats + ")"}
+func scheduleStore(kind string, wall bool, key, value run.Format) state.Spec {
+	return state.Spec{KeyFormat: "schedule by " + clockText(wall), ValueFormat: kind + "(" + key.Name() + "," + value.Name() + ")"}
 }
 
 func clockText(wall bool) string {
@@ -94,40 +90,33 @@ func clockText(wall bool) string {
 	return "event time"
 }
 
-// DelayOption is an option of [Stream.Delay] and [Stream.WallDelay]: [InMemory], [OnError], [Formerly].
-type DelayOption interface{ ofDelay() }
-
-func (withStore) ofDelay() {}
-
 // Delay holds each record until event time has passed the time that until returns for it. Then it passes the record on
 // with that time as its timestamp. Records leave in the order of these times, and otherwise in the order of their arrival.
 //
-//	reminders := orders.Delay("reminders", func(r *topology.Record[string, Order]) time.Time { return r.Time().Add(time.Hour) })
+//	reminders := orders.Delay("reminders", func(r *topology.Record[string, Order]) time.Time { return r.Time.Add(time.Hour) })
 //
 // A time in the past counts as the present. name is the name of the store for the waiting records, which stay on disk
 // however many there are. Its changelog is <app>-<name>-changelog. To cancel or replace what waits, use [Timers].
-func (s *Stream[K, V]) Delay(name string, until func(*Record[K, V]) time.Time, opts ...DelayOption) *Stream[K, V] {
-	return delay(s, name, false, until, opts)
+func (s *Stream[K, V]) Delay(name string, until func(*Record[K, V]) time.Time, opts ...StoreOption) *Stream[K, V] {
+	return s.delay(name, false, until, opts)
 }
 
 // WallDelay is [Stream.Delay] by the clock. Records leave within milliseconds of their time, also if no others arrive.
-func (s *Stream[K, V]) WallDelay(name string, until func(*Record[K, V]) time.Time, opts ...DelayOption) *Stream[K, V] {
-	return delay(s, name, true, until, opts)
+func (s *Stream[K, V]) WallDelay(name string, until func(*Record[K, V]) time.Time, opts ...StoreOption) *Stream[K, V] {
+	return s.delay(name, true, until, opts)
 }
 
-func delay[K, V any](s *Stream[K, V], name string, wall bool, until func(*Record[K, V]) time.Time, opts []DelayOption) *Stream[K, V] {
-	op := flowOf(s).delay(name, wall, until != nil, opts)
-	return streamAt(s, op.add(run.Delay(inputOf(s, op.policy), wall, until)))
+//go:noinline
+func (s *Stream[K, V]) delay(name string, wall bool, until func(*Record[K, V]) time.Time, opts []StoreOption) *Stream[K, V] {
+	op, in := s.out.delay(name, wall, until != nil, collect(opts))
+	return &Stream[K, V]{in.at(op.add(run.Delay(inputOf[K, V](in, op.policy), wall, until)))}
 }
 
-func (s *flow) delay(name string, wall, given bool, opts []DelayOption) *operator {
-	t, o := s.t, collect(opts)
-	if !given {
-		t.mistake(name, "the function of this delay is nil")
-	}
-	t.complain(name, s.unwritable())
-	policy := t.policyOf(name, o)
-	n := t.storeNode(name, run.KindDelay, policy, o, scheduleStore("delayed", wall, run.NameOf(s.key)+","+run.NameOf(s.value)), s.node)
-	n.ByKey, n.Ordered, n.Fires, n.Detail = false, !wall, !wall, clockText(wall)
-	return &operator{t, n, policy}
+// delay returns the operator of a delay, and the serdes of its store.
+func (s flow) delay(name string, wall, given bool, o *options) (*operator, flow) {
+	s.t.needs(given, name, run.KindDelay)
+	s = s.stored(name, o)
+	op := s.stateful(name, run.KindDelay, o, scheduleStore("delayed", wall, s.key, s.value))
+	op.node.ByKey, op.node.Ordered, op.node.Fires, op.node.Detail = false, !wall, !wall, clockText(wall)
+	return op, s
 }

@@ -32,11 +32,11 @@ func TestExtremeTimestamps(t *testing.T) {
 		})
 		p := topology.Processor[string, string]{Process: func(*topology.ProcessorContext, *topology.Record[string, string]) error { return nil },
 			Outputs: []topology.ProcessorOutput{o}, Punctuations: []topology.Punctuation{tick}}
-		topology.To(o.Of(topology.Process(topology.From(top, in), p)), out)
+		top.From(in).Process(p).Output(o).To(out)
 	}
 	operators["foreign keys"] = func(top *topology.Topology) {
-		a, b := topology.ToTable("a", topology.From(top, in)), topology.ToTable("b", topology.From(top, strings2("other")))
-		topology.To(topology.JoinForeign("n", a, b, func(_, v string) string { return v[:1] }, func(a, b string) string { return a + b }).Stream(), out)
+		a, b := top.From(in).ToTable("a"), top.From(strings2("other")).ToTable("b")
+		a.JoinForeign("n", b, func(v string) string { return v[:1] }, func(a, b string) string { return a + b }).To(out)
 	}
 	for name, build := range operators {
 		t.Run(name, func(t *testing.T) {
@@ -103,7 +103,7 @@ func TestExtremeEventTimes(t *testing.T) {
 	times := []time.Time{{}, time.UnixMilli(math.MaxInt64), time.UnixMilli(math.MinInt64), time.Unix(math.MaxInt64, 0), time.Unix(math.MinInt64, 0),
 		time.Unix(1<<62, 0), time.UnixMilli(lastYear + 1), time.UnixMilli(-1), time.UnixMilli(lastYear), time.UnixMilli(0)}
 	top := topology.New(topology.OnError(topology.Skip()))
-	topology.To(topology.From(top, in, topology.EventTime(func(v string) time.Time { return times[v[0]-'0'] })), out)
+	top.From(in, topology.EventTime(func(v string) time.Time { return times[v[0]-'0'] })).To(out)
 	d := newDriver(t, top)
 	for i := range times {
 		d.send("in", rec("a", strconv.Itoa(i), 5))
@@ -131,8 +131,8 @@ func TestGraceForEver(t *testing.T) {
 		}
 	}
 	top := topology.New()
-	joined := topology.JoinStreams("n", topology.From(top, in), topology.From(top, strings2("other")), topology.Within(ever).Grace(ever), func(a, b string) string { return a + b })
-	topology.To(joined.WithValueSerde(serde.String), out)
+	joined := top.From(in).Join("n", top.From(strings2("other")), topology.Within(ever).Grace(ever), func(a, b string) string { return a + b })
+	joined.To(out)
 	d := newDriver(t, top)
 	d.send("in", rec("a", "1", 3_000_000_000_000))
 	d.send("other", rec("a", "2", 5))

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -14,13 +15,28 @@ import (
 
 // ToSink stores the stream in another system, exactly once if that system has transactions:
 //
-//	topology.ToSink("latency", stats.Stream(), postgres.Upsert(url, "latency", newRow, postgres.CreateTable()))
+//	stats.ToSink("latency", postgres.Upsert(url, "latency", newRow, postgres.CreateTable()))
 //
 // The records pass the internal topic <app>-<name>-sink, so the target gets only committed records, in order for each
 // key. While the target is slow or down, they wait there without a time limit, and the topology continues.
 //
 // [OnError] also applies to records that the target rejects. With [Fail], their partition waits until the target accepts them.
-func ToSink[K, V any](name string, s *Stream[K, V], target sink.Target[K, V], opts ...TargetOption) {
+func (s *Stream[K, V]) ToSink(name string, target sink.Target[K, V], opts ...SinkOption) {
+	toSink(s.out, name, target, opts)
+}
+
+// ToSink stores the updates of the table in another system, see [Stream.ToSink].
+func (t *Table[K, V]) ToSink(name string, target sink.Target[K, V], opts ...SinkOption) {
+	t.Stream().ToSink(name, target, opts...)
+}
+
+// ToSink stores the updates of the table in another system, see [Stream.ToSink].
+func (t *WindowedTable[K, V]) ToSink(name string, target sink.Target[WindowedKey[K], V], opts ...SinkOption) {
+	toSink(updatesOf[WindowedKey[K], V](t.table), name, target, opts)
+}
+
+//go:noinline
+func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []SinkOption) {
 	if target == nil {
 		s.t.mistake(name, "the target is nil")
 		return
@@ -30,11 +46,12 @@ func ToSink[K, V any](name string, s *Stream[K, V], target sink.Target[K, V], op
 			s.t.mistake(name, "%v", err)
 		}
 	}
-	s.t.complain(name, flowOf(s).unwritable())
-	policy := s.t.policyOf(name, collect(opts))
-	typed := typedTarget[K, V]{target, NewTopic(name, s.key, s.value)}
+	o := collect(opts)
+	policy := s.t.policyOf(name, o)
+	in := inputOf[K, V](s.stored(name, o), policy)
+	typed := typedTarget[K, V]{target, NewTopic(name, in.Key, in.Value)}
 	node := s.t.add(graph.Node{Name: name, Durable: true, Kind: graph.Sink, Topic: name, Inputs: []int{s.node}, DeadLetter: policy.DeadLetter},
-		run.Code{Topic: run.NewTopic(inputOf(s, policy), nil)})
+		run.Code{Topic: run.NewTopic(in, nil)})
 	s.t.targets[node] = &plan.Target{
 		Position: target.Position, Write: typed.write, Close: typed.close, Serdes: typed.topic,
 		Skip: policy.Skip, Attempts: policy.Attempts, Backoff: policy.Backoff, PauseAfter: policy.PauseAfter, DeadLetter: policy.DeadLetter,
@@ -50,13 +67,13 @@ type typedTarget[K, V any] struct {
 func (t typedTarget[K, V]) write(ctx context.Context, p sink.Partition, from, to int64, records []plan.Record) error {
 	b := sink.Batch[K, V]{Partition: p, From: from, To: to, Records: make([]sink.Record[K, V], len(records))}
 	for i, raw := range records {
-		r, err := t.topic.Decode(raw.Key, raw.Value, raw.Timestamp, nil)
+		r, err := t.topic.Decode(raw.Key, raw.Value, time.UnixMilli(raw.Timestamp), nil)
 		if errors.Is(err, ErrTemporary) {
 			return err
 		} else if err != nil {
 			return fmt.Errorf("%w: %w", sink.ErrRejected, err)
 		}
-		b.Records[i] = sink.Record[K, V]{Key: r.Key, Value: r.Value, Null: !r.HasValue(), Time: r.Time(), Offset: raw.Offset}
+		b.Records[i] = sink.Record[K, V]{Key: r.Key, Value: r.Value, Null: !r.HasValue(), Time: r.Time, Offset: raw.Offset}
 	}
 	return t.target.Write(ctx, b)
 }

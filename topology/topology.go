@@ -2,34 +2,44 @@
 // compiles a topology into a [Plan], which package stream runs and package streamtest tests.
 //
 //	t := topology.New()
-//	requests := topology.From(t, httpRequests, topology.EventTime(Request.Time))
-//	byRoute := topology.GroupBy("by-route", requests, serde.String, Request.Route)
-//	stats := topology.Aggregate("route-stats", byRoute.Window(topology.Tumbling(time.Minute).Grace(10*time.Second)),
-//		serde.JSON[Stats](), Stats.Add, topology.OnWindowClose())
-//	topology.To(stats.Stream(), rollups)
+//	t.From(httpRequests, topology.EventTime(Request.Time)).
+//		GroupBy("by-route", Request.Route).
+//		Window(topology.Tumbling(time.Minute).Grace(10 * time.Second)).
+//		Aggregate("route-stats", Stats.Add, topology.OnWindowClose()).
+//		To(rollups)
 //	plan, err := t.Build()
 //
 // # Operators
 //
-// Operators that keep the types are methods. Operators that change them are functions. An operator
-// that creates a store or an internal topic takes its name as the first argument. These names never
+// Every operator is a method, so a topology reads from left to right. [Topology.From] returns a [Stream]. Grouping a stream
+// returns a [Grouped], whose aggregations return a [Table], or a [WindowedTable] behind [Grouped.Window].
+//
+// An operator that creates a store or an internal topic takes its name as the first argument. These names never
 // depend on other operators, so you can add operators without renaming topics.
 //
-// Operators with a user function have two forms. The plain form takes a function of the value, or
-// of the key and the value. The Record form, such as [MapRecord], takes a function of the whole
-// [Record], which can return an error. [OnError] defines what happens then.
+// The function of an operator gets the value. If it returns a new key and a new value, as that of [Stream.Map] does, it gets
+// both. If you need more, such as the time or the headers, or your function can fail, use the Record form of the operator:
+// [Stream.FilterRecord], [Stream.PeekRecord], [Stream.MapValuesRecord], [Stream.MapRecord] or [Grouped.AggregateRecord].
+// [OnError] defines what happens after an error.
+//
+// # Serdes
+//
+// You choose the serdes of your own topics. Stores and internal topics need some, too, and get them by this rule: keys and
+// values keep their serde as long as operators keep their type, and a new type gets the serde of [serde.For], which is JSON
+// for a struct. [KeySerde] and [ValueSerde] choose another one. The plan records every serde, and an app refuses to read
+// state that another one has written.
 //
 // # Mistakes
 //
 // [Topology.Build] reports all mistakes of the program together, such as a name that is used twice
-// or a missing serde. Options that do not fit an operator do not compile.
+// or state that its serde cannot store. Options that do not fit an operator do not compile.
 //
 // # Null
 //
 // Pointers, interfaces and []byte represent null as nil. User functions get nil for such types, and
 // a nil result is written as null. For all other types, user functions never see null values:
 // Filter, Peek, MapValues, Merge, Repartition and To pass them on, while Map, FlatMap,
-// FlatMapValues, SelectKey and Branch drop and count them. [Process] gets all records. A null key
+// FlatMapValues, SelectKey and Branch drop and count them. [Stream.Process] gets all records. A null key
 // is a zero value.
 //
 // Groupings drop and count records with a null key or value of any type, as in Kafka Streams.
@@ -37,7 +47,7 @@
 // # Time
 //
 // Results do not depend on how fast the input arrives. A record is late if its own input partition has
-// already reached the end of its window plus the grace. Late records are dropped and counted, and [Late]
+// already reached the end of its window plus the grace. Late records are dropped and counted, and [WindowedGroup.Late]
 // returns them. A window closes when all partitions that feed it have reached that time or are idle, also
 // behind a repartition. Joins see their inputs in the order of event time. docs/time.md explains the rules
 // and their exceptions.
@@ -47,8 +57,8 @@
 // Event times must lie in the years 1970 to 9999. Any other timestamp is an error of the record,
 // which the [OnError] policy of the source handles.
 //
-// A result has the greatest timestamp of the records that it is computed from. A row of [ToTable]
-// or [ToVersionedTable] has the timestamp of its record.
+// A result has the greatest timestamp of the records that it is computed from. A row of [Stream.ToTable]
+// or [Stream.ToVersionedTable] has the timestamp of its record.
 //
 // # User functions
 //
@@ -58,9 +68,9 @@
 package topology
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
+	"reflect"
 	"strings"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -82,12 +92,14 @@ type Topology struct {
 	globals      map[string]bool
 	declared     map[string]plan.TopicSettings
 	targets      map[int]*plan.Target // by node
+	// keyTypes has the types of the keys of sources and repartitions, by node.
+	keyTypes map[int]reflect.Type
 }
 
-// New returns an empty topology.
-func New(opts ...Option) *Topology {
+// New returns an empty topology. [OnError] sets the default policy of its operators.
+func New(opts ...ErrorOption) *Topology {
 	t := &Topology{names: map[string]bool{}, stores: map[ProcessorStore]int{}, globals: map[string]bool{},
-		declared: map[string]plan.TopicSettings{}, targets: map[int]*plan.Target{}}
+		declared: map[string]plan.TopicSettings{}, targets: map[int]*plan.Target{}, keyTypes: map[int]reflect.Type{}}
 	if o := collect(opts); o.policy != nil {
 		t.policy = *o.policy
 	}
@@ -131,6 +143,9 @@ func (t *Topology) Build(opts ...BuildOption) (*Plan, error) {
 		trace = func(name string, g *graph.Graph) { fmt.Fprintf(o.trace, "after %s:\n%s\n", name, g) }
 	}
 	problems := append(t.problems[:len(t.problems):len(t.problems)], pass.Run(g, trace)...)
+	if len(problems) == 0 {
+		problems = t.checkKeySerdes(g)
+	}
 	if len(problems) > 0 {
 		return nil, report(problems)
 	}
@@ -150,29 +165,12 @@ func report(problems []pass.Problem) *Error {
 }
 
 // Describe builds the topology and returns [Plan.Describe].
-func (t *Topology) Describe() (string, error) { return built(t, (*Plan).Describe) }
-
-// DOT builds the topology and returns [Plan.DOT], a drawing for Graphviz.
-func (t *Topology) DOT() (string, error) { return built(t, (*Plan).DOT) }
-
-// Mermaid builds the topology and returns [Plan.Mermaid], a flowchart for Mermaid.
-func (t *Topology) Mermaid() (string, error) { return built(t, (*Plan).Mermaid) }
-
-// JSON builds the topology and returns the plan as indented JSON.
-func (t *Topology) JSON() ([]byte, error) {
-	p, err := t.Build()
-	if err != nil {
-		return nil, err
-	}
-	return json.MarshalIndent(p, "", "  ")
-}
-
-func built(t *Topology, describe func(*Plan) string) (string, error) {
+func (t *Topology) Describe() (string, error) {
 	p, err := t.Build()
 	if err != nil {
 		return "", err
 	}
-	return describe(p), nil
+	return p.Describe(), nil
 }
 
 // add adds an operator and returns its node.

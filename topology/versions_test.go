@@ -18,17 +18,18 @@ import (
 
 // versionedTopology has a versioned table of users, its updates, and lookups by clicks: direct,
 // filtered and mapped.
-func versionedTopology(history time.Duration, opts ...topology.TableOption) *topology.Topology {
+func versionedTopology(history time.Duration, opts ...topology.StoreOption) *topology.Topology {
 	top := topology.New()
-	table := topology.ToVersionedTable("users-table", topology.From(top, users), history, opts...)
-	topology.To(table.Stream(), strings2("updates"))
-	clicks := topology.From(top, in)
+	table := top.From(users).ToVersionedTable("users-table", history, opts...)
+	table.To(strings2("updates"))
+	clicks := top.From(in)
 	write := func(name string, s *topology.Stream[string, string]) {
-		topology.To(s.WithValueSerde(serde.String), strings2(name))
+		s.To(strings2(name))
 	}
-	write("joined", topology.JoinTable(clicks, table, func(click, user string) string { return click + " by " + user }))
-	short := topology.MapTable(table.Filter(func(_, v string) bool { return len(v) < 4 }), func(k, v string) string { return k + strings.ToUpper(v) })
-	write("short", topology.LeftJoinTable(clicks, short, func(click, user string, found bool) string { return fmt.Sprint(click, " of ", user, " ", found) }))
+	write("joined", clicks.JoinTable(table, func(click, user string) string { return click + " by " + user }))
+	short := table.Filter(func(v string) bool { return len(v) < 4 }).
+		MapRows(func(k, v string) (string, bool) { return k + strings.ToUpper(v), true })
+	write("short", clicks.LeftJoinTable(short, func(click, user string, found bool) string { return fmt.Sprint(click, " of ", user, " ", found) }))
 	return top
 }
 
@@ -179,13 +180,13 @@ func TestVersionedTableOfNull(t *testing.T) {
 // Filter and MapTable of a versioned table are versioned. Other operators use its latest values.
 func TestVersionedTablesInTables(t *testing.T) {
 	top := topology.New()
-	a := topology.ToVersionedTable("a", topology.From(top, left), time.Minute)
-	b := topology.ToVersionedTable("b", topology.From(top, right), time.Minute)
-	topology.To(topology.JoinTables(a, b, func(a, b string) string { return a + b }).Stream().WithValueSerde(serde.String), strings2("both"))
-	foreign := topology.JoinForeign("foreign", a, b, func(_, v string) string { return v }, func(a, b string) string { return a + "->" + b })
-	topology.To(foreign.Stream().WithValueSerde(serde.String), strings2("foreign"))
-	groups := topology.GroupTable("by-value", a, serde.String, serde.String, func(k, v string) (string, string) { return v, k })
-	topology.To(topology.CountTable("n", groups).Stream(), counts)
+	a := top.From(left).ToVersionedTable("a", time.Minute)
+	b := top.From(right).ToVersionedTable("b", time.Minute)
+	a.Join(b, func(a, b string) string { return a + b }).To(strings2("both"))
+	foreign := a.JoinForeign("foreign", b, func(v string) string { return v }, func(a, b string) string { return a + "->" + b })
+	foreign.To(strings2("foreign"))
+	groups := a.GroupBy("by-value", func(k, v string) (string, string) { return v, k })
+	groups.Count("n").To(counts)
 	d := newDriver(t, top)
 	commit := func() []string {
 		for range 3 { // through the internal topics
@@ -215,11 +216,11 @@ func TestVersionedTablesInTables(t *testing.T) {
 // The stream of an aggregation can become a versioned table.
 func TestVersionedAggregation(t *testing.T) {
 	top := topology.New()
-	s := topology.From(top, in)
-	n := topology.Count("n", s.GroupByKey())
-	versioned := topology.ToVersionedTable("n-versions", n.Stream(), time.Minute)
-	seen := topology.LeftJoinTable(topology.From(top, users), versioned, func(v string, n int64, found bool) string { return fmt.Sprint(v, n, found) })
-	topology.To(seen.WithValueSerde(serde.String), joined)
+	s := top.From(in)
+	n := s.GroupByKey().Count("n")
+	versioned := n.Stream().ToVersionedTable("n-versions", time.Minute)
+	seen := top.From(users).LeftJoinTable(versioned, func(v string, n int64, found bool) string { return fmt.Sprint(v, n, found) })
+	seen.To(joined)
 	d := newDriver(t, top)
 	d.send("in", rec("a", "x", 10))
 	d.commit()
@@ -232,10 +233,10 @@ func TestVersionedAggregation(t *testing.T) {
 // The policy handles values that do not encode, which leave no trace.
 func TestVersionedTableErrors(t *testing.T) {
 	refusing := refusing{serde.String}
-	build := func(opts ...topology.TableOption) *topology.Topology {
+	build := func(opts ...topology.StoreOption) *topology.Topology {
 		top := topology.New()
-		table := topology.ToVersionedTable("t", topology.From(top, in).WithValueSerde(refusing), time.Minute, opts...)
-		topology.To(table.Stream().WithValueSerde(serde.String), strings2("out"))
+		table := top.From(in).ToVersionedTable("t", time.Minute, append(opts, topology.ValueSerde[string](refusing))...)
+		table.To(strings2("out"))
 		return top
 	}
 	err := newDriver(t, build()).try("in", rec("a", "bad", 1))
@@ -260,13 +261,13 @@ func (p refusing) Append(dst []byte, v string) ([]byte, error) {
 
 func TestVersionedMistakes(t *testing.T) {
 	top := topology.New()
-	s := topology.From(top, in)
-	table := topology.ToVersionedTable("t", s, time.Minute)
-	table.Filter(func(_, _ string) bool { return true }).WithValueSerde(serde.String).Suppress("held", topology.UntilTimeLimit(time.Second))
-	topology.ToVersionedTable("none", s, 0)
-	topology.ToVersionedTable("fraction", s, 1500*time.Microsecond)
-	topology.ToVersionedTable("unwritable", topology.MapValues(s, func(string) int { return 0 }), time.Minute)
-	topology.Process(s, topology.Processor[string, string]{
+	s := top.From(in)
+	table := s.ToVersionedTable("t", time.Minute)
+	table.Filter(func(_ string) bool { return true }).Suppress("held", topology.UntilTimeLimit(time.Second))
+	s.ToVersionedTable("none", 0)
+	s.ToVersionedTable("fraction", 1500*time.Microsecond)
+	s.MapValues(func(string) int { return 0 }).ToVersionedTable("unwritable", time.Minute)
+	s.Process(topology.Processor[string, string]{
 		Stores:  []topology.ProcessorStore{topology.NewVersionedStore[string, string]("half", serde.String, nil, -time.Second)},
 		Process: func(*topology.ProcessorContext, *topology.Record[string, string]) error { return nil },
 	})

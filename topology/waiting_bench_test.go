@@ -16,7 +16,7 @@ import (
 func benchmarkWaiting(b *testing.B, name string, declare func(s *textStream) *textStream) {
 	b.Run(name, func(b *testing.B) {
 		top := topology.New()
-		topology.To(declare(topology.From(top, in)), out)
+		declare(top.From(in)).To(out)
 		ctx := &benchContext{streamTime: -1}
 		task := &waitingTask{Context: ctx}
 		p, err := content(b, top).SubTopologies[0].New(task)
@@ -52,8 +52,8 @@ func benchmarkWaiting(b *testing.B, name string, declare func(s *textStream) *te
 func BenchmarkOperatorsDistinct(b *testing.B) {
 	for name, within := range map[string]time.Duration{"unique": time.Second, "duplicates": 10 * time.Second} {
 		benchmarkWaiting(b, name+"/windowed-Reduce", func(s *textStream) *textStream {
-			first := topology.Reduce("op", s.GroupByKey().Window(topology.Tumbling(within)), keepFirst, topology.OnWindowClose())
-			return topology.Map(first.Stream(), func(k topology.WindowedKey[string], v string) (string, string) { return k.Key, v })
+			first := s.GroupByKey().Window(topology.Tumbling(within)).Reduce("op", keepFirst, topology.OnWindowClose())
+			return first.Stream().Map(func(k topology.WindowedKey[string], v string) (string, string) { return k.Key, v })
 		})
 		benchmarkWaiting(b, name+"/Distinct", func(s *textStream) *textStream { return s.Distinct("op", within) })
 	}
@@ -62,10 +62,10 @@ func BenchmarkOperatorsDistinct(b *testing.B) {
 // Each record finds its row at once. The cost of a record that waits is that of the store, see benchmarks/memory.
 func BenchmarkOperatorsWaitingJoin(b *testing.B) {
 	benchmarkWaiting(b, "found/JoinTable", func(s *textStream) *textStream {
-		return topology.JoinTable(s, topology.ToTable("rows", s), keepFirst)
+		return s.JoinTable(s.ToTable("rows"), keepFirst)
 	})
 	benchmarkWaiting(b, "found/JoinTableWithin", func(s *textStream) *textStream {
-		joined, _ := topology.JoinTableWithin("op", s, topology.ToTable("rows", s), 500*ms, keepFirst)
+		joined, _ := s.JoinTableWithin("op", s.ToTable("rows"), 500*ms, keepFirst)
 		return joined
 	})
 }
@@ -78,10 +78,10 @@ func BenchmarkOperatorsProcessPair(b *testing.B) {
 		return copies.ForwardRecord(c, r)
 	}
 	benchmarkWaiting(b, "Process", func(s *textStream) *textStream {
-		return copies.Of(topology.Process(s.Merge(s), topology.Processor[string, string]{Process: forward, Outputs: outputs}))
+		return s.Merge(s).Process(topology.Processor[string, string]{Process: forward, Outputs: outputs}).Output(copies)
 	})
 	benchmarkWaiting(b, "ProcessPair", func(s *textStream) *textStream {
-		return copies.Of(topology.ProcessPair(s, s, topology.PairProcessor[string, string, string]{First: forward, Second: forward, Outputs: outputs}))
+		return s.ProcessPair(s, topology.PairProcessor[string, string, string]{First: forward, Second: forward, Outputs: outputs}).Output(copies)
 	})
 }
 
@@ -89,8 +89,8 @@ func BenchmarkOperatorsProcessPair(b *testing.B) {
 func BenchmarkOperatorsAsync(b *testing.B) {
 	benchmarkWaiting(b, "LeftJoinStreams", func(s *textStream) *textStream {
 		none := s.Filter(func(string) bool { return false })
-		return topology.LeftJoinStreams("op", s, none, topology.Within(200*ms), func(a, _ string, _ bool) string { return a })
+		return s.LeftJoin("op", none, topology.Within(200*ms), func(a, _ string, _ bool) string { return a })
 	})
-	benchmarkWaiting(b, "MapValues", func(s *textStream) *textStream { return topology.MapValues(s, func(v string) string { return v }) })
-	benchmarkWaiting(b, "MapValuesAsync", func(s *textStream) *textStream { return topology.MapValuesAsync("op", s, echoCall) })
+	benchmarkWaiting(b, "MapValues", func(s *textStream) *textStream { return s.MapValues(func(v string) string { return v }) })
+	benchmarkWaiting(b, "MapValuesAsync", func(s *textStream) *textStream { return s.MapValuesAsync("op", echoCall) })
 }

@@ -43,7 +43,7 @@ func keepFirst(a, _ string) string { return a }
 
 func TestWaitingRecordsLeaveTheStore(t *testing.T) {
 	top := topology.New()
-	topology.MapValuesAsync("calls", topology.From(top, in), echoCall, topology.OnError(topology.Skip()))
+	top.From(in).MapValuesAsync("calls", echoCall, topology.OnError(topology.Skip()))
 	part, store, d := &content(t, top).SubTopologies[0], newFakeStore(), &driver{t: t, rowLimit: 5000}
 	task := &fakeTask{d: d, part: part, stores: map[string]*fakeStore{"calls": store}}
 	w := &waitingTask{Context: task}
@@ -66,7 +66,7 @@ func TestWaitingRecordsLeaveTheStore(t *testing.T) {
 
 func TestDistinctKeysExpire(t *testing.T) {
 	top := topology.New()
-	topology.From(top, in).Distinct("seen", 10*ms)
+	top.From(in).Distinct("seen", 10*ms)
 	d := newDriver(t, top)
 	for i, key := range []string{"a", "b", "c"} {
 		d.send("in", rec(key, "1", int64(10*i)))
@@ -79,14 +79,14 @@ func TestDistinctKeysExpire(t *testing.T) {
 
 func TestMistakesOfWaitingOperators(t *testing.T) {
 	top := topology.New()
-	s, foreign := topology.From(top, in), topology.From(topology.New(), in)
-	s.WithKeySerde(nil).Distinct("seen", 0)
-	topology.JoinTableWithin[string, string, string, string]("waiting", s.WithValueSerde(nil), topology.ToTable("rows", foreign), -time.Second, nil)
-	topology.MapValuesAsync[string, string, string]("calls", s.WithValueSerde(nil), nil, topology.Concurrency(0), topology.CallTimeout(30))
-	topology.ProcessPair(s, foreign, topology.PairProcessor[string, string, string]{})
+	s, foreign := top.From(in), topology.New().From(in)
+	s.Distinct("seen", 0)
+	s.JoinTableWithin[string, string]("waiting", foreign.ToTable("rows"), -time.Second, nil)
+	s.MapValuesAsync[string]("calls", nil, topology.Concurrency(0), topology.CallTimeout(30))
+	s.ProcessPair(foreign, topology.PairProcessor[string, string, string]{})
 	ignore := func(*topology.ProcessorContext, *topology.Record[string, string]) error { return nil }
-	topology.ProcessPair(s, topology.SelectKey(s, strings.ToLower), topology.PairProcessor[string, string, string]{First: ignore, Second: ignore})
-	topology.MapValuesAsync("any-partition", topology.SelectKey(s, strings.ToUpper), echoCall).Distinct("scattered", time.Hour)
+	s.ProcessPair(s.SelectKey(strings.ToLower), topology.PairProcessor[string, string, string]{First: ignore, Second: ignore})
+	s.SelectKey(strings.ToUpper).MapValuesAsync("any-partition", echoCall).Distinct("scattered", time.Hour)
 	_, err := top.Build()
 	golden(t, "mistakes-waiting.txt", err.Error()+"\n")
 }
@@ -101,15 +101,15 @@ func TestChangesOfWaitingOperators(t *testing.T) {
 			s.Distinct("op", d)
 		}, plan.Incompatible, plan.Incompatible, plan.Safe},
 		"join": {func(s *textStream, rows *topology.Table[string, string], d time.Duration) {
-			topology.JoinTableWithin("op", s, rows, d, keepFirst)
+			s.JoinTableWithin("op", rows, d, keepFirst)
 		}, plan.Safe, plan.Incompatible, plan.Incompatible},
 		"async": {func(s *textStream, _ *topology.Table[string, string], d time.Duration) {
-			topology.MapValuesAsync("op", s, echoCall, topology.CallTimeout(d))
+			s.MapValuesAsync("op", echoCall, topology.CallTimeout(d))
 		}, plan.Safe, plan.Incompatible, plan.Incompatible},
 	} {
 		manifest := func(d time.Duration, key, value topology.Serde[string]) *plan.Manifest {
 			top := topology.New()
-			c.declare(topology.From(top, left).WithKeySerde(key).WithValueSerde(value), topology.ToTable("rows", topology.From(top, right)), d)
+			c.declare(top.From(topology.NewTopic("left", key, value)), top.From(right).ToTable("rows"), d)
 			return content(t, top).Manifest("app", nil)
 		}
 		for changed, want := range map[*plan.Manifest]plan.Class{

@@ -14,10 +14,10 @@ import (
 
 const ms = time.Millisecond
 
-func windowTopology(w topology.Windows, size time.Duration, opts ...topology.CountOption) *topology.Topology {
+func windowTopology(w topology.Windows, size time.Duration, opts ...topology.WindowOption) *topology.Topology {
 	top := topology.New()
-	table := topology.Count("n", topology.From(top, in).GroupByKey().Window(w), opts...)
-	topology.To(table.Stream(), topology.NewTopic("out", serde.Windowed(serde.String, size), serde.Int64))
+	table := top.From(in).GroupByKey().Window(w).Count("n", opts...)
+	table.To(topology.NewTopic("out", serde.Windowed(serde.String, size), serde.Int64))
 	return top
 }
 
@@ -133,7 +133,7 @@ func TestHopping(t *testing.T) {
 func TestHoppingSkipsWholly(t *testing.T) {
 	type list struct{ Values []string }
 	top := topology.New(topology.OnError(topology.Skip()))
-	records := topology.From(top, in).GroupByKey().Window(topology.Hopping(10*ms, 5*ms).Grace(20 * ms))
+	records := top.From(in).GroupByKey().Window(topology.Hopping(10*ms, 5*ms).Grace(20 * ms))
 	// A record "3" fails in windows that begin with 3 values or more.
 	add := func(have int, v string) error {
 		if v == "3" && have >= 3 {
@@ -141,18 +141,21 @@ func TestHoppingSkipsWholly(t *testing.T) {
 		}
 		return nil
 	}
-	inPlace := topology.AggregateRecord("place", records, serde.JSON[*list](), func(l *list, r *topology.Record[string, string]) (*list, error) {
+	inPlace := records.AggregateRecord("place", func(l *list, r *topology.Record[string, string]) (*list, error) {
+		if l == nil {
+			l = &list{}
+		}
 		if err := add(len(l.Values), r.Value); err != nil {
 			return l, err
 		}
 		l.Values = append(l.Values, r.Value)
 		return l, nil
-	}, topology.Initial(func() *list { return &list{} }))
-	counted := topology.AggregateRecord("count", records, serde.Int64, func(n int64, r *topology.Record[string, string]) (int64, error) {
+	})
+	counted := records.AggregateRecord("count", func(n int64, r *topology.Record[string, string]) (int64, error) {
 		return n + 1, add(int(n), r.Value)
 	})
-	topology.To(inPlace.Stream(), topology.NewTopic("lists", serde.Windowed(serde.String, 10*ms), serde.JSON[*list]()))
-	topology.To(counted.Stream(), topology.NewTopic("counts", serde.Windowed(serde.String, 10*ms), serde.Int64))
+	inPlace.To(topology.NewTopic("lists", serde.Windowed(serde.String, 10*ms), serde.JSON[*list]()))
+	counted.To(topology.NewTopic("counts", serde.Windowed(serde.String, 10*ms), serde.Int64))
 	d := newDriver(t, top)
 	// Window 0 has one value less than window 5, which comes second.
 	d.send("in", rec("a", "x", 11), rec("a", "x", 12), rec("a", "x", 6))
@@ -294,9 +297,9 @@ func TestOnCloseAgainstModel(t *testing.T) {
 // Windows behind an aggregation use the timestamps of the updates that reach them at commits.
 func TestWindowsBehindAnAggregation(t *testing.T) {
 	top := topology.New()
-	updates := topology.Count("n", topology.From(top, in).GroupByKey()).Stream()
-	table := topology.Count("updates", updates.GroupByKey().Window(topology.Tumbling(10*ms)), topology.OnWindowClose())
-	topology.To(table.Stream(), topology.NewTopic("out", serde.Windowed(serde.String, 10*ms), serde.Int64))
+	updates := top.From(in).GroupByKey().Count("n").Stream()
+	table := updates.GroupByKey().Window(topology.Tumbling(10*ms)).Count("updates", topology.OnWindowClose())
+	table.To(topology.NewTopic("out", serde.Windowed(serde.String, 10*ms), serde.Int64))
 	d := newDriver(t, top)
 	d.send("in", rec("a", "", 3), rec("b", "", 500))
 	d.commit()
@@ -306,9 +309,8 @@ func TestWindowsBehindAnAggregation(t *testing.T) {
 // A windowed aggregate that becomes nil is removed.
 func TestWindowedRemoval(t *testing.T) {
 	top := topology.New()
-	table := topology.Aggregate("sums", topology.From(top, in).GroupByKey().Window(topology.Tumbling(10*ms)), serde.JSON[*sum](), (*sum).add,
-		topology.Initial(func() *sum { return &sum{} }))
-	topology.To(table.Stream(), topology.NewTopic("out", serde.Windowed(serde.String, 10*ms), serde.JSON[*sum]()))
+	table := top.From(in).GroupByKey().Window(topology.Tumbling(10*ms)).Aggregate("sums", (*sum).add)
+	table.To(topology.NewTopic("out", serde.Windowed(serde.String, 10*ms), serde.JSON[*sum]()))
 	d := newDriver(t, top)
 	d.send("in", rec("a", "x", 1))
 	d.commit()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // windowKind says how the bounds of windows are found.
@@ -40,7 +41,7 @@ func Hopping(size, advance time.Duration) Windows { return Windows{size: size, a
 // Session returns windows of activity. Records of a key that are at most gap apart belong to one session.
 // It lasts from its first record to its last one, both included.
 //
-// A record between two sessions joins them, for which [Aggregate] needs a [Merger]. With [OnUpdate], the
+// A record between two sessions joins them, for which [WindowedGroup.Aggregate] needs a [Merger]. Without [OnWindowClose], the
 // table then emits null for the old bounds before it emits the new session.
 func Session(gap time.Duration) Windows { return Windows{kind: sessionWindows, size: gap} }
 
@@ -52,7 +53,7 @@ func Sliding(difference time.Duration) Windows {
 }
 
 // Grace returns the windows with a time after their end, in event time, during which they accept records
-// that are out of order. The default is 0. Later records are dropped and counted, and [Late] returns them.
+// that are out of order. The default is 0. Later records are dropped and counted, and [WindowedGroup.Late] returns them.
 // Sessions and sliding windows accept records that are at most grace behind the greatest event time of
 // their input partition.
 func (w Windows) Grace(grace time.Duration) Windows {
@@ -142,6 +143,17 @@ func (w Windows) String() string {
 	default:
 		return fmt.Sprintf("%s %v, grace %v", name, w.size, w.grace)
 	}
+}
+
+// windowedSerde returns the serde for the keys of the results.
+func windowedSerde[K any](key Serde[K], w Windows) Serde[WindowedKey[K]] {
+	switch {
+	case w.calendar != nil:
+		return plan.CalendarKeys(key, w.calendar)
+	case w.kind == sessionWindows:
+		return serde.Session(key)
+	}
+	return serde.Windowed(key, w.size)
 }
 
 // plan returns the windows for the plan.

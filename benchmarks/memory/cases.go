@@ -13,7 +13,7 @@ import (
 type (
 	textStream = topology.Stream[string, string]
 	record     = topology.Record[string, string]
-	counts     = topology.Table[topology.WindowedKey[string], int64]
+	counts     = topology.WindowedTable[string, int64]
 )
 
 // The input has two partitions, which get the records in turn. The value of a record is its number.
@@ -50,12 +50,12 @@ func skewed(n int) time.Duration { return inStep(n) + time.Duration(n%2)*10*day 
 func oneEach(records int) int { return records }
 
 func withoutLast(t *topology.Topology) *textStream {
-	return topology.From(t, input).Filter(func(v string) bool { return v != last })
+	return t.From(input).Filter(func(v string) bool { return v != last })
 }
 
 // inOneTask makes the values keys, and sends the records of both partitions to one task.
 func inOneTask(s *textStream) *textStream {
-	return topology.SelectKey(s, func(v string) string { return v }).Repartition("by-key", topology.Partitions(1))
+	return s.SelectKey(func(v string) string { return v }).Repartition("by-key", topology.Partitions(1))
 }
 
 // byNumber gives each record a key of its own.
@@ -63,18 +63,18 @@ func byNumber(t *topology.Topology) *textStream { return inOneTask(withoutLast(t
 
 // fewKeys has about a thousand keys, which are the last three digits of the numbers.
 func fewKeys(t *topology.Topology) *textStream {
-	return inOneTask(topology.MapValues(withoutLast(t), func(v string) string { return v[max(0, len(v)-3):] }))
+	return inOneTask(withoutLast(t).MapValues(func(v string) string { return v[max(0, len(v)-3):] }))
 }
 
 func asText(c *counts) *textStream {
-	return topology.Map(c.Stream(), func(k topology.WindowedKey[string], n int64) (string, string) {
+	return c.Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) {
 		return k.Key, strconv.FormatInt(n, 10)
 	})
 }
 
 func windows(keys func(*topology.Topology) *textStream, w topology.Windows) func(*topology.Topology) *textStream {
 	return func(t *topology.Topology) *textStream {
-		return asText(topology.Count("counts", keys(t).GroupByKey().Window(w), topology.OnWindowClose()))
+		return asText(keys(t).GroupByKey().Window(w).Count("counts", topology.OnWindowClose()))
 	}
 }
 
@@ -84,12 +84,12 @@ func timers(t *topology.Topology) *textStream {
 	reminders := topology.NewTimers("timers", serde.String, serde.String, func(c *topology.ProcessorContext, r *record) error {
 		return out.ForwardRecord(c, r)
 	})
-	return out.Of(topology.Process(topology.From(t, input), topology.Processor[string, string]{
+	return t.From(input).Process(topology.Processor[string, string]{
 		Stores: []topology.ProcessorStore{reminders}, Outputs: []topology.ProcessorOutput{out},
 		Process: func(c *topology.ProcessorContext, r *record) error {
-			return reminders.Set(c, r.Value, r.Time().Add(10*day), r.Value)
+			return reminders.Set(c, r.Value, r.Time.Add(10*day), r.Value)
 		},
-	}))
+	}).Output(out)
 }
 
 // burst is the greatest number of timers that the last records make due.
@@ -101,17 +101,17 @@ var cases = []replay{
 	{"sessions", windows(byNumber, topology.Session(100*time.Millisecond)), skewed, 20 * day, oneEach},
 	{"sliding", windows(fewKeys, topology.Sliding(10*time.Millisecond)), skewed, 20 * day, oneEach},
 	{"suppress", func(t *topology.Topology) *textStream {
-		updates := topology.Count("counts", byNumber(t).GroupByKey().Window(topology.Tumbling(day)))
+		updates := byNumber(t).GroupByKey().Window(topology.Tumbling(day)).Count("counts")
 		return asText(updates.Suppress("final", topology.UntilWindowCloses()))
 	}, skewed, 20 * day, oneEach},
 	{"sorter", func(t *topology.Topology) *textStream { return byNumber(t).InOrder() }, skewed, 20 * day, oneEach},
 	{"waiting-join", func(t *topology.Topology) *textStream {
-		table := topology.ToTable("table", topology.From(t, rows).Repartition("rows-by-key", topology.Partitions(1)))
-		_, unmatched := topology.JoinTableWithin("waiting", inOneTask(topology.From(t, input)), table, 10*day, func(v, _ string) string { return v })
+		table := t.From(rows).Repartition("rows-by-key", topology.Partitions(1)).ToTable("table")
+		_, unmatched := inOneTask(t.From(input)).JoinTableWithin("waiting", table, 10*day, func(v, _ string) string { return v })
 		return unmatched
 	}, inStep, 20 * day, oneEach},
 	{"ttl", func(t *topology.Topology) *textStream {
-		return topology.ToTable("table", byNumber(t), topology.TTL(10*day)).Stream()
+		return byNumber(t).ToTable("table", topology.TTL(10*day)).Stream()
 	}, inStep, 20 * day, func(records int) int { return 2 * records }}, // each row and its removal
 	{"timers", timers, inStep, 10*day + burst*time.Millisecond, func(records int) int { return min(records, burst) }},
 }

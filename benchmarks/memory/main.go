@@ -153,7 +153,7 @@ func writeInput(ctx context.Context, admin *client.Client, address string, c rep
 		if n >= records {
 			value, at = last, c.end
 		}
-		batch = append(batch, &record{Key: keys[n%2], Value: value, Timestamp: start + at.Milliseconds()})
+		batch = append(batch, &record{Key: keys[n%2], Value: value, Time: time.UnixMilli(start).Add(at)})
 		if len(batch) == 10_000 || n == records+1 {
 			err, batch = w.WriteRecords(ctx, batch...), batch[:0]
 		}
@@ -193,7 +193,7 @@ func runApp(name, address, dir string) error {
 	}
 	stop := watchHeap()
 	top := topology.New()
-	topology.To(c.build(top), output)
+	c.build(top).To(output)
 	p := program.New("memory", top, program.Configure(func(config *stream.Config) {
 		config.CacheBytes, config.SortBytes, config.BufferBytes = new(int64(budget)), budget, budget/4
 		config.WriteBufferBytes, config.Workers = budget, 1

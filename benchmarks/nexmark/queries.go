@@ -33,7 +33,7 @@ var Queries = []Query{
 
 func q0() *topology.Topology {
 	t := topology.New()
-	topology.To(topology.From(t, Bids), topology.NewTopic("q0", serde.Int64, bidSerde))
+	t.From(Bids).To(topology.NewTopic("q0", serde.Int64, bidSerde))
 	return t
 }
 
@@ -45,7 +45,7 @@ func inEuro(b Bid) Bid {
 
 func q1() *topology.Topology {
 	t := topology.New()
-	topology.To(topology.MapValues(topology.From(t, Bids), inEuro), topology.NewTopic("q1", serde.Int64, bidSerde))
+	t.From(Bids).MapValues(inEuro).To(topology.NewTopic("q1", serde.Int64, bidSerde))
 	return t
 }
 
@@ -53,8 +53,8 @@ func isChosen(b Bid) bool { return b.Auction%123 == 0 }
 
 func q2() *topology.Topology {
 	t := topology.New()
-	chosen := topology.From(t, Bids).Filter(isChosen)
-	topology.To(topology.MapValues(chosen, func(b Bid) int64 { return b.Price }), topology.NewTopic("q2", serde.Int64, serde.Int64))
+	chosen := t.From(Bids).Filter(isChosen)
+	chosen.MapValues(func(b Bid) int64 { return b.Price }).To(topology.NewTopic("q2", serde.Int64, serde.Int64))
 	return t
 }
 
@@ -77,10 +77,10 @@ func sale(a Auction, p Person) Sale {
 
 func q3() *topology.Topology {
 	t := topology.New()
-	people := topology.ToTable("q3-people", topology.From(t, Persons).Filter(isLocal))
-	auctions := topology.ToTable("q3-auctions", topology.From(t, Auctions).Filter(isCategory))
-	sales := topology.JoinForeign("q3-sales", auctions, people, func(_ int64, a Auction) int64 { return a.Seller }, sale)
-	topology.To(sales.Stream(), topology.NewTopic("q3", serde.Int64, saleSerde))
+	people := t.From(Persons).Filter(isLocal).ToTable("q3-people")
+	auctions := t.From(Auctions).Filter(isCategory).ToTable("q3-auctions")
+	sales := auctions.JoinForeign("q3-sales", people, func(a Auction) int64 { return a.Seller }, sale)
+	sales.To(topology.NewTopic("q3", serde.Int64, saleSerde))
 	return t
 }
 
@@ -139,23 +139,21 @@ var averageSerde = binarySerde[Average]{"Average", func(dst []byte, a *Average) 
 
 func q4() *topology.Topology {
 	t := topology.New()
-	winners := topology.AggregateCogroup("q4-winners", topology.Cogroup(
-		topology.Into(topology.From(t, Auctions).GroupByKey(), Winner.begins),
-		topology.Into(topology.From(t, Bids).GroupByKey(), Winner.bid)), winnerSerde)
-	won := winners.Filter(func(_ int64, w Winner) bool { return w.Known && w.Price > 0 })
-	categories := topology.GroupTable("q4-categories", won, serde.Int64, serde.Int64, func(_ int64, w Winner) (int64, int64) { return w.Category, w.Price })
-	averages := topology.AggregateTable("q4-averages", categories, averageSerde,
+	winners := t.From(Auctions).GroupByKey().Cogroup(Winner.begins).Cogroup(t.From(Bids).GroupByKey(), Winner.bid).Aggregate("q4-winners", topology.ValueSerde(winnerSerde))
+	won := winners.Filter(func(w Winner) bool { return w.Known && w.Price > 0 })
+	categories := won.GroupBy("q4-categories", func(_ int64, w Winner) (int64, int64) { return w.Category, w.Price })
+	averages := categories.Aggregate("q4-averages",
 		func(a Average, price int64) Average { return Average{a.Sum + price, a.Count + 1} },
-		func(a Average, price int64) Average { return Average{a.Sum - price, a.Count - 1} })
-	topology.To(averages.Stream(), topology.NewTopic("q4", serde.Int64, averageSerde))
+		func(a Average, price int64) Average { return Average{a.Sum - price, a.Count - 1} }, topology.ValueSerde(averageSerde))
+	averages.To(topology.NewTopic("q4", serde.Int64, averageSerde))
 	return t
 }
 
 func q13() *topology.Topology {
 	t := topology.New()
-	side := topology.ToTable("q13-side", topology.From(t, Side))
-	bids := topology.SelectKey(topology.From(t, Bids), sideKey).WithKeySerde(serde.Int64).Repartition("q13-bids")
-	topology.To(topology.JoinTable(bids, side, withSide), topology.NewTopic("q13", serde.Int64, sideBidSerde))
+	side := t.From(Side).ToTable("q13-side")
+	bids := t.From(Bids).SelectKey(sideKey).Repartition("q13-bids")
+	bids.JoinTable(side, withSide).To(topology.NewTopic("q13", serde.Int64, sideBidSerde))
 	return t
 }
 
@@ -209,9 +207,8 @@ const day = 24 * time.Hour
 
 func q17() *topology.Topology {
 	t := topology.New()
-	days := topology.From(t, Bids).GroupByKey().Window(topology.Tumbling(day))
-	topology.To(topology.Aggregate("q17-statistics", days, statisticsSerde, Statistics.bid).Stream(),
-		topology.NewTopic("q17", serde.Windowed(serde.Int64, day), statisticsSerde))
+	days := t.From(Bids).GroupByKey().Window(topology.Tumbling(day))
+	days.Aggregate("q17-statistics", Statistics.bid, topology.ValueSerde(statisticsSerde)).To(topology.NewTopic("q17", serde.Windowed(serde.Int64, day), statisticsSerde))
 	return t
 }
 
@@ -238,9 +235,8 @@ const joinTime = time.Minute
 
 func q20() *topology.Topology {
 	t := topology.New()
-	auctions := topology.From(t, Auctions).Filter(isCategory)
-	topology.To(topology.JoinStreams("q20-bids", topology.From(t, Bids), auctions, topology.Within(joinTime), withAuction),
-		topology.NewTopic("q20", serde.Int64, auctionBidSerde))
+	auctions := t.From(Auctions).Filter(isCategory)
+	t.From(Bids).Join("q20-bids", auctions, topology.Within(joinTime), withAuction).To(topology.NewTopic("q20", serde.Int64, auctionBidSerde))
 	return t
 }
 

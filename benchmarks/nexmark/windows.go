@@ -12,13 +12,13 @@ import (
 // records are the start of the window, so that a window of the second step contains whole windows of the first.
 func byWindow[K, V any](name string, results *topology.Stream[topology.WindowedKey[K], V], value topology.Serde[V]) *topology.Grouped[int64, V] {
 	out := topology.NewOutput(name+"-windows", serde.Int64, value)
-	p := topology.Process(results, topology.Processor[topology.WindowedKey[K], V]{
+	p := results.Process(topology.Processor[topology.WindowedKey[K], V]{
 		Process: func(c *topology.ProcessorContext, r *topology.Record[topology.WindowedKey[K], V]) error {
-			return out.ForwardRecord(c, &topology.Record[int64, V]{Key: r.Key.Start, Value: r.Value, Timestamp: r.Key.Start})
+			return out.ForwardRecord(c, &topology.Record[int64, V]{Key: r.Key.Start, Value: r.Value, Time: time.UnixMilli(r.Key.Start)})
 		},
 		Outputs: []topology.ProcessorOutput{out},
 	}, topology.Named(name+"-by-window"))
-	return out.Of(p).GroupByKey(topology.Named(name + "-window"))
+	return p.Output(out).Repartition(name + "-window").GroupByKey()
 }
 
 // secondGrace is how far the tasks of the first step may be apart.
@@ -64,13 +64,13 @@ const (
 
 func q5() *topology.Topology {
 	t := topology.New()
-	counts := topology.Count("q5-counts", topology.From(t, Bids).GroupByKey().Window(topology.Hopping(hotWindow, hotAdvance)), topology.OnWindowClose())
-	named := topology.MapRecord(counts.Stream(), func(r *topology.Record[topology.WindowedKey[int64], int64]) (topology.WindowedKey[int64], auctionCount, error) {
+	counts := t.From(Bids).GroupByKey().Window(topology.Hopping(hotWindow, hotAdvance)).Count("q5-counts", topology.OnWindowClose())
+	named := counts.Stream().MapRecord(func(r *topology.Record[topology.WindowedKey[int64], int64]) (topology.WindowedKey[int64], auctionCount, error) {
 		return r.Key, auctionCount{r.Key.Key, r.Value}, nil
 	}, topology.Named("q5-named"))
-	hottest := topology.Aggregate("q5-hottest", byWindow("q5", named, auctionCountSerde).Window(topology.Tumbling(hotAdvance).Grace(secondGrace)),
-		hottestSerde, Hottest.with, topology.OnWindowClose())
-	topology.To(hottest.Stream(), topology.NewTopic("q5", serde.Windowed(serde.Int64, hotAdvance), hottestSerde))
+	hottest := byWindow("q5", named, auctionCountSerde).Window(topology.Tumbling(hotAdvance).Grace(secondGrace)).
+		Aggregate("q5-hottest", Hottest.with, topology.OnWindowClose(), topology.ValueSerde(hottestSerde))
+	hottest.To(topology.NewTopic("q5", serde.Windowed(serde.Int64, hotAdvance), hottestSerde))
 	return t
 }
 
@@ -119,11 +119,11 @@ func (h Highest) all(o Highest) Highest {
 func q7() *topology.Topology {
 	t := topology.New()
 	// The first step finds the highest bids of each auction, in many tasks.
-	windows := topology.From(t, Bids).GroupByKey().Window(topology.Tumbling(tumble))
-	each := topology.Aggregate("q7-each", windows, highestSerde, Highest.bid, topology.OnWindowClose())
-	highest := topology.Aggregate("q7-highest", byWindow("q7", each.Stream(), highestSerde).Window(topology.Tumbling(tumble).Grace(secondGrace)),
-		highestSerde, Highest.all, topology.OnWindowClose())
-	topology.To(highest.Stream(), topology.NewTopic("q7", serde.Windowed(serde.Int64, tumble), highestSerde))
+	windows := t.From(Bids).GroupByKey().Window(topology.Tumbling(tumble))
+	each := windows.Aggregate("q7-each", Highest.bid, topology.OnWindowClose(), topology.ValueSerde(highestSerde))
+	highest := byWindow("q7", each.Stream(), highestSerde).Window(topology.Tumbling(tumble).Grace(secondGrace)).
+		Aggregate("q7-highest", Highest.all, topology.OnWindowClose(), topology.ValueSerde(highestSerde))
+	highest.To(topology.NewTopic("q7", serde.Windowed(serde.Int64, tumble), highestSerde))
 	return t
 }
 
@@ -149,18 +149,18 @@ func (s Seller) sells(Auction) Seller {
 
 func q8() *topology.Topology {
 	t := topology.New()
-	bySeller := topology.GroupBy("q8-by-seller", topology.From(t, Auctions), serde.Int64, func(a Auction) int64 { return a.Seller })
-	both := topology.Cogroup(topology.Into(topology.From(t, Persons).GroupByKey(), Seller.comes), topology.Into(bySeller, Seller.sells))
-	sellers := topology.AggregateCogroup("q8-sellers", both.Window(topology.Tumbling(tumble).Grace(secondGrace)), sellerSerde, topology.OnWindowClose())
+	bySeller := t.From(Auctions).GroupBy("q8-by-seller", func(a Auction) int64 { return a.Seller })
+	both := t.From(Persons).GroupByKey().Cogroup(Seller.comes).Cogroup(bySeller, Seller.sells)
+	sellers := both.AggregateIn("q8-sellers", topology.Tumbling(tumble).Grace(secondGrace), topology.OnWindowClose(), topology.ValueSerde(sellerSerde))
 	found := sellers.Stream().Filter(func(s Seller) bool { return s.Came > 0 && s.Auctions > 0 })
-	topology.To(found, topology.NewTopic("q8", serde.Windowed(serde.Int64, tumble), sellerSerde))
+	found.To(topology.NewTopic("q8", serde.Windowed(serde.Int64, tumble), sellerSerde))
 	return t
 }
 
 func q11() *topology.Topology {
 	t := topology.New()
-	byBidder := topology.GroupBy("q11-by-bidder", topology.From(t, Bids), serde.Int64, func(b Bid) int64 { return b.Bidder })
-	sessions := topology.Count("q11-sessions", byBidder.Window(topology.Session(tumble)), topology.OnWindowClose())
-	topology.To(sessions.Stream(), topology.NewTopic("q11", serde.Session(serde.Int64), serde.Int64))
+	byBidder := t.From(Bids).GroupBy("q11-by-bidder", func(b Bid) int64 { return b.Bidder })
+	sessions := byBidder.Window(topology.Session(tumble)).Count("q11-sessions", topology.OnWindowClose())
+	sessions.To(topology.NewTopic("q11", serde.Session(serde.Int64), serde.Int64))
 	return t
 }

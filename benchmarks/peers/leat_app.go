@@ -25,20 +25,20 @@ func leatTopology(job, app string) *topology.Topology {
 		return topology.NewTopic(app+suffix, serde.String, serde.String)
 	}
 	t := topology.New()
-	in := topology.From(t, text("-in"))
+	in := t.From(text("-in"))
 	switch job {
 	case filterJob:
 		gets := in.Filter(func(v string) bool { return strings.HasPrefix(v, "GET ") })
-		topology.To(topology.MapValues(gets, func(v string) string { return v[4:] }), text("-out"))
+		gets.MapValues(func(v string) string { return v[4:] }).To(text("-out"))
 	case countJob:
-		counts := topology.Count("counts", in.GroupByKey())
-		topology.To(counts.Stream(), topology.NewTopic(app+"-out", serde.String, serde.Int64))
+		counts := in.GroupByKey().Count("counts")
+		counts.To(topology.NewTopic(app+"-out", serde.String, serde.Int64))
 	case windowsJob:
-		counts := topology.Count("counts", in.GroupByKey().Window(topology.Tumbling(time.Minute).Grace(0)))
-		topology.To(counts.Stream(), topology.NewTopic(app+"-out", serde.Windowed(serde.String, time.Minute), serde.Int64))
+		counts := in.GroupByKey().Window(topology.Tumbling(time.Minute).Grace(0)).Count("counts")
+		counts.To(topology.NewTopic(app+"-out", serde.Windowed(serde.String, time.Minute), serde.Int64))
 	case joinJob:
-		users := topology.ToTable("users", topology.From(t, text("-users")))
-		topology.To(topology.JoinTable(in, users, func(v, user string) string { return v + user }), text("-out"))
+		users := t.From(text("-users")).ToTable("users")
+		in.JoinTable(users, func(v, user string) string { return v + user }).To(text("-out"))
 	}
 	return t
 }

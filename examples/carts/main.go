@@ -58,10 +58,10 @@ func parse(_, line string) (customer string, c Command) {
 
 func carts() *topology.Topology {
 	t := topology.New()
-	byCustomer := topology.Map(topology.From(t, commands), parse).WithValueSerde(serde.JSON[Command]()).Repartition("by-customer")
-	decisions := topology.Decide("carts", byCustomer, serde.JSON[Cart](), topology.Decider[Cart, Command, Event]{Decide: decide, Evolve: evolve})
-	topology.To(decisions.Events, events)
-	topology.To(decisions.Rejections, rejections)
+	decisions := t.From(commands).Map(parse).Repartition("by-customer").
+		Decide("carts", topology.Decider[Cart, Command, Event]{Decide: decide, Evolve: evolve})
+	decisions.Events().To(events)
+	decisions.Rejections().To(rejections)
 	return t
 }
 

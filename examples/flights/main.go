@@ -25,10 +25,10 @@ func parts(to topics) []program.Part {
 	return []program.Part{
 		program.LoadCSV(to.flights, flightsFile, func(f Flight) string { return f.Number }),
 		program.LoadCSV(to.weather, weatherFile, func(w Weather) string { return w.Origin }),
-		program.PrintFunc(to.top, func(r *topology.Record[topology.WindowedKey[string], []Total]) string {
-			line := "top " + r.Key.Key
+		program.PrintFunc(to.top, func(r *topology.Record[topology.Window, []Total]) string {
+			line := "top " + date(r.Key.Start)
 			for _, t := range r.Value {
-				line += fmt.Sprintf(" %s:%d", t.Dest, t.Flights)
+				line += fmt.Sprintf(" %s:%d", t.Key, t.Value)
 			}
 			return line
 		}),

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"slices"
 	"time"
 
 	"github.com/leatlog/leat/topology"
@@ -31,11 +30,8 @@ type Departure struct {
 	Weather *Weather `json:"weather"`
 }
 
-// Total is the number of flights to a destination.
-type Total struct {
-	Dest    string `json:"dest"`
-	Flights int64  `json:"flights"`
-}
+// Total is a destination and the number of flights to it.
+type Total = topology.KeyValue[string, int64]
 
 const day = 24 * time.Hour
 
@@ -44,7 +40,7 @@ type topics struct {
 	flights    topology.Topic[string, Flight]  // by flight number
 	weather    topology.Topic[string, Weather] // by airport
 	totals     topology.Topic[topology.WindowedKey[string], int64]
-	top        topology.Topic[topology.WindowedKey[string], []Total]
+	top        topology.Topic[topology.Window, []Total]
 	departures topology.Topic[string, Departure]
 	sessions   topology.Topic[topology.WindowedKey[string], int64]
 }
@@ -55,7 +51,7 @@ func newTopics(partitions int32) topics {
 		flights:    topology.NewTopic("flights", serde.String, serde.JSON[Flight](), n),
 		weather:    topology.NewTopic("weather", serde.String, serde.JSON[Weather](), n),
 		totals:     topology.NewTopic("flights-by-day", serde.Windowed(serde.String, day), serde.Int64, n, table),
-		top:        topology.NewTopic("top-destinations", serde.Windowed(serde.String, day), serde.JSON[[]Total](), n, table),
+		top:        topology.NewTopic("top-destinations", serde.JSON[topology.Window](), serde.JSON[[]Total](), n, table),
 		departures: topology.NewTopic("departures", serde.String, serde.JSON[Departure](), n, forever), // their timestamps are old
 		sessions:   topology.NewTopic("aircraft-sessions", serde.Session(serde.String), serde.Int64, n, table),
 	}
@@ -63,44 +59,36 @@ func newTopics(partitions int32) topics {
 
 func flightsTopology(to topics) *topology.Topology {
 	t := topology.New()
-	flights := topology.From(t, to.flights, topology.EventTime(func(f Flight) time.Time { return f.Departure }))
-	days := topology.Tumbling(day).Grace(time.Hour)
+	flights := t.From(to.flights, topology.EventTime(func(f Flight) time.Time { return f.Departure }))
 
-	// The flights to each destination in each day.
-	byDest := topology.GroupBy("by-dest", flights, serde.String, func(f Flight) string { return f.Dest })
-	totals := topology.Count("totals", byDest.Window(days)).Stream()
-	topology.To(totals, to.totals)
-
-	// The three destinations with the most flights in each day.
-	ofDay := topology.Map(totals, func(k topology.WindowedKey[string], n int64) (string, Total) {
-		return date(k.Window.Start), Total{k.Key, n}
-	}).WithValueSerde(serde.JSON[Total]()).Repartition("by-day")
-	topology.To(topology.Aggregate("top", ofDay.GroupByKey().Window(days), to.top.Value, top3, topology.OnWindowClose()).Stream(), to.top)
+	// The flights to each destination in each day, and the three destinations with the most. Of two with the same number, the
+	// first name wins.
+	totals := flights.GroupBy("by-dest", func(f Flight) string { return f.Dest }).
+		Window(topology.Tumbling(day).Grace(time.Hour)).
+		Count("totals", topology.OnWindowClose())
+	totals.To(to.totals)
+	totals.Top("top", 3, cmp.Compare).To(to.top)
 
 	// Each flight with the weather at its time.
-	reports := topology.From(t, to.weather, topology.EventTime(func(w Weather) time.Time { return w.Time }))
-	weather := topology.ToVersionedTable("weather", reports, day)
-	byOrigin := topology.SelectKey(flights, func(f Flight) string { return f.Origin }).Repartition("by-origin")
-	topology.To(topology.LeftJoinTable(byOrigin, weather, func(f Flight, w Weather, found bool) Departure {
-		if !found {
-			return Departure{Flight: f}
-		}
-		return Departure{f, &w}
-	}), to.departures)
+	weather := t.From(to.weather, topology.EventTime(func(w Weather) time.Time { return w.Time })).ToVersionedTable("weather", day)
+	flights.SelectKey(func(f Flight) string { return f.Origin }).Repartition("by-origin").
+		LeftJoinTable(weather, withWeather).
+		To(to.departures)
 
 	// The runs of flights of each aircraft without a break of more than twelve hours.
-	known := flights.Filter(func(f Flight) bool { return f.Aircraft != "" })
-	byAircraft := topology.GroupBy("by-aircraft", known, serde.String, func(f Flight) string { return f.Aircraft })
-	sessions := topology.Count("sessions", byAircraft.Window(topology.Session(12*time.Hour).Grace(time.Hour)), topology.OnWindowClose())
-	topology.To(sessions.Stream(), to.sessions)
+	flights.Filter(func(f Flight) bool { return f.Aircraft != "" }).
+		GroupBy("by-aircraft", func(f Flight) string { return f.Aircraft }).
+		Window(topology.Session(12*time.Hour).Grace(time.Hour)).
+		Count("sessions", topology.OnWindowClose()).
+		To(to.sessions)
 	return t
 }
 
-// top3 adds the latest total of a destination to the best three. Of two with the same number of flights, the first name wins.
-func top3(best []Total, t Total) []Total {
-	best = append(slices.DeleteFunc(slices.Clone(best), func(old Total) bool { return old.Dest == t.Dest }), t)
-	slices.SortFunc(best, func(a, b Total) int { return cmp.Or(cmp.Compare(b.Flights, a.Flights), cmp.Compare(a.Dest, b.Dest)) })
-	return best[:min(3, len(best))]
+func withWeather(f Flight, w Weather, found bool) Departure {
+	if !found {
+		return Departure{Flight: f}
+	}
+	return Departure{f, &w}
 }
 
 func date(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.DateOnly) }

@@ -41,8 +41,8 @@ func totals() *goka.GroupGraph {
 // countPerWindow counts the clicks of each user in each window.
 func countPerWindow() *topology.Topology {
 	t := topology.New()
-	windows := topology.From(t, clicks).GroupByKey().Window(topology.Tumbling(window).Grace(time.Second))
-	topology.To(topology.Count("clicks-per-window", windows, topology.OnWindowClose()).Stream(), perWindow)
+	t.From(clicks).GroupByKey().Window(topology.Tumbling(window).Grace(time.Second)).
+		Count("clicks-per-window", topology.OnWindowClose()).To(perWindow)
 	return t
 }
 

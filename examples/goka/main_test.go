@@ -45,7 +45,7 @@ func hurry(at *time.Time) program.Part {
 		defer w.Close()
 		for ; err == nil; time.Sleep(200 * time.Millisecond) {
 			*at = at.Add(window)
-			err = w.WriteRecords(ctx, &topology.Record[string, string]{Key: "ada", Value: "click", Timestamp: at.UnixMilli()})
+			err = w.WriteRecords(ctx, &topology.Record[string, string]{Key: "ada", Value: "click", Time: *at})
 		}
 		if ctx.Err() != nil {
 			return nil

@@ -58,7 +58,7 @@ func TestKilled(t *testing.T) {
 	kills, between := slow.Size(2, 5), slow.Size(100, 600)
 	for i := range kills * between {
 		at := begin.Add(time.Duration(i) * size / 100)
-		sample := &topology.Record[string, float64]{Key: "load", Value: rand.Float64(), Timestamp: at.UnixMilli()}
+		sample := &topology.Record[string, float64]{Key: "load", Value: rand.Float64(), Time: at}
 		err := w.WriteRecords(ctx, sample)
 		for i == 0 && err != nil && ctx.Err() == nil { // the program has not created the topic yet
 			err = w.WriteRecords(ctx, sample)

@@ -39,8 +39,8 @@ func (s Summary) add(sample float64) Summary {
 
 func summarize() *topology.Topology {
 	t := topology.New()
-	windows := topology.From(t, samples).GroupByKey().Window(topology.Tumbling(size).Grace(2 * time.Second))
-	topology.To(topology.Aggregate("summary", windows, serde.JSON[Summary](), Summary.add).Stream(), summaries)
+	t.From(samples).GroupByKey().Window(topology.Tumbling(size).Grace(2*time.Second)).
+		Aggregate("summary", Summary.add).To(summaries)
 	return t
 }
 

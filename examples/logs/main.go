@@ -38,7 +38,7 @@ func parts(table *perMinute) []program.Part {
 			return fmt.Sprintf("%s  %s %s: %q", e.Time.Local().Format(time.DateTime), filepath.Base(e.Source), e.Level, e.Message)
 		}),
 		program.PrintFunc(deadLetters, func(r *topology.Record[string, string]) string {
-			return fmt.Sprintf("%s  %s cannot be parsed: %q", r.Time().Local().Format(time.DateTime), filepath.Base(r.Key), r.Value)
+			return fmt.Sprintf("%s  %s cannot be parsed: %q", r.Time.Local().Format(time.DateTime), filepath.Base(r.Key), r.Value)
 		}),
 	}
 }

@@ -36,7 +36,7 @@ type kind struct {
 }
 
 // perMinute is the table of counts.
-type perMinute = topology.Table[topology.WindowedKey[kind], int64]
+type perMinute = topology.WindowedTable[kind, int64]
 
 // countLines returns its table and this topology:
 //
@@ -46,16 +46,15 @@ type perMinute = topology.Table[topology.WindowedKey[kind], int64]
 // The time in a line decides its minute. Lines that come after the grace are in log-entries, but not in log-counts.
 func countLines() (*topology.Topology, *perMinute) {
 	t := topology.New()
-	parsed := topology.MapValuesRecord(topology.From(t, lines), func(r *topology.Record[string, string]) (Entry, error) {
-		return parse(r.Key, r.Value, r.Time())
-	}, topology.Named("parse"), topology.OnError(topology.DeadLetter(deadLetters.Name)))
-	topology.To(parsed, entries)
+	t.From(lines).MapValuesRecord(func(r *topology.Record[string, string]) (Entry, error) {
+		return parse(r.Key, r.Value, r.Time)
+	}, topology.Named("parse"), topology.OnError(topology.DeadLetter(deadLetters.Name))).To(entries)
 
-	timed := topology.From(t, entries, topology.EventTime(func(e Entry) time.Time { return e.Time }))
-	byKind := topology.GroupBy("by-kind", timed, serde.JSON[kind](), func(e Entry) kind { return kind{e.Level, e.Source} })
-	table := topology.Count("lines-per-minute", byKind.Window(topology.Tumbling(time.Minute).Grace(grace)), topology.OnUpdate())
-	topology.To(topology.Map(table.Stream(), func(k topology.WindowedKey[kind], n int64) (string, Count) {
+	table := t.From(entries, topology.EventTime(func(e Entry) time.Time { return e.Time })).
+		GroupBy("by-kind", func(e Entry) kind { return kind{e.Level, e.Source} }).
+		Window(topology.Tumbling(time.Minute).Grace(grace)).Count("lines-per-minute")
+	table.Stream().Map(func(k topology.WindowedKey[kind], n int64) (string, Count) {
 		return k.Key.Source, Count{Source: k.Key.Source, Level: k.Key.Level, Minute: k.StartTime(), Lines: n}
-	}), counts)
+	}).To(counts)
 	return t, table
 }

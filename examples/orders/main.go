@@ -41,13 +41,13 @@ func parse(r *topology.Record[string, string]) (number string, o Order, err erro
 func deliver() *topology.Topology {
 	t := topology.New()
 	// The name of the operator is in the dead letters. They return to it when they are processed again.
-	parsed := topology.MapRecord(topology.From(t, orders), parse, topology.Named("parse"), topology.OnError(topology.DeadLetter(invalid.Name)))
-	unique := parsed.WithValueSerde(serde.JSON[Order]()).Repartition("by-number").Distinct("seen-orders", 24*time.Hour)
-	byCustomer := topology.SelectKey(unique, func(o Order) string { return o.Customer }).Repartition("by-customer")
-	joined, unknown := topology.JoinTableWithin("waiting-orders", byCustomer, topology.ToTable("customers", topology.From(t, customers)),
-		time.Minute, func(o Order, c Customer) Delivery { return Delivery{o, c} })
-	topology.To(joined, deliveries)
-	topology.To(unknown, unmatched)
+	joined, unknown := t.From(orders).
+		MapRecord(parse, topology.Named("parse"), topology.OnError(topology.DeadLetter(invalid.Name))).
+		Repartition("by-number").Distinct("seen-orders", 24*time.Hour).
+		SelectKey(func(o Order) string { return o.Customer }).Repartition("by-customer").
+		JoinTableWithin("waiting-orders", t.From(customers).ToTable("customers"), time.Minute, func(o Order, c Customer) Delivery { return Delivery{o, c} })
+	joined.To(deliveries)
+	unknown.To(unmatched)
 	return t
 }
 

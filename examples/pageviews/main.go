@@ -59,20 +59,20 @@ func (s Session) join(later Session) Session {
 
 // tables are what the site shows.
 type tables struct {
-	sessions *topology.Table[topology.WindowedKey[string], Session]
-	views    *topology.Table[topology.WindowedKey[string], int64] // of each page and minute
+	sessions *topology.WindowedTable[string, Session]
+	views    *topology.WindowedTable[string, int64] // of each page and minute
 }
 
 func follow() (*topology.Topology, tables) {
 	t := topology.New()
-	all := topology.From(t, activities)
-	sessions := topology.Aggregate("sessions", all.GroupByKey().Window(topology.Session(gap).Grace(grace)), serde.JSON[Session](), Session.add,
-		topology.Merger(Session.join), topology.OnWindowClose(), topology.Retention(keep))
-	topology.To(sessions.Stream().Filter(func(s Session) bool { return len(s.Pages) > 0 }), ended)
+	all := t.From(activities)
+	sessions := all.GroupByKey().Window(topology.Session(gap).Grace(grace)).
+		Aggregate("sessions", Session.add, topology.Merger(Session.join), topology.OnWindowClose(), topology.Retention(keep))
+	sessions.Stream().Filter(func(s Session) bool { return len(s.Pages) > 0 }).To(ended)
 
-	views := all.Filter(func(a Activity) bool { return a.Kind == "view" })
-	byPage := topology.GroupBy("by-page", views, serde.String, func(a Activity) string { return a.Page })
-	perMinute := topology.Count("views", byPage.Window(topology.Tumbling(time.Minute).Grace(grace)), topology.Retention(keep))
+	perMinute := all.Filter(func(a Activity) bool { return a.Kind == "view" }).
+		GroupBy("by-page", func(a Activity) string { return a.Page }).
+		Window(topology.Tumbling(time.Minute).Grace(grace)).Count("views", topology.Retention(keep))
 	return t, tables{sessions, perMinute}
 }
 

@@ -64,5 +64,5 @@ func show(r *topology.Record[string, Result]) string {
 	if r.Value.Error != "" {
 		result = fmt.Sprintf("given up after %d attempts: %s", r.Value.Attempts, r.Value.Error)
 	}
-	return fmt.Sprintf("%s  %s  to %-7s %s", r.Time().Local().Format(time.TimeOnly), r.Key, r.Value.Job.To, result)
+	return fmt.Sprintf("%s  %s  to %-7s %s", r.Time.Local().Format(time.TimeOnly), r.Key, r.Value.Job.To, result)
 }

@@ -48,13 +48,13 @@ func queueTopology(try func(id string, j Job, attempt int) error) *topology.Topo
 		failed: topology.NewOutput("failed", serde.String, failed.Value),
 	}
 	w.waiting = topology.NewWallTimers("waiting", serde.String, serde.JSON[Result](), w.again)
-	work := topology.Process(topology.From(t, jobs), topology.Processor[string, Job]{
+	work := t.From(jobs).Process(topology.Processor[string, Job]{
 		Process: w.take,
 		Stores:  []topology.ProcessorStore{w.waiting},
 		Outputs: []topology.ProcessorOutput{w.done, w.failed},
 	}, topology.Named("work"))
-	topology.To(w.done.Of(work), done)
-	topology.To(w.failed.Of(work), failed)
+	work.Output(w.done).To(done)
+	work.Output(w.failed).To(failed)
 	return t
 }
 

@@ -32,16 +32,16 @@ func newRow(k topology.WindowedKey[string], s Stats) row {
 }
 
 // measure returns the topology and its result: the stats of each route and minute.
-func measure() (*topology.Topology, *topology.Table[topology.WindowedKey[string], Stats]) {
+func measure() (*topology.Topology, *topology.WindowedTable[string, Stats]) {
 	t := topology.New()
-	minutes := topology.From(t, requests).GroupByKey().Window(topology.Tumbling(time.Minute).Grace(10 * time.Second))
-	return t, topology.Aggregate("stats", minutes, serde.JSON[Stats](), Stats.add, topology.Retention(time.Hour))
+	return t, t.From(requests).GroupByKey().Window(topology.Tumbling(time.Minute).Grace(10*time.Second)).
+		Aggregate("stats", Stats.add, topology.Retention(time.Hour))
 }
 
 func main() {
 	t, stats := measure()
 	if url := os.Getenv("DATABASE_URL"); url != "" {
-		topology.ToSink("database", stats.Stream(), postgres.Upsert(url, "route_stats", newRow, postgres.CreateTable()))
+		stats.ToSink("database", postgres.Upsert(url, "route_stats", newRow, postgres.CreateTable()))
 	}
 	program.Main("routes", t, program.Go(func(ctx context.Context, r *program.Running) error {
 		events, err := stream.NewWriter(r.Config, requests)

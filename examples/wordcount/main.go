@@ -16,9 +16,9 @@ var (
 
 func countWords() *topology.Topology {
 	t := topology.New()
-	words := topology.FlatMapValues(topology.From(t, lines), strings.Fields)
-	byWord := topology.GroupBy("by-word", words, serde.String, strings.ToLower)
-	topology.To(topology.Count("counts", byWord).Stream(), counts)
+	t.From(lines).FlatMapValues(strings.Fields).
+		GroupBy("by-word", strings.ToLower).
+		Count("counts").To(counts)
 	return t
 }
 

@@ -63,12 +63,12 @@ func counter() *goka.GroupGraph {
 func app(t *testing.T, b *brokertest.Broker, dir string, highest *atomic.Int64, guests ...stream.Guest) *stream.App {
 	t.Helper()
 	top := topology.New()
-	in := topology.From(top, topology.NewTopic(string(counts), serde.String, serde.FromCodec[int64]("goka int64", new(codec.Int64))))
-	in.Peek(func(_ string, n int64) {
+	in := top.From(topology.NewTopic(string(counts), serde.String, serde.FromCodec[int64]("goka int64", new(codec.Int64))))
+	in.Peek(func(n int64) {
 		for old := highest.Load(); n > old && !highest.CompareAndSwap(old, n); old = highest.Load() {
 		}
 	})
-	topology.To(in, topology.NewTopic("copied", serde.String, serde.FromCodec[int64]("goka int64", new(codec.Int64))))
+	in.To(topology.NewTopic("copied", serde.String, serde.FromCodec[int64]("goka int64", new(codec.Int64))))
 	p, err := top.Build()
 	if err != nil {
 		t.Fatal(err)

@@ -12,10 +12,10 @@ import (
 func TestFilterWaitsForCalls(t *testing.T) {
 	t.Parallel()
 	top := topology.New()
-	topology.To(topology.MapValuesAsync("lengths", topology.From(top, lines), func(_ context.Context, r *topology.Record[string, string]) (int64, error) {
+	top.From(lines).MapValuesAsync("lengths", func(_ context.Context, r *topology.Record[string, string]) (int64, error) {
 		time.Sleep(500 * time.Millisecond)
 		return int64(len(r.Value)), nil
-	}), counts)
+	}).To(counts)
 	if out, err := run(t, "four", top, nil); out != " 4\n" || err != nil {
 		t.Errorf("printed %q, %v", out, err)
 	}

@@ -115,7 +115,7 @@ func load[K, V any](topic topology.Topic[K, V], file *string, key func(V) K, dec
 	}
 	return Part{
 		file:    file,
-		declare: func(t *topology.Topology) { topology.Declare(t, topic) },
+		declare: func(t *topology.Topology) { t.Declare(topic) },
 		start: func(ctx context.Context, r *Running) error {
 			if *file == "" {
 				return nil

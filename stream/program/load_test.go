@@ -42,7 +42,7 @@ func TestLoad(t *testing.T) {
 		}
 		top := topology.New()
 		add := func(sum int64, s sale) int64 { return sum + s.Amount }
-		topology.To(topology.Aggregate("sums", topology.From(top, sales).GroupByKey(), serde.Int64, add).Stream(), sums)
+		top.From(sales).GroupByKey().Aggregate("sums", add).To(sums)
 		p := program.New("sales", top, load(sales, &file, func(s sale) string { return s.Product }), program.Print(sums))
 		var printed strings.Builder
 		p.Args, p.Stdout, p.Stderr = []string{"--http", "", "--listen", "127.0.0.1:0", "--data-dir", dir}, &printed, io.Discard
@@ -60,8 +60,8 @@ func TestUntilEnd(t *testing.T) {
 	in, out := topology.NewTopic("in", serde.String, serde.String), topology.NewTopic("out", serde.String, serde.Int64)
 	run := func(parts ...program.Part) string {
 		top := topology.New()
-		all := topology.GroupBy("all", topology.From(top, in), serde.String, func(word string) string { return word })
-		topology.To(topology.Count("counts", all).Stream(), out)
+		all := top.From(in).GroupBy("all", func(word string) string { return word })
+		all.Count("counts").To(out)
 		p := program.New("app", top, parts...)
 		var printed strings.Builder
 		p.Args, p.Stdout, p.Stderr = []string{"--http", "", "--bootstrap", b.Addr(), "--data-dir", t.TempDir(), "--until-end"}, &printed, io.Discard

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
@@ -27,7 +28,7 @@ func Print[K, V any](topic topology.Topic[K, V]) Part {
 // PrintFunc is [Print] with a function that returns the line for a record. It prints nothing for "".
 func PrintFunc[K, V any](topic topology.Topic[K, V], line func(*topology.Record[K, V]) string) Part {
 	p := &printer[K, V]{topic: topic, line: line}
-	return Part{declare: func(t *topology.Topology) { topology.Declare(t, topic) }, start: p.start, run: p.follow, end: p.finish}
+	return Part{declare: func(t *topology.Topology) { t.Declare(topic) }, start: p.start, run: p.follow, end: p.finish}
 }
 
 // printer prints the records of a topic.
@@ -107,7 +108,7 @@ func (p *printer[K, V]) finish(ctx context.Context, r *Running) error {
 
 // format returns the line for a record, or "" if there is none.
 func (p *printer[K, V]) format(r *Running, at client.Partition, raw *record.Record) string {
-	decoded, err := p.topic.Decode(raw.Key, raw.Value, raw.Timestamp, raw.Headers)
+	decoded, err := p.topic.Decode(raw.Key, raw.Value, time.UnixMilli(raw.Timestamp), raw.Headers)
 	if err != nil {
 		r.Config.Logger.Warn().Err(err).Stringer("partition", at).Int64("offset", raw.Offset).Msg("a record cannot be decoded, so it is not printed")
 		return ""

@@ -3,8 +3,7 @@
 //
 //	func main() {
 //		t := topology.New()
-//		words := topology.FlatMapValues(topology.From(t, lines), strings.Fields)
-//		...
+//		t.From(lines).FlatMapValues(strings.Fields).GroupBy("by-word", strings.ToLower).Count("counts").To(counts)
 //		program.Main("wordcount", t, program.ReadLines(lines), program.Print(counts))
 //	}
 //

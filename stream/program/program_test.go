@@ -29,9 +29,9 @@ var (
 
 func countWords() *topology.Topology {
 	t := topology.New()
-	words := topology.FlatMapValues(topology.From(t, lines), strings.Fields)
-	byWord := topology.GroupBy("by-word", words, serde.String, strings.ToLower)
-	topology.To(topology.Count("counts", byWord).Stream(), counts)
+	words := t.From(lines).FlatMapValues(strings.Fields)
+	byWord := words.GroupBy("by-word", strings.ToLower)
+	byWord.Count("counts").To(counts)
 	return t
 }
 
@@ -105,8 +105,8 @@ func TestChangedTopology(t *testing.T) {
 		t.Fatal(err)
 	}
 	changed := topology.New()
-	lengths := topology.MapValues(topology.From(changed, lines), func(line string) int64 { return int64(len(line)) })
-	topology.To(lengths, counts)
+	lengths := changed.From(lines).MapValues(func(line string) int64 { return int64(len(line)) })
+	lengths.To(counts)
 	if out, err := run(t, "four", changed, dir, longSession); out != " 4\n" || err != nil {
 		t.Errorf("printed %q, %v", out, err)
 	}
@@ -139,11 +139,11 @@ func TestTopicOfDeadLetters(t *testing.T) {
 	b := brokertest.Start(t)
 	invalid := topology.NewTopic("invalid", serde.String, serde.String, topology.Retention(topology.Unlimited))
 	parse := topology.New()
-	numbers := topology.MapRecord(topology.From(parse, lines), func(r *topology.Record[string, string]) (string, int64, error) {
+	numbers := parse.From(lines).MapRecord(func(r *topology.Record[string, string]) (string, int64, error) {
 		n, err := strconv.ParseInt(r.Value, 10, 64)
 		return r.Value, n, err
 	}, topology.Named("parse"), topology.OnError(topology.DeadLetter(invalid.Name)))
-	topology.To(numbers, counts)
+	numbers.To(counts)
 	arguments := []string{"--bootstrap", b.Addr(), "--data-dir", t.TempDir(), "--create-topics=false"}
 	_, err := run(t, "", parse, arguments, program.Print(invalid))
 	if want := "leat topic create invalid --bootstrap " + b.Addr() + " --config retention.ms=-1"; err == nil || !strings.Contains(err.Error(), want) {
@@ -165,8 +165,8 @@ func TestPlan(t *testing.T) {
 		t.Errorf("the same program: %q, %v", out, err)
 	}
 	other := topology.New()
-	byLength := topology.GroupBy("by-word", topology.From(other, lines), serde.Int64, func(line string) int64 { return int64(len(line)) })
-	topology.Count("counts", byLength)
+	byLength := other.From(lines).GroupBy("by-word", func(line string) int64 { return int64(len(line)) })
+	byLength.Count("counts")
 	if out, err := run(t, "", other, []string{dir, "--plan"}); !strings.Contains(out, "incompatible") || !errors.Is(err, program.ErrIncompatiblePlan) {
 		t.Errorf("another program: %q, %v", out, err)
 	}

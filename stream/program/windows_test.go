@@ -23,21 +23,21 @@ func TestOpenWindowsAtTheEndOfInput(t *testing.T) {
 		in := topology.NewTopic("in", serde.String, serde.String, topology.Partitions(8))
 		out := topology.NewTopic("out", serde.String, serde.Int64, topology.Compacted())
 		top := topology.New()
-		hours := topology.From(top, in, topology.EventTime(func(line string) time.Time {
+		hours := top.From(in, topology.EventTime(func(line string) time.Time {
 			hour, _ := strconv.Atoi(line)
 			return time.Unix(int64(hour)*3600, 0)
 		}))
-		all := topology.GroupBy("all", hours, serde.String, func(string) string { return "all" })
-		counts := topology.Count("n", all.Window(topology.Tumbling(time.Hour)), topology.OnWindowClose())
+		all := hours.GroupBy("all", func(string) string { return "all" })
+		counts := all.Window(topology.Tumbling(time.Hour)).Count("n", topology.OnWindowClose())
 		name := func(unit string, length int64) func(topology.WindowedKey[string], int64) (string, int64) {
 			return func(k topology.WindowedKey[string], n int64) (string, int64) {
 				return unit + strconv.FormatInt(k.Start/length, 10), n
 			}
 		}
-		day := topology.GroupBy("day", counts.Stream(), serde.String, func(int64) string { return "day" }).Window(topology.Tumbling(24 * time.Hour))
-		sums := topology.Reduce("sum", day, func(a, b int64) int64 { return a + b }, topology.OnWindowClose())
-		topology.To(topology.Map(counts.Stream(), name("hour", 3600_000)).WithKeySerde(serde.String), out)
-		topology.To(topology.Map(sums.Stream(), name("day", 24*3600_000)).WithKeySerde(serde.String), out)
+		day := counts.Stream().GroupBy("day", func(int64) string { return "day" }).Window(topology.Tumbling(24 * time.Hour))
+		sums := day.Reduce("sum", func(a, b int64) int64 { return a + b }, topology.OnWindowClose())
+		counts.Stream().Map(name("hour", 3600_000)).To(out)
+		sums.Stream().Map(name("day", 24*3600_000)).To(out)
 
 		var printed strings.Builder
 		p := program.New("file", top, program.ReadLines(in), program.Print(out))

@@ -17,9 +17,9 @@ var errServiceDown = errors.New("the service is down")
 // asyncEvents adds an exclamation mark to each value, unless call fails.
 func asyncEvents(call func(ctx context.Context, value string) error, opts ...topology.AsyncOption) *topology.Topology {
 	top := topology.New()
-	topology.To(topology.MapValuesAsync("calls", topology.From(top, eventsTopic), func(ctx context.Context, r *textRecord) (string, error) {
+	top.From(eventsTopic).MapValuesAsync("calls", func(ctx context.Context, r *textRecord) (string, error) {
 		return r.Value + "!", call(ctx, r.Value)
-	}, opts...), resultsTopic)
+	}, opts...).To(resultsTopic)
 	return top
 }
 

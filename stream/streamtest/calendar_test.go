@@ -38,9 +38,9 @@ func (r trial) disturb() {
 	}
 }
 
-func countWindows(w topology.Windows, opts ...topology.CountOption) *topology.Topology {
+func countWindows(w topology.Windows, opts ...topology.WindowOption) *topology.Topology {
 	top := topology.New()
-	topology.To(topology.Count("n", topology.From(top, lines).GroupByKey().Window(w), opts...).Stream(), windowCounts)
+	top.From(lines).GroupByKey().Window(w).Count("n", opts...).To(windowCounts)
 	return top
 }
 

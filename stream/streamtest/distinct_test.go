@@ -14,7 +14,7 @@ import (
 
 func distinctEvents() *topology.Topology {
 	top := topology.New()
-	topology.To(topology.From(top, eventsTopic).Distinct("seen", 10*time.Second), resultsTopic)
+	top.From(eventsTopic).Distinct("seen", 10*time.Second).To(resultsTopic)
 	return top
 }
 
@@ -48,10 +48,16 @@ func TestDistinctAfterABrokenCommit(t *testing.T) {
 }
 
 func TestDistinctSkipsInvalidKeys(t *testing.T) {
-	top, in := topology.New(), topology.NewTopic("in", serde.Float64, serde.String)
-	topology.From(top, in).WithKeySerde(serde.JSON[float64]()).Distinct("seen", time.Second, topology.OnError(topology.Skip()))
+	top, in := topology.New(), topology.NewTopic("in", serde.JSON[float64](), serde.String)
+	nan := top.From(in).ProcessValues(topology.ValuesProcessor[float64, string, string]{
+		Process: func(_ *topology.ProcessorContext, r *topology.Record[float64, string], forward func(string) error) error {
+			r.Key = math.NaN() // JSON cannot encode it, so it cannot come from the topic
+			return forward(r.Value)
+		},
+	})
+	nan.Distinct("seen", time.Second, topology.OnError(topology.Skip()))
 	d := streamtest.New(t, top)
-	streamtest.NewInput(d, in).Send(math.NaN(), "1", d.Now())
+	streamtest.NewInput(d, in).Send(1, "1", d.Now())
 	if n := d.Dropped("seen", "error"); n != 1 {
 		t.Errorf("%d records were skipped, want 1", n)
 	}

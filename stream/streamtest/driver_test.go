@@ -25,11 +25,11 @@ var (
 func at(seconds int) time.Time { return epoch.Add(time.Duration(seconds) * time.Second) }
 
 // wordCount counts words through a repartition topic.
-func wordCount(options ...topology.CountOption) *topology.Topology {
+func wordCount(options ...topology.TableOption) *topology.Topology {
 	t := topology.New()
-	words := topology.FlatMapValues(topology.From(t, lines), strings.Fields).WithValueSerde(serde.String)
-	byWord := topology.GroupBy("by-word", words, serde.String, strings.ToLower)
-	topology.To(topology.Count("word-counts", byWord, options...).Stream(), counts)
+	words := t.From(lines).FlatMapValues(strings.Fields)
+	byWord := words.GroupBy("by-word", strings.ToLower)
+	byWord.Count("word-counts", options...).To(counts)
 	return t
 }
 
@@ -106,9 +106,9 @@ func TestCrashInCommitRepeatsRecords(t *testing.T) {
 func perMinute() (*topology.Topology, topology.Topic[topology.WindowedKey[string], int64]) {
 	results := topology.NewTopic("per-minute", serde.Windowed(serde.String, time.Minute), serde.Int64)
 	t := topology.New()
-	byKey := topology.From(t, lines).GroupByKey()
-	table := topology.Count("minutes", byKey.Window(topology.Tumbling(time.Minute).Grace(10*time.Second)), topology.OnWindowClose())
-	topology.To(table.Stream(), results)
+	byKey := t.From(lines).GroupByKey()
+	table := byKey.Window(topology.Tumbling(time.Minute).Grace(10*time.Second)).Count("minutes", topology.OnWindowClose())
+	table.To(results)
 	return t, results
 }
 
@@ -148,13 +148,13 @@ func TestWindowsCloseOnceOverARestart(t *testing.T) {
 func TestErrorsStopTheTopologyUntilCrash(t *testing.T) {
 	top := topology.New()
 	fails := true
-	mapped := topology.MapValuesRecord(topology.From(top, lines), func(r *topology.Record[string, string]) (int64, error) {
+	mapped := top.From(lines).MapValuesRecord(func(r *topology.Record[string, string]) (int64, error) {
 		if r.Value == "bad" && fails {
 			return 0, errors.New("no number")
 		}
 		return int64(len(r.Value)), nil
 	}, topology.Named("parse"))
-	topology.To(mapped, counts)
+	mapped.To(counts)
 	d := streamtest.New(t, top)
 	in, out := streamtest.NewInput(d, lines), streamtest.NewOutput(d, counts)
 	in.Send("a", "four", at(1))

@@ -17,8 +17,8 @@ func Example() {
 	visits := topology.NewTopic("visits", serde.String, serde.String) // visitor: page
 	pages := topology.NewTopic("pages", serde.String, serde.Int64)
 	top := topology.New()
-	byPage := topology.GroupBy("by-page", topology.From(top, visits), serde.String, func(page string) string { return page })
-	topology.To(topology.Count("page-visits", byPage).Stream(), pages)
+	byPage := top.From(visits).GroupBy("by-page", func(page string) string { return page })
+	byPage.Count("page-visits").To(pages)
 
 	d := streamtest.New(t, top, streamtest.Partitions(3))
 	in, out := streamtest.NewInput(d, visits), streamtest.NewOutput(d, pages)

@@ -22,23 +22,23 @@ var (
 // "-" has no article.
 func sales(policy topology.ErrorPolicy) *topology.Topology {
 	top := topology.New(topology.OnError(policy))
-	prices := topology.Global(top, pricesTopic)
-	in := topology.From(top, salesTopic)
-	article := func(_, article string) []byte {
+	prices := top.Global(pricesTopic)
+	in := top.From(salesTopic)
+	article := func(article string) []byte {
 		if article == "-" {
 			return nil
 		}
 		return []byte(article)
 	}
 	price := func(_ string, price int64) int64 { return price }
-	topology.To(topology.JoinGlobal(in, prices, article, price, topology.Named("priced")).WithValueSerde(serde.Int64), soldTopic)
+	in.JoinGlobal(prices, article, price, topology.Named("priced")).To(soldTopic)
 	left := func(_ string, price int64, found bool) int64 {
 		if !found {
 			return -1
 		}
 		return price
 	}
-	topology.To(topology.LeftJoinGlobal(in, prices, article, left, topology.Named("all-priced")).WithValueSerde(serde.Int64), allTopic)
+	in.LeftJoinGlobal(prices, article, left, topology.Named("all-priced")).To(allTopic)
 	return top
 }
 
@@ -128,12 +128,12 @@ func TestGlobalTableWithBadRows(t *testing.T) {
 
 func TestGlobalTableMistakes(t *testing.T) {
 	top, other := topology.New(), topology.New()
-	in := topology.From(top, salesTopic)
-	prices := topology.Global(other, pricesTopic)
-	key := func(_, v string) []byte { return []byte(v) }
-	topology.JoinGlobal(in, prices, key, func(string, int64) int64 { return 0 }, topology.Named("join"))
-	topology.JoinGlobal[string, string, []byte, int64, int64](in, prices, nil, nil, topology.Named("empty"))
-	topology.Global(top, topology.NewTopic[string, string]("bare", nil, nil))
+	in := top.From(salesTopic)
+	prices := other.Global(pricesTopic)
+	key := func(v string) []byte { return []byte(v) }
+	in.JoinGlobal(prices, key, func(string, int64) int64 { return 0 }, topology.Named("join"))
+	in.JoinGlobal[[]byte, int64, int64](prices, nil, nil, topology.Named("empty"))
+	top.Global(topology.NewTopic[string, string]("bare", nil, nil))
 	_, err := top.Build()
 	for _, want := range []string{`operator "join": it joins with a global table of another topology`, `operator "empty": the function of this join-global-table is nil`, `"bare"`} {
 		if err == nil || !strings.Contains(err.Error(), want) {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
-	"github.com/leatlog/leat/topology/serde"
 )
 
 // If records arrive within the idle time, pauses change only when results appear. The batch gets the same records
@@ -48,8 +47,8 @@ func TestIdleWindowsAgainstBatch(t *testing.T) {
 
 func TestWaitingRecordsAreNotIdleness(t *testing.T) {
 	top := topology.New()
-	words := topology.GroupBy("words", topology.From(top, lines), serde.String, func(line string) string { return line })
-	topology.To(topology.Count("n", words.Window(topology.Tumbling(time.Minute)), topology.OnWindowCloseOrIdle(time.Second)).Stream(), windowCounts)
+	words := top.From(lines).GroupBy("words", func(line string) string { return line })
+	words.Window(topology.Tumbling(time.Minute)).Count("n", topology.OnWindowCloseOrIdle(time.Second)).To(windowCounts)
 	d := streamtest.New(t, top, streamtest.Partitions(3), streamtest.StartAt(epoch), streamtest.ManualCommit())
 	in := streamtest.NewInput(d, lines)
 	in.Send("a", "word", at(1))
@@ -66,13 +65,12 @@ func TestWaitingRecordsAreNotIdleness(t *testing.T) {
 
 func TestPoliciesCoverResultsOfTheClock(t *testing.T) {
 	top := topology.New(topology.OnError(topology.Retry(2, time.Second).Then(topology.DeadLetter("failed"))))
-	minutes := topology.From(top, lines).GroupByKey().Window(topology.Tumbling(time.Minute))
+	minutes := top.From(lines).GroupByKey().Window(topology.Tumbling(time.Minute))
 	attempts := 0
-	topology.To(topology.MapValuesRecord(topology.Count("n", minutes, topology.OnWindowCloseOrIdle(time.Second)).Stream(),
-		func(*topology.Record[topology.WindowedKey[string], int64]) (int64, error) {
-			attempts++
-			return 0, errors.New("unavailable")
-		}, topology.Named("report")), windowCounts)
+	minutes.Count("n", topology.OnWindowCloseOrIdle(time.Second)).Stream().MapValuesRecord(func(*topology.Record[topology.WindowedKey[string], int64]) (int64, error) {
+		attempts++
+		return 0, errors.New("unavailable")
+	}, topology.Named("report")).To(windowCounts)
 	d := streamtest.New(t, top, streamtest.StartAt(epoch))
 	streamtest.NewInput(d, lines).Send("a", "", at(1))
 	for range 3 {

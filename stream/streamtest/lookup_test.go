@@ -17,9 +17,9 @@ func TestLookupDoesNotReenterAnOperator(t *testing.T) {
 	}
 	for _, cache := range []int{3000, 10_000, 30_000} {
 		top := topology.New()
-		table := topology.ToTable("table", topology.From(top, topic("rows")))
-		counts := topology.Count("counts", table.Stream().Merge(topology.From(top, topic("events"))).GroupByKey())
-		topology.To(topology.JoinTable(counts.Stream(), table, func(n, _ int64) int64 { return n }), topic("out"))
+		table := top.From(topic("rows")).ToTable("table")
+		counts := table.Stream().Merge(top.From(topic("events"))).GroupByKey().Count("counts")
+		counts.Stream().JoinTable(table, func(n, _ int64) int64 { return n }).To(topic("out"))
 		d := streamtest.New(t, top, streamtest.CacheBytes(cache), streamtest.ManualCommit())
 		rows, events := streamtest.NewInput(d, topic("rows")), streamtest.NewInput(d, topic("events"))
 		for i := range 500 {

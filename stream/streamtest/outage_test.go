@@ -35,17 +35,17 @@ func outageTest(t *testing.T, policy topology.ErrorPolicy, test func(t *testing.
 			var s texts
 			switch kind {
 			case "serde":
-				s = topology.From(top, topology.NewTopic[string, string](in.Name, serde.String, remote{serde.String, call}))
+				s = top.From(topology.NewTopic[string, string](in.Name, serde.String, remote{serde.String, call}))
 			case "function":
-				s = peek(topology.From(top, in).Filter(func(v string) bool { return v != "filtered" }))
+				s = peek(top.From(in).Filter(func(v string) bool { return v != "filtered" }))
 			case "behind a repartition":
-				s = peek(topology.From(top, in).Repartition("spread"))
+				s = peek(top.From(in).Repartition("spread"))
 			case "async":
-				s = topology.MapValuesAsync("call", topology.From(top, in), func(_ context.Context, r *topology.Record[string, string]) (string, error) {
+				s = top.From(in).MapValuesAsync("call", func(_ context.Context, r *topology.Record[string, string]) (string, error) {
 					return r.Value, call(r.Value)
 				})
 			}
-			topology.To(s, out)
+			s.To(out)
 			d := streamtest.New(t, top)
 			input := streamtest.NewInput(d, in)
 			results, letters := streamtest.NewOutput(d, out), streamtest.NewOutput(d, topology.NewTopic("letters", serde.String, serde.String))

@@ -34,32 +34,32 @@ func TestPolicyCoversEveryOperator(t *testing.T) {
 	in := topology.NewTopic("in", serde.String, serde.Float64)
 	out := topology.NewTopic("out", serde.Bytes, serde.JSON[mean]())
 	sum := func(s *topology.Stream[string, float64]) {
-		toAny(topology.Aggregate("op", s.GroupByKey(), serde.JSON[mean](), mean.add).Stream(), out)
+		toAny(s.GroupByKey().Aggregate("op", mean.add).Stream(), out)
 	}
 	builds := map[string]func(*topology.Topology, *topology.Stream[string, float64]){
 		"keyed": func(_ *topology.Topology, s *topology.Stream[string, float64]) { sum(s) },
 		"to-table": func(_ *topology.Topology, s *topology.Stream[string, float64]) {
-			means := topology.MapValues(s, func(v float64) mean { return mean{}.add(v) }, topology.Named("op-values")).WithValueSerde(serde.JSON[mean]())
-			toAny(topology.ToTable("op", means).Stream(), out)
+			means := s.MapValues(func(v float64) mean { return mean{}.add(v) }, topology.Named("op-values"))
+			toAny(means.ToTable("op").Stream(), out)
 		},
 		"async": func(_ *topology.Topology, s *topology.Stream[string, float64]) {
-			sum(topology.MapValuesAsync("op-values", s, func(_ context.Context, r *topology.Record[string, float64]) (float64, error) {
+			sum(s.MapValuesAsync("op-values", func(_ context.Context, r *topology.Record[string, float64]) (float64, error) {
 				return mean{}.add(r.Value).Sum, nil
 			}))
 		},
 		"process-pair": func(top *topology.Topology, s *topology.Stream[string, float64]) {
 			values := topology.NewOutput("values", serde.String, serde.Float64)
-			sum(values.Of(topology.ProcessPair(topology.From(top, rowsTopic), s, topology.PairProcessor[string, string, float64]{
+			sum(top.From(rowsTopic).ProcessPair(s, topology.PairProcessor[string, string, float64]{
 				Outputs: []topology.ProcessorOutput{values},
 				First:   func(*topology.ProcessorContext, *textRecord) error { return nil },
 				Second: func(c *topology.ProcessorContext, r *topology.Record[string, float64]) error {
 					return values.Forward(c, r.Key, mean{}.add(r.Value).Sum)
 				},
-			}, topology.Named("op-values"))).Repartition("values"))
+			}, topology.Named("op-values")).Output(values).Repartition("values"))
 		},
 		"process": func(_ *topology.Topology, s *topology.Stream[string, float64]) {
 			store := topology.NewKeyValueStore("means", serde.String, serde.JSON[mean]())
-			means := topology.ProcessValues(s, topology.ValuesProcessor[string, float64, mean]{
+			means := s.ProcessValues(topology.ValuesProcessor[string, float64, mean]{
 				Stores: []topology.ProcessorStore{store},
 				Process: func(c *topology.ProcessorContext, r *topology.Record[string, float64], forward func(mean) error) error {
 					m, _, err := store.Get(c, r.Key)
@@ -78,18 +78,18 @@ func TestPolicyCoversEveryOperator(t *testing.T) {
 	}
 	for name, w := range windows {
 		builds[name] = func(_ *topology.Topology, s *topology.Stream[string, float64]) {
-			var options []topology.AggregateOption
+			var options []topology.WindowOption
 			if name == "session" {
 				options = append(options, merge)
 			}
-			toAny(topology.Aggregate("op", s.GroupByKey().Window(w), serde.JSON[mean](), mean.add, options...).Stream(), out)
+			toAny(s.GroupByKey().Window(w).Aggregate("op", mean.add, options...).Stream(), out)
 		}
 	}
 	at := time.Date(2024, 3, 1, 12, 0, 30, 0, time.UTC)
 	for name, declare := range builds {
 		t.Run(name, func(t *testing.T) {
 			top := topology.New(topology.OnError(topology.Skip()))
-			declare(top, topology.From(top, in))
+			declare(top, top.From(in))
 			d := streamtest.New(t, top, streamtest.ManualCommit())
 			numbers, means := streamtest.NewInput(d, in), streamtest.NewOutput(d, out)
 			for i, v := range []float64{1, math.NaN(), 2, 666, math.Inf(1), 3} {
@@ -116,7 +116,7 @@ func TestPolicyCoversEveryOperator(t *testing.T) {
 
 // toAny writes a stream whatever its keys are.
 func toAny[K any](s *topology.Stream[K, mean], out topology.Topic[[]byte, mean]) {
-	topology.To(topology.Map(s, func(k K, m mean) ([]byte, mean) { return fmt.Append(nil, k), m }), out)
+	s.Map(func(k K, m mean) ([]byte, mean) { return fmt.Append(nil, k), m }).To(out)
 }
 
 // A record with the policy Retry runs again when the clock says so.
@@ -124,7 +124,7 @@ func TestRetryFollowsTheClock(t *testing.T) {
 	in, out := topology.NewTopic("in", serde.String, serde.String), topology.NewTopic("out", serde.String, serde.String)
 	calls := 0
 	top := topology.New()
-	topology.To(topology.From(top, in).PeekRecord(func(r *topology.Record[string, string]) error {
+	top.From(in).PeekRecord(func(r *topology.Record[string, string]) error {
 		if r.Value != "b" {
 			return nil
 		}
@@ -132,7 +132,7 @@ func TestRetryFollowsTheClock(t *testing.T) {
 			return fmt.Errorf("call %d failed", calls)
 		}
 		return nil
-	}, topology.OnError(topology.Retry(3, time.Second).Then(topology.Skip())), topology.Named("call")), out)
+	}, topology.OnError(topology.Retry(3, time.Second).Then(topology.Skip())), topology.Named("call")).To(out)
 	d := streamtest.New(t, top)
 	texts, got := streamtest.NewInput(d, in), streamtest.NewOutput(d, out)
 	for _, v := range []string{"a", "b", "c"} {

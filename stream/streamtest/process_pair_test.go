@@ -16,7 +16,7 @@ var creditsTopic = topology.NewTopic("credits", serde.String, serde.Int64)
 func prepaid() *topology.Topology {
 	top := topology.New()
 	left, paid := topology.NewKeyValueStore("left", serde.String, serde.Int64), topology.NewOutput("paid", serde.String, serde.String)
-	p := topology.ProcessPair(topology.From(top, creditsTopic), topology.From(top, eventsTopic), topology.PairProcessor[string, int64, string]{
+	p := top.From(creditsTopic).ProcessPair(top.From(eventsTopic), topology.PairProcessor[string, int64, string]{
 		Stores: []topology.ProcessorStore{left}, Outputs: []topology.ProcessorOutput{paid},
 		First: func(c *topology.ProcessorContext, r *topology.Record[string, int64]) error {
 			return left.Put(c, r.Key, r.Value)
@@ -32,7 +32,7 @@ func prepaid() *topology.Topology {
 			return paid.Forward(c, r.Key, r.Value)
 		},
 	})
-	topology.To(paid.Of(p), resultsTopic)
+	p.Output(paid).To(resultsTopic)
 	return top
 }
 

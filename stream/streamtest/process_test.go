@@ -17,7 +17,7 @@ func delayed() (*topology.Topology, topology.Topic[string, string], topology.Top
 	held := topology.NewKeyValueStore("held", serde.String, serde.String)
 	since := topology.NewKeyValueStore("since", serde.String, serde.Int64)
 	released := topology.NewOutput("released", serde.String, serde.String)
-	p := topology.Process(topology.From(top, in), topology.Processor[string, string]{
+	p := top.From(in).Process(topology.Processor[string, string]{
 		Stores: []topology.ProcessorStore{held, since}, Outputs: []topology.ProcessorOutput{released},
 		Process: func(c *topology.ProcessorContext, r *topology.Record[string, string]) error {
 			return held.Put(c, r.Key, r.Value)
@@ -44,7 +44,7 @@ func delayed() (*topology.Topology, topology.Topic[string, string], topology.Top
 			return failed
 		})},
 	})
-	topology.To(released.Of(p), out)
+	p.Output(released).To(out)
 	return top, in, out
 }
 

@@ -19,21 +19,21 @@ func TestBothRetriesEnd(t *testing.T) {
 	retry := topology.OnError(topology.Retry(3, 10*time.Millisecond).Then(topology.Skip()))
 	var recordFailures, keyFailures int
 	top := topology.New()
-	records := topology.From(top, in).PeekRecord(func(r *topology.Record[string, string]) error {
+	records := top.From(in).PeekRecord(func(r *topology.Record[string, string]) error {
 		if r.Value == "75" {
 			recordFailures++
 			return errors.New("bad record")
 		}
 		return nil
 	}, retry)
-	counts := topology.Count("n", records.GroupByKey())
-	topology.To(counts.Stream().PeekRecord(func(r *topology.Record[string, int64]) error {
+	counts := records.GroupByKey().Count("n")
+	counts.Stream().PeekRecord(func(r *topology.Record[string, int64]) error {
 		if r.Key == "k3" {
 			keyFailures++
 			return errors.New("bad key")
 		}
 		return nil
-	}, retry), out)
+	}, retry).To(out)
 
 	d := streamtest.New(t, top, streamtest.ManualCommit())
 	input := streamtest.NewInput(d, in)

@@ -21,19 +21,21 @@ func TestStatePassesItsSerde(t *testing.T) {
 	add := func(sum, n int64) int64 { return sum + n }
 	lossy := serde.Serde[int64](forgetful{serde.Int64})
 	type numbers = *topology.Stream[string, int64]
-	inWindows := func(w topology.Windows, options ...topology.AggregateOption) func(numbers) numbers {
+	inWindows := func(w topology.Windows, options ...topology.WindowOption) func(numbers) numbers {
 		return func(s numbers) numbers {
-			sums := topology.Aggregate("sums", s.GroupByKey().Window(w), lossy, add, options...).Stream()
-			return topology.Map(sums, func(k topology.WindowedKey[string], n int64) (string, int64) { return k.Key, n })
+			sums := s.GroupByKey().Window(w).Aggregate("sums", add, append(options, topology.ValueSerde(lossy))...).Stream()
+			return sums.Map(func(k topology.WindowedKey[string], n int64) (string, int64) { return k.Key, n })
 		}
 	}
 	for name, sum := range map[string]func(numbers) numbers{
-		"table":    func(s numbers) numbers { return topology.Aggregate("sums", s.GroupByKey(), lossy, add).Stream() },
+		"table": func(s numbers) numbers {
+			return s.GroupByKey().Aggregate("sums", add, topology.ValueSerde(lossy)).Stream()
+		},
 		"tumbling": inWindows(topology.Tumbling(time.Hour)),
 		"session":  inWindows(topology.Session(time.Hour), topology.Merger(add)),
 	} {
 		top := topology.New()
-		topology.To(sum(topology.From(top, in)), out)
+		sum(top.From(in)).To(out)
 		d := streamtest.New(t, top)
 		for range 3 {
 			streamtest.NewInput(d, in).Send("k", 1, d.Now())
@@ -50,22 +52,22 @@ func TestBuildRejectsStateThatJSONLoses(t *testing.T) {
 	lossy := serde.JSON[lost]()
 	for name, use := range map[string]func(values){
 		"aggregate": func(s values) {
-			topology.Aggregate("x", s.GroupByKey(), lossy, func(a, b lost) lost { return lost{a.n + b.n} })
+			s.GroupByKey().Aggregate("x", func(a, b lost) lost { return lost{a.n + b.n} }, topology.ValueSerde(lossy))
 		},
-		"key":   func(s values) { topology.Count("y", topology.GroupBy("x", s, lossy, func(v lost) lost { return v })) },
-		"table": func(s values) { topology.ToTable("x", s) },
+		"key":   func(s values) { s.GroupBy("x", func(v lost) lost { return v }, topology.KeySerde(lossy)).Count("y") },
+		"table": func(s values) { s.ToTable("x") },
 		"topic": func(s values) { s.Repartition("x") },
 		"decide": func(s values) {
-			topology.Decide("x", s, lossy, topology.Decider[lost, lost, lost]{})
+			s.Decide("x", topology.Decider[lost, lost, lost]{}, topology.ValueSerde(lossy))
 		},
 	} {
 		top := topology.New()
-		use(topology.From(top, topology.NewTopic("in", serde.String, lossy)))
+		use(top.From(topology.NewTopic("in", serde.String, lossy)))
 		if _, err := top.Build(); !strings.Contains(fmt.Sprint(err), "lost.n is not exported") {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
 	top := topology.New() // without state, nothing is decoded again
-	topology.To(topology.From(top, topology.NewTopic("in", serde.String, lossy)), topology.NewTopic("out", serde.String, lossy))
+	top.From(topology.NewTopic("in", serde.String, lossy)).To(topology.NewTopic("out", serde.String, lossy))
 	streamtest.New(t, top)
 }

@@ -8,14 +8,13 @@ import (
 
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
-	"github.com/leatlog/leat/topology/serde"
 )
 
 // Behind a repartition, a window waits for all partitions, or until they are idle.
 func TestWindowsWaitForAllPartitions(t *testing.T) {
 	top := topology.New()
-	words := topology.GroupBy("words", topology.From(top, lines), serde.String, func(line string) string { return line })
-	topology.To(topology.Count("n", words.Window(topology.Tumbling(time.Minute)), topology.OnWindowClose()).Stream(), windowCounts)
+	words := top.From(lines).GroupBy("words", func(line string) string { return line })
+	words.Window(topology.Tumbling(time.Minute)).Count("n", topology.OnWindowClose()).To(windowCounts)
 	d := streamtest.New(t, top, streamtest.Partitions(4))
 	in, out := streamtest.NewInput(d, lines), streamtest.NewOutput(d, windowCounts)
 	in.Send("a", "word", at(1))
@@ -34,8 +33,8 @@ func TestWindowsWaitForAllPartitions(t *testing.T) {
 // More records wait for their turn than fit into memory, so the task reads its repartition topic several times.
 func TestSortingBeyondTheMemory(t *testing.T) {
 	top := topology.New()
-	all := topology.SelectKey(topology.From(top, eventsTopic), func(string) string { return "all" }).Repartition("all")
-	topology.To(topology.JoinTable(all, topology.ToTable("rows", topology.From(top, rowsTopic)), func(v, _ string) string { return v }), resultsTopic)
+	all := top.From(eventsTopic).SelectKey(func(string) string { return "all" }).Repartition("all")
+	all.JoinTable(top.From(rowsTopic).ToTable("rows"), func(v, _ string) string { return v }).To(resultsTopic)
 	s := newScenario(t, top, streamtest.Partitions(3), streamtest.ManualCommit(), streamtest.CacheBytes(0))
 	streamtest.NewInput(s.Driver, rowsTopic).Send("all", "row", atSecond(0))
 	var want []string
@@ -49,12 +48,12 @@ func TestSortingBeyondTheMemory(t *testing.T) {
 // A decider takes commands as they arrive, and a later task must not sort its events into another order.
 func TestSortingKeepsTheOrderOfEvents(t *testing.T) {
 	top := topology.New()
-	commands := topology.SelectKey(topology.From(top, eventsTopic), func(string) string { return "all" }).Repartition("commands")
-	decided := topology.Decide("counter", commands, serde.Int64, topology.Decider[int64, string, string]{
+	commands := top.From(eventsTopic).SelectKey(func(string) string { return "all" }).Repartition("commands")
+	decided := commands.Decide("counter", topology.Decider[int64, string, string]{
 		Decide: func(n int64, _ string) ([]string, error) { return []string{fmt.Sprintf("%03d", n)}, nil },
 		Evolve: func(n int64, _ string) int64 { return n + 1 },
 	})
-	topology.To(topology.ToTable("last", decided.Events.WithValueSerde(serde.String).Repartition("events")).Stream(), resultsTopic)
+	decided.Events().Repartition("events").ToTable("last").To(resultsTopic)
 	s := newScenario(t, top, streamtest.Partitions(3), streamtest.ManualCommit(), streamtest.CacheBytes(0))
 	for n := range 30 {
 		s.events.Send(fmt.Sprint(n), "count", atSecond(n))

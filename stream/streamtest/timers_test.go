@@ -26,7 +26,7 @@ var (
 type timerRecord = topology.Record[string, int64]
 
 // timerTopology sets timers behind a repartition. A timer of an odd number of seconds sets another one, a second later.
-func timerTopology(wall bool, fail func(key string) error, opts ...topology.StreamOption) *topology.Topology {
+func timerTopology(wall bool, fail func(key string) error, opts ...topology.Option) *topology.Topology {
 	out := topology.NewOutput("fired", serde.String, serde.Int64)
 	newTimers := topology.NewTimers[string, int64]
 	if wall {
@@ -43,23 +43,23 @@ func timerTopology(wall bool, fail func(key string) error, opts ...topology.Stre
 			}
 		}
 		if r.Value%2 == 1 {
-			if err := timers.Set(c, r.Key, r.Time().Add(time.Second), r.Value+1); err != nil {
+			if err := timers.Set(c, r.Key, r.Time.Add(time.Second), r.Value+1); err != nil {
 				return err
 			}
 		}
 		return out.Forward(c, r.Key, r.Value)
 	})
 	top := topology.New()
-	p := topology.Process(topology.From(top, timerCommands).Repartition("again"), topology.Processor[string, int64]{
+	p := top.From(timerCommands).Repartition("again").Process(topology.Processor[string, int64]{
 		Stores: []topology.ProcessorStore{timers}, Outputs: []topology.ProcessorOutput{out},
 		Process: func(c *topology.ProcessorContext, r *timerRecord) error {
 			if r.Value < 0 {
 				return timers.Cancel(c, r.Key)
 			}
-			return timers.Set(c, r.Key, r.Time().Add(time.Duration(r.Value)*time.Second), r.Value)
+			return timers.Set(c, r.Key, r.Time.Add(time.Duration(r.Value)*time.Second), r.Value)
 		},
 	}, opts...)
-	topology.To(out.Of(p), timerResults)
+	p.Output(out).To(timerResults)
 	return top
 }
 
@@ -207,7 +207,7 @@ func TestTimersBelongToOneProcessor(t *testing.T) {
 	top := topology.New()
 	timers := topology.NewTimers[string, int64]("timers", serde.String, serde.Int64, nil)
 	for range 2 {
-		topology.Process(topology.From(top, timerCommands), topology.Processor[string, int64]{
+		top.From(timerCommands).Process(topology.Processor[string, int64]{
 			Stores: []topology.ProcessorStore{timers}, Process: func(*topology.ProcessorContext, *timerRecord) error { return nil },
 		})
 	}
@@ -220,16 +220,16 @@ func TestTimersBelongToOneProcessor(t *testing.T) {
 func TestDelay(t *testing.T) {
 	for _, wall := range []bool{false, true} {
 		top := topology.New()
-		source := topology.From(top, timerCommands)
-		until := func(r *timerRecord) time.Time { return r.Time().Add(time.Duration(r.Value) * time.Second) }
+		source := top.From(timerCommands)
+		until := func(r *timerRecord) time.Time { return r.Time.Add(time.Duration(r.Value) * time.Second) }
 		delay := source.Delay
 		if wall {
 			delay = source.WallDelay
 		}
 		delayed := delay("delay", until)
-		topology.To(delayed, timerResults)
-		all := topology.GroupBy("all", delayed, serde.String, func(int64) string { return "all" })
-		topology.Count("counts", all.Window(topology.Tumbling(time.Second)))
+		delayed.To(timerResults)
+		all := delayed.GroupBy("all", func(int64) string { return "all" })
+		all.Window(topology.Tumbling(time.Second)).Count("counts")
 		d := streamtest.New(t, top)
 		in, random, now := streamtest.NewInput(d, timerCommands), rand.New(rand.NewPCG(2, 2)), d.Now()
 		var want []streamtest.Record[string, int64]
@@ -260,8 +260,8 @@ func TestDelay(t *testing.T) {
 // Without InOrder, the task behind the repartition would get the records partition by partition.
 func TestInOrder(t *testing.T) {
 	top := topology.New()
-	all := topology.SelectKey(topology.From(top, timerCommands), func(int64) string { return "all" }).Repartition("all")
-	topology.To(all.InOrder(), timerResults)
+	all := top.From(timerCommands).SelectKey(func(int64) string { return "all" }).Repartition("all")
+	all.InOrder().To(timerResults)
 	d := streamtest.New(t, top, streamtest.Partitions(4), streamtest.ManualCommit())
 	in := streamtest.NewInput(d, timerCommands)
 	for i := range int64(50) {

@@ -12,14 +12,14 @@ import (
 )
 
 // expiringCounts keeps the same counts in an aggregation, a table and the store of a processor.
-func expiringCounts(ttl topology.TTLOption) *topology.Topology {
+func expiringCounts(ttl topology.TableOption) *topology.Topology {
 	top := topology.New()
-	in := topology.From(top, lines)
-	updates := topology.Count("count", in.GroupByKey(), ttl).Stream()
-	topology.To(updates, counts)
-	topology.ToTable("table", updates, ttl)
+	in := top.From(lines)
+	updates := in.GroupByKey().Count("count", ttl).Stream()
+	updates.To(counts)
+	updates.ToTable("table", ttl)
 	store := topology.NewKeyValueStore("store", serde.String, serde.Int64, ttl)
-	topology.Process(in, topology.Processor[string, string]{
+	in.Process(topology.Processor[string, string]{
 		Stores: []topology.ProcessorStore{store},
 		Process: func(c *topology.ProcessorContext, r *topology.Record[string, string]) error {
 			n, _, err := store.Get(c, r.Key)
@@ -38,7 +38,7 @@ func expiringCounts(ttl topology.TTLOption) *topology.Topology {
 
 func TestTTLAgainstBatch(t *testing.T) {
 	const ttl = 20
-	for name, option := range map[string]topology.TTLOption{"event": topology.TTL(ttl * time.Second), "wall": topology.WallTTL(ttl * time.Second)} {
+	for name, option := range map[string]topology.TableOption{"event": topology.TTL(ttl * time.Second), "wall": topology.WallTTL(ttl * time.Second)} {
 		trials(t, name, expiringCounts(option), func(t *testing.T, r trial) {
 			in := streamtest.NewInput(r.Driver, lines)
 			want, written, clock, now := map[string]int64{}, map[string]int{}, 0, -ttl

@@ -18,9 +18,9 @@ func TestVersionedTableOverRestartsAndCrashes(t *testing.T) {
 	prices, orders := topology.NewTopic("prices", serde.String, serde.Int64), topology.NewTopic("orders", serde.String, serde.Int64)
 	amounts := topology.NewTopic("amounts", serde.String, serde.Int64)
 	top := topology.New()
-	table := topology.ToVersionedTable("history", topology.From(top, prices), time.Minute)
-	priced := topology.JoinTable(topology.From(top, orders), table, func(pieces, price int64) int64 { return pieces * price })
-	topology.To(priced.WithValueSerde(serde.Int64), amounts)
+	table := top.From(prices).ToVersionedTable("history", time.Minute)
+	priced := top.From(orders).JoinTable(table, func(pieces, price int64) int64 { return pieces * price })
+	priced.To(amounts)
 	crashes := map[string]func(*streamtest.Driver){"restart": (*streamtest.Driver).Restart, "crash": (*streamtest.Driver).Crash, "crash in commit": (*streamtest.Driver).CrashInCommit}
 	for name, crash := range crashes {
 		for _, cache := range []int{0, 1 << 20} {

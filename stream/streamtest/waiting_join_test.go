@@ -21,9 +21,9 @@ func withRow(event, row string) string {
 // waitingJoin writes joined records, unmatched records and dead letters to one topic.
 func waitingJoin() *topology.Topology {
 	top := topology.New()
-	joined, unmatched := topology.JoinTableWithin("waiting", topology.From(top, eventsTopic), topology.ToTable("rows", topology.From(top, rowsTopic)),
+	joined, unmatched := top.From(eventsTopic).JoinTableWithin("waiting", top.From(rowsTopic).ToTable("rows"),
 		10*time.Second, withRow, topology.OnError(topology.DeadLetter(resultsTopic.Name)))
-	topology.To(joined.Merge(unmatched), resultsTopic)
+	joined.Merge(unmatched).To(resultsTopic)
 	return top
 }
 
@@ -84,9 +84,9 @@ func TestWaitingJoinFindsTheRecordAtFault(t *testing.T) {
 
 func TestWaitingJoinCountsUnreadRecords(t *testing.T) {
 	top := topology.New()
-	table := topology.ToVersionedTable("rows", topology.From(top, rowsTopic), time.Hour)
-	joined, _ := topology.JoinTableWithin("waiting", topology.From(top, eventsTopic), table, time.Minute, withRow)
-	topology.To(joined, resultsTopic)
+	table := top.From(rowsTopic).ToVersionedTable("rows", time.Hour)
+	joined, _ := top.From(eventsTopic).JoinTableWithin("waiting", table, time.Minute, withRow)
+	joined.To(resultsTopic)
 	s := newScenario(t, top)
 	s.events.Send("ann", "before the row", atSecond(1))
 	s.events.Send("ann", "1", atSecond(3))

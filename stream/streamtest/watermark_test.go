@@ -7,14 +7,13 @@ import (
 
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
-	"github.com/leatlog/leat/topology/serde"
 )
 
 func TestWatermarkNamesTheSlowestPartition(t *testing.T) {
 	top := topology.New()
-	spread := topology.From(top, lines).Repartition("spread")
-	words := topology.GroupBy("words", spread, serde.String, func(line string) string { return line })
-	topology.Count("n", words.Window(topology.Tumbling(time.Minute)))
+	spread := top.From(lines).Repartition("spread")
+	words := spread.GroupBy("words", func(line string) string { return line })
+	words.Window(topology.Tumbling(time.Minute)).Count("n")
 	d := streamtest.New(t, top, streamtest.Partitions(3))
 	in := streamtest.NewInput(d, lines)
 	expect := func(when string, want streamtest.Watermark) {
@@ -49,8 +48,8 @@ func TestWatermarkNamesTheSlowestPartition(t *testing.T) {
 
 func TestRecordsAfterTheirTurnAreCounted(t *testing.T) {
 	top := topology.New()
-	rows := topology.ToTable("rows", topology.From(top, rowsTopic))
-	topology.To(topology.JoinTable(topology.From(top, eventsTopic), rows, func(v, _ string) string { return v }), resultsTopic)
+	rows := top.From(rowsTopic).ToTable("rows")
+	top.From(eventsTopic).JoinTable(rows, func(v, _ string) string { return v }).To(resultsTopic)
 	s := newScenario(t, top, streamtest.Partitions(2))
 	s.events.Send("a", "order", atSecond(10))
 	streamtest.NewInput(s.Driver, rowsTopic).Send("a", "row", atSecond(5))

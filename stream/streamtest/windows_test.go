@@ -11,12 +11,12 @@ import (
 )
 
 // sessions counts lines by key and session, in the way that the options say.
-func sessions(opts ...topology.CountOption) (*topology.Topology, topology.Topic[topology.WindowedKey[string], int64]) {
+func sessions(opts ...topology.WindowOption) (*topology.Topology, topology.Topic[topology.WindowedKey[string], int64]) {
 	results := topology.NewTopic("sessions-out", serde.Session(serde.String), serde.Int64)
 	t := topology.New()
-	byKey := topology.From(t, lines).GroupByKey()
-	table := topology.Count("sessions", byKey.Window(topology.Session(30*time.Second).Grace(10*time.Second)), opts...)
-	topology.To(table.Stream(), results)
+	byKey := t.From(lines).GroupByKey()
+	table := byKey.Window(topology.Session(30*time.Second).Grace(10*time.Second)).Count("sessions", opts...)
+	table.To(results)
 	return t, results
 }
 
@@ -96,8 +96,8 @@ func TestWindowsThatClosedInABrokenCommit(t *testing.T) {
 func TestSuppressLosesNothing(t *testing.T) {
 	results := topology.NewTopic("results", serde.Windowed(serde.String, time.Minute), serde.Int64)
 	top := topology.New()
-	table := topology.Count("minutes", topology.From(top, lines).GroupByKey().Window(topology.Tumbling(time.Minute)))
-	topology.To(table.Suppress("final", topology.UntilWindowCloses()).Stream(), results)
+	table := top.From(lines).GroupByKey().Window(topology.Tumbling(time.Minute)).Count("minutes")
+	table.Suppress("final", topology.UntilWindowCloses()).To(results)
 	for n, crash := range []func(*streamtest.Driver){(*streamtest.Driver).Crash, (*streamtest.Driver).Restart, (*streamtest.Driver).CrashInCommit} {
 		d := streamtest.New(t, top, streamtest.ManualCommit(), streamtest.CacheBytes(200))
 		in, out := streamtest.NewInput(d, lines), streamtest.NewOutput(d, results)

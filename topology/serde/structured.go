@@ -53,29 +53,7 @@ type Message[T any] interface {
 // Proto encodes the protobuf message T. For example, Proto[pb.Order]() is a Serde[*pb.Order]. Equal
 // messages have equal bytes as long as the version of the protobuf library stays the same. Keep
 // that in mind for keys.
-func Proto[T any, M Message[T]]() Serde[M] {
-	return protoSerde[T, M]{name: "proto(" + typeName[T]() + ")"}
-}
-
-type protoSerde[T any, M Message[T]] struct{ name string }
-
-func (s protoSerde[T, M]) Name() string { return s.name }
-
-func (s protoSerde[T, M]) Append(dst []byte, v M) ([]byte, error) {
-	encoded, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(dst, v)
-	if err != nil {
-		return dst, fmt.Errorf("serde: %s: %w", s.name, err)
-	}
-	return encoded, nil
-}
-
-func (s protoSerde[T, M]) Decode(src []byte) (M, error) {
-	v := M(new(T))
-	if err := proto.Unmarshal(src, v); err != nil {
-		return nil, fmt.Errorf("%w: %s: %w", ErrFormat, s.name, err)
-	}
-	return v, nil
-}
+func Proto[T any, M Message[T]]() Serde[M] { return For[M]() }
 
 // Pointer returns a serde for values that can be null: user functions get nil for null, and nil is
 // written as null.

@@ -19,14 +19,13 @@ import (
 func TestSketchesAgainstBatch(t *testing.T) {
 	requests := topology.NewTopic("requests", serde.String, serde.JSON[[]Request]())
 	top := topology.New()
-	minutes := topology.Aggregate("minutes", topology.From(top, requests).GroupByKey().Window(topology.Tumbling(time.Minute)),
-		serde.JSON[Stats](), func(s Stats, batch []Request) Stats {
-			for _, r := range batch {
-				s = s.Add(r)
-			}
-			return s
-		}, topology.OnWindowClose())
-	topology.Reduce("total", topology.GroupBy("all", minutes.Stream(), serde.String, func(Stats) string { return "all" }), Stats.Merged)
+	minutes := top.From(requests).GroupByKey().Window(topology.Tumbling(time.Minute)).Aggregate("minutes", func(s Stats, batch []Request) Stats {
+		for _, r := range batch {
+			s = s.Add(r)
+		}
+		return s
+	}, topology.OnWindowClose())
+	minutes.Stream().GroupBy("all", func(Stats) string { return "all" }).Reduce("total", Stats.Merged)
 
 	for seed := range uint64(4) {
 		random := rand.New(rand.NewPCG(seed, 0))

@@ -68,28 +68,28 @@ func (a *shop) topology() *topology.Topology {
 	}
 	retry := topology.OnError(topology.Retry(topology.Unlimited, 10*time.Millisecond))
 	t := topology.New()
-	valid := topology.MapValuesRecord(topology.From(t, text(orderTopic)), validate, topology.Named("validate"),
+	valid := t.From(text(orderTopic)).MapValuesRecord(validate, topology.Named("validate"),
 		topology.OnError(topology.Retry(2, 10*time.Millisecond).Then(topology.DeadLetter(letterTopic))))
-	priced := topology.MapValuesRecord(valid, func(r *topology.Record[string, string]) (string, error) {
+	priced := valid.MapValuesRecord(func(r *topology.Record[string, string]) (string, error) {
 		return r.Value, a.callService()
 	}, topology.Named("price"), retry)
 
-	shipped := topology.MapValuesAsync("ship", priced, func(ctx context.Context, r *topology.Record[string, string]) (string, error) {
+	shipped := priced.MapValuesAsync("ship", func(ctx context.Context, r *topology.Record[string, string]) (string, error) {
 		c.s.sleep(c.s.between(0, 50*time.Millisecond))
 		return r.Value, errors.Join(a.callService(), ctx.Err())
 	}, topology.Concurrency(4), topology.CallTimeout(2*time.Second), retry)
-	topology.To(shipped, text(shippedTopic))
+	shipped.To(text(shippedTopic))
 
-	paid := topology.JoinStreams("pay", priced, topology.From(t, text(paymentTopic)), topology.Within(payWithin).Grace(grace),
+	paid := priced.Join("pay", t.From(text(paymentTopic)), topology.Within(payWithin).Grace(grace),
 		func(order, payment string) string { return order + " by " + payment })
-	topology.To(paid, text(paidTopic), topology.Named("receipt"), topology.OnError(topology.Skip()))
+	paid.To(text(paidTopic), topology.Named("receipt"), topology.OnError(topology.Skip()))
 
-	byColour := topology.GroupBy("by-colour", priced, serde.String, colourOf)
-	counted := topology.Count("colours", byColour.Window(topology.Tumbling(countWindow).Grace(grace)))
-	reported := topology.MapValuesRecord(counted.Stream(), func(r *topology.Record[topology.WindowedKey[string], int64]) (int64, error) {
+	byColour := priced.GroupBy("by-colour", colourOf)
+	counted := byColour.Window(topology.Tumbling(countWindow).Grace(grace)).Count("colours")
+	reported := counted.Stream().MapValuesRecord(func(r *topology.Record[topology.WindowedKey[string], int64]) (int64, error) {
 		return r.Value, a.callService()
 	}, topology.Named("report"))
-	topology.To(reported, topology.NewTopic(countTopic, countKeys, serde.Int64))
+	reported.To(topology.NewTopic(countTopic, countKeys, serde.Int64))
 	return t
 }
 

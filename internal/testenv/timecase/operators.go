@@ -41,15 +41,15 @@ func punctual(input []Event) map[string][]Event {
 }
 
 // Describe turns each count into the text "<key> <start of its window> <count>".
-func Describe(counts *topology.Table[topology.WindowedKey[string], int64]) *stream {
-	return topology.Map(counts.Stream(), func(k topology.WindowedKey[string], n int64) (string, string) {
+func Describe(counts *topology.WindowedTable[string, int64]) *stream {
+	return counts.Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) {
 		return k.Key, fmt.Sprint(k.Key, " ", k.Window.Start, " ", n)
-	}).WithKeySerde(serde.String).WithValueSerde(serde.String)
+	})
 }
 
 func windows(w topology.Windows) func(events, _ func() *stream) *stream {
 	return func(events, _ func() *stream) *stream {
-		return Describe(topology.Count("n", events().GroupByKey().Window(w.Grace(grace*ms)), topology.OnWindowClose()))
+		return Describe(events().GroupByKey().Window(w.Grace(grace*ms)).Count("n", topology.OnWindowClose()))
 	}
 }
 
@@ -125,12 +125,13 @@ var Operators = map[string]Operator{
 		return lines(counts)
 	}},
 	"suppressed": {func(events, _ func() *stream) *stream {
-		counts := topology.Count("n", events().GroupByKey().Window(topology.Tumbling(50*ms).Grace(grace*ms)))
+		counts := events().GroupByKey().Window(topology.Tumbling(50 * ms).Grace(grace * ms)).Count("n")
 		return Describe(counts.Suppress("final", topology.UntilWindowCloses()))
 	}, func(input []Event) []string { return lines(countFixed(input, 50, 50)) }},
 	"late records": {func(events, _ func() *stream) *stream {
 		group := events().GroupByKey().Window(topology.Tumbling(50 * ms).Grace(grace * ms))
-		return topology.Late(group, topology.Count("n", group))
+		group.Count("n")
+		return group.Late()
 	}, func(input []Event) (out []string) {
 		for _, e := range only(input, "events") {
 			if e.Reached >= e.At/50*50+50+grace {
@@ -140,8 +141,8 @@ var Operators = map[string]Operator{
 		return out
 	}},
 	"rollup without grace": {func(events, _ func() *stream) *stream {
-		all := topology.GroupBy("all", windows(topology.Tumbling(50*ms))(events, nil), serde.String, func(string) string { return "all" })
-		return Describe(topology.Count("windows", all.Window(topology.Tumbling(200*ms)), topology.OnWindowClose()))
+		all := windows(topology.Tumbling(50*ms))(events, nil).GroupBy("all", func(string) string { return "all" })
+		return Describe(all.Window(topology.Tumbling(200*ms)).Count("windows", topology.OnWindowClose()))
 	}, func(input []Event) []string {
 		counts := map[window]int{}
 		for w := range countFixed(input, 50, 50) {
@@ -150,12 +151,12 @@ var Operators = map[string]Operator{
 		return lines(counts)
 	}},
 	"rollup in the same task": {func(events, _ func() *stream) *stream {
-		counts := topology.Count("n", events().GroupByKey().Window(topology.Tumbling(50*ms).Grace(grace*ms)))
+		counts := events().GroupByKey().Window(topology.Tumbling(50 * ms).Grace(grace * ms)).Count("n")
 		final := counts.Suppress("final", topology.UntilWindowCloses()).Stream()
-		again := topology.Count("again", final.GroupByKey().Window(topology.Tumbling(50*ms)), topology.OnWindowClose())
-		return topology.Map(again.Stream(), func(k topology.WindowedKey[topology.WindowedKey[string]], _ int64) (string, string) {
+		again := final.GroupByKey().Window(topology.Tumbling(50*ms)).Count("again", topology.OnWindowClose())
+		return again.Stream().Map(func(k topology.WindowedKey[topology.WindowedKey[string]], _ int64) (string, string) {
 			return "", fmt.Sprint(k.Key.Key, " ", k.Start, " 1")
-		}).WithKeySerde(serde.String)
+		})
 	}, func(input []Event) []string {
 		counts := countFixed(input, 50, 50)
 		for w := range counts {
@@ -165,30 +166,30 @@ var Operators = map[string]Operator{
 	}},
 	"state of a processor": {func(events, rows func() *stream) *stream {
 		history := topology.NewKeyValueStore("history", serde.String, serde.String)
-		updates := topology.ProcessValues(rows(), topology.ValuesProcessor[string, string, string]{
+		updates := rows().ProcessValues(topology.ValuesProcessor[string, string, string]{
 			Stores: []topology.ProcessorStore{history},
 			Process: func(c *topology.ProcessorContext, r *record, forward func(string) error) error {
 				before, _, err := history.Get(c, r.Key)
 				return errors.Join(err, history.Put(c, r.Key, pair(before, r.Value)), forward(pair(before, r.Value)))
 			},
 		})
-		return topology.JoinTable(events(), topology.ToTable("table", updates.WithValueSerde(serde.String).Repartition("updates")), pair)
+		return events().JoinTable(updates.Repartition("updates").ToTable("table"), pair)
 	}, func(input []Event) []string {
 		return lookUp(input, func(before string, row Event) string { return pair(before, row.Value) })
 	}},
 	"table": {func(events, rows func() *stream) *stream {
-		return topology.JoinTable(events(), topology.ToTable("table", rows()), pair)
+		return events().JoinTable(rows().ToTable("table"), pair)
 	}, func(input []Event) []string {
 		return lookUp(input, func(_ string, row Event) string { return row.Value })
 	}},
 	"updates of an aggregate": {func(events, rows func() *stream) *stream {
-		updates := topology.Reduce("history", rows().GroupByKey(), pair).Stream().Repartition("updates")
-		return topology.JoinTable(events(), topology.ToTable("table", updates), pair)
+		updates := rows().GroupByKey().Reduce("history", pair).Stream().Repartition("updates")
+		return events().JoinTable(updates.ToTable("table"), pair)
 	}, func(input []Event) []string {
 		return lookUp(input, func(before string, row Event) string { return strings.TrimPrefix(pair(before, row.Value), "+") })
 	}},
 	"streams": {func(events, rows func() *stream) *stream {
-		return topology.LeftJoinStreams("join", events(), rows(), topology.Within(10*ms).Grace(grace*ms), func(a, b string, _ bool) string { return pair(a, b) })
+		return events().LeftJoin("join", rows(), topology.Within(10*ms).Grace(grace*ms), func(a, b string, _ bool) string { return pair(a, b) })
 	}, func(input []Event) (out []string) {
 		rows := punctual(only(input, "rows"))
 		for key, list := range punctual(only(input, "events")) {
@@ -205,7 +206,7 @@ var Operators = map[string]Operator{
 		return out
 	}},
 	"waiting": {func(events, rows func() *stream) *stream {
-		joined, unmatched := topology.JoinTableWithin("waiting", events(), topology.ToTable("table", rows()), time.Hour, pair)
+		joined, unmatched := events().JoinTableWithin("waiting", rows().ToTable("table"), time.Hour, pair)
 		return joined.Merge(unmatched)
 	}, func(input []Event) (out []string) {
 		table := map[string]string{}
@@ -228,7 +229,7 @@ var Operators = map[string]Operator{
 		return out
 	}},
 	"versioned table": {func(events, rows func() *stream) *stream {
-		return topology.JoinTable(events(), topology.ToVersionedTable("table", rows(), time.Hour), pair)
+		return events().JoinTable(rows().ToVersionedTable("table", time.Hour), pair)
 	}, func(input []Event) (out []string) {
 		for i, e := range input {
 			var version *Event
@@ -260,7 +261,7 @@ var Operators = map[string]Operator{
 		return out
 	}},
 	"time-to-live": {func(events, rows func() *stream) *stream {
-		return topology.JoinTable(events(), topology.ToTable("table", rows(), topology.TTL(50*ms)), pair)
+		return events().JoinTable(rows().ToTable("table", topology.TTL(50*ms)), pair)
 	}, func(input []Event) (out []string) {
 		table := map[string]Event{}
 		for _, e := range input {
@@ -277,7 +278,7 @@ var Operators = map[string]Operator{
 // processPair is a join with a table, written as a processor.
 func processPair(events, rows func() *stream) *stream {
 	table, out := topology.NewKeyValueStore("table", serde.String, serde.String), topology.NewOutput("pairs", serde.String, serde.String)
-	return out.Of(topology.ProcessPair(rows(), events(), topology.PairProcessor[string, string, string]{
+	return rows().ProcessPair(events(), topology.PairProcessor[string, string, string]{
 		Stores: []topology.ProcessorStore{table}, Outputs: []topology.ProcessorOutput{out},
 		First: func(c *topology.ProcessorContext, r *record) error { return table.Put(c, r.Key, r.Value) },
 		Second: func(c *topology.ProcessorContext, r *record) error {
@@ -287,7 +288,7 @@ func processPair(events, rows func() *stream) *stream {
 			}
 			return out.Forward(c, r.Key, pair(r.Value, row))
 		},
-	}))
+	}).Output(out)
 }
 
 // silence is longer than the disorder of the input, so no timer is set for the past.
@@ -299,10 +300,10 @@ func reportSilence(events, _ func() *stream) *stream {
 	timers := topology.NewTimers("silence", serde.String, serde.String, func(c *topology.ProcessorContext, r *record) error {
 		return out.Forward(c, r.Key, r.Value)
 	})
-	return out.Of(topology.Process(events(), topology.Processor[string, string]{
+	return events().Process(topology.Processor[string, string]{
 		Stores: []topology.ProcessorStore{timers}, Outputs: []topology.ProcessorOutput{out},
 		Process: func(c *topology.ProcessorContext, r *record) error {
-			return timers.Set(c, r.Key, r.Time().Add(silence*ms), r.Value)
+			return timers.Set(c, r.Key, r.Time.Add(silence*ms), r.Value)
 		},
-	}))
+	}).Output(out)
 }

@@ -20,13 +20,13 @@ func unchanged(events []Event) []Event { return events }
 
 var stages = map[string]stage{
 	"another key": {func(s *stream) *stream {
-		return topology.SelectKey(s, func(value string) string { return value }).Repartition("by-value")
+		return s.SelectKey(func(value string) string { return value }).Repartition("by-value")
 	}, unchanged},
 	"calls": {func(s *stream) *stream {
-		return topology.MapValuesAsync("calls", s, func(_ context.Context, r *record) (string, error) { return r.Value, nil })
+		return s.MapValuesAsync("calls", func(_ context.Context, r *record) (string, error) { return r.Value, nil })
 	}, unchanged},
 	"delay": {func(s *stream) *stream {
-		return s.Delay("delayed", func(r *record) time.Time { return r.Time().Add(25 * ms) })
+		return s.Delay("delayed", func(r *record) time.Time { return r.Time.Add(25 * ms) })
 	}, func(events []Event) (out []Event) {
 		for _, e := range events {
 			e.At = max(e.At+25, e.Reached)
@@ -58,7 +58,7 @@ var stages = map[string]stage{
 // number numbers the events of each key.
 func number(s *stream) *stream {
 	counts := topology.NewKeyValueStore("numbers", serde.String, serde.Int64)
-	return topology.ProcessValues(s.InOrder(), topology.ValuesProcessor[string, string, string]{
+	return s.InOrder().ProcessValues(topology.ValuesProcessor[string, string, string]{
 		Stores: []topology.ProcessorStore{counts},
 		Process: func(c *topology.ProcessorContext, r *record, forward func(string) error) error {
 			n, _, err := counts.Get(c, r.Key)

@@ -113,16 +113,16 @@ func (c Case) TopologyWith(prefix string, build func(events, rows func() *stream
 	read := func(name string, through ...string) func() *stream {
 		return func() *stream {
 			byKey := func(s *stream, hop int) *stream {
-				return topology.SelectKey(s, KeyOf).WithValueSerde(serde.String).Repartition(fmt.Sprint(name, "-", hop))
+				return s.SelectKey(KeyOf).Repartition(fmt.Sprint(name, "-", hop))
 			}
-			s := byKey(topology.From(top, topic(name)).Filter(func(v string) bool { return v != end }), 0)
+			s := byKey(top.From(topic(name)).Filter(func(v string) bool { return v != end }), 0)
 			for i, name := range through {
 				s = byKey(stages[name].build(s), i+1)
 			}
 			return s
 		}
 	}
-	topology.To(build(read("events", c.Stages...), read("rows")).WithValueSerde(serde.String), topic("out"))
+	build(read("events", c.Stages...), read("rows")).To(topic("out"))
 	return top
 }
 

@@ -27,7 +27,7 @@ func TestDeadLettersAreAProblemWhileTheyWait(t *testing.T) {
 		l.run("", "topic", "create", topic, "--partitions", "2", "--replication-factor", "1")
 	}
 	top := topology.New(topology.OnError(topology.DeadLetter(dead)))
-	topology.From(top, topology.NewTopic(in, serde.String, serde.String)).PeekRecord(func(*topology.Record[string, string]) error {
+	top.From(topology.NewTopic(in, serde.String, serde.String)).PeekRecord(func(*topology.Record[string, string]) error {
 		return errors.New("refused")
 	}, topology.Named("check"))
 	p, err := top.Build()

@@ -24,10 +24,10 @@ func TestRedriveCommand(t *testing.T) {
 
 	top := topology.New(topology.OnError(topology.DeadLetter(dead)))
 	refuse := func(*topology.Record[string, string]) (string, error) { return "", errors.New("refused") }
-	values := topology.From(top, topology.NewTopic(in, serde.String, serde.String))
-	topology.MapValuesRecord(values, refuse)
-	counts := topology.Count("counts", values.GroupByKey())
-	topology.MapValuesRecord(counts.Stream(), func(*topology.Record[string, int64]) (string, error) { return refuse(nil) })
+	values := top.From(topology.NewTopic(in, serde.String, serde.String))
+	values.MapValuesRecord(refuse)
+	counts := values.GroupByKey().Count("counts")
+	counts.Stream().MapValuesRecord(func(*topology.Record[string, int64]) (string, error) { return refuse(nil) })
 	p, err := top.Build()
 	if err != nil {
 		t.Fatal(err)

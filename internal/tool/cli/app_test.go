@@ -17,8 +17,8 @@ import (
 func (l *leat) runApp(id, in string) (stop func()) {
 	l.t.Helper()
 	top := topology.New()
-	byWord := topology.GroupBy("by-word", topology.From(top, topology.NewTopic(in, serde.String, serde.String)), serde.String, func(v string) string { return v })
-	topology.To(topology.Count("words", byWord).Stream(), topology.NewTopic(in+"-counts", serde.String, serde.Int64))
+	byWord := top.From(topology.NewTopic(in, serde.String, serde.String)).GroupBy("by-word", func(v string) string { return v })
+	byWord.Count("words").To(topology.NewTopic(in+"-counts", serde.String, serde.Int64))
 	l.run("", "topic", "create", in+"-counts", "--replication-factor", "1")
 	p, err := top.Build()
 	if err != nil {

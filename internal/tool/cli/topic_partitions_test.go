@@ -20,11 +20,11 @@ func TestAddPartitionsWarnsOfStreamApps(t *testing.T) {
 	for app, group := range map[string]func(*topology.Stream[string, string]) *topology.Grouped[string, string]{
 		direct: func(s *topology.Stream[string, string]) *topology.Grouped[string, string] { return s.GroupByKey() },
 		behind: func(s *topology.Stream[string, string]) *topology.Grouped[string, string] {
-			return topology.GroupBy("by-value", s, serde.String, func(v string) string { return v })
+			return s.GroupBy("by-value", func(v string) string { return v })
 		},
 	} {
 		top := topology.New()
-		topology.Count("totals", group(topology.From(top, topology.NewTopic(orders, serde.String, serde.String))))
+		group(top.From(topology.NewTopic(orders, serde.String, serde.String))).Count("totals")
 		p, err := top.Build()
 		if err != nil {
 			t.Fatal(err)

@@ -17,13 +17,13 @@ import (
 // rollupTopology sums up sales by ten seconds, minutes and hours, with many operators that have no name.
 func rollupTopology() *topology.Topology {
 	t := topology.New()
-	cents := topology.MapValues(topology.From(t, sales).Filter(func(s sale) bool { return s.Cents > 0 }), func(s sale) int64 { return s.Cents })
+	cents := t.From(sales).Filter(func(s sale) bool { return s.Cents > 0 }).MapValues(func(s sale) int64 { return s.Cents })
 	for _, size := range []time.Duration{10 * time.Second, time.Minute, time.Hour} {
 		name := "rollup-" + map[time.Duration]string{10 * time.Second: "10s", time.Minute: "1m", time.Hour: "1h"}[size]
-		all := cents.WithKeySerde(serde.String).WithValueSerde(serde.Int64).GroupByKey(topology.Named(name + "-keys"))
-		sums := topology.Aggregate(name, all.Window(topology.Tumbling(size)), serde.Int64, func(sum, n int64) int64 { return sum + n }, topology.OnWindowClose())
-		topology.To(sums.Stream(), topology.NewTopic("sums", serde.Windowed(serde.String, size), serde.Int64))
-		cents = topology.SelectKey(sums.Stream(), func(int64) string { return "all" })
+		all := cents.Repartition(name + "-keys").GroupByKey()
+		sums := all.Window(topology.Tumbling(size)).Aggregate(name, func(sum, n int64) int64 { return sum + n }, topology.OnWindowClose())
+		sums.To(topology.NewTopic("sums", serde.Windowed(serde.String, size), serde.Int64))
+		cents = sums.Stream().SelectKey(func(int64) string { return "all" })
 	}
 	return t
 }
@@ -31,8 +31,8 @@ func rollupTopology() *topology.Topology {
 func TestUnnamedOperatorsAreFolded(t *testing.T) {
 	top := topology.New()
 	all := func(sale) bool { return true }
-	kept := topology.From(top, sales).Filter(all).Peek(func(string, sale) {}).Filter(all, topology.Named("named")).Filter(all)
-	topology.To(kept.Filter(all).Merge(kept), topology.NewTopic("out", sales.Key, sales.Value))
+	kept := top.From(sales).Filter(all).Peek(func(sale) {}).Filter(all, topology.Named("named")).Filter(all)
+	kept.Filter(all).Merge(kept).To(topology.NewTopic("out", sales.Key, sales.Value))
 	p, err := top.Build()
 	must(t, err)
 	a := &app{graph: status.NewGraph(plan.Open(p), "app")}

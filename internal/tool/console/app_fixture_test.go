@@ -46,16 +46,16 @@ func (f *fixture) newRevenue(output string) *revenueApp {
 
 func (a *revenueApp) topology(window time.Duration) *topology.Topology {
 	t := topology.New()
-	euros := topology.MapValuesRecord(topology.From(t, sales), func(r *topology.Record[string, sale]) (sale, error) {
+	euros := t.From(sales).MapValuesRecord(func(r *topology.Record[string, sale]) (sale, error) {
 		if r.Value.Currency == "JPY" && !a.knowsYen.Load() {
 			return sale{}, fmt.Errorf("no exchange rate for %s", r.Value.Currency)
 		}
 		return r.Value, nil
-	}, topology.Named("convert"), topology.OnError(topology.DeadLetter("sales-failed"))).WithValueSerde(sales.Value)
-	countries := topology.GroupBy("by-country", euros, serde.String, func(s sale) string { return s.Country })
-	sums := topology.Aggregate("totals", countries.Window(topology.Tumbling(window)), serde.Int64, func(sum int64, s sale) int64 { return sum + s.Cents })
-	topology.To(sums.Stream(), topology.NewTopic(a.output, serde.Windowed(serde.String, window), serde.Int64))
-	topology.To(euros.Filter(func(s sale) bool { return s.Cents >= 40_000 }, topology.Named("only-large")), topology.NewTopic("large-sales", sales.Key, sales.Value))
+	}, topology.Named("convert"), topology.OnError(topology.DeadLetter("sales-failed")))
+	countries := euros.GroupBy("by-country", func(s sale) string { return s.Country })
+	sums := countries.Window(topology.Tumbling(window)).Aggregate("totals", func(sum int64, s sale) int64 { return sum + s.Cents })
+	sums.To(topology.NewTopic(a.output, serde.Windowed(serde.String, window), serde.Int64))
+	euros.Filter(func(s sale) bool { return s.Cents >= 40_000 }, topology.Named("only-large")).To(topology.NewTopic("large-sales", sales.Key, sales.Value))
 	return t
 }
 
@@ -64,7 +64,7 @@ func (a *revenueApp) start() (stop func()) { return a.run("revenue", a.topology(
 // export returns the plan of a program with other windows and a further store.
 func (a *revenueApp) export(window time.Duration) string {
 	t := a.topology(window)
-	topology.ToTable("rates", topology.From(t, topology.NewTopic("exchange-rates", serde.String, serde.Float64)))
+	t.From(topology.NewTopic("exchange-rates", serde.String, serde.Float64)).ToTable("rates")
 	p, err := t.Build()
 	must(a.t, err)
 	text, err := plan.Open(p).Manifest("revenue", nil).Encode()
@@ -82,9 +82,9 @@ func (a *revenueApp) sell(country, currency string, at time.Time) {
 // failingTopology fails on each sale, with an error that quotes it.
 func failingTopology() *topology.Topology {
 	t := topology.New()
-	topology.ToTable("invoices", topology.From(t, sales).PeekRecord(func(r *topology.Record[string, sale]) error {
+	t.From(sales).PeekRecord(func(r *topology.Record[string, sale]) error {
 		return errors.New("no tax rate for " + r.Value.Country)
-	}, topology.Named("add-tax")))
+	}, topology.Named("add-tax")).ToTable("invoices")
 	return t
 }
 
@@ -124,11 +124,11 @@ func (f *fixture) until(path, text string) (body string) {
 // joiningTopology has a broad picture with all kinds of edges.
 func joiningTopology() *topology.Topology {
 	t := topology.New()
-	all := topology.From(t, sales)
-	reviews := topology.ToTable("reviews", topology.From(t, topology.NewTopic("large-sales", sales.Key, sales.Value)))
+	all := t.From(sales)
+	reviews := t.From(topology.NewTopic("large-sales", sales.Key, sales.Value)).ToTable("reviews")
 	branches := all.Branch(func(s sale) bool { return s.Country == "DE" }, func(s sale) bool { return s.Country == "US" })
-	joined := topology.LeftJoinTable(branches[0].Merge(branches[1].Distinct("once", time.Minute)), reviews, func(s, _ sale, _ bool) sale { return s })
-	topology.To(joined.Merge(branches[2]), topology.NewTopic("checked", sales.Key, sales.Value))
+	joined := branches[0].Merge(branches[1].Distinct("once", time.Minute)).LeftJoinTable(reviews, func(s, _ sale, _ bool) sale { return s })
+	joined.Merge(branches[2]).To(topology.NewTopic("checked", sales.Key, sales.Value))
 	return t
 }
 
@@ -155,11 +155,11 @@ func newAppShowcase(t *testing.T) (*fixture, []showcase) {
 			var batch []*topology.Record[string, sale]
 			for range 150 + i%61 {
 				i++
-				r := &topology.Record[string, sale]{Key: fmt.Sprint("sale-", 100_000+i), Timestamp: time.Now().UnixMilli(), Value: sale{countries[i*7%13], int64(i * 7919 % 45_000), "EUR"}}
+				r := &topology.Record[string, sale]{Key: fmt.Sprint("sale-", 100_000+i), Time: time.Now(), Value: sale{countries[i*7%13], int64(i * 7919 % 45_000), "EUR"}}
 				if i%997 == 0 {
 					r.Value.Country, r.Value.Currency = "JP", "JPY"
 				} else if i%41 == 0 {
-					r.Timestamp -= 120_000
+					r.Time = r.Time.Add(-2 * time.Minute)
 				}
 				batch = append(batch, r)
 			}

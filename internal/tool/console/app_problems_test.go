@@ -24,16 +24,16 @@ import (
 // archiveTopology skips refunds in yen, keeps the others by key, joins them with notes, and cannot store the results.
 func archiveTopology() *topology.Topology {
 	t := topology.New()
-	checked := topology.From(t, topology.NewTopic("refunds", sales.Key, sales.Value)).PeekRecord(func(r *topology.Record[string, sale]) error {
+	checked := t.From(topology.NewTopic("refunds", sales.Key, sales.Value)).PeekRecord(func(r *topology.Record[string, sale]) error {
 		if r.Value.Currency == "JPY" {
 			return errors.New("no refunds in JPY")
 		}
 		return nil
 	}, topology.Named("check"), topology.OnError(topology.Skip()))
-	topology.ToTable("last-refund", checked)
-	notes := topology.ToTable("last-note", topology.From(t, topology.NewTopic("notes", serde.String, serde.String)))
-	joined := topology.LeftJoinTable(checked, notes, func(s sale, _ string, _ bool) sale { return s }, topology.Named("add-note"))
-	topology.ToSink("database", joined.WithValueSerde(sales.Value), &sinktest.Target[string, sale]{Fail: func(sink.Batch[string, sale]) error {
+	checked.ToTable("last-refund")
+	notes := t.From(topology.NewTopic("notes", serde.String, serde.String)).ToTable("last-note")
+	joined := checked.LeftJoinTable(notes, func(s sale, _ string, _ bool) sale { return s }, topology.Named("add-note"))
+	joined.ToSink("database", &sinktest.Target[string, sale]{Fail: func(sink.Batch[string, sale]) error {
 		return errors.New("dial tcp 10.0.0.7:5432: connection refused")
 	}})
 	return t
@@ -49,7 +49,7 @@ func plantProblems(f *fixture) {
 	f.run("invoicing", failingTopology())
 	f.run("archive", archiveTopology())
 	audit := topology.New()
-	topology.ToTable("seen", topology.From(audit, topology.NewTopic("notes", serde.String, serde.String)))
+	audit.From(topology.NewTopic("notes", serde.String, serde.String)).ToTable("seen")
 	paused, _ := f.runApp("audit", audit)
 	paused.Pause()
 
@@ -78,7 +78,7 @@ func plantProblems(f *fixture) {
 				if i%8 == 0 {
 					country = fmt.Sprint("country-", i)
 				}
-				batch[i] = &topology.Record[string, sale]{Key: "sale", Timestamp: now.UnixMilli(), Value: sale{country, 7, "EUR"}}
+				batch[i] = &topology.Record[string, sale]{Key: "sale", Time: now, Value: sale{country, 7, "EUR"}}
 			}
 			_ = w.WriteRecords(f.t.Context(), batch...) // the end of the test interrupts it
 		}

@@ -69,7 +69,7 @@ func orders(shared string) (*plan.Plan, error) {
 		return topology.NewTopic(name, serde.String, serde.String)
 	}
 	ahead := topology.MaxAhead(mostAhead, topology.DeadLetter("dead"))
-	both := topology.From(t, texts("orders"), ahead).Merge(topology.From(t, texts("returns"), ahead))
+	both := t.From(texts("orders"), ahead).Merge(t.From(texts("returns"), ahead))
 	valid := both.FilterRecord(func(r *topology.Record[string, string]) (bool, error) {
 		_, _, err := parse(r.Value)
 		return true, err
@@ -78,18 +78,18 @@ func orders(shared string) (*plan.Plan, error) {
 		topology.Named("paid"), topology.OnError(topology.Retry(topology.Unlimited, 50*time.Millisecond)))
 	byCustomer := paid.Repartition("by-customer", topology.Partitions(customerPartitions))
 
-	regions := topology.ToTable("regions", topology.From(t, texts("customers")))
-	topology.To(topology.LeftJoinTable(byCustomer, regions, func(order, region string, _ bool) string { return order + " " + region }), texts("joined"))
+	regions := t.From(texts("customers")).ToTable("regions")
+	byCustomer.LeftJoinTable(regions, func(order, region string, _ bool) string { return order + " " + region }).To(texts("joined"))
 
 	add := func(sum int64, order string) int64 {
 		_, amount, _ := parse(order)
 		return sum + amount
 	}
 	customers := byCustomer.GroupByKey()
-	totals := topology.Aggregate("totals", customers, serde.Int64, add)
-	topology.To(totals.Stream(), topology.NewTopic("totals", serde.String, serde.Int64))
-	minutes := topology.Aggregate("minutes", customers.Window(topology.Tumbling(minute).Grace(lateness)), serde.Int64, add)
-	topology.To(minutes.Stream(), topology.NewTopic("minutes", serde.Windowed(serde.String, minute), serde.Int64))
+	totals := customers.Aggregate("totals", add)
+	totals.To(topology.NewTopic("totals", serde.String, serde.Int64))
+	minutes := customers.Window(topology.Tumbling(minute).Grace(lateness)).Aggregate("minutes", add)
+	minutes.To(topology.NewTopic("minutes", serde.Windowed(serde.String, minute), serde.Int64))
 	return t.Build()
 }
 

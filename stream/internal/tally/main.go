@@ -71,12 +71,12 @@ func run(args []string) error {
 // tally builds a topology that copies its input and counts words.
 func tally() (*plan.Plan, error) {
 	t := topology.New()
-	input := topology.From(t, topology.NewTopic("input", serde.String, serde.String))
-	topology.To(input, topology.NewTopic("copied", serde.String, serde.String))
-	words := topology.GroupBy("by-word", input, serde.String, word, topology.Partitions(4))
-	topology.To(topology.Count("word-counts", words).Stream(), topology.NewTopic("counts", serde.String, serde.Int64))
-	windows := topology.Count("window-counts", words.Window(topology.Tumbling(window).Grace(lateness)), topology.OnUpdate())
-	topology.To(windows.Stream(), topology.NewTopic("windows", serde.Windowed(serde.String, window), serde.Int64))
+	input := t.From(topology.NewTopic("input", serde.String, serde.String))
+	input.To(topology.NewTopic("copied", serde.String, serde.String))
+	words := input.GroupBy("by-word", word, topology.Partitions(4))
+	words.Count("word-counts").To(topology.NewTopic("counts", serde.String, serde.Int64))
+	windows := words.Window(topology.Tumbling(window).Grace(lateness)).Count("window-counts")
+	windows.To(topology.NewTopic("windows", serde.Windowed(serde.String, window), serde.Int64))
 	return t.Build()
 }
 

@@ -55,10 +55,10 @@ func (w *world) table() map[string]string {
 }
 
 // perWindow gives each window a key of its own.
-func perWindow(counts *topology.Table[topology.WindowedKey[string], int64]) *stream {
-	return topology.Map(counts.Stream(), func(k topology.WindowedKey[string], n int64) (string, string) {
+func perWindow(counts *topology.WindowedTable[string, int64]) *stream {
+	return counts.Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) {
 		return fmt.Sprint(k.Key, " ", k.Start), fmt.Sprint(n)
-	}).WithKeySerde(serde.String)
+	})
 }
 
 const grace = 15
@@ -68,26 +68,26 @@ func byKey(build func(events, rows func() *stream) *stream) *topology.Topology {
 	top := topology.New()
 	input := func(name string) func() *stream {
 		return func() *stream {
-			s := topology.From(top, topic(name)).Filter(func(v string) bool { return v != "end" })
-			return topology.SelectKey(s, timecase.KeyOf).Repartition(name + "-by-key")
+			s := top.From(topic(name)).Filter(func(v string) bool { return v != "end" })
+			return s.SelectKey(timecase.KeyOf).Repartition(name + "-by-key")
 		}
 	}
-	topology.To(build(input("events"), input("rows")).WithValueSerde(serde.String), topic("out"))
+	build(input("events"), input("rows")).To(topic("out"))
 	return top
 }
 
-func countWindows(s *stream) *topology.Table[topology.WindowedKey[string], int64] {
-	return topology.Count("n", s.GroupByKey().Window(topology.Tumbling(50*ms).Grace(grace*ms)), topology.OnWindowClose())
+func countWindows(s *stream) *topology.WindowedTable[string, int64] {
+	return s.GroupByKey().Window(topology.Tumbling(50*ms).Grace(grace*ms)).Count("n", topology.OnWindowClose())
 }
 
 // sumUp adds up results in longer windows, behind a repartition.
-func sumUp(name string, counts *topology.Table[topology.WindowedKey[string], int64], size time.Duration, opts ...topology.CountOption) *topology.Table[topology.WindowedKey[string], int64] {
-	all := topology.GroupBy(name+"-all", counts.Stream(), serde.String, func(int64) string { return "all" })
-	return topology.Reduce(name, all.Window(topology.Tumbling(size)), func(a, b int64) int64 { return a + b }, opts...)
+func sumUp(name string, counts *topology.WindowedTable[string, int64], size time.Duration, opts ...topology.WindowOption) *topology.WindowedTable[string, int64] {
+	all := counts.Stream().GroupBy(name+"-all", func(int64) string { return "all" })
+	return all.Window(topology.Tumbling(size)).Reduce(name, func(a, b int64) int64 { return a + b }, opts...)
 }
 
 func leftJoin(events, rows func() *stream) *stream {
-	return topology.LeftJoinStreams("join", events(), rows(), topology.Within(10*ms).Grace(grace*ms), func(a, b string, _ bool) string { return pair(a, b) })
+	return events().LeftJoin("join", rows(), topology.Within(10*ms).Grace(grace*ms), func(a, b string, _ bool) string { return pair(a, b) })
 }
 
 var provisionalCases = map[string]func(events, rows func() *stream) *stream{
@@ -98,11 +98,11 @@ var provisionalCases = map[string]func(events, rows func() *stream) *stream{
 		return perWindow(sumUp("second", countWindows(events()), 200*ms).Suppress("final", topology.UntilWindowCloses()))
 	},
 	"total of sessions": func(events, _ func() *stream) *stream {
-		sessions := topology.Count("n", events().GroupByKey().Window(topology.Session(20*ms).Grace(grace*ms)), topology.OnWindowClose())
+		sessions := events().GroupByKey().Window(topology.Session(20*ms).Grace(grace*ms)).Count("n", topology.OnWindowClose())
 		return perWindow(sumUp("total", sessions, time.Hour))
 	},
 	"count of a left join": func(events, rows func() *stream) *stream {
-		return perWindow(topology.Count("n", leftJoin(events, rows).GroupByKey().Window(topology.Tumbling(400*ms)), topology.OnWindowClose()))
+		return perWindow(leftJoin(events, rows).GroupByKey().Window(topology.Tumbling(400*ms)).Count("n", topology.OnWindowClose()))
 	},
 }
 
@@ -144,31 +144,31 @@ func TestRunsOverPartsOfTheInput(t *testing.T) {
 // Where provisional results would do harm or cannot go, the operator says so, and other branches still get them.
 func TestLimitsOfProvisionalResults(t *testing.T) {
 	counts := func(top *topology.Topology) *stream {
-		s := perWindow(countWindows(topology.From(top, topic("events")))).WithValueSerde(serde.String)
-		topology.To(s, topic("out"))
+		s := perWindow(countWindows(top.From(topic("events"))))
+		s.To(topic("out"))
 		return s
 	}
 	join := func(top *topology.Topology) *stream {
-		from := func(name string) func() *stream { return func() *stream { return topology.From(top, topic(name)) } }
+		from := func(name string) func() *stream { return func() *stream { return top.From(topic(name)) } }
 		return leftJoin(from("events"), from("rows"))
 	}
 	for _, c := range []struct {
 		build           func(*topology.Topology)
 		output, warning string
 	}{
-		{func(top *topology.Topology) { topology.To(join(top), topic("out")) }, "", "join: the input has ended, but records that still wait"},
+		{func(top *topology.Topology) { join(top).To(topic("out")) }, "", "join: the input has ended, but records that still wait"},
 		{func(top *topology.Topology) {
-			topology.To(join(top), topology.NewTopic("out", serde.String, serde.String, topology.Compacted()))
+			join(top).To(topology.NewTopic("out", serde.String, serde.String, topology.Compacted()))
 		}, "a+", ""},
-		{func(top *topology.Topology) { counts(top).Delay("delay", (*record).Time) }, "1", "delay: the input has ended"},
+		{func(top *topology.Topology) { counts(top).Delay("delay", timeOf) }, "1", "delay: the input has ended"},
 		{func(top *topology.Topology) {
-			topology.MapValuesAsync("calls", counts(top), func(context.Context, *record) (string, error) { panic("called") })
+			counts(top).MapValuesAsync("calls", func(context.Context, *record) (string, error) { panic("called") })
 		}, "1", "calls cannot be undone"},
 		{func(top *topology.Topology) {
-			topology.To(counts(top), topic("loop"))
-			topology.Count("again", topology.From(top, topic("loop")).GroupByKey())
+			counts(top).To(topic("loop"))
+			top.From(topic("loop")).GroupByKey().Count("again")
 		}, "1", "would count them twice"},
-		{func(top *topology.Topology) { topology.ToTable("table", counts(top).Repartition("away")) }, "1", "away: the input has ended"},
+		{func(top *topology.Topology) { counts(top).Repartition("away").ToTable("table") }, "1", "away: the input has ended"},
 	} {
 		top := topology.New()
 		c.build(top)

@@ -173,8 +173,8 @@ func TestJumpsOfTime(t *testing.T) {
 	w.expect([]string{"k 0 6"})
 
 	top := topology.New()
-	joined := topology.JoinTable(topology.From(top, topic("events")), topology.ToTable("table", topology.From(top, topic("rows"))), pair)
-	topology.To(joined, topic("out"))
+	joined := top.From(topic("events")).JoinTable(top.From(topic("rows")).ToTable("table"), pair)
+	joined.To(topic("out"))
 	w = newWorld(t, top, rand.New(rand.NewPCG(1, 1)))
 	var want []string
 	for n := range int64(9) {
@@ -197,13 +197,13 @@ func TestLoadFirst(t *testing.T) {
 	for seed := range uint64(4) {
 		top := topology.New()
 		byKey := func(name string, opts ...topology.SourceOption) *stream {
-			s := topology.From(top, topic(name), opts...)
+			s := top.From(topic(name), opts...)
 			if seed%2 == 0 {
 				return s
 			}
-			return topology.SelectKey(s, timecase.KeyOf).Repartition(name)
+			return s.SelectKey(timecase.KeyOf).Repartition(name)
 		}
-		topology.To(topology.JoinTable(byKey("events"), topology.ToTable("table", byKey("rows", topology.LoadFirst())), pair), topic("out"))
+		byKey("events").JoinTable(byKey("rows", topology.LoadFirst()).ToTable("table"), pair).To(topic("out"))
 		w := newWorld(t, top, rand.New(rand.NewPCG(seed, 1)))
 		w.send(event{Topic: "events", Value: "k/1", At: 10})
 		w.send(event{Topic: "rows", Value: "k/replaced", At: 500})
@@ -227,10 +227,10 @@ func TestLoadFirst(t *testing.T) {
 func TestSubTopologyThatFeedsItself(t *testing.T) {
 	random := rand.New(rand.NewPCG(2, 32))
 	top := topology.New()
-	events := topology.From(top, topic("events")).Filter(func(v string) bool { return v != "end" })
-	regrouped := topology.SelectKey(events, timecase.KeyOf).Repartition("by-key")
-	joined := topology.LeftJoinTable(regrouped, topology.ToTable("table", events), func(v, _ string, _ bool) string { return v })
-	topology.To(timecase.Operators["hopping"].Build(func() *stream { return joined }, nil), topic("out"))
+	events := top.From(topic("events")).Filter(func(v string) bool { return v != "end" })
+	regrouped := events.SelectKey(timecase.KeyOf).Repartition("by-key")
+	joined := regrouped.LeftJoinTable(events.ToTable("table"), func(v, _ string, _ bool) string { return v })
+	timecase.Operators["hopping"].Build(func() *stream { return joined }, nil).To(topic("out"))
 	w := newWorld(t, top, random)
 	c := timecase.Case{Operator: "hopping", Input: timecase.Generate(2, partitions).Input}
 	for _, e := range c.Input {
@@ -246,10 +246,10 @@ func TestSubTopologyThatFeedsItself(t *testing.T) {
 // A task whose windows will close by the clock is not idle, so the windows behind it wait for its results.
 func TestResultsOfTheClockAreNotLate(t *testing.T) {
 	top := topology.New()
-	own := topology.From(top, topic("events")).GroupByKey().Window(topology.Tumbling(50 * ms))
-	first := timecase.Describe(topology.Count("n", own, topology.OnWindowCloseOrIdle(10*idleTime)))
-	all := topology.GroupBy("all", first, serde.String, func(string) string { return "all" })
-	topology.To(timecase.Describe(topology.Count("windows", all.Window(topology.Tumbling(200*ms)), topology.OnWindowClose())), topic("out"))
+	own := top.From(topic("events")).GroupByKey().Window(topology.Tumbling(50 * ms))
+	first := timecase.Describe(own.Count("n", topology.OnWindowCloseOrIdle(10*idleTime)))
+	all := first.GroupBy("all", func(string) string { return "all" })
+	timecase.Describe(all.Window(topology.Tumbling(200*ms)).Count("windows", topology.OnWindowClose())).To(topic("out"))
 	w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))
 	w.send(event{Topic: "events", At: 10})
 	w.send(event{Topic: "events", Partition: 1, At: 20})
@@ -263,7 +263,7 @@ func TestResultsOfTheClockAreNotLate(t *testing.T) {
 // Users do not see the stamps of repartition topics, and their own headers are never taken for stamps or markers.
 func TestHeadersPassARepartition(t *testing.T) {
 	top := topology.New()
-	topology.To(topology.From(top, topic("events")).Repartition("plain").Repartition("sorted").Distinct("seen", ms).Repartition("last"), topic("out"))
+	top.From(topic("events")).Repartition("plain").Repartition("sorted").Distinct("seen", ms).Repartition("last").To(topic("out"))
 	w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))
 	headers := plan.Marker{Watermark: plan.Watermark{Time: 5}, Writers: 1}.Headers()
 	w.write(partition{"events", 0}, plan.Record{Timestamp: 1, Headers: headers})

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/testenv/slow"
@@ -23,16 +24,18 @@ func remind(s *stream) *stream {
 	timers := []*topology.Timers[string, string]{
 		topology.NewTimers("even", serde.String, serde.String, fire), topology.NewTimers("odd", serde.String, serde.String, fire),
 	}
-	return out.Of(topology.Process(s, topology.Processor[string, string]{
+	return s.Process(topology.Processor[string, string]{
 		Stores: []topology.ProcessorStore{timers[0], timers[1]}, Outputs: []topology.ProcessorOutput{out},
 		Process: func(c *topology.ProcessorContext, r *record) error {
 			if r.Value == "end" {
 				return out.ForwardRecord(c, r)
 			}
-			return timers[r.Timestamp%2].Set(c, r.Value, r.Time().Add(1000*ms), r.Value)
+			return timers[r.Time.UnixMilli()%2].Set(c, r.Value, r.Time.Add(1000*ms), r.Value)
 		},
-	}))
+	}).Output(out)
 }
+
+func timeOf(r *record) time.Time { return r.Time }
 
 // One record makes hundreds of entries due. A task that is interrupted commits between them, and may crash there. They still
 // fire once, in order, and before that record.
@@ -40,16 +43,16 @@ func TestBurstsYieldToCommits(t *testing.T) {
 	for name, build := range map[string]func(events, rows *stream) *stream{
 		"timers": func(events, _ *stream) *stream { return remind(events) },
 		"delay": func(events, _ *stream) *stream {
-			return events.Filter(func(v string) bool { return v == "end" }).Merge(events.Delay("delay", (*record).Time).Filter(func(v string) bool { return v != "end" }))
+			return events.Filter(func(v string) bool { return v == "end" }).Merge(events.Delay("delay", timeOf).Filter(func(v string) bool { return v != "end" }))
 		},
 		"waiting join": func(events, rows *stream) *stream {
-			_, unmatched := topology.JoinTableWithin("waiting", events, topology.ToTable("table", rows), 1000*ms, pair)
+			_, unmatched := events.JoinTableWithin("waiting", rows.ToTable("table"), 1000*ms, pair)
 			return events.Filter(func(v string) bool { return v == "end" }).Merge(unmatched.Filter(func(v string) bool { return v != "end" }))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			top := topology.New()
-			topology.To(build(topology.From(top, topic("events")), topology.From(top, topic("rows"))).WithValueSerde(serde.String), topic("out"))
+			build(top.From(topic("events")), top.From(topic("rows"))).To(topic("out"))
 			w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))
 			w.tasks = w.tasks[:1]
 			var want []string
@@ -100,8 +103,8 @@ func (w *world) runInterrupted(p *process) (got []string) {
 // Timers that the watermark has passed are work in progress, although all offsets are committed.
 func TestUnfinishedBurstIsInTheNote(t *testing.T) {
 	top := topology.New()
-	events := topology.From(top, topic("events")).Filter(func(v string) bool { return v != "end" })
-	topology.To(remind(events.Repartition("again")), topic("out"))
+	events := top.From(topic("events")).Filter(func(v string) bool { return v != "end" })
+	remind(events.Repartition("again")).To(topic("out"))
 	w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))
 	for n := range int32(partitions) {
 		for at := range int64(20) {
@@ -162,8 +165,8 @@ func TestTornCommits(t *testing.T) {
 	for seed := range slow.Size[uint64](2, 8) {
 		random := rand.New(rand.NewPCG(seed, 7))
 		w := newWorld(t, timecase.Case{}.TopologyWith("", func(events, rows func() *stream) *stream {
-			table := topology.ToTable("table", rows(), topology.TTL(10*ms))
-			joined, unmatched := topology.JoinTableWithin("waiting", events(), table, 30*ms, func(event, _ string) string { return event })
+			table := rows().ToTable("table", topology.TTL(10*ms))
+			joined, unmatched := events().JoinTableWithin("waiting", table, 30*ms, func(event, _ string) string { return event })
 			return joined.Merge(unmatched)
 		}), random)
 		var want []string
@@ -186,9 +189,9 @@ func TestTornCommits(t *testing.T) {
 
 // Rows expire although they were written while the table had no time-to-live, also if it had one before.
 func TestTTLComesAndGoes(t *testing.T) {
-	table := func(opts ...topology.ToTableOption) *topology.Topology {
+	table := func(opts ...topology.TableOption) *topology.Topology {
 		top := topology.New()
-		topology.ToTable("table", topology.From(top, topic("rows")), opts...)
+		top.From(topic("rows")).ToTable("table", opts...)
 		return top
 	}
 	w := newWorld(t, table(topology.TTL(1000*ms)), rand.New(rand.NewPCG(1, 1)))
@@ -225,13 +228,13 @@ func TestManyWindowsCloseInSteps(t *testing.T) {
 	const records = 4000
 	windows := func(w topology.Windows) func(events, _ func() *stream) *stream {
 		return func(events, _ func() *stream) *stream {
-			return timecase.Describe(topology.Count("n", events().GroupByKey().Window(w), topology.OnWindowClose()))
+			return timecase.Describe(events().GroupByKey().Window(w).Count("n", topology.OnWindowClose()))
 		}
 	}
 	for name, build := range map[string]func(events, _ func() *stream) *stream{
 		"tumbling": windows(topology.Tumbling(5 * ms)), "session": windows(topology.Session(2 * ms)), "sliding": windows(topology.Sliding(2 * ms)),
 		"suppressed": func(events, _ func() *stream) *stream {
-			counts := topology.Count("n", events().GroupByKey().Window(topology.Tumbling(5*ms)))
+			counts := events().GroupByKey().Window(topology.Tumbling(5 * ms)).Count("n")
 			return timecase.Describe(counts.Suppress("final", topology.UntilWindowCloses()))
 		},
 	} {

@@ -63,20 +63,21 @@ func (w *world) topology() *topology.Topology {
 	}
 	retry := topology.OnError(topology.Retry(2, time.Second).Then(topology.Skip()))
 	t := topology.New()
-	words := topology.From(t, topology.NewTopic("in", serde.String, serde.String)).
+	words := t.From(topology.NewTopic("in", serde.String, serde.String)).
 		PeekRecord(failFor("retry"), retry).
 		PeekRecord(failFor("fail")).
-		Peek(func(word, _ string) {
-			switch word {
+		PeekRecord(func(r *topology.Record[string, string]) error {
+			switch r.Key {
 			case "panic":
 				panic("bad word")
 			case "slow":
 				w.now = w.now.Add(6 * time.Second)
 				w.host.Yield()
 			}
+			return nil
 		}, topology.OnError(topology.Skip()))
-	counts := topology.MapValues(topology.Count("counts", words.GroupByKey()).Stream(), func(n int64) string { return strconv.FormatInt(n, 10) })
-	topology.To(counts.PeekRecord(failFor("late"), retry), topology.NewTopic("out", serde.String, serde.String), topology.OnError(topology.Skip()))
+	counts := words.GroupByKey().Count("counts").Stream().MapValues(func(n int64) string { return strconv.FormatInt(n, 10) })
+	counts.PeekRecord(failFor("late"), retry).To(topology.NewTopic("out", serde.String, serde.String), topology.OnError(topology.Skip()))
 	return t
 }
 

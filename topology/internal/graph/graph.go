@@ -89,8 +89,6 @@ type Node struct {
 	DeadLetter string
 	// AheadLetter is the topic for records of a Source whose event time is too far ahead, or "".
 	AheadLetter string
-	// Unwritable is the reason why its output cannot be written to an internal topic, or "".
-	Unwritable string
 	// Windows are its windows for the plan, or nil.
 	Windows *plan.Windows
 	// TTL is the time-to-live of the rows of its store.
@@ -319,7 +317,6 @@ func (n *Node) attributes() []string {
 	}
 	value("dead-letter", n.DeadLetter)
 	value("ahead-letter", n.AheadLetter)
-	flag("unwritable", n.Unwritable != "")
 	if n.Partitions > 0 {
 		value("partitions", fmt.Sprint(n.Partitions))
 	}

@@ -21,7 +21,7 @@ type ForeignJoin[K, A, FK, B, R any] struct {
 	Key        run.Serde[K]
 	Foreign    run.Serde[FK]
 	Value      run.Serde[B]
-	ForeignKey func(K, A) FK
+	ForeignKey func(A) FK
 	// Left keeps the rows of A without a row of B.
 	Left bool
 	F    func(a A, b B, found bool) R
@@ -72,11 +72,11 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Result(i *run.Instance, n *graph.Node) 
 		}
 		row := *stored
 		row.pending, row.found, row.value = false, r.Value.found, r.Value.value
-		if matches, err := result.matches(r.Key, a, &row); err != nil || !matches { // the change of the row has not arrived yet
-			result.rows.Set(e, &row, r.Timestamp)
+		if matches, err := result.matches(a, &row); err != nil || !matches { // the change of the row has not arrived yet
+			result.rows.Set(e, &row, r.Time.UnixMilli())
 			return nil
 		}
-		return result.show(e, a.value, row, r.Timestamp)
+		return result.show(e, a.value, row, r.Time.UnixMilli())
 	})
 }
 
@@ -94,18 +94,18 @@ func (result *foreignResult[K, A, FK, B, R]) show(e *run.Entry, a A, row foreign
 }
 
 // matches reports whether a row of A still has the foreign key that is stored for it.
-func (result *foreignResult[K, A, FK, B, R]) matches(key K, a tableValue[A], row *foreignRow[B]) (bool, error) {
+func (result *foreignResult[K, A, FK, B, R]) matches(a tableValue[A], row *foreignRow[B]) (bool, error) {
 	if !a.found {
 		return false, nil
 	}
-	raw, err := result.rawForeignKey(key, a.value)
+	raw, err := result.rawForeignKey(a.value)
 	return (raw == nil) == (row.foreignKey == nil) && bytes.Equal(raw, row.foreignKey), err
 }
 
 // rawForeignKey returns the bytes of the foreign key of a row, or nil if it has none. They are valid until the
 // next call.
-func (result *foreignResult[K, A, FK, B, R]) rawForeignKey(key K, a A) ([]byte, error) {
-	foreign := result.ForeignKey(key, a)
+func (result *foreignResult[K, A, FK, B, R]) rawForeignKey(a A) ([]byte, error) {
+	foreign := result.ForeignKey(a)
 	if result.null.IsNull(foreign) {
 		return nil, nil
 	}
@@ -131,7 +131,7 @@ func (result *foreignResult[K, A, FK, B, R]) Lookup(key K, _ int64) (value R, fo
 	if row == nil || row.pending || !row.found && !result.Left {
 		return value, false, nil
 	}
-	if matches, err := result.matches(key, a, row); err != nil {
+	if matches, err := result.matches(a, row); err != nil {
 		return value, false, run.RecordError{Err: err}
 	} else if !matches {
 		return value, false, nil
@@ -151,7 +151,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *run.Instance, n *graph.Node) an
 		if err != nil {
 			return run.Broken(i, n.Name, err)
 		}
-		*out = run.Record[FK, subscription]{Key: foreign, Value: subscription{[]byte(e.Raw), subscribed}, Timestamp: timestamp}
+		*out = run.Record[FK, subscription]{Key: foreign, Value: subscription{[]byte(e.Raw), subscribed}, Time: run.At(timestamp)}
 		return subscribe.Send(out)
 	}
 	return run.Sink[K, A](func(r *run.Record[K, A]) error {
@@ -167,7 +167,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *run.Instance, n *graph.Node) an
 		removed := in.NoValue(r)
 		var raw []byte
 		if !removed {
-			if raw, err = result.rawForeignKey(r.Key, r.Value); err != nil {
+			if raw, err = result.rawForeignKey(r.Value); err != nil {
 				return in.Handle(err, r)
 			}
 		}
@@ -175,24 +175,24 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *run.Instance, n *graph.Node) an
 			if before.pending {
 				return nil // the answer will show the change
 			}
-			return result.show(e, r.Value, before, r.Timestamp)
+			return result.show(e, r.Value, before, r.Time.UnixMilli())
 		}
 		if before.foreignKey != nil {
-			if err := tell(before.foreignKey, e, false, r.Timestamp); err != nil {
+			if err := tell(before.foreignKey, e, false, r.Time.UnixMilli()); err != nil {
 				return err
 			}
 		}
 		var none R
 		switch {
 		case removed:
-			rows.Cache.Remove(e, r.Timestamp)
-			err = result.updates.Emit(r.Key, r.Timestamp, none, false, before.shown)
+			rows.Cache.Remove(e, r.Time.UnixMilli())
+			err = result.updates.Emit(r.Key, r.Time.UnixMilli(), none, false, before.shown)
 		case raw == nil:
-			err = result.show(e, r.Value, foreignRow[B]{shown: before.shown}, r.Timestamp)
+			err = result.show(e, r.Value, foreignRow[B]{shown: before.shown}, r.Time.UnixMilli())
 		default:
 			row := &foreignRow[B]{foreignKey: bytes.Clone(raw), pending: true, shown: before.shown}
-			rows.Set(e, row, r.Timestamp)
-			err = tell(row.foreignKey, e, true, r.Timestamp)
+			rows.Set(e, row, r.Time.UnixMilli())
+			err = tell(row.foreignKey, e, true, r.Time.UnixMilli())
 		}
 		if err != nil {
 			return err
@@ -217,7 +217,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.N
 		if err != nil {
 			return run.Broken(i, n.Name, err)
 		}
-		*out = run.Record[K, foreignRow[B]]{Key: key, Value: foreignRow[B]{foreignKey: prefix[4:], value: b.value, found: b.found}, Timestamp: timestamp}
+		*out = run.Record[K, foreignRow[B]]{Key: key, Value: foreignRow[B]{foreignKey: prefix[4:], value: b.value, found: b.found}, Time: run.At(timestamp)}
 		return next.Send(out)
 	}
 	return run.Ports{
@@ -232,12 +232,12 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.N
 			key := append(prefix, r.Value.row...)
 			prefix = key[:len(prefix)] // append may have moved it
 			if !r.Value.subscribed {
-				return run.Broken(i, n.Name, store.Delete(key, r.Timestamp))
+				return run.Broken(i, n.Name, store.Delete(key, r.Time.UnixMilli()))
 			}
-			if err := store.Put(key, subscribedValue, r.Timestamp); err != nil {
+			if err := store.Put(key, subscribedValue, r.Time.UnixMilli()); err != nil {
 				return run.Broken(i, n.Name, err)
 			}
-			return answer(r.Value.row, b, r.Timestamp)
+			return answer(r.Value.row, b, r.Time.UnixMilli())
 		}),
 		run.Sink[FK, B](func(r *run.Record[FK, B]) error {
 			if err := setPrefix(r.Key); err != nil {
@@ -245,7 +245,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.N
 			}
 			b := tableValue[B]{r.Value, !changes.NoValue(r)}
 			return run.EachRow(i, n.Name, store, prefix, statekey.PrefixEnd(prefix), func(key, _ []byte) error {
-				return answer(key[len(prefix):], b, r.Timestamp)
+				return answer(key[len(prefix):], b, r.Time.UnixMilli())
 			})
 		}),
 	}

@@ -122,8 +122,8 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	case s.NoKey(r):
 		j.out = *run.WithValue(r, s.only(r.Value))
 		return j.next.Send(&j.out)
-	case i.Stamp.Reached(r.Timestamp + j.spec.Grace + 1), s.deadline(r.Timestamp, j.spec.Grace) < j.cache.Clock.Time:
-		i.DropLate(s.Operator, r.Timestamp, r.Timestamp+j.spec.Grace+1)
+	case i.Stamp.Reached(r.Time.UnixMilli() + j.spec.Grace + 1), s.deadline(r.Time.UnixMilli(), j.spec.Grace) < j.cache.Clock.Time:
+		i.DropLate(s.Operator, r.Time.UnixMilli(), r.Time.UnixMilli()+j.spec.Grace+1)
 		return nil
 	}
 	var err error
@@ -142,8 +142,8 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	if err != nil {
 		return err
 	}
-	record := joinRecord[X]{r.Timestamp, r.Value, encoded, joined}
-	e, err := j.rowFor(r.Timestamp, record.size())
+	record := joinRecord[X]{r.Time.UnixMilli(), r.Value, encoded, joined}
+	e, err := j.rowFor(r.Time.UnixMilli(), record.size())
 	if err != nil {
 		return err
 	}
@@ -155,9 +155,9 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	*mine = insert(*mine, record)
 	rows.size += record.size()
 	j.cell(e).Value = rows
-	j.cache.Changed(e, true, r.Timestamp)
+	j.cache.Changed(e, true, r.Time.UnixMilli())
 	if !joined && s.only != nil {
-		j.due.Push(dueRecord{s.deadline(r.Timestamp, j.spec.Grace), r.Timestamp, s.second, e.Page.Start, e.Raw})
+		j.due.Push(dueRecord{s.deadline(r.Time.UnixMilli(), j.spec.Grace), r.Time.UnixMilli(), s.second, e.Page.Start, e.Raw})
 	}
 	if j.cache.Full() {
 		return j.relieve()
@@ -220,7 +220,7 @@ func (j *streamJoiner[K, A, B, R]) rowFor(timestamp int64, size int) (*run.Entry
 
 // joinPartners emits the results of a record with its partners. It reports whether there are any.
 func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], r *run.Record[K, X]) (joined bool, err error) {
-	from, to, now := max(0, r.Timestamp-s.before), r.Timestamp+s.after, j.cache.Clock.Time
+	from, to, now := max(0, r.Time.UnixMilli()-s.before), r.Time.UnixMilli()+s.after, j.cache.Clock.Time
 	first, _ := slices.BinarySearchFunc(j.cache.Pages, from/j.bucket*j.bucket, run.PageOrder)
 	for at := first; at < len(j.cache.Pages) && j.cache.Pages[at].Start/j.bucket*j.bucket <= to; at++ {
 		p := j.cache.Pages[at]
@@ -246,13 +246,13 @@ func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide
 				partner.joined, changed = true, true
 			}
 			joined = true
-			j.out = run.Record[K, R]{Key: r.Key, Value: s.both(r.Value, partner.value), Timestamp: max(r.Timestamp, partner.timestamp), Headers: r.Headers}
+			j.out = run.Record[K, R]{Key: r.Key, Value: s.both(r.Value, partner.value), Time: run.At(max(r.Time.UnixMilli(), partner.timestamp)), Headers: r.Headers}
 			if err := j.next.Send(&j.out); err != nil {
 				return false, err
 			}
 		}
 		if changed {
-			j.cache.Changed(e, true, r.Timestamp)
+			j.cache.Changed(e, true, r.Time.UnixMilli())
 		}
 	}
 	return joined, nil
@@ -332,7 +332,7 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 			continue
 		}
 		j.cache.I.Stamp = j.cache.I.Created(r.timestamp)
-		j.out = run.Record[K, R]{Key: key, Value: s.only(r.value), Timestamp: r.timestamp}
+		j.out = run.Record[K, R]{Key: key, Value: s.only(r.value), Time: run.At(r.timestamp)}
 		if err := j.next.Send(&j.out); err != nil {
 			return err
 		}

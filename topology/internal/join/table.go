@@ -63,7 +63,7 @@ func JoinTable[K, V, T, R any](spec run.Input[K, V], node int, left bool, f func
 			if table == nil {
 				table = i.Tables[node].(run.Lookup[K, T])
 			}
-			value, found, err = table.Lookup(r.Key, r.Timestamp)
+			value, found, err = table.Lookup(r.Key, r.Time.UnixMilli())
 			return value, found, false, err
 		}
 	})
@@ -72,12 +72,12 @@ func JoinTable[K, V, T, R any](spec run.Input[K, V], node int, left bool, f func
 // JoinGlobal joins a stream with a global table by the key that key returns.
 //
 //go:noinline
-func JoinGlobal[K, V, G, T, R any](spec run.Input[K, V], topic string, keys run.Serde[G], values run.Serde[T], left bool, key func(K, V) G, f func(V, T, bool) R) run.Compile {
+func JoinGlobal[K, V, G, T, R any](spec run.Input[K, V], topic string, keys run.Serde[G], values run.Serde[T], left bool, key func(V) G, f func(V, T, bool) R) run.Compile {
 	return joinTable(spec, left, f, func(i *run.Instance, in *run.Inlet[K, V]) finder[K, V, T] {
 		rows, null := i.Ctx.Global(topic), run.NullCheck[G]()
 		var raw, stored []byte
 		return func(r *run.Record[K, V]) (value T, found, noKey bool, err error) {
-			k := key(r.Key, r.Value)
+			k := key(r.Value)
 			if null.IsNull(k) {
 				return value, false, true, nil
 			}
@@ -141,7 +141,7 @@ func (spec TableJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any {
 			}
 			a := tableValue[A]{r.Value, run.HasValue(r, nullA)}
 			result, found := spec.result(a, b)
-			return updates.Emit(r.Key, r.Timestamp, result, found, !a.found)
+			return updates.Emit(r.Key, r.Time.UnixMilli(), result, found, !a.found)
 		}),
 		run.Sink[K, B](func(r *run.Record[K, B]) error {
 			a, err := lookUp[K, A](i, spec.A, r.Key)
@@ -150,7 +150,7 @@ func (spec TableJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any {
 			}
 			b := tableValue[B]{r.Value, run.HasValue(r, nullB)}
 			result, found := spec.result(a, b)
-			return updates.Emit(r.Key, r.Timestamp, result, found, !b.found)
+			return updates.Emit(r.Key, r.Time.UnixMilli(), result, found, !b.found)
 		}),
 	}
 }

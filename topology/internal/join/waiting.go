@@ -100,14 +100,14 @@ func (j *waitingJoiner[K, V, T, R]) process(r *run.Record[K, V]) error {
 
 // join emits the result of a record. done is false if the table has no row for it.
 func (j *waitingJoiner[K, V, T, R]) join(r *run.Record[K, V]) (done bool, err error) {
-	row, found, err := j.table.Lookup(r.Key, r.Timestamp)
+	row, found, err := j.table.Lookup(r.Key, r.Time.UnixMilli())
 	switch {
 	case err != nil:
 		return true, j.in.Settle(err, r)
 	case !found:
 		return false, nil
 	}
-	j.out = run.Record[K, R]{Key: r.Key, Value: j.spec.F(r.Value, row), Timestamp: r.Timestamp, Headers: r.Headers}
+	j.out = run.Record[K, R]{Key: r.Key, Value: j.spec.F(r.Value, row), Time: r.Time, Headers: r.Headers}
 	return true, j.next.Send(&j.out)
 }
 

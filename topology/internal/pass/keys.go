@@ -8,10 +8,10 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// mergeRepartitions merges groupings by key, and repartitions, with the same name and input.
+// mergeRepartitions merges repartitions with the same name and input.
 func mergeRepartitions(g *graph.Graph) []Problem {
 	for _, n := range g.Nodes {
-		if !n.Durable || n.Kind != graph.GroupByKey && n.Kind != graph.Repartition {
+		if n.Kind != graph.Repartition {
 			continue
 		}
 		for _, earlier := range g.Nodes[:n.ID] {
@@ -76,7 +76,7 @@ func leadsToKeyed(g *graph.Graph, id int) bool {
 func repartitionNamed(g *graph.Graph, name string) *graph.Node {
 	for _, id := range g.Order() {
 		switch n := g.Nodes[id]; n.Kind {
-		case graph.GroupBy, graph.GroupByKey, graph.Repartition:
+		case graph.GroupBy, graph.Repartition:
 			if n.Durable && n.DurableName() == name {
 				return n
 			}
@@ -109,15 +109,12 @@ func trackKeys(g *graph.Graph) []Problem {
 }
 
 // insertRepartitions inserts a repartition behind each grouping with changed keys that an operator
-// by key reads. It reports groupings without a name.
+// by key reads. It reports other operators by key whose keys were changed.
 func insertRepartitions(g *graph.Graph) []Problem {
 	var problems []Problem
 	scattered := map[int]bool{}
 	for _, id := range g.Order() {
 		n := g.Nodes[id]
-		if n.Kind == graph.Repartition && n.Unwritable != "" {
-			problems = append(problems, Problem{n.Name, "its topic cannot be written: " + n.Unwritable})
-		}
 		if !n.ByKey {
 			continue
 		}
@@ -127,19 +124,10 @@ func insertRepartitions(g *graph.Graph) []Problem {
 				continue
 			}
 			scattered[input] = true
-			switch {
-			case group.Kind != graph.GroupBy && group.Kind != graph.GroupByKey:
+			if group.Kind != graph.GroupBy {
 				problems = append(problems, Problem{n.Name, fmt.Sprintf(
 					"it works by key, but %q changed the keys, so a repartition topic is needed before it: Repartition(\"...\")",
 					g.Nodes[group.KeyChangedBy].Name)})
-			case !group.Durable:
-				problems = append(problems, Problem{n.Name, fmt.Sprintf(
-					"it works by key, but %q changed the keys, so a repartition topic is needed, and that needs a name: GroupByKey(topology.Named(\"...\"))",
-					g.Nodes[group.KeyChangedBy].Name)})
-			case group.Unwritable != "":
-				problems = append(problems, Problem{group.Name, fmt.Sprintf(
-					"it needs a repartition topic, because %q changed the keys, but the topic cannot be written: %s",
-					g.Nodes[group.KeyChangedBy].Name, group.Unwritable)})
 			}
 		}
 	}

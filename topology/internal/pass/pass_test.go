@@ -108,8 +108,6 @@ func attribute(t *testing.T, n *graph.Node, word string) {
 		n.Store = &state.Spec{Name: value, Kind: state.Window, WindowSize: time.Minute}
 	case "dead-letter":
 		n.DeadLetter = value
-	case "unwritable":
-		n.Unwritable = "there is no serde for values"
 	case "partitions":
 		if _, err := fmt.Sscan(value, &n.Partitions); err != nil {
 			t.Fatal(err)

@@ -66,8 +66,8 @@ func Keyed[R, K, V, A any](spec Aggregation[R, K, V, A], i *Instance, n *graph.N
 		case err != nil:
 			return in.Handle(err, r)
 		}
-		t.Cache.renew(e, r.Timestamp)
-		t.Set(e, value, r.Timestamp)
+		t.Cache.renew(e, r.Time.UnixMilli())
+		t.Set(e, value, r.Time.UnixMilli())
 		return t.Cache.Relieve()
 	})
 }

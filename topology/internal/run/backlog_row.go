@@ -31,7 +31,7 @@ type backlogRow struct {
 
 // appendBacklogRow appends the row of a record that arrives now.
 func appendBacklogRow[K, V any](row []byte, in *Inlet[K, V], r *Record[K, V], watermark int64) (_ []byte, err error) {
-	for _, n := range [...]int64{0, in.I.StreamTime(), in.I.Ctx.WallTime(), watermark, r.Timestamp} {
+	for _, n := range [...]int64{0, in.I.StreamTime(), in.I.Ctx.WallTime(), watermark, r.Time.UnixMilli()} {
 		row = binary.BigEndian.AppendUint64(row, uint64(n))
 	}
 	if row, err = appendField(row, in.Key, r.Key, in.NoKey(r)); err != nil {
@@ -40,7 +40,7 @@ func appendBacklogRow[K, V any](row []byte, in *Inlet[K, V], r *Record[K, V], wa
 	if row, err = appendField(row, in.Value, r.Value, in.NoValue(r)); err != nil {
 		return nil, Wrap("value", err)
 	}
-	return appendHeaders(row, r.Headers, in.I.Stamp, r.Timestamp), nil
+	return appendHeaders(row, r.Headers, in.I.Stamp, r.Time.UnixMilli()), nil
 }
 
 // checkWaitingSize returns an error if the row of a record is too large for the changelog of a store.

@@ -77,7 +77,7 @@ func NewEmitter[R, K, V any](next *Outlet[R, V], resultKey func(K, Window) R) Em
 	out, flagNull := new(Record[R, V]), !NullCheck[V]().possible()
 	return func(from AnyCell, w Window, present bool, timestamp int64) error {
 		c := from.(*Cell[K, V])
-		*out = Record[R, V]{Key: resultKey(c.Key, w), Timestamp: timestamp}
+		*out = Record[R, V]{Key: resultKey(c.Key, w), Time: At(timestamp)}
 		if present {
 			out.Value = c.Value
 		} else {

@@ -54,7 +54,7 @@ func (spec *Decider[K, S, C, E, A, J]) Compile(i *Instance, n *graph.Node) any {
 	t, in := NewKeyedTable(i, n, spec.Key, spec.States, NewEmitter(Next[K, A](i, n), sameKey[K])), NewInlet(i, n, spec.Input)
 	events, rejections := Side[K, E](i, spec.Events), Side[K, J](i, spec.Rejections)
 	reject := func(r *Record[K, C], reason string, version int64) error {
-		return rejections.Send(&Record[K, J]{Key: r.Key, Value: J(rejection[C]{r.Value, reason, version}), Timestamp: r.Timestamp, Headers: r.Headers})
+		return rejections.Send(&Record[K, J]{Key: r.Key, Value: J(rejection[C]{r.Value, reason, version}), Time: r.Time, Headers: r.Headers})
 	}
 	return inSequence(i, n, func(r *Record[K, C]) error {
 		switch {
@@ -93,9 +93,9 @@ func (spec *Decider[K, S, C, E, A, J]) Compile(i *Instance, n *graph.Node) any {
 		if err := t.check(A(now)); err != nil {
 			return in.Handle(err, r)
 		}
-		t.Set(e, A(now), r.Timestamp)
+		t.Set(e, A(now), r.Time.UnixMilli())
 		for _, event := range decided {
-			if err := events.Send(&Record[K, E]{Key: r.Key, Value: event, Timestamp: r.Timestamp, Headers: r.Headers}); err != nil {
+			if err := events.Send(&Record[K, E]{Key: r.Key, Value: event, Time: r.Time, Headers: r.Headers}); err != nil {
 				return err
 			}
 		}

@@ -72,7 +72,7 @@ func (in *Inlet[K, V]) Handle(err error, r *Record[K, V]) error {
 	if r != nil {
 		f.key, f.hasKey = r.Key, !r.nullKey
 		f.encode = func(out *plan.Record) {
-			out.Timestamp, out.Headers = r.Timestamp, r.Headers
+			out.Timestamp, out.Headers = r.Time.UnixMilli(), r.Headers
 			out.Key, out.Value = bestEffort(in.Key, r.Key, in.NoKey(r)), bestEffort(in.Value, r.Value, in.NoValue(r))
 		}
 	}

@@ -38,7 +38,7 @@ func (u *Updates[K, V]) Emit(key K, timestamp int64, result V, found, removed bo
 	default:
 		return nil
 	}
-	u.out.Key, u.out.Timestamp = key, timestamp
+	u.out.Key, u.out.Time = key, At(timestamp)
 	return u.next.Send(&u.out)
 }
 
@@ -71,7 +71,7 @@ func TransformTable[K, V, R any](spec Input[K, V], node int, f func(K, V) (R, bo
 			if found {
 				result, found = f(r.Key, r.Value)
 			}
-			return updates.Emit(r.Key, r.Timestamp, result, found, true)
+			return updates.Emit(r.Key, r.Time.UnixMilli(), result, found, true)
 		})
 	}
 }

@@ -51,7 +51,7 @@ func (o *Outlet[K, V]) examine(r *Record[K, V]) error {
 	}
 	p.left--
 	if p.sampled && len(p.Samples) < samplesPerObservation {
-		o.i.sample(p, o.i.elapsed(), r.Timestamp, r.Key, r.HasKey(), r.Value, r.HasValue())
+		o.i.sample(p, o.i.elapsed(), r.Time.UnixMilli(), r.Key, r.HasKey(), r.Value, r.HasValue())
 	}
 	return o.examined(r)
 }

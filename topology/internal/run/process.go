@@ -3,6 +3,7 @@ package run
 import (
 	"fmt"
 	"math"
+	"reflect"
 	"slices"
 	"time"
 
@@ -20,8 +21,11 @@ type Context struct {
 	outputs  []any
 	outlets  []anyOutlet // of the outputs
 	// now and headers are those of forwarded records.
-	now     int64
+	now     time.Time
 	headers []plan.Header
+	// key points to the key of the record or timer that the processor is handling, and is nil in a punctuation.
+	key       any
+	keepsKeys bool
 	// changed is set if a store changed or a record was forwarded.
 	changed bool
 	// failed is an error that stops the task even if the processor ignores it, such as a failed store.
@@ -62,15 +66,22 @@ func (c *Context) undeclared(what, name string) error {
 // Processor describes a processor. C is topology.ProcessorContext.
 type Processor[C, K, V any] struct {
 	Input[K, V]
+	F func(*C, *Record[K, V]) error
+	ProcessorParts[C]
+}
+
+// ProcessorParts are the parts of a [Processor] that do not depend on the types of its records.
+type ProcessorParts[C any] struct {
 	// NewContext returns a context and the part of it that this package uses.
 	NewContext func() (*C, *Context)
-	F          func(*C, *Record[K, V]) error
 	Stores     []Store
 	StoreNodes []int
 	Outputs    []any
 	// OutputNodes has the nodes of the outputs when the topology is complete.
 	OutputNodes *[]int
-	Timers      []Timer[C]
+	// KeepsKeys is set if an output takes only the current key.
+	KeepsKeys bool
+	Timers    []Timer[C]
 }
 
 // Timer is a function that a processor runs regularly.
@@ -109,7 +120,7 @@ func ProcessPair[C, K, A, B any](spec Processor[C, K, A], second Input[K, B], f 
 func (spec *Processor[C, K, V]) start(i *Instance, n *graph.Node) *processing[C, K, V] {
 	p := &processing[C, K, V]{Processor: *spec, in: NewInlet(i, n, spec.Input), due: make([]int64, len(spec.Timers))}
 	p.context, p.c = spec.NewContext()
-	*p.c = Context{i: i, operator: n.Name, stores: spec.Stores, outputs: spec.Outputs}
+	*p.c = Context{i: i, operator: n.Name, stores: spec.Stores, outputs: spec.Outputs, keepsKeys: spec.KeepsKeys}
 	for j, t := range spec.Timers {
 		switch now := i.Ctx.StreamTime(); {
 		case t.Wall:
@@ -148,7 +159,7 @@ func processorSink[C, K, V, X any](p *processing[C, K, V], in *Inlet[K, X], f fu
 				return err
 			}
 		}
-		p.c.now, p.c.headers = r.Timestamp, r.Headers
+		p.c.key, p.c.now, p.c.headers = &r.Key, r.Time, r.Headers
 		err := f(p.context, r)
 		p.c.headers = nil
 		switch {
@@ -205,8 +216,8 @@ func (p *processing[C, K, V]) runTimers(wall bool) error {
 		if wall { // Punctuate calls, and not a record
 			p.in.I.keepOrder()
 		}
-		p.c.now, p.c.headers, p.c.changed = now, nil, false
-		err := t.F(p.context, time.UnixMilli(now).UTC())
+		p.c.key, p.c.now, p.c.headers, p.c.changed = nil, At(now), nil, false
+		err := t.F(p.context, p.c.now)
 		switch {
 		case p.c.failed != nil:
 			return p.c.failed
@@ -224,6 +235,20 @@ func (p *processing[C, K, V]) Open() error      { return nil }
 func (p *processing[C, K, V]) Punctuate() error { return p.runTimers(true) }
 func (p *processing[C, K, V]) Flush() error     { return nil }
 
+// IsCurrentKey reports whether key is that of the record or timer that a processor is handling.
+func IsCurrentKey[K any](c *Context, key K) bool {
+	current, ok := c.key.(*K)
+	if !ok {
+		return false
+	}
+	switch reflect.TypeFor[K]().Kind() {
+	case reflect.String, reflect.Int, reflect.Int32, reflect.Int64, reflect.Uint64: // the usual keys need no allocation
+		return any(key) == any(*current)
+	}
+	copied := key
+	return reflect.DeepEqual(&copied, current)
+}
+
 // Send forwards a record to an output of a processor. It takes the current time and headers if the record has
 // none of its own.
 func Send[K, V any](c *Context, output any, name string, r *Record[K, V]) error {
@@ -240,25 +265,28 @@ func Send[K, V any](c *Context, output any, name string, r *Record[K, V]) error 
 
 // SendNow is [Send] with the time and headers of the current record.
 func SendNow[K, V any](c *Context, output any, name string, key K, value V) error {
-	return Send(c, output, name, &Record[K, V]{Key: key, Value: value, Timestamp: c.now, Headers: c.headers})
+	return Send(c, output, name, &Record[K, V]{Key: key, Value: value, Time: c.now, Headers: c.headers})
 }
 
 // SendNull is [SendNow] with a null value.
 func SendNull[K, V any](c *Context, output any, name string, key K) error {
 	r := nullRecord[K, V]()
-	r.Key, r.Timestamp, r.Headers = key, c.now, c.headers
+	r.Key, r.Time, r.Headers = key, c.now, c.headers
 	return Send(c, output, name, &r)
 }
 
 // SendRecord is [Send] for a record of the user.
 func SendRecord[K, V any](c *Context, output any, name string, r *Record[K, V]) error {
-	if err := checkTimestamp(r.Timestamp); err != nil {
+	timestamp, err := timestampOf(r.Time)
+	if err != nil {
 		return fmt.Errorf("a record is forwarded to output %q: %w", name, err)
 	}
-	return Send(c, output, name, r)
+	rounded := *r
+	rounded.Time = At(timestamp)
+	return Send(c, output, name, &rounded)
 }
 
 // WithValue returns a record with the key, time and headers of another one.
 func WithValue[K, V, V2 any](r *Record[K, V], value V2) *Record[K, V2] {
-	return &Record[K, V2]{Key: r.Key, nullKey: r.nullKey, Value: value, Timestamp: r.Timestamp, Headers: r.Headers}
+	return &Record[K, V2]{Key: r.Key, nullKey: r.nullKey, Value: value, Time: r.Time, Headers: r.Headers}
 }

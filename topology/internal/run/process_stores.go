@@ -61,12 +61,12 @@ func (s *KeyValueStore[K, V]) Put(c *Context, key K, value V, remove bool) error
 		return c.fail(err)
 	}
 	if remove {
-		t.Cache.Remove(e, c.now)
+		t.Cache.Remove(e, c.now.UnixMilli())
 	} else if err := t.check(value); err != nil {
 		return fmt.Errorf("store %q, key %s: %w", s.Name, KeyText(key), err)
 	} else {
-		t.Cache.renew(e, c.now)
-		t.Set(e, value, c.now)
+		t.Cache.renew(e, c.now.UnixMilli())
+		t.Set(e, value, c.now.UnixMilli())
 	}
 	c.changed = true
 	if err := t.Cache.Relieve(); err != nil {

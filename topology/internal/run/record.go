@@ -16,8 +16,8 @@ import (
 type Record[K, V any] struct {
 	Key   K
 	Value V
-	// Timestamp is the event time in milliseconds since the Unix epoch.
-	Timestamp int64
+	// Time is the event time, in UTC and in whole milliseconds.
+	Time time.Time
 	// Headers are those of the source record. They are valid during the call only. Results of
 	// aggregations have none.
 	Headers []plan.Header
@@ -26,8 +26,8 @@ type Record[K, V any] struct {
 	nullKey, nullValue bool
 }
 
-// Time returns the event time in UTC.
-func (r *Record[K, V]) Time() time.Time { return time.UnixMilli(r.Timestamp).UTC() }
+// At returns the Time of a record with a timestamp, which is in milliseconds since the Unix epoch.
+func At(timestamp int64) time.Time { return time.UnixMilli(timestamp).UTC() }
 
 // HasKey reports whether the key is not null. Key is a zero value if it is.
 func (r *Record[K, V]) HasKey() bool { return !r.nullKey && !NullCheck[K]().IsNull(r.Key) }

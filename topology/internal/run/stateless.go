@@ -5,6 +5,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // Filter passes on the records that f accepts.
@@ -43,7 +44,7 @@ func Map[K, V, K2, V2 any](spec Input[K, V], f func(*Record[K, V]) (K2, V2, erro
 			if out.Key, out.Value, err = f(r); err != nil {
 				return in.Handle(err, r)
 			}
-			out.Timestamp, out.Headers = r.Timestamp, r.Headers
+			out.Time, out.Headers = r.Time, r.Headers
 			return next.Send(out)
 		})
 	}
@@ -66,7 +67,7 @@ func MapValues[K, V, V2 any](spec Input[K, V], f func(*Record[K, V]) (V2, error)
 				}
 				out.Value, out.nullValue = value, false
 			}
-			out.Key, out.nullKey, out.Timestamp, out.Headers = r.Key, r.nullKey, r.Timestamp, r.Headers
+			out.Key, out.nullKey, out.Time, out.Headers = r.Key, r.nullKey, r.Time, r.Headers
 			return next.Send(out)
 		})
 	}
@@ -83,18 +84,15 @@ type pair[K, V any] struct {
 func FlatMap[K, V, K2, V2 any, P ~struct {
 	Key   K2
 	Value V2
-}](spec Input[K, V], f func(*Record[K, V]) ([]P, error)) Compile {
+}](spec Input[K, V], f func(K, V) []P) Compile {
 	return func(i *Instance, n *graph.Node) any {
 		next, in, out, at := Next[K2, V2](i, n), NewInlet(i, n, spec), new(Record[K2, V2]), i.element(n.ID)
 		return Sink[K, V](func(r *Record[K, V]) error {
 			if r.nullValue {
 				return in.Drop(plan.DropNullValue)
 			}
-			pairs, err := f(r)
-			if err != nil {
-				return in.Handle(err, r)
-			}
-			out.Timestamp, out.Headers = r.Timestamp, r.Headers
+			pairs := f(r.Key, r.Value)
+			out.Time, out.Headers = r.Time, r.Headers
 			for j := range pairs {
 				if *at = j; i.again.skips(n.ID, j) {
 					continue
@@ -113,18 +111,15 @@ func FlatMap[K, V, K2, V2 any, P ~struct {
 // FlatMapValues replaces each value by any number of values.
 //
 //go:noinline
-func FlatMapValues[K, V, V2 any](spec Input[K, V], f func(*Record[K, V]) ([]V2, error)) Compile {
+func FlatMapValues[K, V, V2 any](spec Input[K, V], f func(V) []V2) Compile {
 	return func(i *Instance, n *graph.Node) any {
 		next, in, out, at := Next[K, V2](i, n), NewInlet(i, n, spec), new(Record[K, V2]), i.element(n.ID)
 		return Sink[K, V](func(r *Record[K, V]) error {
 			if r.nullValue {
 				return in.Drop(plan.DropNullValue)
 			}
-			values, err := f(r)
-			if err != nil {
-				return in.Handle(err, r)
-			}
-			out.Key, out.nullKey, out.Timestamp, out.Headers = r.Key, r.nullKey, r.Timestamp, r.Headers
+			values := f(r.Value)
+			out.Key, out.nullKey, out.Time, out.Headers = r.Key, r.nullKey, r.Time, r.Headers
 			for j := range values {
 				if *at = j; i.again.skips(n.ID, j) {
 					continue
@@ -184,21 +179,52 @@ func GroupByKey[K, V any](spec Input[K, V]) Compile {
 // GroupBy replaces keys. It drops records without a value or a new key.
 //
 //go:noinline
-func GroupBy[K, V, K2 any](spec Input[K, V], f func(*Record[K, V]) (K2, error)) Compile {
+func GroupBy[K, V, K2 any](spec Input[K, V], f func(V) K2) Compile {
 	return func(i *Instance, n *graph.Node) any {
 		next, in, out, nullKey := Next[K2, V](i, n), NewInlet(i, n, spec), new(Record[K2, V]), NullCheck[K2]()
 		return Sink[K, V](func(r *Record[K, V]) error {
 			if in.NoValue(r) {
 				return in.Drop(plan.DropNullValue)
 			}
-			key, err := f(r)
-			if err != nil {
-				return in.Handle(err, r)
-			}
+			key := f(r.Value)
 			if nullKey.IsNull(key) {
 				return in.Drop(plan.DropNullKey)
 			}
-			*out = Record[K2, V]{Key: key, Value: r.Value, Timestamp: r.Timestamp, Headers: r.Headers}
+			*out = Record[K2, V]{Key: key, Value: r.Value, Time: r.Time, Headers: r.Headers}
+			return next.Send(out)
+		})
+	}
+}
+
+// DropWindow removes the windows from the keys. Results without a value are left out, because they do not remove the whole key.
+//
+//go:noinline
+func DropWindow[K, V any](spec Input[serde.WindowedKey[K], V]) Compile {
+	return func(i *Instance, n *graph.Node) any {
+		next, in, out := Next[K, V](i, n), unguardedInput(i, n, spec), new(Record[K, V])
+		return Sink[serde.WindowedKey[K], V](func(r *Record[serde.WindowedKey[K], V]) error {
+			if in.NoValue(r) {
+				return nil
+			}
+			*out = Record[K, V]{Key: r.Key.Key, Value: r.Value, Time: r.Time}
+			return next.Send(out)
+		})
+	}
+}
+
+// ByWindow gives each final result of a window the key and value that f returns, and the start of its window as its time. So an
+// aggregation behind it can collect the results of each window, also if windows overlap. Results without a value are left out.
+//
+//go:noinline
+func ByWindow[K, V, G, E any](spec Input[serde.WindowedKey[K], V], f func(K, V) (G, E)) Compile {
+	return func(i *Instance, n *graph.Node) any {
+		next, in, out := Next[G, E](i, n), NewInlet(i, n, spec), new(Record[G, E])
+		return Sink[serde.WindowedKey[K], V](func(r *Record[serde.WindowedKey[K], V]) error {
+			if in.NoValue(r) {
+				return nil
+			}
+			out.Key, out.Value = f(r.Key.Key, r.Value)
+			out.Time = At(r.Key.Start)
 			return next.Send(out)
 		})
 	}
@@ -215,7 +241,7 @@ func Into[K, V, U any](newUpdate func(current **Record[K, V]) U) Compile {
 		update := newUpdate(current)
 		return Sink[K, V](func(r *Record[K, V]) error {
 			*current = r
-			*out = Record[K, U]{Key: r.Key, Value: update, Timestamp: r.Timestamp, Headers: r.Headers}
+			*out = Record[K, U]{Key: r.Key, Value: update, Time: r.Time, Headers: r.Headers}
 			return next.Send(out)
 		})
 	}

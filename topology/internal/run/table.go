@@ -87,14 +87,14 @@ func Table[K, V any](spec Input[K, V], i *Instance, n *graph.Node) any {
 		case err != nil:
 			return in.Settle(err, r)
 		case in.NoValue(r):
-			t.Cache.Remove(e, r.Timestamp)
+			t.Cache.Remove(e, r.Time.UnixMilli())
 		default:
 			if err := t.check(r.Value); err != nil {
 				return in.Handle(err, r)
 			}
-			t.Set(e, r.Value, r.Timestamp)
+			t.Set(e, r.Value, r.Time.UnixMilli())
 		}
-		e.Timestamp = r.Timestamp // even if it is earlier, because the value is that of this record
+		e.Timestamp = r.Time.UnixMilli() // even if it is earlier, because the value is that of this record
 		return t.Cache.Relieve()
 	})
 }
@@ -106,7 +106,7 @@ func VersionedTable[K, V any](spec Input[K, V], i *Instance, n *graph.Node) any 
 		if in.NoKey(r) {
 			return in.Drop(plan.DropNullKey)
 		}
-		stored, err := v.put(r.Key, r.Value, in.NoValue(r), r.Timestamp)
+		stored, err := v.put(r.Key, r.Value, in.NoValue(r), r.Time.UnixMilli())
 		switch {
 		case err != nil:
 			return in.Settle(err, r)

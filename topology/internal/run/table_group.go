@@ -139,7 +139,7 @@ func (spec *TableGrouping[K, V, K2, V2]) Compile(i *Instance, n *graph.Node) any
 	rows := NewKeyedTable[K, *contribution[K2, V2]](i, n, spec.Key, serde, Discard)
 	nullKey, nullValue := NullCheck[K2](), NullCheck[V2]()
 	emit := func(key K2, c Change[V2], r *Record[K, V]) error {
-		*out = Record[K2, Change[V2]]{Key: key, Value: c, Timestamp: r.Timestamp}
+		*out = Record[K2, Change[V2]]{Key: key, Value: c, Time: r.Time}
 		return next.Send(out)
 	}
 	return Sink[K, V](func(r *Record[K, V]) error {
@@ -158,7 +158,7 @@ func (spec *TableGrouping[K, V, K2, V2]) Compile(i *Instance, n *graph.Node) any
 			}
 		}
 		before := rows.Cell(e).Value
-		rows.Set(e, now, r.Timestamp)
+		rows.Set(e, now, r.Time.UnixMilli())
 		if before != nil && now != nil && bytes.Equal(before.rawKey(), now.rawKey()) {
 			// One record, so that no commit can separate the removal from the addition (KIP-904).
 			err = emit(now.key, Change[V2]{before.value, now.value, true, true}, r)

@@ -50,7 +50,7 @@ func (t *Timers[C, K, V]) open(i *Instance, n *graph.Node) any {
 			if err := decode(&plan.Record{Timestamp: due, Key: id, Value: fieldOf(row)}, &r); err != nil {
 				return s.broken(err)
 			}
-			c.now, c.headers = due, nil
+			c.key, c.now, c.headers = &r.Key, r.Time, nil
 			if err := call(&r); c.failed == nil && err != nil {
 				return in.Handle(err, &r)
 			}
@@ -86,6 +86,10 @@ func (t *Timers[C, K, V]) Set(c *Context, key K, at time.Time, value V) error {
 	table, id, err := t.table(c, key)
 	if err != nil {
 		return err
+	}
+	if c.keepsKeys && !IsCurrentKey(c, key) {
+		return fmt.Errorf("timer %q is set for the key %s, but an output of the processor has SameKeys, so a timer must have the key "+
+			"of the current record or timer: use that key, or remove SameKeys and repartition the output", t.Name, KeyText(key))
 	}
 	due, err := timestampOf(at)
 	if err != nil {

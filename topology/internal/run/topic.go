@@ -130,7 +130,7 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 		if err := decode(record, r); err != nil {
 			return err
 		}
-		eventTime = r.Timestamp
+		eventTime = r.Time.UnixMilli()
 		switch {
 		case s.internal:
 			r.Headers = plan.WithoutStamp(r.Headers)
@@ -144,7 +144,7 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 		return read(record)
 	}
 	peek := func(record *plan.Record) int64 {
-		if s.decoded = nil; guarded(record) != nil || r.Timestamp > s.latest() {
+		if s.decoded = nil; guarded(record) != nil || r.Time.UnixMilli() > s.latest() {
 			return plan.NoTime // Process finds the error again, and applies the policy
 		}
 		s.decoded = record
@@ -168,8 +168,8 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 			switch {
 			case err != nil:
 				err = s.undecodable(err)
-			case r.Timestamp > allowed && r.Timestamp > s.latest(): // the clock may have advanced
-				err = s.tooFarAhead(r.Timestamp)
+			case r.Time.UnixMilli() > allowed && r.Time.UnixMilli() > s.latest(): // the clock may have advanced
+				err = s.tooFarAhead(r.Time.UnixMilli())
 			default:
 				if i.alarm != never {
 					if done, err := i.ringBefore(i.record, eventTime); !done {
@@ -207,7 +207,7 @@ func decoder[K, V any](keys Serde[K], values Serde[V], eventTime func(V) time.Ti
 	nullKey, nullValue := NullCheck[K](), NullCheck[V]()
 	key, value := decodeFunc(keys, blockSize), decodeFunc(values, blockSize)
 	return func(in *plan.Record, r *Record[K, V]) (err error) {
-		*r = Record[K, V]{Timestamp: in.Timestamp, Headers: in.Headers}
+		*r = Record[K, V]{Time: At(in.Timestamp), Headers: in.Headers}
 		if in.Key == nil {
 			r.nullKey = !nullKey.possible()
 		} else if r.Key, err = key(in.Key); err != nil {
@@ -218,12 +218,14 @@ func decoder[K, V any](keys Serde[K], values Serde[V], eventTime func(V) time.Ti
 		} else if r.Value, err = value(in.Value); err != nil {
 			return Wrap("value", err)
 		} else if eventTime != nil {
-			if r.Timestamp, err = timestampOf(eventTime(r.Value)); err != nil {
+			timestamp, err := timestampOf(eventTime(r.Value))
+			if err != nil {
 				return Wrap("EventTime", err)
 			}
+			r.Time = At(timestamp)
 			return nil
 		}
-		return checkTimestamp(r.Timestamp)
+		return checkTimestamp(in.Timestamp)
 	}
 }
 
@@ -236,7 +238,7 @@ func writeTopic[K, V any](in *Inlet[K, V], to int, stamps *stamper) Sink[K, V] {
 	ctx, out := in.I.Ctx, new(plan.Record)
 	return func(r *Record[K, V]) error {
 		var err error
-		*out = plan.Record{Timestamp: r.Timestamp, Headers: r.Headers}
+		*out = plan.Record{Timestamp: r.Time.UnixMilli(), Headers: r.Headers}
 		if !in.NoKey(r) {
 			if key, err = in.Key.Append(key[:0], r.Key); err != nil {
 				return in.Handle(Wrap("key", err), r)

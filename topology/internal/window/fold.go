@@ -100,7 +100,7 @@ func Windowed[R, K, V, A any](spec run.Aggregation[R, K, V, A], i *run.Instance,
 		},
 		handle: func(err error) error { return in.Handle(err, r) },
 		dropLate: func(closed int64) error {
-			i.DropLate(n.Name, r.Timestamp, closed)
+			i.DropLate(n.Name, r.Time.UnixMilli(), closed)
 			return late(r)
 		},
 	})
@@ -112,7 +112,7 @@ func Windowed[R, K, V, A any](spec run.Aggregation[R, K, V, A], i *run.Instance,
 		if raw, err = in.Key.Append(raw[:0], r.Key); err != nil {
 			return in.Handle(run.Wrap("key", err), r)
 		}
-		return process(raw, r.Timestamp)
+		return process(raw, r.Time.UnixMilli())
 	})
 }
 

@@ -134,7 +134,7 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression, closesAt func(K)
 				return err
 			}
 			if !s.UntilClose {
-				s.clock.Observe(r.Timestamp)
+				s.clock.Observe(r.Time.UnixMilli())
 			}
 			if raw, err = in.Key.Append(raw[:0], r.Key); err != nil {
 				return in.Handle(run.Wrap("key", err), r)
@@ -157,7 +157,7 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression, closesAt func(K)
 				both := &struct { // one allocation
 					update heldUpdate
 					key    K
-				}{heldUpdate{raw: string(raw), due: r.Timestamp + s.Limit}, r.Key}
+				}{heldUpdate{raw: string(raw), due: r.Time.UnixMilli() + s.Limit}, r.Key}
 				h = &both.update
 				h.key = &both.key
 				if s.UntilClose {
@@ -165,7 +165,7 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression, closesAt func(K)
 				}
 				s.hold(h)
 			}
-			return s.update(h, encoded, null, r.Timestamp)
+			return s.update(h, encoded, null, r.Time.UnixMilli())
 		})
 	}
 }

@@ -21,9 +21,9 @@ func Example() {
 	newRow := func(k topology.WindowedKey[string], n int64) row { return row{k.Key, k.StartTime(), n} }
 
 	t := topology.New()
-	requests := topology.From(t, topology.NewTopic("requests", serde.String, serde.String))
-	counts := topology.Count("counts", requests.GroupByKey().Window(topology.Tumbling(time.Minute).Grace(10*time.Second)))
-	topology.ToSink("traffic", counts.Stream(), postgres.Upsert(os.Getenv("DATABASE_URL"), "traffic", newRow, postgres.CreateTable()))
+	requests := t.From(topology.NewTopic("requests", serde.String, serde.String))
+	counts := requests.GroupByKey().Window(topology.Tumbling(time.Minute).Grace(10 * time.Second)).Count("counts")
+	counts.ToSink("traffic", postgres.Upsert(os.Getenv("DATABASE_URL"), "traffic", newRow, postgres.CreateTable()))
 	program.Main("routes", t)
 }
 
@@ -33,9 +33,9 @@ func ExampleUpsert_mistakes() {
 	newUser := func(id, name string) user { return user{id, name} }
 
 	t := topology.New()
-	names := topology.From(t, topology.NewTopic("names", serde.String, serde.String))
-	topology.ToSink("users", names, postgres.Upsert("postgres://localhost/shop", "users", newUser))
-	topology.ToSink("history", names, postgres.Insert("postgres://localhost/shop", "history", func(_, name string) string { return name }))
+	names := t.From(topology.NewTopic("names", serde.String, serde.String))
+	names.ToSink("users", postgres.Upsert("postgres://localhost/shop", "users", newUser))
+	names.ToSink("history", postgres.Insert("postgres://localhost/shop", "history", func(_, name string) string { return name }))
 	_, err := t.Build()
 	fmt.Println(err)
 	// Output:

@@ -45,7 +45,7 @@ func runApp(name, bootstrap, url string) error {
 		<-woken
 	})
 	t := topology.New()
-	topology.ToSink("rows", topology.From(t, numbers), postgres.Insert(url, "numbers", func(_, n int64) row {
+	t.From(numbers).ToSink("rows", postgres.Insert(url, "numbers", func(_, n int64) row {
 		if name == "sleeper" {
 			suspend()
 		}

@@ -162,9 +162,9 @@ func TestLongStreaksAreReported(t *testing.T) {
 		}
 	}
 	top := topology.New(topology.OnError(topology.Skip()))
-	s := topology.From(top, input)
-	topology.MapValuesRecord(s, func(r *topology.Record[string, string]) (int64, error) { return serde.Int64.Decode([]byte(r.Value)) })
-	topology.ToSink("out", s, &target{Fail: func(b batch) error {
+	s := top.From(input)
+	s.MapValuesRecord(func(r *topology.Record[string, string]) (int64, error) { return serde.Int64.Decode([]byte(r.Value)) })
+	s.ToSink("out", &target{Fail: func(b batch) error {
 		if len(b.Records) == 0 {
 			return nil
 		}
@@ -264,7 +264,7 @@ func TestSinkWritesAddedPartitions(t *testing.T) {
 
 func TestPositionsDoNotHideForgottenOffsets(t *testing.T) {
 	r, to, top := newRig(t), &target{}, topology.New()
-	topology.ToSink("out", topology.ToTable("table", topology.From(top, input)).Stream(), to)
+	top.From(input).ToTable("table").ToSink("out", to)
 	r.run(top)
 	r.send("a")
 	r.expect(to, "a")
@@ -277,11 +277,11 @@ func TestPositionsDoNotHideForgottenOffsets(t *testing.T) {
 
 func TestSinkWithoutABroker(t *testing.T) {
 	top := topology.New()
-	minutes := topology.From(top, input).GroupByKey().Window(topology.Tumbling(time.Minute).Grace(0))
+	minutes := top.From(input).GroupByKey().Window(topology.Tumbling(time.Minute).Grace(0))
 	var unused struct {
 		sink.Target[topology.WindowedKey[string], int64]
 	}
-	topology.ToSink(input.Name, topology.Count("counts", minutes).Stream(), unused)
+	minutes.Count("counts").ToSink(input.Name, unused)
 	d := streamtest.New(t, top, streamtest.ManualCommit())
 	streamtest.NewInput(d, input).Send("a", "x", d.Now())
 	d.Crash()

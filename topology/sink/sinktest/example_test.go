@@ -17,7 +17,7 @@ func Example() {
 	lines := topology.NewTopic("lines", serde.String, serde.String, topology.Partitions(1))
 	var target sinktest.Target[string, string]
 	t := topology.New()
-	topology.ToSink("words", topology.FlatMapValues(topology.From(t, lines), strings.Fields), &target)
+	t.From(lines).FlatMapValues(strings.Fields).ToSink("words", &target)
 
 	p := program.New("split", t, program.ReadLines(lines))
 	p.Args, p.Stdin, p.Stderr = []string{"--listen", "127.0.0.1:0"}, strings.NewReader("exactly once"), io.Discard

@@ -63,9 +63,9 @@ func (r *rig) create(topic string) {
 	r.must(r.client.CreateTopics(r.Context(), client.NewTopic{Name: topic, Partitions: 1, Replication: -1}))
 }
 
-func (r *rig) start(to sink.Target[string, string], options ...topology.TargetOption) {
+func (r *rig) start(to sink.Target[string, string], options ...topology.SinkOption) {
 	t := topology.New()
-	topology.ToSink("out", topology.From(t, input), to, options...)
+	t.From(input).ToSink("out", to, options...)
 	r.run(t)
 }
 

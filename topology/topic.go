@@ -1,0 +1,77 @@
+package topology
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/run"
+)
+
+// Topic is the name of a topic and the serdes of its keys and values. It may also declare how the topic is created.
+type Topic[K, V any] struct {
+	Name  string
+	Key   Serde[K]
+	Value Serde[V]
+
+	declared plan.TopicSettings
+}
+
+// NewTopic returns a topic to read with [Topology.From] or to write with [Stream.To]:
+//
+//	orders := topology.NewTopic("orders", serde.String, serde.JSON[Order]())
+//
+// Options declare how a program that creates topics, such as one of package program, creates this one. They do not
+// change a topic that exists:
+//
+//	customers := topology.NewTopic("customers", serde.String, serde.JSON[Customer](), topology.Partitions(8), topology.Compacted())
+func NewTopic[K, V any](name string, key Serde[K], value Serde[V], opts ...TopicOption) Topic[K, V] {
+	return Topic[K, V]{Name: name, Key: key, Value: value, declared: topicSettings(opts)}
+}
+
+func topicSettings(opts []TopicOption) plan.TopicSettings {
+	o := collect(opts)
+	return plan.TopicSettings{Partitions: o.partitions, Retention: o.retention, Compacted: o.compacted}
+}
+
+// Declare declares how a topic of t is created if t knows it only by its name, such as the topic of [DeadLetter].
+func (t *Topology) Declare[K, V any](topic Topic[K, V]) { declareTopic(t, topic.Name, &topic) }
+
+// declareTopic adds a topic to t, and reports mistakes in its declaration.
+func declareTopic[K, V any](t *Topology, operator string, topic *Topic[K, V]) {
+	t.declare(operator, topic.Name, topic.Key != nil && topic.Value != nil, topic.declared)
+}
+
+func (t *Topology) declare(operator, topic string, hasSerdes bool, settings plan.TopicSettings) {
+	if !hasSerdes {
+		t.mistake(operator, "topic %q needs a serde for keys and one for values: use NewTopic", topic)
+	}
+	if settings == (plan.TopicSettings{}) {
+		return
+	}
+	if other, known := t.declared[topic]; known && other != settings {
+		t.mistake(operator, "topic %q is declared twice with different options: use one variable for the topic", topic)
+	}
+	t.declared[topic] = settings
+}
+
+// Decode returns the record with these bytes, for programs that read the topic with a Kafka client of their own. A nil key
+// or value is null. at is the timestamp of the record. See also stream.Read.
+func (topic Topic[K, V]) Decode(key, value []byte, at time.Time, headers []Header) (*Record[K, V], error) {
+	return run.Decode(topic.Key, topic.Value, &plan.Record{Key: key, Value: value, Timestamp: at.UnixMilli(), Headers: headers})
+}
+
+// Encode returns the bytes of the key and the value, or nil for null.
+func (topic Topic[K, V]) Encode(r *Record[K, V]) (key, value []byte, err error) {
+	if r.HasKey() {
+		if key, err = topic.Key.Append([]byte{}, r.Key); err != nil {
+			return nil, nil, fmt.Errorf("key: %w", err)
+		}
+	}
+	if r.HasValue() {
+		if value, err = topic.Value.Append([]byte{}, r.Value); err != nil {
+			return nil, nil, fmt.Errorf("value: %w", err)
+		}
+	}
+	return key, value, nil
+}

@@ -1,0 +1,117 @@
+package topology
+
+import (
+	"time"
+
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+)
+
+// WindowedTable has a value for each key and window. The aggregations of a [WindowedGroup] return one. It emits the changed
+// values at every commit, or with [OnWindowClose] each value once.
+type WindowedTable[K, V any] struct{ table table }
+
+// tableWindows describes the keys of a [WindowedTable].
+type tableWindows struct {
+	Windows
+	// key is the Serde[K] of the keys without their windows.
+	key run.Format
+	// final is set if the table emits each value once, when its window closes.
+	final bool
+}
+
+// Stream returns the updates of the table. The value is null if a key was removed, as when two sessions are merged. The
+// compiler infers W, so the result is a *Stream[WindowedKey[K], V].
+func (t *WindowedTable[K, V]) Stream[W WindowedKey[K]]() *Stream[W, V] {
+	return &Stream[W, V]{updatesOf[W, V](t.table)}
+}
+
+// To writes the updates of the table to a topic. Its keys need the serde of serde.Windowed, serde.Session or serde.Calendar.
+func (t *WindowedTable[K, V]) To(topic Topic[WindowedKey[K], V], opts ...Option) {
+	writeTo(updatesOf[WindowedKey[K], V](t.table), &topic, opts)
+}
+
+// Filter is [Table.Filter] for a table with windows.
+func (t *WindowedTable[K, V]) Filter(f func(V) bool, opts ...Option) *WindowedTable[K, V] {
+	accept := func(_ WindowedKey[K], v V) (V, bool) { return v, f(v) }
+	return &WindowedTable[K, V]{transformTable(t.table, "filter-table", f != nil, accept, opts)}
+}
+
+// MapValues is [Table.MapValues] for a table with windows.
+func (t *WindowedTable[K, V]) MapValues[V2 any](f func(V) V2, opts ...Option) *WindowedTable[K, V2] {
+	replace := func(_ WindowedKey[K], v V) (V2, bool) { return f(v), true }
+	return &WindowedTable[K, V2]{transformTable(t.table, "map-table", f != nil, replace, opts)}
+}
+
+// MapRows is [Table.MapRows] for a table with windows. Use it to copy the window into the value.
+func (t *WindowedTable[K, V]) MapRows[V2 any](f func(WindowedKey[K], V) (value V2, keep bool), opts ...Option) *WindowedTable[K, V2] {
+	return &WindowedTable[K, V2]{transformTable(t.table, "map-table", f != nil, f, opts)}
+}
+
+// DropWindow returns the updates of the table with their keys alone. They are still in the partitions of these keys, so you
+// can join them or aggregate them again without a repartition topic. Updates that remove a value are left out.
+//
+//	counts.DropWindow().JoinTable(limits, checkLimit)
+func (t *WindowedTable[K, V]) DropWindow() *Stream[K, V] {
+	s := t.table.out
+	op := s.stateless(graph.Node{Kind: "drop-window"}, true, nil)
+	node := op.add(run.DropWindow(inputOf[WindowedKey[K], V](s, op.policy)))
+	return &Stream[K, V]{flow{s.t, node, t.table.windows.key, s.value}}
+}
+
+// Rollup groups the results of each key by longer windows, without a repartition topic:
+//
+//	minutes := hits.GroupByKey().Window(topology.Tumbling(time.Minute)).Count("minutes", topology.OnWindowClose())
+//	hours := minutes.Rollup(topology.Tumbling(time.Hour)).Reduce("hours", add, topology.OnWindowClose())
+//
+// The table must emit [OnWindowClose], because the updates of a minute would otherwise be added up. Its windows must not
+// overlap, and each must lie within the longer windows. A session counts in the windows that have its last record. The
+// longer windows need no grace: an hour closes when its last minute does.
+func (t *WindowedTable[K, V]) Rollup(w Windows) *WindowedGroup[K, V] {
+	t.table.checkRollup(w)
+	return t.DropWindow().GroupByKey().Window(w)
+}
+
+func (t table) checkRollup(outer Windows) {
+	inner, top, name := t.windows, t.out.t, t.out.name()
+	switch {
+	case inner.complaint() != "" || outer.complaint() != "": // the aggregations report that
+	case !inner.final:
+		top.mistake(name, "Rollup would add up every update of a window: give the aggregation the option OnWindowClose")
+	case outer.kind != timeWindows:
+		top.mistake(name, "Rollup needs tumbling, hopping or calendar windows, but has %v: use DropWindow and GroupByKey for other windows", outer)
+	case inner.kind == sessionWindows:
+	case inner.kind == slidingWindows || inner.size != inner.advance:
+		top.mistake(name, "Rollup would count records several times, because the windows (%v) overlap: roll up tumbling windows", inner.Windows)
+	default:
+		if at := outer.firstCutThrough(inner.Windows); at != "" {
+			top.mistake(name, "the windows of Rollup (%v) have a boundary at %s, inside a window of the table (%v): choose windows that fit into each other",
+				outer, at, inner.Windows)
+		}
+	}
+}
+
+// firstCutThrough returns a time at which one of the windows w begins or ends inside one of inner, or "". The boundaries of
+// calendar windows follow no formula, so it tries enough windows to see every change of the clocks in a year.
+func (w Windows) firstCutThrough(inner Windows) string {
+	at := time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC).UnixMilli()
+	for range 400 {
+		window := w.latestAt(at)
+		for _, boundary := range []int64{window.Start, window.End} {
+			if inner.latestAt(boundary).Start != boundary {
+				return time.UnixMilli(boundary).UTC().Format(time.RFC3339Nano)
+			}
+		}
+		at = window.End
+	}
+	return ""
+}
+
+// latestAt returns the last tumbling, hopping or calendar window that has a time, in milliseconds since the Unix epoch.
+func (w Windows) latestAt(ms int64) Window {
+	if w.calendar != nil {
+		return w.calendar.Window(ms)
+	}
+	start := ms - ms%w.advance.Milliseconds()
+	return Window{Start: start, End: start + w.size.Milliseconds()}
+}
