@@ -6,7 +6,8 @@
 # docs/install.md shows more.
 
 # The builder runs on this machine's platform and compiles for the platform of the image.
-FROM --platform=$BUILDPLATFORM golang:1.26 AS build
+FROM --platform=$BUILDPLATFORM golang:1.27 AS build
+ENV GOTOOLCHAIN=go1.27.3
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

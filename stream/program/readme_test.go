@@ -41,7 +41,7 @@ func TestReadmeProgram(t *testing.T) {
 	dir := t.TempDir()
 	// With the versions and checksums of this module, the new one needs no network.
 	_, versions, _ := strings.Cut(read("go.mod"), "require (")
-	module := "module words\n\ngo 1.26.0\n\nreplace github.com/leatlog/leat => " + root + "\n\nrequire github.com/leatlog/leat v0.0.0\n\nrequire (" + versions
+	module := "module words\n\ngo 1.27.0\n\nreplace github.com/leatlog/leat => " + root + "\n\nrequire github.com/leatlog/leat v0.0.0\n\nrequire (" + versions
 	for name, text := range map[string]string{"main.go": program, "go.mod": module, "go.sum": read("go.sum")} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
