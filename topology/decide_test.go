@@ -138,7 +138,7 @@ func TestDecideMistakes(t *testing.T) {
 	}
 	for _, want := range []string{
 		`operator "empty": the decider needs Decide and Evolve`,
-		`operator "stateless": ValueSerde is nil or for the type string`,
+		`operator "stateless": ValueSerde has a serde for string`,
 		`operator "scattered": it works by key, but "in.select-key" changed the keys, so a repartition topic is needed before it: Repartition("...")`,
 	} {
 		if !strings.Contains(err.Error(), want) {

@@ -1,8 +1,10 @@
 package topology_test
 
 import (
+	"cmp"
 	"fmt"
 	"log"
+	"strings"
 	"time"
 	_ "time/tzdata"
 
@@ -63,4 +65,29 @@ func ExampleWallTTL() {
 	//     stream  online.stream            <- online
 	//     to      online.stream.to.status  <- online.stream; topic status
 	//  <nil>
+}
+
+// The two most viewed pages of each minute, and the views of each page in each hour. Only the ranking needs a repartition.
+func ExampleWindowedTable_Top() {
+	views := topology.NewTopic("views", serde.String, serde.String) // by page
+	popular := topology.NewTopic("popular", serde.JSON[topology.Window](), serde.JSON[[]topology.KeyValue[string, int64]]())
+	hourly := topology.NewTopic("hourly", serde.Windowed(serde.String, time.Hour), serde.Int64)
+
+	t := topology.New()
+	minutes := t.From(views).GroupByKey().Window(topology.Tumbling(time.Minute)).Count("minutes", topology.OnWindowClose())
+	minutes.Top("popular", 2, cmp.Compare).To(popular)
+	minutes.Rollup(topology.Tumbling(time.Hour)).Reduce("hours", plus, topology.OnWindowClose()).To(hourly)
+
+	p, err := t.Build()
+	if err != nil {
+		log.Fatal(err)
+	}
+	for line := range strings.Lines(p.Describe()) {
+		if strings.HasPrefix(line, "sub-topology") {
+			fmt.Print(line)
+		}
+	}
+	// Output:
+	// sub-topology 0: reads views; writes hourly, popular-candidates (repartition)
+	// sub-topology 1: reads popular-candidates (repartition); writes popular
 }

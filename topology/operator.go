@@ -66,17 +66,21 @@ func (s flow) stored(operator string, o *options) flow {
 // settleSerdes applies [KeySerde] and [ValueSerde] to the serdes of what an operator stores, and checks the result.
 func (t *Topology) settleSerdes(operator string, o *options, key *run.Format, values ...*run.Format) {
 	for _, chosen := range o.serdes {
-		option, places, used := "ValueSerde", values, false
+		option, what, places, used := "ValueSerde", "values", values, false
 		if chosen.ofKeys {
-			option, places = "KeySerde", []*run.Format{key}
+			option, what, places = "KeySerde", "keys", []*run.Format{key}
 		}
 		for _, place := range places {
 			if chosen.serde != nil && chosen.replaces(*place) {
 				*place, used = chosen.serde, true
 			}
 		}
-		if !used {
-			t.mistake(operator, "%s is nil or for the type %s, which this operator does not store there: give it a serde for the right type, or remove it", option, chosen.of)
+		switch {
+		case chosen.serde == nil:
+			t.mistake(operator, "the serde in %s is nil: pass one, or remove the option", option)
+		case !used:
+			t.mistake(operator, "%s has a serde for %s, but this operator stores no %s of that type: pass one for the right type, or remove the option",
+				option, chosen.of, what)
 		}
 	}
 	t.checkSerde(operator, *key)

@@ -259,7 +259,7 @@ func TestProcessDescribes(t *testing.T) {
 func TestProcessMistakes(t *testing.T) {
 	top := topology.New()
 	s := top.From(in)
-	store, out := topology.NewKeyValueStore[string, string]("half", serde.String, nil), topology.NewOutput("out", serde.String, serde.String)
+	store, out := topology.NewKeyValueStore[string, string]("half", serde.String, nil, topology.OnError(topology.Skip())), topology.NewOutput("out", serde.String, serde.String)
 	same := topology.NewOutput("out", serde.String, serde.String)
 	p := s.Process(topology.Processor[string, string]{
 		Stores: []topology.ProcessorStore{store, store}, Outputs: []topology.ProcessorOutput{out, same, nil},
@@ -271,7 +271,7 @@ func TestProcessMistakes(t *testing.T) {
 		t.Fatal("no mistake found")
 	}
 	for _, want := range []string{
-		`operator "half": the store needs a serde for keys and one for values`, `operator "code": its store 1 is nil or declared twice`,
+		`operator "half": OnError is an option of operators`, `operator "code": its store 1 is nil or declared twice`,
 		`operator "code": its output 2 is nil or declared twice`, `two of its outputs are called "out"`, `a punctuation runs every 1µs`,
 		`the function of this process is nil`, `it has no output "stranger"`,
 	} {

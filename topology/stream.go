@@ -19,7 +19,7 @@ func (s *Stream[K, V]) To(topic Topic[K, V], opts ...Option) { writeTo(s.out, &t
 func writeTo[K, V any](s flow, topic *Topic[K, V], opts []Option) {
 	op := s.sink(topic.Name, opts)
 	declareTopic(s.t, op.node.Name, topic)
-	op.addCode(run.Code{Topic: run.NewTopic(run.Input[K, V]{Policy: op.policy, Key: topic.Key, Value: topic.Value}, nil)})
+	op.addCode(run.Code{Topic: run.NewWrittenTopic(run.Input[K, V]{Policy: op.policy, Key: topic.Key, Value: topic.Value})})
 }
 
 func (s flow) sink(topic string, opts []Option) *operator {

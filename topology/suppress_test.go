@@ -288,16 +288,14 @@ func TestSuppressMistakes(t *testing.T) {
 	table.Suppress("boundless", topology.UntilTimeLimit(ms).EmitEarly())
 	table.Suppress("none", topology.UntilTimeLimit(ms).MaxRecords(0))
 	table.Suppress("odd", topology.UntilTimeLimit(time.Microsecond))
-	table.MapValues(func(v string) int { return len(v) }).Suppress("unwritten", topology.UntilTimeLimit(ms))
 	s.JoinTable(table.Suppress("held", topology.UntilTimeLimit(ms)), func(a, b string) string { return a + b }, topology.Named("j"))
 	_, err := top.Build()
-	want := `topology: 7 mistakes in the program:
+	want := `topology: 6 mistakes in the program:
 	operator "unwindowed": it waits until windows close, but the keys of "t" are not windows: use UntilTimeLimit, or group with Window first
 	operator "hasty": EmitEarly is for UntilTimeLimit: a window has no result before it closes
 	operator "boundless": EmitEarly needs MaxRecords or MaxBytes
 	operator "none": MaxRecords and MaxBytes must be at least 1: remove them for no limit
 	operator "odd": the time limit is 1µs: it must be whole milliseconds, and not negative
-	operator "unwritten": there is no serde for its values, of type int, behind "t.map-table": call WithValueSerde on the stream first
 	operator "j": it joins with "held", which holds updates back: join first, and suppress the result`
 	if err == nil || err.Error() != want {
 		t.Errorf("got\n%v\nwant\n%s", err, want)

@@ -70,7 +70,9 @@ func (t *Topology) declareTimers(timers ProcessorStore, name string, o *options,
 		t.mistake(name, "two processors declare these timers, but they can fire in only one: give each processor its own")
 		return id
 	}
-	t.needs(given, name, run.KindTimers)
+	if !given {
+		t.mistake(name, "the function of these timers is nil")
+	}
 	n := t.processorStoreNode(name, run.KindTimers, o, scheduleStore("timers", wall, key, value), key, value)
 	n.Detail = clockText(wall)
 	t.stores[timers] = t.add(n, run.Code{Compile: run.NoRecords}) // its processor opens it

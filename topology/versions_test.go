@@ -266,9 +266,9 @@ func TestVersionedMistakes(t *testing.T) {
 	table.Filter(func(_ string) bool { return true }).Suppress("held", topology.UntilTimeLimit(time.Second))
 	s.ToVersionedTable("none", 0)
 	s.ToVersionedTable("fraction", 1500*time.Microsecond)
-	s.MapValues(func(string) int { return 0 }).ToVersionedTable("unwritable", time.Minute)
+	s.MapValues(func(string) secret { return secret{} }).ToVersionedTable("unwritable", time.Minute)
 	s.Process(topology.Processor[string, string]{
-		Stores:  []topology.ProcessorStore{topology.NewVersionedStore[string, string]("half", serde.String, nil, -time.Second)},
+		Stores:  []topology.ProcessorStore{topology.NewVersionedStore[string, string]("half", serde.String, nil, -time.Second, topology.ValueSerde(serde.String))},
 		Process: func(*topology.ProcessorContext, *topology.Record[string, string]) error { return nil },
 	})
 	_, err := top.Build()
@@ -279,9 +279,9 @@ func TestVersionedMistakes(t *testing.T) {
 		`operator "held": "t.filter-table" is versioned and cannot be suppressed`,
 		`operator "none": the history is 0s: it must be whole milliseconds, at least one`,
 		`operator "fraction": the history is 1.5ms: it must be whole`,
-		`operator "unwritable": there is no serde for its values, of type int`,
+		`operator "unwritable": the serde json(topology_test.secret) loses data`,
 		`operator "half": the history is -1s: it must be whole milliseconds, at least one`,
-		`operator "half": the store needs a serde for keys and one for values`,
+		`operator "half": the serde of this store is an argument`,
 	} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("%q is not in %v", want, err)

@@ -211,7 +211,7 @@ func TestTimersBelongToOneProcessor(t *testing.T) {
 			Stores: []topology.ProcessorStore{timers}, Process: func(*topology.ProcessorContext, *timerRecord) error { return nil },
 		})
 	}
-	if _, err := top.Build(); err == nil || !strings.Contains(err.Error(), "two processors") || !strings.Contains(err.Error(), "and a function") {
+	if _, err := top.Build(); err == nil || !strings.Contains(err.Error(), "two processors") || !strings.Contains(err.Error(), "the function of these timers is nil") {
 		t.Errorf("Build returned %v", err)
 	}
 }

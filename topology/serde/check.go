@@ -27,7 +27,7 @@ func (s pointerSerde[T]) Check() error  { return Check(s.inner) }
 func (s namedSerde[T]) Check() error    { return Check(s.Serde) }
 func (s windowedSerde[K]) Check() error { return Check(s.inner) }
 func (s sessionSerde[K]) Check() error  { return Check(s.inner) }
-func (s jsonSerde[T]) Check() error     { return checkJSON(reflect.TypeFor[T]()).lost }
+func (s *jsonSerde[T]) Check() error    { return checkJSON(reflect.TypeFor[T]()).lost }
 
 // jsonCheck finds the parts of a type that do not survive encoding/json.
 type jsonCheck struct {

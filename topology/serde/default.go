@@ -20,74 +20,102 @@ import (
 //
 // An exception is a type defined as []byte, which gets JSON.
 func For[T any]() Serde[T] {
-	switch reflect.TypeFor[T]().Kind() {
-	case reflect.String:
-		return definedAs[T](String)
-	case reflect.Bool:
-		return definedAs[T](Bool)
-	case reflect.Int:
-		return definedAs[T](intSerde[int]{"int64", 8})
-	case reflect.Int32:
-		return definedAs[T](Int32)
-	case reflect.Int64:
-		return definedAs[T](Int64)
-	case reflect.Uint64:
-		return definedAs[T](Uint64)
-	case reflect.Float64:
-		return definedAs[T](Float64)
+	for _, basic := range []any{String, Bytes, Bool, Int32, Int64, Uint64, Float64} {
+		if s, ok := basic.(Serde[T]); ok {
+			return s
+		}
 	}
-	if s, ok := Bytes.(Serde[T]); ok {
-		return s
+	t := reflect.TypeFor[T]()
+	if name, ok := basicNames[t.Kind()]; ok {
+		return &defaultSerde[T]{name: name, kind: t.Kind()}
 	}
-	if message, ok := any(*new(T)).(proto.Message); ok && reflect.TypeFor[T]().Kind() == reflect.Pointer {
-		return messageSerde[T]{"proto(" + reflect.TypeFor[T]().Elem().String() + ")", message}
+	if null, ok := any(*new(T)).(proto.Message); ok && t.Kind() == reflect.Pointer {
+		return &defaultSerde[T]{name: "proto(" + t.Elem().String() + ")", kind: t.Kind(), null: null}
 	}
 	return JSON[T]()
 }
 
-// definedAs returns a serde for T, whose underlying type must be U.
-func definedAs[T, U any](s Serde[U]) Serde[T] {
-	if same, ok := s.(Serde[T]); ok {
-		return same
-	}
-	return definedSerde[T, U]{s}
+var basicNames = map[reflect.Kind]string{
+	reflect.String: "string", reflect.Bool: "bool", reflect.Int: "int64", reflect.Int32: "int32", reflect.Int64: "int64",
+	reflect.Uint64: "uint64", reflect.Float64: "float64",
 }
 
-// definedSerde encodes a T as its underlying type U. Generic code cannot convert between the two, but they have the same
-// representation in memory.
-type definedSerde[T, U any] struct{ inner Serde[U] }
-
-func (s definedSerde[T, U]) Name() string { return s.inner.Name() }
-
-func (s definedSerde[T, U]) Append(dst []byte, v T) ([]byte, error) {
-	return s.inner.Append(dst, *(*U)(unsafe.Pointer(&v)))
-}
-
-func (s definedSerde[T, U]) Decode(src []byte) (T, error) {
-	u, err := s.inner.Decode(src)
-	return *(*T)(unsafe.Pointer(&u)), err
-}
-
-// messageSerde encodes protobuf messages. M must implement proto.Message, and null is a nil M.
-type messageSerde[M any] struct {
+// defaultSerde encodes a T as its underlying basic type, or as a protobuf message. Generic code cannot convert a T to its
+// underlying type, but the two have the same representation in memory. It is one type for all kinds, because [For] is
+// compiled for every type of a topology.
+type defaultSerde[T any] struct {
 	name string
+	kind reflect.Kind
+	// null is a nil T, if that is a protobuf message.
 	null proto.Message
 }
 
-func (s messageSerde[M]) Name() string { return s.name }
+func (s *defaultSerde[T]) Name() string { return s.name }
 
-func (s messageSerde[M]) Append(dst []byte, v M) ([]byte, error) {
-	encoded, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(dst, any(v).(proto.Message))
+func (s *defaultSerde[T]) Append(dst []byte, v T) ([]byte, error) {
+	if s.null != nil {
+		return appendMessage(dst, s.name, any(v).(proto.Message))
+	}
+	return appendBasic(dst, s.kind, unsafe.Pointer(&v))
+}
+
+func (s *defaultSerde[T]) Decode(src []byte) (v T, err error) {
+	if s.null != nil {
+		message := s.null.ProtoReflect().New().Interface()
+		if err := decodeMessage(src, s.name, message); err != nil {
+			return v, err
+		}
+		return message.(T), nil
+	}
+	err = decodeBasic(src, s.kind, unsafe.Pointer(&v))
+	return v, err
+}
+
+// appendBasic encodes the value at p, which has one of the kinds of basicNames.
+func appendBasic(dst []byte, kind reflect.Kind, p unsafe.Pointer) ([]byte, error) {
+	switch kind {
+	case reflect.String:
+		return append(dst, *(*string)(p)...), nil
+	case reflect.Bool:
+		return Bool.Append(dst, *(*bool)(p))
+	case reflect.Int:
+		return Int64.Append(dst, int64(*(*int)(p)))
+	case reflect.Int32:
+		return Int32.Append(dst, *(*int32)(p))
+	}
+	return Uint64.Append(dst, *(*uint64)(p)) // the other numbers are encoded as their 64 bits
+}
+
+// decodeBasic is the opposite of appendBasic.
+func decodeBasic(src []byte, kind reflect.Kind, p unsafe.Pointer) (err error) {
+	switch kind {
+	case reflect.String:
+		*(*string)(p) = string(src)
+	case reflect.Bool:
+		*(*bool)(p), err = Bool.Decode(src)
+	case reflect.Int:
+		var n int64
+		n, err = Int64.Decode(src)
+		*(*int)(p) = int(n)
+	case reflect.Int32:
+		*(*int32)(p), err = Int32.Decode(src)
+	default:
+		*(*uint64)(p), err = Uint64.Decode(src)
+	}
+	return err
+}
+
+func appendMessage(dst []byte, name string, message proto.Message) ([]byte, error) {
+	encoded, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(dst, message)
 	if err != nil {
-		return dst, fmt.Errorf("serde: %s: %w", s.name, err)
+		return dst, fmt.Errorf("serde: %s: %w", name, err)
 	}
 	return encoded, nil
 }
 
-func (s messageSerde[M]) Decode(src []byte) (v M, err error) {
-	message := s.null.ProtoReflect().New().Interface()
+func decodeMessage(src []byte, name string, message proto.Message) error {
 	if err := proto.Unmarshal(src, message); err != nil {
-		return v, fmt.Errorf("%w: %s: %w", ErrFormat, s.name, err)
+		return fmt.Errorf("%w: %s: %w", ErrFormat, name, err)
 	}
-	return message.(M), nil
+	return nil
 }

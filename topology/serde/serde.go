@@ -100,7 +100,7 @@ func (s boolSerde) Decode(src []byte) (bool, error) {
 	return src[0] == 1, nil
 }
 
-type intSerde[T int | int32 | int64 | uint64] struct {
+type intSerde[T int32 | int64 | uint64] struct {
 	name string
 	size int
 }

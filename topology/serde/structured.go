@@ -17,7 +17,7 @@ import (
 // fields. Tag a field with `json:"-"` if it may be lost. Two losses depend on the value and are not found: a number in a
 // field of type any returns as a float64, and bytes of a string that are not UTF-8 are replaced.
 func JSON[T any]() Serde[T] {
-	return jsonSerde[T]{name: "json(" + typeName[T]() + ")", garbled: checkJSON(reflect.TypeFor[T]()).garbled}
+	return &jsonSerde[T]{name: "json(" + typeName[T]() + ")", garbled: checkJSON(reflect.TypeFor[T]()).garbled}
 }
 
 type jsonSerde[T any] struct {
@@ -25,9 +25,9 @@ type jsonSerde[T any] struct {
 	garbled error // why encoding/json would write wrong values, or nil
 }
 
-func (s jsonSerde[T]) Name() string { return s.name }
+func (s *jsonSerde[T]) Name() string { return s.name }
 
-func (s jsonSerde[T]) Append(dst []byte, v T) ([]byte, error) {
+func (s *jsonSerde[T]) Append(dst []byte, v T) ([]byte, error) {
 	encoded, err := json.Marshal(&v) // without the pointer, it would not call the methods of a big.Int
 	if err = cmp.Or(s.garbled, err); err != nil {
 		return dst, fmt.Errorf("serde: %s: %w", s.name, err)
@@ -35,7 +35,7 @@ func (s jsonSerde[T]) Append(dst []byte, v T) ([]byte, error) {
 	return append(dst, encoded...), nil
 }
 
-func (s jsonSerde[T]) Decode(src []byte) (T, error) {
+func (s *jsonSerde[T]) Decode(src []byte) (T, error) {
 	var v T
 	if err := json.Unmarshal(src, &v); err != nil {
 		var zero T

@@ -164,6 +164,39 @@ var Operators = map[string]Operator{
 		}
 		return lines(counts)
 	}},
+	"rollup of a table": {func(events, _ func() *stream) *stream {
+		counts := events().GroupByKey().Window(topology.Tumbling(50*ms).Grace(grace*ms)).Count("n", topology.OnWindowClose())
+		return Describe(counts.Rollup(topology.Tumbling(200*ms)).Reduce("sums", func(a, b int64) int64 { return a + b }, topology.OnWindowClose()))
+	}, func(input []Event) []string {
+		sums := map[window]int{}
+		for w, n := range countFixed(input, 50, 50) {
+			sums[window{w.key, w.start / 200 * 200}] += n
+		}
+		return lines(sums)
+	}},
+	"top of hopping windows": {func(events, _ func() *stream) *stream {
+		counts := events().GroupByKey().Window(topology.Hopping(100*ms, 40*ms).Grace(grace*ms)).Count("n", topology.OnWindowClose())
+		return counts.Top("top", 2, cmp.Compare).FlatMap(func(w topology.Window, best []topology.KeyValue[string, int64]) (out []topology.KeyValue[string, string]) {
+			for _, e := range best {
+				out = append(out, topology.KeyValue[string, string]{Key: e.Key, Value: fmt.Sprint(e.Key, " ", w.Start, " ", e.Value)})
+			}
+			return out
+		})
+	}, func(input []Event) []string {
+		counts, best := countFixed(input, 100, 40), map[window]int{}
+		for w, n := range counts {
+			better := 0
+			for other, m := range counts {
+				if other.start == w.start && (m > n || m == n && other.key < w.key) {
+					better++
+				}
+			}
+			if better < 2 {
+				best[w] = n
+			}
+		}
+		return lines(best)
+	}},
 	"state of a processor": {func(events, rows func() *stream) *stream {
 		history := topology.NewKeyValueStore("history", serde.String, serde.String)
 		updates := rows().ProcessValues(topology.ValuesProcessor[string, string, string]{

@@ -36,19 +36,24 @@ type Ahead struct {
 //
 //go:noinline
 func NewTopic[K, V any](spec Input[K, V], eventTime func(V) time.Time) *Topic {
-	return &Topic{
-		KeyFormat: NameOf(spec.Key), ValueFormat: NameOf(spec.Value), policy: spec.Policy,
-		read: func(s *source, n *graph.Node) (func([]plan.Record) (int, error), func(*plan.Record) int64) {
-			eventTime := eventTime
-			if s.internal { // the repartition of a source: its records have their event time as the timestamp
-				eventTime = nil
-			}
-			return readTopic(s, decoder(spec.Key, spec.Value, eventTime, s.blockSize), Next[K, V](s.I, n))
-		},
-		write: func(i *Instance, n *graph.Node) any {
-			return writeTopic(NewInlet(i, n, spec), i.sinks[n.ID], newStamper(i, n))
-		},
+	t := NewWrittenTopic(spec)
+	t.read = func(s *source, n *graph.Node) (func([]plan.Record) (int, error), func(*plan.Record) int64) {
+		eventTime := eventTime
+		if s.internal { // the repartition of a source: its records have their event time as the timestamp
+			eventTime = nil
+		}
+		return readTopic(s, decoder(spec.Key, spec.Value, eventTime, s.blockSize), Next[K, V](s.I, n))
 	}
+	return t
+}
+
+// NewWrittenTopic is [NewTopic] for a topic that the operator only writes. Programs compile less code for it.
+//
+//go:noinline
+func NewWrittenTopic[K, V any](spec Input[K, V]) *Topic {
+	return &Topic{KeyFormat: NameOf(spec.Key), ValueFormat: NameOf(spec.Value), policy: spec.Policy, write: func(i *Instance, n *graph.Node) any {
+		return writeTopic(NewInlet(i, n, spec), i.sinks[n.ID], newStamper(i, n))
+	}}
 }
 
 // Format is a serde of any type.

@@ -1,0 +1,57 @@
+package topology_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// With two encodings, a join would work with one partition and miss most rows with several.
+func TestKeysThatMeetNeedTheSameSerde(t *testing.T) {
+	customers := topology.NewTopic("customers", serde.JSON[string](), serde.String)
+	build := func(opts ...topology.RepartitionOption) error {
+		top := topology.New()
+		top.From(in).SelectKey(strings.ToLower).Repartition("by-customer", opts...).JoinTable(top.From(customers).ToTable("rows"), keepFirst)
+		_, err := top.Build()
+		return err
+	}
+	const want = `operator "by-customer": its keys have to meet those of topic "customers", but are encoded as string and not as json(string)`
+	if err := build(); err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want %s", err, want)
+	}
+	if err := build(topology.KeySerde(customers.Key)); err != nil {
+		t.Error(err)
+	}
+}
+
+// An output with SameKeys needs no repartition, so it must not let any other key through, not even by way of a timer.
+func TestOutputWithSameKeys(t *testing.T) {
+	out := topology.NewOutput("out", serde.String, serde.String).SameKeys()
+	timers := topology.NewTimers("timers", serde.String, serde.String, func(c *topology.ProcessorContext, r *topology.Record[string, string]) error {
+		return out.Forward(c, r.Key, r.Value)
+	})
+	top := topology.New()
+	top.From(in).Process(topology.Processor[string, string]{
+		Stores: []topology.ProcessorStore{timers}, Outputs: []topology.ProcessorOutput{out},
+		Process: func(c *topology.ProcessorContext, r *topology.Record[string, string]) error {
+			when, key, _ := strings.Cut(r.Value, " ")
+			if when == "later" {
+				return timers.Set(c, key, r.Time.Add(time.Millisecond), "")
+			}
+			return out.Forward(c, key, "")
+		},
+	}).Output(out).GroupByKey().Count("n").To(counts)
+
+	d := newDriver(t, top)
+	d.send("in", rec("a", "later a", 1), rec("a", "now a", 5))
+	d.commit()
+	d.expect("counts: a=#2 @5")
+	for _, value := range []string{"now b", "later b"} {
+		if err := newDriver(t, top).try("in", rec("a", value, 1)); err == nil || !strings.Contains(err.Error(), "remove SameKeys") {
+			t.Errorf("%s: got %v", value, err)
+		}
+	}
+}
