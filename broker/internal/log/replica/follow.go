@@ -77,11 +77,16 @@ const fullPause = time.Second
 
 // leaves reports whether the disk is full and the replica must leave the ISR, or was full just now.
 // The replica then reports its log as lost, so that no append waits for it.
+//
+// That ends when the replica has left and paused, and not with its next append. There may be none,
+// because the leader has deleted the records that did not fit. The replica would then join the ISR
+// and leave it again without end.
 func (r *Replica) leaves() bool {
 	now := r.manager.clock.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.full && r.meta != nil && (now.Sub(r.fullSince) < fullPause || slices.Contains(r.meta.ISR, r.manager.cfg.NodeID))
+	r.full = r.full && r.meta != nil && (now.Sub(r.fullSince) < fullPause || slices.Contains(r.meta.ISR, r.manager.cfg.NodeID))
+	return r.full
 }
 
 // durable reports whether the log is synced, if the flush mode requires that.

@@ -99,3 +99,25 @@ func TestUnreadableLeaderGivesUp(t *testing.T) {
 		w.close()
 	}
 }
+
+// A follower with a full disk leaves the ISR once. If it has nothing to append afterwards, it must stay in the ISR when it
+// has joined again.
+func TestFollowerForgetsAFullDisk(t *testing.T) {
+	w := newWorld(t, vfs.NewMem(), nil, nil)
+	defer w.close()
+	w.create("orders", 1)
+	r := w.replica("orders", 0)
+	r.followError(vfs.ErrNoSpace)
+	r.fullSince = r.fullSince.Add(-fullPause)
+	for step, want := range []struct {
+		isr    []int32
+		offset int64
+	}{{[]int32{2, 1}, -1}, {[]int32{2}, 0}, {[]int32{2, 1}, 0}} {
+		change := led("orders", 0, 2, 1, int32(step+1))
+		change.ISR = want.isr
+		w.apply(change)
+		if got := r.FetchPoint(1).Offset; got != want.offset {
+			t.Errorf("step %d, with the ISR %v: it fetches from %d, want %d", step, want.isr, got, want.offset)
+		}
+	}
+}

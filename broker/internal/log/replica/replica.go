@@ -36,7 +36,7 @@ type Replica struct {
 	mu        sync.Mutex
 	core      *Partition
 	failure   error
-	full      bool      // the disk was full when the last records of the leader arrived
+	full      bool      // records of the leader did not fit on the disk, and the replica has yet to leave the ISR and pause
 	fullSince time.Time // time of the last such error
 	gaveUp    time.Time // when it last gave up its leadership because of a full disk
 	syncing   bool      // a sync is requested
