@@ -177,7 +177,7 @@ func TestVersionedTableOfNull(t *testing.T) {
 	d.expect("short: null=x of  false @3", "dropped by in.join-table: null-key")
 }
 
-// Filter and MapTable of a versioned table are versioned. Other operators use its latest values.
+// Filter and MapRows of a versioned table are versioned. Other operators use its latest values.
 func TestVersionedTablesInTables(t *testing.T) {
 	top := topology.New()
 	a := top.From(left).ToVersionedTable("a", time.Minute)

@@ -1,5 +1,5 @@
 // Package sink is the interface between a topology and the systems that store its results, such as databases. Pass a
-// [Target] to topology.ToSink. The packages postgres, jsonl and sinktest below this one have targets.
+// [Target] to topology.Stream.ToSink. The packages postgres, jsonl and sinktest below this one have targets.
 package sink
 
 import (

@@ -17,7 +17,7 @@ type Stats struct {
 	Pages  sketch.TopK
 }
 
-// Add is the function for topology.Aggregate.
+// Add is the function for Aggregate.
 func (s Stats) Add(r Request) Stats {
 	s.Millis.Add(r.Millis)
 	s.Users.Add(r.User)

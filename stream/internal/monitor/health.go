@@ -26,7 +26,7 @@ type Health struct {
 	Tasks []TaskHealth `json:"tasks"`
 	// Standbys are the copies of the state of other tasks in this process, in order.
 	Standbys []StandbyHealth `json:"standbys,omitempty"`
-	// Sinks are the partitions that this process writes to the targets of topology.ToSink, in order.
+	// Sinks are the partitions that this process writes to the targets of topology.Stream.ToSink, in order.
 	Sinks []SinkHealth `json:"sinks,omitempty"`
 	// LastError is the last error that was passed to Config.OnError, nil if there was none. The App may have recovered from it.
 	LastError *HealthError `json:"last_error,omitempty"`
@@ -107,7 +107,7 @@ type StandbyStore struct {
 	End    int64 `json:"end"`
 }
 
-// SinkHealth is the progress of a topology.ToSink in one partition of its topic.
+// SinkHealth is the progress of a topology.Stream.ToSink in one partition of its topic.
 type SinkHealth struct {
 	Sink      string `json:"sink"`
 	Partition int32  `json:"partition"`

@@ -1,4 +1,4 @@
-// Package sinks writes the topics of topology.ToSink to their targets. For a task, such a sink is an output to an internal
+// Package sinks writes the topics of topology.Stream.ToSink to their targets. For a task, such a sink is an output to an internal
 // topic. A goroutine for each partition reads the committed records and passes them to the target, so a slow database never
 // delays a commit. Sinks need no group of their own, because each partition belongs to the process that has the task with
 // the same number.
