@@ -24,7 +24,8 @@ var (
 // If a target has a method Validate() error, Topology.Build reports its error. If it has a method Close() error, an app
 // calls it when it stops.
 type Target[K, V any] interface {
-	// Position returns Batch.To of the last batch that was stored for the partition, or 0 if there is none.
+	// Position returns Batch.To of the last batch that was stored for the partition, or 0 if there is none. The app
+	// calls it before the first batch, after each failure, and about once a second.
 	Position(ctx context.Context, p Partition) (int64, error)
 	// Write stores the records and sets the position to b.To. It stores nothing and returns [ErrFenced] if the position is
 	// not b.From. If all of this is one transaction, each record is stored exactly once. A target without transactions

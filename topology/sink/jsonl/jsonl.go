@@ -1,31 +1,93 @@
-// Package jsonl stores the records of a sink in files of JSON lines. It is an example of a target without transactions.
+// Package jsonl stores the records of a sink exactly once in files of JSON lines.
 package jsonl
 
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
-	"strconv"
+	"sync"
 	"time"
 
 	"github.com/leatlog/leat/topology/sink"
 )
 
-// Dir returns a target that writes each batch to a file *.jsonl in a directory, which all processes of the app must share.
-// A file gets this name when it is complete and on disk, and other programs can then move or delete it. A line looks like this:
+// Option is an option of [Dir]: [MaxBytes] or [MaxAge].
+type Option func(*limits)
+
+// limits say when a file is complete.
+type limits struct {
+	bytes int64
+	age   time.Duration
+}
+
+// MaxBytes completes a file with the line that reaches this size. The default is 128 MiB.
+func MaxBytes(n int64) Option { return func(l *limits) { l.bytes = n } }
+
+// MaxAge completes a file when this time has passed since its first line was written, even if no further record comes. The
+// app checks that about once a second. The default is one minute.
+func MaxAge(d time.Duration) Option { return func(l *limits) { l.age = d } }
+
+// Dir returns a target that writes files *.jsonl to a directory, which all processes of the app must share. Each record is in
+// exactly one file, also after crashes. A line looks like this:
 //
 //	{"id":"shop-orders-sink.Zl0xJ6nKQ0Sx1uV9c2b7Aw.0.17","time":"2026-01-02T15:04:05Z","key":"anna","value":{"total":3}}
 //
-// After a failure, a record can be in several files. It has the same id in all of them.
-func Dir[K, V any](path string) sink.Target[K, V] { return dir[K, V]{path} }
+// Each partition has files of its own, whose names sort in the order of its records. A file appears when it is complete: when
+// it has reached [MaxBytes] or [MaxAge], or when the app stops. It never changes afterwards, and other programs can move or
+// delete it. They must leave the subdirectory .open alone, which has the incomplete files and the positions.
+func Dir[K, V any](path string, options ...Option) sink.Target[K, V] {
+	d := &dir{path: path, limits: limits{bytes: 128 << 20, age: time.Minute}, partitions: map[sink.Partition]*partition{}}
+	for _, option := range options {
+		option(&d.limits)
+	}
+	return target[K, V]{d}
+}
 
-type dir[K, V any] struct{ path string }
+// dir is the part of a target that does not depend on the types of the records.
+type dir struct {
+	path   string
+	limits limits
+
+	mu         sync.Mutex
+	partitions map[sink.Partition]*partition
+}
+
+func (d *dir) partition(id sink.Partition) *partition {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.partitions[id] == nil {
+		d.partitions[id] = newPartition(d.path, id.String(), d.limits)
+	}
+	return d.partitions[id]
+}
+
+// Validate is called by Topology.Build.
+func (d *dir) Validate() error {
+	if d.limits.bytes <= 0 || d.limits.age <= 0 {
+		return fmt.Errorf("jsonl: MaxBytes is %d and MaxAge is %v: use positive values", d.limits.bytes, d.limits.age)
+	}
+	return nil
+}
+
+// Position implements [sink.Target].
+func (d *dir) Position(_ context.Context, id sink.Partition) (int64, error) {
+	return d.partition(id).position(time.Now())
+}
+
+// Close completes the files. The target can be used again afterwards.
+func (d *dir) Close() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	var failed []error
+	for _, p := range d.partitions {
+		failed = append(failed, p.close())
+	}
+	return errors.Join(failed...)
+}
+
+type target[K, V any] struct{ *dir }
 
 type line[K, V any] struct {
 	ID    string    `json:"id"`
@@ -34,86 +96,20 @@ type line[K, V any] struct {
 	Value *V        `json:"value"`
 }
 
-// positions returns the directory in which the name of an empty file is the position. The greatest one counts, so a process
-// that was suspended in a write cannot move the position back.
-func (d dir[K, V]) positions(p sink.Partition) string {
-	return filepath.Join(d.path, ".positions", p.String())
-}
-
-func (d dir[K, V]) Position(_ context.Context, p sink.Partition) (position int64, err error) {
-	files, err := os.ReadDir(d.positions(p))
-	if errors.Is(err, fs.ErrNotExist) {
-		return 0, nil
-	}
-	for _, f := range files {
-		if n, err := strconv.ParseInt(f.Name(), 10, 64); err == nil {
-			position = max(position, n)
-		}
-	}
-	return position, err
-}
-
-func (d dir[K, V]) Write(ctx context.Context, b sink.Batch[K, V]) error {
-	position, err := d.Position(ctx, b.Partition)
-	if err != nil {
-		return err
-	}
-	if position != b.From {
-		return sink.ErrFenced
-	}
-	lines, err := encode(b)
-	if err != nil {
-		return fmt.Errorf("%w: %w", sink.ErrRejected, err)
-	}
-	positions := d.positions(b.Partition)
-	if err := os.MkdirAll(positions, 0o777); err != nil {
-		return err
-	}
-	if len(lines) > 0 {
-		if err := publish(d.path, fmt.Sprintf("%s.%020d-%020d.jsonl", b.Partition, b.From, b.To), lines); err != nil {
-			return err
-		}
-	}
-	// The position is not synced, because its loss only repeats records.
-	next := filepath.Join(positions, strconv.FormatInt(b.To, 10))
-	if b.From == 0 {
-		return os.WriteFile(next, nil, 0o666)
-	}
-	return os.Rename(filepath.Join(positions, strconv.FormatInt(b.From, 10)), next)
-}
-
-func encode[K, V any](b sink.Batch[K, V]) ([]byte, error) {
-	var lines bytes.Buffer
-	e := json.NewEncoder(&lines)
+// Write implements [sink.Target].
+func (t target[K, V]) Write(_ context.Context, b sink.Batch[K, V]) error {
+	var text bytes.Buffer
+	var ends []lineEnd
+	e, name := json.NewEncoder(&text), b.Partition.String()
 	for _, r := range b.Records {
-		l := line[K, V]{ID: fmt.Sprintf("%s.%d", b.Partition, r.Offset), Time: r.Time, Key: r.Key}
+		l := line[K, V]{ID: fmt.Sprintf("%s.%d", name, r.Offset), Time: r.Time, Key: r.Key}
 		if !r.Null {
 			l.Value = &r.Value
 		}
 		if err := e.Encode(l); err != nil {
-			return nil, err
+			return fmt.Errorf("%w: %w", sink.ErrRejected, err)
 		}
+		ends = append(ends, lineEnd{byte: text.Len(), position: r.Offset + 1})
 	}
-	return lines.Bytes(), nil
-}
-
-// publish writes a file to disk and then gives it its name.
-func publish(dir, name string, content []byte) error {
-	f, err := os.Create(filepath.Join(dir, "."+rand.Text()+".tmp"))
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name())
-	_, err = f.Write(content)
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(f.Name(), filepath.Join(dir, name)); err != nil {
-		return err
-	}
-	parent, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(parent.Sync(), parent.Close())
+	return t.partition(b.Partition).write(b.From, b.To, text.Bytes(), ends, time.Now())
 }

@@ -1,0 +1,324 @@
+package jsonl
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/topology/sink"
+)
+
+// partition writes the files of one partition.
+//
+// A file system has no transactions, but it renames atomically, and of two renames of the same name only one succeeds. So the
+// whole state of the partition is the name of one empty file, the marker, and renaming it is the commit. The directory
+// .open/<partition> has the marker and the incomplete file. These rules give exactly-once:
+//
+//  1. Lines are on disk before the marker counts them. Bytes behind the counted ones are left over from a crash and are cut off.
+//  2. A process changes only a file that it has created. One that takes the partition over copies the counted bytes to a new
+//     file. A predecessor that was suspended in a write can thus only change a file that no marker names, and its commit fails.
+//  3. The marker calls a file complete before the file moves to its public name. Whoever finds such a marker repeats the move.
+//     If the file is gone, it has moved, so it does not matter whether another program has deleted it since.
+//  4. No name of a marker occurs twice, because each commit advances the position or completes a file.
+//
+// A lock on the file would avoid the copy of rule 2, but a suspended process would keep it and stop the partition.
+type partition struct {
+	public, private string // directories
+	name            string
+	limits          limits
+	// failpoint is called between the steps of a change, so that tests can crash or suspend a process there.
+	failpoint func()
+
+	mu     sync.Mutex
+	marker marker   // as last seen
+	own    string   // the file that this process has created last
+	listed []string // the files besides the marker that were in the directory when the marker was read
+}
+
+// marker is the state of a partition.
+type marker struct {
+	position int64
+	// file is the name of the latest file, or noFile. It begins at position from, and its first line was written at began, in
+	// milliseconds since the Unix epoch.
+	file              string
+	from, size, began int64
+	complete          bool
+}
+
+const (
+	markerPrefix = "position="
+	markerFormat = markerPrefix + "%d,from=%d,size=%d,began=%d,complete=%t,file=%s"
+	noFile       = "none"
+)
+
+func (m marker) String() string {
+	return fmt.Sprintf(markerFormat, m.position, m.from, m.size, m.began, m.complete, m.file)
+}
+
+func (m marker) incomplete() bool { return m.file != noFile && !m.complete }
+
+// lineEnd is the end of a line in the text of a batch, and the position behind its record.
+type lineEnd struct {
+	byte     int
+	position int64
+}
+
+func newPartition(dir, name string, l limits) *partition {
+	return &partition{public: dir, private: filepath.Join(dir, ".open", name), name: name, limits: l, failpoint: func() {}, marker: marker{file: noFile}}
+}
+
+// position returns the position. It also completes a file that is too old, because the app calls it regularly.
+func (p *partition) position(now time.Time) (int64, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err := p.load(); err != nil {
+		return 0, err
+	}
+	err := p.completeIfDue(now)
+	return p.marker.position, err
+}
+
+// write appends the lines of a batch. It commits once for each file that they go to.
+func (p *partition) write(from, to int64, text []byte, ends []lineEnd, now time.Time) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err := p.load(); err != nil {
+		return err
+	}
+	if p.marker.position != from {
+		return sink.ErrFenced
+	}
+	if len(ends) == 0 {
+		next := p.marker
+		if next.complete { // its public name must not change with the position
+			next = marker{file: noFile}
+		}
+		next.position = to
+		return p.commit(next)
+	}
+	ends[len(ends)-1].position = to
+	written := 0
+	for i, end := range ends {
+		next := p.marker
+		if !next.incomplete() {
+			next = marker{file: noFile, from: next.position, began: now.UnixMilli()}
+		}
+		if i < len(ends)-1 && next.size+int64(end.byte-written) < p.limits.bytes {
+			continue
+		}
+		next.position = end.position
+		next.complete = next.size+int64(end.byte-written) >= p.limits.bytes || p.tooOld(next, now)
+		if err := p.store(next, text[written:end.byte]); err != nil {
+			return err
+		}
+		written = end.byte
+	}
+	return nil
+}
+
+// close completes the file, unless another process has continued it.
+func (p *partition) close() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	last := p.marker
+	if !last.incomplete() {
+		return nil
+	}
+	if err := p.load(); err != nil || p.marker != last {
+		return err
+	}
+	last.complete = true
+	if err := p.store(last, nil); !errors.Is(err, sink.ErrFenced) {
+		return err
+	}
+	return nil
+}
+
+func (p *partition) tooOld(m marker, now time.Time) bool {
+	return now.Sub(time.UnixMilli(m.began)).Abs() >= p.limits.age // the clock can jump back
+}
+
+func (p *partition) completeIfDue(now time.Time) error {
+	next := p.marker
+	if !next.incomplete() || !p.tooOld(next, now) {
+		return nil
+	}
+	next.complete = true
+	return p.store(next, nil)
+}
+
+// load reads the marker, or creates the first one.
+func (p *partition) load() error {
+	entries, err := os.ReadDir(p.private)
+	if errors.Is(err, fs.ErrNotExist) {
+		if err = p.create(); err == nil {
+			entries, err = os.ReadDir(p.private)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	var markers []string
+	p.listed = nil
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), markerPrefix) {
+			markers = append(markers, e.Name())
+		} else {
+			p.listed = append(p.listed, e.Name())
+		}
+	}
+	if len(markers) != 1 { // a listing is not atomic, so this can also happen during a commit of another process
+		return fmt.Errorf("directory %s has %d files %s*: if that persists, restore the one that it must have", p.private, len(markers), markerPrefix)
+	}
+	var m marker
+	if _, err := fmt.Sscanf(markers[0], markerFormat, &m.position, &m.from, &m.size, &m.began, &m.complete, &m.file); err != nil {
+		return fmt.Errorf("file %s in %s has an invalid name: %w", markers[0], p.private, err)
+	}
+	p.marker = m
+	return p.publish()
+}
+
+// create creates the directory together with its first marker. A rename does not replace a directory that has files.
+func (p *partition) create() error {
+	parent := filepath.Dir(p.private)
+	fresh := filepath.Join(parent, rand.Text())
+	if err := os.MkdirAll(fresh, 0o777); err != nil {
+		return err
+	}
+	defer os.RemoveAll(fresh)
+	if err := errors.Join(os.WriteFile(filepath.Join(fresh, marker{file: noFile}.String()), nil, 0o666), syncDir(fresh)); err != nil {
+		return err
+	}
+	p.failpoint()
+	if err := os.Rename(fresh, p.private); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return errors.Join(syncDir(parent), syncDir(p.public), syncDir(filepath.Dir(p.public)))
+}
+
+// store appends text to the file of next, and commits next with the new size.
+func (p *partition) store(next marker, text []byte) error {
+	if next.file != p.own {
+		if err := p.copyFile(next); err != nil {
+			return err
+		}
+		next.file = p.own
+	}
+	f, err := os.OpenFile(filepath.Join(p.private, next.file), os.O_WRONLY, 0)
+	if err != nil {
+		return p.fencedOr(err)
+	}
+	p.failpoint()
+	if err = checkSize(f, next.size); err == nil {
+		_, err = f.WriteAt(text, next.size)
+	}
+	if next.size += int64(len(text)); err == nil {
+		err = errors.Join(f.Truncate(next.size), f.Sync())
+	}
+	if err := errors.Join(err, f.Close()); err != nil {
+		return err
+	}
+	return p.commit(next)
+}
+
+// copyFile creates a new file of this process, with the bytes that a marker counts.
+func (p *partition) copyFile(m marker) error {
+	if p.own != "" && p.own != p.marker.file {
+		_ = os.Remove(filepath.Join(p.private, p.own)) // attempts that fail on a full disk must not add up
+	}
+	p.own = rand.Text()
+	to, err := os.Create(filepath.Join(p.private, p.own))
+	if err != nil {
+		return err
+	}
+	defer to.Close()
+	p.failpoint()
+	if m.size > 0 {
+		from, err := os.Open(filepath.Join(p.private, m.file))
+		if err != nil {
+			return p.fencedOr(err)
+		}
+		defer from.Close()
+		if err := checkSize(from, m.size); err != nil {
+			return err
+		}
+		if _, err := io.CopyN(to, from, m.size); err != nil {
+			return err
+		}
+	}
+	return errors.Join(to.Sync(), syncDir(p.private))
+}
+
+// commit replaces the marker, unless another process has done so since it was read.
+func (p *partition) commit(next marker) error {
+	p.failpoint()
+	if err := os.Rename(filepath.Join(p.private, p.marker.String()), filepath.Join(p.private, next.String())); err != nil {
+		return p.fencedOr(err)
+	}
+	p.marker = next
+	if err := syncDir(p.private); err != nil {
+		return err
+	}
+	p.failpoint()
+	// These files were created for markers that no longer exist, so no process can commit them.
+	for _, name := range p.listed {
+		if name != next.file {
+			_ = os.Remove(filepath.Join(p.private, name)) // the next commit tries again
+		}
+	}
+	p.listed = nil
+	return p.publish()
+}
+
+// publish moves a complete file to its public name, unless that has happened.
+func (p *partition) publish() error {
+	m := p.marker
+	file := filepath.Join(p.private, m.file)
+	if !m.complete {
+		return nil
+	}
+	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err := syncDir(p.private); err != nil { // the process that has renamed the marker may have died before it did so
+		return err
+	}
+	p.failpoint()
+	err := os.Rename(file, filepath.Join(p.public, fmt.Sprintf("%s.%020d-%020d.jsonl", p.name, m.from, m.position)))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return errors.Join(syncDir(p.public), syncDir(p.private))
+}
+
+// fencedOr returns sink.ErrFenced if the marker has changed, which explains err.
+func (p *partition) fencedOr(err error) error {
+	if _, missing := os.Stat(filepath.Join(p.private, p.marker.String())); errors.Is(missing, fs.ErrNotExist) {
+		return sink.ErrFenced
+	}
+	return err
+}
+
+// checkSize returns an error if a file lacks bytes that its marker counts.
+func checkSize(f *os.File, size int64) error {
+	info, err := f.Stat()
+	if err == nil && info.Size() < size {
+		return fmt.Errorf("file %s has %d bytes, but %d were written to it: restore it", f.Name(), info.Size(), size)
+	}
+	return err
+}
+
+func syncDir(path string) error {
+	d, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(d.Sync(), d.Close())
+}
