@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,13 +46,23 @@ func New(compiled *plan.Plan, cfg Config) (*App, error) {
 	a := &App{plan: withRedrives(p, cfg.AppID), cfg: cfg, formerTimeout: formerTimeout, watchInterval: watchInterval}
 	m, err := monitor.New(monitor.Config{
 		App: cfg.AppID, Log: cfg.Logger.With().Str("app", cfg.AppID).Logger(), Metrics: cfg.Metrics,
-		OnState: cfg.OnState, OnRestore: cfg.OnRestore, OnError: cfg.OnError, Plan: p, AddHealth: a.addHealth,
+		OnState: a.onState, OnRestore: cfg.OnRestore, OnError: cfg.OnError, Plan: p, AddHealth: a.addHealth,
 	})
 	if err != nil {
 		return nil, err
 	}
 	a.monitor = m
 	return a, nil
+}
+
+// onState logs the end of a start or a rebalance, and calls the listener of the user.
+func (a *App) onState(from, to State) {
+	if to == Running {
+		a.monitor.Log.Info().Int("tasks", len(a.monitor.Owned())).Str("queries", cmp.Or(a.QueryAddress(), query.Off)).Msg("all tasks are running")
+	}
+	if a.cfg.OnState != nil {
+		a.cfg.OnState(from, to)
+	}
 }
 
 // Run runs the App until ctx ends, or until it has drained with Config.Drain. Then it commits, leaves the group and returns

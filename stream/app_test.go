@@ -312,7 +312,7 @@ func TestStartErrors(t *testing.T) {
 	c := newCluster(t)
 	in := c.topic("in", 2)
 	missing := c.start(wordCount(t, in, c.prefix+"missing"), nil)
-	if err := missing.wait(); err == nil || !strings.Contains(err.Error(), "does not exist: create it first") {
+	if err := missing.wait(); err == nil || !strings.Contains(err.Error(), "does not exist: create it with: leat topic create") {
 		t.Errorf("missing topic: %v", err)
 	}
 	out := c.topic("out", 1)

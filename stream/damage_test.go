@@ -66,7 +66,7 @@ func (d *damaged) count() {
 func (d *damaged) over(backend func(zerolog.Logger) state.Backend, change func(*stream.Config)) (*running, *shared) {
 	d.t.Helper()
 	log := &shared{}
-	logger := zerolog.New(log).Level(zerolog.InfoLevel)
+	logger := zerolog.New(log).Level(zerolog.DebugLevel)
 	app := d.start(d.plan, func(cfg *stream.Config) {
 		d.backend = backend(logger)
 		cfg.Logger, cfg.Stores = logger, d.backend

@@ -88,7 +88,7 @@ func TestVictim(t *testing.T) {
 		AppID: v.Prefix + "app", Bootstrap: []string{v.Addr}, InstanceID: v.Instance, StateDir: v.Dir, ReplicationFactor: -1,
 		Workers: 2, CommitInterval: 25 * time.Millisecond, CheckpointInterval: 150 * time.Millisecond,
 		SessionTimeout: 6 * time.Second, TransactionTimeout: 5 * time.Second,
-		Logger: zerolog.New(os.Stderr).Level(zerolog.InfoLevel),
+		Logger: zerolog.New(os.Stderr).Level(zerolog.DebugLevel),
 	}
 	if v.Dynamic {
 		cfg.InstanceID = ""

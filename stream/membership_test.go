@@ -21,7 +21,7 @@ import (
 type told struct{ syncBuffer }
 
 func (l *told) follow(cfg *stream.Config) {
-	cfg.Logger = zerolog.New(l).Level(zerolog.InfoLevel)
+	cfg.Logger = zerolog.New(l).Level(zerolog.DebugLevel)
 }
 
 // count returns how often the app has said message, by task ("" for no task).
@@ -183,7 +183,7 @@ func TestStaticMemberDiesAsItGivesUpTasks(t *testing.T) {
 			<-ready
 			dies.cutOff()
 			close(gaveUp)
-		}}).Level(zerolog.InfoLevel)
+		}}).Level(zerolog.DebugLevel)
 	})
 	close(ready)
 	awaitTasks(t, dies, 8)

@@ -59,6 +59,7 @@ type process struct {
 	client       *client.Client
 	disk, memory state.Backend // they are the same without a state directory
 	topics       *topics.Manager
+	resets       topics.ResetTopics
 	runners      []*runner.Runner
 	standbys     *standby.Set
 	member       *member.Member
@@ -101,6 +102,9 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 	if err := a.openBackends(p); err != nil {
 		return err
 	}
+	if p.resets, err = p.topics.FindReset(ctx, a.cfg.StateDir); err != nil {
+		return err
+	}
 	if err := a.createParts(ctx, p); err != nil {
 		return err
 	}
@@ -125,7 +129,7 @@ func (a *App) checkTransactions(ctx context.Context, c *client.Client) error {
 		return fmt.Errorf("Config.Guarantee is ExactlyOnce, which needs transactions: %w at %v: set Guarantee to AtLeastOnce, or use a cluster that supports them",
 			err, a.cfg.Bootstrap)
 	}
-	a.monitor.Log.Info().Int16("transaction_version", version).Msg("commits are transactions")
+	a.monitor.Log.Debug().Int16("transaction_version", version).Msg("commits are transactions")
 	return err
 }
 
@@ -155,7 +159,8 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	committed := client.FetcherConfig{BufferBytes: cfg.BufferBytes, ReadCommitted: true}
 	engine := a.workerConfig(p)
 	globals, err := global.Open(ctx, global.Config{
-		Topics: a.plan.Globals, Backend: p.memory, Client: p.client, Fetcher: p.client.NewFetcher(committed), Monitor: m, Skipped: engine.SkipUnreadable(),
+		Topics: a.plan.Globals, Declared: a.plan.Declared, Backend: p.memory, Client: p.client,
+		Fetcher: p.client.NewFetcher(committed), Monitor: m, Skipped: engine.SkipUnreadable(),
 	})
 	if err != nil {
 		return err
@@ -217,7 +222,7 @@ func (a *App) workerConfig(p *process) *worker.Config {
 	return &worker.Config{
 		App: cfg.AppID, Plan: a.plan, ExactlyOnce: cfg.Guarantee == ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, RestartTask: cfg.RestartTask,
 		CommitInterval: cfg.CommitInterval, TransactionTimeout: cfg.TransactionTimeout, CheckpointInterval: cfg.CheckpointInterval, SortBytes: cfg.SortBytes,
-		Now: cfg.Clock.Now, Topics: p.topics, Observer: m, Failpoint: a.failpoint, Hurry: p.topics.Hurry,
+		Now: cfg.Clock.Now, Topics: p.topics, Observer: m, Failpoint: a.failpoint, Hurry: p.topics.Hurry, FromReset: p.resets.Has,
 		Disk:       &runner.Disk{Backend: p.disk, Monitor: m, Timeout: cfg.DiskTimeout},
 		CacheBytes: func() int { return int(*cfg.CacheBytes / int64(max(1, len(m.Owned())))) },
 		Backend: func(spec state.Spec) state.Backend {

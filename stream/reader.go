@@ -74,7 +74,7 @@ func Read[K, V any](ctx context.Context, config Config, topic topology.Topic[K, 
 			return nil
 		})
 		if err != nil && err != errEnough && (ctx.Err() == nil || o.untilEnd) {
-			yield(nil, wrap(err))
+			yield(nil, wrap(howToCreate(err, topic.CreateCommand(config.Bootstrap...))))
 		}
 	}
 }
@@ -130,7 +130,7 @@ func openTail(ctx context.Context, c *client.Client, topic string, at int64) (*t
 	}
 	found := topics[topic]
 	if found == nil {
-		return nil, howToCreate(topic, client.ErrUnknownTopic)
+		return nil, client.ErrUnknownTopic
 	}
 	partitions := make([]client.Partition, len(found.Partitions))
 	for i := range partitions {

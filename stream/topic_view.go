@@ -58,7 +58,7 @@ func OpenTopicView[K, V any](ctx context.Context, config Config, topic topology.
 	f := &follower{client: c, topic: topic.Name, log: config.Logger.With().Str("topic", topic.Name).Logger()}
 	if err := f.open(ctx); err != nil {
 		f.close()
-		return nil, fmt.Errorf("stream: view of topic %q: %w", topic.Name, err)
+		return nil, fmt.Errorf("stream: view of topic %q: %w", topic.Name, howToCreate(err, topic.CreateCommand(config.Bootstrap...)))
 	}
 	rows := statekey.ReaderOf(statekey.NewRows(state.Spec{Name: topic.Name}, topic.Key, topic.Value))
 	return &TopicView[K, V]{rows, f.table.Reader(), f}, nil

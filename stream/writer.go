@@ -25,6 +25,7 @@ var ErrUnacknowledged = client.ErrUnacknowledged
 type Writer[K, V any] struct {
 	topic  topology.Topic[K, V]
 	clock  Clock
+	create string // the command that creates the topic
 	client *client.Client
 	writer *client.Writer
 }
@@ -41,7 +42,7 @@ func NewWriter[K, V any](config Config, topic topology.Topic[K, V]) (*Writer[K, 
 		c.Close()
 		return nil, err
 	}
-	return &Writer[K, V]{topic, config.Clock, c, w}, nil
+	return &Writer[K, V]{topic, config.Clock, topic.CreateCommand(config.Bootstrap...), c, w}, nil
 }
 
 // connectTo completes config and returns a client for programs that use a topic without an app.
@@ -62,7 +63,7 @@ func (w *Writer[K, V]) Write(ctx context.Context, key K, value V) error {
 
 // Delete writes a null value, which removes the key from tables and compacted topics.
 func (w *Writer[K, V]) Delete(ctx context.Context, key K) error {
-	deletions := Writer[K, []byte]{topology.NewTopic(w.topic.Name, w.topic.Key, serde.Bytes), w.clock, w.client, w.writer}
+	deletions := Writer[K, []byte]{topology.NewTopic(w.topic.Name, w.topic.Key, serde.Bytes), w.clock, w.create, w.client, w.writer}
 	return deletions.Write(ctx, key, nil)
 }
 
@@ -103,13 +104,13 @@ func (w *Writer[K, V]) explain(err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("stream: write to topic %q: %w", w.topic.Name, howToCreate(w.topic.Name, err))
+	return fmt.Errorf("stream: write to topic %q: %w", w.topic.Name, howToCreate(err, w.create))
 }
 
-// howToCreate explains an error about a missing topic.
-func howToCreate(topic string, err error) error {
+// howToCreate adds the command that creates a topic to an error that means that the topic is missing.
+func howToCreate(err error, command string) error {
 	if errors.Is(err, client.ErrUnknownTopic) {
-		return fmt.Errorf("%w: create it, for example with: leat topic create %s --partitions 6", err, topic)
+		return fmt.Errorf("%w: create it with: %s", err, command)
 	}
 	return err
 }

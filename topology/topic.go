@@ -34,7 +34,8 @@ func topicSettings(opts []TopicOption) plan.TopicSettings {
 	return plan.TopicSettings{Partitions: o.partitions, Retention: o.retention, Compacted: o.compacted}
 }
 
-// Declare declares how a topic of t is created if t knows it only by its name, such as the topic of [DeadLetter].
+// Declare makes package program create a topic that t knows only by its name, such as the topic of [DeadLetter], or that only
+// other code uses, such as an HTTP handler.
 func (t *Topology) Declare[K, V any](topic Topic[K, V]) { declareTopic(t, topic.Name, &topic) }
 
 // declareTopic adds a topic to t, and reports mistakes in its declaration.
@@ -46,13 +47,20 @@ func (t *Topology) declare(operator, topic string, hasSerdes bool, settings plan
 	if !hasSerdes {
 		t.mistake(operator, "topic %q needs a serde for keys and one for values: use NewTopic", topic)
 	}
-	if settings == (plan.TopicSettings{}) {
-		return
-	}
-	if other, known := t.declared[topic]; known && other != settings {
+	switch other := t.declared[topic]; {
+	case other == plan.TopicSettings{}:
+		t.declared[topic] = settings
+	case settings != plan.TopicSettings{} && settings != other:
 		t.mistake(operator, "topic %q is declared twice with different options: use one variable for the topic", topic)
 	}
-	t.declared[topic] = settings
+}
+
+// CreateCommand returns the command line that creates the topic as [NewTopic] has declared it, on the cluster with these
+// addresses:
+//
+//	leat topic create customers --bootstrap kafka:9092 --partitions 8 --config cleanup.policy=compact
+func (topic Topic[K, V]) CreateCommand(bootstrap ...string) string {
+	return topic.declared.CreateCommand(topic.Name, bootstrap...)
 }
 
 // Decode returns the record with these bytes, for programs that read the topic with a Kafka client of their own. A nil key

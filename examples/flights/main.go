@@ -17,6 +17,7 @@ var (
 )
 
 func main() {
+	program.ParseFlags()
 	to := newTopics(4)
 	program.Main("flights", flightsTopology(to), parts(to)...)
 }

@@ -22,7 +22,6 @@ func TestMain(m *testing.M) {
 		program.Main("hostmetrics", summarize(), program.Configure(func(c *stream.Config) {
 			c.CommitInterval = time.Millisecond // so that most kills interrupt a commit
 		}))
-		return
 	}
 	os.Exit(m.Run())
 }

@@ -21,6 +21,7 @@ import (
 var files = flag.String("files", "/var/log/*.log,/var/log/*/*.log", "`PATTERN,...` of the files to follow")
 
 func main() {
+	program.ParseFlags()
 	t, table := countLines()
 	program.Main("logs", t, parts(table)...)
 }

@@ -21,7 +21,10 @@ var interval = flag.Duration("interval", 500*time.Millisecond, "time between two
 // parts run beside the topology.
 var parts = []program.Part{program.Go(addJobs), program.PrintFunc(done, show), program.PrintFunc(failed, show)}
 
-func main() { program.Main("queue", queueTopology(deliver), parts...) }
+func main() {
+	program.ParseFlags()
+	program.Main("queue", queueTopology(deliver), parts...)
+}
 
 // addJobs adds jobs for random people.
 func addJobs(ctx context.Context, r *program.Running) error {

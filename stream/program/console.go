@@ -13,6 +13,9 @@ import (
 	"github.com/leatlog/leat/internal/tool/console"
 )
 
+// defaultConsole is the default of --console in [Main].
+const defaultConsole = console.DefaultAddress
+
 // serveConsole serves the web console until stop is called. It has its own port, because the address of --http can be
 // public, and because the pages of the program must not share an origin with it.
 func (o *options) serveConsole(ctx context.Context, r *Running) (stop func(), err error) {

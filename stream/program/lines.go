@@ -19,7 +19,8 @@ const maxLine = 1 << 20
 // If the input is a pipe or a file, the program works like a filter. It starts without old data, unless it uses a cluster or
 // --data-dir, and [Print] prints only the final result.
 func ReadLines[K any](topic topology.Topic[K, string]) Part {
-	return Part{isInput: true, run: func(ctx context.Context, r *Running) error {
+	declare := func(t *topology.Topology) { t.Declare(topic) }
+	return Part{isInput: true, declare: declare, run: func(ctx context.Context, r *Running) error {
 		w, err := stream.NewWriter(r.Config, topic)
 		if err != nil {
 			return err

@@ -6,7 +6,14 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 )
 
+// child replaces the tests in a process that a test has started.
+var child func()
+
 func TestMain(m *testing.M) {
+	if child != nil {
+		child()
+		return
+	}
 	await.Together()
 	m.Run()
 }

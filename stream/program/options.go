@@ -4,6 +4,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -30,11 +31,64 @@ type options struct {
 	batch bool            // the input ends, and the program with it
 }
 
-// parse parses the command line. The flags of the program are those here and those of package flag.
-func (p *Program) parse() (*options, error) {
+// commandLine is the result of ParseFlags, or nil.
+var commandLine *options
+
+// ParseFlags parses the command line, so that a topology can depend on flags that the program has registered in package flag.
+// Call it in place of [flag.Parse], which does not know the options of this package:
+//
+//	var size = flag.Duration("window", time.Minute, "size of the windows")
+//
+//	func main() {
+//		program.ParseFlags()
+//		program.Main("clicks", countClicks(*size))
+//	}
+//
+// It exits after --help or a mistake. A program without flags of its own does not need it.
+func ParseFlags() {
+	if commandLine != nil {
+		return
+	}
+	name := filepath.Base(os.Args[0])
+	o, err := parse(name, os.Args[1:], os.Stderr, defaultConsole)
+	if err != nil {
+		exit(fmt.Errorf("%s: %w", name, err))
+	}
+	commandLine = o
+}
+
+// parse parses a command line. It accepts the options of this package and the flags that are registered in package flag.
+// console is the default of --console.
+func parse(name string, arguments []string, stderr io.Writer, console string) (*options, error) {
 	o := &options{given: map[string]bool{}}
-	f := flag.NewFlagSet(p.name, flag.ContinueOnError)
-	f.SetOutput(p.Stderr)
+	f := flag.NewFlagSet(name, flag.ContinueOnError)
+	f.SetOutput(stderr)
+	o.register(f, console)
+	var taken []error
+	flag.VisitAll(func(own *flag.Flag) {
+		switch {
+		case strings.HasPrefix(own.Name, "test."):
+		case f.Lookup(own.Name) != nil:
+			taken = append(taken, fmt.Errorf("the program defines the flag --%s, which package program has too: rename it", own.Name))
+		default:
+			f.Var(own.Value, own.Name, own.Usage)
+		}
+	})
+	if len(taken) > 0 {
+		return nil, errors.Join(taken...)
+	}
+	if err := f.Parse(arguments); err != nil {
+		return nil, err
+	}
+	if f.NArg() > 0 {
+		return nil, fmt.Errorf("unexpected arguments: %q", f.Args())
+	}
+	f.Visit(func(f *flag.Flag) { o.given[f.Name] = true })
+	return o, nil
+}
+
+// register defines the options of this package.
+func (o *options) register(f *flag.FlagSet, console string) {
 	f.StringVar(&o.bootstrap, "bootstrap", "", "use the Leat or Apache Kafka cluster at `HOST:PORT,...`; without a cluster the program starts a broker of its own")
 	f.StringVar(&o.commandConfig, "command-config", "", "connect to the cluster of this client.properties `FILE` of Kafka")
 	f.StringVar(&o.profile, "profile", "", "connect to the cluster of the profile `NAME`")
@@ -47,7 +101,7 @@ func (p *Program) parse() (*options, error) {
 	f.StringVar(&o.queryAdvertise, "query-advertise", os.Getenv("LEAT_QUERY_ADVERTISE"), "`HOST:PORT` at which others reach --query-listen")
 	f.StringVar(&o.query.KeyStore, "query-keystore", o.query.KeyStore, "use TLS for queries, with the key and the certificate in this PEM `FILE`")
 	f.StringVar(&o.query.TrustStore, "query-truststore", o.query.TrustStore, "trust the authorities in this PEM `FILE` for queries")
-	f.StringVar(&o.console, "console", p.console, "`HOST:PORT` of the web console, on loopback, or \"\" for none; if the default is in use, it gets a free port")
+	f.StringVar(&o.console, "console", console, "`HOST:PORT` of the web console, on loopback, or \"\" for none; if the default is in use, it gets a free port")
 	f.StringVar(&o.consoleExclude, "console-exclude-topics", "", "keep the topics that match `PATTERN,...` out of the web console")
 	f.BoolVar(&o.createTopics, "create-topics", true, "create missing topics; with --create-topics=false the program shows the commands that create them, and ends")
 	f.BoolVar(&o.reset, "reset", false, "delete the state of the program first, and process all input again")
@@ -65,29 +119,21 @@ func (p *Program) parse() (*options, error) {
 		o.plan = value
 		return nil
 	})
-	flag.VisitAll(func(own *flag.Flag) {
-		if f.Lookup(own.Name) == nil && !strings.HasPrefix(own.Name, "test.") {
-			f.Var(own.Value, own.Name, own.Usage)
-		}
-	})
-	if err := f.Parse(p.Args); err != nil {
-		return nil, err
-	}
-	if f.NArg() > 0 {
-		return nil, fmt.Errorf("unexpected arguments: %q", f.Args())
-	}
-	f.Visit(func(f *flag.Flag) { o.given[f.Name] = true })
+}
+
+// settle checks the options against the parts of a program, and derives how it runs.
+func (o *options) settle(p *Program) error {
 	reads := slices.ContainsFunc(p.parts, func(part Part) bool { return part.isInput })
 	loads := slices.ContainsFunc(p.parts, func(part Part) bool { return part.file != nil && *part.file != "" })
 	if o.untilEnd && reads {
-		return nil, errors.New("the program reads its standard input and ends with it: leave out --until-end")
+		return errors.New("the program reads its standard input and ends with it: leave out --until-end")
 	}
 	if o.drain && (o.reset || o.untilEnd) {
-		return nil, errors.New("--drain reads no input: leave out --reset and --until-end")
+		return errors.New("--drain reads no input: leave out --reset and --until-end")
 	}
 	o.batch = reads && !isTerminal(p.Stdin) || !reads && loads
 	o.untilEnd = o.untilEnd || !reads && loads
-	return o, nil
+	return nil
 }
 
 // openDataDir returns the directory for the files of the program. remove deletes it if it is temporary: the result of a batch

@@ -45,7 +45,7 @@ func (p *printer[K, V]) start(ctx context.Context, r *Running) error {
 		return err
 	}
 	if partitions == nil {
-		return fmt.Errorf("topic %q, which the program prints, does not exist: write to it in the topology, or create it", p.topic.Name)
+		return fmt.Errorf("topic %q, which the program prints, does not exist: create it with: %s", p.topic.Name, p.topic.CreateCommand(r.Config.Bootstrap...))
 	}
 	p.next, err = r.client.ListOffsets(ctx, partitions, client.LatestOffset, false)
 	return err

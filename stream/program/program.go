@@ -36,7 +36,6 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/tool/console"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 )
@@ -52,7 +51,6 @@ type Program struct {
 	name     string
 	topology *topology.Topology
 	parts    []Part
-	console  string // the default of --console
 }
 
 // Part is something that a program does beside its topology: [Go], [Configure], [ReadLines], [Print], [PrintFunc].
@@ -129,23 +127,30 @@ func New(name string, t *topology.Topology, parts ...Part) *Program {
 	return &Program{name: name, topology: t, parts: parts, Args: os.Args[1:], Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr}
 }
 
-// Main runs a program until it ends, and exits. Ctrl-C and SIGTERM end it after a last commit. The exit status is 0 in these
-// cases, 1 after an error, and 2 if --plan finds that the program cannot use the state of the last one.
+// Main runs a program until it ends, and exits the process: it never returns, and deferred calls do not run. Ctrl-C and SIGTERM
+// end the program after a last commit. The exit status is 0 in these cases, 1 after an error, and 2 if --plan finds that the
+// program cannot use the state of the last one.
 //
-// The program accepts the flags that are registered in package flag, too.
+// A program with flags of its own calls [ParseFlags] first.
 func Main(name string, t *topology.Topology, parts ...Part) {
+	if commandLine == nil {
+		ParseFlags()
+		// The topology exists already, so it may have been built with the default of a flag.
+		flag.VisitAll(func(own *flag.Flag) {
+			if commandLine.given[own.Name] {
+				exit(fmt.Errorf("%s: --%s was parsed too late for the topology: call program.ParseFlags() at the start of main", name, own.Name))
+			}
+		})
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	go func() {
-		<-ctx.Done()
-		stop() // a second Ctrl-C ends the program at once
-	}()
+	context.AfterFunc(ctx, stop) // a second Ctrl-C ends the program at once
 	p := New(name, t, parts...)
-	p.console = console.DefaultAddress
-	err := p.Run(ctx)
-	switch {
-	case err == nil:
-		return
-	case errors.Is(err, flag.ErrHelp):
+	exit(p.result(ctx, p.run(ctx, commandLine)))
+}
+
+// exit ends the process with the status for the result of a program.
+func exit(err error) {
+	if err == nil || errors.Is(err, flag.ErrHelp) {
 		os.Exit(0)
 	}
 	fmt.Fprintln(os.Stderr, err)
@@ -161,10 +166,15 @@ var errProcessed = errors.New("all input is processed")
 // Run runs the program until its input ends, ctx ends, or a part fails. It returns nil in the first two cases. Its error begins
 // with the name of the program. [flag.ErrHelp] means that the user has asked for help.
 func (p *Program) Run(ctx context.Context) error {
-	o, err := p.parse()
+	o, err := parse(p.name, p.Args, p.Stderr, "")
 	if err == nil {
 		err = p.run(ctx, o)
 	}
+	return p.result(ctx, err)
+}
+
+// result returns the error that the user sees for the error of a run.
+func (p *Program) result(ctx context.Context, err error) error {
 	switch {
 	case err == nil || errors.Is(err, flag.ErrHelp):
 		return err
@@ -175,6 +185,9 @@ func (p *Program) Run(ctx context.Context) error {
 }
 
 func (p *Program) run(ctx context.Context, o *options) (err error) {
+	if err := o.settle(p); err != nil {
+		return err
+	}
 	for _, part := range p.parts {
 		if part.declare != nil {
 			part.declare(p.topology)

@@ -1,81 +1,52 @@
 package program
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"math"
-	"slices"
-	"strconv"
 	"strings"
 
-	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// prepareTopics creates the topics that the topology reads and writes and that do not exist. If create is false, it returns an
-// error with the commands that create them.
+// prepareTopics creates the topics that the topology reads, writes or declares and that do not exist. If create is false, it
+// returns an error with the commands that create them.
 func (r *Running) prepareTopics(ctx context.Context, create bool) error {
 	names := r.plan.ExternalTopics()
 	existing, err := r.client.Topics(ctx, names...)
 	if err != nil {
 		return fmt.Errorf("look for topics: %w", err)
 	}
-	var commands []string
+	partitions := make(map[string]int32)
+	for name, topic := range existing {
+		partitions[name] = int32(len(topic.Partitions))
+	}
+	var commands, created []string
 	for _, name := range names {
-		if _, ok := existing[name]; ok {
+		if existing[name] != nil {
 			continue
 		}
-		topic := newTopic(name, r.plan.Declared[name])
+		settings := r.plan.SettingsOf(name, partitions)
+		command := settings.CreateCommand(name, r.Config.Bootstrap...)
 		if !create {
-			commands = append(commands, createCommand(topic, r.Config.Bootstrap))
+			commands = append(commands, command)
 			continue
 		}
+		topic := client.NewTopic{Name: name, Partitions: cmp.Or(settings.Partitions, -1), Replication: -1, Config: settings.Config()}
 		switch err := r.client.CreateTopics(ctx, topic); {
 		case errors.Is(err, client.ErrTopicExists): // another process of the program was faster
 		case err != nil:
-			return fmt.Errorf("create topic %q: %w: create it with: %s", name, err, createCommand(topic, r.Config.Bootstrap))
+			return fmt.Errorf("create topic %q: %w: create it with: %s", name, err, command)
 		default:
-			r.log.Info().Str("topic", name).Msg("created a topic")
+			created = append(created, name)
 		}
 	}
 	if len(commands) > 0 {
 		return fmt.Errorf("topics are missing: create them with:\n  %s", strings.Join(commands, "\n  "))
 	}
+	if len(created) > 0 {
+		r.log.Info().Strs("topics", created).Msg("created topics")
+	}
 	return nil
-}
-
-// newTopic returns the request that creates a topic as it is declared.
-func newTopic(name string, s plan.TopicSettings) client.NewTopic {
-	t := client.NewTopic{Name: name, Partitions: s.Partitions, Replication: -1, Config: map[string]string{}}
-	if t.Partitions == 0 {
-		t.Partitions = -1
-	}
-	switch {
-	case s.Compacted && s.Retention > 0 && s.Retention < math.MaxInt64:
-		t.Config["cleanup.policy"] = "compact,delete"
-	case s.Compacted:
-		t.Config["cleanup.policy"] = "compact"
-	}
-	switch {
-	case s.Retention == math.MaxInt64:
-		t.Config["retention.ms"] = "-1"
-	case s.Retention > 0:
-		t.Config["retention.ms"] = strconv.FormatInt(s.Retention.Milliseconds(), 10)
-	}
-	return t
-}
-
-// createCommand returns the command that creates a topic.
-func createCommand(t client.NewTopic, bootstrap []string) string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "leat topic create %s --bootstrap %s", t.Name, strings.Join(bootstrap, ","))
-	if t.Partitions > 0 {
-		fmt.Fprintf(&b, " --partitions %d", t.Partitions)
-	}
-	for _, name := range slices.Sorted(maps.Keys(t.Config)) {
-		fmt.Fprintf(&b, " --config %s=%s", name, t.Config[name])
-	}
-	return b.String()
 }

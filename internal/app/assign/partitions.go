@@ -58,7 +58,8 @@ func (l *Layout) takeExternal(p *plan.Physical, app string, existing map[string]
 		}
 		n, ok := existing[t.Name]
 		if !ok || n < 1 {
-			missing = append(missing, fmt.Errorf("topic %q, which %s %q, does not exist: create it first", t.Name, role, operator))
+			missing = append(missing, fmt.Errorf("topic %q, which %s %q, does not exist: create it with: %s",
+				t.Name, role, operator, p.SettingsOf(t.Name, existing).CreateCommand(t.Name)))
 			return
 		}
 		l.Partitions[t.FullName(app)] = n

@@ -21,39 +21,9 @@ type Physical struct {
 	SubTopologies []SubTopology
 	// Globals are the topics of global tables. Every process reads them completely.
 	Globals []string
-	// Declared is how the program wants its external topics to be created, by name. Topics that it says nothing
-	// about are missing.
+	// Declared is how the program wants its external topics to be created, by name. It also has topics that the
+	// topology neither reads nor writes.
 	Declared map[string]TopicSettings
-}
-
-// TopicSettings are settings for the creation of a topic. A zero value takes the default of the cluster.
-type TopicSettings struct {
-	Partitions int32
-	Retention  time.Duration // math.MaxInt64 keeps records forever
-	Compacted  bool
-}
-
-// ExternalTopics returns the names of all topics that the app reads or writes, except its own, in the order of the
-// sub-topologies.
-func (p *Physical) ExternalTopics() []string {
-	var names []string
-	add := func(t Topic) {
-		if !t.Internal && !slices.Contains(names, t.Name) {
-			names = append(names, t.Name)
-		}
-	}
-	for _, s := range p.SubTopologies {
-		for _, source := range s.Sources {
-			add(source.Topic)
-		}
-		for _, sink := range s.Sinks {
-			add(sink.Topic)
-		}
-	}
-	for _, name := range p.Globals {
-		add(Topic{Name: name})
-	}
-	return names
 }
 
 // Seal returns the plan with this content.

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/intake"
@@ -21,7 +22,9 @@ type Config struct {
 	// Topics are the topics of the tables, and Backend keeps their rows.
 	Topics  []string
 	Backend state.Backend
-	Client  *client.Client
+	// Declared is that of the plan.
+	Declared map[string]plan.TopicSettings
+	Client   *client.Client
 	// Fetcher must not be that of the workers, because a task may read the same partition. Close closes it.
 	Fetcher *client.Fetcher
 	Monitor *monitor.Monitor
@@ -104,7 +107,7 @@ func (g *Tables) read(ctx context.Context, name string) error {
 	}
 	t, ok := topics[name]
 	if !ok {
-		return fmt.Errorf("topic %q of a global table does not exist: create it", name)
+		return fmt.Errorf("topic %q of a global table does not exist: create it with: %s", name, g.cfg.Declared[name].CreateCommand(name))
 	}
 	var partitions []client.Partition
 	for i := range t.Partitions {

@@ -24,14 +24,14 @@ func (m *Member) listenForPeers() error {
 	}
 	host, port, _ := net.SplitHostPort(cmp.Or(m.cfg.LivenessListen, ":0")) // the configuration was checked
 	if host = cmp.Or(host, m.cfg.Client.LocalHost()); host == "" {
-		m.log.Info().Msg("no liveness port, because the connections to brokers do not use TCP")
+		m.log.Debug().Msg("no liveness port, because the connections to brokers do not use TCP")
 		return nil
 	}
 	l, err := liveness.Listen(net.JoinHostPort(host, port))
 	switch {
 	case err == nil:
 		m.Liveness = l
-		m.log.Info().Str("address", l.Endpoint().Address).Msg("opened the liveness port")
+		m.log.Debug().Str("address", l.Endpoint().Address).Msg("opened the liveness port")
 	case m.cfg.LivenessListen != "":
 		return fmt.Errorf("Config.LivenessListen: %w", err)
 	default:
@@ -80,7 +80,7 @@ func (m *Member) watch(ctx context.Context, peer assign.Peer) bool {
 		case err == nil:
 			reached = true
 			m.cfg.Monitor.Metrics.Watched.Inc()
-			log.Info().Msg("watching another process")
+			log.Debug().Msg("watching another process")
 		case !warned:
 			warned = true
 			log.Warn().Err(err).Msg("cannot reach the liveness port of another process; if it dies, its tasks may wait for the session timeout")

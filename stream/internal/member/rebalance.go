@@ -233,7 +233,7 @@ func (m *Member) assigned(userData []byte) (rejoin bool, err error) {
 		r.Open(change.Open[i])
 	}
 	m.parts.Standbys.Follow(told.Standbys)
-	m.log.Info().Int("tasks", len(change.Next)).Int("standbys", len(told.Standbys)).Bool("more_to_come", rejoin).Msg("applied the assignment")
+	m.log.Debug().Int("tasks", len(change.Next)).Int("standbys", len(told.Standbys)).Bool("more_to_come", rejoin).Msg("applied the assignment")
 	m.cfg.Monitor.SetAssigned(!rejoin)
 	return rejoin, nil
 }

@@ -115,7 +115,7 @@ func (q *Service) serve(listener net.Listener) {
 			q.cfg.Monitor.Log.Warn().Err(err).Msg("the query endpoint has ended; other processes cannot query the stores of this one")
 		}
 	})
-	q.cfg.Monitor.Log.Info().Str("address", q.address).Msg("answering queries")
+	q.cfg.Monitor.Log.Debug().Str("address", q.address).Msg("answering queries")
 }
 
 // Address returns the address, HOST:PORT, at which other processes reach the query port, or "" if there is none.

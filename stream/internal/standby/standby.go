@@ -257,7 +257,7 @@ func (b *standby) open(ctx context.Context) error {
 		next, end, reason := store.RestoreFrom()
 		feed := b.intake.AddState(cfg.Changelog(b.id, spec), store.LogID().Topic, next, client.ResetFail)
 		b.stores = append(b.stores, &followed{name: spec.Name, store: store, feed: feed, next: next, target: end})
-		b.log.Info().Str("store", spec.Name).Int64("offsets", end-next).Str("reason", string(reason)).Msg("a standby follows the changelog of a store")
+		b.log.Debug().Str("store", spec.Name).Int64("offsets", end-next).Str("reason", string(reason)).Msg("a standby follows the changelog of a store")
 	}
 	b.whole = true
 	b.tell()
@@ -294,7 +294,7 @@ func (b *standby) keepDue(now time.Time) error {
 			if f.next < f.target {
 				continue
 			}
-			b.log.Info().Str("store", f.name).Int64("offset", f.next).Msg("a standby has caught up with a store")
+			b.log.Debug().Str("store", f.name).Int64("offset", f.next).Msg("a standby has caught up with a store")
 		case now.Sub(f.keptAt) < b.set.cfg.Worker.CheckpointIntervalOf(b.id):
 			continue
 		}

@@ -53,6 +53,7 @@ type Manager struct {
 	repartition map[string]bool
 	tombstones  map[string]int64
 	beginnings  plantopic.Beginnings
+	foundPlan   bool // the plan topic existed before this start
 
 	layout   atomic.Pointer[assign.Layout]
 	progress []*progress // by sub-topology
@@ -87,6 +88,7 @@ func (m *Manager) Prepare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	m.foundPlan = ran
 	m.client.ExpectTopics() // from here on, the app asks only about topics that it has seen or created
 	if err := m.settlePlan(ctx, ran); err != nil {
 		return err
@@ -227,6 +229,7 @@ func (m *Manager) createInternal(ctx context.Context, wanted []client.NewTopic) 
 		if try > 100 {
 			return fmt.Errorf("internal topic %q was created, but the brokers do not list it: check that Config.Bootstrap names brokers of one cluster", missing[0].Name)
 		}
+		var created []string
 		for _, t := range missing {
 			err := plantopic.Create(ctx, m.client, t)
 			if errors.Is(err, client.ErrTopicExists) && pause.For(ctx, 20*time.Millisecond) {
@@ -235,7 +238,10 @@ func (m *Manager) createInternal(ctx context.Context, wanted []client.NewTopic) 
 			if err != nil {
 				return err
 			}
-			m.log.Info().Str("topic", t.Name).Int32("partitions", t.Partitions).Msg("created an internal topic")
+			created = append(created, t.Name)
+		}
+		if len(created) > 0 {
+			m.log.Info().Strs("topics", created).Msg("created internal topics")
 		}
 	}
 }

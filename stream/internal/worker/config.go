@@ -40,6 +40,8 @@ type Config struct {
 	Disk Disk
 	// Standby takes over the stores that a standby has left for a task: one for each of the plan's Logged, or none.
 	Standby func(plan.TaskID) []*changelog.Store
+	// FromReset reports whether a topic has replaced an older one because the app was reset. Stores of the older one are then no loss.
+	FromReset func(state.LogID) bool
 	// SortBytes is that of task.Config.
 	SortBytes int
 	// Hurry is called while records of a sub-topology wait for Topics.Progress.

@@ -132,7 +132,7 @@ func (c *Config) OpenStore(ctx context.Context, id plan.TaskID, spec state.Spec)
 		return nil, err
 	}
 	_, _, reason := s.RestoreFrom()
-	if reason == changelog.OtherLog {
+	if reason == changelog.OtherLog && (c.FromReset == nil || !c.FromReset(bounds.Log)) {
 		c.Observer.Reset(p.Topic, fmt.Errorf("task %s: store %q contains the state of another changelog: "+
 			"the topic was deleted, or the state directory belongs to another app or cluster: restoring the store from the present changelog", id, spec.Name))
 	}

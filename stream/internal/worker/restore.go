@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"github.com/leatlog/leat/state/changelog"
 )
 
@@ -20,7 +22,8 @@ type restore struct {
 	store            *changelog.Store
 	name             string
 	feed             Feed
-	begin            int64 // offset at which the restore began
+	begin            int64         // offset at which the restore began
+	level            zerolog.Level // of the lines about its beginning and its end
 	reported, logged time.Time
 }
 
@@ -41,11 +44,21 @@ func (t *Task) beginRestore(store int) {
 	if reason == changelog.FromStandby {
 		message = "restoring the rest of a store after its standby copy"
 	}
-	w.log.Info().Stringer("task", t.ID).Str("store", spec.Name).Int64("offsets", end-next).Str("reason", string(reason)).Msg(message)
-	r := &restore{store: s, name: spec.Name, begin: next, logged: w.now}
+	r := &restore{store: s, name: spec.Name, begin: next, level: restoreLevel(end-next, reason), logged: w.now}
+	w.log.WithLevel(r.level).Stringer("task", t.ID).Str("store", spec.Name).Int64("offsets", end-next).Str("reason", string(reason)).Msg(message)
 	t.report(r)
 	r.feed = w.cluster.FetchChangelog(w.cfg.Changelog(t.ID, spec), s.LogID().Topic, next)
 	t.restores = append(t.restores, r)
+}
+
+// restoreLevel returns the log level for a restore. Most starts restore a few records for every store, and lines about those
+// would hide the ones that matter: a restore that takes noticeable time, or one that has to discard a checkpoint.
+func restoreLevel(offsets int64, reason changelog.Reason) zerolog.Level {
+	const noticeable = 100_000
+	if offsets >= noticeable || reason == changelog.BeforeStart || reason == changelog.TooOld || reason == changelog.AfterEnd {
+		return zerolog.InfoLevel
+	}
+	return zerolog.DebugLevel
 }
 
 // restore is the turn of a task that is restoring. It starts the task when all stores are complete.
@@ -82,7 +95,7 @@ func (t *Task) restore() (worked bool, err error) {
 		return true, err
 	}
 	t.run()
-	t.worker.log.Info().Stringer("task", t.ID).Msg("the task runs")
+	t.worker.log.Debug().Stringer("task", t.ID).Msg("the task runs")
 	return true, nil
 }
 
@@ -101,11 +114,11 @@ func (t *Task) report(r *restore) {
 	w := t.worker
 	next, end, _ := r.store.RestoreFrom()
 	if r.done() {
-		w.log.Info().Stringer("task", t.ID).Str("store", r.name).Int64("offsets", end-r.begin).Msg("restored a store")
+		w.log.WithLevel(r.level).Stringer("task", t.ID).Str("store", r.name).Int64("offsets", end-r.begin).Msg("restored a store")
 	} else if w.now.Sub(r.reported) < reportInterval {
 		return
 	} else if w.now.Sub(r.logged) >= logInterval {
-		r.logged = w.now
+		r.logged, r.level = w.now, zerolog.InfoLevel
 		w.log.Info().Stringer("task", t.ID).Str("store", r.name).Int64("restored", next-r.begin).Int64("of", end-r.begin).Msg("restoring a store")
 	}
 	r.reported = w.now

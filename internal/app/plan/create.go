@@ -1,0 +1,122 @@
+package plan
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// TopicSettings are settings for the creation of a topic. A zero value takes the default of the cluster.
+type TopicSettings struct {
+	Partitions int32
+	Retention  time.Duration // math.MaxInt64 keeps records forever
+	Compacted  bool
+}
+
+// Config returns the settings, apart from the partitions, with the names that Kafka has for them.
+func (s TopicSettings) Config() map[string]string {
+	config := map[string]string{}
+	switch {
+	case s.Compacted && s.Retention > 0 && s.Retention < math.MaxInt64:
+		config["cleanup.policy"] = "compact,delete"
+	case s.Compacted:
+		config["cleanup.policy"] = "compact"
+	}
+	switch {
+	case s.Retention == math.MaxInt64:
+		config["retention.ms"] = "-1"
+	case s.Retention > 0:
+		config["retention.ms"] = strconv.FormatInt(s.Retention.Milliseconds(), 10)
+	}
+	return config
+}
+
+// CreateCommand returns the command that creates a topic with these settings. Every message about a missing topic uses it,
+// because users copy the command, and a topic with other settings breaks joins or loses rows.
+func (s TopicSettings) CreateCommand(topic string, bootstrap ...string) string {
+	command := "leat topic create " + topic
+	if len(bootstrap) > 0 {
+		command += " --bootstrap " + strings.Join(bootstrap, ",")
+	}
+	if s.Partitions > 0 {
+		command += fmt.Sprintf(" --partitions %d", s.Partitions)
+	}
+	config := s.Config()
+	for _, name := range slices.Sorted(maps.Keys(config)) {
+		command += fmt.Sprintf(" --config %s=%s", name, config[name])
+	}
+	return command
+}
+
+// ExternalTopics returns the topics that must exist for a program: those that the app reads or writes, except its own, in the
+// order of the sub-topologies, and then those that are only declared.
+func (p *Physical) ExternalTopics() []string {
+	var names []string
+	add := func(t Topic) {
+		if !t.Internal && !slices.Contains(names, t.Name) {
+			names = append(names, t.Name)
+		}
+	}
+	for _, s := range p.SubTopologies {
+		for _, source := range s.Sources {
+			add(source.Topic)
+		}
+		for _, sink := range s.Sinks {
+			add(sink.Topic)
+		}
+	}
+	for _, name := range slices.Concat(p.Globals, slices.Sorted(maps.Keys(p.Declared))) {
+		add(Topic{Name: name})
+	}
+	return names
+}
+
+// SettingsOf returns the settings with which a missing topic should be created. If the program has not declared its partitions,
+// it gets those of the topics that it is joined with, because the default of the cluster would not fit them. existing has the
+// partitions of the topics that exist.
+func (p *Physical) SettingsOf(topic string, existing map[string]int32) TopicSettings {
+	settings := p.Declared[topic]
+	if settings.Partitions > 0 {
+		return settings
+	}
+	for _, other := range p.copartitionedWith(topic) {
+		if n := existing[other.Name]; n > 0 && !other.Internal {
+			settings.Partitions = n
+			break
+		}
+		if other.Internal {
+			settings.Partitions = max(settings.Partitions, other.Partitions)
+		} else {
+			settings.Partitions = max(settings.Partitions, p.Declared[other.Name].Partitions)
+		}
+	}
+	return settings
+}
+
+// copartitionedWith returns the topics that need as many partitions as an external topic, also through further joins.
+func (p *Physical) copartitionedWith(topic string) []Topic {
+	found := []Topic{{Name: topic}}
+	known := func(t Topic) bool {
+		return slices.ContainsFunc(found, func(f Topic) bool { return f.Name == t.Name && f.Internal == t.Internal })
+	}
+	for before := 0; before < len(found); {
+		before = len(found)
+		for _, s := range p.SubTopologies {
+			for _, group := range s.Copartitioned {
+				if !slices.ContainsFunc(group, func(i int) bool { return known(s.Sources[i].Topic) }) {
+					continue
+				}
+				for _, i := range group {
+					if !known(s.Sources[i].Topic) {
+						found = append(found, s.Sources[i].Topic)
+					}
+				}
+			}
+		}
+	}
+	return found[1:]
+}

@@ -1,0 +1,52 @@
+//go:build unix
+
+package program_test
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/leatlog/leat/stream/program"
+	"github.com/leatlog/leat/topology"
+)
+
+func init() {
+	switch os.Getenv("PROGRAM_TEST_CHILD") {
+	case "":
+		return
+	case "takes a name":
+		flag.String("http", "", "")
+	}
+	child = func() {
+		name := flag.String("operator", "default", "")
+		if os.Getenv("PROGRAM_TEST_CHILD") != "forgets" {
+			program.ParseFlags()
+		}
+		t := topology.New()
+		t.From(lines, topology.Named(*name))
+		built := *name
+		program.Main("child", t, program.Go(func(ctx context.Context, r *program.Running) error {
+			fmt.Println("built with", built)
+			return syscall.Kill(os.Getpid(), syscall.SIGTERM)
+		}))
+		fmt.Println("Main has returned")
+	}
+}
+
+func TestMainParsesOwnFlagsAndExits(t *testing.T) {
+	t.Parallel()
+	for how, want := range map[string]string{"parses": "built with given\n", "forgets": "call program.ParseFlags()", "takes a name": "--http, which package program has too"} {
+		c := exec.CommandContext(t.Context(), os.Args[0], "--operator=given", "--data-dir", t.TempDir(), "--listen=127.0.0.1:0", "--http=", "--console=")
+		c.Env = append(os.Environ(), "PROGRAM_TEST_CHILD="+how)
+		out, err := c.CombinedOutput()
+		if !strings.Contains(string(out), want) || strings.Contains(string(out), "has returned") || (err == nil) != (how == "parses") {
+			t.Errorf("a program that %s: %v, and its output should have %q:\n%s", how, err, want, out)
+		}
+	}
+}
