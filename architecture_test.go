@@ -75,6 +75,7 @@ var bannedCalls = map[string][]string{
 var onlyIn = map[string][]string{
 	"github.com/twmb/franz-go/pkg/kgo":  {"internal/kafka/client", "broker/internal/chaos"},
 	"github.com/twmb/franz-go/pkg/kadm": {"internal/kafka/client", "internal/tool/cli", "internal/tool/inspect", "broker/internal/chaos"},
+	"github.com/aws/aws-sdk-go-v2":      {"stream/awslogin"},
 	"github.com/dgraph-io/badger/v4":    {"state/badger"},
 	"github.com/hashicorp/memberlist":   {"broker/internal/net/gossip"},
 	"github.com/jackc/pgx/v5":           {"topology/sink/postgres"},
@@ -84,7 +85,7 @@ var onlyIn = map[string][]string{
 // public are the packages that users import. docs/api records what they export.
 var public = []string{
 	"broker", "broker/brokertest", "state", "state/badger", "state/changelog", "state/memory", "state/statetest",
-	"stream", "stream/gokastream", "stream/program", "stream/streamtest", "topology", "topology/serde",
+	"stream", "stream/awslogin", "stream/gokastream", "stream/program", "stream/streamtest", "topology", "topology/serde",
 	"topology/sketch",
 	"topology/sink", "topology/sink/jsonl", "topology/sink/postgres", "topology/sink/sinktest",
 }

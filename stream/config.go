@@ -211,7 +211,8 @@ type Config struct {
 }
 
 // LoadProperties reads how to connect from a client.properties file of Apache Kafka. It sets Bootstrap, TLS and SASL. It ignores other
-// settings, but returns an error if a setting for TLS or SASL is not supported.
+// settings, but returns an error if a setting for TLS or SASL is not supported. The mechanism AWS_MSK_IAM needs an import of
+// package awslogin.
 func LoadProperties(path string) (Config, error) {
 	c, err := properties.Load(path)
 	if err != nil {

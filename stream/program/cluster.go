@@ -3,7 +3,6 @@ package program
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"os"
@@ -16,7 +15,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/properties"
 	"github.com/leatlog/leat/stream"
@@ -29,7 +27,7 @@ type cluster struct {
 	metrics *prometheus.Registry
 	dir     string
 	client  *client.Client
-	broker  *broker.Broker
+	broker  io.Closer    // nil on a cluster
 	remove  func() error // deletes a temporary data directory
 }
 
@@ -64,31 +62,6 @@ func (o *options) connect(ctx context.Context, name string, stderr io.Writer, to
 		return nil, errors.Join(err, c.close())
 	}
 	return c, nil
-}
-
-func (c *cluster) startBroker(ctx context.Context, o *options) error {
-	config := broker.Config{DataDir: filepath.Join(c.dir, "broker")}
-	// The log of the broker is for its operator. Users of the program see only its problems.
-	log := onlyProblems(c.log).With().Str("part", "broker").Logger()
-	config.Environment.Logger = &log
-	// The program is the only member of its group, so do not wait for others.
-	config.Groups.InitialRebalanceDelay = new(time.Duration(0))
-	address := o.listen
-	if o.batch && !o.given["listen"] {
-		address = "127.0.0.1:0"
-	}
-	var err error
-	if config.Listener, err = listen(address, o.given["listen"]); err != nil {
-		return fmt.Errorf("--listen %s: %w", address, err)
-	}
-	if c.broker, err = broker.Start(ctx, config); err != nil {
-		return fmt.Errorf("start the broker in %s: %w", config.DataDir, err)
-	}
-	c.config.Bootstrap = []string{c.broker.Addr()}
-	// With a fixed instance a restart after a crash continues at once, and does not wait until the old session ends.
-	c.config.InstanceID = c.config.AppID
-	c.log.Info().Str("address", c.broker.Addr()).Str("data", c.dir).Msg("started a broker for this program")
-	return nil
 }
 
 // close closes the connections, and stops the broker of the program.

@@ -1,3 +1,5 @@
+//go:build !leat_production
+
 package program
 
 import (

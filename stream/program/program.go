@@ -14,6 +14,13 @@
 // The log goes to the standard error. On a terminal, it has only the start of the program and problems of the app. In a file or a
 // pipe, it has all messages as JSON.
 //
+// # Production builds
+//
+//	go build -tags leat_production
+//
+// leaves the broker and the console out of the same program, which makes it much smaller. It then fails if it is not given a
+// cluster, so that a forgotten option cannot make it run on a broker of its own. The command `leat console` shows its app.
+//
 // Use package stream directly if your program has its own command line or its own connection to a cluster.
 package program
 

@@ -11,10 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/sasl"
-	"github.com/twmb/franz-go/pkg/sasl/aws"
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
@@ -148,23 +146,19 @@ func tokensOf(endpoint *url.URL, s, jaas *settings) (func() (string, error), err
 	}, nil
 }
 
-// withAWS returns the mechanism of Amazon MSK, with the credentials that the tools of AWS would use. Package config adds 3.5 MB to a
-// program, but no smaller part of the SDK reads profiles.
+// AWSLogin returns the mechanism of Amazon MSK for a profile. Package stream/awslogin sets it when it is imported, so that other
+// programs do not link the AWS SDK.
+var AWSLogin func(ctx context.Context, profile string) (sasl.Mechanism, error)
+
+// withAWS returns the mechanism of Amazon MSK.
 func withAWS(s, jaas *settings) (sasl.Mechanism, error) {
 	err := errors.Join(accept(s, "sasl.client.callback.handler.class", "IAMClientCallbackHandler"),
 		accept(s, "sasl.login.callback.handler.class", "IAMClientCallbackHandler"))
 	if err != nil {
 		return nil, err
 	}
-	loaded, err := config.LoadDefaultConfig(context.Background(), config.WithSharedConfigProfile(jaas.get("awsProfileName")))
-	if err != nil {
-		return nil, fmt.Errorf("credentials of AWS: %w", err)
+	if AWSLogin == nil {
+		return nil, errors.New(`sasl.mechanism is AWS_MSK_IAM, but the program was built without that login: add import _ "github.com/leatlog/leat/stream/awslogin"`)
 	}
-	return aws.ManagedStreamingIAM(func(ctx context.Context) (aws.Auth, error) {
-		c, err := loaded.Credentials.Retrieve(ctx)
-		if err != nil {
-			return aws.Auth{}, fmt.Errorf("credentials of AWS: %w", err)
-		}
-		return aws.Auth{AccessKey: c.AccessKeyID, SecretKey: c.SecretAccessKey, SessionToken: c.SessionToken}, nil
-	}), nil
+	return AWSLogin(context.Background(), jaas.get("awsProfileName"))
 }

@@ -158,9 +158,7 @@ func TestMechanisms(t *testing.T) {
 		fmt.Fprintf(w, `{"access_token":"t%d","token_type":"Bearer","expires_in":3600}`, tokens)
 	}))
 	defer server.Close()
-	for name, value := range map[string]string{"AWS_ACCESS_KEY_ID": "AKID", "AWS_SECRET_ACCESS_KEY": "x", "AWS_REGION": "eu-west-1", "AWS_CONFIG_FILE": "none", "AWS_SHARED_CREDENTIALS_FILE": "none"} {
-		t.Setenv(name, value)
-	}
+	t.Setenv("AWS_REGION", "eu-west-1")
 	token := write(t, t.TempDir(), "token", "from-file\n")
 	secrets := write(t, t.TempDir(), "secrets", "pw=from-secrets")
 	const providers = "config.providers=env,file,dir\nconfig.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider\n" +
@@ -175,8 +173,8 @@ func TestMechanisms(t *testing.T) {
 			"sasl.oauthbearer.client.credentials.client.secret=s3\nsasl.oauthbearer.scope=a b", "auth=Bearer t2"},
 		{"rejected", oauth + server.URL + "\nsasl.jaas.config=M required clientId=me clientSecret=x;", "SASL_AUTHENTICATION_FAILED"},
 		{"token in a file", oauth + "file://" + token, "auth=Bearer from-file"},
-		{"amazon", "sasl.mechanism=AWS_MSK_IAM\nsasl.jaas.config=software.amazon.msk.auth.iam.IAMLoginModule required;\n" +
-			"sasl.client.callback.handler.class=software.amazon.msk.auth.iam.IAMClientCallbackHandler", `"x-amz-credential":"AKID/`},
+		{"amazon without its package", "sasl.mechanism=AWS_MSK_IAM\nsasl.jaas.config=software.amazon.msk.auth.iam.IAMLoginModule required;\n" +
+			"sasl.client.callback.handler.class=software.amazon.msk.auth.iam.IAMClientCallbackHandler", `import _ "github.com/leatlog/leat/stream/awslogin"`},
 		{"providers", providers + "sasl.jaas.config=M required username=\"${env:AWS_REGION}${other:x}\" password=\"${file:" + secrets + ":pw}\";",
 			"\x00eu-west-1${other:x}\x00from-secrets"},
 		{"directory", providers + "sasl.jaas.config=M required username=\"${dir:" + filepath.Dir(secrets) + ":secrets}\" password=x;", "\x00pw=from-secrets\x00x"},

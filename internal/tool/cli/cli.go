@@ -23,6 +23,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/properties"
 	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/stream"
+	_ "github.com/leatlog/leat/stream/awslogin" // for client.properties files of Amazon MSK
 )
 
 // Commands returns the subcommands of `leat`.

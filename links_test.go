@@ -1,0 +1,59 @@
+package main
+
+import (
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// appModules are the other modules that every app may link. Before you add one, consider a package that users import only if
+// they need it, such as stream/awslogin or topology/sink/postgres.
+var appModules = []string{
+	// The Kafka client, with its codecs and the logins of client.properties.
+	"github.com/twmb/franz-go", "github.com/twmb/franz-go/pkg/kmsg", "github.com/twmb/franz-go/pkg/kadm",
+	"github.com/klauspost/compress", "github.com/pierrec/lz4/v4", "github.com/golang/snappy",
+	"github.com/youmark/pkcs8", "software.sslmate.com/src/go-pkcs12", "golang.org/x/oauth2", "golang.org/x/crypto",
+	// Badger, with what it imports.
+	"github.com/dgraph-io/badger/v4", "github.com/dgraph-io/ristretto/v2", "github.com/cespare/xxhash/v2", "github.com/dustin/go-humanize",
+	"github.com/google/flatbuffers", "google.golang.org/protobuf", "github.com/go-logr/logr", "github.com/go-logr/stdr",
+	"go.opentelemetry.io/auto/sdk", "go.opentelemetry.io/otel", "go.opentelemetry.io/otel/metric", "go.opentelemetry.io/otel/trace",
+	// Metrics and logs.
+	"github.com/prometheus/client_golang", "github.com/prometheus/client_model", "github.com/prometheus/common", "github.com/prometheus/procfs",
+	"github.com/beorn7/perks", "github.com/munnerz/goautoneg", "github.com/rs/zerolog", "github.com/mattn/go-colorable", "github.com/mattn/go-isatty",
+	"golang.org/x/sync", "golang.org/x/sys",
+}
+
+// optionalPackages, and those below them, are parts of this module and of the standard library that an app must not link. A
+// template makes the linker keep every exported method of the program.
+var optionalPackages = []string{
+	module + "/broker", module + "/internal/tool", module + "/internal/testenv", module + "/stream/awslogin", module + "/stream/gokastream",
+	module + "/topology/sketch", module + "/topology/sink/postgres", "text/template", "testing",
+}
+
+// TestWhatAMinimalAppLinks checks that programs pay only for what they use.
+func TestWhatAMinimalAppLinks(t *testing.T) {
+	for _, app := range []struct {
+		arguments []string
+		more      []string // modules
+	}{
+		{[]string{"./stream", "./topology/serde"}, nil},
+		{[]string{"-tags=leat_production", "./examples/wordcount"}, []string{"golang.org/x/term", "github.com/jszwec/csvutil"}},
+	} {
+		list := exec.CommandContext(t.Context(), "go", append([]string{"list", "-deps", "-f", "{{.ImportPath}} {{with .Module}}{{.Path}}{{end}}"}, app.arguments...)...)
+		list.Stderr = t.Output()
+		out, err := list.Output()
+		if err != nil {
+			t.Fatal(err)
+		}
+		allowed := slices.Concat(appModules, app.more, []string{module, ""})
+		for line := range strings.Lines(string(out)) {
+			pkg, from, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
+			optional := slices.ContainsFunc(optionalPackages, func(root string) bool { return strings.HasPrefix(pkg+"/", root+"/") })
+			if optional || !slices.Contains(allowed, from) {
+				t.Errorf("%s links %s: import it only in a package that users choose", strings.Join(app.arguments, " "), pkg)
+			}
+		}
+		t.Logf("%s: %d packages", strings.Join(app.arguments, " "), strings.Count(string(out), "\n"))
+	}
+}

@@ -1,0 +1,39 @@
+//go:build !leat_production
+
+package program
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/leatlog/leat/broker"
+)
+
+// startBroker starts the broker of a program that has no cluster.
+func (c *cluster) startBroker(ctx context.Context, o *options) error {
+	config := broker.Config{DataDir: filepath.Join(c.dir, "broker")}
+	// The log of the broker is for its operator. Users of the program see only its problems.
+	log := onlyProblems(c.log).With().Str("part", "broker").Logger()
+	config.Environment.Logger = &log
+	// The program is the only member of its group, so do not wait for others.
+	config.Groups.InitialRebalanceDelay = new(time.Duration(0))
+	address := o.listen
+	if o.batch && !o.given["listen"] {
+		address = "127.0.0.1:0"
+	}
+	var err error
+	if config.Listener, err = listen(address, o.given["listen"]); err != nil {
+		return fmt.Errorf("--listen %s: %w", address, err)
+	}
+	b, err := broker.Start(ctx, config)
+	if err != nil {
+		return fmt.Errorf("start the broker in %s: %w", config.DataDir, err)
+	}
+	c.broker, c.config.Bootstrap = b, []string{b.Addr()}
+	// With a fixed instance a restart after a crash continues at once, and does not wait until the old session ends.
+	c.config.InstanceID = c.config.AppID
+	c.log.Info().Str("address", b.Addr()).Str("data", c.dir).Msg("started a broker for this program")
+	return nil
+}
