@@ -65,8 +65,8 @@ func (a *App) onState(from, to State) {
 	}
 }
 
-// Run runs the App until ctx ends, or until it has drained with Config.Drain. Then it commits, leaves the group and returns
-// nil. After an error, records that were not committed are processed again at the next start.
+// Run runs the App until ctx ends, or until it has drained with Config.Drain. Then it commits, which may take up to 30
+// seconds, leaves the group and returns nil. After an error, records that were not committed are processed again at the next start.
 func (a *App) Run(ctx context.Context) error {
 	if !a.ran.CompareAndSwap(false, true) {
 		return ErrRunAgain
@@ -127,7 +127,7 @@ func (a *App) run(ctx context.Context) (err error) {
 	defer start(p.topics.MeasureLag)()
 	defer start(func(ctx context.Context) { a.countLetters(ctx, p) })()
 	defer start(func(ctx context.Context) {
-		p.topics.MeasureProgress(ctx, watermark.Limits{Order: *a.cfg.OrderDelay, Idle: *a.cfg.IdleTimeout}, p.wakeWorkers)
+		p.topics.MeasureProgress(ctx, watermark.Limits{Order: a.cfg.OrderDelay, Idle: a.cfg.IdleTimeout}, p.wakeWorkers)
 	})()
 	defer start(func(ctx context.Context) {
 		p.topics.Watch(ctx, a.watchInterval, a.cfg.InstanceID != "", p.member.Reassign)
@@ -212,7 +212,7 @@ func (a *App) EmitOpenWindows() error {
 }
 
 // QueryAddress returns the address, HOST:PORT, of the query endpoint. It is "" if the App does not run or has no
-// such endpoint, see Config.QueryListen.
+// such endpoint, see Config.Query.Listen.
 func (a *App) QueryAddress() string {
 	if q := a.queries(); q != nil {
 		return q.Address()

@@ -97,7 +97,7 @@ func TestWithoutCaches(t *testing.T) {
 	c := newCluster(t)
 	in, out := c.topic("lines", 2), c.topic("counts", 2)
 	app := c.start(wordCount(t, in, out), func(cfg *stream.Config) {
-		cfg.CacheBytes, cfg.IdleTimeout, cfg.AcceptableRecoveryLag, cfg.Compression = new(int64(0)), new(time.Duration(0)), new(int64(0)), "none"
+		cfg.CacheBytes, cfg.Compression = new(int64(0)), "none"
 	})
 	c.produce(in, lines("wN", 10)...)
 	newCounts().reach(c.reader(out), 1, tenWords...)

@@ -28,9 +28,9 @@ func (a *App) Check(ctx context.Context) (err error) {
 	if err := p.client.Reach(ctx); err != nil {
 		return err
 	}
-	_, certsErr := certs.Open(certs.Files{KeyStore: a.cfg.QueryKeyStore, TrustStore: a.cfg.QueryTrustStore}, a.monitor.Log)
+	_, certsErr := certs.Open(certs.Files{KeyStore: a.cfg.Query.KeyStore, TrustStore: a.cfg.Query.TrustStore}, a.monitor.Log)
 	return errors.Join(a.checkTransactions(ctx, p.client), a.newTopics(p.client).Check(ctx), a.openBackends(p), certsErr,
-		checkPort("Config.QueryListen", a.cfg.QueryListen, query.Off),
+		checkPort("Config.Query.Listen", a.cfg.Query.Listen, query.Off),
 		checkPort("Config.LivenessListen", a.cfg.LivenessListen, member.LivenessOff))
 }
 

@@ -51,13 +51,9 @@ func (g Guarantee) String() string {
 	return fmt.Sprintf("Guarantee(%d)", uint8(g))
 }
 
-// Clock tells the time.
-type Clock interface{ Now() time.Time }
-
-// Config configures an [App]. Only AppID and Bootstrap are required.
+// Config configures an [App]. Only AppID and Bootstrap are required. Most apps also set StateDir, Logger and Metrics.
 //
-// A field that is zero or nil has the default. A field is a pointer if zero is a valid setting but
-// not the default: CacheBytes: new(int64(0)).
+// A field that is zero or nil has the default.
 type Config struct {
 	// AppID is the name of the app. It is the id of the consumer group and begins the names of
 	// internal topics. It can contain letters, digits, '.', '_' and '-'.
@@ -80,50 +76,23 @@ type Config struct {
 	// sends a random token and accepts no requests. A process with an InstanceID does not open it.
 	// Default: a free port at the IP address from which this process connects to the brokers.
 	LivenessListen string
-
-	// QueryListen is the address, HOST:PORT or "off", of the query port. There this process answers queries
-	// of other processes of the app (see [Query]), and reports its [Health] and what the console shows. It
-	// publishes the address in its group. Port 0 chooses a free port. With "off", other processes get an
-	// [ErrNotOwner] for the keys of this one.
-	//
-	// Default: with QueryToken or QueryKeyStore, a free port at the IP address from which this process connects
-	// to the brokers. Otherwise a free port at 127.0.0.1, which shows no records if TLS or SASL is set.
-	QueryListen string
-	// QueryAdvertise is the address, HOST:PORT, at which other processes reach QueryListen. It is
-	// required if QueryListen is all interfaces. Default: the address of QueryListen.
-	QueryAdvertise string
-	// QueryToken is a random secret of at least 16 bytes that callers of the query port must know. All
-	// processes need the same one. They sign their requests with it and never send it. Default: none.
-	QueryToken string
-	// QueryKeyStore is a PEM file with the private key and the certificate of this process, for the host of its
-	// query port. It turns on TLS. Without a QueryToken, callers need a client certificate. Changes of
-	// the file apply to new connections. Default: no encryption.
-	QueryKeyStore string
-	// QueryTrustStore is a PEM file with the authorities of the certificates of other processes and of
-	// callers. It is required with QueryKeyStore.
-	QueryTrustStore string
+	// Query is the port at which this process answers queries of other processes of the app, and reports its [Health] and
+	// what the console shows. By default, only this machine can reach it.
+	Query QueryPort
 
 	// StateDir is the directory of the stores. Only one process can use it at a time. A process that
 	// restarts with it after a crash does not wait for SessionTimeout. Default: stores are in memory, and
 	// every start restores them from their changelogs.
+	//
+	// While less than 256 MiB or a tenth of its disk is free, tasks with state wait. After 10 minutes, Run fails so that
+	// they move to other processes.
 	StateDir string
-	// DiskTimeout is the time that tasks wait for free space on a full disk before Run fails and the
-	// tasks move to other processes. A disk is full when less than 256 MiB or a tenth of it is free.
-	// Default: 10 minutes.
-	DiskTimeout time.Duration
 	// Stores opens the stores instead of StateDir. The app does not close it.
 	Stores state.Backend
 	// StandbyReplicas is the number of copies of the state of each task that other processes maintain.
 	// If a process fails, its tasks continue where the copies are, without a restore. All processes
 	// need the same value. Default: 0. Maximum: 16.
 	StandbyReplicas int
-	// AcceptableRecoveryLag is the number of changelog records that a copy of a task's state may lack
-	// to count as caught up. A task moves at once to a process that has caught up. Any other process
-	// restores the state first. Default: 10,000.
-	AcceptableRecoveryLag *int64
-	// MaxWarmupReplicas is the number of copies that all processes together restore at the same time
-	// for tasks that are going to move. Default: 2.
-	MaxWarmupReplicas int
 	// CacheBytes is the size of the write-back caches of all operators together. Default: 64 MiB.
 	CacheBytes *int64
 	// WriteBufferBytes is the memory in which all stores in StateDir together keep their recently written
@@ -156,15 +125,13 @@ type Config struct {
 	SessionTimeout time.Duration
 	// OrderDelay is the time that a join or another ordered operator waits for earlier records of an input
 	// that has no unread records. It should cover the differences between the delays of producers. Default: 100 ms.
-	OrderDelay *time.Duration
+	OrderDelay time.Duration
 	// IdleTimeout is the time without unread records after which a partition stops holding back watermarks, so
 	// that windows close without it. Default: 30 seconds.
-	IdleTimeout *time.Duration
+	IdleTimeout time.Duration
 	// StartTimeout is the time that a starting app waits for brokers before Run fails, because an
 	// address may be wrong. A running app waits without a limit. Default: 1 minute.
 	StartTimeout time.Duration
-	// StopTimeout limits the last commit after the context of Run ended. Default: 30 seconds.
-	StopTimeout time.Duration
 	// BufferBytes is the amount of data that is fetched ahead for each source partition. Default: 2 MiB.
 	BufferBytes int
 	// SortBytes is the memory in which the records of one partition of a repartition topic wait for their turn
@@ -195,12 +162,10 @@ type Config struct {
 	// Guests run as long as the app, with its addresses, dialer and stores.
 	Guests []Guest
 
-	// Logger receives the log of the app. Default: none.
+	// Logger receives the log of the app. For an *slog.Logger, use [Slog]. Default: none.
 	Logger zerolog.Logger
 	// Metrics registers the metrics of the app. Default: none.
 	Metrics prometheus.Registerer
-	// Clock is the wall clock of operators and commits. Default: the system clock.
-	Clock Clock
 
 	// OnState is called when the state of the app changes, OnRestore while stores are restored, and
 	// OnError for each error, even if the app recovers from it. They are called one at a time and must
@@ -208,7 +173,46 @@ type Config struct {
 	OnState   func(from, to State)
 	OnRestore func(RestoreProgress)
 	OnError   func(error)
+
+	tuning tuning
 }
+
+// QueryPort configures the query port of a process. The process publishes its address in the consumer group.
+type QueryPort struct {
+	// Listen is the address, HOST:PORT or "off". Port 0 chooses a free port. With "off", other processes get an
+	// [ErrNotOwner] for the keys of this one.
+	//
+	// Default: with a Token or a KeyStore, a free port at the IP address from which this process connects
+	// to the brokers. Otherwise a free port at 127.0.0.1, which shows no records if Config.TLS or Config.SASL is set.
+	Listen string
+	// Advertise is the address, HOST:PORT, at which other processes reach Listen. It is
+	// required if Listen is all interfaces. Default: the address of Listen.
+	Advertise string
+	// Token is a random secret of at least 16 bytes that callers must know. All processes need the
+	// same one. They sign their requests with it and never send it. Default: none.
+	Token string
+	// KeyStore is a PEM file with the private key and the certificate of this process, for the host of the
+	// port. It turns on TLS. Without a Token, callers need a client certificate. Changes of
+	// the file apply to new connections. Default: no encryption.
+	KeyStore string
+	// TrustStore is a PEM file with the authorities of the certificates of other processes and of
+	// callers. It is required with KeyStore.
+	TrustStore string
+}
+
+// tuning has the values that only tests change, because they cannot wait for the real ones.
+type tuning struct {
+	Now func() time.Time
+	// DiskTimeout is the time that tasks wait for free space, and StopTimeout limits the last commit.
+	DiskTimeout, StopTimeout time.Duration
+	// AcceptableLag is the number of changelog records that a copy of a task's state may lack to count as caught up. A task
+	// moves at once to a process that has caught up. Any other process restores the state first.
+	AcceptableLag int64
+	// WarmUps is the number of copies that all processes together restore at the same time for tasks that are going to move.
+	WarmUps int
+}
+
+var defaultTuning = tuning{Now: time.Now, DiskTimeout: 10 * time.Minute, StopTimeout: 30 * time.Second, AcceptableLag: 10_000, WarmUps: 2}
 
 // LoadProperties reads how to connect from a client.properties file of Apache Kafka. It sets Bootstrap, TLS and SASL. It ignores other
 // settings, but returns an error if a setting for TLS or SASL is not supported. The mechanism AWS_MSK_IAM needs an import of
@@ -220,10 +224,6 @@ func LoadProperties(path string) (Config, error) {
 	}
 	return Config{Bootstrap: c.Bootstrap, TLS: c.TLS, SASL: c.SASL}, nil
 }
-
-type systemClock struct{}
-
-func (systemClock) Now() time.Time { return time.Now() }
 
 // complete fills in the defaults. Its error has a line for each mistake.
 func (c *Config) complete() error { return errors.Join(c.checkAppID(), c.completeOthers()) }
@@ -243,8 +243,6 @@ func (c *Config) checkAppID() error {
 // completeOthers fills in the defaults and checks every field but AppID.
 func (c *Config) completeOthers() error {
 	var wrong mistakes
-	number(&wrong, "DiskTimeout", &c.DiskTimeout, 10*time.Minute, time.Millisecond)
-	number(&wrong, "MaxWarmupReplicas", &c.MaxWarmupReplicas, 2, 1)
 	number(&wrong, "StandbyReplicas", &c.StandbyReplicas, 0, 0)
 	number(&wrong, "TransactionTimeout", &c.TransactionTimeout, 10*time.Second, time.Millisecond)
 	number(&wrong, "CommitInterval", &c.CommitInterval, 100*time.Millisecond, time.Millisecond)
@@ -252,15 +250,13 @@ func (c *Config) completeOthers() error {
 	number(&wrong, "Workers", &c.Workers, runtime.GOMAXPROCS(0), 1)
 	number(&wrong, "ReplicationFactor", &c.ReplicationFactor, -1, -1) // -1 is the default of the cluster
 	number(&wrong, "SessionTimeout", &c.SessionTimeout, 10*time.Second, 100*time.Millisecond)
+	number(&wrong, "OrderDelay", &c.OrderDelay, watermark.DefaultLimits.Order, time.Nanosecond)
+	number(&wrong, "IdleTimeout", &c.IdleTimeout, watermark.DefaultLimits.Idle, time.Nanosecond)
 	number(&wrong, "StartTimeout", &c.StartTimeout, time.Minute, time.Millisecond)
-	number(&wrong, "StopTimeout", &c.StopTimeout, 30*time.Second, time.Millisecond)
 	number(&wrong, "BufferBytes", &c.BufferBytes, 2<<20, 1)
 	number(&wrong, "SortBytes", &c.SortBytes, 64<<20, 1)
 	number(&wrong, "WriteBufferBytes", &c.WriteBufferBytes, 256<<20, 1)
-	orZero(&wrong, "AcceptableRecoveryLag", &c.AcceptableRecoveryLag, 10_000)
 	orZero(&wrong, "CacheBytes", &c.CacheBytes, 64<<20)
-	orZero(&wrong, "IdleTimeout", &c.IdleTimeout, watermark.DefaultLimits.Idle)
-	orZero(&wrong, "OrderDelay", &c.OrderDelay, watermark.DefaultLimits.Order)
 
 	c.Compression = cmp.Or(c.Compression, record.CodecSnappy.String())
 	if _, ok := record.ParseCodec(c.Compression); !ok {
@@ -269,8 +265,8 @@ func (c *Config) completeOthers() error {
 	if c.RestartTask == nil {
 		c.RestartTask = RestartFor(time.Minute)
 	}
-	if c.Clock == nil {
-		c.Clock = systemClock{}
+	if c.tuning.Now == nil {
+		c.tuning = defaultTuning
 	}
 	if strings.ContainsFunc(c.InstanceID, member.NotInName) || len(c.InstanceID) > 64 {
 		wrong.add("InstanceID is %q: use at most 64 letters, digits, '.', '_' and '-'", c.InstanceID)
@@ -325,16 +321,16 @@ func orZero[T ~int64](wrong *mistakes, name string, field **T, standard T) {
 
 // checkQueries checks the settings of the query port.
 func (c *Config) checkQueries(wrong *mistakes) {
-	if n := len(c.QueryToken); n > 0 && n < status.MinTokenLength {
-		wrong.add("QueryToken is too short: use at least %d random bytes, for example from `openssl rand -hex 16`", status.MinTokenLength)
+	if n := len(c.Query.Token); n > 0 && n < status.MinTokenLength {
+		wrong.add("Query.Token is too short: use at least %d random bytes, for example from `openssl rand -hex 16`", status.MinTokenLength)
 	}
-	if (c.QueryKeyStore == "") != (c.QueryTrustStore == "") {
-		wrong.add("QueryKeyStore is %q and QueryTrustStore is %q: set both", c.QueryKeyStore, c.QueryTrustStore)
+	if (c.Query.KeyStore == "") != (c.Query.TrustStore == "") {
+		wrong.add("Query.KeyStore is %q and Query.TrustStore is %q: set both", c.Query.KeyStore, c.Query.TrustStore)
 	}
-	if c.QueryListen == query.Off && c.QueryAdvertise == "" {
+	if c.Query.Listen == query.Off && c.Query.Advertise == "" {
 		return
 	}
-	for _, a := range []struct{ name, address string }{{"QueryListen", c.QueryListen}, {"QueryAdvertise", c.QueryAdvertise}} {
+	for _, a := range []struct{ name, address string }{{"Query.Listen", c.Query.Listen}, {"Query.Advertise", c.Query.Advertise}} {
 		if a.address == "" {
 			continue
 		}
@@ -342,13 +338,13 @@ func (c *Config) checkQueries(wrong *mistakes) {
 			wrong.add("%s is %q: use HOST:PORT", a.name, a.address)
 		}
 	}
-	host, _, err := net.SplitHostPort(c.QueryListen)
+	host, _, err := net.SplitHostPort(c.Query.Listen)
 	switch {
-	case c.QueryListen == "" && c.QueryAdvertise != "":
-		wrong.add("QueryAdvertise is %q and QueryListen is empty: set both", c.QueryAdvertise)
-	case err != nil || c.QueryAdvertise != "":
+	case c.Query.Listen == "" && c.Query.Advertise != "":
+		wrong.add("Query.Advertise is %q and Query.Listen is empty: set both", c.Query.Advertise)
+	case err != nil || c.Query.Advertise != "":
 	case host == "" || net.ParseIP(host).IsUnspecified():
-		wrong.add("QueryListen is %q, which is all interfaces: set QueryAdvertise to the address that other processes connect to", c.QueryListen)
+		wrong.add("Query.Listen is %q, which is all interfaces: set Query.Advertise to the address that other processes connect to", c.Query.Listen)
 	}
 }
 
@@ -368,9 +364,7 @@ func (c *Config) codec() record.Codec {
 	return codec
 }
 
-func (c *Config) queryPort() query.Port {
-	return query.Port{Listen: c.QueryListen, Advertise: c.QueryAdvertise, Token: c.QueryToken, KeyStore: c.QueryKeyStore, TrustStore: c.QueryTrustStore}
-}
+func (c *Config) queryPort() query.Port { return query.Port(c.Query) }
 
 func newClient(cfg Config) (*client.Client, error) { return client.New(cfg.client()) }
 

@@ -177,7 +177,7 @@ func TestDrainDoesNotWaitForUnreadInput(t *testing.T) {
 	})
 	c.produce(rows, keyed(0, 3)...)
 	c.produce(in, plan.Record{Timestamp: 1000, Key: []byte("1"), Value: []byte("joined")})
-	app := c.start(p, func(cfg *stream.Config) { cfg.OrderDelay = new(time.Hour) })
+	app := c.start(p, func(cfg *stream.Config) { cfg.OrderDelay = time.Hour })
 	c.awaitOffset(in, 1)
 	c.awaitOffset(rows, 3)
 	app.stopped()

@@ -17,6 +17,14 @@ func (a *App) SetWatchInterval(d time.Duration) { a.watchInterval = d }
 // SetFormerTimeout sets the time that a former member has to answer. Call it before Run.
 func (a *App) SetFormerTimeout(d time.Duration) { a.formerTimeout = d }
 
+// Tune returns the values of a configuration that only tests change.
+func Tune(cfg *Config) *tuning {
+	if cfg.tuning.Now == nil {
+		cfg.tuning = defaultTuning
+	}
+	return &cfg.tuning
+}
+
 // Failpoint calls at at each step of each commit. Before Run.
 func (a *App) Failpoint(at func(step string)) { a.failpoint = at }
 

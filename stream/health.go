@@ -25,7 +25,7 @@ const (
 	Stopped = monitor.Stopped
 	// Failed means that Run has returned an error.
 	Failed = monitor.Failed
-	// OutOfSpace means that tasks with state wait for space on the disk (see Config.DiskTimeout). The others run.
+	// OutOfSpace means that tasks with state wait for space on the disk (see Config.StateDir). The others run.
 	OutOfSpace = monitor.OutOfSpace
 )
 

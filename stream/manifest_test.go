@@ -309,7 +309,7 @@ func TestPlanThatWasFaster(t *testing.T) {
 				app.reach(stream.Running)
 				app.stopped()
 			}
-			app := c.start(mine.plan(t), func(cfg *stream.Config) { cfg.Clock = meddling{new(sync.Once), faster} })
+			app := c.start(mine.plan(t), func(cfg *stream.Config) { stream.Tune(cfg).Now = meddling{new(sync.Once), faster}.Now })
 			if compatible {
 				app.reach(stream.Running)
 				app.stopped()

@@ -209,7 +209,7 @@ func TestStopEndsTheWaitForBrokers(t *testing.T) {
 	first.loses = true
 	app := c.start(wordCount(t, c.topic("lines", 1), c.topic("counts", 1)), func(cfg *stream.Config) {
 		cfg.Dialer, cfg.Logger = second.at(initRequest, first.at(syncRequest, b.Dial)), zerolog.New(first).Level(zerolog.InfoLevel)
-		cfg.StopTimeout = 300 * time.Millisecond
+		stream.Tune(cfg).StopTimeout = 300 * time.Millisecond
 	})
 	<-first.began
 	second.started.Store(true)

@@ -115,7 +115,7 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 func (a *App) newTopics(c *client.Client) *topics.Manager {
 	return topics.New(topics.Config{
 		App: a.cfg.AppID, Plan: a.plan, Client: c, Monitor: a.monitor,
-		Now: a.cfg.Clock.Now, ReplicationFactor: a.cfg.ReplicationFactor, AcceptIncompatiblePlan: a.cfg.AcceptIncompatiblePlan, Drain: a.cfg.Drain,
+		Now: a.cfg.tuning.Now, ReplicationFactor: a.cfg.ReplicationFactor, AcceptIncompatiblePlan: a.cfg.AcceptIncompatiblePlan, Drain: a.cfg.Drain,
 	})
 }
 
@@ -171,7 +171,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	}
 	p.atEnd(p.member.Close)
 	p.standbys = standby.New(standby.Config{
-		Worker: engine, Fetcher: p.client.NewFetcher(committed), Monitor: m, Rejoin: p.member.Group.Rejoin, AcceptableLag: *cfg.AcceptableRecoveryLag,
+		Worker: engine, Fetcher: p.client.NewFetcher(committed), Monitor: m, Rejoin: p.member.Group.Rejoin, AcceptableLag: cfg.tuning.AcceptableLag,
 	})
 	p.atEnd(p.standbys.Close)
 	engine.Globals, engine.Standby = globals.Readers(), p.standbys.Claim
@@ -182,7 +182,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	m.Seen = fetcher.Seen
 	p.sinks, err = sinks.Open(sinks.Config{
 		App: cfg.AppID, Plan: a.plan, Client: p.client, Fetcher: fetcher, Group: p.member.Group, Topics: p.topics, Monitor: m, Tasks: p.member.Tasks,
-		Codec: cfg.codec(), Now: cfg.Clock.Now, StopTimeout: cfg.StopTimeout, AcceptLostRecords: cfg.AcceptLostRecords,
+		Codec: cfg.codec(), Now: cfg.tuning.Now, StopTimeout: cfg.tuning.StopTimeout, AcceptLostRecords: cfg.AcceptLostRecords,
 	})
 	if p.closers = append(p.closers, p.sinks.Close); err != nil {
 		return err
@@ -197,7 +197,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 
 	shared := &runner.Config{
 		Worker: engine, Client: p.client, Fetcher: fetcher, Group: p.member.Group, Topics: p.topics, Monitor: m,
-		Codec: cfg.codec(), StopTimeout: cfg.StopTimeout, TransactionalID: p.member.TransactionalID, Fenced: p.member.Fenced,
+		Codec: cfg.codec(), StopTimeout: cfg.tuning.StopTimeout, TransactionalID: p.member.TransactionalID, Fenced: p.member.Fenced,
 		Keys: keys.Watches(a.plan, m.FoundPartitioner),
 	}
 	for i := range cfg.Workers {
@@ -222,8 +222,8 @@ func (a *App) workerConfig(p *process) *worker.Config {
 	return &worker.Config{
 		App: cfg.AppID, Plan: a.plan, ExactlyOnce: cfg.Guarantee == ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, RestartTask: cfg.RestartTask,
 		CommitInterval: cfg.CommitInterval, TransactionTimeout: cfg.TransactionTimeout, CheckpointInterval: cfg.CheckpointInterval, SortBytes: cfg.SortBytes,
-		Now: cfg.Clock.Now, Topics: p.topics, Observer: m, Failpoint: a.failpoint, Hurry: p.topics.Hurry, FromReset: p.resets.Has,
-		Disk:       &runner.Disk{Backend: p.disk, Monitor: m, Timeout: cfg.DiskTimeout},
+		Now: cfg.tuning.Now, Topics: p.topics, Observer: m, Failpoint: a.failpoint, Hurry: p.topics.Hurry, FromReset: p.resets.Has,
+		Disk:       &runner.Disk{Backend: p.disk, Monitor: m, Timeout: cfg.tuning.DiskTimeout},
 		CacheBytes: func() int { return int(*cfg.CacheBytes / int64(max(1, len(m.Owned())))) },
 		Backend: func(spec state.Spec) state.Backend {
 			if spec.InMemory {
@@ -238,7 +238,7 @@ func (a *App) memberConfig(p *process) member.Config {
 	cfg := &a.cfg
 	return member.Config{
 		App: cfg.AppID, Plan: a.plan, Client: p.client, Topics: p.topics, Monitor: a.monitor, Disk: p.disk, FormerTimeout: a.formerTimeout,
-		Goal:       assign.Goal{Standbys: cfg.StandbyReplicas, AcceptableLag: uint64(*cfg.AcceptableRecoveryLag), WarmUps: cfg.MaxWarmupReplicas},
+		Goal:       assign.Goal{Standbys: cfg.StandbyReplicas, AcceptableLag: uint64(cfg.tuning.AcceptableLag), WarmUps: cfg.tuning.WarmUps},
 		InstanceID: cfg.InstanceID, StateDir: cfg.StateDir, LivenessListen: cfg.LivenessListen, Workers: cfg.Workers,
 		SessionTimeout: cfg.SessionTimeout, TransactionTimeout: cfg.TransactionTimeout, ExactlyOnce: cfg.Guarantee == ExactlyOnce,
 	}

@@ -43,8 +43,8 @@ type NotOwnerError = query.NotOwnerError
 type Entry[K, V any] struct {
 	Key   K
 	Value V
-	// Timestamp is the event time of the value.
-	Timestamp time.Time
+	// Time is the event time of the value.
+	Time time.Time
 }
 
 // QueryOption is an option of a query: [MaxStaleness], [InPartition], [Reverse] or [Here].
@@ -83,7 +83,7 @@ func queryOptionsOf(opts []QueryOption) queryOptions {
 	return o
 }
 
-// View reads all partitions of a key-value store of a running App. It asks other processes through their Config.QueryListen.
+// View reads all partitions of a key-value store of a running App. It asks other processes through their Config.Query.Listen.
 // Results are committed state. A range is read in pages, and each page is a consistent snapshot of one partition. A View is
 // safe for concurrent use. During a rebalance, queries can fail with [ErrNotOwner], [ErrRestoring] or [ErrUnreachable].
 type View[K, V any] struct{ storeView[K, V] }
@@ -256,7 +256,7 @@ func (v *storeView[K, V]) get(ctx context.Context, key K, opts []QueryOption) (e
 func (v *storeView[K, V]) entry(r query.Row) (e Entry[K, V], found bool, err error) {
 	var timestamp int64
 	e.Key, e.Value, timestamp, found, err = v.rows.Decode(r.Key, r.Value)
-	e.Timestamp = time.UnixMilli(timestamp).UTC()
+	e.Time = time.UnixMilli(timestamp).UTC()
 	return e, found, err
 }
 

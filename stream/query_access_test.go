@@ -51,7 +51,7 @@ func TestSecuredQueryPort(t *testing.T) {
 			in := c.topic("lines", 2)
 			q := newQueried(t, in)
 			secure := func(cfg *stream.Config) {
-				cfg.QueryToken, cfg.QueryKeyStore, cfg.QueryTrustStore = test.app.Token, test.app.KeyStore, test.app.TrustStore
+				cfg.Query.Token, cfg.Query.KeyStore, cfg.Query.TrustStore = test.app.Token, test.app.KeyStore, test.app.TrustStore
 			}
 			apps := []*running{c.start(q.plan, secure), c.start(q.plan, secure)}
 			p := c.processes(2)[0]
@@ -81,7 +81,7 @@ func TestSecuredQueryPort(t *testing.T) {
 func TestQueryPortChecksHostAndOrigin(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	app := c.start(newQueried(t, c.topic("lines", 1)).plan, func(cfg *stream.Config) { cfg.QueryToken = queryToken })
+	app := c.start(newQueried(t, c.topic("lines", 1)).plan, func(cfg *stream.Config) { cfg.Query.Token = queryToken })
 	app.reach(stream.Running)
 	for _, test := range []struct {
 		host, origin, token string
@@ -112,7 +112,7 @@ func TestDefaultQueryPortWithholdsRecords(t *testing.T) {
 	for path, allowed := range map[string]bool{"/status": true, "/health": true, "/rows": false, "/samples": false, "/store": false} {
 		var body json.RawMessage
 		err := ports.Get(t.Context(), p, path, nil, &body)
-		if strings.Contains(string(body), "secret") || (err == nil) != allowed || err != nil && !strings.Contains(err.Error(), "set Config.QueryToken") {
+		if strings.Contains(string(body), "secret") || (err == nil) != allowed || err != nil && !strings.Contains(err.Error(), "set Config.Query.Token") {
 			t.Errorf("%s: %s, %v", path, body, err)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/stream"
 )
 
-func listening(cfg *stream.Config) { cfg.QueryListen = "127.0.0.1:0" }
+func listening(cfg *stream.Config) { cfg.Query.Listen = "127.0.0.1:0" }
 
 // Each of two processes answers for both; when one ends, the other has everything.
 func TestQueriesOfTwoProcesses(t *testing.T) {
@@ -166,15 +166,15 @@ func TestQueryConfiguration(t *testing.T) {
 	t.Parallel()
 	q := newQueried(t, "in")
 	for _, c := range []struct{ listen, advertise, want string }{
-		{"here", "", "QueryListen is \"here\": use HOST:PORT"},
-		{":0", "", "set QueryAdvertise"},
-		{"0.0.0.0:80", "", "set QueryAdvertise"},
-		{"", "host:80", "QueryListen is empty"},
-		{":80", "host", "QueryAdvertise is \"host\""},
+		{"here", "", "Query.Listen is \"here\": use HOST:PORT"},
+		{":0", "", "set Query.Advertise"},
+		{"0.0.0.0:80", "", "set Query.Advertise"},
+		{"", "host:80", "Query.Listen is empty"},
+		{":80", "host", "Query.Advertise is \"host\""},
 		{":80", "host:80", ""},
 		{"host:80", "", ""},
 	} {
-		_, err := stream.New(q.plan, stream.Config{AppID: "a", Bootstrap: []string{"b:1"}, QueryListen: c.listen, QueryAdvertise: c.advertise})
+		_, err := stream.New(q.plan, stream.Config{AppID: "a", Bootstrap: []string{"b:1"}, Query: stream.QueryPort{Listen: c.listen, Advertise: c.advertise}})
 		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%+v: %v", c, err)
 		}

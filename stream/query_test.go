@@ -144,8 +144,8 @@ func TestQueriesOfOneProcess(t *testing.T) {
 		t.Errorf("partitions one by one: %q", apart)
 	}
 	for e, err := range counts.Range(ctx, "b", "c") {
-		if err != nil || !e.Timestamp.Equal(time.Unix(300, 0)) {
-			t.Errorf("timestamp %v, %v", e.Timestamp, err)
+		if err != nil || !e.Time.Equal(time.Unix(300, 0)) {
+			t.Errorf("timestamp %v, %v", e.Time, err)
 		}
 	}
 
@@ -210,7 +210,7 @@ func TestQueriesBesideProcessing(t *testing.T) {
 	c := newCluster(t)
 	in := c.topic("lines", 2)
 	q := newQueried(t, in)
-	app := c.start(q.plan, func(cfg *stream.Config) { cfg.StateDir, cfg.QueryListen = t.TempDir(), "off" })
+	app := c.start(q.plan, func(cfg *stream.Config) { cfg.StateDir, cfg.Query.Listen = t.TempDir(), "off" })
 	counts := must(stream.Query(app.App, q.counts))(t)
 	app.reach(stream.Running)
 	ctx := t.Context()
@@ -246,7 +246,7 @@ func TestQueriesBesideProcessing(t *testing.T) {
 	for range 5 {
 		c.produce(in, lines("wN", 500)...)
 	}
-	second := c.start(q.plan, func(cfg *stream.Config) { cfg.QueryListen = "off" })
+	second := c.start(q.plan, func(cfg *stream.Config) { cfg.Query.Listen = "off" })
 	second.reach(stream.Running)
 	c.produce(in, lines("wN", 500)...)
 	other := must(stream.Query(second.App, q.counts))(t)

@@ -157,7 +157,7 @@ func (v *VersionView[K, V]) version(head versionHead) (version topology.Version[
 	if err != nil || !found {
 		return version, false, err
 	}
-	return topology.Version[V]{Value: e.Value, From: e.Timestamp}, true, nil
+	return topology.Version[V]{Value: e.Value, From: e.Time}, true, nil
 }
 
 // versionedKey requests the versions of a key, which are all in one partition.

@@ -77,7 +77,7 @@ func Redrive(ctx context.Context, cfg Config, topic string, options RedriveOptio
 		return nil, err
 	}
 	report, err := redrive.Run(ctx, c, redrive.Options{
-		App: cfg.AppID, Topic: topic, DryRun: options.DryRun, Discard: options.Discard, Codec: cfg.codec(), Replication: cfg.ReplicationFactor, Now: cfg.Clock.Now,
+		App: cfg.AppID, Topic: topic, DryRun: options.DryRun, Discard: options.Discard, Codec: cfg.codec(), Replication: cfg.ReplicationFactor, Now: cfg.tuning.Now,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("stream: redrive topic %q for app %q: %w", topic, cfg.AppID, err)

@@ -287,7 +287,7 @@ func (r *reset) mark(ctx context.Context, resetting bool) error {
 	if err != nil {
 		return err
 	}
-	return plantopic.Write(ctx, r.client, r.cfg.AppID, r.cfg.AppID, encoded, r.cfg.Clock.Now())
+	return plantopic.Write(ctx, r.client, r.cfg.AppID, r.cfg.AppID, encoded, r.cfg.tuning.Now())
 }
 
 // deletePoll is how often delete looks whether topics are gone.

@@ -129,9 +129,9 @@ func TestAppEndsWhenTheDiskStaysFull(t *testing.T) {
 		t.Fatal(err)
 	}
 	app := d.start(d.plan, func(cfg *stream.Config) {
-		cfg.StateDir, cfg.DiskTimeout = filepath.Join(disk, "state"), 300*time.Millisecond
+		cfg.StateDir, stream.Tune(cfg).DiskTimeout = filepath.Join(disk, "state"), 300*time.Millisecond
 	})
-	if err := app.wait(); !errors.Is(err, state.ErrNoSpace) || !strings.Contains(err.Error(), "DiskTimeout") {
+	if err := app.wait(); !errors.Is(err, state.ErrNoSpace) || !strings.Contains(err.Error(), "the disk was full for 300ms") {
 		t.Fatalf("the app ended with %v", err)
 	}
 }

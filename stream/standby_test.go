@@ -96,7 +96,7 @@ func TestStandbysTakeOver(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("lines", 4), c.topic("counts", 4)
-	p := newPair(t, c, wordCount(t, in, out), func(cfg *stream.Config) { cfg.AcceptableRecoveryLag = new(int64(100)) })
+	p := newPair(t, c, wordCount(t, in, out), func(cfg *stream.Config) { stream.Tune(cfg).AcceptableLag = 100 })
 	changelog := c.prefix + "app-word-counts-changelog"
 	p.start(0)
 	p.start(1)
@@ -142,7 +142,7 @@ func TestTasksMoveWhenTheirCopiesAreWarm(t *testing.T) {
 	c := newCluster(t)
 	in, out := c.topic("lines", 4), c.topic("counts", 4)
 	p := newPair(t, c, wordCount(t, in, out), func(cfg *stream.Config) {
-		cfg.StandbyReplicas, cfg.AcceptableRecoveryLag, cfg.MaxWarmupReplicas = 0, new(int64(100)), 1
+		cfg.StandbyReplicas, stream.Tune(cfg).AcceptableLag, stream.Tune(cfg).WarmUps = 0, 100, 1
 	})
 	p.start(0)
 	r, got := c.reader(out), newCounts()
@@ -186,10 +186,9 @@ func TestStandbysInMemory(t *testing.T) {
 
 func TestStandbyConfigIsChecked(t *testing.T) {
 	p := plan.Seal(&plan.Physical{SubTopologies: []plan.SubTopology{{}}})
-	_, err := stream.New(p, stream.Config{AppID: "a", Bootstrap: []string{"x:1"}, StandbyReplicas: 17, AcceptableRecoveryLag: new(int64(-1)), MaxWarmupReplicas: -2})
-	for _, want := range []string{"StandbyReplicas is 17", "AcceptableRecoveryLag is -1", "MaxWarmupReplicas is -2"} {
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q is not in %v", want, err)
-		}
+	_, err := stream.New(p, stream.Config{AppID: "a", Bootstrap: []string{"x:1"}, StandbyReplicas: 17})
+	const want = "StandbyReplicas is 17"
+	if err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("%q is not in %v", want, err)
 	}
 }

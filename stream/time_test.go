@@ -98,7 +98,7 @@ func TestJoinWaitsForAnOpenTransaction(t *testing.T) {
 	c.produce(orders.Name, plan.Record{Key: []byte("tea"), Value: []byte("order"), Timestamp: 2})
 
 	app := c.start(p, func(cfg *stream.Config) {
-		cfg.OrderDelay, cfg.IdleTimeout = new(time.Duration(0)), new(time.Duration(0))
+		cfg.OrderDelay, cfg.IdleTimeout = time.Nanosecond, time.Nanosecond
 	})
 	await.True(t, "the task waits for the prices", func() bool {
 		tasks := app.Health().Tasks

@@ -296,7 +296,7 @@ func TestTopicViewFollows(t *testing.T) {
 	defer view.Close()
 	var rows []string
 	for e, err := range view.All() {
-		if err != nil || time.Since(e.Timestamp) > time.Hour {
+		if err != nil || time.Since(e.Time) > time.Hour {
 			t.Fatal(e, err)
 		}
 		rows = append(rows, e.Key+"="+e.Value)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -24,13 +25,12 @@ var ErrUnacknowledged = client.ErrUnacknowledged
 // that is too large, does not affect other records. Retries do not write a record twice.
 type Writer[K, V any] struct {
 	topic  topology.Topic[K, V]
-	clock  Clock
 	create string // the command that creates the topic
 	client *client.Client
 	writer *client.Writer
 }
 
-// NewWriter returns a writer. It uses only the settings of the connection, StartTimeout, Compression, Clock and Logger of
+// NewWriter returns a writer. It uses only the settings of the connection, StartTimeout, Compression and Logger of
 // config, so you can pass the configuration of your app. It does not connect yet.
 func NewWriter[K, V any](config Config, topic topology.Topic[K, V]) (*Writer[K, V], error) {
 	c, err := connectTo(&config, topic)
@@ -42,7 +42,7 @@ func NewWriter[K, V any](config Config, topic topology.Topic[K, V]) (*Writer[K, 
 		c.Close()
 		return nil, err
 	}
-	return &Writer[K, V]{topic, config.Clock, topic.CreateCommand(config.Bootstrap...), c, w}, nil
+	return &Writer[K, V]{topic, topic.CreateCommand(config.Bootstrap...), c, w}, nil
 }
 
 // connectTo completes config and returns a client for programs that use a topic without an app.
@@ -63,7 +63,7 @@ func (w *Writer[K, V]) Write(ctx context.Context, key K, value V) error {
 
 // Delete writes a null value, which removes the key from tables and compacted topics.
 func (w *Writer[K, V]) Delete(ctx context.Context, key K) error {
-	deletions := Writer[K, []byte]{topology.NewTopic(w.topic.Name, w.topic.Key, serde.Bytes), w.clock, w.create, w.client, w.writer}
+	deletions := Writer[K, []byte]{topology.NewTopic(w.topic.Name, w.topic.Key, serde.Bytes), w.create, w.client, w.writer}
 	return deletions.Write(ctx, key, nil)
 }
 
@@ -94,7 +94,7 @@ func (w *Writer[K, V]) WriteToAll(ctx context.Context, r *topology.Record[K, V])
 func (w *Writer[K, V]) encode(r *topology.Record[K, V]) (raw plan.Record, err error) {
 	raw = plan.Record{Timestamp: r.Time.UnixMilli(), Headers: r.Headers}
 	if r.Time.IsZero() {
-		raw.Timestamp = w.clock.Now().UnixMilli()
+		raw.Timestamp = time.Now().UnixMilli()
 	}
 	raw.Key, raw.Value, err = w.topic.Encode(r)
 	return raw, err

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -32,23 +33,19 @@ type cluster struct {
 }
 
 // connect opens the data directory, and connects to the cluster that the user wants or starts a broker.
-func (o *options) connect(ctx context.Context, name string, stderr io.Writer, toPeople bool) (*cluster, error) {
+func (o *options) connect(ctx context.Context, name string, log, appLog zerolog.Logger) (*cluster, error) {
 	to, err := properties.Resolve(o.bootstrap, o.commandConfig, o.profile, os.Getenv)
 	if err != nil {
 		return nil, err
 	}
 	ownBroker := o.bootstrap == "" && to.File == "" && os.Getenv("KAFKA_BOOTSTRAP_SERVERS") == ""
-	c := &cluster{log: o.logger(stderr, toPeople), metrics: prometheus.NewRegistry()}
+	c := &cluster{log: log, metrics: prometheus.NewRegistry()}
 	c.metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	if c.dir, c.remove, err = o.openDataDir(name, ownBroker); err != nil {
 		return nil, err
 	}
 	c.config = stream.Config{AppID: name, Bootstrap: to.Bootstrap, TLS: to.TLS, SASL: to.SASL, StateDir: filepath.Join(c.dir, "state"),
-		QueryListen: o.queryListen, QueryAdvertise: o.queryAdvertise, QueryToken: o.query.Token, QueryKeyStore: o.query.KeyStore, QueryTrustStore: o.query.TrustStore,
-		Logger: c.log, Metrics: c.metrics}
-	if toPeople {
-		c.config.Logger = onlyProblems(c.log) // they look for the results
-	}
+		Query: o.query, Logger: appLog, Metrics: c.metrics}
 	if ownBroker {
 		err = c.startBroker(ctx, o)
 	} else {
@@ -76,18 +73,22 @@ func (c *cluster) close() error {
 	return errors.Join(err, c.remove())
 }
 
-// logger returns the log of the program. People get lines, and other programs get JSON. Who filters a file wants only the
-// result and problems.
-func (o *options) logger(stderr io.Writer, toPeople bool) zerolog.Logger {
-	level := zerolog.InfoLevel
+// loggers returns the logs of the program and of its app. People get lines, and of the app only its problems, because they look
+// for the results. Other programs get JSON. A program that filters a file logs only problems.
+func (p *Program) loggers(o *options, stderr io.Writer) (log, appLog zerolog.Logger) {
+	if i := slices.IndexFunc(p.parts, func(part Part) bool { return part.logger != nil }); i >= 0 {
+		log = stream.Slog(p.parts[i].logger)
+		return log, log
+	}
+	log = zerolog.New(zerolog.SyncWriter(stderr)).With().Timestamp().Logger().Level(zerolog.InfoLevel)
 	if o.batch {
-		level = zerolog.WarnLevel
+		log = onlyProblems(log)
 	}
-	out := zerolog.SyncWriter(stderr)
-	if toPeople {
-		out = zerolog.ConsoleWriter{Out: stderr, TimeFormat: time.TimeOnly, FieldsExclude: []string{"app"}, NoColor: os.Getenv("NO_COLOR") != ""}
+	if !isTerminal(p.Stderr) {
+		return log, log
 	}
-	return zerolog.New(out).With().Timestamp().Logger().Level(level)
+	log = log.Output(zerolog.ConsoleWriter{Out: stderr, TimeFormat: time.TimeOnly, FieldsExclude: []string{"app"}, NoColor: os.Getenv("NO_COLOR") != ""})
+	return log, onlyProblems(log)
 }
 
 func onlyProblems(log zerolog.Logger) zerolog.Logger {

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/stream"
 )
 
 // options are the options of the command line.
@@ -22,8 +23,7 @@ type options struct {
 	listen, http                      string
 	console, consoleExclude           string
 	plan                              string // one of the values of --plan, or "" for a normal run
-	queryListen, queryAdvertise       string
-	query                             status.Credentials
+	query                             stream.QueryPort
 	reset, createTopics, untilEnd     bool
 	yes, drain                        bool
 
@@ -95,12 +95,13 @@ func (o *options) register(f *flag.FlagSet, console string) {
 	f.StringVar(&o.dataDir, "data-dir", "", "`DIR` for the state of the program, and for the data of its own broker (default: a directory in the user's cache)")
 	f.StringVar(&o.listen, "listen", "127.0.0.1:9092", "`HOST:PORT` of the program's own broker; if the default is in use, it takes a free port")
 	f.StringVar(&o.http, "http", "127.0.0.1:8080", "`HOST:PORT` of /health, /metrics and the program's pages; if the default is in use, they get a free port")
-	o.query = status.CredentialsFrom(os.Getenv) // the token has no flag, because other users can see the command line
-	f.StringVar(&o.queryListen, "query-listen", os.Getenv("LEAT_QUERY_LISTEN"), "`HOST:PORT` for queries of other processes and of the console, or \"off\" "+
+	access := status.CredentialsFrom(os.Getenv)
+	o.query.Token = access.Token // it has no flag, because other users can see the command line
+	f.StringVar(&o.query.Listen, "query-listen", os.Getenv("LEAT_QUERY_LISTEN"), "`HOST:PORT` for queries of other processes and of the console, or \"off\" "+
 		"(default: a free port, which other machines reach only with LEAT_QUERY_TOKEN or --query-keystore)")
-	f.StringVar(&o.queryAdvertise, "query-advertise", os.Getenv("LEAT_QUERY_ADVERTISE"), "`HOST:PORT` at which others reach --query-listen")
-	f.StringVar(&o.query.KeyStore, "query-keystore", o.query.KeyStore, "use TLS for queries, with the key and the certificate in this PEM `FILE`")
-	f.StringVar(&o.query.TrustStore, "query-truststore", o.query.TrustStore, "trust the authorities in this PEM `FILE` for queries")
+	f.StringVar(&o.query.Advertise, "query-advertise", os.Getenv("LEAT_QUERY_ADVERTISE"), "`HOST:PORT` at which others reach --query-listen")
+	f.StringVar(&o.query.KeyStore, "query-keystore", access.KeyStore, "use TLS for queries, with the key and the certificate in this PEM `FILE`")
+	f.StringVar(&o.query.TrustStore, "query-truststore", access.TrustStore, "trust the authorities in this PEM `FILE` for queries")
 	f.StringVar(&o.console, "console", console, "`HOST:PORT` of the web console, on loopback, or \"\" for none; if the default is in use, it gets a free port")
 	f.StringVar(&o.consoleExclude, "console-exclude-topics", "", "keep the topics that match `PATTERN,...` out of the web console")
 	f.BoolVar(&o.createTopics, "create-topics", true, "create missing topics; with --create-topics=false the program shows the commands that create them, and ends")

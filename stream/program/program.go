@@ -12,7 +12,7 @@
 // all options.
 //
 // The log goes to the standard error. On a terminal, it has only the start of the program and problems of the app. In a file or a
-// pipe, it has all messages as JSON.
+// pipe, it has all messages as JSON. [Logger] sends it elsewhere.
 //
 // # Production builds
 //
@@ -31,6 +31,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"os"
 	"os/signal"
@@ -60,9 +61,10 @@ type Program struct {
 	parts    []Part
 }
 
-// Part is something that a program does beside its topology: [Go], [Configure], [ReadLines], [Print], [PrintFunc].
+// Part is something that a program does beside its topology: [Go], [Configure], [Logger], [ReadLines], [Print], [PrintFunc].
 type Part struct {
 	configure func(*stream.Config)
+	logger    *slog.Logger
 	// declare declares how the topic of the part is created.
 	declare func(*topology.Topology)
 	// start is called before the app starts.
@@ -127,6 +129,10 @@ func Go(f func(ctx context.Context, r *Running) error) Part {
 
 // Configure changes the configuration of the app. The program has already set the fields for its options.
 func Configure(f func(*stream.Config)) Part { return Part{configure: f} }
+
+// Logger sends the whole log to l instead of the standard error: that of the program, its app and its console, and the problems
+// of its own broker.
+func Logger(l *slog.Logger) Part { return Part{logger: l} }
 
 // New returns a program that runs t. The name is the AppID of the app, and so part of the names of its topics.
 // Unlike [Main], it serves the web console only with --console, so that tests have none.
@@ -206,7 +212,8 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 	}
 	terminal := newScreen(p.Stdout)
 	stderr := terminal.above(p.Stderr)
-	c, err := o.connect(ctx, p.name, stderr, isTerminal(p.Stderr))
+	log, appLog := p.loggers(o, stderr)
+	c, err := o.connect(ctx, p.name, log, appLog)
 	if err != nil {
 		return err
 	}

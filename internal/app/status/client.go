@@ -105,7 +105,7 @@ func noResponse(address string, err error) error {
 	case isCertificate:
 		return fmt.Errorf("%s: %w: check the trust store and the hosts of the certificate", address, certificate)
 	case isNetwork && network.Op == "dial" && httpguard.IsLoopback(address):
-		return fmt.Errorf("%w: if the process runs on another machine, give the app a Config.QueryToken", network)
+		return fmt.Errorf("%w: if the process runs on another machine, give the app a Config.Query.Token", network)
 	case isNetwork:
 		return fmt.Errorf("%s: %w", address, network)
 	case errors.Is(err, context.DeadlineExceeded):
@@ -119,7 +119,7 @@ func notAPort(address string) error {
 }
 
 // ErrNoPort is the error for a process that has published no address.
-var ErrNoPort = errors.New("the process has no query port: see Config.QueryListen")
+var ErrNoPort = errors.New("the process has no query port: see Config.Query.Listen")
 
 // Get decodes the JSON at a path of a process into result. If the process refuses the request, the error is an [*Error].
 //

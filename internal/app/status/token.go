@@ -25,7 +25,7 @@ const MinTokenLength = 16
 // maxClockSkew is how far the time of a signature may be from the clock of the process.
 const maxClockSkew = 5 * time.Minute
 
-var errToken = errors.New("the token is missing or wrong: use the Config.QueryToken of the app, for example in " + tokenVariable)
+var errToken = errors.New("the token is missing or wrong: use the Config.Query.Token of the app, for example in " + tokenVariable)
 
 func signature(token, address string, r *http.Request, bodyHash string, at int64) string {
 	mac := hmac.New(sha256.New, []byte(token))

@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/security/httpguard"
 )
 
-// Off is the value of Config.QueryListen that opens no port.
+// Off is the value of Config.Query.Listen that opens no port.
 const Off = "off"
 
 // Port has the settings of the query port. They are the fields of stream.Config that begin with Query.
@@ -53,11 +53,11 @@ func (q *Service) openQueryPort() (net.Listener, error) {
 	}
 	store, err := certs.Open(q.cfg.Port.credentials().Files, q.cfg.Monitor.Log)
 	if err != nil {
-		return nil, fmt.Errorf("Config.QueryKeyStore and QueryTrustStore: %w", err)
+		return nil, fmt.Errorf("Config.Query.KeyStore and Query.TrustStore: %w", err)
 	}
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
-		return nil, fmt.Errorf("Config.QueryListen: %w: use another address or %q", err, Off)
+		return nil, fmt.Errorf("Config.Query.Listen: %w: use another address or %q", err, Off)
 	}
 	switch {
 	case q.cfg.Port.KeyStore != "" && q.cfg.Port.Token != "":
@@ -66,9 +66,9 @@ func (q *Service) openQueryPort() (net.Listener, error) {
 		return tls.NewListener(listener, store.Server(tls.RequireAndVerifyClientCert)), nil
 	case httpguard.IsLoopback(listener.Addr().String()):
 	case q.cfg.Port.Token == "":
-		q.cfg.Monitor.Log.Warn().Stringer("address", listener.Addr()).Msg("any client that reaches the query port can read the stores and records of the app: set Config.QueryToken or QueryKeyStore")
+		q.cfg.Monitor.Log.Warn().Stringer("address", listener.Addr()).Msg("any client that reaches the query port can read the stores and records of the app: set Config.Query.Token or Query.KeyStore")
 	default:
-		q.cfg.Monitor.Log.Warn().Stringer("address", listener.Addr()).Msg("the query port sends stores and records without encryption: set Config.QueryKeyStore")
+		q.cfg.Monitor.Log.Warn().Stringer("address", listener.Addr()).Msg("the query port sends stores and records without encryption: set Config.Query.KeyStore")
 	}
 	return listener, nil
 }
@@ -89,7 +89,7 @@ func (q *Service) guard(next http.Handler) http.Handler {
 		case asked.Has("app") && asked.Get("app") != q.cfg.App, asked.Has("process") && asked.Get("process") != q.cfg.Process():
 			q.refuse(w, http.StatusMisdirectedRequest, "other-process", "the address belongs to another process")
 		case q.withholdsRecords() && r.URL.Path != status.StatusPath && r.URL.Path != status.HealthPath:
-			q.refuse(w, http.StatusForbidden, "withheld", "the cluster of the app is secured, but its query port is not: set Config.QueryToken or QueryKeyStore")
+			q.refuse(w, http.StatusForbidden, "withheld", "the cluster of the app is secured, but its query port is not: set Config.Query.Token or Query.KeyStore")
 		default:
 			next.ServeHTTP(w, r)
 		}

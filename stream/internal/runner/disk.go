@@ -47,7 +47,7 @@ func (d *Disk) AwaitRoom(ctx context.Context) error {
 			return nil
 		}
 		if time.Since(begin) >= d.Timeout {
-			return fmt.Errorf("the disk was full for %v (Config.DiskTimeout): %w", d.Timeout, full)
+			return fmt.Errorf("the disk was full for %v: %w", d.Timeout, full)
 		}
 	}
 	return ctx.Err()

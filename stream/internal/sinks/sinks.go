@@ -43,7 +43,7 @@ type Config struct {
 	Monitor *monitor.Monitor
 	// Tasks returns the tasks of this process.
 	Tasks func() assign.Placement
-	// These are those of stream.Config.
+	// These come from stream.Config.
 	Codec             record.Codec
 	Now               func() time.Time
 	StopTimeout       time.Duration

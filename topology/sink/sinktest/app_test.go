@@ -175,27 +175,16 @@ func TestLongStreaksAreReported(t *testing.T) {
 	await.True(t, "the operator and the sink report their streaks", func() bool { return operator.Load() && toSink.Load() })
 }
 
-// clock is ahead of the system clock.
-type clock struct{ ahead atomic.Int64 }
-
-func (c *clock) Now() time.Time { return time.Now().Add(time.Duration(c.ahead.Load())) }
-
 func TestDeletedRecordsOfASinkEndTheApp(t *testing.T) {
 	slow.Test(t)
-	r, to, c := newRig(t), &target{}, &clock{}
-	r.config.Clock = c
+	r, to := newRig(t), &target{}
 	r.start(to)
 	r.send("a")
 	r.expect(to, "a")
-	await.True(t, "the app deletes the written record", func() bool {
-		c.ahead.Add(int64(time.Hour))
-		start, _ := r.client.ListOffset(t.Context(), waiting, client.EarliestOffset)
-		return start > to.Records()[0].Offset
-	})
 	r.must(r.stop())
+	r.must(r.client.DeleteRecords(t.Context(), map[client.Partition]int64{waiting: to.Records()[0].Offset + 1}))
 
 	empty := &target{}
-	r.config.Clock = nil
 	r.start(empty)
 	await.True(t, "the app fails", func() bool { return r.app.State() == stream.Failed })
 	if _, ok := errors.AsType[*stream.LostRecordsError](r.stop()); !ok {
