@@ -18,6 +18,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/properties"
+	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/stream"
 )
 
@@ -84,7 +85,7 @@ func (p *Program) loggers(o *options, stderr io.Writer) (log, appLog zerolog.Log
 	if o.batch {
 		log = onlyProblems(log)
 	}
-	if !isTerminal(p.Stderr) {
+	if !terminal.Is(p.Stderr) {
 		return log, log
 	}
 	log = log.Output(zerolog.ConsoleWriter{Out: stderr, TimeFormat: time.TimeOnly, FieldsExclude: []string{"app"}, NoColor: os.Getenv("NO_COLOR") != ""})

@@ -10,9 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/term"
-
 	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/stream"
 )
 
@@ -132,7 +131,7 @@ func (o *options) settle(p *Program) error {
 	if o.drain && (o.reset || o.untilEnd) {
 		return errors.New("--drain reads no input: leave out --reset and --until-end")
 	}
-	o.batch = reads && !isTerminal(p.Stdin) || !reads && loads
+	o.batch = reads && !terminal.Is(p.Stdin) || !reads && loads
 	o.untilEnd = o.untilEnd || !reads && loads
 	return nil
 }
@@ -157,10 +156,4 @@ func (o *options) openDataDir(name string, ownBroker bool) (dir string, remove f
 		return "", keep, fmt.Errorf("create the data directory: %w", err)
 	}
 	return dir, keep, nil
-}
-
-// isTerminal reports whether a person reads or writes the file.
-func isTerminal(file any) bool {
-	f, ok := file.(*os.File)
-	return ok && term.IsTerminal(int(f.Fd()))
 }

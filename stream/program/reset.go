@@ -1,13 +1,10 @@
 package program
 
 import (
-	"bufio"
 	"context"
 	"errors"
-	"fmt"
-	"slices"
-	"strings"
 
+	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/stream"
 )
 
@@ -29,22 +26,8 @@ func (r *Running) prepareReset(ctx context.Context, yes bool) error {
 	for _, warning := range warnings {
 		r.log.Warn().Msg(warning)
 	}
-	if len(warnings) == 0 || yes || !isTerminal(r.stdin) {
-		return nil
-	}
-	fmt.Fprint(r.stderr, "Reset the app? [y/N] ")
-	answered := make(chan string, 1)
-	go func() {
-		answer, _ := bufio.NewReader(r.stdin).ReadString('\n') // the end of the input means no
-		answered <- strings.ToLower(strings.TrimSpace(answer))
-	}()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case answer := <-answered:
-		if !slices.Contains([]string{"y", "yes"}, answer) {
-			return errors.New("nothing was changed: use --yes to reset without this question")
-		}
+	if len(warnings) > 0 && !yes && terminal.Is(r.stdin) && !terminal.Confirm(ctx, r.stdin, r.stderr, "Reset the app?") {
+		return errors.New("nothing was changed: use --yes to reset without this question")
 	}
 	return nil
 }

@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"golang.org/x/term"
+
+	"github.com/leatlog/leat/internal/terminal"
 )
 
 // Show replaces the text at the bottom of the terminal. Log lines, and what the program writes to Stdout, appear above it. Lines
@@ -30,7 +32,7 @@ type screen struct {
 
 // newScreen returns nil if out is not a terminal that can move its cursor.
 func newScreen(out io.Writer) *screen {
-	if !isTerminal(out) || os.Getenv("TERM") == "dumb" {
+	if !terminal.Is(out) || os.Getenv("TERM") == "dumb" {
 		return nil
 	}
 	return &screen{file: out.(*os.File)}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/internal/tool/inspect"
 	"github.com/leatlog/leat/stream"
 )
@@ -61,6 +62,7 @@ If a reset was interrupted, run the command again. The app does not start before
 
 // resetApp resets an app. If that has consequences, it shows them and asks first.
 func (s *session) resetApp(ctx context.Context, app string, options stream.ResetOptions, yes bool) error {
+	asked := false
 	if !options.DryRun && !yes {
 		dry := options
 		dry.DryRun = true
@@ -70,16 +72,19 @@ func (s *session) resetApp(ctx context.Context, app string, options stream.Reset
 		}
 		if out := s.cmd.ErrOrStderr(); len(report.Warnings()) > 0 {
 			printResetNotes(out, report)
-			if !confirm(s.cmd.InOrStdin(), out, "Reset the app?") {
+			if !terminal.Confirm(ctx, s.cmd.InOrStdin(), out, "Reset the app?") {
 				return fmt.Errorf("nothing was changed, because %s: use --yes to reset the app anyway", report.Warnings()[0])
 			}
+			asked = true
 		}
 	}
 	report, err := stream.Reset(ctx, s.app(app), options)
-	if err != nil {
+	if err != nil && ctx.Err() != nil { // other commands end without an error then, but half a reset keeps the app from starting
+		return errors.New("the reset was interrupted: run it again")
+	} else if err != nil {
 		return err
 	}
-	return s.print(report, func(w io.Writer) { printReset(w, report, options.DryRun) })
+	return s.print(report, func(w io.Writer) { printReset(w, report, options.DryRun, !asked) })
 }
 
 // printResetNotes prints why inputs are read from their start, and the warnings of a reset.
@@ -108,23 +113,25 @@ func resetOptions(to string, now time.Time) (options stream.ResetOptions, err er
 	return options, err
 }
 
-func printReset(w io.Writer, report *stream.ResetReport, dryRun bool) {
+func printReset(w io.Writer, report *stream.ResetReport, dryRun, withNotes bool) {
 	row(w, "INPUT", "PARTITION", "FROM", "TO")
 	for _, in := range report.Inputs {
 		row(w, in.Topic, in.Partition, known(in.From), in.To)
 	}
-	deleted, result := "\nDELETED TOPIC", "app "+report.App+" is reset and starts with empty state"
+	deleted, result := "DELETED TOPIC", "app "+report.App+" is reset and starts with empty state"
 	if dryRun {
-		deleted, result = "\nTOPIC TO DELETE", "nothing was changed"
+		deleted, result = "TOPIC TO DELETE", "nothing was changed"
 	}
 	if len(report.Deleted) > 0 {
-		row(w, deleted)
+		fmt.Fprintf(w, "\n%s\n", deleted)
 	}
 	for _, name := range report.Deleted {
 		row(w, name)
 	}
 	fmt.Fprintln(w)
-	printResetNotes(w, report)
+	if withNotes {
+		printResetNotes(w, report)
+	}
 	fmt.Fprintln(w, result)
 }
 

@@ -1,12 +1,10 @@
 package cli
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 
@@ -14,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/terminal"
 )
 
 func topicAddPartitions(c *connection) *cobra.Command {
@@ -87,27 +86,10 @@ func (s *session) warnOfApps(ctx context.Context, names []string, total int, yes
   To give up the state, add partitions, run "leat app reset %s", and start the app again.
 `, r.app, r.topic, len(topics[r.topic].Partitions), strings.Join(r.stores, ", "), total, r.app)
 	}
-	if !split || yes || confirm(s.cmd.InOrStdin(), out, "Add partitions anyway?") {
+	if !split || yes || terminal.Confirm(ctx, s.cmd.InOrStdin(), out, "Add partitions anyway?") {
 		return nil
 	}
 	return errors.New("nothing was changed, because a stream app would lose access to its state: use --yes to add partitions anyway")
-}
-
-// confirm asks a question if in is a terminal, and reports whether the answer is yes.
-func confirm(in io.Reader, out io.Writer, question string) bool {
-	f, ok := in.(*os.File)
-	if !ok {
-		return false
-	}
-	if info, err := f.Stat(); err != nil || info.Mode()&os.ModeCharDevice == 0 {
-		return false
-	}
-	fmt.Fprintf(out, "%s [y/N] ", question)
-	answer, err := bufio.NewReader(f).ReadString('\n')
-	if err != nil {
-		fmt.Fprintln(out) // the input ended without a line break
-	}
-	return slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(answer)))
 }
 
 // appReader is a stream app that reads a topic.
