@@ -212,11 +212,11 @@ func (c comparison) leat(t *testing.T, records []sent) [][]came {
 	top := topology.New()
 	c.build(top)
 	d := streamtest.New(t, top)
-	inputs := map[string]*streamtest.Input[string, string]{"in": streamtest.NewInput(d, in)}
+	inputs := map[string]*streamtest.Input[string, string]{"in": d.Input(in)}
 	if c.other {
-		inputs["other"] = streamtest.NewInput(d, other)
+		inputs["other"] = d.Input(other)
 	}
-	output := streamtest.NewOutput(d, out)
+	output := d.Output(out)
 	var results [][]came
 	for _, r := range records {
 		if r.null {
@@ -421,7 +421,7 @@ func TestKafkaStreamsOutOfRangeTimestamps(t *testing.T) {
 			top := topology.New(topology.OnError(topology.Skip()))
 			c.build(top)
 			d := streamtest.New(t, top)
-			input, output := streamtest.NewInput(d, in), streamtest.NewOutput(d, out)
+			input, output := d.Input(in), d.Output(out)
 			counts := make([]int, len(records))
 			for i, r := range records {
 				input.Send(r.key, r.value, time.UnixMilli(r.at))

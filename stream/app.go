@@ -25,6 +25,7 @@ type App struct {
 	monitor *monitor.Monitor
 	ran     atomic.Bool
 	process atomic.Pointer[process] // nil unless the App is connected
+	writers sharedWriters
 
 	pausing sync.Mutex // held while the workers get the value of paused
 	paused  atomic.Bool
@@ -75,6 +76,7 @@ func (a *App) Run(ctx context.Context) error {
 	if err != nil && errors.Is(err, context.Canceled) && ctx.Err() != nil {
 		err = nil // ctx has ended during the start
 	}
+	a.writers.close()
 	a.monitor.Close()
 	if err != nil {
 		err = fmt.Errorf("stream: app %q: %w", a.cfg.AppID, err)

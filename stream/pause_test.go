@@ -20,7 +20,7 @@ func TestPauseAndResume(t *testing.T) {
 	ctx := t.Context()
 	app := c.start(q.plan, nil)
 	app.reach(stream.Running)
-	counts := must(stream.Query(app.App, q.counts))(t)
+	counts := app.Table(q.counts)
 	c.produce(in, lines("word", 100)...)
 	lists(t, counts.All(ctx), plain, "word:100")
 
@@ -44,7 +44,7 @@ func TestPauseAndResume(t *testing.T) {
 	c.produce(in, lines("word", 100)...)
 	app.stopped() // also while it is paused
 	again := c.start(q.plan, nil)
-	lists(t, must(stream.Query(again.App, q.counts))(t).All(ctx), plain, "word:300")
+	lists(t, again.Table(q.counts).All(ctx), plain, "word:300")
 }
 
 // sums adds up a family of metrics over its labels.
@@ -92,7 +92,7 @@ func TestRestoreIsReported(t *testing.T) {
 	first := c.start(q.plan, nil)
 	c.produce(in, lines("wN", 100)...)
 	eventually(t, func() error {
-		rows, err := list(must(stream.Query(first.App, q.counts))(t).All(t.Context()), plain)
+		rows, err := list(first.Table(q.counts).All(t.Context()), plain)
 		if err == nil && len(rows) != 10 {
 			err = fmt.Errorf("rows %q", rows)
 		}

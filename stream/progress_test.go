@@ -58,10 +58,7 @@ func TestClockWaitsForBacklogAfterRestart(t *testing.T) {
 		}
 		return r.Value == nil
 	})
-	view, err := stream.QueryWindows(app.App, days)
-	if err != nil {
-		t.Fatal(err)
-	}
+	view := app.App.WindowedTable(days)
 	await.True(t, "a query finds the day", func() bool {
 		for e, err := range view.Fetch(t.Context(), "all", time.Unix(0, 0), time.Now()) {
 			return err == nil && e.Value == 3 && e.Key.End == 86_400_000

@@ -20,7 +20,7 @@ import (
 
 // Errors of queries. Except for ErrNoStore and ErrNotRunning they are temporary: repeat the query.
 var (
-	// ErrNotRunning is returned before the App has connected and after it has stopped.
+	// ErrNotRunning is returned before the App has connected and after it has stopped. Writers of the App return it only after it has stopped.
 	ErrNotRunning = errors.New("stream: the app does not run")
 	// ErrNoStore is returned if the topology of the App has no such store.
 	ErrNoStore = query.ErrNoStore
@@ -88,20 +88,15 @@ func queryOptionsOf(opts []QueryOption) queryOptions {
 // safe for concurrent use. During a rebalance, queries can fail with [ErrNotOwner], [ErrRestoring] or [ErrUnreachable].
 type View[K, V any] struct{ storeView[K, V] }
 
-// Query returns a view of the store of a table or of a processor:
+// Table returns a view of the store of a table or of a processor:
 //
-//	counts, err := stream.Query(app, table)
-//	...
-//	n, found, err := counts.Get(ctx, "key", stream.MaxStaleness(5*time.Second))
+//	n, found, err := app.Table(counts).Get(ctx, "key", stream.MaxStaleness(5*time.Second))
 //
-// The table must belong to the topology that the App runs. Use [QueryWindows] for tables whose keys are windows, and
-// [QueryVersions] for versioned tables.
-func Query[K, V any](app *App, of topology.Queryable[K, V]) (*View[K, V], error) {
-	v, err := newStoreView(app, of, "Query")
-	if err != nil {
-		return nil, err
-	}
-	return &View[K, V]{*v}, nil
+// It is cheap, and can be called before Run. Use [App.WindowedTable] for tables whose keys are windows, and
+// [App.VersionedTable] for versioned tables. If the table is of another kind, has no store, or does not belong to the topology
+// that the App runs, every query of the view returns an error that says so.
+func (a *App) Table[K, V any](of topology.Queryable[K, V]) *View[K, V] {
+	return &View[K, V]{newStoreView(a, of, "Table")}
 }
 
 // Get returns the value of a key.
@@ -112,7 +107,7 @@ func (v *View[K, V]) Get(ctx context.Context, key K, opts ...QueryOption) (value
 
 // Range yields the entries with from <= key < to in the order of the encoded keys. An error ends the range.
 func (v *View[K, V]) Range(ctx context.Context, from, to K, opts ...QueryOption) iter.Seq2[Entry[K, V], error] {
-	return func(yield func(Entry[K, V], error) bool) {
+	return v.ranging(func(yield func(Entry[K, V], error) bool) {
 		low, lowErr := v.rows.AppendKey([]byte{}, from)
 		high, highErr := v.rows.AppendKey([]byte{}, to)
 		if err := cmp.Or(lowErr, highErr); err != nil {
@@ -120,14 +115,14 @@ func (v *View[K, V]) Range(ctx context.Context, from, to K, opts ...QueryOption)
 			return
 		}
 		v.scan(ctx, query.Request{From: low, To: high}, queryOptionsOf(opts), yield)
-	}
+	})
 }
 
 // All yields every entry in the order of the encoded keys. An error ends the range.
 func (v *View[K, V]) All(ctx context.Context, opts ...QueryOption) iter.Seq2[Entry[K, V], error] {
-	return func(yield func(Entry[K, V], error) bool) {
+	return v.ranging(func(yield func(Entry[K, V], error) bool) {
 		v.scan(ctx, query.Request{}, queryOptionsOf(opts), yield)
-	}
+	})
 }
 
 // WindowView is a [View] of a store whose keys are windows or sessions.
@@ -135,14 +130,10 @@ type WindowView[K, V any] struct {
 	storeView[topology.WindowedKey[K], V]
 }
 
-// QueryWindows returns a view of the store of a windowed aggregation. The store has all windows that are still retained, also
-// closed ones and, with OnWindowClose, open ones.
-func QueryWindows[K, V any](app *App, of topology.Queryable[topology.WindowedKey[K], V]) (*WindowView[K, V], error) {
-	v, err := newStoreView(app, of, "QueryWindows")
-	if err != nil {
-		return nil, err
-	}
-	return &WindowView[K, V]{*v}, nil
+// WindowedTable is [App.Table] for a windowed aggregation. Its store has all windows that are still retained, also closed ones
+// and, with OnWindowClose, open ones.
+func (a *App) WindowedTable[K, V any](of topology.Queryable[topology.WindowedKey[K], V]) *WindowView[K, V] {
+	return &WindowView[K, V]{newStoreView(a, of, "WindowedTable")}
 }
 
 // Get returns the result of one window of a key.
@@ -154,7 +145,7 @@ func (v *WindowView[K, V]) Get(ctx context.Context, key topology.WindowedKey[K],
 // Fetch yields the windows of a key that start between from and to, inclusive, ordered by their start. For sessions, it yields
 // those that overlap this time, ordered by their end. An error ends the range.
 func (v *WindowView[K, V]) Fetch(ctx context.Context, key K, from, to time.Time, opts ...QueryOption) iter.Seq2[Entry[topology.WindowedKey[K], V], error] {
-	return func(yield func(Entry[topology.WindowedKey[K], V], error) bool) {
+	return v.ranging(func(yield func(Entry[topology.WindowedKey[K], V], error) bool) {
 		window := topology.Window{Start: 0, End: v.rows.WindowSize()}
 		stored, err := v.rows.AppendKey(nil, topology.WindowedKey[K]{Key: key, Window: window})
 		if err != nil {
@@ -164,14 +155,14 @@ func (v *WindowView[K, V]) Fetch(ctx context.Context, key K, from, to time.Time,
 		req := v.span(from, to)
 		req.Key, req.OneKey = query.KeyPart(v.rows.Kind(), stored), true
 		v.scan(ctx, req, queryOptionsOf(opts), yield)
-	}
+	})
 }
 
 // FetchAll is [WindowView.Fetch] for all keys. The order is by time and then by encoded key.
 func (v *WindowView[K, V]) FetchAll(ctx context.Context, from, to time.Time, opts ...QueryOption) iter.Seq2[Entry[topology.WindowedKey[K], V], error] {
-	return func(yield func(Entry[topology.WindowedKey[K], V], error) bool) {
+	return v.ranging(func(yield func(Entry[topology.WindowedKey[K], V], error) bool) {
 		v.scan(ctx, v.span(from, to), queryOptionsOf(opts), yield)
-	}
+	})
 }
 
 // span returns a request for the windows of a time.
@@ -194,37 +185,58 @@ type storeView[K, V any] struct {
 	queries func() *query.Service // returns nil unless the app runs
 	rows    statekey.Reader[K, V]
 	sub     int
+	err     error // if it is set, the other fields are not, and each query returns it
 }
 
-// newStoreView returns the common part of a view. function is the name of the function that the user has called.
-func newStoreView[K, V any](app *App, of topology.Queryable[K, V], function string) (*storeView[K, V], error) {
+// newStoreView returns the common part of a view. method is the name of the method of App that the user has called.
+func newStoreView[K, V any](app *App, of topology.Queryable[K, V], method string) storeView[K, V] {
 	described, err := of.Rows()
 	if err != nil {
-		return nil, err
+		return storeView[K, V]{err: err}
 	}
 	rows := statekey.ReaderOf(described)
-	right := "Query"
+	sub, err := app.findStore(rows.Store(), rows.Kind(), method)
+	if err != nil {
+		return storeView[K, V]{err: err}
+	}
+	return storeView[K, V]{queries: app.queries, rows: rows, sub: sub}
+}
+
+// findStore returns the sub-topology of a store, or an error if the method is not the one for its kind.
+func (a *App) findStore(name string, kind state.Kind, method string) (sub int, err error) {
+	right := "Table"
 	switch {
-	case rows.Kind() == state.Versioned:
-		right = "QueryVersions"
-	case rows.Kind().Expires():
-		right = "QueryWindows"
+	case kind == state.Versioned:
+		right = "VersionedTable"
+	case kind.Expires():
+		right = "WindowedTable"
 	}
-	if right != function {
-		return nil, fmt.Errorf("stream: store %q is a %v store: use %s", rows.Store(), rows.Kind(), right)
+	if right != method {
+		return 0, fmt.Errorf("stream: store %q is a %v store: use App.%s", name, kind, right)
 	}
-	for i := range app.plan.SubTopologies {
-		for _, spec := range app.plan.SubTopologies[i].Stores {
-			if spec.Name == rows.Store() && spec.Kind == rows.Kind() {
-				return &storeView[K, V]{queries: app.queries, rows: rows, sub: i}, nil
+	for i := range a.plan.SubTopologies {
+		for _, spec := range a.plan.SubTopologies[i].Stores {
+			if spec.Name == name && spec.Kind == kind {
+				return i, nil
 			}
 		}
 	}
-	return nil, fmt.Errorf("%w: %q: query a table of the topology that the app runs", ErrNoStore, rows.Store())
+	return 0, fmt.Errorf("%w: %q: query a table of the topology that the app runs", ErrNoStore, name)
+}
+
+// ranging returns a range that runs each, or yields the error of an invalid view.
+func (v *storeView[K, V]) ranging(each iter.Seq2[Entry[K, V], error]) iter.Seq2[Entry[K, V], error] {
+	if v.err != nil {
+		return func(yield func(Entry[K, V], error) bool) { yield(Entry[K, V]{}, v.err) }
+	}
+	return each
 }
 
 // request returns a request for the partition of a key. From is the encoded key.
 func (v *storeView[K, V]) request(key K, opts []QueryOption) (*query.Service, query.Request, error) {
+	if v.err != nil {
+		return nil, query.Request{}, v.err
+	}
 	q := v.queries()
 	if q == nil {
 		return nil, query.Request{}, ErrNotRunning

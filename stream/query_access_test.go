@@ -57,7 +57,7 @@ func TestSecuredQueryPort(t *testing.T) {
 			p := c.processes(2)[0]
 			c.produce(in, lines("wN", 10)...)
 			for _, app := range apps {
-				lists(t, must(stream.Query(app.App, q.counts))(t).All(t.Context()), plain, eachWordOnce()...)
+				lists(t, app.Table(q.counts).All(t.Context()), plain, eachWordOnce()...)
 			}
 			for _, with := range test.denied {
 				ports := portClient(t, with)
@@ -157,5 +157,5 @@ func TestQueriesFindRestartedStaticMember(t *testing.T) {
 	second.stopped()
 	start("b")
 	c.produce(in, lines("wN", 10)...)
-	lists(t, must(stream.Query(first.App, q.counts))(t).All(t.Context()), plain, eachWordOnce()...)
+	lists(t, first.Table(q.counts).All(t.Context()), plain, eachWordOnce()...)
 }

@@ -36,7 +36,7 @@ func TestQueriesOfTwoProcesses(t *testing.T) {
 	}
 	apps := []*running{first, second}
 	for _, app := range apps {
-		counts := must(stream.Query(app.App, q.counts))(t)
+		counts := app.Table(q.counts)
 		lists(t, counts.All(ctx), plain, want...)
 		for _, w := range tenWords {
 			eventually(t, func() error {
@@ -66,12 +66,12 @@ func TestQueriesOfTwoProcesses(t *testing.T) {
 		if _, err := list(counts.All(ctx, stream.MaxStaleness(time.Nanosecond)), plain); !errors.Is(err, stream.ErrStale) {
 			t.Errorf("stale: %v", err)
 		}
-		windows := must(stream.QueryWindows(app.App, q.windows))(t)
+		windows := app.WindowedTable(q.windows)
 		lists(t, windows.Fetch(ctx, "w3", time.Unix(0, 0), time.Unix(60, 0)), inWindow, "w3@0-60:100")
 	}
 
 	first.stopped()
-	counts := must(stream.Query(second.App, q.counts))(t)
+	counts := second.Table(q.counts)
 	lists(t, counts.All(ctx), plain, want...)
 	lists(t, counts.All(ctx, stream.Here()), plain, want...)
 }

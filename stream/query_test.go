@@ -114,14 +114,14 @@ func TestQueriesOfOneProcess(t *testing.T) {
 	q := newQueried(t, in)
 	app := c.start(q.plan, nil)
 	ctx := t.Context()
-	counts := must(stream.Query(app.App, q.counts))(t)
+	counts := app.Table(q.counts)
 	app.reach(stream.Running)
 	c.produce(in, says(1, "b a c"), says(2, "b d b"), says(61, "e b"), says(300, "b"))
 
 	lists(t, counts.All(ctx), plain, "a:1", "b:5", "c:1", "d:1", "e:1")
 	lists(t, counts.All(ctx, stream.Reverse()), plain, "e:1", "d:1", "c:1", "b:5", "a:1")
 	lists(t, counts.Range(ctx, "b", "d"), plain, "b:5", "c:1")
-	lists(t, must(stream.Query(app.App, q.text))(t).All(ctx), plain, "b:b=5")
+	lists(t, app.Table(q.text).All(ctx), plain, "b:b=5")
 	eventually(t, func() error {
 		n, found, err := counts.Get(ctx, "b", stream.MaxStaleness(time.Hour))
 		if err == nil && (!found || n != 5) {
@@ -149,7 +149,7 @@ func TestQueriesOfOneProcess(t *testing.T) {
 		}
 	}
 
-	windows := must(stream.QueryWindows(app.App, q.windows))(t)
+	windows := app.WindowedTable(q.windows)
 	lists(t, windows.Fetch(ctx, "b", time.Unix(0, 0), time.Unix(60, 0)), inWindow, "b@0-60:3", "b@60-120:1")
 	lists(t, windows.Fetch(ctx, "b", time.Unix(1, 0), time.Unix(1000, 0), stream.Reverse()), inWindow, "b@300-360:1", "b@60-120:1")
 	lists(t, windows.FetchAll(ctx, time.Unix(60, 0), time.Unix(60, 0)), inWindow, "b@60-120:1", "e@60-120:1")
@@ -157,7 +157,7 @@ func TestQueriesOfOneProcess(t *testing.T) {
 	if n, found, err := windows.Get(ctx, key); err != nil || !found || n != 1 {
 		t.Errorf("window: %d, %v, %v", n, found, err)
 	}
-	sessions := must(stream.QueryWindows(app.App, q.sessions))(t)
+	sessions := app.WindowedTable(q.sessions)
 	lists(t, sessions.Fetch(ctx, "b", time.Unix(2, 0), time.Unix(299, 0)), inWindow, "b@1-2:3", "b@61-61:1")
 	lists(t, sessions.FetchAll(ctx, time.Unix(2, 0), time.Unix(1000, 0)), inWindow, "b@1-2:3", "d@2-2:1", "b@61-61:1", "e@61-61:1", "b@300-300:1")
 	key.Window = topology.Window{Start: 1000, End: 2000}
@@ -173,19 +173,20 @@ func TestQueryErrors(t *testing.T) {
 	q := newQueried(t, in)
 	ctx := t.Context()
 	idle := must(stream.New(q.plan, stream.Config{AppID: "idle", Bootstrap: []string{c.addr}}))(t)
-	if _, _, err := must(stream.Query(idle, q.counts))(t).Get(ctx, "b"); !errors.Is(err, stream.ErrNotRunning) {
+	if _, _, err := idle.Table(q.counts).Get(ctx, "b"); !errors.Is(err, stream.ErrNotRunning) {
 		t.Errorf("before Run: %v", err)
 	}
-	if _, err := stream.Query(idle, q.windows); err == nil || !strings.Contains(err.Error(), "QueryWindows") {
+	if _, err := list(idle.Table(q.windows).All(ctx), func(stream.Entry[topology.WindowedKey[string], int64]) string { return "" }); err == nil ||
+		!strings.Contains(err.Error(), "use App.WindowedTable") {
 		t.Errorf("windows as keys: %v", err)
 	}
-	if _, err := stream.Query(idle, topology.NewKeyValueStore("other", serde.String, serde.String)); !errors.Is(err, stream.ErrNoStore) {
+	if _, _, err := idle.Table(topology.NewKeyValueStore("other", serde.String, serde.String)).Get(ctx, "b"); !errors.Is(err, stream.ErrNoStore) {
 		t.Errorf("no store: %v", err)
 	}
 
 	app := c.start(q.plan, nil)
 	app.reach(stream.Running)
-	counts := must(stream.Query(app.App, q.counts))(t)
+	counts := app.Table(q.counts)
 	if _, _, err := counts.Get(ctx, "b", stream.MaxStaleness(time.Nanosecond)); !errors.Is(err, stream.ErrStale) {
 		t.Errorf("stale: %v", err)
 	}
@@ -211,7 +212,7 @@ func TestQueriesBesideProcessing(t *testing.T) {
 	in := c.topic("lines", 2)
 	q := newQueried(t, in)
 	app := c.start(q.plan, func(cfg *stream.Config) { cfg.StateDir, cfg.Query.Listen = t.TempDir(), "off" })
-	counts := must(stream.Query(app.App, q.counts))(t)
+	counts := app.Table(q.counts)
 	app.reach(stream.Running)
 	ctx := t.Context()
 	var wait sync.WaitGroup
@@ -249,7 +250,7 @@ func TestQueriesBesideProcessing(t *testing.T) {
 	second := c.start(q.plan, func(cfg *stream.Config) { cfg.Query.Listen = "off" })
 	second.reach(stream.Running)
 	c.produce(in, lines("wN", 500)...)
-	other := must(stream.Query(second.App, q.counts))(t)
+	other := second.Table(q.counts)
 	eventually(t, func() error { // each word is 300 at whoever has it
 		for _, w := range tenWords {
 			n, _, err := counts.Get(ctx, w)

@@ -16,14 +16,10 @@ import (
 // a version only if that is still the latest one. Joins do the same.
 type VersionView[K, V any] struct{ storeView[K, V] }
 
-// QueryVersions returns a view of a versioned table, of the result of Filter or MapTable for one, or of the VersionedStore of a
+// VersionedTable is [App.Table] for a versioned table, for a table that filters or maps one, and for the VersionedStore of a
 // processor.
-func QueryVersions[K, V any](app *App, of topology.Queryable[K, V]) (*VersionView[K, V], error) {
-	v, err := newStoreView(app, of, "QueryVersions")
-	if err != nil {
-		return nil, err
-	}
-	return &VersionView[K, V]{*v}, nil
+func (a *App) VersionedTable[K, V any](of topology.Queryable[K, V]) *VersionView[K, V] {
+	return &VersionView[K, V]{newStoreView(a, of, "VersionedTable")}
 }
 
 // Get returns the latest version of a key. found is false if the key does not exist or was deleted.

@@ -67,8 +67,8 @@ func TestQueriesOfVersions(t *testing.T) {
 	}
 	c.produce(in, all...)
 	for _, app := range apps {
-		versions := must(stream.QueryVersions(app.App, q.table))(t)
-		upper := must(stream.QueryVersions(app.App, q.upper))(t)
+		versions := app.VersionedTable(q.table)
+		upper := app.VersionedTable(q.upper)
 		for _, key := range keys {
 			eventually(t, func() error { // a task may move yet
 				return errors.Join(
@@ -90,7 +90,7 @@ func TestQueriesOfVersions(t *testing.T) {
 	for _, key := range keys {
 		c.produce(in, valueFrom(160, key, "-"), valueFrom(230, key, "-"))
 	}
-	versions := must(stream.QueryVersions(apps[0].App, q.table))(t)
+	versions := apps[0].VersionedTable(q.table)
 	for _, key := range keys {
 		eventually(t, func() error {
 			return errors.Join(between(ctx, versions, key, 0, 1000, "two 120-140, three 150-160"), between(ctx, versions, key, 0, 129, ""),
@@ -139,25 +139,27 @@ func between(ctx context.Context, versions *stream.VersionView[string, string], 
 	return nil
 }
 
-// Each kind of store has its function, which the others name.
+// Each kind of store has its method, which the others name.
 func TestQueriesNameTheRightFunction(t *testing.T) {
 	t.Parallel()
 	q, plain := newVersioned(t, "in"), newQueried(t, "lines")
 	app := must(stream.New(q.plan, stream.Config{AppID: "idle", Bootstrap: []string{"nobody:1"}}))(t)
 	other := must(stream.New(plain.plan, stream.Config{AppID: "idle", Bootstrap: []string{"nobody:1"}}))(t)
-	_, asTable := stream.Query(app, q.table)
-	_, asVersions := stream.QueryVersions(app, q.plain)
-	_, windows := stream.QueryVersions(other, plain.windows)
+	_, _, asTable := app.Table(q.table).Get(t.Context(), "a")
+	_, _, asVersions := app.VersionedTable(q.plain).Get(t.Context(), "a")
+	var windows error
+	for _, windows = range other.VersionedTable(plain.windows).Versions(t.Context(), topology.WindowedKey[string]{}, time.Unix(0, 0), time.Unix(1, 0)) {
+	}
 	for err, want := range map[error]string{
-		asTable:    `store "versions" is a versioned store: use QueryVersions`,
-		asVersions: `store "latest" is a key-value store: use Query`,
-		windows:    `store "per-minute" is a window store: use QueryWindows`,
+		asTable:    `store "versions" is a versioned store: use App.VersionedTable`,
+		asVersions: `store "latest" is a key-value store: use App.Table`,
+		windows:    `store "per-minute" is a window store: use App.WindowedTable`,
 	} {
 		if err == nil || !strings.HasSuffix(err.Error(), want) {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	}
-	versions := must(stream.QueryVersions(app, q.table))(t)
+	versions := app.VersionedTable(q.table)
 	if _, _, err := versions.Get(t.Context(), "a"); err != stream.ErrNotRunning {
 		t.Errorf("before Run: %v", err)
 	}

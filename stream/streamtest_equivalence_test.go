@@ -184,7 +184,7 @@ func TestStreamtestEqualsAnApp(t *testing.T) {
 
 func (j *randomJob) runInStreamtest(t *testing.T, input []plan.Record, partitions int32) finalResults {
 	d := streamtest.New(t, j.Topology, streamtest.Partitions(partitions), streamtest.ManualCommit())
-	in := streamtest.NewInput(d, j.in)
+	in := d.Input(j.in)
 	for _, r := range input {
 		if err := in.SendRaw(r.Key, r.Value, time.UnixMilli(r.Timestamp)); err != nil {
 			t.Fatal(err)
@@ -203,7 +203,7 @@ func (j *randomJob) runInStreamtest(t *testing.T, input []plan.Record, partition
 		if !slices.Contains(written, topic.Name) {
 			return // no policy has dead letters
 		}
-		for _, r := range streamtest.NewOutput(d, topic).Read() {
+		for _, r := range d.Output(topic).Read() {
 			see(r.Key, r.Value)
 		}
 	})

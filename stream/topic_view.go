@@ -22,7 +22,7 @@ import (
 )
 
 // TopicView is a copy of a topic in memory: the latest value of each key. It is for HTTP handlers, scripts and tests that look
-// up rows of a compacted topic, such as the results of an app. To query the stores of an app itself, use [Query]. A TopicView is
+// up rows of a compacted topic, such as the results of an app. To query the stores of an app itself, use [App.Table]. A TopicView is
 // safe for concurrent use.
 //
 // If a key has records in several partitions, because partitions were added, the one with the later timestamp counts.

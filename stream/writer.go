@@ -1,9 +1,12 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -18,39 +21,125 @@ import (
 var ErrUnacknowledged = client.ErrUnacknowledged
 
 // Writer writes records to a topic, for HTTP handlers, scripts and tests. It is safe for concurrent use: goroutines that
-// write at the same time share batches. Create one writer and keep it.
+// write at the same time share batches. Get it from [App.Writer], or without an app from [NewWriter].
 //
 // Its methods return when all in-sync replicas have the records on disk. While brokers do not answer, they wait until ctx
 // ends, but before the first answer only for Config.StartTimeout. The partition of a record is the one that apps and Kafka's clients choose for its key. An invalid record, such as one
 // that is too large, does not affect other records. Retries do not write a record twice.
 type Writer[K, V any] struct {
-	topic  topology.Topic[K, V]
-	create string // the command that creates the topic
-	client *client.Client
-	writer *client.Writer
+	topic topology.Topic[K, V]
+	to    *topicWriter
+	owner bool // of to
 }
 
-// NewWriter returns a writer. It uses only the settings of the connection, StartTimeout, Compression and Logger of
-// config, so you can pass the configuration of your app. It does not connect yet.
+// topicWriter is the part of a Writer that has the connections.
+type topicWriter struct {
+	client *client.Client
+	writer *client.Writer
+	create string // the command that creates the topic
+	// failure is set if it could not be created, or if its app has ended.
+	failure atomic.Pointer[error]
+}
+
+// sharedWriters are the writers of an App.
+type sharedWriters struct {
+	mu      sync.Mutex
+	byTopic map[string]*topicWriter
+	closed  bool
+}
+
+// Writer returns a writer with the connection settings of the App:
+//
+//	err := app.Writer(orders).Write(ctx, "o-17", order)
+//
+// It is cheap, because all writers of a topic share their connections. It works before Run too. The App closes the connections
+// when Run returns, and from then on writes fail with [ErrNotRunning]. The topic need not belong to the topology, and the records
+// are not part of the App's transactions.
+func (a *App) Writer[K, V any](topic topology.Topic[K, V]) *Writer[K, V] {
+	if err := checkTopic(topic); err != nil {
+		return &Writer[K, V]{topic: topic, to: failedWriter(err)}
+	}
+	return &Writer[K, V]{topic: topic, to: a.writers.get(&a.cfg, topic.Name, topic.CreateCommand)}
+}
+
+func (s *sharedWriters) get(config *Config, topic string, create func(bootstrap ...string) string) *topicWriter {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		return failedWriter(ErrNotRunning)
+	}
+	if w := s.byTopic[topic]; w != nil {
+		return w
+	}
+	w, err := newTopicWriter(config, topic, create(config.Bootstrap...))
+	if err != nil {
+		return failedWriter(err)
+	}
+	if s.byTopic == nil {
+		s.byTopic = map[string]*topicWriter{}
+	}
+	s.byTopic[topic] = w
+	return w
+}
+
+func (s *sharedWriters) close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.closed = true
+	for _, w := range s.byTopic {
+		w.failure.Store(&ErrNotRunning)
+		w.close()
+	}
+}
+
+// NewWriter returns a writer for a program that has no App, or that writes after its App has ended. Create one writer, keep it,
+// and close it at the end. It uses only the settings of the connection, StartTimeout, Compression and Logger of config. It does
+// not connect yet.
 func NewWriter[K, V any](config Config, topic topology.Topic[K, V]) (*Writer[K, V], error) {
-	c, err := connectTo(&config, topic)
+	if err := cmp.Or(checkTopic(topic), config.completeOthers()); err != nil {
+		return nil, err
+	}
+	to, err := newTopicWriter(&config, topic.Name, topic.CreateCommand(config.Bootstrap...))
 	if err != nil {
 		return nil, err
 	}
-	w, err := c.NewWriter(topic.Name, config.codec())
+	return &Writer[K, V]{topic: topic, to: to, owner: true}, nil
+}
+
+func newTopicWriter(config *Config, topic, create string) (*topicWriter, error) {
+	c, err := newClient(*config)
+	if err != nil {
+		return nil, err
+	}
+	w, err := c.NewWriter(topic, config.codec())
 	if err != nil {
 		c.Close()
 		return nil, err
 	}
-	return &Writer[K, V]{topic, topic.CreateCommand(config.Bootstrap...), c, w}, nil
+	return &topicWriter{client: c, writer: w, create: create}, nil
+}
+
+func failedWriter(err error) *topicWriter {
+	w := &topicWriter{}
+	w.failure.Store(&err)
+	return w
+}
+
+func (w *topicWriter) close() {
+	w.writer.Close()
+	w.client.Close()
+}
+
+func checkTopic[K, V any](topic topology.Topic[K, V]) error {
+	if topic.Name == "" || topic.Key == nil || topic.Value == nil {
+		return fmt.Errorf("stream: topic %q needs a name, a serde for keys and one for values: use topology.NewTopic", topic.Name)
+	}
+	return nil
 }
 
 // connectTo completes config and returns a client for programs that use a topic without an app.
 func connectTo[K, V any](config *Config, topic topology.Topic[K, V]) (*client.Client, error) {
-	if topic.Name == "" || topic.Key == nil || topic.Value == nil {
-		return nil, fmt.Errorf("stream: topic %q needs a name, a serde for keys and one for values: use topology.NewTopic", topic.Name)
-	}
-	if err := config.completeOthers(); err != nil {
+	if err := cmp.Or(checkTopic(topic), config.completeOthers()); err != nil {
 		return nil, err
 	}
 	return newClient(*config)
@@ -63,7 +152,7 @@ func (w *Writer[K, V]) Write(ctx context.Context, key K, value V) error {
 
 // Delete writes a null value, which removes the key from tables and compacted topics.
 func (w *Writer[K, V]) Delete(ctx context.Context, key K) error {
-	deletions := Writer[K, []byte]{topology.NewTopic(w.topic.Name, w.topic.Key, serde.Bytes), w.create, w.client, w.writer}
+	deletions := Writer[K, []byte]{topic: topology.NewTopic(w.topic.Name, w.topic.Key, serde.Bytes), to: w.to}
 	return deletions.Write(ctx, key, nil)
 }
 
@@ -71,6 +160,9 @@ func (w *Writer[K, V]) Delete(ctx context.Context, key K) error {
 // keys keep their order. They are not a transaction: readers can see some of them first, and after an [ErrUnacknowledged],
 // some may be missing.
 func (w *Writer[K, V]) WriteRecords(ctx context.Context, records ...*topology.Record[K, V]) error {
+	if err := w.to.failure.Load(); err != nil {
+		return *err
+	}
 	raw := make([]plan.Record, len(records))
 	for i, r := range records {
 		var err error
@@ -78,15 +170,18 @@ func (w *Writer[K, V]) WriteRecords(ctx context.Context, records ...*topology.Re
 			return w.explain(err)
 		}
 	}
-	return w.explain(w.writer.Write(ctx, raw...))
+	return w.explain(w.to.writer.Write(ctx, raw...))
 }
 
 // WriteToAll writes the record to every partition, whatever its key is. It is for records that advance event time, so that
 // windows close in partitions without other records.
 func (w *Writer[K, V]) WriteToAll(ctx context.Context, r *topology.Record[K, V]) error {
+	if err := w.to.failure.Load(); err != nil {
+		return *err
+	}
 	raw, err := w.encode(r)
 	if err == nil {
-		err = w.writer.WriteToAll(ctx, raw)
+		err = w.to.writer.WriteToAll(ctx, raw)
 	}
 	return w.explain(err)
 }
@@ -104,7 +199,7 @@ func (w *Writer[K, V]) explain(err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("stream: write to topic %q: %w", w.topic.Name, howToCreate(err, w.create))
+	return fmt.Errorf("stream: write to topic %q: %w", w.topic.Name, howToCreate(err, w.to.create))
 }
 
 // howToCreate adds the command that creates a topic to an error that means that the topic is missing.
@@ -115,8 +210,9 @@ func howToCreate(err error, command string) error {
 	return err
 }
 
-// Close closes the connections. Calls that still wait return an [ErrUnacknowledged].
+// Close closes the connections. Calls that still wait return an [ErrUnacknowledged]. It does nothing for a writer of an App.
 func (w *Writer[K, V]) Close() {
-	w.writer.Close()
-	w.client.Close()
+	if w.owner {
+		w.to.close()
+	}
 }

@@ -9,15 +9,15 @@ import (
 
 func TestCarts(t *testing.T) {
 	d := streamtest.New(t, carts())
-	in := streamtest.NewInput(d, commands)
+	in := d.Input(commands)
 	for _, line := range []string{"ann add tea", "ann add pen", "bob buy", "ann remove tea", "ann remove tea", "ann buy", "ann buy", "help"} {
 		in.Send("", line, d.Now())
 	}
 	var happened, rejected []string
-	for _, r := range streamtest.NewOutput(d, events).Read() {
+	for _, r := range d.Output(events).Read() {
 		happened = append(happened, r.Key+" "+r.Value.Action+" "+r.Value.Products[0])
 	}
-	for _, r := range streamtest.NewOutput(d, rejections).Read() {
+	for _, r := range d.Output(rejections).Read() {
 		rejected = append(rejected, r.Key+" "+r.Value.Command.Action)
 	}
 	if want := []string{"ann added tea", "ann added pen", "ann removed tea", "ann bought pen"}; !slices.Equal(happened, want) {

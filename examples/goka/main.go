@@ -68,11 +68,7 @@ func parts() []program.Part {
 
 // click writes clicks of random users.
 func click(ctx context.Context, r *program.Running) error {
-	w, err := stream.NewWriter(r.Config, clicks)
-	if err != nil {
-		return err
-	}
-	defer w.Close()
+	w := r.App.Writer(clicks)
 	users := []string{"ada", "edsger", "grace", "ken", "leslie"}
 	tick := time.Tick(100 * time.Millisecond)
 	for {

@@ -16,7 +16,6 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/slow"
-	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
@@ -24,7 +23,7 @@ import (
 
 func TestCountPerWindow(t *testing.T) {
 	d := streamtest.New(t, countPerWindow())
-	in, out := streamtest.NewInput(d, clicks), streamtest.NewOutput(d, perWindow)
+	in, out := d.Input(clicks), d.Output(perWindow)
 	start := d.Now().Truncate(window)
 	for _, after := range []time.Duration{0, time.Second, window, 3 * window} {
 		in.Send("ada", "click", start.Add(after))
@@ -38,14 +37,10 @@ func TestCountPerWindow(t *testing.T) {
 // hurry writes clicks whose timestamps run ahead of the clock, so that windows close early. It advances at.
 func hurry(at *time.Time) program.Part {
 	return program.Go(func(ctx context.Context, r *program.Running) error {
-		w, err := stream.NewWriter(r.Config, clicks)
-		if err != nil {
-			return err
-		}
-		defer w.Close()
+		var err error
 		for ; err == nil; time.Sleep(200 * time.Millisecond) {
 			*at = at.Add(window)
-			err = w.WriteRecords(ctx, &topology.Record[string, string]{Key: "ada", Value: "click", Time: *at})
+			err = r.App.Writer(clicks).WriteRecords(ctx, &topology.Record[string, string]{Key: "ada", Value: "click", Time: *at})
 		}
 		if ctx.Err() != nil {
 			return nil

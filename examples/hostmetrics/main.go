@@ -5,7 +5,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -46,11 +45,7 @@ func summarize() *topology.Topology {
 
 // measure writes samples of this machine every second.
 func measure(ctx context.Context, r *program.Running) error {
-	w, err := stream.NewWriter(r.Config, samples)
-	if err != nil {
-		return err
-	}
-	defer w.Close()
+	w := r.App.Writer(samples)
 	m, warned := newMeter(), false
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()

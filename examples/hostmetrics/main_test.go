@@ -16,7 +16,7 @@ var noon = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 // Samples out of order belong to their windows, but not after the grace period. A crash changes nothing.
 func TestSummarize(t *testing.T) {
 	d := streamtest.New(t, summarize())
-	in, out := streamtest.NewInput(d, samples), streamtest.NewOutput(d, summaries)
+	in, out := d.Input(samples), d.Output(summaries)
 	for i, second := range []int{1, 9, 11, 5, 12, 7} { // 7 is late: the first window closes at 12
 		in.Send("load", float64(second), noon.Add(time.Duration(second)*time.Second))
 		if i == 2 {

@@ -19,7 +19,7 @@ import (
 func TestTopology(t *testing.T) {
 	top, _ := countLines()
 	d := streamtest.New(t, top, streamtest.Partitions(2))
-	in, out := streamtest.NewInput(d, lines), streamtest.NewOutput(d, counts)
+	in, out := d.Input(lines), d.Output(counts)
 	minute := time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 	for i := range 10 {
 		in.Send("a.log", fmt.Sprintf(`{"level":"info","time":%q}`, minute.Add(time.Duration(i)*10*time.Second).Format(time.RFC3339)), minute)
@@ -33,7 +33,7 @@ func TestTopology(t *testing.T) {
 	if len(got) != 3 || got["info 12:00"] != 6 || got["info 12:01"] != 4 || got["error 12:00"] != 1 {
 		t.Errorf("counts %v", got)
 	}
-	if dead := streamtest.NewOutput(d, deadLetters).Read(); len(dead) != 1 || dead[0].Value != "{" {
+	if dead := d.Output(deadLetters).Read(); len(dead) != 1 || dead[0].Value != "{" {
 		t.Errorf("dead letters %v", dead)
 	}
 }

@@ -64,12 +64,8 @@ func showCounts(ctx context.Context, r *program.Running, table *perMinute) error
 
 // lastHour returns the number of lines in the last hour, by file and level.
 func lastHour(ctx context.Context, app *stream.App, table *perMinute) (string, error) {
-	windows, err := stream.QueryWindows(app, table)
-	if err != nil {
-		return "", err
-	}
 	sums, now := map[kind]int64{}, time.Now()
-	for e, err := range windows.FetchAll(ctx, now.Add(-time.Hour), now) {
+	for e, err := range app.WindowedTable(table).FetchAll(ctx, now.Add(-time.Hour), now) {
 		if err != nil {
 			return "", err
 		}

@@ -30,11 +30,7 @@ type shipper struct {
 
 // ship writes lines until ctx ends.
 func ship(ctx context.Context, r *program.Running) error {
-	w, err := stream.NewWriter(r.Config, lines)
-	if err != nil {
-		return err
-	}
-	defer w.Close()
+	w := r.App.Writer(lines)
 	read, err := loadPositions(filepath.Join(r.DataDir, "positions.json"))
 	if err != nil {
 		return err

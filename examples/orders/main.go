@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -53,12 +52,7 @@ func deliver() *topology.Topology {
 
 // addCustomers writes some customers. Yours may come from a database.
 func addCustomers(ctx context.Context, r *program.Running) error {
-	w, err := stream.NewWriter(r.Config, customers)
-	if err != nil {
-		return err
-	}
-	defer w.Close()
-	return w.WriteRecords(ctx,
+	return r.App.Writer(customers).WriteRecords(ctx,
 		&topology.Record[string, Customer]{Key: "ann", Value: Customer{"Ann Lee", "Oslo"}},
 		&topology.Record[string, Customer]{Key: "bob", Value: Customer{"Bob Ray", "Rome"}})
 }

@@ -21,18 +21,18 @@ func expect[V comparable](t *testing.T, out *streamtest.Output[string, V], want 
 
 func TestDeliver(t *testing.T) {
 	d := streamtest.New(t, deliver(), streamtest.Partitions(3))
-	in, delivered := streamtest.NewInput(d, orders), streamtest.NewOutput(d, deliveries)
+	in, delivered := d.Input(orders), d.Output(deliveries)
 	for _, line := range []string{"1 ann 10 USD", "2 eve 5 EUR", "1 ann 10 USD", "3 ann 5 SEK", "hello"} {
 		in.Send("", line, d.Now())
 	}
-	expect(t, streamtest.NewOutput(d, invalid), "3 ann 5 SEK", "hello")
+	expect(t, d.Output(invalid), "3 ann 5 SEK", "hello")
 	expect(t, delivered)
 
 	d.Crash()
 	ann := Customer{"Ann Lee", "Oslo"}
-	streamtest.NewInput(d, customers).Send("ann", ann, d.Now())
+	d.Input(customers).Send("ann", ann, d.Now())
 	expect(t, delivered, Delivery{Order{"1", "ann", 9}, ann})
 
 	d.Advance(time.Minute)
-	expect(t, streamtest.NewOutput(d, unmatched), Order{"2", "eve", 5})
+	expect(t, d.Output(unmatched), Order{"2", "eve", 5})
 }

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -78,11 +77,7 @@ func follow() (*topology.Topology, tables) {
 
 // tick lets the time advance in all partitions.
 func tick(ctx context.Context, r *program.Running) error {
-	w, err := stream.NewWriter(r.Config, activities)
-	if err != nil {
-		return err
-	}
-	defer w.Close()
+	w := r.App.Writer(activities)
 	for next := time.Tick(2 * time.Second); ; {
 		if err := w.WriteToAll(ctx, &topology.Record[string, Activity]{Value: Activity{Kind: "tick"}}); err != nil {
 			return err

@@ -23,11 +23,7 @@ var visitorName = regexp.MustCompile(`^[a-z]{1,20}-[0-9]{1,9}$`)
 
 // serve serves the site.
 func (t tables) serve(ctx context.Context, r *program.Running) error {
-	w, err := stream.NewWriter(r.Config, activities)
-	if err != nil {
-		return err
-	}
-	defer w.Close()
+	w := r.App.Writer(activities)
 	r.Mux.HandleFunc("GET /", func(out http.ResponseWriter, request *http.Request) {
 		if !slices.Contains(pages, request.URL.Path) {
 			http.NotFound(out, request)
@@ -86,11 +82,7 @@ type visit struct {
 // state queries the tables of the topology.
 func (t tables) state(ctx context.Context, app *stream.App) (state, error) {
 	s, now := state{Sessions: []visit{}, Views: map[string]int64{}}, time.Now()
-	sessions, err := stream.QueryWindows(app, t.sessions)
-	if err != nil {
-		return s, err
-	}
-	for e, err := range sessions.FetchAll(ctx, now.Add(-keep), now) {
+	for e, err := range app.WindowedTable(t.sessions).FetchAll(ctx, now.Add(-keep), now) {
 		if err != nil {
 			return s, err
 		}
@@ -98,11 +90,7 @@ func (t tables) state(ctx context.Context, app *stream.App) (state, error) {
 			s.Sessions = append(s.Sessions, visit{e.Key.Key, e.Key.StartTime(), e.Key.EndTime(), now.Sub(e.Key.EndTime()) <= gap, e.Value})
 		}
 	}
-	views, err := stream.QueryWindows(app, t.views)
-	if err != nil {
-		return s, err
-	}
-	for e, err := range views.FetchAll(ctx, now.Add(-keep), now) {
+	for e, err := range app.WindowedTable(t.views).FetchAll(ctx, now.Add(-keep), now) {
 		if err != nil {
 			return s, err
 		}

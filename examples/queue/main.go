@@ -11,7 +11,6 @@ import (
 	mathrand "math/rand/v2"
 	"time"
 
-	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 )
@@ -28,11 +27,7 @@ func main() {
 
 // addJobs adds jobs for random people.
 func addJobs(ctx context.Context, r *program.Running) error {
-	w, err := stream.NewWriter(r.Config, jobs)
-	if err != nil {
-		return err
-	}
-	defer w.Close()
+	w := r.App.Writer(jobs)
 	people := []string{"ada", "bob", "cyd", "dan", "nobody"}
 	tick := time.Tick(*interval)
 	for {

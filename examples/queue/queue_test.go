@@ -23,7 +23,7 @@ func TestTopology(t *testing.T) {
 		}
 		return nil
 	}), streamtest.Partitions(2))
-	newJobs, done, failed := streamtest.NewInput(d, jobs), streamtest.NewOutput(d, done), streamtest.NewOutput(d, failed)
+	newJobs, done, failed := d.Input(jobs), d.Output(done), d.Output(failed)
 	begin := d.Now()
 	newJobs.Send("1", Job{To: "nobody"}, begin)
 	newJobs.Send("2", Job{To: "busy"}, begin)

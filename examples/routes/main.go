@@ -7,7 +7,6 @@ import (
 	"os"
 	"time"
 
-	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -44,16 +43,7 @@ func main() {
 		stats.ToSink("database", postgres.Upsert(url, "route_stats", newRow, postgres.CreateTable()))
 	}
 	program.Main("routes", t, program.Go(func(ctx context.Context, r *program.Running) error {
-		events, err := stream.NewWriter(r.Config, requests)
-		if err != nil {
-			return err
-		}
-		defer events.Close()
-		view, err := stream.QueryWindows(r.App, stats)
-		if err != nil {
-			return err
-		}
-		s := server{ctx, r, events, view}
+		s := server{ctx, r, r.App.Writer(requests), r.App.WindowedTable(stats)}
 		s.handle("GET /{$}", s.page)
 		s.handle("GET /stats", s.json)
 		s.handle("GET /work", work)

@@ -10,9 +10,9 @@ import (
 
 func TestCountWords(t *testing.T) {
 	d := streamtest.New(t, countWords())
-	streamtest.NewInput(d, lines).Send("", "To be or not to be", time.Now())
+	d.Input(lines).Send("", "To be or not to be", time.Now())
 	got := map[string]int64{}
-	for _, r := range streamtest.NewOutput(d, counts).Read() {
+	for _, r := range d.Output(counts).Read() {
 		got[r.Key] = r.Value
 	}
 	if want := map[string]int64{"to": 2, "be": 2, "or": 1, "not": 1}; !maps.Equal(got, want) {

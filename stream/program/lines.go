@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -21,11 +20,7 @@ const maxLine = 1 << 20
 func ReadLines[K any](topic topology.Topic[K, string]) Part {
 	declare := func(t *topology.Topology) { t.Declare(topic) }
 	return Part{isInput: true, declare: declare, run: func(ctx context.Context, r *Running) error {
-		w, err := stream.NewWriter(r.Config, topic)
-		if err != nil {
-			return err
-		}
-		defer w.Close()
+		w := r.App.Writer(topic)
 		if !r.batch {
 			if err := r.AwaitReady(ctx); err != nil {
 				return err

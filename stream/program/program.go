@@ -81,9 +81,9 @@ type Part struct {
 
 // Running is a program that runs. Its fields are for the parts of the program.
 type Running struct {
-	// App runs the topology. Use it to query tables.
+	// App runs the topology. Use it to query tables and to write records.
 	App *stream.App
-	// Config is the configuration of the app. Pass it to [stream.NewWriter], [stream.Read] and [stream.OpenTopicView].
+	// Config is the configuration of the app. Pass it to [stream.Read] and [stream.OpenTopicView].
 	Config stream.Config
 	// Mux serves /health and /metrics on the address of --http. A program can add its own pages.
 	Mux *http.ServeMux
@@ -117,15 +117,7 @@ func (r *Running) AwaitReady(ctx context.Context) error {
 
 // Go runs f beside the topology. Its context ends when the program stops. The program stops with an error if f returns
 // one. If f returns nil, the program continues.
-func Go(f func(ctx context.Context, r *Running) error) Part {
-	return Part{run: func(ctx context.Context, r *Running) error {
-		err := f(ctx, r)
-		if ctx.Err() != nil && errors.Is(err, context.Canceled) {
-			return nil // f was interrupted, for example in a write
-		}
-		return err
-	}}
-}
+func Go(f func(ctx context.Context, r *Running) error) Part { return Part{run: f} }
 
 // Configure changes the configuration of the app. The program has already set the fields for its options.
 func Configure(f func(*stream.Config)) Part { return Part{configure: f} }
@@ -299,18 +291,28 @@ func (p *Program) runParts(ctx context.Context, o *options, r *Running, c *clust
 		return err
 	}
 	running, runCtx := errgroup.WithContext(ctx)
-	running.Go(func() error { return r.App.Run(runCtx) })
+	var appErr error
+	running.Go(func() error { appErr = r.App.Run(runCtx); return appErr })
 	running.Go(func() error { r.showProgress(runCtx); return nil })
 	running.Go(func() error { return w.run(runCtx) })
 	for _, part := range p.parts {
 		if part.run != nil {
-			running.Go(func() error { return part.run(runCtx, r) })
+			running.Go(func() error {
+				err := part.run(runCtx, r)
+				if runCtx.Err() != nil && (errors.Is(err, context.Canceled) || isEndOfApp(err)) {
+					return nil // the part was interrupted, for example in a write
+				}
+				return err
+			})
 		}
 	}
 	if o.untilEnd {
 		running.Go(func() error { return cmp.Or(r.finish(runCtx), errProcessed) })
 	}
-	if err := running.Wait(); !errors.Is(err, errProcessed) {
+	switch err := running.Wait(); {
+	case appErr != nil && isEndOfApp(err):
+		return appErr // a part has noticed the end of the app before Run returned
+	case !errors.Is(err, errProcessed):
 		return err
 	}
 	for _, part := range p.parts {
@@ -321,6 +323,11 @@ func (p *Program) runParts(ctx context.Context, o *options, r *Running, c *clust
 		}
 	}
 	return nil
+}
+
+// isEndOfApp reports whether err is what writers and queries return when their app ends.
+func isEndOfApp(err error) bool {
+	return errors.Is(err, stream.ErrNotRunning) || errors.Is(err, stream.ErrUnacknowledged)
 }
 
 // isInterruption reports whether err, and all errors that it joins, come from a cancelled context.

@@ -197,11 +197,7 @@ func TestService(t *testing.T) {
 		program.Go(func(ctx context.Context, r *program.Running) error {
 			defer interrupt()
 			r.Mux.HandleFunc("GET /hello", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "hello") })
-			w, err := stream.NewWriter(r.Config, lines)
-			if err != nil {
-				return err
-			}
-			defer w.Close()
+			w := r.App.Writer(lines)
 			if err := w.Write(ctx, "", "x"); err != nil {
 				return err
 			}

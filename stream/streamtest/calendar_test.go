@@ -47,7 +47,7 @@ func countWindows(w topology.Windows, opts ...topology.WindowOption) *topology.T
 // finalCounts adds up all results, so that a window that was emitted twice has a wrong count.
 func finalCounts(d *streamtest.Driver) map[topology.WindowedKey[string]]int64 {
 	sums := map[topology.WindowedKey[string]]int64{}
-	for _, r := range streamtest.NewOutput(d, windowCounts).Read() {
+	for _, r := range d.Output(windowCounts).Read() {
 		sums[r.Key] += r.Value
 	}
 	return sums
@@ -71,7 +71,7 @@ func TestCalendarWindowsAgainstBatch(t *testing.T) {
 			return from.UnixMilli()
 		}
 		trials(t, windows.String(), countWindows(windows.Grace(grace), topology.OnWindowClose()), func(t *testing.T, r trial) {
-			in, want := streamtest.NewInput(r.Driver, lines), map[topology.WindowedKey[string]]int64{}
+			in, want := r.Driver.Input(lines), map[topology.WindowedKey[string]]int64{}
 			now, latest := time.Date(2026, time.Month(3+7*r.IntN(2)), 20, 0, 0, 0, 0, berlin), int64(0)
 			for range 150 {
 				now = now.Add(time.Duration(r.IntN(6)) * time.Hour)
@@ -84,7 +84,7 @@ func TestCalendarWindowsAgainstBatch(t *testing.T) {
 				r.disturb()
 			}
 			r.Commit()
-			for _, e := range streamtest.NewWindowStore(r.Driver, "n", serde.String, serde.Int64).All() {
+			for _, e := range r.Driver.WindowStore("n", serde.String, serde.Int64).All() {
 				if n := want[topology.WindowedKey[string]{Key: e.Key, Window: e.Window}]; e.Value != n {
 					t.Errorf("the store has %v, want %d", e, n)
 				}

@@ -57,7 +57,7 @@ func TestDistinctSkipsInvalidKeys(t *testing.T) {
 	})
 	nan.Distinct("seen", time.Second, topology.OnError(topology.Skip()))
 	d := streamtest.New(t, top)
-	streamtest.NewInput(d, in).Send(1, "1", d.Now())
+	d.Input(in).Send(1, "1", d.Now())
 	if n := d.Dropped("seen", "error"); n != 1 {
 		t.Errorf("%d records were skipped, want 1", n)
 	}

@@ -2,8 +2,8 @@
 // that of a real app, so tasks, stores, commits and error policies work in the same way.
 //
 //	d := streamtest.New(t, top, streamtest.Partitions(4))
-//	requests := streamtest.NewInput(d, httpRequests)
-//	rollups := streamtest.NewOutput(d, httpRollups)
+//	requests := d.Input(httpRequests)
+//	rollups := d.Output(httpRollups)
 //	requests.Send("host", HTTPRequest{...}, at)
 //	d.Advance(time.Minute)
 //	for _, r := range rollups.Read() { ... }

@@ -44,14 +44,14 @@ func expect(t *testing.T, got []string, want ...string) {
 
 func TestWordCountOverPartitions(t *testing.T) {
 	d := streamtest.New(t, wordCount(), streamtest.Partitions(4))
-	in, out := streamtest.NewInput(d, lines), streamtest.NewOutput(d, counts)
+	in, out := d.Input(lines), d.Output(counts)
 	in.Send("a", "to be or not", at(1))
 	expect(t, out.ReadStrings(), "to: 1 @ 2026-01-01T00:00:01Z", "be: 1 @ 2026-01-01T00:00:01Z",
 		"or: 1 @ 2026-01-01T00:00:01Z", "not: 1 @ 2026-01-01T00:00:01Z")
 	in.Send("b", "To be", at(2))
 	expect(t, out.ReadStrings(), "to: 2 @ 2026-01-01T00:00:02Z", "be: 2 @ 2026-01-01T00:00:02Z")
 
-	store := streamtest.NewStore(d, "word-counts", serde.String, serde.Int64)
+	store := d.Store("word-counts", serde.String, serde.Int64)
 	if n, ok := store.Get("be"); !ok || n != 2 {
 		t.Errorf("be = %d, %v", n, ok)
 	}
@@ -65,7 +65,7 @@ func TestWordCountOverPartitions(t *testing.T) {
 
 func TestRestartRestoresFromTheChangelog(t *testing.T) {
 	d := streamtest.New(t, wordCount(), streamtest.Partitions(3))
-	in, out := streamtest.NewInput(d, lines), streamtest.NewOutput(d, counts)
+	in, out := d.Input(lines), d.Output(counts)
 	in.Send("a", "x y x", at(1))
 	out.Read()
 	d.Restart()
@@ -78,7 +78,7 @@ func TestRestartRestoresFromTheChangelog(t *testing.T) {
 
 func TestCrashDropsWhatIsNotCommitted(t *testing.T) {
 	d := streamtest.New(t, wordCount(), streamtest.ManualCommit())
-	in, out := streamtest.NewInput(d, lines), streamtest.NewOutput(d, counts)
+	in, out := d.Input(lines), d.Output(counts)
 	in.Send("a", "x", at(1))
 	d.Commit()
 	expect(t, out.ReadStrings(), "x: 1 @ 2026-01-01T00:00:01Z")
@@ -95,7 +95,7 @@ func TestCrashDropsWhatIsNotCommitted(t *testing.T) {
 
 func TestCrashInCommitRepeatsRecords(t *testing.T) {
 	d := streamtest.New(t, wordCount(), streamtest.ManualCommit())
-	in, out := streamtest.NewInput(d, lines), streamtest.NewOutput(d, counts)
+	in, out := d.Input(lines), d.Output(counts)
 	in.Send("a", "x", at(1))
 	d.CrashInCommit() // the word is in the repartition topic, its line is not committed
 	d.Commit()
@@ -115,11 +115,11 @@ func perMinute() (*topology.Topology, topology.Topic[topology.WindowedKey[string
 func TestWindowsCloseOnceOverARestart(t *testing.T) {
 	top, results := perMinute()
 	d := streamtest.New(t, top)
-	in, out := streamtest.NewInput(d, lines), streamtest.NewOutput(d, results)
+	in, out := d.Input(lines), d.Output(results)
 	in.Send("a", "1", at(5))
 	in.Send("a", "2", at(50))
 	in.Send("a", "3", at(65))
-	store := streamtest.NewWindowStore(d, "minutes", serde.String, serde.Int64)
+	store := d.WindowStore("minutes", serde.String, serde.Int64)
 	if n, ok := store.Get("a", at(0)); !ok || n != 2 {
 		t.Errorf("open window holds %d, %v", n, ok)
 	}
@@ -156,7 +156,7 @@ func TestErrorsStopTheTopologyUntilCrash(t *testing.T) {
 	}, topology.Named("parse"))
 	mapped.To(counts)
 	d := streamtest.New(t, top)
-	in, out := streamtest.NewInput(d, lines), streamtest.NewOutput(d, counts)
+	in, out := d.Input(lines), d.Output(counts)
 	in.Send("a", "four", at(1))
 	err := in.TrySend("a", "bad", at(2))
 	var operator *plan.OperatorError
@@ -184,7 +184,7 @@ func TestCrashesChangeNothing(t *testing.T) {
 	}
 	run := func(disturb bool) []string {
 		d := streamtest.New(t, wordCount(), streamtest.Partitions(3), streamtest.ManualCommit())
-		in := streamtest.NewInput(d, lines)
+		in := d.Input(lines)
 		for _, i := range inputs {
 			in.Send(i.key, i.line, at(i.at))
 			switch n := rng.IntN(30); {
@@ -198,7 +198,7 @@ func TestCrashesChangeNothing(t *testing.T) {
 		}
 		d.Commit()
 		var all []string
-		for _, e := range streamtest.NewStore(d, "word-counts", serde.String, serde.Int64).All() {
+		for _, e := range d.Store("word-counts", serde.String, serde.Int64).All() {
 			all = append(all, fmt.Sprint(e.Key, "=", e.Value))
 		}
 		return all

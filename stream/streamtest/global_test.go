@@ -54,8 +54,8 @@ func brief(out *streamtest.Output[string, int64]) []string {
 
 func TestGlobalTableJoins(t *testing.T) {
 	d := streamtest.New(t, sales(topology.Fail()), streamtest.Partitions(2, "sales"), streamtest.Partitions(3, "prices"))
-	prices, in := streamtest.NewInput(d, pricesTopic), streamtest.NewInput(d, salesTopic)
-	sold, all := streamtest.NewOutput(d, soldTopic), streamtest.NewOutput(d, allTopic)
+	prices, in := d.Input(pricesTopic), d.Input(salesTopic)
+	sold, all := d.Output(soldTopic), d.Output(allTopic)
 
 	in.Send("k", "apple", at(100))
 	expect(t, brief(sold))
@@ -115,7 +115,7 @@ func TestGlobalTableJoins(t *testing.T) {
 
 func TestGlobalTableWithBadRows(t *testing.T) {
 	d := streamtest.New(t, sales(topology.Skip()))
-	prices, in := streamtest.NewInput(d, pricesTopic), streamtest.NewInput(d, salesTopic)
+	prices, in := d.Input(pricesTopic), d.Input(salesTopic)
 	if err := prices.SendRaw([]byte("apple"), []byte("no number"), at(1)); err != nil {
 		t.Fatal(err)
 	}
@@ -123,7 +123,7 @@ func TestGlobalTableWithBadRows(t *testing.T) {
 	if n := d.Dropped("priced", "error"); n != 1 {
 		t.Errorf("dropped %d", n)
 	}
-	expect(t, brief(streamtest.NewOutput(d, soldTopic)))
+	expect(t, brief(d.Output(soldTopic)))
 }
 
 func TestGlobalTableMistakes(t *testing.T) {

@@ -21,7 +21,7 @@ func TestIdleWindowsAgainstBatch(t *testing.T) {
 		w = w.Grace(2 * s)
 		trials(t, w.String(), countWindows(w, topology.OnWindowCloseOrIdle(5*s)), func(t *testing.T, r trial) {
 			batch := streamtest.New(t, countWindows(w, topology.OnWindowClose()))
-			in, batchIn := streamtest.NewInput(r.Driver, lines), streamtest.NewInput(batch, lines)
+			in, batchIn := r.Driver.Input(lines), batch.Input(lines)
 			for range 60 {
 				key, at := fmt.Sprint(r.IntN(3)), r.Now().Add(-time.Duration(r.IntN(5))*s)
 				in.Send(key, "", at)
@@ -50,7 +50,7 @@ func TestWaitingRecordsAreNotIdleness(t *testing.T) {
 	words := top.From(lines).GroupBy("words", func(line string) string { return line })
 	words.Window(topology.Tumbling(time.Minute)).Count("n", topology.OnWindowCloseOrIdle(time.Second)).To(windowCounts)
 	d := streamtest.New(t, top, streamtest.Partitions(3), streamtest.StartAt(epoch), streamtest.ManualCommit())
-	in := streamtest.NewInput(d, lines)
+	in := d.Input(lines)
 	in.Send("a", "word", at(1))
 	d.Commit()
 	in.Send("b", "word", at(2)) // waits in front of the repartition topic
@@ -58,7 +58,7 @@ func TestWaitingRecordsAreNotIdleness(t *testing.T) {
 		d.Advance(time.Hour)
 		d.Commit()
 	}
-	if got := streamtest.NewOutput(d, windowCounts).Read(); len(got) != 1 || got[0].Value != 2 {
+	if got := d.Output(windowCounts).Read(); len(got) != 1 || got[0].Value != 2 {
 		t.Errorf("results %v, want one count of 2", got)
 	}
 }
@@ -72,7 +72,7 @@ func TestPoliciesCoverResultsOfTheClock(t *testing.T) {
 		return 0, errors.New("unavailable")
 	}, topology.Named("report")).To(windowCounts)
 	d := streamtest.New(t, top, streamtest.StartAt(epoch))
-	streamtest.NewInput(d, lines).Send("a", "", at(1))
+	d.Input(lines).Send("a", "", at(1))
 	for range 3 {
 		d.Advance(time.Hour)
 	}

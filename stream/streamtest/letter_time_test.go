@@ -21,8 +21,8 @@ func TestDeadLettersHaveTheTimeOfTheFailure(t *testing.T) {
 	s.ToTable("table").Stream().MapValuesRecord(refuse)
 	d := streamtest.New(t, top)
 	old := d.Now().AddDate(0, 0, -30)
-	streamtest.NewInput(d, in).Send("k", "v", old)
-	got := streamtest.NewOutput(d, letters).Read()
+	d.Input(in).Send("k", "v", old)
+	got := d.Output(letters).Read()
 	if len(got) != 3 {
 		t.Fatalf("%d dead letters, want 3", len(got))
 	}

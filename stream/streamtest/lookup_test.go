@@ -21,7 +21,7 @@ func TestLookupDoesNotReenterAnOperator(t *testing.T) {
 		counts := table.Stream().Merge(top.From(topic("events"))).GroupByKey().Count("counts")
 		counts.Stream().JoinTable(table, func(n, _ int64) int64 { return n }).To(topic("out"))
 		d := streamtest.New(t, top, streamtest.CacheBytes(cache), streamtest.ManualCommit())
-		rows, events := streamtest.NewInput(d, topic("rows")), streamtest.NewInput(d, topic("events"))
+		rows, events := d.Input(topic("rows")), d.Input(topic("events"))
 		for i := range 500 {
 			if i%10 == 0 {
 				rows.Send(fmt.Sprint("row", i), 1, d.Now())
@@ -30,7 +30,7 @@ func TestLookupDoesNotReenterAnOperator(t *testing.T) {
 		}
 		d.Commit()
 		var sum int64
-		for _, e := range streamtest.NewStore(d, "counts", serde.String, serde.Int64).All() {
+		for _, e := range d.Store("counts", serde.String, serde.Int64).All() {
 			sum += e.Value
 		}
 		if sum != 550 {

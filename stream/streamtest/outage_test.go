@@ -47,8 +47,8 @@ func outageTest(t *testing.T, policy topology.ErrorPolicy, test func(t *testing.
 			}
 			s.To(out)
 			d := streamtest.New(t, top)
-			input := streamtest.NewInput(d, in)
-			results, letters := streamtest.NewOutput(d, out), streamtest.NewOutput(d, topology.NewTopic("letters", serde.String, serde.String))
+			input := d.Input(in)
+			results, letters := d.Output(out), d.Output(topology.NewTopic("letters", serde.String, serde.String))
 			test(t, &service, func(values ...string) {
 				for _, v := range values {
 					input.Send("k", v, d.Now())

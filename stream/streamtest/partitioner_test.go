@@ -22,7 +22,7 @@ func TestInputOfAnotherPartitioner(t *testing.T) {
 		joined.To(out)
 		orders.To(topology.NewTopic("copy", serde.String, serde.String))
 		d := streamtest.New(t, top, streamtest.Partitions(4))
-		names, sent, got := streamtest.NewInput(d, customersTopic), streamtest.NewInput(d, ordersTopic), streamtest.NewOutput(d, out)
+		names, sent, got := d.Input(customersTopic), d.Input(ordersTopic), d.Output(out)
 		at := time.Unix(1e9, 0)
 		for i := range 50 {
 			names.Send(fmt.Sprint(i), "somebody", at)

@@ -91,7 +91,7 @@ func TestPolicyCoversEveryOperator(t *testing.T) {
 			top := topology.New(topology.OnError(topology.Skip()))
 			declare(top, top.From(in))
 			d := streamtest.New(t, top, streamtest.ManualCommit())
-			numbers, means := streamtest.NewInput(d, in), streamtest.NewOutput(d, out)
+			numbers, means := d.Input(in), d.Output(out)
 			for i, v := range []float64{1, math.NaN(), 2, 666, math.Inf(1), 3} {
 				numbers.Send("a", v, at.Add(time.Duration(i)*time.Millisecond))
 			}
@@ -134,7 +134,7 @@ func TestRetryFollowsTheClock(t *testing.T) {
 		return nil
 	}, topology.OnError(topology.Retry(3, time.Second).Then(topology.Skip())), topology.Named("call")).To(out)
 	d := streamtest.New(t, top)
-	texts, got := streamtest.NewInput(d, in), streamtest.NewOutput(d, out)
+	texts, got := d.Input(in), d.Output(out)
 	for _, v := range []string{"a", "b", "c"} {
 		texts.Send("k", v, d.Now())
 	}

@@ -5,7 +5,6 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -38,7 +37,7 @@ func prepaid() *topology.Topology {
 
 func TestProcessPairAgainstModel(t *testing.T) {
 	compareWithBatch(t, prepaid, func(s *scenario, random *rand.Rand, disturb func()) map[string][]string {
-		credits, left, want := streamtest.NewInput(s.Driver, creditsTopic), map[string]int64{}, map[string][]string{}
+		credits, left, want := s.Driver.Input(creditsTopic), map[string]int64{}, map[string][]string{}
 		for at := range 300 {
 			disturb()
 			key := fmt.Sprint(random.IntN(8))

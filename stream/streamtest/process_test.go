@@ -54,7 +54,7 @@ func TestTimersOverRestartsAndCrashes(t *testing.T) {
 	for _, cache := range []int{0, 1 << 20} {
 		top, in, out := delayed()
 		d := streamtest.New(t, top, streamtest.Partitions(3), streamtest.CacheBytes(cache))
-		input, output := streamtest.NewInput(d, in), streamtest.NewOutput(d, out)
+		input, output := d.Input(in), d.Output(out)
 		for _, key := range []string{"a", "b", "c", "d"} {
 			input.Send(key, "of "+key, d.Now())
 		}
@@ -86,7 +86,7 @@ func TestTimersOverRestartsAndCrashes(t *testing.T) {
 func TestTimersThatRanInABrokenCommit(t *testing.T) {
 	top, in, out := delayed()
 	d := streamtest.New(t, top, streamtest.ManualCommit())
-	input, output := streamtest.NewInput(d, in), streamtest.NewOutput(d, out)
+	input, output := d.Input(in), d.Output(out)
 	input.Send("a", "1", d.Now())
 	d.Advance(10 * time.Second)
 	d.Commit()

@@ -36,7 +36,7 @@ func TestBothRetriesEnd(t *testing.T) {
 	}, retry).To(out)
 
 	d := streamtest.New(t, top, streamtest.ManualCommit())
-	input := streamtest.NewInput(d, in)
+	input := d.Input(in)
 	for i := range 100 {
 		input.Send(fmt.Sprintf("k%d", i%10), strconv.Itoa(i), d.Now())
 	}
@@ -45,7 +45,7 @@ func TestBothRetriesEnd(t *testing.T) {
 		d.Commit()
 	}
 	got := map[string]int64{}
-	for _, r := range streamtest.NewOutput(d, out).Read() {
+	for _, r := range d.Output(out).Read() {
 		got[r.Key] = r.Value
 	}
 	if recordFailures != 3 || keyFailures < 3 || keyFailures > 10 {

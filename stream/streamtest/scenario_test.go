@@ -33,7 +33,7 @@ type scenario struct {
 
 func newScenario(t *testing.T, top *topology.Topology, options ...streamtest.Option) *scenario {
 	d := streamtest.New(t, top, options...)
-	return &scenario{d, t, streamtest.NewInput(d, eventsTopic), streamtest.NewOutput(d, resultsTopic)}
+	return &scenario{d, t, d.Input(eventsTopic), d.Output(resultsTopic)}
 }
 
 func atSecond(n int) time.Time { return time.Unix(int64(n), 0) }

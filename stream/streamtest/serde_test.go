@@ -38,9 +38,9 @@ func TestStatePassesItsSerde(t *testing.T) {
 		sum(top.From(in)).To(out)
 		d := streamtest.New(t, top)
 		for range 3 {
-			streamtest.NewInput(d, in).Send("k", 1, d.Now())
+			d.Input(in).Send("k", 1, d.Now())
 		}
-		if results := streamtest.NewOutput(d, out).Read(); results[len(results)-1].Value > 1 {
+		if results := d.Output(out).Read(); results[len(results)-1].Value > 1 {
 			t.Errorf("%s: the cache has hidden that the serde loses the sum", name)
 		}
 	}

@@ -2,9 +2,9 @@ package streamtest
 
 import "github.com/leatlog/leat/topology"
 
-// NewSinkOutput returns an output with the records for the target of a [topology.ToSink]. The driver never calls a
+// SinkOutput returns an output with the records for the target of a [topology.ToSink]. The driver never calls a
 // target, so the test needs no database.
-func NewSinkOutput[K, V any](d *Driver, name string) *Output[K, V] {
+func (d *Driver) SinkOutput[K, V any](name string) *Output[K, V] {
 	d.t.Helper()
 	for _, sub := range d.plan.SubTopologies {
 		for _, s := range sub.Sinks {
@@ -16,7 +16,7 @@ func NewSinkOutput[K, V any](d *Driver, name string) *Output[K, V] {
 				d.t.Fatalf("streamtest: sink %q writes a %T, not a %T", name, s.Target.Serdes, topic)
 			}
 			topic.Name = s.FullName(appID)
-			return NewOutput(d, topic)
+			return d.Output(topic)
 		}
 	}
 	d.t.Fatalf("streamtest: the topology has no ToSink with the name %q", name)

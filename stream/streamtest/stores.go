@@ -119,8 +119,8 @@ type Entry[K, V any] struct {
 // also has what caches have flushed early.
 type Store[K, V any] struct{ view[K, V] }
 
-// NewStore returns the key-value store of an operator.
-func NewStore[K, V any](d *Driver, name string, key topology.Serde[K], value topology.Serde[V]) *Store[K, V] {
+// Store returns the key-value store of an operator.
+func (d *Driver) Store[K, V any](name string, key topology.Serde[K], value topology.Serde[V]) *Store[K, V] {
 	d.t.Helper()
 	return &Store[K, V]{newView(d, name, state.KeyValue, func(state.Spec) topology.Serde[K] { return key }, value)}
 }
@@ -158,8 +158,8 @@ func (w *windows[K, V]) All() (list []Entry[K, V]) {
 // WindowStore reads a window store, such as the store of a Count with tumbling windows.
 type WindowStore[K, V any] struct{ windows[K, V] }
 
-// NewWindowStore returns the window store of an operator.
-func NewWindowStore[K, V any](d *Driver, name string, key topology.Serde[K], value topology.Serde[V]) *WindowStore[K, V] {
+// WindowStore returns the window store of an operator.
+func (d *Driver) WindowStore[K, V any](name string, key topology.Serde[K], value topology.Serde[V]) *WindowStore[K, V] {
 	d.t.Helper()
 	keys := func(spec state.Spec) topology.Serde[topology.WindowedKey[K]] {
 		for _, s := range d.plan.Manifest(appID, nil).Stores {
@@ -182,8 +182,8 @@ func (w *WindowStore[K, V]) Get(key K, start time.Time) (V, bool) {
 // SessionStore reads a session store.
 type SessionStore[K, V any] struct{ windows[K, V] }
 
-// NewSessionStore returns the session store of an operator.
-func NewSessionStore[K, V any](d *Driver, name string, key topology.Serde[K], value topology.Serde[V]) *SessionStore[K, V] {
+// SessionStore returns the session store of an operator.
+func (d *Driver) SessionStore[K, V any](name string, key topology.Serde[K], value topology.Serde[V]) *SessionStore[K, V] {
 	d.t.Helper()
 	keys := func(state.Spec) topology.Serde[topology.WindowedKey[K]] { return serde.Session(key) }
 	return &SessionStore[K, V]{windows[K, V]{newView(d, name, state.Session, keys, value)}}

@@ -16,7 +16,7 @@ func TestWindowsWaitForAllPartitions(t *testing.T) {
 	words := top.From(lines).GroupBy("words", func(line string) string { return line })
 	words.Window(topology.Tumbling(time.Minute)).Count("n", topology.OnWindowClose()).To(windowCounts)
 	d := streamtest.New(t, top, streamtest.Partitions(4))
-	in, out := streamtest.NewInput(d, lines), streamtest.NewOutput(d, windowCounts)
+	in, out := d.Input(lines), d.Output(windowCounts)
 	in.Send("a", "word", at(1))
 	in.Send("a", "word", at(61))
 	in.Send("a", "word", at(2))
@@ -36,7 +36,7 @@ func TestSortingBeyondTheMemory(t *testing.T) {
 	all := top.From(eventsTopic).SelectKey(func(string) string { return "all" }).Repartition("all")
 	all.JoinTable(top.From(rowsTopic).ToTable("rows"), func(v, _ string) string { return v }).To(resultsTopic)
 	s := newScenario(t, top, streamtest.Partitions(3), streamtest.ManualCommit(), streamtest.CacheBytes(0))
-	streamtest.NewInput(s.Driver, rowsTopic).Send("all", "row", atSecond(0))
+	s.Driver.Input(rowsTopic).Send("all", "row", atSecond(0))
 	var want []string
 	for n := range 500 {
 		s.events.Send(fmt.Sprint(n), fmt.Sprint(n), atSecond(n))

@@ -89,7 +89,7 @@ func TestTimersAgainstAModel(t *testing.T) {
 			options = append(options, streamtest.ManualCommit())
 		}
 		d := streamtest.New(t, timerTopology(wall, nil), options...)
-		in, m := streamtest.NewInput(d, timerCommands), timerModel{pending: map[string][2]int64{}}
+		in, m := d.Input(timerCommands), timerModel{pending: map[string][2]int64{}}
 		now := d.Now()
 		for range 150 {
 			step := time.Duration(random.IntN(3)) * time.Second
@@ -118,7 +118,7 @@ func TestTimersAgainstAModel(t *testing.T) {
 		m.fireBefore(end.Unix())
 		var got []string
 		last := map[int32]time.Time{}
-		for _, r := range streamtest.NewOutput(d, timerResults).Read() {
+		for _, r := range d.Output(timerResults).Read() {
 			if got = append(got, fmt.Sprint(r.Time.Unix(), " ", r.Key, " ", r.Value)); r.Time.Before(last[r.Partition]) {
 				t.Errorf("seed %d: %v fired after a timer of %v", seed, r, last[r.Partition])
 			}
@@ -135,7 +135,7 @@ func TestTimersAgainstAModel(t *testing.T) {
 func TestManyTimers(t *testing.T) {
 	const n = 20_000
 	d := streamtest.New(t, timerTopology(true, nil), streamtest.ManualCommit())
-	in := streamtest.NewInput(d, timerCommands)
+	in := d.Input(timerCommands)
 	for _, i := range rand.New(rand.NewPCG(1, 1)).Perm(n) {
 		in.Send(fmt.Sprint(i), 2*int64(i+1), d.Now())
 	}
@@ -144,7 +144,7 @@ func TestManyTimers(t *testing.T) {
 	d.Restart()
 	d.Advance(n * time.Second)
 	d.Commit()
-	got := streamtest.NewOutput(d, timerResults).Read()
+	got := d.Output(timerResults).Read()
 	for i, r := range got {
 		if r.Key != fmt.Sprint(i) {
 			t.Fatalf("timer %d is %v", i, r)
@@ -158,8 +158,8 @@ func TestManyTimers(t *testing.T) {
 // Without transactions, the changelog can say that a timer has fired although its result was not committed.
 func TestTimerFiresAgainAfterAnIncompleteCommit(t *testing.T) {
 	d := streamtest.New(t, timerTopology(true, nil), streamtest.ManualCommit())
-	out := streamtest.NewOutput(d, timerResults)
-	streamtest.NewInput(d, timerCommands).Send("a", 2, d.Now())
+	out := d.Output(timerResults)
+	d.Input(timerCommands).Send("a", 2, d.Now())
 	d.Commit()
 	d.Advance(2 * time.Second)
 	d.CrashInCommit()
@@ -186,7 +186,7 @@ func TestPolicyCoversTimers(t *testing.T) {
 		}
 		return nil
 	}, topology.Named("p"), topology.OnError(topology.Retry(2, time.Second).Then(topology.DeadLetter("letters")))))
-	in := streamtest.NewInput(d, timerCommands)
+	in := d.Input(timerCommands)
 	for _, key := range []string{"error", "good", "panic"} {
 		in.Send(key, 2, d.Now())
 	}
@@ -194,8 +194,8 @@ func TestPolicyCoversTimers(t *testing.T) {
 		d.Advance(time.Second)
 	}
 	var keys []string
-	letters := streamtest.NewOutput(d, topology.NewTopic("letters", serde.String, serde.Int64))
-	for _, r := range append(streamtest.NewOutput(d, timerResults).Read(), letters.Read()...) {
+	letters := d.Output(topology.NewTopic("letters", serde.String, serde.Int64))
+	for _, r := range append(d.Output(timerResults).Read(), letters.Read()...) {
 		keys = append(keys, r.Key)
 	}
 	if got := strings.Join(keys, " "); got != "good error panic" || calls < 2 {
@@ -231,7 +231,7 @@ func TestDelay(t *testing.T) {
 		all := delayed.GroupBy("all", func(int64) string { return "all" })
 		all.Window(topology.Tumbling(time.Second)).Count("counts")
 		d := streamtest.New(t, top)
-		in, random, now := streamtest.NewInput(d, timerCommands), rand.New(rand.NewPCG(2, 2)), d.Now()
+		in, random, now := d.Input(timerCommands), rand.New(rand.NewPCG(2, 2)), d.Now()
 		var want []streamtest.Record[string, int64]
 		for i := range 200 {
 			d.Advance(time.Second)
@@ -245,7 +245,7 @@ func TestDelay(t *testing.T) {
 		d.Advance(time.Hour)
 		in.Send("end", 1000, now.Add(time.Hour))
 		slices.SortStableFunc(want, func(a, b streamtest.Record[string, int64]) int { return cmp.Compare(a.Time.Unix(), b.Time.Unix()) })
-		got := streamtest.NewOutput(d, timerResults).Read()
+		got := d.Output(timerResults).Read()
 		if !slices.EqualFunc(got, want, func(g, w streamtest.Record[string, int64]) bool {
 			return g.String() == w.String() && len(g.Headers) == 1 && string(g.Headers[0].Value) == w.Key
 		}) {
@@ -263,12 +263,12 @@ func TestInOrder(t *testing.T) {
 	all := top.From(timerCommands).SelectKey(func(int64) string { return "all" }).Repartition("all")
 	all.InOrder().To(timerResults)
 	d := streamtest.New(t, top, streamtest.Partitions(4), streamtest.ManualCommit())
-	in := streamtest.NewInput(d, timerCommands)
+	in := d.Input(timerCommands)
 	for i := range int64(50) {
 		in.Send(fmt.Sprint(i), i, d.Now().Add(time.Duration(i)*time.Second))
 	}
 	d.Commit()
-	got := streamtest.NewOutput(d, timerResults).Read()
+	got := d.Output(timerResults).Read()
 	if len(got) != 50 || !slices.IsSortedFunc(got, func(a, b streamtest.Record[string, int64]) int { return cmp.Compare(a.Value, b.Value) }) {
 		t.Errorf("got %v", got)
 	}

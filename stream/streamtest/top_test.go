@@ -21,7 +21,7 @@ func TestTopBy(t *testing.T) {
 		TopBy("top", 2, func(key string) string { return key[:1] }, cmp.Compare).
 		To(rankings)
 	d := streamtest.New(t, top)
-	in, out := streamtest.NewInput(d, lines), streamtest.NewOutput(d, rankings)
+	in, out := d.Input(lines), d.Output(rankings)
 	expect := func(want ...string) {
 		t.Helper()
 		var got []string
@@ -52,12 +52,12 @@ func TestTopOfIdleWindows(t *testing.T) {
 		To(rankings)
 	d := streamtest.New(t, top, streamtest.Partitions(3), streamtest.StartAt(at(15)))
 	for _, key := range strings.Fields("a b c b") {
-		streamtest.NewInput(d, lines).Send(key, "", at(15))
+		d.Input(lines).Send(key, "", at(15))
 	}
 	for range 90 {
 		d.Advance(time.Second)
 	}
-	got := streamtest.NewOutput(d, rankings).Read()
+	got := d.Output(rankings).Read()
 	if len(got) != 2 || fmt.Sprint(got[0].Value, got[1].Value) != "[{b 2}] [{b 2}]" || d.Dropped("top", "late") > 0 {
 		t.Errorf("got %v, want b in two windows", got)
 	}

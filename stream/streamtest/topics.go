@@ -18,8 +18,8 @@ type Input[K, V any] struct {
 	fixed  bool  // all records go to turn
 }
 
-// NewInput returns an input for a topic.
-func NewInput[K, V any](d *Driver, topic topology.Topic[K, V]) *Input[K, V] {
+// Input returns an input for a topic.
+func (d *Driver) Input[K, V any](topic topology.Topic[K, V]) *Input[K, V] {
 	d.t.Helper()
 	d.check(topic.Name)
 	return &Input[K, V]{driver: d, topic: topic}
@@ -129,8 +129,8 @@ type Output[K, V any] struct {
 	next   []int // by partition, the offset of the next record to read
 }
 
-// NewOutput returns an output for a topic. It begins with the oldest record.
-func NewOutput[K, V any](d *Driver, topic topology.Topic[K, V]) *Output[K, V] {
+// Output returns an output for a topic. Each output begins with the oldest record, so keep it to read only new ones.
+func (d *Driver) Output[K, V any](topic topology.Topic[K, V]) *Output[K, V] {
 	d.t.Helper()
 	d.check(topic.Name)
 	return &Output[K, V]{driver: d, topic: topic, next: make([]int, len(d.cluster.Log[topic.Name]))}

@@ -40,7 +40,7 @@ func TestTTLAgainstBatch(t *testing.T) {
 	const ttl = 20
 	for name, option := range map[string]topology.TableOption{"event": topology.TTL(ttl * time.Second), "wall": topology.WallTTL(ttl * time.Second)} {
 		trials(t, name, expiringCounts(option), func(t *testing.T, r trial) {
-			in := streamtest.NewInput(r.Driver, lines)
+			in := r.Driver.Input(lines)
 			want, written, clock, now := map[string]int64{}, map[string]int{}, 0, -ttl
 			reach := func(second int) {
 				now = max(now, second)
@@ -72,12 +72,12 @@ func expectCounts(t *testing.T, d *streamtest.Driver, want map[string]int64) {
 	t.Helper()
 	all := map[string]map[string]int64{"count": {}, "table": {}, "store": {}}
 	for name, rows := range all {
-		for _, e := range streamtest.NewStore(d, name, serde.String, serde.Int64).All() {
+		for _, e := range d.Store(name, serde.String, serde.Int64).All() {
 			rows[e.Key] = e.Value
 		}
 	}
 	all["output"] = map[string]int64{}
-	for _, r := range streamtest.NewOutput(d, counts).Read() {
+	for _, r := range d.Output(counts).Read() {
 		if all["output"][r.Key] = r.Value; r.Null {
 			delete(all["output"], r.Key)
 		}

@@ -16,8 +16,8 @@ import (
 // finds only versions that are still the latest.
 type VersionedStore[K, V any] struct{ view[K, V] }
 
-// NewVersionedStore returns the versioned store of an operator.
-func NewVersionedStore[K, V any](d *Driver, name string, key topology.Serde[K], value topology.Serde[V]) *VersionedStore[K, V] {
+// VersionedStore returns the versioned store of an operator.
+func (d *Driver) VersionedStore[K, V any](name string, key topology.Serde[K], value topology.Serde[V]) *VersionedStore[K, V] {
 	d.t.Helper()
 	return &VersionedStore[K, V]{newView(d, name, state.Versioned, func(state.Spec) topology.Serde[K] { return key }, value)}
 }

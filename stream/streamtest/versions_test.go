@@ -25,8 +25,8 @@ func TestVersionedTableOverRestartsAndCrashes(t *testing.T) {
 	for name, crash := range crashes {
 		for _, cache := range []int{0, 1 << 20} {
 			d := streamtest.New(t, top, streamtest.Partitions(3), streamtest.ManualCommit(), streamtest.CacheBytes(cache))
-			price, order, out := streamtest.NewInput(d, prices), streamtest.NewInput(d, orders), streamtest.NewOutput(d, amounts)
-			store := streamtest.NewVersionedStore(d, "history", serde.String, serde.Int64)
+			price, order, out := d.Input(prices), d.Input(orders), d.Output(amounts)
+			store := d.VersionedStore("history", serde.String, serde.Int64)
 			price.Send("tea", 30, at(30))
 			price.Send("tea", 10, at(10))
 			crash(d)

@@ -33,7 +33,7 @@ func TestWaitingJoin(t *testing.T) {
 	s.events.Send("bob", "2", atSecond(1))
 	s.Crash()
 	s.expect()
-	streamtest.NewInput(s.Driver, rowsTopic).Send("ann", "Oslo", atSecond(5))
+	s.Driver.Input(rowsTopic).Send("ann", "Oslo", atSecond(5))
 	s.expect("1+Oslo")
 	s.events.Send("ann", "3", atSecond(11))
 	s.expect("3+Oslo")
@@ -51,7 +51,7 @@ func TestWaitingJoinReadsItsInputBeforeItGivesUp(t *testing.T) {
 	headers := []topology.Header{{Key: "trace", Value: []byte("7")}, {Key: "null"}}
 	s.events.Send("ann", "1", atSecond(1), headers...)
 	s.Commit()
-	streamtest.NewInput(s.Driver, rowsTopic).Send("ann", "Oslo", atSecond(2))
+	s.Driver.Input(rowsTopic).Send("ann", "Oslo", atSecond(2))
 	s.Crash()
 	s.Advance(time.Hour)
 	s.Commit()
@@ -64,7 +64,7 @@ func TestWaitingJoinAfterABrokenCommit(t *testing.T) {
 	s := newScenario(t, waitingJoin(), streamtest.ManualCommit())
 	s.events.Send("ann", "1", atSecond(1))
 	s.Commit()
-	streamtest.NewInput(s.Driver, rowsTopic).Send("ann", "Oslo", atSecond(2))
+	s.Driver.Input(rowsTopic).Send("ann", "Oslo", atSecond(2))
 	s.CrashInCommit()
 	s.expect("1+Oslo", "1+Oslo")
 	s.Restart()
@@ -77,7 +77,7 @@ func TestWaitingJoinFindsTheRecordAtFault(t *testing.T) {
 	for _, event := range []string{"1", "bad", "2"} {
 		s.events.Send("ann", event, atSecond(1))
 	}
-	streamtest.NewInput(s.Driver, rowsTopic).Send("ann", "Oslo", atSecond(2))
+	s.Driver.Input(rowsTopic).Send("ann", "Oslo", atSecond(2))
 	s.events.Send("ann", "bad", atSecond(3))
 	s.expect("1+Oslo", "bad", "2+Oslo", "bad")
 }
@@ -90,7 +90,7 @@ func TestWaitingJoinCountsUnreadRecords(t *testing.T) {
 	s := newScenario(t, top)
 	s.events.Send("ann", "before the row", atSecond(1))
 	s.events.Send("ann", "1", atSecond(3))
-	streamtest.NewInput(s.Driver, rowsTopic).Send("ann", "Oslo", atSecond(2))
+	s.Driver.Input(rowsTopic).Send("ann", "Oslo", atSecond(2))
 	s.Advance(time.Minute)
 	s.expect("1+Oslo")
 	if n := s.Dropped("waiting", "unmatched"); n != 1 {
@@ -100,7 +100,7 @@ func TestWaitingJoinCountsUnreadRecords(t *testing.T) {
 
 func TestWaitingJoinAgainstModel(t *testing.T) {
 	compareWithBatch(t, waitingJoin, func(s *scenario, random *rand.Rand, disturb func()) map[string][]string {
-		rows, rowAt, events := streamtest.NewInput(s.Driver, rowsTopic), map[string]int{}, map[string][]int{}
+		rows, rowAt, events := s.Driver.Input(rowsTopic), map[string]int{}, map[string][]int{}
 		for at := 1; at < 300; at++ {
 			key := fmt.Sprint(at/10 + random.IntN(4))
 			s.events.Send(key, fmt.Sprint(at), atSecond(at))

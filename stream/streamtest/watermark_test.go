@@ -15,7 +15,7 @@ func TestWatermarkNamesTheSlowestPartition(t *testing.T) {
 	words := spread.GroupBy("words", func(line string) string { return line })
 	words.Window(topology.Tumbling(time.Minute)).Count("n")
 	d := streamtest.New(t, top, streamtest.Partitions(3))
-	in := streamtest.NewInput(d, lines)
+	in := d.Input(lines)
 	expect := func(when string, want streamtest.Watermark) {
 		t.Helper()
 		if got := d.Watermark("n"); !got.Time.Equal(want.Time) || got.Topic != want.Topic || got.Partition != want.Partition {
@@ -52,7 +52,7 @@ func TestRecordsAfterTheirTurnAreCounted(t *testing.T) {
 	top.From(eventsTopic).JoinTable(rows, func(v, _ string) string { return v }).To(resultsTopic)
 	s := newScenario(t, top, streamtest.Partitions(2))
 	s.events.Send("a", "order", atSecond(10))
-	streamtest.NewInput(s.Driver, rowsTopic).Send("a", "row", atSecond(5))
+	s.Driver.Input(rowsTopic).Send("a", "row", atSecond(5))
 	if rows, events := s.OutOfOrder(rowsTopic.Name), s.OutOfOrder(eventsTopic.Name); rows != 1 || events != 0 {
 		t.Errorf("%d rows and %d events are out of order, want 1 and 0", rows, events)
 	}

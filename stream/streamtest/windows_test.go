@@ -27,7 +27,7 @@ func seconds(k topology.WindowedKey[string]) [2]int {
 func TestSessionsOverRestartsAndCrashes(t *testing.T) {
 	top, results := sessions()
 	d := streamtest.New(t, top, streamtest.Partitions(3), streamtest.ManualCommit())
-	in, out := streamtest.NewInput(d, lines), streamtest.NewOutput(d, results)
+	in, out := d.Input(lines), d.Output(results)
 	in.Send("a", "1", at(5))
 	in.Send("b", "1", at(6))
 	in.Send("a", "2", at(40))
@@ -45,7 +45,7 @@ func TestSessionsOverRestartsAndCrashes(t *testing.T) {
 	if want := []any{[2]int{5, 5}, true, int64(0), [2]int{40, 40}, true, int64(0), [2]int{5, 40}, false, int64(3)}; !slices.Equal(got, want) {
 		t.Errorf("results %v, want %v", got, want)
 	}
-	store := streamtest.NewSessionStore(d, "sessions", serde.String, serde.Int64)
+	store := d.SessionStore("sessions", serde.String, serde.Int64)
 	if n, ok := store.Get("a", at(5), at(40)); !ok || n != 3 {
 		t.Errorf("the session holds %d, %v", n, ok)
 	}
@@ -59,7 +59,7 @@ func TestSessionsOverRestartsAndCrashes(t *testing.T) {
 func TestWindowsThatClosedInABrokenCommit(t *testing.T) {
 	top, results := sessions(topology.OnWindowClose())
 	d := streamtest.New(t, top, streamtest.ManualCommit())
-	in, out := streamtest.NewInput(d, lines), streamtest.NewOutput(d, results)
+	in, out := d.Input(lines), d.Output(results)
 	in.Send("a", "1", at(5))
 	in.Send("a", "2", at(6))
 	d.Commit()
@@ -80,7 +80,7 @@ func TestWindowsThatClosedInABrokenCommit(t *testing.T) {
 
 	topTumbling, perMinute := perMinute()
 	d = streamtest.New(t, topTumbling, streamtest.ManualCommit())
-	inTumbling, outTumbling := streamtest.NewInput(d, lines), streamtest.NewOutput(d, perMinute)
+	inTumbling, outTumbling := d.Input(lines), d.Output(perMinute)
 	inTumbling.Send("a", "1", at(5))
 	d.Commit()
 	inTumbling.Send("b", "1", at(80))
@@ -100,7 +100,7 @@ func TestSuppressLosesNothing(t *testing.T) {
 	table.Suppress("final", topology.UntilWindowCloses()).To(results)
 	for n, crash := range []func(*streamtest.Driver){(*streamtest.Driver).Crash, (*streamtest.Driver).Restart, (*streamtest.Driver).CrashInCommit} {
 		d := streamtest.New(t, top, streamtest.ManualCommit(), streamtest.CacheBytes(200))
-		in, out := streamtest.NewInput(d, lines), streamtest.NewOutput(d, results)
+		in, out := d.Input(lines), d.Output(results)
 		in.Send("a", "1", at(5))
 		in.Send("b", "1", at(6))
 		crash(d)

@@ -31,7 +31,7 @@ func TestSketchesAgainstBatch(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		pages := rand.NewZipf(random, 1.1, 1, 1e6)
 		d := streamtest.New(t, top, streamtest.ManualCommit(), streamtest.CacheBytes(int(seed%2)<<20))
-		in := streamtest.NewInput(d, requests)
+		in := d.Input(requests)
 		var all []Request
 		for n := range 20 {
 			batch := make([]Request, []int{10, 700}[seed/2%2])
@@ -44,7 +44,7 @@ func TestSketchesAgainstBatch(t *testing.T) {
 		}
 		in.Send("host", []Request{}, time.Unix(3600, 0))
 		d.Commit()
-		total, _ := streamtest.NewStore(d, "total", serde.String, serde.JSON[Stats]()).Get("all")
+		total, _ := d.Store("total", serde.String, serde.JSON[Stats]()).Get("all")
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { compare(t, total, all) })
 	}
 }

@@ -272,10 +272,10 @@ func TestSinkWithoutABroker(t *testing.T) {
 	}
 	minutes.Count("counts").ToSink(input.Name, unused)
 	d := streamtest.New(t, top, streamtest.ManualCommit())
-	streamtest.NewInput(d, input).Send("a", "x", d.Now())
+	d.Input(input).Send("a", "x", d.Now())
 	d.Crash()
 	d.Commit()
-	got := streamtest.NewSinkOutput[topology.WindowedKey[string], int64](d, input.Name).Read()
+	got := d.SinkOutput[topology.WindowedKey[string], int64](input.Name).Read()
 	if len(got) != 1 || got[0].Key.Key != "a" || got[0].Value != 1 {
 		t.Errorf("got %v", got)
 	}

@@ -1,5 +1,5 @@
 // Package sinktest replaces the target of a sink in tests that run an app. Tests without a broker use
-// streamtest.NewSinkOutput.
+// streamtest.Driver.SinkOutput.
 package sinktest
 
 import (
