@@ -45,16 +45,20 @@ type RedriveReport struct {
 	Topic string `json:"topic"`
 	// Redriven dead letters are processed again.
 	Redriven int64 `json:"redriven"`
-	// Stateful dead letters cannot be processed again. An operator with state came before the one that failed: it has
-	// already counted the record, or there is no single record to begin with.
-	// Letters that the target of a sink has rejected count here too.
-	Stateful int64 `json:"stateful"`
+	// Incomplete dead letters cannot be processed again, because neither a serde of their stream nor JSON could store their record.
+	Incomplete int64 `json:"incomplete"`
 	// Others are dead letters of other apps, and records that are not dead letters.
 	Others int64 `json:"others"`
+	// Overwrites counts the redriven letters that lead to a place which keeps only the last value of each key, such as
+	// "table prices". If a later record has written the same key there, the letter replaces that newer value.
+	Overwrites map[string]int64 `json:"overwrites,omitempty"`
 }
 
+// Warnings describes Overwrites for people. Use DryRun to get them before anything is replaced.
+func (r *RedriveReport) Warnings() []string { return redrive.Report(*r).Warnings() }
+
 // Redrive makes an app process the dead letters of a topic again, beginning with the operator that failed. They have the
-// key, value, headers and timestamp of the source record. If one fails again, it returns as a dead letter with a higher
+// key, value, headers and timestamp of their first attempt. If one fails again, it returns as a dead letter with a higher
 // redrive count. The app's plan topic records which dead letters were redriven, and Redrive skips these.
 //
 // cfg needs AppID and the settings of the connection. AppID can be empty if all dead letters belong to one app. The app

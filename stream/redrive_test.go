@@ -75,7 +75,7 @@ func testRedrive(t *testing.T, repartition bool) {
 	redrive := func(app string, redriven int64) {
 		t.Helper()
 		report, err := stream.Redrive(t.Context(), stream.Config{AppID: app, Bootstrap: []string{c.addr}}, dead, stream.RedriveOptions{})
-		if err != nil || report.App != id || report.Redriven != redriven || report.Stateful+report.Others != 0 {
+		if err != nil || report.App != id || report.Redriven != redriven || report.Incomplete+report.Others != 0 {
 			t.Fatalf("redrive: %+v, %v; want %d letters", report, err, redriven)
 		}
 	}

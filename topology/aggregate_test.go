@@ -190,7 +190,8 @@ func TestErrorsBehindStores(t *testing.T) {
 	}
 	d := build(topology.DeadLetter("dead"))
 	d.commit()
-	d.expect("dead: a=#1 @0 leat.operator=strict leat.error=no leat.source.partition=0 leat.source.timestamp=1", "dropped by strict: dead-letter: no")
+	d.expect("dead: a=#1 @0 leat.operator=strict leat.error=no leat.source.partition=0 leat.redrives=0 leat.input=strict leat.key.format=string "+
+		"leat.value.format=int64 leat.via=in:0 leat.overwrites=topic counts leat.source.timestamp=1", "dropped by strict: dead-letter: no")
 
 	err := build(topology.Fail()).tasks[0].processor.Flush()
 	if want := `topology: operator "strict" failed in partition 0, key "a": no`; err == nil || err.Error() != want {

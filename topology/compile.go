@@ -63,7 +63,7 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 	for _, sink := range part.Sinks {
 		n := g.Nodes[sink]
 		sinks[sink], n.Compacted = len(s.Sinks), n.Kind == graph.Sink && t.declared[n.Topic].Compacted
-		s.Sinks = append(s.Sinks, plan.Sink{Topic: t.topicOf(n), Operator: n.Name, Feeds: feedsOf(g, part, n)})
+		s.Sinks = append(s.Sinks, plan.Sink{Topic: t.topicOf(n), Operator: n.Name, Feeds: feedsOf(g, part, n), Overwrites: run.Overwrites(g, t.code, sink) != ""})
 	}
 	deadLetters := map[string]int{}
 	letters := func(n *graph.Node) {

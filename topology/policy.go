@@ -24,8 +24,9 @@ func Fail() ErrorPolicy { return ErrorPolicy{} }
 func Skip() ErrorPolicy { return ErrorPolicy{run.Policy{Skip: true}} }
 
 // DeadLetter drops the record, counts it, and writes the source record to a topic with the headers
-// that begin at [HeaderOperator]. Behind a store, where many records lead to one result, it writes
-// the input of the operator instead, if the serdes are known.
+// that begin at [HeaderOperator]. Behind a store, where many records lead to one result, and behind a
+// processor, it writes the input of the operator instead: with the serdes of the stream, or else as
+// JSON. `leat app redrive` processes both kinds again.
 func DeadLetter(topic string) ErrorPolicy {
 	return ErrorPolicy{run.Policy{Skip: true, DeadLetter: topic}}
 }
@@ -118,8 +119,8 @@ const (
 	// retention of its topic counts from then.
 	HeaderTimestamp = plan.HeaderTimestamp
 	// HeaderRedrives is how often `leat app redrive` has processed the record again: 0 for a first
-	// failure. It is missing if the record cannot be processed again, because an operator before
-	// the failed one keeps state.
+	// failure. It is missing if the record cannot be processed again, because no serde could
+	// store it.
 	HeaderRedrives = plan.HeaderRedrives
 	// HeaderElement identifies the failed one among the records that a FlatMap made, from 0.
 	HeaderElement = plan.HeaderElement

@@ -105,32 +105,10 @@ func TestRedriveEqualsARunWithoutFailures(t *testing.T) {
 	}
 }
 
-// A letter keeps its source record. A letter that cannot be processed again is returned with the
-// reason.
+// A letter that cannot be processed again is returned with the reason.
 func TestLettersThatCannotRunAgain(t *testing.T) {
-	fails := func(r *topology.Record[string, string]) (string, error) { return "", errors.New("refused") }
-	remembers := topology.NewKeyValueStore("seen", serde.String, serde.String)
-	top := topology.New(topology.OnError(topology.DeadLetter("dead")))
-	lines := top.From(in)
-	lines.GroupByKey().Count("counts").Stream().MapValuesRecord(func(*topology.Record[string, int64]) (string, error) { return fails(nil) })
-	seen := lines.ProcessValues(topology.ValuesProcessor[string, string, string]{
-		Stores: []topology.ProcessorStore{remembers},
-		Process: func(_ *topology.ProcessorContext, r *topology.Record[string, string], send func(string) error) error {
-			return send(r.Value)
-		},
-	})
-	seen.MapValuesRecord(fails)
-	d := newDriver(t, top)
+	d := newDriver(t, manyWays(func(string, ...string) error { return errors.New("refused") }))
 	d.send("in", rec("a", "x", 1))
-	d.commit()
-	if len(d.letters) != 2 {
-		t.Fatalf("%d letters", len(d.letters))
-	}
-	for _, letter := range d.letters {
-		if _, about := plan.SplitLetter(letter.Headers); about[plan.HeaderRedrives] != nil {
-			t.Errorf("letter %q can run again", about)
-		}
-	}
 	own := plan.Header{Key: "trace", Value: []byte("7")}
 	d.letters[0].Headers = []plan.Header{own, {Key: plan.HeaderOperator, Value: []byte("gone")}, {Key: plan.HeaderError}, {Key: plan.HeaderApp}}
 	d.letters = d.letters[:1]

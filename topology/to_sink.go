@@ -50,8 +50,11 @@ func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []Sink
 	policy := s.t.policyOf(name, o)
 	in := inputOf[K, V](s.stored(name, o), policy)
 	typed := typedTarget[K, V]{target, NewTopic(name, in.Key, in.Value)}
-	node := s.t.add(graph.Node{Name: name, Durable: true, Kind: graph.Sink, Topic: name, Inputs: []int{s.node}, DeadLetter: policy.DeadLetter},
-		run.Code{Topic: run.NewWrittenTopic(in)})
+	n := graph.Node{Name: name, Durable: true, Kind: graph.Sink, Topic: name, Inputs: []int{s.node}, DeadLetter: policy.DeadLetter}
+	if u, ok := target.(sink.Upserter); ok {
+		n.Upserts = u.Upserts()
+	}
+	node := s.t.add(n, run.Code{Topic: run.NewWrittenTopic(in)})
 	s.t.targets[node] = &plan.Target{
 		Position: target.Position, Write: typed.write, Close: typed.close, Serdes: typed.topic,
 		Skip: policy.Skip, Attempts: policy.Attempts, Backoff: policy.Backoff, PauseAfter: policy.PauseAfter, DeadLetter: policy.DeadLetter,

@@ -36,6 +36,13 @@ type Target[K, V any] interface {
 	Write(ctx context.Context, b Batch[K, V]) error
 }
 
+// Upserter is an optional interface of a [Target]. Before dead letters are redriven to a target that upserts, Leat warns that they
+// can replace newer values.
+type Upserter interface {
+	// Upserts reports whether a record replaces the earlier ones with the same key.
+	Upserts() bool
+}
+
 // Partition identifies a partition of the topic that a sink reads.
 type Partition struct {
 	Topic string

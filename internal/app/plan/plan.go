@@ -190,6 +190,8 @@ type Sink struct {
 	// Feeds is set for a repartition topic that needs markers. It has the sources whose records reach the sink, as indexes
 	// into SubTopology.Sources.
 	Feeds []int
+	// Overwrites is set if a record that reaches the Target late can replace a newer one with the same key.
+	Overwrites bool
 }
 
 // Operator describes an operator.

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/security/printable"
 )
 
 // redriveBatch is the number of dead letters in one transaction.
@@ -31,18 +31,28 @@ type Options struct {
 	Replication int16
 	Now         func() time.Time
 	// Each gets each waiting dead letter of the app, which is valid during the call. Its error ends the redrive. It can be nil.
-	Each func(partition int32, letter *plan.Record, stateful bool) error
+	Each func(partition int32, letter *plan.Record, incomplete bool) error
 	// CheckWrite is called before the redrive creates or writes a topic. Its error ends the redrive. It can be nil.
 	CheckWrite func(topic string) error
 }
 
 // Report is documented at stream.RedriveReport.
 type Report struct {
-	App      string `json:"app"`
-	Topic    string `json:"topic"`
-	Redriven int64  `json:"redriven"`
-	Stateful int64  `json:"stateful"`
-	Others   int64  `json:"others"`
+	App        string           `json:"app"`
+	Topic      string           `json:"topic"`
+	Redriven   int64            `json:"redriven"`
+	Incomplete int64            `json:"incomplete"`
+	Others     int64            `json:"others"`
+	Overwrites map[string]int64 `json:"overwrites,omitempty"`
+}
+
+// Warnings is documented at stream.RedriveReport.
+func (r Report) Warnings() (warnings []string) {
+	for _, place := range slices.Sorted(maps.Keys(r.Overwrites)) {
+		warnings = append(warnings, fmt.Sprintf("%d of the dead letters lead to %s, where they replace the value of their key even if it is newer",
+			r.Overwrites[place], printable.String(place)))
+	}
+	return warnings
 }
 
 // Run redrives the dead letters that were not redriven before. After an error, the report counts those that it has read.
@@ -126,6 +136,7 @@ type redrive struct {
 	progress progress
 	targets  map[string]*client.ProducerTopic // by source topic
 	open     int                              // number of dead letters in the open transaction
+	handled  map[string]bool                  // see isCopy; nil until it is needed
 	report   Report
 }
 
@@ -228,31 +239,74 @@ func (r *redrive) take(ctx context.Context, from int32, letter *plan.Record) err
 		r.report.Others++
 		return nil
 	}
-	partition, err := strconv.ParseInt(string(about[plan.HeaderPartition]), 10, 32)
-	stateful := about[plan.HeaderRedrives] == nil || err != nil
+	source, partition, complete := plan.RouteOf(about)
 	if r.options.Each != nil {
-		if err := r.options.Each(from, letter, stateful); err != nil {
+		if err := r.options.Each(from, letter, !complete); err != nil {
 			return err
 		}
 	}
-	if stateful {
-		r.report.Stateful++
+	if !complete {
+		r.report.Incomplete++
 		return nil
 	}
-	r.report.Redriven++
+	r.count(about)
 	if r.options.DryRun || r.options.Discard {
 		return nil
 	}
-	to, err := r.target(ctx, string(about[plan.HeaderTopic]))
+	if copied, err := r.isCopy(ctx, about); copied || err != nil {
+		return err
+	}
+	to, err := r.target(ctx, source)
 	if err != nil {
 		return err
 	}
-	if int32(partition) >= to.Partitions() {
+	if partition >= to.Partitions() {
 		return fmt.Errorf("the dead letter at offset %d comes from partition %d of topic %q, which no longer has this partition: "+
-			"add partitions to it, or discard the dead letters", letter.Offset, partition, about[plan.HeaderTopic])
+			"add partitions to it, or discard the dead letters", letter.Offset, partition, source)
 	}
 	r.open++
-	return to.Append(int32(partition), letter.Timestamp, letter.Key, letter.Value, letter.Headers)
+	return to.Append(partition, letter.Timestamp, letter.Key, letter.Value, letter.Headers)
+}
+
+// count adds a letter that can be redriven to the report.
+func (r *redrive) count(about map[string][]byte) {
+	const mostPlaces = 100 // anybody who may write the topic chooses the headers
+	r.report.Redriven++
+	if about[plan.HeaderOverwrites] == nil || r.options.Discard {
+		return
+	}
+	if r.report.Overwrites == nil {
+		r.report.Overwrites = map[string]int64{}
+	}
+	for place := range strings.SplitSeq(string(about[plan.HeaderOverwrites]), ",") {
+		if place = fmt.Sprintf("%.300s", place); r.report.Overwrites[place] > 0 || len(r.report.Overwrites) < mostPlaces {
+			r.report.Overwrites[place]++
+		}
+	}
+}
+
+// isCopy reports whether this or an earlier redrive has handled a letter with the same plan.HeaderID. A sink that fails between
+// writing a letter and storing its position writes the letter again, and the target must still get the record only once.
+func (r *redrive) isCopy(ctx context.Context, about map[string][]byte) (bool, error) {
+	id := string(about[plan.HeaderID])
+	if id == "" {
+		return false, nil
+	}
+	if r.handled == nil {
+		r.handled = map[string]bool{}
+		if _, err := eachLetter(ctx, r.client, r.report.Topic, nil, func(partition int32, letter *plan.Record) error {
+			_, about := plan.SplitLetter(letter.Headers)
+			if about[plan.HeaderID] != nil && int(partition) < len(r.progress.Offsets) && letter.Offset < r.progress.Offsets[partition] {
+				r.handled[string(about[plan.HeaderID])] = true
+			}
+			return nil
+		}); err != nil {
+			return false, err
+		}
+	}
+	copied := r.handled[id]
+	r.handled[id] = true
+	return copied, nil
 }
 
 // target returns the topic through which the app reads the dead letters of a source. It creates the topic with as many
@@ -263,6 +317,9 @@ func (r *redrive) target(ctx context.Context, source string) (*client.ProducerTo
 	}
 	name := plan.RedriveTopic(r.report.App, source)
 	if err := r.options.CheckWrite(name); err != nil {
+		return nil, err
+	}
+	if err := r.checkReads(ctx, source); err != nil {
 		return nil, err
 	}
 	topics, err := r.client.Topics(ctx, source, name)
@@ -284,6 +341,19 @@ func (r *redrive) target(ctx context.Context, source string) (*client.ProducerTo
 	}
 	r.targets[source], err = r.producer.Topic(ctx, name)
 	return r.targets[source], err
+}
+
+// checkReads returns an error if a deploy has removed a source. Nobody would read its redrive topic.
+func (r *redrive) checkReads(ctx context.Context, source string) error {
+	m, err := plantopic.ReadManifest(ctx, r.client, r.report.App)
+	if err != nil || m == nil {
+		return err
+	}
+	if slices.ContainsFunc(slices.Concat(m.Topics, m.Repartitions), func(t plan.ManifestTopic) bool { return t.Topic == source && t.Role != "sink" }) {
+		return nil
+	}
+	return fmt.Errorf("the dead letters come from topic %q, which the app does not read any more: "+
+		"redrive them with the earlier version of the program, or discard them", source)
 }
 
 // commit commits the dead letters together with the progress.

@@ -94,9 +94,7 @@ func printResetNotes(w io.Writer, report *stream.ResetReport) {
 			fmt.Fprintf(w, "note: topic %s feeds the state of %s, so --to applies to it only with --partial\n", in.Topic, strings.Join(in.Feeds, ", "))
 		}
 	}
-	for _, warning := range report.Warnings() {
-		fmt.Fprintln(w, "warning:", warning)
-	}
+	printWarnings(w, report.Warnings())
 }
 
 // resetOptions reads the value of --to.
@@ -152,19 +150,28 @@ func appRedrive(c *connection) *cobra.Command {
 	var (
 		app     string
 		options stream.RedriveOptions
+		yes     bool
 	)
 	cmd := &cobra.Command{
 		Use:   "redrive TOPIC",
 		Short: "Process the dead letters of an app again",
 		Long: `Process the dead letters of a topic again after the cause of their failure is fixed. Only the app
 that wrote them processes them, beginning with the operator that failed, so that nothing counts twice.
-Key, value, headers and timestamp are those of the source record. A record that fails again returns to the
+Key, value, headers and timestamp are those of the first attempt. A record that fails again returns to the
 dead-letter topic with the number of attempts in its header leat.redrives.
+
+A letter is older than the records that the app has processed since. If it leads to a table, a compacted
+topic or a sink that upserts, it can replace a newer value of its key. The command then warns and asks.
 
 The command skips letters that were redriven before. The app may be running or start later.`,
 		Example: "  leat app redrive orders-dead-letters --dry-run\n  leat app redrive orders-dead-letters",
 		Args:    cobra.ExactArgs(1),
 		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
+			if !options.DryRun && !options.Discard && !yes {
+				if err := s.confirmRedrive(ctx, app, args[0]); err != nil {
+					return err
+				}
+			}
 			report, err := stream.Redrive(ctx, s.app(app), args[0], options)
 			if err != nil {
 				return err
@@ -175,7 +182,28 @@ The command skips letters that were redriven before. The app may be running or s
 	cmd.Flags().StringVar(&app, "app", "", "`ID` of the app, if several apps write to the topic")
 	cmd.Flags().BoolVar(&options.DryRun, "dry-run", false, "only count the letters")
 	cmd.Flags().BoolVar(&options.Discard, "discard", false, "mark the letters as done without processing them")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask, even if letters can replace newer values")
 	return cmd
+}
+
+// confirmRedrive asks before dead letters are redriven that can replace newer values.
+func (s *session) confirmRedrive(ctx context.Context, app, topic string) error {
+	report, err := stream.Redrive(ctx, s.app(app), topic, stream.RedriveOptions{DryRun: true})
+	if err != nil || len(report.Warnings()) == 0 {
+		return err
+	}
+	out := s.cmd.ErrOrStderr()
+	printWarnings(out, report.Warnings())
+	if !terminal.Confirm(ctx, s.cmd.InOrStdin(), out, "Redrive the dead letters?") {
+		return fmt.Errorf("nothing was changed, because %s: use --yes to redrive them anyway, or --discard to drop them", report.Warnings()[0])
+	}
+	return nil
+}
+
+func printWarnings(w io.Writer, warnings []string) {
+	for _, warning := range warnings {
+		fmt.Fprintln(w, "warning:", warning)
+	}
 }
 
 func printRedrive(w io.Writer, report *stream.RedriveReport, options stream.RedriveOptions) {
@@ -187,10 +215,11 @@ func printRedrive(w io.Writer, report *stream.RedriveReport, options stream.Redr
 		done = "discarded for app %s"
 	}
 	fmt.Fprintf(w, "%d dead letters "+done+"\n", report.Redriven, report.App)
-	if report.Stateful > 0 {
-		fmt.Fprintf(w, "%d cannot be processed again, because they failed after an operator that keeps state or in the target of a sink\n", report.Stateful)
+	if report.Incomplete > 0 {
+		fmt.Fprintf(w, "%d cannot be processed again, because no serde could store their record; the log of the app names the operators\n", report.Incomplete)
 	}
 	if report.Others > 0 {
 		fmt.Fprintf(w, "%d records are not dead letters of this app\n", report.Others)
 	}
+	printWarnings(w, report.Warnings())
 }

@@ -27,7 +27,7 @@ func TestRedriveCommand(t *testing.T) {
 	values := top.From(topology.NewTopic(in, serde.String, serde.String))
 	values.MapValuesRecord(refuse)
 	counts := values.GroupByKey().Count("counts")
-	counts.Stream().MapValuesRecord(func(*topology.Record[string, int64]) (string, error) { return refuse(nil) })
+	counts.Stream().MapValuesRecord(func(*topology.Record[string, int64]) (string, error) { return refuse(nil) }).ToTable("labels")
 	p, err := top.Build()
 	if err != nil {
 		t.Fatal(err)
@@ -45,14 +45,15 @@ func TestRedriveCommand(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.run("x\n", "produce", dead)
+	l.refused("3 of the dead letters lead to table labels", "app", "redrive", dead)
 
 	for _, step := range []struct {
 		want string
 		args []string
 	}{
-		{"3 dead letters can be processed again by app " + id + "\n3 cannot be processed again, because they failed after an operator that keeps state or in the target of a sink\n1 records are not dead letters of this app\n", []string{"--dry-run"}},
+		{"6 dead letters can be processed again by app " + id + "\n1 records are not dead letters of this app\nwarning: 3 of the dead letters lead to table labels", []string{"--dry-run"}},
 		{"0 dead letters can be processed again by app other\n7 records are not", []string{"--app", "other", "--dry-run"}},
-		{"3 dead letters discarded for app " + id, []string{"--discard"}},
+		{"6 dead letters discarded for app " + id, []string{"--discard"}},
 		{"0 dead letters returned to app " + id + ", which processes them when it runs\n", nil},
 	} {
 		if out := l.run("", append([]string{"app", "redrive", dead}, step.args...)...); !strings.HasPrefix(out, step.want) {

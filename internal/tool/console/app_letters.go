@@ -41,8 +41,10 @@ type lettersData struct {
 type letterTopic struct {
 	Topic   string `json:"topic"`
 	Waiting int    `json:"waiting"`
-	// Stateful is how many of them cannot be processed again.
-	Stateful int `json:"stateful"`
+	// Incomplete is how many of them cannot be processed again.
+	Incomplete int `json:"incomplete"`
+	// Warnings say where reprocessing them can replace newer values.
+	Warnings []string `json:"warnings,omitempty"`
 	// More reports that there are more than were counted.
 	More bool `json:"more"`
 	// Groups are ordered by their size. Ungrouped counts the letters with further causes.
@@ -64,10 +66,10 @@ type letterGroup struct {
 	// First and Last are times of failures.
 	First int64 `json:"first_ms"`
 	Last  int64 `json:"last_ms"`
-	// Redrives is the most times that one of them was reprocessed, and Stateful the number of those that cannot be.
-	Redrives int       `json:"redrives"`
-	Stateful int       `json:"stateful"`
-	Example  recordRow `json:"example"`
+	// Redrives is the most times that one of them was reprocessed, and Incomplete the number of those that cannot be.
+	Redrives   int       `json:"redrives"`
+	Incomplete int       `json:"incomplete"`
+	Example    recordRow `json:"example"`
 }
 
 // causeKey has an error without its variable text.
@@ -86,33 +88,34 @@ func lettersPage(ctx context.Context, r *request) (any, error) {
 	}
 	for _, topic := range a.graph.DeadLetters {
 		t := letterTopic{Topic: topic, Groups: []letterGroup{}, causes: map[causeKey][]letterGroup{}}
-		_, err := r.redrive(ctx, redrive.Options{App: a.App, Topic: topic, DryRun: true, Each: func(partition int32, letter *plan.Record, stateful bool) error {
-			return t.add(partition, letter, stateful, formats)
+		report, err := r.redrive(ctx, redrive.Options{App: a.App, Topic: topic, DryRun: true, Each: func(partition int32, letter *plan.Record, incomplete bool) error {
+			return t.add(partition, letter, incomplete, formats)
 		}})
 		if err != nil && !errors.Is(err, errEnoughLetters) {
 			return nil, err
 		}
 		t.sortGroups()
+		t.Warnings = report.Warnings()
 		d.Topics = append(d.Topics, t)
 	}
 	return d, nil
 }
 
-func (t *letterTopic) add(partition int32, letter *plan.Record, stateful bool, formats map[string]decode.Formats) error {
+func (t *letterTopic) add(partition int32, letter *plan.Record, incomplete bool, formats map[string]decode.Formats) error {
 	if t.More = t.Waiting == countedLetters; t.More {
 		return errEnoughLetters
 	}
-	if t.Waiting++; stateful {
-		t.Stateful++
+	if t.Waiting++; incomplete {
+		t.Incomplete++
 	}
 	_, about := plan.SplitLetter(letter.Headers)
 	one := letterGroup{
 		Operator: fmt.Sprintf("%.300s", about[plan.HeaderOperator]), Error: fmt.Sprintf("%.500s", about[plan.HeaderError]),
 		Count: 1, First: letter.Timestamp, Last: letter.Timestamp,
 	}
-	one.Redrives, _ = strconv.Atoi(string(about[plan.HeaderRedrives])) // stateful letters have none
-	if stateful {
-		one.Stateful = 1
+	one.Redrives, _ = strconv.Atoi(string(about[plan.HeaderRedrives])) // incomplete letters have none
+	if incomplete {
+		one.Incomplete = 1
 	}
 	key := causeKey{one.Operator, variableText.ReplaceAllLiteralString(one.Error, "*")}
 	groups, known := t.causes[key]
@@ -124,7 +127,11 @@ func (t *letterTopic) add(partition int32, letter *plan.Record, stateful bool, f
 		t.Ungrouped++
 		return nil
 	}
-	one.Example = newRecordRow(client.Partition{Topic: t.Topic, Partition: partition}, letter, formats[string(about[plan.HeaderTopic])], cellBytes)
+	format := formats[string(about[plan.HeaderTopic])]
+	if about[plan.HeaderInput] != nil {
+		format = decode.Formats{Key: string(about[plan.HeaderKeyFormat]), Value: string(about[plan.HeaderValueFormat])}
+	}
+	one.Example = newRecordRow(client.Partition{Topic: t.Topic, Partition: partition}, letter, format, cellBytes)
 	if groups = append(groups, one); len(groups) > maxVariants {
 		for _, variant := range groups[1:] {
 			groups[0].add(variant)
@@ -136,7 +143,7 @@ func (t *letterTopic) add(partition int32, letter *plan.Record, stateful bool, f
 }
 
 func (g *letterGroup) add(other letterGroup) {
-	g.Count, g.Stateful, g.Redrives = g.Count+other.Count, g.Stateful+other.Stateful, max(g.Redrives, other.Redrives)
+	g.Count, g.Incomplete, g.Redrives = g.Count+other.Count, g.Incomplete+other.Incomplete, max(g.Redrives, other.Redrives)
 	g.First, g.Last = min(g.First, other.First), max(g.Last, other.Last)
 }
 

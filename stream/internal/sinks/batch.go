@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -130,20 +129,40 @@ func (w *writer) drop(ctx context.Context, r plan.Record, to int64, cause error)
 	return w.store(ctx, nil, to)
 }
 
+// letter returns the dead letter of a record. A redrive passes it to the operator of the sink, which writes it to the end of the
+// topic of the sink again.
 func (w *writer) letter(r plan.Record, cause error) plan.Record {
-	number := func(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
 	r.Key, r.Value = slices.Clone(r.Key), slices.Clone(r.Value) // the writer can keep them after an error
-	r.Headers = append(plan.CloneHeaders(r.Headers), []plan.Header{
-		{Key: plan.HeaderOperator, Value: []byte(w.Operator)},
-		{Key: plan.HeaderError, Value: fmt.Appendf(nil, "%.1000s", cause)},
-		{Key: plan.HeaderTopic, Value: []byte(w.partition.Topic)},
-		{Key: plan.HeaderPartition, Value: number(int64(w.partition.Partition))},
-		{Key: plan.HeaderOffset, Value: number(r.Offset)},
-		{Key: plan.HeaderTimestamp, Value: number(r.Timestamp)},
-		{Key: plan.HeaderApp, Value: []byte(w.cfg.App)},
-	}...)
+	own, redrives := plan.CutRedrives(r.Headers)
+	r.Headers = plan.CloneHeaders(own)
+	add := func(key string, value any) {
+		r.Headers = append(r.Headers, plan.Header{Key: key, Value: fmt.Append(nil, value)})
+	}
+	add(plan.HeaderOperator, w.Operator)
+	add(plan.HeaderError, fmt.Sprintf("%.1000s", cause))
+	add(plan.HeaderTopic, w.partition.Topic)
+	add(plan.HeaderPartition, w.partition.Partition)
+	add(plan.HeaderOffset, r.Offset)
+	add(plan.HeaderID, fmt.Sprintf("%s.%d.%d", w.id.TopicID, w.id.Number, r.Offset))
+	add(plan.HeaderRedrives, redrives)
+	add(plan.HeaderInput, w.Operator)
+	add(plan.HeaderKeyFormat, w.KeyFormat)
+	add(plan.HeaderValueFormat, w.ValueFormat)
+	add(plan.HeaderVia, w.via())
+	if w.Overwrites {
+		add(plan.HeaderOverwrites, "sink "+w.Operator)
+	}
+	add(plan.HeaderTimestamp, r.Timestamp)
+	add(plan.HeaderApp, w.cfg.App)
 	r.Timestamp = w.cfg.Now().UnixMilli() // retention counts from the failure
 	return r
+}
+
+// via returns plan.HeaderVia. The operator of a sink has no state, so any task of its sub-topology will do. All letters of a
+// partition go to the same one, which keeps those of a key in order.
+func (w *writer) via() string {
+	source := w.cfg.Plan.SubTopologies[w.sub].Sources[0].FullName(w.cfg.App)
+	return plan.Via(source, w.partition.Partition%max(1, w.cfg.Topics.Layout().Partitions[source]))
 }
 
 // store passes one batch to the target.

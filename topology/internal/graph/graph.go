@@ -23,7 +23,7 @@ const None = -1
 // Kind is the kind of an operator, named like its function in the DSL.
 type Kind string
 
-// The kinds with a special meaning for the passes. For all others the attributes are sufficient.
+// The kinds with a special meaning for the passes or for redrives. For all others the attributes are sufficient.
 const (
 	// Source reads a topic.
 	Source Kind = "from"
@@ -41,6 +41,12 @@ const (
 	Suppress Kind = "suppress"
 	// WaitingJoin looks up its second input, and also gets its updates.
 	WaitingJoin Kind = "join-table-within"
+	// Table keeps the last value of each key.
+	Table Kind = "to-table"
+	// Split passes each record to one of its readers.
+	Split Kind = "split"
+	// Peek calls a function for its effects.
+	Peek Kind = "peek"
 )
 
 // Node is one operator.
@@ -81,6 +87,8 @@ type Node struct {
 	Ordered bool
 	// Final is set if it emits results only when their windows close.
 	Final bool
+	// Upserts is set for a Sink whose target replaces the earlier record of a key.
+	Upserts bool
 	// Fires is set if it has timers in event time.
 	Fires bool
 	// Store is the store of the operator, or nil.

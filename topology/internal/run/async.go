@@ -125,15 +125,17 @@ func (a *asyncCall[K, V, R]) Run(ctx context.Context) (err error) {
 func (a *asyncCall[K, V, R]) Finish(err error) error {
 	c := a.caller
 	c.In.I.Stamp = a.waiter.Stamp
-	switch pause, again := c.spec.Policy.pause(a.attempts, err); {
+	switch pause, retry := c.spec.Policy.pause(a.attempts, err); {
 	case err == nil:
 		err = c.emit(&a.record, a.result)
-	case again:
+	case retry:
 		c.ctx.Warn(c.In.Operator, fmt.Errorf("the call for key %s failed and is repeated in %v: %w", KeyText(a.record.Key), pause, err))
 		a.start(pause)
 		return nil
 	default:
+		c.In.I.again = &again{redrives: a.waiter.redrives} // for the count in its dead letter
 		err = c.In.Handle(err, &a.record)
+		c.In.I.again = nil
 	}
 	if err != nil {
 		return err

@@ -45,6 +45,7 @@ type Waiter struct {
 	// Stamp is the stamp for its result. watermark is that of the input at its arrival.
 	Stamp     plan.Stamp
 	watermark int64
+	redrives  int
 	keyed     bool
 	Raw       string // the bytes of the key
 	// row is nil if the store has it.
@@ -93,7 +94,7 @@ func (b *Backlog[K, V]) Add(r *Record[K, V]) (w *Waiter, err error) {
 
 func (b *Backlog[K, V]) enqueue(sequence uint64, r *backlogRow) *Waiter {
 	w := &Waiter{
-		sequence: sequence, WallTime: r.wallTime, Stamp: r.stamp, watermark: r.watermark,
+		sequence: sequence, WallTime: r.wallTime, Stamp: r.stamp, watermark: r.watermark, redrives: r.redrives,
 		keyed: r.record.Key != nil, Raw: string(r.record.Key),
 	}
 	w.element = b.All.PushBack(w)

@@ -16,8 +16,8 @@ import (
 //	field: | 0 (1) | for null, or | 1 (1) | length (4) | bytes (n) |
 //
 // commit is 0 while the record waits, see [Instance.Commit]. Stream time, wall time and watermark are those of its arrival.
-// The last header is its stamp, as in a repartition topic. Numbers are big-endian, and times are in milliseconds since the
-// Unix epoch.
+// The last header is its stamp, as in a repartition topic. A redriven record has its count before that, see
+// [plan.WithRedrives]. Numbers are big-endian, and times are in milliseconds since the Unix epoch.
 const backlogHeader = 5 * 8
 
 var errBacklogRow = errors.New("the stored row of a waiting record is missing or truncated")
@@ -27,6 +27,7 @@ type backlogRow struct {
 	commit, streamTime, wallTime, watermark int64
 	stamp                                   plan.Stamp
 	record                                  plan.Record
+	redrives                                int
 }
 
 // appendBacklogRow appends the row of a record that arrives now.
@@ -40,7 +41,7 @@ func appendBacklogRow[K, V any](row []byte, in *Inlet[K, V], r *Record[K, V], wa
 	if row, err = appendField(row, in.Value, r.Value, in.NoValue(r)); err != nil {
 		return nil, Wrap("value", err)
 	}
-	return appendHeaders(row, r.Headers, in.I.Stamp, r.Time.UnixMilli()), nil
+	return appendHeaders(row, plan.WithRedrives(r.Headers, in.I.again.count()), in.I.Stamp, r.Time.UnixMilli()), nil
 }
 
 // checkWaitingSize returns an error if the row of a record is too large for the changelog of a store.
@@ -95,6 +96,6 @@ func parseBacklogRow(row []byte) (r backlogRow, err error) {
 		return r, errBacklogRow
 	}
 	r.stamp = plan.StampOf(&r.record)
-	r.record.Headers = plan.WithoutStamp(r.record.Headers)
+	r.record.Headers, r.redrives = plan.CutRedrives(plan.WithoutStamp(r.record.Headers))
 	return r, nil
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -57,7 +56,6 @@ type site struct {
 	// lags reports that records reach the operator during a flush, when their source record is not
 	// known any more.
 	lags   bool
-	out    plan.Record
 	streak *streak
 }
 
@@ -75,7 +73,7 @@ type failure struct {
 	*site
 	err error
 	// encode encodes the record that reached the operator. It is nil if there is none, as at a source.
-	encode func(*plan.Record)
+	encode func() encodedInput
 	key    any
 	hasKey bool
 }
@@ -120,6 +118,9 @@ func (f *failure) failed(err error) *plan.OperatorError {
 	e := &plan.OperatorError{Operator: f.Operator, Partition: ctx.Task().Partition, Offset: -1, Err: err}
 	if f.I.record != nil && !f.lags {
 		e.Topic, e.Offset = ctx.TopicName(f.I.source), f.I.record.Offset
+		if a := f.I.again; a != nil { // the task must repeat the letter, and count its attempts
+			e.Topic, e.Offset = ctx.TopicName(len(f.I.sources)+f.I.source), a.letter.Offset
+		}
 	}
 	switch {
 	case f.hasKey:
@@ -128,34 +129,4 @@ func (f *failure) failed(err error) *plan.OperatorError {
 		e.Key = KeyText(f.I.record.Key)
 	}
 	return e
-}
-
-// longestError limits the error text in a dead letter. Errors often quote the value, which could
-// make the letter too large for its topic.
-const longestError = 2000
-
-// letter returns the dead letter for the record. Its timestamp is the time of the failure. With that of an old record, the
-// retention of the topic would delete the letter within minutes.
-func (f *failure) letter() *plan.Record {
-	f.out = plan.Record{}
-	added := []plan.Header{
-		{Key: plan.HeaderOperator, Value: []byte(f.Operator)},
-		{Key: plan.HeaderError, Value: []byte(shorten(f.err.Error(), longestError))},
-		{Key: plan.HeaderPartition, Value: strconv.AppendInt(nil, int64(f.I.Ctx.Task().Partition), 10)},
-	}
-	if source := f.I.record; source != nil && !f.lags {
-		f.out = *source
-		if f.I.Graph.Nodes[f.I.part.Sources[f.I.source]].Kind == graph.Repartition {
-			f.out.Headers = plan.WithoutStamp(f.out.Headers)
-		}
-		added = append(added, plan.Header{Key: plan.HeaderTopic, Value: []byte(f.I.Ctx.TopicName(f.I.source))},
-			plan.Header{Key: plan.HeaderOffset, Value: strconv.AppendInt(nil, source.Offset, 10)})
-		added = append(added, f.I.redriveHeaders(f.node)...)
-	} else if f.encode != nil {
-		f.encode(&f.out)
-	}
-	added = append(added, plan.Header{Key: plan.HeaderTimestamp, Value: strconv.AppendInt(nil, f.out.Timestamp, 10)})
-	f.out.Headers = append(f.out.Headers[:len(f.out.Headers):len(f.out.Headers)], added...)
-	f.out.Timestamp = f.I.Ctx.WallTime()
-	return &f.out
 }

@@ -1,16 +1,17 @@
 package run
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// Input describes the records that reach an operator. A serde is nil if it is not known. Then dead
-// letters lack the key or value.
+// Input describes the records that reach an operator. A serde is nil if it is not known.
 type Input[K, V any] struct {
 	Policy Policy
 	Key    Serde[K]
@@ -24,20 +25,48 @@ type Inlet[K, V any] struct {
 	Value     Serde[V]
 	nullKey   Nulls[K]
 	nullValue Nulls[V]
+	// name is its name in Instance.entries. to returns the function that processes its records.
+	name string
+	to   func() any
 }
 
-// NewInlet returns the input of an operator with user functions.
+// entry is an [Inlet] of any types.
+type entry interface {
+	nodeID() int
+	// open decodes the record of a dead letter, and returns the function that passes it to the operator.
+	open(r *plan.Record, keyFormat, valueFormat string) (send func() error, err error)
+}
+
+// NewInlet returns the input of an operator with user functions. An operator with [Ports] calls it in their order.
 //
 //go:noinline
 func NewInlet[K, V any](i *Instance, n *graph.Node, spec Input[K, V]) *Inlet[K, V] {
 	in := unguardedInput(i, n, spec)
-	i.policies[n.ID] = append(i.policies[n.ID], in)
+	in.name, in.to = i.addPort(n, in)
 	return in
+}
+
+// addPort adds the next input of an operator. It returns its name, and a function that returns its sink once it is compiled.
+func (i *Instance) addPort(n *graph.Node, in entry) (name string, to func() any) {
+	port := len(i.ports[n.ID])
+	if name = n.Name; port > 0 {
+		name += "/" + strconv.Itoa(port)
+	}
+	i.ports[n.ID], i.entries[name] = append(i.ports[n.ID], in), in
+	return name, func() any { return i.sinkAt(n.ID, port) }
+}
+
+// sinkAt returns the Sink[K, V] of an operator for one of its inputs.
+func (i *Instance) sinkAt(node, port int) any {
+	if byPort, several := i.inputs[node].(Ports); several {
+		return byPort[port]
+	}
+	return i.inputs[node]
 }
 
 // unguardedInput returns the input of an operator that cannot panic, see [guarded].
 func unguardedInput[K, V any](i *Instance, n *graph.Node, spec Input[K, V]) *Inlet[K, V] {
-	return &Inlet[K, V]{newSite(i, n, spec.Policy), spec.Key, spec.Value, NullCheck[K](), NullCheck[V]()}
+	return &Inlet[K, V]{site: newSite(i, n, spec.Policy), Key: spec.Key, Value: spec.Value, nullKey: NullCheck[K](), nullValue: NullCheck[V]()}
 }
 
 func (in *Inlet[K, V]) NoKey(r *Record[K, V]) bool { return r.nullKey || in.nullKey.IsNull(r.Key) }
@@ -71,24 +100,33 @@ func (in *Inlet[K, V]) Handle(err error, r *Record[K, V]) error {
 	f := failure{site: in.site, err: err}
 	if r != nil {
 		f.key, f.hasKey = r.Key, !r.nullKey
-		f.encode = func(out *plan.Record) {
-			out.Timestamp, out.Headers = r.Time.UnixMilli(), r.Headers
-			out.Key, out.Value = bestEffort(in.Key, r.Key, in.NoKey(r)), bestEffort(in.Value, r.Value, in.NoValue(r))
+		if f.encode = in.I.standIns[r]; f.encode == nil {
+			f.encode = func() encodedInput { return in.encode(r) }
 		}
 	}
 	return f.handle()
 }
 
-// bestEffort encodes v if possible. A dead letter without its key is better than none.
-func bestEffort[T any](s Serde[T], v T, null bool) []byte {
-	if s == nil || null {
-		return nil
+func (in *Inlet[K, V]) encode(r *Record[K, V]) encodedInput {
+	final := in.I.Graph.Nodes[in.node].Kind == graph.Sink
+	return encodedInput{in.name, encodeField(in.Key, r.Key, in.NoKey(r), final), encodeField(in.Value, r.Value, in.NoValue(r), final), r.Time.UnixMilli(), r.Headers}
+}
+
+func (in *Inlet[K, V]) nodeID() int { return in.node }
+
+func (in *Inlet[K, V]) open(record *plan.Record, keyFormat, valueFormat string) (send func() error, err error) {
+	defer recoverTo(&err)
+	keys, otherKeys := serdeOfField(in.Key, record.Key, keyFormat)
+	values, otherValues := serdeOfField(in.Value, record.Value, valueFormat)
+	if err := cmp.Or(otherKeys, otherValues); err != nil {
+		return nil, err
 	}
-	encoded, err := s.Append([]byte{}, v)
-	if err != nil {
-		return nil
+	r, err := Decode(keys, values, record)
+	to := in.to().(Sink[K, V])
+	if in.I.Ctx.Careful() {
+		to = guarded(in, to)
 	}
-	return encoded
+	return func() error { return to(r) }, err
 }
 
 // Wrap adds context to an error. It keeps generic code small, because the compiler would inline fmt.Errorf.
@@ -124,20 +162,15 @@ func Broken(i *Instance, operator string, err error) error {
 // panic.
 //
 //go:noinline
-func guarded[K, V any](i *Instance, operator int, s Sink[K, V]) Sink[K, V] {
-	for _, policy := range i.policies[operator] {
-		if in, fits := policy.(*Inlet[K, V]); fits {
-			return func(r *Record[K, V]) (err error) {
-				defer func() {
-					if value := recover(); value != nil {
-						err = in.Handle(plan.Recovered(value), r)
-					}
-				}()
-				return s(r)
+func guarded[K, V any](in *Inlet[K, V], s Sink[K, V]) Sink[K, V] {
+	return func(r *Record[K, V]) (err error) {
+		defer func() {
+			if value := recover(); value != nil {
+				err = in.Handle(plan.Recovered(value), r)
 			}
-		}
+		}()
+		return s(r)
 	}
-	return s // it has no user functions
 }
 
 // recoverTo turns a panic into an error. It must be deferred.

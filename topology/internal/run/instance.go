@@ -84,8 +84,11 @@ type Instance struct {
 	Stateful   []Stateful
 	// operators has the elements of Stateful by node.
 	operators map[int][]Stateful
-	// policies has the *Inlet[K, V] of each node.
-	policies map[int][]any
+	// ports has the inlets of each node. entries has them by name, together with those of timers: "join", "join/1", "expire/due".
+	ports   map[int][]entry
+	entries map[string]entry
+	// standIns encode the records that cannot be stored in a dead letter, by their *Record[K, V]. See [Into].
+	standIns map[any]func() encodedInput
 	// Unflushed is the number of entries that changed since the last flush.
 	Unflushed int
 	// streaks has the consecutive failures of the operators, by node.
@@ -110,7 +113,8 @@ type Instance struct {
 func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code, sinks map[int]int, deadLetters map[string]int) (*Instance, error) {
 	i := &Instance{
 		Ctx: ctx, Graph: g, part: part, code: code, sinks: sinks, deadLetters: deadLetters, observer: newObserver(g, part),
-		inputs: map[int]any{}, Tables: map[int]any{}, policies: map[int][]any{}, elements: map[int]*int{}, streaks: map[int]*streak{},
+		inputs: map[int]any{}, Tables: map[int]any{}, elements: map[int]*int{}, streaks: map[int]*streak{},
+		ports: map[int][]entry{}, entries: map[string]entry{}, standIns: map[any]func() encodedInput{},
 		operators: map[int][]Stateful{}, timing: newTiming(ctx), alarms: alarms{alarm: never, rung: plan.NoTime},
 	}
 	for _, id := range slices.Backward(part.Nodes) {

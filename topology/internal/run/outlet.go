@@ -56,35 +56,35 @@ func (o *Outlet[K, V]) examine(r *Record[K, V]) error {
 	return o.examined(r)
 }
 
-// readersOf returns the operators of this task that read a node, and the Sink[K, V] of each.
-func (i *Instance) readersOf(n *graph.Node) (ids []int, sinks []any) {
+// readersOf returns the operators of this task that read a node. For each it also returns the Sink[K, V], and the
+// *Inlet[K, V], which is nil if the operator has no user functions.
+func (i *Instance) readersOf(n *graph.Node) (ids []int, sinks []any, inlets []entry) {
 	for _, id := range i.Graph.Readers(n.ID) {
-		input, ours := i.inputs[id]
-		if !ours {
+		if _, ours := i.inputs[id]; !ours {
 			continue // another sub-topology reads the node, through a topic
 		}
 		for port, from := range i.Graph.Nodes[id].Flows() {
 			if from != n.ID {
 				continue
 			}
-			reader := input
-			if byPort, several := input.(Ports); several {
-				reader = byPort[port]
+			var inlet entry
+			if port < len(i.ports[id]) {
+				inlet = i.ports[id][port]
 			}
-			ids, sinks = append(ids, id), append(sinks, reader)
+			ids, sinks, inlets = append(ids, id), append(sinks, i.sinkAt(id, port)), append(inlets, inlet)
 		}
 	}
-	return ids, sinks
+	return ids, sinks, inlets
 }
 
 // Next creates the outlet of a node.
 func Next[K, V any](i *Instance, n *graph.Node) *Outlet[K, V] {
-	ids, readers := i.readersOf(n)
+	ids, readers, inlets := i.readersOf(n)
 	direct, examined := make([]Sink[K, V], len(ids)), make([]Sink[K, V], len(ids))
 	for j, id := range ids {
 		to := readers[j].(Sink[K, V])
-		if i.Ctx.Careful() {
-			to = guarded(i, id, to)
+		if in, ok := inlets[j].(*Inlet[K, V]); ok && i.Ctx.Careful() {
+			to = guarded(in, to)
 		}
 		if refuse := i.refusal(id); refuse != nil {
 			to = func(*Record[K, V]) error {

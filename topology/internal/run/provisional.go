@@ -108,3 +108,11 @@ func (i *Instance) endsInRows(n *graph.Node) bool {
 		return !table && !r.Compacted && !i.endsInRows(r)
 	})
 }
+
+// keepsState reports whether an operator has a store or is a processor that declares one.
+func (i *Instance) keepsState(n *graph.Node) bool {
+	return n.Store != nil || slices.ContainsFunc(n.Inputs[len(n.Flows()):], func(lookup int) bool {
+		kind := i.Graph.Nodes[lookup].Kind
+		return kind == KindStore || kind == KindVersionedStore
+	})
+}

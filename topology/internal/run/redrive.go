@@ -12,10 +12,24 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// A redrive processes dead letters again. The operators before the failed one have already processed
-// the record, and some of their results were written. So a letter starts at its source, which can
-// decode it, but takes only the path to the failed operator. From there it continues like any other
-// record.
+// A redrive processes dead letters again. The operators before the failed one have already processed the record: they have
+// counted it, marked it as seen or sent it to other outputs. None of that may happen twice.
+//
+// So a letter has the record as it was at an entry, which is a place where the record can be decoded and passed on again. From
+// the entry, the record takes only the path to the failed operator. From there it continues like any other record. There are two
+// kinds of entries:
+//
+//	orders -> parse -> Distinct -> price -> sink
+//	^ for errors of parse          ^ for errors of price
+//
+//   - The source, if every operator on the path can run twice without an effect, see pathTo. The letter is then the source
+//     record. People recognize it, and the redrive also profits from a fix of an earlier operator.
+//   - Otherwise the input of the failed operator, see [Inlet]. This covers everything behind a store, records that fail after they
+//     have waited in a store, and timers. It also covers sinks: their topic has the records as they reached the operator, so
+//     package sinks writes the same kind of letter.
+//
+// The alternative is to always begin at the source, and to let operators with state pass a redriven record on unchanged. That
+// cannot work for a result that many records have led to, or for a call whose result is gone.
 
 // The kinds of the stores of processors.
 const (
@@ -27,19 +41,22 @@ const (
 type again struct {
 	// operator is the node that failed.
 	operator int
-	// path has the nodes from the source to the operator, both included.
+	// path has the nodes from the entry to the operator, both included.
 	path map[int]bool
 	// elements has, for each node on the path that makes several records of one, the index of the
 	// one that failed.
 	elements map[int]int
 	// redrives counts how often the letter was processed again, including this time.
 	redrives int
+	// letter is the letter in its redrive topic.
+	letter *plan.Record
 }
 
 // leaves reports whether the edge between two nodes leads away from the path.
-func (a *again) leaves(from, to int) bool {
-	return a != nil && from != a.operator && a.path[from] && !a.path[to]
-}
+func (a *again) leaves(from, to int) bool { return a.hasPassed(from) && !a.path[to] }
+
+// hasPassed reports whether a node has processed the record without an error before.
+func (a *again) hasPassed(node int) bool { return a != nil && node != a.operator && a.path[node] }
 
 // skips reports whether a node made the element of a record that did not fail.
 func (a *again) skips(node, element int) bool {
@@ -50,16 +67,27 @@ func (a *again) skips(node, element int) bool {
 	return several && failed != element
 }
 
-// redrive processes dead letters of a source again.
+// count returns how often the current record was redriven.
+func (a *again) count() int {
+	if a == nil {
+		return 0
+	}
+	return a.redrives
+}
+
+// redrive processes the dead letters from the redrive topic of a source.
 func (i *Instance) redrive(source int, letters []plan.Record) (int, error) {
 	defer func() { i.again = nil }()
 	for j := range letters {
-		record, err := i.openLetter(source, &letters[j])
 		processed := 1
-		if err != nil {
+		process, err := i.openLetter(source, &letters[j])
+		switch {
+		case errors.Is(err, plan.ErrTemporary): // of a serde
+			err = Broken(i, i.Graph.Nodes[i.again.operator].Name, err)
+		case err != nil:
 			err = i.returnLetter(&letters[j], err)
-		} else {
-			processed, err = i.sources[source]([]plan.Record{record})
+		default:
+			processed, err = process()
 		}
 		if err != nil || processed == 0 {
 			return j, err
@@ -71,34 +99,67 @@ func (i *Instance) redrive(source int, letters []plan.Record) (int, error) {
 	return len(letters), nil
 }
 
-// openLetter returns the source record of a letter and sets the path that it takes.
-func (i *Instance) openLetter(source int, letter *plan.Record) (record plan.Record, err error) {
+// openLetter sets the path that the record of a letter takes, and returns the function that processes it. That function returns
+// 0 if timers have fired instead.
+func (i *Instance) openLetter(source int, letter *plan.Record) (process func() (int, error), err error) {
 	own, about := plan.SplitLetter(letter.Headers)
 	operator := string(about[plan.HeaderOperator])
 	id := slices.IndexFunc(i.Graph.Nodes, func(n *graph.Node) bool { return n.Name == operator })
 	if id < 0 {
-		return record, fmt.Errorf("the topology has no operator %q any more, which failed on the record before: give the operator that name with Named", operator)
+		return nil, fmt.Errorf("the topology has no operator %q any more, which failed on the record before: give the operator that name with Named", operator)
 	}
-	path := i.pathTo(id, source)
-	offset, wrongOffset := strconv.ParseInt(string(about[plan.HeaderOffset]), 10, 64)
 	timestamp, wrongTime := strconv.ParseInt(string(about[plan.HeaderTimestamp]), 10, 64)
 	redrives, wrongCount := strconv.Atoi(string(about[plan.HeaderRedrives]))
-	switch err := errors.Join(wrongOffset, wrongTime, wrongCount); {
-	case err != nil:
-		return record, fmt.Errorf("the headers of the dead letter are damaged: %w", err)
-	case path == nil:
-		return record, fmt.Errorf("operator %q, which failed on the record before, does not get the records of this topic any more, or only behind an operator that keeps state", operator)
+	if err := errors.Join(wrongTime, wrongCount); err != nil {
+		return nil, fmt.Errorf("the headers of the dead letter are damaged: %w", err)
 	}
-	i.again = &again{operator: id, path: path, redrives: redrives + 1, elements: map[int]int{}}
-	several := i.multipliers(path, id)
+	i.again = &again{operator: id, redrives: redrives + 1, letter: letter}
+	record := *letter
+	record.Headers, record.Timestamp = own, timestamp
+	if about[plan.HeaderInput] != nil {
+		return i.enterInput(&record, about)
+	}
+	return i.enterSource(source, &record, about)
+}
+
+// enterSource is the rest of openLetter for a letter with a source record.
+func (i *Instance) enterSource(source int, record *plan.Record, about map[string][]byte) (process func() (int, error), err error) {
+	a := i.again
+	if record.Offset, err = strconv.ParseInt(string(about[plan.HeaderOffset]), 10, 64); err != nil {
+		return nil, fmt.Errorf("the headers of the dead letter are damaged: %w", err)
+	}
+	if a.path = i.pathTo(a.operator, i.part.Sources[source]); a.path == nil {
+		return nil, fmt.Errorf("operator %q, which failed on the record before, does not get the records of this topic any more, "+
+			"or only through operators that would count the record twice: redrive it with the earlier version of the program", about[plan.HeaderOperator])
+	}
+	a.elements = map[int]int{}
+	several := i.multipliers(a.path, a.operator)
 	for k, text := range strings.Split(string(about[plan.HeaderElement]), ",") {
 		if element, err := strconv.Atoi(text); err == nil && k < len(several) {
-			i.again.elements[several[k]] = element
+			a.elements[several[k]] = element
 		}
 	}
-	record = *letter
-	record.Headers, record.Offset, record.Timestamp = own, offset, timestamp
-	return record, nil
+	return func() (int, error) { return i.sources[source]([]plan.Record{*record}) }, nil
+}
+
+// enterInput is the rest of openLetter for a letter with the input of an operator.
+func (i *Instance) enterInput(record *plan.Record, about map[string][]byte) (process func() (int, error), err error) {
+	a, input := i.again, i.entries[string(about[plan.HeaderInput])]
+	if input != nil {
+		a.path = i.pathTo(a.operator, input.nodeID())
+	}
+	if a.path == nil {
+		return nil, fmt.Errorf("the input %q, at which the record failed before, is gone or runs in other tasks now: "+
+			"redrive the record with the earlier version of the program", about[plan.HeaderInput])
+	}
+	if n := i.Graph.Nodes[a.operator]; n.Kind == graph.Sink && n.Durable { // its target can reject the record again
+		record.Headers = plan.WithRedrives(record.Headers, a.redrives)
+	}
+	send, err := input.open(record, string(about[plan.HeaderKeyFormat]), string(about[plan.HeaderValueFormat]))
+	return func() (int, error) {
+		i.record, i.Stamp = nil, i.Ctx.Advance(record, plan.NoTime)
+		return 1, send()
+	}, err
 }
 
 // returnLetter writes a letter that cannot be processed again to a dead-letter topic, with the
@@ -110,6 +171,8 @@ func (i *Instance) returnLetter(letter *plan.Record, reason error) error {
 	for _, h := range letter.Headers[len(own):] {
 		switch h.Key {
 		case plan.HeaderApp: // the task adds it
+			continue
+		case plan.HeaderID: // the next redrive would take it for a copy
 			continue
 		case plan.HeaderError:
 			h.Value = []byte(reason.Error())
@@ -124,38 +187,51 @@ func (i *Instance) returnLetter(letter *plan.Record, reason error) error {
 	return nil
 }
 
-// pathTo returns the nodes through which records of a source reach an operator, both included. It
-// returns nil if an operator on the path keeps state, because that would count the record twice.
-func (i *Instance) pathTo(operator, source int) map[int]bool {
-	path, stateful := map[int]bool{}, false
-	from := i.part.Sources[source]
+// pathTo returns the nodes through which the records of a node reach an operator, both included. It returns nil if there is no
+// such path, or if a record cannot take it twice.
+func (i *Instance) pathTo(operator, from int) map[int]bool {
+	path := map[int]bool{from: true}
 	var visit func(id int)
 	visit = func(id int) {
-		if id == from {
-			path[id] = true
+		if _, visited := path[id]; visited {
 			return
 		}
-		n := i.Graph.Nodes[id]
-		for _, input := range n.Flows() {
+		path[id] = false
+		for _, input := range i.Graph.Nodes[id].Flows() {
 			if visit(input); path[input] {
 				path[id] = true
 			}
 		}
-		stateful = stateful || path[id] && id != operator && i.keepsState(n)
 	}
-	visit(operator)
-	if stateful || !path[operator] {
+	if visit(operator); !path[operator] {
 		return nil
+	}
+	for id, onPath := range path {
+		if onPath && id != operator && !i.canRepeat(i.Graph.Nodes[id], id == from, path) {
+			return nil
+		}
 	}
 	return path
 }
 
-// keepsState reports whether an operator has a store or is a processor that declares one.
-func (i *Instance) keepsState(n *graph.Node) bool {
-	return n.Store != nil || slices.ContainsFunc(n.Inputs[len(n.Flows()):], func(lookup int) bool {
-		kind := i.Graph.Nodes[lookup].Kind
-		return kind == KindStore || kind == KindVersionedStore
-	})
+// canRepeat reports whether a node on a path can pass a record on again, to the failed operator only and only once. It cannot
+// if it has state, if it is a processor, which may send any number of records, or if the path forks behind it.
+func (i *Instance) canRepeat(n *graph.Node, first bool, path map[int]bool) bool {
+	if i.keepsState(n) || len(i.operators[n.ID]) > 0 || i.Tables[n.ID] != nil {
+		return false
+	}
+	readers, onPath := i.Graph.Readers(n.ID), 0
+	if !first && (n.Kind == graph.Repartition || !slices.Contains(i.part.Nodes, n.ID)) {
+		return len(readers) == 1 // a deploy has put a topic into the path, and the task behind it does not know the path
+	}
+	for _, reader := range readers {
+		for _, input := range i.Graph.Nodes[reader].Flows() {
+			if path[reader] && input == n.ID {
+				onPath++
+			}
+		}
+	}
+	return onPath == 1 || n.Kind == graph.Split
 }
 
 // multipliers returns the nodes before an operator that make several records of one, in order.
@@ -177,24 +253,8 @@ func (i *Instance) element(node int) *int {
 	return at
 }
 
-// redriveHeaders returns the headers that a dead letter of the current record needs to be processed
-// again. It returns none if that is impossible.
-func (i *Instance) redriveHeaders(operator int) []plan.Header {
-	path := i.pathTo(operator, i.source)
-	if path == nil {
-		return nil
-	}
-	redrives := 0
-	if i.again != nil {
-		redrives = i.again.redrives
-	}
-	headers := []plan.Header{{Key: plan.HeaderRedrives, Value: strconv.AppendInt(nil, int64(redrives), 10)}}
-	var elements []string
-	for _, id := range i.multipliers(path, operator) {
-		elements = append(elements, strconv.Itoa(*i.elements[id]))
-	}
-	if len(elements) > 0 {
-		headers = append(headers, plan.Header{Key: plan.HeaderElement, Value: []byte(strings.Join(elements, ","))})
-	}
-	return headers
+// warnOfOverwrite reports that a redriven record replaces a newer row of a table.
+func (i *Instance) warnOfOverwrite(table string, key any, row, record int64) {
+	i.Ctx.Warn(table, fmt.Errorf("a redriven dead letter of %s replaces the newer value of key %s, which is of %s: "+
+		"if that is wrong, write the current value to the input again", plan.TimeText(record), KeyText(key), plan.TimeText(row)))
 }

@@ -13,9 +13,9 @@ import (
 //go:noinline
 func Filter[K, V any](spec Input[K, V], f func(*Record[K, V]) (bool, error)) Compile {
 	return func(i *Instance, n *graph.Node) any {
-		next, in := Next[K, V](i, n), NewInlet(i, n, spec)
+		next, in, peeks := Next[K, V](i, n), NewInlet(i, n, spec), n.Kind == graph.Peek
 		return Sink[K, V](func(r *Record[K, V]) error {
-			if r.nullValue {
+			if r.nullValue || peeks && i.again.hasPassed(n.ID) { // a redrive must not repeat its effect
 				return next.Send(r)
 			}
 			keep, err := f(r)
@@ -231,13 +231,14 @@ func ByWindow[K, V, G, E any](spec Input[serde.WindowedKey[K], V], f func(K, V) 
 }
 
 // Into replaces values by updates of an aggregate. newUpdate is called once. It gets the place where
-// the current record will be.
+// the current record will be. An update is a function, so its dead letter has the record from which it was made.
 //
 //go:noinline
-func Into[K, V, U any](newUpdate func(current **Record[K, V]) U) Compile {
+func Into[K, V, U any](spec Input[K, V], newUpdate func(current **Record[K, V]) U) Compile {
 	return func(i *Instance, n *graph.Node) any {
-		next, out := Next[K, U](i, n), new(Record[K, U])
+		next, in, out := Next[K, U](i, n), NewInlet(i, n, spec), new(Record[K, U])
 		current := new(*Record[K, V])
+		i.standIns[out] = func() encodedInput { return in.encode(*current) }
 		update := newUpdate(current)
 		return Sink[K, V](func(r *Record[K, V]) error {
 			*current = r

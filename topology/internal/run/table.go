@@ -83,6 +83,9 @@ func Table[K, V any](spec Input[K, V], i *Instance, n *graph.Node) any {
 			return in.Drop(plan.DropNullKey)
 		}
 		e, err := t.Entry(r.Key)
+		if err == nil && i.again != nil && e.Timestamp > r.Time.UnixMilli() {
+			i.warnOfOverwrite(n.Name, r.Key, e.Timestamp, r.Time.UnixMilli())
+		}
 		switch {
 		case err != nil:
 			return in.Settle(err, r)

@@ -42,6 +42,15 @@ func (t *Timers[C, K, V]) open(i *Instance, n *graph.Node) any {
 			}
 			return t.Fire(context.(*C), r)
 		}
+		fire := Sink[K, V](func(r *Record[K, V]) error {
+			c.key, c.now, c.headers = &r.Key, r.Time, nil
+			if err := call(r); c.failed == nil && err != nil {
+				return in.Handle(err, r)
+			}
+			return c.failed
+		})
+		in.name, in.to = processor.Name+"/"+t.Name, func() any { return fire }
+		i.entries[in.name] = in
 		s.fire = func(due int64, id, row []byte) error {
 			if err := byKey.forget(id); err != nil {
 				return err
@@ -50,11 +59,7 @@ func (t *Timers[C, K, V]) open(i *Instance, n *graph.Node) any {
 			if err := decode(&plan.Record{Timestamp: due, Key: id, Value: fieldOf(row)}, &r); err != nil {
 				return s.broken(err)
 			}
-			c.key, c.now, c.headers = &r.Key, r.Time, nil
-			if err := call(&r); c.failed == nil && err != nil {
-				return in.Handle(err, &r)
-			}
-			return c.failed
+			return fire(&r)
 		}
 	}}
 }

@@ -112,6 +112,8 @@ func parseConfig(url string) (*pgxpool.Config, error) {
 
 func (t *target[K, V, R]) Validate() error { return t.mistake }
 
+func (t *target[K, V, R]) Upserts() bool { return t.upsert }
+
 // connect returns the pool, and creates the tables that are missing.
 func (t *target[K, V, R]) connect(ctx context.Context) (_ *pgxpool.Pool, err error) {
 	t.mu.Lock()

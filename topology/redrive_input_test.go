@@ -1,0 +1,253 @@
+package topology_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+type (
+	stringStream = *topology.Stream[string, string]
+	textRecord   = topology.Record[string, string]
+)
+
+// flaky has functions that fail for values with a 7 while it is broken.
+type flaky struct{ broken bool }
+
+func (f *flaky) check(value any) error {
+	if f.broken && strings.Contains(fmt.Sprint(value), "7") {
+		return errors.New("refused")
+	}
+	return nil
+}
+
+// output checks the values of a stream in an operator of its own, and writes them as text.
+func output[V any](f *flaky, s *topology.Stream[string, V]) {
+	writeTexts(s.MapValuesRecord(func(r *topology.Record[string, V]) (string, error) { return fmt.Sprint(r.Value), f.check(r.Value) }))
+}
+
+func writeTexts(s stringStream) { s.To(topology.NewTopic("out", serde.String, serde.String)) }
+
+// redriveAll returns the dead letters to their tasks, by the route in their headers.
+func (d *driver) redriveAll() {
+	d.t.Helper()
+	letters := d.letters
+	d.letters = nil
+	for _, letter := range letters {
+		_, about := plan.SplitLetter(letter.Headers)
+		topic, _, ok := plan.RouteOf(about)
+		if !ok {
+			d.t.Fatalf("letter %q cannot be redriven", about)
+		}
+		for _, task := range d.tasks {
+			if source := slices.IndexFunc(task.part.Sources, func(s plan.Source) bool { return s.FullName("app") == topic }); source >= 0 {
+				if n, err := task.processor.Process(len(task.part.Sources)+source, []plan.Record{letter}); err != nil || n != 1 {
+					d.t.Fatal(n, err)
+				}
+			}
+		}
+	}
+	d.commit()
+}
+
+// boxed has no serde in the topologies.
+type boxed struct{ Text string }
+
+// failuresBehindState has topologies in which the source record must not take its path again. a and b get the same records.
+var failuresBehindState = map[string]func(f *flaky, a, b stringStream){
+	"distinct": func(f *flaky, a, _ stringStream) {
+		unique := a.Distinct("seen", time.Hour)
+		writeTexts(unique)
+		output(f, unique)
+	},
+	"no serde": func(f *flaky, a, _ stringStream) {
+		output(f, a.Distinct("seen", time.Hour).MapValues(func(v string) boxed { return boxed{v} }))
+	},
+	"behind a repartition": func(f *flaky, a, _ stringStream) { output(f, a.Repartition("spread").Distinct("seen", time.Hour)) },
+	"updates of a table": func(f *flaky, a, _ stringStream) {
+		output(f, a.GroupByKey().Reduce("all", func(x, y string) string { return x + y }).Stream())
+	},
+	"delay": func(f *flaky, a, _ stringStream) {
+		output(f, a.Delay("later", func(r *textRecord) time.Time { return r.Time() }))
+	},
+	"waiting join": func(f *flaky, a, b stringStream) {
+		joined, _ := a.JoinTableWithin("wait", b.ToTable("rows"), time.Hour, func(v, row string) string {
+			if err := f.check(v); err != nil {
+				panic(err)
+			}
+			return v + "+" + row
+		})
+		writeTexts(joined)
+	},
+	"join of streams": func(f *flaky, a, b stringStream) {
+		output(f, a.Join("join", b, topology.Within(time.Hour), func(x, y string) string { return x + "+" + y }))
+	},
+	"two paths": func(f *flaky, a, _ stringStream) {
+		output(f, a.Merge(a.MapValues(func(string) string { return "other" })))
+	},
+	"processor that sends twice": func(f *flaky, a, _ stringStream) {
+		output(f, a.ProcessValues(topology.ValuesProcessor[string, string, string]{
+			Process: func(_ *topology.ProcessorContext, r *textRecord, send func(string) error) error {
+				return errors.Join(send("other"), send(r.Value))
+			},
+		}))
+	},
+	"second input": func(f *flaky, a, b stringStream) {
+		out := topology.NewOutput("both", serde.String, serde.String)
+		side := func(name string) func(*topology.ProcessorContext, *textRecord) error {
+			return func(c *topology.ProcessorContext, r *textRecord) error {
+				if err := f.check(r.Value); err != nil {
+					panic(err)
+				}
+				return out.Forward(c, r.Key, name+r.Value)
+			}
+		}
+		writeTexts(a.ProcessPair(b.Distinct("seen", time.Hour), topology.PairProcessor[string, string, string]{
+			First: side("first "), Second: side("second "), Outputs: []topology.ProcessorOutput{out},
+		}).Output(out))
+	},
+	"timer": func(f *flaky, a, _ stringStream) {
+		out := topology.NewOutput("fired", serde.String, serde.String)
+		timers := topology.NewTimers("due", serde.String, serde.String, func(c *topology.ProcessorContext, r *textRecord) error {
+			if err := f.check(r.Value); err != nil {
+				return err
+			}
+			return out.Forward(c, r.Key, r.Value)
+		})
+		writeTexts(a.Process(topology.Processor[string, string]{
+			Stores: []topology.ProcessorStore{timers}, Outputs: []topology.ProcessorOutput{out},
+			Process: func(c *topology.ProcessorContext, r *textRecord) error {
+				return timers.Set(c, r.Key, r.Time(), r.Value)
+			},
+		}).Output(out))
+	},
+	"cogroup": func(f *flaky, a, _ stringStream) {
+		both := topology.Cogroup(topology.IntoRecord(a.Distinct("seen", time.Hour).GroupByKey(), func(all string, r *textRecord) (string, error) {
+			return all + r.Value, f.check(r.Value)
+		}))
+		writeTexts(both.Aggregate("all").Stream())
+		both.Count("count").To(topology.NewTopic("counts", serde.String, serde.Int64))
+	},
+}
+
+func TestRedriveBehindStateEqualsARunWithoutFailures(t *testing.T) {
+	for name, add := range failuresBehindState {
+		t.Run(name, func(t *testing.T) {
+			run := func(broken bool) []string {
+				f, top := &flaky{broken}, topology.New(topology.OnError(topology.DeadLetter("dead")))
+				add(f, top.From(in), top.From(topology.NewTopic("other", serde.String, serde.String)))
+				d := newDriver(t, top)
+				d.careful = true // as after a panic
+				d.restart()
+				for i := range 20 {
+					r := rec(fmt.Sprint("k", i), fmt.Sprint("v", i), int64(i))
+					r.Headers = []plan.Header{{Key: "trace", Value: []byte{byte('a' + i)}}}
+					d.send("in", r)
+					d.send("other", r)
+				}
+				d.commit()
+				for redrives := 0; broken && redrives < 2; redrives++ {
+					if len(d.letters) == 0 {
+						t.Fatalf("no record has failed after %d redrives", redrives)
+					}
+					if _, about := plan.SplitLetter(d.letters[0].Headers); string(about[plan.HeaderRedrives]) != fmt.Sprint(redrives) {
+						t.Errorf("after %d redrives, a letter has the headers %q", redrives, about)
+					}
+					f.broken = redrives == 0
+					d.restart()
+					d.redriveAll()
+				}
+				return slices.Sorted(slices.Values(slices.DeleteFunc(d.output, func(line string) bool { return strings.HasPrefix(line, "dead: ") })))
+			}
+			if got, want := run(true), run(false); !slices.Equal(got, want) {
+				t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+			}
+		})
+	}
+}
+
+func TestRedriveDoesNotPeekAgain(t *testing.T) {
+	f, peeked, top := &flaky{true}, 0, topology.New(topology.OnError(topology.DeadLetter("dead")))
+	output(f, top.From(in).Peek(func(string) { peeked++ }))
+	d := newDriver(t, top)
+	d.send("in", rec("a", "7", 1))
+	f.broken, d.output, d.dropped = false, nil, nil
+	d.redriveAll()
+	if d.expect("out: a=7 @1"); peeked != 1 {
+		t.Errorf("Peek has seen the record %d times", peeked)
+	}
+}
+
+// A letter that would come back with other values is not redriven.
+func TestLettersThatCannotKeepTheirRecord(t *testing.T) {
+	type hidden struct{ text string }
+	type renamed boxed
+	behindDistinct := func(add func(stringStream)) *driver {
+		top := topology.New(topology.OnError(topology.DeadLetter("dead")))
+		add(top.From(in).Distinct("seen", time.Hour))
+		d := newDriver(t, top)
+		d.send("in", rec("a", "7", 1))
+		return d
+	}
+	f := &flaky{true}
+	d := behindDistinct(func(s stringStream) { output(f, s.MapValues(func(v string) hidden { return hidden{v} })) })
+	_, about := plan.SplitLetter(d.letters[0].Headers)
+	if _, _, ok := plan.RouteOf(about); ok || len(d.warnings) != 1 || !strings.Contains(d.warnings[0], "text is not exported") {
+		t.Errorf("a letter without its value has the headers %q, with the warnings %q", about, d.warnings)
+	}
+
+	letters := behindDistinct(func(s stringStream) { output(f, s.MapValues(func(v string) boxed { return boxed{v} })) }).letters
+	f.broken = false
+	d = behindDistinct(func(s stringStream) { output(f, s.MapValues(func(v string) renamed { return renamed{v} })) })
+	d.letters = letters
+	d.redriveAll()
+	if len(d.letters) != 1 || string(d.letters[0].Value) != `{"Text":"7"}` || !strings.Contains(d.dropped[0], "has the format json(") {
+		t.Errorf("after the type has changed: %q", d.output)
+	}
+}
+
+func TestLettersNameWhatTheyCanOverwrite(t *testing.T) {
+	f := &flaky{true}
+	check := func(s stringStream) stringStream {
+		return s.FilterRecord(func(r *textRecord) (bool, error) { return true, f.check(r.Value) })
+	}
+	last := func(_, v string) string { return v }
+	for want, add := range map[string]func(stringStream){
+		"": func(s stringStream) { // an aggregation emits a new update
+			check(s).GroupByKey().Reduce("all", last).Stream().ToTable("latest")
+		},
+		"table latest,topic rows": func(s stringStream) {
+			s = check(s)
+			writeTexts(s)
+			s.Repartition("spread").ToTable("latest")
+			s.To(topology.NewTopic("rows", serde.String, serde.String, topology.Compacted()))
+		},
+		"topic out": func(s stringStream) { writeTexts(check(s.GroupByKey().Reduce("all", last).Stream())) },
+	} {
+		top := topology.New(topology.OnError(topology.DeadLetter("dead")))
+		add(top.From(in))
+		d := newDriver(t, top)
+		d.send("in", rec("a", "7", 1))
+		d.commit()
+		if _, about := plan.SplitLetter(d.letters[0].Headers); string(about[plan.HeaderOverwrites]) != want {
+			t.Errorf("the letter overwrites %q, want %q", about[plan.HeaderOverwrites], want)
+		}
+	}
+
+	top := topology.New(topology.OnError(topology.DeadLetter("dead")))
+	check(top.From(in)).ToTable("latest")
+	d := newDriver(t, top)
+	d.send("in", rec("a", "7", 1), rec("a", "newer", 2), rec("b", "older", 3), rec("b", "7", 4))
+	f.broken = false
+	d.redriveAll()
+	if len(d.warnings) != 1 || !strings.Contains(d.warnings[0], `replaces the newer value of key "a"`) {
+		t.Errorf("warnings: %q", d.warnings)
+	}
+}
