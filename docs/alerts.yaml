@@ -29,6 +29,22 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: Sink {{ $labels.subject }} cannot write"
           description: "Check the target of the sink. Its records wait, and it tries again by itself."
+      - alert: LeatPausedAfterFailures
+        expr: max by (app, subject) (leat_stream_problem{kind="paused-after-failures"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "App {{ $labels.app }}: Operator {{ $labels.subject }} has paused partitions after too many failures in a row"
+          description: "Fix the cause of the error. The operator then continues by itself. To drop further records instead, restart the process."
+      - alert: LeatFailingRecords
+        expr: max by (app, subject) (leat_stream_problem{kind="failing-records"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "App {{ $labels.app }}: Operator {{ $labels.subject }} has failed on records in a row"
+          description: "The cause is probably a service or a format, and not the records. Fix it, and use `Temporary` or `PauseAfter` to keep such records."
       - alert: LeatMissingTopic
         expr: max by (app, subject) (leat_stream_problem{kind="missing-topic"})
         for: 2m

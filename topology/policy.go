@@ -61,7 +61,8 @@ func (p ErrorPolicy) Then(last ErrorPolicy) ErrorPolicy {
 // PauseAfter limits [Skip] and [DeadLetter] to n records in a row in each task. If that many fail, the cause is usually not in the
 // records: a service is down, or a format has changed. The task then keeps the next record, reports the failure, and tries it
 // again every 10 seconds until it succeeds. A restart of the process begins a new count. Without PauseAfter, the operator
-// continues, and reports every 1,000 consecutive failures in the log and to stream.Config.OnError.
+// continues, and reports every 1,000 consecutive failures in the log and to stream.Config.OnError. The pause and such a
+// run of failures are both problems in the health of the app.
 //
 //	topology.OnError(topology.DeadLetter("unpaid").PauseAfter(1000))
 func (p ErrorPolicy) PauseAfter(n int) ErrorPolicy {

@@ -38,22 +38,24 @@ const (
 
 // The kinds of a [Problem].
 const (
-	FailingTasks     = "failing-tasks"
-	StuckTasks       = "stuck-tasks"
-	StuckSink        = "stuck-sink"
-	MissingTopic     = "missing-topic"
-	OutOfSpace       = "out-of-space"
-	PausedTasks      = "paused-tasks"
-	LostRecords      = "lost-records"
-	DeadLetters      = "dead-letters"
-	UncountedLetters = "uncounted-dead-letters"
-	SkippedRecords   = "skipped-records"
-	LateRecords      = "late-records"
-	ClosedWindows    = "closed-windows"
-	OutOfOrder       = "out-of-order"
-	RecordsLackKey   = "records-without-key"
-	UnmatchedRecords = "unmatched-records"
-	HotKeyProblem    = "hot-key"
+	FailingTasks        = "failing-tasks"
+	StuckTasks          = "stuck-tasks"
+	StuckSink           = "stuck-sink"
+	PausedAfterFailures = "paused-after-failures"
+	FailingRecords      = "failing-records"
+	MissingTopic        = "missing-topic"
+	OutOfSpace          = "out-of-space"
+	PausedTasks         = "paused-tasks"
+	LostRecords         = "lost-records"
+	DeadLetters         = "dead-letters"
+	UncountedLetters    = "uncounted-dead-letters"
+	SkippedRecords      = "skipped-records"
+	LateRecords         = "late-records"
+	ClosedWindows       = "closed-windows"
+	OutOfOrder          = "out-of-order"
+	RecordsLackKey      = "records-without-key"
+	UnmatchedRecords    = "unmatched-records"
+	HotKeyProblem       = "hot-key"
 )
 
 // ProblemKind explains one kind of problem.
@@ -72,6 +74,10 @@ var ProblemKinds = []ProblemKind{
 		"Set timeouts for the calls that your functions make, and restart the process."},
 	{StuckSink, Critical, "Sink {subject} cannot write", "",
 		"Check the target of the sink. Its records wait, and it tries again by itself."},
+	{PausedAfterFailures, Critical, "Operator {subject} has paused {count} after too many failures in a row", "partition",
+		"Fix the cause of the error. The operator then continues by itself. To drop further records instead, restart the process."},
+	{FailingRecords, Critical, "Operator {subject} has failed on {count} in a row", "record",
+		"The cause is probably a service or a format, and not the records. Fix it, and use `Temporary` or `PauseAfter` to keep such records."},
 	{MissingTopic, Critical, "Topic {subject} was deleted", "",
 		"Create the topic again. The app then continues by itself."},
 	{OutOfSpace, Critical, "The disk of the stores is full", "",

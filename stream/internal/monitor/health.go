@@ -67,6 +67,8 @@ type FailureHealth struct {
 	// Attempts is the number of consecutive failures, and RetryAt the time of the next attempt.
 	Attempts int       `json:"attempts"`
 	RetryAt  time.Time `json:"retry_at"`
+	// PausedBy is the operator or sink that keeps its record because of topology.ErrorPolicy.PauseAfter, or "".
+	PausedBy string `json:"paused_by,omitempty"`
 }
 
 // InputHealth is the progress of a task in an input partition.

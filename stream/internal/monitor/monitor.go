@@ -58,8 +58,9 @@ type Monitor struct {
 	restores  map[plan.TaskID]map[string]RestoreHealth
 	failures  map[plan.TaskID]*FailureHealth // of tasks that will try again
 	lastError *HealthError
-	noted     map[string]*noted         // see Seldom
-	letters   map[string]status.Problem // by topic
+	noted     map[string]*noted           // see Seldom
+	letters   map[string]status.Problem   // by topic
+	streaks   map[string][]status.Problem // by task or partition of a sink
 	replay    replay
 }
 
@@ -69,7 +70,8 @@ func New(cfg Config) (*Monitor, error) {
 		Log: cfg.Log, letters: make(map[string]status.Problem), cfg: cfg, fatal: make(chan error, 1), noted: make(map[string]*noted),
 		running: make(map[plan.TaskID]*RunningTask), restores: make(map[plan.TaskID]map[string]RestoreHealth),
 		failures: make(map[plan.TaskID]*FailureHealth), incidents: incidents{of: make(map[incidentKey]*incident)},
-		flow: flow{operators: make(map[operatorID]*operatorFlow), sampled: make(map[string]*sampling)},
+		streaks: make(map[string][]status.Problem),
+		flow:    flow{operators: make(map[operatorID]*operatorFlow), sampled: make(map[string]*sampling)},
 	}
 	var err error
 	if m.Metrics, err = newMetrics(cfg.Metrics, cfg.App, m.Health); err != nil {

@@ -132,6 +132,18 @@ func (m *Monitor) SetLetters(topic string, p *status.Problem) {
 	}
 }
 
+// SetStreaks replaces the streaks of a task or of a partition of a sink. The long ones are problems.
+func (m *Monitor) SetStreaks(owner string, streaks ...plan.Streak) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.streaks, owner)
+	for _, s := range streaks {
+		if s.Length >= plan.LongStreak {
+			m.streaks[owner] = append(m.streaks[owner], status.Problem{Kind: status.FailingRecords, Subject: s.Operator, Count: int64(s.Length), Detail: s.Example})
+		}
+	}
+}
+
 // problems returns all problems of the process. h is its health without them.
 func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
 	recent := slices.DeleteFunc(m.incidents.problems(now), func(p status.Problem) bool {
@@ -139,8 +151,9 @@ func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
 	})
 	m.mu.RLock()
 	letters := slices.Collect(maps.Values(m.letters))
+	streaks := slices.Concat(slices.Collect(maps.Values(m.streaks))...)
 	m.mu.RUnlock()
-	problems := status.Explain(slices.Concat(h.standstills(), letters, recent, m.flow.hotKeys(now)))
+	problems := status.Explain(slices.Concat(h.standstills(), streaks, letters, recent, m.flow.hotKeys(now)))
 	for i := range problems {
 		problems[i].Detail = fmt.Sprintf("%.1000s", problems[i].Detail) // an error can quote a large record
 	}
@@ -159,10 +172,15 @@ func (h *Health) standstills() (problems []status.Problem) {
 	add := func(kind, subject string, count int64, detail string) {
 		problems = append(problems, status.Problem{Kind: kind, Subject: subject, Count: count, Detail: detail})
 	}
-	for _, t := range h.Tasks {
-		if t.Failure != nil {
-			add(status.FailingTasks, "", 1, t.Failure.Error)
+	addFailure := func(f *FailureHealth, kind, subject string, count int64) {
+		if f != nil && f.PausedBy != "" {
+			add(status.PausedAfterFailures, f.PausedBy, 1, f.Error)
+		} else if f != nil {
+			add(kind, subject, count, f.Error)
 		}
+	}
+	for _, t := range h.Tasks {
+		addFailure(t.Failure, status.FailingTasks, "", 1)
 		if t.Stuck {
 			add(status.StuckTasks, "", 1, "task "+t.Task+" is still busy with one record")
 		}
@@ -171,9 +189,7 @@ func (h *Health) standstills() (problems []status.Problem) {
 		}
 	}
 	for _, s := range h.Sinks {
-		if s.Failure != nil {
-			add(status.StuckSink, s.Sink, 0, s.Failure.Error)
-		}
+		addFailure(s.Failure, status.StuckSink, s.Sink, 0)
 	}
 	for _, topic := range h.MissingTopics {
 		add(status.MissingTopic, topic, 0, "")

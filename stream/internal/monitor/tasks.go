@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -100,6 +101,7 @@ func (m *Monitor) Measure(t *worker.Task) {
 		x.behind.WithLabelValues(name).Set(time.Since(asOf).Seconds())
 	}
 	m.noteWait(t, r)
+	m.SetStreaks(name, ops.Streaks()...)
 	m.logSummaries(time.Now(), false)
 	r.noteWatermarks(t)
 	x.calls.WithLabelValues(name).Set(float64(ops.PendingCalls()))
@@ -139,6 +141,9 @@ func (m *Monitor) Failed(id plan.TaskID, err error, attempts int, retryAt time.T
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.failures[id] = &FailureHealth{Error: err.Error(), Attempts: attempts, RetryAt: retryAt}
+	if failed, ok := errors.AsType[*plan.OperatorError](err); ok && errors.Is(err, plan.ErrPaused) {
+		m.failures[id].PausedBy = failed.Operator
+	}
 }
 
 func (m *Monitor) Recovered(id plan.TaskID) {
@@ -153,4 +158,5 @@ func (m *Monitor) Closed(id plan.TaskID) {
 		delete(m.restores, id)
 	})
 	m.Metrics.forget(id)
+	m.SetStreaks(id.String())
 }

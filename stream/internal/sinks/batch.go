@@ -102,12 +102,13 @@ func (w *writer) writeOne(ctx context.Context, r plan.Record, to int64) error {
 		switch {
 		case attempt < w.Target.Attempts:
 			w.backOff(ctx, err, w.Target.Backoff, time.Minute)
-		case w.Target.PauseAfter > 0 && w.streak >= w.Target.PauseAfter:
-			return plan.PausedError(w.streak, err)
+		case w.Target.PauseAfter > 0 && w.streak.Length >= w.Target.PauseAfter:
+			return plan.PausedError(w.streak.Length, err)
 		case w.Target.Skip:
-			if w.streak++; w.streak%plan.LongStreak == 0 {
-				w.cfg.Monitor.Warn(w.Operator, plan.StreakError(w.streak, err))
+			if long := w.streak.Extend(err); long != nil {
+				w.cfg.Monitor.Warn(w.Operator, long)
 			}
+			w.reportStreak()
 			return w.drop(ctx, r, to, err)
 		default:
 			return fmt.Errorf("%w: change the target, or give the sink topology.OnError with DeadLetter or Skip", err)
@@ -176,12 +177,23 @@ func (w *writer) store(ctx context.Context, records []plan.Record, to int64) err
 		return err
 	}
 	if w.size.stored(len(records)); len(records) > 0 {
-		w.streak = 0
+		w.endStreak()
 	}
 	w.position.Store(to)
 	w.cfg.Monitor.Metrics.SinkRecords.WithLabelValues(w.Operator).Add(float64(len(records)))
 	w.recovered()
 	return nil
+}
+
+func (w *writer) reportStreak() {
+	w.cfg.Monitor.SetStreaks(fmt.Sprint(w.partition), w.streak)
+}
+
+func (w *writer) endStreak() {
+	if w.streak.Length > 0 {
+		w.streak.Length = 0
+		w.reportStreak()
+	}
 }
 
 func (w *writer) recovered() {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/pause"
@@ -46,7 +47,7 @@ type writer struct {
 	id        sink.Partition
 	committed int64
 	size      batchSize
-	streak    int // the number of consecutive records that were dropped
+	streak    plan.Streak
 	// The records before purgeTo are deleted at purgeAt.
 	purgeTo int64
 	purgeAt time.Time
@@ -60,7 +61,9 @@ func (s *Sinks) startWriter(t *sinkTopic, p client.Partition) *writer {
 		log: s.cfg.Monitor.Log.With().Str("sink", t.Operator).Int32("partition", p.Partition).Logger(),
 	}
 	w.position.Store(-1)
+	w.streak.Operator = t.Operator
 	wait.Go(func() {
+		defer w.endStreak()
 		for ctx.Err() == nil {
 			w.backOff(ctx, w.follow(ctx), 100*time.Millisecond, 10*time.Second)
 		}
@@ -85,7 +88,11 @@ func (w *writer) backOff(ctx context.Context, err error, first, longest time.Dur
 	}
 	wait := min(min(first, longest)<<min(attempts-1, 16), longest)
 	wait -= rand.N(wait / 4)
-	w.failure.Store(&monitor.FailureHealth{Error: err.Error(), Attempts: attempts, RetryAt: time.Now().Add(wait)})
+	failure := &monitor.FailureHealth{Error: err.Error(), Attempts: attempts, RetryAt: time.Now().Add(wait)}
+	if errors.Is(err, plan.ErrPaused) {
+		failure.PausedBy = w.Operator
+	}
+	w.failure.Store(failure)
 	w.cfg.Monitor.Metrics.SinkErrors.WithLabelValues(w.Operator).Inc()
 	w.cfg.Monitor.Report(w.explain(err))
 	w.cfg.Monitor.Seldom("sink "+w.Operator, func(times int) {

@@ -139,12 +139,9 @@ func (c taskContext) RowSize(store string, row []byte) (size, limit int) {
 }
 
 // Streak implements plan.StreakContext.
-func (c taskContext) Streak(operator string) *int {
-	if c.t.streaks == nil {
-		c.t.streaks = map[string]*int{}
-	}
+func (c taskContext) Streak(operator string) *plan.Streak {
 	if c.t.streaks[operator] == nil {
-		c.t.streaks[operator] = new(int)
+		c.t.streaks[operator] = &plan.Streak{Operator: operator}
 	}
 	return c.t.streaks[operator]
 }

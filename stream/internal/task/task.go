@@ -118,12 +118,12 @@ type Task struct {
 	last       Record // last processed record; its offset is -1 before the first one
 	// flushLimit is the maximum number of results that wait for a flush, or 0.
 	flushLimit int
-	wake       int64           // see WakesAt
-	blocked    int             // number of operators that accept no input
-	calls      int             // number of calls that have started and not finished
-	calling    int64           // Note.Calling at the last flush
-	holding    string          // Note.Holding at the last flush
-	streaks    map[string]*int // by operator, see plan.StreakContext
+	wake       int64                   // see WakesAt
+	blocked    int                     // number of operators that accept no input
+	calls      int                     // number of calls that have started and not finished
+	calling    int64                   // Note.Calling at the last flush
+	holding    string                  // Note.Holding at the last flush
+	streaks    map[string]*plan.Streak // by operator, see plan.StreakContext
 	merge
 }
 
@@ -145,6 +145,7 @@ func New(cfg Config) (*Task, error) {
 		cfg.Interrupt = new(atomic.Bool)
 	}
 	t := &Task{cfg: cfg, streamTime: -1, settled: -1, last: Record{Offset: -1}, stores: make(map[string]Store, len(cfg.Stores))}
+	t.streaks = map[string]*plan.Streak{}
 	if len(cfg.Partitions) != len(cfg.Sub.Sources) || len(cfg.Outputs) != len(cfg.Sub.Sinks) || len(cfg.Stores) != len(cfg.Sub.Stores) {
 		return nil, fmt.Errorf("task %s: Partitions, Outputs and Stores must match the sub-topology", cfg.ID)
 	}
@@ -233,6 +234,16 @@ func (t *Task) Caches(tell func(plan.CacheFigures)) {
 	if c, ok := t.processor.(plan.Cached); ok {
 		c.Caches(tell)
 	}
+}
+
+// Streaks returns the consecutive failures of the operators that have any, as of the last flush.
+func (t *Task) Streaks() (streaks []plan.Streak) {
+	for _, s := range t.streaks {
+		if s.Length > 0 {
+			streaks = append(streaks, *s)
+		}
+	}
+	return streaks
 }
 
 // Dirty reports whether there is something to commit.

@@ -133,6 +133,7 @@ func (i *Instance) Punctuate() error {
 func (i *Instance) Flush() error {
 	i.Unflushed = 0
 	err := i.advance(Stateful.Flush)
+	i.endStreaks()
 	if i.unfinishedSince != 0 {
 		i.Ctx.(plan.CallContext).Calling(i.unfinishedSince)
 	}

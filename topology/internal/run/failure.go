@@ -63,7 +63,7 @@ type site struct {
 func newSite(i *Instance, n *graph.Node, policy Policy) *site {
 	s := i.streaks[n.ID]
 	if s == nil {
-		s = i.trackStreak(n.ID, n.Name, n.Kind == KindAsync || slices.Contains(i.part.Sources, n.ID))
+		s = i.trackStreak(n.ID, n.Name, n.Kind == KindAsync || n.Kind == graph.WaitingJoin || slices.Contains(i.part.Sources, n.ID))
 	}
 	return &site{Policy: policy, streak: s, I: i, node: n.ID, Operator: n.Name, lags: n.Lags, sink: i.deadLetters[policy.DeadLetter]}
 }

@@ -157,6 +157,7 @@ func (i *Instance) enterInput(record *plan.Record, about map[string][]byte) (pro
 	}
 	send, err := input.open(record, string(about[plan.HeaderKeyFormat]), string(about[plan.HeaderValueFormat]))
 	return func() (int, error) {
+		i.streaks[input.nodeID()].entered++
 		i.record, i.Stamp = nil, i.Ctx.Advance(record, plan.NoTime)
 		return 1, send()
 	}, err

@@ -10,19 +10,21 @@ import "github.com/leatlog/leat/internal/app/plan"
 
 // streak is what an instance knows about the consecutive failures of an operator.
 type streak struct {
-	// length belongs to the task, which replaces the instance for each retry.
-	length *int
+	// Streak belongs to the task, which replaces the instance for each retry.
+	*plan.Streak
 	// failed counts the errors in this instance. succeeded is the result of successes at the last one.
 	failed, succeeded uint64
+	// entered counts the dead letters that were passed directly to the operator, and not by an outlet.
+	entered uint64
 	// byOutput is set if the operator has no input in the task, or fails long after it has got a record.
 	byOutput bool
 }
 
 // trackStreak begins to count the failures of an operator.
 func (i *Instance) trackStreak(node int, operator string, byOutput bool) *streak {
-	s := &streak{length: new(int), byOutput: byOutput}
+	s := &streak{Streak: new(plan.Streak), byOutput: byOutput}
 	if ctx, ok := i.Ctx.(plan.StreakContext); ok {
-		s.length = ctx.Streak(operator)
+		s.Streak = ctx.Streak(operator)
 	}
 	i.streaks[node] = s
 	return s
@@ -54,10 +56,10 @@ func (i *Instance) receivedBy(node int) (n uint64) {
 func (s *streak) update(i *Instance, node int) {
 	succeeded := i.sentBy(node)
 	if !s.byOutput {
-		succeeded = max(i.receivedBy(node), s.failed) - s.failed // timers and flushes fail without a record
+		succeeded = max(i.receivedBy(node)+s.entered, s.failed) - s.failed // timers and flushes fail without a record
 	}
 	if succeeded > s.succeeded {
-		*s.length = 0
+		s.Length = 0
 	}
 	s.succeeded = succeeded
 }
@@ -70,22 +72,28 @@ func (f *failure) noteFailure() {
 
 // extendStreak is called before a record is dropped. It returns an error if the task has to pause instead.
 func (f *failure) extendStreak() error {
-	length, limit := f.streak.length, f.Policy.PauseAfter
-	if limit > 0 && *length >= limit {
+	if limit := f.Policy.PauseAfter; limit > 0 && f.streak.Length >= limit {
 		e := f.failed(plan.PausedError(limit, f.err))
 		e.RetryAfter = plan.StreakPause
 		return e
 	}
-	if *length++; *length%plan.LongStreak == 0 {
-		f.I.Ctx.Warn(f.Operator, plan.StreakError(*length, f.err))
+	if long := f.streak.Extend(f.err); long != nil {
+		f.I.Ctx.Warn(f.Operator, long)
 	}
 	return nil
 }
 
+// endStreaks ends the streaks of the operators that have had a success since their last failure.
+func (i *Instance) endStreaks() {
+	for node, s := range i.streaks {
+		if s.Length > 0 {
+			s.update(i, node)
+		}
+	}
+}
+
 // Close implements plan.Processor. The next instance must know about the successes since the last failure.
 func (i *Instance) Close() error {
-	for node, s := range i.streaks {
-		s.update(i, node)
-	}
+	i.endStreaks()
 	return nil
 }

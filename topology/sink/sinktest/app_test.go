@@ -148,6 +148,7 @@ func TestSinkKeepsRecordsInAnOutage(t *testing.T) {
 	}
 	failure.Store(&sink.ErrRejected)
 	r.awaitFailure("paused after 2 records")
+	r.awaitCritical("paused-after-failures out 1")
 	failure.Store(new(error))
 	r.expect(to, "cd")
 }
