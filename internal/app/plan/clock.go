@@ -40,6 +40,8 @@ type Progress struct {
 	Available int64
 	// Looks is the number of looks at the cluster so far. The next one may have begun already.
 	Looks int64
+	// Draining is set if the app reads no input. No partition becomes idle then, and no window closes by the clock.
+	Draining bool
 	// Inputs has an element for each source, or none before the first look.
 	Inputs []InputProgress
 }

@@ -34,6 +34,9 @@ type Difference struct {
 	Do string `json:"do,omitempty"`
 	// Topics are the internal topics that it concerns.
 	Topics []string `json:"topics,omitempty"`
+
+	// forgetsWaiting is set if the new plan keeps a store, but would never emit the results that wait in it.
+	forgetsWaiting bool
 }
 
 // String returns the difference on one line.
@@ -175,6 +178,11 @@ func (c *comparison) store(was, now *ManifestStore) {
 	default:
 		storeWindows(was, now, reset, changed)
 	}
+	if was.Windows != nil && now.Windows != nil && was.Windows.OnClose && !now.Windows.OnClose {
+		c.add(Safe, now.Operator, was.Changelog, fmt.Sprintf("store %q: it no longer emits windows when they close", now.Name),
+			"an open window that gets no further record would never be emitted, so the app starts only if no window is open")
+		c.found[len(c.found)-1].forgetsWaiting = true
+	}
 	changed(Safe, "the time-to-live", was.TTL, now.TTL, "this also applies to the rows that it has")
 	changed(Incompatible, "its changelog", cmp.Or(was.Changelog, "none"), cmp.Or(now.Changelog, "none"), reset)
 	if was.Partitions != 0 && now.Partitions != 0 {
@@ -199,7 +207,9 @@ func storeWindows(was, now *ManifestStore, reset string, changed func(class Clas
 	} else {
 		changed(Incompatible, "its windows", a.String(), b.String(), reset)
 	}
-	changed(Safe, "emission on close", a.OnClose, b.OnClose, "")
+	if !a.OnClose { // see comparison.store for the other direction
+		changed(Safe, "emission on close", a.OnClose, b.OnClose, "")
+	}
 	changed(Safe, "the idle time", duration(a.IdleMS), duration(b.IdleMS), "")
 	if onClose {
 		changed(Incompatible, "the grace", duration(a.GraceMS), duration(b.GraceMS),

@@ -91,7 +91,7 @@ func TestCompare(t *testing.T) {
 		{"grace on update", func(old, new *plan.Manifest) {
 			old.Stores[rate].Windows.OnClose, new.Stores[rate].Windows.OnClose, new.Stores[rate].Windows.GraceMS = false, false, 0
 		}, []string{`safe: operator "rate": store "rate": the grace`}},
-		{"emission", store(rate, func(s *plan.ManifestStore) { s.Windows.OnClose = false }), []string{`safe: operator "rate": store "rate": emission on close changed from true to false`}},
+		{"emission", store(rate, func(s *plan.ManifestStore) { s.Windows.OnClose = false }), []string{`safe: operator "rate": store "rate": it no longer emits windows when they close`}},
 		{"longer retention", store(rate, func(s *plan.ManifestStore) { s.RetentionMS++ }), []string{`safe: operator "rate": store "rate": the retention changed from 1m5s to 1m5.001s`}},
 		{"shorter retention", store(rate, func(s *plan.ManifestStore) { s.RetentionMS-- }), []string{`safe: operator "rate": store "rate": the retention`}},
 		{"join windows", store(joined, func(s *plan.ManifestStore) { s.Windows.AfterMS = 2000 }), []string{`safe: operator "joined": store "joined": its windows changed from join within 1s before and 1s after to join within 1s before and 2s after`}},

@@ -45,7 +45,7 @@ func FindLosses(ctx context.Context, c *client.Client, old *plan.Manifest, diffe
 		switch d := &differences[first(p)]; {
 		case slices.Contains(waiting, p):
 			d.Loses(p, "unfinished records wait in it")
-		case running && d.Class == plan.Orphaned:
+		case running && d.Class != plan.Incompatible:
 			d.Loses(p, "the app is running and can leave unfinished records in it (a process counts until its session ends)")
 		}
 	}

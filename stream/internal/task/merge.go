@@ -173,9 +173,12 @@ func (t *Task) hasTurn(source int) bool {
 }
 
 // isProvenEmpty reports whether no record that could precede the next one is on its way to a source.
+//
+// A busy writer can still close windows, when a partition becomes idle or by the clock. Neither happens while the app drains, so
+// the task would wait for ever. It then treats these windows like the unread input, and continues without them.
 func (t *Task) isProvenEmpty(source int) bool {
 	q := &t.queues[source]
-	return t.isDue(&t.proof) && t.hasNeeded(&t.proof, source) && !(q.source.Held && q.writers.Value().Busy)
+	return t.isDue(&t.proof) && t.hasNeeded(&t.proof, source) && !(q.source.Held && q.writers.Value().Busy && !t.proof.Draining)
 }
 
 // await notes that the task waits for a source, and returns false.

@@ -44,7 +44,7 @@ func (m *Manager) AwaitDrained(ctx context.Context) bool {
 // so that ordered operators do not wait for records that no task reads. But such an input is not idle: windows that closed
 // now would miss these records later.
 func withoutIdleness(p plan.Progress) plan.Progress {
-	p.Complete, p.Inputs = 0, slices.Clone(p.Inputs)
+	p.Draining, p.Complete, p.Inputs = true, 0, slices.Clone(p.Inputs)
 	for i := range p.Inputs {
 		p.Inputs[i].Idle, p.Inputs[i].IdleWriters = nil, nil
 	}
