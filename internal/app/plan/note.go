@@ -12,6 +12,8 @@ import (
 type Note struct {
 	// StreamTime is the event time of the task in milliseconds since the Unix epoch, or -1 if it is not known.
 	StreamTime int64
+	// OrderLag is how many milliseconds the ordered inputs of the task are behind StreamTime, which its other inputs also move.
+	OrderLag int64
 	// Commits is the number of the commit, counted over all runs of the task.
 	Commits int64
 	// Topic is the id of the topic of the offset, or zero if it is not known. The offset is invalid for a
@@ -27,9 +29,10 @@ type Note struct {
 }
 
 // As text, a note is "leat2:<stream time>:<number of the commit>:<topic id, base64url>". The id is
-// missing on brokers without topic ids. ":calling=<time>", ":holding=<text>" and ":input=<text>" can follow.
+// missing on brokers without topic ids. ":lag=<time>", ":calling=<time>", ":holding=<text>" and ":input=<text>" can follow.
 const (
 	notePrefix  = "leat2:"
+	lagNote     = ":lag="
 	callingNote = ":calling="
 	holdingNote = ":holding="
 	inputNote   = ":input="
@@ -42,6 +45,9 @@ func (n Note) String() string {
 		id = base64.RawURLEncoding.EncodeToString(n.Topic[:])
 	}
 	text := fmt.Sprintf("%s%d:%d:%s", notePrefix, n.StreamTime, n.Commits, id)
+	if n.OrderLag != 0 {
+		text += lagNote + strconv.FormatInt(n.OrderLag, 10)
+	}
 	if n.Calling != 0 {
 		text += callingNote + strconv.FormatInt(n.Calling, 10)
 	}
@@ -66,6 +72,8 @@ func ParseNote(s string) Note {
 	s, n.Holding, _ = strings.Cut(s, holdingNote)
 	s, calling, _ := strings.Cut(s[len(notePrefix):], callingNote)
 	n.Calling, _ = strconv.ParseInt(calling, 10, 64)
+	s, lag, _ := strings.Cut(s, lagNote)
+	n.OrderLag, _ = strconv.ParseInt(lag, 10, 64)
 	fields := strings.Split(s, ":")
 	var err error
 	if n.StreamTime, err = strconv.ParseInt(fields[0], 10, 64); err != nil {

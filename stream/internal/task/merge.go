@@ -25,8 +25,6 @@ type merge struct {
 	// skipped is Progress.Looks at the last time that idle partitions were skipped.
 	skipped int64
 	follows bool // the sub-topology needs progress
-	// latest is the greatest time of an ordered record. A task with other records knows it only since its start.
-	latest int64
 	// awaited is the source for which the next ordered record has waited since a wall time, or -1.
 	awaited      int
 	awaitedSince int64
@@ -36,7 +34,7 @@ type merge struct {
 }
 
 func (t *Task) startMerge() {
-	t.merge = merge{latest: plan.NoTime, skipped: -1, awaited: -1, follows: t.cfg.Sub.NeedsProgress()}
+	t.merge = merge{skipped: -1, awaited: -1, follows: t.cfg.Sub.NeedsProgress()}
 	for i := range t.queues {
 		if q := &t.queues[i]; q.reads {
 			t.inputs, q.emptySince = append(t.inputs, i), t.cfg.WallTime()
@@ -44,9 +42,18 @@ func (t *Task) startMerge() {
 	}
 	slices.SortStableFunc(t.inputs, func(i, j int) int { return cmp.Compare(t.queues[j].source.Depth, t.queues[i].source.Depth) })
 	t.ordered = slices.DeleteFunc(slices.Clone(t.inputs), func(i int) bool { return !t.queues[i].source.Ordered })
-	if !slices.ContainsFunc(t.inputs, func(i int) bool { return !t.queues[i].source.Ordered && !t.queues[i].source.Redrive }) {
-		t.latest = t.streamTime // only ordered records have moved it
+}
+
+// orderTime returns the time before which an ordered record is out of order, for the next run of the task. That run may have
+// another topology. If this one has no order, all its records count.
+func (t *Task) orderTime() int64 {
+	reads := func(ordered bool) bool {
+		return slices.ContainsFunc(t.queues, func(q queue) bool { return q.reads && !q.source.Redrive && q.source.Ordered == ordered })
 	}
+	if reads(true) && reads(false) {
+		return t.latest
+	}
+	return max(t.latest, t.streamTime)
 }
 
 // choose returns the source whose record runs next, or -1 if the task has none or must wait.

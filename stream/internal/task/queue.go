@@ -121,7 +121,10 @@ type Offset struct {
 // none, for example after a timer, it appends the first one, because the commit needs a note.
 func (t *Task) Offsets(dst []Offset) []Offset {
 	add := func(q *queue) {
-		note := plan.Note{StreamTime: t.streamTime, Commits: t.commits + 1, Topic: q.topicID, Calling: t.calling, Holding: t.holding, Input: q.note()}
+		note := plan.Note{
+			StreamTime: t.streamTime, OrderLag: t.streamTime - t.orderTime(), Commits: t.commits + 1, Topic: q.topicID,
+			Calling: t.calling, Holding: t.holding, Input: q.note(),
+		}
 		dst = append(dst, Offset{Topic: q.topic, Offset: q.position(), LeaderEpoch: q.epoch, Note: note.String()})
 	}
 	before := len(dst)

@@ -108,14 +108,16 @@ type Task struct {
 	streamTime int64
 	running    *queue // the one that is being processed
 	settled    int64  // streamTime at the last commit
-	commits    int64  // number of commits over all runs of the task
-	records    uint64 // number of processed records since the start
-	emitted    uint64
-	dirty      bool // there is something to commit
-	careful    bool
-	isolated   isolated
-	again      int    // number of failures since the last commit that belong to no record
-	last       Record // last processed record; its offset is -1 before the first one
+	// latest is the greatest time of an ordered record, and settledLatest that at the last commit.
+	latest, settledLatest int64
+	commits               int64  // number of commits over all runs of the task
+	records               uint64 // number of processed records since the start
+	emitted               uint64
+	dirty                 bool // there is something to commit
+	careful               bool
+	isolated              isolated
+	again                 int    // number of failures since the last commit that belong to no record
+	last                  Record // last processed record; its offset is -1 before the first one
 	// flushLimit is the maximum number of results that wait for a flush, or 0.
 	flushLimit int
 	wake       int64                   // see WakesAt
@@ -145,6 +147,7 @@ func New(cfg Config) (*Task, error) {
 		cfg.Interrupt = new(atomic.Bool)
 	}
 	t := &Task{cfg: cfg, streamTime: -1, settled: -1, last: Record{Offset: -1}, stores: make(map[string]Store, len(cfg.Stores))}
+	t.latest, t.settledLatest = plan.NoTime, plan.NoTime
 	t.streaks = map[string]*plan.Streak{}
 	if len(cfg.Partitions) != len(cfg.Sub.Sources) || len(cfg.Outputs) != len(cfg.Sub.Sinks) || len(cfg.Stores) != len(cfg.Sub.Stores) {
 		return nil, fmt.Errorf("task %s: Partitions, Outputs and Stores must match the sub-topology", cfg.ID)
@@ -195,7 +198,8 @@ func (t *Task) Begin(source int, offset int64, committed bool, note string) {
 	q.noted, q.holding, t.holding = n.Input, n.Holding, cmp.Or(t.holding, n.Holding)
 	q.restore(t.cfg.SortBytes)
 	t.streamTime, t.commits = max(t.streamTime, n.StreamTime), max(t.commits, n.Commits)
-	t.settled = t.streamTime
+	t.latest = max(t.latest, n.StreamTime-n.OrderLag)
+	t.settled, t.settledLatest = t.streamTime, t.latest
 }
 
 // Start creates the operators. The stores must be restored. careful is the result of [plan.Context] Careful.
@@ -351,7 +355,7 @@ func (t *Task) Committed() error {
 		q.committed = q.position()
 		q.begin, q.calling, q.holding, q.noted = q.committed, t.calling, t.holding, q.note()
 	}
-	t.settled = t.streamTime
+	t.settled, t.settledLatest = t.streamTime, t.orderTime()
 	t.again = 0
 	for i := range t.sinks {
 		s := &t.sinks[i]
@@ -378,7 +382,7 @@ func (t *Task) Rewind(outputs []Output, careful bool) error {
 		s.Abort()
 	}
 	t.dirty, t.streamTime, t.isolated, t.again = false, t.settled, isolated{}, 0
-	t.last.Offset, t.blocked, t.calls = -1, 0, 0
+	t.latest, t.last.Offset, t.blocked, t.calls = t.settledLatest, -1, 0, 0
 	for i := range t.queues {
 		q := &t.queues[i]
 		q.empty(t.cfg.WallTime())

@@ -279,3 +279,29 @@ func TestHeadersPassARepartition(t *testing.T) {
 		t.Errorf("headers %q, want %q", got, want)
 	}
 }
+
+// The commands of a decider are not ordered. They move the time of the task, but take no turn from the ordered records.
+func TestOutOfOrderAfterARestartWithUnorderedInput(t *testing.T) {
+	top := topology.New()
+	from := func(topic string) *topology.Stream[string, string] {
+		return top.From(topology.NewTopic(topic, serde.String, serde.String))
+	}
+	decided := from("commands").Decide("accounts", topology.Decider[string, string, string]{
+		Decide: func(string, string) ([]string, error) { return nil, nil }, Evolve: func(state, _ string) string { return state },
+	})
+	from("rows").Merge(from("others"), decided.Events()).ToTable("rows")
+	w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))
+	w.send(event{Topic: "rows", Value: "k/first", At: 20})
+	w.settle(time.Second)
+	w.send(event{Topic: "commands", Value: "k/open", At: 50})
+	for _, step := range []struct{ at, surprises int }{{10, 1}, {30, 1}} {
+		w.settle(time.Second)
+		for _, p := range w.tasks {
+			w.start(p)
+		}
+		w.send(event{Topic: "others", Value: "k/next", At: int64(step.at)})
+		if w.settle(time.Second); w.surprises != step.surprises {
+			t.Errorf("after a record of %d ms, %d records were out of order, want %d", step.at, w.surprises, step.surprises)
+		}
+	}
+}
