@@ -35,22 +35,25 @@ const (
 	mostAhead = 2 * time.Hour
 )
 
-// runApp is the main function of an app process. The parent process creates the files "slow" and "down" in the
+// runApp is the main function of an app process. The parent process creates the files "slow", "down" and "picky" in the
 // shared directory to slow down and break functions. The app appends lost offsets to "lost".
 func runApp(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet("app", flag.ContinueOnError)
 	broker := flags.String("broker", "", "address")
 	shared := flags.String("shared", "", "common directory")
 	state := flags.String("state", "", "directory of the stores")
+	target := flags.String("target", "", "URL of the target of the sink")
+	longer := flags.Bool("longer", false, "run the version of the topology that has more operators")
+	drain := flags.Bool("drain", false, "finish the records that wait in the app, and end")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	p, err := orders(*shared)
+	p, err := orders(*shared, remoteTarget(*target), *longer)
 	if err != nil {
 		return err
 	}
 	app, err := stream.New(p, stream.Config{
-		AppID: appID, Bootstrap: []string{*broker}, StateDir: *state, Workers: 2, Dialer: dialBadly,
+		AppID: appID, Bootstrap: []string{*broker}, StateDir: *state, Workers: 2, Dialer: dialBadly, Drain: *drain,
 		SessionTimeout: 6 * time.Second, TransactionTimeout: 6 * time.Second, CheckpointInterval: 2 * time.Second,
 		Logger:  zerolog.New(os.Stderr).Level(zerolog.InfoLevel).With().Timestamp().Logger(),
 		OnError: func(err error) { reportLost(filepath.Join(*shared, "lost"), err) },
@@ -62,35 +65,51 @@ func runApp(ctx context.Context, args []string) error {
 }
 
 // orders builds the topology, which adds up what customers buy. Records of the topics orders and returns are "ID
-// AMOUNT".
-func orders(shared string) (*plan.Plan, error) {
+// AMOUNT". The longer version has the same results, but two more places in which records wait.
+func orders(shared string, target remoteTarget, longer bool) (*plan.Plan, error) {
 	t := topology.New(topology.OnError(topology.DeadLetter("dead")))
-	texts := func(name string) topology.Topic[string, string] {
-		return topology.NewTopic(name, serde.String, serde.String)
-	}
 	ahead := topology.MaxAhead(mostAhead, topology.DeadLetter("dead"))
 	both := t.From(texts("orders"), ahead).Merge(t.From(texts("returns"), ahead))
-	valid := both.FilterRecord(func(r *topology.Record[string, string]) (bool, error) {
+	valid := both.FilterRecord(func(r *textRecord) (bool, error) {
 		_, _, err := parse(r.Value)
 		return true, err
 	}, topology.Named("valid"))
-	paid := valid.FilterRecord(func(*topology.Record[string, string]) (bool, error) { return true, pay(shared) },
+	paid := picky(shared).check(valid, "behind-source").FilterRecord(func(*textRecord) (bool, error) { return true, pay(shared) },
 		topology.Named("paid"), topology.OnError(topology.Retry(topology.Unlimited, 50*time.Millisecond)))
 	byCustomer := paid.Repartition("by-customer", topology.Partitions(customerPartitions))
 
 	regions := t.From(texts("customers")).ToTable("regions")
-	byCustomer.LeftJoinTable(regions, func(order, region string, _ bool) string { return order + " " + region }).To(texts("joined"))
+	joined := byCustomer.LeftJoinTable(regions, func(order, region string, _ bool) string { return order + " " + region })
+	if longer {
+		joined = joined.Repartition("spread", topology.Partitions(1)).MapValuesAsync("enrich",
+			func(_ context.Context, r *textRecord) (string, error) { return r.Value, nil })
+	}
+	joined.To(texts("joined"))
 
 	add := func(sum int64, order string) int64 {
 		_, amount, _ := parse(order)
 		return sum + amount
 	}
 	customers := byCustomer.GroupByKey()
-	totals := customers.Aggregate("totals", add)
+	totals := customers.AggregateRecord("totals", func(sum int64, r *textRecord) (int64, error) {
+		return add(sum, r.Value), picky(shared).refusal("totals", r.Value)
+	}, refused)
 	totals.To(topology.NewTopic("totals", serde.String, serde.Int64))
 	minutes := customers.Window(topology.Tumbling(minute).Grace(lateness)).Aggregate("minutes", add)
 	minutes.To(topology.NewTopic("minutes", serde.Windowed(serde.String, minute), serde.Int64))
+
+	ship(picky(shared), byCustomer, regions, target)
+	t.From(texts("visits")).To(texts("copies")) // the only input without state, which a reset reads from its time
 	return t.Build()
+}
+
+type (
+	textStream = *topology.Stream[string, string]
+	textRecord = topology.Record[string, string]
+)
+
+func texts(name string) topology.Topic[string, string] {
+	return topology.NewTopic(name, serde.String, serde.String)
 }
 
 // parse reads an order.

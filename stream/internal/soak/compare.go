@@ -18,10 +18,11 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream"
 )
 
 // outputs lists the topics that the app writes.
-var outputs = []string{"joined", "totals", "minutes", "dead"}
+var outputs = []string{"joined", "labeled", "copies", "totals", "minutes", "dead"}
 
 // order is a record of the input.
 type order struct {
@@ -32,8 +33,8 @@ type order struct {
 	value     string
 }
 
-// results contains the number of records in "joined" and "dead" with each value, and the latest value of each key in "totals" and
-// "minutes". A key of the map begins with the topic.
+// results contains the latest value of each key in "totals" and "minutes". For the other outputs and the sink "stored", it contains
+// the number of records with each value. A key of the map begins with the output.
 type results map[string]int64
 
 func minuteKey(customer string, start int64) string {
@@ -47,12 +48,18 @@ func batch(input []order, losses []lost) results {
 		if slices.ContainsFunc(losses, func(l lost) bool { return l.Partition == o.partition && l.First <= o.offset && o.offset <= l.Last }) {
 			continue
 		}
+		if o.partition.Topic == "visits" {
+			want["copies: "+o.value]++
+			continue
+		}
 		_, amount, err := parse(o.value)
 		if err != nil || o.timestamp == farFuture {
 			want["dead: "+o.value]++
 			continue
 		}
-		want["joined: "+o.value+" "+region(o.customer)]++
+		for _, output := range []string{"joined", "labeled", "stored"} {
+			want[output+": "+o.value+" "+region(o.customer)]++
+		}
 		want["totals: "+o.customer] += amount
 		want[minuteKey(o.customer, o.timestamp-o.timestamp%minute.Milliseconds())] += amount
 	}
@@ -62,7 +69,7 @@ func batch(input []order, losses []lost) results {
 // see adds a record of an output.
 func (r results) see(topic string, record *plan.Record) {
 	switch topic {
-	case "joined", "dead":
+	default:
 		r[topic+": "+string(record.Value)]++
 	case "totals":
 		r["totals: "+string(record.Key)] = int64(binary.BigEndian.Uint64(record.Value))
@@ -131,66 +138,85 @@ func (w *world) losses() ([]lost, error) {
 }
 
 // compare stops the load, waits until the app has processed it, and compares the results.
-func (w *world) compare(ctx context.Context, patience time.Duration) error {
+func (w *world) compare(ctx context.Context) error {
 	w.stopLoad()
 	w.load.Wait()
 	if w.failed != nil {
 		return w.failed
 	}
-	input, err := w.input(ctx, "orders", "returns")
+	w.say("the faults are over")
+	want, err := w.awaitResults(ctx)
 	if err != nil {
 		return err
 	}
-	input = append(input, w.returned...)
-	w.say("the faults are over; the app must process %d records", len(input))
-	got, next, seen := results{}, map[client.Partition]int64{}, time.Now()
-	for {
+	losses, err := w.losses()
+	if err != nil {
+		return err
+	}
+	w.say("PASSED: %d records gave %d results, %d dead letters were redriven, %d ranges of offsets were reported as lost", w.written, len(want), w.redriven, len(losses))
+	return nil
+}
+
+// awaitResults redrives all refused orders, and waits until the output is that of the input. The load must stand still.
+func (w *world) awaitResults(ctx context.Context) (results, error) {
+	input, err := w.input(ctx, "orders", "returns", "visits")
+	if err := errors.Join(err, picky(w.dir).end()); err != nil {
+		return nil, err
+	}
+	input = slices.DeleteFunc(append(input, w.returned...), func(o order) bool { return o.partition.Topic == "visits" && o.timestamp < w.resetTo })
+	for seen := time.Now(); ; {
+		if _, err := w.redrive(ctx, stream.RedriveOptions{}); err != nil { // more letters can be committed at any time
+			return nil, err
+		}
 		losses, err := w.losses()
 		if err != nil {
-			return err
+			return nil, err
 		}
 		want := batch(input, losses)
-		moved, err := w.follow(ctx, got, next)
+		moved, err := w.follow(ctx)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		if moved {
 			seen = time.Now()
 		}
-		wrong := got.differences(want)
+		wrong := w.got.differences(want)
 		if len(wrong) == 0 {
-			w.say("PASSED: %d records gave %d results, %d ranges of offsets were reported as lost", len(input), len(want), len(losses))
-			return nil
+			return want, nil
 		}
 		for _, p := range w.processes {
 			err = errors.Join(err, p.check())
 		}
-		if err != nil || time.Since(seen) > patience {
+		if err != nil || time.Since(seen) > w.patience {
 			w.say("FAILED: the output does not match the input\n  %s", strings.Join(wrong, "\n  "))
-			return errors.Join(errors.New("the output is wrong"), err)
+			return nil, errors.Join(errors.New("the output is wrong"), err)
 		}
 		if err := w.wait(ctx, 500*time.Millisecond); err != nil {
-			return err
+			return nil, err
 		}
 	}
 }
 
-// follow reads new records of the outputs.
-func (w *world) follow(ctx context.Context, got results, next map[client.Partition]int64) (moved bool, err error) {
+// follow reads new records of the outputs and of the sink.
+func (w *world) follow(ctx context.Context) (moved bool, err error) {
+	for _, r := range w.target.Records()[w.stored:] {
+		w.got["stored: "+r.Value]++
+		w.stored, moved = w.stored+1, true
+	}
 	partitions, err := w.partitions(ctx, outputs...)
 	if err != nil {
 		return false, err
 	}
 	ends, err := w.client.ListOffsets(ctx, partitions, client.LatestOffset, true)
 	for p, end := range ends {
-		if end <= next[p] || err != nil {
+		if end <= w.next[p] || err != nil {
 			continue
 		}
-		err = w.client.ReadRange(ctx, p, next[p], end, true, func(r *plan.Record) error {
-			got.see(p.Topic, r)
+		err = w.client.ReadRange(ctx, p, w.next[p], end, true, func(r *plan.Record) error {
+			w.got.see(p.Topic, r)
 			return nil
 		})
-		next[p], moved = end, true
+		w.next[p], moved = end, true
 	}
 	return moved, err
 }

@@ -17,6 +17,7 @@ func TestComparisonNoticesWrongOutput(t *testing.T) {
 	right := func() results { return batch(input, nil) }
 	want := results{
 		"joined: o-1 5 region-of-a": 1, "joined: o-2 7 region-of-a": 1, "dead: o-3 many": 1, "totals: a": 12, "minutes: a at 00:00:00": 12,
+		"labeled: o-1 5 region-of-a": 1, "labeled: o-2 7 region-of-a": 1, "stored: o-1 5 region-of-a": 1, "stored: o-2 7 region-of-a": 1,
 	}
 	if r := right(); !maps.Equal(r, want) {
 		t.Fatalf("the batch gives %v", r)

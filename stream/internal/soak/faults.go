@@ -29,6 +29,9 @@ var faults = []fault{
 	{"slow", func(w *world, ctx context.Context) error { return w.during(ctx, "slow", "functions are slow") }},
 	{"down", func(w *world, ctx context.Context) error { return w.during(ctx, "down", "a service is down") }},
 	{"disk", (*world).fillDisk},
+	{"deploy", (*world).deploy},
+	{"reset", (*world).reset},
+	{"redrive", (*world).redriveSome},
 }
 
 // load lists the faults of records, which happen all the time.

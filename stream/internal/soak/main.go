@@ -3,7 +3,8 @@
 // Command soak runs a stream app under faults of everyday operation. Two processes run an app with a repartition topic,
 // a join, a window and a store on a broker with hostile defaults. Meanwhile topics get more partitions or are deleted
 // and created again, functions are slow or fail, disks fill up, and processes die. Some clocks are wrong, some records
-// are invalid or damaged, and one key has half of all records.
+// are invalid or damaged, and one key has half of all records. The test also deploys another version of the topology,
+// resets the app to a time, and redrives the dead letters of every kind of operator.
 //
 //	go run ./stream/internal/soak --duration 10m --seed 1
 //
@@ -25,6 +26,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -33,7 +35,7 @@ func main() {
 	if len(args) > 0 && args[0] == "app" {
 		run, args = runApp, args[1:]
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := run(ctx, args); err != nil {
 		fmt.Fprintln(os.Stderr, "soak:", err)
@@ -63,7 +65,7 @@ func soak(ctx context.Context, args []string) (err error) {
 		return err
 	}
 	fmt.Printf("seed %d; to repeat: go run ./stream/internal/soak --duration %v --seed %d --without %q\n", *seed, *duration, *seed, *without)
-	w := &world{dir: dir, random: rand.New(rand.NewPCG(*seed, 0)), rate: *rate, without: left, begin: time.Now()}
+	w := &world{dir: dir, random: rand.New(rand.NewPCG(*seed, 0)), rate: *rate, without: left, begin: time.Now(), patience: *patience, longer: true}
 	defer func() {
 		err = errors.Join(err, w.close())
 		if err == nil {
@@ -78,5 +80,5 @@ func soak(ctx context.Context, args []string) (err error) {
 	if err := w.inject(ctx, *duration); err != nil {
 		return err
 	}
-	return w.compare(ctx, *patience)
+	return w.compare(ctx)
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/procs"
+	"github.com/leatlog/leat/topology/sink/sinktest"
 )
 
 const (
@@ -27,16 +29,28 @@ const (
 
 // world contains the broker, the load and the processes of the app.
 type world struct {
-	dir     string
-	random  *rand.Rand // chooses the faults
-	rate    int
-	without []string
-	begin   time.Time
+	dir      string
+	random   *rand.Rand // chooses the faults
+	rate     int
+	without  []string
+	begin    time.Time
+	patience time.Duration // how long to wait without progress
+	self     string        // the executable
 
 	broker    *broker.Broker
 	client    *client.Client
 	processes []*process
 	returned  []order // records of deleted topics "returns"
+	longer    bool    // the version of the app
+	target    *sinktest.Target[string, string]
+	server    *httptest.Server // of the target
+
+	// got has the results since the last reset, to the time resetTo. next and stored say how far the outputs and the target are read.
+	got      results
+	resetTo  int64
+	next     map[client.Partition]int64
+	stored   int
+	redriven int64
 
 	stopLoad context.CancelFunc
 	load     sync.WaitGroup
@@ -79,7 +93,10 @@ func (w *world) start(ctx context.Context) error {
 	if w.client, err = client.New(client.Config{Bootstrap: []string{w.broker.Addr()}}); err != nil {
 		return err
 	}
-	topics := []client.NewTopic{{Name: "customers", Partitions: customerPartitions}, {Name: "orders", Partitions: 2}, {Name: "returns", Partitions: 2}}
+	topics := []client.NewTopic{
+		{Name: "customers", Partitions: customerPartitions}, {Name: "orders", Partitions: 2}, {Name: "returns", Partitions: 2},
+		{Name: "visits", Partitions: 1}, {Name: "refused", Partitions: 2},
+	}
 	for _, name := range outputs {
 		topics = append(topics, client.NewTopic{Name: name, Partitions: 2})
 	}
@@ -96,16 +113,15 @@ func (w *world) start(ctx context.Context) error {
 	if err := w.write(ctx, "customers", known); err != nil {
 		return err
 	}
-	self, err := os.Executable()
-	if err != nil {
+	if w.self, err = os.Executable(); err != nil {
 		return err
 	}
+	w.got, w.next, w.target = results{}, map[client.Partition]int64{}, pickyTarget(picky(w.dir))
+	w.server = httptest.NewServer(serveTarget(w.target))
 	for i := range 2 {
 		name := fmt.Sprintf("app-%d", i+1)
 		p := &process{disk: filepath.Join(w.dir, name)}
-		p.Process = procs.Process{Name: name, Log: p.disk + ".log", Command: func() *exec.Cmd {
-			return exec.Command(self, "app", "--broker", w.broker.Addr(), "--shared", w.dir, "--state", filepath.Join(p.disk, "state"))
-		}}
+		p.Process = procs.Process{Name: name, Log: p.disk + ".log", Command: func() *exec.Cmd { return w.command(p.disk) }}
 		if os.Getuid() == 0 && w.has("disk") {
 			if err := procs.MakeDisk(p.disk, 256<<20); err != nil {
 				return err
@@ -113,9 +129,9 @@ func (w *world) start(ctx context.Context) error {
 			p.mounted = true
 		}
 		w.processes = append(w.processes, p)
-		if err := p.Start(); err != nil {
-			return err
-		}
+	}
+	if err := errors.Join(w.becomePicky(), w.startApp()); err != nil {
+		return err
 	}
 	if err := w.drained(ctx, "customers"); err != nil {
 		return err
@@ -137,7 +153,7 @@ func customer(i int) []byte { return fmt.Appendf(nil, "customer-%d", i) }
 // region returns the value of a customer in the table.
 func region(customer string) string { return "region-of-" + customer }
 
-// produce writes orders and some returns until ctx ends.
+// produce writes orders, some returns and some visits until ctx ends.
 func (w *world) produce(ctx context.Context, random *rand.Rand) error {
 	const interval = 100 * time.Millisecond
 	ticker := time.NewTicker(interval)
@@ -152,6 +168,8 @@ func (w *world) produce(ctx context.Context, random *rand.Rand) error {
 			}
 			batches[topic] = append(batches[topic], w.order(random, topic))
 		}
+		w.written++
+		batches["visits"] = []plan.Record{{Timestamp: time.Now().UnixMilli(), Key: customer(0), Value: fmt.Appendf(nil, "v-%d", w.written)}}
 		var err error
 		for topic, records := range batches {
 			err = errors.Join(err, w.write(context.WithoutCancel(ctx), topic, records))
@@ -271,6 +289,9 @@ func (w *world) close() error {
 		if p.mounted {
 			failed = append(failed, procs.RemoveDisk(p.disk))
 		}
+	}
+	if w.server != nil {
+		w.server.Close()
 	}
 	if w.client != nil {
 		w.client.Close()
