@@ -19,6 +19,8 @@ const otherPositions = `SELECT oid::regclass::text FROM pg_class WHERE relname =
 
 // position returns the position of a partition. It belongs to the sink and not to its table. If the table has moved to another
 // schema, the position is still in the former one, so position copies it from there.
+//
+// Each batch looks there again. During a rolling deploy, that is what fences a process that still writes to the other schema.
 func (t table) position(ctx context.Context, tx pgx.Tx, p sink.Partition) (int64, error) {
 	rows, _ := tx.Query(ctx, otherPositions, t.positions) // CollectRows returns the error
 	others, err := pgx.CollectRows(rows, pgx.RowTo[string])

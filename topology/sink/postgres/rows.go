@@ -13,6 +13,7 @@ import (
 //
 // A record that deletes a key has no value. To find its row, the function gets a substitute. This works only if the key columns
 // do not depend on the value, so rows checks that: with made-up values before the app starts, and then with each record.
+// That costs a second call of the function, but made-up values miss a column that depends on the value only in some cases.
 type rows[K, V, R any] struct {
 	f       func(K, V) R
 	keys    columns

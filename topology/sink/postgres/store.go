@@ -25,7 +25,8 @@ const describeTable = `WITH RECURSIVE c (name, declared, type, is_array) AS (
 	SELECT name, declared, type, typcategory::text, is_array, type = 'money'::regtype AND 1.5::money::text LIKE '%1,5%'
 	FROM c JOIN pg_type ON oid = type WHERE typtype <> 'd' AND typcategory <> 'A'`
 
-// columnTypes has the types of the columns of a table by name. Each batch reads them again, because they can change.
+// columnTypes has the types of the columns of a table by name. Each batch reads them again, because they can change, and a
+// value that is formatted for the former type can be valid text for the new one, with another meaning.
 type columnTypes map[string]columnType
 
 func (t table) describe(ctx context.Context, tx pgx.Tx) (columnTypes, error) {

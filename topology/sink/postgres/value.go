@@ -5,6 +5,7 @@ import (
 	"encoding"
 	"encoding/hex"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"math"
 	"reflect"
@@ -200,39 +201,9 @@ func jsonText(v reflect.Value) ([]byte, error) {
 	if raw, ok := v.Interface().(json.RawMessage); ok {
 		return raw, nil
 	}
-	text, err := json.Marshal(v.Addr().Interface())
-	if err != nil {
-		return nil, err
-	}
-	return text, checkMarshalers(v)
+	return jsonv2.Marshal(v.Addr().Interface(), jsonOptions)
 }
 
-// checkMarshalers returns an error for a part of v whose marshal method encoding/json cannot call. For example, it
-// writes a big.Int in a map as {}, because the method needs a pointer.
-func checkMarshalers(v reflect.Value) (err error) {
-	marshals := func(t reflect.Type) bool {
-		return t.Implements(reflect.TypeFor[json.Marshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
-	}
-	switch kind := v.Kind(); {
-	case !v.IsValid() || marshals(v.Type()):
-	case marshals(reflect.PointerTo(v.Type())):
-		if !v.CanAddr() {
-			return fmt.Errorf("a %v in a map or an interface has no correct JSON: use a pointer to it", v.Type())
-		}
-	case kind == reflect.Pointer || kind == reflect.Interface:
-		return checkMarshalers(v.Elem())
-	case kind == reflect.Struct:
-		for f, field := range v.Fields() {
-			if err == nil && (f.IsExported() || f.Anonymous && f.Type.Kind() == reflect.Struct) && f.Tag.Get("json") != "-" {
-				err = checkMarshalers(field)
-			}
-		}
-	case kind == reflect.Map || kind == reflect.Slice || kind == reflect.Array:
-		for _, element := range v.Seq2() {
-			if err = checkMarshalers(element); err != nil {
-				break
-			}
-		}
-	}
-	return err
-}
+// jsonOptions give the results of encoding/json, except that marshal methods with a pointer receiver are always called.
+// Otherwise a big.Int in a map or an interface would be stored as {}.
+var jsonOptions = jsonv2.JoinOptions(json.DefaultOptionsV1(), json.CallMethodsWithLegacySemantics(false))

@@ -106,7 +106,7 @@ var chosen = map[string][]value{
 	"json":             {{json.RawMessage(`{"a":  1}`), `'{"a":  1}'`, false}},
 	"jsonb": {
 		{struct{ N big.Int }{*big.NewInt(5)}, `'{"N": 5}'`, false}, {[]int{1}, "'[1]'", false},
-		{map[string]big.Int{"N": *big.NewInt(5)}, `'{"N": 5}'`, true},
+		{map[string]big.Int{"N": *big.NewInt(5)}, `'{"N": 5}'`, false}, {[]any{*big.NewInt(5), "<", nil}, `'[5, "<", null]'`, false},
 	},
 }
 
