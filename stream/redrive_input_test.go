@@ -85,7 +85,7 @@ func TestRedriveOfCallsRetriesAndSinks(t *testing.T) {
 		clear(got)
 	}
 	awaitLetters(map[string]int{"1/0": 1, "2/0": 1, "3/0": 2})
-	if warnings := c.redrive(dead, 4).Warnings(); len(warnings) != 1 || !strings.HasPrefix(warnings[0], "4 of the dead letters lead to sink db") {
+	if warnings := c.redrive(dead, 4).Warnings(); len(warnings) != 1 || !strings.HasPrefix(warnings[0], "4 of the dead letters would reach sink db") {
 		t.Errorf("warnings: %q", warnings)
 	}
 	awaitLetters(map[string]int{"1/1": 1, "2/1": 1, "3/1": 2})

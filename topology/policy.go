@@ -25,8 +25,8 @@ func Skip() ErrorPolicy { return ErrorPolicy{run.Policy{Skip: true}} }
 
 // DeadLetter drops the record, counts it, and writes the source record to a topic with the headers
 // that begin at [HeaderOperator]. Behind a store, where many records lead to one result, and behind a
-// processor, it writes the input of the operator instead: with the serdes of the stream, or else as
-// JSON. `leat app redrive` processes both kinds again.
+// processor, it writes the input of the operator instead: with the serdes of the stream, or as JSON
+// if they fail. `leat app redrive` processes both kinds again.
 func DeadLetter(topic string) ErrorPolicy {
 	return ErrorPolicy{run.Policy{Skip: true, DeadLetter: topic}}
 }

@@ -57,7 +57,7 @@ func (d *driver) redriveAll() {
 	d.commit()
 }
 
-// boxed has no serde in the topologies.
+// boxed is a type that only dead letters store.
 type boxed struct{ Text string }
 
 // failuresBehindState has topologies in which the source record must not take its path again. a and b get the same records.
@@ -67,7 +67,7 @@ var failuresBehindState = map[string]func(f *flaky, a, b stringStream){
 		writeTexts(unique)
 		output(f, unique)
 	},
-	"no serde": func(f *flaky, a, _ stringStream) {
+	"default serde": func(f *flaky, a, _ stringStream) {
 		output(f, a.Distinct("seen", time.Hour).MapValues(func(v string) boxed { return boxed{v} }))
 	},
 	"behind a repartition": func(f *flaky, a, _ stringStream) { output(f, a.Repartition("spread").Distinct("seen", time.Hour)) },
@@ -75,7 +75,7 @@ var failuresBehindState = map[string]func(f *flaky, a, b stringStream){
 		output(f, a.GroupByKey().Reduce("all", func(x, y string) string { return x + y }).Stream())
 	},
 	"delay": func(f *flaky, a, _ stringStream) {
-		output(f, a.Delay("later", func(r *textRecord) time.Time { return r.Time() }))
+		output(f, a.Delay("later", func(r *textRecord) time.Time { return r.Time }))
 	},
 	"waiting join": func(f *flaky, a, b stringStream) {
 		joined, _ := a.JoinTableWithin("wait", b.ToTable("rows"), time.Hour, func(v, row string) string {
@@ -88,6 +88,9 @@ var failuresBehindState = map[string]func(f *flaky, a, b stringStream){
 	},
 	"join of streams": func(f *flaky, a, b stringStream) {
 		output(f, a.Join("join", b, topology.Within(time.Hour), func(x, y string) string { return x + "+" + y }))
+	},
+	"the serde fails": func(f *flaky, a, _ stringStream) {
+		a.Distinct("seen", time.Hour).To(topology.NewTopic("out", serde.String, unavailable{serde.String, f}))
 	},
 	"two paths": func(f *flaky, a, _ stringStream) {
 		output(f, a.Merge(a.MapValues(func(string) string { return "other" })))
@@ -124,16 +127,19 @@ var failuresBehindState = map[string]func(f *flaky, a, b stringStream){
 		writeTexts(a.Process(topology.Processor[string, string]{
 			Stores: []topology.ProcessorStore{timers}, Outputs: []topology.ProcessorOutput{out},
 			Process: func(c *topology.ProcessorContext, r *textRecord) error {
-				return timers.Set(c, r.Key, r.Time(), r.Value)
+				return timers.Set(c, r.Key, r.Time, r.Value)
 			},
 		}).Output(out))
 	},
 	"cogroup": func(f *flaky, a, _ stringStream) {
-		both := topology.Cogroup(topology.IntoRecord(a.Distinct("seen", time.Hour).GroupByKey(), func(all string, r *textRecord) (string, error) {
-			return all + r.Value, f.check(r.Value)
-		}))
+		both := a.Distinct("seen", time.Hour).GroupByKey().Cogroup(func(all, v string) string {
+			if err := f.check(v); err != nil {
+				panic(err)
+			}
+			return all + v
+		})
 		writeTexts(both.Aggregate("all").Stream())
-		both.Count("count").To(topology.NewTopic("counts", serde.String, serde.Int64))
+		writeTexts(both.Aggregate("again").Stream()) // each writes a letter of its own
 	},
 }
 
@@ -229,6 +235,12 @@ func TestLettersNameWhatTheyCanOverwrite(t *testing.T) {
 			s.Repartition("spread").ToTable("latest")
 			s.To(topology.NewTopic("rows", serde.String, serde.String, topology.Compacted()))
 		},
+		"table joined": func(s stringStream) {
+			joined, _ := s.JoinTableWithin("wait", s.ToTable("rows"), time.Hour, last)
+			joined = check(joined)
+			writeTexts(joined)
+			joined.ToTable("joined")
+		},
 		"topic out": func(s stringStream) { writeTexts(check(s.GroupByKey().Reduce("all", last).Stream())) },
 	} {
 		top := topology.New(topology.OnError(topology.DeadLetter("dead")))
@@ -250,4 +262,17 @@ func TestLettersNameWhatTheyCanOverwrite(t *testing.T) {
 	if len(d.warnings) != 1 || !strings.Contains(d.warnings[0], `replaces the newer value of key "a"`) {
 		t.Errorf("warnings: %q", d.warnings)
 	}
+}
+
+// unavailable is a serde that needs a service.
+type unavailable struct {
+	topology.Serde[string]
+	*flaky
+}
+
+func (s unavailable) Append(dst []byte, v string) ([]byte, error) {
+	if err := s.check(v); err != nil {
+		return dst, err
+	}
+	return s.Serde.Append(dst, v)
 }

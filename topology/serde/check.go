@@ -27,7 +27,11 @@ func (s pointerSerde[T]) Check() error  { return Check(s.inner) }
 func (s namedSerde[T]) Check() error    { return Check(s.Serde) }
 func (s windowedSerde[K]) Check() error { return Check(s.inner) }
 func (s sessionSerde[K]) Check() error  { return Check(s.inner) }
-func (s *jsonSerde[T]) Check() error    { return checkJSON(reflect.TypeFor[T]()).lost }
+func (s *jsonSerde[T]) Check() error    { return CheckJSON(reflect.TypeFor[T]()) }
+
+// CheckJSON returns an error that names a part of a type which does not survive encoding/json, such as an unexported field. It
+// is the check of [JSON], for other serdes that use encoding/json.
+func CheckJSON(t reflect.Type) error { return checkJSON(t).lost }
 
 // jsonCheck finds the parts of a type that do not survive encoding/json.
 type jsonCheck struct {

@@ -49,7 +49,7 @@ type Report struct {
 // Warnings is documented at stream.RedriveReport.
 func (r Report) Warnings() (warnings []string) {
 	for _, place := range slices.Sorted(maps.Keys(r.Overwrites)) {
-		warnings = append(warnings, fmt.Sprintf("%d of the dead letters lead to %s, where they replace the value of their key even if it is newer",
+		warnings = append(warnings, fmt.Sprintf("%d of the dead letters would reach %s, where a letter replaces the value of its key even if that is newer",
 			r.Overwrites[place], printable.String(place)))
 	}
 	return warnings

@@ -45,13 +45,13 @@ func TestRedriveCommand(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.run("x\n", "produce", dead)
-	l.refused("3 of the dead letters lead to table labels", "app", "redrive", dead)
+	l.refused("3 of the dead letters would reach table labels", "app", "redrive", dead)
 
 	for _, step := range []struct {
 		want string
 		args []string
 	}{
-		{"6 dead letters can be processed again by app " + id + "\n1 records are not dead letters of this app\nwarning: 3 of the dead letters lead to table labels", []string{"--dry-run"}},
+		{"6 dead letters can be processed again by app " + id + "\n1 records are not dead letters of this app\nwarning: 3 of the dead letters would reach table labels", []string{"--dry-run"}},
 		{"0 dead letters can be processed again by app other\n7 records are not", []string{"--app", "other", "--dry-run"}},
 		{"6 dead letters discarded for app " + id, []string{"--discard"}},
 		{"0 dead letters returned to app " + id + ", which processes them when it runs\n", nil},

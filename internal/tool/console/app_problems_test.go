@@ -195,3 +195,16 @@ func TestDeadLettersAreGroupedByOperatorAndError(t *testing.T) {
 		t.Errorf("%d causes and %d other letters", len(topic.causes), topic.Ungrouped)
 	}
 }
+
+func TestDeadLettersPageWarnsOfOverwrites(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.topic("prices", 1)
+	f.topic("unpriced", 1)
+	top := topology.New(topology.OnError(topology.DeadLetter("unpriced")))
+	prices := top.From(topology.NewTopic("prices", serde.String, serde.String))
+	prices.PeekRecord(func(*topology.Record[string, string]) error { return errors.New("refused") }).ToTable("latest")
+	f.run("pricing", top)
+	f.produce("prices", 1, func(int) (int, record.Record) { return 0, record.Record{Key: []byte("tea"), Value: []byte("10")} })
+	f.until("/apps/pricing/dead-letters", `role="alert">1 of the dead letters`)
+}

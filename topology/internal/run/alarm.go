@@ -65,10 +65,10 @@ func (i *Instance) fireFirst(operators []Alarmed, time int64) (bool, error) {
 }
 
 func (i *Instance) fire(a Alarmed) error {
-	stamp, record := i.Stamp, i.record
-	i.record = nil // errors do not belong to it
+	stamp, record, again := i.Stamp, i.record, i.again
+	i.record, i.again = nil, nil // neither errors nor results belong to the current record
 	err := a.Fire()
-	i.Stamp, i.record = stamp, record
+	i.Stamp, i.record, i.again = stamp, record, again
 	return err
 }
 

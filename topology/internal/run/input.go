@@ -1,7 +1,6 @@
 package run
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -30,11 +29,16 @@ type Inlet[K, V any] struct {
 	to   func() any
 }
 
-// entry is an [Inlet] of any types.
-type entry interface {
-	nodeID() int
-	// open decodes the record of a dead letter, and returns the function that passes it to the operator.
-	open(r *plan.Record, keyFormat, valueFormat string) (send func() error, err error)
+// anyInlet is an [Inlet] of any types.
+type anyInlet interface {
+	// decode decodes the record of a dead letter, and returns the function that passes it to the operator.
+	decode(*encodedInput) (send func() error, err error)
+}
+
+// entry is an input of a node.
+type entry struct {
+	node  int
+	inlet anyInlet
 }
 
 // NewInlet returns the input of an operator with user functions. An operator with [Ports] calls it in their order.
@@ -47,12 +51,12 @@ func NewInlet[K, V any](i *Instance, n *graph.Node, spec Input[K, V]) *Inlet[K, 
 }
 
 // addPort adds the next input of an operator. It returns its name, and a function that returns its sink once it is compiled.
-func (i *Instance) addPort(n *graph.Node, in entry) (name string, to func() any) {
+func (i *Instance) addPort(n *graph.Node, in anyInlet) (name string, to func() any) {
 	port := len(i.ports[n.ID])
 	if name = n.Name; port > 0 {
 		name += "/" + strconv.Itoa(port)
 	}
-	i.ports[n.ID], i.entries[name] = append(i.ports[n.ID], in), in
+	i.ports[n.ID], i.entries[name] = append(i.ports[n.ID], in), entry{n.ID, in}
 	return name, func() any { return i.sinkAt(n.ID, port) }
 }
 
@@ -108,20 +112,15 @@ func (in *Inlet[K, V]) Handle(err error, r *Record[K, V]) error {
 }
 
 func (in *Inlet[K, V]) encode(r *Record[K, V]) encodedInput {
-	final := in.I.Graph.Nodes[in.node].Kind == graph.Sink
-	return encodedInput{in.name, encodeField(in.Key, r.Key, in.NoKey(r), final), encodeField(in.Value, r.Value, in.NoValue(r), final), r.Time.UnixMilli(), r.Headers}
+	return encodedInput{in.name, encodeField(in.site, in.Key, &r.Key, in.NoKey(r)), encodeField(in.site, in.Value, &r.Value, in.NoValue(r)), r.Time.UnixMilli(), r.Headers}
 }
 
-func (in *Inlet[K, V]) nodeID() int { return in.node }
-
-func (in *Inlet[K, V]) open(record *plan.Record, keyFormat, valueFormat string) (send func() error, err error) {
-	defer recoverTo(&err)
-	keys, otherKeys := serdeOfField(in.Key, record.Key, keyFormat)
-	values, otherValues := serdeOfField(in.Value, record.Value, valueFormat)
-	if err := cmp.Or(otherKeys, otherValues); err != nil {
-		return nil, err
+func (in *Inlet[K, V]) decode(from *encodedInput) (send func() error, err error) {
+	r := &Record[K, V]{Time: At(from.timestamp), Headers: from.headers}
+	r.nullKey, r.nullValue = from.key.bytes == nil && !in.nullKey.possible(), from.value.bytes == nil && !in.nullValue.possible()
+	if err = decodeField(in.Key, from.key, &r.Key); err == nil {
+		err = decodeField(in.Value, from.value, &r.Value)
 	}
-	r, err := Decode(keys, values, record)
 	to := in.to().(Sink[K, V])
 	if in.I.Ctx.Careful() {
 		to = guarded(in, to)

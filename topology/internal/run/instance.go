@@ -85,7 +85,7 @@ type Instance struct {
 	// operators has the elements of Stateful by node.
 	operators map[int][]Stateful
 	// ports has the inlets of each node. entries has them by name, together with those of timers: "join", "join/1", "expire/due".
-	ports   map[int][]entry
+	ports   map[int][]anyInlet
 	entries map[string]entry
 	// standIns encode the records that cannot be stored in a dead letter, by their *Record[K, V]. See [Into].
 	standIns map[any]func() encodedInput
@@ -114,7 +114,7 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 	i := &Instance{
 		Ctx: ctx, Graph: g, part: part, code: code, sinks: sinks, deadLetters: deadLetters, observer: newObserver(g, part),
 		inputs: map[int]any{}, Tables: map[int]any{}, elements: map[int]*int{}, streaks: map[int]*streak{},
-		ports: map[int][]entry{}, entries: map[string]entry{}, standIns: map[any]func() encodedInput{},
+		ports: map[int][]anyInlet{}, entries: map[string]entry{}, standIns: map[any]func() encodedInput{},
 		operators: map[int][]Stateful{}, timing: newTiming(ctx), alarms: alarms{alarm: never, rung: plan.NoTime},
 	}
 	for _, id := range slices.Backward(part.Nodes) {

@@ -1,7 +1,10 @@
 package run
 
 import (
+	"cmp"
+	"encoding/json"
 	"fmt"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -78,8 +81,7 @@ func (f *failure) addPath(l *letter, path map[int]bool) {
 func (f *failure) addInput(l *letter, hasSource bool) {
 	in := f.encode()
 	if part, err := in.missing(); err != nil {
-		f.I.Ctx.Warn(f.Operator, fmt.Errorf("a dead letter cannot be redriven, because its %s cannot be stored: "+
-			"give the stream before the operator a serde that can, with WithKeySerde or WithValueSerde: %w", part, err))
+		f.I.Ctx.Warn(f.Operator, fmt.Errorf("a dead letter cannot be redriven, because neither the serde of its %s nor JSON can store that: %w", part, err))
 		if !hasSource {
 			l.record = in.record()
 		}
@@ -132,48 +134,66 @@ func (in *encodedInput) missing() (part string, err error) {
 	return "value", in.value.lost
 }
 
-// encodeField encodes a key or a value with the serde of its stream. Many streams have none, because nothing else stores their
-// records, and sometimes it is the serde that has failed. JSON then takes its place, if the type survives that. final is set if
-// the operator only encodes the record with the same serde, so that it does not matter what the serde loses.
-func encodeField[T any](s Serde[T], v T, null, final bool) (field encodedField) {
+// encodeField encodes a key or a value with the serde of its stream. Sometimes it is that serde which has failed,
+// or the operator does not know it. JSON then takes its place, if the type survives that.
+//
+//go:noinline
+func encodeField[T any](at *site, s Serde[T], v *T, null bool) encodedField {
 	if null {
-		return field
+		return encodedField{}
 	}
-	if s != nil {
-		if field = encodeWith(s, v); field.bytes != nil && (final || field.lost == nil) {
-			return encodedField{bytes: field.bytes, format: field.format}
-		}
-	}
-	if asJSON := encodeWith(serde.JSON[T](), v); asJSON.lost == nil || field.bytes == nil {
-		return asJSON
-	}
-	return field
+	return at.encodeAny(s, func() ([]byte, error) { return s.Append([]byte{}, *v) }, v)
 }
 
-func encodeWith[T any](s Serde[T], v T) (field encodedField) {
+// encodeAny is the part of encodeField that is not generic. s can be nil.
+func (at *site) encodeAny(s Format, encode func() ([]byte, error), pointer any) (own encodedField) {
+	if s != nil {
+		own = tryEncoding(s.Name(), encode)
+		if own.lost == nil && at.I.Graph.Nodes[at.node].Kind != graph.Sink { // a sink would lose the same with its serde
+			own.lost = serde.Check(s)
+		}
+		if own.lost == nil {
+			return own
+		}
+	}
+	asJSON := tryEncoding(jsonFormat(pointer), func() ([]byte, error) { return json.Marshal(pointer) })
+	if asJSON.lost = cmp.Or(serde.CheckJSON(reflect.TypeOf(pointer).Elem()), asJSON.lost); asJSON.lost == nil || own.bytes == nil {
+		return asJSON
+	}
+	return own
+}
+
+func tryEncoding(format string, encode func() ([]byte, error)) (field encodedField) {
 	defer recoverTo(&field.lost)
-	encoded, err := s.Append([]byte{}, v)
+	encoded, err := encode()
 	if err != nil {
 		return encodedField{lost: err}
 	}
-	return encodedField{NotNil(encoded), s.Name(), serde.Check(s)}
+	return encodedField{bytes: NotNil(encoded), format: format}
 }
 
-// serdeOfField returns the serde that encodeField has used, by its name.
-func serdeOfField[T any](s Serde[T], encoded []byte, format string) (Serde[T], error) {
-	switch asJSON := serde.JSON[T](); {
-	case s != nil && s.Name() == format:
-		return s, nil
-	case asJSON.Name() == format, encoded == nil:
-		return asJSON, nil
-	}
-	return nil, otherFormat(format)
-}
+func jsonFormat(pointer any) string { return "json(" + reflect.TypeOf(pointer).Elem().String() + ")" }
 
+// decodeField is the reverse of encodeField.
+//
 //go:noinline
-func otherFormat(format string) error {
-	return fmt.Errorf("the dead letter has the format %s, which the input of the operator does not have any more: "+
-		"give the stream before it that serde with WithKeySerde or WithValueSerde", format)
+func decodeField[T any](s Serde[T], field encodedField, v *T) (err error) {
+	switch {
+	case field.bytes == nil:
+	case s != nil && s.Name() == field.format:
+		*v, err = s.Decode(field.bytes)
+	default:
+		err = field.decodeJSON(v)
+	}
+	return err
+}
+
+func (field encodedField) decodeJSON(pointer any) error {
+	if field.format != jsonFormat(pointer) {
+		return fmt.Errorf("the dead letter has the format %s, which the input of the operator does not have any more: "+
+			"redrive it with the earlier version of the program", field.format)
+	}
+	return json.Unmarshal(field.bytes, pointer)
 }
 
 // Overwrites returns the places in which a record that an operator processes late can replace a newer value of its key, for
@@ -184,7 +204,11 @@ func Overwrites(g *graph.Graph, code []Code, operator int) string {
 	isTable := func(n *graph.Node) bool { return n.Store != nil && code[n.Origin].Rows != nil }
 	var getsUpdates func(id int) bool
 	getsUpdates = func(id int) bool {
-		return slices.ContainsFunc(g.Nodes[id].Flows(), func(input int) bool {
+		inputs := g.Nodes[id].Flows()
+		if g.Nodes[id].Kind == graph.WaitingJoin { // the updates of its table only release records
+			inputs = inputs[:1]
+		}
+		return slices.ContainsFunc(inputs, func(input int) bool {
 			return !g.Nodes[input].Final && (isTable(g.Nodes[input]) || getsUpdates(input))
 		})
 	}

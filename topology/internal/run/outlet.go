@@ -58,7 +58,7 @@ func (o *Outlet[K, V]) examine(r *Record[K, V]) error {
 
 // readersOf returns the operators of this task that read a node. For each it also returns the Sink[K, V], and the
 // *Inlet[K, V], which is nil if the operator has no user functions.
-func (i *Instance) readersOf(n *graph.Node) (ids []int, sinks []any, inlets []entry) {
+func (i *Instance) readersOf(n *graph.Node) (ids []int, sinks []any, inlets []anyInlet) {
 	for _, id := range i.Graph.Readers(n.ID) {
 		if _, ours := i.inputs[id]; !ours {
 			continue // another sub-topology reads the node, through a topic
@@ -67,7 +67,7 @@ func (i *Instance) readersOf(n *graph.Node) (ids []int, sinks []any, inlets []en
 			if from != n.ID {
 				continue
 			}
-			var inlet entry
+			var inlet anyInlet
 			if port < len(i.ports[id]) {
 				inlet = i.ports[id][port]
 			}

@@ -145,19 +145,27 @@ func (i *Instance) enterSource(source int, record *plan.Record, about map[string
 // enterInput is the rest of openLetter for a letter with the input of an operator.
 func (i *Instance) enterInput(record *plan.Record, about map[string][]byte) (process func() (int, error), err error) {
 	a, input := i.again, i.entries[string(about[plan.HeaderInput])]
-	if input != nil {
-		a.path = i.pathTo(a.operator, input.nodeID())
+	if input.inlet != nil {
+		a.path = i.pathTo(a.operator, input.node)
 	}
 	if a.path == nil {
 		return nil, fmt.Errorf("the input %q, at which the record failed before, is gone or runs in other tasks now: "+
 			"redrive the record with the earlier version of the program", about[plan.HeaderInput])
 	}
+	if err := checkTimestamp(record.Timestamp); err != nil {
+		return nil, err
+	}
 	if n := i.Graph.Nodes[a.operator]; n.Kind == graph.Sink && n.Durable { // its target can reject the record again
 		record.Headers = plan.WithRedrives(record.Headers, a.redrives)
 	}
-	send, err := input.open(record, string(about[plan.HeaderKeyFormat]), string(about[plan.HeaderValueFormat]))
+	defer recoverTo(&err) // of a serde
+	send, err := input.inlet.decode(&encodedInput{
+		key:       encodedField{bytes: record.Key, format: string(about[plan.HeaderKeyFormat])},
+		value:     encodedField{bytes: record.Value, format: string(about[plan.HeaderValueFormat])},
+		timestamp: record.Timestamp, headers: record.Headers,
+	})
 	return func() (int, error) {
-		i.streaks[input.nodeID()].entered++
+		i.streaks[input.node].entered++
 		i.record, i.Stamp = nil, i.Ctx.Advance(record, plan.NoTime)
 		return 1, send()
 	}, err

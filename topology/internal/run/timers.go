@@ -50,7 +50,7 @@ func (t *Timers[C, K, V]) open(i *Instance, n *graph.Node) any {
 			return c.failed
 		})
 		in.name, in.to = processor.Name+"/"+t.Name, func() any { return fire }
-		i.entries[in.name] = in
+		i.entries[in.name] = entry{processor.ID, in}
 		s.fire = func(due int64, id, row []byte) error {
 			if err := byKey.forget(id); err != nil {
 				return err
