@@ -23,8 +23,8 @@ type Config struct {
 	// Logger logs a warning for every store that must be rebuilt, and Badger's messages at debug
 	// level. Default: no logging.
 	Logger zerolog.Logger
-	// MemoryBytes limits the memtables of all stores. Each new store gets up to an eighth of the
-	// rest. If nothing is left, stores are opened with the smallest memtables (4 MiB each) and a
+	// MemoryBytes limits Badger's memory for all stores. Each new store gets up to half of the
+	// rest. If nothing is left, stores are opened with the smallest memtables (17 MiB a store) and a
 	// warning. Default 256 MiB, or an eighth of the disk if that is less.
 	MemoryBytes int64
 	// BufferBytes limits the write buffers of all stores. Default 256 MiB.
@@ -38,6 +38,8 @@ type Config struct {
 
 	// diskSpace returns the free space and the size of the file system of a path. Tests replace it.
 	diskSpace func(path string) (free, size int64, err error)
+	// noCompactions lets tests copy the files of an open database.
+	noCompactions bool
 }
 
 const (
@@ -201,7 +203,7 @@ func (b *Backend) register(id, dir string, log zerolog.Logger) (memtable int64, 
 		return 0, fmt.Errorf("%w: close it first", state.ErrOpen)
 	}
 	memtable = smallestMemtable
-	for memtable < largestMemtable && memoryOf(memtable*2) <= (b.config.MemoryBytes-b.memory)/8 {
+	for memtable < largestMemtable && memoryOf(memtable*2) <= (b.config.MemoryBytes-b.memory)/2 {
 		memtable *= 2
 	}
 	// Badger reads a write-ahead log into one memtable, which must not be smaller than the one that

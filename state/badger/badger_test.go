@@ -275,3 +275,24 @@ func BenchmarkCheckpoint(b *testing.B) {
 		must(b, e.Checkpoint(state.Position{Offset: int64(i)}))
 	}
 }
+
+// Badger builds a table in memory, so large tables would break the budget.
+func TestTablesDoNotGrowWithTheStore(t *testing.T) {
+	t.Parallel()
+	b, _ := open(t, t.TempDir())
+	b.config.MemoryBytes, b.config.BufferBytes = 1<<20, 1
+	e := openStore(t, b)
+	for round := range 8 {
+		batch := &state.Batch{}
+		for i := range 1000 {
+			batch.Put(fmt.Appendf(nil, "key-%d-%d", i, round), make([]byte, 1000))
+		}
+		must(t, e.Load(batch))
+	}
+	must(t, e.Checkpoint(state.Position{Offset: 1}))
+	for _, table := range e.db.Tables() {
+		if int64(table.OnDiskSize) > e.memtable {
+			t.Errorf("a table has %d bytes, and a memtable %d", table.OnDiskSize, e.memtable)
+		}
+	}
+}

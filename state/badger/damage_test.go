@@ -55,6 +55,7 @@ func takeImage(t testing.TB, after int) image {
 	t.Helper()
 	b, _ := open(t, t.TempDir())
 	b.config.MemoryBytes, b.config.BufferBytes = 1<<20, 300<<10 // some rows are spilled, others are in segments
+	b.config.noCompactions = true
 	e, m := openStore(t, b), storetest.Model{}
 	writeBatches(t, e, m, 40, 3000, nil) // more than two memtables
 	large := &state.Batch{}

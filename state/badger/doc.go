@@ -20,8 +20,9 @@
 //
 // The price is one sync for each store and checkpoint. Tasks spread their checkpoints over time.
 // Blocks are neither compressed nor cached: the page cache has them, and reading a mapped block is
-// faster than Badger's cache. What remains is the memory of the memtables, which Config.MemoryBytes
-// limits for all stores together.
+// faster than Badger's cache. The same holds for the indexes and bloom filters of tables. What remains
+// are the memtables and the buffers in which Badger builds tables. Neither grows with the size of a
+// store (see databaseOptions), and Config.MemoryBytes limits them for all stores together.
 //
 // # The write buffer
 //

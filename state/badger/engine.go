@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -199,7 +200,11 @@ func cannotOpen(err error) bool {
 }
 
 func (e *engine) openDatabase() error {
-	db, err := badger.Open(databaseOptions(databaseDir(e.dir), e.memtable, e.log))
+	options := databaseOptions(databaseDir(e.dir), e.memtable, e.log)
+	if e.backend.config.noCompactions {
+		options.NumCompactors, options.NumLevelZeroTablesStall = 0, math.MaxInt
+	}
+	db, err := badger.Open(options)
 	if err != nil {
 		return err
 	}
@@ -238,7 +243,7 @@ func (e *engine) writable(size int64) error {
 func (e *engine) roomFor(size int64) error {
 	e.backend.written.Store(true)
 	// Data is written to a log and to a table, and tables are merged.
-	return e.backend.makeRoom(2*size + memoryOf(e.memtable)/2)
+	return e.backend.makeRoom(2*size + memtablesOf(e.memtable)/2)
 }
 
 // fail notes that the content of the database is unknown.
@@ -513,7 +518,7 @@ func (e *engine) end() error {
 		}
 	}
 	e.resetBuffer()
-	if err := e.backend.awaitRoom(memoryOf(e.memtable) / 2); err != nil {
+	if err := e.backend.awaitRoom(memtablesOf(e.memtable)/2); err != nil {
 		// The checkpoint remains valid, as after a crash. But the files stay open and the memory
 		// stays in use until the process ends.
 		return fmt.Errorf("%w: restart the process to open the store again", err)

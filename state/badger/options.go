@@ -12,9 +12,20 @@ const (
 	largestMemtable  = 8 << 20
 )
 
-// memoryOf returns the maximum memory of a store with this memtable size: one memtable is written,
-// one waits and one is flushed. Each is 30 % larger, to hold the current batch.
-func memoryOf(memtable int64) int64 { return 3 * (memtable + memtable*3/10) }
+// memtablesOf returns the maximum size of the memtables of a database: one is written, one waits and
+// one is flushed. Each is 30 % larger than its nominal size, to hold the current batch.
+func memtablesOf(memtable int64) int64 { return 3 * (memtable + memtable*3/10) }
+
+// memoryOf returns the memory of a busy database with this memtable size.
+//
+// Most of it are table builders. Badger builds each table in memory, in a buffer of twice the table's
+// size. One compaction builds several tables at a time, and up to eight buffers stay in a pool for as
+// long as the database is busy. No option limits their number, so databaseOptions limits their size.
+// A compaction can need a few more for a moment.
+func memoryOf(memtable int64) int64 {
+	const builders, indexBuilder = 10, 3 << 20
+	return memtablesOf(memtable) + builders*memtable + indexBuilder
+}
 
 // databaseOptions returns Badger's options for one of many databases: one memtable in the queue, no
 // cache, no compression, and the fewest compactors.
@@ -29,6 +40,16 @@ func databaseOptions(dir string, memtable int64, log zerolog.Logger) badger.Opti
 	o.NumMemtables = 1
 	o.NumGoroutines = 1
 	o.NumCompactors = 2
+	// By default, tables double in size with each level, and the stream writer's have 64 MiB. So the
+	// builders would grow with the store. Here all tables have one size, and a builder is as large as
+	// a memtable.
+	o.BaseTableSize = memtable / 2
+	o.TableSizeMultiplier = 1
+	o.BaseLevelSize = 3 * memtable
+	// If four tables wait in level 0, Badger may merge them with a builder of 256 MiB. So writes wait
+	// for the compactions when there are three.
+	o.NumLevelZeroTables = 2
+	o.NumLevelZeroTablesStall = 3
 	o.Compression = options.None
 	o.BlockCacheSize = 0
 	o.IndexCacheSize = 0
