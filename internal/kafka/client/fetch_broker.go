@@ -24,6 +24,10 @@ const (
 	settlingTime = 2 * time.Second
 )
 
+// smallestFetch is the number of bytes that a request asks for even if the share of a partition is smaller. It is the
+// default size of the batches of Kafka's producer.
+const smallestFetch = 16 << 10
+
 // brokerFetcher fetches from one broker.
 type brokerFetcher struct {
 	fetcher *Fetcher
@@ -71,13 +75,14 @@ func (b *brokerFetcher) next() (*kmsg.FetchRequest, map[Partition]*fetchPartitio
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var ready []*fetchPartition
-	full := false
+	full, share := false, f.shareLocked()
 	for _, p := range f.partitions {
 		switch {
 		case p.leader != b.id:
-		case p.buffered >= f.cfg.BufferBytes:
-			full = true
+		case p.buffered >= share:
+			p.full, full = true, true
 		default:
+			p.full = false
 			ready = append(ready, p)
 		}
 	}
@@ -93,10 +98,14 @@ func (b *brokerFetcher) next() (*kmsg.FetchRequest, map[Partition]*fetchPartitio
 	b.turn++
 	k := b.turn % len(ready)
 	ready = append(ready[k:len(ready):len(ready)], ready[:k]...)
+	// Only the first partition with records gets a batch that is larger than it has asked for.
+	if i := slices.IndexFunc(ready, func(p *fetchPartition) bool { return p.passedOver }); i > 0 {
+		ready = append(ready[i:len(ready):len(ready)], ready[:i]...)
+	}
 
 	req := kmsg.NewPtrFetchRequest()
 	req.MinBytes = 1
-	req.MaxBytes = f.cfg.MaxBytes
+	req.MaxBytes = int32(min(int(f.cfg.MaxBytes), max(smallestFetch, f.cfg.TotalBytes/4)))
 	req.MaxWaitMillis = int32(f.cfg.MaxWait.Milliseconds())
 	if full {
 		req.MaxWaitMillis = int32(min(f.cfg.MaxWait, shortWait).Milliseconds())
@@ -121,7 +130,7 @@ func (b *brokerFetcher) next() (*kmsg.FetchRequest, map[Partition]*fetchPartitio
 		rp := kmsg.NewFetchRequestTopicPartition()
 		rp.Partition, rp.FetchOffset = p.name.Partition, p.offset
 		rp.CurrentLeaderEpoch = p.epoch
-		rp.PartitionMaxBytes = max(f.cfg.PartitionBytes, p.room)
+		rp.PartitionMaxBytes = max(int32(min(int(f.cfg.PartitionBytes), max(smallestFetch, share/2, p.batch+p.batch/4))), p.room)
 		req.MaxBytes = max(req.MaxBytes, p.room)
 		req.Topics[i].Partitions = append(req.Topics[i].Partitions, rp)
 		asked[p.name] = p
@@ -156,6 +165,7 @@ func (b *brokerFetcher) answered(asked map[Partition]*fetchPartition, resp *kmsg
 		return
 	}
 	b.tries = 0
+	unpin(resp)
 	retry := false
 	var outOfRange []*fetchPartition
 	f.mu.Lock()
@@ -194,6 +204,24 @@ func (b *brokerFetcher) answered(asked map[Partition]*fetchPartition, resp *kmsg
 	}
 }
 
+// unpin copies the records of each partition that has only a small part of a response. All partitions refer to one block
+// of memory. Otherwise a slow reader would keep the whole block alive, while only its own part counts against its share.
+func unpin(resp *kmsg.FetchResponse) {
+	total := 0
+	for _, t := range resp.Topics {
+		for i := range t.Partitions {
+			total += len(t.Partitions[i].RecordBatches)
+		}
+	}
+	for _, t := range resp.Topics {
+		for i := range t.Partitions {
+			if p := &t.Partitions[i]; len(p.RecordBatches) < total/5 {
+				p.RecordBatches = slices.Clone(p.RecordBatches)
+			}
+		}
+	}
+}
+
 // passesLocked reports whether the next fetch can succeed. Another leader may have an undamaged copy, so damage
 // is retried, but not forever.
 func (p *fetchPartition) passesLocked(code int16) bool {
@@ -212,6 +240,7 @@ func (p *fetchPartition) acceptLocked(rp *kmsg.FetchResponseTopicPartition, comm
 	}
 	p.seenEnd, p.seenAt = end, sent
 	raw, next, err := wholeBatches(rp.RecordBatches, p.offset)
+	p.passedOver = len(raw) == 0 && p.offset < end
 	if len(raw) == 0 && len(rp.RecordBatches) > 0 {
 		if err == nil {
 			err = p.wantMore(rp.RecordBatches)
@@ -221,6 +250,7 @@ func (p *fetchPartition) acceptLocked(rp *kmsg.FetchResponseTopicPartition, comm
 	}
 	p.damaged = 0
 	if len(raw) > 0 {
+		p.batch = int(record.SizeOf(raw))
 		d := &Fetched{HighWatermark: end, raw: raw, from: p.offset, next: next, size: len(raw)}
 		if committed && len(rp.AbortedTransactions) > 0 {
 			d.aborted = rp.AbortedTransactions

@@ -36,6 +36,10 @@ type FetcherConfig struct {
 	// BufferBytes limits the fetched bytes of a partition that the reader has not released. The default is 2
 	// MiB.
 	BufferBytes int
+	// TotalBytes limits those of all partitions together. Each gets an equal share, so that a reader that waits for one
+	// partition never finds the memory taken by others. A partition can exceed its share by one batch. The default is
+	// 64 MiB.
+	TotalBytes int
 	// ReadCommitted leaves out records of open and aborted transactions.
 	ReadCommitted bool
 	// AwaitTopics waits for topics that do not exist without a limit. Otherwise readers get [ErrUnknownTopic]
@@ -86,6 +90,7 @@ type fetchPartition struct {
 	leader   int32 // noLeader, movingOffset or a broker
 	epoch    int32
 	buffered int   // bytes fetched and not released
+	full     bool  // the last request left the partition out because of buffered
 	reported int64 // high watermark at which the reader learned that it has caught up, or -1
 	// seenEnd is the end of the log in the response to the request that was sent at seenAt.
 	seenEnd int64
@@ -93,8 +98,12 @@ type fetchPartition struct {
 	removed bool
 	since   time.Time
 	tries   int
-	damaged int   // consecutive responses that started with a damaged batch
-	room    int32 // minimum of bytes to request
+	// batch is the size of the first batch in the last response that had one. passedOver is set if the last response had
+	// none, although the log has more.
+	batch      int
+	passedOver bool
+	damaged    int   // consecutive responses that started with a damaged batch
+	room       int32 // minimum of bytes to request
 }
 
 // NewFetcher returns a fetcher without partitions.
@@ -110,6 +119,9 @@ func (c *Client) NewFetcher(cfg FetcherConfig) *Fetcher {
 	}
 	if cfg.BufferBytes <= 0 {
 		cfg.BufferBytes = 2 << 20
+	}
+	if cfg.TotalBytes <= 0 {
+		cfg.TotalBytes = 64 << 20
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Fetcher{
@@ -178,14 +190,25 @@ func (f *Fetcher) Close() {
 	f.wait.Wait()
 }
 
+// Share returns the number of bytes that are now fetched ahead for each partition.
+func (f *Fetcher) Share() int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.shareLocked()
+}
+
+// shareLocked leaves a third of TotalBytes for the responses that arrive when the buffers are almost full.
+func (f *Fetcher) shareLocked() int {
+	return max(1, min(f.cfg.BufferBytes, f.cfg.TotalBytes/3*2/max(1, len(f.partitions))))
+}
+
 // release frees the room of n bytes.
 func (p *fetchPartition) release(n int) {
 	f := p.fetcher
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	full := p.buffered >= f.cfg.BufferBytes
-	p.buffered -= n
-	if full && p.buffered < f.cfg.BufferBytes && !p.removed {
+	if p.buffered -= n; p.full && p.buffered < f.shareLocked() && !p.removed {
+		p.full = false
 		f.wakeLocked(p.leader)
 	}
 }

@@ -196,7 +196,7 @@ func (t *ProducerTopic) AppendAlone(ctx context.Context, partition int32, timest
 func (p *Producer) refusedLocked(pp *producerPartition, err error) {
 	pp.refused = err
 	pp.sequence = pp.queue[0].sequence
-	p.bytes -= len(pp.queue[0].bytes)
+	p.bytes -= pp.queue[0].memory
 	pp.sent, pp.queue = false, nil
 	delete(p.queued, pp)
 }

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -19,8 +20,9 @@ type ProducerConfig struct {
 	// BatchBytes is the size before compression at which a batch is sent. It must be smaller than
 	// max.message.bytes of the topics. The default is 512 KiB.
 	BatchBytes int
-	// BufferBytes limits the batches that are not acknowledged. Append blocks at the limit. The default is 32
-	// MiB.
+	// BufferBytes limits the batches that are not acknowledged. Append blocks at the limit. Open batches are sent
+	// when they reach half of it together. With requests and reused memory, a producer needs up to three times
+	// BufferBytes, however many partitions it writes. The default is 32 MiB.
 	BufferBytes int
 	// DeliveryTimeout limits the retries of a batch. Then the producer fails. The default is 2 minutes.
 	DeliveryTimeout time.Duration
@@ -49,6 +51,9 @@ type Producer struct {
 
 	topics map[string]*ProducerTopic // used only by the goroutine that appends
 	open   []*producerPartition      // partitions with an open batch, used only by the goroutine that appends
+	// building is the size of the open batches, and kept the memory that the builders keep for their next ones. Only
+	// the goroutine that appends uses them.
+	building, kept int
 
 	mu         sync.Mutex
 	id         int64
@@ -57,13 +62,14 @@ type Producer struct {
 	changed    *sync.Cond
 	queued     map[*producerPartition]struct{} // partitions with batches that are not acknowledged
 	inFlight   map[int32]bool                  // by broker
-	bytes      int                             // in batches that are not acknowledged
+	bytes      int                             // memory of the batches that are not acknowledged
 	acked      int64                           // number of records
 	err        error                           // why the producer has failed
 	refreshing bool
 	flushing   bool     // Flush is waiting
 	late       bool     // set by SendLate
 	free       [][]byte // buffers of acknowledged batches
+	freeBytes  int      // their capacity
 }
 
 // ProducerTopic is a topic that a producer writes to.
@@ -75,13 +81,14 @@ type ProducerTopic struct {
 }
 
 type producerPartition struct {
-	topic     *ProducerTopic
-	partition int32
-	builder   *record.Builder
-	sequence  int32 // of the next batch built
-	open      bool  // in Producer.open
-	alone     bool  // AppendAlone waits for the batch. refused is the error of the cluster.
-	refused   error
+	topic          *ProducerTopic
+	partition      int32
+	builder        *record.Builder
+	building, kept int   // its parts of the fields of Producer
+	sequence       int32 // of the next batch built
+	open           bool  // in Producer.open
+	alone          bool  // AppendAlone waits for the batch. refused is the error of the cluster.
+	refused        error
 
 	// Under Producer.mu.
 	id     [16]byte
@@ -95,6 +102,7 @@ type producerPartition struct {
 
 type producerBatch struct {
 	bytes    []byte
+	memory   int // its part of Producer.bytes
 	records  int32
 	sequence int32 // of its first record
 	since    time.Time
@@ -270,7 +278,17 @@ func (t *ProducerTopic) Append(partition int32, timestamp int64, key, value []by
 	if pp.builder.Size() >= t.producer.cfg.BatchBytes {
 		return t.producer.seal(pp, true)
 	}
-	return nil
+	p := t.producer
+	p.building, pp.building = p.building+pp.builder.Size()-pp.building, pp.builder.Size()
+	if p.building < p.cfg.BufferBytes/2 {
+		return nil
+	}
+	if err := p.sealOpen(true); err != nil {
+		return err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.awaitRoomLocked()
 }
 
 // failure returns why the producer has failed, or nil.
@@ -297,31 +315,62 @@ func (p *Producer) seal(pp *producerPartition, wait bool) error {
 	if p.cfg.TransactionalID != "" {
 		pp.builder.SetTransactional()
 	}
-	batch := pp.builder.Build(p.buffer())
-	pp.builder.Reset()
+	batch := pp.builder.Build(p.buffer(pp.builder.Size()))
+	p.resetBuilder(pp)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	pp.sequence = record.AddSequence(first, records)
-	pp.queue = append(pp.queue, producerBatch{bytes: batch, records: records, sequence: first, since: time.Now()})
+	pp.queue = append(pp.queue, producerBatch{bytes: batch, memory: cap(batch), records: records, sequence: first, since: time.Now()})
 	p.queued[pp] = struct{}{}
-	p.bytes += len(batch)
+	p.bytes += cap(batch)
 	p.dispatchLocked()
-	for wait && p.bytes > p.cfg.BufferBytes && p.err == nil {
+	if !wait {
+		return p.err
+	}
+	return p.awaitRoomLocked()
+}
+
+// awaitRoomLocked waits while too many bytes are not acknowledged.
+func (p *Producer) awaitRoomLocked() error {
+	for p.bytes > p.cfg.BufferBytes && p.err == nil {
 		p.changed.Wait()
 	}
 	return p.err
 }
 
-// buffer returns reused memory for a batch.
-func (p *Producer) buffer() []byte {
+// resetBuilder empties the builder of a partition. It keeps its memory unless the builders have too much together.
+func (p *Producer) resetBuilder(pp *producerPartition) {
+	p.building, pp.building = p.building-pp.building, 0
+	p.kept, pp.kept = p.kept-pp.kept, max(pp.kept, pp.builder.Size())
+	if p.kept+pp.kept > p.cfg.BufferBytes/2 {
+		pp.builder, pp.kept = record.NewBuilder(p.cfg.Codec), 0
+	}
+	p.kept += pp.kept
+	pp.builder.Reset()
+}
+
+// buffer returns memory for a batch of this size. It reuses a buffer unless that is much larger, which would use up
+// BufferBytes.
+func (p *Producer) buffer(size int) []byte {
+	size += 64 // a codec needs room for its header
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if n := len(p.free); n > 0 {
-		b := p.free[n-1]
-		p.free = p.free[:n-1]
-		return b[:0]
+	i := slices.IndexFunc(p.free, func(b []byte) bool { return cap(b) >= size && cap(b) <= 2*size+1024 })
+	if i < 0 {
+		return make([]byte, 0, size+size/8)
 	}
-	return nil
+	b := p.free[i]
+	p.free, p.freeBytes = slices.Delete(p.free, i, i+1), p.freeBytes-cap(b)
+	return b[:0]
+}
+
+// recycleLocked keeps the buffer of an acknowledged batch, in the place of the oldest ones if there are too many.
+func (p *Producer) recycleLocked(b []byte) {
+	p.free, p.freeBytes = append(p.free, b), p.freeBytes+cap(b)
+	for len(p.free) > maxFreeBuffers || p.freeBytes > p.cfg.BufferBytes/2 {
+		p.freeBytes -= cap(p.free[0])
+		p.free = slices.Delete(p.free, 0, 1)
+	}
 }
 
 // Send sends the open batches of partitions that have no batch in flight, without waiting. The others continue

@@ -161,10 +161,8 @@ func (p *Producer) answerLocked(pp *producerPartition, rp *kmsg.ProduceResponseT
 		p.acked += int64(batch.records)
 		pp.queue[0] = producerBatch{}
 		pp.queue = pp.queue[1:]
-		p.bytes -= len(batch.bytes)
-		if len(p.free) < maxFreeBuffers {
-			p.free = append(p.free, batch.bytes)
-		}
+		p.bytes -= batch.memory
+		p.recycleLocked(batch.bytes)
 		if len(pp.queue) == 0 {
 			pp.queue = nil
 			delete(p.queued, pp)

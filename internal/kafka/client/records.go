@@ -21,6 +21,7 @@ func (r *Records) Reset() {
 		it.Close()
 	}
 	clear(r.open)
+	clear(r.Records) // they would keep their response alive
 	r.Records, r.open = r.Records[:0], r.open[:0]
 	r.Next, r.LeaderEpoch = 0, -1
 }

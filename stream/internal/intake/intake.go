@@ -9,8 +9,9 @@ import (
 	"github.com/leatlog/leat/stream/internal/worker"
 )
 
-// chunkRecords is the minimum number of records that a feed decodes at a time, if it has as many.
-const chunkRecords = 1024
+// chunkRecords returns the minimum number of records that a feed decodes at a time, if it has as many. Decoded records need
+// memory too, so the number is smaller if many partitions share the buffer of the fetcher.
+func (in *Intake) chunkRecords() int { return min(1024, max(16, in.fetcher.Share()>>10)) }
 
 // Intake fetches partitions and passes the results to their feeds. One goroutine uses it, and all of its feeds.
 type Intake struct {
@@ -111,12 +112,16 @@ func (f *Feed) Next() (*worker.Chunk, error) {
 func (f *Feed) decode() (moved bool, err error) {
 	f.release()
 	f.records.Reset()
-	for len(f.backlog) > 0 && len(f.records.Records) < chunkRecords && f.unreadable == nil {
+	if len(f.backlog) == 0 {
+		return false, nil
+	}
+	want := f.intake.chunkRecords()
+	for len(f.backlog) > 0 && len(f.records.Records) < want && f.unreadable == nil {
 		first := f.backlog[0]
 		moved = true
 		if err = first.Err; err == nil {
 			f.End = first.HighWatermark
-			err = first.Decode(&f.records, chunkRecords)
+			err = first.Decode(&f.records, want)
 		}
 		if err != nil && !errors.As(err, &f.unreadable) {
 			return moved, err
