@@ -1,38 +1,137 @@
 package rowtable
 
-import "bytes"
+import (
+	"bytes"
+	"math"
+	"slices"
+)
 
 // Range is a snapshot of the rows between two keys. It can be read while another goroutine writes to the table.
+//
+// Most readers want only the first rows. So the range of an ordered table reads them in growing pages, and stays attached
+// to the table in between. A write first makes all attached ranges read the rest of their rows.
 type Range struct {
 	table   *Table
 	reverse bool
-	// rows is a heap after the first call of Next. Most readers want only the first rows, so sorting would be wasteful.
-	rows   []Row
-	isHeap bool
+	// rows are the next rows. If they are not sorted, they are a heap after the first call of Next.
+	rows           []Row
+	sorted, isHeap bool
+	first          [4]Row // memory of the first page
+	page           int    // size of the next page, or 0 if rows are the last ones
+
+	// Table.mu guards these. The rows in [from, to) have not been read from the table, and rest has those that a write
+	// has read. If hasFrom is set, the row of from has been read too.
+	from, to []byte
+	hasFrom  bool
+	rest     []Row
 }
 
-// Range returns the rows in [from, to). A nil bound is open. It reads all rows of the table. Close the result.
+const largestPage = 256
+
+// Range returns the rows in [from, to). A nil bound is open. Unless the table is ordered, it reads all rows of the table.
+// Close the result.
 func (t *Table) Range(from, to []byte, reverse bool) *Range {
 	t.ranges.Add(1)
-	r := &Range{table: t, reverse: reverse}
+	r := &Range{table: t, reverse: reverse, sorted: t.Ordered(), from: from, to: to}
+	if r.sorted {
+		if r.rows = r.read(r.first[:0], len(r.first)); len(r.rows) == len(r.first) {
+			r.page, r.from, r.to = 4*len(r.first), bytes.Clone(r.from), bytes.Clone(r.to)
+			t.mu.Lock()
+			defer t.mu.Unlock()
+			t.attached = append(t.attached, r)
+		}
+		return r
+	}
 	if from == nil && to == nil {
 		r.rows = make([]Row, 0, t.Len())
 	}
 	for row := range t.All() {
-		if key := row.Key(); bytes.Compare(key, from) >= 0 && (to == nil || bytes.Compare(key, to) < 0) {
+		if r.covers(row.Key()) {
 			r.rows = append(r.rows, row)
 		}
 	}
 	return r
 }
 
+func (r *Range) covers(key []byte) bool {
+	return bytes.Compare(key, r.from) >= 0 && (r.to == nil || bytes.Compare(key, r.to) < 0)
+}
+
+// read appends the next rows of an ordered table to an empty list, at most limit.
+func (r *Range) read(rows []Row, limit int) []Row {
+	visit := func(key []byte) bool {
+		if !r.covers(key) {
+			return false
+		}
+		if !r.hasFrom || !bytes.Equal(key, r.from) {
+			row, _ := r.table.Get(key)
+			rows = append(rows, row)
+		}
+		return len(rows) < limit
+	}
+	if r.reverse {
+		r.table.order.descend(r.to, visit)
+	} else {
+		r.table.order.ascend(r.from, visit)
+	}
+	switch {
+	case len(rows) == 0:
+	case r.reverse:
+		r.to = rows[len(rows)-1].Key()
+	default:
+		r.from, r.hasFrom = rows[len(rows)-1].Key(), true
+	}
+	return rows
+}
+
+// detachRanges must precede each change of the rows.
+func (t *Table) detachRanges() {
+	if t.ranges.Load() == 0 {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, r := range t.attached {
+		r.rest = r.read(nil, math.MaxInt)
+	}
+	t.attached = nil
+}
+
+// turnPage reads the next rows.
+func (r *Range) turnPage() {
+	t := r.table
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !slices.Contains(t.attached, r) {
+		r.rows, r.page = r.rest, 0
+		return
+	}
+	r.rows, r.page = r.read(make([]Row, 0, r.page), r.page), min(2*r.page, largestPage)
+}
+
 // Close ends the use of the rows.
-func (r *Range) Close() { r.table.ranges.Add(-1) }
+func (r *Range) Close() {
+	t := r.table
+	if r.page > 0 {
+		t.mu.Lock()
+		t.attached = slices.DeleteFunc(t.attached, func(other *Range) bool { return other == r })
+		t.mu.Unlock()
+	}
+	t.ranges.Add(-1)
+}
 
 // Next returns the next row in the order of the keys, or false at the end.
 func (r *Range) Next() (Row, bool) {
+	if len(r.rows) == 0 && r.page > 0 {
+		r.turnPage()
+	}
 	if len(r.rows) == 0 {
 		return Row{}, false
+	}
+	if r.sorted {
+		next := r.rows[0]
+		r.rows = r.rows[1:]
+		return next, true
 	}
 	if !r.isHeap {
 		for i := len(r.rows) / 2; i >= 0; i-- {

@@ -16,7 +16,10 @@ const SegmentBytes = 1 << offsetBits
 
 const (
 	flagDeleted  = 1 << iota
-	flagReplaced // a later row has the same key
+	flagReplaced // the entry is not, or no longer, the latest row of a key
+	// These mark the notes of Forget and ForgetBefore, which also have flagReplaced.
+	flagForget
+	flagForgetBefore
 )
 
 const (
@@ -68,7 +71,7 @@ func (t *Table) append(hash uint32, key, value []byte, flags byte) slot {
 	s = append(append(s, key...), value...)
 	t.segments[last] = s
 	t.used += len(s) - offset
-	if flags&flagDeleted == 0 {
+	if flags == 0 {
 		t.live += len(s) - offset
 	}
 	return newSlot(hash, t.first+uint64(last), offset)
@@ -110,11 +113,16 @@ func (t *Table) Restore(segment []byte) error {
 		if e.flags == nil || offset >= SegmentBytes {
 			return errors.New("rowtable: invalid segment")
 		}
-		if !e.replaced() {
+		switch {
+		case *e.flags&flagForget != 0:
+			t.forgetKey(e.Key())
+		case *e.flags&flagForgetBefore != 0:
+			t.forgetBefore(e.Key())
+		case !e.replaced():
 			t.index.reserve()
 			hash := hashOf(e.Key())
 			s, old := t.find(e.Key(), hash)
-			t.replace(old)
+			t.succeed(e.Key(), old)
 			*s = newSlot(hash, number, offset)
 			t.live += e.liveSize()
 		}
@@ -141,6 +149,7 @@ func (t *Table) Oldest(n int) iter.Seq[Row] {
 // Drop removes the oldest n segments, and forgets their keys. If keep is set, the rows that are not deletions move to
 // the newest segment instead.
 func (t *Table) Drop(n int, keep bool) {
+	t.detachRanges()
 	if n >= len(t.segments) {
 		n = len(t.segments)
 		t.Seal()
@@ -159,6 +168,9 @@ func (t *Table) Drop(n int, keep bool) {
 					t.index.slots[at] = t.append(hash, e.Key(), e.Value(), 0)
 				} else {
 					t.index.remove(at)
+					if t.order != nil {
+						t.order.remove(e.Key())
+					}
 				}
 			}
 			offset += e.size

@@ -5,18 +5,24 @@
 // are appended to a queue of segments, and an index maps keys to their latest rows. A row of the same size is
 // overwritten in place until its segment is sealed. The owner reclaims memory from the oldest end of the queue. This is
 // the hybrid log of FASTER (Chandramouli et al., SIGMOD 2018).
+//
+// A hash table has no order, so a scan reads all rows. A table that is scanned often can also keep its keys sorted, see
+// [Table.Order].
 package rowtable
 
 import (
 	"bytes"
 	"hash/maphash"
 	"iter"
+	"slices"
+	"sync"
 	"sync/atomic"
 )
 
 // Table maps keys to rows. The zero value is empty. Get and Range may run concurrently with each other.
 type Table struct {
 	index    index
+	order    *order // nil before Order
 	segments [][]byte
 	// first is the number of segments[0]. Segments with a number below sealed never get new values.
 	first, sealed uint64
@@ -24,7 +30,10 @@ type Table struct {
 	used, live int
 	// ranges counts the open results of Range, whose rows must not be overwritten.
 	ranges atomic.Int32
-	spare  [][]byte // memory for segments, from Reset
+	// attached are the open results of Range that have not read all their rows from the table. mu guards them.
+	mu       sync.Mutex
+	attached []*Range
+	spare    [][]byte // memory for segments, from Reset
 	// prefetched keeps the compiler from removing the loads of Prefetch.
 	prefetched byte
 }
@@ -50,7 +59,35 @@ var seed = maphash.MakeSeed()
 func (t *Table) Len() int { return t.index.count }
 
 // Bytes returns the approximate memory in use.
-func (t *Table) Bytes() int { return t.live + t.Garbage() + 8*len(t.index.slots) }
+func (t *Table) Bytes() int {
+	size := t.live + t.Garbage() + 8*len(t.index.slots)
+	if t.order != nil {
+		size += t.order.bytes
+	}
+	return size
+}
+
+// Order makes the table keep its keys sorted from now on, so that Range reads only the rows that it returns. That costs a
+// second copy of each key, and a search for each new one. Order is a write.
+func (t *Table) Order() {
+	if t.order != nil {
+		return
+	}
+	keys := make([][]byte, 0, t.Len())
+	for _, s := range t.index.slots { // All would also return the rows that Restore has not reached yet
+		if s != 0 {
+			keys = append(keys, decode(t.segments[s.segment(t.first)][s.offset():]).Key())
+		}
+	}
+	slices.SortFunc(keys, bytes.Compare)
+	t.order = new(order)
+	for _, key := range keys {
+		t.order.insert(key)
+	}
+}
+
+// Ordered reports whether the table keeps its keys sorted.
+func (t *Table) Ordered() bool { return t.order != nil }
 
 // Garbage returns the part of Bytes that replaced rows, deletions and the segments themselves need.
 func (t *Table) Garbage() int { return t.used - t.live + segmentOverhead*len(t.segments) }
@@ -116,7 +153,7 @@ func (t *Table) DeleteBefore(bound []byte) {
 // All returns the latest write of each key. The order depends only on the sequence of writes.
 func (t *Table) All() iter.Seq[Row] { return t.Oldest(len(t.segments)) }
 
-// Reset removes all rows. It keeps as much memory as they needed.
+// Reset removes all rows and the order. It keeps as much memory as they needed.
 func (t *Table) Reset() {
 	clear(t.spare)
 	t.spare = t.spare[:0]
@@ -126,7 +163,7 @@ func (t *Table) Reset() {
 		}
 	}
 	t.index.reset()
-	t.segments, t.first, t.sealed, t.used, t.live = nil, 0, 0, 0, 0
+	t.order, t.segments, t.first, t.sealed, t.used, t.live = nil, nil, 0, 0, 0, 0
 }
 
 // find returns the slot and the entry of a key, or the free slot for it and a zero entry.
@@ -146,6 +183,7 @@ func (t *Table) find(key []byte, hash uint32) (*slot, entry) {
 }
 
 func (t *Table) write(key, value []byte, flags byte) {
+	t.detachRanges()
 	t.index.reserve()
 	hash := hashOf(key)
 	s, old := t.find(key, hash)
@@ -154,16 +192,24 @@ func (t *Table) write(key, value []byte, flags byte) {
 		copy(old.Value(), value)
 		return
 	}
-	t.replace(old)
+	t.succeed(key, old)
 	*s = t.append(hash, key, value, flags)
 }
 
-// replace accounts for a new row in the place of old, which is zero for a new key.
-func (t *Table) replace(old entry) {
-	if old.flags == nil {
-		t.index.count++
+// succeed accounts for a new row of a key in the place of old, which is zero for a new key.
+func (t *Table) succeed(key []byte, old entry) {
+	if old.flags != nil {
+		t.replace(old)
 		return
 	}
+	t.index.count++
+	if t.order != nil {
+		t.order.insert(key)
+	}
+}
+
+// replace turns a row into garbage.
+func (t *Table) replace(old entry) {
 	*old.flags |= flagReplaced
 	t.live -= old.liveSize()
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -57,6 +58,18 @@ func (m *machine) DeleteBefore(t *rapid.T) {
 	}
 }
 
+func (m *machine) Forget(t *rapid.T) {
+	key := drawKey(t)
+	m.table.Forget([]byte(key))
+	delete(m.model, key)
+}
+
+func (m *machine) ForgetBefore(t *rapid.T) {
+	bound := drawKey(t)
+	m.table.ForgetBefore([]byte(bound))
+	maps.DeleteFunc(m.model, func(key, _ string) bool { return key < bound })
+}
+
 func (m *machine) Drop(t *rapid.T) {
 	n, keep := rapid.IntRange(1, 5).Draw(t, "segments"), rapid.Bool().Draw(t, "keep")
 	for r := range m.table.Oldest(n) {
@@ -94,13 +107,17 @@ func (m *machine) Range(t *rapid.T) {
 	from, to, reverse := drawKey(t), drawKey(t), rapid.Bool().Draw(t, "reverse")
 	r, before := m.table.Range([]byte(from), []byte(to), reverse), maps.Clone(m.model)
 	defer r.Close()
-	m.Put(t)
-	m.Drop(t)
 	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(before)), func(key string) bool { return key < from || key >= to })
 	if reverse {
 		slices.Reverse(keys)
 	}
-	for _, key := range keys {
+	writeAt := rapid.IntRange(0, len(keys)).Draw(t, "rows before the writes")
+	for i, key := range keys {
+		if i == writeAt {
+			for _, write := range rapid.Permutation([]func(*rapid.T){m.Put, m.Drop, m.Forget, m.ForgetBefore}).Draw(t, "writes") {
+				write(t)
+			}
+		}
 		if row, ok := r.Next(); !ok || string(row.Key()) != key || text(row) != before[key] {
 			t.Fatalf("got %q=%.10q, want %q=%.10q", row.Key(), text(row), key, before[key])
 		}
@@ -127,6 +144,45 @@ func TestTableEqualsAMap(t *testing.T) {
 		m.table.StartAt(segmentMask - 3) // the numbers in the slots wrap around
 		t.Repeat(rapid.StateMachineActions(m))
 	})
+}
+
+// The model above has too few keys to fill several chunks and pages.
+func TestOrderOfManyKeys(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	draw := func() []byte { return fmt.Append(nil, random.IntN(5000)) }
+	table, model := new(Table), map[string]bool{}
+	for round := range 60 {
+		for range 500 {
+			if key := draw(); random.IntN(3) < round/20 { // the table grows, and then it shrinks
+				table.Forget(key)
+				delete(model, string(key))
+			} else {
+				table.Put(key, key)
+				model[string(key)] = true
+			}
+		}
+		if round%10 == 5 {
+			bound := draw()
+			table.ForgetBefore(bound)
+			maps.DeleteFunc(model, func(key string, _ bool) bool { return key < string(bound) })
+		}
+		from, to, reverse := draw(), [][]byte{nil, draw()}[round/2%2], round%2 == 0
+		want := slices.DeleteFunc(slices.Sorted(maps.Keys(model)), func(key string) bool { return key < string(from) || to != nil && key >= string(to) })
+		var got []string
+		r := table.Range(from, to, reverse)
+		for row, ok := r.Next(); ok; row, ok = r.Next() {
+			got = append(got, string(row.Value()))
+		}
+		if r.Close(); reverse {
+			slices.Reverse(got)
+		}
+		if !slices.Equal(got, want) {
+			t.Fatalf("round %d: %d keys in [%s, %s), want %d", round, len(got), from, to, len(want))
+		}
+	}
+	if table.ForgetBefore([]byte("z")); table.order.bytes != 0 || len(table.attached) > 0 {
+		t.Errorf("%d bytes and %d ranges remain", table.order.bytes, len(table.attached))
+	}
 }
 
 func FuzzRestore(f *testing.F) {
