@@ -82,6 +82,9 @@ type Engine interface {
 	// Load writes a batch during a restore. Keys can come in any order and more than once; the last value counts. The engine
 	// may collect the writes to sort them: until Checkpoint, reads may fail with [ErrRestoring].
 	Load(*Batch) error
+	// FinishLoad does the work that Load has put off, which can take minutes. If ctx ends first, it returns an error, and the
+	// engine must be closed. The app calls it before the Checkpoint that ends a restore, but Checkpoint must work without it.
+	FinishLoad(ctx context.Context) error
 	// Checkpoint makes all writes durable, and then records that they reach position.
 	Checkpoint(Position) error
 	// Position returns the last recorded checkpoint, also after a crash. It returns false if there is none, and the app restores

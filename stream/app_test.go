@@ -91,13 +91,13 @@ func TestWordCountOverFourPartitions(t *testing.T) {
 	}
 }
 
-// TestWithoutCaches runs an app whose optional settings are zero: every update is written at once.
-func TestWithoutCaches(t *testing.T) {
+// TestSmallestSettings runs an app with the smallest budget and without compression.
+func TestSmallestSettings(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("lines", 2), c.topic("counts", 2)
 	app := c.start(wordCount(t, in, out), func(cfg *stream.Config) {
-		cfg.CacheBytes, cfg.Compression = new(int64(0)), "none"
+		cfg.MemoryBytes, cfg.Compression = 16<<20, "none"
 	})
 	c.produce(in, lines("wN", 10)...)
 	newCounts().reach(c.reader(out), 1, tenWords...)

@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/properties"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/budget"
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/query"
 )
@@ -93,12 +94,15 @@ type Config struct {
 	// If a process fails, its tasks continue where the copies are, without a restore. All processes
 	// need the same value. Default: 0. Maximum: 16.
 	StandbyReplicas int
-	// CacheBytes is the size of the write-back caches of all operators together. Default: 64 MiB.
-	CacheBytes *int64
-	// WriteBufferBytes is the memory in which all stores in StateDir together keep their recently written
-	// rows. A row needs about 30 bytes besides its key and value. State that fits is several times
-	// faster than state on disk. Default: 256 MiB.
-	WriteBufferBytes int64
+	// MemoryBytes is the memory of the process. The app divides it among its caches, its stores and the buffers of its
+	// connections, and makes the garbage collector keep the rest within it. State that fits is several times faster
+	// than state on disk. Global tables and stores without a StateDir do not go to disk: if they or other parts of
+	// the program need more, the process grows and the app logs a warning. The budgets of several apps in one
+	// process add up. See docs/memory.md.
+	//
+	// Default: GOMEMLIMIT, or else two thirds of the limit of the container, or else a quarter of the memory of
+	// the machine. If none of these is known, 1 GiB. Minimum: 16 MiB.
+	MemoryBytes int64
 
 	// Guarantee is ExactlyOnce by default.
 	Guarantee Guarantee
@@ -132,11 +136,6 @@ type Config struct {
 	// StartTimeout is the time that a starting app waits for brokers before Run fails, because an
 	// address may be wrong. A running app waits without a limit. Default: 1 minute.
 	StartTimeout time.Duration
-	// BufferBytes is the amount of data that is fetched ahead for each source partition. Default: 2 MiB.
-	BufferBytes int
-	// SortBytes is the memory in which the records of one partition of a repartition topic wait for their turn
-	// in a join or another ordered operator. If they need more, the task reads the topic several times. Default: 64 MiB.
-	SortBytes int
 
 	// AcceptIncompatiblePlan starts the app even if its plan would misread or lose data that an earlier plan
 	// left in the cluster. Otherwise Run fails with a [PlanError]. The app logs the differences. It never
@@ -253,10 +252,7 @@ func (c *Config) completeOthers() error {
 	number(&wrong, "OrderDelay", &c.OrderDelay, watermark.DefaultLimits.Order, time.Nanosecond)
 	number(&wrong, "IdleTimeout", &c.IdleTimeout, watermark.DefaultLimits.Idle, time.Nanosecond)
 	number(&wrong, "StartTimeout", &c.StartTimeout, time.Minute, time.Millisecond)
-	number(&wrong, "BufferBytes", &c.BufferBytes, 2<<20, 1)
-	number(&wrong, "SortBytes", &c.SortBytes, 64<<20, 1)
-	number(&wrong, "WriteBufferBytes", &c.WriteBufferBytes, 256<<20, 1)
-	orZero(&wrong, "CacheBytes", &c.CacheBytes, 64<<20)
+	number(&wrong, "MemoryBytes", &c.MemoryBytes, budget.Default(), budget.Smallest)
 
 	c.Compression = cmp.Or(c.Compression, record.CodecSnappy.String())
 	if _, ok := record.ParseCodec(c.Compression); !ok {
@@ -306,16 +302,6 @@ func number[T ~int | ~int16 | ~int64](wrong *mistakes, name string, field *T, st
 	*field = cmp.Or(*field, standard)
 	if *field < least {
 		wrong.add("%s is %v: use at least %v", name, *field, least)
-	}
-}
-
-// orZero is number for a field that can be zero.
-func orZero[T ~int64](wrong *mistakes, name string, field **T, standard T) {
-	if *field == nil {
-		*field = &standard
-	}
-	if **field < 0 {
-		wrong.add("%s is %v: use at least 0", name, **field)
 	}
 }
 

@@ -39,7 +39,7 @@ type damaged struct {
 
 	backend state.Backend // of the run
 
-	bufferBytes int64 // size of the write buffers, 0 for the default
+	memoryBytes int64 // of the stores: 1 writes all rows to Badger, and 0 none
 }
 
 func newDamaged(t *testing.T) *damaged {
@@ -86,10 +86,10 @@ func (d *damaged) end(app *running) {
 	}
 }
 
-// disk is Badger in dir, in memtables that are quick to copy.
+// disk is Badger in dir.
 func (d *damaged) disk(dir string) func(zerolog.Logger) state.Backend {
 	return func(logger zerolog.Logger) state.Backend {
-		b, err := badger.New(badger.Config{Dir: dir, Logger: logger, MemoryBytes: 1 << 20, ReserveBytes: 1 << 20, BufferBytes: d.bufferBytes})
+		b, err := badger.New(badger.Config{Dir: dir, Logger: logger, MemoryBytes: d.memoryBytes, ReserveBytes: 1 << 20})
 		if err != nil {
 			d.t.Fatal(err)
 		}
@@ -229,6 +229,7 @@ func TestDamagedDisk(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
 	d := newDamaged(t)
+	d.memoryBytes = 1
 	home, image := t.TempDir(), t.TempDir()
 	app, _ := d.over(d.disk(home), nil)
 	d.count()
@@ -283,7 +284,7 @@ func TestDamagedDisk(t *testing.T) {
 func TestDamageUnderARunningApp(t *testing.T) {
 	t.Parallel()
 	d := newDamaged(t)
-	d.bufferBytes = 1 // rows in the write buffer are not read from disk
+	d.memoryBytes = 1 // rows in the write buffer are not read from disk
 	disk := t.TempDir()
 	app, _ := d.over(d.disk(disk), nil)
 	d.count()

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/badger"
 	"github.com/leatlog/leat/state/memory"
+	"github.com/leatlog/leat/stream/internal/budget"
 	"github.com/leatlog/leat/stream/internal/global"
 	"github.com/leatlog/leat/stream/internal/keys"
 	"github.com/leatlog/leat/stream/internal/member"
@@ -56,6 +57,7 @@ const (
 // The listeners can call the methods of the App, which take no lock of the first two groups except App.pausing. That one
 // is never held during a call of the monitor.
 type process struct {
+	budget       budget.Budget
 	client       *client.Client
 	disk, memory state.Backend // they are the same without a state directory
 	topics       *topics.Manager
@@ -85,6 +87,8 @@ func (p *process) close() error {
 
 // connect connects to the cluster, prepares the topics and creates the parts.
 func (a *App) connect(ctx context.Context, p *process) (err error) {
+	p.budget = budget.Budget(a.cfg.MemoryBytes)
+	p.atEnd(p.budget.Enforce(a.monitor.Log))
 	if p.client, err = newClient(a.cfg); err != nil {
 		return err
 	}
@@ -140,7 +144,7 @@ func (a *App) openBackends(p *process) error {
 	case a.cfg.Stores != nil:
 		p.disk = a.cfg.Stores
 	case a.cfg.StateDir != "":
-		disk, err := badger.New(badger.Config{Dir: a.cfg.StateDir, BufferBytes: a.cfg.WriteBufferBytes, Logger: a.monitor.Log})
+		disk, err := badger.New(badger.Config{Dir: a.cfg.StateDir, MemoryBytes: p.budget.Stores(), Logger: a.monitor.Log})
 		if err != nil {
 			return err
 		}
@@ -156,7 +160,7 @@ func (a *App) openBackends(p *process) error {
 func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	cfg, m := &a.cfg, a.monitor
 	// Aborted records are never input. Changelogs can have some even with AtLeastOnce, if the guarantee was another one before.
-	committed := client.FetcherConfig{BufferBytes: cfg.BufferBytes, ReadCommitted: true}
+	committed := client.FetcherConfig{TotalBytes: p.budget.FetchCopies(), ReadCommitted: true}
 	engine := a.workerConfig(p)
 	globals, err := global.Open(ctx, global.Config{
 		Topics: a.plan.Globals, Declared: a.plan.Declared, Backend: p.memory, Client: p.client,
@@ -176,7 +180,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	p.atEnd(p.standbys.Close)
 	engine.Globals, engine.Standby = globals.Readers(), p.standbys.Claim
 
-	committed.AwaitTopics, committed.Moved = true, m.Lost
+	committed.AwaitTopics, committed.Moved, committed.TotalBytes = true, m.Lost, p.budget.Fetch()
 	fetcher := p.client.NewFetcher(committed)
 	p.atEnd(fetcher.Close)
 	m.Seen = fetcher.Seen
@@ -198,7 +202,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	shared := &runner.Config{
 		Worker: engine, Client: p.client, Fetcher: fetcher, Group: p.member.Group, Topics: p.topics, Monitor: m,
 		Codec: cfg.codec(), StopTimeout: cfg.tuning.StopTimeout, TransactionalID: p.member.TransactionalID, Fenced: p.member.Fenced,
-		Keys: keys.Watches(a.plan, m.FoundPartitioner),
+		Keys: keys.Watches(a.plan, m.FoundPartitioner), ProduceBytes: p.budget.Produce(cfg.Workers),
 	}
 	for i := range cfg.Workers {
 		r, err := runner.New(ctx, shared, i)
@@ -221,10 +225,11 @@ func (a *App) workerConfig(p *process) *worker.Config {
 	cfg, m := &a.cfg, a.monitor
 	return &worker.Config{
 		App: cfg.AppID, Plan: a.plan, ExactlyOnce: cfg.Guarantee == ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, RestartTask: cfg.RestartTask,
-		CommitInterval: cfg.CommitInterval, TransactionTimeout: cfg.TransactionTimeout, CheckpointInterval: cfg.CheckpointInterval, SortBytes: cfg.SortBytes,
+		CommitInterval: cfg.CommitInterval, TransactionTimeout: cfg.TransactionTimeout, CheckpointInterval: cfg.CheckpointInterval,
 		Now: cfg.tuning.Now, Topics: p.topics, Observer: m, Failpoint: a.failpoint, Hurry: p.topics.Hurry, FromReset: p.resets.Has,
 		Disk:       &runner.Disk{Backend: p.disk, Monitor: m, Timeout: cfg.tuning.DiskTimeout},
-		CacheBytes: func() int { return int(*cfg.CacheBytes / int64(max(1, len(m.Owned())))) },
+		CacheBytes: func() int { return p.budget.Cache(a.plan, m.Owned()) },
+		SortBytes:  func() int { return p.budget.Sorter(a.plan, m.Owned()) },
 		Backend: func(spec state.Spec) state.Backend {
 			if spec.InMemory {
 				return p.memory

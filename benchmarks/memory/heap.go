@@ -10,8 +10,8 @@ import (
 
 // heap is a live heap in MiB.
 //
-// Badger counts apart. Its memtables have a budget of their own, and the buffers with which it merges tables come and go.
-// They would hide a growth of the rest.
+// Badger counts apart. It appears only when a store exceeds its buffer, and the buffers with which it merges tables come and
+// go. That would hide a growth of the rest.
 type heap struct{ app, badger float64 }
 
 // watchHeap samples the heap until stop is called, which returns the greatest size of each part.

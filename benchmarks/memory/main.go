@@ -1,10 +1,15 @@
-// Command memory measures whether the heap of an app grows with the length of a replay.
+// Command memory measures the memory of apps.
 //
 //	go run ./benchmarks/memory [-records N] [CASE...]
+//	go run ./benchmarks/memory -budget [-scale F] [LOAD...]
 //
+// The first form checks that the heap does not grow with the length of a replay.
 // For each case it writes N records, and then four times as many, to a broker in this process. A second process runs the app
-// with small budgets until the end of the input, and reports its greatest live heap. The command fails if that has grown
+// with the smallest budget until the end of the input, and reports its greatest live heap. The command fails if that has grown
 // much, or if the app has not written the expected number of results. docs/time.md has the figures.
+//
+// The second form runs heavy loads with a budget of 512 MiB, and fails if a process needs more than 768 MiB. It also checks
+// the CPU time and the disk space of an idle app with 256 stores. It needs Linux. docs/memory.md has the figures.
 package main
 
 import (
@@ -14,14 +19,13 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
+	"os/signal"
+	"runtime/debug"
 	"slices"
 	"strconv"
+	"syscall"
 	"time"
 
-	"github.com/leatlog/leat/broker"
-	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
@@ -31,8 +35,11 @@ import (
 // appFlag makes the command the app. The name of the case, the address of the broker and a directory follow.
 const appFlag = "--app"
 
-// budget is the size in bytes of the caches, of the write buffers and of the sorter.
-const budget = 1 << 20
+// appID is the name of the app and of its group.
+const appID = "memory"
+
+// smallestBudget is stream.Config.MemoryBytes of a case.
+const smallestBudget = 16 << 20
 
 // allowedGrowth is the difference in MiB between two runs that does not count as growth. The heap depends on how much one
 // commit contains and on what is fetched ahead. With the default number of records, it is 100 bytes for each.
@@ -44,8 +51,13 @@ func main() {
 		err = runApp(os.Args[2], os.Args[3], os.Args[4])
 	} else {
 		records := flag.Int("records", 50_000, "number of records of the shorter run")
-		flag.Parse()
-		err = compare(*records, flag.Args())
+		withBudget := flag.Bool("budget", false, "run the loads that must stay within their budget")
+		scale := flag.Float64("scale", 1, "factor for the number of records of a load")
+		if flag.Parse(); *withBudget {
+			err = checkBudget(*scale, flag.Args())
+		} else {
+			err = compare(*records, flag.Args())
+		}
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "memory:", err)
@@ -83,32 +95,19 @@ func compare(records int, names []string) error {
 }
 
 // measure runs a case on a new broker. It returns the greatest live heap of the app, and its CPU time.
-func measure(c replay, records int) (peak heap, cpu time.Duration, err error) {
-	dir, err := os.MkdirTemp("", "leat-memory-")
+func measure(r replay, records int) (peak heap, cpu time.Duration, err error) {
+	c, err := startCluster(2)
 	if err != nil {
 		return peak, 0, err
 	}
-	defer os.RemoveAll(dir)
-	ctx, config := context.Background(), broker.Config{DataDir: filepath.Join(dir, "broker"), Listen: "127.0.0.1:0"}
-	config.Groups.InitialRebalanceDelay = new(time.Duration(0))
-	b, err := broker.Start(ctx, config)
+	defer func() { err = errors.Join(err, c.close()) }()
+	if err := writeInput(c.broker.Addr(), r, records); err != nil {
+		return peak, 0, err
+	}
+	app, err := c.app(r.name)
 	if err != nil {
 		return peak, 0, err
 	}
-	defer func() { err = errors.Join(err, b.Close()) }()
-	admin, err := client.New(client.Config{Bootstrap: []string{b.Addr()}})
-	if err != nil {
-		return peak, 0, err
-	}
-	defer admin.Close()
-	if err := writeInput(ctx, admin, b.Addr(), c, records); err != nil {
-		return peak, 0, err
-	}
-	self, err := os.Executable()
-	if err != nil {
-		return peak, 0, err
-	}
-	app := exec.Command(self, appFlag, c.name, b.Addr(), filepath.Join(dir, "app"))
 	var log bytes.Buffer
 	app.Stderr = &log
 	defer func() {
@@ -123,24 +122,11 @@ func measure(c replay, records int) (peak heap, cpu time.Duration, err error) {
 	if _, err := fmt.Sscan(string(report), &peak.app, &peak.badger); err != nil {
 		return peak, 0, fmt.Errorf("the app has reported %q: %w", report, err)
 	}
-	results, err := countOutput(ctx, admin)
-	if err != nil {
-		return peak, 0, err
-	}
-	if want := c.results(records); results != want {
-		return peak, 0, fmt.Errorf("the app has %d results, want %d", results, want)
-	}
-	return peak, app.ProcessState.UserTime() + app.ProcessState.SystemTime(), nil
+	return peak, app.ProcessState.UserTime() + app.ProcessState.SystemTime(), c.checkOutput(r.results(records))
 }
 
-// writeInput creates the topics and writes the records of a case.
-func writeInput(ctx context.Context, admin *client.Client, address string, c replay, records int) error {
-	for _, name := range []string{input.Name, rows.Name, output.Name} {
-		topic := client.NewTopic{Name: name, Partitions: 2, Replication: 1, Config: map[string]string{"retention.ms": "-1"}}
-		if err := admin.CreateTopics(ctx, topic); err != nil {
-			return err
-		}
-	}
+// writeInput writes the records of a case.
+func writeInput(address string, c replay, records int) error {
 	w, err := stream.NewWriter(stream.Config{Bootstrap: []string{address}}, input)
 	if err != nil {
 		return err
@@ -155,25 +141,10 @@ func writeInput(ctx context.Context, admin *client.Client, address string, c rep
 		}
 		batch = append(batch, &record{Key: keys[n%2], Value: value, Time: time.UnixMilli(start).Add(at)})
 		if len(batch) == 10_000 || n == records+1 {
-			err, batch = w.WriteRecords(ctx, batch...), batch[:0]
+			err, batch = w.WriteRecords(context.Background(), batch...), batch[:0]
 		}
 	}
 	return err
-}
-
-// countOutput returns the number of committed records in the output.
-func countOutput(ctx context.Context, admin *client.Client) (count int, err error) {
-	partitions := []client.Partition{{Topic: output.Name}, {Topic: output.Name, Partition: 1}}
-	ends, err := admin.ListOffsets(ctx, partitions, client.LatestOffset, false)
-	for _, p := range partitions {
-		if err == nil {
-			err = admin.ReadRange(ctx, p, 0, ends[p], true, func(*plan.Record) error {
-				count++
-				return nil
-			})
-		}
-	}
-	return count, err
 }
 
 // keyOfPartition returns a key that belongs to one of two partitions.
@@ -185,21 +156,27 @@ func keyOfPartition(partition int) string {
 	}
 }
 
-// runApp runs a case to the end of its input. It prints the parts of its greatest heap.
+// runApp runs a load until it gets a signal, or a case to the end of its input. For a case it prints the parts of its greatest heap.
 func runApp(name, address, dir string) error {
+	run := func(build func(*topology.Topology) *textStream, memory int64, workers int, flags ...string) error {
+		top := topology.New()
+		build(top).To(output)
+		p := program.New(appID, top, program.Configure(func(config *stream.Config) { config.MemoryBytes, config.Workers = memory, workers }))
+		p.Args = append([]string{"--bootstrap", address, "--data-dir", dir, "--http", ""}, flags...)
+		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+		defer stop()
+		return p.Run(ctx)
+	}
+	if i := slices.IndexFunc(loads, func(l load) bool { return l.name == name }); i >= 0 {
+		return run(loads[i].build, budget, 0)
+	}
 	c, err := caseNamed(name)
 	if err != nil {
 		return err
 	}
+	debug.SetMemoryLimit(1 << 40) // the process exceeds so small a budget, and frequent collections would only cost time
 	stop := watchHeap()
-	top := topology.New()
-	c.build(top).To(output)
-	p := program.New("memory", top, program.Configure(func(config *stream.Config) {
-		config.CacheBytes, config.SortBytes, config.BufferBytes = new(int64(budget)), budget, budget/4
-		config.WriteBufferBytes, config.Workers = budget, 1
-	}))
-	p.Args = []string{"--bootstrap", address, "--data-dir", dir, "--http", "", "--until-end"}
-	if err := p.Run(context.Background()); err != nil {
+	if err := run(c.build, smallestBudget, 1, "--until-end"); err != nil {
 		return err
 	}
 	peak := stop()

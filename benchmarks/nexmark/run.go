@@ -37,7 +37,7 @@ func NewRun(top *topology.Topology, cacheBytes int, out func(topic string, r *pl
 		for _, spec := range t.part.Stores {
 			s, err := changelog.Open(context.Background(), backend, fmt.Sprint(i), spec, changelog.Bounds{}, time.Hour)
 			if err == nil {
-				err = s.Restored()
+				err = s.Restored(context.Background())
 			}
 			if err != nil {
 				return nil, err

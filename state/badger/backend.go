@@ -1,6 +1,7 @@
 package badger
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,14 +24,10 @@ type Config struct {
 	// Logger logs a warning for every store that must be rebuilt, and Badger's messages at debug
 	// level. Default: no logging.
 	Logger zerolog.Logger
-	// MemoryBytes limits Badger's memory for all stores. Each new store gets up to half of the
-	// rest. If nothing is left, stores are opened with the smallest memtables (17 MiB a store) and a
-	// warning. Default 256 MiB, or an eighth of the disk if that is less.
+	// MemoryBytes limits the memory of all stores together: their write buffers, their databases and
+	// the sorting of restores. A store that exceeds its buffer needs at least 17 MiB. If there are too
+	// many of those, the backend exceeds the limit and logs a warning. Default 512 MiB.
 	MemoryBytes int64
-	// BufferBytes limits the write buffers of all stores. Default 256 MiB.
-	BufferBytes int64
-	// RestoreBytes limits the memory for sorting during restores, for all stores. Default 64 MiB.
-	RestoreBytes int64
 	// ReserveBytes is the disk space that must stay free. If other programs use it, all stores are
 	// closed, and their methods return state.ErrNoSpace (see [Backend.Room]). Default 256 MiB, or a
 	// tenth of the disk if that is less.
@@ -40,12 +37,12 @@ type Config struct {
 	diskSpace func(path string) (free, size int64, err error)
 	// noCompactions lets tests copy the files of an open database.
 	noCompactions bool
+	// bufferBytes lets tests set the budget of the write buffers.
+	bufferBytes int64
 }
 
 const (
-	defaultMemoryBytes  = 256 << 20
-	defaultBufferBytes  = 256 << 20
-	defaultRestoreBytes = 64 << 20
+	defaultMemoryBytes  = 512 << 20
 	defaultReserveBytes = 256 << 20
 )
 
@@ -63,25 +60,12 @@ func (c Config) withDefaults() (Config, error) {
 	if err != nil {
 		return c, fmt.Errorf("badger: look up the size of the disk of %s: %w", c.Dir, err)
 	}
-	for _, setting := range []struct {
-		name           string
-		value          *int64
-		defaultValue   int64
-		smallestUseful int64
-	}{
-		{"MemoryBytes", &c.MemoryBytes, min(defaultMemoryBytes, max(1<<20, size/8)), 1 << 20},
-		{"BufferBytes", &c.BufferBytes, defaultBufferBytes, 1},
-		{"RestoreBytes", &c.RestoreBytes, defaultRestoreBytes, 1},
-		{"ReserveBytes", &c.ReserveBytes, min(defaultReserveBytes, max(1, size/10)), 1},
-	} {
-		if *setting.value == 0 {
-			*setting.value = setting.defaultValue
-		}
-		if *setting.value < setting.smallestUseful {
-			return c, fmt.Errorf("badger: Config.%s is %d: it must be at least %d, or 0 for the default, %d",
-				setting.name, *setting.value, setting.smallestUseful, setting.defaultValue)
-		}
+	if c.MemoryBytes < 0 || c.ReserveBytes < 0 {
+		return c, fmt.Errorf("badger: Config.MemoryBytes is %d and Config.ReserveBytes is %d: use positive sizes, or 0 for the default",
+			c.MemoryBytes, c.ReserveBytes)
 	}
+	c.MemoryBytes = cmp.Or(c.MemoryBytes, defaultMemoryBytes)
+	c.ReserveBytes = cmp.Or(c.ReserveBytes, min(defaultReserveBytes, max(1, size/10)))
 	return c, nil
 }
 
@@ -91,21 +75,22 @@ type Backend struct {
 	config Config
 	lock   *os.File
 
-	stores   atomic.Int64 // number of open stores
-	buffered atomic.Int64 // size of their write buffers
-	restores atomic.Int64 // number of restores that are sorting
-	written  atomic.Bool  // since the last check of watch
-	full     atomic.Pointer[error]
+	buffered  atomic.Int64 // size of the write buffers
+	databases atomic.Int64 // memory of the open databases
+	warned    atomic.Bool  // about the memory
+	restores  atomic.Int64 // number of restores that are sorting
+	written   atomic.Bool  // since the last check of watch
+	full      atomic.Pointer[error]
 
 	stop, watched chan struct{} // stop ends watch, which then closes watched
 
-	mu      sync.Mutex
-	open    map[string]*engine // nil while a store is being opened
-	memory  int64              // limit of the memory of the open stores
-	reserve *os.File           // reserves as much disk space, if possible
-	held    int64
-	enough  int64 // free space at which Room returns nil again
-	closed  bool
+	mu        sync.Mutex
+	open      map[string]*engine // nil while a store is being opened
+	memtables int64              // greatest size of the memtables of the open databases
+	reserve   *os.File           // reserves as much disk space, if possible
+	held      int64
+	enough    int64 // free space at which Room returns nil again
+	closed    bool
 }
 
 var _ state.Backend = (*Backend)(nil)
@@ -170,78 +155,62 @@ func (b *Backend) Open(ctx context.Context, task string, spec state.Spec) (state
 	id := filepath.Join(task, spec.Name)
 	dir := filepath.Join(b.config.Dir, id)
 	log := b.config.Logger.With().Str("task", task).Str("store", spec.Name).Logger()
-	memtable, err := b.register(id, dir, log)
-	if err != nil {
+	if err := b.register(id); err != nil {
 		return nil, fmt.Errorf("badger: open store %q of task %q: %w", spec.Name, task, err)
 	}
-	e := &engine{
-		backend: b, dir: dir, kind: spec.Kind, log: log, memtable: memtable, maxBuffer: maxBuffer(spec),
-		release: func() { b.unregister(id, memtable) },
-	}
-	b.look() // includes the reserve for this store
-	if err = b.Room(); err == nil {
-		err = e.openVerified()
+	e := &engine{backend: b, dir: dir, spec: spec, log: log, maxBuffer: maxBuffer(spec), release: func() { b.unregister(id) }}
+	b.look()
+	err := b.Room()
+	if err == nil {
+		err = e.openVerified(ctx)
 	}
 	if err == nil {
-		err = b.opened(id, e)
+		if err = b.opened(id, e); err != nil {
+			err = errors.Join(err, e.closeDatabase())
+		}
 	}
 	if err != nil {
-		b.unregister(id, memtable)
+		b.unregister(id)
 		return nil, fmt.Errorf("badger: open store %q of task %q in %s: %w", spec.Name, task, dir, err)
+	}
+	e.writing.Lock()
+	defer e.writing.Unlock()
+	if !e.ended {
+		_ = e.trim() // the saved buffer can exceed the budget; the next write reports an error if it lasts
 	}
 	return e, nil
 }
 
-// register marks the store as open and chooses the size of its memtables.
-func (b *Backend) register(id, dir string, log zerolog.Logger) (memtable int64, err error) {
+// register marks the store as open.
+func (b *Backend) register(id string) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closed {
-		return 0, state.ErrClosed
+		return state.ErrClosed
 	}
 	if _, open := b.open[id]; open {
-		return 0, fmt.Errorf("%w: close it first", state.ErrOpen)
+		return fmt.Errorf("%w: close it first", state.ErrOpen)
 	}
-	memtable = smallestMemtable
-	for memtable < largestMemtable && memoryOf(memtable*2) <= (b.config.MemoryBytes-b.memory)/2 {
-		memtable *= 2
-	}
-	// Badger reads a write-ahead log into one memtable, which must not be smaller than the one that
-	// wrote it.
-	for memtable < largestMemtable && memtable*2 < largestWriteAhead(databaseDir(dir)) {
-		memtable *= 2
-	}
-	b.memory += memoryOf(memtable)
 	b.open[id] = nil
-	b.stores.Add(1)
-	b.hold(b.memory)
-	if b.memory > b.config.MemoryBytes {
-		log.Warn().Int64("budget", b.config.MemoryBytes).Int64("needed", b.memory).Int("stores", len(b.open)).
-			Msg("the open stores may need more memory than their budget: raise MemoryBytes or run more processes")
-	}
-	return memtable, nil
+	return nil
 }
 
-// opened allows the backend to suspend e. It fails if the disk became full in the meantime.
+// opened allows the backend to suspend e and to shrink its buffer. It fails if the disk became full in
+// the meantime.
 func (b *Backend) opened(id string, e *engine) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if err := b.Room(); err != nil {
-		return errors.Join(err, e.closeDatabase())
+		return err
 	}
 	b.open[id] = e
 	return nil
 }
 
-func (b *Backend) unregister(id string, memtable int64) {
+func (b *Backend) unregister(id string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	delete(b.open, id)
-	b.stores.Add(-1)
-	b.memory -= memoryOf(memtable)
-	if b.held > b.memory {
-		b.hold(b.memory)
-	}
 }
 
 func databaseDir(dir string) string { return filepath.Join(dir, "badger") }

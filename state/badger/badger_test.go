@@ -63,15 +63,15 @@ func TestConformance(t *testing.T) {
 
 func TestMetamorphic(t *testing.T) {
 	// A check opens a dozen databases; the long run is -rapid.checks=1000.
-	storetest.SetChecks(t, slow.Size(1, 6))
+	storetest.SetChecks(t, slow.Size(3, 12))
 	t.Parallel()
 	rapid.Check(t, storetest.Metamorphic(func(rt *rapid.T) (state.Backend, func()) {
 		dir, err := os.MkdirTemp(t.TempDir(), "")
 		if err != nil {
 			rt.Fatal(err)
 		}
-		buffer := rapid.SampledFrom([]int64{100_000, 1, 0}).Draw(rt, "buffer")
-		b, err := New(Config{Dir: dir, MemoryBytes: 1 << 20, BufferBytes: buffer, RestoreBytes: 1})
+		buffer := rapid.SampledFrom([]int64{100_000, 1, 1 << 30}).Draw(rt, "buffer")
+		b, err := New(Config{Dir: dir, MemoryBytes: 1 << 20, bufferBytes: buffer})
 		if err != nil {
 			rt.Fatal(err)
 		}
@@ -80,7 +80,7 @@ func TestMetamorphic(t *testing.T) {
 }
 
 func TestConfigIsChecked(t *testing.T) {
-	for _, c := range []Config{{}, {Dir: "x", MemoryBytes: 1}, {Dir: "x", RestoreBytes: -1}, {Dir: "x", ReserveBytes: -5}} {
+	for _, c := range []Config{{}, {Dir: t.TempDir(), MemoryBytes: -1}, {Dir: t.TempDir(), ReserveBytes: -5}} {
 		if _, err := New(c); err == nil || !strings.Contains(err.Error(), "Config.") {
 			t.Errorf("%+v: %v", c, err)
 		}
@@ -117,18 +117,23 @@ func TestTaskNamesCannotEscape(t *testing.T) {
 	}
 }
 
-func TestMemoryIsShared(t *testing.T) {
+func TestDatabasesShareTheirBudget(t *testing.T) {
 	b, log := open(t, t.TempDir())
-	b.config.MemoryBytes = 64 << 20
-	var last int64 = largestMemtable
-	for i := range 20 {
-		e := storetest.OpenTask(t, b, fmt.Sprintf("0_%d", i), storetest.Spec).(*engine)
-		if e.memtable > last {
-			t.Errorf("store %d has a memtable of %d, the one before %d", i, e.memtable, last)
+	for _, c := range []struct {
+		stores int
+		want   int64
+		warns  bool
+	}{{1, largestMemtable, false}, {4, 4 << 20, false}, {16, smallestMemtable, false}, {32, smallestMemtable, true}} {
+		for range c.stores {
+			if got := b.addDatabase(c.stores, 0); got != c.want {
+				t.Fatalf("one of %d databases has a memtable of %d bytes, want %d", c.stores, got, c.want)
+			}
 		}
-		last = e.memtable
-		if within := b.memory <= b.config.MemoryBytes; within == strings.Contains(log.String(), "raise MemoryBytes") {
-			t.Fatalf("store %d: %d of %d bytes, log %s", i, b.memory, b.config.MemoryBytes, log)
+		if within := b.databases.Load() <= b.config.MemoryBytes; within == c.warns || strings.Contains(log.String(), "raise MemoryBytes") != c.warns {
+			t.Errorf("%d databases need %d bytes, and the log is %q", c.stores, b.databases.Load(), log)
+		}
+		for range c.stores {
+			b.removeDatabase(c.want)
 		}
 	}
 }
@@ -136,8 +141,8 @@ func TestMemoryIsShared(t *testing.T) {
 func TestBulkLoadSortsThroughRuns(t *testing.T) {
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
-	b.config.RestoreBytes = 1 // runs of 1 MiB
-	b.config.BufferBytes = 1 << 20
+	b.config.MemoryBytes = 1 // runs of 1 MiB
+	b.config.bufferBytes = 1 << 20
 	e, m := openStore(t, b), storetest.Model{}
 	const keys = 20_000
 	for round := range slow.Size(5, 10) {
@@ -181,7 +186,7 @@ func TestBulkLoadSortsThroughRuns(t *testing.T) {
 func TestRestoreKeepsTheLastWriteOfAnEmptyKey(t *testing.T) {
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
-	b.config.BufferBytes = 1
+	b.config.bufferBytes = 1
 	e, m, batch := openStore(t, b), storetest.Model{}, &state.Batch{}
 	must(t, e.Load(storetest.Build("k=begins the bulk")))
 	batch.Put([]byte("k"), nil)
@@ -197,7 +202,7 @@ func TestManyFlushesKeepEverything(t *testing.T) {
 	t.Parallel()
 	b, log := open(t, t.TempDir())
 	b.config.MemoryBytes = 1 << 20 // the smallest memtable
-	b.config.BufferBytes = 1 << 20
+	b.config.bufferBytes = 1 << 20
 	e, m := openStore(t, b), storetest.Model{}
 	for round := range slow.Size(10, 30) {
 		batch := &state.Batch{}
@@ -280,7 +285,7 @@ func BenchmarkCheckpoint(b *testing.B) {
 func TestTablesDoNotGrowWithTheStore(t *testing.T) {
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
-	b.config.MemoryBytes, b.config.BufferBytes = 1<<20, 1
+	b.config.MemoryBytes, b.config.bufferBytes = 1<<20, 1
 	e := openStore(t, b)
 	for round := range 8 {
 		batch := &state.Batch{}
@@ -295,4 +300,28 @@ func TestTablesDoNotGrowWithTheStore(t *testing.T) {
 			t.Errorf("a table has %d bytes, and a memtable %d", table.OnDiskSize, e.memtable)
 		}
 	}
+}
+
+func TestEndOfALargeRestoreCanBeInterrupted(t *testing.T) {
+	t.Parallel()
+	b, _ := open(t, t.TempDir())
+	b.config.bufferBytes = 1
+	e, batch := openStore(t, b), &state.Batch{}
+	for i := range 2 * smallBulk {
+		batch.Put(fmt.Append(nil, i), []byte("value"))
+	}
+	must(t, e.Load(batch))
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	if err := e.FinishLoad(ctx); !errors.Is(err, context.Canceled) {
+		t.Errorf("FinishLoad = %v", err)
+	}
+	if err := e.Checkpoint(state.Position{Offset: 1}); err == nil {
+		t.Error("an incomplete store got a checkpoint")
+	}
+	must(t, e.Close())
+	if n := b.databases.Load() + b.restores.Load(); n != 0 {
+		t.Errorf("%d bytes and restores still count", n)
+	}
+	storetest.MustEqual(t, openStore(t, b), storetest.Model{})
 }

@@ -2,7 +2,6 @@ package badger
 
 import (
 	"bytes"
-	"encoding/binary"
 	"fmt"
 	"slices"
 
@@ -19,50 +18,31 @@ const (
 	// retireStep is the number of segments that are spilled or compacted at a time, 1 MiB.
 	retireStep = 32
 	// minGarbage is the garbage that is never worth a compaction.
-	minGarbage = 256 << 10
-	// expiringBuffer limits the buffer of windows and sessions, because each expiry reads all of it.
-	expiringBuffer = 8 << 20
+	minGarbage = 32 << 10
 )
 
-// segmentRange is the numbers of segments from first up to, but not including, next.
-type segmentRange struct{ first, next uint64 }
-
-// segmentPrefix begins the keys under which segments are saved. The number of the segment follows.
-const segmentPrefix = "\x00s"
-
-func segmentKey(number uint64) []byte {
-	return binary.BigEndian.AppendUint64([]byte(segmentPrefix), number)
-}
-
-// maxBuffer returns the size up to which a buffer is useful for a store.
+// maxBuffer returns the size up to which a store may have a buffer.
 func maxBuffer(spec state.Spec) int64 {
-	switch {
-	case spec.NoChangelog: // nothing would restore the buffer after a crash
+	if spec.NoChangelog { // nothing would restore the buffer after a crash
 		return 0
-	case spec.Kind == state.Versioned: // each lookup is a scan
-		return 0
-	case spec.Kind.Expires():
-		return expiringBuffer
 	}
 	return rowtable.MaxBytes
 }
 
-// overLimit reports whether the buffer must shrink. A store may use memory that the others do not need. But above an
-// equal share it leaves an eighth of the budget free, so that it shrinks when the others grow.
-func (e *engine) overLimit() bool {
-	b, size := e.backend, int64(e.buffer.Bytes())
-	budget, others := b.config.BufferBytes, b.buffered.Add(size-e.buffered)-size
-	e.buffered = size
-	share := budget / max(1, b.stores.Load())
-	return size > min(e.maxBuffer, max(0, min(share, budget-others), budget/8*7-others))
+// count reports the size of the buffer to the backend.
+func (e *engine) count() {
+	size := int64(e.buffer.Bytes())
+	e.backend.buffered.Add(size - e.buffered.Swap(size))
 }
 
 // resetBuffer replaces the buffer with an empty one.
 func (e *engine) resetBuffer() {
 	e.view.Lock()
 	defer e.view.Unlock()
-	e.backend.buffered.Add(-e.buffered)
-	e.buffer, e.buffered = new(rowtable.Table), 0
+	if e.buffer = new(rowtable.Table); e.spec.Kind != state.KeyValue { // the other kinds are read by scans
+		e.buffer.Order()
+	}
+	e.count()
 }
 
 // write writes a batch to the buffer.
@@ -81,23 +61,28 @@ func (e *engine) write(b *state.Batch) error {
 		case state.OpPut:
 			e.buffer.Put(key, value)
 		case state.OpDelete:
-			e.buffer.Delete(key)
+			if e.snapshot.mayHave(key) {
+				e.buffer.Delete(key)
+			} else {
+				e.buffer.Forget(key)
+			}
 		case state.OpDeleteBefore:
-			e.buffer.DeleteBefore(key)
 			if err := e.deleteBefore(key); err != nil {
 				return err
 			}
+			e.buffer.ForgetBefore(key)
 		}
 	}
 	return nil
 }
 
-// trim brings the buffer within its limit.
-func (e *engine) trim() (err error) {
-	for err == nil && e.overLimit() {
-		err = e.retire(retireStep, e.buffer.Garbage() > minGarbage+e.buffer.Bytes()/4)
+// shrink frees a part of the buffer. A restore from the beginning continues as a bulk instead.
+func (e *engine) shrink() error {
+	defer e.count()
+	if e.loading {
+		return e.beginBulk()
 	}
-	return err
+	return e.retire(retireStep, e.buffer.Garbage() > minGarbage+e.buffer.Bytes()/4)
 }
 
 // compact shrinks a buffer that is half garbage. It works in proportion to the bytes that were just written, so that no
@@ -133,6 +118,9 @@ func (e *engine) spill(rows []rowtable.Row) error {
 	if len(rows) == 0 {
 		return nil
 	}
+	if err := e.needDatabase(); err != nil {
+		return err
+	}
 	slices.SortFunc(rows, func(a, b rowtable.Row) int { return bytes.Compare(a.Key(), b.Key()) })
 	size := 0
 	for _, r := range rows {
@@ -166,62 +154,17 @@ func (e *engine) spill(rows []rowtable.Row) error {
 	return nil
 }
 
-// saveBuffer writes the segments to the database that the last checkpoint does not have. It returns the segments that
-// the next one must name.
-func (e *engine) saveBuffer() (segmentRange, error) {
-	e.buffer.Seal()
-	first, next := e.buffer.Segments()
-	for from := max(first, e.saved.next); from < next; from += retireStep {
-		to, size := min(from+retireStep, next), 0
-		for n := from; n < to; n++ {
-			size += len(e.buffer.Segment(n))
-		}
-		err := e.update("save the write buffer", size, func(batch *badger.WriteBatch) (err error) {
-			for n := from; n < to && err == nil; n++ {
-				key := segmentKey(n)
-				err = batch.Set(key, sealValue(nil, key, e.buffer.Segment(n)))
-			}
-			return err
-		})
-		if err != nil {
-			return segmentRange{}, err
-		}
+// saveBuffer writes the segments that the last checkpoint does not have. It returns what the next one must describe.
+func (e *engine) saveBuffer() (savedBuffer, error) {
+	if err := e.roomFor(e.saved.unsaved(e.buffer) / 2); err != nil { // they are written once and not twice
+		return e.saved, err
 	}
-	return segmentRange{first, next}, nil
-}
-
-// loadBuffer reads the segments of a checkpoint.
-func (e *engine) loadBuffer(segments segmentRange) error {
-	e.buffer.StartAt(segments.first)
-	for n := segments.first; n < segments.next; n++ {
-		key := segmentKey(n)
-		item, err := e.snapshot.txn.Get(key)
-		if err == nil {
-			err = item.Value(func(stored []byte) error {
-				segment, err := openValue(key, stored)
-				if err != nil {
-					return err
-				}
-				return e.buffer.Restore(segment)
-			})
-		}
-		if err != nil {
-			return fmt.Errorf("segment %d of the write buffer: %w", n, err)
-		}
+	saved, err := e.saved.extend(e.dir, e.buffer)
+	if err != nil && isResourceError(err) {
+		return saved, fmt.Errorf("badger: %w: save the write buffer: %w", state.ErrNoSpace, err)
 	}
-	e.overLimit() // counts the memory
-	return nil
-}
-
-// deleteRetired deletes the saved segments that the current checkpoint no longer needs. Doing so before that checkpoint
-// is on disk would invalidate the previous one.
-func (e *engine) deleteRetired() error {
-	if e.retired == e.saved.first {
-		return nil
+	if err != nil {
+		return saved, e.fail("save the write buffer", err)
 	}
-	if err := e.deleteRange(segmentKey(e.retired), segmentKey(e.saved.first)); err != nil {
-		return err
-	}
-	e.retired = e.saved.first
-	return nil
+	return saved, nil
 }

@@ -3,10 +3,11 @@ package badger
 import (
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
+	"runtime"
+	"strings"
 	"testing"
-
-	"github.com/dgraph-io/badger/v4"
 
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/testenv/storetest"
@@ -35,6 +36,21 @@ func afterCrash(t *testing.T, e *engine, spec state.Spec) state.Engine {
 	return storetest.OpenTask(t, b, "0_0", spec)
 }
 
+// sizeOnDisk returns the size of the files of a store that must not have a database.
+func sizeOnDisk(t *testing.T, dir string) (size int64) {
+	t.Helper()
+	entries, err := os.ReadDir(dir)
+	must(t, err)
+	for _, entry := range entries {
+		info, err := entry.Info()
+		if must(t, err); info.IsDir() {
+			t.Errorf("the store has the directory %s", info.Name())
+		}
+		size += info.Size()
+	}
+	return size
+}
+
 func TestBufferDoesNotGrowWithUpdates(t *testing.T) {
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
@@ -48,14 +64,9 @@ func TestBufferDoesNotGrowWithUpdates(t *testing.T) {
 	if e.buffer.Bytes() > 2<<20 || e.snapshot.floor != nil {
 		t.Errorf("500 KB of rows need %d bytes, and rows from %q on were spilled", e.buffer.Bytes(), e.snapshot.floor)
 	}
-	must(t, e.db.View(func(txn *badger.Txn) error {
-		it := txn.NewIterator(badger.IteratorOptions{Prefix: []byte(segmentPrefix)})
-		defer it.Close()
-		if it.Rewind(); string(it.Item().Key()) != string(segmentKey(e.saved.first)) {
-			t.Errorf("the database has segment %x, but needs only %v", it.Item().Key(), e.saved)
-		}
-		return nil
-	}))
+	if size := sizeOnDisk(t, e.dir); size > 4<<20 {
+		t.Errorf("500 KB of rows need %d bytes on disk", size)
+	}
 	must(t, e.Close())
 	storetest.MustEqual(t, openStore(t, b), m)
 }
@@ -63,15 +74,15 @@ func TestBufferDoesNotGrowWithUpdates(t *testing.T) {
 func TestBuffersShareTheirBudget(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
-	const budget = 8 << 20
+	const budget = 4 << 20
 	b, _ := open(t, t.TempDir())
-	b.config.BufferBytes = budget
+	b.config.bufferBytes = budget
 	early, late := openStore(t, b), storetest.OpenTask(t, b, "0_1", storetest.Spec).(*engine)
 	models, random := map[*engine]storetest.Model{early: {}, late: {}}, rand.New(rand.NewPCG(2, 2))
 	write := func(engines ...*engine) {
 		for range 25 {
 			for _, e := range engines {
-				batch := randomWrites(random, 800, 50_000)
+				batch := randomWrites(random, 400, 50_000)
 				models[e].Apply(batch)
 				must(t, e.Apply(batch))
 				if used := early.buffer.Bytes() + late.buffer.Bytes(); used > budget {
@@ -83,8 +94,8 @@ func TestBuffersShareTheirBudget(t *testing.T) {
 	if write(early); early.buffer.Bytes() <= budget/2 {
 		t.Errorf("the only busy store has %d bytes", early.buffer.Bytes())
 	}
-	if write(early, late); late.buffer.Bytes() < budget/4 {
-		t.Errorf("the second busy store has %d bytes", late.buffer.Bytes())
+	if write(late); late.buffer.Bytes() < budget/5 {
+		t.Errorf("the idle store has left only %d bytes to the busy one", late.buffer.Bytes())
 	}
 	for e, m := range models {
 		storetest.MustEqual(t, e, m)
@@ -95,7 +106,7 @@ func TestBuffersShareTheirBudget(t *testing.T) {
 	}
 }
 
-func TestFrequentScansEmptyTheBuffer(t *testing.T) {
+func TestFrequentScansSortTheBuffer(t *testing.T) {
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
 	e, m, batch := openStore(t, b), storetest.Model{}, randomWrites(rand.New(rand.NewPCG(3, 3)), 600, 500)
@@ -104,12 +115,88 @@ func TestFrequentScansEmptyTheBuffer(t *testing.T) {
 	for range freeScans + 10 {
 		storetest.MustEqual(t, e, m)
 	}
-	if e.buffer.Len() > 0 {
-		t.Errorf("%d rows remain", e.buffer.Len())
+	if !e.buffer.Ordered() || e.db != nil {
+		t.Errorf("sorted: %v, has a database: %v", e.buffer.Ordered(), e.db != nil)
 	}
 }
 
-// The rows of the checkpoint have left the buffer at the crash, and their segments must still be in the database.
+// It is not parallel, because it counts goroutines.
+func TestSmallStoresAreCheap(t *testing.T) {
+	b, _ := open(t, t.TempDir())
+	before := runtime.NumGoroutine()
+	for _, spec := range []state.Spec{
+		{Name: "table"},
+		{Name: "windows", Kind: state.Window, WindowSize: 1e9, Retention: 1e9},
+		{Name: "versions", Kind: state.Versioned, Retention: 1e9},
+	} {
+		e, m := storetest.OpenTask(t, b, "0_0", spec), storetest.Model{}
+		for round := range 100 { // 2 MB of rows pass through, and the last 60 KB stay
+			batch := &state.Batch{}
+			for i := range 20 {
+				batch.Put(fmt.Appendf(nil, "%03d-%d", round, i), make([]byte, 1000))
+			}
+			batch.DeleteBefore(fmt.Appendf(nil, "%03d", max(0, round-2)))
+			m.Apply(batch)
+			must(t, e.Apply(batch))
+			if round%10 == 9 {
+				storetest.MustEqual(t, e, m)
+				must(t, e.Checkpoint(state.Position{Offset: int64(round)}))
+			}
+		}
+		if size := sizeOnDisk(t, e.(*engine).dir); size > 400<<10 {
+			t.Errorf("%s: %d bytes on disk", spec.Name, size)
+		}
+		storetest.MustEqual(t, afterCrash(t, e.(*engine), spec), m)
+	}
+	if more := runtime.NumGoroutine() - before; more > 3 { // afterCrash has opened three backends
+		t.Errorf("%d more goroutines", more)
+	}
+}
+
+// Each of these stores would need more memory with a database.
+func TestManySmallStoresDoNotSpill(t *testing.T) {
+	t.Parallel()
+	b, log := open(t, t.TempDir())
+	b.config.MemoryBytes = 1 << 20
+	for i := range 40 {
+		e := storetest.OpenTask(t, b, fmt.Sprint("0_", i), storetest.Spec)
+		must(t, e.Apply(randomWrites(rand.New(rand.NewPCG(4, 4)), 100, 1000)))
+	}
+	if n := strings.Count(log.String(), "raise MemoryBytes"); n != 1 || b.databases.Load() > 0 {
+		t.Errorf("%d warnings, and %d bytes for databases", n, b.databases.Load())
+	}
+}
+
+// Three writers shrink each other's buffers, also during restores and scans. Each store ends with a crash after a checkpoint.
+func TestStoresShrinkEachOther(t *testing.T) {
+	t.Parallel()
+	b, _ := open(t, t.TempDir())
+	b.config.bufferBytes, b.config.noCompactions = 1<<20, true
+	for i := range 3 {
+		t.Run(fmt.Sprint(i), func(t *testing.T) {
+			t.Parallel()
+			e, m := storetest.OpenTask(t, b, fmt.Sprint("0_", i), storetest.Spec).(*engine), storetest.Model{}
+			random := rand.New(rand.NewPCG(5, uint64(i)))
+			for round := range 30 {
+				batch, write := randomWrites(random, 200, 3000), e.Apply
+				if m.Apply(batch); round < 5*i {
+					write = e.Load
+				}
+				if must(t, write(batch)); round%5 == 4 && round >= 5*i-1 {
+					must(t, e.Checkpoint(state.Position{Offset: int64(round)}))
+				}
+				if round >= 5*i {
+					storetest.MustEqual(t, e, m)
+				}
+			}
+			e.writing.Lock()
+			defer e.writing.Unlock()
+			storetest.MustEqual(t, afterCrash(t, e, storetest.Spec), m)
+		})
+	}
+}
+
+// The rows of the checkpoint have left the buffer at the crash, and their segments must still be on disk.
 func TestCrashAfterSavedSegmentsWereRetired(t *testing.T) {
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
@@ -123,6 +210,7 @@ func TestCrashAfterSavedSegmentsWereRetired(t *testing.T) {
 	storetest.MustEqual(t, afterCrash(t, e, storetest.Spec), m)
 
 	must(t, e.retire(retireStep, false))
+	storetest.MustEqual(t, afterCrash(t, e, storetest.Spec), m) // the database is younger than the checkpoint
 	must(t, e.Checkpoint(state.Position{Offset: 5}))
 	m.Apply(after)
 	storetest.MustEqual(t, afterCrash(t, e, storetest.Spec), m)

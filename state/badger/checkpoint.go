@@ -12,23 +12,25 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// checkpoint describes which part of the changelog a database contains, and its files at that time.
+// checkpoint describes which part of the changelog a store contains, and its files at that time.
 // On disk, integers are big-endian:
 //
 //	| magic (8) | kind (1) | offset (8) | leader epoch (4) | number (8) |
 //	| as of (8) | topic id (16) | cluster id length (1) | cluster id |
-//	| first segment (8) | next segment (8) |
-//	| file count (4) | files | CRC-32C of all before (4) |
+//	| first segment (8) | next segment (8) | peers (4) |
+//	| files of the buffer | files of the database | CRC-32C of all before (4) |
 //
+//	files: | count (4) | file | file | ...
 //	file: | name length (1) | name | length in bytes (8) | CRC-32C (4) |
 type checkpoint struct {
 	kind     state.Kind
 	position state.Position
 	// number is the number of this checkpoint. The database contains it too.
 	number uint64
-	// segments are those of the write buffer.
-	segments segmentRange
-	// files is sorted by name, without duplicates.
+	buffer savedBuffer
+	// peers is the number of large stores that were open in the process. The next open divides the memory by it.
+	peers uint32
+	// files are those of the database, sorted by name and without duplicates. There are none if the store has no database.
 	files []fileMark
 }
 
@@ -40,14 +42,25 @@ type fileMark struct {
 	crc  uint32
 }
 
+// compare returns how the beginning of a file differs from its mark, or nil.
+func (want fileMark) compare(got fileMark) error {
+	switch {
+	case got.size != want.size:
+		return fmt.Errorf("%s has %d bytes, at the checkpoint it had %d", want.name, got.size, want.size)
+	case got.crc != want.crc:
+		return fmt.Errorf("%s: the checksum of its first %d bytes is %08x, at the checkpoint it was %08x",
+			want.name, want.size, got.crc, want.crc)
+	}
+	return nil
+}
+
 // checkpointMagic ends with the version of the format. A store with another version is restored from its changelog.
-const checkpointMagic = "LEATCKP\x03"
+const checkpointMagic = "LEATCKP\x04"
 
 const (
 	checkpointName = "checkpoint"
 	// smallestCheckpoint is the size without a cluster id and files.
-	smallestCheckpoint = len(checkpointMagic) + (1 + 8 + 4 + 8) + (8 + 16 + 1) + (8 + 8) + (4 + 4)
-	smallestFileMark   = 1 + 1 + 8 + 4
+	smallestCheckpoint = len(checkpointMagic) + (1 + 8 + 4 + 8) + (8 + 16 + 1) + (8 + 8 + 4) + (4 + 4 + 4)
 	// maxCheckpointSize is far above the size for any real database.
 	maxCheckpointSize = 16 << 20
 )
@@ -72,16 +85,22 @@ func (c *checkpoint) encode(dst []byte) []byte {
 		cluster = "" // such ids are unknown, and the topic id is sufficient
 	}
 	dst = append(append(dst, byte(len(cluster))), cluster...)
-	dst = binary.BigEndian.AppendUint64(dst, c.segments.first)
-	dst = binary.BigEndian.AppendUint64(dst, c.segments.next)
-	dst = binary.BigEndian.AppendUint32(dst, uint32(len(c.files)))
-	for _, f := range c.files {
+	dst = binary.BigEndian.AppendUint64(dst, c.buffer.first)
+	dst = binary.BigEndian.AppendUint64(dst, c.buffer.next)
+	dst = binary.BigEndian.AppendUint32(dst, c.peers)
+	dst = appendMarks(appendMarks(dst, c.buffer.files), c.files)
+	return binary.BigEndian.AppendUint32(dst, crc32.Checksum(dst[start:], castagnoli))
+}
+
+func appendMarks(dst []byte, files []fileMark) []byte {
+	dst = binary.BigEndian.AppendUint32(dst, uint32(len(files)))
+	for _, f := range files {
 		dst = append(dst, byte(len(f.name)))
 		dst = append(dst, f.name...)
 		dst = binary.BigEndian.AppendUint64(dst, uint64(f.size))
 		dst = binary.BigEndian.AppendUint32(dst, f.crc)
 	}
-	return binary.BigEndian.AppendUint32(dst, crc32.Checksum(dst[start:], castagnoli))
+	return dst
 }
 
 // decodeCheckpoint is the inverse of encode. All its errors wrap errCheckpoint.
@@ -106,41 +125,51 @@ func decodeCheckpoint(b []byte) (*checkpoint, error) {
 	c.number = binary.BigEndian.Uint64(rest[13:])
 	rest = rest[21:]
 	end := 25 + int(rest[24])
-	if len(rest) < end+16+4 {
+	if len(rest) < end+20 {
 		return bad("its cluster id is cut")
 	}
 	c.position.AsOf = int64(binary.BigEndian.Uint64(rest))
 	c.position.Log = state.LogID{Topic: [16]byte(rest[8:24]), Cluster: string(rest[25:end])}
-	c.segments = segmentRange{binary.BigEndian.Uint64(rest[end:]), binary.BigEndian.Uint64(rest[end+8:])}
-	rest = rest[end+16:]
-	count := binary.BigEndian.Uint32(rest)
-	rest = rest[4:]
+	c.buffer.first, c.buffer.next = binary.BigEndian.Uint64(rest[end:]), binary.BigEndian.Uint64(rest[end+8:])
+	c.peers, rest = binary.BigEndian.Uint32(rest[end+16:]), rest[end+20:]
 	if c.position.Offset < 0 {
 		return bad("its offset is %d", c.position.Offset)
 	}
-	if uint64(count) > uint64(len(rest)/smallestFileMark) {
-		return bad("it lists %d files in %d bytes", count, len(rest))
-	}
-	c.files = make([]fileMark, 0, count)
-	previous := ""
-	for range count {
-		var f fileMark
-		if len(rest) == 0 || len(rest) < 1+int(rest[0])+12 {
-			return bad("its list of files is cut")
+	for _, files := range []*[]fileMark{&c.buffer.files, &c.files} {
+		var err error
+		if *files, rest, err = decodeMarks(rest); err != nil {
+			return bad("%v", err)
 		}
-		f.name, rest = string(rest[1:1+int(rest[0])]), rest[1+int(rest[0]):]
-		size := binary.BigEndian.Uint64(rest)
-		f.crc, rest = binary.BigEndian.Uint32(rest[8:]), rest[12:]
-		if f.name <= previous || f.name != filepath.Base(f.name) || size > math.MaxInt64 {
-			return bad("it lists file %q with %d bytes after %q", f.name, size, previous)
-		}
-		f.size, previous = int64(size), f.name
-		c.files = append(c.files, f)
 	}
 	if len(rest) != 0 {
 		return bad("%d bytes follow its list of files", len(rest))
 	}
 	return c, nil
+}
+
+// decodeMarks is the inverse of appendMarks.
+func decodeMarks(b []byte) (files []fileMark, rest []byte, err error) {
+	errCut := errors.New("its list of files is cut")
+	if len(b) < 4 {
+		return nil, nil, errCut
+	}
+	count, rest := binary.BigEndian.Uint32(b), b[4:]
+	previous := ""
+	for range count {
+		var f fileMark
+		if len(rest) == 0 || len(rest) < 1+int(rest[0])+12 {
+			return nil, nil, errCut
+		}
+		f.name, rest = string(rest[1:1+int(rest[0])]), rest[1+int(rest[0]):]
+		size := binary.BigEndian.Uint64(rest)
+		f.crc, rest = binary.BigEndian.Uint32(rest[8:]), rest[12:]
+		if f.name <= previous || f.name != filepath.Base(f.name) || size > math.MaxInt64 {
+			return nil, nil, fmt.Errorf("it lists file %q with %d bytes after %q", f.name, size, previous)
+		}
+		f.size, previous = int64(size), f.name
+		files = append(files, f)
+	}
+	return files, rest, nil
 }
 
 // readCheckpoint reads the checkpoint of the store in dir. Errors: fs.ErrNotExist, and

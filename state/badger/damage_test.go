@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -54,16 +55,16 @@ func writeBatches(t testing.TB, e *engine, m storetest.Model, n, size int, writt
 func takeImage(t testing.TB, after int) image {
 	t.Helper()
 	b, _ := open(t, t.TempDir())
-	b.config.MemoryBytes, b.config.BufferBytes = 1<<20, 300<<10 // some rows are spilled, others are in segments
+	b.config.MemoryBytes, b.config.bufferBytes = 1<<20, 300<<10 // some rows are spilled, others are in segments
 	b.config.noCompactions = true
 	e, m := openStore(t, b), storetest.Model{}
-	writeBatches(t, e, m, 40, 3000, nil) // more than two memtables
 	large := &state.Batch{}
 	large.Put([]byte("large"), bytes.Repeat([]byte("large value "), 10_000))
 	must(t, e.Apply(large))
 	m.Apply(large)
+	writeBatches(t, e, m, 40, 3000, nil) // more than two memtables
 	must(t, e.Checkpoint(state.Position{Offset: 42, LeaderEpoch: 1}))
-	i := image{dir: t.TempDir(), position: 42, checkpoint: maps.Clone(m), later: map[string]bool{}, marks: e.marks}
+	i := image{dir: t.TempDir(), position: 42, checkpoint: maps.Clone(m), later: map[string]bool{}, marks: slices.Concat(e.marks, e.saved.files)}
 	writeBatches(t, e, m, after, 3000, i.later)
 	e.awaitFlush()
 	copyTree(t, e.dir, filepath.Join(i.dir, "0_0", storetest.Spec.Name))
@@ -185,6 +186,7 @@ func TestDamageIsFoundAndTheStoreIsRebuilt(t *testing.T) {
 	i := takeImage(t, 3)
 	database := func(store, name string) string { return filepath.Join(databaseDir(store), name) }
 	table, wal, vlog, manifest := i.mark(tableSuffix), i.mark(writeAheadExt), i.mark(valueLogExt), i.mark(manifestName)
+	buffer := i.mark(bufferExt)
 	for _, c := range []struct {
 		name   string
 		damage func(store string)
@@ -209,6 +211,9 @@ func TestDamageIsFoundAndTheStoreIsRebuilt(t *testing.T) {
 		{"write-ahead log flipped at its end", func(s string) { flip(t, database(s, wal.name), wal.size-1) }},
 		{"value log deleted", func(s string) { must(t, os.Remove(database(s, vlog.name))) }},
 		{"value log flipped", func(s string) { flip(t, database(s, vlog.name), vlog.size/2) }},
+		{"buffer deleted", func(s string) { must(t, os.Remove(filepath.Join(s, buffer.name))) }},
+		{"buffer cut", func(s string) { must(t, os.Truncate(filepath.Join(s, buffer.name), buffer.size-1)) }},
+		{"buffer flipped", func(s string) { flip(t, filepath.Join(s, buffer.name), buffer.size/2) }},
 		{"checkpoint empty", func(s string) { must(t, os.Truncate(filepath.Join(s, checkpointName), 0)) }},
 		{"checkpoint cut", func(s string) { must(t, os.Truncate(filepath.Join(s, checkpointName), 40)) }},
 		{"checkpoint flipped", func(s string) { flip(t, filepath.Join(s, checkpointName), 12) }},
@@ -240,6 +245,11 @@ func TestCrashIsNoDamage(t *testing.T) {
 				if _, err := os.Stat(path); err == nil {
 					must(t, os.Truncate(path, wal.size))
 				}
+			},
+			"a save of the buffer was interrupted": func(s string) {
+				buffer := i.mark(bufferExt)
+				must(t, os.Truncate(filepath.Join(s, buffer.name), buffer.size+100))
+				must(t, os.WriteFile(filepath.Join(s, bufferFileName(9999)), []byte("half"), 0o644))
 			},
 			"temporary files": func(s string) {
 				must(t, os.WriteFile(filepath.Join(s, checkpointName+".new"), []byte("half"), 0o644))
@@ -367,7 +377,7 @@ func TestFlippedBitsNeverGiveAWrongAnswer(t *testing.T) {
 
 func TestFlipWhileOpenIsReportedAndRepaired(t *testing.T) {
 	b, log := open(t, t.TempDir())
-	b.config.BufferBytes = 1
+	b.config.bufferBytes = 1
 	e := openStore(t, b)
 	must(t, e.Apply(storetest.Build("key=a value to be found in the table", "other=1")))
 	must(t, e.Checkpoint(state.Position{Offset: 1}))
@@ -422,6 +432,7 @@ func FuzzDecodeCheckpoint(f *testing.F) {
 func TestCheckpointIsReadAsWritten(t *testing.T) {
 	c := &checkpoint{
 		kind: state.Session, number: 3, files: []fileMark{{name: "a", size: 10, crc: 1}},
+		buffer: savedBuffer{4, 6, []fileMark{{name: "b", size: 20, crc: 2}}}, peers: 5,
 		position: state.Position{Log: state.LogID{Cluster: "cluster", Topic: [16]byte{1}}, Offset: 7, LeaderEpoch: 2, AsOf: 9},
 	}
 	if now, err := decodeCheckpoint(c.encode(nil)); err != nil || !reflect.DeepEqual(now, c) {

@@ -2,6 +2,7 @@ package badger
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -22,8 +23,8 @@ import (
 	"github.com/leatlog/leat/state/internal/rowtable"
 )
 
-// The keys of the database are numberKey, those of segments (see segmentKey), and dataPrefix followed
-// by the key of a row. Segments and rows are followed by the CRC-32C of key and value.
+// The keys of the database are numberKey, and dataPrefix followed by the key of a row. The value of a
+// row is followed by the CRC-32C of key and value.
 const (
 	dataPrefix  = 1
 	rowOverhead = 1 + crc32.Size
@@ -32,31 +33,33 @@ const (
 var numberKey = []byte{0, 'n'}
 
 // engine is one store. One goroutine calls Apply, Load, Checkpoint and Close. Any goroutine may
-// call Get and Scan. The backend calls suspend.
+// call Get and Scan. The backend calls suspend, and the writer of another store may call shrink.
 type engine struct {
 	backend   *Backend
 	dir       string
-	kind      state.Kind
+	spec      state.Spec
 	log       zerolog.Logger
-	memtable  int64
 	maxBuffer int64
 	release   func()
 
 	writing   sync.Mutex // held during writes; guards the fields of this block
-	db        *badger.DB // nil if it is closed
+	db        *badger.DB // nil until a row is spilled
+	memtable  int64      // size of the memtables of db
 	spares    spares
-	marks     []fileMark   // of the last checkpoint
-	number    uint64       // of the last checkpoint
-	saved     segmentRange // of the last checkpoint
-	retired   uint64       // saved segments below this number were deleted
-	buffered  int64        // size of the buffer as it counts in Backend.buffered
-	fresh     bool         // the database is empty, so a restore can use the stream writer
-	bulk      *bulk        // the current restore, or nil
-	failed    error        // why no more writes are possible
-	collected int64        // size of the value logs after the last garbage collection
+	marks     []fileMark  // of the database at the last checkpoint
+	number    uint64      // of the last checkpoint
+	saved     savedBuffer // of the last checkpoint
+	peers     uint32      // of the last checkpoint
+	loading   bool        // a restore from the beginning fills the buffer, and can become a bulk
+	bulk      *bulk       // the current restore, or nil
+	failed    error       // why no more writes are possible
+	ended     bool        // the store was closed or suspended
+	collected int64       // size of the value logs after the last garbage collection
 
-	logged atomic.Int64 // approximate size of the logs
-	scans  atomic.Int64 // since the last checkpoint
+	buffered atomic.Int64 // size of the buffer as it counts in Backend.buffered
+	onDisk   atomic.Bool  // there is a database or a bulk
+	logged   atomic.Int64 // approximate size of the logs
+	scans    atomic.Int64 // since the last checkpoint
 
 	// view lets readers see the buffer and the snapshot of the same moment. Changes of the buffer
 	// need both writing and view.
@@ -75,16 +78,20 @@ type engine struct {
 
 var _ state.Engine = (*engine)(nil)
 
-// openVerified opens the database. If the files are damaged, it opens an empty one.
-func (e *engine) openVerified() error {
-	e.idle, e.buffer = sync.NewCond(&e.mu), new(rowtable.Table)
-	reason := e.openChecked()
+// openVerified opens the store. If the files are damaged, it opens an empty one.
+func (e *engine) openVerified(ctx context.Context) error {
+	e.idle = sync.NewCond(&e.mu)
+	e.resetBuffer()
+	reason := e.openChecked(ctx)
 	if reason == nil {
 		return nil
 	}
+	if err := e.closeDatabase(); err != nil {
+		reason = errors.Join(reason, err)
+	}
 	if errors.Is(reason, errNoCheckpoint) {
 		e.log.Debug().Msg("the store has no checkpoint. Starting with an empty store")
-	} else if cannotOpen(reason) {
+	} else if ctx.Err() != nil || cannotOpen(reason) {
 		return reason
 	} else {
 		e.log.Warn().Err(reason).Str("directory", e.dir).
@@ -94,24 +101,22 @@ func (e *engine) openVerified() error {
 	return e.openEmpty()
 }
 
-// openEmpty removes all files and opens an empty database.
+// openEmpty removes all files and opens an empty store.
 func (e *engine) openEmpty() error {
+	e.forgetPosition()
 	if err := startOver(e.dir); err != nil {
 		return fmt.Errorf("remove the store's files: %w", err)
 	}
-	if err := e.openDatabase(); err != nil {
-		return err
-	}
-	e.fresh, e.marks, e.number, e.collected = true, nil, 0, 0
-	e.saved, e.retired = segmentRange{}, 0
+	e.publish(nil)
+	e.marks, e.number, e.collected, e.saved = nil, 0, 0, savedBuffer{}
 	e.logged.Store(0)
 	return nil
 }
 
 var errNoCheckpoint = errors.New("there is no checkpoint")
 
-// openChecked opens the database if its files match the checkpoint.
-func (e *engine) openChecked() error {
+// openChecked opens the store if its files match the checkpoint. After an error, call closeDatabase.
+func (e *engine) openChecked(ctx context.Context) error {
 	c, err := readCheckpoint(e.dir)
 	if errors.Is(err, os.ErrNotExist) {
 		return errNoCheckpoint
@@ -119,38 +124,50 @@ func (e *engine) openChecked() error {
 	if err != nil {
 		return err
 	}
-	if c.kind != e.kind {
-		return fmt.Errorf("the checkpoint belongs to a %v store, but this is a %v store", c.kind, e.kind)
+	if c.kind != e.spec.Kind {
+		return fmt.Errorf("the checkpoint belongs to a %v store, but this is a %v store", c.kind, e.spec.Kind)
 	}
 	// An interrupted restore may have left this directory.
 	if err := os.RemoveAll(runsDir(e.dir)); err != nil {
 		return err
 	}
+	if err := c.buffer.load(e.dir, e.buffer); err != nil {
+		return err
+	}
+	e.count()
+	if len(c.files) > 0 {
+		return e.openCheckedDatabase(ctx, c)
+	}
+	// A database can have only rows that were spilled after the checkpoint, and that the restore writes again.
+	if err := os.RemoveAll(databaseDir(e.dir)); err != nil {
+		return err
+	}
+	e.publish(nil)
+	e.remember(c)
+	return nil
+}
+
+// openCheckedDatabase opens the database if its files match the checkpoint.
+func (e *engine) openCheckedDatabase(ctx context.Context, c *checkpoint) error {
 	database := databaseDir(e.dir)
 	if err := removeEmptyLogs(database); err != nil {
 		return err
 	}
-	if err := verify(database, c); err != nil {
+	if err := verify(ctx, database, c); err != nil {
 		return err
 	}
 	named, _, err := readManifest(database)
 	if err != nil {
 		return err
 	}
-	if err := e.openDatabase(); err != nil {
+	if err := e.openDatabase(int(c.peers)); err != nil {
 		return err
 	}
-	err = e.verifyOpened(named, c.number)
-	if err == nil {
-		err = e.loadBuffer(c.segments)
+	e.publish(lowestKey(e.db))
+	if err := e.verifyOpened(named, c.number); err != nil {
+		return err
 	}
-	if err == nil {
-		err = e.adopt(c, named)
-	}
-	if err != nil {
-		err = errors.Join(err, e.closeDatabase())
-	}
-	return err
+	return e.adopt(c, named)
 }
 
 // adopt uses c as the current checkpoint, after the opened database was verified.
@@ -161,7 +178,7 @@ func (e *engine) adopt(c *checkpoint, named []string) error {
 	})
 	// Badger has created new logs, and may reuse names of old ones. List the current files.
 	e.awaitFlush()
-	return e.record(c.position, c.number, c.segments)
+	return e.record(*c, true)
 }
 
 // verifyOpened checks that Badger loaded the tables that the MANIFEST named before, and that the
@@ -199,29 +216,60 @@ func cannotOpen(err error) bool {
 		strings.Contains(err.Error(), "Cannot acquire directory lock")
 }
 
-func (e *engine) openDatabase() error {
-	options := databaseOptions(databaseDir(e.dir), e.memtable, e.log)
+// openDatabase opens or creates the database. peers is the number of databases that the process is
+// expected to have.
+func (e *engine) openDatabase(peers int) error {
+	dir := databaseDir(e.dir)
+	// Badger reads a write-ahead log into one memtable, which must not be smaller than the one that
+	// wrote it.
+	memtable := e.backend.addDatabase(peers, largestWriteAhead(dir)/2)
+	options := databaseOptions(dir, memtable, e.log)
 	if e.backend.config.noCompactions {
 		options.NumCompactors, options.NumLevelZeroTablesStall = 0, math.MaxInt
 	}
-	db, err := badger.Open(options)
+	var db *badger.DB
+	err := e.backend.makeRoom(memtablesOf(memtable) / 2)
+	if err == nil {
+		db, err = badger.Open(options)
+	}
 	if err != nil {
+		e.backend.removeDatabase(memtable)
 		return err
 	}
-	if e.spares, err = newSpares(databaseDir(e.dir), e.memtable); err != nil {
-		return errors.Join(err, db.Close())
+	e.db, e.memtable = db, memtable
+	e.onDisk.Store(true)
+	e.spares, err = newSpares(dir, memtable)
+	return err
+}
+
+// needDatabase creates the database if the store has none.
+func (e *engine) needDatabase() error {
+	if e.db != nil {
+		return nil
 	}
-	e.db = db
-	e.publish(lowestKey(db))
+	err := e.openDatabase(len(e.backend.largeStores()))
+	if err == nil {
+		err = e.writeNumber(e.number) // Close lists the database in the last checkpoint
+	}
+	if err != nil {
+		return e.fail("create the database", err)
+	}
+	e.publish(nil)
 	return nil
 }
 
-// closeDatabase closes the database. This writes its memtables to tables.
+// closeDatabase ends all reads, empties the buffer, and closes the database if there is one. That writes
+// its memtables to tables.
 func (e *engine) closeDatabase() error {
 	e.publishNone()
 	e.resetBuffer()
+	e.onDisk.Store(false)
+	if e.db == nil {
+		return nil
+	}
 	err := errors.Join(e.db.Close(), removeEmptyLogs(databaseDir(e.dir)))
-	e.db = nil
+	e.backend.removeDatabase(e.memtable)
+	e.db, e.memtable = nil, 0
 	return err
 }
 
@@ -263,9 +311,15 @@ func (e *engine) apply(b *state.Batch) error {
 	if err := e.writable(int64(b.Bytes())); err != nil {
 		return err
 	}
-	if err := e.finishBulk(); err != nil {
+	if err := e.finishBulk(context.Background()); err != nil {
 		return err
 	}
+	return e.writeAndTrim(b)
+}
+
+// writeAndTrim writes a batch to the buffer, and keeps the buffers within their budget.
+func (e *engine) writeAndTrim(b *state.Batch) error {
+	defer e.count()
 	if err := e.write(b); err != nil {
 		return err
 	}
@@ -283,7 +337,6 @@ func (e *engine) update(what string, size int, fill func(*badger.WriteBatch) err
 	if err := e.spares.prepare(int64(size)); err != nil {
 		return fmt.Errorf("badger: %w: %w", state.ErrNoSpace, err)
 	}
-	e.fresh = false
 	batch := e.db.NewWriteBatch()
 	defer batch.Cancel()
 	err := fill(batch)
@@ -303,16 +356,8 @@ func (e *engine) deleteBefore(bound []byte) error {
 	if floor == nil || bytes.Compare(bound, floor) <= 0 {
 		return nil
 	}
-	if err := e.deleteRange(append([]byte{dataPrefix}, floor...), append([]byte{dataPrefix}, bound...)); err != nil {
-		return err
-	}
-	e.publish(bytes.Clone(bound))
-	return nil
-}
-
-// deleteRange deletes the keys of the snapshot in [from, to). Both must begin with the same byte.
-func (e *engine) deleteRange(from, to []byte) error {
-	return e.update("delete keys", 0, func(batch *badger.WriteBatch) (err error) {
+	from, to := append([]byte{dataPrefix}, floor...), append([]byte{dataPrefix}, bound...)
+	err := e.update("delete keys", 0, func(batch *badger.WriteBatch) (err error) {
 		it := e.snapshot.txn.NewIterator(badger.IteratorOptions{Prefix: from[:1]})
 		defer it.Close()
 		for it.Seek(from); err == nil && it.Valid() && bytes.Compare(it.Item().Key(), to) < 0; it.Next() {
@@ -320,6 +365,10 @@ func (e *engine) deleteRange(from, to []byte) error {
 		}
 		return err
 	})
+	if err == nil {
+		e.publish(bytes.Clone(bound))
+	}
+	return err
 }
 
 // flushPatience is how long Checkpoint waits for memtables to become tables. If that takes longer,
@@ -333,57 +382,79 @@ func (e *engine) Checkpoint(p state.Position) error {
 	if err := e.writable(0); err != nil {
 		return err
 	}
-	if err := e.finishBulk(); err != nil {
+	if err := e.finishBulk(context.Background()); err != nil {
+		return err
+	}
+	saved, err := e.saveBuffer()
+	if err != nil {
+		return err
+	}
+	c := checkpoint{position: p, number: e.number + 1, buffer: saved, peers: uint32(len(e.backend.largeStores()))}
+	if e.db != nil || e.spec.NoChangelog { // later writes of such a store must survive a crash too
+		if err := e.syncDatabase(c.number); err != nil {
+			return err
+		}
+	}
+	if err := e.record(c, e.db != nil); err != nil {
+		return e.fail("make a checkpoint", err)
+	}
+	e.scans.Store(0)
+	e.publish(e.snapshot.floor) // Badger keeps everything that the oldest snapshot can see
+	return nil
+}
+
+// syncDatabase prepares the database for the checkpoint with this number.
+func (e *engine) syncDatabase(number uint64) error {
+	if err := e.needDatabase(); err != nil {
 		return err
 	}
 	if err := e.collectGarbage(); err != nil {
 		return e.fail("collect garbage", err)
 	}
-	segments, err := e.saveBuffer()
-	if err != nil {
-		return err
-	}
-	number := e.number + 1
-	err = e.update("write the number of a checkpoint", 0, func(batch *badger.WriteBatch) error {
-		return batch.Set(numberKey, binary.BigEndian.AppendUint64(nil, number))
-	})
-	if err != nil {
+	if err := e.writeNumber(number); err != nil {
 		return err
 	}
 	if err := e.db.Sync(); err != nil {
 		return e.fail("sync", err)
 	}
 	e.awaitFlush()
-	if err := e.record(p, number, segments); err != nil {
-		return e.fail("make a checkpoint", err)
-	}
-	e.scans.Store(0)
-	e.publish(e.snapshot.floor) // Badger keeps everything that the oldest snapshot can see
-	return e.deleteRetired()
+	return nil
 }
 
-// record writes the checkpoint file with the current files.
-func (e *engine) record(p state.Position, number uint64, segments segmentRange) error {
-	marks, err := inventory(databaseDir(e.dir), e.marks)
-	if err != nil {
-		return fmt.Errorf("list the files: %w", err)
+func (e *engine) writeNumber(number uint64) error {
+	return e.update("write the number of a checkpoint", 0, func(batch *badger.WriteBatch) error {
+		return batch.Set(numberKey, binary.BigEndian.AppendUint64(nil, number))
+	})
+}
+
+// record writes the checkpoint file. It adds the kind of the store to c, and the current files of the
+// database if it has one.
+func (e *engine) record(c checkpoint, hasDatabase bool) (err error) {
+	if c.kind = e.spec.Kind; hasDatabase {
+		if c.files, err = inventory(databaseDir(e.dir), e.marks); err != nil {
+			return fmt.Errorf("list the files: %w", err)
+		}
 	}
-	c := &checkpoint{kind: e.kind, position: p, number: number, segments: segments, files: marks}
-	if err := writeCheckpoint(e.dir, c); err != nil {
+	if err := writeCheckpoint(e.dir, &c); err != nil {
 		return fmt.Errorf("write the checkpoint file: %w", err)
 	}
+	e.remember(&c)
+	return c.buffer.removeOthers(e.dir)
+}
+
+// remember makes c the last checkpoint.
+func (e *engine) remember(c *checkpoint) {
 	var logged int64
-	for _, m := range marks {
+	for _, m := range c.files {
 		if isLog(m.name) {
 			logged += m.size
 		}
 	}
 	e.logged.Store(logged)
-	e.marks, e.number, e.saved = marks, number, segments
+	e.marks, e.number, e.saved, e.peers = c.files, c.number, c.buffer, c.peers
 	e.mu.Lock()
-	e.position, e.positioned = p, true
+	e.position, e.positioned = c.position, true
 	e.mu.Unlock()
-	return nil
 }
 
 // awaitFlush waits until there is only one memtable.
@@ -441,11 +512,9 @@ func (e *engine) Clear() error {
 	if err := e.writable(0); err != nil {
 		return err
 	}
-	e.mu.Lock()
-	e.position, e.positioned = state.Position{}, false
-	e.mu.Unlock()
+	e.forgetPosition()
 	e.bulk.remove()
-	e.bulk = nil
+	e.bulk, e.loading = nil, false
 	if err := e.closeDatabase(); err != nil {
 		return e.fail("clear the store", err)
 	}
@@ -455,6 +524,12 @@ func (e *engine) Clear() error {
 	return nil
 }
 
+func (e *engine) forgetPosition() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.position, e.positioned = state.Position{}, false
+}
+
 // Position implements state.Engine.
 func (e *engine) Position() (state.Position, bool) {
 	e.mu.Lock()
@@ -462,8 +537,8 @@ func (e *engine) Position() (state.Position, bool) {
 	return e.position, e.positioned
 }
 
-// Size implements state.Engine. It returns the size of the tables plus the data in logs that is not
-// in a table, or the size of the buffer if that is more.
+// Size implements state.Engine. It adds up the buffer, the tables, and the data in logs that is not in
+// a table.
 func (e *engine) Size() int64 {
 	e.view.RLock()
 	buffered := e.buffer.Bytes()
@@ -474,10 +549,12 @@ func (e *engine) Size() int64 {
 	}
 	defer e.releaseSnapshot(s)
 	size := e.logged.Load()
-	for _, t := range e.db.Tables() {
-		size += int64(t.OnDiskSize)
+	if s.db != nil {
+		for _, t := range s.db.Tables() {
+			size += int64(t.OnDiskSize)
+		}
 	}
-	return max(size, int64(buffered))
+	return size + int64(buffered)
 }
 
 // Close implements state.Engine.
@@ -492,7 +569,7 @@ func (e *engine) Close() error {
 	e.writing.Lock()
 	defer e.writing.Unlock()
 	var err error
-	if e.db != nil { // the database was not suspended
+	if !e.ended { // the store was not suspended
 		err = e.end()
 	}
 	if e.db == nil {
@@ -504,41 +581,41 @@ func (e *engine) Close() error {
 	return nil
 }
 
-// end closes the database. Badger writes its memtables to tables. If there is a checkpoint, it is
-// written again at the same position, with the new files.
+// end closes the store. Badger writes its memtables to tables. If there is a checkpoint, it is written
+// again at the same position, with the new files.
 func (e *engine) end() error {
+	e.ended = true
 	e.publishNone()
 	e.bulk.remove()
 	e.bulk = nil
-	segments := e.saved
+	c, hasDatabase := checkpoint{position: e.position, number: e.number, buffer: e.saved, peers: e.peers}, e.db != nil
 	if e.positioned && e.failed == nil && e.full == nil {
 		// After an error the next start restores the writes since the checkpoint, as after a crash.
-		if all, err := e.saveBuffer(); err == nil {
-			segments = all
-		}
+		c.buffer, _ = e.saveBuffer()
 	}
 	e.resetBuffer()
-	if err := e.backend.awaitRoom(memtablesOf(e.memtable)/2); err != nil {
+	if err := e.backend.awaitRoom(memtablesOf(e.memtable) / 2); err != nil {
 		// The checkpoint remains valid, as after a crash. But the files stay open and the memory
 		// stays in use until the process ends.
 		return fmt.Errorf("%w: restart the process to open the store again", err)
 	}
 	err := e.closeDatabase()
-	if err != nil || e.failed != nil || !e.positioned {
+	unchanged := !hasDatabase && c.buffer.first == e.saved.first && c.buffer.next == e.saved.next
+	if err != nil || e.failed != nil || !e.positioned || unchanged {
 		return err
 	}
 	if _, err := os.Stat(filepath.Join(e.dir, checkpointName)); err != nil {
 		return nil // damage was found while it was open
 	}
-	return e.record(e.position, e.number, segments)
+	return e.record(c, hasDatabase)
 }
 
-// suspend closes the database because the disk is full. All methods except Close return the reason
+// suspend closes the store because the disk is full. All methods except Close return the reason
 // from now on.
 func (e *engine) suspend(full error) {
 	e.writing.Lock()
 	defer e.writing.Unlock()
-	if e.db == nil {
+	if e.ended {
 		return
 	}
 	e.mu.Lock()

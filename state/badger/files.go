@@ -1,6 +1,8 @@
 package badger
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -168,8 +170,9 @@ func removeEmptyLogs(dir string) error {
 	return err
 }
 
-// verify returns how the files of the database in dir differ from its checkpoint, or nil.
-func verify(dir string, c *checkpoint) error {
+// verify returns how the files of the database in dir differ from its checkpoint, or nil. It reads
+// all of them, so it gives up when ctx ends.
+func verify(ctx context.Context, dir string, c *checkpoint) error {
 	byName := make(map[string]fileMark, len(c.files))
 	for _, m := range c.files {
 		byName[m.name] = m
@@ -194,7 +197,7 @@ func verify(dir string, c *checkpoint) error {
 		return err
 	}
 	for _, name := range tables {
-		if err := verifyTable(dir, name, byName); err != nil {
+		if err := cmp.Or(ctx.Err(), verifyTable(dir, name, byName)); err != nil {
 			return err
 		}
 	}
@@ -210,16 +213,10 @@ func mayBeGone(m fileMark) bool {
 
 func verifyPrefix(dir string, want fileMark) error {
 	got, err := prefixMark(filepath.Join(dir, want.name), want.size)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case got.size != want.size:
-		return fmt.Errorf("%s has %d bytes, at the checkpoint it had %d", want.name, got.size, want.size)
-	case got.crc != want.crc:
-		return fmt.Errorf("%s: the checksum of its first %d bytes is %08x, at the checkpoint it was %08x",
-			want.name, want.size, got.crc, want.crc)
 	}
-	return nil
+	return want.compare(got)
 }
 
 func verifyTable(dir, name string, marks map[string]fileMark) error {

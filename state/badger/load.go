@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"cmp"
 	"container/heap"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -64,20 +65,15 @@ func runsDir(dir string) string { return filepath.Join(dir, "restore") }
 func (e *engine) Load(b *state.Batch) error {
 	e.writing.Lock()
 	defer e.writing.Unlock()
-	if expires(b) || !e.fresh && e.bulk == nil {
+	if expires(b) || e.bulk == nil && (e.db != nil || e.positioned) {
 		return e.apply(b)
 	}
 	if err := e.writable(int64(b.Bytes())); err != nil {
 		return err
 	}
 	if e.bulk == nil {
-		if err := e.write(b); err != nil {
-			return err
-		}
-		if e.overLimit() {
-			return e.beginBulk()
-		}
-		return e.compact(b.Bytes())
+		e.loading = true
+		return e.writeAndTrim(b)
 	}
 	for i := range b.Len() {
 		op, key, value := b.Entry(i)
@@ -101,7 +97,8 @@ func expires(b *state.Batch) bool {
 // beginBulk moves the rows of the buffer to a new bulk.
 func (e *engine) beginBulk() error {
 	e.publishNone()
-	e.bulk, e.fresh = &bulk{backend: e.backend, dir: runsDir(e.dir)}, false
+	e.bulk, e.loading = &bulk{backend: e.backend, dir: runsDir(e.dir)}, false
+	e.onDisk.Store(true)
 	e.backend.restores.Add(1)
 	defer e.resetBuffer()
 	for r := range e.buffer.All() {
@@ -112,34 +109,45 @@ func (e *engine) beginBulk() error {
 	return nil
 }
 
+// FinishLoad implements state.Engine.
+func (e *engine) FinishLoad(ctx context.Context) error {
+	e.writing.Lock()
+	defer e.writing.Unlock()
+	if err := e.writable(0); err != nil {
+		return err
+	}
+	return e.finishBulk(ctx)
+}
+
 // finishBulk writes the collected writes of a restore to the database.
-func (e *engine) finishBulk() error {
-	if e.bulk == nil {
+func (e *engine) finishBulk(ctx context.Context) error {
+	if e.loading = false; e.bulk == nil {
 		return nil
 	}
 	defer func() {
 		e.bulk.remove()
 		e.bulk = nil
+		e.onDisk.Store(e.db != nil)
 	}()
 	if err := e.backend.makeRoom(2 * (e.bulk.bytes + int64(len(e.bulk.memory)))); err != nil {
 		return e.fail("finish a restore", err)
 	}
 	if len(e.bulk.runs) == 0 && len(e.bulk.writes) <= smallBulk {
 		e.publish(nil)
-		if err := e.write(e.bulk.batch()); err != nil {
-			return err
-		}
-		return e.trim()
+		return e.writeAndTrim(e.bulk.batch())
 	}
-	if err := e.stream(); err != nil {
+	if err := e.stream(ctx); err != nil {
 		return e.fail("load a restore", err)
 	}
 	e.publish(lowestKey(e.db))
 	return nil
 }
 
-// stream merges the runs and passes them to Badger's stream writer.
-func (e *engine) stream() (err error) {
+// stream creates the database, merges the runs and passes them to Badger's stream writer.
+func (e *engine) stream(ctx context.Context) (err error) {
+	if err := e.openDatabase(len(e.backend.largeStores())); err != nil {
+		return err
+	}
 	merged, err := e.bulk.merge()
 	if err != nil {
 		return err
@@ -154,7 +162,10 @@ func (e *engine) stream() (err error) {
 	defer buffer.Release() //nolint:errcheck // it only frees memory
 	kv := &pb.KV{StreamId: 1, Version: 1}
 	var key, value []byte
-	for {
+	for n := 0; ; n++ {
+		if n%1024 == 0 && ctx.Err() != nil {
+			return ctx.Err()
+		}
 		k, v, deleted, err := merged.next()
 		if errors.Is(err, io.EOF) {
 			break
@@ -192,8 +203,7 @@ func (b *bulk) add(key, value []byte, deleted bool) error {
 		b.memory = append(b.memory, 0) // the position of a write identifies the last one
 	}
 	b.writes = append(b.writes, w)
-	limit := max(smallestRun, b.backend.config.RestoreBytes/max(1, b.backend.restores.Load()))
-	if int64(len(b.memory)+len(b.writes)*bulkWriteSize) >= limit {
+	if int64(len(b.memory)+len(b.writes)*bulkWriteSize) >= b.backend.runBudget()/2 { // growing needs the other half
 		return b.spill()
 	}
 	return nil
@@ -295,12 +305,14 @@ func (b *bulk) merge() (*merge, error) {
 		m.memory, m.writes = b, b.writes
 		return m, nil
 	}
+	b.memory, b.writes = nil, nil
+	readAhead := int(min(128<<10, max(4<<10, b.backend.runBudget()/int64(len(b.runs)))))
 	for i, path := range b.runs {
 		f, err := os.Open(path)
 		if err != nil {
 			return nil, errors.Join(err, m.close())
 		}
-		r := &run{age: i, file: f, in: bufio.NewReaderSize(f, 128<<10)}
+		r := &run{age: i, file: f, in: bufio.NewReaderSize(f, readAhead)}
 		m.files = append(m.files, f)
 		switch err := r.read(); {
 		case err == nil:

@@ -16,6 +16,8 @@ import (
 
 // snapshot is the state of the database between two writes.
 type snapshot struct {
+	// db and txn are nil if the store has no database.
+	db  *badger.DB
 	txn *badger.Txn
 	// holders counts the readers, plus one for the engine if this is the latest snapshot. The last
 	// one discards txn. Guarded by engine.mu.
@@ -44,7 +46,10 @@ func lowestKey(db *badger.DB) []byte {
 
 // publish makes all writes visible to new readers.
 func (e *engine) publish(floor []byte) {
-	next := &snapshot{txn: e.db.NewTransaction(false), holders: 1, floor: floor}
+	next := &snapshot{db: e.db, holders: 1, floor: floor}
+	if e.db != nil {
+		next.txn = e.db.NewTransaction(false)
+	}
 	e.mu.Lock()
 	old := e.snapshot
 	e.snapshot = next
@@ -75,7 +80,7 @@ func (e *engine) drop(s *snapshot) {
 	s.holders--
 	last := s.holders == 0
 	e.mu.Unlock()
-	if last {
+	if last && s.txn != nil {
 		s.txn.Discard()
 	}
 }
@@ -147,7 +152,7 @@ func (e *engine) Get(dst, key []byte) ([]byte, bool, error) {
 
 // Scan implements state.Reader. It sees the state at its beginning.
 func (e *engine) Scan(from, to []byte, reverse bool, fn func(key, value []byte) bool) error {
-	e.spillForScans()
+	e.orderForScans()
 	e.view.RLock()
 	s, err := e.acquire()
 	if err != nil {
@@ -161,25 +166,21 @@ func (e *engine) Scan(from, to []byte, reverse bool, fn func(key, value []byte) 
 	return rowtable.Merge(newer.Next, func(visit rowtable.Visitor) error { return e.scanRows(s, from, to, reverse, visit) }, reverse, fn)
 }
 
-const (
-	// freeScans is the number of scans between two checkpoints that leave the buffer as it is. A task
-	// makes a few when it starts.
-	freeScans = 8
-	// spillCost is about how many rows of the buffer a scan reads in the time that it takes to spill one.
-	spillCost = 64
-)
+// freeScans is the number of scans between two checkpoints that leave the buffer as it is. A task makes
+// a few when it starts.
+const freeScans = 8
 
-// spillForScans empties the buffer of a store that is scanned often, because each scan reads the whole
-// buffer. One call takes about as long as a scan, so that no scan has to wait for all rows.
-func (e *engine) spillForScans() {
+// orderForScans sorts the buffer of a store that is scanned often. Until then, each scan reads all of it.
+func (e *engine) orderForScans() {
 	if e.scans.Add(1) <= freeScans || !e.writing.TryLock() {
 		return
 	}
 	defer e.writing.Unlock()
-	if first, next := e.buffer.Segments(); first < next && e.failed == nil {
-		// After an error the rows are still in the buffer. The next write reports it if it lasts.
-		_ = e.retire(2+int(next-first)/spillCost, false)
-		e.overLimit() // counts the memory
+	if !e.buffer.Ordered() {
+		e.view.Lock()
+		defer e.view.Unlock()
+		e.buffer.Order()
+		e.count()
 	}
 }
 

@@ -65,7 +65,7 @@ func (b *Backend) look() {
 	case !full && free < b.config.ReserveBytes:
 		// The open stores need their space again when they return, without using the reserve at
 		// once.
-		b.enough = b.config.ReserveBytes*3/2 + b.memory
+		b.enough = b.config.ReserveBytes*3/2 + b.memtables
 		reason := fmt.Errorf("%w: %s has %d MiB free, less than the reserve of %d MiB: remove files or use a larger disk: %d MiB are enough to go on",
 			state.ErrNoSpace, b.config.Dir, free>>20, b.config.ReserveBytes>>20, b.enough>>20)
 		b.full.Store(&reason)

@@ -58,7 +58,7 @@ func fill(path string) error {
 func TestFullDiskDoesNotEndTheProcess(t *testing.T) {
 	slow.Test(t)
 	dir := smallDisk(t, 256<<20)
-	b, err := New(Config{Dir: filepath.Join(dir, "state"), MemoryBytes: 8 << 20, ReserveBytes: reserveBytes})
+	b, err := New(Config{Dir: filepath.Join(dir, "state"), MemoryBytes: 8 << 20, ReserveBytes: reserveBytes, bufferBytes: 1})
 	must(t, err)
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)

@@ -181,7 +181,7 @@ func TestRestoreSkipsExpiredWindows(t *testing.T) {
 	if !r.Done() {
 		t.Errorf("not done at offset %d", r.Next())
 	}
-	must(t, r.Finish())
+	must(t, r.Finish(context.Background()))
 	if len(e.Model) != 12 { // the note, and starts 89 s to 99 s
 		t.Errorf("%d windows are left", len(e.Model))
 	}
@@ -191,7 +191,7 @@ func TestRestoreSkipsExpiredWindows(t *testing.T) {
 	// A standby goes on.
 	r.end = 206
 	must(t, r.Add([]record.Record{{Offset: 205, Timestamp: 100_000, Key: note, Value: []byte("v")}}, 206, 5))
-	must(t, r.Finish())
+	must(t, r.Finish(context.Background()))
 	if got, _ := e.Position(); got.Offset != 206 || len(e.Model) != 11 {
 		t.Errorf("position %v, %d windows", got, len(e.Model))
 	}
@@ -221,7 +221,7 @@ func TestOverBadger(t *testing.T) {
 			t.Errorf("round %d: %s, want %s", round, r.Reason(), want)
 		}
 		must(t, r.Add(log.records, log.end, 0))
-		must(t, r.Finish())
+		must(t, r.Finish(context.Background()))
 		storetest.MustEqual(t, engine, m)
 		l, err := newLogged(loggedConfig{Spec: spec, Engine: engine, Append: log.append})
 		must(t, err)

@@ -2,6 +2,7 @@ package changelog
 
 import (
 	"bytes"
+	"context"
 	"maps"
 	"slices"
 	"testing"
@@ -64,6 +65,8 @@ func (e *crashEngine) Apply(b *state.Batch) error {
 }
 
 func (e *crashEngine) Load(b *state.Batch) error { return e.Apply(b) }
+
+func (e *crashEngine) FinishLoad(context.Context) error { return nil }
 
 func (e *crashEngine) Checkpoint(p state.Position) error {
 	e.position, e.durable, e.since = &p, maps.Clone(e.Model), nil
@@ -278,7 +281,7 @@ func (m *machine) restoreWithout(t *rapid.T, before int64) {
 	if err := r.Add(m.topic.records, m.topic.end, 1); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.Finish(); err != nil {
+	if err := r.Finish(context.Background()); err != nil {
 		t.Fatal(err)
 	}
 	if !maps.Equal(e.Model, m.committed) {
@@ -304,7 +307,7 @@ func (m *machine) restore(t *rapid.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := r.Finish(); err != nil {
+	if err := r.Finish(context.Background()); err != nil {
 		t.Fatal(err)
 	}
 	if !maps.Equal(m.engine.Model, m.committed) {

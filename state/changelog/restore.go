@@ -1,6 +1,7 @@
 package changelog
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/leatlog/leat/internal/app/statekey"
@@ -184,9 +185,12 @@ func (r *restorer) load() error {
 
 // Finish makes the restored state readable and durable, with a checkpoint at Next. A standby
 // continues after it.
-func (r *restorer) Finish() error {
+func (r *restorer) Finish(ctx context.Context) error {
 	if err := r.load(); err != nil {
 		return err
+	}
+	if err := r.engine.FinishLoad(ctx); err != nil {
+		return fmt.Errorf("changelog: restore store %q: %w", r.spec.Name, err)
 	}
 	if bound := r.expiry(); r.spec.Kind.Expires() && bound > 0 {
 		r.batch.DeleteBefore(statekey.WindowKey(nil, bound, nil))

@@ -79,7 +79,8 @@ func (s *Store) Restore(records []Record, next int64, epoch int32) error {
 }
 
 // Restored ends the restore. Then the store can be read. It writes the restored rows to disk, which can take minutes.
-func (s *Store) Restored() error {
+// If ctx ends first, it returns an error, and the store must be closed.
+func (s *Store) Restored(ctx context.Context) error {
 	if s.restorer == nil {
 		return nil
 	}
@@ -87,7 +88,7 @@ func (s *Store) Restored() error {
 		return fmt.Errorf("the restore of store %q has only reached offset %d", s.cfg.Spec.Name, s.restorer.next)
 	}
 	if s.restorer.Reason() != FromCheckpoint || s.restorer.records > 0 { // otherwise the checkpoint has everything
-		if err := s.Keep(); err != nil {
+		if err := s.keep(ctx); err != nil {
 			return err
 		}
 	}
@@ -128,11 +129,13 @@ func (s *Store) Follow(records []Record, next int64, epoch int32) error {
 func (s *Store) CaughtUp(now time.Time) { s.restorer.asOf = max(s.restorer.asOf, now.UnixMilli()) }
 
 // Keep makes the records that a standby has followed durable.
-func (s *Store) Keep() error {
+func (s *Store) Keep() error { return s.keep(context.Background()) }
+
+func (s *Store) keep(ctx context.Context) error {
 	if s.kept == s.restorer.next {
 		return nil
 	}
-	if err := s.restorer.Finish(); err != nil {
+	if err := s.restorer.Finish(ctx); err != nil {
 		return err
 	}
 	s.kept = s.restorer.next

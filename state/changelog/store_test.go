@@ -73,7 +73,7 @@ func TestStoreEqualsItsChangelog(t *testing.T) {
 				}
 			}
 			check(s.Restore(log.records, log.next, -1))
-			check(s.Restored())
+			check(s.Restored(context.Background()))
 			difference, err := storetest.Difference(s, log.contents())
 			check(err)
 			if difference != "" {

@@ -126,6 +126,9 @@ func (e *Engine) Apply(b *state.Batch) error {
 // Load implements state.Engine. It is the same as Apply.
 func (e *Engine) Load(b *state.Batch) error { return e.Apply(b) }
 
+// FinishLoad implements state.Engine. It has nothing to do.
+func (e *Engine) FinishLoad(context.Context) error { return nil }
+
 // Checkpoint implements state.Engine. The position is lost at Close.
 func (e *Engine) Checkpoint(p state.Position) error {
 	if e.tree.Load() == nil {

@@ -274,6 +274,9 @@ func loads(t *testing.T, b state.Backend) {
 		}
 		m.Apply(batch)
 	}
+	if err := e.FinishLoad(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	if err := e.Checkpoint(state.Position{Offset: 2500, LeaderEpoch: 3}); err != nil {
 		t.Fatal(err)
 	}

@@ -185,7 +185,7 @@ func (d *Driver) start() {
 	d.must(err)
 	cfg := &worker.Config{
 		App: appID, Plan: d.plan, ExactlyOnce: true, Now: d.Now, Topics: d.cluster, Observer: &d.observer, Globals: globals,
-		CommitInterval: never, TransactionTimeout: never, CheckpointInterval: never, SortBytes: max(d.cacheBytes, 16<<10),
+		CommitInterval: never, TransactionTimeout: never, CheckpointInterval: never, SortBytes: func() int { return max(d.cacheBytes, 16<<10) },
 		RestartTask: func(worker.TaskFailure) bool { return false },
 		Backend:     func(state.Spec) state.Backend { return d.backend },
 		CacheBytes:  func() int { return d.cacheBytes },

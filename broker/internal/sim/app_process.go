@@ -65,8 +65,8 @@ func (h *appHost) start() *appProcess {
 		CheckpointInterval: s.between(time.Second, 20*time.Second),
 		RestartTask:        func(engine.TaskFailure) bool { return true },
 		Backend:            func(state.Spec) state.Backend { return p.stores },
-		CacheBytes:         func() int { return 256 << s.random.IntN(8) }, // small caches also overflow
-		SortBytes:          2048 << s.random.IntN(8),                      // and so do small sorters
+		CacheBytes:         func() int { return 256 << s.random.IntN(8) },  // small caches also overflow
+		SortBytes:          func() int { return 2048 << s.random.IntN(8) }, // and so do small sorters
 		Standby:            p.promote,
 		Failpoint: func(step string) {
 			if p.atFailpoint != nil {

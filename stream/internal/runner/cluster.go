@@ -82,7 +82,7 @@ func (c *cluster) ReplaceProducer(ctx context.Context) (worker.Producer, error) 
 	}
 	w := c.cfg.Worker
 	p, err := c.cfg.Client.NewProducer(ctx, client.ProducerConfig{
-		Codec: c.cfg.Codec, TransactionalID: c.cfg.TransactionalID(c.index), TransactionTimeout: w.TransactionTimeout,
+		Codec: c.cfg.Codec, BufferBytes: c.cfg.ProduceBytes, TransactionalID: c.cfg.TransactionalID(c.index), TransactionTimeout: w.TransactionTimeout,
 	})
 	if err != nil {
 		return nil, err

@@ -38,6 +38,8 @@ type Config struct {
 	// Keys checks the partitioners of source topics, see [keys.Watches].
 	Keys  map[string]*keys.Watch
 	Codec record.Codec
+	// ProduceBytes is client.ProducerConfig.BufferBytes for each worker.
+	ProduceBytes int
 	// StopTimeout limits the last commit, and the commit before tasks move.
 	StopTimeout time.Duration
 	// TransactionalID returns the transactional id of a worker, or "" without transactions.

@@ -121,7 +121,7 @@ func (w *world) start(p *process) {
 		check(w.t, err)
 		s.WriteTo(to)
 		check(w.t, s.Restore(w.log[to.partition], to.NextOffset(), -1))
-		check(w.t, s.Restored())
+		check(w.t, s.Restored(context.Background()))
 		cfg.Stores = append(cfg.Stores, s)
 	}
 	var err error

@@ -42,8 +42,8 @@ type Config struct {
 	Standby func(plan.TaskID) []*changelog.Store
 	// FromReset reports whether a topic has replaced an older one because the app was reset. Stores of the older one are then no loss.
 	FromReset func(state.LogID) bool
-	// SortBytes is that of task.Config.
-	SortBytes int
+	// SortBytes returns task.Config.SortBytes for a task that opens now.
+	SortBytes func() int
 	// Hurry is called while records of a sub-topology wait for Topics.Progress.
 	Hurry func(sub int)
 	// Failpoint is called with the name of each step of a commit, so that tests can crash there.

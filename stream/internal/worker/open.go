@@ -165,8 +165,11 @@ func (t *Task) create() (err error) {
 		App: w.cfg.App, Sub: t.Sub, ID: t.ID, PartitionOf: client.PartitionOf, Outputs: t.connect(), RowSize: t.rowSize,
 		WallTime:   func() int64 { return w.now.UnixMilli() },
 		Progress:   func() plan.Progress { return w.cfg.Topics.Progress(t.Sub.ID) },
-		CacheBytes: w.cfg.CacheBytes(), SortBytes: w.cfg.SortBytes, OutOfOrder: observer.OutOfOrder, Globals: w.cfg.Globals,
+		CacheBytes: w.cfg.CacheBytes(), OutOfOrder: observer.OutOfOrder, Globals: w.cfg.Globals,
 		Dropped: observer.Dropped, Lost: observer.Unreadable, Warn: observer.Warn, Interrupt: &w.yield, Call: t.queueCall,
+	}
+	if w.cfg.SortBytes != nil {
+		cfg.SortBytes = w.cfg.SortBytes()
 	}
 	if w.cfg.Hurry != nil {
 		cfg.Hurry = func() { w.cfg.Hurry(t.Sub.ID) }

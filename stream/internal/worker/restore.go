@@ -99,10 +99,11 @@ func (t *Task) restore() (worked bool, err error) {
 	return true, nil
 }
 
-// finishRestore writes the restored stores to disk, which can take minutes.
-func (t *Task) finishRestore(context.Context) error {
+// finishRestore writes the restored stores to disk, which can take minutes. It gives up when the task is closed, because
+// the worker and its other tasks wait for that.
+func (t *Task) finishRestore(ctx context.Context) error {
 	for _, s := range t.Stores {
-		if err := s.Restored(); err != nil {
+		if err := s.Restored(ctx); err != nil {
 			return err
 		}
 	}

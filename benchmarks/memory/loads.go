@@ -1,0 +1,56 @@
+package main
+
+import (
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/topology"
+)
+
+// load is an app that must stay within its budget. It has one result for each record of an input.
+type load struct {
+	name                string
+	build               func(*topology.Topology) *textStream
+	inputs              []topology.Topic[string, string]
+	partitions          int32
+	records, valueBytes int // of each input
+	idles               bool
+}
+
+func stateless(t *topology.Topology) *textStream {
+	return t.From(input).MapValues(strings.ToUpper)
+}
+
+func latest(_, v string) string { return v }
+
+// manyKeys reads and writes the row of each record.
+func manyKeys(t *topology.Topology) *textStream {
+	return t.From(input).GroupByKey().Reduce("latest", latest).Stream()
+}
+
+func join(t *topology.Topology) *textStream {
+	return t.From(input).Join("join", t.From(rows), topology.Within(time.Minute), latest)
+}
+
+// fourStores writes to two tables, to windows and to sessions.
+func fourStores(t *topology.Topology) *textStream {
+	in := t.From(input)
+	in.GroupByKey().Count("counts")
+	in.GroupByKey().Window(topology.Tumbling(time.Second)).Count("windows")
+	in.GroupByKey().Window(topology.Session(time.Second)).Count("sessions")
+	return in.GroupByKey().Reduce("latest", latest).Stream()
+}
+
+var (
+	oneInput  = []topology.Topic[string, string]{input}
+	twoInputs = []topology.Topic[string, string]{input, rows}
+)
+
+var loads = []load{
+	{"stateless-4", stateless, oneInput, 4, 3_000_000, 300, false},
+	{"stateless-256", stateless, oneInput, 256, 3_000_000, 300, false},
+	{"join", join, twoInputs, 4, 1_500_000, 300, false},
+	{"keys-4", manyKeys, oneInput, 4, 4_000_000, 100, false},
+	{"keys-16", manyKeys, oneInput, 16, 4_000_000, 100, false},
+	{"idle", fourStores, oneInput, 64, 100_000, 100, true},
+}

@@ -1,0 +1,150 @@
+package badger
+
+import (
+	"bufio"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/leatlog/leat/state/internal/rowtable"
+)
+
+// savedBuffer describes a write buffer on disk. Its segments are in files that only grow. A file has
+// the number of its first segment as its name, and is a list of
+//
+//	| length (4, big-endian) | segment |
+//
+// The checkpoint has the length and the checksum of each file, so a later append does not invalidate it.
+type savedBuffer struct {
+	// The buffer has the segments from first up to, but not including, next. The first file can have older ones too.
+	first, next uint64
+	files       []fileMark // sorted by name
+}
+
+const (
+	bufferExt = ".buffer"
+	// largestBufferFile is the size at which a new file begins. A file is deleted when none of its segments is needed.
+	largestBufferFile = 16 << 20
+)
+
+func bufferFileName(first uint64) string { return fmt.Sprintf("%020d%s", first, bufferExt) }
+
+// firstSegment returns the number of the first segment in a file. A name that bufferFileName did not
+// return leads to missing segments, which load reports.
+func firstSegment(f fileMark) uint64 {
+	n, _ := strconv.ParseUint(strings.TrimSuffix(f.name, bufferExt), 10, 64)
+	return n
+}
+
+// extend writes the segments of the buffer that s lacks to dir, syncs them, and returns the description
+// of the whole buffer. s stays valid, also after an error.
+func (s savedBuffer) extend(dir string, buffer *rowtable.Table) (savedBuffer, error) {
+	buffer.Seal()
+	first, next := buffer.Segments()
+	files := slices.Clone(s.files)
+	for len(files) > 1 && firstSegment(files[1]) <= first || len(files) == 1 && s.next <= first {
+		files = files[1:]
+	}
+	for n := max(first, s.next); n < next; {
+		// A file that has unneeded segments must not grow, or those of a small store would stay for long.
+		if last := len(files) - 1; last < 0 || files[last].size >= largestBufferFile || firstSegment(files[last]) < first {
+			files = append(files, fileMark{name: bufferFileName(n)})
+		}
+		var err error
+		if n, err = appendSegments(dir, &files[len(files)-1], buffer, n, next); err != nil {
+			return s, err
+		}
+	}
+	return savedBuffer{first, next, files}, nil
+}
+
+// appendSegments writes the segments from number n on after the mark, until next or until the file is
+// full. It advances the mark and returns the number of the first segment that remains.
+func appendSegments(dir string, mark *fileMark, buffer *rowtable.Table, n, next uint64) (_ uint64, err error) {
+	f, err := os.OpenFile(filepath.Join(dir, mark.name), os.O_CREATE|os.O_WRONLY, 0o644)
+	if err != nil {
+		return n, err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	out := bufio.NewWriter(io.NewOffsetWriter(f, mark.size)) // overwrites what an interrupted save has left
+	for ; n < next && mark.size < largestBufferFile; n++ {
+		segment := buffer.Segment(n)
+		for _, part := range [][]byte{binary.BigEndian.AppendUint32(nil, uint32(len(segment))), segment} {
+			if _, err := out.Write(part); err != nil {
+				return n, err
+			}
+			mark.size, mark.crc = mark.size+int64(len(part)), crc32.Update(mark.crc, castagnoli, part)
+		}
+	}
+	if err := out.Flush(); err != nil {
+		return n, err
+	}
+	return n, f.Sync()
+}
+
+// unsaved returns the size of the segments of the buffer that s lacks.
+func (s savedBuffer) unsaved(buffer *rowtable.Table) (size int64) {
+	first, next := buffer.Segments()
+	for n := max(first, s.next); n < next; n++ {
+		size += int64(len(buffer.Segment(n)))
+	}
+	return size
+}
+
+// load verifies the files in dir and reads their segments into an empty buffer.
+func (s savedBuffer) load(dir string, buffer *rowtable.Table) error {
+	buffer.StartAt(s.first)
+	for _, f := range s.files {
+		content, err := readMarked(dir, f)
+		if err != nil {
+			return err
+		}
+		for n := firstSegment(f); len(content) > 0; n++ {
+			if len(content) < 4 || uint64(binary.BigEndian.Uint32(content)) > uint64(len(content)-4) {
+				return fmt.Errorf("%s: segment %d is cut", f.name, n)
+			}
+			segment := content[4:][:binary.BigEndian.Uint32(content)]
+			content = content[4+len(segment):]
+			if _, next := buffer.Segments(); n != next {
+				continue // it is older than the buffer, or one before it is missing
+			}
+			if err := buffer.Restore(segment); err != nil {
+				return fmt.Errorf("%s: segment %d: %w", f.name, n, err)
+			}
+		}
+	}
+	if _, next := buffer.Segments(); next != s.next {
+		return fmt.Errorf("the files of the write buffer end at segment %d, at the checkpoint it ended at %d", next, s.next)
+	}
+	return nil
+}
+
+// readMarked returns the part of a file that its mark describes, if that is unchanged.
+func readMarked(dir string, want fileMark) ([]byte, error) {
+	content, err := os.ReadFile(filepath.Join(dir, want.name))
+	if err != nil {
+		return nil, err
+	}
+	content = content[:min(int64(len(content)), want.size)]
+	return content, want.compare(fileMark{size: int64(len(content)), crc: crc32.Checksum(content, castagnoli)})
+}
+
+// removeOthers deletes the buffer files in dir that s does not list. The checkpoint with s must be on
+// disk, because the one before it may need them.
+func (s savedBuffer) removeOthers(dir string) error {
+	entries, err := os.ReadDir(dir)
+	for _, entry := range entries {
+		listed := slices.ContainsFunc(s.files, func(f fileMark) bool { return f.name == entry.Name() })
+		if strings.HasSuffix(entry.Name(), bufferExt) && !listed {
+			err = errors.Join(err, os.Remove(filepath.Join(dir, entry.Name())))
+		}
+	}
+	return err
+}

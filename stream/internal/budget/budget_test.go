@@ -1,0 +1,79 @@
+package budget
+
+import (
+	"math"
+	"runtime"
+	"runtime/debug"
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/testenv/await"
+)
+
+func TestDefault(t *testing.T) {
+	const machine = "MemTotal:        8388608 kB\nMemFree: 1 kB\n"
+	for _, c := range []struct {
+		name    string
+		gcLimit int64
+		files   map[string]string
+		want    int64
+	}{
+		{"not Linux", 0, nil, 1 << 30},
+		{"GOMEMLIMIT", 300 << 20, map[string]string{"proc/meminfo": machine}, 300 << 20},
+		{"no limit", 0, map[string]string{"proc/meminfo": machine, "proc/self/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "max\n"}, 2 << 30},
+		{"container", 0, map[string]string{"proc/meminfo": machine, "proc/self/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "805306368\n"}, 512 << 20},
+		{"limit of a parent", 0, map[string]string{
+			"proc/self/cgroup": "0::/a/b\n", "sys/fs/cgroup/a/b/memory.max": "999999999999\n", "sys/fs/cgroup/a/memory.max": "805306368\n",
+		}, 512 << 20},
+		{"cgroup v1", 0, map[string]string{
+			"proc/self/cgroup": "3:cpu:/x\n4:memory:/docker/1\n", "sys/fs/cgroup/memory/memory.limit_in_bytes": "805306368\n",
+		}, 512 << 20},
+		{"cgroup v1 without a limit", 0, map[string]string{
+			"proc/meminfo": machine, "proc/self/cgroup": "4:memory:/\n", "sys/fs/cgroup/memory/memory.limit_in_bytes": "9223372036854771712\n",
+		}, 2 << 30},
+	} {
+		root := fstest.MapFS{}
+		for name, content := range c.files {
+			root[name] = &fstest.MapFile{Data: []byte(content)}
+		}
+		if got := defaultOf(c.gcLimit, root); got != c.want {
+			t.Errorf("%s: %d MiB, want %d", c.name, got>>20, c.want>>20)
+		}
+	}
+}
+
+// lines passes the lines of a log to a channel.
+type lines chan string
+
+func (l lines) Write(b []byte) (int, error) {
+	l <- string(b)
+	return len(b), nil
+}
+
+func TestCollectorFollowsTheBudgets(t *testing.T) {
+	if ownLimit() > 0 {
+		t.Skip("GOMEMLIMIT is set")
+	}
+	limit, log := func() int64 { return debug.SetMemoryLimit(-1) }, make(lines, 1)
+	stop := Budget(64 << 20).Enforce(zerolog.New(log))
+	stopOther := Budget(32 << 20).Enforce(zerolog.Nop())
+	if limit() != 96<<20 {
+		t.Errorf("two apps have a limit of %d MiB", limit()>>20)
+	}
+	stopOther()
+
+	table := make([]byte, 100<<20)
+	runtime.GC()
+	if warning := <-log; !strings.Contains(warning, "raise Config.MemoryBytes") || limit() < 125<<20 {
+		t.Errorf("with 100 MiB in use, the limit is %d MiB and the log says %s", limit()>>20, warning)
+	}
+	runtime.KeepAlive(table)
+	runtime.GC()
+	await.True(t, "the limit returns to the budget", func() bool { return limit() == 64<<20 })
+	if stop(); limit() != math.MaxInt64 {
+		t.Errorf("without an app, the limit is %d", limit())
+	}
+}
