@@ -21,7 +21,7 @@ func memtablesOf(memtable int64) int64 { return 3 * (memtable + memtable*3/10) }
 // Most of it are table builders. Badger builds each table in memory, in a buffer of twice the table's
 // size. One compaction builds several tables at a time, and up to eight buffers stay in a pool for as
 // long as the database is busy. No option limits their number, so databaseOptions limits their size.
-// A compaction can need a few more for a moment.
+// For a moment, two large compactions can have up to 26 builders, which the result leaves out.
 func memoryOf(memtable int64) int64 {
 	const builders, indexBuilder = 10, 3 << 20
 	return memtablesOf(memtable) + builders*memtable + indexBuilder
