@@ -3,7 +3,7 @@
 #   docker build -t leat .
 #   docker run -v leat:/data -p 127.0.0.1:9092:9092 leat
 #
-# docs/install.md shows more.
+# docs/operations/install.md shows more.
 
 # The builder runs on this machine's platform and compiles for the platform of the image.
 FROM --platform=$BUILDPLATFORM golang:1.27 AS build
@@ -21,7 +21,7 @@ COPY --from=build /leat /bin/leat
 COPY LICENSE /
 # A new volume takes its owner from this directory.
 COPY --from=build --chown=65532:65532 /data /data
-# For the key of a cluster, which docs/compose.yaml creates at the first start. A key in the image would be public.
+# For the key of a cluster, which docs/operations/compose.yaml creates at the first start. A key in the image would be public.
 COPY --from=build --chown=65532:65532 /data /etc/leat
 USER 65532:65532
 VOLUME /data

@@ -285,7 +285,7 @@ func TestTopLevelDirectories(t *testing.T) {
 // documents returns the files of all documents.
 func documents(t *testing.T) (files []string) {
 	t.Helper()
-	for _, pattern := range []string{"*.md", "docs/*.md", "docs/*/*.md", "examples/*/*.md"} {
+	for _, pattern := range []string{"*.md", "docs/*.md", "docs/*/*.md", "docs/*/*/*.md", "examples/*/*.md"} {
 		matches, err := filepath.Glob(pattern)
 		if err != nil || len(matches) == 0 {
 			t.Fatalf("%s: found %q: %v", pattern, matches, err)
@@ -310,7 +310,7 @@ func TestDocsLinkToFilesThatExist(t *testing.T) {
 }
 
 // TestDocsNameTestsThatExist checks the tests that documents name as evidence. The tests in
-// docs/compatibility.md belong to other projects.
+// docs/reference/compatibility.md belong to other projects.
 func TestDocsNameTestsThatExist(t *testing.T) {
 	declared := regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Benchmark|Example)\w*)\(`)
 	tests := map[string]bool{}

@@ -51,7 +51,7 @@ const DefaultGossip = "127.0.0.1:7946"
 
 // Config configures a [Broker]. Only DataDir is required.
 //
-// Most fields have a comment with the name of a setting: docs/configuration.md describes it
+// Most fields have a comment with the name of a setting: docs/reference/configuration.md describes it
 // and tells its default and the allowed values. [Config.Set] changes it by that name.
 //
 // A field that is zero or nil has the default. A field is a pointer if zero or false is a
@@ -266,7 +266,7 @@ type Environment struct {
 	Logger *zerolog.Logger
 }
 
-// Set changes a setting by its name in docs/configuration.md. It returns [ErrConfig] if the
+// Set changes a setting by its name in docs/reference/configuration.md. It returns [ErrConfig] if the
 // name is unknown or the value is invalid. [Start] checks the settings that depend on one
 // another.
 func (c *Config) Set(name, value string) error {

@@ -9,10 +9,10 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// TestConfigurationDoc compares docs/configuration.md with the tables of settings. With
+// TestConfigurationDoc compares docs/reference/configuration.md with the tables of settings. With
 // LEAT_UPDATE_DOCS=1 it writes the file.
 func TestConfigurationDoc(t *testing.T) {
-	const name = "../docs/configuration.md"
+	const name = "../docs/reference/configuration.md"
 	want := configurationDoc()
 	if os.Getenv("LEAT_UPDATE_DOCS") != "" {
 		if err := os.WriteFile(name, []byte(want), 0o644); err != nil {
@@ -42,7 +42,7 @@ Set a setting of the broker on the command line, in a file of name=value lines, 
 err := config.Set("num.partitions", "4")
 ` + "```\n" + `
 Settings have the name that they have in Kafka's broker. Those that Kafka does not have are Leat's own.
-Kafka's tools can change some at run time: see [operations](operations.md).
+Kafka's tools can change some at run time: see [operations](../operations/brokers.md).
 
 ## Broker
 

@@ -173,7 +173,7 @@ func (c *Config) setForeign(fullName, name, value string) error {
 	if strings.HasPrefix(name, "ssl.") || strings.HasPrefix(name, "sasl.") || name != fullName {
 		shown = hidden // the name of a secret may be mistyped
 	}
-	return invalid(fullName, shown, "unknown setting: see docs/configuration.md")
+	return invalid(fullName, shown, "unknown setting: see docs/reference/configuration.md")
 }
 
 // isSecret reports whether the value of a setting may be a password or a key.

@@ -178,7 +178,7 @@ func (b *Broker) warnIfOpen() {
 	}
 	if open != nil {
 		b.logger.Warn().Str("listeners", strings.Join(open, "; ")).
-			Msg("a listener is not secured, so others on the network may read or change records: see `leat cert init` and docs/security.md")
+			Msg("a listener is not secured, so others on the network may read or change records: see `leat cert init` and docs/operations/security.md")
 	}
 }
 

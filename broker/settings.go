@@ -18,7 +18,7 @@ const (
 )
 
 // settings returns the table of settings for c. [Config.Set], DescribeConfigs,
-// docs/configuration.md, the defaults and the checks use it. A setting has the name that Kafka
+// docs/reference/configuration.md, the defaults and the checks use it. A setting has the name that Kafka
 // gives it, if there is one. metadata.TopicKeys is a separate table of topic configurations, whose
 // defaults can also be set.
 func (c *Config) settings() []setting {

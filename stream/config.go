@@ -98,7 +98,7 @@ type Config struct {
 	// connections, and makes the garbage collector keep the rest within it. State that fits is several times faster
 	// than state on disk. Global tables and stores without a StateDir do not go to disk: if they or other parts of
 	// the program need more, the process grows and the app logs a warning. The budgets of several apps in one
-	// process add up. See docs/memory.md.
+	// process add up. See docs/operations/memory.md.
 	//
 	// Default: GOMEMLIMIT, or else two thirds of the limit of the container, or else a quarter of the memory of
 	// the machine. If none of these is known, 1 GiB. Minimum: 16 MiB.

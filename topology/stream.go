@@ -61,7 +61,7 @@ func (s *Stream[K, V]) filter(kind graph.Kind, given bool, f func(*Record[K, V])
 // such as a [Grouped.Reduce] that keeps the last value. Without it, records from different partitions arrive as their tasks commit,
 // and a replay can give other results than a live run. It applies up to the next repartition.
 //
-// The task then waits for its slowest input, see docs/time.md. Joins and other ordered operators do that by themselves.
+// The task then waits for its slowest input, see docs/concepts/time.md. Joins and other ordered operators do that by themselves.
 func (s *Stream[K, V]) InOrder() *Stream[K, V] {
 	op := s.out.stateless(graph.Node{Kind: "in-order", Ordered: true}, true, nil)
 	return &Stream[K, V]{s.out.at(op.add(run.Forward[K, V]()))}

@@ -49,7 +49,7 @@
 // Results do not depend on how fast the input arrives. A record is late if its own input partition has
 // already reached the end of its window plus the grace. Late records are dropped and counted, and [WindowedGroup.Late]
 // returns them. A window closes when all partitions that feed it have reached that time or are idle, also
-// behind a repartition. Joins see their inputs in the order of event time. docs/time.md explains the rules
+// behind a repartition. Joins see their inputs in the order of event time. docs/concepts/time.md explains the rules
 // and their exceptions.
 //
 // [TimeGuards], [MovesTime] and [MaxAhead] protect the other records from one with a wrong clock.

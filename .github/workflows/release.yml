@@ -1,4 +1,4 @@
-# Publishes a version when its tag is pushed. docs/versions.md describes how to make a release.
+# Publishes a version when its tag is pushed. docs/reference/versions.md describes how to make a release.
 name: release
 
 on:

@@ -78,7 +78,7 @@ func (b *brokenRequests) OnBrokerE2E(_ kgo.BrokerMetadata, _ int16, e kgo.Broker
 
 func (b *brokenRequests) OnBrokerDisconnect(kgo.BrokerMetadata, net.Conn) { b.Add(1) }
 
-// TestRotateCertificatesAndPasswords follows docs/security.md. Meanwhile one client keeps its connections,
+// TestRotateCertificatesAndPasswords follows docs/operations/security.md. Meanwhile one client keeps its connections,
 // and others connect to every node again and again.
 func TestRotateCertificatesAndPasswords(t *testing.T) {
 	t.Parallel()

@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 )
 
-// TestClusterFigures prints what docs/operations.md tells of clusters: it runs with
+// TestClusterFigures prints what docs/operations/brokers.md tells of clusters: it runs with
 // LEAT_FIGURES=1 only, on three processes of this machine with default settings.
 func TestClusterFigures(t *testing.T) {
 	if os.Getenv("LEAT_FIGURES") == "" {

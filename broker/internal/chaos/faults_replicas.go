@@ -76,7 +76,7 @@ func (c *cluster) assign(topic string, count int, random *rand.Rand) error {
 }
 
 // loseDisk kills a node, waits until other nodes have replaced it, deletes its disk, and starts it again. As
-// docs/operations.md says, it is then a new member with the same id.
+// docs/operations/brokers.md says, it is then a new member with the same id.
 func loseDisk(c *cluster, random *rand.Rand) error {
 	n := c.nodes[random.IntN(len(c.nodes))]
 	var before [16]byte

@@ -12,10 +12,10 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// TestCompatibilityTable compares the table in docs/compatibility.md with the code. With
+// TestCompatibilityTable compares the table in docs/reference/compatibility.md with the code. With
 // LEAT_UPDATE_DOCS=1 it updates the table.
 func TestCompatibilityTable(t *testing.T) {
-	const name, begin, end = "../../../docs/compatibility.md", "<!-- table -->\n", "<!-- end of table -->"
+	const name, begin, end = "../../../docs/reference/compatibility.md", "<!-- table -->\n", "<!-- end of table -->"
 	content, err := os.ReadFile(name)
 	if err != nil {
 		t.Fatal(err)

@@ -22,7 +22,7 @@ const (
 )
 
 // guest adds the fourth node to the cluster, where it gets a vote and replicas. Then it removes the
-// node as docs/operations.md describes: drain, stop, remove the voter, unregister.
+// node as docs/operations/brokers.md describes: drain, stop, remove the voter, unregister.
 type guest struct {
 	client *client
 	node   *machine

@@ -12,7 +12,7 @@ import (
 // Problem is something in an app that needs attention. Each process keeps one list of them. Its health, its metrics, the
 // console and the command leat all show that list, so they agree.
 type Problem struct {
-	// Kind is a word such as "late-records". docs/operations.md lists the kinds.
+	// Kind is a word such as "late-records". docs/operations/brokers.md lists the kinds.
 	Kind string `json:"kind"`
 	// Subject is the operator, sink or topic that has the problem, or "".
 	Subject string `json:"subject,omitempty"`
@@ -66,7 +66,7 @@ type ProblemKind struct {
 	Next        string
 }
 
-// ProblemKinds has all kinds, the most urgent first. docs/alerts.yaml is generated from it.
+// ProblemKinds has all kinds, the most urgent first. docs/operations/alerts.yaml is generated from it.
 var ProblemKinds = []ProblemKind{
 	{FailingTasks, Critical, "Errors have stopped {count}", "task",
 		"Fix the cause of the error, or give the operator a policy with `OnError`."},

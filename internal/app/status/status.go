@@ -1,5 +1,5 @@
 // Package status finds the processes of a stream app and asks their query ports. It defines the JSON of these ports,
-// which docs/console.md describes, and how callers prove that they may use them.
+// which docs/operations/console.md describes, and how callers prove that they may use them.
 package status
 
 import (

@@ -1,5 +1,5 @@
 // Package watermark decides how far event time has got. Its parts are used by the operators, by tasks and by the app, so
-// this comment describes the whole mechanism. docs/time.md describes it for users.
+// this comment describes the whole mechanism. docs/concepts/time.md describes it for users.
 //
 // # The problem
 //

@@ -7,6 +7,6 @@
 //   - [Group] is a member of a consumer group of the classic protocol. The caller assigns the partitions.
 //   - [Client] holds the connections, provides metadata and changes topics, groups and configurations.
 //
-// kgo provides connections and retries of single requests, kadm most of the administration. docs/decisions/own-client.md
+// kgo provides connections and retries of single requests, kadm most of the administration. docs/contributing/decisions/own-client.md
 // explains why the rest of kgo is not used. Package record contains the format of batches.
 package client

@@ -21,7 +21,7 @@ import (
 //
 //	go test ./internal/kafka/client -run '^$' -bench Kgo -benchtime 2000000x -count 5
 //
-// docs/decisions/own-client.md contains the results.
+// docs/contributing/decisions/own-client.md contains the results.
 
 const benchmarkTopic = "benchmark"
 

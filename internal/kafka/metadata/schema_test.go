@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestSchemaIsDocumented compares docs/metadata.md with the types of changes.
+// TestSchemaIsDocumented compares docs/reference/metadata.md with the types of changes.
 func TestSchemaIsDocumented(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/metadata.md")
+	text, err := os.ReadFile("../../../docs/reference/metadata.md")
 	if err != nil {
 		t.Fatal(err)
 	}

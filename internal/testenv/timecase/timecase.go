@@ -1,5 +1,5 @@
 // Package timecase generates topologies whose results depend on time, together with input and the results that a batch
-// computation finds for it. docs/time.md promises that an app finds the same, however it is run. The same cases check that
+// computation finds for it. docs/concepts/time.md promises that an app finds the same, however it is run. The same cases check that
 // for tasks alone, in simulated clusters, and with real processes.
 //
 // A topology reads the topics "events" and "rows", and writes "out":

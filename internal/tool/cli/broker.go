@@ -109,7 +109,7 @@ func (f *flags) register(c *cobra.Command) {
 		}
 	}
 	p.StringVar(&f.config, "config", "", "File with lines of name=value, like Kafka's server.properties.")
-	p.StringArrayVar(&f.set, "set", nil, "name=value of a setting in docs/configuration.md. Repeatable.")
+	p.StringArrayVar(&f.set, "set", nil, "name=value of a setting in docs/reference/configuration.md. Repeatable.")
 	p.BoolVar(&f.console, "console", true, "Whether the address of --admin serves the web console.")
 	p.StringSliceVar(&f.consoleExclude, "console-exclude-topics", nil, "Patterns of topics that the web console neither shows nor changes, such as payroll-*.")
 	p.StringVar(&f.logLevel, "log-level", "info", "Lowest level that is logged: debug, info, warn or error.")

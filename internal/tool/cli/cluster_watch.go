@@ -29,7 +29,7 @@ func clusterWatch(c *connection) *cobra.Command {
 		Short: "Print each change of topics, partitions, brokers and settings",
 		Long: `Print each change of the cluster's metadata when it is committed: topics, partitions with their
 leaders and in-sync replicas, brokers, and settings. The changes are records of the topic
-__cluster_metadata. With --json each line is an object, which docs/metadata.md describes. If the broker
+__cluster_metadata. With --json each line is an object, which docs/reference/metadata.md describes. If the broker
 fails, the command continues with another one.
 
 The log begins at the last checkpoint, so older changes are not shown.`,

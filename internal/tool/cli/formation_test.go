@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
-// TestThreeCommandsFormACluster starts the three commands of docs/operations.md on empty directories, in random
+// TestThreeCommandsFormACluster starts the three commands of docs/operations/brokers.md on empty directories, in random
 // order and with random pauses. Each time they must form one cluster with three voters. LEAT_FORMATIONS is the
 // number of repetitions (3), and LEAT_SEED the first seed. The test logs the time from the last start until all
 // three are ready.

@@ -21,7 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/thirdparty"
 )
 
-// TestMovingFromKafkaAsWritten follows docs/moving-from-kafka.md with a real Kafka and a real MirrorMaker. It takes the
+// TestMovingFromKafkaAsWritten follows docs/operations/moving-from-kafka.md with a real Kafka and a real MirrorMaker. It takes the
 // commands and files from the page, and changes only the ports.
 func TestMovingFromKafkaAsWritten(t *testing.T) {
 	g := newGuide(t)
@@ -174,7 +174,7 @@ func newGuide(t *testing.T) *guide {
 	} {
 		g.write("bin/"+script, "#!/bin/sh\nexec '"+strings.Join(java, "' '")+"' \"$@\"\n")
 	}
-	page, err := os.ReadFile("../../../docs/moving-from-kafka.md")
+	page, err := os.ReadFile("../../../docs/operations/moving-from-kafka.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
-// TestOperationsAsWritten runs the commands of docs/operations.md. It forms, grows, drains and upgrades a
+// TestOperationsAsWritten runs the commands of docs/operations/brokers.md. It forms, grows, drains and upgrades a
 // cluster, and replaces nodes. Producers write after each step, and a consumer reads all records at the end.
 func TestOperationsAsWritten(t *testing.T) {
 	slow.Test(t)
@@ -114,7 +114,7 @@ func newWalk(t *testing.T) *walk {
 	if out, err := exec.Command("go", "build", "-ldflags=-w", "-o", w.program, "../../..").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	text, err := os.ReadFile("../../../docs/operations.md")
+	text, err := os.ReadFile("../../../docs/operations/brokers.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,7 +135,7 @@ func newWalk(t *testing.T) *walk {
 func (w *walk) written(line string) {
 	w.t.Helper()
 	if !strings.Contains(w.document, line) {
-		w.t.Errorf("docs/operations.md does not say: %s", line)
+		w.t.Errorf("docs/operations/brokers.md does not say: %s", line)
 	}
 }
 

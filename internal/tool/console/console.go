@@ -117,7 +117,7 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Cache-Control", "no-store")
 	local := fmt.Sprint(r.Context().Value(http.LocalAddrContextKey))
 	if c.cfg.Visitor(r).User == "" && !(httpguard.IsLoopback(r.RemoteAddr) && httpguard.IsLoopback(local)) {
-		http.Error(w, "without a login the console answers only on loopback: use a tunnel, or set up a login (docs/console.md)", http.StatusForbidden)
+		http.Error(w, "without a login the console answers only on loopback: use a tunnel, or set up a login (docs/operations/console.md)", http.StatusForbidden)
 		return
 	}
 	// Another site cannot read a response, but it could start searches and learn something from their duration.

@@ -21,7 +21,7 @@ import (
 // showcase is a page with typical data.
 type showcase struct {
 	name, path string
-	// documented is the color scheme of the screenshot in docs/console.md, or "" if there is none.
+	// documented is the color scheme of the screenshot in docs/operations/console.md, or "" if there is none.
 	documented string
 }
 
@@ -96,7 +96,7 @@ func (f *fixture) trade(billing, shipping *kgo.Client) {
 //
 //	LEAT_TEST_AXE=FILE          check accessibility with this axe.min.js of the npm package axe-core
 //	LEAT_TEST_SCREENSHOTS=DIR   write all screenshots there
-//	LEAT_UPDATE_DOCS=1          write the screenshots of docs/console.md
+//	LEAT_UPDATE_DOCS=1          write the screenshots of docs/operations/console.md
 func TestDesign(t *testing.T) {
 	axe, all, docs := os.Getenv("LEAT_TEST_AXE"), os.Getenv("LEAT_TEST_SCREENSHOTS"), os.Getenv("LEAT_UPDATE_DOCS")
 	if axe+all+docs == "" {
@@ -125,7 +125,7 @@ func checkDesign(t *testing.T, start func(*testing.T) (*fixture, []showcase), ax
 			}
 			if docs != "" && page.documented != "" {
 				b.display(1280, page.documented)
-				b.screenshot("../../../docs/console/"+page.name+".webp", false)
+				b.screenshot("../../../docs/operations/console/"+page.name+".webp", false)
 			}
 			b.eval(`document.querySelector("#pause").click()`)
 			for _, v := range []struct {

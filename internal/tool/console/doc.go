@@ -1,5 +1,5 @@
 // Package console serves the web console. It gets its data through the Kafka protocol, so it works with any
-// cluster, and the ACLs of the cluster apply to it. docs/console.md describes it for users.
+// cluster, and the ACLs of the cluster apply to it. docs/operations/console.md describes it for users.
 //
 // # Pages
 //

@@ -11,7 +11,7 @@ var sections = []struct{ Name, Path, Icon string }{
 	{"Cluster", "/cluster", "M2 2.5h12v4.5H2zM2 9h12v4.5H2zM4.5 4.75h.5M4.5 11.25h.5"},
 }
 
-// routes returns all pages. docs/console.md lists their JSON.
+// routes returns all pages. docs/operations/console.md lists their JSON.
 func (c *Console) routes() *http.ServeMux {
 	m := router{c, http.NewServeMux()}
 	m.page("/{$}", "overview", overviewPage)

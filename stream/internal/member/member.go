@@ -3,7 +3,7 @@
 // decisions and explains them.
 //
 // It also shortens the time for which the tasks of a dead process have no owner. It removes such a process from the group
-// and aborts its transactions, instead of waiting for their timeouts. See docs/decisions/failover.md.
+// and aborts its transactions, instead of waiting for their timeouts. See docs/contributing/decisions/failover.md.
 package member
 
 import (

@@ -49,7 +49,7 @@ func (m *Member) endpoint() assign.Endpoint {
 }
 
 // watchPeers watches the processes of an assignment until the next one, and removes those that die from the group. See
-// docs/decisions/failover.md.
+// docs/contributing/decisions/failover.md.
 func (m *Member) watchPeers(members []assign.Peer) {
 	for peer, cancel := range m.watched {
 		if !slices.Contains(members, peer) {

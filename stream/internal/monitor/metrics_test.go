@@ -22,7 +22,7 @@ func TestMetricsOfDocsAreRegistered(t *testing.T) {
 	for d := range descriptions {
 		registered[named.FindStringSubmatch(d.String())[1]] = true
 	}
-	for _, file := range []string{"../../../docs/dsl.md", "../../../docs/operations.md", "../../../docs/guarantees.md", "../../../docs/sinks.md", "../../../docs/alerts.yaml"} {
+	for _, file := range []string{"../../../docs/reference/dsl.md", "../../../docs/operations/brokers.md", "../../../docs/guarantees.md", "../../../docs/guides/sinks.md", "../../../docs/operations/alerts.yaml"} {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

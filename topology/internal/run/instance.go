@@ -9,7 +9,7 @@
 // a channel, an allocation or a conversion to an interface.
 //
 // The compiler compiles generic code again for each combination of types in a user's program. So generic code must stay
-// small: see docs/style.md.
+// small: see docs/contributing/style.md.
 package run
 
 import (

@@ -95,7 +95,7 @@
 // A follower could fetch before its sync and report the synced offset separately. That would overlap
 // the transfer of one response with the sync of the last, but gain little. Records that arrive
 // during a sync go out in one larger response anyway, and a sync takes about as long as a round trip
-// (docs/decisions/fsync-before-acknowledgement.md).
+// (docs/contributing/decisions/fsync-before-acknowledgement.md).
 //
 // # Locks
 //

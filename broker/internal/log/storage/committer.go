@@ -54,7 +54,7 @@ type CommitRequest struct {
 //
 // A timer that collects requests for a millisecond makes larger rounds, but delays each write of a quiet
 // broker. A goroutine for each log syncs in parallel, but the disk has to flush its cache for each of them,
-// so many partitions still need many syncs (docs/decisions/fsync-before-acknowledgement.md).
+// so many partitions still need many syncs (docs/contributing/decisions/fsync-before-acknowledgement.md).
 type Committer struct {
 	directory *Directory
 
