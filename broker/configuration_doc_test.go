@@ -38,11 +38,12 @@ Set a setting of the broker on the command line, in a file of name=value lines, 
     leat broker --set num.partitions=4
     leat broker --config server.properties
 
+<!-- code: docs/snippets/app_test.go "config := broker.Config" -->
 ` + "```go\n" + `config := broker.Config{DataDir: "data"}
 err := config.Set("num.partitions", "4")
 ` + "```\n" + `
 Settings have the name that they have in Kafka's broker. Those that Kafka does not have are Leat's own.
-Kafka's tools can change some at run time: see [operations](../operations/brokers.md).
+Kafka's tools can change some at run time: see [run brokers](../operations/brokers.md).
 
 ## Broker
 
@@ -99,8 +100,8 @@ groups, apart from consumer.assignment.interval.ms.
 
 ## Settings without effect
 
-The broker knows every setting of Apache Kafka 4.4, so that you can use an existing configuration file
-(TestEverySettingOfKafka). It accepts the following ones, and logs at its start that they have no effect.
+The broker knows every setting of Apache Kafka 4.4, so that you can use an existing configuration file.
+It accepts the following ones, and logs at its start that they have no effect.
 A * stands for any text.
 
 | names | reason |

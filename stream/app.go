@@ -195,7 +195,7 @@ func (a *App) applyPause() {
 //
 // The results are provisional: the windows stay open, and when later records close them, their final results follow with
 // the same keys. They pass rollups and other operators with state without changing that state. Where they cannot pass, such as
-// at a repartition that another process reads, the app reports that to Config.OnError and in the log. See docs/concepts/time.md.
+// at a repartition that another process reads, the app reports that to Config.OnError and in the log. See docs/guides/files.md.
 func (a *App) EmitOpenWindows() error {
 	p := a.process.Load()
 	if p == nil {

@@ -50,7 +50,7 @@ type (
 )
 
 // Problem is something in an App that needs attention, such as dead letters, late records or a sink that cannot write. Title
-// describes the problem, and Next the remedy. docs/operations/brokers.md lists the values of Kind, and when each problem ends.
+// describes the problem, and Next the remedy. docs/operations/apps.md lists the values of Kind, and when each problem ends.
 type Problem = status.Problem
 
 // Replay is the progress of a process with a backlog. Total and Left count offsets. SecondsLeft is an estimate, and 0 while the

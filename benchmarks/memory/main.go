@@ -6,7 +6,7 @@
 // The first form checks that the heap does not grow with the length of a replay.
 // For each case it writes N records, and then four times as many, to a broker in this process. A second process runs the app
 // with the smallest budget until the end of the input, and reports its greatest live heap. The command fails if that has grown
-// much, or if the app has not written the expected number of results. docs/concepts/time.md has the figures.
+// much, or if the app has not written the expected number of results. docs/operations/memory.md has the figures.
 //
 // The second form runs heavy loads with a budget of 512 MiB, and fails if a process needs more than 768 MiB. It also checks
 // the CPU time and the disk space of an idle app with 256 stores. It needs Linux. docs/operations/memory.md has the figures.

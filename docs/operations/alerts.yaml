@@ -1,6 +1,6 @@
 # Alert rules of Prometheus for stream apps. Add this file to rule_files.
 #
-# There is one rule for each kind of problem that /health, the console and "leat app describe" show. brokers.md says when
+# There is one rule for each kind of problem that /health, the console and "leat app describe" show. apps.md says when
 # each of them begins and ends. A process that does not run has no metrics, so also alert on "up" of its job.
 groups:
   - name: leat-apps

@@ -12,7 +12,7 @@ import (
 // Problem is something in an app that needs attention. Each process keeps one list of them. Its health, its metrics, the
 // console and the command leat all show that list, so they agree.
 type Problem struct {
-	// Kind is a word such as "late-records". docs/operations/brokers.md lists the kinds.
+	// Kind is a word such as "late-records". docs/operations/apps.md lists the kinds.
 	Kind string `json:"kind"`
 	// Subject is the operator, sink or topic that has the problem, or "".
 	Subject string `json:"subject,omitempty"`

@@ -26,7 +26,7 @@ const alertsFile = "../../../docs/operations/alerts.yaml"
 
 const alertsHeader = `# Alert rules of Prometheus for stream apps. Add this file to rule_files.
 #
-# There is one rule for each kind of problem that /health, the console and "leat app describe" show. brokers.md says when
+# There is one rule for each kind of problem that /health, the console and "leat app describe" show. apps.md says when
 # each of them begins and ends. A process that does not run has no metrics, so also alert on "up" of its job.
 groups:
   - name: leat-apps
@@ -67,10 +67,10 @@ func TestAlertRulesAreUpToDate(t *testing.T) {
 	if got, err := os.ReadFile(alertsFile); string(got) != want {
 		t.Errorf("docs/operations/alerts.yaml is out of date (%v): run this test with LEAT_UPDATE_DOCS=1", err)
 	}
-	guide, err := os.ReadFile("../../../docs/operations/brokers.md")
+	guide, err := os.ReadFile("../../../docs/operations/apps.md")
 	for _, k := range ProblemKinds {
 		if !strings.Contains(string(guide), "`"+k.Kind+"`") {
-			t.Errorf("docs/operations/brokers.md does not explain the problem %s (%v)", k.Kind, err)
+			t.Errorf("docs/operations/apps.md does not explain the problem %s (%v)", k.Kind, err)
 		}
 	}
 }
