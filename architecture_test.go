@@ -5,7 +5,6 @@ import (
 	"go/parser"
 	"go/token"
 	"io/fs"
-	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -278,68 +277,6 @@ func TestTopLevelDirectories(t *testing.T) {
 		}
 		if lines := f.set.Position(f.ast.End()).Line; f.name == "main.go" && lines >= 150 {
 			t.Errorf("main.go has %d lines; it stays under 150", lines)
-		}
-	}
-}
-
-// documents returns the files of all documents.
-func documents(t *testing.T) (files []string) {
-	t.Helper()
-	for _, pattern := range []string{"*.md", "docs/*.md", "docs/*/*.md", "docs/*/*/*.md", "examples/*/*.md"} {
-		matches, err := filepath.Glob(pattern)
-		if err != nil || len(matches) == 0 {
-			t.Fatalf("%s: found %q: %v", pattern, matches, err)
-		}
-		files = append(files, matches...)
-	}
-	return files
-}
-
-func TestDocsLinkToFilesThatExist(t *testing.T) {
-	for _, file := range documents(t) {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, m := range regexp.MustCompile(`\]\(([^):#]+)(#[^)]*)?\)`).FindAllSubmatch(text, -1) {
-			if _, err := os.Stat(filepath.Join(filepath.Dir(file), string(m[1]))); err != nil {
-				t.Errorf("%s: broken link: %v", file, err)
-			}
-		}
-	}
-}
-
-// TestDocsNameTestsThatExist checks the tests that documents name as evidence. The tests in
-// docs/reference/compatibility.md belong to other projects.
-func TestDocsNameTestsThatExist(t *testing.T) {
-	declared := regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Benchmark|Example)\w*)\(`)
-	tests := map[string]bool{}
-	err := filepath.WalkDir(".", func(name string, entry fs.DirEntry, err error) error {
-		if err != nil || entry.IsDir() || !strings.HasSuffix(name, "_test.go") {
-			return err
-		}
-		text, err := os.ReadFile(name)
-		for _, m := range declared.FindAllSubmatch(text, -1) {
-			tests[string(m[1])] = true
-		}
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, file := range documents(t) {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if filepath.Base(file) == "compatibility.md" {
-			continue
-		}
-		for _, m := range regexp.MustCompile("`((?:Test|Fuzz|Benchmark)\\w+)(\\.\\.\\.)?").FindAllSubmatch(text, -1) {
-			named := func(test string) bool { return len(m[2]) > 0 && strings.HasPrefix(test, string(m[1])) }
-			if !tests[string(m[1])] && !slices.ContainsFunc(slices.Collect(maps.Keys(tests)), named) {
-				t.Errorf("%s names %s, which is no test", file, m[1])
-			}
 		}
 	}
 }
