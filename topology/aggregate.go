@@ -2,6 +2,7 @@ package topology
 
 import (
 	"reflect"
+	"slices"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/state"
@@ -202,7 +203,8 @@ func (g *windowedFlow) aggregation(name string, kind graph.Kind, given bool, agg
 	if o.onClose {
 		n.Detail = w.String() + ", emits on close"
 	}
-	if idle := t.idleOf(name, g.out.node, o); idle > 0 {
+	if idle := t.idleOf(name, o); idle > 0 {
+		timing.BehindClock = slices.ContainsFunc(t.upstream(g.out.node), releasesByTheClock)
 		timing.Idle, n.Windows.IdleMS = idle, idle
 		n.Detail += " or when idle for " + o.idle.String()
 	}

@@ -41,7 +41,8 @@ func TestOutputWithSameKeys(t *testing.T) {
 			if when == "later" {
 				return timers.Set(c, key, r.Time.Add(time.Millisecond), "")
 			}
-			return out.Forward(c, key, "")
+			r.Key = key // which must not deceive the check
+			return out.Forward(c, r.Key, "")
 		},
 	}).Output(out).GroupByKey().Count("n").To(counts)
 

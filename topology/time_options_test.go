@@ -62,11 +62,7 @@ func TestTTLOfExistingRows(t *testing.T) {
 
 func TestMistakesInTimeOptions(t *testing.T) {
 	days := topology.Days(time.UTC)
-	chain, idle := topology.New(), topology.OnWindowCloseOrIdle(time.Second)
-	daily := chain.From(in).GroupByKey().Window(days).Count("daily", idle)
-	daily.Stream().GroupByKey().Window(topology.Months(time.UTC)).Count("monthly", idle)
 	for want, top := range map[string]*topology.Topology{
-		"an idle time of at least 6s":   chain,
 		"the time zone is nil":          rollup(topology.Days(nil)),
 		"the time zone is time.Local":   rollup(topology.Months(time.Local)),
 		"use a day such as time.Monday": rollup(topology.Weeks(time.UTC, 7)),

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -48,8 +49,8 @@ func top[R []KeyValue[K, V], K, V, G, W any](t table, name string, n int, group 
 	}))
 
 	o.serdes, o.onClose = nil, true
-	if least := s.t.leastIdleBehind(s.node); least > 0 {
-		o.idle = new(time.Duration(least)*time.Millisecond + windows.size - windows.advance)
+	if before := s.t.upstream(s.node); slices.ContainsFunc(before, closesWhenIdle) {
+		o.idle = new(time.Duration(before[slices.IndexFunc(before, closesWhenIdle)].Windows.IdleMS) * time.Millisecond)
 	}
 	starts := &windowedFlow{out: candidates, windows: Windows{size: windows.advance, advance: windows.advance, calendar: windows.calendar}}
 	step := func(entries []KeyValue[K, V], found bool, r *Record[G, KeyValue[K, V]]) ([]KeyValue[K, V], error) {
@@ -83,7 +84,7 @@ func (t table) checkTop(name string, n int, given bool) {
 		top.mistake(name, "it keeps the top %d: keep at least 1", n)
 	}
 	if !t.windows.final {
-		top.mistake(name, "it would rank every update of a window: give the aggregation before it the option OnWindowClose")
+		top.mistake(name, "it ranks the results of closed windows: give the aggregation before it the option OnWindowClose")
 	}
 	if t.windows.kind != timeWindows {
 		top.mistake(name, "each key has windows of its own (%v), so keys cannot be compared: use tumbling, hopping or calendar windows", t.windows.Windows)

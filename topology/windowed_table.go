@@ -50,6 +50,7 @@ func (t *WindowedTable[K, V]) MapRows[V2 any](f func(WindowedKey[K], V) (value V
 
 // DropWindow returns the updates of the table with their keys alone. They are still in the partitions of these keys, so you
 // can join them or aggregate them again without a repartition topic. Updates that remove a value are left out.
+// To add up the results, give the aggregation the option [OnWindowClose]. Otherwise a window can have several updates.
 //
 //	counts.DropWindow().JoinTable(limits, checkLimit)
 func (t *WindowedTable[K, V]) DropWindow() *Stream[K, V] {

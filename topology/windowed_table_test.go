@@ -39,7 +39,7 @@ func TestMistakesOfRollupsAndRankings(t *testing.T) {
 	india, hour := time.FixedZone("IST", 5*3600+1800), topology.Tumbling(time.Hour)
 	for want, declare := range map[string]func(*topology.Topology){
 		"Rollup would add up every update": func(top *topology.Topology) { top.From(in).GroupByKey().Window(hour).Count("n").Rollup(hour) },
-		"it would rank every update": func(top *topology.Topology) {
+		"ranks the results of closed": func(top *topology.Topology) {
 			top.From(in).GroupByKey().Window(hour).Count("n").Top("top", 1, cmp.Compare)
 		},
 		"count records several times":    func(top *topology.Topology) { finalCounts(top, topology.Hopping(2*ms, ms)).Rollup(hour) },

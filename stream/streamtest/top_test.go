@@ -43,22 +43,40 @@ func TestTopBy(t *testing.T) {
 	expect("a[10 30] [{a3 2} {a4 2}]", "b[10 30] [{b1 1}]")
 }
 
-// If the input stops, the ranking follows the windows that close by the clock.
-func TestTopOfIdleWindows(t *testing.T) {
+// If the input stops, rankings and rollups follow the windows that close by the clock. They must wait for all of them, also if
+// the clock jumps, as it does for a process that was suspended.
+func TestOperatorsBehindIdleWindows(t *testing.T) {
 	rankings := topology.NewTopic("rankings", serde.JSON[topology.Window](), serde.JSON[[]topology.KeyValue[string, int64]]())
+	daily := topology.NewTopic("daily", serde.Windowed(serde.String, 24*time.Hour), serde.Int64)
+	idle, add := topology.OnWindowCloseOrIdle(30*time.Second), func(a, b int64) int64 { return a + b }
 	top := topology.New()
-	top.From(lines).GroupByKey().Window(topology.Hopping(20*time.Second, 10*time.Second)).Count("n", topology.OnWindowCloseOrIdle(time.Second)).
-		Top("top", 1, cmp.Compare).
-		To(rankings)
-	d := streamtest.New(t, top, streamtest.Partitions(3), streamtest.StartAt(at(15)))
-	for _, key := range strings.Fields("a b c b") {
-		d.Input(lines).Send(key, "", at(15))
-	}
-	for range 90 {
-		d.Advance(time.Second)
-	}
-	got := d.Output(rankings).Read()
-	if len(got) != 2 || fmt.Sprint(got[0].Value, got[1].Value) != "[{b 2}] [{b 2}]" || d.Dropped("top", "late") > 0 {
-		t.Errorf("got %v, want b in two windows", got)
+	minutes := top.From(lines).GroupByKey().Window(topology.Tumbling(time.Minute).Grace(10*time.Second)).Count("minutes", idle)
+	minutes.Top("top", 9, cmp.Compare).To(rankings)
+	minutes.Rollup(topology.Tumbling(time.Hour)).Reduce("hours", add, idle).Rollup(topology.Tumbling(24*time.Hour)).Reduce("days", add, idle).To(daily)
+	for _, step := range []time.Duration{5 * time.Second, 30 * time.Second, time.Hour} {
+		for _, start := range []time.Time{at(0), at(0).AddDate(0, 0, 5)} {
+			d := streamtest.New(t, top, streamtest.Partitions(4), streamtest.StartAt(start))
+			d.Input(lines).Send("c", "", at(0))
+			d.Input(lines).Send("d", "", at(0))
+			d.Input(lines).Send("e", "", at(74))
+			d.Input(lines).Send("e", "", at(3629))
+			for range 60 {
+				d.Advance(step)
+			}
+			for range 5 {
+				d.Advance(24 * time.Hour)
+			}
+			var got []string
+			for _, r := range d.Output(rankings).Read() {
+				got = append(got, fmt.Sprint(r.Value))
+			}
+			for _, r := range d.Output(daily).Read() {
+				got = append(got, fmt.Sprint(r.Key.Key, r.Value))
+			}
+			slices.Sort(got)
+			if want := []string{"[{c 1} {d 1}]", "[{e 1}]", "[{e 1}]", "c1", "d1", "e2"}; !slices.Equal(got, want) {
+				t.Errorf("from %v in steps of %v: got %q, want %q", start, step, got, want)
+			}
+		}
 	}
 }

@@ -19,6 +19,9 @@ import (
 //	all other types                  JSON
 //
 // An exception is a type defined as []byte, which gets JSON.
+//
+// Keys are equal if their bytes are. So with JSON, the same time.Time in two zones is two keys: convert it to UTC. [JSON]
+// lists what else that encoding does not keep.
 func For[T any]() Serde[T] {
 	for _, basic := range []any{String, Bytes, Bool, Int32, Int64, Uint64, Float64} {
 		if s, ok := basic.(Serde[T]); ok {

@@ -43,6 +43,8 @@ type Windows struct {
 	Retention int64
 	// Idle is the time without records after which windows close by the clock, or 0.
 	Idle int64
+	// BehindClock is set if the clock can make an earlier operator emit records for these windows.
+	BehindClock bool
 	// Calendar is set for calendar windows. Size and Advance are then longer than any of them.
 	Calendar *plan.Calendar
 	// Sessions or Sliding is set for these kinds of windows.

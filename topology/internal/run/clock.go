@@ -35,6 +35,8 @@ type EventClock struct {
 	// void is set if the commit of the mark was never completed. The next flush must replace the mark,
 	// because the next commit has the same id.
 	void bool
+	// BehindClock is that of [Windows].
+	BehindClock bool
 	// active is set if a record has arrived since the wall time quietSince, see IdleLimit.
 	active     bool
 	quietSince int64

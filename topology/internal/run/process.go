@@ -152,6 +152,7 @@ func (spec *Processor[C, K, V]) start(i *Instance, n *graph.Node) *processing[C,
 
 // processorSink returns the sink for one input of a processor.
 func processorSink[C, K, V, X any](p *processing[C, K, V], in *Inlet[K, X], f func(*C, *Record[K, X]) error) Sink[K, X] {
+	key := new(K) // a copy, because f could change that of the record
 	sink := func(r *Record[K, X]) error {
 		for more := len(p.c.timers) > 0; more; { // the source has not rung for a record that an operator has held back
 			var err error
@@ -159,7 +160,8 @@ func processorSink[C, K, V, X any](p *processing[C, K, V], in *Inlet[K, X], f fu
 				return err
 			}
 		}
-		p.c.key, p.c.now, p.c.headers = &r.Key, r.Time, r.Headers
+		*key = r.Key
+		p.c.key, p.c.now, p.c.headers = key, r.Time, r.Headers
 		err := f(p.context, r)
 		p.c.headers = nil
 		switch {

@@ -46,6 +46,8 @@ type timing struct {
 	Stamp plan.Stamp
 	// Clocks has the clocks of the aggregations with windows, by node.
 	Clocks map[int]*EventClock
+	// inputBusy is Busy of the watermark in front of the operator that advance is calling.
+	inputBusy bool
 	// stages are in the order of records. whole is the one that follows all sources.
 	stages []*stage
 	whole  *stage
@@ -126,6 +128,7 @@ func (i *Instance) advance(step func(Stateful) error) error {
 		if s.origin < 0 {
 			w = s.in.Skipping()
 		}
+		i.inputBusy = w.Busy
 		for _, t := range s.timed {
 			t.Follow(w.Time)
 		}

@@ -43,7 +43,7 @@ func (t *Timers[C, K, V]) open(i *Instance, n *graph.Node) any {
 			return t.Fire(context.(*C), r)
 		}
 		fire := Sink[K, V](func(r *Record[K, V]) error {
-			c.key, c.now, c.headers = &r.Key, r.Time, nil
+			c.key, c.now, c.headers = new(r.Key), r.Time, nil
 			if err := call(r); c.failed == nil && err != nil {
 				return in.Handle(err, r)
 			}
