@@ -79,7 +79,11 @@ func (m *Manager) Positions(ctx context.Context, id plan.TaskID, partitions []cl
 		ids, err = m.lookUp(ctx, names...)
 	}
 	if err == nil && len(committed) == 0 && !slices.ContainsFunc(names, m.ids.changed) {
-		forgotten, err = m.hasNoOffsets(ctx)
+		// The first task that starts commits at once. That must not hide from the others that the offsets were gone.
+		if forgotten, err = m.hasNoOffsets(ctx); forgotten {
+			m.hadNoOffsets.Store(true)
+		}
+		forgotten = m.hadNoOffsets.Load()
 	}
 	at = make(map[client.Partition]worker.Position)
 	for _, s := range m.plan.Of(id).Sources {

@@ -55,7 +55,7 @@ type Topics interface {
 	// Layout returns the present partitions and tasks.
 	Layout() *assign.Layout
 	// Positions returns where a task continues in its partitions. It waits while a transaction has offsets for them
-	// pending. forgotten reports whether the cluster has no committed offset of the app at all.
+	// pending. forgotten reports whether the task has no committed offset, and this process has seen the app without any.
 	Positions(ctx context.Context, id plan.TaskID, partitions []client.Partition) (at map[client.Partition]Position, forgotten bool, err error)
 	// Bounds returns the present ends of a changelog. The end is the high watermark. The caller sets the time.
 	Bounds(ctx context.Context, p client.Partition) (changelog.Bounds, error)
