@@ -45,7 +45,8 @@ func TestRedriveOfCallsRetriesAndSinks(t *testing.T) {
 		t.Skip("without transactions records may come twice")
 	}
 	in, dead := c.topic("in", 2), c.topic("dead", 2)
-	var mended, rejected atomic.Bool
+	var mended atomic.Bool
+	var rejected [2]atomic.Bool // by partition: its last batch had only the bad record
 	var drops atomic.Int64
 	check := func(key, bad string) error {
 		if key == bad && !mended.Load() {
@@ -56,10 +57,10 @@ func TestRedriveOfCallsRetriesAndSinks(t *testing.T) {
 	target := &upserting{}
 	target.Fail = func(b sink.Batch[string, string]) error {
 		if slices.ContainsFunc(b.Records, func(r sink.Record[string, string]) bool { return check(r.Key, "3") != nil }) {
-			rejected.Store(len(b.Records) == 1)
+			rejected[b.Partition.Number].Store(len(b.Records) == 1)
 			return sink.ErrRejected
 		}
-		if rejected.Swap(false) && drops.Add(1)%2 == 1 {
+		if rejected[b.Partition.Number].Swap(false) && drops.Add(1)%2 == 1 {
 			return errors.New("down")
 		}
 		return nil
