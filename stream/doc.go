@@ -15,7 +15,8 @@
 //
 // # Commits
 //
-// At every CommitInterval, a worker flushes the caches of its tasks and waits until all in-sync replicas have the output
+// A worker commits when it has processed all of its input, and at least at every CommitInterval.
+// It flushes the caches of its tasks and waits until all in-sync replicas have the output
 // and the changelog records. Then it commits the offsets, and then it applies the changes to the stores. With
 // [ExactlyOnce], the default, all of this is one transaction: after a crash the app continues at the last commit, and
 // readers of committed records see each result once. With [AtLeastOnce] a crash repeats what came after the last

@@ -21,6 +21,8 @@ type Cluster struct {
 	Log map[string][][]plan.Record
 	// Commits is the number of commits so far.
 	Commits int
+	// Backlog makes feeds report that further records are on their way.
+	Backlog bool
 
 	layout    *assign.Layout
 	committed map[client.Partition]client.Offset
@@ -93,7 +95,7 @@ func (c *Cluster) PlanID() state.LogID               { return state.LogID{} }
 func (c *Cluster) Processed(client.Partition, int64) {}
 func (c *Cluster) Expired(client.Partition, int64)   {}
 
-// feed reads a partition. It is always caught up.
+// feed reads a partition. It returns all records at once.
 type feed struct {
 	cluster   *Cluster
 	partition client.Partition
@@ -103,7 +105,7 @@ type feed struct {
 func (f *feed) Next() (*worker.Chunk, error) {
 	records := f.cluster.Log[f.partition.Topic][f.partition.Partition][f.next:]
 	f.next += int64(len(records))
-	return &worker.Chunk{Records: records, Next: f.next, LeaderEpoch: -1, CaughtUp: true}, nil
+	return &worker.Chunk{Records: records, Next: f.next, LeaderEpoch: -1, CaughtUp: !f.cluster.Backlog}, nil
 }
 
 func (f *feed) Close() {}

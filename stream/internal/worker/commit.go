@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -15,13 +16,17 @@ func (w *Worker) commitDue() error {
 		w.enter(Deferring) // the functions are still as slow
 	}
 	w.eachRunning(w.cfg.Observer.Measure)
+	dirty := w.dirty()
 	err := w.commit(w.ctx)
-	w.nextCommit, w.turnsEnd = w.now.Add(w.cfg.CommitInterval), w.cfg.Now().Add(w.cfg.CommitInterval)
+	w.schedule(dirty)
 	if err != nil {
 		return err
 	}
 	return w.settle()
 }
+
+// dirty reports whether a commit would change something.
+func (w *Worker) dirty() bool { return slices.ContainsFunc(w.tasks, (*Task).Dirty) }
 
 // overdue returns for how long the present step has delayed the commit.
 func (w *Worker) overdue() time.Duration {

@@ -146,6 +146,7 @@ func (w *world) Recovered(id plan.TaskID) { delete(w.failing, id) }
 //	fault request=R errors=(a,b)      makes the next requests of a kind fail
 //	advance by=D                      moves the clock
 //	latency of=D                      makes each commit take that long
+//	backlog                           makes the sources report further records from now on
 //	health                            prints the number of failed tasks
 //	open, revoke partition=N; lose; stop
 //
@@ -177,6 +178,8 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 		w.now = w.now.Add(by)
 	case "latency":
 		d.ScanArgs(t, "of", &w.latency)
+	case "backlog":
+		w.cluster.Backlog = true
 	case "health":
 		w.say("failed tasks: %d", len(w.failing))
 	case "open":

@@ -51,6 +51,7 @@ type Task struct {
 
 	restores   []*restore
 	feeds      []Feed   // of the sources, nil for those that are not fetched
+	behind     []bool   // for each source: it had further records when its last chunk was fetched
 	changelogs []Output // of the stores, nil for those without one
 	logged     bool     // a changelog was written since the last commit
 	calls      *calls   // nil before the first call of an operator
@@ -61,7 +62,7 @@ func newTask(w *Worker, id plan.TaskID) *Task {
 	for _, s := range t.Sub.Sources {
 		t.Sources = append(t.Sources, client.Partition{Topic: s.FullName(w.cfg.App), Partition: id.Partition})
 	}
-	t.feeds = make([]Feed, len(t.Sources))
+	t.feeds, t.behind = make([]Feed, len(t.Sources)), make([]bool, len(t.Sources))
 	return t
 }
 
@@ -139,7 +140,7 @@ func (t *Task) fill(source int) error {
 		}
 		if chunk != nil {
 			t.Operators.Add(source, chunk.Records, chunk.Next, chunk.LeaderEpoch)
-			if chunk.CaughtUp {
+			if t.behind[source] = !chunk.CaughtUp; chunk.CaughtUp {
 				t.Operators.CaughtUp(source)
 			}
 		}
@@ -187,7 +188,7 @@ func (t *Task) halt() {
 	for i, f := range t.feeds {
 		if f != nil {
 			f.Close()
-			t.feeds[i] = nil
+			t.feeds[i], t.behind[i] = nil, false
 		}
 	}
 	t.discardCalls()
@@ -225,13 +226,13 @@ func (t *Task) connect() []task.Output {
 	t.changelogs = make([]Output, len(t.Sub.Stores))
 	for i, spec := range t.Sub.Stores {
 		if !spec.NoChangelog {
-			t.changelogs[i] = w.producer.Output(w.cfg.Changelog(t.ID, spec).Topic)
+			t.changelogs[i] = w.output(w.cfg.Changelog(t.ID, spec).Topic)
 		}
 	}
 	var outputs []task.Output
 	for _, s := range t.Sub.Sinks {
 		name := s.FullName(w.cfg.App)
-		out := w.producer.Output(name)
+		out := w.output(name)
 		if w.singly[name] {
 			out = singleOutput{out, w}
 		}

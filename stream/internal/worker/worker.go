@@ -53,6 +53,9 @@ type Worker struct {
 	// turnsEnd is the time at which turns are cut short for the commit. It counts from the end of the last commit, and
 	// nextCommit from its beginning. Otherwise a commit that takes longer than the interval would leave time for one record.
 	turnsEnd time.Time
+	// earliestCommit is the time from which a worker without work commits, see pace.go.
+	earliestCommit time.Time
+	written        written
 
 	yield, paused atomic.Bool
 	turnOf        atomic.Pointer[Task]
@@ -64,6 +67,7 @@ func New(cfg *Config, host Host, cluster Cluster, log zerolog.Logger) *Worker {
 	first := cfg.Now().Add(cfg.CommitInterval)
 	return &Worker{
 		cfg: cfg, host: host, cluster: cluster, log: log, state: Normal, nextCommit: first, turnsEnd: first,
+		earliestCommit: cfg.Now().Add(cfg.CommitInterval / earlyCommitsPerInterval), written: written{topics: make(map[string]*[]bool)},
 		singly: make(map[string]bool), recoveries: make(map[plan.TaskID]*recovery),
 	}
 }
@@ -187,7 +191,7 @@ func (w *Worker) Step(ctx context.Context) (worked bool, err error) {
 			return err
 		}
 		w.now = w.cfg.Now()
-		resumed, err := w.runDue()
+		resumed, err := w.runDue(!turned)
 		worked = turned || resumed || err != nil || slices.ContainsFunc(w.tasks, func(t *Task) bool { return w.runs(t) && (t.hasCalls() || t.timersDue()) })
 		return err
 	})
@@ -300,8 +304,9 @@ func (w *Worker) checkSpace() error {
 	return nil
 }
 
-// runDue does what is due after the turns. resumed reports whether a task can continue because of it.
-func (w *Worker) runDue() (resumed bool, err error) {
+// runDue does what is due after the turns, in which the tasks may have been idle. resumed reports whether a task can continue
+// because of it.
+func (w *Worker) runDue(idle bool) (resumed bool, err error) {
 	if !w.now.Before(w.nextPunctuate) {
 		if err := w.punctuate(); err != nil {
 			return false, err
@@ -320,7 +325,8 @@ func (w *Worker) runDue() (resumed bool, err error) {
 		}
 		resumed = resumed || isolated != nil || r.canEndBackOff(w.now) || t.phase == running && t.Operators.Full()
 	}
-	if w.now.Before(w.nextCommit) && !resumed {
+	early := idle && w.dirty() && !w.now.Before(w.idleCommit())
+	if w.now.Before(w.nextCommit) && !early && !resumed {
 		return false, nil
 	}
 	if err := w.commitDue(); err != nil || isolated == nil {
@@ -367,10 +373,10 @@ func (w *Worker) Idle() time.Time {
 			until = at
 		}
 	}
+	if w.dirty() {
+		before(w.idleCommit())
+	}
 	for _, t := range w.tasks {
-		if t.Dirty() {
-			before(w.nextCommit)
-		}
 		if r := w.recoveries[t.ID]; r != nil {
 			for _, resume := range []time.Time{r.ofTask.resume, r.ofRecord.resume} {
 				if w.now.Before(resume) {

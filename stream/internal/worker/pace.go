@@ -1,0 +1,90 @@
+package worker
+
+import (
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+)
+
+// This file decides when a worker commits.
+//
+// A result is invisible until its transaction commits. With a commit every 100 ms, a record that passes two repartitions would
+// wait 250 ms on average, although the workers have had nothing to do for most of that time. So a worker also commits early, as
+// soon as it has processed all the input that there is. Under load that never happens, and the batches grow until the commit
+// interval ends them.
+//
+// A commit has a cost that does not depend on its size. The cluster writes a marker to each partition of the transaction, and
+// tables emit an update for each changed key. A commit for each of 1,000 records a second would be a burden for a shared cluster,
+// and for the readers of the output. So the time from the start of one commit to an early one is at least the longest of these:
+//
+//   - A twentieth of the commit interval. Users who want fewer updates raise that one setting.
+//   - Twice the duration of the last commit. A cluster that is slow or far away gets fewer commits.
+//   - Half a millisecond for each partition that the last commit has written. A worker that writes to 200 partitions therefore
+//     commits no more often than it would without early commits, at the default interval.
+const (
+	earlyCommitsPerInterval = 20
+	pausePerPartition       = 500 * time.Microsecond
+)
+
+// schedule sets the times of the next commit, after one that has begun at w.now. dirty reports whether that had anything to commit.
+func (w *Worker) schedule(dirty bool) {
+	end, interval := w.cfg.Now(), w.cfg.CommitInterval
+	w.nextCommit, w.turnsEnd = w.now.Add(interval), end.Add(interval)
+	if dirty {
+		w.earliestCommit = w.now.Add(max(interval/earlyCommitsPerInterval, 2*end.Sub(w.now), time.Duration(w.written.count)*pausePerPartition))
+	}
+	w.written.reset()
+}
+
+// idleCommit returns the time of the next commit if no task has anything to do until then.
+func (w *Worker) idleCommit() time.Time {
+	if w.state != Normal || w.earliestCommit.After(w.nextCommit) || slices.ContainsFunc(w.tasks, (*Task).awaitsRecords) {
+		return w.nextCommit
+	}
+	return w.earliestCommit
+}
+
+// awaitsRecords reports whether a source of the task has further records, which are on their way.
+func (t *Task) awaitsRecords() bool { return slices.Contains(t.behind, true) }
+
+// written counts the partitions that a worker has written since its last commit.
+type written struct {
+	count int
+	// topics has a flag for each partition.
+	topics map[string]*[]bool
+}
+
+func (s *written) reset() {
+	for _, partitions := range s.topics {
+		clear(*partitions)
+	}
+	s.count = 0
+}
+
+// output returns the output of the present producer for a topic.
+func (w *Worker) output(topic string) Output {
+	if w.written.topics[topic] == nil {
+		w.written.topics[topic] = new([]bool)
+	}
+	return &countedOutput{w.producer.Output(topic), &w.written, w.written.topics[topic]}
+}
+
+// countedOutput notes the partitions that it writes.
+type countedOutput struct {
+	Output
+	written    *written
+	partitions *[]bool
+}
+
+// Append implements Output.
+func (o *countedOutput) Append(partition int32, timestamp int64, key, value []byte, headers []plan.Header) error {
+	for int(partition) >= len(*o.partitions) {
+		*o.partitions = append(*o.partitions, false)
+	}
+	if !(*o.partitions)[partition] {
+		(*o.partitions)[partition] = true
+		o.written.count++
+	}
+	return o.Output.Append(partition, timestamp, key, value, headers)
+}
