@@ -25,7 +25,7 @@ type counting struct {
 	group       string
 	groupWas    []topology.RepartitionOption
 	store       string
-	storeOption []topology.TableOption
+	storeOption []topology.AggregateOption
 	values      topology.Serde[int64]
 	// more is another topic to be read, by a sub-topology of its own, "" for none.
 	more string
@@ -113,7 +113,7 @@ func TestRenamedOperatorsKeepTheirState(t *testing.T) {
 	before := counting{in: c.topic("words", 2), out: c.topic("out", 2)}
 	after := before
 	after.group, after.groupWas = "by-term", []topology.RepartitionOption{topology.Formerly("by-word")}
-	after.store, after.storeOption = "terms", []topology.TableOption{topology.Formerly("counts")}
+	after.store, after.storeOption = "terms", []topology.AggregateOption{topology.Formerly("counts")}
 	dir, r, got := t.TempDir(), c.reader(before.out), newCounts()
 	for round, start := range []struct {
 		plan     *plan.Plan
@@ -240,7 +240,7 @@ func TestRollingUpgrade(t *testing.T) {
 	got.reach(r, 10, tenWords...)
 
 	renamed := counted
-	renamed.store, renamed.storeOption = "terms", []topology.TableOption{topology.Formerly("counts")}
+	renamed.store, renamed.storeOption = "terms", []topology.AggregateOption{topology.Formerly("counts")}
 	same := c.start(renamed.plan(t), nil)
 	same.reach(stream.Running)
 	c.produce(counted.in, words(10)...)

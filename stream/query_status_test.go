@@ -52,7 +52,8 @@ func TestStatusWithoutConfiguration(t *testing.T) {
 		<-ctx.Done()
 		return r.Value, nil
 	}, topology.CallTimeout(time.Hour))
-	s.GroupBy("by", strings.ToUpper).Window(topology.Tumbling(time.Second)).Count("n")
+	last := func(_, v string) string { return v } // a count would get partial aggregates, and have no hot key
+	s.GroupBy("by", strings.ToUpper).Window(topology.Tumbling(time.Second)).Reduce("n", last)
 	built := must(top.Build())(t)
 	c.start(built, nil)
 	c.start(built, nil)

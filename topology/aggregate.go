@@ -13,7 +13,8 @@ import (
 )
 
 // Count counts the records of each key. name is the name of the store, whose changelog is <app>-<name>-changelog. The table
-// emits the new count of each changed key at every commit.
+// emits the new count of each changed key at every commit. Behind [Stream.GroupBy], each task counts its own records before the
+// repartition, see [Merger].
 //
 //	views := byPage.Count("page-views")
 func (g *Grouped[K, V]) Count(name string, opts ...TableOption) *Table[K, int64] {
@@ -25,7 +26,7 @@ func (g *Grouped[K, V]) Count(name string, opts ...TableOption) *Table[K, int64]
 //
 // f must return a new value and must not change its arguments, because other operators may use the
 // same value. Use [Grouped.Aggregate] to change a value in place.
-func (g *Grouped[K, V]) Reduce(name string, f func(V, V) V, opts ...TableOption) *Table[K, V] {
+func (g *Grouped[K, V]) Reduce(name string, f func(V, V) V, opts ...AggregateOption) *Table[K, V] {
 	return &Table[K, V]{aggregateByKey(g.out, name, reducing[K](g.out, f), collect(opts))}
 }
 
@@ -39,12 +40,12 @@ func (g *Grouped[K, V]) Reduce(name string, f func(V, V) V, opts ...TableOption)
 // place and return it. It must not keep it elsewhere. The following operators get the same value:
 // they can read it during the call, but must not keep or change it. If f fails and [OnError] drops
 // the record, f must leave the aggregate unchanged.
-func (g *Grouped[K, V]) Aggregate[A any](name string, f func(A, V) A, opts ...TableOption) *Table[K, A] {
+func (g *Grouped[K, V]) Aggregate[A any](name string, f func(A, V) A, opts ...AggregateOption) *Table[K, A] {
 	return g.AggregateRecord(name, ofAggregate[K](f), opts...)
 }
 
 // AggregateRecord is [Grouped.Aggregate] for a function of the record that can fail.
-func (g *Grouped[K, V]) AggregateRecord[A any](name string, f func(A, *Record[K, V]) (A, error), opts ...TableOption) *Table[K, A] {
+func (g *Grouped[K, V]) AggregateRecord[A any](name string, f func(A, *Record[K, V]) (A, error), opts ...AggregateOption) *Table[K, A] {
 	return &Table[K, A]{aggregateByKey(g.out, name, aggregating(g.out, f), collect(opts))}
 }
 
@@ -87,7 +88,7 @@ type aggregator[K, V, A any] struct {
 	// serde is the default one for the aggregates.
 	serde Serde[A]
 	step  run.Step[K, V, A]
-	// merge combines two sessions. It is nil if the user has to provide that.
+	// merge combines two sessions, and the partial aggregates of a count. It is nil if the user has to provide that.
 	merge func(A, A) A
 }
 
@@ -122,13 +123,15 @@ func aggregating[K, V, A any](s flow, f func(A, *Record[K, V]) (A, error)) aggre
 //
 //go:noinline
 func aggregateByKey[K, V, A any](s flow, name string, a aggregator[K, V, A], o *options) table {
+	merge := mergerOf(s.t, name, a, Windows{}, o)
 	op, rows := s.aggregation(name, a.kind, a.given, a.serde, o)
 	spec := run.Aggregation[K, K, V, A]{
 		Input: inputOf[K, V](s, op.policy), Aggregate: rows.value.(Serde[A]), Step: a.step, Mutable: a.kind == "aggregate",
-		ResultKey: func(key K, _ Window) K { return key },
+		ResultKey: func(key K, _ Window) K { return key }, Merge: merge,
 	}
 	rows.node = op.addCode(run.Code{
 		Compile: func(i *run.Instance, n *graph.Node) any { return run.Keyed(spec, i, n) },
+		Combine: run.Combine(spec.Key, spec.Aggregate, spec.Step, spec.Windows),
 		Rows:    plan.NewRowFormat(spec.Key, spec.Aggregate),
 	})
 	return table{out: rows, hasStore: true}
@@ -138,49 +141,54 @@ func aggregateByKey[K, V, A any](s flow, name string, a aggregator[K, V, A], o *
 func (s flow) aggregation(name string, kind graph.Kind, given bool, aggregates run.Format, o *options) (*operator, flow) {
 	s.t.needs(given, name, kind)
 	rows := flow{t: s.t, key: s.key, value: aggregates}.stored(name, o)
-	return s.stateful(name, kind, o, state.Spec{KeyFormat: rows.key.Name(), ValueFormat: rows.value.Name()}), rows
+	op := s.stateful(name, kind, o, state.Spec{KeyFormat: rows.key.Name(), ValueFormat: rows.value.Name()})
+	op.node.Mergeable = kind == "count" || o.merger != nil
+	return op, rows
 }
 
 // aggregateByWindow adds an aggregation in windows.
 //
 //go:noinline
 func aggregateByWindow[K, V, A any](g *windowedFlow, name string, a aggregator[K, V, A], o *options) table {
-	merge := mergerOf(g, name, a, o)
+	merge := mergerOf(g.out.t, name, a, g.windows, o)
 	op, rows, timing := g.aggregation(name, a.kind, a.given, a.serde, o)
 	spec := run.Aggregation[WindowedKey[K], K, V, A]{
 		Input: inputOf[K, V](g.out, op.policy), Aggregate: rows.value.(Serde[A]), Step: a.step, Mutable: a.kind == "aggregate",
 		ResultKey: func(key K, w Window) WindowedKey[K] { return WindowedKey[K]{Key: key, Window: w} },
-		Merge:     func(a, b A, _ *Record[K, V]) (A, error) { return merge(a, b), nil },
-		Windows:   timing, OnClose: o.onClose,
+		Merge:     merge, Windows: timing, OnClose: o.onClose,
 	}
 	rows.key = windowedSerde(spec.Key, g.windows)
 	rows.node = op.addCode(run.Code{
 		Compile: func(i *run.Instance, n *graph.Node) any { return window.Windowed(spec, i, n) },
+		Combine: run.Combine(spec.Key, spec.Aggregate, spec.Step, spec.Windows),
 		Rows:    plan.NewRowFormat(spec.Key, spec.Aggregate),
 	})
 	g.aggregations = append(g.aggregations, rows.node)
 	return table{out: rows, hasStore: true, windows: &tableWindows{g.windows, spec.Key, o.onClose}}
 }
 
-// mergerOf returns the function that combines two sessions.
-func mergerOf[K, V, A any](g *windowedFlow, name string, a aggregator[K, V, A], o *options) func(A, A) A {
+// mergerOf returns the function that combines two aggregates. It is called only if there is one.
+//
+//go:noinline
+func mergerOf[K, V, A any](t *Topology, name string, a aggregator[K, V, A], w Windows, o *options) run.Merger[K, V, A] {
 	merge, _ := o.merger.(func(A, A) A)
-	g.checkMerger(name, a.kind == "aggregate", o.merger, merge != nil, reflect.TypeFor[A]())
-	if a.merge != nil {
-		return a.merge
+	t.checkMerger(name, a.kind, w, o.merger, merge != nil, reflect.TypeFor[A]())
+	if merge == nil {
+		merge = a.merge
 	}
-	return merge
+	return func(a, b A, _ *Record[K, V]) (A, error) { return merge(a, b), nil }
 }
 
 // checkMerger reports a [Merger] that is missing, useless or has the wrong type.
-func (g *windowedFlow) checkMerger(name string, takesOne bool, merger any, fits bool, aggregates reflect.Type) {
-	t, needed := g.out.t, takesOne && g.windows.kind == sessionWindows
+func (t *Topology) checkMerger(name string, kind graph.Kind, w Windows, merger any, fits bool, aggregates reflect.Type) {
 	switch {
-	case merger == nil && needed:
+	case merger == nil && kind == "aggregate" && w.kind == sessionWindows:
 		t.mistake(name, "a record can join two sessions: set the function that combines their aggregates, %s, with Merger", aggregates)
 	case merger == nil:
-	case !needed:
-		t.mistake(name, "Merger is only for Aggregate with sessions: remove it")
+	case kind == "count":
+		t.mistake(name, "Count needs no Merger: remove it")
+	case w.kind == slidingWindows:
+		t.mistake(name, "sliding windows do not use a Merger: remove it")
 	case !fits:
 		t.mistake(name, "Merger has a %T, but the aggregates are %s: give it a func(%[2]s, %[2]s) %[2]s that is not nil", merger, aggregates)
 	}
@@ -199,6 +207,7 @@ func (g *windowedFlow) aggregation(name string, kind graph.Kind, given bool, agg
 	}
 	n, retention := &op.node, max(o.retention, w.retention())
 	timing := w.run(retention)
+	n.Mergeable = n.Mergeable && w.kind == timeWindows // the bounds of other windows depend on each record
 	n.Final, n.Windows, n.Detail = o.onClose, w.plan(o.onClose), w.String()+", emits on update"
 	if o.onClose {
 		n.Detail = w.String() + ", emits on close"

@@ -31,15 +31,15 @@ func (t *Topology) checkKeySerdes(g *graph.Graph) (problems []pass.Problem) {
 				keys := t.keyTypes[own.Origin]
 				k := slices.IndexFunc(group, func(k int) bool {
 					other := g.Nodes[part.Sources[k]]
-					return t.keyTypes[other.Origin] == keys && t.topicOf(other).KeyFormat != t.topicOf(own).KeyFormat
+					return t.keyTypes[other.Origin] == keys && t.topicOf(g, other).KeyFormat != t.topicOf(g, own).KeyFormat
 				})
 				if own.Kind != graph.Repartition || keys == nil || k < 0 {
 					continue
 				}
-				other := t.topicOf(g.Nodes[part.Sources[group[k]]])
+				other := t.topicOf(g, g.Nodes[part.Sources[group[k]]])
 				problems = append(problems, pass.Problem{Operator: g.Nodes[own.Origin].Name, Message: fmt.Sprintf(
 					"its keys have to meet those of topic %q, but are encoded as %s and not as %s, so they would be in other partitions: "+
-						"repartition with KeySerde and the key serde of that topic", other.Name, t.topicOf(own).KeyFormat, other.KeyFormat)})
+						"repartition with KeySerde and the key serde of that topic", other.Name, t.topicOf(g, own).KeyFormat, other.KeyFormat)})
 			}
 		}
 	}
@@ -55,7 +55,7 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 		if n.Latest {
 			start = plan.Latest
 		}
-		s.Sources = append(s.Sources, plan.Source{Topic: t.topicOf(n), Operator: n.Name, Start: start, IdleTimeout: n.IdleTimeout,
+		s.Sources = append(s.Sources, plan.Source{Topic: t.topicOf(g, n), Operator: n.Name, Start: start, IdleTimeout: n.IdleTimeout,
 			Partitioner: plan.Partitioner(n.Partitioner), Keyed: n.Keyed, Guards: n.Guards, LoadFirst: n.LoadFirst, Timed: n.Timed, Ordered: n.Merged,
 			Held: n.Held, Depth: n.Depth})
 	}
@@ -63,7 +63,7 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 	for _, sink := range part.Sinks {
 		n := g.Nodes[sink]
 		sinks[sink], n.Compacted = len(s.Sinks), n.Kind == graph.Sink && t.declared[n.Topic].Compacted
-		s.Sinks = append(s.Sinks, plan.Sink{Topic: t.topicOf(n), Operator: n.Name, Feeds: feedsOf(g, part, n), Overwrites: run.Overwrites(g, t.code, sink) != ""})
+		s.Sinks = append(s.Sinks, plan.Sink{Topic: t.topicOf(g, n), Operator: n.Name, Feeds: feedsOf(g, part, n), Overwrites: run.Overwrites(g, t.code, sink) != ""})
 	}
 	deadLetters := map[string]int{}
 	letters := func(n *graph.Node) {
@@ -117,10 +117,14 @@ func feedsOf(g *graph.Graph, part *graph.SubTopology, sink *graph.Node) (feeds [
 	return feeds
 }
 
-func (t *Topology) topicOf(n *graph.Node) plan.Topic {
+func (t *Topology) topicOf(g *graph.Graph, n *graph.Node) plan.Topic {
 	topic := plan.Topic{Name: n.Topic, Internal: n.Kind == graph.Repartition, Partitions: n.Partitions}
 	if code := t.code[n.Origin]; code.Topic != nil {
 		topic.KeyFormat, topic.ValueFormat = code.Topic.KeyFormat, code.Topic.ValueFormat
+	}
+	if n.Aggregation != graph.None {
+		a := g.Nodes[n.Aggregation]
+		topic.Partials, topic.Combined = fmt.Sprintf("%s (%s, %v)", a.Store.Name, a.Store.ValueFormat, a.Windows), n.Combined
 	}
 	if target := t.targets[n.Origin]; target != nil {
 		topic.Internal, topic.Target = true, target
@@ -140,7 +144,9 @@ func (t *Topology) describe(g *graph.Graph, n *graph.Node, id int) plan.Operator
 		o.Store = n.Store.Name
 	}
 	if n.Kind == graph.Repartition {
-		o.Detail = "write"
+		if o.Detail = "write"; n.Combined {
+			o.Detail = "write partial aggregates"
+		}
 		if n.SubTopology != id {
 			o.Detail, o.Inputs, o.Chain = "read", nil, n.Name
 		}

@@ -204,7 +204,7 @@ func (f *fakeTask) Emit(sink int, r *plan.Record) error {
 	topic := f.part.Sinks[sink].Topic
 	if topic.Internal {
 		f.internal = append(f.internal, internalRecord{topic.Name, plan.Record{
-			Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value), Timestamp: r.Timestamp, Headers: slices.Clone(r.Headers)}})
+			Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value), Timestamp: r.Timestamp, Headers: plan.CloneHeaders(r.Headers)}})
 		return nil
 	}
 	line := fmt.Sprintf("%s: %s=%s @%d", topic.Name, text(r.Key), text(r.Value), r.Timestamp)

@@ -74,7 +74,7 @@ func ExampleGrouped_Count() {
 	//   from               lines                  topic lines
 	//     flat-map-values  lines.flat-map-values  <- lines
 	//     group-by         by-word                <- lines.flat-map-values
-	//     repartition      by-word.repartition    <- by-word; topic by-word; write
+	//     repartition      by-word.repartition    <- by-word; topic by-word; write partial aggregates
 	//
 	// sub-topology 1: reads by-word (repartition); writes counts
 	//   repartition  by-word.repartition           topic by-word; read

@@ -89,5 +89,5 @@ func (g *WindowedGroup[K, V]) Late() *Stream[K, V] {
 		g.out.t.mistake(g.out.name(), "Late is called before the group is aggregated: call Count, Reduce or Aggregate first")
 		return &Stream[K, V]{g.out}
 	}
-	return &Stream[K, V]{sideOutput[K, V](g.out, g.aggregations[0], run.KindLate)}
+	return &Stream[K, V]{sideOutput[K, V](g.out, g.aggregations[0], graph.Late)}
 }

@@ -32,7 +32,12 @@ type (
 	}
 	// TableOption is an option of [Stream.ToTable] and of aggregations without windows: [TTL], [WallTTL], and every
 	// [StoreOption].
-	TableOption interface{ ofTable() }
+	TableOption interface {
+		AggregateOption
+		ofTable()
+	}
+	// AggregateOption is an option of [Grouped.Reduce] and [Grouped.Aggregate]: [Merger], and every [TableOption].
+	AggregateOption interface{ ofAggregation() }
 	// WindowOption is an option of aggregations in windows: [OnWindowClose], [OnWindowCloseOrIdle], [Retention], [Merger],
 	// and every [StoreOption].
 	WindowOption interface{ ofWindow() }
@@ -50,6 +55,7 @@ func (option) ofSource()      {}
 func (option) ofUnnamed()     {}
 func (option) ofRepartition() {}
 func (option) ofTable()       {}
+func (option) ofAggregation() {}
 func (option) ofWindow()      {}
 func (option) ofAsync()       {}
 func (option) ofSink()        {}
@@ -150,13 +156,30 @@ func InMemory() StoreOption { return option(func(o *options) { o.inMemory = true
 // Without this option, an aggregation emits the changed results at every commit, with one update for each key.
 func OnWindowClose() WindowOption { return option(func(o *options) { o.onClose = true }) }
 
-// Merger sets the function that combines the aggregates of two sessions when a record joins them.
-// The first argument is the aggregate of the earlier session. [WindowedGroup.Aggregate] needs it for sessions.
+// MergerOption is the result of [Merger].
+type MergerOption interface {
+	AggregateOption
+	WindowOption
+}
+
+// Merger sets the function that combines two aggregates into the aggregate of all their records. It has two uses.
 //
-// f must return a new value or one of its arguments, and must not change them in place: if the
-// record fails later, the sessions stay as they were. The initial value is not merged, so it must
-// be neutral. A must be the type of the aggregate, or [Topology.Build] returns an error.
-func Merger[A any](f func(A, A) A) WindowOption { return option(func(o *options) { o.merger = f }) }
+// Behind [Stream.GroupBy] it makes Reduce and Aggregate faster. Each task then aggregates its own records of a key until the next
+// commit, and writes only the result to the repartition topic. That also spreads the work for a hot key over all tasks. Count
+// does this by itself. Use it only if the result does not depend on the order of the records, or on how they are divided:
+//
+//	totals := sales.GroupBy("by-shop", Sale.Shop).Aggregate("totals", Total.Add, topology.Merger(Total.Plus))
+//
+// If the function that adds a record fails, it must leave the aggregate unchanged. It is called again for that record. The records
+// stay single for sessions and sliding windows, and if something else needs them: another aggregation of the same group,
+// [WindowedGroup.Late], [TTL], or a join that must see each update in order.
+//
+// With sessions, [WindowedGroup.Aggregate] needs it when a record joins two of them. The first argument is then the aggregate of
+// the earlier session.
+//
+// f must return a new value or one of its arguments, and must not change them in place. The zero value is not merged, so it
+// must be neutral. A must be the type of the aggregate, or [Topology.Build] returns an error.
+func Merger[A any](f func(A, A) A) MergerOption { return option(func(o *options) { o.merger = f }) }
 
 // SerdeOption is the result of [ValueSerde].
 type SerdeOption interface {

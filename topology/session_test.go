@@ -222,7 +222,7 @@ func TestSessionMistakes(t *testing.T) {
 	add := func(n int64, _ string) int64 { return n + 1 }
 	sessions.Aggregate("unmerged", add)
 	sessions.Aggregate("typed", add, topology.Merger(func(a, _ int32) int32 { return a }))
-	grouped.Window(topology.Tumbling(ms)).Aggregate("needless", add, topology.Merger(func(a, b int64) int64 { return a + b }))
+	grouped.Window(topology.Sliding(ms)).Aggregate("needless", add, topology.Merger(func(a, b int64) int64 { return a + b }))
 	sessions.Count("short", topology.Retention(5*ms))
 	grouped.Window(topology.Session(0)).Count("gapless")
 	grouped.Window(topology.Session(ms).Grace(-1)).Count("graceless")
@@ -230,7 +230,7 @@ func TestSessionMistakes(t *testing.T) {
 	want := `topology: 6 mistakes in the program:
 	operator "unmerged": a record can join two sessions: set the function that combines their aggregates, int64, with Merger
 	operator "typed": Merger has a func(int32, int32) int32, but the aggregates are int64: give it a func(int64, int64) int64 that is not nil
-	operator "needless": Merger is only for Aggregate with sessions: remove it
+	operator "needless": sliding windows do not use a Merger: remove it
 	operator "short": the retention is 5ms: it must be at least gap plus grace, 10ms
 	operator "gapless": the gap between sessions is 0s: it must be whole milliseconds, and at least one
 	operator "graceless": the grace is -1ns: it must be whole milliseconds, and not negative`

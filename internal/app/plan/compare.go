@@ -35,7 +35,7 @@ type Difference struct {
 	// Topics are the internal topics that it concerns.
 	Topics []string `json:"topics,omitempty"`
 
-	// forgetsWaiting is set if the new plan keeps a store, but would never emit the results that wait in it.
+	// forgetsWaiting is set if the new plan keeps a store or topic, but cannot continue with all that waits in it.
 	forgetsWaiting bool
 }
 
@@ -263,6 +263,12 @@ func (c *comparison) repartitions() {
 		c.records(Incompatible, name, now.Topic, was, &now,
 			fmt.Sprintf("the app would misread its records: give the new topic another name, or stop the app and delete topic %s with the records in it", now.Topic),
 			"set the former number with Partitions, run the new plan with another AppID, or start the app over from its inputs")
+		if was.Partials != now.Partials && (was.Combined || now.Combined) {
+			c.add(Safe, now.Operator, now.Topic,
+				fmt.Sprintf("%s: the aggregation that merges its partial aggregates changed from %s to %s", name, cmp.Or(was.Partials, "none"), cmp.Or(now.Partials, "none")),
+				"the two programs cannot read each other's records, so the app starts only if it was stopped and the topic has no unread ones")
+			c.found[len(c.found)-1].forgetsWaiting = true
+		}
 	}
 	for _, was := range c.old.Repartitions {
 		if find(c.new.Repartitions, was.Topic) == nil {

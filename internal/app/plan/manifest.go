@@ -26,7 +26,7 @@ var ErrManifest = errors.New("plan: this program cannot read the manifest")
 //	 "operators": [{"name", "kind", "inputs", "topic", "store", "formerly", "windows", "detail"}],
 //	 "stores":    [{"name", "operator", "operator_kind", "kind", "key", "value", "window_size_ms",
 //	                "retention_ms", "windows", "ttl", "changelog", "partitions", "sources"}],
-//	 "repartitions": [{"topic", "operator", "key", "value", "partitions"}],
+//	 "repartitions": [{"topic", "operator", "key", "value", "partitions", "partials", "combined"}],
 //	 "retired_stores", "retired_repartitions": [as above]}
 //
 // Serdes and topics have their full names, and durations are in milliseconds. Lists are sorted, so that
@@ -63,6 +63,9 @@ type ManifestTopic struct {
 	// Partitions is 0 if it is not known. It can depend on the topics that the app reads, which a program
 	// knows only when it is connected.
 	Partitions int32 `json:"partitions,omitempty"`
+	// Partials and Combined are those of [Topic].
+	Partials string `json:"partials,omitempty"`
+	Combined bool   `json:"combined,omitempty"`
 	// ID is the id of the topic of a source, or "" if it is not known. It changes when the topic is
 	// deleted and created again. Compare ignores it.
 	ID string `json:"id,omitempty"`
@@ -164,7 +167,10 @@ func (p *Physical) Manifest(app string, partitions map[string]int32) *Manifest {
 }
 
 func (m *Manifest) addTopic(t Topic, operator, role string, partitions map[string]int32) {
-	topic := ManifestTopic{Topic: t.FullName(m.App), Operator: operator, Role: role, Key: t.KeyFormat, Value: t.ValueFormat, Partitions: t.Partitions}
+	topic := ManifestTopic{
+		Topic: t.FullName(m.App), Operator: operator, Role: role, Key: t.KeyFormat, Value: t.ValueFormat, Partitions: t.Partitions,
+		Partials: t.Partials, Combined: t.Combined,
+	}
 	if n := partitions[topic.Topic]; n > 0 {
 		topic.Partitions = n
 	}

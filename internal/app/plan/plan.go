@@ -97,6 +97,10 @@ type Topic struct {
 	Partitions int32
 	// KeyFormat and ValueFormat are the names of the serdes, or "" if they are not known, as for dead letters.
 	KeyFormat, ValueFormat string
+	// Partials describes the aggregation that merges the partial aggregates in a repartition topic, or is "". Combined is set if
+	// this plan writes such records.
+	Partials string
+	Combined bool
 	// Target gets the records of an internal topic that no sub-topology reads. It is nil for other topics.
 	Target *Target
 }

@@ -41,11 +41,12 @@ type Marker struct {
 	Writer, Writers int32
 }
 
-// HeaderTime is the key of the last header of markers, and of records in repartition topics that carry a stamp. A marker
-// has neither key nor value. The value of the header is a kind and three varints:
+// HeaderTime is the key of the last header of markers, and of records in repartition topics that carry a stamp or are
+// partial aggregates. A marker has neither key nor value. The value of the header is a kind and three varints:
 //
-//	stamp   | 0, or 1 if created | Time minus the timestamp of the record | partition | offset |
+//	stamp   | 0, or 1 if created | Time minus the timestamp of the record | partition | offset  |
 //	marker  | 2, or 3 if busy    | Time                                   | writer    | writers |
+//	partial | 4                  | Time minus the timestamp of the record | records   | 0       |
 const HeaderTime = "leat.time"
 
 const (
@@ -53,6 +54,7 @@ const (
 	kindCreated
 	kindMarker
 	kindBusyMarker
+	kindPartial
 )
 
 // maxWriters limits the memory that a damaged marker can cost.
@@ -71,10 +73,27 @@ func AppendStamp(dst []byte, s Stamp, timestamp int64) []byte {
 // time is its own timestamp.
 func StampOf(r *Record) Stamp {
 	kind, n, ok := parseTimeHeader(r)
+	if ok && kind == kindPartial {
+		return Stamp{Time: r.Timestamp + n[0], Created: true}
+	}
 	if !ok || kind > kindCreated {
 		return Stamp{Time: r.Timestamp}
 	}
 	return Stamp{Time: r.Timestamp + n[0], Partition: int32(n[1]), Offset: n[2], Created: kind == kindCreated}
+}
+
+// AppendPartial appends the value of the header for a record whose value is the aggregate of a number of records. time is the
+// latest of their stamps. They were all in time, so the record is never late.
+func AppendPartial(dst []byte, records, time, timestamp int64) []byte {
+	return appendTimeHeader(dst, kindPartial, time-timestamp, records, 0)
+}
+
+// PartialOf returns the number of records of which a record in a repartition topic is the aggregate, or 0 for other records.
+func PartialOf(r *Record) int64 {
+	if kind, n, ok := parseTimeHeader(r); ok && kind == kindPartial {
+		return max(0, n[1])
+	}
+	return 0
 }
 
 // Headers returns the headers of the record that is the marker.
@@ -92,7 +111,7 @@ func MarkerOf(r *Record) (Marker, bool) {
 		return Marker{}, false
 	}
 	kind, n, ok := parseTimeHeader(r)
-	if !ok || kind < kindMarker || n[1] < 0 || n[1] >= n[2] || n[2] > maxWriters {
+	if !ok || kind != kindMarker && kind != kindBusyMarker || n[1] < 0 || n[1] >= n[2] || n[2] > maxWriters {
 		return Marker{}, false
 	}
 	return Marker{Watermark{n[0], kind == kindBusyMarker}, int32(n[1]), int32(n[2])}, true

@@ -91,6 +91,8 @@ func countSessions(input []Event) map[window]int {
 	return counts
 }
 
+func lengthOf(value string) string { return fmt.Sprint(len(value)) }
+
 func pair(a, b string) string { return a + "+" + b }
 
 // lookUp joins each event with the last row of its key, after fold has turned that row into a value.
@@ -109,6 +111,16 @@ func lookUp(input []Event, fold func(before string, row Event) string) (out []st
 // Operators has the operators by name.
 var Operators = map[string]Operator{
 	"hopping": {windows(topology.Hopping(60*ms, 20*ms)), func(input []Event) []string { return lines(countFixed(input, 60, 20)) }},
+	"combined before the repartition": {func(events, _ func() *stream) *stream {
+		byLength := events().GroupBy("by-length", lengthOf).Window(topology.Hopping(100*ms, 40*ms).Grace(grace * ms))
+		return Describe(byLength.Count("n", topology.OnWindowClose()))
+	}, func(input []Event) []string {
+		input = slices.Clone(input)
+		for i := range input {
+			input[i].Key = lengthOf(input[i].Value)
+		}
+		return lines(countFixed(input, 100, 40))
+	}},
 	"session": {windows(topology.Session(20 * ms)), func(input []Event) []string { return lines(countSessions(input)) }},
 	"sliding": {windows(topology.Sliding(30 * ms)), func(input []Event) []string {
 		counts := map[window]int{}

@@ -4,7 +4,7 @@
 // number, and each part gets a fixed share of it:
 //
 //	40 %   stores on disk: write buffers, Badger, and the sorting of restores
-//	10 %   write-back caches of operators
+//	10 %   write-back caches of operators, and partial aggregates
 //	10 %   records that wait for their turn in ordered operators
 //	 5 %   fetched records, at most 64 MiB; standbys and global tables get a quarter as much each
 //	 7.5 % records that are being produced
@@ -17,7 +17,11 @@
 // watermark. Here an unused share is not lost either: the garbage collector runs less often.
 package budget
 
-import "github.com/leatlog/leat/internal/app/plan"
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/plan"
+)
 
 // Budget is the memory of an app in bytes.
 type Budget int64
@@ -32,7 +36,7 @@ func (b Budget) Stores() int64 { return int64(b / 5 * 2) }
 func (b Budget) Cache(p *plan.Physical, owned []plan.TaskID) int {
 	tasks := 0
 	for _, id := range owned {
-		if len(p.Of(id).Stores) > 0 {
+		if s := p.Of(id); len(s.Stores) > 0 || slices.ContainsFunc(s.Sinks, func(s plan.Sink) bool { return s.Combined }) {
 			tasks++
 		}
 	}

@@ -45,6 +45,8 @@ const (
 	Table Kind = "to-table"
 	// Split passes each record to one of its readers.
 	Split Kind = "split"
+	// Late has the late records of an aggregation.
+	Late Kind = "late"
 	// Peek calls a function for its effects.
 	Peek Kind = "peek"
 )
@@ -87,6 +89,8 @@ type Node struct {
 	Ordered bool
 	// Final is set if it emits results only when their windows close.
 	Final bool
+	// Mergeable is set for an aggregation that can merge the aggregates of parts of its records, in any order.
+	Mergeable bool
 	// Upserts is set for a Sink whose target replaces the earlier record of a key.
 	Upserts bool
 	// Fires is set if it has timers in event time.
@@ -129,6 +133,10 @@ type Node struct {
 	// Timed is set if the node or one behind it needs a watermark. Stamped is set if the node is, or leads to, a
 	// Repartition that is Merged.
 	Timed, Stamped bool
+	// Aggregation is the reader of a Repartition that merges the partial aggregates in its topic, or None. Combined is set if
+	// this program writes such records.
+	Aggregation int
+	Combined    bool
 	// Compacted is set for a Sink whose topic is declared as compacted.
 	Compacted bool
 	// Chain is the first node of its chain. The operators of a chain call each other.
@@ -167,7 +175,7 @@ type Graph struct {
 func (g *Graph) Add(n Node) int {
 	n.ID = len(g.Nodes)
 	n.Origin = n.ID
-	n.MergedInto, n.KeyChangedBy, n.Chain, n.SubTopology = None, None, None, None
+	n.MergedInto, n.KeyChangedBy, n.Aggregation, n.Chain, n.SubTopology = None, None, None, None, None
 	g.Nodes = append(g.Nodes, &n)
 	return n.ID
 }
@@ -320,6 +328,7 @@ func (n *Node) attributes() []string {
 	flag("changes-key", n.ChangesKey)
 	flag("by-key", n.ByKey)
 	flag("ordered", n.Ordered)
+	flag("mergeable", n.Mergeable)
 	if n.Store != nil {
 		value("store", n.Store.Name)
 	}
@@ -347,6 +356,9 @@ func (g *Graph) facts(n *Node) []string {
 	}
 	if n.Timed && n.Kind == Repartition {
 		words = append(words, "markers")
+	}
+	if n.Combined {
+		words = append(words, "combined")
 	}
 	if n.Chain != None {
 		words = append(words, "chain="+g.Nodes[n.Chain].Name)

@@ -58,6 +58,8 @@ func Passes() []Pass {
 			"finds the inputs that tasks must merge in order, which excludes those that their own sub-topology feeds", trackOrder},
 		{"track-time", []string{"track-order"},
 			"finds the repartition topics that must carry watermarks, for windows or for that order", trackTime},
+		{"combine", []string{"track-order"},
+			"finds the repartitions whose records can be aggregated before they are written, which excludes those that are sorted", combine},
 	}
 }
 

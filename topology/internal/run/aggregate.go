@@ -11,7 +11,8 @@ import (
 // the aggregate is a zero value.
 type Step[K, V, A any] func(aggregate A, found bool, r *Record[K, V]) (A, error)
 
-// Merger combines the aggregates of two sessions that record r joins, the earlier one first.
+// Merger combines two aggregates: those of two sessions that record r joins, the earlier one first, or a total and a partial
+// aggregate.
 type Merger[K, V, A any] func(a, b A, r *Record[K, V]) (A, error)
 
 // ErrUnchanged is the error of a [Step] that leaves the aggregate as it is.
@@ -53,7 +54,7 @@ type Windows struct {
 
 // Keyed aggregates by key.
 func Keyed[R, K, V, A any](spec Aggregation[R, K, V, A], i *Instance, n *graph.Node) any {
-	spec = Checked(spec, i, n)
+	spec = ForTask(spec, i, n)
 	t, in := NewKeyedTable(i, n, spec.Key, spec.Aggregate, NewEmitter(Next[R, A](i, n), spec.ResultKey)), NewInlet(i, n, spec.Input)
 	return Sink[K, V](func(r *Record[K, V]) error {
 		e, err := t.Entry(r.Key)
@@ -74,9 +75,13 @@ func Keyed[R, K, V, A any](spec Aggregation[R, K, V, A], i *Instance, n *graph.N
 	})
 }
 
-// Checked returns a specification for careful tasks, see [guarded]. Its functions leave the aggregate
-// as it was if they fail, and they fail if the store could not keep the result.
-func Checked[R, K, V, A any](spec Aggregation[R, K, V, A], i *Instance, n *graph.Node) Aggregation[R, K, V, A] {
+// ForTask returns the specification with the functions that a task calls. Its step also merges partial aggregates. In a careful
+// task (see [guarded]), the functions leave the aggregate as it was if they fail, and they fail if the store could not keep the
+// result.
+func ForTask[R, K, V, A any](spec Aggregation[R, K, V, A], i *Instance, n *graph.Node) Aggregation[R, K, V, A] {
+	if i.Graph.Nodes[n.Inputs[0]].Aggregation == n.ID {
+		spec.Step = merging(i, spec.Aggregate, spec.Step, spec.Merge)
+	}
 	if !i.Ctx.Careful() {
 		return spec
 	}

@@ -133,6 +133,9 @@ func (i *Instance) Punctuate() error {
 func (i *Instance) Flush() error {
 	i.Unflushed = 0
 	err := i.advance(Stateful.Flush)
+	for n := 0; n < len(i.combiners) && err == nil; n++ {
+		err = i.combiners[n].flush()
+	}
 	i.endStreaks()
 	if i.unfinishedSince != 0 {
 		i.Ctx.(plan.CallContext).Calling(i.unfinishedSince)

@@ -27,9 +27,6 @@ type (
 	Window = serde.Window
 )
 
-// KindLate is the kind of a node that reads the late records of an aggregation.
-const KindLate graph.Kind = "late"
-
 // Sink processes one record. It must not keep the record.
 type Sink[K, V any] func(*Record[K, V]) error
 
@@ -51,6 +48,8 @@ type Code struct {
 	Topic *Topic
 	// Rows is the format of its store, or nil if it has none or keeps more than values in it.
 	Rows *plan.RowFormat
+	// Combine is the result of [Combine] for an aggregation that is graph.Node.Mergeable.
+	Combine func(i *Instance, repartition *graph.Node, write any) any
 }
 
 // Stateful is an operator with a store or timers.
@@ -89,6 +88,9 @@ type Instance struct {
 	entries map[string]entry
 	// standIns encode the records that cannot be stored in a dead letter, by their *Record[K, V]. See [Into].
 	standIns map[any]func() encodedInput
+	// combiners are in front of repartitions, and partial is the record of one that is being merged. See combine.go.
+	combiners []*combiner
+	partial   partial
 	// Unflushed is the number of entries that changed since the last flush.
 	Unflushed int
 	// streaks has the consecutive failures of the operators, by node.
@@ -123,6 +125,9 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 		case graph.Source:
 		case graph.Sink, graph.Repartition:
 			i.inputs[id] = code[n.Origin].Topic.write(i, n)
+			if _, provisional := ctx.(plan.ProvisionalContext); n.Combined && !ctx.Careful() && !provisional {
+				i.inputs[id] = code[n.Aggregation].Combine(i, n, i.inputs[id])
+			}
 		default:
 			before := len(i.Stateful)
 			i.inputs[id] = code[id].Compile(i, n)
@@ -198,8 +203,16 @@ func InOrder(steps ...func() error) error {
 	return nil
 }
 
-// CacheShare returns how many bytes one store may cache.
-func (i *Instance) CacheShare() int { return i.Ctx.CacheBytes() / len(i.part.Stores) }
+// CacheShare returns how many bytes one store or combiner may cache.
+func (i *Instance) CacheShare() int {
+	caches := len(i.part.Stores)
+	for _, id := range i.part.Sinks {
+		if i.Graph.Nodes[id].Combined {
+			caches++
+		}
+	}
+	return i.Ctx.CacheBytes() / caches
+}
 
 // NoRecords is the code of a node that gets no records.
 func NoRecords(*Instance, *graph.Node) any { return nil }

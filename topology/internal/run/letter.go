@@ -44,7 +44,7 @@ func (f *failure) letter() *plan.Record {
 	if knowsSource {
 		from := i.part.Sources[i.source]
 		l.record, path = *i.record, i.pathTo(f.node, from)
-		if i.Graph.Nodes[from].Kind == graph.Repartition {
+		if i.Graph.Nodes[from].Kind == graph.Repartition && plan.PartialOf(i.record) == 0 {
 			l.record.Headers = plan.WithoutStamp(l.record.Headers)
 		}
 		l.add(plan.HeaderTopic, i.Ctx.TopicName(i.source))

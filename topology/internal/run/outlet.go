@@ -161,11 +161,14 @@ func Side[K, V any](i *Instance, node int) *Outlet[K, V] {
 func LateSink[K, V any](i *Instance, n *graph.Node) Sink[K, V] {
 	var readers []*Outlet[K, V]
 	for _, id := range i.Graph.Readers(n.ID) {
-		if _, fits := i.inputs[id].(Sink[K, V]); fits && i.Graph.Nodes[id].Kind == KindLate {
+		if _, fits := i.inputs[id].(Sink[K, V]); fits && i.Graph.Nodes[id].Kind == graph.Late {
 			readers = append(readers, Side[K, V](i, id))
 		}
 	}
 	return func(r *Record[K, V]) error {
+		if i.partial.records > 0 { // of a former version of the program, which did not read late records
+			return nil
+		}
 		for _, reader := range readers {
 			if err := reader.Send(r); err != nil {
 				return err

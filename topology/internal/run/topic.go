@@ -131,7 +131,19 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 	i, r := s.I, new(Record[K, V])
 	movesTime, _ := s.movesTime.(func(V) bool)
 	var eventTime int64 // of r, for Advance
+	var combined int64  // the number of records of which r is the partial aggregate, or 0
+	var keyOnly plan.Record
+	merge := func(to any) error {
+		next.sent++
+		return to.(Sink[K, V])(r)
+	}
 	read := func(record *plan.Record) error {
+		if s.internal {
+			if combined = plan.PartialOf(record); combined > 0 {
+				keyOnly = plan.Record{Key: record.Key, Timestamp: record.Timestamp}
+				record = &keyOnly
+			}
+		}
 		if err := decode(record, r); err != nil {
 			return err
 		}
@@ -182,8 +194,11 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 						return j, err
 					}
 				}
-				i.Stamp = i.Ctx.Advance(i.record, eventTime)
-				err = next.Send(r)
+				if i.Stamp = i.Ctx.Advance(i.record, eventTime); combined > 0 {
+					err = s.merge(combined, merge)
+				} else {
+					err = next.Send(r)
+				}
 			}
 			if err != nil {
 				return j, err

@@ -57,7 +57,7 @@ func (f *fold) fail(err error) error {
 
 // Windowed aggregates by key and window.
 func Windowed[R, K, V, A any](spec run.Aggregation[R, K, V, A], i *run.Instance, n *graph.Node) any {
-	spec = run.Checked(spec, i, n)
+	spec = run.ForTask(spec, i, n)
 	in, late := run.NewInlet(i, n, spec.Input), run.LateSink[K, V](i, n)
 	step, merge, copyOf, null := spec.Step, spec.Merge, run.Copier(spec.Aggregate, spec.Mutable), run.NullCheck[A]()
 	var r *run.Record[K, V]

@@ -1,0 +1,239 @@
+package topology_test
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/stream/streamtest"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+var (
+	words  = topology.NewTopic("words", serde.String, serde.String)
+	totals = topology.NewTopic("totals", serde.String, serde.String)
+)
+
+func initial(word string) string { return word[:1] }
+
+// addWord changes its aggregate in place, so windows that shared one would get wrong results.
+func addWord(counts map[string]int, r *topology.Record[string, string]) (map[string]int, error) {
+	switch r.Value[1:] {
+	case "fails":
+		return counts, errors.New("bad word")
+	case "panics":
+		panic("bad word")
+	}
+	if counts == nil {
+		counts = map[string]int{}
+	}
+	counts[r.Value]++
+	return counts, nil
+}
+
+func addCounts(a, b map[string]int) map[string]int {
+	sum := maps.Clone(a)
+	for word, n := range b {
+		sum[word] += n
+	}
+	return sum
+}
+
+// countWords counts the words of each initial, in windows unless they are nil.
+func countWords(windows *topology.Windows, combined bool) *topology.Topology {
+	top := topology.New(topology.OnError(topology.Skip()))
+	group := top.From(words).GroupBy("initials", initial)
+	var merger topology.MergerOption = topology.Merger(addCounts)
+	if windows == nil {
+		opts := []topology.AggregateOption{merger}
+		if !combined {
+			opts = nil
+		}
+		group.AggregateRecord("counts", addWord, opts...).Stream().MapValues(func(c map[string]int) string { return fmt.Sprint(c) }).To(totals)
+		return top
+	}
+	opts := []topology.WindowOption{merger}
+	if !combined {
+		opts = nil
+	}
+	group.Window(*windows).AggregateRecord("counts", addWord, opts...).Stream().
+		Map(func(k topology.WindowedKey[string], c map[string]int) (string, string) { return fmt.Sprint(k), fmt.Sprint(c) }).To(totals)
+	return top
+}
+
+// The final results, their timestamps and the dropped records are the same with and without partial aggregates.
+func TestCombiningChangesNoResult(t *testing.T) {
+	rapid.Check(t, func(rt *rapid.T) {
+		const hour = time.Hour
+		kinds := []topology.Windows{topology.Tumbling(5 * hour), topology.Hopping(9*hour, 3*hour), topology.Hopping(7*hour, 3*hour), topology.Days(time.UTC)}
+		var windows *topology.Windows
+		if kind := rapid.IntRange(0, len(kinds)).Draw(rt, "windows"); kind < len(kinds) {
+			windows = new(kinds[kind].Grace(time.Duration(rapid.IntRange(0, 4).Draw(rt, "grace")) * hour))
+		}
+		options := []streamtest.Option{streamtest.Partitions(3), streamtest.ManualCommit(), streamtest.CacheBytes(rapid.SampledFrom([]int{300, 1 << 20}).Draw(rt, "cache"))}
+		steps := rapid.SliceOfN(rapid.Custom(func(rt *rapid.T) wordStep {
+			return wordStep{
+				key:   rapid.SampledFrom([]string{"k", "l", "m"}).Draw(rt, "key"),
+				word:  rapid.SampledFrom([]string{"ax", "ax", "ay", "ay", "bx", "bx", "by", "by", "afails", "bpanics"}).Draw(rt, "word"),
+				hours: rapid.IntRange(-6, 2).Draw(rt, "hours"), then: rapid.IntRange(0, 15).Draw(rt, "then"),
+			}
+		}), 20, 60).Draw(rt, "steps")
+		single, combined := runWords(streamtest.New(t, countWords(windows, false), options...), steps), runWords(streamtest.New(t, countWords(windows, true), options...), steps)
+		if !maps.Equal(single, combined) {
+			rt.Fatalf("single records give\n%v\npartial aggregates give\n%v", single, combined)
+		}
+	})
+}
+
+// wordStep sends a word. Its time is some hours from a clock that moves half an hour in each step.
+type wordStep struct {
+	key, word   string
+	hours, then int
+}
+
+func runWords(d *streamtest.Driver, steps []wordStep) map[string]string {
+	in, out := d.Input(words), d.Output(totals)
+	for n, s := range steps {
+		in.Send(s.key, s.word, time.UnixMilli(0).Add(max(0, time.Duration(n+2*s.hours)*30*time.Minute)))
+		switch s.then {
+		case 13:
+			d.Commit()
+		case 14:
+			d.Restart()
+		}
+	}
+	d.Commit()
+	d.Commit() // of the task behind the repartition
+	results := map[string]string{"dropped": fmt.Sprint(d.Dropped("counts", "late"), d.Dropped("counts", "error"))}
+	for _, r := range out.Read() {
+		results[r.Key] = fmt.Sprint(r.Value, " at ", r.Time)
+	}
+	return results
+}
+
+func TestWhichRecordsAreCombined(t *testing.T) {
+	type group = *topology.Grouped[string, string]
+	minutes := topology.Tumbling(time.Minute)
+	longer := func(a, b string) string { return max(a, b) }
+	for name, c := range map[string]struct {
+		aggregate func(group)
+		want      int // records in the repartition topic
+	}{
+		"count":                {func(g group) { g.Count("n") }, 1},
+		"count in windows":     {func(g group) { g.Window(minutes).Count("n") }, 1},
+		"reduce with a merger": {func(g group) { g.Reduce("n", longer, topology.Merger(longer)) }, 1},
+		"reduce":               {func(g group) { g.Reduce("n", longer) }, 3},
+		"sessions":             {func(g group) { g.Window(topology.Session(time.Minute)).Count("n") }, 3},
+		"time-to-live":         {func(g group) { g.Count("n", topology.TTL(time.Minute)) }, 3},
+		"two aggregations":     {func(g group) { g.Count("n"); g.Reduce("m", longer) }, 3},
+		"late records":         {func(g group) { w := g.Window(minutes); w.Count("n"); w.Late() }, 3},
+	} {
+		top := topology.New()
+		c.aggregate(top.From(words).GroupBy("initials", initial))
+		if got := len(repartitioned(t, top, "ax", "ay", "az")); got != c.want {
+			t.Errorf("%s: %d records pass the repartition topic, want %d", name, got, c.want)
+		}
+	}
+}
+
+// repartitioned returns what the first task of a topology writes for some words.
+func repartitioned(t *testing.T, top *topology.Topology, values ...string) (written []plan.Record) {
+	t.Helper()
+	task := newDriver(t, top).tasks[0]
+	for _, v := range values {
+		if _, err := task.processor.Process(0, []plan.Record{rec("", v, 10)}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := task.processor.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	for _, r := range task.internal {
+		written = append(written, r.record)
+	}
+	return written
+}
+
+// The topic can still have partial aggregates when the program changes.
+func TestPartialAggregatesOfAFormerProgram(t *testing.T) {
+	program := func(aggregate func(*topology.Grouped[string, string])) *topology.Topology {
+		top := topology.New()
+		aggregate(top.From(words).GroupBy("initials", initial))
+		return top
+	}
+	counts := topology.NewTopic("counts", serde.String, serde.Int64)
+	join := func(a, b string) string { return a + b }
+	former := program(func(g *topology.Grouped[string, string]) { g.Count("n").To(counts) })
+	refused := func(next *topology.Topology) bool {
+		was := content(t, former).Manifest("app", nil)
+		return slices.ContainsFunc(plan.Compare(was, content(t, next).Manifest("app", nil)), func(d plan.Difference) bool { return d.Abandons(was.Places()[0]) })
+	}
+
+	extended := program(func(g *topology.Grouped[string, string]) { g.Reduce("all", join).To(totals); g.Count("n").To(counts) })
+	d := newDriver(t, extended)
+	d.send("initials", repartitioned(t, former, "ax", "ay")...)
+	d.send("words", rec("", "az", 20))
+	d.commit()
+	if d.expect("totals: a=az @20", "counts: a=#3 @20"); refused(extended) {
+		t.Error("a second aggregation needs an empty topic")
+	}
+
+	replaced := program(func(g *topology.Grouped[string, string]) { g.Reduce("all", join).To(totals) })
+	if !refused(replaced) {
+		t.Error("a program that cannot merge the partial aggregates may start before the topic is empty")
+	}
+	if err := newDriver(t, replaced).try("initials", repartitioned(t, former, "ax", "ay")...); !strings.Contains(fmt.Sprint(err), "an aggregate of 2 records") {
+		t.Errorf("err = %v", err)
+	}
+}
+
+// If the window has closed because a partition was idle, each record of a partial aggregate counts as dropped.
+func TestPartialAggregateOfAClosedWindow(t *testing.T) {
+	top := topology.New()
+	top.From(words).GroupBy("initials", initial).Window(topology.Tumbling(time.Minute)).Count("n")
+	d := streamtest.New(t, top, streamtest.Partitions(2), streamtest.ManualCommit())
+	busy, idle := d.Input(words).Partition(0), d.Input(words).Partition(1)
+	busy.Send("", "ax", time.Unix(3600, 0))
+	d.Commit()
+	d.Advance(time.Minute)
+	idle.Send("", "ay", time.Unix(1, 0))
+	idle.Send("", "az", time.Unix(2, 0))
+	d.Commit()
+	d.Commit()
+	if dropped := d.Dropped("n", string(plan.DropClosed)); dropped != 2 {
+		t.Errorf("%d records were dropped, want 2", dropped)
+	}
+}
+
+// A partial aggregate on which the merger fails becomes a dead letter, and a redrive merges it.
+func TestRedriveOfAPartialAggregate(t *testing.T) {
+	broken := true
+	join := func(a, b string) string { return a + b }
+	top := topology.New(topology.OnError(topology.DeadLetter("dead")))
+	top.From(words).GroupBy("initials", initial).Reduce("all", join, topology.Merger(func(a, b string) string {
+		if broken {
+			panic("bug")
+		}
+		return join(a, b)
+	})).To(totals)
+	d := newDriver(t, top)
+	d.careful = true
+	d.restart()
+	d.send("words", rec("", "ax", 1))
+	d.send("initials", repartitioned(t, top, "ay", "az")...)
+	broken = false
+	if n, err := d.tasks[1].processor.Process(1, d.letters); n != 1 || err != nil {
+		t.Fatal(n, err)
+	}
+	d.output, d.dropped = nil, nil
+	d.commit()
+	d.expect("totals: a=axayaz @10")
+}

@@ -1,0 +1,32 @@
+package pass
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/topology/internal/graph"
+)
+
+// combine sets Node.Aggregation and Combined for the repartitions of groupings. See run.Combine for the mechanism.
+//
+// Records are combined only if nobody needs them singly. A second aggregation of the group does, and so does a reader of its late
+// records. An ordered task does, too, because each record has its own turn there.
+//
+// The aggregation can merge partial aggregates in these cases as well. So a program can add a second aggregation to a group
+// while the topic still has partial aggregates of the former version.
+func combine(g *graph.Graph) []Problem {
+	for _, id := range g.Order() {
+		n, readers := g.Nodes[id], g.Readers(id)
+		if n.Kind != graph.Repartition || g.Nodes[n.Origin].Kind != graph.GroupBy {
+			continue
+		}
+		first := slices.IndexFunc(readers, func(reader int) bool { return g.Nodes[reader].Mergeable })
+		if first < 0 {
+			continue
+		}
+		aggregation := g.Nodes[readers[first]]
+		passesLate := slices.ContainsFunc(g.Readers(aggregation.ID), func(reader int) bool { return g.Nodes[reader].Kind == graph.Late })
+		n.Aggregation = aggregation.ID
+		n.Combined = len(readers) == 1 && !passesLate && !n.Merged && !aggregation.Ordered && !aggregation.Eager
+	}
+	return nil
+}
