@@ -140,7 +140,12 @@ func (e keptEngine) Close() error {
 // copyStore copies files and leaves the zeros at their ends, of which Badger's have
 // megabytes, sparse.
 func copyStore(from, to string) error {
-	return filepath.WalkDir(from, func(path string, entry os.DirEntry, err error) error {
+	return filepath.WalkDir(from, func(path string, entry os.DirEntry, err error) (result error) {
+		defer func() {
+			if errors.Is(result, os.ErrNotExist) && path != from { // a merge has removed it meanwhile
+				result = nil
+			}
+		}()
 		if err != nil {
 			return err
 		}
@@ -190,7 +195,7 @@ func flipIn(path string) error {
 		return err
 	}
 	if len(content) == 0 {
-		return nil // a log that is not begun
+		return nil // a file that a merge has just created
 	}
 	content[len(bytes.TrimRight(content, "\x00"))/2] ^= 4
 	return os.WriteFile(path, content, 0o644)
@@ -235,7 +240,7 @@ func TestDamagedDisk(t *testing.T) {
 	d.count()
 	d.end(app) // its rows go to a table
 	app, _ = d.over(func(l zerolog.Logger) state.Backend { return keeping{d.disk(home)(l), home, image} }, nil)
-	d.count() // and these are in a log
+	d.count() // and these are after the checkpoint
 	d.end(app)
 	const (
 		goesOn  = "from its checkpoint"
@@ -251,12 +256,12 @@ func TestDamagedDisk(t *testing.T) {
 		{"none", func(*testing.T, string) {}, goesOn, false},
 		{"stores deleted", everyFile("", os.RemoveAll), rebuilt, false},
 		{"databases deleted", everyFile("badger", os.RemoveAll), rebuilt, true},
-		{"MANIFEST deleted", everyFile("badger/MANIFEST", os.Remove), rebuilt, true},
-		{"MANIFEST cut", everyFile("badger/MANIFEST", cut), rebuilt, true},
-		{"tables flipped", everyFile("badger/*.sst", flipIn), rebuilt, true},
-		{"tables deleted", everyFile("badger/*.sst", os.Remove), rebuilt, true},
-		{"write-ahead logs flipped", everyFile("badger/*.mem", flipIn), rebuilt, true},
-		{"write-ahead logs deleted", everyFile("badger/*.mem", os.Remove), rebuilt, true},
+		{"MANIFEST deleted", everyFile("badger/*/MANIFEST", os.Remove), rebuilt, true},
+		{"MANIFEST cut", everyFile("badger/*/MANIFEST", cut), rebuilt, true},
+		{"tables flipped", everyFile("badger/*/*.sst", flipIn), rebuilt, true},
+		{"tables deleted", everyFile("badger/*/*.sst", os.Remove), rebuilt, true},
+		{"filters flipped", everyFile("badger/*/filter", flipIn), rebuilt, true},
+		{"filters deleted", everyFile("badger/*/filter", os.Remove), rebuilt, true},
 		{"checkpoints flipped", everyFile("checkpoint", flipIn), rebuilt, true},
 	}
 	// The tests of package badger cover each kind of damage in a quick run too.
@@ -299,13 +304,13 @@ func TestDamageUnderARunningApp(t *testing.T) {
 	})
 	app.reach(stream.Running)
 	ten := []byte{0, 0, 0, 0, 0, 0, 0, 10}
-	everyFile("badger/*.sst", func(path string) error {
+	everyFile("badger/*/*.sst", func(path string) error {
 		content, err := os.ReadFile(path)
 		if err != nil {
 			return err
 		}
 		if !bytes.Contains(content, ten) {
-			return nil // a table of Badger's own
+			return nil // a table with earlier counts
 		}
 		return overwrite(path, content, ten, []byte{0, 0, 0, 0, 0, 0, 1, 10})
 	})(t, disk)

@@ -24,8 +24,8 @@ type Config struct {
 	// Logger logs a warning for every store that must be rebuilt, and Badger's messages at debug
 	// level. Default: no logging.
 	Logger zerolog.Logger
-	// MemoryBytes limits the memory of all stores together: their write buffers, their databases and
-	// the sorting of restores. A store that exceeds its buffer needs at least 17 MiB. If there are too
+	// MemoryBytes limits the memory of all stores together: their write buffers, their open databases and
+	// the writing of new ones. A store that exceeds its buffer needs about 3 MiB or more. If there are too
 	// many of those, the backend exceeds the limit and logs a warning. Default 512 MiB.
 	MemoryBytes int64
 	// ReserveBytes is the disk space that must stay free. If other programs use it, all stores are
@@ -35,8 +35,6 @@ type Config struct {
 
 	// diskSpace returns the free space and the size of the file system of a path. Tests replace it.
 	diskSpace func(path string) (free, size int64, err error)
-	// noCompactions lets tests copy the files of an open database.
-	noCompactions bool
 	// bufferBytes lets tests set the budget of the write buffers.
 	bufferBytes int64
 }
@@ -78,19 +76,18 @@ type Backend struct {
 	buffered  atomic.Int64 // size of the write buffers
 	databases atomic.Int64 // memory of the open databases
 	warned    atomic.Bool  // about the memory
-	restores  atomic.Int64 // number of restores that are sorting
 	written   atomic.Bool  // since the last check of watch
 	full      atomic.Pointer[error]
 
+	// spills and merges have an element for each writer of a run.
+	spills, merges chan struct{}
+
 	stop, watched chan struct{} // stop ends watch, which then closes watched
 
-	mu        sync.Mutex
-	open      map[string]*engine // nil while a store is being opened
-	memtables int64              // greatest size of the memtables of the open databases
-	reserve   *os.File           // reserves as much disk space, if possible
-	held      int64
-	enough    int64 // free space at which Room returns nil again
-	closed    bool
+	mu     sync.Mutex
+	open   map[string]*engine // nil while a store is being opened
+	enough int64              // free space at which Room returns nil again
+	closed bool
 }
 
 var _ state.Backend = (*Backend)(nil)
@@ -110,14 +107,9 @@ func New(config Config) (*Backend, error) {
 		return nil, errors.Join(fmt.Errorf("badger: lock %s: %w: another process uses this state directory: "+
 			"stop it or choose another directory", path, err), lock.Close())
 	}
-	reserve, err := os.OpenFile(filepath.Join(config.Dir, heldName), os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o644)
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("badger: create the file that reserves disk space: %w", err), unlockFile(lock), lock.Close())
-	}
-	b := &Backend{
-		config: config, lock: lock, open: map[string]*engine{}, reserve: reserve,
-		stop: make(chan struct{}), watched: make(chan struct{}),
-	}
+	b := &Backend{config: config, lock: lock, open: map[string]*engine{}, stop: make(chan struct{}), watched: make(chan struct{})}
+	spills, merges := b.writers()
+	b.spills, b.merges = make(chan struct{}, spills), make(chan struct{}, merges)
 	go b.watch()
 	return b, nil
 }
@@ -137,7 +129,7 @@ func (b *Backend) Close() error {
 	b.mu.Unlock()
 	close(b.stop)
 	<-b.watched // also waits for suspended stores
-	return errors.Join(os.Remove(b.reserve.Name()), b.reserve.Close(), unlockFile(b.lock), b.lock.Close())
+	return errors.Join(unlockFile(b.lock), b.lock.Close())
 }
 
 // Open implements state.Backend. It ignores spec.InMemory, because the caller chooses the backend.
@@ -158,7 +150,7 @@ func (b *Backend) Open(ctx context.Context, task string, spec state.Spec) (state
 	if err := b.register(id); err != nil {
 		return nil, fmt.Errorf("badger: open store %q of task %q: %w", spec.Name, task, err)
 	}
-	e := &engine{backend: b, dir: dir, spec: spec, log: log, maxBuffer: maxBuffer(spec), release: func() { b.unregister(id) }}
+	e := &engine{backend: b, dir: dir, spec: spec, log: log, release: func() { b.unregister(id) }}
 	b.look()
 	err := b.Room()
 	if err == nil {
@@ -166,7 +158,7 @@ func (b *Backend) Open(ctx context.Context, task string, spec state.Spec) (state
 	}
 	if err == nil {
 		if err = b.opened(id, e); err != nil {
-			err = errors.Join(err, e.closeDatabase())
+			e.unload()
 		}
 	}
 	if err != nil {
@@ -211,24 +203,6 @@ func (b *Backend) unregister(id string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	delete(b.open, id)
-}
-
-func databaseDir(dir string) string { return filepath.Join(dir, "badger") }
-
-// largestWriteAhead returns the size of the largest write-ahead log in a database. It is twice the
-// size of the memtable, unless Badger truncated it.
-func largestWriteAhead(dir string) int64 {
-	names, err := logs(dir)
-	if err != nil {
-		return 0 // there is no database yet, or opening it reports the error
-	}
-	var largest int64
-	for _, name := range names {
-		if info, err := os.Stat(filepath.Join(dir, name)); err == nil && strings.HasSuffix(name, writeAheadExt) {
-			largest = max(largest, info.Size())
-		}
-	}
-	return largest
 }
 
 // startOver removes the store and creates its directory again.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"strings"
 	"testing"
@@ -117,63 +118,42 @@ func TestTaskNamesCannotEscape(t *testing.T) {
 	}
 }
 
-func TestDatabasesShareTheirBudget(t *testing.T) {
+func TestOpenRunsCountInTheBudget(t *testing.T) {
+	t.Parallel()
 	b, log := open(t, t.TempDir())
-	for _, c := range []struct {
-		stores int
-		want   int64
-		warns  bool
-	}{{1, largestMemtable, false}, {4, 4 << 20, false}, {16, smallestMemtable, false}, {32, smallestMemtable, true}} {
-		for range c.stores {
-			if got := b.addDatabase(c.stores, 0); got != c.want {
-				t.Fatalf("one of %d databases has a memtable of %d bytes, want %d", c.stores, got, c.want)
-			}
-		}
-		if within := b.databases.Load() <= b.config.MemoryBytes; within == c.warns || strings.Contains(log.String(), "raise MemoryBytes") != c.warns {
-			t.Errorf("%d databases need %d bytes, and the log is %q", c.stores, b.databases.Load(), log)
-		}
-		for range c.stores {
-			b.removeDatabase(c.want)
-		}
+	b.config.MemoryBytes = 1 << 20
+	e, before := openStore(t, b), b.bufferBudget()
+	spillBatch(t, e, storetest.Build("a=1"))
+	if b.bufferBudget() >= before || log.Len() > 0 {
+		t.Errorf("the buffers get %d bytes, and %d without a run: %s", b.bufferBudget(), before, log)
+	}
+	for _, write := range []string{"b=1", "c=1", "d=1"} {
+		spillBatch(t, e, storetest.Build(write))
+	}
+	if must(t, e.Close()); b.databases.Load() != 0 || !strings.Contains(log.String(), "raise MemoryBytes") {
+		t.Errorf("%d bytes count after Close, and the log is %q", b.databases.Load(), log)
 	}
 }
 
-func TestBulkLoadSortsThroughRuns(t *testing.T) {
+func TestLargeRestoreWritesEachRowOnce(t *testing.T) {
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
-	b.config.MemoryBytes = 1 // runs of 1 MiB
-	b.config.bufferBytes = 1 << 20
-	e, m := openStore(t, b), storetest.Model{}
-	const keys = 20_000
-	for round := range slow.Size(5, 10) {
-		batch := &state.Batch{}
-		for i := range keys / 2 {
-			n := (i*7919 + round*104_729) % keys
-			key := fmt.Appendf(nil, "key-%06d", n)
-			if n%11 == round {
-				batch.Delete(key)
-			} else {
-				batch.Put(key, fmt.Appendf(nil, "value-%d-%040d", round, n))
-			}
-		}
-		must(t, e.Load(batch))
+	b.config.bufferBytes = 50 << 10
+	e, m, random := openStore(t, b), storetest.Model{}, rand.New(rand.NewPCG(6, 6))
+	const batches = lookupFanIn + 2
+	for range batches {
+		batch := randomWrites(random, 200, 1000)
 		m.Apply(batch)
+		must(t, e.Load(batch))
 	}
-	if len(e.bulk.runs) < 3 {
-		t.Fatalf("%d runs: too few to test merging", len(e.bulk.runs))
-	}
-	if _, _, err := e.Get(nil, []byte("key-000001")); !errors.Is(err, state.ErrRestoring) {
-		t.Errorf("read while restoring: %v", err)
+	if e.lastRun != batches {
+		t.Errorf("%d spills have created %d runs", batches, e.lastRun)
 	}
 	must(t, e.Checkpoint(state.Position{Offset: 100}))
 	storetest.MustEqual(t, e, m)
-	if _, err := os.Stat(runsDir(e.dir)); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the runs are still there: %v", err)
+	if runs := settle(t, e); len(runs) != 1 || runs[0].deletions > 0 {
+		t.Errorf("after the restore, the runs are merged to %+v", marksOf(runs))
 	}
-	// It is a store like any other from here on.
-	more := storetest.Build("key-000001=x", "key-000002", "<key-000100")
-	must(t, e.Apply(more))
-	m.Apply(more)
 	must(t, e.Close())
 	e = openStore(t, b)
 	storetest.MustEqual(t, e, m)
@@ -182,26 +162,21 @@ func TestBulkLoadSortsThroughRuns(t *testing.T) {
 	}
 }
 
-// Writes of an empty key without a value take no room in memory, and have an order nevertheless.
-func TestRestoreKeepsTheLastWriteOfAnEmptyKey(t *testing.T) {
+func TestKeyThatIsTooLongIsAnError(t *testing.T) {
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
 	b.config.bufferBytes = 1
-	e, m, batch := openStore(t, b), storetest.Model{}, &state.Batch{}
-	must(t, e.Load(storetest.Build("k=begins the bulk")))
-	batch.Put([]byte("k"), nil)
-	batch.Put(nil, nil)
-	batch.Delete(nil)
-	must(t, e.Load(batch))
-	m.Apply(batch)
-	must(t, e.Checkpoint(state.Position{Offset: 1}))
-	storetest.MustEqual(t, e, m)
+	e, longest := openStore(t, b), strings.Repeat("k", maxKeyBytes)
+	must(t, e.Apply(storetest.Build(longest+"=1")))
+	storetest.MustEqual(t, e, storetest.Model{longest: "1"})
+	if err := e.Apply(storetest.Build("a=1", longest+"k=1")); err == nil || !strings.Contains(err.Error(), "use keys of at most") {
+		t.Errorf("apply = %.200v", err)
+	}
 }
 
-func TestManyFlushesKeepEverything(t *testing.T) {
+func TestManySpillsKeepEverything(t *testing.T) {
 	t.Parallel()
 	b, log := open(t, t.TempDir())
-	b.config.MemoryBytes = 1 << 20 // the smallest memtable
 	b.config.bufferBytes = 1 << 20
 	e, m := openStore(t, b), storetest.Model{}
 	for round := range slow.Size(10, 30) {
@@ -285,43 +260,15 @@ func BenchmarkCheckpoint(b *testing.B) {
 func TestTablesDoNotGrowWithTheStore(t *testing.T) {
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
-	b.config.MemoryBytes, b.config.bufferBytes = 1<<20, 1
-	e := openStore(t, b)
-	for round := range 8 {
-		batch := &state.Batch{}
-		for i := range 1000 {
-			batch.Put(fmt.Appendf(nil, "key-%d-%d", i, round), make([]byte, 1000))
-		}
-		must(t, e.Load(batch))
-	}
-	must(t, e.Checkpoint(state.Position{Offset: 1}))
-	for _, table := range e.db.Tables() {
-		if int64(table.OnDiskSize) > e.memtable {
-			t.Errorf("a table has %d bytes, and a memtable %d", table.OnDiskSize, e.memtable)
+	b.config.MemoryBytes = 16 << 20
+	e, m, batch := openStore(t, b), storetest.Model{}, randomWrites(rand.New(rand.NewPCG(7, 7)), 5000, 1e6)
+	m.Apply(batch)
+	spillBatch(t, e, batch)
+	tables := e.snapshot.runs[0].db.Tables()
+	for _, table := range tables {
+		if size := int64(table.OnDiskSize); size > b.tableBytes()+pageBytes || len(tables) > 6 {
+			t.Errorf("one of %d tables has %d bytes, and the limit is %d", len(tables), size, b.tableBytes())
 		}
 	}
-}
-
-func TestEndOfALargeRestoreCanBeInterrupted(t *testing.T) {
-	t.Parallel()
-	b, _ := open(t, t.TempDir())
-	b.config.bufferBytes = 1
-	e, batch := openStore(t, b), &state.Batch{}
-	for i := range 2 * smallBulk {
-		batch.Put(fmt.Append(nil, i), []byte("value"))
-	}
-	must(t, e.Load(batch))
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
-	if err := e.FinishLoad(ctx); !errors.Is(err, context.Canceled) {
-		t.Errorf("FinishLoad = %v", err)
-	}
-	if err := e.Checkpoint(state.Position{Offset: 1}); err == nil {
-		t.Error("an incomplete store got a checkpoint")
-	}
-	must(t, e.Close())
-	if n := b.databases.Load() + b.restores.Load(); n != 0 {
-		t.Errorf("%d bytes and restores still count", n)
-	}
-	storetest.MustEqual(t, openStore(t, b), storetest.Model{})
+	storetest.MustEqual(t, e, m)
 }

@@ -3,6 +3,8 @@ package badger
 import (
 	"cmp"
 	"slices"
+
+	"github.com/leatlog/leat/state/internal/rowtable"
 )
 
 // This file divides Config.MemoryBytes. The package comment gives the rules.
@@ -12,16 +14,31 @@ func (b *Backend) bufferBudget() int64 {
 	if b.config.bufferBytes > 0 {
 		return b.config.bufferBytes
 	}
-	left := b.config.MemoryBytes - b.databases.Load()
-	if b.restores.Load() > 0 {
-		left -= b.config.MemoryBytes / 4
-	}
-	return max(left, b.config.MemoryBytes/8)
+	return max(b.config.MemoryBytes/4*3-b.databases.Load(), b.config.MemoryBytes/8)
 }
 
-// runBudget returns the memory in which one restore sorts.
-func (b *Backend) runBudget() int64 {
-	return max(smallestRun, b.config.MemoryBytes/4/max(1, b.restores.Load()))
+// memoryOfRun returns the memory of an open run with this number of files. Most of it are Badger's goroutines and channels.
+func memoryOfRun(files int) int64 { return 192<<10 + int64(files)*(2<<10) }
+
+// hasManyRuns reports whether the open runs take too much memory from the write buffers.
+func (b *Backend) hasManyRuns() bool { return b.databases.Load() > b.config.MemoryBytes/4 }
+
+// tableBytes returns the size of Badger's tables.
+func (b *Backend) tableBytes() int64 { return min(max(b.config.MemoryBytes/128, 512<<10), 4<<20) }
+
+// writers returns the number of spills and of merges that may run at the same time. They get a sixth of the memory. Badger
+// builds a table in a buffer of more than twice its size, and its index in one of 3 MiB. A writer fills one table while another
+// goes to the disk.
+func (b *Backend) writers() (spills, merges int) {
+	n := int(b.config.MemoryBytes / 6 / (5*b.tableBytes() + 3<<20))
+	merges = max(1, n/3)
+	return max(1, n-merges), merges
+}
+
+// spillRows returns the number of rows that one spill may sort. All spills together get a twelfth of the memory.
+func (b *Backend) spillRows() int64 {
+	rows := b.config.MemoryBytes / 12 / int64(cap(b.spills)) / rowtable.SortBytes
+	return min(max(rows, 16<<10), largestSpillRows)
 }
 
 // overBudget reports whether a write buffer must shrink.
@@ -33,19 +50,16 @@ type candidate struct {
 	size int64
 }
 
-// largeStores returns the open stores that have a database or are large enough to get one, the one with
-// the largest buffer first.
+// largeStores returns the open stores whose buffers are large enough to be spilled, the one with the largest first.
 func (b *Backend) largeStores() (large []candidate) {
-	// A smaller buffer needs less memory than the database that would replace it. With a tiny budget, the
-	// first database exceeds it in any case.
-	worthIt := min(memoryOf(smallestMemtable), cmp.Or(b.config.bufferBytes, b.config.MemoryBytes)/8)
+	worthIt := min(smallestSpill, cmp.Or(b.config.bufferBytes, b.config.MemoryBytes)/8)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, e := range b.open {
 		if e == nil {
 			continue
 		}
-		if size := e.buffered.Load(); e.onDisk.Load() || size > worthIt {
+		if size := e.buffered.Load(); size > worthIt {
 			large = append(large, candidate{e, size})
 		}
 	}
@@ -56,7 +70,7 @@ func (b *Backend) largeStores() (large []candidate) {
 // trim brings the write buffers of all stores within their budget, after a write to e. The caller
 // holds e.writing.
 func (e *engine) trim() error {
-	for e.count(); e.buffered.Load() > e.maxBuffer; {
+	for e.count(); e.buffered.Load() > rowtable.MaxBytes; {
 		if err := e.shrink(); err != nil {
 			return err
 		}
@@ -74,7 +88,7 @@ func (e *engine) trim() error {
 // wait for a store that is being written, which trims the buffers after its own write.
 func (e *engine) shrinkLargest() (bool, error) {
 	large := e.backend.largeStores()
-	if len(large) == 0 || large[0].size == 0 {
+	if len(large) == 0 {
 		e.backend.warnOfMemory()
 		return false, nil
 	}
@@ -104,31 +118,9 @@ func (b *Backend) warnOfMemory() {
 		Msg("the stores of this process need more memory than their budget: raise MemoryBytes or run more processes")
 }
 
-// addDatabase chooses the size of the memtables of a new database, and counts its memory. peers is the
-// number of databases to expect, and smallest a size that its files require.
-func (b *Backend) addDatabase(peers int, smallest int64) (memtable int64) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	budget := b.config.MemoryBytes
-	share := min(budget/3*2/int64(max(1, peers)), budget/8*7-b.databases.Load())
-	memtable = smallestMemtable
-	for memtable < largestMemtable && (memtable < smallest || memoryOf(2*memtable) <= share) {
-		memtable *= 2
-	}
-	if b.databases.Add(memoryOf(memtable)) > budget {
+// addDatabase counts the memory of a run that was opened.
+func (b *Backend) addDatabase(memory int64) {
+	if b.databases.Add(memory) > b.config.MemoryBytes/8*5 { // the buffers cannot give up more
 		b.warnOfMemory()
-	}
-	b.memtables += memtablesOf(memtable)
-	b.hold(b.memtables)
-	return memtable
-}
-
-// removeDatabase undoes addDatabase.
-func (b *Backend) removeDatabase(memtable int64) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.databases.Add(-memoryOf(memtable))
-	if b.memtables -= memtablesOf(memtable); b.held > b.memtables {
-		b.hold(b.memtables)
 	}
 }

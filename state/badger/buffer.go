@@ -2,10 +2,9 @@ package badger
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"slices"
-
-	"github.com/dgraph-io/badger/v4"
 
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/internal/rowtable"
@@ -15,19 +14,15 @@ import (
 // engine.writing.
 
 const (
-	// retireStep is the number of segments that are spilled or compacted at a time, 1 MiB.
-	retireStep = 32
+	// compactStep is the number of segments that are compacted at a time, 1 MiB.
+	compactStep = 32
+	// smallestSpill is the size below which a buffer is not worth the files, the syncs and the memory of a run.
+	smallestSpill = 1 << 20
+	// The task waits for a spill. These limits keep that to about half a second.
+	largestSpill, largestSpillRows = 128 << 20, 1 << 20
 	// minGarbage is the garbage that is never worth a compaction.
 	minGarbage = 32 << 10
 )
-
-// maxBuffer returns the size up to which a store may have a buffer.
-func maxBuffer(spec state.Spec) int64 {
-	if spec.NoChangelog { // nothing would restore the buffer after a crash
-		return 0
-	}
-	return rowtable.MaxBytes
-}
 
 // count reports the size of the buffer to the backend.
 func (e *engine) count() {
@@ -46,7 +41,7 @@ func (e *engine) resetBuffer() {
 }
 
 // write writes a batch to the buffer.
-func (e *engine) write(b *state.Batch) error {
+func (e *engine) write(b *state.Batch) {
 	e.view.Lock()
 	defer e.view.Unlock()
 	for i := range b.Len() {
@@ -61,96 +56,127 @@ func (e *engine) write(b *state.Batch) error {
 		case state.OpPut:
 			e.buffer.Put(key, value)
 		case state.OpDelete:
-			if e.snapshot.mayHave(key) {
+			if mayHave(e.snapshot.runs, key) {
 				e.buffer.Delete(key)
 			} else {
 				e.buffer.Forget(key)
 			}
 		case state.OpDeleteBefore:
-			if err := e.deleteBefore(key); err != nil {
-				return err
-			}
-			e.buffer.ForgetBefore(key)
+			e.deleteBefore(key)
 		}
 	}
-	return nil
 }
 
-// shrink frees a part of the buffer. A restore from the beginning continues as a bulk instead.
-func (e *engine) shrink() error {
-	defer e.count()
-	if e.loading {
-		return e.beginBulk()
+// deleteBefore deletes the rows whose keys are less than bound. It writes nothing to disk.
+func (e *engine) deleteBefore(bound []byte) {
+	e.buffer.ForgetBefore(bound)
+	if runs := e.snapshot.runs; slices.ContainsFunc(runs, func(r run) bool { return bytes.Compare(r.first, bound) < 0 }) {
+		e.publish(withoutKeysBefore(runs, bound))
 	}
-	return e.retire(retireStep, e.buffer.Garbage() > minGarbage+e.buffer.Bytes()/4)
+	if e.merge != nil {
+		e.merge.floor = bytes.Clone(maxKey(e.merge.floor, bound))
+	}
+}
+
+// shrink frees a part of the buffer.
+func (e *engine) shrink() error {
+	if e.buffer.Garbage() > minGarbage+e.buffer.Bytes()/4 {
+		e.compactOldest()
+		return nil
+	}
+	e.overflowed = true
+	return e.spill()
 }
 
 // compact shrinks a buffer that is half garbage. It works in proportion to the bytes that were just written, so that no
 // commit has to wait long.
-func (e *engine) compact(written int) (err error) {
-	for work := 4 * written; err == nil && work > 0 && e.buffer.Garbage() > minGarbage+e.buffer.Bytes()/2; {
-		err = e.retire(retireStep, true)
-		work -= retireStep * rowtable.SegmentBytes
+func (e *engine) compact(written int) {
+	for work := 4 * written; work > 0 && e.buffer.Garbage() > minGarbage+e.buffer.Bytes()/2; {
+		e.compactOldest()
+		work -= compactStep * rowtable.SegmentBytes
 	}
-	return err
 }
 
-// retire frees the oldest n segments and spills their rows to the database. If compact is set, it spills only deletions,
-// and the other rows stay in the buffer.
-func (e *engine) retire(n int, compact bool) error {
-	var rows []rowtable.Row
-	for r := range e.buffer.Oldest(n) {
-		if r.Deleted && e.snapshot.mayHave(r.Key()) || !r.Deleted && !compact {
-			rows = append(rows, r)
-		}
-	}
-	if err := e.spill(rows); err != nil {
-		return err
-	}
+// compactOldest frees the garbage in the oldest segments.
+func (e *engine) compactOldest() {
 	e.view.Lock()
 	defer e.view.Unlock()
-	e.buffer.Drop(n, compact)
+	e.buffer.Drop(compactStep, true)
+	e.count()
+}
+
+// spill moves the buffer to a new run, or its oldest rows if it is very large.
+func (e *engine) spill() error {
+	if err := e.awaitMerges(); err != nil {
+		return err
+	}
+	first, next := e.buffer.Segments()
+	share := min(1, float64(e.backend.spillRows())/float64(max(1, e.buffer.Len())), largestSpill/float64(max(1, e.buffer.Bytes())))
+	segments := max(1, int(share*float64(next-first)))
+	created, notes, err := e.writeOldest(segments)
+	if err != nil {
+		return e.failUnlessFull("spill rows", err)
+	}
+	e.publish(slices.Concat(e.snapshot.runs, created))
+	release(created)
+	e.view.Lock()
+	defer e.view.Unlock()
+	e.buffer.Drop(segments, false)
+	for _, r := range notes {
+		e.buffer.Put(r.key, r.value)
+	}
+	e.count()
+	e.startMerge()
 	return nil
 }
 
-// spill writes rows to the database, each under its own key.
-func (e *engine) spill(rows []rowtable.Row) error {
-	if len(rows) == 0 {
-		return nil
+// writeOldest writes the rows of the oldest segments to a new run, except for the notes that it returns.
+//
+// The operator of a store that expires keeps a few notes, such as its watermark, at a negative time. Those keys come after all
+// others and never expire. In a run they would keep it from being dropped, and make it overlap with all later runs. So they stay
+// in the buffer, unless they are so large that the spill would free little memory.
+func (e *engine) writeOldest(segments int) (created []run, notes []row, err error) {
+	e.backend.spills <- struct{}{}
+	defer func() { <-e.backend.spills }()
+	isNote := func(r rowtable.Row) bool {
+		return e.spec.Kind.Expires() && !r.Deleted && len(r.Key()) > 0 && r.Key()[0] >= 0x80
 	}
-	if err := e.needDatabase(); err != nil {
-		return err
+	var size, noteSize int64
+	for r := range e.buffer.Oldest(segments) {
+		n := int64(1 + len(r.Key()) + len(r.Value()))
+		if size += n; isNote(r) {
+			noteSize += n
+		}
 	}
-	slices.SortFunc(rows, func(a, b rowtable.Row) int { return bytes.Compare(a.Key(), b.Key()) })
-	size := 0
-	for _, r := range rows {
-		size += len(r.Key()) + len(r.Value()) + rowOverhead
-	}
-	err := e.update("write rows", size, func(batch *badger.WriteBatch) (err error) {
-		memory := make([]byte, 0, size) // Badger uses it until the batch is flushed
-		for _, r := range rows {
-			key := append(append(memory, dataPrefix), r.Key()...)
-			value := sealValue(key[len(key):], r.Key(), r.Value())
-			memory = value[len(value):]
-			if r.Deleted {
-				err = batch.Delete(slices.Clip(key))
-			} else {
-				err = batch.Set(slices.Clip(key), slices.Clip(value))
-			}
-			if err != nil {
-				return fmt.Errorf("key %.100x: %w", r.Key(), err)
+	rows, count := e.buffer.Sorted(segments)
+	source := runSource{number: e.newRunNumber(), rows: int64(count), bytes: size, older: e.snapshot.runs}
+	source.each = func(visit func(row) bool) error {
+		for r := range rows {
+			if next := (row{r.Key(), r.Value(), r.Deleted}); isNote(r) && noteSize <= size/2 {
+				notes = append(notes, next)
+			} else if !visit(next) {
+				break
 			}
 		}
 		return nil
-	})
-	if err != nil {
-		return err
 	}
-	floor := e.snapshot.floor
-	if lowest := rows[0].Key(); !e.snapshot.mayHave(lowest) {
-		floor = append([]byte{}, lowest...)
+	created, err = e.createRun(context.Background(), source)
+	return created, notes, err
+}
+
+// spillInsteadOfSaving empties the buffer before a checkpoint if it has overflowed since the last one. Its rows would
+// probably be spilled before the next one in any case, and saving them first would write them twice. A very large
+// buffer is saved nevertheless, because the task would have to wait for too long.
+func (e *engine) spillInsteadOfSaving() error {
+	overflowed := e.overflowed
+	if e.overflowed = false; !overflowed || e.saved.unsaved(e.buffer) < smallestSpill || e.buffer.Bytes() > 2*largestSpill {
+		return nil
 	}
-	e.publish(floor)
+	for first, end := e.buffer.Segments(); first < end; first, _ = e.buffer.Segments() {
+		if err := e.spill(); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

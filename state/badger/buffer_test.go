@@ -30,7 +30,6 @@ func randomWrites(random *rand.Rand, n, keys int) *state.Batch {
 // afterCrash opens a copy of the files of an open store.
 func afterCrash(t *testing.T, e *engine, spec state.Spec) state.Engine {
 	dir := t.TempDir()
-	e.awaitFlush()
 	copyTree(t, e.dir, filepath.Join(dir, "0_0", spec.Name))
 	b, _ := open(t, dir)
 	return storetest.OpenTask(t, b, "0_0", spec)
@@ -61,8 +60,8 @@ func TestBufferDoesNotGrowWithUpdates(t *testing.T) {
 		must(t, e.Apply(batch))
 		must(t, e.Checkpoint(state.Position{Offset: round}))
 	}
-	if e.buffer.Bytes() > 2<<20 || e.snapshot.floor != nil {
-		t.Errorf("500 KB of rows need %d bytes, and rows from %q on were spilled", e.buffer.Bytes(), e.snapshot.floor)
+	if e.buffer.Bytes() > 2<<20 || len(e.snapshot.runs) > 0 {
+		t.Errorf("500 KB of rows need %d bytes, and %d runs", e.buffer.Bytes(), len(e.snapshot.runs))
 	}
 	if size := sizeOnDisk(t, e.dir); size > 4<<20 {
 		t.Errorf("500 KB of rows need %d bytes on disk", size)
@@ -79,23 +78,28 @@ func TestBuffersShareTheirBudget(t *testing.T) {
 	b.config.bufferBytes = budget
 	early, late := openStore(t, b), storetest.OpenTask(t, b, "0_1", storetest.Spec).(*engine)
 	models, random := map[*engine]storetest.Model{early: {}, late: {}}, rand.New(rand.NewPCG(2, 2))
-	write := func(engines ...*engine) {
+	write := func(e *engine) (largest int) {
 		for range 25 {
-			for _, e := range engines {
-				batch := randomWrites(random, 400, 50_000)
-				models[e].Apply(batch)
-				must(t, e.Apply(batch))
-				if used := early.buffer.Bytes() + late.buffer.Bytes(); used > budget {
-					t.Fatalf("the buffers have %d bytes", used)
-				}
+			batch := randomWrites(random, 400, 50_000)
+			models[e].Apply(batch)
+			must(t, e.Apply(batch))
+			if used := early.buffer.Bytes() + late.buffer.Bytes(); used > budget {
+				t.Fatalf("the buffers have %d bytes", used)
 			}
+			largest = max(largest, e.buffer.Bytes())
 		}
+		return largest
 	}
-	if write(early); early.buffer.Bytes() <= budget/2 {
-		t.Errorf("the only busy store has %d bytes", early.buffer.Bytes())
+	if largest := write(early); largest < budget*3/4 {
+		t.Errorf("the only busy store had at most %d bytes", largest)
 	}
-	if write(late); late.buffer.Bytes() < budget/5 {
-		t.Errorf("the idle store has left only %d bytes to the busy one", late.buffer.Bytes())
+	for early.buffer.Bytes() < budget*3/4 {
+		batch := randomWrites(random, 400, 50_000)
+		models[early].Apply(batch)
+		must(t, early.Apply(batch))
+	}
+	if largest := write(late); largest < budget*3/4 {
+		t.Errorf("the idle store has left only %d bytes to the busy one", largest)
 	}
 	for e, m := range models {
 		storetest.MustEqual(t, e, m)
@@ -115,8 +119,8 @@ func TestFrequentScansSortTheBuffer(t *testing.T) {
 	for range freeScans + 10 {
 		storetest.MustEqual(t, e, m)
 	}
-	if !e.buffer.Ordered() || e.db != nil {
-		t.Errorf("sorted: %v, has a database: %v", e.buffer.Ordered(), e.db != nil)
+	if !e.buffer.Ordered() || len(e.snapshot.runs) > 0 {
+		t.Errorf("sorted: %v, runs: %d", e.buffer.Ordered(), len(e.snapshot.runs))
 	}
 }
 
@@ -171,7 +175,7 @@ func TestManySmallStoresDoNotSpill(t *testing.T) {
 func TestStoresShrinkEachOther(t *testing.T) {
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
-	b.config.bufferBytes, b.config.noCompactions = 1<<20, true
+	b.config.bufferBytes = 1 << 20
 	for i := range 3 {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			t.Parallel()
@@ -205,15 +209,52 @@ func TestCrashAfterSavedSegmentsWereRetired(t *testing.T) {
 	must(t, e.Apply(before))
 	must(t, e.Checkpoint(state.Position{Offset: 3}))
 	must(t, e.Apply(after))
-	must(t, e.retire(retireStep, true))
+	e.compactOldest()
 	m.Apply(before)
 	storetest.MustEqual(t, afterCrash(t, e, storetest.Spec), m)
 
-	must(t, e.retire(retireStep, false))
-	storetest.MustEqual(t, afterCrash(t, e, storetest.Spec), m) // the database is younger than the checkpoint
+	must(t, e.spill())
+	storetest.MustEqual(t, afterCrash(t, e, storetest.Spec), m) // the run is younger than the checkpoint
 	must(t, e.Checkpoint(state.Position{Offset: 5}))
 	m.Apply(after)
 	storetest.MustEqual(t, afterCrash(t, e, storetest.Spec), m)
+}
+
+func TestCheckpointSpillsABufferThatOverflows(t *testing.T) {
+	t.Parallel()
+	b, _ := open(t, t.TempDir())
+	b.config.bufferBytes = 2 << 20
+	e, m, random := openStore(t, b), storetest.Model{}, rand.New(rand.NewPCG(8, 8))
+	for _, step := range []struct {
+		batches []int
+		saved   bool
+	}{{[]int{5000, 3000}, false}, {[]int{3000}, true}} {
+		for _, writes := range step.batches {
+			batch := randomWrites(random, writes, 1e6)
+			m.Apply(batch)
+			must(t, e.Apply(batch))
+		}
+		if must(t, e.Checkpoint(state.Position{})); len(e.saved.files) > 0 != step.saved || len(e.recorded) != 2 {
+			t.Errorf("after batches of %v rows, the checkpoint has %d runs and the buffer %v", step.batches, len(e.recorded), e.saved.files)
+		}
+	}
+	storetest.MustEqual(t, afterCrash(t, e, storetest.Spec), m)
+}
+
+func TestSpillOfManyRowsTakesTheOldest(t *testing.T) {
+	t.Parallel()
+	b, _ := open(t, t.TempDir())
+	b.config.MemoryBytes, b.config.bufferBytes = 1<<20, 1<<30
+	e, m, batch := openStore(t, b), storetest.Model{}, &state.Batch{}
+	for n := range b.spillRows() * 3 / 2 {
+		batch.Put(fmt.Append(nil, n), []byte("v"))
+	}
+	m.Apply(batch)
+	spillBatch(t, e, batch)
+	if _, oldest := e.buffer.Get([]byte("0")); oldest || e.snapshot.runs[0].rows > b.spillRows()*9/8 {
+		t.Errorf("%d rows were spilled, and %d remain", e.snapshot.runs[0].rows, e.buffer.Len())
+	}
+	storetest.MustEqual(t, e, m)
 }
 
 func TestStoreWithoutChangelogKeepsItsWritesInACrash(t *testing.T) {

@@ -1,11 +1,11 @@
 package badger
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"math"
 	"os"
 	"path/filepath"
 
@@ -15,27 +15,23 @@ import (
 // checkpoint describes which part of the changelog a store contains, and its files at that time.
 // On disk, integers are big-endian:
 //
-//	| magic (8) | kind (1) | offset (8) | leader epoch (4) | number (8) |
-//	| as of (8) | topic id (16) | cluster id length (1) | cluster id |
-//	| first segment (8) | next segment (8) | peers (4) |
-//	| files of the buffer | files of the database | CRC-32C of all before (4) |
+//	| magic (8) | kind (1) | offset (8) | leader epoch (4) | as of (8) | topic id (16) | cluster id |
+//	| first segment (8) | next segment (8) | files of the buffer |
+//	| number of runs (4) | run | run | ... | CRC-32C of all before (4) |
 //
+//	run: | number (8) | rows (8) | deletions (8) | first key | last key | files |
 //	files: | count (4) | file | file | ...
-//	file: | name length (1) | name | length in bytes (8) | CRC-32C (4) |
+//	file: | name | length in bytes (8) | CRC-32C (4) |
+//	ids, keys and names: | length (4) | bytes |
 type checkpoint struct {
 	kind     state.Kind
 	position state.Position
-	// number is the number of this checkpoint. The database contains it too.
-	number uint64
-	buffer savedBuffer
-	// peers is the number of large stores that were open in the process. The next open divides the memory by it.
-	peers uint32
-	// files are those of the database, sorted by name and without duplicates. There are none if the store has no database.
-	files []fileMark
+	buffer   savedBuffer
+	runs     []runMark // the oldest first
 }
 
-// fileMark describes a file: crc is the checksum of its first size bytes. Some types of files may
-// have grown since.
+// fileMark describes a file: crc is the checksum of its first size bytes. The files of the
+// buffer may have grown since.
 type fileMark struct {
 	name string
 	size int64
@@ -55,14 +51,12 @@ func (want fileMark) compare(got fileMark) error {
 }
 
 // checkpointMagic ends with the version of the format. A store with another version is restored from its changelog.
-const checkpointMagic = "LEATCKP\x04"
+const checkpointMagic = "LEATCKP\x05"
 
 const (
 	checkpointName = "checkpoint"
-	// smallestCheckpoint is the size without a cluster id and files.
-	smallestCheckpoint = len(checkpointMagic) + (1 + 8 + 4 + 8) + (8 + 16 + 1) + (8 + 8 + 4) + (4 + 4 + 4)
-	// maxCheckpointSize is far above the size for any real database.
-	maxCheckpointSize = 16 << 20
+	// maxCheckpointSize is far above the size for any real store.
+	maxCheckpointSize = 64 << 20
 )
 
 var (
@@ -77,26 +71,30 @@ func (c *checkpoint) encode(dst []byte) []byte {
 	dst = append(dst, byte(c.kind))
 	dst = binary.BigEndian.AppendUint64(dst, uint64(c.position.Offset))
 	dst = binary.BigEndian.AppendUint32(dst, uint32(c.position.LeaderEpoch))
-	dst = binary.BigEndian.AppendUint64(dst, c.number)
 	dst = binary.BigEndian.AppendUint64(dst, uint64(c.position.AsOf))
 	dst = append(dst, c.position.Log.Topic[:]...)
-	cluster := c.position.Log.Cluster
-	if len(cluster) > math.MaxUint8 {
-		cluster = "" // such ids are unknown, and the topic id is sufficient
-	}
-	dst = append(append(dst, byte(len(cluster))), cluster...)
+	dst = appendSized(dst, []byte(c.position.Log.Cluster))
 	dst = binary.BigEndian.AppendUint64(dst, c.buffer.first)
 	dst = binary.BigEndian.AppendUint64(dst, c.buffer.next)
-	dst = binary.BigEndian.AppendUint32(dst, c.peers)
-	dst = appendMarks(appendMarks(dst, c.buffer.files), c.files)
+	dst = appendMarks(dst, c.buffer.files)
+	dst = binary.BigEndian.AppendUint32(dst, uint32(len(c.runs)))
+	for _, r := range c.runs {
+		dst = binary.BigEndian.AppendUint64(dst, r.number)
+		dst = binary.BigEndian.AppendUint64(dst, uint64(r.rows))
+		dst = binary.BigEndian.AppendUint64(dst, uint64(r.deletions))
+		dst = appendMarks(appendSized(appendSized(dst, r.first), r.last), r.files)
+	}
 	return binary.BigEndian.AppendUint32(dst, crc32.Checksum(dst[start:], castagnoli))
+}
+
+func appendSized(dst, b []byte) []byte {
+	return append(binary.BigEndian.AppendUint32(dst, uint32(len(b))), b...)
 }
 
 func appendMarks(dst []byte, files []fileMark) []byte {
 	dst = binary.BigEndian.AppendUint32(dst, uint32(len(files)))
 	for _, f := range files {
-		dst = append(dst, byte(len(f.name)))
-		dst = append(dst, f.name...)
+		dst = appendSized(dst, []byte(f.name))
 		dst = binary.BigEndian.AppendUint64(dst, uint64(f.size))
 		dst = binary.BigEndian.AppendUint32(dst, f.crc)
 	}
@@ -108,7 +106,7 @@ func decodeCheckpoint(b []byte) (*checkpoint, error) {
 	bad := func(format string, arguments ...any) (*checkpoint, error) {
 		return nil, fmt.Errorf("%w: %s", errCheckpoint, fmt.Sprintf(format, arguments...))
 	}
-	if len(b) < smallestCheckpoint {
+	if len(b) < len(checkpointMagic)+crc32.Size {
 		return bad("it has %d bytes, less than its header", len(b))
 	}
 	if magic := string(b[:len(checkpointMagic)]); magic != checkpointMagic {
@@ -118,58 +116,74 @@ func decodeCheckpoint(b []byte) (*checkpoint, error) {
 	if got := crc32.Checksum(body, castagnoli); got != sum {
 		return bad("its checksum is %08x, it says %08x", got, sum)
 	}
-	rest := body[len(checkpointMagic):]
-	c := &checkpoint{kind: state.Kind(rest[0])}
-	c.position.Offset = int64(binary.BigEndian.Uint64(rest[1:]))
-	c.position.LeaderEpoch = int32(binary.BigEndian.Uint32(rest[9:]))
-	c.number = binary.BigEndian.Uint64(rest[13:])
-	rest = rest[21:]
-	end := 25 + int(rest[24])
-	if len(rest) < end+20 {
-		return bad("its cluster id is cut")
+	d := &decoder{rest: body[len(checkpointMagic):]}
+	c := &checkpoint{kind: state.Kind(d.number(1))}
+	c.position = state.Position{Offset: d.count(), LeaderEpoch: int32(d.number(4)), AsOf: int64(d.number(8))}
+	copy(c.position.Log.Topic[:], d.bytes(16))
+	c.position.Log.Cluster = string(d.sized())
+	c.buffer = savedBuffer{first: d.number(8), next: d.number(8), files: d.marks()}
+	for n := d.number(4); n > 0 && d.err == nil; n-- {
+		r := runMark{number: d.number(8), rows: d.count(), deletions: d.count(), first: d.sized(), last: d.sized(), files: d.marks()}
+		c.runs = append(c.runs, r)
 	}
-	c.position.AsOf = int64(binary.BigEndian.Uint64(rest))
-	c.position.Log = state.LogID{Topic: [16]byte(rest[8:24]), Cluster: string(rest[25:end])}
-	c.buffer.first, c.buffer.next = binary.BigEndian.Uint64(rest[end:]), binary.BigEndian.Uint64(rest[end+8:])
-	c.peers, rest = binary.BigEndian.Uint32(rest[end+16:]), rest[end+20:]
-	if c.position.Offset < 0 {
-		return bad("its offset is %d", c.position.Offset)
+	if d.err != nil {
+		return bad("%v", d.err)
 	}
-	for _, files := range []*[]fileMark{&c.buffer.files, &c.files} {
-		var err error
-		if *files, rest, err = decodeMarks(rest); err != nil {
-			return bad("%v", err)
-		}
-	}
-	if len(rest) != 0 {
-		return bad("%d bytes follow its list of files", len(rest))
+	if len(d.rest) != 0 {
+		return bad("%d bytes follow its list of runs", len(d.rest))
 	}
 	return c, nil
 }
 
-// decodeMarks is the inverse of appendMarks.
-func decodeMarks(b []byte) (files []fileMark, rest []byte, err error) {
-	errCut := errors.New("its list of files is cut")
-	if len(b) < 4 {
-		return nil, nil, errCut
+// decoder reads the fields of a checkpoint. It keeps the first error.
+type decoder struct {
+	rest []byte
+	err  error
+}
+
+func (d *decoder) fail(format string, arguments ...any) {
+	d.rest, d.err = nil, cmp.Or(d.err, fmt.Errorf(format, arguments...))
+}
+
+func (d *decoder) bytes(n uint64) (b []byte) {
+	if n > uint64(len(d.rest)) {
+		d.fail("it is cut")
+		return nil
 	}
-	count, rest := binary.BigEndian.Uint32(b), b[4:]
+	b, d.rest = d.rest[:n:n], d.rest[n:]
+	return b
+}
+
+// number reads an integer of this size.
+func (d *decoder) number(size uint64) (n uint64) {
+	for _, b := range d.bytes(size) {
+		n = n<<8 | uint64(b)
+	}
+	return n
+}
+
+// count reads an integer of eight bytes that must not be negative.
+func (d *decoder) count() int64 {
+	n := int64(d.number(8))
+	if n < 0 {
+		d.fail("it has the offset or size %d", n)
+	}
+	return n
+}
+
+func (d *decoder) sized() []byte { return d.bytes(d.number(4)) }
+
+// marks is the inverse of appendMarks.
+func (d *decoder) marks() (files []fileMark) {
 	previous := ""
-	for range count {
-		var f fileMark
-		if len(rest) == 0 || len(rest) < 1+int(rest[0])+12 {
-			return nil, nil, errCut
+	for n := d.number(4); n > 0 && d.err == nil; n-- {
+		f := fileMark{name: string(d.sized()), size: d.count(), crc: uint32(d.number(4))}
+		if f.name <= previous || f.name != filepath.Base(f.name) {
+			d.fail("it lists file %q after %q", f.name, previous)
 		}
-		f.name, rest = string(rest[1:1+int(rest[0])]), rest[1+int(rest[0]):]
-		size := binary.BigEndian.Uint64(rest)
-		f.crc, rest = binary.BigEndian.Uint32(rest[8:]), rest[12:]
-		if f.name <= previous || f.name != filepath.Base(f.name) || size > math.MaxInt64 {
-			return nil, nil, fmt.Errorf("it lists file %q with %d bytes after %q", f.name, size, previous)
-		}
-		f.size, previous = int64(size), f.name
-		files = append(files, f)
+		files, previous = append(files, f), f.name
 	}
-	return files, rest, nil
+	return files
 }
 
 // readCheckpoint reads the checkpoint of the store in dir. Errors: fs.ErrNotExist, and

@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"maps"
 	"math/rand/v2"
@@ -15,7 +17,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"github.com/leatlog/leat/internal/testenv/slow"
@@ -25,15 +26,32 @@ import (
 
 // image is the directory of a store as a crash would leave it, and what is in it.
 type image struct {
-	dir        string
-	position   int64
-	checkpoint storetest.Model // at the last checkpoint
-	later      map[string]bool // "key=value" of all writes after it
-	marks      []fileMark
+	dir      string
+	position int64
+	rows     storetest.Model // at the last checkpoint
+	// files are those that the checkpoint needs, with their paths in the directory of the store.
+	files []fileMark
+}
+
+// imageOf copies an open store, whose last checkpoint has these rows.
+func imageOf(t testing.TB, e *engine, rows storetest.Model) image {
+	t.Helper()
+	e.writing.Lock()
+	defer e.writing.Unlock()
+	info, err := os.Stat(filepath.Join(e.dir, checkpointName))
+	must(t, err)
+	i := image{t.TempDir(), e.position.Offset, rows, append(slices.Clone(e.saved.files), fileMark{name: checkpointName, size: info.Size()})}
+	for _, r := range e.recorded {
+		for _, f := range r.files {
+			i.files = append(i.files, fileMark{name: filepath.Join(runDir("", r.number), f.name), size: f.size})
+		}
+	}
+	copyTree(t, e.dir, filepath.Join(i.dir, "0_0", storetest.Spec.Name))
+	return i
 }
 
 // writeBatches puts n batches of 20 keys with values of about size bytes.
-func writeBatches(t testing.TB, e *engine, m storetest.Model, n, size int, written map[string]bool) {
+func writeBatches(t testing.TB, e *engine, m storetest.Model, n, size int) {
 	t.Helper()
 	for i := range n {
 		b := &state.Batch{}
@@ -41,88 +59,57 @@ func writeBatches(t testing.TB, e *engine, m storetest.Model, n, size int, writt
 			key := fmt.Appendf(nil, "key-%03d", (len(m)*7+i*20+j)%400)
 			value := fmt.Appendf(nil, "%d-%d-%s", len(m), i, strings.Repeat("x", size))
 			b.Put(key, value)
-			if written != nil {
-				written[string(key)+"="+string(value)] = true
-			}
 		}
 		must(t, e.Apply(b))
 		m.Apply(b)
 	}
 }
 
-// takeImage makes a store with tables, a value log and a write-ahead log, a
-// checkpoint, and writes after it; and copies it while it is open.
+// takeImage makes a store with tables, a value log and a saved buffer, a checkpoint, and writes after it; and copies it
+// while it is open.
 func takeImage(t testing.TB, after int) image {
 	t.Helper()
 	b, _ := open(t, t.TempDir())
-	b.config.MemoryBytes, b.config.bufferBytes = 1<<20, 300<<10 // some rows are spilled, others are in segments
-	b.config.noCompactions = true
+	b.config.bufferBytes = 300 << 10 // some rows are spilled, others are in segments
 	e, m := openStore(t, b), storetest.Model{}
 	large := &state.Batch{}
 	large.Put([]byte("large"), bytes.Repeat([]byte("large value "), 10_000))
 	must(t, e.Apply(large))
 	m.Apply(large)
-	writeBatches(t, e, m, 40, 3000, nil) // more than two memtables
+	writeBatches(t, e, m, 10, 3000)
 	must(t, e.Checkpoint(state.Position{Offset: 42, LeaderEpoch: 1}))
-	i := image{dir: t.TempDir(), position: 42, checkpoint: maps.Clone(m), later: map[string]bool{}, marks: slices.Concat(e.marks, e.saved.files)}
-	writeBatches(t, e, m, after, 3000, i.later)
-	e.awaitFlush()
-	copyTree(t, e.dir, filepath.Join(i.dir, "0_0", storetest.Spec.Name))
-	return i
+	rows := maps.Clone(m)
+	writeBatches(t, e, m, after, 3000)
+	return imageOf(t, e, rows)
 }
 
-// copyTree copies files and leaves the zeros at their ends sparse.
+// copyTree copies a directory. A merge may add and remove files meanwhile.
 func copyTree(t testing.TB, from, to string) {
 	t.Helper()
 	must(t, filepath.WalkDir(from, func(path string, d os.DirEntry, err error) error {
-		if err != nil {
-			return err
+		switch target := filepath.Join(to, strings.TrimPrefix(path, from)); {
+		case err != nil:
+		case d.IsDir():
+			err = os.MkdirAll(target, 0o755)
+		default:
+			err = copyFile(path, target)
 		}
-		relative, err := filepath.Rel(from, path)
-		if err != nil {
-			return err
+		if errors.Is(err, os.ErrNotExist) {
+			return nil
 		}
-		target := filepath.Join(to, relative)
-		if d.IsDir() {
-			return os.MkdirAll(target, 0o755)
-		}
-		if err := copySparse(path, target); !errors.Is(err, os.ErrNotExist) {
-			return err
-		}
-		return nil // Badger has removed it meanwhile
+		return err
 	}))
 }
 
-// copySparse copies a file and leaves blocks of zeros out. No file of these tests
-// has anything but zeros after its first 4 MiB.
-func copySparse(from, to string) error {
+// copyFile copies at most 4 MiB. Only the value log of an unfinished run is larger in these tests.
+func copyFile(from, to string) error {
 	in, err := os.Open(from)
 	if err != nil {
 		return err
 	}
 	defer in.Close()
-	info, err := in.Stat()
-	if err != nil {
-		return err
-	}
-	content := make([]byte, min(info.Size(), 4<<20))
-	if _, err := io.ReadFull(in, content); err != nil {
-		return err
-	}
-	out, err := os.Create(to)
-	if err != nil {
-		return err
-	}
-	const block = 64 << 10
-	zeros := make([]byte, block)
-	for at := 0; at < len(content); at += block {
-		if b := content[at:min(at+block, len(content))]; !bytes.Equal(b, zeros[:len(b)]) {
-			if _, err := out.WriteAt(b, int64(at)); err != nil {
-				return errors.Join(err, out.Close())
-			}
-		}
-	}
-	return errors.Join(out.Truncate(info.Size()), out.Close())
+	content, err := io.ReadAll(io.LimitReader(in, 4<<20))
+	return errors.Join(err, os.WriteFile(to, content, 0o644))
 }
 
 // reopen opens a copy of the image after damage was done to it; rebuilt is true when
@@ -147,20 +134,12 @@ func (i image) reopen(t testing.TB, name string, damage func(store string)) (reb
 	if position.Offset != i.position {
 		t.Fatalf("%s: position %v, want %d", name, position, i.position)
 	}
-	// What was written after the checkpoint may be there or not; the checkpoint's
-	// contents must be.
-	for key, want := range i.checkpoint {
-		got, exists, err := opened.Get(nil, []byte(key))
-		must(t, err)
-		if !exists || string(got) != want && !i.later[key+"="+string(got)] {
-			t.Fatalf("%s: %s = %.30q, want %.30q: %s", name, key, got, want, logged)
-		}
-	}
+	storetest.MustEqual(t, opened, i.rows)
 	return false, logged.String()
 }
 
 func (i image) mark(suffix string) fileMark {
-	for _, m := range i.marks {
+	for _, m := range i.files {
 		if strings.HasSuffix(m.name, suffix) {
 			return m
 		}
@@ -181,71 +160,56 @@ func flip(t testing.TB, path string, offset int64) {
 	must(t, err)
 }
 
+// damages are the ways in which a file that the checkpoint needs can be damaged. at is a position in the file.
+var damages = []struct {
+	name string
+	do   func(t testing.TB, path string, at int64)
+}{
+	{"flipped", flip},
+	{"cut", func(t testing.TB, path string, at int64) { must(t, os.Truncate(path, at)) }},
+	{"deleted", func(t testing.TB, path string, _ int64) { must(t, os.Remove(path)) }},
+}
+
 func TestDamageIsFoundAndTheStoreIsRebuilt(t *testing.T) {
 	t.Parallel()
 	i := takeImage(t, 3)
-	database := func(store, name string) string { return filepath.Join(databaseDir(store), name) }
-	table, wal, vlog, manifest := i.mark(tableSuffix), i.mark(writeAheadExt), i.mark(valueLogExt), i.mark(manifestName)
-	buffer := i.mark(bufferExt)
-	for _, c := range []struct {
-		name   string
-		damage func(store string)
-	}{
-		{"directory deleted", func(s string) { must(t, os.RemoveAll(s)) }},
-		{"database deleted", func(s string) { must(t, os.RemoveAll(databaseDir(s))) }},
-		{"MANIFEST deleted", func(s string) { must(t, os.Remove(database(s, manifestName))) }},
-		{"MANIFEST empty", func(s string) { must(t, os.Truncate(database(s, manifestName), 0)) }},
-		{"MANIFEST cut to its header", func(s string) { must(t, os.Truncate(database(s, manifestName), 8)) }},
-		{"MANIFEST cut by a byte", func(s string) { must(t, os.Truncate(database(s, manifestName), manifest.size-1)) }},
-		{"MANIFEST flipped", func(s string) { flip(t, database(s, manifestName), manifest.size/2) }},
-		{"table deleted", func(s string) { must(t, os.Remove(database(s, table.name))) }},
-		{"table cut", func(s string) { must(t, os.Truncate(database(s, table.name), table.size/2)) }},
-		{"table empty", func(s string) { must(t, os.Truncate(database(s, table.name), 0)) }},
-		{"table's data flipped", func(s string) { flip(t, database(s, table.name), 100) }},
-		{"table's index flipped", func(s string) { flip(t, database(s, table.name), table.size-60) }},
-		{"table's last byte flipped", func(s string) { flip(t, database(s, table.name), table.size-1) }},
-		{"write-ahead log deleted", func(s string) { must(t, os.Remove(database(s, wal.name))) }},
-		{"write-ahead log empty", func(s string) { must(t, os.Truncate(database(s, wal.name), 0)) }},
-		{"write-ahead log cut", func(s string) { must(t, os.Truncate(database(s, wal.name), wal.size-1)) }},
-		{"write-ahead log flipped at its begin", func(s string) { flip(t, database(s, wal.name), 25) }},
-		{"write-ahead log flipped at its end", func(s string) { flip(t, database(s, wal.name), wal.size-1) }},
-		{"value log deleted", func(s string) { must(t, os.Remove(database(s, vlog.name))) }},
-		{"value log flipped", func(s string) { flip(t, database(s, vlog.name), vlog.size/2) }},
-		{"buffer deleted", func(s string) { must(t, os.Remove(filepath.Join(s, buffer.name))) }},
-		{"buffer cut", func(s string) { must(t, os.Truncate(filepath.Join(s, buffer.name), buffer.size-1)) }},
-		{"buffer flipped", func(s string) { flip(t, filepath.Join(s, buffer.name), buffer.size/2) }},
-		{"checkpoint empty", func(s string) { must(t, os.Truncate(filepath.Join(s, checkpointName), 0)) }},
-		{"checkpoint cut", func(s string) { must(t, os.Truncate(filepath.Join(s, checkpointName), 40)) }},
-		{"checkpoint flipped", func(s string) { flip(t, filepath.Join(s, checkpointName), 12) }},
-		{"checkpoint deleted", func(s string) { must(t, os.Remove(filepath.Join(s, checkpointName))) }},
-	} {
-		t.Run(c.name, func(t *testing.T) {
+	check := func(name string, warns bool, damage func(t testing.TB, store string)) {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			rebuilt, log := i.reopen(t, c.name, c.damage)
-			if !rebuilt {
-				t.Fatal("the damage was not found")
-			}
-			warned := strings.Contains(log, "rebuilt from its changelog")
-			if quiet := c.name == "directory deleted" || c.name == "checkpoint deleted"; warned == quiet {
-				t.Errorf("log: %q", log)
+			rebuilt, log := i.reopen(t, name, func(store string) { damage(t, store) })
+			if !rebuilt || strings.Contains(log, "rebuilt from its changelog") != warns {
+				t.Errorf("rebuilt: %v, log: %q", rebuilt, log)
 			}
 		})
+	}
+	check("directory deleted", false, func(t testing.TB, s string) { must(t, os.RemoveAll(s)) })
+	check("runs deleted", true, func(t testing.TB, s string) { must(t, os.RemoveAll(runsDir(s))) })
+	check("run replaced with another", true, func(t testing.TB, s string) {
+		must(t, os.RemoveAll(runDir(s, 1)))
+		copyTree(t, runDir(s, 2), runDir(s, 1))
+	})
+	for _, kind := range []string{checkpointName, bufferExt, filterName, tableSuffix, ".vlog", "MANIFEST", "KEYREGISTRY"} {
+		f := i.mark(kind)
+		for _, d := range damages {
+			places := slow.Size([]int64{f.size - 1}, []int64{f.size - 1, f.size / 2, 0})
+			if d.name == "deleted" {
+				places = places[:1]
+			}
+			for _, at := range places {
+				check(fmt.Sprint(kind, " ", d.name, " at ", at), kind != checkpointName || d.name != "deleted", func(t testing.TB, s string) {
+					d.do(t, filepath.Join(s, f.name), at)
+				})
+			}
+		}
 	}
 }
 
 func TestCrashIsNoDamage(t *testing.T) {
 	t.Parallel()
-	for _, after := range slow.Size([]int{3}, []int{0, 3, 40}) {
+	for _, after := range slow.Size([]int{10}, []int{0, 3, 10}) {
 		i := takeImage(t, after)
 		for name, damage := range map[string]func(store string){
 			"as it is": func(string) {},
-			"write-ahead log lost what was not synced": func(s string) {
-				wal := i.mark(writeAheadExt)
-				path := filepath.Join(databaseDir(s), wal.name)
-				if _, err := os.Stat(path); err == nil {
-					must(t, os.Truncate(path, wal.size))
-				}
-			},
 			"a save of the buffer was interrupted": func(s string) {
 				buffer := i.mark(bufferExt)
 				must(t, os.Truncate(filepath.Join(s, buffer.name), buffer.size+100))
@@ -253,7 +217,8 @@ func TestCrashIsNoDamage(t *testing.T) {
 			},
 			"temporary files": func(s string) {
 				must(t, os.WriteFile(filepath.Join(s, checkpointName+".new"), []byte("half"), 0o644))
-				must(t, os.WriteFile(filepath.Join(databaseDir(s), "009999.sst"), []byte("half a table"), 0o644))
+				must(t, os.MkdirAll(runDir(s, 99), 0o755))
+				must(t, os.WriteFile(filepath.Join(runDir(s, 99), "000001.sst"), []byte("half a table"), 0o644))
 			},
 		} {
 			if rebuilt, log := i.reopen(t, name, damage); rebuilt {
@@ -263,61 +228,49 @@ func TestCrashIsNoDamage(t *testing.T) {
 	}
 }
 
-// A flush after the checkpoint moves what the checkpoint counts on from a log to
-// a table. When the MANIFEST then loses that table, all that is left looks whole.
-func TestLostFlushIsFound(t *testing.T) {
+// The simulator has no real files, so it cannot run this package. This test takes its place for all of its file formats. A
+// store gets random writes, spills, merges, checkpoints and restarts. From time to time, a copy of it must open with exactly
+// the rows of the checkpoint, and a copy with one damaged file must be rebuilt. LEAT_SEEDS sets the number of stores.
+func TestRandomCrashesAndDamage(t *testing.T) {
 	t.Parallel()
-	i := takeImage(t, 40)
-	rebuilt, log := i.reopen(t, "MANIFEST cut to the checkpoint", func(s string) {
-		must(t, os.Truncate(filepath.Join(databaseDir(s), manifestName), i.mark(manifestName).size))
-	})
-	if !rebuilt || !strings.Contains(log, "older than checkpoint") && !strings.Contains(log, "does not contain checkpoint") {
-		t.Errorf("rebuilt %v: %s", rebuilt, log)
+	seeds, err := strconv.Atoi(cmp.Or(os.Getenv("LEAT_SEEDS"), slow.Size("1", "3")))
+	must(t, err)
+	for seed := range uint64(seeds) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { crashAndDamage(t, rand.New(rand.NewPCG(seed, 9))) })
 	}
 }
 
-func TestNewTableIsChecked(t *testing.T) {
-	t.Parallel()
-	i := takeImage(t, 40)
-	known := map[string]bool{}
-	for _, m := range i.marks {
-		known[m.name] = true
-	}
-	for _, offset := range []int64{50, 5000, -1, -70} {
-		rebuilt, _ := i.reopen(t, "new table flipped", func(s string) {
-			tables, _, err := readManifest(databaseDir(s))
-			must(t, err)
-			for _, name := range tables {
-				if known[name] {
-					continue
-				}
-				path := filepath.Join(databaseDir(s), name)
-				info, err := os.Stat(path)
-				must(t, err)
-				flip(t, path, (offset+info.Size())%info.Size())
-				return
-			}
-			t.Fatal("there is no table that the checkpoint does not know")
-		})
-		if !rebuilt {
-			t.Errorf("offset %d: the damage was not found", offset)
+func crashAndDamage(t *testing.T, random *rand.Rand) {
+	b, _ := open(t, t.TempDir())
+	b.config.MemoryBytes, b.config.bufferBytes = 1<<20, 60<<10 // so that few runs are merged
+	e, m, durable := openStore(t, b), storetest.Model{}, storetest.Model{}
+	must(t, e.Checkpoint(state.Position{}))
+	for step := range int64(60) {
+		batch := randomWrites(random, 1+random.IntN(80), 400)
+		if random.IntN(6) == 0 {
+			batch.DeleteBefore(fmt.Append(nil, "key-", random.IntN(400)))
 		}
-	}
-}
-
-func TestOldFilesWithNewCheckpointAreFound(t *testing.T) {
-	t.Parallel()
-	i, later := takeImage(t, 0), takeImage(t, 0)
-	rebuilt, _ := i.reopen(t, "newer checkpoint", func(s string) {
-		c, err := readCheckpoint(filepath.Join(later.dir, "0_0", storetest.Spec.Name))
-		must(t, err)
-		old, err := readCheckpoint(s)
-		must(t, err)
-		c.files, c.number = old.files, old.number+1 // as if only the database had been restored
-		must(t, writeCheckpoint(s, c))
-	})
-	if !rebuilt {
-		t.Error("the damage was not found")
+		m.Apply(batch)
+		must(t, e.Apply(batch))
+		switch random.IntN(10) {
+		case 0, 1, 2:
+			must(t, e.Checkpoint(state.Position{Offset: step}))
+			durable = maps.Clone(m)
+		case 3:
+			must(t, e.Close())
+			e, durable = openStore(t, b), maps.Clone(m)
+		case 4, 5:
+			i := imageOf(t, e, durable)
+			if rebuilt, log := i.reopen(t, "crashed", func(string) {}); rebuilt {
+				t.Fatalf("step %d: rebuilt without need: %s", step, log)
+			}
+			f, d := i.files[random.IntN(len(i.files))], damages[random.IntN(len(damages))]
+			at := random.Int64N(f.size)
+			if rebuilt, _ := i.reopen(t, d.name, func(s string) { d.do(t, filepath.Join(s, f.name), at) }); !rebuilt {
+				t.Fatalf("step %d: %s was %s at %d, and that was not found", step, f.name, d.name, at)
+			}
+		}
+		storetest.MustEqual(t, e, m)
 	}
 }
 
@@ -335,44 +288,32 @@ func TestAnotherKindOfStoreStartsOver(t *testing.T) {
 	storetest.MustEqual(t, opened, storetest.Model{})
 }
 
-// TestFlippedBitsNeverGiveAWrongAnswer flips one bit at a time at seeded places of
-// every file. LEAT_FLIPS says how many for each.
-func TestFlippedBitsNeverGiveAWrongAnswer(t *testing.T) {
-	t.Parallel()
-	i := takeImage(t, 0)
-	random := rand.New(rand.NewPCG(3, 4))
-	store := filepath.Join(i.dir, "0_0", storetest.Spec.Name)
-	var files []string
-	must(t, filepath.WalkDir(store, func(path string, d os.DirEntry, err error) error {
-		if !d.IsDir() {
-			files = append(files, strings.TrimPrefix(path, store))
-		}
-		return err
-	}))
-	flips, err := strconv.Atoi(cmp.Or(os.Getenv("LEAT_FLIPS"), "1"))
+// flipText flips a bit of the first byte of a text in the first table of a run.
+func flipText(t *testing.T, r run, text string) {
+	t.Helper()
+	path := filepath.Join(r.dir, r.files[0].name)
+	content, err := os.ReadFile(path)
 	must(t, err)
-	var found atomic.Int64
-	for _, name := range files {
-		info, err := os.Stat(store + name)
-		must(t, err)
-		for range flips {
-			if info.Size() == 0 {
-				continue
-			}
-			offset := random.Int64N(min(info.Size(), 64<<10))
-			t.Run(fmt.Sprintf("%s at %d", name, offset), func(t *testing.T) {
-				t.Parallel()
-				if rebuilt, _ := i.reopen(t, "flipped", func(s string) { flip(t, s+name, offset) }); rebuilt {
-					found.Add(1)
-				}
-			})
+	flip(t, path, int64(bytes.Index(content, []byte(text))))
+}
+
+// The result of a merge has new checksums, so it must not contain damaged rows or lack any.
+func TestMergeFindsDamage(t *testing.T) {
+	t.Parallel()
+	for name, text := range map[string]string{
+		"in a row": "to be found",
+		// This is the end of the key of the second page, and the header of its value. With another version, Badger skips it.
+		"in a version": "\xfe\x00\x00\x00\x01",
+	} {
+		b, _ := open(t, t.TempDir())
+		e, large := openStore(t, b), strings.Repeat("v", pageBytes)
+		spillBatch(t, e, storetest.Build("a=to be found"+large, "b="+large, "c="+large))
+		flipText(t, e.snapshot.runs[0], text)
+		_, err := e.runMerge(context.Background(), e.snapshot.runs, runSource{number: 9})
+		if _, missing := os.Stat(runDir(e.dir, 9)); !errors.Is(err, state.ErrDamaged) || missing == nil {
+			t.Errorf("%s: merge = %v, and its directory: %v", name, err, missing)
 		}
 	}
-	t.Cleanup(func() {
-		if found.Load() == 0 {
-			t.Error("no flip was found")
-		}
-	})
 }
 
 func TestFlipWhileOpenIsReportedAndRepaired(t *testing.T) {
@@ -381,15 +322,8 @@ func TestFlipWhileOpenIsReportedAndRepaired(t *testing.T) {
 	e := openStore(t, b)
 	must(t, e.Apply(storetest.Build("key=a value to be found in the table", "other=1")))
 	must(t, e.Checkpoint(state.Position{Offset: 1}))
-	must(t, e.Close())
-	e = openStore(t, b) // now the data is in a table
-	tables, _, err := readManifest(databaseDir(e.dir))
-	must(t, err)
-	path := filepath.Join(databaseDir(e.dir), tables[0])
-	content, err := os.ReadFile(path)
-	must(t, err)
-	flip(t, path, int64(bytes.Index(content, []byte("to be found"))))
-	_, _, err = e.Get(nil, []byte("key"))
+	flipText(t, e.snapshot.runs[0], "to be found")
+	_, _, err := e.Get(nil, []byte("key"))
 	if !errors.Is(err, state.ErrDamaged) {
 		t.Errorf("get = %v, want ErrDamaged", err)
 	}
@@ -406,12 +340,18 @@ func TestFlipWhileOpenIsReportedAndRepaired(t *testing.T) {
 	}
 }
 
+var exampleCheckpoint = &checkpoint{
+	kind:     state.Session,
+	position: state.Position{Log: state.LogID{Cluster: "cluster", Topic: [16]byte{1}}, Offset: 7, LeaderEpoch: -1, AsOf: 9},
+	buffer:   savedBuffer{4, 6, []fileMark{{name: "b", size: 20, crc: 2}}},
+	runs: []runMark{
+		{number: 3, rows: 8, deletions: 5, first: []byte("a"), last: []byte("bc"), files: []fileMark{{"a", 10, 1}, {"b", 11, 2}}},
+		{number: 4, rows: 1, first: []byte{}, last: []byte{}},
+	},
+}
+
 func FuzzDecodeCheckpoint(f *testing.F) {
-	log := state.LogID{Cluster: "c", Topic: [16]byte{1, 2}}
-	c := &checkpoint{kind: state.Window, position: state.Position{Log: log, Offset: 7, LeaderEpoch: 2}, number: 3, files: []fileMark{
-		{name: "000001.sst", size: 10, crc: 1}, {name: manifestName, size: 100, crc: 2},
-	}}
-	f.Add(c.encode(nil))
+	f.Add(exampleCheckpoint.encode(nil))
 	f.Add((&checkpoint{}).encode(nil))
 	f.Add([]byte(checkpointMagic))
 	f.Add([]byte{})
@@ -430,31 +370,28 @@ func FuzzDecodeCheckpoint(f *testing.F) {
 }
 
 func TestCheckpointIsReadAsWritten(t *testing.T) {
-	c := &checkpoint{
-		kind: state.Session, number: 3, files: []fileMark{{name: "a", size: 10, crc: 1}},
-		buffer: savedBuffer{4, 6, []fileMark{{name: "b", size: 20, crc: 2}}}, peers: 5,
-		position: state.Position{Log: state.LogID{Cluster: "cluster", Topic: [16]byte{1}}, Offset: 7, LeaderEpoch: 2, AsOf: 9},
-	}
+	c := exampleCheckpoint
 	if now, err := decodeCheckpoint(c.encode(nil)); err != nil || !reflect.DeepEqual(now, c) {
 		t.Errorf("got %+v, %v, want %+v", now, err, c)
 	}
 }
 
 func TestCheckpointEndsAreChecked(t *testing.T) {
-	c := &checkpoint{position: state.Position{Log: state.LogID{Cluster: "c"}, Offset: 1}, files: []fileMark{{name: "a", size: 1}, {name: "b", size: 2}}}
-	whole := c.encode(nil)
-	for n := range whole {
-		if _, err := decodeCheckpoint(whole[:n]); !errors.Is(err, errCheckpoint) {
+	whole := exampleCheckpoint.encode(nil)
+	for n := range len(whole) - crc32.Size {
+		sealed := binary.BigEndian.AppendUint32(bytes.Clone(whole[:n]), crc32.Checksum(whole[:n], castagnoli))
+		if _, err := decodeCheckpoint(sealed); !errors.Is(err, errCheckpoint) {
 			t.Fatalf("%d of %d bytes: %v", n, len(whole), err)
 		}
 	}
+	with := func(files ...fileMark) *checkpoint { return &checkpoint{runs: []runMark{{files: files}}} }
 	for name, bad := range map[string]*checkpoint{
 		"negative offset": {position: state.Position{Offset: -1}},
-		"order":           {files: []fileMark{{name: "b"}, {name: "a"}}},
-		"twice":           {files: []fileMark{{name: "a"}, {name: "a"}}},
-		"path":            {files: []fileMark{{name: "../a"}}},
-		"no name":         {files: []fileMark{{}}},
-		"size":            {files: []fileMark{{name: "a", size: -1}}},
+		"order":           with(fileMark{name: "b"}, fileMark{name: "a"}),
+		"twice":           with(fileMark{name: "a"}, fileMark{name: "a"}),
+		"path":            with(fileMark{name: "../a"}),
+		"no name":         with(fileMark{}),
+		"size":            with(fileMark{name: "a", size: -1}),
 	} {
 		if _, err := decodeCheckpoint(bad.encode(nil)); !errors.Is(err, errCheckpoint) {
 			t.Errorf("%s: %v", name, err)

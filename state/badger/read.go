@@ -1,55 +1,24 @@
 package badger
 
 import (
-	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
-	"slices"
-
-	"github.com/dgraph-io/badger/v4"
 
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/internal/rowtable"
 )
 
-// snapshot is the state of the database between two writes.
+// snapshot is the list of runs between two changes.
 type snapshot struct {
-	// db and txn are nil if the store has no database.
-	db  *badger.DB
-	txn *badger.Txn
+	runs []run // the oldest first; the list never changes
 	// holders counts the readers, plus one for the engine if this is the latest snapshot. The last
-	// one discards txn. Guarded by engine.mu.
+	// one releases the runs. Guarded by engine.mu.
 	holders int
-	// floor is a lower bound of the keys of rows, or nil if there are no rows. Scans skip the
-	// tombstones of expired windows below it.
-	floor []byte
 }
 
-// mayHave reports whether the database can have a row with this key.
-func (s *snapshot) mayHave(key []byte) bool {
-	return s.floor != nil && bytes.Compare(key, s.floor) >= 0
-}
-
-// lowestKey returns the key of the first row or tombstone in the database, or nil if it has none.
-func lowestKey(db *badger.DB) []byte {
-	txn := db.NewTransaction(false)
-	defer txn.Discard()
-	it := txn.NewIterator(badger.IteratorOptions{Prefix: []byte{dataPrefix}, AllVersions: true})
-	defer it.Close()
-	if it.Rewind(); !it.Valid() {
-		return nil
-	}
-	return it.Item().KeyCopy(nil)[1:]
-}
-
-// publish makes all writes visible to new readers.
-func (e *engine) publish(floor []byte) {
-	next := &snapshot{db: e.db, holders: 1, floor: floor}
-	if e.db != nil {
-		next.txn = e.db.NewTransaction(false)
-	}
+// publish makes new readers see these runs.
+func (e *engine) publish(runs []run) {
+	next := &snapshot{runs: retain(runs), holders: 1}
 	e.mu.Lock()
 	old := e.snapshot
 	e.snapshot = next
@@ -80,8 +49,8 @@ func (e *engine) drop(s *snapshot) {
 	s.holders--
 	last := s.holders == 0
 	e.mu.Unlock()
-	if last && s.txn != nil {
-		s.txn.Discard()
+	if last {
+		release(s.runs)
 	}
 }
 
@@ -127,27 +96,14 @@ func (e *engine) Get(dst, key []byte) ([]byte, bool, error) {
 		return dst, false, err
 	}
 	defer e.releaseSnapshot(s)
-	if !s.mayHave(key) {
+	if len(s.runs) == 0 {
 		return dst, false, nil
 	}
-	var room [128]byte
-	item, err := s.txn.Get(append(append(room[:0], dataPrefix), key...))
-	if errors.Is(err, badger.ErrKeyNotFound) {
-		return dst, false, nil
-	}
+	dst, found, err := get(s.runs, dst, key)
 	if err != nil {
 		return dst, false, e.damaged(fmt.Errorf("read key %x: %w", key, err))
 	}
-	start := len(dst)
-	err = item.Value(func(stored []byte) error {
-		value, err := openValue(key, stored)
-		dst = append(dst, value...)
-		return err
-	})
-	if err != nil {
-		return dst[:start], false, e.damaged(fmt.Errorf("read key %x: %w", key, err))
-	}
-	return dst, true, nil
+	return dst, found, nil
 }
 
 // Scan implements state.Reader. It sees the state at its beginning.
@@ -163,7 +119,12 @@ func (e *engine) Scan(from, to []byte, reverse bool, fn func(key, value []byte) 
 	newer := e.buffer.Range(from, to, reverse)
 	defer newer.Close()
 	e.view.RUnlock()
-	return rowtable.Merge(newer.Next, func(visit rowtable.Visitor) error { return e.scanRows(s, from, to, reverse, visit) }, reverse, fn)
+	return rowtable.Merge(newer.Next, func(visit rowtable.Visitor) error {
+		if err := scan(s.runs, from, to, reverse, func(r row) bool { return r.deleted || visit(r.key, r.value) }); err != nil {
+			return e.damaged(fmt.Errorf("scan from key %x: %w", from, err))
+		}
+		return nil
+	}, reverse, fn)
 }
 
 // freeScans is the number of scans between two checkpoints that leave the buffer as it is. A task makes
@@ -182,74 +143,6 @@ func (e *engine) orderForScans() {
 		e.buffer.Order()
 		e.count()
 	}
-}
-
-// scanRows scans the database without the buffer.
-func (e *engine) scanRows(s *snapshot, from, to []byte, reverse bool, fn rowtable.Visitor) error {
-	if !s.mayHave(from) {
-		from = s.floor
-	}
-	if s.floor == nil || to != nil && bytes.Compare(from, to) >= 0 {
-		return nil
-	}
-	it := s.txn.NewIterator(badger.IteratorOptions{Reverse: reverse, Prefix: []byte{dataPrefix}})
-	defer it.Close()
-	low := append([]byte{dataPrefix}, from...)
-	high := []byte{dataPrefix + 1} // after every key
-	if to != nil {
-		high = append([]byte{dataPrefix}, to...)
-	}
-	if reverse {
-		it.Seek(high) // finds the last key that is not after high
-	} else {
-		it.Seek(low)
-	}
-	for ; it.Valid(); it.Next() {
-		item := it.Item()
-		stored := item.Key()
-		if bytes.Compare(stored, high) >= 0 {
-			if reverse {
-				continue // high itself is excluded
-			}
-			return nil
-		}
-		if reverse && bytes.Compare(stored, low) < 0 {
-			return nil
-		}
-		more := true
-		err := item.Value(func(b []byte) error {
-			value, err := openValue(stored[1:], b)
-			if err == nil {
-				more = fn(stored[1:], value)
-			}
-			return err
-		})
-		if err != nil {
-			return e.damaged(fmt.Errorf("scan at key %x: %w", stored[1:], err))
-		}
-		if !more {
-			return nil
-		}
-	}
-	return nil
-}
-
-// sealValue appends value and the checksum of key and value to dst.
-func sealValue(dst, key, value []byte) []byte {
-	dst = append(slices.Grow(dst, len(value)+crc32.Size), value...)
-	return binary.BigEndian.AppendUint32(dst, crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, value))
-}
-
-func openValue(key, stored []byte) ([]byte, error) {
-	n := len(stored) - crc32.Size
-	if n < 0 {
-		return nil, fmt.Errorf("the value has %d bytes", len(stored))
-	}
-	sum := crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, stored[:n])
-	if want := binary.BigEndian.Uint32(stored[n:]); sum != want {
-		return nil, fmt.Errorf("the value's checksum is %08x, expected %08x", sum, want)
-	}
-	return stored[:n:n], nil
 }
 
 // damaged makes the next open start with an empty store.

@@ -10,9 +10,6 @@ import (
 // This file protects the process when another program fills the disk. The package comment explains
 // why this is necessary.
 
-// heldName is the file in the state directory whose blocks are reserved for the open stores.
-const heldName = "reserve"
-
 const (
 	// busyLook and quietLook are the intervals of the checks of the free space: while stores are
 	// written, and after a second without writes. A check takes 2 µs.
@@ -63,9 +60,7 @@ func (b *Backend) look() {
 	defer b.mu.Unlock()
 	switch full := b.full.Load() != nil; {
 	case !full && free < b.config.ReserveBytes:
-		// The open stores need their space again when they return, without using the reserve at
-		// once.
-		b.enough = b.config.ReserveBytes*3/2 + b.memtables
+		b.enough = b.config.ReserveBytes * 3 / 2 // so that the stores do not reach the reserve again at once
 		reason := fmt.Errorf("%w: %s has %d MiB free, less than the reserve of %d MiB: remove files or use a larger disk: %d MiB are enough to go on",
 			state.ErrNoSpace, b.config.Dir, free>>20, b.config.ReserveBytes>>20, b.enough>>20)
 		b.full.Store(&reason)
@@ -79,60 +74,15 @@ func (b *Backend) look() {
 	}
 }
 
-// makeRoom returns state.ErrNoSpace if writing n bytes may fill the disk. Before that, it releases
-// the reserved blocks.
-func (b *Backend) makeRoom(n int64) error {
-	for {
-		free, _, err := b.config.diskSpace(b.config.Dir)
-		if err != nil {
-			return fmt.Errorf("look up the free space of %s: %w", b.config.Dir, err)
-		}
-		if free >= n {
-			return nil
-		}
-		b.mu.Lock()
-		held := b.held
-		b.hold(0)
-		b.mu.Unlock()
-		if held == 0 {
-			return fmt.Errorf("%w: %s has %d MiB free and writing needs %d MiB: remove files or use a larger disk",
-				state.ErrNoSpace, b.config.Dir, free>>20, n>>20)
-		}
-	}
-}
-
-// hold changes the disk space that is reserved for the open stores. The caller holds b.mu.
-func (b *Backend) hold(n int64) {
-	if free, _, err := b.config.diskSpace(b.config.Dir); err != nil || n > b.held+free/4 {
-		return // the disk is small: leave space for data
-	}
-	if n == b.held {
-		return
-	}
-	var err error
-	if n > b.held {
-		err = allocate(b.reserve, n)
-	}
-	if err == nil {
-		err = b.reserve.Truncate(n) // frees the blocks after the new size
-	}
+// checkRoom returns state.ErrNoSpace if writing n bytes may fill the disk.
+func (b *Backend) checkRoom(n int64) error {
+	free, _, err := b.config.diskSpace(b.config.Dir)
 	if err != nil {
-		b.config.Logger.Debug().Err(err).Int64("bytes", n).Msg("cannot reserve disk space for the stores")
-		n = b.held
-		_ = b.reserve.Truncate(n) // frees the blocks that were allocated before the error
+		return fmt.Errorf("look up the free space of %s: %w", b.config.Dir, err)
 	}
-	b.held = n
-}
-
-// closePatience is how long Close waits for space for the memtables.
-const closePatience = 5 * time.Second
-
-// awaitRoom waits until n bytes can be written.
-func (b *Backend) awaitRoom(n int64) error {
-	for begin := time.Now(); ; time.Sleep(busyLook) {
-		err := b.makeRoom(n)
-		if err == nil || time.Since(begin) >= closePatience {
-			return err
-		}
+	if free < n {
+		return fmt.Errorf("%w: %s has %d MiB free and writing needs %d MiB: remove files or use a larger disk",
+			state.ErrNoSpace, b.config.Dir, free>>20, n>>20)
 	}
+	return nil
 }

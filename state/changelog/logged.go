@@ -20,14 +20,15 @@ type loggedConfig struct {
 	// timestamp is in ms. Required unless Spec.NoChangelog is set.
 	Append func(key, value []byte, timestamp int64) error
 	// CheckpointBytes is the size of the committed writes after which a checkpoint is due. It
-	// limits how much a restart replays. Default 16 MiB.
+	// limits how much a restart replays. Default 256 MiB, which takes a few seconds. A smaller one
+	// would make a large store save its write buffer shortly before it spills the same rows.
 	CheckpointBytes int64
 	// CheckpointInterval is the time after a commit when a checkpoint is due. Default 10 s.
 	CheckpointInterval time.Duration
 }
 
 const (
-	defaultCheckpointBytes    = 16 << 20
+	defaultCheckpointBytes    = 256 << 20
 	defaultCheckpointInterval = 10 * time.Second
 )
 

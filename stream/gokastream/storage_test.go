@@ -222,11 +222,11 @@ func TestStorageGoesOn(t *testing.T) {
 	must(t, s.Close())
 	must(t, backend.Close())
 
-	manifests, err := filepath.Glob(filepath.Join(crashed, "*", "*", "badger", "MANIFEST"))
-	if err != nil || len(manifests) != 1 {
-		t.Fatal(manifests, err)
+	buffers, err := filepath.Glob(filepath.Join(crashed, "*", "*", "*.buffer"))
+	if err != nil || len(buffers) == 0 {
+		t.Fatal(buffers, err)
 	}
-	must(t, os.Remove(manifests[0]))
+	must(t, os.Remove(buffers[0]))
 	backend = onBadger(t, crashed)
 	s = open(t, inBackend(backend), "t")
 	check(s, "b", "", -3)

@@ -38,13 +38,6 @@ type entry struct {
 
 func (e entry) replaced() bool { return *e.flags&flagReplaced != 0 }
 
-func (e entry) liveSize() int {
-	if e.Deleted {
-		return 0
-	}
-	return e.size
-}
-
 // decode returns the entry at the beginning of b, or a zero entry if it is incomplete.
 func decode(b []byte) entry {
 	keySize, n := binary.Uvarint(b[1:])
@@ -71,7 +64,7 @@ func (t *Table) append(hash uint32, key, value []byte, flags byte) slot {
 	s = append(append(s, key...), value...)
 	t.segments[last] = s
 	t.used += len(s) - offset
-	if flags == 0 {
+	if flags&flagReplaced == 0 {
 		t.live += len(s) - offset
 	}
 	return newSlot(hash, t.first+uint64(last), offset)
@@ -124,7 +117,7 @@ func (t *Table) Restore(segment []byte) error {
 			s, old := t.find(e.Key(), hash)
 			t.succeed(e.Key(), old)
 			*s = newSlot(hash, number, offset)
-			t.live += e.liveSize()
+			t.live += e.size
 		}
 		offset += e.size
 	}
@@ -146,13 +139,20 @@ func (t *Table) Oldest(n int) iter.Seq[Row] {
 	}
 }
 
-// Drop removes the oldest n segments, and forgets their keys. If keep is set, the rows that are not deletions move to
-// the newest segment instead.
+// Drop removes the oldest n segments, and forgets their keys. If keep is set, their current rows move to the newest
+// segment instead.
 func (t *Table) Drop(n int, keep bool) {
 	t.detachRanges()
 	if n >= len(t.segments) {
 		n = len(t.segments)
 		t.Seal()
+	}
+	if n == len(t.segments) && !keep { // nothing remains, so there is no need to look up each row
+		t.index, t.segments, t.first, t.used, t.live = index{}, nil, t.sealed, 0, 0
+		if t.order != nil {
+			t.order = new(order)
+		}
+		return
 	}
 	for range n {
 		segment, number := t.segments[0], t.first
@@ -163,9 +163,9 @@ func (t *Table) Drop(n int, keep bool) {
 			if !e.replaced() {
 				hash := hashOf(e.Key())
 				at := t.index.search(hash, newSlot(hash, number, offset))
-				t.live -= e.liveSize()
-				if keep && !e.Deleted {
-					t.index.slots[at] = t.append(hash, e.Key(), e.Value(), 0)
+				t.live -= e.size
+				if keep {
+					t.index.slots[at] = t.append(hash, e.Key(), e.Value(), *e.flags)
 				} else {
 					t.index.remove(at)
 					if t.order != nil {

@@ -26,7 +26,7 @@ type Table struct {
 	segments [][]byte
 	// first is the number of segments[0]. Segments with a number below sealed never get new values.
 	first, sealed uint64
-	// used is the size of all segments, and live the size of the current rows that are not deletions.
+	// used is the size of all segments, and live the size of the current rows, including deletions.
 	used, live int
 	// ranges counts the open results of Range, whose rows must not be overwritten.
 	ranges atomic.Int32
@@ -89,7 +89,7 @@ func (t *Table) Order() {
 // Ordered reports whether the table keeps its keys sorted.
 func (t *Table) Ordered() bool { return t.order != nil }
 
-// Garbage returns the part of Bytes that replaced rows, deletions and the segments themselves need.
+// Garbage returns the part of Bytes that replaced rows and the segments themselves need.
 func (t *Table) Garbage() int { return t.used - t.live + segmentOverhead*len(t.segments) }
 
 // Get returns the latest write of a key.
@@ -211,5 +211,5 @@ func (t *Table) succeed(key []byte, old entry) {
 // replace turns a row into garbage.
 func (t *Table) replace(old entry) {
 	*old.flags |= flagReplaced
-	t.live -= old.liveSize()
+	t.live -= old.size
 }

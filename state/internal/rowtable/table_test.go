@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -72,10 +73,18 @@ func (m *machine) ForgetBefore(t *rapid.T) {
 
 func (m *machine) Drop(t *rapid.T) {
 	n, keep := rapid.IntRange(1, 5).Draw(t, "segments"), rapid.Bool().Draw(t, "keep")
+	var oldest, sorted []string
 	for r := range m.table.Oldest(n) {
-		if !keep || r.Deleted {
+		if oldest = append(oldest, string(r.Key())); !keep {
 			delete(m.model, string(r.Key()))
 		}
+	}
+	rows, count := m.table.Sorted(n)
+	for r := range rows {
+		sorted = append(sorted, string(r.Key()))
+	}
+	if slices.Sort(oldest); !slices.Equal(sorted, oldest) || count != len(oldest) {
+		t.Fatalf("Sorted returns %q and %d, want %q", sorted, count, oldest)
 	}
 	m.table.Drop(n, keep)
 }
@@ -197,6 +206,26 @@ func FuzzRestore(f *testing.F) {
 			t.Fatalf("%d bytes remain", table.Bytes())
 		}
 	})
+}
+
+// The keys have common beginnings of many lengths, and some differ only in the number of zeros at their end.
+func TestSortedWithSimilarKeys(t *testing.T) {
+	var table Table
+	var want, got []string
+	for n := range 3000 {
+		key := strings.Repeat("k", n%10*9) + []string{"", "a", "\xff"}[n/10%3] + strings.Repeat("\x00", n*37%3000/30)
+		if _, found := table.Get([]byte(key)); !found {
+			want = append(want, key)
+		}
+		table.Put([]byte(key), nil)
+	}
+	rows, _ := table.Sorted(math.MaxInt)
+	for r := range rows {
+		got = append(got, string(r.Key()))
+	}
+	if slices.Sort(want); !slices.Equal(got, want) {
+		t.Errorf("%d of %d keys, sorted: %v", len(got), len(want), slices.IsSorted(got))
+	}
 }
 
 func BenchmarkUpdateOfThreeMillionKeys(b *testing.B) {

@@ -1,0 +1,133 @@
+package badger
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/dgraph-io/badger/v4"
+)
+
+// cursor reads the pages of a run. A new iterator of Badger is expensive, because it visits every table. The run never
+// changes, so its database keeps a few cursors for the next readers.
+type cursor struct {
+	database *database
+	// forward finds pages. backward exists only while a reverse scan is beyond its first page.
+	forward, backward *badger.Iterator
+	// These describe the current page.
+	key, page []byte
+	number    uint64
+	rows      []row
+}
+
+const (
+	idleCursors = 2
+	// largestIdlePage keeps idle cursors from holding large values.
+	largestIdlePage = 64 << 10
+)
+
+// cursor returns a cursor without a position. The caller must close it.
+func (d *database) cursor() *cursor {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if n := len(d.idle) - 1; n >= 0 {
+		c := d.idle[n]
+		d.idle = d.idle[:n]
+		return c
+	}
+	// Each key has one version, so Badger need not look for others.
+	return &cursor{database: d, forward: d.txn.NewIterator(badger.IteratorOptions{AllVersions: true})}
+}
+
+func (c *cursor) close() {
+	if c.backward != nil {
+		c.backward.Close()
+		c.backward = nil
+	}
+	d := c.database
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if len(d.idle) < idleCursors && cap(c.page) <= largestIdlePage {
+		d.idle = append(d.idle, c)
+	} else {
+		c.forward.Close()
+	}
+}
+
+// seek reads the page of a key, which must not be after the last key of the run. It returns the position of the first row
+// that is not before the key, and whether it has that key.
+func (c *cursor) seek(key []byte) (at int, found bool, err error) {
+	c.key = append(append(c.key[:0], pagePrefix), key...)
+	if err := c.read(c.forward, func() { c.forward.Seek(c.key) }); err != nil {
+		return 0, false, err
+	}
+	if at, found = slices.BinarySearchFunc(c.rows, key, func(r row, key []byte) int { return bytes.Compare(r.key, key) }); at == len(c.rows) {
+		return 0, false, errMissingPage
+	}
+	return at, found, nil
+}
+
+// turn reads the next or the previous page, which must exist.
+func (c *cursor) turn(reverse bool) (err error) {
+	want := c.number + 1
+	if reverse {
+		want = c.number - 1
+	}
+	switch {
+	case !reverse:
+		err = c.read(c.forward, c.forward.Next)
+	case c.backward != nil:
+		err = c.read(c.backward, c.backward.Next)
+	default:
+		c.backward = c.database.txn.NewIterator(badger.IteratorOptions{AllVersions: true, Reverse: true})
+		err = c.read(c.backward, func() {
+			if c.backward.Seek(c.key); c.backward.Valid() {
+				c.backward.Next()
+			}
+		})
+	}
+	if err == nil && c.number != want {
+		return errMissingPage
+	}
+	return err
+}
+
+var errMissingPage = errors.New("a page is missing")
+
+// read moves an iterator and reads the page there. Badger panics on some damage, which becomes an error here.
+func (c *cursor) read(it *badger.Iterator, move func()) (err error) {
+	defer func() {
+		if r := recover(); r != nil {
+			err = fmt.Errorf("badger cannot read a table: %.200v", r)
+		}
+	}()
+	if move(); !it.Valid() {
+		return errMissingPage
+	}
+	item := it.Item()
+	c.key = item.KeyCopy(c.key)
+	if c.page, err = item.ValueCopy(c.page); err == nil {
+		c.rows, c.number, err = decodePage(c.rows[:0], c.key, c.page)
+	}
+	return err
+}
+
+// get appends the value of a key to dst, if the newest run that has the key does not delete it.
+func get(runs []run, dst, key []byte) (_ []byte, found bool, err error) {
+	k := hashKey(key)
+	for i := len(runs) - 1; i >= 0; i-- {
+		if !runs[i].mayHave(k) {
+			continue
+		}
+		c := runs[i].cursor()
+		at, has, err := c.seek(key)
+		if has {
+			dst, found = append(dst, c.rows[at].value...), !c.rows[at].deleted
+		}
+		if c.close(); has || err != nil {
+			return dst, found, err
+		}
+	}
+	return dst, false, nil
+}

@@ -1,0 +1,160 @@
+package badger
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/dgraph-io/badger/v4"
+	"github.com/dgraph-io/ristretto/v2/z"
+)
+
+// run is a sorted list of rows in a Badger database that never changes. The package comment describes how a store uses runs.
+type run struct {
+	runMark
+	*database
+}
+
+// runMark describes a run in a checkpoint.
+type runMark struct {
+	number uint64 // names the directory
+	// rows counts all rows that were written, and deletions those of them that are deletions.
+	rows, deletions int64
+	// The keys of the run are in [first, last]. DeleteBefore raises first, and so hides the rows before it.
+	first, last []byte
+	files       []fileMark // sorted by name
+}
+
+func runsDir(store string) string { return filepath.Join(store, "badger") }
+
+func runDir(store string, number uint64) string {
+	return filepath.Join(runsDir(store), fmt.Sprintf("%06d", number))
+}
+
+// size returns the size of the files.
+func (m *runMark) size() (n int64) {
+	for _, f := range m.files {
+		n += f.size
+	}
+	return n
+}
+
+// overlaps reports whether two runs can have a key in common.
+func (m *runMark) overlaps(other *runMark) bool {
+	return bytes.Compare(m.first, other.last) <= 0 && bytes.Compare(other.first, m.last) <= 0
+}
+
+// mayHave reports whether the run can have a row with this key.
+func (r *run) mayHave(k hashedKey) bool {
+	return bytes.Compare(k.key, r.last) <= 0 && bytes.Compare(k.key, r.first) >= 0 && filter(r.filter.Data).mayHave(k.hash)
+}
+
+// mayHave reports whether one of the runs can have a row with this key.
+func mayHave(runs []run, key []byte) bool {
+	if len(runs) == 0 {
+		return false
+	}
+	k := hashKey(key)
+	for i := range runs {
+		if runs[i].mayHave(k) {
+			return true
+		}
+	}
+	return false
+}
+
+// withoutKeysBefore returns the runs without the rows whose keys are less than bound.
+func withoutKeysBefore(runs []run, bound []byte) (rest []run) {
+	for _, r := range runs {
+		if bytes.Compare(r.first, bound) < 0 {
+			r.first = bytes.Clone(bound)
+		}
+		if bytes.Compare(r.first, r.last) <= 0 {
+			rest = append(rest, r)
+		}
+	}
+	return rest
+}
+
+// database is the open files of a run. It is safe for concurrent use.
+type database struct {
+	owner  *engine
+	dir    string
+	db     *badger.DB
+	txn    *badger.Txn
+	filter *z.MmapFile
+	memory int64 // as it counts in Backend.databases
+
+	// users counts the snapshots, the checkpoint and the merge that have the run. The last one closes the database, and
+	// removes its files unless listed is set, which means that the checkpoint on disk may need them.
+	users  atomic.Int32
+	listed atomic.Bool
+
+	mu   sync.Mutex
+	idle []*cursor
+}
+
+// openRun opens a run whose files are verified. The caller must release it.
+func (e *engine) openRun(m runMark) (_ run, err error) {
+	d := &database{owner: e, dir: runDir(e.dir, m.number), memory: memoryOfRun(len(m.files))}
+	if d.filter, err = z.OpenMmapFile(filepath.Join(d.dir, filterName), os.O_RDONLY, 0); err != nil {
+		return run{}, err
+	}
+	if d.db, err = badger.OpenManaged(databaseOptions(d.dir, e.log).WithReadOnly(true)); err != nil {
+		return run{}, errors.Join(err, d.filter.Close(-1))
+	}
+	d.txn = d.db.NewTransactionAt(version, false)
+	tables := slices.DeleteFunc(slices.Clone(m.files), func(f fileMark) bool { return !strings.HasSuffix(f.name, tableSuffix) })
+	if loaded := countTables(d.db); loaded != len(tables) {
+		return run{}, errors.Join(fmt.Errorf("badger has loaded %d of the %d tables in %s", loaded, len(tables), d.dir), d.close())
+	}
+	e.backend.addDatabase(d.memory)
+	d.users.Store(1)
+	return run{m, d}, nil
+}
+
+func countTables(db *badger.DB) (n int) {
+	for _, level := range db.Levels() {
+		n += level.NumTables
+	}
+	return n
+}
+
+func (d *database) close() error {
+	for _, c := range d.idle {
+		c.forward.Close()
+	}
+	d.txn.Discard()
+	return errors.Join(d.db.Close(), d.filter.Close(-1))
+}
+
+// retain adds a user to each of the runs, and returns them.
+func retain(runs []run) []run {
+	for _, r := range runs {
+		r.users.Add(1)
+	}
+	return runs
+}
+
+// release undoes retain.
+func release(runs []run) {
+	for _, r := range runs {
+		if r.users.Add(-1) > 0 {
+			continue
+		}
+		err := r.close()
+		if r.owner.backend.databases.Add(-r.memory); !r.listed.Load() {
+			err = errors.Join(err, os.RemoveAll(r.dir))
+		}
+		if err != nil {
+			r.owner.log.Warn().Err(err).Str("directory", r.dir).
+				Msg("cannot close or remove files of a store: no data is lost, and the next start removes those that are not needed")
+		}
+	}
+}

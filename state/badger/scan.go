@@ -1,0 +1,127 @@
+package badger
+
+import "bytes"
+
+// scanner reads several runs as one. It is a heap of the runs that have rows left, with the next row on top.
+type scanner struct {
+	from, to []byte
+	reverse  bool
+	heap     []*runScan
+}
+
+// runScan is the position of a scan in one run. Most scans end after a few rows, so a run is read only when the scan reaches
+// its range of keys. Until then, cursor is nil and key is the beginning of that range.
+type runScan struct {
+	run    *run
+	age    int // greater for newer runs
+	cursor *cursor
+	at     int // in cursor.rows
+	key    []byte
+}
+
+// scan calls visit for the latest row of each key in [from, to), including deletions, until it returns false. A nil bound
+// is open. The runs are sorted by age, the oldest first.
+func scan(runs []run, from, to []byte, reverse bool, visit func(row) bool) error {
+	s := scanner{from: from, to: to, reverse: reverse}
+	for i := range runs {
+		r := &runScan{run: &runs[i], age: i, key: maxKey(from, runs[i].first)}
+		if bytes.Compare(r.key, r.run.last) > 0 || to != nil && bytes.Compare(r.key, to) >= 0 {
+			continue
+		}
+		if s.heap = append(s.heap, r); reverse {
+			r.key = r.run.last
+		}
+	}
+	defer func() {
+		for _, r := range s.heap {
+			if r.cursor != nil {
+				r.cursor.close()
+			}
+		}
+	}()
+	for i := len(s.heap)/2 - 1; i >= 0; i-- {
+		s.siftDown(i)
+	}
+	var previous []byte
+	for visited := false; len(s.heap) > 0; s.siftDown(0) {
+		top := s.heap[0]
+		if top.cursor != nil && !(visited && bytes.Equal(top.key, previous)) {
+			if !visit(top.cursor.rows[top.at]) {
+				return nil
+			}
+			previous, visited = append(previous[:0], top.key...), true
+		}
+		more, err := s.advance(top)
+		if err != nil {
+			return err
+		}
+		if last := len(s.heap) - 1; !more {
+			top.cursor.close()
+			s.heap[0], s.heap = s.heap[last], s.heap[:last]
+		}
+	}
+	return nil
+}
+
+func maxKey(a, b []byte) []byte {
+	if bytes.Compare(a, b) > 0 {
+		return a
+	}
+	return b
+}
+
+// advance moves to the next row of a run, or to its first one. It reports whether there is one within the bounds.
+func (s *scanner) advance(r *runScan) (more bool, err error) {
+	switch {
+	case r.cursor == nil && s.reverse && s.to != nil && bytes.Compare(s.to, r.key) <= 0:
+		r.cursor = r.run.cursor()
+		r.at, _, err = r.cursor.seek(s.to)
+		r.at-- // the bound is excluded
+	case r.cursor == nil:
+		r.cursor = r.run.cursor()
+		r.at, _, err = r.cursor.seek(r.key)
+	case s.reverse:
+		r.at--
+	default:
+		r.at++
+	}
+	if err != nil {
+		return false, err
+	}
+	if c := r.cursor; r.at < 0 || r.at == len(c.rows) {
+		if s.reverse && c.number == 0 || !s.reverse && bytes.Equal(r.key, r.run.last) {
+			return false, nil
+		}
+		if err := c.turn(s.reverse); err != nil {
+			return false, err
+		}
+		if r.at = 0; s.reverse {
+			r.at = len(c.rows) - 1
+		}
+	}
+	if r.key = r.cursor.rows[r.at].key; s.reverse {
+		return bytes.Compare(r.key, s.from) >= 0 && bytes.Compare(r.key, r.run.first) >= 0, nil
+	}
+	return s.to == nil || bytes.Compare(r.key, s.to) < 0, nil
+}
+
+// before reports whether a is ahead of b in the scan. Of two rows with one key, the newer one is.
+func (s *scanner) before(a, b *runScan) bool {
+	if order := bytes.Compare(a.key, b.key); order != 0 {
+		return order < 0 != s.reverse
+	}
+	return a.age > b.age
+}
+
+func (s *scanner) siftDown(i int) {
+	heap := s.heap
+	for child := 2*i + 1; child < len(heap); i, child = child, 2*child+1 {
+		if child+1 < len(heap) && s.before(heap[child+1], heap[child]) {
+			child++
+		}
+		if s.before(heap[i], heap[child]) {
+			return
+		}
+		heap[i], heap[child] = heap[child], heap[i]
+	}
+}

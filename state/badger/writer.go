@@ -1,0 +1,218 @@
+package badger
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/dgraph-io/badger/v4"
+	"github.com/dgraph-io/badger/v4/pb"
+	"github.com/dgraph-io/ristretto/v2/z"
+
+	"github.com/leatlog/leat/state"
+)
+
+const (
+	// version is Badger's version of every key.
+	version = 1
+	// chunkBytes is the size of the pages that are passed to the stream writer at once.
+	chunkBytes = 128 << 10
+	// tablePatience is how long a writer waits for Badger to write a table.
+	tablePatience = 5 * time.Second
+)
+
+// runSource describes the rows of a new run.
+type runSource struct {
+	number uint64
+	// rows and bytes are upper bounds.
+	rows, bytes int64
+	// older are all runs before the new one. A deletion is left out if none of them has its key.
+	older []run
+	// each calls visit for each row in the order of the keys, until it returns false.
+	each func(visit func(row) bool) error
+}
+
+// createRun writes a run, syncs it and opens it. The result is empty if there are no rows, and otherwise the caller must
+// release it. After an error, nothing remains of the run. Any goroutine may call createRun.
+func (e *engine) createRun(ctx context.Context, s runSource) ([]run, error) {
+	w := &runWriter{ctx: ctx, engine: e, source: s, dir: runDir(e.dir, s.number), mark: runMark{number: s.number}}
+	var failed error
+	err := s.each(func(r row) bool {
+		if !r.deleted || mayHave(s.older, r.key) {
+			failed = w.add(r)
+		}
+		return failed == nil
+	})
+	if err = cmp.Or(err, failed); err == nil && w.mark.rows == 0 {
+		return nil, nil
+	}
+	if err == nil {
+		err = w.finish()
+	}
+	if err = errors.Join(err, w.close()); err == nil {
+		w.mark.files, err = markRun(w.dir)
+	}
+	var created run
+	if err == nil {
+		created, err = e.openRun(w.mark)
+	}
+	if err == nil {
+		return []run{created}, nil
+	}
+	if isResourceError(err) {
+		err = fmt.Errorf("%w: %w", state.ErrNoSpace, err)
+	}
+	return nil, errors.Join(err, os.RemoveAll(w.dir))
+}
+
+// runWriter writes rows to a new database with Badger's stream writer, which builds the tables directly.
+//
+// Left to itself, the stream writer builds up to 16 tables in memory while they wait for the disk, and panics if one cannot
+// be written. So each table is a stream of its own here. Ending a stream returns errors, and lets the writer wait for the disk
+// and check the free space before the next table.
+type runWriter struct {
+	ctx    context.Context
+	engine *engine
+	source runSource
+	dir    string
+	mark   runMark
+
+	// These are nil before the first row.
+	filter *z.MmapFile
+	db     *badger.DB
+	stream *badger.StreamWriter
+	chunk  *z.Buffer
+
+	kv        pb.KV  // has the key of the current page, and the number of the current table as its stream id
+	page      []byte // empty if there is no current page
+	pages     uint64
+	table     int64 // size of the current table, 0 if there is none
+	fullTable int64
+}
+
+// open creates the files.
+func (w *runWriter) open() (err error) {
+	w.fullTable = min(w.engine.backend.tableBytes(), max(chunkBytes, 2*w.source.bytes))
+	if err := w.engine.roomFor(w.fullTable); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(w.dir, 0o755); err != nil {
+		return err
+	}
+	if w.filter, err = createFilter(filepath.Join(w.dir, filterName), w.source.rows); err != nil {
+		return err
+	}
+	options := databaseOptions(w.dir, w.engine.log)
+	options.BaseTableSize = w.fullTable + w.fullTable/8 + 2*options.ValueThreshold // so that Badger never ends a table
+	db, err := badger.OpenManaged(options)
+	if err != nil {
+		return err
+	}
+	w.db, w.stream, w.chunk = db, db.NewStreamWriter(), z.NewBuffer(chunkBytes+chunkBytes/4, "leat run")
+	return w.stream.PrepareIncremental()
+}
+
+// add adds a row, whose key must be greater than all before.
+func (w *runWriter) add(r row) error {
+	if len(r.key) > maxKeyBytes {
+		return fmt.Errorf("key %.100x has %d bytes: use keys of at most %d", r.key, len(r.key), maxKeyBytes)
+	}
+	if w.mark.rows == 0 {
+		w.mark.first = bytes.Clone(r.key)
+		if err := w.open(); err != nil {
+			return err
+		}
+	}
+	if w.mark.rows++; r.deleted {
+		w.mark.deletions++
+	}
+	filter(w.filter.Data).add(hashKey(r.key).hash)
+	if len(w.page) == 0 {
+		w.page = binary.AppendUvarint(w.page, w.pages)
+	}
+	w.kv.Key = append(append(w.kv.Key[:0], pagePrefix), r.key...)
+	if w.page = appendRow(w.page, r); len(w.page) < pageBytes {
+		return nil
+	}
+	return w.endPage()
+}
+
+// endPage passes the current page on.
+func (w *runWriter) endPage() error {
+	if w.table == 0 {
+		if err := w.beginTable(); err != nil {
+			return err
+		}
+	}
+	w.kv.Value, w.kv.Version = binary.BigEndian.AppendUint32(w.page, pageChecksum(w.kv.Key, w.page)), version
+	badger.KVToBuffer(&w.kv, w.chunk)
+	const overhead = 48 // of an entry in a table, whose key can also be in the index
+	w.table += int64(2*len(w.kv.Key) + len(w.kv.Value) + overhead)
+	w.page, w.pages = w.kv.Value[:0], w.pages+1
+	switch {
+	case w.table >= w.fullTable:
+		return w.endTable()
+	case w.chunk.LenNoPadding() >= chunkBytes:
+		return w.writeChunk()
+	}
+	return nil
+}
+
+// beginTable waits until at most one table is being written, and checks that the disk has room for another.
+//
+// Badger does not tell when it has written a table, nor that it has failed to. So the wait has a limit, and a later call of the
+// stream writer returns the error.
+func (w *runWriter) beginTable() error {
+	for begin := time.Now(); countTables(w.db) < int(w.kv.StreamId)-1 && time.Since(begin) < tablePatience; {
+		time.Sleep(time.Millisecond)
+	}
+	w.kv.StreamId++
+	return cmp.Or(w.ctx.Err(), w.engine.backend.Room(), w.engine.roomFor(w.fullTable+int64(len(w.page))))
+}
+
+// endTable makes Badger write the current table in the background.
+func (w *runWriter) endTable() error {
+	if w.table == 0 {
+		return nil
+	}
+	w.table = 0
+	badger.KVToBuffer(&pb.KV{StreamId: w.kv.StreamId, StreamDone: true}, w.chunk)
+	return w.writeChunk()
+}
+
+func (w *runWriter) writeChunk() error {
+	defer w.chunk.Reset()
+	return w.stream.Write(w.chunk)
+}
+
+// finish writes all rows that are still in memory.
+func (w *runWriter) finish() error {
+	if w.mark.last = bytes.Clone(w.kv.Key[1:]); len(w.page) > 0 {
+		if err := w.endPage(); err != nil {
+			return err
+		}
+	}
+	if err := w.endTable(); err != nil {
+		return err
+	}
+	return w.stream.Flush()
+}
+
+// close closes the files, also after an error.
+func (w *runWriter) close() (err error) {
+	if w.db != nil {
+		err = w.endTable() // Badger never frees the memory of an unfinished table
+		w.stream.Cancel()
+		err = errors.Join(err, w.db.Close(), w.chunk.Release())
+	}
+	if w.filter != nil {
+		err = errors.Join(err, w.filter.Close(-1))
+	}
+	return err
+}
