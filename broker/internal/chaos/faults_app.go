@@ -68,25 +68,23 @@ func anyProcessor(c *cluster, random *rand.Rand) *processor {
 func damageState(c *cluster, random *rand.Rand) error {
 	p := anyProcessor(c, random)
 	p.Kill()
-	stores := map[string][]string{} // maps each store to its files
-	err := filepath.WalkDir(p.state(), func(file string, entry fs.DirEntry, err error) error {
-		if err == nil && entry.Type().IsRegular() && filepath.Base(filepath.Dir(file)) == "badger" {
-			stores[filepath.Dir(file)] = append(stores[filepath.Dir(file)], file)
-		}
-		return err
-	})
-	if err != nil && !errors.Is(err, fs.ErrNotExist) { // it may not have created a store yet
+	checkpoints, err := filepath.Glob(filepath.Join(p.state(), "*", "*", "checkpoint"))
+	if err != nil {
 		return err
 	}
-	for _, store := range sortedKeys(stores) {
-		files := stores[store]
-		slices.Sort(files)
-		file := files[random.IntN(len(files))]
-		how := []func(string, *rand.Rand) error{flipBit, tearTail, func(file string, _ *rand.Rand) error { return os.Remove(file) }}[random.IntN(3)]
-		if manifest := filepath.Join(store, "MANIFEST"); random.IntN(3) == 0 && slices.Contains(files, manifest) {
-			file = manifest
+	for _, checkpoint := range checkpoints {
+		var files []string // the checkpoint, the saved write buffer, and the files of Badger
+		err := filepath.WalkDir(filepath.Dir(checkpoint), func(file string, entry fs.DirEntry, err error) error {
+			if err == nil && entry.Type().IsRegular() {
+				files = append(files, file)
+			}
+			return err
+		})
+		if err != nil {
+			return err
 		}
-		if err := how(file, random); err != nil {
+		how := []func(string, *rand.Rand) error{flipBit, tearTail, func(file string, _ *rand.Rand) error { return os.Remove(file) }}[random.IntN(3)]
+		if err := how(files[random.IntN(len(files))], random); err != nil {
 			return err
 		}
 	}
