@@ -2,21 +2,17 @@ package main
 
 import (
 	"bytes"
-	"context"
+	"cmp"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/shirou/gopsutil/v4/process"
-
-	"github.com/leatlog/leat/stream"
 )
 
 const (
@@ -28,38 +24,59 @@ const (
 	idleTime = 35 * time.Second
 )
 
-// usage is what the process of a load has needed.
-type usage struct {
-	memory, disk int64 // the greatest resident size without mapped files, and the size of the state
-	took, cpu    time.Duration
-	idle         float64 // share of a core after the last result, for a load that idles
+// progress is what the process of a load has done and needed since its start.
+type progress struct {
+	records   int // of each input
+	took, cpu time.Duration
+	written   int64 // bytes, to disk
 }
 
-// checkBudget runs loads, with their records multiplied by scale.
-func checkBudget(scale float64, names []string) error {
+// usage is the result of a load.
+type usage struct {
+	progress
+	grown        progress // when the last new key was committed, for a load that goes on to update its keys
+	memory, disk int64    // the greatest resident size without mapped files, and the size of the state
+	idle         float64  // share of a core after the last result, for a load that idles
+}
+
+// since formats the speed and the costs after an earlier moment.
+func (p progress) since(earlier progress) string {
+	n, written := float64(p.records-earlier.records), p.written-earlier.written
+	return fmt.Sprintf("%10.0f%7.0f s%11.0f%9.1f µs%7d MiB", n, (p.took - earlier.took).Seconds(), n/(p.took-earlier.took).Seconds(),
+		(p.cpu-earlier.cpu).Seconds()*1e6/n, written>>20)
+}
+
+// checkBudget runs loads, with their records and keys multiplied by scale. If duration is not zero, it replaces the number
+// of records.
+func checkBudget(scale float64, duration time.Duration, names []string) error {
 	for _, name := range names {
 		if !slices.ContainsFunc(loads, func(l load) bool { return l.name == name }) {
 			return fmt.Errorf("there is no load %q: leave out the names to run all", name)
 		}
 	}
-	fmt.Printf("%-14s%10s%12s%11s%12s%14s\n", "", "records", "memory", "disk", "records/s", "CPU/record")
+	fmt.Printf("%-14s%10s%9s%11s%12s%11s%11s%11s\n", "", "records", "time", "records/s", "CPU/record", "written", "memory", "disk")
 	var failed []error
 	for _, l := range loads {
 		if len(names) > 0 && !slices.Contains(names, l.name) {
 			continue
 		}
-		records := max(1, int(float64(l.records)*scale))
-		u, err := runLoad(l, records)
+		l.records, l.keys = max(1, int(float64(l.records)*scale)), int(float64(l.keys)*scale)
+		u, err := runLoad(l, duration)
 		if err != nil {
 			return fmt.Errorf("%s: %w", l.name, err)
 		}
-		fmt.Printf("%-14s%10d%8d MiB%7d MiB%12.0f%11.1f µs", l.name, records, u.memory>>20, u.disk>>20,
-			float64(records)/u.took.Seconds(), u.cpu.Seconds()*1e6/float64(records))
+		fmt.Printf("%-14s%s%7d MiB%7d MiB", l.name, u.since(progress{}), u.memory>>20, u.disk>>20)
 		if l.idles {
 			fmt.Printf(", then %.1f %% of a core", 100*u.idle)
 		}
-		if fmt.Println(); u.memory > limit {
+		if fmt.Println(); u.grown.records > 0 && u.grown.records < u.records {
+			fmt.Printf("%-14s%s\n%-14s%s\n", "  new keys", u.grown.since(progress{}), "  known keys", u.since(u.grown))
+		}
+		if u.memory > limit {
 			failed = append(failed, fmt.Errorf("%s: %d MiB of memory exceed the limit of %d MiB", l.name, u.memory>>20, limit>>20))
+		}
+		if u.records < l.keys {
+			failed = append(failed, fmt.Errorf("%s: the time was too short for all %d keys: raise -for or lower -scale", l.name, l.keys))
 		}
 		if l.idles && (u.idle >= idleCPU || u.disk >= idleDisk) {
 			failed = append(failed, fmt.Errorf("%s: an idle app may use %.0f %% of a core and %d MiB of disk", l.name, 100*idleCPU, idleDisk>>20))
@@ -69,13 +86,22 @@ func checkBudget(scale float64, names []string) error {
 }
 
 // runLoad runs a load on a new broker.
-func runLoad(l load, records int) (u usage, err error) {
+func runLoad(l load, duration time.Duration) (u usage, err error) {
 	c, err := startCluster(l.partitions)
 	if err != nil {
 		return u, err
 	}
 	defer func() { err = errors.Join(err, c.close()) }()
-	if err := l.write(c.broker.Addr(), records); err != nil {
+	f, err := newFeeder(c, l)
+	if err != nil {
+		return u, err
+	}
+	defer f.close()
+	first := l.records
+	if duration > 0 {
+		first = backlog
+	}
+	if err := f.writeUpTo(first); err != nil {
 		return u, err
 	}
 	app, err := c.app(l.name)
@@ -87,9 +113,9 @@ func runLoad(l load, records int) (u usage, err error) {
 	if err := app.Start(); err != nil {
 		return u, err
 	}
-	u, err = watchLoad(c, app.Process.Pid, l.idles)
+	u, err = watchLoad(f, app.Process.Pid, duration)
 	if err = errors.Join(err, app.Process.Signal(syscall.SIGTERM), app.Wait()); err == nil {
-		err = c.checkOutput(records)
+		err = c.checkOutput(min(cmp.Or(l.keys, u.records), u.records), u.records) // updates of a key in one commit are combined
 	}
 	if err != nil {
 		return u, fmt.Errorf("%w; the log of the app:\n%s", err, &log)
@@ -97,29 +123,25 @@ func runLoad(l load, records int) (u usage, err error) {
 	return u, nil
 }
 
-// watchLoad measures the process of an app until it has committed all of its input.
-func watchLoad(c *cluster, pid int, idles bool) (u usage, err error) {
-	begin := time.Now()
-	for next := begin; ; time.Sleep(20 * time.Millisecond) {
-		memory, err := anonymousMemory(pid)
-		if err != nil {
+// watchLoad measures the process of an app, and feeds it for a duration. It returns when the app has committed all of its input.
+func watchLoad(f *feeder, pid int, duration time.Duration) (u usage, err error) {
+	begin, stop := time.Now(), watchMemory(pid)
+	defer func() { u.memory = stop() }()
+	for u.records < f.written {
+		time.Sleep(200 * time.Millisecond)
+		if u.progress, err = f.progress(pid, begin); err != nil {
 			return u, err
 		}
-		if u.memory = max(u.memory, memory); time.Now().Before(next) {
-			continue
+		if f.load.keys > 0 && u.grown.records == 0 && u.records >= f.load.keys {
+			u.grown = u.progress
 		}
-		next = time.Now().Add(500 * time.Millisecond)
-		if done, err := c.consumed(); err != nil {
-			return u, err
-		} else if done {
-			break
+		if u.took < duration {
+			if err := f.refill(u.records); err != nil {
+				return u, err
+			}
 		}
 	}
-	u.took = time.Since(begin)
-	if u.cpu, err = cpuTime(pid); err != nil {
-		return u, err
-	}
-	if idles {
+	if f.load.idles {
 		time.Sleep(idleTime)
 		later, err := cpuTime(pid)
 		if err != nil {
@@ -127,22 +149,56 @@ func watchLoad(c *cluster, pid int, idles bool) (u usage, err error) {
 		}
 		u.idle = float64(later-u.cpu) / float64(idleTime)
 	}
-	u.disk, err = diskUsage(c.appDir())
+	u.disk, err = diskUsage(f.cluster.appDir())
 	return u, err
 }
 
-// anonymousMemory returns the resident memory of a process without its mapped files, which belong to the page cache.
-func anonymousMemory(pid int) (int64, error) {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+// progress returns the present figures of the app with this process id.
+func (f *feeder) progress(pid int, begin time.Time) (p progress, err error) {
+	if _, err := processFigure(pid, "status", "RssAnon:"); err != nil {
+		return p, err
+	}
+	_, committed, err := f.cluster.committed()
+	p.records, p.took = committed/len(f.load.inputs), time.Since(begin)
+	if err == nil {
+		p.cpu, err = cpuTime(pid)
+	}
+	if err == nil {
+		p.written, err = processFigure(pid, "io", "write_bytes:")
+	}
+	return p, err
+}
+
+// watchMemory samples the resident memory of a process without its mapped files, which belong to the page cache. stop returns
+// the greatest sample.
+func watchMemory(pid int) (stop func() int64) {
+	peak := make(chan int64)
+	go func() {
+		var greatest int64
+		for tick := time.Tick(20 * time.Millisecond); ; {
+			select {
+			case <-tick:
+				kiB, _ := processFigure(pid, "status", "RssAnon:") // progress reports errors
+				greatest = max(greatest, kiB<<10)
+			case peak <- greatest:
+				return
+			}
+		}
+	}()
+	return func() int64 { return <-peak }
+}
+
+// processFigure returns the number after a label in a file of /proc.
+func processFigure(pid int, file, label string) (n int64, err error) {
+	content, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, file))
 	if err != nil {
 		return 0, fmt.Errorf("this measurement needs Linux: %w", err)
 	}
-	_, rest, _ := strings.Cut(string(status), "RssAnon:")
-	var kiB int64
-	if _, err := fmt.Sscan(rest, &kiB); err != nil {
+	_, rest, _ := strings.Cut(string(content), label)
+	if _, err := fmt.Sscan(rest, &n); err != nil {
 		return 0, errors.New("the app has ended")
 	}
-	return kiB << 10, nil
+	return n, nil
 }
 
 func cpuTime(pid int) (time.Duration, error) {
@@ -161,32 +217,4 @@ func diskUsage(dir string) (int64, error) {
 		return 0, fmt.Errorf("du: %w", errors.Join(failed, err))
 	}
 	return kiB << 10, nil
-}
-
-// write writes the input of a load: records with keys of their own, and values of which half can be compressed.
-func (l load) write(address string, records int) error {
-	random := rand.New(rand.NewPCG(1, 1))
-	for _, topic := range l.inputs {
-		w, err := stream.NewWriter(stream.Config{Bootstrap: []string{address}}, topic)
-		if err != nil {
-			return err
-		}
-		defer w.Close()
-		var batch []*record
-		for n := range records {
-			var value []byte
-			for len(value) < l.valueBytes {
-				value = strconv.AppendUint(append(value, `,"measurement":`...), random.Uint64(), 36)
-			}
-			key := strconv.FormatUint(uint64(n)*0x9e3779b97f4a7c15, 36) // spreads the keys
-			batch = append(batch, &record{Key: key, Value: string(value[:l.valueBytes]), Time: time.UnixMilli(start + int64(n/10))})
-			if len(batch) == 50_000 || n == records-1 {
-				if err := w.WriteRecords(context.Background(), batch...); err != nil {
-					return err
-				}
-				batch = batch[:0]
-			}
-		}
-	}
-	return nil
 }

@@ -4,11 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
+	"strconv"
 	"time"
 
 	"github.com/leatlog/leat/broker"
@@ -39,6 +38,7 @@ func startCluster(partitions int32) (c *cluster, err error) {
 	}
 	for _, name := range []string{input.Name, rows.Name, output.Name} {
 		topic := client.NewTopic{Name: name, Partitions: partitions, Replication: 1, Config: map[string]string{"retention.ms": "-1"}}
+		topic.Config["segment.bytes"] = strconv.Itoa(1 << 30 / int(partitions)) // the broker frees only whole segments
 		if err := c.admin.CreateTopics(ctx, topic); err != nil {
 			return nil, errors.Join(err, c.close())
 		}
@@ -59,35 +59,30 @@ func (c *cluster) app(name string) (*exec.Cmd, error) {
 	return exec.Command(self, appFlag, name, c.broker.Addr(), c.appDir()), err
 }
 
-// ends returns the end offsets of topics.
-func (c *cluster) ends(topics ...string) (map[client.Partition]int64, error) {
-	var partitions []client.Partition
+func (c *cluster) partitionsOf(topics ...string) (partitions []client.Partition) {
 	for _, topic := range topics {
 		for p := range c.partitions {
 			partitions = append(partitions, client.Partition{Topic: topic, Partition: p})
 		}
 	}
-	return c.admin.ListOffsets(context.Background(), partitions, client.LatestOffset, false)
+	return partitions
 }
 
-// consumed reports whether the app has committed all of its input.
-func (c *cluster) consumed() (bool, error) {
-	ends, err := c.ends(input.Name, rows.Name)
-	if err != nil {
-		return false, err
-	}
-	committed, err := c.admin.CommittedSoFar(context.Background(), appID, slices.Collect(maps.Keys(ends)))
-	for p, end := range ends {
-		if committed[p].Offset < end {
-			return false, err
+// committed returns the offsets of the input that the app has committed, and their sum.
+func (c *cluster) committed() (offsets map[client.Partition]int64, sum int, err error) {
+	all, err := c.admin.CommittedSoFar(context.Background(), appID, c.partitionsOf(input.Name, rows.Name))
+	offsets = map[client.Partition]int64{}
+	for p, at := range all {
+		if at.Offset > 0 {
+			offsets[p], sum = at.Offset, sum+int(at.Offset)
 		}
 	}
-	return true, err
+	return offsets, sum, err
 }
 
-// checkOutput returns an error unless the output has this number of committed records.
-func (c *cluster) checkOutput(want int) error {
-	ends, err := c.ends(output.Name)
+// checkOutput returns an error unless the output has from least to most committed records.
+func (c *cluster) checkOutput(least, most int) error {
+	ends, err := c.admin.ListOffsets(context.Background(), c.partitionsOf(output.Name), client.LatestOffset, false)
 	count := 0
 	for p, end := range ends {
 		if err == nil {
@@ -97,8 +92,8 @@ func (c *cluster) checkOutput(want int) error {
 			})
 		}
 	}
-	if err == nil && count != want {
-		return fmt.Errorf("the app has %d results, want %d", count, want)
+	if err == nil && (count < least || count > most) {
+		return fmt.Errorf("the app has %d results, want %d to %d", count, least, most)
 	}
 	return err
 }

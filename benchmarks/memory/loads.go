@@ -7,14 +7,16 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// load is an app that must stay within its budget. It has one result for each record of an input.
+// load is an app that must stay within its budget. It has one result for each record of an input, unless keys repeat.
 type load struct {
 	name                string
 	build               func(*topology.Topology) *textStream
 	inputs              []topology.Topic[string, string]
 	partitions          int32
 	records, valueBytes int // of each input
-	idles               bool
+	// keys is the number of records with a key of their own. Later ones have a random one of these keys. 0 means all.
+	keys  int
+	idles bool
 }
 
 func stateless(t *topology.Topology) *textStream {
@@ -47,10 +49,11 @@ var (
 )
 
 var loads = []load{
-	{"stateless-4", stateless, oneInput, 4, 3_000_000, 300, false},
-	{"stateless-256", stateless, oneInput, 256, 3_000_000, 300, false},
-	{"join", join, twoInputs, 4, 1_500_000, 300, false},
-	{"keys-4", manyKeys, oneInput, 4, 4_000_000, 100, false},
-	{"keys-16", manyKeys, oneInput, 16, 4_000_000, 100, false},
-	{"idle", fourStores, oneInput, 64, 100_000, 100, true},
+	{"stateless-4", stateless, oneInput, 4, 3_000_000, 300, 0, false},
+	{"stateless-256", stateless, oneInput, 256, 3_000_000, 300, 0, false},
+	{"join", join, twoInputs, 4, 1_500_000, 300, 0, false},
+	{"keys-4", manyKeys, oneInput, 4, 4_000_000, 100, 0, false},
+	{"keys-16", manyKeys, oneInput, 16, 4_000_000, 100, 0, false},
+	{"updates", manyKeys, oneInput, 4, 4_000_000, 100, 2_000_000, false},
+	{"idle", fourStores, oneInput, 64, 100_000, 100, 0, true},
 }

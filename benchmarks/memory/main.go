@@ -1,7 +1,7 @@
 // Command memory measures the memory of apps.
 //
 //	go run ./benchmarks/memory [-records N] [CASE...]
-//	go run ./benchmarks/memory -budget [-scale F] [LOAD...]
+//	go run ./benchmarks/memory -budget [-scale F] [-for DURATION] [LOAD...]
 //
 // The first form checks that the heap does not grow with the length of a replay.
 // For each case it writes N records, and then four times as many, to a broker in this process. A second process runs the app
@@ -10,6 +10,8 @@
 //
 // The second form runs heavy loads with a budget of 512 MiB, and fails if a process needs more than 768 MiB. It also checks
 // the CPU time and the disk space of an idle app with 256 stores. It needs Linux. docs/operations/memory.md has the figures.
+// A load normally has a fixed input, which is written first. With -for, the input is written while the app runs, as fast as the
+// app reads it.
 package main
 
 import (
@@ -52,9 +54,10 @@ func main() {
 	} else {
 		records := flag.Int("records", 50_000, "number of records of the shorter run")
 		withBudget := flag.Bool("budget", false, "run the loads that must stay within their budget")
-		scale := flag.Float64("scale", 1, "factor for the number of records of a load")
+		scale := flag.Float64("scale", 1, "factor for the numbers of records and keys of a load")
+		duration := flag.Duration("for", 0, "keep a load busy for this time, instead of writing a fixed number of records")
 		if flag.Parse(); *withBudget {
-			err = checkBudget(*scale, flag.Args())
+			err = checkBudget(*scale, *duration, flag.Args())
 		} else {
 			err = compare(*records, flag.Args())
 		}
@@ -122,7 +125,7 @@ func measure(r replay, records int) (peak heap, cpu time.Duration, err error) {
 	if _, err := fmt.Sscan(string(report), &peak.app, &peak.badger); err != nil {
 		return peak, 0, fmt.Errorf("the app has reported %q: %w", report, err)
 	}
-	return peak, app.ProcessState.UserTime() + app.ProcessState.SystemTime(), c.checkOutput(r.results(records))
+	return peak, app.ProcessState.UserTime() + app.ProcessState.SystemTime(), c.checkOutput(r.results(records), r.results(records))
 }
 
 // writeInput writes the records of a case.
