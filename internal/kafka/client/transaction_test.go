@@ -3,6 +3,7 @@ package client_test
 import (
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -160,5 +161,29 @@ func TestTransactionHoldsOffsets(t *testing.T) {
 	err := p.SendOffsets(t.Context(), member.Group, map[client.Partition]client.Offset{at: {Offset: 8}})
 	if !errors.Is(err, client.ErrFenced) {
 		t.Errorf("one that has left commits: %v", err)
+	}
+}
+
+// The epoch of a producer grows with each transaction, and has 15 bits. An app that commits early uses it up within minutes, and
+// then continues with a new producer id.
+func TestTransactionsBeyondTheLastEpoch(t *testing.T) {
+	if os.Getenv("LEAT_TEST_FULL_SIZE") == "" {
+		t.Skip("this test makes 33,000 commits: set LEAT_TEST_FULL_SIZE=1")
+	}
+	const commits = 33_000
+	c := connect(t, nil)
+	transactional(t, c)
+	topic := newTopic(t, c, 1, nil)
+	p, to := newTransactional(t, c, uniqueName("txn"), topic)
+	for i := range commits {
+		appendAll(t, to, fmt.Sprint(i))
+		if err := errors.Join(p.Flush(t.Context()), p.EndTransaction(t.Context(), true)); err != nil {
+			t.Fatalf("commit %d: %v", i, err)
+		}
+	}
+	for i, value := range valuesOf(t, c, client.Partition{Topic: topic}, commits) {
+		if value != fmt.Sprint(i) {
+			t.Fatalf("record %d is %q", i, value)
+		}
 	}
 }

@@ -52,7 +52,7 @@ func (s *Shard) InitProducerID(r *kmsg.InitProducerIDRequest, client wire.Client
 			state: Empty, started: -1, updated: now.UnixMilli()}, answer)
 		result.Records, result.Several = append(tombstones, result.Records...), true
 		return result
-	case r.ProducerID >= 0 && !t.knows(r.ProducerID, r.ProducerEpoch):
+	case r.ProducerID >= 0 && !t.knows(r.ProducerID, r.ProducerEpoch) && !t.movesTo(r.ProducerID):
 		return refuse(kerr.ProducerFenced)
 	case t.state.preparing():
 		return refuse(kerr.ConcurrentTransactions)
@@ -109,6 +109,8 @@ func (s *Shard) give(t transaction, answer func(Answer)) coordinator.Result {
 func (s *Shard) owner(id string, producerID int64, epoch int16) (*transaction, *kerr.Error) {
 	t := s.ids[id]
 	switch {
+	case t.movesTo(producerID):
+		return nil, kerr.ConcurrentTransactions
 	case t == nil || t.producerID != producerID:
 		return nil, kerr.InvalidProducerIDMapping
 	case t.epoch != epoch && !mutant.Is(mutant.ZombieProducerAccepted):

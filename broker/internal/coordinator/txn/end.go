@@ -67,7 +67,7 @@ func (s *Shard) endV2(t *transaction, r *kmsg.EndTxnRequest) (bool, *kerr.Error)
 		return false, kerr.InvalidProducerIDMapping
 	}
 	overflowed := t.previousID == r.ProducerID && r.ProducerEpoch == lastUsableEpoch && t.epoch == 0
-	if t.producerID != r.ProducerID && !overflowed {
+	if t.producerID != r.ProducerID && !overflowed && !t.movesTo(r.ProducerID) {
 		return false, kerr.InvalidProducerIDMapping
 	}
 	if t.state.preparing() {

@@ -316,6 +316,11 @@ func TestEpochsRunOut(t *testing.T) {
 	)
 	b.load() // which tells its markers by the coordinator's epoch
 	b.check(step{b.told(), fmt.Sprintf("[{app 101 %d true false [{t 1}]}]", math.MaxInt16)})
+	b.check( // the producer already uses its new id
+		step{b.add(102, 0, V2, 1), "CONCURRENT_TRANSACTIONS"},
+		step{b.end(102, 0, V2, abort), "CONCURRENT_TRANSACTIONS"},
+		step{b.init(102, 0), "CONCURRENT_TRANSACTIONS"},
+	)
 	b.complete()
 	b.check(
 		step{b.end(101, lastUsableEpoch, V2, commit), "102/0"}, // repeated
