@@ -106,7 +106,7 @@ func (r *Running) awaitCommitted(ctx context.Context, partitions []client.Partit
 // unprocessed returns the number of offsets before the ends that the app has to process, and the wall time since which the
 // oldest record waits for a call, or 0.
 func (r *Running) unprocessed(ctx context.Context, partitions []client.Partition, ends map[client.Partition]int64) (left, oldestCall int64, err error) {
-	committed, err := r.client.CommittedOffsets(ctx, r.Config.AppID, partitions)
+	committed, err := r.client.CommittedSoFar(ctx, r.Config.AppID, partitions)
 	if err != nil {
 		return 0, 0, err
 	}

@@ -89,7 +89,7 @@ func Latest(manifests [][]byte) (*plan.Manifest, error) {
 // IsApp reports whether a consumer group belongs to a stream app, running or not. The committed
 // offsets of such a group fit the state of the app, so no other program may move them.
 func IsApp(ctx context.Context, c *client.Client, group string) (bool, error) {
-	committed, err := c.CommittedOffsets(ctx, group, nil)
+	committed, err := c.CommittedSoFar(ctx, group, nil)
 	if err != nil || HasNotes(committed) {
 		return err == nil, err
 	}

@@ -110,7 +110,7 @@ func (s *session) appsThatRead(ctx context.Context, names []string) ([]appReader
 		if manifest == nil {
 			manifest = &plan.Manifest{} // an app without state
 		}
-		committed, err := s.CommittedOffsets(ctx, app, nil)
+		committed, err := s.CommittedSoFar(ctx, app, nil)
 		failed = append(failed, err)
 		for _, name := range names {
 			stores, reads := readsFrom(manifest, name)

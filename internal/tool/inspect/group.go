@@ -63,7 +63,7 @@ func DescribeGroup(ctx context.Context, c *client.Client, name string) (*Group, 
 // groupOffsets returns the progress of a group in all partitions that have a committed offset or a reader.
 func groupOffsets(ctx context.Context, c *client.Client, group *client.GroupDescription, reader map[client.Partition]string) ([]GroupOffset, error) {
 	rows := []GroupOffset{}
-	committed, err := c.CommittedOffsets(ctx, group.Group, nil)
+	committed, err := c.CommittedSoFar(ctx, group.Group, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -259,7 +259,7 @@ func (w *world) drained(ctx context.Context, topic string) error {
 		if err != nil {
 			return err
 		}
-		committed, err := w.client.CommittedOffsets(ctx, appID, partitions)
+		committed, err := w.client.CommittedSoFar(ctx, appID, partitions)
 		if err != nil {
 			return err
 		}

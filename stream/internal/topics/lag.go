@@ -72,7 +72,7 @@ func (m *Manager) lags(ctx context.Context) (map[client.Partition]int64, error) 
 		t := topics[p.Topic]
 		return t == nil || int(p.Partition) >= len(t.Partitions)
 	})
-	committed, err := m.client.CommittedOffsets(ctx, m.app, read)
+	committed, err := m.client.CommittedSoFar(ctx, m.app, read)
 	if err != nil {
 		return nil, err
 	}

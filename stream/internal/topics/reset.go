@@ -81,7 +81,7 @@ func (m *Manager) deletedByHand(ctx context.Context) (bool, error) {
 	if m.foundPlan {
 		return false, nil
 	}
-	committed, err := m.client.CommittedOffsets(ctx, m.app, nil)
+	committed, err := m.client.CommittedSoFar(ctx, m.app, nil)
 	if err != nil {
 		return false, fmt.Errorf("read the committed offsets: %w", err)
 	}

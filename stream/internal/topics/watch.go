@@ -61,7 +61,7 @@ func (m *Manager) Watch(ctx context.Context, interval time.Duration, static bool
 func (m *Manager) lacksReader(ctx context.Context) bool {
 	layout := m.Layout()
 	partitions := m.Reads(layout, layout.Tasks...)
-	committed, err := m.client.CommittedOffsets(ctx, m.app, partitions)
+	committed, err := m.client.CommittedSoFar(ctx, m.app, partitions)
 	return err == nil && slices.ContainsFunc(partitions, func(p client.Partition) bool {
 		_, ok := committed[p]
 		return !ok
