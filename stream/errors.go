@@ -56,5 +56,5 @@ var (
 	// ErrOffsetsForgotten means that the cluster has deleted the committed offsets of an app, but not its state. Clusters do so if no
 	// process has run for some time (offsets.retention.minutes, by default a week). The app would read its inputs from the beginning
 	// and count all records again.
-	ErrOffsetsForgotten = worker.ErrOffsetsForgotten
+	ErrOffsetsForgotten = topics.ErrOffsetsForgotten
 )

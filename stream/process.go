@@ -118,7 +118,7 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 
 func (a *App) newTopics(c *client.Client) *topics.Manager {
 	return topics.New(topics.Config{
-		App: a.cfg.AppID, Plan: a.plan, Client: c, Monitor: a.monitor,
+		App: a.cfg.AppID, Plan: a.plan, Client: c, Monitor: a.monitor, ExactlyOnce: a.cfg.Guarantee == ExactlyOnce,
 		Now: a.cfg.tuning.Now, ReplicationFactor: a.cfg.ReplicationFactor, AcceptIncompatiblePlan: a.cfg.AcceptIncompatiblePlan, Drain: a.cfg.Drain,
 	})
 }

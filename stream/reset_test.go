@@ -115,4 +115,8 @@ func TestForgottenOffsetsEndTheApp(t *testing.T) {
 	if !errors.Is(err, stream.ErrOffsetsForgotten) || !strings.Contains(err.Error(), "leat app reset "+c.prefix+"app") {
 		t.Errorf("err = %v", err)
 	}
+	// An offset of the task without state would hide the loss from other processes, and from the next start.
+	if committed, err := c.client.CommittedOffsets(t.Context(), c.prefix+"app", nil); err != nil || len(committed) > 0 {
+		t.Errorf("the app has committed %v, %v", committed, err)
+	}
 }

@@ -43,13 +43,13 @@ func (t appTopics) Progress(sub int) plan.Progress   { return t.progress[sub] }
 func (t appTopics) Processed(kafka.Partition, int64) {}
 func (t appTopics) Expired(kafka.Partition, int64)   {}
 
-func (t appTopics) Positions(ctx context.Context, _ plan.TaskID, partitions []kafka.Partition) (map[kafka.Partition]engine.Position, bool, error) {
+func (t appTopics) Positions(ctx context.Context, _ plan.TaskID, partitions []kafka.Partition) (map[kafka.Partition]engine.Position, error) {
 	var list []topicPartition
 	for _, p := range partitions {
 		list = append(list, fromKafka(p))
 	}
 	at := map[kafka.Partition]engine.Position{}
-	return at, false, t.client.insist(ctx, func() error {
+	return at, t.client.insist(ctx, func() error {
 		offsets := t.member.committedOffsets(list)
 		if offsets == nil {
 			return errUnreachable

@@ -76,13 +76,13 @@ func (c *Cluster) Look(now time.Time) bool {
 }
 
 // Positions implements worker.Topics, as do the methods after it.
-func (c *Cluster) Positions(_ context.Context, _ plan.TaskID, partitions []client.Partition) (map[client.Partition]worker.Position, bool, error) {
+func (c *Cluster) Positions(_ context.Context, _ plan.TaskID, partitions []client.Partition) (map[client.Partition]worker.Position, error) {
 	at := make(map[client.Partition]worker.Position)
 	for _, p := range partitions {
 		o, ok := c.committed[p]
 		at[p] = worker.Position{Offset: o.Offset, Committed: ok, Note: o.Metadata}
 	}
-	return at, false, nil
+	return at, nil
 }
 
 func (c *Cluster) Bounds(_ context.Context, p client.Partition) (changelog.Bounds, error) {

@@ -29,6 +29,8 @@ type Config struct {
 	Plan    *plan.Physical
 	Client  *client.Client
 	Monitor *monitor.Monitor
+	// ExactlyOnce reports whether the app uses transactions.
+	ExactlyOnce bool
 	// These are those of stream.Config.
 	Now                           func() time.Time
 	ReplicationFactor             int16
@@ -47,8 +49,6 @@ type Manager struct {
 	client  *client.Client
 	monitor *monitor.Monitor
 	log     zerolog.Logger
-	// hadNoOffsets is set once this process has seen the app without any committed offset.
-	hadNoOffsets atomic.Bool
 
 	// Prepare sets these. repartition contains the internal topics whose processed records are deleted. tombstones is
 	// the time in milliseconds for which each changelog keeps the deletion of a key.

@@ -55,8 +55,8 @@ type Topics interface {
 	// Layout returns the present partitions and tasks.
 	Layout() *assign.Layout
 	// Positions returns where a task continues in its partitions. It waits while a transaction has offsets for them
-	// pending. forgotten reports whether the task has no committed offset, and this process has seen the app without any.
-	Positions(ctx context.Context, id plan.TaskID, partitions []client.Partition) (at map[client.Partition]Position, forgotten bool, err error)
+	// pending.
+	Positions(ctx context.Context, id plan.TaskID, partitions []client.Partition) (map[client.Partition]Position, error)
 	// Bounds returns the present ends of a changelog. The end is the high watermark. The caller sets the time.
 	Bounds(ctx context.Context, p client.Partition) (changelog.Bounds, error)
 	// PlanID returns the id of the plan topic. Stores without a changelog are valid until a reset deletes that topic.

@@ -1,12 +1,6 @@
 package worker
 
-import (
-	"errors"
-	"fmt"
-)
-
-// ErrOffsetsForgotten means that the cluster has deleted the committed offsets of an app, but not its state.
-var ErrOffsetsForgotten = errors.New("the cluster has deleted the committed offsets of the app, but not its state: records would count twice")
+import "fmt"
 
 // LostRecordsError means that the cluster has lost records that the app needed.
 type LostRecordsError struct {

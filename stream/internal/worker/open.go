@@ -16,7 +16,6 @@ import (
 // found is the result of the jobs of a task.
 type found struct {
 	positions map[client.Partition]Position
-	forgotten bool // see Topics.Positions
 	stores    []*changelog.Store
 	err       error
 }
@@ -77,7 +76,7 @@ func (t *Task) lookUp(ctx context.Context) (err error) {
 	for _, topic := range t.layout.Reads(cfg.Plan, cfg.App, t.ID) {
 		read = append(read, client.Partition{Topic: topic, Partition: t.ID.Partition})
 	}
-	if t.found.positions, t.found.forgotten, err = cfg.Topics.Positions(ctx, t.ID, read); err != nil {
+	if t.found.positions, err = cfg.Topics.Positions(ctx, t.ID, read); err != nil {
 		return err
 	}
 	var copies []*changelog.Store

@@ -88,9 +88,6 @@ func (t *Task) restore() (worked bool, err error) {
 	if t.found.err != nil {
 		return true, fmt.Errorf("task %s: %w", t.ID, t.found.err)
 	}
-	if err := t.checkOffsets(); err != nil {
-		return true, unrecoverable{err}
-	}
 	if err := t.Operators.Start(t.worker.state >= Searching); err != nil {
 		return true, err
 	}
@@ -124,23 +121,4 @@ func (t *Task) report(r *restore) {
 	}
 	r.reported = w.now
 	w.cfg.Observer.Restoring(t.ID, r.name, next-r.begin, end-r.begin)
-}
-
-// checkOffsets returns an error if the task has state but no committed offsets. That cannot happen by a crash, because a
-// transaction contains both.
-func (t *Task) checkOffsets() error {
-	cfg := t.worker.cfg
-	if !t.found.forgotten || !cfg.ExactlyOnce {
-		return nil
-	}
-	for i, s := range t.Stores {
-		hasRows := false
-		if err := s.Scan(nil, nil, false, func(_, _ []byte) bool { hasRows = true; return false }); err != nil {
-			return fmt.Errorf("task %s: %w", t.ID, err)
-		}
-		if spec := t.Sub.Stores[i]; hasRows && !spec.NoChangelog {
-			return fmt.Errorf("task %s, store %q: %w: start the app over with `leat app reset %s`", t.ID, spec.Name, ErrOffsetsForgotten, cfg.App)
-		}
-	}
-	return nil
 }
