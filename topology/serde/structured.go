@@ -1,47 +1,96 @@
 package serde
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"reflect"
+	"sync"
 
 	"google.golang.org/protobuf/proto"
 )
 
-// JSON encodes T with encoding/json. Every tool can read it, but decoding costs about 2 us for each
-// record. [Proto] or a serde of your own is faster. A T with a MarshalJSON method can be a key only
-// if equal values give equal text.
+// JSON encodes T as encoding/json does: it writes the same bytes, decodes the same values, and returns the same errors.
+// It is several times faster for structs of strings, numbers, times, pointers and slices. [Proto] is faster still, but
+// every tool can read JSON. A T with a MarshalJSON method can be a key only if equal values give equal text. Such
+// methods can be called twice for one value.
 //
 // State must survive the encoding, so [Check] rejects types of which JSON loses a part, such as structs with unexported
 // fields. Tag a field with `json:"-"` if it may be lost. Two losses depend on the value and are not found: a number in a
 // field of type any returns as a float64, and bytes of a string that are not UTF-8 are replaced.
 func JSON[T any]() Serde[T] {
-	return &jsonSerde[T]{name: "json(" + typeName[T]() + ")", garbled: checkJSON(reflect.TypeFor[T]()).garbled}
+	return &jsonSerde[T]{newJSONCodec(reflect.TypeFor[T]())}
 }
 
-type jsonSerde[T any] struct {
-	name    string
-	garbled error // why encoding/json would write wrong values, or nil
-}
+type jsonSerde[T any] struct{ codec *jsonCodec }
 
-func (s *jsonSerde[T]) Name() string { return s.name }
+func (s *jsonSerde[T]) Name() string { return s.codec.name }
 
 func (s *jsonSerde[T]) Append(dst []byte, v T) ([]byte, error) {
-	encoded, err := json.Marshal(&v) // without the pointer, it would not call the methods of a big.Int
-	if err = cmp.Or(s.garbled, err); err != nil {
-		return dst, fmt.Errorf("serde: %s: %w", s.name, err)
+	p := s.codec.spare.Get().(*T)
+	*p = v
+	dst, err := s.codec.append(dst, p)
+	s.codec.release(p)
+	return dst, err
+}
+
+func (s *jsonSerde[T]) Decode(src []byte) (v T, err error) {
+	p := s.codec.spare.Get().(*T)
+	decoded, err := s.codec.decode(src, p)
+	if err == nil {
+		v = *decoded.(*T)
+	}
+	s.codec.release(p)
+	return v, err
+}
+
+// jsonCodec is the part of [JSON] that is not generic. Its methods take a *T.
+type jsonCodec struct {
+	name    string
+	garbled error // why encoding/json would write wrong values, or nil
+	fast    *jsonType
+	// spare has pointers to zero values. Reflection needs the address of a value, which would cost an allocation for each record.
+	spare sync.Pool
+}
+
+func newJSONCodec(t reflect.Type) *jsonCodec {
+	c := &jsonCodec{name: "json(" + t.String() + ")", garbled: checkJSON(t).garbled, fast: jsonTypes{}.describe(t)}
+	c.spare.New = func() any { return reflect.New(t).Interface() }
+	return c
+}
+
+func (c *jsonCodec) release(p any) {
+	reflect.ValueOf(p).Elem().SetZero()
+	c.spare.Put(p)
+}
+
+func (c *jsonCodec) append(dst []byte, p any) ([]byte, error) {
+	if c.garbled != nil {
+		return dst, fmt.Errorf("serde: %s: %w", c.name, c.garbled)
+	}
+	if v := reflect.ValueOf(p).Elem(); cap(dst) > 0 {
+		if extended, ok := c.fast.encode(dst, v); ok {
+			return extended, nil
+		}
+	} else if encoded, ok := c.fast.encode(make([]byte, 0, 1024), v); ok { // on the stack, so that dst grows only once
+		return append(dst, encoded...), nil
+	}
+	encoded, err := json.Marshal(p) // without the pointer, it would not call the methods of a big.Int
+	if err != nil {
+		return dst, fmt.Errorf("serde: %s: %w", c.name, err)
 	}
 	return append(dst, encoded...), nil
 }
 
-func (s *jsonSerde[T]) Decode(src []byte) (T, error) {
-	var v T
-	if err := json.Unmarshal(src, &v); err != nil {
-		var zero T
-		return zero, fmt.Errorf("%w: %s: %w", ErrFormat, s.name, err)
+// decode returns a pointer to the decoded value. That is spare, unless the fast path has given up.
+func (c *jsonCodec) decode(src []byte, spare any) (any, error) {
+	if c.fast.decode(src, reflect.ValueOf(spare).UnsafePointer()) {
+		return spare, nil
 	}
-	return v, nil
+	p := reflect.New(c.fast.typ).Interface()
+	if err := json.Unmarshal(src, p); err != nil {
+		return nil, fmt.Errorf("%w: %s: %w", ErrFormat, c.name, err)
+	}
+	return p, nil
 }
 
 // Message is a pointer to a generated protobuf message.
