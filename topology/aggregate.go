@@ -95,7 +95,7 @@ type aggregator[K, V, A any] struct {
 //go:noinline
 func counting[K, V any]() aggregator[K, V, int64] {
 	step := func(n int64, _ bool, _ *Record[K, V]) (int64, error) { return n + 1, nil }
-	return aggregator[K, V, int64]{"count", true, serde.Int64, step, func(a, b int64) int64 { return a + b }}
+	return aggregator[K, V, int64]{graph.Count, true, serde.Int64, step, func(a, b int64) int64 { return a + b }}
 }
 
 //go:noinline

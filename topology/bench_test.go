@@ -119,6 +119,12 @@ func BenchmarkStateless(b *testing.B) {
 		s.MapValues(func(v string) string { return v[4:] }).To(out)
 		benchmark(b, top, text)
 	})
+	b.Run("json", func(b *testing.B) {
+		top := topology.New()
+		s := top.From(parcelTopic).Filter(func(p parcel) bool { return p.Weight > 0 })
+		s.MapValues(func(p parcel) parcel { p.Weight++; return p }).To(parcelTopic)
+		benchmark(b, top, func(i int) plan.Record { return rec("user", reencoded, int64(i)) })
+	})
 	b.Run("int64", func(b *testing.B) {
 		top := topology.New()
 		numbers := topology.NewTopic("numbers", serde.Int64, serde.Int64)

@@ -45,7 +45,7 @@ type Grouped[K, V any] struct{ out flow }
 //	byPage := views.GroupBy("by-page", View.Page)
 func (s *Stream[K, V]) GroupBy[K2 any](name string, f func(V) K2, opts ...RepartitionOption) *Grouped[K2, V] {
 	s.out.t.needs(f != nil, name, graph.GroupBy)
-	op, out := results[K2, V](s.out, s.out.node).regroup(graph.Node{Name: name, Kind: graph.GroupBy, ChangesKey: true}, collect(opts))
+	op, out := results[K2, V](s.out, s.out.node).regroup(graph.Node{Name: name, Kind: graph.GroupBy, ChangesKey: true, KeepsValues: true}, collect(opts))
 	return &Grouped[K2, V]{addRegroup[K2, V](op, out, run.GroupBy(inputOf[K, V](s.out, op.policy), f))}
 }
 
@@ -55,7 +55,7 @@ func (s *Stream[K, V]) GroupByKey() *Grouped[K, V] { return &Grouped[K, V]{group
 
 //go:noinline
 func groupByKey[K, V any](s flow) flow {
-	node := graph.Node{Name: s.t.defaultName(s.name() + "." + string(graph.GroupByKey)), Kind: graph.GroupByKey, Inputs: []int{s.node}}
+	node := graph.Node{Name: s.t.defaultName(s.name() + "." + string(graph.GroupByKey)), Kind: graph.GroupByKey, KeepsValues: true, Inputs: []int{s.node}}
 	return s.at(s.t.add(node, run.Code{Compile: run.GroupByKey(inputOf[K, V](s, run.Policy{}))}))
 }
 

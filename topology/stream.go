@@ -31,28 +31,28 @@ func (s flow) sink(topic string, opts []Option) *operator {
 
 // Filter keeps the records whose value f accepts.
 func (s *Stream[K, V]) Filter(f func(V) bool, opts ...Option) *Stream[K, V] {
-	return s.filter("filter", f != nil, func(r *Record[K, V]) (bool, error) { return f(r.Value), nil }, opts)
+	return s.filter(graph.Node{Kind: "filter", KeepsValues: true}, f != nil, func(r *Record[K, V]) (bool, error) { return f(r.Value), nil }, opts)
 }
 
 // FilterRecord is [Stream.Filter] for a function of the record that can fail.
 func (s *Stream[K, V]) FilterRecord(f func(*Record[K, V]) (bool, error), opts ...Option) *Stream[K, V] {
-	return s.filter("filter", f != nil, f, opts)
+	return s.filter(graph.Node{Kind: "filter"}, f != nil, f, opts)
 }
 
 // Peek calls f for every value and passes the record on unchanged. After a failure, a record can be processed
 // again, so f can see a value several times.
 func (s *Stream[K, V]) Peek(f func(V), opts ...Option) *Stream[K, V] {
-	return s.filter("peek", f != nil, func(r *Record[K, V]) (bool, error) { f(r.Value); return true, nil }, opts)
+	return s.filter(graph.Node{Kind: graph.Peek}, f != nil, func(r *Record[K, V]) (bool, error) { f(r.Value); return true, nil }, opts)
 }
 
 // PeekRecord is [Stream.Peek] for a function of the record that can fail.
 func (s *Stream[K, V]) PeekRecord(f func(*Record[K, V]) error, opts ...Option) *Stream[K, V] {
-	return s.filter("peek", f != nil, func(r *Record[K, V]) (bool, error) { return true, f(r) }, opts)
+	return s.filter(graph.Node{Kind: graph.Peek}, f != nil, func(r *Record[K, V]) (bool, error) { return true, f(r) }, opts)
 }
 
 //go:noinline
-func (s *Stream[K, V]) filter(kind graph.Kind, given bool, f func(*Record[K, V]) (bool, error), opts []Option) *Stream[K, V] {
-	op := s.out.stateless(graph.Node{Kind: kind}, given, opts)
+func (s *Stream[K, V]) filter(n graph.Node, given bool, f func(*Record[K, V]) (bool, error), opts []Option) *Stream[K, V] {
+	op := s.out.stateless(n, given, opts)
 	return &Stream[K, V]{s.out.at(op.add(run.Filter(inputOf[K, V](s.out, op.policy), f)))}
 }
 
@@ -63,7 +63,7 @@ func (s *Stream[K, V]) filter(kind graph.Kind, given bool, f func(*Record[K, V])
 //
 // The task then waits for its slowest input, see docs/concepts/time.md. Joins and other ordered operators do that by themselves.
 func (s *Stream[K, V]) InOrder() *Stream[K, V] {
-	op := s.out.stateless(graph.Node{Kind: "in-order", Ordered: true}, true, nil)
+	op := s.out.stateless(graph.Node{Kind: "in-order", Ordered: true, KeepsValues: true}, true, nil)
 	return &Stream[K, V]{s.out.at(op.add(run.Forward[K, V]()))}
 }
 
@@ -78,7 +78,7 @@ func (s *Stream[K, V]) Merge(others ...*Stream[K, V]) *Stream[K, V] {
 }
 
 func (s flow) merge() *operator {
-	return &operator{t: s.t, node: graph.Node{Name: s.t.defaultName(s.name() + ".merge"), Kind: "merge", Inputs: []int{s.node}}}
+	return &operator{t: s.t, node: graph.Node{Name: s.t.defaultName(s.name() + ".merge"), Kind: "merge", KeepsValues: true, Inputs: []int{s.node}}}
 }
 
 // Branch splits the stream. A record goes to the stream of the first predicate that accepts its value,
@@ -88,11 +88,13 @@ func (s flow) merge() *operator {
 //	cards, transfers, others := branches[0], branches[1], branches[2]
 func (s *Stream[K, V]) Branch(predicates ...func(V) bool) []*Stream[K, V] {
 	given := !slices.ContainsFunc(predicates, func(p func(V) bool) bool { return p == nil })
-	op := s.out.stateless(graph.Node{Kind: "split"}, given, nil)
+	op := s.out.stateless(graph.Node{Kind: "split", KeepsValues: true}, given, nil)
 	id := op.add(run.Split(inputOf[K, V](s.out, op.policy), predicates))
 	branches := make([]*Stream[K, V], len(predicates)+1)
 	for j := range branches {
-		branches[j] = &Stream[K, V]{s.out.at(s.out.t.forward(id, strconv.Itoa(j), "branch", 0, run.Forward[K, V]()))}
+		branch := s.out.t.forward(id, strconv.Itoa(j), "branch", 0, run.Forward[K, V]())
+		s.out.t.graph.Nodes[branch].KeepsValues = true
+		branches[j] = &Stream[K, V]{s.out.at(branch)}
 	}
 	return branches
 }

@@ -11,13 +11,12 @@ import (
 
 // decode is the fast path of json.Unmarshal, see [jsonType]. p must point to a zero value of the type. decode reports whether it
 // has succeeded. If not, the value is undefined.
-func (t *jsonType) decode(src []byte, p unsafe.Pointer) bool {
-	s := jsonScanner{src: src}
-	if t.kind == jsonOther || !t.read(&s, p, 0) {
+func (t *jsonType) decode(s *jsonScanner, p unsafe.Pointer) bool {
+	if t.kind == jsonOther || !t.read(s, p, 0) {
 		return false
 	}
 	s.peek()
-	return s.pos == len(src)
+	return s.pos == len(s.src)
 }
 
 // read decodes the next value into *p. Like the other methods in this file, it reports whether it has succeeded.

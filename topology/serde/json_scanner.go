@@ -17,6 +17,8 @@ type jsonScanner struct {
 	pos int
 	// unescaped has the last string with escape sequences.
 	unescaped []byte
+	// skipped is set once skip was called.
+	skipped bool
 }
 
 // peek skips white space. It returns the next byte, or 0 at the end.
@@ -188,6 +190,7 @@ func (s *jsonScanner) codeUnit() (rune, bool) {
 
 // skip reads any valid value.
 func (s *jsonScanner) skip(depth int) bool {
+	s.skipped = true
 	switch s.peek() {
 	case '"':
 		_, ok := s.text()

@@ -176,7 +176,7 @@ func agrees(t *testing.T, c *jsonCodec, src []byte) {
 	t.Helper()
 	want, reused := reflect.New(c.fast.typ).Interface(), bytes.Clone(src)
 	wantErr := json.Unmarshal(src, want)
-	got, err := c.decode(reused, reflect.New(c.fast.typ).Interface())
+	got, _, err := c.decode(reused, reflect.New(c.fast.typ).Interface())
 	clear(reused) // as the engine does
 	if !sameError(err, wantErr) || err == nil && !reflect.DeepEqual(got, want) {
 		t.Fatalf("%v: decoding %q gave %+v, %v, want %+v, %v", c.fast.typ, src, got, err, want, wantErr)
@@ -285,7 +285,7 @@ func TestOrdinaryJSONTakesTheFastPath(t *testing.T) {
 		`{"os":"a","Next":{"Labels":{"b":{}}},"Any":[1]}`:                                                              reflect.TypeFor[tree](),
 	} {
 		fast, v := jsonTypes{}.describe(typ), reflect.New(typ).Elem()
-		if !fast.decode([]byte(src), v.Addr().UnsafePointer()) {
+		if !fast.decode(&jsonScanner{src: []byte(src)}, v.Addr().UnsafePointer()) {
 			t.Errorf("the fast path did not decode %s", src)
 		} else if _, ok := fast.encode(nil, v); !ok {
 			t.Errorf("the fast path did not encode %s", src)
@@ -295,6 +295,10 @@ func TestOrdinaryJSONTakesTheFastPath(t *testing.T) {
 
 func TestJSONValuesShareNoMemory(t *testing.T) {
 	s := JSON[event]()
+	encoded, _ := s.Append(nil, event{ID: "a"})
+	if _, _ = s.Append(nil, event{ID: "b"}); !bytes.HasPrefix(encoded, []byte(`{"id":"a",`)) {
+		t.Errorf("the next call has changed an encoding: %s", encoded)
+	}
 	first, _ := s.Decode([]byte(`{"id":"a","tags":["b"]}`))
 	_, _ = s.Decode([]byte(`{"user":"c","tags":["d"],`))
 	second, _ := s.Decode([]byte(`{"tags":["e"]}`))

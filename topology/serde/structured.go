@@ -33,14 +33,22 @@ func (s *jsonSerde[T]) Append(dst []byte, v T) ([]byte, error) {
 	return dst, err
 }
 
-func (s *jsonSerde[T]) Decode(src []byte) (v T, err error) {
+func (s *jsonSerde[T]) Decode(src []byte) (T, error) {
+	v, _, err := s.DecodeComplete(src)
+	return v, err
+}
+
+// DecodeComplete is Decode, and also reports whether src has nothing that the value lacks. The runtime may then store src instead of
+// encoding the value again. It is false if that is not known. It is also false unless T is a struct: an assignment in a user
+// function does not change a struct that was passed by value, but it changes a map or the target of a pointer.
+func (s *jsonSerde[T]) DecodeComplete(src []byte) (v T, complete bool, err error) {
 	p := s.codec.spare.Get().(*T)
-	decoded, err := s.codec.decode(src, p)
+	decoded, complete, err := s.codec.decode(src, p)
 	if err == nil {
 		v = *decoded.(*T)
 	}
 	s.codec.release(p)
-	return v, err
+	return v, complete, err
 }
 
 // jsonCodec is the part of [JSON] that is not generic. Its methods take a *T.
@@ -63,16 +71,20 @@ func (c *jsonCodec) release(p any) {
 	c.spare.Put(p)
 }
 
+var jsonBuffers = sync.Pool{New: func() any { return new([1024]byte) }}
+
 func (c *jsonCodec) append(dst []byte, p any) ([]byte, error) {
 	if c.garbled != nil {
 		return dst, fmt.Errorf("serde: %s: %w", c.name, c.garbled)
 	}
-	if v := reflect.ValueOf(p).Elem(); cap(dst) > 0 {
-		if extended, ok := c.fast.encode(dst, v); ok {
-			return extended, nil
-		}
-	} else if encoded, ok := c.fast.encode(make([]byte, 0, 1024), v); ok { // on the stack, so that dst grows only once
-		return append(dst, encoded...), nil
+	if cap(dst) == 0 { // it would grow in many steps
+		buffer := jsonBuffers.Get().(*[1024]byte)
+		defer jsonBuffers.Put(buffer)
+		encoded, err := c.append(buffer[:0], p)
+		return append(dst, encoded...), err
+	}
+	if extended, ok := c.fast.encode(dst, reflect.ValueOf(p).Elem()); ok {
+		return extended, nil
 	}
 	encoded, err := json.Marshal(p) // without the pointer, it would not call the methods of a big.Int
 	if err != nil {
@@ -82,15 +94,15 @@ func (c *jsonCodec) append(dst []byte, p any) ([]byte, error) {
 }
 
 // decode returns a pointer to the decoded value. That is spare, unless the fast path has given up.
-func (c *jsonCodec) decode(src []byte, spare any) (any, error) {
-	if c.fast.decode(src, reflect.ValueOf(spare).UnsafePointer()) {
-		return spare, nil
+func (c *jsonCodec) decode(src []byte, spare any) (decoded any, complete bool, err error) {
+	if s := (jsonScanner{src: src}); c.fast.decode(&s, reflect.ValueOf(spare).UnsafePointer()) {
+		return spare, !s.skipped && c.fast.kind == jsonStruct, nil
 	}
 	p := reflect.New(c.fast.typ).Interface()
 	if err := json.Unmarshal(src, p); err != nil {
-		return nil, fmt.Errorf("%w: %s: %w", ErrFormat, c.name, err)
+		return nil, false, fmt.Errorf("%w: %s: %w", ErrFormat, c.name, err)
 	}
-	return p, nil
+	return p, false, nil
 }
 
 // Message is a pointer to a generated protobuf message.

@@ -35,6 +35,8 @@ const (
 	GroupByKey Kind = "group-by-key"
 	// Repartition writes to an internal topic and reads it, so that all records of a key are in one partition.
 	Repartition Kind = "repartition"
+	// Count counts records, and does not read their values.
+	Count Kind = "count"
 	// Decide decides about commands in the order of their offsets.
 	Decide Kind = "decide"
 	// Suppress holds updates back until the watermark has passed them.
@@ -83,6 +85,8 @@ type Node struct {
 	Partitions int32
 	// ChangesKey is set if the operator can change keys.
 	ChangesKey bool
+	// KeepsValues is set if the operator passes records on at once and with their values, and its functions get only copies of them.
+	KeepsValues bool
 	// ByKey is set if all records of a key must reach the same task.
 	ByKey bool
 	// Ordered is set if the results of the operator depend on the order of its input.

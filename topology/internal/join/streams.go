@@ -74,6 +74,7 @@ type joinSide[K, A, B, X, Y, R any] struct {
 	// before and after, in milliseconds, limit the partners of a record.
 	before, after int64
 	both          func(X, Y) R
+	encode        func([]byte, X) ([]byte, error)
 	// only is nil if a record without a partner has no result. partnersWait is set if partners have one.
 	only         func(X) R
 	partnersWait bool
@@ -89,13 +90,14 @@ func (spec *StreamJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any 
 		bucket: spec.Bucket(), span: spec.span(), next: run.Next[K, R](i, n), overflow: map[fullKey]int64{},
 		first: joinSide[K, A, B, A, B, R]{
 			Inlet: run.NewInlet(i, n, run.Input[K, A]{Policy: spec.Policy, Key: spec.Key, Value: spec.A}), before: spec.Before, after: spec.After,
-			both: spec.Both, only: spec.OnlyA, partnersWait: spec.OnlyB != nil,
+			encode: run.ValueEncoder(i, n.Inputs[0], spec.A), both: spec.Both, only: spec.OnlyA, partnersWait: spec.OnlyB != nil,
 			mine:   func(rows *joinRows[A, B]) *[]joinRecord[A] { return &rows.a },
 			theirs: func(rows *joinRows[A, B]) []joinRecord[B] { return rows.b },
 		},
 		second: joinSide[K, A, B, B, A, R]{
 			Inlet: run.NewInlet(i, n, run.Input[K, B]{Policy: spec.Policy, Key: spec.Key, Value: spec.B}), second: true, before: spec.After, after: spec.Before,
-			both: func(b B, a A) R { return spec.Both(a, b) }, only: spec.OnlyB, partnersWait: spec.OnlyA != nil,
+			encode: run.ValueEncoder(i, n.Inputs[1], spec.B),
+			both:   func(b B, a A) R { return spec.Both(a, b) }, only: spec.OnlyB, partnersWait: spec.OnlyA != nil,
 			mine:   func(rows *joinRows[A, B]) *[]joinRecord[B] { return &rows.b },
 			theirs: func(rows *joinRows[A, B]) []joinRecord[A] { return rows.a },
 		},
@@ -131,7 +133,7 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 		return s.Handle(run.Wrap("key", err), r)
 	}
 	j.spare.Key = r.Key
-	encoded, err := s.Value.Append([]byte{}, r.Value)
+	encoded, err := s.encode([]byte{}, r.Value)
 	if err != nil {
 		return s.Handle(run.Wrap("value", err), r)
 	}

@@ -64,7 +64,7 @@ type leftRow struct {
 
 func NewBacklog[K, V any](i *Instance, n *graph.Node, spec Input[K, V]) *Backlog[K, V] {
 	return &Backlog[K, V]{
-		In: NewInlet(i, n, spec), storeName: n.Store.Name, store: i.Ctx.Store(n.Store.Name), decode: decoder(spec.Key, spec.Value, nil, 0),
+		In: NewInlet(i, n, spec), storeName: n.Store.Name, store: i.Ctx.Store(n.Store.Name), decode: decoder(spec.Key, spec.Value),
 		Queues: map[string]waitQueue{}, share: i.CacheShare(), watermark: plan.NoTime,
 	}
 }

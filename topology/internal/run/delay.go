@@ -12,7 +12,7 @@ import (
 //go:noinline
 func Delay[K, V any](spec Input[K, V], wall bool, until func(*Record[K, V]) time.Time) Compile {
 	return func(i *Instance, n *graph.Node) any {
-		next, in, decode := Next[K, V](i, n), NewInlet(i, n, spec), decoder(spec.Key, spec.Value, nil, 0)
+		next, in, decode := Next[K, V](i, n), NewInlet(i, n, spec), decoder(spec.Key, spec.Value)
 		s := newSchedule(i, n, wall)
 		s.fire = func(due int64, _, row []byte) error {
 			var r Record[K, V]

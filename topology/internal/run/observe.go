@@ -23,6 +23,8 @@ type probe struct {
 	forwards bool // it is a [Forward] node
 	sampled  bool
 	left     int // number of results that the observation still wants
+	// decode is set if its results lack their values, because the source does not decode them.
+	decode func([]byte) (any, error)
 	// passed is the number of records that each reader has got. Only Operators uses it.
 	passed uint64
 }
@@ -101,7 +103,7 @@ func (i *Instance) sample(p *probe, begin time.Duration, timestamp int64, key an
 		s.Key = new(plan.Text(key))
 	}
 	if hasValue {
-		s.Value = new(plan.Text(value))
+		s.Value = new(i.sampleValue(p, value))
 	}
 	p.Samples = append(p.Samples, s)
 	i.exclude(begin)

@@ -53,7 +53,7 @@ func Enqueue[K, V any](q *Queues, in *Inlet[K, V], r *Record[K, V]) error {
 
 // QueuedReader returns the function that decodes a waiting record, and makes its stamp the current one.
 func QueuedReader[K, V any](q *Queues, spec Input[K, V]) func(*Queued, *Record[K, V]) error {
-	decode := decoder(spec.Key, spec.Value, nil, 0)
+	decode := decoder(spec.Key, spec.Value)
 	return func(w *Queued, r *Record[K, V]) error {
 		q.index.i.Stamp = w.stamp
 		return q.index.broken(decode(&w.record, r))

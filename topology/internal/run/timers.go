@@ -35,7 +35,7 @@ func (t *Timers[C, K, V]) open(i *Instance, n *graph.Node) any {
 	s.putBack = byKey.set
 	return &timerTable{s, byKey, func(context any, c *Context, processor *graph.Node, policy Policy) {
 		in := unguardedInput(i, processor, Input[K, V]{Policy: policy, Key: t.Key, Value: t.Value})
-		decode := decoder(t.Key, t.Value, nil, 0)
+		decode := decoder(t.Key, t.Value)
 		call := func(r *Record[K, V]) (err error) {
 			if i.Ctx.Careful() { // otherwise the panic may be one of an operator behind this one
 				defer recoverTo(&err)

@@ -42,7 +42,8 @@ func NewTopic[K, V any](spec Input[K, V], eventTime func(V) time.Time) *Topic {
 		if s.internal { // the repartition of a source: its records have their event time as the timestamp
 			eventTime = nil
 		}
-		return readTopic(s, decoder(spec.Key, spec.Value, eventTime, s.blockSize), Next[K, V](s.I, n))
+		decode := recordDecoder(decodeFunc(spec.Key, s.blockSize), valueDecoder(s, spec.Value, eventTime != nil), eventTime)
+		return readTopic(s, decode, Next[K, V](s.I, n))
 	}
 	return t
 }
@@ -216,16 +217,22 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 // Decode decodes a record outside of a topology.
 func Decode[K, V any](keys Serde[K], values Serde[V], in *plan.Record) (*Record[K, V], error) {
 	r := new(Record[K, V])
-	if err := decoder(keys, values, nil, 0)(in, r); err != nil {
+	if err := decoder(keys, values)(in, r); err != nil {
 		return nil, err
 	}
 	return r, nil
 }
 
-// decoder returns the function that decodes a record. See [NewTopic] for eventTime, and [decodeFunc] for blockSize.
-func decoder[K, V any](keys Serde[K], values Serde[V], eventTime func(V) time.Time, blockSize int) func(*plan.Record, *Record[K, V]) error {
+// decoder returns the function that decodes a record.
+func decoder[K, V any](keys Serde[K], values Serde[V]) func(*plan.Record, *Record[K, V]) error {
+	return recordDecoder(keys.Decode, values.Decode, nil)
+}
+
+// recordDecoder is [decoder] for two functions. See [NewTopic] for eventTime.
+//
+//go:noinline
+func recordDecoder[K, V any](key func([]byte) (K, error), value func([]byte) (V, error), eventTime func(V) time.Time) func(*plan.Record, *Record[K, V]) error {
 	nullKey, nullValue := NullCheck[K](), NullCheck[V]()
-	key, value := decodeFunc(keys, blockSize), decodeFunc(values, blockSize)
 	return func(in *plan.Record, r *Record[K, V]) (err error) {
 		*r = Record[K, V]{Time: At(in.Timestamp), Headers: in.Headers}
 		if in.Key == nil {
@@ -255,7 +262,10 @@ func decoder[K, V any](keys Serde[K], values Serde[V], eventTime func(V) time.Ti
 //go:noinline
 func writeTopic[K, V any](in *Inlet[K, V], to int, stamps *stamper) Sink[K, V] {
 	key, value := make([]byte, 0, 64), make([]byte, 0, 256)
-	ctx, out := in.I.Ctx, new(plan.Record)
+	ctx, out, appendValue := in.I.Ctx, new(plan.Record), in.Value.Append
+	if stamps != nil {
+		appendValue = ValueEncoder(in.I, stamps.node.Inputs[0], in.Value)
+	}
 	return func(r *Record[K, V]) error {
 		var err error
 		*out = plan.Record{Timestamp: r.Time.UnixMilli(), Headers: r.Headers}
@@ -266,7 +276,7 @@ func writeTopic[K, V any](in *Inlet[K, V], to int, stamps *stamper) Sink[K, V] {
 			out.Key = NotNil(key)
 		}
 		if !in.NoValue(r) {
-			if value, err = in.Value.Append(value[:0], r.Value); err != nil {
+			if value, err = appendValue(value[:0], r.Value); err != nil {
 				return in.Handle(Wrap("value", err), r)
 			}
 			out.Value = NotNil(value)

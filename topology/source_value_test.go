@@ -1,0 +1,192 @@
+package topology_test
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+type parcel struct {
+	City   string
+	Weight int
+}
+
+type parcels = topology.Stream[string, parcel]
+
+var parcelTopic = topology.NewTopic("in", serde.String, serde.JSON[parcel]())
+
+// spaced is valid, but not what the serde would write.
+const spaced, reencoded = `{ "weight": 2, "city": "Oslo" }`, `{"City":"Oslo","Weight":2}`
+
+func TestValuesThatAreOnlyCountedAreNotDecoded(t *testing.T) {
+	count := func(s *parcels) { s.GroupByKey().Count("n") }
+	perMinute := func(s *parcels) *topology.WindowedGroup[string, parcel] {
+		g := s.GroupByKey().Window(topology.Tumbling(time.Minute))
+		g.Count("n")
+		return g
+	}
+	for name, c := range map[string]struct {
+		option  topology.SourceOption
+		use     func(*parcels)
+		decodes bool
+	}{
+		"count":         {use: count},
+		"windows":       {use: func(s *parcels) { perMinute(s) }},
+		"late records":  {use: func(s *parcels) { perMinute(s).Late().Peek(func(parcel) {}) }, decodes: true},
+		"second reader": {use: func(s *parcels) { count(s); s.Peek(func(parcel) {}) }, decodes: true},
+		"reduce":        {use: func(s *parcels) { s.GroupByKey().Reduce("r", func(a, _ parcel) parcel { return a }) }, decodes: true},
+		"policy":        {topology.OnError(topology.Skip()), count, true},
+		"event time":    {topology.EventTime(func(parcel) time.Time { return time.UnixMilli(1) }), count, true},
+		"moves time":    {topology.MovesTime(func(parcel) bool { return true }), count, true},
+	} {
+		top := topology.New()
+		if c.option == nil {
+			c.option = topology.Named("in")
+		}
+		c.use(top.From(parcelTopic, c.option))
+		d := newDriver(t, top)
+		err := d.try("in", rec("k", "invalid", 1))
+		if noticed := errors.Is(err, serde.ErrFormat) || len(d.dropped) > 0; noticed != c.decodes {
+			t.Errorf("%s: an invalid value gave %v and %q", name, err, d.dropped)
+		}
+	}
+}
+
+func TestCountsOfValuesThatAreNotDecoded(t *testing.T) {
+	top, counts := topology.New(), topology.NewTopic("out", serde.String, serde.Int64)
+	top.From(parcelTopic).GroupByKey().Count("n").To(counts)
+	d := newDriver(t, top)
+	p := d.tasks[0].processor.(plan.Observable)
+	p.Observe(plan.Observation{Elapsed: func() time.Duration { return 0 }, Sampled: []string{"in", "in.group-by-key"}})
+	d.send("in", rec("k", spaced, 1), rec("k", "invalid", 2), plan.Record{Key: []byte("k"), Timestamp: 3})
+	d.commit()
+	if want := []string{"out: k=#2 @2"}; !slices.Equal(d.output, want) {
+		t.Errorf("got %q, want %q", d.output, want)
+	}
+	p.Operators(func(f plan.OperatorFigures) {
+		if s := f.Samples; (f.Operator == "in" || f.Operator == "in.group-by-key") && (len(s) != 2 || *s[0].Value != reencoded || *s[1].Value != "invalid") {
+			t.Errorf("%s has the samples %+v", f.Operator, s)
+		}
+	})
+
+	top = topology.New()
+	top.From(topology.NewTopic("in", serde.String, serde.JSON[*parcel]())).GroupByKey().Count("n").To(counts)
+	d = newDriver(t, top)
+	d.send("in", rec("k", spaced, 1), rec("k", "null", 2))
+	d.commit()
+	if want := []string{"out: k=#1 @1"}; !slices.Equal(d.output, want) {
+		t.Errorf("pointers: got %q, want %q", d.output, want)
+	}
+}
+
+// repartitioned returns the values that the first task has written to internal topics.
+func (d *driver) repartitioned() (values []string) {
+	for _, r := range d.tasks[0].internal {
+		values = append(values, string(r.record.Value))
+	}
+	d.tasks[0].internal = nil
+	return values
+}
+
+func TestUnchangedValuesAreNotEncodedAgain(t *testing.T) {
+	always := func(parcel) bool { return true }
+	for name, c := range map[string]struct {
+		before    func(*parcels) *parcels
+		src, want string
+	}{
+		"filter":        {func(s *parcels) *parcels { return s.Filter(always) }, spaced, spaced},
+		"branch":        {func(s *parcels) *parcels { b := s.Branch(always); return b[0].Merge(b[1]) }, spaced, spaced},
+		"unknown field": {func(s *parcels) *parcels { return s }, `{"City":"Oslo","Weight":2,"Phone":"123"}`, reencoded},
+		"field twice":   {func(s *parcels) *parcels { return s }, `{"City":"Rome","City":"Oslo","Weight":2}`, reencoded},
+		"map": {func(s *parcels) *parcels {
+			return s.Filter(func(parcel) bool { return false }).Merge(s.MapValues(func(parcel) parcel { return parcel{} }))
+		}, spaced, `{"City":"","Weight":0}`},
+		"whole record": {func(s *parcels) *parcels {
+			return s.FilterRecord(func(*topology.Record[string, parcel]) (bool, error) { return true, nil })
+		}, spaced, reencoded},
+	} {
+		top := topology.New()
+		s := c.before(top.From(parcelTopic))
+		s.GroupBy("by-city", func(p parcel) string { return p.City }).Reduce("r", func(a, _ parcel) parcel { return a })
+		d := newDriver(t, top)
+		if _, err := d.tasks[0].processor.Process(0, []plan.Record{rec("k", reencoded, 1), rec("k", c.src, 2)}); err != nil {
+			t.Fatal(err)
+		}
+		if got := d.repartitioned(); len(got) != 2 || got[1] != c.want {
+			t.Errorf("%s: the repartition topic has %q, want %s as the second value", name, got, c.want)
+		}
+	}
+}
+
+func TestJoinsKeepTheBytesOfTheirInputAndOutputsDoNot(t *testing.T) {
+	top := topology.New()
+	a, b := top.From(parcelTopic), top.From(topology.NewTopic("other", serde.String, parcelTopic.Value))
+	a.To(topology.NewTopic("copy", serde.String, parcelTopic.Value))
+	heavier := b.MapValues(func(p parcel) parcel { p.Weight = 5; return p })
+	a.Join("j", heavier, topology.Within(time.Second), func(a, b parcel) int64 { return int64(a.Weight + b.Weight) }).
+		To(topology.NewTopic("out", serde.String, serde.Int64))
+	d := newDriver(t, top)
+	d.send("in", rec("k", spaced, 1))
+	d.send("other", rec("l", spaced, 2))
+	d.commit()
+	d.expect("copy: k=" + reencoded + " @1")
+	stored := 0
+	for _, row := range d.tasks[0].stores["j"].values {
+		stored += bytes.Count(row, []byte(spaced))
+	}
+	if stored != 1 {
+		t.Errorf("the store has the bytes of %d source records, want 1", stored)
+	}
+	d.restart()
+	d.send("other", rec("k", spaced, 3))
+	d.send("in", rec("l", reencoded, 4))
+	d.expect("out: k=#7 @3", "copy: l="+reencoded+" @4", "out: l=#7 @4")
+}
+
+func TestPointersAndOtherSerdesAreEncodedAgain(t *testing.T) {
+	top := topology.New()
+	pointers := top.From(topology.NewTopic("in", serde.String, serde.JSON[*parcel]()))
+	pointers.Filter(func(p *parcel) bool { p.Weight++; return true }).Repartition("r").Peek(func(*parcel) {})
+	d := newDriver(t, top)
+	if _, err := d.tasks[0].processor.Process(0, []plan.Record{rec("k", spaced, 1)}); err != nil {
+		t.Fatal(err)
+	}
+	if got, want := d.repartitioned(), []string{`{"City":"Oslo","Weight":3}`}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+
+	top = topology.New()
+	top.From(parcelTopic).Repartition("r", topology.ValueSerde(serde.WithName("other", parcelTopic.Value))).Peek(func(parcel) {})
+	d = newDriver(t, top)
+	if _, err := d.tasks[0].processor.Process(0, []plan.Record{rec("k", spaced, 1)}); err != nil {
+		t.Fatal(err)
+	}
+	if got := d.repartitioned(); !slices.Equal(got, []string{reencoded}) {
+		t.Errorf("got %q, want %s", got, reencoded)
+	}
+}
+
+// The letter enters behind the source, so the latest source record has nothing to do with it.
+func TestRedrivenValuesAreEncodedAgain(t *testing.T) {
+	top, broken := topology.New(topology.OnError(topology.DeadLetter("dead"))), true
+	s := top.From(parcelTopic)
+	s.Merge(s).Filter(func(parcel) bool {
+		if broken {
+			panic("refused")
+		}
+		return true
+	}).Repartition("r").To(topology.NewTopic("out", serde.String, parcelTopic.Value))
+	d := newDriver(t, top)
+	d.careful = true
+	d.restart()
+	d.send("in", rec("k", spaced, 1))
+	d.output, d.dropped, broken = nil, nil, false
+	d.redrive()
+	d.expect("out: k="+reencoded+" @1", "out: k="+reencoded+" @1")
+}
