@@ -60,6 +60,7 @@ type Cluster struct {
 	losesDisks  bool   // disks are lost for good, so that the cluster may make no progress while a node is away
 	wrongClocks bool   // clocks of nodes may be wrong
 	compactsAll bool   // the topics of the coordinators are compacted too, so their replicas may differ
+	bulkBytes   int64  // see storage.Env
 	tightDisks  bool   // disks report little free space
 	strike      string // the fault that follows the next acknowledgement
 	damaged     []damaged
@@ -110,6 +111,9 @@ func (c *Cluster) start() {
 	c.minISR = 1 + min(c.s.random.IntN(4), 1)
 	c.wrongClocks = c.s.random.IntN(2) == 0
 	c.tightDisks, c.compactsAll = c.s.random.IntN(2) == 0, c.s.random.IntN(3) == 0
+	if c.s.random.IntN(3) == 0 {
+		c.bulkBytes = 200 // the writes of the simulator are small, and would all go through the journal
+	}
 	c.losesDisks = c.minISR == 2 && c.s.random.IntN(2) == 0
 	for id := int32(1); id <= nodeCount; id++ {
 		directory, _ := metadata.NewUUID(reader{c.s})

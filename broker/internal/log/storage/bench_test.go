@@ -3,7 +3,9 @@ package storage
 import (
 	"encoding/binary"
 	"fmt"
+	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -237,4 +239,64 @@ func benchCommit(b *testing.B, size, producers int, journal bool) {
 		})
 	}
 	done.Wait()
+}
+
+// BenchmarkBulkCommit shows what the journal costs and saves when each log has many new bytes in each round. It reports how many
+// bytes the process passes to the kernel, and how many the kernel charges to it, for each byte of records. Both need Linux.
+func BenchmarkBulkCommit(b *testing.B) {
+	for _, logs := range []int{1, 16} {
+		for _, batches := range []int{1, 2, 5, 10, 15, 64} {
+			for _, journal := range []bool{false, true} {
+				b.Run(fmt.Sprintf("logs=%d/%dKiB/journal=%v", logs, 16*batches, journal), func(b *testing.B) {
+					benchBulkCommit(b, logs, batches, journal)
+				})
+			}
+		}
+	}
+}
+
+func benchBulkCommit(b *testing.B, logs, batches int, journal bool) {
+	d, err := OpenDirectory(Env{FS: vfs.OS{}, Now: time.Now, Logger: zerolog.Nop()}, filepath.ToSlash(b.TempDir()))
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer d.Close()
+	if !journal {
+		d.journal.retry = time.Now().Add(time.Hour)
+	}
+	round, batch := make([]CommitRequest, logs), benchBatch(16<<10)
+	for n := range round {
+		if round[n].Log, err = d.Log(LogID{Topic: "topic", Partition: int32(n)}, DefaultConfig()); err != nil {
+			b.Fatal(err)
+		}
+		round[n].Tell = func(_ int64, err error) {
+			if err != nil {
+				b.Fatal(err)
+			}
+		}
+	}
+	b.SetBytes(int64(logs * batches * len(batch)))
+	passed, charged := writtenBytes()
+	for b.Loop() {
+		for n := range logs * batches {
+			if _, err := round[n%logs].Log.Append(batch, 0); err != nil {
+				b.Fatal(err)
+			}
+		}
+		d.Commit(round)
+	}
+	passedAfter, chargedAfter := writtenBytes()
+	payload := float64(b.N * logs * batches * len(batch))
+	b.ReportMetric((passedAfter-passed)/payload, "wchar/B")
+	b.ReportMetric((chargedAfter-charged)/payload, "write_bytes/B")
+}
+
+// writtenBytes returns two counters of /proc/self/io, or zeros if there is no such file.
+func writtenBytes() (wchar, writeBytes float64) {
+	text, _ := os.ReadFile("/proc/self/io")
+	for line := range strings.Lines(string(text)) {
+		_, _ = fmt.Sscanf(line, "wchar: %f", &wchar)
+		_, _ = fmt.Sscanf(line, "write_bytes: %f", &writeBytes)
+	}
+	return wchar, writeBytes
 }

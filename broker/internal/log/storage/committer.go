@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
@@ -11,6 +12,9 @@ import (
 // syncAllFrom is the number of unsynced logs from which one sync of the whole file system is faster
 // than a sync of each log: 10 to 20 ms against 0.1 to 0.2 ms for each log.
 const syncAllFrom = 64
+
+// bulkSyncs limits the syncs of a round that run at the same time. Each one blocks a thread.
+const bulkSyncs = 16
 
 // CommitRequest asks for a sync of everything that was appended to a log.
 type CommitRequest struct {
@@ -37,7 +41,8 @@ type CommitRequest struct {
 //  3. Copy the new batches of these logs to the [journal], sync it, and answer their requests.
 //  4. Sync the files of the remaining logs, and answer theirs. A log remains if the journal would not help: it is
 //     the only one and has little to write, it has so much that a second write costs more than a sync, its
-//     names are not durable yet, or the journal has no room.
+//     names are not durable yet, or the journal has no room. The logs with much to write are synced at the
+//     same time. One after the other, they would be slower than the journal.
 //
 // The size of a round therefore follows the load. A lone request is synced at once. Under load, the requests
 // that arrive during one sync share the next one.
@@ -53,8 +58,8 @@ type CommitRequest struct {
 // # Rejected designs
 //
 // A timer that collects requests for a millisecond makes larger rounds, but delays each write of a quiet
-// broker. A goroutine for each log syncs in parallel, but the disk has to flush its cache for each of them,
-// so many partitions still need many syncs (docs/contributing/decisions/fsync-before-acknowledgement.md).
+// broker. Syncing all logs in parallel would write each record only once. But for small writes the disk then
+// spends its time flushing its cache for each log (docs/contributing/decisions/fsync-before-acknowledgement.md).
 type Committer struct {
 	directory *Directory
 
@@ -119,7 +124,7 @@ func (c *Committer) run() {
 // Commit serves requests with as few syncs as possible. Only one goroutine at a time may call it.
 func (d *Directory) Commit(requests []CommitRequest) {
 	begin, logs := d.env.Now(), 0
-	entries, alone := d.entries[:0], d.alone[:0]
+	entries, alone, bulk := d.entries[:0], d.alone[:0], d.bulk[:0]
 	for _, r := range requests {
 		l := r.Log
 		if l.inRound {
@@ -131,6 +136,8 @@ func (d *Directory) Commit(requests []CommitRequest) {
 			l.roundErr = l.Damaged()
 		} else if e, ok := l.beginCommit(); ok {
 			entries = append(entries, e)
+		} else if l.hasBulk() {
+			bulk = append(bulk, l)
 		} else {
 			alone = append(alone, l)
 		}
@@ -155,22 +162,51 @@ func (d *Directory) Commit(requests []CommitRequest) {
 	for _, r := range requests {
 		r.Log.inRound = false
 	}
-	for _, l := range alone {
-		l.inRound = true
-	}
+	setInRound(true, alone, bulk)
 	// A log that is synced alone may take longer, so the others do not wait for it.
 	tell(requests, false)
 	d.syncLogs(alone, func(l *Log, err error) { l.roundErr = err })
+	d.syncBulk(bulk)
 	tell(requests, true)
-	for _, l := range alone {
-		l.inRound = false
-	}
+	setInRound(false, alone, bulk)
 	if d.env.Synced != nil {
 		d.env.Synced(d.env.Now().Sub(begin), logs)
 	}
 	clear(entries)
 	clear(alone)
-	d.entries, d.alone = entries, alone
+	clear(bulk)
+	d.entries, d.alone, d.bulk = entries, alone, bulk
+}
+
+func setInRound(inRound bool, lists ...[]*Log) {
+	for _, logs := range lists {
+		for _, l := range logs {
+			l.inRound = inRound
+		}
+	}
+}
+
+// syncBulk syncs logs at the same time, and sets their roundErr. The caller takes part, and waits only for syncs that have
+// begun. So it also works in the simulator, where the other goroutines run only after it has returned.
+func (d *Directory) syncBulk(logs []*Log) {
+	if len(logs) == 0 {
+		return
+	}
+	var taken atomic.Int64
+	var done sync.WaitGroup
+	done.Add(len(logs))
+	work := func() {
+		for n := taken.Add(1); n <= int64(len(logs)); n = taken.Add(1) {
+			l := logs[n-1]
+			l.roundErr = l.Sync()
+			done.Done()
+		}
+	}
+	for range min(len(logs), bulkSyncs) - 1 {
+		d.env.Go(work)
+	}
+	work()
+	done.Wait()
 }
 
 // tell answers the requests whose logs are in the round, or the others.

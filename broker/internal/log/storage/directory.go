@@ -49,8 +49,8 @@ type Directory struct {
 	journal journal
 	syncAll sync.Mutex // held while many logs are synced together
 	// Used only by Commit.
-	entries []entry
-	alone   []*Log // synced without the journal
+	entries     []entry
+	alone, bulk []*Log // synced without the journal
 
 	fenceMu sync.Mutex // apart from mu, because a log may fail while mu is held
 	onFence []func(error)

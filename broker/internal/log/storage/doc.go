@@ -83,7 +83,8 @@
 //
 // An append computes one CRC, makes one pwrite and allocates nothing. A sync is one fdatasync and a
 // write of 40 bytes. Through the journal, it is one fdatasync for all logs, but each record is written
-// twice. A read is one pread, and usually a second one to find the end. A new segment costs about ten
+// twice. So a log with more than 64 KiB of new records does not use the journal.
+// A read is one pread, and usually a second one to find the end. A new segment costs about ten
 // file operations while appends wait; with flush=interval or flush=os it also waits for the unsynced
 // data of the last one. An idle log has no goroutine, no timer and no open file.
 package storage

@@ -98,9 +98,9 @@ const (
 	// journalGrowth is how much larger than Env.JournalBytes a file can become. Each new one is twice as large as
 	// the one before: a broker without much to do needs little space, and after a crash there is little to read.
 	journalGrowth = 16
-	// journaledBytes is the size of new records from which a log is synced by itself: writing them twice
-	// would take longer than a sync.
-	journaledBytes = 256 << 10
+	// journaledBytes limits the records of an entry. Writing more twice would take longer than a sync of their log,
+	// see Env.BulkBytes.
+	journaledBytes = 64 << 10
 	// roundBytes limits the records of a round, so that a file has space for some rounds.
 	roundBytes = 512 << 10
 	// journaledLogs is the number of logs from which a file is full. The segments of these logs stay open until

@@ -7,7 +7,9 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/record"
@@ -51,7 +53,7 @@ type journaledLog struct {
 func (r *journalRun) open(disk vfs.FS) (*Directory, error) {
 	env := testEnv(disk)
 	env.Go = func(f func()) { r.background = append(r.background, f) }
-	env.JournalBytes = 16 << 10
+	env.JournalBytes, env.BulkBytes = 16<<10, 4<<10
 	return OpenDirectory(env, "data")
 }
 
@@ -370,10 +372,10 @@ func TestJournalKeepsWhatCannotBeSynced(t *testing.T) {
 				_ = logs[0].damaged(logs[0].active(), 0, 0, errors.New("flipped bit"))
 			}
 			for len(background) == 0 {
-				commit(t, d, logs[1], 100<<10)
+				commit(t, d, logs[1], 60<<10)
 			}
 			// This entry is on its way to the journal while the first file is settled.
-			mustAppend(t, logs[1], batchOf(1, 100<<10, "x"))
+			mustAppend(t, logs[1], batchOf(1, 60<<10, "x"))
 			e, ok := logs[1].beginCommit()
 			if !ok {
 				t.Fatal("there is nothing for the journal")
@@ -389,6 +391,54 @@ func TestJournalKeepsWhatCannotBeSynced(t *testing.T) {
 				t.Errorf("the log ends at %d, and 2 records were acknowledged", l.EndOffset())
 			}
 		})
+	}
+}
+
+// TestBulkSkipsTheJournal commits a round with a small write, and with large ones whose syncs wait for each other.
+func TestBulkSkipsTheJournal(t *testing.T) {
+	const large = 4
+	var armed atomic.Bool
+	var syncing atomic.Int32
+	disk, allSyncing := vfs.NewMem(), make(chan struct{})
+	d := mustOpenDirectory(t, vfs.NewFaulty(disk, func(o vfs.Operation) error {
+		if !armed.Load() || o.Kind != vfs.KindSync || !strings.HasSuffix(o.Path, logSuffix) {
+			return nil
+		}
+		if syncing.Add(1) == large {
+			close(allSyncing)
+		}
+		select {
+		case <-allSyncing:
+			return nil
+		case <-time.After(time.Minute):
+			return errors.New("the logs are not synced at the same time")
+		}
+	}))
+	var round []CommitRequest
+	for n := range int32(large + 1) {
+		l := mustLog(t, d, "topic", n, 1)
+		commit(t, d, l, 100) // its names are durable now
+		size := blockSize
+		if n < large {
+			size += journaledBytes
+		}
+		mustAppend(t, l, batchOf(1, size, "x"))
+		round = append(round, CommitRequest{l, func(synced int64, err error) {
+			if err != nil || synced != 2 || n == large && syncing.Load() > 0 {
+				t.Errorf("log %d is synced to %d after %d large syncs have begun, %v", n, synced, syncing.Load(), err)
+			}
+		}})
+	}
+	armed.Store(true)
+	d.Commit(round)
+	if used := d.journal.files[0].used; used == 0 || used > 2*blockSize {
+		t.Errorf("the journal has %d bytes, want those of the small write", used)
+	}
+	after := mustOpenDirectory(t, disk.Crash(nil))
+	for n := range int32(large + 1) {
+		if l := mustLog(t, after, "topic", n, 1); l.EndOffset() != 2 || l.Doubtful() {
+			t.Errorf("after a power failure, log %d ends at %d, and is doubtful: %v", n, l.EndOffset(), l.Doubtful())
+		}
 	}
 }
 

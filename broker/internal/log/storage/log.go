@@ -30,11 +30,14 @@ type Env struct {
 	Files *FileCache
 	// JournalBytes is the size of the first file of the journal. Default: 1 MiB.
 	JournalBytes int64
+	// BulkBytes is the size of new records above which a round of group commit syncs their log instead of copying
+	// them to the journal. Default: 64 KiB, which is also the maximum.
+	BulkBytes int64
 	// Synced, if set, gets the duration of each round of group commit and the number of logs that
 	// it synced. One goroutine calls it. It must not block.
 	Synced func(took time.Duration, logs int)
-	// Go starts a goroutine, and Sleep returns after d or when stop is closed. They run the removal
-	// of deleted logs and slow down compaction. Default: those of the Go runtime.
+	// Go starts a goroutine, and Sleep returns after d or when stop is closed. They run syncs and the
+	// removal of deleted logs, and slow down compaction. Default: those of the Go runtime.
 	Go    func(f func())
 	Sleep func(d time.Duration, stop <-chan struct{})
 

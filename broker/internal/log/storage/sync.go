@@ -99,6 +99,14 @@ func (l *Log) endSync(t syncTarget, failed error) error {
 	return nil
 }
 
+// hasBulk reports whether the log has too many new records for the journal.
+func (l *Log) hasBulk() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	s := l.active()
+	return s.size.Load()-max(s.syncedSize, s.journaled) > l.env.BulkBytes
+}
+
 // beginCommit returns what the journal has to store of the log. It returns false if the log must be synced by
 // itself.
 func (l *Log) beginCommit() (entry, bool) {
@@ -107,7 +115,7 @@ func (l *Log) beginCommit() (entry, bool) {
 	s := l.active()
 	position := max(s.syncedSize, s.journaled)
 	size := s.size.Load() - position
-	if l.closed || l.unnamed || size > journaledBytes || l.writable() != nil {
+	if l.closed || l.unnamed || size > l.env.BulkBytes || l.writable() != nil {
 		return entry{}, false
 	}
 	f, err := s.file.acquire()
