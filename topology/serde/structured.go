@@ -10,7 +10,7 @@ import (
 )
 
 // JSON encodes T as encoding/json does: it writes the same bytes, decodes the same values, and returns the same errors.
-// It is several times faster for structs of strings, numbers, times, pointers and slices. [Proto] is faster still, but
+// It is two to three times as fast for structs of strings, numbers, times, pointers and slices. [Proto] is faster still, but
 // every tool can read JSON. A T with a MarshalJSON method can be a key only if equal values give equal text. Such
 // methods can be called twice for one value.
 //
