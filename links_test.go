@@ -28,7 +28,7 @@ var appModules = []string{
 // template makes the linker keep every exported method of the program.
 var optionalPackages = []string{
 	module + "/broker", module + "/internal/tool", module + "/internal/testenv", module + "/stream/awslogin", module + "/stream/gokastream",
-	module + "/topology/sketch", module + "/topology/sink/postgres", "text/template", "testing",
+	module + "/topology/sketch", module + "/topology/serde/fastjson", module + "/topology/sink/postgres", "text/template", "testing",
 }
 
 // TestWhatAMinimalAppLinks checks that programs pay only for what they use.

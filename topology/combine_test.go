@@ -65,7 +65,9 @@ func countWords(windows *topology.Windows, combined bool) *topology.Topology {
 		opts = nil
 	}
 	group.Window(*windows).AggregateRecord("counts", addWord, opts...).Stream().
-		Map(func(k topology.WindowedKey[string], c map[string]int) (string, string) { return fmt.Sprint(k), fmt.Sprint(c) }).To(totals)
+		Map(func(k topology.WindowedKey[string], c map[string]int) (string, string) {
+			return fmt.Sprint(k), fmt.Sprint(c)
+		}).To(totals)
 	return top
 }
 

@@ -21,8 +21,8 @@ type parcels = topology.Stream[string, parcel]
 
 var parcelTopic = topology.NewTopic("in", serde.String, serde.JSON[parcel]())
 
-// spaced is valid, but not what the serde would write.
-const spaced, reencoded = `{ "weight": 2, "city": "Oslo" }`, `{"City":"Oslo","Weight":2}`
+// reordered is valid, but not what the serde would write.
+const reordered, reencoded = `{"weight":2,"city":"Oslo"}`, `{"City":"Oslo","Weight":2}`
 
 func TestValuesThatAreOnlyCountedAreNotDecoded(t *testing.T) {
 	count := func(s *parcels) { s.GroupByKey().Count("n") }
@@ -64,7 +64,7 @@ func TestCountsOfValuesThatAreNotDecoded(t *testing.T) {
 	d := newDriver(t, top)
 	p := d.tasks[0].processor.(plan.Observable)
 	p.Observe(plan.Observation{Elapsed: func() time.Duration { return 0 }, Sampled: []string{"in", "in.group-by-key"}})
-	d.send("in", rec("k", spaced, 1), rec("k", "invalid", 2), plan.Record{Key: []byte("k"), Timestamp: 3})
+	d.send("in", rec("k", reordered, 1), rec("k", "invalid", 2), plan.Record{Key: []byte("k"), Timestamp: 3})
 	d.commit()
 	if want := []string{"out: k=#2 @2"}; !slices.Equal(d.output, want) {
 		t.Errorf("got %q, want %q", d.output, want)
@@ -78,7 +78,7 @@ func TestCountsOfValuesThatAreNotDecoded(t *testing.T) {
 	top = topology.New()
 	top.From(topology.NewTopic("in", serde.String, serde.JSON[*parcel]())).GroupByKey().Count("n").To(counts)
 	d = newDriver(t, top)
-	d.send("in", rec("k", spaced, 1), rec("k", "null", 2))
+	d.send("in", rec("k", reordered, 1), rec("k", "null", 2))
 	d.commit()
 	if want := []string{"out: k=#1 @1"}; !slices.Equal(d.output, want) {
 		t.Errorf("pointers: got %q, want %q", d.output, want)
@@ -100,22 +100,21 @@ func TestUnchangedValuesAreNotEncodedAgain(t *testing.T) {
 		before    func(*parcels) *parcels
 		src, want string
 	}{
-		"filter":        {func(s *parcels) *parcels { return s.Filter(always) }, spaced, spaced},
-		"branch":        {func(s *parcels) *parcels { b := s.Branch(always); return b[0].Merge(b[1]) }, spaced, spaced},
+		"filter":        {func(s *parcels) *parcels { return s.Filter(always) }, reordered, reordered},
+		"branch":        {func(s *parcels) *parcels { b := s.Branch(always); return b[0].Merge(b[1]) }, reordered, reordered},
 		"unknown field": {func(s *parcels) *parcels { return s }, `{"City":"Oslo","Weight":2,"Phone":"123"}`, reencoded},
-		"field twice":   {func(s *parcels) *parcels { return s }, `{"City":"Rome","City":"Oslo","Weight":2}`, reencoded},
 		"map": {func(s *parcels) *parcels {
 			return s.Filter(func(parcel) bool { return false }).Merge(s.MapValues(func(parcel) parcel { return parcel{} }))
-		}, spaced, `{"City":"","Weight":0}`},
+		}, reordered, `{"City":"","Weight":0}`},
 		"whole record": {func(s *parcels) *parcels {
 			return s.FilterRecord(func(*topology.Record[string, parcel]) (bool, error) { return true, nil })
-		}, spaced, reencoded},
+		}, reordered, reencoded},
 	} {
 		top := topology.New()
 		s := c.before(top.From(parcelTopic))
 		s.GroupBy("by-city", func(p parcel) string { return p.City }).Reduce("r", func(a, _ parcel) parcel { return a })
 		d := newDriver(t, top)
-		if _, err := d.tasks[0].processor.Process(0, []plan.Record{rec("k", reencoded, 1), rec("k", c.src, 2)}); err != nil {
+		if _, err := d.tasks[0].processor.Process(0, []plan.Record{rec("k", c.src, 1), rec("k", c.src, 2)}); err != nil {
 			t.Fatal(err)
 		}
 		if got := d.repartitioned(); len(got) != 2 || got[1] != c.want {
@@ -132,19 +131,19 @@ func TestJoinsKeepTheBytesOfTheirInputAndOutputsDoNot(t *testing.T) {
 	a.Join("j", heavier, topology.Within(time.Second), func(a, b parcel) int64 { return int64(a.Weight + b.Weight) }).
 		To(topology.NewTopic("out", serde.String, serde.Int64))
 	d := newDriver(t, top)
-	d.send("in", rec("k", spaced, 1))
-	d.send("other", rec("l", spaced, 2))
+	d.send("in", rec("first", reordered, 1), rec("k", reordered, 1))
+	d.send("other", rec("second", reordered, 2), rec("l", reordered, 2))
 	d.commit()
-	d.expect("copy: k=" + reencoded + " @1")
+	d.expect("copy: first="+reencoded+" @1", "copy: k="+reencoded+" @1")
 	stored := 0
 	for _, row := range d.tasks[0].stores["j"].values {
-		stored += bytes.Count(row, []byte(spaced))
+		stored += bytes.Count(row, []byte(reordered))
 	}
 	if stored != 1 {
 		t.Errorf("the store has the bytes of %d source records, want 1", stored)
 	}
 	d.restart()
-	d.send("other", rec("k", spaced, 3))
+	d.send("other", rec("k", reordered, 3))
 	d.send("in", rec("l", reencoded, 4))
 	d.expect("out: k=#7 @3", "copy: l="+reencoded+" @4", "out: l=#7 @4")
 }
@@ -154,20 +153,20 @@ func TestPointersAndOtherSerdesAreEncodedAgain(t *testing.T) {
 	pointers := top.From(topology.NewTopic("in", serde.String, serde.JSON[*parcel]()))
 	pointers.Filter(func(p *parcel) bool { p.Weight++; return true }).Repartition("r").Peek(func(*parcel) {})
 	d := newDriver(t, top)
-	if _, err := d.tasks[0].processor.Process(0, []plan.Record{rec("k", spaced, 1)}); err != nil {
+	if _, err := d.tasks[0].processor.Process(0, []plan.Record{rec("k", reordered, 1), rec("k", reordered, 1)}); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := d.repartitioned(), []string{`{"City":"Oslo","Weight":3}`}; !slices.Equal(got, want) {
+	if got, want := d.repartitioned(), slices.Repeat([]string{`{"City":"Oslo","Weight":3}`}, 2); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 
 	top = topology.New()
 	top.From(parcelTopic).Repartition("r", topology.ValueSerde(serde.WithName("other", parcelTopic.Value))).Peek(func(parcel) {})
 	d = newDriver(t, top)
-	if _, err := d.tasks[0].processor.Process(0, []plan.Record{rec("k", spaced, 1)}); err != nil {
+	if _, err := d.tasks[0].processor.Process(0, []plan.Record{rec("k", reordered, 1), rec("k", reordered, 1)}); err != nil {
 		t.Fatal(err)
 	}
-	if got := d.repartitioned(); !slices.Equal(got, []string{reencoded}) {
+	if got := d.repartitioned(); !slices.Equal(got, []string{reencoded, reencoded}) {
 		t.Errorf("got %q, want %s", got, reencoded)
 	}
 }
@@ -185,7 +184,7 @@ func TestRedrivenValuesAreEncodedAgain(t *testing.T) {
 	d := newDriver(t, top)
 	d.careful = true
 	d.restart()
-	d.send("in", rec("k", spaced, 1))
+	d.send("in", rec("k", reordered, 1))
 	d.output, d.dropped, broken = nil, nil, false
 	d.redrive()
 	d.expect("out: k="+reencoded+" @1", "out: k="+reencoded+" @1")

@@ -101,8 +101,6 @@ type Instance struct {
 	// during a flush or punctuation.
 	source int
 	record *plan.Record
-	// complete has what a [completeDecoder] has reported for the latest value of each source.
-	complete []bool
 	// again is set while a dead letter is processed again.
 	again *again
 	// elements has, for each node that makes several records of one, the index of the current one.
@@ -119,7 +117,6 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 		Ctx: ctx, Graph: g, part: part, code: code, sinks: sinks, deadLetters: deadLetters, observer: newObserver(g, part),
 		inputs: map[int]any{}, Tables: map[int]any{}, elements: map[int]*int{}, streaks: map[int]*streak{},
 		ports: map[int][]anyInlet{}, entries: map[string]entry{}, standIns: map[any]func() encodedInput{},
-		complete:  make([]bool, len(part.Sources)),
 		operators: map[int][]Stateful{}, timing: newTiming(ctx), alarms: alarms{alarm: never, rung: plan.NoTime},
 	}
 	for _, id := range slices.Backward(part.Nodes) {

@@ -1,7 +1,9 @@
 package run
 
 import (
+	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -13,21 +15,14 @@ import (
 // would stop the task. With a policy that drops invalid records, the counts depend on the check. A pointer is decoded too, because
 // it can turn out to be nil, and nulls are not counted.
 //
-// A repartition or a join stores the bytes of the source record, if the value has reached it unchanged. That needs the consent
-// of the serde for each record, see [completeDecoder]. Many programs decode a few fields of large events. Their internal topics
-// would grow by all other fields, and keep personal data that the program has left out on purpose.
+// A repartition or a join stores the bytes of the source record, if a JSON struct has reached it unchanged. But many programs decode
+// only a few fields of large events, and their internal topics would grow by all the others. So the operator encodes a value
+// from time to time, and stores the bytes of the source only while they are not longer than that.
 //
 // The topics of the user always get a new encoding. Otherwise their spacing, the order of their fields and the case of their names
 // would depend on the producer of the input, and would change when the program gets another operator.
 //
-// Both decisions depend only on the graph and the record, never on timing or on whether the console observes the task.
-
-// completeDecoder is a serde that can tell whether the bytes of a record may replace a new encoding. Only serde.JSON is one, so any two for
-// the same type read each other's bytes.
-type completeDecoder[V any] interface {
-	// DecodeComplete is Decode, and also reports whether src has nothing that the value lacks.
-	DecodeComplete(src []byte) (v V, complete bool, err error)
-}
+// No result depends on these decisions, except that an invalid value which is only counted does not stop the task.
 
 // valueDecoder returns the function with which a source decodes its values. hasEventTime is set if it takes their time from them.
 //
@@ -36,15 +31,7 @@ func valueDecoder[V any](s *source, values Serde[V], hasEventTime bool) func([]b
 	if !hasEventTime && !NullCheck[V]().possible() && s.skipsValues(func(src []byte) (any, error) { return values.Decode(src) }) {
 		return func([]byte) (zero V, _ error) { return zero, nil }
 	}
-	d, ok := values.(completeDecoder[V])
-	if !ok {
-		return decodeFunc(values, s.blockSize)
-	}
-	complete := &s.I.complete[s.index]
-	return func(src []byte) (v V, err error) {
-		v, *complete, err = d.DecodeComplete(src)
-		return v, err
-	}
+	return decodeFunc(values, s.blockSize)
 }
 
 // skipsValues reports whether the source can leave its values undecoded. If so, the samples of the console use decode.
@@ -91,26 +78,40 @@ func (i *Instance) sampleValue(p *probe, value any) string {
 	return plan.Text(value)
 }
 
-// ValueEncoder returns the function that encodes the values that come from a node, for a store or an internal topic.
+// compareEvery is the number of values after which [ValueEncoder] compares an encoding with the bytes of the source again.
+const compareEvery = 64
+
+// ValueEncoder returns the function that encodes the values that come from a node, for a store or an internal topic. Only a struct
+// counts as unchanged: an assignment in a user function does not change it, but it changes a map or the target of a pointer.
 //
 //go:noinline
 func ValueEncoder[V any](i *Instance, from int, values Serde[V]) func([]byte, V) ([]byte, error) {
-	if _, ok := values.(completeDecoder[V]); !ok || !hasSourceValues(i.Graph, from) {
+	if reflect.TypeFor[V]().Kind() != reflect.Struct || !strings.HasPrefix(values.Name(), "json(") || !i.hasSourceValues(from, values.Name()) {
 		return values.Append
 	}
+	copies := 0 // how many of the next values need no encoding
 	return func(dst []byte, v V) ([]byte, error) {
-		if i.again == nil && i.complete[i.source] { // a dead letter can enter behind the source
+		if i.again != nil { // a dead letter can enter behind the source
+			return values.Append(dst, v)
+		}
+		if copies > 0 {
+			copies--
 			return append(dst, i.record.Value...), nil
 		}
-		return values.Append(dst, v)
+		extended, err := values.Append(dst, v)
+		if err == nil && len(i.record.Value) <= len(extended)-len(dst) {
+			copies = compareEvery - 1
+		}
+		return extended, err
 	}
 }
 
-// hasSourceValues reports whether each result of a node has the value of the source record that the task is processing.
-func hasSourceValues(g *graph.Graph, node int) bool {
-	n := g.Nodes[node]
+// hasSourceValues reports whether each result of a node has the value of the source record that the task is processing, and that
+// record has a format.
+func (i *Instance) hasSourceValues(node int, format string) bool {
+	n := i.Graph.Nodes[node]
 	if n.Kind == graph.Source || n.Kind == graph.Repartition {
-		return true
+		return i.code[n.Origin].Topic.ValueFormat == format
 	}
-	return n.KeepsValues && !slices.ContainsFunc(n.Inputs, func(input int) bool { return !hasSourceValues(g, input) })
+	return n.KeepsValues && !slices.ContainsFunc(n.Inputs, func(input int) bool { return !i.hasSourceValues(input, format) })
 }

@@ -1,11 +1,11 @@
-package serde
+package fastjson
 
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
-	"math"
 	"math/big"
 	"math/rand/v2"
 	"net/netip"
@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/leatlog/leat/topology/serde"
 )
 
 type (
@@ -46,7 +48,7 @@ type (
 		hidden   int
 	}
 	label string
-	// odd has the structs that encoding/json must handle.
+	// odd has the structs for which encoding/json has special rules.
 	odd struct {
 		Shadows struct {
 			device
@@ -65,7 +67,7 @@ type (
 	}
 	Exported struct{ A int }
 	zeroer   int
-	// shout has methods on a type that the fast path would otherwise handle.
+	// shout is a string with its own methods.
 	shout string
 )
 
@@ -171,157 +173,112 @@ func randomJSON(r *rand.Rand, t reflect.Type, depth int) string {
 	return "{" + strings.Join(parts, ",") + "}"
 }
 
-// agrees checks that a codec decodes src as encoding/json does, and encodes the result as it does.
-func agrees(t *testing.T, c *jsonCodec, src []byte) {
+// agrees checks that encoding/json accepts what the fast decoder accepts, with the same value.
+func agrees(t *testing.T, typ reflect.Type, src []byte) {
 	t.Helper()
-	want, reused := reflect.New(c.fast.typ).Interface(), bytes.Clone(src)
-	wantErr := json.Unmarshal(src, want)
-	got, _, err := c.decode(reused, reflect.New(c.fast.typ).Interface())
+	got, want, reused := reflect.New(typ).Interface(), reflect.New(typ).Interface(), bytes.Clone(src)
+	if !decode(reused, got) {
+		return
+	}
 	clear(reused) // as the engine does
-	if !sameError(err, wantErr) || err == nil && !reflect.DeepEqual(got, want) {
-		t.Fatalf("%v: decoding %q gave %+v, %v, want %+v, %v", c.fast.typ, src, got, err, want, wantErr)
-	}
-	if err == nil {
-		encodesAlike(t, c, got, want)
+	if err := json.Unmarshal(src, want); err != nil || !reflect.DeepEqual(got, want) && !repeatsAField(src) {
+		t.Errorf("%v: decoding %.300q gave %+v, want %+v, %v", typ, src, reflect.ValueOf(got).Elem(), reflect.ValueOf(want).Elem(), err)
 	}
 }
 
-func encodesAlike(t *testing.T, c *jsonCodec, got, want any) {
-	t.Helper()
-	wantText, wantErr := json.Marshal(want)
-	text, err := c.append([]byte("before"), got)
-	if c.garbled == nil && (!sameError(err, wantErr) || string(text) != "before"+string(wantText)) {
-		t.Fatalf("%v: encoding gave %.500q, %v, want %.500q, %v", c.fast.typ, text, err, wantText, wantErr)
-	}
+// repeatsAField reports whether an object in valid JSON has two names that match the same field.
+func repeatsAField(src []byte) bool {
+	d := jsontext.NewDecoder(bytes.NewReader(bytes.ToLower(bytes.ToUpper(src))), jsontext.AllowInvalidUTF8(true))
+	_, err := d.ReadValue()
+	return errors.Is(err, jsontext.ErrDuplicateName)
 }
 
-func sameError(got, want error) bool {
-	if got == nil || want == nil {
-		return errors.Is(got, want)
-	}
-	return strings.HasSuffix(got.Error(), want.Error())
-}
-
-// FuzzJSON compares the fast path with encoding/json, for many types.
-func FuzzJSON(f *testing.F) {
-	const types = 512
+// FuzzDecode compares the fast decoder with encoding/json, for many types.
+func FuzzDecode(f *testing.F) {
 	f.Add(uint16(0), []byte(eventJSON))
-	r, codecs := rand.New(rand.NewPCG(1, 2)), make([]*jsonCodec, types)
-	for n := range codecs {
-		if codecs[n] = newJSONCodec(typeNumber(n)); n < 64 {
-			f.Add(uint16(n), []byte(randomJSON(r, codecs[n].fast.typ, 4)))
+	r, types := rand.New(rand.NewPCG(1, 2)), make([]reflect.Type, 512)
+	for n := range types {
+		if types[n] = typeNumber(n); n < 64 {
+			f.Add(uint16(n), []byte(randomJSON(r, types[n], 4)))
 		}
 	}
-	f.Fuzz(func(t *testing.T, n uint16, src []byte) {
-		agrees(t, codecs[n%types], src)
-		// Decoding never gives invalid UTF-8, NaN, or a time that RFC 3339 cannot express.
-		var bits uint64
-		for _, b := range src {
-			bits = bits<<8 | uint64(b)
-		}
-		e := &event{ID: string(src), Price: math.Float64frombits(bits), Time: time.Unix(int64(bits)>>25, 0).In(time.FixedZone("", int(n)*2))}
-		encodesAlike(t, codecs[0], e, e)
-	})
+	f.Fuzz(func(t *testing.T, n uint16, src []byte) { agrees(t, types[int(n)%len(types)], src) })
 }
 
-func TestJSONAgreesForRandomTypes(t *testing.T) {
+func TestAgreesForRandomTypes(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
 	for n := range 600 {
-		c, inputs := newJSONCodec(typeNumber(n)), 20
+		typ, inputs := typeNumber(n), 20
 		if n < len(declaredTypes) {
 			inputs = 1000
 		}
 		for range inputs {
-			src := randomJSON(r, c.fast.typ, 4)
+			src := randomJSON(r, typ, 4)
 			if at := r.IntN(len(src) + 1); r.IntN(4) == 0 {
 				src = src[:at] + pick(r, oddJSON...) + src[min(at+r.IntN(3), len(src)):]
 			}
-			agrees(t, c, []byte(src))
+			agrees(t, typ, []byte(src))
 		}
 	}
 }
 
-func TestJSONAgreesForOddValues(t *testing.T) {
+func TestAgreesForOddValues(t *testing.T) {
 	for _, leaf := range append(leafValues, struct{ S, K, A int }{}, map[string]int{}, []int{}) {
-		for _, tag := range []reflect.StructTag{`json:"v"`, `json:"v,omitempty"`, `json:"v,omitzero"`, `json:"-"`} {
-			c := newJSONCodec(reflect.StructOf([]reflect.StructField{{Name: "V", Type: reflect.TypeOf(leaf), Tag: tag}}))
+		for _, tag := range []reflect.StructTag{`json:"v"`, `json:"v,string"`, `json:"-"`} {
 			for _, value := range oddJSON {
-				agrees(t, c, []byte(`{"v":`+value+`}`))
+				agrees(t, reflect.StructOf([]reflect.StructField{{Name: "V", Type: reflect.TypeOf(leaf), Tag: tag}}), []byte(`{"v":`+value+`}`))
 			}
 		}
 	}
-	c := newJSONCodec(reflect.TypeFor[event]())
 	for n := range len(eventJSON) {
-		agrees(t, c, []byte(eventJSON[:n]))
+		agrees(t, reflect.TypeFor[event](), []byte(eventJSON[:n]))
 	}
 	for _, rest := range oddJSON {
-		agrees(t, c, []byte(eventJSON+rest))
+		agrees(t, reflect.TypeFor[event](), []byte(eventJSON+rest))
 	}
-	for _, e := range []*event{{ID: "\xff"}, {Price: math.NaN()}, {Price: math.Inf(-1)}, {Time: time.Unix(1<<40, 0)}} {
-		encodesAlike(t, c, e, e)
-	}
-}
-
-func TestJSONAgreesForDeepValues(t *testing.T) {
-	c := newJSONCodec(reflect.TypeFor[tree]())
-	for _, depth := range []int{maxJSONDepth / 2, maxJSONDepth, 9999, 10000} {
+	for _, depth := range []int{9999, 10000, 1_000_000} {
 		arrays := strings.Repeat("[", depth) + strings.Repeat("]", depth)
-		agrees(t, c, []byte(`{"unknown":`+arrays+`}`))
-		agrees(t, c, []byte(`{"Any":`+arrays+`}`))
-		agrees(t, c, []byte(strings.Repeat(`{"Next":`, depth)+"{}"+strings.Repeat("}", depth)))
-		deep := &tree{Next: &tree{Any: json.RawMessage(arrays)}}
-		encodesAlike(t, c, deep, deep)
-	}
-	cycle := &tree{hidden: 1}
-	cycle.Next = cycle
-	encodesAlike(t, c, cycle, cycle)
-}
-
-// The comparisons would also pass if the fast path always gave up.
-func TestOrdinaryJSONTakesTheFastPath(t *testing.T) {
-	for src, typ := range map[string]reflect.Type{
-		eventJSON: reflect.TypeFor[event](),
-		"{\n  \"Tags\": [], \"new\": {\"a\": [1.5e3, null]}, \"URL\": \"/?ü\\u0026\\ud83d\\ude00\", \"id\": null\n}\n": reflect.TypeFor[*event](),
-		`{"os":"a","Next":{"Labels":{"b":{}}},"Any":[1]}`:                                                              reflect.TypeFor[tree](),
-	} {
-		fast, v := jsonTypes{}.describe(typ), reflect.New(typ).Elem()
-		if !fast.decode(&jsonScanner{src: []byte(src)}, v.Addr().UnsafePointer()) {
-			t.Errorf("the fast path did not decode %s", src)
-		} else if _, ok := fast.encode(nil, v); !ok {
-			t.Errorf("the fast path did not encode %s", src)
+		for _, src := range []string{`{"unknown":` + arrays + `}`, `{"Any":` + arrays + `}`, strings.Repeat(`{"Next":`, depth) + "{}" + strings.Repeat("}", depth)} {
+			agrees(t, reflect.TypeFor[tree](), []byte(src))
 		}
 	}
 }
 
-func TestJSONValuesShareNoMemory(t *testing.T) {
-	s := JSON[event]()
-	encoded, _ := s.Append(nil, event{ID: "a"})
-	if _, _ = s.Append(nil, event{ID: "b"}); !bytes.HasPrefix(encoded, []byte(`{"id":"a",`)) {
-		t.Errorf("the next call has changed an encoding: %s", encoded)
-	}
-	first, _ := s.Decode([]byte(`{"id":"a","tags":["b"]}`))
-	_, _ = s.Decode([]byte(`{"user":"c","tags":["d"],`))
-	second, _ := s.Decode([]byte(`{"tags":["e"]}`))
-	if got, want := []event{first, second}, []event{{ID: "a", Tags: []string{"b"}}, {Tags: []string{"e"}}}; !reflect.DeepEqual(got, want) {
-		t.Errorf("got %+v, want %+v", got, want)
+// This is the difference that the comparisons allow. If a new version of the library removes it, consider making it the default.
+func TestKnownDifference(t *testing.T) {
+	src := []byte(`{"tags":["a"],"tags":[],"tags":[null]}`)
+	fast, _ := Serde[event]().Decode(src)
+	standard, _ := serde.JSON[event]().Decode(src)
+	if !repeatsAField(src) || repeatsAField([]byte(eventJSON)) || fast.Tags[0] != "a" || standard.Tags[0] != "" {
+		t.Errorf("the tags are %q and %q", fast.Tags, standard.Tags)
 	}
 }
 
-func BenchmarkJSON(b *testing.B) {
-	s, src := JSON[event](), []byte(eventJSON)
-	e, _ := s.Decode(src)
-	dst := make([]byte, 0, 512)
-	run := func(name string, f func()) {
+func TestReplacesTheDefault(t *testing.T) {
+	fast, standard := Serde[event](), serde.JSON[event]()
+	if !decode([]byte(eventJSON), new(event)) { // the comparisons would also pass if it rejected everything
+		t.Error("the fast decoder rejects an ordinary event")
+	}
+	e, _ := fast.Decode([]byte(eventJSON))
+	if encoded, err := fast.Append(nil, e); string(encoded) != eventJSON || fast.Name() != standard.Name() {
+		t.Errorf("%s encodes %s, %v", fast.Name(), encoded, err)
+	}
+	_, got := fast.Decode([]byte(`{"id":1}`))
+	if _, want := standard.Decode([]byte(`{"id":1}`)); !errors.Is(got, serde.ErrFormat) || got.Error() != want.Error() {
+		t.Errorf("the error is %v, want %v", got, want)
+	}
+	if serde.Check(Serde[tree]()) == nil {
+		t.Error("the check accepts a struct with an unexported field")
+	}
+}
+
+func BenchmarkDecode(b *testing.B) {
+	for name, s := range map[string]serde.Serde[event]{"fast": Serde[event](), "standard": serde.JSON[event]()} {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
-			for b.Loop() {
-				f()
+			for src := []byte(eventJSON); b.Loop(); {
+				_, _ = s.Decode(src)
 			}
 		})
 	}
-	run("decode/serde", func() { _, _ = s.Decode(src) })
-	run("decode/standard", func() { _ = json.Unmarshal(src, new(event)) })
-	run("encode/serde", func() { _, _ = s.Append(dst, e) })
-	run("encode/serde-without-buffer", func() { _, _ = s.Append(nil, e) })
-	run("encode/standard", func() { _, _ = json.Marshal(&e) })
 }
