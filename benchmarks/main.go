@@ -2,7 +2,7 @@
 //
 //	go run ./benchmarks
 //	go run ./benchmarks peers [FLAGS]
-//	go run ./benchmarks peers report RESULTS.json [RESULTS.json]
+//	go run ./benchmarks peers report RESULTS.json...
 //	go run ./benchmarks nexmark [EVENTS]
 //
 // The first form prints the cost of operators and of the start of a broker. The second compares Leat with its

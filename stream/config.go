@@ -121,7 +121,7 @@ type Config struct {
 	// Workers is the number of goroutines that run tasks. Default: the number of processors.
 	Workers int
 	// Compression is the codec for output, repartition and changelog topics: none, gzip, snappy, lz4
-	// or zstd. Default: snappy, which is the fastest (see docs/benchmarks.md).
+	// or zstd. Default: snappy, which is the fastest (see docs/contributing/measurements.md).
 	Compression string
 	// ReplicationFactor is that of internal topics. Default: the default of the cluster.
 	ReplicationFactor int16

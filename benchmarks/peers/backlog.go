@@ -1,115 +1,106 @@
 package peers
 
 import (
-	"cmp"
 	"context"
+	"math/rand/v2"
 	"time"
-
-	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-const (
-	batchRecords = 500
-	blockRecords = partitions * batchRecords
-)
+// maxBacklog limits the compressed bytes of a backlog, so that a very fast job does not fill the disk.
+const maxBacklog = 4e9
 
-// backlog is a workload in which a running job, whose state has all keys, processes input as fast as it can.
-type backlog struct {
-	job  string
-	keys int // 0 stands for the option Keys
-}
-
-func (w backlog) prepare(ctx context.Context, b *bench, t *trial) error {
-	keys := min(cmp.Or(w.keys, b.Keys), b.Keys)
-	j, err := b.newJob(ctx, t, func() *dataset {
-		return newDataset(w.job, keys, batchRecords, max(2*keys, min(40*keys, 400_000))/blockRecords*blockRecords)
-	}, quickGroups)
-	if err != nil {
-		return err
-	}
-	if t.System == readLimit {
-		return j.prepareRead(ctx, t, j.next(1000))
-	}
-	if w.job == joinJob {
-		users, err := j.in.createTopic(ctx, j.app+"-users", partitions)
+// backlog returns a workload in which a job processes input as fast as it can.
+func backlog(name string) func(context.Context, *trial) error {
+	return func(ctx context.Context, t *trial) error {
+		j, err := t.startJob(ctx, name)
 		if err != nil {
 			return err
 		}
-		if err := users.write(ctx, nil, j.data.table(userRow), j.beforeInput); err != nil {
+		// Starting is not a part of the warm-up.
+		if _, err := j.process(ctx, j.inputs(j.next(1))); err != nil {
 			return err
 		}
+		return t.warmAndRecord(ctx, j.engine, j.measureBacklogs(float64(10*t.data.records)))
 	}
-	if err := b.startJob(ctx, t, j); err != nil {
-		return err
-	}
-	// Each system gets as much input as it can process in the same time, so that the wait for the last commit has
-	// the same weight for all.
-	rate := map[string]float64{leat: 1e6, kafkaStreams: 1e5, goka: 3e4}[t.System] // a first guess
-	t.measure = func(ctx context.Context, d time.Duration) (sample, error) {
-		s, err := j.measureBacklog(ctx, int(rate*2*d.Seconds()/blockRecords)+1, d)
-		rate = max(s.Value, rate/2)
+}
+
+// measureBacklogs returns a measure that gives the job as much input as it can process in the time, judging by its
+// previous sample. rate is the first guess, in records per second.
+func (j *job) measureBacklogs(rate float64) measure {
+	return func(ctx context.Context, d time.Duration) (sample, error) {
+		blocks := min(int(rate*d.Seconds())/j.data.records+1, maxBacklog/j.data.bytes)
+		s, err := j.process(ctx, j.inputs(j.next(blocks)))
+		// The wait for the last commit does not grow with the backlog.
+		rate = float64(blocks*j.data.records) / max(s.Seconds-j.commitInterval().Seconds()/2, s.Seconds/2)
 		return s, err
 	}
-	if w.keys > 0 || t.System == leat {
-		return j.process(ctx, j.data.allKeys())
-	}
-	// The competitors would need minutes to count all keys. A restore makes the same writes to their stores.
-	if err := j.fillChangelog(ctx, t.System); err != nil {
-		return err
-	}
-	return j.restore(ctx)
 }
 
-// measureBacklog measures from the moment at which the input is visible until the job has committed it. The CPU time
-// also includes background work, such as compactions, for up to linger.
-func (j *job) measureBacklog(ctx context.Context, blocks int, linger time.Duration) (sample, error) {
-	tx, err := j.in.begin(ctx)
-	if err != nil {
-		return sample{}, err
+// next returns the next n blocks.
+func (j *job) next(n int) (blocks []*block) {
+	all := j.data.blocks
+	random := rand.New(rand.NewPCG(1, uint64(j.position)))
+	for ; len(blocks) < n; j.position++ {
+		i := j.position % len(all)
+		if j.name == profilesJob { // every key has the same chance, however recently it was used
+			i = random.IntN(len(all))
+		}
+		blocks = append(blocks, all[i])
 	}
-	if err := j.feed(ctx, tx, j.next(blocks)); err != nil {
-		return sample{}, err
-	}
-	ends, err := j.in.ends(ctx)
-	if err != nil {
-		return sample{}, err
-	}
-	allocatedBefore, err := j.engine.ask(ctx, "allocations")
-	if err != nil {
-		return sample{}, err
-	}
-	before, _ := usage(j.engine)
-	start := time.Now()
-	if err := tx.commit(ctx); err != nil {
-		return sample{}, err
-	}
-	if err := j.awaitCommit(ctx, ends); err != nil {
-		return sample{}, err
-	}
-	seconds, records := time.Since(start).Seconds(), float64(blocks*blockRecords)
-	awaitIdle(linger, j.engine)
-	after, memory := usage(j.engine)
-	allocated, err := j.engine.ask(ctx, "allocations")
-	return sample{
-		Value: records / seconds, CPU: (after - before) * 1e6 / records, Memory: memory,
-		Allocations: float64(allocated-allocatedBefore) / records,
-	}, err
+	return blocks
 }
 
-// prepareRead measures a consumer that fetches, decompresses and splits the blocks, and does nothing else.
-func (j *job) prepareRead(ctx context.Context, t *trial, blocks []block) error {
-	records := 0
+// inputs gives blocks their event time, and tells the checker about them.
+func (j *job) inputs(blocks []*block) (inputs []input) {
+	step := int64(100) // a window has 120 records for each page
+	if j.name == joinJob || j.name == sessionsJob {
+		step = 1000 // even in a slow system, state begins to expire within seconds
+	}
 	for _, b := range blocks {
-		records += b.records()
+		inputs = append(inputs, input{b, j.now})
+		j.check.expect(input{b, j.now})
+		j.now += step
 	}
-	t.measure = func(ctx context.Context, _ time.Duration) (sample, error) {
-		before, _ := usage(self())
+	if j.name == windowsJob || j.name == sessionsJob {
+		// Flink emits a result only when its window closes. This block is far enough from all others to close their windows.
+		const distance = 2 * 60_000
+		inputs = append(inputs, input{blocks[0], j.now + distance})
+		j.check.ignored[minute(j.now+distance)] = true
+		j.now += 2 * distance
+	}
+	return inputs
+}
+
+// process measures from the moment at which the input becomes visible until the job has committed its results. The
+// spread is that of the quarters of the input.
+func (j *job) process(ctx context.Context, inputs []input) (sample, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	tx, err := j.begin(ctx)
+	if err != nil {
+		return sample{}, err
+	}
+	if err := j.feed(ctx, tx, inputs); err != nil {
+		return sample{}, err
+	}
+	records := int64(len(inputs) * j.data.records)
+	return j.metered(j.engine, func() (sample, float64, error) {
 		start := time.Now()
-		err := parallel(ctx, partitions, func(ctx context.Context, p int) error {
-			return j.in.read(ctx, p, 0, int64(records/partitions), func(*record.Record) {})
+		if err := tx.commit(ctx); err != nil {
+			return sample{}, 0, err
+		}
+		var rates []float64
+		from, since := j.fed-records, start
+		endQuarter := func(offsets int64, now time.Time) {
+			rates = append(rates, float64(offsets-from)/now.Sub(since).Seconds())
+			from, since = offsets, now
+		}
+		end, err := j.await(ctx, j.patience, func(offsets int64) {
+			if offsets-from >= records/4 && j.fed-offsets >= records/8 {
+				endQuarter(offsets, time.Now())
+			}
 		})
-		after, _ := usage(self())
-		return sample{Value: float64(records) / time.Since(start).Seconds(), CPU: (after - before) * 1e6 / float64(records)}, err
-	}
-	return j.feed(ctx, nil, blocks)
+		endQuarter(j.fed, end)
+		return spread(float64(records)/end.Sub(start).Seconds(), rates, end.Sub(start)), float64(records), err
+	})
 }

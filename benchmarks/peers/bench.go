@@ -8,45 +8,28 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 )
 
 // bench is the state of a run.
 type bench struct {
 	options
-	log   io.Writer
-	dir   string          // for all data
-	root  string          // of the repository
-	found map[string]bool // systems
-	// child and leat are the commands that start a child (see [runChild]) and the leat program.
-	child, leat []string
-	syncDisks   func()
+	log     io.Writer
+	dir     string   // for all data
+	root    string   // of the repository
+	child   []string // the command that starts a child, see [runChild]
+	setup   setup
+	results results
 
 	// JVMs serve several workloads, because they need long to warm up.
-	jvms    *scope
-	kafka   *cluster
-	streams *process
+	engines     map[string]*process // by family
+	engineScope scope
+	kafka       *broker
+	kafkaScope  scope
 
-	// These belong to the workload that runs.
-	workload  workload
-	row       *scope
-	jobBroker *cluster
-	data      *dataset
+	data *dataset // of the workload that runs, shared by its systems
 }
-
-// trial is one system in one workload.
-type trial struct {
-	*series
-	// measure takes one sample. d is the option Time, or less for a limit.
-	measure func(ctx context.Context, d time.Duration) (sample, error)
-	// check verifies the output after the last sample. It may be nil.
-	check    func(context.Context) error
-	profiled *process
-	cold     bool // a JVM has just started
-	noWarmUp bool
-}
-
-func (t *trial) onJVM() bool { return t.System == kafka || t.System == kafkaStreams }
 
 func newBench(o options, log io.Writer) (*bench, error) {
 	program, err := os.Executable()
@@ -57,140 +40,132 @@ func newBench(o options, log io.Writer) (*bench, error) {
 	if err != nil {
 		return nil, err
 	}
-	child := []string{program, "peers", childArgument}
-	b := &bench{
-		options: o, log: log, dir: dir, found: map[string]bool{leat: true}, child: child, leat: child, syncDisks: syncDisks,
-		jvms: &scope{dir: filepath.Join(dir, "jvms")}, row: &scope{dir: filepath.Join(dir, "workload")},
-	}
-	return b, errors.Join(b.row.reset(), b.jvms.reset())
+	return &bench{
+		options: o, log: log, dir: dir, child: []string{program, "peers", childArgument}, engines: map[string]*process{},
+		engineScope: scope{dir: filepath.Join(dir, "engines")}, kafkaScope: scope{dir: filepath.Join(dir, "kafka")},
+		setup: setup{Date: time.Now().UTC().Format(time.DateOnly), Machine: describeMachine(dir), Time: o.time, WarmUp: o.warmUp, Keys: o.keys},
+	}, nil
 }
 
 // close kills all children and removes their data.
 func (b *bench) close() {
-	if err := errors.Join(b.row.reset(), b.jvms.reset(), os.RemoveAll(b.dir)); err != nil {
+	if err := errors.Join(b.engineScope.reset(), b.kafkaScope.reset(), os.RemoveAll(b.dir)); err != nil {
 		fmt.Fprintln(b.log, "data was left behind:", err)
 	}
 }
 
-// systems returns the systems and limits of a workload, whether they were found or not.
-func (b *bench) systems(w workload) []string {
-	if b.Slow {
-		return slices.Concat([]string{leat}, w.slow, w.others)
+// compare measures one system after the other. A system that fails does not stop the others.
+func (b *bench) compare(ctx context.Context, selected []workload) error {
+	start := time.Now()
+	var failed []string
+	for _, w := range selected {
+		b.data = nil
+		if !slices.Contains(w.systems, kafka) { // even an idle broker needs some CPU time
+			if err := b.kafkaScope.reset(); err != nil {
+				return err
+			}
+		}
+		for _, system := range w.systems {
+			if !slices.Contains(b.wanted, family(system)) {
+				continue
+			}
+			fmt.Fprintf(b.log, "%7v  %s, %s\n", time.Since(start).Round(time.Second), w.name, system)
+			err := b.try(ctx, w, system)
+			if ctx.Err() != nil {
+				return ctx.Err()
+			}
+			if err != nil {
+				fmt.Fprintln(b.log, "         failed:", err)
+				failed = append(failed, fmt.Sprintf("%s (%s)", w.name, system))
+			}
+		}
 	}
-	return slices.Concat([]string{leat}, w.others)
+	fmt.Fprintf(b.log, "%7v  The results are in %s.\n", time.Since(start).Round(time.Second), b.out)
+	if len(failed) > 0 {
+		return fmt.Errorf("failed: %s", strings.Join(failed, ", "))
+	}
+	return nil
 }
 
-// run measures the systems of a workload in alternating order. It leaves out rounds to finish within its
-// share of the time, but keeps three, or two if the run is far behind its schedule.
-func (b *bench) run(ctx context.Context, w workload, share time.Duration) (all []*series) {
-	deadline, minRounds := time.Now().Add(share), 3
-	if share.Seconds() < 0.75*float64(w.weight) {
-		minRounds = 2
-	}
-	b.workload = w
-	var trials []*trial
-	for _, system := range b.systems(w) {
-		if !b.found[system] && !isLimit(system) {
-			continue
+// trial is one system in one workload. Its processes and files are removed at its end.
+type trial struct {
+	*bench
+	scope  scope
+	system string
+	row    string     // that is being measured
+	jvms   []*process // that take part
+	cold   bool       // one of them has just started
+}
+
+func (b *bench) try(ctx context.Context, w workload, system string) error {
+	ctx, cancel := context.WithTimeout(ctx, b.timeout)
+	defer cancel()
+	t := &trial{bench: b, scope: scope{dir: filepath.Join(b.dir, "trial")}, system: system, row: w.name}
+	b.syncDisks()
+	err := w.run(ctx, t)
+	if err != nil {
+		for _, p := range t.jvms {
+			p.kill() // it may hang, so the next trial starts another one
 		}
-		t := &trial{series: &series{System: system}}
-		trials, all = append(trials, t), append(all, t.series)
-		b.attempt(ctx, t, func(ctx context.Context) error { return w.prepare(ctx, b, t) })
-		b.warmUp(ctx, t)
+		err = errors.Join(err, t.save(result{Error: firstLine(err.Error())}))
 	}
-	endProfile := b.profile(ctx, trials[0].profiled)
-	for round := 1; round <= b.Rounds; round++ {
-		start := time.Now()
-		for _, t := range trials {
-			t.Samples = append(t.Samples, b.sample(ctx, t, fmt.Sprint("round ", round)))
+	return errors.Join(err, t.scope.reset())
+}
+
+// save adds the result of the current row, and writes all results.
+func (t *trial) save(r result) error {
+	r.Row, r.System, r.Setup = t.row, t.system, t.setup
+	t.results.add(r)
+	return saveReport(t.out, t.results)
+}
+
+// measure takes a sample of about the given duration.
+type measure func(context.Context, time.Duration) (sample, error)
+
+// warmJIT is the largest percentage of its CPU time that a warm JVM spends on compiling.
+const warmJIT = 10
+
+// warm takes short samples until one has had nearly the planned duration and the JIT compilers are done, or until the
+// time is over.
+func (t *trial) warm(ctx context.Context, m measure) error {
+	limit, d := t.warmUp, t.warmUp/4
+	if t.cold {
+		limit *= 3
+	}
+	for start := time.Now(); time.Since(start) < limit; {
+		s, err := m(ctx, d)
+		if err != nil {
+			return err
 		}
-		slices.Reverse(trials)
-		if round >= minRounds && time.Until(deadline) < time.Since(start) {
+		if t.verbose {
+			fmt.Fprintln(t.log, "         warm-up:", s.summary(rowNamed(t.row).unit))
+		}
+		if s.Seconds >= 0.6*d.Seconds() && s.JIT <= warmJIT {
 			break
 		}
 	}
-	endProfile()
-	for _, t := range trials {
-		if t.check != nil {
-			b.attempt(ctx, t, t.check)
-		}
-		if t.Error != "" {
-			t.Samples = nil
-		}
-	}
-	return all
+	return nil
 }
 
-// attempt calls f unless the trial has failed, and records its error. The context of f ends when f returns.
-func (b *bench) attempt(ctx context.Context, t *trial, f func(context.Context) error) {
-	if t.Error != "" {
-		return
+// record takes the sample that counts. It profiles p, which may be nil, if that was requested.
+func (t *trial) record(ctx context.Context, p *process, m measure) error {
+	if p != nil && t.profiles != "" && family(t.system) == family(leat) {
+		if _, err := p.ask(ctx, "profile", filepath.Join(t.profiles, t.row+".pprof")); err != nil {
+			return err
+		}
+		defer func() { _, _ = p.ask(ctx, "end-profile") }()
 	}
-	ctx, cancel := context.WithTimeout(ctx, b.timeout)
-	defer cancel()
-	err := ctx.Err()
-	if err == nil {
-		err = f(ctx)
-	}
+	s, err := m(ctx, t.time)
 	if err != nil {
-		t.Error = err.Error()
-	}
-}
-
-// sample measures when the background work of earlier samples is done.
-func (b *bench) sample(ctx context.Context, t *trial, phase string) (s sample) {
-	b.attempt(ctx, t, func(ctx context.Context) (err error) {
-		awaitIdle(b.Time, slices.Concat(b.row.processes, b.jvms.processes, []*process{self()})...)
-		b.syncDisks()
-		d := b.Time
-		if isLimit(t.System) {
-			d /= 3
-		}
-		jit := watchJIT(b.jvms.processes)
-		s, err = t.measure(ctx, d)
-		if t.onJVM() {
-			s.JIT = jit()
-		}
-		if err == nil && b.verbose {
-			one := series{Samples: []sample{s}}
-			fmt.Fprintf(b.log, "  %s, %s: %s\n", t.System, phase, one.summary(b.workload.unit))
-		}
 		return err
-	})
-	return s
+	}
+	fmt.Fprintf(t.log, "         %s: %s\n", t.row, s.summary(rowNamed(t.row).unit))
+	return t.save(result{sample: s})
 }
 
-// warmUp takes samples until they stop improving and the JIT compiler is done, or until the time is over.
-func (b *bench) warmUp(ctx context.Context, t *trial) {
-	if t.noWarmUp || isLimit(t.System) {
-		return
+func (t *trial) warmAndRecord(ctx context.Context, p *process, m measure) error {
+	if err := t.warm(ctx, m); err != nil {
+		return err
 	}
-	limit, window := b.WarmUp/2, 1
-	switch {
-	case t.cold:
-		limit, window = 4*b.WarmUp, 3
-	case t.onJVM():
-		limit, window = b.WarmUp, 2
-	}
-	var values []float64
-	t.Unstable = true
-	for start := time.Now(); t.Error == "" && time.Since(start) < limit && t.Unstable; {
-		s := b.sample(ctx, t, "warm-up")
-		values = append(values, s.Value)
-		t.Unstable = s.JIT > warmJIT || !stable(values, window, b.workload.unit.lowerIsBetter)
-	}
-}
-
-// profile records a CPU profile of p, if that was requested, until end is called.
-func (b *bench) profile(ctx context.Context, p *process) (end func()) {
-	ask := func(command ...string) {
-		if b.profiles == "" || p == nil {
-			return
-		}
-		if _, err := p.ask(ctx, command...); err != nil {
-			fmt.Fprintln(b.log, "no profile:", err)
-		}
-	}
-	ask("profile", filepath.Join(b.profiles, b.workload.name+".pprof"))
-	return func() { ask("end-profile") }
+	return t.record(ctx, p, m)
 }

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"log"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // TestMain lets the test binary serve as the child processes.
@@ -27,38 +29,61 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// TestSmallComparison also shows that a missing or failing system does not stop the others, and that wrong output is
-// detected.
-func TestSmallComparison(t *testing.T) {
-	b, err := newBench(options{Rounds: 1, Time: time.Millisecond, Keys: 100, InFlight: 1, parent: t.TempDir(), timeout: await.Timeout}, t.Output())
+func smallBench(t *testing.T) *bench {
+	b, err := newBench(options{
+		wanted: []string{"leat", "goka"}, time: 30 * time.Millisecond, timeout: await.Timeout, patience: await.Timeout,
+		keys: 400, batchRecords: 10, parent: t.TempDir(), out: t.TempDir(),
+		syncDisks: func() {}, // it would wait for the files of other tests
+	}, t.Output())
 	must(t, err)
-	defer b.close()
-	b.syncDisks = func() {} // it would wait for the files of other tests
+	t.Cleanup(b.close)
+	return b
+}
 
-	var check func(context.Context) error
-	w := workload{others: []string{kafka, diskLimit, nullLimit}, prepare: func(ctx context.Context, b *bench, t *trial) error {
-		switch t.System {
-		case leat:
-			defer func() { check = t.check }()
-			return backlog{job: filterJob}.prepare(ctx, b, t)
-		case nullLimit:
-			return produce{size: 1 << 10, producers: 2}.prepare(ctx, b, t)
-		}
-		return errors.New("no disk")
-	}}
-	all := b.run(t.Context(), w, 0)
-	if len(all) != 3 {
-		t.Fatalf("got %d series, want all but Kafka", len(all))
-	}
-	for _, s := range all {
-		if works := s.System != diskLimit; works != (s.Error == "") || works != (median(s.values(sample.value)) > 0) {
-			t.Fatalf("unexpected result %+v", s)
+func TestWorkloadsRunWithLeat(t *testing.T) {
+	slow.Test(t)
+	b := smallBench(t)
+	b.wanted = []string{"leat"}
+	names := []string{"stream-windows", "stream-sessions", "stream-join", "stream-latency", "large-state", "produce-sync-16k-4"}
+	must(t, b.compare(t.Context(), slices.DeleteFunc(slices.Clone(workloads), func(w workload) bool { return !slices.Contains(names, w.name) })))
+	for _, name := range append(names, "state-load", "state-update", "state-restore") {
+		if found := b.results.of(name); name != "large-state" && (len(found) == 0 || found[0].Value <= 0) {
+			t.Errorf("%s has the results %+v", name, found)
 		}
 	}
+}
 
-	out := &topic{b.jobBroker, leat + "-out", partitions}
-	must(t, out.write(t.Context(), nil, b.data.allKeys(), func(block) int64 { return time.Now().UnixMilli() }))
-	if err := check(t.Context()); !errors.Is(err, errWrongOutput) {
-		t.Errorf("after additional output: got %v, want %v", err, errWrongOutput)
+func TestFailingSystemDoesNotStopOthers(t *testing.T) {
+	b := smallBench(t)
+	w := workload{"stream-filter", func(ctx context.Context, t *trial) error {
+		if t.system == goka {
+			return errors.New("broken")
+		}
+		return backlog(filterJob)(ctx, t)
+	}, []string{goka, flink, leat}}
+	if err := b.compare(t.Context(), []workload{w}); err == nil {
+		t.Error("the run has succeeded")
 	}
+	if r := b.results; len(r) != 2 || r[0].Error != "broken" || r[1].Error != "" || r[1].Value <= 0 {
+		t.Errorf("got %+v, want an error of goka, nothing of Flink, and a result of Leat", r)
+	}
+}
+
+func TestDuplicateOutputIsDetected(t *testing.T) {
+	err := smallBench(t).try(t.Context(), workload{name: "stream-filter", run: func(ctx context.Context, trial *trial) error {
+		j, err := trial.startJob(ctx, filterJob)
+		must(t, err)
+		inputs := j.inputs(j.next(1))
+		_, err = j.process(ctx, inputs)
+		must(t, err)
+
+		must(t, j.feed(ctx, nil, inputs)) // the checker does not expect these again
+		return retry(ctx, func() error {
+			if _, err := j.await(ctx, 0, func(int64) {}); !errors.Is(err, errWrongOutput) {
+				return errors.Join(errors.New("the wrong output was not detected"), err)
+			}
+			return nil
+		}, j.engine)
+	}}, leat)
+	must(t, err)
 }

@@ -15,80 +15,83 @@ import (
 	"github.com/shirou/gopsutil/v4/mem"
 )
 
-// build builds Leat and the competitors that the workloads need, and returns their versions. It skips competitors
-// that it cannot build.
-func (b *bench) build(ctx context.Context, selected []workload) (versions []string, err error) {
+// build builds the competitors that the workloads need. It skips those that it cannot build.
+func (b *bench) build(ctx context.Context, selected []workload) (err error) {
 	if b.root, err = output(ctx, "", "go", "list", "-m", "-f", "{{.Dir}}", "github.com/leatlog/leat"); err != nil {
-		return nil, fmt.Errorf("%w: run this command in the repository of Leat", err)
-	}
-	if b.profiles == "" {
-		b.leat = []string{b.built("leat")}
-		if _, err := output(ctx, b.root, "go", "build", "-o", b.leat[0], "."); err != nil {
-			return nil, err
-		}
+		return fmt.Errorf("%w: run this command in the repository of Leat", err)
 	}
 	commit, _ := output(ctx, b.root, "git", "describe", "--always", "--dirty")
-	versions = []string{fmt.Sprintf("Leat %s (%s)", commit, runtime.Version())}
-	for _, system := range []string{kafka, kafkaStreams, nats, goka} {
-		needed := slices.ContainsFunc(selected, func(w workload) bool { return slices.Contains(b.systems(w), system) })
-		if !needed || !slices.Contains(b.wanted, strings.ToLower(strings.Fields(system)[0])) {
+	versions, built := []string{fmt.Sprintf("Leat %s (%s)", commit, runtime.Version())}, []string{}
+	for _, name := range b.wanted {
+		needed := slices.ContainsFunc(selected, func(w workload) bool {
+			return slices.ContainsFunc(w.systems, func(s string) bool { return family(s) == name })
+		})
+		if !needed {
 			continue
 		}
-		var version string
-		switch system {
-		case nats:
-			version, err = b.buildGo(ctx, "github.com/nats-io/nats-server/v2", "tool")
-		case goka:
-			version, err = b.buildGo(ctx, "github.com/lovoo/goka", "./goka")
-		default:
-			version, err = b.buildJava(ctx, system)
-		}
+		version, err := b.buildFamily(ctx, name)
 		if err != nil {
-			fmt.Fprintf(b.log, "%s is skipped: %v\n", system, err)
+			fmt.Fprintf(b.log, "%s is skipped: %v\n", name, err)
 			continue
 		}
-		b.found[system], versions = true, append(versions, system+" "+version)
+		built, versions = append(built, name), append(versions, version)
 	}
-	return versions, nil
+	b.wanted, b.setup.Versions = built, list(versions...)
+	return nil
 }
 
-func (b *bench) competitors() string { return filepath.Join(b.root, "benchmarks", "competitors") }
-
-// built returns the path of a file that was built or downloaded.
-func (b *bench) built(name string) string { return filepath.Join(b.competitors(), "target", name) }
-
-func (b *bench) buildGo(ctx context.Context, module, pattern string) (version string, err error) {
-	if _, err := output(ctx, b.competitors(), "go", "build", "-buildvcs=false", "-o", "target/", pattern); err != nil {
-		return "", err
+// buildFamily returns the name and the version of a competitor.
+func (b *bench) buildFamily(ctx context.Context, name string) (string, error) {
+	switch name {
+	case family(kafka):
+		version, err := b.buildJava(ctx, ".", "kafka_2.13-", "Jobs.java")
+		return "Kafka and Kafka Streams " + version, err
+	case family(flink):
+		version, err := b.buildJava(ctx, "flink", "flink-runtime-", "FlinkJobs.java")
+		return "Flink " + version, err
+	case family(goka):
+		if _, err := output(ctx, b.competitors(), "go", "build", "-buildvcs=false", "-o", "target/", "./goka"); err != nil {
+			return "", err
+		}
+		return output(ctx, b.competitors(), "go", "list", "-m", "-f", "goka {{.Version}}", "github.com/lovoo/goka")
 	}
-	return output(ctx, b.competitors(), "go", "list", "-m", "-f", "{{.Version}}", module)
+	return "", nil
 }
 
-func (b *bench) buildJava(ctx context.Context, system string) (version string, err error) {
+// competitors returns a path below the directory of the competitors.
+func (b *bench) competitors(names ...string) string {
+	return filepath.Join(b.root, "benchmarks", "competitors", filepath.Join(names...))
+}
+
+// buildJava downloads the jars of a Maven project and compiles a program. It returns the version of the jar whose name
+// begins with prefix.
+func (b *bench) buildJava(ctx context.Context, project, prefix, program string) (version string, err error) {
 	java, err := output(ctx, "", "java", "--version")
 	if err != nil {
 		return "", err
 	}
-	prefix := b.built("dependency/kafka_2.13-")
+	dir := b.competitors(project)
+	prefix = filepath.Join(dir, "target", "dependency", prefix)
 	jars, _ := filepath.Glob(prefix + "*.jar")
 	if len(jars) == 0 {
-		if _, err := output(ctx, b.competitors(), "mvn", "-q", "-B", "dependency:copy-dependencies"); err != nil {
+		if _, err := output(ctx, dir, "mvn", "-q", "-B", "dependency:copy-dependencies"); err != nil {
 			return "", err
 		}
 		jars, _ = filepath.Glob(prefix + "*.jar")
 	}
 	if len(jars) != 1 {
-		return "", fmt.Errorf("found %d versions of Kafka: remove %q", len(jars), b.built(""))
+		return "", fmt.Errorf("found %d versions: remove %q", len(jars), filepath.Join(dir, "target"))
 	}
-	if system == kafkaStreams {
-		_, err = output(ctx, b.competitors(), "javac", "-proc:none", "-cp", b.built("dependency/*"), "-d", "target", "Jobs.java")
-	}
+	_, err = output(ctx, dir, "javac", "-J"+quickJVM, "-proc:none", "-cp", "target/dependency/*", "-d", "target", b.competitors("Event.java"), program)
 	return fmt.Sprintf("%s (%s)", strings.TrimSuffix(jars[0][len(prefix):], ".jar"), java), err
 }
 
+// quickJVM is an option for programs that end after seconds.
+const quickJVM = "-XX:TieredStopAtLevel=1"
+
 // java returns a command. Its temporary files are removed with the data, because a killed JVM leaves them behind.
-func (b *bench) java(options string, args ...string) []string {
-	classes := b.built("") + string(filepath.ListSeparator) + b.built("dependency/*")
+func (b *bench) java(project, options string, args ...string) []string {
+	classes := b.competitors(project, "target") + string(filepath.ListSeparator) + b.competitors(project, "target", "dependency", "*")
 	return slices.Concat([]string{"java", "-cp", classes, "-Djava.io.tmpdir=" + b.dir}, strings.Fields(options), args)
 }
 

@@ -9,78 +9,82 @@ import (
 
 // Sizes in pixels.
 const (
-	panelWidth = 480
-	labelWidth = 150
-	barWidth   = 230
-	lineHeight = 20
+	margin     = 20
+	panelWidth = 440
+	labelWidth = 155
+	barWidth   = 160
+	lineHeight = 22
 )
 
-// chart returns an SVG image with a bar chart for each workload, in two columns.
-func chart(r *results) string {
+// panel is a bar chart of one figure of a row.
+type panel struct {
+	row
+	figure func(sample) float64
+}
+
+func valuePanel(name string) panel {
+	return panel{rowNamed(name), func(s sample) float64 { return s.Value }}
+}
+
+// panels are shown in two columns.
+var panels = []panel{
+	valuePanel("stream-filter"), valuePanel("stream-windows"),
+	valuePanel("stream-sessions"), valuePanel("stream-join"),
+	valuePanel("state-update"), valuePanel("state-restore"),
+	{row{"state-load", "Written to disk while loading them", unit{"bytes per key", "", true}}, func(s sample) float64 { return s.Written }},
+	{row{"state-update", "Peak memory while updating them", unit{"MiB", "", true}}, func(s sample) float64 { return s.Memory }},
+	valuePanel("stream-latency"), valuePanel("java-producer"),
+}
+
+const chartFrame = `<svg xmlns="http://www.w3.org/2000/svg" width="%[1]d" height="%[2]d" viewBox="0 0 %[1]d %[2]d" role="img">
+<title>Leat compared with other systems</title>
+<style>
+svg { --paper: #fff; --ink: #1f2937; --soft: #5b6675; --line: #c5ccd6; --good: #0f7285 }
+@media (prefers-color-scheme: dark) { svg { --paper: #0d1117; --ink: #e6edf3; --soft: #9ba7b4; --line: #48515c; --good: #5cc8dc } }
+text { font: 13px system-ui, sans-serif; fill: var(--ink) } .title { font-size: 14px; font-weight: 600 } .note { fill: var(--soft) }
+rect { fill: var(--line) } .paper { fill: var(--paper) } .leat { fill: var(--good) }
+</style>
+<rect width="%[1]d" height="%[2]d" rx="8" class="paper"/>
+%[3]s</svg>
+`
+
+// chart returns an SVG image of the panels that have results.
+func chart(all results) string {
 	var svg strings.Builder
-	fmt.Fprintf(&svg, `<text x="12" y="22">%s</text>`+"\n", html.EscapeString(r.Machine))
-	svg.WriteString(`<text x="12" y="40">Bars are medians, lines go from the lowest to the highest sample. Grey bars are limits of the machine. Broken bars are cut off.</text>` + "\n")
-	measured := slices.DeleteFunc(slices.Clone(workloads), func(w workload) bool { return r.Workloads[w.name] == nil })
-	y := 76
+	measured := slices.DeleteFunc(slices.Clone(panels), func(p panel) bool { return len(all.of(p.name)) == 0 })
+	y := margin
 	for pair := range slices.Chunk(measured, 2) {
 		lines := 0
-		for column, w := range pair {
-			fmt.Fprintf(&svg, "<g transform=\"translate(%d,%d)\">\n%s</g>\n", 12+column*panelWidth, y, panel(w, r.Workloads[w.name]))
-			lines = max(lines, len(r.Workloads[w.name]))
+		for column, p := range pair {
+			found := all.of(p.name)
+			fmt.Fprintf(&svg, "<g transform=\"translate(%d,%d)\">\n%s</g>\n", margin+column*panelWidth, y, p.draw(found))
+			lines = max(lines, len(found))
 		}
 		y += (lines + 3) * lineHeight
 	}
-	return fmt.Sprintf(`<svg xmlns="http://www.w3.org/2000/svg" width="%[1]d" height="%[2]d" viewBox="0 0 %[1]d %[2]d" font-family="sans-serif" font-size="12">
-<rect width="%[1]d" height="%[2]d" fill="white"/>
-%[3]s</svg>
-`, 2*panelWidth+12, y-lineHeight, &svg)
+	return fmt.Sprintf(chartFrame, 2*panelWidth+margin, y, &svg)
 }
 
-func panel(w workload, all []*series) string {
+func (p panel) draw(found results) string {
 	var svg strings.Builder
 	better := "more"
-	if w.unit.lowerIsBetter {
+	if p.unit.lowerIsBetter {
 		better = "less"
 	}
-	fmt.Fprintf(&svg, `<text font-weight="bold" font-size="13">%s</text><text y="16" fill="#666">%s, %s is better</text>`+"\n",
-		html.EscapeString(w.title), w.unit.value, better)
-	highest := axisEnd(all)
-	for i, s := range all {
-		label, color, y := s.System, "#e69f00", (i+2)*lineHeight-2
-		switch {
-		case label == leat:
-			color = "#3b8fd4"
-		case label == goka:
-			label += " (" + s.Durability + ")"
-		case isLimit(label):
-			color = "#c8c8c8"
+	fmt.Fprintf(&svg, `<text y="14" class="title">%s</text><text y="32" class="note">%s, %s is better</text>`+"\n",
+		html.EscapeString(found[0].Setup.fillIn(p.title)), p.unit.name, better)
+	highest := 1e-9
+	for _, r := range found {
+		highest = max(highest, p.figure(r.sample))
+	}
+	for i, r := range found {
+		y, width, label := 56+i*lineHeight, barWidth*p.figure(r.sample)/highest, list(number(p.figure(r.sample)), r.Note)
+		if r.Error != "" {
+			label = "failed"
 		}
-		fmt.Fprintf(&svg, `<text y="%d">%s</text>`, y, html.EscapeString(label))
-		if s.Error != "" {
-			fmt.Fprintf(&svg, `<text x="%d" y="%d">failed</text>`+"\n", labelWidth, y)
-			continue
-		}
-		values := s.values(sample.value)
-		x := func(q float64) float64 { return labelWidth + barWidth*min(1, quantile(values, q)/highest) }
-		fmt.Fprintf(&svg, `<rect x="%d" y="%d" width="%.1f" height="14" fill="%s"/>`, labelWidth, y-11, x(0.5)-labelWidth, color)
-		fmt.Fprintf(&svg, `<path d="M%.1f %dH%.1f" stroke="black"/>`, x(0), y-4, x(1))
-		if median(values) > highest {
-			fmt.Fprintf(&svg, `<path d="M%.1f %dl-6 18" stroke="white" stroke-width="5"/>`, x(1)-14, y-13)
-		}
-		fmt.Fprintf(&svg, `<text x="%.1f" y="%d">%s</text>`+"\n", x(1)+6, y, number(median(values)))
+		fmt.Fprintf(&svg, `<text y="%d">%s</text>`, y, html.EscapeString(r.System))
+		fmt.Fprintf(&svg, `<rect x="%d" y="%d" width="%.1f" height="16" rx="2" class="%s"/>`, labelWidth, y-13, width, family(r.System))
+		fmt.Fprintf(&svg, `<text x="%.1f" y="%d">%s</text>`+"\n", labelWidth+width+6, y, label)
 	}
 	return svg.String()
-}
-
-// axisEnd returns the value of a full bar. It cuts off limits that would make the other bars too short to compare.
-func axisEnd(all []*series) float64 {
-	var systems, limits float64
-	for _, s := range all {
-		if highest := quantile(s.values(sample.value), 1); isLimit(s.System) {
-			limits = max(limits, highest)
-		} else {
-			systems = max(systems, highest)
-		}
-	}
-	return max(systems, min(limits, 2*systems))
 }

@@ -4,9 +4,7 @@ import (
 	"bufio"
 	"fmt"
 	"os"
-	"runtime"
 	"runtime/pprof"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -34,19 +32,19 @@ func runChild(args []string) error {
 // serveCommands reads lines of tab-separated words from the standard input, and prints a number for each.
 // The programs of the competitors do the same, and print 0 for commands that they do not have.
 //
-//	start JOB APP BROKER DIR   start a stream job
-//	stop                       stop the job
-//	tasks                      print the number of tasks that run
-//	restore-time               print when the job began to restore, in Unix milliseconds
-//	allocations                print the number of allocations so far
-//	profile FILE               start a CPU profile
-//	end-profile                complete the profile
-//	null BYTES FILE            start a null server, and print its port
+//	start JOB APP BROKER DIR     start a stream job
+//	stop                         stop the job or the producer
+//	tasks                        print the number of tasks that run
+//	records                      print the number of records that Flink has read
+//	profile FILE                 start a CPU profile
+//	end-profile                  complete the profile
+//	connect BROKER               start the Java producer
+//	produce TOPIC BYTES MILLIS   send records of this size for this time, and print their number
 func serveCommands() (err error) {
 	var app *leatApp
 	lines := bufio.NewScanner(os.Stdin)
 	for lines.Scan() {
-		var reply any = 0
+		reply := 0
 		switch words := strings.Split(lines.Text(), "\t"); words[0] {
 		case "start":
 			app, err = startLeatApp(words[1], words[2], words[3], words[4])
@@ -54,12 +52,6 @@ func serveCommands() (err error) {
 			app.stop()
 		case "tasks":
 			reply = app.runningTasks()
-		case "restore-time":
-			reply = app.restoreTime.Load()
-		case "allocations":
-			var stats runtime.MemStats
-			runtime.ReadMemStats(&stats)
-			reply = stats.Mallocs
 		case "profile":
 			var file *os.File
 			if file, err = os.Create(words[1]); err == nil {
@@ -67,9 +59,6 @@ func serveCommands() (err error) {
 			}
 		case "end-profile":
 			pprof.StopCPUProfile()
-		case "null":
-			size, _ := strconv.Atoi(words[1])
-			reply, err = listenNull(size, words[2])
 		}
 		if err != nil {
 			return err

@@ -30,8 +30,6 @@ type conn struct {
 	frame  []byte
 }
 
-func newConn(c net.Conn) *conn { return &conn{Conn: c, reader: bufio.NewReaderSize(c, 32<<10)} }
-
 // dial opens a connection that is closed when ctx ends.
 func dial(ctx context.Context, address string) (*conn, error) {
 	c, err := new(net.Dialer).DialContext(ctx, "tcp", address)
@@ -39,7 +37,7 @@ func dial(ctx context.Context, address string) (*conn, error) {
 		return nil, err
 	}
 	context.AfterFunc(ctx, func() { _ = c.Close() })
-	return newConn(c), nil
+	return &conn{Conn: c, reader: bufio.NewReaderSize(c, 32<<10)}, nil
 }
 
 var formatter = kmsg.NewRequestFormatter(kmsg.FormatterClientID("peers"))
@@ -51,7 +49,7 @@ func (c *conn) send(request []byte) error {
 	return err
 }
 
-// readFrame reads the next request or response into c.frame.
+// readFrame reads the next response into c.frame.
 func (c *conn) readFrame() error {
 	var size uint32
 	if err := binary.Read(c.reader, binary.BigEndian, &size); err != nil {
@@ -91,6 +89,14 @@ func produceRequest(topic string, first int, batches ...[]byte) *kmsg.ProduceReq
 	return &kmsg.ProduceRequest{Version: produceVersion, Acks: -1, TimeoutMillis: 60_000, Topics: []kmsg.ProduceRequestTopic{t}}
 }
 
+// produce sends an encoded produce request and waits for the response.
+func (c *conn) produce(request []byte) error {
+	if err := c.send(request); err != nil {
+		return err
+	}
+	return c.readAck()
+}
+
 // readAck reads the response to a produce request.
 func (c *conn) readAck() error {
 	response := kmsg.ProduceResponse{Version: produceVersion}
@@ -125,7 +131,7 @@ func (c *conn) fetch(ctx context.Context, t *topic, partition, offset, maxBytes 
 		if batch, rest, err = record.Parse(rest); err != nil {
 			break // Kafka may cut off the last batch
 		}
-		if t.stored() && batch.BaseOffset() != int64(offset+records) {
+		if batch.BaseOffset() != int64(offset+records) {
 			return 0, 0, fmt.Errorf("fetched offset %d instead of %d", batch.BaseOffset(), offset+records)
 		}
 		records, size = records+int(batch.Count()), size+len(batch)

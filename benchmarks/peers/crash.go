@@ -14,30 +14,39 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// crash is a workload in which a process of the count job is killed while 5,000 records arrive per second.
+// crash is a workload in which a process of a job is killed while 5,000 records arrive per second.
 // A single process restarts at once. Of two processes, the older one dies and the other takes over.
 type crash struct{ processes int }
 
 // crashingJob is a job with the processes of a crash workload.
 type crashingJob struct {
 	*job
-	bench   *bench
-	system  string
 	running []*process // each with its own state directory
 	victim  int
 }
 
-func (w crash) prepare(ctx context.Context, b *bench, t *trial) error {
-	j, err := b.newJob(ctx, t, func() *dataset { return newDataset(countJob, 10_000, 25, 100_000) })
+func (w crash) run(ctx context.Context, t *trial) error {
+	j, err := t.newJob(ctx, totalsJob, 25)
 	if err != nil {
 		return err
 	}
-	c := &crashingJob{job: j, bench: b, system: t.System, running: make([]*process, w.processes)}
-	t.measure, t.check, t.noWarmUp = c.measure, j.check, true
-	if err := c.revive(ctx); err != nil {
-		return err
-	}
-	return j.process(ctx, j.data.allKeys())
+	c := &crashingJob{job: j, running: make([]*process, w.processes)}
+	// No process lives long enough for a profile.
+	return t.record(ctx, nil, func(ctx context.Context, d time.Duration) (sample, error) {
+		var pauses []float64
+		start := time.Now()
+		for len(pauses) == 0 || time.Since(start) < d {
+			pause, err := c.measure(ctx)
+			if err != nil {
+				return sample{}, err
+			}
+			pauses = append(pauses, pause.Seconds())
+		}
+		s := spread(quantile(pauses, 0.5), pauses, time.Since(start))
+		s.Memory = c.engine.memory()
+		_, err := j.await(ctx, t.patience, func(int64) {})
+		return s, err
+	})
 }
 
 // revive starts the processes that do not run.
@@ -46,7 +55,7 @@ func (c *crashingJob) revive(ctx context.Context) (err error) {
 		if p != nil {
 			continue
 		}
-		if c.engine, err = c.bench.row.start(c.bench.engineCommand(c.system)...); err != nil {
+		if c.engine, err = c.scope.start(c.engineCommand(c.system)...); err != nil {
 			return err
 		}
 		c.running[i] = c.engine
@@ -69,16 +78,16 @@ func (c *crashingJob) awaitBalance(ctx context.Context) error {
 	}, c.running...)
 }
 
-func (c *crashingJob) measure(ctx context.Context, d time.Duration) (s sample, err error) {
+func (c *crashingJob) measure(ctx context.Context) (pause time.Duration, err error) {
 	if err := c.revive(ctx); err != nil {
-		return s, err
+		return 0, err
 	}
 	if err := c.awaitBalance(ctx); err != nil {
-		return s, err
+		return 0, err
 	}
-	ends, err := c.out.ends(ctx)
+	ends, err := c.out.ends(ctx, committed)
 	if err != nil {
-		return s, err
+		return 0, err
 	}
 	// Only the watchers are interrupted: an interrupted write would leave the expected checksum unknown.
 	group, failed := errgroup.WithContext(ctx)
@@ -97,26 +106,25 @@ func (c *crashingJob) measure(ctx context.Context, d time.Duration) (s sample, e
 	group.Go(func() (err error) {
 		for tick := time.Tick(20 * time.Millisecond); err == nil && watching.Err() == nil; <-tick {
 			c.now = time.Now().UnixMilli()
-			err = c.feed(ctx, nil, c.next(1))
+			err = c.feed(ctx, nil, c.inputs(c.next(1)))
 		}
 		return err
 	})
 	group.Go(func() (err error) {
 		defer stop()
-		s, err = c.killOne(failed, &results, d)
+		pause, err = c.killOne(failed, &results)
 		return err
 	})
-	if err := group.Wait(); err != nil {
-		return s, err
-	}
-	return s, c.process(ctx, nil)
+	err = group.Wait()
+	return pause, err
 }
 
-// killOne returns seconds. For a restart, they last from the kill until all partitions have results of later input.
-// Otherwise they are the longest time in which a partition had no result.
-func (c *crashingJob) killOne(ctx context.Context, results *arrivals, d time.Duration) (sample, error) {
+// killOne returns, for a restart, the time from the kill until all partitions have results of later input.
+// Otherwise it returns the longest time in which a partition had no result.
+func (c *crashingJob) killOne(ctx context.Context, results *arrivals) (time.Duration, error) {
+	const d = 750 * time.Millisecond
 	if err := results.awaitNew(ctx, c.engine); err != nil {
-		return sample{}, err
+		return 0, err
 	}
 	time.Sleep(d/2 + rand.N(d)) // at any point between two commits
 	results.takeLongestPause()
@@ -128,11 +136,8 @@ func (c *crashingJob) killOne(ctx context.Context, results *arrivals, d time.Dur
 	restart := c.engine == nil
 	if restart {
 		if err := c.revive(ctx); err != nil {
-			return sample{}, err
+			return 0, err
 		}
-	}
-	if c.system == leat {
-		defer c.bench.profile(ctx, c.engine)()
 	}
 	err := results.awaitNew(ctx, c.engine)
 	took := time.Since(killed)
@@ -141,8 +146,7 @@ func (c *crashingJob) killOne(ctx context.Context, results *arrivals, d time.Dur
 		err = results.awaitNew(ctx, c.engine)
 		took = results.takeLongestPause()
 	}
-	_, memory := usage(c.engine)
-	return sample{Value: took.Seconds(), Memory: memory}, err
+	return took, err
 }
 
 // arrivals records when a reader of committed records gets results. It is safe for concurrent use.

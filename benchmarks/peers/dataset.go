@@ -2,120 +2,188 @@ package peers
 
 import (
 	"bytes"
+	"encoding/binary"
+	"encoding/hex"
+	"encoding/json"
 	"fmt"
-	"hash/maphash"
 	"math/rand/v2"
-	"sync"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// partitions is the number of partitions of all topics of the stream jobs.
-const partitions = 4
+const (
+	// partitions is the number of partitions of all topics of the stream jobs.
+	partitions = 4
+	// eventBlocks is the number of blocks after which the events repeat, with later timestamps. That is longer than a
+	// session or the window of the join.
+	eventBlocks = 200
+	pages       = 10_000
+)
 
-// block is one encoded batch for each partition.
-type block struct {
-	batches [partitions][]byte
-	// checksum is what the block adds to the checksum of the job's output (see [job.check]).
-	checksum uint64
-}
-
-func (b block) records() int { return partitions * int(record.Batch(b.batches[0]).Count()) }
-
-// dataset is the input of a job: lines of a web server's log, with users as keys. It is the same in every run.
+// dataset is the input of a job. It is encoded once, and is the same for all systems and in every run.
 type dataset struct {
-	job          string
-	batchRecords int
-	users        [partitions][]int32 // in random order
-	lines        [][]byte
-	// allKeys has one record for each key, and randomKeys has records with uniformly random keys.
-	allKeys, randomKeys func() []block
+	blocks []*block
+	// records and bytes are the size of a block.
+	records, bytes int
 }
 
-func newDataset(job string, keys, batchRecords, randomRecords int) *dataset {
-	d := &dataset{job: job, batchRecords: batchRecords}
-	random := rand.New(rand.NewPCG(1, 1))
-	each := max(1, keys/partitions)
-	var key []byte
-	for user, missing := int32(0), each*partitions; missing > 0; user++ {
-		key = appendKey(key[:0], user)
-		if p := client.PartitionOf(key, partitions); len(d.users[p]) < each {
-			d.users[p] = append(d.users[p], user)
-			missing--
+// block is one encoded batch for each partition of each input topic.
+type block struct {
+	batches [][partitions][]byte
+	// checksum is what the block adds to the checksum of the job's output (see [checker]).
+	checksum uint64
+	// payments are the records of the block, for sessions only.
+	payments []payment
+}
+
+type payment struct {
+	user   int32
+	amount uint64
+}
+
+func newDataset(job string, batchRecords, keys int) *dataset {
+	g := &generator{job: job, random: rand.New(rand.NewPCG(1, 1)), batchRecords: batchRecords}
+	blocks, topics := eventBlocks, len(inputTopics(job))
+	switch job {
+	case profilesJob:
+		blocks = keys / partitions / batchRecords
+		g.chooseUsers(blocks * batchRecords)
+	case joinJob:
+		g.chooseUsers(blocks * batchRecords)
+	default:
+		g.chooseUsers(blocks * g.arrivals())
+	}
+	d := &dataset{records: topics * partitions * batchRecords}
+	builders := []*record.Builder{record.NewBuilder(record.CodecLZ4), record.NewBuilder(record.CodecLZ4)}[:topics]
+	var batch []byte
+	for i := range blocks {
+		b := &block{batches: make([][partitions][]byte, topics)}
+		d.bytes = 0
+		for p := range partitions {
+			for r := range batchRecords {
+				g.add(b, builders, g.user(i, p, r))
+			}
+			for topic, builder := range builders {
+				batch = builder.Build(batch[:0])
+				b.batches[topic][p], d.bytes = bytes.Clone(batch), d.bytes+len(batch)
+				builder.Reset()
+			}
 		}
+		d.blocks = append(d.blocks, b)
 	}
-	for _, users := range d.users {
-		random.Shuffle(each, func(i, j int) { users[i], users[j] = users[j], users[i] })
-	}
-	for i := range 1 << 15 {
-		d.lines = append(d.lines, fmt.Appendf(nil, "%s /shop/items/%05d?session=%08x HTTP/1.1 200 %04d Mozilla/5.0 (X11; Linux x86_64)",
-			[]string{"GET", "GET", "GET", "PUT"}[i%4], random.IntN(100_000), random.Uint32(), random.IntN(10_000)))
-	}
-	line := func([]byte) []byte { return d.lines[random.IntN(len(d.lines))] }
-	d.allKeys = sync.OnceValue(func() []block { return d.table(line) })
-	d.randomKeys = sync.OnceValue(func() []block {
-		return d.encode(randomRecords/partitions, func(int) int { return random.IntN(each) }, line)
-	})
 	return d
 }
 
+func inputTopics(job string) []string {
+	if job == joinJob {
+		return []string{"events", "payments"}
+	}
+	return []string{"events"}
+}
+
+type generator struct {
+	job          string
+	random       *rand.Rand
+	batchRecords int
+	users        [partitions][]int32 // in random order
+	key, value   []byte
+	events       int64
+}
+
+func (g *generator) chooseUsers(each int) {
+	for user, missing := int32(0), each*partitions; missing > 0; user++ {
+		g.key = appendKey(g.key[:0], user)
+		if p := client.PartitionOf(g.key, partitions); len(g.users[p]) < each {
+			g.users[p] = append(g.users[p], user)
+			missing--
+		}
+	}
+	for _, users := range g.users {
+		g.random.Shuffle(each, func(i, j int) { users[i], users[j] = users[j], users[i] })
+	}
+}
+
 func appendKey(dst []byte, user int32) []byte {
-	dst = append(dst, "user-00000000"...)
+	dst = append(dst, "user-0000000000"...)
 	for i := len(dst) - 1; user > 0; i, user = i-1, user/10 {
 		dst[i] += byte(user % 10)
 	}
 	return dst
 }
 
-// userRow returns the value of a key in the table of the join.
-func userRow(key []byte) []byte { return append([]byte(" name="), key...) }
+// arrivals is the number of users of a partition who begin a visit in each block.
+func (g *generator) arrivals() int { return max(1, g.batchRecords/10) }
 
-// table returns one record for each key.
-func (d *dataset) table(value func(key []byte) []byte) []block {
-	return d.encode(len(d.users[0]), func(i int) int { return i }, value)
-}
-
-// encode returns n records for each partition. user chooses the key of record i among those of the partition.
-func (d *dataset) encode(n int, user func(i int) int, value func(key []byte) []byte) (blocks []block) {
-	builder := record.NewBuilder(record.CodecLZ4)
-	var key, batch []byte
-	for from := 0; from < n; from += d.batchRecords {
-		var b block
-		for p, users := range d.users {
-			builder.Reset()
-			for i := from; i < min(n, from+d.batchRecords); i++ {
-				key = appendKey(key[:0], users[user(i)])
-				v := value(key)
-				builder.Append(0, key, v, nil)
-				b.checksum += d.checksum(key, v)
-			}
-			batch = builder.Build(batch[:0])
-			b.batches[p] = bytes.Clone(batch)
-		}
-		blocks = append(blocks, b)
+// user chooses the key of a record. For the join and for large state, each key occurs once. Otherwise a user stays for
+// 20 blocks, and has about ten events in that time.
+func (g *generator) user(block, partition, index int) int32 {
+	users := g.users[partition]
+	if g.job == joinJob || g.job == profilesJob {
+		return users[block*g.batchRecords+index]
 	}
-	return blocks
+	return users[(block*g.arrivals()+g.random.IntN(20*g.arrivals()))%len(users)]
 }
 
-// checksum returns what an input record adds to the checksum of the output.
-func (d *dataset) checksum(key, value []byte) uint64 {
-	switch d.job {
+// add appends a record to the batch of each input topic, and its result to the checksum.
+func (g *generator) add(b *block, batches []*record.Builder, user int32) {
+	g.key = appendKey(g.key[:0], user)
+	if g.job == profilesJob {
+		batches[0].Append(0, g.key, g.profile(), nil)
+		b.checksum += hash(g.key)
+		return
+	}
+	e := g.event(g.key)
+	batches[0].Append(0, g.key, toJSON(e), nil)
+	switch g.job {
 	case filterJob:
-		if path, ok := bytes.CutPrefix(value, []byte("GET ")); ok {
-			return hash(key) * hash(path)
+		if e.Type != "view" {
+			b.checksum += hash(g.key) * hash(toJSON(summary{e.ID, e.Page, e.Amount}))
 		}
-		return 0
 	case joinJob:
-		return hash(key) * hash(append(bytes.Clone(value), userRow(key)...))
+		payment := g.event(g.key)
+		batches[1].Append(0, g.key, toJSON(payment), nil)
+		b.checksum += hash(g.key) * hash(toJSON(summary{e.ID, e.Page, payment.Amount}))
+	case windowsJob:
+		b.checksum += hash([]byte(e.Page))
+	case totalsJob:
+		b.checksum += hash(g.key) * uint64(e.Amount)
+	case sessionsJob:
+		b.payments = append(b.payments, payment{user, uint64(e.Amount)})
 	}
-	return hash(key)
 }
 
-var seed = maphash.MakeSeed()
+// event returns the next event. Their ids count from 0.
+func (g *generator) event(user []byte) event {
+	oneOf := func(values ...string) string { return values[g.random.IntN(len(values))] }
+	g.events++
+	return event{
+		ID: g.events - 1, Time: 1_800_000_000_000 + g.events, User: string(user),
+		Type:     oneOf("view", "view", "cart", "purchase"),
+		Session:  fmt.Sprintf("%016x", g.random.Uint64()),
+		Page:     fmt.Sprintf("/shop/items/%05d", g.random.IntN(pages)),
+		Referrer: oneOf("https://example.com/search", "https://example.org/news", "https://example.net/offers"),
+		Country:  oneOf("BR", "DE", "FR", "IN", "JP", "US"),
+		Agent:    oneOf("Mozilla/5.0 (X11; Linux x86_64) Firefox/140.0", "Mozilla/5.0 (iPhone; iOS 19) Safari/605.1"),
+		Amount:   1 + g.random.Int64N(50_000),
+		Mobile:   g.random.IntN(2) == 0,
+		Tags:     []string{oneOf("new", "returning"), oneOf("sale", "regular")},
+	}
+}
 
-// hash is odd, so that products of hashes lose no bits.
-func hash(b []byte) uint64 { return maphash.Bytes(seed, b) | 1 }
+// profile returns 100 bytes that are valid until the next call: the number of visits, which is 1, and text of which half
+// can be compressed.
+func (g *generator) profile() []byte {
+	var random [24]byte
+	for i := 0; i < len(random); i += 8 {
+		binary.BigEndian.PutUint64(random[i:], g.random.Uint64())
+	}
+	g.value = binary.BigEndian.AppendUint64(g.value[:0], 1)
+	g.value = hex.AppendEncode(append(g.value, "plan=standard;language=en;newsletter=no;key="...), random[:])
+	return g.value
+}
 
-// windowHash is a hash of the one-minute window of a timestamp.
-func windowHash(timestamp int64) uint64 { return maphash.Comparable(seed, timestamp/60_000) | 1 }
+func toJSON(v any) []byte {
+	text, _ := json.Marshal(v) // cannot fail for events and summaries
+	return text
+}

@@ -12,24 +12,24 @@ import (
 )
 
 // transaction hides input from a job until all of it is written, so that the load generator is idle while the job
-// is measured. It needs a cluster with one broker.
+// is measured.
 type transaction struct {
 	conn     *conn
 	id       string
 	producer int64
 	epoch    int16
-	sequence int32
+	sequence int32 // of the next batch, which is the same in all partitions
 }
 
-func (t *topic) begin(ctx context.Context) (*transaction, error) {
-	c, err := t.dial(ctx, 0)
+func (j *job) begin(ctx context.Context) (*transaction, error) {
+	c, err := dial(ctx, j.broker.address)
 	if err != nil {
 		return nil, err
 	}
-	tx := &transaction{conn: c, id: t.name}
+	tx := &transaction{conn: c, id: "input"}
 	return tx, retry(ctx, func() error {
-		init := kmsg.InitProducerIDRequest{TransactionalID: &tx.id, TransactionTimeoutMillis: 600_000, ProducerID: -1, ProducerEpoch: -1}
-		id, err := init.RequestWith(ctx, t.client)
+		init := kmsg.InitProducerIDRequest{TransactionalID: &tx.id, TransactionTimeoutMillis: 900_000, ProducerID: -1, ProducerEpoch: -1}
+		id, err := init.RequestWith(ctx, j.broker.client)
 		if err == nil {
 			err = kerr.ErrorForCode(id.ErrorCode)
 		}
@@ -37,19 +37,17 @@ func (t *topic) begin(ctx context.Context) (*transaction, error) {
 			return err
 		}
 		tx.producer, tx.epoch = id.ProducerID, id.ProducerEpoch
-		add := kmsg.AddPartitionsToTxnRequest{
-			Version: 3, TransactionalID: tx.id, ProducerID: tx.producer, ProducerEpoch: tx.epoch,
-			Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: t.name, Partitions: allPartitions}},
+		add := kmsg.AddPartitionsToTxnRequest{Version: 3, TransactionalID: tx.id, ProducerID: tx.producer, ProducerEpoch: tx.epoch}
+		for _, in := range j.in {
+			add.Topics = append(add.Topics, kmsg.AddPartitionsToTxnRequestTopic{Topic: in.name, Partitions: in.partitions})
 		}
 		added, err := add.RequestWith(ctx, c)
 		if err != nil {
 			return err
 		}
 		return kerr.ErrorForCode(added.Topics[0].Partitions[0].ErrorCode)
-	}, t.nodes...)
+	}, j.broker.process)
 }
-
-var allPartitions = []int32{0, 1, 2, 3}
 
 func (tx *transaction) commit(ctx context.Context) error {
 	end := kmsg.EndTxnRequest{Version: 3, TransactionalID: tx.id, ProducerID: tx.producer, ProducerEpoch: tx.epoch, Commit: true}
@@ -60,34 +58,61 @@ func (tx *transaction) commit(ctx context.Context) error {
 	return kerr.ErrorForCode(response.ErrorCode)
 }
 
-// write appends blocks to the topic, each with the timestamp that clock returns for it. tx may be nil.
-func (t *topic) write(ctx context.Context, tx *transaction, blocks []block, clock func(block) int64) error {
+// input is a block with the time of its records in Unix milliseconds.
+type input struct {
+	*block
+	timestamp int64
+}
+
+// feed appends to the input topics. tx may be nil.
+func (j *job) feed(ctx context.Context, tx *transaction, inputs []input) error {
+	if err := j.broker.write(ctx, tx, j.in, inputs); err != nil {
+		return err
+	}
+	j.fed, j.records = 0, j.records+int64(len(inputs)*j.data.records)
+	for _, to := range j.in {
+		ends, err := to.ends(ctx, written)
+		if err != nil {
+			return err
+		}
+		j.ends[to.name], j.fed = ends, j.fed+sum(ends)
+	}
+	return nil
+}
+
+// write does not wait for one response before it sends the next request.
+func (b *broker) write(ctx context.Context, tx *transaction, topics []*topic, inputs []input) error {
 	group, ctx := errgroup.WithContext(ctx)
-	c, err := t.dial(ctx, 0)
+	c, err := dial(ctx, b.address)
 	if err != nil {
 		return err
 	}
-	group.Go(func() (err error) {
+	group.Go(func() error {
 		var batches [partitions][]byte
 		var frame []byte
-		for i := 0; i < len(blocks) && err == nil; i++ {
-			timestamp := clock(blocks[i])
-			for p, batch := range blocks[i].batches {
-				batches[p] = append(batches[p][:0], batch...)
-				stamp(batches[p], timestamp, tx)
+		for _, in := range inputs {
+			for i, to := range topics {
+				for p, batch := range in.batches[i] {
+					batches[p] = append(batches[p][:0], batch...)
+					stamp(batches[p], in.timestamp, tx)
+				}
+				request := produceRequest(to.name, 0, batches[:]...)
+				if tx != nil {
+					request.TransactionID = &tx.id
+				}
+				frame = formatter.AppendRequest(frame[:0], request, 0)
+				if err := c.send(frame); err != nil {
+					return err
+				}
 			}
-			request := produceRequest(t.name, 0, batches[:]...)
 			if tx != nil {
-				request.TransactionID = &tx.id
 				tx.sequence += record.Batch(batches[0]).Count()
 			}
-			frame = formatter.AppendRequest(frame[:0], request, 0)
-			err = c.send(frame)
 		}
-		return err
+		return nil
 	})
 	group.Go(func() (err error) {
-		for i := 0; i < len(blocks) && err == nil; i++ {
+		for i := 0; i < len(inputs)*len(topics) && err == nil; i++ {
 			err = c.readAck()
 		}
 		return err

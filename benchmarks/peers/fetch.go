@@ -14,39 +14,37 @@ const (
 // fetch is a workload in which each consumer reads its own partition from the page cache again and again.
 type fetch struct{ size int }
 
-func (w fetch) prepare(ctx context.Context, b *bench, t *trial) (err error) {
-	var brokers *cluster
-	if t.System == nullLimit {
-		brokers, err = b.startNull(ctx, w.size)
-	} else {
-		brokers, err = b.startBrokers(ctx, t, 1, false)
-	}
+func (w fetch) run(ctx context.Context, t *trial) error {
+	b, err := t.startBroker(ctx, false)
 	if err != nil {
 		return err
 	}
-	from, err := brokers.createTopic(ctx, "", fetchConsumers)
+	from, err := b.createTopic(ctx, "", fetchConsumers)
 	if err != nil {
 		return err
 	}
-	b.row.onReset(from.delete)
+	defer from.delete()
 	batch := randomBatch(fetchBatch)
-	t.measure = func(ctx context.Context, d time.Duration) (sample, error) {
-		return throughput(ctx, d, fetchConsumers, from.nodes, func(p int) (step, error) {
-			c, err := from.dial(ctx, p)
+	err = parallel(ctx, fetchConsumers, func(ctx context.Context, p int) error {
+		c, err := dial(ctx, b.address)
+		request := encode(produceRequest(from.name, p, batch))
+		for i := 0; i < fetchBatches && err == nil; i++ {
+			err = c.produce(request)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	t.syncDisks()
+	return t.warmAndRecord(ctx, b.process, t.measureBroker(b, time.Second, func(ctx context.Context, d time.Duration) (int64, time.Duration, error) {
+		return from.repeat(ctx, d, func(c *conn, p int) step {
 			offset := 0
 			return func() (int, error) {
 				records, size, err := c.fetch(ctx, from, p, offset, w.size)
 				offset = (offset + records) % (fetchBatches * int(batch.Count()))
 				return size, err
-			}, err
+			}
 		})
-	}
-	return parallel(ctx, fetchConsumers, func(ctx context.Context, p int) error {
-		c, err := from.dial(ctx, p)
-		write := pipeline(c, encode(produceRequest(from.name, p, batch)), len(batch), 1, c.readAck)
-		for i := 0; i < fetchBatches && err == nil; i++ {
-			_, err = write()
-		}
-		return err
-	})
+	}))
 }

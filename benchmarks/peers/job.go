@@ -2,194 +2,189 @@ package peers
 
 import (
 	"context"
-	"encoding/binary"
-	"errors"
 	"fmt"
 	"path/filepath"
-	"strings"
-	"sync/atomic"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/leatlog/leat/internal/kafka/record"
 )
+
+// app is the name of every job, and of its consumer group. Each job has a broker of its own.
+const app = "shop"
 
 // job is a stream job of one system, as the load generator sees it.
 type job struct {
-	data     *dataset
-	app, dir string
-	in, out  *topic
-	engine   *process
+	*trial
+	name   string
+	broker *broker
+	in     []*topic
+	out    *topic
+	engine *process
+	check  *checker
 
-	position int    // in data.randomKeys
-	now      int64  // event time in Unix milliseconds
-	checksum uint64 // of the correct output
-	restored uint64 // the count at which each key starts
+	position int                // in the blocks of the dataset
+	now      int64              // event time in Unix milliseconds
+	ends     map[string][]int64 // of the input topics, without the marker of the last transaction
+	fed      int64              // their sum
+	records  int64              // in the input topics
 }
 
-// quickGroups saves time in workloads that do not measure how a group forms.
-const quickGroups = "group.initial.rebalance.delay.ms=500"
-
-// newJob creates the topics of a job. All systems of a workload share the data and one Leat broker.
-func (b *bench) newJob(ctx context.Context, t *trial, data func() *dataset, settings ...string) (j *job, err error) {
-	if b.data == nil {
-		if b.jobBroker, err = b.startLeat(ctx, 1, settings...); err != nil {
-			return nil, err
-		}
-		b.data = data()
-		b.row.onReset(func() { b.data = nil })
+// newJob starts a Leat broker with the topics of a job.
+func (t *trial) newJob(ctx context.Context, name string, batchRecords int, settings ...string) (_ *job, err error) {
+	if t.data == nil && name != hopsJob {
+		t.data = newDataset(name, batchRecords, t.keys)
 	}
-	j = &job{data: b.data, app: strings.ReplaceAll(t.System, " ", "-"), dir: b.row.dir, now: time.Now().Add(-20 * time.Hour).UnixMilli()}
-	t.Durability = map[string]string{leat: "exactly-once", kafkaStreams: "exactly-once", goka: "at-least-once"}[t.System]
-	if j.in, err = b.jobBroker.createTopic(ctx, j.app+"-in", partitions); err != nil {
+	// Event time runs much faster than the clock, and must not overtake it.
+	j := &job{trial: t, name: name, check: newChecker(name), ends: map[string][]int64{}, now: time.Now().Add(-100 * time.Hour).UnixMilli()}
+	if j.broker, err = t.startLeat(ctx, settings...); err != nil {
 		return nil, err
 	}
-	j.out, err = b.jobBroker.createTopic(ctx, j.app+"-out", partitions)
+	for _, name := range inputTopics(name) {
+		in, err := j.broker.createTopic(ctx, name, partitions)
+		if err != nil {
+			return nil, err
+		}
+		j.in = append(j.in, in)
+	}
+	j.out, err = j.broker.createTopic(ctx, "out", partitions)
 	return j, err
+}
+
+// startJob runs a job in one process until the trial ends.
+func (t *trial) startJob(ctx context.Context, name string) (*job, error) {
+	// These workloads do not measure how a group forms.
+	j, err := t.newJob(ctx, name, t.batchRecords, "group.initial.rebalance.delay.ms=200")
+	if err != nil {
+		return nil, err
+	}
+	if j.engine, err = t.startEngine(t.system); err != nil {
+		return nil, err
+	}
+	return j, j.start(ctx, 0)
 }
 
 // engineCommand returns the program that runs the jobs of a system.
 func (b *bench) engineCommand(system string) []string {
-	switch system {
-	case kafkaStreams:
-		return b.java("-Xms1g -Xmx1g -XX:+UseParallelGC", "Jobs")
-	case goka:
-		return []string{b.built("goka")}
+	switch family(system) {
+	case family(kafkaStreams):
+		return b.java(".", "-Xms1g -Xmx1g -XX:+UseParallelGC", "Jobs")
+	case family(flink):
+		return b.java("flink", "-Xms1g -Xmx2g -XX:+UseParallelGC -Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "FlinkJobs")
+	case family(goka):
+		return []string{b.competitors("target", "goka")}
 	}
 	return b.child
 }
 
-// startJob runs a job until the workload ends. Kafka Streams keeps its JVM for the next workload, so that it is warm.
-func (b *bench) startJob(ctx context.Context, t *trial, j *job) (err error) {
-	switch {
-	case t.System != kafkaStreams:
-		j.engine, err = b.row.start(b.engineCommand(t.System)...)
-	case b.streams != nil && b.streams.err() == nil:
-		j.engine = b.streams
-	default:
-		j.engine, err = b.jvms.start(b.engineCommand(t.System)...)
-		b.streams, t.cold = j.engine, true
+// startEngine returns a process that can run a job. A JVM stays for later trials.
+func (t *trial) startEngine(system string) (_ *process, err error) {
+	command := t.engineCommand(system)
+	if command[0] != "java" {
+		return t.scope.start(command...)
 	}
-	if err != nil {
-		return err
+	p := t.engines[family(system)]
+	if p == nil || p.err() != nil {
+		if p, err = t.engineScope.start(command...); err != nil {
+			return nil, err
+		}
+		t.engines[family(system)], t.cold = p, true
 	}
-	switch t.System {
-	case leat:
-		t.profiled = j.engine
-	case kafkaStreams:
-		b.row.onReset(func() {
-			ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
-			defer cancel()
-			_, _ = j.engine.ask(ctx, "stop") // after an error, the next workload starts another JVM
-		})
-	}
-	t.check = j.check
-	return j.start(ctx, 0)
+	t.jvms = append(t.jvms, p)
+	t.scope.onReset(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
+		defer cancel()
+		_, _ = p.ask(ctx, "stop") // after an error, the next trial starts another JVM
+	})
+	return p, nil
 }
 
 func (j *job) stateDir(instance int) string {
-	return filepath.Join(j.dir, fmt.Sprint(j.app, "-", instance))
+	return filepath.Join(j.scope.dir, fmt.Sprint("state-", instance))
 }
 
 func (j *job) start(ctx context.Context, instance int) error {
-	_, err := j.engine.ask(ctx, "start", j.data.job, j.app, j.in.addresses[0], j.stateDir(instance))
+	name := j.name
+	if j.system == quickStreams {
+		name += "-10ms"
+	}
+	_, err := j.engine.ask(ctx, "start", name, app, j.broker.address, j.stateDir(instance))
 	return err
 }
 
-// next returns the next n blocks with random keys.
-func (j *job) next(n int) (blocks []block) {
-	for all := j.data.randomKeys(); len(blocks) < n; j.position++ {
-		blocks = append(blocks, all[j.position%len(all)])
+// commitInterval returns the usual time between two commits of the job under load.
+func (j *job) commitInterval() time.Duration {
+	if j.system == flink {
+		return time.Second
 	}
-	return blocks
+	return 100 * time.Millisecond
 }
 
-// beforeInput returns a timestamp that is older than the next input.
-func (j *job) beforeInput(block) int64 { return j.now - 1 }
-
-// feed writes input with 20 records per millisecond of event time, and updates the expected checksum.
-func (j *job) feed(ctx context.Context, tx *transaction, blocks []block) error {
-	return j.in.write(ctx, tx, blocks, func(b block) int64 {
-		timestamp := j.now
-		j.now += int64(b.records() / 20)
-		if j.data.job == windowsJob {
-			b.checksum *= windowHash(timestamp)
-		}
-		j.checksum += b.checksum
-		return timestamp
-	})
-}
-
-// process writes blocks and waits until the job has committed all input.
-func (j *job) process(ctx context.Context, blocks []block) error {
-	if err := j.feed(ctx, nil, blocks); err != nil {
-		return err
-	}
-	ends, err := j.in.ends(ctx)
+// await waits until the job has committed all input and the correct output, and returns the time of its last commit.
+// Meanwhile it calls progress with the sum of the committed offsets.
+//
+// The offsets do not tell when the job is done, because records may still be in a repartition topic. Only the output
+// does, but reading it would take CPU time from the job. So await reads it when the job has committed nothing for a moment.
+func (j *job) await(ctx context.Context, patience time.Duration, progress func(offsets int64)) (time.Time, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	c, err := dial(ctx, j.broker.address)
 	if err != nil {
-		return err
+		return time.Time{}, err
 	}
-	return j.awaitCommit(ctx, ends)
-}
-
-// awaitCommit waits until the job has committed these input offsets, and with them its output.
-func (j *job) awaitCommit(ctx context.Context, ends []int64) error {
-	c, err := j.in.dial(ctx, 0)
-	if err != nil {
-		return err
-	}
-	request := kmsg.OffsetFetchRequest{Version: 6, Group: j.app, Topics: []kmsg.OffsetFetchRequestTopic{{Topic: j.in.name, Partitions: allPartitions}}}
-	return retry(ctx, func() error {
-		response, err := request.RequestWith(ctx, c)
+	quiet := min(j.time/10, j.commitInterval()+300*time.Millisecond)
+	var offsets int64
+	var output []int64
+	for changed := time.Now(); ; time.Sleep(min(quiet, 50*time.Millisecond)) {
+		newOffsets, consumed, err := j.committedInput(ctx, c)
 		if err != nil {
-			return err
+			return changed, err
 		}
-		if len(response.Topics) == 0 || len(response.Topics[0].Partitions) < partitions {
-			return errors.New("the job has no committed offsets")
+		newOutput, err := j.out.endsVia(ctx, c, committed)
+		if err != nil {
+			return changed, err
 		}
-		for _, p := range response.Topics[0].Partitions {
-			if p.Offset < ends[p.Partition] {
-				return fmt.Errorf("the job is at offset %d of %d in partition %d", p.Offset, ends[p.Partition], p.Partition)
+		if newOffsets != offsets || !slices.Equal(newOutput, output) {
+			offsets, output, changed = newOffsets, newOutput, time.Now()
+			progress(offsets)
+			continue
+		}
+		idle := time.Since(changed)
+		if consumed && idle >= quiet {
+			if ok, err := j.check.matches(ctx, j.out, output); ok || err != nil {
+				return changed, err
 			}
 		}
-		return nil
-	}, j.engine, j.in.nodes[0])
+		switch {
+		case j.engine.err() != nil:
+			return changed, j.engine.err()
+		case idle > patience && consumed:
+			return changed, fmt.Errorf("%w\n%s", errWrongOutput, j.engine.endOfLog())
+		case idle > patience:
+			return changed, fmt.Errorf("the job is stuck after %d of %d offsets\n%s", offsets, j.fed, j.engine.endOfLog())
+		}
+	}
 }
 
-var errWrongOutput = errors.New("the output does not match the input")
-
-// check reads all committed output. Its checksum is a sum, so that order does not matter: over all records for filter
-// and join, and over the last count of each key and window otherwise.
-func (j *job) check(ctx context.Context) error {
-	ends, err := j.out.ends(ctx)
+// committedInput returns the sum of the committed offsets of the job, and reports whether they include all input.
+// Offsets beyond the input, such as that of a transaction marker, do not count.
+func (j *job) committedInput(ctx context.Context, c *conn) (offsets int64, all bool, err error) {
+	if j.system == flink { // it commits its last offsets up to ten seconds late, when its poll of the consumer ends
+		read, err := j.engine.ask(ctx, "records")
+		return j.fed - j.records + read, read == j.records, err
+	}
+	request := kmsg.OffsetFetchRequest{Version: 6, Group: app}
+	for _, in := range j.in {
+		request.Topics = append(request.Topics, kmsg.OffsetFetchRequestTopic{Topic: in.name, Partitions: in.partitions})
+	}
+	response, err := request.RequestWith(ctx, c)
 	if err != nil {
-		return err
+		return 0, false, err
 	}
-	var total atomic.Uint64
-	err = parallel(ctx, partitions, func(ctx context.Context, p int) error {
-		sum, counts := uint64(0), map[uint64]uint64{}
-		err := j.out.read(ctx, p, 0, ends[p], func(r *record.Record) {
-			switch window := len(r.Key) - 8; {
-			case j.data.job == countJob && len(r.Value) == 8:
-				counts[hash(r.Key)] = binary.BigEndian.Uint64(r.Value)
-			case j.data.job == windowsJob && len(r.Value) == 8 && window > 0:
-				start := int64(binary.BigEndian.Uint64(r.Key[window:]))
-				counts[hash(r.Key[:window])*windowHash(start)] = binary.BigEndian.Uint64(r.Value)
-			default:
-				sum += hash(r.Key) * hash(r.Value)
-			}
-		})
-		for key, count := range counts {
-			if count > j.restored {
-				sum += key * (count - j.restored)
-			}
+	for _, t := range response.Topics {
+		for _, p := range t.Partitions {
+			offsets += min(max(p.Offset, 0), j.ends[t.Topic][p.Partition])
 		}
-		total.Add(sum)
-		return err
-	})
-	if err == nil && total.Load() != j.checksum {
-		return errWrongOutput
 	}
-	return err
+	return offsets, offsets == j.fed, nil
 }

@@ -2,105 +2,115 @@ package peers
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// latencyBatch is the size of a batch with one value of 100 bytes.
-const latencyBatch = 171
-
-// latency is a workload in which a producer sends 1,000 records per second to a waiting consumer.
-type latency struct{ fsync bool }
-
-func (w latency) prepare(ctx context.Context, b *bench, t *trial) error {
-	if t.System == syncLimit {
-		err := b.prepareSync(t, latencyBatch, 1)
-		rate := t.measure
-		t.measure = func(ctx context.Context, d time.Duration) (sample, error) {
-			s, err := rate(ctx, d)
-			return sample{Value: latencyBatch / s.Value}, err // MB/s are bytes per microsecond
-		}
-		return err
-	}
-	c, err := b.startBrokers(ctx, t, 1, w.fsync)
+// latency is a workload in which 1,000 events per second pass through two repartition topics.
+func latency(ctx context.Context, t *trial) error {
+	j, err := t.startJob(ctx, hopsJob)
 	if err != nil {
 		return err
 	}
-	via, err := c.createTopic(ctx, "", 1)
-	if err != nil {
+	g := &generator{random: rand.New(rand.NewPCG(1, 1))}
+	m := func(ctx context.Context, d time.Duration) (sample, error) {
+		first := g.events
+		requests := j.singleEvents(g, int(d.Milliseconds())+1)
+		ctx, cancel := context.WithTimeout(ctx, d+t.patience)
+		defer cancel()
+		return t.metered(j.engine, func() (sample, float64, error) {
+			latencies, err := j.latencies(ctx, first, requests)
+			if err != nil {
+				return sample{}, 0, fmt.Errorf("%w\n%s", err, j.engine.endOfLog())
+			}
+			var medians []float64
+			for quarter := range slices.Chunk(latencies, len(latencies)/4+1) {
+				medians = append(medians, quantile(quarter, 0.5))
+			}
+			s := spread(quantile(latencies, 0.5), medians, d)
+			s.P99 = quantile(latencies, 0.99)
+			return s, float64(len(requests)), nil
+		})
+	}
+	if _, err := m(ctx, 0); err != nil { // starting is not a part of the warm-up
 		return err
 	}
-	b.row.onReset(via.delete)
-	t.measure = func(ctx context.Context, d time.Duration) (sample, error) {
-		return measureLatency(ctx, via, d, time.Millisecond)
-	}
-	if t.System == kafka && !w.fsync {
-		// At the measured rate, the JVM would need much longer to compile the code for waiting fetches.
-		_, err = measureLatency(ctx, via, b.WarmUp/2, 250*time.Microsecond)
-	}
-	return err
+	return t.warmAndRecord(ctx, j.engine, m)
 }
 
-// measureLatency returns microseconds. The loop is open: the producer does not wait for acknowledgements, and the
-// latency of a record starts when it is due, even if it is sent later.
-func measureLatency(ctx context.Context, via *topic, d, interval time.Duration) (sample, error) {
-	ends, err := via.ends(ctx)
+// singleEvents returns n encoded produce requests with one event each.
+func (j *job) singleEvents(g *generator, n int) (requests [][]byte) {
+	batch, now := record.NewBuilder(record.CodecNone), time.Now().UnixMilli()
+	for i := range int64(n) {
+		key := appendKey(nil, g.random.Int32N(100_000))
+		batch.Reset()
+		batch.Append(now+i, key, toJSON(g.event(key)), nil)
+		requests = append(requests, encode(produceRequest(j.in[0].name, int(client.PartitionOf(key, partitions)), batch.Build(nil))))
+	}
+	return requests
+}
+
+// latencies sends a request each millisecond, without waiting for responses. It returns the milliseconds until a consumer
+// of committed records has each event, and checks that each arrives once. first is the id of the first event.
+func (j *job) latencies(ctx context.Context, first int64, requests [][]byte) ([]float64, error) {
+	ends, err := j.out.ends(ctx, committed)
 	if err != nil {
-		return sample{}, err
+		return nil, err
+	}
+	from := map[client.Partition]int64{}
+	for p, end := range ends {
+		from[client.Partition{Topic: j.out.name, Partition: int32(p)}] = end
 	}
 	group, ctx := errgroup.WithContext(ctx)
-	producer, err := via.dial(ctx, 0)
+	producer, err := dial(ctx, j.broker.address)
 	if err != nil {
-		return sample{}, err
+		return nil, err
 	}
-	consumer, err := via.dial(ctx, 0)
-	if err != nil {
-		return sample{}, err
-	}
-	n, request := int(d/interval)+1, encode(produceRequest(via.name, 0, randomBatch(latencyBatch)))
-	before, _ := usage(via.nodes...)
-	start := time.Now().Add(10 * time.Millisecond)
-	due := func(i int) time.Time { return start.Add(time.Duration(i) * interval) }
+	start, sent := time.Now(), make([]atomic.Int64, len(requests))
 	group.Go(func() (err error) {
-		for i := 0; i < n && err == nil; i++ {
-			waitUntil(due(i))
-			err = producer.send(request)
+		for i := 0; i < len(requests) && err == nil; i++ {
+			time.Sleep(time.Duration(i)*time.Millisecond - time.Since(start))
+			sent[i].Store(int64(time.Since(start)))
+			err = producer.send(requests[i])
 		}
 		return err
 	})
 	group.Go(func() (err error) {
-		for i := 0; i < n && err == nil; i++ {
+		for i := 0; i < len(requests) && err == nil; i++ {
 			err = producer.readAck()
 		}
 		return err
 	})
-	var latencies []float64
+	latencies, missing := make([]float64, len(requests)), len(requests)
 	group.Go(func() error {
-		for len(latencies) < n {
-			records, _, err := consumer.fetch(ctx, via, 0, int(ends[0])+len(latencies), 1<<20)
-			if err != nil {
-				return err
+		config := client.FetcherConfig{MaxWait: 500 * time.Millisecond, ReadCommitted: true}
+		return j.broker.client.Read(ctx, config, client.ResetEarliest, from, func(_ client.Partition, records *client.Records) error {
+			now := time.Since(start)
+			for _, r := range records.Records {
+				var e event
+				err := json.Unmarshal(r.Value, &e)
+				i := e.ID - first
+				if err != nil || i < 0 || i >= int64(len(requests)) || latencies[i] != 0 || e.User != string(r.Key) {
+					return fmt.Errorf("%w: unexpected record %q", errWrongOutput, r.Value)
+				}
+				latencies[i] = float64(int64(now)-sent[i].Load()) / 1e6
+				missing--
 			}
-			for range records {
-				latencies = append(latencies, time.Since(due(len(latencies))).Seconds()*1e6)
+			if missing == 0 {
+				return io.EOF
 			}
-		}
-		return nil
+			return nil
+		})
 	})
-	if err := group.Wait(); err != nil {
-		return sample{}, err
-	}
-	after, memory := usage(via.nodes...)
-	return sample{Value: median(latencies), P99: quantile(latencies, 0.99), CPU: (after - before) * 1e6 / float64(n), Memory: memory}, nil
-}
-
-// waitUntil spins at the end, because the delay of a timer would count as latency.
-func waitUntil(t time.Time) {
-	const spin = 120 * time.Microsecond
-	for left := time.Until(t); left > 0; left = time.Until(t) {
-		if left > spin {
-			shortSleep(left - spin)
-		}
-	}
+	return latencies, group.Wait()
 }

@@ -1,11 +1,14 @@
 package peers
 
 import (
+	"bytes"
 	"context"
+	"encoding/binary"
 	"log"
-	"strings"
-	"sync/atomic"
+	"os"
 	"time"
+
+	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
@@ -14,52 +17,99 @@ import (
 
 // The stream jobs. The programs of the competitors use the same names.
 const (
-	filterJob  = "filter"
-	countJob   = "count"
-	windowsJob = "windows"
-	joinJob    = "join"
+	filterJob   = "filter"
+	windowsJob  = "windows"
+	joinJob     = "join"
+	sessionsJob = "sessions"
+	totalsJob   = "totals"
+	profilesJob = "profiles"
+	hopsJob     = "hops"
 )
 
-func leatTopology(job, app string) *topology.Topology {
-	text := func(suffix string) topology.Topic[string, string] {
-		return topology.NewTopic(app+suffix, serde.String, serde.String)
-	}
+const sessionGap = 30 * time.Second
+
+// event is what a user has done in a shop. It has about 300 bytes of JSON.
+type event struct {
+	ID       int64    `json:"id"`
+	Time     int64    `json:"time"`
+	Type     string   `json:"type"`
+	User     string   `json:"user"`
+	Session  string   `json:"session"`
+	Page     string   `json:"page"`
+	Referrer string   `json:"referrer"`
+	Country  string   `json:"country"`
+	Agent    string   `json:"agent"`
+	Amount   int64    `json:"amount"`
+	Mobile   bool     `json:"mobile"`
+	Tags     []string `json:"tags"`
+}
+
+type summary struct {
+	ID     int64  `json:"id"`
+	Page   string `json:"page"`
+	Amount int64  `json:"amount"`
+}
+
+func leatTopology(job string) *topology.Topology {
 	t := topology.New()
-	in := t.From(text("-in"))
+	if job == profilesJob {
+		t.From(topology.NewTopic("events", serde.String, serde.Bytes)).GroupByKey().Reduce("profiles", nextProfile).
+			Stream().Filter(func(profile []byte) bool { return visits(profile) > 1 }).
+			To(topology.NewTopic("out", serde.String, serde.Bytes))
+		return t
+	}
+	eventsIn := func(name string) topology.Topic[string, event] {
+		return topology.NewTopic(name, serde.String, serde.JSON[event]())
+	}
+	events, summaries := t.From(eventsIn("events")), topology.NewTopic("out", serde.String, serde.JSON[summary]())
+	page, amount := func(e event) string { return e.Page }, func(e event) int64 { return e.Amount }
+	add := func(a, b int64) int64 { return a + b }
 	switch job {
 	case filterJob:
-		gets := in.Filter(func(v string) bool { return strings.HasPrefix(v, "GET ") })
-		gets.MapValues(func(v string) string { return v[4:] }).To(text("-out"))
-	case countJob:
-		counts := in.GroupByKey().Count("counts")
-		counts.To(topology.NewTopic(app+"-out", serde.String, serde.Int64))
+		events.Filter(func(e event) bool { return e.Type != "view" }).
+			MapValues(func(e event) summary { return summary{e.ID, e.Page, e.Amount} }).To(summaries)
 	case windowsJob:
-		counts := in.GroupByKey().Window(topology.Tumbling(time.Minute).Grace(0)).Count("counts")
-		counts.To(topology.NewTopic(app+"-out", serde.Windowed(serde.String, time.Minute), serde.Int64))
+		events.GroupBy("by-page", page).Window(topology.Tumbling(time.Minute)).Count("views").
+			To(topology.NewTopic("out", serde.Windowed(serde.String, time.Minute), serde.Int64))
 	case joinJob:
-		users := t.From(text("-users")).ToTable("users")
-		in.JoinTable(users, func(v, user string) string { return v + user }).To(text("-out"))
+		events.Join("paid", t.From(eventsIn("payments")), topology.Within(time.Minute).Grace(time.Minute),
+			func(e, payment event) summary { return summary{e.ID, e.Page, payment.Amount} }).To(summaries)
+	case sessionsJob:
+		events.MapValues(amount).GroupByKey().Window(topology.Session(sessionGap)).Reduce("sessions", add).
+			To(topology.NewTopic("out", serde.Session(serde.String), serde.Int64))
+	case totalsJob:
+		events.MapValues(amount).GroupByKey().Reduce("totals", add).To(topology.NewTopic("out", serde.String, serde.Int64))
+	case hopsJob:
+		events.SelectKey(page).Repartition("by-page").
+			SelectKey(func(e event) string { return e.User }).Repartition("by-user").To(eventsIn("out"))
 	}
 	return t
+}
+
+// visits returns the number with which a profile begins.
+func visits(profile []byte) uint64 { return binary.BigEndian.Uint64(profile) }
+
+func nextProfile(old, next []byte) []byte {
+	next = bytes.Clone(next)
+	binary.BigEndian.PutUint64(next, visits(old)+1)
+	return next
 }
 
 // leatApp is a job that runs in a child process with default settings.
 type leatApp struct {
 	*stream.App
-	stop        func()
-	restoreTime atomic.Int64
+	stop func()
 }
 
 func startLeatApp(job, app, broker, dir string) (*leatApp, error) {
-	plan, err := leatTopology(job, app).Build()
+	plan, err := leatTopology(job).Build()
 	if err != nil {
 		return nil, err
 	}
 	a := &leatApp{}
 	a.App, err = stream.New(plan, stream.Config{
 		AppID: app, Bootstrap: []string{broker}, StateDir: dir,
-		OnRestore: func(stream.RestoreProgress) { a.restoreTime.CompareAndSwap(0, time.Now().UnixMilli()) },
-		OnError:   func(err error) { log.Print(err) },
+		Logger: zerolog.New(os.Stderr).Level(zerolog.WarnLevel),
 	})
 	if err != nil {
 		return nil, err
@@ -69,7 +119,7 @@ func startLeatApp(job, app, broker, dir string) (*leatApp, error) {
 	a.stop = func() { cancel(); <-done }
 	go func() {
 		defer close(done)
-		if err := a.Run(ctx); err != nil {
+		if err := a.Run(ctx); err != nil && ctx.Err() == nil {
 			log.Fatal(err)
 		}
 	}()

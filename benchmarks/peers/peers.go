@@ -1,6 +1,5 @@
-// Package peers compares Leat with Apache Kafka, Kafka Streams, NATS JetStream and goka, and with the limits of the
-// machine. This process generates the load, and each measured system runs in child processes.
-// docs/benchmarks.md describes the method.
+// Package peers compares Leat with Kafka Streams, Flink, goka and Apache Kafka. This process generates the load, and each
+// measured system runs in child processes. docs/benchmarks.md describes the method.
 package peers
 
 import (
@@ -18,43 +17,40 @@ import (
 	"time"
 )
 
-// options are the flags. The exported ones are saved with the results.
+// options are the flags, and the values that only tests change.
 type options struct {
-	Rounds   int           `json:"rounds"`
-	Time     time.Duration `json:"time_ns"`
-	WarmUp   time.Duration `json:"warm_up_ns"`
-	Keys     int           `json:"keys"`
-	InFlight int           `json:"in_flight"`
-	Slow     bool          `json:"slow"`
-
 	only                  regexp.Regexp
 	wanted                []string
+	time, warmUp, timeout time.Duration
+	keys                  int
+	loadTime              time.Duration
 	parent, out, profiles string
-	budget, timeout       time.Duration
 	verbose               bool
+
+	batchRecords int
+	patience     time.Duration // for which a job may make no progress
+	syncDisks    func()
 }
 
 func parseOptions(args []string) (o options, err error) {
+	o = options{batchRecords: 500, patience: time.Minute, syncDisks: syncDisks}
 	flags := flag.NewFlagSet("peers", flag.ExitOnError)
 	var names []string
 	for _, w := range workloads {
 		names = append(names, w.name)
 	}
 	flags.TextVar(&o.only, "only", regexp.MustCompile(""), "Run the workloads that match a `regexp`: "+strings.Join(names, ", ")+".")
-	const all = "leat,kafka,nats,goka"
-	systems := flags.String("systems", all, "Measure these systems. Leat is always measured, and kafka includes Kafka Streams.")
-	flags.BoolVar(&o.Slow, "slow", false, "Also measure goka with large state and Kafka Streams after crashes.")
-	flags.IntVar(&o.Rounds, "rounds", 5, "Take up to this number of samples of each system.")
-	flags.DurationVar(&o.Time, "time", 750*time.Millisecond, "Measure a broker this long for each sample, and a stream job twice as long.")
-	flags.DurationVar(&o.WarmUp, "warm-up", 8*time.Second, "Warm up a JVM for at most this time, a new JVM four times and other systems half as long.")
-	flags.DurationVar(&o.budget, "budget", 765*time.Second, "Leave out rounds to finish in this time, and stop when it is over.")
-	flags.DurationVar(&o.timeout, "timeout", 2*time.Minute, "Give up on a system if its preparation or one sample takes longer.")
-	flags.IntVar(&o.Keys, "keys", 3_000_000, "Use this number of keys for large state, and at most that many for other jobs.")
-	flags.IntVar(&o.InFlight, "in-flight", 1, "Let each producer have this number of unacknowledged requests.")
+	const all = "leat,kafka,flink,goka"
+	systems := flags.String("systems", all, "Measure these systems. kafka includes Kafka Streams.")
+	flags.DurationVar(&o.time, "time", 30*time.Second, "Measure each system for about this time.")
+	flags.DurationVar(&o.warmUp, "warm-up", 20*time.Second, "Warm up a JVM for at most this time, and a new JVM three times as long.")
+	flags.DurationVar(&o.timeout, "timeout", 15*time.Minute, "Give up on a system if it needs longer for one workload.")
+	flags.IntVar(&o.keys, "keys", 20_000_000, "Use this number of keys for large state.")
+	flags.DurationVar(&o.loadTime, "load-time", 8*time.Minute, "Let Kafka Streams load keys for about this time at most, and restore the rest.")
 	flags.StringVar(&o.parent, "data", os.TempDir(), "Keep the data below this `directory`, which must be on a disk.")
 	flags.StringVar(&o.out, "out", "benchmarks/results", "Write the results to this `directory`.")
-	flags.StringVar(&o.profiles, "profile", "", "Write a CPU profile of Leat for each workload to this `directory`.")
-	flags.BoolVar(&o.verbose, "verbose", false, "Print every sample.")
+	flags.StringVar(&o.profiles, "profile", "", "Write a CPU profile of each sample of Leat to this `directory`.")
+	flags.BoolVar(&o.verbose, "verbose", false, "Also print the samples of the warm-up.")
 	_ = flags.Parse(args) // exits on errors
 	o.wanted = strings.Split(*systems, ",")
 	switch {
@@ -64,8 +60,8 @@ func parseOptions(args []string) (o options, err error) {
 		err = fmt.Errorf("invalid systems %q: choose from %s", *systems, all)
 	case !slices.ContainsFunc(names, o.only.MatchString):
 		err = fmt.Errorf("no workload matches %q: --help lists them", &o.only)
-	case o.Rounds < 1 || o.InFlight < 1 || o.Time <= 0 || o.Keys < 100:
-		err = errors.New("--rounds, --in-flight and --time must be positive, and --keys at least 100")
+	case o.time <= 0 || o.keys < partitions*o.batchRecords:
+		err = fmt.Errorf("--time must be positive, and --keys at least %d", partitions*o.batchRecords)
 	}
 	return o, err
 }
@@ -82,10 +78,8 @@ func Main(args []string) error {
 	if err != nil {
 		return err
 	}
-	for _, dir := range []string{o.out, o.profiles} {
-		if err := os.MkdirAll(filepath.Clean(dir), 0o755); err != nil {
-			return err
-		}
+	if err := errors.Join(os.MkdirAll(o.out, 0o755), os.MkdirAll(filepath.Clean(o.profiles), 0o755)); err != nil {
+		return err
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -94,50 +88,9 @@ func Main(args []string) error {
 		return err
 	}
 	defer b.close()
-	return b.compare(ctx)
-}
-
-// compare runs the selected workloads, and saves the results after each.
-func (b *bench) compare(ctx context.Context) (err error) {
-	var selected []workload
-	weights := 0
-	for _, w := range workloads {
-		if b.only.MatchString(w.name) {
-			selected, weights = append(selected, w), weights+w.weight
-		}
-	}
-	r := &results{Start: time.Now(), Machine: describeMachine(b.dir), Options: b.options, Workloads: map[string][]*series{}}
-	if r.Versions, err = b.build(ctx, selected); err != nil {
+	selected := slices.DeleteFunc(slices.Clone(workloads), func(w workload) bool { return !o.only.MatchString(w.name) })
+	if err := b.build(ctx, selected); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, b.budget, errors.New("the time is over: raise --budget"))
-	defer cancel()
-	plannedEnd := time.Now().Add(b.budget / 10 * 9)
-	var failed []string
-	for _, w := range selected {
-		start := time.Now()
-		share := time.Until(plannedEnd) / time.Duration(weights) * time.Duration(w.weight)
-		weights -= w.weight
-		fmt.Fprintf(b.log, "%s: %s\n", w.name, w.title)
-		r.Workloads[w.name] = b.run(ctx, w, share)
-		if err := errors.Join(b.row.reset(), context.Cause(ctx)); err != nil {
-			return err
-		}
-		for _, s := range r.Workloads[w.name] {
-			if s.Error != "" {
-				failed = append(failed, fmt.Sprintf("%s (%s)", w.name, s.System))
-			}
-			fmt.Fprintf(b.log, "  %-20s %s\n", s.System, s.summary(w.unit))
-		}
-		fmt.Fprintf(b.log, "  took %v\n", time.Since(start).Round(time.Second))
-		r.Seconds = time.Since(r.Start).Seconds()
-		if err := saveReport(b.out, r); err != nil {
-			return err
-		}
-	}
-	fmt.Fprintf(b.log, "\n%s\nThe results are in %s.\n", goalTable([]*results{r}), b.out)
-	if len(failed) > 0 {
-		return fmt.Errorf("failed: %s", strings.Join(failed, ", "))
-	}
-	return nil
+	return b.compare(ctx, selected)
 }

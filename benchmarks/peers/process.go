@@ -2,7 +2,6 @@ package peers
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -11,8 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
-
-	ps "github.com/shirou/gopsutil/v4/process"
 )
 
 // process is a child process.
@@ -33,6 +30,9 @@ type scope struct {
 
 // start starts a process that runs until the scope is reset.
 func (s *scope) start(command ...string) (*process, error) {
+	if err := os.MkdirAll(s.dir, 0o700); err != nil {
+		return nil, err
+	}
 	log, err := os.CreateTemp(s.dir, "*.log")
 	if err != nil {
 		return nil, err
@@ -60,7 +60,7 @@ func (s *scope) start(command ...string) (*process, error) {
 // onReset registers a function that reset calls while the processes still run.
 func (s *scope) onReset(f func()) { s.cleanups = append(s.cleanups, f) }
 
-// reset kills the processes and leaves an empty directory.
+// reset kills the processes and removes the directory.
 func (s *scope) reset() error {
 	for _, f := range s.cleanups {
 		f()
@@ -69,7 +69,7 @@ func (s *scope) reset() error {
 		p.kill()
 	}
 	*s = scope{dir: s.dir}
-	return errors.Join(os.RemoveAll(s.dir), os.Mkdir(s.dir, 0o700))
+	return os.RemoveAll(s.dir)
 }
 
 func (p *process) kill() {
@@ -121,31 +121,6 @@ func retry(ctx context.Context, f func() error, needed ...*process) error {
 	return nil
 }
 
-// usage returns the CPU seconds and the resident MiB of the processes that run.
-func usage(processes ...*process) (cpu, memory float64) {
-	for _, p := range processes {
-		info := ps.Process{Pid: int32(p.cmd.Process.Pid)}
-		if t, err := info.Times(); err == nil {
-			cpu += t.User + t.System
-		}
-		if m, err := info.MemoryInfo(); err == nil {
-			memory += float64(m.RSS) / (1 << 20)
-		}
-	}
-	return cpu, memory
-}
-
-// awaitIdle waits until the processes have finished their background work, or for the limit.
-func awaitIdle(limit time.Duration, processes ...*process) {
-	for start := time.Now(); time.Since(start) < limit; {
-		before, _ := usage(processes...)
-		time.Sleep(50 * time.Millisecond)
-		if after, _ := usage(processes...); after-before < 0.015 {
-			return
-		}
-	}
-}
-
 // freeAddresses returns n unused loopback addresses.
 func freeAddresses(n int) ([]string, error) {
 	var addresses []string
@@ -159,6 +134,3 @@ func freeAddresses(n int) ([]string, error) {
 	}
 	return addresses, nil
 }
-
-// self stands for this process in [usage].
-func self() *process { return &process{cmd: &exec.Cmd{Process: &os.Process{Pid: os.Getpid()}}} }

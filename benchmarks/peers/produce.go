@@ -3,73 +3,156 @@ package peers
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strconv"
+	"sync/atomic"
 	"time"
 )
 
-// produce is a workload in which each producer has its own connection and partition.
-type produce struct {
-	size, producers, replicas int
-	// fsync applies to Kafka only with one replica. With more, Kafka relies on replication, as it usually does.
-	fsync bool
+// transfer moves data for about d. It returns the number of bytes, and the time that this took without preparations.
+type transfer func(ctx context.Context, d time.Duration) (bytes int64, took time.Duration, err error)
+
+// measureBroker returns a measure that consists of transfers of up to one slice each.
+func (t *trial) measureBroker(b *broker, slice time.Duration, f transfer) measure {
+	return func(ctx context.Context, d time.Duration) (sample, error) {
+		return t.metered(b.process, func() (sample, float64, error) {
+			var rates []float64
+			var megabytes float64
+			var total time.Duration
+			for total < d {
+				bytes, took, err := f(ctx, min(d, slice))
+				if err != nil {
+					return sample{}, 0, err
+				}
+				rates = append(rates, float64(bytes)/1e6/took.Seconds())
+				megabytes, total = megabytes+float64(bytes)/1e6, total+took
+			}
+			return spread(megabytes/total.Seconds(), rates, total), megabytes * 1e3, nil
+		})
+	}
 }
 
-func (w produce) prepare(ctx context.Context, b *bench, t *trial) error {
-	switch t.System {
-	case nats:
-		return w.prepareNATS(ctx, b, t)
-	case syncLimit:
-		return b.prepareSync(t, w.size*w.producers*b.InFlight, w.replicas)
-	case diskLimit:
-		return b.prepareSync(t, 4<<20, w.replicas)
-	case cacheLimit:
-		b.preparePageCache(t, w.size, w.producers)
-		return nil
+// step makes one request and returns the number of bytes that it has transferred.
+type step func() (int, error)
+
+// repeat is a transfer in which a client for each partition repeats a step. The first step is not measured, because it
+// may open files.
+func (t *topic) repeat(ctx context.Context, d time.Duration, open func(c *conn, partition int) step) (int64, time.Duration, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var steps []step
+	for p := range t.partitions {
+		c, err := dial(ctx, t.address)
+		if err != nil {
+			return 0, 0, err
+		}
+		steps = append(steps, open(c, p))
+		if _, err := steps[p](); err != nil {
+			return 0, 0, err
+		}
 	}
-	fsync := w.fsync && (t.System == leat || w.replicas == 1)
-	c, err := b.startBrokers(ctx, t, w.replicas, fsync)
+	var total atomic.Int64
+	start := time.Now()
+	err := parallel(ctx, len(steps), func(_ context.Context, p int) error {
+		for {
+			size, err := steps[p]()
+			total.Add(int64(size))
+			if err != nil || time.Since(start) >= d {
+				return err
+			}
+		}
+	})
+	return total.Load(), time.Since(start), err
+}
+
+// produce is a workload in which each producer has its own connection and partition, and waits for each response.
+type produce struct {
+	size      int
+	producers int32
+	fsync     bool // of Leat
+}
+
+func (w produce) run(ctx context.Context, t *trial) error {
+	b, err := t.startBroker(ctx, w.fsync)
 	if err != nil {
 		return err
 	}
 	var to *topic
-	b.row.onReset(func() { to.delete() })
-	t.measure = func(ctx context.Context, d time.Duration) (s sample, err error) {
+	defer func() { to.delete() }()
+	return t.warmAndRecord(ctx, b.process, t.measureBroker(b, time.Second, func(ctx context.Context, d time.Duration) (_ int64, _ time.Duration, err error) {
 		if to == nil {
-			if to, err = c.createTopic(ctx, "", w.producers); err != nil {
-				return s, err
+			if to, err = b.createTopic(ctx, "", w.producers); err != nil {
+				return 0, 0, err
 			}
 		}
-		s, err = w.measure(ctx, d, to, b.InFlight)
-		if !fsync { // otherwise the kernel would write the pages during a later sample
-			to.delete()
-			to = nil
+		if !w.fsync || t.system == kafka { // without fsync, a whole sample could fill the disk
+			defer func() { to.delete(); to = nil }()
 		}
-		return s, err
-	}
-	return nil
+		return w.transfer(ctx, d, to)
+	}))
 }
 
-// measure also checks that the topic has the acknowledged records.
-func (w produce) measure(ctx context.Context, d time.Duration, to *topic, inFlight int) (sample, error) {
+// transfer also checks that the topic has the acknowledged records.
+func (w produce) transfer(ctx context.Context, d time.Duration, to *topic) (int64, time.Duration, error) {
 	batch := randomBatch(w.size)
-	acknowledged, err := to.ends(ctx)
+	acknowledged, err := to.ends(ctx, written)
 	if err != nil {
-		return sample{}, err
+		return 0, 0, err
 	}
-	s, err := throughput(ctx, d, w.producers, to.nodes, func(p int) (step, error) {
-		c, err := to.dial(ctx, p)
-		return pipeline(c, encode(produceRequest(to.name, p, batch)), len(batch), inFlight, func() error {
+	bytes, took, err := to.repeat(ctx, d, func(c *conn, p int) step {
+		request := encode(produceRequest(to.name, p, batch))
+		return func() (int, error) {
 			acknowledged[p] += int64(batch.Count())
-			return c.readAck()
-		}), err
+			return len(batch), c.produce(request)
+		}
 	})
-	if err != nil || !to.stored() {
-		return s, err
+	if err != nil {
+		return 0, 0, err
 	}
-	ends, err := to.ends(ctx)
-	for p, end := range ends {
-		if err == nil && end < acknowledged[p] {
-			err = fmt.Errorf("partition %d has %d of %d acknowledged records", p, end, acknowledged[p])
+	ends, err := to.ends(ctx, written)
+	if err == nil && !slices.Equal(ends, acknowledged) {
+		err = fmt.Errorf("the partitions have %d records, but %d were acknowledged", ends, acknowledged)
+	}
+	return bytes, took, err
+}
+
+// javaProducer is a workload in which Kafka's own producer, with its default settings, sends as fast as it can.
+func javaProducer(ctx context.Context, t *trial) error {
+	const recordBytes, partitions = 300, 16
+	if !slices.Contains(t.wanted, family(kafka)) { // its jars may be missing
+		if _, err := t.buildFamily(ctx, family(kafka)); err != nil {
+			return err
 		}
 	}
-	return s, err
+	b, err := t.startBroker(ctx, true)
+	if err != nil {
+		return err
+	}
+	to, err := b.createTopic(ctx, "", partitions)
+	if err != nil {
+		return err
+	}
+	defer to.delete()
+	producer, err := t.startEngine(kafkaStreams)
+	if err != nil {
+		return err
+	}
+	if _, err := producer.ask(ctx, "connect", b.address); err != nil {
+		return err
+	}
+	var acknowledged int64
+	return t.warmAndRecord(ctx, b.process, t.measureBroker(b, t.time/4, func(ctx context.Context, d time.Duration) (int64, time.Duration, error) {
+		start := time.Now()
+		sent, err := producer.ask(ctx, "produce", to.name, strconv.Itoa(recordBytes), fmt.Sprint(d.Milliseconds()))
+		if err != nil {
+			return 0, 0, err
+		}
+		took := time.Since(start)
+		acknowledged += sent
+		ends, err := to.ends(ctx, written)
+		if err == nil && sum(ends) != acknowledged {
+			err = fmt.Errorf("the topic has %d records, but %d were acknowledged", sum(ends), acknowledged)
+		}
+		return sent * recordBytes, took, err
+	}))
 }

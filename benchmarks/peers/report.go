@@ -1,50 +1,56 @@
 package peers
 
 import (
+	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 )
 
-// saveReport writes the results of a run as JSON, SVG and Markdown.
-func saveReport(dir string, r *results) error {
-	runs := []*results{r}
-	text := strings.Join([]string{describeRuns(runs), goalTable(runs), "![Results](results.svg)\n", detailTable(r)}, "\n")
+// saveReport writes results as JSON, SVG and Markdown.
+func saveReport(dir string, all results) error {
+	data, err := json.MarshalIndent(all, "", " ")
+	if err != nil {
+		return err
+	}
+	text := strings.Join([]string{"![Results](results.svg)\n", describeSetups(all), weakPoints(all), table(all)}, "\n")
 	return errors.Join(
-		r.save(filepath.Join(dir, "results.json")),
-		os.WriteFile(filepath.Join(dir, "results.svg"), []byte(chart(r)), 0o644),
+		os.WriteFile(filepath.Join(dir, "results.json"), append(data, '\n'), 0o644),
+		os.WriteFile(filepath.Join(dir, "results.svg"), []byte(chart(all)), 0o644),
 		os.WriteFile(filepath.Join(dir, "results.md"), []byte(text), 0o644),
 	)
 }
 
 // updateDocument replaces the text between <!-- begin NAME --> and <!-- end NAME -->, and writes the chart next to
-// the document.
+// the document. If several files have a result for the same row and system, the last one counts.
 func updateDocument(document string, files []string) error {
-	if len(files) < 1 || len(files) > 2 {
-		return errors.New("usage: go run ./benchmarks peers report RESULTS.json [RESULTS.json]")
+	if len(files) == 0 {
+		return errors.New("usage: go run ./benchmarks peers report RESULTS.json")
 	}
-	var runs []*results
+	var all results
 	for _, file := range files {
-		r, err := loadResults(file)
+		var run results
+		data, err := os.ReadFile(file)
+		if err == nil {
+			err = json.Unmarshal(data, &run)
+		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", file, err)
 		}
-		runs = append(runs, r)
+		for _, r := range run {
+			all.add(r)
+		}
 	}
 	old, err := os.ReadFile(document)
 	if err != nil {
 		return err
 	}
-	text, image, all := string(old), strings.TrimSuffix(document, ".md")+".svg", merge(runs)
-	for name, content := range map[string]string{
-		"goals":   describeRuns(runs) + "\n" + goalTable(runs),
-		"chart":   fmt.Sprintf("![Results](%s)\n", filepath.Base(image)),
-		"details": detailTable(all),
-	} {
+	text := string(old)
+	for name, content := range map[string]string{"machine": describeSetups(all), "slower": weakPoints(all), "table": table(all)} {
 		begin, end := "<!-- begin "+name+" -->", "<!-- end "+name+" -->"
 		before, rest, _ := strings.Cut(text, begin)
 		_, after, ok := strings.Cut(rest, end)
@@ -53,141 +59,81 @@ func updateDocument(document string, files []string) error {
 		}
 		text = before + begin + "\n\n" + content + "\n" + end + after
 	}
+	image := strings.TrimSuffix(document, ".md") + ".svg"
 	return errors.Join(os.WriteFile(image, []byte(chart(all)), 0o644), os.WriteFile(document, []byte(text), 0o644))
 }
 
-func describeRuns(runs []*results) (text string) {
-	previous := ""
-	for i, r := range runs {
-		text += fmt.Sprintf("- Run %d, %s UTC, took %.1f minutes. ", i+1, r.Start.UTC().Format(time.DateTime), r.Seconds/60)
-		setup := fmt.Sprintf("Machine: %s. Versions: %s. Flags: `--time %v --warm-up %v --keys %d --in-flight %d`.\n",
-			r.Machine, strings.Join(r.Versions, ", "), r.Options.Time, r.Options.WarmUp, r.Options.Keys, r.Options.InFlight)
-		if setup == previous {
-			setup = "Machine, versions and flags were the same.\n"
+func describeSetups(all results) string {
+	var lines []string
+	for _, r := range all {
+		s := r.Setup
+		line := fmt.Sprintf("Measured on %s with `--time %v --warm-up %v` on %s. Versions: %s.\n", s.Date, s.Time, s.WarmUp, s.Machine, s.Versions)
+		if !slices.Contains(lines, line) {
+			lines = append(lines, line)
 		}
-		text, previous = text+setup, setup
 	}
-	return text
+	return strings.Join(lines, "\n")
 }
 
-// goalTable has a column for the ratios of each run. The other columns use the samples of all runs.
-func goalTable(runs []*results) string {
-	outcomeColumns := []string{"result"}
-	if len(runs) == 2 {
-		outcomeColumns = []string{"run 1", "run 2", "agree"}
+// lead returns how many times better Leat is than another system, or 0 if one of them has no result.
+func lead(own, other result, u unit) float64 {
+	switch {
+	case own.System != leat || family(other.System) == family(leat) || own.Value == 0 || other.Value == 0:
+		return 0
+	case u.lowerIsBetter:
+		return other.Value / own.Value
 	}
-	text := tableHeader(slices.Concat([]string{"workload", "Leat", "competitor", "limit"}, outcomeColumns, []string{"goal", "reached"})...)
-	all := merge(runs)
-	for _, g := range goals {
-		if all.Workloads[g.name] == nil {
-			continue
-		}
-		cell := func(system string) string {
-			switch s := all.find(g.name, system); {
-			case s.Error != "":
-				return "failed"
-			case len(s.Samples) == 0:
-				return "skipped"
-			default:
-				return number(median(s.values(g.metric))) + " " + g.unit.value
-			}
-		}
-		var peer, limit, suffix string
-		if g.peer != "" {
-			peer, suffix = g.peer+": "+cell(g.peer), "x"
-		}
-		if jit := median(all.find(g.name, g.peer).values(sample.jit)); jit > warmJIT {
-			peer += fmt.Sprintf(" (not warm: %.0f %% JIT)", jit)
-		}
-		if name, value := g.limit(all); name != "" {
-			limit = name + ": " + cell(name)
-			if theirs := median(all.find(g.name, g.peer).values(g.metric)); theirs > 0 {
-				limit += " (" + number(value/theirs) + "x)"
-			}
-		}
-		text += tableRow(append([]string{g.title, cell(leat), peer, limit}, outcomeCells(g, runs, suffix)...)...)
-	}
-	return text
+	return own.Value / other.Value
 }
 
-// outcomeCells returns the cells from the result on. A goal is reached if the median of every run reaches it.
-func outcomeCells(g goal, runs []*results, suffix string) (cells []string) {
-	complete, reached := true, true
-	for _, r := range runs {
-		outcomes := g.outcomes(r)
-		cells = append(cells, withSpread(outcomes, suffix))
-		complete, reached = complete && len(outcomes) > 0, reached && g.reaches(median(outcomes), g.target)
-	}
-	verdict := func(yes bool) string {
-		switch {
-		case !complete:
-			return ""
-		case yes:
-			return "yes"
+// weakPoints lists where Leat is slower than another system, or needs or writes over 50 % more.
+func weakPoints(all results) (text string) {
+	for _, row := range rows {
+		found := all.of(row.name)
+		for _, other := range found {
+			own, points := found[0], []string{}
+			ratio := lead(own, other, row.unit)
+			if ratio == 0 {
+				continue
+			}
+			if ratio < 1 {
+				points = append(points, fmt.Sprintf("is slower (%s against %s %s)", number(own.Value), number(other.Value), row.unit.name))
+			}
+			if own.Memory > 1.5*other.Memory {
+				points = append(points, fmt.Sprintf("needs more memory (%s against %s MiB)", number(own.Memory), number(other.Memory)))
+			}
+			if own.Written > 1.5*other.Written && own.Written >= 10 {
+				points = append(points, fmt.Sprintf("writes more (%s against %s bytes per %s)", number(own.Written), number(other.Written), row.unit.per))
+			}
+			if len(points) > 0 {
+				text += fmt.Sprintf("- **%s.** Compared with %s, Leat %s.\n", own.Setup.fillIn(row.title), other.System, strings.Join(points, " and "))
+			}
 		}
-		return "no"
 	}
-	if len(runs) == 2 {
-		cells = append(cells, verdict(complete && overlap(g.outcomes(runs[0]), g.outcomes(runs[1]))))
-	}
-	bound := "≥ "
-	if g.unit.lowerIsBetter {
-		bound = "≤ "
-	}
-	return append(cells, bound+number(g.target)+suffix, verdict(reached))
+	return cmp.Or(text, "In none of the results on this page.\n")
 }
 
-func detailTable(r *results) string {
-	text := tableHeader("workload", "system", "durability", "median (spread)", "Leat's ratio", "CPU", "memory", "samples", "notes")
-	for _, w := range workloads {
-		name, own := "`"+w.name+"`", median(r.find(w.name, leat).values(sample.value))
-		for _, s := range r.Workloads[w.name] {
-			system, ratio, values := s.System, "", s.values(sample.value)
-			if isLimit(system) {
-				system = "limit: " + system
+func table(all results) string {
+	text := "| workload | system | result | Leat's speed | CPU time | peak memory | written to disk |\n|---|---|---|---|---|---|---|\n"
+	for _, row := range rows {
+		found := all.of(row.name)
+		for i, r := range found {
+			cells := []string{"", r.System, "failed: " + r.Error, "", "", "", ""}
+			if i == 0 {
+				cells[0] = r.Setup.fillIn(row.title)
 			}
-			if system != leat && own > 0 && len(values) > 0 {
-				ratio = number(own/median(values)) + "x"
+			if r.Error == "" {
+				cells[2] = r.value(row.unit)
+				cells[4], cells[5], cells[6] = r.costs(row.unit)
 			}
-			text += tableRow(name, system, s.Durability, withSpread(values, " "+w.unit.value), ratio, s.format(sample.cpu, w.unit.cpu),
-				s.format(sample.memory, "MiB"), fmt.Sprint(len(values)), firstLine(s.notes()))
-			name = ""
+			if r.JIT > warmJIT {
+				cells[2] += fmt.Sprintf(", JIT %.0f %%", r.JIT)
+			}
+			if ratio := lead(found[0], r, row.unit); ratio > 0 {
+				cells[3] = fmt.Sprintf("%.2fx", ratio)
+			}
+			text += "| " + strings.Join(cells, " | ") + " |\n"
 		}
 	}
 	return text
-}
-
-// format returns the median of a metric, or "" if it was not measured.
-func (s *series) format(m metric, unit string) string {
-	if v := median(s.values(m)); v > 0 {
-		return number(v) + " " + unit
-	}
-	return ""
-}
-
-func (s *series) notes() string {
-	if s.Error != "" {
-		return "failed: " + s.Error
-	}
-	notes := list(s.format(sample.p99, "µs at p99"), s.format(sample.allocations, "allocations/record"),
-		s.format(sample.jit, "% of CPU for JIT"))
-	if s.Unstable {
-		return list(notes, "warm-up timed out")
-	}
-	return notes
-}
-
-func (s *series) summary(u unit) string {
-	return list(withSpread(s.values(sample.value), " "+u.value), s.format(sample.cpu, u.cpu+" CPU"), s.format(sample.memory, "MiB"), s.notes())
-}
-
-// list joins the items that are not empty.
-func list(items ...string) string {
-	return strings.Join(slices.DeleteFunc(items, func(s string) bool { return s == "" }), ", ")
-}
-
-func tableRow(cells ...string) string { return "| " + strings.Join(cells, " | ") + " |\n" }
-
-func tableHeader(cells ...string) string {
-	return tableRow(cells...) + strings.Repeat("|---", len(cells)) + "|\n"
 }

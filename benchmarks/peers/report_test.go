@@ -8,54 +8,50 @@ import (
 	"testing"
 )
 
-func measured(system string, values ...float64) *series {
-	s := &series{System: system}
-	for _, v := range values {
-		s.Samples = append(s.Samples, sample{Value: v})
-	}
-	return s
+var exampleResults = results{
+	{Row: "state-restore", System: kafkaStreams, sample: sample{Value: 40, CPU: 3, Memory: 100, Written: 90, JIT: 20}},
+	{Row: "state-restore", System: leat, sample: sample{Value: 10, CPU: 1, Memory: 200, Written: 100}, Setup: setup{Keys: 20e6}},
+	{Row: "stream-filter", System: leat, sample: sample{Value: 1000, Low: 900, High: 1234}},
+	{Row: "stream-filter", System: kafkaStreams, Error: "wrong output"},
+	{Row: "stream-filter", System: flink, sample: sample{Value: 2000}},
 }
 
-func exampleRun(latency float64) *results {
-	return &results{Machine: "a <small> machine", Workloads: map[string][]*series{
-		"produce-sync-16k-4": {measured(leat, 60, 140, 80), measured(kafka, 10, 20, 10), measured(syncLimit, 200), measured(diskLimit, 500)},
-		"latency-sync":       {measured(leat, latency), measured(kafka, 100), measured(nullLimit, 10), measured(syncLimit, 30)},
-		"restart":            {{System: leat, Error: "wrong output\nlog"}},
-	}}
-}
-
-func TestGoalTableComparesTwoRuns(t *testing.T) {
-	const want = `| workload | Leat | competitor | limit | run 1 | run 2 | agree | goal | reached |
-|---|---|---|---|---|---|---|---|---|
-| produce with fsync, 16 KiB x 4 | 80 MB/s | Kafka: 10 MB/s | write and fdatasync: 200 MB/s (20x) | 7x (6–8) | 7x (6–8) | yes | ≥ 6x | yes |
-| produce with fsync, 16 KiB x 4 | 80 MB/s | NATS: skipped | write and fdatasync: 200 MB/s |  |  |  | ≥ 3x |  |
-| end-to-end latency with fsync, p50 | 50 µs | Kafka: 100 µs | write and fdatasync: 30 µs (0.3x) | 0.4x (0.4–0.4) | 0.6x (0.6–0.6) | no | ≤ 0.5x | no |
-| first new results after kill -9 and restart | failed |  |  |  |  |  | ≤ 1 |  |
+func TestTableAndWeakPoints(t *testing.T) {
+	const want = `| workload | system | result | Leat's speed | CPU time | peak memory | written to disk |
+|---|---|---|---|---|---|---|
+| Parse, filter and map | Leat | 1,000 records/s (900–1,230) |  | 0 µs/record | 0 MiB | 0 B/record |
+|  | Kafka Streams | failed: wrong output |  |  |  |  |
+|  | Flink | 2,000 records/s | 0.50x | 0 µs/record | 0 MiB | 0 B/record |
+| Restoring 20 million keys | Leat | 10 seconds |  | 1 µs/key | 200 MiB | 100 B/key |
+|  | Kafka Streams | 40 seconds, JIT 20 % | 4.00x | 3 µs/key | 100 MiB | 90 B/key |
+- **Parse, filter and map.** Compared with Flink, Leat is slower (1,000 against 2,000 records/s).
+- **Restoring 20 million keys.** Compared with Kafka Streams, Leat needs more memory (200 against 100 MiB).
 `
-	if got := goalTable([]*results{exampleRun(40), exampleRun(60)}); got != want {
+	if got := table(exampleResults) + weakPoints(exampleResults); got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
 }
 
-func TestUpdateDocumentKeepsProse(t *testing.T) {
-	dir := t.TempDir()
-	document, text := filepath.Join(dir, "page.md"), "prose\n"
-	for _, name := range []string{"goals", "chart", "details"} {
+func TestUpdateDocumentKeepsProseAndTakesTheLastResult(t *testing.T) {
+	first, second := t.TempDir(), t.TempDir()
+	document, text := filepath.Join(first, "page.md"), "prose\n"
+	for _, name := range []string{"machine", "slower", "table"} {
 		text += "<!-- begin " + name + " -->stale<!-- end " + name + " -->\nprose\n"
 	}
 	must(t, os.WriteFile(document, []byte(text), 0o600))
-	must(t, saveReport(dir, exampleRun(40)))
+	must(t, saveReport(first, exampleResults))
+	must(t, saveReport(second, results{{Row: "stream-filter", System: kafkaStreams, sample: sample{Value: 250}, Setup: setup{Machine: "a laptop"}}}))
 	for range 2 {
-		must(t, updateDocument(document, []string{filepath.Join(dir, "results.json")}))
+		must(t, updateDocument(document, []string{filepath.Join(first, "results.json"), filepath.Join(second, "results.json")}))
 	}
 	got, err := os.ReadFile(document)
 	must(t, err)
-	for part, want := range map[string]int{"prose": 4, "stale": 0, "a <small> machine": 1, "(page.svg)": 1, "failed: wrong output |": 1} {
+	for part, want := range map[string]int{"prose": 4, "stale": 0, "a laptop": 1, "failed": 0, "250 records/s": 1, "| 10 seconds |": 1} {
 		if strings.Count(string(got), part) != want {
 			t.Errorf("want %q %d times in\n%s", part, want, got)
 		}
 	}
-	svg, err := os.ReadFile(filepath.Join(dir, "page.svg"))
+	svg, err := os.ReadFile(filepath.Join(first, "page.svg"))
 	must(t, err)
 	must(t, xml.Unmarshal(svg, new(struct{})))
 }

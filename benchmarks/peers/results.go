@@ -1,101 +1,137 @@
 package peers
 
 import (
-	"cmp"
-	"encoding/json"
-	"os"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
+
+	"github.com/dustin/go-humanize"
 )
 
 // results are what a run saves as JSON.
-type results struct {
-	Start     time.Time            `json:"start"`
-	Seconds   float64              `json:"seconds"`
-	Machine   string               `json:"machine"`
-	Versions  []string             `json:"versions"`
-	Options   options              `json:"options"`
-	Workloads map[string][]*series `json:"workloads"`
+type results []result
+
+// result is the sample of one system in one row, or its error.
+type result struct {
+	Row    string `json:"row"`
+	System string `json:"system"`
+	sample
+	Error string `json:"error,omitempty"`
+	Setup setup  `json:"setup"`
 }
 
-// series has one sample of a system for each round. After an error it has none.
-type series struct {
-	System     string `json:"system"`
-	Durability string `json:"durability,omitempty"`
-	// Unstable reports whether the warm-up ended before the results were stable.
-	Unstable bool     `json:"unstable,omitempty"`
-	Samples  []sample `json:"samples,omitempty"`
-	Error    string   `json:"error,omitempty"`
+// setup describes a run. Each result has it, because a report can combine several runs.
+type setup struct {
+	Date     string        `json:"date"`
+	Machine  string        `json:"machine"`
+	Versions string        `json:"versions"`
+	Time     time.Duration `json:"time_ns"`
+	WarmUp   time.Duration `json:"warm_up_ns"`
+	Keys     int           `json:"keys"`
 }
 
-// sample is one measurement, in the [unit] of its workload. Fields that were not measured are 0.
+// sample is one measurement, in the [unit] of its row. Fields that were not measured are 0.
 type sample struct {
-	Value       float64 `json:"value"`
-	P99         float64 `json:"p99,omitempty"`
-	CPU         float64 `json:"cpu,omitempty"`
-	Memory      float64 `json:"resident_mib,omitempty"`
-	Allocations float64 `json:"allocations_per_record,omitempty"`
-	JIT         float64 `json:"jit_percent,omitempty"`
+	Value float64 `json:"value"`
+	// Low and High are the extremes among the slices of the sample.
+	Low     float64 `json:"low,omitempty"`
+	High    float64 `json:"high,omitempty"`
+	P99     float64 `json:"p99,omitempty"`
+	Seconds float64 `json:"seconds"`
+	CPU     float64 `json:"cpu_microseconds"`
+	Written float64 `json:"written_bytes"`
+	Memory  float64 `json:"peak_mib"`
+	JIT     float64 `json:"jit_percent,omitempty"`
+	Note    string  `json:"note,omitempty"`
 }
 
-// metric selects a field of a sample.
-type metric func(sample) float64
-
-func (s sample) value() float64       { return s.Value }
-func (s sample) p99() float64         { return s.P99 }
-func (s sample) jit() float64         { return s.JIT }
-func (s sample) cpu() float64         { return s.CPU }
-func (s sample) memory() float64      { return s.Memory }
-func (s sample) allocations() float64 { return s.Allocations }
-
-func (s *series) values(m metric) (values []float64) {
-	for _, sample := range s.Samples {
-		values = append(values, m(sample))
+// spread returns a sample whose slices have had the values of parts.
+func spread(value float64, parts []float64, took time.Duration) sample {
+	s := sample{Value: value, Seconds: took.Seconds()}
+	if len(parts) > 1 {
+		s.Low, s.High = slices.Min(parts), slices.Max(parts)
 	}
-	return values
+	return s
 }
 
-// find returns an empty series if the system was not measured.
-func (r *results) find(workload, system string) *series {
-	for _, s := range r.Workloads[workload] {
-		if s.System == system {
-			return s
+// add replaces an earlier result of the same row and system.
+func (all *results) add(r result) {
+	if i := slices.IndexFunc(*all, func(old result) bool { return old.Row == r.Row && old.System == r.System }); i >= 0 {
+		(*all)[i] = r
+	} else {
+		*all = append(*all, r)
+	}
+}
+
+// of returns the results of a row, those of Leat first.
+func (all results) of(row string) results {
+	var own, others results
+	for _, r := range all {
+		switch {
+		case r.Row != row:
+		case family(r.System) == family(leat):
+			own = append(own, r)
+		default:
+			others = append(others, r)
 		}
 	}
-	return &series{}
+	return append(own, others...)
 }
 
-func (r *results) save(file string) error {
-	text, err := json.MarshalIndent(r, "", " ")
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(file, append(text, '\n'), 0o644)
+func rowNamed(name string) row {
+	return rows[slices.IndexFunc(rows, func(r row) bool { return r.name == name })]
 }
 
-func loadResults(file string) (*results, error) {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return nil, err
+// fillIn completes a title.
+func (s setup) fillIn(title string) string {
+	keys := number(float64(s.Keys))
+	if s.Keys >= 1e6 {
+		keys = number(float64(s.Keys)/1e6) + " million"
 	}
-	r := &results{}
-	return r, json.Unmarshal(text, r)
+	return strings.ReplaceAll(title, "KEYS", keys)
 }
 
-// merge returns the samples of all runs together.
-func merge(runs []*results) *results {
-	all := &results{Machine: runs[0].Machine, Workloads: map[string][]*series{}}
-	for _, r := range runs {
-		for name, list := range r.Workloads {
-			for _, s := range list {
-				into := all.find(name, s.System)
-				if into.System == "" {
-					into.System, into.Durability = s.System, s.Durability
-					all.Workloads[name] = append(all.Workloads[name], into)
-				}
-				into.Samples = append(into.Samples, s.Samples...)
-				into.Unstable, into.Error = into.Unstable || s.Unstable, cmp.Or(into.Error, s.Error)
-			}
-		}
+// value formats the value with its spread.
+func (s sample) value(u unit) string {
+	text := number(s.Value) + " " + u.name
+	if s.High > 0 {
+		text += fmt.Sprintf(" (%s–%s)", number(s.Low), number(s.High))
 	}
-	return all
+	if s.P99 > 0 {
+		text += fmt.Sprintf(", p99 %s %s", number(s.P99), u.name)
+	}
+	return list(text, s.Note)
+}
+
+// costs formats the CPU time, the memory and the written bytes.
+func (s sample) costs(u unit) (cpu, memory, written string) {
+	memory = number(s.Memory) + " MiB"
+	if u.per == "" {
+		return "", memory, ""
+	}
+	return number(s.CPU) + " µs/" + u.per, memory, number(math.Round(s.Written)) + " B/" + u.per
+}
+
+func (s sample) summary(u unit) string {
+	cpu, memory, written := s.costs(u)
+	return list(s.value(u), cpu, memory, written, fmt.Sprintf("%.1f s, JIT %.0f %%", s.Seconds, s.JIT))
+}
+
+// list joins the items that are not empty.
+func list(items ...string) string {
+	return strings.Join(slices.DeleteFunc(items, func(s string) bool { return s == "" }), ", ")
+}
+
+// quantile returns the nearest of the values, which must not be empty.
+func quantile(values []float64, q float64) float64 {
+	return slices.Sorted(slices.Values(values))[int(math.Round(q*float64(len(values)-1)))]
+}
+
+// number formats v with three significant digits.
+func number(v float64) string {
+	rounded, _ := strconv.ParseFloat(fmt.Sprintf("%.3g", v), 64)
+	return humanize.Commaf(rounded)
 }

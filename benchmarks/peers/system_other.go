@@ -2,18 +2,8 @@
 
 package peers
 
-import (
-	"os"
-	"syscall"
-	"time"
-)
-
-const directIO = 0
+import "syscall"
 
 func dieWithParent() *syscall.SysProcAttr { return nil }
 
-func syncData(f *os.File) error { return f.Sync() }
-
 func syncDisks() {}
-
-func shortSleep(d time.Duration) { time.Sleep(d) }

@@ -14,70 +14,65 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// topic has a replica of each partition on every broker. The brokers take turns as leaders.
 type topic struct {
-	*cluster
+	*broker
 	name       string
-	partitions int
+	partitions []int32
 }
 
-// createTopic returns when all leaders serve the topic. If name is empty, it chooses one.
-func (c *cluster) createTopic(ctx context.Context, name string, partitions int) (*topic, error) {
-	t := &topic{c, cmp.Or(name, rand.Text()), partitions}
-	if !t.stored() {
-		return t, nil
-	}
-	create := kmsg.CreateTopicsRequestTopic{Topic: t.name, NumPartitions: -1, ReplicationFactor: -1}
+// createTopic returns when the broker serves the topic. If name is empty, it chooses one.
+func (b *broker) createTopic(ctx context.Context, name string, partitions int32) (*topic, error) {
+	t := &topic{broker: b, name: cmp.Or(name, rand.Text())}
 	for p := range partitions {
-		assignment := kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(p)}
-		for i := range c.nodes {
-			assignment.Replicas = append(assignment.Replicas, int32((p+i)%len(c.nodes)+1))
-		}
-		create.ReplicaAssignment = append(create.ReplicaAssignment, assignment)
+		t.partitions = append(t.partitions, p)
 	}
-	for name, value := range c.topicConfig {
+	create := kmsg.CreateTopicsRequestTopic{Topic: t.name, NumPartitions: partitions, ReplicationFactor: 1}
+	for name, value := range b.topicConfig {
 		create.Configs = append(create.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
 	}
 	request := kmsg.CreateTopicsRequest{TimeoutMillis: 60_000, Topics: []kmsg.CreateTopicsRequestTopic{create}}
-	response, err := request.RequestWith(ctx, c.client)
+	response, err := request.RequestWith(ctx, b.client)
 	if err == nil {
 		err = kerr.ErrorForCode(response.Topics[0].ErrorCode)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return t, retry(ctx, func() error { _, err := t.ends(ctx); return err }, c.nodes...)
+	return t, retry(ctx, func() error { _, err := t.ends(ctx, written); return err }, b.process)
 }
 
-// stored reports whether the topic belongs to real brokers and not to the null server.
-func (t *topic) stored() bool { return t.client != nil }
+// The isolation levels of Kafka.
+const (
+	written int8 = iota
+	committed
+)
 
-func (t *topic) dial(ctx context.Context, partition int) (*conn, error) {
-	return dial(ctx, t.addresses[partition%len(t.addresses)])
-}
-
-// ends returns the high watermark of each partition.
-func (t *topic) ends(ctx context.Context) ([]int64, error) {
-	ends := make([]int64, t.partitions)
-	if !t.stored() {
-		return ends, nil
+// ends returns the offset after the last written or committed record of each partition.
+func (t *topic) ends(ctx context.Context, isolation int8) ([]int64, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	c, err := dial(ctx, t.address)
+	if err != nil {
+		return nil, err
 	}
-	return ends, parallel(ctx, t.partitions, func(ctx context.Context, p int) error {
-		c, err := t.dial(ctx, p)
-		if err != nil {
-			return err
-		}
-		request := kmsg.ListOffsetsRequest{Version: 6, ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{{
-			Topic:      t.name,
-			Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: int32(p), CurrentLeaderEpoch: -1, Timestamp: -1}},
-		}}}
-		response, err := request.RequestWith(ctx, c)
-		if err != nil {
-			return err
-		}
-		ends[p] = response.Topics[0].Partitions[0].Offset
-		return kerr.ErrorForCode(response.Topics[0].Partitions[0].ErrorCode)
-	})
+	return t.endsVia(ctx, c, isolation)
+}
+
+func (t *topic) endsVia(ctx context.Context, c *conn, isolation int8) ([]int64, error) {
+	asked := kmsg.ListOffsetsRequestTopic{Topic: t.name}
+	for _, p := range t.partitions {
+		asked.Partitions = append(asked.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p, CurrentLeaderEpoch: -1, Timestamp: -1})
+	}
+	request := kmsg.ListOffsetsRequest{Version: 6, ReplicaID: -1, IsolationLevel: isolation, Topics: []kmsg.ListOffsetsRequestTopic{asked}}
+	response, err := request.RequestWith(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	ends := make([]int64, len(t.partitions))
+	for _, p := range response.Topics[0].Partitions {
+		ends[p.Partition], err = p.Offset, cmp.Or(err, kerr.ErrorForCode(p.ErrorCode))
+	}
+	return ends, err
 }
 
 // read visits the committed records of a partition between two offsets.
@@ -86,9 +81,9 @@ func (t *topic) read(ctx context.Context, partition int, from, to int64, visit f
 	return t.client.ReadRange(ctx, p, from, to, true, func(r *record.Record) error { visit(r); return nil })
 }
 
-// delete frees the disk space of the topic. If that fails, the space is freed together with the cluster.
+// delete frees the disk space of the topic. If that fails, the space is freed together with the broker.
 func (t *topic) delete() {
-	if t == nil || !t.stored() || t.nodes[0].err() != nil {
+	if t == nil || t.err() != nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -104,4 +99,11 @@ func parallel(ctx context.Context, n int, f func(ctx context.Context, i int) err
 		group.Go(func() error { return f(ctx, i) })
 	}
 	return group.Wait()
+}
+
+func sum(values []int64) (total int64) {
+	for _, v := range values {
+		total += v
+	}
+	return total
 }

@@ -2,83 +2,91 @@ package peers
 
 import (
 	"context"
-	"slices"
+	"strings"
 )
 
-// The systems.
+// The systems. The first word of each is its name in the flag --systems.
 const (
 	leat         = "Leat"
-	kafka        = "Kafka"
 	kafkaStreams = "Kafka Streams"
-	nats         = "NATS"
+	quickStreams = "Kafka Streams, 10 ms" // between commits, instead of 100 ms
+	flink        = "Flink"
 	goka         = "goka"
+	kafka        = "Kafka without fsync"
+	syncedKafka  = "Kafka with fsync"
 )
 
-// The limits of the machine, which are measured like systems.
-const (
-	nullLimit  = "null server"
-	syncLimit  = "write and fdatasync"
-	diskLimit  = "disk bandwidth"
-	cacheLimit = "page cache"
-	readLimit  = "reading only"
-)
+func family(system string) string { return strings.ToLower(strings.Fields(system)[0]) }
 
-func isLimit(system string) bool {
-	return slices.Contains([]string{nullLimit, syncLimit, diskLimit, cacheLimit, readLimit}, system)
+// workload is the same work for several systems. It has one row of results with its own name, except for large state.
+type workload struct {
+	name    string
+	run     func(context.Context, *trial) error
+	systems []string
 }
 
-// unit describes the fields Value and CPU of a sample.
+var allBrokers = []string{leat, kafka, syncedKafka}
+
+// workloads are in the order in which they run.
+var workloads = []workload{
+	{"stream-filter", backlog(filterJob), []string{leat, kafkaStreams, flink, goka}},
+	{"stream-windows", backlog(windowsJob), []string{leat, kafkaStreams, flink}},
+	{"stream-sessions", backlog(sessionsJob), []string{leat, kafkaStreams, flink}},
+	{"stream-join", backlog(joinJob), []string{leat, kafkaStreams}},
+	{"stream-latency", latency, []string{leat, kafkaStreams, quickStreams}},
+	{"java-producer", javaProducer, allBrokers},
+	{"large-state", largeState, []string{leat, kafkaStreams}},
+
+	{"stream-totals", backlog(totalsJob), []string{leat, kafkaStreams, goka}},
+	{"restart", crash{processes: 1}.run, []string{leat, kafkaStreams}},
+	{"failover", crash{processes: 2}.run, []string{leat, kafkaStreams}},
+	{"produce-sync-1k-1", produce{1 << 10, 1, true}.run, allBrokers},
+	{"produce-sync-16k-4", produce{16 << 10, 4, true}.run, allBrokers},
+	{"produce-sync-16k-16", produce{16 << 10, 16, true}.run, allBrokers},
+	{"produce-os-16k-4", produce{16 << 10, 4, false}.run, []string{leat, kafka}},
+	{"fetch-16k", fetch{16 << 10}.run, []string{leat, kafka}},
+	{"fetch-1m", fetch{1 << 20}.run, []string{leat, kafka}},
+}
+
+// unit describes the value of a sample, and what its costs are divided by.
 type unit struct {
-	value, cpu    string
+	name, per     string
 	lowerIsBetter bool
 }
 
 var (
-	byteRate     = unit{"MB/s", "s/GB", false}
-	recordRate   = unit{"records/s", "µs/record", false}
-	microseconds = unit{"µs", "µs/record", true}
-	seconds      = unit{"s", "", true}
+	recordRate   = unit{"records/s", "record", false}
+	byteRate     = unit{"MB/s", "kB", false}
+	milliseconds = unit{"ms", "record", true}
+	restoreTime  = unit{"seconds", "key", true}
+	pause        = unit{"s", "", true}
 )
 
-type workload struct {
+// row is one result of several systems.
+type row struct {
 	name, title string
 	unit        unit
-	// weight is the workload's share of the time budget: about its seconds on two cores.
-	weight int
-	// prepare starts the system of the trial, and sets the functions that measure it.
-	prepare func(context.Context, *bench, *trial) error
-	// others are measured in addition to Leat, and slow too with the option Slow.
-	others, slow []string
 }
 
-var (
-	allEngines  = []string{kafkaStreams, goka, readLimit}
-	withoutGoka = []string{kafkaStreams, readLimit}
-	inCache     = []string{kafka, nullLimit, cacheLimit}
-	onDisk      = []string{kafka, syncLimit, diskLimit}
-)
+// rows are in the order of the report. KEYS in a title stands for the flag --keys.
+var rows = []row{
+	{"stream-filter", "Parse, filter and map", recordRate},
+	{"stream-windows", "New key, one-minute windows", recordRate},
+	{"stream-join", "Join of two streams", recordRate},
+	{"stream-sessions", "Sessions", recordRate},
+	{"state-load", "Loading KEYS keys", recordRate},
+	{"state-update", "Updating KEYS keys", recordRate},
+	{"state-restore", "Restoring KEYS keys", restoreTime},
+	{"stream-latency", "Latency through two repartitions", milliseconds},
+	{"java-producer", "Broker: Java producer, 16 partitions", byteRate},
 
-// workloads are in the order in which they run. Those with many small requests come early, because they warm up Kafka.
-var workloads = []workload{
-	{"stream-filter", "filter and map", recordRate, 70, backlog{filterJob, 10_000}.prepare, allEngines, nil},
-	{"stream-count", "count, 10,000 keys", recordRate, 55, backlog{countJob, 10_000}.prepare, allEngines, nil},
-	{"stream-windows", "one-minute windows", recordRate, 45, backlog{windowsJob, 10_000}.prepare, withoutGoka, nil},
-	{"stream-join", "stream-table join", recordRate, 55, backlog{joinJob, 100_000}.prepare, allEngines, nil},
-	{"stream-large", "count, 3 million keys", recordRate, 80, backlog{countJob, 0}.prepare, withoutGoka, []string{goka}},
-	{"restore", "restore of 3 million keys", recordRate, 55, prepareRestore, withoutGoka, []string{goka}},
-	{"restart", "first new results after kill -9 and restart", seconds, 15, crash{1}.prepare, nil, []string{kafkaStreams}},
-	{"failover", "longest pause when one of two processes dies", seconds, 25, crash{2}.prepare, nil, []string{kafkaStreams}},
-
-	{"produce-os-1k-1", "produce without fsync, 1 KiB x 1", byteRate, 45, produce{1 << 10, 1, 1, false}.prepare, inCache, nil},
-	{"produce-os-16k-4", "produce without fsync, 16 KiB x 4", byteRate, 22, produce{16 << 10, 4, 1, false}.prepare, inCache, nil},
-	{"produce-os-64k-4", "produce without fsync, 64 KiB x 4", byteRate, 22, produce{64 << 10, 4, 1, false}.prepare, inCache, nil},
-	{"produce-os-900k-4", "produce without fsync, 900 KB x 4", byteRate, 22, produce{900_000, 4, 1, false}.prepare, inCache, nil},
-	{"fetch-16k", "fetch, 16 KiB x 4", byteRate, 22, fetch{16 << 10}.prepare, []string{kafka, nullLimit}, nil},
-	{"fetch-1m", "fetch, 1 MiB x 4", byteRate, 18, fetch{1 << 20}.prepare, []string{kafka, nullLimit}, nil},
-	{"latency-os", "end-to-end latency without fsync, p50", microseconds, 22, latency{false}.prepare, []string{kafka, nullLimit}, nil},
-	{"latency-sync", "end-to-end latency with fsync, p50", microseconds, 18, latency{true}.prepare, []string{kafka, nullLimit, syncLimit}, nil},
-	{"produce-sync-1k-1", "produce with fsync, 1 KiB x 1", byteRate, 18, produce{1 << 10, 1, 1, true}.prepare, []string{kafka, syncLimit}, nil},
-	{"produce-sync-16k-4", "produce with fsync, 16 KiB x 4", byteRate, 26, produce{16 << 10, 4, 1, true}.prepare, []string{kafka, nats, syncLimit, diskLimit}, nil},
-	{"produce-sync-16k-16", "produce with fsync, 16 KiB x 16", byteRate, 20, produce{16 << 10, 16, 1, true}.prepare, onDisk, nil},
-	{"replicas", "three replicas, 16 KiB x 4, only Leat with fsync", byteRate, 65, produce{16 << 10, 4, 3, true}.prepare, onDisk, nil},
+	{"stream-totals", "A sum for each user", recordRate},
+	{"restart", "Restart after kill -9", pause},
+	{"failover", "Pause when one of two processes dies", pause},
+	{"produce-sync-1k-1", "Broker: 1 producer, 1 KiB at a time", byteRate},
+	{"produce-sync-16k-4", "Broker: 4 producers, 16 KiB at a time", byteRate},
+	{"produce-sync-16k-16", "Broker: 16 producers, 16 KiB at a time", byteRate},
+	{"produce-os-16k-4", "Broker: 4 producers, 16 KiB at a time, Leat without fsync", byteRate},
+	{"fetch-16k", "Broker: 4 consumers, 16 KiB at a time", byteRate},
+	{"fetch-1m", "Broker: 4 consumers, 1 MiB at a time", byteRate},
 }

@@ -26,7 +26,7 @@ const recordsPerSegment = 3
 
 // TestStartWithManySegments starts a broker on logs of many segments, after a clean stop
 // and after a kill, and reads all of them. With LEAT_FIGURES=1 there are 10,000 logs and
-// 100,000 segments, and it prints what docs/benchmarks.md tells.
+// 100,000 segments, and it prints what docs/contributing/measurements.md tells.
 func TestStartWithManySegments(t *testing.T) {
 	topics, partitions, segments := 2, 10, 10
 	if os.Getenv("LEAT_FIGURES") != "" {

@@ -6,48 +6,31 @@ import (
 	"bufio"
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"fmt"
 	"hash"
 	"log"
 	"os"
-	"runtime"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/IBM/sarama"
 	"github.com/lovoo/goka"
-	"github.com/lovoo/goka/codec"
 	"github.com/lovoo/goka/storage"
 	"github.com/syndtr/goleveldb/leveldb/filter"
 	"github.com/syndtr/goleveldb/leveldb/opt"
 )
 
 func main() {
-	var processor *goka.Processor
-	var assigned atomic.Int64
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		var reply int64
-		switch words := strings.Split(lines.Text(), "\t"); words[0] {
-		case "start":
-			processor = start(graph(words[1], words[2]), words[3], words[4], func(goka.Assignment) {
-				assigned.Store(time.Now().UnixMilli())
-			})
-		case "stop":
-			processor.Stop()
-			<-processor.Done()
-		case "restore-time":
-			reply = assigned.Load()
-		case "allocations":
-			var stats runtime.MemStats
-			runtime.ReadMemStats(&stats)
-			reply = int64(stats.Mallocs)
+		if words := strings.Split(lines.Text(), "\t"); words[0] == "start" {
+			start(graph(words[1], words[2]), words[3], words[4])
 		}
-		fmt.Println(reply)
+		fmt.Println(0)
 	}
 }
 
-func start(graph *goka.GroupGraph, broker, dir string, onAssignment goka.RebalanceCallback) *goka.Processor {
+func start(graph *goka.GroupGraph, broker, dir string) {
 	config := goka.DefaultConfig()
 	config.Consumer.IsolationLevel = sarama.ReadCommitted
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
@@ -62,7 +45,6 @@ func start(graph *goka.GroupGraph, broker, dir string, onAssignment goka.Rebalan
 	store := &opt.Options{BlockCacheCapacity: 48 << 20, WriteBuffer: 16 << 20, Filter: filter.NewBloomFilter(10)}
 
 	processor, err := goka.NewProcessor([]string{broker}, graph,
-		goka.WithRebalanceCallback(onAssignment),
 		goka.WithStorageBuilder(storage.BuilderWithOptions(dir, store)),
 		goka.WithTopicManagerBuilder(goka.TopicManagerBuilderWithTopicManagerConfig(topics)),
 		goka.WithProducerBuilder(func(brokers []string, _ string, _ func() hash.Hash32) (goka.Producer, error) {
@@ -76,36 +58,60 @@ func start(graph *goka.GroupGraph, broker, dir string, onAssignment goka.Rebalan
 			log.Fatal(err)
 		}
 	}()
-	return processor
+}
+
+// event and summary are those of ../../peers/leat_app.go.
+type event struct {
+	ID       int64    `json:"id"`
+	Time     int64    `json:"time"`
+	Type     string   `json:"type"`
+	User     string   `json:"user"`
+	Session  string   `json:"session"`
+	Page     string   `json:"page"`
+	Referrer string   `json:"referrer"`
+	Country  string   `json:"country"`
+	Agent    string   `json:"agent"`
+	Amount   int64    `json:"amount"`
+	Mobile   bool     `json:"mobile"`
+	Tags     []string `json:"tags"`
+}
+
+type summary struct {
+	ID     int64  `json:"id"`
+	Page   string `json:"page"`
+	Amount int64  `json:"amount"`
 }
 
 func graph(job, app string) *goka.GroupGraph {
-	in, out, table := goka.Stream(app+"-in"), goka.Stream(app+"-out"), goka.Table(app+"-users")
-	text := new(codec.String)
-	define := func(process goka.ProcessCallback, edges ...goka.Edge) *goka.GroupGraph {
-		return goka.DefineGroup(goka.Group(app), append(edges, goka.Input(in, text, process))...)
+	const out = "out"
+	define := func(process func(goka.Context, *event), edges ...goka.Edge) *goka.GroupGraph {
+		in := goka.Input("events", jsonCodec[event]{}, func(ctx goka.Context, value any) { process(ctx, value.(*event)) })
+		return goka.DefineGroup(goka.Group(app), append(edges, in)...)
 	}
 	switch job {
 	case "filter":
-		return define(func(ctx goka.Context, value any) {
-			if path, ok := strings.CutPrefix(value.(string), "GET "); ok {
-				ctx.Emit(out, ctx.Key(), path)
+		return define(func(ctx goka.Context, e *event) {
+			if e.Type != "view" {
+				ctx.Emit(out, ctx.Key(), summary{e.ID, e.Page, e.Amount})
 			}
-		}, goka.Output(out, text))
-	case "count":
-		return define(func(ctx goka.Context, _ any) {
-			count, _ := ctx.Value().(int64)
-			ctx.SetValue(count + 1)
-			ctx.Emit(out, ctx.Key(), count+1)
+		}, goka.Output(out, jsonCodec[summary]{}))
+	case "totals":
+		return define(func(ctx goka.Context, e *event) {
+			total, _ := ctx.Value().(int64)
+			ctx.SetValue(total + e.Amount)
+			ctx.Emit(out, ctx.Key(), total+e.Amount)
 		}, goka.Persist(long{}), goka.Output(out, long{}))
-	case "join":
-		return define(func(ctx goka.Context, value any) {
-			if user, ok := ctx.Join(table).(string); ok {
-				ctx.Emit(out, ctx.Key(), value.(string)+user)
-			}
-		}, goka.Join(table, text), goka.Output(out, text))
 	}
 	panic("unknown job " + job)
+}
+
+type jsonCodec[T any] struct{}
+
+func (jsonCodec[T]) Encode(value any) ([]byte, error) { return json.Marshal(value) }
+
+func (jsonCodec[T]) Decode(data []byte) (any, error) {
+	value := new(T)
+	return value, json.Unmarshal(data, value)
 }
 
 // long encodes an int64 as Kafka's clients do.

@@ -1,0 +1,136 @@
+package peers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// largeJob is a job that loads many keys in random order, updates random ones, and restores them from its changelog.
+// It emits only keys that it has seen before, so the updates also check the load and the restore.
+type largeJob struct {
+	*job
+	missing  []input // the keys that it has not loaded
+	loadRate float64
+}
+
+// largeState is a workload with three rows.
+func largeState(ctx context.Context, t *trial) (err error) {
+	t.row = "state-load"
+	j := &largeJob{}
+	if j.job, err = t.startJob(ctx, profilesJob); err != nil {
+		return err
+	}
+	for _, b := range t.data.blocks {
+		j.missing = append(j.missing, input{b, j.now})
+	}
+	if err := t.record(ctx, j.engine, j.load); err != nil {
+		return err
+	}
+	first, second := j.update, j.restore
+	if len(j.missing) > 0 {
+		first, second = second, first
+	}
+	if err := first(ctx); err != nil {
+		return err
+	}
+	return second(ctx)
+}
+
+// load processes one record for each key. Kafka Streams can need very long for that. So it gets them in parts until
+// the option loadTime is over, and the rest through [largeJob.restore].
+func (j *largeJob) load(ctx context.Context, _ time.Duration) (sample, error) {
+	all := len(j.missing)
+	part := all
+	if j.system == kafkaStreams {
+		part = all/20 + 1
+	}
+	return j.metered(j.engine, func() (s sample, records float64, err error) {
+		var rates []float64
+		var seconds float64
+		for inputs := range slices.Chunk(j.missing, part) {
+			if s, err = j.process(ctx, inputs); err != nil {
+				return s, 0, err
+			}
+			j.missing, rates, seconds = j.missing[len(inputs):], append(rates, s.Value), seconds+s.Seconds
+			if seconds >= j.loadTime.Seconds() {
+				break
+			}
+		}
+		records = float64((all - len(j.missing)) * j.data.records)
+		j.loadRate = records / seconds
+		if len(rates) > 1 {
+			s = spread(j.loadRate, rates, time.Duration(seconds*1e9))
+		}
+		if len(j.missing) > 0 {
+			s.Note = fmt.Sprintf("first %d %%", 100-100*len(j.missing)/all)
+		}
+		return s, records, nil
+	})
+}
+
+func (j *largeJob) update(ctx context.Context) error {
+	j.row, j.cold = "state-update", false
+	return j.warmAndRecord(ctx, j.engine, j.measureBacklogs(j.loadRate/2))
+}
+
+// restore measures from a start with an empty directory until every task has committed new results.
+func (j *largeJob) restore(ctx context.Context) error {
+	j.row = "state-restore"
+	if err := j.loseState(ctx); err != nil {
+		return err
+	}
+	// For a new key, Kafka Streams writes the input record to its changelog as it is.
+	changelog := &topic{broker: j.broker, name: app + "-profiles-changelog"}
+	if err := j.broker.write(ctx, nil, []*topic{changelog}, j.missing); err != nil {
+		return err
+	}
+	if err := j.feed(ctx, nil, j.inputs(j.next(1))); err != nil {
+		return err
+	}
+	return j.record(ctx, j.engine, func(ctx context.Context, _ time.Duration) (sample, error) {
+		return j.metered(j.engine, func() (sample, float64, error) {
+			start := time.Now()
+			if err := j.start(ctx, 0); err != nil {
+				return sample{}, 0, err
+			}
+			end, err := j.await(ctx, j.timeout, func(int64) {}) // a restore commits nothing
+			return spread(end.Sub(start).Seconds(), nil, end.Sub(start)), float64(j.keys), err
+		})
+	})
+}
+
+// loseState stops the job and removes its stores.
+func (j *job) loseState(ctx context.Context) (err error) {
+	if j.system == leat {
+		j.engine.kill()
+		j.engine, err = j.startEngine(leat)
+	} else { // the JVM stays warm
+		_, err = j.engine.ask(ctx, "stop")
+	}
+	defer j.syncDisks()
+	return errors.Join(err, j.emptyGroup(ctx), os.RemoveAll(j.stateDir(0)))
+}
+
+// emptyGroup removes the members of the job's group, so that a new one does not wait for their sessions to end.
+func (j *job) emptyGroup(ctx context.Context) error {
+	described, err := (&kmsg.DescribeGroupsRequest{Groups: []string{app}}).RequestWith(ctx, j.broker.client)
+	if err != nil {
+		return err
+	}
+	leave := kmsg.LeaveGroupRequest{Group: app}
+	for _, m := range described.Groups[0].Members {
+		leave.Members = append(leave.Members, kmsg.LeaveGroupRequestMember{MemberID: m.MemberID, InstanceID: m.InstanceID})
+	}
+	left, err := leave.RequestWith(ctx, j.broker.client)
+	if err != nil {
+		return err
+	}
+	return kerr.ErrorForCode(left.ErrorCode)
+}
