@@ -150,7 +150,7 @@ func (t *trial) warm(ctx context.Context, m measure) error {
 // record takes the sample that counts. It profiles p, which may be nil, if that was requested.
 func (t *trial) record(ctx context.Context, p *process, m measure) error {
 	if p != nil && t.profiles != "" && family(t.system) == family(leat) {
-		if _, err := p.ask(ctx, "profile", filepath.Join(t.profiles, t.row+".pprof")); err != nil {
+		if _, err := p.ask(ctx, "profile", filepath.Join(t.profiles, t.row+", "+t.system+".pprof")); err != nil {
 			return err
 		}
 		defer func() { _, _ = p.ask(ctx, "end-profile") }()

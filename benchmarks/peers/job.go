@@ -105,8 +105,11 @@ func (j *job) stateDir(instance int) string {
 
 func (j *job) start(ctx context.Context, instance int) error {
 	name := j.name
-	if j.system == quickStreams {
+	switch j.system {
+	case quickStreams:
 		name += "-10ms"
+	case fastLeat:
+		name += fastSuffix
 	}
 	_, err := j.engine.ask(ctx, "start", name, app, j.broker.address, j.stateDir(instance))
 	return err

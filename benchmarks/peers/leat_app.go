@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"log"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -13,6 +14,7 @@ import (
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
+	"github.com/leatlog/leat/topology/serde/fastjson"
 )
 
 // The stream jobs. The programs of the competitors use the same names.
@@ -25,6 +27,9 @@ const (
 	profilesJob = "profiles"
 	hopsJob     = "hops"
 )
+
+// fastSuffix, behind the name of a job, makes Leat decode with package fastjson.
+const fastSuffix = "-fastjson"
 
 const sessionGap = 30 * time.Second
 
@@ -51,7 +56,11 @@ type summary struct {
 }
 
 func leatTopology(job string) *topology.Topology {
-	t := topology.New()
+	t, decoder := topology.New(), serde.JSON[event]()
+	job, fast := strings.CutSuffix(job, fastSuffix)
+	if fast {
+		decoder = fastjson.Serde[event]()
+	}
 	if job == profilesJob {
 		t.From(topology.NewTopic("events", serde.String, serde.Bytes)).GroupByKey().Reduce("profiles", nextProfile).
 			Stream().Filter(func(profile []byte) bool { return visits(profile) > 1 }).
@@ -59,7 +68,7 @@ func leatTopology(job string) *topology.Topology {
 		return t
 	}
 	eventsIn := func(name string) topology.Topic[string, event] {
-		return topology.NewTopic(name, serde.String, serde.JSON[event]())
+		return topology.NewTopic(name, serde.String, decoder)
 	}
 	events, summaries := t.From(eventsIn("events")), topology.NewTopic("out", serde.String, serde.JSON[summary]())
 	page, amount := func(e event) string { return e.Page }, func(e event) int64 { return e.Amount }

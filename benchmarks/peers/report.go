@@ -78,7 +78,7 @@ func describeSetups(all results) string {
 // lead returns how many times better Leat is than another system, or 0 if one of them has no result.
 func lead(own, other result, u unit) float64 {
 	switch {
-	case own.System != leat || family(other.System) == family(leat) || own.Value == 0 || other.Value == 0:
+	case family(own.System) != family(leat) || family(other.System) == family(leat) || own.Value == 0 || other.Value == 0:
 		return 0
 	case u.lowerIsBetter:
 		return other.Value / own.Value
@@ -129,8 +129,10 @@ func table(all results) string {
 			if r.JIT > warmJIT {
 				cells[2] += fmt.Sprintf(", JIT %.0f %%", r.JIT)
 			}
-			if ratio := lead(found[0], r, row.unit); ratio > 0 {
-				cells[3] = fmt.Sprintf("%.2fx", ratio)
+			for _, own := range found {
+				if ratio := lead(own, r, row.unit); ratio > 0 {
+					cells[3] = list(cells[3], fmt.Sprintf("%.2fx", ratio)+strings.TrimPrefix(own.System, leat))
+				}
 			}
 			text += "| " + strings.Join(cells, " | ") + " |\n"
 		}
