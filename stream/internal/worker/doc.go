@@ -58,7 +58,7 @@
 //
 // A worker is in one of these states. Each of the first four does what the one before it does, and something more.
 //
-//	Normal          Output is sent as soon as the worker is idle or a batch is full.
+//	Normal          Output is sent when a batch is full, or the worker is idle and does not commit early.
 //	Deferring       Output is held back until the commit, so that slow functions run outside of the transaction.
 //	Searching       Operators check each result at once, instead of when a cache is flushed.
 //	SendingSingly   Each record for a topic that has refused a batch is sent alone.

@@ -19,7 +19,8 @@ import (
 // and for the readers of the output. So the time from the start of one commit to an early one is at least the longest of these:
 //
 //   - A twentieth of the commit interval. Users who want fewer updates raise that one setting.
-//   - Twice the duration of the last commit. A cluster that is slow or far away gets fewer commits.
+//   - The duration of the last commit, and half as much again. A cluster that is slow or far away gets fewer commits. The pause
+//     also lets it finish the last transaction: without one, the measured latency was higher.
 //   - Half a millisecond for each partition that the last commit has written. A worker that writes to 200 partitions therefore
 //     commits no more often than it would without early commits, at the default interval.
 const (
@@ -32,7 +33,7 @@ func (w *Worker) schedule(dirty bool) {
 	end, interval := w.cfg.Now(), w.cfg.CommitInterval
 	w.nextCommit, w.turnsEnd = w.now.Add(interval), end.Add(interval)
 	if dirty {
-		w.earliestCommit = w.now.Add(max(interval/earlyCommitsPerInterval, 2*end.Sub(w.now), time.Duration(w.written.count)*pausePerPartition))
+		w.earliestCommit = w.now.Add(max(interval/earlyCommitsPerInterval, end.Sub(w.now)*3/2, time.Duration(w.written.count)*pausePerPartition))
 	}
 	w.written.reset()
 }

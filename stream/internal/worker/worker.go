@@ -360,13 +360,18 @@ func (w *Worker) punctuate() error {
 	return nil
 }
 
-// Idle sends the collected output, which need not wait for the commit. It returns the time at which the worker has
-// something to do even if nothing arrives.
+// Idle returns the time at which the worker has something to do even if nothing arrives.
+//
+// It also sends the collected output, unless an early commit will. Sending would begin the transaction sooner, and while that is
+// open, readers cannot see what other workers commit to the same partitions.
 func (w *Worker) Idle() time.Time {
 	if w.producer == nil || w.state == Failed {
 		return w.cfg.Now().Add(punctuateInterval)
 	}
-	w.producer.Send()
+	commit := w.idleCommit()
+	if !w.cfg.ExactlyOnce || commit.Equal(w.nextCommit) {
+		w.producer.Send()
+	}
 	until := w.nextPunctuate
 	before := func(at time.Time) {
 		if at.Before(until) {
@@ -374,7 +379,7 @@ func (w *Worker) Idle() time.Time {
 		}
 	}
 	if w.dirty() {
-		before(w.idleCommit())
+		before(commit)
 	}
 	for _, t := range w.tasks {
 		if r := w.recoveries[t.ID]; r != nil {
