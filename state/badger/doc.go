@@ -61,7 +61,8 @@
 // backend uses more and logs a warning. But the larger the buffers, the larger the runs, and the fewer merges are needed.
 //
 // A small budget also means small tables, from 4 MiB down to 512 KiB. Each is an open, mapped file, and Linux allows 65,530 mappings
-// by default (vm.max_map_count). That is 32 GiB of files in the smallest tables, and 256 GiB in the largest.
+// by default (vm.max_map_count). That is 32 GiB of files in the smallest tables, and 256 GiB in the largest. The limit of open files
+// (ulimit -Hn) must allow as many.
 //
 // # Checkpoints
 //
@@ -94,7 +95,7 @@
 //
 //   - Config.ReserveBytes. The free space is checked every few milliseconds. If less is free, all stores are closed. They can be
 //     opened again when there is space (Backend.Room).
-//   - The free space is checked before each table, and a merge begins only if its result fits above the reserve.
+//   - The free space is checked before each table, and a merge gives up before it gets to the reserve.
 //
 // Tables cannot get their blocks in advance, because Badger creates and fills them in one step. If the disk becomes full within the
 // milliseconds of that step, the process still ends.

@@ -92,10 +92,14 @@ func (e *engine) runMerge(ctx context.Context, inputs []run, source runSource) (
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+	// The result is often much smaller than the inputs, and most needed when the disk is nearly full. So the merge begins if the
+	// largest input would fit, and gives up before it gets to the reserve.
+	var largest int64
 	for _, r := range inputs {
-		source.rows, source.bytes = source.rows+r.rows, source.bytes+r.size()
+		source.rows, source.bytes, largest = source.rows+r.rows, source.bytes+r.size(), max(largest, r.size())
 	}
-	if err := e.backend.checkRoom(source.bytes + e.backend.config.ReserveBytes); err != nil {
+	source.keepFree = e.backend.config.ReserveBytes
+	if err := e.backend.checkRoom(largest + source.keepFree); err != nil {
 		return nil, err
 	}
 	source.each = func(visit func(row) bool) error {

@@ -161,6 +161,24 @@ func TestMergeWaitsForRoom(t *testing.T) {
 	}
 }
 
+// Runs with many old values are merged although the disk has no room for a second copy of them.
+func TestMergeNeedsRoomOnlyForItsResult(t *testing.T) {
+	t.Parallel()
+	d := &disk{}
+	d.free.Store(defaultReserveBytes + 10<<20)
+	e := openStore(t, openOn(t, d))
+	for range lookupFanIn {
+		var b state.Batch
+		for key := range 1000 {
+			b.Put(fmt.Append(nil, key), make([]byte, 1000))
+		}
+		spillBatch(t, e, &b)
+	}
+	if runs := settle(t, e); len(runs) != 1 {
+		t.Errorf("%d runs of 1 MiB remain", len(runs))
+	}
+}
+
 func TestWritesWaitForSlowMerges(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()

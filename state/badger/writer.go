@@ -32,6 +32,8 @@ type runSource struct {
 	number uint64
 	// rows and bytes are upper bounds.
 	rows, bytes int64
+	// keepFree is the disk space that the run must leave.
+	keepFree int64
 	// older are all runs before the new one. A deletion is left out if none of them has its key.
 	older []run
 	// each calls visit for each row in the order of the keys, until it returns false.
@@ -173,7 +175,8 @@ func (w *runWriter) beginTable() error {
 		time.Sleep(time.Millisecond)
 	}
 	w.kv.StreamId++
-	return cmp.Or(w.ctx.Err(), w.engine.backend.Room(), w.engine.roomFor(w.fullTable+int64(len(w.page))))
+	size, b := w.fullTable+int64(len(w.page)), w.engine.backend
+	return cmp.Or(w.ctx.Err(), b.Room(), w.engine.roomFor(size), b.checkRoom(2*size+w.source.keepFree)) // the table before may be unwritten
 }
 
 // endTable makes Badger write the current table in the background.
