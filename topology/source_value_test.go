@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -120,6 +121,36 @@ func TestUnchangedValuesAreNotEncodedAgain(t *testing.T) {
 		if got := d.repartitioned(); len(got) != 2 || got[1] != c.want {
 			t.Errorf("%s: the repartition topic has %q, want %s as the second value", name, got, c.want)
 		}
+	}
+}
+
+// numbered gets a new id each time that it is decoded.
+type numbered struct{ ID int }
+
+func (n *numbered) UnmarshalJSON([]byte) error {
+	n.ID = 7
+	return nil
+}
+
+func TestSourceBytesThatMustNotBeCopied(t *testing.T) {
+	last := func(top *topology.Topology, values ...string) string {
+		d := newDriver(t, top)
+		for _, v := range values {
+			if _, err := d.tasks[0].processor.Process(0, []plan.Record{rec("k", v, 1)}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return d.repartitioned()[len(values)-1]
+	}
+	top := topology.New()
+	top.From(parcelTopic).Repartition("r").Peek(func(parcel) {})
+	if got := last(top, reordered, `{"city":"Oslo","weight":2,"photo":"`+strings.Repeat("x", 1<<20)+`"}`); got != reencoded {
+		t.Errorf("a record with a large unknown field became %.100s", got)
+	}
+	top = topology.New()
+	top.From(topology.NewTopic("in", serde.String, serde.JSON[struct{ N []numbered }]())).Repartition("r").Peek(func(struct{ N []numbered }) {})
+	if got := last(top, `{"N":[{}]}`, `{"N":[{}]}`); got != `{"N":[{"ID":7}]}` {
+		t.Errorf("a value with its own decoding became %s", got)
 	}
 }
 

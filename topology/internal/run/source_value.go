@@ -1,9 +1,12 @@
 package run
 
 import (
+	"encoding"
+	"encoding/json/v2"
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -78,20 +81,25 @@ func (i *Instance) sampleValue(p *probe, value any) string {
 	return plan.Text(value)
 }
 
-// compareEvery is the number of values after which [ValueEncoder] compares an encoding with the bytes of the source again.
-const compareEvery = 64
+const (
+	// compareEvery is the number of values after which [ValueEncoder] compares an encoding with the bytes of the source again.
+	compareEvery = 64
+	// largestCopy is far below the size that any topic accepts. So a large field that the program ignores cannot make a record fail.
+	largestCopy = 8 << 10
+)
 
 // ValueEncoder returns the function that encodes the values that come from a node, for a store or an internal topic. Only a struct
 // counts as unchanged: an assignment in a user function does not change it, but it changes a map or the target of a pointer.
 //
 //go:noinline
 func ValueEncoder[V any](i *Instance, from int, values Serde[V]) func([]byte, V) ([]byte, error) {
-	if reflect.TypeFor[V]().Kind() != reflect.Struct || !strings.HasPrefix(values.Name(), "json(") || !i.hasSourceValues(from, values.Name()) {
+	t, format := reflect.TypeFor[V](), values.Name()
+	if t.Kind() != reflect.Struct || !strings.HasPrefix(format, "json(") || !i.hasSourceValues(from, format) || decodesItself(t, map[reflect.Type]bool{}) {
 		return values.Append
 	}
 	copies := 0 // how many of the next values need no encoding
 	return func(dst []byte, v V) ([]byte, error) {
-		if i.again != nil { // a dead letter can enter behind the source
+		if i.again != nil || len(i.record.Value) > largestCopy { // a dead letter can enter behind the source
 			return values.Append(dst, v)
 		}
 		if copies > 0 {
@@ -104,6 +112,33 @@ func ValueEncoder[V any](i *Instance, from int, values Serde[V]) func([]byte, V)
 		}
 		return extended, err
 	}
+}
+
+// decodesItself reports whether a part of a type, other than a time, has its own method for decoding. That method may fill in a new id
+// for a missing one, and then the same bytes give another value the second time.
+func decodesItself(t reflect.Type, seen map[reflect.Type]bool) bool {
+	if seen[t] || t == reflect.TypeFor[time.Time]() {
+		return false
+	}
+	seen[t] = true
+	for _, decoder := range []reflect.Type{reflect.TypeFor[json.Unmarshaler](), reflect.TypeFor[json.UnmarshalerFrom](), reflect.TypeFor[encoding.TextUnmarshaler]()} {
+		if reflect.PointerTo(t).Implements(decoder) {
+			return true
+		}
+	}
+	switch t.Kind() {
+	case reflect.Struct:
+		for field := range t.Fields() {
+			if decodesItself(field.Type, seen) {
+				return true
+			}
+		}
+	case reflect.Map:
+		return decodesItself(t.Key(), seen) || decodesItself(t.Elem(), seen)
+	case reflect.Pointer, reflect.Slice, reflect.Array:
+		return decodesItself(t.Elem(), seen)
+	}
+	return false
 }
 
 // hasSourceValues reports whether each result of a node has the value of the source record that the task is processing, and that
