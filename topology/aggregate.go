@@ -142,7 +142,7 @@ func (s flow) aggregation(name string, kind graph.Kind, given bool, aggregates r
 	s.t.needs(given, name, kind)
 	rows := flow{t: s.t, key: s.key, value: aggregates}.stored(name, o)
 	op := s.stateful(name, kind, o, state.Spec{KeyFormat: rows.key.Name(), ValueFormat: rows.value.Name()})
-	op.node.Mergeable = kind == "count" || o.merger != nil
+	op.node.Mergeable, op.node.Drops = kind == graph.Count || o.merger != nil, kind != graph.Count && op.policy.Skip
 	return op, rows
 }
 
@@ -185,7 +185,7 @@ func (t *Topology) checkMerger(name string, kind graph.Kind, w Windows, merger a
 	case merger == nil && kind == "aggregate" && w.kind == sessionWindows:
 		t.mistake(name, "a record can join two sessions: set the function that combines their aggregates, %s, with Merger", aggregates)
 	case merger == nil:
-	case kind == "count":
+	case kind == graph.Count:
 		t.mistake(name, "Count needs no Merger: remove it")
 	case w.kind == slidingWindows:
 		t.mistake(name, "sliding windows do not use a Merger: remove it")

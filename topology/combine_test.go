@@ -25,18 +25,12 @@ var (
 func initial(word string) string { return word[:1] }
 
 // addWord changes its aggregate in place, so windows that shared one would get wrong results.
-func addWord(counts map[string]int, r *topology.Record[string, string]) (map[string]int, error) {
-	switch r.Value[1:] {
-	case "fails":
-		return counts, errors.New("bad word")
-	case "panics":
-		panic("bad word")
-	}
+func addWord(counts map[string]int, word string) map[string]int {
 	if counts == nil {
 		counts = map[string]int{}
 	}
-	counts[r.Value]++
-	return counts, nil
+	counts[word]++
+	return counts
 }
 
 func addCounts(a, b map[string]int) map[string]int {
@@ -49,7 +43,7 @@ func addCounts(a, b map[string]int) map[string]int {
 
 // countWords counts the words of each initial, in windows unless they are nil.
 func countWords(windows *topology.Windows, combined bool) *topology.Topology {
-	top := topology.New(topology.OnError(topology.Skip()))
+	top := topology.New()
 	group := top.From(words).GroupBy("initials", initial)
 	var merger topology.MergerOption = topology.Merger(addCounts)
 	if windows == nil {
@@ -57,21 +51,21 @@ func countWords(windows *topology.Windows, combined bool) *topology.Topology {
 		if !combined {
 			opts = nil
 		}
-		group.AggregateRecord("counts", addWord, opts...).Stream().MapValues(func(c map[string]int) string { return fmt.Sprint(c) }).To(totals)
+		group.Aggregate("counts", addWord, opts...).Stream().MapValues(func(c map[string]int) string { return fmt.Sprint(c) }).To(totals)
 		return top
 	}
 	opts := []topology.WindowOption{merger}
 	if !combined {
 		opts = nil
 	}
-	group.Window(*windows).AggregateRecord("counts", addWord, opts...).Stream().
+	group.Window(*windows).Aggregate("counts", addWord, opts...).Stream().
 		Map(func(k topology.WindowedKey[string], c map[string]int) (string, string) {
 			return fmt.Sprint(k), fmt.Sprint(c)
 		}).To(totals)
 	return top
 }
 
-// The final results, their timestamps and the dropped records are the same with and without partial aggregates.
+// The final results, their timestamps and the late records are the same with and without partial aggregates.
 func TestCombiningChangesNoResult(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		const hour = time.Hour
@@ -84,7 +78,7 @@ func TestCombiningChangesNoResult(t *testing.T) {
 		steps := rapid.SliceOfN(rapid.Custom(func(rt *rapid.T) wordStep {
 			return wordStep{
 				key:   rapid.SampledFrom([]string{"k", "l", "m"}).Draw(rt, "key"),
-				word:  rapid.SampledFrom([]string{"ax", "ax", "ay", "ay", "bx", "bx", "by", "by", "afails", "bpanics"}).Draw(rt, "word"),
+				word:  rapid.SampledFrom([]string{"ax", "ay", "bx", "by"}).Draw(rt, "word"),
 				hours: rapid.IntRange(-6, 2).Draw(rt, "hours"), then: rapid.IntRange(0, 15).Draw(rt, "then"),
 			}
 		}), 20, 60).Draw(rt, "steps")
@@ -114,7 +108,7 @@ func runWords(d *streamtest.Driver, steps []wordStep) map[string]string {
 	}
 	d.Commit()
 	d.Commit() // of the task behind the repartition
-	results := map[string]string{"dropped": fmt.Sprint(d.Dropped("counts", "late"), d.Dropped("counts", "error"))}
+	results := map[string]string{"late": fmt.Sprint(d.Dropped("counts", "late"))}
 	for _, r := range out.Read() {
 		results[r.Key] = fmt.Sprint(r.Value, " at ", r.Time)
 	}
@@ -133,6 +127,8 @@ func TestWhichRecordsAreCombined(t *testing.T) {
 		"count in windows":     {func(g group) { g.Window(minutes).Count("n") }, 1},
 		"reduce with a merger": {func(g group) { g.Reduce("n", longer, topology.Merger(longer)) }, 1},
 		"reduce":               {func(g group) { g.Reduce("n", longer) }, 3},
+		"count that skips":     {func(g group) { g.Count("n", topology.OnError(topology.Skip())) }, 1},
+		"reduce that skips":    {func(g group) { g.Reduce("n", longer, topology.Merger(longer), topology.OnError(topology.Skip())) }, 3},
 		"sessions":             {func(g group) { g.Window(topology.Session(time.Minute)).Count("n") }, 3},
 		"time-to-live":         {func(g group) { g.Count("n", topology.TTL(time.Minute)) }, 3},
 		"two aggregations":     {func(g group) { g.Count("n"); g.Reduce("m", longer) }, 3},
@@ -215,27 +211,63 @@ func TestPartialAggregateOfAClosedWindow(t *testing.T) {
 	}
 }
 
-// A partial aggregate on which the merger fails becomes a dead letter, and a redrive merges it.
+// The aggregation gets a record on which its function fails as it is, and names it in the error.
+func TestFailingRecordIsNotCombined(t *testing.T) {
+	top, join := topology.New(), func(a, b string) string { return a + b }
+	top.From(words).GroupBy("initials", initial).AggregateRecord("all", func(all string, r *topology.Record[string, string]) (string, error) {
+		if r.Value == "a!" {
+			return all, errors.New("bad word")
+		}
+		return all + r.Value, nil
+	}, topology.Merger(join))
+	written := repartitioned(t, top, "ax", "a!", "ay")
+	if len(written) != 2 || string(written[0].Value) != "a!" || string(written[1].Value) != "axay" {
+		t.Fatalf("the repartition topic has %+v", written)
+	}
+	if err := newDriver(t, top).try("initials", written...); !strings.Contains(fmt.Sprint(err), "bad word") {
+		t.Errorf("err = %v", err)
+	}
+}
+
+// A program that drops records writes no partial aggregates, but can find those of a former one. One on which the merger fails counts
+// with all of its records, and a redrive merges it.
 func TestRedriveOfAPartialAggregate(t *testing.T) {
 	broken := true
 	join := func(a, b string) string { return a + b }
-	top := topology.New(topology.OnError(topology.DeadLetter("dead")))
-	top.From(words).GroupBy("initials", initial).Reduce("all", join, topology.Merger(func(a, b string) string {
-		if broken {
-			panic("bug")
-		}
-		return join(a, b)
-	})).To(totals)
-	d := newDriver(t, top)
+	program := func(policy topology.ErrorPolicy) *topology.Topology {
+		top := topology.New(topology.OnError(policy))
+		top.From(words).GroupBy("initials", initial).Reduce("all", join, topology.Merger(func(a, b string) string {
+			if broken {
+				panic("bug")
+			}
+			return join(a, b)
+		})).To(totals)
+		return top
+	}
+	d := newDriver(t, program(topology.DeadLetter("dead")))
 	d.careful = true
 	d.restart()
 	d.send("words", rec("", "ax", 1))
-	d.send("initials", repartitioned(t, top, "ay", "az")...)
+	d.send("initials", repartitioned(t, program(topology.Fail()), "ay", "az")...)
 	broken = false
-	if n, err := d.tasks[1].processor.Process(1, d.letters); n != 1 || err != nil {
-		t.Fatal(n, err)
+	if n, err := d.tasks[1].processor.Process(1, d.letters); n != 1 || err != nil || len(d.dropped) != 2 {
+		t.Fatal(n, err, d.dropped)
 	}
 	d.output, d.dropped = nil, nil
 	d.commit()
 	d.expect("totals: a=axayaz @10")
+}
+
+// A full cache passes results on while a partial aggregate is being merged. Those are ordinary records.
+func TestLateBehindACombinedCount(t *testing.T) {
+	top, late := topology.New(), topology.NewTopic("late", serde.String, serde.Int64)
+	updates := top.From(words).GroupBy("initials", initial).Count("n").Stream().GroupByKey().Window(topology.Tumbling(time.Minute))
+	updates.Count("updates")
+	updates.Late().To(late)
+	d := streamtest.New(t, top, streamtest.CacheBytes(0))
+	d.Input(words).Send("k", "a", time.Unix(3600, 0))
+	d.Input(words).Send("k", "b", time.Unix(1, 0))
+	if got := d.Output(late).Read(); len(got) != 1 || got[0].Key != "b" {
+		t.Errorf("the late records are %+v", got)
+	}
 }

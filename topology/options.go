@@ -171,8 +171,8 @@ type MergerOption interface {
 //	totals := sales.GroupBy("by-shop", Sale.Shop).Aggregate("totals", Total.Add, topology.Merger(Total.Plus))
 //
 // If the function that adds a record fails, it must leave the aggregate unchanged. It is called again for that record. The records
-// stay single for sessions and sliding windows, and if something else needs them: another aggregation of the same group,
-// [WindowedGroup.Late], [TTL], or a join that must see each update in order.
+// stay single for sessions and sliding windows, and if something needs them one by one: an [OnError] that drops records, another
+// aggregation of the same group, [WindowedGroup.Late], [TTL], or a join with the resulting table.
 //
 // With sessions, [WindowedGroup.Aggregate] needs it when a record joins two of them. The first argument is then the aggregate of
 // the earlier session.

@@ -95,6 +95,8 @@ type Node struct {
 	Final bool
 	// Mergeable is set for an aggregation that can merge the aggregates of parts of its records, in any order.
 	Mergeable bool
+	// Drops is set for an aggregation that can fail on a record, and whose policy then drops it.
+	Drops bool
 	// Upserts is set for a Sink whose target replaces the earlier record of a key.
 	Upserts bool
 	// Fires is set if it has timers in event time.

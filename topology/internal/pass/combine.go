@@ -9,7 +9,8 @@ import (
 // combine sets Node.Aggregation and Combined for the repartitions of groupings. See run.Combine for the mechanism.
 //
 // Records are combined only if nobody needs them singly. A second aggregation of the group does, and so does a reader of its late
-// records. An ordered task does, too, because each record has its own turn there.
+// records. An ordered task does, too, because each record has its own turn there. So does a policy that drops records: if one
+// record made the total too large to store, it would drop all others of the partial aggregate with it.
 //
 // The aggregation can merge partial aggregates in these cases as well. So a program can add a second aggregation to a group
 // while the topic still has partial aggregates of the former version.
@@ -26,7 +27,7 @@ func combine(g *graph.Graph) []Problem {
 		aggregation := g.Nodes[readers[first]]
 		passesLate := slices.ContainsFunc(g.Readers(aggregation.ID), func(reader int) bool { return g.Nodes[reader].Kind == graph.Late })
 		n.Aggregation = aggregation.ID
-		n.Combined = len(readers) == 1 && !passesLate && !n.Merged && !aggregation.Ordered && !aggregation.Eager
+		n.Combined = len(readers) == 1 && !passesLate && !aggregation.Drops && !n.Merged && !aggregation.Ordered && !aggregation.Eager
 	}
 	return nil
 }

@@ -27,8 +27,8 @@ import (
 //     of theirs, so it belongs to these windows, too.
 //   - A combiner is empty after each flush. So it needs no store, and its partial aggregates are in the same transaction as the
 //     offsets of their records, and in front of the watermark that covers them.
-//   - Every record that needs a decision of its own passes the topic as it is. The aggregation then drops it as late, or applies
-//     the error policy, as it always does. That covers records on which the function fails, and all records of a careful task.
+//   - Every record that needs a decision of its own passes the topic as it is. The aggregation then drops it as late, or retries
+//     it, or fails, as it always does. That covers records on which the function fails, and all records of a careful task.
 //   - The compiler uses a combiner only if nothing behind the topic needs the single records, see pass.combine.
 //
 // The rejected alternative is a topic with nothing but partial aggregates. The combiner would then need its own late records,
@@ -220,10 +220,26 @@ func emptied[T any](s []T, release bool) []T {
 	return s[:0]
 }
 
-// partial is the partial aggregate that an aggregation is merging. It has no records at all other times.
+// partial is the partial aggregate that an operator is merging. It is empty at all other times.
 type partial struct {
-	records int64
-	encoded []byte
+	operator string
+	records  int64
+	encoded  []byte
+}
+
+// merges reports whether the current record of an operator is a partial aggregate. The operators behind it can get results
+// meanwhile, which are ordinary records.
+func (i *Instance) merges(operator string) bool { return i.partial.operator == operator }
+
+// drop counts the current record of an operator as dropped, or all records of its partial aggregate.
+func (i *Instance) drop(operator string, reason plan.DropReason, err error) {
+	records := int64(1)
+	if i.merges(operator) {
+		records = i.partial.records
+	}
+	for range records {
+		i.Ctx.Dropped(operator, reason, err)
+	}
 }
 
 // merging returns a step that also merges partial aggregates. It decodes them for each window, because later steps may change
@@ -256,7 +272,7 @@ func (s *source) merge(records int64, send func(to any) error) error {
 	if n.Aggregation == graph.None {
 		return s.undecodable(fmt.Errorf("the record is an aggregate of %d records, but %w", records, errNoMerger))
 	}
-	i.partial = partial{records, i.record.Value}
+	i.partial = partial{i.Graph.Nodes[n.Aggregation].Name, records, i.record.Value}
 	defer func() { i.partial = partial{} }()
 	return send(i.sinkAt(n.Aggregation, 0))
 }

@@ -99,7 +99,7 @@ func (f *failure) handle() error {
 		return paused
 	}
 	if f.Policy.DeadLetter == "" {
-		ctx.Dropped(f.Operator, plan.DropError, err)
+		f.I.drop(f.Operator, plan.DropError, err)
 		return nil
 	}
 	rejected := ctx.Emit(f.sink, f.letter())
@@ -108,7 +108,7 @@ func (f *failure) handle() error {
 	} else if rejected != nil {
 		return rejected
 	}
-	ctx.Dropped(f.Operator, plan.DropDeadLetter, err)
+	f.I.drop(f.Operator, plan.DropDeadLetter, err)
 	return nil
 }
 

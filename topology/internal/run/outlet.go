@@ -166,7 +166,7 @@ func LateSink[K, V any](i *Instance, n *graph.Node) Sink[K, V] {
 		}
 	}
 	return func(r *Record[K, V]) error {
-		if i.partial.records > 0 { // of a former version of the program, which did not read late records
+		if i.merges(n.Name) { // of a former version of the program, which did not read late records
 			return nil
 		}
 		for _, reader := range readers {

@@ -222,9 +222,7 @@ func inSequence[K, V any](i *Instance, n *graph.Node, sink Sink[K, V]) Sink[K, V
 // reached that time. Otherwise the operator has stopped waiting for an idle partition.
 func (i *Instance) DropLate(operator string, timestamp, closed int64) {
 	if !i.Stamp.Reached(closed) {
-		for range max(1, i.partial.records) {
-			i.Ctx.Dropped(operator, plan.DropClosed, closedError(timestamp))
-		}
+		i.drop(operator, plan.DropClosed, closedError(timestamp))
 		return
 	}
 	missing := min(i.Stamp.Time-closed+1, math.MaxInt64/int64(time.Millisecond))
