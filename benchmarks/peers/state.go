@@ -77,7 +77,14 @@ func (j *largeJob) load(ctx context.Context, _ time.Duration) (sample, error) {
 
 func (j *largeJob) update(ctx context.Context) error {
 	j.row, j.cold = "state-update", false
-	return j.warmAndRecord(ctx, j.engine, j.measureBacklogs(j.loadRate/2))
+	backlogs := j.measureBacklogs(j.loadRate / 2)
+	return j.warmAndRecord(ctx, j.engine, func(ctx context.Context, d time.Duration) (sample, error) {
+		s, err := backlogs(ctx, d)
+		if len(j.missing) > 0 { // RocksDB may still be compacting, so this is not its steady state
+			s.Note = "right after the restore"
+		}
+		return s, err
+	})
 }
 
 // restore measures from a start with an empty directory until every task has committed new results.
