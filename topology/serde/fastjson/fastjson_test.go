@@ -43,9 +43,7 @@ type (
 		Children []tree
 		Labels   map[label]tree
 		Any      any
-		Dash     int `json:"-,"`
 		Ignored  int `json:"-"`
-		hidden   int
 	}
 	label string
 	// odd has the structs for which encoding/json has special rules.
@@ -267,7 +265,7 @@ func TestReplacesTheDefault(t *testing.T) {
 	if _, want := standard.Decode([]byte(`{"id":1}`)); !errors.Is(got, serde.ErrFormat) || got.Error() != want.Error() {
 		t.Errorf("the error is %v, want %v", got, want)
 	}
-	if serde.Check(Serde[tree]()) == nil {
+	if serde.Check(Serde[bytes.Buffer]()) == nil {
 		t.Error("the check accepts a struct with an unexported field")
 	}
 }
