@@ -52,6 +52,11 @@ type Windows struct {
 	Sessions, Sliding bool
 }
 
+// FirstWindow returns the start of the first tumbling or hopping window that contains a timestamp.
+func FirstWindow(timestamp, size, advance int64) int64 {
+	return max(0, timestamp-size+advance) / advance * advance
+}
+
 // Keyed aggregates by key.
 func Keyed[R, K, V, A any](spec Aggregation[R, K, V, A], i *Instance, n *graph.Node) any {
 	spec = ForTask(spec, i, n)

@@ -134,7 +134,7 @@ func (w Windows) pane(timestamp int64) (pane Window, closes int64) {
 		pane = w.Calendar.Window(timestamp)
 		return pane, pane.End + w.Grace
 	}
-	first := max(0, timestamp-w.Size+w.Advance) / w.Advance * w.Advance
+	first := FirstWindow(timestamp, w.Size, w.Advance)
 	last := timestamp - timestamp%w.Advance
 	pane = Window{Start: last, End: min(last+w.Advance, first+w.Size)}
 	if first > 0 {

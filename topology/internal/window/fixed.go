@@ -62,7 +62,7 @@ func (a *windowedAggregation) firstWindow(timestamp int64) int64 {
 	if a.calendar != nil {
 		return a.calendarWindow(timestamp).Start
 	}
-	return max(0, timestamp-a.size+a.cache.Advance) / a.cache.Advance * a.cache.Advance
+	return run.FirstWindow(timestamp, a.size, a.cache.Advance)
 }
 
 // end returns the end of the window that starts at start.
