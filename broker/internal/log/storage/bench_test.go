@@ -203,15 +203,21 @@ func BenchmarkCommit(b *testing.B) {
 	}
 }
 
-func benchCommit(b *testing.B, size, producers int, journal bool) {
+// benchDirectory opens a directory on disk, which may be kept from using its journal.
+func benchDirectory(b *testing.B, journal bool) *Directory {
 	d, err := OpenDirectory(Env{FS: vfs.OS{}, Now: time.Now, Logger: zerolog.Nop()}, filepath.ToSlash(b.TempDir()))
 	if err != nil {
 		b.Fatal(err)
 	}
-	defer d.Close()
+	b.Cleanup(func() { d.Close() })
 	if !journal {
 		d.journal.retry = time.Now().Add(time.Hour)
 	}
+	return d
+}
+
+func benchCommit(b *testing.B, size, producers int, journal bool) {
+	d := benchDirectory(b, journal)
 	c := NewCommitter(d)
 	defer c.Close()
 	b.SetBytes(int64(size))
@@ -256,16 +262,10 @@ func BenchmarkBulkCommit(b *testing.B) {
 }
 
 func benchBulkCommit(b *testing.B, logs, batches int, journal bool) {
-	d, err := OpenDirectory(Env{FS: vfs.OS{}, Now: time.Now, Logger: zerolog.Nop()}, filepath.ToSlash(b.TempDir()))
-	if err != nil {
-		b.Fatal(err)
-	}
-	defer d.Close()
-	if !journal {
-		d.journal.retry = time.Now().Add(time.Hour)
-	}
+	d := benchDirectory(b, journal)
 	round, batch := make([]CommitRequest, logs), benchBatch(16<<10)
 	for n := range round {
+		var err error
 		if round[n].Log, err = d.Log(LogID{Topic: "topic", Partition: int32(n)}, DefaultConfig()); err != nil {
 			b.Fatal(err)
 		}
