@@ -167,7 +167,7 @@ func aggregateByWindow[K, V, A any](g *windowedFlow, name string, a aggregator[K
 	return table{out: rows, hasStore: true, windows: &tableWindows{g.windows, spec.Key, o.onClose}}
 }
 
-// mergerOf returns the function that combines two aggregates. It is called only if there is one.
+// mergerOf returns the function that combines two aggregates. If the aggregation has none, the runtime never calls the result.
 //
 //go:noinline
 func mergerOf[K, V, A any](t *Topology, name string, a aggregator[K, V, A], w Windows, o *options) run.Merger[K, V, A] {

@@ -3,7 +3,7 @@
 // Users cannot know how much a fetch buffer or a memtable needs, but they know the limit of their container. So they set one
 // number, and each part gets a fixed share of it:
 //
-//	40 %   stores on disk: write buffers, Badger, and the sorting of restores
+//	40 %   stores on disk: write buffers, open runs, and the sorting of spills
 //	10 %   write-back caches of operators, and partial aggregates
 //	10 %   records that wait for their turn in ordered operators
 //	 5 %   fetched records, at most 64 MiB; standbys and global tables get a quarter as much each

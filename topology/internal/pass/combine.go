@@ -8,7 +8,7 @@ import (
 
 // combine sets Node.Aggregation and Combined for the repartitions of groupings. See run.Combine for the mechanism.
 //
-// Records are combined only if nobody needs them singly. A second aggregation of the group does, and so does a reader of its late
+// Records are combined only if no operator needs them one by one. A second aggregation of the group does, and so does a reader of its late
 // records. An ordered task does, too, because each record has its own turn there. So does a policy that drops records: if one
 // record made the total too large to store, it would drop all others of the partial aggregate with it.
 //

@@ -14,8 +14,8 @@ import (
 
 // This file avoids work on the values of source records. Decoding and encoding them is most of what a simple task does.
 //
-// A source does not decode values that are only counted. It would still notice invalid ones, so it skips them only if noticing
-// would stop the task. With a policy that drops invalid records, the counts depend on the check. A pointer is decoded too, because
+// A source does not decode values that are only counted. Decoding is also what finds invalid values. If the policy drops those, the
+// counts depend on it, so the source then decodes them after all. A pointer is decoded too, because
 // it can turn out to be nil, and nulls are not counted.
 //
 // A repartition or a join stores the bytes of the source record, if a JSON struct has reached it unchanged. But many programs decode
@@ -141,8 +141,8 @@ func decodesItself(t reflect.Type, seen map[reflect.Type]bool) bool {
 	return false
 }
 
-// hasSourceValues reports whether each result of a node has the value of the source record that the task is processing, and that
-// record has a format.
+// hasSourceValues reports whether each result of a node has the value of the source record that the task is processing, and
+// whether that record was encoded in the given format.
 func (i *Instance) hasSourceValues(node int, format string) bool {
 	n := i.Graph.Nodes[node]
 	if n.Kind == graph.Source || n.Kind == graph.Repartition {

@@ -93,7 +93,7 @@ func (t *transaction) includes(topic string, partition int32) bool {
 // exhausted reports whether the producer id has no epoch left.
 func (t *transaction) exhausted() bool { return t.epoch >= lastUsableEpoch }
 
-// movesTo reports whether a producer id replaces the present one as soon as the markers are written. The producer has got it
+// movesTo reports whether a producer id replaces the present one as soon as the markers are written. The producer received it
 // with the answer to its last transaction, so its requests must wait until then, instead of being refused.
 func (t *transaction) movesTo(producerID int64) bool {
 	return t != nil && t.state.preparing() && t.nextID >= 0 && t.nextID == producerID
