@@ -84,7 +84,7 @@ var onlyIn = map[string][]string{
 // public are the packages that users import. docs/api records what they export.
 var public = []string{
 	"broker", "broker/brokertest", "state", "state/badger", "state/changelog", "state/memory", "state/statetest",
-	"stream", "stream/awslogin", "stream/gokastream", "stream/program", "stream/streamtest", "topology", "topology/serde",
+	"stream", "stream/awslogin", "stream/eventsource", "stream/gokastream", "stream/program", "stream/streamtest", "topology", "topology/serde",
 	"topology/serde/fastjson",
 	"topology/sketch",
 	"topology/sink", "topology/sink/jsonl", "topology/sink/postgres", "topology/sink/sinktest",

@@ -20,6 +20,9 @@ const (
 	// Versioned stores map a key and a time to the value that the key had from then on. The operator removes versions older
 	// than the retention.
 	Versioned
+	// Events stores map a key and a version to an event of that key. Their rows never change and never expire. The changelog is
+	// a topic of events that other programs can read: each record has the plain key, and a JSON object with a field "version".
+	Events
 )
 
 // String returns the name of the kind.
@@ -33,6 +36,8 @@ func (k Kind) String() string {
 		return "session"
 	case Versioned:
 		return "versioned"
+	case Events:
+		return "events"
 	}
 	return fmt.Sprintf("Kind(%d)", uint8(k))
 }
@@ -49,8 +54,11 @@ var ErrSpec = errors.New("state: store specification is not valid")
 
 // Spec describes a store of a topology. Each task has one instance of it.
 type Spec struct {
-	// Name is unique in the topology. The changelog topic is <app>-<Name>-changelog.
+	// Name is unique in the topology. The changelog topic is <app>-<Name>-changelog, unless Topic is set.
 	Name string
+	// Topic is the changelog of a permanent store, or "". Such a store has facts that cannot be computed again, so a reset of
+	// the app keeps it.
+	Topic string
 	// Kind decides how keys begin, and whether old ones expire.
 	Kind Kind
 	// WindowSize is the length of a window. Only window stores have it.
@@ -86,11 +94,14 @@ func (s Spec) Validate() error {
 			break
 		}
 	}
+	if s.Topic != "" && s.NoChangelog {
+		complain("it has both a Topic for its changelog and NoChangelog: remove one of them")
+	}
 	switch s.Kind {
-	case KeyValue:
+	case KeyValue, Events:
 		if s.WindowSize != 0 || s.Retention != 0 {
-			complain("it is a key-value store with window size %v and retention %v: leave both out or make it a window store",
-				s.WindowSize, s.Retention)
+			complain("it is a %v store with window size %v and retention %v: leave both out or make it a window store",
+				s.Kind, s.WindowSize, s.Retention)
 		}
 	case Window:
 		if s.WindowSize < time.Millisecond {
@@ -114,7 +125,7 @@ func (s Spec) Validate() error {
 			complain("the history reaches back %v: it must be at least 1ms", s.Retention)
 		}
 	default:
-		complain("the kind is %v: use KeyValue, Window, Session or Versioned", s.Kind)
+		complain("the kind is %v: use KeyValue, Window, Session, Versioned or Events", s.Kind)
 	}
 	return errors.Join(problems...)
 }

@@ -44,6 +44,11 @@ func New(compiled *plan.Plan, cfg Config) (*App, error) {
 	if len(p.SubTopologies) == 0 {
 		return nil, errors.New("stream: the plan is empty: the topology reads no topic")
 	}
+	for i := range p.SubTopologies {
+		if cfg.Guarantee != ExactlyOnce && p.SubTopologies[i].Answers() {
+			return nil, errors.New("stream: the topology has event-sourced entities, which need transactions: remove Config.Guarantee")
+		}
+	}
 	a := &App{plan: withRedrives(p, cfg.AppID), cfg: cfg, formerTimeout: formerTimeout, watchInterval: watchInterval}
 	m, err := monitor.New(monitor.Config{
 		App: cfg.AppID, Log: cfg.Logger.With().Str("app", cfg.AppID).Logger(), Metrics: cfg.Metrics,

@@ -7,6 +7,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream"
 )
 
@@ -43,7 +44,7 @@ func TestLogOfStartsAndResets(t *testing.T) {
 	expect(run(first, 1), "the app was reset")
 	expect(run(second, 2), "the app was reset")
 
-	if err := c.client.DeleteTopics(t.Context(), plan.ManifestTopicName(app), plan.ChangelogTopic(app, "word-counts")); err != nil {
+	if err := c.client.DeleteTopics(t.Context(), plan.ManifestTopicName(app), plan.ChangelogTopic(app, state.Spec{Name: "word-counts"})); err != nil {
 		t.Fatal(err)
 	}
 	if log := run(first, 1); !strings.Contains(log, "another changelog") {

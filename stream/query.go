@@ -195,7 +195,7 @@ func newStoreView[K, V any](app *App, of topology.Queryable[K, V], method string
 		return storeView[K, V]{err: err}
 	}
 	rows := statekey.ReaderOf(described)
-	sub, err := app.findStore(rows.Store(), rows.Kind(), method)
+	sub, err := app.findStore(rows.Store(), rows.Kind(), rows.Encoded(), method)
 	if err != nil {
 		return storeView[K, V]{err: err}
 	}
@@ -203,7 +203,7 @@ func newStoreView[K, V any](app *App, of topology.Queryable[K, V], method string
 }
 
 // findStore returns the sub-topology of a store, or an error if the method is not the one for its kind.
-func (a *App) findStore(name string, kind state.Kind, method string) (sub int, err error) {
+func (a *App) findStore(name string, kind state.Kind, encoded bool, method string) (sub int, err error) {
 	right := "Table"
 	switch {
 	case kind == state.Versioned:
@@ -216,7 +216,7 @@ func (a *App) findStore(name string, kind state.Kind, method string) (sub int, e
 	}
 	for i := range a.plan.SubTopologies {
 		for _, spec := range a.plan.SubTopologies[i].Stores {
-			if spec.Name == name && spec.Kind == kind {
+			if spec.Name == name && (spec.Kind == kind || encoded) {
 				return i, nil
 			}
 		}

@@ -37,6 +37,8 @@ type ResetOptions struct {
 // what the app has written, and get results a second time: see [ResetReport.Warnings] of a dry run. cfg
 // needs AppID and the settings of the connection, but no topology.
 //
+// Event-sourced entities keep their events, and continue with the next command. Only their states are computed again.
+//
 // Repeat a Reset that has failed or was interrupted. The app does not start before that. State directories can stay: the app
 // ignores what they have of deleted topics.
 //
@@ -140,7 +142,10 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 	for _, p := range partitions {
 		from := int64(-1)
 		if o, ok := committed[p]; ok {
-			from = o.Offset
+			if from = o.Offset; r.manifest != nil && r.manifest.Continues(p.Topic) {
+				r.report.Inputs, r.offsets[p] = append(r.report.Inputs, ResetInput{Topic: p.Topic, Partition: p.Partition, From: from, To: from}), o
+				continue
+			}
 		}
 		r.report.Inputs = append(r.report.Inputs, ResetInput{Topic: p.Topic, Partition: p.Partition, From: from, To: targets[p], Feeds: state[p.Topic]})
 		r.offsets[p] = client.Offset{Offset: targets[p], LeaderEpoch: -1, Metadata: plan.Note{StreamTime: -1, Topic: topics[p.Topic].ID}.String()}

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/memory"
+	"github.com/leatlog/leat/stream/internal/tail"
 	"github.com/leatlog/leat/stream/internal/task"
 	"github.com/leatlog/leat/topology"
 )
@@ -44,7 +45,7 @@ type follower struct {
 	stop   context.CancelFunc
 	done   sync.WaitGroup
 
-	tail    atomic.Pointer[tail]
+	tail    atomic.Pointer[tail.Tail]
 	problem atomic.Pointer[error]
 }
 
@@ -102,7 +103,7 @@ func (v *TopicView[K, V]) Err() error {
 	if problem := f.problem.Load(); problem != nil {
 		return fmt.Errorf("stream: view of topic %q: %w", f.topic, *problem)
 	}
-	if p, since := f.tail.Load().silent(silence); p >= 0 {
+	if p, since := f.tail.Load().Silent(silence); p >= 0 {
 		return fmt.Errorf("stream: view of topic %q: the leader of partition %d has not answered since %s", f.topic, p, since.Format(time.RFC3339))
 	}
 	return nil
@@ -130,7 +131,7 @@ func (f *follower) close() {
 	}
 	f.done.Wait()
 	if t := f.tail.Load(); t != nil {
-		t.close()
+		t.Close()
 	}
 	if f.table != nil {
 		_ = f.table.Close() // it is in memory
@@ -140,27 +141,27 @@ func (f *follower) close() {
 
 // load reads the topic from its beginning to its end.
 func (f *follower) load(ctx context.Context) error {
-	t, err := openTail(ctx, f.client, f.topic, client.EarliestOffset)
+	t, err := tail.Open(ctx, f.client, f.topic, client.EarliestOffset)
 	if err != nil {
 		return err
 	}
 	if old := f.tail.Swap(t); old != nil {
-		old.close()
+		old.Close()
 	}
 	var unreadable error
-	t.take = func(partition int32, records []plan.Record, err error) error {
+	t.Take = func(partition int32, records []plan.Record, err error) error {
 		if err != nil && !errors.Is(err, client.ErrOffsetOutOfRange) { // otherwise they were deleted during the load
 			f.log.Warn().Err(err).Msg("the view lacks records that cannot be read")
 			unreadable = err
 		}
 		return f.apply(partition, records)
 	}
-	for !t.caughtUp() {
-		if err := t.next(ctx, false); err != nil {
+	for !t.CaughtUp() {
+		if err := t.Next(ctx, false); err != nil {
 			return err
 		}
 	}
-	t.take = func(partition int32, records []plan.Record, err error) error {
+	t.Take = func(partition int32, records []plan.Record, err error) error {
 		if err != nil {
 			return err
 		}
@@ -192,7 +193,7 @@ func (f *follower) apply(partition int32, records []plan.Record) error {
 func (f *follower) follow(ctx context.Context) {
 	pause := minReload
 	for {
-		err := f.tail.Load().next(ctx, false)
+		err := f.tail.Load().Next(ctx, false)
 		if err == nil {
 			pause = minReload
 			continue

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -81,7 +82,7 @@ func TestVersionedJoinOutlivesItsProcess(t *testing.T) {
 		}
 		app.stopped()
 	}
-	for _, entry := range must(c.client.TopicConfig(t.Context(), plan.ChangelogTopic(c.prefix+"app", "prices")))(t) {
+	for _, entry := range must(c.client.TopicConfig(t.Context(), plan.ChangelogTopic(c.prefix+"app", state.Spec{Name: "prices"})))(t) {
 		if entry.Name == "cleanup.policy" && entry.Value != "compact" {
 			t.Errorf("the changelog has cleanup.policy %q, by which versions would go that still count", entry.Value)
 		}

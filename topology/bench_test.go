@@ -27,6 +27,8 @@ func (c *benchContext) TopicName(int) string           { return "in" }
 func (*benchContext) Global(topic string) state.Reader { panic("no global table of " + topic) }
 
 func (c *benchContext) Emit(int, *plan.Record) error           { c.emitted++; return nil }
+func (c *benchContext) App() string                            { return "app" }
+func (c *benchContext) Tasks() int32                           { return 1 }
 func (c *benchContext) StreamTime() int64                      { return c.streamTime }
 func (c *benchContext) Commits() int64                         { return c.commits }
 func (c *benchContext) WallTime() int64                        { return 0 }

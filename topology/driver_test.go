@@ -219,6 +219,8 @@ func (f *fakeTask) Emit(sink int, r *plan.Record) error {
 	return nil
 }
 
+func (f *fakeTask) App() string                             { return "app" }
+func (f *fakeTask) Tasks() int32                            { return 1 }
 func (f *fakeTask) StreamTime() int64                       { return f.streamTime }
 func (f *fakeTask) Commits() int64                          { return f.commits }
 func (f *fakeTask) WallTime() int64                         { return f.d.wallTime }

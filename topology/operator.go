@@ -146,7 +146,7 @@ func (s flow) stateful(name string, kind graph.Kind, o *options, store state.Spe
 
 // storeNode returns a node with a store of the same name.
 func (t *Topology) storeNode(name string, kind graph.Kind, o *options, store state.Spec) graph.Node {
-	store.Name, store.InMemory = name, o.inMemory
+	store.Name, store.InMemory, store.Topic = name, o.inMemory, o.permanent
 	n := graph.Node{Name: name, Kind: kind, Durable: true, Store: &store}
 	t.setFormerName(&n, o)
 	t.setTTL(&n, o)

@@ -24,7 +24,7 @@ type (
 	// RepartitionOption is an option of [Stream.Repartition], [Stream.GroupBy] and [Table.GroupBy]: [Partitions],
 	// [KeySerde], [ValueSerde], [OnError], [Formerly].
 	RepartitionOption interface{ ofRepartition() }
-	// StoreOption is an option of every operator with a store: [InMemory], [ValueSerde], [OnError], [Formerly].
+	// StoreOption is an option of every operator with a store: [InMemory], [Permanent], [ValueSerde], [OnError], [Formerly].
 	StoreOption interface {
 		TableOption
 		WindowOption
@@ -82,6 +82,7 @@ type options struct {
 	retention   time.Duration
 	compacted   bool
 	inMemory    bool
+	permanent   string
 	serdes      []chosenSerde
 	merger      any
 }
@@ -146,6 +147,11 @@ func Retention(d time.Duration) RetentionOption { return option(func(o *options)
 
 // InMemory keeps the store in memory. After a restart it is restored from its changelog.
 func InMemory() StoreOption { return option(func(o *options) { o.inMemory = true }) }
+
+// Permanent keeps the changelog of a store in a topic that does not belong to one app. It is for facts that cannot be computed
+// again from the input. A reset of the app keeps the topic, and continues the inputs of the store where they were. Its other
+// stores begin empty nevertheless, so do not compute anything else from these inputs. The app creates the topic if it is missing.
+func Permanent(topic string) StoreOption { return option(func(o *options) { o.permanent = topic }) }
 
 // OnWindowClose emits each result once, when its window closes. A tumbling or hopping window
 // closes when the event time of the operator reaches its end plus grace, a sliding window when the

@@ -58,7 +58,6 @@ var operatorOptions = []struct{ call, options string }{
 	{`table.GroupBy("n", pair, `, ofRepartitions},
 	{`s.Distinct("n", time.Hour, `, ofStores},
 	{`s.JoinTableWithin("n", table, time.Hour, join, `, ofStores},
-	{`s.Decide("n", topology.Decider[string, string, string]{}, `, ofStores},
 	{`s.Join("n", s, topology.Within(time.Second), join, `, ofStores},
 	{`groups.Aggregate("n", join, join, `, ofStores},
 	{`table.JoinForeign("n", table, same, join, `, ofStores},

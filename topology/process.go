@@ -158,6 +158,16 @@ type TaskID = plan.TaskID
 // Task returns the id of the task.
 func (c *ProcessorContext) Task() TaskID { return c.run.Task() }
 
+// Tasks returns the number of tasks that run the processor, which is the number of partitions of its input.
+func (c *ProcessorContext) Tasks() int32 { return c.run.Tasks() }
+
+// AppID returns the id of the app.
+func (c *ProcessorContext) AppID() string { return c.run.App() }
+
+// Drop reports that the processor could not handle the current record and continues without it, whatever its [OnError] says.
+// The error appears in the log and in the console, and the record is counted as dropped.
+func (c *ProcessorContext) Drop(err error) { c.run.Drop(err) }
+
 // StreamTime returns the event time of the task in UTC, which is the greatest one so far. Before
 // the first record it is the zero time.
 func (c *ProcessorContext) StreamTime() time.Time { return c.run.StreamTime() }

@@ -6,7 +6,7 @@ import (
 	"github.com/leatlog/leat/internal/app/statekey"
 )
 
-// Queryable is what a running app can be asked about: a [Table], [WindowedTable], [KeyValueStore] or [VersionedStore].
+// Queryable is what a running app can be asked about: a [Table], [WindowedTable], [KeyValueStore], [VersionedStore] or [EncodedStore].
 type Queryable[K, V any] interface {
 	// Rows describes the rows of the store for package stream. It returns an error if there is no
 	// store to query.

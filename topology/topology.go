@@ -189,6 +189,10 @@ func (t *Topology) add(n graph.Node, c run.Code) int {
 	return t.graph.Add(n)
 }
 
+// Mistake makes [Topology.Build] fail with a message about an operator. It is for libraries that add operators to a topology,
+// so that their users get all mistakes together. The message should say what is wrong and what to do.
+func (t *Topology) Mistake(operator, message string) { t.mistake(operator, "%s", message) }
+
 // mistake adds a mistake for Build to report.
 //
 //go:noinline

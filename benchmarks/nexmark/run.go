@@ -197,6 +197,8 @@ func (t *task) arrivals() (some bool, err error) {
 func (t *task) Task() plan.TaskID                      { return plan.TaskID{SubTopology: t.part.ID} }
 func (t *task) TopicName(source int) string            { return t.part.Sources[source].FullName("nexmark") }
 func (t *task) Store(name string) state.Store          { return t.stores[name] }
+func (t *task) App() string                            { return "app" }
+func (t *task) Tasks() int32                           { return 1 }
 func (t *task) StreamTime() int64                      { return t.streamTime }
 func (t *task) Commits() int64                         { return 0 }
 func (t *task) WallTime() int64                        { return 0 }

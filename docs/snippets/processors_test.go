@@ -70,36 +70,3 @@ func TestTimers(t *testing.T) {
 	d.Input(orders).Send("o-3", Order{"eve", 1}, minute(61))
 	expect(t, d, notes, "o-2 ben has not paid")
 }
-
-var (
-	transfers = topology.NewTopic("transfers", serde.String, serde.Int64)
-	bookings  = topology.NewTopic("bookings", serde.String, serde.Int64, topology.Retention(topology.Unlimited))
-	refused   = topology.NewTopic("refused", serde.String, serde.JSON[topology.Rejection[int64]]())
-)
-
-func keepAccounts() *topology.Topology {
-	t := topology.New()
-
-	accounts := t.From(transfers).Decide("accounts", topology.Decider[int64, int64, int64]{
-		Decide: func(balance, amount int64) ([]int64, error) {
-			if balance+amount < 0 {
-				return nil, topology.Reject("the balance is only %d", balance)
-			}
-			return []int64{amount}, nil
-		},
-		Evolve: func(balance, booked int64) int64 { return balance + booked },
-	})
-	accounts.Events().To(bookings)
-	accounts.Rejections().To(refused)
-
-	return t
-}
-
-func TestDecider(t *testing.T) {
-	d := streamtest.New(t, keepAccounts())
-	for _, amount := range []int64{10, -30, -4} {
-		d.Input(transfers).Send("ann", amount, noon)
-	}
-	expect(t, d, bookings, "ann 10", "ann -4")
-	expect(t, d, refused, "ann {-30 the balance is only 10 1}")
-}

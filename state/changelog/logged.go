@@ -148,7 +148,11 @@ func (l *logged) log(key, value []byte, timestamp int64) error {
 		return state.ErrClosed
 	}
 	var ok bool
-	if l.key, ok = statekey.ChangelogKey(l.key[:0], l.cfg.Spec.Kind, key); !ok {
+	if l.cfg.Spec.Kind == state.Events {
+		if l.key, ok = statekey.KeyOfEvent(l.key[:0], key, value); !ok {
+			return fmt.Errorf("changelog: store %q: the value for key %x is not an event with the version in that key", l.cfg.Spec.Name, key)
+		}
+	} else if l.key, ok = statekey.ChangelogKey(l.key[:0], l.cfg.Spec.Kind, key); !ok {
 		return fmt.Errorf("changelog: store %q: key %x is too short for a %v store: build it with statekey.WindowKey or statekey.SessionKey",
 			l.cfg.Spec.Name, key, l.cfg.Spec.Kind)
 	}

@@ -57,9 +57,6 @@ func TestBuildRejectsStateThatJSONLoses(t *testing.T) {
 		"key":   func(s values) { s.GroupBy("x", func(v lost) lost { return v }, topology.KeySerde(lossy)).Count("y") },
 		"table": func(s values) { s.ToTable("x") },
 		"topic": func(s values) { s.Repartition("x") },
-		"decide": func(s values) {
-			s.Decide("x", topology.Decider[lost, lost, lost]{}, topology.ValueSerde(lossy))
-		},
 	} {
 		top := topology.New()
 		use(top.From(topology.NewTopic("in", serde.String, lossy)))

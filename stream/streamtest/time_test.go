@@ -1,6 +1,7 @@
 package streamtest_test
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // Behind a repartition, a window waits for all partitions, or until they are idle.
@@ -45,15 +47,18 @@ func TestSortingBeyondTheMemory(t *testing.T) {
 	s.expect(want...)
 }
 
-// A decider takes commands as they arrive, and a later task must not sort its events into another order.
+// A later task must not sort the results of a processor with state into another order.
 func TestSortingKeepsTheOrderOfEvents(t *testing.T) {
 	top := topology.New()
 	commands := top.From(eventsTopic).SelectKey(func(string) string { return "all" }).Repartition("commands")
-	decided := commands.Decide("counter", topology.Decider[int64, string, string]{
-		Decide: func(n int64, _ string) ([]string, error) { return []string{fmt.Sprintf("%03d", n)}, nil },
-		Evolve: func(n int64, _ string) int64 { return n + 1 },
-	})
-	decided.Events().Repartition("events").ToTable("last").To(resultsTopic)
+	counter := topology.NewKeyValueStore("counter", serde.String, serde.Int64)
+	commands.ProcessValues(topology.ValuesProcessor[string, string, string]{
+		Stores: []topology.ProcessorStore{counter},
+		Process: func(c *topology.ProcessorContext, r *topology.Record[string, string], forward func(string) error) error {
+			n, _, err := counter.Get(c, r.Key)
+			return errors.Join(err, counter.Put(c, r.Key, n+1), forward(fmt.Sprintf("%03d", n)))
+		},
+	}).Repartition("events").ToTable("last").To(resultsTopic)
 	s := newScenario(t, top, streamtest.Partitions(3), streamtest.ManualCommit(), streamtest.CacheBytes(0))
 	for n := range 30 {
 		s.events.Send(fmt.Sprint(n), "count", atSecond(n))

@@ -148,7 +148,7 @@ func (a *streamApp) checkStores(t *engine.Task) {
 // checkStore ignores windows and sessions that have expired at the time of the task, because they get no tombstones.
 func (a *streamApp) checkStore(store state.Reader, spec state.Spec, id plan.TaskID, now int64) {
 	got, want := results{}, results{}
-	for _, r := range a.c.checks.committedRecords(topicPartition{plan.ChangelogTopic(appName, spec.Name), id.Partition}) {
+	for _, r := range a.c.checks.committedRecords(topicPartition{plan.ChangelogTopic(appName, spec), id.Partition}) {
 		key, _ := statekey.StoreKey(nil, spec.Kind, r.Key)
 		if want[string(key)] = []string{string(r.Value)}; r.Value == nil {
 			delete(want, string(key))

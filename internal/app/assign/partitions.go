@@ -108,7 +108,7 @@ func (l *Layout) followState(p *plan.Physical, app string, existing map[string]i
 	for i := range p.SubTopologies {
 		s := &p.SubTopologies[i]
 		for _, store := range s.Stores {
-			n := existing[plan.ChangelogTopic(app, store.Name)]
+			n := existing[plan.ChangelogTopic(app, store)]
 			for _, source := range s.Sources {
 				if name := source.FullName(app); source.Internal && l.Partitions[name] == 0 && n > 0 {
 					l.Partitions[name] = n

@@ -112,13 +112,17 @@ func (c *comparison) stores() {
 			continue
 		}
 		was := find(c.old.RetiredStores, now.Name)
+		if was == nil && now.Permanent {
+			c.add(New, now.Operator, "", fmt.Sprintf("store %q is new: it begins with what topic %s has", now.Name, now.Changelog), "")
+			continue
+		}
 		if was == nil {
 			c.add(New, now.Operator, now.Changelog,
 				fmt.Sprintf("store %q is new: it begins empty and gets only records that the app has not processed yet", now.Name), "")
 			continue
 		}
 		before := len(c.found)
-		if c.store(was, now); ClassOf(c.found[before:]) != Incompatible {
+		if c.store(was, now); !now.Permanent && ClassOf(c.found[before:]) != Incompatible {
 			c.found = c.found[:before]
 			c.add(New, now.Operator, now.Changelog,
 				fmt.Sprintf("store %q is back: it continues with the state that an earlier plan left, without the records since then", now.Name),
@@ -131,7 +135,9 @@ func (c *comparison) stores() {
 		}
 		c.told = append(c.told, was.Operator)
 		do := ""
-		if was.Changelog != "" && was.OperatorKind == indexKind {
+		if was.Permanent {
+			do = fmt.Sprintf("topic %s stays, because it has facts that cannot be computed again", was.Changelog)
+		} else if was.Changelog != "" && was.OperatorKind == indexKind {
 			do = fmt.Sprintf("delete topic %s when no earlier program needs it", was.Changelog)
 		} else if was.Changelog != "" {
 			do = fmt.Sprintf("if the operator was renamed, give it Formerly(%q); otherwise delete topic %s when no earlier program needs it",
@@ -150,6 +156,9 @@ func (m *Manifest) hasOtherStore(s *ManifestStore) bool {
 // store compares a store with its former state.
 func (c *comparison) store(was, now *ManifestStore) {
 	reset := fmt.Sprintf("give the new store another name, or stop the app and delete topic %s, so that the store begins empty", was.Changelog)
+	if was.Permanent {
+		reset = fmt.Sprintf("undo the change, because topic %s has facts that cannot be computed again", was.Changelog)
+	}
 	changed := func(class Class, what string, a, b any, do string) {
 		topic := ""
 		if class == Incompatible {

@@ -25,7 +25,7 @@ var ErrManifest = errors.New("plan: this program cannot read the manifest")
 //	 "topics":    [{"topic", "operator", "role": "source" or "sink", "key", "value", "partitions"}],
 //	 "operators": [{"name", "kind", "inputs", "topic", "store", "formerly", "windows", "detail"}],
 //	 "stores":    [{"name", "operator", "operator_kind", "kind", "key", "value", "window_size_ms",
-//	                "retention_ms", "windows", "ttl", "changelog", "partitions", "sources"}],
+//	                "retention_ms", "windows", "ttl", "changelog", "permanent", "partitions", "sources"}],
 //	 "repartitions": [{"topic", "operator", "key", "value", "partitions", "partials", "combined"}],
 //	 "retired_stores", "retired_repartitions": [as above]}
 //
@@ -90,7 +90,7 @@ type ManifestStore struct {
 	Name         string   `json:"name"`
 	Operator     string   `json:"operator"`
 	OperatorKind string   `json:"operator_kind"`
-	Kind         string   `json:"kind"` // key-value, window, session or versioned
+	Kind         string   `json:"kind"` // key-value, window, session, versioned or events
 	Key          string   `json:"key"`
 	Value        string   `json:"value"`
 	WindowSizeMS int64    `json:"window_size_ms,omitempty"`
@@ -98,8 +98,10 @@ type ManifestStore struct {
 	Windows      *Windows `json:"windows,omitempty"`
 	TTL          TTL      `json:"ttl,omitzero"`
 	// Changelog is the topic, or "" if the store has none.
-	Changelog  string `json:"changelog,omitempty"`
-	Partitions int32  `json:"partitions,omitempty"`
+	Changelog string `json:"changelog,omitempty"`
+	// Permanent is set if the changelog does not belong to the app, see state.Spec.Topic.
+	Permanent  bool  `json:"permanent,omitempty"`
+	Partitions int32 `json:"partitions,omitempty"`
 	// Sources are the topics that the tasks of the store read, including repartition topics. Partition n
 	// of the store belongs to partition n of each of them.
 	Sources []string `json:"sources,omitempty"`
@@ -220,9 +222,10 @@ func (m *Manifest) addStores(s *SubTopology, partitions map[string]int32) {
 		store := ManifestStore{
 			Name: spec.Name, Kind: spec.Kind.String(), Key: spec.KeyFormat, Value: spec.ValueFormat,
 			WindowSizeMS: spec.WindowSize.Milliseconds(), RetentionMS: spec.Retention.Milliseconds(), Partitions: tasks, Sources: sources,
+			Permanent: spec.Topic != "",
 		}
 		if !spec.NoChangelog {
-			store.Changelog = ChangelogTopic(m.App, spec.Name)
+			store.Changelog = ChangelogTopic(m.App, spec)
 		}
 		for _, o := range s.Operators {
 			if o.Store == spec.Name {
@@ -265,7 +268,7 @@ func (m *Manifest) Succeed(old *Manifest) {
 // Forget removes the stores and repartitions whose topics do not exist any more. Users delete these topics
 // to start with empty state.
 func (m *Manifest) Forget(exists func(topic string) bool) {
-	gone := func(s ManifestStore) bool { return s.Changelog != "" && !exists(s.Changelog) }
+	gone := func(s ManifestStore) bool { return s.Changelog != "" && !s.Permanent && !exists(s.Changelog) }
 	goneTopic := func(t ManifestTopic) bool { return !exists(t.Topic) }
 	m.Stores = slices.DeleteFunc(m.Stores, gone)
 	m.RetiredStores = slices.DeleteFunc(m.RetiredStores, gone)
@@ -273,11 +276,11 @@ func (m *Manifest) Forget(exists func(topic string) bool) {
 	m.RetiredRepartitions = slices.DeleteFunc(m.RetiredRepartitions, goneTopic)
 }
 
-// OwnTopics returns the names of the internal topics, including the retired ones, in order.
+// OwnTopics returns the names of the internal topics, including the retired ones, in order. Those of permanent stores are not among them.
 func (m *Manifest) OwnTopics() []string {
 	var names []string
 	for _, s := range slices.Concat(m.Stores, m.RetiredStores) {
-		if s.Changelog != "" {
+		if s.Changelog != "" && !s.Permanent {
 			names = append(names, s.Changelog)
 		}
 	}
@@ -286,6 +289,11 @@ func (m *Manifest) OwnTopics() []string {
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
+}
+
+// Continues reports whether a topic is the input of a permanent store, so that a reset leaves its offsets as they are.
+func (m *Manifest) Continues(topic string) bool {
+	return slices.ContainsFunc(m.Stores, func(s ManifestStore) bool { return s.Permanent && slices.Contains(s.Sources, topic) })
 }
 
 // Encode returns the manifest as JSON on one line. Equal manifests give equal bytes.

@@ -4,6 +4,7 @@
 package plan
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -65,6 +66,11 @@ func (s *SubTopology) Logged() []state.Spec {
 	return slices.DeleteFunc(slices.Clone(s.Stores), func(spec state.Spec) bool { return spec.NoChangelog })
 }
 
+// Answers reports whether the sub-topology records events, so that the sender of a command waits for its commit.
+func (s *SubTopology) Answers() bool {
+	return slices.ContainsFunc(s.Stores, func(spec state.Spec) bool { return spec.Kind == state.Events })
+}
+
 // Of returns the sub-topology of a task.
 func (p *Physical) Of(id TaskID) *SubTopology { return &p.SubTopologies[id.SubTopology] }
 
@@ -80,7 +86,7 @@ func (p *Physical) Topics(app string) (read, written, changelogs []string) {
 			written = append(written, sink.FullName(app))
 		}
 		for _, spec := range s.Logged() {
-			changelogs = append(changelogs, ChangelogTopic(app, spec.Name))
+			changelogs = append(changelogs, ChangelogTopic(app, spec))
 		}
 	}
 	return read, written, changelogs
@@ -234,4 +240,6 @@ func ValidName(s string) bool {
 func RepartitionTopic(app, name string) string { return app + "-" + name + "-repartition" }
 
 // ChangelogTopic returns the name of the changelog topic of a store.
-func ChangelogTopic(app, store string) string { return app + "-" + store + "-changelog" }
+func ChangelogTopic(app string, store state.Spec) string {
+	return cmp.Or(store.Topic, app+"-"+store.Name+"-changelog")
+}

@@ -7,13 +7,14 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/state"
 )
 
 func TestNames(t *testing.T) {
 	for want, got := range map[string]string{
 		"orders":                              plan.Topic{Name: "orders"}.FullName("app"),
 		"app-by-user-repartition":             plan.Topic{Name: "by-user", Internal: true}.FullName("app"),
-		"app-counts-changelog":                plan.ChangelogTopic("app", "counts"),
+		"app-counts-changelog":                plan.ChangelogTopic("app", state.Spec{Name: "counts"}),
 		"3_12":                                plan.TaskID{SubTopology: 3, Partition: 12}.String(),
 		"by-user (repartition, 6 partitions)": plan.Topic{Name: "by-user", Internal: true, Partitions: 6}.String(),
 	} {

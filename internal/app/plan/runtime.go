@@ -33,6 +33,9 @@ func (t TaskID) String() string { return fmt.Sprintf("%d_%d", t.SubTopology, t.P
 type Context interface {
 	// Task returns the id of the task.
 	Task() TaskID
+	// App returns the id of the app, and Tasks the number of tasks of the sub-topology.
+	App() string
+	Tasks() int32
 	// TopicName returns the name in the cluster of the topic of a source, an index into
 	// SubTopology.Sources.
 	TopicName(source int) string

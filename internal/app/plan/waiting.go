@@ -103,17 +103,25 @@ func (m *Manifest) StateByInput(waiting []Place) map[string][]string {
 		if !m.keepsState(o) && !slices.ContainsFunc(waiting, func(p Place) bool { return p.Operator == o.Name }) {
 			continue
 		}
-		seen := map[string]bool{}
-		for next := []string{o.Name}; len(next) > 0; next = next[1:] {
-			if from := find(m.Operators, next[0]); from != nil && !seen[from.Name] {
-				seen[from.Name], next = true, append(next, from.Inputs...)
-				if from.Kind == "from" {
-					state[from.Topic] = append(state[from.Topic], o.Name)
-				}
-			}
+		for _, topic := range m.inputsReadAgain(o.Name) {
+			state[topic] = append(state[topic], o.Name)
 		}
 	}
 	return state
+}
+
+// inputsReadAgain returns the input topics whose records reach an operator, except those that continue after a reset.
+func (m *Manifest) inputsReadAgain(operator string) (topics []string) {
+	seen := map[string]bool{}
+	for next := []string{operator}; len(next) > 0; next = next[1:] {
+		if from := find(m.Operators, next[0]); from != nil && !seen[from.Name] {
+			seen[from.Name], next = true, append(next, from.Inputs...)
+			if from.Kind == "from" && !m.Continues(from.Topic) {
+				topics = append(topics, from.Topic)
+			}
+		}
+	}
+	return topics
 }
 
 // keepsState reports whether an operator writes a store that is not a queue. The stores of a processor are operators without
@@ -128,10 +136,10 @@ func (m *Manifest) keepsState(o ManifestOperator) bool {
 	})
 }
 
-// Outputs describes what the app writes for others, such as "topic totals" and "sink orders".
+// Outputs describes what the app writes for others again after a reset, such as "topic totals" and "sink orders".
 func (m *Manifest) Outputs() (outputs []string) {
 	for _, t := range m.Topics {
-		if t.Role == "sink" {
+		if t.Role == "sink" && len(m.inputsReadAgain(t.Operator)) > 0 {
 			outputs = append(outputs, "topic "+t.Topic)
 		}
 	}

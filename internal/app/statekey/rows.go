@@ -25,6 +25,8 @@ type Rows[K, V any] struct {
 	spec   state.Spec
 	key    serde.Serde[K]
 	decode func(key K, stored []byte) (V, bool, error)
+	// encoded is set if keys and values are the bytes in the store, without a time.
+	encoded bool
 }
 
 // Reader decodes the rows of a store. It is immutable.
@@ -42,6 +44,16 @@ func NewRows[K, V any](spec state.Spec, key serde.Serde[K], value serde.Serde[V]
 		return v, err == nil, err
 	}}
 }
+
+// EncodedRows returns the rows of a store as bytes. Queries treat it as a key-value store, whatever its kind is.
+func EncodedRows(store string) Rows[[]byte, []byte] {
+	rows := NewRows(state.Spec{Name: store}, serde.Bytes, serde.Bytes)
+	rows.encoded = true
+	return rows
+}
+
+// Encoded reports whether the rows are those of [EncodedRows].
+func (r Reader[K, V]) Encoded() bool { return r.encoded }
 
 // MapRows returns the rows of a table that f computes from another one.
 //
@@ -102,6 +114,9 @@ func (r Reader[K, V]) Decode(storeKey, stored []byte) (key K, value V, timestamp
 
 // split splits a row. value is nil for a removal.
 func (r Reader[K, V]) split(storeKey, stored []byte) (key []byte, timestamp int64, value []byte, ok bool) {
+	if r.encoded {
+		return storeKey, 0, stored, true
+	}
 	if r.spec.Kind == state.Versioned {
 		key, timestamp, ok = SplitVersionKey(nil, storeKey)
 		switch {

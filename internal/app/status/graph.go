@@ -36,7 +36,7 @@ func NewGraph(p *plan.Physical, app string) Graph {
 		for _, spec := range s.Stores {
 			g.Stores = append(g.Stores, Store{Name: spec.Name, Kind: spec.Kind.String(), KeyFormat: spec.KeyFormat, ValueFormat: spec.ValueFormat})
 			if !spec.NoChangelog {
-				g.Topics = append(g.Topics, plan.ChangelogTopic(app, spec.Name))
+				g.Topics = append(g.Topics, plan.ChangelogTopic(app, spec))
 			}
 		}
 	}

@@ -193,6 +193,8 @@ type Row struct {
 	Timestamp   *int64  `json:"timestamp_ms,omitempty"`
 	WindowStart *int64  `json:"window_start_ms,omitempty"`
 	WindowEnd   *int64  `json:"window_end_ms,omitempty"`
+	// Version is the version of an event.
+	Version int64 `json:"version,omitempty"`
 }
 
 // Error is the body of an error response.

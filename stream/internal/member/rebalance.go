@@ -57,7 +57,7 @@ func (m *Member) held() (standbys []plan.TaskID, out []assign.Restored) {
 		if !followed && disk != nil {
 			for _, spec := range specs {
 				// A checkpoint of a deleted changelog is useless.
-				log := m.cfg.Topics.LastID(plan.ChangelogTopic(m.cfg.App, spec.Name))
+				log := m.cfg.Topics.LastID(plan.ChangelogTopic(m.cfg.App, spec))
 				if p, ok := disk.Held(id.String(), spec.Name); ok && !spec.InMemory && p.Log.Matches(log) {
 					sum += uint64(max(0, p.Offset))
 				}
@@ -141,7 +141,7 @@ func (m *Member) learn(told assign.Told) error {
 }
 
 func (m *Member) changelog(id plan.TaskID, spec state.Spec) client.Partition {
-	return client.Partition{Topic: plan.ChangelogTopic(m.cfg.App, spec.Name), Partition: id.Partition}
+	return client.Partition{Topic: plan.ChangelogTopic(m.cfg.App, spec), Partition: id.Partition}
 }
 
 // userData returns what this process tells the leader of the group. It is called before each join.

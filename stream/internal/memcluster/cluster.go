@@ -45,8 +45,8 @@ func New(p *plan.Physical, app string, layout *assign.Layout, partitions map[str
 	}
 	for _, id := range layout.Tasks { // in the order of their partitions
 		for _, spec := range p.Of(id).Stores {
-			topic := plan.ChangelogTopic(app, spec.Name)
-			c.Log[topic] = append(c.Log[topic], nil)
+			topic := plan.ChangelogTopic(app, spec)
+			c.Log[topic] = append(c.Log[topic][:id.Partition], nil) // the app may also read the topic of a permanent store
 		}
 	}
 	return c

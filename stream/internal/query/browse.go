@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -14,6 +15,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/statekey"
@@ -116,6 +118,8 @@ func (b *browsing) narrow() {
 		}
 	case b.key != nil && kind == state.Versioned:
 		req.From, req.To = statekey.VersionKey(nil, b.key, b.from), statekey.VersionKey(nil, b.key, b.to+1)
+	case b.key != nil && kind == state.Events:
+		req.From, req.To = statekey.VersionKey(nil, b.key, 0), statekey.VersionKey(nil, b.key, math.MaxInt64)
 	case b.key != nil:
 		req.From, req.To = b.key, append(slices.Clip(b.key), 0)
 	case b.prefix != "" && b.spec.KeyFormat == "string":
@@ -191,6 +195,13 @@ func (b *browsing) show(r Row) (out status.Row, matches bool) {
 		key, first, valid = statekey.SplitVersionKey(nil, key)
 		removed = !bytes.HasPrefix(value, []byte{statekey.ValueVersion})
 		out.Timestamp, last, value = &first, first, value[min(1, len(value)):]
+	case state.Events:
+		var event struct{ Time time.Time }
+		key, out.Version, valid = statekey.SplitVersionKey(nil, key)
+		if json.Unmarshal(value, &event) == nil {
+			first, last = event.Time.UnixMilli(), event.Time.UnixMilli()
+			out.Timestamp = &first
+		}
 	}
 	if !valid || last < b.from || first > b.to {
 		return out, false

@@ -2,6 +2,7 @@ package task
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/state"
@@ -14,6 +15,12 @@ var _ plan.Context = taskContext{}
 
 // Task implements plan.Context.
 func (c taskContext) Task() plan.TaskID { return c.t.cfg.ID }
+
+// App implements plan.Context.
+func (c taskContext) App() string { return c.t.cfg.App }
+
+// Tasks implements plan.Context.
+func (c taskContext) Tasks() int32 { return slices.Max(c.t.cfg.Partitions) }
 
 // TopicName implements plan.Context.
 func (c taskContext) TopicName(source int) string { return c.t.queues[source].topic }

@@ -280,16 +280,15 @@ func TestHeadersPassARepartition(t *testing.T) {
 	}
 }
 
-// The commands of a decider are not ordered. They move the time of the task, but take no turn from the ordered records.
+// The records of a topic that the task itself writes are not ordered. They move the time of the task, but take no turn from the ordered records.
 func TestOutOfOrderAfterARestartWithUnorderedInput(t *testing.T) {
 	top := topology.New()
 	from := func(topic string) *topology.Stream[string, string] {
 		return top.From(topology.NewTopic(topic, serde.String, serde.String))
 	}
-	decided := from("commands").Decide("accounts", topology.Decider[string, string, string]{
-		Decide: func(string, string) ([]string, error) { return nil, nil }, Evolve: func(state, _ string) string { return state },
-	})
-	from("rows").Merge(from("others"), decided.Events()).ToTable("rows")
+	commands := from("commands").Filter(func(string) bool { return false })
+	commands.To(topology.NewTopic("commands", serde.String, serde.String))
+	from("rows").Merge(from("others"), commands).ToTable("rows")
 	w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))
 	w.send(event{Topic: "rows", Value: "k/first", At: 20})
 	w.settle(time.Second)

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/testenv/timecase"
+	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -138,7 +139,7 @@ func TestUnfinishedBurstIsInTheNote(t *testing.T) {
 func (w *world) tear(p *process) {
 	check(w.t, p.Prepare())
 	for _, spec := range p.sub.Stores {
-		to := partition{plan.ChangelogTopic(app, spec.Name), p.id.Partition}
+		to := partition{plan.ChangelogTopic(app, spec), p.id.Partition}
 		for _, r := range p.written[to][:w.IntN(len(p.written[to])+1)] {
 			w.write(to, r)
 		}
@@ -150,7 +151,7 @@ func (w *world) tear(p *process) {
 func (w *world) rows(store string) (count int) {
 	for n := range int32(partitions) {
 		present := map[string]bool{}
-		for _, r := range w.log[partition{plan.ChangelogTopic(app, store), n}] {
+		for _, r := range w.log[partition{plan.ChangelogTopic(app, state.Spec{Name: store}), n}] {
 			if present[string(r.Key)] = true; r.Value == nil {
 				delete(present, string(r.Key))
 			}
@@ -215,7 +216,7 @@ func TestTTLComesAndGoes(t *testing.T) {
 	w.interrupt.Store(false)
 	deploy(table(topology.TTL(1000*ms)), "last", 1, 1003)
 	w.settle(0)
-	last := w.log[partition{plan.ChangelogTopic(app, "table"), 0}]
+	last := w.log[partition{plan.ChangelogTopic(app, state.Spec{Name: "table"}), 0}]
 	if n := w.rows("table"); n != 1 || !strings.HasPrefix(string(last[len(last)-1].Key), "third") {
 		t.Errorf("%d rows are left, and the last one to expire was %s", n, last[len(last)-1].Key)
 	}

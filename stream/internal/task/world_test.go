@@ -116,7 +116,7 @@ func (w *world) start(p *process) {
 		cfg.Outputs = append(cfg.Outputs, output{p, s.FullName(app)})
 	}
 	for _, spec := range p.sub.Stores {
-		to := changelogOutput{w, p, partition{plan.ChangelogTopic(app, spec.Name), p.id.Partition}}
+		to := changelogOutput{w, p, partition{plan.ChangelogTopic(app, spec), p.id.Partition}}
 		s, err := changelog.Open(context.Background(), memory.New(), p.id.String(), spec, changelog.Bounds{End: to.NextOffset()}, time.Hour)
 		check(w.t, err)
 		s.WriteTo(to)

@@ -111,7 +111,13 @@ var ErrOffsetsForgotten = errors.New("the cluster has deleted the committed offs
 // Every task without offsets looks at the state of the whole app. If each looked only at its own stores, a task without state could
 // start and commit. The app would then have offsets again, and the other tasks would take their inputs for new ones.
 func (m *Manager) checkOffsets(ctx context.Context) error {
-	read, _, changelogs := m.plan.Topics(m.app)
+	read, _, _ := m.plan.Topics(m.app)
+	var changelogs []string // permanent stores can be older than the app
+	for _, s := range m.Manifest().Stores {
+		if s.Changelog != "" && !s.Permanent {
+			changelogs = append(changelogs, s.Changelog)
+		}
+	}
 	if !m.cfg.ExactlyOnce || len(changelogs) == 0 || slices.ContainsFunc(read, m.ids.changed) { // offsets may be deleted with their topic
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -16,10 +17,37 @@ import (
 // changelogPolicy returns the cleanup policy of a changelog. Nothing is deleted by age or size. But the app deletes
 // expired windows, and Kafka allows that only with the policy "delete".
 func changelogPolicy(spec state.Spec) string {
-	if spec.Kind.Expires() {
+	switch {
+	case spec.Kind.Expires():
 		return "compact,delete"
+	case spec.Kind == state.Events: // compaction would keep only the last event of each key
+		return "delete"
 	}
 	return "compact"
+}
+
+// permanent returns the store that has a topic as its permanent changelog.
+func (m *Manager) permanent(topic string) (spec state.Spec, found bool) {
+	for i := range m.plan.SubTopologies {
+		for _, spec := range m.plan.SubTopologies[i].Stores {
+			if spec.Topic == topic {
+				return spec, true
+			}
+		}
+	}
+	return spec, false
+}
+
+// refuseDeletion returns an error if some of the settings that a topic of events requires are about deleting records. The app does
+// not correct these by itself, because somebody has to check whether events are already lost.
+func refuseDeletion(topic string, found map[string]client.ConfigEntry, required map[string]string) error {
+	deleting := maps.Clone(required)
+	maps.DeleteFunc(deleting, func(name, _ string) bool { return name != "cleanup.policy" && !strings.HasPrefix(name, "retention.") })
+	if len(deleting) == 0 {
+		return nil
+	}
+	return fmt.Errorf("topic %q must keep its events for ever, but its settings %v would delete them: check that none are missing, and run\n\t%s",
+		topic, valuesOf(found, deleting), alterCommand(topic, deleting))
 }
 
 // settleConfigs corrects the settings of internal topics. It returns an error if records are at risk and the app may not
@@ -40,6 +68,11 @@ func (m *Manager) settleConfigs(ctx context.Context, wanted []client.NewTopic) e
 	}
 	for _, t := range wanted {
 		required, useful := plantopic.CompareConfig(found[t.Name], t.Config)
+		if spec, _ := m.permanent(t.Name); spec.Kind == state.Events {
+			if err := refuseDeletion(t.Name, found[t.Name], required); err != nil {
+				return err
+			}
+		}
 		if len(required) > 0 {
 			if err := m.client.AlterConfigs(ctx, client.TopicResource(t.Name), required); err != nil {
 				return fmt.Errorf("the settings of internal topic %q would delete or reject records or change their timestamps, "+

@@ -177,7 +177,7 @@ func (m *Manager) internalTopics() []client.NewTopic {
 			repartition(sink.Topic)
 		}
 		for _, spec := range s.Logged() {
-			add(plan.ChangelogTopic(m.app, spec.Name), m.TaskCount(s.ID), plantopic.Config(changelogPolicy(spec)))
+			add(plan.ChangelogTopic(m.app, spec), m.TaskCount(s.ID), plantopic.Config(changelogPolicy(spec)))
 		}
 	}
 	out := make([]client.NewTopic, 0, len(byName))
@@ -221,6 +221,10 @@ func (m *Manager) createInternal(ctx context.Context, wanted []client.NewTopic) 
 				continue
 			}
 			if n := int32(len(t.Partitions)); n != w.Partitions {
+				if spec, permanent := m.permanent(w.Name); permanent {
+					return fmt.Errorf("topic %q has %d partitions, but the input of its store %q has %d, so keys would not find their rows: "+
+						"create the input again with %[2]d partitions", w.Name, n, spec.Name, w.Partitions)
+				}
 				return fmt.Errorf("internal topic %q has %d partitions, but the topology needs %d, because its input has changed: "+
 					"start the app over with `leat app reset %s`, or run it under another AppID", w.Name, n, w.Partitions, m.app)
 			}

@@ -148,7 +148,7 @@ func (c *Config) OpenStore(ctx context.Context, id plan.TaskID, spec state.Spec)
 
 // Changelog returns the changelog partition of a store.
 func (c *Config) Changelog(id plan.TaskID, spec state.Spec) client.Partition {
-	return client.Partition{Topic: plan.ChangelogTopic(c.App, spec.Name), Partition: id.Partition}
+	return client.Partition{Topic: plan.ChangelogTopic(c.App, spec), Partition: id.Partition}
 }
 
 // CheckpointIntervalOf returns a slightly different interval for each task, so that not all checkpoints happen at the same time.

@@ -23,6 +23,9 @@ import (
 //     also lets it finish the last transaction: without one, the measured latency was higher.
 //   - Half a millisecond for each partition that the last commit has written. A worker that writes to 200 partitions therefore
 //     commits no more often than it would without early commits, at the default interval.
+//
+// None of these applies to the commands of an event-sourced entity, because their senders wait for the commit. That wait is also what
+// limits the rate: commands that arrive during one commit share the next.
 const (
 	earlyCommitsPerInterval = 20
 	pausePerPartition       = 500 * time.Microsecond
@@ -40,11 +43,18 @@ func (w *Worker) schedule(dirty bool) {
 
 // idleCommit returns the time of the next commit if no task has anything to do until then.
 func (w *Worker) idleCommit() time.Time {
-	if w.state != Normal || w.earliestCommit.After(w.nextCommit) || slices.ContainsFunc(w.tasks, (*Task).awaitsRecords) {
-		return w.nextCommit
+	switch {
+	case w.state != Normal:
+	case slices.ContainsFunc(w.tasks, (*Task).owesReplies):
+		return w.now
+	case w.earliestCommit.Before(w.nextCommit) && !slices.ContainsFunc(w.tasks, (*Task).awaitsRecords):
+		return w.earliestCommit
 	}
-	return w.earliestCommit
+	return w.nextCommit
 }
+
+// owesReplies reports whether the task has decided about commands since the last commit.
+func (t *Task) owesReplies() bool { return t.Dirty() && t.Sub.Answers() }
 
 // awaitsRecords reports whether a source of the task has further records, which are on their way.
 func (t *Task) awaitsRecords() bool { return slices.Contains(t.behind, true) }

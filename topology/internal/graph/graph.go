@@ -37,8 +37,6 @@ const (
 	Repartition Kind = "repartition"
 	// Count counts records, and does not read their values.
 	Count Kind = "count"
-	// Decide decides about commands in the order of their offsets.
-	Decide Kind = "decide"
 	// Suppress holds updates back until the watermark has passed them.
 	Suppress Kind = "suppress"
 	// WaitingJoin looks up its second input, and also gets its updates.

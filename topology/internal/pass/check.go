@@ -123,8 +123,28 @@ func checkTopics(g *graph.Graph) []Problem {
 			}
 		}
 	}
+	problems = append(problems, checkPermanentTopics(g)...)
 	if len(readBy) == 0 {
 		problems = append(problems, Problem{"", "the topology reads no topic: begin with From"})
+	}
+	return problems
+}
+
+// checkPermanentTopics reports changelogs of permanent stores that have an invalid name or a second writer.
+func checkPermanentTopics(g *graph.Graph) (problems []Problem) {
+	for _, n := range g.Nodes {
+		if n.Store == nil || n.Store.Topic == "" {
+			continue
+		}
+		if complaint := nameComplaint(n.Store.Topic, maxTopicLength); complaint != "" {
+			problems = append(problems, Problem{n.Name, "the name of its permanent topic " + complaint})
+		}
+		for _, other := range g.Nodes {
+			if other.Kind == graph.Sink && other.Topic == n.Store.Topic || other.ID > n.ID && other.Store != nil && other.Store.Topic == n.Store.Topic {
+				problems = append(problems, Problem{other.Name,
+					fmt.Sprintf("it writes topic %q, which only the store %q may write: choose another topic", n.Store.Topic, n.Name)})
+			}
+		}
 	}
 	return problems
 }

@@ -31,7 +31,7 @@ func trackOrder(g *graph.Graph) []Problem {
 		}
 		fed := fedBy(g, i)
 		for _, id := range s.Sources {
-			g.Nodes[id].Merged = !fed[id] && !decidesFirst(g, id)
+			g.Nodes[id].Merged = !fed[id]
 		}
 	}
 	return nil
@@ -41,16 +41,7 @@ func trackOrder(g *graph.Graph) []Problem {
 // aggregation do, and so do the results of a processor with stores. That matters if they must be exact.
 func needsOrder(n *graph.Node, exact bool) bool {
 	hasStores := n.Lookups > 0 && len(n.Flows()) > 0
-	return n.Ordered || n.Eager && n.Kind != graph.Decide || exact && hasStores
-}
-
-// decidesFirst reports whether the records of a node reach a decider without passing an ordered operator. A decider takes
-// commands in the order of their offsets and never waits.
-func decidesFirst(g *graph.Graph, id int) bool {
-	return slices.ContainsFunc(g.Readers(id), func(reader int) bool {
-		r := g.Nodes[reader]
-		return r.Kind == graph.Decide || r.Kind != graph.Repartition && !r.Ordered && decidesFirst(g, reader)
-	})
+	return n.Ordered || n.Eager || exact && hasStores
 }
 
 // fedBy returns the sources and repartitions that the output of a sub-topology reaches, also through topics that the app both

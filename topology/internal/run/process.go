@@ -35,6 +35,15 @@ type Context struct {
 // Task returns the id of the task.
 func (c *Context) Task() plan.TaskID { return c.i.Ctx.Task() }
 
+// App returns the id of the app.
+func (c *Context) App() string { return c.i.Ctx.App() }
+
+// Tasks returns the number of tasks of the sub-topology.
+func (c *Context) Tasks() int32 { return c.i.Ctx.Tasks() }
+
+// Drop counts the current record as dropped because of an error.
+func (c *Context) Drop(err error) { c.i.drop(c.operator, plan.DropError, err) }
+
 // StreamTime returns the event time of the task, or the zero time before the first record.
 func (c *Context) StreamTime() time.Time {
 	if ms := c.i.StreamTime(); ms >= 0 {

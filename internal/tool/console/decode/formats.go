@@ -21,6 +21,8 @@ func FormatsOf(m *plan.Manifest) map[string]Formats {
 		switch {
 		case s.Kind == "versioned":
 			f = Formats{"versioned(" + s.Key + ")", "version(" + s.Value + ")"}
+		case s.Kind == "events":
+			f.Value = s.Value
 		case s.Kind == "window" && !strings.HasPrefix(s.Key, "windowed("):
 			f.Key = "windowed(" + s.Key + ")"
 		case s.Kind == "session" && !strings.HasPrefix(s.Key, "session("):

@@ -1,0 +1,112 @@
+package eventsource
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// Add makes a topology run entities. Entities that send commands to each other or react to each other's events must be in the same call.
+// Only one app may run an entity, in as many processes as you like.
+//
+//	t := topology.New()
+//	eventsource.Add(t, accounts, transfers)
+func Add(t *topology.Topology, entities ...AnyEntity) {
+	var all []*definition
+	for _, e := range entities {
+		all = append(all, e.definition())
+	}
+	for _, d := range all {
+		mistakes := d.check()
+		for _, h := range d.handlers {
+			if h.other != nil && !slices.Contains(all, h.other) {
+				mistakes = append(mistakes, fmt.Sprintf("it works with the entity %s: pass both to the same call of Add", h.other.name))
+			}
+		}
+		slices.Sort(mistakes)
+		for _, mistake := range slices.Compact(mistakes) {
+			t.Mistake(d.name, mistake)
+		}
+		newOperator(d, all).addTo(t)
+	}
+}
+
+// operator is the processor of an entity. It is shared by all tasks, and has no state of its own.
+type operator struct {
+	def       *definition
+	snapshots *topology.KeyValueStore[string, *snapshot]
+	outcomes  *topology.EncodedStore
+	// timers is nil if the entity has no timeouts. Their keys are those of timerKey.
+	timers  *topology.Timers[string, message]
+	replies *topology.Output[string, reply]
+	// peers are the entities to which this one sends messages.
+	peers []peer
+}
+
+type peer struct {
+	def    *definition
+	output *topology.Output[string, message]
+}
+
+func newOperator(d *definition, all []*definition) *operator {
+	op := &operator{
+		def: d, outcomes: outcomesStore(d.name), replies: topology.NewOutput[string, reply]("replies", nil, nil),
+		snapshots: topology.NewKeyValueStore[string, *snapshot](d.name+"-states", serde.String, newSnapshotSerde(d)),
+	}
+	for r := range d.handlers {
+		if r.kind == kindTimeout && op.timers == nil {
+			name := d.name + "-timers"
+			op.timers = topology.NewWallTimers(name, serde.String, d.messagesTopic().Value, op.fire, topology.Permanent(name))
+		}
+	}
+	for _, other := range all {
+		if other.hasHandlerFor(d, kindEvent) || other.hasHandlerFor(d, kindOutcome) || d.hasHandlerFor(other, kindOutcome) {
+			op.peers = append(op.peers, peer{other, topology.NewOutput[string, message]("to-"+other.name, nil, nil)})
+		}
+	}
+	return op
+}
+
+func (d *definition) hasHandlerFor(other *definition, k kind) bool {
+	for r, h := range d.handlers {
+		if r.kind == k && h.other == other {
+			return true
+		}
+	}
+	return false
+}
+
+func (op *operator) addTo(t *topology.Topology) {
+	d := op.def
+	p := topology.Processor[string, message]{
+		Process: op.process,
+		Stores:  []topology.ProcessorStore{d.history, op.snapshots, op.outcomes},
+		Outputs: []topology.ProcessorOutput{op.replies},
+	}
+	if op.timers != nil {
+		p.Stores = append(p.Stores, op.timers)
+	}
+	for _, to := range op.peers {
+		p.Outputs = append(p.Outputs, to.output)
+	}
+	// A caller must not be able to stop the entity with a record that is not JSON. But whatever the policy of the topology is, no part of
+	// a decision may be skipped.
+	skip, fail := topology.OnError(topology.Skip()), topology.OnError(topology.Fail())
+	processed := t.From(d.messagesTopic(), skip).Process(p, topology.Named(d.name))
+	processed.Output(op.replies).To(d.repliesTopic(), fail)
+	for _, to := range op.peers {
+		processed.Output(to.output).To(to.def.messagesTopic(), fail)
+	}
+}
+
+// peer returns the output to an entity, or nil.
+func (op *operator) peer(name string) *topology.Output[string, message] {
+	for _, p := range op.peers {
+		if p.def.name == name {
+			return p.output
+		}
+	}
+	return nil
+}

@@ -1,0 +1,189 @@
+package eventsource
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"strconv"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+)
+
+// Decision collects what a function decides about one command. If the function returns nil, all of it takes effect together and exactly
+// once. Otherwise nothing does. A Decision is valid only during the call.
+//
+// A mistake, such as an event of a type that was not added, makes the command fail with [ErrFailed]. So does a decision whose events,
+// commands and timeouts have more than 512 KiB as JSON.
+type Decision struct {
+	// Key is the key of the entity, and Version the number of its events before this decision.
+	Key     string
+	Version int64
+	// Time is the time of the decision, which its events get.
+	Time time.Time
+	// CommandID is the id of the command.
+	CommandID string
+	// Sender is the key of the entity that has sent the command or recorded the event, or "" for a caller and a timeout.
+	Sender string
+
+	def     *definition
+	cause   string
+	version int64 // with the recorded events
+	effects []effect
+	size    int
+	mistake error
+}
+
+// effect is a call of a method of [Decision].
+type effect struct {
+	// value is an [Event], a [Sent], a [Timer] or a [Cancelled].
+	value any
+	// encoded is set for an event, and message for the others.
+	encoded []byte
+	message message
+}
+
+// Sent stands for a call of [Decision.Send] in a test.
+type Sent struct {
+	Key     string
+	Command any
+}
+
+// Timer stands for a call of [Decision.After] in a test.
+type Timer struct {
+	After   time.Duration
+	Timeout any
+}
+
+// Cancelled stands for a call of [Decision.Cancel] in a test. Timeout is the zero value of its type.
+type Cancelled struct{ Timeout any }
+
+// Record records events. It returns an error only after a mistake, so that a function can end with
+//
+//	return d.Record(Withdrawn{c.Amount})
+func (d *Decision) Record(events ...any) error {
+	for _, data := range events {
+		t := d.def.event(reflect.TypeOf(data))
+		if t == nil || t.evolve == nil {
+			d.add(effect{}, fmt.Errorf("%T is not an event of %s: add it with Event", data, d.def.name))
+			break
+		}
+		d.version++
+		raw, err := json.Marshal(data)
+		e := Event{Version: d.version, Key: d.Key, Type: t.name, Time: d.Time, Command: d.CommandID, Cause: d.cause, Data: json.RawMessage(raw)}
+		encoded, encodeErr := json.Marshal(&e)
+		// The state gets the event as it will be read later, so that a rebuild cannot come to another result.
+		var decodeErr error
+		e.Data, decodeErr = t.decode(raw)
+		d.add(effect{value: e, encoded: encoded}, cmp.Or(err, encodeErr, decodeErr))
+	}
+	return d.mistake
+}
+
+// Send sends a command to a key of the entity that [Entity.Outcome] names for its type. Commands for the same key arrive in order.
+func (d *Decision) Send(key string, command any) {
+	target := d.def.targets[reflect.TypeOf(command)]
+	if target == nil {
+		d.add(effect{}, fmt.Errorf("%s sends a %T, but has no function for its outcome: add one with Outcome", d.def.name, command))
+		return
+	}
+	m, err := target.encodeCommand(key, Command{ID: d.nextID(), Cause: d.CommandID, Data: command})
+	m.Entity, m.Key = d.def.name, d.Key
+	d.add(effect{value: Sent{key, command}, message: m}, err)
+}
+
+// After sets a timeout: when the time has passed on the clock, the function of [Entity.Timeout] gets the value. A key has at most one
+// timeout of each type, so this replaces an earlier one. Timeouts survive restarts.
+func (d *Decision) After(wait time.Duration, timeout any) {
+	m, err := d.timeout(timeout)
+	d.add(effect{value: Timer{max(0, wait), timeout}, message: m}, err)
+}
+
+// Cancel removes the timeout of type T, if the key has one.
+func (d *Decision) Cancel[T any]() {
+	var timeout T
+	m, err := d.timeout(timeout)
+	d.add(effect{value: Cancelled{timeout}, message: m}, err)
+}
+
+func (d *Decision) timeout(value any) (message, error) {
+	h := d.def.handler(kindTimeout, "", reflect.TypeOf(value))
+	if h == nil {
+		return message{}, fmt.Errorf("%T is not a timeout of %s: add it with Timeout", value, d.def.name)
+	}
+	data, err := json.Marshal(value)
+	return message{Kind: kindTimeout, ID: d.nextID(), Cause: d.CommandID, Type: h.name, Data: data}, err
+}
+
+// nextID returns the id for the next effect. It contains the time, because the id of this command can be used again after it is forgotten.
+func (d *Decision) nextID() string {
+	return digest(d.def.name, d.Key, d.CommandID, strconv.FormatInt(d.Time.UnixMilli(), 10), strconv.Itoa(len(d.effects)))
+}
+
+func (d *Decision) add(e effect, err error) {
+	if d.size += len(e.encoded) + len(e.message.Data); err == nil && d.size > maxDecisionBytes {
+		err = fmt.Errorf("the decision has more than %d bytes: keep large data elsewhere, and record its address", maxDecisionBytes)
+	}
+	if d.mistake = cmp.Or(d.mistake, err); d.mistake == nil {
+		d.effects = append(d.effects, e)
+	}
+}
+
+// input returns the handler of a message and its argument.
+func (d *definition) input(m *message) (h *handler, input any, err error) {
+	r := route{kind: m.Kind, name: m.Type}
+	if m.Kind == kindEvent || m.Kind == kindOutcome {
+		r.other = m.Entity
+	}
+	for _, reaction := range d.reactions {
+		if m.Kind == kindEvent && reaction.source.name == m.Entity { // a deploy may have added an upgrade since it was sent
+			if r.name, input, err = reaction.source.decodeData(m.Type, m.Data); err != nil {
+				return nil, nil, err
+			}
+			break
+		}
+	}
+	switch h = d.handlers[r]; {
+	case h == nil:
+		return nil, nil, fmt.Errorf("%s has no function for the %s %q", d.name, cmp.Or(m.Kind, "command"), shorten(m.Type))
+	case m.Kind == kindEvent:
+		return h, input, nil
+	}
+	if input, err = h.decode(m.Data); err != nil || m.Kind != kindOutcome {
+		return h, input, err
+	}
+	events, err := h.other.decodeEvents(m.Outcome.Events)
+	return h, h.outcome(Outcome[any]{m.Key, input, m.Outcome.Version, events, m.Outcome.Error.err()}), err
+}
+
+// decide runs a handler, and applies the recorded events to the snapshot. After a rejection the snapshot is unchanged. After a failure it
+// must not be used any more.
+func (d *Decision) decide(h *handler, input any, s *snapshot) (rejection, failure error) {
+	d.Version, d.version = s.Version, s.Version
+	if d.Time.Before(s.Time) {
+		d.Time = s.Time
+	}
+	func() {
+		defer recoverTo(&failure)
+		rejection = h.run(s.State, d, input)
+	}()
+	if errors.Is(rejection, plan.ErrTemporary) {
+		failure = rejection
+	}
+	if failure = cmp.Or(failure, d.mistake); failure != nil {
+		return nil, failure
+	}
+	if rejection != nil {
+		return rejection, nil
+	}
+	for _, effect := range d.effects {
+		if e, ok := effect.value.(Event); ok {
+			if err := s.apply(d.def, e); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return nil, nil
+}

@@ -1,0 +1,277 @@
+package eventsource
+
+import (
+	"fmt"
+	"reflect"
+	"time"
+
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// Entity defines a kind of event-sourced things, such as accounts. Each of them has a key, a sequence of events, and a state of
+// type S that results from these. The state before the first event is the zero value.
+//
+// The methods that add functions return the entity, so that they can be chained. Call them before you use it. From then on it is
+// safe for concurrent use. [topology.Topology.Build] reports mistakes in the definition.
+//
+// Commands, events and the state are stored as JSON. A command or event is recognized by the name of its Go type. To rename a type,
+// or to tell two types with the same name apart, give it a method:
+//
+//	func (MoneyDeposited) StoredName() string { return "Deposited" }
+//
+// The functions must not use clocks, randomness or I/O, because they run again after a crash. [Decision] has the time.
+type Entity[S any] struct{ def *definition }
+
+// AnyEntity is an [Entity] with any type of state.
+type AnyEntity interface{ definition() *definition }
+
+func (e *Entity[S]) definition() *definition { return e.def }
+
+// definition is an [Entity] without its type parameter. States, commands and events are kept in interfaces here, so that programs do
+// not compile this code again for each of their types.
+type definition struct {
+	name       string
+	state      reflect.Type
+	version    int
+	remember   time.Duration
+	partitions int32
+	formerApp  string
+
+	events   map[string]*eventType // by stored name
+	handlers map[route]*handler
+	// targets are the entities that get the commands of Decision.Send.
+	targets   map[reflect.Type]*definition
+	reactions []reaction
+	history   *topology.EncodedStore
+	mistakes  []string
+}
+
+// eventType is a type of events. It has one of the two functions.
+type eventType struct {
+	dataType
+	evolve  func(state, event any) any
+	upgrade func(old any) any
+	// newer is the result type of upgrade.
+	newer dataType
+}
+
+// route selects the handler of a message. other is the name of the entity that has recorded an event or decided about a command.
+type route struct {
+	kind        kind
+	other, name string
+}
+
+// handler is a function that makes a decision.
+type handler struct {
+	dataType
+	other *definition
+	run   func(state any, d *Decision, input any) error
+	// outcome converts the argument of a handler of outcomes.
+	outcome func(Outcome[any]) any
+}
+
+// reaction selects events of an entity for a saga.
+type reaction struct {
+	source *definition
+	name   string
+	key    func(key string, event any) string
+}
+
+// Option is an option of [New].
+type Option func(*definition)
+
+// Version sets the version of the functions that compute the state, 1 by default. Raise it when you change what an event does to
+// the state. Each state is then computed again from its events, when it is next used. No command is decided again, and no event
+// is written. A change to the fields of the state has the same effect without a new version.
+func Version(n int) Option { return func(d *definition) { d.version = n } }
+
+// Remember sets for how long a command that is sent again with the same id returns its first outcome, 24 hours by default. Later
+// it may count as a new command. An outcome takes about 150 bytes of state, for up to twice this time.
+func Remember(period time.Duration) Option { return func(d *definition) { d.remember = period } }
+
+// Partitions sets the number of partitions with which the topics of the entity are created. It limits how many workers share the
+// keys, and cannot be changed later. By default the cluster decides.
+func Partitions(n int32) Option { return func(d *definition) { d.partitions = n } }
+
+// FormerApp lets this app take the entity over from the app with that id. Stop that app first. Without this option, an app refuses
+// the commands of an entity that another app has run, because both would record events with the same versions.
+func FormerApp(id string) Option { return func(d *definition) { d.formerApp = id } }
+
+// New returns an entity without commands and events. The names of its topics begin with name.
+func New[S any](name string, options ...Option) *Entity[S] {
+	return &Entity[S]{newDefinition(name, reflect.TypeFor[S](), options)}
+}
+
+func newDefinition(name string, stateType reflect.Type, options []Option) *definition {
+	d := &definition{
+		name: name, state: stateType, version: 1, remember: 24 * time.Hour,
+		events: map[string]*eventType{}, handlers: map[route]*handler{}, targets: map[reflect.Type]*definition{},
+		history: topology.NewEncodedStore(state.Spec{
+			Name: name + "-history", Kind: state.Events, Topic: name + "-events", KeyFormat: "string", ValueFormat: eventFormat,
+		}),
+	}
+	for _, option := range options {
+		option(d)
+	}
+	if d.remember <= 0 {
+		d.mistake("Remember has %v: it must be positive", d.remember)
+	}
+	if err := serde.CheckJSON(stateType); err != nil {
+		d.mistake("JSON cannot keep its state: %v", err)
+	}
+	return d
+}
+
+func (d *definition) mistake(format string, arguments ...any) {
+	d.mistakes = append(d.mistakes, fmt.Sprintf(format, arguments...))
+}
+
+// Command adds the function that decides about commands of type C. It gets the state of the key, which it must not change, and calls
+// [Decision.Record] for what happens.
+//
+// To reject the command, it returns an error. Nothing of the decision takes effect then, and the caller gets a [*Rejection].
+func (e *Entity[S]) Command[C any](decide func(S, *Decision, C) error) *Entity[S] {
+	e.def.handle(kindCommand, nil, reflect.TypeFor[C](), decide != nil, untyped(decide))
+	return e
+}
+
+// Event adds the function that returns the state after an event of type E. It cannot fail, because the event has already happened. It
+// may change the state that it gets and return that.
+func (e *Entity[S]) Event[E any](evolve func(S, E) S) *Entity[S] {
+	t := e.def.addEvent(reflect.TypeFor[E](), evolve != nil)
+	t.evolve = func(state, event any) any { return evolve(as[S](state), event.(E)) }
+	return e
+}
+
+// Upgrade adds a type of events that is no longer recorded. Whenever such an event is read, f converts it, so that [Entity.Event],
+// histories and projections only deal with the new type. The topic keeps the old event. New can be the Old of another upgrade.
+func (e *Entity[S]) Upgrade[Old, New any](f func(Old) New) *Entity[S] {
+	t := e.def.addEvent(reflect.TypeFor[Old](), f != nil)
+	t.upgrade, t.newer = func(old any) any { return f(old.(Old)) }, e.def.typeOf(reflect.TypeFor[New]())
+	return e
+}
+
+// Timeout adds the function that runs when a timeout of type T is due, see [Decision.After]. Callers cannot send a T.
+//
+// Nobody waits for this function, nor for those of [Entity.Outcome] and [Entity.React]. So their errors are not rejections. They follow
+// the error policy of the topology, which by default stops the task and tries again. To do nothing, return nil.
+func (e *Entity[S]) Timeout[T any](decide func(S, *Decision, T) error) *Entity[S] {
+	e.def.handle(kindTimeout, nil, reflect.TypeFor[T](), decide != nil, untyped(decide))
+	return e
+}
+
+// Outcome is what became of a command that a saga has sent.
+type Outcome[C any] struct {
+	// Key and Command are the arguments of [Decision.Send].
+	Key     string
+	Command C
+	// Version is the version of that key after the command, and Events are the events that the command has caused.
+	Version int64
+	Events  []Event
+	// Err is nil if the command was accepted. Otherwise it is a [*Rejection] or an [ErrFailed].
+	Err error
+}
+
+// Outcome lets the entity send commands of type C to the entity target with [Decision.Send]. decide gets the outcome of each of
+// them, exactly once. Both entities must be passed to the same call of [Add].
+func (e *Entity[S]) Outcome[C any](target AnyEntity, decide func(S, *Decision, Outcome[C]) error) *Entity[S] {
+	h := e.def.handle(kindOutcome, target.definition(), reflect.TypeFor[C](), decide != nil, untyped(decide))
+	h.outcome = func(o Outcome[any]) any { return Outcome[C]{o.Key, o.Command.(C), o.Version, o.Events, o.Err} }
+	if other := e.def.targets[h.goType]; other != nil && other != h.other {
+		e.def.mistake("it sends %s to both %s and %s: use two types of commands", h.name, other.name, h.other.name)
+	}
+	e.def.targets[h.goType] = h.other
+	return e
+}
+
+// React makes the entity decide about each event of type E that the entity source records from now on, exactly once. keyOf gets the key of
+// the event, and returns the key of this entity that reacts, or "" for none. Both entities must be passed to the same call of [Add].
+func (e *Entity[S]) React[E any](source AnyEntity, keyOf func(key string, event E) string, decide func(S, *Decision, E) error) *Entity[S] {
+	h := e.def.handle(kindEvent, source.definition(), reflect.TypeFor[E](), keyOf != nil && decide != nil, untyped(decide))
+	e.def.reactions = append(e.def.reactions, reaction{h.other, h.name, func(key string, event any) string { return keyOf(key, event.(E)) }})
+	return e
+}
+
+func untyped[S, X any](f func(S, *Decision, X) error) func(any, *Decision, any) error {
+	return func(state any, d *Decision, input any) error { return f(as[S](state), d, input.(X)) }
+}
+
+// as returns the state in an interface. nil is the zero value.
+func as[S any](state any) S {
+	s, _ := state.(S)
+	return s
+}
+
+func (d *definition) handle(k kind, other *definition, t reflect.Type, given bool, run func(any, *Decision, any) error) *handler {
+	h := &handler{dataType: d.typeOf(t), other: other, run: run}
+	r := route{kind: k, name: h.name}
+	if other != nil {
+		r.other = other.name
+	}
+	d.checkNew(h.dataType, given, d.handlers[r] != nil)
+	d.handlers[r] = h
+	return h
+}
+
+func (d *definition) addEvent(t reflect.Type, given bool) *eventType {
+	e := &eventType{dataType: d.typeOf(t)}
+	d.checkNew(e.dataType, given, d.events[e.name] != nil)
+	d.events[e.name] = e
+	return e
+}
+
+func (d *definition) checkNew(t dataType, given, taken bool) {
+	if !given {
+		d.mistake("the function for %s is nil", t.name)
+	}
+	if taken {
+		d.mistake("it has two functions for %s: remove one, or give one of the types a method StoredName", t.name)
+	}
+}
+
+// check returns the mistakes of the definition, including those that show only when it is complete.
+func (d *definition) check() []string {
+	mistakes := append([]string(nil), d.mistakes...)
+	for _, e := range d.events {
+		t := e
+		for range d.events { // more steps would be a circle
+			if t != nil && t.upgrade != nil {
+				t = d.event(t.newer.goType)
+			}
+		}
+		if t == nil || t.evolve == nil {
+			mistakes = append(mistakes, fmt.Sprintf("the upgrade of %s does not lead to an event that changes the state: add %s with Event", e.name, e.newer.name))
+		}
+	}
+	for r, h := range d.handlers {
+		switch r.kind {
+		case kindOutcome:
+			if h.other.handler(kindCommand, "", h.goType) == nil {
+				mistakes = append(mistakes, fmt.Sprintf("it sends %s to %s, which has no such command: add it there with Command", h.name, r.other))
+			}
+		case kindEvent:
+			if e := h.other.event(h.goType); e == nil || e.evolve == nil {
+				mistakes = append(mistakes, fmt.Sprintf("it reacts to %s, which %s does not record: add it there with Event", h.name, r.other))
+			}
+		}
+	}
+	return mistakes
+}
+
+// event returns the events of a Go type, or nil.
+func (d *definition) event(t reflect.Type) *eventType {
+	if e := d.events[storedName(t)]; e != nil && e.goType == t {
+		return e
+	}
+	return nil
+}
+
+// handler returns the handler for a Go type, or nil.
+func (d *definition) handler(k kind, other string, t reflect.Type) *handler {
+	if h := d.handlers[route{k, other, storedName(t)}]; h != nil && h.goType == t {
+		return h
+	}
+	return nil
+}

@@ -1,0 +1,153 @@
+package eventsource
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"strings"
+	"time"
+)
+
+// T is the part of testing.TB that [Given] needs.
+type T interface {
+	Helper()
+	Fatalf(format string, arguments ...any)
+}
+
+// Scenario is a test of one key of an entity. It runs the functions of the entity as an app does, but without a cluster.
+type Scenario[S any] struct {
+	t        T
+	def      *definition
+	key      string
+	time     time.Time
+	snapshot snapshot
+	// effects and rejection are the result of the last When.
+	effects   []any
+	rejection error
+}
+
+// Given begins a test with a key that has had these events. They may be of types that [Entity.Upgrade] converts.
+//
+//	eventsource.Given(t, accounts, Deposited{10}).When(Withdraw{4}).Then(Withdrawn{4})
+//	eventsource.Given(t, accounts, Deposited{10}).When(Withdraw{30}).ThenRejected(InsufficientFunds{Balance: 10})
+//
+// The test fails at the first difference. After Then it can continue with the next When. To test how entities work together, use package
+// streamtest with [Entity.Commands] and [Entity.Events].
+func Given[S any](t T, entity *Entity[S], events ...any) *Scenario[S] {
+	t.Helper()
+	s := &Scenario[S]{t: t, def: entity.def, key: "key", time: time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)}
+	if mistakes := s.def.check(); len(mistakes) > 0 {
+		t.Fatalf("the entity %s has mistakes:\n\t%s", s.def.name, strings.Join(mistakes, "\n\t"))
+	}
+	for _, data := range events {
+		encoded, err := json.Marshal(Event{Version: s.snapshot.Version + 1, Key: s.key, Type: storedName(reflect.TypeOf(data)), Data: data})
+		e, decodeErr := s.def.decodeEvent(encoded)
+		if err = errors.Join(err, decodeErr); err == nil {
+			err = s.snapshot.apply(s.def, e)
+		}
+		if err != nil {
+			t.Fatalf("given %s: %v", describe(data), err)
+		}
+	}
+	return s
+}
+
+// For sets the key of the following decisions, "key" by default.
+func (s *Scenario[S]) For(key string) *Scenario[S] {
+	s.key = key
+	return s
+}
+
+// At sets the time of the following decisions. By default it is the start of the year 2000.
+func (s *Scenario[S]) At(at time.Time) *Scenario[S] {
+	s.time = at
+	return s
+}
+
+// When decides about a command, a timeout, an [Outcome], or an event to which the entity reacts.
+func (s *Scenario[S]) When(input any) *Scenario[S] {
+	s.t.Helper()
+	h := s.def.handlerOf(input)
+	if h == nil {
+		s.t.Fatalf("when %s: %s has no function for this type", describe(input), s.def.name)
+		return s
+	}
+	d := &Decision{Key: s.key, Time: s.time, CommandID: "command", def: s.def}
+	rejection, failure := d.decide(h, input, &s.snapshot)
+	if failure != nil {
+		s.t.Fatalf("when %s: %v", describe(input), failure)
+	}
+	if s.effects, s.rejection = nil, rejection; rejection != nil {
+		return s
+	}
+	for _, effect := range d.effects {
+		if e, ok := effect.value.(Event); ok {
+			effect.value = e.Data
+		}
+		s.effects = append(s.effects, effect.value)
+	}
+	return s
+}
+
+// handlerOf returns the handler that takes a value as its argument, or nil. A command comes before other uses of the same type.
+func (d *definition) handlerOf(input any) (found *handler) {
+	for r, h := range d.handlers {
+		takes := h.goType
+		if r.kind == kindOutcome {
+			takes = reflect.TypeOf(h.outcome(Outcome[any]{Command: reflect.Zero(h.goType).Interface()}))
+		}
+		if takes == reflect.TypeOf(input) && (found == nil || r.kind == kindCommand) {
+			found = h
+		}
+	}
+	return found
+}
+
+// Then checks that the decision has exactly these effects, in this order: events, and for sagas also [Sent], [Timer] and [Cancelled]. Values are
+// equal if they have the same type and the same JSON.
+func (s *Scenario[S]) Then(effects ...any) *Scenario[S] {
+	s.t.Helper()
+	if s.rejection != nil {
+		s.t.Fatalf("the command was rejected: %v\nwant: %s", s.rejection, describe(effects...))
+	} else if got, want := describe(s.effects...), describe(effects...); got != want {
+		s.t.Fatalf("the decision has other effects\n got: %s\nwant: %s", got, want)
+	}
+	return s
+}
+
+// ThenRejected checks that the command was rejected with an error that is or wraps want, or that has the same type and text.
+func (s *Scenario[S]) ThenRejected(want error) *Scenario[S] {
+	s.t.Helper()
+	if s.rejection == nil {
+		s.t.Fatalf("the command was accepted: %s\nwant the rejection: %v", describe(s.effects...), want)
+	} else if got, wanted := reject(s.rejection), reject(want); !reflect.DeepEqual(got.innermost, wanted.innermost) && !errors.Is(s.rejection, want) {
+		s.t.Fatalf("the command has another rejection\n got: %s%s %s\nwant: %s%s %s", got.Type, got.Data, got.Reason, wanted.Type, wanted.Data, wanted.Reason)
+	}
+	return s
+}
+
+// State returns the state after all events so far.
+func (s *Scenario[S]) State() S { return as[S](s.snapshot.State) }
+
+// describe returns values with their types.
+func describe(values ...any) string {
+	if len(values) == 0 {
+		return "nothing"
+	}
+	var texts []string
+	for _, value := range values {
+		switch v := value.(type) {
+		case Sent:
+			texts = append(texts, fmt.Sprintf("send %s to %q", describe(v.Command), v.Key))
+		case Timer:
+			texts = append(texts, fmt.Sprintf("%s after %v", describe(v.Timeout), v.After))
+		case Cancelled:
+			texts = append(texts, fmt.Sprintf("cancel %T", v.Timeout))
+		default:
+			encoded, _ := json.Marshal(v) // the decision has encoded what it contains
+			texts = append(texts, fmt.Sprintf("%T%s", v, encoded))
+		}
+	}
+	return strings.Join(texts, ", ")
+}

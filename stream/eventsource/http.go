@@ -1,0 +1,226 @@
+package eventsource
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+)
+
+const (
+	// requestTimeout limits how long a handler waits for the entity, and for its client to take a write.
+	requestTimeout = 30 * time.Second
+	// heartbeat is the time between comments in a quiet stream of events. They keep proxies from closing it.
+	heartbeat = 15 * time.Second
+)
+
+// Handler returns a handler that sends the JSON in the body of a request as a command of type C. See [Client.Serve] for the rest.
+//
+//	mux.Handle("POST /accounts/{key}/deposit", accounts.Handler[Deposit]())
+//
+// None of the handlers checks who asks. Wrap them in your own authorization.
+func (c *Client[S]) Handler[C any]() http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var command C
+		if ReadBody(w, r, &command) {
+			c.conn.serve(w, r, command)
+		}
+	})
+}
+
+// ReadBody decodes the JSON in the body of a request, and reports whether it is valid. If not, it has answered with the status 400. Unknown
+// fields are not valid. An empty body leaves the value as it is.
+func ReadBody(w http.ResponseWriter, r *http.Request, value any) bool {
+	d := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxCommandBytes))
+	d.DisallowUnknownFields()
+	err := d.Decode(value)
+	if err == nil {
+		if _, err = d.Token(); err == nil {
+			err = errors.New("it has more than one value")
+		}
+	}
+	if err != io.EOF {
+		WriteError(w, fmt.Errorf("%w: the body: %w", ErrInvalid, err))
+	}
+	return err == io.EOF
+}
+
+// Serve sends a command to the key in the path value "key" of a request, and answers with the [Reply] as JSON, or as [WriteError] does. It
+// waits for up to 30 seconds.
+//
+// The header Idempotency-Key is the [ID] of the command, and the response always has it. The ETag of the response is the new version. If-Match
+// with such an ETag is [Expect], and "If-None-Match: *" is Expect(0).
+func (c *Client[S]) Serve(w http.ResponseWriter, r *http.Request, command any) {
+	c.conn.serve(w, r, command)
+}
+
+func (c *connection) serve(w http.ResponseWriter, r *http.Request, command any) {
+	options, err := optionsOf(r.Header)
+	if err != nil {
+		WriteError(w, err)
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+	defer cancel()
+	reply, err := c.send(ctx, r.PathValue("key"), command, options)
+	w.Header().Set("Idempotency-Key", reply.ID)
+	if err == nil || errors.Is(err, ErrConflict) {
+		w.Header().Set("ETag", etag(reply.Version))
+	}
+	if err != nil {
+		WriteError(w, err)
+		return
+	}
+	reply.Events = append([]Event{}, reply.Events...) // never null
+	writeJSON(w, http.StatusOK, reply)
+}
+
+func etag(version int64) string { return `"` + strconv.FormatInt(version, 10) + `"` }
+
+// optionsOf returns the options in the headers of a request. A condition that it cannot check is an error, and is never ignored.
+func optionsOf(h http.Header) (options []SendOption, err error) {
+	if id := h.Get("Idempotency-Key"); id != "" {
+		options = append(options, ID(strings.Trim(id, `"`)))
+	}
+	match, noneMatch := strings.Join(h.Values("If-Match"), ","), strings.Join(h.Values("If-None-Match"), ",")
+	switch version, err := strconv.ParseUint(strings.Trim(match, `"`), 10, 63); {
+	case match == "" && noneMatch == "":
+		return options, nil
+	case match == "" && noneMatch == "*":
+		return append(options, Expect(0)), nil
+	case err == nil && noneMatch == "":
+		return append(options, Expect(int64(version))), nil
+	}
+	return nil, fmt.Errorf(`%w: use If-Match with one version, such as "3", or If-None-Match: *`, ErrInvalid)
+}
+
+// WriteError answers with the status for an error of a [Client], and JSON such as {"code":"rejected","reason":"..."}. For a rejection with a type,
+// that also has "type" and "data".
+//
+//	400  invalid          ErrInvalid
+//	409  id-reused        ErrIDReused
+//	412  conflict         ErrConflict
+//	422  rejected         a Rejection
+//	500  failed           ErrFailed and ErrExpired; the reason is only in the log of the app
+//	503  unavailable      any other error; nothing has changed
+//	504  unknown-outcome  ErrUnknownOutcome; repeat the request with the Idempotency-Key of the response
+func WriteError(w http.ResponseWriter, err error) {
+	code, body := http.StatusServiceUnavailable, refusal{Code: "unavailable", Reason: err.Error()}
+	switch rejection, rejected := errors.AsType[*Rejection](err); {
+	case rejected:
+		code, body.Code, body.Type, body.Data = http.StatusUnprocessableEntity, codeRejected, rejection.innermost.Type, rejection.innermost.Data
+	case errors.Is(err, ErrInvalid):
+		code, body.Code = http.StatusBadRequest, "invalid"
+	case errors.Is(err, ErrIDReused):
+		code, body.Code = http.StatusConflict, codeReused
+	case errors.Is(err, ErrConflict):
+		code, body.Code = http.StatusPreconditionFailed, codeConflict
+	case errors.Is(err, ErrFailed), errors.Is(err, ErrExpired):
+		code, body.Code, body.Reason = http.StatusInternalServerError, codeFailed, "the request has failed: see the log of the app"
+	case errors.Is(err, ErrUnknownOutcome):
+		code, body.Code = http.StatusGatewayTimeout, "unknown-outcome"
+	}
+	writeJSON(w, code, body)
+}
+
+func writeJSON(w http.ResponseWriter, code int, value any) {
+	body, err := json.Marshal(value)
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(code)
+	_, _ = w.Write(append(body, '\n')) // the client has gone
+}
+
+// StateHandler returns a handler that answers with the state of the key in the path value "key", as JSON. The ETag is its version. The status is 404
+// for a key without events. The parameter version=3 or time=2026-05-04T09:30:00Z asks for an earlier state.
+func (c *Client[S]) StateHandler() http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+		defer cancel()
+		switch state, version, err := c.stateFor(ctx, r); {
+		case err != nil:
+			WriteError(w, err)
+		case version == 0:
+			writeJSON(w, http.StatusNotFound, refusal{Code: "not-found", Reason: "the key has no events"})
+		default:
+			w.Header().Set("ETag", etag(version))
+			writeJSON(w, http.StatusOK, state)
+		}
+	})
+}
+
+func (c *Client[S]) stateFor(ctx context.Context, r *http.Request) (state S, version int64, err error) {
+	key, query := r.PathValue("key"), r.URL.Query()
+	version, versionErr := strconv.ParseInt(query.Get("version"), 10, 64)
+	at, timeErr := time.Parse(time.RFC3339, query.Get("time"))
+	switch {
+	case !query.Has("version") && !query.Has("time"):
+		return c.State(ctx, key)
+	case versionErr == nil && !query.Has("time"):
+		return c.StateAt(ctx, key, version)
+	case timeErr == nil && !query.Has("version"):
+		return c.StateAsOf(ctx, key, at)
+	}
+	return state, 0, fmt.Errorf("%w: use either version=3 or time=2026-05-04T09:30:00Z", ErrInvalid)
+}
+
+// EventsHandler returns a handler that follows the key in the path value "key", as server-sent events. The data of each is an [Event] as JSON, and
+// its id is the version. The stream begins after the version in the header Last-Event-ID, which browsers send when they reconnect, or else after that
+// in the parameter after. Without both it begins with the first event.
+func (c *Client[S]) EventsHandler() http.Handler { return http.HandlerFunc(c.conn.serveEvents) }
+
+func (c *connection) serveEvents(w http.ResponseWriter, r *http.Request) {
+	key := r.PathValue("key")
+	after, err := strconv.ParseUint(cmp.Or(r.Header.Get("Last-Event-ID"), r.URL.Query().Get("after"), "0"), 10, 63)
+	if err != nil {
+		err = errors.New("Last-Event-ID and after must be a version")
+	}
+	if err = cmp.Or(err, checkName("key", key)); err != nil {
+		WriteError(w, fmt.Errorf("%w: %w", ErrInvalid, err))
+		return
+	}
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	chunks := make(chan string)
+	go func() {
+		defer close(chunks)
+		for e, err := range c.events(ctx, key, int64(after), (*reading).follow) {
+			data, encodeErr := json.Marshal(&e)
+			chunk := fmt.Sprintf("id: %d\ndata: %s\n\n", e.Version, data)
+			if err = cmp.Or(err, encodeErr); err != nil { // the stream ends, and a browser reconnects
+				chunk = fmt.Sprintf("event: failure\ndata: %q\n\n", err)
+			}
+			select {
+			case chunks <- chunk:
+			case <-ctx.Done():
+			}
+			if err != nil || ctx.Err() != nil {
+				return
+			}
+		}
+	}()
+	w.Header().Set("Content-Type", "text/event-stream")
+	w.Header().Set("Cache-Control", "no-store")
+	control, ticker := http.NewResponseController(w), time.NewTicker(heartbeat)
+	defer ticker.Stop()
+	for chunk, open := ":\n\n", true; open; {
+		_ = control.SetWriteDeadline(time.Now().Add(requestTimeout)) // not every writer has deadlines
+		if _, err := io.WriteString(w, chunk); err != nil || control.Flush() != nil {
+			return
+		}
+		select {
+		case chunk, open = <-chunks:
+		case <-ticker.C:
+			chunk = ":\n\n"
+		}
+	}
+}

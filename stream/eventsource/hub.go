@@ -1,0 +1,149 @@
+package eventsource
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/tail"
+)
+
+// A hub reads the new records of a topic once, for any number of subscribers. It begins to read at the first subscription, and again at the
+// first one after an error. It is safe for concurrent use.
+type hub[T any] struct {
+	conn  *connection
+	topic string
+	// take gets the records, and calls publish.
+	take   func([]plan.Record)
+	buffer int
+	// stopsIdle ends the reading with the last subscription.
+	stopsIdle bool
+
+	mu          sync.Mutex
+	run         *hubRun // nil unless it reads
+	subscribers map[string][]*subscription[T]
+}
+
+// hubRun is one time of reading.
+type hubRun struct {
+	opened chan struct{} // closed when it knows where to begin
+	ctx    context.Context
+	stop   context.CancelCauseFunc
+}
+
+type subscription[T any] struct {
+	hub    *hub[T]
+	run    *hubRun
+	name   string
+	values chan T
+}
+
+func newHub[T any](c *connection, topic string, buffer int, take func([]plan.Record)) *hub[T] {
+	return &hub[T]{conn: c, topic: topic, take: take, buffer: buffer, subscribers: map[string][]*subscription[T]{}}
+}
+
+// subscribe returns a subscription that gets the values for a name from all records that are committed from now on.
+func (h *hub[T]) subscribe(ctx context.Context, name string) (*subscription[T], error) {
+	h.mu.Lock()
+	if h.conn.ctx.Err() != nil {
+		h.mu.Unlock()
+		return nil, errClosed
+	}
+	if h.run == nil || h.run.ctx.Err() != nil {
+		run := &hubRun{opened: make(chan struct{})}
+		run.ctx, run.stop = context.WithCancelCause(h.conn.ctx)
+		h.run = run
+		h.conn.running.Go(func() { run.stop(h.read(run)) })
+	}
+	s := &subscription[T]{hub: h, run: h.run, name: name, values: make(chan T, h.buffer)}
+	h.subscribers[name] = append(h.subscribers[name], s)
+	h.mu.Unlock()
+
+	select {
+	case <-s.run.opened:
+		return s, nil
+	case <-s.run.ctx.Done():
+		s.cancel()
+		return nil, context.Cause(s.run.ctx)
+	case <-ctx.Done():
+		s.cancel()
+		return nil, fmt.Errorf("connect to the cluster: %w", ctx.Err())
+	}
+}
+
+// close waits for a subscribe that has not seen the end of the connection. After it, the hub starts no goroutine.
+func (h *hub[T]) close() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.run = nil
+}
+
+// read reads the topic until an error. Unreadable records are errors too, because a subscriber may be waiting for them.
+func (h *hub[T]) read(run *hubRun) error {
+	t, err := tail.Open(run.ctx, h.conn.kafka, h.topic, client.LatestOffset)
+	if errors.Is(err, client.ErrUnknownTopic) {
+		return fmt.Errorf("topic %q: %w: start the app that runs the entity", h.topic, err)
+	}
+	if err == nil {
+		defer t.Close()
+		close(run.opened)
+		t.Take = func(_ int32, records []plan.Record, err error) error {
+			h.take(records)
+			return err
+		}
+	}
+	for err == nil {
+		err = t.Next(run.ctx, false)
+	}
+	return fmt.Errorf("read topic %q: %w", h.topic, err)
+}
+
+// has reports whether a name has subscribers.
+func (h *hub[T]) has(name []byte) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.subscribers[string(name)]) > 0
+}
+
+// publish passes a value to the subscribers of a name. It never waits: a subscriber whose buffer is full loses its oldest value.
+func (h *hub[T]) publish(name string, value T) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, s := range h.subscribers[name] {
+		if len(s.values) == cap(s.values) {
+			select {
+			case <-s.values:
+			default:
+			}
+		}
+		s.values <- value
+	}
+}
+
+// next waits for the next value.
+func (s *subscription[T]) next(ctx context.Context) (value T, err error) {
+	select {
+	case value = <-s.values:
+		return value, nil
+	case <-s.run.ctx.Done():
+		return value, context.Cause(s.run.ctx)
+	case <-ctx.Done():
+		return value, ctx.Err()
+	}
+}
+
+func (s *subscription[T]) cancel() {
+	h := s.hub
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.subscribers[s.name] = slices.DeleteFunc(h.subscribers[s.name], func(other *subscription[T]) bool { return other == s }); len(h.subscribers[s.name]) == 0 {
+		delete(h.subscribers, s.name)
+	}
+	if h.stopsIdle && len(h.subscribers) == 0 && h.run != nil {
+		h.run.stop(context.Canceled)
+	}
+}

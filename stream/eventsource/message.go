@@ -1,0 +1,158 @@
+package eventsource
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"time"
+
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// Limits in bytes. An outcome for a saga has both a command and its events, and must fit into a topic with Kafka's default limit of 1 MiB.
+const (
+	maxCommandBytes  = 256 << 10
+	maxDecisionBytes = 512 << 10
+)
+
+// kind says why a message was sent.
+type kind string
+
+const (
+	kindCommand kind = ""
+	kindRead    kind = "read"
+	kindEvent   kind = "event"
+	kindOutcome kind = "outcome"
+	kindTimeout kind = "timeout" // these are never in the topic
+)
+
+// message is a record of the topic of commands. Programs in other languages write and read this format, so docs/reference/event-sourcing.md
+// describes it.
+type message struct {
+	Kind  kind   `json:"kind,omitempty"`
+	ID    string `json:"id,omitempty"`
+	Cause string `json:"cause,omitempty"`
+	// Type and Data are a command, an event or a timeout. In an outcome, they are the command.
+	Type   string          `json:"type,omitempty"`
+	Data   json.RawMessage `json:"data,omitempty"`
+	Expect *int64          `json:"expect,omitempty"`
+	// Entity and Key name the sender if it is an entity.
+	Entity string `json:"entity,omitempty"`
+	Key    string `json:"key,omitempty"`
+	// Outcome is set in an outcome.
+	Outcome *reply `json:"outcome,omitempty"`
+	// A read asks for the state if State is set, and for a page of events if From, the first version, is.
+	State bool  `json:"state,omitempty"`
+	From  int64 `json:"from,omitempty"`
+}
+
+// reply is a record of the topic of replies.
+type reply struct {
+	ID string `json:"id,omitempty"`
+	// Partition is that of the key in the topics of commands and events.
+	Partition int32             `json:"partition"`
+	Version   int64             `json:"version"`
+	Events    []json.RawMessage `json:"events,omitempty"`
+	State     json.RawMessage   `json:"state,omitempty"`
+	Error     *refusal          `json:"error,omitempty"`
+}
+
+// callHeader is the header of a command that its reply repeats. A client finds its replies by it, without decoding those of others.
+const callHeader = "leat-call"
+
+func (d *definition) messagesTopic() topology.Topic[string, message] {
+	return topology.NewTopic(d.name+"-commands", serde.String, serde.WithName(commandFormat, serde.JSON[message]()), topology.Partitions(d.partitions))
+}
+
+func (d *definition) repliesTopic() topology.Topic[string, reply] {
+	return topology.NewTopic(d.name+"-replies", serde.String, serde.WithName("json(reply)", serde.JSON[reply]()),
+		topology.Partitions(d.partitions), topology.Retention(time.Hour))
+}
+
+const commandFormat = "json(command)"
+
+// check returns an error if a message from the topic is not valid.
+func (m *message) check(key string) error {
+	switch {
+	case m.Kind == kindRead:
+		return checkName("key", key)
+	case m.Kind != kindCommand && (m.Entity == "" || m.Kind != kindEvent && (m.Kind != kindOutcome || m.Outcome == nil)):
+		return fmt.Errorf("a caller cannot send a message of the kind %.100q", m.Kind)
+	case len(m.Data) > maxCommandBytes && m.Kind == kindCommand:
+		return fmt.Errorf("the command has %d bytes: use at most %d", len(m.Data), maxCommandBytes)
+	}
+	return cmp.Or(checkName("key", key), checkName("id", m.ID), checkName("cause", cmp.Or(m.Cause, "none")), checkName("sender", cmp.Or(m.Key, "none")))
+}
+
+// fingerprint is equal for a command and its retries.
+func (m *message) fingerprint() string {
+	expect := "any"
+	if m.Expect != nil {
+		expect = fmt.Sprint(*m.Expect)
+	}
+	return digest(string(m.Kind), m.Type, expect, string(m.Data))
+}
+
+// digest returns a short, unique text for a list of texts.
+func digest(parts ...string) string {
+	all := make([]byte, 0, 256)
+	for _, part := range parts {
+		all = append(append(all, part...), 0)
+	}
+	sum := sha256.Sum256(all)
+	return base64.RawURLEncoding.EncodeToString(sum[:15])
+}
+
+// Command is a record of [Entity.Commands].
+type Command struct {
+	// ID, Cause and Expect are those of the options with these names. ID is required.
+	ID, Cause string
+	Expect    *int64
+	// Data is a value of one of the types that were added with [Entity.Command].
+	Data any
+}
+
+// Commands returns the topic of the commands, for writing to it without waiting for replies: from a stream, or in a test with package
+// streamtest. The timestamp of a record must be the time of sending, because a command that is much older than the others is refused,
+// see [Remember]. Records that do not come from callers are read with a nil Data.
+func (e *Entity[S]) Commands() topology.Topic[string, Command] {
+	return topology.NewTopic[string, Command](e.def.name+"-commands", serde.String, commandSerde{e.def}, topology.Partitions(e.def.partitions))
+}
+
+type commandSerde struct{ def *definition }
+
+func (commandSerde) Name() string { return commandFormat }
+
+func (s commandSerde) Append(dst []byte, c Command) ([]byte, error) {
+	m, err := s.def.encodeCommand("key", c)
+	if err != nil {
+		return dst, err
+	}
+	return appendJSON(dst, &m)
+}
+
+func (s commandSerde) Decode(src []byte) (c Command, err error) {
+	var m message
+	err = json.Unmarshal(src, &m)
+	c = Command{ID: m.ID, Cause: m.Cause, Expect: m.Expect}
+	if h := s.def.handlers[route{name: m.Type}]; err == nil && h != nil && m.Kind == kindCommand {
+		c.Data, err = h.decode(m.Data)
+	}
+	return c, err
+}
+
+func (d *definition) encodeCommand(key string, c Command) (m message, err error) {
+	h := d.handler(kindCommand, "", reflect.TypeOf(c.Data))
+	if h == nil {
+		return m, fmt.Errorf("%T is not a command of %s: add it with Command", c.Data, d.name)
+	}
+	m = message{ID: c.ID, Cause: c.Cause, Expect: c.Expect, Type: h.name}
+	if m.Data, err = json.Marshal(c.Data); err != nil {
+		return m, err
+	}
+	return m, m.check(key)
+}

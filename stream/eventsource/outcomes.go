@@ -1,0 +1,144 @@
+package eventsource
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology"
+)
+
+// outcomes remembers what became of the recent commands of a partition.
+//
+// A command reaches an entity twice if its caller retries, and also if the topic is read again: Kafka deletes the offsets of an app that
+// was stopped for a week, and people move offsets by hand. Deciding again would book a deposit twice. So nothing here depends on offsets.
+// The invariant is:
+//
+//	A command is decided only if its outcome would still be remembered had it been decided before.
+//
+// Outcomes are kept in two generations, which are windows of the store. A generation is named after the timestamp of the command that has
+// begun it. The first command that is later by a whole period begins the next one, and the oldest is then dropped as a whole:
+//
+//	       forgotten       |     previous     |     current
+//	-----------------------+------------------+---------------> timestamps of commands
+//	       refused         |          looked up in both
+//
+// A generation has only commands that are older than the start of the next one. So every forgotten command is older than the start of the
+// previous generation, and such commands are refused as expired. A retry has a later timestamp than its original, so it moves the outcome
+// to the current generation.
+//
+// Generations follow the timestamps and not the clock, so that a backlog is decided however long the app was stopped. A command from the
+// future could make the entity forget too early. Those that are more than maxSkew ahead of the clock are refused, and the period is longer
+// by as much.
+//
+// The rejected alternative is a table with a time-to-live. It would need an index row and two tombstones for each command.
+type outcomes struct {
+	store             state.Store
+	app               string
+	previous, current int64
+}
+
+// maxSkew is by how much the clocks of callers and apps may differ.
+const maxSkew = 5 * time.Minute
+
+// outcome is a row of the store. The events are in the history.
+type outcome struct {
+	Fingerprint string   `json:"command"`
+	Version     int64    `json:"version"`
+	Events      int64    `json:"events,omitempty"`
+	Error       *refusal `json:"error,omitempty"`
+}
+
+// outcomesStore returns the store. Its windows have no real size, because the period may change with a deploy.
+func outcomesStore(entity string) *topology.EncodedStore {
+	name := entity + "-outcomes"
+	return topology.NewEncodedStore(state.Spec{
+		Name: name, Topic: name, Kind: state.Window, WindowSize: time.Millisecond, Retention: time.Millisecond, KeyFormat: "string", ValueFormat: "json(outcome)",
+	})
+}
+
+// noteKey is the key of the row with the two generations, 8 bytes each, and the id of the app that runs the entity.
+var noteKey = statekey.WindowKey(nil, -1, nil)
+
+// openOutcomes reads the note. It returns an error if the entity belongs to another app.
+func openOutcomes(d *definition, app string, store state.Store, history state.Reader) (o outcomes, err error) {
+	o = outcomes{store: store, app: app}
+	note, found, err := store.Get(nil, noteKey)
+	if err != nil {
+		return o, err
+	}
+	if !found || len(note) < 16 {
+		// Any events were imported, or their outcomes are lost. The commands that have caused them are not later than they are.
+		err := history.Scan(nil, nil, false, func(_, encoded []byte) bool {
+			var e struct{ Time time.Time }
+			_ = json.Unmarshal(encoded, &e) // the key of a bad event reports it
+			o.previous = max(o.previous, e.Time.UnixMilli()+1)
+			return true
+		})
+		if o.current = o.previous; err != nil {
+			return o, err
+		}
+		return o, o.writeNote()
+	}
+	o.previous, o.current = int64(binary.BigEndian.Uint64(note)), int64(binary.BigEndian.Uint64(note[8:]))
+	switch owner := note[16:]; string(owner) {
+	case app:
+		return o, nil
+	case d.formerApp:
+		return o, o.writeNote()
+	default:
+		return o, fmt.Errorf("the entity %s belongs to the app %q, and two apps would record different events with the same versions: "+
+			"use that AppID, or stop that app and give the entity the option FormerApp(%[2]q)", d.name, owner)
+	}
+}
+
+// writeNote writes the note. Its timestamp tells a restore which windows have expired.
+func (o *outcomes) writeNote() error {
+	note := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(o.previous)), uint64(o.current))
+	return o.store.Put(noteKey, append(note, o.app...), o.previous+1)
+}
+
+// expired reports whether the outcome of a command that was sent at this time may be forgotten.
+func (o *outcomes) expired(sent time.Time) bool { return sent.UnixMilli() < o.previous }
+
+// advance begins a new generation if a command is late enough.
+func (o *outcomes) advance(sent time.Time, remember time.Duration) error {
+	if sent.UnixMilli()-o.current < remember.Milliseconds()+maxSkew.Milliseconds() {
+		return nil
+	}
+	o.previous, o.current = o.current, sent.UnixMilli()
+	if err := o.store.DeleteBefore(statekey.WindowKey(nil, o.previous, nil)); err != nil {
+		return err
+	}
+	return o.writeNote()
+}
+
+func outcomeKey(generation int64, key, id string) []byte {
+	return append(append(append(statekey.WindowKey(make([]byte, 0, 9+len(key)+len(id)), generation, nil), key...), '\t'), id...)
+}
+
+// find returns the outcome of a command, or nil.
+func (o *outcomes) find(key, id string, now time.Time) (*outcome, error) {
+	row, found, err := o.store.Get(nil, outcomeKey(o.current, key, id))
+	if err == nil && !found {
+		if row, found, err = o.store.Get(nil, outcomeKey(o.previous, key, id)); err == nil && found {
+			err = o.store.Put(outcomeKey(o.current, key, id), row, now.UnixMilli())
+		}
+	}
+	if err != nil || !found {
+		return nil, err
+	}
+	first := &outcome{}
+	return first, json.Unmarshal(row, first)
+}
+
+func (o *outcomes) add(key, id string, first outcome, now time.Time) error {
+	row, err := json.Marshal(&first)
+	if err != nil {
+		return err
+	}
+	return o.store.Put(outcomeKey(o.current, key, id), row, now.UnixMilli())
+}

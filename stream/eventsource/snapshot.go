@@ -1,0 +1,98 @@
+package eventsource
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/state"
+)
+
+// snapshot is the state of a key after its first Version events.
+type snapshot struct {
+	// Model identifies the program that has computed the state: its version, and the shape of the type.
+	Model   string `json:"model"`
+	Version int64  `json:"version"`
+	// Time is that of the last event.
+	Time  time.Time `json:"time"`
+	State any       `json:"state"`
+
+	// current is set if the key is known to have exactly these events. It is lost when the snapshot leaves the cache.
+	current bool
+}
+
+// snapshotSerde stores snapshots. It reads those of another model as the empty snapshot, from which the state is computed again.
+type snapshotSerde struct {
+	def   *definition
+	model string
+}
+
+func newSnapshotSerde(d *definition) snapshotSerde {
+	return snapshotSerde{d, fmt.Sprintf("%d/%08x", d.version, shapeOf(d.state))}
+}
+
+// Name is the same for all models, so that a deploy accepts the change.
+func (snapshotSerde) Name() string { return "json(snapshot)" }
+
+func (s snapshotSerde) Append(dst []byte, v *snapshot) ([]byte, error) {
+	v.Model = s.model
+	return appendJSON(dst, v)
+}
+
+func (s snapshotSerde) Decode(src []byte) (v *snapshot, err error) {
+	var data json.RawMessage
+	v = &snapshot{State: &data}
+	if err = json.Unmarshal(src, v); err == nil && v.Model == s.model {
+		v.State, err = dataType{"the state", s.def.state}.decode(data)
+	}
+	if err != nil || v.Model != s.model {
+		return &snapshot{}, nil
+	}
+	return v, nil
+}
+
+// apply adds the next event.
+func (s *snapshot) apply(d *definition, e Event) (err error) {
+	if e.Version != s.Version+1 {
+		return d.missing(e.Key, s.Version+1)
+	}
+	s.State, err = d.evolve(s.State, e)
+	s.Version, s.Time = e.Version, e.Time
+	return err
+}
+
+func (d *definition) missing(key string, version int64) error {
+	return fmt.Errorf("event %d of key %q is missing in topic %s-events: restore the topic from a backup", version, key, d.name)
+}
+
+// catchUp applies the events that the snapshot lacks. After an error, the snapshot must not be used.
+func (s *snapshot) catchUp(d *definition, history state.Reader, key string) (err error) {
+	if s.Version > 0 { // the usual case needs no scan
+		_, hasLast, err := history.Get(nil, eventKey(key, s.Version))
+		_, hasNext, nextErr := history.Get(nil, eventKey(key, s.Version+1))
+		switch {
+		case err != nil || nextErr != nil:
+			return cmp.Or(err, nextErr)
+		case !hasLast:
+			return d.missing(key, s.Version)
+		case !hasNext:
+			return nil
+		}
+	}
+	scanErr := history.Scan(eventKey(key, s.Version+1), eventKey(key, math.MaxInt64), false, func(_, encoded []byte) bool {
+		var e Event
+		if e, err = d.decodeEvent(encoded); err == nil {
+			err = s.apply(d, e)
+		}
+		return err == nil
+	})
+	return cmp.Or(scanErr, err)
+}
+
+// eventKey returns the key of an event in the history.
+func eventKey(key string, version int64) []byte {
+	return statekey.VersionKey(make([]byte, 0, len(key)+9), []byte(key), version)
+}

@@ -1,0 +1,101 @@
+package eventsource
+
+import (
+	"encoding/json"
+	"fmt"
+	"hash/fnv"
+	"io"
+	"reflect"
+	"strings"
+
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// dataType is the Go type of a command, an event or a timeout, and the name under which it is stored.
+type dataType struct {
+	name   string
+	goType reflect.Type
+}
+
+// typeOf describes a type, and notes a mistake if its values cannot be stored.
+func (d *definition) typeOf(t reflect.Type) dataType {
+	name := storedName(t)
+	if t.Kind() == reflect.Interface || checkName("name", name) != nil {
+		d.mistake("%v cannot be a command or an event: use a named type, such as a struct, and not a pointer to it", t)
+	} else if err := serde.CheckJSON(t); err != nil {
+		d.mistake("JSON cannot keep %s: %v", name, err)
+	}
+	return dataType{name, t}
+}
+
+type named interface{ StoredName() string }
+
+// storedName returns the name of a type in topics, or "" if it has none.
+func storedName(t reflect.Type) string {
+	switch {
+	case t == nil || t.Name() == "":
+		return ""
+	case reflect.PointerTo(t).Implements(reflect.TypeFor[named]()):
+		return reflect.New(t).Interface().(named).StoredName()
+	}
+	return t.Name()
+}
+
+// decode decodes a value of the type. Missing data is the zero value.
+func (t dataType) decode(data []byte) (any, error) {
+	value := reflect.New(t.goType)
+	if len(data) > 0 {
+		if err := json.Unmarshal(data, value.Interface()); err != nil {
+			return nil, fmt.Errorf("decode %s: %w", t.name, err)
+		}
+	}
+	return value.Elem().Interface(), nil
+}
+
+// shapeOf returns a checksum of the names, tags and kinds of all fields in a type. JSON would silently leave a renamed or added field
+// empty, so a state that was stored with another shape must not be used.
+func shapeOf(t reflect.Type) uint32 {
+	sum := fnv.New32a()
+	writeShape(sum, t, map[reflect.Type]bool{})
+	return sum.Sum32()
+}
+
+func writeShape(w io.Writer, t reflect.Type, seen map[reflect.Type]bool) {
+	fmt.Fprint(w, t.Kind(), "(")
+	defer fmt.Fprint(w, ")")
+	if seen[t] {
+		return
+	}
+	seen[t] = true
+	defer delete(seen, t)
+	switch t.Kind() {
+	case reflect.Map:
+		writeShape(w, t.Key(), seen)
+		fallthrough
+	case reflect.Pointer, reflect.Slice, reflect.Array:
+		writeShape(w, t.Elem(), seen)
+	case reflect.Struct:
+		for f := range t.Fields() {
+			if f.IsExported() || f.Anonymous {
+				fmt.Fprint(w, f.Name, " ", f.Tag.Get("json"), " ")
+				writeShape(w, f.Type, seen)
+			}
+		}
+	}
+}
+
+// maxNameBytes limits keys, the ids of commands, causes and the names of types.
+const maxNameBytes = 512
+
+// checkName returns an error unless a text can be a key or an id. These appear in JSON, in logs and in the keys of stores.
+func checkName(what, text string) error {
+	switch {
+	case text == "":
+		return fmt.Errorf("the %s is empty", what)
+	case len(text) > maxNameBytes:
+		return fmt.Errorf("the %s has %d bytes: use at most %d", what, len(text), maxNameBytes)
+	case strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r == '\uFFFD' }):
+		return fmt.Errorf("the %s is %q: use UTF-8 without control characters", what, text)
+	}
+	return nil
+}

@@ -1,0 +1,190 @@
+// Package tail follows a topic without a consumer group.
+package tail
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// TakeFunc gets the next records of a partition, or an error about records that cannot be read. They are valid only during
+// the call. Its own error ends the reading.
+type TakeFunc func(partition int32, records []plan.Record, err error) error
+
+// Tail reads the committed records of a topic, also of partitions that the topic gets later. It is not safe for concurrent
+// use.
+type Tail struct {
+	// Take gets the records. Set it before the first Next.
+	Take TakeFunc
+
+	client  *client.Client
+	topic   string
+	id      [16]byte
+	fetcher *client.Fetcher
+	inbox   *client.Inbox
+	look    *time.Ticker // for new partitions
+	records client.Records
+	opened  time.Time
+	// partitions is the number of partitions, for other goroutines.
+	partitions atomic.Int32
+	// offsets are the next to read, and ends those after the last records at the beginning, by partition.
+	offsets, ends []int64
+}
+
+// lookInterval is the interval of the look-ups of new partitions.
+const lookInterval = 2 * time.Second
+
+// Open begins to read at a timestamp of client.ListOffsets.
+func Open(ctx context.Context, c *client.Client, topic string, at int64) (*Tail, error) {
+	topics, err := c.Topics(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	found := topics[topic]
+	if found == nil {
+		return nil, client.ErrUnknownTopic
+	}
+	partitions := make([]client.Partition, len(found.Partitions))
+	for i := range partitions {
+		partitions[i] = client.Partition{Topic: topic, Partition: int32(i)}
+	}
+	ends, err := c.ListOffsets(ctx, partitions, client.LatestOffset, true)
+	if err != nil {
+		return nil, err
+	}
+	starts := ends
+	if at != client.LatestOffset {
+		if starts, err = c.ListOffsets(ctx, partitions, at, false); err != nil {
+			return nil, err
+		}
+	}
+	c.Outlast() // the addresses are right, so brokers that do not answer will come back
+	t := &Tail{client: c, topic: topic, id: found.ID, inbox: client.NewInbox(), look: time.NewTicker(lookInterval), opened: time.Now()}
+	t.fetcher = c.NewFetcher(client.FetcherConfig{ReadCommitted: true})
+	for _, p := range partitions {
+		start := starts[p]
+		if start < 0 {
+			start = ends[p] // all records are older
+		}
+		t.add(start, ends[p])
+	}
+	return t, nil
+}
+
+// add begins to read the next partition.
+func (t *Tail) add(start, end int64) {
+	p := client.Partition{Topic: t.topic, Partition: int32(len(t.offsets))}
+	t.offsets, t.ends = append(t.offsets, start), append(t.ends, end)
+	t.fetcher.AddOf(t.id, p, start, client.ResetFail, t.inbox)
+	t.partitions.Add(1)
+}
+
+// Partitions returns the number of partitions. It is safe for concurrent use.
+func (t *Tail) Partitions() int32 { return t.partitions.Load() }
+
+// Silent returns a partition whose leader has not answered for so long, and since when, or a negative number. It is safe for
+// concurrent use.
+func (t *Tail) Silent(d time.Duration) (partition int32, since time.Time) {
+	for p := range t.partitions.Load() {
+		_, at, known := t.fetcher.Seen(client.Partition{Topic: t.topic, Partition: p})
+		if !known {
+			at = t.opened
+		}
+		if time.Since(at) > d {
+			return p, at
+		}
+	}
+	return -1, time.Time{}
+}
+
+// Close stops fetching.
+func (t *Tail) Close() {
+	t.look.Stop()
+	t.fetcher.Close()
+	t.records.Reset()
+}
+
+// CaughtUp reports whether all records that existed at the beginning were read.
+func (t *Tail) CaughtUp() bool {
+	for p, end := range t.ends {
+		if t.offsets[p] < end {
+			return false
+		}
+	}
+	return true
+}
+
+// Next waits for records and passes them on. With untilEnd it leaves out those that did not exist at the beginning.
+func (t *Tail) Next(ctx context.Context, untilEnd bool) error {
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-t.look.C:
+		topics, err := t.client.Topics(ctx, t.topic)
+		if err != nil {
+			return err
+		}
+		// The fetcher notices if the topic was deleted.
+		if found := topics[t.topic]; found != nil && found.ID == t.id {
+			for len(t.offsets) < len(found.Partitions) {
+				t.add(0, 0)
+			}
+		}
+		return nil
+	case <-t.inbox.Ready():
+	}
+	for _, f := range t.inbox.Take(nil) {
+		if err := t.pass(f, untilEnd); err != nil {
+			return err
+		}
+		f.Release()
+	}
+	return nil
+}
+
+// pass passes on the records of a response.
+func (t *Tail) pass(f *client.Fetched, untilEnd bool) error {
+	if f.Err != nil {
+		return t.skip(f.Partition, f.Err)
+	}
+	p := f.Partition.Partition
+	for more := true; more; more = !f.Done() {
+		t.records.Reset()
+		unreadable := f.Decode(&t.records, 1)
+		records := t.records.Records
+		for untilEnd && len(records) > 0 && records[len(records)-1].Offset >= t.ends[p] {
+			records = records[:len(records)-1]
+		}
+		if err := t.Take(p, records, nil); err != nil {
+			return err
+		}
+		t.offsets[p] = max(t.offsets[p], t.records.Next)
+		if unreadable != nil {
+			if err := t.skip(f.Partition, unreadable); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// skip reports records that cannot be read and continues after them. It returns any other error.
+func (t *Tail) skip(p client.Partition, err error) error {
+	var damaged *client.UnreadableError
+	var lost *client.OffsetError
+	switch {
+	case errors.As(err, &damaged):
+		t.offsets[p.Partition] = damaged.Last + 1
+	case errors.As(err, &lost): // deleted before they were read
+		offset := min(max(lost.Offset, lost.Start), lost.End)
+		t.offsets[p.Partition] = offset
+		t.fetcher.AddOf(t.id, p, offset, client.ResetFail, t.inbox)
+	default:
+		return err
+	}
+	return t.Take(p.Partition, nil, err)
+}

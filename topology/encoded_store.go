@@ -1,0 +1,39 @@
+package topology
+
+import (
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology/internal/run"
+)
+
+// EncodedStore is a store of a [Processor] that has bytes and no cache: each write becomes a record of the changelog. It is for
+// libraries that lay out rows themselves, such as package eventsource. Programs use a [KeyValueStore].
+//
+// An error of its methods stops the task, also if the processor ignores it.
+type EncodedStore struct {
+	spec state.Spec
+	run  run.EncodedStore
+}
+
+// NewEncodedStore returns a store of any kind. Its keys must have the layout of that kind.
+func NewEncodedStore(spec state.Spec) *EncodedStore {
+	return &EncodedStore{spec, run.EncodedStore{Name: spec.Name}}
+}
+
+func (s *EncodedStore) declare(t *Topology) int {
+	if _, known := t.stores[s]; !known {
+		n := t.storeNode(s.spec.Name, run.KindStore, &options{inMemory: s.spec.InMemory, permanent: s.spec.Topic}, s.spec)
+		t.stores[s] = t.add(n, run.Code{Compile: run.NoRecords})
+	}
+	return t.stores[s]
+}
+
+func (s *EncodedStore) runtime() run.Store { return &s.run }
+
+// In returns the part of the store that belongs to the task of c. It is valid as long as c is.
+func (s *EncodedStore) In(c *ProcessorContext) (state.Store, error) { return s.run.In(&c.run) }
+
+// Rows implements [Queryable]. A query must name its partition, because the keys are not those of the input.
+func (s *EncodedStore) Rows() (Rows[[]byte, []byte], error) {
+	return statekey.EncodedRows(s.spec.Name), nil
+}
