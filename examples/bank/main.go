@@ -1,0 +1,98 @@
+// Command bank keeps accounts and transfers by event sourcing, behind an HTTP API. See README.md.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/eventsource"
+	"github.com/leatlog/leat/stream/personal"
+	"github.com/leatlog/leat/stream/program"
+	"github.com/leatlog/leat/stream/projection"
+	"github.com/leatlog/leat/topology"
+)
+
+func bank() *topology.Topology {
+	t := topology.New()
+	eventsource.Add(t, accounts, transfers)
+	return t
+}
+
+func main() { program.Main("bank", bank(), program.Go(serve)) }
+
+func serve(ctx context.Context, p *program.Running) error {
+	vault, err := personal.OpenVault(ctx, p.Config, "bank-keys")
+	if err != nil {
+		return err
+	}
+	defer vault.Close()
+	account, transfer := accounts.Client(p.Config, p.App), transfers.Client(p.Config, p.App)
+	defer account.Close()
+	defer transfer.Close()
+	turnover := projection.New("turnover", projection.Table(1, func(t *topology.Topology) *topology.Table[string, Turnover] {
+		return t.From(accounts.Events()).GroupByKey().Aggregate("totals", Turnover.add)
+	}))
+
+	// The client has handlers for the usual requests.
+	p.Mux.Handle("GET /accounts/{key}", account.StateHandler())
+	p.Mux.Handle("GET /accounts/{key}/events", account.EventsHandler())
+	p.Mux.Handle("POST /accounts/{key}/deposit", account.Handler[Deposit]())
+	p.Mux.Handle("POST /accounts/{key}/withdraw", account.Handler[Withdraw]())
+	p.Mux.Handle("GET /transfers/{key}", transfer.StateHandler())
+	p.Mux.Handle("PUT /transfers/{key}", transfer.Handler[Start]())
+	p.Mux.Handle("POST /transfers/{key}/approve", transfer.Handler[Approve]())
+
+	p.Mux.HandleFunc("PUT /accounts/{key}", func(w http.ResponseWriter, r *http.Request) {
+		var body struct{ Owner string }
+		if !eventsource.ReadBody(w, r, &body) {
+			return
+		}
+		if owner, err := vault.Seal(r.Context(), r.PathValue("key"), body.Owner); err != nil {
+			eventsource.WriteError(w, err)
+		} else {
+			account.Serve(w, r, Open{owner})
+		}
+	})
+	p.Mux.Handle("DELETE /accounts/{key}/owner", answer(func(r *http.Request) (any, error) {
+		return "erased", vault.Erase(r.Context(), r.PathValue("key"))
+	}))
+	p.Mux.Handle("GET /accounts/{key}/statement", answer(func(r *http.Request) (any, error) {
+		s, err := statementOf(account.History(r.Context(), r.PathValue("key"), 0))
+		if err == nil {
+			if s.Owner, err = vault.Open(r.Context(), s.account.Owner); errors.Is(err, personal.ErrErased) {
+				s.Owner, err = "(erased)", nil
+			}
+		}
+		return s, err
+	}))
+	p.Mux.Handle("GET /accounts/{key}/turnover", answer(func(r *http.Request) (any, error) {
+		position, err := stream.ParsePosition(r.FormValue("after"))
+		if err != nil {
+			return nil, err
+		}
+		total, _, err := turnover.Get(r.Context(), r.PathValue("key"), stream.After(position))
+		return total, err
+	}))
+
+	if err := p.AwaitReady(ctx); err != nil {
+		return err
+	}
+	fmt.Fprintln(p.Stdout, "The bank is open at", p.URL)
+	return turnover.Run(ctx, p.Config)
+}
+
+// answer returns a handler that answers with the result of f as JSON.
+func answer(f func(*http.Request) (any, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if result, err := f(r); err != nil {
+			eventsource.WriteError(w, err)
+		} else {
+			w.Header().Set("Content-Type", "application/json")
+			_ = json.NewEncoder(w).Encode(result) // the client has left
+		}
+	}
+}
