@@ -217,9 +217,7 @@ func (g *windowedFlow) aggregation(name string, kind graph.Kind, given bool, agg
 		timing.Idle, n.Windows.IdleMS = idle, idle
 		n.Detail += " or when idle for " + o.idle.String()
 	}
-	// Without transactions, a commit that closed windows may not complete. After a restart the
-	// operator needs the rows of these windows again.
-	n.Store.Kind, n.Store.WindowSize, n.Store.Retention = state.Window, w.size, run.Total(retention, w.retention())
+	n.Store.Kind, n.Store.WindowSize, n.Store.Retention = state.Window, w.size, retention
 	if w.kind == sessionWindows {
 		n.Store.Kind, n.Store.WindowSize = state.Session, 0
 	}

@@ -262,7 +262,7 @@ func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide
 
 // Open reads the mark, the buckets and the records that wait for a partner.
 func (j *streamJoiner[K, A, B, R]) Open() error {
-	if err := j.cache.Clock.Open(); err != nil {
+	if err := j.cache.OpenClock(); err != nil {
 		return err
 	}
 	return run.EachRow(j.cache.I, j.cache.Operator, j.cache.Store, nil, j.cache.Clock.Key, func(key, stored []byte) error {
@@ -288,7 +288,7 @@ func await[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, 
 		return
 	}
 	for _, r := range *s.mine(rows) {
-		// Records that were due at the last flush were emitted then, but a changelog may still have them.
+		// Records that were due at the last flush were emitted then.
 		if deadline := s.deadline(r.timestamp, j.spec.Grace); !r.joined && deadline >= j.cache.Clock.Time {
 			j.due.Push(dueRecord{deadline, r.timestamp, s.second, start, raw})
 		}
@@ -299,6 +299,9 @@ func await[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, 
 func (j *streamJoiner[K, A, B, R]) Punctuate() error {
 	for now := j.cache.Clock.Time; len(j.due) > 0 && j.due[0].deadline < now; {
 		d := j.due.Pop()
+		for len(j.due) > 0 && j.due[0] == d { // emitAlone emits all of these records at once
+			j.due.Pop()
+		}
 		var err error
 		if d.second {
 			err = emitAlone(j, &j.second, d)
@@ -312,7 +315,8 @@ func (j *streamJoiner[K, A, B, R]) Punctuate() error {
 	return nil
 }
 
-// emitAlone emits and removes the records of d that have not found a partner.
+// emitAlone emits the records of d that have not found a partner. They stay in their row until it expires, and the clock
+// says that they were emitted. Without transactions, a removal could reach the changelog although the result was never written.
 func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], d dueRecord) error {
 	p := j.cache.PageAt(d.start)
 	e := p.Entries[d.raw]
@@ -326,11 +330,8 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 	if rows == nil {
 		return nil
 	}
-	mine := s.mine(rows)
-	kept := (*mine)[:0:0]
-	for _, r := range *mine {
-		if r.joined || r.timestamp != d.timestamp {
-			kept = append(kept, r)
+	for _, r := range between(*s.mine(rows), d.timestamp, d.timestamp) {
+		if r.joined {
 			continue
 		}
 		j.cache.I.Stamp = j.cache.I.Created(r.timestamp)
@@ -338,16 +339,6 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 		if err := j.next.Send(&j.out); err != nil {
 			return err
 		}
-		rows.size -= r.size()
-	}
-	if len(kept) == len(*mine) {
-		return nil
-	}
-	*mine = kept
-	if len(rows.a)+len(rows.b) == 0 {
-		j.cache.Remove(e, d.timestamp)
-	} else {
-		j.cache.Changed(e, true, d.timestamp)
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/state"
 )
 
@@ -24,6 +25,11 @@ const MarkStart = -1
 // Without transactions, a crash during a commit can leave the mark in the changelog although the
 // results of that commit were never written. Then the time of the mark before counts, and results
 // are emitted twice rather than never.
+//
+// These results need the rows that had not expired at the earlier time. A restore skips expired rows by the timestamp of the
+// changelog record of the mark, and cannot know whether its commit was completed. So that timestamp is the time of the mark
+// before, see [EventClock.Settled], and the operator deletes the remaining expired rows when it opens. A longer retention
+// for the restore would not be enough: one commit can move the time by any amount, for example in a replay.
 type EventClock struct {
 	i        *Instance
 	operator string
@@ -63,6 +69,25 @@ func (c *EventClock) Open() error {
 	return nil
 }
 
+// Settled returns the time of the last completed commit. It is the timestamp for rows before time zero, by which a restore
+// skips expired rows.
+func (c *EventClock) Settled() int64 { return max(0, c.Marked) }
+
+// DeleteRestored deletes the expired rows that a restore has brought back, which are those before a time. If there are any,
+// it asks for a commit, so that queries do not see them while the task is idle.
+func (c *EventClock) DeleteRestored(before int64) error {
+	bound, found := statekey.WindowKey(nil, max(0, before), nil), false
+	err := c.store.Scan(nil, bound, false, func(_, _ []byte) bool {
+		found = true
+		return false
+	})
+	if found && err == nil {
+		c.i.Ctx.Changed()
+		err = c.store.DeleteBefore(bound)
+	}
+	return Broken(c.i, c.operator, err)
+}
+
 // Observe moves the time for a record that reaches the operator.
 func (c *EventClock) Observe(time int64) { c.Time = max(c.Time, time) }
 
@@ -86,8 +111,9 @@ func (c *EventClock) Flush() error {
 	mark := binary.BigEndian.AppendUint64(make([]byte, 0, 3*TimestampSize), uint64(c.Time))
 	mark = binary.BigEndian.AppendUint64(mark, uint64(c.i.Commit()))
 	mark = binary.BigEndian.AppendUint64(mark, uint64(c.Marked))
+	err := c.store.Put(c.Key, mark, c.Settled())
 	c.Marked, c.void = c.Time, false
-	return Broken(c.i, c.operator, c.store.Put(c.Key, mark, c.Time))
+	return Broken(c.i, c.operator, err)
 }
 
 // Commit returns the id of the current commit, for a row of a store. The nth commit has the id -1-n.

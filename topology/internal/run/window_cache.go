@@ -104,12 +104,25 @@ func (c *WindowCache) DropFirst() {
 	c.drop(p)
 }
 
+// OpenClock reads the mark, and deletes the windows that have expired at its time.
+func (c *WindowCache) OpenClock() error {
+	if err := c.Clock.Open(); err != nil {
+		return err
+	}
+	return c.Clock.DeleteRestored(c.lastExpired() + 1)
+}
+
+// lastExpired returns the start of the last window whose retention has passed, or -1.
+func (c *WindowCache) lastExpired() int64 {
+	if c.Clock.Time < c.Retention {
+		return -1
+	}
+	return (c.Clock.Time - c.Retention) / c.Advance * c.Advance
+}
+
 // Expire deletes the windows whose retention has passed.
 func (c *WindowCache) Expire() error {
-	if c.Clock.Time < c.Retention {
-		return nil
-	}
-	last := (c.Clock.Time - c.Retention) / c.Advance * c.Advance
+	last := c.lastExpired()
 	if last <= c.expired {
 		return nil
 	}

@@ -108,7 +108,7 @@ func (d *distinct) remember(raw []byte) error {
 	now := d.Clock.Time
 	if commit := d.I.Commit(); commit != d.commit {
 		d.commit = commit
-		if err := d.Store.Put(lastCommitKey, binary.BigEndian.AppendUint64(nil, uint64(commit)), now); err != nil {
+		if err := d.Store.Put(lastCommitKey, binary.BigEndian.AppendUint64(nil, uint64(commit)), d.Clock.Settled()); err != nil {
 			return d.Broken(err)
 		}
 	}
@@ -122,7 +122,7 @@ func (d *distinct) remember(raw []byte) error {
 }
 
 func (d *distinct) Open() error {
-	if err := d.Clock.Open(); err != nil {
+	if err := d.OpenClock(); err != nil {
 		return err
 	}
 	if now := d.Clock.Time; now >= 0 {

@@ -30,7 +30,7 @@ type windowedAggregation struct {
 
 // Open reads the mark and finds the first open windows of the store.
 func (a *windowedAggregation) Open() error {
-	if err := a.cache.Clock.Open(); err != nil {
+	if err := a.cache.OpenClock(); err != nil {
 		return err
 	}
 	a.cache.Unlisted = max(0, a.cache.Clock.Time-a.size-a.grace+1)

@@ -145,6 +145,9 @@ func (s *spans) Open() error {
 	if err := run.InOrder(s.clock.Open, s.readHorizon); err != nil {
 		return err
 	}
+	if err := s.clock.DeleteRestored(s.firstKept()); err != nil {
+		return err
+	}
 	from := max(0, s.clock.Marked-s.keep-s.difference)
 	return run.EachRow(s.I, s.Operator, s.Store, statekey.WindowKey(nil, from, nil), s.horizonRow(), func(key, value []byte) error {
 		p, err := s.openRow(key, value)
@@ -437,10 +440,15 @@ func (s *spans) remove(p *span, w run.Window) error {
 	return s.fold.emit(p.cell, w, false, timestamp)
 }
 
-// expire deletes the rows whose retention has passed, a sixteenth of the retention at a time.
+// firstKept returns the time before which rows are deleted. It moves a sixteenth of the retention at a time.
+func (s *spans) firstKept() int64 {
+	first := s.clock.Time - s.retention
+	return first - first%max(1, s.retention/16)
+}
+
+// expire deletes the rows whose retention has passed.
 func (s *spans) expire() error {
-	last := s.clock.Time - s.retention
-	last -= last % max(1, s.retention/16)
+	last := s.firstKept()
 	if last <= s.expired {
 		return nil
 	}
