@@ -1,9 +1,11 @@
 package sim
 
 import (
+	"encoding/binary"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/statekey"
@@ -136,17 +138,16 @@ func (a *streamApp) compare(what string, got, want results) {
 
 // checkStores checks that each store of a task equals the replay of its changelog.
 func (a *streamApp) checkStores(t *engine.Task) {
-	now := t.Operators.StreamTime()
-	for source := range t.Sub.Sources {
-		now = max(now, t.Operators.Watermark(source))
-	}
 	for i, spec := range t.Sub.Stores {
-		a.checkStore(t.Stores[i].Engine(), spec, t.ID, now)
+		sliding := slices.ContainsFunc(t.Sub.Operators, func(o plan.Operator) bool {
+			return o.Store == spec.Name && o.Windows != nil && o.Windows.Kind == "sliding"
+		})
+		a.checkStore(t.Stores[i].Engine(), spec, t.ID, sliding)
 	}
 }
 
-// checkStore ignores windows and sessions that have expired at the time of the task, because they get no tombstones.
-func (a *streamApp) checkStore(store state.Reader, spec state.Spec, id plan.TaskID, now int64) {
+// checkStore ignores windows and sessions that have expired, because they get no tombstones.
+func (a *streamApp) checkStore(store state.Reader, spec state.Spec, id plan.TaskID, sliding bool) {
 	got, want := results{}, results{}
 	for _, r := range a.c.checks.committedRecords(topicPartition{plan.ChangelogTopic(appName, spec), id.Partition}) {
 		key, _ := statekey.StoreKey(nil, spec.Kind, r.Key)
@@ -160,11 +161,30 @@ func (a *streamApp) checkStore(store state.Reader, spec state.Spec, id plan.Task
 	}); err != nil {
 		a.c.fail("I7: store %s of task %v: %v", spec.Name, id, err)
 	}
-	if spec.Kind == state.Window || spec.Kind == state.Session {
-		oldest := string(statekey.WindowKey(nil, max(0, now-spec.Retention.Milliseconds()), nil))
+	if spec.Kind.Expires() {
+		oldest := string(statekey.WindowKey(nil, firstLive(want, spec, sliding), nil))
 		for _, rows := range []results{got, want} {
 			maps.DeleteFunc(rows, func(key string, _ []string) bool { return key < oldest })
 		}
 	}
 	a.compare(fmt.Sprintf("store %s of task %v", spec.Name, id), got, want)
+}
+
+// firstLive returns the time of the first rows of a changelog that have not expired. It goes by the time of the operator, with
+// which the row at time -1 begins. The time of the task would hide live rows, because one partition can be far ahead.
+//
+// Sessions and sliding windows include their end, so they are still needed at the moment when their retention ends. All other
+// windows have expired at that moment.
+func firstLive(rows results, spec state.Spec, sliding bool) int64 {
+	now, mark := int64(-1), string(statekey.WindowKey(nil, -1, nil))
+	for key, values := range rows {
+		if strings.HasPrefix(key, mark) {
+			now = int64(binary.BigEndian.Uint64([]byte(values[0])))
+		}
+	}
+	first := now - spec.Retention.Milliseconds()
+	if spec.Kind == state.Window && !sliding {
+		first++
+	}
+	return max(0, first)
 }

@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/memory"
@@ -132,9 +134,46 @@ func TestCheckerComparesStoresWithChangelogs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		(&streamApp{c: h.c}).checkStore(store, spec, plan.TaskID{}, 0)
+		(&streamApp{c: h.c}).checkStore(store, spec, plan.TaskID{}, false)
 		if (len(h.c.errs) == 0) != equal {
 			t.Errorf("a store with the rows %q: got the violations %q", rows, h.c.errs)
+		}
+	}
+}
+
+// The operator is at 990 ms, the retention is 60 ms, and the store lacks one row of its changelog.
+func TestCheckerMissesOnlyRowsThatAreLive(t *testing.T) {
+	for _, test := range []struct {
+		kind    state.Kind
+		sliding bool
+		first   int64 // the time of the first live row
+	}{{state.Window, false, 931}, {state.Window, true, 930}, {state.Session, false, 930}} {
+		for _, lost := range []int64{test.first - 1, test.first} {
+			spec := state.Spec{Name: "rows", Kind: test.kind, Retention: 60 * time.Millisecond}
+			row, mark := number(lost), number(-1)
+			if test.kind == state.Window {
+				spec.WindowSize = 30 * time.Millisecond
+			} else {
+				row, mark = append(row, row...), append(mark, mark...)
+			}
+			h := newHistory()
+			for _, key := range [][]byte{row, mark} {
+				logged, _ := statekey.ChangelogKey(nil, spec.Kind, key)
+				h.write(plan.ChangelogTopic(appName, spec), 0, string(logged), number(990))
+			}
+			var batch state.Batch
+			batch.Put(mark, number(990))
+			store, err := memory.New().Open(t.Context(), "0_0", spec)
+			if err == nil {
+				err = store.Apply(&batch)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			(&streamApp{c: h.c}).checkStore(store, spec, plan.TaskID{}, test.sliding)
+			if (len(h.c.errs) > 0) != (lost == test.first) {
+				t.Errorf("%+v without the row at %d: got the violations %q", test, lost, h.c.errs)
+			}
 		}
 	}
 }
