@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/state/memory"
 	"github.com/leatlog/leat/stream/internal/budget"
 	"github.com/leatlog/leat/stream/internal/global"
+	"github.com/leatlog/leat/stream/internal/included"
 	"github.com/leatlog/leat/stream/internal/keys"
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/pause"
@@ -39,6 +40,7 @@ const (
 // of them. Each part gets the parts below it that it needs, and single functions of those above it:
 //
 //	query      answers queries, and serves the query port
+//	included   waits until the results include a position
 //	sinks      writes topics to external targets
 //	member     joins the group and applies its assignments to the runners and standbys
 //	standby    copies the state of other processes
@@ -66,6 +68,7 @@ type process struct {
 	standbys     *standby.Set
 	member       *member.Member
 	sinks        *sinks.Sinks
+	included     *included.Tracker
 	queries      *query.Service
 	// closers close what connect has opened, the last one first.
 	closers []func() error
@@ -191,8 +194,10 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	if p.closers = append(p.closers, p.sinks.Close); err != nil {
 		return err
 	}
+	p.included = included.New(p.client, cfg.AppID, p.topics.Manifest().Flow())
+	p.atEnd(p.included.Close)
 	if p.queries, err = query.Start(query.Config{
-		App: cfg.AppID, Plan: a.plan, Client: p.client, Topics: p.topics, Monitor: m, Port: cfg.queryPort(),
+		App: cfg.AppID, Plan: a.plan, Client: p.client, Topics: p.topics, Monitor: m, Port: cfg.queryPort(), Included: p.included,
 		SecuredCluster: cfg.TLS != nil || cfg.SASL != nil, Static: cfg.InstanceID != "", Process: p.member.Process, Health: a.Health,
 	}); err != nil {
 		return err

@@ -3,7 +3,6 @@ package stream
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"iter"
 	"math"
@@ -14,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/included"
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/topology"
 )
@@ -21,7 +21,7 @@ import (
 // Errors of queries. Except for ErrNoStore and ErrNotRunning they are temporary: repeat the query.
 var (
 	// ErrNotRunning is returned before the App has connected and after it has stopped. Writers of the App return it only after it has stopped.
-	ErrNotRunning = errors.New("stream: the app does not run")
+	ErrNotRunning = query.ErrNotRunning
 	// ErrNoStore is returned if the topology of the App has no such store.
 	ErrNoStore = query.ErrNoStore
 	// ErrNotOwner is returned if the task with the key runs in another process that cannot be asked, or if the task is moving.
@@ -47,7 +47,7 @@ type Entry[K, V any] struct {
 	Time time.Time
 }
 
-// QueryOption is an option of a query: [MaxStaleness], [InPartition], [Reverse] or [Here].
+// QueryOption is an option of a query: [After], [MaxStaleness], [InPartition], [Reverse] or [Here].
 type QueryOption func(*queryOptions)
 
 type queryOptions struct {
@@ -55,6 +55,21 @@ type queryOptions struct {
 	partition int32         // -1: where the key belongs, or all
 	reverse   bool
 	here      bool
+	after     []Position
+}
+
+// After makes a query wait until the result includes the effects of all records before the positions, so that a client reads its own
+// writes. The records may pass repartitions and tasks of other processes, and the result may also include later records.
+//
+// The query waits for records that wait for their turn in a join or another ordered operator. It does not wait for results that an
+// operator keeps in its store for later: the final result of a window that is still open, what Suppress and Delay hold back, timers,
+// and asynchronous calls. A foreign-key join skips the result of a row whose foreign key has changed again since. If the app reads a
+// topic that it writes, results are followed through it, but not back into the topic of the position.
+//
+// The query also waits while its task is restored or moves. It fails with an [ErrInvalidPosition], with the error of ctx, which should
+// have a deadline, or with [ErrNotOwner] or [ErrUnreachable] if no owner has answered for 30 seconds.
+func After(positions ...Position) QueryOption {
+	return func(o *queryOptions) { o.after = append(o.after, positions...) }
 }
 
 // MaxStaleness makes a query fail with [ErrStale] if the store lacks input that is older than d. The input is what the
@@ -232,8 +247,24 @@ func (v *storeView[K, V]) ranging(each iter.Seq2[Entry[K, V], error]) iter.Seq2[
 	return each
 }
 
+// arrive waits until the results of the records before the positions are in the sources of a sub-topology. It returns the positions
+// in these sources that its stores must include.
+func arrive(ctx context.Context, q *query.Service, sub int, positions []Position) (all []included.Position, err error) {
+	for _, at := range positions {
+		if at == (Position{}) {
+			continue
+		}
+		ends, err := q.Arrive(ctx, included.Position(at), sub)
+		if err != nil {
+			return nil, explainWait(at, err)
+		}
+		all = append(all, ends...)
+	}
+	return all, nil
+}
+
 // request returns a request for the partition of a key. From is the encoded key.
-func (v *storeView[K, V]) request(key K, opts []QueryOption) (*query.Service, query.Request, error) {
+func (v *storeView[K, V]) request(ctx context.Context, key K, opts []QueryOption) (*query.Service, query.Request, error) {
 	if v.err != nil {
 		return nil, query.Request{}, v.err
 	}
@@ -241,19 +272,23 @@ func (v *storeView[K, V]) request(key K, opts []QueryOption) (*query.Service, qu
 	if q == nil {
 		return nil, query.Request{}, ErrNotRunning
 	}
-	stored, err := v.rows.AppendKey([]byte{}, key)
 	o := queryOptionsOf(opts)
-	if err == nil && o.partition < 0 {
+	stored, err := v.rows.AppendKey([]byte{}, key)
+	if err != nil {
+		return nil, query.Request{}, err
+	}
+	if o.partition < 0 {
 		o.partition = client.PartitionOf(query.KeyPart(v.rows.Kind(), stored), q.Partitions(v.sub))
 	}
+	after, err := arrive(ctx, q, v.sub, o.after)
 	return q, query.Request{
 		Task: plan.TaskID{SubTopology: v.sub, Partition: o.partition}, Store: v.rows.Store(), From: stored,
-		LatestStart: math.MaxInt64, MaxStaleness: o.staleness, Here: o.here,
+		LatestStart: math.MaxInt64, MaxStaleness: o.staleness, After: after, Here: o.here,
 	}, err
 }
 
 func (v *storeView[K, V]) get(ctx context.Context, key K, opts []QueryOption) (e Entry[K, V], found bool, err error) {
-	q, req, err := v.request(key, opts)
+	q, req, err := v.request(ctx, key, opts)
 	if err != nil {
 		return e, false, err
 	}
@@ -278,6 +313,11 @@ func (v *storeView[K, V]) scan(ctx context.Context, req query.Request, o queryOp
 	q := v.queries()
 	if q == nil {
 		fail(ErrNotRunning)
+		return
+	}
+	var err error
+	if req.After, err = arrive(ctx, q, v.sub, o.after); err != nil {
+		fail(err)
 		return
 	}
 	req.Store, req.Reverse, req.MaxStaleness, req.Here, req.Limit = v.rows.Store(), o.reverse, o.staleness, o.here, query.PageRows

@@ -34,7 +34,7 @@ func (v *VersionView[K, V]) GetAsOf(ctx context.Context, key K, at time.Time, op
 }
 
 func (v *VersionView[K, V]) asOf(ctx context.Context, key K, at int64, opts []QueryOption) (version topology.Version[V], found bool, err error) {
-	k, err := v.key(key, opts)
+	k, err := v.key(ctx, key, opts)
 	if err != nil || at < 0 {
 		return version, false, err
 	}
@@ -62,7 +62,7 @@ func (v *VersionView[K, V]) asOf(ctx context.Context, key K, at int64, opts []Qu
 // the range.
 func (v *VersionView[K, V]) Versions(ctx context.Context, key K, from, to time.Time, opts ...QueryOption) iter.Seq2[topology.Version[V], error] {
 	return func(yield func(topology.Version[V], error) bool) {
-		k, err := v.key(key, opts)
+		k, err := v.key(ctx, key, opts)
 		if err == nil {
 			err = v.show(ctx, k, max(0, from.UnixMilli()), to.UnixMilli(), queryOptionsOf(opts).reverse, yield)
 		}
@@ -162,8 +162,8 @@ type versionedKey struct {
 	request query.Request // From is the encoded key
 }
 
-func (v *VersionView[K, V]) key(key K, opts []QueryOption) (*versionedKey, error) {
-	q, req, err := v.request(key, opts)
+func (v *VersionView[K, V]) key(ctx context.Context, key K, opts []QueryOption) (*versionedKey, error) {
+	q, req, err := v.request(ctx, key, opts)
 	return &versionedKey{queries: q, request: req}, err
 }
 

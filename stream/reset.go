@@ -12,11 +12,12 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/included"
 	"github.com/leatlog/leat/stream/internal/pause"
 )
 
-// ErrNoApp is returned by [Reset] if the cluster has no data of the app.
-var ErrNoApp = errors.New("stream: there is no such app")
+// ErrNoApp is returned by [Reset] and [Waiter.Await] if the cluster has no data of the app.
+var ErrNoApp = included.ErrNoApp
 
 // ResetOptions choose where an app begins after a [Reset]. By default, it begins at the start of its inputs.
 //

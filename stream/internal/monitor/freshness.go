@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"context"
 	"sync"
 	"time"
 
@@ -13,6 +14,7 @@ type freshness struct {
 
 	mu      sync.Mutex
 	sources []freshSource
+	moved   chan struct{} // closed at the next commit; nil if nobody waits
 }
 
 // freshSource is an input partition of a task.
@@ -26,7 +28,7 @@ type freshSource struct {
 	reached time.Time
 }
 
-// commit records the committed offsets.
+// commit records the committed offsets, after the stores have applied the commit.
 func (f *freshness) commit(offsets map[client.Partition]client.Offset) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -37,6 +39,41 @@ func (f *freshness) commit(offsets map[client.Partition]client.Offset) {
 		}
 		f.look(s)
 	}
+	if f.moved != nil {
+		close(f.moved)
+		f.moved = nil
+	}
+}
+
+// AwaitApplied waits until the stores include the records of a source before an offset, and reports whether that happened before ctx
+// ended. It returns the offset that they have reached. It does not wait for a topic that the task does not read.
+func (f *freshness) AwaitApplied(ctx context.Context, topic string, offset int64) (applied int64, ok bool) {
+	for {
+		applied, moved := f.lacks(topic, offset)
+		if moved == nil {
+			return applied, true
+		}
+		select {
+		case <-moved:
+		case <-ctx.Done():
+			return applied, false
+		}
+	}
+}
+
+// lacks returns the offset of a source and a channel for the next commit, or no channel if the source has reached an offset.
+func (f *freshness) lacks(topic string, offset int64) (applied int64, moved <-chan struct{}) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for i := range f.sources {
+		if s := &f.sources[i]; s.partition.Topic == topic && s.committed < offset {
+			if f.moved == nil {
+				f.moved = make(chan struct{})
+			}
+			return s.committed, f.moved
+		}
+	}
+	return offset, nil
 }
 
 // look replaces end with the last known end, but only after committed has reached end. With constant input it would

@@ -9,6 +9,7 @@ import (
 
 // The errors of queries. Package stream documents them.
 var (
+	ErrNotRunning  = errors.New("stream: the app does not run")
 	ErrNoStore     = errors.New("stream: the app has no such store")
 	ErrNotOwner    = errors.New("stream: the task does not run in this process")
 	ErrRestoring   = errors.New("stream: the store is being restored")

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/included"
 )
 
 const (
@@ -40,6 +41,8 @@ type Request struct {
 	Limit       int
 	// MaxStaleness is 0 if any age is accepted.
 	MaxStaleness time.Duration
+	// After has positions that the store must include. Those in partitions that the task does not read are ignored.
+	After []included.Position `json:",omitempty"`
 	// Here is true if other processes must not be asked.
 	Here bool `json:"-"`
 }
@@ -64,10 +67,13 @@ type Page struct {
 }
 
 // local answers a request from a task of this process.
-func (q *Service) local(req Request) (Page, error) {
+func (q *Service) local(ctx context.Context, req Request) (Page, error) {
 	t := q.cfg.Monitor.Task(req.Task)
 	if t == nil {
 		return Page{}, q.absent(req.Task)
+	}
+	if err := hold(ctx, t, req); err != nil {
+		return Page{}, err
 	}
 	store := slices.IndexFunc(t.Sub.Stores, func(s state.Spec) bool { return s.Name == req.Store })
 	if store < 0 {
@@ -269,13 +275,21 @@ func NextRow(ctx context.Context, readers []*Reader, reverse bool) (best Row, fo
 
 // Page answers a request. If another process has the task, it asks that one.
 func (q *Service) Page(ctx context.Context, req Request) (Page, error) {
+	if len(req.After) > 0 {
+		return q.patientPage(ctx, req)
+	}
+	return q.page(ctx, req)
+}
+
+// page makes one attempt to answer a request.
+func (q *Service) page(ctx context.Context, req Request) (Page, error) {
 	if err := ctx.Err(); err != nil {
 		return Page{}, err
 	}
 	if n := q.counts[req.Task.SubTopology]; req.Task.Partition >= n {
 		return Page{}, fmt.Errorf("%w: store %q has %d partitions and no partition %d", ErrNoStore, req.Store, n, req.Task.Partition)
 	}
-	p, err := q.local(req)
+	p, err := q.local(ctx, req)
 	var elsewhere *NotOwnerError
 	if req.Here || !errors.As(err, &elsewhere) || elsewhere.Address == "" {
 		return p, err

@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/status"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/included"
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/topics"
 )
@@ -44,6 +45,7 @@ var queryReasons = []struct {
 	{"restoring", ErrRestoring, http.StatusServiceUnavailable},
 	{"unreachable", ErrUnreachable, http.StatusBadGateway},
 	{"invalid", errParameter, http.StatusBadRequest},
+	{"behind", errBehind, http.StatusServiceUnavailable},
 	{"stale", ErrStale, http.StatusServiceUnavailable},
 }
 
@@ -55,6 +57,8 @@ type Config struct {
 	Topics  *topics.Manager
 	Monitor *monitor.Monitor
 	Port    Port
+	// Included follows the progress of the app.
+	Included *included.Tracker
 	// SecuredCluster reports whether the connections to brokers use TLS or SASL, and Static whether the processes are
 	// static members of their group.
 	SecuredCluster, Static bool
@@ -73,6 +77,7 @@ type Service struct {
 	served  sync.WaitGroup
 	// lookedUp is the time of the last lookUpOwner in seconds since the epoch.
 	lookedUp atomic.Int64
+	closed   atomic.Bool
 
 	mu     sync.RWMutex           // never held during a call of another part
 	owners map[plan.TaskID]string // query addresses of all tasks of the app
@@ -126,6 +131,7 @@ func (q *Service) Partitions(sub int) int32 { return q.counts[sub] }
 
 // Close closes the query port and the connections to other processes.
 func (q *Service) Close() {
+	q.closed.Store(true)
 	ctx, cancel := context.WithTimeout(context.Background(), stopQueries)
 	defer cancel()
 	if err := q.http.Shutdown(ctx); err != nil {
@@ -142,7 +148,7 @@ func (q *Service) rows(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, fmt.Sprintf("invalid query: %v", err), http.StatusBadRequest)
 		return
 	}
-	p, err := q.local(req)
+	p, err := q.local(r.Context(), req)
 	if req.App != q.cfg.App {
 		err = fmt.Errorf("%w: the address belongs to app %q, not to app %q", ErrNoStore, q.cfg.App, req.App)
 	}

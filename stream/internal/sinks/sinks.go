@@ -182,7 +182,7 @@ func (s *Sinks) drain() {
 		}
 		w.stop()
 		if h = w.health(); h.Position > w.committed {
-			_ = w.commit(ctx) // only tools read it
+			_ = w.commit(ctx) // the next writer commits it, too
 		}
 		if h.Lag > 0 || err != nil {
 			w.log.Warn().Err(err).Int64("lag", h.Lag).Msg("the sink has not caught up; its records wait for another process or the next start")

@@ -23,7 +23,7 @@ import (
 const (
 	// targetTimeout limits each call of a target.
 	targetTimeout = time.Minute
-	// checkInterval is how often positions are checked and committed, and the lag is measured.
+	// checkInterval is how often positions are checked, and the lag is measured.
 	checkInterval = time.Second
 	// retention is the least time for which written records stay in their topic. A target can lose its last
 	// transactions, for example in a failover, and then needs them again.
@@ -123,7 +123,9 @@ func (w *writer) follow(ctx context.Context) error {
 		case <-check.C:
 			err = w.check(ctx)
 		case <-inbox.Ready():
-			err = w.writeFetched(ctx, inbox.Take(nil))
+			if err = w.writeFetched(ctx, inbox.Take(nil)); err == nil && w.position.Load() != w.committed {
+				err = w.commit(ctx)
+			}
 		}
 	}
 	return w.handleLoss(ctx, err)
@@ -168,7 +170,7 @@ func (w *writer) stored(ctx context.Context) (int64, error) {
 	return w.Target.Position(ctx, w.id)
 }
 
-// commit copies the position to the group, where tools can see it. The writer never reads this copy.
+// commit copies the position to the group, where tools and readers that wait for a position can see it. The writer never reads this copy.
 func (w *writer) commit(ctx context.Context) error {
 	position := w.position.Load()
 	err := w.cfg.Group.Commit(ctx, map[client.Partition]client.Offset{w.partition: {Offset: position, LeaderEpoch: -1}})
@@ -191,10 +193,7 @@ func (w *writer) check(ctx context.Context) error {
 		w.purge(ctx, min(w.purgeTo, position))
 		w.purgeTo, w.purgeAt = position, now.Add(retention)
 	}
-	if position == w.committed {
-		return nil
-	}
-	return w.commit(ctx)
+	return nil
 }
 
 // purge deletes the records before an offset. The request names the topic, so purge checks the id first.
