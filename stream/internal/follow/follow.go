@@ -1,0 +1,274 @@
+// Package follow lets processes agree on a few facts through a compacted topic with one partition. Each process appends to the topic
+// and applies all of its records in order, so all of them come to the same result.
+package follow
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/coalesce"
+	"github.com/leatlog/leat/stream/internal/pause"
+)
+
+// retryPause is the time after which a topic that could not be read is tried again.
+const retryPause = time.Second
+
+// Config configures a [Topic].
+type Config struct {
+	// Cluster has the settings of the connection, StartTimeout, ReplicationFactor and Logger.
+	Cluster stream.Config
+	Name    string
+	// Settings are those of the topic if it has to be created.
+	Settings map[string]string
+	// Check gets the settings that the topic has, before it is read. It can be nil.
+	Check func(map[string]client.ConfigEntry) error
+	// Apply gets each record, on one goroutine. The record is valid only during the call. After an error, it gets the same record
+	// again, and no later one.
+	Apply func(*plan.Record) error
+}
+
+// Topic is a topic that this process follows. It is safe for concurrent use.
+type Topic struct {
+	// Client is connected to the cluster until Close.
+	Client *client.Client
+
+	cfg       Config
+	partition client.Partition
+	log       zerolog.Logger
+	writer    *client.Writer
+	syncs     *coalesce.Requests[struct{}]
+	stop      context.CancelFunc
+	done      sync.WaitGroup
+
+	mu      sync.Mutex
+	next    int64         // the offset of the first record that is not applied
+	problem error         // why the topic cannot be read at the moment, or nil
+	changed chan struct{} // closed and replaced when next or problem is set
+}
+
+// Open creates the topic unless it exists, and returns when all of its records are applied. Afterwards ctx has no effect.
+func Open(ctx context.Context, cfg Config) (*Topic, error) {
+	to := cfg.Cluster
+	c, err := client.New(client.Config{
+		Bootstrap: to.Bootstrap, Dialer: to.Dialer, TLS: to.TLS, SASL: to.SASL, ClientID: cfg.Name, Logger: to.Logger, RetryTimeout: to.StartTimeout,
+	})
+	if err != nil {
+		return nil, err
+	}
+	t := &Topic{
+		Client: c, cfg: cfg, partition: client.Partition{Topic: cfg.Name}, log: to.Logger.With().Str("topic", cfg.Name).Logger(),
+		stop: func() {}, changed: make(chan struct{}),
+	}
+	t.syncs = coalesce.New(0, t.readToEnd)
+	if err := t.open(ctx); err != nil {
+		t.Close()
+		return nil, err
+	}
+	return t, nil
+}
+
+func (t *Topic) open(ctx context.Context) error {
+	found, err := t.findOrCreate(ctx)
+	if err != nil {
+		return t.explain(err)
+	}
+	if n := len(found.Partitions); n != 1 {
+		return fmt.Errorf("topic %q has %d partitions and needs one, so it probably belongs to something else: choose another name", t.cfg.Name, n)
+	}
+	settings, err := t.Client.TopicConfigs(ctx, t.cfg.Name)
+	if err != nil {
+		return t.explain(err)
+	}
+	if policy := settings[t.cfg.Name]["cleanup.policy"].Value; policy != "compact" {
+		return fmt.Errorf("topic %q has cleanup.policy=%s, so the cluster can delete records that are needed: "+
+			"run `leat topic alter %[1]s --config cleanup.policy=compact`", t.cfg.Name, policy)
+	}
+	if t.cfg.Check != nil {
+		if err := t.cfg.Check(settings[t.cfg.Name]); err != nil {
+			return err
+		}
+	}
+	if t.writer, err = t.Client.NewWriter(t.cfg.Name, record.CodecNone); err != nil {
+		return err
+	}
+	if t.next, err = t.Client.ListOffset(ctx, t.partition, client.EarliestOffset); err != nil {
+		return t.explain(err)
+	}
+	t.Client.Outlast()
+	following, stop := context.WithCancel(context.Background())
+	t.stop = stop
+	t.done.Go(func() { t.follow(following, found.ID) })
+	return t.Sync(ctx)
+}
+
+func (t *Topic) findOrCreate(ctx context.Context) (*client.Topic, error) {
+	for created := false; ; created = true {
+		topics, err := t.Client.Topics(ctx, t.cfg.Name)
+		if err != nil || topics[t.cfg.Name] != nil {
+			t.Client.ExpectTopics()
+			return topics[t.cfg.Name], err
+		}
+		if created && !pause.For(ctx, 50*time.Millisecond) { // another process has created it, and this broker does not know that yet
+			return nil, ctx.Err()
+		}
+		topic := client.NewTopic{Name: t.cfg.Name, Partitions: 1, Replication: t.cfg.Cluster.ReplicationFactor, Config: t.cfg.Settings}
+		if topic.Replication == 0 {
+			topic.Replication = -1
+		}
+		if err := plantopic.Create(ctx, t.Client, topic); err != nil && !errors.Is(err, client.ErrTopicExists) {
+			return nil, err
+		}
+	}
+}
+
+// follow applies records until ctx ends. It never skips one, and never continues in another topic with the same name.
+func (t *Topic) follow(ctx context.Context, id [16]byte) {
+	fetcher := t.Client.NewFetcher(client.FetcherConfig{})
+	defer fetcher.Close()
+	for logged := ""; ; {
+		err := t.read(ctx, fetcher, id)
+		if ctx.Err() != nil {
+			return
+		}
+		if err.Error() != logged {
+			logged = err.Error()
+			t.log.Error().Err(err).Msg("reading the topic failed; will try again every second")
+		}
+		t.update(func() { t.problem = err })
+		pause.For(ctx, retryPause)
+	}
+}
+
+// read applies records until it fails.
+func (t *Topic) read(ctx context.Context, fetcher *client.Fetcher, id [16]byte) error {
+	inbox := client.NewInbox()
+	next, _, _ := t.progress()
+	fetcher.AddOf(id, t.partition, next, client.ResetFail, inbox)
+	defer fetcher.Remove(t.partition)
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-inbox.Ready():
+		}
+		var err error
+		for _, f := range inbox.Take(nil) {
+			if err == nil {
+				err = t.apply(f)
+			}
+			f.Release()
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// apply applies the records of a response.
+func (t *Topic) apply(f *client.Fetched) error {
+	if f.Err != nil {
+		return f.Err
+	}
+	var records client.Records
+	defer records.Reset()
+	next, _, _ := t.progress()
+	defer t.update(func() { t.next = next })
+	for !f.Done() {
+		records.Reset()
+		unreadable := f.Decode(&records, 1)
+		for i := range records.Records {
+			r := &records.Records[i]
+			if err := t.cfg.Apply(r); err != nil {
+				return fmt.Errorf("offset %d: %w", r.Offset, err)
+			}
+			next = r.Offset + 1
+		}
+		if unreadable != nil {
+			return unreadable
+		}
+		next = max(next, records.Next)
+	}
+	t.update(func() { t.problem = nil })
+	return nil
+}
+
+func (t *Topic) update(change func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	change()
+	close(t.changed)
+	t.changed = make(chan struct{})
+}
+
+func (t *Topic) progress() (next int64, changed <-chan struct{}, problem error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.next, t.changed, t.problem
+}
+
+// Sync waits until all records are applied that any process had appended before the call. Concurrent calls share their requests.
+func (t *Topic) Sync(ctx context.Context) error {
+	_, err := t.syncs.Fresh(ctx)
+	return t.explain(err)
+}
+
+func (t *Topic) readToEnd(ctx context.Context) (none struct{}, err error) {
+	before, _, _ := t.progress()
+	end, err := t.Client.ListOffset(ctx, t.partition, client.LatestOffset)
+	if err != nil {
+		return none, err
+	}
+	if end < before {
+		return none, fmt.Errorf("it ends at offset %d, but was read up to %d: it has lost records, or was deleted and created again", end, before)
+	}
+	for {
+		next, changed, problem := t.progress()
+		if problem != nil || next >= end {
+			return none, problem
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return none, ctx.Err()
+		}
+	}
+}
+
+// Append writes records, and waits until they and all records before them are applied. After an error they may have been written.
+func (t *Topic) Append(ctx context.Context, records ...plan.Record) error {
+	for i := range records {
+		records[i].Timestamp = time.Now().UnixMilli()
+	}
+	if err := t.writer.Write(ctx, records...); err != nil {
+		return t.explain(err)
+	}
+	return t.Sync(ctx)
+}
+
+func (t *Topic) explain(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("topic %q: %w", t.cfg.Name, err)
+}
+
+// Close closes the connections. Apply is not called afterwards.
+func (t *Topic) Close() {
+	t.syncs.Close()
+	t.stop()
+	t.done.Wait()
+	if t.writer != nil {
+		t.writer.Close()
+	}
+	t.Client.Close()
+}
