@@ -1,0 +1,70 @@
+package personal
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// A tombstone does not remove a key from the disks. Compaction does, but only in segments that are no longer written, and a broker
+// begins a new segment only when it gets a record. So an idle topic would keep its keys for ever, on Leat and on Kafka. Vaults
+// therefore write heartbeats, and divide the time of [EraseWithin] as follows:
+//
+//	2/8   the segment with the tombstone becomes too old for further records    segment.ms
+//	1/8   the next heartbeat begins a new segment
+//	2/8   the broker has to compact the old one                                 max.compaction.lag.ms
+//	1/8   Kafka deletes the replaced files                                      file.delete.delay.ms
+//	2/8   are left for the cleaner of the broker to notice and do its work
+//
+// Brokers measure these times by the timestamps of the records. These are their own, so that the clocks of programs do not matter.
+type schedule time.Duration
+
+const defaultSchedule = schedule(24 * time.Hour)
+
+func (s schedule) heartbeat() time.Duration { return time.Duration(s) / 8 }
+
+// limits returns the largest values of settings, in milliseconds.
+func (s schedule) limits() map[string]int64 {
+	eighth := s.heartbeat().Milliseconds()
+	return map[string]int64{"segment.ms": 2 * eighth, "max.compaction.lag.ms": 2 * eighth, "min.compaction.lag.ms": 2 * eighth, "file.delete.delay.ms": eighth}
+}
+
+// required are settings that must have exactly these values. An unclean election could bring back a person who was erased.
+var required = map[string]string{"message.timestamp.type": "LogAppendTime", "unclean.leader.election.enable": "false"}
+
+// settings returns the settings of a new topic. They leave out delete.retention.ms, because a tombstone contains no secret and no
+// reader depends on it.
+func (s schedule) settings() map[string]string {
+	settings := map[string]string{"cleanup.policy": "compact"}
+	maps.Copy(settings, required)
+	limits := s.limits()
+	limits["min.compaction.lag.ms"], limits["file.delete.delay.ms"] = 0, min(limits["file.delete.delay.ms"], time.Minute.Milliseconds())
+	for name, ms := range limits {
+		settings[name] = strconv.FormatInt(ms, 10)
+	}
+	return settings
+}
+
+// check returns an error if the settings of a topic cannot keep the schedule. Those that the cluster does not show count as right.
+func (s schedule) check(topic string, found map[string]client.ConfigEntry) error {
+	var wrong, fixes []string
+	settings, limits := s.settings(), s.limits()
+	for _, name := range slices.Sorted(maps.Keys(settings)) {
+		e, shown := found[name]
+		limit, limited := limits[name]
+		ms, err := strconv.ParseInt(e.Value, 10, 64)
+		if shown && e.Value != settings[name] && (!limited || err != nil || ms > limit) {
+			wrong, fixes = append(wrong, name+"="+e.Value), append(fixes, "--config "+name+"="+settings[name])
+		}
+	}
+	if len(wrong) == 0 {
+		return nil
+	}
+	return fmt.Errorf("topic %q has %s, so erased keys may stay for longer than %v: run `leat topic alter %[1]s %[4]s`, or pass a longer time to personal.EraseWithin",
+		topic, strings.Join(wrong, ", "), time.Duration(s), strings.Join(fixes, " "))
+}
