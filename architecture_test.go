@@ -85,6 +85,7 @@ var onlyIn = map[string][]string{
 var public = []string{
 	"broker", "broker/brokertest", "state", "state/badger", "state/changelog", "state/memory", "state/statetest",
 	"stream", "stream/awslogin", "stream/eventsource", "stream/gokastream", "stream/program", "stream/streamtest", "topology", "topology/serde",
+	"stream/personal", "stream/projection",
 	"topology/serde/fastjson",
 	"topology/sketch",
 	"topology/sink", "topology/sink/jsonl", "topology/sink/postgres", "topology/sink/sinktest",

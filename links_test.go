@@ -28,6 +28,7 @@ var appModules = []string{
 // template makes the linker keep every exported method of the program.
 var optionalPackages = []string{
 	module + "/broker", module + "/internal/tool", module + "/internal/testenv", module + "/stream/awslogin", module + "/stream/gokastream",
+	module + "/stream/personal", module + "/stream/projection",
 	module + "/topology/sketch", module + "/topology/serde/fastjson", module + "/topology/sink/postgres", "text/template", "testing",
 }
 
