@@ -51,7 +51,9 @@ func serve(ctx context.Context, p *program.Running) error {
 		if !eventsource.ReadBody(w, r, &body) {
 			return
 		}
-		if owner, err := vault.Seal(r.Context(), r.PathValue("key"), body.Owner); err != nil {
+		if owner, err := vault.Seal(r.Context(), r.PathValue("key"), body.Owner); errors.Is(err, personal.ErrErased) {
+			http.Error(w, err.Error(), http.StatusGone)
+		} else if err != nil {
 			eventsource.WriteError(w, err)
 		} else {
 			account.Serve(w, r, Open{owner})
@@ -61,13 +63,7 @@ func serve(ctx context.Context, p *program.Running) error {
 		return "erased", vault.Erase(r.Context(), r.PathValue("key"))
 	}))
 	p.Mux.Handle("GET /accounts/{key}/statement", answer(func(r *http.Request) (any, error) {
-		s, err := statementOf(account.History(r.Context(), r.PathValue("key"), 0))
-		if err == nil {
-			if s.Owner, err = vault.Open(r.Context(), s.account.Owner); errors.Is(err, personal.ErrErased) {
-				s.Owner, err = "(erased)", nil
-			}
-		}
-		return s, err
+		return statementOf(r.Context(), account.History(r.Context(), r.PathValue("key"), 0), vault)
 	}))
 	p.Mux.Handle("GET /accounts/{key}/turnover", answer(func(r *http.Request) (any, error) {
 		position, err := stream.ParsePosition(r.FormValue("after"))

@@ -1,10 +1,13 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"iter"
 	"time"
 
 	"github.com/leatlog/leat/stream/eventsource"
+	"github.com/leatlog/leat/stream/personal"
 )
 
 // Turnover is a read model: how much has moved through an account.
@@ -27,8 +30,6 @@ func (t Turnover) add(e eventsource.Event) Turnover {
 type Statement struct {
 	Owner    string    `json:"owner"`
 	Bookings []Booking `json:"bookings"`
-
-	account Account
 }
 
 // Booking is a line of a statement.
@@ -38,22 +39,26 @@ type Booking struct {
 	Balance int64     `json:"balance"`
 }
 
-func statementOf(history iter.Seq2[eventsource.Event, error]) (Statement, error) {
-	s := Statement{Bookings: []Booking{}}
+func statementOf(ctx context.Context, history iter.Seq2[eventsource.Event, error], vault *personal.Vault) (s Statement, err error) {
+	s.Bookings = []Booking{}
+	var account Account
 	for e, err := range history {
 		if err != nil {
 			return s, err
 		}
 		switch data := e.Data.(type) {
 		case Opened:
-			s.account = s.account.Opened(data)
+			account = account.Opened(data)
 		case Deposited:
-			s.account = s.account.Deposited(data)
-			s.Bookings = append(s.Bookings, Booking{e.Time, data.Amount, s.account.Balance})
+			account = account.Deposited(data)
+			s.Bookings = append(s.Bookings, Booking{e.Time, data.Amount, account.Balance})
 		case Withdrawn:
-			s.account = s.account.Withdrawn(data)
-			s.Bookings = append(s.Bookings, Booking{e.Time, -data.Amount, s.account.Balance})
+			account = account.Withdrawn(data)
+			s.Bookings = append(s.Bookings, Booking{e.Time, -data.Amount, account.Balance})
 		}
 	}
-	return s, nil
+	if s.Owner, err = vault.Open(ctx, account.Owner); errors.Is(err, personal.ErrErased) {
+		s.Owner, err = "(erased)", nil
+	}
+	return s, err
 }

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/leatlog/leat/stream"
 )
 
 const (
@@ -103,7 +105,7 @@ func optionsOf(h http.Header) (options []SendOption, err error) {
 // WriteError answers with the status for an error of a [Client], and JSON such as {"code":"rejected","reason":"..."}. For a rejection with a type,
 // that also has "type" and "data".
 //
-//	400  invalid          ErrInvalid
+//	400  invalid          ErrInvalid and stream.ErrInvalidPosition
 //	409  id-reused        ErrIDReused
 //	412  conflict         ErrConflict
 //	422  rejected         a Rejection
@@ -115,7 +117,7 @@ func WriteError(w http.ResponseWriter, err error) {
 	switch rejection, rejected := errors.AsType[*Rejection](err); {
 	case rejected:
 		code, body.Code, body.Type, body.Data = http.StatusUnprocessableEntity, codeRejected, rejection.innermost.Type, rejection.innermost.Data
-	case errors.Is(err, ErrInvalid):
+	case errors.Is(err, ErrInvalid), errors.Is(err, stream.ErrInvalidPosition):
 		code, body.Code = http.StatusBadRequest, "invalid"
 	case errors.Is(err, ErrIDReused):
 		code, body.Code = http.StatusConflict, codeReused

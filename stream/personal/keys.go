@@ -35,7 +35,7 @@ const (
 func newKeyRecord(person string) plan.Record {
 	var s secret
 	rand.Read(s[:])
-	return plan.Record{Key: []byte(keyPrefix + rand.Text() + "/" + person), Value: s[:]}
+	return plan.Record{Key: []byte(keyPrefix + rand.Text() + "/" + person), Value: s[:], Headers: []plan.Header{{Key: plan.HeaderSecret}}}
 }
 
 // flagRecord returns a record of which only the key matters.

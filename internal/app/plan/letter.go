@@ -90,3 +90,6 @@ func RedriveTopic(app, source string) string {
 	}
 	return app + "-" + source + "-redrive"
 }
+
+// HeaderSecret marks a record whose value is a key for encryption. The console does not show such a value.
+const HeaderSecret = "leat.secret"

@@ -124,6 +124,23 @@ func TestProduceAndDownload(t *testing.T) {
 	}
 }
 
+func TestSecretsAreNeitherShownNorFound(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.topic("t", 1)
+	if status, body := f.post("/topics/t/produce", "value_format", "string", "value", "sesame", "headers", "leat.secret="); status != http.StatusOK {
+		t.Fatal(body)
+	}
+	for _, path := range []string{"/api/topics/t", "/api/topics/t/records/0/0", "/api/topics/t/download?record=0:0", "/api/topics/t/download"} {
+		if body := f.text(path); strings.Contains(body, "sesame") || !strings.Contains(body, "does not show") {
+			t.Errorf("%s has %s", path, body)
+		}
+	}
+	if got := f.values("/topics/t?filter=sesame&"); len(got) > 0 {
+		t.Errorf("a search finds %q", got)
+	}
+}
+
 func TestHighlightOnlyAddsSpace(t *testing.T) {
 	const text = `{"a\":,":[1,{},-2e3,"\\"],"b":null}`
 	for n := range len(text) + 1 {

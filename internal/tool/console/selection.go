@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/tool/console/decode"
@@ -174,12 +175,18 @@ func (s *selection) read(ctx context.Context, partition int32, from, to int64, s
 	})
 }
 
-// peek is [client.Client.Peek] with a limit on the reads that hold a batch at the same time.
+// peek is [client.Client.Peek] with a limit on the reads that hold a batch at the same time. All records that the console shows, searches or
+// downloads pass here, so this is where it removes secrets.
 func (s *session) peek(ctx context.Context, p client.Peek, each func(*record.Record) bool) (int64, error) {
 	select {
 	case s.readers <- struct{}{}:
 		defer func() { <-s.readers }()
-		return s.client.Peek(ctx, p, each)
+		return s.client.Peek(ctx, p, func(r *record.Record) bool {
+			if slices.ContainsFunc(r.Headers, func(h record.Header) bool { return h.Key == plan.HeaderSecret }) {
+				r.Value = []byte("(a secret, which the console does not show)")
+			}
+			return each(r)
+		})
 	case <-ctx.Done():
 		return p.From, ctx.Err()
 	}

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/rs/zerolog"
+
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
@@ -68,7 +70,8 @@ func (m *Manager) settleConfigs(ctx context.Context, wanted []client.NewTopic) e
 	}
 	for _, t := range wanted {
 		required, useful := plantopic.CompareConfig(found[t.Name], t.Config)
-		if spec, _ := m.permanent(t.Name); spec.Kind == state.Events {
+		spec, permanent := m.permanent(t.Name)
+		if spec.Kind == state.Events {
 			if err := refuseDeletion(t.Name, found[t.Name], required); err != nil {
 				return err
 			}
@@ -78,7 +81,11 @@ func (m *Manager) settleConfigs(ctx context.Context, wanted []client.NewTopic) e
 				return fmt.Errorf("the settings of internal topic %q would delete or reject records or change their timestamps, "+
 					"and the app may not correct them: run\n\t%s\n%w", t.Name, alterCommand(t.Name, required), err)
 			}
-			m.log.Warn().Str("topic", t.Name).Any("settings", required).Any("before", valuesOf(found[t.Name], required)).
+			level := zerolog.WarnLevel
+			if permanent { // others may create such a topic, and cannot know these settings
+				level = zerolog.InfoLevel
+			}
+			m.log.WithLevel(level).Str("topic", t.Name).Any("settings", required).Any("before", valuesOf(found[t.Name], required)).
 				Msg("corrected settings of an internal topic that would delete or reject records or change their timestamps")
 		}
 		if len(useful) > 0 {
