@@ -91,8 +91,8 @@ func Version(n int) Option { return func(d *definition) { d.version = n } }
 // it may count as a new command. An outcome takes about 150 bytes of state, for up to twice this time.
 func Remember(period time.Duration) Option { return func(d *definition) { d.remember = period } }
 
-// Partitions sets the number of partitions with which the topics of the entity are created. It limits how many workers share the
-// keys, and cannot be changed later. By default the cluster decides.
+// Partitions sets the number of partitions with which the topics of the entity are created, 8 by default. It limits how many workers
+// share the keys, and cannot be changed later.
 func Partitions(n int32) Option { return func(d *definition) { d.partitions = n } }
 
 // FormerApp lets this app take the entity over from the app with that id. Stop that app first. Without this option, an app refuses
@@ -106,7 +106,7 @@ func New[S any](name string, options ...Option) *Entity[S] {
 
 func newDefinition(name string, stateType reflect.Type, options []Option) *definition {
 	d := &definition{
-		name: name, state: stateType, version: 1, remember: 24 * time.Hour,
+		name: name, state: stateType, version: 1, remember: 24 * time.Hour, partitions: 8,
 		events: map[string]*eventType{}, handlers: map[route]*handler{}, targets: map[reflect.Type]*definition{},
 		history: topology.NewEncodedStore(state.Spec{
 			Name: name + "-history", Kind: state.Events, Topic: name + "-events", KeyFormat: "string", ValueFormat: eventFormat,
