@@ -194,7 +194,10 @@ func (c *comparison) store(was, now *ManifestStore) {
 	}
 	changed(Safe, "the time-to-live", was.TTL, now.TTL, "this also applies to the rows that it has")
 	changed(Incompatible, "its changelog", cmp.Or(was.Changelog, "none"), cmp.Or(now.Changelog, "none"), reset)
-	if was.Partitions != 0 && now.Partitions != 0 {
+	if was.Partitions != 0 && now.Partitions != 0 && was.Permanent {
+		changed(Incompatible, "the number of its partitions", was.Partitions, now.Partitions, fmt.Sprintf(
+			"a reset does not move the records of topic %s to other partitions: create the input again with %d partitions", was.Changelog, was.Partitions))
+	} else if was.Partitions != 0 && now.Partitions != 0 {
 		changed(Incompatible, "the number of its partitions", was.Partitions, now.Partitions,
 			fmt.Sprintf("the number of partitions of an input has changed, so keys and their state are in different partitions: "+
 				"put a Repartition before the operator, which keeps the %d partitions and the state, or start the app over with `leat app reset %s`",

@@ -133,6 +133,12 @@ func (c *connection) alter(cmd *cobra.Command, resource client.Resource, pairs, 
 		return fmt.Errorf("%s: nothing to change: give name=value or --unset name", resource)
 	}
 	return c.run(cmd, func(ctx context.Context, s *session) error {
+		if mayDeleteRecords(set, remove) {
+			affected := func(topic string) bool { return resource == client.TopicResource(topic) }
+			if err := s.protectEvents(ctx, affected, "leave its retention and its cleanup policy as they are"); err != nil {
+				return err
+			}
+		}
 		if err := s.AlterConfigs(ctx, resource, set, remove...); err != nil {
 			return err
 		}

@@ -195,15 +195,24 @@ func topicAlter(c *connection) *cobra.Command {
 }
 
 func topicDelete(c *connection) *cobra.Command {
-	return &cobra.Command{
+	var yes bool
+	cmd := &cobra.Command{
 		Use:   "delete TOPIC...",
 		Short: "Delete topics and all their records",
 		Args:  cobra.MinimumNArgs(1),
 		RunE: c.connected(func(ctx context.Context, s *session, names []string) error {
+			if !yes {
+				affected := func(topic string) bool { return slices.Contains(names, topic) }
+				if err := s.protectEvents(ctx, affected, "use --yes to delete it anyway"); err != nil {
+					return err
+				}
+			}
 			if err := s.DeleteTopics(ctx, names...); err != nil {
 				return err
 			}
 			return s.reportEach("deleted", "topic", names)
 		}),
 	}
+	cmd.Flags().BoolVar(&yes, "yes", false, "also delete topics with the events of stream apps")
+	return cmd
 }

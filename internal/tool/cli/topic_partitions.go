@@ -80,6 +80,12 @@ func (s *session) warnOfApps(ctx context.Context, names []string, total int, yes
 			continue
 		}
 		split = true
+		if r.permanent {
+			fmt.Fprintf(out, `warning: app %s keeps events or other permanent state in the partitions of topic %s: %s.
+  With %d partitions, many keys would lose theirs. A reset does not repair that, and partitions cannot be removed.
+`, r.app, r.topic, strings.Join(r.stores, ", "), total)
+			continue
+		}
 		fmt.Fprintf(out, `warning: the state of app %s is partitioned by topic %s, which has %d partitions: %s.
   With %d partitions, the state of many keys would be in the wrong partition, so the app stops with an error.
   To keep the state, put a Repartition before these stores and start the new program before you add partitions.
@@ -96,6 +102,7 @@ func (s *session) warnOfApps(ctx context.Context, names []string, total int, yes
 type appReader struct {
 	app, topic string
 	stores     []string // that are partitioned like the topic
+	permanent  bool     // whether one of them is
 }
 
 // appsThatRead finds the stream apps that read some of these topics, running or not. It returns the
@@ -118,7 +125,9 @@ func (s *session) appsThatRead(ctx context.Context, names []string) ([]appReader
 				reads = reads || p.Topic == name
 			}
 			if reads {
-				readers = append(readers, appReader{app, name, stores})
+				readers = append(readers, appReader{app, name, stores, slices.ContainsFunc(manifest.Stores, func(s plan.ManifestStore) bool {
+					return s.Permanent && slices.Contains(stores, s.Name)
+				})})
 			}
 		}
 	}

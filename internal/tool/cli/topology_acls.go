@@ -116,10 +116,13 @@ func permissionsOf(m *plan.Manifest, also others) []permission {
 	for _, t := range m.Repartitions {
 		purged = append(purged, t.Topic)
 	}
+	var permanent []string
 	for _, s := range m.Stores {
-		switch s.Kind {
-		case state.Window.String(), state.Session.String():
+		switch {
+		case s.Kind == state.Window.String(), s.Kind == state.Session.String():
 			purged = append(purged, s.Changelog)
+		case s.Permanent:
+			permanent = append(permanent, s.Changelog)
 		default:
 			kept = append(kept, s.Changelog)
 		}
@@ -139,6 +142,7 @@ func permissionsOf(m *plan.Manifest, also others) []permission {
 		{"write dead letters, and count those that wait", with("Write Read DescribeConfigs", ""), topic, literal, letters},
 		{"process dead letters again after a redrive", with("Read Delete", "Create Write Alter DescribeConfigs"), topic, literal, redriven},
 		{"keep the plan and the state", with(own, "Delete"), topic, literal, kept},
+		{"keep events and other permanent state, which a reset does not delete", with(own, ""), topic, literal, permanent},
 		{"keep repartition topics, sinks and windows, and delete processed and expired records", with(own+" Delete", ""), topic, literal, purged},
 		{"look for the state of earlier plans", with("Describe", "Delete"), topic, literal, retired},
 		{"share the work between processes", with("Read", "Delete"), "group", literal, []string{m.App}},

@@ -123,6 +123,10 @@ func (m *Manager) Refresh(ctx context.Context) (changed bool, err error) {
 // resize replaces the layout after the numbers of partitions have changed. It reports whether tasks read other partitions now.
 func (m *Manager) resize(before *assign.Layout, now map[string]int32) (bool, error) {
 	if store, topic, moved := before.Moved(m.plan, m.app, now); moved {
+		if m.Manifest().Continues(topic) {
+			return false, fmt.Errorf("topic %q had %d partitions and has %d: %w: it feeds a permanent store, which a reset does not move to other partitions: "+
+				"create it again with %[2]d partitions", topic, before.Partitions[topic], now[topic], ErrPartitionsAdded)
+		}
 		return false, fmt.Errorf("topic %q had %d partitions and has %d: %w: tasks of store %q would get keys whose state is in other tasks: "+
 			"start the app over with `leat app reset %s`. Or add a Repartition before the store and start again. That keeps the %d partitions of the store and its state, "+
 			"but records that were processed since the change may have been counted in the wrong partition",

@@ -139,7 +139,12 @@ func (c *Config) OpenStore(ctx context.Context, id plan.TaskID, spec state.Spec)
 	if bounds.Start > 0 && !spec.Kind.Expires() && reason != changelog.FromCheckpoint {
 		if !c.AcceptLostRecords {
 			closeAll([]*changelog.Store{s})
-			return nil, RefuseLoss(c.App, &LostRecordsError{Topic: p.Topic, Partition: p.Partition, To: bounds.Start})
+			lost := &LostRecordsError{Topic: p.Topic, Partition: p.Partition, To: bounds.Start}
+			if spec.Topic != "" {
+				return nil, fmt.Errorf("store %q has lost records that cannot be computed again: %w: restore the topic from a backup, "+
+					"and do not reset the app, because its other stores may have all that is left of them", spec.Name, lost)
+			}
+			return nil, RefuseLoss(c.App, lost)
 		}
 		c.Observer.Lost(p, 0, bounds.Start)
 	}
