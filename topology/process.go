@@ -168,6 +168,10 @@ func (c *ProcessorContext) AppID() string { return c.run.App() }
 // The error appears in the log and in the console, and the record is counted as dropped.
 func (c *ProcessorContext) Drop(err error) { c.run.Drop(err) }
 
+// Fail stops the task with an error, whatever the [OnError] of the processor says. Use it if the record is not at fault and must not be
+// skipped. It returns the error for the processor to return, or nil for nil.
+func (c *ProcessorContext) Fail(err error) error { return c.run.Fail(err) }
+
 // StreamTime returns the event time of the task in UTC, which is the greatest one so far. Before
 // the first record it is the zero time.
 func (c *ProcessorContext) StreamTime() time.Time { return c.run.StreamTime() }

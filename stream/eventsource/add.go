@@ -62,7 +62,8 @@ func newOperator(d *definition, all []*definition) *operator {
 		}
 	}
 	for _, other := range all {
-		if other.hasHandlerFor(d, kindEvent) || other.hasHandlerFor(d, kindOutcome) || d.hasHandlerFor(other, kindOutcome) {
+		if other.hasHandlerFor(d, kindEvent) || other.hasHandlerFor(d, kindOutcome) || d.hasHandlerFor(other, kindOutcome) ||
+			other == d && len(d.targets) > 0 { // for the outcomes of commands that cannot be sent
 			op.peers = append(op.peers, peer{other, topology.NewOutput[string, message]("to-"+other.name, nil, nil)})
 		}
 	}

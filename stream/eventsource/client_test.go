@@ -28,6 +28,7 @@ type cluster struct {
 	ctx    context.Context
 	config stream.Config
 	admin  *client.Client
+	policy topology.ErrorPolicy
 }
 
 func newCluster(t *testing.T) *cluster {
@@ -58,7 +59,7 @@ func (c *cluster) createTopic(name string, config map[string]string) {
 
 // newApp returns an app that runs the accounts, and stops at the first failure of a task.
 func (c *cluster) newApp(accounts eventsource.AnyEntity) *stream.App {
-	top := topology.New()
+	top := topology.New(topology.OnError(c.policy))
 	eventsource.Add(top, accounts)
 	plan, err := top.Build()
 	c.must(err)
@@ -236,6 +237,7 @@ func TestSecondAppIsRefused(t *testing.T) {
 	accounts, _ := c.start(newAccounts(Account.Deposited))
 	c.send(accounts, "ann", Deposit{10})
 	c.config.AppID, c.config.StateDir = "second", t.TempDir()
+	c.policy = topology.Skip() // which would remove the timeouts of the first app from their topic
 	if err := c.newApp(newAccounts(Account.Deposited)).Run(c.ctx); !strings.Contains(fmt.Sprint(err), `FormerApp("bank")`) {
 		t.Errorf("the error is %v", err)
 	}

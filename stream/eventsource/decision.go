@@ -34,6 +34,7 @@ type Decision struct {
 	effects []effect
 	size    int
 	mistake error
+	refusal *refusal // set after a rejection
 }
 
 // effect is a call of a method of [Decision].
@@ -71,9 +72,9 @@ func (d *Decision) Record(events ...any) error {
 			break
 		}
 		d.version++
-		raw, err := json.Marshal(data)
+		raw, err := marshal(data)
 		e := Event{Version: d.version, Key: d.Key, Type: t.name, Time: d.Time, Command: d.CommandID, Cause: d.cause, Data: json.RawMessage(raw)}
-		encoded, encodeErr := json.Marshal(&e)
+		encoded, encodeErr := json.Marshal((*eventFields)(&e))
 		// The state gets the event as it will be read later, so that a rebuild cannot come to another result.
 		var decodeErr error
 		e.Data, decodeErr = t.decode(raw)
@@ -83,14 +84,19 @@ func (d *Decision) Record(events ...any) error {
 }
 
 // Send sends a command to a key of the entity that [Entity.Outcome] names for its type. Commands for the same key arrive in order.
+//
+// If the key is not valid or the command is too large, the outcome is an [ErrInvalid]. Keys often come from callers, who must not be able to stop a saga.
 func (d *Decision) Send(key string, command any) {
 	target := d.def.targets[reflect.TypeOf(command)]
 	if target == nil {
 		d.add(effect{}, fmt.Errorf("%s sends a %T, but has no function for its outcome: add one with Outcome", d.def.name, command))
 		return
 	}
-	m, err := target.encodeCommand(key, Command{ID: d.nextID(), Cause: d.CommandID, Data: command})
+	m, err := target.commandMessage(Command{ID: d.nextID(), Cause: d.CommandID, Data: command})
 	m.Entity, m.Key = d.def.name, d.Key
+	if invalid := m.check(key); invalid != nil { // the saga sends the outcome to itself
+		m.Kind, m.Entity, m.Key, m.Outcome = kindOutcome, target.name, shorten(key), &reply{Error: refuse(codeInvalid, "%s", invalid)}
+	}
 	d.add(effect{value: Sent{key, command}, message: m}, err)
 }
 
@@ -113,13 +119,13 @@ func (d *Decision) timeout(value any) (message, error) {
 	if h == nil {
 		return message{}, fmt.Errorf("%T is not a timeout of %s: add it with Timeout", value, d.def.name)
 	}
-	data, err := json.Marshal(value)
+	data, err := marshal(value)
 	return message{Kind: kindTimeout, ID: d.nextID(), Cause: d.CommandID, Type: h.name, Data: data}, err
 }
 
 // nextID returns the id for the next effect. It contains the time, because the id of this command can be used again after it is forgotten.
 func (d *Decision) nextID() string {
-	return digest(d.def.name, d.Key, d.CommandID, strconv.FormatInt(d.Time.UnixMilli(), 10), strconv.Itoa(len(d.effects)))
+	return ownID(d.def.name, d.Key, d.CommandID, strconv.FormatInt(d.Time.UnixMilli(), 10), strconv.Itoa(len(d.effects)))
 }
 
 func (d *Decision) add(e effect, err error) {
@@ -165,17 +171,15 @@ func (d *Decision) decide(h *handler, input any, s *snapshot) (rejection, failur
 	if d.Time.Before(s.Time) {
 		d.Time = s.Time
 	}
-	func() {
-		defer recoverTo(&failure)
-		rejection = h.run(s.State, d, input)
-	}()
-	if errors.Is(rejection, plan.ErrTemporary) {
-		failure = rejection
+	defer recoverTo(&failure)
+	if rejection = h.run(s.State, d, input); errors.Is(rejection, plan.ErrTemporary) {
+		return nil, rejection
 	}
-	if failure = cmp.Or(failure, d.mistake); failure != nil {
-		return nil, failure
+	if d.mistake != nil {
+		return nil, d.mistake
 	}
 	if rejection != nil {
+		d.refusal = reject(rejection) // here, because the methods of the error can panic
 		return rejection, nil
 	}
 	for _, effect := range d.effects {

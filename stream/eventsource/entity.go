@@ -121,6 +121,10 @@ func newDefinition(name string, stateType reflect.Type, options []Option) *defin
 	if err := serde.CheckJSON(stateType); err != nil {
 		d.mistake("JSON cannot keep its state: %v", err)
 	}
+	if field := omittedField(stateType, map[reflect.Type]bool{}); field != "" {
+		d.mistake(`the field %s of its state has the tag json:"-", so it would be empty after a restart: remove the tag, `+
+			"and answer requests with another type", field)
+	}
 	return d
 }
 
@@ -170,7 +174,7 @@ type Outcome[C any] struct {
 	// Version is the version of that key after the command, and Events are the events that the command has caused.
 	Version int64
 	Events  []Event
-	// Err is nil if the command was accepted. Otherwise it is a [*Rejection] or an [ErrFailed].
+	// Err is nil if the command was accepted. Otherwise it is a [*Rejection], an [ErrFailed] or an [ErrInvalid].
 	Err error
 }
 

@@ -87,9 +87,12 @@ const (
 	codeReused   = "id-reused"
 	codeExpired  = "expired"
 	codeFailed   = "failed"
+	codeInvalid  = "invalid"
 )
 
-var errorOfCode = map[string]error{codeConflict: ErrConflict, codeReused: ErrIDReused, codeExpired: ErrExpired, codeFailed: ErrFailed}
+var errorOfCode = map[string]error{
+	codeConflict: ErrConflict, codeReused: ErrIDReused, codeExpired: ErrExpired, codeFailed: ErrFailed, codeInvalid: ErrInvalid,
+}
 
 // maxReasonBytes limits the text and the data of an error, so that a reply always fits into its topic.
 const maxReasonBytes = 8 << 10
@@ -113,7 +116,7 @@ func reject(err error) *refusal {
 		return r
 	}
 	r.Type, r.Text = errorName(reflect.TypeOf(err)), shorten(err.Error())
-	if data, err := json.Marshal(err); r.Type != "" && err == nil && len(data) <= maxReasonBytes {
+	if data, err := marshal(err); r.Type != "" && err == nil && len(data) <= maxReasonBytes {
 		r.Data = data
 	}
 	return r

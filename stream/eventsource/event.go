@@ -30,6 +30,19 @@ type Event struct {
 	Data any `json:"data"`
 }
 
+// eventFields is an [Event] without its methods.
+type eventFields Event
+
+// MarshalJSON implements json.Marshaler. It also calls those methods of Data and its fields that have a pointer receiver.
+func (e Event) MarshalJSON() ([]byte, error) {
+	data, err := marshal(e.Data)
+	if err != nil {
+		return nil, err
+	}
+	e.Data = json.RawMessage(data)
+	return json.Marshal((*eventFields)(&e))
+}
+
 // eventFormat is the name of the serde of events.
 const eventFormat = "json(event)"
 

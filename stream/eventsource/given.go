@@ -82,7 +82,8 @@ func (s *Scenario[S]) When(input any) *Scenario[S] {
 		return s
 	}
 	for _, effect := range d.effects {
-		if e, ok := effect.value.(Event); ok {
+		if _, ok := effect.value.(Event); ok {
+			e, _ := s.def.decodeEvent(effect.encoded) // Record has decoded it before, but the state may have changed that copy
 			effect.value = e.Data
 		}
 		s.effects = append(s.effects, effect.value)
@@ -145,7 +146,7 @@ func describe(values ...any) string {
 		case Cancelled:
 			texts = append(texts, fmt.Sprintf("cancel %T", v.Timeout))
 		default:
-			encoded, _ := json.Marshal(v) // the decision has encoded what it contains
+			encoded, _ := marshal(v) // the decision has encoded what it contains
 			texts = append(texts, fmt.Sprintf("%T%s", v, encoded))
 		}
 	}

@@ -118,7 +118,7 @@ func WriteError(w http.ResponseWriter, err error) {
 	case rejected:
 		code, body.Code, body.Type, body.Data = http.StatusUnprocessableEntity, codeRejected, rejection.innermost.Type, rejection.innermost.Data
 	case errors.Is(err, ErrInvalid), errors.Is(err, stream.ErrInvalidPosition):
-		code, body.Code = http.StatusBadRequest, "invalid"
+		code, body.Code = http.StatusBadRequest, codeInvalid
 	case errors.Is(err, ErrIDReused):
 		code, body.Code = http.StatusConflict, codeReused
 	case errors.Is(err, ErrConflict):
@@ -132,7 +132,7 @@ func WriteError(w http.ResponseWriter, err error) {
 }
 
 func writeJSON(w http.ResponseWriter, code int, value any) {
-	body, err := json.Marshal(value)
+	body, err := marshal(value)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"reflect"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/topology"
@@ -84,9 +85,21 @@ func (m *message) check(key string) error {
 		return fmt.Errorf("a caller cannot send a message of the kind %.100q", m.Kind)
 	case len(m.Data) > maxCommandBytes && m.Kind == kindCommand:
 		return fmt.Errorf("the command has %d bytes: use at most %d", len(m.Data), maxCommandBytes)
+	case m.Entity == "" && strings.HasPrefix(m.ID, ownIDPrefix):
+		return fmt.Errorf("the id begins with %q, which is reserved for sagas: use another one", ownIDPrefix)
+	case m.Key != "" && m.Kind != kindOutcome: // an outcome can report that the key is not valid
+		if err := checkName("sender", m.Key); err != nil {
+			return err
+		}
 	}
-	return cmp.Or(checkName("key", key), checkName("id", m.ID), checkName("cause", cmp.Or(m.Cause, "none")), checkName("sender", cmp.Or(m.Key, "none")))
+	return cmp.Or(checkName("key", key), checkName("id", m.ID), checkName("cause", cmp.Or(m.Cause, "none")))
 }
+
+// ownIDPrefix begins the ids of timeouts and of the messages between entities. These can be computed from events. A caller who used one
+// first would make the entity take the real message for a duplicate.
+const ownIDPrefix = "leat:"
+
+func ownID(parts ...string) string { return ownIDPrefix + digest(parts...) }
 
 // fingerprint is equal for a command and its retries.
 func (m *message) fingerprint() string {
@@ -145,14 +158,21 @@ func (s commandSerde) Decode(src []byte) (c Command, err error) {
 	return c, err
 }
 
-func (d *definition) encodeCommand(key string, c Command) (m message, err error) {
+// encodeCommand returns the message for the command of a caller.
+func (d *definition) encodeCommand(key string, c Command) (message, error) {
+	m, err := d.commandMessage(c)
+	if err != nil {
+		return m, err
+	}
+	return m, m.check(key)
+}
+
+func (d *definition) commandMessage(c Command) (m message, err error) {
 	h := d.handler(kindCommand, "", reflect.TypeOf(c.Data))
 	if h == nil {
 		return m, fmt.Errorf("%T is not a command of %s: add it with Command", c.Data, d.name)
 	}
 	m = message{ID: c.ID, Cause: c.Cause, Expect: c.Expect, Type: h.name}
-	if m.Data, err = json.Marshal(c.Data); err != nil {
-		return m, err
-	}
-	return m, m.check(key)
+	m.Data, err = marshal(c.Data)
+	return m, err
 }

@@ -38,9 +38,9 @@ func (op *operator) begin(c *topology.ProcessorContext, key string, m *message) 
 	}
 	store, err := op.outcomes.In(c)
 	if err == nil {
-		t.remember, err = openOutcomes(op.def, c.AppID(), store, t.history)
+		t.remember, err = openOutcomes(op.def, c, store, t.history)
 	}
-	return t, err
+	return t, c.Fail(err) // it is not the fault of the message, so no policy may skip it
 }
 
 // process handles a record of the topic of commands.
@@ -132,8 +132,8 @@ func (t *turn) decideOnce() error {
 			return t.turnAway(codeFailed, err)
 		}
 		return t.answerCaller(r)
-	case m.Kind == kindCommand && m.Entity != "" && t.peer(m.Entity) == nil:
-		return fmt.Errorf("a command for key %q comes from %.100q, to which this program cannot send the outcome: deploy one that has this saga", t.key, m.Entity)
+	case m.Kind == kindCommand && m.Entity != "" && (t.peer(m.Entity) == nil || t.def.handlers[route{name: m.Type}] == nil):
+		return fmt.Errorf("the command %.100q for key %q comes from %.100q, and this program lacks one of them: deploy one that has both", m.Type, t.key, m.Entity)
 	}
 
 	r, effects, err := t.decide()
@@ -155,7 +155,7 @@ func (t *turn) decideOnce() error {
 		return t.answerCaller(r)
 	}
 	return t.send(m.Entity, m.Key, message{
-		Kind: kindOutcome, ID: digest(m.ID), Cause: m.ID, Type: m.Type, Data: m.Data, Entity: t.def.name, Key: t.key, Outcome: &r,
+		Kind: kindOutcome, ID: ownID(m.ID), Cause: m.ID, Type: m.Type, Data: m.Data, Entity: t.def.name, Key: t.key, Outcome: &r,
 	})
 }
 
@@ -177,8 +177,8 @@ func (t *turn) decide() (r reply, effects []effect, err error) {
 	}
 	d := &Decision{Key: t.key, Time: t.now, CommandID: m.ID, Sender: m.Key, def: t.def, cause: m.Cause}
 	rejection, err := d.decide(h, input, s)
-	if rejection != nil && m.Kind == kindCommand {
-		r.Error = reject(rejection)
+	if err == nil && rejection != nil && m.Kind == kindCommand {
+		r.Error = d.refusal
 		return r, nil, nil
 	}
 	if err = cmp.Or(err, rejection); err == nil {
@@ -207,12 +207,15 @@ func (t *turn) addReactions(d *Decision) (err error) {
 				if !ok || reaction.source != t.def || reaction.name != e.Type {
 					continue
 				}
+				if e, err = t.def.decodeEvent(recorded.encoded); err != nil { // the state may share memory with the first copy, and have changed it
+					return err
+				}
 				key := reaction.key(e.Key, e.Data)
 				if key == "" {
 					continue
 				}
-				m := message{Kind: kindEvent, ID: digest(t.def.name, e.Key, strconv.FormatInt(e.Version, 10)), Cause: e.Command, Type: e.Type, Entity: t.def.name, Key: e.Key}
-				m.Data, err = json.Marshal(e.Data)
+				m := message{Kind: kindEvent, ID: ownID(t.def.name, e.Key, strconv.FormatInt(e.Version, 10)), Cause: e.Command, Type: e.Type, Entity: t.def.name, Key: e.Key}
+				m.Data, err = marshal(e.Data)
 				if err = cmp.Or(err, m.check(key)); err != nil {
 					return fmt.Errorf("the reaction of %s: %w", saga.def.name, err)
 				}
@@ -230,6 +233,9 @@ func (t *turn) write(e effect, r *reply) error {
 		r.Events = append(r.Events, e.encoded)
 		return t.history.Put(eventKey(t.key, v.Version), e.encoded, v.Time.UnixMilli())
 	case Sent:
+		if e.message.Kind == kindOutcome {
+			return t.send(t.def.name, t.key, e.message)
+		}
 		return t.send(t.def.targets[reflect.TypeOf(v.Command)].name, v.Key, e.message)
 	case delivery:
 		return t.send(v.entity, v.key, e.message)
@@ -271,16 +277,29 @@ func (t *turn) read() error {
 	r := reply{Version: s.Version}
 	switch m := t.message; {
 	case m.State && s.Version > 0:
-		if r.State, err = json.Marshal(s.State); len(r.State) > maxDecisionBytes {
+		if r.State, err = marshal(s.State); len(r.State) > maxDecisionBytes {
 			err = fmt.Errorf("the state has %d bytes, but a reply can have %d: use StateAt or a projection", len(r.State), maxDecisionBytes)
 		}
 	case m.From > 0:
-		r.Events, err = t.events(m.From, s.Version, pageBytes)
+		if r.Events, err = t.events(m.From, s.Version, pageBytes); err == nil {
+			err = checkPage(r.Events)
+		}
 	}
 	if err != nil {
 		return t.turnAway(codeFailed, err)
 	}
 	return t.answerCaller(r)
+}
+
+// checkPage returns an error if events do not fit into a reply, which would stop the task. Imported events can have any size, and grow
+// when they are encoded again.
+func checkPage(events []json.RawMessage) error {
+	const limit = 900 << 10
+	encoded, err := json.Marshal(events)
+	if len(encoded) > limit {
+		return fmt.Errorf("the next events have %d bytes, but a reply can have %d: read them with a client that has the app", len(encoded), limit)
+	}
+	return err
 }
 
 // events returns the events from one version to another, or the first ones if they have more than limit bytes.

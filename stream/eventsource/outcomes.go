@@ -1,12 +1,14 @@
 package eventsource
 
 import (
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology"
 )
@@ -63,8 +65,9 @@ func outcomesStore(entity string) *topology.EncodedStore {
 // noteKey is the key of the row with the two generations, 8 bytes each, and the id of the app that runs the entity.
 var noteKey = statekey.WindowKey(nil, -1, nil)
 
-// openOutcomes reads the note. It returns an error if the entity belongs to another app.
-func openOutcomes(d *definition, app string, store state.Store, history state.Reader) (o outcomes, err error) {
+// openOutcomes reads the note. It returns an error if the entity belongs to another app, or if imported events are in the wrong partition.
+func openOutcomes(d *definition, c *topology.ProcessorContext, store state.Store, history state.Reader) (o outcomes, err error) {
+	app := c.AppID()
 	o = outcomes{store: store, app: app}
 	note, found, err := store.Get(nil, noteKey)
 	if err != nil {
@@ -72,14 +75,19 @@ func openOutcomes(d *definition, app string, store state.Store, history state.Re
 	}
 	if !found || len(note) < 16 {
 		// Any events were imported, or their outcomes are lost. The commands that have caused them are not later than they are.
-		err := history.Scan(nil, nil, false, func(_, encoded []byte) bool {
+		var misplaced error
+		err := history.Scan(nil, nil, false, func(row, encoded []byte) bool {
+			if key, _, _ := statekey.SplitVersionKey(nil, row); client.PartitionOf(key, c.Tasks()) != c.Task().Partition {
+				misplaced = fmt.Errorf("partition %d of topic %s-events has events of key %.100q, whose task would not find them: "+
+					"import them again into a new topic, with the partitioner murmur2", c.Task().Partition, d.name, key)
+			}
 			var e struct{ Time time.Time }
 			_ = json.Unmarshal(encoded, &e) // the key of a bad event reports it
 			o.previous = max(o.previous, e.Time.UnixMilli()+1)
-			return true
+			return misplaced == nil
 		})
-		if o.current = o.previous; err != nil {
-			return o, err
+		if o.current = o.previous; err != nil || misplaced != nil {
+			return o, cmp.Or(err, misplaced)
 		}
 		return o, o.writeNote()
 	}

@@ -38,8 +38,11 @@ func newSnapshotSerde(d *definition) snapshotSerde {
 func (snapshotSerde) Name() string { return "json(snapshot)" }
 
 func (s snapshotSerde) Append(dst []byte, v *snapshot) ([]byte, error) {
-	v.Model = s.model
-	return appendJSON(dst, v)
+	state, err := marshal(v.State)
+	if err != nil {
+		return dst, err
+	}
+	return appendJSON(dst, &snapshot{Model: s.model, Version: v.Version, Time: v.Time, State: json.RawMessage(state)})
 }
 
 func (s snapshotSerde) Decode(src []byte) (v *snapshot, err error) {

@@ -1,6 +1,7 @@
 package eventsource
 
 import (
+	"encoding"
 	"encoding/json"
 	"fmt"
 	"hash/fnv"
@@ -42,7 +43,8 @@ func storedName(t reflect.Type) string {
 }
 
 // decode decodes a value of the type. Missing data is the zero value.
-func (t dataType) decode(data []byte) (any, error) {
+func (t dataType) decode(data []byte) (_ any, err error) {
+	defer recoverTo(&err)
 	value := reflect.New(t.goType)
 	if len(data) > 0 {
 		if err := json.Unmarshal(data, value.Interface()); err != nil {
@@ -50,6 +52,41 @@ func (t dataType) decode(data []byte) (any, error) {
 		}
 	}
 	return value.Elem().Interface(), nil
+}
+
+// marshal is json.Marshal for a value of the user. It encodes through a pointer, because encoding/json otherwise ignores methods with a
+// pointer receiver, such as those of big.Int. It would then write what decode cannot read.
+func marshal(value any) (_ []byte, err error) {
+	defer recoverTo(&err)
+	if value != nil {
+		pointer := reflect.New(reflect.TypeOf(value))
+		pointer.Elem().Set(reflect.ValueOf(value))
+		value = pointer.Interface()
+	}
+	return json.Marshal(value)
+}
+
+// omittedField returns the name of a field in a type that has the tag json:"-", or "". Types that encode themselves have none.
+func omittedField(t reflect.Type, seen map[reflect.Type]bool) string {
+	pointer := reflect.PointerTo(t)
+	if seen[t] || pointer.Implements(reflect.TypeFor[json.Marshaler]()) || pointer.Implements(reflect.TypeFor[encoding.TextMarshaler]()) {
+		return ""
+	}
+	seen[t] = true
+	switch t.Kind() {
+	case reflect.Map, reflect.Pointer, reflect.Slice, reflect.Array:
+		return omittedField(t.Elem(), seen)
+	case reflect.Struct:
+		for f := range t.Fields() {
+			if f.Tag.Get("json") == "-" {
+				return f.Name
+			}
+			if inner := omittedField(f.Type, seen); inner != "" {
+				return f.Name + "." + inner
+			}
+		}
+	}
+	return ""
 }
 
 // shapeOf returns a checksum of the names, tags and kinds of all fields in a type. JSON would silently leave a renamed or added field

@@ -29,7 +29,7 @@ type encodedTable struct {
 	c     *Context
 }
 
-func (t *encodedTable) check(err error) error { return t.c.failIf(Broken(t.c.i, t.c.operator, err)) }
+func (t *encodedTable) check(err error) error { return t.c.Fail(err) }
 
 func (t *encodedTable) Get(dst, key []byte) ([]byte, bool, error) {
 	value, found, err := t.store.Get(dst, key)

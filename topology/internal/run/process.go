@@ -44,6 +44,9 @@ func (c *Context) Tasks() int32 { return c.i.Ctx.Tasks() }
 // Drop counts the current record as dropped because of an error.
 func (c *Context) Drop(err error) { c.i.drop(c.operator, plan.DropError, err) }
 
+// Fail makes an error stop the task, whatever the policy is. It returns nil for nil.
+func (c *Context) Fail(err error) error { return c.failIf(Broken(c.i, c.operator, err)) }
+
 // StreamTime returns the event time of the task, or the zero time before the first record.
 func (c *Context) StreamTime() time.Time {
 	if ms := c.i.StreamTime(); ms >= 0 {
