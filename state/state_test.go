@@ -27,7 +27,7 @@ func TestSpecValidate(t *testing.T) {
 		{"session window", Spec{Name: "s", Kind: Session, WindowSize: time.Hour}, []string{"session store with window size 1h", "retention is 0s"}},
 		{"versioned", Spec{Name: "s", Kind: Versioned, Retention: time.Hour}, nil},
 		{"versioned window", Spec{Name: "s", Kind: Versioned, WindowSize: time.Hour}, []string{"versioned store with window size 1h", "history reaches back 0s"}},
-		{"kind", Spec{Name: "s", Kind: 9}, []string{"Kind(9): use KeyValue, Window, Session or Versioned"}},
+		{"kind", Spec{Name: "s", Kind: 9}, []string{"Kind(9): use KeyValue, Window, Session, Versioned or Events"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			err := c.spec.Validate()
