@@ -63,7 +63,7 @@ type reply struct {
 }
 
 // callHeader is the header of a command that its reply repeats. A client finds its replies by it, without decoding those of others.
-const callHeader = "leat-call"
+const callHeader = "leat.call"
 
 func (d *definition) messagesTopic() topology.Topic[string, message] {
 	return topology.NewTopic(d.name+"-commands", serde.String, serde.WithName(commandFormat, serde.JSON[message]()), topology.Partitions(d.partitions))
