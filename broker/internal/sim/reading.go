@@ -66,6 +66,9 @@ func (x *client) read(tp topicPartition, offset int64, isolation int8, wait time
 			delete(x.leaders, tp)
 			return nil // the checksum shows it
 		}
+		if seen, ok := x.c.checks.partition(tp).committed[batch.BaseOffset()]; ok && x.c.suspect(leader, tp) {
+			batch.SetLeaderEpoch(seen.LeaderEpoch()) // the checksum does not cover it, and the broker may not have found the damage yet
+		}
 		if batch.BaseOffset() > offset && len(p.batches) == 0 {
 			x.c.fail("I1: client %d asked node %d for %v at %d and got a batch at %d", x.place, leader, tp, offset, batch.BaseOffset())
 		}
