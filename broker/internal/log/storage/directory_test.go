@@ -411,3 +411,35 @@ func TestFileCache(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A damaged journal can fence a log that has never been synced. The log is then copied again, and its first sync must
+// still include the topic id. Otherwise the next power failure fences it again, now with acknowledged records.
+func TestLogThatIsDamagedBeforeItsFirstSyncKeepsItsTopicID(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	disk := vfs.NewMem()
+	l := mustLog(t, mustOpenDirectory(t, disk), "a", 0, 1)
+	mustAppend(t, l, batchOf(1, 10, "never synced"))
+	must(writeFinding(disk, l.Dir(), incompleteName, "a part of the journal is lost", false))
+	must(vfs.WriteFile(disk, l.path(partitionMetadata), nil, false)) // as the power failure has left it
+
+	disk = disk.Kill()
+	l = mustLog(t, mustOpenDirectory(t, disk), "a", 0, 1)
+	if err := l.Damaged(); err == nil || l.owner != nil {
+		t.Fatalf("the damage is %v, want that of the journal", err)
+	}
+	must(l.ResetTo(0))
+	for range 2 { // the mark of a sync becomes durable with the next one
+		mustAppend(t, l, batchOf(1, 10, "x"))
+		must(l.Sync())
+	}
+
+	l = mustLog(t, mustOpenDirectory(t, disk.Crash(nil)), "a", 0, 1)
+	if l.Damaged() != nil || l.EndOffset() != 2 {
+		t.Errorf("after a power failure the log ends at %d, with the damage %v", l.EndOffset(), l.Damaged())
+	}
+}

@@ -137,6 +137,8 @@ func (l *Log) recoverLast(s *segment, incomplete error) error {
 	if err := l.scanLast(s, f, &r); err != nil {
 		return err
 	}
+	// Without a sync, an earlier process did not sync the names either. That also holds for a damaged log, which is used again after a reset.
+	l.unnamed = len(l.segments) == 1 && r.durable == s.base
 	size, end := s.size.Load(), s.end.Load()
 	if size < r.durableSize || end < r.durable || incomplete != nil {
 		l.end.Store(end)
@@ -150,8 +152,6 @@ func (l *Log) recoverLast(s *segment, incomplete error) error {
 		})
 		return err
 	}
-	// Without a sync, an earlier process did not sync the names either.
-	l.unnamed = len(l.segments) == 1 && r.durable == s.base
 	if end > s.base {
 		if err := l.settleNames(); err != nil {
 			return err
