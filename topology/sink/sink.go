@@ -16,6 +16,9 @@ var (
 	// ErrRejected means that a batch has a record that the target cannot store. The app finds the record by writing
 	// smaller batches, and applies the error policy of the sink to it.
 	ErrRejected = errors.New("the target rejects a record")
+	// ErrNoPosition is the answer of Position for a target that cannot store one. The app then commits the position to its
+	// consumer group after each batch. After a failure the target gets the last batch again, and perhaps later records with it.
+	ErrNoPosition = errors.New("the target stores no position")
 )
 
 // Target stores records together with its position in each partition. It must be safe for concurrent use, and return

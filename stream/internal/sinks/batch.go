@@ -182,6 +182,9 @@ func (w *writer) store(ctx context.Context, records []plan.Record, to int64) err
 	w.position.Store(to)
 	w.cfg.Monitor.Metrics.SinkRecords.WithLabelValues(w.Operator).Add(float64(len(records)))
 	w.recovered()
+	if w.inGroup {
+		return w.commit(ctx)
+	}
 	return nil
 }
 

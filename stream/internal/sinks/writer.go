@@ -46,6 +46,7 @@ type writer struct {
 	// Only the goroutine of the writer uses the rest, until it has stopped.
 	id        sink.Partition
 	committed int64
+	inGroup   bool // the target stores no position
 	size      batchSize
 	streak    plan.Streak
 	// The records before purgeTo are deleted at purgeAt.
@@ -167,10 +168,16 @@ func (w *writer) open(ctx context.Context) (topic [16]byte, err error) {
 func (w *writer) stored(ctx context.Context) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
-	return w.Target.Position(ctx, w.id)
+	position, err := w.Target.Position(ctx, w.id)
+	if w.inGroup = errors.Is(err, sink.ErrNoPosition); !w.inGroup {
+		return position, err
+	}
+	offsets, err := w.cfg.Client.CommittedOffsets(ctx, w.cfg.App, []client.Partition{w.partition})
+	return max(0, offsets[w.partition].Offset), err
 }
 
-// commit copies the position to the group, where tools and readers that wait for a position can see it. The writer never reads this copy.
+// commit copies the position to the group, where tools and readers that wait for a position can see it. The writer reads this copy
+// only if the target has none.
 func (w *writer) commit(ctx context.Context) error {
 	position := w.position.Load()
 	err := w.cfg.Group.Commit(ctx, map[client.Partition]client.Offset{w.partition: {Offset: position, LeaderEpoch: -1}})
