@@ -186,6 +186,15 @@ func (w *Writer[K, V]) WriteToAll(ctx context.Context, r *topology.Record[K, V])
 	return w.explain(err)
 }
 
+// Partitions asks the cluster for the number of partitions of the topic.
+func (w *Writer[K, V]) Partitions(ctx context.Context) (int, error) {
+	if err := w.to.failure.Load(); err != nil {
+		return 0, *err
+	}
+	n, err := w.to.writer.Partitions(ctx)
+	return n, w.explain(err)
+}
+
 func (w *Writer[K, V]) encode(r *topology.Record[K, V]) (raw plan.Record, err error) {
 	raw = plan.Record{Timestamp: r.Time.UnixMilli(), Headers: r.Headers}
 	if r.Time.IsZero() {

@@ -55,6 +55,8 @@ type Program struct {
 	// Stdin, Stdout and Stderr are those of the process by default.
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
+	// Console serves the web console even without --console, as [Main] does.
+	Console bool
 
 	name     string
 	topology *topology.Topology
@@ -171,7 +173,11 @@ var errProcessed = errors.New("all input is processed")
 // Run runs the program until its input ends, ctx ends, or a part fails. It returns nil in the first two cases. Its error begins
 // with the name of the program. [flag.ErrHelp] means that the user has asked for help.
 func (p *Program) Run(ctx context.Context) error {
-	o, err := parse(p.name, p.Args, p.Stderr, "")
+	console := ""
+	if p.Console {
+		console = defaultConsole
+	}
+	o, err := parse(p.name, p.Args, p.Stderr, console)
 	if err == nil {
 		err = p.run(ctx, o)
 	}

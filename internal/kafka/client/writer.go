@@ -75,18 +75,24 @@ func (w *Writer) Write(ctx context.Context, records ...plan.Record) error {
 
 // WriteToAll is [Writer.Write] for a copy of the record in each partition.
 func (w *Writer) WriteToAll(ctx context.Context, r plan.Record) error {
-	topics, err := w.client.Topics(ctx, w.topic)
+	count, err := w.Partitions(ctx)
 	if err != nil {
 		return err
 	}
+	return w.write(ctx, slices.Repeat([]plan.Record{r}, count), func(i int) int32 { return int32(i) })
+}
+
+// Partitions returns the number of partitions that the topic has now. Later writes use all of them.
+func (w *Writer) Partitions(ctx context.Context) (int, error) {
+	topics, err := w.client.Topics(ctx, w.topic)
+	if err != nil {
+		return 0, err
+	}
 	if topics[w.topic] == nil {
-		return ErrUnknownTopic
+		return 0, ErrUnknownTopic
 	}
 	count := len(topics[w.topic].Partitions)
-	if err := w.awaitPartitions(ctx, int32(count)); err != nil {
-		return err
-	}
-	return w.write(ctx, slices.Repeat([]plan.Record{r}, count), func(i int) int32 { return int32(i) })
+	return count, w.awaitPartitions(ctx, int32(count))
 }
 
 // awaitPartitions waits until kgo knows at least count partitions of the topic. It returns at once if kgo does not know the topic,
