@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -47,6 +48,9 @@ func New(compiled *plan.Plan, cfg Config) (*App, error) {
 	for i := range p.SubTopologies {
 		if cfg.Guarantee != ExactlyOnce && p.SubTopologies[i].Answers() {
 			return nil, errors.New("stream: the topology has event-sourced entities, which need transactions: remove Config.Guarantee")
+		}
+		if cfg.Guarantee != ExactlyOnce && slices.ContainsFunc(p.SubTopologies[i].Operators, func(o plan.Operator) bool { return o.Kind == plan.KindRollup }) {
+			return nil, errors.New("stream: the topology has a metrics rollup, which needs transactions: remove Config.Guarantee")
 		}
 	}
 	a := &App{plan: withRedrives(p, cfg.AppID), cfg: cfg, formerTimeout: formerTimeout, watchInterval: watchInterval}

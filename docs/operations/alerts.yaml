@@ -141,6 +141,38 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: Operator {{ $labels.subject }} has dropped records without a matching row"
           description: "Let the join wait longer, or read its second stream."
+      - alert: LeatLateSamples
+        expr: max by (app, subject) (leat_stream_problem{kind="late-samples"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Rollup {{ $labels.subject }} has dropped late samples"
+          description: "Increase `grace` for new series, `silence` for senders that pause, or `max_delay` for senders that are far behind."
+      - alert: LeatUnorderedSamples
+        expr: max by (app, subject) (leat_stream_problem{kind="unordered-samples"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Rollup {{ $labels.subject }} has dropped samples that a later one had overtaken"
+          description: "Let the sender send one request at a time. If two senders have the same labels, tell them apart or set `replica_label`."
+      - alert: LeatRefusedSamples
+        expr: max by (app, subject) (leat_stream_problem{kind="refused-samples"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: The receivers of rollup {{ $labels.subject }} have refused samples"
+          description: "Correct the sender, or raise the limit that the example names."
+      - alert: LeatUnknownSeries
+        expr: max by (app, subject) (leat_stream_problem{kind="unknown-series"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Rollup {{ $labels.subject }} has no labels for samples"
+          description: "This is normal for the first ten minutes of a topic whose oldest records are deleted. The windows of that time have no results."
       - alert: LeatHotKey
         expr: max by (app, subject) (leat_stream_problem{kind="hot-key"})
         for: 15m

@@ -47,6 +47,8 @@ type OperatorFigures struct {
 	Keys []string
 	// Samples are results, see Observation.Sampled.
 	Samples []Sample
+	// Rollup is the present state of a metrics rollup, or nil for other operators. It never changes.
+	Rollup *RollupFigures
 }
 
 // Sample is a record as [Text].

@@ -128,6 +128,22 @@ const (
 	DropDuplicate DropReason = "duplicate"
 	// DropUnmatched: the record has waited in vain for the row of a table.
 	DropUnmatched DropReason = "unmatched"
+
+	// A metrics rollup counts samples, and not records. DropDuplicate is for those that are not newer than the last one of their
+	// series.
+
+	// DropLateSample: the window of the sample had closed.
+	DropLateSample DropReason = "late-sample"
+	// DropUnorderedSample: a later sample of the series has overtaken this one.
+	DropUnorderedSample DropReason = "unordered-sample"
+	// DropRefusedSample: the receiver has refused the sample.
+	DropRefusedSample DropReason = "refused-sample"
+	// DropUnknownSeries: the labels of the sample are in a part of the topic that the rollup has not read.
+	DropUnknownSeries DropReason = "unknown-series"
+	// DropReplica: the series has a sample of another replica for that time.
+	DropReplica DropReason = "other-replica"
+	// DropNaN: the value is not a number.
+	DropNaN DropReason = "not-a-number"
 )
 
 // Processor runs the operators of a sub-topology in one task. It starts no goroutine and uses no clock except

@@ -116,6 +116,10 @@ func (o *Operator) Add(other Operator) {
 	for reason, n := range other.Dropped {
 		o.Drop(reason, n)
 	}
+	if other.Rollup != nil {
+		o.Rollup = cmp.Or(o.Rollup, &plan.RollupFigures{})
+		o.Rollup.Add(other.Rollup)
+	}
 	if other.Watermark != nil {
 		o.AddWatermark(*other.Watermark)
 	}

@@ -55,6 +55,10 @@ const (
 	OutOfOrder          = "out-of-order"
 	RecordsLackKey      = "records-without-key"
 	UnmatchedRecords    = "unmatched-records"
+	LateSamples         = "late-samples"
+	UnorderedSamples    = "unordered-samples"
+	RefusedSamples      = "refused-samples"
+	UnknownSeries       = "unknown-series"
 	HotKeyProblem       = "hot-key"
 )
 
@@ -103,6 +107,14 @@ var ProblemKinds = []ProblemKind{
 		"Set a key in the producer, or use `GroupBy`."},
 	{UnmatchedRecords, Warning, "Operator {subject} has dropped {count} without a matching row", "record",
 		"Let the join wait longer, or read its second stream."},
+	{LateSamples, Warning, "Rollup {subject} has dropped {count}", "late sample",
+		"Increase `grace` for new series, `silence` for senders that pause, or `max_delay` for senders that are far behind."},
+	{UnorderedSamples, Warning, "Rollup {subject} has dropped {count} that a later one had overtaken", "sample",
+		"Let the sender send one request at a time. If two senders have the same labels, tell them apart or set `replica_label`."},
+	{RefusedSamples, Warning, "The receivers of rollup {subject} have refused {count}", "sample",
+		"Correct the sender, or raise the limit that the example names."},
+	{UnknownSeries, Warning, "Rollup {subject} has no labels for {count}", "sample",
+		"This is normal for the first ten minutes of a topic whose oldest records are deleted. The windows of that time have no results."},
 	{HotKeyProblem, Warning, "Operator {subject} has a hot key", "",
 		"More processes do not help with one key. Choose a finer key, or aggregate in two steps."},
 }

@@ -89,6 +89,8 @@ type Operator struct {
 	HotKeys []HotKey `json:"hot_keys,omitempty"`
 	// Watermark is nil if no task has reported one.
 	Watermark *Watermark `json:"watermark,omitempty"`
+	// Rollup describes the series of a metrics rollup, and is nil for other operators.
+	Rollup *plan.RollupFigures `json:"rollup,omitempty"`
 }
 
 // HotKey is a key with its estimated share, from 0 to 1, of the recent input of an operator.
@@ -168,6 +170,12 @@ func (s *Status) Withhold() {
 	}
 	for i := range s.Operators {
 		s.Operators[i].HotKeys = nil
+		if r := s.Operators[i].Rollup; r != nil {
+			hide(&r.HeldBy)
+			for j := range r.Rules {
+				r.Rules[j].Labels = nil
+			}
+		}
 	}
 }
 

@@ -51,6 +51,8 @@ type operatorFlow struct {
 	// hot describes the hot key that was found at hotAt.
 	hot   string
 	hotAt time.Time
+	// rollups has the latest figures of a metrics rollup, by the partition of the task.
+	rollups map[int32]*plan.RollupFigures
 }
 
 type sampling struct {
@@ -88,16 +90,20 @@ func (m *meter) rate(now time.Time) float64 {
 
 // collect takes the figures of the operators of a task, and tells them what to examine next. If due is set, they examine
 // records even without a request.
-func (f *flow) collect(now time.Time, sub int, operators plan.Observable, due bool) {
+func (f *flow) collect(now time.Time, task plan.TaskID, operators plan.Observable, due bool) {
+	sub := task.SubTopology
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	maps.DeleteFunc(f.sampled, func(_ string, s *sampling) bool { return now.Sub(s.asked) > observeFor })
 	operators.Operators(func(figures plan.OperatorFigures) {
 		id := operatorID{sub, figures.Operator}
 		if f.operators[id] == nil {
-			f.operators[id] = &operatorFlow{keys: map[string]float64{}}
+			f.operators[id] = &operatorFlow{keys: map[string]float64{}, rollups: map[int32]*plan.RollupFigures{}}
 		}
 		o := f.operators[id]
+		if figures.Rollup != nil {
+			o.rollups[task.Partition] = figures.Rollup
+		}
 		if o.add(now, figures); due {
 			if hot := o.findHotKey(now, f.shares[sub]); hot != "" {
 				o.hot, o.hotAt = hot, now
@@ -112,6 +118,17 @@ func (f *flow) collect(now time.Time, sub int, operators plan.Observable, due bo
 	})
 	if due || now.Sub(f.asked) <= observeFor {
 		operators.Observe(plan.Observation{Elapsed: func() time.Duration { return time.Since(now) }, Sampled: slices.Collect(maps.Keys(f.sampled))})
+	}
+}
+
+// forget removes the figures that describe the state of a task, because another process now reports them.
+func (f *flow) forget(task plan.TaskID) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for id, o := range f.operators {
+		if id.sub == task.SubTopology {
+			delete(o.rollups, task.Partition)
+		}
 	}
 }
 
@@ -161,6 +178,9 @@ func (f *flow) addTo(now time.Time, g *status.Graph) {
 			}
 		}
 		g.Operator(id.name).Add(part)
+		for _, figures := range o.rollups {
+			g.Operator(id.name).Add(status.Operator{Rollup: figures})
+		}
 	}
 }
 

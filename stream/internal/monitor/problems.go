@@ -25,6 +25,8 @@ const (
 var problemOfDrop = map[plan.DropReason]string{
 	plan.DropLate: status.LateRecords, plan.DropClosed: status.ClosedWindows, plan.DropError: status.SkippedRecords,
 	plan.DropNullKey: status.RecordsLackKey, plan.DropUnmatched: status.UnmatchedRecords,
+	plan.DropLateSample: status.LateSamples, plan.DropRefusedSample: status.RefusedSamples, plan.DropUnknownSeries: status.UnknownSeries,
+	plan.DropUnorderedSample: status.UnorderedSamples,
 }
 
 // summaries has the kinds of problems that the log sums up, with the field for their subject and the message.

@@ -88,7 +88,7 @@ func (m *Monitor) Sample(t *worker.Task) {
 	if due {
 		r.observedAt = now
 	}
-	m.flow.collect(now, t.Sub.ID, operators, due)
+	m.flow.collect(now, t.ID, operators, due)
 }
 
 func (m *Monitor) Measure(t *worker.Task) {
@@ -158,5 +158,6 @@ func (m *Monitor) Closed(id plan.TaskID) {
 		delete(m.restores, id)
 	})
 	m.Metrics.forget(id)
+	m.flow.forget(id)
 	m.SetStreaks(id.String())
 }

@@ -49,6 +49,8 @@ const (
 	Late Kind = "late"
 	// Peek calls a function for its effects.
 	Peek Kind = "peek"
+	// Rollup is a stage of a metrics rollup, which emits its results when the watermark passes them.
+	Rollup Kind = plan.KindRollup
 )
 
 // Node is one operator.

@@ -75,7 +75,7 @@ func trackTime(g *graph.Graph) []Problem {
 	}
 	for _, id := range slices.Backward(g.Order()) {
 		n := g.Nodes[id]
-		n.Timed = n.Timed || n.Merged || n.LoadFirst || n.Windows != nil || n.Kind == graph.Suppress
+		n.Timed = n.Timed || n.Merged || n.LoadFirst || n.Windows != nil || n.Kind == graph.Suppress || n.Kind == graph.Rollup
 		n.Stamped = n.Stamped || n.Merged && n.Kind == graph.Repartition
 		for _, input := range n.Senders() {
 			before := g.Nodes[input]

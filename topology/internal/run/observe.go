@@ -153,6 +153,11 @@ func (i *Instance) Operators(tell func(plan.OperatorFigures)) {
 	}
 	for _, p := range i.ordered {
 		p.Operator = p.node.Name
+		for _, o := range i.operators[p.node.ID] {
+			if r, ok := o.(interface{ Rollup() *plan.RollupFigures }); ok {
+				p.Rollup = r.Rollup()
+			}
+		}
 		tell(p.OperatorFigures)
 		p.OperatorFigures = plan.OperatorFigures{}
 	}

@@ -73,6 +73,8 @@ func (i *Instance) whyNotProvisional(n *graph.Node) string {
 	switch {
 	case n.Kind == KindAsync:
 		return "its calls cannot be undone"
+	case n.Kind == graph.Rollup:
+		return "a database of metrics cannot replace a sample"
 	case n.Kind == KindDelay, n.Kind == graph.WaitingJoin, slices.ContainsFunc(n.Inputs, func(id int) bool { return nodes[id].Kind == KindTimers }):
 		return "it emits records at a time that has not come yet"
 	case n.Kind == graph.Sink && slices.ContainsFunc(nodes, func(s *graph.Node) bool {

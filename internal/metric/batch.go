@@ -1,0 +1,214 @@
+// Package metric has the samples of metrics and their format in topics. Receivers write that format, and rollups read it.
+//
+// # The topic of samples
+//
+// A sample is a time and a number, but the labels of its series have a hundred bytes or more, and a record costs more time than
+// adding up a sample. So a record is a [Batch] with all samples of one request that belong to one partition, and a sample names its
+// series by a hash of the labels. The hash also chooses the partition, so one task sees all samples of a series.
+//
+// A reader still has to learn the labels. Time is divided into periods of [LabelPeriod], and a receiver includes the labels with
+// the samples of a series until one of that period is durable. So the labels come before every sample that lacks them, and at most
+// one period earlier in event time. A reader can therefore forget old series, and can start anywhere in the topic.
+//
+// The rejected alternative is a compacted topic with the labels of all series. A reader would have to merge two topics in the
+// right order, and something would have to decide when a series can be deleted from it.
+//
+// Two series with the same hash are taken for one. Among ten million active series, the chance of any such pair is 1 in 370,000.
+package metric
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+	"time"
+)
+
+// LabelPeriod is the event time in milliseconds after which a receiver repeats the labels of a series.
+const LabelPeriod = int64(10 * time.Minute / time.Millisecond)
+
+// PeriodOf returns the number of the period of a time. The periods of each series begin at another time, so that the labels of all
+// series are not repeated at once.
+func PeriodOf(series uint64, time int64) uint32 {
+	return uint32((time + int64(series>>32)%LabelPeriod) / LabelPeriod)
+}
+
+// MaxTime is the greatest time of a sample, the end of the year 9999.
+const MaxTime = 253_402_300_799_999
+
+// staleBits is the NaN by which Prometheus marks the end of a series.
+const staleBits = 0x7ff0000000000002
+
+// StaleMarker returns the value that marks the end of a series.
+func StaleMarker() float64 { return math.Float64frombits(staleBits) }
+
+// IsStale reports whether a value marks the end of a series.
+func IsStale(value float64) bool { return math.Float64bits(value) == staleBits }
+
+// Reading is a sample without its series. Times are in milliseconds since the Unix epoch.
+type Reading struct {
+	Time int64
+	// Start is the time at which a counter began at zero, or 0 if that is not known.
+	Start int64
+	// Value is unused if Histogram is set.
+	Value     float64
+	Histogram *Histogram
+	// Replica is a hash of the label that tells the replicas of a sender apart, or 0.
+	Replica uint32
+	// Delta is set if the value is the increase since the last sample, and not the state of a counter.
+	Delta bool
+}
+
+// The flags of an encoded reading. Those of a plain sample fit into one byte.
+const (
+	hasTime = 1 << iota
+	hasStart
+	hasHistogram
+	hasReplica
+	isDelta
+	hasLabels
+)
+
+func flagIf(set bool, flag int64) int64 {
+	if set {
+		return flag
+	}
+	return 0
+}
+
+// Append appends a reading as its difference from an earlier one. labels can be empty.
+func (r *Reading) Append(dst []byte, labels Labels, earlier *Reading) []byte {
+	flags := flagIf(r.Time != earlier.Time, hasTime) | flagIf(r.Start != 0, hasStart) | flagIf(r.Histogram != nil, hasHistogram) |
+		flagIf(r.Replica != earlier.Replica, hasReplica) | flagIf(r.Delta, isDelta) | flagIf(labels != "", hasLabels)
+	dst = binary.AppendVarint(dst, flags)
+	if flags&hasLabels != 0 {
+		dst = AppendText(dst, labels)
+	}
+	if flags&hasTime != 0 {
+		dst = binary.AppendVarint(dst, r.Time-earlier.Time)
+	}
+	if flags&hasStart != 0 {
+		dst = binary.AppendVarint(dst, r.Time-r.Start)
+	}
+	if flags&hasReplica != 0 {
+		dst = binary.AppendVarint(dst, int64(r.Replica))
+	}
+	if r.Histogram != nil {
+		return AppendHistogram(dst, r.Histogram)
+	}
+	return AppendFloat(dst, r.Value, earlier.Value)
+}
+
+// Reading reads the result of [Reading.Append].
+func (d *Decoder) Reading(earlier *Reading) (r Reading, labels Labels) {
+	flags := d.Int()
+	r = Reading{Time: earlier.Time, Replica: earlier.Replica, Delta: flags&isDelta != 0}
+	if flags&hasLabels != 0 {
+		labels = Labels(d.Text())
+	}
+	if flags&hasTime != 0 {
+		r.Time += d.Int()
+	}
+	if flags&hasStart != 0 {
+		r.Start = r.Time - d.Int()
+	}
+	if flags&hasReplica != 0 {
+		r.Replica = uint32(d.Int())
+	}
+	if flags&hasHistogram != 0 {
+		r.Histogram = d.Histogram()
+	} else {
+		r.Value = d.Float(earlier.Value)
+	}
+	if r.Time <= 0 || r.Time > MaxTime || len(labels) > MaxLabelBytes {
+		d.Fail()
+	}
+	return r, labels
+}
+
+// Point is a sample in a [Batch].
+type Point struct {
+	// Series is the hash of the labels. Labels is empty if an earlier point has had them.
+	Series uint64
+	Labels Labels
+	Reading
+}
+
+// Size returns an upper limit for the number of bytes of the encoded point.
+func (p *Point) Size() int {
+	size := 48 + len(p.Labels)
+	if h := p.Histogram; h != nil {
+		size += 64 + 14*(len(h.Positive)+len(h.Negative)) + 9*len(h.Bounds)
+	}
+	return size
+}
+
+// Batch is the value of a record in a topic of samples. The timestamp of the record is the time at which it was received.
+type Batch struct {
+	// Partitions is the number of partitions over which the receiver spreads the series.
+	Partitions int
+	// Newest is the greatest time of a sample in the request, in any partition. A batch without points only passes it on.
+	Newest int64
+	// Refused is the number of samples that the receiver has refused, and Refusal the reason for one of them.
+	Refused int
+	Refusal string
+	Points  []Point
+}
+
+// String describes the batch, for the console.
+func (b Batch) String() string {
+	return fmt.Sprintf("%d samples until %s", len(b.Points), time.UnixMilli(b.Newest).UTC().Format(time.RFC3339))
+}
+
+// MarshalText returns the result of String.
+func (b Batch) MarshalText() ([]byte, error) { return []byte(b.String()), nil }
+
+// batchFormat is the first number of an encoded batch.
+const batchFormat = 1
+
+// maxRefused limits Batch.Refused, which readers count one by one.
+const maxRefused = 1 << 24
+
+// BatchSerde is the serde of batches.
+type BatchSerde struct{}
+
+// Name implements serde.Serde.
+func (BatchSerde) Name() string { return "samples" }
+
+// Append implements serde.Serde.
+func (BatchSerde) Append(dst []byte, b Batch) ([]byte, error) {
+	dst = AppendInts(dst, batchFormat, int64(b.Partitions), b.Newest, int64(min(b.Refused, maxRefused)))
+	dst = AppendInts(AppendText(dst, b.Refusal), int64(len(b.Points)))
+	earlier := Reading{Time: b.Newest}
+	for i := range b.Points {
+		p := &b.Points[i]
+		dst = p.Append(binary.LittleEndian.AppendUint64(dst, p.Series), p.Labels, &earlier)
+		earlier.Time, earlier.Replica = p.Time, p.Replica
+	}
+	return dst, nil
+}
+
+// Decode implements serde.Serde.
+func (BatchSerde) Decode(data []byte) (Batch, error) {
+	d := NewDecoder(data)
+	if d.Int() != batchFormat {
+		return Batch{}, fmt.Errorf("%w: only a receiver of package stream/metrics may write to this topic", ErrEncoding)
+	}
+	b := Batch{Partitions: int(d.Int()), Newest: d.Int(), Refused: int(d.Int()), Refusal: string(d.Text())}
+	const smallestPoint = 10
+	count := d.Count()
+	if count > len(data)/smallestPoint || b.Partitions < 1 || b.Newest < 0 || b.Newest > MaxTime || b.Refused < 0 || b.Refused > maxRefused {
+		return Batch{}, ErrEncoding
+	}
+	b.Points = make([]Point, count)
+	earlier := Reading{Time: b.Newest}
+	for i := range b.Points {
+		p := &b.Points[i]
+		p.Series = d.Uint64()
+		p.Reading, p.Labels = d.Reading(&earlier)
+		earlier.Time, earlier.Replica = p.Time, p.Replica
+		if p.Histogram != nil && Check(p.Histogram) != nil {
+			d.Fail()
+		}
+	}
+	return b, d.End()
+}

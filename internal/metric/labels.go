@@ -1,0 +1,112 @@
+package metric
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"iter"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// NameLabel is the label that has the name of the metric.
+const NameLabel = "__name__"
+
+// MaxLabelBytes limits the encoded labels of one series.
+const MaxLabelBytes = 8 << 10
+
+// Labels identify a series. The string has the names and values in the order of the names, each behind its length. So equal sets of
+// labels are equal strings, and can be the keys of a map. A label with an empty value is the same as no label.
+type Labels string
+
+// FromMap returns the labels of a map from names to values.
+func FromMap(m map[string]string) Labels {
+	var b []byte
+	for _, name := range slices.Sorted(maps.Keys(m)) {
+		b = AppendLabel(b, name, m[name])
+	}
+	return Labels(b)
+}
+
+// AppendLabel appends a label to encoded labels. The name must sort after all earlier ones.
+func AppendLabel(dst []byte, name, value string) []byte {
+	if value == "" {
+		return dst
+	}
+	if len(name)|len(value) < 0x80 { // the same, but faster
+		return append(append(append(append(dst, byte(len(name))), name...), byte(len(value))), value...)
+	}
+	return AppendText(AppendText(dst, name), value)
+}
+
+// All returns the names and values in the order of the names.
+func (l Labels) All() iter.Seq2[string, string] {
+	return func(yield func(name, value string) bool) {
+		for rest := string(l); rest != ""; {
+			var name, value string
+			name, rest = cutText(rest)
+			if value, rest = cutText(rest); !yield(name, value) {
+				return
+			}
+		}
+	}
+}
+
+// cutText splits off a text behind its length. It returns two empty strings if there is none.
+func cutText(s string) (text, rest string) {
+	length, size := binary.Uvarint([]byte(s[:min(len(s), 4)]))
+	if size <= 0 || int(length) > len(s)-size {
+		return "", ""
+	}
+	return s[size : size+int(length)], s[size+int(length):]
+}
+
+// Get returns the value of a label, or "".
+func (l Labels) Get(name string) string {
+	for n, value := range l.All() {
+		if n == name {
+			return value
+		}
+	}
+	return ""
+}
+
+// Name returns the name of the metric.
+func (l Labels) Name() string { return l.Get(NameLabel) }
+
+// With returns the labels with another value for a name. An empty value removes the label.
+func (l Labels) With(name, value string) Labels {
+	b := make([]byte, 0, len(l)+len(name)+len(value)+4)
+	for n, v := range l.All() {
+		if n >= name {
+			b, value = AppendLabel(b, name, value), ""
+		}
+		if n != name {
+			b = AppendLabel(b, n, v)
+		}
+	}
+	return Labels(AppendLabel(b, name, value))
+}
+
+// String returns the labels as PromQL writes them, such as up{job="api"}.
+func (l Labels) String() string {
+	var pairs []string
+	for name, value := range l.All() {
+		if name != NameLabel {
+			pairs = append(pairs, name+"="+strconv.Quote(value))
+		}
+	}
+	return l.Name() + "{" + strings.Join(pairs, ",") + "}"
+}
+
+// MarshalJSON returns an object with the names and values.
+func (l Labels) MarshalJSON() ([]byte, error) { return json.Marshal(maps.Collect(l.All())) }
+
+// UnmarshalJSON reads the result of MarshalJSON.
+func (l *Labels) UnmarshalJSON(text []byte) error {
+	var m map[string]string
+	err := json.Unmarshal(text, &m)
+	*l = FromMap(m)
+	return err
+}

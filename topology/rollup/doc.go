@@ -1,0 +1,28 @@
+// Package rollup aggregates metrics by rules: it turns many series into few, and short intervals into long ones.
+//
+//	samples := rollup.NewTopic("samples", topology.Partitions(8))
+//	t := topology.New()
+//	rollup.Aggregate(t.From(samples), "rollups", rollup.Config{Rules: []rollup.Rule{{
+//		Name:    "job",
+//		Match:   `http_requests_total{env="prod"}`,
+//		By:      []string{"job", "status"},
+//		Every:   []time.Duration{time.Minute, time.Hour},
+//		Outputs: []rollup.Output{rollup.Rate, rollup.Total},
+//	}}}).ToSink("prometheus", metrics.RemoteWrite("http://prometheus:9090/api/v1/write"))
+//
+// Package stream/metrics receives the samples from Prometheus and OpenTelemetry, and sends the results on. The command `leat rollup`
+// does all of that from a file. docs/guides/metrics.md is the guide for both.
+//
+// # How it works
+//
+//	receiver -> topic of samples -> collector -> repartition topic -> merger -> results
+//	            by series                        by group
+//
+// A collector has all samples of its series. It drops repeated samples, turns counters into increases, and adds the samples to a
+// cell for each rule, group and window. When a window closes, it sends its cells on. So the repartition topic has one small value for
+// each group, window and partition, however many samples there are. A merger adds up the cells of a group, computes the longer
+// windows from the shorter ones, and emits the results.
+//
+// The results depend only on what is in the topic of samples, apart from the rounding of sums. progress.go explains when windows
+// close, and journal.go how the state is saved. A rollup needs the default guarantee, stream.ExactlyOnce.
+package rollup

@@ -1,0 +1,119 @@
+package rollup
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/json"
+	"slices"
+
+	"github.com/leatlog/leat/state"
+)
+
+// This file saves the state of the two operators.
+//
+// Other operators keep a row for each key, and write the changed rows at each commit. That is cheap if keys repeat. But a series has
+// one sample in 15 seconds, and a task commits ten times a second. So each sample would write the row of its series and a row for
+// each rule: several records in the changelog, which cost far more than the sample itself.
+//
+// Instead, an operator keeps its state in memory, and its store has a snapshot and a journal of the changes since then. A commit
+// adds one row to the journal, with about four bytes for each sample. When the journal is several times as large as the snapshot, a
+// new snapshot replaces both. A task starts by loading the snapshot and applying the journal, with the code that has made the
+// changes but without emitting anything. All rows belong to the transaction of the task, so they always match its offsets.
+//
+// The rejected alternative is to take snapshots only, and to read the input again from the last one. That writes less. But the
+// state would depend on the retention of the input, and a standby could not follow it.
+
+// The first byte of a key in the store. A number follows.
+const (
+	headRow     = 'h' // JSON with the small part of the state, which is always up to date
+	snapshotRow = 's'
+	journalRow  = 'j'
+	labelsRow   = 'l' // see page
+)
+
+const (
+	// rowBytes is far below the size that changelogs accept by default.
+	rowBytes = 256 << 10
+	// A snapshot is due when the journal has journalFactor times its size, and at least minJournal bytes. A row counts as rowCost
+	// bytes more, so that a quiet task does not collect a great many small ones.
+	journalFactor = 4
+	minJournal    = 64 << 10
+	rowCost       = 100
+)
+
+// journal has the rows of an operator.
+type journal struct {
+	store state.Store
+	// changes are the entries since the last flush. Operators append to them.
+	changes []byte
+	// outdated is set after a change that has no entry. The next flush then takes a snapshot.
+	outdated bool
+
+	head             []byte
+	snapshot, logged extent
+}
+
+// extent is the size of the snapshot or of the journal.
+type extent struct{ rows, bytes int }
+
+func rowKey(kind byte, number int) []byte {
+	return binary.BigEndian.AppendUint32([]byte{kind}, uint32(number))
+}
+
+// load decodes the head, and returns the snapshot and the entries since then. Both are empty in a new store.
+func (j *journal) load(head any) (snapshot, changes []byte, err error) {
+	read := func(kind byte, size *extent) (data []byte, err error) {
+		err = j.store.Scan([]byte{kind}, []byte{kind + 1}, false, func(_, row []byte) bool {
+			data, size.rows, size.bytes = append(data, row...), size.rows+1, size.bytes+len(row)
+			return true
+		})
+		return data, err
+	}
+	if j.head, err = read(headRow, &extent{}); err != nil || j.head == nil {
+		return nil, nil, err
+	}
+	if err = json.Unmarshal(j.head, head); err == nil {
+		snapshot, err = read(snapshotRow, &j.snapshot)
+	}
+	if err == nil {
+		changes, err = read(journalRow, &j.logged)
+	}
+	return snapshot, changes, err
+}
+
+// flush writes the head, and the changes or a new snapshot. now is the timestamp of the rows.
+func (j *journal) flush(head any, snapshot func([]byte) []byte, now int64) error {
+	encoded, err := json.Marshal(head)
+	if err == nil && !bytes.Equal(encoded, j.head) {
+		j.head, err = encoded, j.store.Put(rowKey(headRow, 0), encoded, now)
+	}
+	if err != nil {
+		return err
+	}
+	changes := j.changes
+	j.changes = j.changes[:0]
+	if !j.outdated && j.logged.bytes+j.logged.rows*rowCost+len(changes) < max(minJournal, journalFactor*j.snapshot.bytes) {
+		return j.extend(journalRow, &j.logged, changes, now)
+	}
+	former, formerLog := j.snapshot, j.logged
+	j.snapshot, j.logged, j.outdated, j.changes = extent{}, extent{}, false, nil
+	err = j.extend(snapshotRow, &j.snapshot, snapshot(make([]byte, 0, former.bytes)), now)
+	for row := j.snapshot.rows; row < former.rows && err == nil; row++ {
+		err = j.store.Delete(rowKey(snapshotRow, row), now)
+	}
+	for row := 0; row < formerLog.rows && err == nil; row++ {
+		err = j.store.Delete(rowKey(journalRow, row), now)
+	}
+	return err
+}
+
+// extend appends data to the snapshot or to the journal.
+func (j *journal) extend(kind byte, size *extent, data []byte, now int64) error {
+	for row := range slices.Chunk(data, rowBytes) {
+		if err := j.store.Put(rowKey(kind, size.rows), row, now); err != nil {
+			return err
+		}
+		size.rows, size.bytes = size.rows+1, size.bytes+len(row)
+	}
+	return nil
+}

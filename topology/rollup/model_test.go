@@ -1,0 +1,228 @@
+package rollup_test
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/metric"
+	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/stream/streamtest"
+	"github.com/leatlog/leat/topology/rollup"
+)
+
+const (
+	second = int64(1000)
+	minute = 60 * second
+	// The samples cover this time, which is long enough for series to be forgotten and for their slots to be used again.
+	modelLength = 50 * minute
+)
+
+var modelRules = []rollup.Rule{
+	{Name: "job", Match: `{__name__=~"c|g"}`, By: []string{"job"}, Every: []time.Duration{10 * time.Second, time.Minute, 5 * time.Minute},
+		Outputs: []rollup.Output{rollup.Sum, rollup.Count, rollup.Min, rollup.Max, rollup.Avg, rollup.Last, rollup.Series, rollup.Increase, rollup.Rate}},
+	{Name: "all", Match: `c{job!="1"}`, By: []string{}, Every: []time.Duration{30 * time.Second, time.Minute}, Outputs: []rollup.Output{rollup.Total}},
+	{Name: "each", Match: `g`, Every: []time.Duration{time.Minute}, Outputs: []rollup.Output{rollup.Last}},
+}
+
+// modelSeries returns the samples of series that appear, restart, fail to be scraped, and vanish with or without a stale marker.
+func modelSeries(random *rand.Rand) (all [][]metric.Point) {
+	for i := range 40 {
+		from, to := int64(0), modelLength
+		if i >= 8 { // the first ones stay, one in each shard
+			from = random.Int64N(modelLength)
+			to = min(modelLength, from+random.Int64N(20*minute))
+		}
+		var points []metric.Point
+		name, step, value := fmt.Sprintf("%c,job=%d,instance=%d", "cg"[i%2], i%3, i), []int64{5, 15, 30}[random.IntN(3)]*second, 1000.0
+		for at := from + 500*random.Int64N(10) + 500; at < to; at += step {
+			p := point(name, float64(at)/1000, 0)
+			if value += float64(random.IntN(20)); i%2 == 1 || random.IntN(30) == 0 {
+				value = float64(random.IntN(100)) / 4
+			}
+			if p.Value = value; i >= 8 && (random.IntN(50) == 0 || at+step >= to && i%4 < 2) {
+				p.Value = stale
+			}
+			points = append(points, p)
+		}
+		all = append(all, points)
+	}
+	return all
+}
+
+type modelRequest struct {
+	received int64
+	points   []metric.Point
+}
+
+// modelRequests spreads the series over shards, which send every two seconds and sometimes repeat a request. After an outage of ten
+// minutes they come back at different times and catch up at different speeds.
+func modelRequests(random *rand.Rand, series [][]metric.Point) (requests []modelRequest) {
+	const shards = 4
+	outage := noon + 5*minute + random.Int64N(20*minute)
+	for shard := range shards {
+		var queue []metric.Point
+		for i := shard; i < len(series); i += shards {
+			queue = append(queue, series[i]...)
+		}
+		slices.SortStableFunc(queue, func(a, b metric.Point) int { return cmp.Compare(a.Time, b.Time) })
+		back, most := outage+10*minute+random.Int64N(5*second), 30+random.IntN(300)
+		for now := noon + random.Int64N(second); len(queue) > 0; now += 2 * second {
+			if now >= outage && now < back {
+				now = back
+			}
+			n := 0
+			for n < min(most, len(queue)) && queue[n].Time <= now {
+				n++
+			}
+			if n == 0 {
+				continue
+			}
+			if requests = append(requests, modelRequest{now, queue[:n]}); random.IntN(20) > 0 {
+				queue = queue[n:]
+			}
+		}
+	}
+	slices.SortStableFunc(requests, func(a, b modelRequest) int { return cmp.Compare(a.received, b.received) })
+	return requests
+}
+
+// modelWindow is the definition of the outputs for one series. It shares no code with the rollup.
+type modelWindow struct {
+	values          []float64
+	increase, total float64
+	last            []float64
+}
+
+func (w *modelWindow) add(points []metric.Point, start, end int64) {
+	var before, latest *metric.Point
+	for i := range points {
+		p := &points[i]
+		if p.Time > end {
+			break
+		}
+		if latest = p; math.IsNaN(p.Value) {
+			continue
+		}
+		growth := 0.0
+		if before != nil {
+			if growth = p.Value - before.Value; growth < 0 {
+				growth = p.Value
+			}
+		}
+		if w.total, before = w.total+growth, p; p.Time > start {
+			w.values, w.increase = append(w.values, p.Value), w.increase+growth
+		}
+	}
+	if latest != nil && latest == before && end-latest.Time < 5*minute {
+		w.last = append(w.last, latest.Value)
+	}
+}
+
+func (w *modelWindow) outputs(seconds float64) map[rollup.Output]float64 {
+	sum := func(values []float64) (s float64) {
+		for _, v := range values {
+			s += v
+		}
+		return s
+	}
+	out := map[rollup.Output]float64{}
+	if n := float64(len(w.values)); n > 0 {
+		out["sum"], out["count"], out["min"], out["max"], out["avg"] = sum(w.values), n, slices.Min(w.values), slices.Max(w.values), sum(w.values)/n
+	}
+	if len(w.last) > 0 {
+		out["last"], out["series"] = sum(w.last), float64(len(w.last))
+	}
+	if len(out) > 0 {
+		out["increase"], out["rate"], out["total"] = w.increase, w.increase/seconds, w.total
+	}
+	return out
+}
+
+type modelKey struct {
+	series string
+	time   int64
+}
+
+func modelResults(series [][]metric.Point) map[modelKey]float64 {
+	groups := map[string]map[rollup.Labels][][]metric.Point{"job": {}, "all": {}, "each": {}}
+	for _, points := range slices.DeleteFunc(series, func(points []metric.Point) bool { return len(points) == 0 }) {
+		join := func(rule string, group rollup.Labels) { groups[rule][group] = append(groups[rule][group], points) }
+		labels := points[0].Labels
+		if join("job", labels.With("instance", "")); labels.Name() == "g" {
+			join("each", labels)
+		} else if labels.Get("job") != "1" {
+			join("all", rollup.NewLabels("c", nil))
+		}
+	}
+	want, units := map[modelKey]float64{}, map[int64]string{10 * second: "10s", 30 * second: "30s", minute: "1m", 5 * minute: "5m"}
+	for _, rule := range modelRules {
+		for group, members := range groups[rule.Name] {
+			for _, every := range rule.Every {
+				for end := noon + every.Milliseconds(); end <= noon+modelLength; end += every.Milliseconds() {
+					var w modelWindow
+					for _, points := range members {
+						w.add(points, end-every.Milliseconds(), end)
+					}
+					for output, value := range w.outputs(every.Seconds()) {
+						if slices.Contains(rule.Outputs, output) {
+							name := fmt.Sprintf("%s:%s:%s%s", rule.Name, group.Name(), output, units[every.Milliseconds()])
+							want[modelKey{group.With("__name__", name).String(), end}] = value
+						}
+					}
+				}
+			}
+		}
+	}
+	return want
+}
+
+// TestEqualsTheDefinition runs the same log live, with crashes, and as a backlog.
+func TestEqualsTheDefinition(t *testing.T) {
+	for seed := range uint64(slow.Size(1, 3)) {
+		random := rand.New(rand.NewPCG(seed, 38))
+		series := modelSeries(random)
+		requests, want := modelRequests(random, series), modelResults(series)
+		commitEvery := []int{5, 100, len(requests)}[seed%3]
+		r := newRig(t, 1+random.IntN(4), rollup.Config{Rules: modelRules}, streamtest.ManualCommit())
+		for _, request := range requests {
+			if r.send(request.received, request.points...); random.IntN(commitEvery) == 0 {
+				r.Commit()
+			}
+			if random.IntN(150) == 0 && commitEvery < len(requests) {
+				r.Crash()
+			}
+		}
+		r.pass(float64(modelLength/second), float64(modelLength/second)+200)
+		r.Commit()
+		compareWithModel(t, seed, r, want)
+	}
+}
+
+func compareWithModel(t *testing.T, seed uint64, r *rig, want map[modelKey]float64) {
+	last, compared := map[string]rollup.Sample{}, 0
+	for _, record := range r.Output(results).Read() {
+		s, before := record.Value, last[record.Key]
+		key := modelKey{record.Key, s.Time.UnixMilli()}
+		value, exists := want[key]
+		switch last[record.Key] = s; {
+		case !s.Time.After(before.Time) || s.Stale && (before.Stale || before.Time.IsZero()):
+			t.Fatalf("seed %d: %+v follows %+v", seed, s, before)
+		case key.time > noon+modelLength:
+		case exists == s.Stale || math.Abs(s.Value-value) > 1e-9*value:
+			t.Fatalf("seed %d: got %+v, want %v (exists: %t)", seed, s, value, exists)
+		case exists:
+			compared++
+		}
+	}
+	if compared != len(want) || compared < 10_000 {
+		t.Errorf("seed %d: got %d of %d results", seed, compared, len(want))
+	}
+	if r.wantDropped(t, "late-sample", 0); r.Dropped("r-series", "duplicate") == 0 {
+		t.Errorf("seed %d: no sample was repeated", seed)
+	}
+}

@@ -1,0 +1,157 @@
+package rollup
+
+import (
+	"encoding/json"
+	"fmt"
+	"math"
+	"strconv"
+	"time"
+
+	"github.com/leatlog/leat/internal/metric"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+type (
+	// Labels identify a series, and include the name of its metric as __name__. Create them with [NewLabels]. Equal sets of labels
+	// are equal values. They have the methods Name, Get, All, With and String, and are an object in JSON.
+	Labels = metric.Labels
+	// Histogram is a native histogram of Prometheus, or an exponential histogram of OpenTelemetry. Do not change one, because
+	// several samples can share it.
+	Histogram = metric.Histogram
+	// Bucket is a bucket of a Histogram.
+	Bucket = metric.Bucket
+	// Batch is the value of a record in a topic of samples. Only a receiver of package stream/metrics writes such records.
+	Batch = metric.Batch
+)
+
+// NewLabels returns the labels of a series of a metric. labels can be nil.
+func NewLabels(name string, labels map[string]string) Labels {
+	return metric.FromMap(labels).With(metric.NameLabel, name)
+}
+
+// NewTopic returns a topic of samples, which a receiver writes and [Aggregate] reads. Its number of partitions limits the
+// parallelism of a rollup, and cannot change later.
+func NewTopic(name string, opts ...topology.TopicOption) topology.Topic[string, Batch] {
+	return topology.NewTopic(name, serde.String, topology.Serde[Batch](metric.BatchSerde{}), opts...)
+}
+
+// Aggregate applies rules to the stream of a topic of samples. It emits each result once, when its window closes. The key is the
+// text of the labels, and the results of a series are in the order of their times. When a series of results ends, it gets a stale
+// marker.
+//
+// The operator has the stores <name>-series and <name>, and the internal topic <app>-<name>-cells-repartition. It keeps its
+// series and open windows in memory, outside of the budget of stream.Config.MemoryBytes. The samples that it drops are counted
+// like dropped records.
+func Aggregate(samples *topology.Stream[string, Batch], name string, config Config) *topology.Stream[string, Sample] {
+	var rules []*rule
+	for _, r := range config.Rules {
+		rules = append(rules, newRule(r))
+	}
+	var mistakes []error
+	for _, m := range config.Check() {
+		mistakes = append(mistakes, m)
+	}
+	const format = "rollup-1"
+	cells := topology.Extend(samples, run.Extension[string, []byte]{
+		Name: name + "-series", Detail: "aggregates within the partition", Format: format, Key: serde.String, Value: serde.WithName(format, serde.Bytes),
+		Compile: func(i *run.Instance, n *graph.Node) any {
+			return run.Sink[string, Batch](newCollector(i, n, rules, config.limits()).process)
+		},
+	})
+	return topology.Extend(cells.Repartition(name+"-cells"), run.Extension[string, Sample]{
+		Name: name, Detail: "merges the partitions", Format: format, Key: serde.String, Value: sampleSerde{}, Mistakes: mistakes,
+		Compile: func(i *run.Instance, n *graph.Node) any {
+			return run.Sink[string, []byte](newMerger(i, n, rules).process)
+		},
+	})
+}
+
+// Sample is the value of a series at a time. In JSON it looks like this:
+//
+//	{"labels":{"__name__":"job:up:last1m","job":"api"},"time":"2026-01-31T12:00:00Z","value":3}
+//
+// A histogram has the field "histogram" instead of "value", and a stale marker has "stale":true. A value that JSON has no number
+// for is one of the strings "NaN", "+Inf" and "-Inf".
+type Sample struct {
+	Labels Labels
+	// Time has whole milliseconds.
+	Time time.Time
+	// Value is unused if Histogram or Stale is set.
+	Value     float64
+	Histogram *Histogram
+	// Stale marks the end of the series, so that queries do not show its last value for five more minutes.
+	Stale bool
+}
+
+type jsonSample struct {
+	Labels    Labels     `json:"labels"`
+	Time      time.Time  `json:"time"`
+	Value     any        `json:"value,omitempty"`
+	Histogram *Histogram `json:"histogram,omitempty"`
+	Stale     bool       `json:"stale,omitempty"`
+}
+
+// MarshalJSON implements json.Marshaler.
+func (s Sample) MarshalJSON() ([]byte, error) {
+	j := jsonSample{Labels: s.Labels, Time: s.Time, Histogram: s.Histogram, Stale: s.Stale}
+	switch {
+	case s.Histogram != nil || s.Stale:
+	case metric.IsFinite(s.Value):
+		j.Value = s.Value
+	default:
+		j.Value = strconv.FormatFloat(s.Value, 'g', -1, 64)
+	}
+	return json.Marshal(j)
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (s *Sample) UnmarshalJSON(text []byte) error {
+	var j jsonSample
+	err := json.Unmarshal(text, &j)
+	*s = Sample{Labels: j.Labels, Time: j.Time, Histogram: j.Histogram, Stale: j.Stale}
+	switch value := j.Value.(type) {
+	case nil:
+	case float64:
+		s.Value = value
+	default:
+		s.Value, err = strconv.ParseFloat(fmt.Sprint(value), 64)
+	}
+	return err
+}
+
+// sampleSerde encodes results for internal topics, such as that of a sink.
+type sampleSerde struct{}
+
+func (sampleSerde) Name() string { return "sample" }
+
+func (sampleSerde) Append(dst []byte, s Sample) ([]byte, error) {
+	r := metric.Reading{Time: s.Time.UnixMilli(), Value: s.Value, Histogram: s.Histogram}
+	if s.Stale {
+		r.Value, r.Histogram = metric.StaleMarker(), nil
+	}
+	return r.Append(metric.AppendText(dst, s.Labels), "", &metric.Reading{}), nil
+}
+
+func (sampleSerde) Decode(data []byte) (Sample, error) {
+	d := metric.NewDecoder(data)
+	labels := Labels(d.Text())
+	r, _ := d.Reading(&metric.Reading{})
+	s := Sample{Labels: labels, Time: run.At(r.Time), Histogram: r.Histogram, Stale: metric.IsStale(r.Value)}
+	if !s.Stale {
+		s.Value = r.Value
+	}
+	return s, d.End()
+}
+
+// Times in milliseconds.
+const (
+	// lookback is how long the last value of a series stays valid. It is the default of Prometheus.
+	lookback = int64(5 * time.Minute / time.Millisecond)
+	// forgetAfter is the pause after which a series is a new one. A collector that removed it earlier could miss its labels: they
+	// can be one period old, and can have come with a sample that was dropped up to lookback after the last one of the series.
+	forgetAfter = metric.LabelPeriod + lookback
+	never       = math.MaxInt64
+)

@@ -1,0 +1,316 @@
+package rollup_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"math"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/leatlog/leat/internal/metric"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/rollup"
+)
+
+// oneRule returns a configuration that puts all series of x into one group, with windows of a minute.
+func oneRule(outputs ...rollup.Output) rollup.Config {
+	return rollup.Config{Rules: []rollup.Rule{{Name: "r", Match: "x", By: []string{}, Every: []time.Duration{time.Minute}, Outputs: outputs}}}
+}
+
+func TestCounters(t *testing.T) {
+	started := func(p metric.Point, seconds int64) metric.Point {
+		p.Start = noon + seconds*second
+		return p
+	}
+	for name, c := range map[string]struct {
+		points []metric.Point
+		want   string
+	}{
+		"the first value is no increase": {[]metric.Point{point("x", 10, 5000), point("x", 70, 5003)}, "60:0 120:3"},
+		"unless the counter is new":      {[]metric.Point{started(point("x", 10, 7), 1), started(point("x", 70, 9), 1)}, "60:7 120:2"},
+		"reset":                          {[]metric.Point{point("x", 10, 100), point("x", 60, 110), point("x", 70, 4)}, "60:10 120:4"},
+		"reset that only the start shows": {
+			[]metric.Point{point("x", 10, 3), point("x", 30, stale), started(point("x", 70, 8), 20)}, "60:0 120:8"},
+		"failed scrape": {[]metric.Point{point("x", 10, 100), point("x", 30, stale), point("x", 70, 105)}, "60:0 120:5"},
+		"NaN and infinity": {
+			[]metric.Point{point("x", 10, 1), point("x", 20, math.NaN()), point("x", 30, 2), point("x", 40, math.Inf(1)), point("x", 65, 50), point("x", 70, 53)}, "60:1 120:3"},
+		"overflow":                  {[]metric.Point{point("x", 10, 1), point("x", 20, 1.7e308), point("x", 30, 1.6e308), point("x", 40, 1), point("x", 70, 2)}, "60:0 120:1"},
+		"an old sample is no reset": {[]metric.Point{point("x", 10, 1), point("x", 50, 9), point("x", 30, 5), point("x", 70, 10)}, "60:8 120:1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t, 2, oneRule(rollup.Increase))
+			r.live(c.points...)
+			r.live(point("x", 125, stale))
+			r.pass(125, 170)
+			r.want(t, "r:x:increase1m{} "+c.want)
+		})
+	}
+}
+
+func TestFromZeroSparesTheFirstMinutes(t *testing.T) {
+	config := oneRule(rollup.Total)
+	config.Rules[0].FromZero, config.Rules[0].Every = true, []time.Duration{5 * time.Minute}
+	r := newRig(t, 1, config)
+	r.live(point("x,i=old", 10, 5000))
+	r.pass(15, 400)
+	r.live(point("x,i=new", 400, 2))
+	r.pass(405, 650)
+	r.want(t, "r:x:total5m{} 300:0 600:2")
+}
+
+func TestDeltasCountOnceInAnyOrder(t *testing.T) {
+	r := newRig(t, 1, oneRule(rollup.Increase))
+	for i, seconds := range []float64{10, 30, 20, 30, 20, 10, 70} {
+		p := point("x", seconds, seconds)
+		p.Delta = true
+		r.send(noon+70*second+int64(i), p)
+		r.Restart()
+	}
+	r.pass(75, 110)
+	r.want(t, "r:x:increase1m{} 60:60")
+	r.wantDropped(t, "duplicate", 3)
+}
+
+func TestDeltasBeyondTheMemoryAreLate(t *testing.T) {
+	r := newRig(t, 1, oneRule(rollup.Increase))
+	var points []metric.Point
+	for i := range int64(2000) {
+		p := point("x", 1, 1)
+		p.Time, p.Delta = p.Time+i, true
+		points = append(points, p)
+	}
+	r.send(noon+3*second, points...)
+	r.send(noon+4*second, points...)
+	r.pass(5, 150)
+	r.want(t, "r:x:increase1m{} 60:2000 120:0")
+	r.wantDropped(t, "late-sample", 2000-1024)
+}
+
+func TestReplicasCountOnce(t *testing.T) {
+	r := newRig(t, 1, oneRule(rollup.Count, rollup.Increase, rollup.Series))
+	for at := 1.0; at < 280; at += 10 {
+		a, b := point("x", at, at), point("x", at+4, at+4)
+		a.Replica, b.Replica = 1, 2
+		if at == 41 {
+			b.Value = stale // only the scrape of b fails
+		}
+		if at < 90 || at > 150 {
+			r.live(a)
+		}
+		if at < 200 {
+			r.live(b)
+		}
+	}
+	// The counter grows by one each second. The windows differ by the offsets between the replicas.
+	r.want(t, "r:x:count1m{} 60:6 120:6 180:6 240:5", "r:x:increase1m{} 60:50 120:64 180:60 240:56", "r:x:series1m{} 60:1 120:1 180:1 240:1")
+}
+
+func TestWaitingEnds(t *testing.T) {
+	config := oneRule(rollup.Count)
+	config.MaxDelay = 10 * time.Minute
+	t.Run("after the silence", func(t *testing.T) {
+		r := newRig(t, 1, config)
+		r.live(point("x", 10, 1))
+		r.pass(15, 135)
+		r.want(t)
+		r.pass(140, 160)
+		r.send(noon+160*second, point("x", 20, 1))
+		r.want(t, "r:x:count1m{} 60:1 120:stale")
+		r.wantDropped(t, "late-sample", 1)
+	})
+	t.Run("at the greatest delay", func(t *testing.T) {
+		r := newRig(t, 1, config)
+		for at := 5.0; at <= 700; at += 5 {
+			if r.send(noon+int64(at)*second, point("clock", at, 0), point("x", at/100, 1)); at == 600 {
+				r.want(t)
+			}
+		}
+		r.want(t, "r:x:count1m{} 60:125 120:stale")
+	})
+	t.Run("but not because all senders pause", func(t *testing.T) {
+		r := newRig(t, 4, oneRule(rollup.Count))
+		r.live(point("x,i=1", 10, 1), point("x,i=2", 11, 1))
+		r.pass(15, 90)
+		r.Advance(time.Hour)
+		r.send(noon+20*minute, point("x,i=1", 20, 1), point("x,i=2", 21, 1))
+		r.pass(1200, 1400)
+		r.want(t, "r:x:count1m{} 60:4 120:stale")
+	})
+}
+
+// No partition knows a series of the slow sender, so only its requests can keep the windows open.
+func TestWindowsWaitForNewSeriesOfASlowSender(t *testing.T) {
+	t.Run("that is catching up", func(t *testing.T) {
+		r := newRig(t, 3, oneRule(rollup.Count))
+		for at := 5.0; at <= 400; at += 5 {
+			r.live(point("clock", at, 0))
+			if r.send(noon+int64(at)*second, point("unselected", at/4, 0)); at == 200 {
+				r.send(noon+int64(at)*second, point("x", 50, 1), point("x", 51, stale))
+			}
+		}
+		r.want(t, "r:x:count1m{} 60:1")
+	})
+	t.Run("that returns late from an outage", func(t *testing.T) {
+		r := newRig(t, 3, oneRule(rollup.Count))
+		r.pass(5, 30)
+		r.pass(630, 700)
+		r.Restart()
+		r.send(noon+700*second, point("x", 50, 1), point("x", 51, stale))
+		r.pass(705, 760)
+		r.want(t, "r:x:count1m{} 60:1 120:stale")
+	})
+}
+
+func TestOvertakenSampleIsNotTakenForARepeatedOne(t *testing.T) {
+	r := newRig(t, 1, oneRule(rollup.Count))
+	for _, at := range []float64{10, 20, 10, 20, 40, 30, 20, 40} {
+		r.send(noon+40*second, point("x", at, 1))
+	}
+	r.wantDropped(t, "unordered-sample", 1)
+	r.wantDropped(t, "duplicate", 4)
+}
+
+func TestReplicasWithALongIntervalCountOnce(t *testing.T) {
+	config := oneRule(rollup.Count)
+	config.Silence, config.Rules[0].Every = 5*time.Minute, []time.Duration{10 * time.Minute}
+	r := newRig(t, 1, config)
+	for i := range 14 {
+		p := point("x", float64(1+60*i), 1)
+		p.Replica = uint32(1 + i%2)
+		r.live(p)
+	}
+	r.pass(800, 850)
+	r.want(t, "r:x:count10m{} 600:5")
+}
+
+func TestNeedsTransactions(t *testing.T) {
+	top := topology.New()
+	rollup.Aggregate(top.From(samples), "r", oneRule(rollup.Sum)).To(results)
+	built, err := top.Build()
+	if err == nil {
+		_, err = stream.New(built, stream.Config{AppID: "a", Bootstrap: []string{"localhost:1"}, StateDir: t.TempDir(), Guarantee: stream.AtLeastOnce})
+	}
+	if err == nil || !strings.Contains(err.Error(), "needs transactions") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestSampleFromTheFutureClosesNothing(t *testing.T) {
+	r := newRig(t, 1, oneRule(rollup.Count))
+	r.send(noon, point("x,i=fast", 500, 1))
+	r.pass(5, 50)
+	r.live(point("x,i=new", 55, 1), point("x,i=new", 61, 1))
+	r.pass(65, 100)
+	r.want(t, "r:x:count1m{} 60:1")
+}
+
+func TestWindowsWithUnknownSeriesHaveNoResults(t *testing.T) {
+	r := newRig(t, 2, oneRule(rollup.Sum))
+	id := xxhash.Sum64String(string(point("x,i=1", 0, 0).Labels))
+	r.periods[id] = metric.PeriodOf(id, noon+10*second) // its labels were in a record that is deleted
+	r.live(point("x,i=1", 10, 1), point("x,i=2", 11, 2), point("x,i=3", 12, 4))
+	clear(r.periods)
+	r.live(point("x,i=1", 70, 1), point("x,i=2", 71, 2), point("x,i=3", 72, 4))
+	r.pass(75, 230)
+	r.want(t, "r:x:sum1m{} 120:7 180:stale")
+	r.wantDropped(t, "unknown-series", 1)
+}
+
+func TestHistograms(t *testing.T) {
+	histogram := func(series string, seconds float64, schema int32, buckets ...rollup.Bucket) metric.Point {
+		p := point(series, seconds, 0)
+		p.Histogram = &rollup.Histogram{Schema: schema, Positive: buckets}
+		for _, b := range buckets {
+			p.Histogram.Count += b.Count
+		}
+		return p
+	}
+	type b = rollup.Bucket
+	config := oneRule(rollup.Increase, rollup.Total, rollup.Sum)
+	config.Rules[0].Quantiles = []float64{0.5}
+	r := newRig(t, 2, config)
+	r.live(histogram("x,i=1", 10, 1, b{Index: 1, Count: 100}), histogram("x,i=2", 11, 0, b{Index: 1, Count: 100}),
+		histogram("x,i=1", 20, 1, b{Index: 1, Count: 101}, b{Index: 4, Count: 3}))
+	r.Restart()
+	r.live(histogram("x,i=1", 70, 0, b{Index: 1, Count: 102}, b{Index: 2, Count: 3}), // a lower resolution
+		histogram("x,i=2", 71, 0, b{Index: 3, Count: 200}), // a reset, although the count has grown
+		point("x,i=1", 125, stale), point("x,i=2", 125, stale))
+	r.pass(125, 170)
+	r.want(t, "r:x:increase1m{} 60:(schema 1, [{1 1} {4 3}]) 120:(schema 0, [{1 1} {3 200}])",
+		`r:x:quantile1m{quantile="0.5"} 60:3.175 120:5.647`,
+		"r:x:total1m{} 60:(schema 1, [{1 1} {4 3}]) 120:(schema 0, [{1 2} {2 3} {3 200}])")
+}
+
+func TestClassicHistogramsKeepTheirBuckets(t *testing.T) {
+	r := newRig(t, 2, oneRule(rollup.Increase))
+	for _, at := range []float64{10, 20} {
+		r.live(point("x,i=1,le=1", at, at), point("x,i=2,le=1.0", at, 2*at), point("x,i=1,le=+Inf", at, 5*at))
+	}
+	r.pass(25, 170)
+	r.want(t, `r:x:increase1m{le="+Inf"} 60:50 120:0`, `r:x:increase1m{le="1.0"} 60:30 120:0`)
+}
+
+func TestQuantilesOfGauges(t *testing.T) {
+	config := oneRule()
+	config.Rules[0].Quantiles, config.Rules[0].Every = []float64{0.9}, []time.Duration{10 * time.Second, 2 * time.Minute}
+	r := newRig(t, 3, config)
+	for i := 1.0; i <= 100; i++ {
+		if r.live(point(fmt.Sprint("x,i=", int(i)%7), i, i)); i == 55 {
+			r.Restart()
+		}
+	}
+	r.pass(105, 260)
+	for _, record := range r.Output(results).Read() {
+		if record.Key == `r:x:quantile2m{quantile="0.9"}` && math.Abs(record.Value.Value-90) <= 0.9 {
+			return
+		}
+	}
+	t.Error("no result is within 1% of 90")
+}
+
+func TestSelectors(t *testing.T) {
+	for selector, want := range map[string]string{
+		`x`: "1 2 3", `x{a="p"}`: "1", `x{a!="p",}`: "2 3", `{a=~'p|q'}`: "1 4", "{ __name__ = `x` , a !~ \"p.*\" }": "3", `x{a=""}`: "3", `x{"a"="p,\"}"}`: "",
+	} {
+		config := oneRule(rollup.Max)
+		config.Rules[0].Match, config.Rules[0].By = selector, []string{"i"}
+		r := newRig(t, 1, config)
+		r.live(point("x,a=p,i=1", 1, 1), point("x,a=pp,i=2", 2, 2), point("x,i=3", 3, 3), point("y,a=q,i=4", 4, 4))
+		r.pass(5, 150)
+		var got []string
+		for line := range strings.Lines(r.lines()) {
+			got = append(got, strings.Split(line, `"`)[1])
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s selects %v, want %s", selector, got, want)
+		}
+	}
+}
+
+func TestBuildReportsMistakes(t *testing.T) {
+	top := topology.New()
+	rollup.Aggregate(top.From(samples), "r", rollup.Config{Rules: []rollup.Rule{{Name: "a-b", Match: `x{a=b}`, Every: []time.Duration{0}}}}).To(results)
+	_, err := top.Build()
+	for _, want := range []string{"Rules[0].Name", "Rules[0].Match", "Rules[0].Every", "Rules[0].Outputs"} {
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("the error lacks %s: %v", want, err)
+		}
+	}
+}
+
+func TestSampleAsJSON(t *testing.T) {
+	const head = `{"labels":{"__name__":"x","a":"b"},"time":"2026-01-31T12:00:00Z",`
+	for _, text := range []string{head + `"value":0}`, head + `"value":"-Inf"}`, head + `"stale":true}`, head + `"histogram":{"schema":1,"count":0,"sum":0}}`} {
+		var s rollup.Sample
+		if err := json.Unmarshal([]byte(text), &s); err != nil {
+			t.Fatal(err)
+		}
+		if again, err := json.Marshal(s); string(again) != text {
+			t.Errorf("%s becomes %s, %v", text, again, err)
+		}
+	}
+}

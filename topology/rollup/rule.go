@@ -1,0 +1,273 @@
+package rollup
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/leatlog/leat/internal/metric"
+)
+
+// Output is a number that a rule computes for each group and window.
+type Output string
+
+// The outputs. The comments name the PromQL that gives the same result at the end of the window.
+const (
+	// Sum is the sum of all samples: sum(sum_over_time(x)).
+	Sum Output = "sum"
+	// Count is the number of samples: sum(count_over_time(x)).
+	Count Output = "count"
+	// Min is the smallest sample: min(min_over_time(x)).
+	Min Output = "min"
+	// Max is the greatest sample: max(max_over_time(x)).
+	Max Output = "max"
+	// Avg is Sum divided by Count.
+	Avg Output = "avg"
+	// Last is the sum of the latest values of the series: sum(x). A series counts until its stale marker, and for at most five
+	// minutes after its last sample.
+	Last Output = "last"
+	// Series is the number of the series that count for Last: count(x).
+	Series Output = "series"
+	// Increase is how much the counters or histograms have grown. The growth between two samples belongs to the window of the
+	// later one. Unlike increase in PromQL, it is not extrapolated, so the increases of all windows add up to the real growth.
+	Increase Output = "increase"
+	// Rate is Increase for each second.
+	Rate Output = "rate"
+	// Total is the sum of all increases so far. It is a counter that does not fall when a series restarts or ends. It starts again
+	// at zero if its group has had no series for a quarter of an hour.
+	Total Output = "total"
+)
+
+var allOutputs = []Output{Sum, Count, Min, Max, Avg, Last, Series, Increase, Rate, Total}
+
+// Rule says which series are aggregated, and how. Its results are named <rule>:<metric>:<output><interval>, such as
+// job:http_requests_total:rate1m. The time of a result is the end of its window. A window includes its end, but not its start.
+//
+// A rule keeps its state as long as only Outputs and the values in Quantiles change. After other changes it is a new rule. A new
+// rule of a running rollup begins with the next window, and does not affect the others.
+type Rule struct {
+	// Name is unique in the rollup, and has letters, digits and underscores.
+	Name string
+	// Match selects series as in PromQL, such as `http_requests_total{status=~"5.."}` or `{__name__=~"node_.+"}`.
+	Match string
+	// By has the labels that the results keep, or Without those that they lose. If both are nil, each series is a group of its own.
+	// An empty By that is not nil keeps no label. The name of the metric always stays. So does the label le, which merges classic
+	// histograms bucket by bucket, unless Without has it.
+	By, Without []string
+	// Every has the lengths of the windows, in whole seconds. Each is a multiple of the one before, and is computed from it.
+	Every []time.Duration
+	// Outputs are the numbers to compute. Native and exponential histograms have only Increase, Rate, Total and Series.
+	Outputs []Output
+	// Quantiles, such as 0.99, are estimated from all samples of gauges, within 1 % of their value, and from the Increase of native
+	// and exponential histograms. Their output is called quantile, and has a label with that name.
+	Quantiles []float64
+	// FromZero counts the first value of a new counter as an increase. That is right for a counter that appears with its first
+	// event, but causes a spike if an old counter gets other labels. By default the first value counts only if the sender says that
+	// the counter has started within five minutes. FromZero does not apply in the first five minutes of the topic.
+	FromZero bool
+}
+
+// Config configures a rollup. A duration of zero has the default.
+//
+// A window closes when every series that a rule selects has a sample at or after its end, and Grace later. Grace and Silence count
+// only time in which samples were received, so an outage of the receivers or of the cluster does not use them up.
+type Config struct {
+	Rules []Rule
+	// Grace is how long windows wait for series that are not known yet. Default: 15 seconds.
+	Grace time.Duration
+	// Silence is how long windows wait for a series that sends nothing, not even a stale marker. It must be longer than the
+	// intervals of the senders. Default: 2 minutes.
+	Silence time.Duration
+	// MaxDelay is how far a series can be behind the newest sample and still keep windows open. Default: 1 hour.
+	MaxDelay time.Duration
+}
+
+// Mistake is a mistake in a [Config].
+type Mistake struct {
+	// Rule is an index into Rules, or -1. Field is the name of a field of Rule or Config.
+	Rule  int
+	Field string
+	// Message says what is wrong and what to do.
+	Message string
+}
+
+// Error implements error.
+func (m Mistake) Error() string {
+	if m.Rule < 0 {
+		return m.Field + ": " + m.Message
+	}
+	return fmt.Sprintf("Rules[%d].%s: %s", m.Rule, m.Field, m.Message)
+}
+
+// Check returns all mistakes of the configuration. Topology.Build reports them too.
+func (c Config) Check() (mistakes []Mistake) {
+	for i, d := range []time.Duration{c.Grace, c.Silence, c.MaxDelay} {
+		if d != 0 && d < 100*time.Millisecond {
+			mistakes = append(mistakes, Mistake{-1, []string{"Grace", "Silence", "MaxDelay"}[i], fmt.Sprintf("%v is too short: use at least 100ms", d)})
+		}
+	}
+	for i, r := range c.Rules {
+		complain := func(field, format string, arguments ...any) {
+			mistakes = append(mistakes, Mistake{i, field, fmt.Sprintf(format, arguments...)})
+		}
+		if r.Name != "" && slices.ContainsFunc(c.Rules[:i], func(earlier Rule) bool { return earlier.Name == r.Name }) {
+			complain("Name", "an earlier rule is called %q too: give each its own name", r.Name)
+		}
+		r.check(complain)
+	}
+	return mistakes
+}
+
+var validName = regexp.MustCompile(`^[a-zA-Z_][a-zA-Z0-9_]{0,99}$`)
+
+// maxLevels limits Rule.Every.
+const maxLevels = 8
+
+func (r *Rule) check(complain func(field, format string, arguments ...any)) {
+	if r.Name == "" {
+		complain("Name", "the rule has no name: give it one, which begins the names of its results")
+	} else if !validName.MatchString(r.Name) {
+		complain("Name", "%q cannot begin the name of a metric: give the rule a name of letters, digits and underscores, such as by_job", r.Name)
+	}
+	if _, err := parseSelector(r.Match); err != nil {
+		complain("Match", "%v", err)
+	}
+	if r.By != nil && r.Without != nil {
+		complain("Without", "the rule has both by and without: remove one of them")
+	}
+	if slices.Contains(r.Without, metric.NameLabel) {
+		complain("Without", "results always keep the name of their metric: remove %s", metric.NameLabel)
+	}
+	if len(r.Every) == 0 || len(r.Every) > maxLevels {
+		complain("Every", "the rule has %d intervals: give it 1 to %d, such as 1m", len(r.Every), maxLevels)
+	}
+	for i, d := range r.Every {
+		if d < time.Second || d%time.Second != 0 {
+			complain("Every", "the interval is %v: use whole seconds", d)
+			break
+		}
+		if i > 0 && (d <= r.Every[i-1] || d%r.Every[i-1] != 0) {
+			complain("Every", "%s is computed from %s, so it must be a multiple of that: order the intervals like 10s, 1m, 1h", intervalText(d), intervalText(r.Every[i-1]))
+		}
+	}
+	if len(r.Outputs)+len(r.Quantiles) == 0 {
+		complain("Outputs", "the rule computes nothing: give it quantiles, or outputs from %v", allOutputs)
+	}
+	for i, o := range r.Outputs {
+		if !slices.Contains(allOutputs, o) {
+			complain("Outputs", "unknown output %q: use one of %v", o, allOutputs)
+		} else if slices.Index(r.Outputs, o) < i {
+			complain("Outputs", "the output %s is there twice: remove one", o)
+		}
+	}
+	for i, q := range r.Quantiles {
+		if !(q >= 0 && q <= 1) || slices.Index(r.Quantiles, q) < i {
+			complain("Quantiles", "the quantile %v is out of range or is there twice: use different numbers from 0 to 1, such as 0.99", q)
+		}
+	}
+}
+
+// intervalText returns an interval in its largest unit, such as 90s or 1h.
+func intervalText(d time.Duration) string {
+	for i, unit := range []time.Duration{24 * time.Hour, time.Hour, time.Minute} {
+		if d%unit == 0 {
+			return fmt.Sprintf("%d%c", d/unit, "dhm"[i])
+		}
+	}
+	return fmt.Sprintf("%ds", d/time.Second)
+}
+
+// rule is a valid Rule, prepared for use. All tasks share it.
+type rule struct {
+	Rule
+	// id is a hash of everything that the state depends on.
+	id       uint64
+	selector selector
+	// every is Rule.Every in milliseconds.
+	every []int64
+}
+
+func newRule(r Rule) *rule {
+	c := &rule{Rule: r}
+	c.selector, _ = parseSelector(r.Match) // Check reports the error
+	for _, d := range r.Every {
+		c.every = append(c.every, d.Milliseconds())
+	}
+	sorted := func(names []string) []string { return slices.Sorted(slices.Values(names)) }
+	c.id = xxhash.Sum64(fmt.Appendf(nil, "%q %q %t %q %q %d %t %t",
+		r.Name, c.selector.String(), r.By == nil, sorted(r.By), sorted(r.Without), c.every, len(r.Quantiles) > 0, r.FromZero))
+	return c
+}
+
+// windowEnd returns the end of the shortest window that contains a time.
+func (r *rule) windowEnd(time int64) int64 { return (time + r.every[0] - 1) / r.every[0] * r.every[0] }
+
+// bucketLabel has the upper bound of a bucket of a classic histogram.
+const bucketLabel = "le"
+
+// keeps reports whether the results have a label.
+func (r *rule) keeps(name string) bool {
+	if r.By == nil {
+		return !slices.Contains(r.Without, name)
+	}
+	return name == metric.NameLabel || name == bucketLabel || slices.Contains(r.By, name)
+}
+
+// appendGroup appends the labels of the group of a series.
+func (r *rule) appendGroup(dst []byte, labels Labels) []byte {
+	for name, value := range labels.All() {
+		if !r.keeps(name) {
+			continue
+		}
+		if name == bucketLabel { // senders disagree on whether a bound is "1" or "1.0"
+			if bound, err := strconv.ParseFloat(value, 64); err == nil {
+				value = boundText(bound)
+			}
+		}
+		dst = metric.AppendLabel(dst, name, value)
+	}
+	return dst
+}
+
+// boundText returns the bound of a bucket as Prometheus 3 stores it.
+func boundText(bound float64) string {
+	text := strconv.FormatFloat(bound, 'g', -1, 64)
+	if metric.IsFinite(bound) && !strings.ContainsAny(text, ".e") {
+		text += ".0"
+	}
+	return text
+}
+
+// text describes the rule for people.
+func (r *rule) text() string {
+	var outputs, every []string
+	for _, o := range r.Outputs {
+		outputs = append(outputs, string(o))
+	}
+	for _, q := range r.Quantiles {
+		outputs = append(outputs, fmt.Sprintf("p%.6g", 100*q))
+	}
+	for _, d := range r.Every {
+		every = append(every, intervalText(d))
+	}
+	grouping := ""
+	if r.By != nil {
+		grouping = " by (" + strings.Join(r.By, ", ") + ")"
+	} else if r.Without != nil {
+		grouping = " without (" + strings.Join(r.Without, ", ") + ")"
+	}
+	return strings.Join(outputs, ", ") + " of " + r.Match + grouping + " every " + strings.Join(every, ", ")
+}
+
+// limits are the durations of a Config in milliseconds.
+type limits struct{ grace, silence, maxDelay int64 }
+
+func (c Config) limits() limits {
+	return limits{cmp.Or(c.Grace, 15*time.Second).Milliseconds(), cmp.Or(c.Silence, 2*time.Minute).Milliseconds(), cmp.Or(c.MaxDelay, time.Hour).Milliseconds()}
+}
