@@ -72,13 +72,15 @@ var bannedCalls = map[string][]string{
 
 // onlyIn maps libraries to the packages that may import them.
 var onlyIn = map[string][]string{
-	"github.com/twmb/franz-go/pkg/kgo":  {"internal/kafka/client", "broker/internal/chaos"},
-	"github.com/twmb/franz-go/pkg/kadm": {"internal/kafka/client", "internal/tool/cli", "internal/tool/inspect", "broker/internal/chaos"},
-	"github.com/aws/aws-sdk-go-v2":      {"stream/awslogin"},
-	"github.com/dgraph-io/badger/v4":    {"state/badger"},
-	"github.com/hashicorp/memberlist":   {"broker/internal/net/gossip"},
-	"github.com/jackc/pgx/v5":           {"topology/sink/postgres"},
-	"go.etcd.io/raft/v3":                {"broker/internal/cluster/quorum"},
+	"github.com/twmb/franz-go/pkg/kgo":        {"internal/kafka/client", "broker/internal/chaos"},
+	"github.com/twmb/franz-go/pkg/kadm":       {"internal/kafka/client", "internal/tool/cli", "internal/tool/inspect", "broker/internal/chaos"},
+	"github.com/aws/aws-sdk-go-v2":            {"stream/awslogin"},
+	"github.com/dgraph-io/badger/v4":          {"state/badger"},
+	"github.com/hashicorp/memberlist":         {"broker/internal/net/gossip"},
+	"github.com/jackc/pgx/v5":                 {"topology/sink/postgres"},
+	"github.com/prometheus/client_golang/exp": {"stream/metrics"},
+	"go.opentelemetry.io/proto":               {"stream/metrics"},
+	"go.etcd.io/raft/v3":                      {"broker/internal/cluster/quorum"},
 }
 
 // public are the packages that users import. docs/api records what they export.
@@ -88,6 +90,7 @@ var public = []string{
 	"stream/personal", "stream/projection",
 	"topology/serde/fastjson",
 	"topology/sketch",
+	"topology/rollup", "stream/metrics",
 	"topology/sink", "topology/sink/jsonl", "topology/sink/postgres", "topology/sink/sinktest",
 }
 

@@ -30,6 +30,7 @@ var optionalPackages = []string{
 	module + "/broker", module + "/internal/tool", module + "/internal/testenv", module + "/stream/awslogin", module + "/stream/gokastream",
 	module + "/stream/personal", module + "/stream/projection",
 	module + "/topology/sketch", module + "/topology/serde/fastjson", module + "/topology/sink/postgres", "text/template", "testing",
+	module + "/topology/rollup", module + "/stream/metrics", module + "/internal/metric",
 }
 
 // TestWhatAMinimalAppLinks checks that programs pay only for what they use.

@@ -1,0 +1,240 @@
+package metrics
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"crypto/subtle"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/klauspost/compress/gzip"
+	"github.com/klauspost/compress/snappy"
+
+	"github.com/leatlog/leat/internal/security/certs"
+)
+
+// protocol is one way to send samples.
+type protocol interface {
+	name() string
+	// decode adds the samples of the body to a request.
+	decode(body []byte, q *request) error
+	// written answers a request whose samples are written or refused, and returns the status.
+	written(w http.ResponseWriter, q *request) int
+	// failed answers with an error.
+	failed(w http.ResponseWriter, status int, err error)
+}
+
+// statusError is an error with its HTTP status. Senders try again after 503, and give up after a status from 400 to 415.
+type statusError struct {
+	status int
+	error
+}
+
+// RemoteWrite returns the handler for Prometheus remote write 1.0 and 2.0.
+func (r *Receiver) RemoteWrite() http.Handler { return r.handler(remoteWriteOf, "snappy") }
+
+// OTLP returns the handler for metrics in OTLP/HTTP, as protobuf or JSON.
+//
+// Names become those that Prometheus gives them: the counter http.requests becomes http_requests_total. The attributes of a resource
+// become labels like those of a data point, and service.name and service.instance.id become job and instance. A histogram with
+// explicit bounds becomes a classic histogram. Two senders must not have the same attributes, because their series would be the same.
+func (r *Receiver) OTLP() http.Handler { return r.handler(otlpOf, "identity") }
+
+// Handler returns a handler with [Receiver.RemoteWrite] at /api/v1/write and [Receiver.OTLP] at /v1/metrics. A program can add
+// routes, which need the token only if it passes them through [Receiver.Guard].
+func (r *Receiver) Handler() *http.ServeMux {
+	mux := http.NewServeMux()
+	mux.Handle("/api/v1/write", r.RemoteWrite())
+	mux.Handle("/v1/metrics", r.OTLP())
+	mux.HandleFunc("/", func(w http.ResponseWriter, request *http.Request) {
+		if request.Method == http.MethodPost {
+			r.seldom("path").Str("sender", request.RemoteAddr).Str("path", fmt.Sprintf("%.200s", request.URL.Path)).Msg("a sender uses an unknown path, so its samples are lost")
+		}
+		http.Error(w, "send Prometheus remote write to /api/v1/write, and OTLP/HTTP to /v1/metrics", http.StatusNotFound)
+	})
+	return mux
+}
+
+// Guard returns a handler that passes only requests with Config.Token on to h.
+func (r *Receiver) Guard(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
+		if err := r.authorize(w, request); err != nil {
+			http.Error(w, err.Error(), http.StatusUnauthorized)
+			return
+		}
+		h.ServeHTTP(w, request)
+	})
+}
+
+// Serve serves a handler such as [Receiver.Handler] until ctx ends, with TLS if Config.KeyStore is set. It closes the listener.
+func (r *Receiver) Serve(ctx context.Context, l net.Listener, h http.Handler) error {
+	defer l.Close()
+	if r.config.KeyStore != "" {
+		store, err := certs.Open(certs.Files{KeyStore: r.config.KeyStore}, r.config.Logger)
+		if err != nil {
+			return fmt.Errorf("metrics: %w", err)
+		}
+		l = tls.NewListener(l, store.Server(tls.NoClientCert))
+	}
+	server := &http.Server{Handler: h, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 6 * time.Minute, ErrorLog: log.New(serverLog{r}, "", 0)}
+	defer context.AfterFunc(ctx, func() { _ = server.Close() })() // senders repeat the requests that this interrupts
+	if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+		return err
+	}
+	return nil
+}
+
+// serverLog gets the errors of the HTTP server, such as failed TLS handshakes.
+type serverLog struct{ r *Receiver }
+
+func (l serverLog) Write(line []byte) (int, error) {
+	l.r.seldom("connection").Bytes("error", bytes.TrimSpace(line)).Msg("the connection of a sender has failed")
+	return len(line), nil
+}
+
+func (r *Receiver) authorize(w http.ResponseWriter, request *http.Request) error {
+	scheme, token, _ := strings.Cut(request.Header.Get("Authorization"), " ")
+	got, want := sha256.Sum256([]byte(token)), sha256.Sum256([]byte(r.config.Token))
+	if r.config.Token == "" || strings.EqualFold(scheme, "Bearer") && subtle.ConstantTimeCompare(got[:], want[:]) == 1 {
+		return nil
+	}
+	w.Header().Set("WWW-Authenticate", "Bearer")
+	return statusError{http.StatusUnauthorized, errors.New("the token is missing or wrong: send it in the header Authorization, after the word Bearer")}
+}
+
+// handler returns a handler for the protocol that choose finds for a content type. choose returns a protocol even with an error.
+// encoding is the compression of requests that name none.
+func (r *Receiver) handler(choose func(contentType string) (protocol, error), encoding string) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
+		p, unsupported := choose(request.Header.Get("Content-Type"))
+		q := r.newRequest()
+		defer q.release()
+		q.sender = request.RemoteAddr
+		err := r.authorize(w, request)
+		switch {
+		case err != nil:
+		case request.Method != http.MethodPost:
+			w.Header().Set("Allow", http.MethodPost)
+			err = statusError{http.StatusMethodNotAllowed, errors.New("send samples with POST")}
+		case unsupported != nil:
+			err = statusError{http.StatusUnsupportedMediaType, unsupported}
+		default:
+			err = r.receive(w, request, p, cmp.Or(request.Header.Get("Content-Encoding"), encoding), q)
+		}
+		if err == nil {
+			r.requests.WithLabelValues(p.name(), strconv.Itoa(p.written(w, q))).Inc()
+			return
+		}
+		status, consequence := http.StatusBadRequest, "a request was refused, and its samples are lost"
+		if e, ok := errors.AsType[statusError](err); ok {
+			status = e.status
+		} else if errors.Is(err, errTooLarge) {
+			status = http.StatusRequestEntityTooLarge
+		}
+		if status == http.StatusServiceUnavailable {
+			consequence = "a request has failed, and the sender has to try again"
+		}
+		p.failed(w, status, err)
+		r.requests.WithLabelValues(p.name(), strconv.Itoa(status)).Inc()
+		r.seldom(strconv.Itoa(status)).Err(err).Str("sender", q.sender).Int("status", status).Msg(consequence)
+	})
+}
+
+// receive reads, decodes and writes a request.
+func (r *Receiver) receive(w http.ResponseWriter, request *http.Request, p protocol, encoding string, q *request) error {
+	unavailable := func(err error) error { return statusError{http.StatusServiceUnavailable, err} }
+	host, _, _ := net.SplitHostPort(request.RemoteAddr) // senders without an address count as one
+	held := 0
+	defer func() { r.buffered.release(host, held) }()
+	// hold takes memory only for what has arrived, so that slow senders cannot reserve all of it.
+	hold := func(bytes int) error {
+		if !r.buffered.take(host, bytes) {
+			return unavailable(errors.New("the receiver has too many requests in progress"))
+		}
+		held += bytes
+		return nil
+	}
+	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(time.Minute)) // not all servers support it
+	for {
+		q.body = slices.Grow(q.body, 16<<10)
+		n, err := request.Body.Read(q.body[len(q.body):cap(q.body)])
+		if q.body = q.body[:len(q.body)+n]; len(q.body) > r.config.MaxRequestBytes {
+			return errTooLarge
+		}
+		if err := hold(n); err != nil {
+			return err
+		}
+		if err == io.EOF {
+			break
+		} else if err != nil {
+			return unavailable(fmt.Errorf("read the request: %w", err))
+		}
+	}
+	if err := r.decode(request.Context(), p, encoding, q); err != nil {
+		return err
+	}
+	if err := hold(len(q.plain) + expansion*r.config.MaxRequestBytes - q.room); err != nil {
+		return err
+	}
+	if err := r.write(request.Context(), q); err != nil {
+		return unavailable(err)
+	}
+	return nil
+}
+
+func (r *Receiver) decode(ctx context.Context, p protocol, encoding string, q *request) error {
+	if err := r.decoding.Acquire(ctx, 1); err != nil {
+		return statusError{http.StatusServiceUnavailable, err}
+	}
+	defer r.decoding.Release(1)
+	plain, err := q.decompress(encoding)
+	if err != nil {
+		return err
+	}
+	if err := p.decode(plain, q); err != nil && !errors.Is(err, errTooLarge) {
+		return fmt.Errorf("the body is not valid for %s: %.300s", p.name(), strings.ToValidUTF8(err.Error(), "?"))
+	} else if err != nil {
+		return err
+	}
+	return q.full()
+}
+
+// decompress returns the body without its compression.
+func (q *request) decompress(encoding string) (plain []byte, err error) {
+	size, limit := 0, q.config.MaxRequestBytes
+	switch encoding {
+	case "identity":
+		return q.body, nil
+	case "snappy":
+		if size, err = snappy.DecodedLen(q.body); err == nil && size <= limit {
+			q.plain, err = snappy.Decode(q.plain[:cap(q.plain)], q.body)
+		}
+	case "gzip":
+		var unzipped *gzip.Reader
+		if unzipped, err = gzip.NewReader(bytes.NewReader(q.body)); err == nil {
+			buffer := bytes.NewBuffer(q.plain)
+			_, err = buffer.ReadFrom(io.LimitReader(unzipped, int64(limit)+1))
+			q.plain, size = buffer.Bytes(), buffer.Len()
+		}
+	default: // vmagent tries zstd first, and changes to snappy after this status
+		return nil, statusError{http.StatusUnsupportedMediaType, fmt.Errorf("the Content-Encoding is %.50q: use snappy or gzip", encoding)}
+	}
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("the body is not compressed with %s: %w", encoding, err)
+	case size > limit:
+		return nil, errTooLarge
+	}
+	return q.plain, nil
+}

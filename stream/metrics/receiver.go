@@ -1,0 +1,311 @@
+// Package metrics connects the rollups of package topology/rollup with Prometheus and OpenTelemetry.
+//
+// A [Receiver] takes samples by Prometheus remote write and by OTLP/HTTP, and writes them to a topic. [RemoteWrite] is a sink that
+// sends the results to Prometheus, VictoriaMetrics or Mimir, and a [Page] shows them to a Prometheus that scrapes.
+// docs/guides/metrics.md has a complete program.
+package metrics
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/metric"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/rollup"
+)
+
+// Writer writes to a topic of samples. The result of stream.App.Writer for a topic of rollup.NewTopic is one. WriteRecords
+// must not keep the records.
+type Writer interface {
+	Partitions(context.Context) (int, error)
+	WriteRecords(context.Context, ...*topology.Record[string, rollup.Batch]) error
+}
+
+// Config configures a [Receiver]. A field that is zero has the default.
+type Config struct {
+	// Token is a secret that senders must present as a bearer token. Default: none.
+	Token string
+	// KeyStore is a PEM file with the private key and the certificate for [Receiver.Serve]. It turns on TLS. Changes of the file
+	// apply to new connections. Default: no encryption.
+	KeyStore string
+	// ReplicaLabel is the label that tells the replicas of a sender apart, such as "replica". The receiver removes it, and a rollup
+	// counts the samples of only one replica of each series at a time. Default: none.
+	ReplicaLabel string
+	// MaxRequestBytes limits a request, before and after decompression. Default: 16 MiB.
+	MaxRequestBytes int
+	// MaxSeries limits the series for which this receiver has taken samples in the last quarter of an hour. It refuses the samples of
+	// further series. Default: 5 million.
+	MaxSeries int
+	// Logger gets a line for refused requests and samples, at most every ten seconds for each reason. Default: none.
+	Logger zerolog.Logger
+	// Metrics registers the metrics leat_receiver_*. Default: none.
+	Metrics prometheus.Registerer
+}
+
+// Receiver takes samples from senders, and writes them to a topic. It is safe for concurrent use. Any number of receivers can write
+// to the same topic, so a sender can reach them through a load balancer.
+//
+// It answers a request when the samples are durable. If they could not be written, it answers with 503, so the sender tries again.
+// That can write a sample twice, which a rollup counts once. It refuses samples that are invalid, more than ten minutes ahead of its
+// clock, or beyond Config.MaxSeries. It then writes the others, and tells the sender not to try again. Exemplars and metadata are
+// ignored.
+type Receiver struct {
+	config Config
+	writer Writer
+	now    func() time.Time
+	// buffered limits the bytes of the requests in progress. decoding limits the requests that are being decoded, each of which can
+	// need many times its size.
+	buffered *budget
+	decoding *semaphore.Weighted
+
+	requests, samples *prometheus.CounterVec
+
+	mu sync.Mutex
+	// keys has a key for each partition, and written describes the last record for it. Both are nil before the first write.
+	keys    []string
+	written []lastRecord
+	series  map[uint64]seriesState
+	swept   uint32               // the minute at which old series were last removed
+	logged  map[string]time.Time // by reason
+}
+
+// lastRecord has the timestamp and the field Newest of a record.
+type lastRecord struct {
+	time   time.Time
+	newest int64
+}
+
+// needsUpdate reports whether the partition of the record must learn of a request that has no samples for it: because time has
+// passed, or because the sender is behind and windows have to wait for it.
+func (l lastRecord) needsUpdate(q *request) bool {
+	return q.now.Sub(l.time).Abs() >= heartbeat || q.newest < l.newest-heartbeat.Milliseconds()
+}
+
+// seriesState is what a receiver remembers of a series.
+type seriesState struct {
+	// period is the last one in which the topic has got the labels, plus one. It is 0 if there is none.
+	period uint32
+	// minute is that of the last request with the series, since the Unix epoch.
+	minute uint32
+}
+
+const (
+	// maxAhead is how far a sample can be ahead of the clock. Until that time has come, its series would lose all other samples.
+	maxAhead = 10 * time.Minute
+	// seriesMinutes is how long a series counts for Config.MaxSeries after its last sample.
+	seriesMinutes = 15
+	// heartbeat is the longest time for which a partition gets no record while others do, see topology/rollup/progress.go.
+	heartbeat = 250 * time.Millisecond
+	// batchBytes is well below the size of records that topics accept by default.
+	batchBytes = 700 << 10
+	// writeTimeout is less than the time for which senders wait by default.
+	writeTimeout = 9 * time.Second
+)
+
+// NewReceiver returns a receiver that writes with w.
+func NewReceiver(w Writer, config Config) (*Receiver, error) {
+	if config.MaxRequestBytes < 0 || config.MaxSeries < 0 {
+		return nil, errors.New("metrics: MaxRequestBytes and MaxSeries must not be negative: use 0 for the default")
+	}
+	config.MaxRequestBytes, config.MaxSeries = cmp.Or(config.MaxRequestBytes, 16<<20), cmp.Or(config.MaxSeries, 5_000_000)
+	r := &Receiver{
+		config: config, writer: w, now: time.Now, series: map[uint64]seriesState{}, logged: map[string]time.Time{},
+		buffered: &budget{limit: 16 * config.MaxRequestBytes, byHost: map[string]int{}},
+		decoding: semaphore.NewWeighted(int64(runtime.GOMAXPROCS(0)) + 1),
+		requests: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "leat_receiver_requests_total", Help: "Number of requests with samples."}, []string{"protocol", "code"}),
+		samples: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "leat_receiver_samples_total",
+			Help: "Number of samples that were written, or were refused for a reason."}, []string{"result"}),
+	}
+	if config.Metrics == nil {
+		return r, nil
+	}
+	series := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "leat_receiver_series", Help: "Number of series with a sample in the last 15 minutes."}, func() float64 {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		return float64(len(r.series))
+	})
+	if err := errors.Join(config.Metrics.Register(r.requests), config.Metrics.Register(r.samples), config.Metrics.Register(series)); err != nil {
+		return nil, fmt.Errorf("metrics: register the metrics of the receiver: %w", err)
+	}
+	return r, nil
+}
+
+// ErrRefused is the error of [Receiver.Write] if it has refused some samples. The others are written.
+var ErrRefused = errors.New("samples were refused")
+
+// Write takes samples from the program itself, as if they came in a request. The samples of a series must be in the order of their
+// times. After any error but [ErrRefused], call it again with the same samples.
+func (r *Receiver) Write(ctx context.Context, samples ...rollup.Sample) error {
+	q := r.newRequest()
+	defer q.release()
+	for _, s := range samples {
+		for name, value := range s.Labels.All() {
+			q.pairs = append(q.pairs, pair{name, value})
+		}
+		q.beginSeries()
+		reading := metric.Reading{Time: s.Time.UnixMilli(), Value: s.Value, Histogram: s.Histogram}
+		if s.Stale {
+			reading.Value, reading.Histogram = metric.StaleMarker(), nil
+		}
+		q.add(reading)
+	}
+	if err := r.write(ctx, q); err != nil {
+		return err
+	}
+	return q.refusal()
+}
+
+// write writes the samples of a request.
+func (r *Receiver) write(ctx context.Context, q *request) error {
+	if len(q.points) == 0 && len(q.refused) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	if err := r.findPartitions(ctx); err != nil {
+		return err
+	}
+	records := r.pack(q)
+	if err := r.writer.WriteRecords(ctx, records...); err != nil {
+		return err
+	}
+	r.mu.Lock()
+	for _, record := range records {
+		for i := range record.Value.Points {
+			if p := &record.Value.Points[i]; p.Labels != "" {
+				r.series[p.Series] = seriesState{metric.PeriodOf(p.Series, p.Time) + 1, minuteOf(q.now)}
+			}
+		}
+	}
+	r.mu.Unlock()
+	r.samples.WithLabelValues("written").Add(float64(q.floats + q.histograms))
+	for reason, refused := range q.refused {
+		r.samples.WithLabelValues(reason).Add(float64(refused.samples))
+		r.seldom(reason).Err(refused.example).Str("sender", q.sender).Int("samples", refused.samples).
+			Msg("refused samples are missing from the rollups; leat_receiver_samples_total counts all")
+	}
+	return nil
+}
+
+// findPartitions finds a key for each partition, once. A rollup stops if partitions are added later, because series would move.
+func (r *Receiver) findPartitions(ctx context.Context) error {
+	r.mu.Lock()
+	found := r.keys != nil
+	r.mu.Unlock()
+	if found {
+		return nil
+	}
+	n, err := r.writer.Partitions(ctx)
+	if err != nil {
+		return err
+	}
+	if n == 0 {
+		return errors.New("the topic of samples has no partitions yet")
+	}
+	keys := make([]string, n)
+	for number, missing := 0, n; missing > 0; number++ {
+		key := strconv.Itoa(number)
+		if p := client.PartitionOf([]byte(key), int32(n)); keys[p] == "" {
+			keys[p], missing = key, missing-1
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.keys, r.written = keys, make([]lastRecord, n)
+	return nil
+}
+
+func minuteOf(t time.Time) uint32 { return uint32(t.Unix() / 60) }
+
+// pack returns the records for a request.
+func (r *Receiver) pack(q *request) (records []*topology.Record[string, rollup.Batch]) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.admit(q)
+	n := len(r.keys)
+	batches, sizes := make([]*rollup.Batch, n), make([]int, n)
+	begin := func(partition int) {
+		record := &topology.Record[string, rollup.Batch]{Key: r.keys[partition], Time: q.now, Value: rollup.Batch{Partitions: n, Newest: q.newest}}
+		records, batches[partition], sizes[partition], r.written[partition] = append(records, record), &record.Value, 0, lastRecord{q.now, q.newest}
+	}
+	for i := range q.points {
+		p := &q.points[i]
+		partition := int(uint32(p.Series) % uint32(n))
+		if batches[partition] == nil || sizes[partition]+p.Size() > batchBytes {
+			begin(partition)
+			batches[partition].Points = make([]metric.Point, 0, min(len(q.points)/n*9/8+8, batchBytes/48))
+		}
+		batches[partition].Points, sizes[partition] = append(batches[partition].Points, *p), sizes[partition]+p.Size()
+	}
+	for partition, b := range batches {
+		if b == nil && (len(records) == 0 || r.written[partition].needsUpdate(q)) {
+			begin(partition)
+		}
+	}
+	if err := q.refusal(); err != nil {
+		records[0].Value.Refused, records[0].Value.Refusal = q.refusedSamples(), err.Error()
+	}
+	return records
+}
+
+// admit removes the samples of series beyond the limit from a request, and the labels that the topic has already.
+func (r *Receiver) admit(q *request) {
+	minute := minuteOf(q.now)
+	if minute > r.swept || minute+1 < r.swept {
+		r.swept = minute
+		for id, s := range r.series {
+			if s.minute+seriesMinutes < minute || s.minute > minute+1 {
+				delete(r.series, id)
+			}
+		}
+	}
+	var lastSeries uint64
+	var lastPeriod uint32
+	admitted := q.points[:0]
+	for _, p := range q.points {
+		s, known := r.series[p.Series]
+		if !known && len(r.series) >= r.config.MaxSeries {
+			q.refuseLazily(tooManySeries, func() error {
+				return fmt.Errorf("series %.300s is beyond the limit of %d series: send fewer, or raise max_series", p.Labels.String(), r.config.MaxSeries)
+			})
+			continue
+		}
+		if s.minute != minute {
+			r.series[p.Series] = seriesState{s.period, minute}
+		}
+		period := metric.PeriodOf(p.Series, p.Time) + 1
+		if period == s.period || period == lastPeriod && p.Series == lastSeries {
+			p.Labels = ""
+		}
+		if p.Histogram != nil {
+			q.histograms++
+		} else {
+			q.floats++
+		}
+		admitted, lastSeries, lastPeriod, q.newest = append(admitted, p), p.Series, period, max(q.newest, p.Time)
+	}
+	q.points = admitted
+}
+
+// seldom returns a warning, or nil if there has been one for the same reason within ten seconds.
+func (r *Receiver) seldom(reason string) *zerolog.Event {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := r.now()
+	if now.Sub(r.logged[reason]).Abs() < 10*time.Second {
+		return nil
+	}
+	r.logged[reason] = now
+	return r.config.Logger.Warn()
+}

@@ -1,0 +1,202 @@
+package metrics
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+	"unicode/utf8"
+	"unsafe"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/leatlog/leat/internal/metric"
+)
+
+// request collects the samples of one request, in any protocol. A decoder appends the labels of a series to pairs, and then calls
+// beginSeries, and add for each sample.
+type request struct {
+	config *Config
+	now    time.Time
+	sender string
+
+	pairs []pair
+	// current is the series of the next samples. invalid is the reason to refuse them, or nil.
+	current metric.Point
+	invalid error
+	points  []metric.Point
+	// labels has the bytes of the labels of all points. They stay as they are until the request is released.
+	labels []byte
+	// body and plain are the bytes of the request before and after decompression.
+	body, plain []byte
+	// room is the number of bytes that the samples can still take. A small request can repeat long labels a million times.
+	room int
+
+	refused            map[string]*refused // by reason
+	floats, histograms int                 // numbers of admitted samples
+	newest             int64
+}
+
+type pair struct{ name, value string }
+
+type refused struct {
+	samples int
+	example error
+}
+
+// The reasons for which samples are refused.
+const (
+	invalidLabels = "invalid-labels"
+	invalidSample = "invalid-sample"
+	tooFarAhead   = "too-far-ahead"
+	tooManySeries = "too-many-series"
+)
+
+// expansion is how many times Config.MaxRequestBytes the decoded samples can take.
+const expansion = 8
+
+var requests = sync.Pool{New: func() any { return new(request) }}
+
+func (r *Receiver) newRequest() *request {
+	q := requests.Get().(*request)
+	*q = request{config: &r.config, now: r.now(), room: expansion * r.config.MaxRequestBytes,
+		points: q.points[:0], labels: q.labels[:0], body: q.body[:0], plain: q.plain[:0]}
+	return q
+}
+
+// release keeps the memory of a request for the next one, unless it is unusually large.
+func (q *request) release() {
+	if cap(q.body)+cap(q.plain)+cap(q.labels)+cap(q.points)*int(unsafe.Sizeof(q.current)) < 16<<20 {
+		requests.Put(q)
+	}
+}
+
+// errTooLarge is the error of a request that is refused with 413.
+var errTooLarge = errors.New("the request is too large: send fewer samples at a time, or raise max_request_bytes")
+
+// full returns an error if the samples take too much memory. Decoders call it after each series.
+func (q *request) full() error {
+	if q.room < 0 {
+		return errTooLarge
+	}
+	return nil
+}
+
+// beginSeries makes the labels in pairs those of the next samples.
+func (q *request) beginSeries() {
+	pairs, size := q.pairs, 0
+	q.pairs, q.current, q.invalid = q.pairs[:0], metric.Point{}, nil
+	ascending, longest := true, 0
+	for i, p := range pairs {
+		size, longest = size+len(p.name)+len(p.value)+4, max(longest, len(p.name), len(p.value))
+		ascending = ascending && (i == 0 || pairs[i-1].name < p.name)
+	}
+	if q.room -= size; size > metric.MaxLabelBytes {
+		q.invalid = fmt.Errorf("the labels of a series have %d bytes: shorten them to %d", size, metric.MaxLabelBytes)
+		return
+	}
+	if !ascending {
+		slices.SortFunc(pairs, func(a, b pair) int { return strings.Compare(a.name, b.name) })
+	}
+	if cap(q.labels)-len(q.labels) < size { // growing the slice would copy labels that earlier points do not use from there
+		q.labels = make([]byte, 0, max(64<<10, min(2*cap(q.labels), 4<<20)))
+	}
+	start, named, problem := len(q.labels), false, ""
+	for i, p := range pairs {
+		switch {
+		case p.name == "" || !ascending && i > 0 && p.name == pairs[i-1].name:
+			problem = "a label without a name, or two labels with the same name"
+		case p.name == q.config.ReplicaLabel:
+			q.current.Replica = uint32(xxhash.Sum64String(p.value))
+			continue
+		}
+		q.labels, named = metric.AppendLabel(q.labels, p.name, p.value), named || p.name == metric.NameLabel && p.value != ""
+	}
+	encoded := q.labels[start:]
+	q.current.Series, q.current.Labels = xxhash.Sum64(encoded), metric.Labels(unsafe.String(unsafe.SliceData(encoded), len(encoded)))
+	// Short lengths are encoded as ASCII, so one check is enough for all labels.
+	if (longest >= utf8.RuneSelf || !utf8.Valid(encoded)) && slices.ContainsFunc(pairs, func(p pair) bool { return !utf8.ValidString(p.name) || !utf8.ValidString(p.value) }) {
+		problem = "a label that is not UTF-8"
+	}
+	if !named {
+		problem = "no name"
+	}
+	if problem != "" {
+		q.invalid = invalidSeries{q.current.Labels, problem}
+	}
+}
+
+// invalidSeries is an error that costs little until it is shown.
+type invalidSeries struct {
+	labels  metric.Labels
+	problem string
+}
+
+func (e invalidSeries) Error() string {
+	return fmt.Sprintf("series %.300s has %s", e.labels.String(), e.problem)
+}
+
+// add adds a sample of the current series, or refuses it.
+func (q *request) add(r metric.Reading) {
+	about := func(reason string, problem func() error) {
+		q.refuseLazily(reason, func() error { return fmt.Errorf("series %.300s: %w", q.current.Labels.String(), problem()) })
+	}
+	switch {
+	case q.invalid != nil:
+		q.refuse(invalidLabels, q.invalid)
+	case r.Time <= 0:
+		about(invalidSample, func() error { return fmt.Errorf("the timestamp is %d: give each sample its time", r.Time) })
+	case r.Time > q.now.Add(maxAhead).UnixMilli():
+		about(tooFarAhead, func() error {
+			return fmt.Errorf("the sample has the time %s, which is more than %v ahead: correct the clock of the sender or of this machine",
+				time.UnixMilli(r.Time).UTC().Format(time.RFC3339), maxAhead)
+		})
+	case r.Histogram != nil && metric.Check(r.Histogram) != nil:
+		about(invalidSample, func() error { return metric.Check(r.Histogram) })
+	case q.room >= 0:
+		if r.Start < r.Time-2*metric.LabelPeriod || r.Start > r.Time || r.Delta { // then it has no effect on a rollup
+			r.Start = 0
+		}
+		p := q.current
+		r.Replica = p.Replica
+		p.Reading = r
+		q.points, q.room = append(q.points, p), q.room-2*(p.Size()-len(p.Labels))
+	}
+}
+
+// refuse counts a sample that is not written.
+func (q *request) refuse(reason string, why error) {
+	q.refuseLazily(reason, func() error { return why })
+}
+
+// refuseLazily is refuse for an error that is created only if it is the first one for its reason.
+func (q *request) refuseLazily(reason string, why func() error) {
+	if q.refused == nil {
+		q.refused = map[string]*refused{}
+	}
+	if q.refused[reason] == nil {
+		q.refused[reason] = &refused{example: errors.New(strings.ToValidUTF8(why().Error(), "?"))}
+	}
+	q.refused[reason].samples++
+}
+
+func (q *request) refusedSamples() (n int) {
+	for _, r := range q.refused {
+		n += r.samples
+	}
+	return n
+}
+
+// refusal returns an error with the most frequent reason for refused samples, or nil if there are none.
+func (q *request) refusal() error {
+	if len(q.refused) == 0 {
+		return nil
+	}
+	reason := slices.MaxFunc(slices.Sorted(maps.Keys(q.refused)), func(a, b string) int { return cmp.Compare(q.refused[a].samples, q.refused[b].samples) })
+	n := q.refusedSamples()
+	return fmt.Errorf("%w (%d of %d): %w", ErrRefused, n, n+q.floats+q.histograms, q.refused[reason].example)
+}
