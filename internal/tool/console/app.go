@@ -41,6 +41,7 @@ type appHead struct {
 	State        string `json:"state"`
 	Access       string `json:"access"`
 	ProblemCount int    `json:"-"`
+	HasRollups   bool   `json:"-"`
 }
 
 // app is a stream app as a visitor may see it.
@@ -135,7 +136,7 @@ func (s *session) loadApp(ctx context.Context, ports *status.Lease, g groupRow) 
 	a.combine()
 	a.graph.FindHolders()
 	a.addUpProblems()
-	a.State = a.stateIn(group.State)
+	a.State, a.HasRollups = a.stateIn(group.State), hasRollups(&a.graph)
 	return a, nil
 }
 
@@ -176,6 +177,12 @@ func plausible(g *status.Graph) bool {
 	parts := len(g.Operators) + len(g.Edges) + len(g.Sources) + len(g.Stores) + len(g.Topics) + len(g.DeadLetters)
 	for _, o := range g.Operators {
 		if parts += len(o.HotKeys) + len(o.Dropped); min(o.InRate, o.OutRate, o.Busy) < 0 || max(o.InRate, o.OutRate, o.Busy) > 1e15 {
+			return false
+		}
+		if o.Rollup == nil {
+			continue
+		}
+		if parts += len(o.Rollup.Rules); slices.ContainsFunc(o.Rollup.Rules, func(r plan.RuleFigures) bool { return len(r.Labels) > plan.KeptLabels }) {
 			return false
 		}
 	}

@@ -35,6 +35,7 @@ func (c *Console) routes() *http.ServeMux {
 	m.page("/apps/{app}/operators", "app-operators", topologyPage)
 	m.page("/apps/{app}/operators/{operator}", "app-operator", operatorPage)
 	m.page("/apps/{app}/stores/{store}", "app-store", storePage)
+	m.page("/apps/{app}/rollups", "app-rollups", rollupsPage)
 	m.page("/apps/{app}/tasks", "app-tasks", tasksPage)
 	m.page("/apps/{app}/topics", "app-topics", appTopicsPage)
 	m.page("/apps/{app}/dead-letters", "app-letters", lettersPage)
