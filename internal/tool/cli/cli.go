@@ -32,7 +32,7 @@ func Commands() []*cobra.Command {
 	config.Long = `Show and change settings, which have the same names as in Apache Kafka. The resource is
 "topic NAME", "broker ID", or "brokers" for the defaults of all brokers.`
 	return escaping([]*cobra.Command{
-		brokerCommand(), certCommand(), clusterCommand(), logCommand(), produceCommand(), consumeCommand(), consoleCommand(), config,
+		brokerCommand(), certCommand(), clusterCommand(), logCommand(), produceCommand(), consumeCommand(), consoleCommand(), rollupCommand(), config,
 		group("topic", "Create, list, describe, change and delete topics",
 			topicCreate, topicList, topicDescribe, topicAlter, topicAddPartitions, topicDelete),
 		group("group", "List, describe, move and delete consumer groups", groupList, groupDescribe, groupResetOffsets, groupDelete),

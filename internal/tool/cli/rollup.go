@@ -1,0 +1,68 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leatlog/leat/internal/tool/rules"
+)
+
+func rollupCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "rollup FILE [--check] [options]",
+		Short: "Receive metrics from Prometheus and OpenTelemetry, and aggregate them by a file of rules",
+		Long: `Receive metrics from Prometheus and OpenTelemetry, aggregate them by the rules in FILE, and send the results on,
+until Ctrl-C. This is a complete file:
+
+  rules:
+    - name: job
+      match: http_requests_total{env="prod"}
+      by: [job, status]
+      every: [1m, 1h]
+      outputs: [rate, total]
+  send:
+    remote_write:
+      - url: http://localhost:9090/api/v1/write
+
+The command starts a broker of its own. With --bootstrap it uses a cluster, on which any number of processes share the
+work. --check only checks the file. "leat rollup FILE --help" lists all options, and docs/guides/metrics.md all keys.`,
+		Example:            "  leat rollup rules.yaml\n  leat rollup rules.yaml --check\n  leat rollup rules.yaml --bootstrap kafka:9092",
+		DisableFlagParsing: true, // package program parses the options
+		RunE: func(cmd *cobra.Command, args []string) error {
+			check := slices.Contains(args, "--check")
+			args = slices.DeleteFunc(args, func(arg string) bool { return arg == "--check" })
+			if len(args) == 1 && (args[0] == "--help" || args[0] == "-h") {
+				return cmd.Help()
+			}
+			if len(args) == 0 || strings.HasPrefix(args[0], "-") {
+				return errors.New("the first argument must be the file of rules: `leat rollup --help` shows an example")
+			}
+			file, err := rules.Load(args[0], os.Getenv)
+			if err != nil {
+				return err
+			}
+			if check {
+				_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s has no mistakes\n", args[0])
+				return err
+			}
+			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+			defer stop()
+			context.AfterFunc(ctx, stop) // a second Ctrl-C ends the process at once
+			p := file.Program()
+			p.Args = args[1:]
+			if err := p.Run(ctx); !errors.Is(err, flag.ErrHelp) {
+				return err
+			}
+			return nil
+		},
+	}
+}

@@ -1,0 +1,213 @@
+// Package rules reads the file of `leat rollup`, and runs what it describes. docs/guides/metrics.md explains the file.
+package rules
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/stream/metrics"
+	"github.com/leatlog/leat/topology/rollup"
+)
+
+// File is a valid file of rules.
+type File struct {
+	// name is that of the app, and begins the names of its topics.
+	name       string
+	listen     string
+	receiver   metrics.Config
+	partitions int
+	retention  time.Duration
+	rollup     rollup.Config
+	// backfill has the names of the rules that run in an app of their own.
+	backfill []string
+
+	remotes     []remote
+	page, topic bool
+	files       string
+}
+
+// remote is a server that gets the results by remote write.
+type remote struct {
+	name, url string
+	headers   map[string]string
+}
+
+// Load reads a file. Its error has a line for each mistake. getenv returns the values for ${NAME}.
+func Load(path string, getenv func(string) string) (*File, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("read the rules: %w", err)
+	}
+	return parse(path, text, getenv)
+}
+
+func parse(path string, text []byte, getenv func(string) string) (*File, error) {
+	r := &reader{getenv: getenv}
+	root, err := r.document(text)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	f := &File{name: "rollup", listen: "127.0.0.1:9201", partitions: 4, retention: 24 * time.Hour}
+	var rules []section
+	var wait section
+	top := r.section(root, fields{
+		"name":    func(n node) { f.name = r.name(n) },
+		"receive": func(n node) { f.readReceive(r, n) },
+		"samples": func(n node) {
+			r.section(n, fields{
+				"partitions": func(n node) { f.partitions = r.count(n, 1000) },
+				"retention":  func(n node) { f.retention = r.duration(n) },
+			})
+		},
+		"wait": func(n node) {
+			wait = r.section(n, fields{
+				"grace":     func(n node) { f.rollup.Grace = r.duration(n) },
+				"silence":   func(n node) { f.rollup.Silence = r.duration(n) },
+				"max_delay": func(n node) { f.rollup.MaxDelay = r.duration(n) },
+			})
+		},
+		"rules": func(n node) {
+			for _, item := range r.list(n) {
+				rules = append(rules, f.readRule(r, item))
+			}
+		},
+		"send": func(n node) { f.readSend(r, n) },
+	})
+	if top.values["send"] == nil {
+		f.page = true
+	}
+	if len(rules) == 0 && !top.faulty {
+		r.complain(root, "the file has no rules: `leat rollup --help` shows an example")
+	}
+	for _, m := range f.rollup.Check() {
+		in, key := wait, strings.ToLower(strings.ReplaceAll(m.Field, "MaxDelay", "max_delay"))
+		if m.Rule >= 0 {
+			in = rules[m.Rule]
+		}
+		// A value that could not be read, or a misspelled key, has been reported already.
+		if at := in.values[key]; at != nil && !r.failed[at] || at == nil && !in.faulty {
+			r.complain(cmp.Or(at, in.node), "%s", m.Message)
+		}
+	}
+	return f, r.err(path)
+}
+
+func (f *File) readReceive(r *reader, n node) {
+	c := &f.receiver
+	r.section(n, fields{
+		"listen": func(n node) {
+			f.listen = r.expanded(n)
+			if _, _, err := net.SplitHostPort(f.listen); err != nil && !r.failed[n] {
+				r.complain(n, "%q is not an address: write HOST:PORT, or \":9201\" for all interfaces", f.listen)
+			}
+		},
+		"token":             func(n node) { c.Token = r.expanded(n) },
+		"keystore":          func(n node) { c.KeyStore = r.expanded(n) },
+		"replica_label":     func(n node) { c.ReplicaLabel = r.text(n) },
+		"max_series":        func(n node) { c.MaxSeries = r.count(n, 1<<30) },
+		"max_request_bytes": func(n node) { c.MaxRequestBytes = r.bytes(n) },
+	})
+}
+
+func (f *File) readRule(r *reader, n node) section {
+	var rule rollup.Rule
+	var backfill bool
+	labels := func(n node) []string {
+		names := []string{}
+		for _, item := range r.list(n) {
+			name := r.text(item)
+			if names = append(names, name); strings.ContainsAny(name, ", ") {
+				r.complain(item, "%q is one label: write several in brackets, like [job, status]", name)
+			}
+		}
+		return names
+	}
+	s := r.section(n, fields{
+		"name":    func(n node) { rule.Name = r.text(n) },
+		"match":   func(n node) { rule.Match = r.text(n) },
+		"by":      func(n node) { rule.By = labels(n) },
+		"without": func(n node) { rule.Without = labels(n) },
+		"every": r.each(func(n node) {
+			rule.Every = append(rule.Every, r.duration(n))
+		}),
+		"outputs": r.each(func(n node) {
+			rule.Outputs = append(rule.Outputs, rollup.Output(r.choice(n, "output", outputs)))
+		}),
+		"quantiles": r.each(func(n node) { rule.Quantiles = append(rule.Quantiles, r.number(n)) }),
+		"from_zero": func(n node) { rule.FromZero = r.flag(n) },
+		"backfill":  func(n node) { backfill = r.flag(n) },
+	})
+	if f.rollup.Rules = append(f.rollup.Rules, rule); backfill {
+		f.backfill = append(f.backfill, rule.Name)
+	}
+	return s
+}
+
+var outputs = []string{string(rollup.Sum), string(rollup.Count), string(rollup.Min), string(rollup.Max), string(rollup.Avg), string(rollup.Last),
+	string(rollup.Series), string(rollup.Increase), string(rollup.Rate), string(rollup.Total)}
+
+func (f *File) readSend(r *reader, n node) {
+	s := r.section(n, fields{
+		"remote_write": r.each(func(n node) { f.readRemote(r, n) }),
+		"page":         func(n node) { f.page = r.flag(n) },
+		"topic":        func(n node) { f.topic = r.flag(n) },
+		"files":        func(n node) { f.files = r.expanded(n) },
+	})
+	if !s.faulty && len(f.remotes) == 0 && !f.page && !f.topic && f.files == "" {
+		r.complain(n, "the results go nowhere: add remote_write, page, topic or files")
+	}
+}
+
+func (f *File) readRemote(r *reader, n node) {
+	to := remote{name: "remote-write", headers: map[string]string{}}
+	s := r.section(n, fields{
+		"name": func(n node) { to.name = r.name(n) },
+		"url":  func(n node) { to.url = r.expanded(n) },
+		"token": func(n node) {
+			to.headers["Authorization"] = "Bearer " + r.expanded(n)
+		},
+		"headers": func(n node) {
+			for name, value := range r.pairs(n) {
+				to.headers[name.Value] = r.expanded(value)
+			}
+		},
+	})
+	err := metrics.RemoteWrite(to.url).(interface{ Validate() error }).Validate()
+	switch {
+	case s.faulty:
+	case err != nil:
+		r.complain(cmp.Or(s.values["url"], n), "%v", err)
+	case slices.ContainsFunc(f.remotes, func(other remote) bool { return other.name == to.name }):
+		r.complain(n, "an earlier server is called %q too: give each a name, which identifies the results that wait for it", to.name)
+	}
+	f.remotes = append(f.remotes, to)
+}
+
+// name reads a name that becomes a part of the names of topics.
+func (r *reader) name(n node) string {
+	name := r.text(n)
+	if (!plan.ValidName(name) || len(name) > 60) && !r.failed[n] {
+		r.complain(n, "%q cannot be a part of the name of a topic: use up to 60 letters, digits, '.', '_' and '-'", name)
+	}
+	return name
+}
+
+// err returns the mistakes in the order of their lines, or nil. It does not quote the lines, which can have secrets.
+func (r *reader) err(path string) error {
+	if len(r.mistakes) == 0 {
+		return nil
+	}
+	slices.SortStableFunc(r.mistakes, func(a, b mistake) int { return a.line - b.line })
+	report := "the rules have mistakes:"
+	for _, m := range r.mistakes {
+		report += fmt.Sprintf("\n%s:%d: %s", path, m.line, m.message)
+	}
+	return errors.New(report)
+}

@@ -1,0 +1,72 @@
+package rules
+
+import (
+	"encoding/json"
+	"math"
+	"os/exec"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/thirdparty"
+	"github.com/leatlog/leat/topology/rollup"
+)
+
+// TestWithOpenTelemetry compares the results with the observations that a program has passed to the SDK for Python. The process is
+// killed twice meanwhile.
+func TestWithOpenTelemetry(t *testing.T) {
+	python, b := thirdparty.Python(t), brokertest.Start(t)
+	process := startRollup(t, "the process", b.Addr(), `wait: {grace: 1s}
+rules: [{name: r, match: '{job="shop"}', by: [], every: 1s, outputs: increase}]`)
+	sdk := exec.CommandContext(t.Context(), python, "testdata/otel.py", "http://"+process.address+"/v1/metrics")
+	sdk.Stderr = t.Output()
+	out, err := sdk.StdoutPipe()
+	must(t, err)
+	must(t, sdk.Start())
+	observed, end := map[int64][]float64{}, int64(0) // by the end of the window
+	for exports, n := json.NewDecoder(out), 0; exports.More(); n++ {
+		var export struct {
+			Time     int64
+			Observed []float64
+		}
+		must(t, exports.Decode(&export))
+		window := (export.Time + 999) / 1000 * 1000
+		observed[window] = append(observed[window], export.Observed...)
+		if n == 30 || n == 70 {
+			process.Kill()
+			process.start()
+		} else if n == 115 { // the later exports close the windows until here
+			end = window
+		}
+	}
+	must(t, sdk.Wait())
+	const orders, duration = "r:shop_orders_total:increase1s{}", "r:shop_duration_seconds:increase1s{}"
+	var results map[string][]rollup.Sample
+	await.True(t, "the windows have closed", func() bool {
+		results = resultsOf(t, b.Addr())
+		closed := func(s rollup.Sample) bool { return s.Time.UnixMilli() > end }
+		return slices.ContainsFunc(results[orders], closed) && slices.ContainsFunc(results[duration], closed)
+	})
+	got, want := valuesOf(results, end), map[result]value{}
+	for _, s := range results[duration] { // every window has a result, also those in which the SDK has waited for the process
+		window := s.Time.UnixMilli()
+		values := observed[window]
+		delete(observed, window)
+		h, base := value{"count": float64(len(values))}, math.Exp2(math.Exp2(-float64(s.Histogram.Schema)))
+		for _, v := range values {
+			h["sum"] += v
+			h[boundKey(math.Pow(base, math.Ceil(math.Log(v)/math.Log(base))))]++
+		}
+		if window <= end {
+			want[result{orders, window}], want[result{duration, window}] = value{"": float64(len(values))}, h
+		}
+	}
+	for window := range observed {
+		if window <= end {
+			t.Errorf("the window until %v has no result", time.UnixMilli(window))
+		}
+	}
+	compare(t, got, want)
+}

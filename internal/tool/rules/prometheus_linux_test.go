@@ -1,0 +1,363 @@
+package rules
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/topology/rollup"
+)
+
+// pace has the durations of a run. The full one has the default settings of Prometheus and of the rollup.
+type pace struct {
+	scrape, pause, outage time.Duration
+	every                 [2]time.Duration
+	wait, queue           string
+	kills                 int
+}
+
+var (
+	shortPace = pace{500 * time.Millisecond, time.Second, 3 * time.Second, [2]time.Duration{time.Second, 2 * time.Second},
+		"{grace: 4s, silence: 10m}", "batch_send_deadline: 200ms, max_backoff: 1s,", 2}
+	fullPace = pace{5 * time.Second, 25 * time.Second, 10 * time.Minute, [2]time.Duration{10 * time.Second, time.Minute}, "{}", "", 4}
+)
+
+// TestWithPrometheus lets two Prometheus servers write to two processes, which write to a third server. The processes are killed in
+// turn, and then both stay down. The results must equal those that the test computes from the samples in the first two servers.
+func TestWithPrometheus(t *testing.T) {
+	slow.Test(t)
+	if _, err := exec.LookPath("prometheus"); err != nil {
+		t.Skip("prometheus is not installed")
+	}
+	t.Parallel()
+	p := shortPace
+	if os.Getenv("LEAT_TEST_FULL_SIZE") != "" {
+		p = fullPace
+	}
+	b, store := brokertest.Start(t), newPrometheus(t, "the third Prometheus", "{}").start()
+	rules := fmt.Sprintf(`wait: %s
+rules:
+  - {name: r, match: demo_queue, by: [zone], every: &every [%vs, %vs], outputs: [sum, count, min, max, last, series]}
+  - {name: c, match: '{__name__=~"demo_(requests|classic|native).*"}', by: [zone], every: *every, outputs: [increase, total]}
+send: {topic: true, remote_write: {url: "http://%s/api/v1/write"}}`, p.wait, p.every[0].Seconds(), p.every[1].Seconds(), store.address)
+	processes := []*server{startRollup(t, "process 0", b.Addr(), rules), startRollup(t, "process 1", b.Addr(), rules)}
+	senders := []*server{startSender(t, 0, processes[0], p), startSender(t, 1, processes[1], p)}
+	awaitResults := func(until time.Time) {
+		await.True(t, "the results have arrived", func() bool {
+			time.Sleep(100 * time.Millisecond)
+			return len(store.query(fmt.Sprintf(`timestamp(r:demo_queue:last%s) >= %d`, p.interval(0), until.Unix()), time.Now())) == 2
+		})
+	}
+	awaitResults(time.Now())
+	for i := range p.kills {
+		processes[i%2].Kill()
+		time.Sleep(rand.N(p.pause))
+		processes[i%2].start()
+		time.Sleep(rand.N(p.pause))
+	}
+	processes[0].Kill()
+	processes[1].Kill()
+	time.Sleep(p.outage)
+	processes[0].start()
+	time.Sleep(p.pause) // the first sender catches up alone
+	processes[1].start()
+	processes[0].Kill()
+	processes[0].start()
+	end := time.Now().Add(p.every[1]).Truncate(p.every[1])
+	time.Sleep(time.Until(end))
+	awaitResults(end)
+
+	want := expectedResults(senders, p, end)
+	awaitEqual(t, want, func() map[result]value { return valuesOf(resultsOf(t, b.Addr()), end.UnixMilli()) })
+	// A range query of Prometheus 2.42 returns an earlier histogram with float counts in place of one with integers. So the totals
+	// have a query of their own, and the empty increases are left out, which that version stores with integers.
+	misread := func(key result, _ value) bool {
+		return strings.Contains(key.series, "native:increase") && want[key]["count"] == 0
+	}
+	maps.DeleteFunc(want, misread)
+	awaitEqual(t, want, func() map[result]value {
+		got := byResult(store.query(`{__name__=~"[rc]:.+", __name__!~".*native:total.*"}[1h]`, end))
+		maps.Copy(got, byResult(store.query(`{__name__=~".*native:total.*"}[1h]`, end)))
+		maps.DeleteFunc(got, misread)
+		return got
+	})
+}
+
+// awaitEqual compares the results when there are enough of them.
+func awaitEqual(t *testing.T, want map[result]value, read func() map[result]value) {
+	t.Helper()
+	var got map[result]value
+	for deadline := time.Now().Add(await.Timeout); len(got) < len(want) && time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
+		// A series can exist in a window without a sample, for example on a slow machine. want lacks its increase, which is 0.
+		got = read()
+		maps.DeleteFunc(got, func(key result, v value) bool {
+			return want[key] == nil && strings.Contains(key.series, ":increase") && v[""] == 0 && v["count"] == 0
+		})
+	}
+	compare(t, got, want)
+}
+
+func (p pace) interval(level int) string {
+	return strings.Replace(p.every[level].String(), "m0s", "m", 1)
+}
+
+func newPrometheus(t *testing.T, name, config string) *server {
+	s := newServer(t, name)
+	path := s.write("prometheus.yml", strings.ReplaceAll(config, "DIR", s.dir))
+	s.ready = [2]string{"/-/ready", "is Ready"}
+	s.Command = func() *exec.Cmd {
+		return exec.Command("prometheus", "--config.file", path, "--storage.tsdb.path", s.dir+"/data", "--web.listen-address", s.address,
+			"--web.enable-remote-write-receiver", "--enable-feature=native-histograms")
+	}
+	return s
+}
+
+// startSender starts a Prometheus with targets that restart, fail, appear and vanish.
+func startSender(t *testing.T, number int, to *server, p pace) *server {
+	s := newPrometheus(t, fmt.Sprint("sender ", number), fmt.Sprintf(`global: {scrape_interval: %v}
+scrape_configs: [{job_name: demo, file_sd_configs: [{files: [DIR/targets.json]}]}]
+remote_write:
+  - url: http://%s/api/v1/write
+    authorization: {credentials: secret}
+    send_native_histograms: true
+    queue_config: {%s min_shards: 3, max_samples_per_send: 100}`, p.scrape, to.address, p.queue))
+	var mu sync.Mutex
+	targets, scrapes := map[string]func() http.Handler{}, 0
+	var address string
+	list := func(first int) {
+		var groups []string
+		for _, n := range []int{0, 1, 2 + first, 3 + first, 4 + first} {
+			groups = append(groups, fmt.Sprintf(`{"targets": [%q], "labels": {"__metrics_path__": "/%d", "instance": "%d-%d", "zone": "%d"}}`,
+				address, n, number, n, n%2))
+		}
+		s.write("targets.json", "["+strings.Join(groups, ",")+"]")
+	}
+	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		mu.Lock()
+		defer mu.Unlock()
+		if scrapes++; scrapes%50 == 0 && t.Context().Err() == nil {
+			list(scrapes / 50)
+		}
+		if targets[r.URL.Path] == nil || rand.N(12) == 0 {
+			targets[r.URL.Path] = newTarget()
+		}
+		if r.URL.Path != "/0" && r.URL.Path != "/1" && rand.N(15) == 0 { // two targets never fail, so both zones always have results
+			http.Error(w, "down", http.StatusServiceUnavailable)
+			return
+		}
+		targets[r.URL.Path]().ServeHTTP(w, r)
+	}))
+	t.Cleanup(web.Close)
+	address = web.Listener.Addr().String()
+	list(0)
+	return s.start()
+}
+
+// newTarget returns a function that lets a service work for a moment, and returns its page of metrics.
+func newTarget() func() http.Handler {
+	queue := prometheus.NewGauge(prometheus.GaugeOpts{Name: "demo_queue"})
+	requests := prometheus.NewCounterVec(prometheus.CounterOpts{Name: "demo_requests_total"}, []string{"status"})
+	classic := prometheus.NewHistogram(prometheus.HistogramOpts{Name: "demo_classic", Buckets: []float64{1.5, 4.5}})
+	native := prometheus.NewHistogram(prometheus.HistogramOpts{Name: "demo_native", NativeHistogramBucketFactor: 1.5})
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(queue, requests, classic, native)
+	return func() http.Handler {
+		queue.Set(rand.Float64() * 100)
+		for range 1 + rand.N(5) {
+			requests.WithLabelValues(fmt.Sprint(200 + 100*rand.N(4))).Inc()
+			classic.Observe(rand.Float64() * 8)
+			native.Observe(0.1 + rand.Float64()*8)
+		}
+		return promhttp.HandlerFor(registry, promhttp.HandlerOpts{})
+	}
+}
+
+// value is a number under the key "", or a histogram with the keys "count", "sum" and the upper bounds of its buckets.
+type value map[string]float64
+
+func boundKey(upper float64) string { return fmt.Sprintf("%.6g", upper) }
+
+// valuesOf returns the results in a topic up to a time.
+func valuesOf(results map[string][]rollup.Sample, end int64) map[result]value {
+	values := map[result]value{}
+	for series, samples := range results {
+		for _, s := range samples {
+			v := value{"": s.Value}
+			if h := s.Histogram; h != nil {
+				v = value{"count": h.Count, "sum": h.Sum}
+				for _, b := range h.Positive {
+					v[boundKey(math.Exp2(math.Ldexp(float64(b.Index), -int(h.Schema))))] = b.Count
+				}
+			}
+			if s.Time.UnixMilli() <= end {
+				values[result{series, s.Time.UnixMilli()}] = v
+			}
+		}
+	}
+	return values
+}
+
+type timedValue struct {
+	time  int64
+	value value
+}
+
+// UnmarshalJSON reads a sample in the format of the query API.
+func (v *timedValue) UnmarshalJSON(text []byte) error {
+	var pair [2]any
+	err := json.Unmarshal(text, &pair)
+	number := func(text any) float64 {
+		f, _ := strconv.ParseFloat(fmt.Sprint(text), 64)
+		return f
+	}
+	v.time, v.value = int64(math.Round(number(pair[0])*1000)), value{"": number(pair[1])}
+	if h, ok := pair[1].(map[string]any); ok {
+		v.value = value{"count": number(h["count"]), "sum": number(h["sum"])}
+		buckets, _ := h["buckets"].([]any)
+		for _, b := range buckets {
+			v.value[boundKey(number(b.([]any)[2]))] = number(b.([]any)[3])
+		}
+	}
+	return err
+}
+
+type queried struct {
+	Metric             map[string]string
+	Values, Histograms []timedValue
+}
+
+func (s *server) ask(path string, arguments url.Values) []queried {
+	var answer struct {
+		Status string
+		Data   struct{ Result []queried }
+	}
+	body := get("http://" + s.address + "/api/v1/" + path + "?" + arguments.Encode())
+	if err := json.Unmarshal([]byte(body), &answer); err != nil || answer.Status != "success" {
+		s.t.Fatalf("%v: %s", arguments, body)
+	}
+	return answer.Data.Result
+}
+
+func (s *server) query(query string, at time.Time) []queried {
+	return s.ask("query", url.Values{"query": {query}, "time": {fmt.Sprint(at.Unix())}})
+}
+
+type result struct {
+	series string
+	time   int64
+}
+
+func byResult(list []queried) map[result]value {
+	values := map[result]value{}
+	for _, q := range list {
+		for _, v := range slices.Concat(q.Values, q.Histograms) {
+			values[result{rollup.NewLabels(q.Metric["__name__"], q.Metric).String(), v.time}] = v.value
+		}
+	}
+	return values
+}
+
+// expectedResults asks the senders for the gauges in PromQL, and computes the counters and histograms from their raw samples.
+func expectedResults(senders []*server, p pace, end time.Time) map[result]value {
+	want := map[result]value{}
+	add := func(key result, v value, combine func(a, b float64) float64) {
+		if want[key] == nil {
+			want[key] = maps.Clone(v)
+			return
+		}
+		for part, n := range v {
+			want[key][part] = combine(want[key][part], n)
+		}
+	}
+	sum := func(a, b float64) float64 { return a + b }
+	for _, sender := range senders {
+		for level, every := range p.every {
+			step := every.Milliseconds()
+			key := func(q queried, rule, metric, output string, time int64) result {
+				return result{rollup.NewLabels(rule+":"+metric+":"+output+p.interval(level), map[string]string{"zone": q.Metric["zone"], "le": q.Metric["le"]}).String(), time}
+			}
+			window := fmt.Sprintf("(demo_queue[%dms]))", step-1) // a range of Prometheus 2 includes its start
+			for output, query := range map[string]string{"sum": "sum(sum_over_time" + window, "count": "sum(count_over_time" + window,
+				"min": "min(min_over_time" + window, "max": "max(max_over_time" + window, "last": "sum(demo_queue)", "series": "count(demo_queue)"} {
+				combine := map[string]func(a, b float64) float64{"min": math.Min, "max": math.Max}[output]
+				if combine == nil {
+					combine = sum
+				}
+				for _, q := range sender.ask("query_range", url.Values{"query": {query + " by (zone)"}, "step": {every.String()},
+					"start": {fmt.Sprint(end.Add(-time.Hour).Unix())}, "end": {fmt.Sprint(end.Unix())}}) {
+					for _, v := range q.Values {
+						add(key(q, "r", "demo_queue", output, v.time), v.value, combine)
+					}
+				}
+			}
+			for _, q := range sender.query(`{__name__=~"demo_(requests|classic|native).*"}[1h]`, end) {
+				var before value
+				for _, v := range slices.Concat(q.Values, q.Histograms) {
+					growth, closes := increase(before, v.value), (v.time+step-1)/step*step
+					add(key(q, "c", q.Metric["__name__"], "increase", closes), growth, sum)
+					for ; closes <= end.UnixMilli(); closes += step {
+						add(key(q, "c", q.Metric["__name__"], "total", closes), growth, sum)
+					}
+					before = v.value
+				}
+			}
+		}
+	}
+	return want
+}
+
+// increase returns the growth between two samples. before is nil for the first one.
+func increase(before, after value) value {
+	growth := value{}
+	if before == nil {
+		return growth
+	}
+	maps.Copy(growth, after)
+	for part, n := range before {
+		if growth[part] -= n; growth[part] < 0 && part != "sum" {
+			return after
+		}
+	}
+	return growth
+}
+
+func compare(t *testing.T, got, want map[result]value) {
+	t.Helper()
+	mistakes, all := 0, maps.Clone(got)
+	maps.Copy(all, want)
+	for key := range all {
+		g, w := got[key], want[key]
+		equal := g != nil && w != nil
+		for _, part := range slices.Concat(slices.Collect(maps.Keys(g)), slices.Collect(maps.Keys(w))) {
+			equal = equal && math.Abs(g[part]-w[part]) <= 1e-9*max(1, math.Abs(w[part]))
+		}
+		if equal {
+			continue
+		}
+		if mistakes++; mistakes <= 10 {
+			t.Errorf("%s at %s is %v, want %v", key.series, time.UnixMilli(key.time).Format(time.TimeOnly), g, w)
+		}
+	}
+	if t.Logf("%d of %d results are wrong or missing", mistakes, len(want)); len(want) < 20 {
+		t.Error("there are too few results")
+	}
+}

@@ -1,0 +1,238 @@
+package rules
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/prometheus/common/model"
+	"go.yaml.in/yaml/v3"
+)
+
+type node = *yaml.Node
+
+// reader reads the nodes of a YAML document, and collects all mistakes with their lines. Its methods return a zero value after one.
+type reader struct {
+	getenv   func(string) string
+	mistakes []mistake
+	// failed has the nodes with a mistake in them.
+	failed map[node]bool
+}
+
+type mistake struct {
+	line    int
+	message string
+}
+
+func (r *reader) complain(n node, format string, arguments ...any) {
+	r.mistakes, r.failed[n] = append(r.mistakes, mistake{n.Line, fmt.Sprintf(format, arguments...)}), true
+}
+
+// document returns the root of the only document in a text.
+func (r *reader) document(text []byte) (node, error) {
+	r.failed = map[node]bool{}
+	var document yaml.Node
+	d := yaml.NewDecoder(bytes.NewReader(text))
+	switch err := d.Decode(&document); {
+	case errors.Is(err, io.EOF):
+		return nil, errors.New("the file is empty: `leat rollup --help` shows an example")
+	case err != nil:
+		return nil, fmt.Errorf("%w: check the indentation, and put a selector that begins with { in single quotes", err)
+	case !errors.Is(d.Decode(new(yaml.Node)), io.EOF):
+		return nil, errors.New("the file has a second document after ---: put all rules into one list")
+	}
+	return document.Content[0], nil
+}
+
+func resolved(n node) node {
+	if n.Kind == yaml.AliasNode {
+		return n.Alias
+	}
+	return n
+}
+
+// fields has the function that reads the value of each key.
+type fields map[string]func(node)
+
+// section is a mapping that has been read. faulty is set if that has found a mistake.
+type section struct {
+	node   node
+	values map[string]node
+	faulty bool
+}
+
+func (r *reader) section(n node, known fields) section {
+	s, before := section{node: n, values: map[string]node{}}, len(r.mistakes)
+	for key, value := range r.pairs(n) {
+		switch read := known[key.Value]; {
+		case read == nil:
+			r.complain(key, "unknown key %q: %s", key.Value, suggest(key.Value, slices.Sorted(maps.Keys(known))))
+		case s.values[key.Value] != nil:
+			r.complain(key, "the key %s is there twice: remove one", key.Value)
+		default:
+			found := len(r.mistakes)
+			read(value)
+			s.values[key.Value], r.failed[value] = value, len(r.mistakes) > found
+		}
+	}
+	s.faulty = len(r.mistakes) > before
+	return s
+}
+
+// pairs returns the keys and values of a mapping.
+func (r *reader) pairs(n node) iter.Seq2[node, node] {
+	return func(yield func(key, value node) bool) {
+		if n.Kind != yaml.MappingNode {
+			r.complain(n, "expected lines of the form key: value here")
+			return
+		}
+		for i := 0; i < len(n.Content) && yield(n.Content[i], resolved(n.Content[i+1])); i += 2 {
+		}
+	}
+}
+
+// list returns the items of a list. A single value counts as a list with one item.
+func (r *reader) list(n node) (items []node) {
+	if n.Kind != yaml.SequenceNode {
+		return []node{n}
+	}
+	for _, item := range n.Content {
+		items = append(items, resolved(item))
+	}
+	return items
+}
+
+// each returns a function that reads all items of a list.
+func (r *reader) each(read func(node)) func(node) {
+	return func(n node) {
+		for _, item := range r.list(n) {
+			read(item)
+		}
+	}
+}
+
+func (r *reader) text(n node) string {
+	switch {
+	case n.Kind == yaml.MappingNode && n.Style == yaml.FlowStyle:
+		r.complain(n, "YAML takes a value that begins with { for a mapping: put it in single quotes")
+	case n.Kind != yaml.ScalarNode:
+		r.complain(n, "expected a single value here")
+	case n.Tag == "!!null" || n.Value == "":
+		r.complain(n, "the value is missing: add one, or remove the key")
+	}
+	return n.Value
+}
+
+var variable = regexp.MustCompile(`\$\{\w+\}`)
+
+// expanded is text with the values of environment variables. An empty one is a mistake, because a port would be left without its token.
+func (r *reader) expanded(n node) string {
+	return variable.ReplaceAllStringFunc(r.text(n), func(reference string) string {
+		name := reference[2 : len(reference)-1]
+		if r.getenv(name) == "" {
+			r.complain(n, "the environment variable %s is not set: set it, or write the value here", name)
+		}
+		return r.getenv(name)
+	})
+}
+
+// scalar reads a value with a function that reports whether it is valid. want describes valid values.
+func scalar[T any](r *reader, n node, want string, parse func(string) (T, bool)) T {
+	value, valid := parse(r.text(n))
+	if !valid && !r.failed[n] {
+		r.complain(n, "%q is not %s", n.Value, want)
+	}
+	return value
+}
+
+func (r *reader) flag(n node) bool {
+	return scalar(r, n, "true or false", func(text string) (bool, bool) { return text == "true", text == "true" || text == "false" })
+}
+
+func (r *reader) number(n node) float64 {
+	return scalar(r, n, "a number such as 0.99", func(text string) (float64, bool) {
+		f, err := strconv.ParseFloat(text, 64)
+		return f, err == nil
+	})
+}
+
+func (r *reader) count(n node, most int) int {
+	return scalar(r, n, "a whole number from 1 to "+humanize.Comma(int64(most)), func(text string) (int, bool) {
+		i, err := strconv.ParseInt(text, 0, 64)
+		return int(i), err == nil && i >= 1 && i <= int64(most)
+	})
+}
+
+func (r *reader) bytes(n node) int {
+	return scalar(r, n, "a size from 1KiB to 1GiB, such as 16MiB", func(text string) (int, bool) {
+		size, err := humanize.ParseBytes(text)
+		return int(size), err == nil && size >= 1<<10 && size <= 1<<30
+	})
+}
+
+func (r *reader) duration(n node) time.Duration {
+	return scalar(r, n, "a duration above zero with a unit, such as 30s, 5m, 1h or 7d", func(text string) (time.Duration, bool) {
+		d, err := model.ParseDuration(text)
+		return time.Duration(d), err == nil && d > 0
+	})
+}
+
+// choice reads one of several words.
+func (r *reader) choice(n node, what string, choices []string) string {
+	word := r.text(n)
+	if !slices.Contains(choices, word) && !r.failed[n] {
+		r.complain(n, "unknown %s %q: %s", what, word, suggest(word, choices))
+	}
+	return word
+}
+
+// synonyms has the words that users know from other tools.
+var synonyms = map[string]string{
+	"interval": "every", "intervals": "every", "window": "every", "expr": "match", "record": "name", "group_by": "by", "groups": "rules",
+	"average": "avg", "mean": "avg", "sum_samples": "sum", "count_samples": "count", "count_series": "series", "rate_sum": "rate",
+	"bearer_token": "token",
+}
+
+// suggest returns advice for a word that is not among the choices.
+func suggest(word string, choices []string) string {
+	best := slices.MinFunc(choices, func(a, b string) int { return distance(word, a) - distance(word, b) })
+	switch {
+	case slices.Contains(choices, synonyms[word]):
+		return "did you mean " + synonyms[word] + "?"
+	case slices.Contains(choices, "avg") && percentile.MatchString(word):
+		return "write quantiles on a line of their own, like quantiles: [0.5, 0.99]"
+	case distance(word, best) <= min(2, len(best)/2):
+		return "did you mean " + best + "?"
+	}
+	return "use one of " + strings.Join(choices, ", ")
+}
+
+var percentile = regexp.MustCompile(`^(p\d+|quantile.*|median)$`)
+
+// distance returns the number of letters to insert, delete or replace to turn one word into another (Levenshtein).
+func distance(a, b string) int {
+	row := make([]int, len(b)+1)
+	for j := range row {
+		row[j] = j
+	}
+	for i := range len(a) {
+		diagonal := row[0]
+		row[0]++
+		for j := range len(b) {
+			if a[i] != b[j] {
+				diagonal++
+			}
+			diagonal, row[j+1] = row[j+1], min(diagonal, row[j]+1, row[j+1]+1)
+		}
+	}
+	return row[len(b)]
+}

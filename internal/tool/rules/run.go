@@ -1,0 +1,116 @@
+package rules
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"path/filepath"
+	"slices"
+
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/metrics"
+	"github.com/leatlog/leat/stream/program"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/rollup"
+	"github.com/leatlog/leat/topology/serde"
+	"github.com/leatlog/leat/topology/sink/jsonl"
+)
+
+func (f *File) samples() topology.Topic[string, rollup.Batch] {
+	return rollup.NewTopic(f.name+"-samples", topology.Partitions(int32(f.partitions)), topology.Retention(f.retention))
+}
+
+func (f *File) results() topology.Topic[string, rollup.Sample] {
+	return topology.NewTopic(f.name+"-results", serde.String, serde.JSON[rollup.Sample](), topology.Retention(f.retention))
+}
+
+// topology returns the topology of an app with some of the rules.
+func (f *File) topology(app string, rules []rollup.Rule) *topology.Topology {
+	t, config := topology.New(), f.rollup
+	config.Rules = rules
+	results := rollup.Aggregate(t.From(f.samples()), "rules", config)
+	for _, to := range f.remotes {
+		var options []metrics.RemoteWriteOption
+		for name, value := range to.headers {
+			options = append(options, metrics.Header(name, value))
+		}
+		results.ToSink(to.name, metrics.RemoteWrite(to.url, options...), topology.OnError(topology.Skip()))
+	}
+	if f.page || f.topic {
+		results.To(f.results())
+	}
+	if f.files != "" {
+		results.ToSink("files", jsonl.Dir[string, rollup.Sample](filepath.Join(f.files, app)))
+	}
+	return t
+}
+
+// Program returns the program that receives the samples and runs the rules.
+//
+// The rules share one app, which reads each sample once. A rule that is added to it has missed the samples before the offsets of the
+// app. So a rule with backfill gets an app of its own, which starts at the oldest sample, and then simply keeps running. A temporary
+// app would have to hand its running totals and the order of its results over to the other one.
+func (f *File) Program() *program.Program {
+	shared := slices.DeleteFunc(slices.Clone(f.rollup.Rules), func(r rollup.Rule) bool { return slices.Contains(f.backfill, r.Name) })
+	var page metrics.Page
+	parts := []program.Part{program.Go(func(ctx context.Context, r *program.Running) error { return f.receive(ctx, r, &page) })}
+	if f.page {
+		parts = append(parts, program.Go(func(ctx context.Context, r *program.Running) error { return page.Follow(ctx, r.Config, f.results()) }))
+	}
+	for _, rule := range f.rollup.Rules {
+		if slices.Contains(f.backfill, rule.Name) {
+			parts = append(parts, program.Go(func(ctx context.Context, r *program.Running) error { return f.runAlone(ctx, r.Config, rule) }))
+		}
+	}
+	p := program.New(f.name, f.topology(f.name, shared), parts...)
+	p.Console = true
+	return p
+}
+
+// receive serves the port for senders.
+func (f *File) receive(ctx context.Context, r *program.Running, page *metrics.Page) error {
+	config := f.receiver
+	config.Logger, config.Metrics = r.Config.Logger, r.Config.Metrics
+	receiver, err := metrics.NewReceiver(r.App.Writer(f.samples()), config)
+	if err != nil {
+		return err
+	}
+	l, err := net.Listen("tcp", f.listen)
+	if err != nil {
+		return fmt.Errorf("%w: choose another address for receive.listen", err)
+	}
+	url, mux := "http://"+l.Addr().String(), receiver.Handler()
+	if config.KeyStore != "" {
+		url = "https://" + l.Addr().String()
+	}
+	fmt.Fprintf(r.Stdout, "Send Prometheus remote write to %s/api/v1/write\nSend OTLP/HTTP to %[1]s/v1/metrics\n", url)
+	if f.page {
+		mux.Handle("GET /rollups", receiver.Guard(page))
+		fmt.Fprintf(r.Stdout, "Scrape the results at %s/rollups\n", url)
+	}
+	if address, ok := l.Addr().(*net.TCPAddr); ok && !address.IP.IsLoopback() && config.Token == "" {
+		config.Logger.Warn().Str("address", address.String()).Msg("every host that reaches this port can send samples: set receive.token")
+	}
+	return receiver.Serve(ctx, l, mux)
+}
+
+// backfillMemory is the budget for the buffers of each further app. The budgets of the apps in a process add up.
+const backfillMemory = 256 << 20
+
+// runAlone runs the app of a rule with backfill. config is that of the main app.
+func (f *File) runAlone(ctx context.Context, config stream.Config, rule rollup.Rule) error {
+	config.AppID, config.StateDir = f.name+"."+rule.Name, config.StateDir+"."+rule.Name
+	config.Query.Listen, config.Query.Advertise, config.OnState, config.MemoryBytes = "", "", nil, backfillMemory
+	built, err := f.topology(config.AppID, []rollup.Rule{rule}).Build()
+	if err != nil {
+		return err
+	}
+	app, err := stream.New(built, config)
+	if err == nil {
+		err = app.Run(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("app %s: %w", config.AppID, err)
+	}
+	return nil
+}

@@ -1,0 +1,129 @@
+package rules
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/metrics"
+	"github.com/leatlog/leat/topology/rollup"
+	"github.com/leatlog/leat/topology/sink"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// get returns the body of a page, or "" if there is none.
+func get(url string) string {
+	response, err := http.Get(url)
+	if err != nil {
+		return ""
+	}
+	defer response.Body.Close()
+	body, _ := io.ReadAll(response.Body)
+	return string(body)
+}
+
+// resultsOf returns the committed results of each series, without stale markers. It fails if they are not in order.
+func resultsOf(t *testing.T, bootstrap string) map[string][]rollup.Sample {
+	t.Helper()
+	results := map[string][]rollup.Sample{}
+	for r, err := range stream.Read(t.Context(), stream.Config{Bootstrap: []string{bootstrap}}, (&File{name: "rollup"}).results(), stream.UntilEnd()) {
+		must(t, err)
+		if earlier := results[r.Key]; len(earlier) > 0 && !r.Value.Time.After(earlier[len(earlier)-1].Time) {
+			t.Fatalf("%+v follows %+v", r.Value, earlier[len(earlier)-1])
+		}
+		if !r.Value.Stale {
+			results[r.Key] = append(results[r.Key], r.Value)
+		}
+	}
+	return results
+}
+
+// awaitConsole waits until the console shows that the rule "kept" turns ten series into one.
+func awaitConsole(t *testing.T, address string) {
+	await.True(t, "the console shows the rule", func() bool {
+		var page struct{ Rules []json.RawMessage }
+		var first struct {
+			Name    string
+			In, Out int
+			Labels  any
+		}
+		_ = json.Unmarshal([]byte(get("http://"+address+"/api/apps/rollup/rollups")), &page)
+		return len(page.Rules) > 0 && json.Unmarshal(page.Rules[0], &first) == nil &&
+			strings.HasPrefix(fmt.Sprint(first), "{kept 10 1 [map[kept:false name:i values:10] ")
+	})
+	if page := get("http://" + address + "/apps/rollup/rollups"); !strings.Contains(page, "Labels of kept") || !strings.Contains(page, "</html>") {
+		t.Errorf("the page is %s", page)
+	}
+}
+
+func TestChangedFile(t *testing.T) {
+	t.Parallel()
+	b, address, console, dir := brokertest.Start(t), brokertest.FreeAddress(t), brokertest.FreeAddress(t), t.TempDir()
+	start := time.Now().Add(-30 * time.Minute).Truncate(time.Minute)
+	// run runs some rules, and sends ten counters that grow by one each second. It ends when the page has a text.
+	run := func(rules string, from, to int, want ...string) {
+		f, err := parse("rules.yaml", fmt.Appendf(nil, "receive: {listen: %q}\nwait: {grace: 100ms}\nrules:\n%s", address, rules), nil)
+		must(t, err)
+		p := f.Program()
+		p.Args, p.Stdout, p.Stderr = []string{"--bootstrap", b.Addr(), "--data-dir", dir, "--http=", "--console", console}, t.Output(), io.Discard
+		ctx, cancel := context.WithCancel(t.Context())
+		ended := make(chan error, 1)
+		go func() { ended <- p.Run(ctx) }()
+		defer func() { cancel(); must(t, <-ended) }()
+		sender := metrics.RemoteWrite("http://" + address + "/api/v1/write")
+		await.True(t, "the results are on the page", func() bool {
+			var batch sink.Batch[string, rollup.Sample]
+			for i := range 10 {
+				labels := rollup.NewLabels("x", map[string]string{"i": fmt.Sprint(i)})
+				batch.Records = append(batch.Records, sink.Record[string, rollup.Sample]{
+					Value: rollup.Sample{Labels: labels, Time: start.Add(time.Duration(from) * time.Second), Value: float64(from)}})
+			}
+			if sender.Write(ctx, batch) == nil && from < to { // the last request is repeated, so that the grace passes
+				from += 10
+			}
+			page := get("http://" + address + "/rollups")
+			return !slices.ContainsFunc(want, func(line string) bool { return !strings.Contains(page, line) })
+		})
+		awaitConsole(t, console)
+	}
+	const kept = "- {name: kept, match: x, by: [], every: 1m, outputs: total}\n"
+	run(kept+"- {name: changed, match: x, by: [i], every: 1m, outputs: total}\n", 10, 150, "kept:x:total1m 1100 ")
+	run(kept+"- {name: changed, match: x, by: [], every: 1m, outputs: total}\n"+
+		"- {name: added, match: x, by: [], every: [1m, 2m], outputs: count}\n"+
+		"- {name: history, match: x, by: [], every: 1m, outputs: total, backfill: true}\n",
+		160, 310, "kept:x:total1m 2900 ", "history:x:total1m 2900 ", "changed:x:total1m 1200 ",
+		fmt.Sprint("added:x:count1m 60 ", start.Add(5*time.Minute).UnixMilli()))
+	results := resultsOf(t, b.Addr())
+	for series, want := range map[string]string{
+		"kept:x:total1m{}":    "1:500 2:1100 3:1700 4:2300 5:2900 ",
+		"history:x:total1m{}": "1:500 2:1100 3:1700 4:2300 5:2900 ",
+		"changed:x:total1m{}": "4:600 5:1200 ", // minute 3 had begun
+		"added:x:count1m{}":   "4:60 5:60 ",
+	} {
+		got := ""
+		for _, s := range results[series] {
+			got += fmt.Sprintf("%v:%v ", s.Time.Sub(start).Minutes(), s.Value)
+		}
+		if got != want {
+			t.Errorf("%s has %s, want %s", series, got, want)
+		}
+	}
+	if slices.ContainsFunc(results["added:x:count2m{}"], func(s rollup.Sample) bool { return s.Value != 120 }) {
+		t.Errorf("an incomplete window has a result: %v", results["added:x:count2m{}"])
+	}
+}
