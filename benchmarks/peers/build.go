@@ -54,6 +54,11 @@ func (b *bench) buildFamily(ctx context.Context, name string) (string, error) {
 			return "", err
 		}
 		return output(ctx, b.competitors(), "go", "list", "-m", "-f", "goka {{.Version}}", "github.com/lovoo/goka")
+	case family(victoria):
+		if _, err := output(ctx, b.competitors(name), "go", "build", "-buildvcs=false", "-o", "../target/", "."); err != nil {
+			return "", err
+		}
+		return output(ctx, b.competitors(name), "go", "list", "-m", "-f", "VictoriaMetrics {{.Version}}", "github.com/VictoriaMetrics/VictoriaMetrics")
 	}
 	return "", nil
 }

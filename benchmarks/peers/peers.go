@@ -1,4 +1,4 @@
-// Package peers compares Leat with Kafka Streams, Flink, goka and Apache Kafka. This process generates the load, and each
+// Package peers compares Leat with Kafka Streams, Flink, goka, VictoriaMetrics and Apache Kafka. This process generates the load, and each
 // measured system runs in child processes. docs/benchmarks.md describes the method.
 package peers
 
@@ -40,12 +40,12 @@ func parseOptions(args []string) (o options, err error) {
 		names = append(names, w.name)
 	}
 	flags.TextVar(&o.only, "only", regexp.MustCompile(""), "Run the workloads that match a `regexp`: "+strings.Join(names, ", ")+".")
-	const all = "leat,kafka,flink,goka"
+	const all = "leat,kafka,flink,goka,victoriametrics"
 	systems := flags.String("systems", all, "Measure these systems. kafka includes Kafka Streams.")
 	flags.DurationVar(&o.time, "time", 30*time.Second, "Measure each system for about this time.")
 	flags.DurationVar(&o.warmUp, "warm-up", 20*time.Second, "Warm up a JVM for at most this time, and a new JVM three times as long.")
 	flags.DurationVar(&o.timeout, "timeout", 15*time.Minute, "Give up on a system if it needs longer for one workload.")
-	flags.IntVar(&o.keys, "keys", 20_000_000, "Use this number of keys for large state.")
+	flags.IntVar(&o.keys, "keys", 20_000_000, "Use this number of keys for large state, and a twentieth as many series for the rollup.")
 	flags.DurationVar(&o.loadTime, "load-time", 8*time.Minute, "Let Kafka Streams load keys for about this time at most, and restore the rest.")
 	flags.StringVar(&o.parent, "data", os.TempDir(), "Keep the data below this `directory`, which must be on a disk.")
 	flags.StringVar(&o.out, "out", "benchmarks/results", "Write the results to this `directory`.")

@@ -87,11 +87,13 @@ func rowNamed(name string) row {
 
 // fillIn completes a title.
 func (s setup) fillIn(title string) string {
-	keys := number(float64(s.Keys))
-	if s.Keys >= 1e6 {
-		keys = number(float64(s.Keys)/1e6) + " million"
+	text := func(n int) string {
+		if n >= 1e6 {
+			return number(float64(n)/1e6) + " million"
+		}
+		return number(float64(n))
 	}
-	return strings.ReplaceAll(title, "KEYS", keys)
+	return strings.NewReplacer("KEYS", text(s.Keys), "SERIES", text(s.Keys/keysPerSeries)).Replace(title)
 }
 
 // value formats the value with its spread.

@@ -13,6 +13,7 @@ const (
 	quickStreams = "Kafka Streams, 10 ms" // between commits, instead of 100 ms
 	flink        = "Flink"
 	goka         = "goka"
+	victoria     = "VictoriaMetrics"
 	kafka        = "Kafka without fsync"
 	syncedKafka  = "Kafka with fsync"
 )
@@ -37,6 +38,7 @@ var workloads = []workload{
 	{"stream-latency", latency, []string{leat, kafkaStreams, quickStreams}},
 	{"java-producer", javaProducer, allBrokers},
 	{"large-state", largeState, []string{leat, kafkaStreams}},
+	{"rollup", rollupWorkload, []string{leat, victoria}},
 
 	{"stream-totals", backlog(totalsJob), []string{leat, fastLeat, kafkaStreams, goka}},
 	{"restart", crash{processes: 1}.run, []string{leat, kafkaStreams}},
@@ -57,6 +59,7 @@ type unit struct {
 
 var (
 	recordRate   = unit{"records/s", "record", false}
+	sampleRate   = unit{"samples/s", "sample", false}
 	byteRate     = unit{"MB/s", "kB", false}
 	milliseconds = unit{"ms", "record", true}
 	restoreTime  = unit{"seconds", "key", true}
@@ -69,7 +72,7 @@ type row struct {
 	unit        unit
 }
 
-// rows are in the order of the report. KEYS in a title stands for the flag --keys.
+// rows are in the order of the report. KEYS in a title stands for the flag --keys, and SERIES for the series that follow from it.
 var rows = []row{
 	{"stream-filter", "Parse, filter and map", recordRate},
 	{"stream-windows", "New key, one-minute windows", recordRate},
@@ -79,6 +82,7 @@ var rows = []row{
 	{"state-update", "Updating KEYS keys", recordRate},
 	{"state-restore", "Restoring KEYS keys", restoreTime},
 	{"stream-latency", "Latency through two repartitions", milliseconds},
+	{"rollup", "Metrics rollup of SERIES series", sampleRate},
 	{"java-producer", "Broker: Java producer, 16 partitions", byteRate},
 
 	{"stream-totals", "A sum for each user", recordRate},
