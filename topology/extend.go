@@ -6,16 +6,23 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// Extend adds an operator of a package below this one, such as topology/rollup. Other programs cannot create its argument, and
-// use [Stream.Process] for operators of their own.
-func Extend[K2, V2, K, V any](s *Stream[K, V], e run.Extension[K2, V2]) *Stream[K2, V2] {
+func init() { run.Extend = extend }
+
+// anyStream is a *Stream of any types.
+type anyStream interface{ flow() *flow }
+
+func (s *Stream[K, V]) flow() *flow { return &s.out }
+
+// extend implements run.Extend.
+func extend(input, output any, e run.Extension) {
+	in := input.(anyStream).flow()
 	for _, mistake := range e.Mistakes {
-		s.out.t.mistake(e.Name, "%v", mistake)
+		in.t.mistake(e.Name, "%v", mistake)
 	}
-	op := s.out.stateful(e.Name, graph.Rollup, &options{}, state.Spec{KeyFormat: e.Format, ValueFormat: e.Format})
+	op := in.stateful(e.Name, graph.Rollup, &options{}, state.Spec{KeyFormat: e.Format, ValueFormat: e.Format})
 	op.node.Final, op.node.Detail = true, e.Detail
 	id := op.add(e.Compile)
 	// The compiler takes the results of an operator by key to be in the partitions of their keys. These have new keys.
-	out := graph.Node{Name: s.out.t.defaultName(e.Name + ".results"), Kind: "results", Inputs: []int{id}, ChangesKey: true}
-	return &Stream[K2, V2]{flow{s.out.t, s.out.t.add(out, run.Code{Compile: run.Forward[K2, V2]()}), e.Key, e.Value}}
+	out := graph.Node{Name: in.t.defaultName(e.Name + ".results"), Kind: "results", Inputs: []int{id}, ChangesKey: true}
+	*output.(anyStream).flow() = flow{in.t, in.t.add(out, run.Code{Compile: e.Forward}), e.Key, e.Value}
 }

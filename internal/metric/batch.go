@@ -143,7 +143,17 @@ func (p *Point) Size() int {
 }
 
 // Batch is the value of a record in a topic of samples. The timestamp of the record is the time at which it was received.
-type Batch struct {
+// Users see this type, so only functions of this package reach its contents.
+type Batch struct{ contents Contents }
+
+// NewBatch returns a batch.
+func NewBatch(c Contents) Batch { return Batch{c} }
+
+// ContentsOf returns the contents of a batch, which the caller can change.
+func ContentsOf(b *Batch) *Contents { return &b.contents }
+
+// Contents are the samples of a [Batch], and what it says about their request.
+type Contents struct {
 	// Partitions is the number of partitions over which the receiver spreads the series.
 	Partitions int
 	// Newest is the greatest time of a sample in the request, in any partition. A batch without points only passes it on.
@@ -156,7 +166,7 @@ type Batch struct {
 
 // String describes the batch, for the console.
 func (b Batch) String() string {
-	return fmt.Sprintf("%d samples until %s", len(b.Points), time.UnixMilli(b.Newest).UTC().Format(time.RFC3339))
+	return fmt.Sprintf("%d samples until %s", len(b.contents.Points), time.UnixMilli(b.contents.Newest).UTC().Format(time.RFC3339))
 }
 
 // MarshalText returns the result of String.
@@ -165,7 +175,7 @@ func (b Batch) MarshalText() ([]byte, error) { return []byte(b.String()), nil }
 // batchFormat is the first number of an encoded batch.
 const batchFormat = 1
 
-// maxRefused limits Batch.Refused, which readers count one by one.
+// maxRefused limits Contents.Refused, which readers count one by one.
 const maxRefused = 1 << 24
 
 // BatchSerde is the serde of batches.
@@ -175,7 +185,8 @@ type BatchSerde struct{}
 func (BatchSerde) Name() string { return "samples" }
 
 // Append implements serde.Serde.
-func (BatchSerde) Append(dst []byte, b Batch) ([]byte, error) {
+func (BatchSerde) Append(dst []byte, batch Batch) ([]byte, error) {
+	b := &batch.contents
 	dst = AppendInts(dst, batchFormat, int64(b.Partitions), b.Newest, int64(min(b.Refused, maxRefused)))
 	dst = AppendInts(AppendText(dst, b.Refusal), int64(len(b.Points)))
 	earlier := Reading{Time: b.Newest}
@@ -193,7 +204,7 @@ func (BatchSerde) Decode(data []byte) (Batch, error) {
 	if d.Int() != batchFormat {
 		return Batch{}, fmt.Errorf("%w: only a receiver of package stream/metrics may write to this topic", ErrEncoding)
 	}
-	b := Batch{Partitions: int(d.Int()), Newest: d.Int(), Refused: int(d.Int()), Refusal: string(d.Text())}
+	b := Contents{Partitions: int(d.Int()), Newest: d.Int(), Refused: int(d.Int()), Refusal: string(d.Text())}
 	const smallestPoint = 10
 	count := d.Count()
 	if count > len(data)/smallestPoint || b.Partitions < 1 || b.Newest < 0 || b.Newest > MaxTime || b.Refused < 0 || b.Refused > maxRefused {
@@ -210,5 +221,5 @@ func (BatchSerde) Decode(data []byte) (Batch, error) {
 			d.Fail()
 		}
 	}
-	return b, d.End()
+	return Batch{b}, d.End()
 }

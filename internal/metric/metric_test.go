@@ -84,11 +84,11 @@ func TestSumStaysSmall(t *testing.T) {
 
 func FuzzBatch(f *testing.F) {
 	labels := FromMap(map[string]string{NameLabel: "x", "a": "b"})
-	b := Batch{Partitions: 2, Newest: 2000, Refused: 1, Refusal: "why", Points: []Point{
+	b := NewBatch(Contents{Partitions: 2, Newest: 2000, Refused: 1, Refusal: "why", Points: []Point{
 		{1, labels, Reading{Time: 1000, Value: 0.1, Replica: math.MaxUint32}},
 		{2, "", Reading{Time: 1000, Start: 10, Value: -1 << 52, Delta: true}},
 		{3, "", Reading{Time: 2000, Histogram: observe(2, 0.5, -3, 0, 7)}},
-	}}
+	}})
 	encoded, _ := BatchSerde{}.Append(nil, b)
 	if got, err := (BatchSerde{}).Decode(encoded); err != nil || !reflect.DeepEqual(got, b) {
 		f.Fatalf("got %+v, %v, want %+v", got, err, b)
@@ -104,7 +104,7 @@ func FuzzBatch(f *testing.F) {
 			t.Fatal(err)
 		}
 		var last *Histogram
-		for _, p := range b.Points {
+		for _, p := range b.contents.Points {
 			if _ = p.Labels.With("a", "c").String(); p.Histogram != nil && last != nil {
 				Add(last, Increase(last, p.Histogram)).Quantile(0.5)
 			}

@@ -182,8 +182,9 @@ func (r *Receiver) write(ctx context.Context, q *request) error {
 	}
 	r.mu.Lock()
 	for _, record := range records {
-		for i := range record.Value.Points {
-			if p := &record.Value.Points[i]; p.Labels != "" {
+		points := metric.ContentsOf(&record.Value).Points
+		for i := range points {
+			if p := &points[i]; p.Labels != "" {
 				r.series[p.Series] = seriesState{metric.PeriodOf(p.Series, p.Time) + 1, minuteOf(q.now)}
 			}
 		}
@@ -234,10 +235,10 @@ func (r *Receiver) pack(q *request) (records []*topology.Record[string, rollup.B
 	defer r.mu.Unlock()
 	r.admit(q)
 	n := len(r.keys)
-	batches, sizes := make([]*rollup.Batch, n), make([]int, n)
+	batches, sizes := make([]*metric.Contents, n), make([]int, n)
 	begin := func(partition int) {
-		record := &topology.Record[string, rollup.Batch]{Key: r.keys[partition], Time: q.now, Value: rollup.Batch{Partitions: n, Newest: q.newest}}
-		records, batches[partition], sizes[partition], r.written[partition] = append(records, record), &record.Value, 0, lastRecord{q.now, q.newest}
+		record := &topology.Record[string, rollup.Batch]{Key: r.keys[partition], Time: q.now, Value: metric.NewBatch(metric.Contents{Partitions: n, Newest: q.newest})}
+		records, batches[partition], sizes[partition], r.written[partition] = append(records, record), metric.ContentsOf(&record.Value), 0, lastRecord{q.now, q.newest}
 	}
 	for i := range q.points {
 		p := &q.points[i]
@@ -254,7 +255,8 @@ func (r *Receiver) pack(q *request) (records []*topology.Record[string, rollup.B
 		}
 	}
 	if err := q.refusal(); err != nil {
-		records[0].Value.Refused, records[0].Value.Refusal = q.refusedSamples(), err.Error()
+		first := metric.ContentsOf(&records[0].Value)
+		first.Refused, first.Refusal = q.refusedSamples(), err.Error()
 	}
 	return records
 }

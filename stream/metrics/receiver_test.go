@@ -41,7 +41,7 @@ const partitions = 3
 type topic struct {
 	mu      sync.Mutex
 	failure error
-	batches [partitions][]rollup.Batch
+	batches [partitions][]metric.Contents
 }
 
 func (*topic) Partitions(context.Context) (int, error) { return partitions, nil }
@@ -59,7 +59,7 @@ func (t *topic) WriteRecords(_ context.Context, records ...*topology.Record[stri
 			panic(fmt.Sprint("a batch of ", len(encoded), " bytes is invalid: ", err))
 		}
 		p := client.PartitionOf([]byte(r.Key), partitions)
-		t.batches[p] = append(t.batches[p], b)
+		t.batches[p] = append(t.batches[p], *metric.ContentsOf(&b))
 	}
 	return nil
 }
@@ -83,7 +83,7 @@ func (t *topic) take() string {
 			lines = append(lines, line)
 		}
 	}
-	t.batches = [partitions][]rollup.Batch{}
+	t.batches = [partitions][]metric.Contents{}
 	slices.Sort(lines)
 	return strings.Join(lines, "\n")
 }
@@ -267,7 +267,7 @@ func TestRefusedSamples(t *testing.T) {
 		if text := answer.Body.String(); answer.Code != http.StatusBadRequest || !strings.Contains(text, want) || !strings.Contains(text, "1 of 2") {
 			t.Errorf("%s: %d %s", want, answer.Code, text)
 		}
-		if !slices.ContainsFunc(slices.Concat(to.batches[:]...), func(b rollup.Batch) bool { return b.Refused == 1 && strings.Contains(b.Refusal, want) }) {
+		if !slices.ContainsFunc(slices.Concat(to.batches[:]...), func(b metric.Contents) bool { return b.Refused == 1 && strings.Contains(b.Refusal, want) }) {
 			t.Errorf("%s: the rollup does not learn of it", want)
 		}
 		to.want(t, "good{} 1 1")

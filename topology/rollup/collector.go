@@ -108,7 +108,7 @@ func (c *collector) all() iter.Seq2[int32, *series] {
 
 // process takes a record of the topic of samples.
 func (c *collector) process(r *run.Record[string, Batch]) error {
-	b, h := &r.Value, &c.head
+	b, h := metric.ContentsOf(&r.Value), &c.head
 	if !r.HasValue() {
 		c.i.Ctx.Dropped(c.operator, plan.DropNullValue, nil)
 		return nil

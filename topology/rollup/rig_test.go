@@ -39,7 +39,7 @@ func newRig(t *testing.T, partitions int, config rollup.Config, options ...strea
 
 // send writes a request that was received at a time.
 func (r *rig) send(received int64, points ...metric.Point) {
-	batches, newest := make([]rollup.Batch, r.partitions), int64(0)
+	batches, newest := make([]metric.Contents, r.partitions), int64(0)
 	for _, p := range points {
 		p.Series, newest = xxhash.Sum64String(string(p.Labels)), max(newest, p.Time)
 		if period := metric.PeriodOf(p.Series, p.Time); r.periods[p.Series] == period {
@@ -52,7 +52,7 @@ func (r *rig) send(received int64, points ...metric.Point) {
 	}
 	for i, b := range batches {
 		b.Partitions, b.Newest = r.partitions, newest
-		r.Input(samples).Partition(int32(i)).Send("", b, time.UnixMilli(received))
+		r.Input(samples).Partition(int32(i)).Send("", metric.NewBatch(b), time.UnixMilli(received))
 	}
 }
 
