@@ -114,7 +114,7 @@ func recordBound(key, value []byte, headers []record.Header) int {
 // after compression.
 func (t *ProducerTopic) appendLarge(pp *producerPartition, timestamp int64, key, value []byte, headers []record.Header) error {
 	p := t.producer
-	if err := p.seal(pp, true); err != nil {
+	if err := p.seal(pp); err != nil {
 		return err
 	}
 	pp.builder.Append(timestamp, key, value, headers)
@@ -123,7 +123,7 @@ func (t *ProducerTopic) appendLarge(pp *producerPartition, timestamp int64, key,
 		return fmt.Errorf("%w: it has %d bytes, %d compressed, but topic %q accepts only %d: make it smaller or increase max.message.bytes of the topic",
 			plan.ErrRejected, len(key)+len(value), len(built), t.name, t.limits.batchBytes)
 	}
-	return p.seal(pp, true)
+	return p.seal(pp)
 }
 
 // RowSize returns the approximate size of a record with this value, compressed if it is large, and the limit of

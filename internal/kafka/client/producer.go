@@ -270,13 +270,13 @@ func (t *ProducerTopic) Append(partition int32, timestamp int64, key, value []by
 		if size > t.limits.batchBytes-record.HeaderSize {
 			return t.appendLarge(pp, timestamp, key, value, headers)
 		}
-		if err := t.producer.seal(pp, true); err != nil {
+		if err := t.producer.seal(pp); err != nil {
 			return err
 		}
 	}
 	pp.builder.Append(timestamp, key, value, headers)
 	if pp.builder.Size() >= t.producer.cfg.BatchBytes {
-		return t.producer.seal(pp, true)
+		return t.producer.seal(pp)
 	}
 	p := t.producer
 	p.building, pp.building = p.building+pp.builder.Size()-pp.building, pp.builder.Size()
@@ -303,11 +303,20 @@ func (t *ProducerTopic) AppendByKey(timestamp int64, key, value []byte, headers 
 	return t.Append(PartitionOf(key, t.Partitions()), timestamp, key, value, headers)
 }
 
-// seal builds the open batch of a partition and queues it.
-func (p *Producer) seal(pp *producerPartition, wait bool) error {
+// seal sends the open batch of a partition, and waits for room.
+func (p *Producer) seal(pp *producerPartition) error {
+	p.enqueue(pp)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.dispatchLocked()
+	return p.awaitRoomLocked()
+}
+
+// enqueue builds the open batch of a partition and queues it.
+func (p *Producer) enqueue(pp *producerPartition) {
 	records := int32(pp.builder.Count())
 	if records == 0 {
-		return nil
+		return
 	}
 	// Only this goroutine changes id, epoch and sequence while batches are built.
 	first := pp.sequence
@@ -323,11 +332,6 @@ func (p *Producer) seal(pp *producerPartition, wait bool) error {
 	pp.queue = append(pp.queue, producerBatch{bytes: batch, memory: cap(batch), records: records, sequence: first, since: time.Now()})
 	p.queued[pp] = struct{}{}
 	p.bytes += cap(batch)
-	p.dispatchLocked()
-	if !wait {
-		return p.err
-	}
-	return p.awaitRoomLocked()
 }
 
 // awaitRoomLocked waits while too many bytes are not acknowledged.
@@ -386,9 +390,9 @@ func (p *Producer) SendLate(late bool) {
 	p.dispatchLocked()
 }
 
-// sealOpen builds all open batches, or only those that can be sent at once.
+// sealOpen sends all open batches, or only those that can be sent at once. It queues them first, so that they share a request. Otherwise
+// the first batch would travel alone, and the others would wait for its response.
 func (p *Producer) sealOpen(all bool) error {
-	var first error
 	kept := p.open[:0]
 	for _, pp := range p.open {
 		if !all && p.isQueued(pp) {
@@ -396,13 +400,17 @@ func (p *Producer) sealOpen(all bool) error {
 			continue
 		}
 		pp.open = false
-		if err := p.seal(pp, false); err != nil && first == nil {
-			first = err
-		}
+		p.enqueue(pp)
+	}
+	if len(kept) == len(p.open) {
+		return nil
 	}
 	clear(p.open[len(kept):])
 	p.open = kept
-	return first
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.dispatchLocked()
+	return p.err
 }
 
 // isQueued reports whether a partition has batches that are not acknowledged.
