@@ -110,6 +110,12 @@ const (
 	RestoreEndsAtLastStable Name = "restore-ends-at-last-stable"
 	// GreatestWatermark: watermarks are combined to their maximum instead of their minimum.
 	GreatestWatermark Name = "greatest-watermark"
+	// PreviousOutcomesIgnored: an entity looks for the outcome of a command only in the current generation.
+	PreviousOutcomesIgnored Name = "previous-outcomes-ignored"
+	// ExpiredCommandDecided: an entity decides about a command whose outcome it may have forgotten.
+	ExpiredCommandDecided Name = "expired-command-decided"
+	// FutureCommandForgotten: an entity forgets that it has refused a command from the future before that has expired.
+	FutureCommandForgotten Name = "future-command-forgotten"
 	// ComparisonDropped: the checker itself leaves out every tenth comparison. The
 	// simulation cannot see that; the checker's own test does.
 	ComparisonDropped Name = "comparison-dropped"

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology"
 )
@@ -29,6 +30,8 @@ type turn struct {
 	now      time.Time
 	history  state.Store
 	remember outcomes
+	// tooEarly is set if the command fails because of its timestamp, unless it already has an outcome.
+	tooEarly error
 }
 
 func (op *operator) begin(c *topology.ProcessorContext, key string, m *message) (t *turn, err error) {
@@ -64,15 +67,19 @@ func (op *operator) process(c *topology.ProcessorContext, r *topology.Record[str
 	case ahead > maxSkew && t.message.Entity != "": // a saga cannot send it again
 		return fmt.Errorf("%w: a message of %s is %v ahead of the clock: check the clocks of the app", topology.ErrTemporary, t.message.Entity, ahead)
 	case ahead > maxSkew:
-		return t.turnAway(codeFailed, fmt.Errorf("its timestamp is %v ahead of the clock of the app: check both clocks", ahead.Round(time.Second)))
-	case t.remember.expired(r.Time):
+		t.tooEarly = fmt.Errorf("its timestamp is %v ahead of the clock of the app: check both clocks, and send it with a new id", ahead.Round(time.Second))
+		if err := t.decideOnce(r.Time); err != nil {
+			return err
+		}
+		return t.remember.keepUntil(r.Time, t.key, t.message.ID, t.now)
+	case t.remember.expired(r.Time) && !mutant.Is(mutant.ExpiredCommandDecided):
 		return t.turnAway(codeExpired, fmt.Errorf("it was sent at %s, and the outcomes of that time are forgotten: unless old commands are being read again, "+
 			"check the clock of its sender", r.Time.Format(time.RFC3339)))
 	}
 	if err := t.remember.advance(r.Time, op.def.remember); err != nil {
 		return err
 	}
-	return t.decideOnce()
+	return t.decideOnce(r.Time)
 }
 
 // timerKey returns the key of the timer for a type of timeouts.
@@ -85,7 +92,7 @@ func (op *operator) fire(c *topology.ProcessorContext, r *topology.Record[string
 	if err != nil {
 		return err
 	}
-	return t.decideOnce()
+	return t.decideOnce(t.now)
 }
 
 // report shows that the message could not be handled, in the log, a metric and the console.
@@ -117,10 +124,10 @@ func (t *turn) send(entity, key string, m message) error {
 	return t.peer(entity).ForwardRecord(t.c, &topology.Record[string, message]{Key: key, Value: m, Time: t.now})
 }
 
-// decideOnce decides about the message, or repeats its first outcome.
-func (t *turn) decideOnce() error {
+// decideOnce decides about the message, or repeats its first outcome. sent is the timestamp of its record.
+func (t *turn) decideOnce(sent time.Time) error {
 	m, fingerprint := t.message, t.message.fingerprint()
-	first, err := t.remember.find(t.key, m.ID, t.now)
+	first, err := t.remember.find(t.key, m.ID, sent, t.now)
 	switch {
 	case err != nil:
 		return err
@@ -168,7 +175,7 @@ func (t *turn) decide() (r reply, effects []effect, err error) {
 	}
 	r.Version = s.Version
 	h, input, err := t.def.input(m)
-	if err != nil {
+	if err = cmp.Or(t.tooEarly, err); err != nil {
 		return r, nil, err
 	}
 	if m.Expect != nil && *m.Expect != s.Version {

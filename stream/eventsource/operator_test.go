@@ -125,7 +125,27 @@ func TestBacklogIsDecidedHoweverOld(t *testing.T) {
 		s.sendAt(begin.Add(time.Duration(n)*24*time.Hour), "ann", fmt.Sprint(n), Deposit{1})
 	}
 	s.sendAt(s.Now().Add(time.Hour), "ann", "future", Deposit{1})
-	s.expectReplies("1 1", "2 1", "3 1", "0 0 failed")
+	s.expectReplies("1 1", "2 1", "3 1", "3 0 failed")
+}
+
+// A caller who was told that a command has failed must not find it booked after the topic was read again. And a retry with a wrong clock must
+// not be told that a booked command has failed.
+func TestCommandFromTheFutureKeepsItsOutcome(t *testing.T) {
+	s := newScript(t)
+	future := s.Now().Add(5 * time.Hour)
+	s.send("ann", "booked", Deposit{1})
+	s.expectReplies("1 1")
+	for step := range 12 { // the clock reaches the timestamp after some generations
+		if step == 0 || step >= 10 {
+			s.sendAt(future, "ann", "booked", Deposit{1})
+			s.sendAt(future, "ann", "early", Deposit{1})
+			s.expectReplies("1 1", "1 0 failed")
+		}
+		s.Advance(30 * time.Minute)
+		s.send("ann", fmt.Sprint(step), Withdraw{5})
+		s.expectReplies("1 0 rejected")
+		s.Crash()
+	}
 }
 
 func TestFailedDecisionsLeaveNoTrace(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology"
 )
@@ -34,7 +35,8 @@ import (
 //
 // Generations follow the timestamps and not the clock, so that a backlog is decided however long the app was stopped. A command from the
 // future could make the entity forget too early. Those that are more than maxSkew ahead of the clock are refused, and the period is longer
-// by as much.
+// by as much. Such a refusal is an outcome too, because the command is no longer early when it is read again. It can outlive its generation,
+// so it is also kept in a window of its own.
 //
 // The rejected alternative is a table with a time-to-live. It would need an index row and two tombstones for each command.
 type outcomes struct {
@@ -128,19 +130,32 @@ func outcomeKey(generation int64, key, id string) []byte {
 	return append(append(append(statekey.WindowKey(make([]byte, 0, 9+len(key)+len(id)), generation, nil), key...), '\t'), id...)
 }
 
-// find returns the outcome of a command, or nil.
-func (o *outcomes) find(key, id string, now time.Time) (*outcome, error) {
-	row, found, err := o.store.Get(nil, outcomeKey(o.current, key, id))
-	if err == nil && !found {
-		if row, found, err = o.store.Get(nil, outcomeKey(o.previous, key, id)); err == nil && found {
+// find returns the outcome of a command, or nil. It looks in both generations, and where keepUntil puts it.
+func (o *outcomes) find(key, id string, sent, now time.Time) (*outcome, error) {
+	for i, window := range []int64{o.current, o.previous, sent.UnixMilli()} {
+		row, found, err := o.store.Get(nil, outcomeKey(window, key, id))
+		if err == nil && (!found || i == 1 && mutant.Is(mutant.PreviousOutcomesIgnored)) {
+			continue
+		}
+		if err == nil && window != o.current {
 			err = o.store.Put(outcomeKey(o.current, key, id), row, now.UnixMilli())
 		}
+		if err != nil {
+			return nil, err
+		}
+		first := &outcome{}
+		return first, json.Unmarshal(row, first)
 	}
-	if err != nil || !found {
-		return nil, err
+	return nil, nil
+}
+
+// keepUntil copies the outcome of a command from the future to the window of its timestamp. That is dropped exactly when the command expires.
+func (o *outcomes) keepUntil(sent time.Time, key, id string, now time.Time) error {
+	row, found, err := o.store.Get(nil, outcomeKey(o.current, key, id))
+	if err != nil || !found || mutant.Is(mutant.FutureCommandForgotten) {
+		return err
 	}
-	first := &outcome{}
-	return first, json.Unmarshal(row, first)
+	return o.store.Put(outcomeKey(sent.UnixMilli(), key, id), row, now.UnixMilli())
 }
 
 func (o *outcomes) add(key, id string, first outcome, now time.Time) error {
