@@ -23,13 +23,18 @@ type streamApp struct {
 	plan    *plan.Physical
 	layout  *assign.Layout
 	hosts   []*appHost
+	// processes are all that were started.
+	processes []*appProcess
+	// clock returns the clock of a new process.
+	clock func() func() time.Time
+	away  bool // no process may start
 
 	// The seed chooses these.
 	commitInterval time.Duration
 	goal           assign.Goal
 }
 
-// program is what an app computes: a [shop], or a [generated] topology.
+// program is what an app computes: a [shop], a [generated] topology, or a [bank].
 type program interface {
 	topology() *topology.Topology
 	// start starts the hosts of the app and the clients that write its input.
@@ -48,10 +53,13 @@ type program interface {
 
 // newStreamApp returns an app without processes.
 func newStreamApp(c *Cluster) (*streamApp, error) {
-	a := &streamApp{c: c}
-	if c.cfg.Seed%4 < 2 {
+	a := &streamApp{c: c, clock: func() func() time.Time { return c.s.time }}
+	switch {
+	case c.cfg.Bank:
+		a.program = newBank(a)
+	case c.cfg.Seed%4 < 2:
 		a.program = &shop{streamApp: a}
-	} else {
+	default:
 		a.program = newGenerated(a)
 	}
 	compiled, err := a.program.topology().Build()

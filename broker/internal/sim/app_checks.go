@@ -151,6 +151,10 @@ func (a *streamApp) checkStore(store state.Reader, spec state.Spec, id plan.Task
 	got, want := results{}, results{}
 	for _, r := range a.c.checks.committedRecords(topicPartition{plan.ChangelogTopic(appName, spec), id.Partition}) {
 		key, _ := statekey.StoreKey(nil, spec.Kind, r.Key)
+		if spec.Kind == state.Events {
+			version, _ := statekey.EventVersion(r.Value)
+			key = statekey.VersionKey(nil, r.Key, version)
+		}
 		if want[string(key)] = []string{string(r.Value)}; r.Value == nil {
 			delete(want, string(key))
 		}

@@ -36,6 +36,9 @@ func (h *appHost) live() {
 			c.stats.StateWiped++
 			h.replaceDisk()
 		}
+		for h.app.away {
+			s.sleep(100 * time.Millisecond)
+		}
 		h.app.members++
 		h.process = h.start()
 		for !h.disturb(h.process) {

@@ -60,7 +60,7 @@ func (h *appHost) start() *appProcess {
 	p.member = a.newMember(h.client, instance, nil, p.lost).protocol.(*classicProtocol)
 	p.member.assignor = p
 	p.cfg = &engine.Config{
-		App: appName, Plan: a.plan, ExactlyOnce: true, Now: s.time, Topics: appTopics{p}, Observer: appObserver{p: p},
+		App: appName, Plan: a.plan, ExactlyOnce: true, Now: a.clock(), Topics: appTopics{p}, Observer: appObserver{p: p},
 		CommitInterval: a.commitInterval, TransactionTimeout: transactionTimeout,
 		CheckpointInterval: s.between(time.Second, 20*time.Second),
 		RestartTask:        func(engine.TaskFailure) bool { return true },
@@ -78,6 +78,7 @@ func (h *appHost) start() *appProcess {
 		p.workers = append(p.workers, p.newWorker(fmt.Sprintf("%s-%d", h.disk.process, n)))
 	}
 	a.c.say("process %s starts with %d workers", p.name, len(p.workers))
+	a.processes = append(a.processes, p)
 	p.life.Go(p.run)
 	for _, sub := range a.plan.SubTopologies {
 		if sub.NeedsProgress() {

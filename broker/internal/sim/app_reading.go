@@ -92,10 +92,9 @@ func (p *appProcess) track(sub int) {
 
 // look reads the committed offsets of partitions, and then their ends.
 func (p *appProcess) look(partitions []topicPartition) (*watermark.Look, error) {
-	s := p.life.s
 	ctx, cancel := p.timeout(context.Background(), 5*time.Second)
 	defer cancel()
-	look := &watermark.Look{Began: s.time().UnixMilli()}
+	look := &watermark.Look{Began: p.cfg.Now().UnixMilli()}
 	return look, p.client.insist(ctx, func() error {
 		committed := p.client.fetchOffsets(p.member.checks, kmsg.NewOffsetFetchRequestGroup(), partitions)
 		if committed == nil {
@@ -109,7 +108,7 @@ func (p *appProcess) look(partitions []topicPartition) (*watermark.Look, error) 
 			}
 			look.Add(tp.topic, max(0, committed[tp].Offset), committed[tp].Metadata, end)
 		}
-		look.Ended = s.time().UnixMilli()
+		look.Ended = p.cfg.Now().UnixMilli()
 		return nil
 	})
 }

@@ -50,7 +50,7 @@ func (w *appWorker) run() {
 		}
 		if at := w.NextCommit(); !at.Equal(yieldAt) {
 			yieldAt = at
-			l.after(at.Sub(s.time()), w.Yield)
+			l.after(at.Sub(w.p.cfg.Now()), w.Yield)
 		}
 		worked, err := w.Step(w.ctx)
 		switch {
@@ -60,7 +60,7 @@ func (w *appWorker) run() {
 		case worked:
 			s.sleep(s.between(10*time.Microsecond, time.Millisecond)) // a step takes time
 		default:
-			stop := l.AfterFunc(max(time.Millisecond, w.Idle().Sub(s.time())), w.wake.Ring)
+			stop := l.AfterFunc(max(time.Millisecond, w.Idle().Sub(w.p.cfg.Now())), w.wake.Ring)
 			w.busy = false
 			w.wake.Wait()
 			stop()

@@ -29,6 +29,8 @@ type Config struct {
 	// OnlyApp leaves out the other clients and their topics, so that the stream engine gets more of
 	// the time. Without it, the clusters with odd seeds have an app.
 	OnlyApp bool
+	// Bank is OnlyApp with an app of event-sourced entities.
+	Bank bool
 	// Log, if it is set, gets the logs of the nodes and of the simulation.
 	Log io.Writer
 	// Progress, if it is set, is called once in each second of virtual time.
@@ -94,6 +96,7 @@ func Run(cfg Config) Result {
 	if cfg.Duration == 0 {
 		cfg.Duration = 2 * time.Minute
 	}
+	cfg.OnlyApp = cfg.OnlyApp || cfg.Bank
 	c := &Cluster{cfg: cfg, newest: metadata.Empty(), unsure: map[string]bool{}, nodes: map[int32]*machine{}, diskSlow: 2 * time.Millisecond}
 	c.s = newScheduler(cfg.Seed, c.fail)
 	c.s.progress = cfg.Progress

@@ -26,6 +26,9 @@
 // their disks. User functions return errors, panic and take longer than a transaction may. The app
 // uses exactly-once. Its topics keep all records, and are never deleted or resized.
 //
+// With Config.Bank, the app has event-sourced entities and a saga instead (app_bank.go). Callers retry their
+// commands, old commands come again, clocks jump, and the app is away for longer than it remembers outcomes.
+//
 // # What is checked
 //
 //   - I1: after healing, each acknowledged record is at its offset on every replica.
@@ -49,4 +52,6 @@
 //     directory or failed compaction on a disk that works.
 //   - I12: each replica of a compacted topic has the last committed value of each key. No deleted key
 //     and no aborted record returns.
+//   - I13: the calls of the bank are linearizable. Each accepted command has its event once, versions have no
+//     gaps, each transfer ends, and the sum of the balances is right.
 package sim

@@ -60,6 +60,21 @@ func TestSecondHangKeepsTheWaitingSyncs(t *testing.T) {
 	}
 }
 
+func TestSimulatedBank(t *testing.T) {
+	slow.Test(t)
+	var total Stats
+	for seed := uint64(1); seed <= 2; seed++ {
+		result := Run(Config{Seed: seed, Duration: time.Minute, Bank: true})
+		for _, v := range result.Violations {
+			t.Error(v)
+		}
+		total.Add(&result.Stats)
+	}
+	if total.CallsChecked < 50 || total.CommandsRetried == 0 || total.RecordsRepeated == 0 || total.CalendarSkips == 0 {
+		t.Errorf("a bank that does little shows little:\n%s", total.String())
+	}
+}
+
 func TestSeedRepeats(t *testing.T) {
 	cfg := Config{Seed: 7, Duration: slow.Size(5*time.Second, 30*time.Second)}
 	first, second := Run(cfg), Run(cfg)

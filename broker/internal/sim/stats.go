@@ -28,6 +28,8 @@ type Stats struct {
 	FailpointsHit, StateWiped, StoresDamaged, ChangelogsBlocked, BatchesRefused, FunctionsFailed, FunctionsPanicked, FunctionsStalled int
 	StreamCommits, ProducersReplaced, WorkersFenced, TasksStarted, TasksFailed, TasksRevoked                                          int
 	RestoresFromZero, RestoresContinued, StandbysPromoted, ResultsCompared                                                            int
+	// The bank and its faults.
+	CallsChecked, CommandsRetried, CommandsFromTheFuture, RecordsRepeated, RecordsExpired, CalendarSkips, LongAbsences int
 	// Checks.
 	ComparedBatches, MetadataEntries, AckedOffsets int
 }

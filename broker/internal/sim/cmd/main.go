@@ -28,6 +28,7 @@ type plan struct {
 	repeat   int
 	log      bool
 	onlyApp  bool
+	bank     bool
 	parallel int
 }
 
@@ -40,6 +41,7 @@ func main() {
 	flag.Float64Var(&p.minutes, "minutes", 2, "virtual minutes under faults of each cluster")
 	flag.BoolVar(&p.log, "log", false, "print what the nodes log")
 	flag.BoolVar(&p.onlyApp, "only-app", false, "run an app on every cluster, and no other clients")
+	flag.BoolVar(&p.bank, "bank", false, "like --only-app, with an app of event-sourced entities and its callers")
 	flag.IntVar(&p.repeat, "repeat", 100, "run each cluster of so many a second time and compare the traces; 0: none")
 	flag.IntVar(&p.parallel, "parallel", runtime.GOMAXPROCS(0), "number of processes; one cluster alone, or with --log, needs none")
 	flag.Parse()
@@ -50,7 +52,7 @@ func main() {
 }
 
 func run(j pool.Job, progress func()) sim.Result {
-	cfg := sim.Config{Seed: j.Seed, Duration: j.Duration, OnlyApp: j.OnlyApp, Progress: progress}
+	cfg := sim.Config{Seed: j.Seed, Duration: j.Duration, OnlyApp: j.OnlyApp, Bank: j.Bank, Progress: progress}
 	if j.Log {
 		cfg.Log = os.Stdout
 	}
@@ -61,7 +63,7 @@ func run(j pool.Job, progress func()) sim.Result {
 func (p *plan) clusters() iter.Seq[[]pool.Job] {
 	return func(yield func([]pool.Job) bool) {
 		for n := 0; p.runs == 0 || n < p.runs; n++ {
-			j := pool.Job{Seed: p.seed + uint64(n), Duration: time.Duration(p.minutes * float64(time.Minute)), OnlyApp: p.onlyApp, Log: p.log}
+			j := pool.Job{Seed: p.seed + uint64(n), Duration: time.Duration(p.minutes * float64(time.Minute)), OnlyApp: p.onlyApp, Bank: p.bank, Log: p.log}
 			jobs := []pool.Job{j}
 			if p.repeat > 0 && n%p.repeat == 0 {
 				j.Log = false
@@ -127,7 +129,7 @@ func (p *plan) wrong(results []pool.Result) bool {
 		default:
 			continue
 		}
-		fmt.Printf("repeat: go run ./broker/internal/sim/cmd --seed %d --runs 1 --minutes %v --only-app=%v --log\n", r.Job.Seed, p.minutes, p.onlyApp)
+		fmt.Printf("repeat: go run ./broker/internal/sim/cmd --seed %d --runs 1 --minutes %v --only-app=%v --bank=%v --log\n", r.Job.Seed, p.minutes, p.onlyApp, p.bank)
 		return true
 	}
 	return false

@@ -26,7 +26,7 @@ import (
 )
 
 // bugs lists the mutants, and the number of seeds within which each must be caught.
-var bugs = slices.Concat(brokerBugs, engineBugs)
+var bugs = slices.Concat(brokerBugs, engineBugs, bankBugs)
 
 type bug struct {
 	name  mutant.Name
@@ -76,6 +76,13 @@ var engineBugs = []bug{
 	{mutant.GreatestWatermark, 30},
 }
 
+// bankBugs are simulated in clusters whose app has event-sourced entities.
+var bankBugs = []bug{
+	{mutant.PreviousOutcomesIgnored, 30},
+	{mutant.ExpiredCommandDecided, 30},
+	{mutant.FutureCommandForgotten, 100},
+}
+
 func main() {
 	clusters := pool.New(run)
 	first := flag.Uint64("seed", 1, "first seed")
@@ -94,15 +101,15 @@ func main() {
 
 func run(j pool.Job, progress func()) sim.Result {
 	mutant.Set(j.Mutant)
-	return sim.Run(sim.Config{Seed: j.Seed, Duration: j.Duration, OnlyApp: j.OnlyApp, Progress: progress})
+	return sim.Run(sim.Config{Seed: j.Seed, Duration: j.Duration, OnlyApp: j.OnlyApp, Bank: j.Bank, Progress: progress})
 }
 
 // seeds returns the jobs for a mutant. The first violation ends them.
 func seeds(name mutant.Name, first uint64, count int, duration time.Duration) []pool.Job {
 	jobs := make([]pool.Job, count)
-	onlyApp := slices.ContainsFunc(engineBugs, func(b bug) bool { return b.name == name })
+	in := func(bugs []bug) bool { return slices.ContainsFunc(bugs, func(b bug) bool { return b.name == name }) }
 	for n := range jobs {
-		jobs[n] = pool.Job{Seed: first + uint64(n), Duration: duration, Mutant: name, OnlyApp: onlyApp}
+		jobs[n] = pool.Job{Seed: first + uint64(n), Duration: duration, Mutant: name, OnlyApp: in(engineBugs), Bank: in(bankBugs)}
 	}
 	return jobs
 }

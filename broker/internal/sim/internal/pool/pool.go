@@ -19,6 +19,7 @@ type Job struct {
 	Duration time.Duration
 	Mutant   mutant.Name `json:",omitempty"` // the bug of the broker
 	OnlyApp  bool        `json:",omitempty"`
+	Bank     bool        `json:",omitempty"`
 	Log      bool        `json:",omitempty"` // print the logs
 }
 

@@ -1,0 +1,259 @@
+package sim
+
+import (
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	kafka "github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/testenv/bankcase"
+	"github.com/leatlog/leat/stream/eventsource"
+	"github.com/leatlog/leat/topology"
+)
+
+// bank is the program that tests event sourcing, with the entities and checks of package bankcase. Its callers write commands and read
+// replies in the format of the topics, as a program in another language would. app_bank_time.go has its own faults.
+type bank struct {
+	*streamApp
+	entities bankcase.Bank
+	remember time.Duration
+	skipped  time.Duration // by the calendar
+
+	calls, final []bankcase.Call
+	// replies has an entry for each call that waits, by the value of its header.
+	replies map[string]*bankReply
+	// busy counts the callers that are in a call, and holds those for which the calendar must not skip time.
+	busy, holds int
+	reading     bool // the final reads have begun
+}
+
+// bankReply is the part of a reply that the checks need.
+type bankReply struct {
+	Version int64
+	State   bankcase.State
+	Error   struct{ Code, Reason string }
+}
+
+const callHeader = "leat.call"
+
+func newBank(a *streamApp) *bank {
+	s := a.c.s
+	b := &bank{streamApp: a, remember: s.between(10*time.Minute, time.Hour), replies: map[string]*bankReply{}}
+	b.entities = bankcase.New(s.between(time.Second, 10*time.Second), eventsource.Remember(b.remember))
+	a.clock = b.newClock
+	return b
+}
+
+func (a *bank) topology() *topology.Topology { return a.entities.Topology() }
+
+func (a *bank) start() {
+	c, s := a.c, a.c.s
+	a.startHosts(3)
+	for n := range 4 {
+		x := a.newCaller()
+		caller := bankcase.NewCaller(fmt.Sprint("caller", n), rand.New(rand.NewPCG(s.random.Uint64(), 0)))
+		c.outside.Go(func() { x.run(caller) })
+	}
+	for _, tp := range partitionsOf([]string{bankcase.Accounts + "-replies", bankcase.Transfers + "-replies"}) {
+		x := c.newClient()
+		c.outside.Go(func() { a.readReplies(x, tp) })
+	}
+	c.outside.Go(a.newCaller().repeatOldRecords)
+	c.outside.Go(a.passTime)
+	c.outside.Go(a.stayAway)
+}
+
+func (a *bank) refused(string, string) bool { return false }
+
+func (a *bank) needsOrder() bool { return false }
+
+// mayDrop allows an entity to refuse a record for its timestamp. If that was a message of a saga that it had not seen, the saga never ends.
+func (a *bank) mayDrop(_ string, _ plan.DropReason, err error) bool {
+	switch text := fmt.Sprint(err); {
+	case strings.Contains(text, "are forgotten"):
+		a.c.stats.RecordsExpired++
+	case strings.Contains(text, "ahead of the clock"):
+		a.c.stats.CommandsFromTheFuture++
+	default:
+		return false
+	}
+	return true
+}
+
+// lacks begins the final reads when the callers and sagas are done.
+func (a *bank) lacks() string {
+	if a.busy > 0 {
+		return fmt.Sprintf("%d callers wait", a.busy)
+	}
+	if a.reading {
+		return ""
+	}
+	if work := a.events().Unfinished(); work != "" {
+		return work
+	}
+	a.reading, a.busy = true, 1
+	x := a.newCaller()
+	a.c.outside.Go(func() {
+		x.begin()
+		for _, read := range bankcase.Reads() {
+			a.final = append(a.final, x.call(read))
+		}
+		a.busy--
+	})
+	return "the final reads"
+}
+
+func (a *bank) events() bankcase.Events {
+	all := bankcase.Events{}
+	for _, name := range bankcase.Names {
+		topic := a.entities[name].Events()
+		for _, tp := range partitionsOf([]string{topic.Name}) {
+			records, _ := a.c.checks.committedSoFar(tp) // the app waits for the end of all transactions, see waitsFor
+			for _, r := range records {
+				e, err := topic.Value.Decode(r.Value)
+				if err != nil {
+					a.c.fail("I13: %v at offset %d: %v", tp, r.Offset, err)
+					return nil
+				}
+				all[name] = append(all[name], e)
+			}
+		}
+	}
+	return all
+}
+
+func (a *bank) checkOutput() {
+	for _, violation := range bankcase.Check(a.calls, a.final, a.events()) {
+		a.c.fail("I13: %s", violation)
+	}
+	a.c.stats.CallsChecked += len(a.calls)
+}
+
+// readReplies passes the replies in a partition to the calls that wait for them.
+func (a *bank) readReplies(x *client, tp topicPartition) {
+	for s, next := a.c.s, int64(0); ; {
+		got := x.read(tp, next, readCommitted, time.Second)
+		if got == nil {
+			s.sleep(s.between(20*time.Millisecond, 500*time.Millisecond))
+		}
+		if got == nil || len(got.batches) == 0 {
+			continue
+		}
+		for _, r := range got.committed() {
+			if len(r.Headers) == 0 {
+				continue
+			}
+			if earlier, waits := a.replies[string(r.Headers[0].Value)]; waits && earlier == nil {
+				reply := &bankReply{}
+				if err := json.Unmarshal(r.Value, reply); err != nil {
+					a.c.fail("I13: %v at offset %d: %v", tp, r.Offset, err)
+				}
+				a.replies[string(r.Headers[0].Value)] = reply
+			}
+		}
+		next = got.next()
+	}
+}
+
+// bankCaller makes one call after the other.
+type bankCaller struct {
+	*producer
+	bank  *bank
+	clock func() time.Time
+	tries int
+	// lastID is the id of its latest command, and firstSent the correct time of the first try.
+	lastID    string
+	firstSent time.Time
+}
+
+func (a *bank) newCaller() *bankCaller {
+	return &bankCaller{producer: &producer{client: a.c.newClient(), sequences: map[topicPartition]int32{}}, bank: a, clock: a.newClock()}
+}
+
+func (x *bankCaller) run(caller *bankcase.Caller) {
+	a, s := x.bank, x.bank.c.s
+	for x.begin(); !a.c.healed; s.sleep(s.between(time.Millisecond, 500*time.Millisecond)) {
+		a.busy++
+		call := x.call(caller.Next())
+		caller.Saw(call)
+		a.calls = append(a.calls, call)
+		a.busy--
+	}
+}
+
+// call repeats a call until it has a reply. It gives up when the entity need not remember the command any more.
+func (x *bankCaller) call(c bankcase.Call) bankcase.Call {
+	a, s := x.bank, x.bank.c.s
+	retry := c.ID != "" && c.ID == x.lastID
+	if c.ID != "" && !retry {
+		x.lastID, x.firstSent = c.ID, a.now()
+	}
+	var reply *bankReply
+	for c.Began = s.now; reply == nil; retry = c.ID != "" {
+		if retry && a.now().Sub(x.firstSent) > a.remember-inTransit {
+			return c
+		}
+		reply = x.try(c, retry)
+	}
+	c.Ended, c.Version, c.State = s.now, reply.Version, reply.State
+	switch reply.Error.Code {
+	case "":
+		c.Result = bankcase.Accepted
+	case "rejected", "conflict", "failed": // mayDrop checks the reason of a failure
+		c.Result = bankcase.Result(reply.Error.Code)
+	case "expired":
+	default:
+		a.c.fail("I13: %+v got the error %+v", c, reply.Error)
+	}
+	return c
+}
+
+// try sends a call once, and waits a while for its reply.
+func (x *bankCaller) try(c bankcase.Call, retry bool) *bankReply {
+	a, s := x.bank, x.bank.c.s
+	value, at := []byte(`{"kind":"read","state":true}`), x.clock()
+	if c.Command != nil {
+		var err error
+		if value, err = a.entities[c.Entity].Commands().Value.Append(nil, eventsource.Command{ID: c.ID, Expect: c.Expect, Data: c.Command}); err != nil {
+			a.c.fail("I13: %v", err)
+		}
+	}
+	patience := s.between(10*time.Millisecond, 4*time.Second)
+	if s.chance(30) { // its clock is wrong for a moment. An entity can only notice that before the time has come.
+		at, patience = at.Add(s.between(10*time.Minute, 3*a.remember)), time.Hour
+		a.holds++
+		defer func() { a.holds-- }()
+	}
+	x.tries++
+	name := fmt.Sprint(x.client.place, "-", x.tries)
+	a.replies[name] = nil
+	defer delete(a.replies, name)
+	if retry {
+		a.c.stats.CommandsRetried++
+		a.holds++
+	}
+	x.write(c.Entity+"-commands", record.Record{
+		Timestamp: at.UnixMilli(), Key: []byte(c.Key), Value: value, Headers: []record.Header{{Key: callHeader, Value: []byte(name)}},
+	})
+	if retry {
+		a.holds--
+	}
+	for end := s.now + patience; a.replies[name] == nil && s.now < end; {
+		s.sleep(10 * time.Millisecond)
+	}
+	return a.replies[name]
+}
+
+// write repeats a record until it is acknowledged.
+func (x *bankCaller) write(topic string, r record.Record) {
+	tp, b := topicPartition{topic, kafka.PartitionOf(r.Key, appPartitions)}, record.NewBuilder(record.CodecNone)
+	b.SetProducer(x.id, 0, x.sequences[tp])
+	b.Append(r.Timestamp, r.Key, r.Value, slices.Clone(r.Headers))
+	x.sequences[tp]++
+	x.client.deliverAll(&outgoing{topicPartition: tp, batch: b.Build(nil)})
+}

@@ -1,0 +1,96 @@
+package sim
+
+import (
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/testenv/bankcase"
+	"github.com/leatlog/leat/stream/engine"
+)
+
+// An entity remembers outcomes for much longer than a simulation runs. So the bank has a calendar that skips time, for its callers and
+// processes together. The faults stay within two limits that package eventsource documents: the clocks of processes differ by less than five
+// minutes, and a retry or a message of a saga reaches its topic within the time of Remember.
+const (
+	// clockError is by how much a clock may be ahead of the calendar, or behind it.
+	clockError = 2 * time.Minute
+	// inTransit is more than the faults of a run can delay a record.
+	inTransit = 5 * time.Minute
+)
+
+// now returns the time of the calendar.
+func (a *bank) now() time.Time { return a.c.s.time().Add(a.skipped) }
+
+// newClock returns a clock that jumps back and forth around the calendar, until the cluster heals. It has two readings, like [machine.time].
+func (a *bank) newClock() func() time.Time {
+	c, s := a.c, a.c.s
+	var wrong, nextJump time.Duration
+	return func() time.Time {
+		if c.healed {
+			wrong = clockError // no timeout that is set has to wait long
+		} else if c.wrongClocks && s.now >= nextJump {
+			wrong, nextJump = s.between(-clockError, clockError), s.now+s.between(time.Second, time.Minute)
+		}
+		return withMonotonic(a.now().Add(wrong), s.now+time.Second)
+	}
+}
+
+// passTime skips up to several times Remember. The first try of a command can be on its way meanwhile.
+func (a *bank) passTime() {
+	c, s := a.c, a.c.s
+	for ; !c.healed; s.sleep(s.between(time.Second, 15*time.Second)) {
+		for a.holds > 0 || slices.ContainsFunc(a.processes, (*appProcess).mayHaveOutput) {
+			s.sleep(20 * time.Millisecond)
+		}
+		skip := s.between(0, a.remember/2) << s.random.IntN(4)
+		c.say("the calendar skips %v", skip)
+		c.stats.CalendarSkips++
+		a.skipped += skip
+	}
+}
+
+// mayHaveOutput reports whether the process may have records that are not in their topics yet.
+func (p *appProcess) mayHaveOutput() bool {
+	return !p.life.dead && slices.ContainsFunc(p.workers, func(w *appWorker) bool {
+		return w.busy || slices.ContainsFunc(w.tasks(), (*engine.Task).Dirty)
+	})
+}
+
+// stayAway sometimes stops all processes. Callers continue and time passes, so the app returns to a backlog that is older than Remember.
+func (a *bank) stayAway() {
+	c, s := a.c, a.c.s
+	for s.sleep(s.between(10*time.Second, 2*time.Minute)); !c.healed; s.sleep(s.between(30*time.Second, 2*time.Minute)) {
+		c.say("the app is stopped")
+		a.away = true
+		for _, p := range a.processes {
+			p.stopping = true
+		}
+		before := a.skipped
+		for end := s.now + s.between(10*time.Second, 25*time.Second); s.now < end && !c.healed; {
+			s.sleep(100 * time.Millisecond)
+		}
+		if a.away = false; a.skipped-before > a.remember {
+			c.stats.LongAbsences++
+		}
+	}
+}
+
+// repeatOldRecords copies commands and messages of sagas to the end of their topics, with their timestamps. To an entity, that is the same as
+// reading the topic again after its offsets were lost.
+func (x *bankCaller) repeatOldRecords() {
+	c, s := x.bank.c, x.bank.c.s
+	for x.begin(); !c.healed; s.sleep(s.between(time.Second, 6*time.Second)) {
+		tp := topicPartition{bankcase.Names[s.random.IntN(len(bankcase.Names))] + "-commands", s.random.Int32N(appPartitions)}
+		old, _ := c.checks.committedSoFar(tp)
+		x.bank.busy++
+		for range min(len(old), 10) {
+			r := old[len(old)-1-s.random.IntN(1+s.random.IntN(len(old)))]
+			if r.Timestamp <= x.bank.now().Add(clockError).UnixMilli() {
+				x.write(tp.topic, record.Record{Timestamp: r.Timestamp, Key: r.Key, Value: r.Value})
+				c.stats.RecordsRepeated++
+			}
+		}
+		x.bank.busy--
+	}
+}
