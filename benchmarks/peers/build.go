@@ -59,6 +59,11 @@ func (b *bench) buildFamily(ctx context.Context, name string) (string, error) {
 			return "", err
 		}
 		return output(ctx, b.competitors(name), "go", "list", "-m", "-f", "VictoriaMetrics {{.Version}}", "github.com/VictoriaMetrics/VictoriaMetrics")
+	case family(postgres):
+		version, err := output(ctx, "", postgresProgram("postgres"), "--version")
+		_, version, _ = strings.Cut(version, ") ")
+		version, _, _ = strings.Cut(version, " ")
+		return "PostgreSQL " + version, err
 	}
 	return "", nil
 }

@@ -43,7 +43,7 @@ func (w crash) run(ctx context.Context, t *trial) error {
 			pauses = append(pauses, pause.Seconds())
 		}
 		s := spread(quantile(pauses, 0.5), pauses, time.Since(start))
-		s.Memory = c.engine.memory()
+		s.Memory = c.engine.pid().memory()
 		_, err := j.await(ctx, t.patience, func(int64) {})
 		return s, err
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/serde/fastjson"
@@ -26,6 +27,7 @@ const (
 	totalsJob   = "totals"
 	profilesJob = "profiles"
 	hopsJob     = "hops"
+	accountsJob = "accounts"
 )
 
 // fastSuffix, behind the name of a job, makes Leat decode with package fastjson.
@@ -60,6 +62,10 @@ func leatTopology(job string) *topology.Topology {
 	job, fast := strings.CutSuffix(job, fastSuffix)
 	if fast {
 		decoder = fastjson.Serde[event]()
+	}
+	if job == accountsJob {
+		eventsource.Add(t, accounts)
+		return t
 	}
 	if job == profilesJob {
 		t.From(topology.NewTopic("events", serde.String, serde.Bytes)).GroupByKey().Reduce("profiles", nextProfile).

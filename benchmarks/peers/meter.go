@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	gopsutil "github.com/shirou/gopsutil/v4/process"
 )
 
 // usage is what a process has used so far. It comes from /proc, so it is zero on systems other than Linux.
@@ -15,11 +17,14 @@ type usage struct {
 	written        float64 // bytes
 }
 
-func (p *process) proc(name string) string {
-	return fmt.Sprintf("/proc/%d/%s", p.cmd.Process.Pid, name)
-}
+// pid is a process, which need not be a child.
+type pid int
 
-func (p *process) usage() (u usage) {
+func (p pid) proc(name string) string { return fmt.Sprintf("/proc/%d/%s", p, name) }
+
+func (p *process) pid() pid { return pid(p.cmd.Process.Pid) }
+
+func (p pid) usage() (u usage) {
 	u.written = procValue(p.proc("io"), "\nwrite_bytes:")
 	_, u.cpu = procTime(p.proc("stat"))
 	threads, _ := filepath.Glob(p.proc("task/*/stat"))
@@ -32,7 +37,7 @@ func (p *process) usage() (u usage) {
 }
 
 // memory returns the resident MiB without mapped files, which belong to the page cache.
-func (p *process) memory() float64 { return procValue(p.proc("status"), "\nRssAnon:") / 1024 }
+func (p pid) memory() float64 { return procValue(p.proc("status"), "\nRssAnon:") / 1024 }
 
 func procValue(file, label string) (value float64) {
 	text, _ := os.ReadFile(file)
@@ -62,23 +67,51 @@ func (t *trial) metered(p *process, work func() (sample, float64, error)) (sampl
 			case <-time.After(100 * time.Millisecond):
 			case <-ctx.Done():
 			}
-			highest = max(highest, p.memory())
+			highest = max(highest, p.pid().memory())
 		}
 		peak <- highest
 	}()
-	before := map[*process]usage{p: p.usage()}
+	before := map[*process]usage{p: p.pid().usage()}
 	for _, jvm := range t.jvms {
-		before[jvm] = jvm.usage()
+		before[jvm] = jvm.pid().usage()
 	}
 	s, amount, err := work()
 	stop()
 	s.Memory = <-peak
 	for q, from := range before {
-		to := q.usage()
+		to := q.pid().usage()
 		s.JIT = max(s.JIT, 100*(to.compiling-from.compiling)/max(0.01, to.cpu-from.cpu))
 		if q == p && amount > 0 {
 			s.CPU, s.Written = (to.cpu-from.cpu)*1e6/amount, (to.written-from.written)/amount
 		}
 	}
 	return s, err
+}
+
+// meteredTogether is [trial.metered] for the callers in this process, all processes of the trial, and their children. The memory
+// is that at the end, and leaves out this process. The written bytes are those of the whole machine.
+func (t *trial) meteredTogether(work func() (sample, float64, error)) (sample, error) {
+	before, _ := t.totalUsage()
+	s, amount, err := work()
+	after, memory := t.totalUsage()
+	s.CPU, s.Written, s.Memory = (after.cpu-before.cpu)*1e6/max(1, amount), (after.written-before.written)/max(1, amount), memory
+	return s, err
+}
+
+func (t *trial) totalUsage() (sum usage, memory float64) {
+	var all []pid
+	for _, p := range t.scope.processes {
+		all = append(all, p.pid())
+		children, _ := (&gopsutil.Process{Pid: int32(p.pid())}).Children()
+		for _, child := range children {
+			all = append(all, pid(child.Pid))
+		}
+	}
+	// The figure of a process counts a whole folio of the page cache for a small write, which would be unfair to PostgreSQL.
+	sum = usage{cpu: pid(os.Getpid()).usage().cpu, written: 1024 * procValue("/proc/vmstat", "\npgpgout")}
+	for _, p := range all {
+		sum.cpu += p.usage().cpu
+		memory += (procValue(p.proc("smaps_rollup"), "\nPss_Anon:") + procValue(p.proc("smaps_rollup"), "\nPss_Shmem:")) / 1024
+	}
+	return sum, memory
 }

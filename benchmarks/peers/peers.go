@@ -1,5 +1,5 @@
-// Package peers compares Leat with Kafka Streams, Flink, goka, VictoriaMetrics and Apache Kafka. This process generates the load, and each
-// measured system runs in child processes. docs/benchmarks.md describes the method.
+// Package peers compares Leat with Kafka Streams, Flink, goka, VictoriaMetrics, PostgreSQL and Apache Kafka. This process generates the load,
+// and each measured system runs in child processes. docs/benchmarks.md describes the method.
 package peers
 
 import (
@@ -40,7 +40,7 @@ func parseOptions(args []string) (o options, err error) {
 		names = append(names, w.name)
 	}
 	flags.TextVar(&o.only, "only", regexp.MustCompile(""), "Run the workloads that match a `regexp`: "+strings.Join(names, ", ")+".")
-	const all = "leat,kafka,flink,goka,victoriametrics"
+	const all = "leat,kafka,flink,goka,victoriametrics,postgresql"
 	systems := flags.String("systems", all, "Measure these systems. kafka includes Kafka Streams.")
 	flags.DurationVar(&o.time, "time", 30*time.Second, "Measure each system for about this time.")
 	flags.DurationVar(&o.warmUp, "warm-up", 20*time.Second, "Warm up a JVM for at most this time, and a new JVM three times as long.")

@@ -30,6 +30,12 @@ type scope struct {
 
 // start starts a process that runs until the scope is reset.
 func (s *scope) start(command ...string) (*process, error) {
+	cmd := exec.Command(command[0], command[1:]...)
+	cmd.SysProcAttr = dieWithParent()
+	return s.startCommand(cmd)
+}
+
+func (s *scope) startCommand(cmd *exec.Cmd) (*process, error) {
 	if err := os.MkdirAll(s.dir, 0o700); err != nil {
 		return nil, err
 	}
@@ -38,8 +44,8 @@ func (s *scope) start(command ...string) (*process, error) {
 		return nil, err
 	}
 	defer log.Close()
-	p := &process{cmd: exec.Command(command[0], command[1:]...), log: log.Name(), ended: make(chan struct{})}
-	p.cmd.Stderr, p.cmd.SysProcAttr = log, dieWithParent()
+	p := &process{cmd: cmd, log: log.Name(), ended: make(chan struct{})}
+	p.cmd.Stderr = log
 	if p.in, err = p.cmd.StdinPipe(); err != nil {
 		return nil, err
 	}

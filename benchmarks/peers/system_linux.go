@@ -1,8 +1,29 @@
 package peers
 
-import "syscall"
+import (
+	"os"
+	"os/user"
+	"strconv"
+	"syscall"
+)
 
 // dieWithParent makes the kernel kill a child even if this process crashes.
 func dieWithParent() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }
 
 func syncDisks() { syscall.Sync() }
+
+// unprivileged is dieWithParent for PostgreSQL, which refuses to run as root. It gives dir to the user that it chooses.
+func unprivileged(dir string) (*syscall.SysProcAttr, error) {
+	attributes := dieWithParent()
+	if os.Getuid() != 0 {
+		return attributes, nil
+	}
+	u, err := user.Lookup("postgres")
+	if err != nil {
+		return nil, err
+	}
+	uid, _ := strconv.Atoi(u.Uid)
+	gid, _ := strconv.Atoi(u.Gid)
+	attributes.Credential = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
+	return attributes, os.Chown(dir, uid, gid)
+}

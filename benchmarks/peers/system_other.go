@@ -7,3 +7,5 @@ import "syscall"
 func dieWithParent() *syscall.SysProcAttr { return nil }
 
 func syncDisks() {}
+
+func unprivileged(string) (*syscall.SysProcAttr, error) { return nil, nil }

@@ -7,15 +7,18 @@ import (
 
 // The systems. The first word of each is its name in the flag --systems.
 const (
-	leat         = "Leat"
-	fastLeat     = "Leat with fastjson"
-	kafkaStreams = "Kafka Streams"
-	quickStreams = "Kafka Streams, 10 ms" // between commits, instead of 100 ms
-	flink        = "Flink"
-	goka         = "goka"
-	victoria     = "VictoriaMetrics"
-	kafka        = "Kafka without fsync"
-	syncedKafka  = "Kafka with fsync"
+	leat            = "Leat"
+	fastLeat        = "Leat with fastjson"
+	kafkaStreams    = "Kafka Streams"
+	quickStreams    = "Kafka Streams, 10 ms" // between commits, instead of 100 ms
+	flink           = "Flink"
+	goka            = "goka"
+	victoria        = "VictoriaMetrics"
+	kafka           = "Kafka without fsync"
+	syncedKafka     = "Kafka with fsync"
+	postgres        = "PostgreSQL"
+	lockingPostgres = "PostgreSQL with row locks"
+	serialPostgres  = "PostgreSQL with one connection"
 )
 
 func family(system string) string { return strings.ToLower(strings.Fields(system)[0]) }
@@ -39,6 +42,9 @@ var workloads = []workload{
 	{"java-producer", javaProducer, allBrokers},
 	{"large-state", largeState, []string{leat, kafkaStreams}},
 	{"rollup", rollupWorkload, []string{leat, victoria}},
+	{"commands-1", commands{callers: 1, keys: 10_000}.run, []string{leat, postgres}},
+	{"commands-256", commands{callers: 256, keys: 10_000}.run, []string{leat, postgres}},
+	{"commands-hot", commands{callers: 256, keys: 1}.run, []string{leat, postgres, lockingPostgres, serialPostgres}},
 
 	{"stream-totals", backlog(totalsJob), []string{leat, fastLeat, kafkaStreams, goka}},
 	{"restart", crash{processes: 1}.run, []string{leat, kafkaStreams}},
@@ -63,6 +69,8 @@ var (
 	byteRate     = unit{"MB/s", "kB", false}
 	milliseconds = unit{"ms", "record", true}
 	restoreTime  = unit{"seconds", "key", true}
+	commandRate  = unit{"commands/s", "command", false}
+	replyTime    = unit{"ms", "command", true}
 	pause        = unit{"s", "", true}
 )
 
@@ -84,6 +92,9 @@ var rows = []row{
 	{"stream-latency", "Latency through two repartitions", milliseconds},
 	{"rollup", "Metrics rollup of SERIES series", sampleRate},
 	{"java-producer", "Broker: Java producer, 16 partitions", byteRate},
+	{"commands-1", "Event sourcing: one caller", replyTime},
+	{"commands-256", "Event sourcing: 256 callers, 10,000 keys", commandRate},
+	{"commands-hot", "Event sourcing: 256 callers, one key", commandRate},
 
 	{"stream-totals", "A sum for each user", recordRate},
 	{"restart", "Restart after kill -9", pause},

@@ -1,0 +1,158 @@
+package peers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+// eventTable is an [eventStore] in PostgreSQL. A row for each account has its version and its state, so a command never reads
+// old events.
+type eventTable struct {
+	pool *pgxpool.Pool
+	// locks makes a command lock its account before it decides. Otherwise it tries again after a conflict.
+	locks bool
+}
+
+const eventSchema = `
+CREATE TABLE accounts (key text PRIMARY KEY, version bigint NOT NULL, state jsonb NOT NULL) WITH (fillfactor = 70);
+CREATE TABLE events (
+	key text, version bigint, type text NOT NULL, time timestamptz NOT NULL, command text NOT NULL, data jsonb NOT NULL,
+	PRIMARY KEY (key, version), UNIQUE (key, command))`
+
+// loadAccount also returns the version that a command has got, or 0 if it is new.
+const loadAccount = `
+SELECT version, state, coalesce((SELECT version FROM events WHERE key = $1 AND command = $2), 0) FROM accounts WHERE key = $1`
+
+// appendEvent inserts no row unless the account has the version before $2.
+const appendEvent = `
+WITH moved AS (
+	INSERT INTO accounts VALUES ($1, $2, $3)
+	ON CONFLICT (key) DO UPDATE SET version = $2, state = $3 WHERE accounts.version = $2 - 1
+	RETURNING key, version)
+INSERT INTO events SELECT key, version, 'deposited', now(), $4, $5 FROM moved`
+
+var errConflict = errors.New("the account has another version")
+
+// deposit keeps its connection for all tries, so that only as many callers compete for an account as the pool has connections.
+func (s eventTable) deposit(ctx context.Context, key, id string, c deposit) (version int64, err error) {
+	conn, err := s.pool.Acquire(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer conn.Release()
+	for err = errConflict; errors.Is(err, errConflict); {
+		if !s.locks {
+			version, err = tryDeposit(ctx, conn.Conn(), loadAccount, key, id, c)
+			continue
+		}
+		err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) (err error) {
+			version, err = tryDeposit(ctx, tx.Conn(), loadAccount+" FOR UPDATE", key, id, c)
+			return err
+		})
+	}
+	return version, err
+}
+
+// tryDeposit needs two round trips, with statements that pgx has prepared.
+func tryDeposit(ctx context.Context, conn *pgx.Conn, load, key, id string, c deposit) (int64, error) {
+	var a account
+	var version, first int64
+	if err := conn.QueryRow(ctx, load, key, id).Scan(&version, &a, &first); first > 0 || err != nil && !errors.Is(err, pgx.ErrNoRows) {
+		return first, err
+	}
+	e, err := a.decide(c)
+	if err != nil {
+		return 0, err
+	}
+	done, err := conn.Exec(ctx, appendEvent, key, version+1, a.evolve(e), id, e)
+	if err == nil && done.RowsAffected() == 0 {
+		err = errConflict
+	}
+	return version + 1, err
+}
+
+func (s eventTable) balance(ctx context.Context, key string) (int64, error) {
+	var a account
+	err := s.pool.QueryRow(ctx, "SELECT state FROM accounts WHERE key = $1", key).Scan(&a)
+	return a.Balance, err
+}
+
+func (s eventTable) events(ctx context.Context, each func(storedDeposit)) error {
+	rows, _ := s.pool.Query(ctx, "SELECT key, command, version, (data->>'Amount')::bigint FROM events ORDER BY key, version")
+	var e storedDeposit
+	_, err := pgx.ForEachRow(rows, []any{&e.key, &e.id, &e.version, &e.amount}, func() error { each(e); return nil })
+	return err
+}
+
+// postgresProgram returns the path of a program of the server, which Debian does not put on the PATH.
+func postgresProgram(name string) string {
+	if found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/" + name); len(found) > 0 {
+		return found[len(found)-1]
+	}
+	return name
+}
+
+// startEventTable starts PostgreSQL with fsync and synchronous commits, which are its defaults. It returns no process.
+func (t *trial) startEventTable(ctx context.Context) (eventStore, *process, error) {
+	addresses, err := freeAddresses(1)
+	if err != nil {
+		return nil, nil, err
+	}
+	host, port, _ := net.SplitHostPort(addresses[0])
+	dir, err := os.MkdirTemp(t.parent, "leat-postgres-") // another user must reach it
+	if err != nil {
+		return nil, nil, err
+	}
+	var server *process
+	t.scope.onReset(func() {
+		if server != nil {
+			_ = server.cmd.Process.Signal(syscall.SIGQUIT) // unlike a kill, this ends its children and frees its shared memory
+			<-server.ended
+		}
+		_ = os.RemoveAll(dir)
+	})
+	attributes, err := unprivileged(dir)
+	if err != nil {
+		return nil, nil, err
+	}
+	command := func(name string, args ...string) *exec.Cmd {
+		cmd := exec.Command(postgresProgram(name), append(args, "-D", dir)...)
+		cmd.Dir, cmd.SysProcAttr = dir, attributes
+		return cmd
+	}
+	if out, err := command("initdb", "-U", "postgres", "-E", "UTF8", "--no-locale", "--no-sync").CombinedOutput(); err != nil {
+		return nil, nil, fmt.Errorf("initdb: %w: %s", err, out)
+	}
+	t.syncDisks()
+	server, err = t.scope.startCommand(command("postgres", "-h", host, "-p", port, "-k", "", "--shared_buffers=1GB", "--max_wal_size=4GB"))
+	if err != nil {
+		return nil, nil, err
+	}
+	pool, err := pgxpool.New(ctx, fmt.Sprintf("user=postgres host=%s port=%s sslmode=disable pool_max_conns=%d", host, port, t.connections()))
+	if err != nil {
+		return nil, nil, err
+	}
+	t.scope.onReset(pool.Close)
+	if err = retry(ctx, func() error { return pool.Ping(ctx) }, server); err == nil {
+		_, err = pool.Exec(ctx, eventSchema)
+	}
+	return eventTable{pool, t.system == lockingPostgres}, nil, err
+}
+
+// connections returns the size of the pool. With many keys, 32 and 64 were equally fast on two cores, and 16 were slower. With one
+// key, more connections only compete, so the callers can also queue for a single one.
+func (t *trial) connections() int {
+	if t.system == serialPostgres {
+		return 1
+	}
+	return 32
+}
