@@ -1,0 +1,108 @@
+package shape
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Change is a difference between two shapes. Each one can change the bytes of a value, which matters for keys.
+type Change struct {
+	// Text names the field, as in `field "stops.city" was removed or renamed`.
+	Text string
+	// Misreads is set if the new type would lose or misread a part of what the old one has written.
+	Misreads bool
+}
+
+// Compare returns the changes from the shape that has written values to the one that is to read them. A struct that several fields
+// have is reported at the first of them.
+//
+// The names of structs do not matter, with one exception. Of a struct that encodes itself and exports no fields, such as
+// time.Time, nothing else is known. Set renamed if such a struct may have another name nevertheless.
+func Compare(old, new Shape, renamed bool) []Change {
+	c := comparison{old: old, new: new, renamed: renamed, seen: map[[2]string]bool{}}
+	if old.Type != "" && new.Type != "" {
+		c.types("", old.Type, new.Type)
+	}
+	return c.found
+}
+
+type comparison struct {
+	old, new Shape
+	renamed  bool
+	seen     map[[2]string]bool // pairs of structs
+	found    []Change
+}
+
+func (c *comparison) add(misreads bool, path, format string, arguments ...any) {
+	subject := "the type"
+	if path != "" {
+		subject = fmt.Sprintf("field %q", path)
+	}
+	c.found = append(c.found, Change{subject + " " + fmt.Sprintf(format, arguments...), misreads})
+}
+
+func (c *comparison) types(path, was, now string) {
+	wasPrefix, wasBase := split(was)
+	nowPrefix, nowBase := split(now)
+	wasFields, wasStruct := c.old.Structs[wasBase]
+	nowFields, nowStruct := c.new.Structs[nowBase]
+	opaque := strings.HasSuffix(wasPrefix, custom) && len(wasFields) == 0
+	nameCounts := !wasStruct || opaque && !c.renamed
+	switch pair := [2]string{wasBase, nowBase}; {
+	case !addsPointers(wasPrefix, nowPrefix), wasStruct != nowStruct, nameCounts && wasBase != nowBase:
+		c.add(true, path, "changed from %s to %s", was, now)
+	case wasStruct && !c.seen[pair]:
+		c.seen[pair] = true
+		c.fields(path, wasFields, nowFields)
+	}
+}
+
+// addsPointers reports whether two prefixes are equal, except that the new one may have more pointers. Without a pointer that it
+// had, a type would read null as zero.
+func addsPointers(was, now string) bool {
+	for i := range len(now) {
+		if was != "" && was[0] == now[i] {
+			was = was[1:]
+		} else if now[i] != '*' {
+			return false
+		}
+	}
+	return was == ""
+}
+
+func (c *comparison) fields(parent string, was, now []Field) {
+	path := func(f Field) string { return strings.TrimPrefix(parent+"."+f.Name, ".") }
+	var kept []int // indexes into now
+	for _, old := range was {
+		i := indexOf(now, old)
+		if i < 0 && c.new.JSON {
+			i = slices.IndexFunc(now, func(f Field) bool { return strings.EqualFold(f.Name, old.Name) && indexOf(was, f) < 0 })
+		}
+		if i < 0 {
+			c.add(true, path(old), "was removed or renamed")
+			continue
+		}
+		kept = append(kept, i)
+		if old.Name != now[i].Name && old.Number == 0 {
+			c.add(false, path(old), "is now written as %q", now[i].Name)
+		}
+		if old.Omit != now[i].Omit {
+			c.add(false, path(old), "has other options for empty values")
+		}
+		c.types(path(old), old.Type, now[i].Type)
+	}
+	for i, f := range now {
+		if !slices.Contains(kept, i) {
+			c.add(false, path(f), "is new")
+		}
+	}
+	if !slices.IsSorted(kept) {
+		c.add(false, parent, "has its fields in another order")
+	}
+}
+
+// indexOf returns the index of the field that is stored under the same number or name, or -1.
+func indexOf(fields []Field, like Field) int {
+	return slices.IndexFunc(fields, func(f Field) bool { return f.Number == like.Number && (f.Number != 0 || f.Name == like.Name) })
+}

@@ -1,0 +1,257 @@
+// Package shape describes the structure of a Go type as a serde stores it, and compares two such descriptions.
+//
+// Decoders of JSON and of similar formats ignore fields that they do not know, and leave missing ones empty. So after a field was
+// renamed, every stored value would be decoded without an error, and without that field. The plan of an app has the shape of
+// each stored type, so that the next start can notice this.
+package shape
+
+import (
+	"cmp"
+	"encoding"
+	"encoding/json/v2"
+	"fmt"
+	"hash/fnv"
+	"io"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+)
+
+// Shape is the structure of a type. The zero value means that the name of the serde says all that is known.
+//
+// A type is written like one of Go: any number of prefixes, and then a basic type or the name of a struct. The prefixes are "*",
+// "[]", "[3]", "map[string]", "quoted " for the option `json:",string"`, and "custom " for a type that encodes itself. Each struct is
+// described once, so a type can refer to itself.
+type Shape struct {
+	Type    string             `json:"type,omitempty"`
+	Structs map[string][]Field `json:"structs,omitempty"`
+	// JSON is set for the rules of encoding/json, which ignores the case of names when it decodes.
+	JSON bool `json:"json,omitempty"`
+}
+
+// Field is a field of a struct. The fields of an embedded struct belong to the struct that embeds it.
+type Field struct {
+	// Name is the name in the encoding.
+	Name string `json:"name"`
+	Type string `json:"type"`
+	// Number identifies a field of a protobuf message, whose name is not stored.
+	Number int `json:"number,omitempty"`
+	// Omit has the options with which the encoding leaves out an empty value.
+	Omit string `json:"omit,omitempty"`
+}
+
+const custom = "custom "
+
+// innermostFormat matches the format in the name of a serde, such as json in "pointer(json(main.Order))".
+var innermostFormat = regexp.MustCompile(`^(?:\w+\()*(\w+)\(`)
+
+// Of returns the shape of a type for a serde with the given name. The name says which rules apply:
+//
+//   - "json(...)": those of encoding/json.
+//   - "proto(...)": the numbers and types in the descriptor of the message.
+//   - "avro(...)", or any other word: the exported fields, named by the struct tags with that key.
+//
+// If a field has no such tag, or the name has no such form, it is not known how the serde identifies the field. Then both its name
+// in Go and that in JSON count.
+func Of(t reflect.Type, serde string) Shape {
+	d := describer{structs: map[string][]Field{}, names: map[any]string{}, open: map[reflect.Type]bool{}}
+	if match := innermostFormat.FindStringSubmatch(serde); match != nil {
+		d.format = match[1]
+	}
+	s := Shape{Type: strings.TrimLeft(d.describe(t), "*"), JSON: d.format == "json"} // a serde never gets nil
+	if len(d.structs) > 0 {
+		s.Structs = d.structs
+	} else if !s.JSON {
+		return Shape{}
+	}
+	return s
+}
+
+type describer struct {
+	format  string
+	structs map[string][]Field
+	names   map[any]string        // of the structs, by their reflect.Type or protoreflect.FullName
+	open    map[reflect.Type]bool // the types other than structs that are being described
+}
+
+func implements[I any](t reflect.Type) bool {
+	return reflect.PointerTo(t).Implements(reflect.TypeFor[I]())
+}
+
+func (d *describer) describe(t reflect.Type) string {
+	if strings.HasPrefix(d.format, "proto") && !strings.Contains(d.format, "json") && implements[proto.Message](t) {
+		return d.message(reflect.New(t).Interface().(proto.Message).ProtoReflect().Descriptor())
+	}
+	if d.encodesItself(t) {
+		return custom + d.structure(t) // most such methods encode the exported fields in some way
+	}
+	return d.structure(t)
+}
+
+func (d *describer) encodesItself(t reflect.Type) bool {
+	if d.format == "json" {
+		return implements[json.Marshaler](t) || implements[json.MarshalerTo](t) || implements[encoding.TextMarshaler](t)
+	}
+	return t.Kind() == reflect.Struct && (implements[encoding.BinaryMarshaler](t) || implements[encoding.TextMarshaler](t))
+}
+
+func (d *describer) structure(t reflect.Type) string {
+	if t.Kind() == reflect.Struct {
+		name := t.String()
+		if t.Name() == "" {
+			name = "struct"
+		}
+		return d.define(t, name, func() []Field { return d.fields(t, nil) })
+	}
+	if t.Name() != "" { // only a named type can contain itself, as in "type Tree map[string]Tree"
+		if d.open[t] {
+			return "itself"
+		}
+		d.open[t] = true
+		defer delete(d.open, t)
+	}
+	switch t.Kind() {
+	case reflect.Pointer:
+		return "*" + d.describe(t.Elem())
+	case reflect.Slice:
+		if element := d.describe(t.Elem()); element != "uint8" {
+			return "[]" + element
+		}
+		return "bytes"
+	case reflect.Array:
+		return fmt.Sprintf("[%d]%s", t.Len(), d.describe(t.Elem()))
+	case reflect.Map:
+		key := basic(t.Key())
+		if key != "string" && implements[encoding.TextMarshaler](t.Key()) {
+			key = "text"
+		}
+		return "map[" + key + "]" + d.describe(t.Elem())
+	}
+	return basic(t)
+}
+
+func basic(t reflect.Type) string {
+	switch t.Kind() {
+	case reflect.Int:
+		return "int64"
+	case reflect.Uint:
+		return "uint64"
+	case reflect.Interface:
+		return "any"
+	}
+	return t.Kind().String()
+}
+
+// define returns the name of a struct in the shape, and adds the struct if it is new.
+func (d *describer) define(id any, name string, fields func() []Field) string {
+	if known, ok := d.names[id]; ok {
+		return known
+	}
+	unique := name
+	for n := 2; d.structs[unique] != nil; n++ {
+		unique = fmt.Sprintf("%s#%d", name, n)
+	}
+	d.names[id], d.structs[unique] = unique, []Field{}
+	open := d.open
+	d.open = map[reflect.Type]bool{} // the name of the struct ends a recursion that passes through it
+	d.structs[unique] = append(d.structs[unique], fields()...)
+	d.open = open
+	return unique
+}
+
+// fields returns the stored fields of a struct. outer has the structs that embed it.
+func (d *describer) fields(t reflect.Type, outer []reflect.Type) (fields []Field) {
+	for f := range t.Fields() {
+		tag, inner := f.Tag.Get(d.format), f.Type
+		if inner.Kind() == reflect.Pointer {
+			inner = inner.Elem()
+		}
+		name, list, _ := strings.Cut(tag, ",")
+		embeds := f.Anonymous && inner.Kind() == reflect.Struct
+		switch {
+		case tag == "-" || !f.IsExported() && !embeds:
+		case embeds && name == "":
+			if inner != t && !slices.Contains(outer, inner) {
+				fields = append(fields, d.fields(inner, append(slices.Clip(outer), t))...)
+			}
+		default:
+			field := Field{Name: cmp.Or(name, d.untaggedName(f)), Type: d.describe(f.Type)}
+			for option := range strings.SplitSeq(list, ",") {
+				if option == "string" {
+					field.Type = "quoted " + field.Type
+				} else if strings.HasPrefix(option, "omit") {
+					field.Omit += option
+				}
+			}
+			fields = append(fields, field)
+		}
+	}
+	return fields
+}
+
+func (d *describer) untaggedName(f reflect.StructField) string {
+	if inJSON, _, _ := strings.Cut(f.Tag.Get("json"), ","); inJSON != "" && inJSON != f.Name {
+		return f.Name + "/" + inJSON
+	}
+	return f.Name
+}
+
+func (d *describer) message(m protoreflect.MessageDescriptor) string {
+	return d.define(m.FullName(), string(m.FullName()), func() (fields []Field) {
+		for i := range m.Fields().Len() {
+			f := m.Fields().Get(i)
+			field := Field{Name: string(f.Name()), Number: int(f.Number())}
+			if f.IsMap() {
+				field.Type, f = "map["+f.MapKey().Kind().String()+"]", f.MapValue()
+			} else if f.IsList() {
+				field.Type = "[]"
+			}
+			if f.Message() != nil {
+				field.Type += d.message(f.Message())
+			} else {
+				field.Type += f.Kind().String()
+			}
+			fields = append(fields, field)
+		}
+		slices.SortFunc(fields, func(a, b Field) int { return a.Number - b.Number }) // the order of the encoding
+		return fields
+	})
+}
+
+var prefixes = regexp.MustCompile(`^(?:\*|quoted |custom |(?:map)?\[[^\]]*\])*`)
+
+// split returns the prefixes of a type, and the basic type or struct that follows them.
+func split(t string) (prefix, base string) {
+	prefix = prefixes.FindString(t)
+	return prefix, t[len(prefix):]
+}
+
+// Sum returns a checksum of the shape. It does not depend on the names of structs.
+func (s Shape) Sum() uint32 {
+	sum := fnv.New32a()
+	s.write(sum, s.Type, map[string]int{})
+	return sum.Sum32()
+}
+
+func (s Shape) write(w io.Writer, t string, numbers map[string]int) {
+	prefix, base := split(t)
+	fields, isStruct := s.Structs[base]
+	switch {
+	case !isStruct:
+		fmt.Fprint(w, t, ";")
+	case numbers[base] > 0:
+		fmt.Fprint(w, prefix, numbers[base], ";")
+	default:
+		numbers[base] = len(numbers) + 1
+		fmt.Fprint(w, prefix, "{")
+		for _, f := range fields {
+			fmt.Fprintf(w, "%q %d %s ", f.Name, f.Number, f.Omit)
+			s.write(w, f.Type, numbers)
+		}
+		fmt.Fprint(w, "}")
+	}
+}
