@@ -4,11 +4,10 @@ import (
 	"encoding"
 	"encoding/json"
 	"fmt"
-	"hash/fnv"
-	"io"
 	"reflect"
 	"strings"
 
+	"github.com/leatlog/leat/internal/app/shape"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -89,37 +88,9 @@ func omittedField(t reflect.Type, seen map[reflect.Type]bool) string {
 	return ""
 }
 
-// shapeOf returns a checksum of the names, tags and kinds of all fields in a type. JSON would silently leave a renamed or added field
+// shapeOf returns a checksum of the names and types of all fields in a type. JSON would silently leave a renamed or added field
 // empty, so a state that was stored with another shape must not be used.
-func shapeOf(t reflect.Type) uint32 {
-	sum := fnv.New32a()
-	writeShape(sum, t, map[reflect.Type]bool{})
-	return sum.Sum32()
-}
-
-func writeShape(w io.Writer, t reflect.Type, seen map[reflect.Type]bool) {
-	fmt.Fprint(w, t.Kind(), "(")
-	defer fmt.Fprint(w, ")")
-	if seen[t] {
-		return
-	}
-	seen[t] = true
-	defer delete(seen, t)
-	switch t.Kind() {
-	case reflect.Map:
-		writeShape(w, t.Key(), seen)
-		fallthrough
-	case reflect.Pointer, reflect.Slice, reflect.Array:
-		writeShape(w, t.Elem(), seen)
-	case reflect.Struct:
-		for f := range t.Fields() {
-			if f.IsExported() || f.Anonymous {
-				fmt.Fprint(w, f.Name, " ", f.Tag.Get("json"), " ")
-				writeShape(w, f.Type, seen)
-			}
-		}
-	}
-}
+func shapeOf(t reflect.Type) uint32 { return shape.Of(t, "json()").Sum() }
 
 // maxNameBytes limits keys, the ids of commands, causes and the names of types.
 const maxNameBytes = 512
