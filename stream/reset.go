@@ -168,8 +168,9 @@ func (r *reset) findState(ctx context.Context) (map[string][]string, error) {
 	}
 	places := r.manifest.Places()
 	sinks := map[string]bool{}
-	for _, t := range slices.Concat(r.manifest.Repartitions, r.manifest.RetiredRepartitions) {
-		if sinks[t.Topic] = t.Role == "sink"; sinks[t.Topic] && slices.Contains(r.manifest.RetiredRepartitions, t) {
+	for i, t := range slices.Concat(r.manifest.Repartitions, r.manifest.RetiredRepartitions) {
+		retired := i >= len(r.manifest.Repartitions)
+		if sinks[t.Topic] = t.Role == "sink"; sinks[t.Topic] && retired {
 			places = append(places, plan.Place{Topic: t.Topic})
 		}
 	}

@@ -141,7 +141,7 @@ func aggregateByKey[K, V, A any](s flow, name string, a aggregator[K, V, A], o *
 func (s flow) aggregation(name string, kind graph.Kind, given bool, aggregates run.Format, o *options) (*operator, flow) {
 	s.t.needs(given, name, kind)
 	rows := flow{t: s.t, key: s.key, value: aggregates}.stored(name, o)
-	op := s.stateful(name, kind, o, state.Spec{KeyFormat: rows.key.Name(), ValueFormat: rows.value.Name()})
+	op := s.stateful(name, kind, o, rows.types(), state.Spec{KeyFormat: rows.key.Name(), ValueFormat: rows.value.Name()})
 	op.node.Mergeable, op.node.Drops = kind == graph.Count || o.merger != nil, kind != graph.Count && op.policy.Skip
 	return op, rows
 }

@@ -36,7 +36,7 @@ func CallTimeout(d time.Duration) AsyncOption {
 func (s *Stream[K, V]) MapValuesAsync[R any](name string, f func(context.Context, *Record[K, V]) (R, error), opts ...AsyncOption) *Stream[K, R] {
 	t, o := s.out.t, collect(append([]AsyncOption{Concurrency(16), CallTimeout(30 * time.Second)}, opts...))
 	in := s.out.stored(name, o)
-	op := in.stateful(name, run.KindAsync, o, in.backlogStore("sequence"))
+	op := in.stateful(name, run.KindAsync, o, in.types(), in.backlogStore("sequence"))
 	op.node.ByKey, op.node.Detail = false, fmt.Sprintf("concurrency %d, timeout %v", o.concurrency, o.callTimeout)
 	t.needs(f != nil, name, run.KindAsync)
 	if o.concurrency < 1 {

@@ -48,7 +48,7 @@ func (t *Topology) checkKeySerdes(g *graph.Graph) (problems []pass.Problem) {
 
 func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 	part := &g.SubTopologies[id]
-	s := plan.SubTopology{ID: id, Copartitioned: part.Copartitioned, RowFormats: map[string]*plan.RowFormat{}}
+	s := plan.SubTopology{ID: id, Copartitioned: part.Copartitioned, RowFormats: map[string]*plan.RowFormat{}, Types: map[string][]plan.StoredType{}}
 	for _, source := range part.Sources {
 		n := g.Nodes[source]
 		start := plan.Earliest
@@ -87,6 +87,7 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 	for _, node := range part.Stores {
 		s.Stores = append(s.Stores, *g.Nodes[node].Store)
 		s.RowFormats[g.Nodes[node].Store.Name] = t.code[node].Rows
+		s.Types[g.Nodes[node].Store.Name] = g.Nodes[node].Types
 		if index := g.Nodes[node].IndexStore(); index != nil {
 			s.Stores = append(s.Stores, *index)
 		}
@@ -122,12 +123,18 @@ func (t *Topology) topicOf(g *graph.Graph, n *graph.Node) plan.Topic {
 	if code := t.code[n.Origin]; code.Topic != nil {
 		topic.KeyFormat, topic.ValueFormat = code.Topic.KeyFormat, code.Topic.ValueFormat
 	}
-	if n.Aggregation != graph.None {
-		a := g.Nodes[n.Aggregation]
-		topic.Partials, topic.Combined = fmt.Sprintf("%s (%s, %v)", a.Store.Name, a.Store.ValueFormat, a.Windows), n.Combined
-	}
 	if target := t.targets[n.Origin]; target != nil {
 		topic.Internal, topic.Target = true, target
+	}
+	if topic.Internal {
+		topic.Types = g.Nodes[n.Origin].Types
+	}
+	if n.Aggregation != graph.None {
+		a := g.Nodes[n.Aggregation]
+		topic.Partials, topic.Combined = fmt.Sprintf("%s (%v)", a.Store.Name, a.Windows), n.Combined
+		aggregates := a.Types[len(a.Types)-1]
+		aggregates.Role = plan.PartialsRole
+		topic.Types = append(slices.Clip(topic.Types), aggregates)
 	}
 	return topic
 }

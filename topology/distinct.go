@@ -31,7 +31,7 @@ func (s flow) distinct(name string, within time.Duration, o *options) *operator 
 		t.complain(name, complaint)
 		within = time.Millisecond // the store would report it again
 	}
-	op := s.stateful(name, "distinct", o, state.Spec{
+	op := s.stateful(name, "distinct", o, []plan.StoredType{run.KeyType("keys", s.key)}, state.Spec{
 		Kind: state.Window, WindowSize: within, Retention: run.Total(within, within), KeyFormat: s.key.Name(), ValueFormat: "seen",
 	})
 	op.node.Ordered = true

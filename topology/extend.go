@@ -19,7 +19,7 @@ func extend(input, output any, e run.Extension) {
 	for _, mistake := range e.Mistakes {
 		in.t.mistake(e.Name, "%v", mistake)
 	}
-	op := in.stateful(e.Name, graph.Rollup, &options{}, state.Spec{KeyFormat: e.Format, ValueFormat: e.Format})
+	op := in.stateful(e.Name, graph.Rollup, &options{}, nil, state.Spec{KeyFormat: e.Format, ValueFormat: e.Format})
 	op.node.Final, op.node.Detail = true, e.Detail
 	id := op.add(e.Compile)
 	// The compiler takes the results of an operator by key to be in the partitions of their keys. These have new keys.

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/join"
@@ -46,6 +47,9 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second
 		Store: &state.Spec{Name: name + "-subscriptions", InMemory: o.inMemory, KeyFormat: "foreign-key(" + b.key.Name() + "," + a.key.Name() + ")", ValueFormat: "none"}}
 	requests := graph.Node{Name: name + "-subscriptions", Kind: graph.GroupBy, Durable: true, ChangesKey: true, DeadLetter: policy.DeadLetter}
 	answers := graph.Node{Name: name + "-responses", Kind: graph.GroupBy, Durable: true, ChangesKey: true, DeadLetter: policy.DeadLetter}
+	foreignKeys := run.KeyType("foreign keys", b.key)
+	rows.Types, requests.Types = append(storedTypes(a.key, b.value), foreignKeys), []plan.StoredType{run.KeyType("keys", a.key), foreignKeys}
+	answers.Types, subscribers.Types = rows.Types, requests.Types
 	if o.formerly != nil {
 		t.formerly(&rows, *o.formerly)
 		t.formerly(&subscribers, *o.formerly+"-subscriptions")

@@ -24,7 +24,9 @@ func (s flow) regroup(n graph.Node, o *options) (*operator, flow) {
 	policy := s.t.policyOf(n.Name, o)
 	n.Durable, n.Inputs, n.Partitions, n.DeadLetter = true, []int{s.node}, o.partitions, policy.DeadLetter
 	s.t.setFormerName(&n, o)
-	return &operator{s.t, n, policy}, s.stored(n.Name, o)
+	s = s.stored(n.Name, o)
+	n.Types = s.types()
+	return &operator{s.t, n, policy}, s
 }
 
 // addRegroup adds an operator of [flow.regroup], and returns its output.

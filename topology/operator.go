@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -33,10 +34,11 @@ func (s flow) name() string { return s.t.graph.Nodes[s.node].Name }
 func (s flow) at(node int) flow { return flow{s.t, node, s.key, s.value} }
 
 // serdeOf returns the serde for results of type T: the given one if it is for that type, or else the default one.
+// It has no migrations, because these belong to the operator that was given them.
 //
 //go:noinline
 func serdeOf[T any](given run.Format) Serde[T] {
-	if s, same := given.(Serde[T]); same {
+	if s, same := run.Untagged(given).(Serde[T]); same {
 		return s
 	}
 	return serde.For[T]()
@@ -63,7 +65,7 @@ func (s flow) stored(operator string, o *options) flow {
 	return s
 }
 
-// settleSerdes applies [KeySerde] and [ValueSerde] to the serdes of what an operator stores, and checks the result.
+// settleSerdes applies [KeySerde], [ValueSerde] and [Migrate] to the serdes of what an operator stores, and checks the result.
 func (t *Topology) settleSerdes(operator string, o *options, key *run.Format, values ...*run.Format) {
 	for _, chosen := range o.serdes {
 		option, what, places, used := "ValueSerde", "values", values, false
@@ -84,9 +86,13 @@ func (t *Topology) settleSerdes(operator string, o *options, key *run.Format, va
 		}
 	}
 	t.checkSerde(operator, *key)
+	var settled []run.Format
 	for _, value := range values {
+		*value = o.migrated(*value)
 		t.checkSerde(operator, *value)
+		settled = append(settled, *value)
 	}
+	t.checkMigrations(operator, o, settled...)
 }
 
 // checkSerde adds a mistake if a serde cannot keep state.
@@ -136,11 +142,11 @@ func (s flow) stateless(n graph.Node, given bool, opts []Option) *operator {
 	return &operator{s.t, n, policy}
 }
 
-// stateful returns an operator that reads s and has a store of the same name.
-func (s flow) stateful(name string, kind graph.Kind, o *options, store state.Spec) *operator {
+// stateful returns an operator that reads s and has a store of the same name, with the given types in it.
+func (s flow) stateful(name string, kind graph.Kind, o *options, types []plan.StoredType, store state.Spec) *operator {
 	policy := s.t.policyOf(name, o)
 	n := s.t.storeNode(name, kind, o, store)
-	n.ByKey, n.Inputs, n.DeadLetter = true, []int{s.node}, policy.DeadLetter
+	n.ByKey, n.Inputs, n.DeadLetter, n.Types = true, []int{s.node}, policy.DeadLetter, types
 	return &operator{s.t, n, policy}
 }
 

@@ -22,9 +22,10 @@ type (
 		ofUnnamed()
 	}
 	// RepartitionOption is an option of [Stream.Repartition], [Stream.GroupBy] and [Table.GroupBy]: [Partitions],
-	// [KeySerde], [ValueSerde], [OnError], [Formerly].
+	// [KeySerde], [ValueSerde], [Migrate], [OnError], [Formerly].
 	RepartitionOption interface{ ofRepartition() }
-	// StoreOption is an option of every operator with a store: [InMemory], [Permanent], [ValueSerde], [OnError], [Formerly].
+	// StoreOption is an option of every operator with a store: [InMemory], [Permanent], [ValueSerde], [Migrate], [OnError],
+	// [Formerly].
 	StoreOption interface {
 		TableOption
 		WindowOption
@@ -43,7 +44,7 @@ type (
 	WindowOption interface{ ofWindow() }
 	// AsyncOption is an option of [Stream.MapValuesAsync]: [Concurrency], [CallTimeout], and every [StoreOption].
 	AsyncOption interface{ ofAsync() }
-	// SinkOption is an option of [Stream.ToSink]: [ValueSerde], [OnError].
+	// SinkOption is an option of [Stream.ToSink]: [ValueSerde], [Migrate], [OnError].
 	SinkOption interface{ ofSink() }
 )
 
@@ -84,6 +85,7 @@ type options struct {
 	inMemory    bool
 	permanent   string
 	serdes      []chosenSerde
+	migrations  []*run.Migration // nil for one without a function
 	merger      any
 }
 
@@ -187,7 +189,7 @@ type MergerOption interface {
 // must be neutral. A must be the type of the aggregate, or [Topology.Build] returns an error.
 func Merger[A any](f func(A, A) A) MergerOption { return option(func(o *options) { o.merger = f }) }
 
-// SerdeOption is the result of [ValueSerde].
+// SerdeOption is the result of [ValueSerde] and [Migrate].
 type SerdeOption interface {
 	RepartitionOption
 	StoreOption

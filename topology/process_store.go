@@ -50,7 +50,10 @@ func (t *Topology) processorStoreNode(name string, kind graph.Kind, o *options, 
 	}
 	t.checkSerde(name, key)
 	t.checkSerde(name, value)
-	return t.storeNode(name, kind, o, store)
+	t.checkMigrations(name, o, value)
+	n := t.storeNode(name, kind, o, store)
+	n.Types = storedTypes(key, value)
+	return n
 }
 
 // KeyValueStore is a store of a [Processor], ordered by the bytes of the keys. Each task has its
@@ -66,9 +69,10 @@ type KeyValueStore[K, V any] struct {
 
 // NewKeyValueStore returns a store. Its changelog is <app>-<name>-changelog. A nil serde means the default one.
 func NewKeyValueStore[K, V any](name string, key Serde[K], value Serde[V], opts ...TableOption) *KeyValueStore[K, V] {
-	key, value = serdeOf[K](key), serdeOf[V](value)
+	o := collect(opts)
+	key, value = serdeOf[K](key), o.migrated(serdeOf[V](value)).(Serde[V])
 	return &KeyValueStore[K, V]{
-		processorStore[K, V]{state.Spec{Name: name}, key, value, *collect(opts)}, run.KeyValueStore[K, V]{Name: name, Key: key, Value: value},
+		processorStore[K, V]{state.Spec{Name: name}, key, value, *o}, run.KeyValueStore[K, V]{Name: name, Key: key, Value: value},
 	}
 }
 
@@ -126,9 +130,10 @@ type VersionedStore[K, V any] struct {
 // NewVersionedStore returns a store with a history, which must be whole milliseconds. Its changelog
 // is <app>-<name>-changelog.
 func NewVersionedStore[K, V any](name string, key Serde[K], value Serde[V], history time.Duration, opts ...StoreOption) *VersionedStore[K, V] {
-	key, value = serdeOf[K](key), serdeOf[V](value)
+	o := collect(opts)
+	key, value = serdeOf[K](key), o.migrated(serdeOf[V](value)).(Serde[V])
 	return &VersionedStore[K, V]{
-		processorStore[K, V]{state.Spec{Name: name, Kind: state.Versioned, Retention: history}, key, value, *collect(opts)},
+		processorStore[K, V]{state.Spec{Name: name, Kind: state.Versioned, Retention: history}, key, value, *o},
 		run.VersionedStore[K, V]{Name: name, Key: key, Value: value},
 	}
 }

@@ -30,6 +30,7 @@ func (t *Topology) From[K, V any](topic Topic[K, V], opts ...SourceOption) *Stre
 	}
 	declareTopic(t, name, &topic)
 	op, s := t.source(name, topic.Name, o), flow{t: t, key: serdeOf[K](topic.Key), value: serdeOf[V](topic.Value)}
+	op.node.Types = s.types() // for the repartition behind PartitionedBy
 	code := run.NewTopic(inputOf[K, V](s, op.policy), eventTime)
 	code.MovesTime = o.movesTime
 	if o.ahead != nil {

@@ -99,7 +99,8 @@ func joinStreams[K, A, B, R any](name string, kind graph.Kind, a, b flow, within
 	t.settleSerdes(name, o, &a.key, &a.value, &b.value)
 	spec.Before, spec.After, spec.Grace = within.before.Milliseconds(), within.after.Milliseconds(), within.grace.Milliseconds()
 	bucket := time.Duration(spec.Bucket()) * time.Millisecond
-	op := a.stateful(name, kind, o, state.Spec{
+	types := append(a.types(), run.ValueTypes("values of the second stream", b.value)...)
+	op := a.stateful(name, kind, o, types, state.Spec{
 		Kind: state.Window, WindowSize: bucket, Retention: run.Total(bucket, max(within.before, 0), max(within.after, 0), within.grace),
 		KeyFormat: a.key.Name(), ValueFormat: "joined(" + a.value.Name() + "," + b.value.Name() + ")",
 	})

@@ -129,7 +129,7 @@ func (t table) suppress(name string, rule Suppression, o *options) (*operator, f
 	if rule.untilClose && t.windows == nil {
 		s.t.mistake(name, "it waits until windows close, but the keys of %q are not windows: use UntilTimeLimit, or group with Window first", s.name())
 	}
-	op := s.stateful(name, graph.Suppress, o, state.Spec{KeyFormat: s.key.Name(), ValueFormat: "suppressed(" + s.value.Name() + ")"})
+	op := s.stateful(name, graph.Suppress, o, s.types(), state.Spec{KeyFormat: s.key.Name(), ValueFormat: "suppressed(" + s.value.Name() + ")"})
 	op.node.ByKey, op.node.Final, op.node.Detail = false, rule.untilClose, rule.String()
 	return op, s
 }

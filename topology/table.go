@@ -82,7 +82,7 @@ func tableOf[K, V any](s flow, name string, kind graph.Kind, store state.Spec, c
 func (s flow) toTable(name string, kind graph.Kind, store state.Spec, o *options) (*operator, flow) {
 	s = s.stored(name, o)
 	store.KeyFormat, store.ValueFormat = s.key.Name(), s.value.Name()
-	op := s.stateful(name, kind, o, store)
+	op := s.stateful(name, kind, o, s.types(), store)
 	op.node.Ordered = true
 	s.t.setHistory(&op.node)
 	return op, s

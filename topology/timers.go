@@ -30,7 +30,9 @@ type Timers[K, V any] struct {
 // errors. All Timers of a processor fire in the order of their times, and those of one Timers with the same time in the
 // order of their encoded keys.
 func NewTimers[K, V any](name string, key Serde[K], value Serde[V], fire func(*ProcessorContext, *Record[K, V]) error, opts ...StoreOption) *Timers[K, V] {
-	return &Timers[K, V]{*collect(opts), run.Timers[ProcessorContext, K, V]{Name: name, Key: serdeOf[K](key), Value: serdeOf[V](value), Fire: fire}}
+	o := collect(opts)
+	value = o.migrated(serdeOf[V](value)).(Serde[V])
+	return &Timers[K, V]{*o, run.Timers[ProcessorContext, K, V]{Name: name, Key: serdeOf[K](key), Value: value, Fire: fire}}
 }
 
 // NewWallTimers is [NewTimers] for timers by the clock. They fire within milliseconds of their time, also if no records
@@ -118,7 +120,7 @@ func (s *Stream[K, V]) delay(name string, wall bool, until func(*Record[K, V]) t
 func (s flow) delay(name string, wall, given bool, o *options) (*operator, flow) {
 	s.t.needs(given, name, run.KindDelay)
 	s = s.stored(name, o)
-	op := s.stateful(name, run.KindDelay, o, scheduleStore("delayed", wall, s.key, s.value))
+	op := s.stateful(name, run.KindDelay, o, s.types(), scheduleStore("delayed", wall, s.key, s.value))
 	op.node.ByKey, op.node.Ordered, op.node.Fires, op.node.Detail = false, !wall, !wall, clockText(wall)
 	return op, s
 }

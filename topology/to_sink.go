@@ -51,6 +51,7 @@ func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []Sink
 	in := inputOf[K, V](s.stored(name, o), policy)
 	typed := typedTarget[K, V]{target, NewTopic(name, in.Key, in.Value)}
 	n := graph.Node{Name: name, Durable: true, Kind: graph.Sink, Topic: name, Inputs: []int{s.node}, DeadLetter: policy.DeadLetter}
+	n.Types = storedTypes(in.Key, in.Value)
 	if u, ok := target.(sink.Upserter); ok {
 		n.Upserts = u.Upserts()
 	}

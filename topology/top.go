@@ -48,7 +48,7 @@ func top[R []KeyValue[K, V], K, V, G, W any](t table, name string, n int, group 
 		return group(key), KeyValue[K, V]{key, value}
 	}))
 
-	o.serdes, o.onClose = nil, true
+	o.serdes, o.migrations, o.onClose = nil, nil, true
 	if before := s.t.upstream(s.node); slices.ContainsFunc(before, closesWhenIdle) {
 		o.idle = new(time.Duration(before[slices.IndexFunc(before, closesWhenIdle)].Windows.IdleMS) * time.Millisecond)
 	}

@@ -25,7 +25,7 @@ import (
 func (s *Stream[K, V]) JoinTableWithin[T, R any](name string, table *Table[K, T], wait time.Duration, f func(V, T) R, opts ...StoreOption) (joined *Stream[K, R], unmatched *Stream[K, V]) {
 	o := collect(opts)
 	in := s.out.stored(name, o)
-	op := in.stateful(name, graph.WaitingJoin, o, in.backlogStore("queues"))
+	op := in.stateful(name, graph.WaitingJoin, o, in.types(), in.backlogStore("queues"))
 	op.node.Ordered, op.node.Detail = true, fmt.Sprintf("waits %v", wait)
 	in.t.needs(f != nil, name, graph.WaitingJoin)
 	in.t.complain(name, millisecondsComplaint("time to wait", wait))

@@ -32,6 +32,11 @@ func newView[K, V any](d *Driver, operator string, kind state.Kind, key func(sta
 			if spec.Kind != kind {
 				d.t.Fatalf("streamtest: store %q is a %s store, not a %s store", operator, spec.Kind, kind)
 			}
+			for _, t := range sub.Types[spec.Name] {
+				if migrated, ok := t.Serde.(topology.Serde[V]); ok && migrated.Name() == plan.MigratedFormat(value.Name()) {
+					value = migrated
+				}
+			}
 			return view[K, V]{d, statekey.ReaderOf(statekey.NewRows(spec, key(spec), value))}
 		}
 	}

@@ -37,6 +37,8 @@ type Difference struct {
 
 	// forgetsWaiting is set if the new plan keeps a store or topic, but cannot continue with all that waits in it.
 	forgetsWaiting bool
+	// instead says how the new plan could continue with it, or is "".
+	instead string
 }
 
 // String returns the difference on one line.
@@ -173,9 +175,8 @@ func (c *comparison) store(was, now *ManifestStore) {
 		changed(Incompatible, "the kind of its operator", was.OperatorKind, now.OperatorKind, reset)
 	}
 	changed(Incompatible, "its kind", was.Kind, now.Kind, reset)
-	named := "if only the name of the type has changed, give the serde its old name with serde.WithName; otherwise " + reset
-	changed(Incompatible, "the serde of its keys", was.Key, now.Key, named)
-	changed(Incompatible, "the serde of its values", was.Value, now.Value, named)
+	typeComparison{comparison: c, operator: now.Operator, topic: was.Changelog, name: fmt.Sprintf("store %q", now.Name), startOver: reset}.
+		compare(contents{was.Key, was.Value, was.Types}, contents{now.Key, now.Value, now.Types})
 	switch {
 	case was.Kind != now.Kind:
 	case now.Kind == "versioned":
@@ -272,8 +273,10 @@ func (c *comparison) repartitions() {
 		c.told = append(c.told, was.Operator)
 		name := now.internalName()
 		c.changed(Safe, now.Operator, now.Topic, name+": the operator's name", was.Operator, now.Operator, "")
-		c.records(Incompatible, name, now.Topic, was, &now,
-			fmt.Sprintf("the app would misread its records: give the new topic another name, or stop the app and delete topic %s with the records in it", now.Topic),
+		startOver := fmt.Sprintf("give the new topic another name, or stop the app and delete topic %s with the records in it", now.Topic)
+		typeComparison{comparison: c, operator: now.Operator, topic: now.Topic, name: name, startOver: startOver, drains: true}.
+			compare(was.contents(&now), contents{now.Key, now.Value, now.Types})
+		c.partitions(Incompatible, name, now.Topic, was, &now,
 			"set the former number with Partitions, run the new plan with another AppID, or start the app over from its inputs")
 		if was.Partials != now.Partials && (was.Combined || now.Combined) {
 			c.add(Safe, now.Operator, now.Topic,
@@ -301,12 +304,10 @@ func (t ManifestTopic) internalName() string {
 	return cmp.Or(t.Role, "repartition") + " topic " + t.Topic
 }
 
-// records compares the serdes and the number of partitions of a topic.
-func (c *comparison) records(class Class, name, internal string, was, now *ManifestTopic, doSerde, doPartitions string) {
-	c.changed(class, now.Operator, internal, name+": the serde of its keys", was.Key, now.Key, doSerde)
-	c.changed(class, now.Operator, internal, name+": the serde of its values", was.Value, now.Value, doSerde)
+// partitions compares the number of partitions of a topic.
+func (c *comparison) partitions(class Class, name, internal string, was, now *ManifestTopic, do string) {
 	if was.Partitions != 0 && now.Partitions != 0 {
-		c.changed(class, now.Operator, internal, name+": the number of its partitions", was.Partitions, now.Partitions, doPartitions)
+		c.changed(class, now.Operator, internal, name+": the number of its partitions", was.Partitions, now.Partitions, do)
 	}
 }
 
@@ -318,7 +319,9 @@ func (c *comparison) topics() {
 		c.told = append(c.told, now.Operator)
 		if was := c.old.topic(now); was != nil {
 			c.told = append(c.told, was.Operator)
-			c.records(Safe, "topic "+now.Topic, "", was, &now, "", "")
+			c.changed(Safe, now.Operator, "", "topic "+now.Topic+": the serde of its keys", was.Key, now.Key, "")
+			c.changed(Safe, now.Operator, "", "topic "+now.Topic+": the serde of its values", was.Value, now.Value, "")
+			c.partitions(Safe, "topic "+now.Topic, "", was, &now, "")
 		} else {
 			c.add(New, now.Operator, "", fmt.Sprintf("topic %s is now %s", now.Topic, verb[now.Role]), "")
 		}

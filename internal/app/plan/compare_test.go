@@ -57,7 +57,7 @@ func TestCompare(t *testing.T) {
 	}{
 		{"nothing", func(_, _ *plan.Manifest) {}, nil},
 		{"key serde", store(totals, func(s *plan.ManifestStore) { s.Key = "int64" }),
-			[]string{`incompatible: operator "totals": store "totals": the serde of its keys changed from string to int64: if only the name of the type has changed, give the serde its old name with serde.WithName; otherwise give the new store another name, or stop the app and delete topic shop-totals-changelog`}},
+			[]string{`incompatible: operator "totals": store "totals": the serde of its keys changed from string to int64: if only the name of the serde has changed, give it its old name with serde.WithName; otherwise give the new store another name, or stop the app and delete topic shop-totals-changelog`}},
 		{"value serde", store(totals, func(s *plan.ManifestStore) { s.Value = "string" }), []string{`incompatible: operator "totals": store "totals": the serde of its values`}},
 		{"store kind", store(totals, func(s *plan.ManifestStore) { s.Kind = "window" }), []string{`incompatible: operator "totals": store "totals": its kind changed from key-value to window`}},
 		{"versioned now", store(totals, func(s *plan.ManifestStore) {

@@ -14,7 +14,7 @@ type Flow map[string][]string
 func (m *Manifest) Flow() Flow {
 	flow, readers := Flow{}, map[string][]ManifestOperator{}
 	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
-		if t.Role == "source" || slices.Contains(m.Repartitions, t) {
+		if t.Role == "source" || find(m.Repartitions, t.Topic) != nil {
 			flow[t.Topic] = nil
 		}
 	}

@@ -25,8 +25,8 @@ var ErrManifest = errors.New("plan: this program cannot read the manifest")
 //	 "topics":    [{"topic", "operator", "role": "source" or "sink", "key", "value", "partitions"}],
 //	 "operators": [{"name", "kind", "inputs", "topic", "store", "formerly", "windows", "detail"}],
 //	 "stores":    [{"name", "operator", "operator_kind", "kind", "key", "value", "window_size_ms",
-//	                "retention_ms", "windows", "ttl", "changelog", "permanent", "partitions", "sources"}],
-//	 "repartitions": [{"topic", "operator", "key", "value", "partitions", "partials", "combined"}],
+//	                "retention_ms", "windows", "ttl", "changelog", "permanent", "partitions", "sources", "types"}],
+//	 "repartitions": [{"topic", "operator", "key", "value", "partitions", "partials", "combined", "types"}],
 //	 "retired_stores", "retired_repartitions": [as above]}
 //
 // Serdes and topics have their full names, and durations are in milliseconds. Lists are sorted, so that
@@ -66,6 +66,8 @@ type ManifestTopic struct {
 	// Partials and Combined are those of [Topic].
 	Partials string `json:"partials,omitempty"`
 	Combined bool   `json:"combined,omitempty"`
+	// Types are the user's types in the records of an internal topic.
+	Types []StoredType `json:"types,omitempty"`
 	// ID is the id of the topic of a source, or "" if it is not known. It changes when the topic is
 	// deleted and created again. Compare ignores it.
 	ID string `json:"id,omitempty"`
@@ -105,6 +107,8 @@ type ManifestStore struct {
 	// Sources are the topics that the tasks of the store read, including repartition topics. Partition n
 	// of the store belongs to partition n of each of them.
 	Sources []string `json:"sources,omitempty"`
+	// Types are the user's types in its rows. It is empty if a library lays out the rows itself.
+	Types []StoredType `json:"types,omitempty"`
 }
 
 // Windows are the windows of an operator. Times are in milliseconds. Fields that a kind of windows does not need
@@ -171,7 +175,7 @@ func (p *Physical) Manifest(app string, partitions map[string]int32) *Manifest {
 func (m *Manifest) addTopic(t Topic, operator, role string, partitions map[string]int32) {
 	topic := ManifestTopic{
 		Topic: t.FullName(m.App), Operator: operator, Role: role, Key: t.KeyFormat, Value: t.ValueFormat, Partitions: t.Partitions,
-		Partials: t.Partials, Combined: t.Combined,
+		Partials: t.Partials, Combined: t.Combined, Types: t.Types,
 	}
 	if n := partitions[topic.Topic]; n > 0 {
 		topic.Partitions = n
@@ -222,7 +226,7 @@ func (m *Manifest) addStores(s *SubTopology, partitions map[string]int32) {
 		store := ManifestStore{
 			Name: spec.Name, Kind: spec.Kind.String(), Key: spec.KeyFormat, Value: spec.ValueFormat,
 			WindowSizeMS: spec.WindowSize.Milliseconds(), RetentionMS: spec.Retention.Milliseconds(), Partitions: tasks, Sources: sources,
-			Permanent: spec.Topic != "",
+			Permanent: spec.Topic != "", Types: s.Types[spec.Name],
 		}
 		if !spec.NoChangelog {
 			store.Changelog = ChangelogTopic(m.App, spec)

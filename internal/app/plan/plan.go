@@ -55,6 +55,8 @@ type SubTopology struct {
 	Stores []state.Spec
 	// RowFormats has the formats of the stores of tables and processors by name, see [SubTopology.RowFormat].
 	RowFormats map[string]*RowFormat
+	// Types has the user's types in each store, by its name.
+	Types map[string][]StoredType
 	// Operators describes its operators in the order of the records.
 	Operators []Operator
 	// New creates the processor of a task. It is safe for concurrent use.
@@ -103,6 +105,8 @@ type Topic struct {
 	Partitions int32
 	// KeyFormat and ValueFormat are the names of the serdes, or "" if they are not known, as for dead letters.
 	KeyFormat, ValueFormat string
+	// Types are the user's types in the records of an internal topic.
+	Types []StoredType
 	// Partials describes the aggregation that merges the partial aggregates in a repartition topic, or is "". Combined is set if
 	// this plan writes such records.
 	Partials string

@@ -87,7 +87,9 @@ func (d *Difference) Loses(p Place, why string) {
 	} else if d.Class == Orphaned {
 		do = "if the operator was renamed, keep the name of its topic (see Formerly); otherwise " + do
 	}
-	if d.Class == Incompatible {
+	if d.instead != "" {
+		do = d.instead + "; or " + do
+	} else if d.Class == Incompatible {
 		do += "; then " + d.Do
 	} else {
 		do += "; to lose their results instead, set Config.AcceptIncompatiblePlan"

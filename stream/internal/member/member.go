@@ -69,6 +69,7 @@ type Member struct {
 	log       zerolog.Logger
 	stopping  atomic.Bool
 	fenced    atomic.Bool     // a worker has closed tasks that placement still has
+	wasAway   atomic.Bool     // the group has removed or refused this process since its last assignment
 	replacing sync.Once       // removes the former member of the state directory
 	open      context.Context // ends with Close
 	close     context.CancelFunc

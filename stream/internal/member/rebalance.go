@@ -18,6 +18,7 @@ import (
 
 // protocol returns the name of the group protocol with a hash of the tasks: the sub-topologies and the topics that each
 // of them reads. A group has members of one protocol at a time, so programs with different tasks never share them.
+// The hash also has the versions of migrated types, because the program before a migration cannot read the values after it.
 func (m *Member) protocol() string {
 	h := fnv.New64a()
 	for i := range m.cfg.Plan.SubTopologies {
@@ -30,12 +31,16 @@ func (m *Member) protocol() string {
 		slices.Sort(topics)
 		fmt.Fprintln(h, i, topics)
 	}
+	versions := m.cfg.Plan.Manifest(m.cfg.App, nil).TypeVersions()
+	maps.DeleteFunc(versions, func(_ string, version int) bool { return version == 1 }) // so that programs can differ by a store
+	fmt.Fprint(h, versions)                                                             // in the order of the keys
 	return fmt.Sprintf("%s-%016x", assign.Protocol, h.Sum64())
 }
 
 // awaitOthers reports that the group does not admit this process yet.
 func (m *Member) awaitOthers(err error) {
-	err = fmt.Errorf("the group has processes with another topology, whose tasks differ: this process waits until they have left: %w", err)
+	m.wasAway.Store(true)
+	err = fmt.Errorf("the group has processes with another topology, whose tasks or migrations differ: this process waits until they have left: %w", err)
 	m.log.Warn().Err(err).Msg("waiting for processes with another topology")
 	m.cfg.Monitor.Report(err)
 }
@@ -201,6 +206,9 @@ func (m *Member) assigned(userData []byte) (rejoin bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	if ok, err := m.checkAfterAbsence(); !ok {
+		return true, err
+	}
 	renamed, err := m.stopSharing(told.CopyOf)
 	if err != nil {
 		return false, err
@@ -238,8 +246,29 @@ func (m *Member) assigned(userData []byte) (rejoin bool, err error) {
 	return rejoin, nil
 }
 
+// checkAfterAbsence reports whether this process can take tasks. While it was not a member, a program with later migrations may
+// have had them, which is an error. The result is false without an error if the cluster does not answer.
+func (m *Member) checkAfterAbsence() (bool, error) {
+	if !m.wasAway.Load() {
+		return true, nil
+	}
+	ctx, cancel := context.WithTimeout(m.open, removeTimeout)
+	defer cancel()
+	switch migrated, err := m.cfg.Topics.MigratedLater(ctx); {
+	case err != nil:
+		m.log.Warn().Err(err).Msg("reading the plan of the app failed; this process takes no tasks until that works")
+		pause.For(m.open, time.Second)
+		return false, nil
+	case migrated != "":
+		return false, fmt.Errorf("a later program has migrated %s, so this process cannot read them: replace it by that program", migrated)
+	}
+	m.wasAway.Store(false)
+	return true, nil
+}
+
 // lost closes all tasks, because the group has assigned them to other processes.
 func (m *Member) lost(err error) {
+	m.wasAway.Store(true)
 	m.log.Warn().Err(err).Msg("the group has removed this process; its tasks start again from their last commit")
 	m.cfg.Monitor.Report(err)
 	m.cfg.Monitor.SetAssigned(false)

@@ -54,6 +54,25 @@ func (m *Manager) Manifest() *plan.Manifest {
 	return m.plan.Manifest(m.app, m.Layout().Partitions)
 }
 
+// MigratedLater names a type of which the program that started last writes a later version than this one. It returns "" if there
+// is none.
+func (m *Manager) MigratedLater(ctx context.Context) (string, error) {
+	mine := m.Manifest().TypeVersions()
+	if len(mine) == 0 {
+		return "", nil
+	}
+	latest, err := plantopic.ReadManifest(ctx, m.client, m.app)
+	if err != nil || latest == nil {
+		return "", err
+	}
+	for name, version := range latest.TypeVersions() {
+		if own, stored := mine[name]; stored && own < version {
+			return name, nil
+		}
+	}
+	return "", nil
+}
+
 // maxPlanTries bounds how often a start compares its plan again because another process has written
 // one in the meantime.
 const maxPlanTries = 20

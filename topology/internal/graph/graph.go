@@ -103,6 +103,8 @@ type Node struct {
 	Fires bool
 	// Store is the store of the operator, or nil.
 	Store *state.Spec
+	// Types are the user's types in its store, or in the internal topic that it writes or that a pass may insert behind it.
+	Types []plan.StoredType
 	// DeadLetter is the topic for records that it cannot process, or "".
 	DeadLetter string
 	// AheadLetter is the topic for records of a Source whose event time is too far ahead, or "".

@@ -152,7 +152,7 @@ func (at *site) encodeAny(s Format, encode func() ([]byte, error), pointer any) 
 		if own.lost == nil && at.I.Graph.Nodes[at.node].Kind != graph.Sink { // a sink would lose the same with its serde
 			own.lost = serde.Check(s)
 		}
-		if own.lost == nil {
+		if own.lost == nil || migrationsOf(s) != nil { // JSON without a tag would be read as version 1
 			return own
 		}
 	}
@@ -180,7 +180,7 @@ func jsonFormat(pointer any) string { return "json(" + reflect.TypeOf(pointer).E
 func decodeField[T any](s Serde[T], field encodedField, v *T) (err error) {
 	switch {
 	case field.bytes == nil:
-	case s != nil && s.Name() == field.format:
+	case s != nil && s.Name() == field.format, migrationsOf(s) != nil: // the tag tells the version
 		*v, err = s.Decode(field.bytes)
 	default:
 		err = field.decodeJSON(v)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -54,6 +55,10 @@ func (s rankingSerde[K, V, E]) Name() string {
 	return "ranking(" + s.Key.Name() + "," + s.Value.Name() + ")"
 }
 
+func (s rankingSerde[K, V, E]) storedTypes() []plan.StoredType {
+	return append([]plan.StoredType{KeyType("ranked keys", s.Key)}, ValueTypes("ranked values", s.Value)...)
+}
+
 func (s rankingSerde[K, V, E]) Append(dst []byte, entries []E) (_ []byte, err error) {
 	for _, e := range entries {
 		if dst, err = AppendSized(dst, s.Key, pair[K, V](e).Key); err != nil {
@@ -88,6 +93,8 @@ func (s rankingSerde[K, V, E]) Decode(src []byte) (entries []E, err error) {
 type entrySerde[E any] struct{ list Serde[[]E] }
 
 func (s entrySerde[E]) Name() string { return s.list.Name() }
+
+func (s entrySerde[E]) storedTypes() []plan.StoredType { return ValueTypes("", s.list) }
 
 func (s entrySerde[E]) Append(dst []byte, e E) ([]byte, error) { return s.list.Append(dst, []E{e}) }
 

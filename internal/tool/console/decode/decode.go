@@ -79,6 +79,11 @@ func wrapped(name, inner string, b []byte, limit int) (v Value, ok bool) {
 	n, note := len(b), ""
 	switch {
 	case name == "pointer":
+	case name == "migrated":
+		version, value := statekey.CutTag(b)
+		if b, note = value, fmt.Sprint("version ", version, " of the type"); version == 1 {
+			inner = "" // the serde may have changed with the type
+		}
 	case name == "windowed" && n >= 8:
 		b, note = b[:n-8], "window from "+timeText(int64At(b[n-8:]))
 		if i := strings.LastIndexByte(inner, ','); i >= 0 {

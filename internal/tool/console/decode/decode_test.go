@@ -18,6 +18,8 @@ func TestBytes(t *testing.T) {
 	}})
 	for _, c := range []struct{ format, bytes, want string }{
 		{"", "", "string||"},
+		{"migrated(json(T))", "\xffleat-v\xff\x02[1]", "json|[1]|version 2 of the type"},
+		{"migrated(json(T))", seven, "int64|7|version 1 of the type"},
 		{"", "12345678", "string|12345678|"},
 		{"", `{"a":1}`, `json|{"a":1}|`},
 		{"json", `{"a":`, `string|{"a":|`},

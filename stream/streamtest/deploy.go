@@ -1,0 +1,32 @@
+package streamtest
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology"
+)
+
+// Deploy continues with another version of the topology, to test a [topology.Migrate]. Like [Driver.Crash], it discards what was not
+// committed, and restores the stores from their changelogs. With [ManualCommit], call [Driver.Commit] first to keep everything.
+//
+// If an app would refuse to start the new version, Deploy returns the reasons, and the former version keeps running. It counts
+// repartition topics as drained. The two versions must have the same topics and stores.
+func (d *Driver) Deploy(top *topology.Topology) error {
+	d.t.Helper()
+	built, err := top.Build()
+	d.must(err)
+	next := plan.Open(built)
+	compared := plan.NewComparison(d.plan.Manifest(appID, nil), next.Manifest(appID, nil))
+	if compared.Class == plan.Incompatible {
+		return errors.New(compared.String())
+	}
+	if !slices.Equal(slices.Concat(d.plan.Topics(appID)), slices.Concat(next.Topics(appID))) {
+		d.t.Fatalf("streamtest: Deploy needs a topology with the same topics and stores in the same order: test other changes with a broker\n%v", compared)
+	}
+	readBack(next)
+	d.plan = next
+	d.Crash()
+	return nil
+}
