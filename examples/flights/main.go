@@ -26,27 +26,35 @@ func parts(to topics) []program.Part {
 	return []program.Part{
 		program.LoadCSV(to.flights, flightsFile, func(f Flight) string { return f.Number }),
 		program.LoadCSV(to.weather, weatherFile, func(w Weather) string { return w.Origin }),
-		program.PrintFunc(to.top, func(r *topology.Record[topology.Window, []Total]) string {
-			line := "top " + date(r.Key.Start)
-			for _, t := range r.Value {
-				line += fmt.Sprintf(" %s:%d", t.Key, t.Value)
-			}
-			return line
-		}),
-		program.PrintFunc(to.totals, func(r *topology.Record[topology.WindowedKey[string], int64]) string {
-			return detail("total %s %s %d", date(r.Key.Window.Start), r.Key.Key, r.Value)
-		}),
-		program.PrintFunc(to.departures, func(r *topology.Record[string, Departure]) string {
-			f, weather := r.Value.Flight, "unknown"
-			if w := r.Value.Weather; w != nil {
-				weather = fmt.Sprintf("%s %.2f", iso(w.Time.UnixMilli()), w.Rain)
-			}
-			return detail("flight %s %s %s %s", iso(f.Departure.UnixMilli()), f.Number, f.Origin, weather)
-		}),
-		program.PrintFunc(to.sessions, func(r *topology.Record[topology.WindowedKey[string], int64]) string {
-			return detail("session %s %s %s %d", r.Key.Key, iso(r.Key.Window.Start), iso(r.Key.Window.End), r.Value)
-		}),
+		program.PrintFunc(to.top, topLine),
+		program.PrintFunc(to.totals, totalLine),
+		program.PrintFunc(to.departures, flightLine),
+		program.PrintFunc(to.sessions, sessionLine),
 	}
+}
+
+func topLine(r *topology.Record[topology.Window, []Total]) string {
+	line := "top " + date(r.Key.Start)
+	for _, t := range r.Value {
+		line += fmt.Sprintf(" %s:%d", t.Key, t.Value)
+	}
+	return line
+}
+
+func totalLine(r *topology.Record[topology.WindowedKey[string], int64]) string {
+	return detail("total %s %s %d", date(r.Key.Window.Start), r.Key.Key, r.Value)
+}
+
+func flightLine(r *topology.Record[string, Departure]) string {
+	f, weather := r.Value.Flight, "unknown"
+	if w := r.Value.Weather; w != nil {
+		weather = fmt.Sprintf("%s %.2f", iso(w.Time.UnixMilli()), w.Rain)
+	}
+	return detail("flight %s %s %s %s", iso(f.Departure.UnixMilli()), f.Number, f.Origin, weather)
+}
+
+func sessionLine(r *topology.Record[topology.WindowedKey[string], int64]) string {
+	return detail("session %s %s %s %d", r.Key.Key, iso(r.Key.Window.Start), iso(r.Key.Window.End), r.Value)
 }
 
 // detail returns a line that only --all prints.

@@ -32,24 +32,29 @@ func TestAnswersOfDuckDB(t *testing.T) {
 			if err := p.Run(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			surplus, wrong := map[string]int{}, 0
-			for line := range strings.Lines(printed.String()) {
-				surplus[line]++
-			}
-			for line := range strings.Lines(answers) {
-				surplus[line]--
-			}
-			for line, n := range surplus {
-				if n == 0 {
-					continue
-				}
-				if wrong++; wrong <= 20 {
-					t.Errorf("%+d times: %s", n, strings.TrimSpace(line))
-				}
-			}
-			t.Logf("%d of %d rows differ", wrong, len(surplus))
+			compareRows(t, printed.String(), answers)
 		})
 	}
+}
+
+// compareRows compares the lines of two texts in any order.
+func compareRows(t *testing.T, printed, answers string) {
+	surplus, wrong := map[string]int{}, 0
+	for line := range strings.Lines(printed) {
+		surplus[line]++
+	}
+	for line := range strings.Lines(answers) {
+		surplus[line]--
+	}
+	for line, n := range surplus {
+		if n == 0 {
+			continue
+		}
+		if wrong++; wrong <= 20 {
+			t.Errorf("%+d times: %s", n, strings.TrimSpace(line))
+		}
+	}
+	t.Logf("%d of %d rows differ", wrong, len(surplus))
 }
 
 func unpack(t *testing.T, name string) string {

@@ -57,7 +57,8 @@ func newTopics(partitions int32) topics {
 	}
 }
 
-func flightsTopology(to topics) *topology.Topology {
+// flightsTopology returns the topology. weatherStore has further options for the store of the weather, such as a migration.
+func flightsTopology(to topics, weatherStore ...topology.StoreOption) *topology.Topology {
 	t := topology.New()
 	flights := t.From(to.flights, topology.EventTime(func(f Flight) time.Time { return f.Departure }))
 
@@ -70,7 +71,8 @@ func flightsTopology(to topics) *topology.Topology {
 	totals.Top("top", 3, cmp.Compare).To(to.top)
 
 	// Each flight with the weather at its time.
-	weather := t.From(to.weather, topology.EventTime(func(w Weather) time.Time { return w.Time })).ToVersionedTable("weather", day)
+	weather := t.From(to.weather, topology.EventTime(func(w Weather) time.Time { return w.Time })).
+		ToVersionedTable("weather", day, weatherStore...)
 	flights.SelectKey(func(f Flight) string { return f.Origin }).Repartition("by-origin").
 		LeftJoinTable(weather, withWeather).
 		To(to.departures)
