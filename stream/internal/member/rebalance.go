@@ -206,8 +206,8 @@ func (m *Member) assigned(userData []byte) (rejoin bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if ok, err := m.checkAfterAbsence(); !ok {
-		return true, err
+	if err := m.checkAfterAbsence(); err != nil {
+		return false, err
 	}
 	renamed, err := m.stopSharing(told.CopyOf)
 	if err != nil {
@@ -246,24 +246,21 @@ func (m *Member) assigned(userData []byte) (rejoin bool, err error) {
 	return rejoin, nil
 }
 
-// checkAfterAbsence reports whether this process can take tasks. While it was not a member, a program with later migrations may
-// have had them, which is an error. The result is false without an error if the cluster does not answer.
-func (m *Member) checkAfterAbsence() (bool, error) {
+// checkAfterAbsence stops the app if a program with later migrations may have had the tasks while this process was not a member.
+// After any error, the process must take no tasks. It joins again if the cluster did not answer.
+func (m *Member) checkAfterAbsence() error {
 	if !m.wasAway.Load() {
-		return true, nil
+		return nil
 	}
-	ctx, cancel := context.WithTimeout(m.open, removeTimeout)
+	ctx, cancel := context.WithTimeout(m.open, learnTimeout)
 	defer cancel()
-	switch migrated, err := m.cfg.Topics.MigratedLater(ctx); {
-	case err != nil:
-		m.log.Warn().Err(err).Msg("reading the plan of the app failed; this process takes no tasks until that works")
-		pause.For(m.open, time.Second)
-		return false, nil
-	case migrated != "":
-		return false, fmt.Errorf("a later program has migrated %s, so this process cannot read them: replace it by that program", migrated)
+	migrated, err := m.cfg.Topics.MigratedLater(ctx)
+	if migrated != "" {
+		err = fmt.Errorf("a later program has migrated %s, so this process cannot read them: replace it by that program", migrated)
+		m.cfg.Monitor.Fail(err)
 	}
-	m.wasAway.Store(false)
-	return true, nil
+	m.wasAway.Store(err != nil)
+	return err
 }
 
 // lost closes all tasks, because the group has assigned them to other processes.

@@ -1,0 +1,137 @@
+package stream_test
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+	"github.com/leatlog/leat/topology/sink"
+	"github.com/leatlog/leat/topology/sink/sinktest"
+)
+
+// startWaiting starts a program, and returns when it waits for the processes of another one.
+func (c *cluster) startWaiting(p *plan.Plan) *running {
+	c.t.Helper()
+	var waits atomic.Bool
+	app := c.start(p, func(cfg *stream.Config) {
+		cfg.OnError = func(err error) {
+			if strings.Contains(err.Error(), "another topology") {
+				waits.Store(true)
+			}
+		}
+	})
+	await.True(c.t, "the process waits for the others", waits.Load)
+	return app
+}
+
+// Programs from before and after a migration never have tasks together, and the former one does not get them back.
+func TestRollingMigration(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	before := counting{in: c.topic("words", 2), out: c.topic("out", 2)}
+	after, third := before, before
+	after.storeOption = []topology.AggregateOption{topology.Migrate(2, func(n int64) int64 { return 100 * n })}
+	third.more = c.topic("more", 1)
+	r, got := c.reader(before.out), newCounts()
+
+	old := c.start(before.plan(t), func(cfg *stream.Config) { cfg.SessionTimeout = await.Timeout }) // it must not become absent itself
+	old.reach(stream.Running)
+	absent := c.startWaiting(third.plan(t)) // like a process of the former program that has lost its session
+	c.startWaiting(after.plan(t)).stopped()
+	c.produce(before.in, words(2)...)
+	got.reach(r, 2, tenWords...)
+	old.stopped()
+	if err := absent.wait(); err == nil || !strings.Contains(err.Error(), `a later program has migrated the values of store "counts"`) {
+		t.Errorf("the absent process ended with %v", err)
+	}
+
+	app := c.start(after.plan(t), nil)
+	app.reach(stream.Running)
+	view := app.Table(topology.NewKeyValueStore("counts", serde.String, serde.Int64, after.storeOption[0].(topology.TableOption)))
+	if n, _, err := view.Get(t.Context(), "w0"); n != 200 || err != nil {
+		t.Errorf("a query of a row from before the migration returned %d, error %v", n, err)
+	}
+	c.produce(before.in, words(1)...)
+	got.reach(r, 201, tenWords...)
+	app.stopped()
+	if _, refused := errors.AsType[*stream.PlanError](c.start(before.plan(t), nil).wait()); !refused {
+		t.Error("the former program starts again")
+	}
+}
+
+// The type in a repartition topic can change without a migration, but only if no record can be under way.
+func TestChangedTypeOfARepartition(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	in := c.topic("in", 1)
+	type (
+		former  struct{ Text string }
+		current struct{ Word string }
+	)
+	old := c.start(moving[former](t, in), nil)
+	old.reach(stream.Running)
+	err := c.start(moving[current](t, in), nil).wait()
+	for _, want := range []string{`field "Text" was removed or renamed`, "the app is running", "topology.Migrate(2, ", "--drain"} {
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("the error lacks %q:\n%v", want, err)
+		}
+	}
+	old.stopped()
+	c.start(moving[current](t, in), nil).reach(stream.Running)
+}
+
+func moving[V any](t *testing.T, in string) *plan.Plan {
+	top := topology.New()
+	top.From(topology.NewTopic(in, serde.String, serde.JSON[V]())).Repartition("moved").Peek(func(V) {})
+	p, err := top.Build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+// A redrive converts the dead letter of a sink if it is from before a migration, and only then.
+func TestRedriveAfterAMigration(t *testing.T) {
+	t.Parallel()
+	c := newWatchedCluster(t)
+	in, dead := c.topic("in", 1), c.topic("dead", 1)
+	var mended atomic.Bool
+	target := &sinktest.Target[string, string]{Fail: func(b sink.Batch[string, string]) error {
+		if len(b.Records) > 0 && !mended.Load() {
+			return sink.ErrRejected
+		}
+		return nil
+	}}
+	letters, options := c.reader(dead), []topology.SinkOption{topology.OnError(topology.DeadLetter(dead))}
+	rejectOne := func(value string) *running {
+		app := c.start(planOf(t, func(from func(string) texts) { from(in).ToSink("db", target, options...) }), nil)
+		c.produce(in, plan.Record{Timestamp: 1, Key: []byte("k"), Value: []byte(value)})
+		letters.until("the dead letter", func(r plan.Record) bool { return strings.HasSuffix(string(r.Value), value) })
+		return app
+	}
+	rejectOne("old").stopped()
+	options = append(options, topology.Migrate(2, strings.ToUpper))
+	rejectOne("new")
+	mended.Store(true)
+	if _, err := stream.Redrive(t.Context(), c.appConfig(), dead, stream.RedriveOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	var values []string
+	await.True(t, "the target has the last letter", func() bool {
+		values = nil
+		for _, r := range target.Records() {
+			values = append(values, r.Value)
+		}
+		return slices.ContainsFunc(values, func(v string) bool { return strings.EqualFold(v, "new") })
+	})
+	if !slices.Equal(slices.Compact(values), []string{"OLD", "new"}) { // a sink can write a letter twice
+		t.Errorf("the target has %q", values)
+	}
+}
