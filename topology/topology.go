@@ -27,7 +27,7 @@
 // You choose the serdes of your own topics. Stores and internal topics need some, too, and get them by this rule: keys and
 // values keep their serde as long as operators keep their type, and a new type gets the serde of [serde.For], which is JSON
 // for a struct. [KeySerde] and [ValueSerde] choose another one. The plan records every serde, and an app refuses to read
-// state that another one has written.
+// state that another one has written, or whose type has lost a field. [Migrate] converts such state.
 //
 // # Mistakes
 //

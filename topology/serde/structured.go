@@ -78,10 +78,10 @@ func (s pointerSerde[T]) Decode(src []byte) (*T, error) {
 	return &v, nil
 }
 
-// WithName returns a serde with another name. Use it when you rename a type or move it to another
-// package, so that its state stays valid:
+// WithName returns a serde with another name. Use it when you replace a serde by one that reads and writes the same bytes, so
+// that its state stays valid. Renaming the Go type of [JSON] or [Proto] does not need it.
 //
-//	serde.WithName("json(main.Stats)", serde.JSON[stats.Totals]())
+//	serde.WithName("order-v1", fasterOrderSerde)
 func WithName[T any](name string, s Serde[T]) Serde[T] { return namedSerde[T]{s, name} }
 
 type namedSerde[T any] struct {
