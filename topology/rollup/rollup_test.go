@@ -187,6 +187,38 @@ func TestReplicasWithALongIntervalCountOnce(t *testing.T) {
 	r.want(t, "r:x:count10m{} 600:5")
 }
 
+// Each replica then seems to be overdue whenever the other one has a sample.
+func TestReplicasCountOnceAfterTheirIntervalHasGrown(t *testing.T) {
+	config := oneRule(rollup.Count)
+	config.Rules[0].Every = []time.Duration{10 * time.Minute}
+	r := newRig(t, 1, config)
+	scrape := func(at, offset float64) {
+		a, b := point("x", at, 1), point("x", at+offset, 1)
+		a.Replica, b.Replica = 1, 2
+		r.live(a, b)
+	}
+	for at := 541.0; at < 600; at += 15 {
+		scrape(at, 5)
+	}
+	for at := 601.0; at < 1950; at += 60 {
+		scrape(at, 30)
+	}
+	r.want(t, "r:x:count10m{} 600:4 1200:11 1800:10")
+}
+
+// With a longer wait, the collector would forget the series in between, and then lack its labels.
+func TestReplicaTakesOverWithinFiveMinutes(t *testing.T) {
+	config := oneRule(rollup.Count)
+	config.Silence, config.Rules[0].Every = time.Hour, []time.Duration{10 * time.Minute}
+	r := newRig(t, 1, config)
+	for i := range 14 {
+		p := point("x", float64(1+60*i), 1)
+		p.Replica = uint32(1 + min(i, 1))
+		r.live(p)
+	}
+	r.want(t, "r:x:count10m{} 600:6")
+}
+
 func TestNeedsTransactions(t *testing.T) {
 	top := topology.New()
 	rollup.Aggregate(top.From(samples), "r", oneRule(rollup.Sum)).To(results)

@@ -55,7 +55,7 @@ func (s *series) refuses(r *metric.Reading, watermark int64, l limits) plan.Drop
 	case r.Replica != s.replica:
 		// While the interval is not known, it is only certain to be less than the silence. A shorter wait could change the replica
 		// with every sample, and the interval would never be known.
-		due := cmp.Or(int64(s.step)*9/10, l.silence/2)
+		due := cmp.Or(int64(s.step)*9/10, min(l.silence/2, lookback))
 		if hasNoValue(r) { // the scrape can have failed for that replica alone
 			due = lookback
 		} else if s.kind&isStale != 0 {
@@ -120,8 +120,14 @@ func (s *series) remember(r *metric.Reading, clock, watermark int64) {
 	if r.Time < s.time {
 		return
 	}
-	if s.time != 0 && r.Replica == s.replica && !hasNoValue(r) {
+	switch {
+	case s.time == 0 || hasNoValue(r):
+	case r.Replica == s.replica:
 		s.step = int32(min(r.Time-s.time, lookback, cmp.Or(2*int64(s.step), lookback))) // one gap is not a new interval
+	default:
+		// The former replica may only seem overdue because the interval has grown. With the old step, the replicas would then take
+		// turns for ever. The next sample of the new replica corrects the step.
+		s.step = int32(min(2*int64(s.step), lookback))
 	}
 	s.time, s.replica = r.Time, r.Replica
 	switch {
