@@ -3,6 +3,7 @@ package rollup
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -223,5 +224,17 @@ func (g *mergedGroup) addToTotal(c *cell, interval int64) {
 	if h := c.histogram; h != nil && total.histogram != nil && h.Count > 0 && !metric.SameBounds(h, total.histogram) {
 		total.histogram = nil // a reset, because the total would otherwise keep only the shared bounds for ever
 	}
+	if h := c.histogram; h != nil && total.histogram != nil && (swallows(total.histogram.Count, h.Count) || swallows(total.histogram.Sum, h.Sum)) {
+		total.histogram = nil
+	}
+	if swallows(total.increase, c.increase) {
+		total.increase = 0
+	}
 	total.end, total.increase, total.histogram = c.end, total.increase+c.increase, metric.Add(total.histogram, c.histogram)
+}
+
+// swallows reports whether a total is so large that rounding would lose much of an increase. One counter that wraps around to 2^64
+// is enough for that. The total then starts again at zero, which PromQL takes for a reset. Steady growth never gets there.
+func swallows(total, increase float64) bool {
+	return math.Abs(total) >= 1<<53 && increase != 0 && math.Abs(increase) < math.Abs(total)/(1<<40)
 }

@@ -51,6 +51,29 @@ func TestCounters(t *testing.T) {
 	}
 }
 
+func TestTotalGrowsAgainAfterAnAbsurdValue(t *testing.T) {
+	const underflow = 1 << 64
+	t.Run("counter", func(t *testing.T) {
+		r := newRig(t, 1, oneRule(rollup.Total))
+		r.live(point("x", 10, 0), point("x", 20, underflow), point("x", 30, 0), point("x", 70, 3), point("x", 125, 7), point("x", 130, stale))
+		r.pass(135, 220)
+		r.want(t, "r:x:total1m{} 60:1.8446744073709552e+19 120:3 180:7")
+	})
+	t.Run("sum of a histogram", func(t *testing.T) {
+		r := newRig(t, 1, oneRule(rollup.Total))
+		for i, sum := range []float64{underflow, 3, 4} {
+			p := point("x", float64(10+60*i), 0)
+			p.Delta, p.Histogram = true, &rollup.Histogram{Count: 1, ZeroCount: 1, Sum: sum}
+			r.live(p)
+		}
+		r.live(point("x", 135, stale))
+		r.pass(140, 220)
+		if all := r.Output(results).Read(); len(all) != 3 || all[2].Value.Histogram.Sum != 7 {
+			t.Errorf("the last of these must have the sum 7: %+v", all)
+		}
+	})
+}
+
 func TestFromZeroSparesTheFirstMinutes(t *testing.T) {
 	config := oneRule(rollup.Total)
 	config.Rules[0].FromZero, config.Rules[0].Every = true, []time.Duration{5 * time.Minute}

@@ -40,7 +40,7 @@ const (
 	// Rate is Increase for each second.
 	Rate Output = "rate"
 	// Total is the sum of all increases so far. It is a counter that does not fall when a series restarts or ends. It starts again
-	// at zero if its group has had no series for a quarter of an hour.
+	// at zero if its group has had no series for a quarter of an hour, or if it has become too large to show further increases.
 	Total Output = "total"
 )
 
