@@ -115,6 +115,7 @@ func (c *collector) process(r *run.Record[string, Batch]) error {
 	}
 	if h.Received == 0 && c.i.Stamp.Offset > 0 { // the earlier records are deleted or were skipped
 		c.missUntil(b.Newest)
+		h.First = r.Time.UnixMilli() + metric.LabelPeriod
 	}
 	if b.Partitions > h.Partitions {
 		h.Partitions, c.announced = b.Partitions, false
@@ -218,6 +219,8 @@ func (c *collector) missUntil(time int64) {
 // last one of its series, so that its increase does not show as a spike in a later window. p is the progress at its arrival.
 func (c *collector) apply(s *series, r *metric.Reading, p *progress) (late bool) {
 	value, histogram, first := s.increase(r)
+	// A counter that returns after a long gap is not new, unless it has fallen.
+	isNew := r.Time > p.First+lookback && (s.valueTime == 0 || r.Value < s.value)
 	for _, g := range s.groups {
 		rule := g.rule
 		// The series has had its former value at the ends of the windows since then.
@@ -233,7 +236,7 @@ func (c *collector) apply(s *series, r *metric.Reading, p *progress) (late bool)
 			late = late || end > rule.Since
 			continue
 		}
-		cell, counts := g.cells.at(end), !first || rule.FromZero && r.Time > p.First+lookback
+		cell, counts := g.cells.at(end), !first || rule.FromZero && isNew
 		switch {
 		case histogram != nil && counts:
 			cell.histogram = metric.Add(cell.histogram, histogram)

@@ -38,6 +38,7 @@ type progress struct {
 	// Watermark is the time up to which windows are closed. It never goes back.
 	Watermark int64
 	// First and Newest are the times of the newest sample in the first request and in all requests. They are not after Received.
+	// But if the oldest records are missing, First is the time by which all series have repeated their labels.
 	First, Newest int64
 	// Received is the greatest timestamp of a record, and Clock the time for which records have been received.
 	Received, Clock int64

@@ -85,6 +85,31 @@ func TestFromZeroSparesTheFirstMinutes(t *testing.T) {
 	r.want(t, "r:x:total5m{} 300:0 600:2")
 }
 
+func TestFromZeroSparesOldCounters(t *testing.T) {
+	config := oneRule(rollup.Increase)
+	config.Rules[0].FromZero, config.Rules[0].Every = true, []time.Duration{30 * time.Minute}
+	t.Run("after a long outage of the sender", func(t *testing.T) {
+		r := newRig(t, 1, config)
+		r.live(point("x,i=1", 10, 5000), point("x,i=2", 11, 5000))
+		r.live(point("x,i=1", 1500, 5000), point("x,i=2", 1501, 2)) // the second one has restarted
+		r.pass(1505, 1850)
+		r.want(t, "r:x:increase30m{} 1800:2")
+	})
+	t.Run("whose labels come late because the oldest records are deleted", func(t *testing.T) {
+		r := newRig(t, 1, config)
+		r.Input(samples).SendNull("", time.UnixMilli(noon)) // so that the first batch is not at the offset 0
+		id := xxhash.Sum64String(string(point("x", 0, 0).Labels))
+		for at := int64(-500); at < 0; at += 20 {
+			r.periods[id] = metric.PeriodOf(id, noon+at*second)
+			r.live(point("x", float64(at), 5000))
+		}
+		clear(r.periods)
+		r.live(point("x", 1, 5000), point("x", 20, 5002))
+		r.pass(25, 1850)
+		r.want(t, "r:x:increase30m{} 1800:2")
+	})
+}
+
 func TestDeltasCountOnceInAnyOrder(t *testing.T) {
 	r := newRig(t, 1, oneRule(rollup.Increase))
 	for i, seconds := range []float64{10, 30, 20, 30, 20, 10, 70} {

@@ -68,8 +68,9 @@ type Rule struct {
 	// and exponential histograms. Their output is called quantile, and has a label with that name.
 	Quantiles []float64
 	// FromZero counts the first value of a new counter as an increase. That is right for a counter that appears with its first
-	// event, but causes a spike if an old counter gets other labels. By default the first value counts only if the sender says that
-	// the counter has started within five minutes. FromZero does not apply in the first five minutes of the topic.
+	// event, but causes a spike if an old counter gets other labels, comes from a new sender, or returns after the rollup has forgotten
+	// it. By default the first value counts only if the sender says that the counter has started within five minutes. FromZero does
+	// not apply in the first five minutes of the topic, or in the first fifteen if its oldest records are deleted.
 	FromZero bool
 }
 
