@@ -185,7 +185,7 @@ func (c *collector) take(p *metric.Point, late, unordered *droppedSamples) {
 		return
 	}
 	s := c.at(slot)
-	switch reason := s.refuses(&p.Reading, c.head.Watermark, c.limits); reason {
+	switch reason := s.refuses(&p.Reading, &c.head.progress, c.limits); reason {
 	case "":
 	case plan.DropLateSample:
 		late.add(p)

@@ -288,6 +288,16 @@ func TestSampleFromTheFutureClosesNothing(t *testing.T) {
 	r.want(t, "r:x:count1m{} 60:1")
 }
 
+func TestSamplesBehindOneFromTheFutureAreReported(t *testing.T) {
+	r := newRig(t, 1, oneRule(rollup.Count))
+	for range 2 { // the clock of the sender is ahead, and it repeats its request
+		r.send(noon, point("x", 500, 1), point("x", 510, 1))
+	}
+	r.live(point("x", 10, 1), point("x", 20, 1)) // its clock is corrected
+	r.wantDropped(t, "duplicate", 2)
+	r.wantDropped(t, "unordered-sample", 2)
+}
+
 func TestWindowsWithUnknownSeriesHaveNoResults(t *testing.T) {
 	r := newRig(t, 2, oneRule(rollup.Sum))
 	id := xxhash.Sum64String(string(point("x,i=1", 0, 0).Labels))

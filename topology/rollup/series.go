@@ -49,7 +49,7 @@ const (
 // Replicas of Prometheus scrape a target at the same interval, but at different times. A series stays with its replica, and changes
 // to another one when that has a sample for which the own one is due. So the samples that count are about one interval apart,
 // whichever replica fails or falls behind, and a counter does not seem to fall because two samples are very close.
-func (s *series) refuses(r *metric.Reading, watermark int64, l limits) plan.DropReason {
+func (s *series) refuses(r *metric.Reading, p *progress, l limits) plan.DropReason {
 	switch elapsed := r.Time - s.time; {
 	case s.time == 0:
 	case r.Replica != s.replica:
@@ -68,9 +68,12 @@ func (s *series) refuses(r *metric.Reading, watermark int64, l limits) plan.Drop
 	case !r.Delta && elapsed < 0 && -elapsed < int64(s.step) && s.replica == 0 && s.kind&isStale == 0:
 		// It lies between the last two samples, so it is not a repeated one. Older samples could be either.
 		return plan.DropUnorderedSample
+	case !r.Delta && r.Time <= p.Received+l.grace && s.time > p.Received+l.grace:
+		// The last sample was from the future, and blocks the series until its time has come.
+		return plan.DropUnorderedSample
 	case !r.Delta || s.more == nil || elapsed == 0 || slices.Contains(s.more.deltas, r.Time):
 		return plan.DropDuplicate
-	case r.Time <= watermark || len(s.more.deltas) == maxDeltas && r.Time < s.more.deltas[0]:
+	case r.Time <= p.Watermark || len(s.more.deltas) == maxDeltas && r.Time < s.more.deltas[0]:
 		return plan.DropLateSample // or a duplicate, which is not known any more
 	}
 	return ""
