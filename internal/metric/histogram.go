@@ -68,12 +68,16 @@ func Check(h *Histogram) error {
 			return errors.New("the bounds of the histogram must be finite and ascending, and need the schema -53")
 		}
 	}
+	inBuckets := h.ZeroCount
 	for _, buckets := range [][]Bucket{h.Positive, h.Negative} {
 		for i, b := range buckets {
-			if !isCount(b.Count) || b.Index < lowest || b.Index > highest || i > 0 && b.Index <= buckets[i-1].Index {
+			if inBuckets += b.Count; !isCount(b.Count) || b.Index < lowest || b.Index > highest || i > 0 && b.Index <= buckets[i-1].Index {
 				return fmt.Errorf("bucket %d of the histogram is out of range or out of order, or has the invalid count %v", b.Index, b.Count)
 			}
 		}
+	}
+	if inBuckets > h.Count*(1+1e-9) { // there can be fewer, because an observation of NaN is in no bucket
+		return fmt.Errorf("the histogram has the count %v, but %v observations in its buckets: correct the sender", h.Count, inBuckets)
 	}
 	return nil
 }

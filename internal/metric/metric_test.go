@@ -82,6 +82,14 @@ func TestSumStaysSmall(t *testing.T) {
 	}
 }
 
+func TestCountCoversTheBuckets(t *testing.T) {
+	for count, valid := range map[float64]bool{5: false, 6: true, 7: true} {
+		if err := Check(&Histogram{Count: count, ZeroCount: 1, Positive: []Bucket{{1, 2}}, Negative: []Bucket{{1, 3}}}); (err == nil) != valid {
+			t.Errorf("the count %v gives the error %v", count, err)
+		}
+	}
+}
+
 func FuzzBatch(f *testing.F) {
 	labels := FromMap(map[string]string{NameLabel: "x", "a": "b"})
 	b := NewBatch(Contents{Partitions: 2, Newest: 2000, Refused: 1, Refusal: "why", Points: []Point{

@@ -29,6 +29,9 @@ func TestAnswersOfTheServer(t *testing.T) {
 		{1, 400, "out of order sample", "rejected"}, // it cannot have been sent before
 		{1, 503, "", "failed"},
 		{1, 400, "out of order sample", "stored"},
+		{1, 500, "native histograms are disabled", "rejected"},
+		{1, 500, "too old sample", "rejected"},
+		{1, 500, "no space left on device", "failed"},
 		{1, 401, "", "failed"},
 		{1, 429, "", "failed"},
 		{1, 302, "", "failed"},

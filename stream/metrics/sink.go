@@ -39,9 +39,9 @@ func HTTPClient(c *http.Client) RemoteWriteOption { return func(t *remoteTarget)
 // The samples of a series are sent in order. The protocol has no transactions, so some are sent again after a failure, with the same
 // times and values. If the server answers that it has later ones already, they count as stored.
 //
-// If the server rejects any other sample with the status 400, the error policy of the sink applies to it. A server will never accept
-// a sample that is too old, so give the sink topology.OnError with Skip or DeadLetter. After all other failures, such as a wrong
-// password, the samples wait and the sink tries again.
+// If the server rejects any other sample with the status 400, the error policy of the sink applies to it. So it does after the status
+// 500, if the answer blames a histogram or the age of a sample. A server will never accept a sample that is too old, so give the sink
+// topology.OnError with Skip or DeadLetter. After all other failures, such as a wrong password, the samples wait and the sink tries again.
 func RemoteWrite(address string, opts ...RemoteWriteOption) sink.Target[string, rollup.Sample] {
 	t := &remoteTarget{url: address, client: http.DefaultClient, header: http.Header{}, partitions: map[sink.Partition]sent{}}
 	t.header.Set("Content-Type", protobufType)
@@ -79,6 +79,10 @@ const maxRepeated = 10_000
 // alreadyStored matches the answers of Prometheus and Mimir to a sample that is older than the last one of its series.
 var alreadyStored = regexp.MustCompile(`out.of.order|duplicate sample`)
 
+// badSample matches the reasons for which Prometheus answers 500 although only one sample is at fault: native histograms are turned
+// off, a histogram is invalid, or a sample is older than out_of_order_time_window. Waiting would stop all other series for ever.
+var badSample = regexp.MustCompile(`(?i)histogram|too old sample`)
+
 // Validate makes Topology.Build report a wrong address.
 func (t *remoteTarget) Validate() error {
 	if u, err := url.Parse(t.url); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
@@ -101,11 +105,11 @@ func (t *remoteTarget) Write(ctx context.Context, b sink.Batch[string, rollup.Sa
 	if s.position != b.From {
 		s = sent{position: b.From}
 	}
-	status, err := t.post(ctx, b.Records)
+	status, answer, err := t.post(ctx, b.Records)
 	switch {
-	case err == nil, status == http.StatusBadRequest && len(b.Records) == 1 && s.certain < maxRepeated && alreadyStored.MatchString(err.Error()):
+	case err == nil, status == http.StatusBadRequest && len(b.Records) == 1 && s.certain < maxRepeated && alreadyStored.MatchString(answer):
 		s, err = sent{b.To, s.certain + len(b.Records)}, nil
-	case status == http.StatusBadRequest:
+	case status == http.StatusBadRequest, status == http.StatusInternalServerError && badSample.MatchString(answer):
 		if len(b.Records) == 1 {
 			err = fmt.Errorf("%.300s: %w", b.Records[0].Value.Labels.String(), err)
 		}
@@ -120,25 +124,25 @@ func (t *remoteTarget) Write(ctx context.Context, b sink.Batch[string, rollup.Sa
 }
 
 // post sends one request. The status is 0 if there was no answer.
-func (t *remoteTarget) post(ctx context.Context, records []sink.Record[string, rollup.Sample]) (status int, err error) {
+func (t *remoteTarget) post(ctx context.Context, records []sink.Record[string, rollup.Sample]) (status int, answer string, err error) {
 	if len(records) == 0 {
-		return 0, nil
+		return 0, "", nil
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, t.url, bytes.NewReader(snappy.Encode(nil, encodeV1(records))))
 	if err != nil {
-		return 0, err
+		return 0, "", err
 	}
 	request.Header = t.header.Clone()
 	response, err := t.client.Do(request)
 	if err != nil {
-		return 0, err
+		return 0, "", err
 	}
 	defer response.Body.Close()
-	answer, _ := io.ReadAll(io.LimitReader(response.Body, 1000)) // the status is what counts
-	if response.StatusCode/100 != 2 {
-		return response.StatusCode, fmt.Errorf("%s answers %s: %q", request.URL.Redacted(), response.Status, strings.TrimSpace(string(answer)))
+	body, _ := io.ReadAll(io.LimitReader(response.Body, 1000)) // the status is what counts
+	if answer = strings.TrimSpace(string(body)); response.StatusCode/100 != 2 {
+		err = fmt.Errorf("%s answers %s: %q", request.URL.Redacted(), response.Status, answer)
 	}
-	return response.StatusCode, nil
+	return response.StatusCode, answer, err
 }
 
 var marshalers easyproto.MarshalerPool
