@@ -63,6 +63,13 @@ func TestHistogramsHaveIntegersOnlyIfTheyAddUp(t *testing.T) {
 	}
 }
 
+func TestRoundingPutsNoMoreIntoTheBucketsThanTheCount(t *testing.T) {
+	rate := &rollup.Histogram{Gauge: true, Count: 0.3, Positive: []rollup.Bucket{{Index: 1, Count: 0.1}, {Index: 2, Count: 0.2}}}
+	if h := nativeHistogram(&rollup.Sample{Histogram: rate}); h.GetCountFloat() != h.PositiveCounts[0]+h.PositiveCounts[1] {
+		t.Errorf("got %v", h)
+	}
+}
+
 func TestPage(t *testing.T) {
 	var p Page
 	now := time.Now().UnixMilli()

@@ -180,7 +180,7 @@ func encodeV1(records []sink.Record[string, rollup.Sample]) []byte {
 func nativeHistogram(s *rollup.Sample) *writev2.Histogram {
 	h := s.Histogram
 	out := &writev2.Histogram{Timestamp: s.Time.UnixMilli(), Schema: h.Schema, CustomValues: h.Bounds, Sum: h.Sum, ZeroThreshold: h.ZeroThreshold,
-		Count: &writev2.Histogram_CountFloat{CountFloat: h.Count}, ZeroCount: &writev2.Histogram_ZeroCountFloat{ZeroCountFloat: h.ZeroCount}}
+		ZeroCount: &writev2.Histogram_ZeroCountFloat{ZeroCountFloat: h.ZeroCount}}
 	out.PositiveSpans, out.PositiveCounts = spansOf(h.Positive)
 	out.NegativeSpans, out.NegativeCounts = spansOf(h.Negative)
 	if h.Gauge {
@@ -190,8 +190,18 @@ func nativeHistogram(s *rollup.Sample) *writev2.Histogram {
 		// is in no bucket, would stay in a running total for ever.
 		out.Count, out.ZeroCount = &writev2.Histogram_CountInt{CountInt: uint64(h.Count)}, &writev2.Histogram_ZeroCountInt{ZeroCountInt: uint64(h.ZeroCount)}
 		out.PositiveDeltas, out.NegativeDeltas, out.PositiveCounts, out.NegativeCounts = deltasOf(out.PositiveCounts), deltasOf(out.NegativeCounts), nil, nil
+		return out
 	}
+	// Prometheus 2 rejects a histogram whose buckets add up to more than its count, even by a rounding error. This is its order of adding.
+	out.Count = &writev2.Histogram_CountFloat{CountFloat: max(h.Count, sumOf(out.NegativeCounts)+sumOf(out.PositiveCounts)+h.ZeroCount)}
 	return out
+}
+
+func sumOf(counts []float64) (sum float64) {
+	for _, count := range counts {
+		sum += count
+	}
+	return sum
 }
 
 // addUpTo reports whether counts are whole numbers with a given sum.
