@@ -123,8 +123,8 @@ func (f *File) readRule(r *reader, n node) section {
 		names := []string{}
 		for _, item := range r.list(n) {
 			name := r.text(item)
-			if names = append(names, name); strings.ContainsAny(name, ", ") {
-				r.complain(item, "%q is one label: write several in brackets, like [job, status]", name)
+			if names = append(names, name); strings.ContainsAny(name, ", ()") {
+				r.complain(item, "%q is not the name of a label: write the labels in square brackets, like [job, status]", name)
 			}
 		}
 		return names

@@ -132,10 +132,17 @@ func (r *reader) text(n node) string {
 	return n.Value
 }
 
-var variable = regexp.MustCompile(`\$\{\w+\}`)
+var (
+	variable = regexp.MustCompile(`\$\{\w+\}`)
+	// otherVariable matches the notations of shells and of Kubernetes. Taken as it is, one would be a token that everybody can guess.
+	otherVariable = regexp.MustCompile(`^\$(?:([A-Z_][A-Z0-9_]*)|\((\w+)\)|\{(\w+):.*\})$`)
+)
 
 // expanded is text with the values of environment variables. An empty one is a mistake, because a port would be left without its token.
 func (r *reader) expanded(n node) string {
+	if found := otherVariable.FindStringSubmatch(n.Value); found != nil {
+		r.complain(n, "this is not the notation for an environment variable: write ${%s}", strings.Join(found[1:], ""))
+	}
 	return variable.ReplaceAllStringFunc(r.text(n), func(reference string) string {
 		name := reference[2 : len(reference)-1]
 		if r.getenv(name) == "" {
