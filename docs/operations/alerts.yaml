@@ -173,6 +173,14 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: Rollup {{ $labels.subject }} has no labels for samples"
           description: "This is normal for the first ten minutes of a topic whose oldest records are deleted. The windows of that time have no results."
+      - alert: LeatDelayedRollup
+        expr: max by (app, subject) (leat_stream_problem{kind="delayed-rollup"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: The results of rollup {{ $labels.subject }} wait for a sender that is more than five minutes behind"
+          description: "This is normal while a sender catches up. Otherwise correct its clock, or lower `max_delay`."
       - alert: LeatHotKey
         expr: max by (app, subject) (leat_stream_problem{kind="hot-key"})
         for: 15m

@@ -13,9 +13,12 @@ import (
 type census struct {
 	// figures is nil if they have to be computed again.
 	figures *plan.RollupFigures
-	// slowest is the series with the least promise, or 0 for a request, and slowestAt is that time.
+	// slowest is the series with the least promise, and slowestAt is that time. If a request has made the promise, slowest is one of
+	// its series, or 0 if it has none in this partition.
 	slowest   uint64
 	slowestAt int64
+	// behind is a series of the request that progress.Behind comes from, or 0.
+	behind uint64
 	// removed is the number of removed series whose labels are still counted.
 	removed int
 }
@@ -53,6 +56,9 @@ func (c *collector) recount(removed int) error {
 	})
 }
 
+// isDelayed reports whether the slowest series or sender is so far behind that queries no longer find the last results.
+func (c *collector) isDelayed() bool { return c.census.slowestAt < c.head.Newest-lookback }
+
 // Rollup returns the figures for the console.
 func (c *collector) Rollup() *plan.RollupFigures {
 	if c.census.figures != nil {
@@ -60,7 +66,7 @@ func (c *collector) Rollup() *plan.RollupFigures {
 	}
 	f := &plan.RollupFigures{Series: int64(len(c.slots))}
 	if at := c.census.slowestAt; at != 0 && at != never {
-		if f.HeldBy, f.HeldAt = "any series of a sender", at; c.census.slowest != 0 {
+		if f.HeldAt, f.Delayed = at, c.isDelayed(); c.census.slowest != 0 {
 			f.HeldBy = c.nameOf(c.census.slowest)
 		}
 	}

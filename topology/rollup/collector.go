@@ -121,6 +121,11 @@ func (c *collector) process(r *run.Record[string, Batch]) error {
 		h.Partitions, c.announced = b.Partitions, false
 	}
 	h.receive(r.Time.UnixMilli(), b.Newest, c.limits)
+	if b.Newest == h.Behind {
+		if c.census.behind = 0; len(b.Points) > 0 {
+			c.census.behind = b.Points[0].Series
+		}
+	}
 	if b.Refused > 0 {
 		c.drop(plan.DropRefusedSample, b.Refused, errors.New(b.Refusal))
 	}
@@ -296,13 +301,15 @@ func (r *collectedRule) group(labels []byte) *group {
 // leastPromise returns the least time of the series and requests that windows wait for, or never.
 func (c *collector) leastPromise() int64 {
 	least := cmp.Or(c.head.Behind, never)
-	c.census.slowest = 0
+	c.census.slowest, c.census.behind = c.census.behind, 0
 	for i := range c.pages {
 		if s := c.pages[i].slowestSeries(&c.head.progress, c.limits); s != nil && s.time <= least {
 			least, c.census.slowest = s.time, s.id
 		}
 	}
-	c.census.slowestAt, c.census.figures = least, nil
+	if c.census.slowestAt, c.census.figures = least, nil; c.isDelayed() && c.census.slowest != 0 {
+		c.i.Ctx.Warn(c.operator, fmt.Errorf("%s: if its sender is not catching up, correct its clock or lower max_delay", c.Rollup().Wait()))
+	}
 	return least
 }
 

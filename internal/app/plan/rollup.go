@@ -14,9 +14,11 @@ type RollupFigures struct {
 	// Series is the number of series in memory, including those that no rule selects.
 	Series int64 `json:"series"`
 	// HeldBy is the series that is furthest behind among those for which windows wait, and HeldAt the time of its last sample.
-	HeldBy string        `json:"held_by,omitempty"`
-	HeldAt int64         `json:"held_at_ms,omitempty"`
-	Rules  []RuleFigures `json:"rules"`
+	// HeldBy is empty if the task knows only that some sender is behind. Delayed is set if HeldAt is far behind the newest sample.
+	HeldBy  string        `json:"held_by,omitempty"`
+	HeldAt  int64         `json:"held_at_ms,omitempty"`
+	Delayed bool          `json:"delayed,omitempty"`
+	Rules   []RuleFigures `json:"rules"`
 }
 
 // RuleFigures describe one rule of a rollup. Times are in milliseconds since the Unix epoch.
@@ -65,11 +67,16 @@ func (l *LabelFigures) Values() int64 {
 	return (keptHashes - 1) * math.MaxUint32 / max(1, int64(l.Hashes[keptHashes-1]))
 }
 
+// Wait describes for whom the windows wait.
+func (f *RollupFigures) Wait() string {
+	return "windows wait for " + cmp.Or(f.HeldBy, "a sender") + ", whose samples have only reached " + TimeText(f.HeldAt)
+}
+
 // Add adds the figures of another task. The result shares no memory with them.
 func (f *RollupFigures) Add(other *RollupFigures) {
 	f.Series += other.Series
-	if other.HeldAt != 0 && (f.HeldAt == 0 || other.HeldAt < f.HeldAt) {
-		f.HeldBy, f.HeldAt = other.HeldBy, other.HeldAt
+	if other.HeldAt != 0 && (f.HeldAt == 0 || other.HeldAt < f.HeldAt || other.HeldAt == f.HeldAt && f.HeldBy == "") {
+		f.HeldBy, f.HeldAt, f.Delayed = other.HeldBy, other.HeldAt, other.Delayed
 	}
 	for _, rule := range other.Rules {
 		i := slices.IndexFunc(f.Rules, func(r RuleFigures) bool { return r.Name == rule.Name })

@@ -59,6 +59,7 @@ const (
 	UnorderedSamples    = "unordered-samples"
 	RefusedSamples      = "refused-samples"
 	UnknownSeries       = "unknown-series"
+	DelayedRollup       = "delayed-rollup"
 	HotKeyProblem       = "hot-key"
 )
 
@@ -115,6 +116,8 @@ var ProblemKinds = []ProblemKind{
 		"Correct the sender, or raise the limit that the example names."},
 	{UnknownSeries, Warning, "Rollup {subject} has no labels for {count}", "sample",
 		"This is normal for the first ten minutes of a topic whose oldest records are deleted. The windows of that time have no results."},
+	{DelayedRollup, Warning, "The results of rollup {subject} wait for a sender that is more than five minutes behind", "",
+		"This is normal while a sender catches up. Otherwise correct its clock, or lower `max_delay`."},
 	{HotKeyProblem, Warning, "Operator {subject} has a hot key", "",
 		"More processes do not help with one key. Choose a finer key, or aggregate in two steps."},
 }

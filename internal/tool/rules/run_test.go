@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -126,4 +128,30 @@ func TestChangedFile(t *testing.T) {
 	if slices.ContainsFunc(results["added:x:count2m{}"], func(s rollup.Sample) bool { return s.Value != 120 }) {
 		t.Errorf("an incomplete window has a result: %v", results["added:x:count2m{}"])
 	}
+}
+
+func TestSenderThatDelaysAllResultsIsNamed(t *testing.T) {
+	t.Parallel()
+	b, address, health := brokertest.Start(t), brokertest.FreeAddress(t), brokertest.FreeAddress(t)
+	f, err := parse("rules.yaml", fmt.Appendf(nil, "receive: {listen: %q}\nwait: {grace: 100ms}\nrules: {name: r, match: x, every: 1m, outputs: last}", address), nil)
+	must(t, err)
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	must(t, err)
+	defer log.Close()
+	p := f.Program()
+	p.Args, p.Stdout, p.Stderr = []string{"--bootstrap", b.Addr(), "--data-dir", t.TempDir(), "--http", health, "--console="}, t.Output(), log
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan error, 1)
+	go func() { ended <- p.Run(ctx) }()
+	defer func() { cancel(); must(t, <-ended) }()
+	sender := metrics.RemoteWrite("http://" + address + "/api/v1/write")
+	await.True(t, "the log and the health name the series", func() bool {
+		for name, behind := range map[string]time.Duration{"x": 0, "unselected": 30 * time.Minute} {
+			s := rollup.Sample{Labels: rollup.NewLabels(name, nil), Time: time.Now().Add(-behind)}
+			_ = sender.Write(ctx, sink.Batch[string, rollup.Sample]{Records: []sink.Record[string, rollup.Sample]{{Value: s}}}) // it fails until the port is open
+		}
+		const want = "windows wait for unselected{}"
+		lines, _ := os.ReadFile(log.Name())
+		return strings.Contains(string(lines), want) && strings.Contains(get("http://"+health+"/health"), want)
+	})
 }

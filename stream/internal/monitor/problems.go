@@ -155,7 +155,7 @@ func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
 	letters := slices.Collect(maps.Values(m.letters))
 	streaks := slices.Concat(slices.Collect(maps.Values(m.streaks))...)
 	m.mu.RUnlock()
-	problems := status.Explain(slices.Concat(h.standstills(), streaks, letters, recent, m.flow.hotKeys(now)))
+	problems := status.Explain(slices.Concat(h.standstills(), streaks, letters, recent, m.flow.hotKeys(now), m.flow.delayedRollups()))
 	for i := range problems {
 		problems[i].Detail = fmt.Sprintf("%.1000s", problems[i].Detail) // an error can quote a large record
 	}
@@ -238,6 +238,24 @@ func (f *flow) hotKeys(now time.Time) (problems []status.Problem) {
 	for id, o := range f.operators {
 		if now.Sub(o.hotAt) < hotLasts {
 			problems = append(problems, status.Problem{Kind: status.HotKeyProblem, Subject: id.name, Detail: o.hot})
+		}
+	}
+	return problems
+}
+
+// delayedRollups returns a problem for each metrics rollup whose windows wait for a sender that is far behind.
+func (f *flow) delayedRollups() (problems []status.Problem) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for id, o := range f.operators {
+		var all plan.RollupFigures
+		for _, figures := range o.rollups {
+			if figures.Delayed {
+				all.Add(figures)
+			}
+		}
+		if all.Delayed {
+			problems = append(problems, status.Problem{Kind: status.DelayedRollup, Subject: id.name, Detail: all.Wait()})
 		}
 	}
 	return problems
