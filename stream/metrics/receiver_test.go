@@ -313,6 +313,7 @@ func TestBadRequests(t *testing.T) {
 		{"", make([]byte, limit+1), nil, 413, "max_request_bytes"},
 		{"", snappy.Encode(nil, make([]byte, limit+1)), nil, 413, "max_request_bytes"},
 		{"", encodeV2(bomb), []string{"Content-Type", v2Type}, 413, "max_request_bytes"},
+		{"", snappy.Encode(nil, bytes.Repeat([]byte{0x0a, 2, 0x12, 0}, limit/4)), nil, 413, "max_request_bytes"}, // invalid samples
 		{otlpPath, gzipped(make([]byte, 100*limit)), []string{"Content-Type", protobufType, "Content-Encoding", "gzip"}, 413, "max_request_bytes"},
 		{otlpPath, bytes.Repeat([]byte{0x0a, 0}, limit/2), []string{"Content-Type", protobufType}, 413, "max_request_bytes"},
 	} {

@@ -59,6 +59,10 @@ const (
 // expansion is how many times Config.MaxRequestBytes the decoded samples can take.
 const expansion = 8
 
+// refusalBytes is the room that a refused sample takes. It needs no memory, but a rollup counts each one, so millions of them in a
+// small request would delay all results.
+const refusalBytes = 256
+
 var requests = sync.Pool{New: func() any { return new(request) }}
 
 func (r *Receiver) newRequest() *request {
@@ -182,6 +186,7 @@ func (q *request) refuseLazily(reason string, why func() error) {
 		q.refused[reason] = &refused{example: errors.New(strings.ToValidUTF8(why().Error(), "?"))}
 	}
 	q.refused[reason].samples++
+	q.room -= refusalBytes
 }
 
 func (q *request) refusedSamples() (n int) {
