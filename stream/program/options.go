@@ -24,7 +24,7 @@ type options struct {
 	plan                              string // one of the values of --plan, or "" for a normal run
 	query                             stream.QueryPort
 	reset, createTopics, untilEnd     bool
-	yes, drain                        bool
+	yes, drain, acceptPlan            bool
 
 	given map[string]bool // the flags of the command line
 	batch bool            // the input ends, and the program with it
@@ -107,6 +107,7 @@ func (o *options) register(f *flag.FlagSet, console string) {
 	f.BoolVar(&o.reset, "reset", false, "delete the state of the program first, and process all input again")
 	f.BoolVar(&o.yes, "yes", false, "do not ask before --reset on a terminal")
 	f.BoolVar(&o.drain, "drain", false, "read no input, finish the records that wait in the app, and end; a topology that removes their operators can then start")
+	f.BoolVar(&o.acceptPlan, "accept-incompatible-plan", false, "start even if the topology misreads or loses what the app has left in the cluster (Config.AcceptIncompatiblePlan)")
 	f.BoolVar(&o.untilEnd, "until-end", false, "process what is in the topics now, emit the windows that are still open, wait for the sinks, and end")
 	f.BoolFunc("plan", "compare the topology with the one that ran last, and end with status 2 if the program could not use its state; "+
 		"--plan=json writes JSON, and --plan=export writes the plan for leat topology", func(value string) error {

@@ -247,6 +247,7 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 		return showPlan(ctx, o.plan, built, r.Config, p.Stdout)
 	}
 	r.Config.Drain = r.Config.Drain || o.drain
+	r.Config.AcceptIncompatiblePlan = r.Config.AcceptIncompatiblePlan || o.acceptPlan
 	if r.App, err = stream.New(built, r.Config); err != nil {
 		return err
 	}

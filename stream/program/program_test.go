@@ -246,6 +246,27 @@ func TestFailures(t *testing.T) {
 	}
 }
 
+func TestIncompatiblePlanNeedsTheOption(t *testing.T) {
+	t.Parallel()
+	dir := "--data-dir=" + t.TempDir()
+	if _, err := run(t, "a", countWords(), []string{dir}); err != nil {
+		t.Fatal(err)
+	}
+	changed := func() *topology.Topology { // its store has another serde for the keys
+		top := topology.New()
+		input := top.From(lines)
+		input.GroupBy("by-length", func(line string) int64 { return int64(len(line)) }).Count("counts")
+		input.GroupBy("by-word", strings.ToLower).Count("others").To(counts)
+		return top
+	}
+	if _, err := run(t, "", changed(), []string{dir}); err == nil || !strings.Contains(err.Error(), "AcceptIncompatiblePlan") {
+		t.Errorf("without the option: %v", err)
+	}
+	if _, err := run(t, "", changed(), []string{dir, "--accept-incompatible-plan"}); err != nil {
+		t.Errorf("with the option: %v", err)
+	}
+}
+
 func TestResetComesLast(t *testing.T) {
 	t.Parallel()
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
