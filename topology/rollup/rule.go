@@ -113,6 +113,9 @@ func (c Config) Check() (mistakes []Mistake) {
 			mistakes = append(mistakes, Mistake{-1, []string{"Grace", "Silence", "MaxDelay"}[i], fmt.Sprintf("%v is too short: use at least 100ms", d)})
 		}
 	}
+	if l := c.limits(); len(mistakes) == 0 && l.maxDelay < l.grace {
+		mistakes = append(mistakes, Mistake{-1, "MaxDelay", "the greatest delay is shorter than the grace, and would cut it short: raise it, or lower the grace"})
+	}
 	for i, r := range c.Rules {
 		complain := func(field, format string, arguments ...any) {
 			mistakes = append(mistakes, Mistake{i, field, fmt.Sprintf(format, arguments...)})
