@@ -53,7 +53,10 @@ func New(compiled *plan.Plan, cfg Config) (*App, error) {
 			return nil, errors.New("stream: the topology has a metrics rollup, which needs transactions: remove Config.Guarantee")
 		}
 	}
-	a := &App{plan: withRedrives(p, cfg.AppID), cfg: cfg, formerTimeout: formerTimeout, watchInterval: watchInterval}
+	if len(p.Schemas) > 0 && cfg.SchemaRegistry == nil {
+		return nil, fmt.Errorf("stream: topic %q has a schema: %w", p.Schemas[0].Topic, plan.ErrNoRegistry)
+	}
+	a := &App{plan: withRedrives(p.Using(cfg.SchemaRegistry), cfg.AppID), cfg: cfg, formerTimeout: formerTimeout, watchInterval: watchInterval}
 	m, err := monitor.New(monitor.Config{
 		App: cfg.AppID, Log: cfg.Logger.With().Str("app", cfg.AppID).Logger(), Metrics: cfg.Metrics,
 		OnState: a.onState, OnRestore: cfg.OnRestore, OnError: cfg.OnError, Plan: p, AddHealth: a.addHealth,

@@ -12,7 +12,7 @@ import (
 )
 
 // Check looks for mistakes that would end [App.Run] at its start: an unreachable cluster, topics that are missing or do not fit
-// the topology, ports that are in use, and a state directory or certificates that cannot be opened. Call it before a step that
+// the topology, schemas that do not fit the output, ports that are in use, and a state directory or certificates that cannot be opened. Call it before a step that
 // cannot be undone, such as [Reset], and not while the App runs. It changes nothing in the cluster. [ComparePlan] checks the plan.
 func (a *App) Check(ctx context.Context) (err error) {
 	p := &process{}
@@ -29,7 +29,7 @@ func (a *App) Check(ctx context.Context) (err error) {
 		return err
 	}
 	_, certsErr := certs.Open(certs.Files{KeyStore: a.cfg.Query.KeyStore, TrustStore: a.cfg.Query.TrustStore}, a.monitor.Log)
-	return errors.Join(a.checkTransactions(ctx, p.client), a.newTopics(p.client).Check(ctx), a.openBackends(p), certsErr,
+	return errors.Join(a.checkTransactions(ctx, p.client), a.newTopics(p.client).Check(ctx), a.prepareSchemas(ctx, true), a.openBackends(p), certsErr,
 		checkPort("Config.Query.Listen", a.cfg.Query.Listen, query.Off),
 		checkPort("Config.LivenessListen", a.cfg.LivenessListen, member.LivenessOff))
 }

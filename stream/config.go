@@ -25,6 +25,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/budget"
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/query"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // Guarantee says how often the effects of a record are visible after a failure.
@@ -68,6 +69,8 @@ type Config struct {
 	// SASL logs in to the brokers. The packages below github.com/twmb/franz-go/pkg/sasl create mechanisms, such as
 	// scram.Auth{User: "alice", Pass: "secret"}.AsSha512Mechanism(). Default: no login.
 	SASL sasl.Mechanism
+	// SchemaRegistry is the registry for the serdes of package schema. Default: none.
+	SchemaRegistry *serde.Registry
 	// InstanceID makes this process a static member of the group (KIP-345): no task moves if it
 	// restarts within SessionTimeout. Each process needs its own. It can contain letters, digits,
 	// '.', '_' and '-'.
@@ -215,15 +218,15 @@ type tuning struct {
 
 var defaultTuning = tuning{Now: time.Now, DiskTimeout: 10 * time.Minute, StopTimeout: 30 * time.Second, AcceptableLag: 10_000, WarmUps: 2}
 
-// LoadProperties reads how to connect from a client.properties file of Apache Kafka. It sets Bootstrap, TLS and SASL. It ignores other
-// settings, but returns an error if a setting for TLS or SASL is not supported. The mechanism AWS_MSK_IAM needs an import of
-// package awslogin.
+// LoadProperties reads how to connect from a client.properties file of Apache Kafka. It sets Bootstrap, TLS, SASL and SchemaRegistry.
+// It ignores other settings, but returns an error if a setting for TLS or SASL is not supported. The mechanism AWS_MSK_IAM needs an
+// import of package awslogin.
 func LoadProperties(path string) (Config, error) {
 	c, err := properties.Load(path)
 	if err != nil {
 		return Config{}, fmt.Errorf("stream: %w", err)
 	}
-	return Config{Bootstrap: c.Bootstrap, TLS: c.TLS, SASL: c.SASL}, nil
+	return Config{Bootstrap: c.Bootstrap, TLS: c.TLS, SASL: c.SASL, SchemaRegistry: (*serde.Registry)(c.Registry)}, nil
 }
 
 // complete fills in the defaults. Its error has a line for each mistake.

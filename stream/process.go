@@ -103,7 +103,14 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 	if err := a.checkTransactions(ctx, p.client); err != nil {
 		return err
 	}
+	// A program that cannot start must neither record its plan nor register a schema.
+	if err := a.prepareSchemas(ctx, true); err != nil {
+		return err
+	}
 	if err := p.topics.Prepare(ctx); err != nil {
+		return err
+	}
+	if err := a.prepareSchemas(ctx, false); err != nil {
 		return err
 	}
 	if err := a.openBackends(p); err != nil {
@@ -166,7 +173,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	committed := client.FetcherConfig{TotalBytes: p.budget.FetchCopies(), ReadCommitted: true}
 	engine := a.workerConfig(p)
 	globals, err := global.Open(ctx, global.Config{
-		Topics: a.plan.Globals, Declared: a.plan.Declared, Backend: p.memory, Client: p.client,
+		Topics: a.plan.Globals, Declared: a.plan.Declared, Recoder: a.plan.Recoder, Backend: p.memory, Client: p.client,
 		Fetcher: p.client.NewFetcher(committed), Monitor: m, Skipped: engine.SkipUnreadable(),
 	})
 	if err != nil {

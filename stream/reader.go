@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/outage"
 	"github.com/leatlog/leat/stream/internal/tail"
 	"github.com/leatlog/leat/topology"
 )
@@ -42,7 +43,7 @@ func UntilEnd() ReadOption { return func(o *readOptions) { o.untilEnd = true } }
 //
 // If a record cannot be read, Read yields an error with its partition and offset. If the loop continues, so does Read, at
 // the next record. After any other error, the loop ends, for example because the topic does not exist. The end of ctx is an error
-// only with [UntilEnd]. While brokers do not answer, Read waits.
+// only with [UntilEnd]. While brokers or a Schema Registry do not answer, Read waits.
 //
 // The program can keep the records. config is used as by [NewWriter].
 func Read[K, V any](ctx context.Context, config Config, topic topology.Topic[K, V], options ...ReadOption) iter.Seq2[*topology.Record[K, V], error] {
@@ -57,13 +58,21 @@ func Read[K, V any](ctx context.Context, config Config, topic topology.Topic[K, 
 			return
 		}
 		defer c.Close()
+		topic, waiting := topic.Using(config.SchemaRegistry), outage.Log(config.Logger)
 		wrap := func(err error) error { return fmt.Errorf("stream: read topic %q: %w", topic.Name, err) }
 		err = readTopic(ctx, c, topic.Name, o, func(partition int32, records []plan.Record, err error) error {
 			if err != nil && !yield(nil, wrap(err)) {
 				return errEnough
 			}
 			for _, raw := range records {
-				r, err := topic.Decode(raw.Key, raw.Value, time.UnixMilli(raw.Timestamp), plan.CloneHeaders(raw.Headers))
+				var r *topology.Record[K, V]
+				err := outage.Outlast(ctx, waiting, func() (err error) {
+					r, err = topic.Decode(raw.Key, raw.Value, time.UnixMilli(raw.Timestamp), plan.CloneHeaders(raw.Headers))
+					return err
+				})
+				if errors.Is(err, plan.ErrTemporary) { // ctx has ended
+					return err
+				}
 				if err != nil {
 					err = wrap(fmt.Errorf("partition %d, offset %d: %w", partition, raw.Offset, err))
 				}

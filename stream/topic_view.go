@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -17,9 +18,11 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/memory"
+	"github.com/leatlog/leat/stream/internal/outage"
 	"github.com/leatlog/leat/stream/internal/tail"
 	"github.com/leatlog/leat/stream/internal/task"
 	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // TopicView is a copy of a topic in memory: the latest value of each key. It is for HTTP handlers, scripts and tests that look
@@ -42,8 +45,11 @@ type follower struct {
 	topic  string
 	log    zerolog.Logger
 	table  *task.Global
-	stop   context.CancelFunc
-	done   sync.WaitGroup
+	recode plan.Recoder
+	// invalid is the last error of recode since the topic was read from its beginning.
+	invalid error
+	stop    context.CancelFunc
+	done    sync.WaitGroup
 
 	tail    atomic.Pointer[tail.Tail]
 	problem atomic.Pointer[error]
@@ -57,11 +63,13 @@ func OpenTopicView[K, V any](ctx context.Context, config Config, topic topology.
 		return nil, err
 	}
 	f := &follower{client: c, topic: topic.Name, log: config.Logger.With().Str("topic", topic.Name).Logger()}
+	f.recode = plan.NewRecoder(config.SchemaRegistry, topic.Name, topic.Key, topic.Value)
 	if err := f.open(ctx); err != nil {
 		f.close()
 		return nil, fmt.Errorf("stream: view of topic %q: %w", topic.Name, howToCreate(err, topic.CreateCommand(config.Bootstrap...)))
 	}
-	rows := statekey.ReaderOf(statekey.NewRows(state.Spec{Name: topic.Name}, topic.Key, topic.Value))
+	keys, values := serde.Bind(topic.Key, serde.Place{}), topic.Using(config.SchemaRegistry).Value
+	rows := statekey.ReaderOf(statekey.NewRows(state.Spec{Name: topic.Name}, keys, values))
 	return &TopicView[K, V]{rows, f.table.Reader(), f}, nil
 }
 
@@ -149,12 +157,13 @@ func (f *follower) load(ctx context.Context) error {
 		old.Close()
 	}
 	var unreadable error
+	f.invalid = nil
 	t.Take = func(partition int32, records []plan.Record, err error) error {
 		if err != nil && !errors.Is(err, client.ErrOffsetOutOfRange) { // otherwise they were deleted during the load
 			f.log.Warn().Err(err).Msg("the view lacks records that cannot be read")
 			unreadable = err
 		}
-		return f.apply(partition, records)
+		return f.apply(ctx, partition, records)
 	}
 	for !t.CaughtUp() {
 		if err := t.Next(ctx, false); err != nil {
@@ -166,20 +175,35 @@ func (f *follower) load(ctx context.Context) error {
 			return err
 		}
 		f.table.CaughtUp()
-		return f.apply(partition, records)
+		return f.apply(ctx, partition, records)
 	}
 	if err := f.table.Replace(); err != nil {
 		return err
 	}
 	f.problem.Store(nil)
-	if unreadable != nil {
+	if unreadable = cmp.Or(unreadable, f.invalid); unreadable != nil {
 		f.problem.Store(&unreadable)
 	}
 	return nil
 }
 
 // apply updates the rows, which begin with the timestamp.
-func (f *follower) apply(partition int32, records []plan.Record) error {
+func (f *follower) apply(ctx context.Context, partition int32, records []plan.Record) error {
+	var waited *error
+	defer func() { f.problem.CompareAndSwap(waited, nil) }()
+	waiting := func(err error) {
+		if outage.Log(f.log)(err); f.problem.CompareAndSwap(waited, &err) {
+			waited = &err
+		}
+	}
+	invalid := func(err error) {
+		f.log.Warn().Err(err).Msg("the view lacks a record whose key cannot be decoded")
+		f.invalid = err
+		f.problem.Store(&err)
+	}
+	if err := outage.Recode(ctx, f.recode, records, waiting, invalid); err != nil {
+		return err
+	}
 	for i := range records {
 		if r := &records[i]; r.Value != nil {
 			r.Value = append(binary.BigEndian.AppendUint64(nil, uint64(r.Timestamp)), r.Value...)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/outage"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -23,7 +24,7 @@ var ErrUnacknowledged = client.ErrUnacknowledged
 // Writer writes records to a topic, for HTTP handlers, scripts and tests. It is safe for concurrent use: goroutines that
 // write at the same time share batches. Get it from [App.Writer], or without an app from [NewWriter].
 //
-// Its methods return when all in-sync replicas have the records on disk. While brokers do not answer, they wait until ctx
+// Its methods return when all in-sync replicas have the records on disk. While brokers or a Schema Registry do not answer, they wait until ctx
 // ends, but before the first answer only for Config.StartTimeout. The partition of a record is the one that apps and Kafka's clients choose for its key. An invalid record, such as one
 // that is too large, does not affect other records. Retries do not write a record twice.
 type Writer[K, V any] struct {
@@ -59,7 +60,7 @@ func (a *App) Writer[K, V any](topic topology.Topic[K, V]) *Writer[K, V] {
 	if err := checkTopic(topic); err != nil {
 		return &Writer[K, V]{topic: topic, to: failedWriter(err)}
 	}
-	return &Writer[K, V]{topic: topic, to: a.writers.get(&a.cfg, topic.Name, topic.CreateCommand)}
+	return &Writer[K, V]{topic: topic.Using(a.cfg.SchemaRegistry), to: a.writers.get(&a.cfg, topic.Name, topic.CreateCommand)}
 }
 
 func (s *sharedWriters) get(config *Config, topic string, create func(bootstrap ...string) string) *topicWriter {
@@ -103,7 +104,7 @@ func NewWriter[K, V any](config Config, topic topology.Topic[K, V]) (*Writer[K, 
 	if err != nil {
 		return nil, err
 	}
-	return &Writer[K, V]{topic: topic, to: to, owner: true}, nil
+	return &Writer[K, V]{topic: topic.Using(config.SchemaRegistry), to: to, owner: true}, nil
 }
 
 func newTopicWriter(config *Config, topic, create string) (*topicWriter, error) {
@@ -166,7 +167,7 @@ func (w *Writer[K, V]) WriteRecords(ctx context.Context, records ...*topology.Re
 	raw := make([]plan.Record, len(records))
 	for i, r := range records {
 		var err error
-		if raw[i], err = w.encode(r); err != nil {
+		if raw[i], err = w.encode(ctx, r); err != nil {
 			return w.explain(err)
 		}
 	}
@@ -179,7 +180,7 @@ func (w *Writer[K, V]) WriteToAll(ctx context.Context, r *topology.Record[K, V])
 	if err := w.to.failure.Load(); err != nil {
 		return *err
 	}
-	raw, err := w.encode(r)
+	raw, err := w.encode(ctx, r)
 	if err == nil {
 		err = w.to.writer.WriteToAll(ctx, raw)
 	}
@@ -195,12 +196,15 @@ func (w *Writer[K, V]) Partitions(ctx context.Context) (int, error) {
 	return n, w.explain(err)
 }
 
-func (w *Writer[K, V]) encode(r *topology.Record[K, V]) (raw plan.Record, err error) {
-	raw = plan.Record{Timestamp: r.Time.UnixMilli(), Headers: r.Headers}
+func (w *Writer[K, V]) encode(ctx context.Context, r *topology.Record[K, V]) (raw plan.Record, err error) {
+	raw = plan.Record{Timestamp: r.Time.UnixMilli(), Headers: plan.SchemaIDsOf(w.topic.Key, w.topic.Value).Without(r.Headers)}
 	if r.Time.IsZero() {
 		raw.Timestamp = time.Now().UnixMilli()
 	}
-	raw.Key, raw.Value, err = w.topic.Encode(r)
+	err = outage.Outlast(ctx, nil, func() (err error) {
+		raw.Key, raw.Value, err = w.topic.Encode(r)
+		return err
+	})
 	return raw, err
 }
 

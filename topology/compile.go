@@ -10,11 +10,13 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/pass"
 	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // plan returns the physical plan of a graph that the passes have compiled.
 func (t *Topology) plan(g *graph.Graph) *plan.Physical {
-	p := &plan.Physical{Globals: slices.Clone(t.globalTopics), Declared: maps.Clone(t.declared)}
+	p := &plan.Physical{Globals: slices.Clone(t.globalTopics), Declared: maps.Clone(t.declared),
+		Schemas: slices.Clone(t.schemas), Recoders: maps.Clone(t.recoders)}
 	for id := range g.SubTopologies {
 		p.SubTopologies = append(p.SubTopologies, t.subTopology(g, id))
 	}
@@ -93,9 +95,10 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 		}
 	}
 	code := t.code[:len(t.code):len(t.code)] // without operators that are added later
-	s.New = func(ctx plan.Context) (plan.Processor, error) {
-		return run.New(ctx, g, part, code, sinks, deadLetters)
+	s.NewUsing = func(ctx plan.Context, registry *serde.Registry) (plan.Processor, error) {
+		return run.New(ctx, g, part, code, sinks, deadLetters, registry)
 	}
+	s.New = func(ctx plan.Context) (plan.Processor, error) { return s.NewUsing(ctx, nil) }
 	return s
 }
 
@@ -121,7 +124,7 @@ func feedsOf(g *graph.Graph, part *graph.SubTopology, sink *graph.Node) (feeds [
 func (t *Topology) topicOf(g *graph.Graph, n *graph.Node) plan.Topic {
 	topic := plan.Topic{Name: n.Topic, Internal: n.Kind == graph.Repartition, Partitions: n.Partitions}
 	if code := t.code[n.Origin]; code.Topic != nil {
-		topic.KeyFormat, topic.ValueFormat = code.Topic.KeyFormat, code.Topic.ValueFormat
+		topic.KeyFormat, topic.ValueFormat = code.Topic.Formats(n)
 	}
 	if target := t.targets[n.Origin]; target != nil {
 		topic.Internal, topic.Target = true, target

@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // From reads a topic. Read each topic once, and use the stream as often as you like. By default an app
@@ -29,9 +30,13 @@ func (t *Topology) From[K, V any](topic Topic[K, V], opts ...SourceOption) *Stre
 			o.movesTime, topic.Name, reflect.TypeFor[V]())
 	}
 	declareTopic(t, name, &topic)
-	op, s := t.source(name, topic.Name, o), flow{t: t, key: serdeOf[K](topic.Key), value: serdeOf[V](topic.Value)}
+	if serde.SchemaOf(topic.Key) != nil && o.partitioner == plan.KafkaHash {
+		o.partitioner = OtherHash // the partition of a key depends on the version of its schema
+	}
+	key, value := serdeOf[K](topic.Key), serdeOf[V](topic.Value)
+	op, s := t.source(name, topic.Name, o), flow{t: t, key: serde.Bind(key, serde.Place{}), value: serde.Bind(value, serde.Place{})}
 	op.node.Types = s.types() // for the repartition behind PartitionedBy
-	code := run.NewTopic(inputOf[K, V](s, op.policy), eventTime)
+	code := run.NewTopic(run.Input[K, V]{Policy: op.policy, Key: key, Value: value}, eventTime)
 	code.MovesTime = o.movesTime
 	if o.ahead != nil {
 		code.Ahead = &run.Ahead{Limit: o.ahead.limit, Policy: o.ahead.policy.policy}

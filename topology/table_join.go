@@ -1,8 +1,10 @@
 package topology
 
 import (
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/join"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // JoinTable joins each record of the stream with the value that the table has for its key at that
@@ -91,6 +93,7 @@ func (t *Topology) Global[K, V any](topic Topic[K, V]) *GlobalTable[K, V] {
 	if !t.globals[topic.Name] {
 		t.globals[topic.Name] = true
 		t.globalTopics = append(t.globalTopics, topic.Name)
+		t.recoders[topic.Name] = func(r *serde.Registry) plan.Recoder { return plan.NewRecoder(r, topic.Name, topic.Key, topic.Value) }
 	}
 	return &GlobalTable[K, V]{t, topic}
 }

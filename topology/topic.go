@@ -41,6 +41,7 @@ func (t *Topology) Declare[K, V any](topic Topic[K, V]) { declareTopic(t, topic.
 // declareTopic adds a topic to t, and reports mistakes in its declaration.
 func declareTopic[K, V any](t *Topology, operator string, topic *Topic[K, V]) {
 	t.declare(operator, topic.Name, topic.Key != nil && topic.Value != nil, topic.declared)
+	t.declareSchemas(operator, topic.Name, topic.Key, topic.Value, false)
 }
 
 func (t *Topology) declare(operator, topic string, hasSerdes bool, settings plan.TopicSettings) {
@@ -64,7 +65,7 @@ func (topic Topic[K, V]) CreateCommand(bootstrap ...string) string {
 }
 
 // Decode returns the record with these bytes, for programs that read the topic with a Kafka client of their own. A nil key
-// or value is null. at is the timestamp of the record. See also stream.Read.
+// or value is null. at is the timestamp of the record. See also stream.Read and [Topic.Using].
 func (topic Topic[K, V]) Decode(key, value []byte, at time.Time, headers []Header) (*Record[K, V], error) {
 	return run.Decode(topic.Key, topic.Value, &plan.Record{Key: key, Value: value, Timestamp: at.UnixMilli(), Headers: headers})
 }

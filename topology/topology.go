@@ -77,6 +77,7 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/pass"
 	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // Topology is a topology to which a program adds operators. It is not safe for concurrent use.
@@ -94,12 +95,16 @@ type Topology struct {
 	targets      map[int]*plan.Target // by node
 	// keyTypes has the types of the keys of sources and repartitions, by node.
 	keyTypes map[int]reflect.Type
+	// schemas and recoders are those of the plan.
+	schemas  []plan.TopicSchema
+	recoders map[string]func(*serde.Registry) plan.Recoder
 }
 
 // New returns an empty topology. [OnError] sets the default policy of its operators.
 func New(opts ...ErrorOption) *Topology {
 	t := &Topology{names: map[string]bool{}, stores: map[ProcessorStore]int{}, globals: map[string]bool{},
-		declared: map[string]plan.TopicSettings{}, targets: map[int]*plan.Target{}, keyTypes: map[int]reflect.Type{}}
+		declared: map[string]plan.TopicSettings{}, targets: map[int]*plan.Target{}, keyTypes: map[int]reflect.Type{},
+		recoders: map[string]func(*serde.Registry) plan.Recoder{}}
 	if o := collect(opts); o.policy != nil {
 		t.policy = *o.policy
 	}
@@ -144,7 +149,7 @@ func (t *Topology) Build(opts ...BuildOption) (*Plan, error) {
 	}
 	problems := append(t.problems[:len(t.problems):len(t.problems)], pass.Run(g, trace)...)
 	if len(problems) == 0 {
-		problems = t.checkKeySerdes(g)
+		problems = append(t.checkKeySerdes(g), t.checkRecoded(g)...)
 	}
 	if len(problems) > 0 {
 		return nil, report(problems)

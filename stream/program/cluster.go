@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/properties"
 	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // cluster is the connection of a program to its cluster, and its own broker if it has one.
@@ -46,7 +47,7 @@ func (o *options) connect(ctx context.Context, name string, log, appLog zerolog.
 		return nil, err
 	}
 	c.config = stream.Config{AppID: name, Bootstrap: to.Bootstrap, TLS: to.TLS, SASL: to.SASL, StateDir: filepath.Join(c.dir, "state"),
-		Query: o.query, Logger: appLog, Metrics: c.metrics}
+		SchemaRegistry: (*serde.Registry)(to.Registry), Query: o.query, Logger: appLog, Metrics: c.metrics}
 	if ownBroker {
 		err = c.startBroker(ctx, o)
 	} else {

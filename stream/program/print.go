@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/stream/internal/outage"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -40,6 +41,7 @@ type printer[K, V any] struct {
 
 // start finds the ends of the topic, because the app has not written its results yet.
 func (p *printer[K, V]) start(ctx context.Context, r *Running) error {
+	p.topic = p.topic.Using(r.Config.SchemaRegistry)
 	partitions, err := r.partitions(ctx, p.topic.Name)
 	if err != nil {
 		return err
@@ -59,7 +61,7 @@ func (p *printer[K, V]) follow(ctx context.Context, r *Running) error {
 	cfg := client.FetcherConfig{ReadCommitted: true}
 	err := r.client.Read(ctx, cfg, client.ResetEarliest, maps.Clone(p.next), func(at client.Partition, records *client.Records) error {
 		for i := range records.Records {
-			if line := p.format(r, at, &records.Records[i]); line != "" {
+			if line := p.format(ctx, r, at, &records.Records[i]); line != "" {
 				fmt.Fprintln(r.Stdout, line)
 			}
 		}
@@ -83,7 +85,7 @@ func (p *printer[K, V]) finish(ctx context.Context, r *Running) error {
 	rows := map[string]string{} // the lines of a table, by key
 	for _, at := range partitions {
 		err := r.client.ReadRange(ctx, at, p.next[at], ends[at], true, func(raw *record.Record) error {
-			line := p.format(r, at, raw)
+			line := p.format(ctx, r, at, raw)
 			switch {
 			case !r.batch || !r.plan.Declared[p.topic.Name].Compacted:
 				lines = append(lines, line)
@@ -107,8 +109,12 @@ func (p *printer[K, V]) finish(ctx context.Context, r *Running) error {
 }
 
 // format returns the line for a record, or "" if there is none.
-func (p *printer[K, V]) format(r *Running, at client.Partition, raw *record.Record) string {
-	decoded, err := p.topic.Decode(raw.Key, raw.Value, time.UnixMilli(raw.Timestamp), raw.Headers)
+func (p *printer[K, V]) format(ctx context.Context, r *Running, at client.Partition, raw *record.Record) string {
+	var decoded *topology.Record[K, V]
+	err := outage.Outlast(ctx, outage.Log(r.Config.Logger), func() (err error) {
+		decoded, err = p.topic.Decode(raw.Key, raw.Value, time.UnixMilli(raw.Timestamp), raw.Headers)
+		return err
+	})
 	if err != nil {
 		r.Config.Logger.Warn().Err(err).Stringer("partition", at).Int64("offset", raw.Offset).Msg("a record cannot be decoded, so it is not printed")
 		return ""

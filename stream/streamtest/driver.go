@@ -38,6 +38,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/memcluster"
 	"github.com/leatlog/leat/stream/internal/worker"
 	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // appID is the id of the app. The names of its internal topics begin with "test-".
@@ -68,10 +69,17 @@ func ManualCommit() Option { return func(d *Driver) { d.manual = true } }
 // CacheBytes sets the size of the write-back cache of each task. The default is 1 MiB. With 0, the task writes every update.
 func CacheBytes(n int) Option { return func(d *Driver) { d.cacheBytes = n } }
 
+// SchemaRegistry makes the serdes of package schema use a registry, such as package srfake of franz-go. By default they need none,
+// and the topics of the test have the encoding that these serdes use for stores.
+func SchemaRegistry(registry *serde.Registry) Option {
+	return func(d *Driver) { d.registry = registry }
+}
+
 // Driver runs a topology. Only one goroutine may use it. Errors end the test, except in methods that return them.
 type Driver struct {
 	t          testing.TB
 	plan       *plan.Physical
+	registry   *serde.Registry
 	cluster    *memcluster.Cluster
 	hosts      []*memcluster.Host // one for each task
 	backend    state.Backend
@@ -113,13 +121,14 @@ func New(t testing.TB, top *topology.Topology, options ...Option) *Driver {
 		t.Fatal(err)
 	}
 	d := &Driver{
-		t: t, plan: plan.Open(p), counts: make(map[string]int32),
+		t: t, plan: plan.Open(p), registry: plan.Offline, counts: make(map[string]int32),
 		observer: observer{dropped: make(map[string]int), late: make(map[string][]LateRecord), outOfOrder: make(map[string]int)},
 		now:      time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), partitions: 1, cacheBytes: 1 << 20,
 	}
 	for _, o := range options {
 		o(d)
 	}
+	d.plan = d.plan.Using(d.registry)
 	readBack(d.plan)
 	d.createTopics()
 	d.cluster.Look(d.now) // the idle time of empty partitions begins

@@ -2,6 +2,7 @@ package streamtest
 
 import (
 	"context"
+	"slices"
 
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/task"
@@ -32,7 +33,15 @@ func (d *Driver) followGlobals() error {
 	for topic, g := range d.globals {
 		for p := range g.next {
 			records := d.cluster.Log[topic][p]
-			if err := g.Apply(int32(p), records[g.next[p]:]); err != nil {
+			added := slices.Clone(records[g.next[p]:])
+			if recode := d.plan.Recoder(topic); recode != nil {
+				for i := range added {
+					if err := recode(&added[i]); err != nil {
+						return err
+					}
+				}
+			}
+			if err := g.Apply(int32(p), added); err != nil {
 				return err
 			}
 			g.next[p] = int64(len(records))

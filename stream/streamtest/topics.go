@@ -22,7 +22,7 @@ type Input[K, V any] struct {
 func (d *Driver) Input[K, V any](topic topology.Topic[K, V]) *Input[K, V] {
 	d.t.Helper()
 	d.check(topic.Name)
-	return &Input[K, V]{driver: d, topic: topic}
+	return &Input[K, V]{driver: d, topic: topic.Using(d.registry)}
 }
 
 // Partition returns an input that writes all records to one partition of the topic, whatever their keys are. Use it to test
@@ -133,7 +133,7 @@ type Output[K, V any] struct {
 func (d *Driver) Output[K, V any](topic topology.Topic[K, V]) *Output[K, V] {
 	d.t.Helper()
 	d.check(topic.Name)
-	return &Output[K, V]{driver: d, topic: topic, next: make([]int, len(d.cluster.Log[topic.Name]))}
+	return &Output[K, V]{driver: d, topic: topic.Using(d.registry), next: make([]int, len(d.cluster.Log[topic.Name]))}
 }
 
 // Read returns the records that were written since the last Read, partition by partition.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // Plan is a compiled topology as users see it: they can run and describe it. It is immutable and
@@ -25,6 +26,11 @@ type Physical struct {
 	// Declared is how the program wants its external topics to be created, by name. It also has topics that the
 	// topology neither reads nor writes.
 	Declared map[string]TopicSettings
+	// Schemas are the serdes that need a Schema Registry, and Registry is the one of [Physical.Using].
+	Schemas  []TopicSchema
+	Registry *serde.Registry
+	// Recoders has the functions behind [Physical.Recoder], by topic.
+	Recoders map[string]func(*serde.Registry) Recoder
 }
 
 // Seal returns the plan with this content.
@@ -61,6 +67,8 @@ type SubTopology struct {
 	Operators []Operator
 	// New creates the processor of a task. It is safe for concurrent use.
 	New func(Context) (Processor, error)
+	// NewUsing is New with a registry, for [Physical.Using].
+	NewUsing func(Context, *serde.Registry) (Processor, error)
 }
 
 // Logged returns the stores that have a changelog.

@@ -23,6 +23,8 @@ type Connection struct {
 	// TLS is nil if connections are not encrypted, and SASL if the brokers require no login.
 	TLS  *tls.Config
 	SASL sasl.Mechanism
+	// Registry is nil if no Schema Registry is configured.
+	Registry *Registry
 	// File is the client.properties file that contains the settings, or "".
 	File string
 }
@@ -30,7 +32,8 @@ type Connection struct {
 // Resolve returns the connection that the user of a command wants. Arguments that were not given are "".
 //
 // The file is config, or the one of the profile, or that of LEAT_COMMAND_CONFIG or LEAT_PROFILE in the environment. The addresses
-// are bootstrap, or those of the file, or KAFKA_BOOTSTRAP_SERVERS, or [Default].
+// are bootstrap, or those of the file, or KAFKA_BOOTSTRAP_SERVERS, or [Default]. The registry is that of the file, or that of
+// [RegistryFrom].
 func Resolve(bootstrap, config, profile string, getenv func(string) string) (Connection, error) {
 	from := "--command-config and --profile"
 	if config == "" && profile == "" {
@@ -52,6 +55,9 @@ func Resolve(bootstrap, config, profile string, getenv func(string) string) (Con
 		if c, err = Load(config); err != nil {
 			return Connection{}, err
 		}
+	}
+	if c.Registry == nil {
+		c.Registry = RegistryFrom(getenv)
 	}
 	for _, servers := range []string{bootstrap, strings.Join(c.Bootstrap, ","), getenv("KAFKA_BOOTSTRAP_SERVERS"), Default} {
 		if c.Bootstrap = list(servers); len(c.Bootstrap) > 0 {
@@ -96,7 +102,7 @@ func Load(file string) (Connection, error) {
 	if err != nil {
 		return Connection{}, fmt.Errorf("%s: %w", file, err)
 	}
-	c.File = file
+	c.File, c.Registry = file, registry(values)
 	return c, nil
 }
 

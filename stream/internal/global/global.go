@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/intake"
 	"github.com/leatlog/leat/stream/internal/monitor"
+	"github.com/leatlog/leat/stream/internal/outage"
 	"github.com/leatlog/leat/stream/internal/task"
 )
 
@@ -24,7 +25,9 @@ type Config struct {
 	Backend state.Backend
 	// Declared is that of the plan.
 	Declared map[string]plan.TopicSettings
-	Client   *client.Client
+	// Recoder is that of the plan.
+	Recoder func(topic string) plan.Recoder
+	Client  *client.Client
 	// Fetcher must not be that of the workers, because a task may read the same partition. Close closes it.
 	Fetcher *client.Fetcher
 	Monitor *monitor.Monitor
@@ -178,7 +181,7 @@ func (g *Tables) await(ctx context.Context) error {
 func (g *Tables) apply(ctx context.Context) error {
 	g.intake.Take()
 	for _, name := range g.cfg.Topics {
-		err := g.applyTopic(name)
+		err := g.applyTopic(ctx, name)
 		if errors.Is(err, client.ErrTopicRecreated) {
 			err = g.readAgain(ctx, name, err)
 		}
@@ -193,7 +196,7 @@ func (g *Tables) apply(ctx context.Context) error {
 	return nil
 }
 
-func (g *Tables) applyTopic(name string) error {
+func (g *Tables) applyTopic(ctx context.Context, name string) error {
 	for p, f := range g.feeds {
 		for p.Topic == name {
 			chunk, err := f.Next()
@@ -203,6 +206,9 @@ func (g *Tables) applyTopic(name string) error {
 			if chunk == nil {
 				break
 			}
+			if err := g.recode(ctx, name, chunk.Records); err != nil {
+				return err
+			}
 			if err := g.tables[name].Apply(p.Partition, chunk.Records); err != nil {
 				return err
 			}
@@ -210,6 +216,13 @@ func (g *Tables) applyTopic(name string) error {
 		}
 	}
 	return nil
+}
+
+// recode prepares the records of a topic with schemas. It leaves out those with an invalid key, which no lookup could find.
+func (g *Tables) recode(ctx context.Context, topic string, records []plan.Record) error {
+	m := g.cfg.Monitor
+	return outage.Recode(ctx, g.cfg.Recoder(topic), records, func(err error) { m.Warn(topic, fmt.Errorf("the global table waits: %w", err)) },
+		func(err error) { m.Dropped(topic, plan.DropError, err) })
 }
 
 // Look makes the tables follow new partitions. Call it regularly with the present topics, from one goroutine at a time.

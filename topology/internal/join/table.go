@@ -7,6 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // tableValue is the value that a table has for a key.
@@ -75,6 +76,7 @@ func JoinTable[K, V, T, R any](spec run.Input[K, V], node int, left bool, f func
 func JoinGlobal[K, V, G, T, R any](spec run.Input[K, V], topic string, keys run.Serde[G], values run.Serde[T], left bool, key func(V) G, f func(V, T, bool) R) run.Compile {
 	return joinTable(spec, left, f, func(i *run.Instance, in *run.Inlet[K, V]) finder[K, V, T] {
 		rows, null := i.Ctx.Global(topic), run.NullCheck[G]()
+		keys, values := serde.Bind(keys, serde.Place{}), serde.Bind(values, plan.PlaceOf(i.Registry, topic, false)) // see plan.Recoder
 		var raw, stored []byte
 		return func(r *run.Record[K, V]) (value T, found, noKey bool, err error) {
 			k := key(r.Value)

@@ -66,8 +66,10 @@ type Stateful interface {
 type Instance struct {
 	Ctx   plan.Context
 	Graph *graph.Graph
-	part  *graph.SubTopology
-	code  []Code
+	// Registry is the Schema Registry of the app, or nil.
+	Registry *serde.Registry
+	part     *graph.SubTopology
+	code     []Code
 	// inputs has the Sink[K, V] or the ports of each node.
 	inputs map[int]any
 	// Tables has the Lookup[K, V] of each node that other operators look up.
@@ -112,9 +114,10 @@ type Instance struct {
 
 // New compiles the operators of a sub-topology, from the last to the first, because an operator
 // needs the sinks of its readers.
-func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code, sinks map[int]int, deadLetters map[string]int) (*Instance, error) {
+func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code, sinks map[int]int, deadLetters map[string]int,
+	registry *serde.Registry) (*Instance, error) {
 	i := &Instance{
-		Ctx: ctx, Graph: g, part: part, code: code, sinks: sinks, deadLetters: deadLetters, observer: newObserver(g, part),
+		Ctx: ctx, Graph: g, Registry: registry, part: part, code: code, sinks: sinks, deadLetters: deadLetters, observer: newObserver(g, part),
 		inputs: map[int]any{}, Tables: map[int]any{}, elements: map[int]*int{}, streaks: map[int]*streak{},
 		ports: map[int][]anyInlet{}, entries: map[string]entry{}, standIns: map[any]func() encodedInput{},
 		operators: map[int][]Stateful{}, timing: newTiming(ctx), alarms: alarms{alarm: never, rung: plan.NoTime},

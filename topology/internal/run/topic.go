@@ -8,12 +8,16 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // Topic reads and writes a topic.
 type Topic struct {
 	// KeyFormat and ValueFormat are the names of the serdes, or "".
 	KeyFormat, ValueFormat string
+	// Recoded has the serdes that stand in for those with a schema inside the app. innerKey and innerValue are the names there.
+	Recoded              []Format
+	innerKey, innerValue string
 	// Ahead limits how far the event time may be ahead of the clock, or is nil.
 	Ahead *Ahead
 	// MovesTime is nil, or a func(V) bool that selects the values whose event time moves the time of their partition.
@@ -42,7 +46,9 @@ func NewTopic[K, V any](spec Input[K, V], eventTime func(V) time.Time) *Topic {
 		if s.internal { // the repartition of a source: its records have their event time as the timestamp
 			eventTime = nil
 		}
-		decode := recordDecoder(decodeFunc(spec.Key, s.blockSize), valueDecoder(s, spec.Value, eventTime != nil), eventTime)
+		keys, values := serde.Bind(spec.Key, s.I.place(n, true)), serde.Bind(spec.Value, s.I.place(n, false))
+		s.ids = plan.SchemaIDsOf(keys, values)
+		decode := recordDecoder(decodeFunc(keys, s.blockSize), valueDecoder(s, values, eventTime != nil), eventTime)
 		return readTopic(s, decode, Next[K, V](s.I, n))
 	}
 	return t
@@ -52,9 +58,37 @@ func NewTopic[K, V any](spec Input[K, V], eventTime func(V) time.Time) *Topic {
 //
 //go:noinline
 func NewWrittenTopic[K, V any](spec Input[K, V]) *Topic {
-	return &Topic{KeyFormat: NameOf(spec.Key), ValueFormat: NameOf(spec.Value), policy: spec.Policy, write: func(i *Instance, n *graph.Node) any {
-		return writeTopic(NewInlet(i, n, spec), i.sinks[n.ID], newStamper(i, n))
+	t := &Topic{policy: spec.Policy, write: func(i *Instance, n *graph.Node) any {
+		bound := Input[K, V]{spec.Policy, serde.Bind(spec.Key, i.place(n, true)), serde.Bind(spec.Value, i.place(n, false))}
+		return writeTopic(NewInlet(i, n, bound), i.sinks[n.ID], newStamper(i, n))
 	}}
+	t.KeyFormat, t.innerKey = t.namesOf(spec.Key, serde.Bind(spec.Key, serde.Place{}))
+	t.ValueFormat, t.innerValue = t.namesOf(spec.Value, serde.Bind(spec.Value, serde.Place{}))
+	return t
+}
+
+// namesOf returns the names of a serde and of the one that stands in for it inside the app.
+func (t *Topic) namesOf(own, inner Format) (string, string) {
+	if serde.SchemaOf(own) != nil {
+		t.Recoded = append(t.Recoded, inner)
+	}
+	return NameOf(own), NameOf(inner)
+}
+
+// Formats returns the names of the serdes in the topic of a node. The code of a source also runs the repartition behind it.
+func (t *Topic) Formats(n *graph.Node) (key, value string) {
+	if n.Kind == graph.Repartition {
+		return t.innerKey, t.innerValue
+	}
+	return t.KeyFormat, t.ValueFormat
+}
+
+// place returns the place of the keys or values in the topic of a node.
+func (i *Instance) place(n *graph.Node, key bool) serde.Place {
+	if n.Kind == graph.Repartition {
+		return serde.Place{}
+	}
+	return plan.PlaceOf(i.Registry, n.Topic, key)
 }
 
 // Format is a serde of any type.
@@ -81,6 +115,11 @@ type source struct {
 	movesTime any // see Topic
 	// decoded is the record that EventTime has decoded last, until Process has used the result.
 	decoded *plan.Record
+	// postponed is a temporary error of EventTime. The task has then chosen the next record without knowing a time. So Process must
+	// fail even if the cause has gone, or the record could be processed before its turn.
+	postponed error
+	// ids is nil unless a serde of the topic has a schema.
+	ids *plan.SchemaIDs
 }
 
 func newSource(i *Instance, n *graph.Node, t *Topic, index int) *source {
@@ -145,6 +184,9 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 				record = &keyOnly
 			}
 		}
+		if s.ids != nil {
+			record = s.ids.Prefixed(record)
+		}
 		if err := decode(record, r); err != nil {
 			return err
 		}
@@ -162,7 +204,11 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 		return read(record)
 	}
 	peek := func(record *plan.Record) int64 {
-		if s.decoded = nil; guarded(record) != nil || r.Time.UnixMilli() > s.latest() {
+		s.decoded = nil
+		if err := guarded(record); err != nil || r.Time.UnixMilli() > s.latest() {
+			if errors.Is(err, plan.ErrTemporary) {
+				s.postponed = err
+			}
 			return plan.NoTime // Process finds the error again, and applies the policy
 		}
 		s.decoded = record
@@ -176,6 +222,8 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 			i.record = &records[j]
 			var err error
 			switch {
+			case s.postponed != nil:
+				err = s.postponed
 			case s.decoded == i.record:
 			case careful:
 				err = guarded(i.record)
@@ -217,7 +265,7 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 // Decode decodes a record outside of a topology.
 func Decode[K, V any](keys Serde[K], values Serde[V], in *plan.Record) (*Record[K, V], error) {
 	r := new(Record[K, V])
-	if err := decoder(keys, values)(in, r); err != nil {
+	if err := decoder(keys, values)(plan.SchemaIDsOf(keys, values).Prefixed(in), r); err != nil {
 		return nil, err
 	}
 	return r, nil
@@ -266,9 +314,13 @@ func writeTopic[K, V any](in *Inlet[K, V], to int, stamps *stamper) Sink[K, V] {
 	if stamps != nil {
 		appendValue = ValueEncoder(in.I, stamps.node.Inputs[0], in.Value)
 	}
+	ids := plan.SchemaIDsOf(in.Key, in.Value)
 	return func(r *Record[K, V]) error {
 		var err error
 		*out = plan.Record{Timestamp: r.Time.UnixMilli(), Headers: r.Headers}
+		if ids != nil {
+			out.Headers = ids.Without(r.Headers)
+		}
 		if !in.NoKey(r) {
 			if key, err = in.Key.Append(key[:0], r.Key); err != nil {
 				return in.Handle(Wrap("key", err), r)

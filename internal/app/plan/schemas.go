@@ -1,0 +1,182 @@
+package plan
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// This file connects a plan with a Schema Registry.
+//
+// A record in the format of a registry begins with the id of its schema. So the same key has other bytes after its schema got a new
+// version, and no such record can be decoded while the registry is down. Neither may reach the state of an app. The rule is that
+// schema ids exist only in the user's topics:
+//
+//   - A source decodes with the serde that is bound to its topic. From there on, keys and values have the default serde of their
+//     Go type (see serde.Place). Stores, internal topics, restores and queries never need the registry.
+//   - Producers hash the id with the key, so one key can be in several partitions. A source with such keys counts as one with an
+//     unknown partitioner, and operators by key read it through a repartition topic.
+//   - A global table stores its keys in the default encoding, see [Recoder].
+//   - The header with a schema id is removed when a record is decoded. Readers prefer it to the prefix, so it would make them
+//     decode a result with the schema of the input.
+//
+// The rejected design is to use the format of the registry everywhere, as Kafka Streams does. It saves a repartition as long as no
+// key schema ever changes. After a change, joins miss and aggregates begin again at zero, and nothing reports that.
+
+// TopicSchema is a serde of the keys or values of a topic that needs a registry.
+type TopicSchema struct {
+	Topic string
+	Key   bool
+	// Written is set if the topology writes the topic.
+	Written bool
+	Schema  serde.Schema
+}
+
+// ErrNoRegistry is the error of a serde with a schema that has no registry.
+var ErrNoRegistry = errors.New("the address of the Schema Registry is missing: " +
+	"set schema.registry.url in client.properties, SCHEMA_REGISTRY_URL for a command or package program, or stream.Config.SchemaRegistry")
+
+// Offline stands in for a registry in tests. The user's topics then have the same encoding as internal topics.
+var Offline = new(serde.Registry)
+
+// PlaceOf returns the place of the keys or values of one of the user's topics.
+func PlaceOf(registry *serde.Registry, topic string, key bool) serde.Place {
+	if registry == Offline {
+		return serde.Place{}
+	}
+	return serde.Place{Topic: topic, Key: key, Registry: registry}
+}
+
+// Using returns the plan with processors that use a registry.
+func (p *Physical) Using(registry *serde.Registry) *Physical {
+	if len(p.Schemas) == 0 {
+		return p
+	}
+	out := *p
+	out.Registry, out.SubTopologies = registry, slices.Clone(p.SubTopologies)
+	for i, s := range p.SubTopologies {
+		out.SubTopologies[i].New = func(ctx Context) (Processor, error) { return s.NewUsing(ctx, registry) }
+	}
+	return &out
+}
+
+// The headers in which Confluent's serializers can write what is otherwise the prefix of a key or value.
+const (
+	HeaderKeySchemaID   = "__key_schema_id"
+	HeaderValueSchemaID = "__value_schema_id"
+)
+
+// SchemaIDs deals with the headers that have schema ids. It reuses its memory, so it is not safe for concurrent use.
+type SchemaIDs struct {
+	// Key and Value select the parts of a record that have a schema.
+	Key, Value bool
+
+	record     Record
+	key, value []byte
+	headers    []Header
+}
+
+// SchemaIDsOf returns the SchemaIDs for a topic with these serdes, or nil if neither needs a registry.
+func SchemaIDsOf(key, value interface{ Name() string }) *SchemaIDs {
+	if k, v := serde.SchemaOf(key) != nil, serde.SchemaOf(value) != nil; k || v {
+		return &SchemaIDs{Key: k, Value: v}
+	}
+	return nil
+}
+
+func (s *SchemaIDs) selects(h Header) bool {
+	return s.Key && h.Key == HeaderKeySchemaID || s.Value && h.Key == HeaderValueSchemaID
+}
+
+// Prefixed returns the record with the ids in front of its key and value, and not in headers. It does not change r. The result is
+// valid until the next call. s can be nil.
+func (s *SchemaIDs) Prefixed(r *Record) *Record {
+	if s == nil || !slices.ContainsFunc(r.Headers, s.selects) {
+		return r
+	}
+	s.record = *r
+	s.record.Headers = s.Without(r.Headers)
+	for _, h := range r.Headers { // the last one counts, as in Kafka's Java client
+		switch {
+		case !s.selects(h) || len(h.Value) == 0:
+		case h.Key == HeaderKeySchemaID && r.Key != nil:
+			s.key = append(append(s.key[:0], h.Value...), r.Key...)
+			s.record.Key = s.key
+		case h.Key == HeaderValueSchemaID && r.Value != nil:
+			s.value = append(append(s.value[:0], h.Value...), r.Value...)
+			s.record.Value = s.value
+		}
+	}
+	return &s.record
+}
+
+// Without returns the headers without those that have ids. It does not change them. The result is valid until the next call. s can
+// be nil.
+func (s *SchemaIDs) Without(headers []Header) []Header {
+	if s == nil || !slices.ContainsFunc(headers, s.selects) {
+		return headers
+	}
+	s.headers = slices.DeleteFunc(append(s.headers[:0], headers...), s.selects)
+	return s.headers
+}
+
+// Recoder prepares a record for a table that finds its rows by the bytes of their keys and keeps no headers. It gives the key its
+// default encoding, and the value its schema id as a prefix. After an error the record is unchanged. It is not safe for
+// concurrent use.
+type Recoder func(*Record) error
+
+// NewRecoder returns the Recoder for a topic with these serdes, or nil if it needs none.
+//
+//go:noinline
+func NewRecoder[K any](registry *serde.Registry, topic string, keys serde.Serde[K], values interface{ Name() string }) Recoder {
+	ids := SchemaIDsOf(keys, values)
+	if ids == nil {
+		return nil
+	}
+	from, to := serde.Bind(keys, PlaceOf(registry, topic, true)), serde.Bind(keys, serde.Place{})
+	return func(r *Record) error {
+		prefixed, key := ids.Prefixed(r), r.Key
+		if ids.Key && key != nil {
+			decoded, err := from.Decode(prefixed.Key)
+			if err == nil {
+				key, err = to.Append([]byte{}, decoded)
+			}
+			if err != nil {
+				return fmt.Errorf("the key at offset %d of topic %q: %w", r.Offset, topic, err)
+			}
+		}
+		if r.Key = key; prefixed != r {
+			r.Value = bytes.Clone(prefixed.Value)
+		}
+		return nil
+	}
+}
+
+// Recoder returns the Recoder for the topic of a global table, or nil if it needs none.
+func (p *Physical) Recoder(topic string) Recoder {
+	if newRecoder := p.Recoders[topic]; newRecoder != nil {
+		return newRecoder(p.Registry)
+	}
+	return nil
+}
+
+// SchemaDecoder returns the JSON for a key or value that begins with a schema id. It returns nil without an error if the data has no
+// id that the registry knows. Its error wraps [ErrTemporary] if the registry does not answer. It waits for at most a second.
+type SchemaDecoder func(data []byte) (json []byte, err error)
+
+// SchemaDecoder returns the decoder for a registry, or nil if the plan has no schemas. It comes from a serde, so that the console
+// links the libraries of the formats only in programs that use them anyway.
+func (p *Physical) SchemaDecoder(registry *serde.Registry) SchemaDecoder {
+	type decodes interface {
+		Decoder(*serde.Registry) SchemaDecoder
+	}
+	for _, s := range p.Schemas {
+		if from, ok := s.Schema.(decodes); ok && registry != nil {
+			return from.Decoder(registry)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,39 @@
+package stream
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/stream/internal/outage"
+)
+
+// prepareSchemas checks that the results of the app fit the schemas of their topics, and reports all that do not. Unless dryRun is
+// set, it also registers schemas, so that writing needs no registry afterwards. It waits while the registry does not answer.
+func (a *App) prepareSchemas(ctx context.Context, dryRun bool) error {
+	waiting := func(err error) {
+		a.monitor.Log.Warn().Err(err).Msg("the start of the app waits for the Schema Registry")
+		a.monitor.Report(err)
+	}
+	var failed []error
+	for _, s := range a.plan.Schemas {
+		if !s.Written {
+			continue
+		}
+		part, description := "values", ""
+		if s.Key {
+			part = "keys"
+		}
+		err := outage.Outlast(ctx, waiting, func() (err error) {
+			description, err = s.Schema.Prepare(ctx, plan.PlaceOf(a.plan.Registry, s.Topic, s.Key), dryRun)
+			return err
+		})
+		if err != nil {
+			failed = append(failed, fmt.Errorf("the %s for topic %q: %w", part, s.Topic, err))
+		} else if !dryRun {
+			a.monitor.Log.Info().Str("topic", s.Topic).Str("part", part).Str("schema", description).Msg("chose the schema of the output")
+		}
+	}
+	return errors.Join(failed...)
+}

@@ -1,0 +1,51 @@
+package topology
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/pass"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// Using returns the topic with serdes that ask a registry, if they are those of package schema. Only programs that call
+// [Topic.Decode] or [Topic.Encode] themselves need it. Apps, readers and writers use the registry of their stream.Config.
+func (topic Topic[K, V]) Using(registry *serde.Registry) Topic[K, V] {
+	topic.Key = serde.Bind(topic.Key, plan.PlaceOf(registry, topic.Name, true))
+	topic.Value = serde.Bind(topic.Value, plan.PlaceOf(registry, topic.Name, false))
+	return topic
+}
+
+// declareSchemas notes the serdes of a topic that need a registry, and reports their mistakes. plan/schemas.go explains the design.
+func (t *Topology) declareSchemas(operator, topic string, key, value run.Format, written bool) {
+	for i, s := range []run.Format{key, value} {
+		found := plan.TopicSchema{Topic: topic, Key: i == 0, Written: written, Schema: serde.SchemaOf(s)}
+		if found.Schema == nil || slices.Contains(t.schemas, found) {
+			continue
+		}
+		t.schemas = append(t.schemas, found)
+		if err := found.Schema.Check(); err != nil && !written { // every written topic is also declared
+			t.mistake(operator, "the serde %s of topic %q: %v", s.Name(), topic, err)
+		}
+	}
+}
+
+// checkRecoded reports the repartitions behind sources with schemas that would lose a part of their records.
+func (t *Topology) checkRecoded(g *graph.Graph) (problems []pass.Problem) {
+	for _, id := range g.Order() {
+		n := g.Nodes[id]
+		if n.Kind != graph.Repartition || g.Nodes[n.Origin].Kind != graph.Source {
+			continue
+		}
+		for _, s := range t.code[n.Origin].Topic.Recoded {
+			if err := serde.Check(s); err != nil {
+				problems = append(problems, pass.Problem{Operator: g.Nodes[n.Origin].Name, Message: fmt.Sprintf(
+					"its records go through a repartition topic, whose serde %s loses data: %v, or add a Repartition with KeySerde or ValueSerde", s.Name(), err)})
+			}
+		}
+	}
+	return problems
+}
