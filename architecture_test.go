@@ -88,7 +88,7 @@ var public = []string{
 	"broker", "broker/brokertest", "state", "state/badger", "state/changelog", "state/memory", "state/statetest",
 	"stream", "stream/awslogin", "stream/eventsource", "stream/gokastream", "stream/program", "stream/streamtest", "topology", "topology/serde",
 	"stream/personal", "stream/projection",
-	"topology/serde/fastjson",
+	"topology/serde/fastjson", "topology/serde/schema",
 	"topology/sketch",
 	"topology/rollup", "stream/metrics",
 	"topology/sink", "topology/sink/jsonl", "topology/sink/postgres", "topology/sink/sinktest",

@@ -29,8 +29,22 @@ var appModules = []string{
 var optionalPackages = []string{
 	module + "/broker", module + "/internal/tool", module + "/internal/testenv", module + "/stream/awslogin", module + "/stream/gokastream",
 	module + "/stream/personal", module + "/stream/projection",
+	module + "/topology/serde/schema", module + "/internal/kafka/schemas",
 	module + "/topology/sketch", module + "/topology/serde/fastjson", module + "/topology/sink/postgres", "text/template", "testing",
 	module + "/topology/rollup", module + "/stream/metrics", module + "/internal/metric",
+}
+
+// TestTheConsoleLinksNoSchemaLibraries checks a program with a broker and a console, which TestWhatAMinimalAppLinks leaves out.
+func TestTheConsoleLinksNoSchemaLibraries(t *testing.T) {
+	out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "./examples/wordcount").Output()
+	if err != nil || !strings.Contains(string(out), "/internal/tool/console\n") {
+		t.Fatalf("the example has no console: %v", err)
+	}
+	for pkg := range strings.Lines(string(out)) {
+		if slices.ContainsFunc([]string{"avro", "protocompile", "jsonschema", "franz-go/pkg/sr"}, func(name string) bool { return strings.Contains(pkg, name) }) {
+			t.Errorf("a program without schemas links %s", strings.TrimSpace(pkg))
+		}
+	}
 }
 
 // TestWhatAMinimalAppLinks checks that programs pay only for what they use.

@@ -1,0 +1,118 @@
+package schemas
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+)
+
+const (
+	// patience is how long callers wait for a request. It is far below the timeout of a transaction. While the registry is down, they
+	// wait only for shortPatience, so that the waits of many tasks do not add up.
+	patience, shortPatience = time.Second, 50 * time.Millisecond
+	// errorLifetime is how long an error is cached. Records with the same unknown id then do not cause a request each.
+	errorLifetime = time.Second
+	// loadTimeout limits all requests for one entry.
+	loadTimeout = time.Minute
+	// maxEntries and maxBytes limit a cache. Bytes are those of the texts of schemas.
+	maxEntries, maxBytes = 4096, 16 << 20
+)
+
+// Cache has the results of requests, which it makes in the background. The zero value is empty. It is safe for concurrent use.
+type Cache[K comparable, V interface{ Size() int }] struct {
+	mu      sync.RWMutex
+	entries map[K]*entry[V]
+	bytes   int
+}
+
+// entry is a request. The cache's lock protects its result.
+type entry[V any] struct {
+	done chan struct{}
+	// until is the end of the patience while the request runs, and then the end of the life of an error.
+	until    time.Time
+	finished bool
+	value    V
+	err      error
+}
+
+// Known returns a result if the cache has it. It does not allocate.
+func (c *Cache[K, V]) Known(key K) (value V, found bool) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	if e := c.entries[key]; e != nil && e.finished && e.err == nil {
+		return e.value, true
+	}
+	return value, false
+}
+
+// Load returns the result for a key. If necessary it runs load on another goroutine, and returns a temporary error if that is slow.
+func (c *Cache[K, V]) Load(client *Client, key K, load func(context.Context) (V, error)) (value V, err error) {
+	c.mu.Lock()
+	e := c.entries[key]
+	if e == nil || e.err != nil && time.Now().After(e.until) {
+		e = &entry[V]{done: make(chan struct{}), until: time.Now().Add(patience)}
+		if client.down.Load() != nil {
+			e.until = time.Now().Add(shortPatience)
+		}
+		c.add(key, e)
+		go c.run(e, load)
+	}
+	wait := time.Until(e.until)
+	c.mu.Unlock()
+	select {
+	case <-e.done:
+	case <-time.After(wait):
+	}
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	if e.finished {
+		return e.value, e.err
+	}
+	slow := fmt.Errorf("%w: the Schema Registry has not answered yet", plan.ErrTemporary)
+	client.down.CompareAndSwap(nil, &slow)
+	if last := client.down.Load(); last != nil {
+		return value, *last
+	}
+	return value, slow
+}
+
+func (c *Cache[K, V]) run(e *entry[V], load func(context.Context) (V, error)) {
+	ctx, cancel := context.WithTimeout(context.Background(), loadTimeout)
+	defer cancel()
+	value, err := load(ctx)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e.finished, e.value, e.err, e.until = true, value, err, time.Now().Add(errorLifetime)
+	if err == nil {
+		c.bytes += value.Size()
+	} else if errors.Is(err, plan.ErrTemporary) {
+		e.until = time.Now().Add(shortPatience)
+	}
+	close(e.done)
+}
+
+// Put adds a result.
+func (c *Cache[K, V]) Put(key K, value V) {
+	e := &entry[V]{done: make(chan struct{}), finished: true, value: value}
+	close(e.done)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.add(key, e)
+	c.bytes += value.Size()
+}
+
+// add adds an entry. If the cache is full, it removes the errors first, so that records with random ids do not displace schemas.
+func (c *Cache[K, V]) add(key K, e *entry[V]) {
+	if len(c.entries) >= maxEntries {
+		maps.DeleteFunc(c.entries, func(_ K, e *entry[V]) bool { return e.err != nil })
+	}
+	if c.entries == nil || len(c.entries) >= maxEntries || c.bytes > maxBytes {
+		c.entries, c.bytes = map[K]*entry[V]{}, 0
+	}
+	c.entries[key] = e
+}

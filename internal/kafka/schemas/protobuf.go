@@ -1,0 +1,142 @@
+package schemas
+
+import (
+	"cmp"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/bufbuild/protocompile/options"
+	"github.com/bufbuild/protocompile/parser"
+	"github.com/bufbuild/protocompile/reporter"
+	"github.com/twmb/franz-go/pkg/sr"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protodesc"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+	"google.golang.org/protobuf/types/descriptorpb"
+
+	// Schemas import the well-known types without a reference.
+	_ "google.golang.org/protobuf/types/known/anypb"
+	_ "google.golang.org/protobuf/types/known/durationpb"
+	_ "google.golang.org/protobuf/types/known/emptypb"
+	_ "google.golang.org/protobuf/types/known/fieldmaskpb"
+	_ "google.golang.org/protobuf/types/known/structpb"
+	_ "google.golang.org/protobuf/types/known/timestamppb"
+	_ "google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// maxNesting limits the depth of messages, and maxBrackets that of the recursion in the parser.
+const maxNesting, maxBrackets = 100, 20_000
+
+// parseProtobuf links the files leniently. Registries have built-in files, such as confluent/meta.proto, that schemas import without
+// a reference. A field whose type is in such a file is unknown, and all others can be read.
+func (s *Schema) parseProtobuf(sources []source) error {
+	var (
+		known files
+		file  protoreflect.FileDescriptor
+	)
+	for _, source := range sources {
+		described, err := describeFile(cmp.Or(source.name, "leat-schema.proto"), source.text)
+		if err != nil {
+			return err
+		}
+		if _, err := known.Files.FindFileByPath(described.GetName()); err == nil {
+			continue // two references to different versions of one file
+		}
+		if file, err = (protodesc.FileOptions{AllowUnresolvable: true}).New(described, &known); err == nil {
+			err = known.RegisterFile(file)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	byMessage := map[protoreflect.MessageDescriptor]*Type{}
+	s.addMessages(file.Messages(), nil, byMessage)
+	if len(s.Types) == 0 {
+		return errors.New("it has no message")
+	}
+	s.choose = func(data []byte) (*Type, []byte, error) {
+		if len(data) > 0 && data[0] == 0 { // the short form for the first message
+			return s.Types[0], data[1:], nil
+		}
+		index, data, err := wire.DecodeIndex(data, maxNesting)
+		var chosen *Type
+		for messages := file.Messages(); err == nil && len(index) > 0; index = index[1:] {
+			if chosen = nil; index[0] < 0 || index[0] >= messages.Len() {
+				break
+			}
+			chosen, messages = byMessage[messages.Get(index[0])], messages.Get(index[0]).Messages()
+		}
+		if chosen == nil {
+			return nil, nil, fmt.Errorf("%w: the data selects no message of its protobuf schema", serde.ErrFormat)
+		}
+		return chosen, data, nil
+	}
+	return nil
+}
+
+func (s *Schema) addMessages(messages protoreflect.MessageDescriptors, parent []int, byMessage map[protoreflect.MessageDescriptor]*Type) {
+	for i := 0; i < messages.Len() && len(parent) < maxNesting; i++ {
+		m, index := messages.Get(i), append(slices.Clip(parent), i)
+		prefix, _ := wire.AppendEncode(nil, 0, index) // it has no errors
+		byMessage[m] = &Type{Format: sr.TypeProtobuf, Name: string(m.FullName()), Index: prefix[len(Prefix(0)):], Proto: m}
+		s.Types = append(s.Types, byMessage[m])
+		s.addMessages(m.Messages(), index, byMessage)
+	}
+}
+
+// describeFile reads a .proto file, or a file descriptor in base64, which is what most clients register.
+func describeFile(name, text string) (*descriptorpb.FileDescriptorProto, error) {
+	if encoded, err := base64.StdEncoding.DecodeString(text); err == nil {
+		described := new(descriptorpb.FileDescriptorProto)
+		err := proto.UnmarshalOptions{RecursionLimit: maxNesting}.Unmarshal(encoded, described)
+		described.Name = &name
+		return described, err
+	}
+	if strings.Count(text, "{")+strings.Count(text, "[")+strings.Count(text, "<") > maxBrackets {
+		return nil, fmt.Errorf("it has more than %d brackets", maxBrackets)
+	}
+	handler := reporter.NewHandler(nil)
+	tree, err := parser.Parse(name, strings.NewReader(text), handler)
+	if err != nil {
+		return nil, err
+	}
+	result, err := parser.ResultFromAST(tree, true, handler)
+	if err == nil {
+		_, err = options.InterpretUnlinkedOptions(result)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return result.FileDescriptorProto(), nil
+}
+
+// files are the references of a schema, and behind them the files that the program links.
+type files struct{ protoregistry.Files }
+
+func (f *files) FindFileByPath(path string) (protoreflect.FileDescriptor, error) {
+	if file, err := f.Files.FindFileByPath(path); err == nil {
+		return file, nil
+	}
+	return protoregistry.GlobalFiles.FindFileByPath(path)
+}
+
+func (f *files) FindDescriptorByName(name protoreflect.FullName) (protoreflect.Descriptor, error) {
+	if d, err := f.Files.FindDescriptorByName(name); err == nil {
+		return d, nil
+	}
+	if d, err := protoregistry.GlobalFiles.FindDescriptorByName(name); err == nil && BuiltIn(d.ParentFile().Path()) {
+		return d, nil
+	}
+	return nil, protoregistry.NotFound
+}
+
+// BuiltIn reports whether registries have a .proto file without a reference.
+func BuiltIn(path string) bool {
+	return strings.HasPrefix(path, "google/protobuf/") || strings.HasPrefix(path, "google/type/") || strings.HasPrefix(path, "confluent/")
+}

@@ -1,0 +1,218 @@
+package schema
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+
+	infer "github.com/google/jsonschema-go/jsonschema"
+	"github.com/santhosh-tekuri/jsonschema/v6"
+	"github.com/twmb/franz-go/pkg/sr"
+
+	"github.com/leatlog/leat/internal/kafka/schemas"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// JSON returns the serde for JSON with a JSON Schema. It decodes with encoding/json, and does not validate what it reads. It validates
+// each value that it writes against the schema in the registry.
+//
+// In the schema that is derived from T, a field is required unless its tag has omitempty or omitzero, and other fields are not
+// allowed. A type that contains itself, or that has a MarshalJSON method, needs a [Definition] to be written.
+func JSON[T any](opts ...Option) serde.Serde[T] {
+	return newSerde[T](sr.TypeJSON, "jsonschema", opts, func(o *options) (codec, error) {
+		var defined struct{ Title string }
+		if err := json.Unmarshal([]byte(cmp.Or(o.definition, "{}")), &defined); err != nil {
+			return nil, fmt.Errorf("invalid schema.Definition: %w", err)
+		}
+		o.name = cmp.Or(o.name, defined.Title, reflect.TypeFor[T]().Name())
+		return newJSONCodec(reflect.TypeFor[T](), *o), nil
+	})
+}
+
+type jsonCodec struct {
+	goType reflect.Type
+	// text and own return the schema of the Go type. Only writing needs it.
+	text func() (string, error)
+	own  func() (*jsonschema.Schema, error)
+}
+
+func newJSONCodec(t reflect.Type, o options) *jsonCodec {
+	c := &jsonCodec{goType: t}
+	c.text = sync.OnceValues(func() (string, error) {
+		if o.definition != "" {
+			return o.definition, nil
+		}
+		base64 := map[reflect.Type]*infer.Schema{reflect.TypeFor[[]byte](): {Types: []string{"null", "string"}}}
+		derived, err := infer.ForType(t, &infer.ForOptions{TypeSchemas: base64})
+		if err != nil {
+			return "", fmt.Errorf("%w: give the serde a schema.Definition", err)
+		}
+		derived.Title = o.name
+		text, err := json.Marshal(derived)
+		return string(text), err
+	})
+	c.own = sync.OnceValues(func() (*jsonschema.Schema, error) {
+		text, err := c.text()
+		if err != nil {
+			return nil, err
+		}
+		parsed, err := schemas.Of(nil).Parse(context.Background(), sr.Schema{Type: sr.TypeJSON, Schema: text}) // it has no references
+		if err != nil {
+			return nil, err
+		}
+		return parsed.Types[0].JSON()
+	})
+	return c
+}
+
+func (c *jsonCodec) definition() (definition, error) {
+	text, err := c.text()
+	return definition{text: text}, err
+}
+
+func (c *jsonCodec) decoder(_ *schemas.Type, key bool) (decoder, error) {
+	if !key {
+		return json.Unmarshal, nil
+	}
+	return func(data []byte, to any) error {
+		if err := json.Unmarshal(data, to); err != nil {
+			return err
+		}
+		return c.checkKey(data)
+	}, nil
+}
+
+// checkKey returns an error unless the fields that the Go type lacks are empty.
+func (c *jsonCodec) checkKey(data []byte) error {
+	strictly := func(data []byte) error {
+		d := json.NewDecoder(bytes.NewReader(data))
+		d.DisallowUnknownFields()
+		return d.Decode(reflect.New(c.goType).Interface())
+	}
+	if strictly(data) == nil {
+		return nil
+	}
+	var whole any
+	d := json.NewDecoder(bytes.NewReader(data))
+	d.UseNumber()
+	err := d.Decode(&whole)
+	if err == nil {
+		removeEmpty(whole)
+		data, err = json.Marshal(whole)
+	}
+	if err == nil {
+		err = strictly(data)
+	}
+	if err != nil {
+		if field, unknown := strings.CutPrefix(err.Error(), "json: unknown field "); unknown {
+			return errKeyField(field)
+		}
+	}
+	return err
+}
+
+// removeEmpty removes the fields that are null, false, 0 or "" from decoded JSON.
+func removeEmpty(v any) {
+	switch v := v.(type) {
+	case []any:
+		for _, element := range v {
+			removeEmpty(element)
+		}
+	case map[string]any:
+		maps.DeleteFunc(v, func(_ string, field any) bool {
+			removeEmpty(field)
+			return field == nil || field == false || field == "" || field == json.Number("0")
+		})
+	}
+}
+
+func (c *jsonCodec) match(t *schemas.Type, writes bool) (*jsonschema.Schema, error) {
+	own, err := c.own()
+	if err != nil {
+		return nil, err
+	}
+	other, err := t.JSON()
+	if err != nil {
+		return nil, err
+	}
+	return other, jsonMatch{writes, map[[2]*jsonschema.Schema]bool{}}.types(nil, own, other)
+}
+
+func (c *jsonCodec) compare(old *schemas.Type, _, _ bool) error {
+	_, err := c.match(old, false)
+	return err
+}
+
+func (c *jsonCodec) encoder(t *schemas.Type) (encoder, error) {
+	other, err := c.match(t, true)
+	return func(dst []byte, from any) ([]byte, error) {
+		text, err := json.Marshal(from)
+		if err == nil {
+			err = schemas.Validate(other, text)
+		}
+		return append(dst, text...), err
+	}, err
+}
+
+// jsonMatch finds the fields in which the schema of a Go type contradicts one from the registry. It looks only at types and at the
+// names of fields. What else a schema demands depends on the values, which are validated when they are written.
+type jsonMatch struct {
+	writes bool
+	seen   map[[2]*jsonschema.Schema]bool
+}
+
+func (m jsonMatch) types(path []string, own, other *jsonschema.Schema) error {
+	if own == nil || other == nil || m.seen[[2]*jsonschema.Schema{own, other}] {
+		return nil
+	}
+	m.seen[[2]*jsonschema.Schema{own, other}] = true
+	if own.Ref != nil {
+		return m.types(path, own.Ref, other)
+	}
+	for _, also := range append([]*jsonschema.Schema{other.Ref}, other.AllOf...) {
+		if err := m.types(path, own, also); err != nil {
+			return err
+		}
+	}
+	if own.Types != nil && other.Types != nil {
+		a, b := own.Types.ToStrings(), other.Types.ToStrings()
+		isNumber := func(name string) bool { return name == "number" || name == "integer" }
+		shared := func(name string) bool {
+			return (name != "null" || len(a) == 1) && slices.Contains(b, name) || isNumber(name) && slices.ContainsFunc(b, isNumber)
+		}
+		if !slices.ContainsFunc(a, shared) {
+			return fmt.Errorf("field %s has the type %s in Go and %s in the schema", fieldName(path), strings.Join(a, " or "), strings.Join(b, " or "))
+		}
+	}
+	items := func(s *jsonschema.Schema) *jsonschema.Schema {
+		one, _ := s.Items.(*jsonschema.Schema)
+		return cmp.Or(one, s.Items2020)
+	}
+	return cmp.Or(m.types(append(slices.Clip(path), "*"), items(own), items(other)), m.fields(path, own, other))
+}
+
+func (m jsonMatch) fields(parent []string, own, other *jsonschema.Schema) error {
+	closed := other.AdditionalProperties == false && len(other.PatternProperties) == 0
+	for _, name := range slices.Sorted(maps.Keys(own.Properties)) {
+		path := append(slices.Clip(parent), name)
+		if m.writes && closed && other.Properties[name] == nil {
+			return errLostField(fieldName(path))
+		}
+		if err := m.types(path, own.Properties[name], other.Properties[name]); err != nil {
+			return err
+		}
+	}
+	for _, name := range other.Required {
+		if m.writes && own.AdditionalProperties == false && own.Properties[name] == nil {
+			return errNeededField(fieldName(append(slices.Clip(parent), name)))
+		}
+	}
+	return nil
+}

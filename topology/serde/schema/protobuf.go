@@ -1,0 +1,135 @@
+package schema
+
+import (
+	"cmp"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/sr"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protodesc"
+	"google.golang.org/protobuf/reflect/protopath"
+	"google.golang.org/protobuf/reflect/protorange"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/leatlog/leat/internal/kafka/schemas"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// Protobuf returns the serde for the generated protobuf message T. For example, Protobuf[pb.Order]() is a Serde[*pb.Order].
+//
+// Fields are matched by their numbers. A record is an error if it is another message, or if a number has another type in its schema.
+// With [Register], each imported file gets a subject that is named like its path, as with Confluent's clients.
+func Protobuf[T any, M serde.Message[T]](opts ...Option) serde.Serde[M] {
+	return newSerde[M](sr.TypeProtobuf, "protobuf", opts, func(o *options) (codec, error) {
+		if o.definition != "" {
+			return nil, errors.New("a protobuf message contains its schema: remove schema.Definition")
+		}
+		own := M(new(T)).ProtoReflect().Descriptor()
+		o.name = cmp.Or(o.name, string(own.FullName()))
+		return &protoCodec{own: own, at: func(pointer any, create bool) proto.Message {
+			if create {
+				*pointer.(*M) = new(T)
+			}
+			return *pointer.(*M)
+		}}, nil
+	})
+}
+
+type protoCodec struct {
+	own protoreflect.MessageDescriptor
+	// at returns the message behind a pointer to the Go type, which is itself a pointer.
+	at func(pointer any, create bool) proto.Message
+}
+
+func (c *protoCodec) decoder(t *schemas.Type, key bool) (decoder, error) {
+	return func(data []byte, to any) error {
+		m := c.at(to, true)
+		if err := proto.Unmarshal(data, m); err != nil || !key {
+			return err
+		}
+		return protorange.Range(m.ProtoReflect(), func(v protopath.Values) error {
+			if last := v.Index(-1); last.Step.Kind() == protopath.UnknownAccessStep {
+				number, _, _ := protowire.ConsumeTag(last.Value.Bytes())
+				return errKeyField(fmt.Sprint(number))
+			}
+			return nil
+		})
+	}, matchProto(c.own, t.Proto, false)
+}
+
+func (c *protoCodec) encoder(t *schemas.Type) (encoder, error) {
+	return func(dst []byte, from any) ([]byte, error) {
+		return proto.MarshalOptions{Deterministic: true}.MarshalAppend(dst, c.at(from, false))
+	}, matchProto(c.own, t.Proto, true)
+}
+
+func (c *protoCodec) compare(old *schemas.Type, _, _ bool) error {
+	return matchProto(c.own, old.Proto, false)
+}
+
+func (c *protoCodec) definition() (definition, error) { return defineFile(c.own.ParentFile()) }
+
+func defineFile(file protoreflect.FileDescriptor) (definition, error) {
+	encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(protodesc.ToFileDescriptorProto(file))
+	d := definition{name: file.Path(), text: base64.StdEncoding.EncodeToString(encoded)}
+	for i := 0; i < file.Imports().Len() && err == nil; i++ {
+		if imported := file.Imports().Get(i); !schemas.BuiltIn(imported.Path()) {
+			var other definition
+			other, err = defineFile(imported)
+			d.imports = append(d.imports, other)
+		}
+	}
+	return d, err
+}
+
+// protoClasses are the kinds that can be read as each other.
+var protoClasses = [][]protoreflect.Kind{
+	{protoreflect.Int32Kind, protoreflect.Int64Kind, protoreflect.Uint32Kind, protoreflect.Uint64Kind, protoreflect.BoolKind, protoreflect.EnumKind},
+	{protoreflect.Sint32Kind, protoreflect.Sint64Kind},
+	{protoreflect.Fixed32Kind, protoreflect.Sfixed32Kind},
+	{protoreflect.Fixed64Kind, protoreflect.Sfixed64Kind},
+	{protoreflect.StringKind, protoreflect.BytesKind},
+}
+
+func sameProtoClass(a, b protoreflect.Kind) bool {
+	return a == b || b == 0 || // the type of b is in a file that the registry has built in
+		slices.ContainsFunc(protoClasses, func(class []protoreflect.Kind) bool { return slices.Contains(class, a) && slices.Contains(class, b) })
+}
+
+// matchProto returns an error for a field whose number has another type in a message from the registry. The library would
+// silently leave such a field empty. If the Go type is written, all of its fields must exist there.
+func matchProto(own, other protoreflect.MessageDescriptor, writes bool) error {
+	type pair struct {
+		own, other protoreflect.MessageDescriptor
+	}
+	seen := map[pair]bool{}
+	for next := []pair{{own, other}}; len(next) > 0; next = next[1:] {
+		p := next[0]
+		if seen[p] || p.other.IsPlaceholder() {
+			continue
+		}
+		seen[p] = true
+		for i := range p.own.Fields().Len() {
+			f := p.own.Fields().Get(i)
+			switch g := p.other.Fields().ByNumber(f.Number()); {
+			case g == nil && writes:
+				return errLostField(fmt.Sprintf("%q", f.FullName()))
+			case g == nil:
+			case !sameProtoClass(f.Kind(), g.Kind()):
+				return fmt.Errorf("field %q has the type %v in Go, but its number %d has %v in the schema", f.FullName(), f.Kind(), f.Number(), g.Kind())
+			case f.Message() != nil && g.Message() != nil:
+				next = append(next, pair{f.Message(), g.Message()})
+			}
+		}
+		for i := 0; writes && i < p.other.RequiredNumbers().Len(); i++ {
+			if number := p.other.RequiredNumbers().Get(i); p.own.Fields().ByNumber(number) == nil {
+				return errNeededField(fmt.Sprintf("%q", p.other.Fields().ByNumber(number).FullName()))
+			}
+		}
+	}
+	return nil
+}
