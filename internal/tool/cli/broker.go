@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/broker"
+	"github.com/leatlog/leat/internal/kafka/properties"
 	"github.com/leatlog/leat/internal/tool/console"
 )
 
@@ -75,7 +76,8 @@ existing cluster, use only --join.`,
 			ctx, stop := signal.NotifyContext(c.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
 			if f.console && config.Admin != "" {
-				pages, err := console.New(console.Config{Visitor: console.AdminCaller, ExcludeTopics: f.consoleExclude, Logger: logger})
+				pages, err := console.New(console.Config{Visitor: console.AdminCaller, ExcludeTopics: f.consoleExclude, Logger: logger,
+					Schemas: schemaDecoder(properties.RegistryFrom(os.Getenv))})
 				if err != nil {
 					return err
 				}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
@@ -25,6 +26,7 @@ type consumeFlags struct {
 	untilEnd  bool
 	committed bool
 	skip      bool
+	raw       bool
 }
 
 func consumeCommand() *cobra.Command {
@@ -39,7 +41,10 @@ control characters are escaped. Files and pipes get the records unchanged.
 
 It shows only committed records, so the topic ends where its oldest open transaction begins. With
 --read-committed=false it also shows the records of open and aborted transactions. The output of an
-exactly-once app then seems to have duplicates after a crash.`,
+exactly-once app then seems to have duplicates after a crash.
+
+If client.properties or SCHEMA_REGISTRY_URL names a Schema Registry, keys and values with a schema id are
+shown as JSON. With --json they keep their bytes, and the JSON is in decoded_key and decoded_value.`,
 		Example: `  leat consume greetings --from start --count 10 --format '%p@%o %k: %s\n'`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -70,6 +75,7 @@ exactly-once app then seems to have duplicates after a crash.`,
 	cmd.Flags().BoolVar(&f.untilEnd, "until-end", false, "end after the records that exist at the start")
 	cmd.Flags().BoolVar(&f.committed, "read-committed", true, "skip aborted transactions and wait for open ones; =false shows all records")
 	cmd.Flags().BoolVar(&f.skip, "skip-unreadable", false, "report batches that cannot be read, and continue after them")
+	cmd.Flags().BoolVar(&f.raw, "raw", false, "do not decode keys and values that have a schema id")
 	return cmd
 }
 
@@ -94,6 +100,9 @@ func (f *consumeFlags) consume(ctx context.Context, s *session, topic string, la
 	}
 	c := consumer{flags: f, topic: topic, format: layout, out: bufio.NewWriterSize(exact(s.out), 64<<10), ends: ends}
 	defer c.out.Flush()
+	if decode := schemaDecoder(s.cluster.Registry); decode != nil && !f.raw {
+		c.schemas = &recordDecoder{ctx: ctx, decode: decode, timeout: f.timeout, notes: notes, ids: plan.SchemaIDs{Key: true, Value: true}}
+	}
 	if f.untilEnd {
 		maps.DeleteFunc(begin, func(p client.Partition, offset int64) bool { return offset >= ends[p] })
 		if c.left = len(begin); c.left == 0 {
@@ -150,6 +159,7 @@ type consumer struct {
 	flags   *consumeFlags
 	topic   string
 	format  *format
+	schemas *recordDecoder // nil if records are not decoded
 	out     *bufio.Writer
 	ends    map[client.Partition]int64
 	left    int // partitions that --until-end has not read to their end
@@ -157,19 +167,35 @@ type consumer struct {
 	line    []byte
 }
 
+// setLine formats a record.
+func (c *consumer) setLine(partition int32, r *plan.Record) error {
+	key, value, err := c.schemas.toJSON(partition, r)
+	if err != nil {
+		return err
+	}
+	if c.flags.json {
+		c.line, err = inspect.AppendDecodedJSON(c.line[:0], c.topic, partition, r, key, value)
+		return err
+	}
+	shown := *r
+	if key != nil {
+		shown.Key = key
+	}
+	if value != nil {
+		shown.Value = value
+	}
+	c.line = c.format.appendRecord(c.line[:0], c.topic, partition, &shown)
+	return nil
+}
+
 // write writes records. It returns io.EOF when the command is done.
-func (c *consumer) write(p client.Partition, records *client.Records) (err error) {
+func (c *consumer) write(p client.Partition, records *client.Records) error {
 	for i := range records.Records {
 		r := &records.Records[i]
 		if c.flags.untilEnd && r.Offset >= c.ends[p] {
 			break
 		}
-		if c.flags.json {
-			c.line, err = inspect.AppendJSON(c.line[:0], c.topic, p.Partition, r)
-		} else {
-			c.line = c.format.appendRecord(c.line[:0], c.topic, p.Partition, r)
-		}
-		if err != nil {
+		if err := c.setLine(p.Partition, r); err != nil {
 			return err
 		}
 		if _, err := c.out.Write(c.line); err != nil {

@@ -3,6 +3,7 @@ package cli
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,11 +22,12 @@ import (
 // produceFlags are the flags of `leat produce`.
 type produceFlags struct {
 	connection
-	separator string
-	codec     string
-	partition int32
-	headers   []string
-	null      bool
+	separator    string
+	codec        string
+	partition    int32
+	headers      []string
+	null         bool
+	keys, values schemaFlags
 }
 
 // maxLine bounds a line of input.
@@ -46,6 +48,9 @@ also the one that Kafka's clients choose. If the topic does not exist and the cl
 
 With --json each line is a record as "leat consume --json" writes it. The command keeps key, value, headers
 and timestamp. The key decides the partition, and a record without a key stays in its partition.
+
+With --value-schema each value is JSON, which the command encodes in the format of the Schema Registry. The
+registry is that of client.properties or SCHEMA_REGISTRY_URL. --key-schema does the same for keys.
 
 The command ends at the first line that it cannot parse or that the cluster rejects. The lines before it are
 written, and the error message contains their number.`,
@@ -79,6 +84,8 @@ written, and the error message contains their number.`,
 	cmd.Flags().Int32Var(&f.partition, "partition", -1, "write to this partition; -1 chooses it by the key")
 	cmd.Flags().StringArrayVar(&f.headers, "header", nil, "header for every record, `name=value`; may be repeated")
 	cmd.Flags().BoolVar(&f.null, "null-value", false, "write empty values as null, which deletes the key in a compacted topic")
+	f.keys.addFlags(cmd, "key")
+	f.values.addFlags(cmd, "value")
 	return cmd
 }
 
@@ -96,6 +103,9 @@ func (f *produceFlags) parseHeaders() ([]plan.Header, error) {
 
 // produce writes the lines of the input and returns their number. Without an error, all are acknowledged.
 func (f *produceFlags) produce(ctx context.Context, s *session, topic string, codec record.Codec, headers []plan.Header) (int, error) {
+	if err := errors.Join(f.keys.load(ctx, s), f.values.load(ctx, s)); err != nil {
+		return 0, err
+	}
 	p, err := s.NewProducer(ctx, client.ProducerConfig{Codec: codec, DeliveryTimeout: 3 * f.timeout})
 	if err != nil {
 		return 0, err
@@ -207,6 +217,9 @@ func (l *lineWriter) parse(line []byte) (r plan.Record, partition int32, err err
 		if l.flags.null && len(r.Value) == 0 {
 			r.Value = nil
 		}
+	}
+	if err := cmp.Or(l.flags.keys.apply(&r.Key), l.flags.values.apply(&r.Value)); err != nil {
+		return r, 0, err
 	}
 	r.Headers = append(r.Headers, l.headers...)
 	switch {

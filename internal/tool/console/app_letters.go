@@ -53,7 +53,8 @@ type letterTopic struct {
 
 	// causes has the groups with similar errors. "status 404" and "status 500" are worth a group each, but an error that names
 	// its record would give every letter its own. So they become one group as soon as there are more than maxVariants.
-	causes map[causeKey][]letterGroup
+	causes  map[causeKey][]letterGroup
+	schemas schemas
 }
 
 // letterGroup has the dead letters of one operator with the same error.
@@ -87,7 +88,7 @@ func lettersPage(ctx context.Context, r *request) (any, error) {
 		formats = decode.FormatsOf(a.plan)
 	}
 	for _, topic := range a.graph.DeadLetters {
-		t := letterTopic{Topic: topic, Groups: []letterGroup{}, causes: map[causeKey][]letterGroup{}}
+		t := letterTopic{Topic: topic, Groups: []letterGroup{}, schemas: r.console.schemas(), causes: map[causeKey][]letterGroup{}}
 		report, err := r.redrive(ctx, redrive.Options{App: a.App, Topic: topic, DryRun: true, Each: func(partition int32, letter *plan.Record, incomplete bool) error {
 			return t.add(partition, letter, incomplete, formats)
 		}})
@@ -131,7 +132,7 @@ func (t *letterTopic) add(partition int32, letter *plan.Record, incomplete bool,
 	if about[plan.HeaderInput] != nil {
 		format = decode.Formats{Key: string(about[plan.HeaderKeyFormat]), Value: string(about[plan.HeaderValueFormat])}
 	}
-	one.Example = newRecordRow(client.Partition{Topic: t.Topic, Partition: partition}, letter, format, cellBytes)
+	one.Example = t.schemas.newRecordRow(client.Partition{Topic: t.Topic, Partition: partition}, letter, format, cellBytes)
 	if groups = append(groups, one); len(groups) > maxVariants {
 		for _, variant := range groups[1:] {
 			groups[0].add(variant)

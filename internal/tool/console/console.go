@@ -18,6 +18,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/status"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/security/caller"
@@ -32,6 +33,8 @@ type Config struct {
 	ExcludeTopics []string
 	// Apps gives access to the query ports of apps. Default: [status.CredentialsFrom] the environment.
 	Apps status.Credentials
+	// Schemas decodes keys and values that have a schema id. Default: they are shown as bytes.
+	Schemas plan.SchemaDecoder
 	// Logger logs the changes that visitors make.
 	Logger zerolog.Logger
 }

@@ -32,11 +32,11 @@ type recordRow struct {
 	Link        string       `json:"link"`
 }
 
-func newRecordRow(p client.Partition, r *record.Record, formats decode.Formats, limit int) recordRow {
-	value := decode.Bytes(formats.Value, readable(p.Topic, r).Value, limit)
-	value.Size = len(r.Value)
-	return recordRow{p.Partition, r.Offset, r.Timestamp, decode.Bytes(formats.Key, r.Key, limit), value, len(r.Headers),
-		link("topics", p.Topic, "records", p.Partition, r.Offset)}
+func (s schemas) newRecordRow(p client.Partition, r *record.Record, formats decode.Formats, limit int) recordRow {
+	plain := s.plain(p.Topic, r, formats)
+	key := shown(plain.formats.Key, plain.Key, len(r.Key), plain.keyErr, limit)
+	value := shown(plain.formats.Value, plain.Value, len(r.Value), plain.valueErr, limit)
+	return recordRow{p.Partition, r.Offset, r.Timestamp, key, value, len(r.Headers), link("topics", p.Topic, "records", p.Partition, r.Offset)}
 }
 
 // readable returns a record of a coordinator with JSON as its value, and other records as they are.
@@ -104,7 +104,7 @@ func recordPage(ctx context.Context, r *request) (any, error) {
 	}
 	d, formats := recordData{Topic: t.Name, Headers: []headerRow{}}, r.chosenFormats(t.Name)
 	fill := func(found *record.Record) {
-		d.recordRow = newRecordRow(client.Partition{Topic: t.Name, Partition: at.Partition}, found, formats, pageBytes)
+		d.recordRow = r.console.schemas().newRecordRow(client.Partition{Topic: t.Name, Partition: at.Partition}, found, formats, pageBytes)
 		for _, h := range found.Headers[:min(len(found.Headers), maxHeaders)] {
 			d.Headers = append(d.Headers, headerRow{h.Key[:min(len(h.Key), headerBytes)], decode.Bytes("", h.Value, headerBytes)})
 		}

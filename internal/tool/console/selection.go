@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -19,13 +20,14 @@ import (
 
 // selection is the records of a topic that the parameters of a request describe.
 type selection struct {
-	session *session
-	topic   *client.Topic
-	formats decode.Formats
-	key     string
-	filter  filter.Filter
-	forward bool    // oldest first
-	lanes   []*lane // ordered by partition
+	session  *session
+	topic    *client.Topic
+	formats  decode.Formats
+	key      string
+	filter   filter.Filter
+	searches bool    // there is a key or a filter
+	forward  bool    // oldest first
+	lanes    []*lane // ordered by partition
 	// skipped describes the first partitions and batches that could not be read.
 	skipped []string
 }
@@ -39,6 +41,7 @@ func (r *request) selection(ctx context.Context, t *client.Topic) (_ *selection,
 	if s.filter, err = filter.Parse(r.FormValue("filter")); err != nil {
 		return nil, invalid("%v", err)
 	}
+	s.searches = s.key != "" || r.FormValue("filter") != ""
 	only := int32(-1)
 	if text := r.FormValue("partition"); text != "" {
 		if only, err = parsePartition(t, text); err != nil {
@@ -167,12 +170,21 @@ func (s *selection) skip(reason string) {
 func (s *selection) read(ctx context.Context, partition int32, from, to int64, seen func(*record.Record), each func(*record.Record) bool) (int64, error) {
 	var candidate filter.Record
 	canceled := func() bool { return ctx.Err() != nil }
-	return s.session.peek(ctx, client.Peek{Topic: s.topic, Partition: partition, From: from, To: to}, func(r *record.Record) bool {
+	var unavailable error
+	next, err := s.session.peek(ctx, client.Peek{Topic: s.topic, Partition: partition, From: from, To: to}, func(r *record.Record) bool {
 		seen(r)
-		candidate = filter.Record{Record: readable(s.topic.Name, r), Partition: partition, Formats: s.formats, Canceled: canceled}
+		if !s.searches {
+			return !canceled() && each(r)
+		}
+		plain := s.session.console.schemas().plain(s.topic.Name, r, s.formats)
+		if unavailable = plain.unavailable(); unavailable != nil {
+			return false
+		}
+		candidate = filter.Record{Record: plain.Record, Partition: partition, Formats: plain.formats, Canceled: canceled}
 		selected := (s.key == "" || candidate.HasKey(s.key)) && s.filter(&candidate)
 		return !canceled() && (!selected || each(r))
 	})
+	return next, cmp.Or(unavailable, err)
 }
 
 // peek is [client.Client.Peek] with a limit on the reads that hold a batch at the same time. All records that the console shows, searches or

@@ -22,6 +22,9 @@ type Record struct {
 	Value       *string  `json:"value"`
 	ValueBase64 []byte   `json:"value_base64,omitempty"`
 	Headers     []Header `json:"headers,omitempty"`
+	// DecodedKey and DecodedValue are the JSON for bytes that have a schema. [ParseJSON] ignores them.
+	DecodedKey   json.RawMessage `json:"decoded_key,omitempty"`
+	DecodedValue json.RawMessage `json:"decoded_value,omitempty"`
 }
 
 // Header is a header of a [Record].
@@ -33,7 +36,12 @@ type Header struct {
 
 // AppendJSON appends a [Record] as one line.
 func AppendJSON(dst []byte, topic string, partition int32, r *plan.Record) ([]byte, error) {
-	v := Record{Topic: topic, Partition: partition, Offset: r.Offset, Timestamp: r.Timestamp}
+	return AppendDecodedJSON(dst, topic, partition, r, nil, nil)
+}
+
+// AppendDecodedJSON is [AppendJSON] with the JSON for the key and the value, each of which can be nil.
+func AppendDecodedJSON(dst []byte, topic string, partition int32, r *plan.Record, key, value []byte) ([]byte, error) {
+	v := Record{Topic: topic, Partition: partition, Offset: r.Offset, Timestamp: r.Timestamp, DecodedKey: key, DecodedValue: value}
 	v.Key, v.KeyBase64 = textOrBytes(r.Key)
 	v.Value, v.ValueBase64 = textOrBytes(r.Value)
 	for _, h := range r.Headers {

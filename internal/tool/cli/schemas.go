@@ -1,0 +1,111 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/properties"
+	"github.com/leatlog/leat/internal/kafka/schemas"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// schemaDecoder returns the decoder for a registry, or nil if there is none.
+func schemaDecoder(r *properties.Registry) plan.SchemaDecoder {
+	if r == nil {
+		return nil
+	}
+	return schemas.Of((*serde.Registry)(r)).Decode
+}
+
+// recordDecoder decodes records for `leat consume`.
+type recordDecoder struct {
+	ctx     context.Context
+	decode  plan.SchemaDecoder
+	timeout time.Duration // for the registry
+	notes   io.Writer
+	ids     plan.SchemaIDs
+}
+
+// toJSON returns the key and the value of a record as JSON. Each is nil if it has no schema, or does not fit its schema. d can be nil.
+func (d *recordDecoder) toJSON(partition int32, r *plan.Record) (key, value []byte, err error) {
+	if d == nil {
+		return nil, nil, nil
+	}
+	r = d.ids.Prefixed(r)
+	if key, err = d.part("key", partition, r.Offset, r.Key); err == nil {
+		value, err = d.part("value", partition, r.Offset, r.Value)
+	}
+	return key, value, err
+}
+
+func (d *recordDecoder) part(name string, partition int32, offset int64, data []byte) ([]byte, error) {
+	text, err := d.decode(data)
+	for deadline := time.Now().Add(d.timeout); errors.Is(err, plan.ErrTemporary); text, err = d.decode(data) {
+		if time.Now().After(deadline) {
+			return nil, fmt.Errorf("partition %d, offset %d: %w; --raw shows the records without the registry", partition, offset, err)
+		}
+		select {
+		case <-d.ctx.Done():
+			return nil, d.ctx.Err()
+		case <-time.After(100 * time.Millisecond):
+		}
+	}
+	if err != nil {
+		fmt.Fprintf(d.notes, "note: the %s at partition %d, offset %d is not decoded: %v\n", name, partition, offset, err)
+	}
+	return text, nil
+}
+
+// schemaFlags are the flags with which `leat produce` encodes the keys or the values.
+type schemaFlags struct {
+	part          string // "key" or "value"
+	subject, name string
+	encode        func(text []byte) ([]byte, error) // nil without a subject
+}
+
+func (f *schemaFlags) addFlags(cmd *cobra.Command, part string) {
+	f.part = part
+	cmd.Flags().StringVar(&f.subject, part+"-schema", "", "read each "+part+" as JSON, and encode it with the latest schema of this `SUBJECT`, or with SUBJECT:VERSION")
+	cmd.Flags().StringVar(&f.name, part+"-type", "", "`NAME` of the protobuf message or the branch of the Avro union for --"+part+"-schema (default: the first)")
+}
+
+// load gets the schema from the registry.
+func (f *schemaFlags) load(ctx context.Context, s *session) (err error) {
+	if f.subject == "" {
+		if f.name != "" {
+			return fmt.Errorf("--%s-type selects a type of a schema: add --%[1]s-schema", f.part)
+		}
+		return nil
+	}
+	subject, version := f.subject, schemas.Latest
+	if i := strings.LastIndexByte(subject, ':'); i > 0 { // the name of a context is between colons, too
+		if n, err := strconv.Atoi(subject[i+1:]); err == nil {
+			subject, version = subject[:i], n
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+	defer cancel()
+	if f.encode, err = schemas.Of((*serde.Registry)(s.cluster.Registry)).Encoder(ctx, subject, version, f.name); err != nil {
+		return fmt.Errorf("--%s-schema %s: %w", f.part, f.subject, err)
+	}
+	return nil
+}
+
+// apply encodes a key or value unless it is null.
+func (f *schemaFlags) apply(data *[]byte) (err error) {
+	if f.encode == nil || *data == nil {
+		return nil
+	}
+	if *data, err = f.encode(*data); err != nil {
+		return fmt.Errorf("the %s does not fit the schema: %w", f.part, err)
+	}
+	return nil
+}
