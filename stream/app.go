@@ -56,6 +56,9 @@ func New(compiled *plan.Plan, cfg Config) (*App, error) {
 	if len(p.Schemas) > 0 && cfg.SchemaRegistry == nil {
 		return nil, fmt.Errorf("stream: topic %q has a schema: %w", p.Schemas[0].Topic, plan.ErrNoRegistry)
 	}
+	if cfg.SchemaRegistry != nil && cfg.SchemaRegistry.Scratch {
+		return nil, errors.New("stream: Config.SchemaRegistry.Scratch is set, so no other program could read the output: remove it")
+	}
 	a := &App{plan: withRedrives(p.Using(cfg.SchemaRegistry), cfg.AppID), cfg: cfg, formerTimeout: formerTimeout, watchInterval: watchInterval}
 	m, err := monitor.New(monitor.Config{
 		App: cfg.AppID, Log: cfg.Logger.With().Str("app", cfg.AppID).Logger(), Metrics: cfg.Metrics,

@@ -19,6 +19,9 @@ type Registry struct {
 	// Headers returns further headers for a request, such as Authorization with a bearer token. It must be safe for concurrent
 	// use. If it fails, the request is not sent. Default: none.
 	Headers func() (map[string]string, error)
+	// Scratch keeps the registry unchanged. A schema that a serde would register gets an id that only this process knows, so its
+	// records must not reach a cluster. It is for a replay.
+	Scratch bool
 }
 
 // Place is where a serde is used: for the keys or the values of a topic. The zero value is the inside of an app, which means its

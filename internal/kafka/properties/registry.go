@@ -21,6 +21,7 @@ type Registry struct {
 	TLS            *tls.Config
 	User, Password string
 	Headers        func() (map[string]string, error)
+	Scratch        bool
 }
 
 // ErrRegistrySettings is wrapped by errors of Registry.Headers that a retry cannot change.

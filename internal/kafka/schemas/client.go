@@ -61,6 +61,9 @@ type Client struct {
 	// down is set while the last request has had a temporary error.
 	down    atomic.Pointer[error]
 	schemas Cache[id, *Schema]
+	// scratch has the schemas of [Client.Pretend] by id, and pretended is their number.
+	scratch   sync.Map
+	pretended atomic.Int32
 }
 
 // clients has a *Client for each weak.Pointer[serde.Registry].

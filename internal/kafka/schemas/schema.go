@@ -106,7 +106,19 @@ func (c *Client) Read(data []byte) (*Type, []byte, error) {
 	return s.choose(data)
 }
 
+// Pretend returns a prefix with which this client reads a schema that is not registered. No registry has such an id.
+func (c *Client) Pretend(s *Schema) []byte {
+	var key id
+	prefix := Prefix(-int(c.pretended.Add(1)))
+	copy(key[:], prefix)
+	c.scratch.Store(key, s)
+	return prefix
+}
+
 func (c *Client) load(key id) (*Schema, error) {
+	if s, found := c.scratch.Load(key); found {
+		return s.(*Schema), nil
+	}
 	return c.schemas.Load(c, key, func(ctx context.Context) (*Schema, error) {
 		number, guid, _, _ := wire.DecodeIDOrGUID(key[:]) // Read has checked it
 		name := guid

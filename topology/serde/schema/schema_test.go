@@ -175,6 +175,21 @@ func TestTheRegistryDecidesAboutCompatibility(t *testing.T) {
 	wantError(t, err, "")
 }
 
+func TestAScratchRegistryStaysUnchanged(t *testing.T) {
+	t.Parallel()
+	r := newRegistry(t)
+	r.to.Scratch = true
+	got, err := writes(schema.Avro[customer](schema.Register()), false, customer{"ada"})(r)
+	if !strings.HasSuffix(got, `{"name":"ada"}`) || err != nil {
+		t.Errorf("got %s and %v", got, err)
+	}
+	_, err = writes(schema.Protobuf[Total](schema.Register()), false, &Total{})(r)
+	wantError(t, err, "a file that it imports is not registered")
+	if r.fake.SubjectExists("t-value") || r.fake.SubjectExists("address.proto") {
+		t.Error("a schema was registered")
+	}
+}
+
 func TestAWindowedKeyHasTheSchemaOfItsKey(t *testing.T) {
 	t.Parallel()
 	r := newRegistry(t)

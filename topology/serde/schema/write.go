@@ -91,11 +91,12 @@ type search struct {
 	client  *schemas.Client
 	subject string
 	dryRun  bool
+	scratch bool // see serde.Registry
 }
 
 // findWriter chooses or registers the schema of a member. The result of a dry run has only a description.
 func (m *member) findWriter(ctx context.Context, at serde.Place, dryRun bool) (*writer, error) {
-	s := search{m, schemas.Of(at.Registry), TopicName(at.Topic, at.Key, m.name), dryRun}
+	s := search{m, schemas.Of(at.Registry), TopicName(at.Topic, at.Key, m.name), dryRun, at.Registry != nil && at.Registry.Scratch}
 	if m.subject != nil {
 		s.subject = m.subject(at.Topic, at.Key, m.name)
 	}
@@ -188,7 +189,9 @@ func (s search) add(ctx context.Context, hasVersions bool) (*writer, error) {
 			return nil, err
 		}
 	}
-	if !complete {
+	if !complete && s.scratch {
+		return nil, errors.New("a file that it imports is not registered, and a replay registers nothing: register the file first")
+	} else if !complete {
 		return &writer{}, nil
 	}
 	parsed, err := s.client.Parse(ctx, own)
@@ -198,7 +201,9 @@ func (s search) add(ctx context.Context, hasVersions bool) (*writer, error) {
 	if w, err := s.writerOf(parsed, nil); err != nil || s.dryRun { // a Definition may not fit
 		return w, err
 	}
-	if found.ID == 0 {
+	if found.ID == 0 && s.scratch {
+		return s.writerOf(parsed, s.client.Pretend(parsed))
+	} else if found.ID == 0 {
 		if found.ID, err = s.create(ctx, s.subject, own); err != nil {
 			return nil, err
 		}
@@ -233,7 +238,7 @@ func (s search) withReferences(ctx context.Context, d definition) (own sr.Schema
 			return own, false, err
 		}
 		found, err := s.lookUp(ctx, imported.name, other)
-		if err == nil && found.ID == 0 && !s.dryRun {
+		if err == nil && found.ID == 0 && !s.dryRun && !s.scratch {
 			if _, err = s.create(ctx, imported.name, other); err == nil {
 				found, err = schemas.Ask(s.client, func(api *sr.Client) (sr.SubjectSchema, error) { return api.LookupSchema(ctx, imported.name, other) })
 			}
