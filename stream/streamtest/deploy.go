@@ -17,7 +17,7 @@ func (d *Driver) Deploy(top *topology.Topology) error {
 	d.t.Helper()
 	built, err := top.Build()
 	d.must(err)
-	next := plan.Open(built)
+	next := plan.Open(built).Using(d.registry)
 	compared := plan.NewComparison(d.plan.Manifest(appID, nil), next.Manifest(appID, nil))
 	if compared.Class == plan.Incompatible {
 		return errors.New(compared.String())

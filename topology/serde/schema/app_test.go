@@ -237,6 +237,29 @@ func TestAJoinMeetsEveryVersionOfAKey(t *testing.T) {
 	}
 }
 
+func countBy[K any]() *topology.Topology {
+	t := topology.New()
+	t.From(topology.NewTopic("in", schema.Avro[K](), serde.String)).GroupByKey().Count("counts").To(topology.NewTopic("out", schema.Avro[K](), serde.Int64))
+	return t
+}
+
+func TestANewFieldInTheGoTypeOfAKeyIsRefused(t *testing.T) {
+	t.Parallel()
+	d := streamtest.New(t, countBy[customer]())
+	in := d.Input(topology.NewTopic("in", schema.Avro[customer](), serde.String))
+	in.Send(customer{"ada"}, "", d.Now())
+	must(t, d.Deploy(countBy[customer]()))
+	in.Send(customer{"ada"}, "", d.Now())
+	if got := d.Output(topology.NewTopic("out", schema.Avro[customer](), serde.Int64)).Read(); len(got) != 2 || got[1].Value != 2 {
+		t.Errorf("the counts are %v", got)
+	}
+	type customer struct {
+		Name   string `json:"name"`
+		Region string `json:"region"`
+	}
+	wantError(t, d.Deploy(countBy[customer]()), "region")
+}
+
 // flaky fails once with a temporary error.
 type flaky struct {
 	serde.Serde[string]
