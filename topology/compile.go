@@ -125,6 +125,9 @@ func (t *Topology) topicOf(g *graph.Graph, n *graph.Node) plan.Topic {
 	topic := plan.Topic{Name: n.Topic, Internal: n.Kind == graph.Repartition, Partitions: n.Partitions}
 	if code := t.code[n.Origin]; code.Topic != nil {
 		topic.KeyFormat, topic.ValueFormat = code.Topic.Formats(n)
+		if n.Kind != graph.Repartition {
+			topic.NewCodec = func(registry *serde.Registry) *plan.Codec { return code.Topic.NewCodec(registry, n.Topic) }
+		}
 	}
 	if target := t.targets[n.Origin]; target != nil {
 		topic.Internal, topic.Target = true, target
@@ -146,7 +149,7 @@ func (t *Topology) topicOf(g *graph.Graph, n *graph.Node) plan.Topic {
 // of two sub-topologies: one writes its topic, the other one reads it.
 func (t *Topology) describe(g *graph.Graph, n *graph.Node, id int) plan.Operator {
 	o := plan.Operator{Name: n.Name, Kind: string(n.Kind), Topic: n.Topic, Detail: n.Detail, Windows: n.Windows, TTL: n.TTL, Formerly: n.Formerly, Chain: g.Nodes[n.Chain].Name}
-	o.Lookups = n.Lookups
+	o.Lookups, o.Final, o.WaitMS = n.Lookups, n.Final, n.Wait.Milliseconds()
 	for _, input := range n.Inputs {
 		o.Inputs = append(o.Inputs, g.Nodes[input].Name)
 	}

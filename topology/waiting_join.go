@@ -30,6 +30,7 @@ func (s *Stream[K, V]) JoinTableWithin[T, R any](name string, table *Table[K, T]
 	in.t.needs(f != nil, name, graph.WaitingJoin)
 	in.t.complain(name, millisecondsComplaint("time to wait", wait))
 	in.joins(table.table, &op.node)
+	op.node.Wait = wait
 	spec := &join.WaitingJoin[K, V, T, R]{Input: inputOf[K, V](in, op.policy), Table: table.table.out.node, Wait: wait, F: f}
 	id := op.add(spec.Compile)
 	unmatched = &Stream[K, V]{sideOutput[K, V](in, id, "unmatched")}

@@ -121,6 +121,8 @@ type Topic struct {
 	Combined bool
 	// Target gets the records of an internal topic that no sub-topology reads. It is nil for other topics.
 	Target *Target
+	// NewCodec returns a codec for the records of an input, an output or the topic of a Target.
+	NewCodec func(*serde.Registry) *Codec
 }
 
 // FullName returns the name of the topic in the cluster. app is the id of the app.
@@ -234,6 +236,10 @@ type Operator struct {
 	Detail string `json:"detail,omitempty"`
 	// Windows are its windows, or nil.
 	Windows *Windows `json:"-"`
+	// Final is set if it emits results only when their windows close. WaitMS is how long it can keep a record or an update
+	// that is in no window, in event time.
+	Final  bool  `json:"-"`
+	WaitMS int64 `json:"-"`
 	// TTL is the time-to-live of the rows of its store.
 	TTL TTL `json:"ttl,omitzero"`
 	// Formerly is the name of its store or internal topic in the cluster, or "" if that is Name.

@@ -93,6 +93,8 @@ type Node struct {
 	Ordered bool
 	// Final is set if it emits results only when their windows close.
 	Final bool
+	// Wait is how long it can keep a record or an update that is in no window, in event time.
+	Wait time.Duration
 	// Mergeable is set for an aggregation that can merge the aggregates of parts of its records, in any order.
 	Mergeable bool
 	// Drops is set for an aggregation that can fail on a record, and whose policy then drops it.

@@ -22,6 +22,8 @@ type Topic struct {
 	Ahead *Ahead
 	// MovesTime is nil, or a func(V) bool that selects the values whose event time moves the time of their partition.
 	MovesTime any
+	// NewCodec returns the codec that decodes the records of a topic outside of a task.
+	NewCodec func(registry *serde.Registry, topic string) *plan.Codec
 
 	policy Policy
 	// read returns the functions for Process and EventTime of a source.
@@ -41,6 +43,7 @@ type Ahead struct {
 //go:noinline
 func NewTopic[K, V any](spec Input[K, V], eventTime func(V) time.Time) *Topic {
 	t := NewWrittenTopic(spec)
+	t.NewCodec = sourceCodecs(t, t.NewCodec, eventTime)
 	t.read = func(s *source, n *graph.Node) (func([]plan.Record) (int, error), func(*plan.Record) int64) {
 		eventTime := eventTime
 		if s.internal { // the repartition of a source: its records have their event time as the timestamp
@@ -58,7 +61,7 @@ func NewTopic[K, V any](spec Input[K, V], eventTime func(V) time.Time) *Topic {
 //
 //go:noinline
 func NewWrittenTopic[K, V any](spec Input[K, V]) *Topic {
-	t := &Topic{policy: spec.Policy, write: func(i *Instance, n *graph.Node) any {
+	t := &Topic{policy: spec.Policy, NewCodec: codecs(spec.Key, spec.Value), write: func(i *Instance, n *graph.Node) any {
 		bound := Input[K, V]{spec.Policy, serde.Bind(spec.Key, i.place(n, true)), serde.Bind(spec.Value, i.place(n, false))}
 		return writeTopic(NewInlet(i, n, bound), i.sinks[n.ID], newStamper(i, n))
 	}}

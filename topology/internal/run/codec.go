@@ -1,0 +1,55 @@
+package run
+
+import (
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+type newCodec = func(registry *serde.Registry, topic string) *plan.Codec
+
+// codecs returns [Topic.NewCodec] for a topic that is only written. Its codecs have no Time.
+//
+//go:noinline
+func codecs[K, V any](keys Serde[K], values Serde[V]) newCodec {
+	_, windowed := any(new(K)).(interface{ StartTime() time.Time })
+	return func(registry *serde.Registry, topic string) *plan.Codec {
+		keys, values := serde.Bind(keys, plan.PlaceOf(registry, topic, true)), serde.Bind(values, plan.PlaceOf(registry, topic, false))
+		ids := plan.SchemaIDsOf(keys, values)
+		return &plan.Codec{Windowed: windowed, Decode: func(in *plan.Record) (key, value any, err error) {
+			defer recoverTo(&err)
+			r, err := Decode(keys, values, ids.Prefixed(in))
+			if err != nil {
+				return nil, nil, err
+			}
+			return r.Key, r.Value, nil
+		}}
+	}
+}
+
+// sourceCodecs adds the Time of a source to codecs. See [NewTopic] for eventTime.
+//
+//go:noinline
+func sourceCodecs[V any](t *Topic, withoutTime newCodec, eventTime func(V) time.Time) newCodec {
+	return func(registry *serde.Registry, topic string) *plan.Codec {
+		c := withoutTime(registry, topic)
+		movesTime, _ := t.MovesTime.(func(V) bool)
+		c.Time = func(in *plan.Record) (timestamp int64, moves bool, err error) {
+			if in.Value == nil || eventTime == nil && movesTime == nil {
+				return in.Timestamp, movesTime == nil, nil
+			}
+			defer recoverTo(&err)
+			_, decoded, err := c.Decode(in)
+			if err != nil {
+				return 0, false, err
+			}
+			value, _ := decoded.(V)
+			if timestamp = in.Timestamp; eventTime != nil {
+				timestamp, err = timestampOf(eventTime(value))
+			}
+			return timestamp, movesTime == nil || movesTime(value), err
+		}
+		return c
+	}
+}
