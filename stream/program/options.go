@@ -25,6 +25,7 @@ type options struct {
 	query                             stream.QueryPort
 	reset, createTopics, untilEnd     bool
 	yes, drain, acceptPlan            bool
+	replay                            replayOptions
 
 	given map[string]bool // the flags of the command line
 	batch bool            // the input ends, and the program with it
@@ -109,6 +110,7 @@ func (o *options) register(f *flag.FlagSet, console string) {
 	f.BoolVar(&o.drain, "drain", false, "read no input, finish the records that wait in the app, and end; a topology that removes their operators can then start")
 	f.BoolVar(&o.acceptPlan, "accept-incompatible-plan", false, "start even if the topology misreads or loses what the app has left in the cluster (Config.AcceptIncompatiblePlan)")
 	f.BoolVar(&o.untilEnd, "until-end", false, "process what is in the topics now, emit the windows that are still open, wait for the sinks, and end")
+	o.replay.register(f)
 	f.BoolFunc("plan", "compare the topology with the one that ran last, and end with status 2 if the program could not use its state; "+
 		"--plan=json writes JSON, and --plan=export writes the plan for leat topology", func(value string) error {
 		if value == "true" {
@@ -124,6 +126,9 @@ func (o *options) register(f *flag.FlagSet, console string) {
 
 // settle checks the options against the parts of a program, and derives how it runs.
 func (o *options) settle(p *Program) error {
+	if err := o.checkReplay(); err != nil || o.given["replay"] {
+		return err // a replay runs no parts
+	}
 	reads := slices.ContainsFunc(p.parts, func(part Part) bool { return part.isInput })
 	loads := slices.ContainsFunc(p.parts, func(part Part) bool { return part.file != nil && *part.file != "" })
 	if o.untilEnd && reads {

@@ -14,6 +14,9 @@
 // The log goes to the standard error. On a terminal, it has only the start of the program and problems of the app. In a file or a
 // pipe, it has all messages as JSON. [Logger] sends it elsewhere.
 //
+// With --replay, the program processes recorded input and changes nothing on the cluster. With --diff, it compares the results with
+// those of the deployed app. See docs/guides/replay.md.
+//
 // # Production builds
 //
 //	go build -tags leat_production
@@ -136,7 +139,7 @@ func New(name string, t *topology.Topology, parts ...Part) *Program {
 
 // Main runs a program until it ends, and exits the process: it never returns, and deferred calls do not run. Ctrl-C and SIGTERM
 // end the program after a last commit. The exit status is 0 in these cases, 1 after an error, and 2 if --plan finds that the
-// program cannot use the state of the last one.
+// program cannot use the state of the last one. With --replay and --diff it is 2 for [ErrDifferent] and 3 for [ErrInconclusive].
 //
 // A program with flags of its own calls [ParseFlags] first.
 func Main(name string, t *topology.Topology, parts ...Part) {
@@ -161,8 +164,11 @@ func exit(err error) {
 		os.Exit(0)
 	}
 	fmt.Fprintln(os.Stderr, err)
-	if errors.Is(err, ErrIncompatiblePlan) {
+	switch {
+	case errors.Is(err, ErrIncompatiblePlan), errors.Is(err, ErrDifferent):
 		os.Exit(2)
+	case errors.Is(err, ErrInconclusive):
+		os.Exit(3)
 	}
 	os.Exit(1)
 }
@@ -220,6 +226,9 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 		if part.configure != nil {
 			part.configure(&c.config)
 		}
+	}
+	if o.given["replay"] {
+		return o.replay.run(ctx, built, c, p.Stdout, p.Stderr)
 	}
 	r := &Running{Config: c.config, DataDir: c.dir, Stdout: terminal.above(p.Stdout), Mux: http.NewServeMux(), stdin: p.Stdin, stderr: stderr, screen: terminal,
 		batch: o.batch, plan: plan.Open(built), client: c.client, log: c.log, ready: make(chan struct{})}

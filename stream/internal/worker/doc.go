@@ -1,7 +1,7 @@
 // Package worker is the stream engine. A [Worker] runs some tasks of an app, commits them together, and brings them
 // back to their last commit when something fails.
 //
-// There is one engine. Apps (package runner), package streamtest and the simulator all run this code, so a test of
+// There is one engine. Apps (package runner), replays, package streamtest and the simulator all run this code, so a test of
 // one of them says something about the others. That is possible because a worker has no goroutine, clock or socket of
 // its own. It gets them from its owner, as a [Host] and a [Cluster], and the owner runs the loop:
 //

@@ -1,0 +1,246 @@
+package replay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/changelog"
+	"github.com/leatlog/leat/stream/internal/intake"
+	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/internal/task"
+	"github.com/leatlog/leat/stream/internal/worker"
+)
+
+// This file has what the worker needs of an [engine]: worker.Topics, Cluster, Producer, Host and Observer.
+
+func (e *engine) Layout() *assign.Layout          { return e.layout }
+func (e *engine) PlanID() state.LogID             { return state.LogID{} }
+func (e *engine) Progress(sub int) plan.Progress  { return e.proven[sub] }
+func (e *engine) Expired(client.Partition, int64) {}
+
+// Bounds says that every changelog is empty, because the replay discards their records.
+func (e *engine) Bounds(context.Context, client.Partition) (changelog.Bounds, error) {
+	return changelog.Bounds{}, nil
+}
+
+func (e *engine) Positions(_ context.Context, id plan.TaskID, partitions []client.Partition) (map[client.Partition]worker.Position, error) {
+	if e.opened[id] { // its stores would be empty
+		return nil, fmt.Errorf("a replay has no changelogs from which the task could recover: %w", e.problem)
+	}
+	e.opened[id] = true
+	at := map[client.Partition]worker.Position{}
+	for _, p := range partitions {
+		position := worker.Position{Offset: e.cuts[p].begin}
+		for _, source := range e.Plan.Of(id).Sources {
+			if source.LoadFirst && source.Name == p.Topic {
+				position.Note = task.FirstNote(&source, e.deployed.committed[p].Metadata)
+			}
+		}
+		at[p], e.committed[p] = position, client.Offset{Offset: position.Offset}
+	}
+	return at, nil
+}
+
+// Processed frees the space of a scratch topic that is not an output.
+func (e *engine) Processed(p client.Partition, before int64) {
+	if l := e.scratch.log(p); l != nil && !e.isOutput(p.Topic) {
+		e.broken = errors.Join(e.broken, l.purge(before))
+	}
+}
+
+func (e *engine) isOutput(topic string) bool { return e.graph.writers[topic] != nil }
+
+func (e *engine) FetchChangelog(client.Partition, [16]byte, int64) worker.Feed {
+	panic("replay: the worker restores a store although its changelog is empty")
+}
+
+func (e *engine) FetchSource(_ plan.Source, p client.Partition, _ [16]byte, from int64) worker.Feed {
+	c, recorded := e.cuts[p]
+	if !recorded {
+		return e.scratch.log(p).feed(from)
+	}
+	f := &inputFeed{end: c.end, topic: p.Topic}
+	if from < c.end {
+		f.fetched = e.intake.Add(p, e.topics[p.Topic].ID, from, client.ResetFail)
+	}
+	e.feeds[p] = f
+	return f
+}
+
+// inputFeed reads a partition of the cluster up to an offset.
+type inputFeed struct {
+	topic   string
+	fetched *intake.Feed // nil at the end
+	end     int64
+	// ended is set once the last chunk is delivered, and waits if the last call of Next has found nothing.
+	ended, waits bool
+}
+
+func (f *inputFeed) Next() (*worker.Chunk, error) {
+	if f.ended || f.fetched == nil {
+		f.Close()
+		return &worker.Chunk{Next: f.end, LeaderEpoch: -1, CaughtUp: true}, nil
+	}
+	c, err := f.fetched.Next()
+	if f.waits = c == nil; errors.Is(err, client.ErrOffsetOutOfRange) {
+		return nil, fmt.Errorf("%w: retention has deleted input during the replay: choose a later FROM", err)
+	} else if c == nil {
+		return nil, explainAccess(f.topic, err)
+	}
+	for len(c.Records) > 0 && c.Records[len(c.Records)-1].Offset >= f.end {
+		c.Records = c.Records[:len(c.Records)-1]
+	}
+	c.Next, f.ended = min(c.Next, f.end), c.Next >= f.end
+	c.CaughtUp = f.ended
+	return c, nil
+}
+
+func (f *inputFeed) Close() {
+	if f.fetched != nil {
+		f.fetched.Close()
+	}
+	f.fetched, f.waits = nil, false
+}
+
+// ReplaceProducer aborts the transaction.
+func (e *engine) ReplaceProducer(context.Context) (worker.Producer, error) {
+	return e, e.scratch.each((*log).abort)
+}
+
+func (e *engine) Send()                       {}
+func (e *engine) Defer(bool)                  {}
+func (e *engine) Flush(context.Context) error { return nil }
+
+func (e *engine) Output(topic string) worker.Output {
+	return scratchOutput{e.scratch.logs[topic], e.layout.Partitions[topic]}
+}
+
+// CommitOffsets already commits them: if the transaction fails after that, so does the replay.
+func (e *engine) CommitOffsets(_ context.Context, offsets map[client.Partition]client.Offset) error {
+	for p, o := range offsets {
+		if o.Offset != e.committed[p].Offset {
+			e.moved = time.Now()
+		}
+		e.committed[p] = o
+	}
+	return nil
+}
+
+func (e *engine) CommitTransaction(context.Context) error {
+	e.commits++
+	e.broken = errors.Join(e.broken, e.scratch.each((*log).commit))
+	return e.broken
+}
+
+// scratchOutput implements [worker.Output]. Without logs, it discards its records.
+type scratchOutput struct {
+	logs       []*log
+	partitions int32
+}
+
+func (o scratchOutput) Partitions() int32                      { return o.partitions }
+func (o scratchOutput) RowSize(value []byte) (size, limit int) { return len(value), 0 }
+
+func (o scratchOutput) NextOffset(partition int32) int64 {
+	if o.logs == nil {
+		return -1
+	}
+	return o.logs[partition].committed
+}
+
+func (o scratchOutput) Append(partition int32, timestamp int64, key, value []byte, headers []plan.Header) error {
+	if o.logs == nil {
+		return nil
+	}
+	return o.logs[partition].append(timestamp, key, value, headers)
+}
+
+func (o scratchOutput) AppendAlone(_ context.Context, partition int32, timestamp int64, key, value []byte, headers []plan.Header) error {
+	return o.Append(partition, timestamp, key, value, headers)
+}
+
+// finished is a job that is done.
+type finished struct{}
+
+func (finished) Done() bool { return true }
+func (finished) Wait()      {}
+
+func (e *engine) Jitter() float64 { return 0 }
+func (e *engine) Fenced()         {}
+
+// Start runs the work at once. It only opens empty stores.
+func (e *engine) Start(work func()) worker.Job {
+	work()
+	return finished{}
+}
+
+func (e *engine) Call(ctx context.Context, call plan.Call, done func(error)) {
+	go func() {
+		if call.Delay > 0 && !pause.For(ctx, call.Delay) {
+			return
+		}
+		limited, cancel := context.WithTimeout(ctx, call.Timeout)
+		defer cancel()
+		err := call.Run(limited)
+		select {
+		case e.returned <- returnedCall{done, err}:
+		case <-ctx.Done():
+		}
+	}()
+}
+
+// returnedCall is the result of a call, and the function that takes it.
+type returnedCall struct {
+	done func(error)
+	err  error
+}
+
+func (e *engine) finish(c returnedCall) {
+	if c.done(c.err); c.err == nil {
+		e.moved = time.Now()
+	} else {
+		e.problem = c.err
+	}
+}
+
+func (e *engine) Report(err error) { e.problem = err }
+
+func (e *engine) Failed(_ plan.TaskID, _ error, _ int, retryAt time.Time) {
+	if retryAt.After(e.retryAt) {
+		e.retryAt = retryAt
+	}
+}
+
+func (e *engine) Warn(operator string, err error) {
+	if !e.warned[operator] && !(e.Diff && e.phase == provisional) { // a comparison does not need provisional results
+		e.warned[operator] = true
+		e.note("Operator %q warns: %v.", operator, err)
+	}
+}
+
+func (e *engine) Unreadable(topic string, first, last int64, err error) {
+	e.note("The offsets %d to %d in a partition of topic %q were skipped: %v.", first, last, topic, err)
+}
+
+func (e *engine) Dropped(operator string, reason plan.DropReason, err error) {
+	if reason == plan.DropDuplicate || reason == plan.DropUnmatched {
+		return // that is what the operator is for
+	}
+	for _, d := range e.report.drops {
+		if d.operator == operator && d.reason == reason {
+			d.records++
+			return
+		}
+	}
+	d := &drop{operator: operator, reason: reason, records: 1}
+	if err != nil {
+		d.first = err.Error()
+	}
+	e.report.drops = append(e.report.drops, d)
+}

@@ -1,0 +1,365 @@
+package replay
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/security/printable"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// comparison examines the results of one output.
+type comparison struct {
+	*replay
+	*output
+	summary *summary
+	loop    bool
+	// These describe the topic of the deployed app, by partition. written and closed are the greatest timestamp and the greatest
+	// extent.closes that its records prove. deleted is the event time up to which retention may have deleted some.
+	written, closed, deleted []int64
+}
+
+// examine prints or compares the results of an output.
+func (r *replay) examine(ctx context.Context, o *output) (err error) {
+	if r.Diff && o.Target != nil {
+		r.note("Sink %q is not compared, because the cluster does not keep what it has got. Without --diff, the replay prints its records.", o.name)
+		return nil
+	}
+	c := &comparison{replay: r, output: o, summary: &summary{name: o.name}, loop: r.graph.isLoop(o.topic)}
+	r.report.outputs = append(r.report.outputs, c.summary)
+	if r.Diff {
+		if err := c.readSettings(ctx); err != nil || c.summary.obstacle != "" {
+			return err
+		}
+	}
+	c.summary.table, c.summary.doubts = o.table, o.doubts()
+	replayed, err := r.scratch.newRows(ctx, o.table)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, replayed.store.Close()) }()
+	if err := c.readReplayed(ctx, replayed); err != nil {
+		return err
+	}
+	if !r.Diff {
+		return c.print(ctx, replayed)
+	}
+	deployed, err := r.scratch.newRows(ctx, o.table)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, deployed.store.Close()) }()
+	if err := c.readDeployed(ctx, deployed); err != nil {
+		return err
+	}
+	err = match(deployed.all(), replayed.all(), c.equal, func(old, replay *row) error {
+		c.count(old, replay)
+		r.progress().Str("output", o.name).Int64("results", c.summary.sum(equal, numOutcomes)).Msg("the replay compares results")
+		return ctx.Err()
+	})
+	return cmp.Or(err, deployed.err, replayed.err)
+}
+
+// readSettings adapts the comparison to the settings of the topic.
+func (c *comparison) readSettings(ctx context.Context) error {
+	policy, err := c.setting(ctx, c.topic, "cleanup.policy")
+	if err != nil {
+		return err
+	}
+	c.table = c.table || strings.Contains(policy, "compact")
+	timestamps, err := c.setting(ctx, c.topic, "message.timestamp.type")
+	if timestamps == "LogAppendTime" {
+		c.summary.obstacle = "the cluster replaces the event times of its records (message.timestamp.type is LogAppendTime)"
+	}
+	if c.comesFromEntity() {
+		c.summary.obstacle = "an entity writes it, whose decisions have the time at which it made them"
+	}
+	if c.topics[c.topic] == nil {
+		c.note("Topic %q does not exist, so all of its results are new.", c.topic)
+	}
+	return err
+}
+
+// keeps reports whether a record can matter for the results in the range. A later record of a table replaces an earlier one.
+func (c *comparison) keeps(r *plan.Record) bool {
+	return c.table || r.Timestamp >= c.Range.From && r.Timestamp < c.Range.To
+}
+
+func (c *comparison) readReplayed(ctx context.Context, into *rows) error {
+	for _, l := range c.scratch.logs[c.topic] {
+		for feed := l.feed(0); feed.chunk.Next < l.committed; {
+			chunk, err := feed.Next()
+			if err = cmp.Or(err, ctx.Err()); err != nil {
+				return err
+			}
+			c.progress().Str("output", c.name).Msg("the replay sorts its results")
+			for i := range chunk.Records {
+				// Without Diff the input ends at TO, so windows before it can be open although they have all their records.
+				if r := &chunk.Records[i]; c.keeps(r) && err == nil {
+					err = into.add(r, r.Offset >= l.final && (c.Diff || c.Range.To == latest))
+				}
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return into.flush()
+}
+
+func (c *comparison) readDeployed(ctx context.Context, into *rows) error {
+	from, err := c.offsets(ctx, c.topic, max(0, c.Range.From), false)
+	if err != nil {
+		return err
+	}
+	n := int(c.layout.Partitions[c.topic])
+	c.written, c.closed, c.deleted = slices.Repeat([]int64{earliest}, n), slices.Repeat([]int64{earliest}, n), slices.Repeat([]int64{earliest}, n)
+	// A join of streams emits its pairs at once, so they do not show how far it has emitted the records without a partner.
+	waits := c.extent(0, nil).closes > 0 && all(upstream(c.writers...), func(n *node) bool {
+		return n.Kind != "join-table-within" && (n.Windows == nil || n.Windows.Kind != "join" || !n.Windows.OnClose)
+	})
+	for i, p := range c.partitions(c.topic) {
+		if from[p] < 0 { // all its records are older
+			continue
+		}
+		if err := c.read(ctx, p, from[p], c.deployed.ends[p], func(r *plan.Record) error {
+			if c.written[i] = max(c.written[i], r.Timestamp); waits {
+				c.closed[i] = max(c.closed[i], c.extentOf(r).closes)
+			}
+			if !c.keeps(r) {
+				return nil
+			}
+			return into.add(r, false)
+		}); err != nil {
+			return err
+		}
+	}
+	return cmp.Or(c.findDeleted(ctx), into.flush())
+}
+
+// findDeleted estimates the event time up to which retention has deleted results: the greatest of those with which the
+// partitions begin now. A partition without records can have lost any result.
+func (c *comparison) findDeleted(ctx context.Context) error {
+	starts, err := c.offsets(ctx, c.topic, client.EarliestOffset, false)
+	if err != nil {
+		return err
+	}
+	bound := earliest
+	for p, start := range starts {
+		if start == 0 {
+			continue
+		}
+		c.deleted[p.Partition] = latest
+		if err := c.read(ctx, p, start, c.deployed.ends[p], func(r *plan.Record) error {
+			c.deleted[p.Partition], bound = r.Timestamp, max(bound, r.Timestamp)
+			return io.EOF
+		}); err != nil {
+			return err
+		}
+	}
+	for p, start := range starts {
+		if start > 0 {
+			c.deleted[p.Partition] = max(c.deleted[p.Partition], bound)
+		}
+	}
+	if bound > earliest {
+		c.summary.doubts = append(c.summary.doubts, fmt.Sprintf("retention has deleted its beginning, which is taken to have had no results after %s", plan.TimeText(bound)))
+	}
+	return nil
+}
+
+// extentOf returns the extent of a result.
+func (c *comparison) extentOf(r *plan.Record) extent {
+	var window *serde.Window
+	if c.Codec.Windowed && r.Key != nil {
+		if key, _, err := c.Codec.Decode(&plan.Record{Key: r.Key, Headers: r.Headers}); !c.failed(err) {
+			w := key.(interface {
+				StartTime() time.Time
+				EndTime() time.Time
+			})
+			window = &serde.Window{Start: w.StartTime().UnixMilli(), End: w.EndTime().UnixMilli()}
+		}
+	}
+	return c.extent(max(0, r.Timestamp), window)
+}
+
+// place returns why a row cannot be compared, or equal if it can. inside reports whether it belongs to the range. That includes a
+// row of a table that has got its first records in the range, and its last one later.
+func (c *comparison) place(r *row, replayed bool) (_ outcome, inside bool) {
+	e := c.extentOf(&r.Record)
+	inside = r.Timestamp >= c.Range.From && (r.Timestamp < c.Range.To || replayed && e.first < c.Range.To)
+	switch {
+	case e.cut:
+		return cutAtStart, inside
+	case e.last >= c.Range.To:
+		return cutAtEnd, inside
+	case max(e.last, e.closes-1) >= c.deployed.horizon:
+		return unprocessed, inside
+	case r.provisional || e.closes > 0 && e.closes > e.newest:
+		return stillOpen, inside
+	}
+	return equal, inside
+}
+
+// count counts a result. One of the rows can be nil.
+func (c *comparison) count(old, replay *row) {
+	result, counts := equal, false
+	for _, r := range []*row{old, replay} {
+		if r != nil {
+			reason, inside := c.place(r, r == replay)
+			result, counts = cmp.Or(result, reason), counts || inside && r.exists()
+		}
+	}
+	if !counts {
+		return
+	}
+	if result == equal {
+		result = c.judge(old, replay)
+	}
+	s := c.summary
+	if s.counts[result]++; result.isDifference() && s.counts[result] <= int64(c.Examples) {
+		s.examples = append(s.examples, example{result, c.keyText(cmp.Or(replay, old)), c.valueText(old), c.valueText(replay)})
+	}
+}
+
+// judge compares two rows whose input both sides have.
+func (c *comparison) judge(old, replay *row) outcome {
+	switch {
+	case old.exists() && replay.exists() && c.equal(old, replay):
+		return equal
+	case replay == nil && c.loop:
+		return foreign
+	case replay == nil:
+		return missing
+	}
+	// A record without a key can be in any partition.
+	written, closed, deleted := slices.Max(c.written), slices.Max(c.closed), slices.Max(c.deleted)
+	if replay.Key != nil {
+		p := client.PartitionOf(replay.Key, int32(len(c.written)))
+		written, closed, deleted = c.written[p], c.closed[p], c.deleted[p]
+	}
+	e, start := c.extentOf(&replay.Record), replay.Timestamp
+	if e.closes > 0 && e.first > earliest/2 {
+		start = e.first // the results of a window are written together
+	}
+	later := old == nil || old.Timestamp < replay.Timestamp
+	switch {
+	case old == nil && start <= deleted:
+		return expired
+	case c.topics[c.topic] == nil:
+	case !later:
+	case e.closes > 0 && e.closes >= closed && (c.deployed.unseen || e.closes > min(e.passed, c.deployed.watermark)):
+		return unwritten // the watermark of the deployed app may still wait for a quiet partition
+	case e.closes == 0 && replay.Timestamp >= written && c.deployed.unseen:
+		return unwritten
+	}
+	switch {
+	case !old.exists():
+		return added
+	case !replay.exists():
+		return missing
+	}
+	return different
+}
+
+// equal reports whether the values of two rows are equal.
+func (c *comparison) equal(a, b *row) bool {
+	if a.Value == nil || b.Value == nil || bytes.Equal(a.Value, b.Value) {
+		return (a.Value == nil) == (b.Value == nil)
+	}
+	return tolerance(c.Tolerance).equal(reflect.ValueOf(c.decode(a)), reflect.ValueOf(c.decode(b)), 0)
+}
+
+// undecodable is a value that its serde rejects.
+type undecodable []byte
+
+// decode returns the value of a row. It does not decode JSON into the type of the program, because that would hide the fields that
+// only the deployed app writes.
+func (c *comparison) decode(r *row) any {
+	if r.decoded != nil {
+		return *r.decoded
+	}
+	var value any
+	var err error
+	if c.isJSON(r) {
+		d := json.NewDecoder(bytes.NewReader(r.Value))
+		d.UseNumber()
+		err = d.Decode(&value)
+	} else {
+		_, value, err = c.Codec.Decode(&r.Record)
+	}
+	if c.failed(err) {
+		value = undecodable(r.Value)
+	}
+	r.decoded = &value
+	return value
+}
+
+func (c *comparison) isJSON(r *row) bool {
+	return strings.HasPrefix(c.ValueFormat, "json(") && json.Valid(r.Value)
+}
+
+// keyText returns the key of a row for people, and the time of a record of a stream.
+func (c *comparison) keyText(r *row) string {
+	text := "null"
+	if r.Key != nil {
+		key, _, err := c.Codec.Decode(&plan.Record{Key: r.Key, Headers: r.Headers})
+		if c.failed(err) {
+			key = r.Key
+		}
+		text = printable.String(plan.Text(key))
+	}
+	if !r.ofTable() {
+		text += " at " + plan.TimeText(r.Timestamp)
+	}
+	return text
+}
+
+// valueText returns the value of a row for people, or "" if the row does not exist.
+func (c *comparison) valueText(r *row) string {
+	switch {
+	case !r.exists():
+		return ""
+	case r.Value == nil:
+		return "null"
+	case c.isJSON(r):
+		return printable.String(plan.Text(r.Value))
+	}
+	value := c.decode(r)
+	if raw, ok := value.(undecodable); ok {
+		value = []byte(raw)
+	}
+	return printable.String(plan.Text(value))
+}
+
+// print writes a line for each result in the range.
+func (c *comparison) print(ctx context.Context, replayed *rows) error {
+	w := bufio.NewWriter(c.Results)
+	for r := range replayed.all() {
+		result, inside := c.place(r, true)
+		if !inside || !r.exists() {
+			continue
+		}
+		c.summary.counts[result]++
+		line := c.name + "\t" + c.keyText(r) + "\t" + c.valueText(r)
+		if result != equal {
+			line += "\t(" + outcomes[result].name + ")"
+		}
+		if _, err := fmt.Fprintln(w, line); err != nil || ctx.Err() != nil {
+			return cmp.Or(err, ctx.Err())
+		}
+	}
+	return cmp.Or(replayed.err, w.Flush())
+}

@@ -1,0 +1,303 @@
+package replay
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/watermark"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/memory"
+	"github.com/leatlog/leat/stream/internal/intake"
+	"github.com/leatlog/leat/stream/internal/task"
+	"github.com/leatlog/leat/stream/internal/worker"
+)
+
+const (
+	// never is the duration of intervals and timeouts that a replay does not use.
+	never = 100 * 365 * 24 * time.Hour
+	// commitInterval limits the uncommitted writes, which are in memory.
+	commitInterval = 100 * time.Millisecond
+	// quietLooks is the number of looks without any work after which further ones change nothing. A task lets its watermarks pass
+	// idle partitions two looks after it has remembered them, and that can happen twice in a row.
+	quietLooks = 6
+)
+
+// phase says which records the tasks still wait for. The engine moves on to the next phase when they have nothing left to do.
+type phase int
+
+const (
+	// reading: an input partition is idle as soon as its cut is processed, because no further record can come. The topics that
+	// get the results of the replay are not.
+	reading phase = iota
+	// ending: those are idle too.
+	ending
+	// draining: ordered tasks stop waiting for windows that only the clock would close, see plan.Progress.Draining.
+	draining
+	// provisional: the tasks emit the windows that are still open.
+	provisional
+)
+
+// engine runs all tasks in one worker, on the goroutine of [Run].
+type engine struct {
+	*replay
+	worker.Unobserved
+	worker *worker.Worker
+	intake *intake.Intake
+	feeds  map[client.Partition]*inputFeed
+
+	phase     phase
+	committed map[client.Partition]client.Offset
+	commits   int
+	// trackers and proven are by sub-topology.
+	trackers map[int]*watermark.Tracker
+	proven   map[int]plan.Progress
+
+	opened   map[plan.TaskID]bool
+	warned   map[string]bool
+	returned chan returnedCall
+	// moved is when a task has last made progress, and retryAt when the last failed one tries again, or zero.
+	moved, retryAt time.Time
+	// problem is the last error from which the worker tries to recover. broken is an error of the scratch topics.
+	problem, broken error
+}
+
+// process processes the cuts, and leaves the results in the scratch topics.
+func (r *replay) process(ctx context.Context) error {
+	if err := r.createTopics(ctx); err != nil {
+		return err
+	}
+	inMemory := memory.New() // it has nothing to release
+	globals, err := r.loadGlobals(ctx, inMemory)
+	if err != nil {
+		return err
+	}
+	fetcher := r.Client.NewFetcher(client.FetcherConfig{ReadCommitted: true, TotalBytes: r.budget.Fetch(), MaxWait: 10 * time.Millisecond})
+	defer fetcher.Close()
+	e := &engine{
+		replay: r, intake: intake.New(fetcher, nil), feeds: map[client.Partition]*inputFeed{}, committed: map[client.Partition]client.Offset{},
+		trackers: newTrackers(r.Plan, r.App), proven: map[int]plan.Progress{}, opened: map[plan.TaskID]bool{}, warned: map[string]bool{},
+		returned: make(chan returnedCall, 1024), moved: time.Now(),
+	}
+	defer e.intake.Close()
+	e.worker = worker.New(&worker.Config{
+		App: r.App, Plan: r.Plan, ExactlyOnce: true, Now: time.Now, Topics: e, Observer: e, Globals: globals,
+		CommitInterval: commitInterval, TransactionTimeout: never, CheckpointInterval: never,
+		RestartTask: func(worker.TaskFailure) bool { return false }, // the policies of the operators still retry
+		CacheBytes:  func() int { return r.budget.Cache(r.Plan, r.layout.Tasks) },
+		SortBytes:   func() int { return r.budget.Sorter(r.Plan, r.layout.Tasks) },
+		Backend: func(spec state.Spec) state.Backend {
+			if spec.InMemory {
+				return inMemory
+			}
+			return r.scratch.backend
+		},
+	}, e, e, r.Log)
+	defer e.worker.Lose()
+	defer context.AfterFunc(ctx, e.worker.Yield)()
+	e.worker.Open(r.layout.Tasks)
+	return e.run(ctx)
+}
+
+// createTopics creates the scratch topics that tasks read, and those whose results are wanted. The records for all others are
+// discarded: changelogs and dead letters.
+func (r *replay) createTopics(ctx context.Context) error {
+	topics, _, _ := r.Plan.Topics(r.App)
+	topics = slices.DeleteFunc(topics, func(topic string) bool {
+		_, recorded := r.cuts[client.Partition{Topic: topic}]
+		return recorded
+	})
+	for _, o := range r.graph.outputs {
+		topics = append(topics, o.topic)
+	}
+	for _, topic := range topics {
+		if err := r.scratch.create(ctx, topic, r.layout.Partitions[topic]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// loadGlobals reads the global tables as they are now.
+func (r *replay) loadGlobals(ctx context.Context, backend state.Backend) (map[string]state.Reader, error) {
+	readers := map[string]state.Reader{}
+	for _, topic := range r.Plan.Globals {
+		if r.topics[topic] == nil {
+			return nil, fmt.Errorf("topic %q of a global table does not exist: create and fill it first", topic)
+		}
+		g, err := task.NewGlobal(ctx, backend, topic)
+		if err != nil {
+			return nil, err
+		}
+		ends, err := r.offsets(ctx, topic, client.LatestOffset, true)
+		if err != nil {
+			return nil, err
+		}
+		for p, end := range ends {
+			if err := r.read(ctx, p, 0, end, func(row *plan.Record) error { return g.Apply(p.Partition, []plan.Record{*row}) }); err != nil {
+				return nil, err
+			}
+		}
+		readers[topic] = g.Reader()
+	}
+	return readers, nil
+}
+
+// newTrackers returns trackers that wait for no producer and no idle time.
+func newTrackers(p *plan.Physical, app string) map[int]*watermark.Tracker {
+	bounded := &plan.Physical{SubTopologies: slices.Clone(p.SubTopologies)}
+	for i := range bounded.SubTopologies {
+		s := &bounded.SubTopologies[i]
+		s.Sources = slices.Clone(s.Sources)
+		for j := range s.Sources {
+			s.Sources[j].IdleTimeout = 0
+		}
+	}
+	trackers := map[int]*watermark.Tracker{}
+	for _, s := range bounded.SubTopologies {
+		if s.NeedsProgress() {
+			trackers[s.ID] = watermark.NewTracker(bounded, app, s.ID, watermark.Limits{})
+		}
+	}
+	return trackers
+}
+
+// run processes all records, and then emits the windows that are still open.
+func (e *engine) run(ctx context.Context) error {
+	for _, e.phase = range []phase{reading, ending, draining} {
+		if err := e.settle(ctx); err != nil {
+			return err
+		}
+	}
+	for _, p := range slices.SortedFunc(maps.Keys(e.committed), client.Partition.Compare) {
+		if at := e.committed[p].Offset; at < e.end(p) {
+			return fmt.Errorf("the task that reads %s waits at offset %d for records that never come: please report this with the topology", p, at)
+		}
+	}
+	for _, logs := range e.scratch.logs {
+		for _, l := range logs {
+			l.final = l.committed
+		}
+	}
+	e.phase = provisional
+	var results task.Provisional
+	for _, sub := range e.Plan.FlowOrder() {
+		if err := e.worker.EmitOpen(ctx, sub, &results); err != nil {
+			return fmt.Errorf("emit the windows that are still open: %w", err)
+		}
+	}
+	results.Finish(e.Warn)
+	return e.settle(ctx)
+}
+
+// settle steps the worker until it has nothing to do, and waits for nothing outside of the engine.
+func (e *engine) settle(ctx context.Context) error {
+	for quiet := 0; ; {
+		worked, err := e.step(ctx)
+		if err = cmp.Or(e.broken, err, ctx.Err()); err != nil {
+			return err
+		}
+		waits := e.waitsFor()
+		if waits != "" && !worked && time.Since(e.moved) > e.Timeout {
+			return errors.Join(fmt.Errorf("the tasks have waited for %s for %v without progress: remove the cause, or raise --replay-timeout", waits, e.Timeout), e.problem)
+		}
+		switch quiet++; {
+		case worked:
+			quiet = 0
+		case quiet < quietLooks:
+		case waits == "":
+			return nil
+		default:
+			e.sleep(ctx)
+			quiet = 0
+		}
+	}
+}
+
+// step reports whether the worker has processed or committed something.
+func (e *engine) step(ctx context.Context) (worked bool, err error) {
+	e.intake.Take()
+	for len(e.returned) > 0 {
+		e.finish(<-e.returned)
+	}
+	if !time.Now().Before(e.retryAt) { // this step ends the pause
+		e.retryAt = time.Time{}
+	}
+	commits := e.commits
+	if worked, err = e.worker.Step(ctx); !worked && err == nil {
+		err = cmp.Or(e.worker.Punctuate(ctx), e.worker.Commit(ctx))
+	}
+	if !worked || e.commits != commits {
+		e.look()
+	}
+	if event := e.progress(); event != nil {
+		var left int64
+		for p := range e.committed {
+			left += e.end(p) - e.committed[p].Offset
+		}
+		event.Int64("offsets_left", left).Msg("the replay processes records")
+	}
+	return worked || e.commits != commits, err
+}
+
+// waitsFor returns what the tasks wait for outside of the engine, or "".
+func (e *engine) waitsFor() string {
+	for _, f := range e.feeds {
+		if f.waits {
+			return "the cluster"
+		}
+	}
+	if slices.ContainsFunc(e.worker.Tasks(), func(t *worker.Task) bool { return t.Running() && t.Operators.PendingCalls() > 0 }) {
+		return "a call"
+	}
+	if !e.retryAt.IsZero() {
+		return "a retry"
+	}
+	return ""
+}
+
+func (e *engine) sleep(ctx context.Context) {
+	select {
+	case <-e.intake.Ready():
+	case c := <-e.returned:
+		e.finish(c)
+	case <-time.After(time.Until(e.worker.Idle())):
+	case <-ctx.Done():
+	}
+}
+
+// end returns the offset after the records of a partition that tasks read.
+func (e *engine) end(p client.Partition) int64 {
+	if c, recorded := e.cuts[p]; recorded {
+		return c.end
+	}
+	return e.scratch.log(p).committed
+}
+
+// look proves how far the tasks have got.
+func (e *engine) look() {
+	now := time.Now().UnixMilli()
+	for sub, tracker := range e.trackers {
+		look := &watermark.Look{Began: now, Ended: now, Topics: map[string][]watermark.Partition{}}
+		for _, topic := range tracker.Topics() {
+			for i := range e.layout.Partitions[topic] {
+				p := client.Partition{Topic: topic, Partition: i}
+				end := e.end(p)
+				if e.own[topic] && e.phase == reading {
+					end++ // as if another record were on its way
+				}
+				look.Add(topic, e.committed[p].Offset, e.committed[p].Metadata, end)
+			}
+		}
+		progress := tracker.Observe(look)
+		// The input has not stopped, the replay just ends. So no window closes and no row expires by the clock.
+		progress.Complete, progress.Draining = 0, e.phase >= draining
+		e.proven[sub] = progress
+	}
+}

@@ -1,0 +1,264 @@
+package replay
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/state"
+)
+
+// graph has the operators of a plan, each with those before it.
+type graph struct {
+	inputs  []*input
+	outputs []*output
+	// writers has the operators that write each topic, by its full name.
+	writers map[string][]*node
+}
+
+// node is an operator.
+type node struct {
+	plan.Operator
+	// flows send it records. It looks up rows in tables.
+	flows, tables []*node
+	// stores are those of a processor. Other processors can write them, too.
+	stores []*node
+	// input is set for the source of an input topic.
+	input *input
+	// spec describes its store, if it has one.
+	spec  state.Spec
+	graph *graph
+}
+
+// input is an input topic. The survey finds its times.
+type input struct {
+	plan.Source
+	node *node
+	// table is set if it fills a table, which needs the records before the range.
+	table bool
+	// pastEnd is set if its records after the range can change results in it. A record that is out of order gets its turn after
+	// later ones, and finds them in the table that it looks up, or in the store of a processor.
+	pastEnd bool
+	// since is the event time from which the replay has all records. It is earliest if it has all that there ever were.
+	since int64
+	// newest is the greatest time of its partitions. passed is the least one at the offsets that the deployed app has committed.
+	newest, passed int64
+	// compacted is set if the cluster compacts the topic, and truncated if it has deleted its beginning.
+	compacted, truncated bool
+}
+
+// output is a topic or a sink with results.
+type output struct {
+	plan.Topic
+	// name is that of the topic or the sink, and topic the full name of the topic.
+	name, topic string
+	writers     []*node
+	// table is set if only the last record of each key counts.
+	table bool
+}
+
+func newGraph(p *plan.Physical, app string) *graph {
+	g, nodes := &graph{writers: map[string][]*node{}}, map[string]*node{}
+	for _, s := range p.SubTopologies {
+		for _, o := range s.Operators {
+			if nodes[o.Name] == nil || len(o.Inputs) > 0 { // the reader of a repartition has it too, without its inputs
+				nodes[o.Name] = &node{Operator: o, graph: g}
+			}
+			for _, store := range s.Stores {
+				if store.Name == o.Store {
+					nodes[o.Name].spec = store
+				}
+			}
+		}
+	}
+	for _, n := range nodes {
+		n.connect(nodes)
+	}
+	for _, s := range p.SubTopologies {
+		for _, source := range s.Sources {
+			if n := nodes[source.Operator]; !source.Internal {
+				n.input = &input{Source: source, node: n, since: earliest, newest: earliest, passed: latest}
+				g.inputs = append(g.inputs, n.input)
+			}
+		}
+		for _, sink := range s.Sinks {
+			if !sink.DeadLetter && (!sink.Internal || sink.Target != nil) {
+				g.addOutput(sink.Topic, sink.FullName(app), nodes[sink.Operator])
+			}
+		}
+	}
+	for _, n := range nodes {
+		n.markInputs()
+	}
+	for _, o := range g.outputs {
+		o.writers = g.writers[o.topic]
+		o.table = p.Declared[o.topic].Compacted || all(o.writers, func(n *node) bool { return n.hasRows(o.Codec.Windowed) })
+	}
+	slices.SortFunc(g.outputs, func(a, b *output) int { return strings.Compare(a.name, b.name) })
+	return g
+}
+
+func (n *node) connect(nodes map[string]*node) {
+	for i, name := range n.Inputs {
+		switch before := nodes[name]; {
+		case before.Store != "" && len(before.Inputs) == 0:
+			n.stores = append(n.stores, before)
+		case i > 0 && (i >= len(n.Inputs)-n.Lookups || n.Kind == "join-table-within"):
+			n.tables = append(n.tables, before)
+		default:
+			n.flows = append(n.flows, before)
+		}
+	}
+}
+
+func (g *graph) addOutput(t plan.Topic, fullName string, writer *node) {
+	if g.writers[fullName] == nil {
+		g.outputs = append(g.outputs, &output{Topic: t, name: t.Name, topic: fullName})
+	}
+	g.writers[fullName] = append(g.writers[fullName], writer)
+}
+
+// keep removes the outputs that are not named, unless none is.
+func (g *graph) keep(names []string) error {
+	var known []string
+	for _, o := range g.outputs {
+		known = append(known, o.name)
+	}
+	for _, name := range names {
+		if !slices.Contains(known, name) {
+			return fmt.Errorf("the topology has no output %q: use one of %s", name, strings.Join(known, ", "))
+		}
+	}
+	g.outputs = slices.DeleteFunc(g.outputs, func(o *output) bool { return len(names) > 0 && !slices.Contains(names, o.name) })
+	return nil
+}
+
+// markInputs marks the inputs of which the operator needs more than the range.
+func (n *node) markInputs() {
+	for _, before := range upstream(n.tables...) {
+		if in := before.input; in != nil {
+			in.table, in.pastEnd = true, true
+		}
+	}
+	for _, before := range upstream(n) {
+		if in := before.input; in != nil {
+			in.table, in.pastEnd = in.table || n.isTable(), in.pastEnd || len(n.stores) > 0 || n.Kind == "distinct"
+		}
+	}
+}
+
+func (n *node) isTable() bool { return n.Kind == "to-table" || n.Kind == "to-versioned-table" }
+
+// upstream returns some operators and all before them.
+func upstream(last ...*node) []*node {
+	found := slices.Clone(last)
+	for i := 0; i < len(found); i++ {
+		for _, before := range slices.Concat(found[i].flows, found[i].tables, found[i].stores) {
+			if !slices.Contains(found, before) {
+				found = append(found, before)
+			}
+		}
+	}
+	return found
+}
+
+// isLoop reports whether the records of a topic lead to further records in it. Another producer must then write the first ones.
+func (g *graph) isLoop(topic string) bool {
+	for topics, i := []string{topic}, 0; i < len(topics); i++ {
+		for _, n := range upstream(g.writers[topics[i]]...) {
+			switch {
+			case n.Kind != "from":
+			case n.Topic == topic:
+				return true
+			case !slices.Contains(topics, n.Topic):
+				topics = append(topics, n.Topic)
+			}
+		}
+	}
+	return false
+}
+
+// feed notes that an input gets the results of the replay, and no recorded ones.
+func (g *graph) feed(in *input) {
+	if in.node.input = nil; !g.isLoop(in.Name) {
+		in.node.flows = g.writers[in.Name]
+	}
+	g.inputs = slices.DeleteFunc(g.inputs, func(other *input) bool { return other == in })
+}
+
+func all(nodes []*node, f func(*node) bool) bool {
+	return !slices.ContainsFunc(nodes, func(n *node) bool { return !f(n) })
+}
+
+// keepsRows reports whether the operator emits one record with the same key for each that it gets.
+func (n *node) keepsRows() bool {
+	return slices.Contains([]string{"to", "map-values", "map-values-async", "peek", "repartition"}, n.Kind)
+}
+
+// leavesTable reports whether the operator turns the updates of a table into a stream.
+func (n *node) leavesTable() bool { return n.Kind == "stream" || n.Kind == "drop-window" }
+
+// isFinal reports whether the operator, which belongs to a table, emits each row once.
+func (n *node) isFinal() bool {
+	return n.Final || n.Windows != nil && n.Windows.OnClose || (n.Kind == "filter-table" || n.Kind == "map-table") && n.flows[0].isFinal()
+}
+
+// hasRows reports whether a record of the operator replaces the earlier ones with its key. That holds for the updates of a table.
+// It also holds for the results of closed windows while their keys have the window, because they replace provisional results.
+func (n *node) hasRows(windowed bool) bool {
+	switch {
+	case n.leavesTable():
+		return windowed && n.Kind == "stream" || !n.flows[0].isFinal()
+	case n.Kind == "map" && n.flows[0].Kind == "top":
+		return windowed
+	case n.keepsRows() || n.Kind == "filter":
+	case n.Kind == "map" || n.Kind == "select-key":
+		windowed = false // several rows can get the same key now
+	default:
+		return false
+	}
+	return n.flows[0].hasRows(windowed)
+}
+
+// comesFromEntity reports whether an event-sourced entity writes the output.
+func (o *output) comesFromEntity() bool {
+	return slices.ContainsFunc(upstream(o.writers...), func(n *node) bool { return n.spec.Kind == state.Events })
+}
+
+// doubts returns the reasons why the results of the same program can differ for an output.
+func (o *output) doubts() (doubts []string) {
+	add := func(format string, arguments ...any) { doubts = append(doubts, fmt.Sprintf(format, arguments...)) }
+	var direct []*node // their updates reach the output as they are
+	for _, n := range o.writers {
+		for n.keepsRows() {
+			n = n.flows[0]
+		}
+		direct = append(direct, n)
+	}
+	for _, n := range upstream(o.writers...) {
+		switch in := n.input; {
+		case n.leavesTable() && !n.flows[0].isFinal() && !(o.table && n.Kind == "stream" && slices.Contains(direct, n)):
+			add("the single updates of %q reach further operators, and which ones a table emits depends on its commits", n.flows[0].Name)
+		case strings.HasSuffix(n.Kind, "join-global-table"):
+			add("%q looks up the %s as it is now, and not as it was", n.Name, n.Detail)
+		case n.Kind == "map-values-async":
+			add("%q makes its calls now, and may get other answers", n.Name)
+		case n.Kind == "distinct":
+			add("%q does not know which records had passed it before the replay begins", n.Name)
+		case n.Kind == plan.KindRollup:
+			add("it is not known how long the rules of %q wait, so the deployed app may not have emitted its last intervals", n.Name)
+		case n.spec.Topic != "":
+			add("the permanent store %q begins empty, and not with the records of topic %q", n.Store, n.spec.Topic)
+		case strings.Contains(n.Detail, "wall time") || n.Windows != nil && n.Windows.IdleMS > 0:
+			add("%q uses the clock", n.Name)
+		case n.TTL.MS > 0:
+			add("the rows of %q expire, and the deployed app may have removed others by now", n.Name)
+		case in != nil && in.compacted:
+			add("topic %q is compacted, so it may have lost values that the deployed app has seen", in.Name)
+		case in != nil && in.table && in.truncated:
+			add("retention has deleted the beginning of topic %q, so its table can lack rows", in.Name)
+		}
+	}
+	return doubts
+}

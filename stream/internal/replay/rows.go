@@ -1,0 +1,185 @@
+package replay
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/binary"
+	"hash/fnv"
+	"iter"
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/state"
+)
+
+// row is a result of the deployed app or of the replay.
+type row struct {
+	plan.Record
+	// provisional is set for a result of a window that is still open in the replay.
+	provisional bool
+	// Rows are sorted by id. Those with the same group stand for the same result, and those with the same id are equal if they are
+	// records of a stream. See [rows] for the layout.
+	id, group []byte
+	// decoded is its value in the form in which it is compared, or nil until that is needed.
+	decoded *any
+}
+
+// rows sorts the results of one side in a store. Its keys are:
+//
+//	row of a table        | 0 | key |
+//	record of a stream    | 1 | timestamp | key | hash of the value | sequence number |
+//
+// So the last record of a key remains of a table, and every record of a stream. The id of a record of a stream leaves out the
+// sequence number, and its group the hash too. A record without a key always counts as one of a stream. Values are a flag and a
+// batch with one record.
+type rows struct {
+	store   state.Engine
+	table   bool
+	batch   state.Batch
+	builder *record.Builder
+	count   uint64
+	// These are reused.
+	key, value []byte
+	// err is that of all.
+	err error
+}
+
+const hashSize, sequenceSize = 16, 8
+
+func (s *scratch) newRows(ctx context.Context, table bool) (*rows, error) {
+	store, err := s.open(ctx)
+	return &rows{store: store, table: table, builder: record.NewBuilder(record.CodecNone)}, err
+}
+
+func (s *rows) add(r *plan.Record, provisional bool) error {
+	if s.count++; s.table && r.Key != nil {
+		s.key = append(append(s.key[:0], 0), r.Key...)
+	} else {
+		s.key = binary.BigEndian.AppendUint64(append(s.key[:0], 1), uint64(r.Timestamp))
+		s.key = append(binary.AppendUvarint(append(s.key, flag(r.Key == nil)), uint64(len(r.Key))), r.Key...)
+		hash := fnv.New128a()
+		hash.Write([]byte{flag(r.Value == nil)})
+		hash.Write(r.Value)
+		s.key = binary.BigEndian.AppendUint64(hash.Sum(s.key), s.count)
+	}
+	s.builder.Reset()
+	s.builder.Append(r.Timestamp, r.Key, r.Value, r.Headers)
+	s.value = s.builder.Build(append(s.value[:0], flag(provisional)))
+	if s.batch.Put(s.key, s.value); s.batch.Bytes() < batchBytes {
+		return nil
+	}
+	return s.flush()
+}
+
+func flag(set bool) byte {
+	if set {
+		return 1
+	}
+	return 0
+}
+
+func (s *rows) flush() error {
+	defer s.batch.Reset()
+	return s.store.Apply(&s.batch)
+}
+
+// all returns the rows in order. The caller can keep them. Check err afterwards.
+func (s *rows) all() iter.Seq[*row] {
+	return func(yield func(*row) bool) {
+		err := s.store.Scan(nil, nil, false, func(key, value []byte) bool {
+			var records []plan.Record
+			if records, s.err = appendRecords(nil, bytes.Clone(value[1:])); s.err != nil {
+				return false
+			}
+			r := &row{Record: records[0], provisional: value[0] == 1, id: bytes.Clone(key)}
+			if r.group = r.id; !r.ofTable() {
+				r.id, r.group = r.id[:len(key)-sequenceSize], r.id[:len(key)-sequenceSize-hashSize]
+			}
+			return yield(r)
+		})
+		if err != nil {
+			s.err = err
+		}
+	}
+}
+
+func (r *row) ofTable() bool { return r.id[0] == 0 }
+
+// exists reports whether there is a result, which is not so for a deleted row of a table. r can be nil.
+func (r *row) exists() bool { return r != nil && (r.Value != nil || !r.ofTable()) }
+
+// maxUnmatched limits the records of a stream that have the same time and key, and wait in memory for a partner that is equal only
+// within the tolerance or in its decoded form.
+const maxUnmatched = 1000
+
+// match merges the sorted rows of both sides, and calls pair for each result until that returns an error. A side without the
+// result is nil. The records of streams are a multiset: equal ones are paired first, and then those that are left with the same
+// time and key.
+func match(deployed, replayed iter.Seq[*row], equal func(a, b *row) bool, pair func(deployed, replayed *row) error) error {
+	nextOld, stopOld := iter.Pull(deployed)
+	defer stopOld()
+	nextNew, stopNew := iter.Pull(replayed)
+	defer stopNew()
+	var group []byte
+	var olds, news []*row // of the group, without a partner
+	a, _ := nextOld()
+	b, _ := nextNew()
+	for a != nil || b != nil {
+		var old, replay *row
+		if b == nil || a != nil && bytes.Compare(a.id, b.id) <= 0 {
+			old = a
+		}
+		if a == nil || b != nil && bytes.Compare(b.id, a.id) <= 0 {
+			replay = b
+		}
+		if next := cmp.Or(old, replay).group; !bytes.Equal(next, group) || max(len(olds), len(news)) >= maxUnmatched {
+			if err := matchRest(olds, news, equal, pair); err != nil {
+				return err
+			}
+			group, olds, news = next, nil, nil
+		}
+		switch {
+		case old == nil:
+			news = append(news, replay)
+		case replay == nil:
+			olds = append(olds, old)
+		default:
+			if err := pair(old, replay); err != nil {
+				return err
+			}
+		}
+		if old != nil {
+			a, _ = nextOld()
+		}
+		if replay != nil {
+			b, _ = nextNew()
+		}
+	}
+	return matchRest(olds, news, equal, pair)
+}
+
+// matchRest pairs the rows of a group whose bytes differ.
+func matchRest(olds, news []*row, equal func(a, b *row) bool, pair func(deployed, replayed *row) error) error {
+	var unequal []*row
+	for _, old := range olds {
+		i := slices.IndexFunc(news, func(replay *row) bool { return equal(old, replay) })
+		if i < 0 {
+			unequal = append(unequal, old)
+			continue
+		}
+		if err := pair(old, news[i]); err != nil {
+			return err
+		}
+		news = slices.Delete(news, i, i+1)
+	}
+	both := max(len(unequal), len(news))
+	unequal, news = append(unequal, make([]*row, both-len(unequal))...), append(news, make([]*row, both-len(news))...)
+	for i := range both {
+		if err := pair(unequal[i], news[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,150 @@
+package replay
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// span is what a result needs of the records at one place in the topology.
+type span struct {
+	// It depends on the records with event times from first to last, or on the fact that there are none.
+	first, last int64
+	// closes is the watermark at which it is emitted, or 0 if it does not wait for one.
+	closes int64
+	// window is the one in the key of the result, until the span has passed the operator that made it.
+	window *serde.Window
+	// suppressed is set if the next windows count as if they emitted on close.
+	suppressed bool
+}
+
+// extent is what a result needs of the input topics, and what they have.
+type extent struct {
+	first, last, closes int64
+	// cut is set if it depends on records that the replay does not have.
+	cut bool
+	// newest and passed are those of the inputs whose records flow into it, see [input].
+	newest, passed int64
+}
+
+// extent returns the extent of a result with a timestamp. window is that of its key, or nil.
+func (o *output) extent(timestamp int64, window *serde.Window) extent {
+	e := extent{first: timestamp, last: timestamp, newest: earliest, passed: latest}
+	for _, n := range o.writers {
+		n.trace(span{first: timestamp, last: timestamp, window: window}, true, &e)
+	}
+	return e
+}
+
+// trace follows a result back from an operator to the inputs, and widens its span on the way. For example, a count of the hour
+// from 12:00 with the timestamp 12:40 and a grace of five minutes depends on the records from 12:00 to 12:59:59.999, and closes at
+// 13:05. If these come from a join within a minute, it depends on their input from 11:59.
+//
+// A span may be too wide, which makes a result not comparable. It must not be too narrow, because that reports a difference that
+// does not exist. So an operator with state depends on all earlier records, unless widen knows better.
+func (n *node) trace(s span, flows bool, e *extent) {
+	s = n.widen(s)
+	if in := n.input; in != nil {
+		e.cut, e.last = e.cut || max(s.first, earliest) < in.since, max(e.last, s.last)
+		if flows {
+			e.first, e.closes, e.newest, e.passed = min(e.first, s.first), max(e.closes, s.closes), max(e.newest, in.newest), min(e.passed, in.passed)
+		}
+	}
+	if len(n.stores) > 0 { // a processor behind any other input can have written them
+		e.cut = e.cut || slices.ContainsFunc(n.graph.inputs, func(in *input) bool { return in.since > earliest })
+	}
+	for _, before := range n.flows {
+		before.trace(s, flows, e)
+	}
+	for _, table := range n.tables {
+		table.trace(span{first: s.first, last: s.last}, false, e)
+	}
+}
+
+// widen returns the span at the input of the operator for one at its output.
+func (n *node) widen(s span) span {
+	switch w := n.Windows; {
+	case n.Kind == "suppress" && n.Final:
+		s.suppressed = true
+		return s
+	case n.Kind == "suppress":
+		s.closes = max(s.closes, s.last+1) + n.WaitMS
+		return s
+	case n.isTable(), n.Kind == "map-values-async":
+		return s
+	case n.Kind == "distinct":
+		s.first -= w.SizeMS
+	case n.Kind == "join-table-within":
+		s.last += n.WaitMS
+		s.closes = max(s.closes+n.WaitMS, s.last+1)
+	case w != nil:
+		s = widenByWindows(s, w)
+	case n.Store != "" || len(n.stores) > 0 || strings.Contains(n.Detail, " time every "):
+		if s.first = earliest; n.Final || n.Kind == "delay" || n.Store == "" && n.hasTimers() {
+			s.last += n.WaitMS
+			s.closes = max(s.closes+n.WaitMS, s.last+1)
+		}
+	default:
+		return s
+	}
+	s.window, s.suppressed = nil, false
+	return s
+}
+
+// hasTimers reports whether a processor has punctuations or timers.
+func (n *node) hasTimers() bool {
+	return n.Detail != "" || slices.ContainsFunc(n.stores, func(store *node) bool { return store.Kind == "timers" })
+}
+
+func widenByWindows(s span, w *plan.Windows) span {
+	waits, key := w.OnClose || s.suppressed || s.closes > 0, s.window
+	switch {
+	case w.Kind == "session":
+		if s.first = earliest; key != nil { // a session can be of any length
+			s.first, s.last = key.Start-w.GapMS, key.End
+		}
+		s.last, s.closes = s.last+w.GapMS, s.closes+w.GapMS
+	case w.Kind == "sliding" && key != nil && key.End-key.Start == w.SizeMS:
+		// The window exists because of a record at its end, or one just before its start.
+		s.first, s.last, s.closes = key.Start-1, key.End, s.closes+w.SizeMS
+	case w.Kind == "sliding", w.Kind == "join":
+		reach := max(w.SizeMS+1, w.BeforeMS, w.AfterMS)
+		s.first, s.last, s.closes = s.first-reach, s.last+reach, s.closes+reach
+	default:
+		if key != nil && key.End-key.Start == w.SizeMS && key.Start <= s.first && s.last < key.End { // it is one of several hopping windows
+			s.first, s.last = key.Start, key.End-1
+		} else {
+			s.first, s.last = firstStart(w, s.first), lastEnd(w, s.last)-1
+		}
+		if s.closes > 0 {
+			s.closes = lastEnd(w, s.closes-1)
+		}
+	}
+	if s.closes = max(s.closes, s.last+1) + w.GraceMS; !waits {
+		s.closes = 0
+	}
+	return s
+}
+
+// firstStart returns the start of the first tumbling, hopping or calendar window that has a time.
+func firstStart(w *plan.Windows, time int64) int64 {
+	switch {
+	case time <= 0:
+		return time
+	case w.Calendar != nil:
+		return w.Calendar.Window(time).Start
+	case time < w.SizeMS:
+		return 0
+	}
+	return ((time-w.SizeMS)/w.AdvanceMS + 1) * w.AdvanceMS
+}
+
+// lastEnd returns the end of the last such window.
+func lastEnd(w *plan.Windows, time int64) int64 {
+	if w.Calendar != nil {
+		return w.Calendar.Window(time).End
+	}
+	return time - time%w.AdvanceMS + w.SizeMS
+}
