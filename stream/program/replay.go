@@ -77,8 +77,14 @@ func (o *replayOptions) run(ctx context.Context, built *topology.Plan, c *cluste
 	}
 	c.log.Warn().Msg("the replay writes nothing to the cluster and calls no sink, but the functions of the topology really run: " +
 		"if they call a service or write to a database, they do so now")
+	physical := plan.Open(built)
+	if registry := c.config.SchemaRegistry; registry != nil {
+		scratch := *registry
+		scratch.Scratch = true
+		physical = physical.Using(&scratch)
+	}
 	report, err := replay.Run(ctx, replay.Config{
-		App: c.config.AppID, Plan: plan.Open(built), Client: c.client, Range: o.times, Topics: o.topics, Dir: c.dir, MemoryBytes: c.config.MemoryBytes,
+		App: c.config.AppID, Plan: physical, Client: c.client, Range: o.times, Topics: o.topics, Dir: c.dir, MemoryBytes: c.config.MemoryBytes,
 		Diff: o.diff, Tolerance: o.tolerance, Examples: o.examples, Results: stdout, Timeout: o.timeout, Log: c.log,
 	})
 	switch {

@@ -1,7 +1,7 @@
 package plan
 
 // Codec decodes the records of a source or a sink outside of a task, with the serdes and the functions of the program. It is
-// too slow for the engine, because it allocates for each record. It is not safe for concurrent use.
+// too slow for the engine, because it allocates for each record.
 type Codec struct {
 	// Decode returns the key and the value of a record. Null gives the zero value of the type.
 	Decode func(*Record) (key, value any, err error)

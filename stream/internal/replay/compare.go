@@ -183,8 +183,8 @@ func (c *comparison) findDeleted(ctx context.Context) error {
 // extentOf returns the extent of a result.
 func (c *comparison) extentOf(r *plan.Record) extent {
 	var window *serde.Window
-	if c.Codec.Windowed && r.Key != nil {
-		if key, _, err := c.Codec.Decode(&plan.Record{Key: r.Key, Headers: r.Headers}); !c.failed(err) {
+	if c.codec.Windowed && r.Key != nil {
+		if key, _, err := c.codec.Decode(&plan.Record{Key: r.Key, Headers: r.Headers}); !c.failed(err) {
 			w := key.(interface {
 				StartTime() time.Time
 				EndTime() time.Time
@@ -298,7 +298,7 @@ func (c *comparison) decode(r *row) any {
 		d.UseNumber()
 		err = d.Decode(&value)
 	} else {
-		_, value, err = c.Codec.Decode(&r.Record)
+		_, value, err = c.codec.Decode(&r.Record)
 	}
 	if c.failed(err) {
 		value = undecodable(r.Value)
@@ -315,7 +315,7 @@ func (c *comparison) isJSON(r *row) bool {
 func (c *comparison) keyText(r *row) string {
 	text := "null"
 	if r.Key != nil {
-		key, _, err := c.Codec.Decode(&plan.Record{Key: r.Key, Headers: r.Headers})
+		key, _, err := c.codec.Decode(&plan.Record{Key: r.Key, Headers: r.Headers})
 		if c.failed(err) {
 			key = r.Key
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/memory"
 	"github.com/leatlog/leat/stream/internal/intake"
+	"github.com/leatlog/leat/stream/internal/outage"
 	"github.com/leatlog/leat/stream/internal/task"
 	"github.com/leatlog/leat/stream/internal/worker"
 )
@@ -139,8 +140,16 @@ func (r *replay) loadGlobals(ctx context.Context, backend state.Backend) (map[st
 		if err != nil {
 			return nil, err
 		}
+		recode := r.Plan.Recoder(topic)
 		for p, end := range ends {
-			if err := r.read(ctx, p, 0, end, func(row *plan.Record) error { return g.Apply(p.Partition, []plan.Record{*row}) }); err != nil {
+			if err := r.read(ctx, p, 0, end, func(row *plan.Record) error {
+				rows := []plan.Record{*row}
+				invalid := func(error) { r.note("Rows of the global table %q with invalid keys are ignored.", topic) }
+				if err := outage.Recode(ctx, recode, rows, outage.Log(r.Log), invalid); err != nil {
+					return err
+				}
+				return g.Apply(p.Partition, rows)
+			}); err != nil {
 				return nil, err
 			}
 		}

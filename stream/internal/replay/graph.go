@@ -34,7 +34,8 @@ type node struct {
 // input is an input topic. The survey finds its times.
 type input struct {
 	plan.Source
-	node *node
+	codec *plan.Codec
+	node  *node
 	// table is set if it fills a table, which needs the records before the range.
 	table bool
 	// pastEnd is set if its records after the range can change results in it. A record that is out of order gets its turn after
@@ -51,6 +52,7 @@ type input struct {
 // output is a topic or a sink with results.
 type output struct {
 	plan.Topic
+	codec *plan.Codec
 	// name is that of the topic or the sink, and topic the full name of the topic.
 	name, topic string
 	writers     []*node
@@ -78,7 +80,7 @@ func newGraph(p *plan.Physical, app string) *graph {
 	for _, s := range p.SubTopologies {
 		for _, source := range s.Sources {
 			if n := nodes[source.Operator]; !source.Internal {
-				n.input = &input{Source: source, node: n, since: earliest, newest: earliest, passed: latest}
+				n.input = &input{Source: source, codec: source.NewCodec(p.Registry), node: n, since: earliest, newest: earliest, passed: latest}
 				g.inputs = append(g.inputs, n.input)
 			}
 		}
@@ -92,8 +94,8 @@ func newGraph(p *plan.Physical, app string) *graph {
 		n.markInputs()
 	}
 	for _, o := range g.outputs {
-		o.writers = g.writers[o.topic]
-		o.table = p.Declared[o.topic].Compacted || all(o.writers, func(n *node) bool { return n.hasRows(o.Codec.Windowed) })
+		o.writers, o.codec = g.writers[o.topic], o.NewCodec(p.Registry)
+		o.table = p.Declared[o.topic].Compacted || all(o.writers, func(n *node) bool { return n.hasRows(o.codec.Windowed) })
 	}
 	slices.SortFunc(g.outputs, func(a, b *output) int { return strings.Compare(a.name, b.name) })
 	return g

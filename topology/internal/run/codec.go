@@ -16,10 +16,9 @@ func codecs[K, V any](keys Serde[K], values Serde[V]) newCodec {
 	_, windowed := any(new(K)).(interface{ StartTime() time.Time })
 	return func(registry *serde.Registry, topic string) *plan.Codec {
 		keys, values := serde.Bind(keys, plan.PlaceOf(registry, topic, true)), serde.Bind(values, plan.PlaceOf(registry, topic, false))
-		ids := plan.SchemaIDsOf(keys, values)
 		return &plan.Codec{Windowed: windowed, Decode: func(in *plan.Record) (key, value any, err error) {
 			defer recoverTo(&err)
-			r, err := Decode(keys, values, ids.Prefixed(in))
+			r, err := Decode(keys, values, in)
 			if err != nil {
 				return nil, nil, err
 			}
