@@ -143,6 +143,7 @@ func (s flow) aggregation(name string, kind graph.Kind, given bool, aggregates r
 	rows := flow{t: s.t, key: s.key, value: aggregates}.stored(name, o)
 	op := s.stateful(name, kind, o, rows.types(), state.Spec{KeyFormat: rows.key.Name(), ValueFormat: rows.value.Name()})
 	op.node.Mergeable, op.node.Drops = kind == graph.Count || o.merger != nil, kind != graph.Count && op.policy.Skip
+	op.node.Routing = routedBy(run.TableOwner(state.KeyValue), rows.key)
 	return op, rows
 }
 
@@ -221,5 +222,6 @@ func (g *windowedFlow) aggregation(name string, kind graph.Kind, given bool, agg
 	if w.kind == sessionWindows {
 		n.Store.Kind, n.Store.WindowSize = state.Session, 0
 	}
+	n.Routing.Owner = run.TableOwner(n.Store.Kind)
 	return op, rows, timing
 }

@@ -38,6 +38,7 @@ func (s *Stream[K, V]) MapValuesAsync[R any](name string, f func(context.Context
 	in := s.out.stored(name, o)
 	op := in.stateful(name, run.KindAsync, o, in.types(), in.backlogStore("sequence"))
 	op.node.ByKey, op.node.Detail = false, fmt.Sprintf("concurrency %d, timeout %v", o.concurrency, o.callTimeout)
+	op.node.Routing = routedBy(run.BacklogOwner, in.key)
 	t.needs(f != nil, name, run.KindAsync)
 	if o.concurrency < 1 {
 		t.mistake(name, "Concurrency is %d: use at least 1", o.concurrency)

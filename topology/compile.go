@@ -94,6 +94,7 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 			s.Stores = append(s.Stores, *index)
 		}
 	}
+	s.Routings = t.routings(g, part)
 	code := t.code[:len(t.code):len(t.code)] // without operators that are added later
 	s.NewUsing = func(ctx plan.Context, registry *serde.Registry) (plan.Processor, error) {
 		return run.New(ctx, g, part, code, sinks, deadLetters, registry)

@@ -36,6 +36,7 @@ func (s flow) distinct(name string, within time.Duration, o *options) *operator 
 	})
 	op.node.Ordered = true
 	op.node.Detail, op.node.Windows = fmt.Sprintf("within %v", within), &plan.Windows{Kind: "tumbling", SizeMS: within.Milliseconds()}
+	op.node.Routing = routedBy(run.TableOwner(state.Window), s.key)
 	return op
 }
 

@@ -3,6 +3,7 @@ package topology
 import (
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -11,18 +12,20 @@ import (
 //
 // An error of its methods stops the task, also if the processor ignores it.
 type EncodedStore struct {
-	spec state.Spec
-	run  run.EncodedStore
+	spec    state.Spec
+	run     run.EncodedStore
+	routing graph.Routing
 }
 
 // NewEncodedStore returns a store of any kind. Its keys must have the layout of that kind.
 func NewEncodedStore(spec state.Spec) *EncodedStore {
-	return &EncodedStore{spec, run.EncodedStore{Name: spec.Name}}
+	return &EncodedStore{spec: spec, run: run.EncodedStore{Name: spec.Name}}
 }
 
 func (s *EncodedStore) declare(t *Topology) int {
 	if _, known := t.stores[s]; !known {
 		n := t.storeNode(s.spec.Name, run.KindStore, &options{inMemory: s.spec.InMemory, permanent: s.spec.Topic}, s.spec)
+		n.Routing = s.routing
 		t.stores[s] = t.add(n, run.Code{Compile: run.NoRecords})
 	}
 	return t.stores[s]

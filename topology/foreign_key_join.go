@@ -56,6 +56,7 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second
 		t.formerly(&requests, *o.formerly+"-subscriptions")
 		t.formerly(&answers, *o.formerly+"-responses")
 	}
+	rows.Routing, subscribers.Routing = routedBy(run.TableOwner(state.KeyValue), a.key), routedBy(run.SizedKey, b.key)
 	left := t.add(rows, run.Code{Compile: spec.Rows})
 	requests.Inputs = []int{left}
 	subscribers.Inputs = []int{t.add(requests, spec.Subscriptions())}

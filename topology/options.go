@@ -83,6 +83,7 @@ type options struct {
 	retention   time.Duration
 	compacted   bool
 	inMemory    bool
+	sameKeys    bool
 	permanent   string
 	serdes      []chosenSerde
 	migrations  []*run.Migration // nil for one without a function

@@ -36,6 +36,7 @@ func (d *processorStore[K, V]) declareStore(t *Topology, s ProcessorStore) int {
 	}
 	n := t.processorStoreNode(spec.Name, kind, &d.options, spec, d.key, d.value)
 	t.setHistory(&n)
+	n.Routing = processorRouting(d.options.sameKeys, run.TableOwner(spec.Kind), d.key)
 	t.stores[s] = t.add(n, run.Code{Compile: run.NoRecords, Rows: plan.NewRowFormat(d.key, d.value)}) // its processors open it
 	return t.stores[s]
 }
@@ -59,7 +60,7 @@ func (t *Topology) processorStoreNode(name string, kind graph.Kind, o *options, 
 // KeyValueStore is a store of a [Processor], ordered by the bytes of the keys. Each task has its
 // own part, with the keys of its partition. Processors that declare the same store share it and run
 // in the same tasks. Writes stay in a cache until the commit and belong to it. After a restart the
-// store is restored from its changelog.
+// store is restored from its changelog. A rescale needs [KeyValueStore.SameKeys].
 //
 //	visits := topology.NewKeyValueStore("visits", serde.String, serde.Int64)
 type KeyValueStore[K, V any] struct {
@@ -87,6 +88,9 @@ func (s *KeyValueStore[K, V]) Get(c *ProcessorContext, key K) (value V, found bo
 
 // Put sets the value of a key. The store keeps the value. A null value removes the key.
 func (s *KeyValueStore[K, V]) Put(c *ProcessorContext, key K, value V) error {
+	if err := s.checkKey(c, key); err != nil {
+		return err
+	}
 	return s.run.Put(&c.run, key, value, false)
 }
 
@@ -146,6 +150,9 @@ func (s *VersionedStore[K, V]) runtime() run.Store { return &s.run }
 // same time. A null value is a Delete. stored is false if the time is before the history of the
 // store. Then Put does nothing.
 func (s *VersionedStore[K, V]) Put(c *ProcessorContext, key K, value V, at time.Time) (stored bool, err error) {
+	if err := s.checkKey(c, key); err != nil {
+		return false, err
+	}
 	return s.run.Put(&c.run, key, value, false, at)
 }
 

@@ -108,6 +108,7 @@ func joinStreams[K, A, B, R any](name string, kind graph.Kind, a, b flow, within
 	n := &op.node
 	n.Ordered, n.Final, n.Detail = true, kind != "join-streams", within.String()
 	n.Windows = &plan.Windows{Kind: "join", BeforeMS: spec.Before, AfterMS: spec.After, GraceMS: spec.Grace, OnClose: n.Final}
+	n.Routing = routedBy(run.TableOwner(state.Window), a.key)
 	a.also(b, n)
 	return &Stream[K, R]{results[K, R](a, op.add(spec.Compile))}
 }

@@ -132,5 +132,6 @@ func (t table) suppress(name string, rule Suppression, o *options) (*operator, f
 	op := s.stateful(name, graph.Suppress, o, s.types(), state.Spec{KeyFormat: s.key.Name(), ValueFormat: "suppressed(" + s.value.Name() + ")"})
 	op.node.ByKey, op.node.Final, op.node.Detail = false, rule.untilClose, rule.String()
 	op.node.Wait = rule.limit
+	op.node.Routing = routedBy(window.SuppressionOwner, s.key)
 	return op, s
 }

@@ -85,6 +85,7 @@ func (s flow) toTable(name string, kind graph.Kind, store state.Spec, o *options
 	op := s.stateful(name, kind, o, s.types(), store)
 	op.node.Ordered = true
 	s.t.setHistory(&op.node)
+	op.node.Routing = routedBy(run.TableOwner(store.Kind), s.key)
 	return op, s
 }
 

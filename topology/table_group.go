@@ -44,6 +44,7 @@ func groupTable[K, V, K2, V2 any](s flow, name string, f func(K, V) (K2, V2), o 
 	rows.Name, rows.Durable, rows.ByKey, rows.ChangesKey = s.t.defaultName(name+".rows"), false, true, true
 	rows.Inputs, rows.DeadLetter = []int{s.node}, op.policy.DeadLetter
 	rows.Types = append(storedTypes(s.key, value), run.KeyType("groups", out.key))
+	rows.Routing = routedBy(run.TableOwner(state.KeyValue), s.key)
 	op.node.Inputs = []int{s.t.add(rows, run.Code{Compile: spec.Compile})}
 	out.value = run.ChangeSerde[V2]{Value: value}
 	return &GroupedTable[K2, V2]{addRegroup[K2, run.Change[V2]](op, out, run.Forward[K2, run.Change[V2]]()), value}

@@ -46,6 +46,11 @@ func NewWallTimers[K, V any](name string, key Serde[K], value Serde[V], fire fun
 // Set sets the timer of a key, and replaces the one that it had. The time is rounded down to whole milliseconds, and one in
 // the past counts as the present.
 func (t *Timers[K, V]) Set(c *ProcessorContext, key K, at time.Time, value V) error {
+	if t.options.sameKeys {
+		if err := run.CheckSameKey(&c.run, t.run.Name, key); err != nil {
+			return err
+		}
+	}
 	return t.run.Set(&c.run, key, at, value)
 }
 
@@ -76,7 +81,7 @@ func (t *Topology) declareTimers(timers ProcessorStore, name string, o *options,
 		t.mistake(name, "the function of these timers is nil")
 	}
 	n := t.processorStoreNode(name, run.KindTimers, o, scheduleStore("timers", wall, key, value), key, value)
-	n.Detail = clockText(wall)
+	n.Detail, n.Routing = clockText(wall), processorRouting(o.sameKeys, run.IndexOwner, key)
 	t.stores[timers] = t.add(n, run.Code{Compile: run.NoRecords}) // its processor opens it
 	return t.stores[timers]
 }
@@ -122,5 +127,6 @@ func (s flow) delay(name string, wall, given bool, o *options) (*operator, flow)
 	s = s.stored(name, o)
 	op := s.stateful(name, run.KindDelay, o, s.types(), scheduleStore("delayed", wall, s.key, s.value))
 	op.node.ByKey, op.node.Ordered, op.node.Fires, op.node.Detail = false, !wall, !wall, clockText(wall)
+	op.node.Routing = routedBy(run.DelayOwner, s.key)
 	return op, s
 }

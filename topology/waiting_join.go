@@ -7,6 +7,7 @@ import (
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/join"
+	"github.com/leatlog/leat/topology/internal/run"
 )
 
 // JoinTableWithin is [Stream.JoinTable] for rows that can arrive after the records that need them. A record
@@ -31,6 +32,7 @@ func (s *Stream[K, V]) JoinTableWithin[T, R any](name string, table *Table[K, T]
 	in.t.complain(name, millisecondsComplaint("time to wait", wait))
 	in.joins(table.table, &op.node)
 	op.node.Wait = wait
+	op.node.Routing = routedBy(run.IndexOwner, in.key)
 	spec := &join.WaitingJoin[K, V, T, R]{Input: inputOf[K, V](in, op.policy), Table: table.table.out.node, Wait: wait, F: f}
 	id := op.add(spec.Compile)
 	unmatched = &Stream[K, V]{sideOutput[K, V](in, id, "unmatched")}

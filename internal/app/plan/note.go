@@ -24,17 +24,21 @@ type Note struct {
 	Calling int64
 	// Holding names the stores of the task in which something waits, see [HoldingText].
 	Holding string
+	// Split is set for an input that got more partitions in a rescale.
+	Split Split
 	// Input is how far event time has got in the partition, as the task encodes it. It has no colon.
 	Input string
 }
 
 // As text, a note is "leat2:<stream time>:<number of the commit>:<topic id, base64url>". The id is
-// missing on brokers without topic ids. ":lag=<time>", ":calling=<time>", ":holding=<text>" and ":input=<text>" can follow.
+// missing on brokers without topic ids. ":lag=<time>", ":calling=<time>", ":holding=<text>", ":split=<numbers>" and
+// ":input=<text>" can follow.
 const (
 	notePrefix  = "leat2:"
 	lagNote     = ":lag="
 	callingNote = ":calling="
 	holdingNote = ":holding="
+	splitNote   = ":split="
 	inputNote   = ":input="
 )
 
@@ -54,6 +58,9 @@ func (n Note) String() string {
 	if n.Holding != "" {
 		text += holdingNote + n.Holding
 	}
+	if n.Split != (Split{}) {
+		text += splitNote + n.Split.text()
+	}
 	if n.Input != "" {
 		text += inputNote + n.Input
 	}
@@ -69,6 +76,8 @@ func ParseNote(s string) Note {
 	}
 	var n Note
 	s, n.Input, _ = strings.Cut(s, inputNote)
+	s, split, _ := strings.Cut(s, splitNote)
+	n.Split = parseSplit(split)
 	s, n.Holding, _ = strings.Cut(s, holdingNote)
 	s, calling, _ := strings.Cut(s[len(notePrefix):], callingNote)
 	n.Calling, _ = strconv.ParseInt(calling, 10, 64)

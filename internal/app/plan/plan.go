@@ -63,6 +63,8 @@ type SubTopology struct {
 	RowFormats map[string]*RowFormat
 	// Types has the user's types in each store, by its name.
 	Types map[string][]StoredType
+	// Routings has what the operators have declared about their stores, by name, see [SubTopology.RoutingOf].
+	Routings map[string]Routing
 	// Operators describes its operators in the order of the records.
 	Operators []Operator
 	// New creates the processor of a task. It is safe for concurrent use.

@@ -210,7 +210,7 @@ var Operators = map[string]Operator{
 		return lines(best)
 	}},
 	"state of a processor": {func(events, rows func() *stream) *stream {
-		history := topology.NewKeyValueStore("history", serde.String, serde.String)
+		history := topology.NewKeyValueStore("history", serde.String, serde.String).SameKeys()
 		updates := rows().ProcessValues(topology.ValuesProcessor[string, string, string]{
 			Stores: []topology.ProcessorStore{history},
 			Process: func(c *topology.ProcessorContext, r *record, forward func(string) error) error {
@@ -322,7 +322,7 @@ var Operators = map[string]Operator{
 
 // processPair is a join with a table, written as a processor.
 func processPair(events, rows func() *stream) *stream {
-	table, out := topology.NewKeyValueStore("table", serde.String, serde.String), topology.NewOutput("pairs", serde.String, serde.String)
+	table, out := topology.NewKeyValueStore("table", serde.String, serde.String).SameKeys(), topology.NewOutput("pairs", serde.String, serde.String)
 	return rows().ProcessPair(events(), topology.PairProcessor[string, string, string]{
 		Stores: []topology.ProcessorStore{table}, Outputs: []topology.ProcessorOutput{out},
 		First: func(c *topology.ProcessorContext, r *record) error { return table.Put(c, r.Key, r.Value) },
@@ -344,7 +344,7 @@ func reportSilence(events, _ func() *stream) *stream {
 	out := topology.NewOutput("silent", serde.String, serde.String)
 	timers := topology.NewTimers("silence", serde.String, serde.String, func(c *topology.ProcessorContext, r *record) error {
 		return out.Forward(c, r.Key, r.Value)
-	})
+	}).SameKeys()
 	return events().Process(topology.Processor[string, string]{
 		Stores: []topology.ProcessorStore{timers}, Outputs: []topology.ProcessorOutput{out},
 		Process: func(c *topology.ProcessorContext, r *record) error {

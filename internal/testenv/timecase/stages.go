@@ -57,7 +57,7 @@ var stages = map[string]stage{
 
 // number numbers the events of each key.
 func number(s *stream) *stream {
-	counts := topology.NewKeyValueStore("numbers", serde.String, serde.Int64)
+	counts := topology.NewKeyValueStore("numbers", serde.String, serde.Int64).SameKeys()
 	return s.InOrder().ProcessValues(topology.ValuesProcessor[string, string, string]{
 		Stores: []topology.ProcessorStore{counts},
 		Process: func(c *topology.ProcessorContext, r *record, forward func(string) error) error {

@@ -11,8 +11,10 @@ import (
 
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/internal/app/watermark"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/changelog"
 	"github.com/leatlog/leat/state/memory"
 	"github.com/leatlog/leat/stream/internal/task"
@@ -116,7 +118,7 @@ func (w *world) start(p *process) {
 		cfg.Outputs = append(cfg.Outputs, output{p, s.FullName(app)})
 	}
 	for _, spec := range p.sub.Stores {
-		to := changelogOutput{w, p, partition{plan.ChangelogTopic(app, spec), p.id.Partition}}
+		to := changelogOutput{w, p, partition{plan.ChangelogTopic(app, spec), p.id.Partition}, spec}
 		s, err := changelog.Open(context.Background(), memory.New(), p.id.String(), spec, changelog.Bounds{End: to.NextOffset()}, time.Hour)
 		check(w.t, err)
 		s.WriteTo(to)
@@ -160,9 +162,19 @@ type changelogOutput struct {
 	w *world
 	p *process
 	partition
+	spec state.Spec
 }
 
+// Append also checks what a rescale relies on: that the operator knows the owner of each row that it writes.
 func (c changelogOutput) Append(timestamp int64, key, value []byte) error {
+	if ownerOf := c.p.sub.RoutingOf(c.spec).Owner; ownerOf != nil {
+		stored, _ := statekey.StoreKey([]byte{}, c.spec.Kind, key)
+		owner, err := ownerOf(stored, value)
+		byKey := !slices.ContainsFunc(c.p.sub.Sources, func(s plan.Source) bool { return !s.Internal }) // tests put their input anywhere
+		if err != nil || byKey && !owner.All && client.PartitionOf(owner.Key, partitions) != c.n {
+			c.w.t.Fatalf("row %q of %s-%d has the owner %+v, %v", stored, c.topic, c.n, owner, err)
+		}
+	}
 	return output{c.p, c.topic}.Append(c.n, timestamp, key, value, nil)
 }
 

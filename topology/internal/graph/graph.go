@@ -107,6 +107,8 @@ type Node struct {
 	Store *state.Spec
 	// Types are the user's types in its store, or in the internal topic that it writes or that a pass may insert behind it.
 	Types []plan.StoredType
+	// Routing tells a rescale how to redistribute the store. Without it, a rescale refuses.
+	Routing Routing
 	// DeadLetter is the topic for records that it cannot process, or "".
 	DeadLetter string
 	// AheadLetter is the topic for records of a Source whose event time is too far ahead, or "".
@@ -153,6 +155,15 @@ type Node struct {
 	Chain int
 	// SubTopology is the sub-topology that runs it. For a Repartition that is the one that writes the topic.
 	SubTopology int
+}
+
+// Routing says to which key each row of a store belongs.
+type Routing struct {
+	// Owner finds the key in a row, and KeyFormat is the name of its serde.
+	Owner     plan.RowOwner
+	KeyFormat string
+	// Refusal explains why there is no Owner, and what the user can do. It can be "".
+	Refusal string
 }
 
 // DeadLetters returns the dead-letter topics of the node.
@@ -262,6 +273,28 @@ func (g *Graph) Readers(id int) []int {
 		}
 	}
 	return readers
+}
+
+// SourcesOf returns the sources and repartitions whose records reach a node within its sub-topology.
+func (g *Graph) SourcesOf(id int) []int {
+	var found []int
+	seen := map[int]bool{}
+	var visit func(id int)
+	visit = func(id int) {
+		for _, input := range g.Nodes[id].Inputs {
+			if seen[input] {
+				continue
+			}
+			seen[input] = true
+			if kind := g.Nodes[input].Kind; kind == Source || kind == Repartition {
+				found = append(found, input)
+				continue
+			}
+			visit(input)
+		}
+	}
+	visit(id)
+	return found
 }
 
 // Order returns all nodes that are not merged, each one after its inputs. If several nodes are

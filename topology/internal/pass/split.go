@@ -120,7 +120,7 @@ func checkCopartitioning(g *graph.Graph) []Problem {
 			if !g.Nodes[id].ByKey {
 				continue
 			}
-			met := sourcesOf(g, id)
+			met := g.SourcesOf(id)
 			for _, source := range met {
 				g.Nodes[source].Keyed = true
 				together.join(slices.Index(s.Sources, met[0]), slices.Index(s.Sources, source))
@@ -129,28 +129,6 @@ func checkCopartitioning(g *graph.Graph) []Problem {
 		s.Copartitioned = together.groups()
 	}
 	return nil
-}
-
-// sourcesOf returns the sources and repartitions whose records reach a node within its sub-topology.
-func sourcesOf(g *graph.Graph, id int) []int {
-	var found []int
-	seen := map[int]bool{}
-	var visit func(id int)
-	visit = func(id int) {
-		for _, input := range g.Nodes[id].Inputs {
-			if seen[input] {
-				continue
-			}
-			seen[input] = true
-			if kind := g.Nodes[input].Kind; kind == graph.Source || kind == graph.Repartition {
-				found = append(found, input)
-				continue
-			}
-			visit(input)
-		}
-	}
-	visit(id)
-	return found
 }
 
 // union is a union-find structure over 0..n-1. The root of a set is its lowest member.

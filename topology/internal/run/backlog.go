@@ -209,8 +209,13 @@ func (b *Backlog[K, V]) Flush() error {
 	return b.write()
 }
 
+// sequenceBits leaves room for the numbers of the records of one commit.
+const sequenceBits = 24
+
 // Open reads the waiting records.
 func (b *Backlog[K, V]) Open() error {
+	// A number must not return after its row was deleted, see [BacklogOwner]. A deletion always follows a completed commit.
+	b.sequence = uint64(b.In.I.Ctx.Commits()) << sequenceBits
 	var returned []*Waiter // they left in a commit that was not completed
 	err := EachRow(b.In.I, b.In.Operator, b.store, nil, nil, func(key, row []byte) error {
 		r, err := parseBacklogRow(row)
@@ -218,7 +223,7 @@ func (b *Backlog[K, V]) Open() error {
 			return b.broken(errBacklogRow)
 		}
 		sequence := binary.BigEndian.Uint64(key)
-		b.sequence = sequence + 1
+		b.sequence = max(b.sequence, sequence+1)
 		switch {
 		case r.commit == 0:
 			b.enqueue(sequence, &r)

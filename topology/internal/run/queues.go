@@ -10,8 +10,8 @@ import (
 // Each record is an entry of a [timeIndex], with the number of its arrival as the time, its key as the id, and the row of a
 // backlog. So the first entry is the oldest record. Two more kinds of rows link the records of a key:
 //
-//	| 'k' | key |         ->  | number of its first record (8) | number of its last record (8) |
-//	| 'n' | number (8) |  ->  | number of the next record with the same key (8) |
+//	| 'k' | key |               ->  | number of its first record (8) | number of its last record (8) |
+//	| 'n' | number (8) | key |  ->  | number of the next record with the same key (8) |
 //
 // Without transactions, a crash can end the changelog after any write. A record is written before it is linked, so a link
 // never leads nowhere. A record that was never linked is deleted, because the task processes it again.
@@ -83,7 +83,7 @@ func (q *Queues) add(row []byte) error {
 	case !found:
 		return q.setEnds(key, number, number)
 	}
-	if err := q.link(last, number); err != nil {
+	if err := q.link(key, last, number); err != nil {
 		return err
 	}
 	return q.setEnds(key, first, number)
@@ -102,9 +102,12 @@ func (q *Queues) setEnds(key []byte, first, last int64) error {
 	return q.index.put(indexKey(key), appendNumber(appendNumber(make([]byte, 0, 16), first), last))
 }
 
-func linkKey(number int64) []byte { return numberKey('n', number) }
+// linkKey has the key of the record, because a rescale must know to which task the link belongs.
+func linkKey(number int64, key []byte) []byte { return append(numberKey(linkPrefix, number), key...) }
 
-func (q *Queues) link(from, to int64) error { return q.index.put(linkKey(from), appendNumber(nil, to)) }
+func (q *Queues) link(key []byte, from, to int64) error {
+	return q.index.put(linkKey(from, key), appendNumber(nil, to))
+}
 
 // Empty reports whether it is known without reading the store that no record waits.
 func (q *Queues) Empty() bool { return len(q.index.head) == 0 && q.index.bound == afterPending }
@@ -169,7 +172,7 @@ func (q *Queues) Remove(w *Queued) (more bool, err error) {
 	if last == w.number {
 		return false, q.index.put(indexKey(w.Key()), nil)
 	}
-	next, err := q.index.get(linkKey(w.number), 8)
+	next, err := q.index.get(linkKey(w.number, w.Key()), 8)
 	if err == nil && next == nil {
 		err = q.index.broken(errBacklogRow)
 	}
@@ -179,7 +182,7 @@ func (q *Queues) Remove(w *Queued) (more bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	return true, q.index.put(linkKey(w.number), nil)
+	return true, q.index.put(linkKey(w.number, w.Key()), nil)
 }
 
 // Open puts the records that have left in a commit that was not completed back in front of their queues.
@@ -195,7 +198,7 @@ func (q *Queues) Open() error {
 		case !found:
 			return q.setEnds(key, number, number)
 		}
-		if err := q.link(number, first); err != nil {
+		if err := q.link(key, number, first); err != nil {
 			return err
 		}
 		return q.setEnds(key, number, last)

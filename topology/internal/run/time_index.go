@@ -39,6 +39,9 @@ type timeIndex struct {
 const (
 	pendingPrefix = 't'
 	firedPrefix   = 'f'
+	// keyPrefix and linkPrefix begin rows of a [keyedIndex] and of [Queues].
+	keyPrefix  = 'k'
+	linkPrefix = 'n'
 	// afterPending is the bound of a head that has all rows.
 	afterPending = pendingKey(pendingPrefix + 1)
 	// headKeys is the number of keys that an index loads at once. It keeps at most twice as many.
@@ -201,7 +204,7 @@ func (x *timeIndex) flush() error {
 //	| 'k' | id |  ->  | time (8) |
 type keyedIndex struct{ *timeIndex }
 
-func indexKey(id []byte) []byte { return append([]byte{'k'}, id...) }
+func indexKey(id []byte) []byte { return append([]byte{keyPrefix}, id...) }
 
 // find returns the time of the entry with an id.
 func (x keyedIndex) find(id []byte) (due int64, found bool, err error) {
