@@ -18,6 +18,8 @@ type look struct {
 	*layout
 	// ends are the high watermarks. They were read after committed, so all results of committed records are before them.
 	committed, ends map[client.Partition]int64
+	// inherited has the partitions whose records new tasks still read after a rescale. committed is that of the slowest reader.
+	inherited map[client.Partition]bool
 }
 
 // layout is what offsets refer to. Looks share a layout until the plan changes, or a topic is deleted, created or enlarged.
@@ -70,11 +72,26 @@ func (t *Tracker) look(ctx context.Context) (*look, error) {
 			l.committed[p] = o.Offset
 		}
 	}
+	l.followHeirs(committed)
 	if l.ends, err = t.client.ListOffsets(ctx, partitions, client.LatestOffset, false); err != nil {
 		return nil, err
 	}
 	t.latest.Store(l)
 	return l, nil
+}
+
+// followHeirs lowers the committed offsets of the partitions that have several readers, see [plan.Split].
+func (l *look) followHeirs(committed map[client.Partition]client.Offset) {
+	for p, o := range committed {
+		_, valid := l.committed[p]
+		if split := plan.ParseNote(o.Metadata).Split; valid && split.Inherits(p.Partition) {
+			if l.inherited == nil {
+				l.inherited = map[client.Partition]bool{}
+			}
+			p.Partition = split.Parent(p.Partition)
+			l.committed[p], l.inherited[p] = min(l.committed[p], split.Next), true
+		}
+	}
 }
 
 // currentFlow returns the flow of the app, which is not empty, and reports whether it differs from that of the last layout.

@@ -20,12 +20,13 @@ import (
 type cluster struct {
 	cfg      *Config
 	index    int
+	wake     func() // wakes the goroutine of the runner
 	intake   *intake.Intake
 	producer atomic.Pointer[client.Producer] // the last one, even if it is closed
 }
 
-func newCluster(cfg *Config, index int) *cluster {
-	return &cluster{cfg: cfg, index: index, intake: intake.New(cfg.Fetcher, cfg.Worker.SkipUnreadable())}
+func newCluster(cfg *Config, index int, wake func()) *cluster {
+	return &cluster{cfg: cfg, index: index, wake: wake, intake: intake.New(cfg.Fetcher, cfg.Worker.SkipUnreadable())}
 }
 
 func (c *cluster) FetchChangelog(p client.Partition, topic [16]byte, from int64) worker.Feed {

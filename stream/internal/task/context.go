@@ -75,15 +75,15 @@ func (c taskContext) Advance(r *plan.Record, eventTime int64) plan.Stamp {
 // Approach implements plan.Context.
 func (c taskContext) Approach(r *plan.Record, eventTime int64) int64 {
 	t, q := c.t, c.t.running
-	time := q.time.Time
+	time := q.readTime().Time
 	switch {
 	case q.source.Internal:
 		time = plan.StampOf(r).Time
 	case q.source.Redrive:
 		return t.streamTime
 	case r.Offset >= q.loaded:
-		after, _ := q.time.After(eventTime, r.Timestamp, q.source.Guards)
-		time = after.Time
+		after, _ := q.readTime().After(eventTime, r.Timestamp, q.source.Guards)
+		time = q.afterInherited(after.Time).Time
 	}
 	if q.source.Ordered {
 		t.latest = max(t.latest, time)

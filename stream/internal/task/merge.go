@@ -136,7 +136,7 @@ func (t *Task) peek(source int) bool {
 	case head[0].Offset < q.loaded:
 		q.turn.time = plan.NoTime
 	case !q.peeked:
-		after, doubt := q.time.After(t.processor.EventTime(source, &head[0]), head[0].Timestamp, q.source.Guards)
+		after, doubt := q.readTime().After(t.processor.EventTime(source, &head[0]), head[0].Timestamp, q.source.Guards)
 		q.peeked, q.turn.time, q.promise = true, after.Time, after.Time
 		if doubt == watermark.Unconfirmed && !t.refutes(source, after, head[1:]) {
 			q.turn.time = after.Jump
@@ -208,8 +208,10 @@ func (t *Task) Awaits() (source int, waited time.Duration) {
 // must run before it.
 func (t *Task) isDue(p *plan.Progress) bool {
 	for _, i := range t.ordered {
-		if i < len(p.Inputs) && t.queues[i].position() < ofPartition(t, p.Inputs[i].Due, 0) {
-			return true
+		switch q := &t.queues[i]; {
+		case i >= len(p.Inputs):
+		case q.inherits && len(p.Inputs[i].Due) > 0, !q.inherits && q.position() < ofPartition(t, p.Inputs[i].Due, 0):
+			return true // inherited records are older than every proof
 		}
 	}
 	return false
@@ -217,7 +219,8 @@ func (t *Task) isDue(p *plan.Progress) bool {
 
 // hasNeeded reports whether the task has all records of a source that the due records wait for.
 func (t *Task) hasNeeded(p *plan.Progress, source int) bool {
-	return source < len(p.Inputs) && t.queues[source].read() >= ofPartition(t, p.Inputs[source].Needed, math.MaxInt64)
+	q := &t.queues[source]
+	return source < len(p.Inputs) && !q.inherits && q.read() >= ofPartition(t, p.Inputs[source].Needed, math.MaxInt64)
 }
 
 // ofPartition returns the element for the partition of a task.

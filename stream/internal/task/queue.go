@@ -9,6 +9,7 @@ import (
 type queue struct {
 	source     *plan.Source
 	topic      string
+	partition  int32
 	topicID    [16]byte // zero if it is not known
 	reads      bool
 	records    []plan.Record // belong to the owner, which does not change them until the queue is empty
@@ -22,6 +23,11 @@ type queue struct {
 	holding    string        // Holding of the committed note
 	emptySince int64         // wall time at which the queue became empty
 	noted      string        // Input of the committed note
+
+	// split is that of the present note, and notedSplit that of the committed one. While inherits is set, the queue has records of
+	// the parent partition, and next is an offset in that one. seeks is set when that has ended, see [Task.Reread].
+	split, notedSplit plan.Split
+	inherits, seeks   bool
 
 	// time is the time of an input topic. writers has the markers of a repartition topic, and sorter is set if that is ordered.
 	time    watermark.PartitionTime
@@ -72,7 +78,7 @@ func (q *queue) empty(now int64) { q.records, q.at, q.emptySince = nil, 0, now }
 // Needs reports whether the queue of a source is empty. Only then Add may be called.
 func (t *Task) Needs(source int) bool {
 	q := &t.queues[source]
-	return q.reads && q.at == len(q.records) && q.loaded >= 0 && (q.sorter == nil || !q.sorter.seeks)
+	return q.reads && q.at == len(q.records) && q.loaded >= 0 && (q.sorter == nil || !q.sorter.seeks) && !q.seeks && !q.hasInherited()
 }
 
 // Add adds the next records of a source. next is the offset after them, and epoch the leader epoch of the last one. The
@@ -82,6 +88,9 @@ func (t *Task) Add(source int, records []plan.Record, next int64, epoch int32) {
 	q := &t.queues[source]
 	q.caughtUp = false
 	q.epoch = epoch
+	if q.inherits {
+		records, next, q.epoch = recordsBefore(records, q.split.End), min(next, q.split.End), -1
+	}
 	if len(records) == 0 {
 		if next > q.next {
 			q.next = next
@@ -95,9 +104,13 @@ func (t *Task) Add(source int, records []plan.Record, next int64, epoch int32) {
 // CaughtUp tells the task that all records of a source were added. Sources that are not ordered then do not wait for it.
 func (t *Task) CaughtUp(source int) { t.queues[source].caughtUp = true }
 
-// Reread reports whether the task needs the records of a source again, because they did not fit into Config.SortBytes. The
-// owner then discards what it has fetched, and adds the records from Position on.
+// Reread reports whether the task needs the records of a source again, because they did not fit into Config.SortBytes, or
+// those of another partition. The owner then discards what it has fetched, and adds the records from [Task.Reading] on.
 func (t *Task) Reread(source int) bool {
+	if q := &t.queues[source]; q.seeks {
+		q.seeks = false
+		return true
+	}
 	s := t.queues[source].sorter
 	if s == nil || !s.seeks {
 		return false
@@ -123,13 +136,15 @@ func (t *Task) Offsets(dst []Offset) []Offset {
 	add := func(q *queue) {
 		note := plan.Note{
 			StreamTime: t.streamTime, OrderLag: t.streamTime - t.orderTime(), Commits: t.commits + 1, Topic: q.topicID,
-			Calling: t.calling, Holding: t.holding, Input: q.note(),
+			Calling: t.calling, Holding: t.holding, Split: q.presentSplit(), Input: q.note(),
 		}
-		dst = append(dst, Offset{Topic: q.topic, Offset: q.position(), LeaderEpoch: q.epoch, Note: note.String()})
+		dst = append(dst, Offset{Topic: q.topic, Offset: q.ownPosition(), LeaderEpoch: q.epoch, Note: note.String()})
 	}
 	before := len(dst)
 	for i := range t.queues {
-		if q := &t.queues[i]; q.reads && q.position() >= 0 && (q.position() != q.committed || q.calling != t.calling || q.holding != t.holding || q.noted != q.note()) {
+		q := &t.queues[i]
+		if q.reads && q.position() >= 0 && (q.ownPosition() != q.committed || q.calling != t.calling || q.holding != t.holding ||
+			q.notedSplit != q.presentSplit() || q.noted != q.note()) {
 			add(q)
 		}
 	}
@@ -141,5 +156,5 @@ func (t *Task) Offsets(dst []Offset) []Offset {
 	return dst
 }
 
-// Position returns the offset of the oldest record of a source that is not processed.
-func (t *Task) Position(source int) int64 { return t.queues[source].position() }
+// Position returns the offset of the oldest record of a source that is not processed, in the partition of the task.
+func (t *Task) Position(source int) int64 { return t.queues[source].ownPosition() }

@@ -97,10 +97,13 @@ func (s *sorter) earliest() int64 {
 	return s.ceiling.time
 }
 
+// passed reports whether it is too late for a place to wait. A table that is loaded first can be large, and has no turn to wait for.
+func (s *sorter) passed(p place) bool { return p.time == plan.NoTime || p.compare(s.released) <= 0 }
+
 // take reads a record. It returns false if the record is overdue.
 func (s *sorter) take(r *plan.Record) bool {
 	switch p := placeOf(r); {
-	case p.time == plan.NoTime, p.compare(s.released) <= 0: // a table that is loaded first can be large, and has no turn to wait for
+	case s.passed(p):
 		s.overdue = r.Offset >= s.reread // otherwise it is processed
 	case p.compare(s.ceiling) >= 0: // it is newer than those that are forgotten already
 	default:

@@ -116,8 +116,9 @@ type Task struct {
 	dirty                 bool // there is something to commit
 	careful               bool
 	isolated              isolated
-	again                 int    // number of failures since the last commit that belong to no record
-	last                  Record // last processed record; its offset is -1 before the first one
+	again                 int         // number of failures since the last commit that belong to no record
+	last                  Record      // last processed record; its offset is -1 before the first one
+	moved                 plan.Record // see skipMoved
 	// flushLimit is the maximum number of results that wait for a flush, or 0.
 	flushLimit int
 	wake       int64                   // see WakesAt
@@ -157,7 +158,10 @@ func New(cfg Config) (*Task, error) {
 	}
 	for i := range cfg.Sub.Sources {
 		source := &cfg.Sub.Sources[i]
-		t.queues = append(t.queues, queue{source: source, topic: source.FullName(cfg.App), reads: cfg.ID.Partition < cfg.Partitions[i], next: -1})
+		t.queues = append(t.queues, queue{
+			source: source, topic: source.FullName(cfg.App), partition: cfg.ID.Partition,
+			reads: cfg.ID.Partition < cfg.Partitions[i], next: -1,
+		})
 		t.queues[i].restore(cfg.SortBytes)
 	}
 	for i, id := range cfg.TopicIDs {
@@ -196,6 +200,7 @@ func (t *Task) Begin(source int, offset int64, committed bool, note string) {
 	n := plan.ParseNote(note)
 	q.calling, t.dirty = n.Calling, t.dirty || n.Calling != 0 // a changed topology may have no calls that clear the note
 	q.noted, q.holding, t.holding = n.Input, n.Holding, cmp.Or(t.holding, n.Holding)
+	q.notedSplit = n.Split
 	q.restore(t.cfg.SortBytes)
 	t.streamTime, t.commits = max(t.streamTime, n.StreamTime), max(t.commits, n.Commits)
 	t.latest = max(t.latest, n.StreamTime-n.OrderLag)
@@ -281,6 +286,12 @@ func (t *Task) run(source, limit int) (err error) {
 	t.dirty, t.running = true, q
 	for more := true; more; more = limit > 0 && !t.emptied && !(taskContext{t}).Interrupted() && t.choose() == source {
 		records := t.nextRecords(source, limit)
+		if q.split.From > 0 {
+			if records = t.ownRecords(source, records); len(records) == 0 {
+				limit--
+				continue
+			}
+		}
 		n, err := t.processor.Process(source, records)
 		if n > 0 {
 			t.last = Record{Source: source, Offset: records[n-1].Offset}
@@ -328,7 +339,7 @@ func (t *Task) Prepare() (err error) {
 		return nil
 	}
 	defer t.recoverTo(&err)
-	t.calling = 0
+	t.calling = t.inheritsSince()
 	if err := t.processor.Flush(); err != nil {
 		return t.wrap(err)
 	}
@@ -352,8 +363,12 @@ func (t *Task) Committed() error {
 	}
 	for i := range t.queues {
 		q := &t.queues[i]
-		q.committed = q.position()
+		q.committed, q.notedSplit = q.ownPosition(), q.presentSplit()
 		q.begin, q.calling, q.holding, q.noted = q.committed, t.calling, t.holding, q.note()
+		if q.hasInherited() {
+			q.inherits, q.seeks, q.split, q.next, q.caughtUp = false, true, q.notedSplit, q.begin, false
+			t.wake = 0 // the owner has to fetch the other partition now
+		}
 	}
 	t.settled, t.settledLatest = t.streamTime, t.orderTime()
 	t.again = 0

@@ -23,11 +23,13 @@ func (t *Task) stamp(r *plan.Record, eventTime int64) plan.Stamp {
 	if r.Offset < q.loaded {
 		eventTime = plan.NoTime
 	}
-	var doubt watermark.Doubt
-	if q.time, doubt = q.time.After(eventTime, r.Timestamp, q.source.Guards); doubt != watermark.NoDoubt && q.source.Timed {
+	time, doubt := q.readTime().After(eventTime, r.Timestamp, q.source.Guards)
+	if q.setReadTime(time); doubt != watermark.NoDoubt && q.source.Timed {
 		t.warnOfClock(q, r, eventTime, doubt)
 	}
-	return plan.Stamp{Time: q.time.Time, Partition: t.cfg.ID.Partition, Offset: r.Offset}
+	stamp := q.afterInherited(time.Time)
+	stamp.Partition, stamp.Offset = q.readPartition(), r.Offset
+	return stamp
 }
 
 func (t *Task) warnOfClock(q *queue, r *plan.Record, eventTime int64, doubt watermark.Doubt) {
@@ -37,13 +39,13 @@ func (t *Task) warnOfClock(q *queue, r *plan.Record, eventTime int64, doubt wate
 		why = fmt.Sprintf("more than %v after the time of the partition, and the next record has to confirm it", duration(q.source.Guards.JumpMS))
 	}
 	taskContext{t}.Warn(q.source.Operator, fmt.Errorf("the event time %s at %s-%d@%d closes no windows, because it is %s: if such times are right, change TimeGuards at the source",
-		plan.TimeText(eventTime), q.topic, t.cfg.ID.Partition, r.Offset, why))
+		plan.TimeText(eventTime), q.topic, q.readPartition(), r.Offset, why))
 }
 
 // watermark returns the watermark for the records that the operators have not got yet.
 func (q *queue) watermark() plan.Watermark {
 	switch {
-	case q.peeked: // otherwise a source with few records would hold back the others until its next record has its turn
+	case q.peeked && !q.inherits: // otherwise a source with few records would hold back the others until its next record has its turn
 		return plan.Watermark{Time: q.promise}
 	case !q.source.Internal:
 		return plan.Watermark{Time: q.time.Time}
@@ -177,6 +179,9 @@ func (q *queue) restore(sortBytes int) {
 		n, b = append(n, number), b[size:]
 	}
 	q.time, q.writers, q.sorter, q.peeked, q.loaded = watermark.NoRecords, watermark.NewMinimum(plan.NoTime, 0), nil, false, 0
+	if q.split, q.inherits, q.seeks = q.notedSplit, q.notedSplit.Inherits(q.partition), false; q.inherits {
+		q.next = q.split.Next
+	}
 	released, reread := first, int64(0)
 	switch {
 	case !q.source.Internal && len(n) == 3:

@@ -120,6 +120,12 @@ type Cluster interface {
 	ReplaceProducer(ctx context.Context) (Producer, error)
 }
 
+// SharingCluster is a [Cluster] whose FetchSource allows only one feed for each partition.
+type SharingCluster interface {
+	// FetchShared is FetchSource for a partition that other tasks read too, after a rescale. See [plan.Split].
+	FetchShared(p client.Partition, topic [16]byte, from int64) Feed
+}
+
 // Feed has the fetched records of a partition.
 type Feed interface {
 	// Next returns the next records, or nil if nothing has arrived. It does not block. The chunk is valid until the next

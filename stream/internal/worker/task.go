@@ -153,7 +153,7 @@ func (t *Task) fill(source int) error {
 func (t *Task) position() (sum int64) {
 	for i := range t.Sources {
 		if t.Operators.Reads(i) {
-			sum += t.Operators.Position(i)
+			sum += t.Operators.Progress(i)
 		}
 	}
 	return sum
@@ -179,8 +179,14 @@ func (t *Task) run() {
 
 // fetch begins to read a source at the position of the task.
 func (t *Task) fetch(source int) {
-	p := t.Sources[source]
-	t.feeds[source] = t.worker.cluster.FetchSource(t.Sub.Sources[source], p, t.found.positions[p].Topic, t.Operators.Position(source))
+	p, topic := t.Sources[source], t.found.positions[t.Sources[source]].Topic
+	var from int64
+	p.Partition, from = t.Operators.Reading(source)
+	if shared, ok := t.worker.cluster.(SharingCluster); ok && p != t.Sources[source] {
+		t.feeds[source] = shared.FetchShared(p, topic, from)
+		return
+	}
+	t.feeds[source] = t.worker.cluster.FetchSource(t.Sub.Sources[source], p, topic, from)
 }
 
 // halt ends what run has started, before the operators are discarded.
