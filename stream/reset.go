@@ -76,7 +76,7 @@ type reset struct {
 
 // prepare finds out what to do.
 func (r *reset) prepare(ctx context.Context) (err error) {
-	if err := r.checkStopped(ctx); err != nil {
+	if err := checkStopped(ctx, r.client, r.cfg.AppID); err != nil {
 		return err
 	}
 	if r.manifest, err = plantopic.ReadManifest(ctx, r.client, r.cfg.AppID); err != nil {
@@ -183,9 +183,9 @@ func (r *reset) findState(ctx context.Context) (map[string][]string, error) {
 	return r.manifest.StateByInput(waiting), err
 }
 
-// checkStopped returns an error if the app has members.
-func (r *reset) checkStopped(ctx context.Context) error {
-	group, err := r.client.DescribeGroup(ctx, r.cfg.AppID)
+// checkStopped returns an error if an app has members.
+func checkStopped(ctx context.Context, c *client.Client, app string) error {
+	group, err := c.DescribeGroup(ctx, app)
 	if errors.Is(err, client.ErrUnknownGroup) {
 		return nil
 	}
@@ -265,7 +265,7 @@ func (r *reset) steps() []func(context.Context) error {
 			if err := r.mark(ctx, true); err != nil {
 				return err
 			}
-			err := r.checkStopped(ctx)
+			err := checkStopped(ctx, r.client, r.cfg.AppID)
 			if err != nil { // it has started since, and not seen the mark
 				err = errors.Join(err, r.mark(ctx, false))
 			}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/leatlog/leat/internal/app/status"
@@ -26,6 +27,7 @@ type options struct {
 	reset, createTopics, untilEnd     bool
 	yes, drain, acceptPlan            bool
 	replay                            replayOptions
+	rescale                           int32 // the number of partitions, or 0
 
 	given map[string]bool // the flags of the command line
 	batch bool            // the input ends, and the program with it
@@ -107,6 +109,13 @@ func (o *options) register(f *flag.FlagSet, console string) {
 	f.BoolVar(&o.createTopics, "create-topics", true, "create missing topics; with --create-topics=false the program shows the commands that create them, and ends")
 	f.BoolVar(&o.reset, "reset", false, "delete the state of the program first, and process all input again")
 	f.BoolVar(&o.yes, "yes", false, "do not ask before --reset on a terminal")
+	f.Func("rescale", "move the state of the stopped app to `N` partitions first, a multiple of the present number", func(value string) error {
+		n, err := strconv.ParseInt(value, 10, 32)
+		if o.rescale = int32(n); err != nil || n < 1 {
+			return errors.New("give the number of partitions that the app will have")
+		}
+		return nil
+	})
 	f.BoolVar(&o.drain, "drain", false, "read no input, finish the records that wait in the app, and end; a topology that removes their operators can then start")
 	f.BoolVar(&o.acceptPlan, "accept-incompatible-plan", false, "start even if the topology misreads or loses what the app has left in the cluster (Config.AcceptIncompatiblePlan)")
 	f.BoolVar(&o.untilEnd, "until-end", false, "process what is in the topics now, emit the windows that are still open, wait for the sinks, and end")
@@ -136,6 +145,9 @@ func (o *options) settle(p *Program) error {
 	}
 	if o.drain && (o.reset || o.untilEnd) {
 		return errors.New("--drain reads no input: leave out --reset and --until-end")
+	}
+	if o.rescale > 0 && (o.reset || o.plan != "") {
+		return errors.New("--rescale moves the state of the app: leave out --reset and --plan")
 	}
 	o.batch = reads && !terminal.Is(p.Stdin) || !reads && loads
 	o.untilEnd = o.untilEnd || !reads && loads

@@ -260,6 +260,11 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 	if r.App, err = stream.New(built, r.Config); err != nil {
 		return err
 	}
+	if o.rescale > 0 {
+		if err := r.rescale(ctx, built, o.rescale, c.broker != nil); err != nil {
+			return err
+		}
+	}
 	return p.runParts(ctx, o, r, c)
 }
 

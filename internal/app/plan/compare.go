@@ -39,6 +39,8 @@ type Difference struct {
 	forgetsWaiting bool
 	// instead says how the new plan could continue with it, or is "".
 	instead string
+	// movesWaiting is set if the way out keeps what waits, although the difference is incompatible.
+	movesWaiting bool
 }
 
 // String returns the difference on one line.
@@ -198,11 +200,12 @@ func (c *comparison) store(was, now *ManifestStore) {
 	if was.Partitions != 0 && now.Partitions != 0 && was.Permanent {
 		changed(Incompatible, "the number of its partitions", was.Partitions, now.Partitions, fmt.Sprintf(
 			"a reset does not move the records of topic %s to other partitions: create the input again with %d partitions", was.Changelog, was.Partitions))
-	} else if was.Partitions != 0 && now.Partitions != 0 {
+	} else if was.Partitions != 0 && now.Partitions != 0 && was.Partitions != now.Partitions {
 		changed(Incompatible, "the number of its partitions", was.Partitions, now.Partitions,
 			fmt.Sprintf("the number of partitions of an input has changed, so keys and their state are in different partitions: "+
-				"put a Repartition before the operator, which keeps the %d partitions and the state, or start the app over with `leat app reset %s`",
-				was.Partitions, c.new.App))
+				"run the program with --rescale %d, which moves the state, or put a Repartition before the operator, which keeps the %d partitions, "+
+				"or start the app over with `leat app reset %s`", now.Partitions, was.Partitions, c.new.App))
+		c.found[len(c.found)-1].movesWaiting = true
 	}
 }
 
@@ -277,7 +280,7 @@ func (c *comparison) repartitions() {
 		typeComparison{comparison: c, operator: now.Operator, topic: now.Topic, name: name, startOver: startOver, drains: true}.
 			compare(was.contents(&now), contents{now.Key, now.Value, now.Types})
 		c.partitions(Incompatible, name, now.Topic, was, &now,
-			"set the former number with Partitions, run the new plan with another AppID, or start the app over from its inputs")
+			"run the program with --rescale and the new number, set the former number with Partitions, run the new plan with another AppID, or start the app over from its inputs")
 		if was.Partials != now.Partials && (was.Combined || now.Combined) {
 			c.add(Safe, now.Operator, now.Topic,
 				fmt.Sprintf("%s: the aggregation that merges its partial aggregates changed from %s to %s", name, cmp.Or(was.Partials, "none"), cmp.Or(now.Partials, "none")),

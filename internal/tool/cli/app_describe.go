@@ -27,7 +27,7 @@ import (
 // appJSON is a described app in JSON output.
 type appJSON struct {
 	App string `json:"app"`
-	// State is running, failing, rebalancing, restoring, stopped, or resetting if a reset is incomplete.
+	// State is running, failing, rebalancing, restoring, stopped, or resetting or rescaling if that is incomplete.
 	State string `json:"state"`
 	Lag   int64  `json:"lag"`
 	// Problems are those of all processes that answer.
@@ -175,6 +175,8 @@ func (s *session) describeApp(ctx context.Context, name string) (*appJSON, error
 	switch app.Problems = status.Explain(app.Problems); {
 	case manifest != nil && manifest.Resetting:
 		app.State = "resetting"
+	case manifest != nil && manifest.Rescaling != 0:
+		app.State = "rescaling"
 	case len(group.Members) == 0:
 	case status.Failing(app.Problems):
 		app.State = "failing"
@@ -239,6 +241,9 @@ func printApp(w io.Writer, app *appJSON) {
 	fmt.Fprintf(w, "app %s, %s, lag %d\n", printable.String(app.App), app.State, app.Lag)
 	if app.State == "resetting" {
 		fmt.Fprintf(w, "a reset is incomplete: run `leat app reset %s` again\n", app.App)
+	}
+	if app.State == "rescaling" {
+		fmt.Fprintln(w, "a rescale is incomplete: if it is not running, start the program with the same --rescale again")
 	}
 	for _, p := range app.Problems {
 		fmt.Fprintf(w, "\n%s: %s\n", p.Severity, printable.String(p.Title))

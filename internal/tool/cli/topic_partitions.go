@@ -26,8 +26,8 @@ func topicAddPartitions(c *connection) *cobra.Command {
 		Long: `Add partitions to topics. Existing records stay where they are, but later records of a key
 may go to another partition.
 
-Stream apps also read the new partitions of their inputs. This does not work for an app whose
-state is partitioned by the topic, because the state of a key stays in its old partition. The
+Stream apps also read the new partitions of their inputs. An app whose state is partitioned by
+the topic stops instead, until its program has moved that state with the option --rescale. The
 command warns about such apps and asks for confirmation before it changes anything.`,
 		Example: "  leat topic add-partitions orders --total 12",
 		Args:    cobra.MinimumNArgs(1),
@@ -88,14 +88,23 @@ func (s *session) warnOfApps(ctx context.Context, names []string, total int, yes
 		}
 		fmt.Fprintf(out, `warning: the state of app %s is partitioned by topic %s, which has %d partitions: %s.
   With %d partitions, the state of many keys would be in the wrong partition, so the app stops with an error.
-  To keep the state, put a Repartition before these stores and start the new program before you add partitions.
+  To move the state, %s.
+  To keep it where it is, put a Repartition before these stores and start the new program before you add partitions.
   To give up the state, add partitions, run "leat app reset %s", and start the app again.
-`, r.app, r.topic, len(topics[r.topic].Partitions), strings.Join(r.stores, ", "), total, r.app)
+`, r.app, r.topic, len(topics[r.topic].Partitions), strings.Join(r.stores, ", "), total, rescaleAdvice(len(topics[r.topic].Partitions), total), r.app)
 	}
 	if !split || yes || terminal.Confirm(ctx, s.cmd.InOrStdin(), out, "Add partitions anyway?") {
 		return nil
 	}
 	return errors.New("nothing was changed, because a stream app would lose access to its state: use --yes to add partitions anyway")
+}
+
+// rescaleAdvice says how an app moves its state from one number of partitions to another.
+func rescaleAdvice(from, to int) string {
+	if to%from != 0 {
+		return fmt.Sprintf("choose a multiple of %d, such as %d, because only then its program can do so with --rescale", from, (to/from+1)*from)
+	}
+	return fmt.Sprintf("stop the app, add partitions, and run its program with --rescale %d", to)
 }
 
 // appReader is a stream app that reads a topic.

@@ -71,7 +71,7 @@ Clusters before Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
 	cmd.Flags().StringVar(&file, "file", "", "use the plan of a program in `FILE`")
 	cmd.Flags().StringVar(&principal, "principal", "", "`USER` of the app, such as User:orders")
 	cmd.Flags().BoolVar(&apply, "apply", false, "add the permissions to the cluster instead of printing commands")
-	cmd.Flags().BoolVar(&also.admin, "admin", false, "also allow the commands \"leat app reset\" and \"leat app redrive\"")
+	cmd.Flags().BoolVar(&also.admin, "admin", false, "also allow the commands \"leat app reset\" and \"leat app redrive\", and the option --rescale of the program")
 	cmd.Flags().StringSliceVar(&also.write, "write", nil, "`TOPIC` that the program also writes outside its topology, for example with stream.NewWriter; may be repeated")
 	cmd.Flags().StringSliceVar(&also.read, "read", nil, "`TOPIC` that the program also reads outside its topology, for example with stream.Read; may be repeated")
 	return cmd
@@ -92,8 +92,8 @@ type permission struct {
 	Names      []string `json:"names"`
 }
 
-// permissionsOf returns what a program with this plan needs, according to the authorizer of Kafka. An admin can also reset the app
-// and redrive its dead letters.
+// permissionsOf returns what a program with this plan needs, according to the authorizer of Kafka. An admin can also reset or rescale
+// the app, and redrive its dead letters.
 func permissionsOf(m *plan.Manifest, also others) []permission {
 	inputs, outputs, letters := slices.Clone(m.Globals), []string(nil), []string(nil)
 	for _, t := range m.Topics {
@@ -141,9 +141,9 @@ func permissionsOf(m *plan.Manifest, also others) []permission {
 		{"write the outputs", with("Write DescribeConfigs", ""), topic, literal, outputs},
 		{"write dead letters, and count those that wait", with("Write Read DescribeConfigs", ""), topic, literal, letters},
 		{"process dead letters again after a redrive", with("Read Delete", "Create Write Alter DescribeConfigs"), topic, literal, redriven},
-		{"keep the plan and the state", with(own, "Delete"), topic, literal, kept},
+		{"keep the plan and the state", with(own, "Delete Alter"), topic, literal, kept},
 		{"keep events and other permanent state, which a reset does not delete", with(own, ""), topic, literal, permanent},
-		{"keep repartition topics, sinks and windows, and delete processed and expired records", with(own+" Delete", ""), topic, literal, purged},
+		{"keep repartition topics, sinks and windows, and delete processed and expired records", with(own+" Delete", "Alter"), topic, literal, purged},
 		{"look for the state of earlier plans", with("Describe", "Delete"), topic, literal, retired},
 		{"share the work between processes", with("Read", "Delete"), "group", literal, []string{m.App}},
 		{"write in transactions", with("Write", ""), "transactional-id", "prefixed", []string{m.App + "-"}},

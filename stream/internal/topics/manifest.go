@@ -34,7 +34,7 @@ func (e *PlanError) Error() string {
 // Compare compares the plan with the one that the app ran last, as Prepare would. It changes nothing.
 func (m *Manager) Compare(ctx context.Context) (*plan.Comparison, error) {
 	if _, err := m.layOut(ctx); err != nil {
-		return nil, err
+		return nil, m.explainLayout(ctx, err)
 	}
 	running, err := plantopic.ReadManifest(ctx, m.client, m.app)
 	if err != nil {
@@ -154,6 +154,9 @@ func (m *Manager) judge(ctx context.Context, found [][]byte) ([]byte, error) {
 	}
 	if old.Resetting {
 		return nil, fmt.Errorf("a reset of the app is not complete: run `leat app reset %s` again before you start the app", m.app)
+	}
+	if old.Rescaling != 0 {
+		return nil, errRescaling(old)
 	}
 	m.ids.ranWith(old)
 	differences := plan.Compare(old, mine)

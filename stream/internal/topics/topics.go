@@ -88,7 +88,7 @@ func (m *Manager) Internal(source string) bool { return m.repartition[source] }
 func (m *Manager) Prepare(ctx context.Context) error {
 	ran, err := m.layOut(ctx)
 	if err != nil {
-		return err
+		return m.explainLayout(ctx, err)
 	}
 	m.foundPlan = ran
 	m.client.ExpectTopics() // from here on, the app asks only about topics that it has seen or created
@@ -226,7 +226,7 @@ func (m *Manager) createInternal(ctx context.Context, wanted []client.NewTopic) 
 						"create the input again with %[2]d partitions", w.Name, n, spec.Name, w.Partitions)
 				}
 				return fmt.Errorf("internal topic %q has %d partitions, but the topology needs %d, because its input has changed: "+
-					"start the app over with `leat app reset %s`, or run it under another AppID", w.Name, n, w.Partitions, m.app)
+					"run the program with --rescale %[3]d, start the app over with `leat app reset %s`, or run it under another AppID", w.Name, n, w.Partitions, m.app)
 			}
 		}
 		if len(missing) == 0 {

@@ -128,9 +128,10 @@ func (m *Manager) resize(before *assign.Layout, now map[string]int32) (bool, err
 				"create it again with %[2]d partitions", topic, before.Partitions[topic], now[topic], ErrPartitionsAdded)
 		}
 		return false, fmt.Errorf("topic %q had %d partitions and has %d: %w: tasks of store %q would get keys whose state is in other tasks: "+
-			"start the app over with `leat app reset %s`. Or add a Repartition before the store and start again. That keeps the %d partitions of the store and its state, "+
+			"stop all processes and run the program with --rescale %[3]d, which moves the state if %[3]d is a multiple of %[2]d. "+
+			"Or start the app over with `leat app reset %[6]s`. Or add a Repartition before the store and start again. That keeps the %[2]d partitions of the store and its state, "+
 			"but records that were processed since the change may have been counted in the wrong partition",
-			topic, before.Partitions[topic], now[topic], ErrPartitionsAdded, store, m.app, before.Partitions[topic])
+			topic, before.Partitions[topic], now[topic], ErrPartitionsAdded, store, m.app)
 	}
 	layout, err := assign.NewLayout(m.plan, m.app, now)
 	if err != nil {

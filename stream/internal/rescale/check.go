@@ -1,0 +1,206 @@
+package rescale
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/app/redrive"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/task"
+)
+
+// This file checks the contents of the topics before anything is changed.
+
+// refusal is something in an input that prevents a split.
+type refusal struct{ what, do string }
+
+func (r refusal) Error() string { return r.what + ": " + r.do }
+
+func (r *rescale) resetAdvice() string {
+	return fmt.Sprintf("start the app over with `leat app reset %s`", r.App)
+}
+
+func (r *rescale) check(ctx context.Context) error {
+	r.Log.Info().Strs("topics", r.work.topics()).Msg("rescale: checking the state and the unread records")
+	if err := r.checkPermission(ctx); err != nil {
+		return err
+	}
+	committed, err := r.committed(ctx)
+	if err != nil {
+		return err
+	}
+	var found []error
+	for _, s := range r.work.Sources {
+		if s.Internal {
+			found = append(found, r.checkComplete(ctx, s.Topic, s.From, committed))
+		} else if worksByKey(r.reader(s.Topic)) { // the survey has checked the others
+			found = append(found, r.checkUnread(ctx, s, committed))
+		}
+	}
+	for _, s := range r.work.Stores {
+		found = append(found, r.checkRows(ctx, s, committed))
+	}
+	return errors.Join(append(found, r.checkLetters(ctx))...)
+}
+
+// committed returns the offsets of the app. It waits for the last transactions of its processes.
+func (r *rescale) committed(ctx context.Context) (map[client.Partition]client.Offset, error) {
+	committed, err := r.Client.CommittedOffsets(ctx, r.App, nil)
+	if err == nil && !plantopic.HasNotes(committed) {
+		err = fmt.Errorf("the cluster has no committed offsets of the app, so they do not fit its state: %s", r.resetAdvice())
+	}
+	return committed, err
+}
+
+// reader returns the sub-topology that reads a topic.
+func (r *rescale) reader(topic string) *plan.SubTopology {
+	return &r.Plan.SubTopologies[slices.IndexFunc(r.Plan.SubTopologies, func(sub plan.SubTopology) bool {
+		return slices.ContainsFunc(sub.Sources, func(s plan.Source) bool { return s.FullName(r.App) == topic })
+	})]
+}
+
+func (r *rescale) checkPermission(ctx context.Context) error {
+	small, err := r.smallTopics(ctx)
+	if err != nil || len(small) == 0 {
+		return err
+	}
+	responses, err := r.Client.Admin().ValidateUpdatePartitions(ctx, int(r.work.To), small...)
+	if err == nil {
+		err = responses.Error()
+	}
+	if err != nil {
+		return fmt.Errorf("the cluster would not add partitions to the topics %v: %w: `leat topology acls --admin` prints the permissions for that", small, err)
+	}
+	return nil
+}
+
+// checkComplete returns an error if an internal topic has lost records from some offsets on. The new partitions would not show that.
+func (r *rescale) checkComplete(ctx context.Context, topic string, count int32, from map[client.Partition]client.Offset) error {
+	starts, err := r.Client.ListOffsets(ctx, partitionsOf(topic, 0, count), client.EarliestOffset, false)
+	for p, start := range starts {
+		if start > from[p].Offset && !r.AcceptLostRecords {
+			return fmt.Errorf("partition %s has lost the records before offset %d: set Config.AcceptLostRecords, or %s", p, start, r.resetAdvice())
+		}
+	}
+	return err
+}
+
+// checkUnread returns a [refusal] if the tasks of a family cannot share the unread records of an input.
+func (r *rescale) checkUnread(ctx context.Context, s *source, committed map[client.Partition]client.Offset) error {
+	topics, err := r.Client.Topics(ctx, s.Topic)
+	if err != nil || topics[s.Topic] == nil {
+		return errors.Join(err, client.ErrUnknownTopic)
+	}
+	for _, p := range partitionsOf(s.Topic, 0, int32(len(topics[s.Topic].Partitions))) {
+		o := committed[p]
+		switch note := plan.ParseNote(o.Metadata); {
+		case note.Topic != [16]byte{} && note.Topic != topics[s.Topic].ID:
+			return refusal{fmt.Sprintf("topic %s was deleted and created again since the app ran", s.Topic), r.resetAdvice()}
+		case note.Split.Inherits(p.Partition), p.Partition < note.Split.From && o.Offset < note.Split.End:
+			return refusal{fmt.Sprintf("the app has not processed the records of %s from before its last rescale", p), "put a Repartition behind its source, or " + r.resetAdvice()}
+		case o.Offset < task.NewBequest(note.Input, false).Loaded():
+			return refusal{fmt.Sprintf("the app is still loading the table of %s", p), r.resetAdvice()}
+		}
+		err := r.eachRecord(ctx, p, o.Offset, toEnd, func(record *plan.Record) error {
+			if record.Key == nil {
+				return nil
+			}
+			if hashed := client.PartitionOf(record.Key, r.work.To); hashed != p.Partition && hashed%s.From != p.Partition {
+				return refusal{
+					fmt.Sprintf("the record at %s@%d is not where Kafka's partitioner puts its key with %d or %d partitions", p, record.Offset, s.From, r.work.To),
+					"put a Repartition behind its source, or " + r.resetAdvice(),
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// maxSuspects limits the memory of checkRows. An earlier rescale leaves many rows of other partitions in a changelog, with tombstones behind them.
+const maxSuspects = 100_000
+
+// checkRows returns an error if the rows of a store are not what its operator has declared.
+func (r *rescale) checkRows(ctx context.Context, s *store, committed map[client.Partition]client.Offset) error {
+	rows := r.rowsOf(s)
+	if rows.routing.Owner == nil {
+		for p, o := range committed {
+			if plan.ParseNote(o.Metadata).Holds(s.Name) {
+				return fmt.Errorf("records wait in store %q of partition %d, and %s", s.Name, p.Partition, rows.routing.Refusal)
+			}
+		}
+		return nil
+	}
+	if !rows.kind.Expires() {
+		if err := r.checkComplete(ctx, s.Topic, s.From, nil); err != nil {
+			return err
+		}
+	}
+	for _, p := range partitionsOf(s.Topic, 0, s.From) {
+		suspects := map[string]int64{}
+		err := r.eachRecord(ctx, p, 0, toEnd, func(record *plan.Record) error {
+			owner, err := rows.ownerOf(p, record)
+			if record.Value == nil {
+				delete(suspects, string(record.Key))
+			} else if owner.Key != nil && client.PartitionOf(owner.Key, s.From) != p.Partition && len(suspects) < maxSuspects {
+				suspects[string(record.Key)] = record.Offset
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		if len(suspects) > 0 {
+			return fmt.Errorf("store %q cannot be redistributed, because it has rows that are not in the partitions of their keys, such as the one at %s@%d: "+
+				"its producers use another partitioner or encoding, or its processor has written other keys: correct that, and %s",
+				s.Name, p, slices.Min(slices.Collect(maps.Values(suspects))), r.resetAdvice())
+		}
+	}
+	return nil
+}
+
+// checkLetters returns an error if a redrive would return a dead letter to a task that no longer has the state of its key.
+func (r *rescale) checkLetters(ctx context.Context) error {
+	var sources, letters []string
+	var redriven []plan.Place
+	for _, s := range r.work.Sources {
+		sub := r.reader(s.Topic)
+		if len(sub.Stores) == 0 {
+			continue
+		}
+		sources, redriven = append(sources, s.Topic), append(redriven, plan.Place{Topic: plan.RedriveTopic(r.App, s.Topic)})
+		for _, sink := range sub.Sinks {
+			if sink.DeadLetter && !slices.Contains(letters, sink.Name) {
+				letters = append(letters, sink.Name)
+			}
+		}
+	}
+	if len(letters) == 0 {
+		return nil
+	}
+	for _, topic := range letters {
+		_, err := redrive.Run(ctx, r.Client, redrive.Options{App: r.App, Topic: topic, DryRun: true, Each: func(_ int32, letter *plan.Record, incomplete bool) error {
+			_, about := plan.SplitLetter(letter.Headers)
+			if source, _, _ := plan.RouteOf(about); incomplete || !slices.Contains(sources, source) {
+				return nil
+			}
+			return fmt.Errorf("dead letters wait in topic %s, and would return to tasks that no longer have the state of their keys: redrive or discard them first", topic)
+		}})
+		if err != nil {
+			return err
+		}
+	}
+	waiting, err := plantopic.Waiting(ctx, r.Client, r.App, redriven)
+	if len(waiting) > 0 {
+		return fmt.Errorf("redriven dead letters wait in %s: run the app with --drain until it has processed them, or delete that topic", waiting[0])
+	}
+	return err
+}

@@ -1,0 +1,165 @@
+package rescale
+
+import (
+	"context"
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/task"
+)
+
+// noteOffsets records the offsets and the ends that later steps change. The offsets come first: after that, no transaction of the app
+// can commit any more.
+func (r *rescale) noteOffsets(ctx context.Context) error {
+	if err := r.Stopped(ctx); err != nil {
+		return err
+	}
+	committed, err := r.committed(ctx)
+	if err != nil {
+		return err
+	}
+	r.work.Since = r.Now().UnixMilli()
+	for _, s := range r.work.Stores {
+		if s.Ends, err = r.ends(ctx, partitionsOf(s.Topic, 0, s.From)); err != nil {
+			return err
+		}
+	}
+	for _, s := range r.work.Sources {
+		if s.Before, err = r.offsetsOf(ctx, s, committed); err != nil {
+			return err
+		}
+		if s.Ends, err = r.ends(ctx, partitionsOf(s.Topic, 0, s.From)); err != nil {
+			return err
+		}
+		s.After = make([]client.Offset, r.work.To)
+		for parent := int32(0); parent < s.From && !s.Internal; parent++ {
+			if err := r.shareInput(ctx, s, parent); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// offsetsOf returns the offsets of the parents. A commit renews only the notes of the sources that have moved, and a new task need not read all of
+// them. So each note gets the latest of what they say about the whole task.
+func (r *rescale) offsetsOf(ctx context.Context, s *source, committed map[client.Partition]client.Offset) (offsets []client.Offset, err error) {
+	parents := partitionsOf(s.Topic, 0, s.From)
+	begins, err := plantopic.BeginsAt(ctx, r.Client, r.App, slices.DeleteFunc(slices.Clone(parents), func(p client.Partition) bool {
+		_, known := committed[p]
+		return known
+	}))
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range parents {
+		o, known := committed[p]
+		if !known {
+			o = client.Offset{Offset: begins[p], LeaderEpoch: -1}
+		}
+		note := plan.ParseNote(o.Metadata)
+		ordered := note.StreamTime - note.OrderLag
+		for _, other := range r.reader(s.Topic).Sources {
+			name := other.FullName(r.App)
+			for _, topic := range []string{name, plan.RedriveTopic(r.App, name)} {
+				n := plan.ParseNote(committed[client.Partition{Topic: topic, Partition: p.Partition}].Metadata)
+				note.StreamTime, note.Commits, ordered = max(note.StreamTime, n.StreamTime), max(note.Commits, n.Commits), max(ordered, n.StreamTime-n.OrderLag)
+			}
+		}
+		note.OrderLag = note.StreamTime - ordered
+		o.Metadata = note.String()
+		offsets = append(offsets, o)
+	}
+	return offsets, nil
+}
+
+// family returns the partitions that take over the keys of a parent, beginning with the parent itself.
+func (r *rescale) family(from, parent int32) (family []int32) {
+	for p := parent; p < r.work.To; p += from {
+		family = append(family, p)
+	}
+	return family
+}
+
+// heir returns the partition that takes over a key, which can be nil, from a parent.
+func (r *rescale) heir(from, parent int32, key []byte) int32 {
+	if key == nil {
+		return parent
+	}
+	return plan.Split{From: from}.Heir(parent, client.PartitionOf(key, r.work.To))
+}
+
+// shareInput sets the offsets at which the family of a parent continues in an input topic.
+func (r *rescale) shareInput(ctx context.Context, s *source, parent int32) error {
+	before, ends := s.Before[parent], map[int32]int64{}
+	err := r.eachRecord(ctx, client.Partition{Topic: s.Topic, Partition: parent}, before.Offset, s.Ends[parent], func(record *plan.Record) error {
+		if heir := r.heir(s.From, parent, record.Key); heir != parent {
+			ends[heir], ends[parent] = record.Offset+1, record.Offset+1
+		}
+		return nil
+	})
+	for _, p := range r.family(s.From, parent) {
+		o, note := before, plan.ParseNote(before.Metadata)
+		note.Split = plan.Split{From: s.From, To: r.work.To, End: ends[p]}
+		if p != parent {
+			left := task.NewBequest(note.Input, false)
+			note.Split.Next, note.Split.Time, note.Split.Jump = before.Offset, left.Time().Time, left.Time().Jump
+			o, note.Calling, note.Input = client.Offset{LeaderEpoch: -1}, plan.LongAgo, left.ForAddedPartition()
+		}
+		o.Metadata = note.String()
+		s.After[p] = o
+	}
+	return err
+}
+
+// moveRecords copies the records of a repartition topic that are not processed, and sets the offsets of the copies. What an
+// interrupted attempt has copied is before these offsets.
+func (r *rescale) moveRecords(ctx context.Context, s *source) error {
+	all := partitionsOf(s.Topic, 0, r.work.To)
+	begins, err := r.ends(ctx, all)
+	if err != nil {
+		return err
+	}
+	left := make([]*task.Bequest, s.From)
+	for parent, o := range s.Before {
+		left[parent] = task.NewBequest(plan.ParseNote(o.Metadata).Input, true)
+		if err := r.copyRecords(ctx, s, int32(parent), o.Offset, left[parent].Read(), left[parent]); err != nil {
+			return err
+		}
+	}
+	if err := r.out.commit(ctx); err != nil {
+		return err
+	}
+	read, err := r.ends(ctx, all)
+	if err != nil {
+		return err
+	}
+	for parent, o := range s.Before {
+		if err := r.copyRecords(ctx, s, int32(parent), max(o.Offset, left[parent].Read()), s.Ends[parent], left[parent]); err != nil {
+			return err
+		}
+		for _, p := range r.family(s.From, int32(parent)) {
+			note := plan.ParseNote(o.Metadata)
+			if note.Input = left[parent].ForCopy(begins[p], read[p]); p >= s.From {
+				note.Calling = plan.LongAgo
+			}
+			s.After[p] = client.Offset{Offset: begins[p], LeaderEpoch: -1, Metadata: note.String()}
+		}
+	}
+	return nil
+}
+
+func (r *rescale) copyRecords(ctx context.Context, s *source, parent int32, from, to int64, left *task.Bequest) error {
+	family := r.family(s.From, parent)
+	return r.eachRecord(ctx, client.Partition{Topic: s.Topic, Partition: parent}, from, to, func(record *plan.Record) error {
+		if _, isMarker := plan.MarkerOf(record); isMarker {
+			return r.out.write(ctx, s.Topic, record, record.Value, family...)
+		}
+		if left.Processed(record) {
+			return nil
+		}
+		return r.out.write(ctx, s.Topic, record, record.Value, r.heir(s.From, parent, record.Key))
+	})
+}

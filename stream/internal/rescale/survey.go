@@ -1,0 +1,190 @@
+package rescale
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/plan"
+)
+
+// This file decides which topics are split. It reads only numbers of partitions and offsets.
+
+// sizes has numbers of partitions by topic: those with which the app ran last, and those that the cluster has now.
+type sizes struct{ ran, now map[string]int32 }
+
+// ranWith returns the numbers of partitions in the manifest.
+func (r *rescale) ranWith() map[string]int32 {
+	ran := map[string]int32{}
+	for _, t := range slices.Concat(r.manifest.Topics, r.manifest.Repartitions) {
+		ran[t.Topic] = t.Partitions
+	}
+	return ran
+}
+
+// checkPlan returns an error unless the program has the stores and topics of the one that ran last. It tells the owners of their rows.
+func (r *rescale) checkPlan() error {
+	for _, d := range plan.Compare(r.manifest, r.Plan.Manifest(r.App, r.ranWith())) {
+		if d.Class != plan.Safe {
+			return fmt.Errorf("the topology is not the one that ran last (operator %q: %s): rescale with the former program, and deploy this one afterwards",
+				d.Operator, d.What)
+		}
+	}
+	return nil
+}
+
+// survey sets the work, or returns all reasons against it.
+func (r *rescale) survey(ctx context.Context) error {
+	read, _, changelogs := r.Plan.Topics(r.App)
+	topics, err := r.Client.Topics(ctx, slices.Compact(slices.Sorted(slices.Values(slices.Concat(read, changelogs))))...)
+	if err != nil {
+		return err
+	}
+	n := sizes{r.ranWith(), map[string]int32{}}
+	for name, t := range topics {
+		n.now[name] = int32(len(t.Partitions))
+	}
+	var refusals []error
+	for i := range r.Plan.SubTopologies {
+		sub := &r.Plan.SubTopologies[i]
+		sources := slices.DeleteFunc(slices.Clone(sub.Sources), func(s plan.Source) bool { return s.Redrive })
+		if slices.ContainsFunc(sources, func(s plan.Source) bool { return n.ran[s.FullName(r.App)] == 0 || n.now[s.FullName(r.App)] == 0 }) {
+			r.warn("operator %q is new, or its topics are missing, so it is left out", sources[0].Operator)
+		} else if worksByKey(sub) {
+			refusals = append(refusals, r.surveyTogether(sub, sources, n))
+		} else {
+			refusals = append(refusals, r.surveySingly(ctx, sub, sources, n))
+		}
+	}
+	if err := errors.Join(refusals...); err != nil {
+		return fmt.Errorf("nothing was changed: %w", err)
+	}
+	return nil
+}
+
+func (r *rescale) warn(format string, arguments ...any) {
+	r.warnings = append(r.warnings, fmt.Sprintf(format, arguments...))
+}
+
+func addCommand(topic string, total int32) string {
+	return fmt.Sprintf("`leat topic add-partitions %s --total %d`", topic, total)
+}
+
+// surveyTogether adds sources that must have the same number of partitions to the work, with the stores of their sub-topology.
+func (r *rescale) surveyTogether(sub *plan.SubTopology, sources []plan.Source, n sizes) error {
+	to, from := r.Partitions, n.ran[sources[0].FullName(r.App)]
+	grown := slices.ContainsFunc(sources, func(s plan.Source) bool { return n.now[s.FullName(r.App)] != n.ran[s.FullName(r.App)] })
+	if !grown && !slices.ContainsFunc(sources, func(s plan.Source) bool { return n.ran[s.FullName(r.App)] != to }) {
+		return nil
+	}
+	for _, s := range sources {
+		switch why := r.keeps(s, n); {
+		case why != "" && !grown:
+			r.warn("the tasks that read topic %s are not rescaled, because %s", sources[0].FullName(r.App), why)
+			return nil
+		case why != "":
+			return errors.New(why)
+		}
+	}
+	var refusals []error
+	for _, s := range sources {
+		refusals = append(refusals, r.checkSource(s, from, n))
+		r.work.Sources = append(r.work.Sources, &source{Topic: s.FullName(r.App), From: from, Internal: s.Internal})
+	}
+	for _, spec := range sub.Stores {
+		topic := plan.ChangelogTopic(r.App, spec)
+		if routing := sub.RoutingOf(spec); routing.Owner == nil && !routing.IfWaiting {
+			refusals = append(refusals, fmt.Errorf("store %q cannot be redistributed, because %s", spec.Name, routing.Refusal))
+		} else if n.now[topic] != from {
+			refusals = append(refusals, fmt.Errorf("changelog %s has %d partitions instead of %d: start the app over with `leat app reset %s`", topic, n.now[topic], from, r.App))
+		}
+		r.work.Stores = append(r.work.Stores, &store{Name: spec.Name, Topic: topic, From: from})
+	}
+	return errors.Join(refusals...)
+}
+
+// keeps returns the reason why a source is not to get the new number of partitions, or "".
+func (r *rescale) keeps(s plan.Source, n sizes) string {
+	switch name, to := s.FullName(r.App), r.Partitions; {
+	case n.now[name] > to:
+		return fmt.Sprintf("topic %s already has %d partitions, and their number cannot shrink: rescale to at least as many", name, n.now[name])
+	case s.Internal && s.Partitions != 0 && s.Partitions != to:
+		return fmt.Sprintf("operator %q has the option Partitions(%d): change or remove it", s.Operator, s.Partitions)
+	case !s.Internal && n.now[name] < to && !r.AddToInputs:
+		return fmt.Sprintf("input topic %s has only %d partitions: run %s, and rescale again", name, n.now[name], addCommand(name, to))
+	}
+	return ""
+}
+
+// checkSource returns an error if a source cannot be split together with others that had from partitions.
+func (r *rescale) checkSource(s plan.Source, from int32, n sizes) error {
+	switch name, to := s.FullName(r.App), r.Partitions; {
+	case n.ran[name] != from, s.Internal && n.now[name] != from:
+		return fmt.Errorf("topic %s does not have the %d partitions of the tasks that read it, so they cannot be split: start the app over with `leat app reset %s`",
+			name, from, r.App)
+	case to%from != 0:
+		return fmt.Errorf("the %d tasks that read topic %s can only be split evenly: rescale to a multiple of %[1]d, such as %[3]d", from, name, (to/from+1)*from)
+	case !s.Internal && s.Partitioner != plan.KafkaHash:
+		return fmt.Errorf("topic %s has another partitioner than Kafka's, so the tasks of its keys are not known: put a Repartition behind its source", name)
+	}
+	return nil
+}
+
+// surveySingly is surveyTogether for a sub-topology whose sources do not depend on each other.
+func (r *rescale) surveySingly(ctx context.Context, sub *plan.SubTopology, sources []plan.Source, n sizes) error {
+	var refusals []error
+	for _, s := range sources {
+		if name := s.FullName(r.App); s.Internal {
+			n.ran[name] = n.now[name] // such tasks follow added partitions while they run
+			refusals = append(refusals, r.surveyTogether(sub, []plan.Source{s}, n))
+		} else {
+			refusals = append(refusals, r.surveyInput(ctx, s, n))
+		}
+	}
+	return errors.Join(refusals...)
+}
+
+// surveyInput is for an input of tasks without state. They can simply begin to read added partitions. Splitting them keeps the order of
+// the unread records of each key, so that is done where it is possible.
+func (r *rescale) surveyInput(ctx context.Context, s plan.Source, n sizes) error {
+	to := r.Partitions
+	if why := r.keeps(s, n); why != "" {
+		r.warn("the tasks that read topic %s are not rescaled, because %s", s.Name, why)
+		return nil
+	}
+	committed, err := r.Client.CommittedSoFar(ctx, r.App, nil)
+	if err != nil {
+		return err
+	}
+	input := &source{Topic: s.Name, From: n.ran[s.Name]}
+	for p := range committed {
+		if p.Topic == s.Name {
+			input.From = max(input.From, p.Partition+1)
+		}
+	}
+	switch {
+	case input.From >= to:
+		return nil
+	case to%input.From != 0:
+		err = refusal{what: fmt.Sprintf("%d is not a multiple of %d", to, input.From)}
+	case s.Partitioner != plan.KafkaHash:
+		err = refusal{what: "it has another partitioner than Kafka's"}
+	default:
+		err = r.checkUnread(ctx, input, committed)
+	}
+	switch refused, ok := errors.AsType[refusal](err); {
+	case ok && n.now[s.Name] < to:
+		r.warn("topic %s gets no further partitions, because %s", s.Name, refused.what)
+	case ok:
+		r.warn("later records of topic %s can overtake the unread ones of their keys, because %s", s.Name, refused.what)
+	case err == nil:
+		r.work.Sources = append(r.work.Sources, input)
+	default:
+		return err
+	}
+	return nil
+}
+
+// worksByKey reports whether it matters for the tasks of a sub-topology which keys they get.
+func worksByKey(sub *plan.SubTopology) bool { return len(sub.Stores) > 0 || len(sub.Copartitioned) > 0 }

@@ -1,0 +1,37 @@
+package topics
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+)
+
+func errRescaling(m *plan.Manifest) error {
+	return fmt.Errorf("a rescale of the app is not complete: wait for it, or run the program with --rescale %d again", m.Rescaling)
+}
+
+// explainLayout adds the cause and the way out to an error about topics that do not fit the plan, if they did so at the last run.
+func (m *Manager) explainLayout(ctx context.Context, wrong error) error {
+	old, err := plantopic.ReadManifest(ctx, m.client, m.app)
+	if err != nil || old == nil {
+		return wrong
+	}
+	if old.Rescaling != 0 {
+		return errRescaling(old)
+	}
+	topics, err := m.client.Topics(ctx, m.usedTopics()...)
+	if err != nil {
+		return wrong
+	}
+	for _, t := range old.Topics {
+		hasState := slices.ContainsFunc(old.Stores, func(s plan.ManifestStore) bool { return slices.Contains(s.Sources, t.Topic) })
+		if now := topics[t.Topic]; hasState && now != nil && int32(len(now.Partitions)) > t.Partitions {
+			return fmt.Errorf("%w; topic %q had %d partitions and has %d: %w: run the program with --rescale %[4]d",
+				wrong, t.Topic, t.Partitions, len(now.Partitions), ErrPartitionsAdded)
+		}
+	}
+	return wrong
+}

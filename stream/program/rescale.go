@@ -1,0 +1,34 @@
+package program
+
+import (
+	"context"
+	"errors"
+
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/topology"
+)
+
+// rescale gives the app more partitions. The topics of its own broker belong to the program, so there it also enlarges the inputs.
+func (r *Running) rescale(ctx context.Context, built *topology.Plan, partitions int32, ownBroker bool) error {
+	config := r.Config
+	if config.Logger.GetLevel() > r.log.GetLevel() {
+		config.Logger = r.log // a terminal shows only the problems of the app, but the user waits for these steps
+	}
+	report, err := stream.Rescale(ctx, built, config, stream.RescaleOptions{Partitions: partitions, AddToInputs: ownBroker})
+	if errors.Is(err, stream.ErrNoApp) {
+		r.log.Info().Msg("there is no state to rescale: the app gets as many tasks as its inputs have partitions")
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	for _, warning := range report.Warnings {
+		r.log.Warn().Msg(warning)
+	}
+	if len(report.Topics) == 0 {
+		r.log.Info().Int32("partitions", partitions).Msg("there is nothing to rescale")
+	} else {
+		r.log.Info().Int32("partitions", partitions).Strs("topics", report.Topics).Msg("rescaled: the app continues where it was")
+	}
+	return nil
+}

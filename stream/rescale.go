@@ -1,0 +1,71 @@
+package stream
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/stream/internal/rescale"
+)
+
+// rescaleSaveInterval is roughly the work that a rescale repeats after an interruption.
+const rescaleSaveInterval = 30 * time.Second
+
+// RescaleOptions are the options of [Rescale].
+type RescaleOptions struct {
+	// Partitions is the new number of partitions. It must be a multiple of the present one.
+	Partitions int32
+	// AddToInputs also adds partitions to the input topics, which affects all of their producers and consumers. By default, state that
+	// is partitioned by an input is rescaled only if that topic already has the new number.
+	AddToInputs bool
+	// DryRun makes all checks and returns the report, but changes nothing.
+	DryRun bool
+}
+
+// RescaleReport describes what a [Rescale] does.
+type RescaleReport struct {
+	// Topics are the inputs, repartition topics and changelogs whose contents are redistributed. There are none if nothing is left to do.
+	Topics []string `json:"topics"`
+	// Warnings has a sentence for each part of the app that is left out, with the reason.
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+// Rescale gives a stopped app more partitions, so that more workers can share its work. It moves the state, the timers and the
+// unprocessed records of each key to its new task, and the app continues where it was. It also lets an app continue after
+// [ErrPartitionsAdded]. p must be the plan that ran last. See docs/guides/rescale.md.
+//
+// Rescale first reads all state and all unread input. If something cannot be redistributed, the error says why, and nothing has
+// changed. Repeat a Rescale that has failed later or was interrupted. The app does not start before that. State directories can stay. If
+// there is nothing to do, Rescale returns at once, also while the app runs.
+//
+// A second Rescale of the app makes the first one fail. That needs transactions, so with [AtLeastOnce] run only one at a time.
+//
+// The error is [ErrNoApp] if the app has not run yet, or has neither stores nor internal topics.
+func Rescale(ctx context.Context, p *plan.Plan, cfg Config, options RescaleOptions) (*RescaleReport, error) {
+	if err := cfg.complete(); err != nil {
+		return nil, err
+	}
+	if options.Partitions < 1 {
+		return nil, fmt.Errorf("stream: RescaleOptions.Partitions is %d: give the number of partitions that the app will have", options.Partitions)
+	}
+	c, err := newClient(cfg)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	report, err := rescale.Run(ctx, rescale.Config{
+		App: cfg.AppID, Plan: plan.Open(p), Client: c, Log: cfg.Logger.With().Str("app", cfg.AppID).Logger(),
+		Partitions: options.Partitions, AddToInputs: options.AddToInputs, DryRun: options.DryRun,
+		ExactlyOnce: cfg.Guarantee == ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, Codec: cfg.codec(), Now: cfg.tuning.Now,
+		SaveInterval: rescaleSaveInterval, Stopped: func(ctx context.Context) error { return checkStopped(ctx, c, cfg.AppID) },
+	})
+	if errors.Is(err, rescale.ErrNoPlan) {
+		err = ErrNoApp
+	}
+	if err != nil {
+		return nil, fmt.Errorf("stream: rescale app %q to %d partitions: %w", cfg.AppID, options.Partitions, err)
+	}
+	return new(RescaleReport(report)), nil
+}
