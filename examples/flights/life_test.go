@@ -17,8 +17,10 @@ import (
 	"time"
 
 	"github.com/jszwec/csvutil"
+	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/procs"
 	"github.com/leatlog/leat/stream"
@@ -58,9 +60,49 @@ func TestLife(t *testing.T) {
 		t.Fatalf("the first release would start again, status %d:\n%s", status, log)
 	}
 
+	l.rescale()
+
 	l.feed("2014-01-01T00:00:00Z")
 	l.run("current", "--until-end")
 	compareRows(t, l.rows(), unpack(t, "data/answers.txt.gz"))
+}
+
+// rescale takes the app from 4 to 12 partitions. Both inputs have unread records from before and after they got theirs.
+func (l *life) rescale() {
+	l.feed("2013-01-05T13:20:00Z")
+	admin, err := client.New(client.Config{Bootstrap: l.config.Bootstrap})
+	l.must(err)
+	defer admin.Close()
+	l.must(admin.AddPartitions(l.t.Context(), 12, l.to.flights.Name, l.to.weather.Name))
+	l.feed("2013-01-06T13:20:00Z")
+	if status, log := l.try("current"); status != 1 || !strings.Contains(log, "run the program with --rescale 12") {
+		l.t.Fatalf("without a rescale, the program ended with status %d:\n%s", status, log)
+	}
+	if status, log := l.try("killed-in-rescale", "--rescale", "12"); status != -1 {
+		l.t.Fatalf("the program was not killed in its rescale, but ended with status %d:\n%s", status, log)
+	}
+	if status, log := l.try("current"); status != 1 || !strings.Contains(log, "a rescale of the app is not complete") {
+		l.t.Fatalf("in the middle of a rescale, the program ended with status %d:\n%s", status, log)
+	}
+	before := l.departures()
+	l.start("current", "--rescale", "12")
+	l.awaitDepartures(before + 1)
+	l.process.Kill()
+	l.start("current", "--rescale", "12")
+	l.awaitDepartures(l.fed)
+	l.stop()
+	if log := l.log(); !strings.Contains(log, `"tasks":60`) {
+		l.t.Fatalf("the five sub-topologies do not have 12 tasks each:\n%s", log)
+	}
+}
+
+// killInRescale kills the process when the weather is in both the old and the new partitions.
+func killInRescale(config *stream.Config) {
+	config.Logger = config.Logger.Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
+		if message == `rescale: deleting the moved rows of store "weather"` {
+			_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
+		}
+	}))
 }
 
 // weatherV1 is what the first release stores of a report.
@@ -119,6 +161,9 @@ func firstRelease(to topics) *topology.Topology {
 const releaseVariable = "LEAT_TEST_FLIGHTS_RELEASE"
 
 func TestMain(m *testing.M) {
+	if os.Getenv(releaseVariable) == "killed-in-rescale" {
+		program.Main("flights", releases["current"](newTopics(4)), program.Configure(killInRescale))
+	}
 	if release := releases[os.Getenv(releaseVariable)]; release != nil {
 		program.Main("flights", release(newTopics(4)))
 	}
