@@ -148,7 +148,10 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 				continue
 			}
 		}
-		r.report.Inputs = append(r.report.Inputs, ResetInput{Topic: p.Topic, Partition: p.Partition, From: from, To: targets[p], Feeds: state[p.Topic]})
+		r.report.Inputs = append(r.report.Inputs, ResetInput{
+			Topic: p.Topic, Partition: p.Partition, From: from, To: targets[p], Feeds: state[p.Topic],
+			Rescaled: plan.ParseNote(committed[p].Metadata).Split.From > 0,
+		})
 		r.offsets[p] = client.Offset{Offset: targets[p], LeaderEpoch: -1, Metadata: plan.Note{StreamTime: -1, Topic: topics[p.Topic].ID}.String()}
 	}
 	switch {

@@ -97,3 +97,12 @@ func parseSplit(text string) (s Split) {
 
 // LongAgo is the [Note.Calling] of a task that has work left from before a rescale.
 const LongAgo = 1
+
+// UnfinishedSince returns the wall time since which the task of a partition has work that its offset does not show, or 0. That is
+// a call, or the records that it inherits. Others must not take such a task for idle.
+func (n Note) UnfinishedSince(partition int32) int64 {
+	if n.Split.Inherits(partition) {
+		return LongAgo
+	}
+	return n.Calling
+}

@@ -23,12 +23,13 @@ type Look struct {
 
 // Add adds the next partition of a topic. note is the metadata of its committed offset.
 func (l *Look) Add(topic string, committed int64, note string, end int64) {
-	l.Topics[topic] = append(l.Topics[topic], Partition{Committed: committed, Calling: plan.ParseNote(note).Calling, End: end})
+	calling := plan.ParseNote(note).UnfinishedSince(int32(len(l.Topics[topic])))
+	l.Topics[topic] = append(l.Topics[topic], Partition{Committed: committed, Calling: calling, End: end})
 }
 
 // Partition is a partition in a [Look].
 type Partition struct {
-	// Committed is the offset that the app has committed, or 0. Calling is that of its [plan.Note].
+	// Committed is the offset that the app has committed, or 0. Calling is [plan.Note.UnfinishedSince].
 	Committed, Calling int64
 	// End is the end of the log, including the records of open transactions.
 	End int64

@@ -166,7 +166,7 @@ func (t *Tracker) prove(ctx context.Context, l *look, at Position, to []string) 
 			needed = l.positions(stages[i])
 			p.ends = append(p.ends, needed...)
 		}
-		if to != nil && i == len(stages)-1 && (i > 0 || !l.inherited[at.partition()]) { // a task checks only its own partition
+		if to != nil && i == len(stages)-1 {
 			break
 		}
 		if l, err = t.awaitCommitted(ctx, l, needed); err != nil || l.layout != layout {

@@ -18,8 +18,6 @@ type look struct {
 	*layout
 	// ends are the high watermarks. They were read after committed, so all results of committed records are before them.
 	committed, ends map[client.Partition]int64
-	// inherited has the partitions whose records new tasks still read after a rescale. committed is that of the slowest reader.
-	inherited map[client.Partition]bool
 }
 
 // layout is what offsets refer to. Looks share a layout until the plan changes, or a topic is deleted, created or enlarged.
@@ -85,11 +83,8 @@ func (l *look) followHeirs(committed map[client.Partition]client.Offset) {
 	for p, o := range committed {
 		_, valid := l.committed[p]
 		if split := plan.ParseNote(o.Metadata).Split; valid && split.Inherits(p.Partition) {
-			if l.inherited == nil {
-				l.inherited = map[client.Partition]bool{}
-			}
 			p.Partition = split.Parent(p.Partition)
-			l.committed[p], l.inherited[p] = min(l.committed[p], split.Next), true
+			l.committed[p] = min(l.committed[p], split.Next)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
@@ -21,6 +22,8 @@ type freshness struct {
 type freshSource struct {
 	partition client.Partition
 	committed int64
+	// split tells how far a task that a rescale has made has got in the partition of its parent.
+	split plan.Split
 	// end is the end of the input at the time at. When committed reaches end, the state contains all input up to that time, and
 	// reached becomes at.
 	end     int64
@@ -36,6 +39,9 @@ func (f *freshness) commit(offsets map[client.Partition]client.Offset) {
 		s := &f.sources[i]
 		if o, moved := offsets[s.partition]; moved {
 			s.committed = o.Offset
+			if s.split.Inherits(s.partition.Partition) {
+				s.split = plan.ParseNote(o.Metadata).Split
+			}
 		}
 		f.look(s)
 	}
@@ -45,11 +51,11 @@ func (f *freshness) commit(offsets map[client.Partition]client.Offset) {
 	}
 }
 
-// AwaitApplied waits until the stores include the records of a source before an offset, and reports whether that happened before ctx
-// ended. It returns the offset that they have reached. It does not wait for a topic that the task does not read.
-func (f *freshness) AwaitApplied(ctx context.Context, topic string, offset int64) (applied int64, ok bool) {
+// AwaitApplied waits until the stores include the records of a partition before an offset, and reports whether that happened before ctx
+// ended. It returns the offset that they have reached. It does not wait for a partition that the task does not read.
+func (f *freshness) AwaitApplied(ctx context.Context, p client.Partition, offset int64) (applied int64, ok bool) {
 	for {
-		applied, moved := f.lacks(topic, offset)
+		applied, moved := f.lacks(p, offset)
 		if moved == nil {
 			return applied, true
 		}
@@ -61,19 +67,27 @@ func (f *freshness) AwaitApplied(ctx context.Context, topic string, offset int64
 	}
 }
 
-// lacks returns the offset of a source and a channel for the next commit, or no channel if the source has reached an offset.
-func (f *freshness) lacks(topic string, offset int64) (applied int64, moved <-chan struct{}) {
+// lacks returns the offset in a partition and a channel for the next commit, or no channel if the task has reached an offset there.
+func (f *freshness) lacks(p client.Partition, offset int64) (applied int64, moved <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i := range f.sources {
-		if s := &f.sources[i]; s.partition.Topic == topic && s.committed < offset {
+		if applied, reads := f.sources[i].offsetIn(p); reads && applied < offset {
 			if f.moved == nil {
 				f.moved = make(chan struct{})
 			}
-			return s.committed, f.moved
+			return applied, f.moved
 		}
 	}
 	return offset, nil
+}
+
+// offsetIn returns the committed offset in a partition, and reports whether the source reads that partition.
+func (s *freshSource) offsetIn(p client.Partition) (offset int64, reads bool) {
+	if own := s.partition; p.Topic == own.Topic && s.split.Inherits(own.Partition) && p.Partition == s.split.Parent(own.Partition) {
+		return s.split.Next, true
+	}
+	return s.committed, p == s.partition
 }
 
 // look replaces end with the last known end, but only after committed has reached end. With constant input it would

@@ -70,7 +70,7 @@ func (m *Monitor) Started(t *worker.Task) {
 	}
 	for i, p := range t.Sources {
 		if t.Operators.Reads(i) {
-			r.sources = append(r.sources, freshSource{partition: p, committed: t.Operators.Position(i)})
+			r.sources = append(r.sources, freshSource{partition: p, committed: t.Operators.Position(i), split: t.Operators.Split(i)})
 		}
 	}
 	m.update(func() {

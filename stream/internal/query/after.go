@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/coalesce"
 	"github.com/leatlog/leat/stream/internal/included"
 	"github.com/leatlog/leat/stream/internal/monitor"
@@ -49,16 +51,23 @@ func hold(ctx context.Context, t *monitor.RunningTask, req Request) error {
 	ctx, cancel := context.WithTimeout(ctx, holdTime)
 	defer cancel()
 	for _, at := range req.After {
-		if applied, ok := t.AwaitApplied(ctx, at.Topic, at.Offset); !ok {
+		if applied, ok := t.AwaitApplied(ctx, client.Partition{Topic: at.Topic, Partition: at.Partition}, at.Offset); !ok {
 			return fmt.Errorf("%w: task %s has processed topic %q up to offset %d, and not yet up to %d", errBehind, req.Task, at.Topic, applied, at.Offset)
 		}
 	}
 	return nil
 }
 
+// mayRead reports whether a task can have to process the records before a position. After a rescale, it also reads a lower partition
+// of its inputs, see [plan.Split].
+func (q *Service) mayRead(task plan.TaskID, at included.Position) bool {
+	isInput := func(s plan.Source) bool { return !s.Internal && s.Name == at.Topic }
+	return at.Partition == task.Partition || at.Partition < task.Partition && slices.ContainsFunc(q.cfg.Plan.Of(task).Sources, isInput)
+}
+
 // patientPage repeats a request with positions until the store includes them, also while its task moves or is restored.
 func (q *Service) patientPage(ctx context.Context, req Request) (Page, error) {
-	req.After = slices.DeleteFunc(slices.Clone(req.After), func(at included.Position) bool { return at.Partition != req.Task.Partition })
+	req.After = slices.DeleteFunc(slices.Clone(req.After), func(at included.Position) bool { return !q.mayRead(req.Task, at) })
 	var last error
 	answered := time.Now()
 	for wait := time.Millisecond; ; wait = min(2*wait, longestRetryPause) {

@@ -162,7 +162,7 @@ func (r *replay) findDeployed(ctx context.Context) (err error) {
 			topic := source.FullName(r.App)
 			for i := range r.layout.Partitions[topic] {
 				o, known := d.committed[client.Partition{Topic: topic, Partition: i}]
-				d.unseen = d.unseen || !known || plan.ParseNote(o.Metadata).Calling != 0
+				d.unseen = d.unseen || !known || plan.ParseNote(o.Metadata).UnfinishedSince(i) != 0
 			}
 			if source.Internal {
 				if err := r.findUnderWay(ctx, &source); errors.Is(err, client.ErrNotAuthorized) {
@@ -225,10 +225,14 @@ func (r *replay) surveyInput(ctx context.Context, in *input, until int64) error 
 	if err != nil {
 		return err
 	}
+	moved, err := r.findMoved(ctx, in)
+	if err != nil {
+		return err
+	}
 	for _, p := range r.partitions(in.Name) {
 		processed, from := ends[p], skips[p]
 		if o, known := r.deployed.committed[p]; known {
-			processed = o.Offset
+			processed = min(o.Offset, r.deployed.inherited(p))
 		}
 		if from < 0 {
 			from = ends[p]
@@ -241,6 +245,7 @@ func (r *replay) surveyInput(ctx context.Context, in *input, until int64) error 
 				eventTime, moves = record.Timestamp, false
 			}
 			c.add(record, eventTime, moves)
+			moved.add(record, p.Partition, eventTime)
 			return nil
 		}); err != nil {
 			return err
@@ -252,6 +257,7 @@ func (r *replay) surveyInput(ctx context.Context, in *input, until int64) error 
 	if in.truncated && in.since > r.Range.From {
 		r.note("Retention has deleted the beginning of topic %q. The replay takes it to be complete from %s on.", in.Name, plan.TimeText(in.since))
 	}
+	r.leaveOut(in, moved)
 	return nil
 }
 

@@ -174,6 +174,9 @@ func (r *rig) awaitRows(want func(key string) string) {
 func TestOrderOfKeysOverTwoRescales(t *testing.T) {
 	for name, operators := range map[string]func(*text) *text{
 		"state of the input": func(s *text) *text { return s.GroupByKey().Reduce("all", join).Stream() },
+		"values with a version": func(s *text) *text {
+			return s.GroupByKey().Reduce("all", join, topology.Migrate(2, strings.ToUpper)).Stream()
+		},
 		"behind a repartition": func(s *text) *text {
 			return s.Repartition("again").GroupByKey().Reduce("all", join).Stream()
 		},

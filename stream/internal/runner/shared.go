@@ -20,6 +20,9 @@ type sharedFeed struct {
 
 // FetchShared implements [worker.SharingCluster].
 func (c *cluster) FetchShared(p client.Partition, topic [16]byte, from int64) worker.Feed {
+	if !c.cfg.Topics.Fetches(p.Topic) {
+		return emptyFeed{}
+	}
 	fetcher := c.cfg.Client.NewFetcher(client.FetcherConfig{TotalBytes: sharedBytes, ReadCommitted: true, AwaitTopics: true, Moved: c.cfg.Monitor.Lost})
 	in, closed := intake.New(fetcher, nil), make(chan struct{})
 	var waking sync.WaitGroup

@@ -210,7 +210,7 @@ func (t *Task) isDue(p *plan.Progress) bool {
 	for _, i := range t.ordered {
 		switch q := &t.queues[i]; {
 		case i >= len(p.Inputs):
-		case q.inherits && len(p.Inputs[i].Due) > 0, !q.inherits && q.position() < ofPartition(t, p.Inputs[i].Due, 0):
+		case q.inherits && !p.Draining && len(p.Inputs[i].Due) > 0, !q.inherits && q.position() < ofPartition(t, p.Inputs[i].Due, 0):
 			return true // inherited records are older than every proof
 		}
 	}
@@ -220,7 +220,10 @@ func (t *Task) isDue(p *plan.Progress) bool {
 // hasNeeded reports whether the task has all records of a source that the due records wait for.
 func (t *Task) hasNeeded(p *plan.Progress, source int) bool {
 	q := &t.queues[source]
-	return source < len(p.Inputs) && !q.inherits && q.read() >= ofPartition(t, p.Inputs[source].Needed, math.MaxInt64)
+	if q.inherits {
+		return p.Draining // a drain reads no input, inherited or not
+	}
+	return source < len(p.Inputs) && q.read() >= ofPartition(t, p.Inputs[source].Needed, math.MaxInt64)
 }
 
 // ofPartition returns the element for the partition of a task.

@@ -72,15 +72,8 @@ func (q *queue) presentSplit() plan.Split {
 // hasInherited reports whether the queue waits for the commit after which it reads its own partition.
 func (q *queue) hasInherited() bool { return q.inherits && q.position() >= q.split.End }
 
-// inheritsSince returns [plan.Note.Calling] for the inherited records. Offsets do not show them, and others must not take the task for idle.
-func (t *Task) inheritsSince() int64 {
-	for i := range t.queues {
-		if q := &t.queues[i]; q.inherits && !q.hasInherited() {
-			return plan.LongAgo
-		}
-	}
-	return 0
-}
+// Split returns the [plan.Split] of the last commit of a source.
+func (t *Task) Split(source int) plan.Split { return t.queues[source].notedSplit }
 
 // Reading returns the partition and the offset from which the owner must add the records of a source.
 func (t *Task) Reading(source int) (partition int32, offset int64) {

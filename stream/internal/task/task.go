@@ -339,7 +339,7 @@ func (t *Task) Prepare() (err error) {
 		return nil
 	}
 	defer t.recoverTo(&err)
-	t.calling = t.inheritsSince()
+	t.calling = 0
 	if err := t.processor.Flush(); err != nil {
 		return t.wrap(err)
 	}

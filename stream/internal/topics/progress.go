@@ -103,10 +103,13 @@ func (m *Manager) look(ctx context.Context, topics []string) (*watermark.Look, e
 		return nil, err
 	}
 	for _, p := range partitions {
-		if !m.Fetches(p.Topic) { // see withoutIdleness
-			ends[p] = committed[p].Offset
+		o := committed[p]
+		if !m.Fetches(p.Topic) { // see withoutIdleness; the records that a new task inherits are unread input, too
+			note := plan.ParseNote(o.Metadata)
+			note.Split = plan.Split{}
+			ends[p], o.Metadata = o.Offset, note.String()
 		}
-		look.Add(p.Topic, committed[p].Offset, committed[p].Metadata, ends[p])
+		look.Add(p.Topic, o.Offset, o.Metadata, ends[p])
 	}
 	look.Ended = m.cfg.Now().UnixMilli()
 	return look, nil

@@ -1,0 +1,72 @@
+package replay
+
+import (
+	"context"
+	"errors"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// This file deals with the inputs of an app that was rescaled.
+
+// inherited returns the least offset of a partition that a new task of the deployed app has yet to read, or latest. See [plan.Split].
+func (d *deployed) inherited(parent client.Partition) int64 {
+	next := latest
+	for p, o := range d.committed {
+		if p.Topic != parent.Topic || p.Partition <= parent.Partition {
+			continue
+		}
+		if split := plan.ParseNote(o.Metadata).Split; split.Inherits(p.Partition) && split.Parent(p.Partition) == parent.Partition {
+			next = min(next, split.Next)
+		}
+	}
+	return next
+}
+
+// movedKeys finds the records of an input whose keys have had another partition since a rescale. The deployed app has moved their
+// state there. The replay has the present tasks from its start, so it would keep that state apart from the later records of the key.
+type movedKeys struct {
+	// partitions is 0 if the input was not rescaled, or no operator depends on its partitions.
+	partitions int32
+	// last is the greatest event time of such a record, or earliest.
+	last int64
+}
+
+func (r *replay) findMoved(ctx context.Context, in *input) (*movedKeys, error) {
+	m := &movedKeys{last: earliest}
+	if !in.Keyed {
+		return m, nil
+	}
+	committed := r.deployed.committed
+	if !r.Diff {
+		var err error
+		if committed, err = r.Client.CommittedSoFar(ctx, r.App, nil); err != nil && !errors.Is(err, client.ErrNotAuthorized) {
+			return nil, err
+		}
+	}
+	if plan.ParseNote(committed[client.Partition{Topic: in.Name}].Metadata).Split.From > 0 {
+		m.partitions = r.layout.Partitions[in.Name]
+	}
+	return m, nil
+}
+
+func (m *movedKeys) add(r *plan.Record, partition int32, eventTime int64) {
+	if m.partitions > 0 && r.Key != nil && client.PartitionOf(r.Key, m.partitions) != partition {
+		m.last = max(m.last, eventTime)
+	}
+}
+
+// leaveOut makes the results that can depend on moved keys count as cut at the start.
+func (r *replay) leaveOut(in *input, m *movedKeys) {
+	switch {
+	case m.last == earliest:
+	case in.table: // a row counts for any later time
+		in.since = latest
+		r.note("Topic %q has rows from before a rescale in other partitions than their keys have now. Results that depend on it count as cut at the start.", in.Name)
+	default:
+		in.since = max(in.since, m.last+1)
+		r.note("Up to %s, topic %q has records from before a rescale in other partitions than their keys have now. Results that depend on them count as cut at the start.",
+			plan.TimeText(m.last), in.Name)
+	}
+}

@@ -1,0 +1,175 @@
+package rescale_test
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/timecase"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/replay"
+	"github.com/leatlog/leat/topology"
+)
+
+// This file has what else can happen to an app after a rescale.
+
+// The records that a new task inherits are unread input, so a drain neither reads them nor waits for them.
+func TestDrainLeavesInheritedRecords(t *testing.T) {
+	r := newRig(t)
+	var answers atomic.Bool
+	r.build(func(events, rows func() *text) *text {
+		return events().MapValuesAsync("calls", func(ctx context.Context, r *record) (string, error) {
+			if !answers.Load() {
+				<-ctx.Done()
+				return "", ctx.Err()
+			}
+			return r.Value, nil
+		}, topology.CallTimeout(time.Hour)).Repartition("again").JoinTable(rows().ToTable("table"), join)
+	})
+	r.write(round("rows", "1", 10, before)...)
+	_, stop := r.start()
+	awaitRead := func(topic string) {
+		await.True(t, "the app has read topic "+topic, func() bool {
+			var read int64
+			for p, o := range r.committed() {
+				if p.Topic == r.prefix+topic {
+					read += o.Offset
+				}
+			}
+			return read == 40
+		})
+	}
+	awaitRead("rows")
+	r.write(round("events", "a", 20, before)...)
+	awaitRead("events")
+	stop()
+	r.write(append(round("rows", "2", 30, before), round("events", "b", 50, before)...)...)
+	r.grow(after, "events", "rows")
+	r.write(round("rows", "3", 40, after)...)
+	r.rescale(after)
+
+	answers.Store(true)
+	draining := r.config
+	draining.Drain = true
+	app, err := stream.New(r.plan, draining)
+	r.must(err)
+	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
+	defer cancel()
+	r.must(app.Run(ctx))
+	r.must(ctx.Err())
+	var got []string
+	for _, record := range r.output() {
+		got = append(got, record.Value)
+	}
+	want := slices.Repeat([]string{"a1"}, 40)
+	if difference := timecase.Difference(got, want); difference != "" {
+		t.Fatal("after the drain: ", difference)
+	}
+	r.verify(append(want, slices.Repeat([]string{"b3"}, 40)...))
+}
+
+// compareReplay replays all input, and compares the results with those of the app.
+func (r *rig) compareReplay() *replay.Report {
+	r.t.Helper()
+	times, err := replay.ParseRange("start..end", time.Now())
+	r.must(err)
+	report, err := replay.Run(r.t.Context(), replay.Config{
+		App: r.config.AppID, Plan: plan.Open(r.plan), Client: r.client, Range: times, Diff: true, Examples: 1,
+		Dir: r.t.TempDir(), MemoryBytes: 256 << 20, Timeout: await.Timeout, Log: r.config.Logger,
+	})
+	r.must(err)
+	return report
+}
+
+// The input keeps its older records in the partitions of the former number. Whoever reads them again gives a key two tasks.
+func TestReadingTheInputAgain(t *testing.T) {
+	r := newRig(t)
+	r.build(func(events, _ func() *text) *text {
+		return timecase.Describe(events().GroupByKey().Window(topology.Tumbling(time.Second)).Count("n", topology.OnWindowClose()))
+	})
+	r.write(round("events", "a", 1100, before)...)
+	r.runInput(0)
+	r.grow(after, "events")
+	r.write(slices.Concat(round("events", "b", 1200, after), round("events", "c", 2200, after), round("events", "d", 3200, after))...)
+	r.rescale(after)
+	r.runInput(0)
+
+	report := r.compareReplay()
+	if differs, unknown := report.Verdict(); differs || unknown != "" || !strings.Contains(report.String(), "before a rescale") {
+		t.Errorf("a replay of the same program should compare only the window after the rescale:\n%v", report)
+	}
+	reset, err := stream.Reset(t.Context(), r.config, stream.ResetOptions{})
+	r.must(err)
+	if warnings := reset.Warnings(); !slices.ContainsFunc(warnings, func(w string) bool { return strings.Contains(w, "before a rescale") }) {
+		t.Errorf("the warnings of a reset are %q", warnings)
+	}
+
+	r.build(func(events, _ func() *text) *text { // as the warning says
+		return events().Repartition("again").InOrder().GroupByKey().Reduce("all", join).Stream()
+	})
+	r.start()
+	r.awaitRows(func(string) string { return "abcd" })
+}
+
+// A task can inherit from only one rescale. The way out of the refusal loses no record and repeats none.
+func TestSecondRescaleBeforeTheInputIsRead(t *testing.T) {
+	r := newRig(t)
+	r.build(func(events, _ func() *text) *text { return events().GroupByKey().Reduce("all", join).Stream() })
+	r.write(round("events", "x", 1, before)...)
+	r.runInput(0)
+	r.write(round("events", "x", 2, before)...)
+	r.grow(after, "events")
+	r.rescale(after)
+	r.write(round("events", "x", 3, after)...)
+	r.grow(2*after, "events")
+	r.write(round("events", "x", 4, 2*after)...)
+	_, err := r.tryRescale(2 * after)
+	r.wantError(err, "from before its last rescale: put a Repartition behind its source")
+
+	r.build(func(events, _ func() *text) *text {
+		return events().Repartition("again").GroupByKey().Reduce("all", join).Stream()
+	})
+	_, stop := r.start()
+	r.awaitRows(func(string) string { return "xxxx" })
+	stop()
+	r.rescale(2 * after)
+	r.write(round("events", "y", 5, 2*after)...)
+	r.start()
+	r.awaitRows(func(string) string { return "xxxxy" })
+}
+
+// The offset of an old partition does not show which of its records the new tasks have processed.
+func TestReplayKnowsOfInheritedRecords(t *testing.T) {
+	r := newRig(t)
+	var fails atomic.Bool
+	r.build(func(events, _ func() *text) *text {
+		return events().PeekRecord(func(r *record) error {
+			return map[bool]error{true: errInterrupted}[fails.Load() && keyed("", r.Key, "", 0, after).Partition >= before]
+		}, topology.OnError(topology.Retry(1000, 50*time.Millisecond))).Repartition("again").GroupByKey().Reduce("all", join).Stream()
+	})
+	r.write(round("events", "a", 10, before)...)
+	r.runInput(0)
+	r.write(round("events", "b", 20, before)...)
+	r.grow(after, "events")
+	r.write(slices.DeleteFunc(round("events", "c", 30, after), func(e timecase.Event) bool { return e.Partition >= before })...)
+	r.rescale(after)
+	r.config.Logger = zerolog.Nop() // it would have each retry
+	fails.Store(true)
+	_, stop := r.start()
+	r.awaitRows(func(key string) string {
+		return map[bool]string{true: "abc", false: "a"}[keyed("", key, "", 0, after).Partition < before]
+	})
+	stop()
+	fails.Store(false)
+	report := r.compareReplay()
+	if differs, _ := report.Verdict(); differs || !strings.Contains(report.String(), "has not processed all records from "+plan.TimeText(20)) {
+		t.Errorf("the replay does not know how far the app is behind:\n%v", report)
+	}
+}
