@@ -9,6 +9,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/stream"
 )
 
@@ -16,7 +17,7 @@ func TestConsoleWithALoginIsOffByDefault(t *testing.T) {
 	for given, want := range map[bool]string{false: "the web console is off", true: "serving the web console"} {
 		var log strings.Builder
 		o := options{console: "127.0.0.1:0", given: map[string]bool{"console": given}}
-		stop, err := o.serveConsole(t.Context(), &Running{Config: stream.Config{TLS: &tls.Config{}}, log: zerolog.New(&log)})
+		stop, err := o.serveConsole(t.Context(), &Running{Config: stream.Config{TLS: &tls.Config{}}, plan: &plan.Physical{}, log: zerolog.New(&log)})
 		if err != nil {
 			t.Fatal(err)
 		}
