@@ -123,6 +123,8 @@ type source struct {
 	postponed error
 	// ids is nil unless a serde of the topic has a schema.
 	ids *plan.SchemaIDs
+	// keyOnly is the result of forSerdes for a partial aggregate.
+	keyOnly plan.Record
 }
 
 func newSource(i *Instance, n *graph.Node, t *Topic, index int) *source {
@@ -147,6 +149,21 @@ func (s *source) latest() int64 {
 		return math.MaxInt64
 	}
 	return s.I.Ctx.WallTime() + s.aheadLimit.Milliseconds()
+}
+
+// forSerdes returns a record in the form that the serdes of the topic decode, which is valid until the next call. If it is a partial
+// aggregate, that is only its key, and combined is the number of records for which it stands.
+func (s *source) forSerdes(r *plan.Record) (_ *plan.Record, combined int64) {
+	if s.internal {
+		if combined = plan.PartialOf(r); combined > 0 {
+			s.keyOnly = plan.Record{Key: r.Key, Timestamp: r.Timestamp}
+			r = &s.keyOnly
+		}
+	}
+	if s.ids != nil {
+		r = s.ids.Prefixed(r)
+	}
+	return r, combined
 }
 
 // undecodable applies the policy to a record that cannot be decoded.
@@ -175,21 +192,12 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 	movesTime, _ := s.movesTime.(func(V) bool)
 	var eventTime int64 // of r, for Advance
 	var combined int64  // the number of records of which r is the partial aggregate, or 0
-	var keyOnly plan.Record
 	merge := func(to any) error {
 		next.sent++
 		return to.(Sink[K, V])(r)
 	}
 	read := func(record *plan.Record) error {
-		if s.internal {
-			if combined = plan.PartialOf(record); combined > 0 {
-				keyOnly = plan.Record{Key: record.Key, Timestamp: record.Timestamp}
-				record = &keyOnly
-			}
-		}
-		if s.ids != nil {
-			record = s.ids.Prefixed(record)
-		}
+		record, combined = s.forSerdes(record)
 		if err := decode(record, r); err != nil {
 			return err
 		}
