@@ -203,8 +203,8 @@ func (c *comparison) store(was, now *ManifestStore) {
 	} else if was.Partitions != 0 && now.Partitions != 0 && was.Partitions != now.Partitions {
 		changed(Incompatible, "the number of its partitions", was.Partitions, now.Partitions,
 			fmt.Sprintf("the number of partitions of an input has changed, so keys and their state are in different partitions: "+
-				"run the program with --rescale %d, which moves the state, or put a Repartition before the operator, which keeps the %d partitions, "+
-				"or start the app over with `leat app reset %s`", now.Partitions, was.Partitions, c.new.App))
+				"run the program with --rescale %d, which moves the state, or put a Repartition before the operator, which keeps the %d partitions. "+
+				"Add that also if you start the app over with `leat app reset %s`, because the older records of a key are in another partition", now.Partitions, was.Partitions, c.new.App))
 		c.found[len(c.found)-1].movesWaiting = true
 	}
 }

@@ -90,7 +90,7 @@ func (s *session) warnOfApps(ctx context.Context, names []string, total int, yes
   With %d partitions, the state of many keys would be in the wrong partition, so the app stops with an error.
   To move the state, %s.
   To keep it where it is, put a Repartition before these stores and start the new program before you add partitions.
-  To give up the state, add partitions, run "leat app reset %s", and start the app again.
+  After "leat app reset %s" the app needs that Repartition too, because the older records of a key stay in their partition.
 `, r.app, r.topic, len(topics[r.topic].Partitions), strings.Join(r.stores, ", "), total, rescaleAdvice(len(topics[r.topic].Partitions), total), r.app)
 	}
 	if !split || yes || terminal.Confirm(ctx, s.cmd.InOrStdin(), out, "Add partitions anyway?") {

@@ -129,8 +129,9 @@ func (m *Manager) resize(before *assign.Layout, now map[string]int32) (bool, err
 		}
 		return false, fmt.Errorf("topic %q had %d partitions and has %d: %w: tasks of store %q would get keys whose state is in other tasks: "+
 			"stop all processes and run the program with --rescale %[3]d, which moves the state if %[3]d is a multiple of %[2]d. "+
-			"Or start the app over with `leat app reset %[6]s`. Or add a Repartition before the store and start again. That keeps the %[2]d partitions of the store and its state, "+
-			"but records that were processed since the change may have been counted in the wrong partition",
+			"Or add a Repartition before the store and start again. That keeps the %[2]d partitions of the store and its state, "+
+			"but records that were processed since the change may have been counted in the wrong partition. "+
+			"Add it also if you start the app over with `leat app reset %[6]s`, because the older records of a key are in another partition",
 			topic, before.Partitions[topic], now[topic], ErrPartitionsAdded, store, m.app)
 	}
 	layout, err := assign.NewLayout(m.plan, m.app, now)
