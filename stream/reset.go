@@ -150,7 +150,7 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 		}
 		r.report.Inputs = append(r.report.Inputs, ResetInput{
 			Topic: p.Topic, Partition: p.Partition, From: from, To: targets[p], Feeds: state[p.Topic],
-			Rescaled: plan.ParseNote(committed[p].Metadata).Split.From > 0,
+			Resized: plan.ParseNote(committed[p].Metadata).Split.From > 0,
 		})
 		r.offsets[p] = client.Offset{Offset: targets[p], LeaderEpoch: -1, Metadata: plan.Note{StreamTime: -1, Topic: topics[p.Topic].ID}.String()}
 	}
@@ -161,7 +161,7 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 	default:
 		r.report.Outputs = r.manifest.Outputs()
 	}
-	return nil
+	return r.findResized(ctx, topics)
 }
 
 // findState returns the operators whose state each input feeds. It also reports the topics of sinks in which records wait.

@@ -30,8 +30,8 @@ type ResetInput struct {
 	// Feeds are the operators whose state is computed from the topic. If there are any, it is read from its start, unless it is
 	// in ResetOptions.Partial.
 	Feeds []string `json:"feeds,omitempty"`
-	// Rescaled is set if the topic has got more partitions in a [Rescale]. Its older records are still in the former ones.
-	Rescaled bool `json:"rescaled,omitempty"`
+	// Resized is set if the topic is known to have got more partitions. Its older records are still in the former ones.
+	Resized bool `json:"resized,omitempty"`
 }
 
 // ReadsAgain reports whether the app will read records that it has processed before.
@@ -51,8 +51,8 @@ func (r *ResetReport) Warnings() (warnings []string) {
 		}
 	}
 	for _, in := range r.Inputs {
-		if len(in.Feeds) > 0 && in.Rescaled {
-			warnings = append(warnings, fmt.Sprintf("if topic %s still has records from before a rescale, a key can be in two of its partitions, "+
+		if len(in.Feeds) > 0 && in.Resized {
+			warnings = append(warnings, fmt.Sprintf("if topic %s still has records from before it got more partitions, a key can be in two of its partitions, "+
 				"and the state of %s will be wrong unless the program has a Repartition and InOrder behind that source", in.Topic, strings.Join(in.Feeds, ", ")))
 		}
 	}

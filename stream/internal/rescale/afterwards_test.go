@@ -107,7 +107,7 @@ func TestReadingTheInputAgain(t *testing.T) {
 	}
 	reset, err := stream.Reset(t.Context(), r.config, stream.ResetOptions{})
 	r.must(err)
-	if warnings := reset.Warnings(); !slices.ContainsFunc(warnings, func(w string) bool { return strings.Contains(w, "before a rescale") }) {
+	if warnings := reset.Warnings(); !slices.ContainsFunc(warnings, func(w string) bool { return strings.Contains(w, "got more partitions") }) {
 		t.Errorf("the warnings of a reset are %q", warnings)
 	}
 
@@ -116,6 +116,26 @@ func TestReadingTheInputAgain(t *testing.T) {
 	})
 	r.start()
 	r.awaitRows(func(string) string { return "abcd" })
+}
+
+// Without a rescale, only the keys show that the partitions were added.
+func TestResetNoticesAddedPartitions(t *testing.T) {
+	r := newRig(t)
+	r.build(func(events, _ func() *text) *text { return events().GroupByKey().Reduce("all", join).Stream() })
+	r.write(round("events", "a", 1, before)...)
+	r.runInput(0)
+	warns := func() bool {
+		report, err := stream.Reset(t.Context(), r.config, stream.ResetOptions{DryRun: true})
+		r.must(err)
+		return slices.ContainsFunc(report.Warnings(), func(w string) bool { return strings.Contains(w, "got more partitions") })
+	}
+	if warns() {
+		t.Error("a reset warns of a topic that has not changed")
+	}
+	r.grow(after, "events")
+	if !warns() {
+		t.Error("a reset does not warn of the added partitions")
+	}
 }
 
 // A task can inherit from only one rescale. The way out of the refusal loses no record and repeats none.
