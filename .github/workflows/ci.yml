@@ -1,5 +1,5 @@
-# Runs the complete check of this repository. It takes at most 30 minutes on two cores.
-# `.ci/run` defines the check, so that it is the same here and on your machine.
+# Runs the checks of this repository. Each job takes at most 30 minutes on two cores.
+# Scripts define the checks, so that they are the same here and on your machine.
 name: ci
 
 on:
@@ -25,3 +25,12 @@ jobs:
           go-version-file: .go-version
       # Root can install kcat, and run brokers in network namespaces of their own.
       - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" .ci/run
+  stress:
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: .go-version
+      - run: .ci/stress
