@@ -139,7 +139,7 @@ remote_write:
   - url: http://%s/api/v1/write
     authorization: {credentials: secret}
     send_native_histograms: true
-    queue_config: {%s min_shards: 3, max_samples_per_send: 100}`, p.scrape, to.address, p.queue))
+    queue_config: {%s min_shards: 3, max_shards: 3, max_samples_per_send: 100}`, p.scrape, to.address, p.queue))
 	var mu sync.Mutex
 	targets, scrapes := map[string]func() http.Handler{}, 0
 	var address string
