@@ -2,8 +2,10 @@ package peers
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"runtime/pprof"
 	"strings"
 
@@ -37,11 +39,12 @@ func runChild(args []string) error {
 //	tasks                        print the number of tasks that run
 //	records                      print the number of records that Flink has read
 //	profile FILE                 start a CPU profile
-//	end-profile                  complete the profile
+//	end-profile                  complete the profile, and write one of the heap to FILE.heap
 //	connect BROKER               start the Java producer
 //	produce TOPIC BYTES MILLIS   send records of this size for this time, and print their number
 func serveCommands() (err error) {
 	var app *leatApp
+	var profile *os.File
 	lines := bufio.NewScanner(os.Stdin)
 	for lines.Scan() {
 		reply := 0
@@ -53,12 +56,12 @@ func serveCommands() (err error) {
 		case "tasks":
 			reply = app.runningTasks()
 		case "profile":
-			var file *os.File
-			if file, err = os.Create(words[1]); err == nil {
-				err = pprof.StartCPUProfile(file)
+			if profile, err = os.Create(words[1]); err == nil {
+				err = pprof.StartCPUProfile(profile)
 			}
 		case "end-profile":
 			pprof.StopCPUProfile()
+			err = errors.Join(profile.Close(), writeHeapProfile(profile.Name()+".heap"))
 		}
 		if err != nil {
 			return err
@@ -66,4 +69,13 @@ func serveCommands() (err error) {
 		fmt.Println(reply)
 	}
 	return lines.Err()
+}
+
+func writeHeapProfile(name string) error {
+	file, err := os.Create(name)
+	if err != nil {
+		return err
+	}
+	runtime.GC() // the profile shows the heap at the last collection
+	return errors.Join(pprof.WriteHeapProfile(file), file.Close())
 }

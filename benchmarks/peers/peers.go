@@ -49,7 +49,7 @@ func parseOptions(args []string) (o options, err error) {
 	flags.DurationVar(&o.loadTime, "load-time", 8*time.Minute, "Let Kafka Streams load keys for about this time at most, and restore the rest.")
 	flags.StringVar(&o.parent, "data", os.TempDir(), "Keep the data below this `directory`, which must be on a disk.")
 	flags.StringVar(&o.out, "out", "benchmarks/results", "Write the results to this `directory`.")
-	flags.StringVar(&o.profiles, "profile", "", "Write a CPU profile of each sample of Leat to this `directory`.")
+	flags.StringVar(&o.profiles, "profile", "", "Write a CPU and a heap profile of each sample of Leat to this `directory`.")
 	flags.BoolVar(&o.verbose, "verbose", false, "Also print the samples of the warm-up.")
 	_ = flags.Parse(args) // exits on errors
 	o.wanted = strings.Split(*systems, ",")
