@@ -41,6 +41,9 @@ var (
 	fullPace = pace{5 * time.Second, 25 * time.Second, 10 * time.Minute, [2]time.Duration{10 * time.Second, time.Minute}, "{}", "", 4}
 )
 
+// defaultSilence is how long the windows stay open after a long outage, so that all senders can come back.
+const defaultSilence = 2 * time.Minute
+
 // TestWithPrometheus lets two Prometheus servers write to two processes, which write to a third server. The processes are killed in
 // turn, and then both stay down. The results must equal those that the test computes from the samples in the first two servers.
 func TestWithPrometheus(t *testing.T) {
@@ -82,7 +85,7 @@ send: {topic: true, remote_write: {url: "http://%s/api/v1/write"}}`, p.wait, p.e
 	processes[1].start()
 	processes[0].Kill()
 	processes[0].start()
-	end := time.Now().Add(p.every[1]).Truncate(p.every[1])
+	end := time.Now().Add(min(p.outage, defaultSilence) + p.every[1]).Truncate(p.every[1])
 	time.Sleep(time.Until(end))
 	awaitResults(end)
 
