@@ -1,10 +1,6 @@
 package rollup
 
-import (
-	"time"
-
-	"github.com/leatlog/leat/internal/app/plan"
-)
+import "github.com/leatlog/leat/internal/app/plan"
 
 // This file decides when the windows of a collector close.
 //
@@ -25,7 +21,9 @@ import (
 //
 // Silence and grace cannot be measured in event time, because ten minutes of that can pass in a second. Nor can they be measured by
 // the clock of the task, because a replay must decide the same. They use the timestamps of the records, which say when a receiver
-// got the request. A gap between two records counts only up to a limit, so the clock all but stops during an outage.
+// got the request. A gap between two records counts only up to a limit, so the clock all but stops during an outage. The
+// clock follows the greatest timestamp, because the clocks of receivers differ. If that of one receiver was far ahead and is corrected,
+// time would stand still until it has got there. So when the other timestamps have moved by Config.Silence, the clock follows them.
 //
 // A partition without samples would hold back all others. The idle timeout of the app is no answer: if all senders pause, it would
 // close windows of which only some collectors have sent their cells. So a collector never counts as idle. Instead, a receiver also
@@ -42,6 +40,8 @@ type progress struct {
 	First, Newest int64
 	// Received is the greatest timestamp of a record, and Clock the time for which records have been received.
 	Received, Clock int64
+	// Lagging is the least timestamp since the last record that has reached Received, or 0.
+	Lagging int64
 	// Promises are the least promises of the last Config.Grace, the oldest first. Looked is the Clock at the last of them.
 	Promises []promise
 	Looked   int64
@@ -55,8 +55,15 @@ type promise struct{ Time, Age int64 }
 
 // receive moves the clock for a record with a timestamp.
 func (p *progress) receive(timestamp, newest int64, l limits) {
-	if p.Received == 0 || p.Received-timestamp > time.Hour.Milliseconds() { // a receiver with a wrong clock must not stop this one
+	switch {
+	case p.Received == 0:
 		p.Received = timestamp
+	case timestamp >= p.Received:
+		p.Lagging = 0
+	case p.Lagging == 0 || timestamp < p.Lagging:
+		p.Lagging = timestamp
+	case timestamp-p.Lagging > l.silence:
+		p.Received, p.Lagging = timestamp, 0
 	}
 	if timestamp-p.Received > l.silence && p.Clock >= p.OutageEnds {
 		p.Outage, p.OutageEnds = p.Newest-l.grace, p.Clock+l.silence

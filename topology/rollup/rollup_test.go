@@ -288,6 +288,27 @@ func TestSampleFromTheFutureClosesNothing(t *testing.T) {
 	r.want(t, "r:x:count1m{} 60:1")
 }
 
+func TestReceiverWithAWrongClock(t *testing.T) {
+	t.Run("that is corrected", func(t *testing.T) {
+		r := newRig(t, 1, oneRule(rollup.Count))
+		r.pass(5, 10)
+		r.send(noon+50*minute, point("x", 10, 1), point("x", 11, stale))
+		r.pass(15, 100)
+		r.Restart()
+		r.pass(105, 260)
+		r.want(t, "r:x:count1m{} 60:1 120:stale")
+	})
+	t.Run("beside another one, does not make the silence pass sooner", func(t *testing.T) {
+		r := newRig(t, 1, oneRule(rollup.Count))
+		r.send(noon+50*minute, point("x", 1, 1))
+		for at := 2.0; at < 110; at++ {
+			r.send(noon+int64(at)*second+int64(at)%2*50*minute, point("clock", at, 0))
+		}
+		r.send(noon+110*second, point("x", 2, 1))
+		r.wantDropped(t, "late-sample", 0)
+	})
+}
+
 func TestSamplesBehindOneFromTheFutureAreReported(t *testing.T) {
 	r := newRig(t, 1, oneRule(rollup.Count))
 	for range 2 { // the clock of the sender is ahead, and it repeats its request
