@@ -42,7 +42,7 @@ func (r *collectedRule) countLabels(labels Labels) {
 
 // recount notes that series were removed. Their values cannot be taken out of the counts, so it counts again when a tenth has gone.
 func (c *collector) recount(removed int) error {
-	if c.census.removed += removed; c.census.removed <= len(c.slots)/10 {
+	if c.census.removed += removed; c.census.removed <= c.slots.Len()/10 {
 		return nil
 	}
 	c.census.removed = 0
@@ -50,7 +50,7 @@ func (c *collector) recount(removed int) error {
 		clear(r.labels)
 	}
 	return c.eachLabels(func(slot int32, labels Labels) {
-		for _, g := range c.at(slot).groups {
+		for g := range c.at(slot).groups.all {
 			g.rule.countLabels(labels)
 		}
 	})
@@ -64,7 +64,7 @@ func (c *collector) Rollup() *plan.RollupFigures {
 	if c.census.figures != nil {
 		return c.census.figures
 	}
-	f := &plan.RollupFigures{Series: int64(len(c.slots))}
+	f := &plan.RollupFigures{Series: int64(c.slots.Len())}
 	if at := c.census.slowestAt; at != 0 && at != never {
 		if f.HeldAt, f.Delayed = at, c.isDelayed(); c.census.slowest != 0 {
 			f.HeldBy = c.nameOf(c.census.slowest)

@@ -30,7 +30,7 @@ type collector struct {
 	// A series has a slot in one of the pages, which it keeps until it is forgotten. slots finds it by the id. free has the slots
 	// without a series, the lowest one last.
 	pages []page
-	slots map[uint64]int32
+	slots metric.Index
 	free  []int32
 	// relabeled has the labels of the slots that have changed since the last flush, by page. Those of a freed slot are empty.
 	relabeled map[int32]map[int32]Labels
@@ -79,10 +79,33 @@ type group struct {
 	rule    *collectedRule
 	cells   cells
 	members int
+	// alone is the list with only this group.
+	alone groupList
+}
+
+// groupList is a linked list of groups, and nil if it is empty. A slice would take four times the memory for each series. Most
+// series have one group, and share its list.
+type groupList struct {
+	group *group
+	rest  *groupList
+}
+
+// with returns the list with one more group.
+func (l *groupList) with(g *group) *groupList {
+	if l == nil {
+		return &g.alone
+	}
+	return &groupList{g, l}
+}
+
+func (l *groupList) all(yield func(*group) bool) {
+	for l != nil && yield(l.group) {
+		l = l.rest
+	}
 }
 
 func newCollector(i *run.Instance, n *graph.Node, rules []*rule, l limits) *collector {
-	c := &collector{i: i, operator: n.Name, limits: l, slots: map[uint64]int32{}, relabeled: map[int32]map[int32]Labels{}}
+	c := &collector{i: i, operator: n.Name, limits: l, relabeled: map[int32]map[int32]Labels{}}
 	c.out.i, c.out.next, c.journal.store = i, run.Next[string, []byte](i, n), i.Ctx.Store(n.Store.Name)
 	for _, r := range rules {
 		c.rules = append(c.rules, &collectedRule{rule: r, groups: map[Labels]*group{}, labels: map[string]*plan.LabelFigures{}})
@@ -163,14 +186,11 @@ func (c *collector) drop(reason plan.DropReason, samples int, cause error) {
 
 var errUnknownSeries = errors.New("the labels of a series are not in the part of the topic that the rollup has read, so the windows until then have no results")
 
-// find returns the slot of a series. Senders repeat their series in the same order, so it is often the next one. Trying that first
-// avoids most cache misses.
+// find returns the slot of a series.
 func (c *collector) find(id uint64) (slot int32, known bool) {
-	if next := c.lastSlot + 1; int(next) < len(c.pages)*pageSize && c.at(next).id == id && id != 0 {
-		return next, true
-	}
-	slot, known = c.slots[id]
-	return slot, known
+	return c.slots.Find(id, func(slot int32) bool {
+		return int(slot) < len(c.pages)*pageSize && c.at(slot).id == id && c.at(slot).time != 0
+	})
 }
 
 // take adds a sample, unless it is dropped.
@@ -206,7 +226,7 @@ func (c *collector) take(p *metric.Point, late, unordered *droppedSamples) {
 	c.pages[slot/pageSize].changed = true
 	if c.apply(s, &p.Reading, &c.head.progress) {
 		late.add(p)
-	} else if hasNoValue(&p.Reading) && !metric.IsStale(p.Value) && len(s.groups) > 0 {
+	} else if hasNoValue(&p.Reading) && !metric.IsStale(p.Value) && s.groups != nil {
 		c.drop(plan.DropNaN, 1, nil)
 	}
 }
@@ -226,7 +246,7 @@ func (c *collector) apply(s *series, r *metric.Reading, p *progress) (late bool)
 	value, histogram, first := s.increase(r)
 	// A counter that returns after a long gap is not new, unless it has fallen.
 	isNew := r.Time > p.First+lookback && (s.valueTime == 0 || r.Value < s.value)
-	for _, g := range s.groups {
+	for g := range s.groups.all {
 		rule := g.rule
 		// The series has had its former value at the ends of the windows since then.
 		for end := max(rule.windowEnd(s.time), rule.Closed+rule.every[0]); end < r.Time && s.existsAt(end); end += rule.every[0] {
@@ -277,12 +297,12 @@ func (c *collector) allocate(labels Labels) int32 {
 func (c *collector) register(slot int32, labels Labels) {
 	s := c.at(slot)
 	s.id = xxhash.Sum64String(string(labels))
-	c.slots[s.id] = slot
+	c.slots.Add(s.id, slot)
 	for _, r := range c.rules {
 		if r.selector.matches(labels) {
 			c.groupKey = r.appendGroup(c.groupKey[:0], labels)
 			g := r.group(c.groupKey)
-			g.members, s.groups = g.members+1, append(s.groups, g)
+			g.members, s.groups = g.members+1, s.groups.with(g)
 			r.countLabels(labels)
 		}
 	}
@@ -293,6 +313,7 @@ func (r *collectedRule) group(labels []byte) *group {
 	g := r.groups[Labels(labels)]
 	if g == nil {
 		g = &group{rule: r}
+		g.alone.group = g
 		r.groups[Labels(labels)] = g
 	}
 	return g
@@ -351,7 +372,7 @@ func (c *collector) closeAt(end int64) error {
 		if !s.existsAt(end) {
 			continue
 		}
-		for _, g := range s.groups {
+		for g := range s.groups.all {
 			if g.rule.closing {
 				g.cells.at(end).addSeries(s)
 			}
@@ -383,15 +404,15 @@ func (c *collector) closeAt(end int64) error {
 // sweep removes the series that have ended long ago. Their slots get other labels, so the journal cannot be applied any more.
 func (c *collector) sweep() error {
 	c.head.Swept = c.head.Watermark
-	before := len(c.slots)
+	before := c.slots.Len()
 	for slot, s := range c.all() {
 		if s.time >= c.head.Watermark-forgetAfter {
 			continue
 		}
-		for _, g := range s.groups {
+		for g := range s.groups.all {
 			g.members--
 		}
-		delete(c.slots, s.id)
+		c.slots.Remove(s.id)
 		*s, c.free, c.journal.outdated = series{}, append(c.free, slot), true
 		c.pages[slot/pageSize].changed = true
 		c.relabel(slot, "")
@@ -400,7 +421,7 @@ func (c *collector) sweep() error {
 	for _, r := range c.rules {
 		maps.DeleteFunc(r.groups, func(_ Labels, g *group) bool { return g.members == 0 && len(g.cells) == 0 })
 	}
-	return c.recount(before - len(c.slots))
+	return c.recount(before - c.slots.Len())
 }
 
 // Punctuate implements run.Stateful. Only records move the time of a collector.

@@ -13,8 +13,9 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// pageSize is small enough for the longest labels of all series of a page to fit into a record.
-const pageSize = 64
+// pageSize is small enough for the longest labels of all series of a page to fit into a record. Go adds a header of 8 bytes to
+// the array, so with 63 series it takes 4 KiB, and with 64 a fifth more.
+const pageSize = 63
 
 // page has the series with adjacent slots. Their labels share a row of the store, because they compress well together, and because
 // a row costs memory of its own. Labels rarely change, so they are not in the snapshot.
@@ -57,8 +58,8 @@ func (c *collector) labelsOf(number int32) (labels [pageSize]Labels, err error) 
 		return labels, err
 	}
 	if found {
-		if row, err = snappy.Decode(nil, row); err != nil {
-			return labels, fmt.Errorf("%w: %w", metric.ErrEncoding, err)
+		if row, err = decompress(nil, row); err != nil {
+			return labels, err
 		}
 		d := metric.NewDecoder(row)
 		for i := range labels {
@@ -88,7 +89,7 @@ func (c *collector) eachLabels(f func(slot int32, labels Labels)) error {
 
 // nameOf returns the labels of a series for a message.
 func (c *collector) nameOf(id uint64) string {
-	if slot, known := c.slots[id]; known {
+	if slot, known := c.find(id); known {
 		if page, err := c.labelsOf(slot / pageSize); err == nil {
 			return fmt.Sprintf("%.500s", page[slot%pageSize].String())
 		}
@@ -105,8 +106,8 @@ func (c *collector) logRecord() {
 }
 
 func (c *collector) logSample(slot int32, s *series, r *metric.Reading) {
-	earlier := s.reading()
-	c.journal.changes, c.lastSlot = r.Append(binary.AppendVarint(c.journal.changes, 2*int64(slot-c.lastSlot)), "", &earlier), slot
+	expected := s.expected()
+	c.journal.changes, c.lastSlot = r.Append(binary.AppendVarint(c.journal.changes, 2*int64(slot-c.lastSlot)), "", &expected), slot
 }
 
 // Flush implements run.Stateful.
@@ -115,7 +116,7 @@ func (c *collector) Flush() error {
 		return nil
 	}
 	now := c.i.Ctx.WallTime()
-	var row []byte
+	var row, compressed []byte
 	for _, number := range slices.Sorted(maps.Keys(c.relabeled)) {
 		page, err := c.labelsOf(number)
 		row = row[:0]
@@ -123,7 +124,8 @@ func (c *collector) Flush() error {
 			row = metric.AppendText(row, labels)
 		}
 		if err == nil {
-			err = c.journal.store.Put(rowKey(labelsRow, int(number)), snappy.Encode(nil, row), now)
+			compressed = snappy.Encode(compressed[:cap(compressed)], row)
+			err = c.journal.store.Put(rowKey(labelsRow, int(number)), compressed, now)
 		}
 		if err != nil {
 			return run.Broken(c.i, c.operator, damaged(err))
@@ -134,7 +136,7 @@ func (c *collector) Flush() error {
 }
 
 func (c *collector) appendSnapshot(dst []byte) []byte {
-	dst = metric.AppendInts(dst, c.head.Newest, c.head.Clock, int64(len(c.slots)))
+	dst = metric.AppendInts(dst, c.head.Newest, c.head.Clock, int64(c.slots.Len()))
 	last := int32(0)
 	for slot, s := range c.all() {
 		dst, last = s.append(metric.AppendInts(dst, int64(slot-last)), &c.head.progress), slot
@@ -229,8 +231,8 @@ func (c *collector) replay(d *metric.Decoder) error {
 		if entry := d.Int(); entry == recordEntry {
 			then.Clock, then.Watermark, slot = d.Int(), d.Int(), 0
 		} else if s := c.slot(d, &slot, entry/2); s != nil {
-			earlier := s.reading()
-			r, _ := d.Reading(&earlier)
+			expected := s.expected()
+			r, _ := d.Reading(&expected)
 			c.apply(s, &r, &then)
 		}
 	}

@@ -2,10 +2,15 @@ package rollup
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
+	"fmt"
 	"slices"
 
+	"github.com/golang/snappy"
+
+	"github.com/leatlog/leat/internal/metric"
 	"github.com/leatlog/leat/state"
 )
 
@@ -23,7 +28,7 @@ import (
 // The rejected alternative is to take snapshots only, and to read the input again from the last one. That writes less. But the
 // state would depend on the retention of the input, and a standby could not follow it.
 
-// The first byte of a key in the store. A number follows.
+// The first byte of a key in the store. A number follows. All rows but the head are compressed, because the store keeps them in memory.
 const (
 	headRow     = 'h' // JSON with the small part of the state, which is always up to date
 	snapshotRow = 's'
@@ -53,23 +58,36 @@ type journal struct {
 	snapshot, logged extent
 }
 
-// extent is the size of the snapshot or of the journal.
+// extent is the compressed size of the snapshot or of the journal.
 type extent struct{ rows, bytes int }
 
 func rowKey(kind byte, number int) []byte {
 	return binary.BigEndian.AppendUint32([]byte{kind}, uint32(number))
 }
 
+// decompress returns the contents of a row. It uses the memory of buffer if that is large enough.
+func decompress(buffer, row []byte) ([]byte, error) {
+	plain, err := snappy.Decode(buffer[:cap(buffer)], row)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", metric.ErrEncoding, err)
+	}
+	return plain, nil
+}
+
 // load decodes the head, and returns the snapshot and the entries since then. Both are empty in a new store.
 func (j *journal) load(head any) (snapshot, changes []byte, err error) {
 	read := func(kind byte, size *extent) (data []byte, err error) {
+		var plain []byte
+		var invalid error
 		err = j.store.Scan([]byte{kind}, []byte{kind + 1}, false, func(_, row []byte) bool {
-			data, size.rows, size.bytes = append(data, row...), size.rows+1, size.bytes+len(row)
-			return true
+			plain, invalid = decompress(plain, row)
+			data, size.rows, size.bytes = append(data, plain...), size.rows+1, size.bytes+len(row)
+			return invalid == nil
 		})
-		return data, err
+		return data, cmp.Or(err, invalid)
 	}
-	if j.head, err = read(headRow, &extent{}); err != nil || j.head == nil {
+	var found bool
+	if j.head, found, err = j.store.Get(nil, rowKey(headRow, 0)); err != nil || !found {
 		return nil, nil, err
 	}
 	if err = json.Unmarshal(j.head, head); err == nil {
@@ -109,7 +127,9 @@ func (j *journal) flush(head any, snapshot func([]byte) []byte, now int64) error
 
 // extend appends data to the snapshot or to the journal.
 func (j *journal) extend(kind byte, size *extent, data []byte, now int64) error {
-	for row := range slices.Chunk(data, rowBytes) {
+	var row []byte
+	for plain := range slices.Chunk(data, rowBytes) {
+		row = snappy.Encode(row[:cap(row)], plain)
 		if err := j.store.Put(rowKey(kind, size.rows), row, now); err != nil {
 			return err
 		}

@@ -80,7 +80,7 @@ func (p *progress) receive(timestamp, newest int64, l limits) {
 
 // waitsFor reports whether windows wait for a series.
 func (p *progress) waitsFor(s *series, l limits) bool {
-	return len(s.groups) > 0 && s.kind&isStale == 0 && p.Clock-s.heard <= l.silence && s.time >= p.Newest-l.maxDelay
+	return s.groups != nil && s.kind&isStale == 0 && s.silence(p) <= l.silence && s.time >= p.Newest-l.maxDelay
 }
 
 // advance moves the watermark after a record. least returns the least time of the series and requests that windows wait for, or never.

@@ -9,20 +9,22 @@ import (
 	"github.com/leatlog/leat/internal/metric"
 )
 
-// series is what a collector knows about a series. The labels are only in the store.
+// series is what a collector knows about a series. The labels are only in the store. It has 64 bytes.
 type series struct {
 	id uint64
-	// time is that of the last sample, which can be a stale marker. It is 0 in a free slot. heard is progress.Clock at its arrival.
-	time, heard int64
+	// time is that of the last sample, which can be a stale marker. It is 0 in a free slot.
+	time int64
 	// value is the last value, and valueTime its time, or 0 if there is none.
 	valueTime int64
 	value     float64
+	// heard has the lower half of progress.Clock at the arrival of the last sample, which is enough for a silence of 49 days.
+	heard uint32
 	// replica has sent the last sample. step is the time between two of its samples, or 0 if that is not known yet.
 	replica uint32
 	step    int32
 	kind    kind
 	// groups has the group of the series in each rule that selects it.
-	groups []*group
+	groups *groupList
 	// more is nil unless the series is a histogram or has deltas.
 	more *seriesMore
 }
@@ -114,7 +116,7 @@ func (s *series) remember(r *metric.Reading, clock, watermark int64) {
 	if s.more == nil && (r.Delta || r.Histogram != nil) {
 		s.more = &seriesMore{}
 	}
-	if s.heard = clock; r.Delta {
+	if s.heard = uint32(clock); r.Delta {
 		at, _ := slices.BinarySearch(s.more.deltas, r.Time)
 		deltas := slices.Insert(s.more.deltas, at, r.Time)
 		old, _ := slices.BinarySearch(deltas, watermark+1)
@@ -148,14 +150,17 @@ func (s *series) existsAt(time int64) bool {
 	return s.kind&isStale == 0 && s.time != 0 && s.time <= time && time-s.time < lookback
 }
 
-// reading returns the last sample, as the base from which the journal encodes the next one.
-func (s *series) reading() metric.Reading {
-	return metric.Reading{Time: s.time, Value: s.value, Replica: s.replica}
+// silence returns for how long no sample has arrived.
+func (s *series) silence(p *progress) int64 { return int64(uint32(p.Clock) - s.heard) }
+
+// expected returns a guess at the next sample. The journal has only the difference from it.
+func (s *series) expected() metric.Reading {
+	return metric.Reading{Time: s.time + int64(s.step), Value: s.value, Replica: s.replica}
 }
 
 // append appends the series for a snapshot. The id and the groups follow from the labels.
 func (s *series) append(dst []byte, p *progress) []byte {
-	dst = metric.AppendInts(dst, p.Newest-s.time, p.Clock-s.heard, s.time-s.valueTime, int64(s.replica), int64(s.step), int64(s.kind))
+	dst = metric.AppendInts(dst, p.Newest-s.time, s.silence(p), s.time-s.valueTime, int64(s.replica), int64(s.step), int64(s.kind))
 	if dst = metric.AppendFloat(dst, s.value, 0); s.more == nil {
 		return metric.AppendInts(dst, 0)
 	}
@@ -164,7 +169,7 @@ func (s *series) append(dst []byte, p *progress) []byte {
 }
 
 func (s *series) read(d *metric.Decoder, p *progress) {
-	s.time, s.heard = p.Newest-d.Int(), p.Clock-d.Int()
+	s.time, s.heard = p.Newest-d.Int(), uint32(p.Clock-d.Int())
 	s.valueTime, s.replica, s.step, s.kind, s.value = s.time-d.Int(), uint32(d.Int()), int32(d.Int()), kind(d.Int()), d.Float(0)
 	if d.Int() == 0 {
 		return
