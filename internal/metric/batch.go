@@ -20,6 +20,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 )
 
@@ -175,6 +176,9 @@ func (b Batch) MarshalText() ([]byte, error) { return []byte(b.String()), nil }
 // batchFormat is the first number of an encoded batch.
 const batchFormat = 1
 
+// The sizes of an encoded point without labels: the least one, and one with a time of its own and a fraction.
+const smallestPoint, usualPoint = 10, 20
+
 // maxRefused limits Contents.Refused, which readers count one by one.
 const maxRefused = 1 << 24
 
@@ -186,8 +190,11 @@ func (BatchSerde) Name() string { return "samples" }
 
 // Append implements serde.Serde.
 func (BatchSerde) Append(dst []byte, batch Batch) ([]byte, error) {
-	b := &batch.contents
-	dst = AppendInts(dst, batchFormat, int64(b.Partitions), b.Newest, int64(min(b.Refused, maxRefused)))
+	b, size := &batch.contents, 32
+	for i := range b.Points {
+		size += usualPoint + len(b.Points[i].Labels)
+	}
+	dst = AppendInts(slices.Grow(dst, size), batchFormat, int64(b.Partitions), b.Newest, int64(min(b.Refused, maxRefused)))
 	dst = AppendInts(AppendText(dst, b.Refusal), int64(len(b.Points)))
 	earlier := Reading{Time: b.Newest}
 	for i := range b.Points {
@@ -205,7 +212,6 @@ func (BatchSerde) Decode(data []byte) (Batch, error) {
 		return Batch{}, fmt.Errorf("%w: only a receiver of package stream/metrics may write to this topic", ErrEncoding)
 	}
 	b := Contents{Partitions: int(d.Int()), Newest: d.Int(), Refused: int(d.Int()), Refusal: string(d.Text())}
-	const smallestPoint = 10
 	count := d.Count()
 	if count > len(data)/smallestPoint || b.Partitions < 1 || b.Newest < 0 || b.Newest > MaxTime || b.Refused < 0 || b.Refused > maxRefused {
 		return Batch{}, ErrEncoding

@@ -44,8 +44,9 @@ type Config struct {
 	ReplicaLabel string
 	// MaxRequestBytes limits a request, before and after decompression. Default: 16 MiB.
 	MaxRequestBytes int
-	// MaxSeries limits the series for which this receiver has taken samples in the last quarter of an hour. It refuses the samples of
-	// further series. Default: 5 million.
+	// MaxSeries limits the series for which this receiver has taken samples in the last quarter of an hour. A series counts once for
+	// each replica. The receiver refuses the samples of further series. But it has room for a quarter more, for the values of the label
+	// job that have less than half as many series as the largest. So one job cannot lock out the others. Default: 5 million.
 	MaxSeries int
 	// Logger gets a line for refused requests and samples, at most every ten seconds for each reason. Default: none.
 	Logger zerolog.Logger
@@ -69,14 +70,14 @@ type Receiver struct {
 	buffered *budget
 	decoding *semaphore.Weighted
 
+	series            seriesTable
 	requests, samples *prometheus.CounterVec
 
 	mu sync.Mutex
-	// keys has a key for each partition, and written describes the last record for it. Both are nil before the first write.
+	// keys has a key for each partition, and written describes the last record for it. Both are nil before the first write, and
+	// keys never changes afterwards.
 	keys    []string
 	written []lastRecord
-	series  map[uint64]seriesState
-	swept   uint32               // the minute at which old series were last removed
 	logged  map[string]time.Time // by reason
 }
 
@@ -92,19 +93,9 @@ func (l lastRecord) needsUpdate(q *request) bool {
 	return q.now.Sub(l.time).Abs() >= heartbeat || q.newest < l.newest-heartbeat.Milliseconds()
 }
 
-// seriesState is what a receiver remembers of a series.
-type seriesState struct {
-	// period is the last one in which the topic has got the labels, plus one. It is 0 if there is none.
-	period uint32
-	// minute is that of the last request with the series, since the Unix epoch.
-	minute uint32
-}
-
 const (
 	// maxAhead is how far a sample can be ahead of the clock. Until that time has come, its series would lose all other samples.
 	maxAhead = 10 * time.Minute
-	// seriesMinutes is how long a series counts for Config.MaxSeries after its last sample.
-	seriesMinutes = 15
 	// heartbeat is the longest time for which a partition gets no record while others do, see topology/rollup/progress.go.
 	heartbeat = 250 * time.Millisecond
 	// batchBytes is well below the size of records that topics accept by default.
@@ -120,7 +111,7 @@ func NewReceiver(w Writer, config Config) (*Receiver, error) {
 	}
 	config.MaxRequestBytes, config.MaxSeries = cmp.Or(config.MaxRequestBytes, 16<<20), cmp.Or(config.MaxSeries, 5_000_000)
 	r := &Receiver{
-		config: config, writer: w, now: time.Now, series: map[uint64]seriesState{}, logged: map[string]time.Time{},
+		config: config, writer: w, now: time.Now, series: seriesTable{limit: config.MaxSeries}, logged: map[string]time.Time{},
 		buffered: &budget{limit: 16 * config.MaxRequestBytes, byHost: map[string]int{}},
 		decoding: semaphore.NewWeighted(int64(runtime.GOMAXPROCS(0)) + 1),
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "leat_receiver_requests_total", Help: "Number of requests with samples."}, []string{"protocol", "code"}),
@@ -131,9 +122,7 @@ func NewReceiver(w Writer, config Config) (*Receiver, error) {
 		return r, nil
 	}
 	series := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "leat_receiver_series", Help: "Number of series with a sample in the last 15 minutes."}, func() float64 {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		return float64(len(r.series))
+		return float64(r.series.len())
 	})
 	if err := errors.Join(config.Metrics.Register(r.requests), config.Metrics.Register(r.samples), config.Metrics.Register(series)); err != nil {
 		return nil, fmt.Errorf("metrics: register the metrics of the receiver: %w", err)
@@ -176,20 +165,12 @@ func (r *Receiver) write(ctx context.Context, q *request) error {
 	if err := r.findPartitions(ctx); err != nil {
 		return err
 	}
-	records := r.pack(q)
-	if err := r.writer.WriteRecords(ctx, records...); err != nil {
+	r.series.admit(q)
+	q.count()
+	if err := r.writer.WriteRecords(ctx, r.pack(q)...); err != nil {
 		return err
 	}
-	r.mu.Lock()
-	for _, record := range records {
-		points := metric.ContentsOf(&record.Value).Points
-		for i := range points {
-			if p := &points[i]; p.Labels != "" {
-				r.series[p.Series] = seriesState{metric.PeriodOf(p.Series, p.Time) + 1, minuteOf(q.now)}
-			}
-		}
-	}
-	r.mu.Unlock()
+	r.series.written(q)
 	r.samples.WithLabelValues("written").Add(float64(q.floats + q.histograms))
 	for reason, refused := range q.refused {
 		r.samples.WithLabelValues(reason).Add(float64(refused.samples))
@@ -223,35 +204,30 @@ func (r *Receiver) findPartitions(ctx context.Context) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.keys, r.written = keys, make([]lastRecord, n)
+	if r.keys == nil {
+		r.keys, r.written = keys, make([]lastRecord, n)
+	}
 	return nil
 }
 
-func minuteOf(t time.Time) uint32 { return uint32(t.Unix() / 60) }
-
-// pack returns the records for a request.
+// pack returns the records for a request. They are valid until it is released.
 func (r *Receiver) pack(q *request) (records []*topology.Record[string, rollup.Batch]) {
+	byPartition := q.split(len(r.keys))
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.admit(q)
-	n := len(r.keys)
-	batches, sizes := make([]*metric.Contents, n), make([]int, n)
-	begin := func(partition int) {
-		record := &topology.Record[string, rollup.Batch]{Key: r.keys[partition], Time: q.now, Value: metric.NewBatch(metric.Contents{Partitions: n, Newest: q.newest})}
-		records, batches[partition], sizes[partition], r.written[partition] = append(records, record), metric.ContentsOf(&record.Value), 0, lastRecord{q.now, q.newest}
+	add := func(partition int, points []metric.Point) {
+		batch := metric.NewBatch(metric.Contents{Partitions: len(r.keys), Newest: q.newest, Points: points})
+		records = append(records, &topology.Record[string, rollup.Batch]{Key: r.keys[partition], Time: q.now, Value: batch})
+		r.written[partition] = lastRecord{q.now, q.newest}
 	}
-	for i := range q.points {
-		p := &q.points[i]
-		partition := int(uint32(p.Series) % uint32(n))
-		if batches[partition] == nil || sizes[partition]+p.Size() > batchBytes {
-			begin(partition)
-			batches[partition].Points = make([]metric.Point, 0, min(len(q.points)/n*9/8+8, batchBytes/48))
+	for partition, points := range byPartition {
+		if len(points) == 0 && (r.written[partition].needsUpdate(q) || partition == 0 && len(q.points) == 0) {
+			add(partition, nil)
 		}
-		batches[partition].Points, sizes[partition] = append(batches[partition].Points, *p), sizes[partition]+p.Size()
-	}
-	for partition, b := range batches {
-		if b == nil && (len(records) == 0 || r.written[partition].needsUpdate(q)) {
-			begin(partition)
+		for len(points) > 0 {
+			n := fitting(points)
+			add(partition, points[:n])
+			points = points[n:]
 		}
 	}
 	if err := q.refusal(); err != nil {
@@ -261,43 +237,15 @@ func (r *Receiver) pack(q *request) (records []*topology.Record[string, rollup.B
 	return records
 }
 
-// admit removes the samples of series beyond the limit from a request, and the labels that the topic has already.
-func (r *Receiver) admit(q *request) {
-	minute := minuteOf(q.now)
-	if minute > r.swept || minute+1 < r.swept {
-		r.swept = minute
-		for id, s := range r.series {
-			if s.minute+seriesMinutes < minute || s.minute > minute+1 {
-				delete(r.series, id)
-			}
+// fitting returns how many of the first points fit into one record. It is at least one.
+func fitting(points []metric.Point) int {
+	size := 0
+	for i := range points {
+		if size += points[i].Size(); size > batchBytes && i > 0 {
+			return i
 		}
 	}
-	var lastSeries uint64
-	var lastPeriod uint32
-	admitted := q.points[:0]
-	for _, p := range q.points {
-		s, known := r.series[p.Series]
-		if !known && len(r.series) >= r.config.MaxSeries {
-			q.refuseLazily(tooManySeries, func() error {
-				return fmt.Errorf("series %.300s is beyond the limit of %d series: send fewer, or raise max_series", p.Labels.String(), r.config.MaxSeries)
-			})
-			continue
-		}
-		if s.minute != minute {
-			r.series[p.Series] = seriesState{s.period, minute}
-		}
-		period := metric.PeriodOf(p.Series, p.Time) + 1
-		if period == s.period || period == lastPeriod && p.Series == lastSeries {
-			p.Labels = ""
-		}
-		if p.Histogram != nil {
-			q.histograms++
-		} else {
-			q.floats++
-		}
-		admitted, lastSeries, lastPeriod, q.newest = append(admitted, p), p.Series, period, max(q.newest, p.Time)
-	}
-	q.points = admitted
+	return len(points)
 }
 
 // seldom returns a warning, or nil if there has been one for the same reason within ten seconds.

@@ -88,6 +88,18 @@ func (t *topic) take() string {
 	return strings.Join(lines, "\n")
 }
 
+// takeWithoutLabels removes the samples, and returns all their other fields, in the order of each partition.
+func (t *topic) takeWithoutLabels() string {
+	var text strings.Builder
+	for _, b := range slices.Concat(t.batches[:]...) {
+		for _, p := range b.Points {
+			fmt.Fprintf(&text, "%x %x\n", p.Series, p.Append(nil, "", &metric.Reading{}))
+		}
+	}
+	t.batches = [partitions][]metric.Contents{}
+	return text.String()
+}
+
 func (t *topic) want(tb testing.TB, lines ...string) {
 	tb.Helper()
 	if got, want := t.take(), strings.Join(lines, "\n"); got != want {
@@ -228,7 +240,7 @@ func TestLabelsAreRepeatedOnlyWhenNeeded(t *testing.T) {
 	to.failure = nil
 	must(t, r.Write(t.Context(), sample("x", 1, 1, "replica", "a"), sample("x", 2, 2, "replica", "a")))
 	to.want(t, "x{} 1 1", "{} 2 2")
-	must(t, r.Write(t.Context(), sample("x", 3, 3, "replica", "b"), sample("x", 3+metric.LabelPeriod, 4)))
+	must(t, r.Write(t.Context(), sample("x", 3, 3, "replica", "a"), sample("x", 3+metric.LabelPeriod, 4, "replica", "a")))
 	to.want(t, "x{} 600003 4", "{} 3 3")
 }
 
@@ -377,13 +389,22 @@ func TestTLSAndStalledSenders(t *testing.T) {
 	to.want(t, "x{} 1 2")
 }
 
-// fuzz checks that no body makes the receiver fail, or write a batch that a rollup cannot read.
+// fuzz checks that no body makes the receiver fail, or write a batch that a rollup cannot read. When the body is repeated, the receiver
+// knows its series, and must write the same samples.
 func fuzz(f *testing.F, path, contentType string, seed []byte) {
 	f.Add(seed)
 	f.Fuzz(func(t *testing.T, body []byte) {
-		r, _ := newReceiver(t, Config{MaxRequestBytes: 64 << 10, ReplicaLabel: "a"})
-		if answer := post(r, path, body, "Content-Type", contentType, "Content-Encoding", "identity"); answer.Code >= 500 {
-			t.Errorf("%d %s", answer.Code, answer.Body)
+		r, to := newReceiver(t, Config{MaxRequestBytes: 64 << 10, ReplicaLabel: "a"})
+		r.now = func() time.Time { return time.UnixMilli(1e12) }
+		var written [2]string
+		for i := range written {
+			if answer := post(r, path, body, "Content-Type", contentType, "Content-Encoding", "identity"); answer.Code >= 500 {
+				t.Errorf("%d %s", answer.Code, answer.Body)
+			}
+			written[i] = to.takeWithoutLabels()
+		}
+		if written[0] != written[1] {
+			t.Errorf("the receiver has written\n%s\nand then\n%s", written[0], written[1])
 		}
 	})
 }

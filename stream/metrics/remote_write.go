@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"math"
 	"mime"
 	"net/http"
@@ -91,12 +92,74 @@ func (p remoteWrite) decode(body []byte, q *request) error {
 	if p.version == 2 {
 		return decodeV2(body, q)
 	}
-	return eachMessage(body, v1Series, v2Series, func(number uint32, series []byte) error {
+	var pending v1Pending
+	err := eachMessage(body, v1Series, v2Series, func(number uint32, series []byte) error {
 		if number == v2Series {
 			return errors.New("it is a request of version 2.0: add proto=io.prometheus.write.v2.Request to its Content-Type")
 		}
-		return cmp.Or(decodeV1Series(series, q), q.full())
+		return pending.add(series, q)
 	})
+	if err != nil {
+		return err
+	}
+	return pending.flush(q)
+}
+
+// v1Pending has messages of the type TimeSeries whose labels are not decoded yet. They are looked up in the seriesTable together,
+// because that has a lock.
+type v1Pending struct {
+	count   int
+	series  [v1Lookups]v1TimeSeries
+	entries [v1Lookups]seriesEntry
+}
+
+const v1Lookups = 128
+
+type v1TimeSeries struct {
+	message []byte
+	// sample is the Sample if the message has one and nothing else but labels, which is the usual case. Otherwise it is nil.
+	sample []byte
+}
+
+var keySeed = maphash.MakeSeed()
+
+// add adds a message. Its key is a hash of its labels if they come first, as with all known encoders. Otherwise it is 0.
+func (p *v1Pending) add(message []byte, q *request) (err error) {
+	s, labelBytes, others, labelsFirst := v1TimeSeries{message: message}, 0, 0, true
+	var field easyproto.FieldContext
+	for rest := message; len(rest) > 0; {
+		if rest, err = field.NextField(rest); err != nil {
+			return err
+		}
+		if field.FieldNum == v1Label {
+			labelBytes, labelsFirst = len(message)-len(rest), others == 0
+		} else if others++; others == 1 && len(rest) == 0 && field.FieldNum == v1Sample {
+			s.sample, _ = field.MessageData() // decodeV1Series reports a wrong type
+		}
+	}
+	if p.series[p.count], p.entries[p.count] = s, (seriesEntry{}); labelsFirst {
+		p.entries[p.count].key = keyOf(maphash.Bytes(keySeed, message[:labelBytes]))
+	}
+	if p.count++; p.count < v1Lookups {
+		return nil
+	}
+	return p.flush(q)
+}
+
+// flush adds the samples of the pending messages to the request.
+func (p *v1Pending) flush(q *request) error {
+	q.series.recall(p.entries[:p.count], q.now)
+	for i, s := range p.series[:p.count] {
+		var sample writev2.Sample // its fields are the same
+		if s.sample != nil && sample.UnmarshalVT(s.sample) == nil && q.addKnown(&p.entries[i], sample.Timestamp, sample.Value) {
+			continue
+		}
+		if err := cmp.Or(decodeV1Series(s.message, p.entries[i].key, q), q.full()); err != nil {
+			return err
+		}
+	}
+	p.count = 0
+	return q.full()
 }
 
 func decodeV1Label(label []byte) (p pair, err error) {
@@ -116,7 +179,8 @@ func decodeV1Label(label []byte) (p pair, err error) {
 	return p, nil
 }
 
-func decodeV1Series(series []byte, q *request) (err error) {
+// decodeV1Series decodes a TimeSeries with its labels. key is that of the series, or 0 if it has to be computed from them.
+func decodeV1Series(series []byte, key uint64, q *request) (err error) {
 	var samples []byte // from the first field that is not a label
 	var field easyproto.FieldContext
 	for rest := series; len(rest) > 0; series = rest {
@@ -139,6 +203,7 @@ func decodeV1Series(series []byte, q *request) (err error) {
 		}
 	}
 	q.beginSeries()
+	q.current.key = cmp.Or(key, q.current.key)
 	return eachMessage(samples, v1Sample, v1Histogram, func(number uint32, data []byte) error {
 		if number == v1Sample {
 			var s writev2.Sample // its fields are the same

@@ -21,14 +21,19 @@ import (
 // beginSeries, and add for each sample.
 type request struct {
 	config *Config
+	series *seriesTable
 	now    time.Time
 	sender string
+	// latest is the greatest time that a sample may have.
+	latest int64
 
 	pairs []pair
 	// current is the series of the next samples. invalid is the reason to refuse them, or nil.
-	current metric.Point
+	current point
 	invalid error
-	points  []metric.Point
+	points  []point
+	// sorted has the points in the order of their partitions.
+	sorted []metric.Point
 	// labels has the bytes of the labels of all points. They stay as they are until the request is released.
 	labels []byte
 	// body and plain are the bytes of the request before and after decompression.
@@ -39,6 +44,12 @@ type request struct {
 	refused            map[string]*refused // by reason
 	floats, histograms int                 // numbers of admitted samples
 	newest             int64
+}
+
+// point is a sample with the key of its series in the seriesTable.
+type point struct {
+	metric.Point
+	key uint64
 }
 
 type pair struct{ name, value string }
@@ -67,14 +78,15 @@ var requests = sync.Pool{New: func() any { return new(request) }}
 
 func (r *Receiver) newRequest() *request {
 	q := requests.Get().(*request)
-	*q = request{config: &r.config, now: r.now(), room: expansion * r.config.MaxRequestBytes,
-		points: q.points[:0], labels: q.labels[:0], body: q.body[:0], plain: q.plain[:0]}
+	*q = request{config: &r.config, series: &r.series, now: r.now(), room: expansion * r.config.MaxRequestBytes,
+		points: q.points[:0], sorted: q.sorted[:0], labels: q.labels[:0], body: q.body[:0], plain: q.plain[:0]}
+	q.latest = q.now.Add(maxAhead).UnixMilli()
 	return q
 }
 
 // release keeps the memory of a request for the next one, unless it is unusually large.
 func (q *request) release() {
-	if cap(q.body)+cap(q.plain)+cap(q.labels)+cap(q.points)*int(unsafe.Sizeof(q.current)) < 16<<20 {
+	if cap(q.body)+cap(q.plain)+cap(q.labels)+(cap(q.points)+cap(q.sorted))*int(unsafe.Sizeof(q.current)) < 16<<20 {
 		requests.Put(q)
 	}
 }
@@ -93,7 +105,7 @@ func (q *request) full() error {
 // beginSeries makes the labels in pairs those of the next samples.
 func (q *request) beginSeries() {
 	pairs, size := q.pairs, 0
-	q.pairs, q.current, q.invalid = q.pairs[:0], metric.Point{}, nil
+	q.pairs, q.current, q.invalid = q.pairs[:0], point{}, nil
 	ascending, longest := true, 0
 	for i, p := range pairs {
 		size, longest = size+len(p.name)+len(p.value)+4, max(longest, len(p.name), len(p.value))
@@ -122,6 +134,7 @@ func (q *request) beginSeries() {
 	}
 	encoded := q.labels[start:]
 	q.current.Series, q.current.Labels = xxhash.Sum64(encoded), metric.Labels(unsafe.String(unsafe.SliceData(encoded), len(encoded)))
+	q.current.key = keyOf(q.current.Series + uint64(q.current.Replica)<<32)
 	// Short lengths are encoded as ASCII, so one check is enough for all labels.
 	if (longest >= utf8.RuneSelf || !utf8.Valid(encoded)) && slices.ContainsFunc(pairs, func(p pair) bool { return !utf8.ValidString(p.name) || !utf8.ValidString(p.value) }) {
 		problem = "a label that is not UTF-8"
@@ -154,7 +167,7 @@ func (q *request) add(r metric.Reading) {
 		q.refuse(invalidLabels, q.invalid)
 	case r.Time <= 0:
 		about(invalidSample, func() error { return fmt.Errorf("the timestamp is %d: give each sample its time", r.Time) })
-	case r.Time > q.now.Add(maxAhead).UnixMilli():
+	case r.Time > q.latest:
 		about(tooFarAhead, func() error {
 			return fmt.Errorf("the sample has the time %s, which is more than %v ahead: correct the clock of the sender or of this machine",
 				time.UnixMilli(r.Time).UTC().Format(time.RFC3339), maxAhead)
@@ -170,6 +183,46 @@ func (q *request) add(r metric.Reading) {
 		p.Reading = r
 		q.points, q.room = append(q.points, p), q.room-2*(p.Size()-len(p.Labels))
 	}
+}
+
+// addKnown adds a number to a series from seriesTable.recall, and reports whether it could. It cannot if the labels are needed, for the
+// topic or for an error.
+func (q *request) addKnown(e *seriesEntry, time int64, value float64) bool {
+	if time <= 0 || time > q.latest || e.period != periodOf(e.series, time) {
+		return false
+	}
+	p := point{metric.Point{Series: e.series, Reading: metric.Reading{Time: time, Value: value, Replica: e.replica}}, e.key}
+	q.points, q.room = append(q.points, p), q.room-2*p.Size()
+	return true
+}
+
+// count computes the figures of the admitted samples.
+func (q *request) count() {
+	for i := range q.points {
+		if q.newest = max(q.newest, q.points[i].Time); q.points[i].Histogram != nil {
+			q.histograms++
+		}
+	}
+	q.floats = len(q.points) - q.histograms
+}
+
+// split returns the points of each partition, in their order.
+func (q *request) split(partitions int) [][]metric.Point {
+	partitionOf := func(i int) uint32 { return uint32(q.points[i].Series) % uint32(partitions) }
+	counts, parts := make([]int, partitions), make([][]metric.Point, partitions)
+	for i := range q.points {
+		counts[partitionOf(i)]++
+	}
+	q.sorted = slices.Grow(q.sorted[:0], len(q.points))
+	start := 0
+	for partition, count := range counts {
+		parts[partition], start = q.sorted[start:start], start+count
+	}
+	for i := range q.points {
+		part := &parts[partitionOf(i)]
+		*part = append(*part, q.points[i].Point)
+	}
+	return parts
 }
 
 // refuse counts a sample that is not written.

@@ -1,0 +1,177 @@
+package metrics
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/leatlog/leat/internal/metric"
+)
+
+// seriesMinutes is how long a receiver remembers a series after its last sample.
+const seriesMinutes = 15
+
+// seriesTable has the series for which a receiver has taken samples lately. It has three purposes:
+//
+//   - It knows for which period the topic has the labels of a series, so that the other samples of that period can go without them.
+//   - It limits the number of series.
+//   - It saves most of the work for remote write 1.0, which repeats all labels with each sample. Decoding, checking and hashing them
+//     took more time than everything else together. But a sender encodes a series in the same way each time. So the key of such a
+//     series is a hash of those bytes, and its labels are decoded only when the topic needs them.
+//
+// So a series has several entries if it comes from several replicas, or by several protocols. The table is only a cache: after a
+// restart it is empty, and the receiver writes all labels again. It is safe for concurrent use.
+type seriesTable struct {
+	limit int
+
+	mu      sync.Mutex
+	entries []seriesEntry
+	index   metric.Index
+	// free has the slots of entries that are not in use, the lowest one last.
+	free []int32
+	// byJob has the number of entries for each value of seriesEntry.job.
+	byJob [256]int
+	// swept is the minute at which old entries were last removed, since the Unix epoch.
+	swept int64
+}
+
+type seriesEntry struct {
+	// key is 0 if the entry is not in use. series and replica are those of the points.
+	key, series uint64
+	replica     uint32
+	// period is the last one in which the topic has got the labels, see periodOf. It is 0 if there is none.
+	period uint16
+	// job is a hash of the label job. idle is the number of minutes since the last sample.
+	job, idle uint8
+}
+
+// keyOf returns the key for a hash.
+func keyOf(hash uint64) uint64 { return hash | 1 }
+
+// periodOf returns a number for the period of a sample. It is never 0, and repeats after more than a year.
+func periodOf(series uint64, time int64) uint16 {
+	return uint16(metric.PeriodOf(series, time)%(1<<16-1) + 1)
+}
+
+func (t *seriesTable) len() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.index.Len()
+}
+
+// find returns the entry with a key, or nil. It counts as a use. The caller holds mu.
+func (t *seriesTable) find(key uint64) *seriesEntry {
+	slot, found := t.index.Find(key, func(slot int32) bool { return int(slot) < len(t.entries) && t.entries[slot].key == key })
+	if !found {
+		return nil
+	}
+	t.entries[slot].idle = 0
+	return &t.entries[slot]
+}
+
+// recall completes entries that have only their keys, as far as it knows them. It skips those whose key is 0.
+func (t *seriesTable) recall(entries []seriesEntry, now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.sweep(now)
+	for i := range entries {
+		if entries[i].key == 0 {
+			continue
+		}
+		if known := t.find(entries[i].key); known != nil {
+			entries[i] = *known
+		}
+	}
+}
+
+// admit removes the samples of series beyond the limit from a request, and the labels that the topic has already.
+func (t *seriesTable) admit(q *request) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.sweep(q.now)
+	var lastKey uint64
+	var lastPeriod uint16
+	for i := range q.points {
+		p := &q.points[i]
+		if p.Labels == "" { // it was recalled
+			continue
+		}
+		e := t.find(p.key)
+		if e == nil {
+			e = t.add(p)
+		}
+		if e == nil {
+			q.refuseLazily(tooManySeries, func() error {
+				return fmt.Errorf("series %.300s is beyond the limit of %d series: send fewer, or raise max_series", p.Labels.String(), t.limit)
+			})
+			p.key = 0
+			continue
+		}
+		period := periodOf(p.Series, p.Time)
+		if period == e.period || period == lastPeriod && p.key == lastKey {
+			p.Labels = ""
+		}
+		lastKey, lastPeriod = p.key, period
+	}
+	if q.refused[tooManySeries] != nil {
+		q.points = slices.DeleteFunc(q.points, func(p point) bool { return p.key == 0 })
+	}
+}
+
+// add adds the entry for a point, or returns nil if there is no room for it.
+//
+// When the limit is reached, that is usually the fault of one job with a label such as a user id. If all new series were refused then,
+// every other job would lose its metrics with its next deployment. So there is room for a quarter more, for the jobs that have less
+// than half as many series as the largest. Jobs stand in for senders here, because behind a load balancer all have one address.
+func (t *seriesTable) add(p *point) *seriesEntry {
+	job := uint8(xxhash.Sum64String(p.Labels.Get("job")))
+	if over := t.index.Len() - t.limit; over >= t.limit/4 || over >= 0 && t.byJob[job] >= slices.Max(t.byJob[:])/2 {
+		return nil
+	}
+	slot := int32(len(t.entries))
+	if last := len(t.free) - 1; last >= 0 {
+		slot, t.free = t.free[last], t.free[:last]
+	} else {
+		t.entries = append(t.entries, seriesEntry{})
+	}
+	t.entries[slot] = seriesEntry{key: p.key, series: p.Series, replica: p.Replica, job: job}
+	t.index.Add(p.key, slot)
+	t.byJob[job]++
+	return &t.entries[slot]
+}
+
+// written notes that the labels in a request are durable.
+func (t *seriesTable) written(q *request) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for i := range q.points {
+		if p := &q.points[i]; p.Labels != "" {
+			if e := t.find(p.key); e != nil {
+				e.period = periodOf(p.Series, p.Time)
+			}
+		}
+	}
+}
+
+// sweep removes the entries that have been idle for too long, once a minute.
+func (t *seriesTable) sweep(now time.Time) {
+	elapsed := now.Unix()/60 - t.swept
+	if elapsed == 0 || elapsed == -1 { // a slow request can be from the minute before
+		return
+	}
+	t.swept, t.free = t.swept+elapsed, t.free[:0]
+	for slot := len(t.entries) - 1; slot >= 0; slot-- {
+		e := &t.entries[slot]
+		if e.idle += uint8(min(max(elapsed, 0), seriesMinutes+1)); e.key != 0 && e.idle > seriesMinutes {
+			t.index.Remove(e.key)
+			t.byJob[e.job]--
+			e.key = 0
+		}
+		if e.key == 0 {
+			t.free = append(t.free, int32(slot))
+		}
+	}
+}
