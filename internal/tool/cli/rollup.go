@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"syscall"
@@ -15,6 +16,10 @@ import (
 
 	"github.com/leatlog/leat/internal/tool/rules"
 )
+
+// rollupGarbage is the garbage that the heap may have, in percent of its live size. Most of the heap are series, which stay for
+// a long time and are cheap to scan. Go's default of 100 would double their memory to save a few percent of the time.
+const rollupGarbage = 25
 
 func rollupCommand() *cobra.Command {
 	return &cobra.Command{
@@ -57,6 +62,9 @@ work. --check only checks the file. "leat rollup FILE --help" lists all options,
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
 			context.AfterFunc(ctx, stop) // a second Ctrl-C ends the process at once
+			if os.Getenv("GOGC") == "" {
+				defer debug.SetGCPercent(debug.SetGCPercent(rollupGarbage))
+			}
 			p := file.Program()
 			p.Args = args[1:]
 			if err := p.Run(ctx); !errors.Is(err, flag.ErrHelp) {
