@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"mime"
 	"net/http"
@@ -108,8 +107,9 @@ func (p otlp) decode(body []byte, q *request) (err error) {
 		return err
 	}
 	q.room = room // the messages are garbage by the time that the samples wait for the cluster
+	t := translator{q: q, names: map[string]string{}}
 	for _, resource := range export.ResourceMetrics {
-		t := translator{q: q, resource: resourceLabels(resource.GetResource().GetAttributes())}
+		t.beginResource(resource.GetResource().GetAttributes())
 		for _, scope := range resource.ScopeMetrics {
 			t.scope = scope.GetScope().GetName()
 			for _, m := range scope.Metrics {
@@ -120,54 +120,96 @@ func (p otlp) decode(body []byte, q *request) (err error) {
 	return q.full()
 }
 
-// translator turns the metrics of one resource into samples, as https://opentelemetry.io/docs/specs/otel/compatibility/ describes.
+// translator turns metrics into samples, as https://opentelemetry.io/docs/specs/otel/compatibility/ describes.
 // But it keeps all attributes of the resource as labels. Rules can then group by them, and processes without a service.instance.id
 // have different series if anything else tells them apart.
+//
+// All lists of labels are in the order of their names.
 type translator struct {
-	q        *request
-	resource map[string]string
+	q *request
+	// names has the names of the labels for the keys of attributes.
+	names    map[string]string
+	resource []pair
 	scope    string
 
-	// name and delta belong to the current metric, and labels and reading to its current data point.
-	name    string
-	delta   bool
-	labels  map[string]string
-	reading metric.Reading
-	stale   bool
+	// name and delta belong to the current metric, and the other fields to its current data point.
+	name        string
+	delta       bool
+	own, labels []pair
+	reading     metric.Reading
+	stale       bool
 }
 
-func resourceLabels(attributes []*commonpb.KeyValue) map[string]string {
-	labels := labelsOf(attributes)
-	job := labels["service_name"]
-	if namespace := labels["service_namespace"]; namespace != "" {
+// appendMerged appends two lists of labels. Where both have a name, the second one counts.
+func appendMerged(dst, first []pair, second ...pair) []pair {
+	for _, p := range second {
+		for ; len(first) > 0 && first[0].name <= p.name; first = first[1:] {
+			if first[0].name != p.name {
+				dst = append(dst, first[0])
+			}
+		}
+		dst = append(dst, p)
+	}
+	return append(dst, first...)
+}
+
+// beginResource makes a resource the current one.
+func (t *translator) beginResource(attributes []*commonpb.KeyValue) {
+	labels := t.labelsOf(attributes)
+	take := func(name string) (value string) {
+		if i := slices.IndexFunc(labels, func(p pair) bool { return p.name == name }); i >= 0 {
+			value = labels[i].value
+			labels = slices.Delete(labels, i, i+1)
+		}
+		return value
+	}
+	job := take("service_name")
+	if namespace := take("service_namespace"); namespace != "" {
 		job = namespace + "/" + job
 	}
-	labels["job"], labels["instance"] = cmp.Or(job, labels["job"]), cmp.Or(labels["service_instance_id"], labels["instance"])
-	for _, name := range []string{"service_name", "service_namespace", "service_instance_id"} {
-		delete(labels, name)
+	job, instance := cmp.Or(job, take("job")), cmp.Or(take("service_instance_id"), take("instance"))
+	t.resource = appendMerged(t.resource[:0], labels, pair{"instance", instance}, pair{"job", job})
+}
+
+// labelsOf returns the labels for attributes, which are valid until the next call. The values of attributes that get the same name are
+// joined in the order of their keys.
+func (t *translator) labelsOf(attributes []*commonpb.KeyValue) []pair {
+	slices.SortStableFunc(attributes, func(a, b *commonpb.KeyValue) int { return strings.Compare(a.Key, b.Key) })
+	t.own = t.own[:0]
+	for _, a := range attributes {
+		name, known := t.names[a.Key]
+		if !known {
+			name, _ = (&otlptranslator.LabelNamer{}).Build(a.Key) // without a name, the series is refused
+			t.names[a.Key] = name
+		}
+		t.own = append(t.own, pair{name, textOf(a.Value)})
+	}
+	slices.SortStableFunc(t.own, func(a, b pair) int { return strings.Compare(a.name, b.name) })
+	labels := t.own[:0]
+	for _, p := range t.own {
+		if last := len(labels) - 1; last < 0 || labels[last].name != p.name {
+			labels = append(labels, p)
+		} else if len(labels[last].value) <= metric.MaxLabelBytes { // otherwise the series is refused in any case
+			labels[last].value += ";" + p.value
+		}
 	}
 	return labels
 }
 
-// labelsOf returns the labels for attributes. The values of attributes that get the same name are joined in the order of their keys.
-func labelsOf(attributes []*commonpb.KeyValue) map[string]string {
-	slices.SortStableFunc(attributes, func(a, b *commonpb.KeyValue) int { return strings.Compare(a.Key, b.Key) })
-	labels := make(map[string]string, len(attributes))
-	for _, a := range attributes {
-		name, _ := (&otlptranslator.LabelNamer{}).Build(a.Key) // without a name, the series is refused
-		value, isText := plainValue(a.Value).(string)
-		if !isText && plainValue(a.Value) != nil {
-			encoded, _ := json.Marshal(plainValue(a.Value)) // plainValue returns nothing that JSON lacks
-			value = string(encoded)
-		}
-		if former, exists := labels[name]; exists && len(former) <= metric.MaxLabelBytes {
-			value = former + ";" + value
-		} else if exists {
-			continue
-		}
-		labels[name] = value
+// textOf returns the value of a label for that of an attribute.
+func textOf(v *commonpb.AnyValue) string {
+	if text, isText := v.GetValue().(*commonpb.AnyValue_StringValue); isText {
+		return text.StringValue
 	}
-	return labels
+	switch value := plainValue(v).(type) {
+	case nil:
+		return ""
+	case string:
+		return value
+	default:
+		encoded, _ := json.Marshal(value) // plainValue returns nothing that JSON lacks
+		return string(encoded)
+	}
 }
 
 func plainValue(v *commonpb.AnyValue) any {
@@ -248,9 +290,9 @@ func (t *translator) beginPoint(p dataPoint) bool {
 	if t.q.room -= 4 * len(t.resource); t.q.room < 0 {
 		return false
 	}
-	t.labels = maps.Clone(t.resource)
-	t.labels["otel_scope_name"] = t.scope
-	maps.Copy(t.labels, labelsOf(p.GetAttributes()))
+	var buffer [16]pair
+	shared := appendMerged(buffer[:0], t.resource, pair{"otel_scope_name", t.scope})
+	t.labels = appendMerged(t.labels[:0], shared, t.labelsOf(p.GetAttributes())...)
 	t.reading = metric.Reading{Time: int64(p.GetTimeUnixNano() / 1e6), Start: int64(p.GetStartTimeUnixNano() / 1e6), Delta: t.delta}
 	if t.reading.Start == t.reading.Time && p.GetStartTimeUnixNano() < p.GetTimeUnixNano() {
 		t.reading.Start-- // equal times would mean that the start is not known, and the first value would not count
@@ -259,17 +301,16 @@ func (t *translator) beginPoint(p dataPoint) bool {
 	return true
 }
 
-// add adds a sample of the current data point.
-func (t *translator) add(suffix string, value float64, h *metric.Histogram) {
+// add adds a sample of the current data point. It can have one more label, whose name sorts after that of metric.NameLabel.
+func (t *translator) add(suffix string, value float64, h *metric.Histogram, more ...pair) {
 	if t.q.room < 0 {
 		return
 	}
-	if t.labels[metric.NameLabel] = t.name; t.name != "" {
-		t.labels[metric.NameLabel] += suffix
+	name := t.name
+	if name != "" {
+		name += suffix
 	}
-	for name, value := range t.labels {
-		t.q.pairs = append(t.q.pairs, pair{name, value})
-	}
+	t.q.pairs = appendMerged(t.q.pairs, t.labels, append([]pair{{metric.NameLabel, name}}, more...)...)
 	t.q.beginSeries()
 	r := t.reading
 	if r.Value, r.Histogram = value, h; t.stale {
@@ -293,8 +334,7 @@ func (t *translator) addSummary(p *metricspb.SummaryDataPoint) {
 	t.add("_count", float64(p.Count), nil)
 	t.add("_sum", p.Sum, nil)
 	for _, q := range p.QuantileValues {
-		t.labels["quantile"] = strconv.FormatFloat(q.Quantile, 'g', -1, 64)
-		t.add("", q.Value, nil)
+		t.add("", q.Value, nil, pair{"quantile", strconv.FormatFloat(q.Quantile, 'g', -1, 64)})
 	}
 }
 
@@ -312,11 +352,9 @@ func (t *translator) addClassicHistogram(p *metricspb.HistogramDataPoint) {
 	below := 0.0
 	for i := range len(p.BucketCounts) - 1 {
 		below += float64(p.BucketCounts[i])
-		t.labels["le"] = strconv.FormatFloat(p.ExplicitBounds[i], 'g', -1, 64)
-		t.add("_bucket", below, nil)
+		t.add("_bucket", below, nil, pair{"le", strconv.FormatFloat(p.ExplicitBounds[i], 'g', -1, 64)})
 	}
-	t.labels["le"] = "+Inf"
-	t.add("_bucket", float64(p.Count), nil)
+	t.add("_bucket", float64(p.Count), nil, pair{"le", "+Inf"})
 }
 
 func (t *translator) addExponentialHistogram(p *metricspb.ExponentialHistogramDataPoint) {
