@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/klauspost/compress/gzip"
@@ -118,9 +119,6 @@ func (r *Receiver) authorize(w http.ResponseWriter, request *http.Request) error
 func (r *Receiver) handler(choose func(contentType string) (protocol, error), encoding string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
 		p, unsupported := choose(request.Header.Get("Content-Type"))
-		q := r.newRequest()
-		defer q.release()
-		q.sender = request.RemoteAddr
 		err := r.authorize(w, request)
 		switch {
 		case err != nil:
@@ -130,10 +128,9 @@ func (r *Receiver) handler(choose func(contentType string) (protocol, error), en
 		case unsupported != nil:
 			err = statusError{http.StatusUnsupportedMediaType, unsupported}
 		default:
-			err = r.receive(w, request, p, cmp.Or(request.Header.Get("Content-Encoding"), encoding), q)
+			err = r.receive(w, request, p, cmp.Or(request.Header.Get("Content-Encoding"), encoding))
 		}
 		if err == nil {
-			r.requests.WithLabelValues(p.name(), strconv.Itoa(p.written(w, q))).Inc()
 			return
 		}
 		status, consequence := http.StatusBadRequest, "a request was refused, and its samples are lost"
@@ -147,12 +144,18 @@ func (r *Receiver) handler(choose func(contentType string) (protocol, error), en
 		}
 		p.failed(w, status, err)
 		r.requests.WithLabelValues(p.name(), strconv.Itoa(status)).Inc()
-		r.seldom(strconv.Itoa(status)).Err(err).Str("sender", q.sender).Int("status", status).Msg(consequence)
+		r.seldom(strconv.Itoa(status)).Err(err).Str("sender", request.RemoteAddr).Int("status", status).Msg(consequence)
 	})
 }
 
-// receive reads, decodes and writes a request.
-func (r *Receiver) receive(w http.ResponseWriter, request *http.Request, p protocol, encoding string, q *request) error {
+// bodies has the buffers for bodies of up to pooledBodyBytes. The budget counts only the bytes that have arrived. So a request takes its
+// other buffers, which can be much larger, only when it has its whole body.
+var bodies = sync.Pool{New: func() any { return new([]byte) }}
+
+const pooledBodyBytes = 1 << 20
+
+// receive reads, decodes and writes a request, and answers it unless it returns an error.
+func (r *Receiver) receive(w http.ResponseWriter, request *http.Request, p protocol, encoding string) error {
 	unavailable := func(err error) error { return statusError{http.StatusServiceUnavailable, err} }
 	host, _, _ := net.SplitHostPort(request.RemoteAddr) // senders without an address count as one
 	held := 0
@@ -166,10 +169,15 @@ func (r *Receiver) receive(w http.ResponseWriter, request *http.Request, p proto
 		return nil
 	}
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(time.Minute)) // not all servers support it
+	buffer := bodies.Get().(*[]byte)
+	defer bodies.Put(buffer)
+	body := (*buffer)[:0]
 	for {
-		q.body = slices.Grow(q.body, 16<<10)
-		n, err := request.Body.Read(q.body[len(q.body):cap(q.body)])
-		if q.body = q.body[:len(q.body)+n]; len(q.body) > r.config.MaxRequestBytes {
+		if body = slices.Grow(body, 16<<10); cap(body) <= pooledBodyBytes {
+			*buffer = body
+		}
+		n, err := request.Body.Read(body[len(body):cap(body)])
+		if body = body[:len(body)+n]; len(body) > r.config.MaxRequestBytes {
 			return errTooLarge
 		}
 		if err := hold(n); err != nil {
@@ -181,7 +189,10 @@ func (r *Receiver) receive(w http.ResponseWriter, request *http.Request, p proto
 			return unavailable(fmt.Errorf("read the request: %w", err))
 		}
 	}
-	if err := r.decode(request.Context(), p, encoding, q); err != nil {
+	q := r.newRequest()
+	defer q.release()
+	q.sender = request.RemoteAddr
+	if err := r.decode(request.Context(), p, body, encoding, q); err != nil {
 		return err
 	}
 	if err := hold(len(q.plain) + expansion*r.config.MaxRequestBytes - q.room); err != nil {
@@ -190,15 +201,16 @@ func (r *Receiver) receive(w http.ResponseWriter, request *http.Request, p proto
 	if err := r.write(request.Context(), q); err != nil {
 		return unavailable(err)
 	}
+	r.requests.WithLabelValues(p.name(), strconv.Itoa(p.written(w, q))).Inc()
 	return nil
 }
 
-func (r *Receiver) decode(ctx context.Context, p protocol, encoding string, q *request) error {
+func (r *Receiver) decode(ctx context.Context, p protocol, body []byte, encoding string, q *request) error {
 	if err := r.decoding.Acquire(ctx, 1); err != nil {
 		return statusError{http.StatusServiceUnavailable, err}
 	}
 	defer r.decoding.Release(1)
-	plain, err := q.decompress(encoding)
+	plain, err := q.decompress(body, encoding)
 	if err != nil {
 		return err
 	}
@@ -211,18 +223,18 @@ func (r *Receiver) decode(ctx context.Context, p protocol, encoding string, q *r
 }
 
 // decompress returns the body without its compression.
-func (q *request) decompress(encoding string) (plain []byte, err error) {
+func (q *request) decompress(body []byte, encoding string) (plain []byte, err error) {
 	size, limit := 0, q.config.MaxRequestBytes
 	switch encoding {
 	case "identity":
-		return q.body, nil
+		return body, nil
 	case "snappy":
-		if size, err = snappy.DecodedLen(q.body); err == nil && size <= limit {
-			q.plain, err = snappy.Decode(q.plain[:cap(q.plain)], q.body)
+		if size, err = snappy.DecodedLen(body); err == nil && size <= limit {
+			q.plain, err = snappy.Decode(q.plain[:cap(q.plain)], body)
 		}
 	case "gzip":
 		var unzipped *gzip.Reader
-		if unzipped, err = gzip.NewReader(bytes.NewReader(q.body)); err == nil {
+		if unzipped, err = gzip.NewReader(bytes.NewReader(body)); err == nil {
 			buffer := bytes.NewBuffer(q.plain)
 			_, err = buffer.ReadFrom(io.LimitReader(unzipped, int64(limit)+1))
 			q.plain, size = buffer.Bytes(), buffer.Len()

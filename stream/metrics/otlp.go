@@ -319,6 +319,11 @@ func (t *translator) add(suffix string, value float64, h *metric.Histogram, more
 	t.q.add(r)
 }
 
+// refuse refuses a data point of the current metric.
+func (t *translator) refuse(problem string) {
+	t.q.refuseLazily(invalidSample, func() error { return invalidSeries{metric.Labels("").With(metric.NameLabel, t.name), problem} })
+}
+
 func (t *translator) addNumbers(points []*metricspb.NumberDataPoint) {
 	for _, p := range points {
 		if t.beginPoint(p) {
@@ -340,7 +345,7 @@ func (t *translator) addSummary(p *metricspb.SummaryDataPoint) {
 
 func (t *translator) addClassicHistogram(p *metricspb.HistogramDataPoint) {
 	if len(p.BucketCounts) > 0 && len(p.BucketCounts) != len(p.ExplicitBounds)+1 {
-		t.q.refuse(invalidSample, invalidSeries{metric.Labels("").With(metric.NameLabel, t.name), "a histogram whose bounds do not fit its buckets"})
+		t.refuse("a histogram whose bounds do not fit its buckets")
 		return
 	}
 	if !t.beginPoint(p) {
@@ -360,7 +365,7 @@ func (t *translator) addClassicHistogram(p *metricspb.HistogramDataPoint) {
 func (t *translator) addExponentialHistogram(p *metricspb.ExponentialHistogramDataPoint) {
 	// Empty buckets do not count for metric.MaxBuckets, and a scale above metric.MaxSchema is reduced. So there can be some more.
 	if len(p.Positive.GetBucketCounts())+len(p.Negative.GetBucketCounts()) > 16*metric.MaxBuckets {
-		t.q.refuse(invalidSample, invalidSeries{metric.Labels("").With(metric.NameLabel, t.name), "a histogram with too many buckets: lower its resolution"})
+		t.refuse("a histogram with too many buckets: lower its resolution")
 		return
 	}
 	if !t.beginPoint(p) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"hash/maphash"
 	"math"
 	"mime"
 	"net/http"
@@ -121,8 +120,6 @@ type v1TimeSeries struct {
 	sample []byte
 }
 
-var keySeed = maphash.MakeSeed()
-
 // add adds a message. Its key is a hash of its labels if they come first, as with all known encoders. Otherwise it is 0.
 func (p *v1Pending) add(message []byte, q *request) (err error) {
 	s, labelBytes, others, labelsFirst := v1TimeSeries{message: message}, 0, 0, true
@@ -138,7 +135,7 @@ func (p *v1Pending) add(message []byte, q *request) (err error) {
 		}
 	}
 	if p.series[p.count], p.entries[p.count] = s, (seriesEntry{}); labelsFirst {
-		p.entries[p.count].key = keyOf(maphash.Bytes(keySeed, message[:labelBytes]))
+		p.entries[p.count].key = keyOfBytes(message[:labelBytes])
 	}
 	if p.count++; p.count < v1Lookups {
 		return nil

@@ -36,8 +36,8 @@ type request struct {
 	sorted []metric.Point
 	// labels has the bytes of the labels of all points. They stay as they are until the request is released.
 	labels []byte
-	// body and plain are the bytes of the request before and after decompression.
-	body, plain []byte
+	// plain has the body after decompression.
+	plain []byte
 	// room is the number of bytes that the samples can still take. A small request can repeat long labels a million times.
 	room int
 
@@ -79,14 +79,14 @@ var requests = sync.Pool{New: func() any { return new(request) }}
 func (r *Receiver) newRequest() *request {
 	q := requests.Get().(*request)
 	*q = request{config: &r.config, series: &r.series, now: r.now(), room: expansion * r.config.MaxRequestBytes,
-		points: q.points[:0], sorted: q.sorted[:0], labels: q.labels[:0], body: q.body[:0], plain: q.plain[:0]}
+		points: q.points[:0], sorted: q.sorted[:0], labels: q.labels[:0], plain: q.plain[:0]}
 	q.latest = q.now.Add(maxAhead).UnixMilli()
 	return q
 }
 
 // release keeps the memory of a request for the next one, unless it is unusually large.
 func (q *request) release() {
-	if cap(q.body)+cap(q.plain)+cap(q.labels)+(cap(q.points)+cap(q.sorted))*int(unsafe.Sizeof(q.current)) < 16<<20 {
+	if cap(q.plain)+cap(q.labels)+(cap(q.points)+cap(q.sorted))*int(unsafe.Sizeof(q.current)) < 16<<20 {
 		requests.Put(q)
 	}
 }
@@ -134,7 +134,7 @@ func (q *request) beginSeries() {
 	}
 	encoded := q.labels[start:]
 	q.current.Series, q.current.Labels = xxhash.Sum64(encoded), metric.Labels(unsafe.String(unsafe.SliceData(encoded), len(encoded)))
-	q.current.key = keyOf(q.current.Series + uint64(q.current.Replica)<<32)
+	q.current.key = keyOf(q.current.Series, q.current.Replica)
 	// Short lengths are encoded as ASCII, so one check is enough for all labels.
 	if (longest >= utf8.RuneSelf || !utf8.Valid(encoded)) && slices.ContainsFunc(pairs, func(p pair) bool { return !utf8.ValidString(p.name) || !utf8.ValidString(p.value) }) {
 		problem = "a label that is not UTF-8"
@@ -181,6 +181,9 @@ func (q *request) add(r metric.Reading) {
 		p := q.current
 		r.Replica = p.Replica
 		p.Reading = r
+		if n := len(q.points); n > 0 && q.points[n-1].key == p.key && periodOf(p.Series, q.points[n-1].Time) != periodOf(p.Series, p.Time) {
+			q.room -= len(p.Labels) // the topic gets them again
+		}
 		q.points, q.room = append(q.points, p), q.room-2*(p.Size()-len(p.Labels))
 	}
 }

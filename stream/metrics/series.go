@@ -2,6 +2,7 @@ package metrics
 
 import (
 	"fmt"
+	"hash/maphash"
 	"slices"
 	"sync"
 	"time"
@@ -29,10 +30,12 @@ type seriesTable struct {
 
 	mu      sync.Mutex
 	entries []seriesEntry
-	index   metric.Index
+	// uses has an element for each entry. As a part of the entry, its two bytes would take eight.
+	uses  []seriesUse
+	index metric.Index
 	// free has the slots of entries that are not in use, the lowest one last.
 	free []int32
-	// byJob has the number of entries for each value of seriesEntry.job.
+	// byJob has the number of entries for each value of seriesUse.job.
 	byJob [256]int
 	// swept is the minute at which old entries were last removed, since the Unix epoch.
 	swept int64
@@ -43,18 +46,26 @@ type seriesEntry struct {
 	key, series uint64
 	replica     uint32
 	// period is the last one in which the topic has got the labels, see periodOf. It is 0 if there is none.
-	period uint16
-	// job is a hash of the label job. idle is the number of minutes since the last sample.
-	job, idle uint8
+	period uint32
 }
 
-// keyOf returns the key for a hash.
-func keyOf(hash uint64) uint64 { return hash | 1 }
+// seriesUse has a hash of the label job, and the number of minutes since the last sample.
+type seriesUse struct{ job, idle uint8 }
 
-// periodOf returns a number for the period of a sample. It is never 0, and repeats after more than a year.
-func periodOf(series uint64, time int64) uint16 {
-	return uint16(metric.PeriodOf(series, time)%(1<<16-1) + 1)
+// keySeed keeps senders from choosing two series with the same key. The topic would get the labels of only one of them, and a rollup
+// has no results for a window with a sample whose labels it lacks.
+var keySeed = maphash.MakeSeed()
+
+// keyOfBytes returns the key for labels as a sender has encoded them. It is never 0.
+func keyOfBytes(labels []byte) uint64 { return maphash.Bytes(keySeed, labels) | 1 }
+
+// keyOf returns the key for a series whose labels are decoded. It is never 0.
+func keyOf(series uint64, replica uint32) uint64 {
+	return maphash.Comparable(keySeed, [2]uint64{series, uint64(replica)}) | 1
 }
+
+// periodOf returns a number for the period of a sample. It is never 0.
+func periodOf(series uint64, time int64) uint32 { return metric.PeriodOf(series, time) + 1 }
 
 func (t *seriesTable) len() int {
 	t.mu.Lock()
@@ -68,7 +79,7 @@ func (t *seriesTable) find(key uint64) *seriesEntry {
 	if !found {
 		return nil
 	}
-	t.entries[slot].idle = 0
+	t.uses[slot].idle = 0
 	return &t.entries[slot]
 }
 
@@ -92,22 +103,22 @@ func (t *seriesTable) admit(q *request) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.sweep(q.now)
-	var lastKey uint64
-	var lastPeriod uint16
+	var lastKey, refusedKey uint64
+	var lastPeriod uint32
 	for i := range q.points {
 		p := &q.points[i]
 		if p.Labels == "" { // it was recalled
 			continue
 		}
 		e := t.find(p.key)
-		if e == nil {
+		if e == nil && p.key != refusedKey { // a series can have a million samples, and add reads its labels
 			e = t.add(p)
 		}
 		if e == nil {
 			q.refuseLazily(tooManySeries, func() error {
 				return fmt.Errorf("series %.300s is beyond the limit of %d series: send fewer, or raise max_series", p.Labels.String(), t.limit)
 			})
-			p.key = 0
+			refusedKey, p.key = p.key, 0
 			continue
 		}
 		period := periodOf(p.Series, p.Time)
@@ -135,9 +146,9 @@ func (t *seriesTable) add(p *point) *seriesEntry {
 	if last := len(t.free) - 1; last >= 0 {
 		slot, t.free = t.free[last], t.free[:last]
 	} else {
-		t.entries = append(t.entries, seriesEntry{})
+		t.entries, t.uses = append(t.entries, seriesEntry{}), append(t.uses, seriesUse{})
 	}
-	t.entries[slot] = seriesEntry{key: p.key, series: p.Series, replica: p.Replica, job: job}
+	t.entries[slot], t.uses[slot] = seriesEntry{key: p.key, series: p.Series, replica: p.Replica}, seriesUse{job: job}
 	t.index.Add(p.key, slot)
 	t.byJob[job]++
 	return &t.entries[slot]
@@ -159,15 +170,15 @@ func (t *seriesTable) written(q *request) {
 // sweep removes the entries that have been idle for too long, once a minute.
 func (t *seriesTable) sweep(now time.Time) {
 	elapsed := now.Unix()/60 - t.swept
-	if elapsed == 0 || elapsed == -1 { // a slow request can be from the minute before
+	if elapsed <= 0 && elapsed > -seriesMinutes { // a slow request can be from an earlier minute
 		return
 	}
 	t.swept, t.free = t.swept+elapsed, t.free[:0]
 	for slot := len(t.entries) - 1; slot >= 0; slot-- {
-		e := &t.entries[slot]
-		if e.idle += uint8(min(max(elapsed, 0), seriesMinutes+1)); e.key != 0 && e.idle > seriesMinutes {
+		e, use := &t.entries[slot], &t.uses[slot]
+		if use.idle += uint8(min(max(elapsed, 0), seriesMinutes+1)); e.key != 0 && use.idle > seriesMinutes {
 			t.index.Remove(e.key)
-			t.byJob[e.job]--
+			t.byJob[use.job]--
 			e.key = 0
 		}
 		if e.key == 0 {
