@@ -159,6 +159,8 @@ type Contents struct {
 	Partitions int
 	// Newest is the greatest time of a sample in the request, in any partition. A batch without points only passes it on.
 	Newest int64
+	// Failing is set if the last write of the receiver had failed. The cluster may then have an outage, although this partition works.
+	Failing bool
 	// Refused is the number of samples that the receiver has refused, and Refusal the reason for one of them.
 	Refused int
 	Refusal string
@@ -194,7 +196,7 @@ func (BatchSerde) Append(dst []byte, batch Batch) ([]byte, error) {
 	for i := range b.Points {
 		size += usualPoint + len(b.Points[i].Labels)
 	}
-	dst = AppendInts(slices.Grow(dst, size), batchFormat, int64(b.Partitions), b.Newest, int64(min(b.Refused, maxRefused)))
+	dst = AppendInts(slices.Grow(dst, size), batchFormat, int64(b.Partitions), b.Newest, flagIf(b.Failing, 1), int64(min(b.Refused, maxRefused)))
 	dst = AppendInts(AppendText(dst, b.Refusal), int64(len(b.Points)))
 	earlier := Reading{Time: b.Newest}
 	for i := range b.Points {
@@ -211,7 +213,7 @@ func (BatchSerde) Decode(data []byte) (Batch, error) {
 	if d.Int() != batchFormat {
 		return Batch{}, fmt.Errorf("%w: only a receiver of package stream/metrics may write to this topic", ErrEncoding)
 	}
-	b := Contents{Partitions: int(d.Int()), Newest: d.Int(), Refused: int(d.Int()), Refusal: string(d.Text())}
+	b := Contents{Partitions: int(d.Int()), Newest: d.Int(), Failing: d.Int() != 0, Refused: int(d.Int()), Refusal: string(d.Text())}
 	count := d.Count()
 	if count > len(data)/smallestPoint || b.Partitions < 1 || b.Newest < 0 || b.Newest > MaxTime || b.Refused < 0 || b.Refused > maxRefused {
 		return Batch{}, ErrEncoding

@@ -13,6 +13,7 @@ import (
 	"runtime"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -69,6 +70,9 @@ type Receiver struct {
 	// need many times its size.
 	buffered *budget
 	decoding *semaphore.Weighted
+
+	// failing is set from a failed write until one has reached all partitions, see topology/rollup/progress.go.
+	failing atomic.Bool
 
 	series            seriesTable
 	requests, samples *prometheus.CounterVec
@@ -167,8 +171,15 @@ func (r *Receiver) write(ctx context.Context, q *request) error {
 	}
 	r.series.admit(q)
 	q.count()
-	if err := r.writer.WriteRecords(ctx, r.pack(q)...); err != nil {
+	failing := r.failing.Load()
+	if err := r.writer.WriteRecords(ctx, r.pack(q, failing)...); err != nil {
+		if !errors.Is(ctx.Err(), context.Canceled) { // a sender that hangs up says nothing about the cluster
+			r.failing.Store(true)
+		}
 		return err
+	}
+	if failing {
+		r.failing.Store(false)
 	}
 	r.series.written(q)
 	r.samples.WithLabelValues("written").Add(float64(q.floats + q.histograms))
@@ -211,17 +222,17 @@ func (r *Receiver) findPartitions(ctx context.Context) error {
 }
 
 // pack returns the records for a request. They are valid until it is released.
-func (r *Receiver) pack(q *request) (records []*topology.Record[string, rollup.Batch]) {
+func (r *Receiver) pack(q *request, failing bool) (records []*topology.Record[string, rollup.Batch]) {
 	byPartition := q.split(len(r.keys))
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	add := func(partition int, points []metric.Point) {
-		batch := metric.NewBatch(metric.Contents{Partitions: len(r.keys), Newest: q.newest, Points: points})
+		batch := metric.NewBatch(metric.Contents{Partitions: len(r.keys), Newest: q.newest, Failing: failing, Points: points})
 		records = append(records, &topology.Record[string, rollup.Batch]{Key: r.keys[partition], Time: q.now, Value: batch})
 		r.written[partition] = lastRecord{q.now, q.newest}
 	}
 	for partition, points := range byPartition {
-		if len(points) == 0 && (r.written[partition].needsUpdate(q) || partition == 0 && len(q.points) == 0) {
+		if len(points) == 0 && (failing || r.written[partition].needsUpdate(q) || partition == 0 && len(q.points) == 0) {
 			add(partition, nil)
 		}
 		for len(points) > 0 {

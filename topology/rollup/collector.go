@@ -143,7 +143,7 @@ func (c *collector) process(r *run.Record[string, Batch]) error {
 	if b.Partitions > h.Partitions {
 		h.Partitions, c.announced = b.Partitions, false
 	}
-	h.receive(r.Time.UnixMilli(), b.Newest, c.limits)
+	h.receive(r.Time.UnixMilli(), b, c.limits)
 	if b.Newest == h.Behind {
 		if c.census.behind = 0; len(b.Points) > 0 {
 			c.census.behind = b.Points[0].Series

@@ -1,6 +1,9 @@
 package rollup
 
-import "github.com/leatlog/leat/internal/app/plan"
+import (
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/metric"
+)
 
 // This file decides when the windows of a collector close.
 //
@@ -15,7 +18,7 @@ import "github.com/leatlog/leat/internal/app/plan"
 //   - A series that is not known yet cannot promise anything. So the watermark is the least promise of the last Config.Grace.
 //   - A sender that is behind can bring new series, even to a partition that knows none of its others. So the newest sample of each
 //     request is a promise too, in all partitions. And after an outage, which is a gap of more than Config.Silence between two
-//     records, the watermark stays before that gap until all senders have had the silence to come back.
+//     records, the watermark stands still until all senders have had the silence to come back.
 //   - The watermark is at most Config.MaxDelay behind the newest sample, which limits the number of open windows. A series that is
 //     further behind is not waited for.
 //
@@ -24,6 +27,9 @@ import "github.com/leatlog/leat/internal/app/plan"
 // got the request. A gap between two records counts only up to a limit, so the clock all but stops during an outage. The
 // clock follows the greatest timestamp, because the clocks of receivers differ. If that of one receiver was far ahead and is corrected,
 // time would stand still until it has got there. So when the other timestamps have moved by Config.Silence, the clock follows them.
+//
+// If only one partition has an outage, all requests fail, and the others get the same samples again and again. Their series would seem
+// silent, and windows would close before the senders come back. So the records of a receiver whose writes fail do not move the clock.
 //
 // A partition without samples would hold back all others. The idle timeout of the app is no answer: if all senders pause, it would
 // close windows of which only some collectors have sent their cells. So a collector never counts as idle. Instead, a receiver also
@@ -40,42 +46,54 @@ type progress struct {
 	First, Newest int64
 	// Received is the greatest timestamp of a record, and Clock the time for which records have been received.
 	Received, Clock int64
-	// Lagging is the least timestamp since the last record that has reached Received, or 0.
-	Lagging int64
+	// Lagging is like Received for the records since the last one that has reached Received, or 0. Lagged is how far it has moved.
+	Lagging, Lagged int64
 	// Promises are the least promises of the last Config.Grace, the oldest first. Looked is the Clock at the last of them.
 	Promises []promise
 	Looked   int64
 	// Behind is the least time of the newest sample of a request since Looked, or 0.
 	Behind int64
-	// The watermark does not pass Outage until the Clock is at OutageEnds.
-	Outage, OutageEnds int64
+	// OutageEnds is the Clock until which promises do not move the watermark.
+	OutageEnds int64
 }
 
 type promise struct{ Time, Age int64 }
 
-// receive moves the clock for a record with a timestamp.
-func (p *progress) receive(timestamp, newest int64, l limits) {
-	switch {
-	case p.Received == 0:
+// receive notes a record with a timestamp.
+func (p *progress) receive(timestamp int64, b *metric.Contents, l limits) {
+	if p.Received == 0 {
 		p.Received = timestamp
-	case timestamp >= p.Received:
-		p.Lagging = 0
-	case p.Lagging == 0 || timestamp < p.Lagging:
-		p.Lagging = timestamp
-	case timestamp-p.Lagging > l.silence:
-		p.Received, p.Lagging = timestamp, 0
+	} else if !b.Failing {
+		p.moveClock(timestamp, l)
 	}
-	if timestamp-p.Received > l.silence && p.Clock >= p.OutageEnds {
-		p.Outage, p.OutageEnds = p.Newest-l.grace, p.Clock+l.silence
-	}
-	p.Clock += min(max(0, timestamp-p.Received), l.silence/4)
-	p.Received, p.Newest = max(p.Received, timestamp), max(p.Newest, min(newest, timestamp))
+	newest := b.Newest
+	p.Newest = max(p.Newest, min(newest, timestamp))
 	if p.First == 0 {
 		p.First = p.Newest
 	}
 	if newest >= p.Newest-l.maxDelay && (p.Behind == 0 || newest < p.Behind) {
 		p.Behind = newest
 	}
+}
+
+// moveClock moves the clock to a timestamp. Jumps between the clocks of receivers must not add up to time that has not passed.
+func (p *progress) moveClock(timestamp int64, l limits) {
+	step := l.silence / 4
+	switch {
+	case timestamp >= p.Received:
+	case p.Lagging == 0 || timestamp < p.Lagging-l.silence:
+		p.Lagging, p.Lagged = timestamp, max(0, p.Lagged-step)
+	case timestamp > p.Lagging:
+		p.Lagging, p.Lagged = timestamp, p.Lagged+min(timestamp-p.Lagging, step)
+	}
+	if timestamp < p.Received && p.Lagged <= l.silence {
+		return
+	}
+	if timestamp-p.Received > l.silence && p.Clock >= p.OutageEnds {
+		p.OutageEnds = p.Clock + l.silence
+	}
+	p.Clock += min(max(0, timestamp-p.Received), step)
+	p.Received, p.Lagging, p.Lagged = timestamp, 0, 0
 }
 
 // waitsFor reports whether windows wait for a series.
@@ -99,11 +117,8 @@ func (p *progress) advance(l limits, least func() int64) {
 	for len(p.Promises) > 1 && p.Promises[1].Age >= l.grace {
 		p.Promises = p.Promises[1:]
 	}
-	if p.Promises[0].Age >= l.grace {
+	if p.Promises[0].Age >= l.grace && p.Clock >= p.OutageEnds {
 		promised := int64(never)
-		if p.Clock < p.OutageEnds {
-			promised = p.Outage
-		}
 		for _, promise := range p.Promises {
 			promised = min(promised, promise.Time)
 		}

@@ -298,6 +298,17 @@ func TestReceiverWithAWrongClock(t *testing.T) {
 		r.pass(105, 260)
 		r.want(t, "r:x:count1m{} 60:1 120:stale")
 	})
+	t.Run("that is behind, does not make the difference between two others count again and again", func(t *testing.T) {
+		r := newRig(t, 1, oneRule(rollup.Count))
+		r.live(point("x", 1, 1))
+		for at := 10.0; at < 110; at++ {
+			for _, skew := range []int64{0, -3 * minute, -5 * second} {
+				r.send(noon+int64(at)*second+skew, point("clock", at, 0))
+			}
+		}
+		r.send(noon+110*second, point("x", 2, 1))
+		r.wantDropped(t, "late-sample", 0)
+	})
 	t.Run("beside another one, does not make the silence pass sooner", func(t *testing.T) {
 		r := newRig(t, 1, oneRule(rollup.Count))
 		r.send(noon+50*minute, point("x", 1, 1))
