@@ -55,6 +55,8 @@ type mergedGroup struct {
 	levels []level
 	// total has the increases of all closed windows. Its end is that of the last one with a cell.
 	total cell
+	// needed is the end of the last window whose histogram was as coarse as that of the total.
+	needed int64
 }
 
 type level struct {
@@ -230,8 +232,25 @@ func (g *mergedGroup) addToTotal(c *cell, interval int64) {
 	if swallows(total.increase, c.increase) {
 		total.increase = 0
 	}
+	if g.regainsResolution(c) {
+		total.histogram = nil
+	}
 	total.end, total.increase, total.histogram = c.end, total.increase+c.increase, metric.Add(total.histogram, c.histogram)
+	if h := c.histogram; h != nil && h.Count > 0 && !isFiner(h, total.histogram) {
+		g.needed = c.end
+	}
 }
+
+// regainsResolution reports whether the histogram of the total starts again with that of a window. One coarse sender would otherwise
+// lower its resolution for ever. PromQL takes a finer layout for a reset. That loses the observations since the last result, so it
+// waits until the longest window has shown all of them.
+func (g *mergedGroup) regainsResolution(c *cell) bool {
+	h, total, unshown := c.histogram, g.total.histogram, g.levels[len(g.levels)-1].cell.histogram
+	return h != nil && total != nil && h.Count > 0 && isFiner(h, total) && c.end-g.needed > forgetAfter && (unshown == nil || unshown.Count == 0)
+}
+
+// isFiner reports whether a histogram has a higher resolution or a narrower zero bucket than another one.
+func isFiner(a, b *Histogram) bool { return a.Schema > b.Schema || a.ZeroThreshold < b.ZeroThreshold }
 
 // swallows reports whether a total is so large that rounding would lose much of an increase. One counter that wraps around to 2^64
 // is enough for that. The total then starts again at zero, which PromQL takes for a reset. Steady growth never gets there.

@@ -28,7 +28,7 @@ func (m *merger) appendSnapshot(dst []byte) []byte {
 	for _, r := range m.rules {
 		dst = metric.AppendInts(binary.LittleEndian.AppendUint64(dst, r.id), r.closed, r.next, r.written, int64(len(r.every)), int64(len(r.groups)))
 		for labels, g := range r.groups {
-			dst = g.total.append(g.cells.append(metric.AppendText(dst, labels)))
+			dst = metric.AppendInts(g.total.append(g.cells.append(metric.AppendText(dst, labels))), g.needed)
 			for i := range g.levels {
 				dst = metric.AppendInts(g.levels[i].cell.append(dst), int64(g.levels[i].shown))
 			}
@@ -72,7 +72,7 @@ func (m *merger) loadSnapshot(d *metric.Decoder) error {
 		levels := min(max(d.Int(), 0), maxLevels)
 		for range d.Count() {
 			labels := Labels(d.Text())
-			g := &mergedGroup{cells: readCells(d), total: readCell(d), levels: make([]level, levels)}
+			g := &mergedGroup{cells: readCells(d), total: readCell(d), needed: d.Int(), levels: make([]level, levels)}
 			for i := range g.levels {
 				g.levels[i] = level{readCell(d), outputSet(d.Int())}
 			}

@@ -367,6 +367,30 @@ func TestHistograms(t *testing.T) {
 		"r:x:total1m{} 60:(schema 1, [{1 1} {4 3}]) 120:(schema 0, [{1 2} {2 3} {3 200}])")
 }
 
+func TestTotalRegainsItsResolution(t *testing.T) {
+	config := oneRule(rollup.Total)
+	config.Rules[0].Every = []time.Duration{time.Minute, 10 * time.Minute}
+	r := newRig(t, 1, config)
+	for i := range 42 {
+		p := point("x", float64(30+60*i), 0)
+		p.Delta, p.Histogram = true, &rollup.Histogram{Schema: int32(min(i, 1)), Count: 1, Positive: []rollup.Bucket{{Index: 1, Count: 1}}}
+		if r.live(p); i%5 == 0 {
+			r.Restart()
+		}
+	}
+	r.pass(2500, 2520)
+	// The reset follows a result of each length, so none of them misses an observation.
+	got := r.lines()
+	for _, want := range []string{
+		"600:(schema 0, [{1 10}]) 1200:(schema 0, [{1 20}]) 1800:(schema 1, [{1 10}]) 2400:(schema 1, [{1 20}])",
+		"1200:(schema 0, [{1 20}]) 1260:(schema 1, [{1 1}])",
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("the results lack %s:\n%s", want, got)
+		}
+	}
+}
+
 func TestClassicHistogramsKeepTheirBuckets(t *testing.T) {
 	r := newRig(t, 2, oneRule(rollup.Increase))
 	for _, at := range []float64{10, 20} {
