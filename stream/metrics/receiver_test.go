@@ -179,6 +179,18 @@ func TestRemoteWrite2FromTheOfficialClient(t *testing.T) {
 	to.want(t, "h{} 1000 {1 [] 6 9 0 1 [{-1 2} {3 3}] [] false}", `x{a="b"} 1000 0.5 since 500`, "x{} 2000 7 since 1500")
 }
 
+func TestStaleHistogramIsConfirmedAsAHistogram(t *testing.T) {
+	r, to := newReceiver(t, Config{})
+	body, err := proto.Marshal(&writev2.Request{Symbols: []string{"", "__name__", "h"}, Timeseries: []*writev2.TimeSeries{
+		{LabelsRefs: []uint32{1, 2}, Histograms: []*writev2.Histogram{{Timestamp: 1000, Sum: metric.StaleMarker()}}}}})
+	must(t, err)
+	header := post(r, writePath, snappy.Encode(nil, body), "Content-Type", v2Type).Header()
+	if header.Get("X-Prometheus-Remote-Write-Histograms-Written") != "1" || header.Get("X-Prometheus-Remote-Write-Samples-Written") != "0" {
+		t.Errorf("the answer has %v", header)
+	}
+	to.want(t, "h{} 1000 NaN stale")
+}
+
 const exampleOTLP = `{"resourceMetrics": [{
 	"resource": {"attributes": [{"key": "service.name", "value": {"stringValue": "shop"}}, {"key": "k8s.pod", "value": {"intValue": 7}}]},
 	"scopeMetrics": [{"metrics": [

@@ -55,7 +55,8 @@ func remoteWriteOf(contentType string) (protocol, error) {
 func (p remoteWrite) name() string { return "remote-write-" + strconv.Itoa(p.version) }
 
 func (p remoteWrite) written(w http.ResponseWriter, q *request) int {
-	for kind, n := range map[string]int{"Samples": q.floats, "Histograms": q.histograms, "Exemplars": 0} {
+	stale := min(q.staleHistograms, q.floats) // a sender of 2.0 reports a loss if the numbers are not its own
+	for kind, n := range map[string]int{"Samples": q.floats - stale, "Histograms": q.histograms + stale, "Exemplars": 0} {
 		w.Header().Set("X-Prometheus-Remote-Write-"+kind+"-Written", strconv.Itoa(n))
 	}
 	if err := q.refusal(); err != nil {
@@ -267,6 +268,7 @@ func startOf(unknownFields []byte, number uint32) int64 {
 
 func addNativeHistogram(h *writev2.Histogram, start int64, q *request) {
 	if metric.IsStale(h.Sum) {
+		q.staleHistograms++
 		q.add(metric.Reading{Time: h.Timestamp, Value: h.Sum})
 		return
 	}

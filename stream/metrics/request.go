@@ -43,6 +43,7 @@ type request struct {
 
 	refused            map[string]*refused // by reason
 	floats, histograms int                 // numbers of admitted samples
+	staleHistograms    int                 // stale markers that have come as histograms, and have become floats
 	newest             int64
 }
 
