@@ -421,6 +421,7 @@ func TestQuantilesOfGauges(t *testing.T) {
 func TestSelectors(t *testing.T) {
 	for selector, want := range map[string]string{
 		`x`: "1 2 3", `x{a="p"}`: "1", `x{a!="p",}`: "2 3", `{a=~'p|q'}`: "1 4", "{ __name__ = `x` , a !~ \"p.*\" }": "3", `x{a=""}`: "3", `x{"a"="p,\"}"}`: "",
+		`{"x"}`: "1 2 3", `{a="p", 'x' }`: "1", `{"y", "a"="q"}`: "4",
 	} {
 		config := oneRule(rollup.Max)
 		config.Rules[0].Match, config.Rules[0].By = selector, []string{"i"}

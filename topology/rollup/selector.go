@@ -24,6 +24,8 @@ const quotedText = `"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|` + "`[^`]*`"
 var (
 	selectorSyntax = regexp.MustCompile(`(?s)^\s*([a-zA-Z_:][a-zA-Z0-9_:]*)?\s*(?:\{(.*)\})?\s*$`)
 	matcherSyntax  = regexp.MustCompile(`^([a-zA-Z_][a-zA-Z0-9_]*|` + quotedText + `)\s*(=~|!~|!=|=)\s*(` + quotedText + `)\s*(?:,\s*|$)`)
+	// quotedName is how PromQL writes the name of a metric with other characters, as in {"http.requests", job="api"}.
+	quotedName = regexp.MustCompile(`^(?:` + quotedText + `)\s*(?:,|$)`)
 )
 
 func parseSelector(text string) (s selector, err error) {
@@ -36,6 +38,9 @@ func parseSelector(text string) (s selector, err error) {
 		s = selector{{name: metric.NameLabel, operator: "=", value: parts[1]}}
 	}
 	for rest := strings.TrimSpace(parts[2]); rest != ""; {
+		if quotedName.MatchString(rest) {
+			rest = metric.NameLabel + "=" + rest
+		}
 		found := matcherSyntax.FindStringSubmatch(rest)
 		if found == nil {
 			return nil, fmt.Errorf("expected a label, one of = != =~ !~ and a value in quotes, but found %q: write it like %s", rest, example)
