@@ -3,8 +3,10 @@ package metrics
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"net/http"
 	"net/url"
@@ -16,6 +18,7 @@ import (
 	"github.com/VictoriaMetrics/easyproto"
 	"github.com/klauspost/compress/snappy"
 	writev2 "github.com/prometheus/client_golang/exp/api/remote/genproto/v2"
+	"golang.org/x/net/http/httpguts"
 
 	"github.com/leatlog/leat/internal/metric"
 	"github.com/leatlog/leat/topology/rollup"
@@ -83,10 +86,18 @@ var alreadyStored = regexp.MustCompile(`out.of.order|duplicate sample`)
 // off, a histogram is invalid, or a sample is older than out_of_order_time_window. Waiting would stop all other series for ever.
 var badSample = regexp.MustCompile(`(?i)histogram|too old sample`)
 
-// Validate makes Topology.Build report a wrong address.
+// Validate makes Topology.Build report a wrong address or header. It does not quote them, because they can have secrets.
 func (t *remoteTarget) Validate() error {
 	if u, err := url.Parse(t.url); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
 		return fmt.Errorf("the address for remote write is not a URL: use one like %s", "http://localhost:9090/api/v1/write")
+	}
+	for _, name := range slices.Sorted(maps.Keys(t.header)) {
+		if !httpguts.ValidHeaderFieldName(name) {
+			return errors.New("the name of a header is not valid: use letters, digits and hyphens, such as X-Scope-OrgID")
+		}
+		if slices.ContainsFunc(t.header[name], func(value string) bool { return !httpguts.ValidHeaderFieldValue(value) }) {
+			return fmt.Errorf("the value of the header %s has a line break or another control character: remove it", name)
+		}
 	}
 	return nil
 }

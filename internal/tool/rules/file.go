@@ -167,19 +167,23 @@ func (f *File) readSend(r *reader, n node) {
 
 func (f *File) readRemote(r *reader, n node) {
 	to := remote{name: "remote-write", headers: map[string]string{}}
+	header := func(at node, name, value string) {
+		to.headers[name] = value
+		if err := validateRemote("http://localhost", metrics.Header(name, value)); err != nil {
+			r.complain(at, "%v", err)
+		}
+	}
 	s := r.section(n, fields{
-		"name": func(n node) { to.name = r.name(n) },
-		"url":  func(n node) { to.url = r.expanded(n) },
-		"token": func(n node) {
-			to.headers["Authorization"] = "Bearer " + r.expanded(n)
-		},
+		"name":  func(n node) { to.name = r.name(n) },
+		"url":   func(n node) { to.url = r.expanded(n) },
+		"token": func(n node) { header(n, "Authorization", "Bearer "+r.expanded(n)) },
 		"headers": func(n node) {
 			for name, value := range r.pairs(n) {
-				to.headers[name.Value] = r.expanded(value)
+				header(name, name.Value, r.expanded(value))
 			}
 		},
 	})
-	err := metrics.RemoteWrite(to.url).(interface{ Validate() error }).Validate()
+	err := validateRemote(to.url)
 	switch {
 	case s.faulty:
 	case err != nil:
@@ -188,6 +192,10 @@ func (f *File) readRemote(r *reader, n node) {
 		r.complain(n, "an earlier server is called %q too: give each a name, which identifies the results that wait for it", to.name)
 	}
 	f.remotes = append(f.remotes, to)
+}
+
+func validateRemote(url string, options ...metrics.RemoteWriteOption) error {
+	return metrics.RemoteWrite(url, options...).(interface{ Validate() error }).Validate()
 }
 
 // name reads a name that becomes a part of the names of topics.
