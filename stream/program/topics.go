@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -25,6 +27,7 @@ func (r *Running) prepareTopics(ctx context.Context, create bool) error {
 	var commands, created []string
 	for _, name := range names {
 		if existing[name] != nil {
+			r.logOtherSettings(ctx, name, partitions[name])
 			continue
 		}
 		settings := r.plan.SettingsOf(name, partitions)
@@ -49,4 +52,26 @@ func (r *Running) prepareTopics(ctx context.Context, create bool) error {
 		r.log.Info().Strs("topics", created).Msg("created topics")
 	}
 	return nil
+}
+
+// logOtherSettings logs how an existing topic differs from its declaration, which applies only when a topic is created. Somebody who
+// has just changed the declaration has to learn that. It is not a warning, because operators can choose other settings on purpose.
+func (r *Running) logOtherSettings(ctx context.Context, topic string, partitions int32) {
+	declared := r.plan.Declared[topic]
+	var differences []string
+	if declared.Partitions > 0 && declared.Partitions != partitions {
+		differences = append(differences, fmt.Sprintf("%d partitions instead of %d", partitions, declared.Partitions))
+	}
+	if want := declared.Config(); len(want) > 0 {
+		found, _ := r.client.TopicConfigs(ctx, topic) // a program needs no permission for that
+		for _, name := range slices.Sorted(maps.Keys(want)) {
+			if has, known := found[topic][name]; known && has.Value != want[name] {
+				differences = append(differences, fmt.Sprintf("%s=%s instead of %s", name, has.Value, want[name]))
+			}
+		}
+	}
+	if len(differences) > 0 {
+		r.log.Info().Str("topic", topic).Str("has", strings.Join(differences, ", ")).
+			Msg("the topic exists already and keeps its own settings; leat topic alter can change all but its partitions")
+	}
 }

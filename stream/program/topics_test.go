@@ -1,13 +1,16 @@
 package program_test
 
 import (
+	"bytes"
 	"context"
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -53,5 +56,25 @@ func TestTopicsOfHandlers(t *testing.T) {
 	}
 	if a, b := use(t.Context(), plain), use(t.Context(), audit); a != [3]error{} || b != [3]error{} {
 		t.Errorf("after the program has run: %v, %v", a, b)
+	}
+}
+
+func TestExistingTopicWithOtherSettingsIsLogged(t *testing.T) {
+	t.Parallel()
+	b, dir := brokertest.Start(t), t.TempDir()
+	logOf := func(partitions int32, retention time.Duration) string {
+		var log bytes.Buffer
+		top := countWords()
+		top.Declare(topology.NewTopic("audit", serde.String, serde.String, topology.Partitions(partitions), topology.Retention(retention)))
+		if _, err := run(t, "", top, []string{"--bootstrap", b.Addr(), "--data-dir", dir}, program.Logger(slog.New(slog.NewTextHandler(&log, nil)))); err != nil {
+			t.Fatal(err)
+		}
+		return log.String()
+	}
+	if log := logOf(3, time.Hour) + logOf(3, time.Hour); strings.Contains(log, "instead of") {
+		t.Errorf("the settings are the same, but the log has %s", log)
+	}
+	if log := logOf(6, time.Minute); !strings.Contains(log, "3 partitions instead of 6, retention.ms=3600000 instead of 60000") {
+		t.Errorf("the log has %s", log)
 	}
 }
