@@ -179,15 +179,29 @@ var errProcessed = errors.New("all input is processed")
 // Run runs the program until its input ends, ctx ends, or a part fails. It returns nil in the first two cases. Its error begins
 // with the name of the program. [flag.ErrHelp] means that the user has asked for help.
 func (p *Program) Run(ctx context.Context) error {
-	console := ""
-	if p.Console {
-		console = defaultConsole
-	}
-	o, err := parse(p.name, p.Args, p.Stderr, console)
+	o, err := p.parseArgs()
 	if err == nil {
 		err = p.run(ctx, o)
 	}
 	return p.result(ctx, err)
+}
+
+// CheckArgs returns the error of [Program.Run] for an unknown option, a value that it cannot parse, or options that exclude each
+// other. It starts nothing and connects to nothing.
+func (p *Program) CheckArgs() error {
+	o, err := p.parseArgs()
+	if err == nil {
+		err = o.settle(p)
+	}
+	return p.result(context.Background(), err)
+}
+
+func (p *Program) parseArgs() (*options, error) {
+	console := ""
+	if p.Console {
+		console = defaultConsole
+	}
+	return parse(p.name, p.Args, p.Stderr, console)
 }
 
 // result returns the error that the user sees for the error of a run.

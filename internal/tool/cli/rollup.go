@@ -39,7 +39,8 @@ until Ctrl-C. This is a complete file:
       - url: http://localhost:9090/api/v1/write
 
 The command starts a broker of its own. With --bootstrap it uses a cluster, on which any number of processes share the
-work. --check only checks the file. "leat rollup FILE --help" lists all options, and docs/guides/metrics.md all keys.`,
+work. --check only checks the file and the options. "leat rollup FILE --help" lists all options, and
+docs/guides/metrics.md all keys.`,
 		Example:            "  leat rollup rules.yaml\n  leat rollup rules.yaml --check\n  leat rollup rules.yaml --bootstrap kafka:9092",
 		DisableFlagParsing: true, // package program parses the options
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -55,22 +56,23 @@ work. --check only checks the file. "leat rollup FILE --help" lists all options,
 			if err != nil {
 				return err
 			}
-			if check {
-				_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s has no mistakes\n", args[0])
-				return err
-			}
+			p := file.Program()
+			p.Args, p.Stderr = args[1:], cmd.ErrOrStderr()
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
 			context.AfterFunc(ctx, stop) // a second Ctrl-C ends the process at once
 			if os.Getenv("GOGC") == "" {
 				defer debug.SetGCPercent(debug.SetGCPercent(rollupGarbage))
 			}
-			p := file.Program()
-			p.Args = args[1:]
-			if err := p.Run(ctx); !errors.Is(err, flag.ErrHelp) {
-				return err
+			if !check {
+				err = p.Run(ctx)
+			} else if err = p.CheckArgs(); err == nil {
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s has no mistakes\n", args[0])
 			}
-			return nil
+			if errors.Is(err, flag.ErrHelp) {
+				return nil
+			}
+			return err
 		},
 	}
 }
