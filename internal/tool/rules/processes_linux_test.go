@@ -62,10 +62,10 @@ func (s *server) start() *server {
 	return s
 }
 
-// startRollup starts `leat rollup` with the token "secret".
+// startRollup starts `leat rollup` with the token "secret" and the replica label "replica".
 func startRollup(t *testing.T, name, bootstrap, rules string) *server {
 	s := newServer(t, name)
-	path := s.write("rules.yaml", fmt.Sprintf("receive: {listen: %q, token: secret}\nsamples: {partitions: 3}\n%s", s.address, rules))
+	path := s.write("rules.yaml", fmt.Sprintf("receive: {listen: %q, token: secret, replica_label: replica}\nsamples: {partitions: 3}\n%s", s.address, rules))
 	s.ready = [2]string{"/", "/api/v1/write"}
 	s.Command = func() *exec.Cmd {
 		cmd := exec.Command(os.Args[0], "--bootstrap", bootstrap, "--data-dir", s.dir, "--http=", "--console=")

@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -47,11 +48,26 @@ const defaultSilence = 2 * time.Minute
 // TestWithPrometheus lets two Prometheus servers write to two processes, which write to a third server. The processes are killed in
 // turn, and then both stay down. The results must equal those that the test computes from the samples in the first two servers.
 func TestWithPrometheus(t *testing.T) {
+	needPrometheus(t)
+	t.Parallel()
+	checkOutages(t, startSender)
+}
+
+func needPrometheus(t *testing.T) {
 	slow.Test(t)
 	if _, err := exec.LookPath("prometheus"); err != nil {
 		t.Skip("prometheus is not installed")
 	}
-	t.Parallel()
+}
+
+// isPrometheus2 reports whether the installed Prometheus has version 2. CI has that of Debian, and .ci/compatibility builds version 3.
+var isPrometheus2 = sync.OnceValue(func() bool {
+	version, _ := exec.Command("prometheus", "--version").CombinedOutput()
+	return strings.Contains(string(version), "version 2.")
+})
+
+// checkOutages is the body of [TestWithPrometheus]. startSender returns a Prometheus that has the samples which the sender has scraped.
+func checkOutages(t *testing.T, startSender func(t *testing.T, number int, to *server, p pace) *server) {
 	p := shortPace
 	if os.Getenv("LEAT_TEST_FULL_SIZE") != "" {
 		p = fullPace
@@ -89,12 +105,15 @@ send: {topic: true, remote_write: {url: "http://%s/api/v1/write"}}`, p.wait, p.e
 	time.Sleep(time.Until(end))
 	awaitResults(end)
 
+	for _, sender := range senders {
+		sender.mustHaveSentAll()
+	}
 	want := expectedResults(senders, p, end)
 	awaitEqual(t, want, func() map[result]value { return valuesOf(resultsOf(t, b.Addr()), end.UnixMilli()) })
 	// A range query of Prometheus 2.42 returns an earlier histogram with float counts in place of one with integers. So the totals
 	// have a query of their own, and the empty increases are left out, which that version stores with integers.
 	misread := func(key result, _ value) bool {
-		return strings.Contains(key.series, "native:increase") && want[key]["count"] == 0
+		return isPrometheus2() && strings.Contains(key.series, "native:increase") && want[key]["count"] == 0
 	}
 	maps.DeleteFunc(want, misread)
 	awaitEqual(t, want, func() map[result]value {
@@ -103,6 +122,21 @@ send: {topic: true, remote_write: {url: "http://%s/api/v1/write"}}`, p.wait, p.e
 		maps.DeleteFunc(got, misread)
 		return got
 	})
+}
+
+// lostSamples matches the counters of Prometheus for samples that it has given up, unless they are 0.
+var lostSamples = regexp.MustCompile(`(?m)^prometheus_remote_storage_(samples|histograms)_(failed|dropped)_total\{.*\} [1-9].*`)
+
+// mustHaveSentAll ends the test if a Prometheus has given up samples. The results would be wrong although the rollup is right.
+func (s *server) mustHaveSentAll() {
+	page := get("http://" + s.address + "/metrics")
+	if !strings.Contains(page, "prometheus_build_info") {
+		s.t.Fatalf("%s does not show its metrics", s.Name)
+	}
+	if lost := lostSamples.FindAllString(page, -1); lost != nil {
+		s.t.Fatalf("%s has given up samples, so the results cannot be compared. Its log says why. With \"Failed to flush\" it has dropped them "+
+			"by itself. Otherwise the receiver has refused them, or has not confirmed them.\n%s", s.Name, strings.Join(lost, "\n"))
+	}
 }
 
 // awaitEqual compares the results when there are enough of them.
@@ -134,15 +168,28 @@ func newPrometheus(t *testing.T, name, config string) *server {
 	return s
 }
 
-// startSender starts a Prometheus with targets that restart, fail, appear and vanish.
+// startSender starts a Prometheus that scrapes. With version 3, the second one uses remote write 2.0.
 func startSender(t *testing.T, number int, to *server, p pace) *server {
+	var scrape, write string
+	if !isPrometheus2() {
+		scrape = "scrape_native_histograms: true"
+		write = "protobuf_message: " + []string{"prometheus.WriteRequest", "io.prometheus.write.v2.Request"}[number]
+	}
 	s := newPrometheus(t, fmt.Sprint("sender ", number), fmt.Sprintf(`global: {scrape_interval: %v}
-scrape_configs: [{job_name: demo, file_sd_configs: [{files: [DIR/targets.json]}]}]
+scrape_configs: [{job_name: demo, file_sd_configs: [{files: [DIR/targets.json]}], %s}]
 remote_write:
   - url: http://%s/api/v1/write
     authorization: {credentials: secret}
     send_native_histograms: true
-    queue_config: {%s min_shards: 3, max_shards: 3, max_samples_per_send: 100}`, p.scrape, to.address, p.queue))
+    queue_config: {%s min_shards: 3, max_shards: 3, max_samples_per_send: 100}
+    %s`, p.scrape, scrape, to.address, p.queue, write))
+	s.serveTargets(number)
+	return s.start()
+}
+
+// serveTargets serves targets that restart, fail, appear and vanish, and lists them in the file targets.json of a sender.
+func (s *server) serveTargets(number int) {
+	t := s.t
 	var mu sync.Mutex
 	targets, scrapes := map[string]func() http.Handler{}, 0
 	var address string
@@ -172,7 +219,6 @@ remote_write:
 	t.Cleanup(web.Close)
 	address = web.Listener.Addr().String()
 	list(0)
-	return s.start()
 }
 
 // newTarget returns a function that lets a service work for a moment, and returns its page of metrics.
@@ -298,7 +344,10 @@ func expectedResults(senders []*server, p pace, end time.Time) map[result]value 
 			key := func(q queried, rule, metric, output string, time int64) result {
 				return result{rollup.NewLabels(rule+":"+metric+":"+output+p.interval(level), map[string]string{"zone": q.Metric["zone"], "le": q.Metric["le"]}).String(), time}
 			}
-			window := fmt.Sprintf("(demo_queue[%dms]))", step-1) // a range of Prometheus 2 includes its start
+			window := fmt.Sprintf("(demo_queue[%dms]))", step)
+			if isPrometheus2() { // its ranges include their start
+				window = fmt.Sprintf("(demo_queue[%dms]))", step-1)
+			}
 			for output, query := range map[string]string{"sum": "sum(sum_over_time" + window, "count": "sum(count_over_time" + window,
 				"min": "min(min_over_time" + window, "max": "max(max_over_time" + window, "last": "sum(demo_queue)", "series": "count(demo_queue)"} {
 				combine := map[string]func(a, b float64) float64{"min": math.Min, "max": math.Max}[output]
