@@ -94,6 +94,7 @@ func newVictoriaMetrics(t *testing.T, program string, arguments ...string) *serv
 // answer arrives. Some results are three hours old. It returns the others.
 func writeWithRepeats(t *testing.T, store *server) (process *server, results map[result]value) {
 	var holding atomic.Bool
+	var answers atomic.Int64
 	held := make(chan struct{}, 1)
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: store.address})
 	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
@@ -101,6 +102,8 @@ func writeWithRepeats(t *testing.T, store *server) (process *server, results map
 		if r.StatusCode/100 == 2 && holding.CompareAndSwap(true, false) {
 			held <- struct{}{}
 			<-r.Request.Context().Done()
+		} else {
+			answers.Add(1)
 		}
 		return nil
 	}
@@ -109,7 +112,7 @@ func writeWithRepeats(t *testing.T, store *server) (process *server, results map
 	b := brokertest.Start(t)
 	process = startRollup(t, "the process", b.Addr(), fmt.Sprintf(`wait: {grace: 100ms}
 rules:
-  - {name: r, match: '{kind="gauge"}', every: 1m, outputs: last}
+  - {name: r, match: '{kind="gauge"}', every: 1m, outputs: [last, min, max, sum, avg]}
   - {name: h, match: '{kind="histogram"}', every: 1m, outputs: [increase, rate, total]}
 send: {topic: true, remote_write: {url: "%s/api/v1/write"}}`, web.URL))
 	start := time.Now().Add(-30 * time.Minute).Truncate(time.Minute)
@@ -135,7 +138,10 @@ send: {topic: true, remote_write: {url: "%s/api/v1/write"}}`, web.URL))
 		feed(samples, "the server has stored a batch", func() bool { return len(held) > 0 })
 		<-held
 		process.Kill()
+		before := answers.Load()
 		process.start()
+		// Otherwise the next round would hold the same batch again.
+		await.True(t, "the process sends again", func() bool { return answers.Load() > before })
 	}
 	feed(samples, "the windows have closed", closed(start.Add(17*time.Minute)))
 	results = valuesOf(resultsOf(t, b.Addr()), time.Now().UnixMilli())
@@ -189,17 +195,21 @@ func (s *server) eachMinute(results map[result]value) map[result]value {
 	return shown
 }
 
-// wantEachOnce checks that a function over a range sees each result of the steady series once.
+// wantEachOnce checks that a function over a range sees each result that is a number once.
 func (s *server) wantEachOnce(results map[result]value) {
-	want := 0.0
-	for key := range results {
-		if key.series == steady {
-			want++
+	counts := map[string]float64{}
+	for key, v := range results {
+		if _, isNumber := v[""]; isNumber {
+			name, _, _ := strings.Cut(key.series, "{")
+			counts[name]++
 		}
 	}
-	now := fmt.Sprint(time.Now().Add(-5 * time.Minute).Unix())
-	got := s.ask("query_range", url.Values{"query": {"count_over_time(" + steady + "[1h])"}, "step": {"60"}, "start": {now}, "end": {now}})
-	if len(got) != 1 || got[0].Values[0].value[""] != want {
-		s.t.Errorf("%s counts %v results, want %v", s.Name, got, want)
+	at := fmt.Sprint(time.Now().Add(-5 * time.Minute).Unix())
+	for name, want := range counts {
+		query := fmt.Sprintf("count_over_time({__name__=%q}[1h])", name)
+		got := s.ask("query_range", url.Values{"query": {query}, "step": {"60"}, "start": {at}, "end": {at}})
+		if len(got) != 1 || got[0].Values[0].value[""] != want {
+			s.t.Errorf("%s is %v, want %v", query, got, want)
+		}
 	}
 }
