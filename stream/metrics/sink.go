@@ -116,7 +116,14 @@ func (t *remoteTarget) Write(ctx context.Context, b sink.Batch[string, rollup.Sa
 	if s.position != b.From {
 		s = sent{position: b.From}
 	}
-	status, answer, err := t.post(ctx, b.Records)
+	n := fitIntoRequest(b.Records)
+	status, answer, err := t.post(ctx, b.Records[:n])
+	for rest := b.Records[n:]; len(rest) > 0 && err == nil; rest = rest[n:] {
+		n = fitIntoRequest(rest)
+		if status, answer, err = t.post(ctx, rest[:n]); err != nil {
+			s.certain = 0 // the records before these will be sent again
+		}
+	}
 	switch {
 	case err == nil, status == http.StatusBadRequest && len(b.Records) == 1 && s.certain < maxRepeated && alreadyStored.MatchString(answer):
 		s, err = sent{b.To, s.certain + len(b.Records)}, nil
@@ -132,6 +139,20 @@ func (t *remoteTarget) Write(ctx context.Context, b sink.Batch[string, rollup.Sa
 	defer t.mu.Unlock()
 	t.partitions[b.Partition] = s
 	return err
+}
+
+// fitIntoRequest returns how many of the records can be in one request. A histogram must not follow the stale marker of its series
+// there. Prometheus 3 would store the histogram first, and then drop the marker without an error.
+func fitIntoRequest(records []sink.Record[string, rollup.Sample]) int {
+	ended := map[rollup.Labels]bool{}
+	for i := range records {
+		if s := &records[i].Value; s.Stale {
+			ended[s.Labels] = true
+		} else if s.Histogram != nil && ended[s.Labels] {
+			return i
+		}
+	}
+	return len(records)
 }
 
 // post sends one request. The status is 0 if there was no answer.

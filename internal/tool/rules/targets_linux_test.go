@@ -43,6 +43,20 @@ func TestPrometheusAsTarget(t *testing.T) {
 	})
 }
 
+// A batch can begin with the stale marker of a histogram, and go on with the return of that series.
+func TestPrometheusKeepsTheEndOfAHistogram(t *testing.T) {
+	needPrometheus(t)
+	t.Parallel()
+	store, start := newPrometheus(t, "Prometheus", "{}").start(), time.Now().Add(-10*time.Minute).Truncate(time.Minute)
+	must(t, store.send(samplesOf(start, 0, 1)...))
+	must(t, store.send(samplesOf(start, 1, 6)...))
+	for minute, want := range map[time.Duration]int{1: 1, 3: 0, 6: 1} {
+		if got := store.query("histogram_count(latency)", start.Add(minute*time.Minute)); len(got) != want {
+			t.Errorf("minute %d has %d series, want %d", minute, len(got), want)
+		}
+	}
+}
+
 // TestVictoriaMetricsAsTarget is like [TestPrometheusAsTarget], with the option that the guide asks for.
 func TestVictoriaMetricsAsTarget(t *testing.T) {
 	store := newVictoriaMetrics(t, "victoria-metrics", "-storageDataPath=DIR/data", "-dedup.minScrapeInterval=1ms", "-search.disableCache").start()
@@ -116,10 +130,12 @@ rules:
   - {name: h, match: '{kind="histogram"}', every: 1m, outputs: [increase, rate, total]}
 send: {topic: true, remote_write: {url: "%s/api/v1/write"}}`, web.URL))
 	start := time.Now().Add(-30 * time.Minute).Truncate(time.Minute)
-	// feed sends samples, and repeats the request so that the grace passes.
+	// feed sends samples, and repeats the last one so that the grace passes.
 	feed := func(samples []rollup.Sample, what string, done func() bool) {
 		await.True(t, what, func() bool {
-			_ = process.send(samples...) // it fails until the process is ready
+			if process.send(samples...) == nil { // it fails until the process is ready
+				samples = samples[len(samples)-1:]
+			}
 			time.Sleep(100 * time.Millisecond)
 			return done()
 		})
@@ -143,7 +159,7 @@ send: {topic: true, remote_write: {url: "%s/api/v1/write"}}`, web.URL))
 		// Otherwise the next round would hold the same batch again.
 		await.True(t, "the process sends again", func() bool { return answers.Load() > before })
 	}
-	feed(samples, "the windows have closed", closed(start.Add(17*time.Minute)))
+	feed(samples[len(samples)-1:], "the windows have closed", closed(start.Add(17*time.Minute)))
 	results = valuesOf(resultsOf(t, b.Addr()), time.Now().UnixMilli())
 	maps.DeleteFunc(results, func(key result, _ value) bool { return key.time < start.UnixMilli() })
 	return process, results
