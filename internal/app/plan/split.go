@@ -61,6 +61,20 @@ type Split struct {
 	Next, End int64
 	// Time and Jump are the partition time of the parent at Next. Only a new task has them.
 	Time, Jump int64
+	// Earlier is the result of LeastStamp before this rescale. It is NoTime after the first one.
+	Earlier int64
+}
+
+// LeastStamp returns the time below which the task of a partition must not stamp its records, or NoTime. Records of its keys that
+// it or an ancestor has inherited can have stamps up to that time, and can still wait in a sorted repartition topic.
+func (s Split) LeastStamp(partition int32) int64 {
+	switch {
+	case s.From == 0:
+		return NoTime
+	case partition < s.From:
+		return s.Earlier
+	}
+	return max(s.Earlier, s.Time)
 }
 
 // Parent returns the partition that had the keys of a partition before the rescale.
@@ -78,10 +92,10 @@ func (s Split) Heir(parent, hashed int32) int32 {
 	return hashed
 }
 
-const splitFormat = "%d,%d,%d,%d,%d,%d"
+const splitFormat = "%d,%d,%d,%d,%d,%d,%d"
 
 func (s Split) text() string {
-	return fmt.Sprintf(splitFormat, s.From, s.To, s.Next, s.End, s.Time, s.Jump)
+	return fmt.Sprintf(splitFormat, s.From, s.To, s.Next, s.End, s.Time, s.Jump, s.Earlier)
 }
 
 // parseSplit returns the zero value if the text is not a result of Split.text.
@@ -89,7 +103,7 @@ func parseSplit(text string) (s Split) {
 	if text == "" {
 		return s
 	}
-	if _, err := fmt.Sscanf(text, splitFormat, &s.From, &s.To, &s.Next, &s.End, &s.Time, &s.Jump); err != nil || s.From < 1 || s.To < s.From {
+	if _, err := fmt.Sscanf(text, splitFormat, &s.From, &s.To, &s.Next, &s.End, &s.Time, &s.Jump, &s.Earlier); err != nil || s.From < 1 || s.To < s.From {
 		return Split{}
 	}
 	return s

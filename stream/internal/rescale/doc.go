@@ -50,6 +50,9 @@
 // the parent skips what has moved, and waits for a position take that into account. Producers can continue all the time. This needs keys
 // in the partitions of Kafka's hash. Where a store depends on that, the rescale checks all rows and all unread records first.
 //
+// The new partition can be behind the inherited records in time. So the new task raises its stamps to theirs, or a sorted repartition
+// would swap the records of a key. A later rescale passes that bound on to the whole family ([plan.Split.LeastStamp]).
+//
 // The topics of sinks stay as they are, so the positions in their targets stay valid. Dead letters name their task by its number, so
 // the rescale refuses while any wait for a task with stores.
 //

@@ -102,7 +102,7 @@ func (r *rescale) shareInput(ctx context.Context, s *source, parent int32) error
 	})
 	for _, p := range r.family(s.From, parent) {
 		o, note := before, plan.ParseNote(before.Metadata)
-		note.Split = plan.Split{From: s.From, To: r.work.To, End: ends[p]}
+		note.Split = plan.Split{From: s.From, To: r.work.To, End: ends[p], Earlier: note.Split.LeastStamp(parent)}
 		if p != parent {
 			left := task.NewBequest(note.Input, false)
 			note.Split.Next, note.Split.Time, note.Split.Jump = before.Offset, left.Time().Time, left.Time().Jump

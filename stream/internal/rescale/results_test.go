@@ -208,6 +208,36 @@ func TestOrderOfKeysOverTwoRescales(t *testing.T) {
 	}
 }
 
+// A new task has inherited records with a later time than its own partition has, and they still wait in a sorted repartition at the
+// next rescale. The following records of their keys must not overtake them.
+func TestOrderOfKeysThatWaitAtASecondRescale(t *testing.T) {
+	r := newRig(t)
+	r.config.OrderDelay, r.config.IdleTimeout = time.Hour, time.Hour
+	r.build(func(events, _ func() *text) *text {
+		return events().Repartition("again").InOrder().GroupByKey().Reduce("all", join).Stream()
+	})
+	r.write(append(round("events", "a", 10, before), ticks(20, before)...)...)
+	r.runInput(0)
+	r.write(round("events", "b", 100, before)...)
+	for i, n := range []int32{after, 2 * after, 4 * after} { // the third one must not forget the first one either
+		r.grow(int(n), "events")
+		r.write(round("events", fmt.Sprint(i), int64(50+i), n)...)
+		r.rescale(n)
+		r.runInput(0)
+	}
+	r.write(ticks(200, 4*after)...)
+	r.start()
+	r.awaitRows(func(string) string { return "ab012" })
+}
+
+// ticks returns the records that move n partitions of "events" to a time.
+func ticks(at int64, n int32) (events []timecase.Event) {
+	for p := range n {
+		events = append(events, timecase.Event{Topic: "events", Partition: p, Value: tick, At: at})
+	}
+	return events
+}
+
 // One producer uses the new partitions long before another one does. The records of neither are late.
 func TestProducersNoticeAtDifferentTimes(t *testing.T) {
 	r := newRig(t)
@@ -225,9 +255,7 @@ func TestProducersNoticeAtDifferentTimes(t *testing.T) {
 		}
 	}
 	r.rescale(after)
-	for p := range int32(after) {
-		r.write(timecase.Event{Topic: "events", Partition: p, Value: tick, At: 5000})
-	}
+	r.write(ticks(5000, after)...)
 	r.verify(want)
 
 	r.write(round("events", "", 6000, before)...)

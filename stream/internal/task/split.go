@@ -46,8 +46,8 @@ func (q *queue) setReadTime(time watermark.PartitionTime) {
 // afterInherited returns the stamp for a partition time. It is not before those of inherited records, because sorting by stamps
 // must not swap two records of a key. A stamp that was raised for that reason does not make its record late.
 func (q *queue) afterInherited(time int64) plan.Stamp {
-	if q.split.From > 0 && q.partition >= q.split.From && time < q.split.Time {
-		return plan.Stamp{Time: q.split.Time, Created: true}
+	if q.split.From > 0 && time < q.split.LeastStamp(q.partition) {
+		return plan.Stamp{Time: q.split.LeastStamp(q.partition), Created: true}
 	}
 	return plan.Stamp{Time: time}
 }
