@@ -201,6 +201,39 @@ func TestRecreatedInputIsReported(t *testing.T) {
 	}
 }
 
+// The offsets of an app are deleted with its only input. The first start after that notes the id of the new topic, but may end before it
+// commits, or another process may start before that. Neither means that offsets were forgotten.
+func TestRecreatedInputHasNoForgottenOffsets(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	if c.guarantee != stream.ExactlyOnce {
+		t.Skip("without transactions, the app does not look for forgotten offsets")
+	}
+	in, out, top := c.topic("in", 1), c.topic("out", 1), topology.New()
+	top.From(topology.NewTopic(in, serde.String, serde.String)).GroupByKey().Reduce("all", func(a, b string) string { return a + b }).
+		Stream().To(topology.NewTopic(out, serde.String, serde.String))
+	p, r := must(top.Build())(t), c.reader(out)
+	runAndLoseOffsets := func(value, want string) {
+		t.Helper()
+		app := c.start(p, nil)
+		if app.reach(stream.Running); value != "" {
+			c.produce(in, values(value)...)
+			r.until(want, func(rec plan.Record) bool { return string(rec.Value) == want })
+		}
+		app.stopped()
+		if err := c.client.DeleteGroups(t.Context(), c.prefix+"app"); err != nil && !errors.Is(err, client.ErrUnknownGroup) {
+			t.Fatal(err)
+		}
+	}
+	runAndLoseOffsets("a", "a")
+	c.recreate(in)
+	runAndLoseOffsets("", "") // as if it had ended before its first commit
+	runAndLoseOffsets("b", "ab")
+	if err := c.start(p, nil).wait(); !errors.Is(err, stream.ErrOffsetsForgotten) {
+		t.Errorf("after the state has got records of the new topic, err = %v", err)
+	}
+}
+
 // The state of a deleted changelog is not used, neither by the process that had it nor by one
 // that had a copy: what counts is what the new changelog holds.
 func TestStateOfADeletedChangelogIsNotUsed(t *testing.T) {

@@ -46,6 +46,9 @@ type Manifest struct {
 	// Their topics still exist, so a later plan that uses the same name gets their contents.
 	RetiredStores       []ManifestStore `json:"retired_stores,omitempty"`
 	RetiredRepartitions []ManifestTopic `json:"retired_repartitions,omitempty"`
+	// EndsAtRecreation is set if the committed offsets of the app were deleted together with an input. It has the ends that the
+	// partitions of each changelog had then. The state before them does not come from the present input. Compare ignores it.
+	EndsAtRecreation map[string][]int64 `json:"ends_at_recreation,omitempty"`
 	// Resetting is set while the app is being reset. Parts of its state may be deleted already, so the
 	// app must not start.
 	Resetting bool `json:"resetting,omitempty"`

@@ -91,6 +91,28 @@ func Waiting(ctx context.Context, c *client.Client, app string, places []plan.Pl
 	return waiting, nil
 }
 
+// FirstWritten returns the first of some topics that has a committed record, or "". from can have offsets, by topic and partition,
+// before which records do not count.
+func FirstWritten(ctx context.Context, c *client.Client, names []string, from map[string][]int64) (string, error) {
+	topics, err := c.Topics(ctx, names...)
+	if err != nil {
+		return "", err
+	}
+	for _, name := range names {
+		if topics[name] == nil {
+			continue
+		}
+		read := make(map[client.Partition]client.Offset)
+		for n, offset := range from[name] {
+			read[client.Partition{Topic: name, Partition: int32(n)}] = client.Offset{Offset: offset}
+		}
+		if found, err := hasUnread(ctx, c, name, len(topics[name].Partitions), read); err != nil || found {
+			return name, err
+		}
+	}
+	return "", nil
+}
+
 // holds reports whether the last commit of a task says that something waits in a store.
 func holds(store *plan.ManifestStore, committed map[client.Partition]client.Offset) bool {
 	for p, o := range committed {

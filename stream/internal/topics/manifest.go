@@ -183,6 +183,10 @@ func (m *Manager) judge(ctx context.Context, found [][]byte) ([]byte, error) {
 		return nil, &PlanError{differences}
 	}
 	mine.Succeed(old)
+	if err := m.noteRecreation(ctx, old, mine); err != nil {
+		return nil, err
+	}
+	m.endsAtRecreation = mine.EndsAtRecreation
 	return mine.Encode()
 }
 

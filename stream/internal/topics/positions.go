@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -100,60 +99,6 @@ func (m *Manager) Positions(ctx context.Context, id plan.TaskID, partitions []cl
 		at[p] = worker.Position{Topic: ids[p.Topic].Topic, Offset: o.Offset, Committed: ok, Note: o.Metadata}
 	}
 	return at, err
-}
-
-// ErrOffsetsForgotten means that the cluster has deleted the committed offsets of an app, but not its state.
-var ErrOffsetsForgotten = errors.New("the cluster has deleted the committed offsets of the app, but not its state: records would count twice")
-
-// checkOffsets returns an error if the app has state but no committed offsets. A crash cannot cause that, because a transaction
-// contains both.
-//
-// Every task without offsets looks at the state of the whole app. If each looked only at its own stores, a task without state could
-// start and commit. The app would then have offsets again, and the other tasks would take their inputs for new ones.
-func (m *Manager) checkOffsets(ctx context.Context) error {
-	read, _, _ := m.plan.Topics(m.app)
-	var changelogs []string // permanent stores can be older than the app
-	for _, s := range m.Manifest().Stores {
-		if s.Changelog != "" && !s.Permanent {
-			changelogs = append(changelogs, s.Changelog)
-		}
-	}
-	if !m.cfg.ExactlyOnce || len(changelogs) == 0 || slices.ContainsFunc(read, m.ids.changed) { // offsets may be deleted with their topic
-		return nil
-	}
-	if none, err := m.hasNoOffsets(ctx, m.client.CommittedSoFar); err != nil || !none {
-		return err
-	}
-	var places []plan.Place
-	for _, topic := range changelogs {
-		places = append(places, plan.Place{Topic: topic})
-	}
-	written, err := plantopic.Waiting(ctx, m.client, m.app, places)
-	if err != nil || len(written) == 0 {
-		return err
-	}
-	// A new app may have made its first commit in the meantime. Only if that is still not visible, we wait for open transactions:
-	// an app that is running almost always has one.
-	for _, lookUp := range []offsetLookup{m.client.CommittedSoFar, m.client.CommittedOffsets} {
-		if none, err := m.hasNoOffsets(ctx, lookUp); err != nil || !none {
-			return err
-		}
-	}
-	return fmt.Errorf("changelog %s has records: %w: start the app over with `leat app reset %s`", written[0].Topic, ErrOffsetsForgotten, m.app)
-}
-
-// offsetLookup returns the committed offsets of a group.
-type offsetLookup func(ctx context.Context, group string, partitions []client.Partition) (map[client.Partition]client.Offset, error)
-
-// hasNoOffsets reports whether the group has no offsets of any task. Sinks may have committed since these were lost.
-func (m *Manager) hasNoOffsets(ctx context.Context, lookUp offsetLookup) (bool, error) {
-	all, err := lookUp(ctx, m.app, nil)
-	for _, sub := range m.plan.SubTopologies {
-		for _, s := range sub.Sinks {
-			maps.DeleteFunc(all, func(p client.Partition, _ client.Offset) bool { return s.Target != nil && p.Topic == s.FullName(m.app) })
-		}
-	}
-	return len(all) == 0, err
 }
 
 // Bounds implements worker.Topics.

@@ -56,6 +56,8 @@ type Manager struct {
 	tombstones  map[string]int64
 	beginnings  plantopic.Beginnings
 	foundPlan   bool // the plan topic existed before this start
+	// endsAtRecreation is that of the manifest of this start.
+	endsAtRecreation map[string][]int64
 
 	layout   atomic.Pointer[assign.Layout]
 	progress []*progress // by sub-topology

@@ -1,0 +1,121 @@
+package topics
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+// ErrOffsetsForgotten means that the cluster has deleted the committed offsets of an app, but not its state.
+var ErrOffsetsForgotten = errors.New("the cluster has deleted the committed offsets of the app, but not its state: records would count twice")
+
+// checkOffsets returns an error if the app has state but no committed offsets. A crash cannot cause that, because a transaction
+// contains both.
+//
+// Every task without offsets looks at the state of the whole app. If each looked only at its own stores, a task without state could
+// start and commit. The app would then have offsets again, and the other tasks would take their inputs for new ones.
+func (m *Manager) checkOffsets(ctx context.Context) error {
+	changelogs := m.guardedChangelogs()
+	if len(changelogs) == 0 || m.inputChanged() {
+		return nil
+	}
+	if none, err := m.hasNoOffsets(ctx, m.client.CommittedSoFar); err != nil || !none {
+		return err
+	}
+	written, err := plantopic.FirstWritten(ctx, m.client, changelogs, m.endsAtRecreation)
+	if err != nil || written == "" {
+		return err
+	}
+	// A new app may have made its first commit in the meantime. Only if that is still not visible, we wait for open transactions:
+	// an app that is running almost always has one.
+	for _, lookUp := range []offsetLookup{m.client.CommittedSoFar, m.client.CommittedOffsets} {
+		if none, err := m.hasNoOffsets(ctx, lookUp); err != nil || !none {
+			return err
+		}
+	}
+	return fmt.Errorf("changelog %s has records: %w: start the app over with `leat app reset %s`", written, ErrOffsetsForgotten, m.app)
+}
+
+// guardedChangelogs returns the changelogs whose records are always committed together with offsets. Those of permanent stores can be
+// older than the app.
+func (m *Manager) guardedChangelogs() (changelogs []string) {
+	for _, s := range m.Manifest().Stores {
+		if m.cfg.ExactlyOnce && s.Changelog != "" && !s.Permanent {
+			changelogs = append(changelogs, s.Changelog)
+		}
+	}
+	return changelogs
+}
+
+// inputChanged reports whether a topic that the app reads was deleted and created again since the last start. Its offsets may be deleted with it.
+func (m *Manager) inputChanged() bool {
+	read, _, _ := m.plan.Topics(m.app)
+	return slices.ContainsFunc(read, m.ids.changed)
+}
+
+// offsetLookup returns the committed offsets of a group.
+type offsetLookup func(ctx context.Context, group string, partitions []client.Partition) (map[client.Partition]client.Offset, error)
+
+// hasNoOffsets reports whether the group has no offsets of any task. Sinks may have committed since these were lost.
+func (m *Manager) hasNoOffsets(ctx context.Context, lookUp offsetLookup) (bool, error) {
+	all, err := lookUp(ctx, m.app, nil)
+	for _, sub := range m.plan.SubTopologies {
+		for _, s := range sub.Sinks {
+			maps.DeleteFunc(all, func(p client.Partition, _ client.Offset) bool { return s.Target != nil && p.Topic == s.FullName(m.app) })
+		}
+	}
+	return len(all) == 0, err
+}
+
+// noteRecreation sets plan.Manifest.EndsAtRecreation. The ids in the old manifest show that an input was deleted and created again,
+// which explains why the app has no offsets. But the new manifest has the new ids, and the next process can start before this one has
+// committed. It would take the missing offsets for forgotten ones.
+//
+// A flag would not do, because nothing removes it at the first commit: it would also excuse offsets that are forgotten much later.
+// So the manifest tells which part of the state needs no offsets.
+func (m *Manager) noteRecreation(ctx context.Context, old, mine *plan.Manifest) (err error) {
+	ends := old.EndsAtRecreation
+	if m.inputChanged() {
+		if ends, err = m.endsOf(ctx, m.guardedChangelogs()); err != nil {
+			return err
+		}
+	}
+	if len(ends) == 0 {
+		return nil
+	}
+	none, err := m.hasNoOffsets(ctx, m.client.CommittedSoFar)
+	if none {
+		mine.EndsAtRecreation = ends
+	}
+	return err
+}
+
+// endsOf returns the end offsets of the partitions of those topics that exist.
+func (m *Manager) endsOf(ctx context.Context, names []string) (map[string][]int64, error) {
+	if len(names) == 0 {
+		return nil, nil
+	}
+	topics, err := m.client.Topics(ctx, names...)
+	if err != nil {
+		return nil, err
+	}
+	var partitions []client.Partition
+	ends := make(map[string][]int64)
+	for name, topic := range topics {
+		ends[name] = make([]int64, len(topic.Partitions))
+		for n := range topic.Partitions {
+			partitions = append(partitions, client.Partition{Topic: name, Partition: int32(n)})
+		}
+	}
+	listed, err := m.client.ListOffsets(ctx, partitions, client.LatestOffset, false)
+	for p, end := range listed {
+		ends[p.Topic][p.Partition] = end
+	}
+	return ends, err
+}
