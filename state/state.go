@@ -74,7 +74,8 @@ type Store interface {
 }
 
 // Engine is the store of one task. It has committed state only. One goroutine calls the methods that write, while
-// others may call Get and Scan for interactive queries.
+// others may call Get and Scan for interactive queries. It must accept keys and values of any length, because their
+// changelog records are already committed when it gets them.
 type Engine interface {
 	Reader
 	// Apply writes a committed batch. Readers see it when Apply returns. It need not be durable before Checkpoint.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -162,15 +163,43 @@ func TestLargeRestoreWritesEachRowOnce(t *testing.T) {
 	}
 }
 
-func TestKeyThatIsTooLongIsAnError(t *testing.T) {
+// Badger's own keys have at most 65,000 bytes. Those of a store can be longer, and can differ only behind that limit.
+func TestKeysBeyondTheLimitOfBadger(t *testing.T) {
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
 	b.config.bufferBytes = 1
-	e, longest := openStore(t, b), strings.Repeat("k", maxKeyBytes)
-	must(t, e.Apply(storetest.Build(longest+"=1")))
-	storetest.MustEqual(t, e, storetest.Model{longest: "1"})
-	if err := e.Apply(storetest.Build("a=1", longest+"k=1")); err == nil || !strings.Contains(err.Error(), "use keys of at most") {
-		t.Errorf("apply = %.200v", err)
+	keys, long := []string{"a", "z"}, strings.Repeat("k", 70_000)
+	for _, length := range []int{64_990, 64_991, 64_992, 65_000, len(long)} {
+		keys = append(keys, long[:length], long[:length]+"\x00", long[:length]+"a", long[:length]+"z")
+	}
+	e, m := openStore(t, b), storetest.Model{}
+	for _, step := range []int{1, 2, 3} { // each batch becomes a run, and the last one deletes
+		batch := &state.Batch{}
+		for i := 1; i < len(keys); i += step {
+			if step == 3 {
+				batch.Delete([]byte(keys[i]))
+			} else {
+				batch.Put([]byte(keys[i]), fmt.Append(nil, step, i))
+			}
+		}
+		must(t, e.Apply(batch))
+		m.Apply(batch)
+	}
+	must(t, e.Checkpoint(state.Position{Offset: 1}))
+	must(t, e.Close())
+	e = openStore(t, b)
+	storetest.MustEqual(t, e, m)
+	for i, key := range append(keys, long+"m") {
+		value, found, err := e.Get(nil, []byte(key))
+		if want, exists := m[key]; err != nil || found != exists || string(value) != want {
+			t.Errorf("key %d has the value %q, want %q: %.200v", i, value, want, err)
+		}
+		for _, bounds := range [][2][]byte{{[]byte(key), nil}, {nil, []byte(key)}} {
+			reverse := bounds[0] == nil
+			if got, err := storetest.Scan(e, bounds[0], bounds[1], reverse); err != nil || !slices.Equal(got, m.Scan(bounds[0], bounds[1], reverse)) {
+				t.Errorf("a scan from key %d (reverse: %v) has wrong rows: %.200v", i, reverse, err)
+			}
+		}
 	}
 }
 

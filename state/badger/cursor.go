@@ -58,8 +58,12 @@ func (c *cursor) close() {
 // seek reads the page of a key, which must not be after the last key of the run. It returns the position of the first row
 // that is not before the key, and whether it has that key.
 func (c *cursor) seek(key []byte) (at int, found bool, err error) {
-	c.key = append(append(c.key[:0], pagePrefix), key...)
-	if err := c.read(c.forward, func() { c.forward.Seek(c.key) }); err != nil {
+	c.key = appendSearchKey(c.key[:0], key)
+	err = c.read(c.forward, func() { c.forward.Seek(c.key) })
+	for err == nil && len(key) >= cutKeyBytes && bytes.Compare(c.rows[len(c.rows)-1].key, key) < 0 {
+		err = c.turn(false)
+	}
+	if err != nil {
 		return 0, false, err
 	}
 	if at, found = slices.BinarySearchFunc(c.rows, key, func(r row, key []byte) int { return bytes.Compare(r.key, key) }); at == len(c.rows) {

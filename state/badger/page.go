@@ -16,14 +16,35 @@ import (
 //
 // The page of a row is the first one whose key is not less than that of the row. Badger skips what it cannot read without
 // an error, and the numbers of the pages reveal that.
+//
+// Badger limits its keys to 65,000 bytes, but those of rows have no limit. So a long key is cut, and the number of the page
+// keeps the pages with the same beginning apart and in order:
+//
+//	key:   | pagePrefix (1) | key of the last row (cutKeyBytes) | number of the page (8, big-endian) |
+//
+// A search for such a key finds the first page with its beginning, and reads on from there. That is slow only if many keys
+// share their first cutKeyBytes.
 const (
 	// pagePrefix is needed because Badger has no empty key, and hides those that begin with "!badger!".
 	pagePrefix = 1
 	// pageBytes is the size at which a page is full. Larger pages are cheaper to write, and more expensive to read.
 	pageBytes = 768
-	// maxKeyBytes is Badger's limit, without the prefix.
-	maxKeyBytes = 65000 - 1
+	// cutKeyBytes is Badger's limit, without the prefix and the number of a page.
+	cutKeyBytes = 65000 - 1 - 8
 )
+
+// appendSearchKey appends the least key that the page of a row can have.
+func appendSearchKey(dst, key []byte) []byte {
+	return append(append(dst, pagePrefix), key[:min(len(key), cutKeyBytes)]...)
+}
+
+// appendPageKey appends the key of a page. last is the key of its last row.
+func appendPageKey(dst, last []byte, number uint64) []byte {
+	if dst = appendSearchKey(dst, last); len(last) < cutKeyBytes {
+		return dst
+	}
+	return binary.BigEndian.AppendUint64(dst, number)
+}
 
 // row is the latest write of a key in a run.
 type row struct {

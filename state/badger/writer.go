@@ -91,7 +91,7 @@ type runWriter struct {
 	stream *badger.StreamWriter
 	chunk  *z.Buffer
 
-	kv        pb.KV  // has the key of the current page, and the number of the current table as its stream id
+	kv        pb.KV  // has the last page that was passed on, and the number of the current table as its stream id
 	page      []byte // empty if there is no current page
 	pages     uint64
 	table     int64 // size of the current table, 0 if there is none
@@ -122,9 +122,6 @@ func (w *runWriter) open() (err error) {
 
 // add adds a row, whose key must be greater than all before.
 func (w *runWriter) add(r row) error {
-	if len(r.key) > maxKeyBytes {
-		return fmt.Errorf("key %.100x has %d bytes: use keys of at most %d", r.key, len(r.key), maxKeyBytes)
-	}
 	if w.mark.rows == 0 {
 		w.mark.first = bytes.Clone(r.key)
 		if err := w.open(); err != nil {
@@ -138,7 +135,7 @@ func (w *runWriter) add(r row) error {
 	if len(w.page) == 0 {
 		w.page = binary.AppendUvarint(w.page, w.pages)
 	}
-	w.kv.Key = append(append(w.kv.Key[:0], pagePrefix), r.key...)
+	w.mark.last = append(w.mark.last[:0], r.key...)
 	if w.page = appendRow(w.page, r); len(w.page) < pageBytes {
 		return nil
 	}
@@ -152,6 +149,7 @@ func (w *runWriter) endPage() error {
 			return err
 		}
 	}
+	w.kv.Key = appendPageKey(w.kv.Key[:0], w.mark.last, w.pages)
 	w.kv.Value, w.kv.Version = binary.BigEndian.AppendUint32(w.page, pageChecksum(w.kv.Key, w.page)), version
 	badger.KVToBuffer(&w.kv, w.chunk)
 	const overhead = 48 // of an entry in a table, whose key can also be in the index
@@ -196,7 +194,7 @@ func (w *runWriter) writeChunk() error {
 
 // finish writes all rows that are still in memory.
 func (w *runWriter) finish() error {
-	if w.mark.last = bytes.Clone(w.kv.Key[1:]); len(w.page) > 0 {
+	if len(w.page) > 0 {
 		if err := w.endPage(); err != nil {
 			return err
 		}

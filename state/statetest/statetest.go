@@ -245,7 +245,7 @@ func oddKeys(t *testing.T, b state.Backend) {
 	batch.Put([]byte{0}, []byte{0})
 	batch.Put([]byte{0, 0}, []byte("x"))
 	batch.Put([]byte("!badger!key"), []byte("reserved word"))
-	batch.Put(bytes.Repeat([]byte("k"), 60_000), []byte("long key"))
+	batch.Put(bytes.Repeat([]byte("k"), 70_000), []byte("long key"))
 	batch.Put([]byte("long"), bytes.Repeat([]byte("v"), 100_000))
 	batch.Put([]byte("longer"), bytes.Repeat([]byte("w"), 1_100_000))
 	mustApply(t, e, m, batch)
