@@ -115,6 +115,26 @@ func runWords(d *streamtest.Driver, steps []wordStep) map[string]string {
 	return results
 }
 
+// A field that the serde leaves out is empty behind the repartition topic. A Merger must not change that.
+func TestCombiningShowsNoOmittedField(t *testing.T) {
+	type note struct {
+		Text   string
+		Secret string `json:"-"`
+	}
+	join := func(a, b string) string { return a + b }
+	for _, options := range [][]topology.AggregateOption{nil, {topology.Merger(join)}} {
+		top := topology.New()
+		top.From(words).MapValues(func(word string) note { return note{word, "!"} }).
+			GroupBy("initials", func(n note) string { return initial(n.Text) }).
+			Aggregate("texts", func(all string, n note) string { return all + n.Text + n.Secret }, options...).Stream().To(totals)
+		d := streamtest.New(t, top)
+		d.Input(words).Send("k", "ax", time.UnixMilli(1))
+		if got := d.Output(totals).Read(); len(got) != 1 || got[0].Value != "ax" {
+			t.Errorf("with %d mergers, the results are %v", len(options), got)
+		}
+	}
+}
+
 func TestWhichRecordsAreCombined(t *testing.T) {
 	type group = *topology.Grouped[string, string]
 	minutes := topology.Tumbling(time.Minute)

@@ -183,6 +183,9 @@ type MergerOption interface {
 // stay single for sessions and sliding windows, and if something needs them one by one: an [OnError] that drops records, another
 // aggregation of the same group, [WindowedGroup.Late], [TTL], or a join with the resulting table.
 //
+// The function that adds a record gets most records without their passing through a serde, so the serde must return them as they
+// were. If their key or value has a field with a tag such as json:"-", they therefore stay single too.
+//
 // With sessions, [WindowedGroup.Aggregate] needs it when a record joins two of them. The first argument is then the aggregate of
 // the earlier session.
 //

@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/shape"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -121,7 +122,7 @@ func newDefinition(name string, stateType reflect.Type, options []Option) *defin
 	if err := serde.CheckJSON(stateType); err != nil {
 		d.mistake("JSON cannot keep its state: %v", err)
 	}
-	if field := omittedField(stateType, map[reflect.Type]bool{}); field != "" {
+	if field := shape.Omitted(stateType, "json()"); field != "" {
 		d.mistake(`the field %s of its state has the tag json:"-", so it would be empty after a restart: remove the tag, `+
 			"and answer requests with another type", field)
 	}

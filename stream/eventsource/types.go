@@ -1,7 +1,6 @@
 package eventsource
 
 import (
-	"encoding"
 	"encoding/json"
 	"fmt"
 	"reflect"
@@ -63,29 +62,6 @@ func marshal(value any) (_ []byte, err error) {
 		value = pointer.Interface()
 	}
 	return json.Marshal(value)
-}
-
-// omittedField returns the name of a field in a type that has the tag json:"-", or "". Types that encode themselves have none.
-func omittedField(t reflect.Type, seen map[reflect.Type]bool) string {
-	pointer := reflect.PointerTo(t)
-	if seen[t] || pointer.Implements(reflect.TypeFor[json.Marshaler]()) || pointer.Implements(reflect.TypeFor[encoding.TextMarshaler]()) {
-		return ""
-	}
-	seen[t] = true
-	switch t.Kind() {
-	case reflect.Map, reflect.Pointer, reflect.Slice, reflect.Array:
-		return omittedField(t.Elem(), seen)
-	case reflect.Struct:
-		for f := range t.Fields() {
-			if f.Tag.Get("json") == "-" {
-				return f.Name
-			}
-			if inner := omittedField(f.Type, seen); inner != "" {
-				return f.Name + "." + inner
-			}
-		}
-	}
-	return ""
 }
 
 // shapeOf returns a checksum of the names and types of all fields in a type. JSON would silently leave a renamed or added field

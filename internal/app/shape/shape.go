@@ -49,6 +49,14 @@ const custom = "custom "
 // innermostFormat matches the format in the name of a serde, such as json in "pointer(json(main.Order))".
 var innermostFormat = regexp.MustCompile(`^(?:\w+\()*(\w+)\(`)
 
+// formatOf returns the format in the name of a serde, or "".
+func formatOf(serde string) string {
+	if match := innermostFormat.FindStringSubmatch(serde); match != nil {
+		return match[1]
+	}
+	return ""
+}
+
 // Of returns the shape of a type for a serde with the given name. The name says which rules apply:
 //
 //   - "json(...)": those of encoding/json.
@@ -58,10 +66,7 @@ var innermostFormat = regexp.MustCompile(`^(?:\w+\()*(\w+)\(`)
 // If a field has no such tag, or the name has no such form, it is not known how the serde identifies the field. Then both its name
 // in Go and that in JSON count.
 func Of(t reflect.Type, serde string) Shape {
-	d := describer{structs: map[string][]Field{}, names: map[any]string{}, open: map[reflect.Type]bool{}}
-	if match := innermostFormat.FindStringSubmatch(serde); match != nil {
-		d.format = match[1]
-	}
+	d := describer{format: formatOf(serde), structs: map[string][]Field{}, names: map[any]string{}, open: map[reflect.Type]bool{}}
 	s := Shape{Type: strings.TrimLeft(d.describe(t), "*"), JSON: d.format == "json"} // a serde never gets nil
 	if len(d.structs) > 0 {
 		s.Structs = d.structs

@@ -99,6 +99,8 @@ type Node struct {
 	Mergeable bool
 	// Drops is set for an aggregation that can fail on a record, and whose policy then drops it.
 	Drops bool
+	// Lossy is set for an aggregation with a Merger if the serdes of its records leave out a field.
+	Lossy bool
 	// Upserts is set for a Sink whose target replaces the earlier record of a key.
 	Upserts bool
 	// Fires is set if it has timers in event time.

@@ -12,6 +12,10 @@ import (
 // records. An ordered task does, too, because each record has its own turn there. So does a policy that drops records: if one
 // record made the total too large to store, it would drop all others of the partial aggregate with it.
 //
+// Nor are they combined if their serde leaves out a field. A combiner gets records that were never encoded, so the function would see
+// that field in most records, but not in those that pass the topic singly. Encoding and decoding each record in the combiner would
+// fix that too, but that is most of what combining saves.
+//
 // The aggregation can merge partial aggregates in these cases as well. So a program can add a second aggregation to a group
 // while the topic still has partial aggregates of the former version.
 func combine(g *graph.Graph) []Problem {
@@ -27,7 +31,7 @@ func combine(g *graph.Graph) []Problem {
 		aggregation := g.Nodes[readers[first]]
 		passesLate := slices.ContainsFunc(g.Readers(aggregation.ID), func(reader int) bool { return g.Nodes[reader].Kind == graph.Late })
 		n.Aggregation = aggregation.ID
-		n.Combined = len(readers) == 1 && !passesLate && !aggregation.Drops && !n.Merged && !aggregation.Ordered && !aggregation.Eager
+		n.Combined = len(readers) == 1 && !passesLate && !aggregation.Drops && !aggregation.Lossy && !n.Merged && !aggregation.Ordered && !aggregation.Eager
 	}
 	return nil
 }

@@ -178,6 +178,9 @@ func decodedType(s Format) reflect.Type {
 	return decode.Type.Out(0)
 }
 
+// OmitsField reports whether a serde leaves out a field of its type because of a tag such as json:"-".
+func OmitsField(s Format) bool { return s != nil && shape.Omitted(decodedType(s), s.Name()) != "" }
+
 // composite is a serde of an operator that is made of the user's serdes.
 type composite interface{ storedTypes() []plan.StoredType }
 

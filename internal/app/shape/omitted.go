@@ -1,0 +1,37 @@
+package shape
+
+import (
+	"reflect"
+	"strings"
+)
+
+// Omitted returns the path of a field in a type that a serde with the given name leaves out because of a tag such as json:"-", or "".
+// A type that encodes itself has no such field. If the name does not tell the format, the tags of JSON count.
+func Omitted(t reflect.Type, serde string) string {
+	d := describer{format: formatOf(serde), open: map[reflect.Type]bool{}}
+	if d.format == "" || strings.Contains(d.format, "json") {
+		d.format = "json"
+	}
+	return d.omitted(t)
+}
+
+func (d *describer) omitted(t reflect.Type) string {
+	if d.open[t] || d.encodesItself(t) {
+		return ""
+	}
+	d.open[t] = true
+	switch t.Kind() {
+	case reflect.Map, reflect.Pointer, reflect.Slice, reflect.Array:
+		return d.omitted(t.Elem())
+	case reflect.Struct:
+		for f := range t.Fields() {
+			if f.Tag.Get(d.format) == "-" {
+				return f.Name
+			}
+			if inner := d.omitted(f.Type); inner != "" {
+				return f.Name + "." + inner
+			}
+		}
+	}
+	return ""
+}
