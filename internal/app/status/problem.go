@@ -47,6 +47,7 @@ const (
 	OutOfSpace          = "out-of-space"
 	PausedTasks         = "paused-tasks"
 	LostRecords         = "lost-records"
+	ResizedInput        = "resized-input"
 	DeadLetters         = "dead-letters"
 	UncountedLetters    = "uncounted-dead-letters"
 	SkippedRecords      = "skipped-records"
@@ -91,6 +92,8 @@ var ProblemKinds = []ProblemKind{
 		"Call `App.Resume`, or restart the process."},
 	{LostRecords, Warning, "The app could not read {count} of topic {subject}", "offset",
 		"Check the retention of the topic and the logs of the brokers. Write the records again if you still have them."},
+	{ResizedInput, Warning, "Topic {subject} has records from before it got more partitions", "",
+		"The state of a key can be split over two tasks. Put `Repartition` and `InOrder` behind the source, and run `leat app reset`."},
 	{DeadLetters, Warning, "Topic {subject} has {count}", "waiting dead letter",
 		"Fix the cause, and process them again in the console or with `leat app redrive`."},
 	{UncountedLetters, Warning, "The app may not read its dead letters in topic {subject}", "",

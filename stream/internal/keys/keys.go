@@ -9,6 +9,8 @@
 // without that partitioner. The package names a partitioner when the product of all weights reaches 1/falseName (Wald's
 // sequential probability ratio test, 1945). The probability that this happens by chance is below falseName, however many
 // keys the sample has.
+//
+// [Oldest] answers the opposite question: whether misplaced keys are from the time when the topic had fewer partitions.
 package keys
 
 import (
@@ -87,12 +89,9 @@ func (s *Sample) misplaced(key []byte, hash, partition int32) {
 			s.weights[i] += math.Log((1 - follows) / (1 - chance))
 		}
 	}
-	for before := partition + 1; before < s.partitions; before++ {
-		if hash%before == partition {
-			return // it may be from the time when the topic had this number of partitions
-		}
+	if !fitsFewer(hash, partition, s.partitions) {
+		s.strays++
 	}
-	s.strays++
 }
 
 func (s *Sample) complete() bool {

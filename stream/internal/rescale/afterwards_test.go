@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/timecase"
 	"github.com/leatlog/leat/stream"
@@ -135,6 +136,35 @@ func TestResetNoticesAddedPartitions(t *testing.T) {
 	r.grow(after, "events")
 	if !warns() {
 		t.Error("a reset does not warn of the added partitions")
+	}
+}
+
+// A new app gives a key two tasks if its input has records from before it got more partitions, and says so.
+func TestNewAppNoticesAddedPartitions(t *testing.T) {
+	for name, test := range map[string]struct {
+		operators func(*text) *text
+		warns     bool
+	}{
+		"state of the input":   {func(s *text) *text { return s }, true},
+		"behind a repartition": {func(s *text) *text { return s.Repartition("again") }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t)
+			r.build(func(events, _ func() *text) *text {
+				return test.operators(events()).GroupByKey().Reduce("all", join).Stream()
+			})
+			r.write(round("events", "a", 1, before)...)
+			r.grow(after, "events")
+			r.write(round("events", "b", 2, after)...)
+			app, stop := r.start()
+			await.True(t, "the first task has committed", func() bool { return r.committed()[client.Partition{Topic: r.prefix + "events"}].Offset > 0 })
+			listed := slices.ContainsFunc(app.Health().Problems, func(p stream.Problem) bool { return p.Kind == "resized-input" })
+			stop()
+			reported := slices.ContainsFunc(r.problems, func(p string) bool { return strings.Contains(p, "got more partitions") })
+			if listed != test.warns || reported != test.warns {
+				t.Errorf("listed as a problem: %v, errors: %q", listed, r.problems)
+			}
+		})
 	}
 }
 

@@ -60,10 +60,7 @@ func (m *Manager) beginAt(ctx context.Context, p client.Partition, start plan.Of
 	for errors.Is(err, client.ErrUnknownTopic) && pause.For(ctx, time.Second) { // a broker may not know the topic yet
 		offset, err = m.client.ListOffset(ctx, p, client.EarliestOffset)
 	}
-	if start == plan.Latest {
-		offset = max(offset, m.beginnings.Of(p, plantopic.TopicID(m.LastID(p.Topic).Topic)))
-	}
-	return offset, err
+	return max(offset, m.firstOffset(p, start)), err
 }
 
 // Positions implements worker.Topics.
@@ -95,6 +92,9 @@ func (m *Manager) Positions(ctx context.Context, id plan.TaskID, partitions []cl
 		}
 		if !ok {
 			o.Offset, err = m.beginAt(ctx, p, s.Start)
+		}
+		if !ok && err == nil && id.Partition == 0 {
+			m.checkResized(ctx, s)
 		}
 		at[p] = worker.Position{Topic: ids[p.Topic].Topic, Offset: o.Offset, Committed: ok, Note: o.Metadata}
 	}

@@ -1,0 +1,111 @@
+package keys
+
+import (
+	"math"
+	"slices"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+)
+
+const (
+	// oldestKeys and oldestRecords limit the sample of one partition.
+	oldestKeys    = 64
+	oldestRecords = 1024
+	// falseResize limits the probability that the keys of another partitioner pass for those of Kafka's. An app takes this sample once.
+	falseResize = 1e-6
+)
+
+// Oldest is a sample of the first keys in the partitions of a topic. It finds out whether they were written when the topic had fewer
+// partitions. It is not safe for concurrent use.
+//
+// The cluster does not remember that partitions were added, and a key in an unexpected partition can also come from another
+// partitioner. But if Kafka's partitioner has written the topic, each partition begins with a run of keys that all belong there with
+// one number of partitions: the number that the topic had at that time. For any other partitioner, a run of k keys that fit n
+// partitions has a probability of 1/n^k.
+//
+// One case remains open. If all records are in the first partition, the topic may have had only that one, or its producers may
+// choose it explicitly.
+type Oldest struct {
+	partitions int32
+	hashes     [][]int32 // of the different keys of each partition, in their order
+	records    []int
+}
+
+// NewOldest returns an empty sample for a topic that has a number of partitions now.
+func NewOldest(partitions int32) *Oldest {
+	return &Oldest{partitions: partitions, hashes: make([][]int32, partitions), records: make([]int, partitions)}
+}
+
+// Add adds the key of the next record of a partition, which can be nil. It reports whether the sample of that partition is complete.
+func (o *Oldest) Add(key []byte, partition int32) (complete bool) {
+	o.records[partition]++
+	if hash := positiveHash(key); len(key) > 0 && !slices.Contains(o.hashes[partition], hash) {
+		o.hashes[partition] = append(o.hashes[partition], hash)
+	}
+	return len(o.hashes[partition]) >= oldestKeys || o.records[partition] >= oldestRecords
+}
+
+// MayBeResized reports whether some keys are misplaced, and added partitions would explain all of them.
+func (o *Oldest) MayBeResized() bool {
+	moved, strays := o.misplaced()
+	return moved > 0 && strays == 0
+}
+
+// IsResized reports whether the topic has almost certainly got more partitions after its first records. A few records may have an
+// explicit partition.
+func (o *Oldest) IsResized() bool {
+	moved, strays := o.misplaced()
+	return moved >= fewStrays && strays*strayShare <= moved && o.weight() >= -math.Log(falseResize)
+}
+
+// misplaced counts the keys that Kafka's partitioner would put elsewhere now: those that fit fewer partitions, and the others. A key
+// that is written to all partitions counts once.
+func (o *Oldest) misplaced() (moved, strays int) {
+	seen := map[int32]bool{}
+	for p, hashes := range o.hashes {
+		for _, hash := range hashes {
+			if seen[hash] || hash%o.partitions == int32(p) {
+				continue
+			}
+			if seen[hash] = true; fitsFewer(hash, int32(p), o.partitions) {
+				moved++
+			} else {
+				strays++
+			}
+		}
+	}
+	return moved, strays
+}
+
+// weight returns the logarithm of how unlikely the runs at the beginnings of the partitions are for another partitioner. It takes the
+// best run of each partition, so it has to divide by the number of runs that it has tried.
+func (o *Oldest) weight() (sum float64) {
+	for p, hashes := range o.hashes {
+		if len(hashes) == 0 {
+			continue
+		}
+		best := 0.0
+		for n := int32(p) + 1; n <= o.partitions; n++ {
+			run := 0
+			for run < len(hashes) && hashes[run]%n == int32(p) {
+				run++
+			}
+			best = max(best, float64(run)*math.Log(float64(n)))
+		}
+		sum += best - math.Log(float64((int(o.partitions)-p)*(len(hashes)+1)))
+	}
+	return sum
+}
+
+// positiveHash returns the number whose remainder is the partition of a key, see [client.PartitionOf].
+func positiveHash(key []byte) int32 { return int32(client.KeyHash(key) & 0x7fffffff) }
+
+// fitsFewer reports whether Kafka's partitioner would choose a partition for a hash if the topic had fewer partitions.
+func fitsFewer(hash, partition, partitions int32) bool {
+	for n := partition + 1; n < partitions; n++ {
+		if hash%n == partition {
+			return true
+		}
+	}
+	return false
+}
