@@ -168,6 +168,72 @@ func TestNewAppNoticesAddedPartitions(t *testing.T) {
 	}
 }
 
+// The standbys of two processes have the rows of all keys from before the rescale. One process returns only when the other one has
+// continued, and then takes over with its standbys.
+func TestStandbysFollowARescale(t *testing.T) {
+	r := newRig(t)
+	var table *topology.Table[string, string]
+	r.build(func(events, _ func() *text) *text {
+		table = events().GroupByKey().Reduce("all", join)
+		return table.Stream()
+	})
+	r.config.StandbyReplicas = 1
+	dirs, apps, stops := [2]string{t.TempDir(), t.TempDir()}, [2]*stream.App{}, [2]func(){}
+	start := func(i int) {
+		r.config.StateDir = dirs[i]
+		apps[i], stops[i] = r.start()
+	}
+	start(0)
+	start(1)
+	r.write(round("events", "a", 1, before)...)
+	r.awaitRows(func(string) string { return "a" })
+	r.awaitStandbys(before, apps[:]...)
+	stops[1]()
+	stops[0]()
+
+	r.write(round("events", "b", 2, before)...)
+	r.grow(after, "events")
+	r.write(round("events", "c", 3, after)...)
+	r.rescale(after)
+	start(0)
+	r.awaitRows(func(string) string { return "abc" })
+	start(1)
+	r.awaitStandbys(after, apps[:]...)
+	stops[0]()
+	r.write(round("events", "d", 4, after)...)
+	r.awaitRows(func(string) string { return "abcd" })
+	await.True(t, "the stores have each key once", func() bool {
+		var values []string
+		for row, err := range apps[1].Table(table).All(t.Context()) {
+			if err != nil {
+				return false
+			}
+			values = append(values, row.Value)
+		}
+		return slices.Equal(values, slices.Repeat([]string{"abcd"}, 40))
+	})
+}
+
+// awaitStandbys waits until each process has a standby, and each task has one that has read its whole changelog.
+func (r *rig) awaitStandbys(tasks int, apps ...*stream.App) {
+	r.t.Helper()
+	await.True(r.t, "each task has a standby that has caught up", func() bool {
+		complete := map[string]bool{}
+		for _, app := range apps {
+			health := app.Health()
+			if len(health.Standbys) == 0 {
+				return false
+			}
+			for _, standby := range health.Standbys {
+				if standby.Following && standby.Lag == 0 && standby.Stores[0].Offset > 0 {
+					complete[standby.Task] = true
+				}
+			}
+		}
+		return len(complete) == tasks
+	})
+}
+
 // A task can inherit from only one rescale. The way out of the refusal loses no record and repeats none.
 func TestSecondRescaleBeforeTheInputIsRead(t *testing.T) {
 	r := newRig(t)
