@@ -37,14 +37,16 @@ const maxNesting, maxBrackets = 100, 20_000
 // a reference. A field whose type is in such a file is unknown, and all others can be read.
 func (s *Schema) parseProtobuf(sources []source) error {
 	var (
-		known files
-		file  protoreflect.FileDescriptor
+		known   files
+		file    protoreflect.FileDescriptor
+		implied bool
 	)
 	for _, source := range sources {
-		described, err := describeFile(cmp.Or(source.name, "leat-schema.proto"), source.text)
+		described, shortMaps, err := describeFile(cmp.Or(source.name, "leat-schema.proto"), source.text)
 		if err != nil {
 			return err
 		}
+		implied = shortMaps
 		if _, err := known.Files.FindFileByPath(described.GetName()); err == nil {
 			continue // two references to different versions of one file
 		}
@@ -56,7 +58,7 @@ func (s *Schema) parseProtobuf(sources []source) error {
 		}
 	}
 	byMessage := map[protoreflect.MessageDescriptor]*Type{}
-	s.addMessages(file.Messages(), nil, byMessage)
+	s.addMessages(file.Messages(), nil, implied, byMessage)
 	if len(s.Types) == 0 {
 		return errors.New("it has no message")
 	}
@@ -70,7 +72,11 @@ func (s *Schema) parseProtobuf(sources []source) error {
 			if chosen = nil; index[0] < 0 || index[0] >= messages.Len() {
 				break
 			}
-			chosen, messages = byMessage[messages.Get(index[0])], messages.Get(index[0]).Messages()
+			m := messages.Get(index[0])
+			if implied {
+				m = declaredMessage(messages, index[0])
+			}
+			chosen, messages = byMessage[m], m.Messages()
 		}
 		if chosen == nil {
 			return nil, nil, fmt.Errorf("%w: the data selects no message of its protobuf schema", serde.ErrFormat)
@@ -80,40 +86,68 @@ func (s *Schema) parseProtobuf(sources []source) error {
 	return nil
 }
 
-func (s *Schema) addMessages(messages protoreflect.MessageDescriptors, parent []int, byMessage map[protoreflect.MessageDescriptor]*Type) {
-	for i := 0; i < messages.Len() && len(parent) < maxNesting; i++ {
-		m, index := messages.Get(i), append(slices.Clip(parent), i)
+// declaredMessage returns the message with an index in a text with fields such as map<string, int32>. The parser adds a message for the
+// entries of each. Confluent's Java client counts only the messages in the text, and the others count the added ones, too. The first
+// is assumed, unless the index is too great for that.
+func declaredMessage(messages protoreflect.MessageDescriptors, index int) protoreflect.MessageDescriptor {
+	for i, declared := 0, 0; i < messages.Len(); i++ {
+		if m := messages.Get(i); !m.IsMapEntry() {
+			if declared++; declared > index {
+				return m
+			}
+		}
+	}
+	return messages.Get(index)
+}
+
+// addMessages adds the types. If the entries of maps are implied, they have no index, see declaredMessage.
+func (s *Schema) addMessages(messages protoreflect.MessageDescriptors, parent []int, implied bool, byMessage map[protoreflect.MessageDescriptor]*Type) {
+	for i, next := 0, 0; i < messages.Len() && len(parent) < maxNesting; i++ {
+		m, index := messages.Get(i), append(slices.Clip(parent), next)
+		if implied && m.IsMapEntry() {
+			continue
+		}
+		next++
 		prefix, _ := wire.AppendEncode(nil, 0, index) // it has no errors
 		byMessage[m] = &Type{Format: sr.TypeProtobuf, Name: string(m.FullName()), Index: prefix[len(Prefix(0)):], Proto: m}
 		s.Types = append(s.Types, byMessage[m])
-		s.addMessages(m.Messages(), index, byMessage)
+		s.addMessages(m.Messages(), index, implied, byMessage)
 	}
 }
 
-// describeFile reads a .proto file, or a file descriptor in base64, which is what most clients register.
-func describeFile(name, text string) (*descriptorpb.FileDescriptorProto, error) {
+// describeFile reads a .proto file, or a file descriptor in base64, which is what most clients register. shortMaps is set if the text
+// has a field such as map<string, int32>, and so does not declare the message for its entries.
+func describeFile(name, text string) (_ *descriptorpb.FileDescriptorProto, shortMaps bool, _ error) {
 	if encoded, err := base64.StdEncoding.DecodeString(text); err == nil {
 		described := new(descriptorpb.FileDescriptorProto)
 		err := proto.UnmarshalOptions{RecursionLimit: maxNesting}.Unmarshal(encoded, described)
 		described.Name = &name
-		return described, err
+		return described, false, err
 	}
 	if strings.Count(text, "{")+strings.Count(text, "[")+strings.Count(text, "<") > maxBrackets {
-		return nil, fmt.Errorf("it has more than %d brackets", maxBrackets)
+		return nil, false, fmt.Errorf("it has more than %d brackets", maxBrackets)
 	}
 	handler := reporter.NewHandler(nil)
 	tree, err := parser.Parse(name, strings.NewReader(text), handler)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
-	result, err := parser.ResultFromAST(tree, true, handler)
+	// The checks of the parser refuse "option map_entry = true", with which registries print maps. Linking checks the file anyway.
+	result, err := parser.ResultFromAST(tree, false, handler)
 	if err == nil {
+		shortMaps = hasMapEntry(result.FileDescriptorProto().MessageType) // the options in the text have no effect yet
 		_, err = options.InterpretUnlinkedOptions(result)
 	}
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
-	return result.FileDescriptorProto(), nil
+	return result.FileDescriptorProto(), shortMaps, nil
+}
+
+func hasMapEntry(messages []*descriptorpb.DescriptorProto) bool {
+	return slices.ContainsFunc(messages, func(m *descriptorpb.DescriptorProto) bool {
+		return m.GetOptions().GetMapEntry() || hasMapEntry(m.NestedType)
+	})
 }
 
 // files are the references of a schema, and behind them the files that the program links.
