@@ -53,7 +53,7 @@ func New(compiled *plan.Plan, cfg Config) (*App, error) {
 			return nil, errors.New("stream: the topology has a metrics rollup, which needs transactions: remove Config.Guarantee")
 		}
 	}
-	if len(p.Schemas) > 0 && cfg.SchemaRegistry == nil {
+	if len(p.Schemas) > 0 && (cfg.SchemaRegistry == nil || len(cfg.SchemaRegistry.URLs) == 0) {
 		return nil, fmt.Errorf("stream: topic %q has a schema: %w", p.Schemas[0].Topic, plan.ErrNoRegistry)
 	}
 	if cfg.SchemaRegistry != nil && cfg.SchemaRegistry.Scratch {

@@ -57,10 +57,19 @@ func (s *Schema) parseAvro(sources []source) (err error) {
 		}
 		return one, err
 	}
+	records := 0
+	isRecord := func(n *avro.SchemaNode) bool {
+		return n.Type == "record" || n.Type == "error" || cost.named[n.Type] != nil
+	}
+	for i := range root.Branches {
+		if isRecord(&root.Branches[i]) {
+			records++
+		}
+	}
 	for i := range root.Branches {
 		s.Types = append(s.Types, &Type{
 			Format: sr.TypeAvro, Name: AvroName(&root.Branches[i]), Index: binary.AppendVarint(nil, int64(i)), density: cost.density,
-			Avro: sync.OnceValues(func() (*avro.Schema, error) { return branch(i) }),
+			Avro: sync.OnceValues(func() (*avro.Schema, error) { return branch(i) }), Several: records > 1 && isRecord(&root.Branches[i]),
 		})
 	}
 	s.choose = func(data []byte) (*Type, []byte, error) {

@@ -17,6 +17,9 @@ const (
 	patience, shortPatience = time.Second, 50 * time.Millisecond
 	// errorLifetime is how long an error is cached. Records with the same unknown id then do not cause a request each.
 	errorLifetime = time.Second
+	// unseenLifetime is how long an error that is not temporary is kept for a caller that has given up waiting. It is longer than any
+	// pause of a task, which would otherwise start one slow request after the other and never see an answer.
+	unseenLifetime = 2 * time.Minute
 	// loadTimeout limits all requests for one entry.
 	loadTimeout = time.Minute
 	// maxEntries and maxBytes limit a cache. Bytes are those of the texts of schemas.
@@ -68,9 +71,12 @@ func (c *Cache[K, V]) Load(client *Client, key K, load func(context.Context) (V,
 	case <-e.done:
 	case <-time.After(wait):
 	}
-	c.mu.RLock()
-	defer c.mu.RUnlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if e.finished {
+		if time.Until(e.until) > errorLifetime {
+			e.until = time.Now().Add(errorLifetime)
+		}
 		return e.value, e.err
 	}
 	slow := fmt.Errorf("%w: the Schema Registry has not answered yet", plan.ErrTemporary)
@@ -87,7 +93,7 @@ func (c *Cache[K, V]) run(e *entry[V], load func(context.Context) (V, error)) {
 	value, err := load(ctx)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	e.finished, e.value, e.err, e.until = true, value, err, time.Now().Add(errorLifetime)
+	e.finished, e.value, e.err, e.until = true, value, err, time.Now().Add(unseenLifetime)
 	if err == nil {
 		c.bytes += value.Size()
 	} else if errors.Is(err, plan.ErrTemporary) {

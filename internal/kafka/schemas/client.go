@@ -9,7 +9,9 @@
 // # Whose fault an error is
 //
 // An error policy may drop a record only if the record is at fault. That is the case if the registry says that it has no schema with
-// this id, if the schema is invalid, or if the data does not fit it. Everything else is temporary, even a refused login.
+// this id, if the schema is invalid, or if the data does not fit it. Everything else is temporary, even a refused login. An answer
+// counts as that of the registry only if it has a schema or an error code, because a proxy can answer with any status. And the node
+// that answers may not have heard of a new schema yet, see doubts.
 //
 // The opposite mistake matters, too: any producer can write any id, and must not be able to make an app wait forever. See
 // Client.fetch.
@@ -26,8 +28,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
+	"net/url"
 	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -61,6 +66,8 @@ type Client struct {
 	// down is set while the last request has had a temporary error.
 	down    atomic.Pointer[error]
 	schemas Cache[id, *Schema]
+	// doubts is nil in a replay, whose records are old.
+	doubts *doubts
 	// scratch has the schemas of [Client.Pretend] by id, and pretended is their number.
 	scratch   sync.Map
 	pretended atomic.Int32
@@ -88,8 +95,12 @@ func newClient(r serde.Registry) *Client {
 	if len(r.URLs) == 0 {
 		return &Client{err: plan.ErrNoRegistry}
 	}
+	urls, err := parseAddresses(r.URLs)
+	if err != nil {
+		return &Client{err: classify(err)}
+	}
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: r.TLS, DisableKeepAlives: true} // requests are rare
-	options := []sr.ClientOpt{sr.URLs(r.URLs...), sr.UserAgent("leat"), sr.HTTPClient(&http.Client{Timeout: requestTimeout, Transport: limited{transport}})}
+	options := []sr.ClientOpt{sr.URLs(urls...), sr.UserAgent("leat"), sr.HTTPClient(&http.Client{Timeout: requestTimeout, Transport: limited{transport}})}
 	if r.User != "" {
 		options = append(options, sr.BasicAuth(r.User, r.Password))
 	}
@@ -103,19 +114,45 @@ func newClient(r serde.Registry) *Client {
 		}))
 	}
 	c := &Client{}
+	if !r.Scratch {
+		c.doubts = new(doubts)
+	}
 	c.api, c.err = sr.NewClient(options...)
 	return c
 }
 
-// limited limits the size of responses.
+// parseAddresses returns the addresses with a scheme. Its error does not quote them: if a password has a character such as / or #, a
+// parser takes a part of it for the port or the path, where nothing hides it.
+func parseAddresses(addresses []string) (urls []string, err error) {
+	for i, address := range addresses {
+		if !strings.Contains(address, "://") {
+			address = "http://" + address
+		}
+		u, err := url.Parse(address)
+		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.Contains(u.Path+u.RawQuery+u.Fragment, "@") {
+			return nil, fmt.Errorf("%w: address %d of schema.registry.url is not an http or https URL: "+
+				"correct it, and move a password with special characters to basic.auth.user.info", properties.ErrRegistrySettings, i+1)
+		}
+		urls = append(urls, u.String())
+	}
+	return urls, nil
+}
+
+// limited limits the size of responses. It turns the failure of a server into an error, because only then is the next address tried.
 type limited struct{ http.RoundTripper }
 
 func (l limited) RoundTrip(request *http.Request) (*http.Response, error) {
 	response, err := l.RoundTripper.RoundTrip(request)
-	if err == nil {
-		response.Body = http.MaxBytesReader(nil, response.Body, maxResponse)
+	if err != nil {
+		return nil, err
 	}
-	return response, err
+	if response.StatusCode >= http.StatusInternalServerError {
+		defer response.Body.Close()
+		text, _ := io.ReadAll(io.LimitReader(response.Body, 500)) // the status is enough
+		return nil, &statusError{response.StatusCode, fmt.Sprintf("%q", text)}
+	}
+	response.Body = http.MaxBytesReader(nil, response.Body, maxResponse)
+	return response, nil
 }
 
 // Ask makes a request, and classifies its error.
@@ -123,13 +160,26 @@ func Ask[T any](c *Client, request func(*sr.Client) (T, error)) (result T, err e
 	if c.err != nil {
 		return result, c.err
 	}
-	result, err = request(c.api)
+	if result, err = request(c.api); err == nil && isEmpty(result) {
+		err = errors.New("its answer has no schema: check that schema.registry.url is the address of a registry")
+	}
 	if err = classify(err); errors.Is(err, plan.ErrTemporary) {
 		c.down.Store(&err)
 	} else {
 		c.down.Store(nil)
 	}
 	return result, err
+}
+
+// isEmpty reports whether an answer lacks the schema or the id that was asked for.
+func isEmpty(answer any) bool {
+	switch answer := answer.(type) {
+	case sr.Schema:
+		return answer.Schema == ""
+	case sr.SubjectSchema:
+		return answer.Schema.Schema == ""
+	}
+	return answer == 0
 }
 
 // statusError is a response that is not one of the usual errors of a registry. It may come from a proxy.
@@ -157,7 +207,7 @@ func classify(err error) error {
 			return fmt.Errorf("%w: %w: check basic.auth.user.info or the token, and the permissions for the subject", ErrDenied, err)
 		case status == http.StatusNotFound && response.ErrorCode/100 == status:
 			return ErrNotFound
-		case status == http.StatusConflict || status == http.StatusUnprocessableEntity:
+		case (status == http.StatusConflict || status == http.StatusUnprocessableEntity) && response.ErrorCode != 0:
 			return fmt.Errorf("%w: %w", ErrRejected, err)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 	"github.com/twmb/avro"
@@ -52,6 +53,8 @@ type Type struct {
 	Format sr.SchemaType
 	// Name is the full name of the Avro record or protobuf message, or the title of the JSON schema.
 	Name string
+	// Several is set for a record in an Avro union with other records. Only its name tells it from them.
+	Several bool
 	// Index selects the type. In a record it is between the schema id and the data.
 	Index []byte
 	// The field for the format is set. The functions compile the schema when they are first called.
@@ -83,7 +86,10 @@ func Prefix(id int) []byte {
 
 // Read returns the type of a key or value that begins with a schema id, and the encoded data. If the schema is not cached, it waits
 // for a short time. Its error is a serde.ErrFormat or a plan.ErrTemporary, unless there is no registry.
-func (c *Client) Read(data []byte) (*Type, []byte, error) {
+func (c *Client) Read(data []byte) (*Type, []byte, error) { return c.read(data, c.doubts) }
+
+// read is Read. If doubts is nil, it believes at once that the registry does not have a schema.
+func (c *Client) read(data []byte, doubts *doubts) (*Type, []byte, error) {
 	var key id
 	switch {
 	case len(data) >= 5 && data[0] == 0:
@@ -97,6 +103,9 @@ func (c *Client) Read(data []byte) (*Type, []byte, error) {
 	if !found {
 		var err error
 		if s, err = c.load(key); err != nil {
+			if _, unknown := errors.AsType[missing](err); unknown && doubts != nil && doubts.waits(key, time.Now()) {
+				err = fmt.Errorf("%w: the schema may be new: %v", plan.ErrTemporary, err)
+			}
 			return nil, nil, err
 		}
 	}
@@ -125,10 +134,13 @@ func (c *Client) load(key id) (*Schema, error) {
 		if guid == "" {
 			name = fmt.Sprint(number)
 		}
+		if guid == "" && (number <= 0 || number > math.MaxInt32) {
+			return nil, fmt.Errorf("%w: no Schema Registry has the id %s", ErrNoSchema, name)
+		}
 		var s *Schema
 		found, err := c.fetch(ctx, number, guid)
 		if errors.Is(err, ErrNotFound) {
-			return nil, fmt.Errorf("%w: the Schema Registry does not know the id %s", ErrNoSchema, name)
+			return nil, missing{fmt.Errorf("%w: the Schema Registry does not know the id %s", ErrNoSchema, name)}
 		} else if err == nil {
 			s, err = c.Parse(ctx, found)
 		}
@@ -150,9 +162,6 @@ func (c *Client) load(key id) (*Schema, error) {
 // backend. The first must not stop the app and the second must not drop a record. Another request tells them apart. After it, the
 // first one is repeated, because the registry may have returned in between.
 func (c *Client) fetch(ctx context.Context, number int, guid string) (sr.Schema, error) {
-	if guid == "" && (number <= 0 || number > math.MaxInt32) {
-		return sr.Schema{}, ErrNotFound
-	}
 	get := func() (s sr.Schema, unclear bool, err error) {
 		s, err = Ask(c, func(api *sr.Client) (sr.Schema, error) {
 			if guid == "" {
@@ -237,7 +246,7 @@ func (r *references) collect(ctx context.Context, name string, s sr.Schema) erro
 			return api.SchemaByVersion(sr.WithParams(ctx, sr.ShowDeleted), to.Subject, to.Version)
 		})
 		if errors.Is(err, ErrNotFound) {
-			return invalid("it refers to version %d of subject %q, which does not exist", to.Version, to.Subject)
+			return missing{invalid("it refers to version %d of subject %q, which does not exist", to.Version, to.Subject)}
 		} else if err != nil {
 			return err
 		}

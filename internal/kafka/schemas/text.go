@@ -25,7 +25,7 @@ const maxValues = 2 << 20
 
 // Decode is a plan.SchemaDecoder. The JSON has the field names of the schema, and Avro unions have no wrapper.
 func (c *Client) Decode(data []byte) (text []byte, err error) {
-	t, data, err := c.Read(data)
+	t, data, err := c.read(data, nil) // a person should not wait, and much data only looks as if it had an id
 	if errors.Is(err, ErrNoSchema) {
 		return nil, nil
 	} else if err != nil {

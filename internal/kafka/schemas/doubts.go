@@ -1,0 +1,52 @@
+package schemas
+
+import (
+	"sync"
+	"time"
+)
+
+const (
+	// maxLag is how long a node of the registry gets to hear of a new schema.
+	maxLag = 5 * time.Second
+	// doubtPause is how long the registry is believed at once after an id has stayed unknown for maxLag.
+	doubtPause = time.Minute
+)
+
+// missing marks the error for a schema or a reference that the registry does not have.
+type missing struct{ error }
+
+func (m missing) Unwrap() error { return m.error }
+
+// doubts decides when to believe that the registry does not have a schema. It is safe for concurrent use.
+//
+// A producer registers a schema with the leader of the registry, and sends its first record at once. The other nodes learn of the
+// schema a little later, and until then they answer that it does not exist. So that answer is a temporary error at first.
+//
+// Waiting for every unknown id would let a producer of garbage stop the app. So once the wait has been in vain, there is none for
+// the new ids of the next minute.
+type doubts struct {
+	mu sync.Mutex
+	// until has the end of the wait for each id, or the zero time if it is over.
+	until map[id]time.Time
+	// resume is the end of the doubtPause.
+	resume time.Time
+}
+
+// waits reports whether a record should wait for a schema that the registry does not have.
+func (d *doubts) waits(key id, now time.Time) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	switch until, known := d.until[key]; {
+	case !known && !now.Before(d.resume):
+		if d.until == nil || len(d.until) >= maxEntries {
+			d.until = map[id]time.Time{}
+		}
+		d.until[key] = now.Add(maxLag)
+		return true
+	case now.Before(until):
+		return true
+	case !until.IsZero():
+		d.until[key], d.resume = time.Time{}, now.Add(doubtPause)
+	}
+	return false
+}
