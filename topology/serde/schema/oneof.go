@@ -46,7 +46,7 @@ func (s *set) addTypes(t reflect.Type, types []interface{ Name() string }) error
 			return fmt.Errorf("%s: %w", one.name, one.err)
 		}
 		m := *one.members[0]
-		if m.field = -1; m.subject == nil {
+		if m.inOneOf, m.field = true, -1; m.subject == nil {
 			m.subject = TopicRecordName
 		}
 		if slices.ContainsFunc(s.members, func(other *member) bool { return other.name == m.name && other.format == m.format }) {

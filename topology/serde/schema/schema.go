@@ -36,6 +36,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/sr"
@@ -113,7 +114,9 @@ type member struct {
 	options
 	format sr.SchemaType
 	goType reflect.Type
-	field  int // in the struct of a OneOf
+	// inOneOf is set for a member of a OneOf, and field is then its index in the struct.
+	inOneOf bool
+	field   int
 }
 
 // set is a serde without its type parameter. It implements serde.Schema.
@@ -235,13 +238,16 @@ func (s *set) decode(c *schemas.Client, key bool, src []byte, to any) error {
 }
 
 func (s *set) newReader(t *schemas.Type, key bool) *reader {
-	for _, m := range s.members {
+	i := slices.IndexFunc(s.members, func(m *member) bool { return m.format == t.Format && m.name == t.Name })
+	if i < 0 {
 		// Names of Avro records and JSON schemas often differ from those in Go, and their fields show a wrong type.
-		// But any protobuf message can be decoded as almost any other.
-		if m.format == t.Format && (t.Is(m.name) || !s.oneOf && m.format != sr.TypeProtobuf) {
-			decode, err := m.decoder(t, key)
-			return &reader{m, decode, err}
-		}
+		// But any protobuf message can be decoded as almost any other, and the records of a union are often alike.
+		anyName := !s.oneOf && t.Format != sr.TypeProtobuf && !t.Several
+		i = slices.IndexFunc(s.members, func(m *member) bool { return m.format == t.Format && (anyName || t.Is(m.name)) })
+	}
+	if i >= 0 {
+		decode, err := s.members[i].decoder(t, key)
+		return &reader{s.members[i], decode, err}
 	}
 	switch m := s.members[0]; {
 	case s.oneOf && s.other >= 0 && !key:
@@ -249,7 +255,7 @@ func (s *set) newReader(t *schemas.Type, key bool) *reader {
 	case s.oneOf:
 		return &reader{err: errors.New("OneOf has no serde for it: add one, or give the struct a string field for the names of other types")}
 	case m.format == t.Format:
-		return &reader{err: fmt.Errorf("the serde reads %q: use OneOf for several types, or Name if the message has another name", m.name)}
+		return &reader{err: fmt.Errorf("the serde reads %q: use OneOf for several types, or Name if the type has another name", m.name)}
 	}
 	return &reader{err: errors.New("the serde is for another format: use the right one, or OneOf for several")}
 }

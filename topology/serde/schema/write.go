@@ -11,12 +11,16 @@ import (
 
 	"github.com/twmb/franz-go/pkg/sr"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/schemas"
 	"github.com/leatlog/leat/topology/serde"
 )
 
 // maxVersions is the number of versions of a subject that are tried.
 const maxVersions = 100
+
+// allVersions makes sr.Client.CheckCompatibility compare a schema with all versions of a subject.
+const allVersions = -2
 
 // writer is how a member is written to a place.
 type writer struct {
@@ -148,13 +152,17 @@ func (m *member) typeIn(s *schemas.Schema) (*schemas.Type, error) {
 	if s.Format != m.format {
 		return nil, fmt.Errorf("the format is %v and not %v", s.Format, m.format)
 	}
-	for _, t := range s.Types {
-		if t.Is(m.name) || len(s.Types) == 1 && m.format != sr.TypeProtobuf {
-			return t, nil
-		}
+	i := slices.IndexFunc(s.Types, func(t *schemas.Type) bool { return t.Name == m.name })
+	if i < 0 {
+		i = slices.IndexFunc(s.Types, func(t *schemas.Type) bool { return t.Is(m.name) })
 	}
-	if i := slices.IndexFunc(s.Types, func(t *schemas.Type) bool { return t.Name == "null" }); i >= 0 && len(s.Types) == 2 && m.format == sr.TypeAvro {
-		return s.Types[1-i], nil
+	if i >= 0 {
+		return s.Types[i], nil
+	}
+	// The only type of a schema may have another name, unless readers go by the name. See set.newReader.
+	types := slices.DeleteFunc(slices.Clone(s.Types), func(t *schemas.Type) bool { return t.Name == "null" })
+	if len(types) == 1 && !m.inOneOf && m.format != sr.TypeProtobuf {
+		return types[0], nil
 	}
 	return nil, fmt.Errorf("no type has the name %q", m.name)
 }
@@ -208,11 +216,27 @@ func (s search) add(ctx context.Context, hasVersions bool) (*writer, error) {
 			return nil, err
 		}
 	}
+	if s.format == sr.TypeProtobuf {
+		if parsed, err = s.stored(ctx, found.ID); err != nil {
+			return nil, err
+		}
+	}
 	w, err := s.writerOf(parsed, schemas.Prefix(found.ID))
 	if err == nil {
 		w.description = fmt.Sprintf("id %d in %s", found.ID, s.subject)
 	}
 	return w, err
+}
+
+// stored returns a schema as readers get it. A registry turns a file descriptor into text, which can change the indexes of messages.
+func (s search) stored(ctx context.Context, id int) (*schemas.Schema, error) {
+	found, err := schemas.Ask(s.client, func(api *sr.Client) (sr.Schema, error) { return api.SchemaByID(ctx, id) })
+	if errors.Is(err, schemas.ErrNotFound) {
+		return nil, fmt.Errorf("%w: the new id %d is %v", plan.ErrTemporary, id, err)
+	} else if err != nil {
+		return nil, err
+	}
+	return s.client.Parse(ctx, found)
 }
 
 // lookUp returns a zero value if the subject does not have the schema.
@@ -278,11 +302,15 @@ func (s search) checkCompatible(ctx context.Context, own sr.Schema, complete boo
 	if !complete {
 		return nil
 	}
+	version := schemas.Latest
+	if strings.HasSuffix(level.String(), "TRANSITIVE") {
+		version = allVersions
+	}
 	result, err := schemas.Ask(s.client, func(api *sr.Client) (sr.CheckCompatibilityResult, error) {
-		return api.CheckCompatibility(sr.WithParams(ctx, sr.Verbose), s.subject, schemas.Latest, own)
+		return api.CheckCompatibility(sr.WithParams(ctx, sr.Verbose), s.subject, version, own)
 	})
 	if err == nil && !result.Is {
-		return fmt.Errorf("the Schema Registry finds the schema incompatible with the latest version: %.1000q: %s", strings.Join(result.Messages, "; "), advice)
+		return fmt.Errorf("the Schema Registry finds the schema incompatible with its subject: %.1000q: %s", strings.Join(result.Messages, "; "), advice)
 	}
 	return err
 }
