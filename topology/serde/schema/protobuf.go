@@ -22,6 +22,8 @@ import (
 // Protobuf returns the serde for the generated protobuf message T. For example, Protobuf[pb.Order]() is a Serde[*pb.Order].
 //
 // Fields are matched by their numbers. A record is an error if it is another message, or if a number has another type in its schema.
+// If the types are integers of different sizes, only a value that does not fit is an error.
+//
 // With [Register], each imported file gets a subject that is named like its path, as with Confluent's clients.
 func Protobuf[T any, M serde.Message[T]](opts ...Option) serde.Serde[M] {
 	return newSerde[M](sr.TypeProtobuf, "protobuf", opts, func(o *options) (codec, error) {
@@ -46,9 +48,14 @@ type protoCodec struct {
 }
 
 func (c *protoCodec) decoder(t *schemas.Type, key bool) (decoder, error) {
+	converts, err := matchProto(c.own, t.Proto, false)
 	return func(data []byte, to any) error {
 		m := c.at(to, true)
-		if err := proto.Unmarshal(data, m); err != nil || !key {
+		err := proto.Unmarshal(data, m)
+		if err == nil && converts {
+			err = checkIntegers(c.own, t.Proto, data)
+		}
+		if err != nil || !key {
 			return err
 		}
 		return protorange.Range(m.ProtoReflect(), func(v protopath.Values) error {
@@ -58,17 +65,23 @@ func (c *protoCodec) decoder(t *schemas.Type, key bool) (decoder, error) {
 			}
 			return nil
 		})
-	}, matchProto(c.own, t.Proto, false)
+	}, err
 }
 
 func (c *protoCodec) encoder(t *schemas.Type) (encoder, error) {
+	converts, err := matchProto(c.own, t.Proto, true)
 	return func(dst []byte, from any) ([]byte, error) {
-		return proto.MarshalOptions{Deterministic: true}.MarshalAppend(dst, c.at(from, false))
-	}, matchProto(c.own, t.Proto, true)
+		extended, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(dst, c.at(from, false))
+		if err == nil && converts {
+			err = checkIntegers(c.own, t.Proto, extended[len(dst):])
+		}
+		return extended, err
+	}, err
 }
 
 func (c *protoCodec) compare(old *schemas.Type, _, _ bool) error {
-	return matchProto(c.own, old.Proto, false)
+	_, err := matchProto(c.own, old.Proto, false)
+	return err
 }
 
 func (c *protoCodec) definition() (definition, error) { return defineFile(c.own.ParentFile()) }
@@ -96,13 +109,16 @@ var protoClasses = [][]protoreflect.Kind{
 }
 
 func sameProtoClass(a, b protoreflect.Kind) bool {
-	return a == b || b == 0 || // the type of b is in a file that the registry has built in
-		slices.ContainsFunc(protoClasses, func(class []protoreflect.Kind) bool { return slices.Contains(class, a) && slices.Contains(class, b) })
+	if b == 0 { // its type is in a file that the registry has built in
+		return a == protoreflect.MessageKind || a == protoreflect.EnumKind
+	}
+	return a == b || slices.ContainsFunc(protoClasses, func(class []protoreflect.Kind) bool { return slices.Contains(class, a) && slices.Contains(class, b) })
 }
 
 // matchProto returns an error for a field whose number has another type in a message from the registry. The library would
-// silently leave such a field empty. If the Go type is written, all of its fields must exist there.
-func matchProto(own, other protoreflect.MessageDescriptor, writes bool) error {
+// silently leave such a field empty. If the Go type is written, all of its fields must exist there. converts is set if
+// a field has different types that can be read as each other, see checkIntegers.
+func matchProto(own, other protoreflect.MessageDescriptor, writes bool) (converts bool, err error) {
 	type pair struct {
 		own, other protoreflect.MessageDescriptor
 	}
@@ -117,19 +133,25 @@ func matchProto(own, other protoreflect.MessageDescriptor, writes bool) error {
 			f := p.own.Fields().Get(i)
 			switch g := p.other.Fields().ByNumber(f.Number()); {
 			case g == nil && writes:
-				return errLostField(fmt.Sprintf("%q", f.FullName()))
+				return false, errLostField(fmt.Sprintf("%q", f.FullName()))
 			case g == nil:
 			case !sameProtoClass(f.Kind(), g.Kind()):
-				return fmt.Errorf("field %q has the type %v in Go, but its number %d has %v in the schema", f.FullName(), f.Kind(), f.Number(), g.Kind())
+				return false, fmt.Errorf("field %q has the type %v in Go, but its number %d has %v in the schema", f.FullName(), f.Kind(), f.Number(), g.Kind())
+			case writes && f.Cardinality() == protoreflect.Repeated && g.Cardinality() != protoreflect.Repeated:
+				return false, fmt.Errorf("field %q is repeated in Go, but not in the schema", f.FullName())
+			case !writes && g.Cardinality() == protoreflect.Repeated && f.Cardinality() != protoreflect.Repeated:
+				return false, fmt.Errorf("field %q is repeated in the schema, but not in Go", f.FullName())
 			case f.Message() != nil && g.Message() != nil:
 				next = append(next, pair{f.Message(), g.Message()})
+			case f.Kind() != g.Kind() && g.Kind() != 0:
+				converts = true
 			}
 		}
 		for i := 0; writes && i < p.other.RequiredNumbers().Len(); i++ {
 			if number := p.other.RequiredNumbers().Get(i); p.own.Fields().ByNumber(number) == nil {
-				return errNeededField(fmt.Sprintf("%q", p.other.Fields().ByNumber(number).FullName()))
+				return false, errNeededField(fmt.Sprintf("%q", p.other.Fields().ByNumber(number).FullName()))
 			}
 		}
 	}
-	return nil
+	return converts, nil
 }

@@ -1,0 +1,78 @@
+package schema_test
+
+import (
+	"encoding/json"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/sr"
+	"google.golang.org/protobuf/types/known/fieldmaskpb"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/leatlog/leat/internal/kafka/schemas"
+	"github.com/leatlog/leat/topology/serde"
+	"github.com/leatlog/leat/topology/serde/schema"
+)
+
+func TestProtobufFieldsThatWouldLoseData(t *testing.T) {
+	t.Parallel()
+	name := schema.Name("shop.M")
+	message := func(fields string) string {
+		return protoHead + `import "google/type/money.proto"; message M {` + fields + `}`
+	}
+	int32s, int64s, strs := schema.Protobuf[wrapperspb.Int32Value](name), schema.Protobuf[wrapperspb.Int64Value](name), schema.Protobuf[wrapperspb.StringValue](name)
+	lists := schema.Protobuf[fieldmaskpb.FieldMask](name)
+	checkReads(t, sr.TypeProtobuf, []readCase{
+		{"a wider field, a small number", message(`int64 v = 1;`), `{"v":-7}`, readsJSON(int32s, false), `{"value":-7}`, ""},
+		{"a wider field, a large number", message(`int64 v = 1;`), `{"v":4294967297}`, readsJSON(int32s, false), "", "4294967297 in the schema and 1 in Go"},
+		{"an unsigned field", message(`uint64 v = 1;`), `{"v":"18446744073709551615"}`, readsJSON(int64s, false), "", "and -1 in Go"},
+		{"a narrower field", message(`int32 v = 1;`), `{"v":-7}`, readsJSON(int64s, false), `{"value":-7}`, ""},
+		{"a list for one number", message(`repeated int32 v = 1;`), `{"v":[1,2]}`, readsJSON(int32s, false), "", "is repeated in the schema"},
+		{"one string for a list", message(`string v = 1;`), `{"v":"a"}`, readsJSON(lists, false), `{"paths":["a"]}`, ""},
+		{"a built-in message for a string", message(`google.type.Money v = 1;`), `{}`, readsJSON(strs, false), "", "has the type string in Go"},
+	})
+	checkWrites(t, sr.TypeProtobuf, []writeCase{
+		{"a small number", message(`int32 v = 1;`), writes(int64s, false, wrapperspb.Int64(-7)), `1 {"v":-7}`, ""},
+		{"a large number", message(`int32 v = 1;`), writes(int64s, false, wrapperspb.Int64(1<<32+1)), "", "1 in the schema and 4294967297 in Go"},
+		{"a list for one string", message(`string v = 1;`), writes(lists, false, &fieldmaskpb.FieldMask{Paths: []string{"a", "b"}}), "", "is repeated in Go"},
+	})
+}
+
+// Without a package, the full name of a message has no dot, so it also matches the short name of a nested one.
+func TestTheFullNameComesFirst(t *testing.T) {
+	t.Parallel()
+	r := newRegistry(t)
+	r.add("t-value", sr.TypeProtobuf, `syntax = "proto3"; message Order { message Customer { string nick = 1; } } message Customer { string name = 1; }`)
+	got, err := writes(schema.Protobuf[Customer](schema.Name("Customer")), false, &Customer{Name: "ada"})(r)
+	if got != `1 {"name":"ada"}` || err != nil {
+		t.Errorf("got %s and %v", got, err)
+	}
+
+	type either struct {
+		Any  *placed
+		Shop *holder[string]
+	}
+	types := schema.OneOf[either](schema.Avro[placed](schema.Name("H")), heldAs[string]())
+	checkReads(t, sr.TypeAvro, []readCase{{"OneOf", holding(`"string"`), `{"v":"a"}`, readsJSON(types, false), `{"Any":null,"Shop":{"V":"a"}}`, ""}})
+}
+
+// A registry stores a descriptor as text, in which messages can have other indexes. Readers see only the text.
+func TestTheIndexOfAMessageIsThatInTheRegistry(t *testing.T) {
+	t.Parallel()
+	r := newRegistry(t)
+	r.fake.Intercept(func(w http.ResponseWriter, request *http.Request) bool {
+		byID := strings.HasPrefix(request.URL.Path, "/schemas/ids/")
+		if byID {
+			_ = json.NewEncoder(w).Encode(sr.Schema{Type: sr.TypeProtobuf, Schema: protoHead + `message First {} message Customer { string name = 1; }`})
+		}
+		return byID
+	})
+	data, err := patiently(t, func() ([]byte, error) {
+		return serde.Bind(schema.Protobuf[Customer](schema.Register()), serde.Place{Topic: "t", Registry: r.to}).Append(nil, &Customer{Name: "ada"})
+	})
+	must(t, err)
+	if text, err := patiently(t, func() ([]byte, error) { return schemas.Of(r.to).Decode(data) }); string(text) != `{"name":"ada"}` {
+		t.Errorf("a reader gets %s and %v", text, err)
+	}
+}
