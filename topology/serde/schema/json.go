@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	infer "github.com/google/jsonschema-go/jsonschema"
 	"github.com/santhosh-tekuri/jsonschema/v6"
@@ -24,7 +26,7 @@ import (
 // each value that it writes against the schema in the registry.
 //
 // In the schema that is derived from T, a field is required unless its tag has omitempty or omitzero, and other fields are not
-// allowed. A type that contains itself, or that has a MarshalJSON method, needs a [Definition] to be written.
+// allowed. A field whose type has a MarshalJSON method can be any JSON. A type that contains itself needs a [Definition] to be written.
 func JSON[T any](opts ...Option) serde.Serde[T] {
 	return newSerde[T](sr.TypeJSON, "jsonschema", opts, func(o *options) (codec, error) {
 		var defined struct{ Title string }
@@ -49,8 +51,9 @@ func newJSONCodec(t reflect.Type, o options) *jsonCodec {
 		if o.definition != "" {
 			return o.definition, nil
 		}
-		base64 := map[reflect.Type]*infer.Schema{reflect.TypeFor[[]byte](): {Types: []string{"null", "string"}}}
-		derived, err := infer.ForType(t, &infer.ForOptions{TypeSchemas: base64})
+		corrected := map[reflect.Type]*infer.Schema{}
+		correctJSONTypes(t, corrected, map[reflect.Type]bool{})
+		derived, err := infer.ForType(t, &infer.ForOptions{TypeSchemas: corrected})
 		if err != nil {
 			return "", fmt.Errorf("%w: give the serde a schema.Definition", err)
 		}
@@ -70,6 +73,37 @@ func newJSONCodec(t reflect.Type, o options) *jsonCodec {
 		return parsed.Types[0].JSON()
 	})
 	return c
+}
+
+// correctJSONTypes adds a schema for each part of a Go type that encoding/json writes in another way than the library assumes. Values
+// are validated, so with a wrong schema they could not be written.
+func correctJSONTypes(t reflect.Type, corrected map[reflect.Type]*infer.Schema, seen map[reflect.Type]bool) {
+	if seen[t] {
+		return
+	}
+	seen[t] = true
+	switch pointer := reflect.PointerTo(t); {
+	case t == reflect.TypeFor[time.Time]():
+	case t == reflect.TypeFor[json.Number]():
+		corrected[t] = &infer.Schema{Type: "number"}
+	case pointer.Implements(reflect.TypeFor[json.Marshaler]()):
+		corrected[t] = &infer.Schema{Types: []string{"null", "boolean", "number", "string", "array", "object"}}
+	case pointer.Implements(reflect.TypeFor[encoding.TextMarshaler]()):
+		corrected[t] = &infer.Schema{Type: "string"}
+	case t.Kind() == reflect.Slice && t.Elem() == reflect.TypeFor[byte](): // base64
+		corrected[t] = &infer.Schema{Types: []string{"null", "string"}}
+	case t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice || t.Kind() == reflect.Array:
+		correctJSONTypes(t.Elem(), corrected, seen)
+	case t.Kind() == reflect.Map:
+		correctJSONTypes(t.Elem(), corrected, seen)
+		if s, err := infer.ForType(t, &infer.ForOptions{TypeSchemas: corrected}); err == nil { // the caller finds the error again
+			s.Type, s.Types, corrected[t] = "", []string{"null", "object"}, s
+		}
+	case t.Kind() == reflect.Struct:
+		for f := range t.Fields() {
+			correctJSONTypes(f.Type, corrected, seen)
+		}
+	}
 }
 
 func (c *jsonCodec) definition() (definition, error) {
