@@ -20,12 +20,14 @@ import (
 	"github.com/VictoriaMetrics/VictoriaMetrics/lib/streamaggr"
 )
 
+// With aligned intervals, the flush at the end can have a time that is two minutes ahead, at which all series count as stale.
 const rules = `
 - match: http_requests_total
   by: [job, path, status]
   interval: 1m
   outputs: [total, count_samples]
   flush_on_shutdown: true
+  no_align_flush_to_interval: true
 `
 
 func main() {
