@@ -123,22 +123,27 @@ func TestStateOfInputs(t *testing.T) {
 		if seed%8 == 1 {
 			r.config.StateDir = r.t.TempDir() // it stays, with the rows of all keys
 		}
-		h := &history{Rand: rand.New(rand.NewPCG(seed, 7)), now: 100, reached: map[string]int64{}}
+		var read, unread, later []timecase.Event
+		var want []string
+		for attempt := uint64(7); len(want) == 0; attempt++ { // a few inputs have no late record
+			h := &history{Rand: rand.New(rand.NewPCG(seed, attempt)), now: 100, reached: map[string]int64{}}
+			read, unread, later = h.until(400, before, before), h.until(700, before, after), h.until(timecase.EndOfInput, after, after)
+			want = timecase.Operators[name].Batch(h.ordered())
+		}
 		r.build(timecase.Operators[name].Build)
-		r.write(h.until(400, before, before)...)
+		r.write(read...)
 		r.runInput(1)
-		unread := h.until(700, before, after)
 		old := len(unread) - 2*after
 		r.write(unread[:old]...)
 		r.grow(after, "events", "rows")
-		r.write(append(unread[old:], h.until(timecase.EndOfInput, after, after)...)...)
+		r.write(append(unread[old:], later...)...)
 		if len(plan.Open(r.plan).SubTopologies[0].Stores) > 0 {
 			r.refusesToStart(fmt.Sprint("--rescale ", after))
 		}
 		if name != "records" { // that app has nothing to rescale
 			rescale()
 		}
-		r.verify(timecase.Operators[name].Batch(h.ordered()))
+		r.verify(want)
 	})
 }
 
