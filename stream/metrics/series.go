@@ -136,7 +136,7 @@ func (t *seriesTable) admit(q *request) {
 //
 // When the limit is reached, that is usually the fault of one job with a label such as a user id. If all new series were refused then,
 // every other job would lose its metrics with its next deployment. So there is room for a quarter more, for the jobs that have less
-// than half as many series as the largest. Jobs stand in for senders here, because behind a load balancer all have one address.
+// than half as many series as the largest. It counts by job, because behind a load balancer all senders have one address.
 func (t *seriesTable) add(p *point) *seriesEntry {
 	job := uint8(xxhash.Sum64String(p.Labels.Get("job")))
 	if over := t.index.Len() - t.limit; over >= t.limit/4 || over >= 0 && t.byJob[job] >= slices.Max(t.byJob[:])/2 {

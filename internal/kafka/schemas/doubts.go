@@ -8,7 +8,7 @@ import (
 const (
 	// maxLag is how long a node of the registry gets to hear of a new schema.
 	maxLag = 5 * time.Second
-	// doubtPause is how long the registry is believed at once after an id has stayed unknown for maxLag.
+	// doubtPause is how long records do not wait for unknown ids, after one id has stayed unknown for maxLag.
 	doubtPause = time.Minute
 )
 
@@ -17,13 +17,13 @@ type missing struct{ error }
 
 func (m missing) Unwrap() error { return m.error }
 
-// doubts decides when to believe that the registry does not have a schema. It is safe for concurrent use.
+// doubts decides how long a record waits for a schema that the registry does not have. It is safe for concurrent use.
 //
 // A producer registers a schema with the leader of the registry, and sends its first record at once. The other nodes learn of the
 // schema a little later, and until then they answer that it does not exist. So that answer is a temporary error at first.
 //
-// Waiting for every unknown id would let a producer of garbage stop the app. So once the wait has been in vain, there is none for
-// the new ids of the next minute.
+// Waiting for every unknown id would let a producer of garbage stop the app. So if an id is still unknown after the wait,
+// other new ids fail at once for the next minute.
 type doubts struct {
 	mu sync.Mutex
 	// until has the end of the wait for each id, or the zero time if it is over.

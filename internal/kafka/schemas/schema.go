@@ -88,7 +88,7 @@ func Prefix(id int) []byte {
 // for a short time. Its error is a serde.ErrFormat or a plan.ErrTemporary, unless there is no registry.
 func (c *Client) Read(data []byte) (*Type, []byte, error) { return c.read(data, c.doubts) }
 
-// read is Read. If doubts is nil, it believes at once that the registry does not have a schema.
+// read is Read. If doubts is nil, an id that the registry does not know is an error at once.
 func (c *Client) read(data []byte, doubts *doubts) (*Type, []byte, error) {
 	var key id
 	switch {

@@ -119,7 +119,7 @@ func (c *avroCodec) decoder(t *schemas.Type, key bool) (decoder, error) {
 	if err != nil {
 		return nil, err
 	}
-	var ofDefinition *avroGuard // for what the Go type lacks of its Definition
+	var ofDefinition *avroGuard // for the fields of the Definition that the Go type does not have
 	opts := []avro.Opt{avro.SkipUnknown()}
 	if c.derived != nil {
 		ofDefinition = matchAvro(c.derived, c.own, use).guard
