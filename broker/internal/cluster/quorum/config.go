@@ -8,6 +8,7 @@
 // replicas, not nodes: see [Replica].
 //
 //	<dir>/quorum-state                      term and vote, replaced atomically
+//	<dir>/metadata-log-end                  how long the log was, see [EndFile]
 //	<dir>/<offset>-<epoch>.checkpoint       a snapshot of the state machine
 //	<dir>/__cluster_metadata-0/*.log ...    the entries
 //
@@ -18,8 +19,8 @@
 //
 // # Order of writes
 //
-// As raft requires, a member writes quorum-state, then the entries, then syncs, and only then sends
-// messages and applies entries. The first start writes a checkpoint with the empty state and the
+// As raft requires, a member writes quorum-state, then the entries, then their end, each with a
+// sync, and only then sends messages and applies entries. The first start writes a checkpoint with the empty state and the
 // first voters, which is the same on all voters. A replica that joins later starts empty and gets
 // everything from the leader.
 //

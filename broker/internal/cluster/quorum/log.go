@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"path"
@@ -25,6 +26,7 @@ type disk struct {
 	fs  vfs.FS
 	dir string
 	log *storage.Log
+	end *logEnd
 
 	term, vote uint64 // as in quorum-state
 }
@@ -43,6 +45,11 @@ func openDisk(cfg *Config) (*disk, *checkpoint, error) {
 	}
 	for _, err := range damaged {
 		cfg.Logger.Warn().Err(err).Msg("a metadata checkpoint is damaged. Starting from the previous one. Check the disk")
+	}
+	if start == nil {
+		if err := beginVotes(cfg); err != nil {
+			return nil, nil, err
+		}
 	}
 	switch {
 	case start != nil:
@@ -70,11 +77,25 @@ func openDisk(cfg *Config) (*disk, *checkpoint, error) {
 		d.log.Close()
 		return nil, nil, fmt.Errorf("quorum: the metadata log is damaged: restore %s from a backup or another controller: %w", cfg.Dir, err)
 	}
-	if err := d.load(start); err != nil {
+	if d.end, err = openLogEnd(cfg.FS, cfg.Dir); err != nil {
 		d.log.Close()
 		return nil, nil, err
 	}
+	if err := d.load(start, Replica{cfg.NodeID, cfg.Directory}); err != nil {
+		d.close()
+		return nil, nil, err
+	}
 	return d, start, nil
+}
+
+func (d *disk) close() error { return errors.Join(d.log.Close(), d.end.file.Close()) }
+
+// beginVotes creates quorum-state before the first checkpoint, so that a later start can tell that it is lost.
+func beginVotes(cfg *Config) error {
+	if _, found, err := readVotes(cfg.FS, cfg.Dir); found || err != nil {
+		return err
+	}
+	return writeVotes(cfg.FS, cfg.Dir, 1, 0) // the term of the first checkpoint
 }
 
 // bootstrap writes the checkpoint of the empty state, which is the same on every first voter. Its
@@ -90,8 +111,11 @@ func bootstrap(cfg *Config) (*checkpoint, error) {
 }
 
 // load reads the entries after the checkpoint into memory.
-func (d *disk) load(start *checkpoint) error {
+func (d *disk) load(start *checkpoint, self Replica) error {
 	first := int64(start.index) // offset of the entry after the checkpoint
+	if have := uint64(max(first, d.log.EndOffset())); have < d.end.entries && !mutant.Is(mutant.LostMetadataVotes) {
+		return fmt.Errorf("%w: its metadata log has %d entries, but had %d before", ErrOutdated, have, d.end.entries)
+	}
 	replaced, err := d.replaced(start)
 	if err != nil {
 		return err
@@ -120,6 +144,11 @@ func (d *disk) load(start *checkpoint) error {
 		term = max(term, entries[len(entries)-1].GetTerm())
 	}
 	if !found {
+		alone := slices.Equal(start.voters.Voters, []uint64{self.raftID()}) && len(start.voters.VotersOutgoing) == 0 &&
+			!slices.ContainsFunc(entries, func(e *raftpb.Entry) bool { return e.GetType() != raftpb.EntryNormal })
+		if !alone { // it could vote twice in a term
+			return fmt.Errorf("%w: the file %s with its last vote is missing", ErrOutdated, stateFile)
+		}
 		zero := uint64(0)
 		state = &raftpb.HardState{Term: &term, Vote: &zero}
 	} else if state.GetTerm() < term {
@@ -192,23 +221,30 @@ func (d *disk) read(offset int64, term uint64) ([]*raftpb.Entry, error) {
 	return entries, nil
 }
 
-// save makes the state and the entries durable, in the order that raft requires.
-func (d *disk) save(state *raftpb.HardState, entries []*raftpb.Entry) error {
-	if state != nil {
-		if state.GetTerm() != d.term || state.GetVote() != d.vote {
-			if err := writeVotes(d.fs, d.dir, state.GetTerm(), state.GetVote()); err != nil {
-				return err
-			}
-			d.term, d.vote = state.GetTerm(), state.GetVote()
-		}
-		if err := d.SetHardState(state); err != nil {
+// saveState makes the term and the vote durable. Call it before install and save: a start refuses entries
+// of a later term.
+func (d *disk) saveState(state *raftpb.HardState) error {
+	if state == nil {
+		return nil
+	}
+	if state.GetTerm() != d.term || state.GetVote() != d.vote {
+		if err := writeVotes(d.fs, d.dir, state.GetTerm(), state.GetVote()); err != nil {
 			return err
 		}
+		d.term, d.vote = state.GetTerm(), state.GetVote()
 	}
+	return d.SetHardState(state)
+}
+
+// save makes entries durable.
+func (d *disk) save(entries []*raftpb.Entry) error {
 	if len(entries) == 0 {
 		return nil
 	}
 	if first := int64(entries[0].GetIndex()) - 1; first < d.log.EndOffset() {
+		if err := d.end.lower(uint64(first)); err != nil {
+			return err
+		}
 		if err := d.log.TruncateTo(first); err != nil {
 			return fmt.Errorf("quorum: truncate metadata log to %d: %w", first, err)
 		}
@@ -226,17 +262,26 @@ func (d *disk) save(state *raftpb.HardState, entries []*raftpb.Entry) error {
 	if err := d.log.Sync(); err != nil {
 		return fmt.Errorf("quorum: sync metadata log: %w", err)
 	}
+	if err := d.end.set(uint64(d.log.EndOffset())); err != nil {
+		return err
+	}
 	return d.MemoryStorage.Append(entries)
 }
 
 // install replaces everything by a checkpoint from the leader.
 func (d *disk) install(s *raftpb.Snapshot) error {
 	c := checkpointOf(s)
+	if err := d.end.lower(c.index); err != nil {
+		return err
+	}
 	if err := writeCheckpoint(d.fs, d.dir, c); err != nil {
 		return err
 	}
 	if err := d.log.ResetTo(int64(c.index)); err != nil {
 		return fmt.Errorf("quorum: reset metadata log to %d: %w", c.index, err)
+	}
+	if err := d.end.set(c.index); err != nil {
+		return err
 	}
 	return d.MemoryStorage.ApplySnapshot(s)
 }

@@ -69,7 +69,7 @@ func OpenMember(cfg Config) (*Member, error) {
 	m.setVoters(start.voters)
 	m.readable.Store(int64(start.index))
 	if err := cfg.StateMachine.Restore(int64(start.index), int32(start.term), start.state); err != nil {
-		return nil, errors.Join(fmt.Errorf("quorum: restore checkpoint %s: %w", start.name(), err), d.log.Close())
+		return nil, errors.Join(fmt.Errorf("quorum: restore checkpoint %s: %w", start.name(), err), d.close())
 	}
 	m.raft, err = raft.NewRawNode(&raft.Config{
 		ID:                        m.self().raftID(),
@@ -89,12 +89,12 @@ func OpenMember(cfg Config) (*Member, error) {
 		Logger:                    raftLogger{cfg.Logger},
 	})
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("quorum: start raft: %w", err), d.log.Close())
+		return nil, errors.Join(fmt.Errorf("quorum: start raft: %w", err), d.close())
 	}
 	if voters, _ := m.Members(); len(voters) == 1 && voters[0] == m.self() {
 		// No other member can lead, so there is no reason to wait for an election timeout.
 		if err := m.raft.Campaign(); err != nil {
-			return nil, errors.Join(fmt.Errorf("quorum: campaign: %w", err), d.log.Close())
+			return nil, errors.Join(fmt.Errorf("quorum: campaign: %w", err), d.close())
 		}
 	}
 	return m, nil
@@ -172,13 +172,16 @@ func (m *Member) Process() error {
 	}
 	for m.raft.HasReady() {
 		ready := m.raft.Ready()
+		if err := m.disk.saveState(ready.HardState); err != nil {
+			return err
+		}
 		if !raft.IsEmptySnap(ready.Snapshot) {
 			if err := m.install(ready.Snapshot); err != nil {
 				return err
 			}
 		}
 		m.number(ready.Entries)
-		if err := m.disk.save(ready.HardState, ready.Entries); err != nil {
+		if err := m.disk.save(ready.Entries); err != nil {
 			return err
 		}
 		m.send(ready.Messages)
@@ -359,5 +362,5 @@ func (m *Member) Offsets() (start, end int64) {
 // Close fails open requests and closes the log.
 func (m *Member) Close() error {
 	m.abandon(ErrClosed)
-	return m.disk.log.Close()
+	return m.disk.close()
 }

@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// ErrOutdated says that the cluster knows a later state of this replica than its directory has. The
+// ErrOutdated says that this replica once had a later state than its directory has. The
 // replica may have forgotten votes and acknowledgements, so it must never take part again.
 var ErrOutdated = errors.New("the data directory is outdated")
 
