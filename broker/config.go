@@ -220,6 +220,9 @@ type ClusterSettings struct {
 	Session    time.Duration // broker.session.timeout.ms
 	ReplicaLag time.Duration // replica.lag.time.max.ms
 
+	RecoveryTimeout     time.Duration // unclean.recovery.timeout.ms
+	WatermarkCheckpoint time.Duration // replica.high.watermark.checkpoint.interval.ms
+
 	LeaderRebalance  *bool         // auto.leader.rebalance.enable
 	ImbalanceCheck   time.Duration // leader.imbalance.check.interval.seconds
 	ImbalancePercent *int32        // leader.imbalance.per.broker.percentage

@@ -44,7 +44,7 @@ var ignoredSettings = []ignoredSetting{
 	{"a follower has one fetcher for each leader, with fixed sizes and times", `num.replica.fetchers replica.fetch.backoff.ms replica.fetch.max.bytes
 		replica.fetch.min.bytes replica.fetch.response.max.bytes replica.fetch.wait.max.ms replica.socket.timeout.ms replication.quota.window.*`},
 	{"the setting flush decides when records are on disk, and checkpoints have fixed intervals", `log.flush.scheduler.interval.ms
-		log.flush.offset.checkpoint.interval.ms log.flush.start.offset.checkpoint.interval.ms replica.high.watermark.checkpoint.interval.ms`},
+		log.flush.offset.checkpoint.interval.ms log.flush.start.offset.checkpoint.interval.ms`},
 	{"a node has one directory, log.dirs, which also contains the metadata", `metadata.log.dir alter.log.dirs.replication.quota.window.*
 		num.replica.alter.log.dirs.threads log.dir.failure.timeout.ms`},
 	{"the log of the metadata has fixed sizes and snapshots", `metadata.log.* metadata.max.* internal.metadata.*`},

@@ -112,7 +112,18 @@ func (m *metrics) background(gauge func(name, help string, value func() float64)
 	gauge("compaction_working", "1 while a log is being compacted.", func() float64 { return truth(compaction().Working) })
 	counter("compaction_recopied_replicas_total", "Number of replicas that were copied again because they had missed tombstones or transaction markers.", func() int64 { return b.node.Replicas.Recopies() })
 
-	counter("doubtful_logs_total", "Number of logs whose last write was unreadable after a crash, or that were damaged at the start.", func() int64 { return b.node.Replicas.Doubts() })
+	counter("doubtful_logs_total", "Number of logs that were damaged or too short at the start, or whose last write was unreadable.", func() int64 { return b.node.Replicas.Doubts() })
+	counter("unclean_elections_total", "Number of leaders that this controller has elected although they may lack committed records.", func() int64 { return b.node.Controller.UncleanElections() })
+	gauge("truncated_logs", "Directories with committed records that a replica had to remove because its leader lacked them. They count until they are restored or deleted.", func() float64 {
+		if b.node.Disk.Hung() != nil {
+			return -1
+		}
+		list, err := b.directory.Truncated()
+		if err != nil {
+			return -1
+		}
+		return float64(len(list))
+	})
 
 	verification := func() replica.Verification { return b.node.Replicas.Verification() }
 	counter("verification_passes_total", "Number of completed verifications of all logs on this node.", func() int64 { return verification().Passes })

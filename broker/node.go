@@ -3,6 +3,8 @@ package broker
 import (
 	"context"
 	"errors"
+	"fmt"
+	"path"
 	"slices"
 	"time"
 
@@ -35,7 +37,7 @@ func (b *Broker) startNode(context.Context) error {
 		Tick: b.cfg.Cluster.Tick, Heartbeat: b.cfg.Cluster.Heartbeat, Registration: registration,
 		Unfenced: func() { close(b.unfenced) }, Audit: b.audit, Quotas: b.quotas,
 		Controller: controller.Config{Partitions: b.cfg.Topics.Partitions, Replication: b.cfg.Topics.Replication,
-			Session: b.cfg.Cluster.Session, TopicDefaults: b.cfg.Topics.Defaults, Groups: b.cfg.Groups.Consumer.rules(),
+			Session: b.cfg.Cluster.Session, RecoveryTimeout: b.cfg.Cluster.RecoveryTimeout, TopicDefaults: b.cfg.Topics.Defaults, Groups: b.cfg.Groups.Consumer.rules(),
 			Imbalance: b.cfg.Cluster.imbalance(), Spread: b.cfg.Cluster.spread()},
 		Replicas: replicas, Groups: b.cfg.groups(), Transactions: transactions, Handlers: handlers,
 	})
@@ -57,7 +59,11 @@ func (b *Broker) startNode(context.Context) error {
 	if b.peers != nil {
 		cfg.Transport = b.peers
 	}
-	if err := b.node.Start(cfg); err != nil {
+	if err := b.node.Start(cfg); errors.Is(err, quorum.ErrOutdated) && b.cfg.clustered() {
+		return b.markOutdated(err)
+	} else if errors.Is(err, quorum.ErrOutdated) {
+		return fmt.Errorf("%w: restore a backup, or delete %s to start without the last changes of topics and settings", err, path.Join(cfg.Dir, quorum.EndFile))
+	} else if err != nil {
 		return err
 	}
 	b.started("quorum", func(context.Context) error { return b.node.Close() })
@@ -116,9 +122,6 @@ func (b *Broker) registration() (*kmsg.BrokerRegistrationRequest, error) {
 	request := controller.RegistrationRequest(&metadata.Broker{ID: b.cfg.NodeID, Incarnation: incarnation, Rack: b.cfg.Rack, Roles: b.cfg.Roles,
 		Listeners: listeners, Directory: b.membership.Outcome().Directory.ID(), Features: metadata.FeatureRanges()})
 	request.ClusterID = b.membership.ClusterID()
-	if epoch := b.book.Page().BrokerEpoch; epoch != nil && b.cfg.Flush == FlushSync {
-		request.PreviousBrokerEpoch = *epoch
-	}
 	return request, nil
 }
 
@@ -204,7 +207,8 @@ func (c *Config) replicas() replica.Config {
 		RetentionInterval: c.Topics.RetentionCheck, CleanerInterval: max(*c.Cleaner.Interval, time.Millisecond),
 		Cleaner:       storage.CleanerConfig{DedupeBytes: c.Cleaner.DedupeBytes, BytesPerSecond: c.Cleaner.BytesPerSecond},
 		Verify:        replica.VerifyConfig{Interval: c.Verify.Interval, BytesPerSecond: c.Verify.BytesPerSecond},
-		TopicDefaults: c.Topics.Defaults, ProducerExpiration: c.Limits.ProducerIDExpiration, Lag: c.Cluster.ReplicaLag}
+		TopicDefaults: c.Topics.Defaults, ProducerExpiration: c.Limits.ProducerIDExpiration, Lag: c.Cluster.ReplicaLag,
+		CheckpointInterval: c.Cluster.WatermarkCheckpoint}
 	if !*c.Cleaner.Enable {
 		r.CleanerInterval = -1
 	}

@@ -42,8 +42,20 @@ func RepairLog(dir string, dryRun bool, report io.Writer) error {
 	for _, m := range r.Missing {
 		fmt.Fprintf(report, "missing: offsets %d to %d: %s\n", m.From, m.To-1, m.Reason)
 	}
+	for _, lost := range r.Segments {
+		fmt.Fprintf(report, "missing: records of %s: %v\n", filepath.Base(lost.File), lost.Err)
+	}
 	if r.Journal != "" {
 		fmt.Fprintln(report, "journal:", r.Journal)
+	}
+	truncated, err := storage.ListTruncated(vfs.OS{}, root)
+	if err != nil {
+		return err
+	}
+	for _, t := range truncated {
+		if filepath.Base(t.Dir) == filepath.Base(dir) {
+			fmt.Fprintf(report, "truncated: the leader lacked records of this replica. To append them again, start the cluster and run `leat log repair %s`\n", t.Dir)
+		}
 	}
 	switch {
 	case r.Original != "":

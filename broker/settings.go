@@ -145,6 +145,8 @@ func (c *Config) brokerSettings() []setting {
 		{"broker.heartbeat.interval.ms", &cluster.Heartbeat, 2 * time.Second, atLeast(1), "Time between two heartbeats of a broker to the controller."},
 		{"broker.session.timeout.ms", &cluster.Session, 9 * time.Second, atLeast(1), "Time without a heartbeat after which a broker is fenced."},
 		{"replica.lag.time.max.ms", &cluster.ReplicaLag, 30 * time.Second, atLeast(1), "Time that a follower may lag behind the leader before it is no longer in sync."},
+		{"replica.high.watermark.checkpoint.interval.ms", &cluster.WatermarkCheckpoint, 5 * time.Second, atLeast(1), "Time between two checkpoints of the high watermarks. With them, a broker notices after a restart that its own log or that of the leader lacks committed records."},
+		{"unclean.recovery.timeout.ms", &cluster.RecoveryTimeout, 20 * time.Second, atLeast(1), "Time that an election waits for absent replicas after all in-sync replicas have crashed. Then the most complete of the others leads, unless they have found damage or do not sync."},
 		{"auto.leader.rebalance.enable", &cluster.LeaderRebalance, true, onOff, "Whether the controller moves leadership back to preferred leaders. The preferred leader of a partition is its first replica."},
 		{"leader.imbalance.check.interval.seconds", &cluster.ImbalanceCheck, 5 * time.Minute, atLeast(1), "Time between two checks for partitions that their preferred leader does not lead."},
 		{"leader.imbalance.per.broker.percentage", &cluster.ImbalancePercent, 10, between(0, 100), "Percentage of such partitions, of all that prefer a broker, above which leadership moves back to it."},

@@ -20,6 +20,12 @@ const (
 	JournalTrustsNames Name = "journal-trusts-names"
 	// DoubtfulLogLeads: a broker does not tell the controller that it has dropped the last write of a log.
 	DoubtfulLogLeads Name = "doubtful-log-leads"
+	// CrashedReplicaTrusted: a replica that has found no damage after a crash leads without a comparison.
+	CrashedReplicaTrusted Name = "crashed-replica-trusted"
+	// LostMetadataVotes: a node votes although it has lost entries of the metadata log that it had acknowledged.
+	LostMetadataVotes Name = "lost-metadata-votes"
+	// UnconfirmedISRCommits: a leader commits without replicas that the controller still counts as eligible.
+	UnconfirmedISRCommits Name = "unconfirmed-isr-commits"
 	// FollowerAckBeforeSync: a follower fetches on from what it did not sync.
 	FollowerAckBeforeSync Name = "follower-ack-before-sync"
 	// NoEpochCheck: a leader does not look whether a follower's log fits its own.

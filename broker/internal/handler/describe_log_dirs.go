@@ -2,16 +2,20 @@ package handler
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/broker/internal/access/audit"
+	"github.com/leatlog/leat/broker/internal/access/authorize"
+	"github.com/leatlog/leat/internal/kafka/logcheck"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // DescribeLogDirs (key 35), versions 1 to 5: KIP-113, KIP-827 (total and usable space), KIP-1066
-// (cordoned directories).
+// (cordoned directories). Package logcheck extends it.
 
 // LogDir is a directory with logs.
 type LogDir struct {
@@ -32,6 +36,13 @@ type LogSize struct {
 func describeLogDirs(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
 	body := request.Body.(*kmsg.DescribeLogDirsRequest)
 	response := body.ResponseKind().(*kmsg.DescribeLogDirsResponse)
+	if action := logcheck.ActionOf(body); action != 0 {
+		h.workers.submit(respond, func() {
+			h.checkLogs(request, body, action).AddTo(response)
+			respond(wire.Response{Body: response})
+		})
+		return
+	}
 	wanted := wantedLogs(body)
 	cordoned := h.Image().Cordoned(h.NodeID)
 	h.workers.submit(respond, func() { // finding the sizes may need the disk
@@ -42,6 +53,27 @@ func describeLogDirs(h *Handler, _ context.Context, request *wire.Request, respo
 		}
 		respond(wire.Response{Body: response})
 	})
+}
+
+// checkLogs serves the extension of package logcheck.
+func (h *Handler) checkLogs(request *wire.Request, body *kmsg.DescribeLogDirsRequest, action logcheck.Action) logcheck.Report {
+	var partitions []metadata.TopicPartition
+	seen := map[metadata.TopicPartition]bool{}
+	for _, t := range body.Topics {
+		for _, index := range t.Partitions {
+			if p := (metadata.TopicPartition{Topic: t.Topic, Partition: index}); !seen[p] {
+				seen[p], partitions = true, append(partitions, p)
+			}
+		}
+	}
+	report := h.CheckLogs(action, partitions)
+	for _, r := range report.Replicas {
+		if action == logcheck.Repair && r.State == logcheck.Copying {
+			h.Audit.Changed(authorize.AuditClient(request), audit.Change{API: wire.Name(request.Key), Name: r.Topic,
+				Detail: fmt.Sprintf("repair the replica of partition %d", r.Partition)})
+		}
+	}
+	return report
 }
 
 // wantedLogs returns the logs in the request, nil for all.

@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/access/audit"
 	"github.com/leatlog/leat/broker/internal/access/authorize"
 	"github.com/leatlog/leat/broker/internal/access/limit"
+	"github.com/leatlog/leat/internal/kafka/logcheck"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
@@ -48,6 +49,8 @@ type Dependencies struct {
 	Quotas *limit.Meter
 	// LogDirs returns the directories with logs.
 	LogDirs func() []LogDir
+	// CheckLogs applies an action to the replicas of some partitions on this broker.
+	CheckLogs func(logcheck.Action, []metadata.TopicPartition) logcheck.Report
 	// Brokers returns the number of brokers in the cluster, including those that are about to
 	// register.
 	Brokers func() int

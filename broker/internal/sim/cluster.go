@@ -117,7 +117,7 @@ func (c *Cluster) start() {
 	if c.s.random.IntN(3) == 0 {
 		c.bulkBytes = 200 // the writes of the simulator are small, and would all go through the journal
 	}
-	c.losesDisks = c.minISR == 2 && c.s.random.IntN(2) == 0
+	c.losesDisks = c.s.random.IntN(2) == 0
 	for id := int32(1); id <= nodeCount; id++ {
 		directory, _ := metadata.NewUUID(reader{c.s})
 		c.nodes[id] = &machine{c: c, id: id, disk: vfs.NewMem(), directory: directory}
@@ -181,20 +181,20 @@ const healTime = 90 * time.Second
 func (c *Cluster) boot(id int32) {
 	n := c.nodes[id]
 	err := n.boot()
-	if err != nil && c.flipped != nil && c.flipped.node == n {
-		c.say("node %d refuses to start: %v", id, err)
-		c.flipped = nil
-		c.stats.RefusedStarts++
-		c.wipe(n)
-		err = n.boot()
-	}
 	lacksRecords := n.needsSpace || slices.ContainsFunc(c.damaged, func(d damaged) bool { return d.node == id })
 	if n.full && lacksRecords && errors.Is(err, vfs.ErrNoSpace) {
 		// The node must copy records from the journal to their logs, and asks the operator for space.
 		n.empty()
 		err = n.boot()
 	}
-	if err != nil {
+	if err != nil && (n.lostFile || c.flipped != nil && c.flipped.node == n) {
+		c.say("node %d refuses to start: %v", id, err)
+		c.flipped = nil
+		c.stats.RefusedStarts++
+		c.wipe(n)
+		err = n.boot()
+	}
+	if n.lostFile = false; err != nil {
 		c.fail("I11: node %d does not start: %v", id, err)
 	}
 }

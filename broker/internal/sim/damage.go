@@ -16,7 +16,7 @@ var (
 	indexFiles      = []string{".index", ".timeindex", ".txnindex"}
 	snapshotFiles   = []string{".snapshot"}
 	checkpointFiles = []string{"leader-epoch-checkpoint", "recovery-point-offset-checkpoint", "log-start-offset-checkpoint", "partition.metadata",
-		"cleaner-offset-checkpoint", "removal-offset-checkpoint"}
+		"cleaner-offset-checkpoint", "removal-offset-checkpoint", "segments-checkpoint"}
 )
 
 // damaged is a replica with a damaged log that has not been repaired yet.
@@ -192,7 +192,7 @@ func (c *Cluster) enoughWithout(node int32, tp topicPartition) bool {
 		return false
 	}
 	m := &t.Partitions[tp.partition]
-	return m.Leader > 0 && len(m.ISR) >= 2 && !slices.Contains(m.ISR, node) && !slices.Contains(m.ELR, node)
+	return m.Leader > 0 && len(m.ISR) >= 2 && !slices.Contains(slices.Concat(m.ISR, m.ELR, m.LastKnownELR), node)
 }
 
 func (c *Cluster) cutOff(n *machine, file string) {

@@ -24,7 +24,7 @@ type flippedVote struct {
 // start could detect it when another node has just lost its disk.
 func (c *Cluster) flipQuorum(n *machine) {
 	n.kill(false)
-	files := quorumFiles(n.disk, "data/quorum")
+	files := filesIn(n.disk, "data/quorum")
 	if len(files) == 0 {
 		c.fail("I11: node %d has no metadata log", n.id)
 		return
@@ -47,8 +47,8 @@ func (c *Cluster) flipQuorum(n *machine) {
 	})
 }
 
-// quorumFiles returns the files in a directory and its subdirectories.
-func quorumFiles(disk *vfs.Mem, directory string) (files []string) {
+// filesIn returns the files in a directory and its subdirectories.
+func filesIn(disk *vfs.Mem, directory string) (files []string) {
 	names, err := disk.List(directory)
 	if err != nil {
 		return nil
@@ -58,7 +58,7 @@ func quorumFiles(disk *vfs.Mem, directory string) (files []string) {
 		if info, err := disk.Stat(file); err != nil || strings.HasSuffix(name, ".lock") {
 			continue
 		} else if info.IsDir() {
-			files = append(files, quorumFiles(disk, file)...)
+			files = append(files, filesIn(disk, file)...)
 		} else {
 			files = append(files, file)
 		}

@@ -72,6 +72,8 @@ var faults = []fault{
 	{name: "flipped bit in the journal", weight: 90, may: mayLose, inject: (*Cluster).flipJournal},
 	{name: "flipped bits in the last write of two journals", weight: 30, may: mayLose, inject: (*Cluster).flipLastRounds},
 	{name: "blocks of the journal lost", weight: 30, may: mayLose, inject: (*Cluster).loseRounds},
+	{name: "file lost in a crash of all", weight: 150, may: mayLoseFile, inject: (*Cluster).loseFile},
+	{name: "last segments lost in a crash of all", weight: 30, may: mayLoseFile, inject: (*Cluster).loseLastSegments},
 	{name: "flipped bit in the address book", weight: 15, may: mayLose, inject: (*Cluster).flipAddressBook},
 	{name: "flipped bits in headers of all journals", weight: 1, inject: (*Cluster).flipHeaders},
 	{name: "flipped bit in an index", weight: 3, may: isUp, inject: func(c *Cluster, n *machine) { c.flip(n, indexFiles) }},
@@ -98,7 +100,12 @@ func steady(c *Cluster, _ *machine) bool    { return !c.rolling }
 func maySetClocks(c *Cluster, _ *machine) bool { return c.wrongClocks }
 
 // mayLose reports whether a replica may be lost.
-func mayLose(c *Cluster, _ *machine) bool { return c.losesDisks && c.flipped == nil && c.allInSync() }
+func mayLose(c *Cluster, _ *machine) bool { return c.minISR == 2 && c.mayDamage() }
+
+// mayLoseFile reports whether a node may lose any of its files, including those with its vote.
+func mayLoseFile(c *Cluster, _ *machine) bool { return c.mayDamage() && c.quorumWhole() }
+
+func (c *Cluster) mayDamage() bool { return c.losesDisks && c.flipped == nil && c.allInSync() }
 
 // mayWipe reports whether a node may be lost with its vote.
 func mayWipe(c *Cluster, n *machine) bool { return mayLose(c, n) && c.quorumWhole() }

@@ -116,8 +116,8 @@ func (c *Cluster) minority(wrong func() bool) {
 // were eligible have dropped a torn write after a power failure.
 func (c *Cluster) waitsFor(node int32) bool {
 	for _, p := range c.newest.Partitions() {
-		doubtful := slices.ContainsFunc(p.LastKnownELR, func(id int32) bool { return id != node })
-		if p.Leader < 0 && doubtful && (slices.Equal(p.ELR, []int32{node}) || len(p.ELR) == 0 && slices.Contains(p.LastKnownELR, node)) {
+		sound := slices.ContainsFunc(p.LastKnownELR, func(id int32) bool { return id != node && !slices.Contains(p.Doubtful, id) })
+		if p.Leader < 0 && len(p.Doubtful) > 0 && !sound && slices.Contains(slices.Concat(p.ELR, p.LastKnownELR), node) {
 			return true
 		}
 	}

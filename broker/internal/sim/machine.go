@@ -31,6 +31,8 @@ const (
 	replicaLag     = 2 * time.Second
 	verifyInterval = 3 * time.Second
 	diskTimeout    = 1500 * time.Millisecond
+
+	checkpointInterval = 3 * time.Second
 )
 
 const clientListener = "PLAINTEXT"
@@ -49,6 +51,7 @@ type machine struct {
 	refused    bool  // an operation has failed since then, or has found the disk full
 	hang       *hang // nil while the disk answers
 	full       bool  // only quota bytes are free
+	lostFile   bool  // the next start may refuse the disk
 	needsSpace bool  // the next start may have to copy from the journal
 	quota      vfs.Quota
 	wall       wallClock
@@ -63,9 +66,8 @@ type process struct {
 	*node.Node
 	membership *node.Membership
 	gossip     *gossipView
-	listens    bool  // for clients
-	previous   int64 // the epoch of the last registration, -1 for none
-	leaving    bool  // it stops when others lead its partitions
+	listens    bool // for clients
+	leaving    bool // it stops when others lead its partitions
 
 	clients, nodes *endpoint
 
@@ -111,7 +113,7 @@ func (n *machine) running() *process {
 func (n *machine) boot() error {
 	c := n.c
 	n.sick, n.failed, n.refused, n.hang = false, false, false, nil // the disk was replaced
-	p := &process{node: n, life: c.s.newLife(), previous: -1, checked: map[topicPartition]int64{}}
+	p := &process{node: n, life: c.s.newLife(), checked: map[topicPartition]int64{}}
 	p.gossip = &gossipView{p: p, seen: map[int32]sighting{}}
 	n.starting = p
 	opening, known := true, false
@@ -145,9 +147,6 @@ func (p *process) openMembership(known func()) error {
 	book, err := node.OpenAddressBook(n.disk, "data", logger)
 	if err != nil {
 		return err
-	}
-	if epoch := book.Page().BrokerEpoch; epoch != nil {
-		p.previous = *epoch
 	}
 	p.membership, err = node.OpenMembership(node.MembershipConfig{Runtime: p.runtime(), Random: reader{n.c.s}, Logger: logger, Book: book, Known: known, Fatal: p.fatal,
 		Formation: quorum.FormationConfig{Dir: "data/quorum", FS: n.disk, Self: quorum.Candidate{Node: n.id, Controller: true, Expect: nodeCount, Address: p.gossip.Address()}},
@@ -184,11 +183,11 @@ func (p *process) start() error {
 		Runtime: p.runtime(), Membership: p.membership, Random: reader{c.s}, Logger: logger, Network: p, Fatal: p.fatal,
 		Directory: directory, Disk: disk, DiskTimeout: diskTimeout, Tick: tick, Heartbeat: heartbeat, Registration: p.registration(),
 		Unfenced: func() { p.listens = true },
-		Controller: controller.Config{Partitions: 1, Replication: 3, Session: session, TopicDefaults: c.topicDefaults(),
+		Controller: controller.Config{Partitions: 1, Replication: 3, Session: session, RecoveryTimeout: c.recoveryTimeout(), TopicDefaults: c.topicDefaults(),
 			Imbalance: controller.Imbalance{Check: 20 * time.Second, Percent: 0}},
 		Replicas: replica.Config{Clock: replica.Clock{Now: n.time, AfterFunc: p.life.AfterFunc, Sleep: p.life.Sleep}, TopicDefaults: c.topicDefaults(),
 			RetentionInterval: retentionInterval, CleanerInterval: cleanerInterval, Cleaner: storage.CleanerConfig{BytesPerSecond: cleanerBytesPerSecond},
-			Verify: replica.VerifyConfig{Interval: verifyInterval}, Lag: replicaLag, Go: p.life.Go,
+			Verify: replica.VerifyConfig{Interval: verifyInterval}, Lag: replicaLag, CheckpointInterval: checkpointInterval, Go: p.life.Go,
 			NewBell: func() replica.Bell { return &bell{s: c.s} }, Committer: p},
 		Groups: groupConfig(), Transactions: txn.DefaultConfig(),
 		Handlers: handler.Config{FetchSessions: 1000, DeleteTopics: true, OffsetsPartitions: 2, OffsetsReplication: 3, TransactionsPartitions: 2, TransactionsReplication: 3, TransactionsMinISR: 2,
@@ -211,11 +210,9 @@ func (p *process) registration() *kmsg.BrokerRegistrationRequest {
 	n := p.node
 	incarnation, _ := metadata.NewUUID(reader{n.c.s})
 	host := fmt.Sprintf("node%d", n.id)
-	request := controller.RegistrationRequest(&metadata.Broker{ID: n.id, Incarnation: incarnation, Directory: n.directory,
+	return controller.RegistrationRequest(&metadata.Broker{ID: n.id, Incarnation: incarnation, Directory: n.directory,
 		Roles: []string{"broker", "controller"}, Features: metadata.FeatureRanges(),
 		Listeners: []metadata.Listener{{Name: clientListener, Host: host, Port: 9092}, {Name: node.InterNode, Host: host, Port: 9093}}})
-	request.PreviousBrokerEpoch = p.previous
-	return request
 }
 
 // fatal ends a process that cannot go on. It is started again if its disk is the reason.

@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/log/replica"
@@ -64,6 +66,11 @@ func (p *process) close() {
 			_ = l.Close() // on a disk that fails or is full, this is the same as a kill
 		}
 	})
+	// The directory would wait for the goroutine that removes deleted logs, which was killed.
+	names, _ := p.node.disk.List("data")
+	if !slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(name, "-delete") }) {
+		_ = p.directory.Close()
+	}
 	if err := p.Quorum.Member().Close(); err != nil {
 		p.node.c.fail("I11: the metadata log of node %d cannot be closed: %v", p.node.id, err)
 	}

@@ -53,6 +53,12 @@ type Partition struct {
 	Leader         int32   `json:"leader"`                   // -1 for none
 	LeaderEpoch    int32   `json:"leader_epoch"`             // increases with every change of the leader
 	PartitionEpoch int32   `json:"partition_epoch"`          // increases with every change
+	// Doubtful are the replicas in LastKnownELR that have found damage, or that acknowledged records
+	// without a sync.
+	Doubtful []int32 `json:"doubtful,omitempty"`
+	// UncleanEpoch is the last leader epoch whose leader may have lacked committed records when it was
+	// elected, or 0.
+	UncleanEpoch int32 `json:"unclean_epoch,omitempty"`
 	// Adding are the replicas that a reassignment adds, Removing those that leave when all new
 	// replicas are in sync. Both are part of Replicas.
 	Adding   []int32 `json:"adding,omitempty"`

@@ -3,6 +3,8 @@ package authorize
 import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/logcheck"
 )
 
 // These rules check nothing before the handler.
@@ -61,7 +63,7 @@ var rules = map[kmsg.Key]rule{
 	kmsg.ListTransactions:     screen(screenListTransactions),
 
 	kmsg.DescribeACLs:                 needCluster(Describe),
-	kmsg.DescribeLogDirs:              needCluster(Describe),
+	kmsg.DescribeLogDirs:              screen(screenDescribeLogDirs),
 	kmsg.DescribeQuorum:               needCluster(Describe),
 	kmsg.DescribeUserSCRAMCredentials: needCluster(Describe),
 	kmsg.ListPartitionReassignments:   needCluster(Describe),
@@ -86,4 +88,11 @@ func need[Q kmsg.Request](operation kmsg.ACLOperation, resource kmsg.ACLResource
 
 func needCluster(operation kmsg.ACLOperation) rule {
 	return need(operation, OnCluster, func(kmsg.Request) string { return TheCluster })
+}
+
+func screenDescribeLogDirs(s *screening, r *kmsg.DescribeLogDirsRequest) *kerr.Error {
+	if logcheck.ActionOf(r) > logcheck.Show {
+		return s.Needs(Alter, OnCluster, TheCluster)
+	}
+	return s.Needs(Describe, OnCluster, TheCluster)
 }

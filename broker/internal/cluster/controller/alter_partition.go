@@ -11,9 +11,9 @@ import (
 
 // AlterPartition (KIP-497, KIP-841, KIP-903): a leader asks for other in-sync replicas. A leader
 // that leaves itself out resigns, because its log is damaged or its disk is full or failing.
-// Another replica then becomes the leader, if possible. With fewer than min.insync.replicas in
-// sync, the resigned one stays eligible, because it has all acknowledged records. A follower leaves
-// itself out if its log is damaged, and is no longer eligible.
+// Another replica then becomes the leader, if possible. The resigned one stays eligible until the next
+// leader commits without it. A follower leaves itself out if its log is damaged, and is no longer
+// eligible. A leader also confirms in-sync replicas that the controller has chosen (partition_edit.go).
 
 func (c *Controller) alterPartition(request *kmsg.AlterPartitionRequest, response *kmsg.AlterPartitionResponse) *kerr.Error {
 	b, err := c.registered(request.BrokerID, request.BrokerEpoch)
@@ -96,8 +96,8 @@ func (c *Controller) alterISR(leader int32, topic *metadata.Topic, rules partiti
 	edit := editPartition(topic.ID, p, rules)
 	edit.next.ISR = isr
 	givesUp := !slices.Contains(isr, leader)
-	if givesUp {
-		edit.resigned, edit.elect = leader, online
+	if edit.confirmed = !givesUp; givesUp {
+		edit.resigned = leader
 		if leader != p.Leader {
 			edit.suspect, edit.logs = leader, logsLost
 		}

@@ -110,12 +110,19 @@ func (c *Controller) registerBroker(request *kmsg.BrokerRegistrationRequest, res
 	case !known: // it has no replicas
 	case next.Directory != b.Directory:
 		left = logsLost
-	case request.PreviousBrokerEpoch < b.LogsEpoch || request.PreviousBrokerEpoch > b.Epoch:
-		left = logsUncertain
+	case request.PreviousBrokerEpoch < b.LogsEpoch || request.PreviousBrokerEpoch > b.Epoch || shutdownOf(request) == CrashWithoutSync:
+		left = logsDoubtful
+	case shutdownOf(request) == Crash && !mutant.Is(mutant.CrashedReplicaTrusted):
+		left = logsUnverified
 	}
+	// The registration comes last. This controller may fail between two proposals, and a broker that finds its
+	// registration in the metadata must not find itself as the leader of a log that it may have lost.
+	if known && !b.Fenced {
+		c.propose([]metadata.Change{&metadata.BrokerFenceChange{ID: b.ID, Epoch: b.Epoch, Fenced: true}})
+	}
+	c.propose(c.deactivate(next.ID, left))
 	next.Epoch, next.Fenced = c.image.NextBrokerEpoch(), true
 	c.propose([]metadata.Change{next.Change()})
-	c.propose(c.deactivate(next.ID, left))
 	s = &session{epoch: next.Epoch, deadline: c.now.Add(c.cfg.Session), heard: true, last: c.now, registered: -1, shutdown: -1}
 	c.sessions[next.ID] = s
 	c.afterCommit(func(image *metadata.Image) { s.registered = image.Offset() })
@@ -213,7 +220,7 @@ func (c *Controller) unregisterBroker(request *kmsg.UnregisterBrokerRequest, _ *
 		changes = append(changes, &metadata.ConfigChange{Resource: metadata.BrokerResource, Name: strconv.Itoa(int(id)), Key: metadata.CordonedLogDirs})
 	}
 	c.propose(changes)
-	c.propose(c.deactivate(id, logsUncertain))
+	c.propose(c.deactivate(id, logsDoubtful))
 	return nil
 }
 

@@ -12,47 +12,45 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// Elections among replicas that may have lost records. KIP-966 calls this unclean recovery.
+// Elections among replicas that have crashed. KIP-966 calls this unclean recovery.
 //
 // # The problem
 //
-// The power of three nodes fails, and the last write of one of them is unreadable afterwards. If that node led,
-// the other two would truncate their logs to match its shorter one. So a replica that cannot prove that it has
-// all its records must not lead. But after a power failure this can be true of all replicas, and one of them has to.
+// The power of three nodes fails, and a repair of the file system empties the last segment of one of them. That
+// node sees a valid, empty log. If it led, the other two would truncate their logs to match. A node cannot always
+// know what it has lost, so after a crash it never leads on its own word. But all replicas may have crashed, and
+// one of them has to lead.
 //
 // # Outline
 //
-//  1. A broker opens its logs while it is fenced. Its first heartbeat names those that are doubtful. (If it does not
-//     sync before it acknowledges, all of them are, and its registration says so.)
-//  2. The controller removes these replicas from the in-sync and the eligible replicas before it unfences the
-//     broker. If they were eligible, it keeps them in LastKnownELR.
-//  3. While an in-sync or eligible replica remains, only that one can lead, however long it is away. The doubtful
-//     replicas follow it, and copy what they lack.
-//  4. Otherwise the partition has no leader. Brokers report the ends of their logs of such partitions in each
-//     heartbeat, and the controller elects the most complete log: the one with the newest leader epoch, and among
-//     those the longest. A leader has all acknowledged records of earlier epochs, so no other log has more of them.
+//  1. A broker that registers after a crash leaves the in-sync and the eligible replicas of all its partitions. If
+//     it was one of them, the controller keeps it in LastKnownELR. It is also listed as Doubtful if it did not sync
+//     before it acknowledged, or if its first heartbeat reports that it has found damage in the log.
+//  2. If an in-sync or eligible replica is active, that one leads. The crashed replicas follow it, and copy what
+//     they lack. This is the usual case after the crash of one node.
+//  3. Otherwise the partition has no leader. Brokers report the ends of their logs of such partitions in each
+//     heartbeat. When all replicas that were in sync have reported, the controller elects the most complete log:
+//     the one with the newest leader epoch, and among those the longest.
+//  4. If some of them stay away for Config.RecoveryTimeout, the most complete of the others leads, provided that
+//     one of those was in sync and is not doubtful. This loses records only if they have all lost them without a
+//     trace. It counts as an unclean election, so that operators get an alert, and followers keep the records that
+//     they have to truncate.
+//  5. If all that are back are doubtful, the partition waits. An operator can ask for an unclean election, and
+//     unclean.leader.election.enable does so after the timeout.
 //
-// The controller compares all replicas, not only those of LastKnownELR. With min.insync.replicas=1 that list has
-// only the broker that happened to restart last, although the others were in sync until the power failed. It waits
-// for the replicas in the list without a limit, and for the others for absentPatience. An operator who cannot wait
-// can ask for an unclean election.
+// A partition with one replica has no other log to compare, so that replica leads at once.
 //
 // # Invariants
 //
 //   - A report counts only in the leader epoch in which it was made. That epoch has no leader, so the log does not
 //     change.
 //   - Reports belong to the session of their broker. A restart, which can shorten logs, drops them. A new controller
-//     gets them again with the next heartbeats.
+//     gets them again with the next heartbeats, and begins the timeout again.
 //
 // # Rejected design
 //
-// Kafka treats every broker that was not shut down cleanly as doubtful, because it does not sync. Then no partition
-// would have a leader after a power failure until all its replicas are back. A broker that syncs and finds no trace
-// of an unreadable write knows that it has its records.
-
-// absentPatience is how long an election waits for a replica that was not eligible. It covers machines that need
-// longer to boot than others.
-const absentPatience = time.Minute
+// A broker that syncs and finds no trace of damage once counted as complete, so that it could lead without
+// waiting for the others. Twice a kind of damage that left no trace then shortened the intact replicas.
 
 // LogReport describes a log that is doubtful, or whose partition has no leader.
 type LogReport struct {
@@ -62,7 +60,8 @@ type LogReport struct {
 	LeaderEpoch int32
 	LastEpoch   int32 // newest leader epoch in the log, or -1
 	End         int64 // the log is durable up to this offset
-	Doubtful    bool  // it may lack records that it had before the broker started
+	Committed   int64 // the broker knows that the records below this offset were committed
+	Doubtful    bool  // the broker has found that it may lack records, and has not reported that before
 	Damaged     bool  // it has had records up to End, but cannot be read or lead without a repair
 }
 
@@ -99,6 +98,7 @@ func logReports(request *kmsg.BrokerHeartbeatRequest) (reports []LogReport, refu
 type reported struct {
 	LogReport
 	since time.Time // when the broker first made it in this leader epoch
+	stuck bool      // operators were told that the election waits
 }
 
 // partitionOf returns the partition of a report, or nil if the broker has no replica of it.
@@ -121,13 +121,13 @@ func (c *Controller) takeReports(broker int32, s *session, reports []LogReport) 
 		if _, repeated := s.logs[id]; p == nil || repeated {
 			continue
 		}
-		s.logs[id] = reported{r, c.now}
+		s.logs[id] = reported{LogReport: r, since: c.now}
 		if was, ok := before[id]; ok && was.LeaderEpoch == r.LeaderEpoch {
-			s.logs[id] = reported{r, was.since}
+			s.logs[id] = reported{r, was.since, was.stuck}
 		}
 		if r.Doubtful && len(p.Replicas) > 1 {
 			e := editPartition(t.ID, p, c.rules(t))
-			e.remove(broker, logsUncertain)
+			e.remove(broker, logsDoubtful)
 			if change := e.finish(); change != nil {
 				changes = append(changes, change)
 			}
@@ -136,23 +136,40 @@ func (c *Controller) takeReports(broker int32, s *session, reports []LogReport) 
 	c.propose(changes)
 }
 
-// compareLogs elects leaders for the partitions in the reports of a broker that have no eligible replica.
+// compareLogs elects leaders for the partitions in the reports of a broker that have none.
 func (c *Controller) compareLogs(broker int32, s *session, reports []LogReport) {
 	var changes []metadata.Change
+	var stuck ElectionsStuck
 	done := map[partitionID]bool{}
 	for _, r := range reports {
 		id := partitionID{r.Topic, r.Partition}
 		t, p := c.partitionOf(broker, &r)
-		if p == nil || done[id] || p.Leader >= 0 || p.LeaderEpoch != r.LeaderEpoch || len(p.ISR)+len(p.ELR) > 0 {
+		if p == nil || done[id] || p.Leader >= 0 || p.LeaderEpoch != r.LeaderEpoch {
 			continue
 		}
 		done[id] = true
-		logs := c.reportedLogs(t.ID, p)
-		if !c.heardEnough(p, logs, c.now.Sub(s.logs[id].since) >= absentPatience) {
+		own, logs, rules := s.logs[id], c.reportedLogs(t.ID, p), c.rules(t)
+		w := c.witnessesOf(p, logs)
+		waited := c.now.Sub(own.since) >= c.cfg.RecoveryTimeout
+		e := editPartition(t.ID, p, rules)
+		switch e.mostComplete = mostComplete(p, logs); {
+		case len(logs) == 0:
+			continue
+		case w.heard > 0 && len(w.absent) == 0 && (waited || w.othersAbsent == 0 || w.sound > 1):
+			e.mayLose = logs[e.mostComplete].End < w.committed
+		case !waited:
+			continue
+		case w.sound > 0 || rules.unclean:
+			e.mayLose = true
+		default:
+			if !own.stuck {
+				own.stuck = true
+				s.logs[id] = own
+				stuck.Partitions = append(stuck.Partitions, metadata.TopicPartition{Topic: t.Name, Partition: p.ID})
+				stuck.Absent = append(stuck.Absent, withoutAll(w.absent, stuck.Absent)...)
+			}
 			continue
 		}
-		e := editPartition(t.ID, p, c.rules(t))
-		e.mostComplete = mostComplete(p, logs)
 		if change := e.finish(); change != nil {
 			changes = append(changes, change)
 		}
@@ -160,7 +177,28 @@ func (c *Controller) compareLogs(broker int32, s *session, reports []LogReport) 
 	if len(changes) > 0 {
 		c.note(LogsCompared{Partitions: len(changes)})
 	}
+	if len(stuck.Partitions) > 0 {
+		c.note(stuck)
+	}
 	c.propose(changes)
+}
+
+// noteUncleanElections tells operators of the changes that elect a leader that may lack committed records. Call it
+// before the changes are applied.
+func (c *Controller) noteUncleanElections(changes []metadata.Change) {
+	var elections UncleanElections
+	for _, change := range changes {
+		p, ok := change.(*metadata.PartitionChange)
+		if !ok || p.UncleanEpoch == 0 {
+			continue
+		}
+		if t, known := c.image.TopicByID(p.Topic); known && t.Partitions[p.ID].UncleanEpoch != p.UncleanEpoch {
+			elections.Partitions = append(elections.Partitions, metadata.TopicPartition{Topic: t.Name, Partition: p.ID})
+		}
+	}
+	if len(elections.Partitions) > 0 {
+		c.note(elections)
+	}
 }
 
 // reportedLogs returns the valid reports of the active replicas of a partition without a leader.
@@ -176,44 +214,84 @@ func (c *Controller) reportedLogs(topic metadata.UUID, p *metadata.Partition) ma
 	return logs
 }
 
-// heardEnough reports whether an election need not wait for more reports. It needs one from a replica that was
-// eligible. Otherwise it would be an unclean election, which only an operator may decide on.
-func (c *Controller) heardEnough(p *metadata.Partition, logs map[int32]LogReport, waited bool) bool {
-	enough := false
-	for _, id := range p.Replicas {
-		_, heard := logs[id]
-		_, registered := c.image.Broker(id)
-		wasEligible := slices.Contains(p.LastKnownELR, id)
-		if !heard && registered && (wasEligible || !waited) {
-			return false
-		}
-		enough = enough || heard && wasEligible
+// witnesses describes the replicas of a partition without a leader that were in sync. Each of them had all
+// committed records.
+type witnesses struct {
+	heard  int     // they have reported their logs
+	sound  int     // they have reported logs of which no loss is known
+	absent []int32 // they have not reported, and their brokers are still members of the cluster
+	// othersAbsent is the number of absent replicas that were not in sync. They matter only if a single
+	// witness has lost more records than they lacked.
+	othersAbsent int
+	committed    int64 // one of them knows that the records below this offset were committed
+}
+
+func (c *Controller) witnessesOf(p *metadata.Partition, logs map[int32]LogReport) (w witnesses) {
+	for _, id := range p.LastKnownELR {
+		w.committed = max(w.committed, logs[id].Committed)
 	}
-	return enough
+	for _, id := range p.Replicas {
+		r, heard := logs[id]
+		_, registered := c.image.Broker(id)
+		switch wasInSync := remembers(p, id) || slices.Contains(p.ISR, id); {
+		case heard && wasInSync:
+			if w.heard++; !r.Damaged && !slices.Contains(p.Doubtful, id) && r.End >= w.committed {
+				w.sound++
+			}
+		case heard || !registered:
+		case wasInSync:
+			w.absent = append(w.absent, id)
+		default:
+			w.othersAbsent++
+		}
+	}
+	return w
 }
 
 // mostComplete returns the replica with the most complete of the logs, or -1 if there are none.
 //
-// A damaged log wins only if it may be the last copy of acknowledged records: it was eligible, no intact log was,
-// and it reaches further than all of them. Its partition then stays offline until an operator repairs it. If
-// another replica led, the damaged log would be emptied.
+// The replicas that were in sync are compared first. A newer epoch does not prove that another replica is better:
+// it may have led briefly, and a later leader may have committed older records that it never got. So such a
+// replica wins only if the best log is a part of its own, or lacks records that it knows to be committed.
+//
+// A damaged log wins only if it may be the last copy of committed records. Its partition then stays offline until
+// an operator repairs it. If another replica led, the damaged log would be emptied.
 func mostComplete(p *metadata.Partition, logs map[int32]LogReport) int32 {
-	best, intactEligible := int32(-1), false
-	for _, id := range p.Replicas {
+	best := int32(-1)
+	for _, id := range p.LastKnownELR {
+		if r, heard := logs[id]; heard && !r.Damaged && (best < 0 || r.ahead(logs[best])) {
+			best = id
+		}
+	}
+	intactInSync := best >= 0
+	for _, id := range withoutAll(p.Replicas, p.LastKnownELR) {
 		r, heard := logs[id]
 		if !heard || r.Damaged {
 			continue
 		}
-		intactEligible = intactEligible || slices.Contains(p.LastKnownELR, id)
-		if best < 0 || cmp.Or(cmp.Compare(r.LastEpoch, logs[best].LastEpoch), cmp.Compare(r.End, logs[best].End)) > 0 {
+		if b := logs[best]; best < 0 || r.ahead(b) && (!intactInSync || b.LastEpoch < 0 || b.LastEpoch == r.LastEpoch || b.End < r.Committed) {
 			best = id
 		}
 	}
 	for _, id := range p.LastKnownELR {
+		r, heard := logs[id]
+		if !heard || !r.Damaged {
+			continue
+		}
 		// Damage can hide the newest epoch of a log, so it is ahead if either number is larger.
-		if r, heard := logs[id]; heard && !intactEligible && (best < 0 || r.LastEpoch > logs[best].LastEpoch || r.End > logs[best].End) {
+		if b := logs[best]; best < 0 || b.End < min(r.Committed, r.End) || !intactInSync && (r.LastEpoch > b.LastEpoch || r.End > b.End) {
 			best = id
 		}
 	}
 	return best
+}
+
+// ahead reports whether a log has a newer leader epoch than another one, or the same epoch and more records. A log
+// without records has no epoch, but may have reached any offset before retention emptied it.
+func (r LogReport) ahead(other LogReport) bool {
+	byEpoch, byEnd := cmp.Compare(r.LastEpoch, other.LastEpoch), cmp.Compare(r.End, other.End)
+	if r.LastEpoch < 0 || other.LastEpoch < 0 {
+		return cmp.Or(byEnd, byEpoch) > 0
+	}
+	return cmp.Or(byEpoch, byEnd) > 0
 }

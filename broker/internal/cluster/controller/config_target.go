@@ -150,16 +150,11 @@ func (c *Controller) proposeConfigs(changes []metadata.Change) {
 	for n, t := range topics {
 		now, _ := c.image.TopicByID(t.ID)
 		rules := c.rules(now)
-		if rules.minInSync == before[n].minInSync && rules.unclean == before[n].unclean {
+		if rules.unclean == before[n].unclean {
 			continue
 		}
 		for m := range now.Partitions {
-			p := &now.Partitions[m]
-			edit := editPartition(now.ID, p, rules)
-			if rules.minInSync != before[n].minInSync && len(p.ISR) > 0 {
-				edit.next.ELR, edit.next.LastKnownELR = nil, nil
-			}
-			if change := edit.finish(); change != nil {
+			if change := editPartition(now.ID, &now.Partitions[m], rules).finish(); change != nil {
 				edits = append(edits, change)
 			}
 		}

@@ -14,15 +14,17 @@ import (
 
 // Config configures a Controller. All fields except TopicDefaults, Groups, Imbalance and Spread are required.
 type Config struct {
-	NodeID        int32
-	Partitions    int32         // for topics created with -1 partitions (num.partitions)
-	Replication   int16         // for topics created with -1 replicas (default.replication.factor)
-	Session       time.Duration // a broker that sends no heartbeat for so long is fenced
-	NewTopicID    func() (metadata.UUID, error)
-	TopicDefaults map[string]string // defaults by the names of topic configurations
-	Groups        metadata.GroupRules
-	Imbalance     Imbalance
-	Spread        Spread
+	NodeID      int32
+	Partitions  int32         // for topics created with -1 partitions (num.partitions)
+	Replication int16         // for topics created with -1 replicas (default.replication.factor)
+	Session     time.Duration // a broker that sends no heartbeat for so long is fenced
+	// RecoveryTimeout is how long an election after a crash waits for absent replicas, see comparison.go.
+	RecoveryTimeout time.Duration
+	NewTopicID      func() (metadata.UUID, error)
+	TopicDefaults   map[string]string // defaults by the names of topic configurations
+	Groups          metadata.GroupRules
+	Imbalance       Imbalance
+	Spread          Spread
 }
 
 // Imbalance configures when preferred replicas become the leaders again.
@@ -197,6 +199,7 @@ func (c *Controller) note(n Notice) { c.out.Notices = append(c.out.Notices, n) }
 // propose adds changes to the speculative image and to the proposals of this step.
 func (c *Controller) propose(changes []metadata.Change) {
 	c.noteConfigsWithoutEffect(changes)
+	c.noteUncleanElections(changes)
 	for part := range slices.Chunk(changes, maxChanges) {
 		c.speculate(part)
 		c.proposed++

@@ -30,7 +30,7 @@
 // # Who may lead
 //
 // partition_edit.go computes every change of a partition, and elects only replicas that have all
-// acknowledged records. comparison.go handles the case that no replica can prove that.
+// acknowledged records. comparison.go handles the case that all of these have crashed.
 //
 // Messages and error codes follow Apache Kafka's ReplicationControlManager and
 // ConfigurationControlManager (KIP-500, KIP-631).

@@ -82,6 +82,7 @@ func (c *Controller) electPartition(name string, id int32, kind int8) (metadata.
 		}
 		edit.elect, failure = unclean, kerr.EligibleLeadersNotAvailable
 		edit.mostComplete = mostComplete(p, c.reportedLogs(t.ID, p))
+		edit.mayLose = len(p.Replicas) > 1
 	}
 	change := edit.finish()
 	if change == nil || change.Leader < 0 || kind == preferredElection && change.Leader != p.Replicas[0] {

@@ -100,6 +100,13 @@ type (
 	RebalanceEnded struct{}
 	// LogsCompared reports that partitions without an eligible replica got the most complete one as their leader.
 	LogsCompared struct{ Partitions int }
+	// UncleanElections reports that partitions got leaders that may lack committed records.
+	UncleanElections struct{ Partitions []metadata.TopicPartition }
+	// ElectionsStuck reports that partitions have no leader until absent brokers return or an operator decides.
+	ElectionsStuck struct {
+		Partitions []metadata.TopicPartition
+		Absent     []int32
+	}
 	// ConfigWithoutEffect reports that a client has given a configuration of Kafka that Leat ignores
 	// a value other than its default.
 	ConfigWithoutEffect struct {
@@ -113,3 +120,5 @@ func (RebalanceBegun) notice()      {}
 func (RebalanceEnded) notice()      {}
 func (ConfigWithoutEffect) notice() {}
 func (LogsCompared) notice()        {}
+func (UncleanElections) notice()    {}
+func (ElectionsStuck) notice()      {}

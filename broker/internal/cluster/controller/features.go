@@ -113,7 +113,7 @@ func (c *Controller) leaveLevel(name string, level int16) []metadata.Change {
 				change.ISR = p.ELR
 			}
 			if change.ELR = nil; len(change.ISR) > 0 {
-				change.LastKnownELR = nil
+				change.LastKnownELR, change.Doubtful = nil, nil
 			}
 			change.PartitionEpoch++
 			changes = append(changes, change)

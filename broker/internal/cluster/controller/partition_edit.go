@@ -11,7 +11,19 @@ import (
 // Every change of a partition is computed here, so that these rules always hold: the leader is
 // active and in sync, the in-sync replicas are replicas, and eligible leader replicas (KIP-966)
 // have all records below the high watermark although they are not in sync. LastKnownELR has the
-// replicas that would be eligible if they had not lost records, or might have (comparison.go).
+// replicas that would be eligible if they had not restarted after a crash (comparison.go).
+//
+// # Who was in sync at a crash
+//
+// Three brokers lose their power together, and the controller later removes them from the in-sync
+// replicas one after the other. With min.insync.replicas=1, the last one could have committed records
+// on its own in the meantime, as far as the controller knows. If that is the broker that never
+// returns, the partition is stuck, although the other two have everything.
+//
+// So a replica that the controller removes stays in ELR or LastKnownELR, and a leader commits nothing
+// while these lists have members. The leader confirms its in-sync replicas with AlterPartition, which
+// empties the lists if enough replicas are in sync. A dead leader confirms nothing. Kafka has no such
+// step. It adds one commit of the metadata log to a failover.
 
 // election is a rule for choosing the leader.
 type election int
@@ -26,9 +38,10 @@ const (
 type logs int
 
 const (
-	logsKept      logs = iota // all records that it had on disk
-	logsUncertain             // the last records before a crash may be lost
-	logsLost                  // nothing, the data directory is new
+	logsKept       logs = iota // all records that it had on disk
+	logsUnverified             // all records as far as it knows, but it has crashed
+	logsDoubtful               // it has found damage, or had acknowledged records without a sync
+	logsLost                   // nothing, the data directory is new
 )
 
 // partitionRules are the settings and the brokers that an edit depends on. They are the same for
@@ -87,13 +100,14 @@ type partitionEdit struct {
 	resigned int32
 	// mostComplete is the replica that leads if none is eligible, -1 for none.
 	mostComplete int32
+	// mayLose reports whether a leader that was not eligible may lack records that an absent replica has.
+	mayLose bool
+	// confirmed reports whether the leader has asked for the in-sync replicas of next.
+	confirmed bool
 }
 
 func editPartition(topic metadata.UUID, p *metadata.Partition, rules partitionRules) *partitionEdit {
 	e := &partitionEdit{rules: rules, was: p, next: p.Change(topic), suspect: -1, resigned: -1, mostComplete: -1}
-	if rules.unclean {
-		e.elect = unclean
-	}
 	return e
 }
 
@@ -108,10 +122,14 @@ func (e *partitionEdit) finish() *metadata.PartitionChange {
 	e.completeReassignment()
 	e.followISR()
 	e.electLeader()
-	e.orderELR()
 	p, n := e.was, e.next
+	n.ELR, n.LastKnownELR = within(n.Replicas, n.ELR), within(n.Replicas, n.LastKnownELR)
+	n.Doubtful = within(n.LastKnownELR, n.Doubtful)
 	if (n.Leader != p.Leader || removesReplica(p.Replicas, n.Replicas)) && !mutant.Is(mutant.LeaderEpochStays) {
 		n.LeaderEpoch++
+	}
+	if e.mayLose && n.Leader >= 0 {
+		n.UncleanEpoch = n.LeaderEpoch
 	}
 	if p.Equal(&n.Partition) {
 		return nil
@@ -132,31 +150,27 @@ func (e *partitionEdit) completeReassignment() {
 		return
 	}
 	n.Replicas, n.ISR = withoutAll(n.Replicas, n.Removing), isr
-	n.ELR, n.LastKnownELR = withoutAll(n.ELR, n.Removing), withoutAll(n.LastKnownELR, n.Removing)
 	n.Adding, n.Removing = nil, nil
 }
 
-// followISR updates the eligible leader replicas after the in-sync replicas have changed. With at
-// least min.insync.replicas in sync, the high watermark advances without the other replicas, so
-// none of them is eligible. With fewer it does not advance, and replicas that leave the in-sync
-// replicas stay eligible.
+// followISR updates the eligible leader replicas after the in-sync replicas have changed. Replicas that
+// leave the in-sync replicas stay eligible, until the leader has confirmed at least min.insync.replicas
+// others. Only then does the high watermark advance without them.
 func (e *partitionEdit) followISR() {
 	n := e.next
-	if len(n.ISR) >= min(e.rules.minInSync, len(n.Replicas)) || !e.rules.elr && len(n.ISR) > 0 {
+	if e.confirmed && len(n.ISR) >= min(e.rules.minInSync, len(n.Replicas)) || !e.rules.elr && len(n.ISR) > 0 {
 		n.ELR, n.LastKnownELR = nil, nil
 		return
 	}
-	elr, lastKnown := withoutAll(n.ELR, n.ISR), withoutAll(n.LastKnownELR, n.ISR)
-	for _, id := range e.was.ISR {
-		if !slices.Contains(n.ISR, id) && !slices.Contains(elr, id) && slices.Contains(n.Replicas, id) {
-			elr = append(elr, id)
-		}
-	}
+	elr, lastKnown := withoutAll(slices.Concat(n.ELR, e.was.ISR), n.ISR), withoutAll(n.LastKnownELR, n.ISR)
 	switch {
 	case e.logs == logsLost:
 		elr, lastKnown = without(elr, e.suspect), without(lastKnown, e.suspect)
-	case e.logs == logsUncertain && slices.Contains(elr, e.suspect):
+	case e.logs != logsKept && slices.Contains(elr, e.suspect):
 		elr, lastKnown = without(elr, e.suspect), append(lastKnown, e.suspect)
+	}
+	if e.logs == logsDoubtful {
+		n.Doubtful = append(slices.Clone(n.Doubtful), e.suspect)
 	}
 	n.ELR, n.LastKnownELR = elr, lastKnown
 	if !e.rules.elr {
@@ -186,10 +200,11 @@ func (e *partitionEdit) electLeader() {
 	case len(n.Replicas) == 1 && slices.Equal(n.LastKnownELR, n.Replicas) && e.rules.active(n.Replicas[0]):
 		e.lead(n.Replicas[0]) // there is no other log to compare it with
 		return
-	case e.elect == unclean:
+	case e.elect == unclean || e.rules.unclean && e.resigned < 0 && len(n.LastKnownELR) == 0: // else the logs are compared first
 		for _, id := range n.Replicas {
 			if e.rules.active(id) {
 				e.lead(id)
+				e.mayLose = true
 				return
 			}
 		}
@@ -211,26 +226,21 @@ func (e *partitionEdit) lead(id int32) {
 	if slices.Contains(n.ISR, id) {
 		return
 	}
-	wasEligible := slices.Contains(n.ELR, id)
-	n.ISR, n.ELR = []int32{id}, without(n.ELR, id)
-	if !wasEligible || len(n.ISR) >= min(e.rules.minInSync, len(n.Replicas)) {
-		n.ELR, n.LastKnownELR = nil, nil // after an unclean election, the other replicas may have records that the leader does not have
+	n.ISR, n.ELR, n.LastKnownELR = []int32{id}, without(n.ELR, id), without(n.LastKnownELR, id)
+	if !e.rules.elr {
+		n.LastKnownELR = nil
 	}
 }
 
-// orderELR sorts the eligible leader replicas by preference.
-func (e *partitionEdit) orderELR() {
-	if len(e.next.ELR) == 0 {
-		e.next.ELR = nil
-		return
-	}
-	ordered := make([]int32, 0, len(e.next.ELR))
-	for _, id := range e.next.Replicas {
-		if slices.Contains(e.next.ELR, id) {
-			ordered = append(ordered, id)
+// within returns those of all that are in some, in the order of all, or nil.
+func within(all, some []int32) []int32 {
+	var ids []int32
+	for _, id := range all {
+		if slices.Contains(some, id) {
+			ids = append(ids, id)
 		}
 	}
-	e.next.ELR = ordered
+	return ids
 }
 
 func removesReplica(was, next []int32) bool { return !containsAll(next, was) }

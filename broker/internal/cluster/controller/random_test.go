@@ -278,8 +278,8 @@ func (c *cluster) acknowledge() {
 		minInSync := c.c.rules(t).minInSync
 		for n := range t.Partitions {
 			p := &t.Partitions[n]
-			// See followISR for the minimum.
-			if p.Leader < 0 || len(p.ISR) < min(minInSync, len(p.Replicas)) || c.r.IntN(2) == 0 {
+			// See followISR for the minimum and the confirmation.
+			if p.Leader < 0 || len(p.ISR) < min(minInSync, len(p.Replicas)) || len(p.ELR)+len(p.LastKnownELR) > 0 || c.r.IntN(2) == 0 {
 				continue
 			}
 			have := map[int32]bool{}

@@ -84,7 +84,6 @@ func cancel(p *metadata.Partition, edit *partitionEdit) (*metadata.PartitionChan
 	}
 	n := edit.next
 	n.Replicas, n.ISR = withoutAll(p.Replicas, p.Adding), withoutAll(p.ISR, p.Adding)
-	n.ELR, n.LastKnownELR = withoutAll(p.ELR, p.Adding), withoutAll(p.LastKnownELR, p.Adding)
 	n.Adding, n.Removing = nil, nil
 	if len(n.Replicas) == 0 || len(p.ISR) > 0 && len(n.ISR) == 0 {
 		return nil, wire.Errorf(kerr.InvalidReplicaAssignment,

@@ -57,3 +57,31 @@ func registeredBroker(r *kmsg.BrokerRegistrationRequest) *metadata.Broker {
 	}
 	return b
 }
+
+// Shutdown is the way in which the last process of a broker has ended.
+type Shutdown byte
+
+const (
+	CleanShutdown    Shutdown = iota // it has closed its logs
+	Crash                            // it has not, but it synced records before it acknowledged them
+	CrashWithoutSync                 // it has not, and it ran with flush=interval or flush=os
+)
+
+// shutdownTag is the tagged field of a registration with a Shutdown. Kafka's numbers start at 0.
+const shutdownTag = 10_000
+
+// SetShutdown tells the controller how the process with the previous broker epoch has ended. Kafka sends no
+// previous epoch after a crash. Leat needs it to replace the old registration without waiting for its session.
+func SetShutdown(request *kmsg.BrokerRegistrationRequest, s Shutdown) {
+	request.UnknownTags.Set(shutdownTag, []byte{byte(s)})
+}
+
+// shutdownOf is the inverse of SetShutdown.
+func shutdownOf(request *kmsg.BrokerRegistrationRequest) (s Shutdown) {
+	request.UnknownTags.Each(func(tag uint32, data []byte) {
+		if tag == shutdownTag && len(data) == 1 {
+			s = Shutdown(data[0])
+		}
+	})
+	return s
+}

@@ -41,7 +41,7 @@ func newWorld(t testing.TB) *world {
 }
 
 func (w *world) restart() {
-	w.c = New(Config{NodeID: 1, Partitions: 1, Replication: 1, Session: 9 * time.Second, Imbalance: w.imbalance, Spread: w.spread,
+	w.c = New(Config{NodeID: 1, Partitions: 1, Replication: 1, Session: 9 * time.Second, RecoveryTimeout: time.Minute, Imbalance: w.imbalance, Spread: w.spread,
 		NewTopicID: func() (metadata.UUID, error) { return w.uuid(), nil }})
 	w.queue = nil
 }

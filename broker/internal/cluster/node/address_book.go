@@ -38,6 +38,8 @@ type AddressPage struct {
 	// BrokerEpoch is the epoch of the last registration of the broker. The logs on disk are at
 	// least as new.
 	BrokerEpoch *int64 `json:"broker_epoch,omitempty"`
+	// Unsynced reports whether the process with that epoch acknowledged records before it had synced them.
+	Unsynced bool `json:"unsynced,omitempty"`
 	// Voted is the data directory with which this node was a voter of the metadata quorum. If an
 	// operator removes its vote, the node does not ask for another one.
 	Voted quorum.Directory `json:"voted,omitempty"`

@@ -2,6 +2,7 @@ package node
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"sync/atomic"
 	"time"
@@ -50,6 +51,8 @@ type Controller struct {
 	quorum Proposer // set before this node leads
 	events workqueue.Queue
 	active atomic.Bool
+
+	uncleanElections atomic.Int64
 
 	// Only the functions in events use the following fields.
 	waiting    map[uint64]pendingRequest
@@ -180,6 +183,17 @@ func (c *Controller) confirm(r pendingRequest, response kmsg.Response) {
 	})
 }
 
+// UncleanElections returns how often this node has elected a leader that may lack committed records.
+func (c *Controller) UncleanElections() int64 { return c.uncleanElections.Load() }
+
+// firstNames returns the names of as many partitions as fit into a line of the log.
+func firstNames(partitions []metadata.TopicPartition) (names []string) {
+	for _, p := range partitions[:min(len(partitions), 10)] {
+		names = append(names, fmt.Sprintf("%s-%d", p.Topic, p.Partition))
+	}
+	return names
+}
+
 // notice logs events that operators want to know about.
 func (c *Controller) notice(n controller.Notice) {
 	switch n := n.(type) {
@@ -189,8 +203,15 @@ func (c *Controller) notice(n controller.Notice) {
 	case controller.RebalanceBegun:
 		c.cfg.Logger.Info().Int("partitions", n.Partitions).Int("copies", n.Copies).Msg("moving replicas to balance the brokers")
 	case controller.LogsCompared:
-		c.cfg.Logger.Warn().Int("partitions", n.Partitions).
-			Msg("no replica could prove that it has all acknowledged records after a crash, so the most complete one leads. Records are lost only if no replica has them")
+		c.cfg.Logger.Info().Int("partitions", n.Partitions).Msg("compared the logs of replicas that have crashed. The most complete one leads")
+	case controller.UncleanElections:
+		c.uncleanElections.Add(int64(len(n.Partitions)))
+		c.cfg.Logger.Error().Int("partitions", len(n.Partitions)).Strs("first", firstNames(n.Partitions)).
+			Msg("unclean election: the new leaders may lack committed records. Start the absent brokers with their disks. If they have more records, they keep them and report that")
+	case controller.ElectionsStuck:
+		c.cfg.Logger.Error().Int("partitions", len(n.Partitions)).Strs("first", firstNames(n.Partitions)).Ints32("absent", n.Absent).
+			Msg("partitions have no leader, because the replicas that are back may have lost records. Start the absent brokers, " +
+				"or accept a possible loss with `leat partition elect --unclean TOPIC PARTITION`")
 	case controller.RebalanceEnded:
 		c.cfg.Logger.Info().Msg("the brokers are balanced")
 	case controller.ConfigWithoutEffect:

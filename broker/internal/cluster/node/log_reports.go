@@ -9,6 +9,33 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/replica"
 )
 
+// describeLastRun tells the controller, in the registration, how far it can trust the logs of this broker.
+func (n *Node) describeLastRun() {
+	last, request := n.cfg.Membership.cfg.Book.Page(), n.cfg.Registration
+	if last.BrokerEpoch == nil {
+		return
+	}
+	switch request.PreviousBrokerEpoch = *last.BrokerEpoch; {
+	case n.cfg.Directory.BrokerEpoch() == *last.BrokerEpoch:
+	case last.Unsynced:
+		controller.SetShutdown(request, controller.CrashWithoutSync)
+	default:
+		controller.SetShutdown(request, controller.Crash)
+	}
+}
+
+// keepEpoch stores the epoch of a registration for the next start. The controller now knows of any earlier crash.
+func (n *Node) keepEpoch(epoch int64) error {
+	err := n.cfg.Membership.cfg.Book.Keep(func(p *AddressPage) {
+		p.BrokerEpoch, p.Unsynced = &epoch, n.cfg.Replicas.Flush != replica.FlushSync
+	})
+	if err == nil {
+		n.cfg.Directory.SetBrokerEpoch(epoch)
+		controller.SetShutdown(n.cfg.Registration, controller.CleanShutdown) // in case this process must register again
+	}
+	return err
+}
+
 // askWithReports is ask for the [Registration]. It adds to each heartbeat the logs that are doubtful, and those of
 // partitions without a leader, so that the controller can compare them with other replicas.
 func (n *Node) askWithReports(request kmsg.Request) (kmsg.Response, error) {

@@ -48,7 +48,7 @@ type Config struct {
 	Tick time.Duration
 	// Heartbeat is the interval between two heartbeats of the broker.
 	Heartbeat time.Duration
-	// Registration registers the broker, see [RegistrationConfig].Request.
+	// Registration registers the broker, see [RegistrationConfig].Request. The node adds what it knows of its last run.
 	Registration *kmsg.BrokerRegistrationRequest
 	// Unfenced is called when the broker is unfenced for the first time.
 	Unfenced func()
@@ -112,12 +112,11 @@ func New(cfg Config) (*Node, error) {
 			n.Controller.LeaderChanged(leader == n.ID, epoch, image)
 		},
 	})
+	n.describeLastRun()
 	n.Registration = NewRegistration(RegistrationConfig{Runtime: cfg.Runtime, Log: n.Log, Logger: cfg.Logger,
 		Request: cfg.Registration, Heartbeat: cfg.Heartbeat, Session: cfg.Controller.Session,
 		Ask: n.askWithReports, Unfenced: cfg.Unfenced, WantFence: n.Disk.HandsOver,
-		Keep: func(epoch int64) error {
-			return cfg.Membership.cfg.Book.Keep(func(p *AddressPage) { p.BrokerEpoch = &epoch })
-		},
+		Keep: n.keepEpoch, News: func() bool { return n.Replicas.HasNews() },
 		Start: func(image *metadata.Image) error {
 			err := n.Replicas.Start(image)
 			if err != nil {
@@ -244,7 +243,7 @@ func (n *Node) dependencies() handler.Dependencies {
 	c := n.Coordinators
 	return handler.Dependencies{NodeID: n.ID, Image: n.Log.Published, AwaitImage: n.Log.When, Now: n.cfg.Now, Go: n.cfg.Go,
 		Logger: n.cfg.Logger, Controller: n, Partitions: partitions{n.Replicas, n.cluster}, Groups: c.Groups, Transactions: c.Transactions,
-		ProducerIDs: n.ids, LogDirs: n.logDirs, Brokers: n.cfg.Membership.Brokers, Config: n.cfg.Handlers}
+		ProducerIDs: n.ids, LogDirs: n.logDirs, CheckLogs: n.checkLogs, Brokers: n.cfg.Membership.Brokers, Config: n.cfg.Handlers}
 }
 
 // replicaLink implements [replica.Cluster].

@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/handler"
 	"github.com/leatlog/leat/broker/internal/log/partition"
 	"github.com/leatlog/leat/broker/internal/log/replica"
+	"github.com/leatlog/leat/internal/kafka/logcheck"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
@@ -30,10 +31,7 @@ func (p partitions) Partition(topic metadata.UUID, index int32) (partition.Parti
 // logDirs describes the data directory for DescribeLogDirs.
 func (n *Node) logDirs() []handler.LogDir {
 	directory := n.cfg.Directory
-	dir := handler.LogDir{Path: directory.Root(), Failed: directory.Damaged() != nil, Total: -1, Usable: -1}
-	if absolute, err := filepath.Abs(dir.Path); err == nil {
-		dir.Path = absolute
-	}
+	dir := handler.LogDir{Path: absolute(directory.Root()), Failed: directory.Damaged() != nil, Total: -1, Usable: -1}
 	if free, total, err := directory.Space(); err == nil {
 		dir.Usable, dir.Total = int64(free), int64(total)
 	}
@@ -43,4 +41,30 @@ func (n *Node) logDirs() []handler.LogDir {
 		}
 	})
 	return []handler.LogDir{dir}
+}
+
+// checkLogs implements handler.Dependencies.CheckLogs.
+func (n *Node) checkLogs(action logcheck.Action, partitions []metadata.TopicPartition) (report logcheck.Report) {
+	for _, p := range partitions {
+		t, known := n.Log.Published().Topic(p.Topic)
+		if !known {
+			continue
+		}
+		if r, err := n.Replicas.Replica(t.ID, p.Partition); err == nil {
+			report.Replicas = append(report.Replicas, r.Check(action))
+		}
+	}
+	truncated, _ := n.cfg.Directory.Truncated() // DescribeLogDirs reports a failed disk
+	for _, t := range truncated {
+		report.Truncated = append(report.Truncated, logcheck.Truncated{Topic: t.Topic, Partition: t.Partition, Dir: absolute(t.Dir)})
+	}
+	return report
+}
+
+// absolute returns a path that an operator can use in any working directory.
+func absolute(path string) string {
+	if absolute, err := filepath.Abs(path); err == nil {
+		return absolute
+	}
+	return path
 }

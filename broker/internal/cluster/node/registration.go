@@ -45,6 +45,8 @@ type RegistrationConfig struct {
 	Unfenced func()
 	// WantFence reports whether the broker cannot serve its partitions at the moment.
 	WantFence func() bool
+	// News reports, after a change of the metadata, whether an election may be waiting for the next heartbeat.
+	News func() bool
 }
 
 // Registration registers the broker with the active controller and sends its heartbeats. If the
@@ -90,14 +92,23 @@ func (r *Registration) Run() {
 			r.cfg.Unfenced()
 		}
 		reported = r.report(err, reported)
-		pause := r.cfg.Heartbeat
-		if (fenced || err != nil) && !r.cfg.WantFence() {
-			pause = settleDelay
-		}
-		if !r.cfg.Sleep(pause) {
+		if !r.pause(fenced || err != nil) {
 			return
 		}
 	}
+}
+
+// pause waits until the next heartbeat is due. It returns false if the node stops before that.
+func (r *Registration) pause(fenced bool) bool {
+	switch {
+	case r.cfg.WantFence():
+		return r.cfg.Sleep(r.cfg.Heartbeat)
+	case fenced:
+		return r.cfg.Sleep(settleDelay)
+	}
+	return r.cfg.Wait(func(wake func()) {
+		r.cfg.Log.When(func(*metadata.Image) bool { return r.cfg.News() }, r.cfg.Heartbeat, func(*metadata.Image) { wake() })
+	})
 }
 
 // errNotStarted means that the replicas did not start.

@@ -60,7 +60,9 @@
 // old leader may have committed more than the new one knows yet.
 //
 // While fewer than min.insync.replicas are in sync, the high watermark stands still. Replicas that
-// leave the ISR during that time still have all committed records, and so stay eligible to lead.
+// leave the ISR during that time still have all committed records, and so stay eligible to lead. So
+// do replicas that the controller removes, until the leader has confirmed the smaller ISR with a
+// proposal. The controller thus knows which replicas were in sync when all of them have crashed.
 //
 // # After an election
 //
@@ -81,6 +83,9 @@
 //
 // A follower also copies the log again if it was away for so long that the leader no longer has what
 // it needs: the records after its end, or a tombstone or transaction marker (recopy.go).
+//
+// If the first invariant was broken, a follower may have to remove committed records. It keeps their
+// bytes and raises an alert (committed.go).
 //
 // # Rejected designs
 //

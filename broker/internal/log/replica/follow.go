@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/kafka/logcheck"
 	"github.com/leatlog/leat/internal/mutant"
 )
 
@@ -190,12 +191,12 @@ func (r *Replica) truncate(a *Followed, fx *Effects) error {
 		target = min(target, end)
 	}
 	r.manager.logger.Info().Str("topic", r.name).Int32("partition", r.partition).Int64("from", r.log.EndOffset()).Int64("to", target).
-		Int32("epoch", a.DivergingEpoch).Msg("truncated the log to match the leader")
+		Int32("epoch", a.DivergingEpoch).Msg("truncating the log to match the leader")
 	var err error
 	if target < r.log.StartOffset() {
-		err = r.resetTo(target)
+		err = r.resetTo(target, target)
 	} else {
-		err = r.log.TruncateTo(target)
+		err = r.cut(target, false, target)
 	}
 	if err != nil {
 		return err
@@ -209,28 +210,29 @@ func (r *Replica) truncate(a *Followed, fx *Effects) error {
 // errStillInSync says that the log must not be emptied, because the replica is in the ISR.
 var errStillInSync = errors.New("replica: the log does not match the leader's, but the replica is in the ISR")
 
-// resetTo empties the log, unless acknowledged records may depend on it.
-func (r *Replica) resetTo(offset int64) error {
+// resetTo empties the log, unless acknowledged records may depend on it. The leader may lack the
+// records from the offset missing on.
+func (r *Replica) resetTo(offset, missing int64) error {
 	r.mu.Lock()
 	counts := slices.Contains(r.meta.ISR, r.manager.cfg.NodeID) && r.core.HighWatermark() > 0
 	r.mu.Unlock()
 	if counts {
 		return errStillInSync
 	}
-	return r.log.ResetTo(offset)
+	return r.cut(offset, true, missing)
 }
 
-// restart empties the log and continues at the start of the leader's log, because the leader has
-// deleted the records in between.
+// restart empties the log and continues at the start of the leader's log. Usually the leader has
+// deleted the records in between. Otherwise its log is shorter, and has no epoch in common with this one.
 func (r *Replica) restart(a *Followed, fx *Effects) error {
 	r.manager.logger.Warn().Str("topic", r.name).Int32("partition", r.partition).Int64("log_end", r.log.EndOffset()).Int64("leader_start", a.LogStart).
-		Msg("the log ends before the start of the leader's log. Copying the leader's log from its start")
-	return r.startOver(a.LogStart, fx)
+		Msg("the log ends outside of the leader's log. Copying the leader's log from its start")
+	return r.startOver(a.LogStart, a.LogStart, fx)
 }
 
 // startOver empties the log and continues at the start of the leader's log.
-func (r *Replica) startOver(leaderStart int64, fx *Effects) error {
-	if err := r.resetTo(max(leaderStart, 0)); err != nil {
+func (r *Replica) startOver(leaderStart, missing int64, fx *Effects) error {
+	if err := r.resetTo(max(leaderStart, 0), missing); err != nil {
 		return err
 	}
 	r.mu.Lock()
@@ -247,10 +249,15 @@ func (r *Replica) copyAnew(a *Followed, leader int32, fx *Effects) FollowResult 
 	meta, failure := r.meta, r.failure
 	r.mu.Unlock()
 	if r.log == nil || failure == nil || a.Err != kerr.OffsetOutOfRange ||
-		slices.Contains(meta.ISR, r.manager.cfg.NodeID) || slices.Contains(meta.ELR, r.manager.cfg.NodeID) {
+		slices.Contains(slices.Concat(meta.ISR, meta.ELR, meta.LastKnownELR), r.manager.cfg.NodeID) {
 		return FollowBackOff
 	}
-	if err := r.log.ResetTo(max(a.LogStart, 0)); err != nil {
+	// A damaged log cannot be compared with the leader's. That has all committed records, unless its election was unclean.
+	missing := r.log.Reached()
+	if meta.UncleanEpoch > max(r.log.LatestEpoch(), 0) {
+		missing = a.LogStart
+	}
+	if err := r.cut(max(a.LogStart, 0), true, missing); err != nil {
 		return FollowBackOff // the directory failed: only a restart on a working disk helps
 	}
 	r.manager.logger.Warn().Str("topic", r.name).Int32("partition", r.partition).Int32("leader", leader).AnErr("failure", failure).
@@ -258,6 +265,9 @@ func (r *Replica) copyAnew(a *Followed, leader int32, fx *Effects) FollowResult 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.failure, r.syncing = nil, false
+	if r.check.state == logcheck.Damaged {
+		r.check.state = logcheck.Copying
+	}
 	r.core.Recovered(r.log.EndOffset(), fx)
 	r.core.Become(meta, fx)
 	return FollowMoved

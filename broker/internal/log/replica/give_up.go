@@ -25,35 +25,18 @@ func (p *Partition) GiveUp(fx *Effects) {
 	if p.role != Leader && p.resigned == p.brokers+1 {
 		return // it became the leader again, because the others are no better
 	}
-	var isr []Member
-	for _, id := range p.isr {
-		if id != p.self {
-			isr = append(isr, Member{ID: id, BrokerEpoch: -1})
-		}
-	}
+	isr := members(slices.DeleteFunc(slices.Clone(p.isr), func(id int32) bool { return id == p.self }))
 	if p.role == Leader && len(isr) < min(p.minISR, len(p.replicas)) {
 		return
 	}
-	p.leaveTo(isr, fx)
+	p.proposeISR(isr, fx)
 }
 
 // withdraw tells the controller that this replica, which is eligible to lead (KIP-966), has a
 // damaged log. The log must not be emptied before that, because the controller might elect this
 // replica. A replica with a failed or full disk does not withdraw: it may have the last complete
 // log.
-func (p *Partition) withdraw(fx *Effects) {
-	var isr []Member
-	for _, id := range p.isr {
-		isr = append(isr, Member{ID: id, BrokerEpoch: -1})
-	}
-	p.leaveTo(isr, fx)
-}
-
-// leaveTo proposes an ISR without this replica.
-func (p *Partition) leaveTo(isr []Member, fx *Effects) {
-	p.proposal = &Proposal{ISR: isr, LeaderEpoch: p.leaderEpoch, PartitionEpoch: p.partitionEpoch, brokers: p.brokers}
-	fx.Proposal = p.proposal
-}
+func (p *Partition) withdraw(fx *Effects) { p.proposeISR(members(p.isr), fx) }
 
 // stepAside applies metadata while the replica is offline because of its log. If it leads or is
 // eligible to lead, it gives that up.
@@ -67,7 +50,7 @@ func (p *Partition) stepAside(meta *metadata.Partition, fx *Effects) {
 	p.leader, p.leaderEpoch, p.partitionEpoch = meta.Leader, meta.LeaderEpoch, meta.PartitionEpoch
 	p.replicas = append(p.replicas[:0], meta.Replicas...)
 	p.isr = append(p.isr[:0], meta.ISR...)
-	p.elr = append(p.elr[:0], meta.ELR...)
+	p.elr = append(append(p.elr[:0], meta.ELR...), meta.LastKnownELR...)
 	if slices.Contains(p.replicas, p.self) {
 		p.GiveUp(fx)
 	}

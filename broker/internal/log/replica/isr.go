@@ -86,6 +86,35 @@ func (p *Partition) lead(newEpoch bool, fx *Effects) {
 		p.pending = append(p.pending, pending{Parked: Parked{End: p.end}, bytes: unknownBytes})
 	}
 	p.settled(fx)
+	p.Confirm(fx)
+}
+
+// unconfirmed reports whether enough replicas are in sync to commit records, but the controller still
+// counts on others to have all committed records.
+func (p *Partition) unconfirmed() bool {
+	return len(p.elr) > 0 && !p.underMin() && !mutant.Is(mutant.UnconfirmedISRCommits)
+}
+
+// Confirm proposes the ISR as it is, if the leader needs that to commit records.
+func (p *Partition) Confirm(fx *Effects) {
+	if p.role != Leader || p.proposal != nil || !p.unconfirmed() {
+		return
+	}
+	p.proposeISR(members(p.isr), fx)
+}
+
+// members returns replicas as members of a proposal, whatever their broker epochs are.
+func members(ids []int32) []Member {
+	var isr []Member
+	for _, id := range ids {
+		isr = append(isr, Member{ID: id, BrokerEpoch: -1})
+	}
+	return isr
+}
+
+func (p *Partition) proposeISR(isr []Member, fx *Effects) {
+	p.proposal = &Proposal{ISR: isr, LeaderEpoch: p.leaderEpoch, PartitionEpoch: p.partitionEpoch, brokers: p.brokers}
+	fx.Proposal = p.proposal
 }
 
 // settled is called after the ISR changed. The high watermark may advance, or too few replicas may
@@ -215,11 +244,10 @@ func (p *Partition) propose(now time.Time, fx *Effects) {
 			isr = append(isr, Member{ID: f.id, BrokerEpoch: f.brokerEpoch})
 		}
 	}
-	if !changed {
-		return
+	if changed {
+		p.proposeISR(isr, fx)
 	}
-	p.proposal = &Proposal{ISR: isr, LeaderEpoch: p.leaderEpoch, PartitionEpoch: p.partitionEpoch, brokers: p.brokers}
-	fx.Proposal = p.proposal
+	p.Confirm(fx)
 }
 
 // Altered handles the controller's answer to a proposal. It returns true if the proposal must be
@@ -234,7 +262,9 @@ func (p *Partition) Altered(of *Proposal, a Alteration, now time.Time, fx *Effec
 			return false // newer metadata will arrive
 		}
 		p.proposal, p.partitionEpoch = nil, a.PartitionEpoch
-		p.isr = append(p.isr[:0], a.ISR...)
+		if p.isr = append(p.isr[:0], a.ISR...); !p.underMin() {
+			p.elr = p.elr[:0]
+		}
 		p.settled(fx)
 		if p.oneByOne {
 			p.propose(now, fx)

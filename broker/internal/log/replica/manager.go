@@ -60,6 +60,8 @@ type Config struct {
 	Cluster Cluster
 	// Lag is replica.lag.time.max.ms. Default 30 s.
 	Lag time.Duration
+	// CheckpointInterval is replica.high.watermark.checkpoint.interval.ms. Default 5 s.
+	CheckpointInterval time.Duration
 	// OnRole, if set, is called after the role or the leader epoch of a replica has changed, also
 	// to Offline, in the order of the changes. It must not block, and must not call Apply or Close.
 	OnRole func(r *Replica, role Role, epoch int32)
@@ -108,8 +110,13 @@ type Manager struct {
 	limiting  Deadline
 	verifying Deadline
 	reopening Deadline
+	storing   Deadline
 	verifier  verifier
-	fetchers  map[int32]*fetcher // by leader
+	// committedBefore has the high watermarks of the last run until their logs are open, and checkpointed
+	// those on disk.
+	committedBefore map[key]int64
+	checkpointed    []storage.Committed
+	fetchers        map[int32]*fetcher // by leader
 	// reopenDelay is the pause before the next attempt to open these logs, or 0 if there are none.
 	reopenDelay time.Duration
 	// leading and following limit replication from and to this broker.
@@ -156,9 +163,12 @@ func NewManager(cfg Config) (*Manager, error) {
 	if cfg.Lag == 0 {
 		cfg.Lag = DefaultLag
 	}
+	if cfg.CheckpointInterval == 0 {
+		cfg.CheckpointInterval = DefaultCheckpointInterval
+	}
 	m := &Manager{cfg: cfg, clock: cfg.Clock, logger: cfg.Logger, defaults: cfg.TopicDefaults, committer: cfg.Committer,
 		deadlines: NewDeadlines(cfg.Clock), cleaner: storage.NewCleaner(cfg.Cleaner), offset: -1, deleted: map[metadata.UUID]bool{}, replicas: map[key]*Replica{}, fetchers: map[int32]*fetcher{},
-		unpacker: newUnpacker()}
+		unpacker: newUnpacker(), committedBefore: map[key]int64{}}
 	m.reports.doubtful, m.reports.leaderless = map[key]*storage.Log{}, map[key]*Replica{}
 	m.alterer = newAlterer(m)
 	m.bring = m.alterer.bring
@@ -244,6 +254,7 @@ func (m *Manager) Start(image *metadata.Image) error {
 		return errors.New("replica: the manager was started or closed before")
 	}
 	m.started = true
+	m.loadCommitted()
 	m.apply(image, metadata.Diff(metadata.Empty(), image))
 	if err := m.settleStrays(image); err != nil {
 		return err
@@ -253,6 +264,7 @@ func (m *Manager) Start(image *metadata.Image) error {
 	m.after(&m.verifying, min(m.cfg.Verify.Interval, firstVerification), m.verify)
 	if m.cfg.Cluster != nil {
 		m.every(&m.lagging, m.cfg.Lag/4, m.checkLag)
+		m.every(&m.storing, m.cfg.CheckpointInterval, m.checkpoint)
 	}
 	if m.cfg.Producers.IDs != nil {
 		m.every(&m.limiting, producerCheck, m.limitProducers)
@@ -342,7 +354,7 @@ func (m *Manager) tell(r *Replica, before Role, epoch int32) {
 
 // open opens or creates a log. If that fails, the replica is offline until reopen succeeds.
 func (m *Manager) open(t *metadata.Topic, partition int32) *Replica {
-	r := &Replica{manager: m, topic: t.ID, name: t.Name, partition: partition}
+	r := &Replica{manager: m, topic: t.ID, name: t.Name, partition: partition, committed: m.committedBefore[key{t.ID, partition}]}
 	r.onSynced = r.synced
 	cfg, c := m.config(t)
 	r.throttle(c.LeaderThrottled, c.FollowerThrottled)
@@ -355,6 +367,7 @@ func (m *Manager) open(t *metadata.Topic, partition int32) *Replica {
 		return r
 	}
 	m.reports.noteDoubt(key{t.ID, partition}, log)
+	delete(m.committedBefore, key{t.ID, partition})
 	r.log = log
 	r.core = NewPartition(m.cfg.NodeID, log.EndOffset())
 	r.core.SetMinISR(int(c.MinInSyncReplicas))
@@ -402,7 +415,10 @@ func (m *Manager) configure(t *metadata.Topic) {
 			m.logger.Error().Err(err).Str("topic", t.Name).Msg("invalid topic configuration: keeping the old one")
 			return
 		}
-		r.step(func(p *Partition, _ *Effects) { p.SetMinISR(int(c.MinInSyncReplicas)) })
+		r.step(func(p *Partition, fx *Effects) {
+			p.SetMinISR(int(c.MinInSyncReplicas))
+			p.Confirm(fx)
+		})
 		r.throttle(c.LeaderThrottled, c.FollowerThrottled)
 		r.setCompression(&c)
 		m.retainSoon() // the operator may have lowered the retention to free a full disk
@@ -418,6 +434,7 @@ func (m *Manager) remove(t *metadata.Topic, partition int32) {
 	m.mu.Unlock()
 	m.unopened = slices.DeleteFunc(m.unopened, func(other key) bool { return other == k })
 	m.reports.forget(k)
+	delete(m.committedBefore, k)
 	if r == nil {
 		return
 	}
@@ -455,5 +472,8 @@ func (m *Manager) Close() error {
 		m.tell(r, before, epoch)
 	})
 	m.committer.Close()
+	if m.started {
+		m.checkpoint()
+	}
 	return nil
 }

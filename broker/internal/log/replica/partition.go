@@ -101,7 +101,7 @@ type Partition struct {
 	partitionEpoch int32
 	replicas       []int32
 	isr            []int32
-	elr            []int32 // not in sync, but eligible to lead (KIP-966)
+	elr            []int32 // not in sync, but the controller counts on their having all committed records (KIP-966)
 	damaged        bool    // the log has lost or changed records; otherwise the disk may only have failed
 	minISR         int
 
@@ -208,7 +208,7 @@ func (p *Partition) Become(meta *metadata.Partition, fx *Effects) {
 	p.leader, p.leaderEpoch, p.partitionEpoch = meta.Leader, meta.LeaderEpoch, meta.PartitionEpoch
 	p.replicas = append(p.replicas[:0], meta.Replicas...)
 	p.isr = append(p.isr[:0], meta.ISR...)
-	p.elr = append(p.elr[:0], meta.ELR...)
+	p.elr = append(append(p.elr[:0], meta.ELR...), meta.LastKnownELR...)
 	switch {
 	case meta.Leader == p.self:
 		p.role = Leader
@@ -303,9 +303,9 @@ func (p *Partition) answerSynced(beyond int64, fx *Effects) {
 
 // advance moves the high watermark of a leader to the lowest synced offset of the in-sync replicas.
 // It does not move while fewer replicas than min.insync.replicas are in sync (KIP-966), so that
-// records below it are on that many disks.
+// records below it are on that many disks. Nor does it move before the ISR is confirmed.
 func (p *Partition) advance(fx *Effects) {
-	if p.role != Leader || p.underMin() && !mutant.Is(mutant.CommitsBelowMinISR) {
+	if p.role != Leader || p.underMin() && !mutant.Is(mutant.CommitsBelowMinISR) || p.unconfirmed() {
 		return
 	}
 	high := min(p.synced, p.end)

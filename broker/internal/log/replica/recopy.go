@@ -80,7 +80,7 @@ func (r *Replica) beingCopied(now time.Time) bool {
 // recopy begins a copy of the leader's log after an incomplete answer. The caller holds appendMu.
 func (r *Replica) recopy(epoch int32, a *Followed, fx *Effects) error {
 	end, size := r.log.EndOffset(), r.log.Size()
-	if err := r.startOver(a.LogStart, fx); err != nil {
+	if err := r.startOver(a.LogStart, end, fx); err != nil {
 		return err
 	}
 	r.copying = copyStart{true, epoch, a.Removals}

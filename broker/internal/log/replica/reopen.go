@@ -28,6 +28,9 @@ func (m *Manager) openLog(t *metadata.Topic, partition int32, cfg storage.Config
 			log, err = m.cfg.Directory.Log(id, cfg)
 		}
 	}
+	if err == nil {
+		err = m.checkComplete(log, key{t.ID, partition}, len(t.Partitions[partition].Replicas))
+	}
 	return log, err
 }
 

@@ -43,6 +43,8 @@ type Replica struct {
 	deadline  Deadline
 	expires   time.Time           // value of deadline, or zero
 	meta      *metadata.Partition // the last metadata that was applied
+	check     requestedCheck
+	committed int64 // the high watermark of the last run, see committed.go
 
 	fetched atomic.Pointer[followed] // set by the fetcher that copies it
 
@@ -409,6 +411,9 @@ func (r *Replica) become(meta *metadata.Partition) {
 		r.log.AssignEpoch(meta.LeaderEpoch) // before a follower can ask for the ends of earlier epochs
 	}
 	r.meta = meta
+	if meta.Leader >= 0 && slices.Contains(meta.ISR, r.manager.cfg.NodeID) {
+		r.committed = min(r.committed, r.core.end) // if it had lost records, no other replica has them either
+	}
 	was := r.core.LeaderEpoch()
 	r.core.Become(meta, fx)
 	if mutant.Is(mutant.TruncateByHighWatermark) && r.core.Role() == Follower && was != meta.LeaderEpoch && r.log != nil && r.failure == nil {

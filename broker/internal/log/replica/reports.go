@@ -21,6 +21,7 @@ type Report struct {
 	LeaderEpoch int32
 	LastEpoch   int32
 	End         int64
+	Committed   int64
 	Doubtful    bool
 	Damaged     bool
 }
@@ -31,6 +32,7 @@ type reports struct {
 	mu         sync.Mutex // no other lock is taken while it is held
 	doubtful   map[key]*storage.Log
 	leaderless map[key]*Replica
+	news       bool  // a partition has lost its leader since the last call of Reports
 	doubts     int64 // number of doubtful logs since the start
 }
 
@@ -53,6 +55,7 @@ func (s *reports) noteLeader(r *Replica, leader int32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if k := (key{r.topic, r.partition}); leader < 0 && r.log != nil {
+		s.news = s.news || s.leaderless[k] == nil
 		s.leaderless[k] = r
 	} else {
 		delete(s.leaderless, k)
@@ -71,6 +74,7 @@ func (s *reports) forget(k key) {
 func (m *Manager) Reports() []Report {
 	m.reports.mu.Lock()
 	doubtful, leaderless := maps.Clone(m.reports.doubtful), maps.Clone(m.reports.leaderless)
+	m.reports.news = false
 	m.reports.mu.Unlock()
 	var list []Report
 	for k, r := range leaderless {
@@ -88,6 +92,13 @@ func (m *Manager) Reports() []Report {
 	return list
 }
 
+// HasNews reports whether a partition has lost its leader since the last call of Reports.
+func (m *Manager) HasNews() bool {
+	m.reports.mu.Lock()
+	defer m.reports.mu.Unlock()
+	return m.reports.news
+}
+
 func (r *Replica) report() Report {
 	report := Report{Topic: r.topic, Partition: r.partition, LeaderEpoch: -1}
 	r.mu.Lock()
@@ -95,6 +106,7 @@ func (r *Replica) report() Report {
 		report.LeaderEpoch = r.meta.LeaderEpoch
 	}
 	report.End, report.Damaged = min(r.core.synced, r.core.end), errors.Is(r.failure, storage.ErrDamaged)
+	report.Committed = r.knownCommitted()
 	r.mu.Unlock()
 	if report.LastEpoch = r.log.LatestEpoch(); report.Damaged {
 		report.End = r.log.Reached()

@@ -82,8 +82,8 @@ func (s *segment) noteAborted(t completedTxn, lastStable int64) {
 	s.abortedDirty = true
 }
 
-// loadAborted reads the transaction index of a segment. It rebuilds a damaged one from the batches.
-// A missing one is empty. The caller holds mu.
+// loadAborted reads the transaction index of a segment. It rebuilds a damaged or missing one from the
+// batches: unlike in Kafka, a segment without aborted transactions has the file too. The caller holds mu.
 func (l *Log) loadAborted(s *segment) error {
 	if s.abortedKnown {
 		return nil
@@ -92,15 +92,15 @@ func (l *Log) loadAborted(s *segment) error {
 	if err == nil {
 		s.aborted, err = decodeAborted(data)
 	}
-	if errors.Is(err, errAborted) || errors.Is(err, vfs.ErrTooLarge) {
-		l.logger().Warn().Err(err).Int64("segment", s.base).Msg("rebuilding the damaged index of aborted transactions from the batches")
+	switch missing := errors.Is(err, fs.ErrNotExist); {
+	case missing && s.size.Load() == 0: // it is written with the next checkpoint
+		s.abortedDirty, err = true, nil
+	case missing, errors.Is(err, errAborted), errors.Is(err, vfs.ErrTooLarge):
+		l.logger().Warn().Err(err).Int64("segment", s.base).Msg("rebuilding the index of aborted transactions from the batches")
 		err = l.remakeAborted(s)
 	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	s.abortedKnown = true
-	return nil
+	s.abortedKnown = err == nil
+	return err
 }
 
 // remakeAborted rebuilds the transaction index of a segment: it restores the producers at the start

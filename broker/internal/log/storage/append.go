@@ -383,6 +383,9 @@ func (l *Log) roll(base int64) error {
 		return l.fence(err)
 	}
 	s.unpin()
+	if err := l.takeInventory(); err != nil {
+		return l.failed("roll", err)
+	}
 	return nil
 }
 

@@ -94,9 +94,7 @@ func (c *logBackup) begin() error {
 		if err := l.loadAborted(s); err != nil {
 			return err
 		}
-		if len(s.aborted) > 0 {
-			c.files[segmentName(s.base, abortedSuffix)] = encodeAborted(s.aborted)
-		}
+		c.files[segmentName(s.base, abortedSuffix)] = encodeAborted(s.aborted)
 		f, err := l.fs.Open(s.file.name())
 		if err != nil {
 			return err

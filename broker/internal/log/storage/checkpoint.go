@@ -95,18 +95,30 @@ func sumOf(entry string) string {
 	return fmt.Sprintf("crc=%08x", crc32.Checksum([]byte(entry), castagnoli))
 }
 
+// checkedEntry returns the first n fields of a line, which must be followed by their checksum.
+func checkedEntry(fields [][]byte, n int) (string, error) {
+	if len(fields) != n+1 {
+		return "", fmt.Errorf("%w: %d fields and a checksum expected", errCheckpoint, n)
+	}
+	entry := string(bytes.Join(fields[:n], []byte{' '}))
+	if string(fields[n]) != sumOf(entry) {
+		return "", fmt.Errorf("%w: %.40q is not the checksum", errCheckpoint, fields[n])
+	}
+	return entry, nil
+}
+
 // decodeOffset decodes what encodeOffset wrote. It ignores the name, since the file is in the
 // directory of its partition.
 func decodeOffset(data []byte) (int64, error) {
 	offset, found := int64(0), false
 	err := parseCheckpoint(data, func(fields [][]byte) error {
-		if len(fields) != 4 || found {
-			return fmt.Errorf("%w: one topic, partition, offset and checksum expected", errCheckpoint)
+		if found {
+			return fmt.Errorf("%w: one entry expected", errCheckpoint)
 		}
-		if string(fields[3]) != sumOf(string(bytes.Join(fields[:3], []byte{' '}))) {
-			return fmt.Errorf("%w: %.40q is not the checksum", errCheckpoint, fields[3])
+		_, err := checkedEntry(fields, 3)
+		if err != nil {
+			return err
 		}
-		var err error
 		offset, err = parseField(fields, 2)
 		found = true
 		return err

@@ -57,6 +57,9 @@ func (p *cleanPass) replaceSegments(group []*segment, s *segment) error {
 	if err := l.swap(at, group, s, p.removedBelow > 0); err != nil {
 		return l.fence(fmt.Errorf("storage: compact %s: %w", l.dir, err))
 	}
+	if err := l.takeInventory(); err != nil {
+		return l.failed("compact", err)
+	}
 	return l.settleIndexes(s)
 }
 
@@ -84,6 +87,9 @@ func (p *cleanPass) prepareSwap(at int) error {
 	err := l.allowGaps()
 	if err == nil {
 		err = l.noteRemoved(p.removedBelow)
+	}
+	if err == nil {
+		err = l.dropInventory()
 	}
 	if err != nil {
 		return l.failed("compact", err)

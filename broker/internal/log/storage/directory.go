@@ -23,6 +23,9 @@ const (
 	cleanName = ".kafka_cleanshutdown"
 )
 
+// cleanFormat is the content of the marker of a clean shutdown.
+const cleanFormat = `{"version":0,"brokerEpoch":%d}`
+
 // LogID identifies a log of a [Directory].
 type LogID struct {
 	Topic     string
@@ -38,6 +41,7 @@ type Directory struct {
 	root   string
 	lock   io.Closer
 	clean  bool
+	epoch  atomic.Int64 // see BrokerEpoch
 	fenced atomic.Pointer[fencedError]
 
 	mu      sync.Mutex
@@ -65,6 +69,7 @@ func OpenDirectory(env Env, root string) (*Directory, error) {
 	}
 	d := &Directory{env: env, root: root, logs: make(map[string]*Log)}
 	d.env.directory = d
+	d.epoch.Store(-1)
 	d.remover.init(d)
 	d.journal.init(d)
 	if err := d.open(); err != nil {
@@ -87,9 +92,13 @@ func (d *Directory) open() error {
 	}
 	d.lock = lock
 	marker := path.Join(d.root, cleanName)
-	switch _, err := d.env.FS.Stat(marker); {
+	switch content, err := vfs.ReadFile(d.env.FS, marker); {
 	case err == nil:
 		d.clean = true
+		var epoch int64
+		if _, err := fmt.Sscanf(string(content), cleanFormat, &epoch); err == nil {
+			d.epoch.Store(epoch)
+		}
 		if err := d.env.FS.Remove(marker); err != nil {
 			return err
 		}
@@ -127,6 +136,13 @@ func (d *Directory) Root() string { return d.root }
 
 // Clean reports whether the last process closed the directory cleanly.
 func (d *Directory) Clean() bool { return d.clean }
+
+// BrokerEpoch returns the epoch of the last [Directory.SetBrokerEpoch], or -1 if a process has crashed since
+// then. Unlike Clean, it does not forget a crash when the next process stops before it has registered.
+func (d *Directory) BrokerEpoch() int64 { return d.epoch.Load() }
+
+// SetBrokerEpoch notes that the broker has registered, and has told the controller of any earlier crash.
+func (d *Directory) SetBrokerEpoch(epoch int64) { d.epoch.Store(epoch) }
 
 // Damaged returns why the directory accepts no writes, or nil.
 func (d *Directory) Damaged() error {
@@ -333,7 +349,7 @@ func (d *Directory) Close() error {
 	if len(failed) == 0 && d.Damaged() == nil {
 		if err := d.removeJournal(); err != nil {
 			failed = append(failed, fmt.Errorf("storage: remove the journal of %s: %w", d.root, err))
-		} else if err := vfs.ReplaceFile(d.env.FS, d.root, cleanName, []byte(`{"version":0,"brokerEpoch":-1}`)); err != nil {
+		} else if err := vfs.ReplaceFile(d.env.FS, d.root, cleanName, fmt.Appendf(nil, cleanFormat, d.BrokerEpoch())); err != nil {
 			failed = append(failed, fmt.Errorf("storage: mark %s as cleanly closed: %w", d.root, err))
 		}
 	}

@@ -9,6 +9,7 @@
 //	.lock                                     keeps other processes out
 //	.probe                                    written now and then, to notice a hung disk
 //	.kafka_cleanshutdown                      exists while the directory is closed cleanly
+//	replication-offset-checkpoint             high watermarks, see committed.go
 //	journal.0, journal.1                      new records of all logs, while the directory is open
 //	<topic>-<partition>/
 //	  partition.metadata                      id of the topic
@@ -17,15 +18,17 @@
 //	  log-start-offset-checkpoint             records below are deleted
 //	  cleaner-offset-checkpoint               the log is compacted below
 //	  removal-offset-checkpoint               tombstones and markers below may be missing
+//	  segments-checkpoint                     sizes of the full segments, see inventory.go
 //	  doubtful, incomplete                    what a recovery has found, see doubt.go
 //	  00000000000000000042.log                batches from offset 42 on
 //	  00000000000000000042.index              offset -> position, sparse
 //	  00000000000000000042.timeindex          time -> offset, sparse
-//	  00000000000000000042.txnindex           aborted transactions, if there are any
+//	  00000000000000000042.txnindex           aborted transactions
 //	  00000000000000000042.snapshot           idempotent producers before offset 42
 //	<topic>-<partition>.<unique>-delete/      a deleted log, about to be removed
 //	damaged/<time>/<topic>-<partition>/       the original of a repaired log
 //	damaged/journal-<checksum>/               a journal of which a part was invalid
+//	truncated/<time>/<topic>-<partition>/     committed records that the leader lacked, see truncated.go
 //
 // The active segment is preallocated, so that a sync writes no metadata of the file system. Zeros
 // follow its last batch, and the sync mark (mark.go) is at the end of the file. This tail is cut
@@ -62,8 +65,7 @@
 // point on. It stops at the first batch that is invalid or does not follow the one before:
 //
 //   - At or after the last synced position, this is a torn tail, or damage to the last sync. Recovery
-//     cuts it off and logs that. The log is doubtful: it must be compared with other replicas before it
-//     leads (doubt.go).
+//     cuts it off and logs that. The log is doubtful (doubt.go).
 //   - Before that position, this is damage: durable data has changed. Recovery cuts nothing. The log
 //     opens fenced, Damaged returns a DamageError with file, position and offset, the records before
 //     the damage can be read, and only ResetTo makes the log writable again.

@@ -10,11 +10,12 @@ import (
 
 // After a crash, a log is in one of three conditions:
 //
-//   - Complete: the recovery has found no trace of a write that it could not read.
+//   - Sound: the recovery has found no trace of a write that it could not read. That proves nothing, because a
+//     lost file or tail may leave no trace. So the controller compares even such a log with other replicas.
 //   - Doubtful: the last write before the crash, to the journal or to the segment, is invalid, and the recovery
 //     has dropped it. Usually the power failed before the sync, so nothing in it was acknowledged. But a bit that
-//     flips after the sync leaves the same picture. The log is usable. If it has other replicas, the broker must
-//     not let it lead before the controller has compared it with them.
+//     flips after the sync leaves the same picture. The log is usable, but the controller
+//     waits without a limit for other replicas to compare it with.
 //   - Damaged: something before the last write is invalid or missing. The log is fenced.
 //
 // The recovery removes the evidence, and the process may crash again before anything was done about it. So
@@ -56,8 +57,8 @@ func (l *Log) removeFinding(name string) error {
 	return nil
 }
 
-// doubt makes the log doubtful. The metadata log has no directory, and raft deals with its end.
-func (l *Log) doubt() error {
+// Doubt makes the log doubtful. The metadata log has no directory, and package quorum checks its end.
+func (l *Log) Doubt() error {
 	if l.env.directory == nil || l.doubtful.Swap(true) {
 		return nil
 	}

@@ -78,7 +78,10 @@ func (l *Log) load() error {
 		return err
 	}
 	l.active().created = l.env.Now().UnixMilli()
-	return l.finishLoad(snapshots)
+	if err := l.finishLoad(snapshots); err != nil {
+		return err
+	}
+	return l.loadInventory(start)
 }
 
 // finishLoad compares what was loaded with the range of the log.
@@ -89,7 +92,7 @@ func (l *Log) finishLoad(snapshots []int64) error {
 		if err := l.prepareReset(); err != nil {
 			return err
 		}
-		return l.restartAt(l.start.Load())
+		return l.restartAt(l.start.Load(), "")
 	}
 	l.epochs.truncateStart(l.start.Load())
 	if l.Damaged() != nil {
@@ -212,7 +215,29 @@ func (l *Log) loadEpochs() error {
 		l.epochs.entries, err = decodeEpochs(data)
 	}
 	if err != nil {
-		l.logger().Warn().Err(err).Msg("the history of leader epochs is damaged: using the batches of the last segment")
+		l.logger().Warn().Err(err).Msg("the history of leader epochs is damaged: reading it from the batches")
+	}
+	return nil
+}
+
+// remakeEpochs reads the history of leader epochs from the batches below an offset, if its checkpoint is lost.
+// Without it, a follower would not notice that its log differs from the leader's.
+func (l *Log) remakeEpochs(below int64) error {
+	if len(l.epochs.entries) > 0 || below == l.segments[0].base {
+		return nil
+	}
+	for _, s := range l.segments {
+		f, err := s.file.acquire()
+		if err != nil {
+			return err
+		}
+		_, _, err = scan(f, 0, s.size.Load(), func(b record.Batch, _ int64) error { // readers report damage
+			l.epochs.assign(b.LeaderEpoch(), b.BaseOffset())
+			return nil
+		})
+		if s.file.release(); err != nil {
+			return err
+		}
 	}
 	return nil
 }

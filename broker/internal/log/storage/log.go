@@ -62,9 +62,10 @@ type Log struct {
 	synced   atomic.Int64
 	fenced   atomic.Pointer[fencedError]
 	damage   atomic.Pointer[DamageError]
-	unread   atomic.Pointer[error] // see Unreadable
-	doubtful atomic.Bool           // see Doubtful
-	gaps     atomic.Bool           // offsets may be missing, whatever the configuration says
+	lost     atomic.Pointer[DamageError] // see LostSegment
+	unread   atomic.Pointer[error]       // see Unreadable
+	doubtful atomic.Bool                 // see Doubtful
+	gaps     atomic.Bool                 // offsets may be missing, whatever the configuration says
 
 	removedBelow, removals atomic.Int64 // see Removals
 

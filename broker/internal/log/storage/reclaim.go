@@ -71,6 +71,9 @@ func (l *Log) ReclaimSpace(now time.Time, highWatermark int64) (freed int64, err
 	if err != nil {
 		return 0, err
 	}
+	if err := l.dropInventory(); err != nil {
+		return 0, l.failed("reclaim space of", err)
+	}
 	for _, p := range slices.Backward(pieces) {
 		if err := l.splitOff(s, p); err != nil {
 			return 0, err

@@ -134,6 +134,9 @@ func (l *Log) recoverLast(s *segment, incomplete error) error {
 		return err
 	}
 	l.epochs.truncateEnd(r.offset)
+	if err := l.remakeEpochs(r.offset); err != nil {
+		return err
+	}
 	if err := l.scanLast(s, f, &r); err != nil {
 		return err
 	}
@@ -326,7 +329,7 @@ func (l *Log) settle(s *segment, f vfs.File, r *recovery) error {
 	if r.bad != nil && !r.tailIsBlank(f, size) {
 		l.logger().Warn().Err(r.bad).Int64("offset", end).Int64("position", size).
 			Msg("removed the incomplete end of the log after a crash. " + doubtAdvice)
-		if err := l.doubt(); err != nil {
+		if err := l.Doubt(); err != nil {
 			return err
 		}
 	}

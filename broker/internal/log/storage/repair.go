@@ -21,10 +21,11 @@ const (
 
 // Repaired is the result of [Repair].
 type Repaired struct {
-	Missing   []Missing // sorted by offset
-	Corrected []string  // damage that cost no records
-	Journal   string    // why a damaged journal may have cost records, also after the last known offset
-	Original  string    // where the damaged log is now; empty if it was not replaced
+	Missing   []Missing      // sorted by offset
+	Segments  []*DamageError // full segments that are missing or too short; their offsets may not be in Missing
+	Corrected []string       // damage that cost no records
+	Journal   string         // why a damaged journal may have cost records, also after the last known offset
+	Original  string         // where the damaged log is now; empty if it was not replaced
 }
 
 // Missing is a range of lost offsets. To is exclusive.
@@ -34,7 +35,9 @@ type Missing struct {
 }
 
 // Damaged reports whether there was anything to repair.
-func (r *Repaired) Damaged() bool { return len(r.Missing)+len(r.Corrected) > 0 || r.Journal != "" }
+func (r *Repaired) Damaged() bool {
+	return len(r.Missing)+len(r.Segments)+len(r.Corrected) > 0 || r.Journal != ""
+}
 
 // Repair replaces a damaged log in the data directory root with its valid batches. Batches without
 // records fill the holes, as after a compaction, so no offset is used twice. After a crash, the directory
@@ -63,6 +66,9 @@ func Repair(env Env, root, name string, dryRun bool) (result Repaired, err error
 		return nil
 	})
 	if err != nil {
+		return result, err
+	}
+	if result.Segments, _, err = s.log.checkInventory(s.start); err != nil {
 		return result, err
 	}
 	slices.SortFunc(result.Missing, func(a, b Missing) int { return cmp.Compare(a.From, b.From) })
@@ -141,7 +147,7 @@ func rebuild(env Env, dir string, s *salvage, transactions *fates) (err error) {
 
 // setAside moves a log out of its place, durably, and returns its new path.
 func (d *Directory) setAside(name string) (string, error) {
-	dir := path.Join(d.root, damagedName, d.env.Now().UTC().Format("20060102T150405.000Z"))
+	dir := path.Join(d.root, damagedName, d.env.Now().UTC().Format(timeFormat))
 	if err := makeDir(d.env.FS, dir); err != nil {
 		return "", err
 	}

@@ -28,9 +28,6 @@ func openFates(s *salvage) (*fates, error) {
 		if err != nil {
 			return nil, err
 		}
-		if data == nil {
-			continue // the segment has no aborted transactions
-		}
 		list, err := decodeAborted(data)
 		if err != nil {
 			complete = min(complete, base)

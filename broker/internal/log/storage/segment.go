@@ -123,7 +123,7 @@ func (l *Log) createSegment(base int64, durably bool) (*segment, error) {
 	s.times.reset()
 	s.checked.Store(true)
 	s.hasTimes.Store(true)
-	s.abortedKnown = true
+	s.abortedKnown, s.abortedDirty = true, true
 	return s, nil
 }
 

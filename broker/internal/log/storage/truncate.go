@@ -15,7 +15,10 @@ import (
 // offset, so EndOffset can be lower afterwards. If offset is the end of the log, it only removes
 // epochs without records. If offset is higher, it does nothing. Below StartOffset it returns
 // [ErrOffsetOutOfRange].
-func (l *Log) TruncateTo(offset int64) error {
+func (l *Log) TruncateTo(offset int64) error { return l.truncate(offset, "") }
+
+// truncate is TruncateTo. If keep is not empty, the removed batches go to that directory.
+func (l *Log) truncate(offset int64, keep string) error {
 	l.syncMu.Lock()
 	defer l.syncMu.Unlock()
 	l.mu.Lock()
@@ -42,7 +45,7 @@ func (l *Log) TruncateTo(offset int64) error {
 	}
 	if end < l.start.Load() {
 		// The batch with the first record is removed, and so everything is.
-		return l.reset("truncate", l.start.Load())
+		return l.reset("truncate", l.start.Load(), keep)
 	}
 	if err := l.settleNames(); err != nil {
 		return l.failed("truncate", err)
@@ -50,8 +53,17 @@ func (l *Log) TruncateTo(offset int64) error {
 	if err := l.leaveJournal(); err != nil {
 		return l.failed("truncate", err)
 	}
+	if err := l.keepTail(target, position, end, keep); err != nil {
+		return l.failed("keep the records of", err)
+	}
 	if err := l.lowerCleaned(end); err != nil {
 		return l.failed("truncate", err)
+	}
+	shortens := l.active() != target
+	if shortens {
+		if err := l.dropInventory(); err != nil {
+			return l.failed("truncate", err)
+		}
 	}
 	// A later recovery must not expect the removed data. It must also read the rest of the segment,
 	// because what is derived from that is not durable.
@@ -63,19 +75,39 @@ func (l *Log) TruncateTo(offset int64) error {
 	l.hints.clear()
 	// The newest segment is removed first, and each removal is durable, so a crash leaves no gap.
 	for l.active() != target {
-		if err := l.removeActive(); err != nil {
+		if err := l.removeActive(keep); err != nil {
 			return l.fence(fmt.Errorf("storage: truncate %s: %w", l.dir, err))
 		}
 	}
 	if err := l.truncateActive(position, end); err != nil {
 		return l.fence(fmt.Errorf("storage: truncate %s: %w", l.dir, err))
 	}
+	if shortens {
+		if err := l.takeInventory(); err != nil {
+			return l.failed("truncate", err)
+		}
+	}
 	return nil
 }
 
-func (l *Log) removeActive() error {
+// removeActive removes the last segment, and makes the one before it the active one.
+func (l *Log) removeActive(keep string) error {
+	base := l.active().base
+	if err := l.removeLast(keep); err != nil {
+		return err
+	}
+	l.end.Store(base)
+	l.setSynced(min(l.settled, base))
+	return l.reopen(l.active())
+}
+
+// removeLast removes the last segment durably. If keep is not empty, its batches go to that directory.
+func (l *Log) removeLast(keep string) error {
 	s := l.active()
 	s.drop()
+	if err := l.keepSegment(s, keep); err != nil {
+		return err
+	}
 	if err := l.removeSegmentFiles(s.base); err != nil {
 		return err
 	}
@@ -83,11 +115,6 @@ func (l *Log) removeActive() error {
 		return err
 	}
 	l.segments = l.segments[:len(l.segments)-1]
-	if len(l.segments) > 0 {
-		l.end.Store(s.base)
-		l.setSynced(min(l.settled, s.base))
-		return l.reopen(l.active())
-	}
 	return nil
 }
 
@@ -280,7 +307,10 @@ func (l *Log) removeSnapshots(from, to int64) error {
 
 // ResetTo removes everything and starts the log at offset, durably. A damaged log accepts writes
 // again afterwards.
-func (l *Log) ResetTo(offset int64) error {
+func (l *Log) ResetTo(offset int64) error { return l.resetTo(offset, "") }
+
+// resetTo is ResetTo. If keep is not empty, the removed batches go to that directory.
+func (l *Log) resetTo(offset int64, keep string) error {
 	if offset < 0 {
 		return fmt.Errorf("%w: reset to %d", ErrOffsetOutOfRange, offset)
 	}
@@ -298,7 +328,7 @@ func (l *Log) ResetTo(offset int64) error {
 	}
 	l.readMu.Lock()
 	defer l.readMu.Unlock()
-	if err := l.reset("reset", offset); err != nil {
+	if err := l.reset("reset", offset, keep); err != nil {
 		return err
 	}
 	if l.damage.Swap(nil) != nil {
@@ -311,7 +341,7 @@ func (l *Log) ResetTo(offset int64) error {
 // disk is full before anything was removed, the log is unchanged. If it is full later, the log
 // counts as damaged until the next ResetTo, and other logs of the directory are not affected. The
 // caller holds all locks.
-func (l *Log) reset(what string, offset int64) error {
+func (l *Log) reset(what string, offset int64, keep string) error {
 	l.truncations++
 	l.hints.clear()
 	if err := l.forgetJournal(); err != nil {
@@ -320,7 +350,7 @@ func (l *Log) reset(what string, offset int64) error {
 	if err := l.prepareReset(); err != nil {
 		return l.failed(what, err)
 	}
-	err := l.restartAt(offset)
+	err := l.restartAt(offset, keep)
 	if err == nil {
 		return nil
 	}
@@ -344,6 +374,9 @@ func (l *Log) prepareReset() error {
 	if err := l.lowerCleaned(0); err != nil {
 		return err
 	}
+	if err := l.dropInventory(); err != nil {
+		return err
+	}
 	if l.recoveryPoint > 0 {
 		return l.setRecoveryPoint(0, true)
 	}
@@ -351,18 +384,13 @@ func (l *Log) prepareReset() error {
 }
 
 // restartAt removes everything and creates an empty log at offset.
-func (l *Log) restartAt(offset int64) error {
+func (l *Log) restartAt(offset int64, keep string) error {
 	for len(l.segments) > 0 {
-		s := l.active()
-		s.drop()
-		if err := l.removeSegmentFiles(s.base); err != nil {
+		if err := l.removeLast(keep); err != nil {
 			return err
 		}
-		if err := l.fs.SyncDir(l.dir); err != nil {
-			return err
-		}
-		l.segments = l.segments[:len(l.segments)-1]
 	}
+	l.lost.Store(nil)
 	if err := l.removeSnapshots(-1, math.MaxInt64); err != nil {
 		return err
 	}
@@ -447,6 +475,9 @@ func (l *Log) startAt(offset int64) error {
 	if len(removed) > 0 {
 		if err := l.removeSnapshots(-1, l.segments[0].base); err != nil {
 			return l.failed("remove a snapshot of", err)
+		}
+		if err := l.takeInventory(); err != nil {
+			return l.failed("list the segments of", err)
 		}
 	}
 	return nil

@@ -1,0 +1,100 @@
+package replica
+
+import (
+	"errors"
+	"time"
+
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/internal/kafka/logcheck"
+)
+
+// A leader sends batches without checking them, so a consumer can meet damage days before the background
+// verification does. An operator can then have one partition verified at once. The repair is a second step, because
+// it empties the log: the operator's command first makes sure that another replica is intact.
+
+// requestedCheck is the last verification of a replica that an operator has asked for.
+type requestedCheck struct {
+	state   logcheck.State // empty before the first one
+	bytes   int64
+	problem error
+	step    Deadline
+}
+
+// Check applies an action of an operator, and returns the state afterwards. It does not wait for the disk.
+func (r *Replica) Check(action logcheck.Action) logcheck.Replica {
+	switch action {
+	case logcheck.Verify:
+		r.beginCheck()
+	case logcheck.Repair:
+		r.repair()
+	}
+	behind := r.catchesUp()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	c := &r.check
+	if c.state == logcheck.Copying && r.failure == nil && !behind {
+		c.state = logcheck.Repaired
+	}
+	status := logcheck.Replica{Topic: r.name, Partition: r.partition, State: c.state, Bytes: c.bytes}
+	if c.state == "" {
+		status.State = logcheck.Unverified
+	}
+	if c.problem != nil {
+		status.Problem = c.problem.Error()
+	}
+	return status
+}
+
+func (r *Replica) beginCheck() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	c := &r.check
+	if c.state == logcheck.Verifying {
+		return
+	}
+	c.state, c.bytes, c.problem = logcheck.Verifying, 0, nil
+	if r.failure != nil {
+		c.end(r.failure)
+		return
+	}
+	verifier := r.log.Verifier()
+	r.manager.after(&c.step, 0, func() time.Duration {
+		n, done, err := verifier.Step(16 * verifyStepBytes)
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if c.bytes += n; !done && err == nil {
+			return 0
+		}
+		if c.end(errors.Join(err, r.failure)); err != nil && c.state == logcheck.Damaged {
+			r.manager.verifier.damage.Add(1)
+		}
+		return -1
+	})
+}
+
+func (c *requestedCheck) end(err error) {
+	switch c.problem = err; {
+	case err == nil:
+		c.state = logcheck.Intact
+	case errors.Is(err, storage.ErrDamaged):
+		c.state = logcheck.Damaged
+	default:
+		c.state = logcheck.Unreadable
+	}
+}
+
+// repair fences a log that the last check has found damaged, so that it is copied again.
+func (r *Replica) repair() {
+	replaceable := r.replaceable()
+	r.mu.Lock()
+	var damage *storage.DamageError
+	repairs := replaceable && r.check.state == logcheck.Damaged && errors.As(r.check.problem, &damage)
+	r.mu.Unlock()
+	if !repairs {
+		return
+	}
+	r.damaged(r.log.Fence(damage))
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.check.state = logcheck.Copying
+}

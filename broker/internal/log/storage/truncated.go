@@ -1,0 +1,117 @@
+package storage
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"path"
+	"time"
+
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+)
+
+// TruncatedName is the directory with records that followers had to remove although they were committed, or may have
+// been. They are in segment files under <time>/<topic>-<partition>, until an operator restores or deletes them.
+const TruncatedName = "truncated"
+
+// timeFormat names the directories of records that were set aside.
+const timeFormat = "20060102T150405.000Z"
+
+// TruncateAndKeep is [Log.TruncateTo] for a log of a [Directory], but moves the batches to a new directory and returns
+// its path. It needs disk space for at most one segment. Without that, it returns vfs.ErrNoSpace and changes nothing.
+func (l *Log) TruncateAndKeep(offset int64) (dir string, err error) {
+	return l.keeping(func(dir string) error { return l.truncate(offset, dir) })
+}
+
+// ResetAndKeep is [Log.ResetTo] that keeps the batches as [Log.TruncateAndKeep] does.
+func (l *Log) ResetAndKeep(offset int64) (dir string, err error) {
+	return l.keeping(func(dir string) error { return l.resetTo(offset, dir) })
+}
+
+// keeping calls remove with a new directory. That stays only if it gets files.
+func (l *Log) keeping(remove func(dir string) error) (string, error) {
+	disk, parent := l.env.FS, ""
+	for at := l.env.Now(); ; at = at.Add(time.Millisecond) {
+		parent = path.Join(l.env.directory.root, TruncatedName, at.UTC().Format(timeFormat))
+		if _, err := disk.Stat(parent); errors.Is(err, fs.ErrNotExist) {
+			break
+		} else if err != nil {
+			return "", err
+		}
+	}
+	dir := path.Join(parent, path.Base(l.dir))
+	err := makeDir(disk, dir)
+	if err == nil && l.Damaged() == nil {
+		err = l.Sync() // the journal will not restore the moved files
+	}
+	if err == nil {
+		err = remove(dir)
+	}
+	// These fail unless the directories are empty.
+	_, _ = disk.Remove(dir), disk.Remove(parent)
+	return dir, err
+}
+
+// keepTail copies a segment, from the batch at a position and an offset on, to the directory keep. It does nothing
+// if keep is empty.
+func (l *Log) keepTail(s *segment, position, offset int64, keep string) error {
+	if keep == "" || position == s.size.Load() {
+		return nil
+	}
+	from, err := s.file.acquire()
+	if err != nil {
+		return err
+	}
+	defer s.file.release()
+	name := path.Join(keep, segmentName(offset, logSuffix))
+	to, err := l.env.FS.Create(name)
+	if err != nil {
+		return err
+	}
+	if _, err = io.Copy(io.NewOffsetWriter(to, 0), io.NewSectionReader(from, position, s.size.Load()-position)); err == nil {
+		err = to.Sync()
+	}
+	if err = errors.Join(err, to.Close()); err != nil {
+		return errors.Join(err, l.env.FS.Remove(name))
+	}
+	return l.env.FS.SyncDir(keep)
+}
+
+// keepSegment moves the file of a segment to the directory keep. It does nothing if keep is empty.
+func (l *Log) keepSegment(s *segment, keep string) error {
+	if keep == "" {
+		return nil
+	}
+	if err := l.env.FS.Rename(s.file.name(), path.Join(keep, segmentName(s.base, logSuffix))); !errors.Is(err, fs.ErrNotExist) {
+		return errors.Join(err, l.env.FS.SyncDir(keep))
+	}
+	return nil
+}
+
+// Truncated is a directory with records that a follower had to remove.
+type Truncated struct {
+	Topic     string
+	Partition int32
+	Dir       string
+}
+
+// ListTruncated returns the directories of [Log.TruncateAndKeep] in a data directory, oldest first.
+func ListTruncated(disk vfs.FS, root string) (list []Truncated, err error) {
+	times, err := disk.List(path.Join(root, TruncatedName))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	for _, at := range times {
+		parent := path.Join(root, TruncatedName, at)
+		names, _ := disk.List(parent) // an operator may be removing it
+		for _, name := range names {
+			if topic, partition, ok := parseLogDir(name); ok {
+				list = append(list, Truncated{topic, partition, path.Join(parent, name)})
+			}
+		}
+	}
+	return list, err
+}
+
+// Truncated is [ListTruncated] for this directory.
+func (d *Directory) Truncated() ([]Truncated, error) { return ListTruncated(d.env.FS, d.root) }

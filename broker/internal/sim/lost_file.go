@@ -1,0 +1,88 @@
+package sim
+
+import (
+	"bytes"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+)
+
+// recoveryTimeout returns how long an election waits for absent replicas. After it, a replica that has lost records
+// without a trace may lead if it is the only one. So the others get more time than any fault lasts if files are lost.
+// In the other clusters the timeout often ends, and that must cost no records.
+func (c *Cluster) recoveryTimeout() time.Duration {
+	if c.losesDisks {
+		return 45 * time.Second
+	}
+	return 2 * time.Second
+}
+
+// loseFile crashes all nodes, and then damages any file of one of them as a repair of the file system can. That
+// node may refuse to start. The others must lose nothing.
+func (c *Cluster) loseFile(n *machine) {
+	c.stopAll(c.s.random.IntN(2) == 0)
+	// Each kind of file gets the same chance, although most files are segments and their indexes.
+	kinds := map[string][]string{}
+	for _, file := range filesIn(n.disk, "data") {
+		kind := strings.TrimLeft(path.Base(file), "0123456789-")
+		if strings.HasPrefix(file, "data/quorum") {
+			kind = "quorum/" + kind
+		}
+		kinds[kind] = append(kinds[kind], file)
+	}
+	names := append(slices.Sorted(maps.Keys(kinds)), ".log", ".log", ".log", "quorum/.log", "quorum/.log")
+	if files := kinds[names[c.s.random.IntN(len(names))]]; len(files) > 0 {
+		c.spoil(n, files[c.s.random.IntN(len(files))])
+	}
+}
+
+// loseLastSegments is loseFile for the last segment of each log of a node.
+func (c *Cluster) loseLastSegments(n *machine) {
+	c.stopAll(c.s.random.IntN(2) == 0)
+	last := map[string]string{}
+	for _, file := range filesIn(n.disk, "data") {
+		if path.Ext(file) == ".log" && !strings.HasPrefix(file, "data/quorum") {
+			last[path.Dir(file)] = file
+		}
+	}
+	for _, file := range slices.Sorted(maps.Values(last)) {
+		c.spoil(n, file)
+	}
+}
+
+// spoil removes a file, empties it, cuts off its tail or overwrites a block with zeros.
+func (c *Cluster) spoil(n *machine, file string) {
+	n.lostFile, n.needsSpace = true, true
+	if tp, ok := partitionOf(strings.TrimPrefix(path.Dir(file), "data/")); ok && strings.Count(file, "/") == 2 {
+		c.damaged = append(c.damaged, damaged{n.id, tp})
+	}
+	data, err := vfs.ReadFile(n.disk, file)
+	if err != nil {
+		c.fail("I11: %v", err)
+	}
+	// Most of an active segment is zeros.
+	at := c.s.random.IntN(1 + len(bytes.TrimRight(data[:max(0, len(data)-markSize)], "\x00")))
+	switch c.s.random.IntN(4) {
+	case 0:
+		c.say("%s on node %d is missing", file, n.id)
+		if err = n.disk.Remove(file); err == nil {
+			err = n.disk.SyncDir(path.Dir(file))
+		}
+	case 1:
+		c.say("the block with byte %d of %s on node %d is lost", at, file, n.id)
+		c.overwrite(n, file, int64(at-at%vfs.BlockSize), func(b []byte) { clear(b) })
+	case 2:
+		at = 0
+		fallthrough
+	default:
+		c.say("%s on node %d is cut from %d to %d bytes", file, n.id, len(data), at)
+		err = vfs.ReplaceFile(n.disk, path.Dir(file), path.Base(file), data[:at])
+	}
+	if err != nil {
+		c.fail("I11: %v", err)
+	}
+}

@@ -1,0 +1,120 @@
+// Package logcheck lets a client ask a Leat broker to verify and repair its replicas, and about records that it had
+// to truncate. Kafka has no API for that, so the request and the answer are tagged fields of DescribeLogDirs
+// (KIP-482). Other brokers ignore them, and other clients never get them.
+package logcheck
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// tag is the number of both fields. Kafka's numbers start at 0.
+const tag = 10_000
+
+// Action is what a broker does with the replicas in a request. All but Show need the permission to alter the cluster.
+type Action byte
+
+const (
+	// Show changes nothing.
+	Show Action = iota + 1
+	// Verify begins to check all batches of the replicas, unless that is in progress. The replicas stay in service.
+	Verify
+	// Repair empties the replicas that Verify has found damaged, and copies them from another in-sync replica.
+	Repair
+)
+
+// State is the state of a replica with respect to its last verification.
+type State string
+
+const (
+	Unverified State = "unverified" // no verification was requested since the broker started
+	Verifying  State = "verifying"
+	Intact     State = "intact"
+	Damaged    State = "damaged"
+	Copying    State = "copying"    // it was damaged, and is not in sync again yet
+	Repaired   State = "repaired"   // it was damaged, and is in sync again
+	Unreadable State = "unreadable" // its disk returns errors
+)
+
+// Report is the answer of a broker.
+type Report struct {
+	// Replicas has those of the request that the broker stores.
+	Replicas []Replica `json:"replicas"`
+	// Truncated is independent of the request.
+	Truncated []Truncated `json:"truncated"`
+}
+
+// Replica describes the last verification of a replica.
+type Replica struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	State     State  `json:"state"`
+	// Bytes is how much was verified.
+	Bytes int64 `json:"bytes"`
+	// Problem describes the first damage, or the error of the disk.
+	Problem string `json:"problem,omitempty"`
+}
+
+// Truncated is a directory with committed records that a replica has removed because its leader lacked them.
+type Truncated struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Dir       string `json:"directory"`
+}
+
+// ErrUnsupported says that a broker is not a Leat broker.
+var ErrUnsupported = errors.New("only Leat brokers can verify their replicas")
+
+// Ask sends an action for the replicas of some partitions to one broker.
+func Ask(ctx context.Context, broker kmsg.Requestor, action Action, topics ...kmsg.DescribeLogDirsRequestTopic) (Report, error) {
+	request := kmsg.NewPtrDescribeLogDirsRequest()
+	request.Topics = append([]kmsg.DescribeLogDirsRequestTopic{}, topics...) // nil would mean all
+	request.UnknownTags.Set(tag, []byte{byte(action)})
+	response, err := request.RequestWith(ctx, broker)
+	if err == nil {
+		err = kerr.ErrorForCode(response.ErrorCode)
+	}
+	if err != nil {
+		return Report{}, err
+	}
+	var report Report
+	data := field(&response.UnknownTags)
+	if data == nil {
+		return report, ErrUnsupported
+	}
+	if err := json.Unmarshal(data, &report); err != nil {
+		return report, fmt.Errorf("invalid report of the broker: %w", err)
+	}
+	return report, nil
+}
+
+// ActionOf returns the action of a request, or 0 for an ordinary DescribeLogDirs.
+func ActionOf(request *kmsg.DescribeLogDirsRequest) Action {
+	if data := field(&request.UnknownTags); len(data) == 1 && Action(data[0]) <= Repair {
+		return Action(data[0])
+	}
+	return 0
+}
+
+// AddTo adds the report to a response.
+func (r Report) AddTo(response *kmsg.DescribeLogDirsResponse) {
+	data, err := json.Marshal(r)
+	if err != nil {
+		panic(err) // plain data
+	}
+	response.UnknownTags.Set(tag, data)
+}
+
+func field(tags *kmsg.Tags) (data []byte) {
+	tags.Each(func(number uint32, value []byte) {
+		if number == tag {
+			data = value
+		}
+	})
+	return data
+}
