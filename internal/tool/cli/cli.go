@@ -35,6 +35,7 @@ func Commands() []*cobra.Command {
 		brokerCommand(), certCommand(), clusterCommand(), logCommand(), produceCommand(), consumeCommand(), consoleCommand(), rollupCommand(), config,
 		group("topic", "Create, list, describe, change and delete topics",
 			topicCreate, topicList, topicDescribe, topicAlter, topicAddPartitions, topicDelete),
+		group("partition", "Verify and repair the replicas of a partition, and elect its leader", partitionVerify, partitionElect),
 		group("group", "List, describe, move and delete consumer groups", groupList, groupDescribe, groupResetOffsets, groupDelete),
 		group("acl", "Add, list and remove permissions", aclAdd, aclList, aclRemove),
 		group("quota", "Set, list and remove quotas of clients", quotaSet, quotaList, quotaRemove),

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -53,21 +54,42 @@ running.`,
 }
 
 func logRepair() *cobra.Command {
-	var dryRun bool
-	c := &cobra.Command{
+	var c connection
+	var dryRun, yes bool
+	cmd := &cobra.Command{
 		Use:   "repair DIRECTORY",
-		Short: "Keep the valid records of a damaged partition",
+		Short: "Keep the valid records of a damaged partition, or append truncated ones again",
 		Long: `Replace a damaged partition with its valid records, before and after the damage, and print the missing
 offsets. Records keep their offsets. The original moves to the directory "damaged" in the data directory.
-Stop the broker first, and run the command as its user.
+Stop the broker first, and run the command as its user. Use it only for the last copy of a partition. If another
+replica is intact, "leat partition verify" repairs this one without losing records.
 
-Use it only for the last copy of a partition. A cluster repairs other replicas by itself, without losing records.`,
-		Example: "  leat log repair --dry-run leat-data/orders-0\n  leat log repair leat-data/orders-0",
-		Args:    cobra.ExactArgs(1),
-		RunE:    func(c *cobra.Command, args []string) error { return broker.RepairLog(args[0], dryRun, c.OutOrStdout()) },
+A directory below "truncated" has committed records that a replica had to remove, because its leader lacked them.
+For such a directory, the command appends the records to their partition in the running cluster. They keep key,
+value, headers and timestamp, and get new offsets. Other replicas may have kept the same records, so run it on
+the broker that has the most, and delete the directories on the others.`,
+		Example: "  leat log repair --dry-run leat-data/orders-0\n  leat log repair leat-data/orders-0\n" +
+			"  leat log repair leat-data/truncated/20260301T120000.000Z/orders-0",
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			truncated, err := openTruncated(args[0])
+			switch {
+			case err != nil:
+				return err
+			case truncated == nil:
+				return broker.RepairLog(args[0], dryRun, cmd.OutOrStdout())
+			}
+			if truncated.describe(cmd.OutOrStdout()); dryRun {
+				return nil
+			}
+			return c.run(cmd, func(ctx context.Context, s *session) error { return truncated.restore(ctx, s, yes) })
+		},
 	}
-	c.Flags().BoolVar(&dryRun, "dry-run", false, "only print what is damaged")
-	return c
+	c.addFlags(cmd)
+	_ = cmd.PersistentFlags().MarkHidden("json") // the flag exists
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only print what is damaged or truncated")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask before truncated records are appended")
+	return cmd
 }
 
 func dumpFile(w io.Writer, path string, options dump.Options) error {

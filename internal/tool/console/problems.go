@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/status"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/logcheck"
 )
 
 // The severities of problems are also CSS classes.
@@ -67,6 +68,14 @@ func (s *snapshot) nodeProblems() (problems []problem) {
 				report(critical, "cannot use "+d.Path, "Read the log of the broker, and repair or replace the disk. "+d.Error)
 			}
 		}
+		truncated := slices.DeleteFunc(slices.Clone(s.truncated[b.ID]), func(t logcheck.Truncated) bool { return s.topics[t.Topic] == nil })
+		if len(truncated) > 0 {
+			first := truncated[0]
+			problems = append(problems, problem{Severity: critical,
+				Title:  fmt.Sprintf("Broker %d has kept records that the leaders of %s lacked", b.ID, count(len(truncated), "partition")),
+				Detail: fmt.Sprintf("For example partition %d of topic %s. The records were committed, or may have been.", first.Partition, first.Topic),
+				Action: fmt.Sprintf("On that broker, run `leat log repair %s` to append them again, or delete the directory to accept the loss.", first.Dir)})
+		}
 		if used := orZero(b.DiskUsed); used >= diskWarning {
 			severity := warning
 			if used >= diskCritical {
@@ -101,7 +110,7 @@ func (s *snapshot) partitionProblems() (problems []problem) {
 	}
 	if offline > 0 {
 		problems = append(problems, problem{Severity: critical, Title: count(offline, "partition") + " without a leader",
-			Action: "Clients can neither read nor write them. Start the brokers that store them.", Link: "/topics?sort=health", LinkText: "Show topics"})
+			Action: "Clients can neither read nor write them. Start the brokers that store them. If those are lost, run `leat partition elect --unclean TOPIC PARTITION`.", Link: "/topics?sort=health", LinkText: "Show topics"})
 	}
 	if under > 0 {
 		problems = append(problems, problem{Severity: warning, Title: count(under, "under-replicated partition"),

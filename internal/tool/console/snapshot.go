@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/logcheck"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
@@ -34,6 +35,8 @@ type snapshot struct {
 	quorum    *inspect.Quorum // nil if the cluster does not tell
 	// written and consumed are records per second.
 	written, consumed *float64
+	// truncated has the records that replicas have removed because their leaders lacked them, by broker.
+	truncated map[int32][]logcheck.Truncated
 	// gaps are the parts that could not be loaded.
 	gaps []problem
 }
@@ -177,7 +180,7 @@ func (s *snapshot) loadBrokers(ctx context.Context, c *client.Client, withDirs b
 		return err
 	}
 	dirs := inspect.LogDirs(ctx, c, nil)
-	s.sizes = inspect.PartitionSizes(dirs)
+	s.sizes, s.truncated = inspect.PartitionSizes(dirs), inspect.Truncated(ctx, c, dirs)
 	for _, d := range dirs {
 		for topic, partitions := range d.Topics {
 			for i, p := range partitions {

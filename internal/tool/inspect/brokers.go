@@ -6,11 +6,13 @@ import (
 	"net"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/logcheck"
 )
 
 // Broker is a broker with its load.
@@ -111,6 +113,24 @@ func LogDirs(ctx context.Context, c *client.Client, partitions []client.Partitio
 	}
 	dirs, _ := c.Admin().DescribeAllLogDirs(ctx, wanted) // sizes are optional
 	return dirs.Sorted()
+}
+
+// Truncated returns the committed records that the brokers of some log directories have removed from their replicas
+// and kept, by broker. Only Leat brokers report any.
+func Truncated(ctx context.Context, c *client.Client, dirs []kadm.DescribedLogDir) map[int32][]logcheck.Truncated {
+	ctx, cancel := context.WithTimeout(ctx, sizesTimeout)
+	defer cancel()
+	reports := make([]logcheck.Report, len(dirs))
+	var requests sync.WaitGroup
+	for i, d := range dirs {
+		requests.Go(func() { reports[i], _ = logcheck.Ask(ctx, c.Broker(d.Broker), logcheck.Show) })
+	}
+	requests.Wait()
+	truncated := map[int32][]logcheck.Truncated{}
+	for i, d := range dirs {
+		truncated[d.Broker] = reports[i].Truncated
+	}
+	return truncated
 }
 
 // PartitionSizes returns the size of the largest replica of each partition, because other replicas may not have

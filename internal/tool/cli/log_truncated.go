@@ -1,0 +1,158 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/terminal"
+)
+
+// truncatedLog is a directory DATA-DIR/truncated/TIME/TOPIC-PARTITION, in which a replica has kept batches that its
+// leader lacked.
+type truncatedLog struct {
+	dir       string
+	partition client.Partition
+
+	first, last int64 // offsets
+	// committed has the base offsets of the batches of committed transactions.
+	committed map[int64]bool
+	// These count records. A transaction is undecided if its marker is not in the directory.
+	records, aborted, undecided int64
+}
+
+// openTruncated reads a directory. It returns nil if that is not below "truncated".
+func openTruncated(dir string) (*truncatedLog, error) {
+	dir, err := filepath.Abs(dir)
+	if err != nil || filepath.Base(filepath.Dir(filepath.Dir(dir))) != "truncated" {
+		return nil, err
+	}
+	name := filepath.Base(dir)
+	dash := strings.LastIndexByte(name, '-')
+	index, err := strconv.ParseInt(name[dash+1:], 10, 32)
+	if dash <= 0 || err != nil {
+		return nil, fmt.Errorf("%s is not a partition: name a directory such as leat-data/truncated/TIME/orders-0", dir)
+	}
+	t := &truncatedLog{dir: dir, partition: client.Partition{Topic: name[:dash], Partition: int32(index)}, first: -1, committed: map[int64]bool{}}
+	if err := t.count(); err != nil {
+		return nil, err
+	}
+	if t.first < 0 {
+		return nil, fmt.Errorf("%s has no valid records", dir)
+	}
+	return t, nil
+}
+
+// each calls visit with the valid batches, in order. It needs memory for one file.
+func (t *truncatedLog) each(visit func(record.Batch) error) error {
+	files, err := os.ReadDir(t.dir) // sorted by their names, and so by offset
+	for _, file := range files {
+		data, err := os.ReadFile(filepath.Join(t.dir, file.Name()))
+		for found := record.Find(data); found.Batch != nil && err == nil; found = record.Find(found.Rest) {
+			err = visit(found.Batch)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return err
+}
+
+// count finds the range of the offsets and the outcomes of the transactions.
+func (t *truncatedLog) count() error {
+	type transaction struct {
+		batches []int64
+		records int64
+	}
+	open := map[int64]transaction{} // by producer
+	return t.each(func(b record.Batch) error {
+		if t.last = b.LastOffset(); t.first < 0 {
+			t.first = b.BaseOffset()
+		}
+		txn, count := open[b.ProducerID()], int64(b.Count())
+		switch {
+		case !b.IsTransactional():
+			t.records += count
+		case !b.IsControl():
+			open[b.ProducerID()] = transaction{append(txn.batches, b.BaseOffset()), txn.records + count}
+			t.undecided += count
+		default:
+			return b.Iterate(func(marker *record.Record) error {
+				delete(open, b.ProducerID())
+				t.undecided -= txn.records
+				if string(marker.Key) != commitMarker {
+					t.aborted += txn.records
+					return nil
+				}
+				t.records += txn.records
+				for _, base := range txn.batches {
+					t.committed[base] = true
+				}
+				return nil
+			})
+		}
+		return nil
+	})
+}
+
+// commitMarker is the key of the marker that commits a transaction: version 0, type 1.
+const commitMarker = "\x00\x00\x00\x01"
+
+func (t *truncatedLog) describe(w io.Writer) {
+	fmt.Fprintf(w, "truncated: %d records of %v, at the former offsets %d to %d\n", t.records, t.partition, t.first, t.last)
+	if t.aborted > 0 {
+		fmt.Fprintf(w, "left out: %d records of aborted transactions\n", t.aborted)
+	}
+	if t.undecided > 0 {
+		fmt.Fprintf(w, "left out: %d records of transactions that had not ended. `leat log dump` shows them\n", t.undecided)
+	}
+}
+
+// restore appends the records to their partition, and then moves the directory, so that no later run repeats that.
+func (t *truncatedLog) restore(ctx context.Context, s *session, yes bool) error {
+	if metadata.IsInternal(t.partition.Topic) {
+		return fmt.Errorf("only the cluster can write to %s: read the records with `leat log dump`, check the groups or transactions that they name, and delete the directory", t.partition.Topic)
+	}
+	const consequence = "Consumers will get them after the newer records, and in a compacted topic they replace newer values"
+	if !yes && !terminal.Confirm(ctx, s.cmd.InOrStdin(), s.out, consequence+". Append them?") {
+		return errors.New("nothing was changed: use --yes to append the records. " + consequence)
+	}
+	p, err := s.NewProducer(ctx, client.ProducerConfig{DeliveryTimeout: 3 * s.timeout})
+	if err != nil {
+		return err
+	}
+	defer p.Close()
+	to, err := p.Topic(ctx, t.partition.Topic)
+	if err != nil {
+		return err
+	}
+	err = t.each(func(b record.Batch) error {
+		if b.IsControl() || b.IsTransactional() && !t.committed[b.BaseOffset()] {
+			return nil
+		}
+		return b.Iterate(func(r *record.Record) error {
+			return to.Append(t.partition.Partition, r.Timestamp, r.Key, r.Value, r.Headers)
+		})
+	})
+	if err = errors.Join(err, p.Flush(context.WithoutCancel(ctx))); err != nil {
+		return fmt.Errorf("%w (records written: %d of %d. Another run writes them again)", err, p.Acknowledged(), t.records)
+	}
+	at := filepath.Dir(t.dir)
+	restored := filepath.Join(filepath.Dir(filepath.Dir(at)), "restored", filepath.Base(at))
+	if err = os.MkdirAll(filepath.Dir(restored), 0o700); err == nil {
+		err = os.Rename(at, restored)
+	}
+	if err != nil {
+		return fmt.Errorf("all records were appended, so delete %s: %w", at, err)
+	}
+	_, err = fmt.Fprintf(s.out, "appended %d records to %v; the files are in %s\n", t.records, t.partition, restored)
+	return err
+}

@@ -1,0 +1,216 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/logcheck"
+)
+
+// partitionArgument reads TOPIC PARTITION.
+func (s *session) partitionArgument(ctx context.Context, args []string) (client.Partition, client.PartitionState, error) {
+	partitions, err := s.partitions(ctx, args[0]+":"+args[1])
+	if err != nil {
+		return client.Partition{}, client.PartitionState{}, err
+	}
+	if len(partitions) > 1 {
+		return client.Partition{}, client.PartitionState{}, fmt.Errorf("invalid partition %q: name one partition", args[1])
+	}
+	t, err := s.topic(ctx, args[0])
+	if err != nil {
+		return client.Partition{}, client.PartitionState{}, err
+	}
+	return partitions[0], t.Partitions[partitions[0].Partition], nil
+}
+
+func partitionElect(c *connection) *cobra.Command {
+	var unclean bool
+	cmd := &cobra.Command{
+		Use:   "elect TOPIC PARTITION",
+		Short: "Elect the preferred leader, or give an offline partition a leader",
+		Long: `Make the first replica of a partition its leader, if it is in sync.
+
+With --unclean, give a partition without a leader the most complete of the replicas that are running. Records
+that only absent replicas have are then missing. If such a replica returns, it keeps them for "leat log repair".`,
+		Example: "  leat partition elect --unclean orders 3",
+		Args:    cobra.ExactArgs(2),
+		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
+			p, _, err := s.partitionArgument(ctx, args)
+			if err != nil {
+				return err
+			}
+			how := kadm.ElectPreferredReplica
+			if unclean {
+				how = kadm.ElectLiveReplica
+			}
+			results, err := s.Admin().ElectLeaders(ctx, how, kadm.TopicsSet{p.Topic: {p.Partition: {}}})
+			if err == nil {
+				err = results[p.Topic][p.Partition].Err
+			}
+			switch {
+			case errors.Is(err, kerr.ElectionNotNeeded):
+				return s.report(map[string]any{"elected": false}, "%v needs no election", p)
+			case errors.Is(err, kerr.PreferredLeaderNotAvailable):
+				return fmt.Errorf("the first replica of %v is not in sync: start its broker. If the partition has no leader and you accept a loss of records, add --unclean", p)
+			case errors.Is(err, kerr.EligibleLeadersNotAvailable):
+				return fmt.Errorf("no replica of %v is running: start one of its brokers", p)
+			case err != nil:
+				return err
+			}
+			return s.report(map[string]any{"elected": true}, "elected a leader of %v", p)
+		}),
+	}
+	cmd.Flags().BoolVar(&unclean, "unclean", false, "elect a replica that may lack committed records")
+	return cmd
+}
+
+func partitionVerify(c *connection) *cobra.Command {
+	var dryRun bool
+	cmd := &cobra.Command{
+		Use:   "verify TOPIC PARTITION",
+		Short: "Check the replicas of a partition now, and repair damaged ones",
+		Long: `Let each broker that stores a partition check the checksums of all its batches. If a replica is damaged and
+another one is intact and in sync, the damaged one is emptied and copied again. Clients continue meanwhile, and no
+record is lost. The command waits until the copy is in sync, and fails if damage remains.
+
+Brokers do the same in the background, but only once a week. Use the command when a consumer reports a bad
+checksum. It needs a Leat cluster, and the permission to alter it.`,
+		Example: "  leat partition verify orders 3",
+		Args:    cobra.ExactArgs(2),
+		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
+			p, state, err := s.partitionArgument(ctx, args)
+			if err != nil {
+				return err
+			}
+			v := verification{session: s, partition: p}
+			for _, id := range state.Replicas {
+				v.replicas = append(v.replicas, &verifiedReplica{Broker: id})
+			}
+			err = v.run(ctx, args, dryRun)
+			if errors.Is(err, logcheck.ErrUnsupported) || errors.Is(err, client.ErrNotAuthorized) || ctx.Err() != nil {
+				return err
+			}
+			return errors.Join(err, s.print(map[string]any{"topic": p.Topic, "partition": p.Partition, "replicas": v.replicas}, func(w io.Writer) {
+				row(w, "BROKER", "STATE", "VERIFIED", "PROBLEM")
+				for _, r := range v.replicas {
+					row(w, r.Broker, r.State, humanize.IBytes(uint64(r.Bytes)), r.Problem)
+				}
+			}))
+		}),
+	}
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only check, and repair nothing")
+	return cmd
+}
+
+// verification is a run of `leat partition verify`.
+type verification struct {
+	*session
+	partition client.Partition
+	replicas  []*verifiedReplica
+}
+
+type verifiedReplica struct {
+	Broker  int32          `json:"broker"`
+	State   logcheck.State `json:"state"`
+	Bytes   int64          `json:"verified_bytes"`
+	Problem string         `json:"problem,omitempty"`
+}
+
+// unreachable is the state of a replica whose broker does not answer.
+const unreachable logcheck.State = "unreachable"
+
+// verifyPoll is the time between two questions to a broker that is still at work.
+const verifyPoll = 100 * time.Millisecond
+
+func (v *verification) run(ctx context.Context, args []string, dryRun bool) error {
+	if err := v.apply(ctx, logcheck.Verify, v.replicas, logcheck.Verifying); err != nil {
+		return err
+	}
+	if damaged := v.in(logcheck.Damaged); len(damaged) > 0 {
+		_, state, err := v.partitionArgument(ctx, args)
+		if err != nil {
+			return err
+		}
+		switch {
+		case !slices.ContainsFunc(v.in(logcheck.Intact), func(r *verifiedReplica) bool { return slices.Contains(state.ISR, r.Broker) }):
+			return v.explainLastCopy(damaged[0], state)
+		case dryRun:
+			return fmt.Errorf("%v is damaged: run the command without --dry-run to repair it", v.partition)
+		}
+		fmt.Fprintf(v.cmd.ErrOrStderr(), "copying %v from an intact replica. The brokers continue if you interrupt this command\n", v.partition)
+		if err := v.apply(ctx, logcheck.Repair, damaged, logcheck.Copying); err != nil {
+			return err
+		}
+	}
+	for _, r := range v.replicas {
+		if r.State != logcheck.Intact && r.State != logcheck.Repaired {
+			return fmt.Errorf("the replica on broker %d is %s: check that broker and its disk, and run the command again", r.Broker, r.State)
+		}
+	}
+	return nil
+}
+
+// explainLastCopy returns the error for a damaged partition without an intact replica that is in sync.
+func (v *verification) explainLastCopy(damaged *verifiedReplica, state client.PartitionState) error {
+	if len(v.in(logcheck.Damaged)) < len(v.replicas) {
+		return fmt.Errorf("nothing was repaired, because no intact replica of %v is in sync: start all of its brokers %v, and run the command again. "+
+			"If they are lost or cannot catch up, stop broker %d and run `leat log repair DATA-DIR/%v` there", v.partition, state.Replicas, damaged.Broker, v.partition)
+	}
+	return fmt.Errorf("nothing was repaired, because %v has no intact replica: stop broker %d and run `leat log repair DATA-DIR/%v` there, "+
+		"which keeps all valid records", v.partition, damaged.Broker, v.partition)
+}
+
+// in returns the replicas in a state.
+func (v *verification) in(state logcheck.State) []*verifiedReplica {
+	return slices.DeleteFunc(slices.Clone(v.replicas), func(r *verifiedReplica) bool { return r.State != state })
+}
+
+// apply sends an action to some replicas, and waits until none is in the state busy.
+func (v *verification) apply(ctx context.Context, action logcheck.Action, replicas []*verifiedReplica, busy logcheck.State) error {
+	for {
+		for _, r := range replicas {
+			if err := v.ask(ctx, action, r); err != nil {
+				return err
+			}
+		}
+		if action, replicas = logcheck.Show, v.in(busy); len(replicas) == 0 {
+			return nil
+		}
+		select {
+		case <-time.After(verifyPoll):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// ask updates a replica. It returns only the errors that concern all brokers.
+func (v *verification) ask(ctx context.Context, action logcheck.Action, r *verifiedReplica) error {
+	ctx, cancel := context.WithTimeout(ctx, v.timeout)
+	defer cancel()
+	report, err := logcheck.Ask(ctx, v.Broker(r.Broker), action, kmsg.DescribeLogDirsRequestTopic{Topic: v.partition.Topic, Partitions: []int32{v.partition.Partition}})
+	switch {
+	case errors.Is(err, logcheck.ErrUnsupported):
+		return fmt.Errorf("%w. On Apache Kafka, find the damaged replica with kafka-dump-log.sh, and move the partition away from its broker", err)
+	case errors.Is(err, kerr.ClusterAuthorizationFailed):
+		return fmt.Errorf("%w: the command needs the permission to alter the cluster", client.ErrNotAuthorized)
+	case err != nil:
+		r.State, r.Problem = unreachable, err.Error()
+	case len(report.Replicas) == 0:
+		r.State, r.Problem = unreachable, "the broker has no such replica"
+	default:
+		r.State, r.Bytes, r.Problem = report.Replicas[0].State, report.Replicas[0].Bytes, report.Replicas[0].Problem
+	}
+	return nil
+}
