@@ -9,7 +9,7 @@ import (
 )
 
 // maxDecompressBytes is the size up to which the client decompresses a batch.
-const maxDecompressBytes = 256 << 20
+const maxDecompressBytes = record.MaxRecordsBytes
 
 // UnreadableError means that a batch is damaged. The records after it can be read.
 type UnreadableError struct {

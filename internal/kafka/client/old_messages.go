@@ -4,7 +4,9 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"slices"
 
+	"github.com/pierrec/lz4/v4"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -59,19 +61,39 @@ func lastOffset(b record.Batch) int64 {
 	return b.LastOffset()
 }
 
-// decompressor limits the size of decompressed messages.
-type decompressor struct{}
+// decompressor makes kgo use our decoder for the messages of one format.
+type decompressor struct{ magic byte }
 
 // Decompress implements [kgo.Decompressor].
-func (decompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
+func (d decompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
+	if d.magic == 0 && codec == kgo.CodecLz4 {
+		src = withLZ4HeaderChecksum(src)
+	}
 	return record.Decompress(nil, record.Codec(codec), src, maxDecompressBytes)
+}
+
+// withLZ4HeaderChecksum returns a copy of a frame with the right checksum of its header. In format 0, Kafka's clients
+// compute that byte wrongly (KIP-57). The CRC of the message covers the header, too.
+func withLZ4HeaderChecksum(frame []byte) []byte {
+	const checksumAt = 6
+	if len(frame) <= checksumAt {
+		return frame
+	}
+	mended := slices.Clone(frame)
+	for range 256 { // the library does not export its hash function
+		if ok, _ := lz4.ValidFrameHeader(mended); ok {
+			return mended
+		}
+		mended[checksumAt]++
+	}
+	return frame
 }
 
 // addOld decodes an old message. Old messages are rare, so the speed of kgo is sufficient.
 func (r *Records) addOld(b record.Batch, from int64) error {
 	part := kmsg.NewFetchResponseTopicPartition()
 	part.RecordBatches = b
-	fetched, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Offset: from}, &part, decompressor{}, nil)
+	fetched, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Offset: from}, &part, decompressor{b[magicAt]}, nil)
 	if fetched.Err != nil {
 		return fmt.Errorf("%w: %w", record.ErrCorrupt, fetched.Err)
 	}

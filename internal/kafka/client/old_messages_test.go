@@ -63,6 +63,29 @@ func TestOldMessagesAreRead(t *testing.T) {
 	}
 }
 
+func TestOldMessagesAreReadWithEachCodec(t *testing.T) {
+	message := func(offset int64, codec record.Codec, value []byte) []byte {
+		m := kmsg.MessageV0{Offset: offset, Attributes: int8(codec), Value: value}
+		m.MessageSize = int32(len(m.AppendTo(nil)) - 12)
+		m.CRC = int32(crc32.ChecksumIEEE(m.AppendTo(nil)[16:]))
+		return m.AppendTo(nil)
+	}
+	value := bytes.Repeat([]byte("old"), 100_000)
+	for _, codec := range []record.Codec{record.CodecGzip, record.CodecSnappy, record.CodecLZ4} {
+		packed, err := record.Compress(nil, codec, append(message(0, 0, value), message(1, 0, value)...))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if codec == record.CodecLZ4 {
+			packed[6] = 0x1a // the checksum of the header as Kafka 0.9 computes it
+		}
+		var r Records
+		if err := r.addOld(message(1, codec, packed), 0); err != nil || len(r.Records) != 2 || !bytes.Equal(r.Records[1].Value, value) {
+			t.Errorf("%v: %d records, %v", codec, len(r.Records), err)
+		}
+	}
+}
+
 // Decode skips damaged batches, reports their offsets and continues after them.
 func TestDecodeGoesOnBehindWhatIsUnreadable(t *testing.T) {
 	slow.Test(t)

@@ -24,7 +24,7 @@ func BenchmarkIterate(b *testing.B) {
 			b.ReportAllocs()
 			n := 0
 			for b.Loop() {
-				it := NewIterator(batch, DefaultLimit)
+				it := NewIterator(batch, MaxRecordsBytes)
 				for it.Next() {
 					n++
 				}

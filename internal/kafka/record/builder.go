@@ -155,3 +155,11 @@ func varintSize(v int64) int {
 	zigzag := uint64(v<<1) ^ uint64(v>>63)
 	return (bits.Len64(zigzag|1) + 6) / 7
 }
+
+// grow returns dst with capacity for n more bytes. Unlike [slices.Grow], it allocates no more than that.
+func grow(dst []byte, n int) []byte {
+	if cap(dst)-len(dst) >= n {
+		return dst
+	}
+	return append(make([]byte, 0, len(dst)+n), dst...)
+}

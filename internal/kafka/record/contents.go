@@ -2,14 +2,8 @@ package record
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"math"
-	"math/bits"
-	"sync"
-
-	"github.com/golang/snappy"
-	"github.com/klauspost/compress/zstd"
 )
 
 // Contents describes the records of a produced batch.
@@ -155,66 +149,32 @@ func (b Batch) SetCreateTime(maxTimestamp int64) {
 // decoders notice the limit only after a block.
 const UnpackSlack = 256 << 10
 
-// Unpack is [Decompress] for the records of a produced batch. It writes them to buffer. It refuses the
-// extensions of the codecs that Go's libraries can read but Kafka's clients cannot.
-//
-// After [ErrTooLarge], a larger limit can reveal [ErrCorrupt]. Unpack changes b while it runs, so no other
-// goroutine may read b meanwhile.
+// Unpack is [Decompress] for the records of a produced batch. It writes them to buffer. It also refuses
+// the forms of the codecs that Leat can read but Kafka's clients cannot.
 func (b Batch) Unpack(buffer []byte, limit int) (records []byte, err error) {
 	switch src := b.Records(); {
-	case b.Codec() == CodecSnappy:
-		records, err = decompressSnappy(buffer[:0], src, limit, snappy.Decode)
-	case b.Codec() == CodecZstd:
-		records, err = unpackZstd(buffer, src, limit)
 	case b.Codec() == CodecLZ4 && !isPlainLZ4(src):
-		err = errors.New("the records must be one frame of independent blocks")
+		return nil, fmt.Errorf("%w: lz4: the records must be one frame of independent blocks", ErrCorrupt)
+	case b.Codec() == CodecZstd && largestZstdWindow(src) > maxZstdWindow:
+		return nil, fmt.Errorf("%w: zstd: the window must not exceed %d bytes", ErrCorrupt, maxZstdWindow)
 	default:
 		return Decompress(buffer[:0], b.Codec(), src, limit)
 	}
-	if err != nil && !errors.Is(err, ErrTooLarge) {
-		err = fmt.Errorf("%w: %s: %w", ErrCorrupt, b.Codec(), err)
-	}
-	return records, err
 }
 
-// zstdUnpackers get a memory limit for each call, and stop at it. The decoders of [Decompress] stop only after they have
-// copied the full buffer, which leaves megabytes of garbage for each decompression bomb.
-var zstdUnpackers = sync.Pool{New: newZstdDecoder}
+// maxZstdWindow is the largest window that the zstd library of Kafka's clients reads.
+const maxZstdWindow = 128 << 20
 
-func unpackZstd(buffer, src []byte, limit int) (records []byte, err error) {
-	d := zstdUnpackers.Get().(*zstd.Decoder)
-	defer zstdUnpackers.Put(d)
-	if err := d.ResetWithOptions(nil, zstd.WithDecoderMaxMemory(uint64(max(limit, 1)))); err != nil {
-		return nil, err
+// largestZstdWindow returns the largest window that a frame of src announces.
+func largestZstdWindow(src []byte) (window uint64) {
+	for len(src) > 0 {
+		f, rest, err := parseZstdFrame(src)
+		if err != nil {
+			break // Decompress reports it
+		}
+		window, src = max(window, f.WindowSize), rest
 	}
-	// The decoder refuses a window that is larger than its limit. But records that fit the limit cannot use more of it.
-	narrowed := math.MaxInt
-	if limit <= sizedFrom && limit >= zstd.MinWindowSize && hasLargeWindow(src, limit) {
-		defer func(original byte) { src[zstdWindowAt] = original }(src[zstdWindowAt])
-		exponent := bits.Len(uint(limit/zstd.MinWindowSize)) - 1
-		src[zstdWindowAt], narrowed = byte(exponent<<3), zstd.MinWindowSize<<exponent
-	}
-	records, err = d.DecodeAll(src, buffer[:0])
-	if len(records) > limit || errors.Is(err, zstd.ErrDecoderSizeExceeded) || errors.Is(err, zstd.ErrWindowSizeExceeded) ||
-		err != nil && len(records)+maxZstdBlock > narrowed { // the failed block may need more than the narrowed window
-		err = fmt.Errorf("%w of %d bytes", ErrTooLarge, limit)
-	}
-	return records, err
-}
-
-const (
-	// zstdWindowAt is the position of the Window_Descriptor in a frame (RFC 8878, 3.1.1.1.2).
-	zstdWindowAt = 5
-	// maxZstdBlock is the largest decompressed size of a block.
-	maxZstdBlock = 128 << 10
-	// maxZstdWindow is the largest window that the zstd library of Kafka's clients reads.
-	maxZstdWindow = 128 << 20
-)
-
-// hasLargeWindow reports whether the first frame of src announces a valid window of more than limit bytes.
-func hasLargeWindow(src []byte, limit int) bool {
-	var h zstd.Header
-	return h.Decode(src) == nil && h.WindowSize > uint64(limit) && h.WindowSize <= maxZstdWindow
+	return window
 }
 
 // isPlainLZ4 reports whether src is exactly one LZ4 frame with independent blocks and no dictionary.

@@ -102,6 +102,7 @@ func TestUnpack(t *testing.T) {
 // High levels of zstd announce windows that are much larger than a batch.
 func TestUnpackZstdWithALargeWindow(t *testing.T) {
 	const small, large = 2 << 20, 16 << 20
+	const zstdWindowAt = 5 // in the header of a frame
 	buffer := make([]byte, large+UnpackSlack)
 	noise := make([]byte, small+1000)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
@@ -111,8 +112,8 @@ func TestUnpackZstdWithALargeWindow(t *testing.T) {
 		small, large error
 	}{
 		"a small batch":               {8 << 20, noise[:300_000], nil, nil},
-		"the largest window":          {maxZstdWindow, noise[:300_000], nil, ErrTooLarge},
-		"a window that Java refuses":  {2 * maxZstdWindow, noise[:300_000], ErrTooLarge, ErrTooLarge},
+		"the largest window":          {maxZstdWindow, noise[:300_000], nil, nil},
+		"a window that Java refuses":  {2 * maxZstdWindow, noise[:300_000], ErrCorrupt, ErrCorrupt},
 		"a match beyond the limit":    {8 << 20, slices.Concat(noise, noise[:100_000]), ErrTooLarge, nil},
 		"a bomb with a small window":  {1 << 20, make([]byte, large+1<<20), ErrTooLarge, ErrTooLarge},
 		"a bomb with a larger window": {8 << 20, make([]byte, large+1<<20), ErrTooLarge, ErrTooLarge},

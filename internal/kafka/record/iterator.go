@@ -10,8 +10,9 @@ import (
 // minRecordSize is the size of a record with neither key, value nor headers.
 const minRecordSize = 7
 
-// DefaultLimit is the largest size in bytes to which [Batch.Iterate] decompresses a batch.
-const DefaultLimit = 64 << 20
+// MaxRecordsBytes is the size up to which every reader decompresses the records of a batch. The broker
+// accepts no larger batch, whatever its settings are.
+const MaxRecordsBytes = 256 << 20
 
 // Record is one record as bytes. Nil stands for null in Key, Value and header values.
 //
@@ -58,7 +59,7 @@ func NewIterator(b Batch, limit int) *Iterator {
 		it.appendTime, it.timestamp = true, b.MaxTimestamp()
 	}
 	it.left, it.previous = b.Count(), -1
-	if b.Codec() == CodecNone {
+	if b.Codec() == CodecNone || len(b.Records()) == 0 {
 		it.rest = b.Records()
 		return it
 	}
@@ -138,9 +139,9 @@ func (it *Iterator) Close() {
 }
 
 // Iterate calls visit with each record and stops at the first error. The record is valid during
-// the call only. The decompressed records may have up to [DefaultLimit] bytes.
+// the call only. The decompressed records may have up to [MaxRecordsBytes] bytes.
 func (b Batch) Iterate(visit func(*Record) error) error {
-	it := NewIterator(b, DefaultLimit)
+	it := NewIterator(b, MaxRecordsBytes)
 	defer it.Close()
 	for it.Next() {
 		if err := visit(it.Record()); err != nil {

@@ -5,10 +5,6 @@ import (
 	"fmt"
 )
 
-// sizedFrom is the limit above which Recompress decompresses twice, first to find out the size. That
-// costs less memory than growing a large buffer.
-const sizedFrom = 8 << 20
-
 // Recompress appends the batch to dst with its records in another codec. Everything else stays the
 // same. It returns [ErrCorrupt] if the records do not match the header, and [ErrTooLarge] if they have more
 // than limit bytes after decompression. If scratch is not nil, Recompress uses and grows that buffer.
@@ -16,15 +12,7 @@ func (b Batch) Recompress(dst []byte, codec Codec, limit int, scratch *[]byte) (
 	if scratch == nil {
 		scratch = new([]byte)
 	}
-	size := 0
-	if limit > sizedFrom {
-		var err error
-		if size, err = sizeWithin(b.Codec(), b.Records(), limit); err != nil {
-			return dst, fmt.Errorf("record: recompress: %w", err)
-		}
-	}
-	plain := append(grow((*scratch)[:0], HeaderSize+size+1), b[:HeaderSize]...)
-	plain, err := Decompress(plain, b.Codec(), b.Records(), limit)
+	plain, err := Decompress(append((*scratch)[:0], b[:HeaderSize]...), b.Codec(), b.Records(), limit)
 	*scratch = plain
 	if err != nil {
 		return dst, fmt.Errorf("record: recompress: %w", err)

@@ -12,7 +12,7 @@ import (
 // length and checksum change.
 func checkRecompressed(t *rapid.T, batch Batch, want []Record) {
 	to := rapid.SampledFrom(codecs).Draw(t, "to")
-	out, err := batch.Recompress([]byte("before"), to, DefaultLimit, nil)
+	out, err := batch.Recompress([]byte("before"), to, MaxRecordsBytes, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,7 +62,7 @@ func BenchmarkRecompress(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		var err error
-		if dst, err = batch.Recompress(dst[:0], CodecLZ4, DefaultLimit, &scratch); err != nil {
+		if dst, err = batch.Recompress(dst[:0], CodecLZ4, MaxRecordsBytes, &scratch); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // maxBatch limits the size of a batch, and of its records after decompression, in bytes.
-const maxBatch = 256 << 20
+const maxBatch = record.MaxRecordsBytes
 
 // markSize is the size of the sync mark that ends the file of a segment in use.
 const markSize = 40

@@ -15,11 +15,13 @@ const (
 	smallBatch = 2 << 20
 	// mediumBatch is the size of the first large buffer. Few brokers ever need the largest one.
 	mediumBatch = 16 << 20
+	// largeBatch is the decompressed size that every topic accepts.
+	largeBatch = 64 << 20
 )
 
-// unpackLimit returns the largest decompressed size of a batch for a value of max.message.bytes. Compaction could not
-// read a larger batch.
-func unpackLimit(maxBatch int) int { return max(maxBatch, record.DefaultLimit) }
+// unpackLimit returns the largest decompressed size of a batch for a value of max.message.bytes. It never exceeds
+// what every reader decompresses.
+func unpackLimit(maxBatch int) int { return min(max(maxBatch, largeBatch), record.MaxRecordsBytes) }
 
 var smallBuffers = sync.Pool{New: func() any { return new(make([]byte, 0, smallBatch+record.UnpackSlack)) }}
 

@@ -16,7 +16,7 @@ func (r *Replica) Validate(batch record.Batch, line *sync.Mutex) (refusal *kerr.
 		return nil // the append fails
 	}
 	cfg := r.log.Config()
-	if len(batch) > cfg.MaxBatchBytes {
+	if len(batch) > min(cfg.MaxBatchBytes, record.MaxRecordsBytes) {
 		return kerr.MessageTooLarge
 	}
 	var contents record.Contents

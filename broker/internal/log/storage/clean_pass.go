@@ -158,7 +158,7 @@ func (p *cleanPass) copy(b record.Batch) (same bool, err error) {
 		w.buffer = append(w.buffer, b...)
 		return true, nil
 	}
-	w.buffer, err = b.Filter(w.buffer, record.DefaultLimit, horizon, func(i int) bool { return p.keep[i] })
+	w.buffer, err = b.Filter(w.buffer, record.MaxRecordsBytes, horizon, func(i int) bool { return p.keep[i] })
 	return false, err
 }
 

@@ -116,7 +116,7 @@ func ParseMarker(b record.Batch) (commit, ok bool, err error) {
 // parseMarker decodes a transaction marker. ok is false for other control records, and for batches
 // whose marker was removed by compaction.
 func parseMarker(b record.Batch) (marker endMarker, ok bool, err error) {
-	it := record.NewIterator(b, record.DefaultLimit)
+	it := record.NewIterator(b, record.MaxRecordsBytes)
 	defer it.Close()
 	if !it.Next() {
 		return marker, false, it.Err()

@@ -115,7 +115,7 @@ func committedValues(t *testing.T, l *Log) map[int64]string {
 		next = b.NextOffset()
 		id := b.ProducerID()
 		skipping[id] = !b.IsControl() && (skipping[id] || slices.Contains(aborted, AbortedTxn{id, b.BaseOffset()}))
-		it := record.NewIterator(b, record.DefaultLimit)
+		it := record.NewIterator(b, record.MaxRecordsBytes)
 		for !b.IsControl() && !(b.IsTransactional() && skipping[id]) && it.Next() {
 			values[it.Record().Offset] = string(it.Record().Value)
 		}

@@ -208,7 +208,7 @@ func (l *Log) indexedByTime(s *segment, after func(timestamp, offset int64) bool
 // It returns -1 if there is none. If a producer wrote unreadable records, it returns the start of the
 // batch and its largest timestamp, so that the consumer decides whether to skip them.
 func firstAt(batch record.Batch, from, at int64) (offset, timestamp int64, err error) {
-	it := record.NewIterator(batch, record.DefaultLimit)
+	it := record.NewIterator(batch, record.MaxRecordsBytes)
 	defer it.Close()
 	for it.Next() {
 		if r := it.Record(); r.Offset >= from && r.Timestamp >= at {
