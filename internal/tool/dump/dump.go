@@ -6,7 +6,7 @@
 //	.log, .checkpoint            record batches
 //	.index                       offset index: relative offset int32, position int32
 //	.timeindex                   time index: timestamp int64, relative offset int32
-//	.txnindex                    aborted transactions, 34 bytes each
+//	.txnindex                    aborted transactions, 34 bytes each, and in Leat a CRC-32C
 //	.snapshot                    producer state, 46 bytes each after a header of 10 bytes
 //
 // Other files are printed as text. The formats are those of Apache Kafka, with big-endian numbers. The name of the
@@ -55,7 +55,7 @@ func File(w io.Writer, path string, file io.ReaderAt, size int64, options Option
 	case ".timeindex":
 		err = entries(p, file, size, 12, baseOffset(name), timeEntry)
 	case ".txnindex":
-		err = entries(p, file, size, 34, 0, abortedEntry)
+		err = abortedEntries(p, file, size)
 	case ".snapshot":
 		err = producers(p, file, size)
 	default:

@@ -203,6 +203,7 @@ func TestIndexes(t *testing.T) {
 	for i := range 4 {
 		aborted = binary.BigEndian.AppendUint64(aborted, uint64(10+i))
 	}
+	summed := binary.BigEndian.AppendUint32(aborted, crc32.Checksum(aborted, crc32.MakeTable(crc32.Castagnoli)))
 	snapshot := append([]byte{0, 1, 0, 0, 0, 0, 0, 0, 0, 1}, make([]byte, 46)...)
 	binary.BigEndian.PutUint64(snapshot[10:], 77)
 	binary.BigEndian.PutUint32(snapshot[2:], crc32.Checksum(snapshot[6:], crc32.MakeTable(crc32.Castagnoli)))
@@ -213,6 +214,7 @@ func TestIndexes(t *testing.T) {
 		"00000000000000000100.index":     {index, "entry  offset 105  position 4096\n"},
 		"00000000000000000100.timeindex": {times, "entry  timestamp 2023-11-14T22:13:20.000Z  offset 105\n"},
 		"00000000000000000100.txnindex":  {aborted, "entry  producer id 10  first offset 11  last offset 12  last stable offset 13\n"},
+		"00000000000000000200.txnindex":  {summed, "entry  producer id 10  first offset 11  last offset 12  last stable offset 13\n"},
 		"00000000000000000100.snapshot":  {snapshot, "producer  producer id 77  producer epoch 0  last sequence 0"},
 		"leader-epoch-checkpoint":        {[]byte("0\n1\n0 0\n"), "0\n1\n0 0\n"},
 	} {

@@ -34,6 +34,29 @@ func timeEntry(b []byte, base int64) []field {
 	return []field{{"timestamp", timestamp(binary.BigEndian.Uint64(b))}, {"offset", base + int64(binary.BigEndian.Uint32(b[8:]))}}
 }
 
+// abortedEntries prints a transaction index. Leat's end with a checksum, and Kafka's do not.
+func abortedEntries(p *printer, file io.ReaderAt, size int64) error {
+	const width = 34
+	if size%width != crc32.Size {
+		return entries(p, file, size, width, 0, abortedEntry)
+	}
+	size -= crc32.Size
+	if err := entries(p, file, size, width, 0, abortedEntry); err != nil {
+		return err
+	}
+	sum, stored := crc32.New(crc32.MakeTable(crc32.Castagnoli)), make([]byte, crc32.Size)
+	if _, err := io.Copy(sum, io.NewSectionReader(file, 0, size)); err != nil {
+		return err
+	}
+	if _, err := file.ReadAt(stored, size); err != nil {
+		return err
+	}
+	if binary.BigEndian.Uint32(stored) != sum.Sum32() {
+		return fmt.Errorf("%w: its checksum does not match", ErrDamaged)
+	}
+	return nil
+}
+
 func abortedEntry(b []byte, _ int64) []field {
 	at := func(i int) int64 { return int64(binary.BigEndian.Uint64(b[i:])) }
 	return []field{{"producer id", at(2)}, {"first offset", at(10)}, {"last offset", at(18)}, {"last stable offset", at(26)}}
