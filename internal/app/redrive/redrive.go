@@ -379,5 +379,11 @@ func (r *redrive) commit(ctx context.Context) error {
 		return err
 	}
 	r.open = 0
-	return r.producer.EndTransaction(ctx, true)
+	end := to.NextOffset(0)
+	if err := r.producer.EndTransaction(ctx, true); err != nil {
+		return err
+	}
+	// The cluster writes the markers after it has answered. Until then, a dry run would count the same letters again.
+	planTopic := client.Partition{Topic: plan.ManifestTopicName(r.report.App)}
+	return r.client.ReadRange(ctx, planTopic, end-1, end, true, func(*plan.Record) error { return nil })
 }
