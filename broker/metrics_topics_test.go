@@ -76,7 +76,7 @@ func TestTopicMetrics(t *testing.T) {
 			t.Errorf("%s is not in the metrics:\n%s", want, body)
 		}
 	}
-	for _, file := range []string{"../docs/operations/brokers.md", "../docs/operations/grafana-dashboard.json"} {
+	for _, file := range []string{"../docs/operations/brokers.md", "../docs/operations/grafana-dashboard.json", "../docs/operations/broker-alerts.yaml"} {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

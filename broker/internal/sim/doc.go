@@ -8,6 +8,9 @@
 // Only one goroutine runs at any moment, so that a seed always gives the same run. Result.Trace is a
 // hash of every request, response and metadata record with its time, and must repeat.
 //
+// After a crash of all nodes, any file of one node can lose a block or its tail, or be empty or
+// missing (lost_file.go). That node may refuse to start. The others must lose nothing.
+//
 // # The app
 //
 // Half of the clusters also run a stream app (app.go) in two or three processes with one or two

@@ -2,6 +2,8 @@ package replica
 
 import (
 	"errors"
+	"fmt"
+	"path"
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/log/storage"
@@ -39,7 +41,9 @@ func (r *Replica) Check(action logcheck.Action) logcheck.Replica {
 	if c.state == "" {
 		status.State = logcheck.Unverified
 	}
-	if c.problem != nil {
+	if damage, ok := errors.AsType[*storage.DamageError](c.problem); ok { // without its advice, which the command gives
+		status.Problem = fmt.Sprintf("%s at offset %d: %v", path.Base(damage.File), damage.Offset, damage.Err)
+	} else if c.problem != nil {
 		status.Problem = c.problem.Error()
 	}
 	return status

@@ -47,9 +47,14 @@ func TestFlippedBitsInTransactionIndexesAreMendedFromTheBatches(t *testing.T) {
 		if !strings.HasSuffix(name, abortedSuffix) {
 			continue
 		}
-		for at := range fileSize(t, disk, l.path(name)) {
+		size := fileSize(t, disk, l.path(name))
+		for at := range size + 1 {
 			damaged := disk.Kill()
-			flipBit(t, damaged, l.path(name), at, int(at%8))
+			if at < size {
+				flipBit(t, damaged, l.path(name), at, int(at%8))
+			} else if err := damaged.Remove(l.path(name)); err != nil { // a missing file must not pass for an empty one
+				t.Fatal(err)
+			}
 			flipped++
 			again := mustOpen(t, damaged, cfg)
 			if got, err := again.AbortedTransactions(nil, 0, again.EndOffset()); err != nil || !reflect.DeepEqual(got, want) {

@@ -14,8 +14,8 @@ import (
 //     lost file or tail may leave no trace. So the controller compares even such a log with other replicas.
 //   - Doubtful: the last write before the crash, to the journal or to the segment, is invalid, and the recovery
 //     has dropped it. Usually the power failed before the sync, so nothing in it was acknowledged. But a bit that
-//     flips after the sync leaves the same picture. The log is usable, but the controller
-//     waits without a limit for other replicas to compare it with.
+//     flips after the sync leaves the same picture. The log is usable, but the controller waits without a limit
+//     for other replicas to compare it with.
 //   - Damaged: something before the last write is invalid or missing. The log is fenced.
 //
 // The recovery removes the evidence, and the process may crash again before anything was done about it. So

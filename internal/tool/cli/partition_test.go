@@ -1,0 +1,167 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/leatlog/leat/broker"
+	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/slow"
+)
+
+// replicated is a cluster of three nodes with the topic orders, which has one partition.
+type replicated struct {
+	*leat
+	cluster *brokertest.Cluster
+	dir     string
+	ids     []int32 // by node
+}
+
+func newReplicated(t *testing.T, replicas int, opts ...brokertest.Option) *replicated {
+	t.Helper()
+	r := &replicated{dir: t.TempDir()}
+	r.cluster = brokertest.StartCluster(t, 3, append(opts, brokertest.Dir(r.dir), brokertest.Set("log.verify.enable", "false"),
+		brokertest.Set("broker.heartbeat.interval.ms", "250"), brokertest.Set("broker.session.timeout.ms", "2000"),
+		brokertest.Configure(func(c *broker.Config) { c.Admin = "127.0.0.1:0" }))...)
+	r.leat = &leat{t: t, addr: strings.Join(r.cluster.Addrs(), ",")}
+	for i := range r.cluster.Size() {
+		r.ids = append(r.ids, r.cluster.Node(i).Running().NodeID())
+	}
+	waitUntil(t, "all brokers", func() bool {
+		_, err := r.try(t.Context(), "", "topic", "create", "orders", "--partitions", "1", "--replication-factor", fmt.Sprint(replicas), "--config", "min.insync.replicas=1")
+		return err == nil
+	})
+	return r
+}
+
+// await waits until the partition is in a state, and returns that.
+func (r *replicated) await(what string, holds func(client.PartitionState) bool) (state client.PartitionState) {
+	r.t.Helper()
+	waitUntil(r.t, what, func() bool {
+		c, err := client.New(client.Config{Bootstrap: r.cluster.Addrs()})
+		if err != nil {
+			r.t.Fatal(err)
+		}
+		defer c.Close()
+		topics, err := c.Topics(r.t.Context(), "orders")
+		if err != nil || topics["orders"] == nil {
+			return false
+		}
+		state = topics["orders"].Partitions[0]
+		return holds(state)
+	})
+	return state
+}
+
+func (r *replicated) inSync(n int) client.PartitionState {
+	r.t.Helper()
+	return r.await(fmt.Sprint(n, " replicas in sync"), func(p client.PartitionState) bool { return p.Leader >= 0 && len(p.ISR) == n })
+}
+
+func (r *replicated) node(id int32) int { return slices.Index(r.ids, id) }
+
+func (r *replicated) path(id int32, name string) string {
+	return filepath.Join(r.dir, fmt.Sprint("node-", r.node(id)), name)
+}
+
+// flipBit damages the value of the first record of a replica.
+func (r *replicated) flipBit(id int32) {
+	r.t.Helper()
+	f, err := os.OpenFile(r.path(id, "orders-0/00000000000000000000.log"), os.O_WRONLY, 0)
+	if err == nil {
+		_, err = f.WriteAt([]byte{'?'}, 70)
+		f.Close()
+	}
+	if err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func (r *replicated) hasMetric(id int32, line string) bool {
+	r.t.Helper()
+	response, err := http.Get("http://" + r.cluster.Node(r.node(id)).Running().AdminAddr() + "/metrics")
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	defer response.Body.Close()
+	text, _ := io.ReadAll(response.Body)
+	return strings.Contains(string(text), "\n"+line+"\n")
+}
+
+func (r *replicated) wantRecords(want string) {
+	r.t.Helper()
+	if got := r.run("", "consume", "orders", "--from", "start", "--until-end", "--format", `%s\n`); got != want {
+		r.t.Errorf("the topic has\n%swant\n%s", got, want)
+	}
+}
+
+func TestPartitionVerifyRepairsTheLeader(t *testing.T) {
+	t.Parallel()
+	r := newReplicated(t, 3)
+	const records = "the first order\nthe second order\n"
+	leader := r.inSync(3).Leader
+	r.run(records, "produce", "orders")
+	if out := r.run("", "partition", "verify", "orders", "0"); strings.Count(out, " intact ") != 3 {
+		t.Errorf("before the damage:\n%s", out)
+	}
+	r.flipBit(leader)
+	r.refused("without --dry-run", "partition", "verify", "orders", "0", "--dry-run")
+	if out := r.run("", "partition", "verify", "orders", "0"); !strings.Contains(out, " repaired ") || !strings.Contains(out, ".log at offset 0: ") {
+		t.Errorf("after the damage:\n%s", out)
+	}
+	r.inSync(3)
+	r.run("", "partition", "elect", "orders", "0")
+	r.await("the repaired leader", func(p client.PartitionState) bool { return p.Leader == leader })
+	r.wantRecords(records)
+
+	// Nothing is emptied if no replica is intact.
+	for _, id := range r.ids {
+		r.flipBit(id)
+	}
+	r.refused("has no intact replica", "partition", "verify", "orders", "0")
+	r.inSync(3)
+	r.refused("partition", "partition", "verify", "orders", "7")
+}
+
+// An operator elects a replica that has missed records. The replica that has them returns later.
+func TestRecordsThatAnUncleanElectionLostCanBeAppendedAgain(t *testing.T) {
+	slow.Test(t)
+	t.Parallel()
+	r := newReplicated(t, 2, brokertest.Set("replica.high.watermark.checkpoint.interval.ms", "3600000"))
+	replicas := r.inSync(2).Replicas
+	complete, behind := replicas[0], replicas[1]
+	r.run("a\n", "produce", "orders")
+	r.cluster.Node(r.node(behind)).Stop()
+	r.inSync(1)
+	r.run("b\nc\n", "produce", "orders")
+	r.cluster.Kill(r.node(complete))
+	r.cluster.Restart(r.node(behind))
+	r.await("no leader", func(p client.PartitionState) bool { return p.Leader < 0 })
+	r.refused("add --unclean", "partition", "elect", "orders", "0")
+	r.run("", "partition", "elect", "orders", "0", "--unclean")
+	r.run("d\n", "produce", "orders")
+
+	r.cluster.Restart(r.node(complete))
+	r.inSync(2)
+	r.wantRecords("a\nd\n")
+	kept, _ := filepath.Glob(r.path(complete, "truncated/*/orders-0"))
+	if len(kept) != 1 || !r.hasMetric(complete, "leat_truncated_logs 1") {
+		t.Fatalf("kept %q, or the metric does not show it", kept)
+	}
+	if out := r.run("", "log", "repair", "--dry-run", kept[0]); !strings.Contains(out, "2 records of orders-0, at the former offsets 1 to 2") {
+		t.Errorf("the dry run says %q", out)
+	}
+	r.refused("--yes", "log", "repair", kept[0])
+	r.run("", "log", "repair", "--yes", kept[0])
+	r.wantRecords("a\nd\nb\nc\n")
+	if !r.hasMetric(complete, "leat_truncated_logs 0") {
+		t.Error("the alert continues after the repair")
+	}
+}
