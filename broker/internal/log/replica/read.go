@@ -269,6 +269,8 @@ func (r *Replica) readError(err error) *kerr.Error {
 		return kerr.NotLeaderForPartition // the replica was deleted or moved during the read
 	case errors.Is(err, storage.ErrDamaged), errors.Is(err, storage.ErrFenced):
 		r.damaged(err)
+	case errors.Is(err, storage.ErrUnreadableBatch):
+		return kerr.InvalidRecord // clients would retry CORRUPT_MESSAGE
 	case errors.Is(err, record.ErrCorrupt), errors.Is(err, record.ErrTruncated), errors.Is(err, record.ErrTooLarge), errors.Is(err, record.ErrCodec):
 		return kerr.CorruptMessage
 	default:

@@ -24,8 +24,11 @@ import (
 //   - batches with sequence numbers that a producer may send again, without their records.
 //
 // Records of aborted transactions are removed at once. Records without a key stay, although Kafka
-// removes them. They are from before the topic was compacted, or were not validated. Batches that
-// cannot be read stay too.
+// removes them. They are from before the topic was compacted, or were not validated.
+//
+// A batch that cannot be read stays too, and so do the tombstones and markers after it. The batch may
+// contain a value of a deleted key, and a reader that can decode it would see the key again. The checkpoint
+// stays before that batch. So if a later version can read it, its keys are compared with all later records.
 //
 // A pass holds no lock while it reads and writes, so the log can be truncated, emptied, shortened by
 // retention or deleted under it. The pass notices that when a read fails or when it wants to replace
@@ -64,7 +67,7 @@ func (l *Log) cleanable(now time.Time, lastStable int64) (cleanable, error) {
 	if mutant.Is(mutant.CompactionBeyondLastStable) {
 		lastStable = l.end.Load()
 	}
-	c := cleanable{from: max(l.cleanedTo, l.start.Load()), bound: lastStable, truncations: l.truncations}
+	c := cleanable{from: max(l.cleanedTo, l.passedTo, l.start.Load()), bound: lastStable, truncations: l.truncations}
 	if !cfg.Compact || l.canAppend() != nil {
 		return cleanable{}, nil
 	}
@@ -129,6 +132,7 @@ func (l *Log) setCleaned(offset int64) error {
 
 // lowerCleaned marks the log as not compacted from offset on. Call it before a truncation.
 func (l *Log) lowerCleaned(offset int64) error {
+	l.passedTo = min(l.passedTo, offset)
 	if l.cleanedTo <= offset {
 		return nil
 	}

@@ -132,7 +132,7 @@ func (c *Cleaner) buildMap(l *Log, v *cleanedSegments, from, bound int64) (m *of
 }
 
 // putBatch stores the keys of a batch from an offset on, and reports whether they fit. It ignores a
-// batch that cannot be read to its end. Consumers skip all of it, so it must replace no record.
+// batch that cannot be read to its end. Consumers get none of its records, so it must replace no record.
 func (m *offsetMap) putBatch(b record.Batch, from int64) bool {
 	it := record.NewIterator(b, record.MaxRecordsBytes)
 	defer it.Close()

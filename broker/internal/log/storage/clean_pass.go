@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -162,15 +161,28 @@ func (p *cleanPass) copy(b record.Batch) (same bool, err error) {
 	return false, err
 }
 
+// unreadableBatch has the offsets of a batch that cannot be read, and the reason.
+type unreadableBatch struct {
+	first, last int64
+	err         error
+}
+
 // keepUnreadable copies a batch that has a valid checksum but cannot be read.
 func (p *cleanPass) keepUnreadable(b record.Batch, err error) {
 	p.writer.buffer = append(p.writer.buffer, b...)
 	p.cleaner.unreadable.Add(1)
-	p.hidden = p.hidden || errors.Is(err, record.ErrTooLarge)
-	if !p.warned {
-		p.warned = true
-		p.log.logger().Warn().Err(err).Int64("first", b.BaseOffset()).Int64("last", b.LastOffset()).
-			Msg("compaction cannot read a batch and keeps it: consumers may have to skip these offsets")
+	if p.unreadable == nil && b.NextOffset() > p.log.StartOffset() { // no reader gets a deleted batch
+		p.unreadable = &unreadableBatch{b.BaseOffset(), b.LastOffset(), err}
+	}
+}
+
+// reportUnreadable logs and counts what the pass has kept because of an unreadable batch.
+func (p *cleanPass) reportUnreadable() {
+	if u := p.unreadable; u != nil {
+		p.cleaner.postponed.Add(p.postponed)
+		p.log.logger().Warn().Err(u.err).Int64("first", u.first).Int64("last", u.last).Int64("deletions_kept", p.postponed).
+			Msg("compaction cannot read a batch: it keeps the batch, and all later tombstones and transaction markers, " +
+				`until the batch is deleted. See "Corrupt batches" in docs/operations/security.md`)
 	}
 }
 
@@ -186,7 +198,7 @@ func (p *cleanPass) decideRecords(b record.Batch) (retained int, horizon int64, 
 	tombstones := false
 	err = b.Iterate(func(r *record.Record) error {
 		keep := !aborted && (r.Key == nil || r.Offset >= p.keys.get(r.Key))
-		if keep && r.Key != nil && r.Value == nil && p.expired(b) && !p.hidden {
+		if keep && r.Key != nil && r.Value == nil && p.mayRemove(b) {
 			keep, p.removedBelow = false, r.Offset+1
 		}
 		p.keep = append(p.keep, keep)
@@ -202,10 +214,16 @@ func (p *cleanPass) decideRecords(b record.Batch) (retained int, horizon int64, 
 	return retained, -1, err
 }
 
-// expired reports whether the tombstones or the marker of a batch may be removed.
-func (p *cleanPass) expired(b record.Batch) bool {
-	horizon, ok := b.DeleteHorizon()
-	return ok && horizon <= p.now && !p.keepDeletions
+// mayRemove reports whether a tombstone or the marker of a batch may be removed. It counts those that stay
+// only because an earlier batch is unreadable.
+func (p *cleanPass) mayRemove(b record.Batch) bool {
+	if horizon, ok := b.DeleteHorizon(); !ok || horizon > p.now || p.keepDeletions {
+		return false
+	}
+	if p.unreadable != nil {
+		p.postponed++
+	}
+	return p.unreadable == nil
 }
 
 // decideMarker is decideRecords for a control batch. A transaction marker is removed when no pass
@@ -223,7 +241,7 @@ func (p *cleanPass) decideMarker(b record.Batch) (retained int, horizon int64, e
 	met := p.open[b.ProducerID()]
 	delete(p.open, b.ProducerID())
 	_, hasHorizon := b.DeleteHorizon()
-	if !met && p.expired(b) {
+	if !met && p.mayRemove(b) {
 		clear(p.keep)
 		if count > 0 {
 			p.removedBelow = b.NextOffset()

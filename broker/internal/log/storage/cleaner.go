@@ -41,9 +41,9 @@ type Cleaner struct {
 
 	read, out []byte
 
-	runs, failures, bytesRead, bytesWritten, recordsRemoved, unreadable atomic.Int64
-	dirtiest                                                            atomic.Int64 // ratio times 1,000,000
-	working                                                             atomic.Bool
+	runs, failures, bytesRead, bytesWritten, recordsRemoved, unreadable, postponed atomic.Int64
+	dirtiest                                                                       atomic.Int64 // ratio times 1,000,000
+	working                                                                        atomic.Bool
 }
 
 // CleanerStats counts the work of a [Cleaner].
@@ -54,6 +54,7 @@ type CleanerStats struct {
 	BytesWritten   int64
 	RecordsRemoved int64
 	Unreadable     int64 // batches that were kept because they cannot be read
+	Postponed      int64 // tombstones and markers that were kept because an earlier batch cannot be read
 	// MaxDirtyRatio is the largest share of bytes that are not compacted, 0 to 1, among the logs of
 	// the last round.
 	MaxDirtyRatio float64
@@ -75,7 +76,8 @@ func (c *Cleaner) Stop() { c.stopped.Do(func() { close(c.stop) }) }
 
 func (c *Cleaner) Stats() CleanerStats {
 	return CleanerStats{Runs: c.runs.Load(), Failures: c.failures.Load(), BytesRead: c.bytesRead.Load(), BytesWritten: c.bytesWritten.Load(),
-		RecordsRemoved: c.recordsRemoved.Load(), Unreadable: c.unreadable.Load(), MaxDirtyRatio: float64(c.dirtiest.Load()) / 1e6, Working: c.working.Load()}
+		RecordsRemoved: c.recordsRemoved.Load(), Unreadable: c.unreadable.Load(), Postponed: c.postponed.Load(),
+		MaxDirtyRatio: float64(c.dirtiest.Load()) / 1e6, Working: c.working.Load()}
 }
 
 // pace counts bytes that were read, and waits if the limit of I/O requires it. It returns an error
@@ -198,6 +200,7 @@ func (c *Cleaner) pass(candidate CleanCandidate, now time.Time, work cleanable) 
 	p := &cleanPass{cleaner: c, log: l, work: work, view: &view, now: now.UnixMilli(), keepDeletions: candidate.KeepDeletions,
 		horizon: now.Add(l.config().DeleteRetention).UnixMilli(), open: map[int64]bool{}}
 	failed := p.run()
+	p.reportUnreadable()
 	if mutant.Is(mutant.DeletionFailsTheDisk) && errors.Is(failed, ErrClosed) {
 		return l.env.directory.fence(failed)
 	}
@@ -207,9 +210,14 @@ func (c *Cleaner) pass(candidate CleanCandidate, now time.Time, work cleanable) 
 		return err
 	}
 	if failed == nil {
-		if err := l.setCleaned(p.end); err != nil {
+		cleaned := p.end
+		if p.unreadable != nil {
+			cleaned = p.unreadable.first
+		}
+		if err := l.setCleaned(cleaned); err != nil {
 			return l.failed("note the compaction of", err)
 		}
+		l.passedTo = p.end
 		return nil
 	}
 	if errors.Is(failed, ErrDamaged) {
@@ -270,8 +278,7 @@ type cleanPass struct {
 	open   map[int64]bool
 	keep   []bool // reused for the records of each batch
 	writer cleanWriter
-	// hidden means that a batch was too large to read. Consumers may see its keys, so later
-	// tombstones must stay.
-	hidden bool
-	warned bool // of an unreadable batch
+	// unreadable is the first batch that the pass could not read, or nil.
+	unreadable *unreadableBatch
+	postponed  int64 // tombstones and markers that stay only because of that batch
 }

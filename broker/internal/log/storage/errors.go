@@ -10,6 +10,9 @@ import (
 var (
 	// ErrOffsetOutOfRange says that an offset is below the start or above the end of the log.
 	ErrOffsetOutOfRange = errors.New("storage: offset out of range")
+	// ErrUnreadableBatch says that the records of a batch cannot be decoded, although its checksum is valid. A producer
+	// has written them while batch.validation.enable was false.
+	ErrUnreadableBatch = errors.New("storage: the records of a batch cannot be read")
 	// ErrRecordTooLarge says that a batch exceeds max.message.bytes.
 	ErrRecordTooLarge = errors.New("storage: batch exceeds max.message.bytes")
 	// ErrInvalidTimestamp says that a timestamp is outside of message.timestamp.before.max.ms or

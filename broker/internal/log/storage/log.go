@@ -68,6 +68,7 @@ type Log struct {
 	gaps     atomic.Bool                 // offsets may be missing, whatever the configuration says
 
 	removedBelow, removals atomic.Int64 // see Removals
+	searchFailedBefore     atomic.Int64 // the end of the last batch that searchFailed has logged
 
 	syncMu sync.Mutex // one sync or truncation at a time
 
@@ -89,6 +90,7 @@ type Log struct {
 	snapshotAt    int64 // offset of the newest snapshot, or -1
 	recoveryPoint int64 // as in the file: data and indexes below are durable; -1 without one
 	cleanedTo     int64 // as in the file: the log is compacted below; -1 without one
+	passedTo      int64 // where the last pass ended; beyond cleanedTo if it has passed an unreadable batch
 	settled       int64 // the files of the log are durable below; above, synced counts the journal
 	hiddenEnd     int64 // end of a log that opened damaged, see Reached
 	closed        bool

@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/leatlog/leat/internal/kafka/record"
@@ -80,8 +79,7 @@ func (l *Log) newestOfSegment(s *segment, from, limit, bound int64) (timed, erro
 	return l.newestOfBatch(s, position, size, from)
 }
 
-// newestOfBatch is MaxTimestamp within the batch at a position, from an offset on. For records that a
-// producer wrote unreadable, it answers like firstAt.
+// newestOfBatch is MaxTimestamp within the batch at a position, from an offset on.
 func (l *Log) newestOfBatch(s *segment, position int64, size int, from int64) (timed, error) {
 	batch, err := l.batchAt(s, position, from, size)
 	if err != nil {
@@ -94,11 +92,8 @@ func (l *Log) newestOfBatch(s *segment, position int64, size int, from int64) (t
 		}
 		return nil
 	})
-	if err == nil {
-		return best, nil
+	if err != nil {
+		return noRecord, l.searchFailed(s, position, batch, err)
 	}
-	if err := batch.ValidateChecksum(); err != nil {
-		return noRecord, fmt.Errorf("storage: %s at byte %d: %w", s.file.name(), position, err)
-	}
-	return timed{max(from, batch.BaseOffset()), batch.MaxTimestamp(), batch.LeaderEpoch()}, nil
+	return best, nil
 }

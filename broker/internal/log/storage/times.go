@@ -105,7 +105,8 @@ func (l *Log) batchAt(s *segment, position, offset int64, size int) (record.Batc
 }
 
 // OffsetForTimestamp returns the offset, timestamp and leader epoch of the first record with a
-// timestamp, in ms, at or after the given one. All are -1 if there is none.
+// timestamp, in ms, at or after the given one. All are -1 if there is none. It returns
+// [ErrUnreadableBatch] if that record may be in a batch that cannot be read.
 func (l *Log) OffsetForTimestamp(at int64) (offset, timestamp int64, epoch int32, err error) {
 	l.readMu.RLock()
 	defer l.readMu.RUnlock()
@@ -146,7 +147,7 @@ func (l *Log) findTime(s *segment, from, at int64) (offset, timestamp int64, epo
 			return false, err
 		}
 		if offset, timestamp, err = firstAt(batch, from, at); err != nil {
-			return false, fmt.Errorf("storage: %s at byte %d: %w", s.file.name(), position, err)
+			return false, l.searchFailed(s, position, batch, err)
 		}
 		if offset >= 0 {
 			epoch = batch.LeaderEpoch()
@@ -205,8 +206,7 @@ func (l *Log) indexedByTime(s *segment, after func(timestamp, offset int64) bool
 }
 
 // firstAt returns the first record of a batch, from an offset on, with a timestamp of at least at.
-// It returns -1 if there is none. If a producer wrote unreadable records, it returns the start of the
-// batch and its largest timestamp, so that the consumer decides whether to skip them.
+// It returns -1 if there is none.
 func firstAt(batch record.Batch, from, at int64) (offset, timestamp int64, err error) {
 	it := record.NewIterator(batch, record.MaxRecordsBytes)
 	defer it.Close()
@@ -215,8 +215,18 @@ func firstAt(batch record.Batch, from, at int64) (offset, timestamp int64, err e
 			return r.Offset, r.Timestamp, nil
 		}
 	}
-	if it.Err() == nil {
-		return -1, -1, nil
+	return -1, -1, it.Err()
+}
+
+// searchFailed returns the error of a search by time that needs the records of a batch and cannot read them.
+// Clients see only an error code, so it logs the reason, once for a series of searches that fail at the same batch.
+func (l *Log) searchFailed(s *segment, position int64, batch record.Batch, err error) error {
+	if damage := batch.ValidateChecksum(); damage != nil {
+		return fmt.Errorf("storage: %s at byte %d: %w", s.file.name(), position, damage)
 	}
-	return max(from, batch.BaseOffset()), batch.MaxTimestamp(), batch.ValidateChecksum()
+	if next := batch.NextOffset(); l.searchFailedBefore.Swap(next) != next {
+		l.logger().Warn().Err(err).Int64("first", batch.BaseOffset()).Int64("last", batch.LastOffset()).
+			Msg("a search by time failed because it cannot read a batch: search for a later time, or use an offset")
+	}
+	return fmt.Errorf("%w: offsets %d to %d: %w", ErrUnreadableBatch, batch.BaseOffset(), batch.LastOffset(), err)
 }
