@@ -11,8 +11,8 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/broker/internal/coordinator/group"
 	"github.com/leatlog/leat/broker/internal/coordinator/txn"
-	"github.com/leatlog/leat/broker/internal/handler"
 	"github.com/leatlog/leat/broker/internal/log/replica"
 	"github.com/leatlog/leat/broker/internal/net/server"
 	"github.com/leatlog/leat/internal/kafka/metadata"
@@ -110,10 +110,10 @@ var connectionOverride = rule{form: "HOST:COUNT", accepts: func(s string) bool {
 	return ok
 }}
 
-// handlerLimits returns the limits of groups and batches.
-func (b *Broker) handlerLimits() handler.Limits {
-	return handler.Limits{TrustBatches: !*b.cfg.Limits.ValidateBatches, Reached: b.limitReached,
-		GroupBytes: func() int { return int(b.limits.Load().GroupBytes) }}
+// groupRoom returns the limit of groups and offsets.
+func (b *Broker) groupRoom() *group.Room {
+	return &group.Room{Bytes: func() int { return int(b.limits.Load().GroupBytes) },
+		Refused: func(client wire.Client) { b.limitReached("max.group.bytes", client) }}
 }
 
 // producerLimit returns the limit of producer ids.
@@ -170,7 +170,7 @@ func (b *Broker) logLimit(level zerolog.Level, event, setting string) *zerolog.E
 
 func withClient(e *zerolog.Event, client wire.Client) *zerolog.Event {
 	if client == (wire.Client{}) {
-		return e // the coordinator has loaded the ids, and does not know their clients
+		return e // the records of the ids name no client
 	}
 	return e.Str("principal", client.Principal).Stringer("ip", client.IP)
 }

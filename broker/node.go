@@ -28,8 +28,8 @@ func (b *Broker) startNode(context.Context) error {
 		return err
 	}
 	b.quotas = b.newQuotaMeter()
-	replicas, transactions, handlers := b.cfg.replicas(), b.cfg.transactions(), b.cfg.handlers(b.handlerLimits())
-	replicas.Producers, transactions.Room, handlers.LogLevel = b.producerLimit(), b.transactionRoom(), &b.logLevel
+	replicas, groups, transactions, handlers := b.cfg.replicas(), b.cfg.groups(), b.cfg.transactions(), b.cfg.handlers()
+	replicas.Producers, groups.Room, transactions.Room, handlers.LogLevel = b.producerLimit(), b.groupRoom(), b.transactionRoom(), &b.logLevel
 	b.node, err = node.New(node.Config{
 		Runtime: b.runtime(), Membership: b.membership, Random: b.env.Random, Logger: b.logger, Network: network{b}, Alone: b.peers == nil,
 		Fatal:     b.fail,
@@ -39,7 +39,7 @@ func (b *Broker) startNode(context.Context) error {
 		Controller: controller.Config{Partitions: b.cfg.Topics.Partitions, Replication: b.cfg.Topics.Replication,
 			Session: b.cfg.Cluster.Session, RecoveryTimeout: b.cfg.Cluster.RecoveryTimeout, TopicDefaults: b.cfg.Topics.Defaults, Groups: b.cfg.Groups.Consumer.rules(),
 			Imbalance: b.cfg.Cluster.imbalance(), Spread: b.cfg.Cluster.spread()},
-		Replicas: replicas, Groups: b.cfg.groups(), Transactions: transactions, Handlers: handlers,
+		Replicas: replicas, Groups: groups, Transactions: transactions, Handlers: handlers,
 	})
 	if err != nil {
 		return err

@@ -166,11 +166,11 @@ func (r *lockedReader) Read(p []byte) (int, error) {
 const drainTimeout = 5 * time.Second
 
 // handlers returns the settings of the request handlers.
-func (c *Config) handlers(limits handler.Limits) handler.Config {
+func (c *Config) handlers() handler.Config {
 	return handler.Config{AutoCreateTopics: *c.Topics.AutoCreate, DeleteTopics: *c.Topics.AllowDelete,
 		Authorization: c.ACLs.authorization(), DefaultPartitions: c.Topics.Partitions,
 		OffsetsPartitions: c.Topics.OffsetsPartitions, OffsetsReplication: c.Topics.OffsetsReplication, RackAware: c.RackAware,
 		TransactionsPartitions: c.Transactions.Partitions, TransactionsReplication: c.Transactions.Replication, TransactionsMinISR: c.Transactions.MinISR,
-		Limits: limits, FetchMaxBytes: c.Limits.FetchBytes, FetchSessions: int(*c.Limits.FetchSessions),
+		Limits: handler.Limits{TrustBatches: !*c.Limits.ValidateBatches}, FetchMaxBytes: c.Limits.FetchBytes, FetchSessions: int(*c.Limits.FetchSessions),
 		TopicDefaults: c.Topics.Defaults, GroupDefaults: c.Groups.Consumer.rules().Default, Broker: c.describe()}
 }

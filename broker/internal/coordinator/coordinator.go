@@ -21,7 +21,11 @@ var (
 )
 
 // Record is a record of a coordinator's partition. A nil Value is a tombstone.
-type Record struct{ Key, Value []byte }
+type Record struct {
+	Key, Value []byte
+	// Charge is stored in a header. It is zero if the record has none.
+	Charge Charge
+}
 
 // Result is the result of an event.
 type Result struct {

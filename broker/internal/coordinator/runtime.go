@@ -3,6 +3,7 @@ package coordinator
 import (
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -60,6 +61,8 @@ type host struct {
 	partition int32
 	epoch     int32
 	log       Log
+	// loadingSince is when the leadership began, until a log with records is loaded. Otherwise it is nil.
+	loadingSince atomic.Pointer[time.Time]
 
 	mu      sync.Mutex
 	shard   Shard
@@ -72,6 +75,7 @@ type host struct {
 	stop    func()
 	alarm   time.Time
 	builder *record.Builder
+	charges chargeCodec
 
 	// markers have ended transactions but have not been applied yet, for example because the shard
 	// is being loaded.
@@ -111,7 +115,9 @@ func (r *Runtime) Lead(partition, epoch int32, log Log) {
 		old.unload()
 	}
 	// The old shard appends nothing after this point.
-	h.next, h.end = log.Offsets()
+	if h.next, h.end = log.Offsets(); h.next < h.end {
+		h.loadingSince.Store(new(r.cfg.Now()))
+	}
 	r.cfg.Go(h.load)
 }
 
@@ -146,6 +152,18 @@ func (r *Runtime) Partitions() []int32 {
 		list = append(list, p)
 	}
 	return list
+}
+
+// Loading reports whether a partition with records is being loaded. It ignores one that has taken longer than patience.
+func (r *Runtime) Loading(patience time.Duration) bool {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	for _, h := range r.hosts {
+		if since := h.loadingSince.Load(); since != nil && r.cfg.Now().Sub(*since).Abs() < patience {
+			return true
+		}
+	}
+	return false
 }
 
 // Do runs an event on the shard of a partition. If it returns ErrNotCoordinator or ErrLoading, the
@@ -192,6 +210,7 @@ func (h *host) load() {
 		h.loaded, h.stop = true, nil
 		h.replayMarkers()
 		h.take(h.shard.Loaded(cfg.Now()))
+		h.loadingSince.Store(nil)
 		h.arm()
 	}
 }
@@ -234,7 +253,7 @@ func (h *host) replayBatch(batch record.Batch) error {
 		return h.replayTransactional(batch)
 	}
 	return batch.Iterate(func(r *record.Record) error {
-		return h.shard.Replay(Record{Key: r.Key, Value: r.Value}, time.UnixMilli(r.Timestamp))
+		return h.shard.Replay(h.charges.record(r), time.UnixMilli(r.Timestamp))
 	})
 }
 
@@ -259,6 +278,7 @@ func (h *host) take(result Result) {
 		}
 		return
 	}
+	h.charge(records)
 	for len(records) > 0 {
 		part := records
 		if result.Several {
@@ -289,7 +309,7 @@ func (h *host) fail(done func(time.Time, error) Result, err error) {
 func (h *host) prefix(records []Record) []Record {
 	size := record.HeaderSize
 	for i, r := range records {
-		if size += len(r.Key) + len(r.Value) + recordOverhead; size > h.runtime.cfg.MaxBatch && i > 0 {
+		if size += r.size(); size > h.runtime.cfg.MaxBatch && i > 0 {
 			return records[:i]
 		}
 	}
@@ -300,15 +320,7 @@ func (h *host) prefix(records []Record) []Record {
 // appended.
 func (h *host) append(records []Record, transaction *Transaction, o *outcome) error {
 	now := h.runtime.cfg.Now()
-	h.builder.Reset()
-	if transaction != nil {
-		h.builder.SetProducer(transaction.ProducerID, transaction.Epoch, record.NoSequence)
-		h.builder.SetTransactional()
-	}
-	for _, r := range records {
-		h.builder.Append(now.UnixMilli(), r.Key, r.Value, nil)
-	}
-	batch := h.builder.Build(nil)
+	batch := h.build(records, transaction, now.UnixMilli())
 	if limit := h.runtime.cfg.MaxBatch; len(batch) > limit {
 		return fmt.Errorf("%w: partition %d: %d bytes, the limit is %d", ErrTooLarge, h.partition, len(batch), limit)
 	}

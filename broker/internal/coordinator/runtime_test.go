@@ -110,7 +110,7 @@ func (s *register) Expire(now time.Time) Result {
 	return Result{Records: []Record{{Key: []byte("deadline")}, set("rang", int(now.Unix()))}}
 }
 
-func set(key string, n int) Record { return Record{[]byte(key), []byte(strconv.Itoa(n))} }
+func set(key string, n int) Record { return Record{Key: []byte(key), Value: []byte(strconv.Itoa(n))} }
 
 // bench runs a Runtime step by step.
 type bench struct {
@@ -316,7 +316,7 @@ func TestLoadingWaitsForTheTailToBeCommitted(t *testing.T) {
 func TestBatchesKeepToTheLimit(t *testing.T) {
 	b := newBench(t)
 	b.lead(1)
-	large := Record{[]byte("big"), []byte("1" + strings.Repeat(" ", 3000))}
+	large := Record{Key: []byte("big"), Value: []byte("1" + strings.Repeat(" ", 3000))}
 	b.expect("too large", b.do(func(*register) Result { return Result{Records: []Record{large}} }), ErrTooLarge.Error())
 	b.expect("nothing was done", b.read("big"), "0 false")
 	many := make([]Record, 100)

@@ -94,7 +94,7 @@ func (h *host) replayTransactional(batch record.Batch) error {
 		return errNotTransactional
 	}
 	return batch.Iterate(func(r *record.Record) error {
-		return shard.ReplayInTransaction(Record{Key: r.Key, Value: r.Value}, batch.ProducerID(), batch.ProducerEpoch())
+		return shard.ReplayInTransaction(h.charges.record(r), batch.ProducerID(), batch.ProducerEpoch())
 	})
 }
 

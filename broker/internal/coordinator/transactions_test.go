@@ -16,7 +16,7 @@ type ledger struct {
 }
 
 func (s *ledger) ReplayInTransaction(r Record, producerID int64, _ int16) error {
-	r = Record{slices.Clone(r.Key), slices.Clone(r.Value)} // the caller's
+	r = Record{Key: slices.Clone(r.Key), Value: slices.Clone(r.Value)} // the caller's
 	s.pending[producerID] = append(s.pending[producerID], r)
 	return nil
 }

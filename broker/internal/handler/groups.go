@@ -34,9 +34,8 @@ type Groups interface {
 	DescribeGroups(r *kmsg.DescribeGroupsRequest, respond func(*kmsg.DescribeGroupsResponse))
 	ListGroups(r *kmsg.ListGroupsRequest, respond func(*kmsg.ListGroupsResponse))
 	DeleteGroups(r *kmsg.DeleteGroupsRequest, respond func(*kmsg.DeleteGroupsResponse))
-	// Size estimates the bytes of a group, and Growth those that a request would add.
-	Size(group string) int
-	Growth(group, clientID string, r kmsg.Request) int
+	// Admit applies max.group.bytes to a request that can enlarge a group. It returns the error for the client, or nil.
+	Admit(group string, client wire.Client, clientID string, r kmsg.Request) *kerr.Error
 	// PartitionFor returns the partition of `__consumer_offsets` for a group.
 	PartitionFor(group string, partitions int32) int32
 }

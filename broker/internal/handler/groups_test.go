@@ -25,6 +25,8 @@ func (*fakeGroups) PartitionFor(group string, partitions int32) int32 {
 	return int32(len(group)) % partitions
 }
 
+func (*fakeGroups) Admit(string, wire.Client, string, kmsg.Request) *kerr.Error { return nil }
+
 func (*fakeGroups) JoinGroup(r *kmsg.JoinGroupRequest, clientID, clientHost string, respond func(*kmsg.JoinGroupResponse)) {
 	out := r.ResponseKind().(*kmsg.JoinGroupResponse)
 	out.MemberID = clientID + clientHost

@@ -107,8 +107,6 @@ type Handler struct {
 	verifying  verifying
 	copied     atomic.Int64 // see maxCopied
 	cached     atomic.Pointer[cachedMetadata]
-
-	groupMemory groupMemory
 }
 
 func New(d Dependencies) *Handler {

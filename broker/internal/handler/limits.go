@@ -13,10 +13,7 @@ import (
 
 // Limits limit what clients can make the broker keep.
 type Limits struct {
-	TrustBatches bool       // the opposite of batch.validation.enable
-	GroupBytes   func() int // max.group.bytes; nil for no limit
-	// Reached is called when that setting refuses a request. It must not block.
-	Reached func(setting string, client wire.Client)
+	TrustBatches bool // the opposite of batch.validation.enable
 }
 
 const (
@@ -47,16 +44,38 @@ func (h *Handler) checkLimits(request *wire.Request) *kerr.Error {
 		if len(r.Protocols) > maxProtocols {
 			return kerr.InconsistentGroupProtocol
 		}
-		return h.chargeGroup(request, r.Group, r)
+		return h.admitToGroup(request, r.Group, r)
 	case *kmsg.SyncGroupRequest:
-		return h.chargeGroup(request, r.Group, r)
+		return h.admitToGroup(request, r.Group, r)
 	case *kmsg.ConsumerGroupHeartbeatRequest:
 		if err := checkPattern(r.SubscribedTopicRegex); err != nil {
 			return err
 		}
-		return h.chargeGroup(request, r.Group, r)
+		return h.admitToGroup(request, r.Group, r)
 	}
 	return nil
+}
+
+// admitToGroup charges the client for the memory that body adds to a group.
+func (h *Handler) admitToGroup(request *wire.Request, group string, body kmsg.Request) *kerr.Error {
+	return h.Groups.Admit(group, request.Conn.Client(), request.ClientID, body)
+}
+
+// admitOffsets reports whether the client may commit offsets. Otherwise it calls refuse with the error
+// codes of the partitions.
+func (h *Handler) admitOffsets(request *wire.Request, group string, topics []kmsg.OffsetCommitRequestTopic, refuse func(codes []int16)) bool {
+	err := h.admitToGroup(request, group, &kmsg.OffsetCommitRequest{Topics: topics})
+	if r, ok := request.Body.(*kmsg.TxnOffsetCommitRequest); ok && r.Version < 2 && err == kerr.CoordinatorLoadInProgress {
+		err = kerr.CoordinatorNotAvailable // producers before 2.0 do not handle the other error
+	}
+	if err != nil {
+		partitions := 0
+		for _, t := range topics {
+			partitions += len(t.Partitions)
+		}
+		refuse(slices.Repeat([]int16{err.Code}, partitions))
+	}
+	return err == nil
 }
 
 // checkPattern refuses a regular expression that is short but expensive, such as many (a|b){1000}.

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/internal/coordinator/group"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // Times of the coordinators. They are shorter than the broker's defaults, so that many sessions and
@@ -32,6 +33,7 @@ func (c *Cluster) topicDefaults() map[string]string {
 func groupConfig() group.Config {
 	g := group.DefaultConfig()
 	g.InitialRebalanceDelay = 0
+	g.Room = &group.Room{Bytes: func() int { return 512 << 20 }, Refused: func(wire.Client) {}}
 	g.ConsumerSessionTimeout, g.ConsumerHeartbeatInterval = memberSession, memberHeartbeat
 	return g
 }

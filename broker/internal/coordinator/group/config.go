@@ -20,6 +20,8 @@ type Config struct {
 	InitialRebalanceDelay time.Duration
 	// MaxSize is group.max.size.
 	MaxSize int
+	// Room is max.group.bytes, or nil for no limit.
+	Room *Room
 	// OffsetsRetention is offsets.retention.minutes.
 	OffsetsRetention time.Duration
 	// OffsetsRetentionCheck is offsets.retention.check.interval.ms.

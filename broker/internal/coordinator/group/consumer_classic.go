@@ -30,7 +30,7 @@ func (s *Shard) joinConsumers(g *group, r *JoinRequest, now time.Time, respond f
 		result.Records = append(records, result.Records...)
 		return result
 	}
-	if g.consumer.members[r.MemberID] == nil && len(g.consumer.members) >= s.cfg.ConsumerMaxSize {
+	if g.consumer.placeOf(r.MemberID, r.InstanceID) == nil && len(g.consumer.members) >= s.cfg.ConsumerMaxSize {
 		return fail(kerr.GroupMaxSizeReached, "")
 	}
 	id := r.MemberID

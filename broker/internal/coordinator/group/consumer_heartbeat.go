@@ -136,7 +136,7 @@ func (s *Shard) consumerBeat(r *ConsumerHeartbeatRequest, now time.Time) (coordi
 		return nothing, none, f
 	}
 	id := r.MemberID
-	if _, known := e.members[id]; !known && len(e.members) >= s.cfg.ConsumerMaxSize {
+	if len(e.members) >= s.cfg.ConsumerMaxSize && e.members[id] == nil && (r.InstanceID == nil || e.staticMember(*r.InstanceID) == nil) {
 		return nothing, none, refuse(kerr.GroupMaxSizeReached, "group %s is full (%d members)", r.Group, s.cfg.ConsumerMaxSize)
 	}
 	if id == "" {

@@ -45,6 +45,8 @@ type group struct {
 	recorded []byte
 	offsets  map[metadata.TopicPartition]Offset
 	unstable map[metadata.TopicPartition]int // number of open transactions with an offset of the partition
+	// unstableMetadata is the length of the longest metadata that such an offset has had.
+	unstableMetadata int
 	// consumer is set for a group of the consumer protocol. The fields above then describe an empty
 	// group, except for the offsets.
 	consumer *consumerGroup

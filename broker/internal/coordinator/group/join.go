@@ -36,12 +36,10 @@ func (s *Shard) Join(r *JoinRequest, now time.Time, respond func(*kmsg.JoinGroup
 		g = s.group(r.Group)
 	}
 	defer s.scheduleJoin(g, g.state, g.generation, now.Add(min(session, newMemberJoinTimeout)))
-	if s.full(g, r.MemberID) {
+	// A member keeps its place, also if the limit was lowered. In Kafka, a newcomer that joins a rebalance first displaces it.
+	if g.members[g.placeOf(r.MemberID, r.InstanceID)] == nil && len(g.members) >= s.cfg.MaxSize {
 		fail(kerr.GroupMaxSizeReached, "")
 		delete(g.pending, r.MemberID)
-		if m := g.members[r.MemberID]; m != nil {
-			g.remove(m)
-		}
 		return s.maybeCompleteJoin(g, now)
 	}
 	if r.MemberID == "" {
@@ -61,21 +59,6 @@ func (s *Shard) scheduleJoin(g *group, state State, generation int32, earliest t
 	if !g.joinBy.IsZero() {
 		s.sooner(g, g.joinBy)
 	}
-}
-
-// full reports whether the group has no place for this member. During a rebalance, only as many
-// members may join as fit into the group (KIP-389).
-func (s *Shard) full(g *group, memberID string) bool {
-	if m := g.members[memberID]; m != nil && (g.state != PreparingRebalance || m.joining != nil) {
-		return false
-	}
-	switch g.state {
-	case PreparingRebalance:
-		return g.joining >= s.cfg.MaxSize
-	case CompletingRebalance, Stable:
-		return len(g.members) >= s.cfg.MaxSize
-	}
-	return false
 }
 
 type joinFail func(err *kerr.Error, memberID string) coordinator.Result

@@ -117,6 +117,7 @@ func (s *Shard) Replay(r coordinator.Record, at time.Time) error {
 	if len(r.Key) < 2 {
 		return fmt.Errorf("%w: a key of %d bytes", ErrBadRecord, len(r.Key))
 	}
+	s.replayCharge(r)
 	switch version := int16(binary.BigEndian.Uint16(r.Key)); version {
 	case 0, offsetKeyVersion:
 		return s.replayOffset(r)
@@ -191,7 +192,7 @@ func (s *Shard) replayGroup(r coordinator.Record) error {
 			s.forget(g)
 		} else if g != nil && !s.live {
 			empty := newGroup(g.id)
-			empty.offsets, empty.unstable = g.offsets, g.unstable
+			empty.offsets, empty.unstable, empty.unstableMetadata = g.offsets, g.unstable, g.unstableMetadata
 			s.groups[g.id] = empty
 			s.forget(empty)
 		}
@@ -251,5 +252,6 @@ func (s *Shard) forget(g *group) {
 	if g.consumer == nil && g.state == Empty && len(g.members) == 0 && len(g.pending) == 0 && len(g.offsets) == 0 && len(g.unstable) == 0 && g.generation == 0 && s.groups[g.id] == g {
 		g.state = Dead
 		delete(s.groups, g.id)
+		s.setAccount(g.id, account{})
 	}
 }

@@ -17,6 +17,8 @@ type Shard struct {
 	cfg       Config
 	groups    map[string]*group
 	deadlines timerqueue.Queue[*group]
+	// accounts holds what the groups use of Config.Room. An account is opened shortly before its group is created.
+	accounts map[string]account
 	// transactions holds the open transactions by producer id.
 	transactions map[int64]*transaction
 	// offsetsReplayed counts offsets, to number them in the order of the log.
@@ -32,7 +34,7 @@ type Shard struct {
 var _ coordinator.Shard = (*Shard)(nil)
 
 func NewShard(cfg Config) *Shard {
-	return &Shard{cfg: cfg, groups: map[string]*group{}, transactions: map[int64]*transaction{}}
+	return &Shard{cfg: cfg, groups: map[string]*group{}, accounts: map[string]account{}, transactions: map[int64]*transaction{}}
 }
 
 // errorOf returns Kafka's error code for a failed append.
@@ -185,6 +187,7 @@ func (s *Shard) Loaded(now time.Time) coordinator.Result {
 		}
 		s.schedule(g)
 	}
+	s.sweep(now)
 	s.live = true
 	s.retentionAt = now.Add(s.cfg.OffsetsRetentionCheck)
 	return s.DeleteTopics(func(topic string) bool { return !s.exists(topic) })
@@ -192,6 +195,9 @@ func (s *Shard) Loaded(now time.Time) coordinator.Result {
 
 // Unload implements coordinator.Shard.
 func (s *Shard) Unload() {
+	for id := range s.accounts {
+		s.setAccount(id, account{})
+	}
 	s.unloaded = true
 	for _, id := range s.sortedIDs() {
 		g := s.groups[id]

@@ -2,11 +2,9 @@ package group
 
 import (
 	"cmp"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker/internal/coordinator"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
@@ -18,41 +16,37 @@ const (
 	itemBytes   = 32 // a protocol or a subscribed topic
 )
 
-// Size estimates the memory of a group in bytes. It is 0 if this node does not have the group.
-func (s *Service) Size(groupID string) (bytes int) {
-	_ = s.do(groupID, func(shard *Shard, _ time.Time) coordinator.Result {
-		if g := shard.groups[groupID]; g != nil {
-			bytes = g.size() + shard.unstableSize(g)
-		}
-		return coordinator.Result{}
-	})
-	return bytes
+// growth estimates by how many bytes a JoinGroup, SyncGroup, ConsumerGroupHeartbeat or OffsetCommit request would enlarge
+// the group. It is at most 0 for a request that only replaces what exists. With lenient, short assignments and short metadata
+// of offsets are free. They are bounded by what the group has, and a running consumer cannot do without them.
+func (g *group) growth(request kmsg.Request, clientID string, lenient bool) int {
+	assignment, metadata := 0, 0
+	if lenient {
+		assignment, metadata = memberBytes, offsetBytes
+	}
+	switch r := request.(type) {
+	case *kmsg.OffsetCommitRequest:
+		return g.commitGrowth(r, metadata)
+	case *kmsg.SyncGroupRequest:
+		return g.syncGrowth(r, assignment)
+	case *kmsg.JoinGroupRequest:
+		return g.joinGrowth(r, clientID)
+	case *kmsg.ConsumerGroupHeartbeatRequest:
+		return g.heartbeatGrowth(r, clientID)
+	}
+	return 0
 }
 
-// Growth estimates by how many bytes a JoinGroup, SyncGroup, ConsumerGroupHeartbeat or OffsetCommit
-// request would enlarge a group. It is at most 0 for a request that only replaces what exists.
-func (s *Service) Growth(groupID, clientID string, request kmsg.Request) (bytes int) {
-	_ = s.do(groupID, func(shard *Shard, _ time.Time) coordinator.Result {
-		g := shard.groups[groupID]
-		if g == nil {
-			g = &group{id: groupID}
-			bytes = g.size()
-		}
-		switch r := request.(type) {
-		case *kmsg.OffsetCommitRequest:
-			bytes += g.commitGrowth(r)
-		case *kmsg.SyncGroupRequest:
-			bytes = g.syncGrowth(r)
-		case *kmsg.JoinGroupRequest:
-			bytes += g.joinGrowth(r, clientID)
-		case *kmsg.ConsumerGroupHeartbeatRequest:
-			bytes += g.heartbeatGrowth(r, clientID)
-		}
-		return coordinator.Result{}
-	})
-	return bytes
+// items returns the number of things that size looks at.
+func (g *group) items() int {
+	n := len(g.pending) + len(g.members) + len(g.offsets) + len(g.unstable)
+	if g.consumer != nil {
+		n += len(g.consumer.members)
+	}
+	return n
 }
 
+// size estimates the memory of the group in bytes.
 func (g *group) size() int {
 	size := groupBytes + 2*len(g.id) + len(g.protocolType)
 	for id := range g.pending {
@@ -64,19 +58,16 @@ func (g *group) size() int {
 	for p, o := range g.offsets {
 		size += offsetBytes + len(p.Topic) + len(o.Metadata)
 	}
+	for p, transactions := range g.unstable {
+		if _, ok := g.offsets[p]; ok {
+			transactions-- // an app nearly always has one open, and its group must not seem to grow with each
+		}
+		size += transactions * (offsetBytes + len(p.Topic) + g.unstableMetadata)
+	}
 	if g.consumer != nil {
 		for _, m := range g.consumer.members {
 			size += m.size()
 		}
-	}
-	return size
-}
-
-// unstableSize returns the size of the offsets of a group in open transactions. It assumes the longest
-// metadata, because finding them would take long.
-func (s *Shard) unstableSize(g *group) (size int) {
-	for p, transactions := range g.unstable {
-		size += transactions * (offsetBytes + len(p.Topic) + s.cfg.OffsetMetadataMaxSize)
 	}
 	return size
 }
@@ -102,24 +93,23 @@ func (m *consumerMember) size() int {
 	return size
 }
 
-func (g *group) commitGrowth(r *kmsg.OffsetCommitRequest) (bytes int) {
+func (g *group) commitGrowth(r *kmsg.OffsetCommitRequest, free int) (bytes int) {
 	for _, t := range r.Topics {
 		for _, p := range t.Partitions {
 			old, ok := g.offsets[metadata.TopicPartition{Topic: t.Topic, Partition: p.Partition}]
 			if !ok {
 				bytes += offsetBytes + len(t.Topic)
 			}
-			// Short metadata is free, so that a running consumer can always commit.
-			bytes += max(len(orEmpty(p.Metadata))-max(len(old.Metadata), offsetBytes), 0)
+			bytes += max(len(orEmpty(p.Metadata))-max(len(old.Metadata), free), 0)
 		}
 	}
 	return bytes
 }
 
-func (g *group) syncGrowth(r *kmsg.SyncGroupRequest) (bytes int) {
+func (g *group) syncGrowth(r *kmsg.SyncGroupRequest, free int) (bytes int) {
 	for _, a := range r.GroupAssignment {
 		if m := g.members[a.MemberID]; m != nil {
-			bytes += max(len(a.MemberAssignment)-max(len(m.assignment), memberBytes), 0)
+			bytes += max(len(a.MemberAssignment)-max(len(m.assignment), free), 0)
 		}
 	}
 	return bytes
@@ -127,27 +117,32 @@ func (g *group) syncGrowth(r *kmsg.SyncGroupRequest) (bytes int) {
 
 func (g *group) joinGrowth(r *kmsg.JoinGroupRequest, clientID string) int {
 	joined := member{clientID: clientID, instanceID: r.InstanceID, protocols: r.Protocols}
-	bytes, id := joined.size(), r.MemberID
-	if r.InstanceID != nil && g.consumer == nil {
-		id = g.static[*r.InstanceID]
-	}
-	if m := g.members[id]; m != nil {
+	bytes := joined.size()
+	if m := g.members[g.placeOf(r.MemberID, r.InstanceID)]; m != nil {
 		return bytes - m.size()
 	}
-	if g.consumer != nil && g.consumer.members[id] != nil {
-		return bytes - g.consumer.members[id].size()
+	if g.consumer != nil {
+		if m := g.consumer.placeOf(r.MemberID, r.InstanceID); m != nil {
+			return bytes - m.size()
+		}
 	}
-	return bytes + len(r.ProtocolType)
+	if _, ok := g.pending[r.MemberID]; ok {
+		bytes -= memberBytes + len(r.MemberID)
+	}
+	return bytes + len(r.ProtocolType) - len(g.protocolType)
 }
 
 func (g *group) heartbeatGrowth(r *kmsg.ConsumerGroupHeartbeatRequest, clientID string) int {
-	next, before := consumerMember{id: r.MemberID}, 0
-	if g.consumer != nil && g.consumer.members[r.MemberID] != nil {
-		next = *g.consumer.members[r.MemberID]
-		before = next.size()
-	} else if r.MemberEpoch != 0 {
-		return 0 // it does not join
+	next, before := consumerMember{}, 0
+	if g.consumer != nil {
+		if m := g.consumer.placeOf(r.MemberID, r.InstanceID); m != nil {
+			next, before = *m, m.size()
+		}
 	}
+	if r.MemberEpoch < 0 || r.MemberEpoch > 0 && before == 0 {
+		return 0 // it leaves, or is unknown
+	}
+	next.id = r.MemberID
 	next.clientID, next.instanceID, next.rackID = clientID, cmp.Or(r.InstanceID, next.instanceID), cmp.Or(r.RackID, next.rackID)
 	if r.SubscribedTopicRegex != nil {
 		next.regex = *r.SubscribedTopicRegex
@@ -156,4 +151,24 @@ func (g *group) heartbeatGrowth(r *kmsg.ConsumerGroupHeartbeatRequest, clientID 
 		next.topics = r.SubscribedTopicNames
 	}
 	return next.size() - before
+}
+
+// placeOf returns the id of the member whose place a joining one has. A static member that has restarted has no id yet.
+func (g *group) placeOf(memberID string, instanceID *string) string {
+	if instanceID != nil {
+		if id, ok := g.static[*instanceID]; ok {
+			return id
+		}
+	}
+	return memberID
+}
+
+// placeOf returns the member whose place a joining one has, or nil.
+func (c *consumerGroup) placeOf(memberID string, instanceID *string) *consumerMember {
+	if instanceID != nil {
+		if id, ok := c.static[*instanceID]; ok {
+			memberID = id
+		}
+	}
+	return c.members[memberID]
 }

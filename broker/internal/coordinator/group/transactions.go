@@ -45,9 +45,12 @@ func (s *Shard) ReplayInTransaction(r coordinator.Record, producerID int64, epoc
 	}
 	t.epoch = epoch
 	key := groupPartition{groupID, p}
+	g := s.group(groupID)
 	if _, again := t.offsets[key]; !again {
-		s.group(groupID).unstable[p]++
+		g.unstable[p]++
 	}
+	g.unstableMetadata = max(g.unstableMetadata, len(o.Metadata))
+	s.replayCharge(r)
 	s.offsetsReplayed++
 	o.order = s.offsetsReplayed
 	t.offsets[key] = *o

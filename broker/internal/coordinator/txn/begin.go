@@ -47,9 +47,8 @@ func (s *Shard) InitProducerID(r *kmsg.InitProducerIDRequest, client wire.Client
 		if !ok {
 			return refuse(kerr.CoordinatorLoadInProgress) // the client tries again, until one of its transactions has ended
 		}
-		s.creator = client
 		result := s.give(transaction{id: *r.TransactionalID, producerID: fresh, previousID: -1, nextID: -1, timeout: timeout,
-			state: Empty, started: -1, updated: now.UnixMilli()}, answer)
+			state: Empty, started: -1, updated: now.UnixMilli(), client: client}, answer)
 		result.Records, result.Several = append(tombstones, result.Records...), true
 		return result
 	case r.ProducerID >= 0 && !t.knows(r.ProducerID, r.ProducerEpoch) && !t.movesTo(r.ProducerID):

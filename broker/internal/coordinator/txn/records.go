@@ -41,7 +41,7 @@ func (t *transaction) record() coordinator.Record {
 		last := &v.Topics[len(v.Topics)-1]
 		last.Partitions = append(last.Partitions, p.Partition)
 	}
-	return coordinator.Record{Key: recordKey(t.id), Value: v.AppendTo(nil)}
+	return coordinator.Record{Key: recordKey(t.id), Value: v.AppendTo(nil), Charge: coordinator.Charge{Client: t.client}}
 }
 
 // Replay implements coordinator.Shard.
@@ -76,8 +76,8 @@ func (s *Shard) Replay(r coordinator.Record, at time.Time) error {
 	if err != nil {
 		return err
 	}
-	if t.client = s.creator; old != nil {
-		t.lastEpoch, t.client = old.lastEpoch, old.client
+	if t.client = r.Charge.Client; old != nil {
+		t.lastEpoch = old.lastEpoch
 	}
 	s.shares.Add(t.client, weight(t.id))
 	s.ids[t.id] = t

@@ -29,8 +29,6 @@ func (t *transaction) idle() bool { return t.state != Ongoing && !t.state.prepar
 // Some programs, such as Flink, take a new id for each transaction and leave the old ones to expire after a week. So when
 // a client has used its share, the shard lets ids expire early: the longest idle ones of the client that has the most.
 // A flood of ids therefore displaces only its own. An id with an open transaction never expires.
-//
-// The records do not say which client created an id. All ids that the shard has loaded count as those of one client.
 func (s *Shard) makeRoom(client wire.Client, id string) (tombstones []coordinator.Record, ok bool) {
 	room := &s.cfg.Room
 	if room.IDs == nil || s.shares.Allows(client, weight(id), room.IDs()) {

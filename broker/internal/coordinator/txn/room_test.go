@@ -14,8 +14,9 @@ import (
 func TestFloodOfIDsDisplacesOnlyItsOwnIdleOnes(t *testing.T) {
 	b := newBench(t)
 	expired, refused := map[string]int{}, 0
-	b.shard.cfg.Room = Room{IDs: func() int { return 40 }, Refused: func(wire.Client) { refused++ },
+	room := Room{IDs: func() int { return 40 }, Refused: func(wire.Client) { refused++ },
 		Expired: func(client wire.Client, ids int) { expired[client.Principal] += ids }}
+	b.shard.cfg.Room = room
 	create := func(user, id string, open bool) (got Answer) {
 		b.now, b.fresh = b.now.Add(time.Millisecond), b.fresh+1
 		r := &kmsg.InitProducerIDRequest{TransactionalID: &id, TransactionTimeoutMillis: 60_000, ProducerID: -1, ProducerEpoch: -1}
@@ -29,6 +30,10 @@ func TestFloodOfIDsDisplacesOnlyItsOwnIdleOnes(t *testing.T) {
 	create("light", "oldest", false)
 	create("heavy", "open", true)
 	for n := range 200 {
+		if n%50 == 49 { // a failover changes nothing
+			b.load()
+			b.shard.cfg.Room = room
+		}
 		if err := create("heavy", fmt.Sprint("idle-", n), false).Err; err != nil {
 			t.Fatalf("id %d: %v", n, err)
 		}

@@ -45,8 +45,7 @@ type Shard struct {
 	deadlines timerqueue.Queue[*transaction]
 	expireAt  time.Time // time of the next check for expired ids
 
-	shares  limit.Shares[wire.Client] // of Config.Room
-	creator wire.Client               // of the next new id that is replayed; zero while the shard loads
+	shares limit.Shares[wire.Client] // of Config.Room
 }
 
 var _ coordinator.Shard = (*Shard)(nil)

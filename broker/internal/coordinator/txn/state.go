@@ -69,7 +69,7 @@ type transaction struct {
 	// raised reports that this state came with a new epoch, as the end of a V2 transaction does. It
 	// is not durable: a new coordinator recognizes its markers by its own coordinator epoch.
 	raised bool
-	// client has created the id. It is not durable, see makeRoom.
+	// client has created the id. The id counts against its share, see makeRoom.
 	client wire.Client
 
 	due timerqueue.Item[*transaction] // when it is aborted, by a monotonic clock
