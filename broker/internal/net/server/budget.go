@@ -2,6 +2,7 @@ package server
 
 import (
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -18,23 +19,31 @@ var errEvicted = errors.New("the connection held memory that other requests wait
 // A connection can keep memory for long, for example if its client sends half a request and stops. That harms no other
 // client while memory is plentiful, so the budget does nothing about it. But while a request waits, the budget closes the
 // connections that are overdue and whose client has reached its share.
+//
+// That is not enough against slow clients at many addresses. Each takes half of what the others have left, and none is
+// overdue, so eight of them leave nothing. A light client can therefore borrow from another quarter of the budget. A loan is
+// for stallTime, whatever its progress. If it is still open then and another light client waits, the budget closes its
+// connection, and its client gets no loan for loanBan. Its requests wait for their share as before.
 type budget struct {
 	limits *atomic.Pointer[Limits]
 
 	mu      sync.Mutex
 	shares  limit.Shares[uint64] // by conn.clientKey
+	loans   limit.Shares[uint64]
+	banned  map[uint64]time.Duration // until when clients get no loan, as a time since the start of the server
 	holds   map[*hold]bool
 	waiting []waiter    // oldest first
 	timer   *time.Timer // runs evict while requests wait
 }
 
-// hold is memory of a budget. The lock of the budget guards size and guess.
+// hold is memory of a budget. The lock of the budget guards size, guess and repayBy.
 type hold struct {
-	budget *budget // nil if the request needs none
-	conn   *conn
-	size   int
-	guess  int          // the part of size that is for a response of unknown size
-	due    atomic.Int64 // from when it is overdue, as a time since the start of the server
+	budget  *budget // nil if the request needs none
+	conn    *conn
+	size    int
+	guess   int           // the part of size that is for a response of unknown size
+	due     atomic.Int64  // from when it is overdue, as a time since the start of the server
+	repayBy time.Duration // the same for a loan, otherwise 0
 }
 
 type waiter struct {
@@ -42,15 +51,19 @@ type waiter struct {
 	granted chan struct{}
 }
 
-// evictionCheck is the time between two searches for connections to evict.
-const evictionCheck = 250 * time.Millisecond
+const (
+	// evictionCheck is the time between two searches for connections to evict.
+	evictionCheck = 250 * time.Millisecond
+	// loanBan is how long a client gets no loan after it has kept one for too long.
+	loanBan = time.Minute
+)
 
 // acquire waits for size bytes and the guess of h. They are overdue after stallTime, unless the caller extends that.
 func (b *budget) acquire(h *hold, c *conn, size int) error {
 	h.budget, h.conn, h.size = b, c, size+h.guess
 	c.budgeted.Store(true)
 	b.mu.Lock()
-	if b.grant(h) {
+	if b.grant(h) || b.lend(h) {
 		b.mu.Unlock()
 		return nil
 	}
@@ -87,29 +100,68 @@ func (b *budget) grant(h *hold) bool {
 	if !b.allows(h) {
 		return false
 	}
+	b.give(h)
+	return true
+}
+
+// lendable returns the memory for loans.
+func (b *budget) lendable() int { return b.limits.Load().Memory / 2 / 4 }
+
+// light reports whether the client of h may borrow its memory.
+func (b *budget) light(h *hold) bool {
+	client := h.conn.clientKey
+	return h.size <= b.lendable() && b.shares.Held(client)+b.loans.Held(client) <= b.lendable()/4 && b.banned[client] <= h.conn.server.uptime()
+}
+
+// lend is grant for a loan.
+func (b *budget) lend(h *hold) bool {
+	if !b.light(h) || !b.loans.Allows(h.conn.clientKey, h.size, b.lendable()) {
+		return false
+	}
+	h.repayBy = h.conn.server.uptime() + stallTime
+	b.give(h)
+	return true
+}
+
+func (b *budget) give(h *hold) {
 	h.extend(stallTime)
 	b.holds[h] = true
-	b.shares.Add(h.conn.clientKey, h.size)
-	return true
+	b.count(h, h.size)
+}
+
+// count adds bytes to what the client of h holds or has borrowed.
+func (b *budget) count(h *hold, bytes int) {
+	if h.repayBy > 0 {
+		b.loans.Add(h.conn.clientKey, bytes)
+	} else {
+		b.shares.Add(h.conn.clientKey, bytes)
+	}
 }
 
 // remove frees the memory of h, if it has any, and passes it on.
 func (b *budget) remove(h *hold) {
 	if b.holds[h] {
 		delete(b.holds, h)
-		b.shares.Add(h.conn.clientKey, -h.size)
+		b.count(h, -h.size)
 		b.wake()
 	}
 }
 
+// wake serves waiting requests. Shares go to the oldest, so that each gets its turn. Loans go to the newest: otherwise a
+// request would wait until hundreds of slow ones before it have each had their loan.
 func (b *budget) wake() {
-	b.waiting = slices.DeleteFunc(b.waiting, func(w waiter) bool {
-		granted := b.grant(w.hold)
-		if granted {
-			close(w.granted)
-		}
-		return granted
-	})
+	serve := func(take func(*hold) bool) {
+		b.waiting = slices.DeleteFunc(b.waiting, func(w waiter) bool {
+			granted := take(w.hold)
+			if granted {
+				close(w.granted)
+			}
+			return granted
+		})
+		slices.Reverse(b.waiting)
+	}
+	serve(b.grant)
+	serve(b.lend)
 }
 
 // evict closes overdue connections if requests still wait.
@@ -121,9 +173,17 @@ func (b *budget) evict() {
 		return
 	}
 	b.timer.Reset(evictionCheck)
+	now := b.waiting[0].conn.server.uptime()
+	maps.DeleteFunc(b.banned, func(_ uint64, until time.Duration) bool { return until <= now })
+	recall := slices.ContainsFunc(b.waiting, func(w waiter) bool { return b.light(w.hold) })
 	var late []*conn
 	for h := range b.holds {
-		if h.size-h.guess > freeBytes && h.conn.server.uptime() > time.Duration(h.due.Load()) && !b.allows(h) {
+		switch {
+		case h.size-h.guess <= freeBytes:
+		case recall && h.repayBy > 0 && now > h.repayBy:
+			b.banned[h.conn.clientKey] = now + loanBan
+			late = append(late, h.conn)
+		case now > time.Duration(h.due.Load()) && !b.allows(h):
 			late = append(late, h.conn)
 		}
 	}
@@ -171,7 +231,7 @@ func (h *hold) settle(bytes int) {
 	if b.holds[h] {
 		bytes -= h.guess
 		h.size, h.guess = h.size+bytes, 0
-		b.shares.Add(h.conn.clientKey, bytes)
+		b.count(h, bytes)
 		b.wake()
 	}
 }

@@ -47,7 +47,8 @@ func limited(t *testing.T, cfg Config, run func(t *testing.T, dial func(host byt
 		}
 		s.stop()
 		synctest.Wait()
-		if left := len(s.conns) + s.count + int(s.outputs.Load()) + s.reading.shares.Used() + s.working.shares.Used(); left != 0 {
+		if left := len(s.conns) + s.count + int(s.outputs.Load()) + s.reading.shares.Used() + s.working.shares.Used() +
+			s.reading.loans.Used() + s.working.loans.Used(); left != 0 {
 			t.Errorf("%d connections and bytes are still counted", left)
 		}
 	})
@@ -94,14 +95,77 @@ func TestStalledRequestsDelayOnlyTheirClient(t *testing.T) {
 
 func TestStalledClientsCannotKeepAllMemory(t *testing.T) {
 	limited(t, Config{Handle: answerAll, Limits: Limits{Memory: 1 << 20}}, func(t *testing.T, dial func(byte, string) *client) {
-		frame := produceFrame(1, 1, make([]byte, 100<<10))
-		for host := range byte(5) {
+		frame := produceFrame(1, 1, make([]byte, 150<<10)) // too large for a loan
+		for host := range byte(3) {
 			stall(dial, host, frame)
 		}
 		if took := dial(9, anonymous).exchange(frame); took < stallTime || took > stallTime+evictionCheck {
 			t.Errorf("the request waited for %v", took)
 		}
 	})
+}
+
+// Slow clients at many addresses use up the memory without ever stalling, and connect again when they are closed.
+func TestSlowClientsAtManyAddressesLeaveRoom(t *testing.T) {
+	const size = 900_000
+	respond := func(_ context.Context, r *wire.Request, respond wire.Responder) {
+		if r.Key == wire.ProduceKey {
+			answer(r, respond)
+			return
+		}
+		respond(wire.Response{Body: r.Body.ResponseKind(), Chunks: []wire.Chunk{{Bytes: make([]byte, size)}}})
+	}
+	write := produceFrame(1, 1, make([]byte, size))
+	for _, c := range []struct {
+		name     string
+		frame    []byte
+		hosts    int
+		patience time.Duration
+	}{
+		{"9 uploads", write, 9, 0},
+		{"250 uploads", write, 250, stallTime + evictionCheck},
+		{"250 downloads", metadataFrame(1), 250, stallTime + evictionCheck},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			limited(t, Config{Handle: respond, Limits: Limits{Memory: 16 << 20, RequestTime: time.Minute}}, func(t *testing.T, dial func(byte, string) *client) {
+				slow := make([]*client, c.hosts)
+				closed := make([]atomic.Bool, c.hosts)
+				connect := func(host int) {
+					conn := dial(byte(host), anonymous)
+					slow[host] = conn
+					closed[host].Store(false)
+					go func() {
+						defer closed[host].Store(true)
+						var err error
+						for piece := range slices.Chunk(c.frame, 20_000) {
+							if _, err = conn.Write(piece); err != nil {
+								return
+							}
+							time.Sleep(time.Second)
+						}
+						for piece := make([]byte, 40_000); err == nil; time.Sleep(time.Second) {
+							_, err = conn.Read(piece)
+						}
+					}()
+				}
+				for round := range 5 {
+					for host := range slow {
+						if round == 0 || closed[host].Load() {
+							connect(host)
+						}
+					}
+					if took := dial(255, anonymous).exchange(c.frame); took > c.patience {
+						t.Errorf("round %d: a fast client waited for %v", round, took)
+					}
+					time.Sleep(1100 * time.Millisecond)
+				}
+				for _, conn := range slow {
+					conn.Close()
+				}
+				time.Sleep(2 * time.Minute)
+			})
+		})
+	}
 }
 
 // The producers behind a proxy need four times its share of the memory. They must wait, but lose no connection.

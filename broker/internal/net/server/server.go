@@ -83,7 +83,7 @@ type Limits struct {
 	Connections *int
 	// ConnectionsOfIP returns the maximum number of connections from an address. Default: no limit.
 	ConnectionsOfIP func(netip.Addr) int
-	// Memory limits the bytes of all requests and responses. Default: no limit.
+	// Memory limits the bytes of all requests and responses. Light clients can briefly borrow another quarter. Default: no limit.
 	Memory int
 	// RequestTime limits how long a request takes to arrive, and how long it waits for memory.
 	// Default: Idle.
@@ -176,7 +176,7 @@ func New(cfg Config) *Server {
 	}
 	s := &Server{cfg: cfg, started: time.Now(), seed: maphash.MakeSeed(), listeners: map[net.Listener]bool{}, conns: map[netip.Addr]map[*conn]bool{}}
 	for _, b := range []*budget{&s.reading, &s.working} {
-		b.limits, b.holds = &s.limits, map[*hold]bool{}
+		b.limits, b.holds, b.banned = &s.limits, map[*hold]bool{}, map[uint64]time.Duration{}
 	}
 	s.SetLimits(cfg.Limits)
 	return s
