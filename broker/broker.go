@@ -39,8 +39,9 @@ type Broker struct {
 	env    Environment
 	logger zerolog.Logger
 
-	logLevel handler.LogLevel
-	limits   atomic.Pointer[LimitSettings] // cfg.Limits with the changes at run time
+	logLevel    handler.LogLevel
+	limits      atomic.Pointer[LimitSettings] // cfg.Limits with the changes at run time
+	limitsKnown atomic.Bool                   // whether limits includes the changes in the metadata
 
 	listeners []*clientListener
 	advertise advertised      // of the first listener

@@ -33,6 +33,7 @@ func (b *Broker) followLimits(s *server.Server) {
 	if len(b.node.Log.Published().Limits(b.cfg.NodeID)) > 0 {
 		apply()
 	}
+	b.limitsKnown.Store(true)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {
@@ -118,7 +119,12 @@ func (b *Broker) groupRoom() *group.Room {
 
 // producerLimit returns the limit of producer ids.
 func (b *Broker) producerLimit() replica.ProducerLimit {
-	return replica.ProducerLimit{IDs: func() int { return int(b.limits.Load().ProducerIDs) },
+	return replica.ProducerLimit{
+		Settings: func() (int, time.Duration, bool) {
+			known := b.limitsKnown.Load() // first, because it is set after the limits
+			l := b.limits.Load()
+			return int(l.ProducerIDs), l.ProducerIDExpiration, known
+		},
 		Expired: func(topic string, partition int32, ids int, idle time.Duration) {
 			b.idsExpired("max.producer.ids", ids).Str("topic", topic).Int32("partition", partition).Stringer("idle", idle).
 				Msg("too many producer ids, so the longest idle ones expire early and their retries would be duplicates: reuse producers or raise the setting")

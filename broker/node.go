@@ -207,7 +207,7 @@ func (c *Config) replicas() replica.Config {
 		RetentionInterval: c.Topics.RetentionCheck, CleanerInterval: max(*c.Cleaner.Interval, time.Millisecond),
 		Cleaner:       storage.CleanerConfig{DedupeBytes: c.Cleaner.DedupeBytes, BytesPerSecond: c.Cleaner.BytesPerSecond},
 		Verify:        replica.VerifyConfig{Interval: c.Verify.Interval, BytesPerSecond: c.Verify.BytesPerSecond},
-		TopicDefaults: c.Topics.Defaults, ProducerExpiration: c.Limits.ProducerIDExpiration, Lag: c.Cluster.ReplicaLag,
+		TopicDefaults: c.Topics.Defaults, Lag: c.Cluster.ReplicaLag,
 		CheckpointInterval: c.Cluster.WatermarkCheckpoint}
 	if !*c.Cleaner.Enable {
 		r.CleanerInterval = -1

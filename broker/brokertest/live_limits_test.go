@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/kafka/wire"
 	"github.com/leatlog/leat/internal/testenv/await"
 )
@@ -107,4 +108,24 @@ func TestLogLevelChangesWithoutARestart(t *testing.T) {
 	if !log.logged("set the log level to DEBUG") {
 		t.Error("the change was not audited")
 	}
+}
+
+func TestProducerExpirationChangesWithoutARestart(t *testing.T) {
+	t.Parallel()
+	b, _ := startLogged(t)
+	c := connectAs(t, b.Addr(), "")
+	c.create("data")
+	batch := record.NewBuilder(record.CodecNone)
+	batch.SetProducer(7, 0, 0)
+	batch.Append(1, nil, nil, nil)
+	c.succeed(produceToAll(1, batch.Build(nil)), 9)
+	producers := func() int {
+		r := &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "data", Partitions: []int32{0}}}}
+		return len(c.succeed(r, 0).(*kmsg.DescribeProducersResponse).Topics[0].Partitions[0].ActiveProducers)
+	}
+	if producers() != 1 {
+		t.Fatal("the partition does not know the producer")
+	}
+	c.succeed(alterOf(kmsg.ConfigResourceTypeBroker, "", "producer.id.expiration.ms", "100"), 1)
+	await.True(t, "the producer expires", func() bool { return producers() == 0 })
 }

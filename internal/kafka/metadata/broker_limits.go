@@ -18,6 +18,7 @@ var limitKeys = []ConfigKey{
 	{Name: "max.group.bytes", Type: LongConfig, min: 1},
 	{Name: "max.producer.ids", Type: IntConfig, min: 1},
 	{Name: "max.transactional.ids", Type: IntConfig, min: 1},
+	{Name: "producer.id.expiration.ms", Type: IntConfig, min: 1},
 	{Name: "queued.max.request.bytes", Type: LongConfig, min: 1 << 20},
 	{Name: "socket.request.max.bytes", Type: IntConfig, min: 1024},
 	{Name: "socket.request.read.timeout.ms", Type: LongConfig, min: 1000},

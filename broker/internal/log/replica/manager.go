@@ -52,9 +52,7 @@ type Config struct {
 	Verify VerifyConfig
 	// TopicDefaults are the topic configurations of this broker, by name.
 	TopicDefaults map[string]string
-	// ProducerExpiration is producer.id.expiration.ms. Default 1 day.
-	ProducerExpiration time.Duration
-	// Producers is max.producer.ids.
+	// Producers is max.producer.ids and producer.id.expiration.ms.
 	Producers ProducerLimit
 	// Cluster reaches the other brokers. Without it, nothing is replicated.
 	Cluster Cluster
@@ -266,8 +264,9 @@ func (m *Manager) Start(image *metadata.Image) error {
 		m.every(&m.lagging, m.cfg.Lag/4, m.checkLag)
 		m.every(&m.storing, m.cfg.CheckpointInterval, m.checkpoint)
 	}
-	if m.cfg.Producers.IDs != nil {
-		m.every(&m.limiting, producerCheck, m.limitProducers)
+	if m.cfg.Producers.Settings != nil {
+		var expired time.Time
+		m.every(&m.limiting, producerCheck, func() { m.limitProducers(&expired) })
 	}
 	if m.cfg.Flush == FlushInterval {
 		m.every(&m.flushing, m.cfg.FlushInterval, m.flush)
@@ -397,9 +396,6 @@ func (m *Manager) config(t *metadata.Topic) (storage.Config, metadata.TopicConfi
 	out.TimestampBeforeMax, out.TimestampAfterMax = metadata.Duration(c.TimestampBeforeMaxMs), metadata.Duration(c.TimestampAfterMaxMs)
 	out.MinCleanableRatio, out.DeleteRetention = c.MinCleanableRatio, metadata.Duration(c.DeleteRetentionMs)
 	out.MinCompactionLag, out.MaxCompactionLag = metadata.Duration(c.MinCompactionLagMs), metadata.Duration(c.MaxCompactionLagMs)
-	if m.cfg.ProducerExpiration > 0 {
-		out.ProducerExpiration = m.cfg.ProducerExpiration
-	}
 	return out, c
 }
 

@@ -25,9 +25,6 @@ type Config struct {
 	// message.timestamp.after.max.ms. They apply to CreateTime only. Negative: no limit.
 	TimestampBeforeMax time.Duration
 	TimestampAfterMax  time.Duration
-	// ProducerExpiration is producer.id.expiration.ms: how long the log remembers the sequence
-	// numbers of an idle producer.
-	ProducerExpiration time.Duration
 	// Essential lets appends use a part of Env.KeepFree, because consumers cannot read without them.
 	Essential bool
 
@@ -50,7 +47,6 @@ func DefaultConfig() Config {
 		Delete:             true,
 		TimestampBeforeMax: -1,
 		TimestampAfterMax:  time.Hour,
-		ProducerExpiration: 24 * time.Hour,
 		MinCleanableRatio:  0.5,
 		MaxCompactionLag:   math.MaxInt64,
 		DeleteRetention:    24 * time.Hour,

@@ -309,6 +309,7 @@ func (l *Log) verifySealed(s *segment) error {
 // restoreProducers restores the state of the producers at offset, from the newest valid snapshot
 // and the batches after it.
 func (l *Log) restoreProducers(s *segment, offset int64) error {
+	known, now := l.producers.byID, l.env.Now().UnixMilli()
 	l.producers.clear()
 	from := l.start.Load()
 	for _, at := range l.snapshotsUpTo(offset) {
@@ -341,9 +342,13 @@ func (l *Log) restoreProducers(s *segment, offset int64) error {
 			return err
 		}
 	}
-	now := l.env.Now().UnixMilli()
-	for _, p := range l.producers.byID {
-		p.seen = now
+	for id, p := range l.producers.byID {
+		if before, ok := known[id]; ok { // a truncation is no write
+			p.seen = min(p.seen, before.seen)
+		}
+		if p.seen <= 0 || p.seen > now {
+			p.seen = now
+		}
 	}
 	return nil
 }

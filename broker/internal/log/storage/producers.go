@@ -37,9 +37,9 @@ type producer struct {
 	coordinatorEpoch int32
 	txnStart         int64 // first offset of the open transaction, or -1
 	timestamp        int64 // ms, of the last batch or marker
-	// seen is when the last batch was appended here or read after a restart, in ms. A producer does
-	// not expire while it writes old records.
-	seen int64
+	// seen is when the last batch or marker was appended here, in ms, and seenAt is its offset. Unlike timestamp, the
+	// producer cannot choose them. So it does not expire while it writes old records.
+	seen, seenAt int64
 	// number of markers that were appended since the log was opened
 	ended uint32
 }
@@ -305,11 +305,12 @@ func (s *producers) stableAfter(t completedTxn) int64 {
 }
 
 // replayProducer updates the state of a producer after a batch that is in the log, and starts its idle time again. That
-// also holds for a batch that is read after a restart, because its timestamp does not show when it was written.
+// also holds for a batch after the last snapshot that is read after a crash: no file shows when it was written, and an id
+// must never expire too early.
 func (l *Log) replayProducer(b record.Batch) (done completedTxn, ended bool, err error) {
 	done, ended, err = l.producers.replay(b)
 	if p, ok := l.producers.byID[b.ProducerID()]; ok {
-		p.seen = l.env.Now().UnixMilli()
+		p.seen, p.seenAt = l.env.Now().UnixMilli(), b.LastOffset()
 	}
 	return done, ended, err
 }

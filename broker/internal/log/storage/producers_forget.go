@@ -14,6 +14,13 @@ func (l *Log) ProducerCount() int {
 	return len(l.producers.byID)
 }
 
+// ExpireProducers removes the producers that have not written for the time idle, but none with an open transaction.
+func (l *Log) ExpireProducers(now time.Time, idle time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.producers.expire(now, idle)
+}
+
 // ForgetProducers removes the n producers that have been idle longest, but none with an open transaction. It returns how
 // many it has removed, and when the last of them wrote.
 func (l *Log) ForgetProducers(n int) (removed int, newest time.Time) {
@@ -25,8 +32,8 @@ func (l *Log) ForgetProducers(n int) (removed int, newest time.Time) {
 			idle = append(idle, p)
 		}
 	}
-	// The timestamps of batches do not count, because producers choose them.
-	slices.SortFunc(idle, func(a, b *producer) int { return cmp.Or(cmp.Compare(a.seen, b.seen), cmp.Compare(a.id, b.id)) })
+	// Offsets give the order of the writes on every replica and after every restart. Times do not.
+	slices.SortFunc(idle, func(a, b *producer) int { return cmp.Or(cmp.Compare(a.seenAt, b.seenAt), cmp.Compare(a.id, b.id)) })
 	idle = idle[:min(n, len(idle))]
 	for _, p := range idle {
 		delete(l.producers.byID, p.id)

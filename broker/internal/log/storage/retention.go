@@ -2,7 +2,7 @@ package storage
 
 import "time"
 
-// ApplyRetention removes idle producers and the oldest segments: those whose largest timestamp is
+// ApplyRetention removes the oldest segments: those whose largest timestamp is
 // older than RetentionAge, those that exceed RetentionBytes, and those below StartOffset. It
 // removes only segments below the high watermark. If the active segment is due, it starts a new one
 // first, like Kafka. Without Config.Delete only StartOffset counts. It returns the number of
@@ -14,7 +14,6 @@ func (l *Log) ApplyRetention(now time.Time, highWatermark int64) (removedSegment
 		return 0, err
 	}
 	cfg := l.config()
-	l.producers.expire(now, cfg.ProducerExpiration)
 	if !cfg.Delete {
 		return 0, nil
 	}

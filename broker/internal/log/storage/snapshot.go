@@ -20,12 +20,18 @@ import (
 //	  offset delta of the last batch int32 | timestamp int64 | coordinator epoch int32 |
 //	  first offset of the open transaction int64, -1 without
 //
+// Leat appends when it last saw each producer, so that a restart does not change which ids expire. Kafka reads only the
+// entries, and its snapshots lack this part:
+//
+//	for each entry: time of the last append int64 | its offset int64
+//
 // It has only the last batch of each producer. Earlier batches are needed to recognize retries
 // after a restart. They are read from the log (refill.go).
 const (
 	snapshotVersion   = 1
 	snapshotHeader    = 10
 	snapshotEntrySize = 46
+	snapshotSeenSize  = 16
 	snapshotLimit     = 1 << 30
 )
 
@@ -37,7 +43,7 @@ func encodeSnapshot(list []*producer) []byte {
 	if mutant.Is(mutant.SnapshotForgetsEpochs) {
 		list = slices.DeleteFunc(list, func(p *producer) bool { return p.count == 0 })
 	}
-	b := make([]byte, snapshotHeader, snapshotHeader+len(list)*snapshotEntrySize)
+	b := make([]byte, snapshotHeader, snapshotHeader+len(list)*(snapshotEntrySize+snapshotSeenSize))
 	binary.BigEndian.PutUint16(b, snapshotVersion)
 	binary.BigEndian.PutUint32(b[6:], uint32(len(list)))
 	for _, p := range list {
@@ -53,6 +59,10 @@ func encodeSnapshot(list []*producer) []byte {
 		b = binary.BigEndian.AppendUint64(b, uint64(p.timestamp))
 		b = binary.BigEndian.AppendUint32(b, uint32(p.coordinatorEpoch))
 		b = binary.BigEndian.AppendUint64(b, uint64(p.txnStart))
+	}
+	for _, p := range list {
+		b = binary.BigEndian.AppendUint64(b, uint64(p.seen))
+		b = binary.BigEndian.AppendUint64(b, uint64(p.seenAt))
 	}
 	binary.BigEndian.PutUint32(b[2:], crc32.Checksum(b[6:], castagnoli))
 	return b
@@ -70,10 +80,10 @@ func decodeSnapshot(b []byte) ([]producer, error) {
 	}
 	count := int64(int32(binary.BigEndian.Uint32(b[6:])))
 	b = b[snapshotHeader:]
-	if count < 0 || count*snapshotEntrySize != int64(len(b)) {
+	if count < 0 || count*snapshotEntrySize != int64(len(b)) && count*(snapshotEntrySize+snapshotSeenSize) != int64(len(b)) {
 		return nil, fmt.Errorf("%w: %d entries in %d bytes", errSnapshot, count, len(b))
 	}
-	list := make([]producer, count)
+	list, seen := make([]producer, count), b[count*snapshotEntrySize:]
 	for i := range list {
 		p := newProducer(int64(binary.BigEndian.Uint64(b)))
 		p.epoch = int16(binary.BigEndian.Uint16(b[8:]))
@@ -91,6 +101,10 @@ func decodeSnapshot(b []byte) ([]producer, error) {
 		}
 		if last.lastOffset >= 0 {
 			p.batches[0], p.count = last, 1
+		}
+		if p.seenAt = last.lastOffset; len(seen) > 0 {
+			p.seen, p.seenAt = int64(binary.BigEndian.Uint64(seen)), int64(binary.BigEndian.Uint64(seen[8:]))
+			seen = seen[snapshotSeenSize:]
 		}
 		list[i] = p
 		b = b[snapshotEntrySize:]
