@@ -134,7 +134,7 @@ func (c *cluster) reader(topic string) *reader {
 	r := &reader{t: c.t, fetcher: c.client.NewFetcher(client.FetcherConfig{MaxWait: 50 * time.Millisecond, ReadCommitted: true}), inbox: client.NewInbox()}
 	c.t.Cleanup(r.fetcher.Close)
 	for i := range topics[topic].Partitions {
-		r.fetcher.Add(client.Partition{Topic: topic, Partition: int32(i)}, 0, client.ResetFail, r.inbox)
+		r.fetcher.Open(client.Partition{Topic: topic, Partition: int32(i)}, 0, client.ResetFail, r.inbox)
 	}
 	return r
 }

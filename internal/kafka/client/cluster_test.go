@@ -84,7 +84,7 @@ func read(t *testing.T, c *client.Client, p client.Partition, from int64, n int,
 	f := c.NewFetcher(cfg)
 	defer f.Close()
 	inbox := client.NewInbox()
-	f.Add(p, from, client.ResetFail, inbox)
+	f.Open(p, from, client.ResetFail, inbox)
 	var got []string
 	var records client.Records
 	timeout := time.After(20 * time.Second)
@@ -241,19 +241,19 @@ func TestOffsetsOutOfRange(t *testing.T) {
 			}
 		}
 	}
-	f.Add(part, 0, client.ResetFail, inbox)
+	f.Open(part, 0, client.ResetFail, inbox)
 	if b := first(); !errors.Is(b.Err, client.ErrOffsetOutOfRange) {
 		t.Errorf("fail: %v", b.Err)
 	}
-	f.Add(part, 0, client.ResetEarliest, inbox)
+	earliest := f.Open(part, 0, client.ResetEarliest, inbox)
 	if b := first(); b.Err != nil || b.End() != 10 {
 		t.Errorf("earliest: %v, end %d", b.Err, b.End())
 	}
-	f.Add(part, 99, client.ResetLatest, inbox)
+	earliest.Close()
+	f.Open(part, 99, client.ResetLatest, inbox)
 	if b := first(); b.Err != nil || b.End() != 10 || b.HighWatermark != 10 {
 		t.Errorf("latest: %v, end %d", b.Err, b.End())
 	}
-	f.Remove(part)
 	start, err := c.ListOffset(t.Context(), part, client.EarliestOffset)
 	if err != nil || start != 4 {
 		t.Errorf("start = %d, %v", start, err)
@@ -582,7 +582,7 @@ func TestFetcherNoticesARecreatedTopicAfterTheClient(t *testing.T) {
 	}
 	f, inbox, old := c.NewFetcher(client.FetcherConfig{BufferBytes: 1}), client.NewInbox(), id()
 	defer f.Close()
-	f.AddOf(old, client.Partition{Topic: name}, 0, client.ResetFail, inbox)
+	f.OpenOf(old, client.Partition{Topic: name}, 0, client.ResetFail, inbox)
 	<-inbox.Ready() // the buffer is full, so the fetcher pauses
 
 	if err := c.DeleteTopics(t.Context(), name); err != nil {

@@ -16,7 +16,7 @@ import (
 
 // A partition cannot join a request that waits at the broker. So the wait is shorter if one is likely to come.
 const (
-	// shortWait is the MaxWait while some partitions have full buffers.
+	// shortWait is the MaxWait while some cursors have full buffers or wait for their turn.
 	shortWait = 5 * time.Millisecond
 	// settlingWait is the MaxWait for settlingTime after a partition was added or removed. Tasks start one after the
 	// other, and each adds its changelogs and then its sources.
@@ -69,27 +69,53 @@ func (b *brokerFetcher) run() {
 	}
 }
 
-// next returns a request for the partitions that have room.
-func (b *brokerFetcher) next() (*kmsg.FetchRequest, map[Partition]*fetchPartition) {
+// chooseLocked returns the cursors for the next request, by partition. left reports whether others have to wait for a later one.
+//
+// A request can name a partition only once. So the cursors of a partition take turns, and those at the same offset share
+// a response. Readers that have caught up are all at the same offset, and cost no more than one.
+func (b *brokerFetcher) chooseLocked() (asked map[Partition][]*Cursor, left bool) {
+	f := b.fetcher
+	asked = make(map[Partition][]*Cursor)
+	share, now := f.shareLocked(), time.Now()
+	for name, cursors := range f.partitions {
+		var first *Cursor
+		for _, p := range cursors {
+			if p.leader == b.id {
+				if p.full = p.buffered >= share; !p.full && (first == nil || p.asked.Before(first.asked)) {
+					first = p
+				}
+			}
+		}
+		if first != nil {
+			first.asked, asked[name] = now, []*Cursor{first}
+		}
+		for _, p := range cursors {
+			switch {
+			case p.leader != b.id, p == first:
+			case !p.full && p.offset == first.offset && p.id == first.id:
+				p.asked, asked[name] = now, append(asked[name], p)
+			default:
+				left = true
+			}
+		}
+	}
+	return asked, left
+}
+
+// next returns a request for the cursors that have room.
+func (b *brokerFetcher) next() (*kmsg.FetchRequest, map[Partition][]*Cursor) {
 	f := b.fetcher
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	var ready []*fetchPartition
-	full, share := false, f.shareLocked()
-	for _, p := range f.partitions {
-		switch {
-		case p.leader != b.id:
-		case p.buffered >= share:
-			p.full, full = true, true
-		default:
-			p.full = false
-			ready = append(ready, p)
-		}
+	asked, left := b.chooseLocked()
+	ready, share := make([]*Cursor, 0, len(asked)), f.shareLocked()
+	for _, cursors := range asked {
+		ready = append(ready, cursors[0])
 	}
 	if len(ready) == 0 {
 		return nil, nil
 	}
-	slices.SortFunc(ready, func(x, y *fetchPartition) int {
+	slices.SortFunc(ready, func(x, y *Cursor) int {
 		if c := strings.Compare(x.name.Topic, y.name.Topic); c != 0 {
 			return c
 		}
@@ -99,7 +125,7 @@ func (b *brokerFetcher) next() (*kmsg.FetchRequest, map[Partition]*fetchPartitio
 	k := b.turn % len(ready)
 	ready = append(ready[k:len(ready):len(ready)], ready[:k]...)
 	// Only the first partition with records gets a batch that is larger than it has asked for.
-	if i := slices.IndexFunc(ready, func(p *fetchPartition) bool { return p.passedOver }); i > 0 {
+	if i := slices.IndexFunc(ready, func(p *Cursor) bool { return p.passedOver }); i > 0 {
 		ready = append(ready[i:len(ready):len(ready)], ready[:i]...)
 	}
 
@@ -107,7 +133,7 @@ func (b *brokerFetcher) next() (*kmsg.FetchRequest, map[Partition]*fetchPartitio
 	req.MinBytes = 1
 	req.MaxBytes = int32(min(int(f.cfg.MaxBytes), max(smallestFetch, f.cfg.TotalBytes/4)))
 	req.MaxWaitMillis = int32(f.cfg.MaxWait.Milliseconds())
-	if full {
+	if left {
 		req.MaxWaitMillis = int32(min(f.cfg.MaxWait, shortWait).Milliseconds())
 	} else if time.Since(f.changed) < settlingTime {
 		req.MaxWaitMillis = int32(min(f.cfg.MaxWait, settlingWait).Milliseconds())
@@ -116,7 +142,6 @@ func (b *brokerFetcher) next() (*kmsg.FetchRequest, map[Partition]*fetchPartitio
 	if f.cfg.ReadCommitted {
 		req.IsolationLevel = 1
 	}
-	asked := make(map[Partition]*fetchPartition, len(ready))
 	at := make(map[string]int, 4)
 	for _, p := range ready {
 		i, ok := at[p.name.Topic]
@@ -133,14 +158,13 @@ func (b *brokerFetcher) next() (*kmsg.FetchRequest, map[Partition]*fetchPartitio
 		rp.PartitionMaxBytes = max(int32(min(int(f.cfg.PartitionBytes), max(smallestFetch, share/2, p.batch+p.batch/4))), p.room)
 		req.MaxBytes = max(req.MaxBytes, p.room)
 		req.Topics[i].Partitions = append(req.Topics[i].Partitions, rp)
-		asked[p.name] = p
 	}
 	return req, asked
 }
 
 // failed handles a request without a response. The broker may be down, so its partitions look up their leaders
 // again.
-func (b *brokerFetcher) failed(asked map[Partition]*fetchPartition, err error) {
+func (b *brokerFetcher) failed(asked map[Partition][]*Cursor, err error) {
 	f := b.fetcher
 	if f.ctx.Err() != nil {
 		return
@@ -152,13 +176,15 @@ func (b *brokerFetcher) failed(asked map[Partition]*fetchPartition, err error) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, p := range asked {
-		p.leader = noLeader
+	for _, cursors := range asked {
+		for _, p := range cursors {
+			p.leader = noLeader
+		}
 	}
 	f.refreshLocked()
 }
 
-func (b *brokerFetcher) answered(asked map[Partition]*fetchPartition, resp *kmsg.FetchResponse, sent time.Time) {
+func (b *brokerFetcher) answered(asked map[Partition][]*Cursor, resp *kmsg.FetchResponse, sent time.Time) {
 	f := b.fetcher
 	if err := codeError(resp.ErrorCode); err != nil {
 		b.failed(asked, err)
@@ -167,28 +193,27 @@ func (b *brokerFetcher) answered(asked map[Partition]*fetchPartition, resp *kmsg
 	b.tries = 0
 	unpin(resp)
 	retry := false
-	var outOfRange []*fetchPartition
+	var outOfRange []*Cursor
 	f.mu.Lock()
 	for i := range resp.Topics {
 		rt := &resp.Topics[i]
 		name := f.client.metadata.name(rt.Topic, rt.TopicID)
 		for j := range rt.Partitions {
 			rp := &rt.Partitions[j]
-			p, ok := asked[Partition{name, rp.Partition}]
-			if !ok || p.removed {
-				continue
-			}
-			switch {
-			case rp.ErrorCode == 0:
-				p.tries = 0
-				p.acceptLocked(rp, f.cfg.ReadCommitted, sent)
-			case rp.ErrorCode == kerr.OffsetOutOfRange.Code:
-				outOfRange = append(outOfRange, p)
-				p.leader = movingOffset
-			case p.passesLocked(rp.ErrorCode):
-				p.leader, retry = noLeader, true
-			default:
-				p.failLocked(codeError(rp.ErrorCode))
+			for _, p := range asked[Partition{name, rp.Partition}] {
+				switch {
+				case p.removed:
+				case rp.ErrorCode == 0:
+					p.tries = 0
+					p.acceptLocked(rp, f.cfg.ReadCommitted, sent)
+				case rp.ErrorCode == kerr.OffsetOutOfRange.Code:
+					outOfRange = append(outOfRange, p)
+					p.leader = movingOffset
+				case p.passesLocked(rp.ErrorCode):
+					p.leader, retry = noLeader, true
+				default:
+					p.failLocked(codeError(rp.ErrorCode))
+				}
 			}
 		}
 	}
@@ -224,7 +249,7 @@ func unpin(resp *kmsg.FetchResponse) {
 
 // passesLocked reports whether the next fetch can succeed. Another leader may have an undamaged copy, so damage
 // is retried, but not forever.
-func (p *fetchPartition) passesLocked(code int16) bool {
+func (p *Cursor) passesLocked(code int16) bool {
 	if code == kerr.CorruptMessage.Code || code == kerr.UnknownServerError.Code {
 		p.tries++
 		return p.tries <= 3
@@ -233,7 +258,7 @@ func (p *fetchPartition) passesLocked(code int16) bool {
 }
 
 // acceptLocked passes the whole batches of a response to the reader.
-func (p *fetchPartition) acceptLocked(rp *kmsg.FetchResponseTopicPartition, committed bool, sent time.Time) {
+func (p *Cursor) acceptLocked(rp *kmsg.FetchResponseTopicPartition, committed bool, sent time.Time) {
 	end := rp.HighWatermark
 	if committed {
 		end = rp.LastStableOffset
@@ -253,7 +278,7 @@ func (p *fetchPartition) acceptLocked(rp *kmsg.FetchResponseTopicPartition, comm
 		p.batch = int(record.SizeOf(raw))
 		d := &Fetched{HighWatermark: end, raw: raw, from: p.offset, next: next, size: len(raw)}
 		if committed && len(rp.AbortedTransactions) > 0 {
-			d.aborted = rp.AbortedTransactions
+			d.aborted = slices.Clone(rp.AbortedTransactions) // other cursors can get the same response
 			slices.SortFunc(d.aborted, func(x, y kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
 				return int(max(-1, min(1, x.FirstOffset-y.FirstOffset)))
 			})
@@ -273,7 +298,7 @@ func (p *fetchPartition) acceptLocked(rp *kmsg.FetchResponseTopicPartition, comm
 
 // wantMore makes the next fetch request a whole batch. Only brokers before Kafka 0.10.1 cut the first batch of a
 // response.
-func (p *fetchPartition) wantMore(cut []byte) error {
+func (p *Cursor) wantMore(cut []byte) error {
 	if len(cut) > magicAt {
 		p.room = max(p.room, int32(min(record.SizeOf(cut), maxDecompressBytes)))
 	}
@@ -285,7 +310,7 @@ const maxDamaged = 3
 
 // damagedLocked handles a response that starts with a damaged batch. The network can be the reason, so the batch
 // is fetched again.
-func (p *fetchPartition) damagedLocked(err error, end int64) {
+func (p *Cursor) damagedLocked(err error, end int64) {
 	p.damaged++
 	if p.damaged < maxDamaged {
 		p.room = max(p.room, 2*p.fetcher.cfg.PartitionBytes) // so that the response includes the header of the next batch
@@ -304,7 +329,7 @@ func (p *fetchPartition) damagedLocked(err error, end int64) {
 }
 
 // resetOffsets applies the [Reset] policy to partitions whose offset is out of range.
-func (b *brokerFetcher) resetOffsets(partitions []*fetchPartition) {
+func (b *brokerFetcher) resetOffsets(partitions []*Cursor) {
 	f := b.fetcher
 	for _, p := range partitions {
 		ctx, cancel := context.WithTimeout(f.ctx, f.client.cfg.RetryTimeout)
@@ -341,7 +366,7 @@ func (b *brokerFetcher) resetOffsets(partitions []*fetchPartition) {
 }
 
 // resetTo returns the offset to continue at in a log with the offsets from start up to, but not including, end.
-func (p *fetchPartition) resetTo(start, end int64) int64 {
+func (p *Cursor) resetTo(start, end int64) int64 {
 	switch {
 	case p.reset == ResetLatest:
 		return end

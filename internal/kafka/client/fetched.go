@@ -12,8 +12,9 @@ import (
 // Fetched is the part of a fetch response that belongs to one partition: whole batches, an error, or
 // neither if the reader has reached the end. It is not safe for concurrent use.
 type Fetched struct {
-	// Partition is the partition that was read.
+	// Partition is the partition that was read, and Cursor the reader for which it was read.
 	Partition Partition
+	Cursor    *Cursor
 	// HighWatermark was the end of the readable records, which is the last stable offset for readers of
 	// committed records. It is -1 with an error.
 	HighWatermark int64
@@ -27,7 +28,6 @@ type Fetched struct {
 	aborted []kmsg.FetchResponseTopicPartitionAbortedTransaction
 	skip    map[int64]struct{} // producers whose current transaction was aborted
 	size    int
-	owner   *fetchPartition
 }
 
 // End returns the offset after the last batch.
@@ -89,11 +89,10 @@ func (f *Fetched) wanted(b record.Batch) bool {
 // Release returns the memory to the fetcher, which then continues to fetch the partition. Decoded records
 // must not be used afterwards.
 func (f *Fetched) Release() {
-	if f.owner == nil {
-		return
+	if f.size > 0 {
+		f.Cursor.release(f.size)
 	}
-	f.owner.release(f.size)
-	f.owner, f.raw = nil, nil
+	f.size, f.raw = 0, nil
 }
 
 // Inbox collects the results of fetchers for one goroutine. Create it with [NewInbox].
@@ -109,11 +108,15 @@ func NewInbox() *Inbox { return &Inbox{ready: make(chan struct{}, 1)} }
 // Ready returns a channel that receives a value if something has arrived since the last Take.
 func (q *Inbox) Ready() <-chan struct{} { return q.ready }
 
-// Take moves everything from the inbox to the end of dst, oldest first.
+// Take moves everything from the inbox to the end of dst, oldest first. It drops the results of closed cursors.
 func (q *Inbox) Take(dst []*Fetched) []*Fetched {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	dst = append(dst, q.list...)
+	for _, f := range q.list {
+		if !f.Cursor.closed.Load() {
+			dst = append(dst, f)
+		}
+	}
 	clear(q.list)
 	q.list = q.list[:0]
 	return dst

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -55,7 +57,8 @@ type FetcherConfig struct {
 const unknownTopicPatience = 30 * time.Second
 
 // Fetcher reads partitions. It sends one fetch request at a time to each broker, for all partitions that the
-// broker leads and whose readers have room. It is safe for concurrent use.
+// broker leads and whose readers have room. Each reader has a [Cursor] of its own, so any number of them can read the same
+// partition. It is safe for concurrent use.
 type Fetcher struct {
 	client *Client
 	cfg    FetcherConfig
@@ -64,25 +67,28 @@ type Fetcher struct {
 	wait   sync.WaitGroup
 
 	mu         sync.Mutex
-	partitions map[Partition]*fetchPartition
+	partitions map[Partition][]*Cursor // the slices are replaced, never changed
+	cursors    int
 	brokers    map[int32]*brokerFetcher
-	changed    time.Time // when a partition was last added or removed
+	changed    time.Time // when a cursor was last opened or closed
 	refreshing bool
 	closed     bool
 }
 
-// Values of fetchPartition.leader that are not brokers.
+// Values of Cursor.leader that are not brokers.
 const (
 	noLeader     int32 = -1 // must be looked up
 	movingOffset int32 = -2 // waits for the offset to continue at
 )
 
-type fetchPartition struct {
+// Cursor is the place of one reader in a partition. It is safe for concurrent use.
+type Cursor struct {
 	fetcher *Fetcher
 	name    Partition
 	topic   [16]byte // required id, or zero
 	inbox   *Inbox
 	reset   Reset
+	closed  atomic.Bool // by the reader
 
 	// Under Fetcher.mu.
 	id       [16]byte
@@ -95,7 +101,8 @@ type fetchPartition struct {
 	// seenEnd is the end of the log in the response to the request that was sent at seenAt.
 	seenEnd int64
 	seenAt  time.Time
-	removed bool
+	removed bool      // closed or failed
+	asked   time.Time // when it was last part of a request
 	since   time.Time
 	tries   int
 	// batch is the size of the first batch in the last response that had one. passedOver is set if the last response had
@@ -126,41 +133,64 @@ func (c *Client) NewFetcher(cfg FetcherConfig) *Fetcher {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Fetcher{
 		client: c, cfg: cfg, ctx: ctx, cancel: cancel,
-		partitions: make(map[Partition]*fetchPartition), brokers: make(map[int32]*brokerFetcher),
+		partitions: make(map[Partition][]*Cursor), brokers: make(map[int32]*brokerFetcher),
 	}
 }
 
-// Add starts to read a partition at offset into inbox. It replaces an earlier Add of the same partition.
-func (f *Fetcher) Add(p Partition, offset int64, reset Reset, inbox *Inbox) {
-	f.AddOf([16]byte{}, p, offset, reset, inbox)
+// Open starts to read a partition at offset into inbox. It has no effect on other cursors, even if they read the same
+// partition into the same inbox.
+func (f *Fetcher) Open(p Partition, offset int64, reset Reset, inbox *Inbox) *Cursor {
+	return f.OpenOf([16]byte{}, p, offset, reset, inbox)
 }
 
-// AddOf is [Fetcher.Add] for the topic with this id. If the topic was deleted and created again, the reader gets
+// OpenOf is [Fetcher.Open] for the topic with this id. If the topic was deleted and created again, the reader gets
 // [ErrTopicRecreated]. A zero id accepts any topic with the name.
-func (f *Fetcher) AddOf(topic [16]byte, p Partition, offset int64, reset Reset, inbox *Inbox) {
+func (f *Fetcher) OpenOf(topic [16]byte, p Partition, offset int64, reset Reset, inbox *Inbox) *Cursor {
+	c := &Cursor{fetcher: f, name: p, topic: topic, inbox: inbox, reset: reset, offset: offset, leader: noLeader, epoch: -1, reported: -1}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.closed {
+	f.addLocked(c)
+	f.refreshLocked()
+	return c
+}
+
+func (f *Fetcher) addLocked(c *Cursor) {
+	if c.removed = f.closed; !c.removed {
+		f.partitions[c.name] = append(slices.Clip(f.partitions[c.name]), c)
+		f.cursors, f.changed = f.cursors+1, time.Now()
+	}
+}
+
+// Close stops the reading. [Inbox.Take] returns nothing more for the cursor, not even what has arrived already.
+func (p *Cursor) Close() {
+	p.closed.Store(true)
+	p.fetcher.mu.Lock()
+	defer p.fetcher.mu.Unlock()
+	p.removeLocked()
+}
+
+func (p *Cursor) removeLocked() {
+	if p.removed {
 		return
 	}
-	if old, ok := f.partitions[p]; ok {
-		old.removed = true
+	f := p.fetcher
+	p.removed, f.cursors, f.changed = true, f.cursors-1, time.Now()
+	f.partitions[p.name] = slices.DeleteFunc(slices.Clone(f.partitions[p.name]), func(c *Cursor) bool { return c == p })
+	if len(f.partitions[p.name]) == 0 {
+		delete(f.partitions, p.name)
 	}
-	f.changed = time.Now()
-	f.partitions[p] = &fetchPartition{
-		fetcher: f, name: p, topic: topic, inbox: inbox, reset: reset, offset: offset, leader: noLeader, epoch: -1, reported: -1,
-	}
-	f.refreshLocked()
 }
 
-// Remove stops reading a partition. After it returns, nothing more arrives in the inbox, but earlier results can
-// still be there.
-func (f *Fetcher) Remove(p Partition) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if fp, ok := f.partitions[p]; ok {
-		fp.removed, f.changed = true, time.Now()
-		delete(f.partitions, p)
+// allLocked returns all cursors. The loop may remove them.
+func (f *Fetcher) allLocked() iter.Seq[*Cursor] {
+	return func(yield func(*Cursor) bool) {
+		for _, cursors := range f.partitions {
+			for _, c := range cursors {
+				if !yield(c) {
+					return
+				}
+			}
+		}
 	}
 }
 
@@ -170,27 +200,27 @@ func (f *Fetcher) Remove(p Partition) {
 func (f *Fetcher) Seen(p Partition) (end int64, at time.Time, known bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	fp, ok := f.partitions[p]
-	if !ok || fp.seenAt.IsZero() {
-		return 0, time.Time{}, false
+	for _, c := range f.partitions[p] {
+		if c.seenAt.After(at) {
+			end, at = c.seenEnd, c.seenAt
+		}
 	}
-	return fp.seenEnd, fp.seenAt, true
+	return end, at, !at.IsZero()
 }
 
 // Close stops all fetches and waits for the goroutines.
 func (f *Fetcher) Close() {
 	f.mu.Lock()
 	f.closed = true
-	for p, fp := range f.partitions {
-		fp.removed = true
-		delete(f.partitions, p)
+	for c := range f.allLocked() {
+		c.removeLocked()
 	}
 	f.mu.Unlock()
 	f.cancel()
 	f.wait.Wait()
 }
 
-// Share returns the number of bytes that are now fetched ahead for each partition.
+// Share returns the number of bytes that are now fetched ahead for each cursor.
 func (f *Fetcher) Share() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -199,11 +229,11 @@ func (f *Fetcher) Share() int {
 
 // shareLocked leaves a third of TotalBytes for the responses that arrive when the buffers are almost full.
 func (f *Fetcher) shareLocked() int {
-	return max(1, min(f.cfg.BufferBytes, f.cfg.TotalBytes/3*2/max(1, len(f.partitions))))
+	return max(1, min(f.cfg.BufferBytes, f.cfg.TotalBytes/3*2/max(1, f.cursors)))
 }
 
 // release frees the room of n bytes.
-func (p *fetchPartition) release(n int) {
+func (p *Cursor) release(n int) {
 	f := p.fetcher
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -213,26 +243,23 @@ func (p *fetchPartition) release(n int) {
 	}
 }
 
-// deliverLocked passes a result to the reader, unless the partition was removed.
-func (p *fetchPartition) deliverLocked(d *Fetched) {
+// deliverLocked passes a result to the reader, unless the cursor was removed.
+func (p *Cursor) deliverLocked(d *Fetched) {
 	if p.removed {
 		return
 	}
-	d.Partition, d.owner = p.name, p
+	d.Partition, d.Cursor = p.name, p
 	p.buffered += d.size
 	p.inbox.put(d)
 }
 
 // failLocked reports an error to the reader and stops reading the partition.
-func (p *fetchPartition) failLocked(err error) {
+func (p *Cursor) failLocked(err error) {
 	if p.removed {
 		return
 	}
 	p.deliverLocked(&Fetched{HighWatermark: -1, next: p.offset, Err: fmt.Errorf("client: fetch of %s at offset %d: %w", p.name, p.offset, err)})
-	p.removed = true
-	if p.fetcher.partitions[p.name] == p {
-		delete(p.fetcher.partitions, p.name)
-	}
+	p.removeLocked()
 }
 
 func (f *Fetcher) wakeLocked(broker int32) {
@@ -287,9 +314,9 @@ func (f *Fetcher) refresh() {
 
 func (f *Fetcher) leaderlessLocked() []string {
 	var names []string
-	for p, fp := range f.partitions {
+	for fp := range f.allLocked() {
 		if fp.leader == noLeader {
-			names = append(names, p.Topic)
+			names = append(names, fp.name.Topic)
 		}
 	}
 	slices.Sort(names)
@@ -298,10 +325,11 @@ func (f *Fetcher) leaderlessLocked() []string {
 
 func (f *Fetcher) setLeadersLocked(topics map[string]*Topic) {
 	now := time.Now()
-	for p, fp := range f.partitions {
+	for fp := range f.allLocked() {
 		if fp.leader != noLeader {
 			continue
 		}
+		p := fp.name
 		t, ok := topics[p.Topic]
 		if ok && fp.topic != [16]byte{} && t.ID != [16]byte{} && fp.topic != t.ID {
 			fp.failLocked(ErrTopicRecreated)

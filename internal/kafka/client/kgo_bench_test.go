@@ -110,7 +110,7 @@ func consumeWithClient(b *testing.B, c *client.Client) {
 	f := c.NewFetcher(client.FetcherConfig{})
 	defer f.Close()
 	inbox := client.NewInbox()
-	f.Add(client.Partition{Topic: benchmarkTopic}, 0, client.ResetFail, inbox)
+	f.Open(client.Partition{Topic: benchmarkTopic}, 0, client.ResetFail, inbox)
 	var records client.Records
 	for read := 0; read < b.N; {
 		<-inbox.Ready()

@@ -45,7 +45,7 @@ func TestPartitionsShareTheBufferOfAFetcher(t *testing.T) {
 	f, inbox := c.NewFetcher(client.FetcherConfig{TotalBytes: total}), client.NewInbox()
 	defer f.Close()
 	for p := range int32(manyPartitions) {
-		f.Add(client.Partition{Topic: name, Partition: p}, 0, client.ResetFail, inbox)
+		f.Open(client.Partition{Topic: name, Partition: p}, 0, client.ResetFail, inbox)
 	}
 	// The reader needs all of one partition, and leaves the others alone.
 	var ends [manyPartitions]int64

@@ -60,7 +60,7 @@ func (c *Client) Read(ctx context.Context, cfg FetcherConfig, reset Reset, from 
 	defer f.Close()
 	inbox := NewInbox()
 	for p, offset := range from {
-		f.Add(p, offset, reset, inbox)
+		f.Open(p, offset, reset, inbox)
 	}
 	var records Records
 	for {

@@ -153,8 +153,8 @@ func (t *Topic) follow(ctx context.Context, id [16]byte) {
 func (t *Topic) read(ctx context.Context, fetcher *client.Fetcher, id [16]byte) error {
 	inbox := client.NewInbox()
 	next, _, _ := t.progress()
-	fetcher.AddOf(id, t.partition, next, client.ResetFail, inbox)
-	defer fetcher.Remove(t.partition)
+	cursor := fetcher.OpenOf(id, t.partition, next, client.ResetFail, inbox)
+	defer cursor.Close()
 	for {
 		select {
 		case <-ctx.Done():

@@ -28,7 +28,7 @@ type Config struct {
 	// Recoder is that of the plan.
 	Recoder func(topic string) plan.Recoder
 	Client  *client.Client
-	// Fetcher must not be that of the workers, because a task may read the same partition. Close closes it.
+	// Fetcher has the memory of all global tables. Close closes it.
 	Fetcher *client.Fetcher
 	Monitor *monitor.Monitor
 	// Skipped is as for [intake.New].

@@ -18,25 +18,23 @@ type Intake struct {
 	fetcher *client.Fetcher
 	skipped func(topic string, first, last int64, err error)
 	inbox   *client.Inbox
-	feeds   map[client.Partition]*Feed
+	feeds   map[*client.Cursor]*Feed
 	fetched []*client.Fetched // reused
 }
 
 // New returns an intake without feeds. If skipped is not nil, the feeds of AddState skip records that cannot be read, and
 // report them there.
 func New(fetcher *client.Fetcher, skipped func(topic string, first, last int64, err error)) *Intake {
-	return &Intake{fetcher: fetcher, skipped: skipped, inbox: client.NewInbox(), feeds: make(map[client.Partition]*Feed)}
+	return &Intake{fetcher: fetcher, skipped: skipped, inbox: client.NewInbox(), feeds: make(map[*client.Cursor]*Feed)}
 }
 
 // Ready receives a value if Take has something to do.
 func (in *Intake) Ready() <-chan struct{} { return in.inbox.Ready() }
 
-// Add starts to fetch a partition from an offset of the topic with this id.
+// Add starts to fetch a partition from an offset of the topic with this id. Other feeds can read the same partition.
 func (in *Intake) Add(p client.Partition, topic [16]byte, from int64, reset client.Reset) *Feed {
-	in.Take() // drops what was fetched for an earlier feed of the partition, which would be processed twice
-	f := &Feed{intake: in, Partition: p}
-	in.feeds[p] = f
-	in.fetcher.AddOf(topic, p, from, reset, in.inbox)
+	f := &Feed{intake: in, Partition: p, cursor: in.fetcher.OpenOf(topic, p, from, reset, in.inbox)}
+	in.feeds[f.cursor] = f
 	return f
 }
 
@@ -52,11 +50,8 @@ func (in *Intake) Take() {
 	in.fetched = in.inbox.Take(in.fetched[:0])
 	for i, f := range in.fetched {
 		in.fetched[i] = nil
-		if feed := in.feeds[f.Partition]; feed != nil {
-			feed.backlog = append(feed.backlog, f)
-		} else {
-			f.Release() // the feed was closed
-		}
+		feed := in.feeds[f.Cursor]
+		feed.backlog = append(feed.backlog, f)
 	}
 }
 
@@ -75,6 +70,7 @@ type Feed struct {
 	End int64
 
 	intake  *Intake
+	cursor  *client.Cursor
 	state   bool // see AddState
 	backlog []*client.Fetched
 	inUse   []*client.Fetched // records aliases their bytes
@@ -146,10 +142,8 @@ func (f *Feed) release() {
 
 // Close stops the fetching and releases the memory of the feed.
 func (f *Feed) Close() {
-	if in := f.intake; in.feeds[f.Partition] == f {
-		in.fetcher.Remove(f.Partition)
-		delete(in.feeds, f.Partition)
-	}
+	f.cursor.Close()
+	delete(f.intake.feeds, f.cursor)
 	f.inUse, f.backlog = append(f.inUse, f.backlog...), nil
 	f.release()
 }

@@ -20,13 +20,12 @@ import (
 type cluster struct {
 	cfg      *Config
 	index    int
-	wake     func() // wakes the goroutine of the runner
 	intake   *intake.Intake
 	producer atomic.Pointer[client.Producer] // the last one, even if it is closed
 }
 
-func newCluster(cfg *Config, index int, wake func()) *cluster {
-	return &cluster{cfg: cfg, index: index, wake: wake, intake: intake.New(cfg.Fetcher, cfg.Worker.SkipUnreadable())}
+func newCluster(cfg *Config, index int) *cluster {
+	return &cluster{cfg: cfg, index: index, intake: intake.New(cfg.Fetcher, cfg.Worker.SkipUnreadable())}
 }
 
 func (c *cluster) FetchChangelog(p client.Partition, topic [16]byte, from int64) worker.Feed {
@@ -46,6 +45,14 @@ func (c *cluster) FetchSource(s plan.Source, p client.Partition, topic [16]byte,
 		f.keys = c.cfg.Keys[p.Topic]
 	}
 	return f
+}
+
+// FetchInherited implements [worker.RescaledCluster].
+func (c *cluster) FetchInherited(p client.Partition, topic [16]byte, from int64) worker.Feed {
+	if !c.cfg.Topics.Fetches(p.Topic) {
+		return emptyFeed{}
+	}
+	return c.intake.Add(p, topic, from, client.ResetNearest)
 }
 
 // emptyFeed replaces an input while the app drains.

@@ -76,7 +76,7 @@ func New(ctx context.Context, cfg *Config, index int) (*Runner, error) {
 		cfg: cfg, log: cfg.Monitor.Log.With().Int("worker", index).Logger(),
 		wake: make(chan struct{}, 1), ended: make(chan struct{}),
 	}
-	r.cluster = newCluster(cfg, index, r.WakeUp)
+	r.cluster = newCluster(cfg, index)
 	r.worker = worker.New(cfg.Worker, host{r}, r.cluster, r.log)
 	r.renewContext()
 	return r, r.worker.Connect(ctx)

@@ -113,8 +113,8 @@ func (w *writer) follow(ctx context.Context) error {
 		return err
 	}
 	inbox := client.NewInbox()
-	w.cfg.Fetcher.AddOf(topic, w.partition, w.position.Load(), client.ResetFail, inbox)
-	defer w.cfg.Fetcher.Remove(w.partition)
+	cursor := w.cfg.Fetcher.OpenOf(topic, w.partition, w.position.Load(), client.ResetFail, inbox)
+	defer cursor.Close()
 	check := time.NewTicker(checkInterval)
 	defer check.Stop()
 	for err == nil {

@@ -39,7 +39,7 @@ const (
 type Config struct {
 	// Worker opens the stores, in the same way as for a task.
 	Worker *worker.Config
-	// Fetcher must not be that of the workers, because a task may read what a standby has just left. The set closes it.
+	// Fetcher has the memory of all standbys. The set closes it.
 	Fetcher *client.Fetcher
 	Monitor *monitor.Monitor
 	// Rejoin requests another assignment. It is called when a warm-up lacks at most AcceptableLag offsets.

@@ -79,7 +79,7 @@ func Open(ctx context.Context, c *client.Client, topic string, at int64) (*Tail,
 func (t *Tail) add(start, end int64) {
 	p := client.Partition{Topic: t.topic, Partition: int32(len(t.offsets))}
 	t.offsets, t.ends = append(t.offsets, start), append(t.ends, end)
-	t.fetcher.AddOf(t.id, p, start, client.ResetFail, t.inbox)
+	t.fetcher.OpenOf(t.id, p, start, client.ResetFail, t.inbox)
 	t.partitions.Add(1)
 }
 
@@ -182,7 +182,7 @@ func (t *Tail) skip(p client.Partition, err error) error {
 	case errors.As(err, &lost): // deleted before they were read
 		offset := min(max(lost.Offset, lost.Start), lost.End)
 		t.offsets[p.Partition] = offset
-		t.fetcher.AddOf(t.id, p, offset, client.ResetFail, t.inbox)
+		t.fetcher.OpenOf(t.id, p, offset, client.ResetFail, t.inbox)
 	default:
 		return err
 	}

@@ -120,10 +120,10 @@ type Cluster interface {
 	ReplaceProducer(ctx context.Context) (Producer, error)
 }
 
-// SharingCluster is a [Cluster] whose FetchSource allows only one feed for each partition.
-type SharingCluster interface {
-	// FetchShared is FetchSource for a partition that other tasks read too, after a rescale. See [plan.Split].
-	FetchShared(p client.Partition, topic [16]byte, from int64) Feed
+// RescaledCluster is a [Cluster] that treats the partition of a task's parent differently from the task's own.
+type RescaledCluster interface {
+	// FetchInherited is FetchSource for records from before a rescale, whose keys are in their old partitions. See [plan.Split].
+	FetchInherited(p client.Partition, topic [16]byte, from int64) Feed
 }
 
 // Feed has the fetched records of a partition.

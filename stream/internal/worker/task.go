@@ -182,8 +182,8 @@ func (t *Task) fetch(source int) {
 	p, topic := t.Sources[source], t.found.positions[t.Sources[source]].Topic
 	var from int64
 	p.Partition, from = t.Operators.Reading(source)
-	if shared, ok := t.worker.cluster.(SharingCluster); ok && p != t.Sources[source] {
-		t.feeds[source] = shared.FetchShared(p, topic, from)
+	if rescaled, ok := t.worker.cluster.(RescaledCluster); ok && p != t.Sources[source] {
+		t.feeds[source] = rescaled.FetchInherited(p, topic, from)
 		return
 	}
 	t.feeds[source] = t.worker.cluster.FetchSource(t.Sub.Sources[source], p, topic, from)
