@@ -2,14 +2,20 @@ package brokertest_test
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/kafka/logcheck"
 	"github.com/leatlog/leat/internal/testenv/await"
 )
 
@@ -85,4 +91,26 @@ func TestFlippedBitOfTheOnlyReplicaIsReported(t *testing.T) {
 	if !strings.Contains(metrics, "\nleat_partitions_failed 0\n") {
 		t.Error("a partition is out of service")
 	}
+}
+
+// A verification reads a whole log and can empty a replica, so describing the cluster is not enough.
+func TestVerificationNeedsThePermissionToAlter(t *testing.T) {
+	t.Parallel()
+	address := startWithACLs(t)
+	admin, alice := connectAs(t, address, "admin"), connectAs(t, address, "alice")
+	for acl, allowed := range map[string]logcheck.Action{"allow describe cluster -": logcheck.Show, "allow alter cluster -": logcheck.Repair} {
+		admin.permit("alice", acl)
+		for _, action := range []logcheck.Action{logcheck.Show, logcheck.Verify, logcheck.Repair} {
+			if _, err := logcheck.Ask(t.Context(), flexible{alice}, action); errors.Is(err, kerr.ClusterAuthorizationFailed) != (action > allowed) {
+				t.Errorf("%s, action %d: %v", acl, action, err)
+			}
+		}
+	}
+}
+
+// flexible sends DescribeLogDirs in a version with tagged fields.
+type flexible struct{ conn *wireConn }
+
+func (f flexible) Request(_ context.Context, r kmsg.Request) (kmsg.Response, error) {
+	return f.conn.request(r, 4)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/logcheck"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
@@ -46,6 +47,14 @@ func TestFullDisks(t *testing.T) {
 		s.brokers = append(s.brokers, brokerRow{Broker: &inspect.Broker{State: "up"}, DiskUsed: &used})
 	}
 	if got := bySeverity(s.nodeProblems()); len(got) != 2 || got[0].Severity != critical || !strings.HasSuffix(got[1].Title, "90% full") {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestTruncatedRecordsAreAProblem(t *testing.T) {
+	s := snapshot{brokers: []brokerRow{{Broker: &inspect.Broker{ID: 2, State: "up"}}}, topics: map[string]*client.Topic{"orders": {}},
+		truncated: map[int32][]logcheck.Truncated{2: {{Topic: "deleted", Dir: "/d/truncated/0/deleted-0"}, {Topic: "orders", Dir: "/d/truncated/1/orders-0"}}}}
+	if got := s.nodeProblems(); len(got) != 1 || got[0].Severity != critical || !strings.Contains(got[0].Action, "leat log repair /d/truncated/1/orders-0") {
 		t.Errorf("got %+v", got)
 	}
 }
