@@ -2,6 +2,7 @@ package brokertest_test
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"fmt"
 	"strings"
@@ -17,6 +18,7 @@ import (
 
 func init() {
 	badInputClass("slow requests", sendSlowly)
+	badInputClass("slow uploads", uploadAllMemory)
 	badInputClass("incomplete requests", sendIncomplete)
 	badInputClass("clients that never read", neverRead)
 	badInputClass("connections of one address", openConnections)
@@ -35,6 +37,38 @@ func sendSlowly(a *attack) {
 		for n := range sized(50, 3000) {
 			_, _ = conns[n%len(conns)].Write(frame[n/len(conns):][:1])
 			time.Sleep(time.Millisecond)
+		}
+	})
+}
+
+// uploadAllMemory sends requests that each take half of the free memory, and never stall. They need 40 s, but a write of
+// another client must not wait for them.
+func uploadAllMemory(a *attack) {
+	a.start(nil)
+	a.createTopic("data", 1, nil)
+	honest := connectAs(a.t, a.address, "")
+	honest.succeed(produceToAll(1, batchOfSize(1, false)), 9)
+	a.measure(func() {
+		ctx, stop := context.WithCancel(a.t.Context())
+		var senders sync.WaitGroup
+		defer senders.Wait()
+		defer stop()
+		for _, halved := range []int{0, 0, 0, 1, 2, 3, 4, 5} {
+			c, size := a.dial(), (requestBytes-20_000)>>halved
+			context.AfterFunc(ctx, func() { c.Close() })
+			_, err := c.Write(append(binary.BigEndian.AppendUint32(nil, uint32(size)), make([]byte, 16<<10)...))
+			senders.Go(func() {
+				for piece := make([]byte, size/400); err == nil; time.Sleep(100 * time.Millisecond) {
+					_, err = c.Write(piece)
+				}
+			})
+			honest.succeed(&kmsg.MetadataRequest{}, 9) // meanwhile the broker reads the size
+		}
+		began := time.Now()
+		honest.succeed(produceToAll(1, batchOfSize(900_000, false)), 9)
+		took := time.Since(began)
+		if a.note = fmt.Sprint("900 KB took ", took.Round(time.Millisecond)); took > 10*time.Second {
+			a.t.Error(a.note)
 		}
 	})
 }
@@ -125,7 +159,11 @@ var fewGroupPartitions = "offsets.topic.num.partitions=" + sized("1", "50")
 // openConnections opens more connections than an address may have.
 func openConnections(a *attack) {
 	limit := sized(20, 1000)
-	a.start([]string{fmt.Sprintf("max.connections.per.ip.overrides=%v:%d", attackerIP(), limit)})
+	var overrides []string
+	for n := range a.addresses {
+		overrides = append(overrides, fmt.Sprintf("%v:%d", a.ip(n), limit/a.addresses))
+	}
+	a.start([]string{"max.connections.per.ip.overrides=" + strings.Join(overrides, ",")})
 	a.measure(func() {
 		served := 0
 		for range 2 * limit {
@@ -146,7 +184,7 @@ func takeAllConnections(a *attack) {
 	if attackerIP().String() == "127.0.0.1" {
 		a.t.Skip("the attacker needs its own address")
 	}
-	limit := sized(30, 1000)
+	limit := sized(30*a.addresses, 1000) // the honest clients must not be the heaviest
 	a.start([]string{fmt.Sprint("max.connections=", limit)})
 	a.measure(func() {
 		for range 2 * limit {

@@ -2,6 +2,7 @@ package brokertest_test
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -13,10 +14,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/broker/brokertest"
@@ -61,6 +64,9 @@ type attack struct {
 	note    string      // what the class logs
 	allowed uint64      // bytes by which the broker may grow
 
+	origin
+	accepted int // by measureLimit, before the restart
+
 	broker, bystander child
 	measured          bool
 }
@@ -82,6 +88,7 @@ func (a *attack) allow(budget int) { a.allowed += uint64(budget) * 3 / 2 }
 type child struct {
 	ask    io.Writer
 	answer io.Reader
+	kill   func()
 }
 
 // runAttacks runs the classes of badInputClass as subtests.
@@ -94,12 +101,62 @@ func runAttacks(t *testing.T) {
 				}
 				t.Parallel()
 			}
-			a := &attack{t: t, address: brokertest.FreeAddress(t), dir: t.TempDir()}
-			if class.run(a); !a.measured {
-				t.Fatal("the class did not call measure")
+			eachOrigin(t, func(t *testing.T, addresses int) func(round int) {
+				a := &attack{t: t, address: brokertest.FreeAddress(t), dir: t.TempDir()}
+				a.addresses = addresses
+				return func(round int) {
+					if a.round, a.allowed, a.measured = round, 0, false; round > 0 {
+						a.bystander.kill()
+						a.broker.kill()
+					}
+					if class.run(a); !a.measured {
+						t.Fatal("the class did not call measure")
+					}
+				}
+			})
+		})
+	}
+}
+
+// origin says from where and for which time a workload runs.
+type origin struct {
+	addresses int // 1, or several that take turns
+	round     int // 1 after the broker was killed and has restarted with its data
+	dialed    atomic.Int32
+}
+
+// eachOrigin runs a workload from one address. With LEAT_TEST_SLOW, it also runs it from eight, and repeats both after a restart.
+// prepare returns the function for a round, which must kill the broker of the previous one.
+func eachOrigin(t *testing.T, prepare func(t *testing.T, addresses int) func(round int)) {
+	if !slow.Enabled() || testing.Short() {
+		prepare(t, 1)(0)
+		return
+	}
+	for _, addresses := range []int{1, 8} {
+		t.Run(fmt.Sprint("addresses=", addresses), func(t *testing.T) {
+			if addresses > 1 && attackerIP().String() == "127.0.0.1" {
+				t.Skip("the system has only one loopback address")
+			}
+			run := prepare(t, addresses)
+			if run(0); !t.Failed() {
+				t.Log("after a kill and a restart:")
+				run(1)
 			}
 		})
 	}
+}
+
+// ip returns one of the addresses.
+func (o *origin) ip(n int) net.IP {
+	ip := slices.Clone(attackerIP())
+	ip[len(ip)-1] += byte(n % o.addresses)
+	return ip
+}
+
+// dialNext connects from the next address.
+func (o *origin) dialNext(address string) (net.Conn, error) {
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: o.ip(int(o.dialed.Add(1)))}, Timeout: testTimeout}
+	return dialer.Dial("tcp", address)
 }
 
 // sized returns small, or full with LEAT_TEST_FULL_SIZE.
@@ -144,7 +201,7 @@ func (a *attack) spawn(name string, env ...string) (c child) {
 	c.answer, err = cmd.StdoutPipe()
 	a.must(err)
 	a.must(cmd.Start())
-	a.t.Cleanup(func() {
+	c.kill = sync.OnceFunc(func() {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
 		text, _ := os.ReadFile(log.Name())
@@ -152,6 +209,7 @@ func (a *attack) spawn(name string, env ...string) (c child) {
 			a.t.Errorf("the %s logged:\n%s", name, text[max(0, len(text)-5000):])
 		}
 	})
+	a.t.Cleanup(c.kill)
 	return c
 }
 
@@ -175,7 +233,9 @@ func (a *attack) must(err error) {
 func (a *attack) createTopic(name string, partitions int32, config map[string]*string) {
 	a.t.Helper()
 	_, err := kadm.NewClient(a.honest).CreateTopic(testContext(a.t), partitions, 1, config, name)
-	a.must(err)
+	if a.round == 0 || !errors.Is(err, kerr.TopicAlreadyExists) {
+		a.must(err)
+	}
 }
 
 // log returns what the broker has logged at level info and above, as lines of JSON.
@@ -197,8 +257,7 @@ var attackerIP = sync.OnceValue(func() net.IP {
 // dial connects the attacker to a.address. The connection is closed with the test at the latest.
 // After an error, dial fails the test and returns a closed connection, so any goroutine may call it.
 func (a *attack) dial() *wireConn {
-	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: attackerIP()}, Timeout: testTimeout}
-	c, err := dialer.Dial("tcp", a.address)
+	c, err := a.dialNext(a.address)
 	if err != nil {
 		a.t.Error(err)
 		c, _ = net.Pipe()
@@ -206,6 +265,15 @@ func (a *attack) dial() *wireConn {
 	}
 	a.t.Cleanup(func() { c.Close() })
 	return &wireConn{c, a.t}
+}
+
+// dialEach connects from each address of the attacker, and returns the connection for request number n.
+func (a *attack) dialEach() func(n int) *wireConn {
+	conns := make([]*wireConn, a.addresses)
+	for n := range conns {
+		conns[n] = a.dial()
+	}
+	return func(n int) *wireConn { return conns[n%len(conns)] }
 }
 
 // limitSendBuffer is for connections on which the attacker sends more than the broker reads. Otherwise this process copies

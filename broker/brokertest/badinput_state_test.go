@@ -52,7 +52,8 @@ func (a *attack) awaitTransactions(c *wireConn) {
 
 const oneTransactionPartition = "transaction.state.log.num.partitions=1"
 
-// measureLimit calls try n times. The broker must accept some and answer the others with refusal.
+// measureLimit calls try n times. The broker must accept some and answer the others with refusal. After a restart,
+// it must accept as many: those that exist, and no more.
 func (a *attack) measureLimit(n int, refusal *kerr.Error, try func(n int) (code int16)) {
 	a.t.Helper()
 	a.measure(func() {
@@ -63,6 +64,10 @@ func (a *attack) measureLimit(n int, refusal *kerr.Error, try func(n int) (code 
 		if a.note = fmt.Sprintf("%d of %d accepted", codes[0], n); len(codes) != 2 || codes[0] == 0 || codes[refusal.Code] == 0 {
 			a.t.Errorf("number of answers by error code: %v", codes)
 		}
+		if a.round > 0 && codes[0] != a.accepted {
+			a.t.Errorf("%s, but %d before the restart", a.note, a.accepted)
+		}
+		a.accepted = codes[0]
 	})
 }
 
@@ -109,8 +114,9 @@ func useProducerIDs(a *attack) {
 	a.allow(sized(0, 100<<20)) // the ids of one second
 	a.createTopic("ids", 1, nil)
 	a.createTopic("quiet", 1, nil)
-	c, builder := a.dial(), record.NewBuilder(record.CodecNone)
+	from, builder := a.dialEach(), record.NewBuilder(record.CodecNone)
 	builder.Append(time.Now().UnixMilli(), nil, nil, nil)
+	const atOnce = 100
 	send := func(topic string, first, count int) (offset int64) {
 		batches := make([]kmsg.ProduceRequestTopicPartition, count)
 		for n := range batches {
@@ -118,27 +124,27 @@ func useProducerIDs(a *attack) {
 			batches[n].Records = builder.Build(nil)
 		}
 		r := &kmsg.ProduceRequest{Acks: 1, Topics: []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: batches}}}
-		for _, p := range a.send(c, r, 9).(*kmsg.ProduceResponse).Topics[0].Partitions {
+		for _, p := range a.send(from(first/atOnce), r, 9).(*kmsg.ProduceResponse).Topics[0].Partitions {
 			a.must(kerr.ErrorForCode(p.ErrorCode))
 			offset = p.BaseOffset
 		}
 		return offset
 	}
 	send("quiet", 0, 1)
-	const atOnce = 100
 	ids := sized(1000, 2_000_000)
+	end := (a.round + 1) * ids
 	a.measure(func() {
-		for n := 0; n < ids; n += atOnce {
+		for n := end - ids; n < end; n += atOnce {
 			send("ids", n, atOnce)
 		}
 		await.True(a.t, "the partition forgets producers", func() bool {
 			r := &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "ids", Partitions: []int32{0}}}}
-			return len(a.send(c, r, 0).(*kmsg.DescribeProducersResponse).Topics[0].Partitions[0].ActiveProducers) <= limit
+			return len(a.send(from(0), r, 0).(*kmsg.DescribeProducersResponse).Topics[0].Partitions[0].ActiveProducers) <= limit
 		})
 	})
 	a.expectWarning("max.producer.ids")
-	if quiet, newest := send("quiet", 0, 1), send("ids", ids-1, 1); quiet != 0 || newest != int64(ids-1) {
-		a.t.Errorf("retries got the offsets %d and %d, want 0 and %d", quiet, newest, ids-1)
+	if quiet, newest := send("quiet", 0, 1), send("ids", end-1, 1); quiet != 0 || newest != int64(end-1) {
+		a.t.Errorf("retries got the offsets %d and %d, want 0 and %d", quiet, newest, end-1)
 	}
 }
 
@@ -146,12 +152,13 @@ func useProducerIDs(a *attack) {
 func useTransactionalIDs(a *attack) {
 	limit := sized(20, 10_000)
 	a.start([]string{fmt.Sprint("max.transactional.ids=", limit), oneTransactionPartition})
-	c := a.dial()
-	a.awaitTransactions(c)
-	a.must(kerr.ErrorForCode(a.initTransactions(connectAs(a.t, a.address, ""), "honest")))
+	from := a.dialEach()
+	if a.awaitTransactions(from(0)); a.round == 0 {
+		a.must(kerr.ErrorForCode(a.initTransactions(connectAs(a.t, a.address, ""), "honest")))
+	}
 	a.measure(func() {
 		for n := range 3 * limit {
-			a.must(kerr.ErrorForCode(a.initTransactions(c, fmt.Sprint("id-", n))))
+			a.must(kerr.ErrorForCode(a.initTransactions(from(n), fmt.Sprint("id-", a.round, "-", n))))
 		}
 	})
 	a.expectWarning("max.transactional.ids")
@@ -162,12 +169,22 @@ func useTransactionalIDs(a *attack) {
 	}
 }
 
+// createGroups leaves unused groups behind. A consumer at the same address must still get into its old group.
 func createGroups(a *attack) {
-	a.start([]string{fmt.Sprint("max.group.bytes=", sized(20_000, stateBudget)), fewGroupPartitions})
+	a.start([]string{fmt.Sprint("max.group.bytes=", sized(30_000, stateBudget)), fewGroupPartitions})
 	a.awaitGroups()
-	c := a.dial()
-	a.measureLimit(sized(20, 50_000), kerr.PolicyViolation, func(n int) int16 { return a.commit(c, fmt.Sprint("group-", n)) })
-	a.must(kerr.ErrorForCode(a.commit(c, "group-0")))
+	from := a.dialEach()
+	consume := func() {
+		for _, epoch := range []int32{0, -1} { // it joins and leaves
+			beat := joinOf("billing", "consumer")
+			beat.MemberEpoch = epoch
+			a.must(failure(from(0).request(beat, 1)))
+		}
+		a.must(kerr.ErrorForCode(a.commit(from(0), "billing")))
+	}
+	consume()
+	a.measureLimit(sized(30, 50_000), kerr.PolicyViolation, func(n int) int16 { return a.commit(from(n), fmt.Sprint("group-", n)) })
+	consume()
 	if attackerIP().String() != "127.0.0.1" {
 		offsets := kadm.Offsets{"bystander": {0: {Topic: "bystander"}}}
 		a.must(kadm.NewClient(a.honest).CommitAllOffsets(testContext(a.t), "bystander", offsets))
@@ -194,8 +211,7 @@ func joinClassicGroup(a *attack) {
 			members = len(groups["crowd"].Members)
 			return members >= limit
 		})
-		// At full size a second rebalance begins. Old members stay until it ends (KIP-389).
-		if a.note = fmt.Sprint(members, " members"); members > sized(1, 2)*limit {
+		if a.note = fmt.Sprint(members, " members"); members > limit {
 			a.t.Error(a.note)
 		}
 	})
@@ -209,8 +225,8 @@ func joinOf(group, member string) *kmsg.ConsumerGroupHeartbeatRequest {
 func joinConsumerGroup(a *attack) {
 	a.start(append(sized([]string{"group.consumer.max.size=5"}, nil), fewGroupPartitions))
 	a.awaitGroups()
-	c := a.dial()
+	from := a.dialEach()
 	a.measureLimit(sized(10, 12_000), kerr.GroupMaxSizeReached, func(n int) int16 {
-		return a.send(c, joinOf("crowd", fmt.Sprint("member-", n)), 1).(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode
+		return a.send(from(n), joinOf("crowd", fmt.Sprint("member-", n)), 1).(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode
 	})
 }

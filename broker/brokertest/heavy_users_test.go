@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
-	"net"
 	"reflect"
 	"slices"
 	"strings"
@@ -26,8 +25,8 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
-// TestHeavyUsers is the counterpart of TestBadInput. It runs honest workloads that Kafka accepts, each from a single
-// address. The broker has its default limits, and must refuse nothing.
+// TestHeavyUsers is the counterpart of TestBadInput. It runs honest workloads that Kafka accepts, from one address
+// and from several. The broker has its default limits, and must refuse nothing.
 func TestHeavyUsers(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -55,7 +54,14 @@ func TestHeavyUsers(t *testing.T) {
 					t.Skip("this workload takes too long under the race detector")
 				}
 			}
-			c.run(&heavyUser{t: t})
+			eachOrigin(t, func(t *testing.T, addresses int) func(round int) {
+				u := &heavyUser{t: t}
+				u.addresses = addresses
+				return func(round int) {
+					u.round = round
+					c.run(u)
+				}
+			})
 		})
 	}
 }
@@ -63,20 +69,36 @@ func TestHeavyUsers(t *testing.T) {
 // heavyUser is a workload with a broker of its own.
 type heavyUser struct {
 	t       *testing.T
+	broker  *brokertest.Broker
 	address string
+	origin
 }
 
-// start starts the broker with settings (name=value), none of which may be a limit.
+// start starts the broker with settings (name=value), none of which may be a limit. In a later round, it kills and restarts it.
 func (u *heavyUser) start(settings ...string) {
+	if u.round > 0 {
+		u.broker.Kill()
+		u.broker.Restart()
+		return
+	}
 	opts := []brokertest.Option{brokertest.InMemoryDisk(), brokertest.Set("node.id", "1")}
 	for _, setting := range settings {
 		name, value, _ := strings.Cut(setting, "=")
 		opts = append(opts, brokertest.Set(name, value))
 	}
-	u.address = brokertest.Start(u.t, opts...).Addr()
+	u.broker = brokertest.Start(u.t, opts...)
+	u.address = u.broker.Addr()
 }
 
-func (u *heavyUser) connect() *wireConn { return connectAs(u.t, u.address, "") }
+func (u *heavyUser) connect() *wireConn {
+	u.t.Helper()
+	c, err := u.dialNext(u.address)
+	if err != nil {
+		u.t.Fatal(err)
+	}
+	u.t.Cleanup(func() { c.Close() })
+	return &wireConn{c, u.t}
+}
 
 // createTopic creates the topic "data".
 func (u *heavyUser) createTopic(partitions int32, configs ...kmsg.CreateTopicsRequestTopicConfig) {
@@ -136,7 +158,7 @@ func takeAnIDPerCheckpoint(u *heavyUser) {
 	c.succeed(&kmsg.FindCoordinatorRequest{CoordinatorType: 1, CoordinatorKey: "first"}, 3)
 	c.succeed(initOf("first"), 2)
 	u.each(11_520, 16, func(c *wireConn, i int) error {
-		return failure(c.request(initOf(fmt.Sprintf("sink-%d-%d", i%4, i/4)), 2))
+		return failure(c.request(initOf(fmt.Sprintf("sink-%d-%d-%d", u.round, i%4, i/4)), 2))
 	})
 }
 
@@ -162,7 +184,7 @@ func produceOnce(u *heavyUser) {
 	u.createTopic(50)
 	u.each(1700, 8, func(c *wireConn, i int) error {
 		b := record.NewBuilder(record.CodecNone)
-		b.SetProducer(int64(i), 0, 0)
+		b.SetProducer(int64(u.round*1700+i), 0, 0)
 		b.Append(time.Now().UnixMilli(), nil, nil, nil)
 		return failure(c.request(produceToAll(50, b.Build(nil)), 9))
 	})
@@ -174,7 +196,7 @@ func mirrorGroups(u *heavyUser) {
 	u.createTopic(60)
 	u.connect().commitOffset("first", "data")
 	u.each(2500, 8, func(c *wireConn, i int) error {
-		commit := commitOf(fmt.Sprint("group-", i), "data")
+		commit := commitOf(fmt.Sprint("group-", u.round, "-", i), "data")
 		for p := int32(1); p < 60; p++ {
 			commit.Topics[0].Partitions = append(commit.Topics[0].Partitions, kmsg.OffsetCommitRequestTopicPartition{Partition: p})
 		}
@@ -186,7 +208,7 @@ func mirrorGroups(u *heavyUser) {
 func logInAmongFailures(u *heavyUser) {
 	u.start("listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT", "sasl.enabled.mechanisms=PLAIN", "sasl.initial.users.file=testdata/acl-users.txt")
 	logIn := func(user, password string) error {
-		c, err := net.Dial("tcp", u.address)
+		c, err := u.dialNext(u.address)
 		if err != nil {
 			return err
 		}
@@ -277,7 +299,7 @@ func pollManyPartitions(u *heavyUser) {
 	fetch.Version, fetch.MaxWaitMillis, fetch.MinBytes, fetch.SessionEpoch, fetch.Topics = 12, 3000, 1, -1, []kmsg.FetchRequestTopic{{Topic: "data"}}
 	for n := range int32(200) {
 		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.FetchOffset, p.PartitionMaxBytes = n, 1, 1<<20
+		p.Partition, p.FetchOffset, p.PartitionMaxBytes = n, int64(1+u.round), 1<<20
 		fetch.Topics[0].Partitions = append(fetch.Topics[0].Partitions, p)
 	}
 	frame := encode(fetch)
