@@ -79,7 +79,7 @@ func TestAbortedTransactionsAreLeftOut(t *testing.T) {
 	raw = append(raw, one(5, 1, true, true, "commit marker")...)
 	f := &Fetched{raw: raw, next: 6, aborted: []kmsg.FetchResponseTopicPartitionAbortedTransaction{{ProducerID: 1, FirstOffset: 0}}}
 	var r Records
-	if err := f.Decode(&r, 100); err != nil {
+	if err := f.Decode(&r, 1<<20); err != nil {
 		t.Fatal(err)
 	}
 	var got []string
@@ -162,7 +162,7 @@ func FuzzDecode(f *testing.F) {
 		d := &Fetched{raw: whole, next: next}
 		var r Records
 		for !d.Done() {
-			if err := d.Decode(&r, len(r.Records)+1); err != nil {
+			if err := d.Decode(&r, r.Bytes+1); err != nil {
 				if !isDamage(err) {
 					t.Fatal(err)
 				}

@@ -28,6 +28,11 @@ type Fetched struct {
 	aborted []kmsg.FetchResponseTopicPartitionAbortedTransaction
 	skip    map[int64]struct{} // producers whose current transaction was aborted
 	size    int
+	// partial has the rest of the first batch in raw, if only a part of that is decoded.
+	partial *record.Iterator
+	// allRaw and allAborted are raw and aborted before the first Decode, or nil until then.
+	allRaw     []byte
+	allAborted []kmsg.FetchResponseTopicPartitionAbortedTransaction
 }
 
 // End returns the offset after the last batch.
@@ -36,33 +41,74 @@ func (f *Fetched) End() int64 { return f.next }
 // Done reports whether all batches have been decoded.
 func (f *Fetched) Done() bool { return len(f.raw) == 0 }
 
-// Decode appends records to r until r contains at least want records or all batches are decoded. It leaves
-// out control batches, records below the requested offset and, for readers of committed records, aborted
-// transactions. The records alias the fetched bytes.
+// Decode appends records to r until r.Bytes reaches limit or all batches are decoded. It decompresses one batch after the
+// other, so r can exceed the limit by one batch. It leaves out control batches, records below the requested offset and, for
+// readers of committed records, aborted transactions. The records alias the fetched bytes. Reset r before the next call if
+// it has reached the limit.
 //
-// Decode returns an [*UnreadableError] for a damaged batch. Then r contains the records before it, and the
-// next call continues after it.
-func (f *Fetched) Decode(r *Records, want int) error {
+// Decode returns an [*UnreadableError] for a damaged batch. Then r contains the records before it and none of its own, and
+// the next call continues after it.
+func (f *Fetched) Decode(r *Records, limit int) error {
+	if f.allRaw == nil {
+		f.allRaw, f.allAborted = f.raw, f.aborted
+	}
 	if f.Done() && r.Next < f.next {
 		r.Next = f.next
 	}
-	for len(f.raw) > 0 && len(r.Records) < want {
+	for limit = min(limit, partBytes); len(f.raw) > 0 && r.Bytes < limit; {
 		b, rest, err := split(f.raw)
 		if err != nil { // impossible: wholeBatches checked it
 			return fmt.Errorf("client: partition %s: %w", f.Partition, err)
 		}
-		f.raw = rest
-		if isOld(b) || f.wanted(b) {
-			if err := r.addBatch(b, f.from); err != nil {
-				return &UnreadableError{Topic: f.Partition.Topic, Partition: f.Partition.Partition, First: max(f.from, b.BaseOffset()), Last: lastOffset(b), Err: err}
-			}
+		bytes := r.Bytes
+		if err := f.decodeBatch(r, b); err != nil {
+			f.raw, r.Bytes = rest, bytes
+			return &UnreadableError{Topic: f.Partition.Topic, Partition: f.Partition.Partition, First: max(f.from, b.BaseOffset()), Last: lastOffset(b), Err: err}
 		}
-		r.Next, r.LeaderEpoch = lastOffset(b)+1, -1
-		if !isOld(b) {
+		if r.LeaderEpoch = -1; !isOld(b) {
 			r.LeaderEpoch = b.LeaderEpoch()
+		}
+		if f.partial != nil {
+			r.Next = r.Records[len(r.Records)-1].Offset + 1
+		} else {
+			f.raw, r.Next = rest, max(f.from, lastOffset(b)+1)
 		}
 	}
 	return nil
+}
+
+// decodeBatch decodes a batch or its next part.
+func (f *Fetched) decodeBatch(r *Records, b record.Batch) error {
+	switch {
+	case f.partial != nil:
+	case isOld(b):
+		return r.addOld(b, f.from)
+	case !f.wanted(b) || b.LastOffset() < f.from:
+		return nil
+	default:
+		f.partial = record.NewIterator(b, maxDecompressBytes)
+	}
+	err := r.add(f.partial, f.from)
+	if !f.partial.More() {
+		r.open, f.partial = append(r.open, f.partial), nil
+	}
+	return err
+}
+
+// Rewind makes Decode continue at an offset that it has passed. So a reader can drop records that it cannot process yet,
+// and keep only their compressed form. Decoded records must not be used afterwards.
+func (f *Fetched) Rewind(offset int64) {
+	if f.allRaw != nil {
+		f.closePartial()
+		f.raw, f.aborted, f.skip, f.from = f.allRaw, f.allAborted, nil, max(f.from, offset)
+	}
+}
+
+func (f *Fetched) closePartial() {
+	if f.partial != nil {
+		f.partial.Close()
+		f.partial = nil
+	}
 }
 
 // wanted reports whether the reader gets the records of a batch. It must see all batches in order, because it
@@ -92,7 +138,8 @@ func (f *Fetched) Release() {
 	if f.size > 0 {
 		f.Cursor.release(f.size)
 	}
-	f.size, f.raw = 0, nil
+	f.closePartial()
+	f.size, f.raw, f.allRaw = 0, nil, nil
 }
 
 // Inbox collects the results of fetchers for one goroutine. Create it with [NewInbox].

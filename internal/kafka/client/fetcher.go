@@ -65,6 +65,7 @@ type Fetcher struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	wait   sync.WaitGroup
+	held   atomic.Int64 // see Hold
 
 	mu         sync.Mutex
 	partitions map[Partition][]*Cursor // the slices are replaced, never changed
@@ -226,6 +227,12 @@ func (f *Fetcher) Share() int {
 	defer f.mu.Unlock()
 	return f.shareLocked()
 }
+
+// Hold counts the memory of records that readers have decoded. A negative number gives it back.
+func (f *Fetcher) Hold(bytes int) { f.held.Add(int64(bytes)) }
+
+// Crowded reports whether the decoded records of all readers need more than [FetcherConfig.TotalBytes].
+func (f *Fetcher) Crowded() bool { return f.held.Load() > int64(f.cfg.TotalBytes) }
 
 // shareLocked leaves a third of TotalBytes for the responses that arrive when the buffers are almost full.
 func (f *Fetcher) shareLocked() int {

@@ -98,6 +98,7 @@ func (r *Records) addOld(b record.Batch, from int64) error {
 		return fmt.Errorf("%w: %w", record.ErrCorrupt, fetched.Err)
 	}
 	for _, in := range fetched.Records {
+		r.Bytes += record.RecordMemory + len(in.Key) + len(in.Value)
 		r.Records = append(r.Records, record.Record{Offset: in.Offset, Timestamp: in.Timestamp.UnixMilli(), Key: in.Key, Value: in.Value})
 	}
 	return nil

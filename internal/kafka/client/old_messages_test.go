@@ -45,7 +45,7 @@ func TestOldMessagesAreRead(t *testing.T) {
 	}
 	f := &Fetched{raw: whole, from: 10, next: next}
 	var r Records
-	if err := f.Decode(&r, 100); err != nil {
+	if err := f.Decode(&r, 1<<20); err != nil {
 		t.Fatal(err)
 	}
 	if len(r.Records) != 5 || string(r.Records[0].Key) != "k" {
@@ -104,13 +104,13 @@ func TestDecodeGoesOnBehindWhatIsUnreadable(t *testing.T) {
 		first, last int64
 		text        string
 	}{{2, 3, "codec: 6"}, {4, 5, "exceed the limit"}} {
-		err := f.Decode(&r, 100)
+		err := f.Decode(&r, 1<<20)
 		var unreadable *UnreadableError
 		if !errors.As(err, &unreadable) || unreadable.First != want.first || unreadable.Last != want.last || !strings.Contains(err.Error(), want.text) {
 			t.Fatalf("err = %v, want %v", err, want)
 		}
 	}
-	if err := f.Decode(&r, 100); err != nil || len(r.Records) != 4 || !f.Done() || r.Next != 8 {
+	if err := f.Decode(&r, 1<<20); err != nil || len(r.Records) != 4 || !f.Done() || r.Next != 8 {
 		t.Errorf("%d records, next %d, %v", len(r.Records), r.Next, err)
 	}
 }

@@ -12,6 +12,9 @@ type Records struct {
 	// LeaderEpoch is the epoch of the last batch, or -1.
 	LeaderEpoch int32
 
+	// Bytes is the memory of the records and their decompressed batches, without the fetched bytes.
+	Bytes int
+
 	open []*record.Iterator // own the memory of the records
 }
 
@@ -23,16 +26,16 @@ func (r *Records) Reset() {
 	clear(r.open)
 	clear(r.Records) // they would keep their response alive
 	r.Records, r.open = r.Records[:0], r.open[:0]
-	r.Next, r.LeaderEpoch = 0, -1
+	r.Next, r.LeaderEpoch, r.Bytes = 0, -1, 0
 }
 
-// addBatch decodes the records of a batch from offset from on. On an error it adds none.
-func (r *Records) addBatch(b record.Batch, from int64) error {
-	if isOld(b) {
-		return r.addOld(b, from)
-	}
-	it := record.NewIterator(b, maxDecompressBytes)
-	records, err := it.AppendTo(r.Records, from)
-	r.Records, r.open = records, append(r.open, it)
+// partBytes limits the memory of the records that are decoded from one batch at a time. A record of a few bytes needs
+// [record.RecordMemory], so a batch of them needs many times its decompressed size.
+const partBytes = 8 << 20
+
+// add decodes the next records of an iterator from offset from on. On an error it adds none.
+func (r *Records) add(it *record.Iterator, from int64) error {
+	records, memory, err := it.AppendTo(r.Records, from, partBytes)
+	r.Records, r.Bytes = records, r.Bytes+memory+it.Memory()
 	return err
 }

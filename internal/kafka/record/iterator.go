@@ -84,21 +84,46 @@ func (it *Iterator) Check() error {
 	return it.err
 }
 
-// AppendTo appends the remaining records from offset from on to dst. They are valid until Close. On an
-// error it returns dst unchanged.
-func (it *Iterator) AppendTo(dst []Record, from int64) ([]Record, error) {
-	n := len(dst)
-	all := slices.Grow(dst, min(int(max(it.left, 0)), len(it.rest)/minRecordSize)+1)
-	all = all[:cap(all)]
-	for it.next(&all[n]) {
-		if all[n].Offset >= from {
-			n++
+// The memory of a decoded [Record] and [Header], without the bytes that they refer to.
+const (
+	RecordMemory = 88
+	HeaderMemory = 40
+)
+
+// AppendTo appends the next records from offset from on to dst, until there are no more or they need limit bytes of memory
+// besides their keys and values. It returns that memory. The headers are valid until the next call, the rest until Close.
+//
+// The first call finds any error in the batch, also behind the limit. It then returns dst unchanged.
+func (it *Iterator) AppendTo(dst []Record, from int64, limit int) (all []Record, memory int, err error) {
+	n, first := len(dst), it.previous < 0
+	all = slices.Grow(dst, min(int(max(it.left, 0)), len(it.rest)/minRecordSize, limit/RecordMemory+1)+1)
+	all, it.headers = all[:cap(all)], it.headers[:0]
+	for memory < limit && it.next(&all[n]) {
+		if r := &all[n]; r.Offset >= from {
+			n, memory = n+1, memory+RecordMemory+len(r.Headers)*HeaderMemory
+		} else {
+			it.headers = it.headers[:0]
 		}
 	}
-	if it.err != nil {
-		return dst, it.err
+	if first && memory >= limit {
+		it.headers = nil // the records keep theirs
+		_ = it.Check()
 	}
-	return all[:n], nil
+	if it.err != nil {
+		return dst, 0, it.err
+	}
+	return all[:n], memory, nil
+}
+
+// More reports whether records are left.
+func (it *Iterator) More() bool { return it.left > 0 && it.err == nil }
+
+// Memory returns the size of the buffer with the decompressed records.
+func (it *Iterator) Memory() int {
+	if it.buffer == nil {
+		return 0
+	}
+	return cap(*it.buffer)
 }
 
 func (it *Iterator) next(r *Record) bool {

@@ -4,14 +4,20 @@ package intake
 import (
 	"errors"
 	"fmt"
+	"slices"
+	"sync"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/stream/internal/worker"
 )
 
-// chunkRecords returns the minimum number of records that a feed decodes at a time, if it has as many. Decoded records need
-// memory too, so the number is smaller if many partitions share the buffer of the fetcher.
-func (in *Intake) chunkRecords() int { return min(1024, max(16, in.fetcher.Share()>>10)) }
+// chunkBytes returns the memory up to which a feed decodes further batches. It is smaller if many partitions share the
+// buffer of the fetcher.
+func (in *Intake) chunkBytes() int { return min(256<<10, max(2<<10, in.fetcher.Share()/4)) }
+
+// spareRecords has the memory of chunks that are processed, so that a feed without a chunk needs none.
+var spareRecords = sync.Pool{New: func() any { return new(client.Records) }}
 
 // Intake fetches partitions and passes the results to their feeds. One goroutine uses it, and all of its feeds.
 type Intake struct {
@@ -74,7 +80,8 @@ type Feed struct {
 	state   bool // see AddState
 	backlog []*client.Fetched
 	inUse   []*client.Fetched // records aliases their bytes
-	records client.Records
+	records *client.Records   // nil without a chunk
+	held    int               // memory of records
 	chunk   worker.Chunk
 	// unreadable is the error of the records after the chunk. The next call of Next returns it.
 	unreadable *client.UnreadableError
@@ -97,9 +104,10 @@ func (f *Feed) Next() (*worker.Chunk, error) {
 		f.intake.skipped(damage.Topic, damage.First, damage.Last, damage)
 		f.records.Next, f.records.LeaderEpoch = damage.Last+1, -1
 	case !moved:
+		f.release()
 		return nil, nil
 	}
-	r := &f.records
+	r := f.records
 	f.chunk = worker.Chunk{Records: r.Records, Next: r.Next, LeaderEpoch: r.LeaderEpoch, CaughtUp: len(f.backlog) == 0 && r.Next >= f.End}
 	return &f.chunk, nil
 }
@@ -107,17 +115,22 @@ func (f *Feed) Next() (*worker.Chunk, error) {
 // decode decodes the next records, up to a batch that cannot be read. moved reports whether there was something to decode.
 func (f *Feed) decode() (moved bool, err error) {
 	f.release()
-	f.records.Reset()
-	if len(f.backlog) == 0 {
+	if len(f.backlog) == 0 && f.unreadable == nil {
 		return false, nil
 	}
-	want := f.intake.chunkRecords()
-	for len(f.backlog) > 0 && len(f.records.Records) < want && f.unreadable == nil {
+	f.records = spareRecords.Get().(*client.Records)
+	f.records.Reset()
+	defer func() {
+		f.held = f.records.Bytes + (cap(f.records.Records)-len(f.records.Records))*record.RecordMemory
+		f.intake.fetcher.Hold(f.held)
+	}()
+	want := f.intake.chunkBytes()
+	for len(f.backlog) > 0 && f.records.Bytes < want && f.unreadable == nil {
 		first := f.backlog[0]
 		moved = true
 		if err = first.Err; err == nil {
 			f.End = first.HighWatermark
-			err = first.Decode(&f.records, want)
+			err = first.Decode(f.records, want)
 		}
 		if err != nil && !errors.As(err, &f.unreadable) {
 			return moved, err
@@ -131,8 +144,30 @@ func (f *Feed) decode() (moved bool, err error) {
 	return moved, nil
 }
 
+// Crowded implements [worker.CompactFeed].
+func (f *Feed) Crowded() bool {
+	return f.held > 0 && f.intake.fetcher.Crowded() && f.held > f.intake.fetcher.Share()
+}
+
+// PutBack implements [worker.CompactFeed].
+func (f *Feed) PutBack(from int64) {
+	if from < f.chunk.Next {
+		f.backlog, f.inUse, f.unreadable = slices.Concat(f.inUse, f.backlog), nil, nil
+		for _, fetched := range f.backlog {
+			fetched.Rewind(from)
+		}
+	}
+	f.release()
+}
+
 // release releases the memory of the last chunk.
 func (f *Feed) release() {
+	if f.records != nil {
+		f.records.Reset()
+		spareRecords.Put(f.records)
+		f.intake.fetcher.Hold(-f.held)
+		f.records, f.held, f.chunk = nil, 0, worker.Chunk{}
+	}
 	for _, used := range f.inUse {
 		used.Release()
 	}

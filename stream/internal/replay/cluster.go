@@ -101,6 +101,13 @@ func (f *inputFeed) Next() (*worker.Chunk, error) {
 	return c, nil
 }
 
+func (f *inputFeed) Crowded() bool { return f.fetched != nil && f.fetched.Crowded() }
+
+func (f *inputFeed) PutBack(from int64) {
+	f.ended = from >= f.end
+	f.fetched.PutBack(from)
+}
+
 func (f *inputFeed) Close() {
 	if f.fetched != nil {
 		f.fetched.Close()

@@ -44,14 +44,15 @@ func (b *batchSize) stored(records int) {
 func (w *writer) writeFetched(ctx context.Context, fetched []*client.Fetched) error {
 	var batch client.Records
 	defer batch.Reset()
+	limit := max(256<<10, w.cfg.Fetcher.Share())
 	for i, f := range fetched {
 		defer f.Release()
 		for more := true; more; more = !f.Done() {
 			err := f.Err
 			if err == nil {
-				err = f.Decode(&batch, maxBatch)
+				err = f.Decode(&batch, limit)
 			}
-			if err == nil && len(batch.Records) < maxBatch && i < len(fetched)-1 {
+			if err == nil && batch.Bytes < limit && i < len(fetched)-1 {
 				continue
 			}
 			if err := cmp.Or(w.write(ctx, batch.Records, batch.Next), err); err != nil {

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -51,6 +52,8 @@ type Config struct {
 // concurrent use. The lock of the set and that of a standby are never held together.
 type Set struct {
 	cfg Config
+	// applying has a value for each standby that has decoded records. So their memory does not grow with the number of standbys.
+	applying chan struct{}
 
 	mu     sync.Mutex
 	copies map[plan.TaskID]*standby
@@ -94,7 +97,7 @@ func (f *followed) end() int64 { return max(f.target, f.feed.End, f.next) }
 
 // New returns a set without standbys.
 func New(cfg Config) *Set {
-	return &Set{cfg: cfg, copies: make(map[plan.TaskID]*standby), handed: make(map[plan.TaskID][]*changelog.Store)}
+	return &Set{cfg: cfg, applying: make(chan struct{}, max(2, runtime.GOMAXPROCS(0))), copies: make(map[plan.TaskID]*standby), handed: make(map[plan.TaskID][]*changelog.Store)}
 }
 
 // Settle ends the standbys that are no longer wanted. If the task of a standby comes to this process, its stores wait
@@ -266,6 +269,12 @@ func (b *standby) open(ctx context.Context) error {
 
 // apply applies fetched records. It checks ctx between chunks, because a task may wait for the stores.
 func (b *standby) apply(ctx context.Context) error {
+	select {
+	case b.set.applying <- struct{}{}:
+		defer func() { <-b.set.applying }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 	b.intake.Take()
 	for _, f := range b.stores {
 		for ctx.Err() == nil {

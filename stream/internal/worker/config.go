@@ -135,6 +135,18 @@ type Feed interface {
 	Close()
 }
 
+// CompactFeed is a [Feed] that can keep records in their compressed form.
+//
+// A batch of a few kilobytes can have many megabytes of records. If each of 100 tasks kept such a chunk until its next turn,
+// the process would run out of memory. So while memory is short, a task has large chunks only during its turn. It never waits
+// for memory, because the tasks that have some could be waiting for its output.
+type CompactFeed interface {
+	// Crowded reports whether memory is short, and the present chunk has more than its share.
+	Crowded() bool
+	// PutBack ends the use of the chunk. Next returns its records from this offset on again.
+	PutBack(from int64)
+}
+
 // Chunk is a part of a partition. It has no records if it covers only markers or aborted transactions.
 type Chunk struct {
 	Records []plan.Record

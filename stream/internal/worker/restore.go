@@ -74,6 +74,9 @@ func (t *Task) restore() (worked bool, err error) {
 		if chunk != nil {
 			worked = true
 			t.report(r)
+			if isCrowded(r.feed) {
+				r.feed.(CompactFeed).PutBack(chunk.Next)
+			}
 		}
 	}
 	t.restores = slices.DeleteFunc(t.restores, func(r *restore) bool {

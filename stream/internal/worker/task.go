@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -80,10 +81,28 @@ func (t *Task) turn() (worked bool, err error) {
 	case restoring:
 		return t.restore()
 	}
+	defer t.putBack()
 	return t.process()
 }
 
-// process runs at most taskBudget records.
+func isCrowded(f Feed) bool {
+	compact, ok := f.(CompactFeed)
+	return ok && compact.Crowded()
+}
+
+// putBack gives up the chunks that are too large to keep until the next turn, see [CompactFeed].
+func (t *Task) putBack() {
+	for i, f := range t.feeds {
+		if !isCrowded(f) {
+			continue
+		}
+		if from, ok := t.Operators.PutBack(i); ok {
+			f.(CompactFeed).PutBack(from)
+		}
+	}
+}
+
+// process runs at most taskBudget records, or up to the end of a chunk that it would have to decompress again.
 func (t *Task) process() (worked bool, err error) {
 	if worked, err = t.advanceCalls(); err != nil {
 		return worked, err
@@ -100,7 +119,12 @@ func (t *Task) process() (worked bool, err error) {
 				return worked, err
 			}
 		}
-		n, err := t.Operators.Process(taskBudget - done)
+		budget := taskBudget - done
+		crowded := slices.ContainsFunc(t.feeds, isCrowded)
+		if crowded {
+			budget = math.MaxInt32
+		}
+		n, err := t.Operators.Process(budget)
 		if err != nil || n == 0 {
 			return worked, err
 		}
