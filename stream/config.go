@@ -153,8 +153,8 @@ type Config struct {
 	Drain bool
 
 	// AcceptLostRecords lets the app continue after records of its internal topics were lost. Results
-	// may be wrong from then on. Otherwise Run fails with a [LostRecordsError]. It also skips batches
-	// of changelogs and global tables that cannot be read.
+	// may be wrong from then on. Otherwise Run fails with a [LostRecordsError]. It does not apply to
+	// a batch that cannot be read, see [UnreadableError].
 	AcceptLostRecords bool
 
 	// RestartTask reports whether a failed task starts again from its last commit, after a pause that

@@ -15,8 +15,9 @@ import (
 // that Config.OnError receives wrap it. Find it with [errors.As].
 type OperatorError = plan.OperatorError
 
-// UnreadableError reports offsets of a partition that are skipped because a batch of records is
-// damaged. Config.OnError receives it. Find it with [errors.As].
+// UnreadableError reports offsets of a partition whose batch of records is damaged. An app waits there, whatever its error
+// policies are, until the batch is repaired or `leat app skip` lets it continue. Config.OnError receives the error while the
+// app waits, and again if it skips the batch. Find it with [errors.As].
 type UnreadableError = client.UnreadableError
 
 // TaskFailure describes a failed task for Config.RestartTask: the Task, the cause Err, which wraps an [*OperatorError] if an

@@ -172,9 +172,11 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	// Aborted records are never input. Changelogs can have some even with AtLeastOnce, if the guarantee was another one before.
 	committed := client.FetcherConfig{TotalBytes: p.budget.FetchCopies(), ReadCommitted: true}
 	engine := a.workerConfig(p)
+	damages, stopWatching := p.topics.WatchDamages()
+	p.atEnd(stopWatching)
 	globals, err := global.Open(ctx, global.Config{
 		Topics: a.plan.Globals, Declared: a.plan.Declared, Recoder: a.plan.Recoder, Backend: p.memory, Client: p.client,
-		Fetcher: p.client.NewFetcher(committed), Monitor: m, Skipped: engine.SkipUnreadable(),
+		Fetcher: p.client.NewFetcher(committed), Monitor: m, Damages: damages,
 	})
 	if err != nil {
 		return err
@@ -185,7 +187,8 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	}
 	p.atEnd(p.member.Close)
 	p.standbys = standby.New(standby.Config{
-		Worker: engine, Fetcher: p.client.NewFetcher(committed), Monitor: m, Rejoin: p.member.Group.Rejoin, AcceptableLag: cfg.tuning.AcceptableLag,
+		Worker: engine, Fetcher: p.client.NewFetcher(committed), Damages: damages, Monitor: m,
+		Rejoin: p.member.Group.Rejoin, AcceptableLag: cfg.tuning.AcceptableLag,
 	})
 	p.atEnd(p.standbys.Close)
 	engine.Globals, engine.Standby = globals.Readers(), p.standbys.Claim
@@ -196,7 +199,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	m.Seen = fetcher.Seen
 	p.sinks, err = sinks.Open(sinks.Config{
 		App: cfg.AppID, Plan: a.plan, Client: p.client, Fetcher: fetcher, Group: p.member.Group, Topics: p.topics, Monitor: m, Tasks: p.member.Tasks,
-		Codec: cfg.codec(), Now: cfg.tuning.Now, StopTimeout: cfg.tuning.StopTimeout, AcceptLostRecords: cfg.AcceptLostRecords,
+		Codec: cfg.codec(), Now: cfg.tuning.Now, StopTimeout: cfg.tuning.StopTimeout, AcceptLostRecords: cfg.AcceptLostRecords, Damages: damages,
 	})
 	if p.closers = append(p.closers, p.sinks.Close); err != nil {
 		return err
@@ -214,7 +217,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	shared := &runner.Config{
 		Worker: engine, Client: p.client, Fetcher: fetcher, Group: p.member.Group, Topics: p.topics, Monitor: m,
 		Codec: cfg.codec(), StopTimeout: cfg.tuning.StopTimeout, TransactionalID: p.member.TransactionalID, Fenced: p.member.Fenced,
-		Keys: keys.Watches(a.plan, m.FoundPartitioner), ProduceBytes: p.budget.Produce(cfg.Workers),
+		Keys: keys.Watches(a.plan, m.FoundPartitioner), ProduceBytes: p.budget.Produce(cfg.Workers), Damages: damages,
 	}
 	for i := range cfg.Workers {
 		r, err := runner.New(ctx, shared, i)

@@ -1,7 +1,6 @@
 package stream
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -56,7 +55,8 @@ type follower struct {
 }
 
 // OpenTopicView returns a view that has all records that the topic contains at the time of the call. It fails if that
-// takes longer than ctx allows. Afterwards ctx has no effect. config is used as by [NewWriter].
+// takes longer than ctx allows, or with an [UnreadableError] if a batch is damaged. Afterwards ctx has no effect.
+// config is used as by [NewWriter].
 func OpenTopicView[K, V any](ctx context.Context, config Config, topic topology.Topic[K, V]) (*TopicView[K, V], error) {
 	c, err := connectTo(&config, topic)
 	if err != nil {
@@ -156,12 +156,10 @@ func (f *follower) load(ctx context.Context) error {
 	if old := f.tail.Swap(t); old != nil {
 		old.Close()
 	}
-	var unreadable error
 	f.invalid = nil
 	t.Take = func(partition int32, records []plan.Record, err error) error {
 		if err != nil && !errors.Is(err, client.ErrOffsetOutOfRange) { // otherwise they were deleted during the load
-			f.log.Warn().Err(err).Msg("the view lacks records that cannot be read")
-			unreadable = err
+			return err
 		}
 		return f.apply(ctx, partition, records)
 	}
@@ -181,8 +179,8 @@ func (f *follower) load(ctx context.Context) error {
 		return err
 	}
 	f.problem.Store(nil)
-	if unreadable = cmp.Or(unreadable, f.invalid); unreadable != nil {
-		f.problem.Store(&unreadable)
+	if invalid := f.invalid; invalid != nil {
+		f.problem.Store(&invalid)
 	}
 	return nil
 }

@@ -9,12 +9,14 @@ import (
 	"io"
 	"net"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
@@ -54,141 +56,165 @@ func (c *spoiledConn) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// A batch of a source cannot be read: the policy of the source decides, and what is left out is
-// reported with its offsets. A batch that was damaged on its way is read again.
+// awaitDamage waits until the app reports a batch, and returns the arguments of the command that it suggests to skip it.
+func awaitDamage(t *testing.T, app *running) (id string, skip plantopic.Skip) {
+	t.Helper()
+	var detail string
+	await.True(t, "the app reports the batch", func() bool {
+		for _, p := range app.Health().Problems {
+			if p.Kind == status.UnreadableBatch {
+				detail = p.Detail
+			}
+		}
+		return detail != ""
+	})
+	repair, command, _ := strings.Cut(detail, "leat app skip ")
+	_, err := fmt.Sscanf(command, "%s %s %d %d-%d", &id, &skip.Topic, &skip.Partition, &skip.First, &skip.Last)
+	if err != nil || !strings.Contains(repair, fmt.Sprintf("leat partition verify %s %d", skip.Topic, skip.Partition)) {
+		t.Fatalf("the advice is %q: %v", detail, err)
+	}
+	return id, skip
+}
+
+func (c *cluster) skip(id string, skip plantopic.Skip) {
+	c.t.Helper()
+	if err := plantopic.WriteSkip(c.t.Context(), c.client, id, skip, time.Now()); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// No error policy drops a batch that cannot be read. The task waits for a repair or for an operator.
 func TestUnreadableBatches(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t)
-	for _, test := range []struct {
-		name    string
-		policy  topology.ErrorPolicy
-		damaged int64 // answers
-		lost    bool
-	}{
-		{"skip", topology.Skip(), 1 << 40, true},
-		{"dead letter", topology.DeadLetter(c.topic("letters", 1)), 1 << 40, true},
-		{"fail", topology.Fail(), 1 << 40, true},
-		{"on its way", topology.Fail(), 2, false},
-	} {
-		t.Run(test.name, func(t *testing.T) {
+	for _, name := range []string{"skip", "dead letter", "fail", "operator"} {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := &cluster{t: t, addr: c.addr, client: c.client, prefix: c.prefix + strings.ReplaceAll(test.name, " ", "-") + "-", guarantee: c.guarantee}
+			c := newCluster(t)
 			in, out := c.topic("in", 1), c.topic("out", 1)
+			policy := map[string]topology.ErrorPolicy{
+				"skip": topology.Skip(), "dead letter": topology.DeadLetter(c.topic("letters", 1)), "fail": topology.Fail(), "operator": topology.Fail(),
+			}[name]
 			for _, batch := range []string{"before", "spoiled", "after"} {
-				var records []plan.Record
-				for i := range 3 {
-					records = append(records, plan.Record{Timestamp: 1, Value: fmt.Appendf(nil, "%s %d", batch, i)})
-				}
-				c.produce(in, records...)
+				c.produce(in, plan.Record{Timestamp: 1, Value: []byte(batch + " 0")}, plan.Record{Timestamp: 1, Value: []byte(batch + " 1")})
 			}
 			top := topology.New()
-			top.From(topology.NewTopic(in, serde.String, serde.String), topology.OnError(test.policy)).To(topology.NewTopic(out, serde.String, serde.String))
-			p, err := top.Build()
-			if err != nil {
-				t.Fatal(err)
-			}
+			top.From(topology.NewTopic(in, serde.String, serde.String), topology.OnError(policy)).To(topology.NewTopic(out, serde.String, serde.String))
 			network := &spoiler{}
-			network.left.Store(test.damaged)
-			var mu sync.Mutex
-			var told []error
-			app := c.start(p, func(cfg *stream.Config) {
-				cfg.Dialer, cfg.RestartTask = network.dial, stream.RestartFor(0)
-				cfg.OnError = func(err error) {
-					mu.Lock()
-					defer mu.Unlock()
-					told = append(told, err)
-				}
-			})
-			if test.lost && test.policy == topology.Fail() {
-				err := app.wait()
-				var failed *plan.OperatorError
-				if !errors.As(err, &failed) || failed.Topic != in || failed.Offset != 3 || !strings.Contains(err.Error(), "offsets 3 to 5") {
-					t.Fatalf("the app ended with %v", err)
-				}
-				return
+			network.left.Store(1 << 40)
+			app := c.start(build(t, top), func(cfg *stream.Config) { cfg.Dialer, cfg.RestartTask = network.dial, stream.RestartFor(0) })
+			id, skip := awaitDamage(t, app)
+			if skip != (plantopic.Skip{Topic: in, First: 2, Last: 3}) {
+				t.Fatalf("the app suggests to skip %+v", skip)
+			}
+			want, problems := "before 0,before 1,spoiled 0,spoiled 1,after 0,after 1", ""
+			if name == "operator" {
+				want, problems = "before 0,before 1,after 0,after 1", status.LostRecords+" 2"
+				c.skip(id, skip)
+			} else {
+				network.left.Store(0)
 			}
 			var got []string
 			c.reader(out).until("the last record", func(r plan.Record) bool {
 				got = append(got, string(r.Value))
-				return string(r.Value) == "after 2"
+				return string(r.Value) == "after 1"
 			})
-			app.stopped()
-			want := []string{"before 0", "before 1", "before 2", "spoiled 0", "spoiled 1", "spoiled 2", "after 0", "after 1", "after 2"}
-			if test.lost {
-				want = append(want[:3:3], want[6:]...)
-			}
-			if strings.Join(got, ",") != strings.Join(want, ",") {
+			if strings.Join(got, ",") != want {
 				t.Errorf("got %q, want %q", got, want)
 			}
-			mu.Lock()
-			defer mu.Unlock()
-			var unreadable *client.UnreadableError
-			if test.lost != errors.As(errors.Join(told...), &unreadable) {
-				t.Fatalf("told of %v", told)
-			}
-			if test.lost && (unreadable.Topic != in || unreadable.Partition != 0 || unreadable.First != 3 || unreadable.Last != 5) {
-				t.Errorf("told of %v", unreadable)
-			}
+			await.True(t, "the wait is no longer a problem", func() bool {
+				var now string
+				for _, p := range app.Health().Problems {
+					now += fmt.Sprint(p.Kind, " ", p.Count)
+				}
+				return now == problems
+			})
+			app.stopped()
 		})
 	}
 }
 
-// A changelog cannot be read: the task does not run with a part of its state, however often it
-// starts again, and does when the changelog is well.
+// A task does not run with a part of its state, unless an operator has allowed that.
 func TestUnreadableChangelog(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("in", 1), c.topic("out", 1)
-	start := func(change func(*stream.Config)) *running {
+	network := &spoiler{}
+	start := func() *running {
 		top := topology.New()
 		joined := top.From(topology.NewTopic(in, serde.String, serde.String)).GroupByKey().Reduce("joined", func(a, b string) string { return a + " " + b })
 		joined.To(topology.NewTopic(out, serde.String, serde.String))
-		return c.start(build(t, top), change)
+		return c.start(build(t, top), func(cfg *stream.Config) { cfg.Dialer, cfg.AcceptLostRecords = network.dial, true })
 	}
-	app, r := start(nil), c.reader(out)
+	app, r := start(), c.reader(out)
 	for _, v := range []string{"before", "spoiled", "after"} {
 		c.produce(in, plan.Record{Timestamp: 1, Key: []byte(v), Value: []byte(v)})
 		r.until(v, func(plan.Record) bool { return true })
 	}
 	app.stopped()
-	c.produce(in, plan.Record{Timestamp: 1, Key: []byte("spoiled"), Value: []byte("again")})
-	network, failures := &spoiler{}, 0
 	network.left.Store(1 << 40)
-	app = start(func(cfg *stream.Config) {
-		cfg.Dialer = network.dial
-		cfg.RestartTask = func(f stream.TaskFailure) bool {
-			if failures++; failures == 3 {
-				network.left.Store(0)
-			}
-			return true
-		}
-	})
-	r.until("the result", func(r plan.Record) bool {
-		if string(r.Value) != "spoiled again" {
-			t.Errorf("the result is %q", r.Value)
-		}
-		return true
-	})
-	app.stopped()
-	if failures < 3 {
-		t.Errorf("the restore has failed %d times", failures)
+	app = start()
+	c.skip(awaitDamage(t, app))
+	for _, value := range []string{"the skip", "the restart"} {
+		c.produce(in, plan.Record{Timestamp: 1, Key: []byte("after"), Value: []byte(value)})
+		r.until("the result with the readable state", func(r plan.Record) bool {
+			return strings.HasPrefix(string(r.Value), "after ") && strings.HasSuffix(string(r.Value), value)
+		})
+		app.stopped()
+		app = start()
 	}
+	app.stopped()
+}
 
-	// The changelog stays unreadable, also at its end, and the user accepts the loss.
-	c.produce(in, plan.Record{Timestamp: 1, Key: []byte("after"), Value: []byte("the loss")})
+// Without the batch, a view would show old values and deleted keys.
+func TestViewDoesNotOpenWithoutABatch(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	name := c.topic("rows", 1)
+	c.produce(name, plan.Record{Timestamp: 1, Key: []byte("k"), Value: []byte("spoiled")})
+	network, config := &spoiler{}, c.config()
 	network.left.Store(1 << 40)
-	var reported atomic.Bool
-	app = start(func(cfg *stream.Config) {
-		cfg.Dialer, cfg.AcceptLostRecords = network.dial, true
-		cfg.OnError = func(err error) {
-			if _, ok := errors.AsType[*client.UnreadableError](err); ok {
-				reported.Store(true)
+	config.Dialer = network.dial
+	view, err := stream.OpenTopicView(t.Context(), config, topology.NewTopic(name, serde.String, serde.String))
+	if err == nil {
+		view.Close()
+	}
+	if _, ok := errors.AsType[*stream.UnreadableError](err); !ok || !strings.Contains(err.Error(), "leat partition verify "+name+" 0") {
+		t.Errorf("got %v", err)
+	}
+}
+
+// The topic of a sink and a global table follow the same rule as a source.
+func TestUnreadableBatchOfASinkAndAGlobalTable(t *testing.T) {
+	t.Parallel()
+	for _, reader := range []string{"sink", "global table"} {
+		t.Run(reader, func(t *testing.T) {
+			t.Parallel()
+			c := newCluster(t)
+			in, rows := c.topic("in", 1), c.topic("rows", 1)
+			c.produce(in, plan.Record{Timestamp: 1, Key: []byte("k"), Value: []byte("SPOILED")})
+			var target slowTarget
+			top := topology.New()
+			values := top.From(topology.NewTopic(in, serde.String, serde.String))
+			if reader == "sink" {
+				values = values.MapValues(strings.ToLower)
+			} else {
+				c.produce(rows, plan.Record{Timestamp: 1, Key: []byte("k"), Value: []byte("spoiled")})
+				table := top.Global(topology.NewTopic(rows, serde.String, serde.String))
+				values = values.LeftJoinGlobal(table, func(string) string { return "k" }, func(v, _ string, _ bool) string { return v })
 			}
-		}
-	})
-	r.until("the result with the readable state", func(r plan.Record) bool { return string(r.Value) == "after the loss" })
-	if app.stopped(); !reported.Load() {
-		t.Error("the loss was not reported")
+			values.ToSink("db", &target, topology.OnError(topology.Skip()))
+			network := &spoiler{}
+			network.left.Store(1 << 40)
+			app := c.start(build(t, top), func(cfg *stream.Config) { cfg.Dialer, cfg.AcceptLostRecords = network.dial, true })
+			id, skip := awaitDamage(t, app)
+			c.produce(in, plan.Record{Timestamp: 1, Key: []byte("k"), Value: []byte("after")})
+			if target.add(0, 0) > 0 {
+				t.Error("the reader has not waited")
+			}
+			c.skip(id, skip)
+			await.True(t, "the reader continues", func() bool { return target.add(0, 0) > 0 })
+			app.stopped()
+		})
 	}
 }

@@ -45,6 +45,14 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: Operator {{ $labels.subject }} has failed on records in a row"
           description: "The cause is probably a service or a format, and not the records. Fix it, and use `Temporary` or `PauseAfter` to keep such records."
+      - alert: LeatUnreadableBatch
+        expr: max by (app, subject) (leat_stream_problem{kind="unreadable-batch"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "App {{ $labels.app }}: The app waits at a batch that it cannot read in partitions of topic {{ $labels.subject }}"
+          description: "Repair the batch with `leat partition verify`. If no replica has its records, continue without them with `leat app skip`."
       - alert: LeatMissingTopic
         expr: max by (app, subject) (leat_stream_problem{kind="missing-topic"})
         for: 2m

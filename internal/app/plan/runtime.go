@@ -72,8 +72,6 @@ type Context interface {
 	Progress() Progress
 	// Dropped counts a record that an operator drops. err is the cause, or nil if the reason says it all.
 	Dropped(operator string, reason DropReason, err error)
-	// Lost reports offsets of a source, from first to last, that are skipped because they cannot be read.
-	Lost(source int, first, last int64, err error)
 	// Changed tells the task that Processor.Punctuate has changed something, so that a commit is
 	// necessary even without new records.
 	Changed()
@@ -166,9 +164,6 @@ type Processor interface {
 	// SkipIdle moves the watermarks of operators past their idle sources, and reports whether any has moved. idle must
 	// describe a moment after the previous call.
 	SkipIdle(idle func(source int) bool) bool
-	// Unreadable applies the error policy of a source to offsets that cannot be read, from first to last.
-	// It returns nil if the task must skip them.
-	Unreadable(source int, first, last int64, err error) error
 	// Punctuate does what is due by event time or by the clock, such as emitting the results of closed
 	// windows. The task calls it after each Process and at least once a second.
 	Punctuate() error

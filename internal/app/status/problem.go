@@ -43,6 +43,7 @@ const (
 	StuckSink           = "stuck-sink"
 	PausedAfterFailures = "paused-after-failures"
 	FailingRecords      = "failing-records"
+	UnreadableBatch     = "unreadable-batch"
 	MissingTopic        = "missing-topic"
 	OutOfSpace          = "out-of-space"
 	PausedTasks         = "paused-tasks"
@@ -84,6 +85,8 @@ var ProblemKinds = []ProblemKind{
 		"Fix the cause of the error. The operator then continues by itself. To drop further records instead, restart the process."},
 	{FailingRecords, Critical, "Operator {subject} has failed on {count} in a row", "record",
 		"The cause is probably a service or a format, and not the records. Fix it, and use `Temporary` or `PauseAfter` to keep such records."},
+	{UnreadableBatch, Critical, "The app waits at a batch that it cannot read in {count} of topic {subject}", "partition",
+		"Repair the batch with `leat partition verify`. If no replica has its records, continue without them with `leat app skip`."},
 	{MissingTopic, Critical, "Topic {subject} was deleted", "",
 		"Create the topic again. The app then continues by itself."},
 	{OutOfSpace, Critical, "The disk of the stores is full", "",

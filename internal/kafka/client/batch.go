@@ -23,7 +23,9 @@ type UnreadableError struct {
 
 // Error implements error.
 func (e *UnreadableError) Error() string {
-	return fmt.Sprintf("client: partition %s-%d: cannot read offsets %d to %d: %v", e.Topic, e.Partition, e.First, e.Last, e.Err)
+	// Another replica may have an intact copy, so this advice comes before any way to skip the batch that a reader adds.
+	return fmt.Sprintf("client: partition %s-%d: cannot read offsets %d to %d: %v: "+
+		"first run `leat partition verify %[1]s %[2]d`, which repairs a damaged replica from the others", e.Topic, e.Partition, e.First, e.Last, e.Err)
 }
 
 // Unwrap returns the reason.

@@ -211,6 +211,8 @@ func (b *brokerFetcher) answered(asked map[Partition][]*Cursor, resp *kmsg.Fetch
 					p.leader = movingOffset
 				case p.passesLocked(rp.ErrorCode):
 					p.leader, retry = noLeader, true
+				case rp.ErrorCode == kerr.CorruptMessage.Code:
+					p.unreadableLocked(&UnreadableError{First: p.offset, Last: p.offset, Err: codeError(rp.ErrorCode)}, max(p.seenEnd, p.offset+1))
 				default:
 					p.failLocked(codeError(rp.ErrorCode))
 				}
@@ -270,7 +272,7 @@ func (p *Cursor) acceptLocked(rp *kmsg.FetchResponseTopicPartition, committed bo
 		if err == nil {
 			err = p.wantMore(rp.RecordBatches)
 		}
-		p.damagedLocked(err, end)
+		p.damagedLocked(err, rp.RecordBatches, end)
 		return
 	}
 	p.damaged = 0
@@ -310,7 +312,7 @@ const maxDamaged = 3
 
 // damagedLocked handles a response that starts with a damaged batch. The network can be the reason, so the batch
 // is fetched again.
-func (p *Cursor) damagedLocked(err error, end int64) {
+func (p *Cursor) damagedLocked(err error, raw []byte, end int64) {
 	p.damaged++
 	if p.damaged < maxDamaged {
 		p.room = max(p.room, 2*p.fetcher.cfg.PartitionBytes) // so that the response includes the header of the next batch
@@ -319,8 +321,21 @@ func (p *Cursor) damagedLocked(err error, end int64) {
 	p.damaged = 0
 	var unreadable *UnreadableError
 	if !errors.As(err, &unreadable) {
-		p.failLocked(err)
-		return
+		// Not even the length of the batch is right. Without a batch behind it, only its first offset is known.
+		unreadable = &UnreadableError{First: p.offset, Last: p.offset, Err: err}
+		if found := record.Find(slices.Clone(raw)); found.Mended {
+			unreadable.Last = found.Batch.LastOffset()
+		} else if found.Batch != nil {
+			unreadable.Last = found.Batch.BaseOffset() - 1
+		}
+	}
+	p.unreadableLocked(unreadable, end)
+}
+
+// unreadableLocked reports damage to the reader, and continues behind it.
+func (p *Cursor) unreadableLocked(unreadable *UnreadableError, end int64) {
+	if unreadable.First >= end { // the base offset is damaged, too
+		unreadable.First = p.offset
 	}
 	unreadable.Topic, unreadable.Partition = p.name.Topic, p.name.Partition
 	unreadable.Last = max(unreadable.First, min(unreadable.Last, end-1))

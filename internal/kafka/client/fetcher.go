@@ -79,7 +79,7 @@ type Fetcher struct {
 // Values of Cursor.leader that are not brokers.
 const (
 	noLeader     int32 = -1 // must be looked up
-	movingOffset int32 = -2 // waits for the offset to continue at
+	movingOffset int32 = -2 // waits for the offset to continue at, or for the end of a pause
 )
 
 // Cursor is the place of one reader in a partition. It is safe for concurrent use.
@@ -152,6 +152,27 @@ func (f *Fetcher) OpenOf(topic [16]byte, p Partition, offset int64, reset Reset,
 	defer f.mu.Unlock()
 	f.addLocked(c)
 	f.refreshLocked()
+	return c
+}
+
+// Reopen closes the cursor, and returns a new one that reads the partition from an offset on, after a pause.
+func (p *Cursor) Reopen(offset int64, pause time.Duration) *Cursor {
+	p.closed.Store(true)
+	f := p.fetcher
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	p.removeLocked()
+	c := &Cursor{
+		fetcher: f, name: p.name, topic: p.topic, inbox: p.inbox, reset: p.reset, offset: offset, leader: movingOffset, epoch: -1, reported: -1,
+		seenEnd: p.seenEnd, seenAt: p.seenAt,
+	}
+	f.addLocked(c)
+	time.AfterFunc(pause, func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		c.leader = noLeader
+		f.refreshLocked()
+	})
 	return c
 }
 

@@ -62,7 +62,7 @@ shown as JSON. With --json they keep their bytes, and the JSON is in decoded_key
 				return f.consume(ctx, s, args[0], parsed, cmd.ErrOrStderr())
 			})
 			if _, ok := errors.AsType[*client.UnreadableError](err); ok {
-				return fmt.Errorf("%w; --skip-unreadable continues after them", err)
+				return fmt.Errorf("%w. If no replica has these records, --skip-unreadable continues after them", err)
 			}
 			return err
 		},

@@ -31,8 +31,7 @@ type Config struct {
 	// Fetcher has the memory of all global tables. Close closes it.
 	Fetcher *client.Fetcher
 	Monitor *monitor.Monitor
-	// Skipped is as for [intake.New].
-	Skipped func(topic string, first, last int64, err error)
+	Damages intake.Judge
 }
 
 // Tables contains the global tables of an app.
@@ -58,7 +57,7 @@ type feed struct {
 func Open(ctx context.Context, cfg Config) (*Tables, error) {
 	follow, stop := context.WithCancel(context.Background())
 	g := &Tables{
-		cfg: cfg, tables: make(map[string]*task.Global), intake: intake.New(cfg.Fetcher, cfg.Skipped),
+		cfg: cfg, tables: make(map[string]*task.Global), intake: intake.New(cfg.Fetcher, cfg.Damages),
 		feeds: make(map[client.Partition]*feed), sizes: make(map[string]int), grown: make(chan struct{}, 1), stop: stop,
 	}
 	if err := g.restore(ctx); err != nil {
@@ -130,7 +129,7 @@ func (g *Tables) read(ctx context.Context, name string) error {
 		return err
 	}
 	for _, p := range partitions {
-		g.feeds[p] = &feed{g.intake.AddState(p, t.ID, begins[p], client.ResetEarliest), begins[p], ends[p]}
+		g.feeds[p] = &feed{g.intake.Add(p, t.ID, begins[p], client.ResetEarliest), begins[p], ends[p]}
 	}
 	return nil
 }

@@ -3,9 +3,9 @@ package intake
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
@@ -22,16 +22,27 @@ var spareRecords = sync.Pool{New: func() any { return new(client.Records) }}
 // Intake fetches partitions and passes the results to their feeds. One goroutine uses it, and all of its feeds.
 type Intake struct {
 	fetcher *client.Fetcher
-	skipped func(topic string, first, last int64, err error)
+	judge   Judge
 	inbox   *client.Inbox
 	feeds   map[*client.Cursor]*Feed
 	fetched []*client.Fetched // reused
 }
 
-// New returns an intake without feeds. If skipped is not nil, the feeds of AddState skip records that cannot be read, and
-// report them there.
-func New(fetcher *client.Fetcher, skipped func(topic string, first, last int64, err error)) *Intake {
-	return &Intake{fetcher: fetcher, skipped: skipped, inbox: client.NewInbox(), feeds: make(map[*client.Cursor]*Feed)}
+// Judge decides about batches that cannot be read.
+type Judge interface {
+	// Unreadable reports whether a reader may skip a batch. Otherwise the reader waits and fetches it again, unless there is an
+	// error. Unreadable must not block.
+	Unreadable(reader any, damage *client.UnreadableError) (skip bool, err error)
+	// Passed tells that a reader no longer waits.
+	Passed(reader any)
+}
+
+// The pause before a batch that cannot be read is fetched again doubles from the first to the longest.
+const firstPause, longestPause = 250 * time.Millisecond, 5 * time.Second
+
+// New returns an intake without feeds.
+func New(fetcher *client.Fetcher, judge Judge) *Intake {
+	return &Intake{fetcher: fetcher, judge: judge, inbox: client.NewInbox(), feeds: make(map[*client.Cursor]*Feed)}
 }
 
 // Ready receives a value if Take has something to do.
@@ -39,15 +50,8 @@ func (in *Intake) Ready() <-chan struct{} { return in.inbox.Ready() }
 
 // Add starts to fetch a partition from an offset of the topic with this id. Other feeds can read the same partition.
 func (in *Intake) Add(p client.Partition, topic [16]byte, from int64, reset client.Reset) *Feed {
-	f := &Feed{intake: in, Partition: p, cursor: in.fetcher.OpenOf(topic, p, from, reset, in.inbox)}
+	f := &Feed{intake: in, Partition: p, next: from, cursor: in.fetcher.OpenOf(topic, p, from, reset, in.inbox)}
 	in.feeds[f.cursor] = f
-	return f
-}
-
-// AddState is Add for changelogs and global tables, which have no error policy for records that cannot be read.
-func (in *Intake) AddState(p client.Partition, topic [16]byte, from int64, reset client.Reset) *Feed {
-	f := in.Add(p, topic, from, reset)
-	f.state = true
 	return f
 }
 
@@ -77,39 +81,64 @@ type Feed struct {
 
 	intake  *Intake
 	cursor  *client.Cursor
-	state   bool // see AddState
+	next    int64         // offset after the last chunk
+	pause   time.Duration // the last one before a batch was fetched again, or 0
 	backlog []*client.Fetched
 	inUse   []*client.Fetched // records aliases their bytes
 	records *client.Records   // nil without a chunk
 	held    int               // memory of records
 	chunk   worker.Chunk
-	// unreadable is the error of the records after the chunk. The next call of Next returns it.
+	// unreadable is the error of the records after the chunk.
 	unreadable *client.UnreadableError
 }
 
 // Next implements worker.Feed.
 func (f *Feed) Next() (*worker.Chunk, error) {
 	moved, err := f.decode()
-	switch damage := f.unreadable; {
+	switch {
 	case err != nil:
 		return nil, err
-	case damage != nil && len(f.records.Records) == 0:
-		f.unreadable = nil
-		if !f.state {
-			return nil, damage
-		}
-		if f.intake.skipped == nil {
-			return nil, fmt.Errorf("%w: set Config.AcceptLostRecords to continue without them", damage)
-		}
-		f.intake.skipped(damage.Topic, damage.First, damage.Last, damage)
-		f.records.Next, f.records.LeaderEpoch = damage.Last+1, -1
+	case f.unreadable != nil && len(f.records.Records) == 0:
+		return f.meetDamage()
 	case !moved:
 		f.release()
 		return nil, nil
 	}
+	if f.records.Next > f.next {
+		f.endWait()
+	}
+	f.next = f.records.Next
 	r := f.records
 	f.chunk = worker.Chunk{Records: r.Records, Next: r.Next, LeaderEpoch: r.LeaderEpoch, CaughtUp: len(f.backlog) == 0 && r.Next >= f.End}
 	return &f.chunk, nil
+}
+
+// meetDamage skips the batch that cannot be read, or fetches it again later. In both cases it drops what was fetched behind the
+// batch. That also renews the list of aborted transactions, because the batch can be the marker that ends one.
+func (f *Feed) meetDamage() (*worker.Chunk, error) {
+	in, damage := f.intake, f.unreadable
+	f.next = max(f.next, f.records.Next)
+	skip, err := in.judge.Unreadable(f, damage)
+	if err != nil {
+		return nil, err
+	}
+	f.discard()
+	if f.pause = min(max(2*f.pause, firstPause), longestPause); skip {
+		f.next, f.pause = damage.Last+1, 0
+	}
+	f.cursor = f.cursor.Reopen(f.next, f.pause)
+	if in.feeds[f.cursor] = f; !skip {
+		return nil, nil
+	}
+	f.chunk = worker.Chunk{Next: f.next, LeaderEpoch: -1}
+	return &f.chunk, nil
+}
+
+func (f *Feed) endWait() {
+	if f.pause > 0 {
+		f.pause = 0
+		f.intake.judge.Passed(f)
+	}
 }
 
 // decode decodes the next records, up to a batch that cannot be read. moved reports whether there was something to decode.
@@ -153,6 +182,7 @@ func (f *Feed) Crowded() bool {
 func (f *Feed) PutBack(from int64) {
 	if from < f.chunk.Next {
 		f.backlog, f.inUse, f.unreadable = slices.Concat(f.inUse, f.backlog), nil, nil
+		f.next = from
 		for _, fetched := range f.backlog {
 			fetched.Rewind(from)
 		}
@@ -178,7 +208,14 @@ func (f *Feed) release() {
 // Close stops the fetching and releases the memory of the feed.
 func (f *Feed) Close() {
 	f.cursor.Close()
+	f.endWait()
+	f.discard()
+}
+
+// discard forgets the cursor and all that it has fetched.
+func (f *Feed) discard() {
 	delete(f.intake.feeds, f.cursor)
+	f.unreadable = nil
 	f.inUse, f.backlog = append(f.inUse, f.backlog...), nil
 	f.release()
 }

@@ -49,19 +49,20 @@ type Monitor struct {
 	// before mu, which is not held during the calls. So a listener can ask for the state or the health.
 	listen sync.Mutex
 
-	mu        sync.RWMutex
-	state     State
-	assigned  bool // the group has settled
-	full      bool // tasks wait for space on the disk
-	owned     []plan.TaskID
-	running   map[plan.TaskID]*RunningTask
-	restores  map[plan.TaskID]map[string]RestoreHealth
-	failures  map[plan.TaskID]*FailureHealth // of tasks that will try again
-	lastError *HealthError
-	noted     map[string]*noted           // see Seldom
-	letters   map[string]status.Problem   // by topic
-	streaks   map[string][]status.Problem // by task or partition of a sink
-	replay    replay
+	mu         sync.RWMutex
+	state      State
+	assigned   bool // the group has settled
+	full       bool // tasks wait for space on the disk
+	owned      []plan.TaskID
+	running    map[plan.TaskID]*RunningTask
+	restores   map[plan.TaskID]map[string]RestoreHealth
+	failures   map[plan.TaskID]*FailureHealth // of tasks that will try again
+	lastError  *HealthError
+	noted      map[string]*noted           // see Seldom
+	letters    map[string]status.Problem   // by topic
+	streaks    map[string][]status.Problem // by task or partition of a sink
+	unreadable []status.Problem            // replaced, never changed
+	replay     replay
 }
 
 // New returns a monitor and registers its metrics.
@@ -154,14 +155,14 @@ func (m *Monitor) Seldom(what string, tell func(times int)) {
 	}
 }
 
-// Unreadable reports offsets of a source that are skipped because they cannot be read. err names them.
+// Unreadable reports offsets that cannot be read, and that are skipped with an operator's permission. err names them.
 func (m *Monitor) Unreadable(topic string, first, last int64, err error) {
 	var where *client.UnreadableError
 	if errors.As(err, &where) {
 		m.Metrics.lost.WithLabelValues(topic, strconv.Itoa(int(where.Partition))).Add(float64(last - first + 1))
 	}
 	m.incidents.note(time.Now(), status.LostRecords, topic, last-first+1, err)
-	m.Log.Error().Err(err).Str("topic", topic).Int64("first", first).Int64("last", last).Msg("skipped records that cannot be read")
+	m.Log.Error().Err(err).Str("topic", topic).Int64("first", first).Int64("last", last).Msg("skipped records that cannot be read, as `leat app skip` has allowed")
 	m.Report(err)
 }
 

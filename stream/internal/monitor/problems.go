@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/kafka/client"
 )
 
 const (
@@ -134,6 +135,22 @@ func (m *Monitor) SetLetters(topic string, p *status.Problem) {
 	}
 }
 
+// SetUnreadable replaces the partitions whose readers wait at a batch that cannot be read. The errors name the ways out.
+func (m *Monitor) SetUnreadable(partitions map[client.Partition]error) {
+	var problems []status.Problem
+	for _, p := range slices.SortedFunc(maps.Keys(partitions), client.Partition.Compare) {
+		err := partitions[p]
+		problems = append(problems, status.Problem{Kind: status.UnreadableBatch, Subject: p.Topic, Count: 1, Detail: err.Error()})
+		m.Seldom("unreadable "+p.String(), func(int) {
+			m.Log.Error().Err(err).Stringer("partition", p).Msg("a batch cannot be read; its readers wait and fetch it again")
+			m.Report(err)
+		})
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.unreadable = problems
+}
+
 // SetStreaks replaces the streaks of a task or of a partition of a sink. The long ones are problems.
 func (m *Monitor) SetStreaks(owner string, streaks ...plan.Streak) {
 	m.mu.Lock()
@@ -154,8 +171,9 @@ func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
 	m.mu.RLock()
 	letters := slices.Collect(maps.Values(m.letters))
 	streaks := slices.Concat(slices.Collect(maps.Values(m.streaks))...)
+	unreadable := m.unreadable
 	m.mu.RUnlock()
-	problems := status.Explain(slices.Concat(h.standstills(), streaks, letters, recent, m.flow.hotKeys(now), m.flow.delayedRollups()))
+	problems := status.Explain(slices.Concat(h.standstills(), unreadable, streaks, letters, recent, m.flow.hotKeys(now), m.flow.delayedRollups()))
 	for i := range problems {
 		problems[i].Detail = fmt.Sprintf("%.1000s", problems[i].Detail) // an error can quote a large record
 	}

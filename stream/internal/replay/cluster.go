@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/changelog"
@@ -231,9 +232,16 @@ func (e *engine) Warn(operator string, err error) {
 	}
 }
 
-func (e *engine) Unreadable(topic string, first, last int64, err error) {
-	e.note("The offsets %d to %d in a partition of topic %q were skipped: %v.", first, last, topic, err)
+// Unreadable implements intake.Judge. A replay skips what the app may skip. It does not wait for a repair.
+func (e *engine) Unreadable(_ any, damage *client.UnreadableError) (skip bool, err error) {
+	if !e.skips.Allow(damage) {
+		return false, plantopic.ExplainDamage(e.App, damage)
+	}
+	e.note("The offsets %d to %d in partition %d of topic %q were skipped: %v.", damage.First, damage.Last, damage.Partition, damage.Topic, damage.Err)
+	return true, nil
 }
+
+func (e *engine) Passed(any) {}
 
 func (e *engine) Dropped(operator string, reason plan.DropReason, err error) {
 	if reason == plan.DropDuplicate || reason == plan.DropUnmatched {

@@ -25,11 +25,11 @@ type cluster struct {
 }
 
 func newCluster(cfg *Config, index int) *cluster {
-	return &cluster{cfg: cfg, index: index, intake: intake.New(cfg.Fetcher, cfg.Worker.SkipUnreadable())}
+	return &cluster{cfg: cfg, index: index, intake: intake.New(cfg.Fetcher, cfg.Damages)}
 }
 
 func (c *cluster) FetchChangelog(p client.Partition, topic [16]byte, from int64) worker.Feed {
-	return c.intake.AddState(p, topic, from, client.ResetFail) // a store must not skip records that the changelog has lost
+	return c.intake.Add(p, topic, from, client.ResetFail) // a store must not skip records that the changelog has lost
 }
 
 func (c *cluster) FetchSource(s plan.Source, p client.Partition, topic [16]byte, from int64) worker.Feed {

@@ -32,6 +32,7 @@ type Config struct {
 	Worker  *worker.Config
 	Client  *client.Client
 	Fetcher *client.Fetcher
+	Damages *topics.Damages
 	Group   *client.Group
 	Topics  *topics.Manager
 	Monitor *monitor.Monitor

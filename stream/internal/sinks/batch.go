@@ -40,21 +40,55 @@ func (b *batchSize) stored(records int) {
 	}
 }
 
+// share is the memory of the decoded records of a writer. A few compressed kilobytes can have many megabytes of records, and a
+// sink has a writer for each partition. So a writer needs one of a few turns to decode, and keeps it while memory is short.
+// Each sink has its own turns, so that a slow target does not delay another.
+type share struct {
+	fetcher *client.Fetcher
+	turns   chan struct{}
+	hasTurn bool
+	bytes   int
+}
+
+func (s *share) awaitTurn(ctx context.Context) error {
+	if !s.hasTurn {
+		select {
+		case s.turns <- struct{}{}:
+			s.hasTurn = true
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+// hold sets the memory in use, and ends the turn if the process can afford that memory.
+func (s *share) hold(bytes int) {
+	s.fetcher.Hold(bytes - s.bytes)
+	if s.bytes = bytes; s.hasTurn && (bytes <= s.fetcher.Share() || !s.fetcher.Crowded()) {
+		s.hasTurn = false
+		<-s.turns
+	}
+}
+
 // writeFetched writes the records of fetches. It combines them, so that a slow target gets larger batches.
 func (w *writer) writeFetched(ctx context.Context, fetched []*client.Fetched) error {
+	memory := share{fetcher: w.cfg.Fetcher, turns: w.turns}
+	defer memory.hold(0)
 	var batch client.Records
 	defer batch.Reset()
 	limit := max(256<<10, w.cfg.Fetcher.Share())
 	for i, f := range fetched {
 		defer f.Release()
 		for more := true; more; more = !f.Done() {
-			err := f.Err
+			err := cmp.Or(f.Err, memory.awaitTurn(ctx))
 			if err == nil {
 				err = f.Decode(&batch, limit)
 			}
 			if err == nil && batch.Bytes < limit && i < len(fetched)-1 {
 				continue
 			}
+			memory.hold(batch.Bytes)
 			if err := cmp.Or(w.write(ctx, batch.Records, batch.Next), err); err != nil {
 				return err
 			}
@@ -181,6 +215,7 @@ func (w *writer) store(ctx context.Context, records []plan.Record, to int64) err
 		w.endStreak()
 	}
 	w.position.Store(to)
+	w.cfg.Damages.Passed(w)
 	w.cfg.Monitor.Metrics.SinkRecords.WithLabelValues(w.Operator).Add(float64(len(records)))
 	w.recovered()
 	if w.inGroup {

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"runtime"
 	"slices"
 	"strconv"
 	"sync"
@@ -38,6 +39,7 @@ type Config struct {
 	Plan    *plan.Physical
 	Client  *client.Client
 	Fetcher *client.Fetcher
+	Damages *topics.Damages
 	Group   *client.Group
 	Topics  *topics.Manager
 	Monitor *monitor.Monitor
@@ -66,7 +68,7 @@ func Open(cfg Config) (s *Sinks, err error) {
 			if sink.Target == nil {
 				continue
 			}
-			t := &sinkTopic{Sink: sink, sub: sub.ID}
+			t := &sinkTopic{Sink: sink, sub: sub.ID, turns: make(chan struct{}, max(4, runtime.GOMAXPROCS(0)))}
 			s.all = append(s.all, t)
 			if name := sink.Target.DeadLetter; name != "" {
 				if t.letters, err = cfg.Client.NewWriter(name, cfg.Codec); err != nil {
@@ -95,6 +97,7 @@ type sinkTopic struct {
 	plan.Sink
 	sub     int            // the sub-topology that writes the topic
 	letters *client.Writer // nil without a dead-letter topic
+	turns   chan struct{}  // has a value for each [share] that has a turn
 }
 
 // Start runs the sinks. Call stop after the last commit of the workers, while the process is still in the group.

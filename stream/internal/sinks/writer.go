@@ -13,6 +13,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/pause"
@@ -65,6 +66,7 @@ func (s *Sinks) startWriter(t *sinkTopic, p client.Partition) *writer {
 	w.streak.Operator = t.Operator
 	wait.Go(func() {
 		defer w.endStreak()
+		defer w.cfg.Damages.Passed(w)
 		for ctx.Err() == nil {
 			w.backOff(ctx, w.follow(ctx), 100*time.Millisecond, 10*time.Second)
 		}
@@ -223,8 +225,11 @@ func (w *writer) handleLoss(ctx context.Context, err error) error {
 	lost := &worker.LostRecordsError{Topic: w.partition.Topic, Partition: w.partition.Partition, From: w.position.Load()}
 	if outside, ok := errors.AsType[*client.OffsetError](err); ok {
 		lost.To = min(max(outside.Offset, outside.Start), outside.End)
-	} else if damaged, ok := errors.AsType[*client.UnreadableError](err); ok && w.cfg.AcceptLostRecords {
-		lost.To = damaged.Last + 1
+	} else if damaged, ok := errors.AsType[*client.UnreadableError](err); ok {
+		if skip, _ := w.cfg.Damages.Unreadable(w, damaged); skip {
+			return errors.Join(err, w.store(ctx, nil, damaged.Last+1))
+		}
+		return plantopic.ExplainDamage(w.cfg.App, damaged)
 	} else {
 		return err
 	}

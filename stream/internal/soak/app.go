@@ -11,6 +11,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"os"
 	"path/filepath"
@@ -20,6 +21,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
@@ -52,11 +54,19 @@ func runApp(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
+	operator, err := client.New(client.Config{Bootstrap: []string{*broker}})
+	if err != nil {
+		return err
+	}
+	defer operator.Close()
 	app, err := stream.New(p, stream.Config{
 		AppID: appID, Bootstrap: []string{*broker}, StateDir: *state, Workers: 2, Dialer: dialBadly, Drain: *drain,
 		SessionTimeout: 6 * time.Second, TransactionTimeout: 6 * time.Second, CheckpointInterval: 2 * time.Second,
-		Logger:  zerolog.New(os.Stderr).Level(zerolog.InfoLevel).With().Timestamp().Logger(),
-		OnError: func(err error) { reportLost(filepath.Join(*shared, "lost"), err) },
+		Logger: zerolog.New(os.Stderr).Level(zerolog.InfoLevel).With().Timestamp().Logger(),
+		OnError: func(err error) {
+			allowSkips(ctx, operator, err)
+			reportLost(filepath.Join(*shared, "lost"), err)
+		},
 	})
 	if err != nil {
 		return err
@@ -131,6 +141,14 @@ func pay(shared string) error {
 	return nil
 }
 
+// allowSkips does what an operator would do if the app waits at a damaged batch, but for the whole partition.
+func allowSkips(ctx context.Context, c *client.Client, err error) {
+	if damage, ok := errors.AsType[*client.UnreadableError](err); ok && strings.Contains(err.Error(), "leat app skip") {
+		// After a failure, the app reports the batch again.
+		_ = plantopic.WriteSkip(ctx, c, appID, plantopic.Skip{Topic: damage.Topic, Partition: damage.Partition, Last: math.MaxInt64}, time.Now())
+	}
+}
+
 // lost is a range of offsets that the app skipped.
 type lost struct {
 	Partition   client.Partition
@@ -139,7 +157,7 @@ type lost struct {
 
 func reportLost(file string, err error) {
 	var unreadable *client.UnreadableError
-	if !errors.As(err, &unreadable) {
+	if !errors.As(err, &unreadable) || strings.Contains(err.Error(), "leat app skip") { // the app still waits
 		return
 	}
 	line, err := json.Marshal(lost{client.Partition{Topic: unreadable.Topic, Partition: unreadable.Partition}, unreadable.First, unreadable.Last})

@@ -42,6 +42,7 @@ type Config struct {
 	Worker *worker.Config
 	// Fetcher has the memory of all standbys. The set closes it.
 	Fetcher *client.Fetcher
+	Damages intake.Judge
 	Monitor *monitor.Monitor
 	// Rejoin requests another assignment. It is called when a warm-up lacks at most AcceptableLag offsets.
 	Rejoin        func()
@@ -152,7 +153,7 @@ func (s *Set) Follow(wanted []assign.Standby) {
 func (s *Set) newStandby(id plan.TaskID) *standby {
 	ctx, cancel := context.WithCancel(context.Background())
 	b := &standby{
-		set: s, id: id, log: s.cfg.Monitor.Log.With().Stringer("task", id).Logger(), intake: intake.New(s.cfg.Fetcher, s.cfg.Worker.SkipUnreadable()),
+		set: s, id: id, log: s.cfg.Monitor.Log.With().Stringer("task", id).Logger(), intake: intake.New(s.cfg.Fetcher, s.cfg.Damages),
 		cancel: cancel, done: make(chan struct{}), health: monitor.StandbyHealth{Task: id.String()},
 	}
 	go b.run(ctx)
@@ -258,7 +259,7 @@ func (b *standby) open(ctx context.Context) error {
 			return fmt.Errorf("store %q: %w", spec.Name, err)
 		}
 		next, end, reason := store.RestoreFrom()
-		feed := b.intake.AddState(cfg.Changelog(b.id, spec), store.LogID().Topic, next, client.ResetFail)
+		feed := b.intake.Add(cfg.Changelog(b.id, spec), store.LogID().Topic, next, client.ResetFail)
 		b.stores = append(b.stores, &followed{name: spec.Name, store: store, feed: feed, next: next, target: end})
 		b.log.Debug().Str("store", spec.Name).Int64("offsets", end-next).Str("reason", string(reason)).Msg("a standby follows the changelog of a store")
 	}

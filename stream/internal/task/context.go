@@ -111,13 +111,6 @@ func (c taskContext) Dropped(operator string, reason plan.DropReason, err error)
 	c.t.cfg.Dropped(operator, reason, err)
 }
 
-// Lost implements plan.Context.
-func (c taskContext) Lost(source int, first, last int64, err error) {
-	if c.t.cfg.Lost != nil {
-		c.t.cfg.Lost(c.t.queues[source].topic, first, last, err)
-	}
-}
-
 // Interrupted implements plan.Context.
 func (c taskContext) Interrupted() bool {
 	return c.t.cfg.Interrupt.Load() || c.t.blocked > 0 || c.t.Full()

@@ -72,8 +72,6 @@ type Config struct {
 	CacheBytes int
 	// Dropped is called for each record that an operator drops.
 	Dropped func(operator string, reason plan.DropReason, err error)
-	// Lost is called for offsets of a topic, from first to last, that are skipped because they cannot be read. It can be nil.
-	Lost func(topic string, first, last int64, err error)
 	// Warn is called for problems that do not stop an operator. It can be nil.
 	Warn func(operator string, err error)
 	// Interrupt makes Process return after the current record. If it is nil, nothing interrupts Process.
@@ -407,15 +405,6 @@ func (t *Task) Rewind(outputs []Output, careful bool) error {
 	}
 	t.WriteTo(outputs)
 	return t.Start(careful)
-}
-
-// Unreadable applies the policy of a source to offsets, from first to last, that cannot be read. It returns nil if the
-// policy is to skip them.
-func (t *Task) Unreadable(source int, first, last int64, err error) error {
-	if err := t.processor.Unreadable(source, first, last, err); err != nil {
-		return t.wrap(err)
-	}
-	return nil
 }
 
 // Pending returns the approximate number of results that wait for the next flush.

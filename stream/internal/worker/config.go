@@ -129,7 +129,7 @@ type RescaledCluster interface {
 // Feed has the fetched records of a partition.
 type Feed interface {
 	// Next returns the next records, or nil if nothing has arrived. It does not block. The chunk is valid until the next
-	// call. After a [*client.UnreadableError], the feed continues behind the records that cannot be read.
+	// call. A feed waits at a batch that cannot be read, until that is repaired or an operator lets it continue.
 	Next() (*Chunk, error)
 	// Close stops the fetching.
 	Close()

@@ -28,9 +28,8 @@ type Observer interface {
 
 	// Report gets errors that the worker has logged and recovers from.
 	Report(err error)
-	// Dropped, Unreadable and Warn get the reports of operators, see task.Config.
+	// Dropped and Warn get the reports of operators, see task.Config.
 	Dropped(operator string, reason plan.DropReason, err error)
-	Unreadable(topic string, first, last int64, err error)
 	Warn(operator string, err error)
 	// OutOfOrder reports a record that an ordered task has got after its turn.
 	OutOfOrder(topic string)
@@ -53,7 +52,6 @@ func (Unobserved) Recovered(plan.TaskID)                                        
 func (Unobserved) Closed(plan.TaskID)                                                   {}
 func (Unobserved) Report(error)                                                         {}
 func (Unobserved) Dropped(string, plan.DropReason, error)                               {}
-func (Unobserved) Unreadable(string, int64, int64, error)                               {}
 func (Unobserved) Warn(string, error)                                                   {}
 func (Unobserved) OutOfOrder(string)                                                    {}
 func (Unobserved) Lost(client.Partition, int64, int64)                                  {}

@@ -170,7 +170,7 @@ func (t *Task) create() (err error) {
 		WallTime:   func() int64 { return w.now.UnixMilli() },
 		Progress:   func() plan.Progress { return w.cfg.Topics.Progress(t.Sub.ID) },
 		CacheBytes: w.cfg.CacheBytes(), OutOfOrder: observer.OutOfOrder, Globals: w.cfg.Globals,
-		Dropped: observer.Dropped, Lost: observer.Unreadable, Warn: observer.Warn, Interrupt: &w.yield, Call: t.queueCall,
+		Dropped: observer.Dropped, Warn: observer.Warn, Interrupt: &w.yield, Call: t.queueCall,
 	}
 	if w.cfg.SortBytes != nil {
 		cfg.SortBytes = w.cfg.SortBytes()
@@ -201,13 +201,4 @@ func (t *Task) create() (err error) {
 		t.beginRestore(i)
 	}
 	return nil
-}
-
-// SkipUnreadable returns the function that reports skipped records of changelogs and global tables, or nil if records
-// that cannot be read must not be skipped.
-func (c *Config) SkipUnreadable() func(topic string, first, last int64, err error) {
-	if !c.AcceptLostRecords {
-		return nil
-	}
-	return c.Observer.Unreadable
 }

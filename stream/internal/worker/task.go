@@ -150,15 +150,8 @@ func (t *Task) fill(source int) error {
 		t.feeds[source].Close()
 		t.fetch(source)
 	}
-	for t.Operators.Needs(source) {
+	if t.Operators.Needs(source) {
 		chunk, err := t.feeds[source].Next()
-		if unreadable, ok := errors.AsType[*client.UnreadableError](err); ok {
-			if err := t.Operators.Unreadable(source, unreadable.First, unreadable.Last, unreadable); err != nil {
-				return err
-			}
-			t.Operators.Add(source, nil, unreadable.Last+1, -1)
-			continue
-		}
 		if err != nil {
 			return fmt.Errorf("task %s: source %q: %w", t.ID, t.Sub.Sources[source].Operator, err)
 		}
@@ -168,7 +161,6 @@ func (t *Task) fill(source int) error {
 				t.Operators.CaughtUp(source)
 			}
 		}
-		break
 	}
 	return nil
 }

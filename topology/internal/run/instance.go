@@ -80,8 +80,6 @@ type Instance struct {
 	sources     []func([]plan.Record) (int, error)
 	// eventTimes has the function for EventTime of each source.
 	eventTimes []func(*plan.Record) int64
-	// unreadable applies the policy of each source to offsets that cannot be read.
-	unreadable []func(first, last int64, err error) error
 	Stateful   []Stateful
 	// operators has the elements of Stateful by node.
 	operators map[int][]Stateful
@@ -150,7 +148,7 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 		topic := code[n.Origin].Topic
 		s := newSource(i, n, topic, index)
 		process, eventTime := topic.read(s, n)
-		i.sources, i.eventTimes, i.unreadable = append(i.sources, process), append(i.eventTimes, eventTime), append(i.unreadable, s.unreadable)
+		i.sources, i.eventTimes = append(i.sources, process), append(i.eventTimes, eventTime)
 	}
 	return i, nil
 }
@@ -174,12 +172,6 @@ func (i *Instance) Process(source int, records []plan.Record) (n int, err error)
 
 // EventTime implements plan.Processor.
 func (i *Instance) EventTime(source int, r *plan.Record) int64 { return i.eventTimes[source](r) }
-
-// Unreadable implements plan.Processor.
-func (i *Instance) Unreadable(source int, first, last int64, err error) error {
-	i.source, i.record = source, nil
-	return i.unreadable[source%len(i.sources)](first, last, err)
-}
 
 // Pending implements plan.Processor.
 func (i *Instance) Pending() int { return i.Unflushed }

@@ -176,16 +176,6 @@ func (s *source) tooFarAhead(timestamp int64) error {
 	return (&failure{site: s.ahead, err: err}).handle()
 }
 
-// unreadable applies the policy to offsets that cannot be read.
-func (s *source) unreadable(first, last int64, err error) error {
-	ctx := s.I.Ctx
-	if !s.Policy.Skip {
-		return &plan.OperatorError{Operator: s.Operator, Topic: ctx.TopicName(s.I.source), Partition: ctx.Task().Partition, Offset: first, Err: err}
-	}
-	ctx.Lost(s.I.source, first, last, err)
-	return nil
-}
-
 //go:noinline
 func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) error, next *Outlet[K, V]) (func([]plan.Record) (int, error), func(*plan.Record) int64) {
 	i, r := s.I, new(Record[K, V])

@@ -1,0 +1,117 @@
+package topics
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/pause"
+)
+
+const (
+	// skipsInterval is the time between two look-ups of the permissions to skip batches, while a reader waits.
+	skipsInterval = time.Second
+	// skipsTimeout limits a look-up, so that a cluster that does not answer cannot hide the problem.
+	skipsTimeout = 10 * time.Second
+)
+
+// Damages knows the batches that the readers of a process cannot read. It reports them, and finds out whether an operator lets
+// the readers skip them. It asks the cluster only while a reader waits, and is safe for concurrent use.
+type Damages struct {
+	manager *Manager
+	found   chan struct{}
+
+	mu      sync.Mutex
+	waiting map[any]*client.UnreadableError // by reader
+	skips   plantopic.Skips
+}
+
+// WatchDamages starts the goroutine of a [Damages]. stop ends it.
+func (m *Manager) WatchDamages() (_ *Damages, stop func()) {
+	d := &Damages{manager: m, found: make(chan struct{}, 1), waiting: make(map[any]*client.UnreadableError)}
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() {
+		for {
+			select {
+			case <-d.found:
+			case <-ctx.Done():
+				return
+			}
+			for d.look(ctx) && pause.For(ctx, skipsInterval) {
+			}
+		}
+	})
+	return d, func() { cancel(); running.Wait() }
+}
+
+// Unreadable implements intake.Judge.
+func (d *Damages) Unreadable(reader any, damage *client.UnreadableError) (skip bool, err error) {
+	d.mu.Lock()
+	if skip = d.skips.Allow(damage); !skip {
+		d.waiting[reader] = damage
+	}
+	d.mu.Unlock()
+	if skip {
+		d.Passed(reader)
+		d.manager.monitor.Unreadable(damage.Topic, damage.First, damage.Last, damage)
+		return true, nil
+	}
+	select {
+	case d.found <- struct{}{}:
+	default:
+	}
+	return false, nil
+}
+
+// Passed implements intake.Judge.
+func (d *Damages) Passed(reader any) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	delete(d.waiting, reader)
+}
+
+// look reads the permissions, and reports the batches that have none. It reports whether a reader waits.
+func (d *Damages) look(parent context.Context) bool {
+	m := d.manager
+	ctx, cancel := context.WithTimeout(parent, skipsTimeout)
+	defer cancel()
+	skips, err := d.readSkips(ctx)
+	if parent.Err() != nil {
+		return false
+	}
+	if err != nil {
+		m.monitor.Seldom("skips", func(int) { m.log.Warn().Err(err).Msg("looking up the offsets of `leat app skip` failed; trying again") })
+	}
+	d.mu.Lock()
+	if err == nil {
+		d.skips = skips
+	}
+	waits := len(d.waiting) > 0
+	damages := slices.DeleteFunc(slices.Collect(maps.Values(d.waiting)), d.skips.Allow)
+	d.mu.Unlock()
+	explained := make(map[client.Partition]error)
+	for _, damage := range damages {
+		explained[client.Partition{Topic: damage.Topic, Partition: damage.Partition}] = plantopic.ExplainDamage(m.app, damage)
+	}
+	m.monitor.SetUnreadable(explained)
+	return waits
+}
+
+// readSkips first creates the plan topic if the app has none, because `leat app skip` needs it.
+func (d *Damages) readSkips(ctx context.Context) (plantopic.Skips, error) {
+	m := d.manager
+	topic := m.planTopic()
+	found, err := m.client.Topics(ctx, topic.Name)
+	if err == nil && found[topic.Name] == nil {
+		err = m.createInternal(ctx, []client.NewTopic{topic})
+	}
+	if err != nil {
+		return nil, err
+	}
+	return plantopic.ReadSkips(ctx, m.client, m.app)
+}
