@@ -64,7 +64,7 @@ func abortedEntry(b []byte, _ int64) []field {
 
 // producers prints a producer snapshot.
 func producers(p *printer, file io.ReaderAt, size int64) error {
-	const header, width, limit = 10, 46, 1 << 30
+	const header, width, seenWidth, limit = 10, 46, 16, 1 << 30
 	if size < header || size > limit {
 		return fmt.Errorf("%w: invalid size %d of a producer snapshot", ErrDamaged, size)
 	}
@@ -80,10 +80,11 @@ func producers(p *printer, file io.ReaderAt, size int64) error {
 	}
 	count := int64(binary.BigEndian.Uint32(b[6:]))
 	b = b[header:]
-	if count*width != int64(len(b)) {
+	// After the entries, Leat stores when it last saw each producer. Kafka does not.
+	if count*width != int64(len(b)) && count*(width+seenWidth) != int64(len(b)) {
 		return fmt.Errorf("%w: %d producers in %d bytes", ErrDamaged, count, len(b))
 	}
-	for ; len(b) > 0; b = b[width:] {
+	for b = b[:count*width]; len(b) > 0; b = b[width:] {
 		at := func(i int) int64 { return int64(binary.BigEndian.Uint64(b[i:])) }
 		p.print(0, "producer",
 			field{"producer id", at(0)}, field{"producer epoch", int16(binary.BigEndian.Uint16(b[8:]))},
