@@ -72,7 +72,7 @@ var bannedCalls = map[string][]string{
 
 // onlyIn maps libraries to the packages that may import them.
 var onlyIn = map[string][]string{
-	"github.com/twmb/franz-go/pkg/kgo":        {"internal/kafka/client", "broker/internal/chaos"},
+	"github.com/twmb/franz-go/pkg/kgo":        {"internal/kafka/client", "broker/internal/chaos", "benchmarks/competitors/corpus"},
 	"github.com/twmb/franz-go/pkg/kadm":       {"internal/kafka/client", "internal/tool/cli", "internal/tool/inspect", "broker/internal/chaos"},
 	"github.com/aws/aws-sdk-go-v2":            {"stream/awslogin"},
 	"github.com/dgraph-io/badger/v4":          {"state/badger"},
