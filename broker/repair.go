@@ -13,12 +13,23 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
+// RepairOptions are the options of [RepairLog]. The zero value repairs a partition that has no other replica.
+type RepairOptions struct {
+	// From names directories with other copies of the partition, such as those of other brokers or of a backup. Missing
+	// records are taken from them. They may be damaged too, and no broker may be using them.
+	From []string
+	// AcceptLoss repairs a partition although records are missing that other replicas may have.
+	AcceptLoss bool
+	// DryRun only reports.
+	DryRun bool
+}
+
 // RepairLog replaces the damaged partition in dir, such as data/orders-0, with its valid records, which
-// keep their offsets. It keeps the original, and writes to report which offsets are missing. With dryRun it
-// only reports. It fails if a broker uses the data directory.
+// keep their offsets. It keeps the original, and writes to report which offsets are missing. It fails if a broker uses
+// the data directory, or if records are missing, the partition has other replicas and AcceptLoss is not set.
 //
-// Use it only for the last copy of a partition. A cluster repairs other replicas by itself, without losing records.
-func RepairLog(dir string, dryRun bool, report io.Writer) error {
+// Use it only if no intact replica is in sync. Otherwise the cluster repairs the partition by itself.
+func RepairLog(dir string, options RepairOptions, report io.Writer) error {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return err
@@ -30,24 +41,23 @@ func RepairLog(dir string, dryRun bool, report io.Writer) error {
 		return fmt.Errorf("%s is not a partition of a topic: name a directory such as leat-data/orders-0. The metadata log cannot be repaired", dir)
 	}
 	logger := zerolog.New(zerolog.ConsoleWriter{Out: report, NoColor: true, PartsExclude: []string{zerolog.TimestampFieldName}}).Level(zerolog.WarnLevel)
-	r, err := storage.Repair(storage.Env{FS: vfs.OS{}, Now: time.Now, Logger: logger}, root, filepath.Base(dir), dryRun)
-	if errors.Is(err, vfs.ErrLocked) {
+	var copies []string
+	for _, from := range options.From {
+		copies = append(copies, filepath.Clean(from))
+	}
+	r, err := storage.Repair(storage.Env{FS: vfs.OS{}, Now: time.Now, Logger: logger}, root, filepath.Base(dir),
+		storage.RepairOptions{Copies: copies, DryRun: options.DryRun, AcceptLoss: options.AcceptLoss})
+	switch {
+	case errors.Is(err, vfs.ErrLocked):
 		return fmt.Errorf("%w: stop the broker first", err)
-	} else if err != nil {
+	case errors.Is(err, storage.ErrOthersMayHaveIt):
+		describeRepair(report, &r)
+		return fmt.Errorf("nothing was changed, because %w: copy the directory %s from each of their brokers to this machine, "+
+			"and name it with --from. If they do not have them either, add --accept-loss", err, filepath.Base(dir))
+	case err != nil:
 		return err
 	}
-	for _, text := range r.Corrected {
-		fmt.Fprintln(report, "corrected:", text)
-	}
-	for _, m := range r.Missing {
-		fmt.Fprintf(report, "missing: offsets %d to %d: %s\n", m.From, m.To-1, m.Reason)
-	}
-	for _, lost := range r.Segments {
-		fmt.Fprintf(report, "missing: records of %s: %v\n", filepath.Base(lost.File), lost.Err)
-	}
-	if r.Journal != "" {
-		fmt.Fprintln(report, "journal:", r.Journal)
-	}
+	describeRepair(report, &r)
 	truncated, err := storage.ListTruncated(vfs.OS{}, root)
 	if err != nil {
 		return err
@@ -66,4 +76,22 @@ func RepairLog(dir string, dryRun bool, report io.Writer) error {
 		_, err = fmt.Fprintf(report, "%s is not damaged\n", dir)
 	}
 	return err
+}
+
+func describeRepair(report io.Writer, r *storage.Repaired) {
+	for _, text := range r.Corrected {
+		fmt.Fprintln(report, "corrected:", text)
+	}
+	for _, lost := range r.Segments {
+		fmt.Fprintf(report, "damaged: the segment at offset %d: %v\n", lost.Offset, lost.Err)
+	}
+	if r.Borrowed > 0 {
+		fmt.Fprintf(report, "copied: %d records from the other directories\n", r.Borrowed)
+	}
+	for _, m := range r.Missing {
+		fmt.Fprintf(report, "missing: offsets %d to %d: %s\n", m.From, m.To-1, m.Reason)
+	}
+	if r.Journal != "" {
+		fmt.Fprintln(report, "journal:", r.Journal)
+	}
 }

@@ -173,13 +173,13 @@ func TestRepairedLogServesClients(t *testing.T) {
 	if err := b.Running().Backup(io.Discard); err == nil || !strings.Contains(err.Error(), "`leat log repair "+partition+"`") {
 		t.Errorf("the error does not name the command: %v", err)
 	}
-	if err := broker.RepairLog(partition, false, io.Discard); err == nil || !strings.Contains(err.Error(), "stop the broker") {
+	if err := broker.RepairLog(partition, broker.RepairOptions{}, io.Discard); err == nil || !strings.Contains(err.Error(), "stop the broker") {
 		t.Fatalf("repair while the broker runs: %v", err)
 	}
 	b.Kill()
 	for _, dryRun := range []bool{true, false} {
 		var report strings.Builder
-		noError(t, broker.RepairLog(partition, dryRun, &report))
+		noError(t, broker.RepairLog(partition, broker.RepairOptions{DryRun: dryRun}, &report))
 		if !strings.HasPrefix(report.String(), "missing: offsets 2 to 2:") {
 			t.Errorf("report: %s", &report)
 		}

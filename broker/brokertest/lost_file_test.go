@@ -1,6 +1,7 @@
 package brokertest_test
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -60,7 +61,10 @@ func TestReplicaThatLostAFileDoesNotShortenTheOthers(t *testing.T) {
 		"last segment missing":  func(s []string) error { return os.Remove(last(s)) },
 		"first segment missing": func(s []string) error { return os.Remove(s[0]) },
 		"first segment empty":   func(s []string) error { return os.Truncate(s[0], 0) },
-		"partition missing":     func(s []string) error { return os.RemoveAll(filepath.Dir(s[0])) },
+		"first segment and its list missing": func(s []string) error {
+			return errors.Join(os.Remove(s[0]), os.Remove(filepath.Join(filepath.Dir(s[0]), "segments-checkpoint")))
+		},
+		"partition missing": func(s []string) error { return os.RemoveAll(filepath.Dir(s[0])) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name != "last segment empty" {
@@ -104,7 +108,6 @@ func TestReplicasLeadAfterTheRecoveryTimeoutWithAnAlert(t *testing.T) {
 }
 
 func TestNodeThatLostRaftStateMustRejoin(t *testing.T) {
-	slow.Test(t)
 	t.Parallel()
 	for name, test := range map[string]struct {
 		files  string
@@ -112,8 +115,12 @@ func TestNodeThatLostRaftStateMustRejoin(t *testing.T) {
 	}{
 		"vote": {"quorum/quorum-state", "its last vote is missing"},
 		"log":  {"quorum/__cluster_metadata-0/*", "its metadata log has"},
+		"end":  {"quorum/metadata-log-end", "is missing or damaged"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "log" {
+				slow.Test(t)
+			}
 			t.Parallel()
 			c, client, damaged := crashedCluster(t)
 			node := c.Node(damaged)

@@ -55,20 +55,26 @@ running.`,
 
 func logRepair() *cobra.Command {
 	var c connection
-	var dryRun, yes bool
+	var options broker.RepairOptions
+	var yes bool
 	cmd := &cobra.Command{
 		Use:   "repair DIRECTORY",
 		Short: "Keep the valid records of a damaged partition, or append truncated ones again",
 		Long: `Replace a damaged partition with its valid records, before and after the damage, and print the missing
 offsets. Records keep their offsets. The original moves to the directory "damaged" in the data directory.
-Stop the broker first, and run the command as its user. Use it only for the last copy of a partition. If another
-replica is intact, "leat partition verify" repairs this one without losing records.
+Stop the broker first, and run the command as its user. If another replica is intact and in sync, use
+"leat partition verify" instead.
+
+Other replicas or a backup may have the missing records, even if they are damaged too or have fallen behind. Copy
+their directories to this machine and name them with --from. If records are still missing and the partition has
+other replicas, the command needs --accept-loss.
 
 A directory below "truncated" has committed records that a replica had to remove, because its leader lacked them.
 For such a directory, the command appends the records to their partition in the running cluster. They keep key,
-value, headers and timestamp, and get new offsets. Other replicas may have kept the same records, so run it on
-the broker that has the most, and delete the directories on the others.`,
+value, headers and timestamp, and get new offsets. Records that the partition already has are left out, so
+you can run it on every broker that has kept some, and again after an interruption.`,
 		Example: "  leat log repair --dry-run leat-data/orders-0\n  leat log repair leat-data/orders-0\n" +
+			"  leat log repair --from /tmp/broker2/orders-0 leat-data/orders-0\n" +
 			"  leat log repair leat-data/truncated/20260301T120000.000Z/orders-0",
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -77,9 +83,9 @@ the broker that has the most, and delete the directories on the others.`,
 			case err != nil:
 				return err
 			case truncated == nil:
-				return broker.RepairLog(args[0], dryRun, cmd.OutOrStdout())
+				return broker.RepairLog(args[0], options, cmd.OutOrStdout())
 			}
-			if truncated.describe(cmd.OutOrStdout()); dryRun {
+			if truncated.describe(cmd.OutOrStdout()); options.DryRun {
 				return nil
 			}
 			return c.run(cmd, func(ctx context.Context, s *session) error { return truncated.restore(ctx, s, yes) })
@@ -87,7 +93,9 @@ the broker that has the most, and delete the directories on the others.`,
 	}
 	c.addFlags(cmd)
 	_ = cmd.PersistentFlags().MarkHidden("json") // the flag exists
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only print what is damaged or truncated")
+	cmd.Flags().BoolVar(&options.DryRun, "dry-run", false, "only print what is damaged or truncated")
+	cmd.Flags().StringArrayVar(&options.From, "from", nil, "take missing records from this copy of the partition's `directory`; can be repeated")
+	cmd.Flags().BoolVar(&options.AcceptLoss, "accept-loss", false, "repair although other replicas may have the missing records")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask before truncated records are appended")
 	return cmd
 }

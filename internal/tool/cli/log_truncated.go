@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -25,6 +26,9 @@ type truncatedLog struct {
 	first, last int64 // offsets
 	// committed has the base offsets of the batches of committed transactions.
 	committed map[int64]bool
+	// firstOutcome says for each producer whether its first marker is a commit. That transaction may have begun in the
+	// part of the log that the leader has.
+	firstOutcome map[int64]bool
 	// These count records. A transaction is undecided if its marker is not in the directory.
 	records, aborted, undecided int64
 }
@@ -41,7 +45,8 @@ func openTruncated(dir string) (*truncatedLog, error) {
 	if dash <= 0 || err != nil {
 		return nil, fmt.Errorf("%s is not a partition: name a directory such as leat-data/truncated/TIME/orders-0", dir)
 	}
-	t := &truncatedLog{dir: dir, partition: client.Partition{Topic: name[:dash], Partition: int32(index)}, first: -1, committed: map[int64]bool{}}
+	t := &truncatedLog{dir: dir, partition: client.Partition{Topic: name[:dash], Partition: int32(index)}, first: -1,
+		committed: map[int64]bool{}, firstOutcome: map[int64]bool{}}
 	if err := t.count(); err != nil {
 		return nil, err
 	}
@@ -88,6 +93,9 @@ func (t *truncatedLog) count() error {
 			return b.Iterate(func(marker *record.Record) error {
 				delete(open, b.ProducerID())
 				t.undecided -= txn.records
+				if _, later := t.firstOutcome[b.ProducerID()]; !later {
+					t.firstOutcome[b.ProducerID()] = string(marker.Key) == commitMarker
+				}
 				if string(marker.Key) != commitMarker {
 					t.aborted += txn.records
 					return nil
@@ -116,7 +124,77 @@ func (t *truncatedLog) describe(w io.Writer) {
 	}
 }
 
-// restore appends the records to their partition, and then moves the directory, so that no later run repeats that.
+// eachRecord calls visit with the records that a consumer of committed records would have got.
+func (t *truncatedLog) eachRecord(visit func(*record.Record) error) error {
+	return t.each(func(b record.Batch) error {
+		if b.IsControl() || b.IsTransactional() && !t.committed[b.BaseOffset()] {
+			return nil
+		}
+		return b.Iterate(visit)
+	})
+}
+
+// endTransactions writes the markers again that were truncated while their transactions stayed in the log. No coordinator
+// would end these, and consumers of committed records would wait at them for ever.
+func (t *truncatedLog) endTransactions(ctx context.Context, s *session) error {
+	producers, err := s.producers(ctx, []client.Partition{t.partition})
+	if err != nil {
+		return err
+	}
+	for _, p := range producers {
+		if p.Start == nil || *p.Start >= t.first {
+			continue
+		}
+		owner, err := s.ownerOf(ctx, p)
+		switch commit, known := t.firstOutcome[p.ProducerID]; {
+		case err != nil:
+			return err
+		case owner != nil: // the producer has begun another transaction, whose marker ends both
+		case !known:
+			return fmt.Errorf("the transaction at offset %d of %v hangs, and this directory does not have its end: first run the command on the other "+
+				"brokers that have truncated records, or `leat txn abort --topic %s --partition %d --start-offset %[1]d`", *p.Start, t.partition, p.Topic, p.Partition)
+		default:
+			if err := s.endTransaction(ctx, p, commit); err != nil {
+				return err
+			}
+			fmt.Fprintf(s.out, "ended the transaction at offset %d as its truncated marker says\n", *p.Start)
+		}
+	}
+	return nil
+}
+
+// fingerprint identifies the content of a record.
+type fingerprint [sha256.Size]byte
+
+func fingerprintOf(r *record.Record) fingerprint {
+	data := fmt.Appendf(nil, "%d %t %t %q %q", r.Timestamp, r.Key == nil, r.Value == nil, r.Key, r.Value)
+	for _, h := range r.Headers {
+		data = fmt.Appendf(data, " %q %q", h.Key, h.Value)
+	}
+	return sha256.Sum256(data)
+}
+
+// present counts how often the partition already has each of the records. An earlier run may have appended them, or a
+// run with the directory of another replica.
+func (t *truncatedLog) present(ctx context.Context, s *session) (map[fingerprint]int, error) {
+	counts := map[fingerprint]int{}
+	if err := t.eachRecord(func(r *record.Record) error { counts[fingerprintOf(r)] = 0; return nil }); err != nil {
+		return nil, err
+	}
+	end, err := s.ListOffset(ctx, t.partition, client.LatestOffset)
+	if err != nil {
+		return nil, err
+	}
+	return counts, s.ReadRange(ctx, t.partition, t.first, end, true, func(r *record.Record) error {
+		key := fingerprintOf(r)
+		if n, wanted := counts[key]; wanted {
+			counts[key] = n + 1
+		}
+		return nil
+	})
+}
+
+// restore appends the records to their partition, and then moves the directory, which ends the alert.
 func (t *truncatedLog) restore(ctx context.Context, s *session, yes bool) error {
 	if metadata.IsInternal(t.partition.Topic) {
 		return fmt.Errorf("only the cluster can write to %s: read the records with `leat log dump`, check the groups or transactions that they name, and delete the directory", t.partition.Topic)
@@ -124,6 +202,13 @@ func (t *truncatedLog) restore(ctx context.Context, s *session, yes bool) error 
 	const consequence = "Consumers will get them after the newer records, and in a compacted topic they replace newer values"
 	if !yes && !terminal.Confirm(ctx, s.cmd.InOrStdin(), s.out, consequence+". Append them?") {
 		return errors.New("nothing was changed: use --yes to append the records. " + consequence)
+	}
+	if err := t.endTransactions(ctx, s); err != nil {
+		return err
+	}
+	present, err := t.present(ctx, s)
+	if err != nil {
+		return err
 	}
 	p, err := s.NewProducer(ctx, client.ProducerConfig{DeliveryTimeout: 3 * s.timeout})
 	if err != nil {
@@ -134,16 +219,18 @@ func (t *truncatedLog) restore(ctx context.Context, s *session, yes bool) error 
 	if err != nil {
 		return err
 	}
-	err = t.each(func(b record.Batch) error {
-		if b.IsControl() || b.IsTransactional() && !t.committed[b.BaseOffset()] {
+	err = t.eachRecord(func(r *record.Record) error {
+		if key := fingerprintOf(r); present[key] > 0 {
+			present[key]--
 			return nil
 		}
-		return b.Iterate(func(r *record.Record) error {
-			return to.Append(t.partition.Partition, r.Timestamp, r.Key, r.Value, r.Headers)
-		})
+		return to.Append(t.partition.Partition, r.Timestamp, r.Key, r.Value, r.Headers)
 	})
 	if err = errors.Join(err, p.Flush(context.WithoutCancel(ctx))); err != nil {
-		return fmt.Errorf("%w (records written: %d of %d. Another run writes them again)", err, p.Acknowledged(), t.records)
+		return fmt.Errorf("%w: run the command again to append the remaining records", err)
+	}
+	if n := t.records - p.Acknowledged(); n > 0 {
+		fmt.Fprintf(s.out, "left out: %d records that the partition already has\n", n)
 	}
 	at := filepath.Dir(t.dir)
 	restored := filepath.Join(filepath.Dir(filepath.Dir(at)), "restored", filepath.Base(at))
@@ -153,6 +240,6 @@ func (t *truncatedLog) restore(ctx context.Context, s *session, yes bool) error 
 	if err != nil {
 		return fmt.Errorf("all records were appended, so delete %s: %w", at, err)
 	}
-	_, err = fmt.Fprintf(s.out, "appended %d records to %v; the files are in %s\n", t.records, t.partition, restored)
+	_, err = fmt.Fprintf(s.out, "appended %d records to %v; the files are in %s\n", p.Acknowledged(), t.partition, restored)
 	return err
 }

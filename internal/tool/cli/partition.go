@@ -161,14 +161,24 @@ func (v *verification) run(ctx context.Context, args []string, dryRun bool) erro
 	return nil
 }
 
-// explainLastCopy returns the error for a damaged partition without an intact replica that is in sync.
+// explainLastCopy returns the error for a damaged partition without an intact replica that is in sync. The leader is
+// the one to repair, because the others copy its log.
 func (v *verification) explainLastCopy(damaged *verifiedReplica, state client.PartitionState) error {
-	if len(v.in(logcheck.Damaged)) < len(v.replicas) {
-		return fmt.Errorf("nothing was repaired, because no intact replica of %v is in sync: start all of its brokers %v, and run the command again. "+
-			"If they are lost or cannot catch up, stop broker %d and run `leat log repair DATA-DIR/%v` there", v.partition, state.Replicas, damaged.Broker, v.partition)
+	broker := damaged.Broker
+	if slices.ContainsFunc(v.in(logcheck.Damaged), func(r *verifiedReplica) bool { return r.Broker == state.Leader }) {
+		broker = state.Leader
 	}
-	return fmt.Errorf("nothing was repaired, because %v has no intact replica: stop broker %d and run `leat log repair DATA-DIR/%v` there, "+
-		"which keeps all valid records", v.partition, damaged.Broker, v.partition)
+	if len(v.replicas) == 1 {
+		return fmt.Errorf("nothing was repaired, because %v has no other replica: stop broker %d and run `leat log repair DATA-DIR/%v` there, "+
+			"which keeps all valid records", v.partition, broker, v.partition)
+	}
+	combine := fmt.Sprintf("stop broker %d, copy the directory %v from the other brokers to its machine, and run "+
+		"`leat log repair --from COPY/%[2]v DATA-DIR/%[2]v` there, which combines their valid records", broker, v.partition)
+	if len(v.in(unreachable)) > 0 {
+		return fmt.Errorf("nothing was repaired, because no intact replica of %v is in sync: start all of its brokers %v, and run the command again. "+
+			"If that does not help, %s", v.partition, state.Replicas, combine)
+	}
+	return fmt.Errorf("nothing was repaired, because no intact replica of %v is in sync: %s", v.partition, combine)
 }
 
 // in returns the replicas in a state.

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"net/http"
@@ -9,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
@@ -27,9 +30,9 @@ type replicated struct {
 func newReplicated(t *testing.T, replicas int, opts ...brokertest.Option) *replicated {
 	t.Helper()
 	r := &replicated{dir: t.TempDir()}
-	r.cluster = brokertest.StartCluster(t, 3, append(opts, brokertest.Dir(r.dir), brokertest.Set("log.verify.enable", "false"),
+	r.cluster = brokertest.StartCluster(t, 3, append([]brokertest.Option{brokertest.Dir(r.dir), brokertest.Set("log.verify.enable", "false"),
 		brokertest.Set("broker.heartbeat.interval.ms", "250"), brokertest.Set("broker.session.timeout.ms", "2000"),
-		brokertest.Configure(func(c *broker.Config) { c.Admin = "127.0.0.1:0" }))...)
+		brokertest.Configure(func(c *broker.Config) { c.Admin = "127.0.0.1:0" })}, opts...)...)
 	r.leat = &leat{t: t, addr: strings.Join(r.cluster.Addrs(), ",")}
 	for i := range r.cluster.Size() {
 		r.ids = append(r.ids, r.cluster.Node(i).Running().NodeID())
@@ -71,12 +74,13 @@ func (r *replicated) path(id int32, name string) string {
 	return filepath.Join(r.dir, fmt.Sprint("node-", r.node(id)), name)
 }
 
-// flipBit damages the value of the first record of a replica.
-func (r *replicated) flipBit(id int32) {
+// flipBit damages a value in the log of a replica.
+func (r *replicated) flipBit(id int32, value string) {
 	r.t.Helper()
-	f, err := os.OpenFile(r.path(id, "orders-0/00000000000000000000.log"), os.O_WRONLY, 0)
+	f, err := os.OpenFile(r.path(id, "orders-0/00000000000000000000.log"), os.O_RDWR, 0)
 	if err == nil {
-		_, err = f.WriteAt([]byte{'?'}, 70)
+		data, _ := io.ReadAll(io.LimitReader(f, 4096))
+		_, err = f.WriteAt([]byte{value[0] ^ 1}, int64(bytes.Index(data, []byte(value))))
 		f.Close()
 	}
 	if err != nil {
@@ -111,7 +115,7 @@ func TestPartitionVerifyRepairsTheLeader(t *testing.T) {
 	if out := r.run("", "partition", "verify", "orders", "0"); strings.Count(out, " intact ") != 3 {
 		t.Errorf("before the damage:\n%s", out)
 	}
-	r.flipBit(leader)
+	r.flipBit(leader, "first")
 	r.refused("without --dry-run", "partition", "verify", "orders", "0", "--dry-run")
 	if out := r.run("", "partition", "verify", "orders", "0"); !strings.Contains(out, " repaired ") || !strings.Contains(out, ".log at offset 0: ") {
 		t.Errorf("after the damage:\n%s", out)
@@ -123,11 +127,61 @@ func TestPartitionVerifyRepairsTheLeader(t *testing.T) {
 
 	// Nothing is emptied if no replica is intact.
 	for _, id := range r.ids {
-		r.flipBit(id)
+		r.flipBit(id, "first")
 	}
-	r.refused("has no intact replica", "partition", "verify", "orders", "0")
+	r.refused("no intact replica", "partition", "verify", "orders", "0")
 	r.inSync(3)
 	r.refused("partition", "partition", "verify", "orders", "7")
+}
+
+// The background verification emptied each damaged replica, to copy it from one that was damaged in another place.
+func TestReplicasThatAreAllDamagedKeepTheirRecords(t *testing.T) {
+	slow.Test(t)
+	t.Parallel()
+	r := newReplicated(t, 3, brokertest.Set("replica.high.watermark.checkpoint.interval.ms", "10"),
+		brokertest.Set("log.verify.enable", "true"), brokertest.Set("log.verify.interval.ms", "1000"))
+	r.inSync(3)
+	values := []string{"first", "second", "third"}
+	for _, value := range values {
+		r.run(value+"\n", "produce", "orders")
+	}
+	for i, id := range r.ids {
+		r.cluster.Node(i).Stop()
+		r.flipBit(id, values[i])
+	}
+	r.cluster.Restart()
+	var leader int32
+	waitUntil(t, "the advice to combine the replicas", func() bool {
+		leader = r.inSync(1).Leader
+		_, err := r.try(t.Context(), "", "partition", "verify", "orders", "0")
+		return err != nil && strings.Contains(err.Error(), fmt.Sprintf("stop broker %d, copy", leader))
+	})
+	r.cluster.Node(r.node(leader)).Stop()
+	r.refused("--accept-loss", "log", "repair", r.path(leader, "orders-0"))
+	other := filepath.Join(t.TempDir(), "orders-0")
+	noError(t, os.CopyFS(other, os.DirFS(r.path(r.ids[(r.node(leader)+1)%3], "orders-0"))))
+	if out := r.run("", "log", "repair", "--from", other, r.path(leader, "orders-0")); strings.Contains(out, "missing") {
+		t.Errorf("the repair says\n%s", out)
+	}
+	r.cluster.Restart(r.node(leader))
+	r.inSync(3)
+	r.wantRecords("first\nsecond\nthird\n")
+}
+
+// A new replica fetched a damaged batch from the leader again and again, although a third replica was intact.
+func TestFollowerThatGetsADamagedBatchHasTheLeaderVerified(t *testing.T) {
+	slow.Test(t)
+	t.Parallel()
+	r := newReplicated(t, 3)
+	state := r.inSync(3)
+	absent := r.node(state.Replicas[2])
+	r.cluster.Node(absent).Stop()
+	r.inSync(2)
+	r.run("first\n", "produce", "orders")
+	r.flipBit(state.Leader, "first")
+	r.cluster.Restart(absent)
+	r.inSync(3)
+	r.wantRecords("first\n")
 }
 
 // An operator elects a replica that has missed records. The replica that has them returns later.
@@ -138,8 +192,17 @@ func TestRecordsThatAnUncleanElectionLostCanBeAppendedAgain(t *testing.T) {
 	replicas := r.inSync(2).Replicas
 	complete, behind := replicas[0], replicas[1]
 	r.run("a\n", "produce", "orders")
+
+	// The replica that falls behind gets the start of a transaction, but not its end.
+	producer, err := kgo.NewClient(kgo.SeedBrokers(r.cluster.Addrs()...), kgo.TransactionalID("shop"), kgo.DefaultProduceTopic("orders"))
+	noError(t, err)
+	defer producer.Close()
+	noError(t, producer.BeginTransaction())
+	noError(t, producer.ProduceSync(t.Context(), kgo.StringRecord("begun")).FirstErr())
 	r.cluster.Node(r.node(behind)).Stop()
 	r.inSync(1)
+	noError(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
+	waitUntil(t, "the marker", func() bool { return strings.Contains(r.run("", "txn", "list"), "CompleteCommit") })
 	r.run("b\nc\n", "produce", "orders")
 	r.cluster.Kill(r.node(complete))
 	r.cluster.Restart(r.node(behind))
@@ -150,18 +213,27 @@ func TestRecordsThatAnUncleanElectionLostCanBeAppendedAgain(t *testing.T) {
 
 	r.cluster.Restart(r.node(complete))
 	r.inSync(2)
-	r.wantRecords("a\nd\n")
 	kept, _ := filepath.Glob(r.path(complete, "truncated/*/orders-0"))
 	if len(kept) != 1 || !r.hasMetric(complete, "leat_truncated_logs 1") {
 		t.Fatalf("kept %q, or the metric does not show it", kept)
 	}
-	if out := r.run("", "log", "repair", "--dry-run", kept[0]); !strings.Contains(out, "2 records of orders-0, at the former offsets 1 to 2") {
+	if out := r.run("", "log", "repair", "--dry-run", kept[0]); !strings.Contains(out, "2 records of orders-0, at the former offsets 2 to 4") {
 		t.Errorf("the dry run says %q", out)
 	}
 	r.refused("--yes", "log", "repair", kept[0])
+	second := filepath.Join(t.TempDir(), "truncated", "time", "orders-0") // as another replica would have kept it
+	noError(t, os.CopyFS(second, os.DirFS(kept[0])))
 	r.run("", "log", "repair", "--yes", kept[0])
-	r.wantRecords("a\nd\nb\nc\n")
+	r.run("", "log", "repair", "--yes", second)
+	r.wantRecords("a\nbegun\nd\nb\nc\n")
 	if !r.hasMetric(complete, "leat_truncated_logs 0") {
 		t.Error("the alert continues after the repair")
+	}
+}
+
+func noError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -326,9 +326,18 @@ func (s *session) abortInPartition(ctx context.Context, a *abortFlags) error {
 			"`leat txn abort %s` aborts it now in all partitions, and --force only in this one",
 			owner.TxnID, time.Duration(owner.TimeoutMillis)*time.Millisecond, owner.TxnID)
 	}
+	if err := s.endTransaction(ctx, p, false); err != nil {
+		return err
+	}
+	return s.report(map[string]any{"aborted": p}, "aborted the transaction of producer %d, epoch %d, that started at offset %d of %s",
+		p.ProducerID, p.Epoch, *p.Start, at)
+}
+
+// endTransaction writes the marker that commits or aborts the open transaction of a producer in one partition.
+func (s *session) endTransaction(ctx context.Context, p producerJSON, commit bool) error {
 	var topics kadm.TopicsSet
 	topics.Add(p.Topic, p.Partition)
-	written, err := s.Admin().WriteTxnMarkers(ctx, kadm.TxnMarkers{ProducerID: p.ProducerID, ProducerEpoch: p.Epoch,
+	written, err := s.Admin().WriteTxnMarkers(ctx, kadm.TxnMarkers{ProducerID: p.ProducerID, ProducerEpoch: p.Epoch, Commit: commit,
 		CoordinatorEpoch: max(0, p.CoordinatorEpoch), Topics: topics}) // -1: no coordinator has ended a transaction here
 	if err == nil {
 		result, ok := written[p.ProducerID].Topics[p.Topic].Partitions[p.Partition]
@@ -337,10 +346,9 @@ func (s *session) abortInPartition(ctx context.Context, a *abortFlags) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("abort the transaction of producer %d in %s: %w", p.ProducerID, at, err)
+		return fmt.Errorf("end the transaction of producer %d in %s-%d: %w", p.ProducerID, p.Topic, p.Partition, err)
 	}
-	return s.report(map[string]any{"aborted": p}, "aborted the transaction of producer %d, epoch %d, that started at offset %d of %s",
-		p.ProducerID, p.Epoch, *p.Start, at)
+	return nil
 }
 
 // findProducer returns the producer of the open transaction that the flags select.

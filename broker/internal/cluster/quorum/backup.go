@@ -30,7 +30,7 @@ func (m *Member) backup() (Backup, error) {
 		return b, err
 	}
 	for _, name := range names {
-		if name == stateFile || name == formationFile || path.Ext(name) == checkpointSuffix {
+		if name == stateFile || name == EndFile || name == formationFile || path.Ext(name) == checkpointSuffix {
 			file := path.Join(m.cfg.Dir, name)
 			if b.Files[file], err = vfs.ReadFile(m.cfg.FS, file); err != nil {
 				return b, err

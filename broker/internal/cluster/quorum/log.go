@@ -77,12 +77,11 @@ func openDisk(cfg *Config) (*disk, *checkpoint, error) {
 		d.log.Close()
 		return nil, nil, fmt.Errorf("quorum: the metadata log is damaged: restore %s from a backup or another controller: %w", cfg.Dir, err)
 	}
-	if d.end, err = openLogEnd(cfg.FS, cfg.Dir); err != nil {
-		d.log.Close()
-		return nil, nil, err
+	if err = d.load(start, Replica{cfg.NodeID, cfg.Directory}); err == nil {
+		d.end, err = openLogEnd(cfg.FS, cfg.Dir)
 	}
-	if err := d.load(start, Replica{cfg.NodeID, cfg.Directory}); err != nil {
-		d.close()
+	if err != nil {
+		d.log.Close()
 		return nil, nil, err
 	}
 	return d, start, nil
@@ -90,9 +89,12 @@ func openDisk(cfg *Config) (*disk, *checkpoint, error) {
 
 func (d *disk) close() error { return errors.Join(d.log.Close(), d.end.file.Close()) }
 
-// beginVotes creates quorum-state before the first checkpoint, so that a later start can tell that it is lost.
+// beginVotes creates quorum-state and the EndFile before the first checkpoint, so that a later start can tell that one is lost.
 func beginVotes(cfg *Config) error {
 	if _, found, err := readVotes(cfg.FS, cfg.Dir); found || err != nil {
+		return err
+	}
+	if err := vfs.ReplaceFile(cfg.FS, cfg.Dir, EndFile, encodeLogEnd(0)); err != nil {
 		return err
 	}
 	return writeVotes(cfg.FS, cfg.Dir, 1, 0) // the term of the first checkpoint
@@ -113,8 +115,12 @@ func bootstrap(cfg *Config) (*checkpoint, error) {
 // load reads the entries after the checkpoint into memory.
 func (d *disk) load(start *checkpoint, self Replica) error {
 	first := int64(start.index) // offset of the entry after the checkpoint
-	if have := uint64(max(first, d.log.EndOffset())); have < d.end.entries && !mutant.Is(mutant.LostMetadataVotes) {
-		return fmt.Errorf("%w: its metadata log has %d entries, but had %d before", ErrOutdated, have, d.end.entries)
+	had, knowsEnd, err := readLogEnd(d.fs, d.dir)
+	if err != nil {
+		return err
+	}
+	if have := uint64(max(first, d.log.EndOffset())); have < had && !mutant.Is(mutant.LostMetadataVotes) {
+		return fmt.Errorf("%w: its metadata log has %d entries, but had %d before", ErrOutdated, have, had)
 	}
 	replaced, err := d.replaced(start)
 	if err != nil {
@@ -143,9 +149,12 @@ func (d *disk) load(start *checkpoint, self Replica) error {
 	if len(entries) > 0 {
 		term = max(term, entries[len(entries)-1].GetTerm())
 	}
+	alone := slices.Equal(start.voters.Voters, []uint64{self.raftID()}) && len(start.voters.VotersOutgoing) == 0 &&
+		!slices.ContainsFunc(entries, func(e *raftpb.Entry) bool { return e.GetType() != raftpb.EntryNormal })
+	if !knowsEnd && !alone {
+		return fmt.Errorf("%w: the file %s is missing or damaged, so the end of its metadata log may be too", ErrOutdated, EndFile)
+	}
 	if !found {
-		alone := slices.Equal(start.voters.Voters, []uint64{self.raftID()}) && len(start.voters.VotersOutgoing) == 0 &&
-			!slices.ContainsFunc(entries, func(e *raftpb.Entry) bool { return e.GetType() != raftpb.EntryNormal })
 		if !alone { // it could vote twice in a term
 			return fmt.Errorf("%w: the file %s with its last vote is missing", ErrOutdated, stateFile)
 		}

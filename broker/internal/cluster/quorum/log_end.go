@@ -16,7 +16,8 @@ import (
 // Raft relies on a voter to remember these. Suppose that A and B have committed an entry, and A loses the end of its
 // log in a crash. A would then vote for C, which never had the entry, and C would remove it from B. The log cannot
 // show that its own end is missing, so a second file does. It is synced after the entries and before the messages
-// that acknowledge them, and lowered before entries are removed. If it is lost itself, the log is still complete.
+// that acknowledge them, and lowered before entries are removed. If it is lost itself, the end of the log may be too, so a
+// node starts without it only if there is no other voter.
 const EndFile = "metadata-log-end"
 
 // logEnd is the open EndFile. It is overwritten in place, because a new file for each entry would need two syncs
@@ -26,14 +27,23 @@ type logEnd struct {
 	entries uint64 // as in the file
 }
 
+// readLogEnd returns the number in the file. found is false if that is missing or damaged.
+func readLogEnd(disk vfs.FS, dir string) (entries uint64, found bool, err error) {
+	data, err := vfs.ReadFile(disk, path.Join(dir, EndFile))
+	if len(data) == 12 && string(data) == string(encodeLogEnd(binary.BigEndian.Uint64(data))) {
+		return binary.BigEndian.Uint64(data), true, nil
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	return 0, false, err
+}
+
 // openLogEnd opens the file. It replaces one that is missing or damaged.
 func openLogEnd(disk vfs.FS, dir string) (*logEnd, error) {
 	e, name := &logEnd{}, path.Join(dir, EndFile)
-	data, err := vfs.ReadFile(disk, name)
-	switch {
-	case len(data) == 12 && string(data) == string(encodeLogEnd(binary.BigEndian.Uint64(data))):
-		e.entries = binary.BigEndian.Uint64(data)
-	case err == nil || errors.Is(err, fs.ErrNotExist):
+	entries, found, err := readLogEnd(disk, dir)
+	if e.entries = entries; err == nil && !found {
 		err = vfs.ReplaceFile(disk, dir, EndFile, encodeLogEnd(0))
 	}
 	if err == nil {

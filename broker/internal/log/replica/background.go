@@ -121,6 +121,7 @@ func (m *Manager) Compact() {
 		candidates = append(candidates, storage.CleanCandidate{Log: r.log, LastStable: stable, KeepDeletions: r.beingCopied(now)})
 	})
 	m.cleaner.CleanAll(now, candidates)
+	m.eachIntact("", func(r *Replica) error { return r.log.Damaged() }) // compaction may have found some
 }
 
 // Compaction returns the statistics of log compaction.

@@ -68,6 +68,8 @@ func (m *Manager) checkComplete(log *storage.Log, k key, replicas int) error {
 	case lost != nil && replicas == 1:
 		logger.Error().Err(lost).Msg("records of the only replica are lost, and consumers will not get them. Restore a backup if you need them")
 		return log.AcceptLoss()
+	case log.Unlisted() && replicas == 1:
+		return log.AcceptLoss()
 	case lost != nil:
 		_ = log.Fence(lost) // reported by Damaged
 		return log.Doubt()
@@ -78,6 +80,14 @@ func (m *Manager) checkComplete(log *storage.Log, k key, replicas int) error {
 		return log.Doubt()
 	}
 	return nil
+}
+
+// replaceUnlisted fences a log that may lack a segment, as soon as another replica is in sync to copy it from.
+func (r *Replica) replaceUnlisted() {
+	if r.log != nil && r.log.Unlisted() && r.Failure() == nil && r.replaceable() {
+		r.damaged(r.log.Fence(&storage.DamageError{File: r.log.Dir(), Offset: r.log.StartOffset(),
+			Err: errors.New("the list of its segments is lost, so a segment may be missing too")}))
+	}
 }
 
 // cut removes the records from an offset on. With reset it removes all, and the log continues at that offset. It

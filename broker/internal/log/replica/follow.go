@@ -10,14 +10,15 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/logcheck"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/mutant"
 )
 
 // FetchPoint is the position at which a follower continues.
 type FetchPoint struct {
 	LeaderEpoch int32 // epoch of the leader
-	// Offset is the end of the follower's log, which is synced up to there. It is -1 if the log is
-	// lost and must be copied again.
+	// Offset is the end of the follower's log, which is synced up to there. It is negative if the
+	// follower cannot continue there, see [verifyFirst].
 	Offset int64
 	// LastEpoch is the newest epoch in the log, or -1. It may have no records, if this broker led
 	// the partition in it.
@@ -66,8 +67,8 @@ func (r *Replica) following() (leader, epoch int32, ok bool) {
 // FetchPoint returns the position at which the log continues. epoch is the one that following
 // returned.
 func (r *Replica) FetchPoint(epoch int32) FetchPoint {
-	if r.Failure() != nil || r.log == nil || r.leaves() {
-		return FetchPoint{LeaderEpoch: epoch, Offset: -1, LastEpoch: -1, LogStart: -1}
+	if offset := r.stuckAt(epoch); offset < 0 {
+		return FetchPoint{LeaderEpoch: epoch, Offset: offset, LastEpoch: -1, LogStart: -1}
 	}
 	return FetchPoint{LeaderEpoch: epoch, Offset: r.log.EndOffset(), LastEpoch: r.log.LatestEpoch(), LogStart: r.log.StartOffset()}
 }
@@ -116,8 +117,10 @@ func (r *Replica) follow(asked FetchPoint, a *Followed, fx *Effects) (FollowResu
 	switch {
 	case !ok || epoch != asked.LeaderEpoch:
 		return FollowStale, nil
-	case asked.Offset < 0:
+	case asked.Offset == verifyFirst && a.Err == kerr.OffsetOutOfRange:
 		return r.copyAnew(a, leader, fx), nil
+	case asked.Offset < 0:
+		return FollowBackOff, nil
 	case r.log == nil || asked.Offset != r.log.EndOffset():
 		return FollowStale, nil
 	case a.Err == kerr.OffsetOutOfRange:
@@ -132,6 +135,11 @@ func (r *Replica) follow(asked FetchPoint, a *Followed, fx *Effects) (FollowResu
 		return FollowIdle, r.keepUp(a, fx)
 	}
 	if err := r.appendFetched(a.Records, fx); err != nil {
+		if errors.Is(err, record.ErrCRC) || errors.Is(err, record.ErrMagic) || errors.Is(err, record.ErrCorrupt) || errors.Is(err, record.ErrTruncated) {
+			r.mu.Lock()
+			r.gotInvalid = epoch + 1
+			r.mu.Unlock()
+		}
 		return FollowBackOff, err
 	}
 	return FollowGrew, r.keepUp(a, fx)
@@ -241,15 +249,15 @@ func (r *Replica) startOver(leaderStart, missing int64, fx *Effects) error {
 	return nil
 }
 
-// copyAnew empties a damaged log, so that it is copied again. It waits until the controller has
-// removed the replica from the ISR and from the replicas that are eligible to lead. Until then, the
-// log may be the last copy of acknowledged records.
+// copyAnew is called when the leader has verified its log. It empties a damaged log, so that it is copied again. That
+// must wait until the controller has removed the replica from the ISR and from the replicas that are eligible to lead.
+// Until then, the log may be the last copy of acknowledged records.
 func (r *Replica) copyAnew(a *Followed, leader int32, fx *Effects) FollowResult {
 	r.mu.Lock()
-	meta, failure := r.meta, r.failure
+	meta, failure, needed := r.meta, r.failure, r.mayBeElected()
+	r.gotInvalid = 0
 	r.mu.Unlock()
-	if r.log == nil || failure == nil || a.Err != kerr.OffsetOutOfRange ||
-		slices.Contains(slices.Concat(meta.ISR, meta.ELR, meta.LastKnownELR), r.manager.cfg.NodeID) {
+	if failure == nil || needed {
 		return FollowBackOff
 	}
 	// A damaged log cannot be compared with the leader's. That has all committed records, unless its election was unclean.

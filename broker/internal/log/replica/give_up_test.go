@@ -33,6 +33,10 @@ func TestDamagedLogIsKeptWhileItMayBeElected(t *testing.T) {
 	out := led("orders", 0, 2, 1, 2)
 	out.ISR = []int32{2}
 	w.apply(out)
+	asked = r.FetchPoint(1)
+	if result := r.Follow(asked, &Followed{Err: kerr.KafkaStorageError, DivergingEpoch: -1}); result != FollowBackOff || r.log.EndOffset() != 1 {
+		t.Errorf("before the leader has verified its log: %v, the log ends at %d", result, r.log.EndOffset())
+	}
 	if result := r.Follow(asked, lost); result != FollowMoved || r.log.EndOffset() != 0 || r.Failure() != nil {
 		t.Errorf("a replica that cannot lead: %v, its log ends at %d, failure %v", result, r.log.EndOffset(), r.Failure())
 	}

@@ -144,7 +144,7 @@ func (p *Partition) maybeInSync(id int32) bool {
 }
 
 // FollowerFetched handles a fetch of a follower. Its log matches this one up to offset and is
-// synced up to there. An offset of -1 says that its log is lost. Fetches of brokers without a
+// synced up to there. A negative offset says that its log is lost. Fetches of brokers without a
 // replica and of earlier registrations are ignored.
 func (p *Partition) FollowerFetched(id int32, brokerEpoch, offset int64, now time.Time, fx *Effects) {
 	i := slices.IndexFunc(p.followers, func(f follower) bool { return f.id == id })

@@ -335,6 +335,7 @@ func (m *Manager) become(t *metadata.Topic, p *metadata.Partition) {
 	before, epoch := r.Role(), r.leaderEpoch()
 	r.checkEpochs(p)
 	r.become(p)
+	r.replaceUnlisted()
 	m.reports.noteLeader(r, p.Leader)
 	m.follow(r)
 	m.tell(r, before, epoch)

@@ -164,6 +164,12 @@ func (r *Replica) ReadFollower(q partition.ReadRequest, replica int32, brokerEpo
 		}
 		result.HighWatermark, result.Position = p.HighWatermark(), p.Position()
 	})
+	if q.Offset == verifyFirst && !r.vouch(replica) {
+		result.Err = kerr.OffsetNotAvailable
+	}
+	if result.Err == nil && r.log.Unlisted() {
+		result.LogStart = 0 // followers must not delete a segment that this log may have lost
+	}
 	if result.Err != nil || throttled && r.manager.leading.wait(at) > 0 {
 		return result
 	}

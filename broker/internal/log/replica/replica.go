@@ -44,7 +44,10 @@ type Replica struct {
 	expires   time.Time           // value of deadline, or zero
 	meta      *metadata.Partition // the last metadata that was applied
 	check     requestedCheck
-	committed int64 // the high watermark of the last run, see committed.go
+	source    sourceCheck
+	// gotInvalid is one more than the epoch of the leader that has sent an invalid batch, until that has verified its log.
+	gotInvalid int32
+	committed  int64 // the high watermark of the last run, see committed.go
 
 	fetched atomic.Pointer[followed] // set by the fetcher that copies it
 

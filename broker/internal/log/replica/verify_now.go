@@ -14,19 +14,23 @@ import (
 // verification does. An operator can then have one partition verified at once. The repair is a second step, because
 // it empties the log: the operator's command first makes sure that another replica is intact.
 
-// requestedCheck is the last verification of a replica that an operator has asked for.
+// requestedCheck is the last verification of a replica that an operator or a follower has asked for.
 type requestedCheck struct {
 	state   logcheck.State // empty before the first one
 	bytes   int64
 	problem error
 	step    Deadline
+
+	began, ended time.Time
 }
 
 // Check applies an action of an operator, and returns the state afterwards. It does not wait for the disk.
 func (r *Replica) Check(action logcheck.Action) logcheck.Replica {
 	switch action {
 	case logcheck.Verify:
-		r.beginCheck()
+		r.mu.Lock()
+		r.beginCheck(&r.check)
+		r.mu.Unlock()
 	case logcheck.Repair:
 		r.repair()
 	}
@@ -49,16 +53,14 @@ func (r *Replica) Check(action logcheck.Action) logcheck.Replica {
 	return status
 }
 
-func (r *Replica) beginCheck() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	c := &r.check
+// beginCheck starts a verification, unless it is running. The caller holds mu.
+func (r *Replica) beginCheck(c *requestedCheck) {
 	if c.state == logcheck.Verifying {
 		return
 	}
-	c.state, c.bytes, c.problem = logcheck.Verifying, 0, nil
+	c.state, c.bytes, c.problem, c.began = logcheck.Verifying, 0, nil, r.manager.clock.Now()
 	if r.failure != nil {
-		c.end(r.failure)
+		c.end(r.failure, c.began)
 		return
 	}
 	verifier := r.log.Verifier()
@@ -69,15 +71,15 @@ func (r *Replica) beginCheck() {
 		if c.bytes += n; !done && err == nil {
 			return 0
 		}
-		if c.end(errors.Join(err, r.failure)); err != nil && c.state == logcheck.Damaged {
+		if c.end(errors.Join(err, r.failure), r.manager.clock.Now()); err != nil && c.state == logcheck.Damaged {
 			r.manager.verifier.damage.Add(1)
 		}
 		return -1
 	})
 }
 
-func (c *requestedCheck) end(err error) {
-	switch c.problem = err; {
+func (c *requestedCheck) end(err error, now time.Time) {
+	switch c.problem, c.ended = err, now; {
 	case err == nil:
 		c.state = logcheck.Intact
 	case errors.Is(err, storage.ErrDamaged):

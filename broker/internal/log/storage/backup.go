@@ -84,6 +84,9 @@ func (c *logBackup) begin() error {
 	}
 	c.truncations, c.end = l.truncations, l.end.Load()
 	c.files = map[string][]byte{epochCheckpointName: l.epochs.encode(), logStartName: encodeOffset(l.topic, l.partition, l.start.Load())}
+	if len(l.segments) > 1 && !l.Unlisted() {
+		c.files[inventoryName] = l.inventory()
+	}
 	if l.gaps.Load() {
 		c.files[cleanerCheckpointName] = encodeOffset(l.topic, l.partition, max(l.cleanedTo, 0))
 	}

@@ -438,7 +438,11 @@ func decodeTopicID(data []byte) (id [16]byte, err error) {
 
 // readTopicID returns the topic id of a log on disk, or zero if the file is missing.
 func (d *Directory) readTopicID(name string) (id [16]byte, err error) {
-	data, err := vfs.ReadSmallFile(d.env.FS, path.Join(d.root, name, partitionMetadata), maxPartitionMetadata)
+	return readTopicID(d.env.FS, path.Join(d.root, name))
+}
+
+func readTopicID(disk vfs.FS, dir string) (id [16]byte, err error) {
+	data, err := vfs.ReadSmallFile(disk, path.Join(dir, partitionMetadata), maxPartitionMetadata)
 	if errors.Is(err, fs.ErrNotExist) {
 		return id, nil
 	}
@@ -449,7 +453,7 @@ func (d *Directory) readTopicID(name string) (id [16]byte, err error) {
 		err = fmt.Errorf("%w: %w", errTopicID, err)
 	}
 	if err != nil {
-		return id, fmt.Errorf("storage: read %s of %s: %w", partitionMetadata, path.Join(d.root, name), err)
+		return id, fmt.Errorf("storage: read %s of %s: %w", partitionMetadata, dir, err)
 	}
 	return id, nil
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
@@ -16,23 +17,28 @@ import (
 //
 //	<base offset> <size in bytes> crc=<CRC-32C of the rest, in hex>
 //
-// It is removed before full segments are replaced, split or truncated, and written again afterwards. A log without
-// the file proves nothing, and gets a new one when it is opened.
+// It is removed before full segments are replaced, split or truncated, and written again afterwards. A log that is
+// opened without the file cannot prove that it is complete, see [Log.Unlisted].
 const inventoryName = "segments-checkpoint"
 
-// takeInventory lists the full segments, durably. The caller holds mu or has the only reference to the log.
-func (l *Log) takeInventory() error {
+// inventory returns the content of the file. The caller holds mu or has the only reference to the log.
+func (l *Log) inventory() []byte {
 	full := l.segments[:len(l.segments)-1]
-	if len(full) == 0 {
-		return l.dropInventory()
-	}
 	data := appendCheckpointHeader(nil, len(full))
 	for _, s := range full {
 		entry := fmt.Sprintf("%d %d", s.base, s.size.Load())
 		data = fmt.Appendf(data, "%s %s\n", entry, sumOf(entry))
 	}
+	return data
+}
+
+// takeInventory lists the full segments, durably. The caller holds mu or has the only reference to the log.
+func (l *Log) takeInventory() error {
+	if len(l.segments) == 1 {
+		return l.dropInventory()
+	}
 	// On a full disk, an older list stays. It lacks the newest segments, and is otherwise right.
-	if err := vfs.ReplaceFile(&l.fs, l.dir, inventoryName, data); !errors.Is(err, vfs.ErrNoSpace) {
+	if err := vfs.ReplaceFile(&l.fs, l.dir, inventoryName, l.inventory()); !errors.Is(err, vfs.ErrNoSpace) {
 		return err
 	}
 	return nil
@@ -48,9 +54,23 @@ func (l *Log) dropInventory() error {
 	return l.fs.SyncDir(l.dir)
 }
 
-// checkInventory returns the listed segments from start on that are missing or too short. found is false if there is
-// no valid list.
-func (l *Log) checkInventory(start int64) (lost []*DamageError, found bool, err error) {
+// checkInventory returns the segments that are missing or too short. first is the base of the first one that exists.
+// found is false if there is no valid list.
+func (l *Log) checkInventory(first int64) (lost []*DamageError, found bool, err error) {
+	start, hasStart, err := l.readOffset(logStartName)
+	if err != nil {
+		return nil, false, err
+	}
+	lost, found, err = l.checkListed(start)
+	// The start is stored before any segment below it is removed.
+	if hasStart && first > start && (len(lost) == 0 || lost[0].Offset > start) {
+		lost = slices.Insert(lost, 0, &DamageError{File: l.dir, Offset: start, Err: errors.New("the first segment is missing")})
+	}
+	return lost, found, err
+}
+
+// checkListed is checkInventory for the listed segments from start on.
+func (l *Log) checkListed(start int64) (lost []*DamageError, found bool, err error) {
 	data, err := l.readIfExists(inventoryName)
 	if data == nil || err != nil {
 		return nil, false, err
@@ -87,15 +107,26 @@ func (l *Log) checkInventory(start int64) (lost []*DamageError, found bool, err 
 
 // loadInventory compares the list with the segments. Call it after the recovery, with the start from the checkpoint.
 func (l *Log) loadInventory(start int64) error {
-	lost, found, err := l.checkInventory(start)
-	if len(lost) > 0 {
+	first := l.segments[0].base
+	lost, found, err := l.checkInventory(first)
+	switch {
+	case len(lost) > 0:
 		l.lost.Store(lost[0])
-	}
-	if err != nil || found || len(l.segments) == 1 || l.Damaged() != nil {
+		return nil
+	case err != nil || found || l.Damaged() != nil:
 		return err
+	case l.env.directory != nil && (first > start || len(l.segments) > 1 && l.mayHaveGaps()):
+		l.unlisted.Store(true)
+		return l.Doubt()
+	case len(l.segments) == 1:
+		return nil
 	}
 	return l.takeInventory()
 }
+
+// Unlisted reports whether the log was opened without its list of segments, and its offsets cannot show that none is
+// missing. Usually none is. The log can be used, but should be replaced by a copy of another replica if there is one.
+func (l *Log) Unlisted() bool { return l.unlisted.Load() }
 
 // LostSegment describes a full segment that was missing or too short when the log was opened, or returns nil. The
 // other segments can be used. Call [Log.Fence] if another replica can replace the log, and otherwise [Log.AcceptLoss].
@@ -106,5 +137,9 @@ func (l *Log) AcceptLoss() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lost.Store(nil)
+	l.unlisted.Store(false)
+	if err := l.writeOffset(logStartName, l.start.Load(), true); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
+		return err
+	}
 	return l.takeInventory()
 }

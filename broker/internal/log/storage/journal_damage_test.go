@@ -281,7 +281,7 @@ func TestRepairAfterADamagedJournal(t *testing.T) {
 	crashed := s.disk.Crash(nil)
 	h := s.rounds()[1]
 	s.flip(crashed, h, h.start+80)
-	result, err := Repair(testEnv(crashed), "data", "topic0-0", false)
+	result, err := Repair(testEnv(crashed), "data", "topic0-0", RepairOptions{})
 	if err != nil || !slices.Equal(result.Missing, []Missing{{3, 4, "damaged or absent"}}) || !strings.Contains(result.Journal, "kept in data/damaged/journal-") {
 		t.Fatalf("%+v, %v", result, err)
 	}

@@ -63,6 +63,7 @@ type Log struct {
 	fenced   atomic.Pointer[fencedError]
 	damage   atomic.Pointer[DamageError]
 	lost     atomic.Pointer[DamageError] // see LostSegment
+	unlisted atomic.Bool                 // see Unlisted
 	unread   atomic.Pointer[error]       // see Unreadable
 	doubtful atomic.Bool                 // see Doubtful
 	gaps     atomic.Bool                 // offsets may be missing, whatever the configuration says

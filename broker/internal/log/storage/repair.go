@@ -22,7 +22,8 @@ const (
 // Repaired is the result of [Repair].
 type Repaired struct {
 	Missing   []Missing      // sorted by offset
-	Segments  []*DamageError // full segments that are missing or too short; their offsets may not be in Missing
+	Segments  []*DamageError // full segments that are missing or too short
+	Borrowed  int64          // number of records that were taken from copies
 	Corrected []string       // damage that cost no records
 	Journal   string         // why a damaged journal may have cost records, also after the last known offset
 	Original  string         // where the damaged log is now; empty if it was not replaced
@@ -36,13 +37,28 @@ type Missing struct {
 
 // Damaged reports whether there was anything to repair.
 func (r *Repaired) Damaged() bool {
-	return len(r.Missing)+len(r.Segments)+len(r.Corrected) > 0 || r.Journal != ""
+	return len(r.Missing)+len(r.Segments)+len(r.Corrected) > 0 || r.Borrowed > 0 || r.Journal != ""
 }
+
+// RepairOptions are the options of [Repair].
+type RepairOptions struct {
+	// Copies are directories of the same partition, from which missing records are taken.
+	Copies []string
+	// DryRun only finds the damage.
+	DryRun bool
+	// AcceptLoss allows holes in a log that has other replicas.
+	AcceptLoss bool
+}
+
+// ErrOthersMayHaveIt says that a log was not repaired, because other replicas may have what it lacks. If it led with
+// its holes, consumers would miss these records, and a follower that copied it would lose them.
+var ErrOthersMayHaveIt = errors.New("other replicas may have the missing records")
 
 // Repair replaces a damaged log in the data directory root with its valid batches. Batches without
 // records fill the holes, as after a compaction, so no offset is used twice. After a crash, the directory
-// has either the old or the new log. Repair needs memory for a segment and disk space for the log.
-func Repair(env Env, root, name string, dryRun bool) (result Repaired, err error) {
+// has either the old or the new log. Repair needs memory for a segment and for what it takes from copies, and
+// disk space for the log.
+func Repair(env Env, root, name string, options RepairOptions) (result Repaired, err error) {
 	if _, _, ok := parseLogDir(name); !ok {
 		return result, fmt.Errorf("storage: %q is not a partition: name a directory <topic>-<partition>", name)
 	}
@@ -55,23 +71,6 @@ func Repair(env Env, root, name string, dryRun bool) (result Repaired, err error
 	if err != nil {
 		return result, err
 	}
-	// The first pass finds the damage, and decides the outcome of the transactions that it affects.
-	transactions, err := openFates(s)
-	if err != nil {
-		return result, err
-	}
-	result.Corrected, err = s.walk(func(b record.Batch, _ bool) error { transactions.note(b); return nil }, func(h hole) error {
-		result.Missing = append(result.Missing, Missing{h.from, h.to, "damaged or absent"})
-		result.Missing = append(result.Missing, transactions.cross(h)...)
-		return nil
-	})
-	if err != nil {
-		return result, err
-	}
-	if result.Segments, _, err = s.log.checkInventory(s.start); err != nil {
-		return result, err
-	}
-	slices.SortFunc(result.Missing, func(a, b Missing) int { return cmp.Compare(a.From, b.From) })
 	id, err := d.readTopicID(name)
 	if errors.Is(err, errTopicID) {
 		id = [16]byte{}
@@ -79,13 +78,15 @@ func Repair(env Env, root, name string, dryRun bool) (result Repaired, err error
 	} else if err != nil {
 		return result, err
 	}
-	if reason, err := s.log.readIncomplete(); err != nil {
+	transactions, err := s.assess(id, options.Copies, &result)
+	if err != nil || options.DryRun || !result.Damaged() {
 		return result, err
-	} else if reason != nil {
-		result.Journal = reason.Error()
 	}
-	if dryRun || !result.Damaged() {
-		return result, nil
+	// Only logs with other replicas are in this checkpoint.
+	if len(result.Missing) > 0 && !options.AcceptLoss && slices.ContainsFunc(d.ReadCommitted(), func(c Committed) bool {
+		return fmt.Sprintf("%s-%d", c.Topic, c.Partition) == name
+	}) {
+		return result, ErrOthersMayHaveIt
 	}
 	fresh := path.Join(root, repairingName, name)
 	err = makeDir(env.FS, fresh)
@@ -99,6 +100,42 @@ func Repair(env Env, root, name string, dryRun bool) (result Repaired, err error
 		result.Original, err = d.setAside(name)
 	}
 	return result, errors.Join(err, d.finishRepair())
+}
+
+// assess takes what it can from copies, and describes the remaining damage in result. It decides the outcome of the
+// transactions that the damage affects.
+func (s *salvage) assess(id [16]byte, copies []string, result *Repaired) (*fates, error) {
+	for _, dir := range copies {
+		holes, err := s.holes()
+		if err == nil {
+			err = s.borrow(dir, id, holes)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	for _, b := range s.borrowed {
+		result.Borrowed += int64(b.Count())
+	}
+	transactions, err := openFates(s)
+	if err != nil {
+		return nil, err
+	}
+	corrected, err := s.walk(func(b record.Batch, _ bool) error { transactions.note(b); return nil }, func(h hole) error {
+		result.Missing = append(result.Missing, Missing{h.from, h.to, "damaged or absent"})
+		result.Missing = append(result.Missing, transactions.cross(h)...)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	slices.SortFunc(result.Missing, func(a, b Missing) int { return cmp.Compare(a.From, b.From) })
+	result.Segments, result.Corrected = s.lost, append(corrected, result.Corrected...)
+	reason, err := s.log.readIncomplete()
+	if reason != nil {
+		result.Journal = reason.Error()
+	}
+	return transactions, err
 }
 
 // release closes a directory without open logs. It does not mark it as clean if the logs still need a recovery.
@@ -119,7 +156,7 @@ func rebuild(env Env, dir string, s *salvage, transactions *fates) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, l.Close()) }()
-	if err := l.ResetTo(s.bases[0]); err != nil {
+	if err := l.ResetTo(s.from); err != nil {
 		return err
 	}
 	timestamp := int64(0) // of the last batch, so that a hole does not change retention

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"math/bits"
+	"slices"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/record"
@@ -14,6 +15,9 @@ type salvage struct {
 	log              *Log // not open: it only has the checkpoints
 	bases, snapshots []int64
 	start            int64
+	from             int64          // base of the first segment, even if that is lost
+	lost             []*DamageError // full segments that are missing or too short
+	borrowed         []record.Batch // from other copies, sorted; see repair_borrow.go
 	// derived is the offset below which the transaction indexes, snapshots and epochs on disk are complete.
 	derived int64
 }
@@ -60,6 +64,12 @@ func openSalvage(env *Env, dir string) (*salvage, error) {
 	if err := l.loadCleaned(); err != nil {
 		return nil, err
 	}
+	if s.lost, _, err = l.checkInventory(s.bases[0]); err != nil {
+		return nil, err
+	}
+	if s.from = s.bases[0]; len(s.lost) > 0 {
+		s.from = min(s.from, s.lost[0].Offset)
+	}
 	return s, l.loadEpochs()
 }
 
@@ -71,11 +81,15 @@ type salvageWalk struct {
 	next      int64 // offset after the last batch or hole
 	epoch     int32 // of the last batch
 	corrected []string
+	pending   []record.Batch // the rest of borrowed
 }
 
 // walk calls visit and miss in the order of the offsets. It returns what it has corrected in the batches.
 func (s *salvage) walk(visit func(b record.Batch, firstOfSegment bool) error, miss func(hole) error) ([]string, error) {
-	w := salvageWalk{salvage: s, visit: visit, miss: miss, next: s.bases[0]}
+	w := salvageWalk{salvage: s, visit: visit, miss: miss, next: s.from, pending: s.borrowed}
+	if err := w.reach(s.bases[0], nil, false); err != nil {
+		return nil, err
+	}
 	for i, base := range s.bases {
 		data, err := vfs.ReadFile(s.log.env.FS, s.log.path(segmentName(base, logSuffix)))
 		if err != nil {
@@ -142,7 +156,7 @@ func (w *salvageWalk) segment(data []byte, end int64, last bool) error {
 func (w *salvageWalk) reach(offset int64, skipped []byte, endOfLog bool) error {
 	h := hole{from: w.next, to: offset, absent: len(skipped) == 0}
 	w.next = max(w.next, offset)
-	if h.from >= h.to || len(skipped) == 0 && w.log.gaps.Load() && !endOfLog {
+	if h.from >= h.to || len(skipped) == 0 && w.log.gaps.Load() && !endOfLog && !w.lostIn(h) {
 		return nil
 	}
 	if len(skipped) >= record.HeaderSize {
@@ -152,7 +166,15 @@ func (w *salvageWalk) reach(offset int64, skipped []byte, endOfLog bool) error {
 			(int64(b.Count()) == offsets || int64(b.LastOffsetDelta())+1 == offsets)
 		h.data = h.data || len(skipped) == b.Size() && b.Size() < record.MarkerSize
 	}
-	return w.miss(h)
+	return w.fill(h)
+}
+
+// lostIn reports whether a gap is the place of a missing segment, or of the tail of one that is too short.
+func (s *salvage) lostIn(h hole) bool {
+	return slices.ContainsFunc(s.lost, func(l *DamageError) bool {
+		i, _ := slices.BinarySearch(s.bases, l.Offset+1)
+		return i < len(s.bases) && s.bases[i] == h.to
+	})
 }
 
 // place returns the base offset of a batch, which its checksum does not cover, or false if the neighbors

@@ -148,7 +148,7 @@ func (p *patient) repair(t *testing.T, what, file string, content []byte) (missi
 		}
 	}()
 	disk := p.disk(t, file, content)
-	r, err := Repair(testEnv(disk), "data", "topic-0", false)
+	r, err := Repair(testEnv(disk), "data", "topic-0", RepairOptions{})
 	succeed(t, err)
 	if kept, _ := vfs.ReadFile(disk, path.Join(r.Original, file)); r.Damaged() && !bytes.Equal(kept, content) {
 		t.Error("the original is gone")
@@ -227,7 +227,7 @@ func TestRepairOfDestroyedBatches(t *testing.T) {
 		}
 		p.repair(t, "a segment is gone", p.batches[8].file, nil)
 		p.repair(t, "topic id", partitionMetadata, []byte("x"))
-		if r, err := Repair(testEnv(p.disk(t, "", nil)), "data", "topic-0", false); err != nil || r.Damaged() || r.Original != "" {
+		if r, err := Repair(testEnv(p.disk(t, "", nil)), "data", "topic-0", RepairOptions{}); err != nil || r.Damaged() || r.Original != "" {
 			t.Errorf("repair of a healthy log: %+v, %v", r, err)
 		}
 	}
@@ -260,10 +260,10 @@ func TestRepairSurvivesCrashes(t *testing.T) {
 				return errors.New("power failure")
 			}
 			return nil
-		})), "data", "topic-0", false)
+		})), "data", "topic-0", RepairOptions{})
 		done = left >= 0
 		disk = disk.Crash(rand.New(rand.NewPCG(uint64(limit), 0)))
-		if _, err := Repair(Env{FS: disk, Now: time.Now}, "data", "topic-0", false); err != nil {
+		if _, err := Repair(Env{FS: disk, Now: time.Now}, "data", "topic-0", RepairOptions{}); err != nil {
 			t.Fatalf("after %d operations: %v", limit, err)
 		}
 		p.check(t, disk, []Missing{{From: b.BaseOffset(), To: b.NextOffset()}})

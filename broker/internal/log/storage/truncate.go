@@ -391,6 +391,7 @@ func (l *Log) restartAt(offset int64, keep string) error {
 		}
 	}
 	l.lost.Store(nil)
+	l.unlisted.Store(false)
 	if err := l.removeSnapshots(-1, math.MaxInt64); err != nil {
 		return err
 	}

@@ -39,7 +39,6 @@ var brokerBugs = []bug{
 	{mutant.JournalEndsAtDamage, 100},
 	{mutant.DoubtfulLogLeads, 600},
 	{mutant.CrashedReplicaTrusted, 100},
-	{mutant.LostMetadataVotes, 300},
 	{mutant.UnconfirmedISRCommits, 300},
 	{mutant.FollowerAckBeforeSync, 100},
 	{mutant.NoEpochCheck, 30},

@@ -22,6 +22,7 @@ var tested = []struct {
 	flags    []string
 }{
 	{mutant.JoinsBelowEpochStart, "broker/internal/log/replica", "TestPartitionScripts", nil},
+	{mutant.LostMetadataVotes, "broker/brokertest", "TestNodeThatLostRaftStateMustRejoin/log", nil},
 	{mutant.JournalTrustsNames, "broker/internal/log/storage", "TestDamagedJournalRestoresNoRemovedRecords", nil},
 	{mutant.SnapshotForgetsEpochs, "broker/internal/log/storage", "TestProducersAreRemembered", nil},
 	{mutant.CompactionForgetsSequences, "broker/internal/log/storage", "TestProducersAreRemembered", nil},

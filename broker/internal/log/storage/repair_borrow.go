@@ -1,0 +1,110 @@
+package storage
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"path"
+	"slices"
+
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// A repair can take the records that a log has lost from a copy of it: another replica or a backup. The copy may be
+// damaged too, or end early. Two things make a batch of it unfit:
+//
+//   - The copy can have other records at the same offsets, which a former leader wrote and which were never committed.
+//     An offset and a leader epoch identify a record and all before it, so the epochs must agree.
+//   - Compaction may have removed a tombstone or a marker from one log, while the other still has the record that it
+//     deleted or aborted. Together they would bring that record back.
+
+// errUnfit says that a copy cannot be used to repair a log.
+var errUnfit = errors.New("cannot take records from")
+
+// borrow takes batches that lie in holes from the log in dir. id is the topic id of this log, or zero.
+func (s *salvage) borrow(dir string, id [16]byte, holes []hole) error {
+	if path.Base(dir) != path.Base(s.log.dir) {
+		return fmt.Errorf("%w %s: name a directory of the same partition, %s", errUnfit, dir, path.Base(s.log.dir))
+	}
+	other, err := openSalvage(s.log.env, dir)
+	if err != nil {
+		return err
+	}
+	if otherID, err := readTopicID(s.log.env.FS, dir); err == nil && id != [16]byte{} && otherID != id {
+		return fmt.Errorf("%w %s, which belongs to another topic of the same name: leave it out", errUnfit, dir)
+	}
+	removedBelow, err := s.removedBelow(other)
+	if err != nil || len(holes) == 0 {
+		return err
+	}
+	next := other.from
+	take := func(b record.Batch, h hole) error {
+		switch known := s.log.epochs.at(b.BaseOffset()); {
+		case known >= 0 && known != b.LeaderEpoch():
+		case known < 0 && (s.log.epochs.at(h.to) < 0 || s.log.epochs.at(h.to) != other.log.epochs.at(h.to)):
+		case h.from < removedBelow:
+			return fmt.Errorf("%w %s: compaction has removed deletions up to offset %d, so deleted keys could return. Leave it out", errUnfit, dir, removedBelow)
+		default:
+			s.borrowed = append(s.borrowed, slices.Clone(b))
+		}
+		return nil
+	}
+	_, err = other.walk(func(b record.Batch, _ bool) error {
+		gap := next
+		next = b.NextOffset()
+		for _, h := range holes {
+			// What compaction has removed from the copy is not lost.
+			if from, to := max(gap, h.from), min(b.BaseOffset(), h.to); from < to && to-from <= math.MaxInt32 {
+				if err := take(record.Placeholder(from, to, max(other.log.epochs.at(from), 0), b.MaxTimestamp()), h); err != nil {
+					return err
+				}
+			}
+			// Without compaction, a batch without records is the hole of an earlier repair.
+			if h.from <= b.BaseOffset() && b.NextOffset() <= h.to && (b.Count() > 0 || other.log.gaps.Load()) {
+				return take(b, h)
+			}
+		}
+		return nil
+	}, func(h hole) error { next = h.to; return nil })
+	slices.SortFunc(s.borrowed, func(a, b record.Batch) int { return cmp.Compare(a.BaseOffset(), b.BaseOffset()) })
+	return err
+}
+
+// removedBelow returns the offset below which this log or another one may lack tombstones or markers.
+func (s *salvage) removedBelow(other *salvage) (below int64, err error) {
+	for _, l := range []*Log{s.log, other.log} {
+		l.end.Store(math.MaxInt64) // the answer if the checkpoint is damaged
+		if err := l.loadRemoved(); err != nil {
+			return 0, err
+		}
+		below = max(below, l.removedBelow.Load())
+	}
+	return below, nil
+}
+
+// fill visits the borrowed batches of a hole, and reports the parts that are still missing.
+func (w *salvageWalk) fill(h hole) error {
+	for ; len(w.pending) > 0 && w.pending[0].BaseOffset() < h.to; w.pending = w.pending[1:] {
+		b := w.pending[0]
+		if b.BaseOffset() > h.from {
+			if err := w.miss(hole{from: h.from, to: b.BaseOffset(), absent: h.absent}); err != nil {
+				return err
+			}
+		}
+		h.from, h.data, w.epoch = b.NextOffset(), false, max(w.epoch, b.LeaderEpoch())
+		if err := w.visit(b, slices.ContainsFunc(w.lost, func(l *DamageError) bool { return l.Offset == b.BaseOffset() })); err != nil {
+			return err
+		}
+	}
+	if h.from == h.to {
+		return nil
+	}
+	return w.miss(h)
+}
+
+// holes returns the ranges of offsets that are still missing.
+func (s *salvage) holes() (list []hole, err error) {
+	_, err = s.walk(func(record.Batch, bool) error { return nil }, func(h hole) error { list = append(list, h); return nil })
+	return list, err
+}

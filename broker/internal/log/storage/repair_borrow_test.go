@@ -1,0 +1,116 @@
+package storage
+
+import (
+	"bytes"
+	"errors"
+	"path"
+	"testing"
+
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+)
+
+// replicatedLog returns a closed directory whose log has other replicas, the names of its full segments and its
+// batches. Two copies of the log are in one/orders-0 and two/orders-0.
+func replicatedLog(t *testing.T, compacted bool) (disk *vfs.Mem, full []string, batches []byte) {
+	t.Helper()
+	disk = vfs.NewMem()
+	d, l := logOfSegments(t, disk)
+	for _, s := range l.segments[:len(l.segments)-1] {
+		full = append(full, path.Base(s.file.name()))
+	}
+	batches = readAll(t, l)
+	if compacted {
+		mustSucceed(t, l.allowGaps())
+	}
+	mustSucceed(t, d.WriteCommitted([]Committed{{LogID{Topic: "orders"}, 60}}))
+	mustSucceed(t, d.Close())
+	names, err := disk.List("data/orders-0")
+	mustSucceed(t, err)
+	for _, dir := range []string{"one/orders-0", "two/orders-0"} {
+		mustSucceed(t, disk.MkdirAll(dir))
+		for _, name := range names {
+			data, err := vfs.ReadFile(disk, path.Join("data/orders-0", name))
+			mustSucceed(t, errors.Join(err, vfs.WriteFile(disk, path.Join(dir, name), data, true)))
+		}
+	}
+	return disk, full, batches
+}
+
+func mustSucceed(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Each copy has one half of the segment that the log has lost.
+func TestRepairCombinesDamagedCopies(t *testing.T) {
+	for _, compacted := range []bool{false, true} {
+		intact, full, want := replicatedLog(t, compacted)
+		for _, name := range full {
+			for _, missing := range []bool{true, false} {
+				disk := intact.Kill()
+				if truncateFile(t, disk, "data/orders-0/"+name, 0); missing {
+					mustSucceed(t, disk.Remove("data/orders-0/"+name))
+				}
+				flipBit(t, disk, "one/orders-0/"+name, 100, 1)
+				truncateFile(t, disk, "two/orders-0/"+name, fileSize(t, disk, "two/orders-0/"+name)-1)
+				for _, copies := range [][]string{nil, {"one/orders-0"}} {
+					if _, err := Repair(testEnv(disk), "data", "orders-0", RepairOptions{Copies: copies}); !errors.Is(err, ErrOthersMayHaveIt) {
+						t.Fatalf("%s, missing %v, compacted %v: a repair from %v returns %v", name, missing, compacted, copies, err)
+					}
+				}
+				r, err := Repair(testEnv(disk), "data", "orders-0", RepairOptions{Copies: []string{"one/orders-0", "two/orders-0"}})
+				mustSucceed(t, err)
+				if got := readAll(t, mustLog(t, mustOpenDirectory(t, disk), "orders", 0, 1)); !bytes.Equal(got, want) {
+					t.Errorf("%s, missing %v, compacted %v: the log has other batches than before: %+v", name, missing, compacted, r)
+				}
+			}
+		}
+	}
+}
+
+// If the start moved, the followers would delete their copies of the lost segment.
+func TestRepairKeepsTheStartOfTheLog(t *testing.T) {
+	disk, full, _ := replicatedLog(t, false)
+	mustSucceed(t, disk.Remove("data/orders-0/"+full[0]))
+	r, err := Repair(testEnv(disk), "data", "orders-0", RepairOptions{AcceptLoss: true})
+	mustSucceed(t, err)
+	if l := mustLog(t, mustOpenDirectory(t, disk), "orders", 0, 1); l.StartOffset() != 0 || len(r.Missing) != 1 || r.Missing[0].From != 0 {
+		t.Errorf("the log starts at %d, and misses %v", l.StartOffset(), r.Missing)
+	}
+}
+
+func TestRepairTakesNothingFromUnfitCopies(t *testing.T) {
+	for name, test := range map[string]struct {
+		file    string
+		content []byte
+		want    error
+	}{
+		"other topic":       {"one/orders-0/" + partitionMetadata, encodeTopicID([16]byte{9}), errUnfit},
+		"removed tombstone": {"data/orders-0/" + removalCheckpointName, encodeOffset("orders", 0, 50), errUnfit},
+		"other leader":      {"data/orders-0/" + epochCheckpointName, (&epochs{entries: []epochEntry{{epoch: 7}}}).encode(), ErrOthersMayHaveIt},
+	} {
+		disk, full, _ := replicatedLog(t, true)
+		mustSucceed(t, errors.Join(disk.Remove("data/orders-0/"+full[1]), vfs.WriteFile(disk, test.file, test.content, true)))
+		if r, err := Repair(testEnv(disk), "data", "orders-0", RepairOptions{Copies: []string{"one/orders-0"}}); !errors.Is(err, test.want) || r.Borrowed > 0 {
+			t.Errorf("%s: %+v, %v", name, r, err)
+		}
+	}
+}
+
+// The list of segments can be lost together with a segment.
+func TestLogWithoutItsListOfSegments(t *testing.T) {
+	for _, test := range []struct {
+		compacted, losesFirst, unlisted bool
+	}{{false, false, false}, {false, true, true}, {true, false, true}} {
+		disk, full, _ := replicatedLog(t, test.compacted)
+		mustSucceed(t, disk.Remove("data/orders-0/"+inventoryName))
+		if test.losesFirst {
+			mustSucceed(t, disk.Remove("data/orders-0/"+full[0]))
+		}
+		if l := mustLog(t, mustOpenDirectory(t, disk), "orders", 0, 1); l.Unlisted() != test.unlisted || l.Doubtful() != test.unlisted {
+			t.Errorf("%+v: unlisted %v, doubtful %v", test, l.Unlisted(), l.Doubtful())
+		}
+	}
+}
