@@ -111,9 +111,8 @@ const (
 	// LeftTaskNotAborted: a task leaves without a commit, and its output stays in the transaction of
 	// the other tasks.
 	LeftTaskNotAborted Name = "left-task-not-aborted"
-	// RestoreEndsAtLastStable: a restore ends at the last stable offset of the changelog, instead of
-	// its high watermark.
-	RestoreEndsAtLastStable Name = "restore-ends-at-last-stable"
+	// RestoreTrustsEnd: a restore ends where a broker says, although the last commit has written more.
+	RestoreTrustsEnd Name = "restore-trusts-end"
 	// GreatestWatermark: watermarks are combined to their maximum instead of their minimum.
 	GreatestWatermark Name = "greatest-watermark"
 	// PreviousOutcomesIgnored: an entity looks for the outcome of a command only in the current generation.

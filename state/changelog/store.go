@@ -97,6 +97,15 @@ func (s *Store) Restored(ctx context.Context) error {
 	return s.begin(s.position.Offset)
 }
 
+// End returns the changelog offset after the records that the store has restored or written. Records count when the writer
+// has got their acknowledgement. It is 0 for a store without a changelog.
+func (s *Store) End() int64 {
+	if s.writer == nil {
+		return s.position.Offset
+	}
+	return max(s.position.Offset, s.writer.NextOffset())
+}
+
 // Commit applies the writes since the last Commit to the engine. Call it after their changelog records are committed.
 // After an error, close the store and open it again.
 func (s *Store) Commit() error {
@@ -104,7 +113,7 @@ func (s *Store) Commit() error {
 		return err
 	}
 	if s.writer != nil {
-		s.position.Offset = max(s.position.Offset, s.writer.NextOffset())
+		s.position.Offset = s.End()
 		if mutant.Is(mutant.StoreCheckpointAhead) {
 			s.position.Offset++
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
+	kafka "github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -28,6 +29,8 @@ type streamApp struct {
 	// clock returns the clock of a new process.
 	clock func() func() time.Time
 	away  bool // no process may start
+	// reportedEnds has the last end of each changelog that a process has looked up.
+	reportedEnds map[kafka.Partition]int64
 
 	// The seed chooses these.
 	commitInterval time.Duration
@@ -53,7 +56,7 @@ type program interface {
 
 // newStreamApp returns an app without processes.
 func newStreamApp(c *Cluster) (*streamApp, error) {
-	a := &streamApp{c: c, clock: func() func() time.Time { return c.s.time }}
+	a := &streamApp{c: c, clock: func() func() time.Time { return c.s.time }, reportedEnds: map[kafka.Partition]int64{}}
 	switch {
 	case c.cfg.Bank:
 		a.program = newBank(a)

@@ -61,6 +61,10 @@ func (h *appHost) start() *appProcess {
 	p.member.assignor = p
 	p.cfg = &engine.Config{
 		App: appName, Plan: a.plan, ExactlyOnce: true, Now: a.clock(), Topics: appTopics{p}, Observer: appObserver{p: p},
+		Pause: func(ctx context.Context, d time.Duration) bool {
+			s.sleep(d)
+			return ctx.Err() == nil
+		},
 		CommitInterval: a.commitInterval, TransactionTimeout: transactionTimeout,
 		CheckpointInterval: s.between(time.Second, 20*time.Second),
 		RestartTask:        func(engine.TaskFailure) bool { return true },

@@ -13,7 +13,6 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/watermark"
 	kafka "github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/changelog"
 	"github.com/leatlog/leat/stream/engine"
@@ -62,15 +61,19 @@ func (t appTopics) Positions(ctx context.Context, _ plan.TaskID, partitions []ka
 	})
 }
 
+// Bounds sometimes repeats an earlier answer, as a broker does that has not noticed that another one leads. The faults of the
+// cluster lead to that too, but only once in hundreds of runs.
 func (t appTopics) Bounds(ctx context.Context, p kafka.Partition) (bounds changelog.Bounds, err error) {
-	isolation := readAll
-	if mutant.Is(mutant.RestoreEndsAtLastStable) {
-		isolation = readCommitted
+	if earlier, ok := t.app.reportedEnds[p]; ok && !t.app.c.healed && t.life.s.chance(100) {
+		return changelog.Bounds{End: earlier}, nil
 	}
 	err = t.client.insist(ctx, func() (err error) {
-		bounds.End, err = t.client.end(fromKafka(p), isolation)
+		bounds.End, err = t.client.end(fromKafka(p), readAll)
 		return err
 	})
+	if err == nil {
+		t.app.reportedEnds[p] = bounds.End
+	}
 	return bounds, err
 }
 

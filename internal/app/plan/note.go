@@ -28,18 +28,21 @@ type Note struct {
 	Split Split
 	// Input is how far event time has got in the partition, as the task encodes it. It has no colon.
 	Input string
+	// Changelogs is set in one of the notes of each commit, if the task has state.
+	Changelogs ChangelogEnds
 }
 
 // As text, a note is "leat2:<stream time>:<number of the commit>:<topic id, base64url>". The id is
-// missing on brokers without topic ids. ":lag=<time>", ":calling=<time>", ":holding=<text>", ":split=<numbers>" and
-// ":input=<text>" can follow.
+// missing on brokers without topic ids. ":lag=<time>", ":calling=<time>", ":holding=<text>", ":split=<numbers>",
+// ":input=<text>" and ":changelogs=<base64url>" can follow.
 const (
-	notePrefix  = "leat2:"
-	lagNote     = ":lag="
-	callingNote = ":calling="
-	holdingNote = ":holding="
-	splitNote   = ":split="
-	inputNote   = ":input="
+	notePrefix     = "leat2:"
+	lagNote        = ":lag="
+	callingNote    = ":calling="
+	holdingNote    = ":holding="
+	splitNote      = ":split="
+	inputNote      = ":input="
+	changelogsNote = ":changelogs="
 )
 
 // String returns the note as it is committed.
@@ -64,7 +67,7 @@ func (n Note) String() string {
 	if n.Input != "" {
 		text += inputNote + n.Input
 	}
-	return text
+	return n.Changelogs.AddTo(text)
 }
 
 // ParseNote reads the metadata of a committed offset. If another program has committed it, only
@@ -75,6 +78,8 @@ func ParseNote(s string) Note {
 		return unknown
 	}
 	var n Note
+	s, changelogs, _ := strings.Cut(s, changelogsNote)
+	n.Changelogs = parseChangelogEnds(changelogs)
 	s, n.Input, _ = strings.Cut(s, inputNote)
 	s, split, _ := strings.Cut(s, splitNote)
 	n.Split = parseSplit(split)

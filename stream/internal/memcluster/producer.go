@@ -71,8 +71,16 @@ type output struct {
 func (o output) Partitions() int32                      { return int32(len(o.host.cluster.Log[o.topic])) }
 func (o output) RowSize(value []byte) (size, limit int) { return len(value), 0 }
 
+// NextOffset counts the records of the open transaction, which a broker would have acknowledged after a flush.
 func (o output) NextOffset(partition int32) int64 {
-	return o.host.cluster.end(client.Partition{Topic: o.topic, Partition: partition})
+	p := client.Partition{Topic: o.topic, Partition: partition}
+	next := o.host.cluster.end(p)
+	for i := range o.records {
+		if o.records[i].to == p {
+			next++
+		}
+	}
+	return next
 }
 
 func (o output) Append(partition int32, timestamp int64, key, value []byte, headers []plan.Header) error {

@@ -50,7 +50,6 @@ func (w *Worker) commit(ctx context.Context) error {
 	}
 	w.ctx = ctx
 	begin := w.cfg.Now()
-	offsets := make(map[client.Partition]client.Offset)
 	for _, t := range dirty {
 		if err := w.flush(t); err != nil {
 			return t.blame(err)
@@ -60,12 +59,9 @@ func (w *Worker) commit(ctx context.Context) error {
 				_ = s.Commit()
 			}
 		}
-		for _, o := range t.Operators.Offsets(nil) {
-			p := client.Partition{Topic: o.Topic, Partition: t.ID.Partition}
-			offsets[p] = client.Offset{Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: o.Note}
-		}
 	}
-	if err := w.publish(ctx, offsets); err != nil {
+	offsets, err := w.publish(ctx, dirty)
+	if err != nil {
 		return err
 	}
 	w.failpoint("before store apply")
@@ -100,21 +96,30 @@ func (w *Worker) flush(t *Task) error {
 }
 
 // publish commits the output and the offsets.
-func (w *Worker) publish(ctx context.Context, offsets map[client.Partition]client.Offset) error {
+func (w *Worker) publish(ctx context.Context, tasks []*Task) (map[client.Partition]client.Offset, error) {
 	w.failpoint("before produce")
 	if err := w.producer.Flush(ctx); err != nil {
-		return err
+		return nil, err
 	}
 	w.failpoint("after produce")
+	offsets := make(map[client.Partition]client.Offset)
+	for _, t := range tasks {
+		for i, o := range t.Operators.Offsets(nil) {
+			if i == 0 {
+				o.Note = t.changelogEnds().AddTo(o.Note)
+			}
+			offsets[client.Partition{Topic: o.Topic, Partition: t.ID.Partition}] = client.Offset{Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: o.Note}
+		}
+	}
 	if err := w.producer.CommitOffsets(ctx, offsets); err != nil || !w.cfg.ExactlyOnce {
-		return err
+		return offsets, err
 	}
 	w.failpoint("after offsets")
 	if err := w.producer.CommitTransaction(ctx); err != nil {
-		return err
+		return nil, err
 	}
 	w.failpoint("after end")
-	return nil
+	return offsets, nil
 }
 
 // apply applies a commit to the stores.

@@ -36,6 +36,8 @@ type Config struct {
 
 	// The rest is optional.
 
+	// Pause waits in a job. It returns false if ctx has ended first.
+	Pause func(ctx context.Context, d time.Duration) bool
 	// Disk is the disk of all stores that are not in memory.
 	Disk Disk
 	// Standby takes over the stores that a standby has left for a task: one for each of the plan's Logged, or none.

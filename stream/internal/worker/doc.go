@@ -30,7 +30,8 @@
 // of offsets waits while one of its transactions has offsets pending, and the group refuses offsets that it sends later.
 // So the lookup finds its last commit. The changelog records of that commit were acknowledged before its offsets were
 // sent, so they are below the high watermarks. The restores end there, and not at the last stable offsets, which a
-// transaction that will be aborted can hold back.
+// transaction that will be aborted can hold back. A broker that has been replaced as the leader can report an older high
+// watermark, so the commit also says how far its changelogs go, see changelog_ends.go.
 //
 // # Commits
 //

@@ -84,12 +84,13 @@ func (t *Task) lookUp(ctx context.Context) (err error) {
 		copies = cfg.Standby(t.ID)
 	}
 	defer func() { closeAll(copies) }()
+	committed := committedEnds(read, t.found.positions)
 	for _, spec := range t.Sub.Stores {
 		var copied *changelog.Store
 		if !spec.NoChangelog && len(copies) > 0 {
 			copied, copies = copies[0], copies[1:]
 		}
-		s, err := cfg.takeOver(ctx, t.ID, spec, copied)
+		s, err := t.takeOver(ctx, spec, copied, committed)
 		if err != nil {
 			return fmt.Errorf("store %q: %w", spec.Name, err)
 		}
@@ -106,27 +107,42 @@ func closeAll(stores []*changelog.Store) {
 }
 
 // takeOver continues with the copy that a standby has left of a store. If there is no usable one, it opens the store.
-func (c *Config) takeOver(ctx context.Context, id plan.TaskID, spec state.Spec, copied *changelog.Store) (*changelog.Store, error) {
+func (t *Task) takeOver(ctx context.Context, spec state.Spec, copied *changelog.Store, committed plan.ChangelogEnds) (*changelog.Store, error) {
+	bounds, err := t.boundsOfCommit(ctx, spec, committed)
 	if copied != nil {
-		bounds, err := c.Topics.Bounds(ctx, c.Changelog(id, spec))
 		if err == nil && copied.Promote(bounds) {
 			return copied, nil
 		}
 		closeAll([]*changelog.Store{copied})
 	}
-	return c.OpenStore(ctx, id, spec)
+	if err != nil {
+		return nil, err
+	}
+	return t.worker.cfg.openStore(ctx, t.ID, spec, bounds)
 }
 
-// OpenStore looks up the ends of the changelog of a store, and opens the store for a task or a standby.
-func (c *Config) OpenStore(ctx context.Context, id plan.TaskID, spec state.Spec) (s *changelog.Store, err error) {
-	p, bounds := c.Changelog(id, spec), changelog.Bounds{Log: c.Topics.PlanID()}
-	if !spec.NoChangelog {
-		asked := c.Now()
-		if bounds, err = c.Topics.Bounds(ctx, p); err != nil {
-			return nil, err
-		}
-		bounds.Time = asked.UnixMilli()
+// bounds looks up the ends of the changelog of a store.
+func (c *Config) bounds(ctx context.Context, id plan.TaskID, spec state.Spec) (changelog.Bounds, error) {
+	if spec.NoChangelog {
+		return changelog.Bounds{Log: c.Topics.PlanID()}, nil
 	}
+	asked := c.Now()
+	bounds, err := c.Topics.Bounds(ctx, c.Changelog(id, spec))
+	bounds.Time = asked.UnixMilli()
+	return bounds, err
+}
+
+// OpenStore looks up the ends of the changelog of a store, and opens the store for a standby.
+func (c *Config) OpenStore(ctx context.Context, id plan.TaskID, spec state.Spec) (*changelog.Store, error) {
+	bounds, err := c.bounds(ctx, id, spec)
+	if err != nil {
+		return nil, err
+	}
+	return c.openStore(ctx, id, spec, bounds)
+}
+
+func (c *Config) openStore(ctx context.Context, id plan.TaskID, spec state.Spec, bounds changelog.Bounds) (s *changelog.Store, err error) {
+	p := c.Changelog(id, spec)
 	if s, err = changelog.Open(ctx, c.Backend(spec), id.String(), spec, bounds, c.CheckpointIntervalOf(id)); err != nil {
 		return nil, err
 	}
@@ -139,12 +155,7 @@ func (c *Config) OpenStore(ctx context.Context, id plan.TaskID, spec state.Spec)
 	if bounds.Start > 0 && !spec.Kind.Expires() && reason != changelog.FromCheckpoint {
 		if !c.AcceptLostRecords {
 			closeAll([]*changelog.Store{s})
-			lost := &LostRecordsError{Topic: p.Topic, Partition: p.Partition, To: bounds.Start}
-			if spec.Topic != "" {
-				return nil, fmt.Errorf("store %q has lost records that cannot be computed again: %w: restore the topic from a backup, "+
-					"and do not reset the app, because its other stores may have all that is left of them", spec.Name, lost)
-			}
-			return nil, RefuseLoss(c.App, lost)
+			return nil, c.refuseLostState(spec, &LostRecordsError{Topic: p.Topic, Partition: p.Partition, To: bounds.Start})
 		}
 		c.Observer.Lost(p, 0, bounds.Start)
 	}

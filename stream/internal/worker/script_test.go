@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/state/changelog"
 	"github.com/leatlog/leat/state/memory"
 	"github.com/leatlog/leat/stream/internal/memcluster"
 	"github.com/leatlog/leat/stream/internal/worker"
@@ -47,6 +48,7 @@ type world struct {
 	faults  map[string][]error   // the next errors of each request
 	failing map[plan.TaskID]bool // the tasks that health would show as failed
 	latency time.Duration        // of each commit
+	stale   int                  // number of lookups that will still find a changelog empty
 	shown   [2]int               // number of output records that the script has seen
 	out     strings.Builder
 }
@@ -81,7 +83,7 @@ func (w *world) topology() *topology.Topology {
 	return t
 }
 
-func (w *world) start(t *testing.T, exactlyOnce bool) {
+func (w *world) start(t *testing.T, exactlyOnce, acceptLoss bool) {
 	compiled, err := w.topology().Build()
 	if err != nil {
 		t.Fatal(err)
@@ -94,8 +96,9 @@ func (w *world) start(t *testing.T, exactlyOnce bool) {
 	*w = world{now: time.Unix(1e9, 0), cluster: memcluster.New(p, "app", layout, layout.Partitions), faults: map[string][]error{}, failing: map[plan.TaskID]bool{}}
 	backend := memory.New()
 	w.host = w.cluster.NewHost(&worker.Config{
-		App: "app", Plan: p, ExactlyOnce: exactlyOnce, Now: func() time.Time { return w.now }, Topics: w.cluster, Observer: w,
-		CommitInterval: 100 * time.Millisecond, TransactionTimeout: 10 * time.Second, CheckpointInterval: time.Minute,
+		App: "app", Plan: p, ExactlyOnce: exactlyOnce, Now: func() time.Time { return w.now }, Topics: staleTopics{w.cluster, w}, Observer: w,
+		AcceptLostRecords: acceptLoss,
+		CommitInterval:    100 * time.Millisecond, TransactionTimeout: 10 * time.Second, CheckpointInterval: time.Minute,
 		RestartTask: func(f worker.TaskFailure) bool { return f.Count <= 2 },
 		Backend:     func(state.Spec) state.Backend { return backend },
 		CacheBytes:  func() int { return 1 << 20 },
@@ -111,6 +114,24 @@ func (w *world) start(t *testing.T, exactlyOnce bool) {
 		return err
 	}
 	w.host.Open(layout.Tasks)
+}
+
+// staleTopics reports the end that changelogs had at the start, as a former leader would.
+type staleTopics struct {
+	*memcluster.Cluster
+	w *world
+}
+
+func (s staleTopics) Bounds(ctx context.Context, p client.Partition) (changelog.Bounds, error) {
+	if s.w.stale > 0 {
+		s.w.stale--
+		return changelog.Bounds{}, nil
+	}
+	return s.Cluster.Bounds(ctx, p)
+}
+
+func (w *world) Lost(p client.Partition, from, to int64) {
+	w.say("%s has lost the offsets from %d to %d", p, to, from)
 }
 
 func (w *world) say(format string, arguments ...any) { fmt.Fprintf(&w.out, format+"\n", arguments...) }
@@ -141,11 +162,12 @@ func (w *world) Recovered(id plan.TaskID) { delete(w.failing, id) }
 
 // run executes a command of a script:
 //
-//	start [at-least-once]             starts a new worker on an empty cluster
+//	start [at-least-once|accept-loss] starts a new worker on an empty cluster
 //	send partition=N words=(a,b)      appends input
 //	fault request=R errors=(a,b)      makes the next requests of a kind fail
 //	advance by=D                      moves the clock
 //	latency of=D                      makes each commit take that long
+//	stale times=N                     makes the next lookups find a changelog empty
 //	backlog                           makes the sources report further records from now on
 //	health                            prints the number of failed tasks
 //	open, revoke partition=N; lose; stop
@@ -159,7 +181,7 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 	var text string
 	switch d.Cmd {
 	case "start":
-		w.start(t, !d.HasArg("at-least-once"))
+		w.start(t, !d.HasArg("at-least-once"), d.HasArg("accept-loss"))
 	case "send":
 		d.ScanArgs(t, "words", &list)
 		for _, word := range list {
@@ -178,6 +200,8 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 		w.now = w.now.Add(by)
 	case "latency":
 		d.ScanArgs(t, "of", &w.latency)
+	case "stale":
+		d.ScanArgs(t, "times", &w.stale)
 	case "backlog":
 		w.cluster.Backlog = true
 	case "health":

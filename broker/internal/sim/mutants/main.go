@@ -74,7 +74,7 @@ var engineBugs = []bug{
 	{mutant.NoRewindAfterAbort, 30},
 	{mutant.RevokedTaskCommits, 30},
 	{mutant.LeftTaskNotAborted, 100},
-	{mutant.RestoreEndsAtLastStable, 100},
+	{mutant.RestoreTrustsEnd, 100},
 	{mutant.GreatestWatermark, 30},
 }
 
