@@ -91,7 +91,8 @@ func (c *Cluster) checkBackground(n *machine) {
 		c.fail("I11: compaction failed on node %d, but its disk has not", n.id)
 	}
 	n.Replicas.Each(func(r *replica.Replica) {
-		if r.Log() != nil && !c.keepsAllRecords(r.Topic()) && r.Log().Damaged() != nil {
+		// A crash during compaction or on a full disk can leave a log without its list of segments. It is copied again.
+		if r.Log() != nil && !c.keepsAllRecords(r.Topic()) && r.Log().Damaged() != nil && !r.Log().Unlisted() {
 			c.fail("I11: node %d fenced %s-%d, but its disk has not failed: %v", n.id, r.Topic(), r.Index(), r.Log().Damaged())
 		}
 	})

@@ -86,7 +86,7 @@ func (m *Manager) checkComplete(log *storage.Log, k key, replicas int) error {
 func (r *Replica) replaceUnlisted() {
 	if r.log != nil && r.log.Unlisted() && r.Failure() == nil && r.replaceable() {
 		r.damaged(r.log.Fence(&storage.DamageError{File: r.log.Dir(), Offset: r.log.StartOffset(),
-			Err: errors.New("the list of its segments is lost, so a segment may be missing too")}))
+			Err: errors.New("the list of its segments is missing, as after a crash during compaction, so it cannot show that it is complete")}))
 	}
 }
 
