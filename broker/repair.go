@@ -53,7 +53,8 @@ func RepairLog(dir string, options RepairOptions, report io.Writer) error {
 	case errors.Is(err, storage.ErrOthersMayHaveIt):
 		describeRepair(report, &r)
 		return fmt.Errorf("nothing was changed, because %w: copy the directory %s from each of their brokers to this machine, "+
-			"and name it with --from. If they do not have them either, add --accept-loss", err, filepath.Base(dir))
+			"and name it with --from. If they do not have them either, add --accept-loss. "+
+			"Damaged replicas are then replaced by this one, so keep the copies", err, filepath.Base(dir))
 	case err != nil:
 		return err
 	}

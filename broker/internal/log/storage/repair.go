@@ -129,6 +129,9 @@ func (s *salvage) assess(id [16]byte, copies []string, result *Repaired) (*fates
 	if err != nil {
 		return nil, err
 	}
+	if len(s.borrowed) > 0 {
+		transactions.endBelow(min(s.removedBelow, s.cleanedTo))
+	}
 	slices.SortFunc(result.Missing, func(a, b Missing) int { return cmp.Compare(a.From, b.From) })
 	result.Segments, result.Corrected = s.lost, append(corrected, result.Corrected...)
 	reason, err := s.log.readIncomplete()

@@ -17,7 +17,8 @@ import (
 //   - The copy can have other records at the same offsets, which a former leader wrote and which were never committed.
 //     An offset and a leader epoch identify a record and all before it, so the epochs must agree.
 //   - Compaction may have removed a tombstone or a marker from one log, while the other still has the record that it
-//     deleted or aborted. Together they would bring that record back.
+//     deleted or aborted. Together they would bring that record back. So each must have been compacted as far as the
+//     other has removed these. That is usually so, because they stay for delete.retention.ms after their compaction.
 
 // errUnfit says that a copy cannot be used to repair a log.
 var errUnfit = errors.New("cannot take records from")
@@ -34,17 +35,14 @@ func (s *salvage) borrow(dir string, id [16]byte, holes []hole) error {
 	if otherID, err := readTopicID(s.log.env.FS, dir); err == nil && id != [16]byte{} && otherID != id {
 		return fmt.Errorf("%w %s, which belongs to another topic of the same name: leave it out", errUnfit, dir)
 	}
-	removedBelow, err := s.removedBelow(other)
-	if err != nil || len(holes) == 0 {
-		return err
-	}
-	next := other.from
+	next, before := other.from, len(s.borrowed)
 	take := func(b record.Batch, h hole) error {
 		switch known := s.log.epochs.at(b.BaseOffset()); {
 		case known >= 0 && known != b.LeaderEpoch():
 		case known < 0 && (s.log.epochs.at(h.to) < 0 || s.log.epochs.at(h.to) != other.log.epochs.at(h.to)):
-		case h.from < removedBelow:
-			return fmt.Errorf("%w %s: compaction has removed deletions up to offset %d, so deleted keys could return. Leave it out", errUnfit, dir, removedBelow)
+		case h.from < s.removedBelow && other.cleanedTo < s.removedBelow, h.from < other.removedBelow && s.cleanedTo < min(h.to, other.removedBelow):
+			return fmt.Errorf("%w %s: one of the logs has dropped deletions that the other has not applied yet, so deleted keys could return. "+
+				"Use another copy, or repair without this one", errUnfit, dir)
 		default:
 			s.borrowed = append(s.borrowed, slices.Clone(b))
 		}
@@ -67,20 +65,11 @@ func (s *salvage) borrow(dir string, id [16]byte, holes []hole) error {
 		}
 		return nil
 	}, func(h hole) error { next = h.to; return nil })
+	if len(s.borrowed) > before {
+		s.removedBelow, s.cleanedTo = max(s.removedBelow, other.removedBelow), min(s.cleanedTo, other.cleanedTo)
+	}
 	slices.SortFunc(s.borrowed, func(a, b record.Batch) int { return cmp.Compare(a.BaseOffset(), b.BaseOffset()) })
 	return err
-}
-
-// removedBelow returns the offset below which this log or another one may lack tombstones or markers.
-func (s *salvage) removedBelow(other *salvage) (below int64, err error) {
-	for _, l := range []*Log{s.log, other.log} {
-		l.end.Store(math.MaxInt64) // the answer if the checkpoint is damaged
-		if err := l.loadRemoved(); err != nil {
-			return 0, err
-		}
-		below = max(below, l.removedBelow.Load())
-	}
-	return below, nil
 }
 
 // fill visits the borrowed batches of a hole, and reports the parts that are still missing.

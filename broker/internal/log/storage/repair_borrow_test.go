@@ -99,6 +99,33 @@ func TestRepairTakesNothingFromUnfitCopies(t *testing.T) {
 	}
 }
 
+// Any tombstone that had expired made all copies unfit, although each of them had applied it.
+func TestRepairTakesFromCopiesThatAreCompactedFarEnough(t *testing.T) {
+	for _, test := range []struct {
+		removed, cleaned [2]int64 // of the log and of its copy
+		fit              bool
+	}{
+		{[2]int64{50, 50}, [2]int64{56, 54}, true},
+		{[2]int64{50, 0}, [2]int64{56, 50}, true},
+		{[2]int64{0, 50}, [2]int64{40, 56}, true},
+		{[2]int64{50, 0}, [2]int64{56, 48}, false},
+		{[2]int64{0, 50}, [2]int64{2, 56}, false},
+	} {
+		disk, full, want := replicatedLog(t, true)
+		mustSucceed(t, disk.Remove("data/orders-0/"+full[1]))
+		for i, dir := range []string{"data/orders-0/", "one/orders-0/"} {
+			mustSucceed(t, vfs.WriteFile(disk, dir+removalCheckpointName, encodeOffset("orders", 0, test.removed[i]), true))
+			mustSucceed(t, vfs.WriteFile(disk, dir+cleanerCheckpointName, encodeOffset("orders", 0, test.cleaned[i]), true))
+		}
+		_, err := Repair(testEnv(disk), "data", "orders-0", RepairOptions{Copies: []string{"one/orders-0"}})
+		if (err == nil) != test.fit || err != nil && !errors.Is(err, errUnfit) {
+			t.Errorf("%+v: %v", test, err)
+		} else if test.fit && !bytes.Equal(readAll(t, mustLog(t, mustOpenDirectory(t, disk), "orders", 0, 1)), want) {
+			t.Errorf("%+v: the log has other batches than before", test)
+		}
+	}
+}
+
 // The list of segments can be lost together with a segment.
 func TestLogWithoutItsListOfSegments(t *testing.T) {
 	for _, test := range []struct {

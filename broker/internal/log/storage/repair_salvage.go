@@ -20,6 +20,9 @@ type salvage struct {
 	borrowed         []record.Batch // from other copies, sorted; see repair_borrow.go
 	// derived is the offset below which the transaction indexes, snapshots and epochs on disk are complete.
 	derived int64
+	// Tombstones and markers may be missing below removedBelow, and all records below cleanedTo are compacted. Both
+	// include the copies from which batches were taken.
+	removedBelow, cleanedTo int64
 }
 
 // hole is a range of offsets without valid batches.
@@ -64,6 +67,11 @@ func openSalvage(env *Env, dir string) (*salvage, error) {
 	if err := l.loadCleaned(); err != nil {
 		return nil, err
 	}
+	l.end.Store(math.MaxInt64) // what loadRemoved assumes if its checkpoint is damaged
+	if err := l.loadRemoved(); err != nil {
+		return nil, err
+	}
+	s.removedBelow, s.cleanedTo = l.removedBelow.Load(), l.cleanedTo
 	if s.lost, _, err = l.checkInventory(s.bases[0]); err != nil {
 		return nil, err
 	}

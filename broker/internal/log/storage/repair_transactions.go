@@ -94,6 +94,18 @@ func (f *fates) cross(h hole) (unknown []Missing) {
 	return unknown
 }
 
+// endBelow commits the batches below an offset that have no marker. Compaction has passed that offset, so their transactions
+// have ended, and it has removed the aborted ones. A copy can have such a batch after this log has dropped its marker.
+func (f *fates) endBelow(offset int64) {
+	for _, batches := range f.open {
+		for _, b := range batches {
+			if b.From < offset {
+				f.committed[b.From] = true
+			}
+		}
+	}
+}
+
 // apply returns the batch for the new log.
 func (f *fates) apply(b record.Batch) record.Batch {
 	committed, decided := f.committed[b.BaseOffset()]
