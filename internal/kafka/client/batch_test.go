@@ -99,11 +99,38 @@ func TestDamagedBatchesAreRefused(t *testing.T) {
 	for i := magicAt + 1; i < len(good); i++ {
 		bad := bytes.Clone(good)
 		bad[i] ^= 0x40
-		whole, next, err := wholeBatches(bad, 0)
+		whole, next, err := wholeBatches(bad, 0, 1000)
 		var unreadable *UnreadableError
 		if len(whole) > 0 || next != 0 || !errors.Is(err, record.ErrCRC) || !errors.As(err, &unreadable) || unreadable.First != 0 {
 			t.Fatalf("byte %d flipped: %d bytes, next %d, err = %v", i, len(whole), next, err)
 		}
+	}
+}
+
+// The checksum does not cover the base offset. A reader jumped to the one that a flipped bit had made, and missed the
+// records in between.
+func TestBatchWithAnotherBaseOffsetIsRefused(t *testing.T) {
+	records := randomRecords(rand.New(rand.NewPCG(3, 3)), 5)
+	for damaged := 1; damaged < 4; damaged++ {
+		for bit := range 63 {
+			var raw []byte
+			for i := range 4 {
+				b := record.Batch(buildBatch(record.CodecNone, int64(100+5*i), records))
+				if i == damaged {
+					b.SetBaseOffset(b.BaseOffset() ^ 1<<bit)
+				}
+				raw = append(raw, b...)
+			}
+			_, next, err := wholeBatches(raw, 100, 120)
+			first := int64(100 + 5*damaged)
+			if u, ok := errors.AsType[*UnreadableError](err); !ok || next > first || u.First != next || u.Last != first+4 {
+				t.Fatalf("bit %d of batch %d: next %d, error %v", bit, damaged, next, err)
+			}
+		}
+	}
+	compacted := append(bytes.Clone(buildBatch(record.CodecNone, 10, records)), buildBatch(record.CodecNone, 40, records)...)
+	if _, next, err := wholeBatches(compacted, 0, 45); next != 45 || err != nil {
+		t.Errorf("with gaps: next %d, error %v", next, err)
 	}
 }
 
@@ -112,7 +139,7 @@ func TestWholeBatchesCutsTheTail(t *testing.T) {
 	a, b := buildBatch(record.CodecNone, 10, records), buildBatch(record.CodecNone, 15, records)
 	both := append(bytes.Clone(a), b...)
 	for n := range len(both) + 1 {
-		whole, next, err := wholeBatches(both[:n], 10)
+		whole, next, err := wholeBatches(both[:n], 10, 1000)
 		wantLen, wantNext := 0, int64(10)
 		if n >= len(a) {
 			wantLen, wantNext = len(a), 15
@@ -155,7 +182,7 @@ func FuzzDecode(f *testing.F) {
 		if b, _, err := split(raw); mend && err == nil && !isOld(b) {
 			b.SetCRC() // lets the fuzzer reach the records
 		}
-		whole, next, err := wholeBatches(raw, 0)
+		whole, next, err := wholeBatches(raw, 0, 1000)
 		if err != nil && !isDamage(err) {
 			t.Fatal(err)
 		}

@@ -204,13 +204,14 @@ func (b *brokerFetcher) answered(asked map[Partition][]*Cursor, resp *kmsg.Fetch
 				switch {
 				case p.removed:
 				case rp.ErrorCode == 0:
-					p.tries = 0
+					p.tries, p.refusedSince, p.refusalTold = 0, time.Time{}, false
 					p.acceptLocked(rp, f.cfg.ReadCommitted, sent)
 				case rp.ErrorCode == kerr.OffsetOutOfRange.Code:
 					outOfRange = append(outOfRange, p)
 					p.leader = movingOffset
 				case p.passesLocked(rp.ErrorCode):
 					p.leader, retry = noLeader, true
+					p.refusedLocked(rp.ErrorCode, sent)
 				case rp.ErrorCode == kerr.CorruptMessage.Code:
 					p.unreadableLocked(&UnreadableError{First: p.offset, Last: p.offset, Err: codeError(rp.ErrorCode)}, max(p.seenEnd, p.offset+1))
 				default:
@@ -259,6 +260,28 @@ func (p *Cursor) passesLocked(code int16) bool {
 	return passes(kerr.ErrorForCode(code))
 }
 
+// refusalPatience is how long brokers may refuse a partition before that is reported. A change of the leader takes less.
+const refusalPatience = 3 * time.Second
+
+// refusedLocked notes an error that may pass, and reports once if it does not.
+func (p *Cursor) refusedLocked(code int16, now time.Time) {
+	if p.refusedSince.IsZero() {
+		p.refusedSince = now
+	}
+	if p.refusalTold || now.Sub(p.refusedSince) < refusalPatience {
+		return
+	}
+	p.refusalTold = true
+	err := fmt.Errorf("the cluster keeps refusing to read partition %s at offset %d: %w", p.name, p.offset, codeError(code))
+	if code == kerr.KafkaStorageError.Code {
+		err = fmt.Errorf("%w: run `leat partition verify %s %d`, which finds and repairs damaged replicas", err, p.name.Topic, p.name.Partition)
+	}
+	p.fetcher.client.log.Warn().Err(err).Msg("waiting for a partition")
+	if p.fetcher.cfg.Refused != nil {
+		p.fetcher.cfg.Refused(err)
+	}
+}
+
 // acceptLocked passes the whole batches of a response to the reader.
 func (p *Cursor) acceptLocked(rp *kmsg.FetchResponseTopicPartition, committed bool, sent time.Time) {
 	end := rp.HighWatermark
@@ -266,7 +289,7 @@ func (p *Cursor) acceptLocked(rp *kmsg.FetchResponseTopicPartition, committed bo
 		end = rp.LastStableOffset
 	}
 	p.seenEnd, p.seenAt = end, sent
-	raw, next, err := wholeBatches(rp.RecordBatches, p.offset)
+	raw, next, err := wholeBatches(rp.RecordBatches, p.offset, rp.HighWatermark)
 	p.passedOver = len(raw) == 0 && p.offset < end
 	if len(raw) == 0 && len(rp.RecordBatches) > 0 {
 		if err == nil {

@@ -51,6 +51,9 @@ type FetcherConfig struct {
 	// than from, records were deleted before they were read. If it is smaller, the log has lost records. Moved
 	// must not block.
 	Moved func(p Partition, from, to int64)
+	// Refused is called when brokers have answered the fetches of a partition with errors for some seconds. The fetcher
+	// keeps trying. Refused must not block.
+	Refused func(error)
 }
 
 // unknownTopicPatience is how long the client retries a partition that the cluster does not know.
@@ -112,6 +115,9 @@ type Cursor struct {
 	passedOver bool
 	damaged    int   // consecutive responses that started with a damaged batch
 	room       int32 // minimum of bytes to request
+	// refusedSince is when the present series of errors began, or zero. refusalTold is set if it was reported.
+	refusedSince time.Time
+	refusalTold  bool
 }
 
 // NewFetcher returns a fetcher without partitions.

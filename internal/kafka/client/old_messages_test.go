@@ -39,7 +39,7 @@ func TestOldMessagesAreRead(t *testing.T) {
 	raw = append(raw, oldMessage(13, int8(record.CodecGzip), nil, packed.Bytes())...)
 	raw = append(raw, buildBatch(record.CodecNone, 14, []record.Record{{Timestamp: 1014, Value: []byte("v14")}})...)
 
-	whole, next, err := wholeBatches(raw, 10)
+	whole, next, err := wholeBatches(raw, 10, 1000)
 	if err != nil || len(whole) != len(raw) || next != 15 {
 		t.Fatalf("%d of %d bytes, next %d, %v", len(whole), len(raw), next, err)
 	}
@@ -58,7 +58,7 @@ func TestOldMessagesAreRead(t *testing.T) {
 	}
 
 	raw[len(oldMessage(10, 0, []byte("k"), []byte("v10")))-1] ^= 1
-	if whole, _, err := wholeBatches(raw, 10); len(whole) != 0 || !isDamage(err) {
+	if whole, _, err := wholeBatches(raw, 10, 1000); len(whole) != 0 || !isDamage(err) {
 		t.Errorf("%d bytes of a damaged message, %v", len(whole), err)
 	}
 }

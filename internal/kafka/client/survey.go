@@ -75,7 +75,7 @@ func (c *Client) Peek(ctx context.Context, p Peek, each func(*record.Record) boo
 	if err != nil {
 		return p.From, fmt.Errorf("client: read partition %s-%d: %w", p.Topic.Name, p.Partition, err)
 	}
-	raw, next, err := wholeBatches(rp.RecordBatches, p.From)
+	raw, next, err := wholeBatches(rp.RecordBatches, p.From, rp.HighWatermark)
 	if len(raw) == 0 {
 		if damage, ok := errors.AsType[*UnreadableError](err); ok {
 			damage.Topic, damage.Partition = p.Topic.Name, p.Partition

@@ -109,7 +109,8 @@ func (f *consumeFlags) consume(ctx context.Context, s *session, topic string, la
 			return nil
 		}
 	}
-	return s.Read(ctx, client.FetcherConfig{ReadCommitted: f.committed}, client.ResetFail, begin, c.write)
+	refused := func(err error) { fmt.Fprintln(notes, "waiting:", plainError{err}) }
+	return s.Read(ctx, client.FetcherConfig{ReadCommitted: f.committed, Refused: refused}, client.ResetFail, begin, c.write)
 }
 
 // noteOpenTransactions tells the user which partitions end early, because an open transaction hides the rest.

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -166,6 +167,31 @@ func TestReplicasThatAreAllDamagedKeepTheirRecords(t *testing.T) {
 	r.cluster.Restart(r.node(leader))
 	r.inSync(3)
 	r.wantRecords("first\nsecond\nthird\n")
+}
+
+// The command waited without a word when no replica could be read.
+func TestConsumeSaysWhyItWaits(t *testing.T) {
+	slow.Test(t)
+	t.Parallel()
+	r := newReplicated(t, 1)
+	r.run("first\n", "produce", "orders")
+	noError(t, os.Truncate(r.path(r.inSync(1).Leader, "orders-0/00000000000000000000.log"), 0))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	notes := output{line: make(chan string, 10)}
+	cmd, done := consumeCommand(), make(chan error)
+	cmd.SetErr(&notes)
+	cmd.SetArgs([]string{"orders", "--bootstrap", r.addr})
+	go func() { done <- cmd.ExecuteContext(ctx) }()
+	select {
+	case line := <-notes.line:
+		if !strings.Contains(line, "leat partition verify orders 0") {
+			t.Errorf("the command says %q", line)
+		}
+	case <-ctx.Done():
+		t.Error("the command says nothing")
+	}
+	cancel()
+	<-done
 }
 
 // A new replica fetched a damaged batch from the leader again and again, although a third replica was intact.

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"errors"
 	"math/rand/v2"
 	"path"
 	"reflect"
@@ -140,6 +141,29 @@ func wantBatches(t *testing.T, when string, disk vfs.FS, want []byte) {
 	for b := record.Find(want); b.Batch != nil; b = record.Find(b.Rest) {
 		if !bytes.Contains(found, b.Batch) {
 			t.Fatalf("%s: the batch at offset %d is gone", when, b.Batch.BaseOffset())
+		}
+	}
+}
+
+// The checksum of a batch does not cover its base offset. A consumer jumped to the one that a flipped bit had made.
+func TestReadFindsABatchWithAnotherBaseOffset(t *testing.T) {
+	size := int64(len(batchOf(2, 200, "order")))
+	for batch := range int64(30) {
+		for _, bit := range []int{0, 1, 3, 20} {
+			disk := vfs.NewMem()
+			_, l := logOfSegments(t, disk)
+			s := l.segments[l.segmentOf(2*batch)]
+			flipBit(t, disk, s.file.name(), (batch-s.base/2)*size+int64(7-bit/8), bit%8)
+			var err error
+			for offset := int64(0); offset < 60 && err == nil; offset += 2 {
+				var data []byte
+				if data, err = l.Read(nil, offset, 60, 1, true); err == nil && (len(data) == 0 || record.Batch(data).BaseOffset() != offset) {
+					t.Fatalf("bit %d of batch %d: the read at offset %d returns %d bytes with other offsets", bit, batch, offset, len(data))
+				}
+			}
+			if !errors.Is(err, ErrDamaged) {
+				t.Fatalf("bit %d of batch %d: %v", bit, batch, err)
+			}
 		}
 	}
 }

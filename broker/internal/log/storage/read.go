@@ -127,7 +127,7 @@ func (l *Log) find(offset, limit int64, maxBytes int, atLeastOne bool) (Slice, e
 		if err != nil || found {
 			return slice, err
 		}
-		if i+1 < len(l.segments) && !l.mayHaveGaps() && offset < l.segments[i+1].base {
+		if !l.mayHaveGaps() && (i+1 == len(l.segments) || offset < l.segments[i+1].base) {
 			return Slice{}, l.damaged(s, s.size.Load(), offset, errors.New("records are missing at the end of the segment"))
 		}
 	}
@@ -177,11 +177,14 @@ func (l *Log) findIn(s *segment, offset, limit int64, maxBytes int, atLeastOne b
 	if position >= size {
 		return Slice{}, false, nil
 	}
+	if first, err = l.checkPlace(s, w, first, position, size, offset); err != nil {
+		return Slice{}, false, err
+	}
 	end, upTo := position, limit
 	switch nextOffset, firstEnd := first.NextOffset(), position+int64(first.Size()); {
 	case nextOffset > limit:
 		return Slice{}, true, nil
-	case size-position <= int64(maxBytes) && s.end.Load() <= limit:
+	case s == l.active() && size-position <= int64(maxBytes) && s.end.Load() <= limit:
 		// size was loaded before end, so all batches within size end below it.
 		end, upTo = size, s.end.Load()
 		l.hints.put(s.base, s.end.Load(), end)
@@ -203,6 +206,36 @@ func (l *Log) findIn(s *segment, offset, limit int64, maxBytes int, atLeastOne b
 	return Slice{File: f, Position: position, Size: int(end - position), End: upTo, handle: &s.file, log: l, segment: s}, true, nil
 }
 
+// errMisplaced describes a batch whose base offset is damaged.
+var errMisplaced = errors.New("the offsets of the batch do not fit those of its neighbors")
+
+// follows reports whether a batch can come after one that ends at the offset next.
+func (l *Log) follows(b record.Batch, next int64) bool {
+	return b.BaseOffset() == next || b.BaseOffset() > next && l.mayHaveGaps()
+}
+
+// checkPlace compares the first batch of a read at offset with its neighbors, and returns its header again.
+//
+// The checksum of a batch does not cover its base offset. If a bit flips there, a consumer takes the batch for a later one,
+// and continues behind it without the records in between. Reading all headers would cost as much as reading the file. So
+// the log checks those that it reads anyway, at both ends of a slice. A reader can see that the others are in order, and
+// if they are not, it asks for the batch in question.
+func (l *Log) checkPlace(s *segment, w *window, b record.Batch, position, size, offset int64) (record.Batch, error) {
+	next, following := b.NextOffset(), position+int64(b.Size())
+	if next > s.end.Load() || b.BaseOffset() > max(offset, s.base) && !l.mayHaveGaps() {
+		return nil, l.damaged(s, position, offset, errMisplaced)
+	}
+	if following == size {
+		return b, nil
+	}
+	b = append(w.first[:0], b...)
+	// A header that cannot be read is reported by the read that needs it.
+	if h, err := w.header(following, size); err == nil && !l.follows(h, next) {
+		return nil, l.damaged(s, position, offset, errMisplaced)
+	}
+	return b, nil
+}
+
 // walkedBatches is the number of headers that are read faster than the index is searched.
 const walkedBatches = 8
 
@@ -218,6 +251,9 @@ func (l *Log) lastWithin(s *segment, w *window, first record.Batch, position, bo
 		h, err := w.header(end, size)
 		if err != nil {
 			return 0, 0, l.unreadable(s, end, limit, err)
+		}
+		if end > position && !l.follows(h, next) {
+			return 0, 0, l.damaged(s, end, next, errMisplaced)
 		}
 		if h.NextOffset() > limit || end+int64(h.Size()) > bound {
 			break
@@ -306,6 +342,7 @@ type window struct {
 	at    int64
 	valid int
 	bytes [windowBytes]byte
+	first [record.HeaderSize]byte // keeps a header while others are read
 }
 
 var windows = sync.Pool{New: func() any { return new(window) }}
