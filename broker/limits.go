@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -114,7 +115,17 @@ var connectionOverride = rule{form: "HOST:COUNT", accepts: func(s string) bool {
 // groupRoom returns the limit of groups and offsets.
 func (b *Broker) groupRoom() *group.Room {
 	return &group.Room{Bytes: func() int { return int(b.limits.Load().GroupBytes) },
-		Refused: func(client wire.Client) { b.limitReached("max.group.bytes", client) }}
+		Replicas: func() (partitions, factor int) {
+			if t, ok := b.node.Log.Published().Topic(metadata.OffsetsTopic); ok {
+				for i := range t.Partitions {
+					if replicas := t.Partitions[i].Replicas; slices.Contains(replicas, b.cfg.NodeID) {
+						partitions, factor = partitions+1, max(factor, len(replicas))
+					}
+				}
+			}
+			return partitions, factor
+		},
+		Refused: func(client, heaviest wire.Client) { b.shareRefused("max.group.bytes", client, heaviest) }}
 }
 
 // producerLimit returns the limit of producer ids.
@@ -146,13 +157,20 @@ func (b *Broker) transactionRoom() txn.Room {
 			withClient(b.idsExpired(setting, ids), client).
 				Msg("too many transactional ids, so the longest idle ones expire early and their producers must start again: reuse ids or raise the setting")
 		},
-		Refused: func(client wire.Client) { b.limitReached(setting, client) }}
+		Refused: func(client, heaviest wire.Client) { b.shareRefused(setting, client, heaviest) }}
 }
 
 // limitReached counts and logs that a client was refused because of a setting.
 func (b *Broker) limitReached(setting string, client wire.Client) {
 	b.metrics.limited.WithLabelValues(setting).Inc()
 	withClient(b.logLimit(zerolog.WarnLevel, "refused", setting), client).Msg("client refused at a limit: fix the client or raise the setting")
+}
+
+// shareRefused counts and logs that a client got no more of a budget. The line is about the heaviest client, which may be another one.
+func (b *Broker) shareRefused(setting string, client, heaviest wire.Client) {
+	b.metrics.limited.WithLabelValues(setting).Inc()
+	withClient(b.logLimit(zerolog.WarnLevel, "refused", setting), heaviest).Str("refused_principal", client.Principal).Stringer("refused_ip", client.IP).
+		Msg("request refused at a limit, of which this client uses the most: fix the client or raise the setting")
 }
 
 // clientWaited counts and logs that a request was delayed. It is not a warning, because the wait causes no error.

@@ -138,7 +138,7 @@ func (c *Config) brokerSettings() []setting {
 		{"max.connections.per.ip.overrides", &limits.ConnectionOverrides, nil, connectionOverride, "Values of max.connections.per.ip for some addresses or host names. Names are resolved at the start and when a limit changes."},
 		{"max.producer.ids", &limits.ProducerIDs, 1_000_000, atLeast(1), "Number of producer ids that a broker remembers, at about 200 bytes each. An id counts once for each partition that it writes to. Beyond it, the longest idle ones expire early."},
 		{"max.transactional.ids", &limits.TransactionalIDs, 1_000_000, atLeast(1), "Number of transactional ids in the cluster, at about 400 bytes each. One client can have half of them. Beyond that, its longest idle ones expire early."},
-		{"max.group.bytes", &limits.GroupBytes, 512 << 20, atLeast(1), "Memory for the groups, members and offsets on a broker. One client can use half of it, which by default is enough for about 150,000 groups or 1.5 million offsets."},
+		{"max.group.bytes", &limits.GroupBytes, 512 << 20, atLeast(1), "Memory for the groups, members and offsets on a broker when it leads all its partitions of __consumer_offsets. With fewer, it uses their part. One client can use half of it, which by default is enough for about 150,000 groups or 1.5 million offsets."},
 		{"batch.validation.enable", &limits.ValidateBatches, true, onOff, "Whether the records in produced batches are decompressed and checked. Without it, a faulty producer can store batches that consumers cannot read."},
 		{"connections.max.idle.ms", &limits.ConnectionIdle, 10 * time.Minute, atLeast(1), "Time without requests after which a connection is closed."},
 

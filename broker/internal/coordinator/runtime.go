@@ -154,6 +154,13 @@ func (r *Runtime) Partitions() []int32 {
 	return list
 }
 
+// Count returns the length of [Runtime.Partitions].
+func (r *Runtime) Count() int {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return len(r.hosts)
+}
+
 // Loading reports whether a partition with records is being loaded. It ignores one that has taken longer than patience.
 func (r *Runtime) Loading(patience time.Duration) bool {
 	r.mu.RLock()

@@ -33,7 +33,8 @@ func (c *Cluster) topicDefaults() map[string]string {
 func groupConfig() group.Config {
 	g := group.DefaultConfig()
 	g.InitialRebalanceDelay = 0
-	g.Room = &group.Room{Bytes: func() int { return 512 << 20 }, Refused: func(wire.Client) {}}
+	g.Room = &group.Room{Bytes: func() int { return 512 << 20 }, Replicas: func() (int, int) { return 1, 1 },
+		Refused: func(_, _ wire.Client) {}}
 	g.ConsumerSessionTimeout, g.ConsumerHeartbeatInterval = memberSession, memberHeartbeat
 	return g
 }

@@ -28,7 +28,7 @@ const (
 )
 
 var errNoRoom = wire.Errorf(kerr.PolicyViolation,
-	"the groups of this client use its whole share of max.group.bytes: delete unused groups, or raise the setting")
+	"this client has no share of max.group.bytes left: delete unused groups of the client that the log of the broker names, or raise the setting")
 
 // Room divides max.group.bytes between the clients of a broker. All its shards use the same one.
 //
@@ -41,12 +41,24 @@ var errNoRoom = wire.Errorf(kerr.PolicyViolation,
 //  2. A group that cannot get more room can still double, for example for a new partition, or for a consumer whose
 //     predecessor has not timed out yet. It takes that from a reserve of another quarter of the setting.
 //
+// Groups move with the leadership of their partition, and cannot be refused when they arrive. Say a client could fill half of the
+// setting on each of three brokers. When two of them restart, the third would get one and a half times the setting. So:
+//
+//  3. The setting is for all partitions of which the broker has a replica. A broker that leads half of them hands out half
+//     of the setting and of the reserve. Partitions thus bring their room along.
+//  4. A client can still arrive with more than its share, for example if all its groups are in one partition. The excess
+//     does not count against lighter clients.
+//
+// A fixed budget for each partition would be simpler. But with 50 partitions, no group could be larger than 1 % of the setting.
+//
 // It is safe for concurrent use. Lock order: shard, Room.
 type Room struct {
 	// Bytes returns max.group.bytes.
 	Bytes func() int
-	// Refused is called when a request of a client is refused. It must not block.
-	Refused func(client wire.Client)
+	// Replicas returns how many partitions of `__consumer_offsets` have a replica on this broker, and their replication factor.
+	Replicas func() (partitions, factor int)
+	// Refused is called when a request of a client is refused, with the client that holds the most. It must not block.
+	Refused func(client, heaviest wire.Client)
 
 	mu              sync.Mutex
 	shares, reserve limit.Shares[wire.Client]
@@ -71,24 +83,44 @@ func (r *Room) replace(old, next account) {
 	r.reserve.Add(next.Client, next.overdraft())
 }
 
-// grow returns the account after a client has added bytes to its group, and whether the client may do that.
-func (r *Room) grow(a account, client wire.Client, bytes int, exists bool) (account, bool) {
+// budget returns the part of the setting for a broker that leads a number of partitions. It is never less than with evenly
+// spread leaders, so that a large group also fits on a broker that has only got its first partition back.
+func (r *Room) budget(led int) int {
+	total := r.Bytes()
+	partitions, factor := r.Replicas()
+	if led >= partitions {
+		return total
+	}
+	return max(total/partitions*led, total/factor)
+}
+
+// grow returns the account after a client has added bytes to its group, and whether the client may do that. The broker leads
+// led partitions.
+func (r *Room) grow(a account, client wire.Client, bytes, led int, exists bool) (account, bool) {
 	next := a
 	if next.size += bytes; next.size <= a.Bytes {
 		return next, true
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	total, taken := r.Bytes(), account{Charge: coordinator.Charge{Client: client, Bytes: a.Bytes}}
+	total, taken := r.budget(led), account{Charge: coordinator.Charge{Client: client, Bytes: a.Bytes}}
 	r.replace(a, taken) // the client must have a share for the whole group
-	pays := r.shares.Allows(client, next.size-a.Bytes, total)
+	pays := r.shares.AllowsDespiteExcess(client, next.size-a.Bytes, total)
 	r.replace(taken, a)
 	if pays {
 		next.Charge = coordinator.Charge{Client: client, Bytes: next.size}
 		return next, true
 	}
 	return next, exists && next.overdraft() <= max(a.Bytes, minOverdraft) &&
-		r.reserve.Allows(a.Client, next.overdraft()-a.overdraft(), max(total/4, minReserve))
+		r.reserve.AllowsDespiteExcess(a.Client, next.overdraft()-a.overdraft(), max(total/4, minReserve))
+}
+
+// heaviest returns the client that holds the most.
+func (r *Room) heaviest() wire.Client {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	client, _ := r.shares.Heaviest()
+	return client
 }
 
 // sweepDue reports whether all groups may be measured now.
@@ -111,8 +143,9 @@ func (s *Service) Admit(groupID string, client wire.Client, clientID string, req
 	}
 	var refusal *kerr.Error
 	var at time.Time
+	led := s.runtime.Count()
 	admit := func(shard *Shard, now time.Time) coordinator.Result {
-		refusal, at = shard.admit(groupID, client, clientID, request, now), now
+		refusal, at = shard.admit(groupID, client, clientID, request, led, now), now
 		return coordinator.Result{}
 	}
 	isNew := false
@@ -139,12 +172,12 @@ func (s *Service) Admit(groupID string, client wire.Client, clientID string, req
 		return err
 	}
 	if refusal != nil {
-		room.Refused(client)
+		room.Refused(client, room.heaviest())
 	}
 	return refusal
 }
 
-func (s *Shard) admit(groupID string, client wire.Client, clientID string, request kmsg.Request, now time.Time) *kerr.Error {
+func (s *Shard) admit(groupID string, client wire.Client, clientID string, request kmsg.Request, led int, now time.Time) *kerr.Error {
 	g, exists := s.groups[groupID]
 	if !exists {
 		g = &group{id: groupID}
@@ -159,7 +192,7 @@ func (s *Shard) admit(groupID string, client wire.Client, clientID string, reque
 	} else if !exists {
 		bytes += g.size() - a.size // an earlier request may have failed, and left an account
 	}
-	next, ok := s.cfg.Room.grow(a, client, bytes, exists)
+	next, ok := s.cfg.Room.grow(a, client, bytes, led, exists)
 	if !ok && g.growth(request, clientID, true) > 0 {
 		return errNoRoom
 	}

@@ -17,11 +17,15 @@ type roomBench struct {
 	*script
 	*Service
 	limit int
+	// replicas is the number of partitions on the broker, each with three replicas. It leads only the first one.
+	replicas int
+	blamed   wire.Client
 }
 
 func newRoomBench(t *testing.T, limit int) *roomBench {
-	b := &roomBench{script: newScript(t), limit: limit}
-	b.script.cfg.Room = &Room{Bytes: func() int { return b.limit }, Refused: func(wire.Client) {}}
+	b := &roomBench{script: newScript(t), limit: limit, replicas: 1}
+	b.script.cfg.Room = &Room{Bytes: func() int { return b.limit }, Replicas: func() (int, int) { return b.replicas, 3 },
+		Refused: func(_, heaviest wire.Client) { b.blamed = heaviest }}
 	b.script.cfg.InitialRebalanceDelay = 0
 	b.Service = NewService(b.script.runtime, b.script.cfg, func() int32 { return 1 })
 	b.lead()
@@ -97,6 +101,37 @@ func TestSharesOfGroupsSurviveAFailover(t *testing.T) {
 	b.script.runtime.Resign(0)
 	if room := b.script.cfg.Room; room.shares.Used()+room.reserve.Used() != 0 {
 		t.Error("groups of another coordinator still count")
+	}
+}
+
+func TestPartitionsBringTheirRoomAlong(t *testing.T) {
+	b := newRoomBench(t, 600*(groupBytes+2*len("a-000")+offsetBytes+len("t")))
+	b.replicas = 6
+	for i, want := range []int{100, 0, 50, 50, 50, 50} { // one partition gets as much as two, which is a third
+		if i > 0 {
+			b.script.runtime.Lead(int32(i), 1, &memoryLog{})
+			b.drain()
+		}
+		if got := b.fill(1, string(rune('a'+i))); got != want {
+			t.Errorf("with %d of 6 partitions, the client got %d more groups, want %d", i+1, got, want)
+		}
+	}
+}
+
+// A broker that leads everything lets a client fill one partition, which then moves to a broker that leads a third.
+func TestExcessOfOneClientKeepsNoOtherOut(t *testing.T) {
+	b := newRoomBench(t, 600*(groupBytes+2*len("a-000")+offsetBytes+len("t")))
+	b.fill(1, "a")
+	b.replicas = 3
+	b.lead()
+	if heavy, second, third := b.fill(1, "b"), b.fill(2, "c"), b.fill(3, "d"); heavy != 0 || second != 50 || third != 25 {
+		t.Errorf("the clients got %d, %d and %d groups, want 0, 50 and 25 of 200", heavy, second, third)
+	}
+	if b.blamed != clientAt(1) {
+		t.Errorf("the refusal names %v as the heaviest client", b.blamed)
+	}
+	if err := b.visit(1, "a-000"); err != nil {
+		t.Errorf("a consumer of an existing group: %v", err)
 	}
 }
 

@@ -8,14 +8,15 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// Room limits the number of transactional ids. The zero value means no limit.
+// Room limits the number of transactional ids. Each shard decides alone, so it does not matter which broker has it.
+// The zero value means no limit.
 type Room struct {
 	// IDs returns how many ids one shard can hold.
 	IDs func() int
-	// Expired is called when ids of a client expire early, and Refused when a client cannot have another id. The lock of
-	// the shard is held, so they must not block.
+	// Expired is called when ids of a client expire early, and Refused when a client cannot have another id. heaviest has
+	// the most ids. The lock of the shard is held, so they must not block.
 	Expired func(client wire.Client, ids int)
-	Refused func(client wire.Client)
+	Refused func(client, heaviest wire.Client)
 }
 
 // weight lets a long transactional id count as several.
@@ -41,7 +42,8 @@ func (s *Shard) makeRoom(client wire.Client, id string) (tombstones []coordinato
 		}
 	}
 	if len(idle) == 0 {
-		room.Refused(client)
+		heaviest, _ := s.shares.Heaviest()
+		room.Refused(client, heaviest)
 		return nil, false
 	}
 	slices.SortFunc(idle, func(a, b *transaction) int {

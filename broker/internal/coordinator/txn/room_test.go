@@ -14,7 +14,7 @@ import (
 func TestFloodOfIDsDisplacesOnlyItsOwnIdleOnes(t *testing.T) {
 	b := newBench(t)
 	expired, refused := map[string]int{}, 0
-	room := Room{IDs: func() int { return 40 }, Refused: func(wire.Client) { refused++ },
+	room := Room{IDs: func() int { return 40 }, Refused: func(_, _ wire.Client) { refused++ },
 		Expired: func(client wire.Client, ids int) { expired[client.Principal] += ids }}
 	b.shard.cfg.Room = room
 	create := func(user, id string, open bool) (got Answer) {
