@@ -12,53 +12,93 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/sink"
 )
 
-// A few kilobytes of batches contain many times the budget. The test measures the heap, so it is not parallel.
-func TestCompressedInputStaysWithinTheBudget(t *testing.T) {
-	const partitions, each, size, budget = 24, 5000, 1000, 16 << 20
-	c := newCluster(t)
-	in := c.topic("in", partitions)
+// compressedTopic creates a topic with one zstd batch in each partition. The records have the timestamps 1, 2 and so on.
+func compressedTopic(t *testing.T, c *cluster, name string, partitions int32, each int, like kgo.Record) topology.Topic[string, string] {
+	like.Topic = c.topic(name, partitions)
 	producer, err := kgo.NewClient(kgo.SeedBrokers(c.addr), kgo.ProducerBatchCompression(kgo.ZstdCompression()), kgo.ManualFlushing(),
 		kgo.ProducerBatchMaxBytes(8<<20), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer producer.Close()
-	value := make([]byte, size)
-	for p := range int32(partitions) {
+	for p := range partitions {
 		for i := range each {
-			producer.Produce(t.Context(), &kgo.Record{Topic: in, Partition: p, Key: []byte(strconv.Itoa(i)), Value: value}, nil)
+			r := like
+			r.Partition, r.Timestamp = p, time.UnixMilli(int64(i+1))
+			producer.Produce(t.Context(), &r, nil)
 		}
 		if err := producer.Flush(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	heap := func() int64 {
-		var stats runtime.MemStats
-		runtime.GC()
-		runtime.GC() // pools keep their buffers for one more collection
-		runtime.ReadMemStats(&stats)
-		return int64(stats.HeapAlloc)
-	}
-	before := heap()
-	var seen, most atomic.Int64
-	top := topology.New()
-	top.From(topology.NewTopic(in, serde.String, serde.String)).Peek(func(string) {
-		if seen.Add(1)%(2*each) == 1 {
-			most.Store(max(most.Load(), heap()-before))
-		}
-	})
-	app := c.start(build(t, top), func(cfg *stream.Config) { cfg.MemoryBytes, cfg.Workers = budget, 1 })
-	await.True(t, "the app processes all records", func() bool { return seen.Load() >= partitions*each })
-	app.stopped()
-	if t.Logf("the heap has grown by %d MiB", most.Load()>>20); seen.Load() != partitions*each || most.Load() > 2*budget {
-		t.Errorf("%d of %d records with a budget of %d MiB", seen.Load(), partitions*each, budget>>20)
+	return topology.NewTopic(like.Topic, serde.String, serde.String)
+}
+
+// A few kilobytes of batches contain many times the budget. The app must neither keep them all decompressed, nor decompress
+// them again for each turn. The test measures the heap, so it is not parallel.
+func TestCompressedInputStaysWithinTheBudget(t *testing.T) {
+	const partitions, each, size, budget = 12, 2500, 2000, 16 << 20
+	const decoded = partitions * each * size
+	plain := kgo.Record{Value: make([]byte, size)}
+	withHeaders := kgo.Record{Value: []byte("v"), Headers: make([]kgo.RecordHeader, size/record.HeaderMemory)}
+	for name, input := range map[string]func(*testing.T, *cluster, *topology.Topology) *topology.Stream[string, string]{
+		"commits end the turns": func(t *testing.T, c *cluster, top *topology.Topology) *topology.Stream[string, string] {
+			return top.From(compressedTopic(t, c, "in", partitions, each, plain))
+		},
+		"headers": func(t *testing.T, c *cluster, top *topology.Topology) *topology.Stream[string, string] {
+			slow.Test(t)
+			return top.From(compressedTopic(t, c, "in", partitions, each, withHeaders))
+		},
+		"merge": func(t *testing.T, c *cluster, top *topology.Topology) *topology.Stream[string, string] {
+			slow.Test(t)
+			a, b := compressedTopic(t, c, "a", partitions/2, each, plain), compressedTopic(t, c, "b", partitions/2, each, plain)
+			return top.From(a).Merge(top.From(b))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, top := newCluster(t), topology.New()
+			in := input(t, c, top)
+			memory := func() (live, allocated int64) {
+				var stats runtime.MemStats
+				runtime.GC()
+				runtime.ReadMemStats(&stats)
+				return int64(stats.HeapAlloc), int64(stats.TotalAlloc)
+			}
+			var seen, most, total atomic.Int64
+			runtime.GC() // pools keep the buffers of the producer until the second collection
+			liveBefore, allocatedBefore := memory()
+			in.Peek(func(string) {
+				if n := seen.Add(1); n%each == 0 {
+					live, allocated := memory()
+					most.Store(max(most.Load(), live-liveBefore))
+					total.Store(allocated - allocatedBefore)
+				} else if n%100 == 0 {
+					time.Sleep(time.Millisecond) // work that lasts until the next commit
+				}
+			})
+			app := c.start(build(t, top), func(cfg *stream.Config) {
+				cfg.MemoryBytes, cfg.Workers, cfg.CommitInterval = budget, 1, 5*time.Millisecond
+			})
+			await.True(t, "the app processes all records", func() bool { return seen.Load() >= partitions*each })
+			app.stopped()
+			t.Logf("the heap has grown by %d MiB, and %d MiB were allocated for %d MiB of records", most.Load()>>20, total.Load()>>20, decoded>>20)
+			if seen.Load() != partitions*each || most.Load() > budget {
+				t.Errorf("%d of %d records with a budget of %d MiB", seen.Load(), partitions*each, budget>>20)
+			}
+			// Buffers of this size are not pooled, so the allocated bytes include all that was decoded.
+			if total.Load() > 10*decoded {
+				t.Error("the app has decoded its input many times")
+			}
+		})
 	}
 }
 

@@ -2,6 +2,7 @@ package client
 
 import (
 	"fmt"
+	"math"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -30,9 +31,10 @@ type Fetched struct {
 	size    int
 	// partial has the rest of the first batch in raw, if only a part of that is decoded.
 	partial *record.Iterator
-	// allRaw and allAborted are raw and aborted before the first Decode, or nil until then.
-	allRaw     []byte
-	allAborted []kmsg.FetchResponseTopicPartitionAbortedTransaction
+	// pieces have the next records of that batch if it was split. incomplete is set if it has further ones after them.
+	pieces     []record.Batch
+	pieceBytes int
+	incomplete bool
 }
 
 // End returns the offset after the last batch.
@@ -48,10 +50,16 @@ func (f *Fetched) Done() bool { return len(f.raw) == 0 }
 //
 // Decode returns an [*UnreadableError] for a damaged batch. Then r contains the records before it and none of its own, and
 // the next call continues after it.
-func (f *Fetched) Decode(r *Records, limit int) error {
-	if f.allRaw == nil {
-		f.allRaw, f.allAborted = f.raw, f.aborted
-	}
+func (f *Fetched) Decode(r *Records, limit int) error { return f.DecodeWithin(r, limit, math.MaxInt) }
+
+// DecodeWithin is [Fetched.Decode] for a reader that keeps its records for a while, and can afford only about room bytes for them.
+//
+// A batch of a few kilobytes can have many megabytes of records, and can only be decompressed from its beginning. If each of 100
+// tasks kept one until its next turn, the process would run out of memory. If they dropped it, they would decompress it again
+// for each turn, and a turn can be one record. So a batch that is too large is decompressed once, and compressed again in
+// pieces that fit. Only a single record or a message of an old format can exceed the room.
+func (f *Fetched) DecodeWithin(r *Records, limit, room int) error {
+	room = max(room, limit, minRoom)
 	if f.Done() && r.Next < f.next {
 		r.Next = f.next
 	}
@@ -61,15 +69,16 @@ func (f *Fetched) Decode(r *Records, limit int) error {
 			return fmt.Errorf("client: partition %s: %w", f.Partition, err)
 		}
 		bytes := r.Bytes
-		if err := f.decodeBatch(r, b); err != nil {
+		if err := f.decodeBatch(r, b, room); err != nil {
 			f.raw, r.Bytes = rest, bytes
 			return &UnreadableError{Topic: f.Partition.Topic, Partition: f.Partition.Partition, First: max(f.from, b.BaseOffset()), Last: lastOffset(b), Err: err}
 		}
 		if r.LeaderEpoch = -1; !isOld(b) {
 			r.LeaderEpoch = b.LeaderEpoch()
 		}
-		if f.partial != nil {
+		if f.partial != nil || len(f.pieces) > 0 || f.incomplete {
 			r.Next = r.Records[len(r.Records)-1].Offset + 1
+			f.from = r.Next
 		} else {
 			f.raw, r.Next = rest, max(f.from, lastOffset(b)+1)
 		}
@@ -78,37 +87,80 @@ func (f *Fetched) Decode(r *Records, limit int) error {
 }
 
 // decodeBatch decodes a batch or its next part.
-func (f *Fetched) decodeBatch(r *Records, b record.Batch) error {
-	switch {
-	case f.partial != nil:
-	case isOld(b):
-		return r.addOld(b, f.from)
-	case !f.wanted(b) || b.LastOffset() < f.from:
-		return nil
-	default:
-		f.partial = record.NewIterator(b, maxDecompressBytes)
+func (f *Fetched) decodeBatch(r *Records, b record.Batch, room int) error {
+	if f.partial == nil && len(f.pieces) == 0 {
+		if isOld(b) {
+			return r.addOld(b, f.from)
+		}
+		if !f.wanted(b) || b.LastOffset() < f.from {
+			return nil
+		}
+		if err := f.open(b, room); err != nil {
+			return err
+		}
 	}
-	err := r.add(f.partial, f.from)
+	if f.partial == nil {
+		if len(f.pieces) == 0 { // compaction has removed the records
+			return nil
+		}
+		f.openPiece(room)
+	}
+	err := r.add(f.partial, f.from, min(room, partBytes))
 	if !f.partial.More() {
 		r.open, f.partial = append(r.open, f.partial), nil
 	}
 	return err
 }
 
-// Rewind makes Decode continue at an offset that it has passed. So a reader can drop records that it cannot process yet,
-// and keep only their compressed form. Decoded records must not be used afterwards.
-func (f *Fetched) Rewind(offset int64) {
-	if f.allRaw != nil {
-		f.closePartial()
-		f.raw, f.aborted, f.skip, f.from = f.allRaw, f.allAborted, nil, max(f.from, offset)
+const (
+	// minRoom keeps pieces large enough to compress well.
+	minRoom = 32 << 10
+	// maxPiece limits the pieces, because the room can become smaller.
+	maxPiece = 128 << 10
+	// maxPasses limits how often a batch is decompressed. Pieces are usually about as small as their batch, but not if it repeats a
+	// large value that does not compress by itself. Then only some pieces are kept, and the next pass makes the next ones.
+	maxPasses = 8
+)
+
+// open decompresses a batch, and splits it if that saves memory which the reader does not have.
+func (f *Fetched) open(b record.Batch, room int) (err error) {
+	it := record.NewIterator(b, maxDecompressBytes)
+	affordable := max(room, 2*len(b))
+	if f.incomplete = false; it.Size() <= affordable || b.Count() == 1 {
+		f.partial = fitted(it, room)
+		return nil
 	}
+	defer it.Close()
+	var all bool
+	f.pieces, all, err = it.Split(b, f.from, min(room/2, maxPiece), max(affordable, it.Size()/maxPasses))
+	f.incomplete = !all && err == nil
+	for _, piece := range f.pieces {
+		f.pieceBytes += len(piece)
+	}
+	return err
 }
 
-func (f *Fetched) closePartial() {
-	if f.partial != nil {
-		f.partial.Close()
-		f.partial = nil
+func (f *Fetched) openPiece(room int) {
+	f.partial = fitted(record.NewIterator(f.pieces[0], maxDecompressBytes), room)
+	f.pieceBytes -= len(f.pieces[0])
+	f.pieces[0] = nil
+	f.pieces = f.pieces[1:]
+}
+
+// fitted shrinks an iterator whose records fit into the room, but whose buffer does not.
+func fitted(it *record.Iterator, room int) *record.Iterator {
+	if it.Size() <= room && it.Memory() > room {
+		it.Shrink()
 	}
+	return it
+}
+
+// Memory returns the memory of the batch that is partly decoded, without the fetched bytes.
+func (f *Fetched) Memory() (bytes int) {
+	if f.partial != nil {
+		bytes = f.partial.Memory()
+	}
+	return bytes + f.pieceBytes
 }
 
 // wanted reports whether the reader gets the records of a batch. It must see all batches in order, because it
@@ -138,8 +190,10 @@ func (f *Fetched) Release() {
 	if f.size > 0 {
 		f.Cursor.release(f.size)
 	}
-	f.closePartial()
-	f.size, f.raw, f.allRaw = 0, nil, nil
+	if f.partial != nil {
+		f.partial.Close()
+	}
+	f.size, f.raw, f.partial, f.pieces, f.pieceBytes = 0, nil, nil, nil, 0
 }
 
 // Inbox collects the results of fetchers for one goroutine. Create it with [NewInbox].

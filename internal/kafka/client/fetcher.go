@@ -258,6 +258,10 @@ func (f *Fetcher) Share() int {
 // Hold counts the memory of records that readers have decoded. A negative number gives it back.
 func (f *Fetcher) Hold(bytes int) { f.held.Add(int64(bytes)) }
 
+// Room returns the memory that a reader may use for decoded records: what the others leave of [FetcherConfig.TotalBytes], but at
+// least its [Fetcher.Share].
+func (f *Fetcher) Room() int { return max(f.Share(), f.cfg.TotalBytes-int(f.held.Load())) }
+
 // Crowded reports whether the decoded records of all readers need more than [FetcherConfig.TotalBytes].
 func (f *Fetcher) Crowded() bool { return f.held.Load() > int64(f.cfg.TotalBytes) }
 

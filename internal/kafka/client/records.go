@@ -33,9 +33,9 @@ func (r *Records) Reset() {
 // [record.RecordMemory], so a batch of them needs many times its decompressed size.
 const partBytes = 8 << 20
 
-// add decodes the next records of an iterator from offset from on. On an error it adds none.
-func (r *Records) add(it *record.Iterator, from int64) error {
-	records, memory, err := it.AppendTo(r.Records, from, partBytes)
+// add decodes the next records of an iterator from offset from on, up to a limit of memory. On an error it adds none.
+func (r *Records) add(it *record.Iterator, from int64, limit int) error {
+	records, memory, err := it.AppendTo(r.Records, from, limit)
 	r.Records, r.Bytes = records, r.Bytes+memory+it.Memory()
 	return err
 }

@@ -216,6 +216,10 @@ func (it *Iterator) decodeHeaders(b []byte) ([]Header, bool) {
 	if n == 0 || count < 0 || count > int64(len(b)/2) { // a header has at least two bytes
 		return nil, false
 	}
+	if int(count) > cap(it.headers)-len(it.headers) {
+		// Earlier records keep the full block. Growing it would copy their headers and keep both copies alive.
+		it.headers = make([]Header, 0, max(int(count), min(2*cap(it.headers), maxHeaders)))
+	}
 	start := len(it.headers)
 	for range count {
 		var key, value []byte

@@ -3,7 +3,6 @@ package intake
 
 import (
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -14,7 +13,7 @@ import (
 
 // chunkBytes returns the memory up to which a feed decodes further batches. It is smaller if many partitions share the
 // buffer of the fetcher.
-func (in *Intake) chunkBytes() int { return min(256<<10, max(2<<10, in.fetcher.Share()/4)) }
+func chunkBytes(share int) int { return min(256<<10, max(2<<10, share/4)) }
 
 // spareRecords has the memory of chunks that are processed, so that a feed without a chunk needs none.
 var spareRecords = sync.Pool{New: func() any { return new(client.Records) }}
@@ -86,7 +85,8 @@ type Feed struct {
 	backlog []*client.Fetched
 	inUse   []*client.Fetched // records aliases their bytes
 	records *client.Records   // nil without a chunk
-	held    int               // memory of records
+	held    int               // memory of records, and of the batch that is partly decoded
+	share   int               // of the fetcher, when records were decoded
 	chunk   worker.Chunk
 	// unreadable is the error of the records after the chunk.
 	unreadable *client.UnreadableError
@@ -101,7 +101,7 @@ func (f *Feed) Next() (*worker.Chunk, error) {
 	case f.unreadable != nil && len(f.records.Records) == 0:
 		return f.meetDamage()
 	case !moved:
-		f.release()
+		f.Release()
 		return nil, nil
 	}
 	if f.records.Next > f.next {
@@ -143,23 +143,21 @@ func (f *Feed) endWait() {
 
 // decode decodes the next records, up to a batch that cannot be read. moved reports whether there was something to decode.
 func (f *Feed) decode() (moved bool, err error) {
-	f.release()
+	f.Release()
 	if len(f.backlog) == 0 && f.unreadable == nil {
 		return false, nil
 	}
 	f.records = spareRecords.Get().(*client.Records)
 	f.records.Reset()
-	defer func() {
-		f.held = f.records.Bytes + (cap(f.records.Records)-len(f.records.Records))*record.RecordMemory
-		f.intake.fetcher.Hold(f.held)
-	}()
-	want := f.intake.chunkBytes()
+	defer f.hold()
+	f.share = f.intake.fetcher.Share()
+	want, room := chunkBytes(f.share), f.intake.fetcher.Room()
 	for len(f.backlog) > 0 && f.records.Bytes < want && f.unreadable == nil {
 		first := f.backlog[0]
 		moved = true
 		if err = first.Err; err == nil {
 			f.End = first.HighWatermark
-			err = first.Decode(f.records, want)
+			err = first.DecodeWithin(f.records, want, room)
 		}
 		if err != nil && !errors.As(err, &f.unreadable) {
 			return moved, err
@@ -173,31 +171,32 @@ func (f *Feed) decode() (moved bool, err error) {
 	return moved, nil
 }
 
-// Crowded implements [worker.CompactFeed].
-func (f *Feed) Crowded() bool {
-	return f.held > 0 && f.intake.fetcher.Crowded() && f.held > f.intake.fetcher.Share()
-}
-
-// PutBack implements [worker.CompactFeed].
-func (f *Feed) PutBack(from int64) {
-	if from < f.chunk.Next {
-		f.backlog, f.inUse, f.unreadable = slices.Concat(f.inUse, f.backlog), nil, nil
-		f.next = from
-		for _, fetched := range f.backlog {
-			fetched.Rewind(from)
-		}
+// hold tells the fetcher how much memory the feed needs now.
+func (f *Feed) hold() {
+	held := 0
+	if r := f.records; r != nil {
+		held = r.Bytes + (cap(r.Records)-len(r.Records))*record.RecordMemory
 	}
-	f.release()
+	if len(f.backlog) > 0 {
+		held += f.backlog[0].Memory()
+	}
+	if held != f.held {
+		f.intake.fetcher.Hold(held - f.held)
+		f.held = held
+	}
 }
 
-// release releases the memory of the last chunk.
-func (f *Feed) release() {
+// Large implements [worker.CompactFeed].
+func (f *Feed) Large() bool { return f.records != nil && f.records.Bytes > f.share }
+
+// Release implements [worker.CompactFeed].
+func (f *Feed) Release() {
 	if f.records != nil {
 		f.records.Reset()
 		spareRecords.Put(f.records)
-		f.intake.fetcher.Hold(-f.held)
-		f.records, f.held, f.chunk = nil, 0, worker.Chunk{}
+		f.records, f.chunk = nil, worker.Chunk{}
 	}
+	f.hold()
 	for _, used := range f.inUse {
 		used.Release()
 	}
@@ -217,5 +216,5 @@ func (f *Feed) discard() {
 	delete(f.intake.feeds, f.cursor)
 	f.unreadable = nil
 	f.inUse, f.backlog = append(f.inUse, f.backlog...), nil
-	f.release()
+	f.Release()
 }

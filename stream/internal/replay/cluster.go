@@ -102,12 +102,8 @@ func (f *inputFeed) Next() (*worker.Chunk, error) {
 	return c, nil
 }
 
-func (f *inputFeed) Crowded() bool { return f.fetched != nil && f.fetched.Crowded() }
-
-func (f *inputFeed) PutBack(from int64) {
-	f.ended = from >= f.end
-	f.fetched.PutBack(from)
-}
+func (f *inputFeed) Large() bool { return f.fetched != nil && f.fetched.Large() }
+func (f *inputFeed) Release()    { f.fetched.Release() }
 
 func (f *inputFeed) Close() {
 	if f.fetched != nil {

@@ -19,7 +19,6 @@ type queue struct {
 	committed  int64         // committed offset, or -1
 	begin      int64         // offset for Rewind: the committed one, or that of Begin
 	caughtUp   bool          // all records of the partition were added
-	putBack    bool          // the last chunk was put back
 	calling    int64         // Calling of the committed note
 	holding    string        // Holding of the committed note
 	emptySince int64         // wall time at which the queue became empty
@@ -79,9 +78,6 @@ func (q *queue) empty(now int64) { q.records, q.at, q.emptySince = nil, 0, now }
 // Needs reports whether the queue of a source is empty. Only then Add may be called.
 func (t *Task) Needs(source int) bool {
 	q := &t.queues[source]
-	if q.putBack && t.blocked > 0 {
-		return false // the task would only put the records back again
-	}
 	return q.reads && q.at == len(q.records) && q.loaded >= 0 && (q.sorter == nil || !q.sorter.seeks) && !q.seeks && !q.hasInherited()
 }
 
@@ -90,7 +86,7 @@ func (t *Task) Needs(source int) bool {
 // after control records.
 func (t *Task) Add(source int, records []plan.Record, next int64, epoch int32) {
 	q := &t.queues[source]
-	q.caughtUp, q.putBack = false, false
+	q.caughtUp = false
 	q.epoch = epoch
 	if q.inherits {
 		records, next, q.epoch = recordsBefore(records, q.split.End), min(next, q.split.End), -1
@@ -103,20 +99,6 @@ func (t *Task) Add(source int, records []plan.Record, next int64, epoch int32) {
 		return
 	}
 	q.records, q.at, q.next = records, 0, next
-}
-
-// PutBack empties the queue of a source, and returns the offset from which the owner has to add the records again. It returns
-// false if the task cannot do without them.
-func (t *Task) PutBack(source int) (from int64, ok bool) {
-	q := &t.queues[source]
-	if q.sorter != nil && (q.sorter.overdue || q.sorter.seeks) || q.seeks {
-		return 0, false
-	}
-	if q.at < len(q.records) {
-		q.next, q.caughtUp, q.putBack = q.read(), false, true
-		q.empty(t.cfg.WallTime())
-	}
-	return q.next, true
 }
 
 // CaughtUp tells the task that all records of a source were added. Sources that are not ordered then do not wait for it.

@@ -137,16 +137,17 @@ type Feed interface {
 	Close()
 }
 
-// CompactFeed is a [Feed] that can keep records in their compressed form.
+// CompactFeed is a [Feed] whose chunks need more memory than the fetched bytes.
 //
-// A batch of a few kilobytes can have many megabytes of records. If each of 100 tasks kept such a chunk until its next turn,
-// the process would run out of memory. So while memory is short, a task has large chunks only during its turn. It never waits
-// for memory, because the tasks that have some could be waiting for its output.
+// A chunk can have more than its share of the memory, if other feeds do not use theirs or a single record is that large. A
+// task tries to finish such a chunk in one turn and releases it at once, so that the next task can have the memory. If the
+// turn ends earlier, the task keeps the chunk, and other feeds return smaller ones. No task waits for memory, because the
+// tasks that have some could be waiting for its output.
 type CompactFeed interface {
-	// Crowded reports whether memory is short, and the present chunk has more than its share.
-	Crowded() bool
-	// PutBack ends the use of the chunk. Next returns its records from this offset on again.
-	PutBack(from int64)
+	// Large reports whether the present chunk has more than its share.
+	Large() bool
+	// Release ends the use of a large chunk before the next call of Next.
+	Release()
 }
 
 // Chunk is a part of a partition. It has no records if it covers only markers or aborted transactions.

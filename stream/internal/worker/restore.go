@@ -74,8 +74,8 @@ func (t *Task) restore() (worked bool, err error) {
 		if chunk != nil {
 			worked = true
 			t.report(r)
-			if isCrowded(r.feed) {
-				r.feed.(CompactFeed).PutBack(chunk.Next)
+			if isLarge(r.feed) {
+				r.feed.(CompactFeed).Release()
 			}
 		}
 	}

@@ -81,28 +81,25 @@ func (t *Task) turn() (worked bool, err error) {
 	case restoring:
 		return t.restore()
 	}
-	defer t.putBack()
+	defer t.releaseChunks()
 	return t.process()
 }
 
-func isCrowded(f Feed) bool {
+func isLarge(f Feed) bool {
 	compact, ok := f.(CompactFeed)
-	return ok && compact.Crowded()
+	return ok && compact.Large()
 }
 
-// putBack gives up the chunks that are too large to keep until the next turn, see [CompactFeed].
-func (t *Task) putBack() {
+// releaseChunks releases the large chunks that are processed, see [CompactFeed].
+func (t *Task) releaseChunks() {
 	for i, f := range t.feeds {
-		if !isCrowded(f) {
-			continue
-		}
-		if from, ok := t.Operators.PutBack(i); ok {
-			f.(CompactFeed).PutBack(from)
+		if isLarge(f) && t.Operators.Needs(i) {
+			f.(CompactFeed).Release()
 		}
 	}
 }
 
-// process runs at most taskBudget records, or up to the end of a chunk that it would have to decompress again.
+// process runs at most taskBudget records, or up to the end of a large chunk.
 func (t *Task) process() (worked bool, err error) {
 	if worked, err = t.advanceCalls(); err != nil {
 		return worked, err
@@ -120,8 +117,7 @@ func (t *Task) process() (worked bool, err error) {
 			}
 		}
 		budget := taskBudget - done
-		crowded := slices.ContainsFunc(t.feeds, isCrowded)
-		if crowded {
+		if slices.ContainsFunc(t.feeds, isLarge) {
 			budget = math.MaxInt32
 		}
 		n, err := t.Operators.Process(budget)

@@ -1,0 +1,78 @@
+package record
+
+import (
+	"encoding/binary"
+	"slices"
+)
+
+// Size returns the number of decompressed bytes that the iterator has not read yet.
+func (it *Iterator) Size() int { return len(it.rest) }
+
+// Shrink moves the unread records to a buffer of their own size. A pooled one can be much larger.
+func (it *Iterator) Shrink() {
+	if it.buffer != nil {
+		own := slices.Clone(it.rest)
+		putBuffer(it.buffer)
+		it.buffer, it.rest = &own, own
+	}
+}
+
+// Split reads all records of b, whose iterator it is, and compresses those from offset from on again in smaller batches. Each
+// of these pieces has up to size bytes of records, or one larger record. Its header is that of b, apart from count and codec.
+//
+// When the pieces need keep bytes together, Split makes no further ones, and all is false. If b has an error anywhere, there are
+// no pieces.
+func (it *Iterator) Split(b Batch, from int64, size, keep int) (pieces []Batch, all bool, err error) {
+	codec := CodecSnappy // it is the fastest, but pieces should not be much larger than b
+	if b.Codec() == CodecZstd || b.Codec() == CodecGzip {
+		codec = CodecZstd
+	}
+	var (
+		records, scratch []byte // of the next piece
+		count            uint32
+	)
+	cut := func() {
+		if scratch, err = Compress(scratch[:0], codec, records); err == nil {
+			pieces = append(pieces, newPiece(b, codec, count, scratch))
+		}
+		keep, count = keep-len(scratch), 0
+	}
+	for unread := it.rest; err == nil && it.Next(); unread = it.rest {
+		if it.record.Offset < from {
+			continue
+		}
+		n := len(unread) - len(it.rest)
+		if count > 0 && len(records)+n > size {
+			if cut(); keep <= 0 && err == nil {
+				if err := it.Check(); err != nil {
+					return nil, false, err
+				}
+				return pieces, false, nil
+			}
+		}
+		if count++; count == 1 {
+			records = unread[:0]
+		}
+		records = records[:len(records)+n]
+	}
+	if it.err != nil {
+		return nil, false, it.err
+	}
+	if count > 0 && err == nil {
+		cut()
+	}
+	if err != nil {
+		return nil, false, err
+	}
+	return pieces, true, nil
+}
+
+// newPiece returns a batch with the header of another one.
+func newPiece(of Batch, codec Codec, count uint32, compressed []byte) Batch {
+	b := slices.Concat(of[:HeaderSize], compressed)
+	b[attributesAt+1] = b[attributesAt+1]&^codecMask | byte(codec)
+	binary.BigEndian.PutUint32(b[lengthAt:], uint32(len(b)-LengthPrefix))
+	binary.BigEndian.PutUint32(b[countAt:], count)
+	b.SetCRC()
+	return b
+}
