@@ -173,7 +173,7 @@ func (v *verification) explainLastCopy(damaged *verifiedReplica, state client.Pa
 			"which keeps all valid records", v.partition, broker, v.partition)
 	}
 	combine := fmt.Sprintf("stop broker %d, copy the directory %v from the other brokers to its machine, and run "+
-		"`leat log repair --from COPY/%[2]v DATA-DIR/%[2]v` there, which combines their valid records", broker, v.partition)
+		"`leat log repair --from COPY/%[2]v DATA-DIR/%[2]v` there, which combines their valid records. Then start it, and verify the partition again", broker, v.partition)
 	if len(v.in(unreachable)) > 0 {
 		return fmt.Errorf("nothing was repaired, because no intact replica of %v is in sync: start all of its brokers %v, and run the command again. "+
 			"If that does not help, %s", v.partition, state.Replicas, combine)

@@ -152,22 +152,35 @@ func TestReplicasThatAreAllDamagedKeepTheirRecords(t *testing.T) {
 		r.flipBit(id, values[i])
 	}
 	r.cluster.Restart()
-	var leader int32
-	waitUntil(t, "the advice to combine the replicas", func() bool {
-		leader = r.inSync(1).Leader
-		_, err := r.try(t.Context(), "", "partition", "verify", "orders", "0")
-		return err != nil && strings.Contains(err.Error(), fmt.Sprintf("stop broker %d, copy", leader))
+	waitUntil(t, "the background verification", func() bool {
+		return !slices.ContainsFunc(r.ids, func(id int32) bool { return r.hasMetric(id, "leat_verification_damage_total 0") })
 	})
-	r.cluster.Node(r.node(leader)).Stop()
-	r.refused("--accept-loss", "log", "repair", r.path(leader, "orders-0"))
-	other := filepath.Join(t.TempDir(), "orders-0")
-	noError(t, os.CopyFS(other, os.DirFS(r.path(r.ids[(r.node(leader)+1)%3], "orders-0"))))
-	if out := r.run("", "log", "repair", "--from", other, r.path(leader, "orders-0")); strings.Contains(out, "missing") {
-		t.Errorf("the repair says\n%s", out)
-	}
-	r.cluster.Restart(r.node(leader))
-	r.inSync(3)
+
+	// The replicas find their damage at the same time, so the leader can change while the advice is followed.
+	waitUntil(t, "three intact replicas", func() bool {
+		out, err := r.try(t.Context(), "", "partition", "verify", "orders", "0")
+		for _, id := range r.ids {
+			if err != nil && strings.Contains(err.Error(), fmt.Sprintf("in sync: stop broker %d, copy", id)) {
+				r.combine(id)
+			}
+		}
+		return err == nil && strings.Count(out, " intact ") == 3
+	})
 	r.wantRecords("first\nsecond\nthird\n")
+}
+
+// combine repairs the replica of a broker with the records of another one.
+func (r *replicated) combine(id int32) {
+	r.t.Helper()
+	node := r.node(id)
+	r.cluster.Kill(node) // a clean stop would report the damage as an error of the test
+	r.refused("--accept-loss", "log", "repair", r.path(id, "orders-0"))
+	other := filepath.Join(r.t.TempDir(), "orders-0")
+	noError(r.t, os.CopyFS(other, os.DirFS(r.path(r.ids[(node+1)%3], "orders-0"))))
+	if out := r.run("", "log", "repair", "--from", other, r.path(id, "orders-0")); strings.Contains(out, "missing") {
+		r.t.Errorf("the repair says\n%s", out)
+	}
+	r.cluster.Restart(node)
 }
 
 // The command waited without a word when no replica could be read.
@@ -176,7 +189,9 @@ func TestConsumeSaysWhyItWaits(t *testing.T) {
 	t.Parallel()
 	r := newReplicated(t, 1)
 	r.run("first\n", "produce", "orders")
-	noError(t, os.Truncate(r.path(r.inSync(1).Leader, "orders-0/00000000000000000000.log"), 0))
+	leader := r.inSync(1).Leader
+	defer r.cluster.Kill(r.node(leader)) // a clean stop would report the damage
+	noError(t, os.Truncate(r.path(leader, "orders-0/00000000000000000000.log"), 0))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	notes := output{line: make(chan string, 10)}
 	cmd, done := consumeCommand(), make(chan error)
