@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/stream/internal/pause"
@@ -124,6 +125,9 @@ func (r *Running) unprocessed(ctx context.Context, partitions []client.Partition
 	// The offsets can belong to transactions without records for the app.
 	for _, p := range partitions {
 		err := r.client.ReadRange(ctx, p, from(p), ends[p], true, func(*record.Record) error { return errUnprocessed })
+		if damage, ok := errors.AsType[*client.UnreadableError](err); ok {
+			err = r.judge(ctx, damage)
+		}
 		if errors.Is(err, errUnprocessed) {
 			return left, oldestCall, nil
 		}
@@ -132,6 +136,15 @@ func (r *Running) unprocessed(ctx context.Context, partitions []client.Partition
 		}
 	}
 	return 0, oldestCall, nil
+}
+
+// judge returns errUnprocessed for a batch that the app is going to skip. At any other, the app would never reach the end.
+func (r *Running) judge(ctx context.Context, damage *client.UnreadableError) error {
+	skips, err := plantopic.ReadSkips(ctx, r.client, r.Config.AppID)
+	if skips.Allow(damage) {
+		return errUnprocessed
+	}
+	return errors.Join(plantopic.ExplainDamage(r.Config.AppID, damage), err)
 }
 
 // sleep waits between two looks at the cluster.

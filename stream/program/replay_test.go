@@ -16,7 +16,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/program"
@@ -33,9 +36,10 @@ type recorded struct {
 	client *client.Client
 }
 
-func newRecorded(t *testing.T) *recorded {
+func newRecorded(t *testing.T, options ...brokertest.Option) *recorded {
 	t.Parallel()
-	c := &recorded{t: t, addr: brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("log.retention.ms", "-1")).Addr(), dir: t.TempDir()}
+	options = append(options, brokertest.InMemoryDisk(), brokertest.Set("log.retention.ms", "-1"))
+	c := &recorded{t: t, addr: brokertest.Start(t, options...).Addr(), dir: t.TempDir()}
 	var err error
 	c.client, err = client.New(client.Config{Bootstrap: []string{c.addr}})
 	c.must(err)
@@ -354,4 +358,42 @@ func TestReplayExitStatus(t *testing.T) {
 			t.Errorf("%q: %v, want the status %d:\n%s", run, command.ProcessState, want, out)
 		}
 	}
+}
+
+// The app has no plan topic, and has never met the batches.
+func TestReplaySkipsOnlyWhatTheAppMay(t *testing.T) {
+	c := newRecorded(t, brokertest.Set("batch.validation.enable", "false"))
+	ctx, partition := t.Context(), client.PartitionOf([]byte("a"), 2)
+	app := func() *topology.Topology { return copying(strings.Fields) }
+	c.write("in", true, "1 a before")
+	c.deploy(app())
+	producer, err := kgo.NewClient(kgo.SeedBrokers(c.addr), kgo.WithCompressor(garbage{}), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	c.must(err)
+	defer producer.Close()
+	var skips []plantopic.Skip
+	for range 2 {
+		r, err := producer.ProduceSync(ctx, &kgo.Record{Topic: "in", Partition: partition, Value: make([]byte, 100)}).First()
+		c.must(err)
+		skips = append(skips, plantopic.Skip{Topic: "in", Partition: partition, First: r.Offset, Last: r.Offset})
+	}
+	c.write("in", true, "2 a after")
+	for _, s := range skips {
+		_, _, err := c.run(ctx, app(), "--replay", "..")
+		hasTexts(t, fmt.Sprint(err), fmt.Sprintf("leat app skip app in %d %d-%d", partition, s.First, s.Last))
+		c.must(plantopic.WriteSkip(ctx, c.client, "app", s, time.Now()))
+	}
+	said := fmt.Sprintf("The offsets %d to %[1]d in partition %d of topic \"in\" cannot be read", skips[1].First, partition)
+	results, report, err := c.run(ctx, app(), "--replay", "..")
+	c.must(err)
+	hasTexts(t, results, "before", "after")
+	hasTexts(t, report, said)
+	c.deploy(app())
+	c.diff(app(), "..", nil, "out stream 2 0 0 0 0", said)
+}
+
+// garbage is a compressor whose output cannot be decompressed.
+type garbage struct{}
+
+func (garbage) Compress(*bytes.Buffer, []byte, ...kgo.CompressFlag) ([]byte, kgo.CompressionCodecType) {
+	return []byte("garbage"), kgo.CodecZstd
 }

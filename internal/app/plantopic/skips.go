@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -49,10 +50,13 @@ func WriteSkip(ctx context.Context, c *client.Client, app string, s Skip, now ti
 	switch t := topics[s.Topic]; {
 	case err != nil:
 		return err
-	case topics[name] == nil:
-		return fmt.Errorf("app %q has not reported a batch that it cannot read: check its name with `leat app list`", app)
 	case t == nil || s.Partition < 0 || int(s.Partition) >= len(t.Partitions):
 		return fmt.Errorf("partition %d of topic %q does not exist: copy the command from the message of the app", s.Partition, s.Topic)
+	}
+	if topics[name] == nil {
+		if err := createFor(ctx, c, app); err != nil {
+			return err
+		}
 	}
 	s.ID = hex.EncodeToString(topics[s.Topic].ID[:])
 	value, err := json.Marshal(s)
@@ -62,10 +66,29 @@ func WriteSkip(ctx context.Context, c *client.Client, app string, s Skip, now ti
 	return Write(ctx, c, app, fmt.Sprintf("%s%s/%d/%d-%d", skipPrefix(app), s.Topic, s.Partition, s.First, s.Last), value, now)
 }
 
-// ReadSkips returns the permissions for the topics that exist now. The plan topic must exist.
+// createFor creates the plan topic of an app that has run without one. A replay can meet a batch that the app has never reported.
+func createFor(ctx context.Context, c *client.Client, app string) error {
+	is, err := IsApp(ctx, c, app)
+	if err != nil {
+		return err
+	}
+	if !is {
+		return fmt.Errorf("app %q has not run on this cluster: check its name with `leat app list`, or start it first", app)
+	}
+	if err := Create(ctx, c, Describe(app, -1)); !errors.Is(err, client.ErrTopicExists) {
+		return err
+	}
+	return nil
+}
+
+// ReadSkips returns the permissions for the topics that exist now.
 func ReadSkips(ctx context.Context, c *client.Client, app string) (skips Skips, err error) {
+	name := plan.ManifestTopicName(app)
+	if found, err := c.Topics(ctx, name); err != nil || found[name] == nil {
+		return nil, err
+	}
 	var names []string
-	_, err = c.ReadToEnd(ctx, client.Partition{Topic: plan.ManifestTopicName(app)}, 0, func(r *plan.Record) error {
+	_, err = c.ReadToEnd(ctx, client.Partition{Topic: name}, 0, func(r *plan.Record) error {
 		var s Skip
 		if strings.HasPrefix(string(r.Key), skipPrefix(app)) && json.Unmarshal(r.Value, &s) == nil {
 			skips, names = append(skips, s), append(names, s.Topic)

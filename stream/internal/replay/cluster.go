@@ -8,7 +8,6 @@ import (
 
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/changelog"
@@ -227,17 +226,6 @@ func (e *engine) Warn(operator string, err error) {
 		e.note("Operator %q warns: %v.", operator, err)
 	}
 }
-
-// Unreadable implements intake.Judge. A replay skips what the app may skip. It does not wait for a repair.
-func (e *engine) Unreadable(_ any, damage *client.UnreadableError) (skip bool, err error) {
-	if !e.skips.Allow(damage) {
-		return false, plantopic.ExplainDamage(e.App, damage)
-	}
-	e.note("The offsets %d to %d in partition %d of topic %q were skipped: %v.", damage.First, damage.Last, damage.Partition, damage.Topic, damage.Err)
-	return true, nil
-}
-
-func (e *engine) Passed(any) {}
 
 func (e *engine) Dropped(operator string, reason plan.DropReason, err error) {
 	if reason == plan.DropDuplicate || reason == plan.DropUnmatched {

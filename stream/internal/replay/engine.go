@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/app/watermark"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
@@ -52,7 +51,6 @@ type engine struct {
 	worker.Unobserved
 	worker *worker.Worker
 	intake *intake.Intake
-	skips  plantopic.Skips
 	feeds  map[client.Partition]*inputFeed
 
 	phase     phase
@@ -81,19 +79,14 @@ func (r *replay) process(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var skips plantopic.Skips
-	planTopic := plan.ManifestTopicName(r.App)
-	if found, _ := r.Client.Topics(ctx, planTopic); found[planTopic] != nil {
-		skips, _ = plantopic.ReadSkips(ctx, r.Client, r.App) // without them, the replay fails at a damaged batch
-	}
 	fetcher := r.Client.NewFetcher(client.FetcherConfig{ReadCommitted: true, TotalBytes: r.budget.Fetch(), MaxWait: 10 * time.Millisecond})
 	defer fetcher.Close()
 	e := &engine{
-		replay: r, skips: skips, feeds: map[client.Partition]*inputFeed{}, committed: map[client.Partition]client.Offset{},
+		replay: r, feeds: map[client.Partition]*inputFeed{}, committed: map[client.Partition]client.Offset{},
 		trackers: newTrackers(r.Plan, r.App), proven: map[int]plan.Progress{}, opened: map[plan.TaskID]bool{}, warned: map[string]bool{},
 		returned: make(chan returnedCall, 1024), moved: time.Now(),
 	}
-	e.intake = intake.New(fetcher, e)
+	e.intake = intake.New(fetcher, r)
 	defer e.intake.Close()
 	e.worker = worker.New(&worker.Config{
 		App: r.App, Plan: r.Plan, ExactlyOnce: true, Now: time.Now, Topics: e, Observer: e, Globals: globals,

@@ -53,6 +53,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state/badger"
 	"github.com/leatlog/leat/stream/internal/budget"
@@ -98,6 +99,9 @@ type replay struct {
 	// cuts are the offsets to process.
 	cuts     map[client.Partition]cut
 	deployed deployed
+	// skips are the batches that the app may skip, unless skipsUnknown is the error of their look-up.
+	skips        plantopic.Skips
+	skipsUnknown error
 	// unavailable is the first temporary error of a serde outside of the tasks.
 	unavailable error
 	logged      time.Time
@@ -176,7 +180,7 @@ func (r *replay) partitions(topic string) (list []client.Partition) {
 // read passes the committed records between two offsets to a function.
 func (r *replay) read(ctx context.Context, p client.Partition, from, to int64, each func(*plan.Record) error) error {
 	records := 0
-	return explainAccess(p.Topic, r.Client.ReadRange(ctx, p, from, to, true, func(record *plan.Record) error {
+	return explainAccess(p.Topic, r.readRange(ctx, p, from, to, true, func(record *plan.Record) error {
 		if records++; records%4096 == 0 {
 			r.progress().Stringer("partition", p).Int64("offset", record.Offset).Int64("end", to).Msg("the replay reads a topic")
 		}

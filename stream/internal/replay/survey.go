@@ -35,6 +35,7 @@ func (r *replay) survey(ctx context.Context) error {
 	if err := r.Client.Reach(ctx); err != nil {
 		return err
 	}
+	r.findSkips(ctx)
 	if err := r.findTopics(ctx); err != nil {
 		return err
 	}
@@ -186,7 +187,7 @@ func (r *replay) findUnderWay(ctx context.Context, source *plan.Source) error {
 			continue
 		}
 		// An open transaction can hide committed records, so this includes all.
-		err = r.Client.ReadRange(ctx, p, o.Offset, end, false, func(record *plan.Record) error {
+		err = r.readRange(ctx, p, o.Offset, end, false, func(record *plan.Record) error {
 			if _, isMarker := plan.MarkerOf(record); isMarker {
 				d.watermark = min(d.watermark, task.NotedWatermark(source, o.Metadata))
 			} else {
