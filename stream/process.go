@@ -182,6 +182,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 		return err
 	}
 	p.closers = append(p.closers, globals.Close)
+	damages.Started()
 	if p.member, err = member.New(a.memberConfig(p)); err != nil {
 		return err
 	}

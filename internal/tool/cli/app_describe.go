@@ -112,13 +112,22 @@ func (s *session) findApps(ctx context.Context) ([]string, error) {
 	var apps []string
 	var failed []error
 	for _, name := range slices.Sorted(maps.Keys(candidates)) {
-		is, err := plantopic.IsApp(ctx, s.Client, name)
+		is, err := s.isApp(ctx, name)
 		if is {
 			apps = append(apps, name)
 		}
 		failed = append(failed, err)
 	}
 	return apps, errors.Join(failed...)
+}
+
+// isApp reports whether an app has run, or waits during its first start.
+func (s *session) isApp(ctx context.Context, name string) (bool, error) {
+	if is, err := plantopic.IsApp(ctx, s.Client, name); is || err != nil {
+		return is, err
+	}
+	stalls, err := plantopic.ReadStalls(ctx, s.Client, name, time.Now())
+	return len(stalls) > 0, err
 }
 
 func appDescribe(c *connection) *cobra.Command {
@@ -130,7 +139,7 @@ query ports of the processes. If these are secured, set LEAT_QUERY_TOKEN, or LEA
 LEAT_QUERY_TRUSTSTORE.`,
 		Args: cobra.ExactArgs(1),
 		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
-			is, err := plantopic.IsApp(ctx, s.Client, args[0])
+			is, err := s.isApp(ctx, args[0])
 			if err != nil {
 				return err
 			}
@@ -172,12 +181,19 @@ func (s *session) describeApp(ctx context.Context, name string) (*appJSON, error
 			app.Problems = append(app.Problems, p.Health.Problems...)
 		}
 	}
+	stalls, err := plantopic.ReadStalls(ctx, s.Client, name, time.Now())
+	if err != nil {
+		return nil, err
+	}
+	for _, stall := range stalls {
+		app.Problems = append(app.Problems, status.Problem{Kind: status.UnreadableBatch, Subject: stall.Topic, Count: 1, Detail: stall.Detail})
+	}
 	switch app.Problems = status.Explain(app.Problems); {
 	case manifest != nil && manifest.Resetting:
 		app.State = "resetting"
 	case manifest != nil && manifest.Rescaling != 0:
 		app.State = "rescaling"
-	case len(group.Members) == 0:
+	case len(group.Members) == 0 && len(stalls) == 0:
 	case status.Failing(app.Problems):
 		app.State = "failing"
 	case group.State != "Stable":

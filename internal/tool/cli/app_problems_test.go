@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"strings"
@@ -9,7 +10,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
@@ -71,4 +74,51 @@ func TestDeadLettersAreAProblemWhileTheyWait(t *testing.T) {
 	expect("Topic " + dead + " has 4 waiting dead letters")
 	l.run("", "app", "redrive", dead, "--discard")
 	expect("")
+}
+
+// garbage is a compressor whose output cannot be decompressed.
+type garbage struct{}
+
+func (garbage) Compress(*bytes.Buffer, []byte, ...kgo.CompressFlag) ([]byte, kgo.CompressionCodecType) {
+	return []byte("garbage"), kgo.CodecZstd
+}
+
+// The process has not joined its group, and the app has left nothing else in the cluster.
+func TestAppThatWaitsAtAGlobalTableIsVisible(t *testing.T) {
+	t.Parallel()
+	l := &leat{t: t, addr: brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("batch.validation.enable", "false")).Addr()}
+	for _, topic := range []string{"in", "rows"} {
+		l.run("", "topic", "create", topic, "--partitions", "1", "--replication-factor", "1")
+	}
+	producer, err := kgo.NewClient(kgo.SeedBrokers(l.addr), kgo.WithCompressor(garbage{}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer producer.Close()
+	if err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: "rows", Value: make([]byte, 100)}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	top := topology.New()
+	rows := top.Global(topology.NewTopic("rows", serde.String, serde.String))
+	top.From(topology.NewTopic("in", serde.String, serde.String)).
+		LeftJoinGlobal(rows, func(v string) string { return v }, func(v, _ string, _ bool) string { return v }).Peek(func(string) {})
+	p, err := top.Build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	app, err := stream.New(p, stream.Config{AppID: "shop", Bootstrap: []string{l.addr}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { t.Log("the app has ended:", app.Run(ctx)) })
+	defer running.Wait()
+	defer cancel()
+	await.True(t, "the list has the app", func() bool { return strings.Contains(l.run("", "app", "list"), "failing") })
+	if text := l.run("", "app", "describe", "shop"); !strings.Contains(text, "leat app skip shop rows 0 0-0") {
+		t.Errorf("the advice is missing in:\n%s", text)
+	}
+	l.run("", "app", "skip", "shop", "rows", "0", "0-0")
+	await.True(t, "the app runs", func() bool { return strings.Contains(l.run("", "app", "list"), "running") })
 }

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plantopic"
@@ -17,6 +18,8 @@ const (
 	skipsInterval = time.Second
 	// skipsTimeout limits a look-up, so that a cluster that does not answer cannot hide the problem.
 	skipsTimeout = 10 * time.Second
+	// stallsTimeout limits the writing of stalls, which can delay a stop.
+	stallsTimeout = 3 * time.Second
 )
 
 // Damages knows the batches that the readers of a process cannot read. It reports them, and finds out whether an operator lets
@@ -28,6 +31,11 @@ type Damages struct {
 	mu      sync.Mutex
 	waiting map[any]*client.UnreadableError // by reader
 	skips   plantopic.Skips
+
+	started atomic.Bool
+	// Only the goroutine uses these: the last stalls that it has written, and when.
+	stalls []plantopic.Stall
+	noted  time.Time
 }
 
 // WatchDamages starts the goroutine of a [Damages]. stop ends it.
@@ -36,6 +44,7 @@ func (m *Manager) WatchDamages() (_ *Damages, stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() {
+		defer d.noteStalls(nil)
 		for {
 			select {
 			case <-d.found:
@@ -48,6 +57,9 @@ func (m *Manager) WatchDamages() (_ *Damages, stop func()) {
 	})
 	return d, func() { cancel(); running.Wait() }
 }
+
+// Started tells that the process has loaded its global tables. From then on, tools ask it for its problems.
+func (d *Damages) Started() { d.started.Store(true) }
 
 // Unreadable implements intake.Judge.
 func (d *Damages) Unreadable(reader any, damage *client.UnreadableError) (skip bool, err error) {
@@ -99,7 +111,32 @@ func (d *Damages) look(parent context.Context) bool {
 		explained[client.Partition{Topic: damage.Topic, Partition: damage.Partition}] = plantopic.ExplainDamage(m.app, damage)
 	}
 	m.monitor.SetUnreadable(explained)
+	d.noteStalls(explained)
 	return waits
+}
+
+// noteStalls keeps the stalls in the plan topic up to date, see [plantopic.Stall].
+func (d *Damages) noteStalls(explained map[client.Partition]error) {
+	m := d.manager
+	var stalls []plantopic.Stall
+	if !d.started.Load() {
+		for _, p := range slices.SortedFunc(maps.Keys(explained), client.Partition.Compare) {
+			stalls = append(stalls, plantopic.Stall{Topic: p.Topic, Detail: explained[p].Error()})
+		}
+	}
+	now := m.cfg.Now()
+	if slices.Equal(stalls, d.stalls) && (len(stalls) == 0 || now.Sub(d.noted) < plantopic.StallInterval) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), stallsTimeout) // it also runs when the process stops
+	defer cancel()
+	if err := plantopic.WriteStalls(ctx, m.client, m.app, stalls, now); err != nil {
+		m.monitor.Seldom("stalls", func(int) {
+			m.log.Warn().Err(err).Msg("noting a problem in the plan topic failed; `leat app describe` may be out of date")
+		})
+		return
+	}
+	d.stalls, d.noted = stalls, now
 }
 
 // readSkips first creates the plan topic if the app has none, because `leat app skip` needs it.
