@@ -43,6 +43,14 @@ func compressedTopic(t *testing.T, c *cluster, name string, partitions int32, ea
 	return topology.NewTopic(like.Topic, serde.String, serde.String)
 }
 
+// heapBytes returns the memory that is in use, and all that was allocated so far.
+func heapBytes() (live, allocated int64) {
+	var stats runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&stats)
+	return int64(stats.HeapAlloc), int64(stats.TotalAlloc)
+}
+
 // A few kilobytes of batches contain many times the budget. The app must neither keep them all decompressed, nor decompress
 // them again for each turn. The test measures the heap, so it is not parallel.
 func TestCompressedInputStaysWithinTheBudget(t *testing.T) {
@@ -67,18 +75,12 @@ func TestCompressedInputStaysWithinTheBudget(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c, top := newCluster(t), topology.New()
 			in := input(t, c, top)
-			memory := func() (live, allocated int64) {
-				var stats runtime.MemStats
-				runtime.GC()
-				runtime.ReadMemStats(&stats)
-				return int64(stats.HeapAlloc), int64(stats.TotalAlloc)
-			}
 			var seen, most, total atomic.Int64
 			runtime.GC() // pools keep the buffers of the producer until the second collection
-			liveBefore, allocatedBefore := memory()
+			liveBefore, allocatedBefore := heapBytes()
 			in.Peek(func(string) {
 				if n := seen.Add(1); n%each == 0 {
-					live, allocated := memory()
+					live, allocated := heapBytes()
 					most.Store(max(most.Load(), live-liveBefore))
 					total.Store(allocated - allocatedBefore)
 				} else if n%100 == 0 {
@@ -100,6 +102,22 @@ func TestCompressedInputStaysWithinTheBudget(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Not even the last record of each task stays in memory. The test measures the heap, so it is not parallel.
+func TestIdleTasksKeepNoRecords(t *testing.T) {
+	const partitions, size = 8, 5 << 20
+	c, top := newCluster(t), topology.New()
+	var seen atomic.Int64
+	top.From(compressedTopic(t, c, "in", partitions, 1, kgo.Record{Value: make([]byte, size)})).Peek(func(string) { seen.Add(1) })
+	runtime.GC()
+	before, _ := heapBytes()
+	app := c.start(build(t, top), nil)
+	await.True(t, "the app has processed and dropped the records", func() bool {
+		live, _ := heapBytes()
+		return seen.Load() == partitions && live-before < partitions*size/2
+	})
+	app.stopped()
 }
 
 // slowTarget counts records, and the most bytes that it has had at the same time.

@@ -253,13 +253,12 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 			if err != nil {
 				return j, err
 			}
-			if i.Ctx.Interrupted() {
-				i.record = nil
+			if j == len(records)-1 || i.Ctx.Interrupted() {
+				i.record, *r = nil, Record[K, V]{} // or each task would keep a record, and with its headers a whole batch
 				return j + 1, nil
 			}
 		}
-		i.record = nil
-		return len(records), nil
+		return 0, nil
 	}, peek
 }
 
