@@ -272,7 +272,7 @@ func (r *Replica) copyAnew(a *Followed, leader int32, fx *Effects) FollowResult 
 		Msg("emptied the damaged log. Copying it again from the leader")
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.failure, r.syncing = nil, false
+	r.failure, r.syncing, r.askedToCompare = nil, false, false
 	if r.check.state == logcheck.Damaged {
 		r.check.state = logcheck.Copying
 	}

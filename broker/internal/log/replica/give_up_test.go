@@ -42,6 +42,34 @@ func TestDamagedLogIsKeptWhileItMayBeElected(t *testing.T) {
 	}
 }
 
+// A damaged replica was the last one in sync, and stayed the leader although an intact one had only crashed.
+func TestDamagedLeaderAsksOnceToBeComparedWithCrashedReplicas(t *testing.T) {
+	w := newWorld(t, vfs.NewMem(), nil, nil)
+	defer w.directory.Close() // reports the damage
+	defer w.crash()
+	w.create("orders", 1)
+	r := w.replica("orders", 0)
+	alone := func(epoch int32, crashed ...int32) []Report {
+		change := led("orders", 0, 1, epoch, epoch)
+		change.ISR, change.LastKnownELR = []int32{1}, crashed
+		w.apply(change)
+		reports := r.manager.Reports()
+		r.manager.Reported(reports)
+		return reports
+	}
+	alone(1)
+	r.damaged(r.log.Fence(&storage.DamageError{File: "some file", Err: errors.New("a bit flipped")}))
+	if reports := alone(2); len(reports) > 0 {
+		t.Errorf("without another replica that was in sync: %+v", reports)
+	}
+	if reports := alone(3, 2); len(reports) != 1 || !reports[0].Doubtful {
+		t.Errorf("with one that has crashed: %+v", reports)
+	}
+	if reports := alone(4, 2); len(reports) > 0 {
+		t.Errorf("after it was elected again: %+v", reports)
+	}
+}
+
 // A flipped bit in the leader epoch of the last batch passed for a later leader: as a leader the
 // replica took no records, since its log was ahead of it.
 func TestLogFromTheFutureIsDamaged(t *testing.T) {

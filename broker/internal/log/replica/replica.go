@@ -47,6 +47,8 @@ type Replica struct {
 	source    sourceCheck
 	// gotInvalid is one more than the epoch of the leader that has sent an invalid batch, until that has verified its log.
 	gotInvalid int32
+	// askedToCompare is set if the damage of this log has been reported as a doubt, see askToCompare.
+	askedToCompare bool
 	committed  int64 // the high watermark of the last run, see committed.go
 
 	fetched atomic.Pointer[followed] // set by the fetcher that copies it
@@ -380,6 +382,7 @@ func (r *Replica) damaged(err error) {
 			p.Fault(kerr.KafkaStorageError, fx)
 		}
 	})
+	r.askToCompare()
 	if p := r.fetched.Load(); p != nil {
 		r.manager.cfg.Go(p.mark) // locks are held here; the leader counts on this replica until it is told
 	}
@@ -427,6 +430,7 @@ func (r *Replica) become(meta *metadata.Partition) {
 	r.mu.Unlock()
 	r.appendMu.Unlock()
 	r.carryOut(fx)
+	r.askToCompare()
 }
 
 // end takes the replica out of service. Clients get err from now on. The caller keeps the log.

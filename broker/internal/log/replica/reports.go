@@ -50,6 +50,25 @@ func (s *reports) noteDoubt(k key, log *storage.Log) bool {
 	return true
 }
 
+// askToCompare reports a damaged leader as doubtful, if the only replicas that could replace it have crashed.
+//
+// The controller does not elect such a replica on its own word, so it refuses the leader's resignation. The partition would
+// stay offline although an intact log may have all records. After the report it has no leader, and the logs are compared.
+// If this one is elected again, it is the last copy of some records, so it asks only once.
+func (r *Replica) askToCompare() {
+	r.mu.Lock()
+	m := r.meta
+	asks := !r.askedToCompare && r.log != nil && errors.Is(r.failure, storage.ErrDamaged) &&
+		m != nil && m.Leader == r.manager.cfg.NodeID && len(m.ISR) == 1 && len(m.LastKnownELR) > 0
+	r.askedToCompare = r.askedToCompare || asks
+	r.mu.Unlock()
+	if s := &r.manager.reports; asks {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.doubtful[key{r.topic, r.partition}], s.news = r.log, true
+	}
+}
+
 // noteLeader is called after a replica has applied metadata.
 func (s *reports) noteLeader(r *Replica, leader int32) {
 	s.mu.Lock()
