@@ -287,8 +287,13 @@ func (a *api) parameters(f sourceFile, fields *ast.FieldList) string {
 	var list []string
 	for _, field := range fields.List {
 		for _, n := range field.Names {
-			list = append(list, n.Name+" "+a.text(f, field.Type))
+			if n.Name != "_" { // callers never write such a parameter
+				list = append(list, n.Name+" "+a.text(f, field.Type))
+			}
 		}
+	}
+	if len(list) == 0 {
+		return ""
 	}
 	return "[" + strings.Join(list, ", ") + "]"
 }

@@ -17,7 +17,7 @@ import (
 // repartition, see [Merger].
 //
 //	views := byPage.Count("page-views")
-func (g *Grouped[K, V]) Count(name string, opts ...TableOption) *Table[K, int64] {
+func (g *Grouped[K, V]) Count[_ onUse](name string, opts ...TableOption) *Table[K, int64] {
 	return &Table[K, int64]{aggregateByKey(g.out, name, counting[K, V](), collect(opts))}
 }
 
@@ -26,7 +26,7 @@ func (g *Grouped[K, V]) Count(name string, opts ...TableOption) *Table[K, int64]
 //
 // f must return a new value and must not change its arguments, because other operators may use the
 // same value. Use [Grouped.Aggregate] to change a value in place.
-func (g *Grouped[K, V]) Reduce(name string, f func(V, V) V, opts ...AggregateOption) *Table[K, V] {
+func (g *Grouped[K, V]) Reduce[_ onUse](name string, f func(V, V) V, opts ...AggregateOption) *Table[K, V] {
 	return &Table[K, V]{aggregateByKey(g.out, name, reducing[K](g.out, f), collect(opts))}
 }
 
@@ -50,12 +50,12 @@ func (g *Grouped[K, V]) AggregateRecord[A any](name string, f func(A, *Record[K,
 }
 
 // Count is [Grouped.Count] for each key and window.
-func (g *WindowedGroup[K, V]) Count(name string, opts ...WindowOption) *WindowedTable[K, int64] {
+func (g *WindowedGroup[K, V]) Count[_ onUse](name string, opts ...WindowOption) *WindowedTable[K, int64] {
 	return &WindowedTable[K, int64]{aggregateByWindow(&g.windowedFlow, name, counting[K, V](), collect(opts))}
 }
 
 // Reduce is [Grouped.Reduce] for each key and window. f also combines the sessions that a record joins.
-func (g *WindowedGroup[K, V]) Reduce(name string, f func(V, V) V, opts ...WindowOption) *WindowedTable[K, V] {
+func (g *WindowedGroup[K, V]) Reduce[_ onUse](name string, f func(V, V) V, opts ...WindowOption) *WindowedTable[K, V] {
 	return &WindowedTable[K, V]{aggregateByWindow(&g.windowedFlow, name, reducing[K](g.out, f), collect(opts))}
 }
 

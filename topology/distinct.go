@@ -19,7 +19,7 @@ import (
 // name is the name of the store for the keys, whose changelog is <app>-<name>-changelog. Records
 // without a key or a value always pass. If the id of a record is in its value, use [Stream.SelectKey] and
 // [Stream.Repartition] first.
-func (s *Stream[K, V]) Distinct(name string, within time.Duration, opts ...StoreOption) *Stream[K, V] {
+func (s *Stream[K, V]) Distinct[_ onUse](name string, within time.Duration, opts ...StoreOption) *Stream[K, V] {
 	op := s.out.distinct(name, within, collect(opts))
 	return &Stream[K, V]{s.out.at(op.add(window.Distinct(inputOf[K, V](s.out, op.policy), within.Milliseconds())))}
 }

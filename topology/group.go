@@ -10,7 +10,7 @@ import (
 // Repartition writes the stream to the internal topic <app>-<name>-repartition and reads it from there, so that all records
 // of a key are in the same partition. Operators that work by key, such as joins and tables, need it behind an operator that
 // has changed the keys. [Stream.GroupBy] includes it.
-func (s *Stream[K, V]) Repartition(name string, opts ...RepartitionOption) *Stream[K, V] {
+func (s *Stream[K, V]) Repartition[_ onUse](name string, opts ...RepartitionOption) *Stream[K, V] {
 	op, out := s.out.regroup(graph.Node{Name: name, Kind: graph.Repartition, Topic: name}, collect(opts))
 	return &Stream[K, V]{addRegroup[K, V](op, out, nil)}
 }
@@ -53,7 +53,7 @@ func (s *Stream[K, V]) GroupBy[K2 any](name string, f func(V) K2, opts ...Repart
 
 // GroupByKey groups the stream by the keys that it has, which needs no internal topic. Records without a key or value are
 // dropped and counted. If an operator before it has changed the keys, use [Stream.Repartition] first.
-func (s *Stream[K, V]) GroupByKey() *Grouped[K, V] { return &Grouped[K, V]{groupByKey[K, V](s.out)} }
+func (s *Stream[K, V]) GroupByKey[_ onUse]() *Grouped[K, V] { return &Grouped[K, V]{groupByKey[K, V](s.out)} }
 
 //go:noinline
 func groupByKey[K, V any](s flow) flow {
@@ -75,7 +75,7 @@ type windowedFlow struct {
 // Window groups the records of each key by windows of event time:
 //
 //	perMinute := hits.GroupByKey().Window(topology.Tumbling(time.Minute).Grace(10 * time.Second))
-func (g *Grouped[K, V]) Window(w Windows) *WindowedGroup[K, V] {
+func (g *Grouped[K, V]) Window[_ onUse](w Windows) *WindowedGroup[K, V] {
 	return &WindowedGroup[K, V]{windowedFlow{out: g.out, windows: w}}
 }
 

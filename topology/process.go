@@ -47,7 +47,7 @@ type Processed struct {
 
 // Process runs a processor for each record of a stream. Records stay in their partitions. If an
 // operator before it changed the keys and the stores are by key, use [Stream.Repartition] first.
-func (s *Stream[K, V]) Process(p Processor[K, V], opts ...Option) *Processed {
+func (s *Stream[K, V]) Process[_ onUse](p Processor[K, V], opts ...Option) *Processed {
 	return process(s.out, nil, graph.Node{Kind: "process"}, p, opts, oneInput)
 }
 

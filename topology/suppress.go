@@ -97,13 +97,13 @@ func (s Suppression) complaint() string {
 //	calm := counts.Suppress("calm-counts", topology.UntilTimeLimit(time.Minute))
 //
 // Only event time counts. So an update is emitted only when later records arrive.
-func (t *Table[K, V]) Suppress(name string, s Suppression, opts ...StoreOption) *Table[K, V] {
+func (t *Table[K, V]) Suppress[_ onUse](name string, s Suppression, opts ...StoreOption) *Table[K, V] {
 	return &Table[K, V]{suppress[K, V](t.table, name, s, nil, opts)}
 }
 
 // Suppress is [Table.Suppress] for a table with windows, which can also wait [UntilWindowCloses]. If nothing else needs the
 // updates of the aggregation, [OnWindowClose] does the same without a second store.
-func (t *WindowedTable[K, V]) Suppress(name string, s Suppression, opts ...StoreOption) *WindowedTable[K, V] {
+func (t *WindowedTable[K, V]) Suppress[_ onUse](name string, s Suppression, opts ...StoreOption) *WindowedTable[K, V] {
 	windows := t.table.windows
 	closesAt := func(key WindowedKey[K]) int64 { return windows.closesAt(key.Window) }
 	return &WindowedTable[K, V]{suppress[WindowedKey[K], V](t.table, name, s, closesAt, opts)}

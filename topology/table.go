@@ -50,7 +50,7 @@ func updatesOf[K, V any](t table) flow {
 //
 // The latest value is the one that arrives last, whatever its timestamp is. [Stream.ToVersionedTable] uses
 // the timestamps.
-func (s *Stream[K, V]) ToTable(name string, opts ...TableOption) *Table[K, V] {
+func (s *Stream[K, V]) ToTable[_ onUse](name string, opts ...TableOption) *Table[K, V] {
 	return &Table[K, V]{tableOf(s.out, name, "to-table", state.Spec{}, run.Table[K, V], collect(opts))}
 }
 
@@ -62,7 +62,7 @@ func (s *Stream[K, V]) ToTable(name string, opts ...TableOption) *Table[K, V] {
 // The time of the table is the greatest timestamp of its records. Records that are older than this
 // time minus history are dropped and counted as late. A lookup before the history finds the latest
 // value if it is as old, or nothing.
-func (s *Stream[K, V]) ToVersionedTable(name string, history time.Duration, opts ...StoreOption) *Table[K, V] {
+func (s *Stream[K, V]) ToVersionedTable[_ onUse](name string, history time.Duration, opts ...StoreOption) *Table[K, V] {
 	store := state.Spec{Kind: state.Versioned, Retention: history}
 	return &Table[K, V]{tableOf(s.out, name, "to-versioned-table", store, run.VersionedTable[K, V], collect(opts))}
 }

@@ -52,7 +52,7 @@ func groupTable[K, V, K2, V2 any](s flow, name string, f func(K, V) (K2, V2), o 
 
 // Count counts the rows of each group. A group that loses its last row has a count of 0. name
 // is the name of the store, whose changelog is <app>-<name>-changelog.
-func (g *GroupedTable[K, V]) Count(name string, opts ...StoreOption) *Table[K, int64] {
+func (g *GroupedTable[K, V]) Count[_ onUse](name string, opts ...StoreOption) *Table[K, int64] {
 	return g.aggregate(name, "count-table", serde.Int64, true, func(n int64, _ bool, c *run.Change[V]) int64 {
 		if c.HasOld && n > 0 {
 			n--
@@ -68,7 +68,7 @@ func (g *GroupedTable[K, V]) Count(name string, opts ...StoreOption) *Table[K, i
 // subtract removes the value that a row had before. The first value of a group is taken as it is.
 // Both functions must return a new value and not change their arguments. name is the name of the
 // store.
-func (g *GroupedTable[K, V]) Reduce(name string, add, subtract func(V, V) V, opts ...StoreOption) *Table[K, V] {
+func (g *GroupedTable[K, V]) Reduce[_ onUse](name string, add, subtract func(V, V) V, opts ...StoreOption) *Table[K, V] {
 	return g.aggregate(name, "reduce-table", g.value, add != nil && subtract != nil, func(v V, found bool, c *run.Change[V]) V {
 		if c.HasOld && found {
 			v = subtract(v, c.Old)

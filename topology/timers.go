@@ -106,17 +106,17 @@ func clockText(wall bool) string {
 //
 // A time in the past counts as the present. name is the name of the store for the waiting records, which stay on disk
 // however many there are. Its changelog is <app>-<name>-changelog. To cancel or replace what waits, use [Timers].
-func (s *Stream[K, V]) Delay(name string, until func(*Record[K, V]) time.Time, opts ...StoreOption) *Stream[K, V] {
+func (s *Stream[K, V]) Delay[_ onUse](name string, until func(*Record[K, V]) time.Time, opts ...StoreOption) *Stream[K, V] {
 	return s.delay(name, false, until, opts)
 }
 
 // WallDelay is [Stream.Delay] by the clock. Records leave within milliseconds of their time, also if no others arrive.
-func (s *Stream[K, V]) WallDelay(name string, until func(*Record[K, V]) time.Time, opts ...StoreOption) *Stream[K, V] {
+func (s *Stream[K, V]) WallDelay[_ onUse](name string, until func(*Record[K, V]) time.Time, opts ...StoreOption) *Stream[K, V] {
 	return s.delay(name, true, until, opts)
 }
 
 //go:noinline
-func (s *Stream[K, V]) delay(name string, wall bool, until func(*Record[K, V]) time.Time, opts []StoreOption) *Stream[K, V] {
+func (s *Stream[K, V]) delay[_ onUse](name string, wall bool, until func(*Record[K, V]) time.Time, opts []StoreOption) *Stream[K, V] {
 	op, in := s.out.delay(name, wall, until != nil, collect(opts))
 	return &Stream[K, V]{in.at(op.add(run.Delay(inputOf[K, V](in, op.policy), wall, until)))}
 }

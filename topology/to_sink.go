@@ -21,17 +21,17 @@ import (
 // key. While the target is slow or down, they wait there without a time limit, and the topology continues.
 //
 // [OnError] also applies to records that the target rejects. With [Fail], their partition waits until the target accepts them.
-func (s *Stream[K, V]) ToSink(name string, target sink.Target[K, V], opts ...SinkOption) {
+func (s *Stream[K, V]) ToSink[_ onUse](name string, target sink.Target[K, V], opts ...SinkOption) {
 	toSink(s.out, name, target, opts)
 }
 
 // ToSink stores the updates of the table in another system, see [Stream.ToSink].
-func (t *Table[K, V]) ToSink(name string, target sink.Target[K, V], opts ...SinkOption) {
+func (t *Table[K, V]) ToSink[_ onUse](name string, target sink.Target[K, V], opts ...SinkOption) {
 	t.Stream().ToSink(name, target, opts...)
 }
 
 // ToSink stores the updates of the table in another system, see [Stream.ToSink].
-func (t *WindowedTable[K, V]) ToSink(name string, target sink.Target[WindowedKey[K], V], opts ...SinkOption) {
+func (t *WindowedTable[K, V]) ToSink[_ onUse](name string, target sink.Target[WindowedKey[K], V], opts ...SinkOption) {
 	toSink(updatesOf[WindowedKey[K], V](t.table), name, target, opts)
 }
 

@@ -22,6 +22,9 @@
 // [Stream.FilterRecord], [Stream.PeekRecord], [Stream.MapValuesRecord], [Stream.MapRecord] or [Grouped.AggregateRecord].
 // [OnError] defines what happens after an error.
 //
+// Some methods have the type parameter "[_ onUse]". Call them as if they had none. It only keeps Go from compiling
+// operators that your program does not use. Only a method value needs it: delay := s.Delay[struct{}].
+//
 // # Serdes
 //
 // You choose the serdes of your own topics. Stores and internal topics need some, too, and get them by this rule: keys and

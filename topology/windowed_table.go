@@ -68,7 +68,7 @@ func (t *WindowedTable[K, V]) DropWindow() *Stream[K, V] {
 // The table must emit [OnWindowClose], because the updates of a minute would otherwise be added up. Its windows must not
 // overlap, and each must lie within the longer windows. A session counts in the windows that have its last record. The
 // longer windows need no grace: an hour closes when its last minute does.
-func (t *WindowedTable[K, V]) Rollup(w Windows) *WindowedGroup[K, V] {
+func (t *WindowedTable[K, V]) Rollup[_ onUse](w Windows) *WindowedGroup[K, V] {
 	t.table.checkRollup(w)
 	return t.DropWindow().GroupByKey().Window(w)
 }

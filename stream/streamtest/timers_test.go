@@ -222,7 +222,7 @@ func TestDelay(t *testing.T) {
 		top := topology.New()
 		source := top.From(timerCommands)
 		until := func(r *timerRecord) time.Time { return r.Time.Add(time.Duration(r.Value) * time.Second) }
-		delay := source.Delay
+		delay := source.Delay[struct{}]
 		if wall {
 			delay = source.WallDelay
 		}

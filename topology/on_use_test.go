@@ -1,0 +1,31 @@
+package topology_test
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+)
+
+// Users compile their package after every edit, and the time for that follows the number of functions in it. See onUse.
+func TestExamplesCompileFewFunctions(t *testing.T) {
+	t.Parallel()
+	run := func(arguments ...string) string {
+		out, err := exec.Command("go", arguments...).Output()
+		if err != nil {
+			t.Fatalf("go %v: %v", arguments, err)
+		}
+		return strings.TrimSpace(string(out))
+	}
+	// They have about 990 and 1,540. Without onUse, they have 2,000 and 4,100.
+	for example, budget := range map[string]int{"wordcount": 1100, "orders": 1700} {
+		symbols := run("tool", "nm", run("list", "-export", "-f", "{{.Export}}", "../examples/"+example))
+		if functions := strings.Count(symbols, " T "); functions > budget {
+			t.Errorf("examples/%s compiles %d functions, and its budget is %d: if it does not use them, a method needs onUse", example, functions, budget)
+		}
+		for _, operator := range []string{"window.Windowed[", "window.Suppress[", "run.Delay[", "topology.toSink["} {
+			if strings.Contains(symbols, operator) {
+				t.Errorf("examples/%s compiles %s…], which it does not use", example, operator)
+			}
+		}
+	}
+}
