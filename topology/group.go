@@ -53,7 +53,9 @@ func (s *Stream[K, V]) GroupBy[K2 any](name string, f func(V) K2, opts ...Repart
 
 // GroupByKey groups the stream by the keys that it has, which needs no internal topic. Records without a key or value are
 // dropped and counted. If an operator before it has changed the keys, use [Stream.Repartition] first.
-func (s *Stream[K, V]) GroupByKey[_ onUse]() *Grouped[K, V] { return &Grouped[K, V]{groupByKey[K, V](s.out)} }
+func (s *Stream[K, V]) GroupByKey[_ onUse]() *Grouped[K, V] {
+	return &Grouped[K, V]{groupByKey[K, V](s.out)}
+}
 
 //go:noinline
 func groupByKey[K, V any](s flow) flow {

@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// ChangelogEnds says how far a task had written each of its changelogs when it committed. For each changelog partition it has
+// ChangelogEnds records how far a task had written each of its changelogs when it committed. For each changelog partition it has
 //
 //	| checksum of its name and ids (4) | offset after the last record (uvarint) |
 //

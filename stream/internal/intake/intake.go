@@ -32,7 +32,7 @@ type Judge interface {
 	// Unreadable reports whether a reader may skip a batch. Otherwise the reader waits and fetches it again, unless there is an
 	// error. Unreadable must not block.
 	Unreadable(reader any, damage *client.UnreadableError) (skip bool, err error)
-	// Passed tells that a reader no longer waits.
+	// Passed is called when a reader no longer waits.
 	Passed(reader any)
 }
 

@@ -49,7 +49,7 @@ type Replica struct {
 	gotInvalid int32
 	// askedToCompare is set if the damage of this log has been reported as a doubt, see askToCompare.
 	askedToCompare bool
-	committed  int64 // the high watermark of the last run, see committed.go
+	committed      int64 // the high watermark of the last run, see committed.go
 
 	fetched atomic.Pointer[followed] // set by the fetcher that copies it
 
