@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -45,13 +44,8 @@ func New(compiled *plan.Plan, cfg Config) (*App, error) {
 	if len(p.SubTopologies) == 0 {
 		return nil, errors.New("stream: the plan is empty: the topology reads no topic")
 	}
-	for i := range p.SubTopologies {
-		if cfg.Guarantee != ExactlyOnce && p.SubTopologies[i].Answers() {
-			return nil, errors.New("stream: the topology has event-sourced entities, which need transactions: remove Config.Guarantee")
-		}
-		if cfg.Guarantee != ExactlyOnce && slices.ContainsFunc(p.SubTopologies[i].Operators, func(o plan.Operator) bool { return o.Kind == plan.KindRollup }) {
-			return nil, errors.New("stream: the topology has a metrics rollup, which needs transactions: remove Config.Guarantee")
-		}
+	if err := p.CheckAtLeastOnce(); err != nil && cfg.Guarantee == AtLeastOnce {
+		return nil, fmt.Errorf("stream: Config.Guarantee is AtLeastOnce, but %w: remove Config.Guarantee to use ExactlyOnce", err)
 	}
 	if len(p.Schemas) > 0 && (cfg.SchemaRegistry == nil || len(cfg.SchemaRegistry.URLs) == 0) {
 		return nil, fmt.Errorf("stream: topic %q has a schema: %w", p.Schemas[0].Topic, plan.ErrNoRegistry)

@@ -38,7 +38,8 @@ const (
 	// The cluster must support transactions.
 	ExactlyOnce Guarantee = iota
 	// AtLeastOnce loses no record. After a failure, the app processes some records again and
-	// writes their output twice.
+	// writes their output twice, and a count can include them twice. It is for clusters without transactions.
+	// [New] refuses it for operators that could lose results, such as windows, timers and joins of streams.
 	AtLeastOnce
 )
 

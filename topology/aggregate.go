@@ -144,7 +144,7 @@ func (s flow) aggregation(name string, kind graph.Kind, given bool, aggregates r
 	op := s.stateful(name, kind, o, rows.types(), state.Spec{KeyFormat: rows.key.Name(), ValueFormat: rows.value.Name()})
 	op.node.Mergeable, op.node.Drops = kind == graph.Count || o.merger != nil, kind != graph.Count && op.policy.Skip
 	op.node.Lossy = kind != graph.Count && op.node.Mergeable && (run.OmitsField(s.key) || run.OmitsField(s.value))
-	op.node.Routing = routedBy(run.TableOwner(state.KeyValue), rows.key)
+	op.node.Routing, op.node.Repeatable = routedBy(run.TableOwner(state.KeyValue), rows.key), true
 	return op, rows
 }
 

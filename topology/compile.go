@@ -150,7 +150,7 @@ func (t *Topology) topicOf(g *graph.Graph, n *graph.Node) plan.Topic {
 // of two sub-topologies: one writes its topic, the other one reads it.
 func (t *Topology) describe(g *graph.Graph, n *graph.Node, id int) plan.Operator {
 	o := plan.Operator{Name: n.Name, Kind: string(n.Kind), Topic: n.Topic, Detail: n.Detail, Windows: n.Windows, TTL: n.TTL, Formerly: n.Formerly, Chain: g.Nodes[n.Chain].Name}
-	o.Lookups, o.Final, o.WaitMS = n.Lookups, n.Final, n.Wait.Milliseconds()
+	o.Lookups, o.Final, o.WaitMS, o.NeedsTransactions = n.Lookups, n.Final, n.Wait.Milliseconds(), n.NeedsTransactions()
 	for _, input := range n.Inputs {
 		o.Inputs = append(o.Inputs, g.Nodes[input].Name)
 	}

@@ -86,13 +86,6 @@ func (d *driver) restart() {
 	d.t.Helper()
 	for _, task := range d.tasks {
 		task.streamTime = task.committed
-		for _, store := range task.stores {
-			for key, value := range store.cut {
-				_ = store.Put([]byte(key), value, 0)
-				store.puts--
-			}
-			store.cut = nil
-		}
 		var err error
 		if task.processor, err = task.part.New(task); err != nil {
 			d.t.Fatal(err)
@@ -155,19 +148,6 @@ func (d *driver) settle() error {
 // commit flushes every task and stores its stream time.
 func (d *driver) commit() {
 	d.t.Helper()
-	d.flush()
-	for _, task := range d.tasks {
-		task.committed = task.streamTime
-		task.commits++
-		for _, store := range task.stores {
-			store.cut = nil
-		}
-	}
-}
-
-// flush is a commit that does not complete.
-func (d *driver) flush() {
-	d.t.Helper()
 	for _, task := range d.tasks {
 		if err := task.processor.Flush(); err != nil {
 			d.t.Fatal(err)
@@ -175,6 +155,8 @@ func (d *driver) flush() {
 		if err := d.settle(); err != nil {
 			d.t.Fatal(err)
 		}
+		task.committed = task.streamTime
+		task.commits++
 	}
 }
 
@@ -228,6 +210,7 @@ func (f *fakeTask) Progress() plan.Progress                 { return f.d.progres
 func (f *fakeTask) Changed()                                { f.changed = true }
 func (f *fakeTask) CacheBytes() int                         { return f.d.cacheBytes }
 func (f *fakeTask) Interrupted() bool                       { return f.d.interrupted }
+func (f *fakeTask) AtLeastOnce() bool                       { return false }
 func (f *fakeTask) Careful() bool                           { return f.d.careful }
 func (f *fakeTask) Attempts(bool) int                       { return f.d.attempts }
 func (f *fakeTask) RowSize(_ string, row []byte) (int, int) { return len(row), f.d.rowLimit }
@@ -279,9 +262,6 @@ type fakeStore struct {
 	gets, puts    int
 	deletes, cuts int
 	scans         int
-	// cut has the rows that DeleteBefore has deleted since the last commit. After an incomplete
-	// commit the changelog still has them.
-	cut map[string][]byte
 }
 
 func newFakeStore() *fakeStore { return &fakeStore{values: map[string][]byte{}} }
@@ -314,11 +294,7 @@ func (s *fakeStore) Delete(key []byte, _ int64) error {
 func (s *fakeStore) DeleteBefore(bound []byte) error {
 	s.cuts++
 	i := sort.SearchStrings(s.keys, string(bound))
-	if s.cut == nil {
-		s.cut = map[string][]byte{}
-	}
 	for _, key := range s.keys[:i] {
-		s.cut[key] = s.values[key]
 		delete(s.values, key)
 	}
 	s.keys = slices.Delete(s.keys, 0, i)

@@ -25,7 +25,7 @@ func NewEncodedStore(spec state.Spec) *EncodedStore {
 func (s *EncodedStore) declare(t *Topology) int {
 	if _, known := t.stores[s]; !known {
 		n := t.storeNode(s.spec.Name, run.KindStore, &options{inMemory: s.spec.InMemory, permanent: s.spec.Topic}, s.spec)
-		n.Routing = s.routing
+		n.Routing, n.Repeatable = s.routing, true
 		t.stores[s] = t.add(n, run.Code{Compile: run.NoRecords})
 	}
 	return t.stores[s]

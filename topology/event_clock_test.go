@@ -85,48 +85,6 @@ func TestMovesTime(t *testing.T) {
 	}
 }
 
-// Without transactions, a commit can fail after its changelog records are written and before its
-// results are. Then closed windows are emitted again. Records from the future that a filter drops
-// do not change that, and neither does a later commit without changes for the operator.
-func TestClosedAgainAfterABrokenCommit(t *testing.T) {
-	for name, build := range clocks() {
-		if !strings.Contains(name, "closing") && name != "suppression" {
-			continue
-		}
-		t.Run(name, func(t *testing.T) {
-			top := topology.New()
-			build(top)
-			d := newDriver(t, top)
-			d.send("in", rec("a", "bad", future), rec("a", "1", 3))
-			d.commit()
-			d.expect()
-			var want []string
-			for n := range 3 {
-				d.send("in", rec("b", "2", 50))
-				d.flush()
-				if n == 0 {
-					want = d.output
-				}
-				if len(want) == 0 {
-					t.Fatal("nothing has closed")
-				}
-				d.expect(want...)
-				d.restart()
-				d.send("in", rec("c", "bad", future))
-				d.commit()
-				d.expect()
-				d.restart()
-			}
-			d.send("in", rec("b", "2", 50))
-			d.commit()
-			d.expect(want...)
-			d.restart()
-			d.commit()
-			d.expect()
-		})
-	}
-}
-
 // The user gets one warning when a record from the future makes all others late.
 func TestEventTimeAheadOfTheClock(t *testing.T) {
 	d := newDriver(t, windowTopology(topology.Tumbling(10*ms), 10*ms))

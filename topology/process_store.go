@@ -36,7 +36,7 @@ func (d *processorStore[K, V]) declareStore(t *Topology, s ProcessorStore) int {
 	}
 	n := t.processorStoreNode(spec.Name, kind, &d.options, spec, d.key, d.value)
 	t.setHistory(&n)
-	n.Routing = processorRouting(d.options.sameKeys, run.TableOwner(spec.Kind), d.key)
+	n.Routing, n.Repeatable = processorRouting(d.options.sameKeys, run.TableOwner(spec.Kind), d.key), true
 	t.stores[s] = t.add(n, run.Code{Compile: run.NoRecords, Rows: plan.NewRowFormat(d.key, d.value)}) // its processors open it
 	return t.stores[s]
 }

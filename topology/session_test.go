@@ -122,23 +122,6 @@ func TestClosedSessionsAreNotWritten(t *testing.T) {
 	}
 }
 
-// After a commit that wrote only the changelog, the closed sessions are emitted again.
-func TestSessionsOnCloseOverBrokenCommit(t *testing.T) {
-	d := newDriver(t, sessionTopology(topology.Session(10*ms), topology.OnWindowClose()))
-	for range 3 {
-		d.send("in", rec("a", "", 3), rec("x", "", 14))
-		d.flush()
-		d.expect("out: a[3,3]=#1 @3")
-		d.restart()
-	}
-	d.send("in", rec("a", "", 3), rec("x", "", 14))
-	d.commit()
-	d.expect("out: a[3,3]=#1 @3")
-	d.restart()
-	d.send("in", rec("y", "", 100))
-	d.expect("out: x[14,14]=#4 @14")
-}
-
 // The retention keeps the rows of closed sessions, which do not change any more.
 func TestSessionRetention(t *testing.T) {
 	d := newDriver(t, sessionTopology(topology.Session(10*ms), topology.Retention(160*ms)))

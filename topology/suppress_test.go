@@ -78,11 +78,6 @@ func TestSuppressSessions(t *testing.T) {
 	d.send("in", rec("x", "", 136))
 	d.commit()
 	d.expect("out: a[100,115]=#3 @115")
-	if n := d.tasks[0].stores["final"].held(); n != 2 { // a left in this commit, x is held
-		t.Errorf("%d rows", n)
-	}
-	d.send("in", rec("x", "", 137))
-	d.commit()
 	if n := d.tasks[0].stores["final"].held(); n != 1 {
 		t.Errorf("%d rows, want that of x", n)
 	}
@@ -203,31 +198,6 @@ func TestSuppressStopsWhenFull(t *testing.T) {
 	err := d.tasks[0].processor.Flush()
 	if !errors.Is(err, topology.ErrSuppressionFull) || !strings.Contains(err.Error(), `operator "final"`) {
 		t.Errorf("error %v", err)
-	}
-}
-
-// After an incomplete commit, its updates are emitted again, also those that earlier commits had
-// suppressed. After a complete commit they are not.
-func TestSuppressOverBrokenCommit(t *testing.T) {
-	d := newDriver(t, limited(topology.UntilTimeLimit(10*ms)))
-	d.send("in", rec("a", "1", 0))
-	d.commit()
-	for range 3 {
-		d.send("in", rec("b", "2", 10))
-		d.flush()
-		d.expect("out: a=1 @0")
-		d.restart()
-	}
-	d.send("in", rec("b", "2", 10))
-	d.commit()
-	d.expect("out: a=1 @0")
-	for range 2 {
-		d.restart()
-		d.commit()
-		d.expect()
-	}
-	if n := d.tasks[0].stores["s"].held(); n != 1 {
-		t.Errorf("%d rows, want that of b", n)
 	}
 }
 

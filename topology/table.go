@@ -83,7 +83,7 @@ func (s flow) toTable(name string, kind graph.Kind, store state.Spec, o *options
 	s = s.stored(name, o)
 	store.KeyFormat, store.ValueFormat = s.key.Name(), s.value.Name()
 	op := s.stateful(name, kind, o, s.types(), store)
-	op.node.Ordered = true
+	op.node.Ordered, op.node.Repeatable = true, true
 	s.t.setHistory(&op.node)
 	op.node.Routing = routedBy(run.TableOwner(store.Kind), s.key)
 	return op, s

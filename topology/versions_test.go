@@ -3,7 +3,6 @@ package topology_test
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -340,24 +339,14 @@ func (m *versionModel) asOf(key string, at int64) string {
 	return m.keys[key][found]
 }
 
-func (m *versionModel) clone() *versionModel {
-	c := *m
-	c.keys = map[string]map[int64]string{}
-	for key, versions := range m.keys {
-		c.keys[key] = maps.Clone(versions)
-	}
-	return &c
-}
-
 // The table always matches the model, for all times in its history, with random records, caches of
-// any size, restarts and incomplete commits. The last update of each key is its latest value.
+// any size and restarts. The last update of each key is its latest value.
 func TestVersionedTableAgainstModel(t *testing.T) {
 	for seed := range uint64(40) {
 		random := rand.New(rand.NewPCG(seed, 7))
 		d := newDriver(t, versionedTopology(40*ms))
 		m := &versionModel{history: 40, observed: -1, keys: map[string]map[int64]string{}}
 		told := map[string]string{}
-		settled, pending := m.clone(), [][]plan.Record(nil)
 		now := int64(0)
 		collect := func() {
 			for _, line := range d.output {
@@ -371,7 +360,6 @@ func TestVersionedTableAgainstModel(t *testing.T) {
 		commit := func() {
 			d.commit()
 			collect()
-			settled, pending = m.clone(), nil
 			for key := range m.keys {
 				if want := m.asOf(key, 1<<40); told[key] != want && !(want == "" && told[key] == "null") {
 					t.Fatalf("seed %d: the last update of %s is %q, its value is %q", seed, key, told[key], want)
@@ -396,7 +384,6 @@ func TestVersionedTableAgainstModel(t *testing.T) {
 					t.Fatalf("seed %d: %q as of %d is %q, want %q", seed, key, at, got, want)
 				}
 				collect()
-				pending = append(pending, []plan.Record{rec(key, "x", at)})
 			case 1:
 				value := fmt.Sprint("v", n)
 				record := rec(key, value, at)
@@ -405,7 +392,6 @@ func TestVersionedTableAgainstModel(t *testing.T) {
 				}
 				m.put(key, value, at)
 				d.send("users", record)
-				pending = append(pending, []plan.Record{{}, record})
 			case 2:
 				switch random.IntN(8) {
 				case 0:
@@ -414,27 +400,6 @@ func TestVersionedTableAgainstModel(t *testing.T) {
 					commit()
 					d.cacheBytes = []int{0, 600, 1 << 20}[random.IntN(3)]
 					d.restart()
-				case 2: // a commit that does not get to its end
-					if d.tasks[0].streamTime == d.tasks[0].committed {
-						continue // by which alone an operator can tell
-					}
-					d.flush()
-					collect()
-					d.restart()
-					again := settled.clone()
-					for _, records := range pending {
-						if len(records) == 1 {
-							d.send("in", records[0])
-							continue
-						}
-						again.put(string(records[1].Key), string(records[1].Value), records[1].Timestamp)
-						d.send("users", records[1])
-					}
-					if again.observed != m.observed {
-						t.Fatalf("seed %d: time is %d, and was %d", seed, again.observed, m.observed)
-					}
-					m.late += again.late - settled.late
-					collect()
 				}
 			}
 		}

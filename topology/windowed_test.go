@@ -96,28 +96,6 @@ func TestOnCloseOverRestart(t *testing.T) {
 	}
 }
 
-// After a commit that wrote only the changelog, the closed windows are emitted again, with records
-// that would have been late.
-func TestOnCloseOverBrokenCommit(t *testing.T) {
-	d := newDriver(t, windowTopology(topology.Tumbling(10*ms), 10*ms, topology.OnWindowClose()))
-	for range 3 {
-		d.send("in", rec("a", "", 3), rec("x", "", 10))
-		d.flush()
-		d.expect("out: a#0=#1 @3")
-		d.restart()
-	}
-	d.send("in", rec("a", "", 3), rec("x", "", 10))
-	d.commit()
-	d.expect("out: a#0=#1 @3")
-	d.restart()
-	d.send("in", rec("a", "", 3), rec("y", "", 20))
-	d.flush()
-	d.expect("out: x#10=#4 @10", "dropped by n: late")
-	d.restart()
-	d.send("in", rec("a", "", 3))
-	d.expect("dropped by n: late")
-}
-
 func TestHopping(t *testing.T) {
 	d := newDriver(t, windowTopology(topology.Hopping(10*ms, 4*ms), 10*ms))
 	d.send("in", rec("a", "", 3), rec("a", "", 9), rec("a", "", 10))

@@ -207,6 +207,7 @@ func (t *task) Changed()                               {}
 func (t *task) CacheBytes() int                        { return t.run.cacheBytes }
 func (t *task) Dropped(string, plan.DropReason, error) { t.run.Dropped++ }
 func (t *task) Interrupted() bool                      { return false }
+func (t *task) AtLeastOnce() bool                      { return false }
 func (t *task) Careful() bool                          { return false }
 func (t *task) Attempts(bool) int                      { return 0 }
 func (t *task) RowSize(string, []byte) (int, int)      { return 0, 0 }

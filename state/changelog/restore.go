@@ -172,10 +172,9 @@ func (r *restorer) add(record *Record) error {
 	return nil
 }
 
-// expiry returns the time before which windows and sessions have expired. It goes by the notes, whose
-// timestamp must be a watermark that the operator has already committed. Without transactions, the commit of
-// the note itself may be incomplete. The timestamps of windows prove nothing: in a replay, one input partition
-// can be hours ahead while the windows of the others are still open.
+// expiry returns the time before which windows and sessions have expired. It goes by the rows before
+// time zero, whose timestamp is the event time of the operator. The timestamps of windows prove nothing: in a
+// backlog, one input partition can be hours ahead while the windows of the others are still open.
 func (r *restorer) expiry() int64 {
 	return max(0, r.newest-r.spec.Retention.Milliseconds())
 }

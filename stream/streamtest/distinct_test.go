@@ -33,20 +33,6 @@ func TestDistinct(t *testing.T) {
 	}
 }
 
-// The changelog of an incomplete commit does not prove that its output was written.
-func TestDistinctAfterABrokenCommit(t *testing.T) {
-	s := newScenario(t, distinctEvents(), streamtest.ManualCommit())
-	s.events.Send("a", "1", atSecond(1))
-	s.expect("1")
-	s.events.Send("a", "2", atSecond(2))
-	s.events.Send("b", "3", atSecond(3))
-	s.CrashInCommit()
-	s.expect("3", "3")
-	s.Restart()
-	s.events.Send("b", "4", atSecond(4))
-	s.expect()
-}
-
 func TestDistinctSkipsInvalidKeys(t *testing.T) {
 	top, in := topology.New(), topology.NewTopic("in", serde.JSON[float64](), serde.String)
 	nan := top.From(in).ProcessValues(topology.ValuesProcessor[float64, string, string]{

@@ -87,10 +87,12 @@ type Driver struct {
 	partitions int32
 	counts     map[string]int32
 	manual     bool
-	cacheBytes int
-	observer   observer
-	err        error              // of the topology, until the next start
-	globals    map[string]*global // by topic
+	// atLeastOnce is set by CrashInCommit.
+	atLeastOnce bool
+	cacheBytes  int
+	observer    observer
+	err         error              // of the topology, until the next start
+	globals     map[string]*global // by topic
 }
 
 // observer notes what the workers report.
@@ -193,7 +195,7 @@ func (d *Driver) start() {
 	globals, err := d.openGlobals()
 	d.must(err)
 	cfg := &worker.Config{
-		App: appID, Plan: d.plan, ExactlyOnce: true, Now: d.Now, Topics: d.cluster, Observer: &d.observer, Globals: globals,
+		App: appID, Plan: d.plan, ExactlyOnce: !d.atLeastOnce, Now: d.Now, Topics: d.cluster, Observer: &d.observer, Globals: globals,
 		CommitInterval: never, TransactionTimeout: never, CheckpointInterval: never, SortBytes: func() int { return max(d.cacheBytes, 16<<10) },
 		RestartTask: func(worker.TaskFailure) bool { return false },
 		Backend:     func(state.Spec) state.Backend { return d.backend },
@@ -266,9 +268,12 @@ func (d *Driver) Crash() {
 }
 
 // CrashInCommit is [Driver.Crash] during a commit, after the tasks have written their output and changelogs but before they commit
-// their offsets. The tasks then process the records since the last commit again, as can happen with at-least-once.
+// their offsets. The tasks then process the records since the last commit again, as can happen with at-least-once. The
+// driver runs without transactions from then on. The test fails if an app would refuse stream.AtLeastOnce for the topology.
 func (d *Driver) CrashInCommit() {
 	d.t.Helper()
+	d.must(d.plan.CheckAtLeastOnce())
+	d.atLeastOnce = true
 	for _, h := range d.hosts {
 		d.must(h.CrashInCommit())
 	}

@@ -128,46 +128,37 @@ func processPayments(in *payments, k keeping) *payments {
 // paymentDeploy is a deploy in the middle of some payments.
 type paymentDeploy struct {
 	keeper func(*payments, keeping) *payments
-	// crash lets the first program end in a commit, which leaves records in repartition topics. The second program then reads input
-	// of the first one again, so each program converts the input to its unit. Otherwise the input has that unit and reaches the
-	// operators unchanged, so that they may copy its bytes.
-	crash bool
+	// underWay lets the first program end with records in its repartition topics.
+	underWay bool
 }
 
 // noMigration is an option that changes nothing in a test.
 var noMigration = topology.InMemory().(topology.SerdeOption)
 
-func (p paymentDeploy) topology(unit int64, k keeping) *topology.Topology {
+func (p paymentDeploy) topology(k keeping) *topology.Topology {
 	top := topology.New()
-	in := top.From(paymentsTopic)
-	if p.crash {
-		in = in.MapValues(func(p payment) payment { return payment{unit * p.Amount} })
-	}
-	p.keeper(in, k).To(paidTopic)
+	p.keeper(top.From(paymentsTopic), k).To(paidTopic)
 	return top
 }
 
 // run returns the results after the deploy. The first program counts in the given unit, and the second one in cents.
 func (p paymentDeploy) run(t *testing.T, unit int64, migration topology.SerdeOption) (*streamtest.Driver, []string) {
-	d := streamtest.New(t, p.topology(unit, keeping{option: noMigration}), streamtest.ManualCommit())
+	d := streamtest.New(t, p.topology(keeping{option: noMigration}), streamtest.ManualCommit())
 	in, out := d.Input(paymentsTopic), d.Output(paidTopic)
 	send := func(key string, second, unit int64) {
-		if p.crash {
-			unit = 1
-		}
 		in.Send(key, payment{second * unit}, time.Unix(second, 0))
 	}
 	for i, key := range []string{"a", "b", "a", "c", "b"} {
 		d.Commit()
 		send(key, int64(i+1), unit)
 	}
-	if p.crash {
-		d.CrashInCommit()
+	if p.underWay {
+		d.CommitOnce()
 	} else {
 		d.Commit()
 	}
 	out.Read()
-	if err := d.Deploy(p.topology(100, keeping{migration, true})); err != nil {
+	if err := d.Deploy(p.topology(keeping{migration, true})); err != nil {
 		t.Fatal(err)
 	}
 	for i, key := range []string{"a", "a", "a", "c", "b", "a"} {
@@ -186,9 +177,9 @@ func (p paymentDeploy) run(t *testing.T, unit int64, migration topology.SerdeOpt
 // After a migration from euros to cents, each operator gives the results of a program that has always counted in cents.
 func TestMigrationOfEachOperator(t *testing.T) {
 	for name, keeper := range keepers {
-		for _, crash := range []bool{false, true} {
-			t.Run(fmt.Sprint(name, ", crash ", crash), func(t *testing.T) {
-				deploy := paymentDeploy{keeper, crash}
+		for _, underWay := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, ", under way ", underWay), func(t *testing.T) {
+				deploy := paymentDeploy{keeper, underWay}
 				_, want := deploy.run(t, 100, noMigration)
 				if _, wrong := deploy.run(t, 1, noMigration); slices.Equal(wrong, want) {
 					t.Fatalf("the results do not depend on values from before the deploy: %v", want)
@@ -197,7 +188,7 @@ func TestMigrationOfEachOperator(t *testing.T) {
 				if !slices.Equal(got, want) {
 					t.Errorf("got  %v\nwant %v", got, want)
 				}
-				expectRefusal(t, d.Deploy(deploy.topology(100, keeping{option: noMigration})), "values can have version 2, but this program knows only versions up to 1")
+				expectRefusal(t, d.Deploy(deploy.topology(keeping{option: noMigration})), "values can have version 2, but this program knows only versions up to 1")
 			})
 		}
 	}

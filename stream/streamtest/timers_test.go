@@ -155,25 +155,6 @@ func TestManyTimers(t *testing.T) {
 	}
 }
 
-// Without transactions, the changelog can say that a timer has fired although its result was not committed.
-func TestTimerFiresAgainAfterAnIncompleteCommit(t *testing.T) {
-	d := streamtest.New(t, timerTopology(true, nil), streamtest.ManualCommit())
-	out := d.Output(timerResults)
-	d.Input(timerCommands).Send("a", 2, d.Now())
-	d.Commit()
-	d.Advance(2 * time.Second)
-	d.CrashInCommit()
-	out.Read()
-	d.Commit()
-	if got := out.Read(); len(got) != 1 {
-		t.Errorf("after the crash: %v", got)
-	}
-	d.Restart()
-	if d.Commit(); len(out.Read()) != 0 {
-		t.Error("the timer has fired after a complete commit")
-	}
-}
-
 func TestPolicyCoversTimers(t *testing.T) {
 	calls := 0
 	d := streamtest.New(t, timerTopology(true, func(key string) error {

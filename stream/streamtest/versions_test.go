@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// What a versioned table knows comes back after restarts and crashes, in commits too, and so
+// What a versioned table knows comes back after restarts and crashes, and so
 // does what it does not know any more.
 func TestVersionedTableOverRestartsAndCrashes(t *testing.T) {
 	prices, orders := topology.NewTopic("prices", serde.String, serde.Int64), topology.NewTopic("orders", serde.String, serde.Int64)
@@ -21,7 +21,7 @@ func TestVersionedTableOverRestartsAndCrashes(t *testing.T) {
 	table := top.From(prices).ToVersionedTable("history", time.Minute)
 	priced := top.From(orders).JoinTable(table, func(pieces, price int64) int64 { return pieces * price })
 	priced.To(amounts)
-	crashes := map[string]func(*streamtest.Driver){"restart": (*streamtest.Driver).Restart, "crash": (*streamtest.Driver).Crash, "crash in commit": (*streamtest.Driver).CrashInCommit}
+	crashes := map[string]func(*streamtest.Driver){"restart": (*streamtest.Driver).Restart, "crash": (*streamtest.Driver).Crash}
 	for name, crash := range crashes {
 		for _, cache := range []int{0, 1 << 20} {
 			d := streamtest.New(t, top, streamtest.Partitions(3), streamtest.ManualCommit(), streamtest.CacheBytes(cache))

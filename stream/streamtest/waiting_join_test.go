@@ -60,18 +60,6 @@ func TestWaitingJoinReadsItsInputBeforeItGivesUp(t *testing.T) {
 	}
 }
 
-func TestWaitingJoinAfterABrokenCommit(t *testing.T) {
-	s := newScenario(t, waitingJoin(), streamtest.ManualCommit())
-	s.events.Send("ann", "1", atSecond(1))
-	s.Commit()
-	s.Driver.Input(rowsTopic).Send("ann", "Oslo", atSecond(2))
-	s.CrashInCommit()
-	s.expect("1+Oslo", "1+Oslo")
-	s.Restart()
-	s.Advance(time.Hour)
-	s.expect()
-}
-
 func TestWaitingJoinFindsTheRecordAtFault(t *testing.T) {
 	s := newScenario(t, waitingJoin())
 	for _, event := range []string{"1", "bad", "2"} {

@@ -242,6 +242,8 @@ type Operator struct {
 	// that is in no window, in event time.
 	Final  bool  `json:"-"`
 	WaitMS int64 `json:"-"`
+	// NeedsTransactions is set if it could lose results with at-least-once, see [Physical.CheckAtLeastOnce].
+	NeedsTransactions bool `json:"-"`
 	// TTL is the time-to-live of the rows of its store.
 	TTL TTL `json:"ttl,omitzero"`
 	// Formerly is the name of its store or internal topic in the cluster, or "" if that is Name.

@@ -61,10 +61,10 @@ type Context interface {
 	Watermark(source int) Watermark
 	// StreamTime returns the greatest time of the stamps so far, or [NoTime]. It continues after a restart.
 	StreamTime() int64
-	// Commits returns the number of completed commits of the task, over all its runs. Operators write the
-	// number of the current commit to some rows. After a restart they recognize by it rows of a commit
-	// that was not completed, which a changelog can contain without transactions.
+	// Commits returns the number of completed commits of the task, over all its runs.
 	Commits() int64
+	// AtLeastOnce reports whether the task commits without transactions, see [Physical.CheckAtLeastOnce].
+	AtLeastOnce() bool
 	// WallTime returns the current time.
 	WallTime() int64
 	// Progress returns how far the app has processed the input that leads to the task. It is measured only

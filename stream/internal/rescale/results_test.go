@@ -24,6 +24,9 @@ import (
 	"github.com/leatlog/leat/topology/sink/sinktest"
 )
 
+// atLeastOnce has the operators that run without transactions here.
+var atLeastOnce = []string{"table"}
+
 // eachOperator runs a test for the operators of package timecase. The thorough ones are interrupted everywhere, and of the others every
 // nth is interrupted once. LEAT_RESCALE_CASES is a number of cases that are all thorough.
 func eachOperator(t *testing.T, nth uint64, thorough []string, test func(r *rig, seed uint64, operator string, rescale func())) {
@@ -42,7 +45,7 @@ func eachOperator(t *testing.T, nth uint64, thorough []string, test func(r *rig,
 			r := newRig(t)
 			// Records wait for their turn as long as it takes, so the app stops with some that it has read but not processed.
 			r.config.OrderDelay, r.config.IdleTimeout = time.Hour, time.Hour
-			if seed%4 == 3 {
+			if slices.Contains(atLeastOnce, name) {
 				r.config.Guarantee = stream.AtLeastOnce
 			}
 			test(r, seed, name, func() {

@@ -52,6 +52,8 @@ type Config struct {
 	Outputs []Output
 	// Stores has one store for each of Sub.Stores, in their order. The task closes them.
 	Stores []Store
+	// AtLeastOnce is set if the owner commits without transactions.
+	AtLeastOnce bool
 	// Globals are the global tables by topic.
 	Globals map[string]state.Reader
 	// PartitionOf returns the partition of a key among n.

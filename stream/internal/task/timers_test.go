@@ -135,18 +135,6 @@ func TestUnfinishedBurstIsInTheNote(t *testing.T) {
 	}
 }
 
-// tear is a crash during a commit without a transaction. Each partition gets only its first records, and no offset is committed.
-func (w *world) tear(p *process) {
-	check(w.t, p.Prepare())
-	for _, spec := range p.sub.Stores {
-		to := partition{plan.ChangelogTopic(app, spec), p.id.Partition}
-		for _, r := range p.written[to][:w.IntN(len(p.written[to])+1)] {
-			w.write(to, r)
-		}
-	}
-	w.start(p)
-}
-
 // rows returns the number of rows in the changelog of a store.
 func (w *world) rows(store string) (count int) {
 	for n := range int32(partitions) {
@@ -161,8 +149,8 @@ func (w *world) rows(store string) (count int) {
 	return count
 }
 
-// Wherever a changelog ends, each waiting record leaves at least once, and each row expires.
-func TestTornCommits(t *testing.T) {
+// Whenever a task crashes, each waiting record leaves once, and each row expires.
+func TestWaitingRecordsOverCrashes(t *testing.T) {
 	for seed := range slow.Size[uint64](2, 8) {
 		random := rand.New(rand.NewPCG(seed, 7))
 		w := newWorld(t, timecase.Case{}.TopologyWith("", func(events, rows func() *stream) *stream {
@@ -178,12 +166,12 @@ func TestTornCommits(t *testing.T) {
 		}
 		for range 10_000 {
 			if w.step(); random.IntN(20) == 0 {
-				w.tear(w.tasks[random.IntN(len(w.tasks))])
+				w.start(w.tasks[random.IntN(len(w.tasks))])
 			}
 		}
 		w.settle(2 * idleTime)
-		if slices.Sort(want); !slices.Equal(slices.Compact(w.values("out")), want) || w.rows("table") > 0 {
-			t.Errorf("seed %d: %d of %d records have left, and %d rows are left", seed, len(slices.Compact(w.values("out"))), len(want), w.rows("table"))
+		if slices.Sort(want); !slices.Equal(w.values("out"), want) || w.rows("table") > 0 {
+			t.Errorf("seed %d: %d of %d records have left, and %d rows are left", seed, len(w.values("out")), len(want), w.rows("table"))
 		}
 	}
 }

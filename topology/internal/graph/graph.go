@@ -105,6 +105,9 @@ type Node struct {
 	Upserts bool
 	// Fires is set if it has timers in event time.
 	Fires bool
+	// Repeatable is set if its store has only the current value of each key, so that it loses nothing if it processes the records
+	// of half a commit again. See NeedsTransactions.
+	Repeatable bool
 	// Store is the store of the operator, or nil.
 	Store *state.Spec
 	// Types are the user's types in its store, or in the internal topic that it writes or that a pass may insert behind it.
@@ -166,6 +169,11 @@ type Routing struct {
 	KeyFormat string
 	// Refusal explains why there is no Owner, and what the user can do. It can be "".
 	Refusal string
+}
+
+// NeedsTransactions returns plan.Operator.NeedsTransactions. A store with windows, versions or a time-to-live always does.
+func (n *Node) NeedsTransactions() bool {
+	return n.Store != nil && !(n.Repeatable && n.Store.Kind == state.KeyValue && n.TTL.MS == 0)
 }
 
 // DeadLetters returns the dead-letter topics of the node.

@@ -316,7 +316,7 @@ func (j *streamJoiner[K, A, B, R]) Punctuate() error {
 }
 
 // emitAlone emits the records of d that have not found a partner. They stay in their row until it expires, and the clock
-// says that they were emitted. Without transactions, a removal could reach the changelog although the result was never written.
+// says that they were emitted. Removing them would write the row once more.
 func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], d dueRecord) error {
 	p := j.cache.PageAt(d.start)
 	e := p.Entries[d.raw]

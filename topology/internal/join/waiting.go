@@ -54,7 +54,7 @@ func (spec *WaitingJoin[K, V, T, R]) Compile(i *run.Instance, n *graph.Node) any
 
 func (j *waitingJoiner[K, V, T, R]) Open() error {
 	j.table = j.in.I.Tables[j.spec.Table].(run.Lookup[K, T])
-	return j.Queues.Open()
+	return nil
 }
 
 // release joins the waiting records of a key as far as they find a row. It reports whether any still waits.
@@ -191,4 +191,4 @@ func (j *waitingJoiner[K, V, T, R]) Punctuate() error {
 	})
 }
 
-func (j *waitingJoiner[K, V, T, R]) Flush() error { return run.InOrder(j.Punctuate, j.Queues.Flush) }
+func (j *waitingJoiner[K, V, T, R]) Flush() error { return j.Punctuate() }

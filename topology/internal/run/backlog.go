@@ -13,10 +13,6 @@ import (
 // Backlog has the records that wait for their calls, in a queue for each key. Their number is limited, so the queues are in
 // memory. A flush moves the records to the store, so that their offsets can be committed. Records that leave earlier are
 // never written.
-//
-// Without transactions, a crash during a commit can leave in the changelog that a record has left,
-// although its result was never written. So its row first gets the id of the commit, see
-// [Instance.Commit], and is deleted only when that commit is complete.
 type Backlog[K, V any] struct {
 	In        *Inlet[K, V]
 	storeName string
@@ -27,8 +23,6 @@ type Backlog[K, V any] struct {
 	// Queues has the waiters by the bytes of their key. Records without a key are in no queue.
 	Queues   map[string]waitQueue
 	sequence uint64 // of the next record
-	// left has the rows of records that have left, oldest first.
-	left []leftRow
 	// memory is the size of the rows that are not stored yet, and share its limit.
 	memory, share int
 	buf, keyBuf   []byte
@@ -57,11 +51,6 @@ type Waiter struct {
 
 type waitQueue struct{ First, last *Waiter }
 
-type leftRow struct {
-	sequence uint64
-	commit   int64
-}
-
 func NewBacklog[K, V any](i *Instance, n *graph.Node, spec Input[K, V]) *Backlog[K, V] {
 	return &Backlog[K, V]{
 		In: NewInlet(i, n, spec), storeName: n.Store.Name, store: i.Ctx.Store(n.Store.Name), decode: decoder(spec.Key, spec.Value),
@@ -87,7 +76,7 @@ func (b *Backlog[K, V]) Add(r *Record[K, V]) (w *Waiter, err error) {
 	b.sequence++
 	w.row = bytes.Clone(b.buf)
 	if b.memory += len(w.row); b.memory > b.share {
-		return w, b.write()
+		return w, b.Flush()
 	}
 	return w, nil
 }
@@ -127,8 +116,8 @@ func (b *Backlog[K, V]) isFirst(w *Waiter) bool { return !w.keyed || b.Queues[w.
 func (b *Backlog[K, V]) Read(w *Waiter, r *Record[K, V]) (err error) {
 	row := w.row
 	if row == nil {
-		if row, err = b.stored(w); err != nil {
-			return err
+		if row, _, err = b.store.Get(nil, b.rowKey(w.sequence)); err != nil {
+			return b.broken(err)
 		}
 	}
 	if b.parsed, err = parseBacklogRow(row); err != nil {
@@ -150,9 +139,7 @@ func (b *Backlog[K, V]) Remove(w *Waiter) error {
 		b.memory -= len(w.row)
 		return nil
 	}
-	commit := b.In.I.Commit()
-	b.left = append(b.left, leftRow{w.sequence, commit})
-	return b.setCommit(w, commit)
+	return b.broken(b.store.Delete(b.rowKey(w.sequence), b.In.I.Ctx.WallTime()))
 }
 
 func (b *Backlog[K, V]) rowKey(sequence uint64) []byte {
@@ -160,39 +147,12 @@ func (b *Backlog[K, V]) rowKey(sequence uint64) []byte {
 	return b.keyBuf
 }
 
-// stored returns a copy of a row of the store.
-func (b *Backlog[K, V]) stored(w *Waiter) ([]byte, error) {
-	row, _, err := b.store.Get(nil, b.rowKey(w.sequence))
-	if err == nil && len(row) < backlogHeader {
-		err = errBacklogRow
-	}
-	return row, b.broken(err)
-}
-
-func (b *Backlog[K, V]) put(sequence uint64, row []byte) error {
-	return b.broken(b.store.Put(b.rowKey(sequence), row, b.In.I.Ctx.WallTime()))
-}
-
-func (b *Backlog[K, V]) setCommit(w *Waiter, commit int64) error {
-	row, err := b.stored(w)
-	if err != nil {
-		return err
-	}
-	binary.BigEndian.PutUint64(row, uint64(commit))
-	return b.put(w.sequence, row)
-}
-
-// write moves the rows in memory to the store. It begins with the oldest one, so that a commit that
-// is not completed leaves no gap in a queue.
-func (b *Backlog[K, V]) write() error {
-	var oldest *list.Element
+// Flush moves the rows in memory to the store.
+func (b *Backlog[K, V]) Flush() error {
 	for e := b.All.Back(); e != nil && e.Value.(*Waiter).row != nil; e = e.Prev() {
-		oldest = e
-	}
-	for e := oldest; e != nil; e = e.Next() {
 		w := e.Value.(*Waiter)
-		if err := b.put(w.sequence, w.row); err != nil {
-			return err
+		if err := b.store.Put(b.rowKey(w.sequence), w.row, b.In.I.Ctx.WallTime()); err != nil {
+			return b.broken(err)
 		}
 		w.row = nil
 	}
@@ -200,47 +160,21 @@ func (b *Backlog[K, V]) write() error {
 	return nil
 }
 
-func (b *Backlog[K, V]) Flush() error {
-	for ; len(b.left) > 0 && b.left[0].commit != b.In.I.Commit(); b.left = b.left[1:] {
-		if err := b.store.Delete(b.rowKey(b.left[0].sequence), b.In.I.Ctx.WallTime()); err != nil {
-			return b.broken(err)
-		}
-	}
-	return b.write()
-}
-
 // sequenceBits leaves room for the numbers of the records of one commit.
 const sequenceBits = 24
 
 // Open reads the waiting records.
 func (b *Backlog[K, V]) Open() error {
-	// A number must not return after its row was deleted, see [BacklogOwner]. A deletion always follows a completed commit.
+	// A number must not return after its row was deleted, see [BacklogOwner].
 	b.sequence = uint64(b.In.I.Ctx.Commits()) << sequenceBits
-	var returned []*Waiter // they left in a commit that was not completed
-	err := EachRow(b.In.I, b.In.Operator, b.store, nil, nil, func(key, row []byte) error {
+	return EachRow(b.In.I, b.In.Operator, b.store, nil, nil, func(key, row []byte) error {
 		r, err := parseBacklogRow(row)
 		if err != nil || len(key) != 8 {
 			return b.broken(errBacklogRow)
 		}
 		sequence := binary.BigEndian.Uint64(key)
 		b.sequence = max(b.sequence, sequence+1)
-		switch {
-		case r.commit == 0:
-			b.enqueue(sequence, &r)
-		case b.In.I.Committed(r.commit):
-			b.left = append(b.left, leftRow{sequence, r.commit})
-		default:
-			returned = append(returned, b.enqueue(sequence, &r))
-		}
+		b.enqueue(sequence, &r)
 		return nil
 	})
-	if err != nil {
-		return err
-	}
-	for _, w := range returned {
-		if err := b.setCommit(w, 0); err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -12,27 +12,27 @@ import (
 
 // The store of a [Backlog] has a row for each record, under its sequence number (8):
 //
-//	| commit (8) | stream time (8) | wall time (8) | watermark (8) | timestamp (8) | key | value | header key | header value | ...
+//	| stream time (8) | wall time (8) | watermark (8) | timestamp (8) | key | value | header key | header value | ...
 //	field: | 0 (1) | for null, or | 1 (1) | length (4) | bytes (n) |
 //
-// commit is 0 while the record waits, see [Instance.Commit]. Stream time, wall time and watermark are those of its arrival.
+// Stream time, wall time and watermark are those of its arrival.
 // The last header is its stamp, as in a repartition topic. A redriven record has its count before that, see
 // [plan.WithRedrives]. Numbers are big-endian, and times are in milliseconds since the Unix epoch.
-const backlogHeader = 5 * 8
+const backlogHeader = 4 * 8
 
 var errBacklogRow = errors.New("the stored row of a waiting record is missing or truncated")
 
 // backlogRow is a parsed row. The record shares the memory of the row.
 type backlogRow struct {
-	commit, streamTime, wallTime, watermark int64
-	stamp                                   plan.Stamp
-	record                                  plan.Record
-	redrives                                int
+	streamTime, wallTime, watermark int64
+	stamp                           plan.Stamp
+	record                          plan.Record
+	redrives                        int
 }
 
 // appendBacklogRow appends the row of a record that arrives now.
 func appendBacklogRow[K, V any](row []byte, in *Inlet[K, V], r *Record[K, V], watermark int64) (_ []byte, err error) {
-	for _, n := range [...]int64{0, in.I.StreamTime(), in.I.Ctx.WallTime(), watermark, r.Time.UnixMilli()} {
+	for _, n := range [...]int64{in.I.StreamTime(), in.I.Ctx.WallTime(), watermark, r.Time.UnixMilli()} {
 		row = binary.BigEndian.AppendUint64(row, uint64(n))
 	}
 	if row, err = appendField(row, in.Key, r.Key, in.NoKey(r)); err != nil {
@@ -75,7 +75,7 @@ func parseBacklogRow(row []byte) (r backlogRow, err error) {
 		return r, errBacklogRow
 	}
 	number := func(j int) int64 { return int64(binary.BigEndian.Uint64(row[8*j:])) }
-	r.commit, r.streamTime, r.wallTime, r.watermark, r.record.Timestamp = number(0), number(1), number(2), number(3), number(4)
+	r.streamTime, r.wallTime, r.watermark, r.record.Timestamp = number(0), number(1), number(2), number(3)
 	rest, ok := row[backlogHeader:], true
 	field := func() (f []byte) {
 		switch {

@@ -225,10 +225,11 @@ func (c *cache) FlushEntries(emit func(*Entry) error) error {
 }
 
 // Write writes a dirty entry. It returns false if there is nothing to write, because the value was
-// added and removed since the last flush.
+// added and removed since the last flush. Without transactions the store cannot tell: a crash can leave a removal in the
+// changelog before the readers of the table have got it.
 func (c *cache) Write(e *Entry) (written bool, err error) {
 	e.Dirty = false
-	if !e.Present && !e.stored {
+	if !e.Present && !e.stored && !c.I.Ctx.AtLeastOnce() {
 		return false, nil
 	}
 	if c.load != nil {

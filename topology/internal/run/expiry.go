@@ -61,12 +61,12 @@ func (x *expiry) Open() error {
 		return err
 	}
 	switch commits := x.cache.I.Ctx.Commits(); {
-	case mark == nil, numberAt(mark, 0) < commits-1, numberAt(mark, 0) > commits:
+	case mark == nil, numberAt(mark, 0) != commits-1:
 		x.unread = []byte{}
 	case len(mark) > 8:
 		x.unread = mark[9:]
 	}
-	return x.index.open(x.index.set)
+	return nil
 }
 
 // track makes sure that the index has an entry for a row.
@@ -154,7 +154,7 @@ func (x *expiry) readRows() error {
 
 // Flush runs after that of the table, which may have written rows that are already expired.
 func (x *expiry) Flush() error {
-	if err := InOrder(x.Punctuate, x.cache.Flush, x.index.flush); err != nil {
+	if err := InOrder(x.Punctuate, x.cache.Flush); err != nil {
 		return err
 	}
 	mark := appendNumber(nil, x.cache.I.Ctx.Commits())

@@ -61,8 +61,6 @@ func IndexOwner(key, _ []byte) (plan.Owner, error) {
 			return KeyAfter(key, 1)
 		case pendingPrefix, linkPrefix:
 			return KeyAfter(key, 1+8)
-		case firedPrefix:
-			return KeyAfter(key, 1+8+8)
 		}
 	}
 	return plan.Owner{}, plan.ErrRowLayout

@@ -12,9 +12,6 @@ import (
 //
 //	| 'k' | key |               ->  | number of its first record (8) | number of its last record (8) |
 //	| 'n' | number (8) | key |  ->  | number of the next record with the same key (8) |
-//
-// Without transactions, a crash can end the changelog after any write. A record is written before it is linked, so a link
-// never leads nowhere. A record that was never linked is deleted, because the task processes it again.
 type Queues struct {
 	index   *timeIndex
 	numbers sequence
@@ -28,7 +25,6 @@ type Queues struct {
 type Queued struct {
 	backlogRow
 	number int64
-	row    []byte
 }
 
 // Key returns the bytes of the key.
@@ -37,7 +33,7 @@ func (w *Queued) Key() []byte { return w.record.Key }
 // Arrival returns the event time of the task and the wall time at which the record arrived.
 func (w *Queued) Arrival() (streamTime, wallTime int64) { return w.streamTime, w.wallTime }
 
-// NewQueues returns the queues in the store of a node. The operator must call Open and Flush.
+// NewQueues returns the queues in the store of a node.
 func NewQueues(i *Instance, n *graph.Node) *Queues {
 	return &Queues{index: newTimeIndex(i, n.Name, n.Store.Name), watermark: plan.NoTime}
 }
@@ -119,10 +115,11 @@ func (q *Queues) First(key []byte) (*Queued, error) {
 		return nil, err
 	}
 	w := &Queued{number: first}
-	if w.row, err = q.index.get(keyOfPending(first, key), 0); err != nil {
+	row, err := q.index.get(keyOfPending(first, key), 0)
+	if err != nil {
 		return nil, err
 	}
-	if w.backlogRow, err = parseBacklogRow(w.row); err != nil {
+	if w.backlogRow, err = parseBacklogRow(row); err != nil {
 		return nil, q.index.broken(err)
 	}
 	return w, nil
@@ -135,22 +132,14 @@ func (q *Queues) Oldest() (*Queued, error) {
 		if err != nil || number == never {
 			return nil, err
 		}
-		key := q.index.head[0].id()
-		w, err := q.First(key)
+		w, err := q.First(q.index.head[0].id())
 		if err != nil {
 			return nil, err
 		}
 		if w != nil && w.number == number {
 			q.oldest = w
-			break
-		}
-		q.index.head.Pop() // the record has left, or was never linked
-		row, err := q.index.get(keyOfPending(number, key), 0)
-		if row != nil {
-			err = q.index.remove(number, key)
-		}
-		if err != nil {
-			return nil, err
+		} else {
+			q.index.head.Pop() // the record has left
 		}
 	}
 	return q.oldest, nil
@@ -162,7 +151,7 @@ func (q *Queues) Remove(w *Queued) (more bool, err error) {
 		q.oldest = nil
 		q.index.head.Pop()
 	}
-	if err := q.index.moveAside(w.number, w.Key(), w.row); err != nil {
+	if err := q.index.remove(w.number, w.Key()); err != nil {
 		return false, err
 	}
 	_, last, _, err := q.ends(w.Key())
@@ -184,29 +173,6 @@ func (q *Queues) Remove(w *Queued) (more bool, err error) {
 	}
 	return true, q.index.put(linkKey(w.number, w.Key()), nil)
 }
-
-// Open puts the records that have left in a commit that was not completed back in front of their queues.
-func (q *Queues) Open() error {
-	return q.index.open(func(number int64, key, row []byte) error {
-		if err := q.index.add(number, key, row); err != nil {
-			return err
-		}
-		first, last, found, err := q.ends(key)
-		switch {
-		case err != nil || found && first == number:
-			return err
-		case !found:
-			return q.setEnds(key, number, number)
-		}
-		if err := q.link(key, number, first); err != nil {
-			return err
-		}
-		return q.setEnds(key, number, last)
-	})
-}
-
-// Flush deletes the records that have left in earlier commits.
-func (q *Queues) Flush() error { return q.index.flush() }
 
 // Follow implements [Timed].
 func (q *Queues) Follow(watermark int64) { q.watermark = watermark }

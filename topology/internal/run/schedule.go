@@ -15,8 +15,8 @@ import (
 type schedule struct {
 	*timeIndex
 	wall bool
-	// fire runs an entry. putBack adds one again after a crash.
-	fire, putBack func(due int64, id, row []byte) error
+	// fire runs an entry.
+	fire func(due int64, id, row []byte) error
 	// group has the schedules whose entries fire in one order: this one, or all timers of event time of its processor.
 	group     []Alarmed
 	watermark int64
@@ -24,7 +24,7 @@ type schedule struct {
 
 func newSchedule(i *Instance, n *graph.Node, wall bool) *schedule {
 	s := &schedule{timeIndex: newTimeIndex(i, n.Name, n.Store.Name), wall: wall, watermark: plan.NoTime}
-	s.putBack, s.group = s.add, []Alarmed{s}
+	s.group = []Alarmed{s}
 	i.Stateful = append(i.Stateful, s)
 	if !wall {
 		i.AddAlarmed(s)
@@ -76,12 +76,7 @@ func (s *schedule) Fire() error {
 	return s.fire(due, id, row)
 }
 
-func (s *schedule) Open() error {
-	if err := s.open(s.putBack); err != nil {
-		return err
-	}
-	return s.wake()
-}
+func (s *schedule) Open() error { return s.wake() }
 
 // wake asks for a punctuation at the first entry of the clock.
 func (s *schedule) wake() error {
@@ -117,7 +112,7 @@ func (s *schedule) Flush() error {
 	if !s.wall && due <= s.watermark {
 		s.i.continueLater()
 	}
-	return s.flush()
+	return nil
 }
 
 // Follow implements [Timed].

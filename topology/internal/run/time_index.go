@@ -1,7 +1,6 @@
 package run
 
 import (
-	"bytes"
 	"encoding/binary"
 	"math"
 	"slices"
@@ -16,14 +15,9 @@ import (
 // rows of a store, ordered by time, and memory has only the keys of the first few thousand. Setting a timer for next week
 // then costs a write and no memory. Flink keeps its timers in RocksDB in the same way.
 //
-// Without transactions, a crash during a commit can leave the deletion of an entry in the changelog, although its results
-// were never written. So an entry that fires is moved aside, and deleted only in a later commit. A task that starts puts
-// back the entries of a commit that was not completed.
+//	| 't' | time (8) | id |  ->  the row of the owner
 //
-//	pending:  | 't' | time (8) | id |                 -> the row of the owner
-//	fired:    | 'f' | commit (8) | time (8) | id |    -> the same row
-//
-// Numbers are big-endian, and commit is plan.Context.Commits. The owner can keep rows with other first bytes in the store.
+// The time is big-endian. The owner can keep rows with other first bytes in the store.
 type timeIndex struct {
 	i                   *Instance
 	operator, storeName string
@@ -32,13 +26,10 @@ type timeIndex struct {
 	// head has the key of each pending row before bound. It can also have keys of removed rows, and duplicates.
 	head  MinHeap[pendingKey]
 	bound pendingKey
-	// fired has the keys of the fired rows in the store, oldest first.
-	fired [][]byte
 }
 
 const (
 	pendingPrefix = 't'
-	firedPrefix   = 'f'
 	// keyPrefix and linkPrefix begin rows of a [keyedIndex] and of [Queues].
 	keyPrefix  = 'k'
 	linkPrefix = 'n'
@@ -112,7 +103,7 @@ func (x *timeIndex) add(due int64, id, row []byte) error {
 	return x.put(key, row)
 }
 
-// remove removes an entry that has not fired.
+// remove removes an entry.
 func (x *timeIndex) remove(due int64, id []byte) error { return x.put(keyOfPending(due, id), nil) }
 
 // next returns the time of the first key of the head, or never. No entry is earlier, but the key can be that of a removed one.
@@ -138,65 +129,13 @@ func (x *timeIndex) next() (int64, error) {
 	return x.head[0].due(), nil
 }
 
-// pop removes the key that next has found, and notes that its entry fires. row is nil if the entry was removed before.
+// pop removes and returns the entry that next has found. row is nil if the entry was removed before.
 func (x *timeIndex) pop() (due int64, id, row []byte, err error) {
 	key := x.head.Pop()
 	if row, err = x.get([]byte(key), 0); row == nil {
 		return 0, nil, nil, err
 	}
-	due, id = key.due(), key.id()
-	return due, id, row, x.moveAside(due, id, row)
-}
-
-// moveAside removes an entry that fires.
-func (x *timeIndex) moveAside(due int64, id, row []byte) error {
-	key := append(appendNumber(numberKey(firedPrefix, x.i.Ctx.Commits()), due), id...)
-	x.fired = append(x.fired, key)
-	if err := x.put(key, row); err != nil {
-		return err
-	}
-	return x.remove(due, id)
-}
-
-// open passes the entries that have fired in a commit that was not completed to putBack, the latest time first. Of two
-// entries for one timer, the earlier one has set the other, so it must win.
-func (x *timeIndex) open(putBack func(due int64, id, row []byte) error) error {
-	var keys, rows [][]byte
-	err := EachRow(x.i, x.operator, x.store, []byte{firedPrefix}, []byte{firedPrefix + 1}, func(key, row []byte) error {
-		switch {
-		case len(key) < 17:
-			return x.broken(errShortRow)
-		case numberAt(key, 1) < x.i.Ctx.Commits():
-			x.fired = append(x.fired, bytes.Clone(key))
-		default:
-			keys, rows = append(keys, bytes.Clone(key)), append(rows, NotNil(bytes.Clone(row)))
-		}
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	for j, key := range slices.Backward(keys) {
-		if err := putBack(numberAt(key, 9), key[17:], rows[j]); err != nil {
-			return err
-		}
-		if err := x.put(key, nil); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// flush deletes the entries that have fired in earlier commits.
-func (x *timeIndex) flush() error {
-	done := 0
-	for ; done < len(x.fired) && numberAt(x.fired[done], 1) < x.i.Ctx.Commits(); done++ {
-		if err := x.put(x.fired[done], nil); err != nil {
-			return err
-		}
-	}
-	x.fired = slices.Delete(x.fired, 0, done)
-	return nil
+	return key.due(), key.id(), row, x.put([]byte(key), nil)
 }
 
 // keyedIndex is a [timeIndex] with at most one entry for each id. A second kind of rows finds the entry of an id:

@@ -22,7 +22,6 @@ type storeContext struct {
 func (c storeContext) Store(string) state.Store { return c.store }
 func (storeContext) Changed()                   {}
 func (storeContext) WallTime() int64            { return 0 }
-func (storeContext) Commits() int64             { return 0 }
 
 // An index that has all entries in its head, and then gets too many, still returns each once and in order.
 func TestTimeIndexBeyondItsHead(t *testing.T) {

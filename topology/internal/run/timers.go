@@ -32,7 +32,6 @@ type timerTable struct {
 func (t *Timers[C, K, V]) open(i *Instance, n *graph.Node) any {
 	s := newSchedule(i, n, t.Wall)
 	byKey := keyedIndex{s.timeIndex}
-	s.putBack = byKey.set
 	return &timerTable{s, byKey, func(context any, c *Context, processor *graph.Node, policy Policy) {
 		in := unguardedInput(i, processor, Input[K, V]{Policy: policy, Key: t.Key, Value: t.Value})
 		decode := decoder(t.Key, t.Value)

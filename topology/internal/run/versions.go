@@ -163,16 +163,10 @@ func (v *versions) until(raw []byte, at int64) (time.Time, error) {
 func (v *versions) Open() error { return InOrder(v.clock.Open, v.keyValueCache.Open) }
 
 func (v *versions) Flush() error {
-	if err := v.keyValueCache.Flush(); err != nil {
+	if err := InOrder(v.keyValueCache.Flush, v.clock.Flush); err != nil {
 		return err
 	}
-	// Sweep to the history of the last completed commit. Without transactions the records of this commit
-	// may be processed again, and need the same history.
-	horizon := v.clock.Marked - v.history
-	if err := v.clock.Flush(); err != nil {
-		return err
-	}
-	return v.Broken(v.sweeper.sweep(horizon, v.clock.Time))
+	return v.Broken(v.sweeper.sweep(v.horizon(), v.clock.Time))
 }
 
 // versionedTable is the typed side of [versions].

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 
@@ -136,8 +137,8 @@ func (s *spans) search(raw string, minEnd, maxStart int64) error {
 		if err == nil && stored {
 			s.resident[string(key)] = struct{}{}
 			_, err = s.openRow(key, value)
-		} else if err == nil { // without transactions, a crash can leave only one of the two rows
-			err = s.removeBounds(raw, w)
+		} else if err == nil {
+			err = fmt.Errorf("the index has the window %v of key %x, but the store has no row for it", w, raw)
 		}
 		if err != nil {
 			return s.Broken(err)

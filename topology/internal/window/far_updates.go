@@ -2,6 +2,7 @@ package window
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"slices"
 )
@@ -12,9 +13,6 @@ import (
 //
 //	order    | 2 (1) | due (8) | key (n) |  ->  empty
 //	horizon  | 3 (1) |                      ->  | due (8) | key (n) |
-//
-// Without transactions, a crash can end the changelog after any write. So a far update always gets its row in the order first,
-// and loses it last.
 
 // updateBytes is roughly the memory of an update without its value.
 const updateBytes = 240
@@ -66,8 +64,8 @@ func (s *suppressor) findFar(raw string) (*heldUpdate, error) {
 		return nil, s.broken(err)
 	}
 	s.valueBuf = row
-	h, sent, err := parseUpdate(raw, row)
-	if err != nil || sent || !s.isFar(h) {
+	h, err := parseUpdate(raw, row)
+	if err != nil || !s.isFar(h) {
 		return nil, s.broken(err)
 	}
 	return h, nil
@@ -80,7 +78,7 @@ func (s *suppressor) writeFar(h *heldUpdate) error {
 			return s.broken(err)
 		}
 	}
-	return s.broken(s.writeRow(h, heldValue))
+	return s.broken(s.writeRow(h))
 }
 
 // deleteFar removes a far update.
@@ -148,11 +146,11 @@ func (s *suppressor) raiseHorizon() error {
 	return nil
 }
 
-// loadFar puts the update for a row of the order into memory, if there is one.
+// loadFar puts the update for a row of the order into memory.
 func (s *suppressor) loadFar(place *heldUpdate) error {
 	h, err := s.findFar(place.raw)
-	if h == nil || h.due != place.due {
-		return err
+	if h == nil {
+		return cmp.Or(err, s.broken(errSuppressedRow))
 	}
 	return s.remember(h)
 }

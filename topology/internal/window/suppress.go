@@ -19,12 +19,7 @@ import (
 // [run.EventClock]. Numbers are big-endian, and times are in milliseconds since the Unix epoch.
 //
 //	mark  | 0 (1) |
-//	row   | 1 (1) | key (n) |  ->  | due (8) | timestamp (8) | kind (1) | commit (8) | value (n) |
-//
-// Without transactions, a crash during a commit can leave in the changelog that an update was emitted,
-// although the output was never written. Therefore the row of an emitted update is kept for another
-// commit, with the id of the commit that emitted it, see [run.Instance.Commit]. If that commit was not
-// completed, the update is suppressed again and emitted twice rather than never.
+//	row   | 1 (1) | key (n) |  ->  | due (8) | timestamp (8) | 1 for null, or 0 (1) | value (n) |
 const (
 	markRow byte = iota
 	updateRow
@@ -32,16 +27,7 @@ const (
 	horizonRow
 )
 
-// The kinds of rows. heldValue and heldNull are suppressed updates, sentValue and sentNull are emitted
-// ones.
-const (
-	heldValue byte = iota
-	heldNull
-	sentValue
-	sentNull
-)
-
-const suppressedHeader = 8 + 8 + 1 + 8
+const suppressedHeader = 8 + 8 + 1
 
 // ErrSuppressionFull is documented at topology.ErrSuppressionFull.
 var ErrSuppressionFull = errors.New("more updates are suppressed than MaxRecords or MaxBytes allow: increase the limit or use EmitEarly")
@@ -99,9 +85,6 @@ type suppressor struct {
 	due     run.MinHeap[*heldUpdate]
 	// dirty has the updates in the order in which they became dirty.
 	dirty []*heldUpdate
-	// sent has the keys of rows that were emitted since the last flush, leaving those of the flush before,
-	// which can be deleted.
-	sent, leaving []string
 	// count is the number of all suppressed updates, and heldBytes the size of their keys and values. memory is the size of
 	// the values in memory, and share its limit.
 	count, heldBytes int64
@@ -130,9 +113,6 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression, closesAt func(K)
 		}
 		var raw []byte
 		return run.Sink[K, V](func(r *run.Record[K, V]) (err error) {
-			if err := s.settle(); err != nil {
-				return err
-			}
 			if !s.UntilClose {
 				s.clock.Observe(r.Time.UnixMilli())
 			}
@@ -349,10 +329,9 @@ func (s *suppressor) emitNext() error {
 		return err
 	}
 	if h.stored {
-		if err := s.writeRow(h, sentValue); err != nil {
+		if err := s.store.Delete(s.rowKey(h.raw), s.clock.Time); err != nil {
 			return s.broken(err)
 		}
-		s.sent = append(s.sent, h.raw)
 	}
 	if s.UntilClose {
 		s.i.Stamp = s.i.Created(h.timestamp)
@@ -388,26 +367,7 @@ func (s *suppressor) EmitOpen() error {
 	return nil
 }
 
-// settle deletes the rows of updates that were emitted before the last commit.
-func (s *suppressor) settle() error {
-	for _, raw := range s.leaving {
-		if h, err := s.find([]byte(raw)); err != nil {
-			return err
-		} else if h != nil {
-			continue // the row belongs to another update
-		}
-		if err := s.store.Delete(s.rowKey(raw), s.clock.Time); err != nil {
-			return s.broken(err)
-		}
-	}
-	s.leaving = s.leaving[:0]
-	return nil
-}
-
 func (s *suppressor) Punctuate() error {
-	if err := s.settle(); err != nil {
-		return err
-	}
 	if err := s.i.WorkOff(s.emitDue); err != nil {
 		return err
 	}
@@ -417,13 +377,7 @@ func (s *suppressor) Punctuate() error {
 	return nil
 }
 
-func (s *suppressor) Flush() error {
-	if err := s.Punctuate(); err != nil {
-		return err
-	}
-	s.sent, s.leaving = s.leaving, s.sent
-	return run.InOrder(s.write, s.clock.Flush)
-}
+func (s *suppressor) Flush() error { return run.InOrder(s.Punctuate, s.write, s.clock.Flush) }
 
 // write writes the dirty updates to the store.
 func (s *suppressor) write() error {
@@ -434,7 +388,7 @@ func (s *suppressor) write() error {
 		h.dirty = false
 		switch {
 		case !h.gone:
-			if err := s.writeRow(h, heldValue); err != nil {
+			if err := s.writeRow(h); err != nil {
 				return s.broken(err)
 			}
 			h.stored = true
@@ -454,15 +408,15 @@ func (s *suppressor) rowKey(raw string) []byte {
 	return s.keyBuf
 }
 
-// writeRow writes the row of an update. kind is heldValue or sentValue, also for null.
-func (s *suppressor) writeRow(h *heldUpdate, kind byte) error {
+// writeRow writes the row of an update.
+func (s *suppressor) writeRow(h *heldUpdate) error {
+	var null byte
 	if h.null {
-		kind++
+		null = 1
 	}
 	row := binary.BigEndian.AppendUint64(s.valueBuf[:0], uint64(h.due))
 	row = binary.BigEndian.AppendUint64(row, uint64(h.timestamp))
-	row = binary.BigEndian.AppendUint64(append(row, kind), uint64(s.i.Commit()))
-	s.valueBuf = append(row, h.encoded...)
+	s.valueBuf = append(append(row, null), h.encoded...)
 	return s.store.Put(s.rowKey(h.raw), s.valueBuf, h.timestamp)
 }
 
@@ -471,18 +425,10 @@ func (s *suppressor) Open() error {
 	if err := run.InOrder(s.clock.Open, s.readHorizon); err != nil {
 		return err
 	}
-	var returned []*heldUpdate // they were emitted in a commit that was not completed
-	err := run.EachRow(s.i, s.name, s.store, []byte{updateRow}, []byte{updateRow + 1}, func(key, row []byte) error {
-		h, sent, err := parseUpdate(string(key[1:]), row)
-		switch {
-		case err != nil:
+	return run.EachRow(s.i, s.name, s.store, []byte{updateRow}, []byte{updateRow + 1}, func(key, row []byte) error {
+		h, err := parseUpdate(string(key[1:]), row)
+		if err != nil {
 			return s.broken(err)
-		case sent && s.i.Committed(int64(binary.BigEndian.Uint64(row[17:]))):
-			s.leaving = append(s.leaving, h.raw)
-			return nil
-		case sent:
-			h.encoded = slices.Clone(row[suppressedHeader:])
-			returned = append(returned, h)
 		}
 		s.count, s.heldBytes = s.count+1, s.heldBytes+int64(len(h.raw)+h.size)
 		if s.isFar(h) {
@@ -490,25 +436,15 @@ func (s *suppressor) Open() error {
 		}
 		return s.remember(h)
 	})
-	for _, h := range returned { // their rows must say that they are suppressed again
-		if !s.isFar(h) {
-			s.memory += h.size
-			s.soil(h)
-		} else if h.stored = false; err == nil {
-			err = s.writeFar(h)
-		}
-	}
-	return err
 }
 
-// parseUpdate returns the update of a row without its key and value, and reports whether it was emitted.
-func parseUpdate(raw string, row []byte) (h *heldUpdate, sent bool, err error) {
+// parseUpdate returns the update of a row, without its key and value.
+func parseUpdate(raw string, row []byte) (*heldUpdate, error) {
 	if len(row) < suppressedHeader {
-		return nil, false, errSuppressedRow
+		return nil, errSuppressedRow
 	}
-	kind := row[16]
 	return &heldUpdate{
 		raw: raw, due: int64(binary.BigEndian.Uint64(row)), timestamp: int64(binary.BigEndian.Uint64(row[8:])),
-		null: kind == heldNull || kind == sentNull, size: len(row) - suppressedHeader, stored: true,
-	}, kind == sentValue || kind == sentNull, nil
+		null: row[16] == 1, size: len(row) - suppressedHeader, stored: true,
+	}, nil
 }
