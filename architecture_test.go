@@ -85,7 +85,7 @@ var onlyIn = map[string][]string{
 
 // public are the packages that users import. docs/api records what they export.
 var public = []string{
-	"broker", "broker/brokertest", "state", "state/badger", "state/changelog", "state/memory", "state/statetest",
+	"broker", "broker/brokertest", "state", "state/badger", "state/memory", "state/statetest",
 	"stream", "stream/awslogin", "stream/eventsource", "stream/gokastream", "stream/program", "stream/streamtest", "topology", "topology/serde",
 	"stream/personal", "stream/projection",
 	"topology/serde/fastjson", "topology/serde/schema",
@@ -226,22 +226,10 @@ func TestPurePackagesOnlyDecide(t *testing.T) {
 	}
 }
 
-// engineForSimulator is the one package that users could import although it is not public. The simulator is below
-// broker/internal and the engine below stream/internal, so no internal directory is visible to both.
-const engineForSimulator = "stream/engine"
-
-func TestOnlyTheSimulatorImportsPackageEngine(t *testing.T) {
-	for _, f := range sourceFiles(t) {
-		if slices.Contains(imports(f), module+"/"+engineForSimulator) && f.pkg != "broker/internal/sim" {
-			t.Errorf("%s: imports %s, which only the simulator may: use package stream", f.name, engineForSimulator)
-		}
-	}
-}
-
 func TestOtherPackagesAreInternal(t *testing.T) {
 	for _, f := range sourceFiles(t) {
 		folders := strings.Split(f.pkg, "/")
-		if !slices.Contains(public, f.pkg) && f.pkg != engineForSimulator && !slices.Contains(folders, "internal") && f.ast.Name.Name != "main" &&
+		if !slices.Contains(public, f.pkg) && !slices.Contains(folders, "internal") && f.ast.Name.Name != "main" &&
 			folders[0] != "examples" && folders[0] != "benchmarks" {
 			t.Errorf("%s: users can import package %s, which is not public: move it below an internal directory", f.name, f.pkg)
 		}

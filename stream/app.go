@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/task"
 	"github.com/leatlog/leat/internal/app/watermark"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/query"
-	"github.com/leatlog/leat/stream/internal/task"
 )
 
 // App runs a topology. Create it with [New] and call Run once. The other methods are safe for concurrent use.

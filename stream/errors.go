@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/keys"
 	"github.com/leatlog/leat/stream/internal/topics"
-	"github.com/leatlog/leat/stream/internal/worker"
 )
 
 // OperatorError describes a failure: the operator, the record and the cause. [TaskFailure] and the errors

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/badger"
@@ -24,7 +25,6 @@ import (
 	"github.com/leatlog/leat/stream/internal/sinks"
 	"github.com/leatlog/leat/stream/internal/standby"
 	"github.com/leatlog/leat/stream/internal/topics"
-	"github.com/leatlog/leat/stream/internal/worker"
 )
 
 const (

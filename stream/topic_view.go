@@ -14,12 +14,12 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/app/task"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/memory"
 	"github.com/leatlog/leat/stream/internal/outage"
 	"github.com/leatlog/leat/stream/internal/tail"
-	"github.com/leatlog/leat/stream/internal/task"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/leatlog/leat/state/internal/rowtable"
+	"github.com/leatlog/leat/internal/state/rowtable"
 )
 
 // This file divides Config.MemoryBytes. The package comment gives the rules.

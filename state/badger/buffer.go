@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/leatlog/leat/internal/state/rowtable"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/state/internal/rowtable"
 )
 
 // This file manages the write buffer of an engine, which the package comment describes. All methods need

@@ -14,8 +14,8 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/state/rowtable"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/state/internal/rowtable"
 )
 
 // engine is one store. One goroutine calls Apply, Load, Checkpoint and Close. Any goroutine may

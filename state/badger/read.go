@@ -4,8 +4,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/leatlog/leat/internal/state/rowtable"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/state/internal/rowtable"
 )
 
 // snapshot is the list of runs between two changes.

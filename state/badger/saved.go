@@ -13,7 +13,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/leatlog/leat/state/internal/rowtable"
+	"github.com/leatlog/leat/internal/state/rowtable"
 )
 
 // savedBuffer describes a write buffer on disk. Its segments are in files that only grow. A file has

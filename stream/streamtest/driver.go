@@ -32,11 +32,11 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/memcluster"
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/memory"
-	"github.com/leatlog/leat/stream/internal/memcluster"
-	"github.com/leatlog/leat/stream/internal/worker"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )

@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/leatlog/leat/internal/app/task"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/internal/task"
 )
 
 // global is a global table.

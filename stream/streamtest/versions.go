@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/state/changelog"
 	"github.com/leatlog/leat/topology"
 )
 

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/bankcase"
-	"github.com/leatlog/leat/stream/engine"
 )
 
 // An entity remembers outcomes for much longer than a simulation runs. So the bank has a calendar that skips time, for its callers and
@@ -53,7 +53,7 @@ func (a *bank) passTime() {
 // mayHaveOutput reports whether the process may have records that are not in their topics yet.
 func (p *appProcess) mayHaveOutput() bool {
 	return !p.life.dead && slices.ContainsFunc(p.workers, func(w *appWorker) bool {
-		return w.busy || slices.ContainsFunc(w.tasks(), (*engine.Task).Dirty)
+		return w.busy || slices.ContainsFunc(w.tasks(), (*worker.Task).Dirty)
 	})
 }
 

@@ -9,9 +9,9 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/engine"
 )
 
 // waitsFor says why the app may still write something, or returns "". Whether it has read all input
@@ -137,7 +137,7 @@ func (a *streamApp) compare(what string, got, want results) {
 }
 
 // checkStores checks that each store of a task equals the replay of its changelog.
-func (a *streamApp) checkStores(t *engine.Task) {
+func (a *streamApp) checkStores(t *worker.Task) {
 	for i, spec := range t.Sub.Stores {
 		sliding := slices.ContainsFunc(t.Sub.Operators, func(o plan.Operator) bool {
 			return o.Store == spec.Name && o.Windows != nil && o.Windows.Kind == "sliding"

@@ -11,9 +11,9 @@ import (
 
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/worker"
 	kafka "github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/engine"
 )
 
 // stopTimeout limits the commit before tasks move or a process stops.
@@ -28,7 +28,7 @@ type appProcess struct {
 	life   *life
 	name   string // for the log
 	stores *diskBackend
-	cfg    *engine.Config
+	cfg    *worker.Config
 	member *classicProtocol
 
 	workers   []*appWorker
@@ -59,7 +59,7 @@ func (h *appHost) start() *appProcess {
 	}
 	p.member = a.newMember(h.client, instance, nil, p.lost).protocol.(*classicProtocol)
 	p.member.assignor = p
-	p.cfg = &engine.Config{
+	p.cfg = &worker.Config{
 		App: appName, Plan: a.plan, ExactlyOnce: true, Now: a.clock(), Topics: appTopics{p}, Observer: appObserver{p: p},
 		Pause: func(ctx context.Context, d time.Duration) bool {
 			s.sleep(d)
@@ -67,7 +67,7 @@ func (h *appHost) start() *appProcess {
 		},
 		CommitInterval: a.commitInterval, TransactionTimeout: transactionTimeout,
 		CheckpointInterval: s.between(time.Second, 20*time.Second),
-		RestartTask:        func(engine.TaskFailure) bool { return true },
+		RestartTask:        func(worker.TaskFailure) bool { return true },
 		Backend:            func(state.Spec) state.Backend { return p.stores },
 		CacheBytes:         func() int { return 256 << s.random.IntN(8) },  // small caches also overflow
 		SortBytes:          func() int { return 2048 << s.random.IntN(8) }, // and so do small sorters
@@ -200,7 +200,7 @@ func (p *appProcess) joining() (userData []byte, ok bool) {
 // runs reports whether a task is restored and has started.
 func (p *appProcess) runs(id plan.TaskID) bool {
 	w, ok := p.placement[id]
-	return ok && slices.ContainsFunc(p.workers[w].tasks(), func(t *engine.Task) bool { return t.ID == id && t.Running() })
+	return ok && slices.ContainsFunc(p.workers[w].tasks(), func(t *worker.Task) bool { return t.ID == id && t.Running() })
 }
 
 // assign implements assignor.

@@ -13,9 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/worker"
 	kafka "github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/stream/engine"
 )
 
 const (
@@ -25,7 +25,7 @@ const (
 	deliveryTimeout = 10 * time.Second
 )
 
-// appProducer implements [engine.Producer] with the second version of the transaction protocol
+// appProducer implements [worker.Producer] with the second version of the transaction protocol
 // (KIP-890). It retries the same errors as [kafka.Producer], and returns the same ones.
 type appProducer struct {
 	w     *appWorker
@@ -46,8 +46,8 @@ type appProducer struct {
 	promised map[topicPartition]int64
 }
 
-// ReplaceProducer implements engine.Cluster.
-func (w *appWorker) ReplaceProducer(ctx context.Context) (engine.Producer, error) {
+// ReplaceProducer implements worker.Cluster.
+func (w *appWorker) ReplaceProducer(ctx context.Context) (worker.Producer, error) {
 	if w.producer != nil {
 		w.producer.err = kafka.ErrClosed
 		w.p.app.c.stats.ProducersReplaced++
@@ -92,7 +92,7 @@ func (p *appProducer) fail(err error) error {
 	return p.err
 }
 
-func (p *appProducer) Output(topic string) engine.Output { return appOutput{p, topic} }
+func (p *appProducer) Output(topic string) worker.Output { return appOutput{p, topic} }
 func (p *appProducer) Defer(on bool)                     { p.deferring = on }
 
 // Send sends only sometimes, like a producer whose last request is still in flight. That saves most
@@ -250,7 +250,7 @@ func (p *appProducer) CommitTransaction(ctx context.Context) error {
 	return nil
 }
 
-// appOutput implements [engine.Output]. It also stands in for the cluster where that refuses a
+// appOutput implements [worker.Output]. It also stands in for the cluster where that refuses a
 // record, see [streamApp.refused].
 type appOutput struct {
 	*appProducer

@@ -12,10 +12,10 @@ import (
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/watermark"
+	"github.com/leatlog/leat/internal/app/worker"
 	kafka "github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/state/changelog"
-	"github.com/leatlog/leat/stream/engine"
 )
 
 func fromKafka(p kafka.Partition) topicPartition { return topicPartition{p.Topic, p.Partition} }
@@ -32,7 +32,7 @@ func (x *client) insist(ctx context.Context, try func() error) error {
 	return ctx.Err()
 }
 
-// appTopics implements [engine.Topics]. The topics of the app are never deleted or resized, and keep
+// appTopics implements [worker.Topics]. The topics of the app are never deleted or resized, and keep
 // all records.
 type appTopics struct{ *appProcess }
 
@@ -42,12 +42,12 @@ func (t appTopics) Progress(sub int) plan.Progress   { return t.progress[sub] }
 func (t appTopics) Processed(kafka.Partition, int64) {}
 func (t appTopics) Expired(kafka.Partition, int64)   {}
 
-func (t appTopics) Positions(ctx context.Context, _ plan.TaskID, partitions []kafka.Partition) (map[kafka.Partition]engine.Position, error) {
+func (t appTopics) Positions(ctx context.Context, _ plan.TaskID, partitions []kafka.Partition) (map[kafka.Partition]worker.Position, error) {
 	var list []topicPartition
 	for _, p := range partitions {
 		list = append(list, fromKafka(p))
 	}
-	at := map[kafka.Partition]engine.Position{}
+	at := map[kafka.Partition]worker.Position{}
 	return at, t.client.insist(ctx, func() error {
 		offsets := t.member.committedOffsets(list)
 		if offsets == nil {
@@ -55,7 +55,7 @@ func (t appTopics) Positions(ctx context.Context, _ plan.TaskID, partitions []ka
 		}
 		for _, p := range partitions {
 			o := offsets[fromKafka(p)]
-			at[p] = engine.Position{Offset: max(o.Offset, 0), Committed: o.Offset >= 0, Note: o.Metadata}
+			at[p] = worker.Position{Offset: max(o.Offset, 0), Committed: o.Offset >= 0, Note: o.Metadata}
 		}
 		return nil
 	})
@@ -139,13 +139,13 @@ func (x *client) end(tp topicPartition, isolation int8) (int64, error) {
 	return 0, errors.Join(errUnreachable, err)
 }
 
-// FetchSource implements engine.Cluster.
-func (w *appWorker) FetchSource(_ plan.Source, p kafka.Partition, _ [16]byte, from int64) engine.Feed {
+// FetchSource implements worker.Cluster.
+func (w *appWorker) FetchSource(_ plan.Source, p kafka.Partition, _ [16]byte, from int64) worker.Feed {
 	return sourceFeed{w.p.fetch(fromKafka(p), from, &w.wake)}
 }
 
-// FetchChangelog implements engine.Cluster.
-func (w *appWorker) FetchChangelog(p kafka.Partition, _ [16]byte, from int64) engine.Feed {
+// FetchChangelog implements worker.Cluster.
+func (w *appWorker) FetchChangelog(p kafka.Partition, _ [16]byte, from int64) worker.Feed {
 	if c := w.p.app.c; from > 0 {
 		c.stats.RestoresContinued++
 	} else {
@@ -154,9 +154,9 @@ func (w *appWorker) FetchChangelog(p kafka.Partition, _ [16]byte, from int64) en
 	return w.p.fetch(fromKafka(p), from, &w.wake)
 }
 
-// appFeed implements [engine.Feed]. It fetches the next chunk when the last one was taken.
+// appFeed implements [worker.Feed]. It fetches the next chunk when the last one was taken.
 type appFeed struct {
-	ready    *engine.Chunk // fetched and not taken, or nil
+	ready    *worker.Chunk // fetched and not taken, or nil
 	taken    bell
 	next     int64 // the offset to fetch
 	epoch    int32 // of the last batch
@@ -193,10 +193,10 @@ func (f *appFeed) add(got *portion) {
 	records := slices.DeleteFunc(got.committed(), func(r plan.Record) bool { return r.Offset < f.next })
 	f.next, f.epoch = got.next(), got.batches[len(got.batches)-1].LeaderEpoch()
 	f.caughtUp = f.next >= got.stable
-	f.ready = &engine.Chunk{Records: records, Next: f.next, LeaderEpoch: f.epoch, CaughtUp: f.caughtUp}
+	f.ready = &worker.Chunk{Records: records, Next: f.next, LeaderEpoch: f.epoch, CaughtUp: f.caughtUp}
 }
 
-func (f *appFeed) Next() (*engine.Chunk, error) {
+func (f *appFeed) Next() (*worker.Chunk, error) {
 	chunk := f.ready
 	if chunk != nil {
 		f.ready = nil
@@ -214,9 +214,9 @@ func (f *appFeed) Close() {
 // of the task need not wait for it.
 type sourceFeed struct{ *appFeed }
 
-func (f sourceFeed) Next() (*engine.Chunk, error) {
+func (f sourceFeed) Next() (*worker.Chunk, error) {
 	if f.ready == nil && f.caughtUp {
-		return &engine.Chunk{Next: f.next, LeaderEpoch: f.epoch, CaughtUp: true}, nil
+		return &worker.Chunk{Next: f.next, LeaderEpoch: f.epoch, CaughtUp: true}, nil
 	}
 	return f.appFeed.Next()
 }

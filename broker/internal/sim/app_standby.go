@@ -8,7 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/state/changelog"
+	"github.com/leatlog/leat/internal/state/changelog"
 )
 
 // appStandby follows the changelogs of a task that runs in another process.
@@ -49,7 +49,7 @@ func (p *appProcess) keepStandbys(wanted []assign.Standby, placed assign.Placeme
 	}
 }
 
-// promote implements engine.Config.Standby.
+// promote implements worker.Config.Standby.
 func (p *appProcess) promote(id plan.TaskID) []*changelog.Store {
 	b := p.standbys[id]
 	if b == nil {

@@ -5,14 +5,14 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/worker"
 	kafka "github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/engine"
 )
 
-// appWorker runs a worker of the engine on a task of the scheduler. It is the [engine.Host] and the
-// [engine.Cluster] of that worker.
+// appWorker runs a worker of the engine on a task of the scheduler. It is the [worker.Host] and the
+// [worker.Cluster] of that worker.
 type appWorker struct {
-	*engine.Worker
+	*worker.Worker
 	p    *appProcess
 	name string // its transactional id
 
@@ -28,7 +28,7 @@ type appWorker struct {
 func (p *appProcess) newWorker(name string) *appWorker {
 	w := &appWorker{p: p, name: name, wake: bell{s: p.life.s}}
 	w.ctx, w.cancel = context.WithCancel(context.Background())
-	w.Worker = engine.New(p.cfg, w, w, p.app.c.loggerOf(name))
+	w.Worker = worker.New(p.cfg, w, w, p.app.c.loggerOf(name))
 	p.life.Go(w.run)
 	return w
 }
@@ -84,7 +84,7 @@ func (w *appWorker) interrupt() {
 }
 
 // tasks returns the tasks of the worker, which may be in the middle of closing some.
-func (w *appWorker) tasks() (list []*engine.Task) {
+func (w *appWorker) tasks() (list []*worker.Task) {
 	for _, t := range w.Tasks() {
 		if t != nil {
 			list = append(list, t)
@@ -93,15 +93,15 @@ func (w *appWorker) tasks() (list []*engine.Task) {
 	return list
 }
 
-// Start implements engine.Host.
-func (w *appWorker) Start(work func()) engine.Job {
+// Start implements worker.Host.
+func (w *appWorker) Start(work func()) worker.Job {
 	return w.p.startJob(func() {
 		work()
 		w.wake.Ring()
 	})
 }
 
-// Call implements engine.Host.
+// Call implements worker.Host.
 func (w *appWorker) Call(ctx context.Context, call plan.Call, done func(error)) {
 	w.p.life.goAfter(call.Delay, func() {
 		if ctx.Err() != nil {
@@ -115,16 +115,16 @@ func (w *appWorker) Call(ctx context.Context, call plan.Call, done func(error)) 
 	})
 }
 
-// Jitter implements engine.Host.
+// Jitter implements worker.Host.
 func (w *appWorker) Jitter() float64 { return w.p.life.s.random.Float64() }
 
-// Fenced implements engine.Host.
+// Fenced implements worker.Host.
 func (w *appWorker) Fenced() {
 	w.p.app.c.stats.WorkersFenced++
 	w.p.fenced = true
 }
 
-// job implements engine.Job.
+// job implements worker.Job.
 type job struct {
 	done  bool
 	ended bell
@@ -150,11 +150,11 @@ func (j *job) Wait() {
 
 // appObserver counts what workers do, and reports what must not happen to the app.
 type appObserver struct {
-	engine.Unobserved
+	worker.Unobserved
 	p *appProcess
 }
 
-func (o appObserver) Started(*engine.Task) { o.p.app.c.stats.TasksStarted++ }
+func (o appObserver) Started(*worker.Task) { o.p.app.c.stats.TasksStarted++ }
 
 func (o appObserver) Failed(id plan.TaskID, _ error, _ int, _ time.Time) {
 	o.p.app.c.stats.TasksFailed++

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/stream/internal/worker"
 )
 
 // chunkBytes returns the memory up to which a feed decodes further batches. It is smaller if many partitions share the

@@ -14,9 +14,9 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/keys"
-	"github.com/leatlog/leat/stream/internal/worker"
 )
 
 // Config configures a [Monitor]. The first fields are those of stream.Config.

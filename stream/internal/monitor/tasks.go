@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/internal/worker"
 )
 
 var _ worker.Observer = (*Monitor)(nil)

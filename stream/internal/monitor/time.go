@@ -5,7 +5,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/status"
-	"github.com/leatlog/leat/stream/internal/worker"
+	"github.com/leatlog/leat/internal/app/worker"
 )
 
 const (

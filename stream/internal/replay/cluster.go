@@ -8,13 +8,13 @@ import (
 
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/task"
+	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/state/changelog"
 	"github.com/leatlog/leat/stream/internal/intake"
 	"github.com/leatlog/leat/stream/internal/pause"
-	"github.com/leatlog/leat/stream/internal/task"
-	"github.com/leatlog/leat/stream/internal/worker"
 )
 
 // This file has what the worker needs of an [engine]: worker.Topics, Cluster, Producer, Host and Observer.

@@ -10,14 +10,14 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/task"
 	"github.com/leatlog/leat/internal/app/watermark"
+	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/memory"
 	"github.com/leatlog/leat/stream/internal/intake"
 	"github.com/leatlog/leat/stream/internal/outage"
-	"github.com/leatlog/leat/stream/internal/task"
-	"github.com/leatlog/leat/stream/internal/worker"
 )
 
 const (

@@ -7,10 +7,10 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/internal/worker"
 )
 
 // batchBytes is the size at which a batch of records or rows goes to its store.

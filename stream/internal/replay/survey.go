@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/app/task"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/task"
 )
 
 // deployed is what the survey knows of the deployed app.

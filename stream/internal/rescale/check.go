@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/app/redrive"
+	"github.com/leatlog/leat/internal/app/task"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/task"
 )
 
 // This file checks the contents of the topics before anything is changed.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/app/task"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/task"
 )
 
 // noteOffsets records the offsets and the ends that later steps change. The offsets come first: after that, no transaction of the app

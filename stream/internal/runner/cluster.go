@@ -10,10 +10,10 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/intake"
 	"github.com/leatlog/leat/stream/internal/keys"
-	"github.com/leatlog/leat/stream/internal/worker"
 )
 
 // cluster implements [worker.Cluster] with package client.

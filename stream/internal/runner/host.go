@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/stream/internal/pause"
-	"github.com/leatlog/leat/stream/internal/worker"
 )
 
 // host implements [worker.Host] with goroutines.

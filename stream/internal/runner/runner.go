@@ -14,13 +14,13 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/task"
+	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/stream/internal/keys"
 	"github.com/leatlog/leat/stream/internal/monitor"
-	"github.com/leatlog/leat/stream/internal/task"
 	"github.com/leatlog/leat/stream/internal/topics"
-	"github.com/leatlog/leat/stream/internal/worker"
 )
 
 // stuckAfter is the duration of a turn or a call after which it is reported. A turn normally ends with the record that runs

@@ -14,10 +14,10 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/pause"
-	"github.com/leatlog/leat/stream/internal/worker"
 	"github.com/leatlog/leat/topology/sink"
 )
 

@@ -18,12 +18,12 @@ import (
 
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/state/changelog"
+	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/stream/internal/intake"
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/pause"
-	"github.com/leatlog/leat/stream/internal/worker"
 )
 
 const (

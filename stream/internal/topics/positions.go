@@ -9,11 +9,11 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/state/changelog"
 	"github.com/leatlog/leat/stream/internal/pause"
-	"github.com/leatlog/leat/stream/internal/worker"
 )
 
 // settleBeginnings determines where the sources with plan.Latest begin. That depends on the first start of the app.

@@ -29,8 +29,8 @@ var tested = []struct {
 	{mutant.CompactionBeyondLastStable, "broker/internal/log/storage", "TestCompactionAgainstModel", nil},
 	{mutant.PartitionAssignedTwice, "broker/internal/coordinator/group", "TestNobodySharesAPartition", []string{"-rapid.nofailfile"}},
 	{mutant.StaleMemberCommits, "broker/internal/coordinator/group", "TestAsKafka", nil},
-	{mutant.AbortedWritesKept, "state/changelog", "TestCrashAtEachStepRestoresWhatWasCommitted", []string{"-rapid.nofailfile"}},
-	{mutant.StoreCheckpointAhead, "state/changelog", "TestStoreEqualsItsChangelog", nil},
+	{mutant.AbortedWritesKept, "internal/state/changelog", "TestCrashAtEachStepRestoresWhatWasCommitted", []string{"-rapid.nofailfile"}},
+	{mutant.StoreCheckpointAhead, "internal/state/changelog", "TestStoreEqualsItsChangelog", nil},
 }
 
 // runTests runs each of the tests with its mutant. It returns 1 if one of them passes.

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/task"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/internal/task"
 )
 
 // State is the state of a worker. The package comment describes the states and their order.

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/leatlog/leat/internal/state/rowtable"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/state/internal/rowtable"
 )
 
 // overlay has the uncommitted writes: the latest of each key, and a bound below which all keys of the engine are

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/task"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/testenv/timecase"
-	"github.com/leatlog/leat/stream/internal/task"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )

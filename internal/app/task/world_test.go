@@ -12,12 +12,12 @@ import (
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/app/task"
 	"github.com/leatlog/leat/internal/app/watermark"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/state/changelog"
 	"github.com/leatlog/leat/state/memory"
-	"github.com/leatlog/leat/stream/internal/task"
 	"github.com/leatlog/leat/topology"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/internal/mutant"
+	"github.com/leatlog/leat/internal/state/rowtable"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/state/internal/rowtable"
 )
 
 // loggedConfig configures a [logged].

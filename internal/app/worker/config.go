@@ -7,8 +7,8 @@ import (
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/state/changelog"
 )
 
 // Config is what all workers of a process share. Its functions and interfaces must be safe for concurrent use if the

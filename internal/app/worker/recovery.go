@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/stream/internal/task"
+	"github.com/leatlog/leat/internal/app/task"
 )
 
 // TaskFailure describes a failed task for Config.RestartTask.

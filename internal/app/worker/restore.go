@@ -8,7 +8,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/state/changelog"
+	"github.com/leatlog/leat/internal/state/changelog"
 )
 
 // reportInterval is the time between two reports of the progress of a restore, and logInterval that between two log lines.

@@ -6,8 +6,8 @@ import (
 	"maps"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/worker"
 )
 
 // producer implements [worker.Producer]. A transaction is aborted by dropping its producer.

@@ -12,13 +12,13 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/memcluster"
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/state/changelog"
 	"github.com/leatlog/leat/state/memory"
-	"github.com/leatlog/leat/stream/internal/memcluster"
-	"github.com/leatlog/leat/stream/internal/worker"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/stream/internal/task"
+	"github.com/leatlog/leat/internal/app/task"
 )
 
 // TestRecovery checks the pauses after the failures of a task.

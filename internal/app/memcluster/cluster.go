@@ -9,10 +9,10 @@ import (
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/watermark"
+	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/state/changelog"
-	"github.com/leatlog/leat/stream/internal/worker"
 )
 
 // Cluster has the topics and the committed offsets of one app. It implements [worker.Topics].
