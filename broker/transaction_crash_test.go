@@ -135,7 +135,7 @@ func awaitEnd(t *testing.T, admin *kadm.Client, id string) string {
 	}
 }
 
-// pauseShortly waits between two looks, and says whether there is time for another.
+// pauseShortly waits between two checks, and says whether there is time for another.
 func pauseShortly(ctx context.Context) bool {
 	timer := time.NewTimer(2 * time.Millisecond)
 	defer timer.Stop()

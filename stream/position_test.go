@@ -378,7 +378,7 @@ func TestWaitersShareTheirRequests(t *testing.T) {
 		})
 	}
 	waiting.Wait()
-	// Looks have five requests, and are at least 2 ms apart.
+	// Polls have five requests, and are at least 2 ms apart.
 	together, allowed := requests.Swap(0), 100+5*time.Since(began).Milliseconds()/2
 	app.stopped()
 	p.write("a", "") // which the app will never process

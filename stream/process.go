@@ -229,7 +229,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 		p.runners = append(p.runners, r)
 	}
 	p.topics.Checked = func(found map[string]*client.Topic, recreated []*client.Topic) {
-		globals.Look(found)
+		globals.TopicsChecked(found)
 		for _, r := range p.runners {
 			r.TopicsChecked(found, recreated)
 		}

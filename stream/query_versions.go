@@ -50,7 +50,7 @@ func (v *VersionView[K, V]) asOf(ctx context.Context, key K, at int64, opts []Qu
 	switch {
 	case err != nil:
 		return topology.Version[V]{}, false, err
-	case more && at < v.rows.Horizon(next.note):
+	case more && at < v.rows.Horizon(next.clock):
 		return topology.Version[V]{}, false, nil
 	case more:
 		version.To = next.time()
@@ -85,7 +85,7 @@ func (v *VersionView[K, V]) show(ctx context.Context, k *versionedKey, first, la
 	if err != nil || !there {
 		return err
 	}
-	switch horizon := v.rows.Horizon(newest.note); {
+	switch horizon := v.rows.Horizon(newest.clock); {
 	case last >= horizon:
 		first = max(first, horizon)
 	case more: // last is before the history, and the version is not the latest one
@@ -198,12 +198,12 @@ func (k *versionedKey) head(ctx context.Context, r query.Request) (versionHead, 
 	return takeVersion(ctx, k.queries.Reader(r))
 }
 
-// versionHead is the row of a version with the note of its page. The zero value means that there is no version.
+// versionHead is the row of a version with the clock row of its page. The zero value means that there is no version.
 type versionHead struct {
-	row  query.Row
-	from int64
-	note []byte
-	ok   bool
+	row   query.Row
+	from  int64
+	clock []byte
+	ok    bool
 }
 
 // time returns the time from which the version is valid, or the zero time for the zero value.
@@ -224,5 +224,5 @@ func takeVersion(ctx context.Context, rows *query.Reader) (h versionHead, found 
 	if !ok {
 		return h, false, fmt.Errorf("stream: a versioned store has an invalid key: %x", next.Key)
 	}
-	return versionHead{row: next, from: from, note: rows.Note(), ok: true}, true, nil
+	return versionHead{row: next, from: from, clock: rows.Clock(), ok: true}, true, nil
 }

@@ -59,7 +59,7 @@ func TestQueryWaitsForInheritedRecords(t *testing.T) {
 			return
 		}
 		committed, err := c.client.CommittedOffsets(held, config.AppID, nil)
-		if err == nil && committed[client.Partition{Topic: in}].Offset == 2 && !plan.ParseNote(committed[heir].Metadata).Split.Inherits(1) {
+		if err == nil && committed[client.Partition{Topic: in}].Offset == 2 && !plan.ParseCommitMetadata(committed[heir].Metadata).Split.Inherits(1) {
 			reach()
 			<-held.Done()
 		}

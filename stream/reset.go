@@ -86,7 +86,7 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if r.manifest == nil && !plantopic.HasNotes(committed) {
+	if r.manifest == nil && !plantopic.HasCommitMetadata(committed) {
 		return ErrNoApp
 	}
 	own := map[string]bool{plan.ManifestTopicName(r.cfg.AppID): true}
@@ -150,9 +150,9 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 		}
 		r.report.Inputs = append(r.report.Inputs, ResetInput{
 			Topic: p.Topic, Partition: p.Partition, From: from, To: targets[p], Feeds: state[p.Topic],
-			Resized: plan.ParseNote(committed[p].Metadata).Split.From > 0,
+			Resized: plan.ParseCommitMetadata(committed[p].Metadata).Split.From > 0,
 		})
-		r.offsets[p] = client.Offset{Offset: targets[p], LeaderEpoch: -1, Metadata: plan.Note{StreamTime: -1, Topic: topics[p.Topic].ID}.String()}
+		r.offsets[p] = client.Offset{Offset: targets[p], LeaderEpoch: -1, Metadata: plan.CommitMetadata{StreamTime: -1, Topic: topics[p.Topic].ID}.String()}
 	}
 	switch {
 	case !r.report.ReadsAgain():
@@ -265,12 +265,12 @@ func (r *reset) steps() []func(context.Context) error {
 	planTopic := plan.ManifestTopicName(r.cfg.AppID)
 	return []func(context.Context) error{
 		func(ctx context.Context) error {
-			if err := r.mark(ctx, true); err != nil {
+			if err := r.setResetting(ctx, true); err != nil {
 				return err
 			}
 			err := checkStopped(ctx, r.client, r.cfg.AppID)
-			if err != nil { // it has started since, and not seen the mark
-				err = errors.Join(err, r.mark(ctx, false))
+			if err != nil { // it has started since, and not seen the flag
+				err = errors.Join(err, r.setResetting(ctx, false))
 			}
 			return err
 		},
@@ -289,8 +289,8 @@ func (r *reset) steps() []func(context.Context) error {
 	}
 }
 
-// mark records in the plan whether a reset is in progress.
-func (r *reset) mark(ctx context.Context, resetting bool) error {
+// setResetting records in the plan whether a reset is in progress.
+func (r *reset) setResetting(ctx context.Context, resetting bool) error {
 	r.manifest.Resetting = resetting
 	r.manifest.Format = plan.ManifestFormat
 	encoded, err := r.manifest.Encode()

@@ -57,7 +57,7 @@ func TestLatencyOfAJoinWithQuietPartitions(t *testing.T) {
 		_, send, out := quietApp(t, 4, build)
 		var all []time.Duration
 		for n := range 31 {
-			time.Sleep(time.Duration(n*37%500) * time.Millisecond) // records arrive at any point between commits and looks
+			time.Sleep(time.Duration(n*37%500) * time.Millisecond) // records arrive at any point between commits and snapshots
 			begin := time.Now()
 			send(begin)
 			out.until("the result", func(plan.Record) bool { return true })

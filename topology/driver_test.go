@@ -319,7 +319,7 @@ func (s *fakeStore) Scan(from, to []byte, reverse bool, fn func(key, value []byt
 	return nil
 }
 
-// rows returns the keys of the store without the mark of window stores.
+// rows returns the keys of the store without the clock row of window stores.
 func (s *fakeStore) rows() []string {
 	var rows []string
 	for _, key := range s.keys {

@@ -35,7 +35,7 @@ func (readableSerde) Decode([]byte) (topology.WindowedKey[string], error) {
 	return topology.WindowedKey[string]{}, errors.New("only written")
 }
 
-// sessionRows returns the keys of a session store without the mark.
+// sessionRows returns the keys of a session store without the clock row.
 func (s *fakeStore) sessionRows() []string {
 	var rows []string
 	for _, row := range s.keys {
@@ -118,7 +118,7 @@ func TestClosedSessionsAreNotWritten(t *testing.T) {
 	d.commit()
 	d.expect("out: a[1,1]=#1 @1", "out: a[21,21]=#1 @21")
 	if s := d.tasks[0].stores["n"]; s.puts != 2 || s.gets != 1 {
-		t.Errorf("%d puts and %d gets, want 2 (the open session, the mark) and 1 (the mark)", s.puts, s.gets)
+		t.Errorf("%d puts and %d gets, want 2 (the open session, the clock row) and 1 (the clock row)", s.puts, s.gets)
 	}
 }
 

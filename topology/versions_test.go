@@ -138,7 +138,7 @@ func TestVersionsOfTheSameTime(t *testing.T) {
 	d.send("users", gone("b", 10))
 	d.click("b", 15, "")
 	if rows := len(d.tasks[0].stores["users-table"].keys); rows != 5 {
-		t.Errorf("%d rows, want a version of a, two of b, one of c and the mark", rows)
+		t.Errorf("%d rows, want a version of a, two of b, one of c and the clock row", rows)
 	}
 }
 

@@ -65,7 +65,7 @@ func TestClosedWindowsAreNotWritten(t *testing.T) {
 	d.commit()
 	d.expect("out: a#0=#1 @1", "out: a#10=#1 @11")
 	if s := d.tasks[0].stores["n"]; s.puts != 2 || s.gets != 1 {
-		t.Errorf("%d puts and %d gets, want 2 (the open window, the mark) and 1 (the mark)", s.puts, s.gets)
+		t.Errorf("%d puts and %d gets, want 2 (the open window, the clock row) and 1 (the clock row)", s.puts, s.gets)
 	}
 }
 

@@ -24,8 +24,8 @@ const (
 	idleTime = 35 * time.Second
 )
 
-// progress is what the process of a load has done and needed since its start.
-type progress struct {
+// totals is what the process of a load has done and needed since its start.
+type totals struct {
 	records   int // of each input
 	took, cpu time.Duration
 	written   int64 // bytes, to disk
@@ -33,14 +33,14 @@ type progress struct {
 
 // usage is the result of a load.
 type usage struct {
-	progress
-	grown        progress // when the last new key was committed, for a load that goes on to update its keys
-	memory, disk int64    // the greatest resident size without mapped files, and the size of the state
-	idle         float64  // share of a core after the last result, for a load that idles
+	totals
+	grown        totals  // when the last new key was committed, for a load that goes on to update its keys
+	memory, disk int64   // the greatest resident size without mapped files, and the size of the state
+	idle         float64 // share of a core after the last result, for a load that idles
 }
 
 // since formats the speed and the costs after an earlier moment.
-func (p progress) since(earlier progress) string {
+func (p totals) since(earlier totals) string {
 	n, written := float64(p.records-earlier.records), p.written-earlier.written
 	return fmt.Sprintf("%10.0f%7.0f s%11.0f%9.1f µs%7d MiB", n, (p.took - earlier.took).Seconds(), n/(p.took-earlier.took).Seconds(),
 		(p.cpu-earlier.cpu).Seconds()*1e6/n, written>>20)
@@ -65,12 +65,12 @@ func checkBudget(scale float64, duration time.Duration, names []string) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", l.name, err)
 		}
-		fmt.Printf("%-14s%s%7d MiB%7d MiB", l.name, u.since(progress{}), u.memory>>20, u.disk>>20)
+		fmt.Printf("%-14s%s%7d MiB%7d MiB", l.name, u.since(totals{}), u.memory>>20, u.disk>>20)
 		if l.idles {
 			fmt.Printf(", then %.1f %% of a core", 100*u.idle)
 		}
 		if fmt.Println(); u.grown.records > 0 && u.grown.records < u.records {
-			fmt.Printf("%-14s%s\n%-14s%s\n", "  new keys", u.grown.since(progress{}), "  known keys", u.since(u.grown))
+			fmt.Printf("%-14s%s\n%-14s%s\n", "  new keys", u.grown.since(totals{}), "  known keys", u.since(u.grown))
 		}
 		if u.memory > limit {
 			failed = append(failed, fmt.Errorf("%s: %d MiB of memory exceed the limit of %d MiB", l.name, u.memory>>20, limit>>20))
@@ -129,11 +129,11 @@ func watchLoad(f *feeder, pid int, duration time.Duration) (u usage, err error) 
 	defer func() { u.memory = stop() }()
 	for u.records < f.written {
 		time.Sleep(200 * time.Millisecond)
-		if u.progress, err = f.progress(pid, begin); err != nil {
+		if u.totals, err = f.totals(pid, begin); err != nil {
 			return u, err
 		}
 		if f.load.keys > 0 && u.grown.records == 0 && u.records >= f.load.keys {
-			u.grown = u.progress
+			u.grown = u.totals
 		}
 		if u.took < duration {
 			if err := f.refill(u.records); err != nil {
@@ -153,8 +153,8 @@ func watchLoad(f *feeder, pid int, duration time.Duration) (u usage, err error) 
 	return u, err
 }
 
-// progress returns the present figures of the app with this process id.
-func (f *feeder) progress(pid int, begin time.Time) (p progress, err error) {
+// totals returns the present figures of the app with this process id.
+func (f *feeder) totals(pid int, begin time.Time) (p totals, err error) {
 	if _, err := processFigure(pid, "status", "RssAnon:"); err != nil {
 		return p, err
 	}
@@ -178,7 +178,7 @@ func watchMemory(pid int) (stop func() int64) {
 		for tick := time.Tick(20 * time.Millisecond); ; {
 			select {
 			case <-tick:
-				kiB, _ := processFigure(pid, "status", "RssAnon:") // progress reports errors
+				kiB, _ := processFigure(pid, "status", "RssAnon:") // totals reports errors
 				greatest = max(greatest, kiB<<10)
 			case peak <- greatest:
 				return

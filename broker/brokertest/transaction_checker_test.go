@@ -74,8 +74,8 @@ func envNumber(t *testing.T, name string, otherwise int) int {
 	return n
 }
 
-// place is where a record is.
-type place struct {
+// recordAt is where a record is.
+type recordAt struct {
 	partition int32
 	offset    int64
 }
@@ -98,7 +98,7 @@ type transactionChecker struct {
 
 	mu           sync.Mutex
 	transactions []*checkedTransaction
-	plain        map[string]place // acknowledged records of no transaction
+	plain        map[string]recordAt // acknowledged records of no transaction
 	abandoned    int
 }
 
@@ -109,7 +109,7 @@ func newTransactionChecker(t *testing.T, seed uint64) *transactionChecker {
 	createTopic(t, b, checkerTopic, checkerPartitions, map[string]*string{"segment.bytes": &segment})
 	ctx, cancel := context.WithCancel(context.Background())
 	t.Cleanup(cancel)
-	c := &transactionChecker{broker: b, ctx: ctx, stop: make(chan struct{}), steps: make(chan struct{}), plain: map[string]place{}}
+	c := &transactionChecker{broker: b, ctx: ctx, stop: make(chan struct{}), steps: make(chan struct{}), plain: map[string]recordAt{}}
 	c.client = func(opts ...kgo.Opt) *kgo.Client {
 		client, err := kgo.NewClient(append([]kgo.Opt{kgo.AlwaysRetryEOF(), kgo.SeedBrokers(b.Addr()), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 			kgo.RetryBackoffFn(func(int) time.Duration { return 5 * time.Millisecond }), kgo.MetadataMinAge(10 * time.Millisecond),
@@ -252,7 +252,7 @@ func (c *transactionChecker) producePlain(random *rand.Rand) {
 		r := &kgo.Record{Topic: checkerTopic, Partition: random.Int32N(checkerPartitions), Value: fmt.Appendf(nil, "plain/%d/0", n)}
 		if client.ProduceSync(c.ctx, r).FirstErr() == nil {
 			c.mu.Lock()
-			c.plain[string(r.Value)] = place{r.Partition, r.Offset}
+			c.plain[string(r.Value)] = recordAt{r.Partition, r.Offset}
 			c.mu.Unlock()
 		}
 		c.step()
@@ -264,7 +264,7 @@ type reader struct {
 	client *kgo.Client
 
 	mu     sync.Mutex
-	seen   map[place]string
+	seen   map[recordAt]string
 	next   [checkerPartitions]int64
 	faults []string
 }
@@ -275,7 +275,7 @@ func (c *transactionChecker) read(level kgo.IsolationLevel) *reader {
 	for p := range int32(checkerPartitions) {
 		from[p] = kgo.NewOffset().At(0)
 	}
-	r := &reader{seen: map[place]string{}, client: c.client(kgo.FetchIsolationLevel(level),
+	r := &reader{seen: map[recordAt]string{}, client: c.client(kgo.FetchIsolationLevel(level),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{checkerTopic: from}))}
 	go func() {
 		for {
@@ -297,7 +297,7 @@ func (r *reader) take(fetches kgo.Fetches) {
 			r.faults = append(r.faults, fmt.Sprintf("partition %d: offset %d after %d", record.Partition, record.Offset, r.next[record.Partition]-1))
 		}
 		r.next[record.Partition] = record.Offset + 1
-		r.seen[place{record.Partition, record.Offset}] = string(record.Value)
+		r.seen[recordAt{record.Partition, record.Offset}] = string(record.Value)
 	})
 }
 
@@ -396,7 +396,7 @@ func (c *transactionChecker) check(t *testing.T, committed, all *reader) {
 	c.checkTransactions(t, where)
 }
 
-func (c *transactionChecker) checkTransactions(t *testing.T, where map[string]place) {
+func (c *transactionChecker) checkTransactions(t *testing.T, where map[string]recordAt) {
 	t.Helper()
 	told, hidden := 0, 0
 	for _, one := range c.transactions {
@@ -429,9 +429,9 @@ func (c *transactionChecker) checkTransactions(t *testing.T, where map[string]pl
 }
 
 // checkOrder says that the records of the plain producer are in its order.
-func checkOrder(t *testing.T, seen map[place]string) {
+func checkOrder(t *testing.T, seen map[recordAt]string) {
 	t.Helper()
-	places := slices.SortedFunc(maps.Keys(seen), func(a, b place) int {
+	places := slices.SortedFunc(maps.Keys(seen), func(a, b recordAt) int {
 		return cmp.Or(cmp.Compare(a.partition, b.partition), cmp.Compare(a.offset, b.offset))
 	})
 	last := [checkerPartitions]int{}
@@ -448,9 +448,9 @@ func checkOrder(t *testing.T, seen map[place]string) {
 }
 
 // whereEach returns where each value is, and complains of those that are in two places.
-func whereEach(t *testing.T, what string, seen map[place]string) map[string]place {
+func whereEach(t *testing.T, what string, seen map[recordAt]string) map[string]recordAt {
 	t.Helper()
-	where := map[string]place{}
+	where := map[string]recordAt{}
 	for at, v := range seen {
 		if other, twice := where[v]; twice {
 			t.Errorf("%s: %q is at %v and at %v", what, v, at, other)

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// lookEvery is the interval for reading files and finding new ones.
-	lookEvery = 250 * time.Millisecond
+	// pollEvery is the interval for reading files and finding new ones.
+	pollEvery = 250 * time.Millisecond
 	// readBytes is the maximum number of bytes to write at once.
 	readBytes = 256 << 10
 	// lastBytes is the part of a new file that is read.
@@ -41,7 +41,7 @@ func ship(ctx context.Context, r *program.Running) error {
 			t.close()
 		}
 	}()
-	for tick := time.Tick(lookEvery); ; {
+	for tick := time.Tick(pollEvery); ; {
 		if err := s.find(); err != nil {
 			return err
 		}

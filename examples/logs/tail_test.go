@@ -34,7 +34,7 @@ func TestTail(t *testing.T) {
 	}
 	expect("no file")
 	write(t, path, "one\ntwo\r\n\nthr")
-	expect("first look", "one", "two")
+	expect("first poll", "one", "two")
 	write(t, path, "ee\n")
 	expect("the rest of a line", "three")
 	expect("nothing new")
@@ -73,7 +73,7 @@ func TestTailInPieces(t *testing.T) {
 	tl := &tail{path: path}
 	defer tl.close()
 	n := 0
-	for looks := 0; n < 100; looks++ {
+	for polls := 0; n < 100; polls++ {
 		lines, err := tl.read(100)
 		if err != nil || len(lines) == 0 || len(lines) > 10 {
 			t.Fatalf("%d lines, %v", len(lines), err)

@@ -151,7 +151,7 @@ func (b *Backend) Open(ctx context.Context, task string, spec state.Spec) (state
 		return nil, fmt.Errorf("badger: open store %q of task %q: %w", spec.Name, task, err)
 	}
 	e := &engine{backend: b, dir: dir, spec: spec, log: log, release: func() { b.unregister(id) }}
-	b.look()
+	b.checkSpace()
 	err := b.Room()
 	if err == nil {
 		err = e.openVerified(ctx)

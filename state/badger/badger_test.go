@@ -153,7 +153,7 @@ func TestLargeRestoreWritesEachRowOnce(t *testing.T) {
 	must(t, e.Checkpoint(state.Position{Offset: 100}))
 	storetest.MustEqual(t, e, m)
 	if runs := settle(t, e); len(runs) != 1 || runs[0].deletions > 0 {
-		t.Errorf("after the restore, the runs are merged to %+v", marksOf(runs))
+		t.Errorf("after the restore, the runs are merged to %+v", infosOf(runs))
 	}
 	must(t, e.Close())
 	e = openStore(t, b)

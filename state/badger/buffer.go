@@ -113,7 +113,7 @@ func (e *engine) spill() error {
 	first, next := e.buffer.Segments()
 	share := min(1, float64(e.backend.spillRows())/float64(max(1, e.buffer.Len())), largestSpill/float64(max(1, e.buffer.Bytes())))
 	segments := max(1, int(share*float64(next-first)))
-	created, notes, err := e.writeOldest(segments)
+	created, metadata, err := e.writeOldest(segments)
 	if err != nil {
 		return e.failUnlessFull("spill rows", err)
 	}
@@ -122,7 +122,7 @@ func (e *engine) spill() error {
 	e.view.Lock()
 	defer e.view.Unlock()
 	e.buffer.Drop(segments, false)
-	for _, r := range notes {
+	for _, r := range metadata {
 		e.buffer.Put(r.key, r.value)
 	}
 	e.count()
@@ -130,30 +130,30 @@ func (e *engine) spill() error {
 	return nil
 }
 
-// writeOldest writes the rows of the oldest segments to a new run, except for the notes that it returns.
+// writeOldest writes the rows of the oldest segments to a new run, except for the metadata rows that it returns.
 //
-// The operator of a store that expires keeps a few notes, such as its watermark, at a negative time. Those keys come after all
+// The operator of a store that expires keeps a few metadata rows, such as its watermark, at a negative time. Those keys come after all
 // others and never expire. In a run they would keep it from being dropped, and make it overlap with all later runs. So they stay
 // in the buffer, unless they are so large that the spill would free little memory.
-func (e *engine) writeOldest(segments int) (created []run, notes []row, err error) {
+func (e *engine) writeOldest(segments int) (created []run, metadata []row, err error) {
 	e.backend.spills <- struct{}{}
 	defer func() { <-e.backend.spills }()
-	isNote := func(r rowtable.Row) bool {
+	isMetadata := func(r rowtable.Row) bool {
 		return e.spec.Kind.Expires() && !r.Deleted && len(r.Key()) > 0 && r.Key()[0] >= 0x80
 	}
-	var size, noteSize int64
+	var size, metadataSize int64
 	for r := range e.buffer.Oldest(segments) {
 		n := int64(1 + len(r.Key()) + len(r.Value()))
-		if size += n; isNote(r) {
-			noteSize += n
+		if size += n; isMetadata(r) {
+			metadataSize += n
 		}
 	}
 	rows, count := e.buffer.Sorted(segments)
 	source := runSource{number: e.newRunNumber(), rows: int64(count), bytes: size, older: e.snapshot.runs}
 	source.each = func(visit func(row) bool) error {
 		for r := range rows {
-			if next := (row{r.Key(), r.Value(), r.Deleted}); isNote(r) && noteSize <= size/2 {
-				notes = append(notes, next)
+			if next := (row{r.Key(), r.Value(), r.Deleted}); isMetadata(r) && metadataSize <= size/2 {
+				metadata = append(metadata, next)
 			} else if !visit(next) {
 				break
 			}
@@ -161,7 +161,7 @@ func (e *engine) writeOldest(segments int) (created []run, notes []row, err erro
 		return nil
 	}
 	created, err = e.createRun(context.Background(), source)
-	return created, notes, err
+	return created, metadata, err
 }
 
 // spillInsteadOfSaving empties the buffer before a checkpoint if it has overflowed since the last one. Its rows would

@@ -27,19 +27,19 @@ type checkpoint struct {
 	kind     state.Kind
 	position state.Position
 	buffer   savedBuffer
-	runs     []runMark // the oldest first
+	runs     []runInfo // the oldest first
 }
 
-// fileMark describes a file: crc is the checksum of its first size bytes. The files of the
+// fileSum describes a file: crc is the checksum of its first size bytes. The files of the
 // buffer may have grown since.
-type fileMark struct {
+type fileSum struct {
 	name string
 	size int64
 	crc  uint32
 }
 
-// compare returns how the beginning of a file differs from its mark, or nil.
-func (want fileMark) compare(got fileMark) error {
+// compare returns how the beginning of a file differs from its checksum, or nil.
+func (want fileSum) compare(got fileSum) error {
 	switch {
 	case got.size != want.size:
 		return fmt.Errorf("%s has %d bytes, at the checkpoint it had %d", want.name, got.size, want.size)
@@ -76,13 +76,13 @@ func (c *checkpoint) encode(dst []byte) []byte {
 	dst = appendSized(dst, []byte(c.position.Log.Cluster))
 	dst = binary.BigEndian.AppendUint64(dst, c.buffer.first)
 	dst = binary.BigEndian.AppendUint64(dst, c.buffer.next)
-	dst = appendMarks(dst, c.buffer.files)
+	dst = appendSums(dst, c.buffer.files)
 	dst = binary.BigEndian.AppendUint32(dst, uint32(len(c.runs)))
 	for _, r := range c.runs {
 		dst = binary.BigEndian.AppendUint64(dst, r.number)
 		dst = binary.BigEndian.AppendUint64(dst, uint64(r.rows))
 		dst = binary.BigEndian.AppendUint64(dst, uint64(r.deletions))
-		dst = appendMarks(appendSized(appendSized(dst, r.first), r.last), r.files)
+		dst = appendSums(appendSized(appendSized(dst, r.first), r.last), r.files)
 	}
 	return binary.BigEndian.AppendUint32(dst, crc32.Checksum(dst[start:], castagnoli))
 }
@@ -91,7 +91,7 @@ func appendSized(dst, b []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(dst, uint32(len(b))), b...)
 }
 
-func appendMarks(dst []byte, files []fileMark) []byte {
+func appendSums(dst []byte, files []fileSum) []byte {
 	dst = binary.BigEndian.AppendUint32(dst, uint32(len(files)))
 	for _, f := range files {
 		dst = appendSized(dst, []byte(f.name))
@@ -121,9 +121,9 @@ func decodeCheckpoint(b []byte) (*checkpoint, error) {
 	c.position = state.Position{Offset: d.count(), LeaderEpoch: int32(d.number(4)), AsOf: int64(d.number(8))}
 	copy(c.position.Log.Topic[:], d.bytes(16))
 	c.position.Log.Cluster = string(d.sized())
-	c.buffer = savedBuffer{first: d.number(8), next: d.number(8), files: d.marks()}
+	c.buffer = savedBuffer{first: d.number(8), next: d.number(8), files: d.sums()}
 	for n := d.number(4); n > 0 && d.err == nil; n-- {
-		r := runMark{number: d.number(8), rows: d.count(), deletions: d.count(), first: d.sized(), last: d.sized(), files: d.marks()}
+		r := runInfo{number: d.number(8), rows: d.count(), deletions: d.count(), first: d.sized(), last: d.sized(), files: d.sums()}
 		c.runs = append(c.runs, r)
 	}
 	if d.err != nil {
@@ -173,11 +173,11 @@ func (d *decoder) count() int64 {
 
 func (d *decoder) sized() []byte { return d.bytes(d.number(4)) }
 
-// marks is the inverse of appendMarks.
-func (d *decoder) marks() (files []fileMark) {
+// sums is the inverse of appendSums.
+func (d *decoder) sums() (files []fileSum) {
 	previous := ""
 	for n := d.number(4); n > 0 && d.err == nil; n-- {
-		f := fileMark{name: string(d.sized()), size: d.count(), crc: uint32(d.number(4))}
+		f := fileSum{name: string(d.sized()), size: d.count(), crc: uint32(d.number(4))}
 		if f.name <= previous || f.name != filepath.Base(f.name) {
 			d.fail("it lists file %q after %q", f.name, previous)
 		}

@@ -30,7 +30,7 @@ type image struct {
 	position int64
 	rows     storetest.Model // at the last checkpoint
 	// files are those that the checkpoint needs, with their paths in the directory of the store.
-	files []fileMark
+	files []fileSum
 }
 
 // imageOf copies an open store, whose last checkpoint has these rows.
@@ -40,10 +40,10 @@ func imageOf(t testing.TB, e *engine, rows storetest.Model) image {
 	defer e.writing.Unlock()
 	info, err := os.Stat(filepath.Join(e.dir, checkpointName))
 	must(t, err)
-	i := image{t.TempDir(), e.position.Offset, rows, append(slices.Clone(e.saved.files), fileMark{name: checkpointName, size: info.Size()})}
+	i := image{t.TempDir(), e.position.Offset, rows, append(slices.Clone(e.saved.files), fileSum{name: checkpointName, size: info.Size()})}
 	for _, r := range e.recorded {
 		for _, f := range r.files {
-			i.files = append(i.files, fileMark{name: filepath.Join(runDir("", r.number), f.name), size: f.size})
+			i.files = append(i.files, fileSum{name: filepath.Join(runDir("", r.number), f.name), size: f.size})
 		}
 	}
 	copyTree(t, e.dir, filepath.Join(i.dir, "0_0", storetest.Spec.Name))
@@ -138,7 +138,7 @@ func (i image) reopen(t testing.TB, name string, damage func(store string)) (reb
 	return false, logged.String()
 }
 
-func (i image) mark(suffix string) fileMark {
+func (i image) sum(suffix string) fileSum {
 	for _, m := range i.files {
 		if strings.HasSuffix(m.name, suffix) {
 			return m
@@ -189,7 +189,7 @@ func TestDamageIsFoundAndTheStoreIsRebuilt(t *testing.T) {
 		copyTree(t, runDir(s, 2), runDir(s, 1))
 	})
 	for _, kind := range []string{checkpointName, bufferExt, filterName, tableSuffix, ".vlog", "MANIFEST", "KEYREGISTRY"} {
-		f := i.mark(kind)
+		f := i.sum(kind)
 		for _, d := range damages {
 			places := slow.Size([]int64{f.size - 1}, []int64{f.size - 1, f.size / 2, 0})
 			if d.name == "deleted" {
@@ -211,7 +211,7 @@ func TestCrashIsNoDamage(t *testing.T) {
 		for name, damage := range map[string]func(store string){
 			"as it is": func(string) {},
 			"a save of the buffer was interrupted": func(s string) {
-				buffer := i.mark(bufferExt)
+				buffer := i.sum(bufferExt)
 				must(t, os.Truncate(filepath.Join(s, buffer.name), buffer.size+100))
 				must(t, os.WriteFile(filepath.Join(s, bufferFileName(9999)), []byte("half"), 0o644))
 			},
@@ -343,9 +343,9 @@ func TestFlipWhileOpenIsReportedAndRepaired(t *testing.T) {
 var exampleCheckpoint = &checkpoint{
 	kind:     state.Session,
 	position: state.Position{Log: state.LogID{Cluster: "cluster", Topic: [16]byte{1}}, Offset: 7, LeaderEpoch: -1, AsOf: 9},
-	buffer:   savedBuffer{4, 6, []fileMark{{name: "b", size: 20, crc: 2}}},
-	runs: []runMark{
-		{number: 3, rows: 8, deletions: 5, first: []byte("a"), last: []byte("bc"), files: []fileMark{{"a", 10, 1}, {"b", 11, 2}}},
+	buffer:   savedBuffer{4, 6, []fileSum{{name: "b", size: 20, crc: 2}}},
+	runs: []runInfo{
+		{number: 3, rows: 8, deletions: 5, first: []byte("a"), last: []byte("bc"), files: []fileSum{{"a", 10, 1}, {"b", 11, 2}}},
 		{number: 4, rows: 1, first: []byte{}, last: []byte{}},
 	},
 }
@@ -384,14 +384,14 @@ func TestCheckpointEndsAreChecked(t *testing.T) {
 			t.Fatalf("%d of %d bytes: %v", n, len(whole), err)
 		}
 	}
-	with := func(files ...fileMark) *checkpoint { return &checkpoint{runs: []runMark{{files: files}}} }
+	with := func(files ...fileSum) *checkpoint { return &checkpoint{runs: []runInfo{{files: files}}} }
 	for name, bad := range map[string]*checkpoint{
 		"negative offset": {position: state.Position{Offset: -1}},
-		"order":           with(fileMark{name: "b"}, fileMark{name: "a"}),
-		"twice":           with(fileMark{name: "a"}, fileMark{name: "a"}),
-		"path":            with(fileMark{name: "../a"}),
-		"no name":         with(fileMark{}),
-		"size":            with(fileMark{name: "a", size: -1}),
+		"order":           with(fileSum{name: "b"}, fileSum{name: "a"}),
+		"twice":           with(fileSum{name: "a"}, fileSum{name: "a"}),
+		"path":            with(fileSum{name: "../a"}),
+		"no name":         with(fileSum{}),
+		"size":            with(fileSum{name: "a", size: -1}),
 	} {
 		if _, err := decodeCheckpoint(bad.encode(nil)); !errors.Is(err, errCheckpoint) {
 			t.Errorf("%s: %v", name, err)

@@ -239,7 +239,7 @@ func (e *engine) record(p state.Position) error {
 		return err
 	}
 	runs := e.snapshot.runs
-	c := &checkpoint{kind: e.spec.Kind, position: p, buffer: saved, runs: marksOf(runs)}
+	c := &checkpoint{kind: e.spec.Kind, position: p, buffer: saved, runs: infosOf(runs)}
 	for _, r := range runs {
 		r.listed.Store(true) // after an error, either checkpoint may be on disk
 	}
@@ -261,7 +261,7 @@ func (e *engine) record(p state.Position) error {
 // recordAgain adds the writes since the last checkpoint to it, without changing its position.
 func (e *engine) recordAgain() error {
 	first, next := e.buffer.Segments()
-	unchanged := first == e.saved.first && next == e.saved.next && reflect.DeepEqual(marksOf(e.snapshot.runs), marksOf(e.recorded))
+	unchanged := first == e.saved.first && next == e.saved.next && reflect.DeepEqual(infosOf(e.snapshot.runs), infosOf(e.recorded))
 	if !e.positioned || unchanged {
 		return nil
 	}
@@ -271,11 +271,11 @@ func (e *engine) recordAgain() error {
 	return e.record(e.position)
 }
 
-func marksOf(runs []run) (marks []runMark) {
+func infosOf(runs []run) (infos []runInfo) {
 	for _, r := range runs {
-		marks = append(marks, r.runMark)
+		infos = append(infos, r.runInfo)
 	}
-	return marks
+	return infos
 }
 
 // remember makes c the last checkpoint.

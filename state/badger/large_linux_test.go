@@ -92,7 +92,7 @@ func BenchmarkLargeJoin(b *testing.B) {
 			window := uint64(10 + n/windowRows)
 			if n%windowRows == 0 {
 				batch.DeleteBefore(binary.BigEndian.AppendUint64(nil, window-9))
-				batch.Put([]byte{0xff}, value[:8]) // the note with the time of the operator
+				batch.Put([]byte{0xff}, value[:8]) // the metadata row with the time of the operator
 			}
 			for w := window - 4; w <= window; w++ {
 				key = largeKey(binary.BigEndian.AppendUint64(key[:0], w), n)

@@ -27,7 +27,7 @@ func chooseMerge(runs []run, fanIn int) int {
 	if len(runs) < 2 {
 		return -1
 	}
-	newest := &runs[len(runs)-1].runMark
+	newest := &runs[len(runs)-1].runInfo
 	overlapping := slices.IndexFunc(runs, func(r run) bool { return r.overlaps(newest) })
 	chosen := -1
 	var rows, deletions int64 // of the runs after i

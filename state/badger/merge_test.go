@@ -70,12 +70,12 @@ func TestMergesBoundRunsAndRewrites(t *testing.T) {
 		var runs []run
 		mostRuns, written := 0, 0
 		for n := range c.spills {
-			spilled := runMark{rows: 1}
+			spilled := runInfo{rows: 1}
 			if !c.overlap {
 				spilled.first = fmt.Appendf(nil, "%04d", n)
 				spilled.last = spilled.first
 			}
-			runs, written = append(runs, run{runMark: spilled}), written+1
+			runs, written = append(runs, run{runInfo: spilled}), written+1
 			if from := chooseMerge(runs, lookupFanIn); from >= 0 {
 				for _, r := range runs[from+1:] {
 					runs[from].rows, runs[from].last = runs[from].rows+r.rows, r.last
@@ -105,7 +105,7 @@ func TestMergedRunsStayUntilTheNextCheckpoint(t *testing.T) {
 	must(t, e.Checkpoint(state.Position{}))
 	resume()
 	if runs := settle(t, e); len(runs) != 1 || runs[0].rows != 3 {
-		t.Errorf("the runs are merged to %+v", marksOf(runs))
+		t.Errorf("the runs are merged to %+v", infosOf(runs))
 	}
 	storetest.MustEqual(t, afterCrash(t, e, storetest.Spec), m)
 	if must(t, e.Checkpoint(state.Position{})); countRunsOnDisk(t, e) != 1 {

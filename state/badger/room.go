@@ -11,10 +11,10 @@ import (
 // why this is necessary.
 
 const (
-	// busyLook and quietLook are the intervals of the checks of the free space: while stores are
+	// busyInterval and quietInterval are the intervals of the checks of the free space: while stores are
 	// written, and after a second without writes. A check takes 2 µs.
-	busyLook  = 5 * time.Millisecond
-	quietLook = 100 * time.Millisecond
+	busyInterval  = 5 * time.Millisecond
+	quietInterval = 100 * time.Millisecond
 )
 
 // Room returns nil while there is enough disk space. If less than Config.ReserveBytes is free, it
@@ -30,7 +30,7 @@ func (b *Backend) Room() error {
 // watch checks the free space until the backend is closed.
 func (b *Backend) watch() {
 	defer close(b.watched)
-	timer := time.NewTimer(busyLook)
+	timer := time.NewTimer(busyInterval)
 	defer timer.Stop()
 	for quiet := time.Duration(0); ; {
 		select {
@@ -38,20 +38,20 @@ func (b *Backend) watch() {
 			return
 		case <-timer.C:
 		}
-		b.look()
-		if quiet += busyLook; b.written.Swap(false) {
+		b.checkSpace()
+		if quiet += busyInterval; b.written.Swap(false) {
 			quiet = 0
 		}
 		if quiet < time.Second {
-			timer.Reset(busyLook)
+			timer.Reset(busyInterval)
 		} else {
-			timer.Reset(quietLook)
+			timer.Reset(quietInterval)
 		}
 	}
 }
 
-// look compares the free space with the reserve, and suspends the stores if there is too little.
-func (b *Backend) look() {
+// checkSpace compares the free space with the reserve, and suspends the stores if there is too little.
+func (b *Backend) checkSpace() {
 	free, _, err := b.config.diskSpace(b.config.Dir)
 	if err != nil {
 		return // the next write reports the error

@@ -57,7 +57,7 @@ func TestStoresAreSuspendedBeforeTheDiskIsFull(t *testing.T) {
 	}
 	must(t, e.Close())
 	d.free.Store(300 << 20) // the stores would need some of it, and touch the reserve again
-	time.Sleep(3 * quietLook)
+	time.Sleep(3 * quietInterval)
 	if b.Room() == nil {
 		t.Error("there is room, but hardly more than the reserve")
 	}

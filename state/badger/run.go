@@ -17,18 +17,18 @@ import (
 
 // run is a sorted list of rows in a Badger database that never changes. The package comment describes how a store uses runs.
 type run struct {
-	runMark
+	runInfo
 	*database
 }
 
-// runMark describes a run in a checkpoint.
-type runMark struct {
+// runInfo describes a run in a checkpoint.
+type runInfo struct {
 	number uint64 // names the directory
 	// rows counts all rows that were written, and deletions those of them that are deletions.
 	rows, deletions int64
 	// The keys of the run are in [first, last]. DeleteBefore raises first, and so hides the rows before it.
 	first, last []byte
-	files       []fileMark // sorted by name
+	files       []fileSum // sorted by name
 }
 
 func runsDir(store string) string { return filepath.Join(store, "badger") }
@@ -38,7 +38,7 @@ func runDir(store string, number uint64) string {
 }
 
 // size returns the size of the files.
-func (m *runMark) size() (n int64) {
+func (m *runInfo) size() (n int64) {
 	for _, f := range m.files {
 		n += f.size
 	}
@@ -46,7 +46,7 @@ func (m *runMark) size() (n int64) {
 }
 
 // overlaps reports whether two runs can have a key in common.
-func (m *runMark) overlaps(other *runMark) bool {
+func (m *runInfo) overlaps(other *runInfo) bool {
 	return bytes.Compare(m.first, other.last) <= 0 && bytes.Compare(other.first, m.last) <= 0
 }
 
@@ -101,7 +101,7 @@ type database struct {
 }
 
 // openRun opens a run whose files are verified. The caller must release it.
-func (e *engine) openRun(m runMark) (_ run, err error) {
+func (e *engine) openRun(m runInfo) (_ run, err error) {
 	d := &database{owner: e, dir: runDir(e.dir, m.number), memory: memoryOfRun(len(m.files))}
 	if d.filter, err = z.OpenMmapFile(filepath.Join(d.dir, filterName), os.O_RDONLY, 0); err != nil {
 		return run{}, err
@@ -110,7 +110,7 @@ func (e *engine) openRun(m runMark) (_ run, err error) {
 		return run{}, errors.Join(err, d.filter.Close(-1))
 	}
 	d.txn = d.db.NewTransactionAt(version, false)
-	tables := slices.DeleteFunc(slices.Clone(m.files), func(f fileMark) bool { return !strings.HasSuffix(f.name, tableSuffix) })
+	tables := slices.DeleteFunc(slices.Clone(m.files), func(f fileSum) bool { return !strings.HasSuffix(f.name, tableSuffix) })
 	if loaded := countTables(d.db); loaded != len(tables) {
 		return run{}, errors.Join(fmt.Errorf("badger has loaded %d of the %d tables in %s", loaded, len(tables), d.dir), d.close())
 	}

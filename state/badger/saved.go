@@ -25,7 +25,7 @@ import (
 type savedBuffer struct {
 	// The buffer has the segments from first up to, but not including, next. The first file can have older ones too.
 	first, next uint64
-	files       []fileMark // sorted by name
+	files       []fileSum // sorted by name
 }
 
 const (
@@ -38,7 +38,7 @@ func bufferFileName(first uint64) string { return fmt.Sprintf("%020d%s", first, 
 
 // firstSegment returns the number of the first segment in a file. A name that bufferFileName did not
 // return leads to missing segments, which load reports.
-func firstSegment(f fileMark) uint64 {
+func firstSegment(f fileSum) uint64 {
 	n, _ := strconv.ParseUint(strings.TrimSuffix(f.name, bufferExt), 10, 64)
 	return n
 }
@@ -55,7 +55,7 @@ func (s savedBuffer) extend(dir string, buffer *rowtable.Table) (savedBuffer, er
 	for n := max(first, s.next); n < next; {
 		// A file that has unneeded segments must not grow, or those of a small store would stay for long.
 		if last := len(files) - 1; last < 0 || files[last].size >= largestBufferFile || firstSegment(files[last]) < first {
-			files = append(files, fileMark{name: bufferFileName(n)})
+			files = append(files, fileSum{name: bufferFileName(n)})
 		}
 		var err error
 		if n, err = appendSegments(dir, &files[len(files)-1], buffer, n, next); err != nil {
@@ -65,22 +65,22 @@ func (s savedBuffer) extend(dir string, buffer *rowtable.Table) (savedBuffer, er
 	return savedBuffer{first, next, files}, nil
 }
 
-// appendSegments writes the segments from number n on after the mark, until next or until the file is
-// full. It advances the mark and returns the number of the first segment that remains.
-func appendSegments(dir string, mark *fileMark, buffer *rowtable.Table, n, next uint64) (_ uint64, err error) {
-	f, err := os.OpenFile(filepath.Join(dir, mark.name), os.O_CREATE|os.O_WRONLY, 0o644)
+// appendSegments writes the segments from number n on after the bytes that sum covers, until next or until the file is
+// full. It extends sum and returns the number of the first segment that remains.
+func appendSegments(dir string, sum *fileSum, buffer *rowtable.Table, n, next uint64) (_ uint64, err error) {
+	f, err := os.OpenFile(filepath.Join(dir, sum.name), os.O_CREATE|os.O_WRONLY, 0o644)
 	if err != nil {
 		return n, err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	out := bufio.NewWriter(io.NewOffsetWriter(f, mark.size)) // overwrites what an interrupted save has left
-	for ; n < next && mark.size < largestBufferFile; n++ {
+	out := bufio.NewWriter(io.NewOffsetWriter(f, sum.size)) // overwrites what an interrupted save has left
+	for ; n < next && sum.size < largestBufferFile; n++ {
 		segment := buffer.Segment(n)
 		for _, part := range [][]byte{binary.BigEndian.AppendUint32(nil, uint32(len(segment))), segment} {
 			if _, err := out.Write(part); err != nil {
 				return n, err
 			}
-			mark.size, mark.crc = mark.size+int64(len(part)), crc32.Update(mark.crc, castagnoli, part)
+			sum.size, sum.crc = sum.size+int64(len(part)), crc32.Update(sum.crc, castagnoli, part)
 		}
 	}
 	if err := out.Flush(); err != nil {
@@ -102,7 +102,7 @@ func (s savedBuffer) unsaved(buffer *rowtable.Table) (size int64) {
 func (s savedBuffer) load(dir string, buffer *rowtable.Table) error {
 	buffer.StartAt(s.first)
 	for _, f := range s.files {
-		content, err := readMarked(dir, f)
+		content, err := readVerified(dir, f)
 		if err != nil {
 			return err
 		}
@@ -126,14 +126,14 @@ func (s savedBuffer) load(dir string, buffer *rowtable.Table) error {
 	return nil
 }
 
-// readMarked returns the part of a file that its mark describes, if that is unchanged.
-func readMarked(dir string, want fileMark) ([]byte, error) {
+// readVerified returns the part of a file that its checksum covers, if that is unchanged.
+func readVerified(dir string, want fileSum) ([]byte, error) {
 	content, err := os.ReadFile(filepath.Join(dir, want.name))
 	if err != nil {
 		return nil, err
 	}
 	content = content[:min(int64(len(content)), want.size)]
-	return content, want.compare(fileMark{size: int64(len(content)), crc: crc32.Checksum(content, castagnoli)})
+	return content, want.compare(fileSum{size: int64(len(content)), crc: crc32.Checksum(content, castagnoli)})
 }
 
 // removeOthers deletes the buffer files in dir that s does not list. The checkpoint with s must be on
@@ -141,7 +141,7 @@ func readMarked(dir string, want fileMark) ([]byte, error) {
 func (s savedBuffer) removeOthers(dir string) error {
 	entries, err := os.ReadDir(dir)
 	for _, entry := range entries {
-		listed := slices.ContainsFunc(s.files, func(f fileMark) bool { return f.name == entry.Name() })
+		listed := slices.ContainsFunc(s.files, func(f fileSum) bool { return f.name == entry.Name() })
 		if strings.HasSuffix(entry.Name(), bufferExt) && !listed {
 			err = errors.Join(err, os.Remove(filepath.Join(dir, entry.Name())))
 		}

@@ -43,7 +43,7 @@ type runSource struct {
 // createRun writes a run, syncs it and opens it. The result is empty if there are no rows, and otherwise the caller must
 // release it. After an error, nothing remains of the run. Any goroutine may call createRun.
 func (e *engine) createRun(ctx context.Context, s runSource) ([]run, error) {
-	w := &runWriter{ctx: ctx, engine: e, source: s, dir: runDir(e.dir, s.number), mark: runMark{number: s.number}}
+	w := &runWriter{ctx: ctx, engine: e, source: s, dir: runDir(e.dir, s.number), info: runInfo{number: s.number}}
 	var failed error
 	err := s.each(func(r row) bool {
 		if !r.deleted || mayHave(s.older, r.key) {
@@ -51,18 +51,18 @@ func (e *engine) createRun(ctx context.Context, s runSource) ([]run, error) {
 		}
 		return failed == nil
 	})
-	if err = cmp.Or(err, failed); err == nil && w.mark.rows == 0 {
+	if err = cmp.Or(err, failed); err == nil && w.info.rows == 0 {
 		return nil, nil
 	}
 	if err == nil {
 		err = w.finish()
 	}
 	if err = errors.Join(err, w.close()); err == nil {
-		w.mark.files, err = markRun(w.dir)
+		w.info.files, err = sumRun(w.dir)
 	}
 	var created run
 	if err == nil {
-		created, err = e.openRun(w.mark)
+		created, err = e.openRun(w.info)
 	}
 	if err == nil {
 		return []run{created}, nil
@@ -83,7 +83,7 @@ type runWriter struct {
 	engine *engine
 	source runSource
 	dir    string
-	mark   runMark
+	info   runInfo
 
 	// These are nil before the first row.
 	filter *z.MmapFile
@@ -122,20 +122,20 @@ func (w *runWriter) open() (err error) {
 
 // add adds a row, whose key must be greater than all before.
 func (w *runWriter) add(r row) error {
-	if w.mark.rows == 0 {
-		w.mark.first = bytes.Clone(r.key)
+	if w.info.rows == 0 {
+		w.info.first = bytes.Clone(r.key)
 		if err := w.open(); err != nil {
 			return err
 		}
 	}
-	if w.mark.rows++; r.deleted {
-		w.mark.deletions++
+	if w.info.rows++; r.deleted {
+		w.info.deletions++
 	}
 	filter(w.filter.Data).add(hashKey(r.key).hash)
 	if len(w.page) == 0 {
 		w.page = binary.AppendUvarint(w.page, w.pages)
 	}
-	w.mark.last = append(w.mark.last[:0], r.key...)
+	w.info.last = append(w.info.last[:0], r.key...)
 	if w.page = appendRow(w.page, r); len(w.page) < pageBytes {
 		return nil
 	}
@@ -149,7 +149,7 @@ func (w *runWriter) endPage() error {
 			return err
 		}
 	}
-	w.kv.Key = appendPageKey(w.kv.Key[:0], w.mark.last, w.pages)
+	w.kv.Key = appendPageKey(w.kv.Key[:0], w.info.last, w.pages)
 	w.kv.Value, w.kv.Version = binary.BigEndian.AppendUint32(w.page, pageChecksum(w.kv.Key, w.page)), version
 	badger.KVToBuffer(&w.kv, w.chunk)
 	const overhead = 48 // of an entry in a table, whose key can also be in the index

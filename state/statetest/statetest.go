@@ -188,7 +188,7 @@ func keepsVersions(t *testing.T, b state.Backend) {
 	e := storetest.OpenTask(t, b, "0_0", state.Spec{Name: "versions", Kind: state.Versioned, Retention: 100e6})
 	m := storetest.Model{}
 	batch := &state.Batch{}
-	batch.Put(statekey.VersionNote(), []byte("note"))
+	batch.Put(statekey.VersionClockKey(), []byte("note"))
 	for _, v := range []struct {
 		key  string
 		time int64

@@ -64,18 +64,18 @@ func outcomesStore(entity string) *topology.EncodedStore {
 	})
 }
 
-// noteKey is the key of the row with the two generations, 8 bytes each, and the id of the app that runs the entity.
-var noteKey = statekey.WindowKey(nil, -1, nil)
+// metadataKey is the key of the row with the two generations, 8 bytes each, and the id of the app that runs the entity.
+var metadataKey = statekey.WindowKey(nil, -1, nil)
 
-// openOutcomes reads the note. It returns an error if the entity belongs to another app, or if imported events are in the wrong partition.
+// openOutcomes reads the metadata row. It returns an error if the entity belongs to another app, or if imported events are in the wrong partition.
 func openOutcomes(d *definition, c *topology.ProcessorContext, store state.Store, history state.Reader) (o outcomes, err error) {
 	app := c.AppID()
 	o = outcomes{store: store, app: app}
-	note, found, err := store.Get(nil, noteKey)
+	row, found, err := store.Get(nil, metadataKey)
 	if err != nil {
 		return o, err
 	}
-	if !found || len(note) < 16 {
+	if !found || len(row) < 16 {
 		// Any events were imported, or their outcomes are lost. The commands that have caused them are not later than they are.
 		var misplaced error
 		err := history.Scan(nil, nil, false, func(row, encoded []byte) bool {
@@ -91,24 +91,24 @@ func openOutcomes(d *definition, c *topology.ProcessorContext, store state.Store
 		if o.current = o.previous; err != nil || misplaced != nil {
 			return o, cmp.Or(err, misplaced)
 		}
-		return o, o.writeNote()
+		return o, o.writeMetadata()
 	}
-	o.previous, o.current = int64(binary.BigEndian.Uint64(note)), int64(binary.BigEndian.Uint64(note[8:]))
-	switch owner := note[16:]; string(owner) {
+	o.previous, o.current = int64(binary.BigEndian.Uint64(row)), int64(binary.BigEndian.Uint64(row[8:]))
+	switch owner := row[16:]; string(owner) {
 	case app:
 		return o, nil
 	case d.formerApp:
-		return o, o.writeNote()
+		return o, o.writeMetadata()
 	default:
 		return o, fmt.Errorf("the entity %s belongs to the app %q, and two apps would record different events with the same versions: "+
 			"use that AppID, or stop that app and give the entity the option FormerApp(%[2]q)", d.name, owner)
 	}
 }
 
-// writeNote writes the note. Its timestamp tells a restore which windows have expired.
-func (o *outcomes) writeNote() error {
-	note := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(o.previous)), uint64(o.current))
-	return o.store.Put(noteKey, append(note, o.app...), o.previous+1)
+// writeMetadata writes the metadata row. Its timestamp tells a restore which windows have expired.
+func (o *outcomes) writeMetadata() error {
+	row := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(o.previous)), uint64(o.current))
+	return o.store.Put(metadataKey, append(row, o.app...), o.previous+1)
 }
 
 // expired reports whether the outcome of a command that was sent at this time may be forgotten.
@@ -123,7 +123,7 @@ func (o *outcomes) advance(sent time.Time, remember time.Duration) error {
 	if err := o.store.DeleteBefore(statekey.WindowKey(nil, o.previous, nil)); err != nil {
 		return err
 	}
-	return o.writeNote()
+	return o.writeMetadata()
 }
 
 func outcomeKey(generation int64, key, id string) []byte {

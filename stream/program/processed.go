@@ -118,7 +118,7 @@ func (r *Running) unprocessed(ctx context.Context, partitions []client.Partition
 	from := func(p client.Partition) int64 { return max(starts[p], committed[p].Offset) }
 	for _, p := range partitions {
 		left += max(0, ends[p]-from(p))
-		if calling := plan.ParseNote(committed[p].Metadata).UnfinishedSince(p.Partition); calling != 0 && (oldestCall == 0 || calling < oldestCall) {
+		if calling := plan.ParseCommitMetadata(committed[p].Metadata).UnfinishedSince(p.Partition); calling != 0 && (oldestCall == 0 || calling < oldestCall) {
 			oldestCall = calling
 		}
 	}

@@ -133,7 +133,7 @@ func New(t testing.TB, top *topology.Topology, options ...Option) *Driver {
 	d.plan = d.plan.Using(d.registry)
 	readBack(d.plan)
 	d.createTopics()
-	d.cluster.Look(d.now) // the idle time of empty partitions begins
+	d.cluster.Poll(d.now) // the idle time of empty partitions begins
 	d.start()
 	t.Cleanup(d.close)
 	return d
@@ -311,7 +311,7 @@ func (d *Driver) settle(punctuate bool) error {
 
 // punctuate lets the tasks do what is due by the clock.
 func (d *Driver) punctuate() error {
-	d.cluster.Look(d.now)
+	d.cluster.Poll(d.now)
 	for _, h := range d.hosts {
 		if err := h.Punctuate(context.Background()); err != nil {
 			return err
@@ -325,10 +325,10 @@ func (d *Driver) runAll() error {
 	if err := d.followGlobals(); err != nil {
 		return err
 	}
-	// A task remembers its watermarks at one look, and lets them pass idle partitions two looks later. That can happen
+	// A task remembers its watermarks at one snapshot, and lets them pass idle partitions two snapshots later. That can happen
 	// twice in a row, for the writers of a topic and for the inputs of an operator.
-	for looks, more := 0, true; looks < 4 && more; looks++ {
-		more = d.cluster.Look(d.now)
+	for snapshots, more := 0, true; snapshots < 4 && more; snapshots++ {
+		more = d.cluster.Poll(d.now)
 		for _, h := range d.hosts {
 			if err := h.Run(); err != nil {
 				return err

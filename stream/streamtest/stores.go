@@ -57,9 +57,9 @@ func (v view[K, V]) stores() (list []*changelog.Store) {
 	return list
 }
 
-// look returns what read finds for the encoded key. It ends the test if two partitions have the key, because then the records of the
+// findKey returns what read finds for the encoded key. It ends the test if two partitions have the key, because then the records of the
 // key are in different partitions.
-func look[K, V, R any](v view[K, V], key K, read func(s *changelog.Store, raw []byte) (R, bool, error)) (result R, found bool) {
+func findKey[K, V, R any](v view[K, V], key K, read func(s *changelog.Store, raw []byte) (R, bool, error)) (result R, found bool) {
 	t := v.driver.t
 	t.Helper()
 	raw, err := v.rows.AppendKey(nil, key)
@@ -80,7 +80,7 @@ func look[K, V, R any](v view[K, V], key K, read func(s *changelog.Store, raw []
 
 func (v view[K, V]) get(key K) (V, bool) {
 	v.driver.t.Helper()
-	return look(v, key, func(s *changelog.Store, raw []byte) (value V, found bool, err error) {
+	return findKey(v, key, func(s *changelog.Store, raw []byte) (value V, found bool, err error) {
 		stored, found, err := s.Get(nil, raw)
 		if err == nil && found {
 			_, value, _, found, err = v.rows.Decode(raw, stored)
@@ -95,7 +95,7 @@ func (v view[K, V]) scan(f func(raw []byte, key K, value V, timestamp int64, fou
 	var from, to []byte // without the row in which an operator keeps its event time
 	switch kind := v.rows.Kind(); {
 	case kind == state.Versioned:
-		from = append(statekey.VersionNote(), 0)
+		from = append(statekey.VersionClockKey(), 0)
 	case kind.Expires():
 		to = statekey.WindowKey(nil, -1, nil)
 	}

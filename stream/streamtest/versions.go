@@ -36,7 +36,7 @@ func (s *VersionedStore[K, V]) GetAsOf(key K, at time.Time) (topology.Version[V]
 
 func (s *VersionedStore[K, V]) asOf(key K, at int64) (topology.Version[V], bool) {
 	s.driver.t.Helper()
-	return look(s.view, key, func(store *changelog.Store, raw []byte) (version topology.Version[V], found bool, err error) {
+	return findKey(s.view, key, func(store *changelog.Store, raw []byte) (version topology.Version[V], found bool, err error) {
 		var failed error
 		_, err = statekey.VersionAsOf(store, raw, at, func(from int64, row []byte) {
 			version.From = time.UnixMilli(from).UTC()
@@ -50,8 +50,8 @@ func (s *VersionedStore[K, V]) asOf(key K, at int64) (topology.Version[V], bool)
 			return version, true, err
 		}
 		version.To = time.UnixMilli(next).UTC()
-		mark, _, err := store.Get(nil, statekey.VersionNote())
-		return version, at >= s.rows.Horizon(mark), err
+		clockRow, _, err := store.Get(nil, statekey.VersionClockKey())
+		return version, at >= s.rows.Horizon(clockRow), err
 	})
 }
 

@@ -17,7 +17,7 @@ type census struct {
 	// its series, or 0 if it has none in this partition.
 	slowest   uint64
 	slowestAt int64
-	// behind is a series of the request that progress.Behind comes from, or 0.
+	// behind is a series of the request that eventTime.Behind comes from, or 0.
 	behind uint64
 	// removed is the number of removed series whose labels are still counted.
 	removed int

@@ -45,7 +45,7 @@ type collector struct {
 
 // collectorHead is the state that a collector writes at each commit.
 type collectorHead struct {
-	progress
+	eventTime
 	// Partitions is that of the batches. Latest is the greatest time of a sample that the collector has taken.
 	Partitions int
 	Latest     int64
@@ -210,7 +210,7 @@ func (c *collector) take(p *metric.Point, late, unordered *droppedSamples) {
 		return
 	}
 	s := c.at(slot)
-	switch reason := s.refuses(&p.Reading, &c.head.progress, c.limits); reason {
+	switch reason := s.refuses(&p.Reading, &c.head.eventTime, c.limits); reason {
 	case "":
 	case plan.DropLateSample:
 		late.add(p)
@@ -224,7 +224,7 @@ func (c *collector) take(p *metric.Point, late, unordered *droppedSamples) {
 	}
 	c.logSample(slot, s, &p.Reading)
 	c.pages[slot/pageSize].changed = true
-	if c.apply(s, &p.Reading, &c.head.progress) {
+	if c.apply(s, &p.Reading, &c.head.eventTime) {
 		late.add(p)
 	} else if hasNoValue(&p.Reading) && !metric.IsStale(p.Value) && s.groups != nil {
 		c.drop(plan.DropNaN, 1, nil)
@@ -241,8 +241,8 @@ func (c *collector) missUntil(time int64) {
 }
 
 // apply adds a sample to the open windows of its series, and reports whether it is late for a rule. A late sample still becomes the
-// last one of its series, so that its increase does not show as a spike in a later window. p is the progress at its arrival.
-func (c *collector) apply(s *series, r *metric.Reading, p *progress) (late bool) {
+// last one of its series, so that its increase does not show as a spike in a later window. p is the event time at its arrival.
+func (c *collector) apply(s *series, r *metric.Reading, p *eventTime) (late bool) {
 	value, histogram, first := s.increase(r)
 	// A counter that returns after a long gap is not new, unless it has fallen.
 	isNew := r.Time > p.First+lookback && (s.valueTime == 0 || r.Value < s.value)
@@ -324,7 +324,7 @@ func (c *collector) leastPromise() int64 {
 	least := cmp.Or(c.head.Behind, never)
 	c.census.slowest, c.census.behind = c.census.behind, 0
 	for i := range c.pages {
-		if s := c.pages[i].slowestSeries(&c.head.progress, c.limits); s != nil && s.time <= least {
+		if s := c.pages[i].slowestSeries(&c.head.eventTime, c.limits); s != nil && s.time <= least {
 			least, c.census.slowest = s.time, s.id
 		}
 	}

@@ -30,7 +30,7 @@ func newPage() page { return page{series: new([pageSize]series), changed: true} 
 
 // slowestSeries returns the series with the least time among those that windows wait for, or nil. Without a new sample, a series can
 // only leave that set.
-func (p *page) slowestSeries(now *progress, l limits) *series {
+func (p *page) slowestSeries(now *eventTime, l limits) *series {
 	if !p.changed && (p.slowest == nil || now.waitsFor(p.slowest, l)) {
 		return p.slowest
 	}
@@ -139,7 +139,7 @@ func (c *collector) appendSnapshot(dst []byte) []byte {
 	dst = metric.AppendInts(dst, c.head.Newest, c.head.Clock, int64(c.slots.Len()))
 	last := int32(0)
 	for slot, s := range c.all() {
-		dst, last = s.append(metric.AppendInts(dst, int64(slot-last)), &c.head.progress), slot
+		dst, last = s.append(metric.AppendInts(dst, int64(slot-last)), &c.head.eventTime), slot
 	}
 	for _, r := range c.rules {
 		for labels, g := range r.groups {
@@ -209,7 +209,7 @@ func (c *collector) slot(d *metric.Decoder, slot *int64, distance int64) *series
 }
 
 func (c *collector) loadSnapshot(d *metric.Decoder) error {
-	then, slot := progress{Newest: d.Int(), Clock: d.Int()}, int64(0)
+	then, slot := eventTime{Newest: d.Int(), Clock: d.Int()}, int64(0)
 	for range d.Count() {
 		if s := c.slot(d, &slot, d.Int()); s != nil {
 			s.read(d, &then)
@@ -226,7 +226,7 @@ func (c *collector) loadSnapshot(d *metric.Decoder) error {
 }
 
 func (c *collector) replay(d *metric.Decoder) error {
-	then, slot := c.head.progress, int64(0)
+	then, slot := c.head.eventTime, int64(0)
 	for d.More() {
 		if entry := d.Int(); entry == recordEntry {
 			then.Clock, then.Watermark, slot = d.Int(), d.Int(), 0

@@ -23,6 +23,6 @@
 // each group, window and partition, however many samples there are. A merger adds up the cells of a group, computes the longer
 // windows from the shorter ones, and emits the results.
 //
-// The results depend only on what is in the topic of samples, apart from the rounding of sums. progress.go explains when windows
+// The results depend only on what is in the topic of samples, apart from the rounding of sums. event_time.go explains when windows
 // close, and journal.go how the state is saved. A rollup needs the default guarantee, stream.ExactlyOnce.
 package rollup

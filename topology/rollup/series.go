@@ -17,7 +17,7 @@ type series struct {
 	// value is the last value, and valueTime its time, or 0 if there is none.
 	valueTime int64
 	value     float64
-	// heard has the lower half of progress.Clock at the arrival of the last sample, which is enough for a silence of 49 days.
+	// heard has the lower half of eventTime.Clock at the arrival of the last sample, which is enough for a silence of 49 days.
 	heard uint32
 	// replica has sent the last sample. step is the time between two of its samples, or 0 if that is not known yet.
 	replica uint32
@@ -51,7 +51,7 @@ const (
 // Replicas of Prometheus scrape a target at the same interval, but at different times. A series stays with its replica, and changes
 // to another one when that has a sample for which the own one is due. So the samples that count are about one interval apart,
 // whichever replica fails or falls behind, and a counter does not seem to fall because two samples are very close.
-func (s *series) refuses(r *metric.Reading, p *progress, l limits) plan.DropReason {
+func (s *series) refuses(r *metric.Reading, p *eventTime, l limits) plan.DropReason {
 	switch elapsed := r.Time - s.time; {
 	case s.time == 0:
 	case r.Replica != s.replica:
@@ -151,7 +151,7 @@ func (s *series) existsAt(time int64) bool {
 }
 
 // silence returns for how long no sample has arrived.
-func (s *series) silence(p *progress) int64 { return int64(uint32(p.Clock) - s.heard) }
+func (s *series) silence(p *eventTime) int64 { return int64(uint32(p.Clock) - s.heard) }
 
 // expected returns a guess at the next sample. The journal has only the difference from it.
 func (s *series) expected() metric.Reading {
@@ -159,7 +159,7 @@ func (s *series) expected() metric.Reading {
 }
 
 // append appends the series for a snapshot. The id and the groups follow from the labels.
-func (s *series) append(dst []byte, p *progress) []byte {
+func (s *series) append(dst []byte, p *eventTime) []byte {
 	dst = metric.AppendInts(dst, p.Newest-s.time, s.silence(p), s.time-s.valueTime, int64(s.replica), int64(s.step), int64(s.kind))
 	if dst = metric.AppendFloat(dst, s.value, 0); s.more == nil {
 		return metric.AppendInts(dst, 0)
@@ -168,7 +168,7 @@ func (s *series) append(dst []byte, p *progress) []byte {
 	return metric.AppendHistogram(dst, cmp.Or(s.more.histogram, noObservations))
 }
 
-func (s *series) read(d *metric.Decoder, p *progress) {
+func (s *series) read(d *metric.Decoder, p *eventTime) {
 	s.time, s.heard = p.Newest-d.Int(), uint32(p.Clock-d.Int())
 	s.valueTime, s.replica, s.step, s.kind, s.value = s.time-d.Int(), uint32(d.Int()), int32(d.Int()), kind(d.Int()), d.Float(0)
 	if d.Int() == 0 {

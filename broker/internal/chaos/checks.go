@@ -11,13 +11,13 @@ import (
 	"strings"
 )
 
-// place is a partition of a topic.
-type place struct {
+// topicPartition is a partition of a topic.
+type topicPartition struct {
 	topic     string
 	partition int32
 }
 
-func (p place) String() string { return fmt.Sprintf("%s-%d", p.topic, p.partition) }
+func (p topicPartition) String() string { return fmt.Sprintf("%s-%d", p.topic, p.partition) }
 
 // entry is a record that was read after all faults had ended.
 type entry struct {
@@ -27,9 +27,9 @@ type entry struct {
 }
 
 // contents holds the records of partitions, in the order of their offsets.
-type contents map[place][]entry
+type contents map[topicPartition][]entry
 
-func (c contents) at(p place, offset int64) (string, bool) {
+func (c contents) at(p topicPartition, offset int64) (string, bool) {
 	list := c[p]
 	i, ok := slices.BinarySearchFunc(list, offset, func(e entry, o int64) int { return int(e.offset - o) })
 	if !ok {
@@ -39,13 +39,13 @@ func (c contents) at(p place, offset int64) (string, bool) {
 }
 
 // of returns the partitions of a topic, in order.
-func (c contents) of(topic string) []place {
-	return slices.DeleteFunc(c.sorted(), func(p place) bool { return p.topic != topic })
+func (c contents) of(topic string) []topicPartition {
+	return slices.DeleteFunc(c.sorted(), func(p topicPartition) bool { return p.topic != topic })
 }
 
 // sorted returns the partitions in order, so that equal histories give equal reports.
-func (c contents) sorted() []place {
-	return slices.SortedFunc(maps.Keys(c), func(a, b place) int { return strings.Compare(a.String(), b.String()) })
+func (c contents) sorted() []topicPartition {
+	return slices.SortedFunc(maps.Keys(c), func(a, b topicPartition) int { return strings.Compare(a.String(), b.String()) })
 }
 
 // violations collects what the checkers find. It keeps the text of the first ones.
@@ -78,7 +78,7 @@ func (v *violations) err() error {
 // were acknowledged.
 func checkAcknowledged(v *violations, ops []operation, log contents) {
 	type spot struct {
-		place
+		topicPartition
 		offset int64
 	}
 	told := map[spot]string{}
@@ -86,16 +86,16 @@ func checkAcknowledged(v *violations, ops []operation, log contents) {
 		if op.Kind != produced || op.Outcome != succeeded {
 			continue
 		}
-		at := spot{place{op.Topic, op.Partition}, op.Offset}
+		at := spot{topicPartition{op.Topic, op.Partition}, op.Offset}
 		if before, twice := told[at]; twice {
-			v.add("%s: %q and %q were both acknowledged at offset %d", at.place, before, op.Value, op.Offset)
+			v.add("%s: %q and %q were both acknowledged at offset %d", at.topicPartition, before, op.Value, op.Offset)
 		}
 		told[at] = op.Value
-		switch got, ok := log.at(at.place, op.Offset); {
+		switch got, ok := log.at(at.topicPartition, op.Offset); {
 		case !ok:
-			v.add("%s: acknowledged record %q is lost from offset %d", at.place, op.Value, op.Offset)
+			v.add("%s: acknowledged record %q is lost from offset %d", at.topicPartition, op.Value, op.Offset)
 		case got != op.Value:
-			v.add("%s: offset %d contains %q, but %q was acknowledged", at.place, op.Offset, got, op.Value)
+			v.add("%s: offset %d contains %q, but %q was acknowledged", at.topicPartition, op.Offset, got, op.Value)
 		}
 	}
 }
@@ -198,11 +198,11 @@ func checkTransactions(v *violations, ops []operation, readCommitted contents, t
 // checkOffsets finds committed offsets of a group that went back, that no client committed, or that are beyond
 // the end. A commit with an unknown outcome can take effect at any time after its call, and so can the first
 // attempt of a repeated one.
-func checkOffsets(v *violations, ops []operation, group string, ends map[place]int64) {
-	commits := map[place][]operation{}
+func checkOffsets(v *violations, ops []operation, group string, ends map[topicPartition]int64) {
+	commits := map[topicPartition][]operation{}
 	for _, op := range ops {
 		if op.Kind == committed && op.Group == group {
-			p := place{op.Topic, op.Partition}
+			p := topicPartition{op.Topic, op.Partition}
 			commits[p] = append(commits[p], op)
 		}
 	}
@@ -210,7 +210,7 @@ func checkOffsets(v *violations, ops []operation, group string, ends map[place]i
 		if op.Kind != fetched || op.Group != group || op.Outcome != succeeded {
 			continue
 		}
-		p := place{op.Topic, op.Partition}
+		p := topicPartition{op.Topic, op.Partition}
 		least, known := int64(-1), op.Offset == -1
 		for _, c := range commits[p] {
 			if c.Outcome == succeeded && c.Return < op.Call {
@@ -239,35 +239,35 @@ func checkOffsets(v *violations, ops []operation, group string, ends map[place]i
 func checkConsumed(v *violations, ops []operation, log contents) {
 	type owner struct {
 		group string
-		place
+		topicPartition
 	}
 	read, passed := map[owner]map[int64]bool{}, map[owner]int64{}
 	for _, op := range ops {
-		o := owner{op.Group, place{op.Topic, op.Partition}}
+		o := owner{op.Group, topicPartition{op.Topic, op.Partition}}
 		switch {
 		case op.Kind == consumed && op.Outcome == succeeded:
 			if read[o] == nil {
 				read[o] = map[int64]bool{}
 			}
 			read[o][op.Offset] = true
-			if got, ok := log.at(o.place, op.Offset); !ok || got != op.Value {
-				v.add("%s: a consumer read %q at offset %d, which now contains %q (found: %t)", o.place, op.Value, op.Offset, got, ok)
+			if got, ok := log.at(o.topicPartition, op.Offset); !ok || got != op.Value {
+				v.add("%s: a consumer read %q at offset %d, which now contains %q (found: %t)", o.topicPartition, op.Value, op.Offset, got, ok)
 			}
 		case op.Kind == committed && op.Outcome == succeeded:
 			passed[o] = max(passed[o], op.Offset)
 		}
 	}
 	for o, end := range passed {
-		for _, e := range log[o.place] {
+		for _, e := range log[o.topicPartition] {
 			if e.offset < end && !read[o][e.offset] {
-				v.add("group %s, %s: offset %d was committed, but no member read offset %d", o.group, o.place, end, e.offset)
+				v.add("group %s, %s: offset %d was committed, but no member read offset %d", o.group, o.topicPartition, end, e.offset)
 			}
 		}
 	}
 }
 
 // checkReplicas finds differences between the replicas of a partition below the high watermark, byte for byte.
-func checkReplicas(v *violations, replicas map[string][]batch, highWatermark int64, partition place) {
+func checkReplicas(v *violations, replicas map[string][]batch, highWatermark int64, partition topicPartition) {
 	var first string
 	for _, node := range slices.Sorted(maps.Keys(replicas)) {
 		list := replicas[node]

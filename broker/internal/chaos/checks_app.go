@@ -11,7 +11,7 @@ import (
 // same partitions.
 func checkCopied(v *violations, log contents, from, to string) {
 	for _, p := range log.of(from) {
-		copied := log[place{to, p.partition}]
+		copied := log[topicPartition{to, p.partition}]
 		type record struct {
 			key, value string
 			time       int64
@@ -116,13 +116,13 @@ func compareCounts(v *violations, topic string, got, want map[string]int64) {
 }
 
 // checkProgress finds committed offsets of a group that went back, or are not at the end.
-func checkProgress(v *violations, ops []operation, group string, ends map[place]int64) {
-	last := map[place]int64{}
+func checkProgress(v *violations, ops []operation, group string, ends map[topicPartition]int64) {
+	last := map[topicPartition]int64{}
 	for _, op := range ops {
 		if op.Kind != fetched || op.Group != group || op.Outcome != succeeded {
 			continue
 		}
-		p := place{op.Topic, op.Partition}
+		p := topicPartition{op.Topic, op.Partition}
 		if before, known := last[p]; known && op.Offset < before {
 			v.add("group %s, %s: the offset went back from %d to %d", group, p, before, op.Offset)
 		}

@@ -20,7 +20,7 @@ func counted(updates ...any) []entry {
 
 // The checkers must accept correct output of the app, and find each error.
 func TestCheckersNoticeABrokenApp(t *testing.T) {
-	in, out := place{"in", 0}, place{"out", 0}
+	in, out := topicPartition{"in", 0}, topicPartition{"out", 0}
 	input := []entry{{0, "k", "a/1 word-1", 4999}, {1, "l", "a/2 word-2", 5000}, {2, "k", "a/3 word-1", 5001}, {3, "k", "a/3 word-1", 5001}}
 	copied := func(list ...int) contents {
 		var entries []entry
@@ -71,11 +71,11 @@ func TestCheckersNoticeABrokenApp(t *testing.T) {
 		{"deleted from the changelog", func(v *violations) {
 			checkReplay(v, contents{out: append(counted("word-1", 3, "word-2", 1), entry{key: "word-2"})}, "out", want)
 		}, "is 0 instead of 1"},
-		{"progress", func(v *violations) { checkProgress(v, asked(-1, 2, 2, 4), "app", map[place]int64{in: 4}) }, ""},
-		{"progress goes back", func(v *violations) { checkProgress(v, asked(-1, 3, 2, 4), "app", map[place]int64{in: 4}) }, "went back from 3 to 2"},
-		{"progress is forgotten", func(v *violations) { checkProgress(v, asked(3, -1, 4), "app", map[place]int64{in: 4}) }, "went back from 3 to -1"},
-		{"progress ends early", func(v *violations) { checkProgress(v, asked(2, 3), "app", map[place]int64{in: 4}) }, "the last committed offset is 3"},
-		{"progress beyond the end", func(v *violations) { checkProgress(v, asked(2, 5), "app", map[place]int64{in: 4}) }, "the last committed offset is 5"},
+		{"progress", func(v *violations) { checkProgress(v, asked(-1, 2, 2, 4), "app", map[topicPartition]int64{in: 4}) }, ""},
+		{"progress goes back", func(v *violations) { checkProgress(v, asked(-1, 3, 2, 4), "app", map[topicPartition]int64{in: 4}) }, "went back from 3 to 2"},
+		{"progress is forgotten", func(v *violations) { checkProgress(v, asked(3, -1, 4), "app", map[topicPartition]int64{in: 4}) }, "went back from 3 to -1"},
+		{"progress ends early", func(v *violations) { checkProgress(v, asked(2, 3), "app", map[topicPartition]int64{in: 4}) }, "the last committed offset is 3"},
+		{"progress beyond the end", func(v *violations) { checkProgress(v, asked(2, 5), "app", map[topicPartition]int64{in: 4}) }, "the last committed offset is 5"},
 	} {
 		t.Run(c.name, c.run)
 	}

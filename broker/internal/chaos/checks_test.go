@@ -14,8 +14,8 @@ import (
 )
 
 var (
-	p0 = place{"t", 0}
-	p1 = place{"t", 1}
+	p0 = topicPartition{"t", 0}
+	p1 = topicPartition{"t", 1}
 )
 
 func write(value string, offset int64, o outcome) operation {
@@ -126,7 +126,7 @@ func TestCheckersNoticeWhatIsBroken(t *testing.T) {
 			checkTransactions(v, transaction(succeeded), contents{p0: values("x/1", "x/2", "x/1")}, "t")
 		}, "2 times"},
 		{"offsets", func(v *violations) {
-			checkOffsets(v, []operation{fetch(-1, 0, 1), commit(5, 2, 3, succeeded), fetch(5, 4, 5), commit(9, 6, 9, unknown), fetch(5, 10, 11), fetch(9, 12, 13)}, "g", map[place]int64{p0: 9})
+			checkOffsets(v, []operation{fetch(-1, 0, 1), commit(5, 2, 3, succeeded), fetch(5, 4, 5), commit(9, 6, 9, unknown), fetch(5, 10, 11), fetch(9, 12, 13)}, "g", map[topicPartition]int64{p0: 9})
 		}, ""},
 		{"offset goes back as a commit that was sent again comes late", func(v *violations) {
 			second := int64(requestTime)
@@ -142,7 +142,7 @@ func TestCheckersNoticeWhatIsBroken(t *testing.T) {
 			checkOffsets(v, []operation{commit(5, 2, 3, succeeded), fetch(6, 6, 7)}, "g", nil)
 		}, "never committed"},
 		{"offset beyond the end", func(v *violations) {
-			checkOffsets(v, []operation{commit(5, 2, 3, succeeded), fetch(5, 6, 7)}, "g", map[place]int64{p0: 4})
+			checkOffsets(v, []operation{commit(5, 2, 3, succeeded), fetch(5, 6, 7)}, "g", map[topicPartition]int64{p0: 4})
 		}, "beyond"},
 		{"consumed", func(v *violations) {
 			checkConsumed(v, []operation{read("a/1", 0), read("a/2", 1), commit(2, 1, 2, succeeded)}, contents{p0: values("a/1", "a/2", "a/3")})

@@ -168,7 +168,7 @@ func damage(c *cluster, random *rand.Rand, how func(file string, random *rand.Ra
 	var held []string // in a larger cluster, not every node has every partition
 	for _, topic := range sortedKeys(partitions) {
 		for p := range partitions[topic] {
-			dir := filepath.Join(n.dir, "data", place{topic, p}.String())
+			dir := filepath.Join(n.dir, "data", topicPartition{topic, p}.String())
 			if _, err := os.Stat(dir); err == nil {
 				held = append(held, dir)
 			}

@@ -13,8 +13,8 @@ import (
 )
 
 // stableEnds waits until the topics have no open transaction, and returns the ends of their partitions.
-func (c *cluster) stableEnds(partitions map[string]int32) (map[place]int64, error) {
-	ends := map[place]int64{}
+func (c *cluster) stableEnds(partitions map[string]int32) (map[topicPartition]int64, error) {
+	ends := map[topicPartition]int64{}
 	_, err := await(time.Minute, func(ctx context.Context) error {
 		last, err := c.admin.ListEndOffsets(ctx, sortedKeys(partitions)...)
 		if err != nil {
@@ -31,7 +31,7 @@ func (c *cluster) stableEnds(partitions map[string]int32) (map[place]int64, erro
 				if !ok || !also || end.Err != nil || committed.Err != nil || end.Offset != committed.Offset {
 					return fmt.Errorf("%s-%d: the last stable offset is %v, the end %v", topic, p, committed, end)
 				}
-				ends[place{topic, p}] = end.Offset
+				ends[topicPartition{topic, p}] = end.Offset
 			}
 		}
 		return nil
@@ -40,8 +40,8 @@ func (c *cluster) stableEnds(partitions map[string]int32) (map[place]int64, erro
 }
 
 // read reads all partitions up to their ends.
-func (c *cluster) read(ends map[place]int64, isolation kgo.IsolationLevel) (contents, error) {
-	from, missing := map[string]map[int32]kgo.Offset{}, map[place]bool{}
+func (c *cluster) read(ends map[topicPartition]int64, isolation kgo.IsolationLevel) (contents, error) {
+	from, missing := map[string]map[int32]kgo.Offset{}, map[topicPartition]bool{}
 	for p, end := range ends {
 		if from[p.topic] == nil {
 			from[p.topic] = map[int32]kgo.Offset{}
@@ -64,7 +64,7 @@ func (c *cluster) read(ends map[place]int64, isolation kgo.IsolationLevel) (cont
 			return nil, fmt.Errorf("cannot read all partitions within %v: the ends of %v are missing", healing, missing)
 		}
 		fetches.EachRecord(func(r *kgo.Record) {
-			p := place{r.Topic, r.Partition}
+			p := topicPartition{r.Topic, r.Partition}
 			if r.Offset+1 >= ends[p] {
 				missing[p] = false
 			}
@@ -79,7 +79,7 @@ func (c *cluster) read(ends map[place]int64, isolation kgo.IsolationLevel) (cont
 // without returns the contents without some topics.
 func (c contents) without(topics ...string) contents {
 	rest := maps.Clone(c)
-	maps.DeleteFunc(rest, func(p place, _ []entry) bool { return slices.Contains(topics, p.topic) })
+	maps.DeleteFunc(rest, func(p topicPartition, _ []entry) bool { return slices.Contains(topics, p.topic) })
 	return rest
 }
 

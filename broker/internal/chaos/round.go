@@ -309,7 +309,7 @@ func (r *round) check() error {
 }
 
 // checkFiles compares the segment files of the nodes. Nodes may run if no client writes.
-func (r *round) checkFiles(v *violations, ends map[place]int64, running bool) error {
+func (r *round) checkFiles(v *violations, ends map[topicPartition]int64, running bool) error {
 	for p, end := range ends {
 		replicas := map[string][]batch{}
 		for _, n := range r.cluster.nodes {

@@ -28,7 +28,7 @@ const (
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // readSegments reads all batches of a partition from its directory. It follows Kafka's documentation of record
-// batches and shares no code with the broker. Zeros end a preallocated file. A running node keeps a mark behind
+// batches and shares no code with the broker. Zeros end a preallocated file. A running node keeps a sync point behind
 // them.
 func readSegments(dir string, running bool) ([]batch, error) {
 	files, err := filepath.Glob(filepath.Join(dir, "*.log"))

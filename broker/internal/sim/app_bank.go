@@ -230,7 +230,7 @@ func (x *bankCaller) try(c bankcase.Call, retry bool) *bankReply {
 		defer func() { a.holds-- }()
 	}
 	x.tries++
-	name := fmt.Sprint(x.client.place, "-", x.tries)
+	name := fmt.Sprint(x.client.address, "-", x.tries)
 	a.replies[name] = nil
 	defer delete(a.replies, name)
 	if retry {

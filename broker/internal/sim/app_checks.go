@@ -37,7 +37,7 @@ func (a *streamApp) waitsFor() string {
 		return fmt.Sprintf("%d of %d tasks run", tasks, len(a.layout.Tasks))
 	}
 	for _, tp := range a.partitions() {
-		if plan.ParseNote(a.seen[tp].Metadata).Calling != 0 {
+		if plan.ParseCommitMetadata(a.seen[tp].Metadata).Calling != 0 {
 			return fmt.Sprintf("records of %v wait for their calls", tp)
 		}
 	}
@@ -180,9 +180,9 @@ func (a *streamApp) checkStore(store state.Reader, spec state.Spec, id plan.Task
 // Sessions and sliding windows include their end, so they are still needed at the moment when their retention ends. All other
 // windows have expired at that moment.
 func firstLive(rows results, spec state.Spec, sliding bool) int64 {
-	now, mark := int64(-1), string(statekey.WindowKey(nil, -1, nil))
+	now, clockRow := int64(-1), string(statekey.WindowKey(nil, -1, nil))
 	for key, values := range rows {
-		if strings.HasPrefix(key, mark) {
+		if strings.HasPrefix(key, clockRow) {
 			now = int64(binary.BigEndian.Uint64([]byte(values[0])))
 		}
 	}

@@ -150,19 +150,19 @@ func TestCheckerMissesOnlyRowsThatAreLive(t *testing.T) {
 	}{{state.Window, false, 931}, {state.Window, true, 930}, {state.Session, false, 930}} {
 		for _, lost := range []int64{test.first - 1, test.first} {
 			spec := state.Spec{Name: "rows", Kind: test.kind, Retention: 60 * time.Millisecond}
-			row, mark := number(lost), number(-1)
+			row, clockRow := number(lost), number(-1)
 			if test.kind == state.Window {
 				spec.WindowSize = 30 * time.Millisecond
 			} else {
-				row, mark = append(row, row...), append(mark, mark...)
+				row, clockRow = append(row, row...), append(clockRow, clockRow...)
 			}
 			h := newHistory()
-			for _, key := range [][]byte{row, mark} {
+			for _, key := range [][]byte{row, clockRow} {
 				logged, _ := statekey.ChangelogKey(nil, spec.Kind, key)
 				h.write(plan.ChangelogTopic(appName, spec), 0, string(logged), number(990))
 			}
 			var batch state.Batch
-			batch.Put(mark, number(990))
+			batch.Put(clockRow, number(990))
 			store, err := memory.New().Open(t.Context(), "0_0", spec)
 			if err == nil {
 				err = store.Apply(&batch)

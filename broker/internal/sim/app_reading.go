@@ -55,7 +55,7 @@ func (t appTopics) Positions(ctx context.Context, _ plan.TaskID, partitions []ka
 		}
 		for _, p := range partitions {
 			o := offsets[fromKafka(p)]
-			at[p] = worker.Position{Offset: max(o.Offset, 0), Committed: o.Offset >= 0, Note: o.Metadata}
+			at[p] = worker.Position{Offset: max(o.Offset, 0), Committed: o.Offset >= 0, Metadata: o.Metadata}
 		}
 		return nil
 	})

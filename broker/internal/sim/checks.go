@@ -25,8 +25,8 @@ type checks struct {
 	controllers map[int32]int32 // by epoch of the metadata log
 	leaders     map[leadership]int32
 	partitions  map[topicPartition]*partitionSeen
-	ids         map[int64]place // of producers
-	topics      map[string]bool // true if their creation was acknowledged, false if their deletion was
+	ids         map[int64]address // of producers
+	topics      map[string]bool   // true if their creation was acknowledged, false if their deletion was
 
 	transactions *transactions
 	buffer       []byte // reused for the batches that are compared
@@ -58,7 +58,7 @@ type batchSeen struct {
 
 func newChecks(c *Cluster) *checks {
 	return &checks{c: c, transactions: &transactions{c: c, read: map[topicPartition]map[int64]bool{}}, entries: map[int64]entrySeen{}, controllers: map[int32]int32{}, leaders: map[leadership]int32{},
-		partitions: map[topicPartition]*partitionSeen{}, ids: map[int64]place{}, topics: map[string]bool{}}
+		partitions: map[topicPartition]*partitionSeen{}, ids: map[int64]address{}, topics: map[string]bool{}}
 }
 
 func (k *checks) partition(tp topicPartition) *partitionSeen {
@@ -90,7 +90,7 @@ func (k *checks) controller(node, epoch int32) {
 }
 
 // producerID checks that no two producers get the same id.
-func (k *checks) producerID(id int64, x place) {
+func (k *checks) producerID(id int64, x address) {
 	if was, ok := k.ids[id]; ok {
 		k.c.fail("I3: clients %d and %d got the producer id %d", was, x, id)
 	}

@@ -24,7 +24,7 @@ func (tp topicPartition) compare(other topicPartition) int {
 // client is a Kafka client.
 type client struct {
 	c       *Cluster
-	place   place
+	address address
 	leaders map[topicPartition]int32
 	epochs  map[topicPartition]int32 // the newest leader epochs that it knows
 	ids     map[string]metadata.UUID
@@ -33,7 +33,7 @@ type client struct {
 }
 
 func (c *Cluster) newClient() *client {
-	x := &client{c: c, place: firstClient + place(len(c.clients)), leaders: map[topicPartition]int32{}, epochs: map[topicPartition]int32{}, ids: map[string]metadata.UUID{}, coordinators: map[coordinated]int32{}}
+	x := &client{c: c, address: firstClient + address(len(c.clients)), leaders: map[topicPartition]int32{}, epochs: map[topicPartition]int32{}, ids: map[string]metadata.UUID{}, coordinators: map[coordinated]int32{}}
 	c.clients = append(c.clients, x)
 	return x
 }
@@ -50,7 +50,7 @@ func (x *client) ask(node int32, request kmsg.Request) (kmsg.Response, error) {
 	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest:
 		timeout = rebalancePatience
 	}
-	return x.c.net.wait(stream{x.place, node, "client"}, clientSide{x.c.nodes[node]}, false, request, timeout)
+	return x.c.net.wait(stream{x.address, node, "client"}, clientSide{x.c.nodes[node]}, false, request, timeout)
 }
 
 // clientSide is the listener for clients. It opens when the broker is unfenced.

@@ -272,12 +272,12 @@ func (c *Cluster) describe() string {
 	}
 	for _, p := range c.producers {
 		if p.busy {
-			fmt.Fprintf(&b, "\n  producer %d: waits: %s", p.client.place, p.state)
+			fmt.Fprintf(&b, "\n  producer %d: waits: %s", p.client.address, p.state)
 		}
 	}
 	for _, t := range c.transactors {
 		if t.busy {
-			fmt.Fprintf(&b, "\n  transactional producer %d: waits: %s", t.client.place, t.state)
+			fmt.Fprintf(&b, "\n  transactional producer %d: waits: %s", t.client.address, t.state)
 		}
 	}
 	for _, g := range c.groups {

@@ -42,25 +42,25 @@ func (c *Cluster) flip(n *machine, kinds []string) {
 	}
 }
 
-// flipEnd cuts the power, and flips a bit at the end of a log: in its sync mark, or in its last batch, whose sync the
-// mark may not know of yet.
+// flipEnd cuts the power, and flips a bit at the end of a log: in its sync point, or in its last batch, whose sync the
+// sync point may not know of yet.
 func (c *Cluster) flipEnd(n *machine) {
 	c.crashForDamage(n)
 	file, tp := c.anyFile(n, segmentFiles)
 	data, err := vfs.ReadFile(n.disk, file)
-	if err != nil || len(data) <= markSize {
+	if err != nil || len(data) <= syncPointSize {
 		return
 	}
 	end := len(data)
 	if c.s.random.IntN(4) > 0 {
-		end = max(len(bytes.TrimRight(data[:end-markSize], "\x00")), markSize)
+		end = max(len(bytes.TrimRight(data[:end-syncPointSize], "\x00")), syncPointSize)
 	}
 	c.damaged = append(c.damaged, damaged{n.id, tp})
-	c.flipAt(n, file, int64(end-1-c.s.random.IntN(markSize)))
+	c.flipAt(n, file, int64(end-1-c.s.random.IntN(syncPointSize)))
 }
 
-// markSize is the size of the sync mark at the end of a segment.
-const markSize = 40
+// syncPointSize is the size of the sync point at the end of a segment.
+const syncPointSize = 40
 
 // flipAddressBook flips a bit in the file that has the last epoch of a broker, with which it proves that it has
 // kept its logs.

@@ -43,9 +43,9 @@ var faults = []fault{
 	}},
 	{name: "client cut from a node", weight: 4, inject: func(c *Cluster, n *machine) {
 		x := c.clients[c.s.random.IntN(len(c.clients))]
-		c.cut(x.place, n.id)
+		c.cut(x.address, n.id)
 		if c.s.random.IntN(2) == 0 {
-			c.cut(n.id, x.place)
+			c.cut(n.id, x.address)
 		}
 	}},
 	{name: "messages lost", weight: 4, inject: func(c *Cluster, _ *machine) { c.net.loss = 1 + c.s.random.IntN(60) }},
@@ -160,9 +160,9 @@ func (c *Cluster) draw(n *machine) *fault {
 	panic("sim: weights that do not add up")
 }
 
-func (c *Cluster) cut(from, to place) {
+func (c *Cluster) cut(from, to address) {
 	if from != to {
-		c.net.cut[[2]place{from, to}] = true
+		c.net.cut[[2]address{from, to}] = true
 	}
 }
 
@@ -174,8 +174,8 @@ func (c *Cluster) isolate(n *machine) {
 	}
 	if c.s.random.IntN(2) == 0 {
 		for _, x := range c.clients {
-			c.cut(n.id, x.place)
-			c.cut(x.place, n.id)
+			c.cut(n.id, x.address)
+			c.cut(x.address, n.id)
 		}
 	}
 }

@@ -33,7 +33,7 @@ func (g *gossipView) Members() []gossip.Member {
 	var members []gossip.Member
 	for id := int32(1); id <= guestID; id++ {
 		q := c.nodes[id].running()
-		if q != nil && q.gossip.announced && !c.net.cut[[2]place{id, own}] && !c.net.cut[[2]place{own, id}] {
+		if q != nil && q.gossip.announced && !c.net.cut[[2]address{id, own}] && !c.net.cut[[2]address{own, id}] {
 			g.seen[id] = sighting{gossip.Member{Name: q.membership.Name(), Address: q.gossip.Address(), Meta: q.gossip.meta}, c.s.now}
 		}
 		last, ok := g.seen[id]

@@ -68,7 +68,7 @@ func (k *groupChecks) acknowledged(member string, tp topicPartition, offset int6
 
 // fetched checks a committed offset in a response, or -1 if there is none. promised is the result
 // of promised from before the request.
-func (k *groupChecks) fetched(who place, tp topicPartition, offset int64, promised map[topicPartition]int64) {
+func (k *groupChecks) fetched(who address, tp topicPartition, offset int64, promised map[topicPartition]int64) {
 	k.c.stats.OffsetsFetched++
 	if least, ok := promised[tp]; ok && offset < least {
 		k.c.fail("I6: client %d got the committed offset of group %s: %d for %v, although %d was acknowledged", who, k.group, offset, tp, least)

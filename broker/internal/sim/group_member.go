@@ -130,7 +130,7 @@ func (x *client) fetchOffsets(k *groupChecks, group kmsg.OffsetFetchRequestGroup
 				return nil // an open transaction may change it
 			}
 			tp := topicPartition{t.Topic, p.Partition}
-			k.fetched(x.place, tp, p.Offset, promised)
+			k.fetched(x.address, tp, p.Offset, promised)
 			offsets[tp] = kafka.Offset{Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, Metadata: *cmp.Or(p.Metadata, new(""))}
 		}
 	}

@@ -13,7 +13,7 @@ func (c *Cluster) healAll(wrong func() bool) {
 		if c.s.now < next {
 			return wrong()
 		}
-		next = c.s.now + look
+		next = c.s.now + checkEvery
 		return wrong() || c.whole()
 	}) {
 		c.fail("I9: the cluster has not recovered %v after healing%s", healTime, c.describe())
@@ -88,8 +88,8 @@ func (c *Cluster) minority(wrong func() bool) {
 			c.cut(other, id)
 		}
 		for _, x := range c.clients {
-			c.cut(id, x.place)
-			c.cut(x.place, id)
+			c.cut(id, x.address)
+			c.cut(x.address, id)
 		}
 	}
 	before := map[*producer]int{}

@@ -65,7 +65,7 @@ func (c *Cluster) spoil(n *machine, file string) {
 		c.fail("I11: %v", err)
 	}
 	// Most of an active segment is zeros.
-	at := c.s.random.IntN(1 + len(bytes.TrimRight(data[:max(0, len(data)-markSize)], "\x00")))
+	at := c.s.random.IntN(1 + len(bytes.TrimRight(data[:max(0, len(data)-syncPointSize)], "\x00")))
 	switch c.s.random.IntN(4) {
 	case 0:
 		c.say("%s on node %d is missing", file, n.id)

@@ -83,7 +83,7 @@ type process struct {
 type endpoint struct {
 	table  *wire.Table
 	handle func(ctx context.Context, r *wire.Request, respond wire.Responder)
-	conn   map[place]*wire.Conn
+	conn   map[address]*wire.Conn
 }
 
 func (n *machine) alive() *life {
@@ -197,8 +197,8 @@ func (p *process) start() error {
 		return err
 	}
 	h := p.Handler()
-	p.clients = &endpoint{table: h.Table(), conn: map[place]*wire.Conn{}, handle: h.Handle}
-	p.nodes = &endpoint{conn: map[place]*wire.Conn{}}
+	p.clients = &endpoint{table: h.Table(), conn: map[address]*wire.Conn{}, handle: h.Handle}
+	p.nodes = &endpoint{conn: map[address]*wire.Conn{}}
 	p.nodes.table, p.nodes.handle = p.NodeHandler()
 	return p.Start(quorum.Config{Dir: "data/quorum", FS: n.disk,
 		StateMachine: observedLog{p.Log, p}, Transport: p, SnapshotEntries: 60, KeepEntries: 20,
@@ -230,7 +230,7 @@ func (p *process) fatal(err error) {
 }
 
 // serve implements server.
-func (n *machine) serve(from place, frame []byte, internal bool, reply func([]byte)) {
+func (n *machine) serve(from address, frame []byte, internal bool, reply func([]byte)) {
 	p := n.process
 	e := p.clients
 	listener := clientListener

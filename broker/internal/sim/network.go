@@ -14,17 +14,17 @@ import (
 // errUnreachable means that the request or its response was lost.
 var errUnreachable = errors.New("sim: no answer")
 
-// place is an address in the network: the id of a node, or that of a client, which is at least
+// address is the id of a node, or that of a client, which is at least
 // firstClient.
-type place = int32
+type address = int32
 
-const firstClient place = 1000
+const firstClient address = 1000
 
-// network loses, delays, reorders and repeats messages. The link between two places can be cut in
+// network loses, delays, reorders and repeats messages. The link between two addresses can be cut in
 // one or both directions.
 type network struct {
 	c       *Cluster
-	cut     map[[2]place]bool
+	cut     map[[2]address]bool
 	loss    int           // of 1,000 messages
 	slow    int           // of 1,000 messages that take up to late
 	repeat  int           // of 1,000 messages that may arrive twice
@@ -34,7 +34,7 @@ type network struct {
 
 // stream names a connection.
 type stream struct {
-	from, to place
+	from, to address
 	lane     string
 }
 
@@ -46,13 +46,13 @@ type connection struct {
 }
 
 func newNetwork(c *Cluster) *network {
-	return &network{c: c, cut: map[[2]place]bool{}, streams: map[stream]*connection{}}
+	return &network{c: c, cut: map[[2]address]bool{}, streams: map[stream]*connection{}}
 }
 
 // reaches draws whether a message arrives, and after what time.
-func (n *network) reaches(from, to place) (time.Duration, bool) {
+func (n *network) reaches(from, to address) (time.Duration, bool) {
 	s, stats := n.c.s, &n.c.stats
-	if n.cut[[2]place{from, to}] {
+	if n.cut[[2]address{from, to}] {
 		stats.CutMessages++
 		return 0, false
 	}
@@ -70,7 +70,7 @@ func (n *network) reaches(from, to place) (time.Duration, bool) {
 
 // send sends a message that belongs to no connection. It may be lost, overtake others and arrive
 // twice.
-func (n *network) send(from, to place, deliver func(message []byte), message []byte) {
+func (n *network) send(from, to address, deliver func(message []byte), message []byte) {
 	times := 1
 	if n.c.s.chance(n.repeat) {
 		n.c.stats.RepeatedMessages++
@@ -102,7 +102,7 @@ func (n *network) inOrder(last *time.Duration, delay time.Duration) time.Duratio
 
 // server serves requests. reply sends the encoded response.
 type server interface {
-	serve(from place, frame []byte, internal bool, reply func(answer []byte))
+	serve(from address, frame []byte, internal bool, reply func(answer []byte))
 	alive() *life // nil without a running process
 	ended(stream) // called when a connection has ended
 }
@@ -194,7 +194,7 @@ func (x *exchange) repeat() {
 	x.n.c.stats.RepeatedRequests++
 	copied := append([]byte(nil), x.frame...)
 	x.n.c.s.after(x.n.c.s.between(0, 20*time.Millisecond), func() {
-		if l := x.to.alive(); l != nil && !x.n.cut[[2]place{x.stream.from, x.stream.to}] {
+		if l := x.to.alive(); l != nil && !x.n.cut[[2]address{x.stream.from, x.stream.to}] {
 			l.do(func() { x.to.serve(x.stream.from, copied, x.internal, func([]byte) {}) })
 		}
 	})

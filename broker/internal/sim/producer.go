@@ -56,7 +56,7 @@ func (p *producer) begin() {
 			p.id = response.(*kmsg.InitProducerIDResponse).ProducerID
 		}
 	}
-	x.c.checks.producerID(p.id, x.place)
+	x.c.checks.producerID(p.id, x.address)
 }
 
 // produce sends a batch until it is acknowledged.

@@ -48,7 +48,7 @@ func (x *client) read(tp topicPartition, offset int64, isolation int8, wait time
 	answer := &response.(*kmsg.FetchResponse).Topics[0].Partitions[0]
 	if answer.ErrorCode != 0 {
 		if kerr.ErrorForCode(answer.ErrorCode) == kerr.OffsetOutOfRange {
-			x.c.fail("I6: client %d got the error of node %d that offset %d is out of range in %v", x.place, leader, offset, tp)
+			x.c.fail("I6: client %d got the error of node %d that offset %d is out of range in %v", x.address, leader, offset, tp)
 		}
 		delete(x.leaders, tp)
 		return nil
@@ -70,7 +70,7 @@ func (x *client) read(tp topicPartition, offset int64, isolation int8, wait time
 			batch.SetLeaderEpoch(seen.LeaderEpoch()) // the checksum does not cover it, and the broker may not have found the damage yet
 		}
 		if batch.BaseOffset() > offset && len(p.batches) == 0 {
-			x.c.fail("I1: client %d asked node %d for %v at %d and got a batch at %d", x.place, leader, tp, offset, batch.BaseOffset())
+			x.c.fail("I1: client %d asked node %d for %v at %d and got a batch at %d", x.address, leader, tp, offset, batch.BaseOffset())
 		}
 		if batch.BaseOffset() <= x.c.checks.partition(tp).end { // a restore can begin after what the checker has seen
 			x.c.checks.committedBatch(leader, tp, batch)

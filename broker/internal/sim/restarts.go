@@ -11,7 +11,7 @@ import (
 const (
 	leaveTimeout = 12 * time.Second // until other brokers lead the partitions of a process that stops
 	backTimeout  = 15 * time.Second // until a restarted node serves clients
-	look         = 5 * time.Millisecond
+	checkEvery   = 5 * time.Millisecond
 )
 
 // until calls then when done returns true, or after limit.
@@ -23,7 +23,7 @@ func (c *Cluster) until(done func() bool, limit time.Duration, then func()) {
 			then()
 			return
 		}
-		c.outside.after(look, again)
+		c.outside.after(checkEvery, again)
 	}
 	again()
 }

@@ -52,7 +52,7 @@ func (t *transactor) begin() {
 	t.busy = true
 	if t.id == "" {
 		t.starts++
-		t.id, t.number = fmt.Sprintf("%d-%d", t.client.place, t.starts), 0
+		t.id, t.number = fmt.Sprintf("%d-%d", t.client.address, t.starts), 0
 	}
 	t.producerID, t.epoch = t.client.initTransactions(t.id, func(state string) { t.state = state })
 	c.stats.TransactionalStarts++

@@ -60,8 +60,8 @@ func (c *Cluster) Append(to client.Partition, r plan.Record) {
 
 func (c *Cluster) end(p client.Partition) int64 { return int64(len(c.Log[p.Topic][p.Partition])) }
 
-// Look measures the progress of all sub-topologies. It returns false if none needs that.
-func (c *Cluster) Look(now time.Time) bool {
+// Poll measures the progress of all sub-topologies. It returns false if none needs that.
+func (c *Cluster) Poll(now time.Time) bool {
 	for sub, tracker := range c.trackers {
 		look := &watermark.Look{Began: now.UnixMilli(), Ended: now.UnixMilli(), Topics: make(map[string][]watermark.Partition)}
 		for _, topic := range tracker.Topics() {
@@ -80,7 +80,7 @@ func (c *Cluster) Positions(_ context.Context, _ plan.TaskID, partitions []clien
 	at := make(map[client.Partition]worker.Position)
 	for _, p := range partitions {
 		o, ok := c.committed[p]
-		at[p] = worker.Position{Offset: o.Offset, Committed: ok, Note: o.Metadata}
+		at[p] = worker.Position{Offset: o.Offset, Committed: ok, Metadata: o.Metadata}
 	}
 	return at, nil
 }

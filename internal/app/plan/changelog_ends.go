@@ -44,12 +44,12 @@ func (e ChangelogEnds) Of(topic string, partition int32, id state.LogID) int64 {
 	return 0
 }
 
-// AddTo adds the ends to the text of a [Note] that has none.
-func (e ChangelogEnds) AddTo(note string) string {
+// AddTo adds the ends to the text of a [CommitMetadata] that has none.
+func (e ChangelogEnds) AddTo(metadata string) string {
 	if e == "" {
-		return note
+		return metadata
 	}
-	return note + changelogsNote + base64.RawURLEncoding.EncodeToString([]byte(e))
+	return metadata + changelogsField + base64.RawURLEncoding.EncodeToString([]byte(e))
 }
 
 func parseChangelogEnds(text string) ChangelogEnds {

@@ -38,11 +38,11 @@ type Progress struct {
 	Complete int64
 	// Available is the time from which the input topics were available, at least until Complete.
 	Available int64
-	// Looks is the number of looks at the cluster so far. The next one may have begun already.
-	Looks int64
+	// Snapshots is the number of offset snapshots so far. The next one may have begun already.
+	Snapshots int64
 	// Draining is set if the app reads no input. No partition becomes idle then, and no window closes by the clock.
 	Draining bool
-	// Inputs has an element for each source, or none before the first look.
+	// Inputs has an element for each source, or none before the first snapshot.
 	Inputs []InputProgress
 }
 
@@ -51,7 +51,7 @@ type InputProgress struct {
 	// Due and Needed are the latest proof of order, or nil. The records below Due have waited long enough. Once a task has
 	// read all ordered sources up to Needed, it has all records that they have to wait for.
 	Due, Needed []int64
-	// Ends are the ends at the last look, and Idle is set for the partitions that were idle then.
+	// Ends are the ends at the last snapshot, and Idle is set for the partitions that were idle then.
 	Ends []int64
 	Idle []bool
 	// IdleWriters is set for the tasks that write a repartition topic and were idle. All their records are below Ends.

@@ -213,7 +213,7 @@ type Sink struct {
 	Operator string
 	// DeadLetter is set for a dead-letter topic.
 	DeadLetter bool
-	// Feeds is set for a repartition topic that needs markers. It has the sources whose records reach the sink, as indexes
+	// Feeds is set for a repartition topic that needs watermark records. It has the sources whose records reach the sink, as indexes
 	// into SubTopology.Sources.
 	Feeds []int
 	// Overwrites is set if a record that reaches the Target late can replace a newer one with the same key.

@@ -51,7 +51,7 @@ func (s *SubTopology) RoutingOf(spec state.Spec) Routing {
 }
 
 // Split describes the records of an input partition that were written for fewer partitions, and were unread at a rescale. Some of
-// their keys have moved to other tasks. It is a part of the [Note] of each task that the former one was split into. The zero value
+// their keys have moved to other tasks. It is a part of the [CommitMetadata] of each task that the former one was split into. The zero value
 // means that there was no rescale.
 type Split struct {
 	// From and To are the numbers of partitions before and after. To is a multiple of From.
@@ -109,12 +109,12 @@ func parseSplit(text string) (s Split) {
 	return s
 }
 
-// LongAgo is the [Note.Calling] of a task that has work left from before a rescale.
+// LongAgo is the [CommitMetadata.Calling] of a task that has work left from before a rescale.
 const LongAgo = 1
 
 // UnfinishedSince returns the wall time since which the task of a partition has work that its offset does not show, or 0. That is
 // a call, or the records that it inherits. Others must not take such a task for idle.
-func (n Note) UnfinishedSince(partition int32) int64 {
+func (n CommitMetadata) UnfinishedSince(partition int32) int64 {
 	if n.Split.Inherits(partition) {
 		return LongAgo
 	}

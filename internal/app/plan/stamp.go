@@ -33,31 +33,31 @@ type Watermark struct {
 	Busy bool
 }
 
-// Marker is the watermark that one task writes to all partitions of a repartition topic, behind the records that it
-// covers.
-type Marker struct {
+// WatermarkRecord passes the watermark of a task to the readers of a repartition topic. The task writes it to all partitions,
+// behind the records that it covers.
+type WatermarkRecord struct {
 	Watermark
 	// Writer is the partition of the task, and Writers the number of tasks that write the topic.
 	Writer, Writers int32
 }
 
-// HeaderTime is the key of the last header of markers, and of records in repartition topics that carry a stamp or are
-// partial aggregates. A marker has neither key nor value. The value of the header is a kind and three varints:
+// HeaderTime is the key of the last header of watermark records, and of records in repartition topics that carry a stamp or are
+// partial aggregates. A watermark record has neither key nor value. The value of the header is a kind and three varints:
 //
-//	stamp   | 0, or 1 if created | Time minus the timestamp of the record | partition | offset  |
-//	marker  | 2, or 3 if busy    | Time                                   | writer    | writers |
-//	partial | 4                  | Time minus the timestamp of the record | records   | 0       |
+//	stamp     | 0, or 1 if created | Time minus the timestamp of the record | partition | offset  |
+//	watermark | 2, or 3 if busy    | Time                                   | writer    | writers |
+//	partial   | 4                  | Time minus the timestamp of the record | records   | 0       |
 const HeaderTime = "leat.time"
 
 const (
 	kindStamp byte = iota
 	kindCreated
-	kindMarker
-	kindBusyMarker
+	kindWatermark
+	kindBusyWatermark
 	kindPartial
 )
 
-// maxWriters limits the memory that a damaged marker can cost.
+// maxWriters limits the memory that a damaged watermark record can cost.
 const maxWriters = 1 << 20
 
 // AppendStamp appends the value of the header for a record with this timestamp.
@@ -96,25 +96,25 @@ func PartialOf(r *Record) int64 {
 	return 0
 }
 
-// Headers returns the headers of the record that is the marker.
-func (m Marker) Headers() []Header {
-	kind := kindMarker
+// Headers returns the headers that encode the watermark record.
+func (m WatermarkRecord) Headers() []Header {
+	kind := kindWatermark
 	if m.Busy {
-		kind = kindBusyMarker
+		kind = kindBusyWatermark
 	}
 	return []Header{{Key: HeaderTime, Value: appendTimeHeader(nil, kind, m.Time, int64(m.Writer), int64(m.Writers))}}
 }
 
-// MarkerOf returns the marker that a record of a repartition topic is, or false.
-func MarkerOf(r *Record) (Marker, bool) {
+// WatermarkRecordOf decodes a record of a repartition topic, and reports whether it is a watermark record.
+func WatermarkRecordOf(r *Record) (WatermarkRecord, bool) {
 	if r.Key != nil || r.Value != nil {
-		return Marker{}, false
+		return WatermarkRecord{}, false
 	}
 	kind, n, ok := parseTimeHeader(r)
-	if !ok || kind != kindMarker && kind != kindBusyMarker || n[1] < 0 || n[1] >= n[2] || n[2] > maxWriters {
-		return Marker{}, false
+	if !ok || kind != kindWatermark && kind != kindBusyWatermark || n[1] < 0 || n[1] >= n[2] || n[2] > maxWriters {
+		return WatermarkRecord{}, false
 	}
-	return Marker{Watermark{n[0], kind == kindBusyMarker}, int32(n[1]), int32(n[2])}, true
+	return WatermarkRecord{Watermark{n[0], kind == kindBusyWatermark}, int32(n[1]), int32(n[2])}, true
 }
 
 // HasTimeHeader reports whether the last header is [HeaderTime].

@@ -16,7 +16,7 @@ type Holder interface {
 	Holding() ([]string, error)
 }
 
-// HoldingText returns [Note.Holding] for the names of stores. It has a checksum of each, because a note must be short.
+// HoldingText returns [CommitMetadata.Holding] for the names of stores. It has a checksum of each, because commit metadata must be short.
 func HoldingText(stores []string) string {
 	sums := make([]string, len(stores))
 	for i, name := range stores {
@@ -25,8 +25,8 @@ func HoldingText(stores []string) string {
 	return strings.Join(sums, ",")
 }
 
-// Holds reports whether something waited in a store at the commit of the note.
-func (n Note) Holds(store string) bool {
+// Holds reports whether something waited in a store at this commit.
+func (n CommitMetadata) Holds(store string) bool {
 	return strings.Contains(n.Holding, HoldingText([]string{store}))
 }
 

@@ -90,7 +90,7 @@ func Latest(manifests [][]byte) (*plan.Manifest, error) {
 // offsets of such a group fit the state of the app, so no other program may move them.
 func IsApp(ctx context.Context, c *client.Client, group string) (bool, error) {
 	committed, err := c.CommittedSoFar(ctx, group, nil)
-	if err != nil || HasNotes(committed) {
+	if err != nil || HasCommitMetadata(committed) {
 		return err == nil, err
 	}
 	described, err := c.DescribeGroup(ctx, group)
@@ -110,10 +110,10 @@ func IsApp(ctx context.Context, c *client.Client, group string) (bool, error) {
 	return manifest != nil, err
 }
 
-// HasNotes reports whether a stream app has committed some of the offsets.
-func HasNotes(committed map[client.Partition]client.Offset) bool {
+// HasCommitMetadata reports whether a stream app has committed some of the offsets.
+func HasCommitMetadata(committed map[client.Partition]client.Offset) bool {
 	for _, o := range committed {
-		if plan.IsNote(o.Metadata) {
+		if plan.IsCommitMetadata(o.Metadata) {
 			return true
 		}
 	}

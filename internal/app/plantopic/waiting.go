@@ -116,7 +116,7 @@ func FirstWritten(ctx context.Context, c *client.Client, names []string, from ma
 // holds reports whether the last commit of a task says that something waits in a store.
 func holds(store *plan.ManifestStore, committed map[client.Partition]client.Offset) bool {
 	for p, o := range committed {
-		if slices.Contains(store.Sources, p.Topic) && plan.ParseNote(o.Metadata).Holds(store.Name) {
+		if slices.Contains(store.Sources, p.Topic) && plan.ParseCommitMetadata(o.Metadata).Holds(store.Name) {
 			return true
 		}
 	}
@@ -142,7 +142,7 @@ func hasUnread(ctx context.Context, c *client.Client, topic string, count int, c
 	}
 	for _, p := range partitions {
 		err := c.ReadRange(ctx, p, max(starts[p], committed[p].Offset), ends[p], true, func(r *plan.Record) error {
-			if _, isMarker := plan.MarkerOf(r); isMarker {
+			if _, isWatermark := plan.WatermarkRecordOf(r); isWatermark {
 				return nil
 			}
 			return errFound

@@ -61,7 +61,7 @@ func (c *Counter) firstWaiting(ctx context.Context, cl *client.Client) (id [16]b
 		return id, nil, err
 	}
 	offsets = make([]int64, len(partitions))
-	copy(offsets, r.progress.Offsets)
+	copy(offsets, r.redriven.Offsets)
 	for i, p := range partitions {
 		offsets[i] = max(offsets[i], starts[p])
 	}

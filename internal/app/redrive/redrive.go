@@ -133,22 +133,22 @@ type redrive struct {
 	client   *client.Client
 	options  Options
 	producer *client.Producer // nil for a dry run
-	progress progress
+	redriven redriven
 	targets  map[string]*client.ProducerTopic // by source topic
 	open     int                              // number of dead letters in the open transaction
 	handled  map[string]bool                  // see isCopy; nil until it is needed
 	report   Report
 }
 
-// progress is the progress of all redrives of a dead-letter topic. It is a record of the plan topic.
-type progress struct {
+// redriven says how far all redrives of a dead-letter topic have got. It is a record of the plan topic.
+type redriven struct {
 	// ID is the id of the topic. The offsets are invalid in another topic with the same name.
 	ID string `json:"id"`
 	// Offsets has the next offset to redrive for each partition.
 	Offsets []int64 `json:"offsets"`
 }
 
-func (r *redrive) progressKey() string { return r.report.App + "/redriven/" + r.report.Topic }
+func (r *redrive) redrivenKey() string { return r.report.App + "/redriven/" + r.report.Topic }
 
 func (r *redrive) run(ctx context.Context) error {
 	topics, err := r.client.Topics(ctx, r.report.Topic)
@@ -167,14 +167,14 @@ func (r *redrive) run(ctx context.Context) error {
 	if err := r.readProgress(ctx, fmt.Sprintf("%x", topics[r.report.Topic].ID)); err != nil {
 		return err
 	}
-	reached, err := eachLetter(ctx, r.client, r.report.Topic, slices.Clone(r.progress.Offsets), func(partition int32, letter *plan.Record) error {
+	reached, err := eachLetter(ctx, r.client, r.report.Topic, slices.Clone(r.redriven.Offsets), func(partition int32, letter *plan.Record) error {
 		if err := r.take(ctx, partition, letter); err != nil {
 			return err
 		}
-		for int(partition) >= len(r.progress.Offsets) { // the topic can get partitions at any time
-			r.progress.Offsets = append(r.progress.Offsets, 0)
+		for int(partition) >= len(r.redriven.Offsets) { // the topic can get partitions at any time
+			r.redriven.Offsets = append(r.redriven.Offsets, 0)
 		}
-		r.progress.Offsets[partition] = letter.Offset + 1
+		r.redriven.Offsets[partition] = letter.Offset + 1
 		if r.open < redriveBatch {
 			return nil
 		}
@@ -186,7 +186,7 @@ func (r *redrive) run(ctx context.Context) error {
 		}
 		return err
 	}
-	r.progress.Offsets = reached
+	r.redriven.Offsets = reached
 	return r.commit(ctx)
 }
 
@@ -214,11 +214,11 @@ func (r *redrive) openProducer(ctx context.Context) error {
 func (r *redrive) readProgress(ctx context.Context, id string) error {
 	planTopic := plan.ManifestTopicName(r.report.App)
 	_, err := eachLetter(ctx, r.client, planTopic, nil, func(_ int32, record *plan.Record) error {
-		if string(record.Key) != r.progressKey() || record.Value == nil {
+		if string(record.Key) != r.redrivenKey() || record.Value == nil {
 			return nil
 		}
-		r.progress = progress{}
-		if err := json.Unmarshal(record.Value, &r.progress); err != nil {
+		r.redriven = redriven{}
+		if err := json.Unmarshal(record.Value, &r.redriven); err != nil {
 			return fmt.Errorf("the progress of the last redrive, at offset %d of topic %q, is invalid: %w", record.Offset, planTopic, err)
 		}
 		return nil
@@ -226,8 +226,8 @@ func (r *redrive) readProgress(ctx context.Context, id string) error {
 	if errors.Is(err, client.ErrUnknownTopic) {
 		err = nil // a dry run for an app without a plan topic
 	}
-	if r.progress.ID != id {
-		r.progress = progress{ID: id}
+	if r.redriven.ID != id {
+		r.redriven = redriven{ID: id}
 	}
 	return err
 }
@@ -296,7 +296,7 @@ func (r *redrive) isCopy(ctx context.Context, about map[string][]byte) (bool, er
 		r.handled = map[string]bool{}
 		if _, err := eachLetter(ctx, r.client, r.report.Topic, nil, func(partition int32, letter *plan.Record) error {
 			_, about := plan.SplitLetter(letter.Headers)
-			if about[plan.HeaderID] != nil && int(partition) < len(r.progress.Offsets) && letter.Offset < r.progress.Offsets[partition] {
+			if about[plan.HeaderID] != nil && int(partition) < len(r.redriven.Offsets) && letter.Offset < r.redriven.Offsets[partition] {
 				r.handled[string(about[plan.HeaderID])] = true
 			}
 			return nil
@@ -361,7 +361,7 @@ func (r *redrive) commit(ctx context.Context) error {
 	if r.options.DryRun {
 		return nil
 	}
-	value, err := json.Marshal(r.progress)
+	value, err := json.Marshal(r.redriven)
 	if err != nil {
 		return err
 	}
@@ -372,7 +372,7 @@ func (r *redrive) commit(ctx context.Context) error {
 	if err := r.producer.Flush(ctx); err != nil { // without transactions, the letters come first
 		return err
 	}
-	if err := to.Append(0, r.options.Now().UnixMilli(), []byte(r.progressKey()), value, nil); err != nil {
+	if err := to.Append(0, r.options.Now().UnixMilli(), []byte(r.redrivenKey()), value, nil); err != nil {
 		return err
 	}
 	if err := r.producer.Flush(ctx); err != nil {

@@ -136,10 +136,10 @@ func (r Reader[K, V]) split(storeKey, stored []byte) (key []byte, timestamp int6
 }
 
 // Horizon returns the time, in milliseconds since the Unix epoch, before which a versioned store
-// knows only the latest versions. note is the value of VersionNote in the store, or nil.
-func (r Reader[K, V]) Horizon(note []byte) int64 {
-	if len(note) < TimestampSize {
+// knows only the latest versions. clock is the value of VersionClockKey in the store, or nil.
+func (r Reader[K, V]) Horizon(clock []byte) int64 {
+	if len(clock) < TimestampSize {
 		return 0
 	}
-	return int64(binary.BigEndian.Uint64(note)) - r.spec.Retention.Milliseconds()
+	return int64(binary.BigEndian.Uint64(clock)) - r.spec.Retention.Milliseconds()
 }

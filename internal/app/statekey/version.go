@@ -16,7 +16,7 @@ import (
 // So the versions of a key lie side by side, the keys in the order of their bytes and the
 // versions of each in the order of their times. Changelogs have the same keys, so that each
 // version outlives compaction until it is removed. A row whose key is none of this form is a
-// note of the operator that keeps the store, see VersionNote.
+// clock row of the operator that keeps the store, see VersionClockKey.
 
 const (
 	versionEnd     = 0x00
@@ -70,9 +70,9 @@ func VersionPrefix(versionKey []byte) (prefix []byte, ok bool) {
 	return versionKey[:split:split], true
 }
 
-// VersionNote is the key of the row in which the operator that keeps a versioned store notes
+// VersionClockKey is the key of the row in which the operator that keeps a versioned store records
 // its time. It is no version's, and lies before them all.
-func VersionNote() []byte { return []byte{versionEnd} }
+func VersionClockKey() []byte { return []byte{versionEnd} }
 
 // VersionAsOf finds the version of key that counts at time, the last one from then or before,
 // and calls fn with its time and its row's value, which is valid during the call only. found

@@ -19,10 +19,10 @@ type merge struct {
 	// inputs are the sources that the task reads, in the order in which they win ties. ordered has the indexes of those that
 	// are ordered.
 	inputs, ordered []int
-	// proof is the proof of order in use, and idleness the look whose idle partitions are skipped next. The task keeps each
+	// proof is the proof of order in use, and idleness the snapshot whose idle partitions are skipped next. The task keeps each
 	// until it has read far enough for it, because newer ones can always be further ahead.
 	proof, idleness plan.Progress
-	// skipped is Progress.Looks at the last time that idle partitions were skipped.
+	// skipped is Progress.Snapshots at the last time that idle partitions were skipped.
 	skipped int64
 	follows bool // the sub-topology needs progress
 	// awaited is the source for which the next ordered record has waited since a wall time, or -1.
@@ -130,9 +130,9 @@ func (t *Task) peek(source int) bool {
 	case len(head) == 0, q.rereads():
 		return false
 	case q.sorter != nil && !q.sorter.overdue:
-		q.turn = q.sorter.heap[0].place
+		q.turn = q.sorter.heap[0].turn
 	case q.source.Internal, q.source.Redrive:
-		q.turn = placeOf(&head[0])
+		q.turn = turnOf(&head[0])
 	case head[0].Offset < q.loaded:
 		q.turn.time = plan.NoTime
 	case !q.peeked:
@@ -234,7 +234,7 @@ func ofPartition[T any](t *Task, list []T, otherwise T) T {
 	return otherwise
 }
 
-// absorb reads the markers of a repartition topic, and the records that have to be sorted. It stops as soon as a record
+// absorb reads the watermark records of a repartition topic, and the records that have to be sorted. It stops as soon as a record
 // can run, so a task that waits for another source does not fill its memory.
 func (t *Task) absorb(q *queue) {
 	s := q.sorter
@@ -253,7 +253,7 @@ func (t *Task) absorb(q *queue) {
 		if s != nil && (s.overdue || r.Offset >= s.reread && s.earliest() < q.writers.Value().Time) {
 			return
 		}
-		if m, ok := plan.MarkerOf(r); ok {
+		if m, ok := plan.WatermarkRecordOf(r); ok {
 			q.writers.Grow(int(m.Writers))
 			q.writers.Set(int(m.Writer), m.Watermark)
 		} else if s == nil || !s.take(r) {
@@ -273,7 +273,7 @@ func (t *Task) nextRecords(source, limit int) []plan.Record {
 	records := q.head()
 	records = records[:min(limit, len(records))]
 	for n := 1; q.source.Internal && n < len(records); n++ {
-		if _, ok := plan.MarkerOf(&records[n]); ok {
+		if _, ok := plan.WatermarkRecordOf(&records[n]); ok {
 			records = records[:n]
 		}
 	}

@@ -7,37 +7,37 @@ import (
 
 // queue contains the waiting records of a source partition, one chunk at a time.
 type queue struct {
-	source     *plan.Source
-	topic      string
-	partition  int32
-	topicID    [16]byte // zero if it is not known
-	reads      bool
-	records    []plan.Record // belong to the owner, which does not change them until the queue is empty
-	at         int           // index of the next record
-	next       int64         // offset after the chunk; -1 before Begin
-	epoch      int32         // leader epoch of the chunk
-	committed  int64         // committed offset, or -1
-	begin      int64         // offset for Rewind: the committed one, or that of Begin
-	caughtUp   bool          // all records of the partition were added
-	calling    int64         // Calling of the committed note
-	holding    string        // Holding of the committed note
-	emptySince int64         // wall time at which the queue became empty
-	noted      string        // Input of the committed note
+	source         *plan.Source
+	topic          string
+	partition      int32
+	topicID        [16]byte // zero if it is not known
+	reads          bool
+	records        []plan.Record // belong to the owner, which does not change them until the queue is empty
+	at             int           // index of the next record
+	next           int64         // offset after the chunk; -1 before Begin
+	epoch          int32         // leader epoch of the chunk
+	committed      int64         // committed offset, or -1
+	begin          int64         // offset for Rewind: the committed one, or that of Begin
+	caughtUp       bool          // all records of the partition were added
+	calling        int64         // Calling in the last commit metadata
+	holding        string        // Holding in the last commit metadata
+	emptySince     int64         // wall time at which the queue became empty
+	committedInput string        // Input in the last commit metadata
 
-	// split is that of the present note, and notedSplit that of the committed one. While inherits is set, the queue has records of
+	// split is the present one, and committedSplit that of the last commit. While inherits is set, the queue has records of
 	// the parent partition, and next is an offset in that one. seeks is set when that has ended, see [Task.Reread].
-	split, notedSplit plan.Split
-	inherits, seeks   bool
+	split, committedSplit plan.Split
+	inherits, seeks       bool
 
-	// time is the time of an input topic. writers has the markers of a repartition topic, and sorter is set if that is ordered.
+	// time is the time of an input topic. writers has the watermarks of the writers of a repartition topic, and sorter is set if that is ordered.
 	time    watermark.PartitionTime
 	writers watermark.Minimum
 	sorter  *sorter
 	// loaded is the offset below which records are loaded first, or -1 until that is known. See plan.Source.LoadFirst.
 	loaded int64
-	// turn is the place of the next record, if peeked is set. promise is its partition time.
+	// turn is that of the next record, if peeked is set. promise is its partition time.
 	peeked  bool
-	turn    place
+	turn    turn
 	promise int64
 }
 
@@ -126,25 +126,25 @@ type Offset struct {
 	// Offset is the next offset to process, and LeaderEpoch the leader epoch of the record before it, or -1.
 	Offset      int64
 	LeaderEpoch int32
-	// Note is committed with the offset. [Task.Begin] gets it back. See [plan.Note].
-	Note string
+	// Metadata is committed with the offset. [Task.Begin] gets it back. See [plan.CommitMetadata].
+	Metadata string
 }
 
-// Offsets appends the offsets of the sources whose offset or note has changed since the last commit. If there are
-// none, for example after a timer, it appends the first one, because the commit needs a note.
+// Offsets appends the offsets of the sources whose offset or metadata has changed since the last commit. If there are
+// none, for example after a timer, it appends the first one, because the commit needs an offset to carry its metadata.
 func (t *Task) Offsets(dst []Offset) []Offset {
 	add := func(q *queue) {
-		note := plan.Note{
+		metadata := plan.CommitMetadata{
 			StreamTime: t.streamTime, OrderLag: t.streamTime - t.orderTime(), Commits: t.commits + 1, Topic: q.topicID,
-			Calling: t.calling, Holding: t.holding, Split: q.presentSplit(), Input: q.note(),
+			Calling: t.calling, Holding: t.holding, Split: q.presentSplit(), Input: q.inputText(),
 		}
-		dst = append(dst, Offset{Topic: q.topic, Offset: q.ownPosition(), LeaderEpoch: q.epoch, Note: note.String()})
+		dst = append(dst, Offset{Topic: q.topic, Offset: q.ownPosition(), LeaderEpoch: q.epoch, Metadata: metadata.String()})
 	}
 	before := len(dst)
 	for i := range t.queues {
 		q := &t.queues[i]
 		if q.reads && q.position() >= 0 && (q.ownPosition() != q.committed || q.calling != t.calling || q.holding != t.holding ||
-			q.notedSplit != q.presentSplit() || q.noted != q.note()) {
+			q.committedSplit != q.presentSplit() || q.committedInput != q.inputText()) {
 			add(q)
 		}
 	}

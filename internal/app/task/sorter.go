@@ -9,43 +9,43 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 )
 
-// place is the turn of a record among those of its queue: its stamp, and then its own offset.
-type place struct {
+// turn orders the records of a queue: by their stamps, and then by their own offsets.
+type turn struct {
 	time      int64
 	partition int32
 	origin    int64
 	offset    int64
 }
 
-func placeOf(r *plan.Record) place {
+func turnOf(r *plan.Record) turn {
 	s := plan.StampOf(r)
-	return place{s.Time, s.Partition, s.Offset, r.Offset}
+	return turn{s.Time, s.Partition, s.Offset, r.Offset}
 }
 
-func (p place) compare(q place) int {
+func (p turn) compare(q turn) int {
 	if p.time != q.time {
 		return cmp.Compare(p.time, q.time)
 	}
 	return cmp.Or(cmp.Compare(p.partition, q.partition), cmp.Compare(p.origin, q.origin), cmp.Compare(p.offset, q.offset))
 }
 
-// first is before the place of every record, and last after it.
+// first is before the turn of every record, and last after it.
 var (
-	first = place{time: math.MinInt64}
-	last  = place{time: math.MaxInt64}
+	first = turn{time: math.MinInt64}
+	last  = turn{time: math.MaxInt64}
 )
 
 // sorter has the records of a repartition topic that are read, but wait for their turn.
 //
 // It needs no store. The task commits the offset of the oldest waiting record, and with it two more values: how far it had
-// read, and the place of the last record that it has released. Records are released in the order of their places. So of the
-// records that were read, exactly those up to that place are processed, and the next run skips them:
+// read, and the turn of the last record that it has released. Records are released in the order of their turns. So of the
+// records that were read, exactly those up to that turn are processed, and the next run skips them:
 //
 //	offset   7    8    9    10   11
 //	time     50   20   60   30   40        released up to time 30, read up to offset 11
 //	         waits     waits     unread    the task commits offset 7, and skips 8 and 10 next time
 //
-// A record that arrives with an earlier place would break that rule. It is overdue: it never enters the sorter, and runs
+// A record that arrives with an earlier turn would break that rule. It is overdue: it never enters the sorter, and runs
 // before anything else is read.
 //
 // The same rule bounds the memory. If one writer is far ahead, the sorter forgets the later half of its records. When it has
@@ -55,15 +55,15 @@ type sorter struct {
 	// ring links the waiting records in the order of their offsets.
 	ring         waiting
 	bytes, limit int
-	// released is the place of the last released record, or first if no record waits.
-	released place
-	// reread is the offset up to which the records were read before. The markers are known that far, so nothing can be
+	// released is the turn of the last released record, or first if no record waits.
+	released turn
+	// reread is the offset up to which the records were read before. The watermarks are known that far, so nothing can be
 	// released until the task is there again.
 	reread int64
 	// overdue is set if the next record of the queue is overdue.
 	overdue bool
-	// The records from the place ceiling on are forgotten, or ceiling is last. forgotten is the oldest of their offsets.
-	ceiling   place
+	// The records from the turn ceiling on are forgotten, or ceiling is last. forgotten is the oldest of their offsets.
+	ceiling   turn
 	forgotten int64
 	// seeks is set until the owner has learned that it must read again, see [Task.Reread].
 	seeks bool
@@ -71,7 +71,7 @@ type sorter struct {
 
 // waiting is a copy of a record.
 type waiting struct {
-	place
+	turn
 	record       [1]plan.Record
 	size         int
 	older, newer *waiting
@@ -80,7 +80,7 @@ type waiting struct {
 // waitingOverhead is roughly the memory of a waiting record without its bytes.
 const waitingOverhead = 240
 
-func newSorter(limit int, released place, reread int64) *sorter {
+func newSorter(limit int, released turn, reread int64) *sorter {
 	s := &sorter{limit: limit, released: released, reread: reread, ceiling: last, forgotten: math.MaxInt64}
 	s.ring.older, s.ring.newer, s.ring.offset = &s.ring, &s.ring, math.MaxInt64
 	return s
@@ -97,12 +97,12 @@ func (s *sorter) earliest() int64 {
 	return s.ceiling.time
 }
 
-// passed reports whether it is too late for a place to wait. A table that is loaded first can be large, and has no turn to wait for.
-func (s *sorter) passed(p place) bool { return p.time == plan.NoTime || p.compare(s.released) <= 0 }
+// passed reports whether it is too late for a turn to wait. A table that is loaded first can be large, and has no turn to wait for.
+func (s *sorter) passed(p turn) bool { return p.time == plan.NoTime || p.compare(s.released) <= 0 }
 
 // take reads a record. It returns false if the record is overdue.
 func (s *sorter) take(r *plan.Record) bool {
-	switch p := placeOf(r); {
+	switch p := turnOf(r); {
 	case s.passed(p):
 		s.overdue = r.Offset >= s.reread // otherwise it is processed
 	case p.compare(s.ceiling) >= 0: // it is newer than those that are forgotten already
@@ -122,7 +122,7 @@ func (s *sorter) take(r *plan.Record) bool {
 func (s *sorter) release() {
 	w := heap.Pop(&s.heap).(*waiting)
 	s.unlink(w)
-	s.released = w.place
+	s.released = w.turn
 }
 
 func (s *sorter) unlink(w *waiting) {
@@ -131,9 +131,9 @@ func (s *sorter) unlink(w *waiting) {
 }
 
 func (s *sorter) forgetHalf() {
-	slices.SortFunc(s.heap, func(a, b *waiting) int { return a.compare(b.place) }) // a sorted list is a heap
+	slices.SortFunc(s.heap, func(a, b *waiting) int { return a.compare(b.turn) }) // a sorted list is a heap
 	half := len(s.heap) / 2
-	s.ceiling = s.heap[half].place
+	s.ceiling = s.heap[half].turn
 	for _, w := range s.heap[half:] {
 		s.forgotten = min(s.forgotten, w.offset)
 		s.unlink(w)
@@ -141,7 +141,7 @@ func (s *sorter) forgetHalf() {
 	s.heap = slices.Delete(s.heap, half, len(s.heap))
 }
 
-func copyOf(r *plan.Record, p place) *waiting {
+func copyOf(r *plan.Record, p turn) *waiting {
 	size := len(r.Key) + len(r.Value)
 	for _, h := range r.Headers {
 		size += len(h.Value)
@@ -154,7 +154,7 @@ func copyOf(r *plan.Record, p place) *waiting {
 		bytes = append(bytes, b...)
 		return slices.Clip(bytes[len(bytes)-len(b):])
 	}
-	w := &waiting{place: p, size: size + waitingOverhead, record: [1]plan.Record{*r}}
+	w := &waiting{turn: p, size: size + waitingOverhead, record: [1]plan.Record{*r}}
 	c := &w.record[0]
 	c.Key, c.Value, c.Headers = own(r.Key), own(r.Value), slices.Clone(r.Headers)
 	for i := range c.Headers {
@@ -167,7 +167,7 @@ func copyOf(r *plan.Record, p place) *waiting {
 type waitingHeap []*waiting
 
 func (h waitingHeap) Len() int           { return len(h) }
-func (h waitingHeap) Less(i, j int) bool { return h[i].compare(h[j].place) < 0 }
+func (h waitingHeap) Less(i, j int) bool { return h[i].compare(h[j].turn) < 0 }
 func (h waitingHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
 func (h *waitingHeap) Push(w any)        { *h = append(*h, w.(*waiting)) }
 

@@ -60,7 +60,7 @@ func (q *queue) ownPosition() int64 {
 	return q.position()
 }
 
-// presentSplit returns [plan.Note.Split] for a commit.
+// presentSplit returns [plan.CommitMetadata.Split] for a commit.
 func (q *queue) presentSplit() plan.Split {
 	split := q.split
 	if q.inherits {
@@ -73,7 +73,7 @@ func (q *queue) presentSplit() plan.Split {
 func (q *queue) hasInherited() bool { return q.inherits && q.position() >= q.split.End }
 
 // Split returns the [plan.Split] of the last commit of a source.
-func (t *Task) Split(source int) plan.Split { return t.queues[source].notedSplit }
+func (t *Task) Split(source int) plan.Split { return t.queues[source].committedSplit }
 
 // Reading returns the partition and the offset from which the owner must add the records of a source.
 func (t *Task) Reading(source int) (partition int32, offset int64) {
@@ -128,12 +128,12 @@ func (t *Task) skipMoved(source int, r plan.Record) {
 	t.skip(q, 1)
 }
 
-// Bequest is what the note of a committed offset leaves to the tasks that a rescale makes of its task.
+// Bequest is what the metadata of a committed offset leaves to the tasks that a rescale makes of its task.
 type Bequest struct{ q queue }
 
-// NewBequest reads the Input of a note. internal is set for a repartition topic.
+// NewBequest reads the Input of commit metadata. internal is set for a repartition topic.
 func NewBequest(input string, internal bool) *Bequest {
-	b := &Bequest{queue{source: &plan.Source{Topic: plan.Topic{Internal: internal}, Timed: internal}, noted: input}}
+	b := &Bequest{queue{source: &plan.Source{Topic: plan.Topic{Internal: internal}, Timed: internal}, committedInput: input}}
 	b.q.restore(0)
 	return b
 }
@@ -144,10 +144,10 @@ func (b *Bequest) Time() watermark.PartitionTime { return b.q.time }
 // Loaded returns the offset below which the records of an input partition are loaded first.
 func (b *Bequest) Loaded() int64 { return b.q.loaded }
 
-// ForAddedPartition returns the Input for the note of a new partition of an input topic. It begins at the time of the parent.
+// ForAddedPartition returns the Input for the commit metadata of a new partition of an input topic. It begins at the time of the parent.
 func (b *Bequest) ForAddedPartition() string {
 	q := queue{source: &plan.Source{LoadFirst: true}, time: watermark.PartitionTime{Time: b.q.time.Time, Jump: plan.NoTime}}
-	return q.note()
+	return q.inputText()
 }
 
 // Read returns the offset up to which the task had read a repartition topic, or 0 if it has no records that wait for their turn.
@@ -160,16 +160,16 @@ func (b *Bequest) Read() int64 {
 
 // Processed reports whether the task has processed a record of a repartition topic that is not before the committed offset.
 func (b *Bequest) Processed(r *plan.Record) bool {
-	return r.Offset < b.Read() && b.q.sorter.passed(placeOf(r))
+	return r.Offset < b.Read() && b.q.sorter.passed(turnOf(r))
 }
 
 // ForCopy returns the Input for a copy of the records that are not processed. It begins at an offset, and read is the end of the
 // copies of those before [Bequest.Read]. The watermark is ahead of these, so the task must see them all before it runs one.
 func (b *Bequest) ForCopy(begin, read int64) string {
-	if b.q.noted == "" {
+	if b.q.committedInput == "" {
 		return ""
 	}
 	q := b.q
 	q.next, q.sorter = begin, newSorter(0, first, read)
-	return q.note()
+	return q.inputText()
 }

@@ -124,8 +124,8 @@ type Task struct {
 	wake       int64                   // see WakesAt
 	blocked    int                     // number of operators that accept no input
 	calls      int                     // number of calls that have started and not finished
-	calling    int64                   // Note.Calling at the last flush
-	holding    string                  // Note.Holding at the last flush
+	calling    int64                   // CommitMetadata.Calling at the last flush
+	holding    string                  // CommitMetadata.Holding at the last flush
 	streaks    map[string]*plan.Streak // by operator, see plan.StreakContext
 	merge
 }
@@ -139,7 +139,7 @@ type sink struct {
 	partitions int32
 	sticky     int32
 	letters    bool           // it is a dead-letter topic
-	announced  plan.Watermark // in the last markers
+	announced  plan.Watermark // in the last watermark records
 }
 
 // New returns a task that has not started.
@@ -188,19 +188,19 @@ func (t *Task) ID() plan.TaskID { return t.cfg.ID }
 // Reads reports whether the topic of a source has the partition of the task.
 func (t *Task) Reads(source int) bool { return t.queues[source].reads }
 
-// Begin sets the offset at which a source begins. If committed is true, the offset comes from a commit, and note is its
-// note (see [Offset]). Otherwise the next commit includes the offset even without new records, so that the source does
+// Begin sets the offset at which a source begins. If committed is true, the offset comes from a commit, and metadata is
+// that of the commit (see [Offset]). Otherwise the next commit includes the offset even without new records, so that the source does
 // not begin elsewhere later.
-func (t *Task) Begin(source int, offset int64, committed bool, note string) {
+func (t *Task) Begin(source int, offset int64, committed bool, metadata string) {
 	q := &t.queues[source]
 	q.next, q.committed, q.begin, q.epoch = offset, offset, offset, -1
 	if !committed {
 		q.committed, t.dirty = -1, true
 	}
-	n := plan.ParseNote(note)
-	q.calling, t.dirty = n.Calling, t.dirty || n.Calling != 0 // a changed topology may have no calls that clear the note
-	q.noted, q.holding, t.holding = n.Input, n.Holding, cmp.Or(t.holding, n.Holding)
-	q.notedSplit = n.Split
+	n := plan.ParseCommitMetadata(metadata)
+	q.calling, t.dirty = n.Calling, t.dirty || n.Calling != 0 // a changed topology may have no calls that clear Calling
+	q.committedInput, q.holding, t.holding = n.Input, n.Holding, cmp.Or(t.holding, n.Holding)
+	q.committedSplit = n.Split
 	q.restore(t.cfg.SortBytes)
 	t.streamTime, t.commits = max(t.streamTime, n.StreamTime), max(t.commits, n.Commits)
 	t.latest = max(t.latest, n.StreamTime-n.OrderLag)
@@ -258,7 +258,7 @@ func (t *Task) Streaks() (streaks []plan.Streak) {
 // Dirty reports whether there is something to commit.
 func (t *Task) Dirty() bool { return t.dirty }
 
-// Process processes up to budget records and returns their number. That includes records that it only sorts, and markers,
+// Process processes up to budget records and returns their number. That includes records that it only sorts, and watermark records,
 // so 0 means that the task waits. It returns early if a queue is empty and the owner has to fill it, if Config.Interrupt is
 // set, if an operator blocks the input, and before the record of Isolate.
 func (t *Task) Process(budget int) (int, error) {
@@ -363,10 +363,10 @@ func (t *Task) Committed() error {
 	}
 	for i := range t.queues {
 		q := &t.queues[i]
-		q.committed, q.notedSplit = q.ownPosition(), q.presentSplit()
-		q.begin, q.calling, q.holding, q.noted = q.committed, t.calling, t.holding, q.note()
+		q.committed, q.committedSplit = q.ownPosition(), q.presentSplit()
+		q.begin, q.calling, q.holding, q.committedInput = q.committed, t.calling, t.holding, q.inputText()
 		if q.hasInherited() {
-			q.inherits, q.seeks, q.split, q.next, q.caughtUp = false, true, q.notedSplit, q.begin, false
+			q.inherits, q.seeks, q.split, q.next, q.caughtUp = false, true, q.committedSplit, q.begin, false
 			t.wake = 0 // the owner has to fetch the other partition now
 		}
 	}

@@ -59,7 +59,7 @@ func (q *queue) watermark() plan.Watermark {
 	return w
 }
 
-// announce writes markers to the repartition topics whose watermark has changed. It follows a flush.
+// announce writes watermark records to the repartition topics whose watermark has changed. It follows a flush.
 func (t *Task) announce() error {
 	for i := range t.sinks {
 		s, feeds := &t.sinks[i], t.cfg.Sub.Sinks[i].Feeds
@@ -67,7 +67,7 @@ func (t *Task) announce() error {
 			continue
 		}
 		s.announced = t.processor.Watermark(i)
-		m := plan.Marker{Watermark: s.announced, Writer: t.cfg.ID.Partition}
+		m := plan.WatermarkRecord{Watermark: s.announced, Writer: t.cfg.ID.Partition}
 		for _, source := range feeds {
 			m.Writers = max(m.Writers, t.cfg.Partitions[source])
 		}
@@ -88,7 +88,7 @@ func (t *Task) followProgress() {
 	}
 	p := t.cfg.Progress()
 	for _, i := range t.inputs {
-		if q := &t.queues[i]; q.loaded < 0 && p.Looks > 0 {
+		if q := &t.queues[i]; q.loaded < 0 && p.Snapshots > 0 {
 			if q.loaded = ofPartition(t, p.Inputs[i].Ends, -1); q.loaded >= 0 {
 				t.dirty, t.taken = true, t.taken+1
 			}
@@ -97,19 +97,19 @@ func (t *Task) followProgress() {
 	if !t.isDue(&t.proof) || !slices.ContainsFunc(t.ordered, func(i int) bool { return !t.hasNeeded(&p, i) }) {
 		t.proof = p
 	}
-	if p.Looks < t.skipped+2 { // the look after skipped may have begun before the watermarks were remembered
+	if p.Snapshots < t.skipped+2 { // the snapshot after skipped may have begun before the watermarks were remembered
 		return
 	}
-	if t.idleness.Looks == 0 || t.hasIdleWriters(&p) {
+	if t.idleness.Snapshots == 0 || t.hasIdleWriters(&p) {
 		t.idleness = p
 	}
 	if t.hasIdleWriters(&t.idleness) {
 		t.skipIdle(t.idleness.Inputs)
-		t.idleness, t.skipped = plan.Progress{}, p.Looks
+		t.idleness, t.skipped = plan.Progress{}, p.Snapshots
 	}
 }
 
-// hasIdleWriters reports whether the task has read all records of the writers that were idle at a look.
+// hasIdleWriters reports whether the task has read all records of the writers that were idle at a snapshot.
 func (t *Task) hasIdleWriters(p *plan.Progress) bool {
 	return !slices.ContainsFunc(t.inputs, func(i int) bool {
 		return slices.Contains(p.Inputs[i].IdleWriters, true) && t.queues[i].read() < ofPartition(t, p.Inputs[i].Ends, 0)
@@ -130,17 +130,17 @@ func (t *Task) skipIdle(inputs []plan.InputProgress) {
 	}
 }
 
-// maxNoteBytes keeps a note below the 4096 bytes that brokers accept by default. It has room for about 500 writers.
-const maxNoteBytes = 2400
+// maxInputBytes keeps the commit metadata below the 4096 bytes that brokers accept by default. It has room for about 500 writers.
+const maxInputBytes = 2400
 
-// note returns [plan.Note.Input]: varints in base64.
+// inputText returns [plan.CommitMetadata.Input]: varints in base64.
 //
 //	input topic        | partition time | jump | end of the records that are loaded first |
-//	repartition topic  | watermark | offset to read again | place of the last released record (4) | writer | ... |
+//	repartition topic  | watermark | offset to read again | turn of the last released record (4) | writer | ... |
 //
 // A writer is twice the distance of its time from the watermark, plus 1 if it is busy. If there are too many writers, the
-// note has none. After a restart the watermark then waits until each has written another marker or is idle.
-func (q *queue) note() string {
+// text has none. After a restart the watermark then waits until each has written another watermark record or is idle.
+func (q *queue) inputText() string {
 	var b []byte
 	add := func(numbers ...int64) {
 		for _, n := range numbers {
@@ -151,7 +151,7 @@ func (q *queue) note() string {
 	case !q.source.Internal && q.loaded >= 0 && (q.time != watermark.NoRecords || q.source.LoadFirst):
 		add(q.time.Time, q.time.Jump, q.loaded)
 	case q.source.Internal && q.source.Timed, q.sorter != nil:
-		least, reread, released := q.writers.Value().Time, int64(0), place{}
+		least, reread, released := q.writers.Value().Time, int64(0), turn{}
 		if s := q.sorter; s != nil && q.position() < max(s.reread, q.read()) {
 			reread, released = max(s.reread, q.read()), s.released
 		}
@@ -164,22 +164,22 @@ func (q *queue) note() string {
 			}
 			add(n)
 		}
-		if len(b) > maxNoteBytes {
+		if len(b) > maxInputBytes {
 			b = b[:fixed]
 		}
 	}
 	return base64.RawURLEncoding.EncodeToString(b)
 }
 
-// restore returns the time of a queue to that of its committed note.
+// restore returns the time of a queue to that of its last commit.
 func (q *queue) restore(sortBytes int) {
 	var n []int64
-	b, _ := base64.RawURLEncoding.DecodeString(q.noted) // a note of another program counts as none
+	b, _ := base64.RawURLEncoding.DecodeString(q.committedInput) // metadata of another program counts as none
 	for number, size := binary.Varint(b); size > 0; number, size = binary.Varint(b) {
 		n, b = append(n, number), b[size:]
 	}
 	q.time, q.writers, q.sorter, q.peeked, q.loaded = watermark.NoRecords, watermark.NewMinimum(plan.NoTime, 0), nil, false, 0
-	if q.split, q.inherits, q.seeks = q.notedSplit, q.notedSplit.Inherits(q.partition), false; q.inherits {
+	if q.split, q.inherits, q.seeks = q.committedSplit, q.committedSplit.Inherits(q.partition), false; q.inherits {
 		q.next = q.split.Next
 	}
 	released, reread := first, int64(0)
@@ -190,7 +190,7 @@ func (q *queue) restore(sortBytes int) {
 		q.loaded = -1
 	case q.source.Internal && len(n) >= 6:
 		if reread = n[1]; reread > 0 {
-			released = place{n[2], int32(n[3]), n[4], n[5]}
+			released = turn{n[2], int32(n[3]), n[4], n[5]}
 		}
 		q.writers = watermark.NewMinimum(n[0], len(n[6:]))
 		for writer, w := range n[6:] {

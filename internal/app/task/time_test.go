@@ -212,7 +212,7 @@ func TestLoadFirst(t *testing.T) {
 		w.send(event{Topic: "rows", Value: "k/changed", At: 600})
 		w.send(event{Topic: "events", Value: "k/2", At: 20})
 		w.send(event{Topic: "events", Value: "k/3", At: 700})
-		w.look()
+		w.poll()
 		for _, p := range w.tasks {
 			w.start(p)
 		}
@@ -260,12 +260,12 @@ func TestResultsOfTheClockAreNotLate(t *testing.T) {
 	w.expect([]string{"all 0 2"})
 }
 
-// Users do not see the stamps of repartition topics, and their own headers are never taken for stamps or markers.
+// Users do not see the stamps of repartition topics, and their own headers are never taken for stamps or watermark records.
 func TestHeadersPassARepartition(t *testing.T) {
 	top := topology.New()
 	top.From(topic("events")).Repartition("plain").Repartition("sorted").Distinct("seen", ms).Repartition("last").To(topic("out"))
 	w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))
-	headers := plan.Marker{Watermark: plan.Watermark{Time: 5}, Writers: 1}.Headers()
+	headers := plan.WatermarkRecord{Watermark: plan.Watermark{Time: 5}, Writers: 1}.Headers()
 	w.write(partition{"events", 0}, plan.Record{Timestamp: 1, Headers: headers})
 	w.write(partition{"events", 0}, plan.Record{Timestamp: 1})
 	w.settle(time.Second)

@@ -78,7 +78,7 @@ func (w *world) runInterrupted(p *process) (got []string) {
 	w.interrupt.Store(true)
 	for round := 0; !slices.Contains(got, "end") && round < 2000; round++ {
 		w.now += 20
-		w.look()
+		w.poll()
 		for source := range p.next {
 			w.fetch(p, source, 10)
 		}
@@ -102,7 +102,7 @@ func (w *world) runInterrupted(p *process) (got []string) {
 }
 
 // Timers that the watermark has passed are work in progress, although all offsets are committed.
-func TestUnfinishedBurstIsInTheNote(t *testing.T) {
+func TestUnfinishedBurstIsInTheCommitMetadata(t *testing.T) {
 	top := topology.New()
 	events := top.From(topic("events")).Filter(func(v string) bool { return v != "end" })
 	remind(events.Repartition("again")).To(topic("out"))
@@ -119,7 +119,7 @@ func TestUnfinishedBurstIsInTheNote(t *testing.T) {
 	w.interrupt.Store(true)
 	busy := func() (found bool) {
 		for _, o := range w.committed {
-			found = found || plan.ParseNote(o.Note).Calling != 0
+			found = found || plan.ParseCommitMetadata(o.Metadata).Calling != 0
 		}
 		return found
 	}
@@ -130,7 +130,7 @@ func TestUnfinishedBurstIsInTheNote(t *testing.T) {
 			w.commit(p)
 		}
 		if fired = len(w.values("out")); fired > 0 && fired < 60 && !busy() || round > 100 {
-			t.Fatalf("%d timers have fired after %d rounds, and the notes report work: %v", fired, round, busy())
+			t.Fatalf("%d timers have fired after %d rounds, and the commits report work: %v", fired, round, busy())
 		}
 	}
 }

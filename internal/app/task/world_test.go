@@ -131,7 +131,7 @@ func (w *world) start(p *process) {
 	check(w.t, err)
 	for i, s := range p.sub.Sources {
 		o, found := w.committed[partition{s.FullName(app), p.id.Partition}]
-		p.Begin(i, o.Offset, found, o.Note)
+		p.Begin(i, o.Offset, found, o.Metadata)
 		p.next[i] = o.Offset
 	}
 	check(w.t, p.Start(false))
@@ -193,7 +193,7 @@ func (w *world) step() {
 	p := w.tasks[w.IntN(len(w.tasks))]
 	switch n := w.IntN(100); {
 	case n < 8:
-		w.look()
+		w.poll()
 	case w.IntN(p.slowness) > 0:
 	case n < 9:
 		w.start(p)
@@ -250,13 +250,13 @@ func (w *world) commit(p *process) {
 	check(w.t, p.Committed())
 }
 
-func (w *world) look() {
+func (w *world) poll() {
 	for sub, tracker := range w.trackers {
 		look := &watermark.Look{Began: w.now, Ended: w.now, Topics: map[string][]watermark.Partition{}}
 		for _, topic := range tracker.Topics() {
 			for n := range w.layout.Partitions[topic] {
 				o := w.committed[partition{topic, n}]
-				look.Add(topic, o.Offset, o.Note, int64(len(w.log[partition{topic, n}])))
+				look.Add(topic, o.Offset, o.Metadata, int64(len(w.log[partition{topic, n}])))
 			}
 		}
 		w.progress[sub] = tracker.Observe(look)
@@ -267,7 +267,7 @@ func (w *world) look() {
 func (w *world) settle(d time.Duration, stuck ...*process) {
 	for end, quiet := w.now+d.Milliseconds(), 0; w.now < end || quiet < 6; quiet++ {
 		w.now += max(50, (end-w.now)/16)
-		w.look()
+		w.poll()
 		for _, p := range w.tasks {
 			if slices.Contains(stuck, p) {
 				continue

@@ -35,10 +35,10 @@
 //  2. The watermark of an operator is the [Minimum] over its inputs. What it passes on is held back by what it can
 //     still emit: cached updates, open windows, waiting records and calls.
 //  3. At each commit, behind its records, a task writes the watermark of a repartition to all partitions of the topic,
-//     as a [plan.Marker]. The reader takes the minimum over all writers. A writer is a task, and not a process, so nothing
+//     as a [plan.WatermarkRecord]. The reader takes the minimum over all writers. A writer is a task, and not a process, so nothing
 //     changes when a task moves.
 //
-// A task commits partition times and markers in the note of its offsets. They are exactly as far as its state.
+// A task commits partition times and the watermarks of its writers in the metadata of its offsets. So they always match its state.
 //
 // # Order
 //
@@ -67,7 +67,7 @@
 //     the first task to commit therefore cannot close the windows of the other three.
 //
 // A task whose input is idle is not idle yet itself. It may still have to move its own watermark past an idle partition, and
-// that closes windows. It may do so much later than its readers, for example if its process has just started. So its markers
+// that closes windows. It may do so much later than its readers, for example if its process has just started. So its watermark records
 // say that it is busy until its watermark has reached the greatest time of its inputs, and readers wait for a busy writer.
 // An ordered task does so only if results can be waiting in windows or timers, see [plan.Source.Held]. Otherwise each
 // quiet partition would delay a join by the idle time.

@@ -22,14 +22,14 @@ type Look struct {
 }
 
 // Add adds the next partition of a topic. note is the metadata of its committed offset.
-func (l *Look) Add(topic string, committed int64, note string, end int64) {
-	calling := plan.ParseNote(note).UnfinishedSince(int32(len(l.Topics[topic])))
+func (l *Look) Add(topic string, committed int64, metadata string, end int64) {
+	calling := plan.ParseCommitMetadata(metadata).UnfinishedSince(int32(len(l.Topics[topic])))
 	l.Topics[topic] = append(l.Topics[topic], Partition{Committed: committed, Calling: calling, End: end})
 }
 
 // Partition is a partition in a [Look].
 type Partition struct {
-	// Committed is the offset that the app has committed, or 0. Calling is [plan.Note.UnfinishedSince].
+	// Committed is the offset that the app has committed, or 0. Calling is [plan.CommitMetadata.UnfinishedSince].
 	Committed, Calling int64
 	// End is the end of the log, including the records of open transactions.
 	End int64
@@ -138,7 +138,7 @@ func (t *Tracker) Observe(look *Look) plan.Progress {
 			}
 		}
 	}
-	t.progress.Looks++
+	t.progress.Snapshots++
 	t.progress.Inputs = inputs
 	return t.progress
 }

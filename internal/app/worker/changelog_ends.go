@@ -19,14 +19,14 @@ import (
 // changelog. The former leader does not know that it was replaced, and answers with an end from before the commit. The task
 // would continue at the offsets of that commit, but without its state.
 //
-// So the note of each commit has the offsets after the last changelog records, and a task does not open its stores while the
+// So the metadata of each commit has the offsets after the last changelog records, and a task does not open its stores while the
 // cluster reports earlier ends. It asks again, and its client soon learns of the new leader. If the end stays too early,
 // the changelog has really lost committed records, for example in an unclean election.
 
 // formerLeaderTimeout is for how long a task asks for the end of a changelog before it considers the missing records lost.
 const formerLeaderTimeout = time.Minute
 
-// changelogEnds returns the ends for the note of a commit. The producer must have been flushed.
+// changelogEnds returns the ends for the metadata of a commit. The producer must have been flushed.
 func (t *Task) changelogEnds() (ends plan.ChangelogEnds) {
 	for i, s := range t.Stores {
 		if end := s.End(); end > 0 {
@@ -37,15 +37,15 @@ func (t *Task) changelogEnds() (ends plan.ChangelogEnds) {
 	return ends
 }
 
-// committedEnds returns the ends in the newest note of a task.
+// committedEnds returns the ends in the newest commit metadata of a task.
 func committedEnds(sources []client.Partition, positions map[client.Partition]Position) (ends plan.ChangelogEnds) {
 	if mutant.Is(mutant.RestoreTrustsEnd) {
 		return ""
 	}
 	newest := int64(-1)
 	for _, p := range sources {
-		if note := plan.ParseNote(positions[p].Note); note.Changelogs != "" && note.Commits > newest {
-			newest, ends = note.Commits, note.Changelogs
+		if metadata := plan.ParseCommitMetadata(positions[p].Metadata); metadata.Changelogs != "" && metadata.Commits > newest {
+			newest, ends = metadata.Commits, metadata.Changelogs
 		}
 	}
 	return ends

@@ -106,9 +106,9 @@ func (w *Worker) publish(ctx context.Context, tasks []*Task) (map[client.Partiti
 	for _, t := range tasks {
 		for i, o := range t.Operators.Offsets(nil) {
 			if i == 0 {
-				o.Note = t.changelogEnds().AddTo(o.Note)
+				o.Metadata = t.changelogEnds().AddTo(o.Metadata)
 			}
-			offsets[client.Partition{Topic: o.Topic, Partition: t.ID.Partition}] = client.Offset{Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: o.Note}
+			offsets[client.Partition{Topic: o.Topic, Partition: t.ID.Partition}] = client.Offset{Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: o.Metadata}
 		}
 	}
 	if err := w.producer.CommitOffsets(ctx, offsets); err != nil || !w.cfg.ExactlyOnce {

@@ -77,9 +77,9 @@ type Position struct {
 	// Topic is the id of the topic in which Offset is valid, or zero if it is not known.
 	Topic  [16]byte
 	Offset int64
-	// Committed reports whether the offset comes from a commit. Then Note is its metadata, see [plan.Note].
+	// Committed reports whether the offset comes from a commit. Then Metadata is that of the commit, see [plan.CommitMetadata].
 	Committed bool
-	Note      string
+	Metadata  string
 }
 
 // Disk reports whether stores have space.
@@ -150,7 +150,7 @@ type CompactFeed interface {
 	Release()
 }
 
-// Chunk is a part of a partition. It has no records if it covers only markers or aborted transactions.
+// Chunk is a part of a partition. It has no records if it covers only transaction markers or aborted transactions.
 type Chunk struct {
 	Records []plan.Record
 	// Next is the offset after the chunk, and LeaderEpoch the epoch of its last batch, or -1.

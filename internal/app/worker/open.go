@@ -205,7 +205,7 @@ func (t *Task) create() (err error) {
 	t.Stores, t.phase = t.found.stores, restoring
 	for i, p := range t.Sources {
 		if at := t.found.positions[p]; t.Operators.Reads(i) {
-			t.Operators.Begin(i, at.Offset, at.Committed, at.Note)
+			t.Operators.Begin(i, at.Offset, at.Committed, at.Metadata)
 		}
 	}
 	for i := range t.Stores {

@@ -17,7 +17,7 @@ type Offset struct {
 	Offset int64
 	// LeaderEpoch is the epoch of the last processed record, or -1.
 	LeaderEpoch int32
-	// Metadata is an arbitrary note.
+	// Metadata is any text that the committer wants to get back.
 	Metadata string
 }
 

@@ -170,9 +170,9 @@ func TestRestoreSkipsExpiredWindows(t *testing.T) {
 		records = append(records, record.Record{Offset: 100 + i, Timestamp: i * 1000, Key: logged, Value: []byte("v")})
 	}
 	late, _ := statekey.ChangelogKey(nil, state.Window, statekey.WindowKey(nil, 1000, []byte("late")))
-	note, _ := statekey.ChangelogKey(nil, state.Window, statekey.WindowKey(nil, -1, nil))
-	records = append(records, record.Record{Offset: 200, Timestamp: 99_000, Key: note, Value: []byte("v")},
-		record.Record{Offset: 201, Timestamp: 500_000, Key: late, Value: []byte("v")}) // only notes move the time
+	clock, _ := statekey.ChangelogKey(nil, state.Window, statekey.WindowKey(nil, -1, nil))
+	records = append(records, record.Record{Offset: 200, Timestamp: 99_000, Key: clock, Value: []byte("v")},
+		record.Record{Offset: 201, Timestamp: 500_000, Key: late, Value: []byte("v")}) // only metadata rows move the time
 	must(t, r.Add(records[:50], 150, 4))
 	if r.Next() != 150 || r.Done() {
 		t.Errorf("next offset %d, done: %v", r.Next(), r.Done())
@@ -182,7 +182,7 @@ func TestRestoreSkipsExpiredWindows(t *testing.T) {
 		t.Errorf("not done at offset %d", r.Next())
 	}
 	must(t, r.Finish(context.Background()))
-	if len(e.Model) != 12 { // the note, and starts 89 s to 99 s
+	if len(e.Model) != 12 { // the clock row, and starts 89 s to 99 s
 		t.Errorf("%d windows are left", len(e.Model))
 	}
 	if got, _ := e.Position(); got != (state.Position{Offset: 205, LeaderEpoch: 4}) {
@@ -190,7 +190,7 @@ func TestRestoreSkipsExpiredWindows(t *testing.T) {
 	}
 	// A standby goes on.
 	r.end = 206
-	must(t, r.Add([]record.Record{{Offset: 205, Timestamp: 100_000, Key: note, Value: []byte("v")}}, 206, 5))
+	must(t, r.Add([]record.Record{{Offset: 205, Timestamp: 100_000, Key: clock, Value: []byte("v")}}, 206, 5))
 	must(t, r.Finish(context.Background()))
 	if got, _ := e.Position(); got.Offset != 206 || len(e.Model) != 11 {
 		t.Errorf("position %v, %d windows", got, len(e.Model))

@@ -165,7 +165,7 @@ func (m *machine) open(t *rapid.T) {
 
 func (m *machine) drawKey(t *rapid.T) []byte {
 	key := []byte(rapid.StringMatching(`[ab]{0,2}`).Draw(t, "key"))
-	if m.spec.Kind.Expires() && rapid.IntRange(0, 5).Draw(t, "note") == 0 { // as operators keep
+	if m.spec.Kind.Expires() && rapid.IntRange(0, 5).Draw(t, "metadata row") == 0 { // as operators keep
 		if m.spec.Kind == state.Window {
 			return statekey.WindowKey(nil, -1, key)
 		}
@@ -204,11 +204,11 @@ func (m *machine) expire(t *rapid.T) {
 	if !m.spec.Kind.Expires() || m.pending <= retention {
 		return
 	}
-	mark := statekey.SessionKey(nil, -1, -1, []byte("mark")) // a note in both kinds of stores
-	if err := m.store.Put(mark, []byte("time"), m.pending); err != nil {
+	clockRow := statekey.SessionKey(nil, -1, -1, []byte("clock")) // a metadata row in both kinds of stores
+	if err := m.store.Put(clockRow, []byte("time"), m.pending); err != nil {
 		t.Fatal(err)
 	}
-	m.seen[string(mark)] = "time"
+	m.seen[string(clockRow)] = "time"
 	bound := statekey.WindowKey(nil, m.pending-retention, nil)
 	if err := m.store.DeleteBefore(bound); err != nil {
 		t.Fatal(err)

@@ -19,11 +19,11 @@ type expired struct {
 	floor    int64 // rows before this time have expired
 	position int64 // offset of the last commit
 	spans    []span
-	dead     int64 // all rows before this offset have expired, except notes
+	dead     int64 // all rows before this offset have expired, except metadata rows
 
-	// Rows before time zero never expire, because operators keep notes there. notes has a lower
+	// Rows before time zero never expire, because operators keep metadata rows there. metadata has a lower
 	// bound for the offset of the last record of each.
-	notes map[string]int64
+	metadata map[string]int64
 
 	// These describe uncommitted writes.
 	written   map[string]struct{}
@@ -37,23 +37,23 @@ type span struct{ end, latest, limit int64 }
 const spansKept = 16
 
 func newExpired(retention int64) *expired {
-	return &expired{step: max(1, retention/spansKept), latest: -1, notes: make(map[string]int64), written: make(map[string]struct{})}
+	return &expired{step: max(1, retention/spansKept), latest: -1, metadata: make(map[string]int64), written: make(map[string]struct{})}
 }
 
-// firstNote is the lowest key of a note. Notes follow all other rows.
-var firstNote = statekey.WindowKey(nil, math.MinInt64, nil)
+// firstMetadataKey is the lowest key of a metadata row. These rows follow all others.
+var firstMetadataKey = statekey.WindowKey(nil, math.MinInt64, nil)
 
 // begin initializes the state for a store at an offset.
 func (e *expired) begin(rows state.Reader, offset int64) error {
 	e.position = offset
-	err := rows.Scan(firstNote, nil, false, func(key, _ []byte) bool {
-		e.notes[string(key)] = 0
+	err := rows.Scan(firstMetadataKey, nil, false, func(key, _ []byte) bool {
+		e.metadata[string(key)] = 0
 		return true
 	})
 	if err != nil {
 		return err
 	}
-	err = rows.Scan(nil, firstNote, true, func(key, _ []byte) bool {
+	err = rows.Scan(nil, firstMetadataKey, true, func(key, _ []byte) bool {
 		e.latest, _, _ = statekey.SplitWindowKey(key)
 		return false
 	})
@@ -76,7 +76,7 @@ func (e *expired) wrote(key []byte) {
 // committed is called when everything written so far is before offset.
 func (e *expired) committed(offset int64) {
 	for key := range e.written {
-		e.notes[key] = e.position
+		e.metadata[key] = e.position
 	}
 	clear(e.written)
 	e.floor = max(e.floor, e.nextFloor)
@@ -104,7 +104,7 @@ func (e *expired) before() int64 {
 		e.spans = e.spans[1:]
 	}
 	dead := e.dead
-	for _, at := range e.notes {
+	for _, at := range e.metadata {
 		dead = min(dead, at)
 	}
 	return dead

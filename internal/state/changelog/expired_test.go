@@ -9,20 +9,20 @@ import (
 )
 
 // A windowed store that goes on for long leaves little more than a retention in its changelog, also
-// after restarts, though its mark is in each commit.
+// after restarts, though its clock row is in each commit.
 func TestExpiredBeginningOfAChangelogCanBeDeleted(t *testing.T) {
 	spec := state.Spec{Name: "w", Kind: state.Window, WindowSize: time.Second, Retention: time.Minute}
 	e, log := newCrashEngine(), topic{}
-	mark := statekey.WindowKey(nil, -1, nil)
+	clockRow := statekey.WindowKey(nil, -1, nil)
 	now, last := int64(0), int64(0)
 	for restart := range 3 {
 		l, err := newLogged(loggedConfig{Spec: spec, Engine: e, Append: log.append})
 		must(t, err)
 		must(t, l.begin(log.end))
-		for range 1000 { // one window and one offset each second, and the mark
+		for range 1000 { // one window and one offset each second, and the clock row
 			now += 1000
 			must(t, l.Put(statekey.WindowKey(nil, now, []byte("k")), []byte("v"), now))
-			must(t, l.Put(mark, []byte("m"), now))
+			must(t, l.Put(clockRow, []byte("m"), now))
 			must(t, l.DeleteBefore(statekey.WindowKey(nil, max(0, now-60_000), nil)))
 			log.commit(false)
 			must(t, l.Commit())

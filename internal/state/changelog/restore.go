@@ -68,7 +68,7 @@ type restorer struct {
 	epoch     int32
 	records   int64
 
-	newest int64 // highest timestamp of a note
+	newest int64 // highest timestamp of a metadata row
 	batch  state.Batch
 	key    []byte
 }
@@ -155,7 +155,7 @@ func (r *restorer) add(record *Record) error {
 	}
 	r.records++
 	if r.spec.Kind.Expires() {
-		// Rows before time zero are notes of operators, not windows. The keys of windows and
+		// Rows before time zero are metadata rows of operators, not windows. The keys of windows and
 		// sessions begin with the time that counts.
 		switch start, _, _ := statekey.SplitWindowKey(r.key); {
 		case start < 0:

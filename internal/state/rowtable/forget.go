@@ -4,7 +4,7 @@ import "bytes"
 
 // A deletion stays in the table, because it must hide an older row in the store below. If the store has no such row, the
 // table can forget the key at once, and scans need not skip it. An earlier segment may have been saved with the key, so
-// the table appends a note, which makes [Table.Restore] forget it again.
+// the table appends an entry, which makes [Table.Restore] forget it again.
 
 // Forget removes a key from the table, without recording a deletion.
 func (t *Table) Forget(key []byte) {

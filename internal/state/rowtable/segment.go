@@ -17,7 +17,7 @@ const SegmentBytes = 1 << offsetBits
 const (
 	flagDeleted  = 1 << iota
 	flagReplaced // the entry is not, or no longer, the latest row of a key
-	// These mark the notes of Forget and ForgetBefore, which also have flagReplaced.
+	// These mark the entries of Forget and ForgetBefore, which also have flagReplaced.
 	flagForget
 	flagForgetBefore
 )

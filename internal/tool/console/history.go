@@ -18,8 +18,8 @@ const (
 	maxPoints   = 120
 )
 
-// progress contains the offsets from which rates are computed.
-type progress struct {
+// offsetSample contains the offsets from which rates are computed.
+type offsetSample struct {
 	at        time.Time
 	ends      map[client.Partition]int64
 	committed map[string]map[client.Partition]client.Offset
@@ -28,7 +28,7 @@ type progress struct {
 // history is what a session keeps of earlier snapshots. It is safe for concurrent use.
 type history struct {
 	mu                sync.Mutex
-	recent            []progress
+	recent            []offsetSample
 	written, consumed []point
 	lag               map[string][]point
 	apps              map[string]appHistory
@@ -41,8 +41,8 @@ type appHistory struct {
 	Watermark []point `json:"watermark_age_history"`
 }
 
-// base notes the present progress, and returns the earlier ones to compare it with.
-func (h *history) base(now progress) []progress {
+// base stores the present sample, and returns the earlier ones to compare it with.
+func (h *history) base(now offsetSample) []offsetSample {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for len(h.recent) > 1 && now.at.Sub(h.recent[1].at) >= rateSpan {

@@ -88,11 +88,11 @@ func TestReasonsForLag(t *testing.T) {
 
 func TestOneStuckPartitionMakesABusyGroupLag(t *testing.T) {
 	busy, stuck := client.Partition{Topic: "t"}, client.Partition{Topic: "t", Partition: 1}
-	at := func(second int64) progress {
-		return progress{time.Unix(second, 0), map[client.Partition]int64{busy: 1000 * second, stuck: 2000},
+	at := func(second int64) offsetSample {
+		return offsetSample{time.Unix(second, 0), map[client.Partition]int64{busy: 1000 * second, stuck: 2000},
 			map[string]map[client.Partition]client.Offset{"g": {busy: {Offset: 900 * second}, stuck: {Offset: 7}}}}
 	}
-	s := snapshot{progress: at(30), before: []progress{at(10)}, groups: []groupRow{{Name: "g"}}}
+	s := snapshot{offsetSample: at(30), before: []offsetSample{at(10)}, groups: []groupRow{{Name: "g"}}}
 	if s.summarize(); len(s.lagProblems()) != 1 || s.stuckFor("g", stuck, 7) != 20*time.Second || s.stuckFor("g", busy, 27_000) != 0 {
 		t.Errorf("got %+v", s.groups)
 	}
@@ -103,8 +103,8 @@ func TestHistoryHasRatesAndStaysSmall(t *testing.T) {
 	p := client.Partition{Topic: "t"}
 	for second := int64(2); second <= 7200; second += 2 {
 		s := &snapshot{topics: map[string]*client.Topic{"t": {Name: "t", Partitions: make([]client.PartitionState, 1)}}, groups: []groupRow{{Name: "g"}},
-			progress: progress{time.Unix(second, 0), map[client.Partition]int64{p: 10 * second}, map[string]map[client.Partition]client.Offset{"g": {p: {Offset: 3 * second}}}}}
-		s.before = h.base(s.progress)
+			offsetSample: offsetSample{time.Unix(second, 0), map[client.Partition]int64{p: 10 * second}, map[string]map[client.Partition]client.Offset{"g": {p: {Offset: 3 * second}}}}}
+		s.before = h.base(s.offsetSample)
 		s.summarize()
 		h.add(s)
 	}

@@ -22,9 +22,9 @@ const defaultPartTimeout = 3 * time.Second
 
 // snapshot is the cluster at one time, as a visitor may see it and without excluded topics. It is immutable.
 type snapshot struct {
-	progress
-	// before is the progress at some times since about rateSpan ago, oldest first. It is empty in the first snapshot.
-	before []progress
+	offsetSample
+	// before has the samples since about rateSpan ago, oldest first. It is empty in the first snapshot.
+	before []offsetSample
 
 	clusterID string
 	topics    map[string]*client.Topic
@@ -75,7 +75,7 @@ func (s *session) snapshot() (*snapshot, error) {
 	return s.snapshots.get(s.console.refresh/2, func() (*snapshot, error) {
 		now, err := s.survey()
 		if err == nil {
-			now.before = s.history.base(now.progress)
+			now.before = s.history.base(now.offsetSample)
 			now.summarize()
 			s.history.add(now)
 		}
@@ -92,7 +92,7 @@ func (s *session) survey() (*snapshot, error) {
 		return nil, err
 	}
 	maps.DeleteFunc(topics, func(name string, _ *client.Topic) bool { return s.console.excludes(name) })
-	now := &snapshot{topics: topics, progress: progress{at: time.Now()}, groups: []groupRow{}, copies: map[replica]int64{}}
+	now := &snapshot{topics: topics, offsetSample: offsetSample{at: time.Now()}, groups: []groupRow{}, copies: map[replica]int64{}}
 	ctx, cancel = context.WithTimeout(ctx, s.console.partTimeout)
 	defer cancel()
 	var (
@@ -226,7 +226,7 @@ func (s *snapshot) summarize() {
 	}
 	for i := range s.groups {
 		g := &s.groups[i]
-		g.App = plantopic.HasNotes(s.committed[g.Name]) || s.topics[plan.ManifestTopicName(g.Name)] != nil
+		g.App = plantopic.HasCommitMetadata(s.committed[g.Name]) || s.topics[plan.ManifestTopicName(g.Name)] != nil
 		for p, o := range s.committed[g.Name] {
 			if end, ok := s.ends[p]; ok {
 				g.Topics = append(g.Topics, p.Topic)
@@ -266,7 +266,7 @@ func (s *snapshot) consumeRate(group string, p client.Partition) *float64 {
 	return nil
 }
 
-func (s *snapshot) perSecond(change int64, since progress) *float64 {
+func (s *snapshot) perSecond(change int64, since offsetSample) *float64 {
 	if change < 0 || !s.at.After(since.at) {
 		return nil
 	}

@@ -15,8 +15,8 @@ import (
 // maxBatch limits the size of a batch, and of its records after decompression, in bytes.
 const maxBatch = record.MaxRecordsBytes
 
-// markSize is the size of the sync mark that ends the file of a segment in use.
-const markSize = 40
+// syncPointSize is the size of the sync point that ends the file of a segment in use.
+const syncPointSize = 40
 
 // batches prints the record batches of a file.
 type batches struct {
@@ -78,18 +78,18 @@ func (d *batches) read(prefix []byte, position int64) (record.Batch, error) {
 	return batch, nil
 }
 
-// tail prints what follows the last batch: preallocated space, and the mark of the last sync.
+// tail prints what follows the last batch: preallocated space, and the sync point.
 func (d *batches) tail(position int64) error {
 	d.print(0, "preallocated", field{"position", position}, field{"size", d.size - position})
-	if d.size-position < markSize {
+	if d.size-position < syncPointSize {
 		return nil
 	}
-	mark := make([]byte, markSize)
-	if _, err := d.reader.ReadAt(mark, d.size-markSize); err != nil {
-		return fmt.Errorf("read at %d: %w", d.size-markSize, err)
+	point := make([]byte, syncPointSize)
+	if _, err := d.reader.ReadAt(point, d.size-syncPointSize); err != nil {
+		return fmt.Errorf("read at %d: %w", d.size-syncPointSize, err)
 	}
-	if string(mark[:8]) == "LEATMARK" {
-		d.print(0, "synced", field{"position", int64(binary.BigEndian.Uint64(mark[16:]))}, field{"offset", int64(binary.BigEndian.Uint64(mark[24:]))})
+	if string(point[:8]) == "LEATMARK" {
+		d.print(0, "synced", field{"position", int64(binary.BigEndian.Uint64(point[16:]))}, field{"offset", int64(binary.BigEndian.Uint64(point[24:]))})
 	}
 	return nil
 }

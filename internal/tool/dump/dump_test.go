@@ -55,9 +55,9 @@ func TestSegment(t *testing.T) {
 	b := segment(batch(record.CodecNone, []byte("alice"), []byte("hello"), nil, []byte{}), batch(record.CodecZstd, long, long), marker.Build(nil), headers.Build(nil))
 	used := len(b)
 	b = append(b, make([]byte, 1000)...)
-	copy(b[len(b)-markSize:], "LEATMARK")
-	binary.BigEndian.PutUint64(b[len(b)-markSize+16:], uint64(used))
-	binary.BigEndian.PutUint64(b[len(b)-markSize+24:], 5)
+	copy(b[len(b)-syncPointSize:], "LEATMARK")
+	binary.BigEndian.PutUint64(b[len(b)-syncPointSize+16:], uint64(used))
+	binary.BigEndian.PutUint64(b[len(b)-syncPointSize+24:], 5)
 
 	out, err := run(t, "/data/orders-0/00000000000000000000.log", b, Options{})
 	if err != nil {

@@ -40,7 +40,7 @@ type Tables struct {
 	tables map[string]*task.Global // by topic
 	intake *intake.Intake
 	feeds  map[client.Partition]*feed
-	sizes  map[string]int // numbers of partitions at the last Look
+	sizes  map[string]int // numbers of partitions at the last call of TopicsChecked
 	grown  chan struct{}  // signals that topics may have new partitions
 	stop   context.CancelFunc
 	done   sync.WaitGroup
@@ -224,8 +224,8 @@ func (g *Tables) recode(ctx context.Context, topic string, records []plan.Record
 		func(err error) { m.Dropped(topic, plan.DropError, err) })
 }
 
-// Look makes the tables follow new partitions. Call it regularly with the present topics, from one goroutine at a time.
-func (g *Tables) Look(topics map[string]*client.Topic) {
+// TopicsChecked makes the tables follow new partitions. Call it regularly with the present topics, from one goroutine at a time.
+func (g *Tables) TopicsChecked(topics map[string]*client.Topic) {
 	for _, name := range g.cfg.Topics {
 		t, there := topics[name]
 		if !there || len(t.Partitions) == g.sizes[name] {

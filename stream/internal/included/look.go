@@ -66,7 +66,7 @@ func (t *Tracker) look(ctx context.Context) (*look, error) {
 		return nil, err
 	}
 	for p, o := range committed {
-		if id := plan.ParseNote(o.Metadata).Topic; id == [16]byte{} || id == topics[p.Topic].id {
+		if id := plan.ParseCommitMetadata(o.Metadata).Topic; id == [16]byte{} || id == topics[p.Topic].id {
 			l.committed[p] = o.Offset
 		}
 	}
@@ -82,7 +82,7 @@ func (t *Tracker) look(ctx context.Context) (*look, error) {
 func (l *look) followHeirs(committed map[client.Partition]client.Offset) {
 	for p, o := range committed {
 		_, valid := l.committed[p]
-		if split := plan.ParseNote(o.Metadata).Split; valid && split.Inherits(p.Partition) {
+		if split := plan.ParseCommitMetadata(o.Metadata).Split; valid && split.Inherits(p.Partition) {
 			p.Partition = split.Parent(p.Partition)
 			l.committed[p] = min(l.committed[p], split.Next)
 		}
@@ -131,7 +131,7 @@ func (t *Tracker) flowWithoutPlan(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !plantopic.HasNotes(committed) {
+	if !plantopic.HasCommitMetadata(committed) {
 		return fmt.Errorf("%w: %q has not run on this cluster yet: check Config.AppID, or start the app", ErrNoApp, t.app)
 	}
 	t.flow = plan.Flow{}

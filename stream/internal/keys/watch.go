@@ -48,8 +48,8 @@ type Watch struct {
 	others int // consecutive samples with plan.OtherHash
 }
 
-// Look adds records of a partition to the current sample, if there is one.
-func (w *Watch) Look(now time.Time, partition, partitions int32, records []plan.Record) {
+// Sample adds records of a partition to the current sample, if there is one.
+func (w *Watch) Sample(now time.Time, partition, partitions int32, records []plan.Record) {
 	if now.UnixNano() < w.next.Load() {
 		return
 	}

@@ -32,25 +32,25 @@ func TestKeyWatch(t *testing.T) {
 	own := func(key []byte) int32 { return int32(key[len(key)-1]) % 4 }
 
 	w := watch()
-	w.Look(now, 3, 4, records(kafka, 3))
-	w.Look(now.Add(sampleInterval-1), 3, 4, records(sarama, 3)) // between two samples
+	w.Sample(now, 3, 4, records(kafka, 3))
+	w.Sample(now.Add(sampleInterval-1), 3, 4, records(sarama, 3)) // between two samples
 	if len(found) != 0 {
 		t.Errorf("found %q", found)
 	}
 	for i := range 3 { // a program with sarama has begun to write
-		w.Look(now.Add(sampleInterval*time.Duration(i+1)), 3, 4, records(sarama, 3))
+		w.Sample(now.Add(sampleInterval*time.Duration(i+1)), 3, 4, records(sarama, 3))
 	}
 	if len(found) != 1 || found[0] != plan.SaramaHash {
 		t.Errorf("found %q", found)
 	}
 
 	w = watch()
-	w.Look(now, 3, 4, records(own, 3)) // or the topic has just got more partitions
+	w.Sample(now, 3, 4, records(own, 3)) // or the topic has just got more partitions
 	if len(found) != 0 {
 		t.Errorf("found %q", found)
 	}
 	for i := range 3 {
-		w.Look(now.Add(sampleInterval*time.Duration(i+1)), 3, 4, records(own, 3))
+		w.Sample(now.Add(sampleInterval*time.Duration(i+1)), 3, 4, records(own, 3))
 	}
 	if len(found) != 1 || found[0] != plan.OtherHash {
 		t.Errorf("found %q", found)

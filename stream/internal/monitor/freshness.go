@@ -40,10 +40,10 @@ func (f *freshness) commit(offsets map[client.Partition]client.Offset) {
 		if o, moved := offsets[s.partition]; moved {
 			s.committed = o.Offset
 			if s.split.Inherits(s.partition.Partition) {
-				s.split = plan.ParseNote(o.Metadata).Split
+				s.split = plan.ParseCommitMetadata(o.Metadata).Split
 			}
 		}
-		f.look(s)
+		f.advance(s)
 	}
 	if f.moved != nil {
 		close(f.moved)
@@ -90,9 +90,9 @@ func (s *freshSource) offsetIn(p client.Partition) (offset int64, reads bool) {
 	return s.committed, p == s.partition
 }
 
-// look replaces end with the last known end, but only after committed has reached end. With constant input it would
-// never reach the latest one.
-func (f *freshness) look(s *freshSource) {
+// advance takes the last known end of the input as the next goal, once the task has committed the previous goal. If the
+// goal always were the latest end, a task with constant input would never reach it.
+func (f *freshness) advance(s *freshSource) {
 	if !s.at.IsZero() && s.committed < s.end {
 		return
 	}
@@ -113,7 +113,7 @@ func (f *freshness) AsOf() time.Time {
 	var oldest time.Time
 	for i := range f.sources {
 		s := &f.sources[i]
-		f.look(s)
+		f.advance(s)
 		if i == 0 || s.reached.Before(oldest) {
 			oldest = s.reached
 		}

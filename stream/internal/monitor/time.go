@@ -39,26 +39,26 @@ func (m *Monitor) addWatermarks(now time.Time, g *status.Graph) {
 		operators[g.Operators[i].Name] = &g.Operators[i]
 	}
 	for _, id := range m.Owned() {
-		var marks []plan.OperatorWatermark
+		var watermarks []plan.OperatorWatermark
 		r := m.Task(id)
 		behind := r.behind(now)
 		if r != nil {
 			r.marking.Lock()
-			marks = append(marks, r.watermarks...)
+			watermarks = append(watermarks, r.watermarks...)
 			r.marking.Unlock()
 			awaited, _ := r.waitsFor.Load().(string)
 			behind = behind && awaited == "" // otherwise the cause is in front of the task
 		} else { // it holds back all tasks behind it
 			for _, s := range m.cfg.Plan.SubTopologies[id.SubTopology].Sources {
 				if s.Timed {
-					marks = append(marks, plan.OperatorWatermark{Operator: s.Operator, Time: plan.NoTime, Needed: true, Writer: -1})
+					watermarks = append(watermarks, plan.OperatorWatermark{Operator: s.Operator, Time: plan.NoTime, Needed: true, Writer: -1})
 				}
 			}
 		}
-		for _, mark := range marks {
-			w := status.NewWatermark(mark, id.Partition)
+		for _, watermark := range watermarks {
+			w := status.NewWatermark(watermark, id.Partition)
 			w.Behind = behind
-			operators[mark.Operator].AddWatermark(w)
+			operators[watermark.Operator].AddWatermark(w)
 		}
 	}
 }

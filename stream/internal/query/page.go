@@ -61,9 +61,9 @@ type Page struct {
 	// More is true if there can be more rows. Then Next is the From of the next request, or its To in reverse order.
 	More bool   `json:"more"`
 	Next []byte `json:"next,omitempty"`
-	// Note is the row of statekey.VersionNote. It has the time of a versioned store, which determines the versions that
+	// Clock is the row of statekey.VersionClockKey. It has the time of a versioned store, which determines the versions that
 	// are too old.
-	Note []byte `json:"note,omitempty"`
+	Clock []byte `json:"clock,omitempty"`
 }
 
 // local answers a request from a task of this process.
@@ -113,12 +113,12 @@ func (q *Service) absent(id plan.TaskID) error {
 func readPage(engine state.Reader, kind state.Kind, req Request) (Page, error) {
 	var p Page
 	if kind == state.Versioned {
-		// Read the note first. The rows then include all versions that are valid at its time.
-		note, _, err := engine.Get(nil, statekey.VersionNote())
+		// Read the clock row first. The rows then include all versions that are valid at its time.
+		clock, _, err := engine.Get(nil, statekey.VersionClockKey())
 		if err != nil {
 			return Page{}, err
 		}
-		p.Note = note
+		p.Clock = clock
 	}
 	size := 0
 	limit := max(1, min(req.Limit, PageRows))
@@ -225,8 +225,8 @@ type Reader struct {
 // Reader returns a reader for the rows of a request.
 func (q *Service) Reader(req Request) *Reader { return &Reader{service: q, request: req} }
 
-// Note returns Page.Note of the last page that was read.
-func (r *Reader) Note() []byte { return r.page.Note }
+// Clock returns Page.Clock of the last page that was read.
+func (r *Reader) Clock() []byte { return r.page.Clock }
 
 // head returns the next row and does not remove it.
 func (r *Reader) head(ctx context.Context) (Row, bool, error) {

@@ -39,7 +39,7 @@ func (e *engine) Positions(_ context.Context, id plan.TaskID, partitions []clien
 		position := worker.Position{Offset: e.cuts[p].begin}
 		for _, source := range e.Plan.Of(id).Sources {
 			if source.LoadFirst && source.Name == p.Topic {
-				position.Note = task.FirstNote(&source, e.deployed.committed[p].Metadata)
+				position.Metadata = task.FirstMetadata(&source, e.deployed.committed[p].Metadata)
 			}
 		}
 		at[p], e.committed[p] = position, client.Offset{Offset: position.Offset}

@@ -25,9 +25,9 @@ const (
 	never = 100 * 365 * 24 * time.Hour
 	// commitInterval limits the uncommitted writes, which are in memory.
 	commitInterval = 100 * time.Millisecond
-	// quietLooks is the number of looks without any work after which further ones change nothing. A task lets its watermarks pass
-	// idle partitions two looks after it has remembered them, and that can happen twice in a row.
-	quietLooks = 6
+	// quietPolls is the number of polls without any work after which further ones change nothing. A task lets its watermarks pass
+	// idle partitions two polls after it has remembered them, and that can happen twice in a row.
+	quietPolls = 6
 )
 
 // phase says which records the tasks still wait for. The engine moves on to the next phase when they have nothing left to do.
@@ -220,7 +220,7 @@ func (e *engine) settle(ctx context.Context) error {
 		switch quiet++; {
 		case worked:
 			quiet = 0
-		case quiet < quietLooks:
+		case quiet < quietPolls:
 		case waits == "":
 			return nil
 		default:
@@ -244,7 +244,7 @@ func (e *engine) step(ctx context.Context) (worked bool, err error) {
 		err = cmp.Or(e.worker.Punctuate(ctx), e.worker.Commit(ctx))
 	}
 	if !worked || e.commits != commits {
-		e.look()
+		e.poll()
 	}
 	if event := e.progress(); event != nil {
 		var left int64
@@ -290,8 +290,8 @@ func (e *engine) end(p client.Partition) int64 {
 	return e.scratch.log(p).committed
 }
 
-// look proves how far the tasks have got.
-func (e *engine) look() {
+// poll proves how far the tasks have got.
+func (e *engine) poll() {
 	now := time.Now().UnixMilli()
 	for sub, tracker := range e.trackers {
 		look := &watermark.Look{Began: now, Ended: now, Topics: map[string][]watermark.Partition{}}

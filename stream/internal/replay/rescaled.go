@@ -17,7 +17,7 @@ func (d *deployed) inherited(parent client.Partition) int64 {
 		if p.Topic != parent.Topic || p.Partition <= parent.Partition {
 			continue
 		}
-		if split := plan.ParseNote(o.Metadata).Split; split.Inherits(p.Partition) && split.Parent(p.Partition) == parent.Partition {
+		if split := plan.ParseCommitMetadata(o.Metadata).Split; split.Inherits(p.Partition) && split.Parent(p.Partition) == parent.Partition {
 			next = min(next, split.Next)
 		}
 	}
@@ -45,7 +45,7 @@ func (r *replay) findMoved(ctx context.Context, in *input) (*movedKeys, error) {
 			return nil, err
 		}
 	}
-	if plan.ParseNote(committed[client.Partition{Topic: in.Name}].Metadata).Split.From > 0 {
+	if plan.ParseCommitMetadata(committed[client.Partition{Topic: in.Name}].Metadata).Split.From > 0 {
 		m.partitions = r.layout.Partitions[in.Name]
 	}
 	return m, nil

@@ -23,7 +23,7 @@ type deployed struct {
 	ends map[client.Partition]int64
 	// horizon is the earliest event time of the records that it has not processed.
 	horizon int64
-	// watermark is the least one of the repartition topics with markers that it has not read.
+	// watermark is the least one of the repartition topics with watermark records that it has not read.
 	watermark int64
 	// unseen is set if records can be under way although horizon does not show them.
 	unseen bool
@@ -163,7 +163,7 @@ func (r *replay) findDeployed(ctx context.Context) (err error) {
 			topic := source.FullName(r.App)
 			for i := range r.layout.Partitions[topic] {
 				o, known := d.committed[client.Partition{Topic: topic, Partition: i}]
-				d.unseen = d.unseen || !known || plan.ParseNote(o.Metadata).UnfinishedSince(i) != 0
+				d.unseen = d.unseen || !known || plan.ParseCommitMetadata(o.Metadata).UnfinishedSince(i) != 0
 			}
 			if source.Internal {
 				if err := r.findUnderWay(ctx, &source); errors.Is(err, client.ErrNotAuthorized) {
@@ -188,8 +188,8 @@ func (r *replay) findUnderWay(ctx context.Context, source *plan.Source) error {
 		}
 		// An open transaction can hide committed records, so this includes all.
 		err = r.readRange(ctx, p, o.Offset, end, false, func(record *plan.Record) error {
-			if _, isMarker := plan.MarkerOf(record); isMarker {
-				d.watermark = min(d.watermark, task.NotedWatermark(source, o.Metadata))
+			if _, isWatermark := plan.WatermarkRecordOf(record); isWatermark {
+				d.watermark = min(d.watermark, task.CommittedWatermark(source, o.Metadata))
 			} else {
 				d.horizon = min(d.horizon, record.Timestamp)
 			}

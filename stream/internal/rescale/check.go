@@ -51,7 +51,7 @@ func (r *rescale) check(ctx context.Context) error {
 // committed returns the offsets of the app. It waits for the last transactions of its processes.
 func (r *rescale) committed(ctx context.Context) (map[client.Partition]client.Offset, error) {
 	committed, err := r.Client.CommittedOffsets(ctx, r.App, nil)
-	if err == nil && !plantopic.HasNotes(committed) {
+	if err == nil && !plantopic.HasCommitMetadata(committed) {
 		err = fmt.Errorf("the cluster has no committed offsets of the app, so they do not fit its state: %s", r.resetAdvice())
 	}
 	return committed, err
@@ -98,12 +98,12 @@ func (r *rescale) checkUnread(ctx context.Context, s *source, committed map[clie
 	}
 	for _, p := range partitionsOf(s.Topic, 0, int32(len(topics[s.Topic].Partitions))) {
 		o := committed[p]
-		switch note := plan.ParseNote(o.Metadata); {
-		case note.Topic != [16]byte{} && note.Topic != topics[s.Topic].ID:
+		switch metadata := plan.ParseCommitMetadata(o.Metadata); {
+		case metadata.Topic != [16]byte{} && metadata.Topic != topics[s.Topic].ID:
 			return refusal{fmt.Sprintf("topic %s was deleted and created again since the app ran", s.Topic), r.resetAdvice()}
-		case note.Split.Inherits(p.Partition), p.Partition < note.Split.From && o.Offset < note.Split.End:
+		case metadata.Split.Inherits(p.Partition), p.Partition < metadata.Split.From && o.Offset < metadata.Split.End:
 			return refusal{fmt.Sprintf("the app has not processed the records of %s from before its last rescale", p), "put a Repartition behind its source, or " + r.resetAdvice()}
-		case o.Offset < task.NewBequest(note.Input, false).Loaded():
+		case o.Offset < task.NewBequest(metadata.Input, false).Loaded():
 			return refusal{fmt.Sprintf("the app is still loading the table of %s", p), r.resetAdvice()}
 		}
 		err := r.eachRecord(ctx, p, o.Offset, toEnd, func(record *plan.Record) error {
@@ -133,7 +133,7 @@ func (r *rescale) checkRows(ctx context.Context, s *store, committed map[client.
 	rows := r.rowsOf(s)
 	if rows.routing.Owner == nil {
 		for p, o := range committed {
-			if plan.ParseNote(o.Metadata).Holds(s.Name) {
+			if plan.ParseCommitMetadata(o.Metadata).Holds(s.Name) {
 				return fmt.Errorf("records wait in store %q of partition %d, and %s", s.Name, p.Partition, rows.routing.Refusal)
 			}
 		}

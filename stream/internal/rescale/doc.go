@@ -19,13 +19,13 @@
 // ([plan.RowOwner]). A store without that declaration is refused. The invariants are:
 //
 //  1. Each row of a key is in exactly one task of the family, the one that gets the key from now on. Rows that belong to no key, such
-//     as the mark of a clock or the next sequence number, are in all of them. So no window is emitted twice, and no number repeats.
-//  2. Each task of the family continues with the note of the parent's last commit: its event time, the markers of its writers, and its
+//     as the row of an event clock or the next sequence number, are in all of them. So no window is emitted twice, and no number repeats.
+//  2. Each task of the family continues with the metadata of the parent's last commit: its event time, the watermark records of its writers, and its
 //     number of commits, by which operators recognize the rows of an incomplete commit. The keys of partial aggregates are in the
 //     repartition topics, and no task keeps any beyond a commit.
 //  3. Each record that the parent had not processed is processed by exactly one task of the family, with the stamp that it would have had,
 //     and before the later records of its key.
-//  4. The last marker of a parent is also true of its family. Readers learn of the new writers from the first marker after the rescale,
+//  4. The last watermark record of a parent is also true of its family. Readers learn of the new writers from the first watermark record after the rescale,
 //     and then wait for them. New tasks commit at once, so that they report.
 //  5. All sources of a sub-topology with stores are split together, or none is. So joined topics stay co-partitioned. The two sides of a
 //     foreign-key join are independent, because each has its stores by the key of its own topics.
@@ -39,14 +39,14 @@
 //
 // # Repartition topics
 //
-// The records that are not processed are copied to the end of the partition of their key, and markers to the whole family. The
+// The records that are not processed are copied to the end of the partition of their key, and watermark records to the whole family. The
 // tasks continue there. An ordered task has processed some records behind its offset, and these are left out. Draining the topics
 // instead would be wrong: their records may wait for a table whose input is not read yet.
 //
 // # Input topics
 //
 // Unread records from before the added partitions are in the parent, and the app cannot write to its inputs. So the rescale only finds
-// the last record of each new task there, and notes the range ([plan.Split]). The new task reads that range before its own partition,
+// the last record of each new task there, and records the range ([plan.Split]). The new task reads that range before its own partition,
 // the parent skips what has moved, and waits for a position take that into account. Producers can continue all the time. This needs keys
 // in the partitions of Kafka's hash. Where a store depends on that, the rescale checks all rows and all unread records first.
 //
@@ -58,7 +58,7 @@
 //
 // # Interruptions
 //
-// The first step marks the manifest, which keeps the app from starting, and the last one removes the mark. The plan topic has the
+// The first step sets a flag in the manifest, which keeps the app from starting, and the last one clears it. The plan topic has the
 // progress: the steps that are done, and the offsets from before the first copy. Each step can be repeated, and those that
 // read a changelog continue where they were. A step begins only when the one before it is recorded. That matters most for the tombstones, after which compaction can remove what
 // a copy would read. All records are written in transactions with one id, so a second rescale fences the first. Without

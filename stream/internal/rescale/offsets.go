@@ -43,8 +43,8 @@ func (r *rescale) noteOffsets(ctx context.Context) error {
 	return nil
 }
 
-// offsetsOf returns the offsets of the parents. A commit renews only the notes of the sources that have moved, and a new task need not read all of
-// them. So each note gets the latest of what they say about the whole task.
+// offsetsOf returns the offsets of the parents. A commit renews only the metadata of the sources that have moved, and a new task need not read all of
+// them. So the metadata of each source gets the latest values that describe the whole task.
 func (r *rescale) offsetsOf(ctx context.Context, s *source, committed map[client.Partition]client.Offset) (offsets []client.Offset, err error) {
 	parents := partitionsOf(s.Topic, 0, s.From)
 	begins, err := plantopic.BeginsAt(ctx, r.Client, r.App, slices.DeleteFunc(slices.Clone(parents), func(p client.Partition) bool {
@@ -59,17 +59,17 @@ func (r *rescale) offsetsOf(ctx context.Context, s *source, committed map[client
 		if !known {
 			o = client.Offset{Offset: begins[p], LeaderEpoch: -1}
 		}
-		note := plan.ParseNote(o.Metadata)
-		ordered := note.StreamTime - note.OrderLag
+		metadata := plan.ParseCommitMetadata(o.Metadata)
+		ordered := metadata.StreamTime - metadata.OrderLag
 		for _, other := range r.reader(s.Topic).Sources {
 			name := other.FullName(r.App)
 			for _, topic := range []string{name, plan.RedriveTopic(r.App, name)} {
-				n := plan.ParseNote(committed[client.Partition{Topic: topic, Partition: p.Partition}].Metadata)
-				note.StreamTime, note.Commits, ordered = max(note.StreamTime, n.StreamTime), max(note.Commits, n.Commits), max(ordered, n.StreamTime-n.OrderLag)
+				n := plan.ParseCommitMetadata(committed[client.Partition{Topic: topic, Partition: p.Partition}].Metadata)
+				metadata.StreamTime, metadata.Commits, ordered = max(metadata.StreamTime, n.StreamTime), max(metadata.Commits, n.Commits), max(ordered, n.StreamTime-n.OrderLag)
 			}
 		}
-		note.OrderLag = note.StreamTime - ordered
-		o.Metadata = note.String()
+		metadata.OrderLag = metadata.StreamTime - ordered
+		o.Metadata = metadata.String()
 		offsets = append(offsets, o)
 	}
 	return offsets, nil
@@ -101,14 +101,14 @@ func (r *rescale) shareInput(ctx context.Context, s *source, parent int32) error
 		return nil
 	})
 	for _, p := range r.family(s.From, parent) {
-		o, note := before, plan.ParseNote(before.Metadata)
-		note.Split = plan.Split{From: s.From, To: r.work.To, End: ends[p], Earlier: note.Split.LeastStamp(parent)}
+		o, metadata := before, plan.ParseCommitMetadata(before.Metadata)
+		metadata.Split = plan.Split{From: s.From, To: r.work.To, End: ends[p], Earlier: metadata.Split.LeastStamp(parent)}
 		if p != parent {
-			left := task.NewBequest(note.Input, false)
-			note.Split.Next, note.Split.Time, note.Split.Jump = before.Offset, left.Time().Time, left.Time().Jump
-			o, note.Calling, note.Input = client.Offset{LeaderEpoch: -1}, plan.LongAgo, left.ForAddedPartition()
+			left := task.NewBequest(metadata.Input, false)
+			metadata.Split.Next, metadata.Split.Time, metadata.Split.Jump = before.Offset, left.Time().Time, left.Time().Jump
+			o, metadata.Calling, metadata.Input = client.Offset{LeaderEpoch: -1}, plan.LongAgo, left.ForAddedPartition()
 		}
-		o.Metadata = note.String()
+		o.Metadata = metadata.String()
 		s.After[p] = o
 	}
 	return err
@@ -124,7 +124,7 @@ func (r *rescale) moveRecords(ctx context.Context, s *source) error {
 	}
 	left := make([]*task.Bequest, s.From)
 	for parent, o := range s.Before {
-		left[parent] = task.NewBequest(plan.ParseNote(o.Metadata).Input, true)
+		left[parent] = task.NewBequest(plan.ParseCommitMetadata(o.Metadata).Input, true)
 		if err := r.copyRecords(ctx, s, int32(parent), o.Offset, left[parent].Read(), left[parent]); err != nil {
 			return err
 		}
@@ -141,11 +141,11 @@ func (r *rescale) moveRecords(ctx context.Context, s *source) error {
 			return err
 		}
 		for _, p := range r.family(s.From, int32(parent)) {
-			note := plan.ParseNote(o.Metadata)
-			if note.Input = left[parent].ForCopy(begins[p], read[p]); p >= s.From {
-				note.Calling = plan.LongAgo
+			metadata := plan.ParseCommitMetadata(o.Metadata)
+			if metadata.Input = left[parent].ForCopy(begins[p], read[p]); p >= s.From {
+				metadata.Calling = plan.LongAgo
 			}
-			s.After[p] = client.Offset{Offset: begins[p], LeaderEpoch: -1, Metadata: note.String()}
+			s.After[p] = client.Offset{Offset: begins[p], LeaderEpoch: -1, Metadata: metadata.String()}
 		}
 	}
 	return nil
@@ -154,7 +154,7 @@ func (r *rescale) moveRecords(ctx context.Context, s *source) error {
 func (r *rescale) copyRecords(ctx context.Context, s *source, parent int32, from, to int64, left *task.Bequest) error {
 	family := r.family(s.From, parent)
 	return r.eachRecord(ctx, client.Partition{Topic: s.Topic, Partition: parent}, from, to, func(record *plan.Record) error {
-		if _, isMarker := plan.MarkerOf(record); isMarker {
+		if _, isWatermark := plan.WatermarkRecordOf(record); isWatermark {
 			return r.out.write(ctx, s.Topic, record, record.Value, family...)
 		}
 		if left.Processed(record) {

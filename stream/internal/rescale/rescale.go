@@ -54,15 +54,15 @@ type work struct {
 	To      int32     `json:"to"`
 	Sources []*source `json:"sources"`
 	Stores  []*store  `json:"stores"`
-	// Done is the number of completed steps, and Next the place in a changelog at which the next one continues.
-	Done int   `json:"done"`
-	Next place `json:"next"`
+	// Done is the number of completed steps, and Next the position in a changelog at which the next one continues.
+	Done int    `json:"done"`
+	Next cursor `json:"next"`
 	// Since is a wall time, in milliseconds since the Unix epoch, before which no row of the present store was copied.
 	Since int64 `json:"since"`
 }
 
-// place is the place of a record in a topic.
-type place struct {
+// cursor is the position of a record in a topic.
+type cursor struct {
 	Partition int32 `json:"partition"`
 	Offset    int64 `json:"offset"`
 }
@@ -199,7 +199,7 @@ func (r *rescale) steps() []step {
 }
 
 func (r *rescale) runSteps(ctx context.Context) error {
-	if err := r.mark(ctx); err != nil {
+	if err := r.setFlag(ctx); err != nil {
 		return err
 	}
 	for steps := r.steps(); r.work.Done < len(steps); {
@@ -207,7 +207,7 @@ func (r *rescale) runSteps(ctx context.Context) error {
 		r.Log.Info().Int("step", r.work.Done+1).Int("of", len(steps)).Msg("rescale: " + s.what)
 		err := s.run(ctx)
 		if err == nil {
-			r.work.Done, r.work.Next = r.work.Done+1, place{}
+			r.work.Done, r.work.Next = r.work.Done+1, cursor{}
 			err = r.save(ctx, nil)
 		}
 		if err != nil {
@@ -248,9 +248,9 @@ func (r *rescale) endTransaction(ctx context.Context) error {
 	return r.save(ctx, nil)
 }
 
-// mark keeps the app from starting. Each attempt writes the mark and the progress again before it builds on them: what it has read can be
+// setFlag sets the flag in the manifest that keeps the app from starting. Each attempt writes the flag and the progress again before it builds on them: what it has read can be
 // an aborted record, which compaction removes.
-func (r *rescale) mark(ctx context.Context) error {
+func (r *rescale) setFlag(ctx context.Context) error {
 	r.manifest.Rescaling = r.work.To
 	manifest, err := r.manifest.Encode()
 	if err != nil {
@@ -259,10 +259,10 @@ func (r *rescale) mark(ctx context.Context) error {
 	if err := r.save(ctx, manifest); err != nil || r.work.Done > 0 {
 		return err
 	}
-	return r.Stopped(ctx) // it may have started since the last check, without seeing the mark
+	return r.Stopped(ctx) // it may have started since the last check, without seeing the flag
 }
 
-// addPartitions also stops a process that has read the manifest just before the mark: it checks its topics before it assigns tasks.
+// addPartitions also stops a process that has read the manifest just before the flag: it checks its topics before it assigns tasks.
 func (r *rescale) addPartitions(ctx context.Context) error {
 	small, err := r.smallTopics(ctx)
 	if err != nil || len(small) == 0 {
@@ -293,8 +293,8 @@ func (r *rescale) commitOffsets(ctx context.Context) error {
 	return r.Client.CommitOffsets(ctx, r.App, offsets)
 }
 
-// finish writes the new numbers to the manifest and removes the mark. That is not a transaction, because the app can start as soon as the
-// record exists, and an abort must not bring the mark back.
+// finish writes the new numbers to the manifest and clears the flag. That is not a transaction, because the app can start as soon as the
+// record exists, and an abort must not bring the flag back.
 func (r *rescale) finish(ctx context.Context) error {
 	m, split := *r.manifest, r.work.topics()
 	m.Rescaling, m.Topics, m.Repartitions, m.Stores = 0, slices.Clone(m.Topics), slices.Clone(m.Repartitions), slices.Clone(m.Stores)

@@ -369,7 +369,7 @@ func TestPositionsWaitForNewTasks(t *testing.T) {
 	}
 	await.True(t, "all tasks have read their own partitions", func() bool {
 		for p, o := range r.committed() {
-			if note := plan.ParseNote(o.Metadata); note.Split.Inherits(p.Partition) || note.Calling != 0 {
+			if metadata := plan.ParseCommitMetadata(o.Metadata); metadata.Split.Inherits(p.Partition) || metadata.Calling != 0 {
 				return false
 			}
 		}

@@ -212,7 +212,7 @@ func (r *rig) runInput(except int64) {
 					if !s.Internal && committed[p].Offset < ends[p]-except {
 						return true
 					}
-					started = started || plan.ParseNote(committed[p].Metadata).StreamTime >= 0
+					started = started || plan.ParseCommitMetadata(committed[p].Metadata).StreamTime >= 0
 				}
 			}
 			return !started
@@ -293,26 +293,26 @@ func (r *rig) interrupt(n int) bool {
 // interruptEverywhere rescales the app with an interruption at each failpoint of each step.
 func (r *rig) interruptEverywhere() {
 	r.t.Helper()
-	afterMark := 3 // each attempt first saves its progress again
+	afterFlag := 3 // each attempt first saves its progress again
 	if r.config.Guarantee == stream.AtLeastOnce {
-		afterMark = 2
+		afterFlag = 2
 	}
-	type progress struct {
+	type savedStep struct {
 		Done int
 		Next struct{ Partition, Offset int }
 	}
-	interruptions, last := 0, progress{}
+	interruptions, last := 0, savedStep{}
 	for n := 1; r.interrupt(n); n++ {
 		interruptions++
 		values, _, err := plantopic.Values(r.t.Context(), r.client, r.config.AppID, r.config.AppID+"/rescale", 0)
 		r.must(err)
-		var now progress
+		var now savedStep
 		r.must(json.Unmarshal(values[len(values)-1], &now))
 		if now.Done > last.Done || interruptions == 1 {
 			r.refusesToStart(fmt.Sprint("--rescale ", after, " again"))
 		}
 		if now != last {
-			last, n = now, afterMark-1
+			last, n = now, afterFlag-1
 		}
 		if n > 100 {
 			r.t.Fatalf("the rescale does not get beyond %+v", last)

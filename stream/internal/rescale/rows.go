@@ -52,7 +52,7 @@ func (r *rescale) eachRow(ctx context.Context, s *store, each func(parent int32,
 	if rows.routing.IfWaiting {
 		return nil // nothing waits
 	}
-	for ; next.Partition < s.From; *next = (place{Partition: next.Partition + 1}) {
+	for ; next.Partition < s.From; *next = (cursor{Partition: next.Partition + 1}) {
 		p := client.Partition{Topic: s.Topic, Partition: next.Partition}
 		err := r.eachRecord(ctx, p, next.Offset, s.Ends[p.Partition], func(record *plan.Record) error {
 			owner, err := rows.ownerOf(p, record)
@@ -79,7 +79,7 @@ func (r *rescale) copyRows(ctx context.Context, s *store) error {
 		if err := r.deleteCopies(ctx, s); err != nil {
 			return err
 		}
-		r.work.Since, r.work.Next = now, place{}
+		r.work.Since, r.work.Next = now, cursor{}
 	}
 	return r.eachRow(ctx, s, func(parent int32, record *plan.Record, owner plan.Owner) error {
 		switch heir := r.heir(s.From, parent, owner.Key); {

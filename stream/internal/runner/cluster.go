@@ -79,7 +79,7 @@ func (f *sourceFeed) Next() (*worker.Chunk, error) {
 		return nil, worker.RefuseLoss(f.cfg.App, lost)
 	}
 	if chunk != nil && f.keys != nil {
-		f.keys.Look(f.cfg.Now(), f.Partition.Partition, f.partitions, chunk.Records)
+		f.keys.Sample(f.cfg.Now(), f.Partition.Partition, f.partitions, chunk.Records)
 	}
 	return chunk, err
 }

@@ -26,7 +26,7 @@ type Tail struct {
 	id      [16]byte
 	fetcher *client.Fetcher
 	inbox   *client.Inbox
-	look    *time.Ticker // for new partitions
+	refresh *time.Ticker // for new partitions
 	records client.Records
 	opened  time.Time
 	// partitions is the number of partitions, for other goroutines.
@@ -35,8 +35,8 @@ type Tail struct {
 	offsets, ends []int64
 }
 
-// lookInterval is the interval of the look-ups of new partitions.
-const lookInterval = 2 * time.Second
+// refreshInterval is the interval of the look-ups of new partitions.
+const refreshInterval = 2 * time.Second
 
 // Open begins to read at a timestamp of client.ListOffsets.
 func Open(ctx context.Context, c *client.Client, topic string, at int64) (*Tail, error) {
@@ -63,7 +63,7 @@ func Open(ctx context.Context, c *client.Client, topic string, at int64) (*Tail,
 		}
 	}
 	c.Outlast() // the addresses are right, so brokers that do not answer will come back
-	t := &Tail{client: c, topic: topic, id: found.ID, inbox: client.NewInbox(), look: time.NewTicker(lookInterval), opened: time.Now()}
+	t := &Tail{client: c, topic: topic, id: found.ID, inbox: client.NewInbox(), refresh: time.NewTicker(refreshInterval), opened: time.Now()}
 	t.fetcher = c.NewFetcher(client.FetcherConfig{ReadCommitted: true})
 	for _, p := range partitions {
 		start := starts[p]
@@ -103,7 +103,7 @@ func (t *Tail) Silent(d time.Duration) (partition int32, since time.Time) {
 
 // Close stops fetching.
 func (t *Tail) Close() {
-	t.look.Stop()
+	t.refresh.Stop()
 	t.fetcher.Close()
 	t.records.Reset()
 }
@@ -123,7 +123,7 @@ func (t *Tail) Next(ctx context.Context, untilEnd bool) error {
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-t.look.C:
+	case <-t.refresh.C:
 		topics, err := t.client.Topics(ctx, t.topic)
 		if err != nil {
 			return err

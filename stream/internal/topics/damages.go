@@ -51,7 +51,7 @@ func (m *Manager) WatchDamages() (_ *Damages, stop func()) {
 			case <-ctx.Done():
 				return
 			}
-			for d.look(ctx) && pause.For(ctx, skipsInterval) {
+			for d.check(ctx) && pause.For(ctx, skipsInterval) {
 			}
 		}
 	})
@@ -87,8 +87,8 @@ func (d *Damages) Passed(reader any) {
 	delete(d.waiting, reader)
 }
 
-// look reads the permissions, and reports the batches that have none. It reports whether a reader waits.
-func (d *Damages) look(parent context.Context) bool {
+// check reads the permissions, and reports the batches that have none. It reports whether a reader waits.
+func (d *Damages) check(parent context.Context) bool {
 	m := d.manager
 	ctx, cancel := context.WithTimeout(parent, skipsTimeout)
 	defer cancel()

@@ -85,8 +85,8 @@ func (m *Manager) Positions(ctx context.Context, id plan.TaskID, partitions []cl
 		}
 		o, ok := committed[p]
 		// Some brokers delete committed offsets together with the topic, others keep them.
-		noted := state.LogID{Topic: plan.ParseNote(o.Metadata).Topic}
-		if ok && !noted.Matches(ids[p.Topic]) || !ok && m.ids.changed(p.Topic) {
+		committedIn := state.LogID{Topic: plan.ParseCommitMetadata(o.Metadata).Topic}
+		if ok && !committedIn.Matches(ids[p.Topic]) || !ok && m.ids.changed(p.Topic) {
 			m.monitor.Reset(p.Topic, fmt.Errorf("%s: %w: reading the new topic from its beginning", p, client.ErrTopicRecreated))
 			o, ok = client.Offset{}, false
 		}
@@ -96,7 +96,7 @@ func (m *Manager) Positions(ctx context.Context, id plan.TaskID, partitions []cl
 		if !ok && err == nil && id.Partition == 0 {
 			m.checkResized(ctx, s)
 		}
-		at[p] = worker.Position{Topic: ids[p.Topic].Topic, Offset: o.Offset, Committed: ok, Note: o.Metadata}
+		at[p] = worker.Position{Topic: ids[p.Topic].Topic, Offset: o.Offset, Committed: ok, Metadata: o.Metadata}
 	}
 	return at, err
 }

@@ -105,9 +105,9 @@ func (m *Manager) look(ctx context.Context, topics []string) (*watermark.Look, e
 	for _, p := range partitions {
 		o := committed[p]
 		if !m.Fetches(p.Topic) { // see withoutIdleness; the records that a new task inherits are unread input, too
-			note := plan.ParseNote(o.Metadata)
-			note.Split = plan.Split{}
-			ends[p], o.Metadata = o.Offset, note.String()
+			metadata := plan.ParseCommitMetadata(o.Metadata)
+			metadata.Split = plan.Split{}
+			ends[p], o.Metadata = o.Offset, metadata.String()
 		}
 		look.Add(p.Topic, o.Offset, o.Metadata, ends[p])
 	}

@@ -86,7 +86,7 @@ func (m *Manager) deletedByHand(ctx context.Context) (bool, error) {
 		return false, fmt.Errorf("read the committed offsets: %w", err)
 	}
 	for _, offset := range committed {
-		if plan.ParseNote(offset.Metadata).Commits > 0 {
+		if plan.ParseCommitMetadata(offset.Metadata).Commits > 0 {
 			return true, nil
 		}
 	}

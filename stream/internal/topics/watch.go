@@ -172,8 +172,8 @@ func (m *Manager) Missing() []string {
 	m.watched.mu.Lock()
 	defer m.watched.mu.Unlock()
 	var out []string
-	for topic, looks := range m.watched.missing {
-		if looks >= deletedAfter {
+	for topic, checks := range m.watched.missing {
+		if checks >= deletedAfter {
 			out = append(out, topic)
 		}
 	}

@@ -408,7 +408,7 @@ func (g *Graph) facts(n *Node) []string {
 		words = append(words, fmt.Sprintf("merged-at-depth=%d", n.Depth))
 	}
 	if n.Timed && n.Kind == Repartition {
-		words = append(words, "markers")
+		words = append(words, "watermarks")
 	}
 	if n.Combined {
 		words = append(words, "combined")

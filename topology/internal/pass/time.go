@@ -66,7 +66,7 @@ func fedBy(g *graph.Graph, sub int) map[int]bool {
 	return fed
 }
 
-// trackTime sets Held. It also sets Timed and Stamped, so that only the repartition topics that need them get markers and
+// trackTime sets Held. It also sets Timed and Stamped, so that only the repartition topics that need them get watermark records and
 // stamps.
 func trackTime(g *graph.Graph) []Problem {
 	for _, id := range g.Order() {

@@ -33,7 +33,7 @@ func TableOwner(kind state.Kind) plan.RowOwner {
 	return func(key, _ []byte) (plan.Owner, error) {
 		start, _, _ := statekey.SplitWindowKey(key)
 		switch {
-		case kind.Expires() && start < 0, kind == state.Versioned && bytes.Equal(key, statekey.VersionNote()):
+		case kind.Expires() && start < 0, kind == state.Versioned && bytes.Equal(key, statekey.VersionClockKey()):
 			return plan.Owner{All: true}, nil // a note of the operator, such as the mark of its clock
 		case kind == state.Window:
 			return KeyAfter(key, statekey.WindowStartSize)

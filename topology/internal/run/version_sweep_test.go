@@ -68,7 +68,7 @@ func TestSweepKeepsWhatCanBeAskedFor(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 3))
 		store := newEngineStore(t)
 		sweeper := versionSweeper{store: store}
-		if err := store.Put(statekey.VersionNote(), []byte("mark"), 0); err != nil {
+		if err := store.Put(statekey.VersionClockKey(), []byte("mark"), 0); err != nil {
 			t.Fatal(err)
 		}
 		keys := []string{"", "a", "a\x00", "b"}[:1+random.IntN(4)]

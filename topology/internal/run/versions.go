@@ -11,7 +11,7 @@ import (
 )
 
 // A versioned store has a row for each version of a key, under statekey.VersionKey, and the mark of its
-// [EventClock] under statekey.VersionNote. The rows of versions are
+// [EventClock] under statekey.VersionClockKey. The rows of versions are
 //
 //	a value    | 1 (1) | value (n) |
 //	a removal  | 0 (1) |
@@ -40,7 +40,7 @@ type versions struct {
 func newVersions(n *graph.Node, latest *keyValueCache) *versions {
 	v := &versions{keyValueCache: latest, history: n.Store.Retention.Milliseconds()}
 	v.load = v.loadLatest
-	v.clock = NewEventClock(v.I, n.Name, v.Store, statekey.VersionNote())
+	v.clock = NewEventClock(v.I, n.Name, v.Store, statekey.VersionClockKey())
 	v.sweeper.store = v.Store
 	v.I.Stateful = append(v.I.Stateful, v)
 	return v

@@ -18,15 +18,15 @@ import (
 // partition writes the files of one partition.
 //
 // A file system has no transactions, but it renames atomically, and of two renames of the same name only one succeeds. So the
-// whole state of the partition is the name of one empty file, the marker, and renaming it is the commit. The directory
-// .open/<partition> has the marker and the incomplete file. These rules give exactly-once:
+// whole state of the partition is the name of one empty file, the checkpoint, and renaming it is the commit. The directory
+// .open/<partition> has the checkpoint and the incomplete file. These rules give exactly-once:
 //
-//  1. Lines are on disk before the marker counts them. Bytes behind the counted ones are left over from a crash and are cut off.
+//  1. Lines are on disk before the checkpoint counts them. Bytes behind the counted ones are left over from a crash and are cut off.
 //  2. A process changes only a file that it has created. One that takes the partition over copies the counted bytes to a new
-//     file. A predecessor that was suspended in a write can thus only change a file that no marker names, and its commit fails.
-//  3. The marker calls a file complete before the file moves to its public name. Whoever finds such a marker repeats the move.
+//     file. A predecessor that was suspended in a write can thus only change a file that no checkpoint names, and its commit fails.
+//  3. The checkpoint calls a file complete before the file moves to its public name. Whoever finds such a checkpoint repeats the move.
 //     If the file is gone, it has moved, so it does not matter whether another program has deleted it since.
-//  4. No name of a marker occurs twice, because each commit advances the position or completes a file.
+//  4. No name of a checkpoint occurs twice, because each commit advances the position or completes a file.
 //
 // A lock on the file would avoid the copy of rule 2, but a suspended process would keep it and stop the partition.
 type partition struct {
@@ -36,14 +36,14 @@ type partition struct {
 	// failpoint is called between the steps of a change, so that tests can crash or suspend a process there.
 	failpoint func()
 
-	mu     sync.Mutex
-	marker marker   // as last seen
-	own    string   // the file that this process has created last
-	listed []string // the files besides the marker that were in the directory when the marker was read
+	mu         sync.Mutex
+	checkpoint checkpoint // as last seen
+	own        string     // the file that this process has created last
+	listed     []string   // the files besides the checkpoint that were in the directory when it was read
 }
 
-// marker is the state of a partition.
-type marker struct {
+// checkpoint is the state of a partition.
+type checkpoint struct {
 	position int64
 	// file is the name of the latest file, or noFile. It begins at position from, and its first line was written at began, in
 	// milliseconds since the Unix epoch.
@@ -53,16 +53,16 @@ type marker struct {
 }
 
 const (
-	markerPrefix = "position="
-	markerFormat = markerPrefix + "%d,from=%d,size=%d,began=%d,complete=%t,file=%s"
-	noFile       = "none"
+	checkpointPrefix = "position="
+	checkpointFormat = checkpointPrefix + "%d,from=%d,size=%d,began=%d,complete=%t,file=%s"
+	noFile           = "none"
 )
 
-func (m marker) String() string {
-	return fmt.Sprintf(markerFormat, m.position, m.from, m.size, m.began, m.complete, m.file)
+func (m checkpoint) String() string {
+	return fmt.Sprintf(checkpointFormat, m.position, m.from, m.size, m.began, m.complete, m.file)
 }
 
-func (m marker) incomplete() bool { return m.file != noFile && !m.complete }
+func (m checkpoint) incomplete() bool { return m.file != noFile && !m.complete }
 
 // lineEnd is the end of a line in the text of a batch, and the position behind its record.
 type lineEnd struct {
@@ -71,7 +71,7 @@ type lineEnd struct {
 }
 
 func newPartition(dir, name string, l limits) *partition {
-	return &partition{public: dir, private: filepath.Join(dir, ".open", name), name: name, limits: l, failpoint: func() {}, marker: marker{file: noFile}}
+	return &partition{public: dir, private: filepath.Join(dir, ".open", name), name: name, limits: l, failpoint: func() {}, checkpoint: checkpoint{file: noFile}}
 }
 
 // position returns the position. It also completes a file that is too old, because the app calls it regularly.
@@ -82,7 +82,7 @@ func (p *partition) position(now time.Time) (int64, error) {
 		return 0, err
 	}
 	err := p.completeIfDue(now)
-	return p.marker.position, err
+	return p.checkpoint.position, err
 }
 
 // write appends the lines of a batch. It commits once for each file that they go to.
@@ -92,13 +92,13 @@ func (p *partition) write(from, to int64, text []byte, ends []lineEnd, now time.
 	if err := p.load(); err != nil {
 		return err
 	}
-	if p.marker.position != from {
+	if p.checkpoint.position != from {
 		return sink.ErrFenced
 	}
 	if len(ends) == 0 {
-		next := p.marker
+		next := p.checkpoint
 		if next.complete { // its public name must not change with the position
-			next = marker{file: noFile}
+			next = checkpoint{file: noFile}
 		}
 		next.position = to
 		return p.commit(next)
@@ -106,9 +106,9 @@ func (p *partition) write(from, to int64, text []byte, ends []lineEnd, now time.
 	ends[len(ends)-1].position = to
 	written := 0
 	for i, end := range ends {
-		next := p.marker
+		next := p.checkpoint
 		if !next.incomplete() {
-			next = marker{file: noFile, from: next.position, began: now.UnixMilli()}
+			next = checkpoint{file: noFile, from: next.position, began: now.UnixMilli()}
 		}
 		if i < len(ends)-1 && next.size+int64(end.byte-written) < p.limits.bytes {
 			continue
@@ -127,11 +127,11 @@ func (p *partition) write(from, to int64, text []byte, ends []lineEnd, now time.
 func (p *partition) close() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	last := p.marker
+	last := p.checkpoint
 	if !last.incomplete() {
 		return nil
 	}
-	if err := p.load(); err != nil || p.marker != last {
+	if err := p.load(); err != nil || p.checkpoint != last {
 		return err
 	}
 	last.complete = true
@@ -141,12 +141,12 @@ func (p *partition) close() error {
 	return nil
 }
 
-func (p *partition) tooOld(m marker, now time.Time) bool {
+func (p *partition) tooOld(m checkpoint, now time.Time) bool {
 	return now.Sub(time.UnixMilli(m.began)).Abs() >= p.limits.age // the clock can jump back
 }
 
 func (p *partition) completeIfDue(now time.Time) error {
-	next := p.marker
+	next := p.checkpoint
 	if !next.incomplete() || !p.tooOld(next, now) {
 		return nil
 	}
@@ -154,7 +154,7 @@ func (p *partition) completeIfDue(now time.Time) error {
 	return p.store(next, nil)
 }
 
-// load reads the marker, or creates the first one.
+// load reads the checkpoint, or creates the first one.
 func (p *partition) load() error {
 	entries, err := os.ReadDir(p.private)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -165,27 +165,27 @@ func (p *partition) load() error {
 	if err != nil {
 		return err
 	}
-	var markers []string
+	var checkpoints []string
 	p.listed = nil
 	for _, e := range entries {
-		if strings.HasPrefix(e.Name(), markerPrefix) {
-			markers = append(markers, e.Name())
+		if strings.HasPrefix(e.Name(), checkpointPrefix) {
+			checkpoints = append(checkpoints, e.Name())
 		} else {
 			p.listed = append(p.listed, e.Name())
 		}
 	}
-	if len(markers) != 1 { // a listing is not atomic, so this can also happen during a commit of another process
-		return fmt.Errorf("directory %s has %d files %s*: if that persists, restore the one that it must have", p.private, len(markers), markerPrefix)
+	if len(checkpoints) != 1 { // a listing is not atomic, so this can also happen during a commit of another process
+		return fmt.Errorf("directory %s has %d files %s*: if that persists, restore the one that it must have", p.private, len(checkpoints), checkpointPrefix)
 	}
-	var m marker
-	if _, err := fmt.Sscanf(markers[0], markerFormat, &m.position, &m.from, &m.size, &m.began, &m.complete, &m.file); err != nil {
-		return fmt.Errorf("file %s in %s has an invalid name: %w", markers[0], p.private, err)
+	var m checkpoint
+	if _, err := fmt.Sscanf(checkpoints[0], checkpointFormat, &m.position, &m.from, &m.size, &m.began, &m.complete, &m.file); err != nil {
+		return fmt.Errorf("file %s in %s has an invalid name: %w", checkpoints[0], p.private, err)
 	}
-	p.marker = m
+	p.checkpoint = m
 	return p.publish()
 }
 
-// create creates the directory together with its first marker. A rename does not replace a directory that has files.
+// create creates the directory together with its first checkpoint. A rename does not replace a directory that has files.
 func (p *partition) create() error {
 	parent := filepath.Dir(p.private)
 	fresh := filepath.Join(parent, rand.Text())
@@ -193,7 +193,7 @@ func (p *partition) create() error {
 		return err
 	}
 	defer os.RemoveAll(fresh)
-	if err := errors.Join(os.WriteFile(filepath.Join(fresh, marker{file: noFile}.String()), nil, 0o666), syncDir(fresh)); err != nil {
+	if err := errors.Join(os.WriteFile(filepath.Join(fresh, checkpoint{file: noFile}.String()), nil, 0o666), syncDir(fresh)); err != nil {
 		return err
 	}
 	p.failpoint()
@@ -204,7 +204,7 @@ func (p *partition) create() error {
 }
 
 // store appends text to the file of next, and commits next with the new size.
-func (p *partition) store(next marker, text []byte) error {
+func (p *partition) store(next checkpoint, text []byte) error {
 	if next.file != p.own {
 		if err := p.copyFile(next); err != nil {
 			return err
@@ -228,9 +228,9 @@ func (p *partition) store(next marker, text []byte) error {
 	return p.commit(next)
 }
 
-// copyFile creates a new file of this process, with the bytes that a marker counts.
-func (p *partition) copyFile(m marker) error {
-	if p.own != "" && p.own != p.marker.file {
+// copyFile creates a new file of this process, with the bytes that a checkpoint counts.
+func (p *partition) copyFile(m checkpoint) error {
+	if p.own != "" && p.own != p.checkpoint.file {
 		_ = os.Remove(filepath.Join(p.private, p.own)) // attempts that fail on a full disk must not add up
 	}
 	p.own = rand.Text()
@@ -256,18 +256,18 @@ func (p *partition) copyFile(m marker) error {
 	return errors.Join(to.Sync(), syncDir(p.private))
 }
 
-// commit replaces the marker, unless another process has done so since it was read.
-func (p *partition) commit(next marker) error {
+// commit replaces the checkpoint, unless another process has done so since it was read.
+func (p *partition) commit(next checkpoint) error {
 	p.failpoint()
-	if err := os.Rename(filepath.Join(p.private, p.marker.String()), filepath.Join(p.private, next.String())); err != nil {
+	if err := os.Rename(filepath.Join(p.private, p.checkpoint.String()), filepath.Join(p.private, next.String())); err != nil {
 		return p.fencedOr(err)
 	}
-	p.marker = next
+	p.checkpoint = next
 	if err := syncDir(p.private); err != nil {
 		return err
 	}
 	p.failpoint()
-	// These files were created for markers that no longer exist, so no process can commit them.
+	// These files were created for checkpoints that no longer exist, so no process can commit them.
 	for _, name := range p.listed {
 		if name != next.file {
 			_ = os.Remove(filepath.Join(p.private, name)) // the next commit tries again
@@ -279,7 +279,7 @@ func (p *partition) commit(next marker) error {
 
 // publish moves a complete file to its public name, unless that has happened.
 func (p *partition) publish() error {
-	m := p.marker
+	m := p.checkpoint
 	file := filepath.Join(p.private, m.file)
 	if !m.complete {
 		return nil
@@ -287,7 +287,7 @@ func (p *partition) publish() error {
 	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err := syncDir(p.private); err != nil { // the process that has renamed the marker may have died before it did so
+	if err := syncDir(p.private); err != nil { // the process that has renamed the checkpoint may have died before it did so
 		return err
 	}
 	p.failpoint()
@@ -298,15 +298,15 @@ func (p *partition) publish() error {
 	return errors.Join(syncDir(p.public), syncDir(p.private))
 }
 
-// fencedOr returns sink.ErrFenced if the marker has changed, which explains err.
+// fencedOr returns sink.ErrFenced if the checkpoint has changed, which explains err.
 func (p *partition) fencedOr(err error) error {
-	if _, missing := os.Stat(filepath.Join(p.private, p.marker.String())); errors.Is(missing, fs.ErrNotExist) {
+	if _, missing := os.Stat(filepath.Join(p.private, p.checkpoint.String())); errors.Is(missing, fs.ErrNotExist) {
 		return sink.ErrFenced
 	}
 	return err
 }
 
-// checkSize returns an error if a file lacks bytes that its marker counts.
+// checkSize returns an error if a file lacks bytes that its checkpoint counts.
 func checkSize(f *os.File, size int64) error {
 	info, err := f.Stat()
 	if err == nil && info.Size() < size {

@@ -39,8 +39,8 @@ func (c *Controller) NextDeadline() time.Time {
 			next = check
 		}
 	}
-	if look := c.nextLook(); !look.IsZero() && (next.IsZero() || look.Before(next)) {
-		next = look
+	if check := c.nextSpreadCheck(); !check.IsZero() && (next.IsZero() || check.Before(next)) {
+		next = check
 	}
 	if awake := c.now.Add(c.cfg.Session / 4); !next.IsZero() && awake.Before(next) {
 		next = awake

@@ -70,7 +70,7 @@ type node struct {
 	down        bool
 }
 
-type place struct {
+type partitionKey struct {
 	topic     metadata.UUID
 	partition int32
 }
@@ -84,11 +84,11 @@ type cluster struct {
 	epoch  int32
 	seen   sightings
 	// complete has the replicas of each partition that have all acknowledged records.
-	complete map[place]map[int32]bool
+	complete map[partitionKey]map[int32]bool
 }
 
 func newCluster(t testing.TB, seed uint64) *cluster {
-	c := &cluster{world: newWorld(t), r: rand.New(rand.NewPCG(seed, 7)), complete: map[place]map[int32]bool{}}
+	c := &cluster{world: newWorld(t), r: rand.New(rand.NewPCG(seed, 7)), complete: map[partitionKey]map[int32]bool{}}
 	c.quiet = true
 	for range 2 + c.r.IntN(4) {
 		c.nodes = append(c.nodes, node{directory: c.uuid(), epoch: -1, down: true})
@@ -243,7 +243,7 @@ func (c *cluster) beat(id int32) {
 			continue
 		}
 		r := LogReport{Topic: t.ID, Partition: p.ID, LeaderEpoch: p.LeaderEpoch}
-		if c.complete[place{t.ID, p.ID}][id] {
+		if c.complete[partitionKey{t.ID, p.ID}][id] {
 			r.End = 1
 		}
 		reports = append(reports, r)
@@ -291,7 +291,7 @@ func (c *cluster) acknowledge() {
 				have[id] = true
 			}
 			if have != nil {
-				c.complete[place{t.ID, p.ID}] = have
+				c.complete[partitionKey{t.ID, p.ID}] = have
 				c.seen.acked++
 			}
 		}
@@ -312,7 +312,7 @@ func (c *cluster) alterISR(id int32) {
 				continue
 			}
 			asked := kmsg.AlterPartitionRequestTopicPartition{Partition: p.ID, LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch}
-			have := c.complete[place{topic.ID, p.ID}]
+			have := c.complete[partitionKey{topic.ID, p.ID}]
 			for _, r := range p.Replicas {
 				if r != id && (c.r.IntN(2) == 0 || !c.running(r) && !slices.Contains(p.ISR, r)) {
 					continue
@@ -409,7 +409,7 @@ func (c *cluster) followLeaders(before, after *metadata.Image) {
 	for _, t := range after.Topics() {
 		was, ok := before.TopicByID(t.ID)
 		for n := range t.Partitions {
-			p, at := &t.Partitions[n], place{t.ID, int32(n)}
+			p, at := &t.Partitions[n], partitionKey{t.ID, int32(n)}
 			for id := range c.complete[at] {
 				if !slices.Contains(p.Replicas, id) {
 					delete(c.complete[at], id) // it deletes its log
@@ -424,7 +424,7 @@ func (c *cluster) followLeaders(before, after *metadata.Image) {
 
 // followLeader checks that a new leader has all acknowledged records. The other replicas copy them.
 // Only a leader that was elected by comparison may have lost some.
-func (c *cluster) followLeader(at place, old, p *metadata.Partition) {
+func (c *cluster) followLeader(at partitionKey, old, p *metadata.Partition) {
 	have, acknowledged := c.complete[at]
 	if p.Leader < 0 && old.Leader >= 0 {
 		c.seen.leaderless++

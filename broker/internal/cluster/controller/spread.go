@@ -35,8 +35,8 @@ type spreading struct {
 	under  bool           // a plan is being carried out
 }
 
-// nextLook returns the time of the next check, zero for never.
-func (c *Controller) nextLook() time.Time {
+// nextSpreadCheck returns the time of the next check, zero for never.
+func (c *Controller) nextSpreadCheck() time.Time {
 	switch {
 	case !c.active || c.cfg.Spread.Check <= 0:
 		return time.Time{}
@@ -48,7 +48,7 @@ func (c *Controller) nextLook() time.Time {
 
 // spreadReplicas makes a plan or continues with it, if it is time for a check.
 func (c *Controller) spreadReplicas() {
-	if next := c.nextLook(); next.IsZero() || c.now.Before(next) {
+	if next := c.nextSpreadCheck(); next.IsZero() || c.now.Before(next) {
 		return
 	}
 	c.spread.looked = c.now

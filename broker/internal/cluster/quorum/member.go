@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -341,7 +342,7 @@ func (m *Member) TransferLeadership() bool {
 		return false
 	}
 	best, match := uint64(raft.None), uint64(0)
-	m.raft.WithProgress(func(id uint64, kind raft.ProgressType, p progress) {
+	m.raft.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {
 		if kind == raft.ProgressTypePeer && id != m.self().raftID() && p.Match > match && m.active(replicaOf(id)) {
 			best, match = id, p.Match
 		}

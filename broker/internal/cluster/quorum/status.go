@@ -7,8 +7,6 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-type progress = tracker.Progress
-
 // Status describes the quorum from the view of a member.
 type Status struct {
 	// Leader is the node id of the leader, or -1, and Epoch is its epoch.
@@ -36,7 +34,7 @@ func (m *Member) Status() Status {
 	s := Status{Leader: m.leader, Epoch: m.epoch, End: m.readable.Load()}
 	ends := map[uint64]int64{}
 	if m.isLeader {
-		m.raft.WithProgress(func(id uint64, _ raft.ProgressType, p progress) { ends[id] = int64(p.Match) })
+		m.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) { ends[id] = int64(p.Match) })
 	}
 	describe := func(replicas []Replica) (list []ReplicaStatus) {
 		for _, r := range replicas {
@@ -82,7 +80,7 @@ func (m *Member) noteCaughtUp() {
 	if m.caughtUp == nil {
 		m.caughtUp = map[uint64]int{}
 	}
-	m.raft.WithProgress(func(id uint64, _ raft.ProgressType, p progress) {
+	m.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		if p.Match > 0 && p.Match >= m.lastAtTick {
 			m.caughtUp[id] = m.ticks
 		}

@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -298,7 +299,7 @@ func (m *Member) lagging(r Replica) bool {
 	if err != nil {
 		return true
 	}
-	m.raft.WithProgress(func(id uint64, _ raft.ProgressType, p progress) {
+	m.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		if id == r.raftID() {
 			behind = p.Match == 0 || p.Match+promotionLag < last
 		}

@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 )
 
-// look is the state of the core at one moment.
-type look struct {
+// readState is the state of the core at one moment.
+type readState struct {
 	err          *kerr.Error
 	high, stable int64
 	position     int64
@@ -21,8 +21,8 @@ type look struct {
 	behind       bool // the high watermark of the leader has not reached its epoch (KIP-207)
 }
 
-func (r *Replica) look(currentLeaderEpoch int32, nearby bool) look {
-	now := r.lookCore(currentLeaderEpoch, nearby)
+func (r *Replica) readState(currentLeaderEpoch int32, nearby bool) readState {
+	now := r.coreState(currentLeaderEpoch, nearby)
 	if r.log != nil {
 		if first, ok := r.log.FirstUnstableOffset(now.high); ok {
 			now.stable = min(now.stable, first)
@@ -31,10 +31,10 @@ func (r *Replica) look(currentLeaderEpoch int32, nearby bool) look {
 	return now
 }
 
-func (r *Replica) lookCore(currentLeaderEpoch int32, nearby bool) look {
+func (r *Replica) coreState(currentLeaderEpoch int32, nearby bool) readState {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	now := look{high: r.core.HighWatermark(), stable: r.core.HighWatermark(),
+	now := readState{high: r.core.HighWatermark(), stable: r.core.HighWatermark(),
 		position: r.core.Position(), epoch: r.core.LeaderEpoch(), behind: r.core.HighWatermark() < r.core.EpochStart()}
 	if nearby {
 		now.err = r.core.CheckReplica(currentLeaderEpoch)
@@ -46,7 +46,7 @@ func (r *Replica) lookCore(currentLeaderEpoch int32, nearby bool) look {
 
 // Read implements [partition.Partition].
 func (r *Replica) Read(q partition.ReadRequest) partition.ReadResult {
-	now := r.look(q.CurrentLeaderEpoch, q.Nearby)
+	now := r.readState(q.CurrentLeaderEpoch, q.Nearby)
 	result := now.result()
 	if result.Err != nil {
 		return result
@@ -86,7 +86,7 @@ func (r *Replica) near(ids []int32, offset int64) int32 {
 	return r.core.Near(ids, offset)
 }
 
-func (now *look) result() partition.ReadResult {
+func (now *readState) result() partition.ReadResult {
 	return partition.ReadResult{Err: now.err, HighWatermark: now.high, LastStableOffset: now.stable, LeaderEpoch: now.epoch,
 		Position: now.position, DivergingEpoch: -1}
 }
@@ -146,7 +146,7 @@ func (r *Replica) ReadFollower(q partition.ReadRequest, replica int32, brokerEpo
 	known := slices.Contains(r.core.replicas, replica)
 	throttled := r.throttledLeader.Load() && r.meta != nil && !slices.Contains(r.meta.ISR, replica)
 	r.mu.Unlock()
-	now := r.look(q.CurrentLeaderEpoch, false)
+	now := r.readState(q.CurrentLeaderEpoch, false)
 	result := now.result()
 	if result.Err == nil && !known {
 		result.Err = kerr.NotLeaderForPartition // new metadata with this replica will arrive
@@ -196,7 +196,7 @@ const (
 // ListOffset implements [partition.Partition].
 func (r *Replica) ListOffset(timestamp int64, committed bool, currentLeaderEpoch int32) (partition.Listed, *kerr.Error) {
 	none := partition.Listed{Offset: -1, Timestamp: -1, LeaderEpoch: -1}
-	now := r.look(currentLeaderEpoch, false)
+	now := r.readState(currentLeaderEpoch, false)
 	if now.err != nil {
 		return none, now.err
 	}
@@ -235,7 +235,7 @@ func (r *Replica) ListOffset(timestamp int64, committed bool, currentLeaderEpoch
 
 // EpochEnd implements [partition.Partition].
 func (r *Replica) EpochEnd(currentLeaderEpoch, epoch int32) (found int32, end int64, err *kerr.Error) {
-	if now := r.look(currentLeaderEpoch, false); now.err != nil {
+	if now := r.readState(currentLeaderEpoch, false); now.err != nil {
 		return -1, -1, now.err
 	}
 	found, end = r.log.EndOffsetForEpoch(epoch)
@@ -244,7 +244,7 @@ func (r *Replica) EpochEnd(currentLeaderEpoch, epoch int32) (found int32, end in
 
 // DeleteBefore implements [partition.Partition].
 func (r *Replica) DeleteBefore(offset int64) (logStart int64, err *kerr.Error) {
-	now := r.look(-1, false)
+	now := r.readState(-1, false)
 	if now.err != nil {
 		return -1, now.err
 	}

@@ -278,7 +278,7 @@ func (r *Replica) TransactionState(producerID int64, epoch int16) storage.Transa
 
 // Producers implements [partition.Partition].
 func (r *Replica) Producers() ([]storage.Producer, *kerr.Error) {
-	if now := r.lookCore(-1, true); now.err != nil {
+	if now := r.coreState(-1, true); now.err != nil {
 		return nil, now.err
 	}
 	return r.log.Producers(), nil

@@ -255,11 +255,11 @@ func (l *Log) write(batches []byte, first, next int64) error {
 	}
 	f := s.file.file // pinned
 	position := s.size.Load()
-	wasMarked, before := s.marked, s.allocated
+	hadSyncPoint, before := s.hasSyncPoint, s.allocated
 	s.reserve(f, int64(len(batches)), l.config().SegmentBytes, room)
-	if s.marked && (!wasMarked || s.allocated != before) {
-		// The file grew, so the mark moves to the new end.
-		if err := l.mark(s, f); err != nil {
+	if s.hasSyncPoint && (!hadSyncPoint || s.allocated != before) {
+		// The file grew, so the sync point moves to the new end.
+		if err := l.saveSyncPoint(s, f); err != nil {
 			return l.fence(err)
 		}
 	}
@@ -293,10 +293,10 @@ func (l *Log) write(batches []byte, first, next int64) error {
 	return nil
 }
 
-// mark writes the sync mark of the active segment. Everything before the segment is durable, so the
-// mark is never below its base offset.
-func (l *Log) mark(s *segment, f vfs.File) error {
-	return s.writeMark(f, s.syncedSize, max(l.settled, s.base))
+// saveSyncPoint writes the sync point of the active segment. Everything before the segment is durable, so the
+// sync point is never below its base offset.
+func (l *Log) saveSyncPoint(s *segment, f vfs.File) error {
+	return s.writeSyncPoint(f, s.syncedSize, max(l.settled, s.base))
 }
 
 // undoWrite cuts off a partial write, so that a later recovery does not find it.
@@ -305,7 +305,7 @@ func (l *Log) undoWrite(s *segment, f vfs.File, cause error) error {
 	if !errors.Is(cause, vfs.ErrNoSpace) {
 		return l.fence(cause)
 	}
-	s.marked = false
+	s.hasSyncPoint = false
 	s.allocated = s.size.Load()
 	if err := f.Truncate(s.allocated); err != nil {
 		return l.fence(fmt.Errorf("%w; truncating the file failed too: %w", cause, err))
@@ -365,7 +365,7 @@ func (l *Log) roll(base int64) error {
 	}
 	s.syncedSize = s.size.Load()
 	l.setSynced(l.end.Load())
-	if err := l.mark(s, f); err != nil {
+	if err := l.saveSyncPoint(s, f); err != nil {
 		return l.failed("roll", err)
 	}
 	if err := l.fs.SyncDir(l.dir); err != nil {

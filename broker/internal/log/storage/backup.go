@@ -136,10 +136,10 @@ func (b *Backup) Write(archive Archive) error {
 func (c *logBackup) write(archive Archive) error {
 	for i, s := range c.segments {
 		var tail []byte
-		if i == len(c.segments)-1 { // without the mark, damage to the backup would look like a torn tail
-			var mark [markSize]byte
-			syncMark{base: s.segment.base, position: s.size, offset: c.end}.encode(&mark)
-			tail = append(make([]byte, blockSize), mark[:]...)
+		if i == len(c.segments)-1 { // without the sync point, damage to the backup would look like a torn tail
+			var point [syncPointSize]byte
+			syncPoint{base: s.segment.base, position: s.size, offset: c.end}.encode(&point)
+			tail = append(make([]byte, blockSize), point[:]...)
 		} else if err := c.readDerived(s.segment); err != nil {
 			return err
 		}

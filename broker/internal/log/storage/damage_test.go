@@ -112,7 +112,7 @@ func checkDamage(t *testing.T, l *Log, disk *vfs.Mem, name string, position, off
 	}
 }
 
-// TestDamageAfterCleanClose: the mark is gone by then, the recovery point tells.
+// TestDamageAfterCleanClose: the sync point is gone by then, the recovery point tells.
 func TestDamageAfterCleanClose(t *testing.T) {
 	cfg := smallConfig()
 	cfg.SegmentBytes = 1 << 20

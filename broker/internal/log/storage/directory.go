@@ -287,9 +287,9 @@ func (d *Directory) wasSynced(dir string) bool {
 			f.Close()
 			return true
 		}
-		mark, marked, err := (&segment{base: base}).readMark(f, size)
+		point, hasSyncPoint, err := (&segment{base: base}).readSyncPoint(f, size)
 		f.Close()
-		if segments++; err != nil || segments > 1 || marked && mark.offset > base {
+		if segments++; err != nil || segments > 1 || hasSyncPoint && point.offset > base {
 			return true
 		}
 	}

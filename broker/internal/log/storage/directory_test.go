@@ -433,7 +433,7 @@ func TestLogThatIsDamagedBeforeItsFirstSyncKeepsItsTopicID(t *testing.T) {
 		t.Fatalf("the damage is %v, want that of the journal", err)
 	}
 	must(l.ResetTo(0))
-	for range 2 { // the mark of a sync becomes durable with the next one
+	for range 2 { // the sync point of a sync becomes durable with the next one
 		mustAppend(t, l, batchOf(1, 10, "x"))
 		must(l.Sync())
 	}

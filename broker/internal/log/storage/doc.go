@@ -31,7 +31,7 @@
 //	truncated/<time>/<topic>-<partition>/     committed records that the leader lacked, see truncated.go
 //
 // The active segment is preallocated, so that a sync writes no metadata of the file system. Zeros
-// follow its last batch, and the sync mark (mark.go) is at the end of the file. This tail is cut
+// follow its last batch, and the sync point (sync_point.go) is at the end of the file. This tail is cut
 // off when the segment is full or the log is closed.
 //
 // # What is durable
@@ -51,7 +51,7 @@
 //   - Retention and AdvanceStart store the new start durably before they remove segments, oldest
 //     first. TruncateTo and ResetTo remove the newest segment first, and each removal is durable
 //     before the next one. So a crash leaves no new gap.
-//   - The sync mark and the recovery point say what is durable. They are lowered, durably, before
+//   - The sync point and the recovery point say what is durable. They are lowered, durably, before
 //     data is cut, and raised after a sync.
 //
 // A failed fsync fences the log and its directory until the process restarts, because the kernel
@@ -70,11 +70,11 @@
 //     opens fenced, Damaged returns a DamageError with file, position and offset, the records before
 //     the damage can be read, and only ResetTo makes the log writable again.
 //
-// The sync mark stores the last synced position in a few bytes at the end of the preallocated file.
+// The sync point stores the last synced position in a few bytes at the end of the preallocated file.
 // It is written after each successful sync, and becomes durable with the next one. After the
-// process was killed the mark is exact, because the page cache survives. After a power failure it
+// process was killed the sync point is exact, because the page cache survives. After a power failure it
 // may be one sync behind, and damage to the last synced batches then looks like a torn tail. The
-// mark is never ahead. In a trimmed segment, the recovery point replaces it. A segment with a
+// sync point is never ahead. In a trimmed segment, the recovery point replaces it. A segment with a
 // successor needs neither. Recovery also cuts off any bytes after the last valid batch that are not
 // zero, so that no later recovery reads them as batches.
 //

@@ -187,8 +187,8 @@ func FuzzRecovery(f *testing.F) {
 		}
 		again := mustOpen(t, disk, cfg)
 		wrong := len(after) < synced || !bytes.Equal(before[:synced], after[:synced])
-		marked := len(after) >= markSize && bytes.Equal(after[len(after)-markSize:], before[len(before)-markSize:])
-		if marked && wrong && again.Damaged() == nil {
+		hasSyncPoint := len(after) >= syncPointSize && bytes.Equal(after[len(after)-syncPointSize:], before[len(before)-syncPointSize:])
+		if hasSyncPoint && wrong && again.Damaged() == nil {
 			// Outside of the checksum lie base offset and leader epoch: the former is held
 			// against its place, the latter may only rise.
 			if again.EndOffset() < end/2 {

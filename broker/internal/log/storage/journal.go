@@ -62,7 +62,7 @@ import (
 // retention, compaction and reads of one partition would have to deal with the records of all others, and
 // Kafka's tools could not read the files. BookKeeper has a journal for the same reason.
 //
-// A second sync after each round, of a note that the round is complete, would prove that an invalid last
+// A second sync after each round, of an entry that says that the round is complete, would prove that an invalid last
 // round was never acknowledged. It would double the latency of each write. Instead, the logs of such a round
 // are doubtful, and are compared with other replicas before they lead (doubt.go).
 type journal struct {
@@ -324,9 +324,9 @@ func (j *journal) forget(dir string) error {
 		return nil
 	}
 	// The current file may grow for this round, because the other one may be busy.
-	note := journaled{log: path.Base(dir), position: forgotten}
-	b, size := j.begin(entrySize(note.log), 0)
-	if err := j.end(note.appendTo(b), size); err != nil {
+	entry := journaled{log: path.Base(dir), position: forgotten}
+	b, size := j.begin(entrySize(entry.log), 0)
+	if err := j.end(entry.appendTo(b), size); err != nil {
 		return err
 	}
 	delete(j.files[0].logs, dir)

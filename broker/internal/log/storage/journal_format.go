@@ -245,19 +245,19 @@ func findRounds(files journalFiles) []header {
 // laterRounds counts the invalid headers that belong to rounds after the known ones, which end at the
 // position end. Where a new round would begin, any recognizable part of its header counts.
 func laterRounds(files journalFiles, known []header, end int64) (count int) {
-	type place struct {
+	type filePosition struct {
 		file     int
 		position int64
 	}
-	taken := map[place]bool{}
+	taken := map[filePosition]bool{}
 	for i := range known {
-		taken[place{known[i].file, known[i].position}] = true
+		taken[filePosition{known[i].file, known[i].position}] = true
 	}
 	newest := &known[len(known)-1]
 	name := newest.appendTo(nil)[:headerName] // the next round repeats it
 	for file, data := range files {
 		for at := int64(0); at+headerName <= int64(len(data)); at += blockSize {
-			if _, size := decodeHeader(data[at:]); size > 0 || taken[place{file, at}] {
+			if _, size := decodeHeader(data[at:]); size > 0 || taken[filePosition{file, at}] {
 				continue
 			}
 			block := data[at:min(at+blockSize, int64(len(data)))]

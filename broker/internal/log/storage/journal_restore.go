@@ -189,7 +189,7 @@ type findings struct {
 	lost     string // why the log is incomplete, or empty
 }
 
-// restoreSegment writes entries to a segment. It also moves the sync mark to their end, so that the log counts
+// restoreSegment writes entries to a segment. It also moves the sync point to their end, so that the log counts
 // as damaged if records before them are missing.
 func (r *restoring) restoreSegment(s *segment, entries []journaled, found *findings) error {
 	f, err := r.disk.OpenReadWrite(s.file.name())
@@ -201,12 +201,12 @@ func (r *restoring) restoreSegment(s *segment, entries []journaled, found *findi
 	if err != nil {
 		return err
 	}
-	mark, marked, err := s.readMark(f, size)
+	point, hasSyncPoint, err := s.readSyncPoint(f, size)
 	if err != nil {
 		return err
 	}
 	target := restoreTarget{file: f, size: size, valid: -1}
-	position, end := mark.position, max(mark.offset, s.base) // the log may have been synced later than the journal
+	position, end := point.position, max(point.offset, s.base) // the log may have been synced later than the journal
 	for i := range entries {
 		e := &entries[i]
 		outcome, err := target.restore(e, e.sequence == r.last)
@@ -226,11 +226,11 @@ func (r *restoring) restoreSegment(s *segment, entries []journaled, found *findi
 		}
 		position, end = max(position, e.position+e.size), max(end, e.end)
 	}
-	if s.allocated = size; !marked || position > size-markSize {
-		s.allocated = roundUp(max(size, position) + markSize)
+	if s.allocated = size; !hasSyncPoint || position > size-syncPointSize {
+		s.allocated = roundUp(max(size, position) + syncPointSize)
 	}
-	s.marked = true
-	if err := s.writeMark(f, position, end); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
+	s.hasSyncPoint = true
+	if err := s.writeSyncPoint(f, position, end); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
 		return err
 	}
 	if r.together {

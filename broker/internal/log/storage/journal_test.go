@@ -320,7 +320,7 @@ func TestJournalKeepsTheSyncMark(t *testing.T) {
 	d, logs := twoLogs(t, disk, new([]func()))
 	commit(t, d, logs[0], blockSize)
 	at := logs[0].Size() + record.HeaderSize + 10
-	for range 3 { // small enough for a sync of the log; each one makes the mark of the one before durable
+	for range 3 { // small enough for a sync of the log; each one makes the sync point of the one before durable
 		commit(t, d, logs[0], 100)
 	}
 	crashed := disk.Crash(nil)

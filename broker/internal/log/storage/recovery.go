@@ -95,8 +95,8 @@ var errOutOfPlace = errors.New("storage: batch does not follow the one before")
 
 // recovery is what the opening of a log learns about its last segment.
 type recovery struct {
-	fileSize int64
-	marked   bool // the file ends in a sync mark
+	fileSize     int64
+	hasSyncPoint bool // the file ends in a sync point
 	// Data below the offset durable and the position durableSize was synced.
 	durable     int64
 	durableSize int64
@@ -120,11 +120,11 @@ func (l *Log) recoverLast(s *segment, incomplete error) error {
 		return err
 	}
 	s.allocated = r.fileSize
-	if mark, ok, err := s.readMark(f, r.fileSize); err != nil {
+	if point, ok, err := s.readSyncPoint(f, r.fileSize); err != nil {
 		return err
 	} else if ok {
-		r.durable, r.durableSize = max(mark.offset, r.durable), mark.position
-		r.marked = true
+		r.durable, r.durableSize = max(point.offset, r.durable), point.position
+		r.hasSyncPoint = true
 	}
 	if err := l.skipToRecoveryPoint(s, f, &r); err != nil {
 		return err
@@ -147,7 +147,7 @@ func (l *Log) recoverLast(s *segment, incomplete error) error {
 		l.end.Store(end)
 		l.setSynced(end)
 		l.damaged(s, size, end, cmp.Or(incomplete, r.bad, errors.New("the file is shorter than its synced part")))
-		// The mark may be one sync behind, so more acknowledged batches can follow it.
+		// The sync point may be one sync behind, so more acknowledged batches can follow it.
 		l.hiddenEnd = r.durable
 		_, _, err := scan(f, max(size, r.durableSize), r.fileSize, func(b record.Batch, _ int64) error {
 			l.hiddenEnd = max(l.hiddenEnd, b.NextOffset())
@@ -320,11 +320,11 @@ func (l *Log) settle(s *segment, f vfs.File, r *recovery) error {
 	}
 	if r.keepTail(f, size) {
 		// Reuse the preallocated tail.
-		s.marked = true
-		if err := l.mark(s, f); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
+		s.hasSyncPoint = true
+		if err := l.saveSyncPoint(s, f); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
 			return err
 		}
-		return nil // the existing mark is older, but correct
+		return nil // the existing sync point is older, but correct
 	}
 	if r.bad != nil && !r.tailIsBlank(f, size) {
 		l.logger().Warn().Err(r.bad).Int64("offset", end).Int64("position", size).
@@ -333,7 +333,7 @@ func (l *Log) settle(s *segment, f vfs.File, r *recovery) error {
 			return err
 		}
 	}
-	// The cut removes the mark, so the recovery point must first say what is durable.
+	// The cut removes the sync point, so the recovery point must first say what is durable.
 	if err := l.checkpoint(true); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
 		return err
 	}
@@ -341,10 +341,10 @@ func (l *Log) settle(s *segment, f vfs.File, r *recovery) error {
 }
 
 // keepTail reports whether the preallocated tail can be reused, because it has only zeros and a
-// mark. Otherwise it must be cut off: a later recovery could read its bytes as batches.
+// sync point. Otherwise it must be cut off: a later recovery could read its bytes as batches.
 func (r *recovery) keepTail(f io.ReaderAt, size int64) bool {
-	blank := r.fileSize - markSize - size
-	if !r.marked || blank < 0 || blank > 4*scanBytes {
+	blank := r.fileSize - syncPointSize - size
+	if !r.hasSyncPoint || blank < 0 || blank > 4*scanBytes {
 		return false
 	}
 	scratch := scanBuffers.Get().(*[]byte)

@@ -107,9 +107,9 @@ func (s *salvage) walk(visit func(b record.Batch, firstOfSegment bool) error, mi
 		if !last {
 			end = s.bases[i+1]
 		}
-		if mark, ok := decodeMark(data[max(0, len(data)-markSize):], base, int64(len(data))); ok {
-			if end = max(end, mark.offset); !last {
-				data = data[:mark.position] // a crash came before the trim
+		if point, ok := decodeSyncPoint(data[max(0, len(data)-syncPointSize):], base, int64(len(data))); ok {
+			if end = max(end, point.offset); !last {
+				data = data[:point.position] // a crash came before the trim
 			}
 		}
 		if err := w.segment(data, end, last); err != nil {

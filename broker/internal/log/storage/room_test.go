@@ -56,7 +56,7 @@ func TestAppendsKeepBytesFree(t *testing.T) {
 			}
 		case !errors.Is(err, vfs.ErrNoSpace) || l.Damaged() != nil:
 			t.Fatalf("%d bytes kept: %v, damaged %v", keep, err, l.Damaged())
-		case int64(free) < keep-blockSize-markSize || int64(free) > keep+40_000:
+		case int64(free) < keep-blockSize-syncPointSize || int64(free) > keep+40_000:
 			t.Fatalf("%d bytes kept, and %d free when an append was refused", keep, free)
 		}
 		disk.total += 100_000

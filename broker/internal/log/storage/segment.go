@@ -56,16 +56,16 @@ type segment struct {
 	maxOffset atomic.Int64 // last offset of the batch with the largest timestamp
 
 	// These belong to the active segment. They are guarded by mu of the log.
-	allocated  int64 // size of the file, with the preallocated tail
-	syncedSize int64 // size of the durable part
-	journaled  int64 // size of the part that is durable in the file or in the journal; 0 if that is syncedSize
-	created    int64 // ms, when the segment was created or opened
-	sinceIndex int   // bytes since the last index entry
-	firstTime  int64 // largest timestamp of the first batch, or -1 if unknown
-	pinned     bool  // the file stays open because it has unsynced data
-	marked     bool  // the last markSize bytes of the file are reserved for the sync mark
-	markBytes  [markSize]byte
-	aborted    []abortedTxn
+	allocated      int64 // size of the file, with the preallocated tail
+	syncedSize     int64 // size of the durable part
+	journaled      int64 // size of the part that is durable in the file or in the journal; 0 if that is syncedSize
+	created        int64 // ms, when the segment was created or opened
+	sinceIndex     int   // bytes since the last index entry
+	firstTime      int64 // largest timestamp of the first batch, or -1 if unknown
+	pinned         bool  // the file stays open because it has unsynced data
+	hasSyncPoint   bool  // the last syncPointSize bytes of the file are reserved for the sync point
+	syncPointBytes [syncPointSize]byte
+	aborted        []abortedTxn
 	// abortedKnown reports whether aborted is complete, and abortedDirty whether it differs from
 	// the file.
 	abortedKnown, abortedDirty bool
@@ -156,12 +156,12 @@ func (s *segment) unpin() {
 // offsets returns the number of offsets in the segment.
 func (s *segment) offsets() int64 { return s.end.Load() - s.base }
 
-// fits reports whether the file has space for need more bytes and the mark.
+// fits reports whether the file has space for need more bytes and the sync point.
 func (s *segment) fits(need int64) bool {
-	return s.size.Load()+need+markSize <= s.allocated && s.marked
+	return s.size.Load()+need+syncPointSize <= s.allocated && s.hasSyncPoint
 }
 
-// reserve enlarges the file for need more bytes and the mark, but by no more than room bytes beyond
+// reserve enlarges the file for need more bytes and the sync point, but by no more than room bytes beyond
 // that. If it fails, the write itself enlarges the file.
 func (s *segment) reserve(f vfs.File, need, limit, room int64) {
 	if s.fits(need) {
@@ -169,49 +169,49 @@ func (s *segment) reserve(f vfs.File, need, limit, room int64) {
 	}
 	size := s.size.Load()
 	step := min(max(s.allocated, preallocateFirst), preallocateStep, room)
-	target := max(s.allocated+step, size+need+markSize)
-	target = min(target, max(limit, size+need)+markSize)
+	target := max(s.allocated+step, size+need+syncPointSize)
+	target = min(target, max(limit, size+need)+syncPointSize)
 	target = roundUp(target)
-	s.marked = false
+	s.hasSyncPoint = false
 	failed := f.Preallocate(target)
 	// Not all file systems can preallocate, and the file may have grown only in part.
 	if length, err := f.Size(); err == nil {
 		s.allocated = length
-		s.marked = failed == nil && length >= size+need+markSize
+		s.hasSyncPoint = failed == nil && length >= size+need+syncPointSize
 	}
 }
 
-// writeMark stores how far the segment is durable.
-func (s *segment) writeMark(f vfs.File, position, offset int64) error {
-	if !s.marked {
+// writeSyncPoint stores how far the segment is durable.
+func (s *segment) writeSyncPoint(f vfs.File, position, offset int64) error {
+	if !s.hasSyncPoint {
 		return nil
 	}
-	syncMark{base: s.base, position: position, offset: offset}.encode(&s.markBytes)
-	_, err := f.WriteAt(s.markBytes[:], s.allocated-markSize)
+	syncPoint{base: s.base, position: position, offset: offset}.encode(&s.syncPointBytes)
+	_, err := f.WriteAt(s.syncPointBytes[:], s.allocated-syncPointSize)
 	return err
 }
 
-// readMark returns the sync mark at the end of the file, or false if there is none. An unreadable
-// disk is an error, because without the mark damage looks like a torn tail.
-func (s *segment) readMark(f vfs.File, fileSize int64) (syncMark, bool, error) {
-	if fileSize < markSize {
-		return syncMark{}, false, nil
+// readSyncPoint returns the sync point at the end of the file, or false if there is none. An unreadable
+// disk is an error, because without the sync point damage looks like a torn tail.
+func (s *segment) readSyncPoint(f vfs.File, fileSize int64) (syncPoint, bool, error) {
+	if fileSize < syncPointSize {
+		return syncPoint{}, false, nil
 	}
-	var b [markSize]byte
-	if err := vfs.ReadFull(f, b[:], fileSize-markSize); err != nil {
-		return syncMark{}, false, fmt.Errorf("storage: read the sync mark of %s: %w", s.file.name(), err)
+	var b [syncPointSize]byte
+	if err := vfs.ReadFull(f, b[:], fileSize-syncPointSize); err != nil {
+		return syncPoint{}, false, fmt.Errorf("storage: read the sync point of %s: %w", s.file.name(), err)
 	}
-	mark, ok := decodeMark(b[:], s.base, fileSize)
-	return mark, ok, nil
+	point, ok := decodeSyncPoint(b[:], s.base, fileSize)
+	return point, ok, nil
 }
 
-// trim cuts off the preallocated tail with the mark.
+// trim cuts off the preallocated tail with the sync point.
 func (s *segment) trim(f vfs.File, sync bool) error {
 	size := s.size.Load()
 	if s.allocated == size {
 		return nil
 	}
-	s.marked = false
+	s.hasSyncPoint = false
 	if err := f.Truncate(size); err != nil {
 		return fmt.Errorf("storage: trim %s: %w", s.file.name(), err)
 	}

@@ -93,7 +93,7 @@ func (l *Log) endSync(t syncTarget, failed error) error {
 	if s.size.Load() == t.size {
 		s.unpin()
 	}
-	if err := l.mark(s, t.file); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
+	if err := l.saveSyncPoint(s, t.file); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
 		return l.fence(fmt.Errorf("storage: write to %s: %w", s.file.name(), err))
 	}
 	return nil

@@ -183,14 +183,14 @@ func (l *Log) truncateActive(position, end int64) error {
 		return err
 	}
 	defer s.file.release()
-	if s.marked && s.syncedSize > position {
+	if s.hasSyncPoint && s.syncedSize > position {
 		s.syncedSize = position
-		err := s.writeMark(f, position, end)
+		err := s.writeSyncPoint(f, position, end)
 		if err == nil {
 			err = f.Sync()
 		}
-		// Some file systems need new blocks to overwrite the mark, and the disk may be full. The
-		// truncation removes the mark anyway.
+		// Some file systems need new blocks to overwrite the sync point, and the disk may be full. The
+		// truncation removes the sync point anyway.
 		if err != nil && !errors.Is(err, vfs.ErrNoSpace) {
 			return err
 		}
@@ -203,7 +203,7 @@ func (l *Log) truncateActive(position, end int64) error {
 	}
 	s.end.Store(end)
 	s.size.Store(position)
-	s.allocated, s.syncedSize, s.journaled, s.marked = position, position, 0, false
+	s.allocated, s.syncedSize, s.journaled, s.hasSyncPoint = position, position, 0, false
 	s.unpin()
 	l.end.Store(end)
 	l.setSynced(end)

@@ -36,16 +36,16 @@ func TestVerifierFindsEveryFlippedBit(t *testing.T) {
 	cfg.SegmentBytes = 600
 	disk := vfs.NewMem()
 	l := mustOpen(t, disk, cfg)
-	type place struct {
+	type batchAt struct {
 		file             string
 		position, offset int64
 		size             int64
 	}
-	var places []place
+	var places []batchAt
 	for i := range 12 {
 		at := l.active()
 		info := mustAppend(t, l, batchOf(1, 100, fmt.Sprint(i)))
-		p := place{position: at.size.Load(), offset: info.BaseOffset}
+		p := batchAt{position: at.size.Load(), offset: info.BaseOffset}
 		if l.active() != at {
 			at, p.position = l.active(), 0
 		}

@@ -42,11 +42,11 @@ type Layout struct {
 	Routes              []Route
 }
 
-// place is a node, or the passage of a longer edge through a layer.
-type place struct {
+// vertex is a node, or the passage of a longer edge through a layer.
+type vertex struct {
 	layer, height int
 	x, width      float64 // x is the center
-	above, below  []*place
+	above, below  []*vertex
 }
 
 // New lays out nodes with these heights. It returns nil if the graph has a cycle or is too large.
@@ -55,21 +55,21 @@ func New(heights []int, edges []Edge) *Layout {
 	if len(ranks) == 0 {
 		return nil
 	}
-	layers, places := make([][]*place, slices.Max(ranks)+1), []*place{}
-	add := func(p *place) *place {
-		layers[p.layer], places = append(layers[p.layer], p), append(places, p)
+	layers, vertices := make([][]*vertex, slices.Max(ranks)+1), []*vertex{}
+	add := func(p *vertex) *vertex {
+		layers[p.layer], vertices = append(layers[p.layer], p), append(vertices, p)
 		return p
 	}
 	for n, height := range heights {
-		add(&place{layer: ranks[n], height: height, width: NodeWidth})
+		add(&vertex{layer: ranks[n], height: height, width: NodeWidth})
 	}
-	ways := make([][]*place, len(edges))
+	ways := make([][]*vertex, len(edges))
 	for i, e := range edges {
-		way := []*place{places[e.From]}
+		way := []*vertex{vertices[e.From]}
 		for layer := ranks[e.From] + 1; layer < ranks[e.To]; layer++ {
-			way = append(way, add(&place{layer: layer, width: across}))
+			way = append(way, add(&vertex{layer: layer, width: across}))
 		}
-		if way = append(way, places[e.To]); len(places) > maxPlaces {
+		if way = append(way, vertices[e.To]); len(vertices) > maxPlaces {
 			return nil
 		}
 		for j, p := range way[1:] {
@@ -87,7 +87,7 @@ func New(heights []int, edges []Edge) *Layout {
 		tops = append(tops, tops[i]+height+down)
 	}
 	l.Height = tops[len(layers)] - down + margin
-	for _, p := range places[:len(heights)] {
+	for _, p := range vertices[:len(heights)] {
 		l.Nodes = append(l.Nodes, Point{int(p.x) - NodeWidth/2, tops[p.layer]})
 	}
 	l.Routes = route(edges, ways, tops)
@@ -145,14 +145,14 @@ func descend(ranks []int, edges []Edge) bool {
 	return false
 }
 
-// arrange moves each place to the middle of its neighbors, down and up in turns. That also removes most crossings. It returns the
+// arrange moves each vertex to the middle of its neighbors, down and up in turns. That also removes most crossings. It returns the
 // width of the result.
-func arrange(layers [][]*place) int {
+func arrange(layers [][]*vertex) int {
 	const sweeps = 9 // the last one goes down, which makes chains straight
 	for sweep := range sweeps {
-		order, neighbors := slices.All(layers), func(p *place) []*place { return p.above }
+		order, neighbors := slices.All(layers), func(p *vertex) []*vertex { return p.above }
 		if sweep%2 == 1 {
-			order, neighbors = slices.Backward(layers), func(p *place) []*place { return p.below }
+			order, neighbors = slices.Backward(layers), func(p *vertex) []*vertex { return p.below }
 		}
 		for _, layer := range order {
 			for _, p := range layer {
@@ -175,12 +175,12 @@ func arrange(layers [][]*place) int {
 
 // spread orders places by x, and moves them as little as possible until there is a gap between them. Places that touch form a block
 // whose shift is the mean of what they want (the algorithm "pool adjacent violators").
-func spread(places []*place, gap float64) {
-	slices.SortStableFunc(places, func(a, b *place) int { return cmp.Compare(math.Round(a.x), math.Round(b.x)) })
+func spread(vertices []*vertex, gap float64) {
+	slices.SortStableFunc(vertices, func(a, b *vertex) int { return cmp.Compare(math.Round(a.x), math.Round(b.x)) })
 	type block struct{ sum, n float64 }
 	var blocks []block
 	end := 0.0
-	for _, p := range places {
+	for _, p := range vertices {
 		packed := end + p.width/2
 		b := block{p.x - packed, 1}
 		p.x, end = packed, end+p.width+gap
@@ -190,16 +190,16 @@ func spread(places []*place, gap float64) {
 		blocks = append(blocks, b)
 	}
 	for _, b := range blocks {
-		for _, p := range places[:int(b.n)] {
+		for _, p := range vertices[:int(b.n)] {
 			p.x += b.sum / b.n
 		}
-		places = places[int(b.n):]
+		vertices = vertices[int(b.n):]
 	}
 }
 
 // route draws the edges. They bend only between layers, so they cross no node.
-func route(edges []Edge, ways [][]*place, tops []int) []Route {
-	routes, labels, byLayer := make([]Route, len(ways)), make([]place, len(ways)), make([][]*place, len(tops))
+func route(edges []Edge, ways [][]*vertex, tops []int) []Route {
+	routes, labels, byLayer := make([]Route, len(ways)), make([]vertex, len(ways)), make([][]*vertex, len(tops))
 	for i, way := range ways {
 		first := way[0]
 		path := fmt.Appendf(nil, "M%.0f %d", first.port(first.below, way[1]), tops[first.layer]+first.height)
@@ -207,7 +207,7 @@ func route(edges []Edge, ways [][]*place, tops []int) []Route {
 			x0, x1, y := way[j].port(way[j].below, to), to.port(to.above, way[j]), tops[to.layer]
 			path = fmt.Appendf(path, "V%dC%.0f %d %.0f %d %.0f %dV%d", y-down, x0, y-down*2/5, x1, y-down*3/4, x1, y-6, y)
 			if j == 0 {
-				labels[i] = place{layer: to.layer, x: (x0 + x1) / 2, width: float64(edges[i].LabelWidth + margin)}
+				labels[i] = vertex{layer: to.layer, x: (x0 + x1) / 2, width: float64(edges[i].LabelWidth + margin)}
 				byLayer[to.layer] = append(byLayer[to.layer], &labels[i])
 			}
 		}
@@ -223,7 +223,7 @@ func route(edges []Edge, ways [][]*place, tops []int) []Route {
 }
 
 // port returns the x at which the edge to one of the neighbors meets p. Each has its own part of the side.
-func (p *place) port(neighbors []*place, to *place) float64 {
+func (p *vertex) port(neighbors []*vertex, to *vertex) float64 {
 	before := 0.0
 	for _, other := range neighbors {
 		if other.x < to.x {

@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// Note is the metadata that a task commits with its offsets. The task gets it back when it starts at the
-// offset.
-type Note struct {
+// CommitMetadata is what a task stores in the metadata field of each offset that it commits. The task gets it back when it
+// starts at that offset.
+type CommitMetadata struct {
 	// StreamTime is the event time of the task in milliseconds since the Unix epoch, or -1 if it is not known.
 	StreamTime int64
 	// OrderLag is how many milliseconds the ordered inputs of the task are behind StreamTime, which its other inputs also move.
@@ -28,65 +28,65 @@ type Note struct {
 	Split Split
 	// Input is how far event time has got in the partition, as the task encodes it. It has no colon.
 	Input string
-	// Changelogs is set in one of the notes of each commit, if the task has state.
+	// Changelogs is set for one of the offsets of each commit, if the task has state.
 	Changelogs ChangelogEnds
 }
 
-// As text, a note is "leat2:<stream time>:<number of the commit>:<topic id, base64url>". The id is
+// As text, the metadata is "leat2:<stream time>:<number of the commit>:<topic id, base64url>". The id is
 // missing on brokers without topic ids. ":lag=<time>", ":calling=<time>", ":holding=<text>", ":split=<numbers>",
 // ":input=<text>" and ":changelogs=<base64url>" can follow.
 const (
-	notePrefix     = "leat2:"
-	lagNote        = ":lag="
-	callingNote    = ":calling="
-	holdingNote    = ":holding="
-	splitNote      = ":split="
-	inputNote      = ":input="
-	changelogsNote = ":changelogs="
+	metadataPrefix  = "leat2:"
+	lagField        = ":lag="
+	callingField    = ":calling="
+	holdingField    = ":holding="
+	splitField      = ":split="
+	inputField      = ":input="
+	changelogsField = ":changelogs="
 )
 
-// String returns the note as it is committed.
-func (n Note) String() string {
+// String returns the metadata as it is committed.
+func (n CommitMetadata) String() string {
 	id := ""
 	if n.Topic != ([16]byte{}) {
 		id = base64.RawURLEncoding.EncodeToString(n.Topic[:])
 	}
-	text := fmt.Sprintf("%s%d:%d:%s", notePrefix, n.StreamTime, n.Commits, id)
+	text := fmt.Sprintf("%s%d:%d:%s", metadataPrefix, n.StreamTime, n.Commits, id)
 	if n.OrderLag != 0 {
-		text += lagNote + strconv.FormatInt(n.OrderLag, 10)
+		text += lagField + strconv.FormatInt(n.OrderLag, 10)
 	}
 	if n.Calling != 0 {
-		text += callingNote + strconv.FormatInt(n.Calling, 10)
+		text += callingField + strconv.FormatInt(n.Calling, 10)
 	}
 	if n.Holding != "" {
-		text += holdingNote + n.Holding
+		text += holdingField + n.Holding
 	}
 	if n.Split != (Split{}) {
-		text += splitNote + n.Split.text()
+		text += splitField + n.Split.text()
 	}
 	if n.Input != "" {
-		text += inputNote + n.Input
+		text += inputField + n.Input
 	}
 	return n.Changelogs.AddTo(text)
 }
 
-// ParseNote reads the metadata of a committed offset. If another program has committed it, only
+// ParseCommitMetadata reads the metadata of a committed offset. If another program has committed it, only
 // StreamTime is set, to -1.
-func ParseNote(s string) Note {
-	unknown := Note{StreamTime: -1}
-	if !IsNote(s) {
+func ParseCommitMetadata(s string) CommitMetadata {
+	unknown := CommitMetadata{StreamTime: -1}
+	if !IsCommitMetadata(s) {
 		return unknown
 	}
-	var n Note
-	s, changelogs, _ := strings.Cut(s, changelogsNote)
+	var n CommitMetadata
+	s, changelogs, _ := strings.Cut(s, changelogsField)
 	n.Changelogs = parseChangelogEnds(changelogs)
-	s, n.Input, _ = strings.Cut(s, inputNote)
-	s, split, _ := strings.Cut(s, splitNote)
+	s, n.Input, _ = strings.Cut(s, inputField)
+	s, split, _ := strings.Cut(s, splitField)
 	n.Split = parseSplit(split)
-	s, n.Holding, _ = strings.Cut(s, holdingNote)
-	s, calling, _ := strings.Cut(s[len(notePrefix):], callingNote)
+	s, n.Holding, _ = strings.Cut(s, holdingField)
+	s, calling, _ := strings.Cut(s[len(metadataPrefix):], callingField)
 	n.Calling, _ = strconv.ParseInt(calling, 10, 64)
-	s, lag, _ := strings.Cut(s, lagNote)
+	s, lag, _ := strings.Cut(s, lagField)
 	n.OrderLag, _ = strconv.ParseInt(lag, 10, 64)
 	fields := strings.Split(s, ":")
 	var err error
@@ -102,5 +102,5 @@ func ParseNote(s string) Note {
 	return n
 }
 
-// IsNote reports whether a stream app has written the metadata of a committed offset.
-func IsNote(s string) bool { return strings.HasPrefix(s, notePrefix) }
+// IsCommitMetadata reports whether a stream app has written the metadata of a committed offset.
+func IsCommitMetadata(s string) bool { return strings.HasPrefix(s, metadataPrefix) }

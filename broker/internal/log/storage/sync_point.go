@@ -6,7 +6,7 @@ import (
 	"hash/crc32"
 )
 
-// syncMark distinguishes a torn tail from damage. It is stored in the last bytes of the
+// syncPoint distinguishes a torn tail from damage. It is stored in the last bytes of the
 // preallocated file of the active segment, written after each successful sync, and durable with the
 // next one. Big-endian:
 //
@@ -18,18 +18,18 @@ import (
 //	4 bytes 0xff
 //
 // Trimming the segment removes it.
-type syncMark struct {
+type syncPoint struct {
 	base     int64
 	position int64
 	offset   int64
 }
 
-const markSize = 40
+const syncPointSize = 40
 
-var markMagic = []byte("LEATMARK")
+var syncPointMagic = []byte("LEATMARK")
 
-func (m syncMark) encode(dst *[markSize]byte) {
-	copy(dst[:], markMagic)
+func (m syncPoint) encode(dst *[syncPointSize]byte) {
+	copy(dst[:], syncPointMagic)
 	binary.BigEndian.PutUint64(dst[8:], uint64(m.base))
 	binary.BigEndian.PutUint64(dst[16:], uint64(m.position))
 	binary.BigEndian.PutUint64(dst[24:], uint64(m.offset))
@@ -37,19 +37,19 @@ func (m syncMark) encode(dst *[markSize]byte) {
 	binary.BigEndian.PutUint32(dst[36:], 0xffffffff)
 }
 
-// decodeMark decodes the last bytes of a segment file with fileSize bytes.
-func decodeMark(b []byte, base, fileSize int64) (syncMark, bool) {
-	if len(b) != markSize || !bytes.Equal(b[:8], markMagic) || binary.BigEndian.Uint32(b[36:]) != 0xffffffff ||
+// decodeSyncPoint decodes the last bytes of a segment file with fileSize bytes.
+func decodeSyncPoint(b []byte, base, fileSize int64) (syncPoint, bool) {
+	if len(b) != syncPointSize || !bytes.Equal(b[:8], syncPointMagic) || binary.BigEndian.Uint32(b[36:]) != 0xffffffff ||
 		crc32.Checksum(b[:32], castagnoli) != binary.BigEndian.Uint32(b[32:]) {
-		return syncMark{}, false
+		return syncPoint{}, false
 	}
-	m := syncMark{
+	m := syncPoint{
 		base:     int64(binary.BigEndian.Uint64(b[8:])),
 		position: int64(binary.BigEndian.Uint64(b[16:])),
 		offset:   int64(binary.BigEndian.Uint64(b[24:])),
 	}
-	if m.base != base || m.position < 0 || m.position > fileSize-markSize || m.offset < base {
-		return syncMark{}, false
+	if m.base != base || m.position < 0 || m.position > fileSize-syncPointSize || m.offset < base {
+		return syncPoint{}, false
 	}
 	return m, true
 }

@@ -37,8 +37,8 @@ import (
 //
 // The rejected alternative is to follow senders. But a request does not say which server or shard has sent it.
 
-// progress is the event time of a collector. All times are in milliseconds.
-type progress struct {
+// eventTime is the event time of a collector. All times are in milliseconds.
+type eventTime struct {
 	// Watermark is the time up to which windows are closed. It never goes back.
 	Watermark int64
 	// First and Newest are the times of the newest sample in the first request and in all requests. They are not after Received.
@@ -48,10 +48,10 @@ type progress struct {
 	Received, Clock int64
 	// Lagging is like Received for the records since the last one that has reached Received, or 0. Lagged is how far it has moved.
 	Lagging, Lagged int64
-	// Promises are the least promises of the last Config.Grace, the oldest first. Looked is the Clock at the last of them.
+	// Promises are the least promises of the last Config.Grace, the oldest first. Promised is the Clock at the last of them.
 	Promises []promise
-	Looked   int64
-	// Behind is the least time of the newest sample of a request since Looked, or 0.
+	Promised int64
+	// Behind is the least time of the newest sample of a request since Promised, or 0.
 	Behind int64
 	// OutageEnds is the Clock until which promises do not move the watermark.
 	OutageEnds int64
@@ -60,7 +60,7 @@ type progress struct {
 type promise struct{ Time, Age int64 }
 
 // receive notes a record with a timestamp.
-func (p *progress) receive(timestamp int64, b *metric.Contents, l limits) {
+func (p *eventTime) receive(timestamp int64, b *metric.Contents, l limits) {
 	if p.Received == 0 {
 		p.Received = timestamp
 	} else if !b.Failing {
@@ -77,7 +77,7 @@ func (p *progress) receive(timestamp int64, b *metric.Contents, l limits) {
 }
 
 // moveClock moves the clock to a timestamp. Jumps between the clocks of receivers must not add up to time that has not passed.
-func (p *progress) moveClock(timestamp int64, l limits) {
+func (p *eventTime) moveClock(timestamp int64, l limits) {
 	step := l.silence / 4
 	switch {
 	case timestamp >= p.Received:
@@ -97,15 +97,15 @@ func (p *progress) moveClock(timestamp int64, l limits) {
 }
 
 // waitsFor reports whether windows wait for a series.
-func (p *progress) waitsFor(s *series, l limits) bool {
+func (p *eventTime) waitsFor(s *series, l limits) bool {
 	return s.groups != nil && s.kind&isStale == 0 && s.silence(p) <= l.silence && s.time >= p.Newest-l.maxDelay
 }
 
 // advance moves the watermark after a record. least returns the least time of the series and requests that windows wait for, or never.
 // That can take long, so it is called only eight times within the grace.
-func (p *progress) advance(l limits, least func() int64) {
+func (p *eventTime) advance(l limits, least func() int64) {
 	p.Watermark = max(p.Watermark, p.Newest-l.maxDelay, plan.NoTime)
-	elapsed := p.Clock - p.Looked
+	elapsed := p.Clock - p.Promised
 	if elapsed < l.grace/8 {
 		return
 	}
@@ -113,7 +113,7 @@ func (p *progress) advance(l limits, least func() int64) {
 		p.Promises[i].Age += min(elapsed, l.grace/2) // half of the grace is left after an outage
 	}
 	p.Promises = append(p.Promises, promise{Time: min(least(), p.Newest)})
-	p.Looked, p.Behind = p.Clock, 0
+	p.Promised, p.Behind = p.Clock, 0
 	for len(p.Promises) > 1 && p.Promises[1].Age >= l.grace {
 		p.Promises = p.Promises[1:]
 	}
