@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/progress"
 	"github.com/leatlog/leat/internal/app/task"
-	"github.com/leatlog/leat/internal/app/watermark"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/monitor"
@@ -135,10 +135,9 @@ func (a *App) run(ctx context.Context) (err error) {
 	stopWorkers := p.startWorkers()
 	defer func() { err = errors.Join(err, stopWorkers()) }()
 	defer start(p.tidy)()
-	defer start(p.topics.MeasureLag)()
 	defer start(func(ctx context.Context) { a.countLetters(ctx, p) })()
 	defer start(func(ctx context.Context) {
-		p.topics.MeasureProgress(ctx, watermark.Limits{Order: a.cfg.OrderDelay, Idle: a.cfg.IdleTimeout}, p.wakeWorkers)
+		p.topics.MeasureProgress(ctx, progress.Limits{Order: a.cfg.OrderDelay, Idle: a.cfg.IdleTimeout}, p.wakeWorkers)
 	})()
 	defer start(func(ctx context.Context) {
 		p.topics.Watch(ctx, a.watchInterval, a.cfg.InstanceID != "", p.member.Reassign)

@@ -29,7 +29,7 @@ func (a *App) Check(ctx context.Context) (err error) {
 		return err
 	}
 	_, certsErr := certs.Open(certs.Files{KeyStore: a.cfg.Query.KeyStore, TrustStore: a.cfg.Query.TrustStore}, a.monitor.Log)
-	return errors.Join(a.checkTransactions(ctx, p.client), a.newTopics(p.client).Check(ctx), a.prepareSchemas(ctx, true), a.openBackends(p), certsErr,
+	return errors.Join(a.checkTransactions(ctx, p.client), a.newTopics(p.client, nil).Check(ctx), a.prepareSchemas(ctx, true), a.openBackends(p), certsErr,
 		checkPort("Config.Query.Listen", a.cfg.Query.Listen, query.Off),
 		checkPort("Config.LivenessListen", a.cfg.LivenessListen, member.LivenessOff))
 }

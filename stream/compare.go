@@ -26,7 +26,7 @@ func ComparePlan(ctx context.Context, p *plan.Plan, cfg Config) (*PlanComparison
 	defer c.Close()
 	var compared *plan.Comparison
 	if err = c.Ping(ctx); err == nil {
-		compared, err = a.newTopics(c).Compare(ctx)
+		compared, err = a.newTopics(c, nil).Compare(ctx)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("stream: app %q: %w", cfg.AppID, err)

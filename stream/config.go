@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 
 	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/progress"
 	"github.com/leatlog/leat/internal/app/status"
-	"github.com/leatlog/leat/internal/app/watermark"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/properties"
 	"github.com/leatlog/leat/internal/kafka/record"
@@ -255,8 +255,8 @@ func (c *Config) completeOthers() error {
 	number(&wrong, "Workers", &c.Workers, runtime.GOMAXPROCS(0), 1)
 	number(&wrong, "ReplicationFactor", &c.ReplicationFactor, -1, -1) // -1 is the default of the cluster
 	number(&wrong, "SessionTimeout", &c.SessionTimeout, 10*time.Second, 100*time.Millisecond)
-	number(&wrong, "OrderDelay", &c.OrderDelay, watermark.DefaultLimits.Order, time.Nanosecond)
-	number(&wrong, "IdleTimeout", &c.IdleTimeout, watermark.DefaultLimits.Idle, time.Nanosecond)
+	number(&wrong, "OrderDelay", &c.OrderDelay, progress.DefaultLimits.Order, time.Nanosecond)
+	number(&wrong, "IdleTimeout", &c.IdleTimeout, progress.DefaultLimits.Idle, time.Nanosecond)
 	number(&wrong, "StartTimeout", &c.StartTimeout, time.Minute, time.Millisecond)
 	number(&wrong, "MemoryBytes", &c.MemoryBytes, budget.Default(), budget.Smallest)
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/progress"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/coalesce"
 	"github.com/leatlog/leat/stream/internal/included"
@@ -86,7 +87,7 @@ func awaitAll(ctx context.Context, t *included.Tracker, positions []Position) er
 		if at == (Position{}) {
 			continue
 		}
-		if err := t.Await(ctx, included.Position(at)); err != nil {
+		if err := t.Await(ctx, progress.Position(at)); err != nil {
 			return explainWait(at, err)
 		}
 	}
@@ -119,7 +120,7 @@ func NewWaiter(config Config) (*Waiter, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Waiter{c, included.New(c, config.AppID, nil)}, nil
+	return &Waiter{c, included.NewRemote(c, config.AppID)}, nil
 }
 
 // Await is [App.Await]. It returns [ErrNoApp] if the app has never run. While the app is stopped, it waits.

@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/keys"
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/internal/poller"
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/stream/internal/runner"
 	"github.com/leatlog/leat/stream/internal/sinks"
@@ -47,6 +48,7 @@ const (
 //	runner     runs a worker, which is the engine, on a goroutine
 //	global     follows the global tables
 //	topics     creates, checks and watches the topics
+//	poller     reads the offsets that say how far the app is
 //	monitor    collects the state, the health, the metrics and errors
 //
 // Locks are taken in this order, and any of them can be left out:
@@ -62,6 +64,7 @@ type process struct {
 	budget       budget.Budget
 	client       *client.Client
 	disk, memory state.Backend // they are the same without a state directory
+	poller       *poller.Poller
 	topics       *topics.Manager
 	resets       topics.ResetTopics
 	runners      []*runner.Runner
@@ -96,7 +99,9 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 		return err
 	}
 	p.atEnd(p.client.Close)
-	p.topics = a.newTopics(p.client)
+	p.poller = poller.New(p.client, a.cfg.AppID, a.cfg.tuning.Now)
+	p.atEnd(p.poller.Close)
+	p.topics = a.newTopics(p.client, p.poller)
 	if err := p.client.Reach(ctx); err != nil {
 		return err
 	}
@@ -126,9 +131,9 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 	return nil
 }
 
-func (a *App) newTopics(c *client.Client) *topics.Manager {
+func (a *App) newTopics(c *client.Client, snapshots *poller.Poller) *topics.Manager {
 	return topics.New(topics.Config{
-		App: a.cfg.AppID, Plan: a.plan, Client: c, Monitor: a.monitor, ExactlyOnce: a.cfg.Guarantee == ExactlyOnce,
+		App: a.cfg.AppID, Plan: a.plan, Client: c, Poller: snapshots, Monitor: a.monitor, ExactlyOnce: a.cfg.Guarantee == ExactlyOnce,
 		Now: a.cfg.tuning.Now, ReplicationFactor: a.cfg.ReplicationFactor, AcceptIncompatiblePlan: a.cfg.AcceptIncompatiblePlan, Drain: a.cfg.Drain,
 	})
 }
@@ -205,7 +210,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	if p.closers = append(p.closers, p.sinks.Close); err != nil {
 		return err
 	}
-	p.included = included.New(p.client, cfg.AppID, p.topics.Manifest().Flow())
+	p.included = included.New(cfg.AppID, p.topics.Manifest().Flow(), p.poller.Ends)
 	p.atEnd(p.included.Close)
 	if p.queries, err = query.Start(query.Config{
 		App: cfg.AppID, Plan: a.plan, Client: p.client, Topics: p.topics, Monitor: m, Port: cfg.queryPort(), Included: p.included,

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/progress"
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/internal/included"
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/topology"
 )
@@ -249,12 +249,12 @@ func (v *storeView[K, V]) ranging(each iter.Seq2[Entry[K, V], error]) iter.Seq2[
 
 // arrive waits until the results of the records before the positions are in the sources of a sub-topology. It returns the positions
 // in these sources that its stores must include.
-func arrive(ctx context.Context, q *query.Service, sub int, positions []Position) (all []included.Position, err error) {
+func arrive(ctx context.Context, q *query.Service, sub int, positions []Position) (all []progress.Position, err error) {
 	for _, at := range positions {
 		if at == (Position{}) {
 			continue
 		}
-		ends, err := q.Arrive(ctx, included.Position(at), sub)
+		ends, err := q.Arrive(ctx, progress.Position(at), sub)
 		if err != nil {
 			return nil, explainWait(at, err)
 		}

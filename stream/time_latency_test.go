@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/watermark"
+	"github.com/leatlog/leat/internal/app/progress"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -86,13 +86,13 @@ func TestLatencyOfAWindowWithQuietPartitions(t *testing.T) {
 	send(begin)
 	out.until("the window", func(plan.Record) bool { return true })
 	took := time.Since(begin).Round(time.Millisecond)
-	if t.Logf("the window has closed after %v", took); took > watermark.DefaultLimits.Idle+2*time.Second {
+	if t.Logf("the window has closed after %v", took); took > progress.DefaultLimits.Idle+2*time.Second {
 		t.Error("that is more than two seconds after the idle time")
 	}
 
 	time.Sleep(5 * time.Second) // the other tasks commit that they have passed the idle partitions
 	before := c.recordsInAllTopics()
-	time.Sleep(watermark.DefaultLimits.Idle + 5*time.Second)
+	time.Sleep(progress.DefaultLimits.Idle + 5*time.Second)
 	if written := c.recordsInAllTopics() - before; written != 0 {
 		t.Errorf("the idle app has written %d records", written)
 	}

@@ -42,14 +42,14 @@ type printer[K, V any] struct {
 // start finds the ends of the topic, because the app has not written its results yet.
 func (p *printer[K, V]) start(ctx context.Context, r *Running) error {
 	p.topic = p.topic.Using(r.Config.SchemaRegistry)
-	partitions, err := r.partitions(ctx, p.topic.Name)
+	topics, err := r.client.Topics(ctx, p.topic.Name)
 	if err != nil {
 		return err
 	}
-	if partitions == nil {
+	if topics[p.topic.Name] == nil {
 		return fmt.Errorf("topic %q, which the program prints, does not exist: create it with: %s", p.topic.Name, p.topic.CreateCommand(r.Config.Bootstrap...))
 	}
-	p.next, err = r.client.ListOffsets(ctx, partitions, client.LatestOffset, false)
+	p.next, err = r.client.ListOffsets(ctx, topics[p.topic.Name].All(), client.LatestOffset, false)
 	return err
 }
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/watermark"
+	"github.com/leatlog/leat/internal/app/progress"
 	"github.com/leatlog/leat/internal/app/worker"
 	kafka "github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/state/changelog"
@@ -79,39 +79,39 @@ func (t appTopics) Bounds(ctx context.Context, p kafka.Partition) (bounds change
 
 // track measures the progress of a sub-topology until the process ends.
 func (p *appProcess) track(sub int) {
-	s, tracker := p.life.s, watermark.NewTracker(p.app.plan, appName, sub, watermark.DefaultLimits)
+	s, tracker := p.life.s, progress.NewTracker(p.app.plan, appName, sub, progress.DefaultLimits)
 	for ; !p.gone; s.sleep(s.between(200*time.Millisecond, time.Second)) {
-		look, err := p.look(partitionsOf(tracker.Topics()))
+		snapshot, err := p.readSnapshot(partitionsOf(tracker.Topics()))
 		if err != nil {
 			tracker.Fail()
 			continue
 		}
-		p.progress[sub] = tracker.Observe(look)
+		p.progress[sub] = tracker.Observe(snapshot)
 		for _, w := range p.workers {
 			w.wake.Ring()
 		}
 	}
 }
 
-// look reads the committed offsets of partitions, and then their ends.
-func (p *appProcess) look(partitions []topicPartition) (*watermark.Look, error) {
+// readSnapshot reads the committed offsets of partitions, and then their ends.
+func (p *appProcess) readSnapshot(partitions []topicPartition) (*progress.Snapshot, error) {
 	ctx, cancel := p.timeout(context.Background(), 5*time.Second)
 	defer cancel()
-	look := &watermark.Look{Began: p.cfg.Now().UnixMilli()}
-	return look, p.client.insist(ctx, func() error {
+	snapshot := progress.NewSnapshot(p.cfg.Now().UnixMilli())
+	return snapshot, p.client.insist(ctx, func() error {
 		committed := p.client.fetchOffsets(p.member.checks, kmsg.NewOffsetFetchRequestGroup(), partitions)
 		if committed == nil {
 			return errUnreachable
 		}
-		look.Topics = map[string][]watermark.Partition{}
+		clear(snapshot.Topics)
 		for _, tp := range partitions {
 			end, err := p.client.end(tp, readAll)
 			if err != nil {
 				return err
 			}
-			look.Add(tp.topic, max(0, committed[tp].Offset), committed[tp].Metadata, end)
+			snapshot.Add(tp.topic, max(0, committed[tp].Offset), committed[tp].Metadata, end)
 		}
-		look.Ended = p.cfg.Now().UnixMilli()
+		snapshot.Ended = p.cfg.Now().UnixMilli()
 		return nil
 	})
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/watermark"
+	"github.com/leatlog/leat/internal/app/progress"
 	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/state/changelog"
@@ -27,17 +27,17 @@ type Cluster struct {
 	layout    *assign.Layout
 	committed map[client.Partition]client.Offset
 	// trackers and progress are by sub-topology.
-	trackers map[int]*watermark.Tracker
+	trackers map[int]*progress.Tracker
 	progress map[int]plan.Progress
 }
 
 // New returns a cluster with empty topics: those in partitions, which has their sizes, and the changelogs of the plan.
 func New(p *plan.Physical, app string, layout *assign.Layout, partitions map[string]int32) *Cluster {
 	c := &Cluster{Log: make(map[string][][]plan.Record), layout: layout, committed: make(map[client.Partition]client.Offset)}
-	c.trackers, c.progress = make(map[int]*watermark.Tracker), make(map[int]plan.Progress)
+	c.trackers, c.progress = make(map[int]*progress.Tracker), make(map[int]plan.Progress)
 	for _, s := range p.SubTopologies {
 		if s.NeedsProgress() { // producers have no delay here, so ordered tasks need not wait for them
-			c.trackers[s.ID] = watermark.NewTracker(p, app, s.ID, watermark.Limits{Idle: watermark.DefaultLimits.Idle})
+			c.trackers[s.ID] = progress.NewTracker(p, app, s.ID, progress.Limits{Idle: progress.DefaultLimits.Idle})
 		}
 	}
 	for name, n := range partitions {
@@ -63,14 +63,14 @@ func (c *Cluster) end(p client.Partition) int64 { return int64(len(c.Log[p.Topic
 // Poll measures the progress of all sub-topologies. It returns false if none needs that.
 func (c *Cluster) Poll(now time.Time) bool {
 	for sub, tracker := range c.trackers {
-		look := &watermark.Look{Began: now.UnixMilli(), Ended: now.UnixMilli(), Topics: make(map[string][]watermark.Partition)}
+		snapshot := progress.NewSnapshot(now.UnixMilli())
 		for _, topic := range tracker.Topics() {
 			for p, records := range c.Log[topic] {
 				o := c.committed[client.Partition{Topic: topic, Partition: int32(p)}]
-				look.Add(topic, o.Offset, o.Metadata, int64(len(records)))
+				snapshot.Add(topic, o.Offset, o.Metadata, int64(len(records)))
 			}
 		}
-		c.progress[sub] = tracker.Observe(look)
+		c.progress[sub] = tracker.Observe(snapshot)
 	}
 	return len(c.trackers) > 0
 }

@@ -1,4 +1,4 @@
-// Package plantopic reads and writes the plan topic of a stream app. The app notes there what its
+// Package plantopic reads and writes the plan topic of a stream app. The app records there what its
 // next start must know: its manifest, and where its sources began. The package also recognizes the
 // consumer groups of apps, and creates their internal topics.
 package plantopic

@@ -16,7 +16,7 @@ const (
 )
 
 // Stall is a batch at which a process waits while it starts. The process loads its global tables before it joins its group, so tools
-// cannot find it and ask for its problems. It notes them in the plan topic instead.
+// cannot find it and ask for its problems. It writes them to the plan topic instead.
 type Stall struct {
 	Topic  string `json:"topic"`
 	Detail string `json:"detail"`

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/progress"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
@@ -54,102 +56,50 @@ func FindLosses(ctx context.Context, c *client.Client, old *plan.Manifest, diffe
 
 // Waiting returns those of the places in which records wait. If it returns none of all places, the app has finished the
 // records whose offsets it had committed when the call began.
-func Waiting(ctx context.Context, c *client.Client, app string, places []plan.Place) (waiting []plan.Place, err error) {
-	if len(places) == 0 {
-		return nil, nil
-	}
-	// The offsets come first. A record that moves on afterwards is still found in its former place.
-	committed, err := c.CommittedSoFar(ctx, app, nil)
+func Waiting(ctx context.Context, c *client.Client, app string, places []plan.Place) ([]plan.Place, error) {
+	s, err := ReadSnapshot(ctx, c, app, Query{Ends: TopicsOf(places)}, time.Now)
 	if err != nil {
 		return nil, err
 	}
-	var names []string
-	for _, p := range places {
-		if p.Topic != "" {
-			names = append(names, p.Topic)
-		}
-	}
-	topics, err := c.Topics(ctx, names...)
-	if err != nil {
-		return nil, err
-	}
-	for _, p := range places {
-		var found bool
-		switch topic := topics[p.Topic]; {
-		case topic == nil: // the user has deleted it
-		case p.Store != nil:
-			found = holds(p.Store, committed)
-		default:
-			if found, err = hasUnread(ctx, c, p.Topic, len(topic.Partitions), committed); err != nil {
-				return nil, err
-			}
-		}
-		if found {
-			waiting = append(waiting, p)
-		}
-	}
-	return waiting, nil
+	return WaitingIn(ctx, c, s, places)
 }
 
-// FirstWritten returns the first of some topics that has a committed record, or "". from can have offsets, by topic and partition,
-// before which records do not count.
-func FirstWritten(ctx context.Context, c *client.Client, names []string, from map[string][]int64) (string, error) {
-	topics, err := c.Topics(ctx, names...)
+// TopicsOf returns the topics that a snapshot for [WaitingIn] must have.
+func TopicsOf(places []plan.Place) (topics []string) {
+	for _, p := range places {
+		if p.Topic != "" {
+			topics = append(topics, p.Topic)
+		}
+	}
+	return topics
+}
+
+// WaitingIn is [Waiting] for a snapshot that has been read already. Offsets that cannot be read count as records.
+func WaitingIn(ctx context.Context, c *client.Client, s *progress.Snapshot, places []plan.Place) ([]plan.Place, error) {
+	for _, p := range places {
+		if p.Store == nil {
+			s, _ = Inspect(ctx, c, s, p.Topic)
+		}
+	}
+	return s.Waiting(places), ctx.Err()
+}
+
+// FirstWritten returns the first of some topics of an app that has a committed record, or "". from can have offsets, by topic and
+// partition, before which records do not count. Offsets that cannot be read count as records.
+func FirstWritten(ctx context.Context, c *client.Client, app string, names []string, from map[string][]int64) (string, error) {
+	s, err := ReadSnapshot(ctx, c, app, Query{Ends: names}, time.Now)
 	if err != nil {
 		return "", err
 	}
+	s = s.Edit(names, func(topic string, i int, p *progress.Partition) {
+		if p.Committed = 0; i < len(from[topic]) {
+			p.Committed = from[topic][i]
+		}
+	})
 	for _, name := range names {
-		if topics[name] == nil {
-			continue
-		}
-		read := make(map[client.Partition]client.Offset)
-		for n, offset := range from[name] {
-			read[client.Partition{Topic: name, Partition: int32(n)}] = client.Offset{Offset: offset}
-		}
-		if found, err := hasUnread(ctx, c, name, len(topics[name].Partitions), read); err != nil || found {
-			return name, err
+		if s, _ = Inspect(ctx, c, s, name); s.Exists(name) && s.HasRecords(name) {
+			return name, ctx.Err()
 		}
 	}
 	return "", nil
-}
-
-// holds reports whether the last commit of a task says that something waits in a store.
-func holds(store *plan.ManifestStore, committed map[client.Partition]client.Offset) bool {
-	for p, o := range committed {
-		if slices.Contains(store.Sources, p.Topic) && plan.ParseCommitMetadata(o.Metadata).Holds(store.Name) {
-			return true
-		}
-	}
-	return false
-}
-
-var errFound = errors.New("there is a record")
-
-// hasUnread reports whether a topic has records after the committed offsets. The offsets there can also belong to watermarks and
-// to transactions, so it has to read them. Records that are damaged count as unread.
-func hasUnread(ctx context.Context, c *client.Client, topic string, count int, committed map[client.Partition]client.Offset) (bool, error) {
-	partitions := make([]client.Partition, count)
-	for i := range partitions {
-		partitions[i] = client.Partition{Topic: topic, Partition: int32(i)}
-	}
-	starts, err := c.ListOffsets(ctx, partitions, client.EarliestOffset, false)
-	if err != nil {
-		return false, err
-	}
-	ends, err := c.ListOffsets(ctx, partitions, client.LatestOffset, false)
-	if err != nil {
-		return false, err
-	}
-	for _, p := range partitions {
-		err := c.ReadRange(ctx, p, max(starts[p], committed[p].Offset), ends[p], true, func(r *plan.Record) error {
-			if _, isWatermark := plan.WatermarkRecordOf(r); isWatermark {
-				return nil
-			}
-			return errFound
-		})
-		if err != nil {
-			return true, ctx.Err()
-		}
-	}
-	return false, nil
 }

@@ -62,7 +62,7 @@ type Config struct {
 	WallTime func() int64
 	// Progress returns the progress of the sub-topology. It can be nil unless Sub.NeedsProgress reports true.
 	Progress func() plan.Progress
-	// Hurry is called while records wait for a proof of order, see [plan.InputProgress]. The owner then looks at the cluster
+	// Hurry is called while records wait for a proof of order, see [plan.InputProgress]. The owner then reads a snapshot
 	// more often. It can be nil.
 	Hurry func()
 	// SortBytes limits the records of one repartition topic that wait for their turn in memory, or is 0. The owner of a task

@@ -11,9 +11,9 @@ import (
 
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/progress"
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/internal/app/task"
-	"github.com/leatlog/leat/internal/app/watermark"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
@@ -37,7 +37,7 @@ type world struct {
 	log       map[partition][]plan.Record
 	committed map[partition]task.Offset
 	tasks     []*process
-	trackers  map[int]*watermark.Tracker
+	trackers  map[int]*progress.Tracker
 	progress  map[int]plan.Progress
 	now       int64
 	// surprises counts the records that were out of order or found their window closed.
@@ -68,7 +68,7 @@ func newWorld(t *testing.T, top *topology.Topology, random *rand.Rand) *world {
 	check(t, err)
 	w := &world{
 		Rand: random, t: t, plan: plan.Open(built), log: map[partition][]plan.Record{}, committed: map[partition]task.Offset{},
-		trackers: map[int]*watermark.Tracker{}, progress: map[int]plan.Progress{}, now: 1,
+		trackers: map[int]*progress.Tracker{}, progress: map[int]plan.Progress{}, now: 1,
 		cacheBytes: []int{0, 2000, 1 << 20}[random.IntN(3)], sortBytes: []int{0, 3000}[random.IntN(2)],
 	}
 	external := map[string]int32{}
@@ -79,7 +79,7 @@ func newWorld(t *testing.T, top *topology.Topology, random *rand.Rand) *world {
 	check(t, err)
 	for _, s := range w.plan.SubTopologies {
 		if s.NeedsProgress() {
-			w.trackers[s.ID] = watermark.NewTracker(w.plan, app, s.ID, watermark.Limits{Order: 100 * time.Millisecond, Idle: idleTime})
+			w.trackers[s.ID] = progress.NewTracker(w.plan, app, s.ID, progress.Limits{Order: 100 * time.Millisecond, Idle: idleTime})
 		}
 	}
 	for _, id := range w.layout.Tasks {
@@ -252,14 +252,14 @@ func (w *world) commit(p *process) {
 
 func (w *world) poll() {
 	for sub, tracker := range w.trackers {
-		look := &watermark.Look{Began: w.now, Ended: w.now, Topics: map[string][]watermark.Partition{}}
+		snapshot := progress.NewSnapshot(w.now)
 		for _, topic := range tracker.Topics() {
 			for n := range w.layout.Partitions[topic] {
 				o := w.committed[partition{topic, n}]
-				look.Add(topic, o.Offset, o.Metadata, int64(len(w.log[partition{topic, n}])))
+				snapshot.Add(topic, o.Offset, o.Metadata, int64(len(w.log[partition{topic, n}])))
 			}
 		}
-		w.progress[sub] = tracker.Observe(look)
+		w.progress[sub] = tracker.Observe(snapshot)
 	}
 }
 

@@ -57,13 +57,13 @@
 // Both are safe only if the partition really has no records. A backlog, a restore, a slow leader or an open transaction
 // look just the same to the task.
 //
-// So the [Tracker] asks the cluster. A [Look] has the committed offsets and then the ends of all partitions that lead to a
-// sub-topology. From a series of looks it proves statements about one moment, see [plan.Progress]:
+// So the app asks the cluster. A snapshot of package progress has the committed offsets and then the ends of all partitions that
+// lead to a sub-topology. From a series of snapshots, progress.Tracker proves statements about one moment, see [plan.Progress]:
 //
 //   - "Everything that could precede the records below these offsets is below those offsets." When a task has read that
 //     far, it runs the records without waiting for watermarks.
-//   - "At this look, these partitions had been without unread records for the idle time." The task applies this to the
-//     watermarks that it had before the look, and never to later ones. If a file is loaded into four idle partitions,
+//   - "At this snapshot, these partitions had been without unread records for the idle time." The task applies this to the
+//     watermarks that it had before the snapshot, and never to later ones. If a file is loaded into four idle partitions,
 //     the first task to commit therefore cannot close the windows of the other three.
 //
 // A task whose input is idle is not idle yet itself. It may still have to move its own watermark past an idle partition, and

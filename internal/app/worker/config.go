@@ -46,8 +46,8 @@ type Config struct {
 	FromReset func(state.LogID) bool
 	// SortBytes returns task.Config.SortBytes for a task that opens now.
 	SortBytes func() int
-	// Hurry is called while records of a sub-topology wait for Topics.Progress.
-	Hurry func(sub int)
+	// Hurry is called while records wait for Topics.Progress.
+	Hurry func()
 	// Failpoint is called with the name of each step of a commit, so that tests can crash there.
 	Failpoint func(step string)
 }
@@ -63,7 +63,7 @@ type Topics interface {
 	Bounds(ctx context.Context, p client.Partition) (changelog.Bounds, error)
 	// PlanID returns the id of the plan topic. Stores without a changelog are valid until a reset deletes that topic.
 	PlanID() state.LogID
-	// Progress returns how far the input of a sub-topology is processed, see watermark.Tracker. Step the worker when it
+	// Progress returns how far the input of a sub-topology is processed, see progress.Tracker. Step the worker when it
 	// has changed, because records can wait for it.
 	Progress(sub int) plan.Progress
 	// Processed reports that the records of a source before an offset are committed, and Expired that those of a

@@ -186,9 +186,7 @@ func (t *Task) create() (err error) {
 	if w.cfg.SortBytes != nil {
 		cfg.SortBytes = w.cfg.SortBytes()
 	}
-	if w.cfg.Hurry != nil {
-		cfg.Hurry = func() { w.cfg.Hurry(t.Sub.ID) }
-	}
+	cfg.Hurry = w.cfg.Hurry
 	for _, p := range t.Sources {
 		cfg.Partitions = append(cfg.Partitions, t.layout.Partitions[p.Topic])
 		cfg.TopicIDs = append(cfg.TopicIDs, t.found.positions[p].Topic)

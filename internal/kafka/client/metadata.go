@@ -21,6 +21,15 @@ type Topic struct {
 	Partitions []PartitionState
 }
 
+// All returns the names of the partitions in order.
+func (t *Topic) All() []Partition {
+	all := make([]Partition, len(t.Partitions))
+	for i := range all {
+		all[i] = Partition{t.Name, int32(i)}
+	}
+	return all
+}
+
 // PartitionState is the metadata of a partition.
 type PartitionState struct {
 	// Leader is a broker, or -1 without a leader.

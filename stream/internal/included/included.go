@@ -8,19 +8,8 @@
 //
 // # The proof
 //
-// A task commits the offset of a record only after all replicas have its results. So once the offset is committed, the results
-// are before the present ends of the next topics. When those ends are committed, their results are before the ends of the topics
-// after them, and so on, stage by stage (see [plan.Flow.Stages]):
-//
-//	look   orders           by-city-repartition       rows-sink
-//	1      41 of 42
-//	2      42 of 42   ->    ends at 90, 85 are done
-//	3                       95 of 90             ->   ends at 30, 28 are done
-//	4                                                 31 of 30: included
-//
-// Each stage waits for fixed offsets, so records that arrive later do not prolong it. A look reads the committed offsets first and
-// the ends second, as for the proofs of package watermark. In an idle app, one look proves all stages. Committed offsets survive
-// crashes and rebalances, so it does not matter which process has a task.
+// A [progress.Wait] follows the results from topic to topic in a series of snapshots. This package gets the snapshots, and keeps
+// the finished proofs.
 //
 // A query does not use the committed offsets of its last stage. A store gets its writes only after the transaction has ended, and a
 // process that has lost its task without noticing never gets them. So the query takes the offsets to the task, which compares
@@ -28,10 +17,10 @@
 //
 // # Costs
 //
-// All waiters share their looks, so the number of requests does not depend on the number of waiters. There are none while nobody
-// waits. A finished proof also covers all earlier positions, which then need only a look that is at most a second old.
+// All waiters share their snapshots, so the number of requests does not depend on the number of waiters. There are none while nobody
+// waits. A finished proof also covers all earlier positions, which then need only a snapshot that is at most a second old.
 //
-// The rejected design is to pass the offsets of the inputs through the repartition topics, like watermarks. It would save the looks,
+// The rejected design is to pass the offsets of the inputs through the repartition topics, like watermarks. It would save the snapshots,
 // but every app would pay for it at every commit, whether or not someone waits.
 package included
 
@@ -46,17 +35,19 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/app/progress"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/coalesce"
 	"github.com/leatlog/leat/stream/internal/pause"
 )
 
 const (
-	// lookGap is the least pause between two looks, and longestPause the longest while someone waits.
-	lookGap      = 2 * time.Millisecond
+	// readGap is the least pause between two snapshots, and longestPause the longest while someone waits.
+	readGap      = 2 * time.Millisecond
 	longestPause = 256 * time.Millisecond
-	// lookLife is the time for which a look is trusted to show the present layout.
-	lookLife = time.Second
+	// snapshotLife is the time for which a snapshot is trusted to show the present layout.
+	snapshotLife = time.Second
 	// keptProofs is the number of proofs that are kept for each route, and proofGap the time between them.
 	keptProofs = 8
 	proofGap   = time.Second
@@ -68,29 +59,18 @@ var (
 	ErrNoApp   = errors.New("stream: there is no such app")
 )
 
-// Position is stream.Position.
-type Position struct {
-	Topic     string
-	Partition int32
-	Offset    int64
-}
-
-func (p Position) partition() client.Partition {
-	return client.Partition{Topic: p.Topic, Partition: p.Partition}
-}
-
 // Tracker follows the progress of one app. It is safe for concurrent use. After Close, its methods return [coalesce.ErrClosed].
 type Tracker struct {
-	client *client.Client
 	app    string
-	own    bool // flow is that of the program, and is not read from the cluster
-	looks  *coalesce.Requests[*look]
-	latest atomic.Pointer[look]
+	read   func(ctx context.Context, topics []string) (*progress.Snapshot, error)
+	client *client.Client // nil unless flow is read from the cluster
+	views  *coalesce.Requests[*view]
+	latest atomic.Pointer[view]
 
-	// Only the running look uses these.
-	flow   plan.Flow
-	read   planVersion
-	layout *layout
+	// Only readView uses these.
+	flow    plan.Flow
+	version planVersion
+	layout  *layout
 
 	mu     sync.Mutex
 	proofs map[route][]*proof // the oldest first
@@ -99,110 +79,91 @@ type Tracker struct {
 // route is the way from an input to the sources of a sub-topology, or to everything if to is "".
 type route struct{ from, to string }
 
-// proof shows that all records that were committed in first have results only before ends, and that the app has committed these,
-// except for the last stage of a query.
+// proof is a finished wait, with the layout to which its offsets refer.
 type proof struct {
-	first *look
-	ends  []Position
+	*progress.Wait
+	layout *layout
+	began  time.Time // of First
 }
 
-// New returns a tracker. If flow is nil, it uses the plan that the app has written to the cluster.
-func New(c *client.Client, app string, flow plan.Flow) *Tracker {
-	t := &Tracker{client: c, app: app, own: flow != nil, flow: flow, proofs: map[route][]*proof{}}
-	t.looks = coalesce.New(lookGap, t.look)
+// New returns a tracker for the processes of an app. read returns a snapshot with the ends of some topics.
+func New(app string, flow plan.Flow, read func(ctx context.Context, topics []string) (*progress.Snapshot, error)) *Tracker {
+	t := &Tracker{app: app, flow: flow, read: read, proofs: map[route][]*proof{}}
+	t.views = coalesce.New(readGap, t.readView)
+	return t
+}
+
+// NewRemote returns a tracker for other programs. It uses the plan that the app has written to the cluster.
+func NewRemote(c *client.Client, app string) *Tracker {
+	t := New(app, nil, func(ctx context.Context, topics []string) (*progress.Snapshot, error) {
+		return plantopic.ReadSnapshot(ctx, c, app, plantopic.Query{Ends: topics}, time.Now)
+	})
+	t.client = c
 	return t
 }
 
 // Close ends all waits.
-func (t *Tracker) Close() { t.looks.Close() }
+func (t *Tracker) Close() { t.views.Close() }
 
 // Await waits until all tasks and sinks have committed the results of the records before a position.
-func (t *Tracker) Await(ctx context.Context, at Position) error {
+func (t *Tracker) Await(ctx context.Context, at progress.Position) error {
 	_, err := t.follow(ctx, at, nil)
 	return err
 }
 
 // Arrive waits until the results of the records before a position have arrived in the sources of a sub-topology. It returns
 // positions in these sources, and perhaps in other topics. A store includes the results when its task has processed those that it reads.
-func (t *Tracker) Arrive(ctx context.Context, at Position, sources []string) ([]Position, error) {
+func (t *Tracker) Arrive(ctx context.Context, at progress.Position, sources []string) ([]progress.Position, error) {
 	ends, err := t.follow(ctx, at, sources)
 	return append(slices.Clip(ends), at), err
 }
 
 // follow returns the ends of the stages after the first one.
-func (t *Tracker) follow(ctx context.Context, at Position, to []string) (ends []Position, err error) {
-	l := t.latest.Load()
-	if l == nil || time.Since(l.began) > lookLife || l.check(t.app, at) != nil || t.looks.Closed() {
-		if l, err = t.looks.Fresh(ctx); err != nil {
+func (t *Tracker) follow(ctx context.Context, at progress.Position, to []string) (ends []progress.Position, err error) {
+	v := t.latest.Load()
+	if v == nil || time.Since(v.began) > snapshotLife || v.check(t.app, at) != nil || t.views.Closed() {
+		if v, err = t.views.Fresh(ctx); err != nil {
 			return nil, fmt.Errorf("look up the progress of app %q: %w", t.app, err)
 		}
 	}
 	r := route{at.Topic, strings.Join(to, " ")}
-	for {
-		if err := l.check(t.app, at); err != nil {
-			return nil, err
+	var p *proof
+	for began := time.Now(); ; {
+		if p == nil || p.layout != v.layout { // the offsets of another layout mean nothing
+			if err := v.check(t.app, at); err != nil {
+				return nil, err
+			}
+			if known := t.recall(r, v.layout, at); known != nil {
+				return known.Ends, nil
+			}
+			p = &proof{Wait: progress.NewWait(v.flow, at, to), layout: v.layout}
 		}
-		if p := t.recall(r, l, at); p != nil {
-			return p.ends, nil
+		passed := len(p.Ends)
+		lacking, done := p.Observe(v.Snapshot)
+		if p.First == v.Snapshot {
+			p.began = v.began
 		}
-		var p *proof
-		if p, l, err = t.prove(ctx, l, at, to); err != nil {
-			return nil, err
-		}
-		if p != nil {
+		if done {
 			t.remember(r, p)
-			return p.ends, nil
+			return p.Ends, nil
+		}
+		if len(p.Ends) > passed { // the next stage may be quick, however long the last one took
+			began = time.Now()
+		}
+		pause.For(ctx, untilNextRead(began, time.Now()))
+		processed := v.Processed(lacking)
+		if v, err = t.views.Fresh(ctx); err != nil {
+			return nil, fmt.Errorf("app %q has processed partition %s up to offset %d, and not yet up to %d: %w", t.app, partitionOf(lacking), processed, lacking.Offset, err)
 		}
 	}
 }
 
-// prove waits for one stage after the other, and returns the last look. There is no proof if the layout has changed.
-func (t *Tracker) prove(ctx context.Context, l *look, at Position, to []string) (_ *proof, last *look, err error) {
-	p, layout := &proof{first: l}, l.layout
-	stages := l.flow.Stages(at.Topic, to)
-	needed := []Position{at}
-	for i := range stages {
-		if i > 0 {
-			needed = l.positions(stages[i])
-			p.ends = append(p.ends, needed...)
-		}
-		if to != nil && i == len(stages)-1 {
-			break
-		}
-		if l, err = t.awaitCommitted(ctx, l, needed); err != nil || l.layout != layout {
-			return nil, l, err
-		}
-		if i == 0 {
-			p.first = l
-		}
-	}
-	return p, l, nil
-}
-
-// awaitCommitted returns the first look in which the app has committed the positions, or which has another layout.
-func (t *Tracker) awaitCommitted(ctx context.Context, l *look, needed []Position) (*look, error) {
-	for began, layout := time.Now(), l.layout; l.layout == layout; {
-		i := slices.IndexFunc(needed, l.lacks)
-		if i < 0 {
-			break
-		}
-		pause.For(ctx, untilNextLook(began, time.Now()))
-		next, err := t.looks.Fresh(ctx)
-		if err != nil {
-			p := needed[i].partition()
-			return nil, fmt.Errorf("app %q has processed partition %s up to offset %d, and not yet up to %d: %w", t.app, p, l.committed[p], needed[i].Offset, err)
-		}
-		l = next
-	}
-	return l, nil
-}
-
-// untilNextLook returns the pause of a waiter, which grows with the time for which it has waited. Pauses end at round times, so that
-// waiters continue together and share one look.
-func untilNextLook(began, now time.Time) time.Duration {
+// untilNextRead returns the pause of a waiter, which grows with the time for which it has waited. Pauses end at round times, so that
+// waiters continue together and share one snapshot.
+func untilNextRead(began, now time.Time) time.Duration {
 	step := longestPause
 	for step > now.Sub(began)/16 {
-		if step /= 2; step <= lookGap {
+		if step /= 2; step <= readGap {
 			return 0
 		}
 	}
@@ -210,11 +171,11 @@ func untilNextLook(began, now time.Time) time.Duration {
 }
 
 // recall returns a proof that covers a position, or nil. It prefers old ones, whose last stage is most likely in the stores.
-func (t *Tracker) recall(r route, l *look, at Position) *proof {
+func (t *Tracker) recall(r route, l *layout, at progress.Position) *proof {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, p := range t.proofs[r] {
-		if p.first.layout == l.layout && !p.first.lacks(at) {
+		if p.layout == l && !p.First.Lacks(at) {
 			return p
 		}
 	}
@@ -227,9 +188,9 @@ func (t *Tracker) remember(r route, p *proof) {
 	defer t.mu.Unlock()
 	kept := t.proofs[r]
 	switch n := len(kept); {
-	case n > 0 && !p.first.began.After(kept[n-1].first.began):
+	case n > 0 && !p.began.After(kept[n-1].began):
 		return
-	case n > 1 && kept[n-1].first.began.Sub(kept[n-2].first.began) < proofGap:
+	case n > 1 && kept[n-1].began.Sub(kept[n-2].began) < proofGap:
 		kept = kept[:n-1]
 	case n == keptProofs:
 		kept = slices.Delete(kept, 0, 1)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/progress"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
@@ -24,11 +25,7 @@ type freshSource struct {
 	committed int64
 	// split tells how far a task that a rescale has made has got in the partition of its parent.
 	split plan.Split
-	// end is the end of the input at the time at. When committed reaches end, the state contains all input up to that time, and
-	// reached becomes at.
-	end     int64
-	at      time.Time
-	reached time.Time
+	fresh progress.Freshness
 }
 
 // commit records the committed offsets, after the stores have applied the commit.
@@ -43,7 +40,7 @@ func (f *freshness) commit(offsets map[client.Partition]client.Offset) {
 				s.split = plan.ParseCommitMetadata(o.Metadata).Split
 			}
 		}
-		f.advance(s)
+		s.fresh.Observe(f.offsets(s))
 	}
 	if f.moved != nil {
 		close(f.moved)
@@ -90,20 +87,13 @@ func (s *freshSource) offsetIn(p client.Partition) (offset int64, reads bool) {
 	return s.committed, p == s.partition
 }
 
-// advance takes the last known end of the input as the next goal, once the task has committed the previous goal. If the
-// goal always were the latest end, a task with constant input would never reach it.
-func (f *freshness) advance(s *freshSource) {
-	if !s.at.IsZero() && s.committed < s.end {
-		return
-	}
-	s.reached = s.at
+// offsets returns the offsets of a source, and the time at which the end was seen. The end comes with each fetch, so it costs no request.
+func (f *freshness) offsets(s *freshSource) (progress.Partition, time.Time) {
 	end, at, known := f.seen(s.partition)
-	if !known || !at.After(s.at) {
-		return
+	if !known {
+		end = s.committed
 	}
-	if s.end, s.at = end, at; s.committed >= end {
-		s.reached = at
-	}
+	return progress.Partition{Committed: s.committed, Stable: end}, at
 }
 
 // AsOf returns the time up to which the committed state contains all input, or the zero time if that is not known yet.
@@ -113,9 +103,8 @@ func (f *freshness) AsOf() time.Time {
 	var oldest time.Time
 	for i := range f.sources {
 		s := &f.sources[i]
-		f.advance(s)
-		if i == 0 || s.reached.Before(oldest) {
-			oldest = s.reached
+		if reached := s.fresh.Observe(f.offsets(s)); i == 0 || reached.Before(oldest) {
+			oldest = reached
 		}
 	}
 	return oldest
@@ -128,11 +117,8 @@ func (f *freshness) inputs() []InputHealth {
 	var out []InputHealth
 	for i := range f.sources {
 		s := &f.sources[i]
-		in := InputHealth{Topic: s.partition.Topic, Partition: s.partition.Partition, Committed: s.committed, End: s.committed}
-		if end, _, known := f.seen(s.partition); known {
-			in.End, in.Lag = end, max(0, end-s.committed)
-		}
-		out = append(out, in)
+		p, _ := f.offsets(s)
+		out = append(out, InputHealth{Topic: s.partition.Topic, Partition: s.partition.Partition, Committed: p.Committed, End: p.Stable, Lag: p.Lag()})
 	}
 	return out
 }

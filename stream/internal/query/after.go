@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/progress"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/coalesce"
-	"github.com/leatlog/leat/stream/internal/included"
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/pause"
 )
@@ -31,7 +31,7 @@ var errBehind = errors.New("stream: the store does not include the position yet"
 
 // Arrive waits until the results of the records before a position are in the sources of a sub-topology. It returns the positions
 // for Request.After.
-func (q *Service) Arrive(ctx context.Context, at included.Position, sub int) ([]included.Position, error) {
+func (q *Service) Arrive(ctx context.Context, at progress.Position, sub int) ([]progress.Position, error) {
 	var sources []string
 	for _, s := range q.cfg.Plan.SubTopologies[sub].Sources {
 		sources = append(sources, s.FullName(q.cfg.App))
@@ -60,14 +60,14 @@ func hold(ctx context.Context, t *monitor.RunningTask, req Request) error {
 
 // mayRead reports whether a task can have to process the records before a position. After a rescale, it also reads a lower partition
 // of its inputs, see [plan.Split].
-func (q *Service) mayRead(task plan.TaskID, at included.Position) bool {
+func (q *Service) mayRead(task plan.TaskID, at progress.Position) bool {
 	isInput := func(s plan.Source) bool { return !s.Internal && s.Name == at.Topic }
 	return at.Partition == task.Partition || at.Partition < task.Partition && slices.ContainsFunc(q.cfg.Plan.Of(task).Sources, isInput)
 }
 
 // patientPage repeats a request with positions until the store includes them, also while its task moves or is restored.
 func (q *Service) patientPage(ctx context.Context, req Request) (Page, error) {
-	req.After = slices.DeleteFunc(slices.Clone(req.After), func(at included.Position) bool { return !q.mayRead(req.Task, at) })
+	req.After = slices.DeleteFunc(slices.Clone(req.After), func(at progress.Position) bool { return !q.mayRead(req.Task, at) })
 	var last error
 	answered := time.Now()
 	for wait := time.Millisecond; ; wait = min(2*wait, longestRetryPause) {

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/progress"
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/internal/included"
 )
 
 const (
@@ -42,7 +42,7 @@ type Request struct {
 	// MaxStaleness is 0 if any age is accepted.
 	MaxStaleness time.Duration
 	// After has positions that the store must include. Those in partitions that the task does not read are ignored.
-	After []included.Position `json:",omitempty"`
+	After []progress.Position `json:",omitempty"`
 	// Here is true if other processes must not be asked.
 	Here bool `json:"-"`
 }

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/progress"
 	"github.com/leatlog/leat/internal/app/task"
-	"github.com/leatlog/leat/internal/app/watermark"
 	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
@@ -57,7 +57,7 @@ type engine struct {
 	committed map[client.Partition]client.Offset
 	commits   int
 	// trackers and proven are by sub-topology.
-	trackers map[int]*watermark.Tracker
+	trackers map[int]*progress.Tracker
 	proven   map[int]plan.Progress
 
 	opened   map[plan.TaskID]bool
@@ -160,7 +160,7 @@ func (r *replay) loadGlobals(ctx context.Context, backend state.Backend) (map[st
 }
 
 // newTrackers returns trackers that wait for no producer and no idle time.
-func newTrackers(p *plan.Physical, app string) map[int]*watermark.Tracker {
+func newTrackers(p *plan.Physical, app string) map[int]*progress.Tracker {
 	bounded := &plan.Physical{SubTopologies: slices.Clone(p.SubTopologies)}
 	for i := range bounded.SubTopologies {
 		s := &bounded.SubTopologies[i]
@@ -169,10 +169,10 @@ func newTrackers(p *plan.Physical, app string) map[int]*watermark.Tracker {
 			s.Sources[j].IdleTimeout = 0
 		}
 	}
-	trackers := map[int]*watermark.Tracker{}
+	trackers := map[int]*progress.Tracker{}
 	for _, s := range bounded.SubTopologies {
 		if s.NeedsProgress() {
-			trackers[s.ID] = watermark.NewTracker(bounded, app, s.ID, watermark.Limits{})
+			trackers[s.ID] = progress.NewTracker(bounded, app, s.ID, progress.Limits{})
 		}
 	}
 	return trackers
@@ -294,7 +294,7 @@ func (e *engine) end(p client.Partition) int64 {
 func (e *engine) poll() {
 	now := time.Now().UnixMilli()
 	for sub, tracker := range e.trackers {
-		look := &watermark.Look{Began: now, Ended: now, Topics: map[string][]watermark.Partition{}}
+		snapshot := progress.NewSnapshot(now)
 		for _, topic := range tracker.Topics() {
 			for i := range e.layout.Partitions[topic] {
 				p := client.Partition{Topic: topic, Partition: i}
@@ -302,12 +302,12 @@ func (e *engine) poll() {
 				if e.own[topic] && e.phase == reading {
 					end++ // as if another record were on its way
 				}
-				look.Add(topic, e.committed[p].Offset, e.committed[p].Metadata, end)
+				snapshot.Add(topic, e.committed[p].Offset, e.committed[p].Metadata, end)
 			}
 		}
-		progress := tracker.Observe(look)
+		proven := tracker.Observe(snapshot)
 		// The input has not stopped, the replay just ends. So no window closes and no row expires by the clock.
-		progress.Complete, progress.Draining = 0, e.phase >= draining
-		e.proven[sub] = progress
+		proven.Complete, proven.Draining = 0, e.phase >= draining
+		e.proven[sub] = proven
 	}
 }

@@ -22,7 +22,11 @@ func (m *Manager) Fetches(source string) bool { return !m.cfg.Drain || m.Interna
 func (m *Manager) AwaitDrained(ctx context.Context) bool {
 	places := m.Manifest().Places()
 	for pause.For(ctx, drainInterval) {
-		waiting, err := plantopic.Waiting(ctx, m.client, m.app, places)
+		var waiting []plan.Place
+		s, err := m.cfg.Poller.Try(ctx, plantopic.Query{Ends: plantopic.TopicsOf(places)})
+		if err == nil {
+			waiting, err = plantopic.WaitingIn(ctx, m.client, s, places)
+		}
 		switch {
 		case ctx.Err() != nil:
 		case err != nil || slices.ContainsFunc(waiting, plan.Place.Drains):
@@ -38,15 +42,4 @@ func (m *Manager) AwaitDrained(ctx context.Context) bool {
 		}
 	}
 	return false
-}
-
-// withoutIdleness returns the progress for the tasks of an app that drains. Its looks end each input at the committed offset,
-// so that ordered operators do not wait for records that no task reads. But such an input is not idle: windows that closed
-// now would miss these records later.
-func withoutIdleness(p plan.Progress) plan.Progress {
-	p.Draining, p.Complete, p.Inputs = true, 0, slices.Clone(p.Inputs)
-	for i := range p.Inputs {
-		p.Inputs[i].Idle, p.Inputs[i].IdleWriters = nil, nil
-	}
-	return p
 }

@@ -1,98 +1,95 @@
 package topics
 
 import (
-	"context"
 	"slices"
 	"strconv"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/app/assign"
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/progress"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/pause"
 )
 
-// lagInterval is the time between two measurements of the lag, and lagTimeout is the maximum duration of one.
-const (
-	lagInterval = 2 * time.Second
-	lagTimeout  = 5 * time.Second
-)
-
-// MeasureLag updates the metric lag_records, the progress of a replay and the [inputShares] until ctx ends.
-//
-// It asks the cluster instead of the tasks. A task does not know the end of its input before it runs, and it cannot answer while
-// it restores stores or waits for a user function, which is when the lag matters most.
-func (m *Manager) MeasureLag(ctx context.Context) {
-	var told map[client.Partition]int64
-	var shares inputShares
-	for {
-		lags, err := m.lags(ctx)
-		switch {
-		case ctx.Err() != nil:
-			return
-		case err != nil:
-			m.log.Debug().Err(err).Msg("measuring the lag failed; trying again")
-		default:
-			var sum int64
-			for p, lag := range lags {
-				sum += lag
-				m.monitor.Metrics.Lag.WithLabelValues(p.Topic, strconv.Itoa(int(p.Partition))).Set(float64(lag))
-			}
-			for p := range told {
-				if _, still := lags[p]; !still {
-					m.monitor.Metrics.Lag.DeleteLabelValues(p.Topic, strconv.Itoa(int(p.Partition)))
-				}
-			}
-			told = lags
-			m.monitor.ObserveLag(time.Now(), sum)
-		}
-		if err := m.measureShares(ctx, &shares); err != nil {
-			m.log.Debug().Err(err).Msg("measuring the input of other processes failed; trying again")
-		}
-		if !pause.For(ctx, lagInterval) {
-			return
-		}
-	}
+// lagMeter tells the monitor the lag of the tasks of this process, and their share of the input.
+type lagMeter struct {
+	*Manager
+	// reported has the partitions that the metric lag_records has a value for.
+	reported map[client.Partition]*progress.Partition
+	// stable has the last stable offsets, and recent the number of records that each partition has got. Older records count less.
+	stable map[client.Partition]int64
+	recent map[client.Partition]float64
 }
 
-// lags returns the lag of each partition that the tasks of this process read: the number of offsets between the last
-// commit and the last stable offset.
-func (m *Manager) lags(ctx context.Context) (map[client.Partition]int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
-	defer cancel()
-	read := m.Reads(m.Layout(), m.monitor.Owned()...)
-	lags := make(map[client.Partition]int64, len(read))
-	if len(read) == 0 {
-		return lags, nil
+// observe takes a snapshot with the lag of all topics that tasks read.
+func (m *lagMeter) observe(s *progress.Snapshot, layout *assign.Layout, owned []plan.TaskID) {
+	if own, ok := withLag(s, m.Reads(layout, owned...)); ok {
+		m.reportLag(own)
 	}
-	topics, err := m.client.Topics(ctx, topicNames(read)...)
-	if err != nil {
-		return nil, err
+	if all, ok := withLag(s, m.Reads(layout, layout.Tasks...)); ok && len(owned) > 0 {
+		m.countRecent(all)
 	}
-	read = slices.DeleteFunc(read, func(p client.Partition) bool { // topics may have been deleted
-		t := topics[p.Topic]
-		return t == nil || int(p.Partition) >= len(t.Partitions)
-	})
-	committed, err := m.client.CommittedSoFar(ctx, m.app, read)
-	if err != nil {
-		return nil, err
-	}
-	begins, err := plantopic.BeginsAt(ctx, m.client, m.app, slices.DeleteFunc(slices.Clone(read), func(p client.Partition) bool {
-		_, known := committed[p]
-		return known
-	}))
-	if err != nil {
-		return nil, err
-	}
-	ends, err := m.client.ListOffsets(ctx, read, client.LatestOffset, true)
-	if err != nil {
-		return nil, err
-	}
-	for _, p := range read {
-		from := begins[p]
-		if o, known := committed[p]; known {
-			from = o.Offset
+	m.reportShares(layout, owned)
+}
+
+// withLag returns those of the partitions that exist. It reports false if one has no leader, because a sum without it would be too low.
+func withLag(s *progress.Snapshot, partitions []client.Partition) (map[client.Partition]*progress.Partition, bool) {
+	found := make(map[client.Partition]*progress.Partition, len(partitions))
+	for _, p := range partitions {
+		if all := s.Topics[p.Topic]; s.Exists(p.Topic) && int(p.Partition) < len(all) {
+			if found[p] = &all[p.Partition]; found[p].Stable == progress.Unknown {
+				return nil, false
+			}
 		}
-		lags[p] = max(0, ends[p]-from)
 	}
-	return lags, nil
+	return found, true
+}
+
+func (m *lagMeter) reportLag(own map[client.Partition]*progress.Partition) {
+	var sum int64
+	for p, offsets := range own {
+		sum += offsets.Lag()
+		m.monitor.Metrics.Lag.WithLabelValues(p.Topic, strconv.Itoa(int(p.Partition))).Set(float64(offsets.Lag()))
+	}
+	for p := range m.reported {
+		if own[p] == nil {
+			m.monitor.Metrics.Lag.DeleteLabelValues(p.Topic, strconv.Itoa(int(p.Partition)))
+		}
+	}
+	m.reported = own
+	m.monitor.ObserveLag(time.Now(), sum)
+}
+
+// countRecent counts the new records of each partition. At first all records are new, which also suits a replay.
+func (m *lagMeter) countRecent(all map[client.Partition]*progress.Partition) {
+	const decay = 0.75
+	stable, recent := make(map[client.Partition]int64, len(all)), make(map[client.Partition]float64, len(all))
+	for p, offsets := range all {
+		stable[p], recent[p] = offsets.Stable, decay*m.recent[p]+float64(max(0, offsets.Stable-m.stable[p]))
+	}
+	m.stable, m.recent = stable, recent
+}
+
+// reportShares estimates which part of the input of each sub-topology goes to this process. A process sees only the keys of its own
+// partitions, and a key with 80% of those is harmless if they get a tenth of all records.
+func (m *lagMeter) reportShares(layout *assign.Layout, owned []plan.TaskID) {
+	records := func(tasks []plan.TaskID) (sum float64) {
+		for _, p := range m.Reads(layout, tasks...) {
+			sum += m.recent[p]
+		}
+		return sum
+	}
+	shares := make(map[int]float64)
+	for sub := range m.plan.SubTopologies {
+		ofOthers := func(id plan.TaskID) bool { return id.SubTopology != sub }
+		all, own := slices.DeleteFunc(slices.Clone(layout.Tasks), ofOthers), slices.DeleteFunc(slices.Clone(owned), ofOthers)
+		switch total := records(all); {
+		case len(all) < 2: // no distribution of keys would be better
+		case len(own) == len(all):
+			shares[sub] = 1
+		case total > 0:
+			shares[sub] = records(own) / total
+		}
+	}
+	m.monitor.SetInputShares(shares)
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/internal/poller"
 )
 
 // Config configures a [Manager].
@@ -29,6 +30,8 @@ type Config struct {
 	Plan    *plan.Physical
 	Client  *client.Client
 	Monitor *monitor.Monitor
+	// Poller is needed only to measure progress and to drain.
+	Poller *poller.Poller
 	// ExactlyOnce reports whether the app uses transactions.
 	ExactlyOnce bool
 	// These are those of stream.Config.
@@ -60,7 +63,8 @@ type Manager struct {
 	endsAtRecreation map[string][]int64
 
 	layout   atomic.Pointer[assign.Layout]
-	progress []*progress // by sub-topology
+	progress []atomic.Pointer[plan.Progress] // by sub-topology
+	hurry    chan struct{}
 	// Each of these has a lock. That of watched is taken first, and the others are never held together.
 	watched watched
 	ids     topicIDs
@@ -72,7 +76,8 @@ var _ worker.Topics = (*Manager)(nil)
 // New returns a manager. It does not ask the cluster yet.
 func New(cfg Config) *Manager {
 	return &Manager{
-		cfg: cfg, app: cfg.App, plan: cfg.Plan, client: cfg.Client, monitor: cfg.Monitor, log: cfg.Monitor.Log, progress: newProgress(cfg.Plan),
+		cfg: cfg, app: cfg.App, plan: cfg.Plan, client: cfg.Client, monitor: cfg.Monitor, log: cfg.Monitor.Log,
+		progress: make([]atomic.Pointer[plan.Progress], len(cfg.Plan.SubTopologies)), hurry: make(chan struct{}, 1),
 		repartition: make(map[string]bool), tombstones: make(map[string]int64), watched: watched{missing: make(map[string]int)},
 		purge: purge{due: make(map[client.Partition]int64), done: make(map[client.Partition]int64)},
 	}

@@ -1,4 +1,4 @@
-package watermark
+package progress
 
 import (
 	"cmp"
@@ -7,33 +7,6 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 )
-
-// Look is what the cluster says about the partitions of [Tracker.Topics].
-//
-// The committed offsets must be read before the ends. Then the results of all committed records lie before the ends of
-// the next topics, and a record that is still under way lies between a committed offset and an end.
-type Look struct {
-	// Began is the wall time before the first request, in milliseconds since the Unix epoch.
-	Began int64
-	// Ended is the wall time after the last response.
-	Ended int64
-	// Topics has the partitions of each topic, by its full name.
-	Topics map[string][]Partition
-}
-
-// Add adds the next partition of a topic. note is the metadata of its committed offset.
-func (l *Look) Add(topic string, committed int64, metadata string, end int64) {
-	calling := plan.ParseCommitMetadata(metadata).UnfinishedSince(int32(len(l.Topics[topic])))
-	l.Topics[topic] = append(l.Topics[topic], Partition{Committed: committed, Calling: calling, End: end})
-}
-
-// Partition is a partition in a [Look].
-type Partition struct {
-	// Committed is the offset that the app has committed, or 0. Calling is [plan.CommitMetadata.UnfinishedSince].
-	Committed, Calling int64
-	// End is the end of the log, including the records of open transactions.
-	End int64
-}
 
 // Limits are the times for which tasks wait for input without records.
 type Limits struct {
@@ -50,7 +23,8 @@ var DefaultLimits = Limits{Order: 100 * time.Millisecond, Idle: 30 * time.Second
 // proof that began just before it arrived.
 const maxRounds = 8
 
-// Tracker turns looks at the cluster into the [plan.Progress] of one sub-topology. It is not safe for concurrent use.
+// Tracker turns snapshots into the [plan.Progress] of one sub-topology. Package watermark explains its proofs. It is not
+// safe for concurrent use.
 type Tracker struct {
 	plan   *plan.Physical
 	app    string
@@ -64,7 +38,7 @@ type Tracker struct {
 	quiet    map[string][]quiet
 	// available is Progress.Available for the next proof, or 0 during an outage.
 	available int64
-	ended     int64 // of the last look
+	ended     int64 // of the last snapshot
 	progress  plan.Progress
 }
 
@@ -80,10 +54,10 @@ type quiet struct {
 // round follows the records of one moment through stages of topics. When a stage has committed them, their results are
 // before the ends of the next stage.
 type round struct {
-	first  *Look
+	first  *Snapshot
 	stages [][]string
 	// targets has the ends that the first of the stages must commit. It is nil before the round has started.
-	targets *Look
+	targets *Snapshot
 	// reached is the wall time at which it had committed them, or 0.
 	reached int64
 }
@@ -97,42 +71,42 @@ func NewTracker(p *plan.Physical, app string, sub int, limits Limits) *Tracker {
 	return t
 }
 
-// Topics returns the full names of the topics that a look must have.
+// Topics returns the full names of the topics that a snapshot must have.
 func (t *Tracker) Topics() []string { return slices.Concat(t.all...) }
 
-// Fail notes that a look has failed. Producers may have been unable to write, so the idle time begins again.
+// Fail records that a snapshot could not be read. Producers may have been unable to write, so the idle time begins again.
 func (t *Tracker) Fail() {
 	clear(t.quiet)
 	t.complete, t.rounds, t.available = nil, nil, 0
 }
 
-// Observe takes the next look, which it keeps, and returns the progress. The result never changes, so other goroutines can
+// Observe takes the next snapshot, which it keeps, and returns the progress. The result never changes, so other goroutines can
 // read it.
-func (t *Tracker) Observe(look *Look) plan.Progress {
-	if look.Began < t.ended { // the clock was set back, and proofs must not wait until it has caught up
+func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
+	if snapshot.Began < t.ended { // the clock was set back, and proofs must not wait until it has caught up
 		t.Fail()
 	}
-	if t.ended = look.Ended; t.available == 0 {
-		t.available = look.Ended // not Began, which may be during the outage
+	if t.ended = snapshot.Ended; t.available == 0 {
+		t.available = snapshot.Ended // not Began, which may be during the outage
 	}
 	if t.complete != nil {
-		t.proveComplete(look)
+		t.proveComplete(snapshot)
 	}
 	if t.complete == nil {
-		t.complete = &round{first: look, stages: t.all, targets: look}
-		t.proveComplete(look)
+		t.complete = &round{first: snapshot, stages: t.all, targets: snapshot}
+		t.proveComplete(snapshot)
 	}
 	inputs := make([]plan.InputProgress, len(t.sub.Sources))
 	copy(inputs, t.progress.Inputs)
-	if proven := t.proveOrder(look); proven != nil {
+	if proven := t.proveOrder(snapshot); proven != nil {
 		for i, s := range t.sub.Sources {
-			inputs[i].Due, inputs[i].Needed = ends(proven, s.FullName(t.app)), ends(look, s.FullName(t.app))
+			inputs[i].Due, inputs[i].Needed = ends(proven, s.FullName(t.app)), ends(snapshot, s.FullName(t.app))
 		}
 	}
-	idle := idleness{t, look, map[string][]bool{}}
+	idle := idleness{t, snapshot, map[string][]bool{}}
 	for i, s := range t.sub.Sources {
 		if s.Timed {
-			inputs[i].Ends, inputs[i].IdleWriters, inputs[i].Idle = ends(look, s.FullName(t.app)), idle.writers(s), nil
+			inputs[i].Ends, inputs[i].IdleWriters, inputs[i].Idle = ends(snapshot, s.FullName(t.app)), idle.writers(s), nil
 			for _, q := range t.quiet[s.FullName(t.app)] {
 				inputs[i].Idle = append(inputs[i].Idle, q.idle)
 			}
@@ -143,40 +117,40 @@ func (t *Tracker) Observe(look *Look) plan.Progress {
 	return t.progress
 }
 
-func (t *Tracker) proveComplete(look *Look) {
-	if r := t.complete; r.advance(look) {
+func (t *Tracker) proveComplete(snapshot *Snapshot) {
+	if r := t.complete; r.advance(snapshot) {
 		t.progress.Complete, t.progress.Available, t.complete = r.first.Began, t.available, nil
 	}
 }
 
-// proveOrder advances the proofs of order and starts another one. It returns the first look of the latest proof that is
+// proveOrder advances the proofs of order and starts another one. It returns the first snapshot of the latest proof that is
 // complete now, or nil.
-func (t *Tracker) proveOrder(look *Look) (proven *Look) {
+func (t *Tracker) proveOrder(snapshot *Snapshot) (proven *Snapshot) {
 	done := func(r *round) bool {
-		if r.targets == nil && look.Began >= r.first.Ended+t.limits.Order.Milliseconds() {
-			r.targets = look
+		if r.targets == nil && snapshot.Began >= r.first.Ended+t.limits.Order.Milliseconds() {
+			r.targets = snapshot
 		}
-		if r.targets == nil || !r.advance(look) {
+		if r.targets == nil || !r.advance(snapshot) {
 			return false
 		}
 		proven = r.first
 		return true
 	}
 	t.rounds = slices.DeleteFunc(t.rounds, done)
-	if r := (&round{first: look, stages: t.ordered}); len(t.rounds) < maxRounds && !done(r) {
+	if r := (&round{first: snapshot, stages: t.ordered}); len(t.rounds) < maxRounds && !done(r) {
 		t.rounds = append(t.rounds, r)
 	}
 	return proven
 }
 
 // advance reports whether the records have passed all stages.
-func (r *round) advance(look *Look) bool {
-	for ; len(r.stages) > 0; r.stages, r.targets, r.reached = r.stages[1:], look, 0 {
+func (r *round) advance(snapshot *Snapshot) bool {
+	for ; len(r.stages) > 0; r.stages, r.targets, r.reached = r.stages[1:], snapshot, 0 {
 		oldestCall := int64(0)
 		for _, topic := range r.stages[0] {
-			now, then := look.Topics[topic], r.targets.Topics[topic]
+			now, then := snapshot.Topics[topic], r.targets.Topics[topic]
 			for i, p := range now[:min(len(now), len(then))] {
-				if p.Committed < min(then[i].End, p.End) { // the end goes back if the topic is created again
+				if p.Behind(min(then[i].End, p.End)) { // the end goes back if the topic is created again
 					return false
 				}
 				if p.Calling != 0 && (oldestCall == 0 || p.Calling < oldestCall) {
@@ -185,25 +159,25 @@ func (r *round) advance(look *Look) bool {
 			}
 		}
 		// A committed record can still wait for an asynchronous call.
-		if r.reached = cmp.Or(r.reached, look.Ended); oldestCall != 0 && oldestCall <= r.reached {
+		if r.reached = cmp.Or(r.reached, snapshot.Ended); oldestCall != 0 && oldestCall <= r.reached {
 			return false
 		}
 	}
 	return true
 }
 
-func ends(look *Look, topic string) []int64 {
-	offsets := make([]int64, len(look.Topics[topic]))
-	for i, p := range look.Topics[topic] {
+func ends(snapshot *Snapshot, topic string) []int64 {
+	offsets := make([]int64, len(snapshot.Topics[topic]))
+	for i, p := range snapshot.Topics[topic] {
 		offsets[i] = p.End
 	}
 	return offsets
 }
 
-// idleness finds the partitions that are idle at one look.
+// idleness finds the partitions that are idle at one snapshot.
 type idleness struct {
 	*Tracker
-	look *Look
+	snapshot *Snapshot
 	// done has the result of writers for the topics that are up to date.
 	done map[string][]bool
 }
@@ -224,11 +198,11 @@ func (d idleness) writers(s plan.Source) []bool {
 		idle, wait = d.writersOf(topic), 0
 	}
 	d.done[topic] = idle
-	now, fed := d.look.Began, slices.Contains(idle, false)
-	partitions := make([]quiet, len(d.look.Topics[topic]))
+	now, fed := d.snapshot.Began, slices.Contains(idle, false)
+	partitions := make([]quiet, len(d.snapshot.Topics[topic]))
 	copy(partitions, d.quiet[topic])
-	for i, p := range d.look.Topics[topic] {
-		q, drained := &partitions[i], p.Committed >= p.End && p.Calling == 0
+	for i, p := range d.snapshot.Topics[topic] {
+		q, drained := &partitions[i], !p.Behind(p.End) && p.Calling == 0
 		if !drained || !q.drained || q.end != p.End {
 			*q = quiet{end: p.End, drained: drained, since: now}
 		}

@@ -1,0 +1,138 @@
+package progress
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/plan"
+)
+
+// Snapshot is what a cluster has said about the offsets of an app. It does not change once it is complete, so goroutines can
+// share it.
+//
+// The committed offsets must be read before the ends. Then the results of all committed records lie before the ends of
+// the next topics, and a record that is still under way lies between a committed offset and an end.
+type Snapshot struct {
+	// Began is the wall time before the first request and Ended that after the last response, in milliseconds since the Unix epoch.
+	Began, Ended int64
+	// Topics has the partitions of each topic, by its full name.
+	Topics map[string][]Partition
+	// IDs has the topics that were asked for and exist. An id is zero if the brokers have none.
+	IDs map[string][16]byte
+}
+
+// Unknown is an offset that was not asked for, or whose partition has no leader or does not exist.
+const Unknown = -1
+
+// Partition is a partition in a [Snapshot].
+type Partition struct {
+	// Committed is the offset that the app has committed, or 0. Metadata was committed with it.
+	Committed int64
+	Metadata  plan.CommitMetadata
+	// Processed is lower than Committed after a rescale, while new tasks still read their keys from this partition. See [plan.Split].
+	Processed int64
+	// Calling is [plan.CommitMetadata.UnfinishedSince].
+	Calling int64
+	// Start is the first offset that the app would read without a commit. It is 0 unless the lag or an inspection needs it.
+	Start int64
+	// End is the end of the log, including the records of open transactions. Stable is the last stable offset, at which
+	// the first open transaction begins. Both can be Unknown.
+	End, Stable int64
+	// Unread says what lies between Committed and End.
+	Unread Content
+}
+
+// Content says what a range of offsets has.
+type Content uint8
+
+const (
+	// Records means that there are records to process, or that the range was not inspected.
+	Records Content = iota
+	// OnlyWatermarks means that there are watermark records, but no other committed records.
+	OnlyWatermarks
+	// OnlyMarkers means that there are at most transaction markers and aborted records.
+	OnlyMarkers
+)
+
+// With returns the content of a range that also has a committed record.
+func (c Content) With(r *plan.Record) Content {
+	if _, isWatermark := plan.WatermarkRecordOf(r); isWatermark {
+		return min(c, OnlyWatermarks)
+	}
+	return Records
+}
+
+// Behind reports whether a running app has work left before an offset, which must not be after End.
+func (p *Partition) Behind(offset int64) bool { return p.Committed < offset && p.Unread != OnlyMarkers }
+
+// HasRecords reports whether the partition may have records that the app has not processed.
+func (p *Partition) HasRecords() bool {
+	return p.End == Unknown || p.Committed < p.End && p.Unread == Records
+}
+
+// Lag returns the number of offsets that the app can read and has not committed.
+func (p *Partition) Lag() int64 { return max(0, p.Stable-max(p.Committed, p.Start)) }
+
+// NewSnapshot returns a snapshot without partitions that begins and ends at a wall time.
+func NewSnapshot(now int64) *Snapshot {
+	return &Snapshot{Began: now, Ended: now, Topics: map[string][]Partition{}, IDs: map[string][16]byte{}}
+}
+
+// Add adds the next partition of a topic, and returns it for further offsets. Set the id of the topic first, if it is known.
+func (s *Snapshot) Add(topic string, committed int64, metadata string, end int64) *Partition {
+	partitions, m := s.Topics[topic], plan.ParseCommitMetadata(metadata)
+	if id, none := s.IDs[topic], [16]byte{}; id != none && m.Topic != none && m.Topic != id {
+		committed, m.Split = 0, plan.Split{} // they belong to a deleted topic with the same name
+	}
+	n := int32(len(partitions))
+	if m.Split.Inherits(n) {
+		parent := &partitions[m.Split.Parent(n)]
+		parent.Processed = min(parent.Processed, m.Split.Next)
+	}
+	s.Topics[topic] = append(partitions, Partition{
+		Committed: committed, Metadata: m, Processed: committed, Calling: m.UnfinishedSince(n), End: end, Stable: Unknown,
+	})
+	return &s.Topics[topic][n]
+}
+
+// Exists reports whether a topic that was asked for exists.
+func (s *Snapshot) Exists(topic string) bool {
+	_, exists := s.IDs[topic]
+	return exists
+}
+
+// Offline reports whether a topic exists, but the end of one of its partitions is Unknown.
+func (s *Snapshot) Offline(topic string) bool {
+	return s.Exists(topic) && slices.ContainsFunc(s.Topics[topic], func(p Partition) bool { return p.End == Unknown })
+}
+
+// Select returns the part of the snapshot with some topics, each with the given number of partitions. It returns an error if it
+// lacks the end of one, because a proof that overlooks a partition is wrong.
+func (s *Snapshot) Select(topics []string, partitions map[string]int32) (*Snapshot, error) {
+	part := &Snapshot{Began: s.Began, Ended: s.Ended, Topics: make(map[string][]Partition, len(topics)), IDs: s.IDs}
+	for _, topic := range topics {
+		all, n := s.Topics[topic], int(partitions[topic])
+		for i := range n {
+			if i == len(all) || all[i].End == Unknown {
+				return nil, fmt.Errorf("partition %d of topic %q does not exist or has no leader", i, topic)
+			}
+		}
+		part.Topics[topic] = all[:n]
+	}
+	return part, nil
+}
+
+// Edit returns a copy of the snapshot, after change has been called for each partition of some topics.
+func (s *Snapshot) Edit(topics []string, change func(topic string, partition int, p *Partition)) *Snapshot {
+	edited := *s
+	edited.Topics = maps.Clone(s.Topics)
+	for _, topic := range topics {
+		partitions := slices.Clone(s.Topics[topic])
+		for i := range partitions {
+			change(topic, i, &partitions[i])
+		}
+		edited.Topics[topic] = partitions
+	}
+	return &edited
+}

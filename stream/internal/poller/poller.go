@@ -1,0 +1,80 @@
+// Package poller reads the snapshots of progress for a process. Its parts ask for them at different times and for different topics:
+// the tasks twice a second, the metric of the lag less often, and a client that waits as fast as possible. Only one read runs at a
+// time, and it serves all that are waiting.
+package poller
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plantopic"
+	"github.com/leatlog/leat/internal/app/progress"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/coalesce"
+	"github.com/leatlog/leat/stream/internal/pause"
+)
+
+const (
+	// timeout ends a read, which would otherwise wait for ever for a partition that has just lost its leader. The next read leaves
+	// that partition out, so it delays only those who need it.
+	timeout = 5 * time.Second
+	// retryPause is the time between two reads while a partition has no leader.
+	retryPause = 100 * time.Millisecond
+)
+
+// Poller is safe for concurrent use. After Close, its methods return [coalesce.ErrClosed].
+type Poller struct {
+	reads *coalesce.Requests[*progress.Snapshot]
+
+	mu      sync.Mutex
+	queries map[*plantopic.Query]bool // of the callers that wait
+}
+
+// New returns the poller of an app. It sends requests only while a caller waits.
+func New(c *client.Client, app string, now func() time.Time) *Poller {
+	p := &Poller{queries: map[*plantopic.Query]bool{}}
+	p.reads = coalesce.New(0, func(ctx context.Context) (*progress.Snapshot, error) {
+		all := plantopic.Query{SkipOffline: true}
+		p.mu.Lock()
+		for q := range p.queries {
+			all.Ends, all.Lag = append(all.Ends, q.Ends...), append(all.Lag, q.Lag...)
+		}
+		p.mu.Unlock()
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		return plantopic.ReadSnapshot(ctx, c, app, all, now)
+	})
+	return p
+}
+
+// Try returns a snapshot that began after the call. It lacks the offsets of partitions without a leader.
+func (p *Poller) Try(ctx context.Context, q plantopic.Query) (*progress.Snapshot, error) {
+	p.mu.Lock()
+	p.queries[&q] = true
+	p.mu.Unlock()
+	defer func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		delete(p.queries, &q)
+	}()
+	return p.reads.Fresh(ctx)
+}
+
+// Ends returns a snapshot that began after the call, with all ends of the topics that exist. It waits until an outage is over.
+func (p *Poller) Ends(ctx context.Context, topics []string) (*progress.Snapshot, error) {
+	for {
+		s, err := p.Try(ctx, plantopic.Query{Ends: topics})
+		if err == nil && !slices.ContainsFunc(topics, s.Offline) || err != nil && !errors.Is(err, context.DeadlineExceeded) {
+			return s, err
+		}
+		if !pause.For(ctx, retryPause) {
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// Close interrupts the present read.
+func (p *Poller) Close() { p.reads.Close() }
