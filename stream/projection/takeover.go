@@ -77,18 +77,9 @@ func (r *runner) obstacle(ctx context.Context, i *instance) (string, error) {
 
 // ends returns the ends of all partitions of some topics.
 func (r *runner) ends(ctx context.Context, names []string) (positions []stream.Position, err error) {
-	topics, err := r.topic.Client.Topics(ctx, names...)
+	partitions, err := r.topic.Client.Partitions(ctx, names...)
 	if err != nil {
 		return nil, err
-	}
-	var partitions []client.Partition
-	for _, name := range names {
-		if topics[name] == nil {
-			return nil, fmt.Errorf("topic %q does not exist", name)
-		}
-		for p := range topics[name].Partitions {
-			partitions = append(partitions, client.Partition{Topic: name, Partition: int32(p)})
-		}
 	}
 	ends, err := r.topic.Client.ListOffsets(ctx, partitions, client.LatestOffset, false)
 	for p, end := range ends {

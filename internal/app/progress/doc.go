@@ -16,8 +16,8 @@
 //
 // # Offsets that are no records
 //
-// Not every offset between the committed one and the end is a record to process. All functions here treat the two other kinds
-// alike, through [Partition.Behind] and [Partition.HasRecords]:
+// Not every offset between the committed one and the end is a record to process. One rule holds for all functions here,
+// see [Partition.Behind] and [Partition.HasRecords]:
 //
 //	                                         is work for a running app   is lost if the topic is dropped
 //	record                                   yes                         yes

@@ -122,10 +122,7 @@ func partitionsOf(ctx context.Context, c *client.Client, name string) (topic *cl
 	if topic = topics[name]; topic == nil {
 		return nil, nil, client.ErrUnknownTopic
 	}
-	for i := range topic.Partitions {
-		partitions = append(partitions, client.Partition{Topic: name, Partition: int32(i)})
-	}
-	return topic, partitions, nil
+	return topic, topic.All(), nil
 }
 
 // redrive is a Run in progress.

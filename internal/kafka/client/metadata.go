@@ -59,6 +59,21 @@ func (c *Client) Topics(ctx context.Context, names ...string) (topics map[string
 	return topics, err
 }
 
+// Partitions returns all partitions of some topics in order, or [ErrUnknownTopic].
+func (c *Client) Partitions(ctx context.Context, names ...string) (all []Partition, err error) {
+	topics, err := c.Topics(ctx, names...)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		if topics[name] == nil {
+			return nil, fmt.Errorf("topic %q: %w", name, ErrUnknownTopic)
+		}
+		all = append(all, topics[name].All()...)
+	}
+	return all, nil
+}
+
 // ClusterID returns the id of the cluster, or "" if it has none.
 func (c *Client) ClusterID(ctx context.Context) (id string, err error) {
 	req := kmsg.NewPtrMetadataRequest()

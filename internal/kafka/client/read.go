@@ -56,11 +56,16 @@ func (c *Client) ReadRange(ctx context.Context, p Partition, from, to int64, com
 // returns an error. Read returns that error, or nil for [io.EOF]. The records are valid only during the call. There can
 // be none, but their Next always tells how far the partition was read.
 func (c *Client) Read(ctx context.Context, cfg FetcherConfig, reset Reset, from map[Partition]int64, each func(Partition, *Records) error) error {
+	return c.ReadOf(ctx, [16]byte{}, cfg, reset, from, each)
+}
+
+// ReadOf is [Client.Read] for the topic with this id, see [Fetcher.OpenOf].
+func (c *Client) ReadOf(ctx context.Context, topic [16]byte, cfg FetcherConfig, reset Reset, from map[Partition]int64, each func(Partition, *Records) error) error {
 	f := c.NewFetcher(cfg)
 	defer f.Close()
 	inbox := NewInbox()
 	for p, offset := range from {
-		f.Open(p, offset, reset, inbox)
+		f.OpenOf(topic, p, offset, reset, inbox)
 	}
 	var records Records
 	for {

@@ -242,13 +242,10 @@ func (s *session) partitions(ctx context.Context, value string) ([]client.Partit
 	if err != nil {
 		return nil, err
 	}
-	var out []client.Partition
 	if !some {
-		for i := range t.Partitions {
-			out = append(out, client.Partition{Topic: name, Partition: int32(i)})
-		}
-		return out, nil
+		return t.All(), nil
 	}
+	var out []client.Partition
 	for field := range strings.SplitSeq(list, ",") {
 		i, err := strconv.Atoi(field)
 		if err != nil || i < 0 || i >= len(t.Partitions) {

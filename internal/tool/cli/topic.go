@@ -137,10 +137,7 @@ func (s *session) describeTopic(ctx context.Context, name string) (*topicJSON, e
 	if err != nil {
 		return nil, err
 	}
-	partitions := make([]client.Partition, len(t.Partitions))
-	for i := range partitions {
-		partitions[i] = client.Partition{Topic: name, Partition: int32(i)}
-	}
+	partitions := t.All()
 	view := topicView(t, inspect.PartitionSizes(inspect.LogDirs(ctx, s.Client, partitions)))
 	starts, ends, err := inspect.Bounds(ctx, s.Client, partitions, false)
 	if err != nil {

@@ -133,10 +133,9 @@ func (t *Topic) findOrCreate(ctx context.Context) (*client.Topic, error) {
 
 // follow applies records until ctx ends. It never skips one, and never continues in another topic with the same name.
 func (t *Topic) follow(ctx context.Context, id [16]byte) {
-	fetcher := t.Client.NewFetcher(client.FetcherConfig{})
-	defer fetcher.Close()
 	for logged := ""; ; {
-		err := t.read(ctx, fetcher, id)
+		next, _, _ := t.progress()
+		err := t.Client.ReadOf(ctx, id, client.FetcherConfig{}, client.ResetFail, map[client.Partition]int64{t.partition: next}, t.apply)
 		if ctx.Err() != nil {
 			return
 		}
@@ -149,56 +148,16 @@ func (t *Topic) follow(ctx context.Context, id [16]byte) {
 	}
 }
 
-// read applies records until it fails.
-func (t *Topic) read(ctx context.Context, fetcher *client.Fetcher, id [16]byte) error {
-	inbox := client.NewInbox()
-	next, _, _ := t.progress()
-	cursor := fetcher.OpenOf(id, t.partition, next, client.ResetFail, inbox)
-	defer cursor.Close()
-	for {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-inbox.Ready():
-		}
-		var err error
-		for _, f := range inbox.Take(nil) {
-			if err == nil {
-				err = t.apply(f)
-			}
-			f.Release()
-		}
-		if err != nil {
-			return err
+// apply applies the next records.
+func (t *Topic) apply(_ client.Partition, records *client.Records) error {
+	for i := range records.Records {
+		r := &records.Records[i]
+		if err := t.cfg.Apply(r); err != nil {
+			t.update(func() { t.next = r.Offset })
+			return fmt.Errorf("offset %d: %w", r.Offset, err)
 		}
 	}
-}
-
-// apply applies the records of a response.
-func (t *Topic) apply(f *client.Fetched) error {
-	if f.Err != nil {
-		return f.Err
-	}
-	var records client.Records
-	defer records.Reset()
-	next, _, _ := t.progress()
-	defer t.update(func() { t.next = next })
-	for !f.Done() {
-		records.Reset()
-		unreadable := f.Decode(&records, 1)
-		for i := range records.Records {
-			r := &records.Records[i]
-			if err := t.cfg.Apply(r); err != nil {
-				return fmt.Errorf("offset %d: %w", r.Offset, err)
-			}
-			next = r.Offset + 1
-		}
-		if unreadable != nil {
-			return unreadable
-		}
-		next = max(next, records.Next)
-	}
-	t.update(func() { t.problem = nil })
+	t.update(func() { t.next, t.problem = max(t.next, records.Next), nil })
 	return nil
 }
 

@@ -111,15 +111,7 @@ func (g *Tables) read(ctx context.Context, name string) error {
 	if !ok {
 		return fmt.Errorf("topic %q of a global table does not exist: create it with: %s", name, g.cfg.Declared[name].CreateCommand(name))
 	}
-	var partitions []client.Partition
-	for i := range t.Partitions {
-		if p := (client.Partition{Topic: name, Partition: int32(i)}); g.feeds[p] == nil {
-			partitions = append(partitions, p)
-		}
-	}
-	if len(partitions) == 0 {
-		return nil
-	}
+	partitions := slices.DeleteFunc(t.All(), func(p client.Partition) bool { return g.feeds[p] != nil })
 	ends, err := g.cfg.Client.ListOffsets(ctx, partitions, client.LatestOffset, true)
 	if err != nil {
 		return err

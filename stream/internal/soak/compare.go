@@ -98,7 +98,7 @@ func (r results) differences(want results) []string {
 
 // input reads all records of topics.
 func (w *world) input(ctx context.Context, topics ...string) ([]order, error) {
-	partitions, err := w.partitions(ctx, topics...)
+	partitions, err := w.client.Partitions(ctx, topics...)
 	if err != nil {
 		return nil, err
 	}
@@ -203,7 +203,7 @@ func (w *world) follow(ctx context.Context) (moved bool, err error) {
 		w.got["stored: "+r.Value]++
 		w.stored, moved = w.stored+1, true
 	}
-	partitions, err := w.partitions(ctx, outputs...)
+	partitions, err := w.client.Partitions(ctx, outputs...)
 	if err != nil {
 		return false, err
 	}

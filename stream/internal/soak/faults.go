@@ -109,7 +109,7 @@ func (w *world) pauseOne(ctx context.Context) error {
 
 func (w *world) addPartitions(ctx context.Context) error {
 	const most = 8
-	partitions, err := w.partitions(ctx, "orders")
+	partitions, err := w.client.Partitions(ctx, "orders")
 	if err != nil || len(partitions) == most {
 		return err
 	}

@@ -227,30 +227,12 @@ func (w *world) write(ctx context.Context, topic string, records []plan.Record) 
 	return p.Flush(ctx)
 }
 
-// partitions returns the partitions of topics.
-func (w *world) partitions(ctx context.Context, names ...string) ([]client.Partition, error) {
-	topics, err := w.client.Topics(ctx, names...)
-	if err != nil {
-		return nil, err
-	}
-	var all []client.Partition
-	for _, name := range names {
-		if topics[name] == nil {
-			return nil, fmt.Errorf("topic %s: %w", name, client.ErrUnknownTopic)
-		}
-		for i := range topics[name].Partitions {
-			all = append(all, client.Partition{Topic: name, Partition: int32(i)})
-		}
-	}
-	return all, nil
-}
-
 // drained waits until the app has committed all records of a topic.
 func (w *world) drained(ctx context.Context, topic string) error {
 	const patience = 2 * time.Minute
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	partitions, err := w.partitions(ctx, topic)
+	partitions, err := w.client.Partitions(ctx, topic)
 	if err != nil {
 		return err
 	}

@@ -48,10 +48,7 @@ func Open(ctx context.Context, c *client.Client, topic string, at int64) (*Tail,
 	if found == nil {
 		return nil, client.ErrUnknownTopic
 	}
-	partitions := make([]client.Partition, len(found.Partitions))
-	for i := range partitions {
-		partitions[i] = client.Partition{Topic: topic, Partition: int32(i)}
-	}
+	partitions := found.All()
 	ends, err := c.ListOffsets(ctx, partitions, client.LatestOffset, true)
 	if err != nil {
 		return nil, err

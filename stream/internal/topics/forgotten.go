@@ -109,9 +109,7 @@ func (m *Manager) endsOf(ctx context.Context, names []string) (map[string][]int6
 	ends := make(map[string][]int64)
 	for name, topic := range topics {
 		ends[name] = make([]int64, len(topic.Partitions))
-		for n := range topic.Partitions {
-			partitions = append(partitions, client.Partition{Topic: name, Partition: int32(n)})
-		}
+		partitions = append(partitions, topic.All()...)
 	}
 	listed, err := m.client.ListOffsets(ctx, partitions, client.LatestOffset, false)
 	for p, end := range listed {
