@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/query"
+	"github.com/leatlog/leat/topology"
 )
 
 // App runs a topology. Create it with [New] and call Run once. The other methods are safe for concurrent use.
@@ -36,7 +37,7 @@ type App struct {
 }
 
 // New returns an App for a plan from topology.Topology.Build. It reports all mistakes in cfg and does not connect yet.
-func New(compiled *plan.Plan, cfg Config) (*App, error) {
+func New(compiled *topology.Plan, cfg Config) (*App, error) {
 	if err := cfg.complete(); err != nil {
 		return nil, err
 	}

@@ -21,7 +21,7 @@ import (
 )
 
 // wordCount counts words through a repartition topic.
-func wordCount(t *testing.T, in, out string, options ...topology.TableOption) *plan.Plan {
+func wordCount(t *testing.T, in, out string, options ...topology.TableOption) *topology.Plan {
 	t.Helper()
 	top := topology.New()
 	text := top.From(topology.NewTopic(in, serde.String, serde.String))
@@ -324,14 +324,14 @@ func TestStartErrors(t *testing.T) {
 }
 
 func TestConfigIsChecked(t *testing.T) {
-	p := plan.Seal(&plan.Physical{SubTopologies: []plan.SubTopology{{}}})
+	p := copies(t, "out", "in")
 	_, err := stream.New(p, stream.Config{AppID: "a b", Guarantee: 7, CommitInterval: -time.Second, Workers: 2000, LivenessListen: "0.0.0.0:1"})
 	for _, want := range []string{"AppID is \"a b\"", "Bootstrap is empty", "Guarantee is 7", "CommitInterval is -1s", "Workers is 2000", "LivenessListen is"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q is not in %v", want, err)
 		}
 	}
-	if _, err := stream.New(&plan.Plan{}, stream.Config{AppID: "a", Bootstrap: []string{"x:1"}}); err == nil {
+	if _, err := stream.New(&topology.Plan{}, stream.Config{AppID: "a", Bootstrap: []string{"x:1"}}); err == nil {
 		t.Error("an empty plan is taken")
 	}
 }

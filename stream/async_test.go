@@ -19,7 +19,7 @@ import (
 
 // asyncJob passes the numbers below a count, with ten keys, through an asynchronous call.
 type asyncJob struct {
-	plan    *plan.Plan
+	plan    *topology.Plan
 	results *reader
 	// entered is the highest number that has reached the operator.
 	entered atomic.Int64

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
@@ -17,7 +16,7 @@ import (
 
 // benchmarkApp measures an App over a broker of the same process: b.N records of
 // 100 bytes over four partitions, from the topic to the topic and committed.
-func benchmarkApp(b *testing.B, build func(in, out string, seen *atomic.Int64) (*plan.Plan, error)) {
+func benchmarkApp(b *testing.B, build func(in, out string, seen *atomic.Int64) (*topology.Plan, error)) {
 	broker := brokertest.Start(b, brokertest.InMemoryNetwork())
 	cl, err := client.New(client.Config{Bootstrap: []string{broker.Addr()}, Dialer: broker.Dial})
 	if err != nil {
@@ -77,7 +76,7 @@ func benchmarkApp(b *testing.B, build func(in, out string, seen *atomic.Int64) (
 }
 
 func BenchmarkAppStateless(b *testing.B) {
-	benchmarkApp(b, func(in, out string, seen *atomic.Int64) (*plan.Plan, error) {
+	benchmarkApp(b, func(in, out string, seen *atomic.Int64) (*topology.Plan, error) {
 		top := topology.New()
 		s := top.From(topology.NewTopic(in, serde.Bytes, serde.Bytes))
 		s.Filter(func(v []byte) bool { seen.Add(1); return len(v) > 0 }).To(topology.NewTopic(out, serde.Bytes, serde.Bytes))
@@ -86,7 +85,7 @@ func BenchmarkAppStateless(b *testing.B) {
 }
 
 func BenchmarkAppCount(b *testing.B) {
-	benchmarkApp(b, func(in, out string, seen *atomic.Int64) (*plan.Plan, error) {
+	benchmarkApp(b, func(in, out string, seen *atomic.Int64) (*topology.Plan, error) {
 		top := topology.New()
 		s := top.From(topology.NewTopic(in, serde.String, serde.Bytes))
 		s = s.Filter(func([]byte) bool { seen.Add(1); return true })

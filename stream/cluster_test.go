@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/topology"
 )
 
 // cluster is a broker for a test, and names that no other test uses.
@@ -189,7 +190,7 @@ type running struct {
 }
 
 // start runs a plan until the test ends, or stop.
-func (c *cluster) start(p *plan.Plan, change func(*stream.Config)) *running {
+func (c *cluster) start(p *topology.Plan, change func(*stream.Config)) *running {
 	c.t.Helper()
 	r := &running{t: c.t, done: make(chan error, 1), states: make(chan stream.State, 1000)}
 	cfg := stream.Config{

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology"
 )
 
 // PlanComparison is the difference between a plan and the plan of the last run. As JSON it has all details.
@@ -13,7 +14,7 @@ type PlanComparison struct{ compared *plan.Comparison }
 
 // ComparePlan compares a plan with the plan that the app of cfg ran last, as a start would do it. It
 // changes nothing. The topics that the plan reads and writes must exist.
-func ComparePlan(ctx context.Context, p *plan.Plan, cfg Config) (*PlanComparison, error) {
+func ComparePlan(ctx context.Context, p *topology.Plan, cfg Config) (*PlanComparison, error) {
 	cfg.Metrics = nil
 	a, err := New(p, cfg)
 	if err != nil {

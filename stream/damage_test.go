@@ -15,7 +15,6 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
@@ -31,7 +30,7 @@ import (
 type damaged struct {
 	*cluster
 	t    *testing.T
-	plan *plan.Plan
+	plan *topology.Plan
 	in   string
 	out  *reader
 	got  *counts

@@ -40,7 +40,7 @@ func TestDeployKeepsResultsOfOpenWindows(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	in := c.topic("in", 1)
-	count := func(opts ...topology.WindowOption) *plan.Plan {
+	count := func(opts ...topology.WindowOption) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
 			counted := from(in).Filter(func(v string) bool { return v == "v" })
 			counted.GroupByKey().Window(topology.Tumbling(time.Second)).Count("counts", opts...)

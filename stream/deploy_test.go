@@ -27,7 +27,7 @@ func textTopic(name string) topology.Topic[string, string] {
 }
 
 // planOf builds a topology whose operators are added by a function.
-func planOf(t *testing.T, add func(from func(topic string) texts)) *plan.Plan {
+func planOf(t *testing.T, add func(from func(topic string) texts)) *topology.Plan {
 	t.Helper()
 	top := topology.New()
 	add(func(topic string) texts { return top.From(textTopic(topic)) })
@@ -61,7 +61,7 @@ func (c *cluster) awaitOffset(topic string, offset int64) {
 }
 
 // losses returns the operators whose removal a plan is refused for, in the order of the differences.
-func (c *cluster) losses(p *plan.Plan, why string) (operators []string) {
+func (c *cluster) losses(p *topology.Plan, why string) (operators []string) {
 	c.t.Helper()
 	compared, err := stream.ComparePlan(c.t.Context(), p, c.appConfig())
 	if err != nil {
@@ -75,7 +75,7 @@ func (c *cluster) losses(p *plan.Plan, why string) (operators []string) {
 	return operators
 }
 
-func (c *cluster) drain(p *plan.Plan) {
+func (c *cluster) drain(p *topology.Plan) {
 	c.t.Helper()
 	if err := c.start(p, func(cfg *stream.Config) { cfg.Drain = true }).wait(); err != nil {
 		c.t.Fatal(err)

@@ -148,7 +148,7 @@ func incompressible(length int) string {
 	return b.String()
 }
 
-func build(t *testing.T, top *topology.Topology) *plan.Plan {
+func build(t *testing.T, top *topology.Topology) *topology.Plan {
 	t.Helper()
 	p, err := top.Build()
 	if err != nil {

@@ -24,7 +24,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/testenv/timecase"
@@ -52,7 +51,7 @@ type victim struct {
 const victimVariable = "LEAT_TEST_VICTIM"
 
 // copyAndCount copies every line, and counts words through a repartition topic.
-func copyAndCount(t *testing.T, in, copied, counts string) *plan.Plan {
+func copyAndCount(t *testing.T, in, copied, counts string) *topology.Plan {
 	t.Helper()
 	top := topology.New()
 	lines := top.From(topology.NewTopic(in, serde.String, serde.String))
@@ -66,7 +65,7 @@ func copyAndCount(t *testing.T, in, copied, counts string) *plan.Plan {
 	return p
 }
 
-func (v victim) plan(t *testing.T) *plan.Plan {
+func (v victim) plan(t *testing.T) *topology.Plan {
 	if v.TimeCase == nil {
 		return copyAndCount(t, v.In, v.Copy, v.Counts)
 	}

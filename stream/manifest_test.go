@@ -31,7 +31,7 @@ type counting struct {
 	more string
 }
 
-func (c counting) plan(t *testing.T) *plan.Plan {
+func (c counting) plan(t *testing.T) *topology.Plan {
 	t.Helper()
 	if c.group == "" {
 		c.group = "by-word"
@@ -116,7 +116,7 @@ func TestRenamedOperatorsKeepTheirState(t *testing.T) {
 	after.store, after.storeOption = "terms", []topology.AggregateOption{topology.Formerly("counts")}
 	dir, r, got := t.TempDir(), c.reader(before.out), newCounts()
 	for round, start := range []struct {
-		plan     *plan.Plan
+		plan     *topology.Plan
 		stateDir string
 	}{{before.plan(t), dir}, {after.plan(t), dir}, {after.plan(t), t.TempDir()}} {
 		app := c.start(start.plan, func(cfg *stream.Config) { cfg.StateDir = start.stateDir })

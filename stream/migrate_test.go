@@ -17,7 +17,7 @@ import (
 )
 
 // startWaiting starts a program, and returns when it waits for the processes of another one.
-func (c *cluster) startWaiting(p *plan.Plan) *running {
+func (c *cluster) startWaiting(p *topology.Plan) *running {
 	c.t.Helper()
 	var waits atomic.Bool
 	app := c.start(p, func(cfg *stream.Config) {
@@ -87,7 +87,7 @@ func TestChangedTypeOfARepartition(t *testing.T) {
 	c.start(moving[current](t, in), nil).reach(stream.Running)
 }
 
-func moving[V any](t *testing.T, in string) *plan.Plan {
+func moving[V any](t *testing.T, in string) *topology.Plan {
 	top := topology.New()
 	top.From(topology.NewTopic(in, serde.String, serde.JSON[V]())).Repartition("moved").Peek(func(V) {})
 	p, err := top.Build()

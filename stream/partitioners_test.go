@@ -37,7 +37,7 @@ func saramaOrders(t *testing.T, addr, topic string, by sarama.PartitionerConstru
 }
 
 // ordersOf joins orders with customers; opts are those of the orders.
-func ordersOf(t *testing.T, orders, customers, out string, opts ...topology.SourceOption) *plan.Plan {
+func ordersOf(t *testing.T, orders, customers, out string, opts ...topology.SourceOption) *topology.Plan {
 	t.Helper()
 	top := topology.New()
 	known := top.From(topology.NewTopic(customers, serde.String, serde.String)).ToTable("customers")

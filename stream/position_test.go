@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
@@ -46,7 +45,7 @@ type positioned struct {
 	ctx    context.Context
 	in     topology.Topic[string, string]
 	writer *stream.Writer[string, string]
-	plan   *plan.Plan
+	plan   *topology.Plan
 	// near and far count the records of each key, far behind two repartitions.
 	near, far *topology.Table[string, int64]
 	windows   *topology.WindowedTable[string, int64]

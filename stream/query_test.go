@@ -20,7 +20,7 @@ import (
 
 // queried is a topology with a table of every kind that can be queried.
 type queried struct {
-	plan     *plan.Plan
+	plan     *topology.Plan
 	counts   *topology.Table[string, int64]
 	text     *topology.Table[string, string]
 	windows  *topology.WindowedTable[string, int64]

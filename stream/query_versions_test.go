@@ -17,7 +17,7 @@ import (
 
 // versioned is a topology with a versioned table, what is made of it, and one that is not.
 type versioned struct {
-	plan         *plan.Plan
+	plan         *topology.Plan
 	table, upper *topology.Table[string, string]
 	plain        *topology.Table[string, string]
 }

@@ -29,7 +29,7 @@ func (c *cluster) recreate(topic string) {
 }
 
 // upper writes the values of a topic in upper case to another one.
-func upper(t *testing.T, in, out string, options ...topology.SourceOption) *plan.Plan {
+func upper(t *testing.T, in, out string, options ...topology.SourceOption) *topology.Plan {
 	t.Helper()
 	top := topology.New()
 	text := top.From(topology.NewTopic(in, serde.String, serde.String), options...)

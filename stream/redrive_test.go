@@ -16,7 +16,7 @@ import (
 
 // prices writes each order's price to one topic and a copy of the order to another. It refuses
 // some orders while broken, behind a repartition topic or not.
-func prices(t *testing.T, in, out, copied, dead string, repartition bool, broken *atomic.Bool) *plan.Plan {
+func prices(t *testing.T, in, out, copied, dead string, repartition bool, broken *atomic.Bool) *topology.Plan {
 	t.Helper()
 	top := topology.New(topology.OnError(topology.DeadLetter(dead)))
 	orders := top.From(topology.NewTopic(in, serde.String, serde.String))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/stream/internal/rescale"
+	"github.com/leatlog/leat/topology"
 )
 
 // rescaleSaveInterval is roughly the work that a rescale repeats after an interruption.
@@ -43,7 +44,7 @@ type RescaleReport struct {
 // A second Rescale of the app makes the first one fail. That needs transactions, so with [AtLeastOnce] run only one at a time.
 //
 // The error is [ErrNoApp] if the app has not run yet, or has neither stores nor internal topics.
-func Rescale(ctx context.Context, p *plan.Plan, cfg Config, options RescaleOptions) (*RescaleReport, error) {
+func Rescale(ctx context.Context, p *topology.Plan, cfg Config, options RescaleOptions) (*RescaleReport, error) {
 	if err := cfg.complete(); err != nil {
 		return nil, err
 	}

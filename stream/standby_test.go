@@ -12,20 +12,21 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/topology"
 )
 
 // pair is an app of two processes with a disk each, whose tasks have standbys in the other.
 type pair struct {
 	*cluster
 	t      *testing.T
-	plan   *plan.Plan
+	plan   *topology.Plan
 	dirs   [2]string
 	apps   [2]*running
 	change func(*stream.Config)
 	begun  atomic.Int64 // offsets of the restores that tasks have begun
 }
 
-func newPair(t *testing.T, c *cluster, p *plan.Plan, change func(*stream.Config)) *pair {
+func newPair(t *testing.T, c *cluster, p *topology.Plan, change func(*stream.Config)) *pair {
 	return &pair{cluster: c, t: t, plan: p, dirs: [2]string{t.TempDir(), t.TempDir()}, change: change}
 }
 
@@ -185,7 +186,7 @@ func TestStandbysInMemory(t *testing.T) {
 }
 
 func TestStandbyConfigIsChecked(t *testing.T) {
-	p := plan.Seal(&plan.Physical{SubTopologies: []plan.SubTopology{{}}})
+	p := copies(t, "out", "in")
 	_, err := stream.New(p, stream.Config{AppID: "a", Bootstrap: []string{"x:1"}, StandbyReplicas: 17})
 	const want = "StandbyReplicas is 17"
 	if err == nil || !strings.Contains(err.Error(), want) {

@@ -102,7 +102,7 @@ func (r *reader) values(want ...string) {
 }
 
 // copies copies topics into another one.
-func copies(t *testing.T, out string, in ...string) *plan.Plan {
+func copies(t *testing.T, out string, in ...string) *topology.Plan {
 	top := topology.New()
 	all := top.From(topology.NewTopic(in[0], serde.Bytes, serde.Bytes))
 	for _, name := range in[1:] {
@@ -169,7 +169,7 @@ func TestStateBehindARepartitionOutlivesAddedPartitions(t *testing.T) {
 }
 
 // countKeys counts the records of each key, whose state is partitioned by the topic itself.
-func countKeys(t *testing.T, in, out string, repartition bool) *plan.Plan {
+func countKeys(t *testing.T, in, out string, repartition bool) *topology.Plan {
 	top := topology.New()
 	s := top.From(topology.NewTopic(in, serde.String, serde.String))
 	if repartition {

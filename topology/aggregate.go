@@ -94,13 +94,13 @@ type aggregator[K, V, A any] struct {
 
 //go:noinline
 func counting[K, V any]() aggregator[K, V, int64] {
-	step := func(n int64, _ bool, _ *Record[K, V]) (int64, error) { return n + 1, nil }
+	step := func(n int64, _ bool, _ *run.Record[K, V]) (int64, error) { return n + 1, nil }
 	return aggregator[K, V, int64]{graph.Count, true, serde.Int64, step, func(a, b int64) int64 { return a + b }}
 }
 
 //go:noinline
 func reducing[K, V any](s flow, f func(V, V) V) aggregator[K, V, V] {
-	step := func(v V, found bool, r *Record[K, V]) (V, error) {
+	step := func(v V, found bool, r *run.Record[K, V]) (V, error) {
 		if !found {
 			return r.Value, nil
 		}
@@ -110,11 +110,11 @@ func reducing[K, V any](s flow, f func(V, V) V) aggregator[K, V, V] {
 }
 
 func aggregating[K, V, A any](s flow, f func(A, *Record[K, V]) (A, error)) aggregator[K, V, A] {
-	step := func(a A, found bool, r *Record[K, V]) (A, error) {
+	step := func(a A, found bool, r *run.Record[K, V]) (A, error) {
 		if !found {
 			a = *new(A)
 		}
-		return f(a, r)
+		return f(a, outerRecord(r))
 	}
 	return aggregator[K, V, A]{"aggregate", f != nil, serdeOf[A](s.value), step, nil}
 }
@@ -178,7 +178,7 @@ func mergerOf[K, V, A any](t *Topology, name string, a aggregator[K, V, A], w Wi
 	if merge == nil {
 		merge = a.merge
 	}
-	return func(a, b A, _ *Record[K, V]) (A, error) { return merge(a, b), nil }
+	return func(a, b A, _ *run.Record[K, V]) (A, error) { return merge(a, b), nil }
 }
 
 // checkMerger reports a [Merger] that is missing, useless or has the wrong type.

@@ -46,6 +46,6 @@ func (s *Stream[K, V]) MapValuesAsync[R any](name string, f func(context.Context
 	if o.callTimeout < time.Millisecond {
 		t.mistake(name, "CallTimeout is %v: use at least 1ms", o.callTimeout)
 	}
-	spec := run.Async[K, V, R]{Input: inputOf[K, V](in, op.policy), Concurrency: o.concurrency, Timeout: o.callTimeout, F: f}
+	spec := run.Async[K, V, R]{Input: inputOf[K, V](in, op.policy), Concurrency: o.concurrency, Timeout: o.callTimeout, F: innerCall(f)}
 	return &Stream[K, R]{results[K, R](in, op.add(spec.Compile))}
 }

@@ -27,7 +27,7 @@ func (g *Grouped[K, V]) Cogroup[A any](f func(A, V) A) *Cogrouped[K, A] {
 // Cogroup adds another group, whose values f adds to the aggregate.
 func (c *Cogrouped[K, A]) Cogroup[V any](g *Grouped[K, V], f func(A, V) A) *Cogrouped[K, A] {
 	op := g.out.stateless(graph.Node{Kind: "into", ByKey: true}, f != nil, nil)
-	node := op.add(run.Into(inputOf[K, V](g.out, run.Policy{}), func(current **Record[K, V]) update[A] {
+	node := op.add(run.Into(inputOf[K, V](g.out, run.Policy{}), func(current **run.Record[K, V]) update[A] {
 		return update[A]{func(a A) A { return f(a, (*current).Value) }}
 	}))
 	return &Cogrouped[K, A]{append(c.parts[:len(c.parts):len(c.parts)], flow{t: g.out.t, node: node, key: g.out.key})}

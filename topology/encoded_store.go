@@ -38,5 +38,5 @@ func (s *EncodedStore) In(c *ProcessorContext) (state.Store, error) { return s.r
 
 // Rows implements [Queryable]. A query must name its partition, because the keys are not those of the input.
 func (s *EncodedStore) Rows() (Rows[[]byte, []byte], error) {
-	return statekey.EncodedRows(s.spec.Name), nil
+	return Rows[[]byte, []byte]{statekey.EncodedRows(s.spec.Name)}, nil
 }

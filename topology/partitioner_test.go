@@ -22,10 +22,10 @@ func TestPartitionedBy(t *testing.T) {
 	p := content(t, top)
 	writer, reader := p.SubTopologies[0], p.SubTopologies[1]
 	if len(writer.Sources) != 1 || writer.Sources[0].Keyed || len(writer.Sinks) != 2 || len(writer.Stores) != 0 {
-		t.Errorf("the source's part is\n%s", plan.Seal(p).Describe())
+		t.Errorf("the source's part is\n%s", p.Describe())
 	}
 	if len(reader.Sources) != 2 || !reader.Sources[0].Keyed || reader.Sources[1].FullName("app") != "app-orders-repartition" {
-		t.Errorf("the part by key is\n%s", plan.Seal(p).Describe())
+		t.Errorf("the part by key is\n%s", p.Describe())
 	}
 }
 

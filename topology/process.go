@@ -57,7 +57,9 @@ func (s *Stream[K, V]) ProcessValues[V2 any](p ValuesProcessor[K, V, V2], opts .
 	full := Processor[K, V]{Stores: p.Stores, Outputs: []ProcessorOutput{values}, Punctuations: p.Punctuations}
 	if p.Process != nil {
 		full.Process = func(c *ProcessorContext, r *Record[K, V]) error {
-			return p.Process(c, r, func(value V2) error { return run.Send(&c.run, values, values.name, run.WithValue(r, value)) })
+			return p.Process(c, r, func(value V2) error {
+				return run.Send(&c.run, values, values.name, run.WithValue(innerRecord(r), value))
+			})
 		}
 	}
 	return process(s.out, nil, graph.Node{Kind: "process-values"}, full, opts, oneInput).Output(values)
@@ -75,7 +77,7 @@ func process[K, V any](s flow, second *flow, n graph.Node, p Processor[K, V], op
 		parts.Outputs, parts.KeepsKeys = append(parts.Outputs, output), parts.KeepsKeys || output != nil && output.keepsKeys()
 	}
 	parts.OutputNodes = &out.nodes
-	out.out = s.at(op.add(compile(run.Processor[ProcessorContext, K, V]{Input: inputOf[K, V](s, op.policy), F: p.Process, ProcessorParts: parts})))
+	out.out = s.at(op.add(compile(run.Processor[ProcessorContext, K, V]{Input: inputOf[K, V](s, op.policy), F: innerProcess(p.Process), ProcessorParts: parts})))
 	s.t.checkProcessor(op.node.Name, p.Stores, p.Outputs, p.Punctuations)
 	out.addOutputs(n.Kind == "process-values")
 	return out
@@ -153,10 +155,16 @@ func (t *Topology) checkProcessor(operator string, stores []ProcessorStore, outp
 type ProcessorContext struct{ run run.Context }
 
 // TaskID identifies a task: one partition of one sub-topology.
-type TaskID = plan.TaskID
+type TaskID struct {
+	SubTopology int
+	Partition   int32
+}
+
+// String returns the id as "<sub-topology>_<partition>", as in Kafka Streams.
+func (t TaskID) String() string { return plan.TaskID(t).String() }
 
 // Task returns the id of the task.
-func (c *ProcessorContext) Task() TaskID { return c.run.Task() }
+func (c *ProcessorContext) Task() TaskID { return TaskID(c.run.Task()) }
 
 // Tasks returns the number of tasks that run the processor, which is the number of partitions of its input.
 func (c *ProcessorContext) Tasks() int32 { return c.run.Tasks() }
@@ -268,7 +276,7 @@ func (o *Output[K, V]) ForwardRecord(c *ProcessorContext, r *Record[K, V]) error
 	if err := o.check(c, r.Key); err != nil {
 		return err
 	}
-	return run.SendRecord(&c.run, o, o.name, r)
+	return run.SendRecord(&c.run, o, o.name, innerRecord(r))
 }
 
 // Punctuation is a timer of a [Processor]. [EveryStreamTime] and [EveryWallTime] return one.

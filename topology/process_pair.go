@@ -23,7 +23,7 @@ func (s *Stream[K, V]) ProcessPair[B any](other *Stream[K, B], p PairProcessor[K
 	n := graph.Node{Kind: "process-pair", ByKey: true, Ordered: true}
 	first := Processor[K, V]{Process: p.First, Stores: p.Stores, Outputs: p.Outputs, Punctuations: p.Punctuations}
 	processed := process(s.out, &other.out, n, first, opts, func(spec run.Processor[ProcessorContext, K, V]) run.Compile {
-		return run.ProcessPair(spec, inputOf[K, B](other.out, spec.Policy), p.Second)
+		return run.ProcessPair(spec, inputOf[K, B](other.out, spec.Policy), innerProcess(p.Second))
 	})
 	if p.Second == nil {
 		s.out.t.mistake(processed.out.name(), "it has no function for the second stream: set Second")

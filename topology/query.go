@@ -14,7 +14,10 @@ type Queryable[K, V any] interface {
 }
 
 // Rows describes the rows of a store. Only package stream can read it.
-type Rows[K, V any] = statekey.Rows[K, V]
+type Rows[K, V any] struct{ sealedRows[K, V] }
+
+// sealedRows gives the embedded field a name that is not exported.
+type sealedRows[K, V any] = statekey.Rows[K, V]
 
 // Rows implements [Queryable]. A table of [Table.Filter], [Table.MapValues] or [Table.MapRows] is read from the store of
 // the original table. Suppressed tables, and computed tables of other operators, cannot be queried.
@@ -33,7 +36,7 @@ func rowsOf[K, V any](t table) (Rows[K, V], error) {
 	if t.computed != nil {
 		return t.computed.(func() (Rows[K, V], error))()
 	}
-	return statekey.NewRows(*t.out.t.graph.Nodes[t.out.node].Store, t.out.key.(Serde[K]), t.out.value.(Serde[V])), nil
+	return Rows[K, V]{statekey.NewRows(*t.out.t.graph.Nodes[t.out.node].Store, t.out.key.(Serde[K]), t.out.value.(Serde[V]))}, nil
 }
 
 func (t table) whyNotQueryable() error {
@@ -52,5 +55,5 @@ func (d *processorStore[K, V]) Rows() (Rows[K, V], error) {
 	if d.options.formerly != nil {
 		spec.Name = *d.options.formerly
 	}
-	return statekey.NewRows(spec, d.key, d.value), nil
+	return Rows[K, V]{statekey.NewRows(spec, d.key, d.value)}, nil
 }

@@ -30,7 +30,7 @@ func (t *Topology) From[K, V any](topic Topic[K, V], opts ...SourceOption) *Stre
 			o.movesTime, topic.Name, reflect.TypeFor[V]())
 	}
 	declareTopic(t, name, &topic)
-	if serde.SchemaOf(topic.Key) != nil && o.partitioner == plan.KafkaHash {
+	if serde.SchemaOf(topic.Key) != nil && o.partitioner == "" {
 		o.partitioner = OtherHash // the partition of a key depends on the version of its schema
 	}
 	key, value := serdeOf[K](topic.Key), serdeOf[V](topic.Value)
@@ -47,8 +47,8 @@ func (t *Topology) From[K, V any](topic Topic[K, V], opts ...SourceOption) *Stre
 }
 
 func (t *Topology) source(name, topic string, o *options) *operator {
-	switch o.partitioner {
-	case plan.KafkaHash, SaramaHash, LibrdkafkaHash, OtherHash:
+	switch plan.Partitioner(o.partitioner) {
+	case plan.KafkaHash, plan.SaramaHash, plan.LibrdkafkaHash, plan.OtherHash:
 	default:
 		t.mistake(name, "PartitionedBy has %q: use SaramaHash, LibrdkafkaHash or OtherHash", o.partitioner)
 	}
@@ -153,17 +153,17 @@ func IdleTimeout(d time.Duration) SourceOption {
 }
 
 // Partitioner is a method by which producers choose the partition of a key.
-type Partitioner = plan.Partitioner
+type Partitioner string
 
 // Partitioners for [PartitionedBy].
 const (
 	// SaramaHash is the partitioner of sarama and goka, and the Hash balancer of kafka-go.
-	SaramaHash = plan.SaramaHash
+	SaramaHash Partitioner = "sarama"
 	// LibrdkafkaHash is the default partitioner of librdkafka and of clients that use it, such as
 	// confluent-kafka-go and the clients for Python and .NET.
-	LibrdkafkaHash = plan.LibrdkafkaHash
+	LibrdkafkaHash Partitioner = "librdkafka"
 	// OtherHash stands for any other partitioner, and for topics whose producers use several.
-	OtherHash = plan.OtherHash
+	OtherHash Partitioner = "other"
 )
 
 // PartitionedBy declares that the producers of the topic do not use the partitioner of Kafka's

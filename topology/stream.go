@@ -54,7 +54,7 @@ func (s *Stream[K, V]) PeekRecord(f func(*Record[K, V]) error, opts ...Option) *
 //go:noinline
 func (s *Stream[K, V]) filter(n graph.Node, given bool, f func(*Record[K, V]) (bool, error), opts []Option) *Stream[K, V] {
 	op := s.out.stateless(n, given, opts)
-	return &Stream[K, V]{s.out.at(op.add(run.Filter(inputOf[K, V](s.out, op.policy), f)))}
+	return &Stream[K, V]{s.out.at(op.add(run.Filter(inputOf[K, V](s.out, op.policy), innerFunc(f))))}
 }
 
 // InOrder makes the task process its records in one defined order, also behind a repartition: by the time of their source

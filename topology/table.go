@@ -120,7 +120,7 @@ func transformTable[K, V, V2 any](from table, kind graph.Kind, given bool, f fun
 	to.out = results[K, V2](from.out, op.add(run.TransformTable(inputOf[K, V](from.out, op.policy), from.out.node, f)))
 	to.hasStore, to.computed = false, func() (Rows[K, V2], error) {
 		rows, err := rowsOf[K, V](from)
-		return statekey.MapRows(rows, f), err
+		return Rows[K, V2]{statekey.MapRows(rows.sealedRows, f)}, err
 	}
 	return to
 }

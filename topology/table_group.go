@@ -101,7 +101,7 @@ func (g *GroupedTable[K, V]) Aggregate[A any](name string, add, subtract func(A,
 }
 
 func (g *GroupedTable[K, V]) aggregate[A any](name string, kind graph.Kind, value Serde[A], given bool, f func(A, bool, *run.Change[V]) A, o *options) *Table[K, A] {
-	step := func(a A, found bool, r *Record[K, run.Change[V]]) (A, error) {
+	step := func(a A, found bool, r *run.Record[K, run.Change[V]]) (A, error) {
 		if !found && !r.Value.HasNew {
 			return a, run.ErrUnchanged // the group has no aggregate to remove the old value from
 		}

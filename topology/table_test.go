@@ -139,6 +139,6 @@ func TestTableMistakes(t *testing.T) {
 func TestJoinIsCopartitioned(t *testing.T) {
 	p := content(t, joinTopology())
 	if len(p.SubTopologies) != 1 || fmt.Sprint(p.SubTopologies[0].Copartitioned) != "[[0 1]]" {
-		t.Errorf("%s", plan.Seal(p).Describe())
+		t.Errorf("%s", p.Describe())
 	}
 }

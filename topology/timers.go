@@ -32,7 +32,7 @@ type Timers[K, V any] struct {
 func NewTimers[K, V any](name string, key Serde[K], value Serde[V], fire func(*ProcessorContext, *Record[K, V]) error, opts ...StoreOption) *Timers[K, V] {
 	o := collect(opts)
 	value = o.migrated(serdeOf[V](value)).(Serde[V])
-	return &Timers[K, V]{*o, run.Timers[ProcessorContext, K, V]{Name: name, Key: serdeOf[K](key), Value: value, Fire: fire}}
+	return &Timers[K, V]{*o, run.Timers[ProcessorContext, K, V]{Name: name, Key: serdeOf[K](key), Value: value, Fire: innerProcess(fire)}}
 }
 
 // NewWallTimers is [NewTimers] for timers by the clock. They fire within milliseconds of their time, also if no records
@@ -118,7 +118,7 @@ func (s *Stream[K, V]) WallDelay[_ onUse](name string, until func(*Record[K, V])
 //go:noinline
 func (s *Stream[K, V]) delay[_ onUse](name string, wall bool, until func(*Record[K, V]) time.Time, opts []StoreOption) *Stream[K, V] {
 	op, in := s.out.delay(name, wall, until != nil, collect(opts))
-	return &Stream[K, V]{in.at(op.add(run.Delay(inputOf[K, V](in, op.policy), wall, until)))}
+	return &Stream[K, V]{in.at(op.add(run.Delay(inputOf[K, V](in, op.policy), wall, innerTime(until))))}
 }
 
 // delay returns the operator of a delay, and the serdes of its store.

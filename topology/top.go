@@ -53,7 +53,7 @@ func top[R []KeyValue[K, V], K, V, G, W any](t table, name string, n int, group 
 		o.idle = new(time.Duration(before[slices.IndexFunc(before, closesWhenIdle)].Windows.IdleMS) * time.Millisecond)
 	}
 	starts := &windowedFlow{out: candidates, windows: Windows{size: windows.advance, advance: windows.advance, calendar: windows.calendar}}
-	step := func(entries []KeyValue[K, V], found bool, r *Record[G, KeyValue[K, V]]) ([]KeyValue[K, V], error) {
+	step := func(entries []KeyValue[K, V], found bool, r *run.Record[G, KeyValue[K, V]]) ([]KeyValue[K, V], error) {
 		if !found {
 			entries = nil
 		}
@@ -62,7 +62,7 @@ func top[R []KeyValue[K, V], K, V, G, W any](t table, name string, n int, group 
 	ranked := aggregateByWindow(starts, name, aggregator[G, KeyValue[K, V], []KeyValue[K, V]]{kind: "top", given: true, serde: ranking.Serde(), step: step}, o).out
 
 	op = ranked.stateless(graph.Node{Kind: "map", ChangesKey: true}, true, nil)
-	node := op.add(run.Map(inputOf[WindowedKey[G], R](ranked, op.policy), func(r *Record[WindowedKey[G], R]) (W, R, error) {
+	node := op.add(run.Map(inputOf[WindowedKey[G], R](ranked, op.policy), func(r *run.Record[WindowedKey[G], R]) (W, R, error) {
 		return resultKey(WindowedKey[G]{Key: r.Key.Key, Window: windows.latestAt(r.Key.Start)}), r.Value, nil
 	}))
 	return results[W, R](ranked, node)

@@ -67,7 +67,8 @@ func (topic Topic[K, V]) CreateCommand(bootstrap ...string) string {
 // Decode returns the record with these bytes, for programs that read the topic with a Kafka client of their own. A nil key
 // or value is null. at is the timestamp of the record. See also stream.Read and [Topic.Using].
 func (topic Topic[K, V]) Decode(key, value []byte, at time.Time, headers []Header) (*Record[K, V], error) {
-	return run.Decode(topic.Key, topic.Value, &plan.Record{Key: key, Value: value, Timestamp: at.UnixMilli(), Headers: headers})
+	r, err := run.Decode(topic.Key, topic.Value, &plan.Record{Key: key, Value: value, Timestamp: at.UnixMilli(), Headers: headers})
+	return outerRecord(r), err
 }
 
 // Encode returns the bytes of the key and the value, or nil for null.

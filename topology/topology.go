@@ -129,10 +129,6 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("topology: %s in the program:\n\t%s", count, strings.Join(e.Mistakes, "\n\t"))
 }
 
-// Plan is a compiled topology. Pass it to stream.New to run it. Its methods Describe, DOT, Mermaid
-// and MarshalJSON describe it. A plan is immutable and safe for concurrent use.
-type Plan = plan.Plan
-
 // BuildOption is an option of [Topology.Build]: [Trace].
 type BuildOption struct{ trace io.Writer }
 
@@ -157,7 +153,7 @@ func (t *Topology) Build(opts ...BuildOption) (*Plan, error) {
 	if len(problems) > 0 {
 		return nil, report(problems)
 	}
-	return plan.Seal(t.plan(g)), nil
+	return &Plan{plan.Seal(t.plan(g))}, nil
 }
 
 func report(problems []pass.Problem) *Error {

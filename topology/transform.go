@@ -17,7 +17,7 @@ func (s *Stream[K, V]) MapValuesRecord[V2 any](f func(*Record[K, V]) (V2, error)
 
 func (s *Stream[K, V]) mapValues[V2 any](given bool, f func(*Record[K, V]) (V2, error), opts []Option) *Stream[K, V2] {
 	op := s.out.stateless(graph.Node{Kind: "map-values"}, given, opts)
-	return &Stream[K, V2]{results[K, V2](s.out, op.add(run.MapValues(inputOf[K, V](s.out, op.policy), f)))}
+	return &Stream[K, V2]{results[K, V2](s.out, op.add(run.MapValues(inputOf[K, V](s.out, op.policy), innerFunc(f))))}
 }
 
 // FlatMapValues replaces the value of each record by any number of values with the same key:
@@ -49,7 +49,7 @@ func (s *Stream[K, V]) MapRecord[K2, V2 any](f func(*Record[K, V]) (K2, V2, erro
 
 func (s *Stream[K, V]) mapRecord[K2, V2 any](kind graph.Kind, given bool, f func(*Record[K, V]) (K2, V2, error), opts []Option) *Stream[K2, V2] {
 	op := s.out.stateless(graph.Node{Kind: kind, ChangesKey: true}, given, opts)
-	return &Stream[K2, V2]{results[K2, V2](s.out, op.add(run.Map(inputOf[K, V](s.out, op.policy), f)))}
+	return &Stream[K2, V2]{results[K2, V2](s.out, op.add(run.Map(inputOf[K, V](s.out, op.policy), innerMap(f))))}
 }
 
 // FlatMap replaces each record by any number of records.

@@ -97,7 +97,7 @@ func withFreePort(address string) string {
 }
 
 // inputsOf returns the topics that a plan reads and does not own.
-func inputsOf(p *plan.Plan) (topics []string) {
+func inputsOf(p *topology.Plan) (topics []string) {
 	for _, sub := range plan.Open(p).SubTopologies {
 		for _, source := range sub.Sources {
 			if !source.Internal {

@@ -5,19 +5,11 @@ import (
 	"strings"
 )
 
-// Describe returns the plan as text. Each sub-topology has the topics that it reads and writes, and its
-// operators in the order of the records. An operator is indented if the one above calls it directly.
-// Internal topics have the name of their operator, because the id of the app is not known.
-//
-//	sub-topology 0: reads orders; writes by-user (repartition)
-//	  from            orders               topic orders
-//	    group-by      by-user              <- orders
-//	    repartition   by-user.repartition  <- by-user; topic by-user; write
-func (p *Plan) Describe() string {
-	physical := Open(p)
+// Describe implements topology.Plan.Describe.
+func (p *Physical) Describe() string {
 	var b strings.Builder
-	for i := range physical.SubTopologies {
-		s := &physical.SubTopologies[i]
+	for i := range p.SubTopologies {
+		s := &p.SubTopologies[i]
 		if i > 0 {
 			b.WriteByte('\n')
 		}
@@ -38,7 +30,7 @@ func (p *Plan) Describe() string {
 			b.WriteString(strings.TrimRight(line, " ") + "\n")
 		}
 	}
-	for i, topic := range physical.Globals {
+	for i, topic := range p.Globals {
 		if i == 0 {
 			b.WriteByte('\n')
 		}

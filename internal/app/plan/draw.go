@@ -7,11 +7,8 @@ import (
 	"strings"
 )
 
-// DOT returns the plan as a graph for Graphviz. Boxes are sub-topologies, cylinders are topics and folders
-// are stores.
-//
-//	go run . | dot -Tsvg > topology.svg
-func (p *Plan) DOT() string {
+// DOT implements topology.Plan.DOT.
+func (p *Physical) DOT() string {
 	return "digraph topology {\n  rankdir=LR\n  node [shape=box, style=rounded]\n" + p.draw(&language{
 		topic: "%s [label=%s, shape=cylinder]", store: "%s [label=%s, shape=folder]", operator: "%s [label=%s]",
 		part: `subgraph cluster_%[1]d { label="sub-topology %[1]d"`, partEnd: "}",
@@ -20,10 +17,8 @@ func (p *Plan) DOT() string {
 	}) + "}\n"
 }
 
-// Mermaid returns the plan as a flowchart for Mermaid, which many Markdown viewers can draw. Boxes are
-// sub-topologies, cylinders are topics and boxes with double edges are stores. Dotted arrows lead to stores
-// and dead-letter topics.
-func (p *Plan) Mermaid() string {
+// Mermaid implements topology.Plan.Mermaid.
+func (p *Physical) Mermaid() string {
 	return "flowchart LR\n" + p.draw(&language{
 		topic: "%s[(%s)]", store: "%s[[%s]]", operator: "%s[%s]", part: `subgraph s%[1]d["sub-topology %[1]d"]`, partEnd: "end",
 		arrow: "%s --> %s", toStore: "%s <-.-> %s", toDeadLetters: "%s -.-> %s", text: mermaidText,
@@ -47,7 +42,7 @@ type language struct {
 	text func(lines ...string) string
 }
 
-func (p *Plan) draw(in *language) string {
+func (p *Physical) draw(in *language) string {
 	var b strings.Builder
 	line := func(indent, format string, arguments ...any) {
 		b.WriteString(indent + fmt.Sprintf(format, arguments...) + "\n")
@@ -63,7 +58,7 @@ func (p *Plan) draw(in *language) string {
 		}
 		return id
 	}
-	for _, s := range Open(p).SubTopologies {
+	for _, s := range p.SubTopologies {
 		id := func(operator string) string {
 			return fmt.Sprintf("s%do%d", s.ID, slices.IndexFunc(s.Operators, func(o Operator) bool { return o.Name == operator }))
 		}

@@ -2,7 +2,7 @@ package plan
 
 import "encoding/json"
 
-// The JSON of a plan has the same contents as [Plan.Describe].
+// The JSON of a plan has the same contents as [Physical.Describe].
 type (
 	jsonPlan struct {
 		SubTopologies []jsonSubTopology `json:"sub_topologies"`
@@ -29,12 +29,11 @@ type (
 	}
 )
 
-// MarshalJSON implements json.Marshaler. The result has the same contents as [Plan.Describe]. Lists are never null.
-func (p *Plan) MarshalJSON() ([]byte, error) {
-	physical := Open(p)
-	out := jsonPlan{SubTopologies: []jsonSubTopology{}, Globals: physical.Globals}
-	for i := range physical.SubTopologies {
-		out.SubTopologies = append(out.SubTopologies, physical.SubTopologies[i].json())
+// MarshalJSON implements json.Marshaler. The result has the same contents as [Physical.Describe]. Lists are never null.
+func (p *Physical) MarshalJSON() ([]byte, error) {
+	out := jsonPlan{SubTopologies: []jsonSubTopology{}, Globals: p.Globals}
+	for i := range p.SubTopologies {
+		out.SubTopologies = append(out.SubTopologies, p.SubTopologies[i].json())
 	}
 	return json.Marshal(out)
 }

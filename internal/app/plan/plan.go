@@ -13,11 +13,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Plan is a compiled topology as users see it: they can run and describe it. It is immutable and
-// safe for concurrent use.
-type Plan struct{ physical *Physical }
-
-// Physical is the content of a [Plan], which only packages of this module can read.
+// Physical is a compiled topology. It is immutable.
 type Physical struct {
 	// SubTopologies are numbered from 0 in the order of their first source.
 	SubTopologies []SubTopology
@@ -33,15 +29,20 @@ type Physical struct {
 	Recoders map[string]func(*serde.Registry) Recoder
 }
 
-// Seal returns the plan with this content.
-func Seal(p *Physical) *Plan { return &Plan{p} }
+// Sealed is embedded in topology.Plan. It has no exported fields or methods, so only [Open] reaches its content.
+type Sealed struct{ physical *Physical }
 
-// Open returns the content of a plan. It is empty if p is nil or a zero value.
-func Open(p *Plan) *Physical {
-	if p == nil || p.physical == nil {
+// Seal returns a plan that users cannot look into.
+func Seal(p *Physical) Sealed { return Sealed{p} }
+
+func (s Sealed) content() *Physical { return s.physical }
+
+// Open returns the content of a *topology.Plan. It is empty if p is nil or a zero value.
+func Open[P interface{ content() *Physical }](p *P) *Physical {
+	if p == nil || (*p).content() == nil {
 		return &Physical{}
 	}
-	return p.physical
+	return (*p).content()
 }
 
 // SubTopology is a part of the topology that is connected without an internal topic. Each of its tasks

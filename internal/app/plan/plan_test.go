@@ -34,10 +34,10 @@ func TestOperatorError(t *testing.T) {
 
 // What a user function or name brings along must not end a label.
 func TestMermaidEscapes(t *testing.T) {
-	p := plan.Seal(&plan.Physical{SubTopologies: []plan.SubTopology{{
+	p := &plan.Physical{SubTopologies: []plan.SubTopology{{
 		Operators: []plan.Operator{{Name: "in", Kind: "from", Detail: `a "b" <c> #d & e`}},
 		Sources:   []plan.Source{{Topic: plan.Topic{Name: "orders"}, Operator: "in"}},
-	}}})
+	}}}
 	if want := `s0o0["from<br/>in<br/>a #quot;b#quot; #lt;c#gt; #35;d #amp; e"]`; !strings.Contains(p.Mermaid(), want) {
 		t.Errorf("got\n%s\nwithout %s", p.Mermaid(), want)
 	}
@@ -45,11 +45,11 @@ func TestMermaidEscapes(t *testing.T) {
 
 func TestJSONHasNoNulls(t *testing.T) {
 	for name, p := range map[string]*plan.Physical{
-		"empty":         nil,
+		"empty":         {},
 		"sub-topology":  {SubTopologies: []plan.SubTopology{{}}},
 		"with operator": {SubTopologies: []plan.SubTopology{{Operators: []plan.Operator{{Name: "in", Kind: "from"}}}}},
 	} {
-		if text, err := json.Marshal(plan.Seal(p)); err != nil || strings.Contains(string(text), "null") {
+		if text, err := json.Marshal(p); err != nil || strings.Contains(string(text), "null") {
 			t.Errorf("%s: %s, error %v", name, text, err)
 		}
 	}

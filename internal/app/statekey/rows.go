@@ -19,8 +19,8 @@ const (
 	ValueVersion
 )
 
-// Rows describes the rows of a store for interactive queries. Only packages of this module can read
-// it, with [ReaderOf].
+// Rows describes the rows of a store for interactive queries. It is embedded in topology.Rows, and has no
+// exported fields or methods, so only [ReaderOf] reaches its content.
 type Rows[K, V any] struct {
 	spec   state.Spec
 	key    serde.Serde[K]
@@ -32,8 +32,10 @@ type Rows[K, V any] struct {
 // Reader decodes the rows of a store. It is immutable.
 type Reader[K, V any] Rows[K, V]
 
-// ReaderOf returns the reader for rows.
-func ReaderOf[K, V any](rows Rows[K, V]) Reader[K, V] { return Reader[K, V](rows) }
+func (r Rows[K, V]) reader() Reader[K, V] { return Reader[K, V](r) }
+
+// ReaderOf returns the reader for [Rows] or a topology.Rows.
+func ReaderOf[K, V any](rows interface{ reader() Reader[K, V] }) Reader[K, V] { return rows.reader() }
 
 // NewRows returns the rows of a store.
 //

@@ -27,8 +27,8 @@ type Record struct {
 	Headers    []Header
 }
 
-// Header is a name and a value that belong to a record.
-type Header struct {
+// Header is a name and a value that belong to a record. It is the same type as topology.Header.
+type Header = struct {
 	Key   string
 	Value []byte
 }

@@ -21,7 +21,7 @@ import (
 )
 
 // guarded is a topology that needs every kind of permission.
-func guarded(t *testing.T, target *sinktest.Target[string, int64]) *plan.Plan {
+func guarded(t *testing.T, target *sinktest.Target[string, int64]) *topology.Plan {
 	t.Helper()
 	top := topology.New(topology.OnError(topology.DeadLetter("letters")))
 	words := top.From(topology.NewTopic("words", serde.String, serde.String))

@@ -20,7 +20,6 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
@@ -76,7 +75,7 @@ func runApp(ctx context.Context, args []string) error {
 
 // orders builds the topology, which adds up what customers buy. Records of the topics orders and returns are "ID
 // AMOUNT". The longer version has the same results, but two more places in which records wait.
-func orders(shared string, target remoteTarget, longer bool) (*plan.Plan, error) {
+func orders(shared string, target remoteTarget, longer bool) (*topology.Plan, error) {
 	t := topology.New(topology.OnError(topology.DeadLetter("dead")))
 	ahead := topology.MaxAhead(mostAhead, topology.DeadLetter("dead"))
 	both := t.From(texts("orders"), ahead).Merge(t.From(texts("returns"), ahead))

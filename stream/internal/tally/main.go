@@ -23,7 +23,6 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -69,7 +68,7 @@ func run(args []string) error {
 }
 
 // tally builds a topology that copies its input and counts words.
-func tally() (*plan.Plan, error) {
+func tally() (*topology.Plan, error) {
 	t := topology.New()
 	input := t.From(topology.NewTopic("input", serde.String, serde.String))
 	input.To(topology.NewTopic("copied", serde.String, serde.String))

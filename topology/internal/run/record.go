@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 	"reflect"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -12,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 )
 
-// Record is documented at topology.Record.
+// Record is a record between operators. Users get it as a topology.Record, so both must have the same fields.
 type Record[K, V any] struct {
 	Key   K
 	Value V
@@ -34,16 +33,6 @@ func (r *Record[K, V]) HasKey() bool { return !r.nullKey && !NullCheck[K]().IsNu
 
 // HasValue reports whether the value is not null. Value is a zero value if it is.
 func (r *Record[K, V]) HasValue() bool { return !r.nullValue && !NullCheck[V]().IsNull(r.Value) }
-
-// Header returns the value of the last header with a key, or nil if there is none.
-func (r *Record[K, V]) Header(key string) []byte {
-	for _, h := range slices.Backward(r.Headers) {
-		if h.Key == key {
-			return h.Value
-		}
-	}
-	return nil
-}
 
 // nullRecord returns a record with a null value.
 func nullRecord[K, V any]() Record[K, V] { return Record[K, V]{nullValue: !NullCheck[V]().possible()} }

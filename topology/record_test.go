@@ -1,0 +1,21 @@
+package topology
+
+import (
+	"reflect"
+	"testing"
+
+	"github.com/leatlog/leat/topology/internal/run"
+)
+
+// The package takes pointers to one of the types for pointers to the other.
+func TestRecordHasTheLayoutOfTheRuntime(t *testing.T) {
+	outer, inner := reflect.TypeFor[Record[byte, string]](), reflect.TypeFor[run.Record[byte, string]]()
+	if outer.NumField() != inner.NumField() {
+		t.Fatalf("Record has %d fields, and run.Record %d", outer.NumField(), inner.NumField())
+	}
+	for i := range outer.NumField() {
+		if a, b := outer.Field(i), inner.Field(i); a.Name != b.Name || a.Type != b.Type || a.Offset != b.Offset {
+			t.Errorf("field %d is %s %v in Record, but %s %v in run.Record", i, a.Name, a.Type, b.Name, b.Type)
+		}
+	}
+}
