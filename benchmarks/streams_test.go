@@ -86,20 +86,18 @@ func leftJoin(a, b string, found bool) string {
 	return a + "+" + b
 }
 
-// windows concatenates the values of each window, in one of the three modes.
+// windows concatenates the values of each window, in one of the three modes. Kafka Streams has two ways to emit final
+// results, "close" and "suppress". Both are compared with OnWindowClose.
 func windows(w topology.Windows, mode string) func(*topology.Topology) {
 	return func(top *topology.Topology) {
 		var opts []topology.WindowOption
-		if mode == "close" {
+		if mode != "update" {
 			opts = append(opts, topology.OnWindowClose())
 		}
 		if strings.HasPrefix(w.String(), "session") {
 			opts = append(opts, topology.Merger(concatenate))
 		}
 		table := good(top, in).GroupByKey().Window(w).Aggregate("windows", concatenate, opts...)
-		if mode == "suppress" {
-			table = table.Suppress("final", topology.UntilWindowCloses())
-		}
 		table.To(topology.NewTopic("out", windowText{}, serde.String))
 	}
 }

@@ -203,7 +203,7 @@ func (a *App) applyPause() {
 // this process then emit the results that wait for their windows to close, as they are now, and commit them.
 //
 // The results are provisional: the windows stay open, and when later records close them, their final results follow with
-// the same keys. They pass rollups and other operators with state without changing that state. Where they cannot pass, such as
+// the same keys. They pass longer windows and other operators with state without changing that state. Where they cannot pass, such as
 // at a repartition that another process reads, the app reports that to Config.OnError and in the log. See docs/guides/files.md.
 func (a *App) EmitOpenWindows() error {
 	p := a.process.Load()

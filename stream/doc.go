@@ -2,7 +2,7 @@
 // each partition, keeps the state of the tasks and commits.
 //
 //	app, err := stream.New(plan, stream.Config{
-//		AppID: "rollup", Bootstrap: []string{"127.0.0.1:9092"}, StateDir: "/var/lib/rollup",
+//		AppID: "routes", Bootstrap: []string{"127.0.0.1:9092"}, StateDir: "/var/lib/routes",
 //	})
 //	...
 //	err = app.Run(ctx) // until ctx ends

@@ -12,16 +12,16 @@ import (
 )
 
 // Sessions and sliding windows grow over restarts, with the state on disk and with state
-// that is restored, and what is suppressed until they close comes once.
+// that is restored, and their final results come once.
 func TestWindowsOutliveTheirProcess(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	visits, updates, out, slid := c.topic("visits", 2), c.topic("updates", 2), c.topic("sessions", 2), c.topic("slid", 2)
 	top := topology.New()
 	byUser := top.From(topology.NewTopic(visits, serde.String, serde.String)).GroupByKey()
-	sessions := byUser.Window(topology.Session(30 * time.Second)).Count("sessions")
-	sessions.To(topology.NewTopic(updates, serde.Session(serde.String), serde.Int64))
-	sessions.Suppress("final", topology.UntilWindowCloses()).To(topology.NewTopic(out, serde.Session(serde.String), serde.Int64))
+	sessions := byUser.Window(topology.Session(30 * time.Second))
+	sessions.Count("sessions").To(topology.NewTopic(updates, serde.Session(serde.String), serde.Int64))
+	sessions.Count("final", topology.OnWindowClose()).To(topology.NewTopic(out, serde.Session(serde.String), serde.Int64))
 	sliding := byUser.Window(topology.Sliding(30*time.Second)).Count("sliding", topology.OnWindowClose())
 	sliding.To(topology.NewTopic(slid, serde.Windowed(serde.String, 30*time.Second), serde.Int64))
 	p, err := top.Build()

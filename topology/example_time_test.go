@@ -76,7 +76,7 @@ func ExampleWindowedTable_Top() {
 	t := topology.New()
 	minutes := t.From(views).GroupByKey().Window(topology.Tumbling(time.Minute)).Count("minutes", topology.OnWindowClose())
 	minutes.Top("popular", 2, cmp.Compare).To(popular)
-	minutes.Rollup(topology.Tumbling(time.Hour)).Reduce("hours", plus, topology.OnWindowClose()).To(hourly)
+	minutes.Rewindow(topology.Tumbling(time.Hour)).Reduce("hours", plus, topology.OnWindowClose()).To(hourly)
 
 	p, err := t.Build()
 	if err != nil {

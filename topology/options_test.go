@@ -61,7 +61,7 @@ var operatorOptions = []struct{ call, options string }{
 	{`s.Join("n", s, topology.Within(time.Second), join, `, ofStores},
 	{`groups.Aggregate("n", join, join, `, ofStores},
 	{`table.JoinForeign("n", table, same, join, `, ofStores},
-	{`table.Suppress("n", topology.UntilWindowCloses(), `, ofStores},
+	{`table.Suppress("n", topology.UntilTimeLimit(0), `, ofStores},
 	{`s.MapValuesAsync[string]("n", nil, `, ofStores + "Concurrency CallTimeout"},
 	{`s.ToTable("n", `, ofStores + "TTL"},
 	{`s.GroupByKey().Count("n", `, ofStores + "TTL"},

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )

@@ -7,17 +7,11 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/topology"
-	"github.com/leatlog/leat/topology/serde"
 )
 
 // Provisional results equal the final ones if no more records come, and do not replace them.
 func TestEmitOpen(t *testing.T) {
-	builds := clocks()
-	builds["suppressed until closing"] = func(top *topology.Topology) {
-		counts := top.From(in).GroupByKey().Window(topology.Tumbling(10 * ms)).Count("n")
-		counts.Suppress("final", topology.UntilWindowCloses()).To(topology.NewTopic("out", readable, serde.Int64))
-	}
-	for name, build := range builds {
+	for name, build := range clocks() {
 		if !strings.Contains(name, "closing") {
 			continue
 		}

@@ -9,19 +9,13 @@ import (
 	"github.com/leatlog/leat/topology/internal/window"
 )
 
-// Suppression defines which updates of a table are held back, and how long. [UntilWindowCloses] and
-// [UntilTimeLimit] return one.
+// Suppression defines how long the updates of a table are held back, and how many. [UntilTimeLimit] returns one.
 type Suppression struct {
-	untilClose bool
-	limit      time.Duration
+	limit time.Duration
 	// records and bytes are the limits, 0 for none and -1 for an invalid one.
 	records, bytes int64
 	early          bool
 }
-
-// UntilWindowCloses holds updates back until the window in their key closes, so that each window
-// has one result, the last one. If the key was removed by then, there is no result.
-func UntilWindowCloses() Suppression { return Suppression{untilClose: true} }
 
 // UntilTimeLimit holds the updates of a key back until event time has advanced by limit since the
 // first of them. Then it emits the last one. With a limit of 0 it emits each update.
@@ -48,8 +42,7 @@ func limit(n int64) int64 {
 	return n
 }
 
-// EmitEarly emits the oldest updates when a limit is exceeded. It is for [UntilTimeLimit] only,
-// because [UntilWindowCloses] promises one result for each window.
+// EmitEarly emits the oldest updates when a limit is exceeded.
 func (s Suppression) EmitEarly() Suppression {
 	s.early = true
 	return s
@@ -58,12 +51,9 @@ func (s Suppression) EmitEarly() Suppression {
 // ErrSuppressionFull reports that more updates are held back than MaxRecords or MaxBytes allow.
 var ErrSuppressionFull = window.ErrSuppressionFull
 
-// String returns a description such as "until window closes, at most 1000 records".
+// String returns a description such as "until time limit 1m0s, at most 1000 records".
 func (s Suppression) String() string {
-	text := "until window closes"
-	if !s.untilClose {
-		text = fmt.Sprintf("until time limit %v", s.limit)
-	}
+	text := fmt.Sprintf("until time limit %v", s.limit)
 	if s.records > 0 {
 		text += fmt.Sprintf(", at most %d records", s.records)
 	}
@@ -83,8 +73,6 @@ func (s Suppression) complaint() string {
 		return fmt.Sprintf("the time limit is %v: it must be whole milliseconds, and not negative", s.limit)
 	case s.records < 0 || s.bytes < 0:
 		return "MaxRecords and MaxBytes must be at least 1: remove them for no limit"
-	case s.early && s.untilClose:
-		return "EmitEarly is for UntilTimeLimit: a window has no result before it closes"
 	case s.early && s.records == 0 && s.bytes == 0:
 		return "EmitEarly needs MaxRecords or MaxBytes"
 	}
@@ -98,24 +86,22 @@ func (s Suppression) complaint() string {
 //
 // Only event time counts. So an update is emitted only when later records arrive.
 func (t *Table[K, V]) Suppress[_ onUse](name string, s Suppression, opts ...StoreOption) *Table[K, V] {
-	return &Table[K, V]{suppress[K, V](t.table, name, s, nil, opts)}
+	return &Table[K, V]{suppress[K, V](t.table, name, s, opts)}
 }
 
-// Suppress is [Table.Suppress] for a table with windows, which can also wait [UntilWindowCloses]. If nothing else needs the
-// updates of the aggregation, [OnWindowClose] does the same without a second store.
+// Suppress is [Table.Suppress] for a table with windows. To get only the final result of each window, give the aggregation the
+// option [OnWindowClose] instead.
 func (t *WindowedTable[K, V]) Suppress[_ onUse](name string, s Suppression, opts ...StoreOption) *WindowedTable[K, V] {
-	windows := t.table.windows
-	closesAt := func(key WindowedKey[K]) int64 { return windows.closesAt(key.Window) }
-	return &WindowedTable[K, V]{suppress[WindowedKey[K], V](t.table, name, s, closesAt, opts)}
+	return &WindowedTable[K, V]{suppress[WindowedKey[K], V](t.table, name, s, opts)}
 }
 
-// suppress adds a suppression. closesAt returns the event time at which the window of a key closes, if the keys have windows.
+// suppress adds a suppression.
 //
 //go:noinline
-func suppress[K, V any](t table, name string, s Suppression, closesAt func(K) int64, opts []StoreOption) table {
+func suppress[K, V any](t table, name string, s Suppression, opts []StoreOption) table {
 	op, held := t.suppress(name, s, collect(opts))
-	rule := window.Suppression{UntilClose: s.untilClose, Limit: s.limit.Milliseconds(), Records: s.records, Bytes: s.bytes, Early: s.early}
-	t.out, t.suppressed = held.at(op.add(window.Suppress(inputOf[K, V](held, op.policy), rule, closesAt))), true
+	rule := window.Suppression{Limit: s.limit.Milliseconds(), Records: s.records, Bytes: s.bytes, Early: s.early}
+	t.out, t.suppressed = held.at(op.add(window.Suppress(inputOf[K, V](held, op.policy), rule))), true
 	return t
 }
 
@@ -126,11 +112,8 @@ func (t table) suppress(name string, rule Suppression, o *options) (*operator, f
 	if t.versioned {
 		s.t.mistake(name, "%q is versioned and cannot be suppressed: make a ToTable of its stream, and suppress that", s.name())
 	}
-	if rule.untilClose && t.windows == nil {
-		s.t.mistake(name, "it waits until windows close, but the keys of %q are not windows: use UntilTimeLimit, or group with Window first", s.name())
-	}
 	op := s.stateful(name, graph.Suppress, o, s.types(), state.Spec{KeyFormat: s.key.Name(), ValueFormat: "suppressed(" + s.value.Name() + ")"})
-	op.node.ByKey, op.node.Final, op.node.Detail = false, rule.untilClose, rule.String()
+	op.node.ByKey, op.node.Detail = false, rule.String()
 	op.node.Wait = rule.limit
 	op.node.Routing = routedBy(window.SuppressionOwner, s.key)
 	return op, s

@@ -13,14 +13,6 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// finals emits the count of each key and window once.
-func finals(w topology.Windows, s topology.Suppression, opts ...topology.StoreOption) *topology.Topology {
-	top := topology.New()
-	table := top.From(in).GroupByKey().Window(w).Count("n")
-	table.Suppress("final", s, opts...).To(topology.NewTopic("out", readable, serde.Int64))
-	return top
-}
-
 // limited keeps the latest value of each key and suppresses some updates.
 func limited(s topology.Suppression) *topology.Topology {
 	top := topology.New()
@@ -38,88 +30,6 @@ func (s *fakeStore) held() int {
 		}
 	}
 	return n
-}
-
-func TestSuppressUntilWindowCloses(t *testing.T) {
-	d := newDriver(t, finals(topology.Tumbling(10*ms).Grace(5*ms), topology.UntilWindowCloses()))
-	d.send("in", rec("a", "", 3), rec("b", "", 12), rec("a", "", 4))
-	d.commit()
-	d.send("in", rec("a", "", 14))
-	d.commit()
-	d.restart()
-	d.expect()
-	// One flush has a record that closes the window and then a record that still belongs to it.
-	d.send("in", rec("b", "", 9), rec("x", "", 15))
-	d.commit()
-	d.expect("out: a[0,10]=#2 @4", "out: b[0,10]=#1 @9")
-	d.send("in", rec("x", "", 26), rec("a", "", 11))
-	d.commit()
-	d.expect("out: a[10,20]=#1 @14", "out: b[10,20]=#1 @12", "out: x[10,20]=#1 @15", "dropped by n: late")
-	d.commit()
-	d.restart()
-	d.commit()
-	d.expect()
-	if n := d.tasks[0].stores["final"].held(); n != 1 {
-		t.Errorf("%d rows, want that of x[20,30]", n)
-	}
-}
-
-// Sessions that were merged into others have no result.
-func TestSuppressSessions(t *testing.T) {
-	d := newDriver(t, finals(topology.Session(10*ms).Grace(10*ms), topology.UntilWindowCloses()))
-	d.send("in", rec("a", "", 100), rec("a", "", 115))
-	d.commit()
-	d.send("in", rec("a", "", 107))
-	d.commit()
-	d.restart()
-	d.send("in", rec("x", "", 135))
-	d.commit()
-	d.expect() // 115 + 10 + 10 is not passed
-	d.send("in", rec("x", "", 136))
-	d.commit()
-	d.expect("out: a[100,115]=#3 @115")
-	if n := d.tasks[0].stores["final"].held(); n != 1 {
-		t.Errorf("%d rows, want that of x", n)
-	}
-}
-
-// The results are those of OnWindowClose, whatever the windows, the order of the records, commits,
-// restarts and caches are.
-func TestSuppressEqualsOnWindowClose(t *testing.T) {
-	for n, windows := range []topology.Windows{
-		topology.Tumbling(10 * ms).Grace(7 * ms), topology.Hopping(10*ms, 4*ms).Grace(3 * ms), topology.Session(4 * ms).Grace(12 * ms), topology.Sliding(8 * ms).Grace(9 * ms),
-	} {
-		for seed := range uint64(15) {
-			random := rand.New(rand.NewPCG(seed, uint64(n)))
-			top := topology.New()
-			onClose := top.From(in).GroupByKey().Window(windows).Count("n", topology.OnWindowClose())
-			onClose.To(topology.NewTopic("out", readable, serde.Int64))
-			drivers := []*driver{newDriver(t, top), newDriver(t, finals(windows, topology.UntilWindowCloses()))}
-			for i := range 300 {
-				r := rec(fmt.Sprintf("k%d", random.IntN(4)), "", int64(max(0, i/2-random.IntN(25))))
-				action, cacheBytes := random.IntN(15), []int{0, 700, 1 << 20}[random.IntN(3)]
-				for _, d := range drivers {
-					d.send("in", r)
-					switch action {
-					case 0, 1:
-						d.commit()
-					case 2:
-						d.commit()
-						d.cacheBytes = cacheBytes
-						d.restart()
-					}
-				}
-			}
-			for _, d := range drivers {
-				d.send("in", rec("end", "", 10_000))
-				d.commit()
-			}
-			mustEqualSorted(t, fmt.Sprintf("%v, seed %d", windows, seed), drivers[1].output, drivers[0].output)
-			if len(drivers[0].output) < 30 {
-				t.Errorf("%v, seed %d: only %d results", windows, seed, len(drivers[0].output))
-			}
-		}
-	}
 }
 
 // An update is emitted when the limit has passed since the first suppressed update of its key.
@@ -187,16 +97,16 @@ func TestSuppressEmitsEarly(t *testing.T) {
 }
 
 func TestSuppressStopsWhenFull(t *testing.T) {
-	d := newDriver(t, finals(topology.Tumbling(10*ms), topology.UntilWindowCloses().MaxRecords(2)))
-	d.send("in", rec("a", "", 1), rec("b", "", 2))
+	d := newDriver(t, limited(topology.UntilTimeLimit(10*ms).MaxRecords(2)))
+	d.send("in", rec("a", "1", 1), rec("b", "1", 2))
 	d.commit()
-	// Three for a moment, but two of them are closed.
-	d.send("in", rec("c", "", 11))
+	// Three for a moment, but two of them are due.
+	d.send("in", rec("c", "1", 12))
 	d.commit()
-	d.expect("out: a[0,10]=#1 @1", "out: b[0,10]=#1 @2")
-	d.send("in", rec("a", "", 12), rec("b", "", 13))
+	d.expect("out: a=1 @1", "out: b=1 @2")
+	d.send("in", rec("a", "2", 13), rec("b", "2", 14))
 	err := d.tasks[0].processor.Flush()
-	if !errors.Is(err, topology.ErrSuppressionFull) || !strings.Contains(err.Error(), `operator "final"`) {
+	if !errors.Is(err, topology.ErrSuppressionFull) || !strings.Contains(err.Error(), `operator "s"`) {
 		t.Errorf("error %v", err)
 	}
 }
@@ -239,30 +149,25 @@ func TestSuppressComputedTables(t *testing.T) {
 	top := topology.New()
 	table := top.From(in).GroupByKey().Window(topology.Tumbling(10 * ms)).Count("n").Filter(func(n int64) bool { return n > 1 })
 	doubled := table.MapValues(func(n int64) int64 { return 2 * n })
-	final := doubled.Suppress("final", topology.UntilWindowCloses()).
+	final := doubled.Suppress("final", topology.UntilTimeLimit(10*ms)).
 		MapRows(func(k topology.WindowedKey[string], n int64) (int64, bool) { return n, k.Key != "hidden" })
 	final.To(topology.NewTopic("out", readable, serde.Int64))
 	d := newDriver(t, top)
 	d.send("in", rec("a", "", 1), rec("b", "", 2), rec("a", "", 3), rec("x", "", 14), rec("x", "", 15))
 	d.commit()
-	d.expect("out: a[0,10]=#4 @3")
+	d.expect("out: b[0,10]=null @2", "out: a[0,10]=#4 @3")
 }
 
 func TestSuppressMistakes(t *testing.T) {
 	top := topology.New()
 	s := top.From(in)
 	table := s.ToTable("t")
-	windows := s.GroupByKey().Window(topology.Tumbling(10 * ms)).Count("w")
-	table.Suppress("unwindowed", topology.UntilWindowCloses())
-	windows.Suppress("hasty", topology.UntilWindowCloses().MaxRecords(5).EmitEarly())
 	table.Suppress("boundless", topology.UntilTimeLimit(ms).EmitEarly())
 	table.Suppress("none", topology.UntilTimeLimit(ms).MaxRecords(0))
 	table.Suppress("odd", topology.UntilTimeLimit(time.Microsecond))
 	s.JoinTable(table.Suppress("held", topology.UntilTimeLimit(ms)), func(a, b string) string { return a + b }, topology.Named("j"))
 	_, err := top.Build()
-	want := `topology: 6 mistakes in the program:
-	operator "unwindowed": it waits until windows close, but the keys of "t" are not windows: use UntilTimeLimit, or group with Window first
-	operator "hasty": EmitEarly is for UntilTimeLimit: a window has no result before it closes
+	want := `topology: 4 mistakes in the program:
 	operator "boundless": EmitEarly needs MaxRecords or MaxBytes
 	operator "none": MaxRecords and MaxBytes must be at least 1: remove them for no limit
 	operator "odd": the time limit is 1µs: it must be whole milliseconds, and not negative

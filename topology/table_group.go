@@ -29,7 +29,7 @@ func (t *Table[K, V]) GroupBy[K2, V2 any](name string, f func(K, V) (K2, V2), op
 }
 
 // GroupBy is [Table.GroupBy] for the rows of all keys and windows. Its store keeps them also after their windows have
-// closed, so it grows with time. [WindowedTable.Rollup] and [WindowedTable.Top] do not have that problem.
+// closed, so it grows with time. [WindowedTable.Rewindow] and [WindowedTable.Top] do not have that problem.
 func (t *WindowedTable[K, V]) GroupBy[K2, V2 any](name string, f func(WindowedKey[K], V) (K2, V2), opts ...RepartitionOption) *GroupedTable[K2, V2] {
 	return groupTable(t.table.out, name, f, collect(opts))
 }

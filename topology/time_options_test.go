@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// rollup counts records in windows of any length.
-func rollup(w topology.Windows, opts ...topology.WindowOption) *topology.Topology {
+// countsIn counts records in windows of any length.
+func countsIn(w topology.Windows, opts ...topology.WindowOption) *topology.Topology {
 	top := topology.New()
 	table := top.From(in).GroupByKey().Window(w).Count("n", opts...)
 	table.To(topology.NewTopic("out", serde.Calendar(serde.String), serde.Int64))
@@ -63,11 +63,11 @@ func TestTTLOfExistingRows(t *testing.T) {
 func TestMistakesInTimeOptions(t *testing.T) {
 	days := topology.Days(time.UTC)
 	for want, top := range map[string]*topology.Topology{
-		"the time zone is nil":          rollup(topology.Days(nil)),
-		"the time zone is time.Local":   rollup(topology.Months(time.Local)),
-		"use a day such as time.Monday": rollup(topology.Weeks(time.UTC, 7)),
-		"plus a day plus grace, 48h":    rollup(days, topology.Retention(time.Hour)),
-		"the idle time is 0s":           rollup(days, topology.OnWindowCloseOrIdle(0)),
+		"the time zone is nil":          countsIn(topology.Days(nil)),
+		"the time zone is time.Local":   countsIn(topology.Months(time.Local)),
+		"use a day such as time.Monday": countsIn(topology.Weeks(time.UTC, 7)),
+		"plus a day plus grace, 48h":    countsIn(days, topology.Retention(time.Hour)),
+		"the idle time is 0s":           countsIn(days, topology.OnWindowCloseOrIdle(0)),
 		"the time-to-live is 0s":        countTopology(topology.WallTTL(0)),
 	} {
 		if _, err := top.Build(); err == nil || !strings.Contains(err.Error(), want) {
@@ -83,10 +83,10 @@ func TestChangesOfTimeOptions(t *testing.T) {
 		class    plan.Class
 		what     string
 	}{
-		{rollup(days), rollup(topology.Days(time.FixedZone("JST", 9*3600))), plan.Incompatible, "from days in UTC to days in JST"},
-		{rollup(days), rollup(topology.Tumbling(48 * time.Hour)), plan.Incompatible, "to tumbling"},
-		{rollup(topology.Weeks(time.UTC, time.Monday)), rollup(topology.Weeks(time.UTC, time.Sunday)), plan.Incompatible, "to weeks from Sunday"},
-		{rollup(days, topology.OnWindowCloseOrIdle(time.Second)), rollup(days, topology.OnWindowClose()), plan.Safe, "idle time changed from 1s"},
+		{countsIn(days), countsIn(topology.Days(time.FixedZone("JST", 9*3600))), plan.Incompatible, "from days in UTC to days in JST"},
+		{countsIn(days), countsIn(topology.Tumbling(48 * time.Hour)), plan.Incompatible, "to tumbling"},
+		{countsIn(topology.Weeks(time.UTC, time.Monday)), countsIn(topology.Weeks(time.UTC, time.Sunday)), plan.Incompatible, "to weeks from Sunday"},
+		{countsIn(days, topology.OnWindowCloseOrIdle(time.Second)), countsIn(days, topology.OnWindowClose()), plan.Safe, "idle time changed from 1s"},
 		{countTopology(), countTopology(topology.WallTTL(time.Second)), plan.Safe, "from unlimited to 1s of wall time"},
 	} {
 		encoded, err := content(t, c.old).Manifest("app", nil).Encode()

@@ -6,7 +6,7 @@
 //		GroupBy("by-route", Request.Route).
 //		Window(topology.Tumbling(time.Minute).Grace(10 * time.Second)).
 //		Aggregate("route-stats", Stats.Add, topology.OnWindowClose()).
-//		To(rollups)
+//		To(routeStats)
 //	plan, err := t.Build()
 //
 // # Operators

@@ -60,33 +60,33 @@ func (t *WindowedTable[K, V]) DropWindow() *Stream[K, V] {
 	return &Stream[K, V]{flow{s.t, node, t.table.windows.key, s.value}}
 }
 
-// Rollup groups the results of each key by longer windows, without a repartition topic:
+// Rewindow groups the results of each key by longer windows, without a repartition topic:
 //
 //	minutes := hits.GroupByKey().Window(topology.Tumbling(time.Minute)).Count("minutes", topology.OnWindowClose())
-//	hours := minutes.Rollup(topology.Tumbling(time.Hour)).Reduce("hours", add, topology.OnWindowClose())
+//	hours := minutes.Rewindow(topology.Tumbling(time.Hour)).Reduce("hours", add, topology.OnWindowClose())
 //
 // The table must emit [OnWindowClose], because the updates of a minute would otherwise be added up. Its windows must not
 // overlap, and each must lie within the longer windows. A session counts in the windows that have its last record. The
 // longer windows need no grace: an hour closes when its last minute does.
-func (t *WindowedTable[K, V]) Rollup[_ onUse](w Windows) *WindowedGroup[K, V] {
-	t.table.checkRollup(w)
+func (t *WindowedTable[K, V]) Rewindow[_ onUse](w Windows) *WindowedGroup[K, V] {
+	t.table.checkRewindow(w)
 	return t.DropWindow().GroupByKey().Window(w)
 }
 
-func (t table) checkRollup(outer Windows) {
+func (t table) checkRewindow(outer Windows) {
 	inner, top, name := t.windows, t.out.t, t.out.name()
 	switch {
 	case inner.complaint() != "" || outer.complaint() != "": // the aggregations report that
 	case !inner.final:
-		top.mistake(name, "Rollup would add up every update of a window: give the aggregation the option OnWindowClose")
+		top.mistake(name, "Rewindow would add up every update of a window: give the aggregation the option OnWindowClose")
 	case outer.kind != timeWindows:
-		top.mistake(name, "Rollup needs tumbling, hopping or calendar windows, but has %v: use DropWindow and GroupByKey for other windows", outer)
+		top.mistake(name, "Rewindow needs tumbling, hopping or calendar windows, but has %v: use DropWindow and GroupByKey for other windows", outer)
 	case inner.kind == sessionWindows:
 	case inner.kind == slidingWindows || inner.size != inner.advance:
-		top.mistake(name, "Rollup would count records several times, because the windows (%v) overlap: roll up tumbling windows", inner.Windows)
+		top.mistake(name, "Rewindow would count records several times, because the windows (%v) overlap: begin with tumbling windows", inner.Windows)
 	default:
 		if at := outer.firstCutThrough(inner.Windows); at != "" {
-			top.mistake(name, "the windows of Rollup (%v) have a boundary at %s, inside a window of the table (%v): choose windows that fit into each other",
+			top.mistake(name, "the windows of Rewindow (%v) have a boundary at %s, inside a window of the table (%v): choose windows that fit into each other",
 				outer, at, inner.Windows)
 		}
 	}

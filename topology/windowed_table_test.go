@@ -16,11 +16,11 @@ func finalCounts(top *topology.Topology, w topology.Windows) *topology.WindowedT
 
 func plus(a, b int64) int64 { return a + b }
 
-// The long window closes with its last short one, and neither Rollup nor DropWindow needs a repartition topic.
-func TestRollupAndDropWindow(t *testing.T) {
+// The long window closes with its last short one, and neither Rewindow nor DropWindow needs a repartition topic.
+func TestRewindowAndDropWindow(t *testing.T) {
 	top := topology.New()
 	short := finalCounts(top, topology.Tumbling(10*ms).Grace(2*ms))
-	short.Rollup(topology.Tumbling(20*ms)).Reduce("long", plus, topology.OnWindowClose()).To(topology.NewTopic("long", readable, serde.Int64))
+	short.Rewindow(topology.Tumbling(20*ms)).Reduce("long", plus, topology.OnWindowClose()).To(topology.NewTopic("long", readable, serde.Int64))
 	short.DropWindow().ToTable("latest").To(counts)
 	if n := len(content(t, top).SubTopologies); n != 1 {
 		t.Fatalf("the plan has %d sub-topologies, want 1", n)
@@ -35,20 +35,20 @@ func TestRollupAndDropWindow(t *testing.T) {
 	d.expect("long: a[0,20]=#3 @15", "counts: a=#1 @15")
 }
 
-func TestMistakesOfRollupsAndRankings(t *testing.T) {
+func TestMistakesOfRewindowsAndRankings(t *testing.T) {
 	india, hour := time.FixedZone("IST", 5*3600+1800), topology.Tumbling(time.Hour)
 	for want, declare := range map[string]func(*topology.Topology){
-		"Rollup would add up every update": func(top *topology.Topology) { top.From(in).GroupByKey().Window(hour).Count("n").Rollup(hour) },
+		"Rewindow would add up every update": func(top *topology.Topology) { top.From(in).GroupByKey().Window(hour).Count("n").Rewindow(hour) },
 		"ranks the results of closed": func(top *topology.Topology) {
 			top.From(in).GroupByKey().Window(hour).Count("n").Top("top", 1, cmp.Compare)
 		},
-		"count records several times":    func(top *topology.Topology) { finalCounts(top, topology.Hopping(2*ms, ms)).Rollup(hour) },
-		"inside a window of the table":   func(top *topology.Topology) { finalCounts(top, topology.Tumbling(7*time.Minute)).Rollup(hour) },
-		"a boundary at 2025-12-31T18:30": func(top *topology.Topology) { finalCounts(top, hour).Rollup(topology.Days(india)) },
-		"Rollup needs tumbling":          func(top *topology.Topology) { finalCounts(top, hour).Rollup(topology.Session(time.Hour)) },
+		"count records several times":    func(top *topology.Topology) { finalCounts(top, topology.Hopping(2*ms, ms)).Rewindow(hour) },
+		"inside a window of the table":   func(top *topology.Topology) { finalCounts(top, topology.Tumbling(7*time.Minute)).Rewindow(hour) },
+		"a boundary at 2025-12-31T18:30": func(top *topology.Topology) { finalCounts(top, hour).Rewindow(topology.Days(india)) },
+		"Rewindow needs tumbling":        func(top *topology.Topology) { finalCounts(top, hour).Rewindow(topology.Session(time.Hour)) },
 		"keys cannot be compared":        func(top *topology.Topology) { finalCounts(top, topology.Session(ms)).Top("top", 1, cmp.Compare) },
 		"keep at least 1":                func(top *topology.Topology) { finalCounts(top, hour).Top("top", 0, cmp.Compare) },
-		"":                               func(top *topology.Topology) { finalCounts(top, topology.Days(india)).Rollup(topology.Months(india)) },
+		"":                               func(top *topology.Topology) { finalCounts(top, topology.Days(india)).Rewindow(topology.Months(india)) },
 	} {
 		top := topology.New()
 		declare(top)

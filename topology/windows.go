@@ -79,14 +79,6 @@ func (w Windows) keep() time.Duration {
 	return w.closing()
 }
 
-// closesAt returns the event time at which a window closes.
-func (w Windows) closesAt(window Window) int64 {
-	if w.kind == timeWindows {
-		return window.End + w.grace.Milliseconds()
-	}
-	return window.End + w.closing().Milliseconds() + 1
-}
-
 // retention returns the minimum time for which the store keeps a window after its start, or a session after
 // its end.
 func (w Windows) retention() time.Duration {

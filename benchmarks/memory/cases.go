@@ -102,7 +102,7 @@ var cases = []replay{
 	{"sliding", windows(fewKeys, topology.Sliding(10*time.Millisecond)), skewed, 20 * day, oneEach},
 	{"suppress", func(t *topology.Topology) *textStream {
 		updates := byNumber(t).GroupByKey().Window(topology.Tumbling(day)).Count("counts")
-		return asText(updates.Suppress("final", topology.UntilWindowCloses()))
+		return asText(updates.Suppress("final", topology.UntilTimeLimit(day)))
 	}, skewed, 20 * day, oneEach},
 	{"sorter", func(t *topology.Topology) *textStream { return byNumber(t).InOrder() }, skewed, 20 * day, oneEach},
 	{"waiting-join", func(t *topology.Topology) *textStream {

@@ -18,14 +18,14 @@ var (
 	bestsellers = topology.NewTopic("bestsellers", serde.JSON[topology.Window](), serde.JSON[[]topology.KeyValue[string, int]]())
 )
 
-func rollUp() *topology.Topology {
+func minutesAndHours() *topology.Topology {
 	t := topology.New()
 
 	minutes := t.From(sales).GroupByKey().
 		Window(topology.Tumbling(time.Minute).Grace(10*time.Second)).
 		Aggregate("minutes", addCups, topology.OnWindowClose())
 
-	hours := minutes.Rollup(topology.Tumbling(time.Hour)).
+	hours := minutes.Rewindow(topology.Tumbling(time.Hour)).
 		Reduce("hours", func(a, b int) int { return a + b }, topology.OnWindowClose())
 	hours.To(hourly)
 
@@ -34,8 +34,8 @@ func rollUp() *topology.Topology {
 	return t
 }
 
-func TestRollupAndTop(t *testing.T) {
-	d := streamtest.New(t, rollUp())
+func TestRewindowAndTop(t *testing.T) {
+	d := streamtest.New(t, minutesAndHours())
 	for i, product := range []string{"latte", "tea", "mocha", "latte"} {
 		d.Input(sales).Send(product, Sale{Cups: i + 1}, minute(10*i))
 	}

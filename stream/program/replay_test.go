@@ -142,11 +142,11 @@ func manyOperators() *topology.Topology {
 	minutes := byKey.Window(topology.Tumbling(time.Minute).Grace(grace)).Count("minute", topology.OnWindowClose())
 	minutes.To(windows("minutes"))
 	minutes.DropWindow().To(numbers("minutes-without-window"))
-	minutes.Rollup(topology.Tumbling(2*time.Minute)).Count("rollup", topology.OnWindowClose()).To(windows("rollups"))
+	minutes.Rewindow(topology.Tumbling(2*time.Minute)).Count("rollup", topology.OnWindowClose()).To(windows("rollups"))
 	byValue.Window(topology.Hopping(time.Minute, 20*time.Second).Grace(grace)).Count("hop").To(windows("hops"))
 	byValue.Window(topology.Sliding(15*time.Second).Grace(grace)).Count("slide", topology.OnWindowClose()).To(windows("slides"))
 	byValue.Window(topology.Session(6 * time.Second).Grace(grace)).Count("session").To(windows("sessions"))
-	byValue.Window(topology.Tumbling(30*time.Second).Grace(grace)).Count("half").Suppress("held", topology.UntilWindowCloses()).To(windows("halves"))
+	byValue.Window(topology.Tumbling(30*time.Second).Grace(grace)).Count("half", topology.OnWindowClose()).To(windows("halves"))
 	b.GroupByKey().Count("total").To(numbers("totals"))
 	return t
 }

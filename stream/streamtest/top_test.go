@@ -52,7 +52,7 @@ func TestOperatorsBehindIdleWindows(t *testing.T) {
 	top := topology.New()
 	minutes := top.From(lines).GroupByKey().Window(topology.Tumbling(time.Minute).Grace(10*time.Second)).Count("minutes", idle)
 	minutes.Top("top", 9, cmp.Compare).To(rankings)
-	minutes.Rollup(topology.Tumbling(time.Hour)).Reduce("hours", add, idle).Rollup(topology.Tumbling(24*time.Hour)).Reduce("days", add, idle).To(daily)
+	minutes.Rewindow(topology.Tumbling(time.Hour)).Reduce("hours", add, idle).Rewindow(topology.Tumbling(24*time.Hour)).Reduce("days", add, idle).To(daily)
 	for _, step := range []time.Duration{5 * time.Second, 30 * time.Second, time.Hour} {
 		for _, start := range []time.Time{at(0), at(0).AddDate(0, 0, 5)} {
 			d := streamtest.New(t, top, streamtest.Partitions(4), streamtest.StartAt(start))

@@ -94,9 +94,6 @@ var provisionalCases = map[string]func(events, rows func() *stream) *stream{
 	"three levels": func(events, _ func() *stream) *stream {
 		return perWindow(sumUp("third", sumUp("second", countWindows(events()), 200*ms, topology.OnWindowClose()), 400*ms, topology.OnWindowClose()))
 	},
-	"suppressed rollup": func(events, _ func() *stream) *stream {
-		return perWindow(sumUp("second", countWindows(events()), 200*ms).Suppress("final", topology.UntilWindowCloses()))
-	},
 	"total of sessions": func(events, _ func() *stream) *stream {
 		sessions := events().GroupByKey().Window(topology.Session(20*ms).Grace(grace*ms)).Count("n", topology.OnWindowClose())
 		return perWindow(sumUp("total", sessions, time.Hour))

@@ -91,7 +91,7 @@ func TestBacklogIsNeverIdleness(t *testing.T) {
 // Tasks learn at different times that a partition is idle. One that has not learned it yet still has to close its windows, so
 // the next task must wait for it, although it has no unread records.
 func TestTaskThatHasNotPassedAnIdlePartitionIsNotIdle(t *testing.T) {
-	c := timecase.Case{Operator: "rollup without grace", Input: timecase.Generate(1, partitions-1).Input}
+	c := timecase.Case{Operator: "second window without grace", Input: timecase.Generate(1, partitions-1).Input}
 	w := newWorld(t, c.Topology(""), rand.New(rand.NewPCG(1, 32)))
 	for _, e := range c.Input {
 		w.send(e)
@@ -140,7 +140,7 @@ func TestQuietPartitionsDelayResults(t *testing.T) {
 	join.settle(200 * ms)
 	join.expect([]string{"k/order+k/price"})
 
-	w := newWorld(t, timecase.Case{Operator: "suppressed"}.Topology(""), rand.New(rand.NewPCG(1, 1)))
+	w := newWorld(t, timecase.Case{Operator: "final counts"}.Topology(""), rand.New(rand.NewPCG(1, 1)))
 	w.send(event{Topic: "events", Value: "k/1", At: 10})
 	w.send(event{Topic: "events", Value: "k/2", At: 70})
 	w.settle(0)
@@ -162,7 +162,7 @@ func TestQuietPartitionsDelayResults(t *testing.T) {
 // seldom is still joined by the times of its rows.
 func TestJumpsOfTime(t *testing.T) {
 	const month = 31 * 24 * 3600_000
-	w := newWorld(t, timecase.Case{Operator: "suppressed"}.Topology(""), rand.New(rand.NewPCG(1, 1)))
+	w := newWorld(t, timecase.Case{Operator: "final counts"}.Topology(""), rand.New(rand.NewPCG(1, 1)))
 	for n := range int32(partitions) {
 		for _, e := range []event{{Value: "k/1", At: 10}, {Value: "end", At: 100 * month}, {Value: "k/2", At: 20}, {Value: "end", At: 100}} {
 			e.Topic, e.Partition = "events", n

@@ -222,10 +222,6 @@ func TestManyWindowsCloseInSteps(t *testing.T) {
 	}
 	for name, build := range map[string]func(events, _ func() *stream) *stream{
 		"tumbling": windows(topology.Tumbling(5 * ms)), "session": windows(topology.Session(2 * ms)), "sliding": windows(topology.Sliding(2 * ms)),
-		"suppressed": func(events, _ func() *stream) *stream {
-			counts := events().GroupByKey().Window(topology.Tumbling(5 * ms)).Count("n")
-			return timecase.Describe(counts.Suppress("final", topology.UntilWindowCloses()))
-		},
 	} {
 		w := newWorld(t, byKey(build), rand.New(rand.NewPCG(1, 1)))
 		w.cacheBytes = 50_000

@@ -136,9 +136,8 @@ var Operators = map[string]Operator{
 		}
 		return lines(counts)
 	}},
-	"suppressed": {func(events, _ func() *stream) *stream {
-		counts := events().GroupByKey().Window(topology.Tumbling(50 * ms).Grace(grace * ms)).Count("n")
-		return Describe(counts.Suppress("final", topology.UntilWindowCloses()))
+	"final counts": {func(events, _ func() *stream) *stream {
+		return Describe(events().GroupByKey().Window(topology.Tumbling(50*ms).Grace(grace*ms)).Count("n", topology.OnWindowClose()))
 	}, func(input []Event) []string { return lines(countFixed(input, 50, 50)) }},
 	"late records": {func(events, _ func() *stream) *stream {
 		group := events().GroupByKey().Window(topology.Tumbling(50 * ms).Grace(grace * ms))
@@ -152,7 +151,7 @@ var Operators = map[string]Operator{
 		}
 		return out
 	}},
-	"rollup without grace": {func(events, _ func() *stream) *stream {
+	"second window without grace": {func(events, _ func() *stream) *stream {
 		all := windows(topology.Tumbling(50*ms))(events, nil).GroupBy("all", func(string) string { return "all" })
 		return Describe(all.Window(topology.Tumbling(200*ms)).Count("windows", topology.OnWindowClose()))
 	}, func(input []Event) []string {
@@ -162,10 +161,9 @@ var Operators = map[string]Operator{
 		}
 		return lines(counts)
 	}},
-	"rollup in the same task": {func(events, _ func() *stream) *stream {
-		counts := events().GroupByKey().Window(topology.Tumbling(50 * ms).Grace(grace * ms)).Count("n")
-		final := counts.Suppress("final", topology.UntilWindowCloses()).Stream()
-		again := final.GroupByKey().Window(topology.Tumbling(50*ms)).Count("again", topology.OnWindowClose())
+	"second window in the same task": {func(events, _ func() *stream) *stream {
+		counts := events().GroupByKey().Window(topology.Tumbling(50*ms).Grace(grace*ms)).Count("n", topology.OnWindowClose())
+		again := counts.Stream().GroupByKey().Window(topology.Tumbling(50*ms)).Count("again", topology.OnWindowClose())
 		return again.Stream().Map(func(k topology.WindowedKey[topology.WindowedKey[string]], _ int64) (string, string) {
 			return "", fmt.Sprint(k.Key.Key, " ", k.Start, " 1")
 		})
@@ -176,9 +174,9 @@ var Operators = map[string]Operator{
 		}
 		return lines(counts)
 	}},
-	"rollup of a table": {func(events, _ func() *stream) *stream {
+	"second window of a table": {func(events, _ func() *stream) *stream {
 		counts := events().GroupByKey().Window(topology.Tumbling(50*ms).Grace(grace*ms)).Count("n", topology.OnWindowClose())
-		return Describe(counts.Rollup(topology.Tumbling(200*ms)).Reduce("sums", func(a, b int64) int64 { return a + b }, topology.OnWindowClose()))
+		return Describe(counts.Rewindow(topology.Tumbling(200*ms)).Reduce("sums", func(a, b int64) int64 { return a + b }, topology.OnWindowClose()))
 	}, func(input []Event) []string {
 		sums := map[window]int{}
 		for w, n := range countFixed(input, 50, 50) {

@@ -16,8 +16,6 @@ type span struct {
 	closes int64
 	// window is the one in the key of the result, until the span has passed the operator that made it.
 	window *serde.Window
-	// suppressed is set if the next windows count as if they emitted on close.
-	suppressed bool
 }
 
 // extent is what a result needs of the input topics, and what they have.
@@ -66,9 +64,6 @@ func (n *node) trace(s span, flows bool, e *extent) {
 // widen returns the span at the input of the operator for one at its output.
 func (n *node) widen(s span) span {
 	switch w := n.Windows; {
-	case n.Kind == "suppress" && n.Final:
-		s.suppressed = true
-		return s
 	case n.Kind == "suppress":
 		s.closes = max(s.closes, s.last+1) + n.WaitMS
 		return s
@@ -89,7 +84,7 @@ func (n *node) widen(s span) span {
 	default:
 		return s
 	}
-	s.window, s.suppressed = nil, false
+	s.window = nil
 	return s
 }
 
@@ -99,7 +94,7 @@ func (n *node) hasTimers() bool {
 }
 
 func widenByWindows(s span, w *plan.Windows) span {
-	waits, key := w.OnClose || s.suppressed || s.closes > 0, s.window
+	waits, key := w.OnClose || s.closes > 0, s.window
 	switch {
 	case w.Kind == "session":
 		if s.first = earliest; key != nil { // a session can be of any length

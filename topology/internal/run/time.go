@@ -44,8 +44,6 @@ type timing struct {
 	// Stamp belongs to the record that is being passed on. An operator that emits another record in the middle of one must
 	// restore it.
 	Stamp plan.Stamp
-	// Clocks has the clocks of the aggregations with windows, by node.
-	Clocks map[int]*EventClock
 	// inputBusy is Busy of the watermark in front of the operator that advance is calling.
 	inputBusy bool
 	// stages are in the order of records. whole is the one that follows all sources.
@@ -62,7 +60,7 @@ type timing struct {
 
 func newTiming(ctx plan.Context) timing {
 	return timing{
-		Clocks: map[int]*EventClock{}, written: map[int]*stage{}, latest: plan.Stamp{Time: ctx.StreamTime()},
+		written: map[int]*stage{}, latest: plan.Stamp{Time: ctx.StreamTime()},
 		partition: ctx.Task().Partition,
 	}
 }

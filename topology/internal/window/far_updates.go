@@ -81,21 +81,11 @@ func (s *suppressor) writeFar(h *heldUpdate) error {
 	return s.broken(s.writeRow(h))
 }
 
-// deleteFar removes a far update.
-func (s *suppressor) deleteFar(h *heldUpdate) error {
-	s.count, s.heldBytes = s.count-1, s.heldBytes-int64(len(h.raw)+h.size)
-	if err := s.store.Delete(s.rowKey(h.raw), h.timestamp); err != nil {
-		return s.broken(err)
-	}
-	return s.broken(s.store.Delete(orderKey(h), h.timestamp))
-}
-
 // spill lowers the horizon, so that at most half of the budget stays in memory.
 func (s *suppressor) spill() error {
 	if err := s.write(); err != nil {
 		return err
 	}
-	s.due = slices.DeleteFunc(s.due, func(h *heldUpdate) bool { return h.gone })
 	slices.SortFunc(s.due, (*heldUpdate).compare) // a sorted list is a heap
 	keep := s.budget / 2
 	if len(s.due) <= keep {

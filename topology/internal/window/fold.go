@@ -104,7 +104,7 @@ func Windowed[R, K, V, A any](spec run.Aggregation[R, K, V, A], i *run.Instance,
 			return late(r)
 		},
 	})
-	i.Clocks[n.ID], clock.BehindClock = clock, spec.Windows.BehindClock
+	clock.BehindClock = spec.Windows.BehindClock
 	raw := make([]byte, 0, 64)
 	return run.Sink[K, V](func(current *run.Record[K, V]) (err error) {
 		r = current

@@ -36,9 +36,8 @@ var errSuppressedRow = errors.New("a stored row of a suppression is missing or t
 
 // Suppression describes a suppression.
 type Suppression struct {
-	// If UntilClose is not set, updates are suppressed for Limit milliseconds.
-	UntilClose bool
-	Limit      int64
+	// Limit is the number of milliseconds for which updates are suppressed.
+	Limit int64
 	// Records and Bytes limit what is suppressed, or are 0. If Early is set, the oldest updates are
 	// emitted when a limit is exceeded. Otherwise the task fails.
 	Records, Bytes int64
@@ -55,9 +54,8 @@ type heldUpdate struct {
 	// encoded is the value, or nil if only the store has it. size is its length.
 	encoded []byte
 	size    int
-	// stored is set if the store has a row for the key, dirty if the row must be written, and gone if the
-	// update was emitted or removed.
-	stored, dirty, gone bool
+	// stored is set if the store has a row for the key, and dirty if the row must be written.
+	stored, dirty bool
 }
 
 func (h *heldUpdate) Before(other *heldUpdate) bool { return h.compare(other) < 0 }
@@ -72,13 +70,11 @@ type suppressor struct {
 	name  string
 	store state.Store
 	clock run.EventClock
-	// table is the nearest operator with a store before this one.
-	table int
 	// decodeKey and send know the types of the table.
 	decodeKey func([]byte) (any, error)
 	send      func(*heldUpdate) error
-	// held has the updates before horizon by key, or all if that is nil. due has them by time, and also those that are
-	// gone. budget limits its length.
+	// held has the updates before horizon by key, or all if that is nil. due has them by time, and budget
+	// limits its length.
 	horizon *heldUpdate
 	budget  int
 	held    map[string]*heldUpdate
@@ -92,10 +88,10 @@ type suppressor struct {
 	keyBuf, valueBuf []byte
 }
 
-// Suppress holds updates back. closesAt returns when the window of a key closes. Only UntilClose needs it.
+// Suppress holds updates back.
 //
 //go:noinline
-func Suppress[K, V any](spec run.Input[K, V], rule Suppression, closesAt func(K) int64) run.Compile {
+func Suppress[K, V any](spec run.Input[K, V], rule Suppression) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
 		in, updates, s := run.NewInlet(i, n, spec), run.NewUpdates[K, V](i, n), newSuppressor(i, n, rule)
 		s.decodeKey = func(raw []byte) (any, error) {
@@ -113,9 +109,7 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression, closesAt func(K)
 		}
 		var raw []byte
 		return run.Sink[K, V](func(r *run.Record[K, V]) (err error) {
-			if !s.UntilClose {
-				s.clock.Observe(r.Time.UnixMilli())
-			}
+			s.clock.Observe(r.Time.UnixMilli())
 			if raw, err = in.Key.Append(raw[:0], r.Key); err != nil {
 				return in.Handle(run.Wrap("key", err), r)
 			}
@@ -124,9 +118,6 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression, closesAt func(K)
 				return err
 			}
 			null := in.NoValue(r)
-			if null && s.UntilClose {
-				return s.withdraw(h)
-			}
 			var encoded []byte
 			if !null {
 				if encoded, err = in.Value.Append([]byte{}, r.Value); err != nil {
@@ -140,9 +131,6 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression, closesAt func(K)
 				}{heldUpdate{raw: string(raw), due: r.Time.UnixMilli() + s.Limit}, r.Key}
 				h = &both.update
 				h.key = &both.key
-				if s.UntilClose {
-					h.due = closesAt(r.Key)
-				}
 				s.hold(h)
 			}
 			return s.update(h, encoded, null, r.Time.UnixMilli())
@@ -152,11 +140,7 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression, closesAt func(K)
 
 func newSuppressor(i *run.Instance, n *graph.Node, rule Suppression) *suppressor {
 	s := &suppressor{Suppression: rule, i: i, name: n.Name, store: i.Ctx.Store(n.Store.Name), held: map[string]*heldUpdate{}, share: i.CacheShare()}
-	table := i.Graph.Nodes[n.Inputs[0]]
-	for table.Store == nil && len(table.Inputs) > 0 {
-		table = i.Graph.Nodes[table.Inputs[0]]
-	}
-	s.table, s.budget = table.ID, max(8, s.share/updateBytes)
+	s.budget = max(8, s.share/updateBytes)
 	s.clock = run.NewEventClock(i, n.Name, s.store, []byte{markRow})
 	i.Stateful = append(i.Stateful, s)
 	return s
@@ -164,23 +148,12 @@ func newSuppressor(i *run.Instance, n *graph.Node, rule Suppression) *suppressor
 
 func (s *suppressor) broken(err error) error { return run.Broken(s.i, s.name, err) }
 
-// Follow implements run.Timed. An aggregation holds its watermark back to the start of its open windows, so it knows better
-// which windows are closed. It has emitted all their updates when it writes its mark.
-func (s *suppressor) Follow(watermark int64) {
-	if windows := s.i.Clocks[s.table]; windows != nil && s.UntilClose {
-		watermark = windows.Marked
-	}
-	s.clock.SkipTo(watermark)
-}
+// Follow implements run.Timed.
+func (s *suppressor) Follow(watermark int64) { s.clock.SkipTo(watermark) }
 
-// Hold implements run.Timed. The input is already held back for windows that are open, but closed ones wait for the mark.
+// Hold implements run.Timed.
 func (s *suppressor) Hold(w plan.Watermark) plan.Watermark {
-	switch windows, due := s.i.Clocks[s.table], s.nextDue(); {
-	case !s.UntilClose:
-		w.Time = min(w.Time, due-s.Limit)
-	case due <= s.clock.Time, windows != nil && windows.Marked < windows.Time:
-		w.Time = plan.NoTime
-	}
+	w.Time = min(w.Time, s.nextDue()-s.Limit)
 	return w
 }
 
@@ -195,19 +168,6 @@ func (s *suppressor) nextDue() int64 {
 	return math.MaxInt64
 }
 
-// withdraw removes an update without emitting it. h may be nil.
-func (s *suppressor) withdraw(h *heldUpdate) error {
-	switch {
-	case h == nil:
-	case s.isFar(h):
-		return s.deleteFar(h)
-	default:
-		s.remove(h)
-		s.soil(h)
-	}
-	return nil
-}
-
 // update replaces the value of an update, and emits what is due.
 func (s *suppressor) update(h *heldUpdate, encoded []byte, null bool, timestamp int64) error {
 	s.heldBytes += int64(len(encoded) - h.size)
@@ -219,9 +179,7 @@ func (s *suppressor) update(h *heldUpdate, encoded []byte, null bool, timestamp 
 	} else if err := s.writeFar(h); err != nil {
 		return err
 	}
-	// The last update of a window may follow an update that closes the window, so windows wait until all
-	// updates of a flush have arrived.
-	for more := !s.UntilClose; more; {
+	for more := true; more; {
 		var err error
 		if more, err = s.emitDue(); err != nil {
 			return err
@@ -272,7 +230,7 @@ func (s *suppressor) bound() error {
 		if s.memory <= target {
 			break
 		}
-		if !h.gone && h.stored && !h.dirty {
+		if h.stored && !h.dirty {
 			s.memory -= len(h.encoded)
 			h.encoded = nil
 		}
@@ -294,7 +252,6 @@ func (s *suppressor) soil(h *heldUpdate) {
 
 // remove removes an update from memory.
 func (s *suppressor) remove(h *heldUpdate) {
-	h.gone = true
 	delete(s.held, h.raw)
 	s.count, s.heldBytes = s.count-1, s.heldBytes-int64(len(h.raw)+h.size)
 	s.memory -= len(h.encoded)
@@ -303,7 +260,7 @@ func (s *suppressor) remove(h *heldUpdate) {
 // emitDue emits the updates in memory that are due, in the order of times and keys. Then it loads far ones if these are due,
 // too, and reports whether it has done so.
 func (s *suppressor) emitDue() (more bool, err error) {
-	for len(s.due) > 0 && (s.due[0].gone || s.due[0].due <= s.clock.Time) {
+	for len(s.due) > 0 && s.due[0].due <= s.clock.Time {
 		if err := s.emitNext(); err != nil {
 			return false, err
 		}
@@ -320,9 +277,6 @@ func (s *suppressor) emitNext() error {
 		return s.raiseHorizon()
 	}
 	h := s.due.Pop()
-	if h.gone {
-		return nil
-	}
 	s.remove(h)
 	h.dirty = false
 	if err := s.load(h); err != nil {
@@ -332,9 +286,6 @@ func (s *suppressor) emitNext() error {
 		if err := s.store.Delete(s.rowKey(h.raw), s.clock.Time); err != nil {
 			return s.broken(err)
 		}
-	}
-	if s.UntilClose {
-		s.i.Stamp = s.i.Created(h.timestamp)
 	}
 	return s.send(h)
 }
@@ -385,18 +336,10 @@ func (s *suppressor) write() error {
 		if !h.dirty {
 			continue
 		}
-		h.dirty = false
-		switch {
-		case !h.gone:
-			if err := s.writeRow(h); err != nil {
-				return s.broken(err)
-			}
-			h.stored = true
-		case h.stored && s.held[h.raw] == nil:
-			if err := s.store.Delete(s.rowKey(h.raw), s.clock.Time); err != nil {
-				return s.broken(err)
-			}
+		if err := s.writeRow(h); err != nil {
+			return s.broken(err)
 		}
+		h.dirty, h.stored = false, true
 	}
 	clear(s.dirty)
 	s.dirty = s.dirty[:0]

@@ -18,7 +18,7 @@ func aggregateTopology[A any](f func(A, string) A) *topology.Topology {
 
 // The first case of each group is the one to compare the others with. Sketches get 100 different values for each key.
 // With "ttl-expiring", each record finds its row expired.
-func BenchmarkOperatorsOfRollups(b *testing.B) {
+func BenchmarkWindowsAndExpiry(b *testing.B) {
 	day, onClose := topology.Tumbling(24*time.Hour), topology.OnWindowClose()
 	for _, c := range []struct {
 		name string
@@ -29,9 +29,9 @@ func BenchmarkOperatorsOfRollups(b *testing.B) {
 		{"count/ttl", 1000, countTopology(topology.TTL(time.Hour))},
 		{"count/wall-ttl", 1000, countTopology(topology.WallTTL(time.Hour))},
 		{"count/ttl-expiring", 1000, countTopology(topology.TTL(ms))},
-		{"windows/tumbling", 1000, rollup(day, onClose)},
-		{"windows/idle", 1000, rollup(day, topology.OnWindowCloseOrIdle(time.Minute))},
-		{"windows/days", 1000, rollup(topology.Days(time.UTC), onClose)},
+		{"windows/tumbling", 1000, countsIn(day, onClose)},
+		{"windows/idle", 1000, countsIn(day, topology.OnWindowCloseOrIdle(time.Minute))},
+		{"windows/days", 1000, countsIn(topology.Days(time.UTC), onClose)},
 		{"aggregate/sum", 100, aggregateTopology(func(sum int, v string) int { return sum + int(v[0]) })},
 		{"aggregate/quantiles", 100, aggregateTopology(func(q sketch.Quantiles, v string) sketch.Quantiles { q.Add(float64(v[0])); return q })},
 		{"aggregate/distinct", 100, aggregateTopology(func(d sketch.Distinct, v string) sketch.Distinct { d.Add(v); return d })},
