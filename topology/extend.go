@@ -6,23 +6,20 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-func init() { run.Extend = extend }
+// extension can be created only by the packages below this one.
+type extension[K, V, R any] = run.Extension[K, V, R]
 
-// anyStream is a *Stream of any types.
-type anyStream interface{ flow() *flow }
-
-func (s *Stream[K, V]) flow() *flow { return &s.out }
-
-// extend implements run.Extend.
-func extend(input, output any, e run.Extension) {
-	in := input.(anyStream).flow()
+// Extend adds an operator that another package of Leat implements, such as package rollup, and returns its results. Programs
+// cannot create its argument. They write their own operators with [Stream.Process].
+func Extend[K, V, R any](s *Stream[K, V], e extension[K, V, R]) *Stream[K, R] {
+	in := s.out
 	for _, mistake := range e.Mistakes {
 		in.t.mistake(e.Name, "%v", mistake)
 	}
 	op := in.stateful(e.Name, graph.Rollup, &options{}, nil, state.Spec{KeyFormat: e.Format, ValueFormat: e.Format})
 	op.node.Final, op.node.Detail = true, e.Detail
-	id := op.add(e.Compile)
+	id := op.add(func(i *run.Instance, n *graph.Node) any { return e.Compile(i, n) })
 	// The compiler takes the results of an operator by key to be in the partitions of their keys. These have new keys.
 	out := graph.Node{Name: in.t.defaultName(e.Name + ".results"), Kind: "results", Inputs: []int{id}, ChangesKey: true}
-	*output.(anyStream).flow() = flow{in.t, in.t.add(out, run.Code{Compile: e.Forward}), e.Key, e.Value}
+	return &Stream[K, R]{flow{in.t, in.t.add(out, run.Code{Compile: run.Forward[K, R]()}), e.Key, e.Value}}
 }

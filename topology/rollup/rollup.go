@@ -55,26 +55,17 @@ func Aggregate(samples *topology.Stream[string, Batch], name string, config Conf
 		mistakes = append(mistakes, m)
 	}
 	const format = "rollup-1"
-	cells := extend(samples, serde.WithName(format, serde.Bytes), run.Extension{
+	cells := topology.Extend(samples, run.Extension[string, Batch, []byte]{
 		Name: name + "-series", Detail: "aggregates within the partition", Format: format,
-		Compile: func(i *run.Instance, n *graph.Node) any {
-			return run.Sink[string, Batch](newCollector(i, n, rules, config.limits()).process)
+		Key: serde.String, Value: serde.WithName(format, serde.Bytes),
+		Compile: func(i *run.Instance, n *graph.Node) run.Sink[string, Batch] {
+			return newCollector(i, n, rules, config.limits()).process
 		},
 	})
-	return extend[Sample](cells.Repartition(name+"-cells"), sampleSerde{}, run.Extension{
-		Name: name, Detail: "merges the partitions", Format: format, Mistakes: mistakes,
-		Compile: func(i *run.Instance, n *graph.Node) any {
-			return run.Sink[string, []byte](newMerger(i, n, rules).process)
-		},
+	return topology.Extend(cells.Repartition(name+"-cells"), run.Extension[string, []byte, Sample]{
+		Name: name, Detail: "merges the partitions", Format: format, Mistakes: mistakes, Key: serde.String, Value: sampleSerde{},
+		Compile: func(i *run.Instance, n *graph.Node) run.Sink[string, []byte] { return newMerger(i, n, rules).process },
 	})
-}
-
-// extend adds an operator whose results have a serde.
-func extend[R, V any](s *topology.Stream[string, V], results topology.Serde[R], e run.Extension) *topology.Stream[string, R] {
-	out := new(topology.Stream[string, R])
-	e.Key, e.Value, e.Forward = serde.String, results, run.Forward[string, R]()
-	run.Extend(s, out, e)
-	return out
 }
 
 // Sample is the value of a series at a time. In JSON it looks like this:
