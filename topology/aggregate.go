@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -137,14 +138,26 @@ func aggregateByKey[K, V, A any](s flow, name string, a aggregator[K, V, A], o *
 	return table{out: rows, hasStore: true}
 }
 
+// valueRows is the layout of a store with one value for each key, so that a deploy can replace a Reduce by an Aggregate or a table.
+const valueRows = "values"
+
 // aggregation returns an operator that aggregates s, and the serdes of its store.
 func (s flow) aggregation(name string, kind graph.Kind, given bool, aggregates run.Format, o *options) (*operator, flow) {
 	s.t.needs(given, name, kind)
 	rows := flow{t: s.t, key: s.key, value: aggregates}.stored(name, o)
-	op := s.stateful(name, kind, o, rows.types(), state.Spec{KeyFormat: rows.key.Name(), ValueFormat: rows.value.Name()})
-	op.node.Mergeable, op.node.Drops = kind == graph.Count || o.merger != nil, kind != graph.Count && op.policy.Skip
+	order := prop.ArrivalOrder
+	if kind == graph.Count || o.merger != nil {
+		order = prop.AnyOrder
+	}
+	op := s.stateful(graph.Node{
+		Name: name, Kind: kind, Types: rows.types(), Layout: valueRows, Routing: routedBy(run.TableOwner(state.KeyValue), rows.key),
+		Properties: prop.Properties{
+			Role: prop.Step, Keys: prop.ByKey, Emits: prop.Rows, Order: order, State: prop.FromInputs, Past: prop.AllPast,
+			Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.AnyGuarantee,
+		},
+	}, o, state.Spec{KeyFormat: rows.key.Name(), ValueFormat: rows.value.Name()})
+	op.node.Mergeable, op.node.Drops = order == prop.AnyOrder, kind != graph.Count && op.policy.Skip
 	op.node.Lossy = kind != graph.Count && op.node.Mergeable && (run.OmitsField(s.key) || run.OmitsField(s.value))
-	op.node.Routing, op.node.Repeatable = routedBy(run.TableOwner(state.KeyValue), rows.key), true
 	return op, rows
 }
 
@@ -210,13 +223,14 @@ func (g *windowedFlow) aggregation(name string, kind graph.Kind, given bool, agg
 	n, retention := &op.node, max(o.retention, w.retention())
 	timing := w.run(retention)
 	n.Mergeable = n.Mergeable && w.kind == timeWindows // the bounds of other windows depend on each record
-	n.Final, n.Windows, n.Detail = o.onClose, w.plan(o.onClose), w.String()+", emits on update"
+	n.Past, n.Time, n.Needs = prop.InWindows, prop.Watermark, prop.Transactions
+	n.Windows, n.Detail = w.plan(o.onClose), w.String()+", emits on update"
 	if o.onClose {
-		n.Detail = w.String() + ", emits on close"
+		n.Holds, n.Detail = prop.HoldsWindows, w.String()+", emits on close"
 	}
 	if idle := t.idleOf(name, o); idle > 0 {
 		timing.BehindClock = slices.ContainsFunc(t.upstream(g.out.node), releasesByTheClock)
-		timing.Idle, n.Windows.IdleMS = idle, idle
+		timing.Idle, n.Windows.IdleMS, n.Clock = idle, idle, prop.ClockWhenIdle
 		n.Detail += " or when idle for " + o.idle.String()
 	}
 	n.Store.Kind, n.Store.WindowSize, n.Store.Retention = state.Window, w.size, retention

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -36,9 +38,14 @@ func CallTimeout(d time.Duration) AsyncOption {
 func (s *Stream[K, V]) MapValuesAsync[R any](name string, f func(context.Context, *Record[K, V]) (R, error), opts ...AsyncOption) *Stream[K, R] {
 	t, o := s.out.t, collect(append([]AsyncOption{Concurrency(16), CallTimeout(30 * time.Second)}, opts...))
 	in := s.out.stored(name, o)
-	op := in.stateful(name, run.KindAsync, o, in.types(), in.backlogStore("sequence"))
-	op.node.ByKey, op.node.Detail = false, fmt.Sprintf("concurrency %d, timeout %v", o.concurrency, o.callTimeout)
-	op.node.Routing = routedBy(run.BacklogOwner, in.key)
+	op := in.stateful(graph.Node{
+		Name: name, Kind: run.KindAsync, Types: in.types(), Routing: routedBy(run.BacklogOwner, in.key),
+		Detail: fmt.Sprintf("concurrency %d, timeout %v", o.concurrency, o.callTimeout),
+		Properties: prop.Properties{
+			Role: prop.Step, Keys: prop.SameKeys, Emits: prop.OneEach, Order: prop.AnyOrder, State: prop.Queue, Past: prop.NoPast,
+			Holds: prop.HoldsCalls, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.ForAnswers, Needs: prop.Transactions,
+		},
+	}, o, in.backlogStore("sequence"))
 	t.needs(f != nil, name, run.KindAsync)
 	if o.concurrency < 1 {
 		t.mistake(name, "Concurrency is %d: use at least 1", o.concurrency)

@@ -1,7 +1,7 @@
 package topology
 
 import (
-	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -26,7 +26,7 @@ func (g *Grouped[K, V]) Cogroup[A any](f func(A, V) A) *Cogrouped[K, A] {
 
 // Cogroup adds another group, whose values f adds to the aggregate.
 func (c *Cogrouped[K, A]) Cogroup[V any](g *Grouped[K, V], f func(A, V) A) *Cogrouped[K, A] {
-	op := g.out.stateless(graph.Node{Kind: "into", ByKey: true}, f != nil, nil)
+	op := g.out.stateless(pureStep("into", prop.ByKey, prop.OneEach), f != nil, nil)
 	node := op.add(run.Into(inputOf[K, V](g.out, run.Policy{}), func(current **run.Record[K, V]) update[A] {
 		return update[A]{func(a A) A { return f(a, (*current).Value) }}
 	}))
@@ -36,7 +36,8 @@ func (c *Cogrouped[K, A]) Cogroup[V any](g *Grouped[K, V], f func(A, V) A) *Cogr
 // merged returns the updates of all groups.
 func (c *Cogrouped[K, A]) merged() flow {
 	first := c.parts[0]
-	n := graph.Node{Name: first.t.defaultName(first.name() + ".cogroup"), Kind: "cogroup", ByKey: true}
+	n := pureStep("cogroup", prop.ByKey, prop.Records)
+	n.Name = first.t.defaultName(first.name() + ".cogroup")
 	for _, part := range c.parts {
 		first.also(part, &n)
 	}

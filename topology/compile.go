@@ -1,12 +1,14 @@
 package topology
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/pass"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -35,7 +37,7 @@ func (t *Topology) checkKeySerdes(g *graph.Graph) (problems []pass.Problem) {
 					other := g.Nodes[part.Sources[k]]
 					return t.keyTypes[other.Origin] == keys && t.topicOf(g, other).KeyFormat != t.topicOf(g, own).KeyFormat
 				})
-				if own.Kind != graph.Repartition || keys == nil || k < 0 {
+				if own.Role != prop.Repartition || keys == nil || k < 0 {
 					continue
 				}
 				other := t.topicOf(g, g.Nodes[part.Sources[group[k]]])
@@ -64,7 +66,7 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 	sinks := map[int]int{}
 	for _, sink := range part.Sinks {
 		n := g.Nodes[sink]
-		sinks[sink], n.Compacted = len(s.Sinks), n.Kind == graph.Sink && t.declared[n.Topic].Compacted
+		sinks[sink], n.Compacted = len(s.Sinks), n.Role == prop.Sink && t.declared[n.Topic].Compacted
 		s.Sinks = append(s.Sinks, plan.Sink{Topic: t.topicOf(g, n), Operator: n.Name, Feeds: feedsOf(g, part, n), Overwrites: run.Overwrites(g, t.code, sink) != ""})
 	}
 	deadLetters := map[string]int{}
@@ -78,7 +80,7 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 	}
 	for _, source := range part.Sources {
 		letters(g.Nodes[source])
-		if g.Nodes[source].Kind == graph.Repartition && g.Nodes[source].SubTopology != id {
+		if g.Nodes[source].Role == prop.Repartition && g.Nodes[source].SubTopology != id {
 			s.Operators = append(s.Operators, t.describe(g, g.Nodes[source], id))
 		}
 	}
@@ -105,7 +107,7 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 
 // feedsOf returns plan.Sink.Feeds for a node that writes a topic.
 func feedsOf(g *graph.Graph, part *graph.SubTopology, sink *graph.Node) (feeds []int) {
-	if sink.Kind != graph.Repartition || !sink.Timed {
+	if sink.Role != prop.Repartition || !sink.Timed {
 		return nil
 	}
 	seen := map[int]bool{}
@@ -123,10 +125,10 @@ func feedsOf(g *graph.Graph, part *graph.SubTopology, sink *graph.Node) (feeds [
 }
 
 func (t *Topology) topicOf(g *graph.Graph, n *graph.Node) plan.Topic {
-	topic := plan.Topic{Name: n.Topic, Internal: n.Kind == graph.Repartition, Partitions: n.Partitions}
+	topic := plan.Topic{Name: n.Topic, Internal: n.Role == prop.Repartition, Partitions: n.Partitions}
 	if code := t.code[n.Origin]; code.Topic != nil {
 		topic.KeyFormat, topic.ValueFormat = code.Topic.Formats(n)
-		if n.Kind != graph.Repartition {
+		if n.Role != prop.Repartition {
 			topic.NewCodec = func(registry *serde.Registry) *plan.Codec { return code.Topic.NewCodec(registry, n.Topic) }
 		}
 	}
@@ -149,15 +151,15 @@ func (t *Topology) topicOf(g *graph.Graph, n *graph.Node) plan.Topic {
 // describe returns the description of an operator in sub-topology id. A repartition is an operator
 // of two sub-topologies: one writes its topic, the other one reads it.
 func (t *Topology) describe(g *graph.Graph, n *graph.Node, id int) plan.Operator {
-	o := plan.Operator{Name: n.Name, Kind: string(n.Kind), Topic: n.Topic, Detail: n.Detail, Windows: n.Windows, TTL: n.TTL, Formerly: n.Formerly, Chain: g.Nodes[n.Chain].Name}
-	o.Lookups, o.Final, o.WaitMS, o.NeedsTransactions = n.Lookups, n.Final, n.Wait.Milliseconds(), n.NeedsTransactions()
+	o := plan.Operator{Name: n.Name, KindLabel: string(n.Kind), Topic: n.Topic, Detail: n.Detail, Windows: n.Windows, TTL: n.TTL, Formerly: n.Formerly, Chain: g.Nodes[n.Chain].Name}
+	o.Properties, o.Lookups, o.WaitMS = n.Properties, n.Lookups, n.Wait.Milliseconds()
 	for _, input := range n.Inputs {
 		o.Inputs = append(o.Inputs, g.Nodes[input].Name)
 	}
 	if n.Store != nil {
-		o.Store = n.Store.Name
+		o.Store, o.StoreSuffix, o.Layout = n.Store.Name, n.StoreSuffix, cmp.Or(n.Layout, string(n.Kind))
 	}
-	if n.Kind == graph.Repartition {
+	if n.Role == prop.Repartition {
 		if o.Detail = "write"; n.Combined {
 			o.Detail = "write partial aggregates"
 		}

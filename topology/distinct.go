@@ -5,7 +5,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/window"
 )
@@ -31,13 +33,14 @@ func (s flow) distinct(name string, within time.Duration, o *options) *operator 
 		t.complain(name, complaint)
 		within = time.Millisecond // the store would report it again
 	}
-	op := s.stateful(name, "distinct", o, []plan.StoredType{run.KeyType("keys", s.key)}, state.Spec{
-		Kind: state.Window, WindowSize: within, Retention: run.Total(within, within), KeyFormat: s.key.Name(), ValueFormat: "seen",
-	})
-	op.node.Ordered = true
-	op.node.Detail, op.node.Windows = fmt.Sprintf("within %v", within), &plan.Windows{Kind: "tumbling", SizeMS: within.Milliseconds()}
-	op.node.Routing = routedBy(run.TableOwner(state.Window), s.key)
-	return op
+	return s.stateful(graph.Node{
+		Name: name, Kind: "distinct", Types: []plan.StoredType{run.KeyType("keys", s.key)}, Routing: routedBy(run.TableOwner(state.Window), s.key),
+		Detail: fmt.Sprintf("within %v", within), Windows: &plan.Windows{Kind: "tumbling", SizeMS: within.Milliseconds()},
+		Properties: prop.Properties{
+			Role: prop.Step, Keys: prop.ByKey, Emits: prop.Records, Order: prop.TimeOrder, State: prop.FromInputs, Past: prop.OwnResults,
+			Holds: prop.HoldsNothing, Time: prop.Watermark, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,
+		},
+	}, o, state.Spec{Kind: state.Window, WindowSize: within, Retention: run.Total(within, within), KeyFormat: s.key.Name(), ValueFormat: "seen"})
 }
 
 // millisecondsComplaint returns what is wrong with a span of event time, or "".

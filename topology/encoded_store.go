@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -19,13 +20,13 @@ type EncodedStore struct {
 
 // NewEncodedStore returns a store of any kind. Its keys must have the layout of that kind.
 func NewEncodedStore(spec state.Spec) *EncodedStore {
-	return &EncodedStore{spec: spec, run: run.EncodedStore{Name: spec.Name}}
+	return &EncodedStore{spec: spec, run: run.EncodedStore{Name: spec.Name}, routing: graph.Routing{Refusal: plan.NoOwner}}
 }
 
 func (s *EncodedStore) declare(t *Topology) int {
 	if _, known := t.stores[s]; !known {
-		n := t.storeNode(s.spec.Name, run.KindStore, &options{inMemory: s.spec.InMemory, permanent: s.spec.Topic}, s.spec)
-		n.Routing, n.Repeatable = s.routing, true
+		n := graph.Node{Name: s.spec.Name, Kind: run.KindStore, Properties: processorStoreProperties, Routing: s.routing}
+		n = t.withStore(n, &options{inMemory: s.spec.InMemory, permanent: s.spec.Topic}, s.spec)
 		t.stores[s] = t.add(n, run.Code{Compile: run.NoRecords})
 	}
 	return t.stores[s]

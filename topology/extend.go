@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -16,10 +17,10 @@ func Extend[K, V, R any](s *Stream[K, V], e extension[K, V, R]) *Stream[K, R] {
 	for _, mistake := range e.Mistakes {
 		in.t.mistake(e.Name, "%v", mistake)
 	}
-	op := in.stateful(e.Name, graph.Rollup, &options{}, nil, state.Spec{KeyFormat: e.Format, ValueFormat: e.Format})
-	op.node.Final, op.node.Detail = true, e.Detail
+	n := graph.Node{Name: e.Name, Kind: e.Kind, Properties: e.Properties, Routing: e.Routing, Detail: e.Detail}
+	op := in.stateful(n, &options{}, state.Spec{KeyFormat: e.Format, ValueFormat: e.Format})
 	id := op.add(func(i *run.Instance, n *graph.Node) any { return e.Compile(i, n) })
 	// The compiler takes the results of an operator by key to be in the partitions of their keys. These have new keys.
-	out := graph.Node{Name: in.t.defaultName(e.Name + ".results"), Kind: "results", Inputs: []int{id}, ChangesKey: true}
-	return &Stream[K, R]{flow{in.t, in.t.add(out, run.Code{Compile: run.Forward[K, R]()}), e.Key, e.Value}}
+	out := in.t.forward(id, "results", pureStep("results", prop.NewKeys, prop.Records), run.Forward[K, R]())
+	return &Stream[K, R]{flow{in.t, out, e.Key, e.Value}}
 }

@@ -2,6 +2,7 @@ package topology
 
 import (
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/join"
@@ -41,12 +42,16 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second
 		Policy: policy, Name: name, A: a.node, B: b.node, Key: a.key.(Serde[K]), Foreign: b.key.(Serde[FK]), Value: b.value.(Serde[B]),
 		ForeignKey: foreignKey, Left: kind == "left-join-foreign", F: f,
 	}
-	rows := graph.Node{Name: name, Kind: kind, Durable: true, ByKey: true, Inputs: []int{a.node}, DeadLetter: policy.DeadLetter,
+	side := prop.Properties{
+		Role: prop.Step, Keys: prop.ByKey, Emits: prop.Records, Order: prop.ArrivalOrder, State: prop.FromInputs, Past: prop.AllPast,
+		Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,
+	}
+	rows := graph.Node{Name: name, Kind: kind, Properties: side, Durable: true, Inputs: []int{a.node}, DeadLetter: policy.DeadLetter,
 		Store: &state.Spec{Name: name, InMemory: o.inMemory, KeyFormat: a.key.Name(), ValueFormat: "foreign-row(" + b.value.Name() + ")"}}
-	subscribers := graph.Node{Name: t.defaultName(name + ".subscribers"), Kind: "subscribers", ByKey: true,
+	subscribers := graph.Node{Name: t.defaultName(name + ".subscribers"), Kind: "subscribers", Properties: side, StoreSuffix: "-subscriptions",
 		Store: &state.Spec{Name: name + "-subscriptions", InMemory: o.inMemory, KeyFormat: "foreign-key(" + b.key.Name() + "," + a.key.Name() + ")", ValueFormat: "none"}}
-	requests := graph.Node{Name: name + "-subscriptions", Kind: graph.GroupBy, Durable: true, ChangesKey: true, DeadLetter: policy.DeadLetter}
-	answers := graph.Node{Name: name + "-responses", Kind: graph.GroupBy, Durable: true, ChangesKey: true, DeadLetter: policy.DeadLetter}
+	requests := graph.Node{Name: name + "-subscriptions", Kind: graph.GroupBy, Properties: grouping, Durable: true, DeadLetter: policy.DeadLetter}
+	answers := graph.Node{Name: name + "-responses", Kind: graph.GroupBy, Properties: grouping, Durable: true, DeadLetter: policy.DeadLetter}
 	foreignKeys := run.KeyType("foreign keys", b.key)
 	rows.Types, requests.Types = append(storedTypes(a.key, b.value), foreignKeys), []plan.StoredType{run.KeyType("keys", a.key), foreignKeys}
 	answers.Types, subscribers.Types = rows.Types, requests.Types
@@ -63,7 +68,7 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second
 	a.also(b, &subscribers)
 	answers.Inputs = []int{t.add(subscribers, run.Code{Compile: spec.Subscribers})}
 	answered := t.add(answers, spec.Responses())
-	spec.Node = t.add(graph.Node{Name: t.defaultName(name + ".result"), Kind: "join-foreign-result", ByKey: true,
+	spec.Node = t.add(graph.Node{Name: t.defaultName(name + ".result"), Kind: "join-foreign-result", Properties: prop.Pure(prop.Step, prop.ByKey, prop.Rows),
 		Inputs: []int{answered, a.node, left}, Lookups: 2}, run.Code{Compile: spec.Result})
 	return &Table[K, R]{table{out: results[K, R](a, spec.Node)}}
 }

@@ -3,6 +3,7 @@ package topology
 import (
 	"reflect"
 
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -11,9 +12,12 @@ import (
 // of a key are in the same partition. Operators that work by key, such as joins and tables, need it behind an operator that
 // has changed the keys. [Stream.GroupBy] includes it.
 func (s *Stream[K, V]) Repartition[_ onUse](name string, opts ...RepartitionOption) *Stream[K, V] {
-	op, out := s.out.regroup(graph.Node{Name: name, Kind: graph.Repartition, Topic: name}, collect(opts))
+	op, out := s.out.regroup(graph.Node{Name: name, Kind: graph.Repartition, Properties: graph.Repartitions, Topic: name}, collect(opts))
 	return &Stream[K, V]{addRegroup[K, V](op, out, nil)}
 }
+
+// grouping has the properties of an operator that sets the keys for the operators behind it.
+var grouping = prop.Pure(prop.Grouping, prop.NewKeys, prop.Records)
 
 // regroup returns an operator that writes records to an internal topic, or behind which the compiler inserts such an operator.
 // s has the node that it reads, and the default serdes of the topic. The returned flow has the chosen ones.
@@ -47,7 +51,7 @@ type Grouped[K, V any] struct{ out flow }
 //	byPage := views.GroupBy("by-page", View.Page)
 func (s *Stream[K, V]) GroupBy[K2 any](name string, f func(V) K2, opts ...RepartitionOption) *Grouped[K2, V] {
 	s.out.t.needs(f != nil, name, graph.GroupBy)
-	op, out := results[K2, V](s.out, s.out.node).regroup(graph.Node{Name: name, Kind: graph.GroupBy, ChangesKey: true, KeepsValues: true}, collect(opts))
+	op, out := results[K2, V](s.out, s.out.node).regroup(graph.Node{Name: name, Kind: graph.GroupBy, Properties: grouping, KeepsValues: true}, collect(opts))
 	return &Grouped[K2, V]{addRegroup[K2, V](op, out, run.GroupBy(inputOf[K, V](s.out, op.policy), f))}
 }
 
@@ -59,8 +63,8 @@ func (s *Stream[K, V]) GroupByKey[_ onUse]() *Grouped[K, V] {
 
 //go:noinline
 func groupByKey[K, V any](s flow) flow {
-	node := graph.Node{Name: s.t.defaultName(s.name() + "." + string(graph.GroupByKey)), Kind: graph.GroupByKey, KeepsValues: true, Inputs: []int{s.node}}
-	return s.at(s.t.add(node, run.Code{Compile: run.GroupByKey(inputOf[K, V](s, run.Policy{}))}))
+	n := keepingValues(pureStep(graph.GroupByKey, prop.SameKeys, prop.Records))
+	return s.at(s.t.forward(s.node, string(n.Kind), n, run.GroupByKey(inputOf[K, V](s, run.Policy{}))))
 }
 
 // WindowedGroup is a stream whose records are grouped by their keys and by windows of event time, ready to be aggregated.
@@ -93,5 +97,5 @@ func (g *WindowedGroup[K, V]) Late() *Stream[K, V] {
 		g.out.t.mistake(g.out.name(), "Late is called before the group is aggregated: call Count, Reduce or Aggregate first")
 		return &Stream[K, V]{g.out}
 	}
-	return &Stream[K, V]{sideOutput[K, V](g.out, g.aggregations[0], graph.Late)}
+	return &Stream[K, V]{sideOutput[K, V](g.out, g.aggregations[0], graph.Late, prop.LateOutput)}
 }

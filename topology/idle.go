@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -46,4 +47,6 @@ func (t *Topology) upstream(node int) []*graph.Node {
 func closesWhenIdle(n *graph.Node) bool { return n.Windows != nil && n.Windows.IdleMS > 0 }
 
 // releasesByTheClock reports whether the clock alone can make a node emit records with old timestamps.
-func releasesByTheClock(n *graph.Node) bool { return closesWhenIdle(n) || n.Kind == graph.WaitingJoin }
+func releasesByTheClock(n *graph.Node) bool {
+	return n.Clock == prop.ClockWhenIdle && n.Holds != prop.HoldsNothing
+}

@@ -1,7 +1,7 @@
 package topology
 
 import (
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -132,7 +132,14 @@ func (op *operator) add(compile run.Compile) int { return op.addCode(run.Code{Co
 //go:noinline
 func (op *operator) addCode(code run.Code) int { return op.t.add(op.node, code) }
 
-// stateless returns an operator without a store that reads s. n has its kind.
+// pureStep declares an operator whose results depend only on the current record, see [prop.Pure].
+//
+//go:noinline
+func pureStep(kind graph.Kind, keys prop.Keys, emits prop.Emits) graph.Node {
+	return graph.Node{Kind: kind, Properties: prop.Pure(prop.Step, keys, emits)}
+}
+
+// stateless returns an operator without a store that reads s. n has its kind and properties.
 func (s flow) stateless(n graph.Node, given bool, opts []Option) *operator {
 	o := collect(opts)
 	n.Name = o.nameOr(s.t, s.name()+"."+string(n.Kind))
@@ -142,31 +149,33 @@ func (s flow) stateless(n graph.Node, given bool, opts []Option) *operator {
 	return &operator{s.t, n, policy}
 }
 
-// stateful returns an operator that reads s and has a store of the same name, with the given types in it.
-func (s flow) stateful(name string, kind graph.Kind, o *options, types []plan.StoredType, store state.Spec) *operator {
-	policy := s.t.policyOf(name, o)
-	n := s.t.storeNode(name, kind, o, store)
-	n.ByKey, n.Inputs, n.DeadLetter, n.Types = true, []int{s.node}, policy.DeadLetter, types
-	return &operator{s.t, n, policy}
+// stateful returns an operator that reads s and has a store. n has its name, kind and properties, and describes its rows.
+func (s flow) stateful(n graph.Node, o *options, store state.Spec) *operator {
+	policy := s.t.policyOf(n.Name, o)
+	n.Inputs, n.DeadLetter = []int{s.node}, policy.DeadLetter
+	return &operator{s.t, s.t.withStore(n, o, store), policy}
 }
 
-// storeNode returns a node with a store of the same name.
-func (t *Topology) storeNode(name string, kind graph.Kind, o *options, store state.Spec) graph.Node {
-	store.Name, store.InMemory, store.Topic = name, o.inMemory, o.permanent
-	n := graph.Node{Name: name, Kind: kind, Durable: true, Store: &store}
+// withStore returns a node with a store of the same name.
+func (t *Topology) withStore(n graph.Node, o *options, store state.Spec) graph.Node {
+	store.Name, store.InMemory, store.Topic = n.Name, o.inMemory, o.permanent
+	n.Durable, n.Store = true, &store
+	if store.Kind != state.KeyValue { // it has more than the current value of each key
+		n.Needs = prop.Transactions
+	}
 	t.setFormerName(&n, o)
 	t.setTTL(&n, o)
 	return n
 }
 
-// forward adds an operator that passes on records of a node, and returns its own node. It is named after that node and
-// suffix. lookups is 1 if the node sends it other records than its results.
-func (t *Topology) forward(node int, suffix string, kind graph.Kind, lookups int, compile run.Compile) int {
-	name := t.defaultName(t.graph.Nodes[node].Name + "." + suffix)
-	return t.add(graph.Node{Name: name, Kind: kind, Inputs: []int{node}, Lookups: lookups}, run.Code{Compile: compile})
+// forward adds an operator that passes on records of a node, and returns its own node. It is named after that node and suffix.
+func (t *Topology) forward(node int, suffix string, n graph.Node, compile run.Compile) int {
+	n.Name, n.Inputs = t.defaultName(t.graph.Nodes[node].Name+"."+suffix), []int{node}
+	return t.add(n, run.Code{Compile: compile})
 }
 
 // sideOutput returns the records that a node sends besides its results. They have the serdes of s if they have its types.
-func sideOutput[K, V any](s flow, node int, kind graph.Kind) flow {
-	return results[K, V](s, s.t.forward(node, string(kind), kind, 1, run.Forward[K, V]()))
+func sideOutput[K, V any](s flow, node int, kind graph.Kind, role prop.Role) flow {
+	n := graph.Node{Kind: kind, Properties: prop.Pure(role, prop.SameKeys, prop.Records), Lookups: 1}
+	return results[K, V](s, s.t.forward(node, string(kind), n, run.Forward[K, V]()))
 }

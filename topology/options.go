@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -257,7 +258,7 @@ func (t *Topology) formerly(n *graph.Node, name string) {
 	if n.Store != nil {
 		n.Store.Name = n.DurableName()
 	}
-	if n.Kind == graph.Repartition {
+	if n.Role == prop.Repartition {
 		n.Topic = n.DurableName()
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -48,7 +49,7 @@ type Processed struct {
 // Process runs a processor for each record of a stream. Records stay in their partitions. If an
 // operator before it changed the keys and the stores are by key, use [Stream.Repartition] first.
 func (s *Stream[K, V]) Process[_ onUse](p Processor[K, V], opts ...Option) *Processed {
-	return process(s.out, nil, graph.Node{Kind: "process"}, p, opts, oneInput)
+	return process(s.out, nil, pureStep("process", prop.SameKeys, prop.Records), p, opts, oneInput)
 }
 
 // ProcessValues runs a processor that keeps the keys, so no repartition is needed behind it.
@@ -62,12 +63,13 @@ func (s *Stream[K, V]) ProcessValues[V2 any](p ValuesProcessor[K, V, V2], opts .
 			})
 		}
 	}
-	return process(s.out, nil, graph.Node{Kind: "process-values"}, full, opts, oneInput).Output(values)
+	return process(s.out, nil, pureStep("process-values", prop.SameKeys, prop.Records), full, opts, oneInput).Output(values)
 }
 
 func oneInput[K, V any](spec run.Processor[ProcessorContext, K, V]) run.Compile { return spec.Compile }
 
-// process adds a processor that reads s, and second unless that is nil. n has its kind.
+// process adds a processor that reads s, and second unless that is nil. n has its kind, and the properties that it has without
+// stores and punctuations.
 //
 //go:noinline
 func process[K, V any](s flow, second *flow, n graph.Node, p Processor[K, V], opts []Option, compile func(run.Processor[ProcessorContext, K, V]) run.Compile) *Processed {
@@ -92,18 +94,26 @@ func (s flow) processor(second *flow, n graph.Node, given bool, stores []Process
 	for _, store := range stores {
 		if store != nil {
 			parts.Stores, parts.StoreNodes = append(parts.Stores, store.runtime()), append(parts.StoreNodes, store.declare(s.t))
-			// Whether a record cancels a timer in time depends on the order of the records.
-			if timers, ok := store.(interface{ inEventTime() bool }); ok && timers.inEventTime() {
-				n.Fires = true
-			}
+		}
+	}
+	for _, id := range parts.StoreNodes {
+		n.State = prop.FromInputs
+		if store := s.t.graph.Nodes[id]; store.HasTimers() {
+			addTimers(&n, store.Clock == prop.WallTimers)
 		}
 	}
 	var timers []string
 	for _, timer := range punctuations {
 		parts.Timers, timers = append(parts.Timers, timer.timer), append(timers, timer.String())
-		n.Fires = n.Fires || !timer.timer.Wall
+		addTimers(&n, timer.timer.Wall)
 	}
-	n.Ordered, n.Detail, n.Lookups = n.Ordered || n.Fires, strings.Join(timers, ", "), len(parts.StoreNodes)
+	if n.State == prop.FromInputs || n.HasTimers() {
+		n.Past = prop.AllPast
+		if n.Order == prop.AnyOrder {
+			n.Order = prop.ArrivalOrder
+		}
+	}
+	n.Detail, n.Lookups = strings.Join(timers, ", "), len(parts.StoreNodes)
 	op := s.stateless(n, given, opts)
 	if second != nil {
 		s.also(*second, &op.node)
@@ -116,12 +126,14 @@ func (s flow) processor(second *flow, n graph.Node, given bool, stores []Process
 func (p *Processed) addOutputs(allKeepKeys bool) {
 	t := p.out.t
 	for _, output := range p.outputs {
-		if output != nil {
-			p.nodes = append(p.nodes, t.add(graph.Node{
-				Name: t.defaultName(p.out.name() + "." + output.outputName()), Kind: "output", Inputs: []int{p.out.node},
-				ChangesKey: !allKeepKeys && !output.keepsKeys(),
-			}, run.Code{Compile: output.forward()}))
+		if output == nil {
+			continue
 		}
+		n := graph.Node{Kind: "output", Properties: prop.Pure(prop.SideOutput, prop.NewKeys, prop.Records)}
+		if allKeepKeys || output.keepsKeys() {
+			n.Keys = prop.SameKeys
+		}
+		p.nodes = append(p.nodes, t.forward(p.out.node, output.outputName(), n, output.forward()))
 	}
 }
 

@@ -1,7 +1,7 @@
 package topology
 
 import (
-	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -20,7 +20,8 @@ type PairProcessor[K, A, B any] struct {
 // reach the same task, which reads its topics in the order of their event times. The topics of both
 // streams must have the same number of partitions, which the app checks at its start.
 func (s *Stream[K, V]) ProcessPair[B any](other *Stream[K, B], p PairProcessor[K, V, B], opts ...Option) *Processed {
-	n := graph.Node{Kind: "process-pair", ByKey: true, Ordered: true}
+	n := pureStep("process-pair", prop.ByKey, prop.Records)
+	n.Order = prop.TimeOrder
 	first := Processor[K, V]{Process: p.First, Stores: p.Stores, Outputs: p.Outputs, Punctuations: p.Punctuations}
 	processed := process(s.out, &other.out, n, first, opts, func(spec run.Processor[ProcessorContext, K, V]) run.Compile {
 		return run.ProcessPair(spec, inputOf[K, B](other.out, spec.Policy), innerProcess(p.Second))

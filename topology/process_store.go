@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -36,9 +37,15 @@ func (d *processorStore[K, V]) declareStore(t *Topology, s ProcessorStore) int {
 	}
 	n := t.processorStoreNode(spec.Name, kind, &d.options, spec, d.key, d.value)
 	t.setHistory(&n)
-	n.Routing, n.Repeatable = processorRouting(d.options.sameKeys, run.TableOwner(spec.Kind), d.key), true
+	n.Routing = processorRouting(d.options.sameKeys, run.TableOwner(spec.Kind), d.key)
 	t.stores[s] = t.add(n, run.Code{Compile: run.NoRecords, Rows: plan.NewRowFormat(d.key, d.value)}) // its processors open it
 	return t.stores[s]
+}
+
+// processorStoreProperties are those of a store that processors use.
+var processorStoreProperties = prop.Properties{
+	Role: prop.Store, Keys: prop.SameKeys, Emits: prop.Records, Order: prop.AnyOrder, State: prop.FromProcessors, Past: prop.AllPast,
+	Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.AnyGuarantee,
 }
 
 // processorStoreNode returns the node of a store that processors use.
@@ -52,9 +59,7 @@ func (t *Topology) processorStoreNode(name string, kind graph.Kind, o *options, 
 	t.checkSerde(name, key)
 	t.checkSerde(name, value)
 	t.checkMigrations(name, o, value)
-	n := t.storeNode(name, kind, o, store)
-	n.Types = storedTypes(key, value)
-	return n
+	return t.withStore(graph.Node{Name: name, Kind: kind, Properties: processorStoreProperties, Types: storedTypes(key, value)}, o, store)
 }
 
 // KeyValueStore is a store of a [Processor], ordered by the bytes of the keys. Each task has its

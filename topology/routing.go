@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -25,9 +26,6 @@ func (t *Topology) routings(g *graph.Graph, part *graph.SubTopology) map[string]
 	all := map[string]plan.Routing{}
 	for _, id := range part.Stores {
 		n := g.Nodes[id]
-		if n.Routing.Owner == nil && n.Routing.Refusal == "" {
-			continue
-		}
 		all[n.Store.Name] = t.routing(g, n, n.Routing.Owner)
 		if index := n.IndexStore(); index != nil && n.TTL.MS != 0 {
 			all[index.Name] = t.routing(g, n, run.IndexOwner)
@@ -44,7 +42,7 @@ func (t *Topology) routing(g *graph.Graph, n *graph.Node, owner plan.RowOwner) p
 		return plan.Routing{Refusal: n.Routing.Refusal}
 	}
 	users := []int{n.ID}
-	if len(n.Inputs) == 0 { // the store of processors
+	if n.State == prop.FromProcessors {
 		users = g.Readers(n.ID)
 	}
 	const repartition = "only an operator behind a Repartition by its keys can be rescaled"
@@ -53,7 +51,7 @@ func (t *Topology) routing(g *graph.Graph, n *graph.Node, owner plan.RowOwner) p
 		for _, input := range g.Nodes[user].Flows() {
 			if by := g.Nodes[input].KeyChangedBy; by != graph.None {
 				why := fmt.Sprintf("operator %q changes the keys before it, so its rows are not in the partitions of their keys", g.Nodes[by].Name)
-				if n.Kind == run.KindAsync || n.Kind == run.KindDelay {
+				if n.State == prop.Queue {
 					return plan.Routing{Refusal: why + ": rescale when no record waits in it, for example after --drain", IfWaiting: true}
 				}
 				return plan.Routing{Refusal: why + ": " + repartition}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/pass"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -37,7 +38,7 @@ func (t *Topology) declareSchemas(operator, topic string, key, value run.Format,
 func (t *Topology) checkRecoded(g *graph.Graph) (problems []pass.Problem) {
 	for _, id := range g.Order() {
 		n := g.Nodes[id]
-		if n.Kind != graph.Repartition || g.Nodes[n.Origin].Kind != graph.Source {
+		if n.Role != prop.Repartition || g.Nodes[n.Origin].Role != prop.Source {
 			continue
 		}
 		for _, s := range t.code[n.Origin].Topic.Recoded {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/serde"
@@ -54,7 +55,8 @@ func (t *Topology) source(name, topic string, o *options) *operator {
 	}
 	policy := t.policyOf(name, o)
 	n := graph.Node{
-		Name: name, Kind: graph.Source, Topic: topic, Partitioner: string(o.partitioner), Latest: o.latest, DeadLetter: policy.DeadLetter,
+		Name: name, Kind: graph.Source, Properties: prop.Pure(prop.Source, prop.SameKeys, prop.Records),
+		Topic: topic, Partitioner: string(o.partitioner), Latest: o.latest, DeadLetter: policy.DeadLetter,
 		IdleTimeout: o.idleTimeout, Guards: t.guardsOf(name, o), LoadFirst: o.loadFirst,
 	}
 	if t.complain(name, o.ahead.complaint()); o.ahead != nil {

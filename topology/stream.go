@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -27,28 +28,44 @@ func (s flow) sink(topic string, opts []Option) *operator {
 	o := collect(opts)
 	name := o.nameOr(s.t, s.name()+".to."+topic)
 	policy := s.t.policyOf(name, o)
-	return &operator{s.t, graph.Node{Name: name, Kind: graph.Sink, Topic: topic, Inputs: []int{s.node}, DeadLetter: policy.DeadLetter}, policy}
+	n := graph.Node{Name: name, Kind: graph.Sink, Properties: prop.Pure(prop.Sink, prop.SameKeys, prop.OneEach), Topic: topic}
+	n.Inputs, n.DeadLetter = []int{s.node}, policy.DeadLetter
+	return &operator{s.t, n, policy}
+}
+
+var (
+	filterNode = pureStep("filter", prop.SameKeys, prop.Subset)
+	peekNode   = graph.Node{Kind: graph.Peek, Properties: prop.Properties{
+		Role: prop.Step, Keys: prop.SameKeys, Emits: prop.OneEach, Order: prop.AnyOrder, State: prop.Stateless, Past: prop.NoPast,
+		Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.ForEffects, Needs: prop.AnyGuarantee,
+	}}
+)
+
+// keepingValues returns a node with graph.Node.KeepsValues.
+func keepingValues(n graph.Node) graph.Node {
+	n.KeepsValues = true
+	return n
 }
 
 // Filter keeps the records whose value f accepts.
 func (s *Stream[K, V]) Filter(f func(V) bool, opts ...Option) *Stream[K, V] {
-	return s.filter(graph.Node{Kind: "filter", KeepsValues: true}, f != nil, func(r *Record[K, V]) (bool, error) { return f(r.Value), nil }, opts)
+	return s.filter(keepingValues(filterNode), f != nil, func(r *Record[K, V]) (bool, error) { return f(r.Value), nil }, opts)
 }
 
 // FilterRecord is [Stream.Filter] for a function of the record that can fail.
 func (s *Stream[K, V]) FilterRecord(f func(*Record[K, V]) (bool, error), opts ...Option) *Stream[K, V] {
-	return s.filter(graph.Node{Kind: "filter"}, f != nil, f, opts)
+	return s.filter(filterNode, f != nil, f, opts)
 }
 
 // Peek calls f for every value and passes the record on unchanged. After a failure, a record can be processed
 // again, so f can see a value several times.
 func (s *Stream[K, V]) Peek(f func(V), opts ...Option) *Stream[K, V] {
-	return s.filter(graph.Node{Kind: graph.Peek}, f != nil, func(r *Record[K, V]) (bool, error) { f(r.Value); return true, nil }, opts)
+	return s.filter(peekNode, f != nil, func(r *Record[K, V]) (bool, error) { f(r.Value); return true, nil }, opts)
 }
 
 // PeekRecord is [Stream.Peek] for a function of the record that can fail.
 func (s *Stream[K, V]) PeekRecord(f func(*Record[K, V]) error, opts ...Option) *Stream[K, V] {
-	return s.filter(graph.Node{Kind: graph.Peek}, f != nil, func(r *Record[K, V]) (bool, error) { return true, f(r) }, opts)
+	return s.filter(peekNode, f != nil, func(r *Record[K, V]) (bool, error) { return true, f(r) }, opts)
 }
 
 //go:noinline
@@ -64,7 +81,8 @@ func (s *Stream[K, V]) filter(n graph.Node, given bool, f func(*Record[K, V]) (b
 //
 // The task then waits for its slowest input, see docs/concepts/time.md. Joins and other ordered operators do that by themselves.
 func (s *Stream[K, V]) InOrder() *Stream[K, V] {
-	op := s.out.stateless(graph.Node{Kind: "in-order", Ordered: true, KeepsValues: true}, true, nil)
+	op := s.out.stateless(keepingValues(pureStep("in-order", prop.SameKeys, prop.Records)), true, nil)
+	op.node.Order = prop.TimeOrder
 	return &Stream[K, V]{s.out.at(op.add(run.Forward[K, V]()))}
 }
 
@@ -79,7 +97,9 @@ func (s *Stream[K, V]) Merge(others ...*Stream[K, V]) *Stream[K, V] {
 }
 
 func (s flow) merge() *operator {
-	return &operator{t: s.t, node: graph.Node{Name: s.t.defaultName(s.name() + ".merge"), Kind: "merge", KeepsValues: true, Inputs: []int{s.node}}}
+	n := keepingValues(pureStep("merge", prop.SameKeys, prop.Records))
+	n.Name, n.Inputs = s.t.defaultName(s.name()+".merge"), []int{s.node}
+	return &operator{t: s.t, node: n}
 }
 
 // Branch splits the stream. A record goes to the stream of the first predicate that accepts its value,
@@ -89,13 +109,12 @@ func (s flow) merge() *operator {
 //	cards, transfers, others := branches[0], branches[1], branches[2]
 func (s *Stream[K, V]) Branch(predicates ...func(V) bool) []*Stream[K, V] {
 	given := !slices.ContainsFunc(predicates, func(p func(V) bool) bool { return p == nil })
-	op := s.out.stateless(graph.Node{Kind: "split", KeepsValues: true}, given, nil)
+	op := s.out.stateless(keepingValues(pureStep(graph.Split, prop.SameKeys, prop.Records)), given, nil)
 	id := op.add(run.Split(inputOf[K, V](s.out, op.policy), predicates))
 	branches := make([]*Stream[K, V], len(predicates)+1)
 	for j := range branches {
-		branch := s.out.t.forward(id, strconv.Itoa(j), "branch", 0, run.Forward[K, V]())
-		s.out.t.graph.Nodes[branch].KeepsValues = true
-		branches[j] = &Stream[K, V]{s.out.at(branch)}
+		branch := graph.Node{Kind: "branch", Properties: prop.Pure(prop.SideOutput, prop.SameKeys, prop.Records), KeepsValues: true}
+		branches[j] = &Stream[K, V]{s.out.at(s.out.t.forward(id, strconv.Itoa(j), branch, run.Forward[K, V]()))}
 	}
 	return branches
 }

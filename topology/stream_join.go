@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/join"
@@ -100,15 +101,22 @@ func joinStreams[K, A, B, R any](name string, kind graph.Kind, a, b flow, within
 	spec.Before, spec.After, spec.Grace = within.before.Milliseconds(), within.after.Milliseconds(), within.grace.Milliseconds()
 	bucket := time.Duration(spec.Bucket()) * time.Millisecond
 	types := append(a.types(), run.ValueTypes("values of the second stream", b.value)...)
-	op := a.stateful(name, kind, o, types, state.Spec{
+	holds := prop.HoldsWindows // the records without a partner
+	if spec.OnlyA == nil {
+		holds = prop.HoldsNothing
+	}
+	op := a.stateful(graph.Node{
+		Name: name, Kind: kind, Types: types, Routing: routedBy(run.TableOwner(state.Window), a.key), Detail: within.String(),
+		Windows: &plan.Windows{Kind: plan.JoinWindows, BeforeMS: spec.Before, AfterMS: spec.After, GraceMS: spec.Grace, OnClose: spec.OnlyA != nil},
+		Properties: prop.Properties{
+			Role: prop.Step, Keys: prop.ByKey, Emits: prop.Records, Order: prop.TimeOrder, State: prop.FromInputs, Past: prop.InWindows,
+			Holds: holds, Time: prop.Watermark, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,
+		},
+	}, o, state.Spec{
 		Kind: state.Window, WindowSize: bucket, Retention: run.Total(bucket, max(within.before, 0), max(within.after, 0), within.grace),
 		KeyFormat: a.key.Name(), ValueFormat: "joined(" + a.value.Name() + "," + b.value.Name() + ")",
 	})
 	spec.Policy, spec.Key, spec.A, spec.B = op.policy, a.key.(Serde[K]), a.value.(Serde[A]), b.value.(Serde[B])
-	n := &op.node
-	n.Ordered, n.Final, n.Detail = true, kind != "join-streams", within.String()
-	n.Windows = &plan.Windows{Kind: "join", BeforeMS: spec.Before, AfterMS: spec.After, GraceMS: spec.Grace, OnClose: n.Final}
-	n.Routing = routedBy(run.TableOwner(state.Window), a.key)
-	a.also(b, n)
+	a.also(b, &op.node)
 	return &Stream[K, R]{results[K, R](a, op.add(spec.Compile))}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/window"
@@ -112,9 +113,12 @@ func (t table) suppress(name string, rule Suppression, o *options) (*operator, f
 	if t.versioned {
 		s.t.mistake(name, "%q is versioned and cannot be suppressed: make a ToTable of its stream, and suppress that", s.name())
 	}
-	op := s.stateful(name, graph.Suppress, o, s.types(), state.Spec{KeyFormat: s.key.Name(), ValueFormat: "suppressed(" + s.value.Name() + ")"})
-	op.node.ByKey, op.node.Detail = false, rule.String()
-	op.node.Wait = rule.limit
-	op.node.Routing = routedBy(window.SuppressionOwner, s.key)
+	op := s.stateful(graph.Node{
+		Name: name, Kind: graph.Suppress, Types: s.types(), Routing: routedBy(window.SuppressionOwner, s.key), Detail: rule.String(), Wait: rule.limit,
+		Properties: prop.Properties{
+			Role: prop.Step, Keys: prop.SameKeys, Emits: prop.Rows, Order: prop.AnyOrder, State: prop.FromInputs, Past: prop.NoPast,
+			Holds: prop.HoldsUpdates, Time: prop.Watermark, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,
+		},
+	}, o, state.Spec{KeyFormat: s.key.Name(), ValueFormat: "suppressed(" + s.value.Name() + ")"})
 	return op, s
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -41,7 +42,7 @@ func (t *Table[K, V]) To(topic Topic[K, V], opts ...Option) { t.Stream().To(topi
 
 //go:noinline
 func updatesOf[K, V any](t table) flow {
-	return t.out.at(t.out.t.forward(t.out.node, "stream", "stream", 0, run.Forward[K, V]()))
+	return t.out.at(t.out.t.forward(t.out.node, "stream", pureStep("stream", prop.SameKeys, prop.Updates), run.Forward[K, V]()))
 }
 
 // ToTable keeps the latest value of each key of a stream. A null value removes the key. name is the
@@ -82,10 +83,14 @@ func tableOf[K, V any](s flow, name string, kind graph.Kind, store state.Spec, c
 func (s flow) toTable(name string, kind graph.Kind, store state.Spec, o *options) (*operator, flow) {
 	s = s.stored(name, o)
 	store.KeyFormat, store.ValueFormat = s.key.Name(), s.value.Name()
-	op := s.stateful(name, kind, o, s.types(), store)
-	op.node.Ordered, op.node.Repeatable = true, true
+	op := s.stateful(graph.Node{
+		Name: name, Kind: kind, Types: s.types(), Layout: valueRows, Routing: routedBy(run.TableOwner(store.Kind), s.key),
+		Properties: prop.Properties{
+			Role: prop.Step, Keys: prop.ByKey, Emits: prop.Rows, Order: prop.TimeOrder, State: prop.FromInputs, Past: prop.LatestRow,
+			Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.AnyGuarantee,
+		},
+	}, o, store)
 	s.t.setHistory(&op.node)
-	op.node.Routing = routedBy(run.TableOwner(store.Kind), s.key)
 	return op, s
 }
 
@@ -93,7 +98,7 @@ func (s flow) toTable(name string, kind graph.Kind, store state.Spec, o *options
 func (t *Topology) setHistory(n *graph.Node) {
 	if n.Store.Kind == state.Versioned {
 		t.complain(n.Name, millisecondsComplaint("history", n.Store.Retention))
-		n.Detail = fmt.Sprintf("history %v", n.Store.Retention)
+		n.Layout, n.Detail = "", fmt.Sprintf("history %v", n.Store.Retention)
 	}
 }
 
@@ -116,7 +121,7 @@ func (t *Table[K, V]) MapRows[V2 any](f func(K, V) (value V2, keep bool), opts .
 
 //go:noinline
 func transformTable[K, V, V2 any](from table, kind graph.Kind, given bool, f func(K, V) (V2, bool), opts []Option) table {
-	op, to := from.out.stateless(graph.Node{Kind: kind}, given, opts), from
+	op, to := from.out.stateless(pureStep(kind, prop.SameKeys, prop.MappedRows), given, opts), from
 	to.out = results[K, V2](from.out, op.add(run.TransformTable(inputOf[K, V](from.out, op.policy), from.out.node, f)))
 	to.hasStore, to.computed = false, func() (Rows[K, V2], error) {
 		rows, err := rowsOf[K, V](from)

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -37,14 +38,18 @@ func (t *WindowedTable[K, V]) GroupBy[K2, V2 any](name string, f func(WindowedKe
 func groupTable[K, V, K2, V2 any](s flow, name string, f func(K, V) (K2, V2), o *options) *GroupedTable[K2, V2] {
 	s.t.needs(f != nil, name, "group-table")
 	s.t.checkSerde(name, s.key)
-	op, out := results[K2, V2](s, s.node).regroup(graph.Node{Name: name, Kind: graph.GroupBy, ChangesKey: true}, o)
+	op, out := results[K2, V2](s, s.node).regroup(graph.Node{Name: name, Kind: graph.GroupBy, Properties: grouping}, o)
 	value := out.value.(Serde[V2])
 	spec := run.TableGrouping[K, V, K2, V2]{Input: inputOf[K, V](s, op.policy), F: f, NewKey: out.key.(Serde[K2]), NewValue: value}
-	rows := s.t.storeNode(name, "group-table", o, state.Spec{KeyFormat: s.key.Name(), ValueFormat: spec.Format()})
-	rows.Name, rows.Durable, rows.ByKey, rows.ChangesKey = s.t.defaultName(name+".rows"), false, true, true
-	rows.Inputs, rows.DeadLetter = []int{s.node}, op.policy.DeadLetter
-	rows.Types = append(storedTypes(s.key, value), run.KeyType("groups", out.key))
-	rows.Routing = routedBy(run.TableOwner(state.KeyValue), s.key)
+	rows := s.t.withStore(graph.Node{
+		Name: name, Kind: "group-table", Inputs: []int{s.node}, DeadLetter: op.policy.DeadLetter,
+		Types: append(storedTypes(s.key, value), run.KeyType("groups", out.key)), Routing: routedBy(run.TableOwner(state.KeyValue), s.key),
+		Properties: prop.Properties{
+			Role: prop.Step, Keys: prop.ByKeyNewKeys, Emits: prop.Records, Order: prop.ArrivalOrder, State: prop.FromInputs, Past: prop.AllPast,
+			Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,
+		},
+	}, o, state.Spec{KeyFormat: s.key.Name(), ValueFormat: spec.Format()})
+	rows.Name, rows.Durable = s.t.defaultName(name+".rows"), false
 	op.node.Inputs = []int{s.t.add(rows, run.Code{Compile: spec.Compile})}
 	out.value = run.ChangeSerde[V2]{Value: value}
 	return &GroupedTable[K2, V2]{addRegroup[K2, run.Change[V2]](op, out, run.Forward[K2, run.Change[V2]]()), value}

@@ -2,6 +2,7 @@ package topology
 
 import (
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/join"
 	"github.com/leatlog/leat/topology/serde"
@@ -26,7 +27,8 @@ func (s *Stream[K, V]) LeftJoinTable[T, R any](table *Table[K, T], f func(value 
 }
 
 func (s *Stream[K, V]) joinTable[T, R any](table *Table[K, T], kind graph.Kind, given bool, f func(V, T, bool) R, opts []Option) *Stream[K, R] {
-	op := s.out.stateless(graph.Node{Kind: kind, ByKey: true, Ordered: true}, given, opts)
+	op := s.out.stateless(pureStep(kind, prop.ByKey, prop.Records), given, opts)
+	op.node.Order = prop.TimeOrder // it finds the row of its time
 	if s.out.joins(table.table, &op.node) {
 		op.node.Lookups = 1
 	}
@@ -67,7 +69,7 @@ func (t *Table[K, V]) OuterJoin[B, R any](other *Table[K, B], f func(v V, hasV b
 
 func (t *Table[K, V]) join[B, R any](other *Table[K, B], kind graph.Kind, given bool, f func(V, bool, B, bool) R, opts []Option) *Table[K, R] {
 	s := t.table.out
-	op := s.stateless(graph.Node{Kind: kind, ByKey: true}, given, opts)
+	op := s.stateless(pureStep(kind, prop.ByKey, prop.Rows), given, opts)
 	t.table.mustBeJoinable(s.t, op.node.Name)
 	s.joins(other.table, &op.node)
 	spec := join.TableJoin[K, V, B, R]{A: s.node, B: other.table.out.node, NeedA: kind != "outer-join-tables", NeedB: kind == "join-tables", F: f}
@@ -114,7 +116,8 @@ func (s *Stream[K, V]) LeftJoinGlobal[G, T, R any](table *GlobalTable[G, T], key
 
 func (s *Stream[K, V]) joinGlobal[G, T, R any](table *GlobalTable[G, T], kind graph.Kind, key func(V) G, given bool, f func(V, T, bool) R, opts []Option) *Stream[K, R] {
 	topic := table.topic
-	op := s.out.stateless(graph.Node{Kind: kind, Detail: "global table of " + topic.Name}, given && key != nil, opts)
+	op := s.out.stateless(pureStep(kind, prop.SameKeys, prop.Records), given && key != nil, opts)
+	op.node.Calls, op.node.Detail = prop.GlobalLookup, "global table of "+topic.Name
 	if table.t != s.out.t {
 		s.out.t.mistake(op.node.Name, "it joins with a global table of another topology: declare both in one")
 	}

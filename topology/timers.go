@@ -3,7 +3,9 @@ package topology
 import (
 	"time"
 
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -62,8 +64,6 @@ func (t *Timers[K, V]) When(c *ProcessorContext, key K) (at time.Time, set bool,
 	return t.run.When(&c.run, key)
 }
 
-func (t *Timers[K, V]) inEventTime() bool { return !t.run.Wall }
-
 func (t *Timers[K, V]) runtime() run.Store { return &t.run }
 
 func (t *Timers[K, V]) declare(top *Topology) int {
@@ -81,9 +81,20 @@ func (t *Topology) declareTimers(timers ProcessorStore, name string, o *options,
 		t.mistake(name, "the function of these timers is nil")
 	}
 	n := t.processorStoreNode(name, run.KindTimers, o, scheduleStore("timers", wall, key, value), key, value)
+	n.Holds, n.Needs = prop.HoldsTimers, prop.Transactions
 	n.Detail, n.Routing = clockText(wall), processorRouting(o.sameKeys, run.IndexOwner, key)
+	addTimers(&n, wall)
 	t.stores[timers] = t.add(n, run.Code{Compile: run.NoRecords}) // its processor opens it
 	return t.stores[timers]
+}
+
+// addTimers declares that a node has timers by the clock or in event time.
+func addTimers(n *graph.Node, wall bool) {
+	if wall {
+		n.Clock = prop.WallTimers
+	} else { // whether a record comes before a timer depends on the order of the records
+		n.Time, n.Order = prop.EventTimers, prop.TimeOrder
+	}
 }
 
 // scheduleStore describes a store of timers or delayed records. Times of one clock mean nothing by the other, so the clock
@@ -125,8 +136,13 @@ func (s *Stream[K, V]) delay[_ onUse](name string, wall bool, until func(*Record
 func (s flow) delay(name string, wall, given bool, o *options) (*operator, flow) {
 	s.t.needs(given, name, run.KindDelay)
 	s = s.stored(name, o)
-	op := s.stateful(name, run.KindDelay, o, s.types(), scheduleStore("delayed", wall, s.key, s.value))
-	op.node.ByKey, op.node.Ordered, op.node.Fires, op.node.Detail = false, !wall, !wall, clockText(wall)
-	op.node.Routing = routedBy(run.DelayOwner, s.key)
+	op := s.stateful(graph.Node{
+		Name: name, Kind: run.KindDelay, Types: s.types(), Routing: routedBy(run.DelayOwner, s.key), Detail: clockText(wall),
+		Properties: prop.Properties{
+			Role: prop.Step, Keys: prop.SameKeys, Emits: prop.Records, Order: prop.ArrivalOrder, State: prop.Queue, Past: prop.AllPast,
+			Holds: prop.HoldsRecords, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,
+		},
+	}, o, scheduleStore("delayed", wall, s.key, s.value))
+	addTimers(&op.node, wall)
 	return op, s
 }

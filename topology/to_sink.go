@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/sink"
@@ -51,7 +52,8 @@ func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []Sink
 	in := inputOf[K, V](s.stored(name, o), policy)
 	typed := typedTarget[K, V]{target, NewTopic(name, in.Key, in.Value)}
 	n := graph.Node{Name: name, Durable: true, Kind: graph.Sink, Topic: name, Inputs: []int{s.node}, DeadLetter: policy.DeadLetter}
-	n.Types = storedTypes(in.Key, in.Value)
+	n.Properties = prop.Pure(prop.Sink, prop.SameKeys, prop.OneEach)
+	n.Calls, n.Types = prop.ForEffects, storedTypes(in.Key, in.Value)
 	if u, ok := target.(sink.Upserter); ok {
 		n.Upserts = u.Upserts()
 	}

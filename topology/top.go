@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/serde"
@@ -42,7 +43,7 @@ func top[R []KeyValue[K, V], K, V, G, W any](t table, name string, n int, group 
 	t.checkTop(name, n, group != nil && compare != nil)
 	ranking := run.Ranking[K, V, KeyValue[K, V]]{Key: t.windows.key.(Serde[K]), Value: s.value.(Serde[V]), Size: n, Compare: compare}
 
-	first := graph.Node{Name: name + "-candidates", Kind: graph.GroupBy, ChangesKey: true}
+	first := graph.Node{Name: name + "-candidates", Kind: graph.GroupBy, Properties: grouping}
 	op, candidates := flow{s.t, s.node, serde.For[G](), ranking.EntrySerde()}.regroup(first, o.forCandidates())
 	candidates = addRegroup[G, KeyValue[K, V]](op, candidates, run.ByWindow(inputOf[WindowedKey[K], V](s, op.policy), func(key K, value V) (G, KeyValue[K, V]) {
 		return group(key), KeyValue[K, V]{key, value}
@@ -60,8 +61,9 @@ func top[R []KeyValue[K, V], K, V, G, W any](t table, name string, n int, group 
 		return ranking.Add(entries, r.Value)
 	}
 	ranked := aggregateByWindow(starts, name, aggregator[G, KeyValue[K, V], []KeyValue[K, V]]{kind: "top", given: true, serde: ranking.Serde(), step: step}, o).out
+	s.t.graph.Nodes[ranked.node].Layout = "" // its rows have a ranking
 
-	op = ranked.stateless(graph.Node{Kind: "map", ChangesKey: true}, true, nil)
+	op = ranked.stateless(pureStep("map", prop.NewKeys, prop.Updates), true, nil)
 	node := op.add(run.Map(inputOf[WindowedKey[G], R](ranked, op.policy), func(r *run.Record[WindowedKey[G], R]) (W, R, error) {
 		return resultKey(WindowedKey[G]{Key: r.Key.Key, Window: windows.latestAt(r.Key.Start)}), r.Value, nil
 	}))

@@ -77,6 +77,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/pass"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -179,10 +180,13 @@ func (t *Topology) Describe() (string, error) {
 
 // add adds an operator and returns its node.
 func (t *Topology) add(n graph.Node, c run.Code) int {
+	if missing := n.Missing(); len(missing) > 0 {
+		t.mistake(n.Name, "this %s does not declare its %s, which is a bug in Leat: report it", n.Kind, strings.Join(missing, ", "))
+	}
 	if t.names[n.Name] && n.Durable {
 		// A table is often named like its topic, whose name the source has by default.
 		for _, other := range t.graph.Nodes {
-			if other.Kind == graph.Source && other.Name == n.Name && other.Name == other.Topic {
+			if other.Role == prop.Source && other.Name == n.Name && other.Name == other.Topic {
 				other.Name = t.defaultName(other.Topic + ".from")
 				t.names[other.Name] = true
 			}

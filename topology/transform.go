@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -16,7 +17,7 @@ func (s *Stream[K, V]) MapValuesRecord[V2 any](f func(*Record[K, V]) (V2, error)
 }
 
 func (s *Stream[K, V]) mapValues[V2 any](given bool, f func(*Record[K, V]) (V2, error), opts []Option) *Stream[K, V2] {
-	op := s.out.stateless(graph.Node{Kind: "map-values"}, given, opts)
+	op := s.out.stateless(pureStep("map-values", prop.SameKeys, prop.OneEach), given, opts)
 	return &Stream[K, V2]{results[K, V2](s.out, op.add(run.MapValues(inputOf[K, V](s.out, op.policy), innerFunc(f))))}
 }
 
@@ -24,7 +25,7 @@ func (s *Stream[K, V]) mapValues[V2 any](given bool, f func(*Record[K, V]) (V2, 
 //
 //	words := lines.FlatMapValues(strings.Fields)
 func (s *Stream[K, V]) FlatMapValues[V2 any](f func(V) []V2, opts ...Option) *Stream[K, V2] {
-	op := s.out.stateless(graph.Node{Kind: "flat-map-values"}, f != nil, opts)
+	op := s.out.stateless(pureStep("flat-map-values", prop.SameKeys, prop.Records), f != nil, opts)
 	return &Stream[K, V2]{results[K, V2](s.out, op.add(run.FlatMapValues(inputOf[K, V](s.out, op.policy), f)))}
 }
 
@@ -48,12 +49,12 @@ func (s *Stream[K, V]) MapRecord[K2, V2 any](f func(*Record[K, V]) (K2, V2, erro
 }
 
 func (s *Stream[K, V]) mapRecord[K2, V2 any](kind graph.Kind, given bool, f func(*Record[K, V]) (K2, V2, error), opts []Option) *Stream[K2, V2] {
-	op := s.out.stateless(graph.Node{Kind: kind, ChangesKey: true}, given, opts)
+	op := s.out.stateless(pureStep(kind, prop.NewKeys, prop.OneEach), given, opts)
 	return &Stream[K2, V2]{results[K2, V2](s.out, op.add(run.Map(inputOf[K, V](s.out, op.policy), innerMap(f))))}
 }
 
 // FlatMap replaces each record by any number of records.
 func (s *Stream[K, V]) FlatMap[K2, V2 any](f func(K, V) []KeyValue[K2, V2], opts ...Option) *Stream[K2, V2] {
-	op := s.out.stateless(graph.Node{Kind: "flat-map", ChangesKey: true}, f != nil, opts)
+	op := s.out.stateless(pureStep("flat-map", prop.NewKeys, prop.Records), f != nil, opts)
 	return &Stream[K2, V2]{results[K2, V2](s.out, op.add(run.FlatMap[K, V, K2, V2](inputOf[K, V](s.out, op.policy), f)))}
 }

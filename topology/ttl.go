@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -36,7 +37,11 @@ func (t *Topology) setTTL(n *graph.Node, o *options) {
 	case o.ttl.d < time.Millisecond:
 		t.mistake(n.Name, "the time-to-live is %v: it must be at least 1ms", o.ttl.d)
 	default:
-		n.Ordered, n.TTL = true, plan.TTL{MS: o.ttl.d.Milliseconds(), Wall: o.ttl.wall}
+		n.Order, n.Time, n.Needs = prop.TimeOrder, prop.TaskTime, prop.Transactions
+		n.TTL = plan.TTL{MS: o.ttl.d.Milliseconds(), Wall: o.ttl.wall}
+		if o.ttl.wall {
+			n.Clock = prop.ClockWhenIdle
+		}
 		n.Detail = "time-to-live " + n.TTL.String()
 	}
 }

@@ -296,7 +296,7 @@ func TestVersionedStoresInThePlan(t *testing.T) {
 		t.Errorf("stores %+v", stores)
 	}
 	m := p.Manifest("app", nil)
-	if s := m.Stores[0]; s.Kind != "versioned" || s.OperatorKind != "to-versioned-table" || s.RetentionMS != time.Hour.Milliseconds() {
+	if s := m.Stores[0]; s.Kind != "versioned" || s.KindLabel != "to-versioned-table" || s.RetentionMS != time.Hour.Milliseconds() {
 		t.Errorf("manifest %+v", s)
 	}
 	q := content(t, versionedTopology(2*time.Hour, topology.InMemory(), topology.Formerly("people")))

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/join"
@@ -26,16 +27,19 @@ import (
 func (s *Stream[K, V]) JoinTableWithin[T, R any](name string, table *Table[K, T], wait time.Duration, f func(V, T) R, opts ...StoreOption) (joined *Stream[K, R], unmatched *Stream[K, V]) {
 	o := collect(opts)
 	in := s.out.stored(name, o)
-	op := in.stateful(name, graph.WaitingJoin, o, in.types(), in.backlogStore("queues"))
-	op.node.Ordered, op.node.Detail = true, fmt.Sprintf("waits %v", wait)
+	op := in.stateful(graph.Node{
+		Name: name, Kind: graph.WaitingJoin, Types: in.types(), Routing: routedBy(run.IndexOwner, in.key), Detail: fmt.Sprintf("waits %v", wait), Wait: wait,
+		Properties: prop.Properties{
+			Role: prop.Step, Keys: prop.ByKey, Emits: prop.Records, Order: prop.TimeOrder, State: prop.Queue, Past: prop.NoPast,
+			Holds: prop.HoldsUnmatched, Time: prop.TaskTime, Clock: prop.ClockWhenIdle, Calls: prop.NoCalls, Needs: prop.Transactions,
+		},
+	}, o, in.backlogStore("queues"))
 	in.t.needs(f != nil, name, graph.WaitingJoin)
 	in.t.complain(name, millisecondsComplaint("time to wait", wait))
 	in.joins(table.table, &op.node)
-	op.node.Wait = wait
-	op.node.Routing = routedBy(run.IndexOwner, in.key)
 	spec := &join.WaitingJoin[K, V, T, R]{Input: inputOf[K, V](in, op.policy), Table: table.table.out.node, Wait: wait, F: f}
 	id := op.add(spec.Compile)
-	unmatched = &Stream[K, V]{sideOutput[K, V](in, id, "unmatched")}
+	unmatched = &Stream[K, V]{sideOutput[K, V](in, id, "unmatched", prop.SideOutput)}
 	spec.Unmatched = unmatched.out.node
 	return &Stream[K, R]{results[K, R](in, id)}, unmatched
 }

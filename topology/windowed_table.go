@@ -3,7 +3,7 @@ package topology
 import (
 	"time"
 
-	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -55,7 +55,7 @@ func (t *WindowedTable[K, V]) MapRows[V2 any](f func(WindowedKey[K], V) (value V
 //	counts.DropWindow().JoinTable(limits, checkLimit)
 func (t *WindowedTable[K, V]) DropWindow() *Stream[K, V] {
 	s := t.table.out
-	op := s.stateless(graph.Node{Kind: "drop-window"}, true, nil)
+	op := s.stateless(pureStep("drop-window", prop.SameKeys, prop.WindowUpdates), true, nil)
 	node := op.add(run.DropWindow(inputOf[WindowedKey[K], V](s, op.policy)))
 	return &Stream[K, V]{flow{s.t, node, t.table.windows.key, s.value}}
 }

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/internal/metric"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -55,15 +57,20 @@ func Aggregate(samples *topology.Stream[string, Batch], name string, config Conf
 		mistakes = append(mistakes, m)
 	}
 	const format = "rollup-1"
+	stage, routing := prop.Properties{
+		Role: prop.Step, Keys: prop.ByKey, Emits: prop.Records, Order: prop.ArrivalOrder, State: prop.FromInputs, Past: prop.AllPast,
+		Holds: prop.HoldsSamples, Time: prop.Watermark, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,
+	}, graph.Routing{Refusal: plan.NoOwner}
 	cells := topology.Extend(samples, run.Extension[string, Batch, []byte]{
 		Name: name + "-series", Detail: "aggregates within the partition", Format: format,
-		Key: serde.String, Value: serde.WithName(format, serde.Bytes),
+		Kind: graph.Rollup, Properties: stage, Routing: routing, Key: serde.String, Value: serde.WithName(format, serde.Bytes),
 		Compile: func(i *run.Instance, n *graph.Node) run.Sink[string, Batch] {
 			return newCollector(i, n, rules, config.limits()).process
 		},
 	})
 	return topology.Extend(cells.Repartition(name+"-cells"), run.Extension[string, []byte, Sample]{
-		Name: name, Detail: "merges the partitions", Format: format, Mistakes: mistakes, Key: serde.String, Value: sampleSerde{},
+		Name: name, Detail: "merges the partitions", Format: format, Mistakes: mistakes,
+		Kind: graph.Rollup, Properties: stage, Routing: routing, Key: serde.String, Value: sampleSerde{},
 		Compile: func(i *run.Instance, n *graph.Node) run.Sink[string, []byte] { return newMerger(i, n, rules).process },
 	})
 }

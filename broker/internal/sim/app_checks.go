@@ -140,7 +140,7 @@ func (a *streamApp) compare(what string, got, want results) {
 func (a *streamApp) checkStores(t *worker.Task) {
 	for i, spec := range t.Sub.Stores {
 		sliding := slices.ContainsFunc(t.Sub.Operators, func(o plan.Operator) bool {
-			return o.Store == spec.Name && o.Windows != nil && o.Windows.Kind == "sliding"
+			return o.Store == spec.Name && o.Windows != nil && o.Windows.Kind == plan.SlidingWindows
 		})
 		a.checkStore(t.Stores[i].Engine(), spec, t.ID, sliding)
 	}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/leatlog/leat/internal/app/prop"
 )
 
 // CheckAtLeastOnce returns an error if the plan has operators that need transactions.
@@ -16,7 +18,7 @@ func (p *Physical) CheckAtLeastOnce() error {
 	var names []string
 	for _, s := range p.SubTopologies {
 		for _, o := range s.Operators {
-			if o.NeedsTransactions {
+			if o.Needs == prop.Transactions {
 				names = append(names, fmt.Sprintf("%q (%s)", o.Name, o.description()))
 			}
 		}
@@ -29,4 +31,4 @@ func (p *Physical) CheckAtLeastOnce() error {
 }
 
 // description returns the kind of the operator and its settings.
-func (o *Operator) description() string { return strings.TrimSuffix(o.Kind+", "+o.Detail, ", ") }
+func (o *Operator) description() string { return strings.TrimSuffix(o.KindLabel+", "+o.Detail, ", ") }

@@ -3,6 +3,8 @@ package plan
 import (
 	"fmt"
 	"slices"
+
+	"github.com/leatlog/leat/internal/app/prop"
 )
 
 // TTL is the time-to-live of the rows of a key-value store. The zero value keeps them forever.
@@ -66,7 +68,7 @@ func (s *SubTopology) NeedsProgress() bool {
 	}
 	timed := slices.DeleteFunc(slices.Clone(s.Sources), func(source Source) bool { return !source.Timed })
 	return len(timed) > 1 || len(timed) == 1 && timed[0].Internal || slices.ContainsFunc(s.Operators, func(o Operator) bool {
-		return o.TTL.Wall || o.Kind == "join-table-within" || o.Windows != nil && o.Windows.IdleMS > 0
+		return o.Clock == prop.ClockWhenIdle
 	})
 }
 

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/leatlog/leat/internal/app/prop"
 )
 
 // Class says what a difference between two plans means for the state and topics of the old plan.
@@ -51,12 +53,6 @@ func (d Difference) String() string {
 	}
 	return line
 }
-
-// sameLayout are the kinds of operators whose stores have the same format.
-var sameLayout = []string{"count", "reduce", "aggregate", "count-table", "reduce-table", "aggregate-table", "to-table"}
-
-// indexKind stands for the kind of the operator in a store with [IndexSuffix].
-const indexKind = "index"
 
 // Compare returns the differences between the plan that an app ran last and the one that it is to run.
 // Stores come first, then repartition topics, other topics and operators, each by name. Numbers of
@@ -107,7 +103,7 @@ func (c *comparison) stores() {
 	for i := range c.new.Stores {
 		now := &c.new.Stores[i]
 		c.told = append(c.told, now.Operator)
-		if now.OperatorKind == indexKind && !c.old.hasOtherStore(now) {
+		if now.Layout == IndexFormat && !c.old.hasOtherStore(now) {
 			continue // it follows the first store of its operator
 		}
 		if was := find(c.old.Stores, now.Name); was != nil {
@@ -141,20 +137,20 @@ func (c *comparison) stores() {
 		do := ""
 		if was.Permanent {
 			do = fmt.Sprintf("topic %s stays, because it has facts that cannot be computed again", was.Changelog)
-		} else if was.Changelog != "" && was.OperatorKind == indexKind {
+		} else if was.Changelog != "" && was.Layout == IndexFormat {
 			do = fmt.Sprintf("delete topic %s when no earlier program needs it", was.Changelog)
 		} else if was.Changelog != "" {
 			do = fmt.Sprintf("if the operator was renamed, give it Formerly(%q); otherwise delete topic %s when no earlier program needs it",
-				formerly(was.Name, was.OperatorKind), was.Changelog)
+				strings.TrimSuffix(was.Name, was.Suffix), was.Changelog)
 		}
 		c.add(Orphaned, was.Operator, was.Changelog, fmt.Sprintf("store %q is not used any more", was.Name), do)
 	}
 }
 
-// hasOtherStore reports whether another kind of operator has used the name of a store.
+// hasOtherStore reports whether a store with another layout has had the name of a store.
 func (m *Manifest) hasOtherStore(s *ManifestStore) bool {
 	was := cmp.Or(find(m.Stores, s.Name), find(m.RetiredStores, s.Name))
-	return was != nil && was.OperatorKind != s.OperatorKind
+	return was != nil && was.Layout != s.Layout
 }
 
 // store compares a store with its former state.
@@ -171,10 +167,11 @@ func (c *comparison) store(was, now *ManifestStore) {
 		c.changed(class, now.Operator, topic, fmt.Sprintf("store %q: %s", now.Name, what), a, b, do)
 	}
 	changed(Safe, "the operator's name", was.Operator, now.Operator, "")
-	if slices.Contains(sameLayout, was.OperatorKind) && slices.Contains(sameLayout, now.OperatorKind) {
-		changed(Safe, "the kind of its operator", was.OperatorKind, now.OperatorKind, "")
+	if was.Layout == now.Layout {
+		changed(Safe, "the kind of its operator", was.KindLabel, now.KindLabel, "")
 	} else {
-		changed(Incompatible, "the kind of its operator", was.OperatorKind, now.OperatorKind, reset)
+		c.add(Incompatible, now.Operator, was.Changelog,
+			fmt.Sprintf("store %q: the kind of its operator changed from %s to %s", now.Name, was.KindLabel, now.KindLabel), reset)
 	}
 	changed(Incompatible, "its kind", was.Kind, now.Kind, reset)
 	typeComparison{comparison: c, operator: now.Operator, topic: was.Changelog, name: fmt.Sprintf("store %q", now.Name), startOver: reset}.
@@ -217,7 +214,7 @@ func storeWindows(was, now *ManifestStore, reset string, changed func(class Clas
 		return
 	}
 	onClose := a.OnClose && b.OnClose
-	if a.Kind == "join" && b.Kind == "join" && !onClose {
+	if a.Kind == JoinWindows && b.Kind == JoinWindows && !onClose {
 		changed(Incompatible, "the time span of its rows", duration(was.WindowSizeMS), duration(now.WindowSizeMS), reset)
 		changed(Safe, "its windows", a.String(), b.String(), "")
 	} else {
@@ -257,11 +254,11 @@ func (c *comparison) partitioners() {
 // readsDirectly reports whether records of a topic reach an operator without a repartition.
 func (m *Manifest) readsDirectly(operator, topic string, seen map[string]bool) bool {
 	o := find(m.Operators, operator)
-	if o == nil || seen[operator] || o.Kind == "repartition" {
+	if o == nil || seen[operator] || o.Role == prop.Repartition {
 		return false
 	}
 	seen[operator] = true
-	return o.Kind == "from" && o.Topic == topic ||
+	return o.Role == prop.Source && o.Topic == topic ||
 		slices.ContainsFunc(o.Inputs, func(input string) bool { return m.readsDirectly(input, topic, seen) })
 }
 
@@ -347,25 +344,16 @@ func (c *comparison) operators() {
 		switch {
 		case told(now.Name):
 		case was == nil:
-			c.add(New, now.Name, "", fmt.Sprintf("this %s is new and has no durable state", now.Kind), "")
-		case was.Kind != now.Kind:
-			c.add(Safe, now.Name, "", fmt.Sprintf("it was a %s and is a %s, without durable state", was.Kind, now.Kind), "")
+			c.add(New, now.Name, "", fmt.Sprintf("this %s is new and has no durable state", now.KindLabel), "")
+		case was.KindLabel != now.KindLabel:
+			c.add(Safe, now.Name, "", fmt.Sprintf("it was a %s and is a %s, without durable state", was.KindLabel, now.KindLabel), "")
 		}
 	}
 	for _, was := range c.old.Operators {
 		if !told(was.Name) && find(c.new.Operators, was.Name) == nil {
-			c.add(Safe, was.Name, "", fmt.Sprintf("this %s was removed and had no durable state", was.Kind), "")
+			c.add(Safe, was.Name, "", fmt.Sprintf("this %s was removed and had no durable state", was.KindLabel), "")
 		}
 	}
-}
-
-// formerly returns the argument of Formerly for a store. The second store of a foreign-key join is named
-// after the join.
-func formerly(store, kind string) string {
-	if kind == "subscribers" {
-		return strings.TrimSuffix(store, "-subscriptions")
-	}
-	return store
 }
 
 func duration(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }

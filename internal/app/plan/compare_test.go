@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 )
 
 // running is a manifest that has something of everything.
@@ -23,21 +24,21 @@ func running() *plan.Manifest {
 			{Topic: "totals", Operator: "totals-out", Role: "sink", Key: "string", Value: "int64", Partitions: 4},
 		},
 		Operators: []plan.ManifestOperator{
-			{Name: "by-user", Kind: "group-by", Inputs: []string{"orders"}},
-			{Name: "by-user.repartition", Kind: "repartition", Inputs: []string{"by-user"}, Topic: "by-user"},
-			{Name: "big", Kind: "filter", Inputs: []string{"orders"}},
-			{Name: "joined", Kind: "join-streams", Store: "joined"},
-			{Name: "orders", Kind: "from", Topic: "orders"},
-			{Name: "rate", Kind: "aggregate", Store: "rate", Windows: windows()},
-			{Name: "totals", Kind: "count", Store: "totals"},
-			{Name: "totals-out", Kind: "to", Topic: "totals"},
+			{Name: "by-user", KindLabel: "group-by", Inputs: []string{"orders"}},
+			{Name: "by-user.repartition", KindLabel: "repartition", Properties: prop.Properties{Role: prop.Repartition}, Inputs: []string{"by-user"}, Topic: "by-user"},
+			{Name: "big", KindLabel: "filter", Inputs: []string{"orders"}},
+			{Name: "joined", KindLabel: "join-streams", Store: "joined"},
+			{Name: "orders", KindLabel: "from", Properties: prop.Properties{Role: prop.Source}, Topic: "orders"},
+			{Name: "rate", KindLabel: "aggregate", Store: "rate", Windows: windows()},
+			{Name: "totals", KindLabel: "count", Store: "totals"},
+			{Name: "totals-out", KindLabel: "to", Properties: prop.Properties{Role: prop.Sink}, Topic: "totals"},
 		},
 		Stores: []plan.ManifestStore{
-			{Name: "joined", Operator: "joined", OperatorKind: "join-streams", Kind: "window", Key: "string", Value: "joined(string,string)",
+			{Name: "joined", Operator: "joined", KindLabel: "join-streams", Kind: "window", Key: "string", Value: "joined(string,string)",
 				WindowSizeMS: 500, RetentionMS: 3000, Windows: &plan.Windows{Kind: "join", BeforeMS: 1000, AfterMS: 1000}, Changelog: "shop-joined-changelog", Partitions: 4},
-			{Name: "rate", Operator: "rate", OperatorKind: "aggregate", Kind: "window", Key: "string", Value: "json(main.Rate)",
+			{Name: "rate", Operator: "rate", KindLabel: "aggregate", Kind: "window", Key: "string", Value: "json(main.Rate)",
 				WindowSizeMS: 60_000, RetentionMS: 65_000, Windows: windows(), Changelog: "shop-rate-changelog", Partitions: 4},
-			{Name: "totals", Operator: "totals", OperatorKind: "count", Kind: "key-value", Key: "string", Value: "int64",
+			{Name: "totals", Operator: "totals", KindLabel: "count", Kind: "key-value", Key: "string", Value: "int64",
 				Changelog: "shop-totals-changelog", Partitions: 4},
 		},
 		Repartitions: []plan.ManifestTopic{{Topic: "shop-by-user-repartition", Operator: "by-user", Key: "string", Value: "json(main.Order)", Partitions: 4}},
@@ -61,7 +62,7 @@ func TestCompare(t *testing.T) {
 		{"value serde", store(totals, func(s *plan.ManifestStore) { s.Value = "string" }), []string{`incompatible: operator "totals": store "totals": the serde of its values`}},
 		{"store kind", store(totals, func(s *plan.ManifestStore) { s.Kind = "window" }), []string{`incompatible: operator "totals": store "totals": its kind changed from key-value to window`}},
 		{"versioned now", store(totals, func(s *plan.ManifestStore) {
-			s.Kind, s.OperatorKind, s.RetentionMS = "versioned", "to-versioned-table", 60_000
+			s.Kind, s.KindLabel, s.Layout, s.RetentionMS = "versioned", "to-versioned-table", "versions", 60_000
 		}), []string{`incompatible: operator "totals": store "totals": the kind of its operator changed from count to to-versioned-table`,
 			`incompatible: operator "totals": store "totals": its kind changed from key-value to versioned`}},
 		{"longer history", func(old, new *plan.Manifest) {
@@ -72,8 +73,8 @@ func TestCompare(t *testing.T) {
 			old.Stores[totals].Kind, old.Stores[totals].RetentionMS = "versioned", 60_000
 			new.Stores[totals].Kind, new.Stores[totals].RetentionMS = "versioned", 30_000
 		}, []string{`safe: operator "totals": store "totals": the history changed from 1m0s to 30s`}},
-		{"operator kind of the same layout", store(totals, func(s *plan.ManifestStore) { s.OperatorKind = "aggregate" }), []string{`safe: operator "totals": store "totals": the kind of its operator`}},
-		{"operator kind of another layout", store(totals, func(s *plan.ManifestStore) { s.OperatorKind = "suppress" }), []string{`incompatible: operator "totals": store "totals": the kind of its operator`}},
+		{"operator kind of the same layout", store(totals, func(s *plan.ManifestStore) { s.KindLabel = "aggregate" }), []string{`safe: operator "totals": store "totals": the kind of its operator`}},
+		{"operator kind of another layout", store(totals, func(s *plan.ManifestStore) { s.KindLabel, s.Layout = "suppress", "suppress" }), []string{`incompatible: operator "totals": store "totals": the kind of its operator`}},
 		{"partitions", store(totals, func(s *plan.ManifestStore) { s.Partitions = 8 }), []string{`incompatible: operator "totals": store "totals": the number of its partitions changed from 4 to 8`}},
 		{"partitions not known", store(totals, func(s *plan.ManifestStore) { s.Partitions = 0 }), nil},
 		{"no changelog any more", store(totals, func(s *plan.ManifestStore) { s.Changelog = "" }), []string{`incompatible: operator "totals": store "totals": its changelog changed from shop-totals-changelog to none`}},
@@ -108,7 +109,7 @@ func TestCompare(t *testing.T) {
 			new.Stores[totals].Name, new.Stores[totals].Operator, new.Stores[totals].Changelog, new.Operators[6].Name = "sums", "sums", "shop-sums-changelog", "sums"
 		}, []string{`new: operator "sums": store "sums" is new`, `orphaned: operator "totals": store "totals" is not used any more: if the operator was renamed, give it Formerly("totals"); otherwise delete topic shop-totals-changelog`}},
 		{"second store of a foreign-key join gone", func(old, _ *plan.Manifest) {
-			old.Stores = append(old.Stores, plan.ManifestStore{Name: "x-subscriptions", Operator: "x.subscribers", OperatorKind: "subscribers", Changelog: "shop-x-subscriptions-changelog"})
+			old.Stores = append(old.Stores, plan.ManifestStore{Name: "x-subscriptions", Operator: "x.subscribers", Suffix: "-subscriptions", Changelog: "shop-x-subscriptions-changelog"})
 		}, []string{`orphaned: operator "x.subscribers": store "x-subscriptions" is not used any more: if the operator was renamed, give it Formerly("x");`}},
 		{"a store is back", func(old, _ *plan.Manifest) { old.RetiredStores, old.Stores = old.Stores[totals:], old.Stores[:totals] },
 			[]string{`new: operator "totals": store "totals" is back: it continues with the state that an earlier plan left`}},
@@ -142,7 +143,7 @@ func TestCompare(t *testing.T) {
 		}, nil},
 		{"a filter more", func(old, _ *plan.Manifest) { old.Operators = slices.Delete(old.Operators, 2, 3) }, []string{`new: operator "big": this filter is new and has no durable state`}},
 		{"a filter less", func(_, new *plan.Manifest) { new.Operators = slices.Delete(new.Operators, 2, 3) }, []string{`safe: operator "big": this filter was removed`}},
-		{"another operator of the name", func(_, new *plan.Manifest) { new.Operators[2].Kind = "peek" }, []string{`safe: operator "big": it was a filter and is a peek`}},
+		{"another operator of the name", func(_, new *plan.Manifest) { new.Operators[2].KindLabel = "peek" }, []string{`safe: operator "big": it was a filter and is a peek`}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			old, new := running(), running()
@@ -223,7 +224,7 @@ func TestManifestEncoding(t *testing.T) {
 		t.Errorf("got %+v, %v", back, err)
 	}
 	for name, data := range map[string]string{
-		"no JSON": "x", "no manifest": "{}", "later format": `{"format":3,"app":"shop"}`, "no app": `{"format":1}`, "null": "null",
+		"no JSON": "x", "no manifest": "{}", "later format": `{"format":3,"app":"shop"}`, "no app": `{"format":2}`, "null": "null",
 	} {
 		if _, err := plan.DecodeManifest([]byte(data)); !errors.Is(err, plan.ErrManifest) {
 			t.Errorf("%s: error %v", name, err)
@@ -237,7 +238,7 @@ func FuzzDecodeManifest(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add(encoded)
-	f.Add([]byte(`{"format":1,"app":"a","stores":[{"name":"x"},{"name":"x"}],"repartitions":[{}]}`))
+	f.Add([]byte(`{"format":2,"app":"a","stores":[{"name":"x"},{"name":"x"}],"repartitions":[{}]}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		m, err := plan.DecodeManifest(data)
 		if err != nil {

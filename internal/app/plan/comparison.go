@@ -88,7 +88,7 @@ func (m *Manifest) String() string {
 		stores []ManifestStore
 	}{{"store", m.Stores}, {"retired store", m.RetiredStores}} {
 		for _, s := range list.stores {
-			detail := fmt.Sprintf("%s, %s; %s %s", s.Kind, formats(s.Key, s.Value), s.OperatorKind, s.Operator)
+			detail := fmt.Sprintf("%s, %s; %s %s", s.Kind, formats(s.Key, s.Value), s.KindLabel, s.Operator)
 			if s.Windows != nil {
 				detail += "; " + s.Windows.String()
 			}

@@ -42,9 +42,9 @@ func (p *Physical) Describe() string {
 // indented returns the kind of the operator, indented unless it is the first of its chain.
 func (o *Operator) indented() string {
 	if o.Chain != o.Name {
-		return "  " + o.Kind
+		return "  " + o.KindLabel
 	}
-	return o.Kind
+	return o.KindLabel
 }
 
 // facts returns the description of an operator behind its name.

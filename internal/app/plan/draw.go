@@ -64,7 +64,7 @@ func (p *Physical) draw(in *language) string {
 		}
 		line("  ", in.part, s.ID)
 		for _, o := range s.Operators {
-			text := []string{o.Kind, o.Name}
+			text := []string{o.KindLabel, o.Name}
 			if o.Detail != "" {
 				text = append(text, o.Detail)
 			}

@@ -3,6 +3,8 @@ package plan
 import (
 	"maps"
 	"slices"
+
+	"github.com/leatlog/leat/internal/app/prop"
 )
 
 // Flow describes how records move between the topics of an app. Its keys are the full names of all topics that tasks and sinks
@@ -25,7 +27,7 @@ func (m *Manifest) Flow() Flow {
 	}
 	for _, source := range m.Operators {
 		from := m.topicOf(source)
-		if _, read := flow[from]; !read || source.Kind == "to" {
+		if _, read := flow[from]; !read || source.Role == prop.Sink {
 			continue
 		}
 		seen := map[string]bool{}
@@ -47,13 +49,12 @@ func (m *Manifest) Flow() Flow {
 
 // topicOf returns the full name of the topic that an operator reads or writes, or "".
 func (m *Manifest) topicOf(o ManifestOperator) string {
-	isSink := func(t ManifestTopic) bool { return t.Role == "sink" && t.Operator == o.Name }
 	switch {
-	case o.Kind == "repartition":
+	case o.Role == prop.Repartition:
 		return RepartitionTopic(m.App, o.Topic)
-	case o.Kind == "to" && slices.ContainsFunc(m.Repartitions, isSink):
+	case o.Role == prop.Sink && o.Calls == prop.ForEffects:
 		return SinkTopic(m.App, o.Topic)
-	case o.Kind == "to", o.Kind == "from":
+	case o.Role == prop.Sink, o.Role == prop.Source:
 		return o.Topic
 	}
 	return ""

@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/leatlog/leat/internal/app/prop"
 )
 
 // ManifestFormat is the format of the manifests that this package writes. It changes only if older
 // programs would misread a manifest. New fields that they can ignore do not change it.
-const ManifestFormat = 1
+const ManifestFormat = 2
 
 // ErrManifest is the error for bytes that are not a manifest or have another format.
 var ErrManifest = errors.New("plan: this program cannot read the manifest")
@@ -20,11 +22,11 @@ var ErrManifest = errors.New("plan: this program cannot read the manifest")
 // the app can continue with this state. An app writes it as one record to the topic
 // [ManifestTopicName], with the id of the app as the key. The value is JSON:
 //
-//	{"format": 1,
+//	{"format": 2,
 //	 "app": "shop",
 //	 "topics":    [{"topic", "operator", "role": "source" or "sink", "key", "value", "partitions"}],
-//	 "operators": [{"name", "kind", "inputs", "topic", "store", "formerly", "windows", "detail"}],
-//	 "stores":    [{"name", "operator", "operator_kind", "kind", "key", "value", "window_size_ms",
+//	 "operators": [{"name", "kind", "properties", "inputs", "topic", "store", "formerly", "windows", "detail"}],
+//	 "stores":    [{"name", "operator", "operator_kind", "layout", "holds", "suffix", "kind", "key", "value", "window_size_ms",
 //	                "retention_ms", "windows", "ttl", "changelog", "permanent", "partitions", "sources", "types"}],
 //	 "repartitions": [{"topic", "operator", "key", "value", "partitions", "partials", "combined", "types"}],
 //	 "retired_stores", "retired_repartitions": [as above]}
@@ -82,28 +84,33 @@ type ManifestTopic struct {
 
 // ManifestOperator is an operator.
 type ManifestOperator struct {
-	Name     string   `json:"name"`
-	Kind     string   `json:"kind"`
-	Inputs   []string `json:"inputs,omitempty"`
-	Topic    string   `json:"topic,omitempty"`
-	Store    string   `json:"store,omitempty"`
-	Formerly string   `json:"formerly,omitempty"`
-	Windows  *Windows `json:"windows,omitempty"`
-	Detail   string   `json:"detail,omitempty"`
+	Name            string `json:"name"`
+	KindLabel       string `json:"kind"`
+	prop.Properties `json:"properties"`
+	Inputs          []string `json:"inputs,omitempty"`
+	Topic           string   `json:"topic,omitempty"`
+	Store           string   `json:"store,omitempty"`
+	Formerly        string   `json:"formerly,omitempty"`
+	Windows         *Windows `json:"windows,omitempty"`
+	Detail          string   `json:"detail,omitempty"`
 }
 
 // ManifestStore is a store. Its name is unique in the app.
 type ManifestStore struct {
-	Name         string   `json:"name"`
-	Operator     string   `json:"operator"`
-	OperatorKind string   `json:"operator_kind"`
-	Kind         string   `json:"kind"` // key-value, window, session, versioned or events
-	Key          string   `json:"key"`
-	Value        string   `json:"value"`
-	WindowSizeMS int64    `json:"window_size_ms,omitempty"`
-	RetentionMS  int64    `json:"retention_ms,omitempty"`
-	Windows      *Windows `json:"windows,omitempty"`
-	TTL          TTL      `json:"ttl,omitzero"`
+	Name     string `json:"name"`
+	Operator string `json:"operator"`
+	// KindLabel, Layout, Holds and Suffix are those of its [Operator]. An index has the layout [IndexFormat] and holds nothing.
+	KindLabel    string     `json:"operator_kind"`
+	Layout       string     `json:"layout"`
+	Holds        prop.Holds `json:"holds"`
+	Suffix       string     `json:"suffix,omitempty"`
+	Kind         string     `json:"kind"` // key-value, window, session, versioned or events
+	Key          string     `json:"key"`
+	Value        string     `json:"value"`
+	WindowSizeMS int64      `json:"window_size_ms,omitempty"`
+	RetentionMS  int64      `json:"retention_ms,omitempty"`
+	Windows      *Windows   `json:"windows,omitempty"`
+	TTL          TTL        `json:"ttl,omitzero"`
 	// Changelog is the topic, or "" if the store has none.
 	Changelog string `json:"changelog,omitempty"`
 	// Permanent is set if the changelog does not belong to the app, see state.Spec.Topic.
@@ -141,6 +148,13 @@ type Windows struct {
 	// Calendar is set for calendar windows, except in a manifest that was decoded.
 	Calendar *Calendar `json:"-"`
 }
+
+// The values of [Windows.Kind] for windows whose bounds depend on the records.
+const (
+	SlidingWindows = "sliding"
+	SessionWindows = "session"
+	JoinWindows    = "join"
+)
 
 // ManifestTopicName returns the name of the compacted topic with the manifest of an app.
 func ManifestTopicName(app string) string { return app + "-plan" }
@@ -211,7 +225,7 @@ func (m *Manifest) addOperators(s *SubTopology) {
 			continue
 		}
 		m.Operators = append(m.Operators, ManifestOperator{
-			Name: o.Name, Kind: o.Kind, Inputs: o.Inputs, Topic: o.Topic, Store: o.Store, Formerly: o.Formerly,
+			Name: o.Name, KindLabel: o.KindLabel, Properties: o.Properties, Inputs: o.Inputs, Topic: o.Topic, Store: o.Store, Formerly: o.Formerly,
 			Windows: o.Windows, Detail: o.Detail,
 		})
 	}
@@ -238,9 +252,10 @@ func (m *Manifest) addStores(s *SubTopology, partitions map[string]int32) {
 		}
 		for _, o := range s.Operators {
 			if o.Store == spec.Name {
-				store.Operator, store.OperatorKind, store.Windows, store.TTL = o.Name, o.Kind, o.Windows, o.TTL
+				store.Operator, store.KindLabel, store.Windows, store.TTL = o.Name, o.KindLabel, o.Windows, o.TTL
+				store.Layout, store.Holds, store.Suffix = o.Layout, o.Holds, o.StoreSuffix
 			} else if spec.KeyFormat == IndexFormat && o.Store+IndexSuffix == spec.Name {
-				store.Operator, store.OperatorKind = o.Name, indexKind
+				store.Operator, store.KindLabel, store.Layout, store.Holds = o.Name, IndexFormat, IndexFormat, prop.HoldsNothing
 			}
 		}
 		m.Stores = append(m.Stores, store)
@@ -364,7 +379,7 @@ func (w *Windows) String() string {
 		return "no windows"
 	}
 	switch {
-	case w.Kind == "join":
+	case w.Kind == JoinWindows:
 		return fmt.Sprintf("join within %v before and %v after", duration(w.BeforeMS), duration(w.AfterMS))
 	case w.GapMS != 0:
 		return fmt.Sprintf("%s gap %v", w.Kind, duration(w.GapMS))

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -225,8 +226,9 @@ type Sink struct {
 type Operator struct {
 	// Name is unique in the topology.
 	Name string `json:"name"`
-	// Kind is named like the function of the DSL, such as "filter" or "aggregate".
-	Kind string `json:"kind"`
+	// KindLabel is named like the function of the DSL, such as "filter" or "aggregate". It is only for display.
+	KindLabel       string `json:"kind"`
+	prop.Properties `json:"properties"`
 	// Inputs are the names of the operators that it reads.
 	Inputs []string `json:"inputs"`
 	// Lookups is how many of the last Inputs do not send it their results.
@@ -235,16 +237,16 @@ type Operator struct {
 	Topic string `json:"topic,omitempty"`
 	// Store is the name of its store, or "".
 	Store string `json:"store,omitempty"`
+	// Layout names the layout of the rows in its store. Operators with the same layout can continue with each other's rows.
+	Layout string `json:"-"`
+	// StoreSuffix is what the name of its store has behind the name that the user chose, or "".
+	StoreSuffix string `json:"-"`
 	// Detail is a description of its settings, such as the windows, or "".
 	Detail string `json:"detail,omitempty"`
 	// Windows are its windows, or nil.
 	Windows *Windows `json:"-"`
-	// Final is set if it emits results only when their windows close. WaitMS is how long it can keep a record or an update
-	// that is in no window, in event time.
-	Final  bool  `json:"-"`
+	// WaitMS is how long it can keep a record or an update that is in no window, in event time.
 	WaitMS int64 `json:"-"`
-	// NeedsTransactions is set if it could lose results with at-least-once, see [Physical.CheckAtLeastOnce].
-	NeedsTransactions bool `json:"-"`
 	// TTL is the time-to-live of the rows of its store.
 	TTL TTL `json:"ttl,omitzero"`
 	// Formerly is the name of its store or internal topic in the cluster, or "" if that is Name.

@@ -35,7 +35,7 @@ func TestOperatorError(t *testing.T) {
 // What a user function or name brings along must not end a label.
 func TestMermaidEscapes(t *testing.T) {
 	p := &plan.Physical{SubTopologies: []plan.SubTopology{{
-		Operators: []plan.Operator{{Name: "in", Kind: "from", Detail: `a "b" <c> #d & e`}},
+		Operators: []plan.Operator{{Name: "in", KindLabel: "from", Detail: `a "b" <c> #d & e`}},
 		Sources:   []plan.Source{{Topic: plan.Topic{Name: "orders"}, Operator: "in"}},
 	}}}
 	if want := `s0o0["from<br/>in<br/>a #quot;b#quot; #lt;c#gt; #35;d #amp; e"]`; !strings.Contains(p.Mermaid(), want) {
@@ -47,7 +47,7 @@ func TestJSONHasNoNulls(t *testing.T) {
 	for name, p := range map[string]*plan.Physical{
 		"empty":         {},
 		"sub-topology":  {SubTopologies: []plan.SubTopology{{}}},
-		"with operator": {SubTopologies: []plan.SubTopology{{Operators: []plan.Operator{{Name: "in", Kind: "from"}}}}},
+		"with operator": {SubTopologies: []plan.SubTopology{{Operators: []plan.Operator{{Name: "in", KindLabel: "from"}}}}},
 	} {
 		if text, err := json.Marshal(p); err != nil || strings.Contains(string(text), "null") {
 			t.Errorf("%s: %s, error %v", name, text, err)

@@ -6,9 +6,6 @@ import (
 	"slices"
 )
 
-// KindRollup is the Operator.Kind of both stages of a metrics rollup.
-const KindRollup = "rollup"
-
 // RollupFigures describe the series of a metrics rollup. Those of several tasks add up.
 type RollupFigures struct {
 	// Series is the number of series in memory, including those that no rule selects.

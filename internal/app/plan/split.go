@@ -35,6 +35,9 @@ type Routing struct {
 	IfWaiting bool
 }
 
+// NoOwner is the [Routing.Refusal] of a store whose rows belong to no known key.
+const NoOwner = "its operator does not tell to which key a row belongs: start the app over with a reset instead"
+
 // RoutingOf returns the routing of a store. A store whose operator has declared none cannot be redistributed.
 func (s *SubTopology) RoutingOf(spec state.Spec) Routing {
 	switch r, declared := s.Routings[spec.Name]; {
@@ -44,7 +47,7 @@ func (s *SubTopology) RoutingOf(spec state.Spec) Routing {
 	case spec.NoChangelog:
 		return Routing{Refusal: "it has no changelog, so its rows are only on the disks of the processes: give it a changelog"}
 	case !declared:
-		return Routing{Refusal: "its operator does not tell to which key a row belongs: start the app over with a reset instead"}
+		return Routing{Refusal: NoOwner}
 	default:
 		return r
 	}

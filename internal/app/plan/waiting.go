@@ -5,6 +5,8 @@ import (
 	"hash/crc32"
 	"slices"
 	"strings"
+
+	"github.com/leatlog/leat/internal/app/prop"
 )
 
 // An app commits the offset of a record as soon as the record is safe in an internal topic or a store. Its results come later. If a
@@ -48,14 +50,7 @@ func (p Place) String() string {
 }
 
 // Drains reports whether the place becomes empty without further input and without waiting for a time.
-func (p Place) Drains() bool { return p.Store == nil || p.Store.OperatorKind == asyncKind }
-
-const asyncKind = "map-values-async"
-
-// isQueue reports whether the store has only records that wait, and nothing that was computed from earlier ones.
-func (s *ManifestStore) isQueue() bool {
-	return slices.Contains([]string{asyncKind, "join-table-within", "delay"}, s.OperatorKind)
-}
+func (p Place) Drains() bool { return p.Store == nil || p.Store.Holds == prop.HoldsCalls }
 
 // Places returns the places of the plan in which records can wait.
 func (m *Manifest) Places() (places []Place) {
@@ -64,7 +59,7 @@ func (m *Manifest) Places() (places []Place) {
 	}
 	for i := range m.Stores {
 		s := &m.Stores[i]
-		if s.isQueue() || s.OperatorKind == "timers" || s.OperatorKind == "suppress" || s.Windows != nil && s.Windows.OnClose {
+		if s.Holds != prop.HoldsNothing {
 			places = append(places, Place{s.Operator, s.Changelog, s})
 		}
 	}
@@ -102,7 +97,8 @@ func (d *Difference) Loses(p Place, why string) {
 func (m *Manifest) StateByInput(waiting []Place) map[string][]string {
 	state := map[string][]string{}
 	for _, o := range m.Operators {
-		if !m.keepsState(o) && !slices.ContainsFunc(waiting, func(p Place) bool { return p.Operator == o.Name }) {
+		computed := o.State == prop.FromInputs && (o.Store == "" || find(m.Stores, o.Store) != nil) // see Forget
+		if !computed && !slices.ContainsFunc(waiting, func(p Place) bool { return p.Operator == o.Name }) {
 			continue
 		}
 		for _, topic := range m.inputsReadAgain(o.Name) {
@@ -118,24 +114,12 @@ func (m *Manifest) inputsReadAgain(operator string) (topics []string) {
 	for next := []string{operator}; len(next) > 0; next = next[1:] {
 		if from := find(m.Operators, next[0]); from != nil && !seen[from.Name] {
 			seen[from.Name], next = true, append(next, from.Inputs...)
-			if from.Kind == "from" && !m.Continues(from.Topic) {
+			if from.Role == prop.Source && !m.Continues(from.Topic) {
 				topics = append(topics, from.Topic)
 			}
 		}
 	}
 	return topics
-}
-
-// keepsState reports whether an operator writes a store that is not a queue. The stores of a processor are operators without
-// inputs, which it has among its own inputs.
-func (m *Manifest) keepsState(o ManifestOperator) bool {
-	if s := find(m.Stores, o.Store); s != nil {
-		return !s.isQueue()
-	}
-	return slices.ContainsFunc(o.Inputs, func(name string) bool {
-		input := find(m.Operators, name)
-		return input != nil && input.Store != "" && len(input.Inputs) == 0
-	})
 }
 
 // Outputs describes what the app writes for others again after a reset, such as "topic totals" and "sink orders".

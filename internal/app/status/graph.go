@@ -5,10 +5,8 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 )
-
-// sideOutputs are the kinds of operators that get other records from their input than its results.
-var sideOutputs = []string{"branch", "output", "late", "unmatched", "events", "rejections"}
 
 // NewGraph returns the graph of a plan without figures. The two halves of a repartition are one operator.
 func NewGraph(p *plan.Physical, app string) Graph {
@@ -45,13 +43,13 @@ func NewGraph(p *plan.Physical, app string) Graph {
 }
 
 func (g *Graph) addOperator(o plan.Operator) {
-	if o.Kind == "repartition" {
+	if o.Role == prop.Repartition {
 		o.Detail = "" // it names the half
 	}
-	findOrAdd(&g.Operators, Operator{Name: o.Name, Kind: o.Kind, Detail: o.Detail, Topic: o.Topic, Store: o.Store}, operatorName)
+	findOrAdd(&g.Operators, Operator{Name: o.Name, KindLabel: o.KindLabel, Properties: o.Properties, Detail: o.Detail, Topic: o.Topic, Store: o.Store}, operatorName)
 	for port, from := range o.Inputs {
 		e := Edge{From: from, To: o.Name}
-		if slices.Contains(sideOutputs, o.Kind) {
+		if o.Role == prop.SideOutput || o.Role == prop.LateOutput {
 			e.Carries = o.Name
 		} else if port < len(o.Inputs)-o.Lookups {
 			e.Carries = from
@@ -77,7 +75,7 @@ func (g *Graph) Store(name string) *Store { return find(g.Stores, name, storeNam
 // Add adds the figures of another process. During a deployment, that process can also have other operators.
 func (g *Graph) Add(other *Graph) {
 	for _, o := range other.Operators {
-		findOrAdd(&g.Operators, Operator{Name: o.Name, Kind: o.Kind, Detail: o.Detail, Topic: o.Topic, Store: o.Store}, operatorName).Add(o)
+		findOrAdd(&g.Operators, Operator{Name: o.Name, KindLabel: o.KindLabel, Properties: o.Properties, Detail: o.Detail, Topic: o.Topic, Store: o.Store}, operatorName).Add(o)
 	}
 	for _, e := range other.Edges {
 		findOrAdd(&g.Edges, e, edgeEnds)

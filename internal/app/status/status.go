@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 )
 
 // The paths of a query port.
@@ -71,11 +72,12 @@ type Graph struct {
 
 // Operator is an operator with its figures.
 type Operator struct {
-	Name   string `json:"name"`
-	Kind   string `json:"kind"`
-	Detail string `json:"detail,omitempty"`
-	Topic  string `json:"topic,omitempty"`
-	Store  string `json:"store,omitempty"`
+	Name            string `json:"name"`
+	KindLabel       string `json:"kind"`
+	prop.Properties `json:"properties,omitzero"`
+	Detail          string `json:"detail,omitempty"`
+	Topic           string `json:"topic,omitempty"`
+	Store           string `json:"store,omitempty"`
 
 	In      uint64  `json:"in"`
 	Out     uint64  `json:"out"`

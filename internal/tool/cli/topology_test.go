@@ -19,7 +19,7 @@ func TestTopologyPlan(t *testing.T) {
 		return &plan.Manifest{Format: plan.ManifestFormat, App: app,
 			Topics:       []plan.ManifestTopic{{Topic: "orders", Operator: "orders", Role: "source", Key: "string", Value: "string", Partitions: 4}},
 			Repartitions: []plan.ManifestTopic{{Topic: app + "-by-user-repartition", Operator: "by-user", Key: "string", Value: "string", Partitions: 4}},
-			Stores: []plan.ManifestStore{{Name: "counts", Operator: "counts", OperatorKind: "count", Kind: "key-value", Key: "string", Value: value,
+			Stores: []plan.ManifestStore{{Name: "counts", Operator: "counts", KindLabel: "count", Kind: "key-value", Key: "string", Value: value,
 				Changelog: app + "-counts-changelog", Partitions: 4}}}
 	}
 	file := func(m *plan.Manifest) string {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/internal/app/status"
 	"github.com/leatlog/leat/internal/tool/console/layered"
 )
@@ -54,15 +55,15 @@ func (a arrow) Left() int  { return -a.Width() / 2 }
 
 // unnamed reports whether the operator has its default name, such as "orders.map" or "orders.map-2". Branches are numbered.
 func (o operatorRow) unnamed() bool {
-	return o.Kind == "branch" || strings.HasSuffix(o.Name, "."+o.Kind) || strings.HasSuffix(strings.TrimRight(o.Name, "0123456789"), "."+o.Kind+"-")
+	return o.KindLabel == "branch" || strings.HasSuffix(o.Name, "."+o.KindLabel) || strings.HasSuffix(strings.TrimRight(o.Name, "0123456789"), "."+o.KindLabel+"-")
 }
 
 // step returns what stands for an operator that has no name.
 func (o operatorRow) step() string {
-	if o.Kind == "branch" {
+	if o.KindLabel == "branch" {
 		return "branch " + o.Name[strings.LastIndexByte(o.Name, '.')+1:]
 	}
-	return o.Kind
+	return o.KindLabel
 }
 
 // fold makes operators that need no box a part of the arrows that pass them. These have no name, no state and no problem,
@@ -79,7 +80,7 @@ func fold(operators []operatorRow, arrows []arrow) ([]operatorRow, []arrow) {
 				out, passes = append(out, i), passes && a.Carries != a.To && a.Carries != ""
 			}
 		}
-		if !passes || len(in) != 1 || len(out) == 0 || !o.unnamed() || o.Store != "" || o.Topic != "" || o.Kind == "repartition" || o.Loses() {
+		if !passes || len(in) != 1 || len(out) == 0 || !o.unnamed() || o.Store != "" || o.Topic != "" || o.Role == prop.Repartition || o.Loses() {
 			kept = append(kept, o)
 			continue
 		}
@@ -136,9 +137,9 @@ func (d topologyData) Drawing() *drawing {
 func (d topologyData) boxOf(o operatorRow) box {
 	b := box{operatorRow: o, Height: boxHeight, Title: o.Name}
 	switch {
-	case o.Kind == "to" && strings.HasSuffix(o.Name, ".to."+o.Topic):
+	case o.Role == prop.Sink && strings.HasSuffix(o.Name, ".to."+o.Topic):
 		b.Title = o.Topic
-	case o.Kind == "repartition":
+	case o.Role == prop.Repartition:
 		b.Title = strings.TrimSuffix(o.Name, ".repartition")
 	case o.unnamed() && o.Store == "" && o.Topic == "" && !o.Loses(): // a problem names its operator
 		b.Title = o.step()
@@ -155,15 +156,15 @@ func (d topologyData) boxOf(o operatorRow) box {
 // Icon returns an SVG path in a square of 16 units.
 func (b box) Icon() string {
 	switch {
-	case b.Kind == "repartition":
+	case b.Role == prop.Repartition:
 		return "M2 4h2c4 0 3 8 7 8h3M2 12h2c4 0 3-8 7-8h3M12 2l2 2-2 2M12 10l2 2-2 2"
 	case b.Topic != "":
 		return "M2 4h12M2 8h12M2 12h7"
-	case b.Kind == "filter":
+	case b.KindLabel == "filter":
 		return "M2 3h12l-4.5 5.5v5l-3-1.5v-3.5z"
-	case strings.Contains(b.Kind, "join") || b.Kind == "merge":
+	case strings.Contains(b.KindLabel, "join") || b.KindLabel == "merge":
 		return "M3 2c0 5 5 3 5 8v4M13 2c0 5-5 3-5 8"
-	case b.Kind == "split":
+	case b.KindLabel == "split":
 		return "M3 14c0-5 5-3 5-8V2M13 14c0-5-5-3-5-8"
 	case b.Store != "":
 		return "M2 3h12v10H2zM2 6.5h12M6.5 6.5V13"

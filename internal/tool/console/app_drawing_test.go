@@ -38,7 +38,7 @@ func TestUnnamedOperatorsAreFolded(t *testing.T) {
 	a := &app{graph: status.NewGraph(plan.Open(p), "app")}
 	arrows := func() (texts []string) {
 		for _, arrow := range (topologyData{Operators: a.operators(), Edges: a.graph.Edges}).Drawing().Arrows {
-			texts = append(texts, fmt.Sprintf("%s (%s) %s", arrow.From, arrow.Steps(), a.graph.Operator(arrow.To).Kind))
+			texts = append(texts, fmt.Sprintf("%s (%s) %s", arrow.From, arrow.Steps(), a.graph.Operator(arrow.To).KindLabel))
 		}
 		slices.Sort(texts)
 		return texts

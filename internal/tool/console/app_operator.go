@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/internal/app/status"
 )
 
@@ -42,9 +43,9 @@ func (o operatorRow) Loses() bool {
 	return slices.ContainsFunc(o.Reasons(), func(r dropReason) bool { return r.Severity != "" })
 }
 
-// Role returns the kind as a noun.
-func (o operatorRow) Role() string {
-	return cmp.Or(map[string]string{"from": "source", "to": "sink"}[o.Kind], o.Kind)
+// Noun returns the kind as a noun.
+func (o operatorRow) Noun() string {
+	return cmp.Or(map[prop.Role]string{prop.Source: "source", prop.Sink: "sink"}[o.Role], o.KindLabel)
 }
 
 // WatermarkAge returns how far the watermark is from the clock.
@@ -105,7 +106,7 @@ func (o operatorRow) Reasons() (reasons []dropReason) {
 		r.Records = o.Dropped[name]
 		reasons = append(reasons, r)
 	}
-	if explained := o.Out + o.AllDropped(); o.Kind == "filter" && o.In > explained {
+	if explained := o.Out + o.AllDropped(); o.Emits == prop.Subset && o.In > explained {
 		reasons = append(reasons, dropReason{Name: "Filtered", Advice: "The function of the filter has returned false.", Records: o.In - explained})
 	}
 	return reasons
@@ -134,7 +135,7 @@ func operatorPage(ctx context.Context, r *request) (any, error) {
 	d := operatorData{appHead: a.appHead, Problems: a.problemsAt(link("apps", a.App, "operators", o.Name), false), Operator: operatorRow{Operator: *o}, Samples: []status.Sample{}}
 	sampled := o.Name
 	for _, e := range a.graph.Edges {
-		if e.To == o.Name && o.Kind == "to" {
+		if e.To == o.Name && o.Role == prop.Sink {
 			sampled = e.From // a sink writes what it gets
 		} else if e.From == o.Name && e.Carries == e.To && o.Store == "" {
 			d.Outputs = append(d.Outputs, e.To)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/internal/app/status"
 )
 
@@ -70,7 +71,7 @@ var dropExplanations = []struct{ Reason, Title, Text string }{
 func (rollupsData) Reasons() any { return dropExplanations }
 
 func hasRollups(g *status.Graph) bool {
-	return slices.ContainsFunc(g.Operators, func(o status.Operator) bool { return o.Kind == plan.KindRollup })
+	return slices.ContainsFunc(g.Operators, func(o status.Operator) bool { return o.Holds == prop.HoldsSamples })
 }
 
 func rollupsPage(ctx context.Context, r *request) (any, error) {

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/internal/app/status"
 )
 
@@ -40,10 +41,10 @@ func (a *app) row() appRow {
 		row.Tasks += len(p.Tasks)
 	}
 	for _, o := range a.operators() {
-		switch add(&row.Dropped, new(int64(o.AllDropped()))); o.Kind {
-		case "from":
+		switch add(&row.Dropped, new(int64(o.AllDropped()))); o.Role {
+		case prop.Source:
 			add(&row.In, &o.InRate)
-		case "to":
+		case prop.Sink:
 			add(&row.Out, &o.OutRate)
 		}
 	}

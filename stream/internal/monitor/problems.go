@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/internal/app/status"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
@@ -183,7 +184,7 @@ func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
 // readsLate reports whether the topology reads the late records of an operator, so that they are not lost.
 func (m *Monitor) readsLate(operator string) bool {
 	return slices.ContainsFunc(m.cfg.Plan.SubTopologies, func(s plan.SubTopology) bool {
-		return slices.ContainsFunc(s.Operators, func(o plan.Operator) bool { return o.Kind == "late" && slices.Contains(o.Inputs, operator) })
+		return slices.ContainsFunc(s.Operators, func(o plan.Operator) bool { return o.Role == prop.LateOutput && slices.Contains(o.Inputs, operator) })
 	})
 }
 

@@ -11,13 +11,14 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/internal/app/status"
 )
 
 // newMonitor returns a monitor and its log. The topology reads the late records of the operator "handled".
 func newMonitor(t *testing.T, add func(*Health)) (*Monitor, *strings.Builder) {
 	log := &strings.Builder{}
-	p := &plan.Physical{SubTopologies: []plan.SubTopology{{Operators: []plan.Operator{{Kind: "late", Inputs: []string{"handled"}}}}}}
+	p := &plan.Physical{SubTopologies: []plan.SubTopology{{Operators: []plan.Operator{{Properties: prop.Properties{Role: prop.LateOutput}, Inputs: []string{"handled"}}}}}}
 	m, err := New(Config{App: "app", Log: zerolog.New(log), Plan: p, AddHealth: add})
 	if err != nil {
 		t.Fatal(err)

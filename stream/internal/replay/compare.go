@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/topology/serde"
@@ -128,7 +129,7 @@ func (c *comparison) readDeployed(ctx context.Context, into *rows) error {
 	c.written, c.closed, c.deleted = slices.Repeat([]int64{earliest}, n), slices.Repeat([]int64{earliest}, n), slices.Repeat([]int64{earliest}, n)
 	// A join of streams emits its pairs at once, so they do not show how far it has emitted the records without a partner.
 	waits := c.extent(0, nil).closes > 0 && all(upstream(c.writers...), func(n *node) bool {
-		return n.Kind != "join-table-within" && (n.Windows == nil || n.Windows.Kind != "join" || !n.Windows.OnClose)
+		return n.Holds != prop.HoldsUnmatched && !(n.Holds == prop.HoldsWindows && n.Emits == prop.Records)
 	})
 	for i, p := range c.partitions(c.topic) {
 		if from[p] < 0 { // all its records are older

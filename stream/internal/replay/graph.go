@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 )
 
@@ -104,9 +105,9 @@ func newGraph(p *plan.Physical, app string) *graph {
 func (n *node) connect(nodes map[string]*node) {
 	for i, name := range n.Inputs {
 		switch before := nodes[name]; {
-		case before.Store != "" && len(before.Inputs) == 0:
+		case before.Role == prop.Store:
 			n.stores = append(n.stores, before)
-		case i > 0 && (i >= len(n.Inputs)-n.Lookups || n.Kind == "join-table-within"):
+		case i > 0 && (i >= len(n.Inputs)-n.Lookups || n.Holds == prop.HoldsUnmatched):
 			n.tables = append(n.tables, before)
 		default:
 			n.flows = append(n.flows, before)
@@ -145,12 +146,10 @@ func (n *node) markInputs() {
 	}
 	for _, before := range upstream(n) {
 		if in := before.input; in != nil {
-			in.table, in.pastEnd = in.table || n.isTable(), in.pastEnd || len(n.stores) > 0 || n.Kind == "distinct"
+			in.table, in.pastEnd = in.table || n.Past == prop.LatestRow, in.pastEnd || len(n.stores) > 0 || n.Past == prop.OwnResults
 		}
 	}
 }
-
-func (n *node) isTable() bool { return n.Kind == "to-table" || n.Kind == "to-versioned-table" }
 
 // upstream returns some operators and all before them.
 func upstream(last ...*node) []*node {
@@ -170,7 +169,7 @@ func (g *graph) isLoop(topic string) bool {
 	for topics, i := []string{topic}, 0; i < len(topics); i++ {
 		for _, n := range upstream(g.writers[topics[i]]...) {
 			switch {
-			case n.Kind != "from":
+			case n.Role != prop.Source:
 			case n.Topic == topic:
 				return true
 			case !slices.Contains(topics, n.Topic):
@@ -194,16 +193,14 @@ func all(nodes []*node, f func(*node) bool) bool {
 }
 
 // keepsRows reports whether the operator emits one record with the same key for each that it gets.
-func (n *node) keepsRows() bool {
-	return slices.Contains([]string{"to", "map-values", "map-values-async", "peek", "repartition"}, n.Kind)
-}
+func (n *node) keepsRows() bool { return n.Emits == prop.OneEach && !n.ChangesKey() }
 
 // leavesTable reports whether the operator turns the updates of a table into a stream.
-func (n *node) leavesTable() bool { return n.Kind == "stream" || n.Kind == "drop-window" }
+func (n *node) leavesTable() bool { return n.Emits == prop.Updates || n.Emits == prop.WindowUpdates }
 
 // isFinal reports whether the operator, which belongs to a table, emits each row once.
 func (n *node) isFinal() bool {
-	return n.Final || n.Windows != nil && n.Windows.OnClose || (n.Kind == "filter-table" || n.Kind == "map-table") && n.flows[0].isFinal()
+	return n.Final() || n.Emits == prop.MappedRows && n.flows[0].isFinal()
 }
 
 // hasRows reports whether a record of the operator replaces the earlier ones with its key. That holds for the updates of a table.
@@ -211,16 +208,11 @@ func (n *node) isFinal() bool {
 func (n *node) hasRows(windowed bool) bool {
 	switch {
 	case n.leavesTable():
-		return windowed && n.Kind == "stream" || !n.flows[0].isFinal()
-	case n.Kind == "map" && n.flows[0].Kind == "top":
-		return windowed
-	case n.keepsRows() || n.Kind == "filter":
-	case n.Kind == "map" || n.Kind == "select-key":
-		windowed = false // several rows can get the same key now
-	default:
-		return false
+		return windowed && n.Emits == prop.Updates || !n.flows[0].isFinal()
+	case n.Emits == prop.OneEach || n.Emits == prop.Subset:
+		return n.flows[0].hasRows(windowed && !n.ChangesKey()) // with new keys, several rows can get the same one
 	}
-	return n.flows[0].hasRows(windowed)
+	return false
 }
 
 // comesFromEntity reports whether an event-sourced entity writes the output.
@@ -240,19 +232,20 @@ func (o *output) doubts() (doubts []string) {
 	}
 	for _, n := range upstream(o.writers...) {
 		switch in := n.input; {
-		case n.leavesTable() && !n.flows[0].isFinal() && !(o.table && n.Kind == "stream" && slices.Contains(direct, n)):
+		case n.leavesTable() && !n.flows[0].isFinal() && !(o.table && n.Emits == prop.Updates && slices.Contains(direct, n)):
 			add("the single updates of %q reach further operators, and which ones a table emits depends on its commits", n.flows[0].Name)
-		case strings.HasSuffix(n.Kind, "join-global-table"):
+		case n.Calls == prop.GlobalLookup:
 			add("%q looks up the %s as it is now, and not as it was", n.Name, n.Detail)
-		case n.Kind == "map-values-async":
+		case n.Calls == prop.ForAnswers:
 			add("%q makes its calls now, and may get other answers", n.Name)
-		case n.Kind == "distinct":
+		case n.Past == prop.OwnResults:
 			add("%q does not know which records had passed it before the replay begins", n.Name)
-		case n.Kind == plan.KindRollup:
+		case n.Holds == prop.HoldsSamples:
 			add("it is not known how long the rules of %q wait, so the deployed app may not have emitted its last intervals", n.Name)
 		case n.spec.Topic != "":
 			add("the permanent store %q begins empty, and not with the records of topic %q", n.Store, n.spec.Topic)
-		case strings.Contains(n.Detail, "wall time") || n.Windows != nil && n.Windows.IdleMS > 0:
+		case n.Holds == prop.HoldsTimers: // their processor has the same clock
+		case n.Clock != prop.NoClock && n.Holds != prop.HoldsUnmatched: // widen allows for the wait of such records
 			add("%q uses the clock", n.Name)
 		case n.TTL.MS > 0:
 			add("the rows of %q expire, and the deployed app may have removed others by now", n.Name)

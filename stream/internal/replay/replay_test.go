@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state/memory"
 )
 
@@ -141,5 +142,16 @@ func TestScratchLog(t *testing.T) {
 	}
 	if fmt.Sprint(got) != "[2:cc 3:dd 4:ee 5:ff]" {
 		t.Errorf("read %v", got)
+	}
+}
+
+// A text for people once made a replay take the dead-letter topic of a processor for a timer.
+func TestOnlyResultsOfTimersWaitForTheWatermark(t *testing.T) {
+	for time, closes := range map[prop.Time]int64{prop.Timeless: 0, prop.EventTimers: 8} {
+		n := &node{Operator: plan.Operator{Detail: "dead letters to bad", Properties: prop.Pure(prop.Step, prop.SameKeys, prop.Records)}}
+		n.stores, n.Past, n.Time = []*node{{}}, prop.AllPast, time
+		if s := n.widen(span{first: 7, last: 7}); s.first != earliest || s.closes != closes {
+			t.Errorf("with time %q the span is %+v, want it to close at %d", time, s, closes)
+		}
 	}
 }

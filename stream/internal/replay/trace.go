@@ -2,9 +2,9 @@ package replay
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -41,7 +41,7 @@ func (o *output) extent(timestamp int64, window *serde.Window) extent {
 // 13:05. If these come from a join within a minute, it depends on their input from 11:59.
 //
 // A span may be too wide, which makes a result not comparable. It must not be too narrow, because that reports a difference that
-// does not exist. So an operator with state depends on all earlier records, unless widen knows better.
+// does not exist. Each operator declares how far back it looks.
 func (n *node) trace(s span, flows bool, e *extent) {
 	s = n.widen(s)
 	if in := n.input; in != nil {
@@ -63,24 +63,22 @@ func (n *node) trace(s span, flows bool, e *extent) {
 
 // widen returns the span at the input of the operator for one at its output.
 func (n *node) widen(s span) span {
-	switch w := n.Windows; {
-	case n.Kind == "suppress":
-		s.closes = max(s.closes, s.last+1) + n.WaitMS
-		return s
-	case n.isTable(), n.Kind == "map-values-async":
-		return s
-	case n.Kind == "distinct":
-		s.first -= w.SizeMS
-	case n.Kind == "join-table-within":
+	switch {
+	case n.Past == prop.InWindows:
+		s = widenByWindows(s, n.Windows)
+	case n.Past == prop.OwnResults:
+		s.first -= n.Windows.SizeMS
+	case n.Past == prop.AllPast:
+		s.first = earliest
+		if n.Final() || n.HasTimers() {
+			s.closes = max(s.closes, s.last+1)
+		}
+	case n.Holds == prop.HoldsUnmatched:
 		s.last += n.WaitMS
 		s.closes = max(s.closes+n.WaitMS, s.last+1)
-	case w != nil:
-		s = widenByWindows(s, w)
-	case n.Store != "" || len(n.stores) > 0 || strings.Contains(n.Detail, " time every "):
-		if s.first = earliest; n.Final || n.Kind == "delay" || n.Store == "" && n.hasTimers() {
-			s.last += n.WaitMS
-			s.closes = max(s.closes+n.WaitMS, s.last+1)
-		}
+	case n.Holds == prop.HoldsUpdates:
+		s.closes = max(s.closes, s.last+1) + n.WaitMS
+		return s
 	default:
 		return s
 	}
@@ -88,23 +86,18 @@ func (n *node) widen(s span) span {
 	return s
 }
 
-// hasTimers reports whether a processor has punctuations or timers.
-func (n *node) hasTimers() bool {
-	return n.Detail != "" || slices.ContainsFunc(n.stores, func(store *node) bool { return store.Kind == "timers" })
-}
-
 func widenByWindows(s span, w *plan.Windows) span {
 	waits, key := w.OnClose || s.closes > 0, s.window
 	switch {
-	case w.Kind == "session":
+	case w.Kind == plan.SessionWindows:
 		if s.first = earliest; key != nil { // a session can be of any length
 			s.first, s.last = key.Start-w.GapMS, key.End
 		}
 		s.last, s.closes = s.last+w.GapMS, s.closes+w.GapMS
-	case w.Kind == "sliding" && key != nil && key.End-key.Start == w.SizeMS:
+	case w.Kind == plan.SlidingWindows && key != nil && key.End-key.Start == w.SizeMS:
 		// The window exists because of a record at its end, or one just before its start.
 		s.first, s.last, s.closes = key.Start-1, key.End, s.closes+w.SizeMS
-	case w.Kind == "sliding", w.Kind == "join":
+	case w.Kind == plan.SlidingWindows, w.Kind == plan.JoinWindows:
 		reach := max(w.SizeMS+1, w.BeforeMS, w.AfterMS)
 		s.first, s.last, s.closes = s.first-reach, s.last+reach, s.closes+reach
 	default:

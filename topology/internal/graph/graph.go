@@ -14,16 +14,17 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 )
 
 // None is the id of a node that does not exist.
 const None = -1
 
-// Kind is the kind of an operator, named like its function in the DSL.
+// Kind is the kind of an operator, named like its function in the DSL. It is a label for people: the passes read only the properties.
 type Kind string
 
-// The kinds with a special meaning for the passes or for redrives. For all others the attributes are sufficient.
+// The kinds that several packages use.
 const (
 	// Source reads a topic.
 	Source Kind = "from"
@@ -50,8 +51,11 @@ const (
 	// Peek calls a function for its effects.
 	Peek Kind = "peek"
 	// Rollup is a stage of a metrics rollup, which emits its results when the watermark passes them.
-	Rollup Kind = plan.KindRollup
+	Rollup Kind = "rollup"
 )
+
+// Repartitions are the properties of a repartition, which both the DSL and the passes create.
+var Repartitions = prop.Pure(prop.Repartition, prop.SameKeys, prop.OneEach)
 
 // Node is one operator.
 type Node struct {
@@ -64,6 +68,9 @@ type Node struct {
 	Inputs []int
 	// Lookups is how many of the last Inputs it only looks up. Their records do not flow to it.
 	Lookups int
+
+	// Properties say what the operator is. Each of them must be set.
+	prop.Properties
 
 	// Attributes, set by the DSL.
 
@@ -83,16 +90,8 @@ type Node struct {
 	LoadFirst   bool
 	// Partitions is the number of partitions of the repartition topic, or 0 if the app chooses it.
 	Partitions int32
-	// ChangesKey is set if the operator can change keys.
-	ChangesKey bool
 	// KeepsValues is set if the operator passes records on at once and with their values, and its functions get only copies of them.
 	KeepsValues bool
-	// ByKey is set if all records of a key must reach the same task.
-	ByKey bool
-	// Ordered is set if the results of the operator depend on the order of its input.
-	Ordered bool
-	// Final is set if it emits results only when their windows close.
-	Final bool
 	// Wait is how long it can keep a record or an update that is in no window, in event time.
 	Wait time.Duration
 	// Mergeable is set for an aggregation that can merge the aggregates of parts of its records, in any order.
@@ -103,16 +102,15 @@ type Node struct {
 	Lossy bool
 	// Upserts is set for a Sink whose target replaces the earlier record of a key.
 	Upserts bool
-	// Fires is set if it has timers in event time.
-	Fires bool
-	// Repeatable is set if its store has only the current value of each key, so that it loses nothing if it processes the records
-	// of half a commit again. See NeedsTransactions.
-	Repeatable bool
 	// Store is the store of the operator, or nil.
 	Store *state.Spec
+	// Layout names the layout of its rows if other kinds of operators can continue with them. By default no other kind can.
+	Layout string
+	// StoreSuffix is that of plan.Operator.
+	StoreSuffix string
 	// Types are the user's types in its store, or in the internal topic that it writes or that a pass may insert behind it.
 	Types []plan.StoredType
-	// Routing tells a rescale how to redistribute the store. Without it, a rescale refuses.
+	// Routing tells a rescale how to redistribute the store. A node with a store must have one.
 	Routing Routing
 	// DeadLetter is the topic for records that it cannot process, or "".
 	DeadLetter string
@@ -167,13 +165,17 @@ type Routing struct {
 	// Owner finds the key in a row, and KeyFormat is the name of its serde.
 	Owner     plan.RowOwner
 	KeyFormat string
-	// Refusal explains why there is no Owner, and what the user can do. It can be "".
+	// Refusal explains why there is no Owner, and what the user can do.
 	Refusal string
 }
 
-// NeedsTransactions returns plan.Operator.NeedsTransactions. A store with windows, versions or a time-to-live always does.
-func (n *Node) NeedsTransactions() bool {
-	return n.Store != nil && !(n.Repeatable && n.Store.Kind == state.KeyValue && n.TTL.MS == 0)
+// Missing returns the names of what the node has to declare, but does not.
+func (n *Node) Missing() []string {
+	missing := n.Properties.Missing()
+	if n.Store != nil && n.Routing.Owner == nil && n.Routing.Refusal == "" {
+		missing = append(missing, "Routing")
+	}
+	return missing
 }
 
 // DeadLetters returns the dead-letter topics of the node.
@@ -243,7 +245,7 @@ func (n *Node) DurableName() string {
 
 // IndexStore returns the second store of a node, or nil if it has none. See plan.IndexSuffix.
 func (n *Node) IndexStore() *state.Spec {
-	if n.TTL.MS == 0 && (n.Windows == nil || n.Windows.Kind != "session" && n.Windows.Kind != "sliding") {
+	if n.TTL.MS == 0 && (n.Windows == nil || n.Windows.Kind != plan.SessionWindows && n.Windows.Kind != plan.SlidingWindows) {
 		return nil
 	}
 	return &state.Spec{Name: n.Store.Name + plan.IndexSuffix, InMemory: n.Store.InMemory, KeyFormat: plan.IndexFormat, ValueFormat: "none"}
@@ -296,7 +298,7 @@ func (g *Graph) SourcesOf(id int) []int {
 				continue
 			}
 			seen[input] = true
-			if kind := g.Nodes[input].Kind; kind == Source || kind == Repartition {
+			if role := g.Nodes[input].Role; role == prop.Source || role == prop.Repartition {
 				found = append(found, input)
 				continue
 			}
@@ -378,9 +380,9 @@ func (n *Node) attributes() []string {
 	value("partitioner", n.Partitioner)
 	flag("durable", n.Durable)
 	value("formerly", n.Formerly)
-	flag("changes-key", n.ChangesKey)
-	flag("by-key", n.ByKey)
-	flag("ordered", n.Ordered)
+	flag("changes-key", n.ChangesKey())
+	flag("by-key", n.NeedsKey())
+	flag("ordered", n.Order == prop.TimeOrder)
 	flag("mergeable", n.Mergeable)
 	if n.Store != nil {
 		value("store", n.Store.Name)
@@ -407,7 +409,7 @@ func (g *Graph) facts(n *Node) []string {
 	if n.Merged {
 		words = append(words, fmt.Sprintf("merged-at-depth=%d", n.Depth))
 	}
-	if n.Timed && n.Kind == Repartition {
+	if n.Timed && n.Role == prop.Repartition {
 		words = append(words, "watermarks")
 	}
 	if n.Combined {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
@@ -13,7 +14,7 @@ func TestInsertMergeAndOrder(t *testing.T) {
 	in := g.Add(graph.Node{Name: "in", Kind: graph.Source, Topic: "orders"})
 	left := g.Add(graph.Node{Name: "left", Kind: graph.GroupByKey, Inputs: []int{in}, Durable: true})
 	right := g.Add(graph.Node{Name: "right", Kind: graph.GroupByKey, Inputs: []int{in}, Durable: true})
-	count := g.Add(graph.Node{Name: "count", Kind: "count", Inputs: []int{right}, ByKey: true, Store: &state.Spec{Name: "counts"}})
+	count := g.Add(graph.Node{Name: "count", Kind: "count", Inputs: []int{right}, Properties: prop.Properties{Keys: prop.ByKey}, Store: &state.Spec{Name: "counts"}})
 	g.Add(graph.Node{Name: "both", Kind: "merge", Inputs: []int{count, left, left}})
 
 	g.Merge(right, left)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
@@ -95,13 +96,13 @@ func checkTopics(g *graph.Graph) []Problem {
 	readBy := map[string]string{}
 	for _, id := range g.Order() {
 		n := g.Nodes[id]
-		if n.Kind != graph.Source && n.Kind != graph.Sink {
+		if n.Role != prop.Source && n.Role != prop.Sink {
 			continue
 		}
 		if complaint := nameComplaint(n.Topic, maxTopicLength); complaint != "" {
 			problems = append(problems, Problem{n.Name, fmt.Sprintf("the topic's name %s", complaint)})
 		}
-		if n.Kind != graph.Source {
+		if n.Role != prop.Source {
 			continue
 		}
 		if other, taken := readBy[n.Topic]; taken {
@@ -140,7 +141,7 @@ func checkPermanentTopics(g *graph.Graph) (problems []Problem) {
 			problems = append(problems, Problem{n.Name, "the name of its permanent topic " + complaint})
 		}
 		for _, other := range g.Nodes {
-			if other.Kind == graph.Sink && other.Topic == n.Store.Topic || other.ID > n.ID && other.Store != nil && other.Store.Topic == n.Store.Topic {
+			if other.Role == prop.Sink && other.Topic == n.Store.Topic || other.ID > n.ID && other.Store != nil && other.Store.Topic == n.Store.Topic {
 				problems = append(problems, Problem{other.Name,
 					fmt.Sprintf("it writes topic %q, which only the store %q may write: choose another topic", n.Store.Topic, n.Name)})
 			}

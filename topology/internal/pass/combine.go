@@ -3,6 +3,7 @@ package pass
 import (
 	"slices"
 
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -21,7 +22,7 @@ import (
 func combine(g *graph.Graph) []Problem {
 	for _, id := range g.Order() {
 		n, readers := g.Nodes[id], g.Readers(id)
-		if n.Kind != graph.Repartition || g.Nodes[n.Origin].Kind != graph.GroupBy {
+		if n.Role != prop.Repartition || g.Nodes[n.Origin].Role != prop.Grouping {
 			continue
 		}
 		first := slices.IndexFunc(readers, func(reader int) bool { return g.Nodes[reader].Mergeable })
@@ -29,9 +30,9 @@ func combine(g *graph.Graph) []Problem {
 			continue
 		}
 		aggregation := g.Nodes[readers[first]]
-		passesLate := slices.ContainsFunc(g.Readers(aggregation.ID), func(reader int) bool { return g.Nodes[reader].Kind == graph.Late })
+		passesLate := slices.ContainsFunc(g.Readers(aggregation.ID), func(reader int) bool { return g.Nodes[reader].Role == prop.LateOutput })
 		n.Aggregation = aggregation.ID
-		n.Combined = len(readers) == 1 && !passesLate && !aggregation.Drops && !aggregation.Lossy && !n.Merged && !aggregation.Ordered && !aggregation.Eager
+		n.Combined = len(readers) == 1 && !passesLate && !aggregation.Drops && !aggregation.Lossy && !n.Merged && aggregation.Order != prop.TimeOrder && !aggregation.Eager
 	}
 	return nil
 }

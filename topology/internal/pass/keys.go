@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
@@ -11,11 +12,11 @@ import (
 // mergeRepartitions merges repartitions with the same name and input.
 func mergeRepartitions(g *graph.Graph) []Problem {
 	for _, n := range g.Nodes {
-		if n.Kind != graph.Repartition {
+		if n.Role != prop.Repartition {
 			continue
 		}
 		for _, earlier := range g.Nodes[:n.ID] {
-			if earlier.MergedInto == graph.None && earlier.Kind == n.Kind && earlier.Name == n.Name && earlier.Formerly == n.Formerly &&
+			if earlier.MergedInto == graph.None && earlier.Role == n.Role && earlier.Name == n.Name && earlier.Formerly == n.Formerly &&
 				earlier.Partitions == n.Partitions && slices.Equal(earlier.Inputs, n.Inputs) {
 				g.Merge(n.ID, earlier.ID)
 				break
@@ -32,7 +33,7 @@ func repartitionSources(g *graph.Graph) []Problem {
 	var problems []Problem
 	for _, id := range g.Order() {
 		source := g.Nodes[id]
-		if source.Kind != graph.Source || source.Partitioner == "" {
+		if source.Role != prop.Source || source.Partitioner == "" {
 			continue
 		}
 		readers := slices.DeleteFunc(g.Readers(id), func(reader int) bool { return !leadsToKeyed(g, reader) })
@@ -52,7 +53,7 @@ func repartitionSources(g *graph.Graph) []Problem {
 			continue
 		}
 		inserted := g.Insert(id, readers, graph.Node{
-			Name: source.Name + ".repartition", Kind: graph.Repartition, Topic: source.Topic, DeadLetter: source.DeadLetter,
+			Name: source.Name + ".repartition", Kind: graph.Repartition, Properties: graph.Repartitions, Topic: source.Topic, DeadLetter: source.DeadLetter,
 		})
 		g.Nodes[inserted].Origin = id
 	}
@@ -63,10 +64,10 @@ func repartitionSources(g *graph.Graph) []Problem {
 // without a topic between them.
 func leadsToKeyed(g *graph.Graph, id int) bool {
 	n := g.Nodes[id]
-	if n.ByKey {
+	if n.NeedsKey() {
 		return true
 	}
-	if n.Kind == graph.Repartition || n.ChangesKey {
+	if n.Role == prop.Repartition || n.ChangesKey() {
 		return false
 	}
 	return slices.ContainsFunc(g.Readers(id), func(reader int) bool { return leadsToKeyed(g, reader) })
@@ -75,8 +76,8 @@ func leadsToKeyed(g *graph.Graph, id int) bool {
 // repartitionNamed returns the operator that has or can get a repartition topic with this name, or nil.
 func repartitionNamed(g *graph.Graph, name string) *graph.Node {
 	for _, id := range g.Order() {
-		switch n := g.Nodes[id]; n.Kind {
-		case graph.GroupBy, graph.Repartition:
+		switch n := g.Nodes[id]; n.Role {
+		case prop.Grouping, prop.Repartition:
 			if n.Durable && n.DurableName() == name {
 				return n
 			}
@@ -92,9 +93,9 @@ func trackKeys(g *graph.Graph) []Problem {
 		n := g.Nodes[id]
 		n.KeyChangedBy = graph.None
 		switch {
-		case n.Kind == graph.Repartition || n.ByKey:
+		case n.Role == prop.Repartition || n.NeedsKey():
 			continue
-		case n.ChangesKey:
+		case n.ChangesKey():
 			n.KeyChangedBy = id
 			continue
 		}
@@ -115,7 +116,7 @@ func insertRepartitions(g *graph.Graph) []Problem {
 	scattered := map[int]bool{}
 	for _, id := range g.Order() {
 		n := g.Nodes[id]
-		if !n.ByKey {
+		if !n.NeedsKey() {
 			continue
 		}
 		for _, input := range n.Inputs {
@@ -124,7 +125,7 @@ func insertRepartitions(g *graph.Graph) []Problem {
 				continue
 			}
 			scattered[input] = true
-			if group.Kind != graph.GroupBy {
+			if group.Role != prop.Grouping {
 				problems = append(problems, Problem{n.Name, fmt.Sprintf(
 					"it works by key, but %q changed the keys, so a repartition topic is needed before it: Repartition(\"...\")",
 					g.Nodes[group.KeyChangedBy].Name)})
@@ -140,7 +141,7 @@ func insertRepartitions(g *graph.Graph) []Problem {
 		}
 		group := g.Nodes[id]
 		inserted := g.Insert(id, g.Readers(id), graph.Node{
-			Name: group.Name + ".repartition", Kind: graph.Repartition,
+			Name: group.Name + ".repartition", Kind: graph.Repartition, Properties: graph.Repartitions,
 			Topic: group.DurableName(), Formerly: group.Formerly, Partitions: group.Partitions, DeadLetter: group.DeadLetter,
 		})
 		g.Nodes[inserted].Origin = id
@@ -154,7 +155,7 @@ func trackLag(g *graph.Graph) []Problem {
 		n := g.Nodes[id]
 		n.Lags = slices.ContainsFunc(n.Flows(), func(input int) bool {
 			before := g.Nodes[input]
-			return before.Kind != graph.Repartition && (before.Lags || before.Store != nil)
+			return before.Role != prop.Repartition && (before.Lags || before.Store != nil)
 		})
 		if len(n.Flows()) == 0 && n.Lookups > 0 {
 			n.Lags = g.Nodes[n.Inputs[0]].Lags // records that an operator emits besides its results

@@ -1,6 +1,7 @@
 package pass_test
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/pass"
@@ -55,6 +57,8 @@ func TestOrder(t *testing.T) {
 	}
 }
 
+var roles = map[string]prop.Role{"from": prop.Source, "to": prop.Sink, "repartition": prop.Repartition, "group-by": prop.Grouping}
+
 // parse reads the text form of a graph.
 func parse(t *testing.T, text string) *graph.Graph {
 	g := &graph.Graph{}
@@ -62,7 +66,7 @@ func parse(t *testing.T, text string) *graph.Graph {
 	for line := range strings.Lines(text) {
 		name, rest, _ := strings.Cut(strings.TrimSpace(line), ": ")
 		words := strings.Fields(strings.ReplaceAll(rest, ",", ""))
-		n := graph.Node{Name: name, Kind: graph.Kind(words[0])}
+		n := graph.Node{Name: name, Kind: graph.Kind(words[0]), Properties: prop.Pure(cmp.Or(roles[words[0]], prop.Step), prop.SameKeys, prop.Records)}
 		words = words[1:]
 		if len(words) > 0 && words[0] == "<-" {
 			words = words[1:]
@@ -99,9 +103,9 @@ func attribute(t *testing.T, n *graph.Node, word string) {
 	case "formerly":
 		n.Formerly = value
 	case "changes-key":
-		n.ChangesKey = true
+		n.Keys = prop.NewKeys
 	case "by-key":
-		n.ByKey = true
+		n.Keys = map[bool]prop.Keys{false: prop.ByKey, true: prop.ByKeyNewKeys}[n.ChangesKey()]
 	case "store":
 		n.Store = &state.Spec{Name: value}
 	case "window-store":

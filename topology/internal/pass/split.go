@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -16,7 +17,7 @@ func fuse(g *graph.Graph) []Problem {
 		if len(n.Inputs) != 1 || n.Store != nil {
 			continue
 		}
-		if before := g.Nodes[n.Inputs[0]]; before.Kind != graph.Repartition {
+		if before := g.Nodes[n.Inputs[0]]; before.Role != prop.Repartition {
 			n.Chain = before.Chain
 		}
 	}
@@ -30,14 +31,14 @@ func split(g *graph.Graph) []Problem {
 	order := g.Order()
 	for _, id := range order {
 		for _, input := range g.Nodes[id].Inputs {
-			if g.Nodes[input].Kind != graph.Repartition {
+			if g.Nodes[input].Role != prop.Repartition {
 				parts.join(id, input)
 			}
 		}
 	}
 	// All readers of a repartition topic are in one sub-topology, because an app reads each topic once.
 	for _, id := range order {
-		if g.Nodes[id].Kind == graph.Repartition {
+		if g.Nodes[id].Role == prop.Repartition {
 			readers := g.Readers(id)
 			for _, reader := range readers {
 				parts.join(readers[0], reader)
@@ -58,12 +59,12 @@ func split(g *graph.Graph) []Problem {
 		n.SubTopology = number(id)
 		s := &g.SubTopologies[n.SubTopology]
 		s.Nodes = append(s.Nodes, id)
-		switch n.Kind {
-		case graph.Source:
+		switch n.Role {
+		case prop.Source:
 			s.Sources = append(s.Sources, id)
-		case graph.Sink:
+		case prop.Sink:
 			s.Sinks = append(s.Sinks, id)
-		case graph.Repartition:
+		case prop.Repartition:
 			s.Sinks = append(s.Sinks, id)
 			if readers := g.Readers(id); len(readers) > 0 {
 				reading := number(readers[0])
@@ -117,7 +118,7 @@ func checkCopartitioning(g *graph.Graph) []Problem {
 		s := &g.SubTopologies[i]
 		together := newUnion(len(s.Sources))
 		for _, id := range s.Nodes {
-			if !g.Nodes[id].ByKey {
+			if !g.Nodes[id].NeedsKey() {
 				continue
 			}
 			met := g.SourcesOf(id)

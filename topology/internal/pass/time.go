@@ -3,6 +3,7 @@ package pass
 import (
 	"slices"
 
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -17,11 +18,11 @@ func trackOrder(g *graph.Graph) []Problem {
 		r.Eager = exact[id] && r.Store != nil && !r.Store.Kind.Expires()
 		for port, input := range r.Inputs {
 			flows, depth := port < len(r.Flows()), r.Depth
-			if r.Ordered && (!flows || r.Kind == graph.WaitingJoin && port == 1) {
+			if r.Order == prop.TimeOrder && (!flows || r.Holds == prop.HoldsUnmatched && port == 1) {
 				lookedUp[input], depth = true, depth+1
 			}
 			lookedUp[input] = lookedUp[input] || lookedUp[id] && r.Store == nil
-			exact[input] = exact[input] || flows && (r.Ordered || exact[id] || lookedUp[id] && r.Store != nil)
+			exact[input] = exact[input] || flows && (r.Order == prop.TimeOrder || exact[id] || lookedUp[id] && r.Store != nil)
 			g.Nodes[input].Depth = max(g.Nodes[input].Depth, depth)
 		}
 	}
@@ -41,7 +42,7 @@ func trackOrder(g *graph.Graph) []Problem {
 // aggregation do, and so do the results of a processor with stores. That matters if they must be exact.
 func needsOrder(n *graph.Node, exact bool) bool {
 	hasStores := n.Lookups > 0 && len(n.Flows()) > 0
-	return n.Ordered || n.Eager || exact && hasStores
+	return n.Order == prop.TimeOrder || n.Eager || exact && hasStores
 }
 
 // fedBy returns the sources and repartitions that the output of a sub-topology reaches, also through topics that the app both
@@ -54,7 +55,7 @@ func fedBy(g *graph.Graph, sub int) map[int]bool {
 			for reader, s := range g.SubTopologies {
 				for _, source := range s.Sources {
 					from, to := g.Nodes[sink], g.Nodes[source]
-					if !fed[source] && (from == to || from.Kind == graph.Sink && to.Kind == graph.Source && from.Topic == to.Topic) {
+					if !fed[source] && (from == to || from.Role == prop.Sink && to.Role == prop.Source && from.Topic == to.Topic) {
 						fed[source] = true
 						visit(reader)
 					}
@@ -71,12 +72,12 @@ func fedBy(g *graph.Graph, sub int) map[int]bool {
 func trackTime(g *graph.Graph) []Problem {
 	for _, id := range g.Order() {
 		n := g.Nodes[id]
-		n.Held = n.Final || n.Fires || slices.ContainsFunc(n.Senders(), func(input int) bool { return g.Nodes[input].Held })
+		n.Held = n.Final() || n.Time == prop.EventTimers || slices.ContainsFunc(n.Senders(), func(input int) bool { return g.Nodes[input].Held })
 	}
 	for _, id := range slices.Backward(g.Order()) {
 		n := g.Nodes[id]
-		n.Timed = n.Timed || n.Merged || n.LoadFirst || n.Windows != nil || n.Kind == graph.Suppress || n.Kind == graph.Rollup
-		n.Stamped = n.Stamped || n.Merged && n.Kind == graph.Repartition
+		n.Timed = n.Timed || n.Merged || n.LoadFirst || n.Time == prop.Watermark
+		n.Stamped = n.Stamped || n.Merged && n.Role == prop.Repartition
 		for _, input := range n.Senders() {
 			before := g.Nodes[input]
 			before.Timed, before.Stamped = before.Timed || n.Timed, before.Stamped || n.Stamped

@@ -1,6 +1,7 @@
 package run
 
 import (
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -9,6 +10,10 @@ import (
 // type V into values of type R with new keys, and has one store with its name.
 type Extension[K, V, R any] struct {
 	Name, Detail string
+	// Kind, Properties and Routing are those of its node.
+	Kind       graph.Kind
+	Properties prop.Properties
+	Routing    graph.Routing
 	// Format names the layout of the store.
 	Format string
 	// Key and Value are the serdes of the results.

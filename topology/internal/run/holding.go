@@ -23,7 +23,7 @@ func (i *Instance) Holding() (stores []string, err error) {
 					stores = append(stores, store)
 				}
 			case Closing:
-				if (n.Final || n.Kind == graph.Suppress) && o.HasOpen() {
+				if (n.Final() || n.Kind == graph.Suppress) && o.HasOpen() {
 					stores = append(stores, n.Store.Name)
 				}
 			}

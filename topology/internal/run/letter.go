@@ -209,7 +209,7 @@ func Overwrites(g *graph.Graph, code []Code, operator int) string {
 			inputs = inputs[:1]
 		}
 		return slices.ContainsFunc(inputs, func(input int) bool {
-			return !g.Nodes[input].Final && (isTable(g.Nodes[input]) || getsUpdates(input))
+			return !g.Nodes[input].Final() && (isTable(g.Nodes[input]) || getsUpdates(input))
 		})
 	}
 	var places []string

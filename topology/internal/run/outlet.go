@@ -131,7 +131,7 @@ func measured[K, V any](i *Instance, node int, operator Sink[K, V]) Sink[K, V] {
 		operator = Side[K, V](i, node).examine
 	}
 	return func(r *Record[K, V]) error {
-		if p.node.ByKey && len(p.Keys) < recordsPerObservation && r.HasKey() {
+		if p.node.NeedsKey() && len(p.Keys) < recordsPerObservation && r.HasKey() {
 			i.noteKey(p, i.elapsed(), r.Key)
 		}
 		p.Timed++

@@ -40,7 +40,7 @@ func (i *Instance) EmitOpen() error {
 			if err := o.Flush(); err != nil {
 				return err
 			}
-			if c, ok := o.(Closing); !ok || !n.Final && n.Kind != graph.Suppress || !c.HasOpen() {
+			if c, ok := o.(Closing); !ok || !n.Final() && n.Kind != graph.Suppress || !c.HasOpen() {
 				continue
 			} else if n.Windows != nil && n.Windows.Kind == "join" && !i.endsInRows(n) {
 				i.Ctx.Warn(n.Name, errNoPartner)
