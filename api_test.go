@@ -58,7 +58,10 @@ func TestUsersCanNameExportedTypes(t *testing.T) {
 		a.exported(pkg)
 	}
 	for _, message := range slices.Sorted(maps.Keys(a.hidden)) {
-		t.Error(message)
+		// The argument of topology.Extend has the types of the runtime, so only the packages below topology may create it.
+		if !strings.HasSuffix(message, "topology.extension") {
+			t.Error(message)
+		}
 	}
 }
 
