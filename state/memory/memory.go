@@ -2,17 +2,20 @@
 // topology declares InMemory. Their content is lost when they are closed, and restored from the
 // changelog. Tests compare the Badger engine with it.
 //
-// An engine is a treap: a search tree that is also a heap by a hash of the keys. So its shape
-// depends only on the keys, and its depth is logarithmic. Published nodes never change. Apply
-// copies the paths that it modifies and then publishes a new root. So readers take no lock, and
-// Scan sees one state of the store. Expiry splits the tree at the bound.
+// An engine is a B-tree that copies on write. Apply changes the writer's tree and then publishes a
+// clone, which shares its nodes and never changes. So readers take no lock, and Scan sees one state
+// of the store.
 package memory
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
+
+	"github.com/google/btree"
 
 	"github.com/leatlog/leat/state"
 )
@@ -48,7 +51,7 @@ func (b *Backend) Open(ctx context.Context, task string, spec state.Spec) (state
 		defer b.mu.Unlock()
 		delete(b.open, id)
 	}}
-	e.tree.Store(&tree{})
+	e.tree.Store(newTree())
 	return e, nil
 }
 
@@ -69,10 +72,31 @@ var _ state.Engine = (*Engine)(nil)
 
 // tree is one state of the store.
 type tree struct {
-	root *node
+	// rows never changes. Only Apply uses next, which is a clone of it.
+	rows, next *btree.BTreeG[row]
 	// bytes is the size of all keys and values.
 	bytes int64
 }
+
+// degree is half the number of children of a full node. Larger nodes make reads faster, but each Apply copies the nodes that it changes.
+const degree = 8
+
+func newTree() *tree {
+	next := btree.NewG(degree, func(a, b row) bool { return string(a.key) < string(b.key) })
+	return &tree{rows: next.Clone(), next: next}
+}
+
+// row is a key whose spare capacity is its value. That keeps the nodes small.
+type row struct{ key []byte }
+
+func newRow(key, value []byte) row {
+	memory := make([]byte, len(key)+len(value))
+	copy(memory[copy(memory, key):], value)
+	return row{memory[:len(key)]}
+}
+
+func (r row) value() []byte { return r.key[len(r.key):cap(r.key)] }
+func (r row) size() int64   { return int64(cap(r.key)) }
 
 // Get implements state.Reader.
 func (e *Engine) Get(dst, key []byte) ([]byte, bool, error) {
@@ -80,8 +104,8 @@ func (e *Engine) Get(dst, key []byte) ([]byte, bool, error) {
 	if t == nil {
 		return dst, false, state.ErrClosed
 	}
-	if n := t.root.find(key); n != nil {
-		return append(dst, n.value...), true, nil
+	if r, found := t.rows.Get(row{key}); found {
+		return append(dst, r.value()...), true, nil
 	}
 	return dst, false, nil
 }
@@ -92,10 +116,19 @@ func (e *Engine) Scan(from, to []byte, reverse bool, fn func(key, value []byte) 
 	if t == nil {
 		return state.ErrClosed
 	}
-	if reverse {
-		t.root.descend(from, to, fn)
-	} else {
-		t.root.ascend(from, to, fn)
+	visit := func(r row) bool { return fn(slices.Clip(r.key), r.value()) }
+	down := func(r row) bool {
+		return bytes.Compare(r.key, from) >= 0 && (to != nil && bytes.Equal(r.key, to) || visit(r))
+	}
+	switch {
+	case reverse && to == nil:
+		t.rows.Descend(down)
+	case reverse:
+		t.rows.DescendLessOrEqual(row{to}, down)
+	case to == nil:
+		t.rows.AscendGreaterOrEqual(row{from}, visit)
+	default:
+		t.rows.AscendRange(row{from}, row{to}, visit)
 	}
 	return nil
 }
@@ -106,20 +139,24 @@ func (e *Engine) Apply(b *state.Batch) error {
 	if t == nil {
 		return state.ErrClosed
 	}
-	w := writer{bytes: t.bytes, generation: new(byte)}
-	root := t.root
+	rows, size := t.next, t.bytes
 	for i := range b.Len() {
-		op, key, value := b.Entry(i)
-		switch op {
+		switch op, key, value := b.Entry(i); op {
 		case state.OpPut:
-			root = w.put(root, key, value)
+			added := newRow(key, value)
+			replaced, _ := rows.ReplaceOrInsert(added)
+			size += added.size() - replaced.size()
 		case state.OpDelete:
-			root = w.remove(root, key)
+			removed, _ := rows.Delete(row{key})
+			size -= removed.size()
 		case state.OpDeleteBefore:
-			root = w.removeBefore(root, key)
+			for first, ok := rows.Min(); ok && bytes.Compare(first.key, key) < 0; first, ok = rows.Min() {
+				rows.DeleteMin()
+				size -= first.size()
+			}
 		}
 	}
-	e.tree.Store(&tree{root: root, bytes: w.bytes})
+	e.tree.Store(&tree{rows: rows.Clone(), next: rows, bytes: size})
 	return nil
 }
 
@@ -152,7 +189,7 @@ func (e *Engine) Clear() error {
 	if e.tree.Load() == nil {
 		return state.ErrClosed
 	}
-	e.tree.Store(&tree{})
+	e.tree.Store(newTree())
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.position, e.positioned = state.Position{}, false

@@ -64,39 +64,82 @@ func TestOldMomentsStayAsTheyWere(t *testing.T) {
 	}
 }
 
-func TestDepthIsLogarithmic(t *testing.T) {
-	e := storetest.Open(t, New()).(*Engine)
-	b := &state.Batch{}
-	for i := range int64(100_000) {
-		b.Put(statekey.WindowKey(nil, i, []byte("key")), nil)
-	}
-	if err := e.Apply(b); err != nil {
-		t.Fatal(err)
-	}
-	if d := depth(e.tree.Load().root); d > 60 {
-		t.Errorf("depth of 100,000 keys is %d", d)
+// benchmark runs a function with stores of two sizes. Their keys are in the order of their numbers.
+func benchmark(b *testing.B, run func(b *testing.B, e state.Engine, keys [][]byte)) {
+	for _, n := range []int{1000, 300_000} {
+		b.Run(fmt.Sprint(n), func(b *testing.B) {
+			e, keys := storetest.Open(b, New()), make([][]byte, n)
+			var batch state.Batch
+			for i := range keys {
+				keys[i] = fmt.Appendf(nil, "key-%07d", i)
+			}
+			for i := range keys {
+				batch.Put(keys[i*7919%n], keys[i])
+			}
+			apply(b, e, &batch)
+			run(b, e, keys)
+		})
 	}
 }
 
-func depth(n *node) int {
-	if n == nil {
-		return 0
+func apply(b *testing.B, e state.Engine, batch *state.Batch) {
+	if err := e.Apply(batch); err != nil {
+		b.Fatal(err)
 	}
-	return 1 + max(depth(n.left), depth(n.right))
+	batch.Reset()
 }
 
 func BenchmarkApply(b *testing.B) {
-	e := storetest.Open(b, New())
-	var batch state.Batch
-	key := make([]byte, 0, 32)
-	for i := 0; b.Loop(); i++ {
-		key = fmt.Appendf(key[:0], "key-%d", i*7919%100_000)
-		batch.Put(key, key)
-		if batch.Len() == 1000 {
-			if err := e.Apply(&batch); err != nil {
+	for _, size := range []int{1, 1000} {
+		b.Run(fmt.Sprint("batch=", size), func(b *testing.B) {
+			benchmark(b, func(b *testing.B, e state.Engine, keys [][]byte) {
+				var batch state.Batch
+				for i := 0; b.Loop(); i++ {
+					key := keys[i*104729%len(keys)]
+					if batch.Put(key, key); batch.Len() == size {
+						apply(b, e, &batch)
+					}
+				}
+			})
+		})
+	}
+}
+
+// BenchmarkWindows adds the rows of one window after the other, and lets the oldest window expire.
+func BenchmarkWindows(b *testing.B) {
+	benchmark(b, func(b *testing.B, e state.Engine, keys [][]byte) {
+		const rows = 200 // of a window
+		var batch state.Batch
+		var key []byte
+		for i := 0; b.Loop(); i++ {
+			key = statekey.WindowKey(key[:0], int64(i/rows), keys[i*7919%rows])
+			if batch.Put(key, key); batch.Len() == rows {
+				batch.DeleteBefore(statekey.WindowKey(key[:0], int64(max(0, i-len(keys))/rows), nil))
+				apply(b, e, &batch)
+			}
+		}
+	})
+}
+
+func BenchmarkGet(b *testing.B) {
+	benchmark(b, func(b *testing.B, e state.Engine, keys [][]byte) {
+		var value []byte
+		for i, found := 0, false; b.Loop(); i++ {
+			if value, found, _ = e.Get(value[:0], keys[i*104729%len(keys)]); !found {
+				b.Fatal("a key is missing")
+			}
+		}
+	})
+}
+
+func BenchmarkScanOfTenRows(b *testing.B) {
+	benchmark(b, func(b *testing.B, e state.Engine, keys [][]byte) {
+		visit := func(_, _ []byte) bool { return true }
+		for i := 0; b.Loop(); i++ {
+			first := i * 104729 % (len(keys) - 10)
+			if err := e.Scan(keys[first], keys[first+10], i%2 == 0, visit); err != nil {
 				b.Fatal(err)
 			}
-			batch.Reset()
 		}
-	}
+	})
 }
