@@ -82,7 +82,7 @@ func TestGlobalTableWithoutItsTopic(t *testing.T) {
 	top := topology.New()
 	table := top.Global(topology.NewTopic(c.prefix+"nothing", serde.String, serde.String))
 	top.From(topology.NewTopic(in, serde.String, serde.String)).JoinGlobal(table,
-		func(id string) string { return id }, func(a, b string) string { return a + b })
+		func(id string) string { return id }, func(a, b string) string { return a + b }).Peek(func(string) {})
 	app := c.start(must(top.Build())(t), nil)
 	if err := app.wait(); err == nil || !strings.Contains(err.Error(), "nothing\" of a global table does not exist") {
 		t.Errorf("err = %v", err)

@@ -178,7 +178,7 @@ func aggregateByWindow[K, V, A any](g *windowedFlow, name string, a aggregator[K
 		Combine: run.Combine(spec.Key, spec.Aggregate, spec.Step, spec.Windows),
 		Rows:    plan.NewRowFormat(spec.Key, spec.Aggregate),
 	})
-	g.aggregations = append(g.aggregations, rows.node)
+	g.aggregations, g.out.t.windows[rows.node] = append(g.aggregations, rows.node), g.windows
 	return table{out: rows, hasStore: true, windows: &tableWindows{g.windows, spec.Key, o.onClose}}
 }
 

@@ -41,9 +41,9 @@ func (t *Topology) checkKeySerdes(g *graph.Graph) (problems []pass.Problem) {
 					continue
 				}
 				other := t.topicOf(g, g.Nodes[part.Sources[group[k]]])
-				problems = append(problems, pass.Problem{Operator: g.Nodes[own.Origin].Name, Message: fmt.Sprintf(
+				problems = append(problems, pass.At(g.Nodes[own.Origin], fmt.Sprintf(
 					"its keys have to meet those of topic %q, but are encoded as %s and not as %s, so they would be in other partitions: "+
-						"repartition with KeySerde and the key serde of that topic", other.Name, t.topicOf(g, own).KeyFormat, other.KeyFormat)})
+						"repartition with KeySerde and the key serde of that topic", other.Name, t.topicOf(g, own).KeyFormat, other.KeyFormat)))
 			}
 		}
 	}

@@ -104,21 +104,6 @@ func ExampleOnError() {
 	//     to          parse.to.seconds  <- parse; topic seconds
 }
 
-// Build reports every mistake at once.
-func ExampleTopology_Build() {
-	t := topology.New()
-	orders := t.From(topology.NewTopic("orders", serde.String, serde.JSON[HTTPRequest]()))
-	orders.GroupByKey().Count("per user")
-	orders.SelectKey(HTTPRequest.RouteName).GroupByKey().Count("per-route")
-
-	_, err := t.Build()
-	fmt.Println(err)
-	// Output:
-	// topology: 2 mistakes in the program:
-	// 	operator "per user": the name of this count has a ' ': use letters, digits, '.', '_' and '-'
-	// 	operator "per-route": it works by key, but "orders.select-key" changed the keys, so a repartition topic is needed before it: Repartition("...")
-}
-
 // Orders with the names of their customers.
 func ExampleStream_JoinTable() {
 	orders := topology.NewTopic("orders", serde.String, serde.String)

@@ -69,6 +69,7 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second
 	answers.Inputs = []int{t.add(subscribers, run.Code{Compile: spec.Subscribers})}
 	answered := t.add(answers, spec.Responses())
 	spec.Node = t.add(graph.Node{Name: t.defaultName(name + ".result"), Kind: "join-foreign-result", Properties: prop.Pure(prop.Step, prop.ByKey, prop.Rows),
-		Inputs: []int{answered, a.node, left}, Lookups: 2}, run.Code{Compile: spec.Result})
+		Optional: true, // like the results of all operators with a store
+		Inputs:   []int{answered, a.node, left}, Lookups: 2}, run.Code{Compile: spec.Result})
 	return &Table[K, R]{table{out: results[K, R](a, spec.Node)}}
 }

@@ -30,6 +30,9 @@ func (s flow) regroup(n graph.Node, o *options) (*operator, flow) {
 	s.t.setFormerName(&n, o)
 	s = s.stored(n.Name, o)
 	n.Types = s.types()
+	if !n.ChangesKey() {
+		s.t.checkWindowsFit(n.Name, s.node, s.key)
+	}
 	return &operator{s.t, n, policy}, s
 }
 

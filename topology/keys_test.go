@@ -14,7 +14,7 @@ func TestKeysThatMeetNeedTheSameSerde(t *testing.T) {
 	customers := topology.NewTopic("customers", serde.JSON[string](), serde.String)
 	build := func(opts ...topology.RepartitionOption) error {
 		top := topology.New()
-		top.From(in).SelectKey(strings.ToLower).Repartition("by-customer", opts...).JoinTable(top.From(customers).ToTable("rows"), keepFirst)
+		top.From(in).SelectKey(strings.ToLower).Repartition("by-customer", opts...).JoinTable(top.From(customers).ToTable("rows"), keepFirst).To(out)
 		_, err := top.Build()
 		return err
 	}

@@ -15,7 +15,7 @@ func TestPartitionedBy(t *testing.T) {
 	top := topology.New()
 	orders := top.From(topology.NewTopic("orders", serde.String, serde.String), topology.PartitionedBy(topology.SaramaHash))
 	customers := top.From(topology.NewTopic("people", serde.String, serde.String)).ToTable("customers")
-	orders.JoinTable(customers, func(a, b string) string { return a + b })
+	orders.JoinTable(customers, func(a, b string) string { return a + b }).Peek(func(string) {})
 	orders.GroupByKey().Count("orders-of")
 	orders.To(topology.NewTopic("copy", serde.String, serde.String))
 	p := content(t, top)

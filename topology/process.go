@@ -114,6 +114,7 @@ func (s flow) processor(second *flow, n graph.Node, given bool, stores []Process
 		}
 	}
 	n.Detail, n.Lookups = strings.Join(timers, ", "), len(parts.StoreNodes)
+	n.Optional = true // its function can have effects
 	op := s.stateless(n, given, opts)
 	if second != nil {
 		s.also(*second, &op.node)

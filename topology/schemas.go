@@ -43,8 +43,8 @@ func (t *Topology) checkRecoded(g *graph.Graph) (problems []pass.Problem) {
 		}
 		for _, s := range t.code[n.Origin].Topic.Recoded {
 			if err := serde.Check(s); err != nil {
-				problems = append(problems, pass.Problem{Operator: g.Nodes[n.Origin].Name, Message: fmt.Sprintf(
-					"its records go through a repartition topic, whose serde %s loses data: %v, or add a Repartition with KeySerde or ValueSerde", s.Name(), err)})
+				problems = append(problems, pass.At(g.Nodes[n.Origin], fmt.Sprintf(
+					"its records go through a repartition topic, whose serde %s loses data: %v, or add a Repartition with KeySerde or ValueSerde", s.Name(), err)))
 			}
 		}
 	}

@@ -217,7 +217,7 @@ func TestSessionMistakes(t *testing.T) {
 	operator "short": the retention is 5ms: it must be at least gap plus grace, 10ms
 	operator "gapless": the gap between sessions is 0s: it must be whole milliseconds, and at least one
 	operator "graceless": the grace is -1ns: it must be whole milliseconds, and not negative`
-	if err == nil || err.Error() != want {
+	if err == nil || withoutSites(err.Error()) != want {
 		t.Errorf("got\n%v\nwant\n%s", err, want)
 	}
 }

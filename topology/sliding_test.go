@@ -164,7 +164,7 @@ func TestSlidingMistakes(t *testing.T) {
 	want := `topology: 2 mistakes in the program:
 	operator "none": the time difference is 0s: it must be whole milliseconds, and at least one
 	operator "short": the retention is 20ms: it must be at least twice the time difference plus grace plus 1ms, 26ms`
-	if err == nil || err.Error() != want {
+	if err == nil || withoutSites(err.Error()) != want {
 		t.Errorf("got\n%v\nwant\n%s", err, want)
 	}
 }

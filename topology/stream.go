@@ -19,6 +19,7 @@ func (s *Stream[K, V]) To(topic Topic[K, V], opts ...Option) { writeTo(s.out, &t
 //go:noinline
 func writeTo[K, V any](s flow, topic *Topic[K, V], opts []Option) {
 	op := s.sink(topic.Name, opts)
+	s.t.checkWindowsFit(op.node.Name, s.node, topic.Key)
 	declareTopic(s.t, op.node.Name, topic)
 	s.t.declareSchemas(op.node.Name, topic.Name, topic.Key, topic.Value, true)
 	op.addCode(run.Code{Topic: run.NewWrittenTopic(run.Input[K, V]{Policy: op.policy, Key: topic.Key, Value: topic.Value})})

@@ -172,7 +172,7 @@ func TestSuppressMistakes(t *testing.T) {
 	operator "none": MaxRecords and MaxBytes must be at least 1: remove them for no limit
 	operator "odd": the time limit is 1µs: it must be whole milliseconds, and not negative
 	operator "j": it joins with "held", which holds updates back: join first, and suppress the result`
-	if err == nil || err.Error() != want {
+	if err == nil || withoutSites(err.Error()) != want {
 		t.Errorf("got\n%v\nwant\n%s", err, want)
 	}
 }

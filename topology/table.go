@@ -82,6 +82,7 @@ func tableOf[K, V any](s flow, name string, kind graph.Kind, store state.Spec, c
 // toTable returns an operator that keeps the records of s as rows, and the serdes of its store.
 func (s flow) toTable(name string, kind graph.Kind, store state.Spec, o *options) (*operator, flow) {
 	s = s.stored(name, o)
+	s.t.checkWindowsFit(name, s.node, s.key)
 	store.KeyFormat, store.ValueFormat = s.key.Name(), s.value.Name()
 	op := s.stateful(graph.Node{
 		Name: name, Kind: kind, Types: s.types(), Layout: valueRows, Routing: routedBy(run.TableOwner(store.Kind), s.key),
@@ -122,6 +123,7 @@ func (t *Table[K, V]) MapRows[V2 any](f func(K, V) (value V2, keep bool), opts .
 //go:noinline
 func transformTable[K, V, V2 any](from table, kind graph.Kind, given bool, f func(K, V) (V2, bool), opts []Option) table {
 	op, to := from.out.stateless(pureStep(kind, prop.SameKeys, prop.MappedRows), given, opts), from
+	op.node.Optional = from.whyNotQueryable() == nil // a query can use the result, also after Build
 	to.out = results[K, V2](from.out, op.add(run.TransformTable(inputOf[K, V](from.out, op.policy), from.out.node, f)))
 	to.hasStore, to.computed = false, func() (Rows[K, V2], error) {
 		rows, err := rowsOf[K, V](from)

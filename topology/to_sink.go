@@ -40,6 +40,7 @@ func (t *WindowedTable[K, V]) ToSink[_ onUse](name string, target sink.Target[Wi
 func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []SinkOption) {
 	if target == nil {
 		s.t.mistake(name, "the target is nil")
+		s.t.graph.Nodes[s.node].Optional = true // it is not unused
 		return
 	}
 	if v, ok := target.(interface{ Validate() error }); ok {
@@ -50,6 +51,7 @@ func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []Sink
 	o := collect(opts)
 	policy := s.t.policyOf(name, o)
 	in := inputOf[K, V](s.stored(name, o), policy)
+	s.t.checkWindowsFit(name, s.node, in.Key)
 	typed := typedTarget[K, V]{target, NewTopic(name, in.Key, in.Value)}
 	n := graph.Node{Name: name, Durable: true, Kind: graph.Sink, Topic: name, Inputs: []int{s.node}, DeadLetter: policy.DeadLetter}
 	n.Properties = prop.Pure(prop.Sink, prop.SameKeys, prop.OneEach)

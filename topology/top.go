@@ -67,6 +67,7 @@ func top[R []KeyValue[K, V], K, V, G, W any](t table, name string, n int, group 
 	node := op.add(run.Map(inputOf[WindowedKey[G], R](ranked, op.policy), func(r *run.Record[WindowedKey[G], R]) (W, R, error) {
 		return resultKey(WindowedKey[G]{Key: r.Key.Key, Window: windows.latestAt(r.Key.Start)}), r.Value, nil
 	}))
+	s.t.windows[node] = windows
 	return results[W, R](ranked, node)
 }
 

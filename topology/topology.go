@@ -34,8 +34,9 @@
 //
 // # Mistakes
 //
-// [Topology.Build] reports all mistakes of the program together, such as a name that is used twice
-// or state that its serde cannot store. Options that do not fit an operator do not compile.
+// [Topology.Build] reports all mistakes of the program together, each with the file and line of your call. Examples are
+// a name that is used twice, state that its serde cannot store, and a Filter whose result is not used. Options that do not
+// fit an operator do not compile.
 //
 // # Null
 //
@@ -74,6 +75,7 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -99,6 +101,8 @@ type Topology struct {
 	targets      map[int]*plan.Target // by node
 	// keyTypes has the types of the keys of sources and repartitions, by node.
 	keyTypes map[int]reflect.Type
+	// windows has the windows in the keys of each node that makes such keys.
+	windows map[int]Windows
 	// schemas and recoders are those of the plan.
 	schemas  []plan.TopicSchema
 	recoders map[string]func(*serde.Registry) plan.Recoder
@@ -108,7 +112,7 @@ type Topology struct {
 func New(opts ...ErrorOption) *Topology {
 	t := &Topology{names: map[string]bool{}, stores: map[ProcessorStore]int{}, globals: map[string]bool{},
 		declared: map[string]plan.TopicSettings{}, targets: map[int]*plan.Target{}, keyTypes: map[int]reflect.Type{},
-		recoders: map[string]func(*serde.Registry) plan.Recoder{}}
+		windows: map[int]Windows{}, recoders: map[string]func(*serde.Registry) plan.Recoder{}}
 	if o := collect(opts); o.policy != nil {
 		t.policy = *o.policy
 	}
@@ -117,7 +121,7 @@ func New(opts ...ErrorOption) *Topology {
 
 // Error is the error of [Topology.Build].
 type Error struct {
-	// Mistakes has one line for each mistake, with the name of the operator and what to do.
+	// Mistakes has one line for each mistake, with the file and line of the call, the name of the operator and what to do.
 	Mistakes []string
 }
 
@@ -147,11 +151,11 @@ func (t *Topology) Build(opts ...BuildOption) (*Plan, error) {
 		}
 		trace = func(name string, g *graph.Graph) { fmt.Fprintf(o.trace, "after %s:\n%s\n", name, g) }
 	}
-	problems := append(t.problems[:len(t.problems):len(t.problems)], pass.Run(g, trace)...)
+	problems := slices.Concat(t.problems, pass.Run(g, trace))
 	if len(problems) == 0 {
 		problems = append(t.checkKeySerdes(g), t.checkRecoded(g)...)
 	}
-	if len(problems) > 0 {
+	if problems = append(problems, t.checkUnused()...); len(problems) > 0 {
 		return nil, report(problems)
 	}
 	return &Plan{plan.Seal(t.plan(g))}, nil
@@ -163,6 +167,9 @@ func report(problems []pass.Problem) *Error {
 		line := p.Message
 		if p.Operator != "" {
 			line = fmt.Sprintf("operator %q: %s", p.Operator, p.Message)
+		}
+		if p.Site != "" {
+			line = p.Site + ": " + line
 		}
 		e.Mistakes = append(e.Mistakes, line)
 	}
@@ -192,7 +199,7 @@ func (t *Topology) add(n graph.Node, c run.Code) int {
 			}
 		}
 	}
-	t.names[n.Name] = true
+	t.names[n.Name], n.Site = true, callSite()
 	t.code = append(t.code, c)
 	return t.graph.Add(n)
 }
@@ -205,7 +212,7 @@ func (t *Topology) Mistake(operator, message string) { t.mistake(operator, "%s",
 //
 //go:noinline
 func (t *Topology) mistake(operator, format string, arguments ...any) {
-	t.problems = append(t.problems, pass.Problem{Operator: operator, Message: fmt.Sprintf(format, arguments...)})
+	t.problems = append(t.problems, pass.Problem{Site: callSite(), Operator: operator, Message: fmt.Sprintf(format, arguments...)})
 }
 
 // complain adds a mistake unless the complaint is "".

@@ -92,20 +92,26 @@ func (t table) checkRewindow(outer Windows) {
 	}
 }
 
-// firstCutThrough returns a time at which one of the windows w begins or ends inside one of inner, or "". The boundaries of
-// calendar windows follow no formula, so it tries enough windows to see every change of the clocks in a year.
+// firstCutThrough returns a time at which one of the windows w begins or ends inside one of inner, or "".
 func (w Windows) firstCutThrough(inner Windows) string {
-	at := time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC).UnixMilli()
-	for range 400 {
-		window := w.latestAt(at)
+	for _, window := range w.sample() {
 		for _, boundary := range []int64{window.Start, window.End} {
 			if inner.latestAt(boundary).Start != boundary {
 				return time.UnixMilli(boundary).UTC().Format(time.RFC3339Nano)
 			}
 		}
-		at = window.End
 	}
 	return ""
+}
+
+// sample returns windows that follow each other. The boundaries of calendar windows follow no formula, so there are enough
+// to see every change of the clocks in a year.
+func (w Windows) sample() []Window {
+	windows := []Window{w.latestAt(time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC).UnixMilli())}
+	for i := range 399 {
+		windows = append(windows, w.latestAt(windows[i].End))
+	}
+	return windows
 }
 
 // latestAt returns the last tumbling, hopping or calendar window that has a time, in milliseconds since the Unix epoch.

@@ -48,7 +48,9 @@ func TestMistakesOfRewindowsAndRankings(t *testing.T) {
 		"Rewindow needs tumbling":        func(top *topology.Topology) { finalCounts(top, hour).Rewindow(topology.Session(time.Hour)) },
 		"keys cannot be compared":        func(top *topology.Topology) { finalCounts(top, topology.Session(ms)).Top("top", 1, cmp.Compare) },
 		"keep at least 1":                func(top *topology.Topology) { finalCounts(top, hour).Top("top", 0, cmp.Compare) },
-		"":                               func(top *topology.Topology) { finalCounts(top, topology.Days(india)).Rewindow(topology.Months(india)) },
+		"": func(top *topology.Topology) {
+			finalCounts(top, topology.Days(india)).Rewindow(topology.Months(india)).Count("m")
+		},
 	} {
 		top := topology.New()
 		declare(top)

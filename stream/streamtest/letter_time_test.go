@@ -13,12 +13,12 @@ import (
 
 func TestDeadLettersHaveTheTimeOfTheFailure(t *testing.T) {
 	in, letters := topology.NewTopic("in", serde.String, serde.String), topology.NewTopic("letters", serde.String, serde.Bytes)
-	refuse := func(*topology.Record[string, string]) (string, error) { return "", errors.New("refused") }
+	refuse := func(*topology.Record[string, string]) error { return errors.New("refused") }
 	top := topology.New(topology.OnError(topology.DeadLetter(letters.Name)))
 	s := top.From(in)
-	s.MapValuesRecord(refuse)
-	s.Repartition("spread").MapValuesRecord(refuse)
-	s.ToTable("table").Stream().MapValuesRecord(refuse)
+	s.PeekRecord(refuse)
+	s.Repartition("spread").PeekRecord(refuse)
+	s.ToTable("table").Stream().PeekRecord(refuse)
 	d := streamtest.New(t, top)
 	old := d.Now().AddDate(0, 0, -30)
 	d.Input(in).Send("k", "v", old)

@@ -442,7 +442,7 @@ func TestBuildReportsMistakes(t *testing.T) {
 	top := topology.New()
 	rollup.Aggregate(top.From(samples), "r", rollup.Config{Rules: []rollup.Rule{{Name: "a-b", Match: `x{a=b}`, Every: []time.Duration{0}}}}).To(results)
 	_, err := top.Build()
-	for _, want := range []string{"Rules[0].Name", "Rules[0].Match", "Rules[0].Every", "Rules[0].Outputs"} {
+	for _, want := range []string{"\trollup_test.go:", "Rules[0].Name", "Rules[0].Match", "Rules[0].Every", "Rules[0].Outputs"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("the error lacks %s: %v", want, err)
 		}

@@ -49,6 +49,18 @@ func (s windowedSerde[K]) Name() string {
 	return fmt.Sprintf("windowed(%s,%v)", s.inner.Name(), time.Duration(s.size)*time.Millisecond)
 }
 
+// WindowSize returns the only size of windows that the serde can encode. Topology.Build compares it with the windows.
+func (s windowedSerde[K]) WindowSize() (size time.Duration, fixed bool) {
+	return time.Duration(s.size) * time.Millisecond, true
+}
+
+func (s namedSerde[T]) WindowSize() (size time.Duration, fixed bool) {
+	if inner, ok := s.Serde.(interface{ WindowSize() (time.Duration, bool) }); ok {
+		return inner.WindowSize()
+	}
+	return 0, false
+}
+
 func (s windowedSerde[K]) Append(dst []byte, v WindowedKey[K]) ([]byte, error) {
 	if v.Start < 0 || v.End-v.Start != s.size {
 		return dst, fmt.Errorf("serde: %s: window [%d, %d) starts before 0 or does not last %d ms: give Windowed the size of the windows",

@@ -25,7 +25,7 @@ func TestRedriveCommand(t *testing.T) {
 	top := topology.New(topology.OnError(topology.DeadLetter(dead)))
 	refuse := func(*topology.Record[string, string]) (string, error) { return "", errors.New("refused") }
 	values := top.From(topology.NewTopic(in, serde.String, serde.String))
-	values.MapValuesRecord(refuse)
+	values.MapValuesRecord(refuse).Peek(func(string) {})
 	counts := values.GroupByKey().Count("counts")
 	counts.Stream().MapValuesRecord(func(*topology.Record[string, int64]) (string, error) { return refuse(nil) }).ToTable("labels")
 	p, err := top.Build()

@@ -120,6 +120,10 @@ type Node struct {
 	Windows *plan.Windows
 	// TTL is the time-to-live of the rows of its store.
 	TTL plan.TTL
+	// Optional is set if a program may ignore its results, although it has no state and makes no calls. Build reports other such nodes.
+	Optional bool
+	// Site is the file and line of the user's call. Only errors have it: the plan must not change when code moves.
+	Site string
 	// Detail is a description for people.
 	Detail string
 	// Origin is the node whose code runs this one. That is the node itself, unless a pass inserted
@@ -253,7 +257,7 @@ func (n *Node) IndexStore() *state.Spec {
 
 // Insert adds n between a node and some of its readers.
 func (g *Graph) Insert(node int, readers []int, n Node) int {
-	n.Inputs = []int{node}
+	n.Inputs, n.Site = []int{node}, g.Nodes[node].Site
 	id := g.Add(n)
 	g.redirect(readers, node, id)
 	return id

@@ -20,12 +20,12 @@ func checkNames(g *graph.Graph) []Problem {
 		n := g.Nodes[id]
 		if n.Durable {
 			if complaint := nameComplaint(n.Name, state.MaxNameLength); complaint != "" {
-				problems = append(problems, Problem{n.Name, fmt.Sprintf("the name of this %s %s", n.Kind, complaint)})
+				problems = append(problems, At(n, fmt.Sprintf("the name of this %s %s", n.Kind, complaint)))
 			}
 		}
 		if other, taken := first[n.Name]; taken {
-			problems = append(problems, Problem{n.Name,
-				fmt.Sprintf("the name is taken by two operators, a %s and a %s: give each its own name", other.Kind, n.Kind)})
+			problems = append(problems, At(n,
+				fmt.Sprintf("the %s at %s has the same name: give each operator its own", other.Kind, other.Site)))
 			continue
 		}
 		first[n.Name] = n
@@ -61,12 +61,12 @@ func checkFormerNames(g *graph.Graph, byName map[string]*graph.Node) []Problem {
 		}
 		switch complaint := nameComplaint(n.Formerly, state.MaxNameLength); {
 		case complaint != "":
-			problems = append(problems, Problem{n.Name, fmt.Sprintf("the former name of this %s %s", n.Kind, complaint)})
+			problems = append(problems, At(n, fmt.Sprintf("the former name of this %s %s", n.Kind, complaint)))
 		case other == n:
-			problems = append(problems, Problem{n.Name, fmt.Sprintf("Formerly(%q) is its current name: remove the option", n.Formerly)})
+			problems = append(problems, At(n, fmt.Sprintf("Formerly(%q) is its current name: remove the option", n.Formerly)))
 		case other != nil:
-			problems = append(problems, Problem{n.Name, fmt.Sprintf(
-				"Formerly(%q) is also the name of the %s %q: only one operator can use the store or topic", n.Formerly, other.Kind, other.Name)})
+			problems = append(problems, At(n, fmt.Sprintf(
+				"Formerly(%q) is also the name of the %s %q: only one operator can use the store or topic", n.Formerly, other.Kind, other.Name)))
 		}
 	}
 	return problems
@@ -100,14 +100,14 @@ func checkTopics(g *graph.Graph) []Problem {
 			continue
 		}
 		if complaint := nameComplaint(n.Topic, maxTopicLength); complaint != "" {
-			problems = append(problems, Problem{n.Name, fmt.Sprintf("the topic's name %s", complaint)})
+			problems = append(problems, At(n, fmt.Sprintf("the topic's name %s", complaint)))
 		}
 		if n.Role != prop.Source {
 			continue
 		}
 		if other, taken := readBy[n.Topic]; taken {
-			problems = append(problems, Problem{n.Name,
-				fmt.Sprintf("topic %q is read by %q already: read it once and use the stream twice", n.Topic, other)})
+			problems = append(problems, At(n,
+				fmt.Sprintf("topic %q is read by %q already: read it once and use the stream twice", n.Topic, other)))
 			continue
 		}
 		readBy[n.Topic] = n.Name
@@ -116,17 +116,17 @@ func checkTopics(g *graph.Graph) []Problem {
 		n := g.Nodes[id]
 		for _, topic := range n.DeadLetters() {
 			if complaint := nameComplaint(topic, maxTopicLength); complaint != "" {
-				problems = append(problems, Problem{n.Name, fmt.Sprintf("the dead-letter topic's name %s", complaint)})
+				problems = append(problems, At(n, fmt.Sprintf("the dead-letter topic's name %s", complaint)))
 			}
 			if source, taken := readBy[topic]; taken {
-				problems = append(problems, Problem{n.Name,
-					fmt.Sprintf("its dead letters go to topic %q, which %q reads: they would be processed again and again; choose another topic", topic, source)})
+				problems = append(problems, At(n,
+					fmt.Sprintf("its dead letters go to topic %q, which %q reads: they would be processed again and again; choose another topic", topic, source)))
 			}
 		}
 	}
 	problems = append(problems, checkPermanentTopics(g)...)
 	if len(readBy) == 0 {
-		problems = append(problems, Problem{"", "the topology reads no topic: begin with From"})
+		problems = append(problems, Problem{Message: "the topology reads no topic: begin with From"})
 	}
 	return problems
 }
@@ -138,12 +138,12 @@ func checkPermanentTopics(g *graph.Graph) (problems []Problem) {
 			continue
 		}
 		if complaint := nameComplaint(n.Store.Topic, maxTopicLength); complaint != "" {
-			problems = append(problems, Problem{n.Name, "the name of its permanent topic " + complaint})
+			problems = append(problems, At(n, "the name of its permanent topic "+complaint))
 		}
 		for _, other := range g.Nodes {
 			if other.Role == prop.Sink && other.Topic == n.Store.Topic || other.ID > n.ID && other.Store != nil && other.Store.Topic == n.Store.Topic {
-				problems = append(problems, Problem{other.Name,
-					fmt.Sprintf("it writes topic %q, which only the store %q may write: choose another topic", n.Store.Topic, n.Name)})
+				problems = append(problems, At(other,
+					fmt.Sprintf("it writes topic %q, which only the store %q may write: choose another topic", n.Store.Topic, n.Name)))
 			}
 		}
 	}

@@ -42,14 +42,14 @@ func repartitionSources(g *graph.Graph) []Problem {
 		}
 		const instead = "or put a Repartition(\"...\") with a name of its own behind the source"
 		if complaint := nameComplaint(source.Topic, state.MaxNameLength); complaint != "" {
-			problems = append(problems, Problem{source.Name, fmt.Sprintf(
-				"its records go through a repartition topic named after topic %q, whose name %s, %s", source.Topic, complaint, instead)})
+			problems = append(problems, At(source, fmt.Sprintf(
+				"its records go through a repartition topic named after topic %q, whose name %s, %s", source.Topic, complaint, instead)))
 			continue
 		}
 		if other := repartitionNamed(g, source.Topic); other != nil {
-			problems = append(problems, Problem{other.Name, fmt.Sprintf(
+			problems = append(problems, At(other, fmt.Sprintf(
 				"its repartition topic would be that of source %q, which is named after topic %q: give this %s another name, %s",
-				source.Name, source.Topic, other.Kind, instead)})
+				source.Name, source.Topic, other.Kind, instead)))
 			continue
 		}
 		inserted := g.Insert(id, readers, graph.Node{
@@ -126,9 +126,9 @@ func insertRepartitions(g *graph.Graph) []Problem {
 			}
 			scattered[input] = true
 			if group.Role != prop.Grouping {
-				problems = append(problems, Problem{n.Name, fmt.Sprintf(
+				problems = append(problems, At(n, fmt.Sprintf(
 					"it works by key, but %q changed the keys, so a repartition topic is needed before it: Repartition(\"...\")",
-					g.Nodes[group.KeyChangedBy].Name)})
+					g.Nodes[group.KeyChangedBy].Name)))
 			}
 		}
 	}

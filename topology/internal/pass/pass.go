@@ -12,10 +12,14 @@ import (
 
 // Problem is a mistake of the program.
 type Problem struct {
-	Operator string
+	// Site is the file and line of the user's call. It is "" for a mistake of the whole program, and so is Operator.
+	Site, Operator string
 	// Message says what is wrong and what to do.
 	Message string
 }
+
+// At returns a problem of a node.
+func At(n *graph.Node, message string) Problem { return Problem{n.Site, n.Name, message} }
 
 // Pass is one step of the compiler.
 type Pass struct {

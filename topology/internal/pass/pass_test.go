@@ -66,7 +66,7 @@ func parse(t *testing.T, text string) *graph.Graph {
 	for line := range strings.Lines(text) {
 		name, rest, _ := strings.Cut(strings.TrimSpace(line), ": ")
 		words := strings.Fields(strings.ReplaceAll(rest, ",", ""))
-		n := graph.Node{Name: name, Kind: graph.Kind(words[0]), Properties: prop.Pure(cmp.Or(roles[words[0]], prop.Step), prop.SameKeys, prop.Records)}
+		n := graph.Node{Name: name, Site: "main.go:7", Kind: graph.Kind(words[0]), Properties: prop.Pure(cmp.Or(roles[words[0]], prop.Step), prop.SameKeys, prop.Records)}
 		words = words[1:]
 		if len(words) > 0 && words[0] == "<-" {
 			words = words[1:]

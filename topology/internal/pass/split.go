@@ -87,9 +87,9 @@ func placeStores(g *graph.Graph) []Problem {
 			}
 			s.Stores = append(s.Stores, id)
 			if err := n.Store.Validate(); err != nil {
-				problems = append(problems, Problem{n.Name, err.Error()})
+				problems = append(problems, At(n, err.Error()))
 			} else if complaint := indexComplaint(g, n); complaint != "" {
-				problems = append(problems, Problem{n.Name, complaint})
+				problems = append(problems, At(n, complaint))
 			}
 		}
 	}

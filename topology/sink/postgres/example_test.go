@@ -40,6 +40,6 @@ func ExampleUpsert_mistakes() {
 	fmt.Println(err)
 	// Output:
 	// topology: 2 mistakes in the program:
-	// 	operator "users": postgres_test.user has no key for Upsert: tag its key fields with `db:",key"`
-	// 	operator "history": string has no columns: use a struct with exported fields
+	// 	example_test.go:37: operator "users": postgres_test.user has no key for Upsert: tag its key fields with `db:",key"`
+	// 	example_test.go:38: operator "history": string has no columns: use a struct with exported fields
 }

@@ -164,7 +164,7 @@ func TestLongStreaksAreReported(t *testing.T) {
 	}
 	top := topology.New(topology.OnError(topology.Skip()))
 	s := top.From(input)
-	s.MapValuesRecord(func(r *topology.Record[string, string]) (int64, error) { return serde.Int64.Decode([]byte(r.Value)) })
+	s.MapValuesRecord(func(r *topology.Record[string, string]) (int64, error) { return serde.Int64.Decode([]byte(r.Value)) }).Peek(func(int64) {})
 	s.ToSink("out", &target{Fail: func(b batch) error {
 		if len(b.Records) == 0 {
 			return nil

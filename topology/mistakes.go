@@ -1,0 +1,76 @@
+package topology
+
+import (
+	"fmt"
+	"path"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/topology/internal/pass"
+)
+
+// callSite returns the file and line at which the user's program has called Leat, such as "main.go:42". It skips all
+// packages below topology and stream, because some of them, such as rollup and eventsource, add operators for the user.
+func callSite() string {
+	var callers [32]uintptr
+	frames := runtime.CallersFrames(callers[:runtime.Callers(2, callers[:])])
+	for {
+		frame, more := frames.Next()
+		name, ours := strings.CutPrefix(frame.Function, "github.com/leatlog/leat/")
+		ours = ours && (strings.HasPrefix(name, "topology") || strings.HasPrefix(name, "stream"))
+		if !ours || !more || strings.HasSuffix(frame.File, "_test.go") {
+			return fmt.Sprintf("%s:%d", path.Base(frame.File), frame.Line)
+		}
+	}
+}
+
+// checkUnused reports pure operators whose results no operator reads. It leaves out those that already have a mistake.
+func (t *Topology) checkUnused() (problems []pass.Problem) {
+	for _, n := range t.graph.Nodes {
+		known := slices.ContainsFunc(t.problems, func(p pass.Problem) bool { return p.Operator == n.Name })
+		pure := (n.Role == prop.Step || n.Role == prop.Grouping) && n.State == prop.Stateless && n.Calls != prop.ForEffects && n.Calls != prop.ForAnswers
+		if pure && !n.Optional && !known && len(t.graph.Readers(n.ID)) == 0 {
+			problems = append(problems, pass.At(n, fmt.Sprintf(
+				"the result of this %s is not used, and it does not change its input: add the next operator to the result, or remove it", n.Kind)))
+		}
+	}
+	return problems
+}
+
+// checkWindowsFit adds a mistake if the keys of a node have windows that the serde key cannot encode. It follows the keys
+// back to the aggregations that have made them, but not through a function of the user, which can return any window.
+func (t *Topology) checkWindowsFit(operator string, node int, key any) {
+	sized, ok := key.(interface{ WindowSize() (time.Duration, bool) })
+	if !ok {
+		return
+	}
+	size, fixed := sized.WindowSize()
+	n := t.graph.Nodes[node]
+	w, made := t.windows[node]
+	switch {
+	case !fixed || made && w.allLast(size):
+	case made:
+		fits := fmt.Sprintf("give serde.Windowed the size %v", w.size)
+		if w.calendar != nil {
+			fits = "use serde.Calendar"
+		} else if w.kind == sessionWindows {
+			fits = "use serde.Session"
+		}
+		t.mistake(operator, "the serde of its keys is for windows of %v, but %q has other windows (%v): %s", size, n.Name, w, fits)
+	case !n.ChangesKey() && n.Emits != prop.WindowUpdates:
+		for _, input := range n.Flows() {
+			t.checkWindowsFit(operator, input, key)
+		}
+	}
+}
+
+// allLast reports whether all windows have a size. Days do only in a time zone that never changes its clocks.
+func (w Windows) allLast(size time.Duration) bool {
+	if w.calendar == nil {
+		return w.kind != sessionWindows && w.size == size
+	}
+	return !slices.ContainsFunc(w.sample(), func(window Window) bool { return window.End-window.Start != size.Milliseconds() })
+}
