@@ -22,6 +22,8 @@ var tested = []struct {
 	flags    []string
 }{
 	{mutant.JoinsBelowEpochStart, "broker/internal/log/replica", "TestPartitionScripts", nil},
+	{mutant.DoubtfulLogLeads, "broker/internal/log/replica", "TestDoubtfulLogIsReported", nil},
+	{mutant.FollowerAckBeforeSync, "broker/internal/log/replica", "TestFollowerSyncsBeforeItAcknowledges", nil},
 	{mutant.LostMetadataVotes, "broker/brokertest", "TestNodeThatLostRaftStateMustRejoin/log", nil},
 	{mutant.JournalTrustsNames, "broker/internal/log/storage", "TestDamagedJournalRestoresNoRemovedRecords", nil},
 	{mutant.SnapshotForgetsEpochs, "broker/internal/log/storage", "TestProducersAreRemembered", nil},
