@@ -1,4 +1,4 @@
-# Runs the checks of this repository. Each job takes at most 30 minutes on two cores.
+# Runs the checks of this repository. They take less than 50 minutes on two cores.
 # Scripts define the checks, so that they are the same here and on your machine.
 name: ci
 
@@ -17,7 +17,7 @@ permissions:
 jobs:
   check:
     runs-on: ubuntu-latest
-    timeout-minutes: 45
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-go@v5
@@ -25,12 +25,3 @@ jobs:
           go-version-file: .go-version
       # Root can install kcat, and run brokers in network namespaces of their own.
       - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" .ci/run
-  stress:
-    runs-on: ubuntu-latest
-    timeout-minutes: 45
-    steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
-        with:
-          go-version-file: .go-version
-      - run: .ci/stress

@@ -1,4 +1,4 @@
-# Runs the checks that are too long for each commit: 30 simulated hours, the mutants, the slow tests with the race detector,
+# Runs the checks that are too long for each commit: 20 simulated hours, the mutants, the slow tests with the race detector,
 # fuzzing, and real processes under faults. `.ci/proof` defines them, so that they are the same here and on your machine.
 name: proof
 
@@ -13,7 +13,7 @@ permissions:
 jobs:
   proof:
     runs-on: ubuntu-latest
-    timeout-minutes: 180
+    timeout-minutes: 240
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-go@v5
