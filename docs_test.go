@@ -231,3 +231,21 @@ func TestDocsNameTestsOnlyAsGuarantees(t *testing.T) {
 		}
 	}
 }
+
+// The module, its releases and its image are not published, so all commands must work from a clone. Remove the first check
+// with the first release.
+func TestDocsWorkFromAClone(t *testing.T) {
+	published := regexp.MustCompile(`leatlog/leat(\S*@|/releases|\.git|:v)|pkg\.go\.dev/github\.com/leatlog`)
+	for _, suffix := range []string{".md", ".yaml"} {
+		for name, document := range filesWithSuffix(t, suffix) {
+			if found := published.FindString(document); found != "" {
+				t.Errorf("%s has %q, which is not published: use the clone", name, found)
+			}
+			for _, context := range regexp.MustCompile(`(?m)^ +build: (\S+)$`).FindAllStringSubmatch(document, -1) {
+				if _, err := os.Stat(path.Join(path.Dir(name), context[1], "Dockerfile")); err != nil {
+					t.Errorf("%s cannot build its image: %v", name, err)
+				}
+			}
+		}
+	}
+}

@@ -2,7 +2,7 @@
 name: leat
 
 x-broker: &broker
-  build: ..
+  build: ../..
   stop_grace_period: 40s
   depends_on:
     key: {condition: service_completed_successfully}
@@ -20,7 +20,7 @@ x-broker: &broker
 
 services:
   key: # creates the key of the cluster at the first start
-    build: ..
+    build: ../..
     entrypoint: [sh, -c, "test -e /etc/leat/gossip.key || leat cert gossip-key create /etc/leat/gossip.key"]
     volumes: ["key:/etc/leat"]
   leat-1:

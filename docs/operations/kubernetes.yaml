@@ -60,7 +60,7 @@ spec:
             matchLabels: {app: leat}
       containers:
         - name: broker
-          image: leatlog/leat:v0.1.0 # or your own, from a registry that the cluster can reach
+          image: YOUR-REGISTRY/leat:v0.1.0 # install.md shows how to build it
           args:
             - broker
             - --config=/etc/leat/broker.properties

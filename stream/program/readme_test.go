@@ -28,7 +28,7 @@ func TestReadmeProgram(t *testing.T) {
 		return string(text)
 	}
 	readme, program := read("README.md"), read("examples/wordcount/main.go")
-	shown := regexp.MustCompile(`(?s)\$ echo "([^"]*)" \| GOTOOLCHAIN=\S+ go run ./examples/wordcount\n(.*?)    \$`).FindStringSubmatch(readme)
+	shown := regexp.MustCompile(`(?s)\$ echo "([^"]*)" \| GOTOOLCHAIN=\S+ go run ./examples/wordcount\n(.*?\n)\n`).FindStringSubmatch(readme)
 	if shown == nil {
 		t.Fatal("README.md does not run examples/wordcount")
 	}
@@ -48,5 +48,23 @@ func TestReadmeProgram(t *testing.T) {
 	out, err := run.CombinedOutput()
 	if want := strings.ReplaceAll(shown[2], "    ", ""); err != nil || string(out) != want {
 		t.Errorf("%v: the program printed %q, want %q", err, out, want)
+	}
+}
+
+// The first commands of the tutorial give a module in which its first program builds.
+func TestTutorialBegins(t *testing.T) {
+	t.Parallel()
+	slow.Test(t) // it links two programs, and "go mod tidy" can download modules
+	tutorial, err := os.ReadFile("../../docs/tutorial/README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	script := regexp.MustCompile(`(?m)(^    .*\n)+`).FindString(string(tutorial))
+	script = strings.ReplaceAll(script, "../cafe", `"$CAFE"`) + `cp "$LEAT/docs/tutorial/step1/main.go" .; go mod tidy; go build; ./leat version`
+	run := exec.CommandContext(t.Context(), "sh", "-ec", script)
+	run.Dir = "../.."
+	run.Env = append(run.Environ(), "CAFE="+filepath.Join(t.TempDir(), "cafe"))
+	if out, err := run.CombinedOutput(); err != nil {
+		t.Errorf("%v: %s\n%s", err, script, out)
 	}
 }
