@@ -24,7 +24,7 @@
 //	watermark record                         yes: it can close windows   no
 //	transaction marker, or aborted record    no                          no
 //
-// A running app commits its offsets past all three. So it is enough to compare offsets and wait. A stopped app leaves the marker
-// of its last transaction behind, and often a watermark record. Only reading the offsets can tell these from records, which is
+// A running app commits its offsets past all three. So it is enough to compare offsets and wait. A stopped app leaves the
+// marker of its last transaction behind, and often a watermark record. Only reading the offsets tells these from records, which is
 // what plantopic.Inspect does. Offsets that were not inspected count as records.
 package progress

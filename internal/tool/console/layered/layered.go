@@ -173,7 +173,7 @@ func arrange(layers [][]*vertex) int {
 	return int(math.Round(right-left)) + 2*margin
 }
 
-// spread orders places by x, and moves them as little as possible until there is a gap between them. Places that touch form a block
+// spread orders vertices by x, and moves them as little as possible until there is a gap between them. Places that touch form a block
 // whose shift is the mean of what they want (the algorithm "pool adjacent violators").
 func spread(vertices []*vertex, gap float64) {
 	slices.SortStableFunc(vertices, func(a, b *vertex) int { return cmp.Compare(math.Round(a.x), math.Round(b.x)) })
