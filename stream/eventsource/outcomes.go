@@ -67,7 +67,8 @@ func outcomesStore(entity string) *topology.EncodedStore {
 // metadataKey is the key of the row with the two generations, 8 bytes each, and the id of the app that runs the entity.
 var metadataKey = statekey.WindowKey(nil, -1, nil)
 
-// openOutcomes reads the metadata row. It returns an error if the entity belongs to another app, or if imported events are in the wrong partition.
+// openOutcomes reads the metadata row. It returns an error if the entity belongs to another app, or if imported events are in the
+// wrong partition.
 func openOutcomes(d *definition, c *topology.ProcessorContext, store state.Store, history state.Reader) (o outcomes, err error) {
 	app := c.AppID()
 	o = outcomes{store: store, app: app}

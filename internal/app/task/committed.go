@@ -17,8 +17,8 @@ func CommittedWatermark(source *plan.Source, metadata string) int64 {
 	return queueAt(source, metadata).writers.Value().Time
 }
 
-// FirstMetadata returns the commit metadata for a task that reads a partition of an input topic again, and is to load the same records first
-// as the task that has committed metadata. See plan.Source.LoadFirst.
+// FirstMetadata returns the commit metadata for a task that reads a partition of an input topic again, and is to load the same
+// records first as the task that has committed metadata. See plan.Source.LoadFirst.
 func FirstMetadata(source *plan.Source, metadata string) string {
 	q := queueAt(source, metadata)
 	q.time = watermark.NoRecords

@@ -29,7 +29,8 @@ type queue struct {
 	split, committedSplit plan.Split
 	inherits, seeks       bool
 
-	// time is the time of an input topic. writers has the watermarks of the writers of a repartition topic, and sorter is set if that is ordered.
+	// time is the time of an input topic. writers has the watermarks of the writers of a repartition topic, and sorter is set if that
+	// is ordered.
 	time    watermark.PartitionTime
 	writers watermark.Minimum
 	sorter  *sorter

@@ -43,8 +43,8 @@ func (r *rescale) noteOffsets(ctx context.Context) error {
 	return nil
 }
 
-// offsetsOf returns the offsets of the parents. A commit renews only the metadata of the sources that have moved, and a new task need not read all of
-// them. So the metadata of each source gets the latest values that describe the whole task.
+// offsetsOf returns the offsets of the parents. A commit renews only the metadata of the sources that have moved, and a new task
+// need not read all of them. So the metadata of each source gets the latest values that describe the whole task.
 func (r *rescale) offsetsOf(ctx context.Context, s *source, committed map[client.Partition]client.Offset) (offsets []client.Offset, err error) {
 	parents := partitionsOf(s.Topic, 0, s.From)
 	begins, err := plantopic.BeginsAt(ctx, r.Client, r.App, slices.DeleteFunc(slices.Clone(parents), func(p client.Partition) bool {

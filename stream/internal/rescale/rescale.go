@@ -248,8 +248,8 @@ func (r *rescale) endTransaction(ctx context.Context) error {
 	return r.save(ctx, nil)
 }
 
-// setFlag sets the flag in the manifest that keeps the app from starting. Each attempt writes the flag and the progress again before it builds on them: what it has read can be
-// an aborted record, which compaction removes.
+// setFlag sets the flag in the manifest that keeps the app from starting. Each attempt writes the flag and the progress again
+// before it builds on them: what it has read can be an aborted record, which compaction removes.
 func (r *rescale) setFlag(ctx context.Context) error {
 	r.manifest.Rescaling = r.work.To
 	manifest, err := r.manifest.Encode()
