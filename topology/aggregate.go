@@ -157,6 +157,7 @@ func (s flow) aggregation(name string, kind graph.Kind, given bool, aggregates r
 		},
 	}, o, state.Spec{KeyFormat: rows.key.Name(), ValueFormat: rows.value.Name()})
 	op.node.Mergeable, op.node.Drops = order == prop.AnyOrder, kind != graph.Count && op.policy.Skip
+	op.node.IgnoresValues = kind == graph.Count
 	op.node.Lossy = kind != graph.Count && op.node.Mergeable && (run.OmitsField(s.key) || run.OmitsField(s.value))
 	return op, rows
 }

@@ -39,14 +39,14 @@ func (s *Stream[K, V]) MapValuesAsync[R any](name string, f func(context.Context
 	t, o := s.out.t, collect(append([]AsyncOption{Concurrency(16), CallTimeout(30 * time.Second)}, opts...))
 	in := s.out.stored(name, o)
 	op := in.stateful(graph.Node{
-		Name: name, Kind: run.KindAsync, Types: in.types(), Routing: routedBy(run.BacklogOwner, in.key),
+		Name: name, Kind: "map-values-async", Types: in.types(), Routing: routedBy(run.BacklogOwner, in.key),
 		Detail: fmt.Sprintf("concurrency %d, timeout %v", o.concurrency, o.callTimeout),
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.SameKeys, Emits: prop.OneEach, Order: prop.AnyOrder, State: prop.Queue, Past: prop.NoPast,
 			Holds: prop.HoldsCalls, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.ForAnswers, Needs: prop.Transactions,
 		},
 	}, o, in.backlogStore("sequence"))
-	t.needs(f != nil, name, run.KindAsync)
+	t.needs(f != nil, name, "map-values-async")
 	if o.concurrency < 1 {
 		t.mistake(name, "Concurrency is %d: use at least 1", o.concurrency)
 	}

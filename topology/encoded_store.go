@@ -25,7 +25,7 @@ func NewEncodedStore(spec state.Spec) *EncodedStore {
 
 func (s *EncodedStore) declare(t *Topology) int {
 	if _, known := t.stores[s]; !known {
-		n := graph.Node{Name: s.spec.Name, Kind: run.KindStore, Properties: processorStoreProperties, Routing: s.routing}
+		n := graph.Node{Name: s.spec.Name, Kind: "store", Properties: processorStoreProperties, Routing: s.routing}
 		n = t.withStore(n, &options{inMemory: s.spec.InMemory, permanent: s.spec.Topic}, s.spec)
 		t.stores[s] = t.add(n, run.Code{Compile: run.NoRecords})
 	}

@@ -67,6 +67,7 @@ func (s *Stream[K, V]) GroupByKey[_ onUse]() *Grouped[K, V] {
 //go:noinline
 func groupByKey[K, V any](s flow) flow {
 	n := keepingValues(pureStep(graph.GroupByKey, prop.SameKeys, prop.Records))
+	n.IgnoresValues = true
 	return s.at(s.t.forward(s.node, string(n.Kind), n, run.GroupByKey(inputOf[K, V](s, run.Policy{}))))
 }
 
@@ -100,5 +101,5 @@ func (g *WindowedGroup[K, V]) Late() *Stream[K, V] {
 		g.out.t.mistake(g.out.name(), "Late is called before the group is aggregated: call Count, Reduce or Aggregate first")
 		return &Stream[K, V]{g.out}
 	}
-	return &Stream[K, V]{sideOutput[K, V](g.out, g.aggregations[0], graph.Late, prop.LateOutput)}
+	return &Stream[K, V]{sideOutput[K, V](g.out, g.aggregations[0], "late", prop.LateOutput)}
 }

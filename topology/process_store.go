@@ -30,10 +30,10 @@ func (d *processorStore[K, V]) declareStore(t *Topology, s ProcessorStore) int {
 	if id, known := t.stores[s]; known {
 		return id
 	}
-	spec, kind := d.spec, run.KindStore
+	spec, kind := d.spec, graph.Kind("store")
 	spec.KeyFormat, spec.ValueFormat = d.key.Name(), d.value.Name()
 	if spec.Kind == state.Versioned {
-		kind = run.KindVersionedStore
+		kind = "versioned-store"
 	}
 	n := t.processorStoreNode(spec.Name, kind, &d.options, spec, d.key, d.value)
 	t.setHistory(&n)

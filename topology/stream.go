@@ -36,7 +36,7 @@ func (s flow) sink(topic string, opts []Option) *operator {
 
 var (
 	filterNode = pureStep("filter", prop.SameKeys, prop.Subset)
-	peekNode   = graph.Node{Kind: graph.Peek, Properties: prop.Properties{
+	peekNode   = graph.Node{Kind: "peek", Properties: prop.Properties{
 		Role: prop.Step, Keys: prop.SameKeys, Emits: prop.OneEach, Order: prop.AnyOrder, State: prop.Stateless, Past: prop.NoPast,
 		Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.ForEffects, Needs: prop.AnyGuarantee,
 	}}
@@ -110,7 +110,7 @@ func (s flow) merge() *operator {
 //	cards, transfers, others := branches[0], branches[1], branches[2]
 func (s *Stream[K, V]) Branch(predicates ...func(V) bool) []*Stream[K, V] {
 	given := !slices.ContainsFunc(predicates, func(p func(V) bool) bool { return p == nil })
-	op := s.out.stateless(keepingValues(pureStep(graph.Split, prop.SameKeys, prop.Records)), given, nil)
+	op := s.out.stateless(keepingValues(pureStep("split", prop.SameKeys, prop.Records)), given, nil)
 	id := op.add(run.Split(inputOf[K, V](s.out, op.policy), predicates))
 	branches := make([]*Stream[K, V], len(predicates)+1)
 	for j := range branches {

@@ -114,7 +114,7 @@ func (t table) suppress(name string, rule Suppression, o *options) (*operator, f
 		s.t.mistake(name, "%q is versioned and cannot be suppressed: make a ToTable of its stream, and suppress that", s.name())
 	}
 	op := s.stateful(graph.Node{
-		Name: name, Kind: graph.Suppress, Types: s.types(), Routing: routedBy(window.SuppressionOwner, s.key), Detail: rule.String(), Wait: rule.limit,
+		Name: name, Kind: "suppress", Types: s.types(), Routing: routedBy(window.SuppressionOwner, s.key), Detail: rule.String(), Wait: rule.limit,
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.SameKeys, Emits: prop.Rows, Order: prop.AnyOrder, State: prop.FromInputs, Past: prop.NoPast,
 			Holds: prop.HoldsUpdates, Time: prop.Watermark, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,

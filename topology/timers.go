@@ -80,7 +80,7 @@ func (t *Topology) declareTimers(timers ProcessorStore, name string, o *options,
 	if !given {
 		t.mistake(name, "the function of these timers is nil")
 	}
-	n := t.processorStoreNode(name, run.KindTimers, o, scheduleStore("timers", wall, key, value), key, value)
+	n := t.processorStoreNode(name, "timers", o, scheduleStore("timers", wall, key, value), key, value)
 	n.Holds, n.Needs = prop.HoldsTimers, prop.Transactions
 	n.Detail, n.Routing = clockText(wall), processorRouting(o.sameKeys, run.IndexOwner, key)
 	addTimers(&n, wall)
@@ -134,10 +134,10 @@ func (s *Stream[K, V]) delay[_ onUse](name string, wall bool, until func(*Record
 
 // delay returns the operator of a delay, and the serdes of its store.
 func (s flow) delay(name string, wall, given bool, o *options) (*operator, flow) {
-	s.t.needs(given, name, run.KindDelay)
+	s.t.needs(given, name, "delay")
 	s = s.stored(name, o)
 	op := s.stateful(graph.Node{
-		Name: name, Kind: run.KindDelay, Types: s.types(), Routing: routedBy(run.DelayOwner, s.key), Detail: clockText(wall),
+		Name: name, Kind: "delay", Types: s.types(), Routing: routedBy(run.DelayOwner, s.key), Detail: clockText(wall),
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.SameKeys, Emits: prop.Records, Order: prop.ArrivalOrder, State: prop.Queue, Past: prop.AllPast,
 			Holds: prop.HoldsRecords, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,

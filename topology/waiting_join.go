@@ -28,13 +28,13 @@ func (s *Stream[K, V]) JoinTableWithin[T, R any](name string, table *Table[K, T]
 	o := collect(opts)
 	in := s.out.stored(name, o)
 	op := in.stateful(graph.Node{
-		Name: name, Kind: graph.WaitingJoin, Types: in.types(), Routing: routedBy(run.IndexOwner, in.key), Detail: fmt.Sprintf("waits %v", wait), Wait: wait,
+		Name: name, Kind: "join-table-within", Types: in.types(), Routing: routedBy(run.IndexOwner, in.key), Detail: fmt.Sprintf("waits %v", wait), Wait: wait,
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.ByKey, Emits: prop.Records, Order: prop.TimeOrder, State: prop.Queue, Past: prop.NoPast,
 			Holds: prop.HoldsUnmatched, Time: prop.TaskTime, Clock: prop.ClockWhenIdle, Calls: prop.NoCalls, Needs: prop.Transactions,
 		},
 	}, o, in.backlogStore("queues"))
-	in.t.needs(f != nil, name, graph.WaitingJoin)
+	in.t.needs(f != nil, name, "join-table-within")
 	in.t.complain(name, millisecondsComplaint("time to wait", wait))
 	in.joins(table.table, &op.node)
 	spec := &join.WaitingJoin[K, V, T, R]{Input: inputOf[K, V](in, op.policy), Table: table.table.out.node, Wait: wait, F: f}

@@ -110,7 +110,7 @@ func newCollector(i *run.Instance, n *graph.Node, rules []*rule, l limits) *coll
 	for _, r := range rules {
 		c.rules = append(c.rules, &collectedRule{rule: r, groups: map[Labels]*group{}, labels: map[string]*plan.LabelFigures{}})
 	}
-	i.Stateful = append(i.Stateful, c)
+	i.Register(c)
 	return c
 }
 

@@ -72,7 +72,7 @@ func newMerger(i *run.Instance, n *graph.Node, rules []*rule) *merger {
 	for _, r := range rules {
 		m.rules = append(m.rules, &mergedRule{rule: r, groups: map[Labels]*mergedGroup{}, next: never})
 	}
-	i.Stateful = append(i.Stateful, m)
+	i.Register(m)
 	return m
 }
 
@@ -149,7 +149,7 @@ func (m *merger) Hold(input plan.Watermark) plan.Watermark {
 
 // Punctuate implements run.Stateful.
 func (m *merger) Punctuate() error {
-	return m.i.WorkOff(func() (bool, error) {
+	return m.i.Timers.WorkOff(func() (bool, error) {
 		end, r := m.due()
 		if end > m.watermark {
 			return false, nil

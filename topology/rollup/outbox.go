@@ -78,7 +78,7 @@ func (o *outbox) send(key int, message []byte, time int64) error {
 // emit sends a result that belongs to a time, and not to the current record.
 func emit[V any](i *run.Instance, next *run.Outlet[string, V], key string, value V, time int64) error {
 	current := i.Stamp
-	i.Stamp = i.Created(time)
+	i.Stamp = i.Time.Created(time)
 	err := next.Send(&run.Record[string, V]{Key: key, Value: value, Time: run.At(time)})
 	i.Stamp = current
 	return err

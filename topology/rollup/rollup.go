@@ -63,14 +63,14 @@ func Aggregate(samples *topology.Stream[string, Batch], name string, config Conf
 	}, graph.Routing{Refusal: plan.NoOwner}
 	cells := topology.Extend(samples, run.Extension[string, Batch, []byte]{
 		Name: name + "-series", Detail: "aggregates within the partition", Format: format,
-		Kind: graph.Rollup, Properties: stage, Routing: routing, Key: serde.String, Value: serde.WithName(format, serde.Bytes),
+		Kind: "rollup", Properties: stage, Routing: routing, Key: serde.String, Value: serde.WithName(format, serde.Bytes),
 		Compile: func(i *run.Instance, n *graph.Node) run.Sink[string, Batch] {
 			return newCollector(i, n, rules, config.limits()).process
 		},
 	})
 	return topology.Extend(cells.Repartition(name+"-cells"), run.Extension[string, []byte, Sample]{
 		Name: name, Detail: "merges the partitions", Format: format, Mistakes: mistakes,
-		Kind: graph.Rollup, Properties: stage, Routing: routing, Key: serde.String, Value: sampleSerde{},
+		Kind: "rollup", Properties: stage, Routing: routing, Key: serde.String, Value: sampleSerde{},
 		Compile: func(i *run.Instance, n *graph.Node) run.Sink[string, []byte] { return newMerger(i, n, rules).process },
 	})
 }

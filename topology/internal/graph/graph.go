@@ -38,20 +38,6 @@ const (
 	Repartition Kind = "repartition"
 	// Count counts records, and does not read their values.
 	Count Kind = "count"
-	// Suppress holds updates back until the watermark has passed them.
-	Suppress Kind = "suppress"
-	// WaitingJoin looks up its second input, and also gets its updates.
-	WaitingJoin Kind = "join-table-within"
-	// Table keeps the last value of each key.
-	Table Kind = "to-table"
-	// Split passes each record to one of its readers.
-	Split Kind = "split"
-	// Late has the late records of an aggregation.
-	Late Kind = "late"
-	// Peek calls a function for its effects.
-	Peek Kind = "peek"
-	// Rollup is a stage of a metrics rollup, which emits its results when the watermark passes them.
-	Rollup Kind = "rollup"
 )
 
 // Repartitions are the properties of a repartition, which both the DSL and the passes create.
@@ -92,6 +78,8 @@ type Node struct {
 	Partitions int32
 	// KeepsValues is set if the operator passes records on at once and with their values, and its functions get only copies of them.
 	KeepsValues bool
+	// IgnoresValues is set if it only needs to know whether a value is null, as a count does.
+	IgnoresValues bool
 	// Wait is how long it can keep a record or an update that is in no window, in event time.
 	Wait time.Duration
 	// Mergeable is set for an aggregation that can merge the aggregates of parts of its records, in any order.
@@ -289,6 +277,16 @@ func (g *Graph) Readers(id int) []int {
 		}
 	}
 	return readers
+}
+
+// Receivers returns the readers of a node that get its records, and do not only look it up.
+func (g *Graph) Receivers(id int) (list []*Node) {
+	for _, reader := range g.Readers(id) {
+		if slices.Contains(g.Nodes[reader].Senders(), id) {
+			list = append(list, g.Nodes[reader])
+		}
+	}
+	return list
 }
 
 // SourcesOf returns the sources and repartitions whose records reach a node within its sub-topology.

@@ -102,7 +102,7 @@ func (spec *StreamJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any 
 			theirs: func(rows *joinRows[A, B]) []joinRecord[A] { return rows.a },
 		},
 	}
-	i.Stateful = append(i.Stateful, j)
+	i.Register(j)
 	return run.Ports{
 		run.Sink[K, A](func(r *run.Record[K, A]) error { return processJoin(j, &j.first, r) }),
 		run.Sink[K, B](func(r *run.Record[K, B]) error { return processJoin(j, &j.second, r) }),
@@ -334,7 +334,7 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 		if r.joined {
 			continue
 		}
-		j.cache.I.Stamp = j.cache.I.Created(r.timestamp)
+		j.cache.I.Stamp = j.cache.I.Time.Created(r.timestamp)
 		j.out = run.Record[K, R]{Key: key, Value: s.only(r.value), Time: run.At(r.timestamp)}
 		if err := j.next.Send(&j.out); err != nil {
 			return err

@@ -2,7 +2,6 @@ package join
 
 import (
 	"fmt"
-	"math"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -47,8 +46,8 @@ func (spec *WaitingJoin[K, V, T, R]) Compile(i *run.Instance, n *graph.Node) any
 		}}
 	}
 	j.read = run.QueuedReader(j.Queues, spec.Input)
-	i.Stateful = append(i.Stateful, j)
-	i.AddAlarmed(j)
+	i.Register(j)
+	i.Timers.Add(j)
 	return run.Ports{run.Sink[K, V](j.process), run.Sink[K, T](j.update)}
 }
 
@@ -94,7 +93,7 @@ func (j *waitingJoiner[K, V, T, R]) process(r *run.Record[K, V]) error {
 			return err
 		}
 	}
-	j.in.I.SetAlarm(j.deadline(j.in.I.StreamTime()))
+	j.in.I.Timers.Announce(j.deadline(j.in.I.Time.StreamTime()))
 	return j.in.Settle(run.Enqueue(j.Queues, j.in, r), r)
 }
 
@@ -159,20 +158,20 @@ func (j *waitingJoiner[K, V, T, R]) deadline(arrival int64) int64 {
 func (j *waitingJoiner[K, V, T, R]) expired(w *run.Queued) bool {
 	streamTime, wallTime := w.Arrival()
 	limit := wallTime + j.spec.Wait.Milliseconds()
-	return j.in.I.Time() >= j.deadline(streamTime) || j.ctx.WallTime() >= limit && j.ctx.Progress().Complete >= limit
+	return j.in.I.Time.Now() >= j.deadline(streamTime) || j.ctx.WallTime() >= limit && j.ctx.Progress().Complete >= limit
 }
 
-// Due implements run.Alarmed. A row after the deadline is never joined.
+// Due implements run.TimerQueue. A row after the deadline is never joined.
 func (j *waitingJoiner[K, V, T, R]) Due() (int64, error) {
 	w, err := j.Oldest()
 	if w == nil {
-		return math.MaxInt64, err
+		return run.Never, err
 	}
 	streamTime, _ := w.Arrival()
 	return j.deadline(streamTime), nil
 }
 
-// Fire implements run.Alarmed.
+// Fire implements run.TimerQueue.
 func (j *waitingJoiner[K, V, T, R]) Fire() error {
 	w, err := j.Oldest()
 	if err == nil {
@@ -182,7 +181,7 @@ func (j *waitingJoiner[K, V, T, R]) Fire() error {
 }
 
 func (j *waitingJoiner[K, V, T, R]) Punctuate() error {
-	return j.in.I.WorkOff(func() (bool, error) {
+	return j.in.I.Timers.WorkOff(func() (bool, error) {
 		w, err := j.Oldest()
 		if w == nil || !j.expired(w) {
 			return false, err

@@ -9,9 +9,6 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// KindAsync is the kind of an [Async] node.
-const KindAsync graph.Kind = "map-values-async"
-
 // backlogPerCall limits the records in an asynchronous operator to a multiple of its concurrency.
 // The operator reads ahead to find other keys while some are busy.
 const backlogPerCall = 16
@@ -45,7 +42,7 @@ func (spec Async[K, V, R]) Compile(i *Instance, n *graph.Node) any {
 	final := spec.Input
 	final.Policy.Attempts = 0 // the operator retries by itself, without a restart of the task
 	c := &caller[K, V, R]{Backlog: NewBacklog(i, n, final), spec: spec, ctx: i.Ctx.(plan.CallContext), next: Next[K, R](i, n)}
-	i.Stateful = append(i.Stateful, c)
+	i.Register(c)
 	return Sink[K, V](c.process)
 }
 
@@ -133,9 +130,9 @@ func (a *asyncCall[K, V, R]) Finish(err error) error {
 		a.start(pause)
 		return nil
 	default:
-		c.In.I.again = &again{redrives: a.waiter.redrives} // for the count in its dead letter
+		c.In.I.Redrive = Redriven(a.waiter.redrives) // for the count in its dead letter
 		err = c.In.Handle(err, &a.record)
-		c.In.I.again = nil
+		c.In.I.Redrive = nil
 	}
 	if err != nil {
 		return err

@@ -178,3 +178,6 @@ func (b *Backlog[K, V]) Open() error {
 		return nil
 	})
 }
+
+// Holding implements [Holder].
+func (b *Backlog[K, V]) Holding() (string, bool, error) { return b.storeName, b.All.Len() > 0, nil }

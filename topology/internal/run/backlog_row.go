@@ -32,7 +32,7 @@ type backlogRow struct {
 
 // appendBacklogRow appends the row of a record that arrives now.
 func appendBacklogRow[K, V any](row []byte, in *Inlet[K, V], r *Record[K, V], watermark int64) (_ []byte, err error) {
-	for _, n := range [...]int64{in.I.StreamTime(), in.I.Ctx.WallTime(), watermark, r.Time.UnixMilli()} {
+	for _, n := range [...]int64{in.I.Time.StreamTime(), in.I.Ctx.WallTime(), watermark, r.Time.UnixMilli()} {
 		row = binary.BigEndian.AppendUint64(row, uint64(n))
 	}
 	if row, err = appendField(row, in.Key, r.Key, in.NoKey(r)); err != nil {
@@ -41,7 +41,7 @@ func appendBacklogRow[K, V any](row []byte, in *Inlet[K, V], r *Record[K, V], wa
 	if row, err = appendField(row, in.Value, r.Value, in.NoValue(r)); err != nil {
 		return nil, Wrap("value", err)
 	}
-	return appendHeaders(row, plan.WithRedrives(r.Headers, in.I.again.count()), in.I.Stamp, r.Time.UnixMilli()), nil
+	return appendHeaders(row, plan.WithRedrives(r.Headers, in.I.Redrive.count()), in.I.Stamp, r.Time.UnixMilli()), nil
 }
 
 // checkWaitingSize returns an error if the row of a record is too large for the changelog of a store.

@@ -92,3 +92,17 @@ func sameKey[K any](key K, _ Window) K { return key }
 
 // Discard is the emitter of a store whose updates no operator reads.
 func Discard(AnyCell, Window, bool, int64) error { return nil }
+
+// Creating returns an emitter that stamps its results as created. final is set if each key has only one result. Its turn is
+// then its own timestamp. Updates take the time of the task instead, which keeps those of a key in order.
+func Creating(i *Instance, emit Emitter, final bool) Emitter {
+	return func(c AnyCell, w Window, present bool, timestamp int64) error {
+		current := i.Stamp
+		if i.Stamp = i.Time.Created(timestamp); !final {
+			i.Stamp.Time = i.Time.Now()
+		}
+		err := emit(c, w, present, timestamp)
+		i.Stamp = current
+		return err
+	}
+}

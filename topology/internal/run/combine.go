@@ -3,7 +3,6 @@ package run
 import (
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"math"
 	"unsafe"
 
@@ -115,7 +114,7 @@ func newCombiner(i *Instance, n *graph.Node, w Windows, aggregateSize int) *comb
 	if w.Size == 0 {
 		c.pane, c.closes = Window{End: math.MaxInt64}, math.MaxInt64
 	}
-	i.combiners = append(i.combiners, c)
+	i.AfterFlush(c.flush)
 	return c
 }
 
@@ -201,12 +200,12 @@ func (c *combiner) write(entry int) (err error) {
 	if c.value, err = c.encode(c.value[:0], entry); err == nil && c.value != nil {
 		c.out.Key, c.out.Value, c.out.Timestamp = e.key, c.value, e.timestamp
 		c.out.Headers[0].Value = plan.AppendPartial(c.out.Headers[0].Value[:0], e.records, e.stampTime, e.timestamp)
-		if err = c.i.Ctx.Emit(c.i.sinks[c.node.ID], &c.out); !errors.Is(err, plan.ErrRejected) {
+		if err = c.i.Ctx.Emit(c.i.SinkOf(c.node), &c.out); !errors.Is(err, plan.ErrRejected) {
 			return err
 		}
 	}
 	if err != nil {
-		return Broken(c.i, c.node.Name, &rowError{KeyText(e.key), Wrap("a partial aggregate cannot be written", err)})
+		return Broken(c.i, c.node.Name, &RowError{Key: KeyText(e.key), Err: Wrap("a partial aggregate cannot be written", err)})
 	}
 	return nil
 }
@@ -220,38 +219,16 @@ func emptied[T any](s []T, release bool) []T {
 	return s[:0]
 }
 
-// partial is the partial aggregate that an operator is merging. It is empty at all other times.
-type partial struct {
-	operator string
-	records  int64
-	encoded  []byte
-}
-
-// merges reports whether the current record of an operator is a partial aggregate. The operators behind it can get results
-// meanwhile, which are ordinary records.
-func (i *Instance) merges(operator string) bool { return i.partial.operator == operator }
-
-// drop counts the current record of an operator as dropped, or all records of its partial aggregate.
-func (i *Instance) drop(operator string, reason plan.DropReason, err error) {
-	records := int64(1)
-	if i.merges(operator) {
-		records = i.partial.records
-	}
-	for range records {
-		i.Ctx.Dropped(operator, reason, err)
-	}
-}
-
 // merging returns a step that also merges partial aggregates. It decodes them for each window, because later steps may change
 // an aggregate in place.
 //
 //go:noinline
 func merging[K, V, A any](i *Instance, values Serde[A], step Step[K, V, A], merge Merger[K, V, A]) Step[K, V, A] {
 	return func(a A, found bool, r *Record[K, V]) (A, error) {
-		if i.partial.records == 0 {
+		if i.Partial.Records == 0 {
 			return step(a, found, r)
 		}
-		b, err := values.Decode(i.partial.encoded)
+		b, err := values.Decode(i.Partial.Encoded)
 		switch {
 		case err != nil:
 			return a, Wrap("partial aggregate", err)
@@ -260,19 +237,4 @@ func merging[K, V, A any](i *Instance, values Serde[A], step Step[K, V, A], merg
 		}
 		return merge(a, b, r)
 	}
-}
-
-// errNoMerger is the error of a partial aggregate that an earlier or later version of the program has written.
-var errNoMerger = errors.New("no aggregation of this program can merge it: process it with the version of the program that has written it")
-
-// merge passes the current record of a repartition topic, which is a partial aggregate of some records, to its aggregation. send
-// calls that operator with the key and the time of the record.
-func (s *source) merge(records int64, send func(to any) error) error {
-	i, n := s.I, s.I.Graph.Nodes[s.node]
-	if n.Aggregation == graph.None {
-		return s.undecodable(fmt.Errorf("the record is an aggregate of %d records, but %w", records, errNoMerger))
-	}
-	i.partial = partial{i.Graph.Nodes[n.Aggregation].Name, records, i.record.Value}
-	defer func() { i.partial = partial{} }()
-	return send(i.sinkAt(n.Aggregation, 0))
 }

@@ -40,7 +40,7 @@ func newExpiry(c *keyValueCache, n *graph.Node) *expiry {
 
 // expired reports whether a row with this timestamp has expired.
 func (x *expiry) expired(timestamp int64) bool {
-	now := x.cache.I.Time()
+	now := x.cache.I.Time.Now()
 	if x.ttl.Wall {
 		now = max(min(now, x.wall), x.complete)
 	}
@@ -91,7 +91,7 @@ func (x *expiry) track(raw string, timestamp int64) error {
 // Punctuate removes expired rows, in the order of their timestamps and keys.
 func (x *expiry) Punctuate() error {
 	x.readClock()
-	return x.cache.I.WorkOff(x.step)
+	return x.cache.I.Timers.WorkOff(x.step)
 }
 
 func (x *expiry) step() (worked bool, err error) {

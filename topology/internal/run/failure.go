@@ -1,49 +1,14 @@
 package run
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
-
-// Policy defines what happens to a record that an operator cannot process.
-type Policy struct {
-	// Skip drops the record. Otherwise the task fails.
-	Skip bool
-	// DeadLetter is the topic for dropped records, or "".
-	DeadLetter string
-	// Attempts is how often a record is processed before the rest of the policy applies. Backoff is
-	// the first pause between attempts.
-	Attempts int
-	Backoff  time.Duration
-	// PauseAfter is the number of consecutive records that are dropped before the task pauses, or 0.
-	PauseAfter int
-}
-
-// maxBackoff is the longest pause between attempts.
-const maxBackoff = time.Minute
-
-// temporaryBackoff is the first pause after a temporary error if the policy has none.
-const temporaryBackoff = 100 * time.Millisecond
-
-// pause returns how long to wait before a record that has failed so many times is processed again.
-// It returns false after the last attempt. A temporary error has no last attempt.
-func (p Policy) pause(failed int, err error) (time.Duration, bool) {
-	if failed >= p.Attempts && !errors.Is(err, plan.ErrTemporary) {
-		return 0, false
-	}
-	pause := cmp.Or(p.Backoff, temporaryBackoff)
-	for range min(failed-1, 30) {
-		pause = min(2*pause, maxBackoff)
-	}
-	return min(pause, maxBackoff), true
-}
 
 // site is an input of an operator without its types. It has no methods, because generic types embed it.
 type site struct {
@@ -61,10 +26,7 @@ type site struct {
 
 //go:noinline
 func newSite(i *Instance, n *graph.Node, policy Policy) *site {
-	s := i.streaks[n.ID]
-	if s == nil {
-		s = i.trackStreak(n.ID, n.Name, n.Kind == KindAsync || n.Kind == graph.WaitingJoin || slices.Contains(i.part.Sources, n.ID))
-	}
+	s := streakOf(i.Ctx, i.nodes.byID[n.ID], slices.Contains(i.part.Sources, n.ID))
 	return &site{Policy: policy, streak: s, I: i, node: n.ID, Operator: n.Name, lags: n.Lags, sink: i.deadLetters[policy.DeadLetter]}
 }
 
@@ -86,7 +48,7 @@ func (f *failure) handle() error {
 		return f.failed(err)
 	}
 	ctx := f.I.Ctx
-	f.noteFailure()
+	f.countFailure()
 	if pause, again := f.Policy.pause(ctx.Attempts(f.lags || f.I.record == nil)+1, err); again {
 		e := f.failed(err)
 		e.RetryAfter = pause
@@ -99,16 +61,35 @@ func (f *failure) handle() error {
 		return paused
 	}
 	if f.Policy.DeadLetter == "" {
-		f.I.drop(f.Operator, plan.DropError, err)
+		f.I.Drop(f.Operator, plan.DropError, err)
 		return nil
 	}
-	rejected := ctx.Emit(f.sink, f.letter())
+	rejected := ctx.Emit(f.sink, f.deadLetter())
 	if errors.Is(rejected, plan.ErrRejected) {
 		return f.failed(fmt.Errorf("the dead letter for this error was rejected: %w: %w", rejected, err))
 	} else if rejected != nil {
 		return rejected
 	}
-	f.I.drop(f.Operator, plan.DropDeadLetter, err)
+	f.I.Drop(f.Operator, plan.DropDeadLetter, err)
+	return nil
+}
+
+// countFailure counts an error, whether or not it drops the record.
+func (f *failure) countFailure() {
+	f.streak.failed++
+	f.streak.update(f.I.nodes, f.node)
+}
+
+// extendStreak is called before a record is dropped. It returns an error if the task has to pause instead.
+func (f *failure) extendStreak() error {
+	if limit := f.Policy.PauseAfter; limit > 0 && f.streak.Length >= limit {
+		e := f.failed(plan.PausedError(limit, f.err))
+		e.RetryAfter = plan.StreakPause
+		return e
+	}
+	if long := f.streak.Extend(f.err); long != nil {
+		f.I.Ctx.Warn(f.Operator, long)
+	}
 	return nil
 }
 
@@ -118,8 +99,8 @@ func (f *failure) failed(err error) *plan.OperatorError {
 	e := &plan.OperatorError{Operator: f.Operator, Partition: ctx.Task().Partition, Offset: -1, Err: err}
 	if f.I.record != nil && !f.lags {
 		e.Topic, e.Offset = ctx.TopicName(f.I.source), f.I.record.Offset
-		if a := f.I.again; a != nil { // the task must repeat the letter, and count its attempts
-			e.Topic, e.Offset = ctx.TopicName(len(f.I.sources)+f.I.source), a.letter.Offset
+		if r := f.I.Redrive; r != nil { // the task must repeat the dead letter, and count its attempts
+			e.Topic, e.Offset = ctx.TopicName(len(f.I.sources)+f.I.source), r.deadLetter.Offset
 		}
 	}
 	switch {

@@ -1,113 +1,54 @@
-// Package run runs the operators of a topology. Package topology declares operators and gets a
-// [Compile] function for each from this package. [New] composes the operators of one sub-topology
-// into a processor for one task.
-//
-// This package has what all operators share: records, error policies, the caches in front of stores, and the simple
-// operators. Packages window and join build on it, and most exported names exist for them.
-//
-// The operators call each other's typed functions, so a record passes from one to the next without
-// a channel, an allocation or a conversion to an interface.
-//
-// The compiler compiles generic code again for each combination of types in a user's program. So generic code must stay
-// small: see docs/contributing/style.md.
 package run
 
 import (
+	"math"
 	"slices"
+	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/serde"
 )
 
-type (
-	// Serde is [serde.Serde].
-	Serde[T any] = serde.Serde[T]
-	// Window is [serde.Window].
-	Window = serde.Window
-)
-
-// Sink processes one record. It must not keep the record.
-type Sink[K, V any] func(*Record[K, V]) error
-
-// Ports are the sinks of an operator whose inputs have different types.
-type Ports []any
-
-// Compile creates an operator in a task. It returns a Sink[K, V], or ports.
-//
-// Functions that return one are marked go:noinline. The compiler copies the closures of a function that it inlines, and inlines
-// nothing in the copies. That would cost a call of [Outlet.Send] for each record.
-type Compile func(*Instance, *graph.Node) any
-
-// Code runs a node of the graph.
-type Code struct {
-	// Compile is nil for sources, sinks and repartitions.
-	Compile Compile
-	// Topic reads and writes the topic of the node. For a grouping it is the repartition topic
-	// that the compiler may insert behind it.
-	Topic *Topic
-	// Rows is the format of its store, or nil if it has none or keeps more than values in it.
-	Rows *plan.RowFormat
-	// Combine is the result of [Combine] for an aggregation that is graph.Node.Mergeable.
-	Combine func(i *Instance, repartition *graph.Node, write any) any
-}
-
-// Stateful is an operator with a store or timers.
-type Stateful interface {
-	// Open reads the store, once, before the first record.
-	Open() error
-	// Punctuate emits the results that are due.
-	Punctuate() error
-	// Flush writes the changed entries to the store and emits them.
-	Flush() error
-}
-
-// Instance is a sub-topology in one task. It implements plan.Processor.
+// Instance is a sub-topology in one task. It implements plan.Processor. Operators get it when they are compiled, and use
+// its exported fields and the methods in this file.
 type Instance struct {
 	Ctx   plan.Context
 	Graph *graph.Graph
 	// Registry is the Schema Registry of the app, or nil.
 	Registry *serde.Registry
-	part     *graph.SubTopology
-	code     []Code
-	// inputs has the Sink[K, V] or the ports of each node.
-	inputs map[int]any
-	// Tables has the Lookup[K, V] of each node that other operators look up.
+	// Tables has what other operators look up, by node.
 	Tables map[int]any
+	// Unflushed is the number of cached entries that have changed since the last flush.
+	Unflushed int
+	// ReadsBack is set if the caches must decode each value again that they write, see plan.Cached.
+	ReadsBack bool
+	Time      EventTime
+	Timers    TimerService
+	current
+	observer
+
+	part  *graph.SubTopology
+	code  []Code
+	nodes nodes
+	// compiling is the node whose Compile is running.
+	compiling *node
 	// sinks and deadLetters are indexes into plan.SubTopology.Sinks, by node and by topic.
 	sinks       map[int]int
 	deadLetters map[string]int
-	sources     []func([]plan.Record) (int, error)
-	// eventTimes has the function for EventTime of each source.
-	eventTimes []func(*plan.Record) int64
-	Stateful   []Stateful
-	// operators has the elements of Stateful by node.
-	operators map[int][]Stateful
-	// ports has the inlets of each node. entries has them by name, together with those of timers: "join", "join/1", "expire/due".
-	ports   map[int][]anyInlet
+	sources     []sourceFuncs
+	// entries has the inlets by name, together with those of timers: "join", "join/1", "expire/due".
 	entries map[string]entry
-	// standIns encode the records that cannot be stored in a dead letter, by their *Record[K, V]. See [Into].
-	standIns map[any]func() encodedInput
-	// combiners are in front of repartitions, and partial is the record of one that is being merged. See combine.go.
-	combiners []*combiner
-	partial   partial
-	// Unflushed is the number of entries that changed since the last flush.
-	Unflushed int
-	// streaks has the consecutive failures of the operators, by node.
-	streaks map[int]*streak
-	// readBack is set by ReadBack.
-	readBack bool
-	// source and record are the source and the record that is being processed. record is nil
-	// during a flush or punctuation.
-	source int
-	record *plan.Record
-	// again is set while a dead letter is processed again.
-	again *again
-	// elements has, for each node that makes several records of one, the index of the current one.
-	elements map[int]*int
-	observer
-	timing
-	alarms
+	// standIns encode the records that cannot be stored in a dead letter, by their *Record[K, V]. See [StandIn].
+	standIns   map[any]func() encodedInput
+	afterFlush []func() error
+}
+
+// sourceFuncs has the functions for Process and EventTime of a source.
+type sourceFuncs struct {
+	process   func([]plan.Record) (int, error)
+	eventTime func(*plan.Record) int64
 }
 
 // New compiles the operators of a sub-topology, from the last to the first, because an operator
@@ -115,87 +56,66 @@ type Instance struct {
 func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code, sinks map[int]int, deadLetters map[string]int,
 	registry *serde.Registry) (*Instance, error) {
 	i := &Instance{
-		Ctx: ctx, Graph: g, Registry: registry, part: part, code: code, sinks: sinks, deadLetters: deadLetters, observer: newObserver(g, part),
-		inputs: map[int]any{}, Tables: map[int]any{}, elements: map[int]*int{}, streaks: map[int]*streak{},
-		ports: map[int][]anyInlet{}, entries: map[string]entry{}, standIns: map[any]func() encodedInput{},
-		operators: map[int][]Stateful{}, timing: newTiming(ctx), alarms: alarms{alarm: never, rung: plan.NoTime},
+		Ctx: ctx, Graph: g, Registry: registry, Tables: map[int]any{}, part: part, code: code, nodes: newNodes(g, part),
+		sinks: sinks, deadLetters: deadLetters, entries: map[string]entry{}, standIns: map[any]func() encodedInput{},
 	}
+	i.Time = newEventTime(ctx, &i.current)
+	i.Timers = newTimerService(ctx, &i.current, &i.Time)
+	i.observer = observer{all: i.nodes, at: &i.current, partition: ctx.Task().Partition}
 	for _, id := range slices.Backward(part.Nodes) {
-		n := g.Nodes[id]
-		switch n.Kind {
-		case graph.Source:
-		case graph.Sink, graph.Repartition:
-			i.inputs[id] = code[n.Origin].Topic.write(i, n)
-			if _, provisional := ctx.(plan.ProvisionalContext); n.Combined && !ctx.Careful() && !provisional {
-				i.inputs[id] = code[n.Aggregation].Combine(i, n, i.inputs[id])
-			}
-		default:
-			before := len(i.Stateful)
-			i.inputs[id] = code[id].Compile(i, n)
-			i.operators[id] = slices.Clone(i.Stateful[before:])
-			slices.Reverse(i.operators[id])
+		if n := i.nodes.byID[id]; n.Role != prop.Source {
+			i.compiling = n
+			n.input, n.compiled = i.compile(n.Node), true
 		}
 	}
-	slices.Reverse(i.Stateful)
-	i.connectStages()
-	for _, s := range i.Stateful {
-		if err := s.Open(); err != nil {
-			return nil, err
+	i.Time.connect(i.nodes, part, sinks)
+	for _, n := range i.nodes.ordered {
+		for _, s := range n.stateful {
+			if err := s.Open(); err != nil {
+				return nil, err
+			}
 		}
 	}
 	for index, id := range part.Sources {
-		n := g.Nodes[id]
-		topic := code[n.Origin].Topic
-		s := newSource(i, n, topic, index)
-		process, eventTime := topic.read(s, n)
-		i.sources, i.eventTimes = append(i.sources, process), append(i.eventTimes, eventTime)
+		topic := code[g.Nodes[id].Origin].Topic
+		i.sources = append(i.sources, topic.read(newSource(i, g.Nodes[id], topic, index), g.Nodes[id]))
 	}
 	return i, nil
 }
 
-// Process implements plan.Processor.
-func (i *Instance) Process(source int, records []plan.Record) (n int, err error) {
-	p := i.probes[i.part.Sources[source%len(i.sources)]]
-	switch {
-	case source >= len(i.sources):
-		n, err = i.redrive(source-len(i.sources), records)
-	case p.left > 0:
-		n, err = i.examineSource(p, source, records)
-	default:
-		n, err = i.sources[source](records)
+// compile returns the input of a node.
+func (i *Instance) compile(n *graph.Node) any {
+	if n.Role != prop.Sink && n.Role != prop.Repartition {
+		return i.code[n.ID].Compile(i, n)
 	}
-	if p.node.Kind == graph.Source {
-		p.In += uint64(n)
+	write := i.code[n.Origin].Topic.write(i, n)
+	if _, provisional := i.Ctx.(plan.ProvisionalContext); n.Combined && !i.Ctx.Careful() && !provisional {
+		return i.code[n.Aggregation].Combine(i, n, write)
 	}
-	return n, err
+	return write
 }
 
-// EventTime implements plan.Processor.
-func (i *Instance) EventTime(source int, r *plan.Record) int64 { return i.eventTimes[source](r) }
-
-// Pending implements plan.Processor.
-func (i *Instance) Pending() int { return i.Unflushed }
-
-// Caches implements plan.Cached.
-func (i *Instance) Caches(tell func(plan.CacheFigures)) {
-	for _, s := range i.Stateful {
-		if c, ok := s.(interface{ Figures() plan.CacheFigures }); ok {
-			tell(c.Figures())
-		}
-	}
+// Register adds a part with state to the operator that is being compiled. The parts of an operator run in the reverse order
+// of their registration, just as operators are compiled in the reverse order of records.
+func (i *Instance) Register(s Stateful) {
+	i.compiling.stateful = slices.Insert(i.compiling.stateful, 0, s)
 }
 
-// ReadBack implements plan.Cached.
-func (i *Instance) ReadBack() { i.readBack = true }
+// AfterFlush adds a function that runs at the end of each flush, when all operators have emitted their results.
+func (i *Instance) AfterFlush(f func() error) { i.afterFlush = append(i.afterFlush, f) }
 
-// InOrder runs steps until one fails.
-func InOrder(steps ...func() error) error {
-	for _, step := range steps {
-		if err := step(); err != nil {
-			return err
-		}
-	}
-	return nil
+// SinkOf returns the index in plan.SubTopology.Sinks of the topic that a node writes.
+func (i *Instance) SinkOf(n *graph.Node) int { return i.sinks[n.ID] }
+
+// OutletOf returns the *Outlet[K, V] of a node that is already compiled.
+func (i *Instance) OutletOf(node int) any { return i.nodes.byID[node].outlet }
+
+// Element returns the variable in which an operator that makes several records of one keeps the index of the current one. A
+// dead letter has that index, so that a redrive can leave out the others, see [Redrive.Skips].
+func (i *Instance) Element(n *graph.Node) *int {
+	at := new(int)
+	i.nodes.byID[n.ID].element = at
+	return at
 }
 
 // CacheShare returns how many bytes one store or combiner may cache.
@@ -209,5 +129,32 @@ func (i *Instance) CacheShare() int {
 	return i.Ctx.CacheBytes() / caches
 }
 
-// NoRecords is the code of a node that gets no records.
-func NoRecords(*Instance, *graph.Node) any { return nil }
+// Drop counts the current record of an operator as dropped, or all records of its partial aggregate.
+func (i *Instance) Drop(operator string, reason plan.DropReason, err error) {
+	records := int64(1)
+	if i.Partial.isFor(operator) {
+		records = i.Partial.Records
+	}
+	for range records {
+		i.Ctx.Dropped(operator, reason, err)
+	}
+}
+
+// DropLate counts the current record, for which an operator has closed at a time. The record is late if its own partition had
+// reached that time. Otherwise the operator has stopped waiting for an idle partition.
+func (i *Instance) DropLate(operator string, timestamp, closed int64) {
+	if !i.Stamp.Reached(closed) {
+		i.Drop(operator, plan.DropClosed, closedError(timestamp))
+		return
+	}
+	missing := min(i.Stamp.Time-closed+1, math.MaxInt64/int64(time.Millisecond))
+	i.Ctx.Dropped(operator, plan.DropLate, &plan.LateError{Timestamp: timestamp, Stamp: i.Stamp, Missing: time.Duration(missing) * time.Millisecond})
+}
+
+// closedError is the cause of plan.DropClosed, with the timestamp of the record.
+type closedError int64
+
+func (e closedError) Error() string {
+	return "the window for a record of " + plan.TimeText(int64(e)) + " had closed before the record arrived: " +
+		"if its partition was idle, increase the idle time; if a table or processor emitted it with an old timestamp, increase the grace"
+}

@@ -25,7 +25,7 @@ type keyValueCache struct {
 }
 
 func newKeyValueCache(i *Instance, n *graph.Node, cells *CellType, emit Emitter) *keyValueCache {
-	return &keyValueCache{cache: newCache(i, n, cells, false), emit: i.Creating(emit, false), eager: n.Eager, page: NewPage(0, false)}
+	return &keyValueCache{cache: newCache(i, n, cells, false), emit: Creating(i, emit, false), eager: n.Eager, page: NewPage(0, false)}
 }
 
 // register lets the task open, punctuate and flush the cache.
@@ -34,9 +34,9 @@ func newKeyValueCache(i *Instance, n *graph.Node, cells *CellType, emit Emitter)
 func (c *keyValueCache) register(n *graph.Node) {
 	if n.TTL.MS > 0 {
 		c.expiry = newExpiry(c, n)
-		c.I.Stateful = append(c.I.Stateful, c.expiry) // New reverses the list
+		c.I.Register(c.expiry) // it runs after the cache
 	}
-	c.I.Stateful = append(c.I.Stateful, c)
+	c.I.Register(c)
 }
 
 // beforeLookup makes room for a key that is only read. Such keys fill the cache, too.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/internal/app/prop"
 )
 
 // An observation examines this many results of each operator, and copies the first of them on request.
@@ -16,13 +16,9 @@ const (
 
 // probe collects the figures of an operator.
 type probe struct {
-	plan.OperatorFigures
-	node *graph.Node
-	// outlet is nil if the operator writes a topic or sends only through side outlets.
-	outlet   anyOutlet
-	forwards bool // it is a [Forward] node
-	sampled  bool
-	left     int // number of results that the observation still wants
+	figures plan.OperatorFigures
+	sampled bool
+	left    int // number of results that the observation still wants
 	// decode is set if its results lack their values, because the source does not decode them.
 	decode func([]byte) (any, error)
 	// passed is the number of records that each reader has got. Only Operators uses it.
@@ -31,26 +27,16 @@ type probe struct {
 
 // observer measures operators that call each other.
 type observer struct {
-	// probes has the probes by node, and ordered has them in the order of records.
-	probes  map[int]*probe
-	ordered []*probe
-	elapsed func() time.Duration
+	all       nodes
+	at        *current
+	partition int32
+	elapsed   func() time.Duration
 	// reading is the time of one call of elapsed, which is more than that of a simple operator.
 	reading time.Duration
 	// depth is the number of measured calls on the stack. others is the part of the innermost one that does not belong to its
 	// operator.
 	depth  int
 	others time.Duration
-}
-
-func newObserver(g *graph.Graph, part *graph.SubTopology) observer {
-	o := observer{probes: map[int]*probe{}}
-	foreign := slices.DeleteFunc(slices.Clone(part.Sources), func(id int) bool { return slices.Contains(part.Nodes, id) })
-	for _, id := range slices.Concat(foreign, part.Nodes) {
-		o.probes[id] = &probe{node: g.Nodes[id]}
-		o.ordered = append(o.ordered, o.probes[id])
-	}
-	return o
 }
 
 // Observe implements plan.Observable.
@@ -60,16 +46,16 @@ func (o *observer) Observe(with plan.Observation) {
 		begin := o.elapsed()
 		o.reading = min(o.reading, o.elapsed()-begin)
 	}
-	for _, p := range o.ordered {
-		p.left, p.sampled = recordsPerObservation, slices.Contains(with.Sampled, p.node.Name)
+	for _, n := range o.all.ordered {
+		n.left, n.sampled = recordsPerObservation, slices.Contains(with.Sampled, n.Name)
 	}
 	o.interceptAll()
 }
 
 func (o *observer) interceptAll() {
-	for _, p := range o.ordered {
-		if p.outlet != nil {
-			p.outlet.intercept()
+	for _, n := range o.all.ordered {
+		if n.outlet != nil {
+			n.outlet.intercept()
 		}
 	}
 }
@@ -86,9 +72,9 @@ func (o *observer) enter() measurement {
 	return m
 }
 
-func (o *observer) leave(p *probe, m measurement) {
+func (o *observer) leave(n *node, m measurement) {
 	total := o.elapsed() - m.begin
-	p.Spent += max(0, total-o.others-o.reading)
+	n.figures.Spent += max(0, total-o.others-o.reading)
 	o.others = m.others + total + o.reading
 	o.depth--
 }
@@ -97,78 +83,94 @@ func (o *observer) leave(p *probe, m measurement) {
 func (o *observer) exclude(begin time.Duration) { o.others += o.elapsed() - begin + o.reading }
 
 // sample keeps a result of an operator as text. The time since begin does not count for the operator.
-func (i *Instance) sample(p *probe, begin time.Duration, timestamp int64, key any, hasKey bool, value any, hasValue bool) {
-	s := plan.Sample{Timestamp: timestamp, Partition: i.Ctx.Task().Partition}
+func (o *observer) sample(n *node, begin time.Duration, timestamp int64, key any, hasKey bool, value any, hasValue bool) {
+	s := plan.Sample{Timestamp: timestamp, Partition: o.partition}
 	if hasKey {
 		s.Key = new(plan.Text(key))
 	}
 	if hasValue {
-		s.Value = new(i.sampleValue(p, value))
+		s.Value = new(o.sampleValue(n, value))
 	}
-	p.Samples = append(p.Samples, s)
-	i.exclude(begin)
-}
-
-// noteKey is like sample for a key that reaches an operator.
-func (o *observer) noteKey(p *probe, begin time.Duration, key any) {
-	p.Keys = append(p.Keys, plan.Text(key))
+	n.figures.Samples = append(n.figures.Samples, s)
 	o.exclude(begin)
 }
 
-// examineSource processes records and measures the first of them, including their decoding.
-func (i *Instance) examineSource(p *probe, source int, records []plan.Record) (int, error) {
-	m := i.enter()
-	left := p.left
-	n, err := i.sources[source](records[:min(left, len(records))])
-	i.leave(p, m)
-	p.Timed, p.left = p.Timed+n, left-n
-	if err != nil || n == len(records) || i.Ctx.Interrupted() {
-		return n, err
+// sampleValue returns the text of a value that an operator has sent.
+func (o *observer) sampleValue(n *node, value any) string {
+	if n.decode == nil || o.at.record == nil {
+		return plan.Text(value)
 	}
-	more, err := i.sources[source](records[n:])
-	return n + more, err
+	err := func() (err error) {
+		defer recoverTo(&err)
+		value, err = n.decode(o.at.record.Value)
+		return err
+	}()
+	if err != nil {
+		return plan.Text(o.at.record.Value)
+	}
+	return plan.Text(value)
+}
+
+// sampleKey is like sample for a key that reaches an operator.
+func (o *observer) sampleKey(n *node, begin time.Duration, key any) {
+	n.figures.Keys = append(n.figures.Keys, plan.Text(key))
+	o.exclude(begin)
+}
+
+// examineSource processes the records of a source and measures the first of them, including their decoding.
+func (o *observer) examineSource(ctx plan.Context, n *node, process func([]plan.Record) (int, error), records []plan.Record) (int, error) {
+	m := o.enter()
+	left := n.left
+	done, err := process(records[:min(left, len(records))])
+	o.leave(n, m)
+	n.figures.Timed, n.left = n.figures.Timed+done, left-done
+	if err != nil || done == len(records) || ctx.Interrupted() {
+		return done, err
+	}
+	more, err := process(records[done:])
+	return done + more, err
 }
 
 // Operators implements plan.Observable. It derives the input of each operator from the outlets before it.
-func (i *Instance) Operators(tell func(plan.OperatorFigures)) {
-	for _, p := range i.ordered {
-		if _, gets := i.inputs[p.node.ID]; gets {
-			for _, from := range p.node.Flows() {
-				p.In += i.probes[from].passed
+func (o *observer) Operators(tell func(plan.OperatorFigures)) {
+	for _, n := range o.all.ordered {
+		if n.compiled {
+			for _, from := range n.Flows() {
+				n.figures.In += o.all.byID[from].passed
 			}
 		}
-		if p.outlet != nil {
-			p.passed = p.outlet.take()
+		if n.outlet != nil {
+			n.passed = n.outlet.take()
 		}
-		if p.forwards {
-			if from := i.probes[p.node.Inputs[0]]; from.outlet == nil {
-				from.Out += p.passed
+		if n.forwards {
+			if from := o.all.byID[n.Inputs[0]]; from.outlet == nil {
+				from.figures.Out += n.passed
 			}
-			p.In += p.passed
-			p.passed = p.In
+			n.figures.In += n.passed
+			n.passed = n.figures.In
 		}
-		if p.Out = p.passed; p.node.Kind == graph.Sink {
-			p.Out = p.In
+		if n.figures.Out = n.passed; n.Role == prop.Sink {
+			n.figures.Out = n.figures.In
 		}
 	}
-	for _, p := range i.ordered {
-		p.Operator = p.node.Name
-		for _, o := range i.operators[p.node.ID] {
-			if r, ok := o.(interface{ Rollup() *plan.RollupFigures }); ok {
-				p.Rollup = r.Rollup()
+	for _, n := range o.all.ordered {
+		n.figures.Operator = n.Name
+		for _, s := range n.stateful {
+			if r, ok := s.(interface{ Rollup() *plan.RollupFigures }); ok {
+				n.figures.Rollup = r.Rollup()
 			}
 		}
-		tell(p.OperatorFigures)
-		p.OperatorFigures = plan.OperatorFigures{}
+		tell(n.figures)
+		n.figures = plan.OperatorFigures{}
 	}
 }
 
 // Watermarks implements plan.Observable.
-func (i *Instance) Watermarks(tell func(plan.OperatorWatermark)) {
-	for _, p := range i.ordered {
-		for _, s := range i.nearest[p.node.ID] {
-			w := plan.OperatorWatermark{Operator: p.node.Name, Time: s.out.Time, Needed: p.node.Timed, Idle: s.idle, Writer: -1}
-			if s.source < 0 && len(i.operators[p.node.ID]) > 0 { // the stage is its own
+func (o *observer) Watermarks(tell func(plan.OperatorWatermark)) {
+	for _, n := range o.all.ordered {
+		for _, s := range n.stages {
+			w := plan.OperatorWatermark{Operator: n.Name, Time: s.out.Time, Needed: n.Timed, Idle: s.idle, Writer: -1}
+			if s.source < 0 && len(n.stateful) > 0 { // the stage is its own
 				w.Time = s.in.Value().Time
 			}
 			tell(w)

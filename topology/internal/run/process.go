@@ -16,10 +16,10 @@ type Context struct {
 	i        *Instance
 	operator string
 	stores   []Store
-	tables   []any     // of the stores
-	timers   []Alarmed // of the stores that are timers of event time
+	tables   []any        // of the stores
+	timers   []TimerQueue // of the stores that are timers of event time
 	outputs  []any
-	outlets  []anyOutlet // of the outputs
+	outlets  []any // of the outputs
 	// now and headers are those of forwarded records.
 	now     time.Time
 	headers []plan.Header
@@ -42,14 +42,14 @@ func (c *Context) App() string { return c.i.Ctx.App() }
 func (c *Context) Tasks() int32 { return c.i.Ctx.Tasks() }
 
 // Drop counts the current record as dropped because of an error.
-func (c *Context) Drop(err error) { c.i.drop(c.operator, plan.DropError, err) }
+func (c *Context) Drop(err error) { c.i.Drop(c.operator, plan.DropError, err) }
 
 // Fail makes an error stop the task, whatever the policy is. It returns nil for nil.
 func (c *Context) Fail(err error) error { return c.failIf(Broken(c.i, c.operator, err)) }
 
 // StreamTime returns the event time of the task, or the zero time before the first record.
 func (c *Context) StreamTime() time.Time {
-	if ms := c.i.StreamTime(); ms >= 0 {
+	if ms := c.i.Time.StreamTime(); ms >= 0 {
 		return time.UnixMilli(ms).UTC()
 	}
 	return time.Time{}
@@ -107,6 +107,7 @@ type Timer[C any] struct {
 // processing runs a processor in a task.
 type processing[C, K, V any] struct {
 	Processor[C, K, V]
+	node    *graph.Node
 	in      *Inlet[K, V]
 	context *C
 	c       *Context
@@ -130,7 +131,7 @@ func ProcessPair[C, K, A, B any](spec Processor[C, K, A], second Input[K, B], f 
 }
 
 func (spec *Processor[C, K, V]) start(i *Instance, n *graph.Node) *processing[C, K, V] {
-	p := &processing[C, K, V]{Processor: *spec, in: NewInlet(i, n, spec.Input), due: make([]int64, len(spec.Timers))}
+	p := &processing[C, K, V]{Processor: *spec, node: n, in: NewInlet(i, n, spec.Input), due: make([]int64, len(spec.Timers))}
 	p.context, p.c = spec.NewContext()
 	*p.c = Context{i: i, operator: n.Name, stores: spec.Stores, outputs: spec.Outputs, keepsKeys: spec.KeepsKeys}
 	for j, t := range spec.Timers {
@@ -142,13 +143,13 @@ func (spec *Processor[C, K, V]) start(i *Instance, n *graph.Node) *processing[C,
 		}
 	}
 	p.schedule()
-	i.Stateful = append(i.Stateful, p)
+	i.Register(p)
 	for j, store := range spec.Stores {
 		table := store.open(i, i.Graph.Nodes[spec.StoreNodes[j]])
 		if t, ok := table.(*timerTable); ok {
 			t.attach(p.context, p.c, n, spec.Policy)
 			if !t.wall {
-				p.c.timers = slices.Insert(p.c.timers, 0, Alarmed(t.schedule)) // as in AddAlarmed
+				p.c.timers = slices.Insert(p.c.timers, 0, TimerQueue(t.schedule)) // as in TimerService.Add
 			}
 		}
 		p.c.tables = append(p.c.tables, table)
@@ -157,7 +158,7 @@ func (spec *Processor[C, K, V]) start(i *Instance, n *graph.Node) *processing[C,
 		t.(*schedule).group = p.c.timers
 	}
 	for _, node := range *spec.OutputNodes {
-		p.c.outlets = append(p.c.outlets, i.probes[node].outlet)
+		p.c.outlets = append(p.c.outlets, i.OutletOf(node))
 	}
 	return p
 }
@@ -166,9 +167,9 @@ func (spec *Processor[C, K, V]) start(i *Instance, n *graph.Node) *processing[C,
 func processorSink[C, K, V, X any](p *processing[C, K, V], in *Inlet[K, X], f func(*C, *Record[K, X]) error) Sink[K, X] {
 	key := new(K) // a copy, because f could change that of the record
 	sink := func(r *Record[K, X]) error {
-		for more := len(p.c.timers) > 0; more; { // the source has not rung for a record that an operator has held back
+		for more := len(p.c.timers) > 0; more; { // the source has not fired them for a record that an operator has held back
 			var err error
-			if more, err = in.I.fireFirst(p.c.timers, in.I.Stamp.Time); err != nil {
+			if more, err = in.I.Timers.FireFirst(p.c.timers, in.I.Stamp.Time); err != nil {
 				return err
 			}
 		}
@@ -192,7 +193,7 @@ func processorSink[C, K, V, X any](p *processing[C, K, V], in *Inlet[K, X], f fu
 	if len(p.Stores) == 0 {
 		return sink
 	}
-	return inSequence(in.I, in.I.Graph.Nodes[in.node], sink)
+	return inSequence(in.I, p.node, sink)
 }
 
 // after returns the next multiple of the interval after now.
@@ -228,7 +229,7 @@ func (p *processing[C, K, V]) runTimers(wall bool) error {
 			p.due[j] = now + t.Interval.Milliseconds()
 		}
 		if wall { // Punctuate calls, and not a record
-			p.in.I.keepOrder()
+			p.in.I.Time.KeepOrder()
 		}
 		p.c.key, p.c.now, p.c.headers, p.c.changed = nil, At(now), nil, false
 		err := t.F(p.context, p.c.now)
@@ -303,4 +304,20 @@ func SendRecord[K, V any](c *Context, output any, name string, r *Record[K, V]) 
 // WithValue returns a record with the key, time and headers of another one.
 func WithValue[K, V, V2 any](r *Record[K, V], value V2) *Record[K, V2] {
 	return &Record[K, V2]{Key: r.Key, nullKey: r.nullKey, Value: value, Time: r.Time, Headers: r.Headers}
+}
+
+// inSequence returns a sink that calls KeepOrder, if the results of the node lead to a repartition that is sorted.
+//
+//go:noinline
+func inSequence[K, V any](i *Instance, n *graph.Node, sink Sink[K, V]) Sink[K, V] {
+	if !n.Stamped {
+		return sink
+	}
+	return func(r *Record[K, V]) error {
+		current := i.Stamp
+		i.Time.KeepOrder()
+		err := sink(r)
+		i.Stamp = current
+		return err
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -13,36 +14,24 @@ import (
 // changes to the stores are discarded, see [plan.ProvisionalContext]. So a rollup can add the open minutes to its hours, and
 // still counts each minute once when it really closes.
 
-// Closing is a [Stateful] operator whose results can wait for their windows to close.
-type Closing interface {
-	// HasOpen reports whether any do.
-	HasOpen() bool
-	// EmitOpen emits them. The operator is not used afterwards.
-	EmitOpen() error
-}
-
-// KindDelay is the kind of a [Delay] node.
-const KindDelay graph.Kind = "delay"
-
 var errNoPartner = errors.New("the input has ended, but records that still wait for a partner are missing from the output, " +
 	"because a stream cannot take their results back if the partner comes: to get provisional results, " +
 	"send them only to tables, aggregations and topics that are declared as Compacted")
 
 // EmitOpen implements plan.Processor.
 func (i *Instance) EmitOpen() error {
-	for _, id := range i.part.Nodes {
-		n := i.Graph.Nodes[id]
-		if i.whyNotProvisional(n) != "" {
+	for _, n := range i.nodes.ordered {
+		if whyNotProvisional(i.Graph, n.Node) != "" {
 			continue
 		}
-		for _, o := range i.operators[id] {
-			i.Stamp = i.Created(i.Time())
-			if err := o.Flush(); err != nil {
+		for _, s := range n.stateful {
+			i.Stamp = i.Time.Created(i.Time.Now())
+			if err := s.Flush(); err != nil {
 				return err
 			}
-			if c, ok := o.(Closing); !ok || !n.Final() && n.Kind != graph.Suppress || !c.HasOpen() {
+			if c := openResults(n, s); c == nil {
 				continue
-			} else if n.Windows != nil && n.Windows.Kind == "join" && !i.endsInRows(n) {
+			} else if n.Emits == prop.Records && !endsInRows(i.Graph, i.code, n.Node) {
 				i.Ctx.Warn(n.Name, errNoPartner)
 			} else if err := c.EmitOpen(); err != nil {
 				return err
@@ -52,13 +41,22 @@ func (i *Instance) EmitOpen() error {
 	return nil
 }
 
-// refusal returns nil if an operator may get the records of this instance. Otherwise it returns what to do with them instead.
-func (i *Instance) refusal(id int) func() {
+// openResults returns a part of an operator as a [Closing] if it holds results back, or else nil.
+func openResults(n *node, s Stateful) Closing {
+	if c, ok := s.(Closing); ok && n.Holds != prop.HoldsNothing && c.HasOpen() {
+		return c
+	}
+	return nil
+}
+
+// refusalOfProvisional returns nil if an operator may get the records of this instance. Otherwise it returns what to do with
+// them instead.
+func refusalOfProvisional(i *Instance, id int) func() {
 	if _, provisional := i.Ctx.(plan.ProvisionalContext); !provisional {
 		return nil
 	}
 	n := i.Graph.Nodes[id]
-	why := i.whyNotProvisional(n)
+	why := whyNotProvisional(i.Graph, n)
 	if why == "" {
 		return nil
 	}
@@ -68,51 +66,33 @@ func (i *Instance) refusal(id int) func() {
 }
 
 // whyNotProvisional returns the reason why an operator must not get provisional results, or "".
-func (i *Instance) whyNotProvisional(n *graph.Node) string {
-	nodes := i.Graph.Nodes
+func whyNotProvisional(g *graph.Graph, n *graph.Node) string {
+	hasTimers := slices.ContainsFunc(n.Inputs, func(id int) bool { return g.Nodes[id].Holds == prop.HoldsTimers && g.Nodes[id].Role == prop.Store })
 	switch {
-	case n.Kind == KindAsync:
+	case n.Calls == prop.ForAnswers:
 		return "its calls cannot be undone"
-	case n.Kind == graph.Rollup:
+	case n.Holds == prop.HoldsSamples:
 		return "a database of metrics cannot replace a sample"
-	case n.Kind == KindDelay, n.Kind == graph.WaitingJoin, slices.ContainsFunc(n.Inputs, func(id int) bool { return nodes[id].Kind == KindTimers }):
+	case n.Holds == prop.HoldsRecords, n.Holds == prop.HoldsUnmatched, hasTimers:
 		return "it emits records at a time that has not come yet"
-	case n.Kind == graph.Sink && slices.ContainsFunc(nodes, func(s *graph.Node) bool {
-		return s.Kind == graph.Source && s.Topic == n.Topic && i.leadsToState(s)
+	case n.Role == prop.Sink && slices.ContainsFunc(g.Nodes, func(s *graph.Node) bool {
+		return s.Role == prop.Source && s.Topic == n.Topic && leadsToState(g, s)
 	}):
 		return "the app reads its topic again and would count them twice"
 	}
 	return ""
 }
 
-// receivers returns the nodes that get the records of a node.
-func (i *Instance) receivers(n *graph.Node) (list []*graph.Node) {
-	for _, id := range i.Graph.Readers(n.ID) {
-		if reader := i.Graph.Nodes[id]; slices.Contains(reader.Senders(), n.ID) {
-			list = append(list, reader)
-		}
-	}
-	return list
-}
-
 // leadsToState reports whether the results of a node reach an operator with state.
-func (i *Instance) leadsToState(n *graph.Node) bool {
-	return slices.ContainsFunc(i.receivers(n), func(r *graph.Node) bool { return i.keepsState(r) || i.leadsToState(r) })
+func leadsToState(g *graph.Graph, n *graph.Node) bool {
+	return slices.ContainsFunc(g.Receivers(n.ID), func(r *graph.Node) bool { return r.State != prop.Stateless || leadsToState(g, r) })
 }
 
 // endsInRows reports whether all results of a node become rows, which later results with the same key replace.
-func (i *Instance) endsInRows(n *graph.Node) bool {
-	receivers := i.receivers(n)
+func endsInRows(g *graph.Graph, code []Code, n *graph.Node) bool {
+	receivers := g.Receivers(n.ID)
 	return len(receivers) > 0 && !slices.ContainsFunc(receivers, func(r *graph.Node) bool {
-		table := r.Store != nil && i.code[r.ID].Rows != nil
-		return !table && !r.Compacted && !i.endsInRows(r)
-	})
-}
-
-// keepsState reports whether an operator has a store or is a processor that declares one.
-func (i *Instance) keepsState(n *graph.Node) bool {
-	return n.Store != nil || slices.ContainsFunc(n.Inputs[len(n.Flows()):], func(lookup int) bool {
-		kind := i.Graph.Nodes[lookup].Kind
-		return kind == KindStore || kind == KindVersionedStore
+		table := r.Store != nil && code[r.ID].Rows != nil
+		return !table && !r.Compacted && !endsInRows(g, code, r)
 	})
 }

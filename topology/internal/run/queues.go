@@ -129,7 +129,7 @@ func (q *Queues) First(key []byte) (*Queued, error) {
 func (q *Queues) Oldest() (*Queued, error) {
 	for q.oldest == nil {
 		number, err := q.index.next()
-		if err != nil || number == never {
+		if err != nil || number == Never {
 			return nil, err
 		}
 		w, err := q.First(q.index.head[0].id())
@@ -187,3 +187,6 @@ func (q *Queues) Hold(w plan.Watermark) plan.Watermark {
 	}
 	return w
 }
+
+// Holding implements [Holder].
+func (q *Queues) Holding() (string, bool, error) { return q.index.Holding() }

@@ -72,7 +72,7 @@ func (r *Rows) Decode(to AnyCell, stored []byte) (timestamp int64, err error) {
 func (r *Rows) Put(rowKey []byte, c AnyCell, timestamp int64) (size int, err error) {
 	row := binary.BigEndian.AppendUint64(r.ValueBuf[:0], uint64(timestamp))
 	if row, err = r.Cells.appendValue(row, c); err != nil {
-		return 0, &rowError{KeyText(r.Cells.key(c)), Wrap("the result does not encode", err)}
+		return 0, &RowError{Key: KeyText(r.Cells.key(c)), Err: Wrap("the result does not encode", err)}
 	}
 	r.ValueBuf = row
 	if len(row) >= largeRow {
@@ -89,7 +89,7 @@ func (r *Rows) Put(rowKey []byte, c AnyCell, timestamp int64) (size int, err err
 
 // readBack replaces the value of a cell by the result of decoding it, if plan.Cached.ReadBack was called.
 func (r *Rows) readBack(c AnyCell, encoded []byte) error {
-	if !r.I.readBack {
+	if !r.I.ReadsBack {
 		return nil
 	}
 	if err := r.Cells.decodeValue(c, encoded); err != nil {
@@ -129,7 +129,7 @@ func (r *Rows) checkSize(row []byte, c AnyCell) error {
 	switch size, limit := r.I.Ctx.RowSize(r.name, row); {
 	case limit == 0 || size <= limit/2:
 	case size > limit:
-		return &rowError{KeyText(r.Cells.key(c)), tooLarge(size, limit)}
+		return &RowError{Key: KeyText(r.Cells.key(c)), Err: tooLarge(size, limit)}
 	default:
 		r.I.Ctx.Warn(r.Operator, fmt.Errorf("the result of key %s has %d bytes and is written completely at each change: it fails above %d bytes, so store less in it or use several keys",
 			KeyText(r.Cells.key(c)), size, limit))
@@ -141,16 +141,6 @@ func (r *Rows) checkSize(row []byte, c AnyCell) error {
 func tooLarge(size, limit int) error {
 	return fmt.Errorf("the result has %d bytes, but its changelog accepts %d: store less in it or use several keys", size, limit)
 }
-
-// rowError reports a cached value that cannot be written, and its key.
-type rowError struct {
-	key string
-	err error
-}
-
-func (e *rowError) Error() string { return fmt.Sprintf("%v (%v)", e.err, plan.ErrUnattributed) }
-
-func (e *rowError) Unwrap() []error { return []error{e.err, plan.ErrUnattributed} }
 
 // valueCheck returns the function that finds values which a store cannot keep, before they enter the cache. It checks
 // only if the task is careful, see [guarded]. Otherwise the flush fails.

@@ -18,16 +18,16 @@ type schedule struct {
 	// fire runs an entry.
 	fire func(due int64, id, row []byte) error
 	// group has the schedules whose entries fire in one order: this one, or all timers of event time of its processor.
-	group     []Alarmed
+	group     []TimerQueue
 	watermark int64
 }
 
 func newSchedule(i *Instance, n *graph.Node, wall bool) *schedule {
 	s := &schedule{timeIndex: newTimeIndex(i, n.Name, n.Store.Name), wall: wall, watermark: plan.NoTime}
-	s.group = []Alarmed{s}
-	i.Stateful = append(i.Stateful, s)
+	s.group = []TimerQueue{s}
+	i.Register(s)
 	if !wall {
-		i.AddAlarmed(s)
+		i.Timers.Add(s)
 	}
 	return s
 }
@@ -41,7 +41,7 @@ func (s *schedule) arm(at int64) int64 {
 		return at
 	}
 	at = max(at, s.i.Stamp.Time)
-	s.i.SetAlarm(at + 1)
+	s.i.Timers.Announce(at + 1)
 	return at
 }
 
@@ -55,23 +55,23 @@ func (s *schedule) checkSize(row []byte) error {
 	return nil
 }
 
-// Due implements [Alarmed]. Event time must have passed an entry, while the clock only has to reach it.
+// Due implements [TimerQueue]. Event time must have passed an entry, while the clock only has to reach it.
 func (s *schedule) Due() (int64, error) {
 	due, err := s.next()
-	if due != never && !s.wall {
+	if due != Never && !s.wall {
 		due++
 	}
 	return due, err
 }
 
-// Fire implements [Alarmed].
+// Fire implements [TimerQueue].
 func (s *schedule) Fire() error {
 	due, id, row, err := s.pop()
 	if err != nil || row == nil {
 		return err
 	}
-	if s.i.Stamp = s.i.Created(due); s.wall {
-		s.i.Stamp.Time = s.i.Time()
+	if s.i.Stamp = s.i.Time.Created(due); s.wall {
+		s.i.Stamp.Time = s.i.Time.Now()
 	}
 	return s.fire(due, id, row)
 }
@@ -81,7 +81,7 @@ func (s *schedule) Open() error { return s.wake() }
 // wake asks for a punctuation at the first entry of the clock.
 func (s *schedule) wake() error {
 	due, err := s.next()
-	if s.wall && err == nil && due != never {
+	if s.wall && err == nil && due != Never {
 		s.i.Ctx.(plan.CallContext).WakeAt(due)
 	}
 	return err
@@ -97,7 +97,7 @@ func (s *schedule) now() int64 {
 
 // Punctuate fires the entries that are due.
 func (s *schedule) Punctuate() error {
-	if err := s.i.WorkOff(func() (bool, error) { return s.i.fireFirst(s.group, s.now()) }); err != nil {
+	if err := s.i.Timers.WorkOff(func() (bool, error) { return s.i.Timers.FireFirst(s.group, s.now()) }); err != nil {
 		return err
 	}
 	return s.wake()
@@ -110,7 +110,7 @@ func (s *schedule) Flush() error {
 		return err
 	}
 	if !s.wall && due <= s.watermark {
-		s.i.continueLater()
+		s.i.Timers.ContinueLater()
 	}
 	return nil
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -44,41 +44,25 @@ func (s *source) skipsValues(decode func([]byte) (any, error)) bool {
 		return false
 	}
 	for _, id := range append(g.Readers(s.node), s.node) {
-		if id == s.node || g.Nodes[id].Kind == graph.GroupByKey {
-			s.I.probes[id].decode = decode
+		if n := s.I.nodes.byID[id]; n.Store == nil {
+			n.decode = decode
 		}
 	}
 	return true
 }
 
-// onlyCounted reports whether the results of a node go to counts and nowhere else.
+// onlyCounted reports whether the results of a node end in stores of operators that ignore values, and go nowhere else.
 func onlyCounted(g *graph.Graph, node int) bool {
 	readers := g.Readers(node)
 	return len(readers) > 0 && !slices.ContainsFunc(readers, func(id int) bool {
-		switch g.Nodes[id].Kind {
-		case graph.GroupByKey:
+		switch n := g.Nodes[id]; {
+		case !n.IgnoresValues:
+			return true
+		case n.Store == nil:
 			return !onlyCounted(g, id)
-		case graph.Count:
-			return slices.ContainsFunc(g.Readers(id), func(reader int) bool { return g.Nodes[reader].Kind == graph.Late })
 		}
-		return true
+		return slices.ContainsFunc(g.Readers(id), func(reader int) bool { return g.Nodes[reader].Role == prop.LateOutput })
 	})
-}
-
-// sampleValue returns the text of a value that an operator has sent.
-func (i *Instance) sampleValue(p *probe, value any) string {
-	if p.decode == nil || i.record == nil {
-		return plan.Text(value)
-	}
-	err := func() (err error) {
-		defer recoverTo(&err)
-		value, err = p.decode(i.record.Value)
-		return err
-	}()
-	if err != nil {
-		return plan.Text(i.record.Value)
-	}
-	return plan.Text(value)
 }
 
 const (
@@ -94,12 +78,12 @@ const (
 //go:noinline
 func ValueEncoder[V any](i *Instance, from int, values Serde[V]) func([]byte, V) ([]byte, error) {
 	t, format := reflect.TypeFor[V](), values.Name()
-	if t.Kind() != reflect.Struct || !strings.HasPrefix(format, "json(") || !i.hasSourceValues(from, format) || decodesItself(t, map[reflect.Type]bool{}) {
+	if t.Kind() != reflect.Struct || !strings.HasPrefix(format, "json(") || !hasSourceValues(i, from, format) || decodesItself(t, map[reflect.Type]bool{}) {
 		return values.Append
 	}
 	copies := 0 // how many of the next values need no encoding
 	return func(dst []byte, v V) ([]byte, error) {
-		if i.again != nil || len(i.record.Value) > largestCopy { // a dead letter can enter behind the source
+		if i.Redrive != nil || len(i.record.Value) > largestCopy { // a dead letter can enter behind the source
 			return values.Append(dst, v)
 		}
 		if copies > 0 {
@@ -143,10 +127,10 @@ func decodesItself(t reflect.Type, seen map[reflect.Type]bool) bool {
 
 // hasSourceValues reports whether each result of a node has the value of the source record that the task is processing, and
 // whether that record was encoded in the given format.
-func (i *Instance) hasSourceValues(node int, format string) bool {
+func hasSourceValues(i *Instance, node int, format string) bool {
 	n := i.Graph.Nodes[node]
-	if n.Kind == graph.Source || n.Kind == graph.Repartition {
+	if n.Role == prop.Source || n.Role == prop.Repartition {
 		return i.code[n.Origin].Topic.ValueFormat == format
 	}
-	return n.KeepsValues && !slices.ContainsFunc(n.Inputs, func(input int) bool { return !i.hasSourceValues(input, format) })
+	return n.KeepsValues && !slices.ContainsFunc(n.Inputs, func(input int) bool { return !hasSourceValues(i, input, format) })
 }

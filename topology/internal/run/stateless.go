@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -13,9 +14,9 @@ import (
 //go:noinline
 func Filter[K, V any](spec Input[K, V], f func(*Record[K, V]) (bool, error)) Compile {
 	return func(i *Instance, n *graph.Node) any {
-		next, in, peeks := Next[K, V](i, n), NewInlet(i, n, spec), n.Kind == graph.Peek
+		next, in, peeks := Next[K, V](i, n), NewInlet(i, n, spec), n.Calls == prop.ForEffects
 		return Sink[K, V](func(r *Record[K, V]) error {
-			if r.nullValue || peeks && i.again.hasPassed(n.ID) { // a redrive must not repeat its effect
+			if r.nullValue || peeks && i.Redrive.hasPassed(n.ID) { // a redrive must not repeat its effect
 				return next.Send(r)
 			}
 			keep, err := f(r)
@@ -86,7 +87,7 @@ func FlatMap[K, V, K2, V2 any, P ~struct {
 	Value V2
 }](spec Input[K, V], f func(K, V) []P) Compile {
 	return func(i *Instance, n *graph.Node) any {
-		next, in, out, at := Next[K2, V2](i, n), NewInlet(i, n, spec), new(Record[K2, V2]), i.element(n.ID)
+		next, in, out, at := Next[K2, V2](i, n), NewInlet(i, n, spec), new(Record[K2, V2]), i.Element(n)
 		return Sink[K, V](func(r *Record[K, V]) error {
 			if r.nullValue {
 				return in.Drop(plan.DropNullValue)
@@ -94,7 +95,7 @@ func FlatMap[K, V, K2, V2 any, P ~struct {
 			pairs := f(r.Key, r.Value)
 			out.Time, out.Headers = r.Time, r.Headers
 			for j := range pairs {
-				if *at = j; i.again.skips(n.ID, j) {
+				if *at = j; i.Redrive.skips(n.ID, j) {
 					continue
 				}
 				p := pair[K2, V2](pairs[j])
@@ -113,7 +114,7 @@ func FlatMap[K, V, K2, V2 any, P ~struct {
 //go:noinline
 func FlatMapValues[K, V, V2 any](spec Input[K, V], f func(V) []V2) Compile {
 	return func(i *Instance, n *graph.Node) any {
-		next, in, out, at := Next[K, V2](i, n), NewInlet(i, n, spec), new(Record[K, V2]), i.element(n.ID)
+		next, in, out, at := Next[K, V2](i, n), NewInlet(i, n, spec), new(Record[K, V2]), i.Element(n)
 		return Sink[K, V](func(r *Record[K, V]) error {
 			if r.nullValue {
 				return in.Drop(plan.DropNullValue)
@@ -121,7 +122,7 @@ func FlatMapValues[K, V, V2 any](spec Input[K, V], f func(V) []V2) Compile {
 			values := f(r.Value)
 			out.Key, out.nullKey, out.Time, out.Headers = r.Key, r.nullKey, r.Time, r.Headers
 			for j := range values {
-				if *at = j; i.again.skips(n.ID, j) {
+				if *at = j; i.Redrive.skips(n.ID, j) {
 					continue
 				}
 				out.Value = values[j]
@@ -238,7 +239,7 @@ func Into[K, V, U any](spec Input[K, V], newUpdate func(current **Record[K, V]) 
 	return func(i *Instance, n *graph.Node) any {
 		next, in, out := Next[K, U](i, n), NewInlet(i, n, spec), new(Record[K, U])
 		current := new(*Record[K, V])
-		i.standIns[out] = func() encodedInput { return in.encode(*current) }
+		StandIn(in, out, current)
 		update := newUpdate(current)
 		return Sink[K, V](func(r *Record[K, V]) error {
 			*current = r

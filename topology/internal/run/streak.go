@@ -1,6 +1,9 @@
 package run
 
-import "github.com/leatlog/leat/internal/app/plan"
+import (
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
+)
 
 // A policy that drops records is meant for the occasional bad one. If a service is down or a format has changed, every record
 // fails, and the app would look healthy while it drops them all. So an operator counts its consecutive failures.
@@ -20,43 +23,22 @@ type streak struct {
 	byOutput bool
 }
 
-// trackStreak begins to count the failures of an operator.
-func (i *Instance) trackStreak(node int, operator string, byOutput bool) *streak {
-	s := &streak{Streak: new(plan.Streak), byOutput: byOutput}
-	if ctx, ok := i.Ctx.(plan.StreakContext); ok {
-		s.Streak = ctx.Streak(operator)
+// streakOf returns the streak of a node. It begins to count its failures at the first call.
+func streakOf(ctx plan.Context, n *node, isSource bool) *streak {
+	if n.streak == nil {
+		n.streak = &streak{Streak: new(plan.Streak), byOutput: isSource || n.Holds == prop.HoldsCalls || n.Holds == prop.HoldsUnmatched}
+		if ctx, ok := ctx.(plan.StreakContext); ok {
+			n.streak.Streak = ctx.Streak(n.Name)
+		}
 	}
-	i.streaks[node] = s
-	return s
-}
-
-// sentBy returns the number of records that the readers of a node have got from it.
-func (i *Instance) sentBy(node int) (n uint64) {
-	p := i.probes[node]
-	if p == nil { // it runs in another sub-topology
-		return 0
-	}
-	if p.outlet != nil {
-		n = p.outlet.total()
-	}
-	if p.forwards {
-		n += i.receivedBy(node)
-	}
-	return n
-}
-
-func (i *Instance) receivedBy(node int) (n uint64) {
-	for _, from := range i.Graph.Nodes[node].Flows() {
-		n += i.sentBy(from)
-	}
-	return n
+	return n.streak
 }
 
 // update ends the streak if a record has succeeded since the last call.
-func (s *streak) update(i *Instance, node int) {
-	succeeded := i.sentBy(node)
+func (s *streak) update(all nodes, id int) {
+	succeeded := all.sentBy(id)
 	if !s.byOutput {
-		succeeded = max(i.receivedBy(node)+s.entered, s.failed) - s.failed // timers and flushes fail without a record
+		succeeded = max(all.receivedBy(id)+s.entered, s.failed) - s.failed // timers and flushes fail without a record
 	}
 	if succeeded > s.succeeded {
 		s.Length = 0
@@ -64,36 +46,11 @@ func (s *streak) update(i *Instance, node int) {
 	s.succeeded = succeeded
 }
 
-// noteFailure counts an error, whether or not it drops the record.
-func (f *failure) noteFailure() {
-	f.streak.failed++
-	f.streak.update(f.I, f.node)
-}
-
-// extendStreak is called before a record is dropped. It returns an error if the task has to pause instead.
-func (f *failure) extendStreak() error {
-	if limit := f.Policy.PauseAfter; limit > 0 && f.streak.Length >= limit {
-		e := f.failed(plan.PausedError(limit, f.err))
-		e.RetryAfter = plan.StreakPause
-		return e
-	}
-	if long := f.streak.Extend(f.err); long != nil {
-		f.I.Ctx.Warn(f.Operator, long)
-	}
-	return nil
-}
-
 // endStreaks ends the streaks of the operators that have had a success since their last failure.
-func (i *Instance) endStreaks() {
-	for node, s := range i.streaks {
-		if s.Length > 0 {
-			s.update(i, node)
+func endStreaks(all nodes) {
+	for _, n := range all.ordered {
+		if n.streak != nil && n.streak.Length > 0 {
+			n.streak.update(all, n.ID)
 		}
 	}
-}
-
-// Close implements plan.Processor. The next instance must know about the successes since the last failure.
-func (i *Instance) Close() error {
-	i.endStreaks()
-	return nil
 }

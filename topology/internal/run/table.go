@@ -1,6 +1,8 @@
 package run
 
 import (
+	"fmt"
+
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
@@ -83,8 +85,8 @@ func Table[K, V any](spec Input[K, V], i *Instance, n *graph.Node) any {
 			return in.Drop(plan.DropNullKey)
 		}
 		e, err := t.Entry(r.Key)
-		if err == nil && i.again != nil && e.Timestamp > r.Time.UnixMilli() {
-			i.warnOfOverwrite(n.Name, r.Key, e.Timestamp, r.Time.UnixMilli())
+		if err == nil && i.Redrive != nil && e.Timestamp > r.Time.UnixMilli() {
+			warnOfOverwrite(i, n.Name, r.Key, e.Timestamp, r.Time.UnixMilli())
 		}
 		switch {
 		case err != nil:
@@ -118,4 +120,10 @@ func VersionedTable[K, V any](spec Input[K, V], i *Instance, n *graph.Node) any 
 		}
 		return v.versions.Relieve()
 	})
+}
+
+// warnOfOverwrite reports that a redriven record replaces a newer row of a table.
+func warnOfOverwrite(i *Instance, table string, key any, row, record int64) {
+	i.Ctx.Warn(table, fmt.Errorf("a redriven dead letter of %s replaces the newer value of key %s, which is of %s: "+
+		"if that is wrong, write the current value to the input again", plan.TimeText(record), KeyText(key), plan.TimeText(row)))
 }

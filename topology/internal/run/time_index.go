@@ -2,7 +2,6 @@ package run
 
 import (
 	"encoding/binary"
-	"math"
 	"slices"
 
 	"github.com/leatlog/leat/state"
@@ -37,8 +36,6 @@ const (
 	afterPending = pendingKey(pendingPrefix + 1)
 	// headKeys is the number of keys that an index loads at once. It keeps at most twice as many.
 	headKeys = 4096
-	// never is the time of the next entry if there is none.
-	never = math.MaxInt64
 )
 
 // pendingKey is the key of a pending row.
@@ -106,7 +103,7 @@ func (x *timeIndex) add(due int64, id, row []byte) error {
 // remove removes an entry.
 func (x *timeIndex) remove(due int64, id []byte) error { return x.put(keyOfPending(due, id), nil) }
 
-// next returns the time of the first key of the head, or never. No entry is earlier, but the key can be that of a removed one.
+// next returns the time of the first key of the head, or Never. No entry is earlier, but the key can be that of a removed one.
 func (x *timeIndex) next() (int64, error) {
 	if len(x.head) == 0 && x.bound != afterPending {
 		head, bound := x.head, afterPending
@@ -124,7 +121,7 @@ func (x *timeIndex) next() (int64, error) {
 		x.head, x.bound = head, bound
 	}
 	if len(x.head) == 0 {
-		return never, nil
+		return Never, nil
 	}
 	return x.head[0].due(), nil
 }
@@ -136,6 +133,19 @@ func (x *timeIndex) pop() (due int64, id, row []byte, err error) {
 		return 0, nil, nil, err
 	}
 	return key.due(), key.id(), row, x.put([]byte(key), nil)
+}
+
+// Holding implements [Holder]. It drops the keys of removed entries from the head until it finds an entry that exists.
+func (x *timeIndex) Holding() (string, bool, error) {
+	for {
+		if due, err := x.next(); err != nil || due == Never {
+			return x.storeName, false, err
+		}
+		if row, err := x.get([]byte(x.head[0]), 0); row != nil || err != nil {
+			return x.storeName, err == nil, err
+		}
+		x.head.Pop()
+	}
 }
 
 // keyedIndex is a [timeIndex] with at most one entry for each id. A second kind of rows finds the entry of an id:

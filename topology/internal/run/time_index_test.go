@@ -30,7 +30,7 @@ func TestTimeIndexBeyondItsHead(t *testing.T) {
 		t.Fatal(err)
 	}
 	x := keyedIndex{newTimeIndex(&Instance{Ctx: storeContext{store: store}}, "operator", "s")}
-	if due, err := x.next(); due != never || err != nil {
+	if due, err := x.next(); due != Never || err != nil {
 		t.Fatalf("an empty index has an entry at %d, error %v", due, err)
 	}
 	const entries = 3 * headKeys
@@ -47,7 +47,7 @@ func TestTimeIndexBeyondItsHead(t *testing.T) {
 			t.Fatalf("entry %d has the id %q, error %v", want, id, err)
 		}
 	}
-	if due, err := x.next(); due != never || err != nil {
+	if due, err := x.next(); due != Never || err != nil {
 		t.Errorf("another entry at %d, error %v", due, err)
 	}
 }

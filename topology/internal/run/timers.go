@@ -8,9 +8,6 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// KindTimers is the kind of the node of a [Timers].
-const KindTimers graph.Kind = "timers"
-
 // Timers implements topology.Timers. C is topology.ProcessorContext.
 //
 // The id of an entry in its [keyedIndex] is the key, and the row is the value as a field, see backlogHeader.
@@ -33,7 +30,7 @@ func (t *Timers[C, K, V]) open(i *Instance, n *graph.Node) any {
 	s := newSchedule(i, n, t.Wall)
 	byKey := keyedIndex{s.timeIndex}
 	return &timerTable{s, byKey, func(context any, c *Context, processor *graph.Node, policy Policy) {
-		in := unguardedInput(i, processor, Input[K, V]{Policy: policy, Key: t.Key, Value: t.Value})
+		var in *Inlet[K, V]
 		decode := decoder(t.Key, t.Value)
 		call := func(r *Record[K, V]) (err error) {
 			if i.Ctx.Careful() { // otherwise the panic may be one of an operator behind this one
@@ -48,8 +45,7 @@ func (t *Timers[C, K, V]) open(i *Instance, n *graph.Node) any {
 			}
 			return c.failed
 		})
-		in.name, in.to = processor.Name+"/"+t.Name, func() any { return fire }
-		i.entries[in.name] = entry{processor.ID, in}
+		in = NewOwnInlet(i, processor, t.Name, Input[K, V]{Policy: policy, Key: t.Key, Value: t.Value}, fire)
 		s.fire = func(due int64, id, row []byte) error {
 			if err := byKey.forget(id); err != nil {
 				return err

@@ -42,7 +42,7 @@ func newVersions(n *graph.Node, latest *keyValueCache) *versions {
 	v.load = v.loadLatest
 	v.clock = NewEventClock(v.I, n.Name, v.Store, statekey.VersionClockKey())
 	v.sweeper.store = v.Store
-	v.I.Stateful = append(v.I.Stateful, v)
+	v.I.Register(v)
 	return v
 }
 

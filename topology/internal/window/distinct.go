@@ -47,7 +47,7 @@ func Distinct[K, V any](spec run.Input[K, V], within int64) run.Compile {
 // newDistinct returns the clock and [distinct.admit]. If it returned the type, each program would compile its cell.
 func newDistinct(i *run.Instance, n *graph.Node, within int64) (*run.EventClock, func(raw []byte) (bool, error)) {
 	d := &distinct{WindowCache: run.NewWindowCache(i, n, run.NewCellType[struct{}](nil, serde.Bytes), 2*within, within), within: within}
-	i.Stateful = append(i.Stateful, d)
+	i.Register(d)
 	return &d.Clock, d.admit
 }
 

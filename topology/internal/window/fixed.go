@@ -169,7 +169,7 @@ func (a *windowedAggregation) Punctuate() error {
 	if !a.onClose {
 		return nil
 	}
-	return a.cache.I.WorkOff(a.closeSome)
+	return a.cache.I.Timers.WorkOff(a.closeSome)
 }
 
 // closedAtOnce is the number of results after which the task may commit, before it closes the next window.

@@ -63,7 +63,7 @@ func Windowed[R, K, V, A any](spec run.Aggregation[R, K, V, A], i *run.Instance,
 	var r *run.Record[K, V]
 	var key run.Cell[K, A]
 	clock, process := newWindowAggregation(i, n, spec.Windows, &fold{
-		cells: run.NewCellType(spec.Key, spec.Aggregate), emit: i.Creating(run.NewEmitter(run.Next[R, A](i, n), spec.ResultKey), spec.OnClose),
+		cells: run.NewCellType(spec.Key, spec.Aggregate), emit: run.Creating(i, run.NewEmitter(run.Next[R, A](i, n), spec.ResultKey), spec.OnClose),
 		onClose: spec.OnClose, skips: spec.Policy.Skip,
 		newSpan: func() *span {
 			both := new(spanWithCell[K, A])
@@ -132,6 +132,6 @@ func newWindowAggregation(i *run.Instance, n *graph.Node, w run.Windows, f *fold
 		fold: f, cache: run.NewWindowCache(i, n, f.cells, w.Retention, w.Advance),
 		size: w.Size, grace: w.Grace, idle: w.Idle, watermark: plan.NoTime, calendar: w.Calendar, atomic: f.skips && w.Advance < w.Size,
 	}
-	i.Stateful = append(i.Stateful, a)
+	i.Register(a)
 	return &a.cache.Clock, a.process
 }

@@ -103,7 +103,7 @@ func newSpans(i *run.Instance, n *graph.Node, w run.Windows, f *fold) *spans {
 	}
 	s.farSpans, s.watermark = newFarSpans(i.Ctx.Store(n.IndexStore().Name), s.Limit), plan.NoTime
 	s.clock = run.NewEventClock(i, n.Name, s.Store, slices.Clone(s.rowKey(run.Window{Start: run.MarkStart, End: run.MarkStart}, "")))
-	i.Stateful = append(i.Stateful, s)
+	i.Register(s)
 	return s
 }
 
@@ -298,7 +298,7 @@ func (s *spans) absorb(into, p *span) {
 // Punctuate closes the windows that are due, in the order of their ends, starts and keys. It emits them
 // if results wait for that.
 func (s *spans) Punctuate() error {
-	return s.I.WorkOff(func() (more bool, err error) {
+	return s.I.Timers.WorkOff(func() (more bool, err error) {
 		s.Follow(s.watermark)
 		now := max(s.clock.Time, s.watermark, s.clock.IdleLimit(s.idle))
 		if err := s.closeNear(now); err != nil || !s.closed(run.Window{End: s.horizon}, now) {

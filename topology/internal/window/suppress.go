@@ -142,7 +142,7 @@ func newSuppressor(i *run.Instance, n *graph.Node, rule Suppression) *suppressor
 	s := &suppressor{Suppression: rule, i: i, name: n.Name, store: i.Ctx.Store(n.Store.Name), held: map[string]*heldUpdate{}, share: i.CacheShare()}
 	s.budget = max(8, s.share/updateBytes)
 	s.clock = run.NewEventClock(i, n.Name, s.store, []byte{markRow})
-	i.Stateful = append(i.Stateful, s)
+	i.Register(s)
 	return s
 }
 
@@ -319,7 +319,7 @@ func (s *suppressor) EmitOpen() error {
 }
 
 func (s *suppressor) Punctuate() error {
-	if err := s.i.WorkOff(s.emitDue); err != nil {
+	if err := s.i.Timers.WorkOff(s.emitDue); err != nil {
 		return err
 	}
 	if !s.Early && s.over() && s.nextDue() > s.clock.Time {

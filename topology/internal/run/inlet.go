@@ -1,10 +1,7 @@
 package run
 
 import (
-	"errors"
-	"fmt"
 	"strconv"
-	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -46,26 +43,37 @@ type entry struct {
 //go:noinline
 func NewInlet[K, V any](i *Instance, n *graph.Node, spec Input[K, V]) *Inlet[K, V] {
 	in := unguardedInput(i, n, spec)
-	in.name, in.to = i.addPort(n, in)
+	in.name, in.to = addPort(i, i.nodes.byID[n.ID], in)
 	return in
 }
 
 // addPort adds the next input of an operator. It returns its name, and a function that returns its sink once it is compiled.
-func (i *Instance) addPort(n *graph.Node, in anyInlet) (name string, to func() any) {
-	port := len(i.ports[n.ID])
+func addPort(i *Instance, n *node, in anyInlet) (name string, to func() any) {
+	port := len(n.inlets)
 	if name = n.Name; port > 0 {
 		name += "/" + strconv.Itoa(port)
 	}
-	i.ports[n.ID], i.entries[name] = append(i.ports[n.ID], in), entry{n.ID, in}
-	return name, func() any { return i.sinkAt(n.ID, port) }
+	n.inlets, i.entries[name] = append(n.inlets, in), entry{n.ID, in}
+	return name, func() any { return n.sink(port) }
 }
 
-// sinkAt returns the Sink[K, V] of an operator for one of its inputs.
-func (i *Instance) sinkAt(node, port int) any {
-	if byPort, several := i.inputs[node].(Ports); several {
-		return byPort[port]
-	}
-	return i.inputs[node]
+// NewOwnInlet returns the inlet for records that an operator gives to itself, such as those of its timers. A dead letter of
+// such a record has the name, and a redrive passes it to process.
+//
+//go:noinline
+func NewOwnInlet[K, V any](i *Instance, n *graph.Node, name string, spec Input[K, V], process Sink[K, V]) *Inlet[K, V] {
+	in := unguardedInput(i, n, spec)
+	in.name, in.to = n.Name+"/"+name, func() any { return process }
+	i.entries[in.name] = entry{n.ID, in}
+	return in
+}
+
+// StandIn is for an operator whose results cannot be encoded. If a later operator fails on the record at the address result, the
+// dead letter gets the record from which that was made.
+//
+//go:noinline
+func StandIn[K, V any](in *Inlet[K, V], result any, madeFrom **Record[K, V]) {
+	in.I.standIns[result] = func() encodedInput { return in.encode(*madeFrom) }
 }
 
 // unguardedInput returns the input of an operator that cannot panic, see [guarded].
@@ -84,12 +92,6 @@ func (in *Inlet[K, V]) Drop(reason plan.DropReason) error {
 	in.I.Ctx.Dropped(in.Operator, reason, nil)
 	return nil
 }
-
-// RecordError is an error of a table or store that concerns one record only, such as a key that does
-// not encode. Any other error of a table stops the task.
-type RecordError struct{ Err error }
-
-func (e RecordError) Error() string { return e.Err.Error() }
 
 // Settle applies the policy to a [RecordError]. It returns any other error.
 func (in *Inlet[K, V]) Settle(err error, r *Record[K, V]) error {
@@ -128,31 +130,6 @@ func (in *Inlet[K, V]) decode(from *encodedInput) (send func() error, err error)
 	return func() error { return to(r) }, err
 }
 
-// Wrap adds context to an error. It keeps generic code small, because the compiler would inline fmt.Errorf.
-//
-//go:noinline
-func Wrap(what string, err error) error { return fmt.Errorf("%s: %w", what, err) }
-
-// Broken names the operator in an error that no policy covers, such as a failed store. It returns
-// nil for nil.
-func Broken(i *Instance, operator string, err error) error {
-	if err == nil {
-		return nil
-	}
-	if e, ok := err.(RecordError); ok {
-		err = e.Err
-	}
-	e := &plan.OperatorError{Operator: operator, Partition: i.Ctx.Task().Partition, Offset: -1, Err: err}
-	if errors.Is(err, plan.ErrTemporary) { // of the serde of a store
-		e.RetryAfter = time.Second
-	}
-	var row *rowError
-	if errors.As(err, &row) {
-		e.Key = row.key
-	}
-	return e
-}
-
 // guarded returns a sink that turns panics into errors of the record. Operators call each other, so
 // the innermost guard catches a panic: the one of the operator whose function panicked.
 //
@@ -169,12 +146,5 @@ func guarded[K, V any](in *Inlet[K, V], s Sink[K, V]) Sink[K, V] {
 			}
 		}()
 		return s(r)
-	}
-}
-
-// recoverTo turns a panic into an error. It must be deferred.
-func recoverTo(err *error) {
-	if value := recover(); value != nil {
-		*err = plan.Recovered(value)
 	}
 }

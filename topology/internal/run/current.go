@@ -1,0 +1,74 @@
+package run
+
+import (
+	"github.com/leatlog/leat/internal/app/plan"
+)
+
+// current describes the record that the operators of a task are processing.
+type current struct {
+	// Stamp belongs to the record that is being passed on. An operator that emits another record in the middle of one must
+	// restore it.
+	Stamp plan.Stamp
+	// record is the source record, and source its index in plan.SubTopology.Sources. record is nil during a flush or
+	// punctuation.
+	source int
+	record *plan.Record
+	// Redrive is set while a dead letter is processed again.
+	Redrive *Redrive
+	// Partial is set while an aggregation merges a partial aggregate.
+	Partial Partial
+}
+
+// Partial is a record of a repartition topic that stands for several records: their aggregate. Package aggregate explains why.
+type Partial struct {
+	// operator is the name of the aggregation.
+	operator string
+	// Records is the number of records, and Encoded their aggregate.
+	Records int64
+	Encoded []byte
+}
+
+// isFor reports whether the current record of an operator is a partial aggregate. The operators behind it can get results
+// meanwhile, which are ordinary records.
+func (p *Partial) isFor(operator string) bool { return p.operator == operator }
+
+// Redrive is a dead letter that is processed again, see redrive.go. Its exported methods also work on nil.
+type Redrive struct {
+	// operator is the node that failed.
+	operator int
+	// path has the nodes from the entry to the operator, both included.
+	path map[int]bool
+	// elements has, for each node on the path that makes several records of one, the index of the
+	// one that failed.
+	elements map[int]int
+	// redrives counts how often it was processed again, including this time.
+	redrives int
+	// deadLetter is the dead letter in its redrive topic.
+	deadLetter *plan.Record
+}
+
+// Redriven returns the redrive of a record that has waited in a store since then. It knows only the count.
+func Redriven(count int) *Redrive { return &Redrive{redrives: count} }
+
+// leaves reports whether the edge between two nodes leads away from the path.
+func (r *Redrive) leaves(from, to int) bool { return r.hasPassed(from) && !r.path[to] }
+
+// hasPassed reports whether a node has processed the record without an error before.
+func (r *Redrive) hasPassed(node int) bool { return r != nil && node != r.operator && r.path[node] }
+
+// skips reports whether a node made the element of a record that did not fail.
+func (r *Redrive) skips(node, element int) bool {
+	if r == nil {
+		return false
+	}
+	failed, several := r.elements[node]
+	return several && failed != element
+}
+
+// count returns how often the current record was redriven.
+func (r *Redrive) count() int {
+	if r == nil {
+		return 0
+	}
+	return r.redrives
+}

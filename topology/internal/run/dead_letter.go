@@ -1,0 +1,104 @@
+package run
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
+)
+
+// This file writes dead letters. redrive.go explains which record they have.
+
+// longestError limits the error text in a dead letter. Errors often quote the value, which could
+// make the dead letter too large for its topic.
+const longestError = 2000
+
+// deadLetter is a dead letter that is being put together.
+type deadLetter struct {
+	record plan.Record
+	added  []plan.Header
+}
+
+func (l *deadLetter) add(key, value string) {
+	l.added = append(l.added, plan.Header{Key: key, Value: []byte(value)})
+}
+
+func (l *deadLetter) addNumber(key string, n int64) { l.add(key, strconv.FormatInt(n, 10)) }
+
+// deadLetter returns the dead letter for the record. Its timestamp is the time of the failure. With that of an old record, the
+// retention of the topic would delete the dead letter within minutes.
+func (f *failure) deadLetter() *plan.Record {
+	i, l := f.I, new(deadLetter)
+	l.add(plan.HeaderOperator, f.Operator)
+	l.add(plan.HeaderError, shorten(f.err.Error(), longestError))
+	l.addNumber(plan.HeaderPartition, int64(i.Ctx.Task().Partition))
+	var path map[int]bool
+	knowsSource := i.record != nil && !f.lags
+	if knowsSource {
+		from := i.part.Sources[i.source]
+		l.record, path = *i.record, redriver{i}.pathTo(f.node, from)
+		if i.Graph.Nodes[from].Role == prop.Repartition && plan.PartialOf(i.record) == 0 {
+			l.record.Headers = plan.WithoutStamp(l.record.Headers)
+		}
+		l.add(plan.HeaderTopic, i.Ctx.TopicName(i.source))
+		l.addNumber(plan.HeaderOffset, i.record.Offset)
+	}
+	switch {
+	case path != nil:
+		f.addPath(l, path)
+	case f.encode != nil:
+		f.addInput(l, knowsSource)
+	}
+	if overwrites := Overwrites(i.Graph, i.code, f.node); overwrites != "" {
+		l.add(plan.HeaderOverwrites, overwrites)
+	}
+	l.addNumber(plan.HeaderTimestamp, l.record.Timestamp)
+	l.record.Headers, l.record.Timestamp = append(slices.Clip(l.record.Headers), l.added...), i.Ctx.WallTime()
+	return &l.record
+}
+
+// addPath completes a dead letter that has the source record.
+func (f *failure) addPath(l *deadLetter, path map[int]bool) {
+	l.addNumber(plan.HeaderRedrives, int64(f.I.Redrive.count()))
+	var elements []string
+	for _, n := range multipliers(f.I.nodes, path, f.node) {
+		elements = append(elements, strconv.Itoa(*n.element))
+	}
+	if len(elements) > 0 {
+		l.add(plan.HeaderElement, strings.Join(elements, ","))
+	}
+}
+
+// addInput puts the input of the operator into a dead letter. If a part of it is missing, the dead letter cannot be redriven, and the source
+// record is more useful to people.
+func (f *failure) addInput(l *deadLetter, hasSource bool) {
+	in := f.encode()
+	if part, err := in.missing(); err != nil {
+		f.I.Ctx.Warn(f.Operator, fmt.Errorf("a dead letter cannot be redriven, because neither the serde of its %s nor JSON can store that: %w", part, err))
+		if !hasSource {
+			l.record = in.record()
+		}
+		return
+	}
+	l.record = in.record()
+	l.addNumber(plan.HeaderRedrives, int64(f.I.Redrive.count()))
+	l.add(plan.HeaderInput, in.entry)
+	l.add(plan.HeaderKeyFormat, in.key.format)
+	l.add(plan.HeaderValueFormat, in.value.format)
+	l.add(plan.HeaderVia, plan.Via(f.I.Ctx.TopicName(sourceBefore(f.I, f.node)), f.I.Ctx.Task().Partition))
+}
+
+// sourceBefore returns a source of the task through whose redrive topic a dead letter can return to a node. Any would do today, but
+// one that leads to the node is still in its task after a deploy has split the sub-topology.
+func sourceBefore(i *Instance, node int) int {
+	for next := append([]int{node}, i.part.Sources...); ; { // a task reads at least one of its sources
+		if source := slices.Index(i.part.Sources, next[0]); source < 0 {
+			next = slices.Concat(i.Graph.Nodes[next[0]].Senders(), next[1:])
+		} else if next = next[1:]; i.Ctx.Reads(source) {
+			return source
+		}
+	}
+}

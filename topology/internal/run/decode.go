@@ -1,0 +1,83 @@
+package run
+
+import (
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// Decode decodes a record outside of a topology.
+func Decode[K, V any](keys Serde[K], values Serde[V], in *plan.Record) (*Record[K, V], error) {
+	r := new(Record[K, V])
+	if err := decoder(keys, values)(plan.SchemaIDsOf(keys, values).Prefixed(in), r); err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+// decoder returns the function that decodes a record.
+func decoder[K, V any](keys Serde[K], values Serde[V]) func(*plan.Record, *Record[K, V]) error {
+	return recordDecoder(keys.Decode, values.Decode, nil)
+}
+
+// recordDecoder is [decoder] for two functions. See [NewTopic] for eventTime.
+//
+//go:noinline
+func recordDecoder[K, V any](key func([]byte) (K, error), value func([]byte) (V, error), eventTime func(V) time.Time) func(*plan.Record, *Record[K, V]) error {
+	nullKey, nullValue := NullCheck[K](), NullCheck[V]()
+	return func(in *plan.Record, r *Record[K, V]) (err error) {
+		*r = Record[K, V]{Time: At(in.Timestamp), Headers: in.Headers}
+		if in.Key == nil {
+			r.nullKey = !nullKey.possible()
+		} else if r.Key, err = key(in.Key); err != nil {
+			return Wrap("key", err)
+		}
+		if in.Value == nil {
+			r.nullValue = !nullValue.possible()
+		} else if r.Value, err = value(in.Value); err != nil {
+			return Wrap("value", err)
+		} else if eventTime != nil {
+			timestamp, err := timestampOf(eventTime(r.Value))
+			if err != nil {
+				return Wrap("EventTime", err)
+			}
+			r.Time = At(timestamp)
+			return nil
+		}
+		return checkTimestamp(in.Timestamp)
+	}
+}
+
+// A source decodes short strings into shared blocks of memory, which saves an allocation for each. One string that
+// stays in use keeps its whole block alive. So blocks are small where caches can keep strings: there, a block is about as
+// large as the cache entry that keeps it.
+const (
+	statelessBlock = 4096
+	statefulBlock  = 256
+)
+
+// decodeFunc returns the Decode function of a serde, for use by one goroutine. Strings share blocks of the given size.
+func decodeFunc[T any](s Serde[T], blockSize int) func([]byte) (T, error) {
+	if any(s) != any(serde.String) {
+		return s.Decode
+	}
+	return any(stringDecoder(blockSize)).(func([]byte) (T, error))
+}
+
+//go:noinline
+func stringDecoder(blockSize int) func([]byte) (string, error) {
+	var block strings.Builder
+	return func(src []byte) (string, error) {
+		if len(src) > blockSize/2 {
+			return string(src), nil
+		}
+		if len(src) > block.Cap()-block.Len() {
+			block.Reset()
+			block.Grow(blockSize)
+		}
+		block.Write(src)
+		return block.String()[block.Len()-len(src):], nil
+	}
+}

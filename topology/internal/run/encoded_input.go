@@ -1,0 +1,101 @@
+package run
+
+import (
+	"cmp"
+	"encoding/json/v2"
+	"fmt"
+	"reflect"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// encodedInput is a record at the input of an operator.
+type encodedInput struct {
+	// entry is the name of the input, see Instance.entries.
+	entry      string
+	key, value encodedField
+	timestamp  int64
+	headers    []plan.Header
+}
+
+// encodedField is a key or a value. bytes is nil for null. If lost is set, they are missing or do not decode to the same value.
+type encodedField struct {
+	bytes  []byte
+	format string
+	lost   error
+}
+
+func (in *encodedInput) record() plan.Record {
+	return plan.Record{Key: in.key.bytes, Value: in.value.bytes, Timestamp: in.timestamp, Headers: in.headers}
+}
+
+func (in *encodedInput) missing() (part string, err error) {
+	if in.key.lost != nil {
+		return "key", in.key.lost
+	}
+	return "value", in.value.lost
+}
+
+// encodeField encodes a key or a value with the serde of its stream. Sometimes it is that serde which has failed,
+// or the operator does not know it. JSON then takes its place, if the type survives that.
+//
+//go:noinline
+func encodeField[T any](at *site, s Serde[T], v *T, null bool) encodedField {
+	if null {
+		return encodedField{}
+	}
+	return at.encodeAny(s, func() ([]byte, error) { return s.Append([]byte{}, *v) }, v)
+}
+
+// encodeAny is the part of encodeField that is not generic. s can be nil.
+func (at *site) encodeAny(s Format, encode func() ([]byte, error), pointer any) (own encodedField) {
+	if s != nil {
+		own = tryEncoding(s.Name(), encode)
+		if own.lost == nil && at.I.Graph.Nodes[at.node].Role != prop.Sink { // a sink would lose the same with its serde
+			own.lost = serde.Check(s)
+		}
+		if own.lost == nil || migrationsOf(s) != nil { // JSON without a tag would be read as version 1
+			return own
+		}
+	}
+	asJSON := tryEncoding(jsonFormat(pointer), func() ([]byte, error) { return json.Marshal(pointer) })
+	if asJSON.lost = cmp.Or(serde.CheckJSON(reflect.TypeOf(pointer).Elem()), asJSON.lost); asJSON.lost == nil || own.bytes == nil {
+		return asJSON
+	}
+	return own
+}
+
+func tryEncoding(format string, encode func() ([]byte, error)) (field encodedField) {
+	defer recoverTo(&field.lost)
+	encoded, err := encode()
+	if err != nil {
+		return encodedField{lost: err}
+	}
+	return encodedField{bytes: NotNil(encoded), format: format}
+}
+
+func jsonFormat(pointer any) string { return "json(" + reflect.TypeOf(pointer).Elem().String() + ")" }
+
+// decodeField is the reverse of encodeField.
+//
+//go:noinline
+func decodeField[T any](s Serde[T], field encodedField, v *T) (err error) {
+	switch {
+	case field.bytes == nil:
+	case s != nil && s.Name() == field.format, migrationsOf(s) != nil: // the tag tells the version
+		*v, err = s.Decode(field.bytes)
+	default:
+		err = field.decodeJSON(v)
+	}
+	return err
+}
+
+func (field encodedField) decodeJSON(pointer any) error {
+	if field.format != jsonFormat(pointer) {
+		return fmt.Errorf("the dead letter has the format %s, which the input of the operator does not have any more: "+
+			"redrive it with the earlier version of the program", field.format)
+	}
+	return json.Unmarshal(field.bytes, pointer)
+}

@@ -1,0 +1,57 @@
+package run
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+)
+
+// RecordError is an error of a table or store that concerns one record only, such as a key that does
+// not encode. Any other error of a table stops the task.
+type RecordError struct{ Err error }
+
+func (e RecordError) Error() string { return e.Err.Error() }
+
+// Wrap adds context to an error. It keeps generic code small, because the compiler would inline fmt.Errorf.
+//
+//go:noinline
+func Wrap(what string, err error) error { return fmt.Errorf("%s: %w", what, err) }
+
+// Broken names the operator in an error that no policy covers, such as a failed store. It returns
+// nil for nil.
+func Broken(i *Instance, operator string, err error) error {
+	if err == nil {
+		return nil
+	}
+	if e, ok := err.(RecordError); ok {
+		err = e.Err
+	}
+	e := &plan.OperatorError{Operator: operator, Partition: i.Ctx.Task().Partition, Offset: -1, Err: err}
+	if errors.Is(err, plan.ErrTemporary) { // of the serde of a store
+		e.RetryAfter = time.Second
+	}
+	var row *RowError
+	if errors.As(err, &row) {
+		e.Key = row.Key
+	}
+	return e
+}
+
+// RowError reports a cached value that cannot be written. Key is the result of [KeyText].
+type RowError struct {
+	Key string
+	Err error
+}
+
+func (e *RowError) Error() string { return fmt.Sprintf("%v (%v)", e.Err, plan.ErrUnattributed) }
+
+func (e *RowError) Unwrap() []error { return []error{e.Err, plan.ErrUnattributed} }
+
+// recoverTo turns a panic into an error. It must be deferred.
+func recoverTo(err *error) {
+	if value := recover(); value != nil {
+		*err = plan.Recovered(value)
+	}
+}

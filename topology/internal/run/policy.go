@@ -1,0 +1,42 @@
+package run
+
+import (
+	"cmp"
+	"errors"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+)
+
+// Policy defines what happens to a record that an operator cannot process.
+type Policy struct {
+	// Skip drops the record. Otherwise the task fails.
+	Skip bool
+	// DeadLetter is the topic for dropped records, or "".
+	DeadLetter string
+	// Attempts is how often a record is processed before the rest of the policy applies. Backoff is
+	// the first pause between attempts.
+	Attempts int
+	Backoff  time.Duration
+	// PauseAfter is the number of consecutive records that are dropped before the task pauses, or 0.
+	PauseAfter int
+}
+
+// maxBackoff is the longest pause between attempts.
+const maxBackoff = time.Minute
+
+// temporaryBackoff is the first pause after a temporary error if the policy has none.
+const temporaryBackoff = 100 * time.Millisecond
+
+// pause returns how long to wait before a record that has failed so many times is processed again.
+// It returns false after the last attempt. A temporary error has no last attempt.
+func (p Policy) pause(failed int, err error) (time.Duration, bool) {
+	if failed >= p.Attempts && !errors.Is(err, plan.ErrTemporary) {
+		return 0, false
+	}
+	pause := cmp.Or(p.Backoff, temporaryBackoff)
+	for range min(failed-1, 30) {
+		pause = min(2*pause, maxBackoff)
+	}
+	return min(pause, maxBackoff), true
+}

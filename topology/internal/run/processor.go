@@ -1,0 +1,92 @@
+package run
+
+import (
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
+)
+
+// This file has the methods that the task calls: those of plan.Processor, plan.Cached and plan.Holder.
+
+// Process implements plan.Processor.
+func (i *Instance) Process(source int, records []plan.Record) (processed int, err error) {
+	n := i.nodes.byID[i.part.Sources[source%len(i.sources)]]
+	switch {
+	case source >= len(i.sources):
+		processed, err = redriver{i}.process(source-len(i.sources), records)
+	case n.left > 0:
+		processed, err = i.examineSource(i.Ctx, n, i.sources[source].process, records)
+	default:
+		processed, err = i.sources[source].process(records)
+	}
+	if n.Role == prop.Source {
+		n.figures.In += uint64(processed)
+	}
+	return processed, err
+}
+
+// EventTime implements plan.Processor.
+func (i *Instance) EventTime(source int, r *plan.Record) int64 { return i.sources[source].eventTime(r) }
+
+// Watermark implements plan.Processor.
+func (i *Instance) Watermark(sink int) plan.Watermark { return i.Time.written[sink].out }
+
+// SkipIdle implements plan.Processor.
+func (i *Instance) SkipIdle(idle func(source int) bool) bool { return i.Time.skipIdle(idle) }
+
+// Punctuate implements plan.Processor.
+func (i *Instance) Punctuate() error { return i.Timers.punctuate() }
+
+// Flush implements plan.Processor.
+func (i *Instance) Flush() error {
+	i.Unflushed = 0
+	err := i.Time.advance(Stateful.Flush)
+	if err == nil {
+		err = InOrder(i.afterFlush...)
+	}
+	endStreaks(i.nodes)
+	i.Timers.reportUnfinished()
+	return err
+}
+
+// Pending implements plan.Processor.
+func (i *Instance) Pending() int { return i.Unflushed }
+
+// Close implements plan.Processor. The next instance must know about the successes since the last failure.
+func (i *Instance) Close() error {
+	endStreaks(i.nodes)
+	return nil
+}
+
+// Caches implements plan.Cached.
+func (i *Instance) Caches(tell func(plan.CacheFigures)) {
+	for _, n := range i.nodes.ordered {
+		for _, s := range n.stateful {
+			if c, ok := s.(interface{ Figures() plan.CacheFigures }); ok {
+				tell(c.Figures())
+			}
+		}
+	}
+}
+
+// ReadBack implements plan.Cached.
+func (i *Instance) ReadBack() { i.ReadsBack = true }
+
+// Holding implements plan.Holder.
+func (i *Instance) Holding() (stores []string, err error) {
+	for _, n := range i.nodes.ordered {
+		for _, s := range n.stateful {
+			if h, ok := s.(Holder); ok {
+				store, waits, err := h.Holding()
+				if err != nil {
+					return nil, err
+				}
+				if waits {
+					stores = append(stores, store)
+				}
+			} else if openResults(n, s) != nil {
+				stores = append(stores, n.Store.Name)
+			}
+		}
+	}
+	return stores, nil
+}

@@ -1,0 +1,185 @@
+package run
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/topology/internal/graph"
+)
+
+// source is a topic that a task reads.
+type source struct {
+	*site
+	index     int // in plan.SubTopology.Sources
+	blockSize int // see decodeFunc
+	// ahead has the policy for event times that are more than aheadLimit ahead of the clock, or is nil.
+	ahead      *site
+	aheadLimit time.Duration
+	// internal is set for a repartition topic.
+	internal  bool
+	movesTime any // see Topic
+	// decoded is the record that EventTime has decoded last, until Process has used the result.
+	decoded *plan.Record
+	// postponed is a temporary error of EventTime. The task has then chosen the next record without knowing a time. So Process must
+	// fail even if the cause has gone, or the record could be processed before its turn.
+	postponed error
+	// ids is nil unless a serde of the topic has a schema.
+	ids *plan.SchemaIDs
+	// keyOnly is the result of forSerdes for a partial aggregate.
+	keyOnly plan.Record
+}
+
+func newSource(i *Instance, n *graph.Node, t *Topic, index int) *source {
+	s := &source{site: newSite(i, n, t.policy), index: index, blockSize: statelessBlock, internal: n.Role == prop.Repartition}
+	s.lags = false // the records of a topic are source records
+	if len(i.part.Stores) > 0 {
+		s.blockSize = statefulBlock
+	}
+	if s.internal {
+		return s
+	}
+	if s.movesTime = t.MovesTime; t.Ahead != nil {
+		s.ahead, s.aheadLimit = newSite(i, n, t.Ahead.Policy), t.Ahead.Limit
+		s.ahead.lags = false
+	}
+	return s
+}
+
+// latest returns the latest event time that is currently allowed.
+func (s *source) latest() int64 {
+	if s.ahead == nil {
+		return math.MaxInt64
+	}
+	return s.I.Ctx.WallTime() + s.aheadLimit.Milliseconds()
+}
+
+// forSerdes returns a record in the form that the serdes of the topic decode, which is valid until the next call. If it is a partial
+// aggregate, that is only its key, and combined is the number of records for which it stands.
+func (s *source) forSerdes(r *plan.Record) (_ *plan.Record, combined int64) {
+	if s.internal {
+		if combined = plan.PartialOf(r); combined > 0 {
+			s.keyOnly = plan.Record{Key: r.Key, Timestamp: r.Timestamp}
+			r = &s.keyOnly
+		}
+	}
+	if s.ids != nil {
+		r = s.ids.Prefixed(r)
+	}
+	return r, combined
+}
+
+// undecodable applies the policy to a record that cannot be decoded.
+func (s *source) undecodable(err error) error { return (&failure{site: s.site, err: err}).handle() }
+
+// tooFarAhead applies the policy to a record whose event time is not allowed.
+func (s *source) tooFarAhead(timestamp int64) error {
+	err := fmt.Errorf("the event time %s is ahead of the clock by more than the limit of MaxAhead, %v",
+		time.UnixMilli(timestamp).UTC().Format(time.RFC3339), s.aheadLimit)
+	return (&failure{site: s.ahead, err: err}).handle()
+}
+
+//go:noinline
+func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) error, next *Outlet[K, V]) sourceFuncs {
+	i, r := s.I, new(Record[K, V])
+	movesTime, _ := s.movesTime.(func(V) bool)
+	var eventTime int64 // of r, for Advance
+	var combined int64  // the number of records of which r is the partial aggregate, or 0
+	merge := func(to any) error {
+		next.sent++
+		return to.(Sink[K, V])(r)
+	}
+	read := func(record *plan.Record) error {
+		record, combined = s.forSerdes(record)
+		if err := decode(record, r); err != nil {
+			return err
+		}
+		eventTime = r.Time.UnixMilli()
+		switch {
+		case s.internal:
+			r.Headers = plan.WithoutStamp(r.Headers)
+		case movesTime != nil && (record.Value == nil || !movesTime(r.Value)):
+			eventTime = plan.NoTime
+		}
+		return nil
+	}
+	guarded := func(record *plan.Record) (err error) {
+		defer recoverTo(&err)
+		return read(record)
+	}
+	peek := func(record *plan.Record) int64 {
+		s.decoded = nil
+		if err := guarded(record); err != nil || r.Time.UnixMilli() > s.latest() {
+			if errors.Is(err, plan.ErrTemporary) {
+				s.postponed = err
+			}
+			return plan.NoTime // Process finds the error again, and applies the policy
+		}
+		s.decoded = record
+		return eventTime
+	}
+	careful := i.Ctx.Careful()
+	process := func(records []plan.Record) (int, error) {
+		i.source = s.index
+		allowed := s.latest()
+		for j := range records {
+			i.record = &records[j]
+			var err error
+			switch {
+			case s.postponed != nil:
+				err = s.postponed
+			case s.decoded == i.record:
+			case careful:
+				err = guarded(i.record)
+			default:
+				err = read(i.record)
+			}
+			s.decoded = nil
+			switch {
+			case err != nil:
+				err = s.undecodable(err)
+			case r.Time.UnixMilli() > allowed && r.Time.UnixMilli() > s.latest(): // the clock may have advanced
+				err = s.tooFarAhead(r.Time.UnixMilli())
+			default:
+				if i.Timers.next != Never {
+					if done, err := i.Timers.fireBefore(i.record, eventTime); !done {
+						i.record = nil
+						return j, err
+					}
+				}
+				if i.Stamp = i.Ctx.Advance(i.record, eventTime); combined > 0 {
+					err = s.merge(combined, merge)
+				} else {
+					err = next.Send(r)
+				}
+			}
+			if err != nil {
+				return j, err
+			}
+			if j == len(records)-1 || i.Ctx.Interrupted() {
+				i.record, *r = nil, Record[K, V]{} // or each task would keep a record, and with its headers a whole batch
+				return j + 1, nil
+			}
+		}
+		return 0, nil
+	}
+	return sourceFuncs{process, peek}
+}
+
+// errNoMerger is the error of a partial aggregate that an earlier or later version of the program has written.
+var errNoMerger = errors.New("no aggregation of this program can merge it: process it with the version of the program that has written it")
+
+// merge passes the current record of a repartition topic, which is a partial aggregate of some records, to its aggregation. send
+// calls that operator with the key and the time of the record.
+func (s *source) merge(records int64, send func(to any) error) error {
+	i, n := s.I, s.I.Graph.Nodes[s.node]
+	if n.Aggregation == graph.None {
+		return s.undecodable(fmt.Errorf("the record is an aggregate of %d records, but %w", records, errNoMerger))
+	}
+	i.Partial = Partial{i.Graph.Nodes[n.Aggregation].Name, records, i.record.Value}
+	defer func() { i.Partial = Partial{} }()
+	return send(i.nodes.byID[n.Aggregation].sink(0))
+}
