@@ -8,8 +8,10 @@ import (
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/operator/aggregate"
+	"github.com/leatlog/leat/topology/internal/operator/window"
 	"github.com/leatlog/leat/topology/internal/run"
-	"github.com/leatlog/leat/topology/internal/window"
+	"github.com/leatlog/leat/topology/internal/run/stores"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -88,7 +90,7 @@ type aggregator[K, V, A any] struct {
 	given bool
 	// serde is the default one for the aggregates.
 	serde Serde[A]
-	step  run.Step[K, V, A]
+	step  aggregate.Step[K, V, A]
 	// merge combines two sessions, and the partial aggregates of a count. It is nil if the user has to provide that.
 	merge func(A, A) A
 }
@@ -126,13 +128,13 @@ func aggregating[K, V, A any](s flow, f func(A, *Record[K, V]) (A, error)) aggre
 func aggregateByKey[K, V, A any](s flow, name string, a aggregator[K, V, A], o *options) table {
 	merge := mergerOf(s.t, name, a, Windows{}, o)
 	op, rows := s.aggregation(name, a.kind, a.given, a.serde, o)
-	spec := run.Aggregation[K, K, V, A]{
+	spec := aggregate.Aggregation[K, K, V, A]{
 		Input: inputOf[K, V](s, op.policy), Aggregate: rows.value.(Serde[A]), Step: a.step, Mutable: a.kind == "aggregate",
 		ResultKey: func(key K, _ Window) K { return key }, Merge: merge,
 	}
 	rows.node = op.addCode(run.Code{
-		Compile: func(i *run.Instance, n *graph.Node) any { return run.Keyed(spec, i, n) },
-		Combine: run.Combine(spec.Key, spec.Aggregate, spec.Step, spec.Windows),
+		Compile: func(i *run.Instance, n *graph.Node) any { return aggregate.Keyed(spec, i, n) },
+		Combine: aggregate.Combine(spec.Key, spec.Aggregate, spec.Step, spec.Windows),
 		Rows:    plan.NewRowFormat(spec.Key, spec.Aggregate),
 	})
 	return table{out: rows, hasStore: true}
@@ -150,7 +152,7 @@ func (s flow) aggregation(name string, kind graph.Kind, given bool, aggregates r
 		order = prop.AnyOrder
 	}
 	op := s.stateful(graph.Node{
-		Name: name, Kind: kind, Types: rows.types(), Layout: valueRows, Routing: routedBy(run.TableOwner(state.KeyValue), rows.key),
+		Name: name, Kind: kind, Types: rows.types(), Layout: valueRows, Routing: routedBy(stores.TableOwner(state.KeyValue), rows.key),
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.ByKey, Emits: prop.Rows, Order: order, State: prop.FromInputs, Past: prop.AllPast,
 			Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.AnyGuarantee,
@@ -158,7 +160,7 @@ func (s flow) aggregation(name string, kind graph.Kind, given bool, aggregates r
 	}, o, state.Spec{KeyFormat: rows.key.Name(), ValueFormat: rows.value.Name()})
 	op.node.Mergeable, op.node.Drops = order == prop.AnyOrder, kind != graph.Count && op.policy.Skip
 	op.node.IgnoresValues = kind == graph.Count
-	op.node.Lossy = kind != graph.Count && op.node.Mergeable && (run.OmitsField(s.key) || run.OmitsField(s.value))
+	op.node.Lossy = kind != graph.Count && op.node.Mergeable && (stores.OmitsField(s.key) || stores.OmitsField(s.value))
 	return op, rows
 }
 
@@ -168,7 +170,7 @@ func (s flow) aggregation(name string, kind graph.Kind, given bool, aggregates r
 func aggregateByWindow[K, V, A any](g *windowedFlow, name string, a aggregator[K, V, A], o *options) table {
 	merge := mergerOf(g.out.t, name, a, g.windows, o)
 	op, rows, timing := g.aggregation(name, a.kind, a.given, a.serde, o)
-	spec := run.Aggregation[WindowedKey[K], K, V, A]{
+	spec := aggregate.Aggregation[WindowedKey[K], K, V, A]{
 		Input: inputOf[K, V](g.out, op.policy), Aggregate: rows.value.(Serde[A]), Step: a.step, Mutable: a.kind == "aggregate",
 		ResultKey: func(key K, w Window) WindowedKey[K] { return WindowedKey[K]{Key: key, Window: w} },
 		Merge:     merge, Windows: timing, OnClose: o.onClose,
@@ -176,7 +178,7 @@ func aggregateByWindow[K, V, A any](g *windowedFlow, name string, a aggregator[K
 	rows.key = windowedSerde(spec.Key, g.windows)
 	rows.node = op.addCode(run.Code{
 		Compile: func(i *run.Instance, n *graph.Node) any { return window.Windowed(spec, i, n) },
-		Combine: run.Combine(spec.Key, spec.Aggregate, spec.Step, spec.Windows),
+		Combine: aggregate.Combine(spec.Key, spec.Aggregate, spec.Step, spec.Windows),
 		Rows:    plan.NewRowFormat(spec.Key, spec.Aggregate),
 	})
 	g.aggregations, g.out.t.windows[rows.node] = append(g.aggregations, rows.node), g.windows
@@ -186,7 +188,7 @@ func aggregateByWindow[K, V, A any](g *windowedFlow, name string, a aggregator[K
 // mergerOf returns the function that combines two aggregates. If the aggregation has none, the runtime never calls the result.
 //
 //go:noinline
-func mergerOf[K, V, A any](t *Topology, name string, a aggregator[K, V, A], w Windows, o *options) run.Merger[K, V, A] {
+func mergerOf[K, V, A any](t *Topology, name string, a aggregator[K, V, A], w Windows, o *options) aggregate.Merger[K, V, A] {
 	merge, _ := o.merger.(func(A, A) A)
 	t.checkMerger(name, a.kind, w, o.merger, merge != nil, reflect.TypeFor[A]())
 	if merge == nil {
@@ -211,12 +213,12 @@ func (t *Topology) checkMerger(name string, kind graph.Kind, w Windows, merger a
 }
 
 // aggregation is [flow.aggregation] in windows. It also returns them for the runtime.
-func (g *windowedFlow) aggregation(name string, kind graph.Kind, given bool, aggregates run.Format, o *options) (*operator, flow, run.Windows) {
+func (g *windowedFlow) aggregation(name string, kind graph.Kind, given bool, aggregates run.Format, o *options) (*operator, flow, aggregate.Windows) {
 	t, w := g.out.t, g.windows
 	op, rows := g.out.aggregation(name, kind, given, aggregates, o)
 	if complaint := w.complaint(); complaint != "" {
 		t.complain(name, complaint)
-		return op, rows, run.Windows{}
+		return op, rows, aggregate.Windows{}
 	}
 	if o.retention != 0 && o.retention < w.retention() {
 		t.mistake(name, "the retention is %v: it must be at least %v", o.retention, w.retentionText())
@@ -238,6 +240,6 @@ func (g *windowedFlow) aggregation(name string, kind graph.Kind, given bool, agg
 	if w.kind == sessionWindows {
 		n.Store.Kind, n.Store.WindowSize = state.Session, 0
 	}
-	n.Routing.Owner = run.TableOwner(n.Store.Kind)
+	n.Routing.Owner = stores.TableOwner(n.Store.Kind)
 	return op, rows, timing
 }

@@ -7,7 +7,8 @@ import (
 
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
-	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/operator/deferred"
+	"github.com/leatlog/leat/topology/internal/run/backlog"
 )
 
 // Concurrency sets how many calls each task makes at the same time. The default is 16.
@@ -39,7 +40,7 @@ func (s *Stream[K, V]) MapValuesAsync[R any](name string, f func(context.Context
 	t, o := s.out.t, collect(append([]AsyncOption{Concurrency(16), CallTimeout(30 * time.Second)}, opts...))
 	in := s.out.stored(name, o)
 	op := in.stateful(graph.Node{
-		Name: name, Kind: "map-values-async", Types: in.types(), Routing: routedBy(run.BacklogOwner, in.key),
+		Name: name, Kind: "map-values-async", Types: in.types(), Routing: routedBy(backlog.RowOwner, in.key),
 		Detail: fmt.Sprintf("concurrency %d, timeout %v", o.concurrency, o.callTimeout),
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.SameKeys, Emits: prop.OneEach, Order: prop.AnyOrder, State: prop.Queue, Past: prop.NoPast,
@@ -53,6 +54,6 @@ func (s *Stream[K, V]) MapValuesAsync[R any](name string, f func(context.Context
 	if o.callTimeout < time.Millisecond {
 		t.mistake(name, "CallTimeout is %v: use at least 1ms", o.callTimeout)
 	}
-	spec := run.Async[K, V, R]{Input: inputOf[K, V](in, op.policy), Concurrency: o.concurrency, Timeout: o.callTimeout, F: innerCall(f)}
+	spec := deferred.Async[K, V, R]{Input: inputOf[K, V](in, op.policy), Concurrency: o.concurrency, Timeout: o.callTimeout, F: innerCall(f)}
 	return &Stream[K, R]{results[K, R](in, op.add(spec.Compile))}
 }

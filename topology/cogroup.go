@@ -2,6 +2,7 @@ package topology
 
 import (
 	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/topology/internal/operator/stateless"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -27,7 +28,7 @@ func (g *Grouped[K, V]) Cogroup[A any](f func(A, V) A) *Cogrouped[K, A] {
 // Cogroup adds another group, whose values f adds to the aggregate.
 func (c *Cogrouped[K, A]) Cogroup[V any](g *Grouped[K, V], f func(A, V) A) *Cogrouped[K, A] {
 	op := g.out.stateless(pureStep("into", prop.ByKey, prop.OneEach), f != nil, nil)
-	node := op.add(run.Into(inputOf[K, V](g.out, run.Policy{}), func(current **run.Record[K, V]) update[A] {
+	node := op.add(stateless.Into(inputOf[K, V](g.out, run.Policy{}), func(current **run.Record[K, V]) update[A] {
 		return update[A]{func(a A) A { return f(a, (*current).Value) }}
 	}))
 	return &Cogrouped[K, A]{append(c.parts[:len(c.parts):len(c.parts)], flow{t: g.out.t, node: node, key: g.out.key})}

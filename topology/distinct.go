@@ -8,8 +8,9 @@ import (
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/operator/window"
 	"github.com/leatlog/leat/topology/internal/run"
-	"github.com/leatlog/leat/topology/internal/window"
+	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
 // Distinct passes on the first record of each key at once. It drops and counts other records with
@@ -34,7 +35,7 @@ func (s flow) distinct(name string, within time.Duration, o *options) *operator 
 		within = time.Millisecond // the store would report it again
 	}
 	return s.stateful(graph.Node{
-		Name: name, Kind: "distinct", Types: []plan.StoredType{run.KeyType("keys", s.key)}, Routing: routedBy(run.TableOwner(state.Window), s.key),
+		Name: name, Kind: "distinct", Types: []plan.StoredType{stores.KeyType("keys", s.key)}, Routing: routedBy(stores.TableOwner(state.Window), s.key),
 		Detail: fmt.Sprintf("within %v", within), Windows: &plan.Windows{Kind: "tumbling", SizeMS: within.Milliseconds()},
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.ByKey, Emits: prop.Records, Order: prop.TimeOrder, State: prop.FromInputs, Past: prop.OwnResults,

@@ -5,6 +5,7 @@ import (
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/operator/processor"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -14,13 +15,13 @@ import (
 // An error of its methods stops the task, also if the processor ignores it.
 type EncodedStore struct {
 	spec    state.Spec
-	run     run.EncodedStore
+	run     processor.EncodedStore
 	routing graph.Routing
 }
 
 // NewEncodedStore returns a store of any kind. Its keys must have the layout of that kind.
 func NewEncodedStore(spec state.Spec) *EncodedStore {
-	return &EncodedStore{spec: spec, run: run.EncodedStore{Name: spec.Name}, routing: graph.Routing{Refusal: plan.NoOwner}}
+	return &EncodedStore{spec: spec, run: processor.EncodedStore{Name: spec.Name}, routing: graph.Routing{Refusal: plan.NoOwner}}
 }
 
 func (s *EncodedStore) declare(t *Topology) int {
@@ -32,7 +33,7 @@ func (s *EncodedStore) declare(t *Topology) int {
 	return t.stores[s]
 }
 
-func (s *EncodedStore) runtime() run.Store { return &s.run }
+func (s *EncodedStore) runtime() processor.Store { return &s.run }
 
 // In returns the part of the store that belongs to the task of c. It is valid as long as c is.
 func (s *EncodedStore) In(c *ProcessorContext) (state.Store, error) { return s.run.In(&c.run) }

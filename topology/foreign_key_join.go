@@ -5,8 +5,9 @@ import (
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
-	"github.com/leatlog/leat/topology/internal/join"
+	"github.com/leatlog/leat/topology/internal/operator/join"
 	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
 // JoinForeign joins each row with the row of the other table whose key foreignKey returns, such as each order with its
@@ -52,8 +53,8 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second
 		Store: &state.Spec{Name: name + "-subscriptions", InMemory: o.inMemory, KeyFormat: "foreign-key(" + b.key.Name() + "," + a.key.Name() + ")", ValueFormat: "none"}}
 	requests := graph.Node{Name: name + "-subscriptions", Kind: graph.GroupBy, Properties: grouping, Durable: true, DeadLetter: policy.DeadLetter}
 	answers := graph.Node{Name: name + "-responses", Kind: graph.GroupBy, Properties: grouping, Durable: true, DeadLetter: policy.DeadLetter}
-	foreignKeys := run.KeyType("foreign keys", b.key)
-	rows.Types, requests.Types = append(storedTypes(a.key, b.value), foreignKeys), []plan.StoredType{run.KeyType("keys", a.key), foreignKeys}
+	foreignKeys := stores.KeyType("foreign keys", b.key)
+	rows.Types, requests.Types = append(storedTypes(a.key, b.value), foreignKeys), []plan.StoredType{stores.KeyType("keys", a.key), foreignKeys}
 	answers.Types, subscribers.Types = rows.Types, requests.Types
 	if o.formerly != nil {
 		t.formerly(&rows, *o.formerly)
@@ -61,7 +62,7 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second
 		t.formerly(&requests, *o.formerly+"-subscriptions")
 		t.formerly(&answers, *o.formerly+"-responses")
 	}
-	rows.Routing, subscribers.Routing = routedBy(run.TableOwner(state.KeyValue), a.key), routedBy(run.SizedKey, b.key)
+	rows.Routing, subscribers.Routing = routedBy(stores.TableOwner(state.KeyValue), a.key), routedBy(stores.SizedKey, b.key)
 	left := t.add(rows, run.Code{Compile: spec.Rows})
 	requests.Inputs = []int{left}
 	subscribers.Inputs = []int{t.add(requests, spec.Subscriptions())}

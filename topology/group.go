@@ -5,6 +5,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/operator/stateless"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -55,7 +56,7 @@ type Grouped[K, V any] struct{ out flow }
 func (s *Stream[K, V]) GroupBy[K2 any](name string, f func(V) K2, opts ...RepartitionOption) *Grouped[K2, V] {
 	s.out.t.needs(f != nil, name, graph.GroupBy)
 	op, out := results[K2, V](s.out, s.out.node).regroup(graph.Node{Name: name, Kind: graph.GroupBy, Properties: grouping, KeepsValues: true}, collect(opts))
-	return &Grouped[K2, V]{addRegroup[K2, V](op, out, run.GroupBy(inputOf[K, V](s.out, op.policy), f))}
+	return &Grouped[K2, V]{addRegroup[K2, V](op, out, stateless.GroupBy(inputOf[K, V](s.out, op.policy), f))}
 }
 
 // GroupByKey groups the stream by the keys that it has, which needs no internal topic. Records without a key or value are
@@ -68,7 +69,7 @@ func (s *Stream[K, V]) GroupByKey[_ onUse]() *Grouped[K, V] {
 func groupByKey[K, V any](s flow) flow {
 	n := keepingValues(pureStep(graph.GroupByKey, prop.SameKeys, prop.Records))
 	n.IgnoresValues = true
-	return s.at(s.t.forward(s.node, string(n.Kind), n, run.GroupByKey(inputOf[K, V](s, run.Policy{}))))
+	return s.at(s.t.forward(s.node, string(n.Kind), n, stateless.GroupByKey(inputOf[K, V](s, run.Policy{}))))
 }
 
 // WindowedGroup is a stream whose records are grouped by their keys and by windows of event time, ready to be aggregated.

@@ -6,6 +6,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
 // Migrate lets an operator continue with its stored values after their type has changed. Adding a field needs no migration, but
@@ -36,7 +37,7 @@ func Migrate[Old, New any](version int, f func(Old) New) SerdeOption {
 // MigrateFrom is [Migrate] for values that another serde has written than the default one of Old. You can also use it to change
 // only the serde.
 func MigrateFrom[Old, New any](version int, old Serde[Old], f func(Old) New) SerdeOption {
-	m := run.NewMigration(version, serdeOf[Old](old), f)
+	m := stores.NewMigration(version, serdeOf[Old](old), f)
 	if f == nil {
 		m = nil
 	}
@@ -45,14 +46,14 @@ func MigrateFrom[Old, New any](version int, old Serde[Old], f func(Old) New) Ser
 
 // migrated returns the serde with which an operator stores values, with those of its migrations that lead to their type.
 func (o *options) migrated(values run.Format) run.Format {
-	return run.Migrated(values, slices.DeleteFunc(slices.Clone(o.migrations), func(m *run.Migration) bool { return m == nil }))
+	return stores.Migrated(values, slices.DeleteFunc(slices.Clone(o.migrations), func(m *stores.Migration) bool { return m == nil }))
 }
 
 // checkMigrations adds a mistake for each migration of an operator that none of its serdes can use.
 func (t *Topology) checkMigrations(operator string, o *options, values ...run.Format) {
-	var used []*run.Migration
+	var used []*stores.Migration
 	for _, s := range values {
-		used = append(used, run.Migrations(s)...)
+		used = append(used, stores.Migrations(s)...)
 	}
 	for _, m := range o.migrations {
 		switch {
@@ -69,7 +70,7 @@ func (t *Topology) checkMigrations(operator string, o *options, values ...run.Fo
 
 // storedTypes describes the keys and values of a store or an internal topic for the plan.
 func storedTypes(key, value run.Format) []plan.StoredType {
-	return append([]plan.StoredType{run.KeyType("keys", key)}, run.ValueTypes("values", value)...)
+	return append([]plan.StoredType{stores.KeyType("keys", key)}, stores.ValueTypes("values", value)...)
 }
 
 // types describes the records of a flow that an operator stores.

@@ -5,6 +5,7 @@ import (
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -38,7 +39,7 @@ func (s flow) at(node int) flow { return flow{s.t, node, s.key, s.value} }
 //
 //go:noinline
 func serdeOf[T any](given run.Format) Serde[T] {
-	if s, same := run.Untagged(given).(Serde[T]); same {
+	if s, same := stores.Untagged(given).(Serde[T]); same {
 		return s
 	}
 	return serde.For[T]()

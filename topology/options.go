@@ -7,6 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
 // Each family of operators takes its own type of options, so an option that does not fit an operator does not compile.
@@ -87,7 +88,7 @@ type options struct {
 	sameKeys    bool
 	permanent   string
 	serdes      []chosenSerde
-	migrations  []*run.Migration // nil for one without a function
+	migrations  []*stores.Migration // nil for one without a function
 	merger      any
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/operator/processor"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -59,35 +60,37 @@ func (s *Stream[K, V]) ProcessValues[V2 any](p ValuesProcessor[K, V, V2], opts .
 	if p.Process != nil {
 		full.Process = func(c *ProcessorContext, r *Record[K, V]) error {
 			return p.Process(c, r, func(value V2) error {
-				return run.Send(&c.run, values, values.name, run.WithValue(innerRecord(r), value))
+				return processor.Send(&c.run, values, values.name, run.WithValue(innerRecord(r), value))
 			})
 		}
 	}
 	return process(s.out, nil, pureStep("process-values", prop.SameKeys, prop.Records), full, opts, oneInput).Output(values)
 }
 
-func oneInput[K, V any](spec run.Processor[ProcessorContext, K, V]) run.Compile { return spec.Compile }
+func oneInput[K, V any](spec processor.Processor[ProcessorContext, K, V]) run.Compile {
+	return spec.Compile
+}
 
 // process adds a processor that reads s, and second unless that is nil. n has its kind, and the properties that it has without
 // stores and punctuations.
 //
 //go:noinline
-func process[K, V any](s flow, second *flow, n graph.Node, p Processor[K, V], opts []Option, compile func(run.Processor[ProcessorContext, K, V]) run.Compile) *Processed {
+func process[K, V any](s flow, second *flow, n graph.Node, p Processor[K, V], opts []Option, compile func(processor.Processor[ProcessorContext, K, V]) run.Compile) *Processed {
 	op, parts := s.processor(second, n, p.Process != nil, p.Stores, p.Punctuations, opts)
 	out := &Processed{outputs: p.Outputs}
 	for _, output := range p.Outputs {
 		parts.Outputs, parts.KeepsKeys = append(parts.Outputs, output), parts.KeepsKeys || output != nil && output.keepsKeys()
 	}
 	parts.OutputNodes = &out.nodes
-	out.out = s.at(op.add(compile(run.Processor[ProcessorContext, K, V]{Input: inputOf[K, V](s, op.policy), F: innerProcess(p.Process), ProcessorParts: parts})))
+	out.out = s.at(op.add(compile(processor.Processor[ProcessorContext, K, V]{Input: inputOf[K, V](s, op.policy), F: innerProcess(p.Process), Parts: parts})))
 	s.t.checkProcessor(op.node.Name, p.Stores, p.Outputs, p.Punctuations)
 	out.addOutputs(n.Kind == "process-values")
 	return out
 }
 
 // processor returns the operator of a processor, and what it needs to run besides its function and its outputs.
-func (s flow) processor(second *flow, n graph.Node, given bool, stores []ProcessorStore, punctuations []Punctuation, opts []Option) (*operator, run.ProcessorParts[ProcessorContext]) {
-	parts := run.ProcessorParts[ProcessorContext]{NewContext: func() (*ProcessorContext, *run.Context) {
+func (s flow) processor(second *flow, n graph.Node, given bool, stores []ProcessorStore, punctuations []Punctuation, opts []Option) (*operator, processor.Parts[ProcessorContext]) {
+	parts := processor.Parts[ProcessorContext]{NewContext: func() (*ProcessorContext, *processor.Context) {
 		c := &ProcessorContext{}
 		return c, &c.run
 	}}
@@ -104,7 +107,7 @@ func (s flow) processor(second *flow, n graph.Node, given bool, stores []Process
 	}
 	var timers []string
 	for _, timer := range punctuations {
-		parts.Timers, timers = append(parts.Timers, timer.timer), append(timers, timer.String())
+		parts.Punctuations, timers = append(parts.Punctuations, timer.timer), append(timers, timer.String())
 		addTimers(&n, timer.timer.Wall)
 	}
 	if n.State == prop.FromInputs || n.HasTimers() {
@@ -165,7 +168,7 @@ func (t *Topology) checkProcessor(operator string, stores []ProcessorStore, outp
 
 // ProcessorContext gives a [Processor] access to its task. It is valid during the call only, and
 // not safe for concurrent use.
-type ProcessorContext struct{ run run.Context }
+type ProcessorContext struct{ run processor.Context }
 
 // TaskID identifies a task: one partition of one sub-topology.
 type TaskID struct {
@@ -260,7 +263,7 @@ func (p *Processed) Output[K, V any](o *Output[K, V]) *Stream[K, V] {
 
 // check returns an error if the output does not take a key.
 func (o *Output[K, V]) check(c *ProcessorContext, key K) error {
-	if o.sameKeys && !run.IsCurrentKey(&c.run, key) {
+	if o.sameKeys && !processor.IsCurrentKey(&c.run, key) {
 		return fmt.Errorf("output %q has SameKeys, but gets the key %s, which is not that of the current record or timer: "+
 			"forward that key, or remove SameKeys and repartition the output", o.name, run.KeyText(key))
 	}
@@ -273,7 +276,7 @@ func (o *Output[K, V]) Forward(c *ProcessorContext, key K, value V) error {
 	if err := o.check(c, key); err != nil {
 		return err
 	}
-	return run.SendNow(&c.run, o, o.name, key, value)
+	return processor.SendNow(&c.run, o, o.name, key, value)
 }
 
 // ForwardNull is [Output.Forward] with a null value, which removes the key from a table.
@@ -281,7 +284,7 @@ func (o *Output[K, V]) ForwardNull(c *ProcessorContext, key K) error {
 	if err := o.check(c, key); err != nil {
 		return err
 	}
-	return run.SendNull[K, V](&c.run, o, o.name, key)
+	return processor.SendNull[K, V](&c.run, o, o.name, key)
 }
 
 // ForwardRecord emits a record with its own time and headers.
@@ -289,17 +292,19 @@ func (o *Output[K, V]) ForwardRecord(c *ProcessorContext, r *Record[K, V]) error
 	if err := o.check(c, r.Key); err != nil {
 		return err
 	}
-	return run.SendRecord(&c.run, o, o.name, innerRecord(r))
+	return processor.SendRecord(&c.run, o, o.name, innerRecord(r))
 }
 
 // Punctuation is a timer of a [Processor]. [EveryStreamTime] and [EveryWallTime] return one.
-type Punctuation struct{ timer run.Timer[ProcessorContext] }
+type Punctuation struct {
+	timer processor.Punctuation[ProcessorContext]
+}
 
 // EveryStreamTime runs f when event time reaches the next multiple of interval since 1970, and with
 // the first record. f gets the event time of the task. If that passes several multiples at once, f
 // runs once. A restart does not change the schedule. An error stops the task.
 func EveryStreamTime(interval time.Duration, f func(*ProcessorContext, time.Time) error) Punctuation {
-	return Punctuation{run.Timer[ProcessorContext]{Interval: interval, F: f}}
+	return Punctuation{processor.Punctuation[ProcessorContext]{Interval: interval, F: f}}
 }
 
 // EveryWallTime runs f at each interval of the clock, for the first time one interval after the
@@ -307,7 +312,7 @@ func EveryStreamTime(interval time.Duration, f func(*ProcessorContext, time.Time
 // task checks the clock at least once a second, so shorter intervals are not kept when there are no
 // records. An error stops the task.
 func EveryWallTime(interval time.Duration, f func(*ProcessorContext, time.Time) error) Punctuation {
-	return Punctuation{run.Timer[ProcessorContext]{Wall: true, Interval: interval, F: f}}
+	return Punctuation{processor.Punctuation[ProcessorContext]{Wall: true, Interval: interval, F: f}}
 }
 
 // String returns a description such as "stream time every 1s".

@@ -2,6 +2,7 @@ package topology
 
 import (
 	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/topology/internal/operator/processor"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -23,8 +24,8 @@ func (s *Stream[K, V]) ProcessPair[B any](other *Stream[K, B], p PairProcessor[K
 	n := pureStep("process-pair", prop.ByKey, prop.Records)
 	n.Order = prop.TimeOrder
 	first := Processor[K, V]{Process: p.First, Stores: p.Stores, Outputs: p.Outputs, Punctuations: p.Punctuations}
-	processed := process(s.out, &other.out, n, first, opts, func(spec run.Processor[ProcessorContext, K, V]) run.Compile {
-		return run.ProcessPair(spec, inputOf[K, B](other.out, spec.Policy), innerProcess(p.Second))
+	processed := process(s.out, &other.out, n, first, opts, func(spec processor.Processor[ProcessorContext, K, V]) run.Compile {
+		return processor.WithSecondInput(spec, inputOf[K, B](other.out, spec.Policy), innerProcess(p.Second))
 	})
 	if p.Second == nil {
 		s.out.t.mistake(processed.out.name(), "it has no function for the second stream: set Second")

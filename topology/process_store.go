@@ -7,14 +7,16 @@ import (
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/operator/processor"
 	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
 // ProcessorStore is a [KeyValueStore], a [VersionedStore], an [EncodedStore] or [Timers] of any types.
 type ProcessorStore interface {
 	// declare adds the store to a topology, once, and returns its node.
 	declare(*Topology) int
-	runtime() run.Store
+	runtime() processor.Store
 }
 
 // processorStore is the declaration of a store.
@@ -37,7 +39,7 @@ func (d *processorStore[K, V]) declareStore(t *Topology, s ProcessorStore) int {
 	}
 	n := t.processorStoreNode(spec.Name, kind, &d.options, spec, d.key, d.value)
 	t.setHistory(&n)
-	n.Routing = processorRouting(d.options.sameKeys, run.TableOwner(spec.Kind), d.key)
+	n.Routing = processorRouting(d.options.sameKeys, stores.TableOwner(spec.Kind), d.key)
 	t.stores[s] = t.add(n, run.Code{Compile: run.NoRecords, Rows: plan.NewRowFormat(d.key, d.value)}) // its processors open it
 	return t.stores[s]
 }
@@ -70,7 +72,7 @@ func (t *Topology) processorStoreNode(name string, kind graph.Kind, o *options, 
 //	visits := topology.NewKeyValueStore("visits", serde.String, serde.Int64)
 type KeyValueStore[K, V any] struct {
 	processorStore[K, V]
-	run run.KeyValueStore[K, V]
+	run processor.KeyValueStore[K, V]
 }
 
 // NewKeyValueStore returns a store. Its changelog is <app>-<name>-changelog. A nil serde means the default one.
@@ -78,13 +80,13 @@ func NewKeyValueStore[K, V any](name string, key Serde[K], value Serde[V], opts 
 	o := collect(opts)
 	key, value = serdeOf[K](key), o.migrated(serdeOf[V](value)).(Serde[V])
 	return &KeyValueStore[K, V]{
-		processorStore[K, V]{state.Spec{Name: name}, key, value, *o}, run.KeyValueStore[K, V]{Name: name, Key: key, Value: value},
+		processorStore[K, V]{state.Spec{Name: name}, key, value, *o}, processor.KeyValueStore[K, V]{Name: name, Key: key, Value: value},
 	}
 }
 
 func (s *KeyValueStore[K, V]) declare(t *Topology) int { return s.declareStore(t, s) }
 
-func (s *KeyValueStore[K, V]) runtime() run.Store { return &s.run }
+func (s *KeyValueStore[K, V]) runtime() processor.Store { return &s.run }
 
 // Get returns the value of a key. If you change a value in place, Put it afterwards.
 func (s *KeyValueStore[K, V]) Get(c *ProcessorContext, key K) (value V, found bool, err error) {
@@ -133,7 +135,7 @@ type Version[V any] struct {
 // or Delete. The store keeps the versions that were valid since this time minus its history.
 type VersionedStore[K, V any] struct {
 	processorStore[K, V]
-	run run.VersionedStore[K, V]
+	run processor.VersionedStore[K, V]
 }
 
 // NewVersionedStore returns a store with a history, which must be whole milliseconds. Its changelog
@@ -143,13 +145,13 @@ func NewVersionedStore[K, V any](name string, key Serde[K], value Serde[V], hist
 	key, value = serdeOf[K](key), o.migrated(serdeOf[V](value)).(Serde[V])
 	return &VersionedStore[K, V]{
 		processorStore[K, V]{state.Spec{Name: name, Kind: state.Versioned, Retention: history}, key, value, *o},
-		run.VersionedStore[K, V]{Name: name, Key: key, Value: value},
+		processor.VersionedStore[K, V]{Name: name, Key: key, Value: value},
 	}
 }
 
 func (s *VersionedStore[K, V]) declare(t *Topology) int { return s.declareStore(t, s) }
 
-func (s *VersionedStore[K, V]) runtime() run.Store { return &s.run }
+func (s *VersionedStore[K, V]) runtime() processor.Store { return &s.run }
 
 // Put sets the value of a key from a time until its next version. It replaces a version with the
 // same time. A null value is a Delete. stored is false if the time is before the history of the
@@ -170,7 +172,7 @@ func (s *VersionedStore[K, V]) Delete(c *ProcessorContext, key K, at time.Time) 
 
 // Get returns the latest version of a key. found is false if the key has no value.
 func (s *VersionedStore[K, V]) Get(c *ProcessorContext, key K) (version Version[V], found bool, err error) {
-	return s.get(c, key, run.Latest)
+	return s.get(c, key, stores.Latest)
 }
 
 // GetAsOf returns the version of a key that was valid at a time. found is false if the key had no

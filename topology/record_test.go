@@ -2,6 +2,7 @@ package topology
 
 import (
 	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/leatlog/leat/topology/internal/run"
@@ -14,7 +15,7 @@ func TestRecordHasTheLayoutOfTheRuntime(t *testing.T) {
 		t.Fatalf("Record has %d fields, and run.Record %d", outer.NumField(), inner.NumField())
 	}
 	for i := range outer.NumField() {
-		if a, b := outer.Field(i), inner.Field(i); a.Name != b.Name || a.Type != b.Type || a.Offset != b.Offset {
+		if a, b := outer.Field(i), inner.Field(i); !strings.EqualFold(a.Name, b.Name) || a.Type != b.Type || a.Offset != b.Offset {
 			t.Errorf("field %d is %s %v in Record, but %s %v in run.Record", i, a.Name, a.Type, b.Name, b.Type)
 		}
 	}

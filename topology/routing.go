@@ -9,8 +9,10 @@ import (
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/operator/processor"
+	"github.com/leatlog/leat/topology/internal/operator/window"
 	"github.com/leatlog/leat/topology/internal/run"
-	"github.com/leatlog/leat/topology/internal/window"
+	"github.com/leatlog/leat/topology/internal/run/timers"
 )
 
 // A rescale moves each row of a store to the task that gets the records of its key. An operator declares in graph.Node.Routing
@@ -28,7 +30,7 @@ func (t *Topology) routings(g *graph.Graph, part *graph.SubTopology) map[string]
 		n := g.Nodes[id]
 		all[n.Store.Name] = t.routing(g, n, n.Routing.Owner)
 		if index := n.IndexStore(); index != nil && n.TTL.MS != 0 {
-			all[index.Name] = t.routing(g, n, run.IndexOwner)
+			all[index.Name] = t.routing(g, n, timers.IndexOwner)
 		} else if index != nil {
 			all[index.Name] = t.routing(g, n, window.BoundsOwner)
 		}
@@ -129,7 +131,7 @@ func (d *processorStore[K, V]) checkKey(c *ProcessorContext, key K) error {
 	if !d.options.sameKeys {
 		return nil
 	}
-	return run.CheckSameKey(&c.run, d.spec.Name, key)
+	return processor.CheckSameKey(&c.run, d.spec.Name, key)
 }
 
 // RoutedBy declares to which key each row belongs, so that a rescale can move it to the task that gets that key. It returns s. A

@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/operator/stateless"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -72,7 +73,7 @@ func (s *Stream[K, V]) PeekRecord(f func(*Record[K, V]) error, opts ...Option) *
 //go:noinline
 func (s *Stream[K, V]) filter(n graph.Node, given bool, f func(*Record[K, V]) (bool, error), opts []Option) *Stream[K, V] {
 	op := s.out.stateless(n, given, opts)
-	return &Stream[K, V]{s.out.at(op.add(run.Filter(inputOf[K, V](s.out, op.policy), innerFunc(f))))}
+	return &Stream[K, V]{s.out.at(op.add(stateless.Filter(inputOf[K, V](s.out, op.policy), innerFunc(f))))}
 }
 
 // InOrder makes the task process its records in one defined order, also behind a repartition: by the time of their source
@@ -111,7 +112,7 @@ func (s flow) merge() *operator {
 func (s *Stream[K, V]) Branch(predicates ...func(V) bool) []*Stream[K, V] {
 	given := !slices.ContainsFunc(predicates, func(p func(V) bool) bool { return p == nil })
 	op := s.out.stateless(keepingValues(pureStep("split", prop.SameKeys, prop.Records)), given, nil)
-	id := op.add(run.Split(inputOf[K, V](s.out, op.policy), predicates))
+	id := op.add(stateless.Split(inputOf[K, V](s.out, op.policy), predicates))
 	branches := make([]*Stream[K, V], len(predicates)+1)
 	for j := range branches {
 		branch := graph.Node{Kind: "branch", Properties: prop.Pure(prop.SideOutput, prop.SameKeys, prop.Records), KeepsValues: true}

@@ -8,8 +8,9 @@ import (
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
-	"github.com/leatlog/leat/topology/internal/join"
+	"github.com/leatlog/leat/topology/internal/operator/join"
 	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
 // JoinWindows defines how far apart in event time two records may be to be joined. [Within] returns
@@ -100,13 +101,13 @@ func joinStreams[K, A, B, R any](name string, kind graph.Kind, a, b flow, within
 	t.settleSerdes(name, o, &a.key, &a.value, &b.value)
 	spec.Before, spec.After, spec.Grace = within.before.Milliseconds(), within.after.Milliseconds(), within.grace.Milliseconds()
 	bucket := time.Duration(spec.Bucket()) * time.Millisecond
-	types := append(a.types(), run.ValueTypes("values of the second stream", b.value)...)
+	types := append(a.types(), stores.ValueTypes("values of the second stream", b.value)...)
 	holds := prop.HoldsWindows // the records without a partner
 	if spec.OnlyA == nil {
 		holds = prop.HoldsNothing
 	}
 	op := a.stateful(graph.Node{
-		Name: name, Kind: kind, Types: types, Routing: routedBy(run.TableOwner(state.Window), a.key), Detail: within.String(),
+		Name: name, Kind: kind, Types: types, Routing: routedBy(stores.TableOwner(state.Window), a.key), Detail: within.String(),
 		Windows: &plan.Windows{Kind: plan.JoinWindows, BeforeMS: spec.Before, AfterMS: spec.After, GraceMS: spec.Grace, OnClose: spec.OnlyA != nil},
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.ByKey, Emits: prop.Records, Order: prop.TimeOrder, State: prop.FromInputs, Past: prop.InWindows,

@@ -7,7 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
-	"github.com/leatlog/leat/topology/internal/window"
+	"github.com/leatlog/leat/topology/internal/operator/window"
 )
 
 // Suppression defines how long the updates of a table are held back, and how many. [UntilTimeLimit] returns one.

@@ -9,7 +9,9 @@ import (
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/operator/tables"
 	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
 // Table has the latest value of each key. Aggregations, [Stream.ToTable] and [Stream.ToVersionedTable] return tables with a
@@ -52,7 +54,7 @@ func updatesOf[K, V any](t table) flow {
 // The latest value is the one that arrives last, whatever its timestamp is. [Stream.ToVersionedTable] uses
 // the timestamps.
 func (s *Stream[K, V]) ToTable[_ onUse](name string, opts ...TableOption) *Table[K, V] {
-	return &Table[K, V]{tableOf(s.out, name, "to-table", state.Spec{}, run.Table[K, V], collect(opts))}
+	return &Table[K, V]{tableOf(s.out, name, "to-table", state.Spec{}, tables.Table[K, V], collect(opts))}
 }
 
 // ToVersionedTable keeps the values of each key by their timestamps, as far back as history (KIP-889, KIP-914).
@@ -65,7 +67,7 @@ func (s *Stream[K, V]) ToTable[_ onUse](name string, opts ...TableOption) *Table
 // value if it is as old, or nothing.
 func (s *Stream[K, V]) ToVersionedTable[_ onUse](name string, history time.Duration, opts ...StoreOption) *Table[K, V] {
 	store := state.Spec{Kind: state.Versioned, Retention: history}
-	return &Table[K, V]{tableOf(s.out, name, "to-versioned-table", store, run.VersionedTable[K, V], collect(opts))}
+	return &Table[K, V]{tableOf(s.out, name, "to-versioned-table", store, tables.Versioned[K, V], collect(opts))}
 }
 
 //go:noinline
@@ -85,7 +87,7 @@ func (s flow) toTable(name string, kind graph.Kind, store state.Spec, o *options
 	s.t.checkWindowsFit(name, s.node, s.key)
 	store.KeyFormat, store.ValueFormat = s.key.Name(), s.value.Name()
 	op := s.stateful(graph.Node{
-		Name: name, Kind: kind, Types: s.types(), Layout: valueRows, Routing: routedBy(run.TableOwner(store.Kind), s.key),
+		Name: name, Kind: kind, Types: s.types(), Layout: valueRows, Routing: routedBy(stores.TableOwner(store.Kind), s.key),
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.ByKey, Emits: prop.Rows, Order: prop.TimeOrder, State: prop.FromInputs, Past: prop.LatestRow,
 			Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.AnyGuarantee,
@@ -124,7 +126,7 @@ func (t *Table[K, V]) MapRows[V2 any](f func(K, V) (value V2, keep bool), opts .
 func transformTable[K, V, V2 any](from table, kind graph.Kind, given bool, f func(K, V) (V2, bool), opts []Option) table {
 	op, to := from.out.stateless(pureStep(kind, prop.SameKeys, prop.MappedRows), given, opts), from
 	op.node.Optional = from.whyNotQueryable() == nil // a query can use the result, also after Build
-	to.out = results[K, V2](from.out, op.add(run.TransformTable(inputOf[K, V](from.out, op.policy), from.out.node, f)))
+	to.out = results[K, V2](from.out, op.add(tables.Transform(inputOf[K, V](from.out, op.policy), from.out.node, f)))
 	to.hasStore, to.computed = false, func() (Rows[K, V2], error) {
 		rows, err := rowsOf[K, V](from)
 		return Rows[K, V2]{statekey.MapRows(rows.sealedRows, f)}, err

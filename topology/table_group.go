@@ -4,13 +4,16 @@ import (
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/operator/aggregate"
+	"github.com/leatlog/leat/topology/internal/operator/tables"
 	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
 	"github.com/leatlog/leat/topology/serde"
 )
 
 // GroupedTable is a table whose rows are grouped by a new key, ready to be aggregated.
 type GroupedTable[K, V any] struct {
-	// changes has values of the type run.Change[V].
+	// changes has values of the type tables.Change[V].
 	changes flow
 	value   Serde[V]
 }
@@ -40,10 +43,10 @@ func groupTable[K, V, K2, V2 any](s flow, name string, f func(K, V) (K2, V2), o 
 	s.t.checkSerde(name, s.key)
 	op, out := results[K2, V2](s, s.node).regroup(graph.Node{Name: name, Kind: graph.GroupBy, Properties: grouping}, o)
 	value := out.value.(Serde[V2])
-	spec := run.TableGrouping[K, V, K2, V2]{Input: inputOf[K, V](s, op.policy), F: f, NewKey: out.key.(Serde[K2]), NewValue: value}
+	spec := tables.Grouping[K, V, K2, V2]{Input: inputOf[K, V](s, op.policy), F: f, NewKey: out.key.(Serde[K2]), NewValue: value}
 	rows := s.t.withStore(graph.Node{
 		Name: name, Kind: "group-table", Inputs: []int{s.node}, DeadLetter: op.policy.DeadLetter,
-		Types: append(storedTypes(s.key, value), run.KeyType("groups", out.key)), Routing: routedBy(run.TableOwner(state.KeyValue), s.key),
+		Types: append(storedTypes(s.key, value), stores.KeyType("groups", out.key)), Routing: routedBy(stores.TableOwner(state.KeyValue), s.key),
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.ByKeyNewKeys, Emits: prop.Records, Order: prop.ArrivalOrder, State: prop.FromInputs, Past: prop.AllPast,
 			Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,
@@ -51,14 +54,14 @@ func groupTable[K, V, K2, V2 any](s flow, name string, f func(K, V) (K2, V2), o 
 	}, o, state.Spec{KeyFormat: s.key.Name(), ValueFormat: spec.Format()})
 	rows.Name, rows.Durable = s.t.defaultName(name+".rows"), false
 	op.node.Inputs = []int{s.t.add(rows, run.Code{Compile: spec.Compile})}
-	out.value = run.ChangeSerde[V2]{Value: value}
-	return &GroupedTable[K2, V2]{addRegroup[K2, run.Change[V2]](op, out, run.Forward[K2, run.Change[V2]]()), value}
+	out.value = tables.ChangeSerde[V2]{Value: value}
+	return &GroupedTable[K2, V2]{addRegroup[K2, tables.Change[V2]](op, out, run.Forward[K2, tables.Change[V2]]()), value}
 }
 
 // Count counts the rows of each group. A group that loses its last row has a count of 0. name
 // is the name of the store, whose changelog is <app>-<name>-changelog.
 func (g *GroupedTable[K, V]) Count[_ onUse](name string, opts ...StoreOption) *Table[K, int64] {
-	return g.aggregate(name, "count-table", serde.Int64, true, func(n int64, _ bool, c *run.Change[V]) int64 {
+	return g.aggregate(name, "count-table", serde.Int64, true, func(n int64, _ bool, c *tables.Change[V]) int64 {
 		if c.HasOld && n > 0 {
 			n--
 		}
@@ -74,7 +77,7 @@ func (g *GroupedTable[K, V]) Count[_ onUse](name string, opts ...StoreOption) *T
 // Both functions must return a new value and not change their arguments. name is the name of the
 // store.
 func (g *GroupedTable[K, V]) Reduce[_ onUse](name string, add, subtract func(V, V) V, opts ...StoreOption) *Table[K, V] {
-	return g.aggregate(name, "reduce-table", g.value, add != nil && subtract != nil, func(v V, found bool, c *run.Change[V]) V {
+	return g.aggregate(name, "reduce-table", g.value, add != nil && subtract != nil, func(v V, found bool, c *tables.Change[V]) V {
 		if c.HasOld && found {
 			v = subtract(v, c.Old)
 		}
@@ -91,7 +94,7 @@ func (g *GroupedTable[K, V]) Reduce[_ onUse](name string, add, subtract func(V, 
 // Aggregate combines the values of the rows of each group into an aggregate, like [Grouped.Aggregate].
 // add adds the value of a row, and subtract removes the value that a row had before.
 func (g *GroupedTable[K, V]) Aggregate[A any](name string, add, subtract func(A, V) A, opts ...StoreOption) *Table[K, A] {
-	return g.aggregate(name, "aggregate-table", serdeOf[A](g.value), add != nil && subtract != nil, func(a A, found bool, c *run.Change[V]) A {
+	return g.aggregate(name, "aggregate-table", serdeOf[A](g.value), add != nil && subtract != nil, func(a A, found bool, c *tables.Change[V]) A {
 		if !found {
 			a = *new(A)
 		}
@@ -105,12 +108,12 @@ func (g *GroupedTable[K, V]) Aggregate[A any](name string, add, subtract func(A,
 	}, collect(opts))
 }
 
-func (g *GroupedTable[K, V]) aggregate[A any](name string, kind graph.Kind, value Serde[A], given bool, f func(A, bool, *run.Change[V]) A, o *options) *Table[K, A] {
-	step := func(a A, found bool, r *run.Record[K, run.Change[V]]) (A, error) {
+func (g *GroupedTable[K, V]) aggregate[A any](name string, kind graph.Kind, value Serde[A], given bool, f func(A, bool, *tables.Change[V]) A, o *options) *Table[K, A] {
+	step := func(a A, found bool, r *run.Record[K, tables.Change[V]]) (A, error) {
 		if !found && !r.Value.HasNew {
-			return a, run.ErrUnchanged // the group has no aggregate to remove the old value from
+			return a, aggregate.ErrUnchanged // the group has no aggregate to remove the old value from
 		}
 		return f(a, found, &r.Value), nil
 	}
-	return &Table[K, A]{aggregateByKey(g.changes, name, aggregator[K, run.Change[V], A]{kind: kind, given: given, serde: value, step: step}, o)}
+	return &Table[K, A]{aggregateByKey(g.changes, name, aggregator[K, tables.Change[V], A]{kind: kind, given: given, serde: value, step: step}, o)}
 }

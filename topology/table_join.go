@@ -4,7 +4,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
-	"github.com/leatlog/leat/topology/internal/join"
+	"github.com/leatlog/leat/topology/internal/operator/join"
 	"github.com/leatlog/leat/topology/serde"
 )
 

@@ -6,6 +6,8 @@ import (
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/operator/deferred"
+	"github.com/leatlog/leat/topology/internal/operator/processor"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -18,7 +20,7 @@ import (
 // there are.
 type Timers[K, V any] struct {
 	options options
-	run     run.Timers[ProcessorContext, K, V]
+	run     processor.Timers[ProcessorContext, K, V]
 }
 
 // NewTimers returns timers in event time. Their changelog is <app>-<name>-changelog.
@@ -34,7 +36,7 @@ type Timers[K, V any] struct {
 func NewTimers[K, V any](name string, key Serde[K], value Serde[V], fire func(*ProcessorContext, *Record[K, V]) error, opts ...StoreOption) *Timers[K, V] {
 	o := collect(opts)
 	value = o.migrated(serdeOf[V](value)).(Serde[V])
-	return &Timers[K, V]{*o, run.Timers[ProcessorContext, K, V]{Name: name, Key: serdeOf[K](key), Value: value, Fire: innerProcess(fire)}}
+	return &Timers[K, V]{*o, processor.Timers[ProcessorContext, K, V]{Name: name, Key: serdeOf[K](key), Value: value, Fire: innerProcess(fire)}}
 }
 
 // NewWallTimers is [NewTimers] for timers by the clock. They fire within milliseconds of their time, also if no records
@@ -49,7 +51,7 @@ func NewWallTimers[K, V any](name string, key Serde[K], value Serde[V], fire fun
 // the past counts as the present.
 func (t *Timers[K, V]) Set(c *ProcessorContext, key K, at time.Time, value V) error {
 	if t.options.sameKeys {
-		if err := run.CheckSameKey(&c.run, t.run.Name, key); err != nil {
+		if err := processor.CheckSameKey(&c.run, t.run.Name, key); err != nil {
 			return err
 		}
 	}
@@ -64,7 +66,7 @@ func (t *Timers[K, V]) When(c *ProcessorContext, key K) (at time.Time, set bool,
 	return t.run.When(&c.run, key)
 }
 
-func (t *Timers[K, V]) runtime() run.Store { return &t.run }
+func (t *Timers[K, V]) runtime() processor.Store { return &t.run }
 
 func (t *Timers[K, V]) declare(top *Topology) int {
 	r := &t.run
@@ -82,7 +84,7 @@ func (t *Topology) declareTimers(timers ProcessorStore, name string, o *options,
 	}
 	n := t.processorStoreNode(name, "timers", o, scheduleStore("timers", wall, key, value), key, value)
 	n.Holds, n.Needs = prop.HoldsTimers, prop.Transactions
-	n.Detail, n.Routing = clockText(wall), processorRouting(o.sameKeys, run.IndexOwner, key)
+	n.Detail, n.Routing = clockText(wall), processorRouting(o.sameKeys, timers.IndexOwner, key)
 	addTimers(&n, wall)
 	t.stores[timers] = t.add(n, run.Code{Compile: run.NoRecords}) // its processor opens it
 	return t.stores[timers]
@@ -129,7 +131,7 @@ func (s *Stream[K, V]) WallDelay[_ onUse](name string, until func(*Record[K, V])
 //go:noinline
 func (s *Stream[K, V]) delay[_ onUse](name string, wall bool, until func(*Record[K, V]) time.Time, opts []StoreOption) *Stream[K, V] {
 	op, in := s.out.delay(name, wall, until != nil, collect(opts))
-	return &Stream[K, V]{in.at(op.add(run.Delay(inputOf[K, V](in, op.policy), wall, innerTime(until))))}
+	return &Stream[K, V]{in.at(op.add(deferred.Delay(inputOf[K, V](in, op.policy), wall, innerTime(until))))}
 }
 
 // delay returns the operator of a delay, and the serdes of its store.
@@ -137,7 +139,7 @@ func (s flow) delay(name string, wall, given bool, o *options) (*operator, flow)
 	s.t.needs(given, name, "delay")
 	s = s.stored(name, o)
 	op := s.stateful(graph.Node{
-		Name: name, Kind: "delay", Types: s.types(), Routing: routedBy(run.DelayOwner, s.key), Detail: clockText(wall),
+		Name: name, Kind: "delay", Types: s.types(), Routing: routedBy(deferred.DelayOwner, s.key), Detail: clockText(wall),
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.SameKeys, Emits: prop.Records, Order: prop.ArrivalOrder, State: prop.Queue, Past: prop.AllPast,
 			Holds: prop.HoldsRecords, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,

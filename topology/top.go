@@ -6,6 +6,8 @@ import (
 
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/operator/aggregate"
+	"github.com/leatlog/leat/topology/internal/operator/stateless"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -41,11 +43,11 @@ func (t *WindowedTable[K, V]) TopBy[G any, R []KeyValue[K, V]](name string, n in
 func top[R []KeyValue[K, V], K, V, G, W any](t table, name string, n int, group func(K) G, compare func(a, b V) int, resultKey func(WindowedKey[G]) W, o *options) flow {
 	s, windows := t.out.stored(name, o), t.windows.Windows
 	t.checkTop(name, n, group != nil && compare != nil)
-	ranking := run.Ranking[K, V, KeyValue[K, V]]{Key: t.windows.key.(Serde[K]), Value: s.value.(Serde[V]), Size: n, Compare: compare}
+	ranking := aggregate.Ranking[K, V, KeyValue[K, V]]{Key: t.windows.key.(Serde[K]), Value: s.value.(Serde[V]), Size: n, Compare: compare}
 
 	first := graph.Node{Name: name + "-candidates", Kind: graph.GroupBy, Properties: grouping}
 	op, candidates := flow{s.t, s.node, serde.For[G](), ranking.EntrySerde()}.regroup(first, o.forCandidates())
-	candidates = addRegroup[G, KeyValue[K, V]](op, candidates, run.ByWindow(inputOf[WindowedKey[K], V](s, op.policy), func(key K, value V) (G, KeyValue[K, V]) {
+	candidates = addRegroup[G, KeyValue[K, V]](op, candidates, stateless.ByWindow(inputOf[WindowedKey[K], V](s, op.policy), func(key K, value V) (G, KeyValue[K, V]) {
 		return group(key), KeyValue[K, V]{key, value}
 	}))
 
@@ -64,7 +66,7 @@ func top[R []KeyValue[K, V], K, V, G, W any](t table, name string, n int, group 
 	s.t.graph.Nodes[ranked.node].Layout = "" // its rows have a ranking
 
 	op = ranked.stateless(pureStep("map", prop.NewKeys, prop.Updates), true, nil)
-	node := op.add(run.Map(inputOf[WindowedKey[G], R](ranked, op.policy), func(r *run.Record[WindowedKey[G], R]) (W, R, error) {
+	node := op.add(stateless.Map(inputOf[WindowedKey[G], R](ranked, op.policy), func(r *run.Record[WindowedKey[G], R]) (W, R, error) {
 		return resultKey(WindowedKey[G]{Key: r.Key.Key, Window: windows.latestAt(r.Key.Start)}), r.Value, nil
 	}))
 	s.t.windows[node] = windows

@@ -3,7 +3,7 @@ package topology
 import (
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
-	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/operator/stateless"
 )
 
 // MapValues replaces the value of each record. The keys stay, so no repartition is needed.
@@ -18,7 +18,7 @@ func (s *Stream[K, V]) MapValuesRecord[V2 any](f func(*Record[K, V]) (V2, error)
 
 func (s *Stream[K, V]) mapValues[V2 any](given bool, f func(*Record[K, V]) (V2, error), opts []Option) *Stream[K, V2] {
 	op := s.out.stateless(pureStep("map-values", prop.SameKeys, prop.OneEach), given, opts)
-	return &Stream[K, V2]{results[K, V2](s.out, op.add(run.MapValues(inputOf[K, V](s.out, op.policy), innerFunc(f))))}
+	return &Stream[K, V2]{results[K, V2](s.out, op.add(stateless.MapValues(inputOf[K, V](s.out, op.policy), innerFunc(f))))}
 }
 
 // FlatMapValues replaces the value of each record by any number of values with the same key:
@@ -26,7 +26,7 @@ func (s *Stream[K, V]) mapValues[V2 any](given bool, f func(*Record[K, V]) (V2, 
 //	words := lines.FlatMapValues(strings.Fields)
 func (s *Stream[K, V]) FlatMapValues[V2 any](f func(V) []V2, opts ...Option) *Stream[K, V2] {
 	op := s.out.stateless(pureStep("flat-map-values", prop.SameKeys, prop.Records), f != nil, opts)
-	return &Stream[K, V2]{results[K, V2](s.out, op.add(run.FlatMapValues(inputOf[K, V](s.out, op.policy), f)))}
+	return &Stream[K, V2]{results[K, V2](s.out, op.add(stateless.FlatMapValues(inputOf[K, V](s.out, op.policy), f)))}
 }
 
 // SelectKey replaces the key of each record by the one that f returns for its value. Records stay in their partitions until
@@ -50,11 +50,11 @@ func (s *Stream[K, V]) MapRecord[K2, V2 any](f func(*Record[K, V]) (K2, V2, erro
 
 func (s *Stream[K, V]) mapRecord[K2, V2 any](kind graph.Kind, given bool, f func(*Record[K, V]) (K2, V2, error), opts []Option) *Stream[K2, V2] {
 	op := s.out.stateless(pureStep(kind, prop.NewKeys, prop.OneEach), given, opts)
-	return &Stream[K2, V2]{results[K2, V2](s.out, op.add(run.Map(inputOf[K, V](s.out, op.policy), innerMap(f))))}
+	return &Stream[K2, V2]{results[K2, V2](s.out, op.add(stateless.Map(inputOf[K, V](s.out, op.policy), innerMap(f))))}
 }
 
 // FlatMap replaces each record by any number of records.
 func (s *Stream[K, V]) FlatMap[K2, V2 any](f func(K, V) []KeyValue[K2, V2], opts ...Option) *Stream[K2, V2] {
 	op := s.out.stateless(pureStep("flat-map", prop.NewKeys, prop.Records), f != nil, opts)
-	return &Stream[K2, V2]{results[K2, V2](s.out, op.add(run.FlatMap[K, V, K2, V2](inputOf[K, V](s.out, op.policy), f)))}
+	return &Stream[K2, V2]{results[K2, V2](s.out, op.add(stateless.FlatMap[K, V, K2, V2](inputOf[K, V](s.out, op.policy), f)))}
 }

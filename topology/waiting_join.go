@@ -7,8 +7,8 @@ import (
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
-	"github.com/leatlog/leat/topology/internal/join"
-	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/operator/join"
+	"github.com/leatlog/leat/topology/internal/run/timers"
 )
 
 // JoinTableWithin is [Stream.JoinTable] for rows that can arrive after the records that need them. A record
@@ -28,7 +28,7 @@ func (s *Stream[K, V]) JoinTableWithin[T, R any](name string, table *Table[K, T]
 	o := collect(opts)
 	in := s.out.stored(name, o)
 	op := in.stateful(graph.Node{
-		Name: name, Kind: "join-table-within", Types: in.types(), Routing: routedBy(run.IndexOwner, in.key), Detail: fmt.Sprintf("waits %v", wait), Wait: wait,
+		Name: name, Kind: "join-table-within", Types: in.types(), Routing: routedBy(timers.IndexOwner, in.key), Detail: fmt.Sprintf("waits %v", wait), Wait: wait,
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.ByKey, Emits: prop.Records, Order: prop.TimeOrder, State: prop.Queue, Past: prop.NoPast,
 			Holds: prop.HoldsUnmatched, Time: prop.TaskTime, Clock: prop.ClockWhenIdle, Calls: prop.NoCalls, Needs: prop.Transactions,

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/topology/internal/operator/stateless"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -56,7 +57,7 @@ func (t *WindowedTable[K, V]) MapRows[V2 any](f func(WindowedKey[K], V) (value V
 func (t *WindowedTable[K, V]) DropWindow() *Stream[K, V] {
 	s := t.table.out
 	op := s.stateless(pureStep("drop-window", prop.SameKeys, prop.WindowUpdates), true, nil)
-	node := op.add(run.DropWindow(inputOf[WindowedKey[K], V](s, op.policy)))
+	node := op.add(stateless.DropWindow(inputOf[WindowedKey[K], V](s, op.policy)))
 	return &Stream[K, V]{flow{s.t, node, t.table.windows.key, s.value}}
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/operator/aggregate"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -102,8 +103,8 @@ func (w Windows) retentionText() string {
 }
 
 // run returns the windows for the runtime.
-func (w Windows) run(retention time.Duration) run.Windows {
-	return run.Windows{
+func (w Windows) run(retention time.Duration) aggregate.Windows {
+	return aggregate.Windows{
 		Size: w.size.Milliseconds(), Advance: w.advance.Milliseconds(), Grace: w.grace.Milliseconds(), Calendar: w.calendar,
 		Closing: w.closing().Milliseconds(), Keep: w.keep().Milliseconds(), Retention: retention.Milliseconds(),
 		Sessions: w.kind == sessionWindows, Sliding: w.kind == slidingWindows,

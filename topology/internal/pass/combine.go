@@ -7,7 +7,7 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// combine sets Node.Aggregation and Combined for the repartitions of groupings. See run.Combine for the mechanism.
+// combine sets Node.Aggregation and Combined for the repartitions of groupings. See aggregate.Combine for the mechanism.
 //
 // Records are combined only if no operator needs them one by one. A second aggregation of the group does, and so does a reader of its late
 // records. An ordered task does, too, because each record has its own turn there. So does a policy that drops records: if one

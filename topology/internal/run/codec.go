@@ -17,7 +17,7 @@ func codecs[K, V any](keys Serde[K], values Serde[V]) newCodec {
 	return func(registry *serde.Registry, topic string) *plan.Codec {
 		keys, values := serde.Bind(keys, plan.PlaceOf(registry, topic, true)), serde.Bind(values, plan.PlaceOf(registry, topic, false))
 		return &plan.Codec{Windowed: windowed, Decode: func(in *plan.Record) (key, value any, err error) {
-			defer recoverTo(&err)
+			defer RecoverTo(&err)
 			r, err := Decode(keys, values, in)
 			if err != nil {
 				return nil, nil, err
@@ -38,14 +38,14 @@ func sourceCodecs[V any](t *Topic, withoutTime newCodec, eventTime func(V) time.
 			if in.Value == nil || eventTime == nil && movesTime == nil {
 				return in.Timestamp, movesTime == nil, nil
 			}
-			defer recoverTo(&err)
+			defer RecoverTo(&err)
 			_, decoded, err := c.Decode(in)
 			if err != nil {
 				return 0, false, err
 			}
 			value, _ := decoded.(V)
 			if timestamp = in.Timestamp; eventTime != nil {
-				timestamp, err = timestampOf(eventTime(value))
+				timestamp, err = TimestampOf(eventTime(value))
 			}
 			return timestamp, movesTime == nil || movesTime(value), err
 		}

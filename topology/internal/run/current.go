@@ -51,13 +51,13 @@ type Redrive struct {
 func Redriven(count int) *Redrive { return &Redrive{redrives: count} }
 
 // leaves reports whether the edge between two nodes leads away from the path.
-func (r *Redrive) leaves(from, to int) bool { return r.hasPassed(from) && !r.path[to] }
+func (r *Redrive) leaves(from, to int) bool { return r.HasPassed(from) && !r.path[to] }
 
-// hasPassed reports whether a node has processed the record without an error before.
-func (r *Redrive) hasPassed(node int) bool { return r != nil && node != r.operator && r.path[node] }
+// HasPassed reports whether a node has processed the record without an error before.
+func (r *Redrive) HasPassed(node int) bool { return r != nil && node != r.operator && r.path[node] }
 
-// skips reports whether a node made the element of a record that did not fail.
-func (r *Redrive) skips(node, element int) bool {
+// Skips reports whether a node made the element of a record that did not fail.
+func (r *Redrive) Skips(node, element int) bool {
 	if r == nil {
 		return false
 	}
@@ -65,8 +65,8 @@ func (r *Redrive) skips(node, element int) bool {
 	return several && failed != element
 }
 
-// count returns how often the current record was redriven.
-func (r *Redrive) count() int {
+// Count returns how often the current record was redriven.
+func (r *Redrive) Count() int {
 	if r == nil {
 		return 0
 	}

@@ -62,7 +62,7 @@ func (f *failure) deadLetter() *plan.Record {
 
 // addPath completes a dead letter that has the source record.
 func (f *failure) addPath(l *deadLetter, path map[int]bool) {
-	l.addNumber(plan.HeaderRedrives, int64(f.I.Redrive.count()))
+	l.addNumber(plan.HeaderRedrives, int64(f.I.Redrive.Count()))
 	var elements []string
 	for _, n := range multipliers(f.I.nodes, path, f.node) {
 		elements = append(elements, strconv.Itoa(*n.element))
@@ -84,7 +84,7 @@ func (f *failure) addInput(l *deadLetter, hasSource bool) {
 		return
 	}
 	l.record = in.record()
-	l.addNumber(plan.HeaderRedrives, int64(f.I.Redrive.count()))
+	l.addNumber(plan.HeaderRedrives, int64(f.I.Redrive.Count()))
 	l.add(plan.HeaderInput, in.entry)
 	l.add(plan.HeaderKeyFormat, in.key.format)
 	l.add(plan.HeaderValueFormat, in.value.format)

@@ -11,18 +11,18 @@ import (
 // Decode decodes a record outside of a topology.
 func Decode[K, V any](keys Serde[K], values Serde[V], in *plan.Record) (*Record[K, V], error) {
 	r := new(Record[K, V])
-	if err := decoder(keys, values)(plan.SchemaIDsOf(keys, values).Prefixed(in), r); err != nil {
+	if err := NewDecoder(keys, values)(plan.SchemaIDsOf(keys, values).Prefixed(in), r); err != nil {
 		return nil, err
 	}
 	return r, nil
 }
 
-// decoder returns the function that decodes a record.
-func decoder[K, V any](keys Serde[K], values Serde[V]) func(*plan.Record, *Record[K, V]) error {
+// NewDecoder returns the function that decodes a record.
+func NewDecoder[K, V any](keys Serde[K], values Serde[V]) func(*plan.Record, *Record[K, V]) error {
 	return recordDecoder(keys.Decode, values.Decode, nil)
 }
 
-// recordDecoder is [decoder] for two functions. See [NewTopic] for eventTime.
+// recordDecoder is [NewDecoder] for two functions. See [NewTopic] for eventTime.
 //
 //go:noinline
 func recordDecoder[K, V any](key func([]byte) (K, error), value func([]byte) (V, error), eventTime func(V) time.Time) func(*plan.Record, *Record[K, V]) error {
@@ -30,16 +30,16 @@ func recordDecoder[K, V any](key func([]byte) (K, error), value func([]byte) (V,
 	return func(in *plan.Record, r *Record[K, V]) (err error) {
 		*r = Record[K, V]{Time: At(in.Timestamp), Headers: in.Headers}
 		if in.Key == nil {
-			r.nullKey = !nullKey.possible()
+			r.NullKey = !nullKey.Possible()
 		} else if r.Key, err = key(in.Key); err != nil {
 			return Wrap("key", err)
 		}
 		if in.Value == nil {
-			r.nullValue = !nullValue.possible()
+			r.NullValue = !nullValue.Possible()
 		} else if r.Value, err = value(in.Value); err != nil {
 			return Wrap("value", err)
 		} else if eventTime != nil {
-			timestamp, err := timestampOf(eventTime(r.Value))
+			timestamp, err := TimestampOf(eventTime(r.Value))
 			if err != nil {
 				return Wrap("EventTime", err)
 			}

@@ -56,7 +56,7 @@ func (at *site) encodeAny(s Format, encode func() ([]byte, error), pointer any) 
 		if own.lost == nil && at.I.Graph.Nodes[at.node].Role != prop.Sink { // a sink would lose the same with its serde
 			own.lost = serde.Check(s)
 		}
-		if own.lost == nil || migrationsOf(s) != nil { // JSON without a tag would be read as version 1
+		if own.lost == nil || isTagged(s) { // JSON without a tag would be read as version 1
 			return own
 		}
 	}
@@ -68,7 +68,7 @@ func (at *site) encodeAny(s Format, encode func() ([]byte, error), pointer any) 
 }
 
 func tryEncoding(format string, encode func() ([]byte, error)) (field encodedField) {
-	defer recoverTo(&field.lost)
+	defer RecoverTo(&field.lost)
 	encoded, err := encode()
 	if err != nil {
 		return encodedField{lost: err}
@@ -84,7 +84,7 @@ func jsonFormat(pointer any) string { return "json(" + reflect.TypeOf(pointer).E
 func decodeField[T any](s Serde[T], field encodedField, v *T) (err error) {
 	switch {
 	case field.bytes == nil:
-	case s != nil && s.Name() == field.format, migrationsOf(s) != nil: // the tag tells the version
+	case s != nil && s.Name() == field.format, isTagged(s): // the tag tells the version
 		*v, err = s.Decode(field.bytes)
 	default:
 		err = field.decodeJSON(v)
@@ -98,4 +98,10 @@ func (field encodedField) decodeJSON(pointer any) error {
 			"redrive it with the earlier version of the program", field.format)
 	}
 	return json.Unmarshal(field.bytes, pointer)
+}
+
+// isTagged reports whether a serde writes the version of its type in front of each value, so that it can read older ones.
+func isTagged(s Format) bool {
+	_, tagged := s.(interface{ Tagged() })
+	return tagged
 }

@@ -49,8 +49,8 @@ func (e *RowError) Error() string { return fmt.Sprintf("%v (%v)", e.Err, plan.Er
 
 func (e *RowError) Unwrap() []error { return []error{e.Err, plan.ErrUnattributed} }
 
-// recoverTo turns a panic into an error. It must be deferred.
-func recoverTo(err *error) {
+// RecoverTo turns a panic into an error. It must be deferred.
+func RecoverTo(err *error) {
 	if value := recover(); value != nil {
 		*err = plan.Recovered(value)
 	}

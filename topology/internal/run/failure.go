@@ -49,7 +49,7 @@ func (f *failure) handle() error {
 	}
 	ctx := f.I.Ctx
 	f.countFailure()
-	if pause, again := f.Policy.pause(ctx.Attempts(f.lags || f.I.record == nil)+1, err); again {
+	if pause, again := f.Policy.Pause(ctx.Attempts(f.lags || f.I.record == nil)+1, err); again {
 		e := f.failed(err)
 		e.RetryAfter = pause
 		return e

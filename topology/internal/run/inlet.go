@@ -42,7 +42,7 @@ type entry struct {
 //
 //go:noinline
 func NewInlet[K, V any](i *Instance, n *graph.Node, spec Input[K, V]) *Inlet[K, V] {
-	in := unguardedInput(i, n, spec)
+	in := NewUnguardedInlet(i, n, spec)
 	in.name, in.to = addPort(i, i.nodes.byID[n.ID], in)
 	return in
 }
@@ -62,7 +62,7 @@ func addPort(i *Instance, n *node, in anyInlet) (name string, to func() any) {
 //
 //go:noinline
 func NewOwnInlet[K, V any](i *Instance, n *graph.Node, name string, spec Input[K, V], process Sink[K, V]) *Inlet[K, V] {
-	in := unguardedInput(i, n, spec)
+	in := NewUnguardedInlet(i, n, spec)
 	in.name, in.to = n.Name+"/"+name, func() any { return process }
 	i.entries[in.name] = entry{n.ID, in}
 	return in
@@ -76,15 +76,15 @@ func StandIn[K, V any](in *Inlet[K, V], result any, madeFrom **Record[K, V]) {
 	in.I.standIns[result] = func() encodedInput { return in.encode(*madeFrom) }
 }
 
-// unguardedInput returns the input of an operator that cannot panic, see [guarded].
-func unguardedInput[K, V any](i *Instance, n *graph.Node, spec Input[K, V]) *Inlet[K, V] {
+// NewUnguardedInlet returns the input of an operator that cannot panic, see [guarded].
+func NewUnguardedInlet[K, V any](i *Instance, n *graph.Node, spec Input[K, V]) *Inlet[K, V] {
 	return &Inlet[K, V]{site: newSite(i, n, spec.Policy), Key: spec.Key, Value: spec.Value, nullKey: NullCheck[K](), nullValue: NullCheck[V]()}
 }
 
-func (in *Inlet[K, V]) NoKey(r *Record[K, V]) bool { return r.nullKey || in.nullKey.IsNull(r.Key) }
+func (in *Inlet[K, V]) NoKey(r *Record[K, V]) bool { return r.NullKey || in.nullKey.IsNull(r.Key) }
 
 func (in *Inlet[K, V]) NoValue(r *Record[K, V]) bool {
-	return r.nullValue || in.nullValue.IsNull(r.Value)
+	return r.NullValue || in.nullValue.IsNull(r.Value)
 }
 
 // Drop counts a record that the operator leaves out.
@@ -105,7 +105,7 @@ func (in *Inlet[K, V]) Settle(err error, r *Record[K, V]) error {
 func (in *Inlet[K, V]) Handle(err error, r *Record[K, V]) error {
 	f := failure{site: in.site, err: err}
 	if r != nil {
-		f.key, f.hasKey = r.Key, !r.nullKey
+		f.key, f.hasKey = r.Key, !r.NullKey
 		if f.encode = in.I.standIns[r]; f.encode == nil {
 			f.encode = func() encodedInput { return in.encode(r) }
 		}
@@ -119,7 +119,7 @@ func (in *Inlet[K, V]) encode(r *Record[K, V]) encodedInput {
 
 func (in *Inlet[K, V]) decode(from *encodedInput) (send func() error, err error) {
 	r := &Record[K, V]{Time: At(from.timestamp), Headers: from.headers}
-	r.nullKey, r.nullValue = from.key.bytes == nil && !in.nullKey.possible(), from.value.bytes == nil && !in.nullValue.possible()
+	r.NullKey, r.NullValue = from.key.bytes == nil && !in.nullKey.Possible(), from.value.bytes == nil && !in.nullValue.Possible()
 	if err = decodeField(in.Key, from.key, &r.Key); err == nil {
 		err = decodeField(in.Value, from.value, &r.Value)
 	}

@@ -1,6 +1,7 @@
 package run
 
 import (
+	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -127,6 +128,19 @@ func (i *Instance) CacheShare() int {
 		}
 	}
 	return i.Ctx.CacheBytes() / caches
+}
+
+// LargeRow is the size in bytes from which a row is worth comparing with the limit of its changelog.
+const LargeRow = 4 << 10
+
+// CheckRowSize returns an error if the row for a record is too large for the changelog of a store.
+func (i *Instance) CheckRowSize(store string, row []byte) error {
+	if len(row) >= LargeRow {
+		if size, limit := i.Ctx.RowSize(store, row); limit > 0 && size > limit {
+			return fmt.Errorf("the record has %d bytes, but the changelog accepts %d: make it smaller before this operator", size, limit)
+		}
+	}
+	return nil
 }
 
 // Drop counts the current record of an operator as dropped, or all records of its partial aggregate.

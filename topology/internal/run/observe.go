@@ -101,7 +101,7 @@ func (o *observer) sampleValue(n *node, value any) string {
 		return plan.Text(value)
 	}
 	err := func() (err error) {
-		defer recoverTo(&err)
+		defer RecoverTo(&err)
 		value, err = n.decode(o.at.record.Value)
 		return err
 	}()

@@ -34,7 +34,7 @@ type Code struct {
 	Topic *Topic
 	// Rows is the format of its store, or nil if it has none or keeps more than values in it.
 	Rows *plan.RowFormat
-	// Combine is the result of [Combine] for an aggregation that is graph.Node.Mergeable.
+	// Combine is the result of [aggregate.Combine] for an aggregation that is graph.Node.Mergeable.
 	Combine func(i *Instance, repartition *graph.Node, write any) any
 }
 

@@ -28,9 +28,9 @@ const maxBackoff = time.Minute
 // temporaryBackoff is the first pause after a temporary error if the policy has none.
 const temporaryBackoff = 100 * time.Millisecond
 
-// pause returns how long to wait before a record that has failed so many times is processed again.
+// Pause returns how long to wait before a record that has failed so many times is processed again.
 // It returns false after the last attempt. A temporary error has no last attempt.
-func (p Policy) pause(failed int, err error) (time.Duration, bool) {
+func (p Policy) Pause(failed int, err error) (time.Duration, bool) {
 	if failed >= p.Attempts && !errors.Is(err, plan.ErrTemporary) {
 		return 0, false
 	}

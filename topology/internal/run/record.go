@@ -21,21 +21,21 @@ type Record[K, V any] struct {
 	// aggregations have none.
 	Headers []plan.Header
 
-	// nullKey and nullValue are set if the type cannot represent null itself.
-	nullKey, nullValue bool
+	// NullKey and NullValue are set if the type cannot represent null itself.
+	NullKey, NullValue bool
 }
 
 // At returns the Time of a record with a timestamp, which is in milliseconds since the Unix epoch.
 func At(timestamp int64) time.Time { return time.UnixMilli(timestamp).UTC() }
 
 // HasKey reports whether the key is not null. Key is a zero value if it is.
-func (r *Record[K, V]) HasKey() bool { return !r.nullKey && !NullCheck[K]().IsNull(r.Key) }
+func (r *Record[K, V]) HasKey() bool { return !r.NullKey && !NullCheck[K]().IsNull(r.Key) }
 
 // HasValue reports whether the value is not null. Value is a zero value if it is.
-func (r *Record[K, V]) HasValue() bool { return !r.nullValue && !NullCheck[V]().IsNull(r.Value) }
+func (r *Record[K, V]) HasValue() bool { return !r.NullValue && !NullCheck[V]().IsNull(r.Value) }
 
-// nullRecord returns a record with a null value.
-func nullRecord[K, V any]() Record[K, V] { return Record[K, V]{nullValue: !NullCheck[V]().possible()} }
+// NullRecord returns a record with a null value.
+func NullRecord[K, V any]() Record[K, V] { return Record[K, V]{NullValue: !NullCheck[V]().Possible()} }
 
 // Nulls detects null values of a type. The zero value is for types that cannot represent null.
 type Nulls[T any] struct{ check func(T) bool }
@@ -52,12 +52,12 @@ func NullCheck[T any]() Nulls[T] {
 	return Nulls[T]{}
 }
 
-func (n Nulls[T]) possible() bool { return n.check != nil }
+func (n Nulls[T]) Possible() bool { return n.check != nil }
 
 func (n Nulls[T]) IsNull(v T) bool { return n.check != nil && n.check(v) }
 
 // HasValue is [Record.HasValue] without the cost of [NullCheck].
-func HasValue[K, V any](r *Record[K, V], n Nulls[V]) bool { return !r.nullValue && !n.IsNull(r.Value) }
+func HasValue[K, V any](r *Record[K, V], n Nulls[V]) bool { return !r.NullValue && !n.IsNull(r.Value) }
 
 // maxTimestamp is the greatest event time in milliseconds, the end of the year 9999. Operators add
 // windows, grace and retention to timestamps without a check for overflow, which this limit
@@ -71,9 +71,9 @@ func checkTimestamp(ms int64) error {
 	return nil
 }
 
-// timestampOf returns an event time in milliseconds. It checks the range before it calls UnixMilli,
+// TimestampOf returns an event time in milliseconds. It checks the range before it calls UnixMilli,
 // which overflows.
-func timestampOf(t time.Time) (int64, error) {
+func TimestampOf(t time.Time) (int64, error) {
 	if s := t.Unix(); s < 0 || s > maxTimestamp/1000 {
 		return 0, fmt.Errorf("the time is %v: event times must lie in the years 1970 to 9999", t.UTC())
 	}
@@ -89,6 +89,17 @@ func Total(durations ...time.Duration) time.Duration {
 		sum += min(d, longest-sum)
 	}
 	return sum
+}
+
+// WithValue returns a record with the key, time and headers of another one.
+func WithValue[K, V, V2 any](r *Record[K, V], value V2) *Record[K, V2] {
+	return &Record[K, V2]{Key: r.Key, NullKey: r.NullKey, Value: value, Time: r.Time, Headers: r.Headers}
+}
+
+// Pair has the fields of topology.KeyValue, to which it converts.
+type Pair[K, V any] struct {
+	Key   K
+	Value V
 }
 
 // KeyText returns a key for an error message.

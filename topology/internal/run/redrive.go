@@ -118,7 +118,7 @@ func (r redriver) enterInput(record *plan.Record, about map[string][]byte) (proc
 	if n := r.Graph.Nodes[redrive.operator]; n.Role == prop.Sink && n.Durable { // its target can reject the record again
 		record.Headers = plan.WithRedrives(record.Headers, redrive.redrives)
 	}
-	defer recoverTo(&err) // of a serde
+	defer RecoverTo(&err) // of a serde
 	send, err := input.inlet.decode(&encodedInput{
 		key:       encodedField{bytes: record.Key, format: string(about[plan.HeaderKeyFormat])},
 		value:     encodedField{bytes: record.Value, format: string(about[plan.HeaderValueFormat])},

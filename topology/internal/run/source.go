@@ -107,7 +107,7 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 		return nil
 	}
 	guarded := func(record *plan.Record) (err error) {
-		defer recoverTo(&err)
+		defer RecoverTo(&err)
 		return read(record)
 	}
 	peek := func(record *plan.Record) int64 {

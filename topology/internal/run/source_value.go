@@ -31,7 +31,7 @@ import (
 //
 //go:noinline
 func valueDecoder[V any](s *source, values Serde[V], hasEventTime bool) func([]byte) (V, error) {
-	if !hasEventTime && !NullCheck[V]().possible() && s.skipsValues(func(src []byte) (any, error) { return values.Decode(src) }) {
+	if !hasEventTime && !NullCheck[V]().Possible() && s.skipsValues(func(src []byte) (any, error) { return values.Decode(src) }) {
 		return func([]byte) (zero V, _ error) { return zero, nil }
 	}
 	return decodeFunc(values, s.blockSize)

@@ -1,0 +1,114 @@
+package aggregate
+
+import (
+	"errors"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
+)
+
+// Step returns the next aggregate after a record. If the record is the first one, found is false and
+// the aggregate is a zero value.
+type Step[K, V, A any] func(aggregate A, found bool, r *run.Record[K, V]) (A, error)
+
+// Merger combines two aggregates: those of two sessions that record r joins, the earlier one first, or a total and a partial
+// aggregate.
+type Merger[K, V, A any] func(a, b A, r *run.Record[K, V]) (A, error)
+
+// ErrUnchanged is the error of a [Step] that leaves the aggregate as it is.
+var ErrUnchanged = errors.New("the aggregate stays as it is")
+
+// Aggregation describes an aggregation. R is the type of the keys of its results.
+type Aggregation[R, K, V, A any] struct {
+	run.Input[K, V]
+	Step      Step[K, V, A]
+	Merge     Merger[K, V, A]
+	Aggregate run.Serde[A]
+	ResultKey func(K, run.Window) R
+	// OnClose delays results until their windows are closed.
+	OnClose bool
+	// Mutable is set if Step may change an aggregate in place.
+	Mutable bool
+	Windows Windows
+}
+
+// Windows describes the windows of an aggregation, in milliseconds.
+type Windows struct {
+	// Size is the length of a window, the gap between sessions, or the time difference of sliding
+	// windows.
+	Size, Advance, Grace int64
+	// Closing is how long after its end a session or sliding window accepts records. Keep is how long
+	// the operator needs it after its end.
+	Closing, Keep int64
+	// Retention is how long the store keeps rows.
+	Retention int64
+	// Idle is the time without records after which windows close by the clock, or 0.
+	Idle int64
+	// BehindClock is set if the clock can make an earlier operator emit records for these windows.
+	BehindClock bool
+	// Calendar is set for calendar windows. Size and Advance are then longer than any of them.
+	Calendar *plan.Calendar
+	// Sessions or Sliding is set for these kinds of windows.
+	Sessions, Sliding bool
+}
+
+// FirstWindow returns the start of the first tumbling or hopping window that contains a timestamp.
+func FirstWindow(timestamp, size, advance int64) int64 {
+	return max(0, timestamp-size+advance) / advance * advance
+}
+
+// Keyed aggregates by key.
+func Keyed[R, K, V, A any](spec Aggregation[R, K, V, A], i *run.Instance, n *graph.Node) any {
+	spec = ForTask(spec, i, n)
+	t, in := stores.NewKeyedTable(i, n, spec.Key, spec.Aggregate, stores.NewEmitter(run.Next[R, A](i, n), spec.ResultKey)), run.NewInlet(i, n, spec.Input)
+	return run.Sink[K, V](func(r *run.Record[K, V]) error {
+		e, err := t.Entry(r.Key)
+		if err != nil {
+			return in.Settle(err, r)
+		}
+		value, found := t.Current(e)
+		value, err = spec.Step(value, found, r)
+		switch {
+		case err == ErrUnchanged:
+			return nil
+		case err != nil:
+			return in.Handle(err, r)
+		}
+		t.Cache.Renew(e, r.Time.UnixMilli())
+		t.Set(e, value, r.Time.UnixMilli())
+		return t.Cache.Relieve()
+	})
+}
+
+// ForTask returns the specification with the functions that a task calls. Its step also merges partial aggregates. In a careful
+// task (see [run.guarded]), the functions leave the aggregate as it was if they fail, and they fail if the store could not keep the
+// result.
+func ForTask[R, K, V, A any](spec Aggregation[R, K, V, A], i *run.Instance, n *graph.Node) Aggregation[R, K, V, A] {
+	if i.Graph.Nodes[n.Inputs[0]].Aggregation == n.ID {
+		spec.Step = merging(i, spec.Aggregate, spec.Step, spec.Merge)
+	}
+	if !i.Ctx.Careful() {
+		return spec
+	}
+	copyOf, check := Copier(spec.Aggregate, spec.Mutable), stores.NewValueCheck(i, n, spec.Aggregate)
+	step, merge := spec.Step, spec.Merge
+	spec.Step = func(a A, found bool, r *run.Record[K, V]) (result A, err error) {
+		defer run.RecoverTo(&err)
+		if a, err = copyOf(a); err != nil {
+			return a, err
+		}
+		if result, err = step(a, found, r); err == nil {
+			err = check(result)
+		}
+		return result, err
+	}
+	if merge != nil {
+		spec.Merge = func(a, b A, r *run.Record[K, V]) (result A, err error) {
+			defer run.RecoverTo(&err)
+			return merge(a, b, r)
+		}
+	}
+	return spec
+}

@@ -1,0 +1,47 @@
+package aggregate
+
+import (
+	"reflect"
+
+	"github.com/leatlog/leat/topology/internal/run"
+)
+
+// Copier returns the function that copies an aggregate, so that the copy can change without the original. mutable is set
+// if user functions may change an aggregate in place.
+//
+//go:noinline
+func Copier[A any](values run.Serde[A], mutable bool) func(A) (A, error) {
+	assignable, null := !mutable || plain(reflect.TypeFor[A]()), run.NullCheck[A]()
+	var buf []byte
+	return func(v A) (_ A, err error) {
+		if assignable || null.IsNull(v) {
+			return v, nil
+		}
+		if buf, err = values.Append(buf[:0], v); err == nil {
+			v, err = values.Decode(buf)
+		}
+		if err != nil {
+			return v, run.Wrap("copy an aggregate", err)
+		}
+		return v, nil
+	}
+}
+
+// plain reports whether values of a type share no memory that can change.
+//
+//go:noinline
+func plain(t reflect.Type) bool {
+	switch kind := t.Kind(); kind {
+	case reflect.Array:
+		return plain(t.Elem())
+	case reflect.Struct:
+		for i := range t.NumField() {
+			if !plain(t.Field(i).Type) {
+				return false
+			}
+		}
+		return true
+	default:
+		return kind >= reflect.Bool && kind <= reflect.Complex128 || kind == reflect.String
+	}
+}

@@ -1,0 +1,112 @@
+package aggregate
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// Ranking keeps the entries with the greatest values. E is topology.KeyValue.
+type Ranking[K, V any, E ~struct {
+	Key   K
+	Value V
+}] struct {
+	Key     run.Serde[K]
+	Value   run.Serde[V]
+	Size    int
+	Compare func(a, b V) int
+}
+
+// Add returns the ranking with another entry. It does not change entries, so a failure leaves them as they were.
+func (r Ranking[K, V, E]) Add(entries []E, e E) ([]E, error) {
+	var failed error
+	at, _ := slices.BinarySearchFunc(entries, e, func(x, y E) int {
+		a, b := run.Pair[K, V](x), run.Pair[K, V](y)
+		if order := r.Compare(b.Value, a.Value); order != 0 {
+			return order
+		}
+		keyA, errA := r.Key.Append(nil, a.Key)
+		keyB, errB := r.Key.Append(nil, b.Key)
+		failed = cmp.Or(failed, errA, errB)
+		return bytes.Compare(keyA, keyB)
+	})
+	if failed != nil || at >= r.Size {
+		return entries, failed
+	}
+	return slices.Concat(entries[:at], []E{e}, entries[at:min(len(entries), r.Size-1)]), nil
+}
+
+// Serde returns the serde of rankings. It writes the key and the value of each entry, each with its length.
+func (r Ranking[K, V, E]) Serde() run.Serde[[]E] { return rankingSerde[K, V, E](r) }
+
+// EntrySerde returns the serde of single entries, which are encoded like a ranking with one entry.
+func (r Ranking[K, V, E]) EntrySerde() run.Serde[E] { return entrySerde[E]{r.Serde()} }
+
+type rankingSerde[K, V any, E ~struct {
+	Key   K
+	Value V
+}] Ranking[K, V, E]
+
+func (s rankingSerde[K, V, E]) Name() string {
+	return "ranking(" + s.Key.Name() + "," + s.Value.Name() + ")"
+}
+
+func (s rankingSerde[K, V, E]) storedTypes() []plan.StoredType {
+	return append([]plan.StoredType{stores.KeyType("ranked keys", s.Key)}, stores.ValueTypes("ranked values", s.Value)...)
+}
+
+func (s rankingSerde[K, V, E]) Append(dst []byte, entries []E) (_ []byte, err error) {
+	for _, e := range entries {
+		if dst, err = stores.AppendSized(dst, s.Key, run.Pair[K, V](e).Key); err != nil {
+			return nil, err
+		}
+		if dst, err = stores.AppendSized(dst, s.Value, run.Pair[K, V](e).Value); err != nil {
+			return nil, err
+		}
+	}
+	return dst, nil
+}
+
+func (s rankingSerde[K, V, E]) Decode(src []byte) (entries []E, err error) {
+	for len(src) > 0 {
+		key, rest, hasKey := stores.CutSized(src)
+		value, rest, hasValue := stores.CutSized(rest)
+		if !hasKey || !hasValue {
+			return nil, fmt.Errorf("%w: %s: an entry is cut off", serde.ErrFormat, s.Name())
+		}
+		var e run.Pair[K, V]
+		if e.Key, err = s.Key.Decode(key); err != nil {
+			return nil, err
+		}
+		if e.Value, err = s.Value.Decode(value); err != nil {
+			return nil, err
+		}
+		entries, src = append(entries, E(e)), rest
+	}
+	return entries, nil
+}
+
+type entrySerde[E any] struct{ list run.Serde[[]E] }
+
+func (s entrySerde[E]) Name() string { return s.list.Name() }
+
+func (s entrySerde[E]) storedTypes() []plan.StoredType { return stores.ValueTypes("", s.list) }
+
+func (s entrySerde[E]) Append(dst []byte, e E) ([]byte, error) { return s.list.Append(dst, []E{e}) }
+
+func (s entrySerde[E]) Decode(src []byte) (e E, err error) {
+	entries, err := s.list.Decode(src)
+	if err != nil {
+		return e, err
+	}
+	if len(entries) != 1 {
+		return e, fmt.Errorf("%w: %s: got %d entries, want 1", serde.ErrFormat, s.Name(), len(entries))
+	}
+	return entries[0], nil
+}

@@ -1,0 +1,157 @@
+package deferred
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/backlog"
+	"github.com/leatlog/leat/topology/internal/run/timers"
+)
+
+// backlogPerCall limits the records in an asynchronous operator to a multiple of its concurrency.
+// The operator reads ahead to find other keys while some are busy.
+const backlogPerCall = 16
+
+// Async describes an operator whose function runs outside of the task.
+type Async[K, V, R any] struct {
+	run.Input[K, V]
+	Concurrency int
+	Timeout     time.Duration
+	F           func(context.Context, *run.Record[K, V]) (R, error)
+}
+
+// caller keeps each record in its backlog until the result is emitted. So a commit contains either
+// the record or its result, and never waits for a call.
+type caller[K, V, R any] struct {
+	*backlog.Backlog[K, V]
+	spec Async[K, V, R]
+	ctx  plan.CallContext
+	next *run.Outlet[K, R]
+	// ready has the records that are the first of their key and have no call yet.
+	ready   timers.MinHeap[*backlog.Waiter]
+	running int
+	blocks  bool
+	out     run.Record[K, R]
+}
+
+// Compile creates the operator.
+func (spec Async[K, V, R]) Compile(i *run.Instance, n *graph.Node) any {
+	final := spec.Input
+	final.Policy.Attempts = 0 // the operator retries by itself, without a restart of the task
+	c := &caller[K, V, R]{Backlog: backlog.New(i, n, final), spec: spec, ctx: i.Ctx.(plan.CallContext), next: run.Next[K, R](i, n)}
+	i.Register(c)
+	return run.Sink[K, V](c.process)
+}
+
+func (c *caller[K, V, R]) Open() error {
+	if err := c.Backlog.Open(); err != nil {
+		return err
+	}
+	for e := c.All.Front(); e != nil; e = e.Next() {
+		if w := e.Value.(*backlog.Waiter); c.IsFirst(w) {
+			c.ready.Push(w)
+		}
+	}
+	return c.dispatch()
+}
+
+func (c *caller[K, V, R]) Punctuate() error { return nil }
+
+func (c *caller[K, V, R]) Flush() error {
+	if oldest := c.All.Front(); oldest != nil {
+		c.ctx.Calling(oldest.Value.(*backlog.Waiter).WallTime)
+	}
+	return c.Backlog.Flush()
+}
+
+func (c *caller[K, V, R]) process(r *run.Record[K, V]) error {
+	w, err := c.Add(r)
+	if err != nil {
+		return c.In.Settle(err, r)
+	}
+	if c.IsFirst(w) {
+		c.ready.Push(w)
+	}
+	return c.dispatch()
+}
+
+// dispatch starts as many calls as it may, and blocks the input while the backlog is full.
+func (c *caller[K, V, R]) dispatch() error {
+	for ; len(c.ready) > 0 && c.running < c.spec.Concurrency; c.running++ {
+		a := &asyncCall[K, V, R]{caller: c, waiter: c.ready.Pop()}
+		if err := c.Read(a.waiter, &a.record); err != nil {
+			return err
+		}
+		a.start(0)
+	}
+	if full := c.All.Len()/backlogPerCall >= c.spec.Concurrency; full != c.blocks {
+		c.blocks = full
+		c.ctx.Block(full)
+	}
+	return nil
+}
+
+// asyncCall is the call for one record, with all its attempts. It implements plan.Work.
+type asyncCall[K, V, R any] struct {
+	caller   *caller[K, V, R]
+	waiter   *backlog.Waiter
+	record   run.Record[K, V]
+	result   R
+	attempts int
+}
+
+func (a *asyncCall[K, V, R]) start(delay time.Duration) {
+	c := a.caller
+	a.attempts++
+	c.ctx.Start(plan.Call{Work: a, Operator: c.In.Operator, Delay: delay, Timeout: c.spec.Timeout})
+}
+
+// Run implements plan.Work.
+func (a *asyncCall[K, V, R]) Run(ctx context.Context) (err error) {
+	defer run.RecoverTo(&err)
+	if !a.record.NullValue {
+		a.result, err = a.caller.spec.F(ctx, &a.record)
+	}
+	return err
+}
+
+// Finish implements plan.Work.
+func (a *asyncCall[K, V, R]) Finish(err error) error {
+	c := a.caller
+	c.In.I.Stamp = a.waiter.Stamp
+	switch pause, retry := c.spec.Policy.Pause(a.attempts, err); {
+	case err == nil:
+		err = c.emit(&a.record, a.result)
+	case retry:
+		c.ctx.Warn(c.In.Operator, fmt.Errorf("the call for key %s failed and is repeated in %v: %w", run.KeyText(a.record.Key), pause, err))
+		a.start(pause)
+		return nil
+	default:
+		c.In.I.Redrive = run.Redriven(a.waiter.Redrives) // for the count in its dead letter
+		err = c.In.Handle(err, &a.record)
+		c.In.I.Redrive = nil
+	}
+	if err != nil {
+		return err
+	}
+	if err := c.Remove(a.waiter); err != nil {
+		return err
+	}
+	if w := a.waiter.Behind; w != nil {
+		c.ready.Push(w)
+	}
+	c.running--
+	return c.dispatch()
+}
+
+func (c *caller[K, V, R]) emit(r *run.Record[K, V], result R) error {
+	c.out = *run.WithValue(r, result)
+	if r.NullValue {
+		c.out.NullValue = !run.NullCheck[R]().Possible()
+	}
+	return c.next.Send(&c.out)
+}

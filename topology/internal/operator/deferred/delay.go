@@ -1,0 +1,61 @@
+package deferred
+
+import (
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/backlog"
+	"github.com/leatlog/leat/topology/internal/run/timers"
+)
+
+// Delay holds each record until a time. The id of an entry in its [timers.Schedule] is a sequence number (8), so records with the
+// same time keep their order. The rows are those of a [backlog.Backlog].
+//
+//go:noinline
+func Delay[K, V any](spec run.Input[K, V], wall bool, until func(*run.Record[K, V]) time.Time) run.Compile {
+	return func(i *run.Instance, n *graph.Node) any {
+		next, in, decode := run.Next[K, V](i, n), run.NewInlet(i, n, spec), run.NewDecoder(spec.Key, spec.Value)
+		s := timers.NewSchedule(i, n, wall)
+		s.OnFire = func(due int64, _, row []byte) error {
+			var r run.Record[K, V]
+			parsed, err := backlog.ParseRow(row)
+			if err == nil {
+				parsed.Record.Timestamp = due
+				err = decode(&parsed.Record, &r)
+			}
+			if err != nil {
+				return s.Broken(err)
+			}
+			return next.Send(&r)
+		}
+		var row []byte
+		var numbers timers.Sequence
+		return run.Sink[K, V](func(r *run.Record[K, V]) error {
+			due, err := run.TimestampOf(until(r))
+			if err == nil {
+				row, err = backlog.AppendRow(row[:0], in, r, 0)
+			}
+			if err == nil {
+				err = i.CheckRowSize(n.Store.Name, row)
+			}
+			if err != nil {
+				return in.Handle(err, r)
+			}
+			number, err := numbers.Take(s.Index)
+			if err != nil {
+				return err
+			}
+			return s.Add(s.Arm(due), timers.AppendNumber(nil, number), row)
+		})
+	}
+}
+
+// DelayOwner is the plan.RowOwner of [Delay].
+func DelayOwner(key, row []byte) (plan.Owner, error) {
+	if timers.IsSequenceKey(key) {
+		return plan.Owner{All: true}, nil
+	}
+	return backlog.RowOwner(key, row)
+}

@@ -1,0 +1,157 @@
+package join
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
+)
+
+// A join of streams keeps the records of a key and a span of time, of both streams, in one row of its
+// window store. The window starts with the span. Records beyond fullJoinRow bytes go to the next row, 1 ms
+// later, and so on. Each list is in the order of timestamps and then of arrival:
+//
+//	| records of the first stream (4) | record | ... | record of the second | ... |
+//	record: | timestamp (8) | found a partner (1) | length (4) | value (n) |
+//
+// Numbers are big-endian, and timestamps are in milliseconds since the Unix epoch.
+
+// joinRecord is a record that waits for partners.
+type joinRecord[V any] struct {
+	timestamp int64
+	value     V
+	// encoded is the value as its serde writes it. A row is written whenever one of its records changes, but
+	// each record is encoded once.
+	encoded []byte
+	// joined is set if it found a partner.
+	joined bool
+}
+
+// fullJoinRow is the maximum size of a row. Each commit that adds to a row writes it again, and a record
+// of the changelog must have room for it.
+const fullJoinRow = 32 << 10
+
+// joinRows has the records of a key and a span of time.
+type joinRows[A, B any] struct {
+	a []joinRecord[A]
+	b []joinRecord[B]
+	// size is the size of the encoded records.
+	size int
+}
+
+const joinRecordHeader = 8 + 1 + 4
+
+func (r *joinRecord[V]) size() int { return joinRecordHeader + len(r.encoded) }
+
+// insert adds a record behind those with the same or an earlier timestamp.
+func insert[V any](list []joinRecord[V], r joinRecord[V]) []joinRecord[V] {
+	at := len(list)
+	for at > 0 && list[at-1].timestamp > r.timestamp {
+		at--
+	}
+	return slices.Insert(list, at, r)
+}
+
+// between returns the records with timestamps in [from, to].
+func between[V any](list []joinRecord[V], from, to int64) []joinRecord[V] {
+	order := func(r joinRecord[V], timestamp int64) int {
+		if r.timestamp < timestamp {
+			return -1
+		}
+		return 1 // never equal, to find the first of several
+	}
+	begin, _ := slices.BinarySearchFunc(list, from, order)
+	end, _ := slices.BinarySearchFunc(list, to+1, order)
+	return list[begin:max(begin, end)]
+}
+
+var errJoinRow = errors.New("a stored row of a join is truncated")
+
+type joinRowsSerde[A, B any] struct {
+	a run.Serde[A]
+	b run.Serde[B]
+}
+
+// Name implements Serde.
+func (s joinRowsSerde[A, B]) Name() string { return "joined(" + s.a.Name() + "," + s.b.Name() + ")" }
+
+// Append implements Serde.
+func (s joinRowsSerde[A, B]) Append(dst []byte, rows *joinRows[A, B]) ([]byte, error) {
+	dst = binary.BigEndian.AppendUint32(dst, uint32(len(rows.a)))
+	return appendJoinRecords(appendJoinRecords(dst, rows.a), rows.b), nil
+}
+
+// Decode implements Serde.
+func (s joinRowsSerde[A, B]) Decode(src []byte) (*joinRows[A, B], error) {
+	if len(src) < 4 {
+		return nil, errJoinRow
+	}
+	count := binary.BigEndian.Uint32(src)
+	src = src[4:]
+	rows := &joinRows[A, B]{size: len(src)}
+	var err error
+	for range count {
+		if rows.a, src, err = decodeJoinRecord(rows.a, src, s.a); err != nil {
+			return nil, err
+		}
+	}
+	for len(src) > 0 {
+		if rows.b, src, err = decodeJoinRecord(rows.b, src, s.b); err != nil {
+			return nil, err
+		}
+	}
+	return rows, nil
+}
+
+func appendJoinRecords[V any](dst []byte, list []joinRecord[V]) []byte {
+	for _, r := range list {
+		dst = binary.BigEndian.AppendUint64(dst, uint64(r.timestamp))
+		joined := byte(0)
+		if r.joined {
+			joined = 1
+		}
+		dst = binary.BigEndian.AppendUint32(append(dst, joined), uint32(len(r.encoded)))
+		dst = append(dst, r.encoded...)
+	}
+	return dst
+}
+
+func decodeJoinRecord[V any](list []joinRecord[V], src []byte, value run.Serde[V]) ([]joinRecord[V], []byte, error) {
+	if len(src) < joinRecordHeader {
+		return nil, nil, errJoinRow
+	}
+	r := joinRecord[V]{timestamp: int64(binary.BigEndian.Uint64(src)), joined: src[8] != 0}
+	encoded, rest, ok := stores.CutSized(src[9:])
+	if !ok {
+		return nil, nil, errJoinRow
+	}
+	var err error
+	if r.value, err = value.Decode(encoded); err != nil {
+		return nil, nil, fmt.Errorf("a stored record of a join: %w", err)
+	}
+	r.encoded = bytes.Clone(encoded)
+	return append(list, r), rest, nil
+}
+
+// dueRecord stands for the records of a key, a stream and a timestamp that are emitted without a partner
+// when the event time has passed the deadline.
+type dueRecord struct {
+	deadline, timestamp int64
+	second              bool // of the second stream
+	// start and raw identify the row that has them.
+	start int64
+	raw   string
+}
+
+func (d dueRecord) Before(other dueRecord) bool {
+	if order := cmp.Compare(d.deadline, other.deadline); order != 0 || d.second != other.second {
+		return order < 0 || order == 0 && other.second
+	}
+	return cmp.Or(strings.Compare(d.raw, other.raw), cmp.Compare(d.start, other.start)) < 0
+}

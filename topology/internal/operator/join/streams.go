@@ -1,0 +1,370 @@
+package join
+
+import (
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
+	"github.com/leatlog/leat/topology/internal/run/timers"
+)
+
+// StreamJoin describes a join of two streams.
+type StreamJoin[K, A, B, R any] struct {
+	Policy run.Policy
+	Key    run.Serde[K]
+	A      run.Serde[A]
+	B      run.Serde[B]
+	// A record of the second stream is a partner if it is at most Before milliseconds earlier and After
+	// milliseconds later than the record of the first stream.
+	Before, After, Grace int64
+	// Both returns the result for two partners. OnlyA and OnlyB return the result for a record without a
+	// partner, or are nil.
+	Both  func(A, B) R
+	OnlyA func(A) R
+	OnlyB func(B) R
+}
+
+// span returns how long a record is kept for partners.
+func (spec *StreamJoin[K, A, B, R]) span() int64 {
+	return max(spec.Before, 0) + max(spec.After, 0) + spec.Grace
+}
+
+// Bucket returns the length of the span of time that shares a row, in milliseconds. A record looks for
+// partners in about five rows, and each new record writes its row again. Longer spans would be expensive
+// for keys with many records, shorter ones for all others.
+func (spec *StreamJoin[K, A, B, R]) Bucket() int64 {
+	return max(1, (spec.Before+spec.After)/4, spec.span()/64)
+}
+
+// streamJoiner joins two streams. Its results do not depend on when the watermark moves: once that has passed the deadline of
+// a record, all further partners are late.
+type streamJoiner[K, A, B, R any] struct {
+	cache stores.WindowCache
+	// spare passes the key of the current record to the cache, and takes rows that are not cached.
+	spare stores.Cell[K, *joinRows[A, B]]
+	spec  StreamJoin[K, A, B, R]
+	// bucket and span are those of spec.
+	bucket, span int64
+	first        joinSide[K, A, B, A, B, R]
+	second       joinSide[K, A, B, B, A, R]
+	// overflow has, for keys with several rows in a bucket, how many milliseconds after the first row the
+	// last one is.
+	overflow map[fullKey]int64
+	// due has the records that are emitted without a partner if they do not find one.
+	due  timers.MinHeap[dueRecord]
+	next *run.Outlet[K, R]
+	out  run.Record[K, R]
+	raw  []byte
+}
+
+// fullKey is a key that has several rows in a bucket.
+type fullKey struct {
+	start int64
+	raw   string
+}
+
+// joinSide joins the records X of one stream with their partners Y.
+type joinSide[K, A, B, X, Y, R any] struct {
+	*run.Inlet[K, X]
+	// second is set for the second stream.
+	second bool
+	// before and after, in milliseconds, limit the partners of a record.
+	before, after int64
+	both          func(X, Y) R
+	encode        func([]byte, X) ([]byte, error)
+	// only is nil if a record without a partner has no result. partnersWait is set if partners have one.
+	only         func(X) R
+	partnersWait bool
+	mine         func(*joinRows[A, B]) *[]joinRecord[X]
+	theirs       func(*joinRows[A, B]) []joinRecord[Y]
+}
+
+// Compile creates the operator.
+func (spec *StreamJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any {
+	cells := stores.NewCellType[K, *joinRows[A, B]](spec.Key, joinRowsSerde[A, B]{spec.A, spec.B})
+	j := &streamJoiner[K, A, B, R]{
+		cache: stores.NewWindowCache(i, n, cells, spec.span()+spec.Bucket(), spec.Bucket()), spec: *spec,
+		bucket: spec.Bucket(), span: spec.span(), next: run.Next[K, R](i, n), overflow: map[fullKey]int64{},
+		first: joinSide[K, A, B, A, B, R]{
+			Inlet: run.NewInlet(i, n, run.Input[K, A]{Policy: spec.Policy, Key: spec.Key, Value: spec.A}), before: spec.Before, after: spec.After,
+			encode: run.ValueEncoder(i, n.Inputs[0], spec.A), both: spec.Both, only: spec.OnlyA, partnersWait: spec.OnlyB != nil,
+			mine:   func(rows *joinRows[A, B]) *[]joinRecord[A] { return &rows.a },
+			theirs: func(rows *joinRows[A, B]) []joinRecord[B] { return rows.b },
+		},
+		second: joinSide[K, A, B, B, A, R]{
+			Inlet: run.NewInlet(i, n, run.Input[K, B]{Policy: spec.Policy, Key: spec.Key, Value: spec.B}), second: true, before: spec.After, after: spec.Before,
+			encode: run.ValueEncoder(i, n.Inputs[1], spec.B),
+			both:   func(b B, a A) R { return spec.Both(a, b) }, only: spec.OnlyB, partnersWait: spec.OnlyA != nil,
+			mine:   func(rows *joinRows[A, B]) *[]joinRecord[B] { return &rows.b },
+			theirs: func(rows *joinRows[A, B]) []joinRecord[A] { return rows.a },
+		},
+	}
+	i.Register(j)
+	return run.Ports{
+		run.Sink[K, A](func(r *run.Record[K, A]) error { return processJoin(j, &j.first, r) }),
+		run.Sink[K, B](func(r *run.Record[K, B]) error { return processJoin(j, &j.second, r) }),
+	}
+}
+
+// deadline returns the last moment at which a record can find a partner that is not late.
+func (s *joinSide[K, A, B, X, Y, R]) deadline(timestamp, grace int64) int64 {
+	return timestamp + max(s.after, 0) + grace
+}
+
+func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], r *run.Record[K, X]) error {
+	i := j.cache.I
+	switch {
+	case s.NoValue(r):
+		return s.Drop(plan.DropNullValue)
+	case s.NoKey(r) && s.only == nil:
+		return s.Drop(plan.DropNullKey)
+	case s.NoKey(r):
+		j.out = *run.WithValue(r, s.only(r.Value))
+		return j.next.Send(&j.out)
+	case i.Stamp.Reached(r.Time.UnixMilli() + j.spec.Grace + 1), s.deadline(r.Time.UnixMilli(), j.spec.Grace) < j.cache.Clock.Time:
+		i.DropLate(s.Operator, r.Time.UnixMilli(), r.Time.UnixMilli()+j.spec.Grace+1)
+		return nil
+	}
+	var err error
+	if j.raw, err = j.spec.Key.Append(j.raw[:0], r.Key); err != nil {
+		return s.Handle(run.Wrap("key", err), r)
+	}
+	j.spare.Key = r.Key
+	encoded, err := s.encode([]byte{}, r.Value)
+	if err != nil {
+		return s.Handle(run.Wrap("value", err), r)
+	}
+	stamp := i.Stamp
+	i.Stamp.Created = true
+	joined, err := joinPartners(j, s, r)
+	i.Stamp = stamp
+	if err != nil {
+		return err
+	}
+	record := joinRecord[X]{r.Time.UnixMilli(), r.Value, encoded, joined}
+	e, err := j.rowFor(r.Time.UnixMilli(), record.size())
+	if err != nil {
+		return err
+	}
+	rows := j.cell(e).Value
+	if rows == nil {
+		rows = &joinRows[A, B]{}
+	}
+	mine := s.mine(rows)
+	*mine = insert(*mine, record)
+	rows.size += record.size()
+	j.cell(e).Value = rows
+	j.cache.Changed(e, true, r.Time.UnixMilli())
+	if !joined && s.only != nil {
+		j.due.Push(dueRecord{s.deadline(r.Time.UnixMilli(), j.spec.Grace), r.Time.UnixMilli(), s.second, e.Page.Start, e.Raw})
+	}
+	if j.cache.Full() {
+		return j.relieve()
+	}
+	return nil
+}
+
+// cell returns the key and the row of an entry.
+func (j *streamJoiner[K, A, B, R]) cell(e *stores.Entry) *stores.Cell[K, *joinRows[A, B]] {
+	return e.Cell.(*stores.Cell[K, *joinRows[A, B]])
+}
+
+func (j *streamJoiner[K, A, B, R]) Figures() plan.CacheFigures { return j.cache.Figures() }
+
+// Follow implements run.Timed.
+func (j *streamJoiner[K, A, B, R]) Follow(watermark int64) { j.cache.Clock.SkipTo(watermark) }
+
+// Hold implements run.Timed. A record that is not late can be the grace behind, and one without a partner comes out when
+// its window has passed.
+func (j *streamJoiner[K, A, B, R]) Hold(w plan.Watermark) plan.Watermark {
+	var waits int64
+	if j.first.only != nil {
+		waits = max(waits, j.first.after)
+	}
+	if j.second.only != nil {
+		waits = max(waits, j.second.after)
+	}
+	w.Time -= j.spec.Grace + waits
+	return w
+}
+
+// HasOpen implements run.Closing.
+func (j *streamJoiner[K, A, B, R]) HasOpen() bool { return len(j.due) > 0 }
+
+// EmitOpen implements run.Closing.
+func (j *streamJoiner[K, A, B, R]) EmitOpen() error {
+	j.cache.Clock.Time = math.MaxInt64
+	return j.Punctuate()
+}
+
+// rowFor returns the row for a record of the current key: the first one of its bucket that is not full.
+func (j *streamJoiner[K, A, B, R]) rowFor(timestamp int64, size int) (*stores.Entry, error) {
+	first := max(0, timestamp) / j.bucket * j.bucket
+	start := first
+	if len(j.overflow) > 0 {
+		start += j.overflow[fullKey{first, string(j.raw)}]
+	}
+	for {
+		e, err := j.cache.Find(j.cache.PageAt(start), j.raw, &j.spare)
+		if err != nil {
+			return nil, err
+		}
+		if rows := j.cell(e).Value; rows == nil || rows.size+size <= fullJoinRow || rows.size == 0 || start+1 == first+j.bucket {
+			return e, nil
+		}
+		start++
+		j.overflow[fullKey{first, e.Raw}] = start - first
+	}
+}
+
+// joinPartners emits the results of a record with its partners. It reports whether there are any.
+func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], r *run.Record[K, X]) (joined bool, err error) {
+	from, to, now := max(0, r.Time.UnixMilli()-s.before), r.Time.UnixMilli()+s.after, j.cache.Clock.Time
+	first, _ := slices.BinarySearchFunc(j.cache.Pages, from/j.bucket*j.bucket, stores.PageOrder)
+	for at := first; at < len(j.cache.Pages) && j.cache.Pages[at].Start/j.bucket*j.bucket <= to; at++ {
+		p := j.cache.Pages[at]
+		e := p.Entries[string(j.raw)]
+		if e == nil && p.Complete {
+			continue
+		}
+		if e, err = j.cache.Find(p, j.raw, &j.spare); err != nil {
+			return false, err
+		}
+		rows := j.cell(e).Value
+		if rows == nil {
+			continue
+		}
+		changed := false
+		partners := between(s.theirs(rows), from, to)
+		for k := range partners {
+			partner := &partners[k]
+			if s.partnersWait && !partner.joined {
+				if partner.timestamp+max(s.before, 0)+j.spec.Grace < now {
+					continue // it is emitted without a partner
+				}
+				partner.joined, changed = true, true
+			}
+			joined = true
+			j.out = run.Record[K, R]{Key: r.Key, Value: s.both(r.Value, partner.value), Time: run.At(max(r.Time.UnixMilli(), partner.timestamp)), Headers: r.Headers}
+			if err := j.next.Send(&j.out); err != nil {
+				return false, err
+			}
+		}
+		if changed {
+			j.cache.Changed(e, true, r.Time.UnixMilli())
+		}
+	}
+	return joined, nil
+}
+
+// Open reads the mark, the buckets and the records that wait for a partner.
+func (j *streamJoiner[K, A, B, R]) Open() error {
+	if err := j.cache.OpenClock(); err != nil {
+		return err
+	}
+	return stores.EachRow(j.cache.I, j.cache.Operator, j.cache.Store, nil, j.cache.Clock.Key, func(key, stored []byte) error {
+		start, raw, _ := statekey.SplitWindowKey(key)
+		if len(j.cache.Pages) == 0 || j.cache.Pages[len(j.cache.Pages)-1].Start != start {
+			j.cache.Pages = append(j.cache.Pages, stores.NewPage(start, false))
+		}
+		if j.first.only == nil && j.second.only == nil {
+			return nil
+		}
+		_, err := j.cache.Decode(&j.spare, stored)
+		if err == nil {
+			await(j, &j.first, j.spare.Value, start, string(raw))
+			await(j, &j.second, j.spare.Value, start, string(raw))
+		}
+		return j.cache.Broken(err)
+	})
+}
+
+// await adds the records of a row that wait for a partner to due.
+func await[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], rows *joinRows[A, B], start int64, raw string) {
+	if s.only == nil {
+		return
+	}
+	for _, r := range *s.mine(rows) {
+		// Records that were due at the last flush were emitted then.
+		if deadline := s.deadline(r.timestamp, j.spec.Grace); !r.joined && deadline >= j.cache.Clock.Time {
+			j.due.Push(dueRecord{deadline, r.timestamp, s.second, start, raw})
+		}
+	}
+}
+
+// Punctuate emits the records that cannot find a partner any more.
+func (j *streamJoiner[K, A, B, R]) Punctuate() error {
+	for now := j.cache.Clock.Time; len(j.due) > 0 && j.due[0].deadline < now; {
+		d := j.due.Pop()
+		for len(j.due) > 0 && j.due[0] == d { // emitAlone emits all of these records at once
+			j.due.Pop()
+		}
+		var err error
+		if d.second {
+			err = emitAlone(j, &j.second, d)
+		} else {
+			err = emitAlone(j, &j.first, d)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// emitAlone emits the records of d that have not found a partner. They stay in their row until it expires, and the clock
+// says that they were emitted. Removing them would write the row once more.
+func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], d dueRecord) error {
+	p := j.cache.PageAt(d.start)
+	e := p.Entries[d.raw]
+	if e == nil {
+		var err error
+		if e, err = j.cache.FindEncoded(p, []byte(d.raw)); err != nil {
+			return err
+		}
+	}
+	key, rows := j.cell(e).Key, j.cell(e).Value
+	if rows == nil {
+		return nil
+	}
+	for _, r := range between(*s.mine(rows), d.timestamp, d.timestamp) {
+		if r.joined {
+			continue
+		}
+		j.cache.I.Stamp = j.cache.I.Time.Created(r.timestamp)
+		j.out = run.Record[K, R]{Key: key, Value: s.only(r.value), Time: run.At(r.timestamp)}
+		if err := j.next.Send(&j.out); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (j *streamJoiner[K, A, B, R]) Flush() error {
+	if err := j.Punctuate(); err != nil {
+		return err
+	}
+	for len(j.cache.Pages) > 0 && j.cache.Pages[0].Start+j.bucket-1+j.span < j.cache.Clock.Time {
+		start := j.cache.Pages[0].Start
+		j.cache.DropFirst()
+		maps.DeleteFunc(j.overflow, func(k fullKey, _ int64) bool { return k.start <= start-j.bucket })
+	}
+	if err := j.cache.FlushEntries(nil); err != nil {
+		return err
+	}
+	return run.InOrder(j.cache.Clock.Flush, j.cache.Expire)
+}
+
+// relieve makes room in a full cache. It flushes early and evicts entries, the oldest ones first.
+func (j *streamJoiner[K, A, B, R]) relieve() error {
+	if err := j.cache.FlushEntries(nil); err != nil {
+		return err
+	}
+	j.cache.Evict(j.cache.Pages...)
+	return nil
+}

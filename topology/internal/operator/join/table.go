@@ -1,0 +1,159 @@
+package join
+
+import (
+	"fmt"
+	"reflect"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// tableValue is the value that a table has for a key.
+type tableValue[V any] struct {
+	value V
+	found bool
+}
+
+func lookUp[K, V any](i *run.Instance, node int, key K) (v tableValue[V], err error) {
+	v.value, v.found, err = i.Tables[node].(stores.Lookup[K, V]).Lookup(key, stores.Latest)
+	return v, err
+}
+
+// finder returns the value of a table for a record. noKey is set if the record has no key for the table.
+type finder[K, V, T any] func(r *run.Record[K, V]) (value T, found, noKey bool, err error)
+
+// joinTable joins a stream with what find returns. left keeps the records that find nothing.
+//
+//go:noinline
+func joinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, bool) R, find func(*run.Instance, *run.Inlet[K, V]) finder[K, V, T]) run.Compile {
+	return func(i *run.Instance, n *graph.Node) any {
+		next, in, out := run.Next[K, R](i, n), run.NewInlet(i, n, spec), new(run.Record[K, R])
+		find := find(i, in)
+		return run.Sink[K, V](func(r *run.Record[K, V]) error {
+			if in.NoValue(r) {
+				return in.Drop(plan.DropNullValue)
+			}
+			value, found, noKey, err := find(r)
+			switch {
+			case err != nil:
+				return in.Settle(err, r)
+			case noKey && !left:
+				return in.Drop(plan.DropNullKey)
+			case !found && !left:
+				return nil
+			}
+			*out = *run.WithValue(r, f(r.Value, value, found))
+			return next.Send(out)
+		})
+	}
+}
+
+// JoinTable joins a stream with the table of a node. A versioned table is looked up at the event time of the
+// record.
+//
+//go:noinline
+func JoinTable[K, V, T, R any](spec run.Input[K, V], node int, left bool, f func(V, T, bool) R) run.Compile {
+	return joinTable(spec, left, f, func(i *run.Instance, in *run.Inlet[K, V]) finder[K, V, T] {
+		var table stores.Lookup[K, T] // compiled after this operator
+		return func(r *run.Record[K, V]) (value T, found, noKey bool, err error) {
+			if in.NoKey(r) {
+				return value, false, true, nil
+			}
+			if table == nil {
+				table = i.Tables[node].(stores.Lookup[K, T])
+			}
+			value, found, err = table.Lookup(r.Key, r.Time.UnixMilli())
+			return value, found, false, err
+		}
+	})
+}
+
+// JoinGlobal joins a stream with a global table by the key that key returns.
+//
+//go:noinline
+func JoinGlobal[K, V, G, T, R any](spec run.Input[K, V], topic string, keys run.Serde[G], values run.Serde[T], left bool, key func(V) G, f func(V, T, bool) R) run.Compile {
+	return joinTable(spec, left, f, func(i *run.Instance, in *run.Inlet[K, V]) finder[K, V, T] {
+		rows, null := i.Ctx.Global(topic), run.NullCheck[G]()
+		keys, values := serde.Bind(keys, serde.Place{}), serde.Bind(values, plan.PlaceOf(i.Registry, topic, false)) // see plan.Recoder
+		var raw, stored []byte
+		return func(r *run.Record[K, V]) (value T, found, noKey bool, err error) {
+			k := key(r.Value)
+			if null.IsNull(k) {
+				return value, false, true, nil
+			}
+			if raw, err = keys.Append(raw[:0], k); err != nil {
+				return value, false, false, run.RecordError{Err: fmt.Errorf("key for the global table of %q: %w", topic, err)}
+			}
+			if stored, found, err = rows.Get(stored[:0], raw); err != nil || !found {
+				return value, false, false, run.Broken(i, in.Operator, err)
+			}
+			if value, err = values.Decode(stored); err != nil {
+				return value, false, false, run.RecordError{Err: fmt.Errorf("value in the global table of %q, as a %s: %w", topic, reflect.TypeFor[T](), err)}
+			}
+			return value, true, false, nil
+		}
+	})
+}
+
+// TableJoin describes a join of the tables of two nodes by key.
+type TableJoin[K, A, B, R any] struct {
+	A, B int
+	// NeedA and NeedB are set if the result needs a value of the table.
+	NeedA, NeedB bool
+	F            func(a A, hasA bool, b B, hasB bool) R
+}
+
+func (spec TableJoin[K, A, B, R]) result(a tableValue[A], b tableValue[B]) (result R, found bool) {
+	if !a.found && (spec.NeedA || !b.found) || !b.found && spec.NeedB {
+		return result, false
+	}
+	return spec.F(a.value, a.found, b.value, b.found), true
+}
+
+// joinedTables looks up a join of tables.
+type joinedTables[K, A, B, R any] struct {
+	TableJoin[K, A, B, R]
+	i *run.Instance
+}
+
+func (j joinedTables[K, A, B, R]) Lookup(key K, _ int64) (result R, found bool, err error) {
+	a, err := lookUp[K, A](j.i, j.A, key)
+	if err != nil {
+		return result, false, err
+	}
+	b, err := lookUp[K, B](j.i, j.B, key)
+	if err != nil {
+		return result, false, err
+	}
+	result, found = j.result(a, b)
+	return result, found, nil
+}
+
+// Compile creates the operator.
+func (spec TableJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any {
+	i.Tables[n.ID] = joinedTables[K, A, B, R]{spec, i}
+	updates, nullA, nullB := stores.NewUpdates[K, R](i, n), run.NullCheck[A](), run.NullCheck[B]()
+	return run.Ports{
+		run.Sink[K, A](func(r *run.Record[K, A]) error {
+			b, err := lookUp[K, B](i, spec.B, r.Key)
+			if err != nil {
+				return run.Broken(i, n.Name, err)
+			}
+			a := tableValue[A]{r.Value, run.HasValue(r, nullA)}
+			result, found := spec.result(a, b)
+			return updates.Emit(r.Key, r.Time.UnixMilli(), result, found, !a.found)
+		}),
+		run.Sink[K, B](func(r *run.Record[K, B]) error {
+			a, err := lookUp[K, A](i, spec.A, r.Key)
+			if err != nil {
+				return run.Broken(i, n.Name, err)
+			}
+			b := tableValue[B]{r.Value, run.HasValue(r, nullB)}
+			result, found := spec.result(a, b)
+			return updates.Emit(r.Key, r.Time.UnixMilli(), result, found, !b.found)
+		}),
+	}
+}

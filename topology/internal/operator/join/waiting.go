@@ -1,0 +1,195 @@
+package join
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/backlog"
+	"github.com/leatlog/leat/topology/internal/run/stores"
+)
+
+// WaitingJoin describes a join of a stream with a table in which records wait for their row.
+type WaitingJoin[K, V, T, R any] struct {
+	run.Input[K, V]
+	// Table is the node of the table, and Unmatched the node for records that find no row.
+	Table, Unmatched int
+	Wait             time.Duration
+	F                func(V, T) R
+}
+
+type waitingJoiner[K, V, T, R any] struct {
+	*backlog.Queues
+	in        *run.Inlet[K, V]
+	read      func(*backlog.Queued, *run.Record[K, V]) error
+	spec      *WaitingJoin[K, V, T, R]
+	ctx       plan.Context
+	table     stores.Lookup[K, T]
+	next      *run.Outlet[K, R]
+	unmatched *run.Outlet[K, V]
+	out       run.Record[K, R]
+	waiting   run.Record[K, V]
+	raw       []byte
+}
+
+// Compile creates the operator.
+func (spec *WaitingJoin[K, V, T, R]) Compile(i *run.Instance, n *graph.Node) any {
+	j := &waitingJoiner[K, V, T, R]{
+		Queues: backlog.NewQueues(i, n), in: run.NewInlet(i, n, spec.Input), spec: spec, ctx: i.Ctx,
+		next: run.Next[K, R](i, n), unmatched: run.Side[K, V](i, spec.Unmatched),
+	}
+	if len(i.Graph.Readers(spec.Unmatched)) == 0 {
+		j.unmatched = &run.Outlet[K, V]{To: func(r *run.Record[K, V]) error {
+			i.Ctx.Dropped(n.Name, plan.DropUnmatched,
+				fmt.Errorf("key %s found no row within %v: to keep such records, read the second stream of the join", run.KeyText(r.Key), spec.Wait))
+			return nil
+		}}
+	}
+	j.read = backlog.QueuedReader(j.Queues, spec.Input)
+	i.Register(j)
+	i.Timers.Add(j)
+	return run.Ports{run.Sink[K, V](j.process), run.Sink[K, T](j.update)}
+}
+
+func (j *waitingJoiner[K, V, T, R]) Open() error {
+	j.table = j.in.I.Tables[j.spec.Table].(stores.Lookup[K, T])
+	return nil
+}
+
+// release joins the waiting records of a key as far as they find a row. It reports whether any still waits.
+func (j *waitingJoiner[K, V, T, R]) release(key K) (waits bool, err error) {
+	if j.Empty() {
+		return false, nil
+	}
+	if j.raw, err = j.in.Key.Append(j.raw[:0], key); err != nil {
+		return false, nil // such a key cannot wait
+	}
+	first, err := j.First(j.raw)
+	if first == nil {
+		return false, err
+	}
+	return j.emitQueue(first, false)
+}
+
+// update joins the records that wait for a row. The table is eager, so they get its first value.
+func (j *waitingJoiner[K, V, T, R]) update(r *run.Record[K, T]) error {
+	_, err := j.release(r.Key)
+	return err
+}
+
+func (j *waitingJoiner[K, V, T, R]) process(r *run.Record[K, V]) error {
+	switch {
+	case j.in.NoValue(r):
+		return j.in.Drop(plan.DropNullValue)
+	case j.in.NoKey(r):
+		return j.unmatched.Send(r)
+	}
+	waits, err := j.release(r.Key)
+	if err != nil {
+		return err
+	}
+	if !waits {
+		if done, err := j.join(r); done || err != nil {
+			return err
+		}
+	}
+	j.in.I.Timers.Announce(j.deadline(j.in.I.Time.StreamTime()))
+	return j.in.Settle(backlog.Enqueue(j.Queues, j.in, r), r)
+}
+
+// join emits the result of a record. done is false if the table has no row for it.
+func (j *waitingJoiner[K, V, T, R]) join(r *run.Record[K, V]) (done bool, err error) {
+	row, found, err := j.table.Lookup(r.Key, r.Time.UnixMilli())
+	switch {
+	case err != nil:
+		return true, j.in.Settle(err, r)
+	case !found:
+		return false, nil
+	}
+	j.out = run.Record[K, R]{Key: r.Key, Value: j.spec.F(r.Value, row), Time: r.Time, Headers: r.Headers}
+	return true, j.next.Send(&j.out)
+}
+
+// joinWaiting is join for a record that has waited. It needs a guard of its own, see guarded in package run.
+func (j *waitingJoiner[K, V, T, R]) joinWaiting(r *run.Record[K, V]) (done bool, err error) {
+	if j.ctx.Careful() {
+		defer func() {
+			if value := recover(); value != nil {
+				done, err = true, j.in.Handle(plan.Recovered(value), r)
+			}
+		}()
+	}
+	return j.join(r)
+}
+
+// emitQueue emits the records of a key, from the first one up to one that finds no row, and reports whether there is such a
+// record. If giveUp is set, the first one leaves in any case.
+func (j *waitingJoiner[K, V, T, R]) emitQueue(w *backlog.Queued, giveUp bool) (waits bool, err error) {
+	i := j.in.I
+	defer func(current plan.Stamp) { i.Stamp = current }(i.Stamp)
+	for ; w != nil; giveUp = false {
+		if err := j.read(w, &j.waiting); err != nil {
+			return false, err
+		}
+		done, err := j.joinWaiting(&j.waiting)
+		if !done && giveUp {
+			done, err = true, j.unmatched.Send(&j.waiting)
+		}
+		if !done || err != nil {
+			return true, err
+		}
+		if more, err := j.Remove(w); !more || err != nil {
+			return false, err
+		}
+		if w, err = j.First(w.Key()); err != nil {
+			return false, err
+		}
+	}
+	return false, nil
+}
+
+// deadline returns the event time at which a record stops waiting.
+func (j *waitingJoiner[K, V, T, R]) deadline(arrival int64) int64 {
+	return arrival + j.spec.Wait.Milliseconds() + 1
+}
+
+// expired reports whether a record has waited long enough. The clock counts only as far as the app
+// has processed its input, because the row can be in the rest.
+func (j *waitingJoiner[K, V, T, R]) expired(w *backlog.Queued) bool {
+	streamTime, wallTime := w.Arrival()
+	limit := wallTime + j.spec.Wait.Milliseconds()
+	return j.in.I.Time.Now() >= j.deadline(streamTime) || j.ctx.WallTime() >= limit && j.ctx.Progress().Complete >= limit
+}
+
+// Due implements run.TimerQueue. A row after the deadline is never joined.
+func (j *waitingJoiner[K, V, T, R]) Due() (int64, error) {
+	w, err := j.Oldest()
+	if w == nil {
+		return run.Never, err
+	}
+	streamTime, _ := w.Arrival()
+	return j.deadline(streamTime), nil
+}
+
+// Fire implements run.TimerQueue.
+func (j *waitingJoiner[K, V, T, R]) Fire() error {
+	w, err := j.Oldest()
+	if err == nil {
+		_, err = j.emitQueue(w, true)
+	}
+	return err
+}
+
+func (j *waitingJoiner[K, V, T, R]) Punctuate() error {
+	return j.in.I.Timers.WorkOff(func() (bool, error) {
+		w, err := j.Oldest()
+		if w == nil || !j.expired(w) {
+			return false, err
+		}
+		return true, j.Fire()
+	})
+}
+
+func (j *waitingJoiner[K, V, T, R]) Flush() error { return j.Punctuate() }

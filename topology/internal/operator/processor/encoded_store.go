@@ -1,0 +1,54 @@
+package processor
+
+import (
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+)
+
+// EncodedStore implements topology.EncodedStore.
+type EncodedStore struct{ Name string }
+
+func (s *EncodedStore) open(i *run.Instance, n *graph.Node) any {
+	return &encodedTable{store: i.Ctx.Store(n.Store.Name)}
+}
+
+// In returns the store of a task.
+func (s *EncodedStore) In(c *Context) (state.Store, error) {
+	t, err := tableOf[*encodedTable](c, s, s.Name)
+	if err != nil {
+		return nil, err
+	}
+	t.c = c
+	return t, nil
+}
+
+// encodedTable passes calls on to a store, and makes its errors stop the task. An error policy must not skip a record of which only
+// some writes have succeeded.
+type encodedTable struct {
+	store state.Store
+	c     *Context
+}
+
+func (t *encodedTable) check(err error) error { return t.c.Fail(err) }
+
+func (t *encodedTable) Get(dst, key []byte) ([]byte, bool, error) {
+	value, found, err := t.store.Get(dst, key)
+	return value, found, t.check(err)
+}
+
+func (t *encodedTable) Scan(from, to []byte, reverse bool, fn func(key, value []byte) bool) error {
+	return t.check(t.store.Scan(from, to, reverse, fn))
+}
+
+func (t *encodedTable) Put(key, value []byte, timestamp int64) error {
+	t.c.changed = true
+	return t.check(t.store.Put(key, value, timestamp))
+}
+
+func (t *encodedTable) Delete(key []byte, timestamp int64) error { return t.Put(key, nil, timestamp) }
+
+func (t *encodedTable) DeleteBefore(bound []byte) error {
+	t.c.changed = true
+	return t.check(t.store.DeleteBefore(bound))
+}

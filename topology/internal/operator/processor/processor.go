@@ -1,0 +1,304 @@
+package processor
+
+import (
+	"fmt"
+	"math"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/timers"
+)
+
+// Context is what a processor knows about its task. It is part of topology.ProcessorContext.
+type Context struct {
+	i        *run.Instance
+	operator string
+	stores   []Store
+	tables   []any            // of the stores
+	timers   []run.TimerQueue // of the stores that are timers of event time
+	outputs  []any
+	outlets  []any // of the outputs
+	// now and headers are those of forwarded records.
+	now     time.Time
+	headers []plan.Header
+	// key points to the key of the record or timer that the processor is handling, and is nil in a punctuation.
+	key       any
+	keepsKeys bool
+	// changed is set if a store changed or a record was forwarded.
+	changed bool
+	// failed is an error that stops the task even if the processor ignores it, such as a failed store.
+	failed error
+}
+
+// Task returns the id of the task.
+func (c *Context) Task() plan.TaskID { return c.i.Ctx.Task() }
+
+// App returns the id of the app.
+func (c *Context) App() string { return c.i.Ctx.App() }
+
+// Tasks returns the number of tasks of the sub-topology.
+func (c *Context) Tasks() int32 { return c.i.Ctx.Tasks() }
+
+// Drop counts the current record as dropped because of an error.
+func (c *Context) Drop(err error) { c.i.Drop(c.operator, plan.DropError, err) }
+
+// Fail makes an error stop the task, whatever the policy is. It returns nil for nil.
+func (c *Context) Fail(err error) error { return c.failIf(run.Broken(c.i, c.operator, err)) }
+
+// StreamTime returns the event time of the task, or the zero time before the first record.
+func (c *Context) StreamTime() time.Time {
+	if ms := c.i.Time.StreamTime(); ms >= 0 {
+		return time.UnixMilli(ms).UTC()
+	}
+	return time.Time{}
+}
+
+// WallTime returns the current time.
+func (c *Context) WallTime() time.Time { return time.UnixMilli(c.i.Ctx.WallTime()).UTC() }
+
+// fail returns an error of a store or an operator to the processor. It stops the task unless the error is a
+// [run.RecordError].
+func (c *Context) fail(err error) error {
+	if e, ok := err.(run.RecordError); ok {
+		return e.Err
+	}
+	if c.failed == nil {
+		c.failed = err
+	}
+	return err
+}
+
+// undeclared returns the error for a store or output that the processor does not declare.
+func (c *Context) undeclared(what, name string) error {
+	return c.fail(run.Broken(c.i, c.operator, fmt.Errorf("it uses the %s %q without declaring it: add it to the %[1]ss of the processor", what, name)))
+}
+
+// Processor describes a processor. C is topology.ProcessorContext.
+type Processor[C, K, V any] struct {
+	run.Input[K, V]
+	F func(*C, *run.Record[K, V]) error
+	Parts[C]
+}
+
+// Parts are the parts of a [Processor] that do not depend on the types of its records.
+type Parts[C any] struct {
+	// NewContext returns a context and the part of it that this package uses.
+	NewContext func() (*C, *Context)
+	Stores     []Store
+	StoreNodes []int
+	Outputs    []any
+	// OutputNodes has the nodes of the outputs when the topology is complete.
+	OutputNodes *[]int
+	// KeepsKeys is set if an output takes only the current key.
+	KeepsKeys    bool
+	Punctuations []Punctuation[C]
+}
+
+// Punctuation is a function that a processor runs regularly.
+type Punctuation[C any] struct {
+	// Wall is set if the interval is measured by the clock, and not by event time.
+	Wall     bool
+	Interval time.Duration
+	F        func(*C, time.Time) error
+}
+
+// processing runs a processor in a task.
+type processing[C, K, V any] struct {
+	Processor[C, K, V]
+	node    *graph.Node
+	in      *run.Inlet[K, V]
+	context *C
+	c       *Context
+	// due is when each timer runs next, in milliseconds. nextStream is the first one by event time.
+	due        []int64
+	nextStream int64
+}
+
+// Compile creates the operator.
+func (spec *Processor[C, K, V]) Compile(i *run.Instance, n *graph.Node) any {
+	p := spec.start(i, n)
+	return processorSink(p, p.in, spec.F)
+}
+
+// WithSecondInput creates a processor with a second input, whose records go to f.
+func WithSecondInput[C, K, A, B any](spec Processor[C, K, A], second run.Input[K, B], f func(*C, *run.Record[K, B]) error) run.Compile {
+	return func(i *run.Instance, n *graph.Node) any {
+		p := spec.start(i, n)
+		return run.Ports{processorSink(p, p.in, spec.F), processorSink(p, run.NewInlet(i, n, second), f)}
+	}
+}
+
+func (spec *Processor[C, K, V]) start(i *run.Instance, n *graph.Node) *processing[C, K, V] {
+	p := &processing[C, K, V]{Processor: *spec, node: n, in: run.NewInlet(i, n, spec.Input), due: make([]int64, len(spec.Punctuations))}
+	p.context, p.c = spec.NewContext()
+	*p.c = Context{i: i, operator: n.Name, stores: spec.Stores, outputs: spec.Outputs, keepsKeys: spec.KeepsKeys}
+	for j, t := range spec.Punctuations {
+		switch now := i.Ctx.StreamTime(); {
+		case t.Wall:
+			p.due[j] = i.Ctx.WallTime() + t.Interval.Milliseconds()
+		case now >= 0:
+			p.due[j] = t.after(now)
+		}
+	}
+	p.schedule()
+	i.Register(p)
+	for j, store := range spec.Stores {
+		table := store.open(i, i.Graph.Nodes[spec.StoreNodes[j]])
+		if t, ok := table.(*timerTable); ok {
+			t.attach(p.context, p.c, n, spec.Policy)
+			if !t.Wall {
+				p.c.timers = slices.Insert(p.c.timers, 0, run.TimerQueue(t.Schedule)) // as in TimerService.Add
+			}
+		}
+		p.c.tables = append(p.c.tables, table)
+	}
+	for _, t := range p.c.timers {
+		t.(*timers.Schedule).Group = p.c.timers
+	}
+	for _, node := range *spec.OutputNodes {
+		p.c.outlets = append(p.c.outlets, i.OutletOf(node))
+	}
+	return p
+}
+
+// processorSink returns the sink for one input of a processor.
+func processorSink[C, K, V, X any](p *processing[C, K, V], in *run.Inlet[K, X], f func(*C, *run.Record[K, X]) error) run.Sink[K, X] {
+	key := new(K) // a copy, because f could change that of the record
+	sink := func(r *run.Record[K, X]) error {
+		for more := len(p.c.timers) > 0; more; { // the source has not fired them for a record that an operator has held back
+			var err error
+			if more, err = in.I.Timers.FireFirst(p.c.timers, in.I.Stamp.Time); err != nil {
+				return err
+			}
+		}
+		*key = r.Key
+		p.c.key, p.c.now, p.c.headers = key, r.Time, r.Headers
+		err := f(p.context, r)
+		p.c.headers = nil
+		switch {
+		case p.c.failed != nil:
+			return p.c.failed
+		case err != nil:
+			if err := in.Handle(err, r); err != nil {
+				return err
+			}
+		}
+		if p.in.I.Ctx.StreamTime() < p.nextStream {
+			return nil
+		}
+		return p.runPunctuations(false)
+	}
+	if len(p.Stores) == 0 {
+		return sink
+	}
+	return run.InSequence(in.I, p.node, sink)
+}
+
+// after returns the next multiple of the interval after now.
+func (t Punctuation[C]) after(now int64) int64 {
+	return (now/t.Interval.Milliseconds() + 1) * t.Interval.Milliseconds()
+}
+
+// schedule sets nextStream.
+func (p *processing[C, K, V]) schedule() {
+	p.nextStream = math.MaxInt64
+	for j, t := range p.Punctuations {
+		if !t.Wall {
+			p.nextStream = min(p.nextStream, p.due[j])
+		}
+	}
+}
+
+// runPunctuations runs the timers that are due. Those by the clock are due only if wall is set.
+func (p *processing[C, K, V]) runPunctuations(wall bool) error {
+	for j, t := range p.Punctuations {
+		now := p.in.I.Ctx.StreamTime()
+		if t.Wall {
+			if !wall {
+				continue
+			}
+			now = p.in.I.Ctx.WallTime()
+		}
+		if now < p.due[j] {
+			continue
+		}
+		p.due[j] = t.after(now)
+		if t.Wall {
+			p.due[j] = now + t.Interval.Milliseconds()
+		}
+		if wall { // Punctuate calls, and not a record
+			p.in.I.Time.KeepOrder()
+		}
+		p.c.key, p.c.now, p.c.headers, p.c.changed = nil, run.At(now), nil, false
+		err := t.F(p.context, p.c.now)
+		switch {
+		case p.c.failed != nil:
+			return p.c.failed
+		case err != nil:
+			return run.Broken(p.in.I, p.in.Operator, err)
+		case p.c.changed:
+			p.in.I.Ctx.Changed()
+		}
+	}
+	p.schedule()
+	return nil
+}
+
+func (p *processing[C, K, V]) Open() error      { return nil }
+func (p *processing[C, K, V]) Punctuate() error { return p.runPunctuations(true) }
+func (p *processing[C, K, V]) Flush() error     { return nil }
+
+// IsCurrentKey reports whether key is that of the record or timer that a processor is handling.
+func IsCurrentKey[K any](c *Context, key K) bool {
+	current, ok := c.key.(*K)
+	if !ok {
+		return false
+	}
+	switch reflect.TypeFor[K]().Kind() {
+	case reflect.String, reflect.Int, reflect.Int32, reflect.Int64, reflect.Uint64: // the usual keys need no allocation
+		return any(key) == any(*current)
+	}
+	copied := key
+	return reflect.DeepEqual(&copied, current)
+}
+
+// Send forwards a record to an output of a processor. It takes the current time and headers if the record has
+// none of its own.
+func Send[K, V any](c *Context, output any, name string, r *run.Record[K, V]) error {
+	j := slices.Index(c.outputs, output)
+	if j < 0 {
+		return c.undeclared("output", name)
+	}
+	c.changed = true
+	if err := c.outlets[j].(*run.Outlet[K, V]).Send(r); err != nil {
+		return c.fail(err)
+	}
+	return nil
+}
+
+// SendNow is [Send] with the time and headers of the current record.
+func SendNow[K, V any](c *Context, output any, name string, key K, value V) error {
+	return Send(c, output, name, &run.Record[K, V]{Key: key, Value: value, Time: c.now, Headers: c.headers})
+}
+
+// SendNull is [SendNow] with a null value.
+func SendNull[K, V any](c *Context, output any, name string, key K) error {
+	r := run.NullRecord[K, V]()
+	r.Key, r.Time, r.Headers = key, c.now, c.headers
+	return Send(c, output, name, &r)
+}
+
+// SendRecord is [Send] for a record of the user.
+func SendRecord[K, V any](c *Context, output any, name string, r *run.Record[K, V]) error {
+	timestamp, err := run.TimestampOf(r.Time)
+	if err != nil {
+		return fmt.Errorf("a record is forwarded to output %q: %w", name, err)
+	}
+	rounded := *r
+	rounded.Time = run.At(timestamp)
+	return Send(c, output, name, &rounded)
+}

@@ -1,0 +1,168 @@
+package processor
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
+)
+
+// Store is a store of processors.
+type Store interface {
+	// open returns the table of the store in a task. The processor that is compiled first creates it. That is
+	// the last one in the order of records, so the store is flushed after all operators that write to it.
+	open(*run.Instance, *graph.Node) any
+}
+
+// tableOf returns the table of a store that a processor declares.
+func tableOf[T any](c *Context, s Store, name string) (table T, err error) {
+	j := slices.Index(c.stores, s)
+	if j < 0 {
+		return table, c.undeclared("store", name)
+	}
+	return c.tables[j].(T), nil
+}
+
+// KeyValueStore implements topology.KeyValueStore.
+type KeyValueStore[K, V any] struct {
+	Name  string
+	Key   run.Serde[K]
+	Value run.Serde[V]
+}
+
+func (s *KeyValueStore[K, V]) open(i *run.Instance, n *graph.Node) any {
+	if _, opened := i.Tables[n.ID]; !opened {
+		stores.NewKeyedTable(i, n, s.Key, s.Value, stores.Discard)
+	}
+	return i.Tables[n.ID]
+}
+
+// Get returns the value of a key.
+func (s *KeyValueStore[K, V]) Get(c *Context, key K) (value V, found bool, err error) {
+	t, err := tableOf[*stores.KeyedTable[K, V]](c, s, s.Name)
+	if err != nil {
+		return value, false, err
+	}
+	if value, found, err = t.Lookup(key, stores.Latest); err != nil {
+		return value, false, c.fail(err)
+	}
+	return value, found, nil
+}
+
+// Put sets a key. remove removes it.
+func (s *KeyValueStore[K, V]) Put(c *Context, key K, value V, remove bool) error {
+	t, err := tableOf[*stores.KeyedTable[K, V]](c, s, s.Name)
+	if err != nil {
+		return err
+	}
+	e, err := t.Entry(key)
+	if err != nil {
+		return c.fail(err)
+	}
+	if remove {
+		t.Cache.Remove(e, c.now.UnixMilli())
+	} else if err := t.Check(value); err != nil {
+		return fmt.Errorf("store %q, key %s: %w", s.Name, run.KeyText(key), err)
+	} else {
+		t.Cache.Renew(e, c.now.UnixMilli())
+		t.Set(e, value, c.now.UnixMilli())
+	}
+	c.changed = true
+	if err := t.Cache.Relieve(); err != nil {
+		return c.fail(err)
+	}
+	return nil
+}
+
+// Scan calls f for all keys in the order of their bytes, until it returns false.
+func (s *KeyValueStore[K, V]) Scan(c *Context, f func(K, V) bool) error {
+	return s.scan(c, nil, nil, f)
+}
+
+// Range is Scan for the keys from from to to, both included.
+func (s *KeyValueStore[K, V]) Range(c *Context, from, to K, f func(K, V) bool) error {
+	first, err := s.Key.Append(nil, from)
+	if err != nil {
+		return run.Wrap("key", err)
+	}
+	last, err := s.Key.Append(nil, to)
+	if err != nil {
+		return run.Wrap("key", err)
+	}
+	return s.scan(c, run.NotNil(first), append(last, 0), f)
+}
+
+func (s *KeyValueStore[K, V]) scan(c *Context, from, to []byte, f func(K, V) bool) error {
+	t, err := tableOf[*stores.KeyedTable[K, V]](c, s, s.Name)
+	if err != nil {
+		return err
+	}
+	return c.failIf(stores.ScanTable(t, from, to, f))
+}
+
+// VersionedStore implements topology.VersionedStore.
+type VersionedStore[K, V any] struct {
+	Name  string
+	Key   run.Serde[K]
+	Value run.Serde[V]
+}
+
+func (s *VersionedStore[K, V]) open(i *run.Instance, n *graph.Node) any {
+	if _, opened := i.Tables[n.ID]; !opened {
+		stores.NewVersionedTable(i, n, s.Key, s.Value, stores.Discard)
+	}
+	return i.Tables[n.ID]
+}
+
+// Put adds a version. A null value, or remove, adds a removal.
+func (s *VersionedStore[K, V]) Put(c *Context, key K, value V, remove bool, at time.Time) (stored bool, err error) {
+	v, err := tableOf[*stores.VersionedTable[K, V]](c, s, s.Name)
+	if err != nil {
+		return false, err
+	}
+	timestamp, err := run.TimestampOf(at)
+	if err != nil {
+		return false, fmt.Errorf("a version for store %q: %w", s.Name, err)
+	}
+	if stored, err = v.Put(key, value, remove, timestamp); err == nil {
+		c.changed = c.changed || stored
+		err = v.Relieve()
+	}
+	if err != nil {
+		return false, c.fail(err)
+	}
+	return stored, nil
+}
+
+// Get returns the value of a key at a time, and the times from and to which it is valid.
+func (s *VersionedStore[K, V]) Get(c *Context, key K, at int64) (value V, from, to time.Time, found bool, err error) {
+	v, err := tableOf[*stores.VersionedTable[K, V]](c, s, s.Name)
+	if err != nil {
+		return value, from, to, false, err
+	}
+	value, from, to, found, err = v.Version(key, at)
+	return value, from, to, found, c.failIf(err)
+}
+
+// Versions calls f for the versions of a key that are valid between from and to, the newest first, until it
+// returns false.
+func (s *VersionedStore[K, V]) Versions(c *Context, key K, from, to time.Time, f func(value V, from, to time.Time) bool) error {
+	v, err := tableOf[*stores.VersionedTable[K, V]](c, s, s.Name)
+	if err != nil {
+		return err
+	}
+	return c.failIf(v.Versions(key, from.UnixMilli(), to.UnixMilli(), f))
+}
+
+// CheckSameKey returns an error if a processor writes another key to a store than that of the record or timer that it handles. A
+// punctuation has no key, and may write all keys that the store has.
+func CheckSameKey[K any](c *Context, store string, key K) error {
+	if c.key == nil || IsCurrentKey(c, key) {
+		return nil
+	}
+	return fmt.Errorf("store %q has SameKeys, but gets the key %s, which is not that of the current record or timer: "+
+		"use that key, or remove SameKeys", store, run.KeyText(key))
+}

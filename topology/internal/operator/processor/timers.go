@@ -1,0 +1,141 @@
+package processor
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/backlog"
+	"github.com/leatlog/leat/topology/internal/run/stores"
+	"github.com/leatlog/leat/topology/internal/run/timers"
+)
+
+// Timers implements topology.Timers. C is topology.ProcessorContext.
+//
+// The id of an entry in its [timers.KeyedIndex] is the key, and the row is the value as a field, see rowHeader.
+type Timers[C, K, V any] struct {
+	Name  string
+	Key   run.Serde[K]
+	Value run.Serde[V]
+	Wall  bool
+	Fire  func(*C, *run.Record[K, V]) error
+}
+
+// timerTable is a [Timers] in a task. attach connects it with its processor.
+type timerTable struct {
+	*timers.Schedule
+	storeName string
+	byKey     timers.KeyedIndex
+	attach    func(context any, c *Context, n *graph.Node, policy run.Policy)
+}
+
+func (t *Timers[C, K, V]) open(i *run.Instance, n *graph.Node) any {
+	s := timers.NewSchedule(i, n, t.Wall)
+	byKey := timers.KeyedIndex{Index: s.Index}
+	return &timerTable{s, n.Store.Name, byKey, func(context any, c *Context, processor *graph.Node, policy run.Policy) {
+		var in *run.Inlet[K, V]
+		decode := run.NewDecoder(t.Key, t.Value)
+		call := func(r *run.Record[K, V]) (err error) {
+			if i.Ctx.Careful() { // otherwise the panic may be one of an operator behind this one
+				defer run.RecoverTo(&err)
+			}
+			return t.Fire(context.(*C), r)
+		}
+		fire := run.Sink[K, V](func(r *run.Record[K, V]) error {
+			c.key, c.now, c.headers = new(r.Key), r.Time, nil
+			if err := call(r); c.failed == nil && err != nil {
+				return in.Handle(err, r)
+			}
+			return c.failed
+		})
+		in = run.NewOwnInlet(i, processor, t.Name, run.Input[K, V]{Policy: policy, Key: t.Key, Value: t.Value}, fire)
+		s.OnFire = func(due int64, id, row []byte) error {
+			if err := byKey.Forget(id); err != nil {
+				return err
+			}
+			var r run.Record[K, V]
+			if err := decode(&plan.Record{Timestamp: due, Key: id, Value: fieldOf(row)}, &r); err != nil {
+				return s.Broken(err)
+			}
+			return fire(&r)
+		}
+	}}
+}
+
+// fieldOf returns the bytes of a row that is one field, or nil for null.
+func fieldOf(row []byte) []byte {
+	if len(row) <= 1 {
+		return nil
+	}
+	field, _, _ := stores.CutSized(row[1:])
+	return run.NotNil(field)
+}
+
+// table returns the table of the timers, and the id of a key.
+func (t *Timers[C, K, V]) table(c *Context, key K) (*timerTable, []byte, error) {
+	table, err := tableOf[*timerTable](c, t, t.Name)
+	if err != nil {
+		return nil, nil, err
+	}
+	id, err := t.Key.Append([]byte{}, key)
+	if err != nil {
+		return nil, nil, run.Wrap("key of a timer", err)
+	}
+	return table, id, nil
+}
+
+// Set sets or replaces the timer of a key.
+func (t *Timers[C, K, V]) Set(c *Context, key K, at time.Time, value V) error {
+	table, id, err := t.table(c, key)
+	if err != nil {
+		return err
+	}
+	if c.keepsKeys && !IsCurrentKey(c, key) {
+		return fmt.Errorf("timer %q is set for the key %s, but an output of the processor has SameKeys, so a timer must have the key "+
+			"of the current record or timer: use that key, or remove SameKeys and repartition the output", t.Name, run.KeyText(key))
+	}
+	due, err := run.TimestampOf(at)
+	if err != nil {
+		return fmt.Errorf("timer %q: %w", t.Name, err)
+	}
+	row, err := backlog.AppendField(nil, t.Value, value, run.NullCheck[V]().IsNull(value))
+	if err == nil {
+		err = c.i.CheckRowSize(table.storeName, row)
+	}
+	if err != nil {
+		return fmt.Errorf("timer %q, key %s: %w", t.Name, run.KeyText(key), err)
+	}
+	return c.failIf(table.byKey.Set(table.Arm(due), id, row))
+}
+
+// Cancel removes the timer of a key.
+func (t *Timers[C, K, V]) Cancel(c *Context, key K) error {
+	table, id, err := t.table(c, key)
+	if err != nil {
+		return err
+	}
+	return c.failIf(table.byKey.Set(0, id, nil))
+}
+
+// When returns the time of the timer of a key.
+func (t *Timers[C, K, V]) When(c *Context, key K) (at time.Time, set bool, err error) {
+	table, id, err := t.table(c, key)
+	if err != nil {
+		return at, false, err
+	}
+	due, set, err := table.byKey.Find(id)
+	if !set {
+		return at, false, c.failIf(err)
+	}
+	return time.UnixMilli(due).UTC(), true, nil
+}
+
+// failIf is fail for an error that can be nil.
+func (c *Context) failIf(err error) error {
+	if err == nil {
+		return nil
+	}
+	return c.fail(err)
+}

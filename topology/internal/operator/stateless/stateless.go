@@ -1,0 +1,246 @@
+package stateless
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// Filter passes on the records that f accepts.
+//
+//go:noinline
+func Filter[K, V any](spec run.Input[K, V], f func(*run.Record[K, V]) (bool, error)) run.Compile {
+	return func(i *run.Instance, n *graph.Node) any {
+		next, in, peeks := run.Next[K, V](i, n), run.NewInlet(i, n, spec), n.Calls == prop.ForEffects
+		return run.Sink[K, V](func(r *run.Record[K, V]) error {
+			if r.NullValue || peeks && i.Redrive.HasPassed(n.ID) { // a redrive must not repeat its effect
+				return next.Send(r)
+			}
+			keep, err := f(r)
+			if err != nil {
+				return in.Handle(err, r)
+			}
+			if !keep {
+				return nil
+			}
+			return next.Send(r)
+		})
+	}
+}
+
+// Map replaces keys and values.
+//
+//go:noinline
+func Map[K, V, K2, V2 any](spec run.Input[K, V], f func(*run.Record[K, V]) (K2, V2, error)) run.Compile {
+	return func(i *run.Instance, n *graph.Node) any {
+		next, in, out := run.Next[K2, V2](i, n), run.NewInlet(i, n, spec), new(run.Record[K2, V2])
+		return run.Sink[K, V](func(r *run.Record[K, V]) error {
+			if r.NullValue {
+				return in.Drop(plan.DropNullValue)
+			}
+			var err error
+			if out.Key, out.Value, err = f(r); err != nil {
+				return in.Handle(err, r)
+			}
+			out.Time, out.Headers = r.Time, r.Headers
+			return next.Send(out)
+		})
+	}
+}
+
+// MapValues replaces values.
+//
+//go:noinline
+func MapValues[K, V, V2 any](spec run.Input[K, V], f func(*run.Record[K, V]) (V2, error)) run.Compile {
+	return func(i *run.Instance, n *graph.Node) any {
+		next, in, out := run.Next[K, V2](i, n), run.NewInlet(i, n, spec), new(run.Record[K, V2])
+		null := run.NullRecord[K, V2]()
+		return run.Sink[K, V](func(r *run.Record[K, V]) error {
+			if r.NullValue {
+				*out = null
+			} else {
+				value, err := f(r)
+				if err != nil {
+					return in.Handle(err, r)
+				}
+				out.Value, out.NullValue = value, false
+			}
+			out.Key, out.NullKey, out.Time, out.Headers = r.Key, r.NullKey, r.Time, r.Headers
+			return next.Send(out)
+		})
+	}
+}
+
+// FlatMap replaces each record by any number of records.
+//
+//go:noinline
+func FlatMap[K, V, K2, V2 any, P ~struct {
+	Key   K2
+	Value V2
+}](spec run.Input[K, V], f func(K, V) []P) run.Compile {
+	return func(i *run.Instance, n *graph.Node) any {
+		next, in, out, at := run.Next[K2, V2](i, n), run.NewInlet(i, n, spec), new(run.Record[K2, V2]), i.Element(n)
+		return run.Sink[K, V](func(r *run.Record[K, V]) error {
+			if r.NullValue {
+				return in.Drop(plan.DropNullValue)
+			}
+			pairs := f(r.Key, r.Value)
+			out.Time, out.Headers = r.Time, r.Headers
+			for j := range pairs {
+				if *at = j; i.Redrive.Skips(n.ID, j) {
+					continue
+				}
+				p := run.Pair[K2, V2](pairs[j])
+				out.Key, out.Value = p.Key, p.Value
+				if err := next.Send(out); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+}
+
+// FlatMapValues replaces each value by any number of values.
+//
+//go:noinline
+func FlatMapValues[K, V, V2 any](spec run.Input[K, V], f func(V) []V2) run.Compile {
+	return func(i *run.Instance, n *graph.Node) any {
+		next, in, out, at := run.Next[K, V2](i, n), run.NewInlet(i, n, spec), new(run.Record[K, V2]), i.Element(n)
+		return run.Sink[K, V](func(r *run.Record[K, V]) error {
+			if r.NullValue {
+				return in.Drop(plan.DropNullValue)
+			}
+			values := f(r.Value)
+			out.Key, out.NullKey, out.Time, out.Headers = r.Key, r.NullKey, r.Time, r.Headers
+			for j := range values {
+				if *at = j; i.Redrive.Skips(n.ID, j) {
+					continue
+				}
+				out.Value = values[j]
+				if err := next.Send(out); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+}
+
+// Split passes each record to the reader of the first predicate that is true, or to the last reader.
+// The readers of its node must be the branches, in order.
+//
+//go:noinline
+func Split[K, V any](spec run.Input[K, V], predicates []func(V) bool) run.Compile {
+	return func(i *run.Instance, n *graph.Node) any {
+		in := run.NewInlet(i, n, spec)
+		var branches []*run.Outlet[K, V]
+		for _, reader := range i.Graph.Readers(n.ID) {
+			branches = append(branches, run.Side[K, V](i, reader))
+		}
+		return run.Sink[K, V](func(r *run.Record[K, V]) error {
+			if r.NullValue {
+				return in.Drop(plan.DropNullValue)
+			}
+			chosen := slices.IndexFunc(predicates, func(p func(V) bool) bool { return p(r.Value) })
+			if chosen < 0 {
+				chosen = len(predicates)
+			}
+			return branches[chosen].Send(r)
+		})
+	}
+}
+
+// GroupByKey drops records without a key or value.
+//
+//go:noinline
+func GroupByKey[K, V any](spec run.Input[K, V]) run.Compile {
+	return func(i *run.Instance, n *graph.Node) any {
+		next, in := run.Next[K, V](i, n), run.NewUnguardedInlet(i, n, spec)
+		return run.Sink[K, V](func(r *run.Record[K, V]) error {
+			switch {
+			case in.NoKey(r):
+				return in.Drop(plan.DropNullKey)
+			case in.NoValue(r):
+				return in.Drop(plan.DropNullValue)
+			}
+			return next.Send(r)
+		})
+	}
+}
+
+// GroupBy replaces keys. It drops records without a value or a new key.
+//
+//go:noinline
+func GroupBy[K, V, K2 any](spec run.Input[K, V], f func(V) K2) run.Compile {
+	return func(i *run.Instance, n *graph.Node) any {
+		next, in, out, nullKey := run.Next[K2, V](i, n), run.NewInlet(i, n, spec), new(run.Record[K2, V]), run.NullCheck[K2]()
+		return run.Sink[K, V](func(r *run.Record[K, V]) error {
+			if in.NoValue(r) {
+				return in.Drop(plan.DropNullValue)
+			}
+			key := f(r.Value)
+			if nullKey.IsNull(key) {
+				return in.Drop(plan.DropNullKey)
+			}
+			*out = run.Record[K2, V]{Key: key, Value: r.Value, Time: r.Time, Headers: r.Headers}
+			return next.Send(out)
+		})
+	}
+}
+
+// DropWindow removes the windows from the keys. Results without a value are left out, because they do not remove the whole key.
+//
+//go:noinline
+func DropWindow[K, V any](spec run.Input[serde.WindowedKey[K], V]) run.Compile {
+	return func(i *run.Instance, n *graph.Node) any {
+		next, in, out := run.Next[K, V](i, n), run.NewUnguardedInlet(i, n, spec), new(run.Record[K, V])
+		return run.Sink[serde.WindowedKey[K], V](func(r *run.Record[serde.WindowedKey[K], V]) error {
+			if in.NoValue(r) {
+				return nil
+			}
+			*out = run.Record[K, V]{Key: r.Key.Key, Value: r.Value, Time: r.Time}
+			return next.Send(out)
+		})
+	}
+}
+
+// ByWindow gives each final result of a window the key and value that f returns, and the start of its window as its time. So an
+// aggregation behind it can collect the results of each window, also if windows overlap. Results without a value are left out.
+//
+//go:noinline
+func ByWindow[K, V, G, E any](spec run.Input[serde.WindowedKey[K], V], f func(K, V) (G, E)) run.Compile {
+	return func(i *run.Instance, n *graph.Node) any {
+		next, in, out := run.Next[G, E](i, n), run.NewInlet(i, n, spec), new(run.Record[G, E])
+		return run.Sink[serde.WindowedKey[K], V](func(r *run.Record[serde.WindowedKey[K], V]) error {
+			if in.NoValue(r) {
+				return nil
+			}
+			out.Key, out.Value = f(r.Key.Key, r.Value)
+			out.Time = run.At(r.Key.Start)
+			return next.Send(out)
+		})
+	}
+}
+
+// Into replaces values by updates of an aggregate. newUpdate is called once. It gets the place where
+// the current record will be. An update is a function, so its dead letter has the record from which it was made.
+//
+//go:noinline
+func Into[K, V, U any](spec run.Input[K, V], newUpdate func(current **run.Record[K, V]) U) run.Compile {
+	return func(i *run.Instance, n *graph.Node) any {
+		next, in, out := run.Next[K, U](i, n), run.NewInlet(i, n, spec), new(run.Record[K, U])
+		current := new(*run.Record[K, V])
+		run.StandIn(in, out, current)
+		update := newUpdate(current)
+		return run.Sink[K, V](func(r *run.Record[K, V]) error {
+			*current = r
+			*out = run.Record[K, U]{Key: r.Key, Value: update, Time: r.Time, Headers: r.Headers}
+			return next.Send(out)
+		})
+	}
+}

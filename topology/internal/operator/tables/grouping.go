@@ -1,0 +1,180 @@
+package tables
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
+)
+
+// Change is a change of a row of a grouped table: the value that the row had in a group, and the one that it
+// has now. At least one of them exists.
+type Change[V any] struct {
+	Old, New       V
+	HasOld, HasNew bool
+}
+
+// ChangeSerde writes changes to a repartition topic:
+//
+//	| 1: has an old value, 2: has a new one, 3: both (1) | length of the old (4) | old (n) | new (n) |
+//
+// The length is big-endian, and 0 without an old value.
+type ChangeSerde[V any] struct{ Value run.Serde[V] }
+
+var errChange = errors.New("a change of a grouped table is damaged")
+
+// Name implements Serde.
+func (s ChangeSerde[V]) Name() string { return "change(" + s.Value.Name() + ")" }
+
+// Append implements Serde.
+func (s ChangeSerde[V]) Append(dst []byte, c Change[V]) (_ []byte, err error) {
+	switch {
+	case !c.HasOld:
+		dst = append(dst, 2, 0, 0, 0, 0)
+	case c.HasNew:
+		dst, err = stores.AppendSized(append(dst, 3), s.Value, c.Old)
+	default:
+		dst, err = stores.AppendSized(append(dst, 1), s.Value, c.Old)
+	}
+	if err != nil || !c.HasNew {
+		return dst, err
+	}
+	return s.Value.Append(dst, c.New)
+}
+
+// Decode implements Serde.
+func (s ChangeSerde[V]) Decode(src []byte) (c Change[V], err error) {
+	if len(src) == 0 || src[0] < 1 || src[0] > 3 {
+		return c, fmt.Errorf("%w: invalid flags", errChange)
+	}
+	c.HasOld, c.HasNew = src[0]&1 != 0, src[0]&2 != 0
+	old, rest, ok := stores.CutSized(src[1:])
+	if !ok || !c.HasOld && len(old) > 0 {
+		return c, fmt.Errorf("%w: invalid length of the old value", errChange)
+	}
+	if c.HasOld {
+		c.Old, err = s.Value.Decode(old)
+	}
+	if c.HasNew && err == nil {
+		c.New, err = s.Value.Decode(rest)
+	}
+	return c, err
+}
+
+// contribution is what a row of a table contributes to a group.
+type contribution[K, V any] struct {
+	key   K
+	value V
+	// encoded is
+	//
+	//	| length of the key (4) | key (n) | value (n) |
+	encoded []byte
+}
+
+func (c *contribution[K, V]) rawKey() []byte {
+	key, _, _ := stores.CutSized(c.encoded)
+	return key
+}
+
+type contributionSerde[K, V any] struct {
+	key   run.Serde[K]
+	value run.Serde[V]
+}
+
+// encode sets encoded.
+func (s contributionSerde[K, V]) encode(c *contribution[K, V]) error {
+	encoded, err := stores.AppendSized(make([]byte, 0, 64), s.key, c.key)
+	if err != nil {
+		return fmt.Errorf("new key: %w", err)
+	}
+	if c.encoded, err = s.value.Append(encoded, c.value); err != nil {
+		return fmt.Errorf("new value: %w", err)
+	}
+	return nil
+}
+
+// Name implements Serde.
+func (s contributionSerde[K, V]) Name() string {
+	return "contribution(" + s.key.Name() + "," + s.value.Name() + ")"
+}
+
+// Append implements Serde.
+func (s contributionSerde[K, V]) Append(dst []byte, c *contribution[K, V]) ([]byte, error) {
+	return append(dst, c.encoded...), nil
+}
+
+// Decode implements Serde.
+func (s contributionSerde[K, V]) Decode(src []byte) (*contribution[K, V], error) {
+	c := &contribution[K, V]{encoded: bytes.Clone(src)}
+	key, value, ok := stores.CutSized(c.encoded)
+	if !ok {
+		return nil, fmt.Errorf("%w: the key of the group is truncated", errChange)
+	}
+	var err error
+	if c.key, err = s.key.Decode(key); err == nil {
+		c.value, err = s.value.Decode(value)
+	}
+	return c, err
+}
+
+// Grouping describes a table whose rows are grouped by a new key.
+type Grouping[K, V, K2, V2 any] struct {
+	run.Input[K, V]
+	F        func(K, V) (K2, V2)
+	NewKey   run.Serde[K2]
+	NewValue run.Serde[V2]
+}
+
+// Format returns the name of the serde for the rows of the store.
+func (spec *Grouping[K, V, K2, V2]) Format() string {
+	return contributionSerde[K2, V2]{spec.NewKey, spec.NewValue}.Name()
+}
+
+// Compile creates the operator, which turns changes of rows into changes of groups. It emits them at once,
+// because the table before it has already combined the changes of a commit.
+func (spec *Grouping[K, V, K2, V2]) Compile(i *run.Instance, n *graph.Node) any {
+	next, in, out := run.Next[K2, Change[V2]](i, n), run.NewInlet(i, n, spec.Input), new(run.Record[K2, Change[V2]])
+	serde := contributionSerde[K2, V2]{spec.NewKey, spec.NewValue}
+	rows := stores.NewKeyedTable[K, *contribution[K2, V2]](i, n, spec.Key, serde, stores.Discard)
+	nullKey, nullValue := run.NullCheck[K2](), run.NullCheck[V2]()
+	emit := func(key K2, c Change[V2], r *run.Record[K, V]) error {
+		*out = run.Record[K2, Change[V2]]{Key: key, Value: c, Time: r.Time}
+		return next.Send(out)
+	}
+	return run.Sink[K, V](func(r *run.Record[K, V]) error {
+		e, err := rows.Entry(r.Key)
+		if err != nil {
+			return in.Settle(err, r)
+		}
+		var now *contribution[K2, V2]
+		if !in.NoValue(r) {
+			key, value := spec.F(r.Key, r.Value)
+			if !nullKey.IsNull(key) && !nullValue.IsNull(value) {
+				now = &contribution[K2, V2]{key: key, value: value}
+				if err := serde.encode(now); err != nil {
+					return in.Handle(err, r)
+				}
+			}
+		}
+		before := rows.Cell(e).Value
+		rows.Set(e, now, r.Time.UnixMilli())
+		if before != nil && now != nil && bytes.Equal(before.rawKey(), now.rawKey()) {
+			// One record, so that no commit can separate the removal from the addition (KIP-904).
+			err = emit(now.key, Change[V2]{before.value, now.value, true, true}, r)
+		} else {
+			if before != nil {
+				err = emit(before.key, Change[V2]{Old: before.value, HasOld: true}, r)
+			}
+			if now != nil && err == nil {
+				err = emit(now.key, Change[V2]{New: now.value, HasNew: true}, r)
+			}
+		}
+		if err != nil {
+			return err
+		}
+		return rows.Cache.Relieve()
+	})
+}

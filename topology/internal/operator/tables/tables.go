@@ -1,0 +1,95 @@
+package tables
+
+import (
+	"fmt"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
+)
+
+// Table keeps the last value of each key.
+func Table[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
+	t, in := stores.NewKeyedTable(i, n, spec.Key, spec.Value, stores.NewEmitter(run.Next[K, V](i, n), stores.SameKey[K])), run.NewInlet(i, n, spec)
+	return run.Sink[K, V](func(r *run.Record[K, V]) error {
+		if in.NoKey(r) {
+			return in.Drop(plan.DropNullKey)
+		}
+		e, err := t.Entry(r.Key)
+		if err == nil && i.Redrive != nil && e.Timestamp > r.Time.UnixMilli() {
+			warnOfOverwrite(i, n.Name, r.Key, e.Timestamp, r.Time.UnixMilli())
+		}
+		switch {
+		case err != nil:
+			return in.Settle(err, r)
+		case in.NoValue(r):
+			t.Cache.Remove(e, r.Time.UnixMilli())
+		default:
+			if err := t.Check(r.Value); err != nil {
+				return in.Handle(err, r)
+			}
+			t.Set(e, r.Value, r.Time.UnixMilli())
+		}
+		e.Timestamp = r.Time.UnixMilli() // even if it is earlier, because the value is that of this record
+		return t.Cache.Relieve()
+	})
+}
+
+// Versioned keeps the values of each key by event time.
+func Versioned[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
+	v, in := stores.NewVersionedTable(i, n, spec.Key, spec.Value, stores.NewEmitter(run.Next[K, V](i, n), stores.SameKey[K])), run.NewInlet(i, n, spec)
+	return run.Sink[K, V](func(r *run.Record[K, V]) error {
+		if in.NoKey(r) {
+			return in.Drop(plan.DropNullKey)
+		}
+		stored, err := v.Put(r.Key, r.Value, in.NoValue(r), r.Time.UnixMilli())
+		switch {
+		case err != nil:
+			return in.Settle(err, r)
+		case !stored:
+			return in.Drop(plan.DropLate)
+		}
+		return v.Relieve()
+	})
+}
+
+// warnOfOverwrite reports that a redriven record replaces a newer row of a table.
+func warnOfOverwrite(i *run.Instance, table string, key any, row, record int64) {
+	i.Ctx.Warn(table, fmt.Errorf("a redriven dead letter of %s replaces the newer value of key %s, which is of %s: "+
+		"if that is wrong, write the current value to the input again", plan.TimeText(record), run.KeyText(key), plan.TimeText(row)))
+}
+
+// transformedTable looks up a table that is computed from the table of a node.
+type transformedTable[K, V, R any] struct {
+	i    *run.Instance
+	node int
+	f    func(K, V) (R, bool)
+}
+
+func (t transformedTable[K, V, R]) Lookup(key K, at int64) (result R, found bool, err error) {
+	v, found, err := t.i.Tables[t.node].(stores.Lookup[K, V]).Lookup(key, at)
+	if err != nil || !found {
+		return result, false, err
+	}
+	result, found = t.f(key, v)
+	return result, found, nil
+}
+
+// Transform computes a table from the table of a node. f returns false for rows that it leaves out.
+//
+//go:noinline
+func Transform[K, V, R any](spec run.Input[K, V], node int, f func(K, V) (R, bool)) run.Compile {
+	return func(i *run.Instance, n *graph.Node) any {
+		i.Tables[n.ID] = transformedTable[K, V, R]{i, node, f}
+		updates, in := stores.NewUpdates[K, R](i, n), run.NewInlet(i, n, spec)
+		return run.Sink[K, V](func(r *run.Record[K, V]) error {
+			var result R
+			found := !in.NoValue(r)
+			if found {
+				result, found = f(r.Key, r.Value)
+			}
+			return updates.Emit(r.Key, r.Time.UnixMilli(), result, found, true)
+		})
+	}
+}

@@ -1,0 +1,123 @@
+package window
+
+import (
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// distinct drops records whose key has passed recently. Its store has tumbling windows as long as
+// the time range, so a recent key is in one of the last two, and older keys expire without a scan.
+// A row has only a timestamp, which is the partition time at which the key passed.
+type distinct struct {
+	stores.WindowCache
+	// spare passes the key to the cache. It is empty, because the operator needs only the bytes of a key, which its entry has.
+	spare  stores.Cell[struct{}, []byte]
+	within int64
+}
+
+// Distinct passes on a record, and drops others with its key for within milliseconds of event time.
+//
+//go:noinline
+func Distinct[K, V any](spec run.Input[K, V], within int64) run.Compile {
+	return func(i *run.Instance, n *graph.Node) any {
+		next, in := run.Next[K, V](i, n), run.NewInlet(i, n, spec)
+		clock, admit := newDistinct(i, n, within)
+		var raw []byte
+		return run.Sink[K, V](func(r *run.Record[K, V]) (err error) {
+			clock.Observe(max(0, i.Stamp.Time))
+			if in.NoKey(r) || in.NoValue(r) {
+				return next.Send(r)
+			}
+			if raw, err = in.Key.Append(raw[:0], r.Key); err != nil {
+				return in.Handle(run.Wrap("key", err), r)
+			}
+			switch first, err := admit(raw); {
+			case err != nil:
+				return err
+			case !first:
+				return in.Drop(plan.DropDuplicate)
+			}
+			return next.Send(r)
+		})
+	}
+}
+
+// newDistinct returns the clock and [distinct.admit]. If it returned the type, each program would compile its cell.
+func newDistinct(i *run.Instance, n *graph.Node, within int64) (*stores.EventClock, func(raw []byte) (bool, error)) {
+	d := &distinct{WindowCache: stores.NewWindowCache(i, n, stores.NewCellType[struct{}](nil, serde.Bytes), 2*within, within), within: within}
+	i.Register(d)
+	return &d.Clock, d.admit
+}
+
+// admit reports whether a record with this key passes, and then remembers the key.
+func (d *distinct) admit(raw []byte) (bool, error) {
+	if d.Full() {
+		if err := d.FlushEntries(nil); err != nil {
+			return false, err
+		}
+		d.Evict(d.Pages...)
+	}
+	if seen, err := d.seen(raw); seen || err != nil {
+		return false, err
+	}
+	return true, d.remember(raw)
+}
+
+// seen reports whether a key has passed within the time range.
+func (d *distinct) seen(raw []byte) (bool, error) {
+	for j := len(d.Pages) - 1; j >= 0 && d.recent(d.Pages[j]); j-- {
+		p := d.Pages[j]
+		if p.Complete && p.Entries[string(raw)] == nil {
+			continue
+		}
+		e, err := d.Find(p, raw, &d.spare)
+		if err != nil {
+			return false, err
+		}
+		if e.Present {
+			return d.Clock.Time-e.Timestamp < d.within, nil
+		}
+	}
+	return false, nil
+}
+
+// recent reports whether a page belongs to one of the last two windows.
+func (d *distinct) recent(p *stores.Page) bool { return d.Clock.Time-p.Start < d.Retention }
+
+// remember adds a key to the last window.
+func (d *distinct) remember(raw []byte) error {
+	now := d.Clock.Time
+	e, err := d.Find(d.PageAt(now-now%d.within), raw, &d.spare)
+	if err != nil {
+		return err
+	}
+	d.Changed(e, true, now)
+	return nil
+}
+
+func (d *distinct) Open() error {
+	if err := d.OpenClock(); err != nil {
+		return err
+	}
+	if now := d.Clock.Time; now >= 0 {
+		for start := max(0, now-now%d.within-d.within); start <= now; start += d.within {
+			d.PageAt(start).Complete = false
+		}
+	}
+	return nil
+}
+
+func (d *distinct) Punctuate() error { return nil }
+
+func (d *distinct) Flush() error {
+	for len(d.Pages) > 0 && !d.recent(d.Pages[0]) {
+		d.DropFirst()
+	}
+	if err := d.FlushEntries(nil); err != nil {
+		return err
+	}
+	return run.InOrder(d.Clock.Flush, d.Expire)
+}

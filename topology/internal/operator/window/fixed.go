@@ -1,0 +1,287 @@
+package window
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/topology/internal/operator/aggregate"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
+)
+
+// windowedAggregation aggregates by key and tumbling, hopping or calendar window.
+type windowedAggregation struct {
+	*fold
+	cache             stores.WindowCache
+	size, grace, idle int64
+	// watermark is that of the input. The clock is behind it while closed windows wait for their turn to be emitted.
+	watermark int64
+	// emitted counts the results.
+	emitted int
+	// calendar is nil for windows of a fixed size. recent is its window that was used last.
+	calendar *plan.Calendar
+	recent   run.Window
+	// atomic is set if a record counts in all of its windows or in none, because the policy drops
+	// records on which the step fails. Until the last step succeeds, the new values of the entries in staged are in the
+	// spare cells with the same index.
+	atomic bool
+	staged []*stores.Entry
+}
+
+// Open reads the mark and finds the first open windows of the store.
+func (a *windowedAggregation) Open() error {
+	if err := a.cache.OpenClock(); err != nil {
+		return err
+	}
+	a.cache.Unlisted = max(0, a.cache.Clock.Time-a.size-a.grace+1)
+	return a.dropClosed() // calendar windows are shorter than size
+}
+
+// dropClosed removes the pages of closed windows.
+func (a *windowedAggregation) dropClosed() error {
+	for {
+		if p, err := a.cache.First(); p == nil || !a.closed(p.Start) {
+			return err
+		}
+		a.cache.DropFirst()
+	}
+}
+
+func (a *windowedAggregation) Figures() plan.CacheFigures { return a.cache.Figures() }
+
+// calendarWindow returns the calendar window of a timestamp.
+func (a *windowedAggregation) calendarWindow(timestamp int64) run.Window {
+	if timestamp < a.recent.Start || timestamp >= a.recent.End {
+		a.recent = a.calendar.Window(timestamp)
+	}
+	return a.recent
+}
+
+// firstWindow returns the start of the first window that has a timestamp.
+func (a *windowedAggregation) firstWindow(timestamp int64) int64 {
+	if a.calendar != nil {
+		return a.calendarWindow(timestamp).Start
+	}
+	return aggregate.FirstWindow(timestamp, a.size, a.cache.Advance)
+}
+
+// end returns the end of the window that starts at start.
+func (a *windowedAggregation) end(start int64) int64 {
+	if a.calendar != nil {
+		return a.calendarWindow(start).End
+	}
+	return start + a.size
+}
+
+// closed reports whether the window that starts at start is closed.
+func (a *windowedAggregation) closed(start int64) bool {
+	return a.end(start)+a.grace <= a.cache.Clock.Time
+}
+
+func (a *windowedAggregation) process(raw []byte, timestamp int64) error {
+	late := true
+	a.staged = a.staged[:0]
+	var closes int64
+	for start := a.firstWindow(timestamp); start <= timestamp; start += a.cache.Advance {
+		if closes = a.end(start) + a.grace; closes <= a.cache.Clock.Time || a.cache.I.Stamp.Reached(closes) {
+			continue
+		}
+		late = false
+		p := a.cache.PageAt(start)
+		e := a.cache.Cached(p, raw)
+		if e == nil {
+			var err error
+			if e, err = a.cache.Add(p, raw, a.key()); err != nil {
+				return err
+			}
+		}
+		var from stores.AnyCell
+		if e.Present {
+			from = e.Cell
+		}
+		if a.atomic {
+			if err := a.stage(e, from, start+a.cache.Advance > timestamp); err != nil {
+				return a.failed(err)
+			}
+			continue
+		}
+		present, err := a.step(e.Cell, from)
+		if err != nil {
+			return a.failed(err)
+		}
+		a.cache.Changed(e, present, timestamp)
+	}
+	for n, e := range a.staged {
+		a.cache.Changed(e, a.move(e.Cell, a.spare(n)), timestamp)
+	}
+	if late {
+		if err := a.dropLate(closes); err != nil {
+			return err
+		}
+	}
+	if a.cache.Full() {
+		return a.relieve()
+	}
+	return nil
+}
+
+// stage computes the next value of an entry in a spare cell. Unless this is the last window of the record, a later step may
+// still fail, so the step gets a copy.
+func (a *windowedAggregation) stage(e *stores.Entry, from stores.AnyCell, last bool) error {
+	to := a.spare(len(a.staged))
+	a.staged = append(a.staged, e)
+	if from != nil && !last {
+		if err := a.copy(to, from); err != nil {
+			return err
+		}
+		from = to
+	}
+	_, err := a.step(to, from)
+	return err
+}
+
+// failed applies the policy to a failed step. The record may have filled the cache with empty entries.
+func (a *windowedAggregation) failed(err error) error {
+	if err := a.fail(err); err != nil || !a.cache.Full() {
+		return err
+	}
+	return a.relieve()
+}
+
+// Follow implements run.Timed.
+func (a *windowedAggregation) Follow(watermark int64) {
+	if a.watermark = watermark; !a.onClose {
+		a.cache.Clock.SkipTo(watermark)
+	}
+}
+
+// Hold implements run.Timed. No further result is before the start of the first window that is not closed.
+func (a *windowedAggregation) Hold(w plan.Watermark) plan.Watermark {
+	w.Time, w.Busy = plan.NoTime, w.Busy || a.idle > 0 && len(a.cache.Pages) > 0
+	if open := a.cache.Clock.Time - a.grace; open >= 0 && (a.onClose || len(a.cache.Dirty) == 0) {
+		w.Time = a.firstWindow(open)
+	}
+	return w
+}
+
+// Punctuate emits the windows that have closed, in order, if results wait for that.
+func (a *windowedAggregation) Punctuate() error {
+	if !a.onClose {
+		return nil
+	}
+	return a.cache.I.Timers.WorkOff(a.closeSome)
+}
+
+// closedAtOnce is the number of results after which the task may commit, before it closes the next window.
+const closedAtOnce = 1024
+
+// closeSome emits closed windows, and reports whether it has left some for the next call.
+func (a *windowedAggregation) closeSome() (more bool, err error) {
+	now := max(a.cache.Clock.Time, a.watermark, a.cache.Clock.IdleLimit(a.idle))
+	for a.emitted = 0; ; a.cache.DropFirst() {
+		p, err := a.cache.First()
+		if err != nil {
+			return false, err
+		}
+		if p == nil || a.end(p.Start)+a.grace > now {
+			a.cache.Clock.SkipTo(a.watermark)
+			return false, nil
+		}
+		closes := a.end(p.Start) + a.grace
+		if a.emitted >= closedAtOnce && closes > a.cache.Clock.Time {
+			return true, nil
+		}
+		a.cache.Clock.SkipTo(closes)
+		if err := a.emitWindow(p); err != nil {
+			return false, err
+		}
+		if p.Start+a.cache.Retention > closes { // the store keeps the window, so its last values count
+			if err := a.flushWindows(); err != nil {
+				return false, err
+			}
+		}
+	}
+}
+
+// HasOpen implements run.Closing.
+func (a *windowedAggregation) HasOpen() bool { return len(a.cache.Pages) > 0 }
+
+// EmitOpen implements run.Closing.
+func (a *windowedAggregation) EmitOpen() error {
+	a.watermark = noHorizon
+	return a.Punctuate()
+}
+
+// emitWindow emits the results of a window in the order of the bytes of their keys.
+func (a *windowedAggregation) emitWindow(p *stores.Page) error {
+	if !p.Complete {
+		return a.emitStored(p)
+	}
+	slices.SortFunc(p.List, func(x, y *stores.Entry) int { return strings.Compare(x.Raw, y.Raw) })
+	for _, e := range p.List {
+		if !e.Present {
+			continue
+		}
+		if err := a.emitEntry(e); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// emitStored is emitWindow for a window that the cache has only in part.
+func (a *windowedAggregation) emitStored(p *stores.Page) error {
+	for _, e := range a.cache.Dirty {
+		if e.Page == p && e.Dirty {
+			if _, err := a.cache.Write(e); err != nil {
+				return a.cache.Broken(err)
+			}
+		}
+	}
+	from, to := statekey.WindowKey(nil, p.Start, nil), statekey.WindowKey(nil, p.Start+1, nil)
+	return stores.EachRow(a.cache.I, a.cache.Operator, a.cache.Store, from, to, func(key, value []byte) (err error) {
+		raw := key[statekey.WindowStartSize:]
+		e := p.Entries[string(raw)]
+		if e == nil {
+			e = &stores.Entry{Page: p, Cell: a.spare(0)}
+			if err = a.cells.DecodeKey(e.Cell, raw); err == nil {
+				err = a.cache.Fill(e, value)
+			}
+			if err != nil {
+				return a.cache.Broken(err)
+			}
+		}
+		return a.emitEntry(e)
+	})
+}
+
+func (a *windowedAggregation) emitEntry(e *stores.Entry) error {
+	start := e.Page.Start
+	a.emitted++
+	return a.emit(e.Cell, run.Window{Start: start, End: a.end(start)}, e.Present, e.Timestamp)
+}
+
+// flushWindows writes the changed entries and emits them, unless results wait for the close.
+func (a *windowedAggregation) flushWindows() error {
+	if a.onClose {
+		return a.cache.FlushEntries(nil)
+	}
+	return a.cache.FlushEntries(a.emitEntry)
+}
+
+func (a *windowedAggregation) Flush() error {
+	return run.InOrder(a.Punctuate, a.flushWindows, a.dropClosed, a.cache.Clock.Flush, a.cache.Expire)
+}
+
+// relieve makes room in a full cache. It emits closed windows, flushes early and evicts entries, those
+// of the oldest windows first.
+func (a *windowedAggregation) relieve() error {
+	if err := run.InOrder(a.Punctuate, a.flushWindows); err != nil {
+		return err
+	}
+	a.cache.Evict(a.cache.Pages...)
+	a.cache.ForgetPages()
+	return nil
+}

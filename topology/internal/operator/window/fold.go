@@ -1,0 +1,139 @@
+package window
+
+import (
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/operator/aggregate"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
+)
+
+// fold is the typed side of an aggregation with windows. Its functions use the record that is being processed.
+type fold struct {
+	cells *stores.CellType
+	emit  stores.Emitter
+	// onClose delays results until their windows are closed. skips is set if the policy drops a record on which step fails.
+	onClose, skips bool
+
+	// newSpan allocates a span together with its cell.
+	newSpan func() *span
+	// key returns a cell with the key of the record.
+	key func() stores.AnyCell
+	// step adds the record to the aggregate of from, which is nil for the first record of a window. It puts the result
+	// into to, which may be the same cell, and reports whether it is not null. After an error, to keeps its value.
+	step func(to, from stores.AnyCell) (present bool, err error)
+	// merge puts the combined aggregates of two sessions into to.
+	merge func(to, earlier, later stores.AnyCell) error
+	// copy copies an aggregate, so that changing the copy does not change the original.
+	copy func(to, from stores.AnyCell) error
+	// move assigns an aggregate, clears it in from, and reports whether it is not null.
+	move func(to, from stores.AnyCell) (present bool)
+	// handle applies the policy to an error of the record.
+	handle func(error) error
+	// dropLate counts a record that is late from the time closed on, and passes it to the readers of late records.
+	dropLate func(closed int64) error
+
+	spares []stores.AnyCell
+}
+
+type spanWithCell[K, A any] struct {
+	span span
+	cell stores.Cell[K, A]
+}
+
+// spare returns the nth cell for aggregates that are not in a window yet.
+func (f *fold) spare(n int) stores.AnyCell {
+	for n >= len(f.spares) {
+		f.spares = append(f.spares, f.cells.NewEntry().Cell)
+	}
+	return f.spares[n]
+}
+
+// fail applies the policy to an error of the record, and releases the aggregates that were computed for it.
+func (f *fold) fail(err error) error {
+	for _, c := range f.spares {
+		f.cells.ClearValue(c)
+	}
+	return f.handle(err)
+}
+
+// Windowed aggregates by key and window.
+func Windowed[R, K, V, A any](spec aggregate.Aggregation[R, K, V, A], i *run.Instance, n *graph.Node) any {
+	spec = aggregate.ForTask(spec, i, n)
+	in, late := run.NewInlet(i, n, spec.Input), run.LateSink[K, V](i, n)
+	step, merge, copyOf, null := spec.Step, spec.Merge, aggregate.Copier(spec.Aggregate, spec.Mutable), run.NullCheck[A]()
+	var r *run.Record[K, V]
+	var key stores.Cell[K, A]
+	clock, process := newWindowAggregation(i, n, spec.Windows, &fold{
+		cells: stores.NewCellType(spec.Key, spec.Aggregate), emit: stores.Creating(i, stores.NewEmitter(run.Next[R, A](i, n), spec.ResultKey), spec.OnClose),
+		onClose: spec.OnClose, skips: spec.Policy.Skip,
+		newSpan: func() *span {
+			both := new(spanWithCell[K, A])
+			both.span.cell = &both.cell
+			return &both.span
+		},
+		key: func() stores.AnyCell {
+			key.Key = r.Key
+			return &key
+		},
+		step: func(to, from stores.AnyCell) (present bool, err error) {
+			var value A
+			if from != nil {
+				value = from.(*stores.Cell[K, A]).Value
+			}
+			if value, err = step(value, from != nil, r); err != nil {
+				return false, err
+			}
+			to.(*stores.Cell[K, A]).Value = value
+			return !null.IsNull(value), nil
+		},
+		merge: func(to, earlier, later stores.AnyCell) (err error) {
+			to.(*stores.Cell[K, A]).Value, err = merge(earlier.(*stores.Cell[K, A]).Value, later.(*stores.Cell[K, A]).Value, r)
+			return err
+		},
+		copy: func(to, from stores.AnyCell) (err error) {
+			to.(*stores.Cell[K, A]).Value, err = copyOf(from.(*stores.Cell[K, A]).Value)
+			return err
+		},
+		move: func(to, from stores.AnyCell) bool {
+			target, source := to.(*stores.Cell[K, A]), from.(*stores.Cell[K, A])
+			target.Value, source.Value = source.Value, *new(A)
+			return !null.IsNull(target.Value)
+		},
+		handle: func(err error) error { return in.Handle(err, r) },
+		dropLate: func(closed int64) error {
+			i.DropLate(n.Name, r.Time.UnixMilli(), closed)
+			return late(r)
+		},
+	})
+	clock.BehindClock = spec.Windows.BehindClock
+	raw := make([]byte, 0, 64)
+	return run.Sink[K, V](func(current *run.Record[K, V]) (err error) {
+		r = current
+		clock.Arrived()
+		if raw, err = in.Key.Append(raw[:0], r.Key); err != nil {
+			return in.Handle(run.Wrap("key", err), r)
+		}
+		return process(raw, r.Time.UnixMilli())
+	})
+}
+
+// newWindowAggregation creates the operator for a kind of windows. It returns its clock, and the function that processes a
+// record with these bytes of its key.
+func newWindowAggregation(i *run.Instance, n *graph.Node, w aggregate.Windows, f *fold) (*stores.EventClock, func(raw []byte, timestamp int64) error) {
+	switch {
+	case w.Sessions:
+		a := &sessionAggregation{fold: f, spans: newSpans(i, n, w, f), gap: w.Size}
+		return &a.spans.clock, a.process
+	case w.Sliding:
+		a := &slidingAggregation{fold: f, spans: newSpans(i, n, w, f)}
+		a.spans.difference = w.Size
+		return &a.spans.clock, a.process
+	}
+	a := &windowedAggregation{
+		fold: f, cache: stores.NewWindowCache(i, n, f.cells, w.Retention, w.Advance),
+		size: w.Size, grace: w.Grace, idle: w.Idle, watermark: plan.NoTime, calendar: w.Calendar, atomic: f.skips && w.Advance < w.Size,
+	}
+	i.Register(a)
+	return &a.cache.Clock, a.process
+}

@@ -1,0 +1,216 @@
+package window
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
+)
+
+// slidingAggregation aggregates by key and sliding window (KIP-450).
+//
+// It keeps one window for each combination of records that a window can hold: for each record the
+// window that ends with it, its left window, and the window that starts behind it, its right window,
+// if that holds any record. A new window starts with a copy of the aggregate of a window that holds
+// the same records except the new one.
+//
+//	records        a     b  c
+//	left of b   [--------]
+//	right of a      [--------]   holds b, and then c
+//	left of c       .  [--------]
+type slidingAggregation struct {
+	*fold
+	spans   *spans
+	near    nearWindows
+	targets []slidingTarget
+}
+
+// nearWindows are the windows of a key that matter for a record at a time t.
+type nearWindows struct {
+	// all has all windows of the key, by start.
+	all []*span
+	// holding has the windows that hold t and later times, the latest one first.
+	holding []*span
+	// exact ends at t. before is the latest window that ends before t. Either may be nil.
+	exact, before *span
+	// right is set if the window that starts behind t exists.
+	right bool
+}
+
+// slidingTarget is a window that takes a record.
+type slidingTarget struct {
+	// span is nil for a new window.
+	span   *span
+	window run.Window
+	// from has the aggregate without the record, and is nil if there is none. to is a spare cell for the result.
+	from, to stores.AnyCell
+}
+
+func (a *slidingAggregation) window(start int64) run.Window {
+	return run.Window{Start: start, End: start + a.spans.difference}
+}
+
+func (a *slidingAggregation) process(raw []byte, timestamp int64) error {
+	late := a.spans.lateAt(timestamp)
+	if a.spans.I.Stamp.Reached(late) || a.spans.closed(a.window(timestamp), a.spans.clock.Time) { // then all its windows are closed
+		return a.dropLate(late)
+	}
+	if err := a.spans.prepare(raw, timestamp-a.spans.difference, timestamp+1); err != nil {
+		return err
+	}
+	a.look(raw, timestamp)
+	origin, right := a.originOfRight(timestamp), a.spare(0)
+	if origin != nil {
+		if err := a.copyOf(right, origin); err != nil {
+			return err
+		}
+	}
+	if err := a.target(timestamp); err != nil {
+		return err
+	}
+	for n, target := range a.targets {
+		if a.skips && target.from != nil && n+1 < len(a.targets) { // a later step may fail, and drop the record from all windows
+			if err := a.copy(target.to, target.from); err != nil {
+				return a.spans.Broken(err)
+			}
+			target.from = target.to
+		}
+		if _, err := a.step(target.to, target.from); err != nil {
+			return a.fail(err)
+		}
+	}
+	if origin != nil {
+		a.spans.set(a.spans.add(raw, a.window(timestamp+1)), right, origin.timestamp)
+	}
+	for _, target := range a.targets {
+		p := target.span
+		if p == nil {
+			p = a.spans.add(raw, target.window)
+		}
+		a.spans.set(p, target.to, timestamp)
+	}
+	if len(a.targets) == 0 {
+		if err := a.dropLate(late); err != nil {
+			return err
+		}
+	}
+	return a.spans.relieve()
+}
+
+// look finds the windows near a record.
+func (a *slidingAggregation) look(raw []byte, timestamp int64) {
+	a.near = nearWindows{holding: a.near.holding[:0]}
+	of := a.spans.keys[string(raw)]
+	if of == nil {
+		return
+	}
+	a.near.all = of.list
+	for _, p := range slices.Backward(of.until(timestamp + 1)) {
+		switch w := p.window; {
+		case w.End+a.spans.keep < a.spans.clock.Time, w.Start < timestamp-2*a.spans.difference:
+			return
+		case w.Start == timestamp+1:
+			a.near.right = true
+		case w.End > timestamp:
+			a.near.holding = append(a.near.holding, p)
+		case w.End == timestamp:
+			a.near.exact = p
+		default:
+			a.near.before = p
+			return
+		}
+	}
+}
+
+// originOfRight returns the window whose aggregate the right window of a record starts with: the latest one that holds
+// the record. It returns nil if the right window exists or would be empty.
+func (a *slidingAggregation) originOfRight(timestamp int64) *span {
+	if a.near.right || len(a.near.holding) == 0 || a.near.holding[0].timestamp <= timestamp {
+		return nil
+	}
+	return a.near.holding[0]
+}
+
+// copyOf copies the aggregate of a window into a cell.
+func (a *slidingAggregation) copyOf(to stores.AnyCell, p *span) error {
+	if err := a.spans.load(p); err != nil {
+		return err
+	}
+	return a.spans.Broken(a.copy(to, p.cell))
+}
+
+// addTarget adds a target and returns it. Spare cell 0 is kept for the right window.
+func (a *slidingAggregation) addTarget(p *span, w run.Window, from stores.AnyCell) *slidingTarget {
+	a.targets = append(a.targets, slidingTarget{p, w, from, a.spare(1 + len(a.targets))})
+	return &a.targets[len(a.targets)-1]
+}
+
+// target finds the windows that take a record: those that hold it, its left window, and the right
+// window of the record before it.
+func (a *slidingAggregation) target(timestamp int64) error {
+	clear(a.targets)
+	a.targets = a.targets[:0]
+	now := a.spans.clock.Time
+	existing := func(p *span) error {
+		if p == nil || a.spans.closed(p.window, now) {
+			return nil
+		}
+		if err := a.spans.load(p); err != nil {
+			return err
+		}
+		a.addTarget(p, p.window, p.cell)
+		return nil
+	}
+	for _, p := range a.near.holding {
+		if err := existing(p); err != nil {
+			return err
+		}
+	}
+	if err := existing(a.near.exact); err != nil {
+		return err
+	}
+	left, previous := a.leftOf(timestamp)
+	if start := previous + 1; previous >= 0 && start+a.spans.difference >= timestamp && !a.begins(start) && !a.spans.closed(a.window(start), now) {
+		a.addTarget(nil, a.window(start), nil)
+		if start == left {
+			return nil // they are the same window
+		}
+	}
+	if left < 0 || a.spans.closed(a.window(left), now) {
+		return nil
+	}
+	target := a.addTarget(nil, a.window(left), nil)
+	if previous >= 0 && previous >= left && left > 0 {
+		target.from = target.to
+		return a.copyOf(target.to, a.near.before)
+	}
+	return nil
+}
+
+// leftOf returns the start of the left window of a record if the window is new, and the time of the
+// record before. It returns -1 for a value that does not exist. The first possible window is
+// [0, difference]. It is the left window of all records in it.
+func (a *slidingAggregation) leftOf(timestamp int64) (start, previous int64) {
+	before := a.near.before
+	start = timestamp - a.spans.difference
+	if start < 0 {
+		start = 0
+		if held := a.near.holding; len(held) > 0 && held[len(held)-1].window.Start == 0 {
+			before, start = held[len(held)-1], -1
+		}
+	} else if a.near.exact != nil {
+		before, start = a.near.exact, -1
+	}
+	if before == nil || before.timestamp >= timestamp {
+		return start, -1
+	}
+	return start, before.timestamp
+}
+
+// begins reports whether a window of the key starts at start.
+func (a *slidingAggregation) begins(start int64) bool {
+	_, found := slices.BinarySearchFunc(a.near.all, start, func(p *span, start int64) int {
+		return int(min(1, max(-1, p.window.Start-start)))
+	})
+	return found
+}

@@ -1,0 +1,488 @@
+package window
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"reflect"
+	"slices"
+	"sort"
+	"strings"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/operator/aggregate"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
+	"github.com/leatlog/leat/topology/internal/run/timers"
+)
+
+// span is a window of one key whose bounds come from its records: a session or a sliding window.
+type span struct {
+	of     *spansOf
+	window run.Window
+	// timestamp is the latest timestamp of its records.
+	timestamp int64
+	cell      stores.AnyCell
+	// size is the last known size of the encoded value.
+	size int
+	// loaded is set if the aggregate is in memory, and used if it was used since the last eviction. dirty is
+	// set if the store must be updated. closed is set if the span does not change any more. gone is set
+	// if it was removed or merged into another span.
+	loaded, used, dirty, closed, gone bool
+	// row is the window under which the store has the span, if stored is set.
+	row    run.Window
+	stored bool
+	// replaced has the rows of spans that were merged into this one.
+	replaced []run.Window
+}
+
+// spansOf has the spans of a key, by start. There is at least one.
+type spansOf struct {
+	raw  string // the bytes of the key
+	list []*span
+}
+
+// until returns the spans that start at a time or before it. In a replay there can be many later ones, from a partition that
+// is ahead.
+func (of *spansOf) until(start int64) []*span {
+	return of.list[:sort.Search(len(of.list), func(j int) bool { return of.list[j].window.Start > start })]
+}
+
+// dueSpan is a span in the order of closing. window has the bounds at the time when it was added.
+type dueSpan struct {
+	window run.Window
+	span   *span
+}
+
+func (d dueSpan) Before(other dueSpan) bool { return d.compare(other) < 0 }
+
+func (d dueSpan) compare(other dueSpan) int {
+	return cmp.Or(cmp.Compare(d.window.End, other.window.End), cmp.Compare(d.window.Start, other.window.Start),
+		strings.Compare(d.span.of.raw, other.span.of.raw))
+}
+
+// spans aggregates by key and session or sliding window. The bounds of the windows that can still
+// change are in memory as far as they fit, see [farSpans]. The aggregates are cached, and read from the
+// store one at a time.
+//
+// The keys of the store are those of statekey.SessionKey for sessions and of statekey.WindowKey for
+// sliding windows. The store also has the mark of the [stores.EventClock].
+type spans struct {
+	stores.Rows
+	farSpans
+	fold *fold
+	idle int64 // see Windows
+	kind state.Kind
+	// clock follows watermark, but does not close windows that are not in memory yet.
+	clock     stores.EventClock
+	watermark int64
+	// grace is how far a record may be behind its partition.
+	grace int64
+	// difference is the length of sliding windows, and 0 for sessions.
+	difference int64
+	// A window is closed when the event time has passed its end plus closing. It is not needed any more
+	// when the event time has passed its end plus keep. The store keeps its row until the event time
+	// has passed retention after the end of a session or the start of a sliding window.
+	closing, keep, retention int64
+	keys                     map[string]*spansOf
+	// due has the open windows that are near. old has the closed windows that are still needed, by end.
+	due timers.MinHeap[dueSpan]
+	old []*span
+	// dirty and loaded have the spans in the order in which they became dirty or loaded. held is how
+	// many of the latter are still loaded.
+	dirty, loaded []*span
+	held          int
+	// expired is the time before which rows were deleted.
+	expired int64
+}
+
+func newSpans(i *run.Instance, n *graph.Node, w aggregate.Windows, f *fold) *spans {
+	s := &spans{
+		Rows: stores.NewRows(i, n, f.cells, reflect.TypeFor[span]().Size()), fold: f, idle: w.Idle, kind: n.Store.Kind,
+		grace: w.Grace, closing: w.Closing, keep: w.Keep, retention: w.Retention, keys: map[string]*spansOf{},
+	}
+	s.farSpans, s.watermark = newFarSpans(i.Ctx.Store(n.IndexStore().Name), s.Limit), plan.NoTime
+	s.clock = stores.NewEventClock(i, n.Name, s.Store, slices.Clone(s.rowKey(run.Window{Start: stores.ClockRowStart, End: stores.ClockRowStart}, "")))
+	i.Register(s)
+	return s
+}
+
+// rowKey returns the key of a window in the store. It is valid until the next call.
+func (s *spans) rowKey(w run.Window, raw string) []byte {
+	if s.kind == state.Session {
+		s.KeyBuf = binary.BigEndian.AppendUint64(s.KeyBuf[:0], uint64(w.End))
+		s.KeyBuf = binary.BigEndian.AppendUint64(s.KeyBuf, uint64(w.Start))
+	} else {
+		s.KeyBuf = binary.BigEndian.AppendUint64(s.KeyBuf[:0], uint64(w.Start))
+	}
+	s.KeyBuf = append(s.KeyBuf, raw...)
+	return s.KeyBuf
+}
+
+// closed reports whether a window is closed at a time.
+func (s *spans) closed(w run.Window, now int64) bool { return w.End+s.closing < now }
+
+// lateAt returns the partition time from which a record is late. A record that is not late never touches a closed window.
+func (s *spans) lateAt(timestamp int64) int64 { return timestamp + s.grace + 1 }
+
+// Follow implements run.Timed.
+func (s *spans) Follow(watermark int64) {
+	s.watermark = watermark
+	s.clock.SkipTo(min(watermark, s.horizon+s.closing))
+}
+
+// Hold implements run.Timed. No further result is before the end of an open session, or the start of an open sliding window.
+func (s *spans) Hold(w plan.Watermark) plan.Watermark {
+	w.Time, w.Busy = plan.NoTime, w.Busy || s.idle > 0 && (len(s.due) > 0 || s.horizon != noHorizon)
+	if s.fold.onClose || len(s.dirty) == 0 {
+		w.Time = s.clock.Time - s.closing - s.difference
+	}
+	return w
+}
+
+// Open reads the mark and the bounds of the near windows that are still needed.
+func (s *spans) Open() error {
+	if err := run.InOrder(s.clock.Open, s.readHorizon); err != nil {
+		return err
+	}
+	if err := s.clock.DeleteRestored(s.firstKept()); err != nil {
+		return err
+	}
+	from := max(0, s.clock.Stored-s.keep-s.difference)
+	return stores.EachRow(s.I, s.Operator, s.Store, statekey.WindowKey(nil, from, nil), s.horizonRow(), func(key, value []byte) error {
+		p, err := s.openRow(key, value)
+		if err == nil {
+			s.enqueue(p)
+		}
+		return s.Broken(err)
+	})
+}
+
+// openRow creates the span for a row of the store.
+func (s *spans) openRow(row, value []byte) (*span, error) {
+	var w run.Window
+	var raw []byte
+	if s.kind == state.Session {
+		w.Start, w.End, raw, _ = statekey.SplitSessionKey(row)
+	} else {
+		w.Start, raw, _ = statekey.SplitWindowKey(row)
+		w.End = w.Start + s.difference
+	}
+	if len(value) < stores.TimestampSize {
+		return nil, stores.ErrTooShort
+	}
+	key := s.fold.spare(0)
+	if s.keys[string(raw)] == nil {
+		if err := s.Cells.DecodeKey(key, raw); err != nil {
+			return nil, run.Wrap("stored key", err)
+		}
+	}
+	p := s.insert(raw, key, w)
+	p.timestamp, p.size, p.row, p.stored = int64(binary.BigEndian.Uint64(value)), len(value), w, true
+	return p, nil
+}
+
+// enqueue puts a near span from the store into due or old.
+func (s *spans) enqueue(p *span) {
+	if p.closed = s.closed(p.window, s.clock.Stored); p.closed {
+		s.old = append(s.old, p)
+	} else {
+		s.due.Push(dueSpan{p.window, p})
+	}
+}
+
+// insert creates a span for the key of a cell, whose bytes are raw. It does not use the cell if the key already has spans.
+func (s *spans) insert(raw []byte, key stores.AnyCell, w run.Window) *span {
+	of := s.keys[string(raw)]
+	if of == nil {
+		of = &spansOf{raw: string(raw)}
+		s.keys[of.raw] = of
+	} else {
+		key = of.list[0].cell // so that all spans of a key share its memory
+	}
+	p := s.fold.newSpan()
+	s.count++
+	p.of, p.window, p.timestamp = of, w, -1
+	s.Cells.CopyKey(p.cell, key)
+	of.list = slices.Insert(of.list, len(of.until(w.Start)), p)
+	return p
+}
+
+// add opens a window for the key of the current record.
+func (s *spans) add(raw []byte, w run.Window) *span {
+	p := s.insert(raw, s.fold.key(), w)
+	if !s.isFar(w) {
+		s.due.Push(dueSpan{w, p})
+	}
+	s.hold(p)
+	return p
+}
+
+// hold notes that the aggregate of a span is in memory.
+func (s *spans) hold(p *span) {
+	p.loaded, p.used = true, true
+	s.loaded = append(s.loaded, p)
+	s.Bytes += s.weight(p)
+	s.held++
+}
+
+func (s *spans) weight(p *span) int { return s.Overhead + len(p.of.raw) + p.size }
+
+// load reads the aggregate of a span unless it is in memory.
+func (s *spans) load(p *span) error {
+	p.used = true
+	if p.loaded {
+		s.Counted.Hits++
+		return nil
+	}
+	s.Counted.Misses++
+	stored, _, err := s.Store.Get(s.ValueBuf[:0], s.rowKey(p.row, p.of.raw))
+	if err != nil {
+		return s.Broken(err)
+	}
+	s.ValueBuf = stored[:0]
+	if _, err = s.Decode(p.cell, stored); err != nil {
+		return s.Broken(fmt.Errorf("window %v of key %x: %w", p.row, p.of.raw, err))
+	}
+	s.hold(p)
+	return nil
+}
+
+// set moves the aggregate of a spare cell into a span, which must be loaded. A null aggregate removes the span.
+func (s *spans) set(p *span, from stores.AnyCell, timestamp int64) {
+	p.timestamp = max(p.timestamp, timestamp)
+	if present := s.fold.move(p.cell, from); !present {
+		s.drop(p)
+	}
+	if !p.dirty {
+		p.dirty = true
+		s.I.Unflushed++
+		s.dirty = append(s.dirty, p)
+	}
+}
+
+// drop removes a span from the spans of its key.
+func (s *spans) drop(p *span) {
+	p.gone = true
+	s.count--
+	list := p.of.list
+	at := slices.Index(list, p)
+	p.of.list = slices.Delete(list, at, at+1)
+	if len(p.of.list) == 0 {
+		delete(s.keys, p.of.raw)
+	}
+	s.release(p)
+}
+
+// release removes the aggregate of a span from memory. The span stays in the list of loaded spans
+// until the next eviction.
+func (s *spans) release(p *span) {
+	if p.loaded {
+		p.loaded = false
+		s.Cells.ClearValue(p.cell)
+		s.Bytes -= s.weight(p)
+		s.held--
+	}
+}
+
+// absorb merges span p into another one of its key. The next flush deletes the rows of p.
+func (s *spans) absorb(into, p *span) {
+	into.replaced = append(into.replaced, p.replaced...)
+	if p.stored {
+		into.replaced = append(into.replaced, p.row)
+	}
+	p.dirty = false
+	s.drop(p)
+}
+
+// Punctuate closes the windows that are due, in the order of their ends, starts and keys. It emits them
+// if results wait for that.
+func (s *spans) Punctuate() error {
+	return s.I.Timers.WorkOff(func() (more bool, err error) {
+		s.Follow(s.watermark)
+		now := max(s.clock.Time, s.watermark, s.clock.IdleLimit(s.idle))
+		if err := s.closeNear(now); err != nil || !s.closed(run.Window{End: s.horizon}, now) {
+			return false, err
+		}
+		return true, s.raiseHorizon()
+	})
+}
+
+func (s *spans) closeNear(now int64) error {
+	for len(s.due) > 0 && s.closed(s.due[0].window, now) {
+		d := s.due.Pop()
+		p := d.span
+		switch {
+		case p.gone, s.isFar(p.window):
+			continue
+		case p.window != d.window:
+			s.due.Push(dueSpan{p.window, p})
+			continue
+		}
+		s.clock.SkipTo(p.window.End + s.closing + 1)
+		p.closed = true
+		s.old = append(s.old, p)
+		if !s.fold.onClose {
+			continue
+		}
+		if err := s.load(p); err != nil {
+			return err
+		}
+		if err := s.emitSpan(p); err != nil {
+			return err
+		}
+		if s.retention <= s.closing {
+			p.dirty = false // its row would be deleted at once
+		}
+	}
+	return nil
+}
+
+// HasOpen implements run.Closing.
+func (s *spans) HasOpen() bool {
+	return s.horizon != noHorizon || slices.ContainsFunc(s.due, func(d dueSpan) bool { return !d.span.gone })
+}
+
+// EmitOpen implements run.Closing.
+func (s *spans) EmitOpen() error {
+	s.watermark = noHorizon
+	return s.Punctuate()
+}
+
+func (s *spans) emitSpan(p *span) error {
+	return s.fold.emit(p.cell, p.window, true, p.timestamp)
+}
+
+func (s *spans) Flush() error {
+	if err := run.InOrder(s.Punctuate, s.flushDirty); err != nil {
+		return err
+	}
+	s.dropOld()
+	if len(s.loaded) > 64 && s.held < len(s.loaded)/2 {
+		s.evict(s.Limit) // most spans of the list are not loaded any more
+	}
+	return run.InOrder(s.clock.Flush, s.expire)
+}
+
+// dropOld removes the closed spans that are no longer needed from memory. None of them may be dirty.
+func (s *spans) dropOld() {
+	old := 0
+	for ; old < len(s.old) && s.old[old].window.End+s.keep < s.clock.Time; old++ {
+		if p := s.old[old]; !p.gone {
+			s.drop(p)
+		}
+	}
+	s.old = slices.Delete(s.old, 0, old)
+}
+
+// flushDirty writes the changed spans and emits them, unless results wait for the close. It deletes
+// replaced rows first.
+func (s *spans) flushDirty() error {
+	for _, p := range s.dirty {
+		if !p.dirty {
+			continue
+		}
+		p.dirty = false
+		if p.stored && (p.gone || p.row != p.window) {
+			p.replaced = slices.Insert(p.replaced, 0, p.row)
+			p.stored = false
+		}
+		for _, w := range p.replaced {
+			if err := s.remove(p, w); err != nil {
+				return err
+			}
+		}
+		p.replaced = nil
+		if p.gone {
+			continue
+		}
+		if !p.stored && s.isFar(p.window) {
+			s.resident[string(s.rowKey(p.window, p.of.raw))] = struct{}{}
+			if err := s.addBounds(p.of.raw, p.window); err != nil {
+				return err
+			}
+		}
+		size, err := s.Put(s.rowKey(p.window, p.of.raw), p.cell, p.timestamp)
+		if err != nil {
+			return s.Broken(err)
+		}
+		s.Bytes += size - p.size
+		p.size, p.stored, p.row = size, true, p.window
+		if s.fold.onClose {
+			continue
+		}
+		if err := s.emitSpan(p); err != nil {
+			return err
+		}
+	}
+	clear(s.dirty)
+	s.dirty = s.dirty[:0]
+	return nil
+}
+
+// remove deletes a row of a span and emits that it is gone, unless results wait for the close.
+func (s *spans) remove(p *span, w run.Window) error {
+	timestamp := w.End
+	if s.kind == state.Window {
+		timestamp = p.timestamp
+	}
+	if s.isFar(w) {
+		if err := s.removeBounds(p.of.raw, w); err != nil {
+			return err
+		}
+	}
+	if err := s.Store.Delete(s.rowKey(w, p.of.raw), timestamp); err != nil {
+		return s.Broken(err)
+	}
+	if s.fold.onClose {
+		return nil
+	}
+	return s.fold.emit(p.cell, w, false, timestamp)
+}
+
+// firstKept returns the time before which rows are deleted. It moves a sixteenth of the retention at a time.
+func (s *spans) firstKept() int64 {
+	first := s.clock.Time - s.retention
+	return first - first%max(1, s.retention/16)
+}
+
+// expire deletes the rows whose retention has passed.
+func (s *spans) expire() error {
+	last := s.firstKept()
+	if last <= s.expired {
+		return nil
+	}
+	s.expired = last
+	return s.Broken(s.Store.DeleteBefore(statekey.WindowKey(nil, last, nil)))
+}
+
+// relieve makes room if the cache is full. It flushes early and evicts aggregates.
+func (s *spans) relieve() error {
+	if !s.Full() {
+		return nil
+	}
+	if err := run.InOrder(s.Punctuate, s.flushDirty); err != nil {
+		return err
+	}
+	target := s.Limit / 4 * 3
+	for range 2 {
+		if s.Bytes > target {
+			s.evict(target)
+		}
+	}
+	return nil
+}
+
+// evict removes aggregates from memory, see Keeps.
+func (s *spans) evict(target int) {
+	s.loaded = slices.DeleteFunc(s.loaded, func(p *span) bool {
+		if p.loaded && s.Keeps(p.dirty, &p.used, target) {
+			return false
+		}
+		s.release(p)
+		return true
+	})
+}

@@ -1,0 +1,395 @@
+package window
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
+	"github.com/leatlog/leat/topology/internal/run/timers"
+)
+
+// The store of a suppression has a row for each key with a suppressed update, and the mark of its
+// [stores.EventClock]. Numbers are big-endian, and times are in milliseconds since the Unix epoch.
+//
+//	mark  | 0 (1) |
+//	row   | 1 (1) | key (n) |  ->  | due (8) | timestamp (8) | 1 for null, or 0 (1) | value (n) |
+const (
+	markRow byte = iota
+	updateRow
+	orderRow // see far_updates.go
+	horizonRow
+)
+
+const suppressedHeader = 8 + 8 + 1
+
+// ErrSuppressionFull is documented at topology.ErrSuppressionFull.
+var ErrSuppressionFull = errors.New("more updates are suppressed than MaxRecords or MaxBytes allow: increase the limit or use EmitEarly")
+
+var errSuppressedRow = errors.New("a stored row of a suppression is missing or truncated")
+
+// Suppression describes a suppression.
+type Suppression struct {
+	// Limit is the number of milliseconds for which updates are suppressed.
+	Limit int64
+	// Records and Bytes limit what is suppressed, or are 0. If Early is set, the oldest updates are
+	// emitted when a limit is exceeded. Otherwise the task fails.
+	Records, Bytes int64
+	Early          bool
+}
+
+// heldUpdate is a suppressed update.
+type heldUpdate struct {
+	raw string // the bytes of the key
+	key any    // a *K
+	// due is the time at which it is emitted.
+	due, timestamp int64
+	null           bool
+	// encoded is the value, or nil if only the store has it. size is its length.
+	encoded []byte
+	size    int
+	// stored is set if the store has a row for the key, and dirty if the row must be written.
+	stored, dirty bool
+}
+
+func (h *heldUpdate) Before(other *heldUpdate) bool { return h.compare(other) < 0 }
+
+func (h *heldUpdate) compare(other *heldUpdate) int {
+	return cmp.Or(cmp.Compare(h.due, other.due), strings.Compare(h.raw, other.raw))
+}
+
+type suppressor struct {
+	Suppression
+	i     *run.Instance
+	name  string
+	store state.Store
+	clock stores.EventClock
+	// decodeKey and send know the types of the table.
+	decodeKey func([]byte) (any, error)
+	send      func(*heldUpdate) error
+	// held has the updates before horizon by key, or all if that is nil. due has them by time, and budget
+	// limits its length.
+	horizon *heldUpdate
+	budget  int
+	held    map[string]*heldUpdate
+	due     timers.MinHeap[*heldUpdate]
+	// dirty has the updates in the order in which they became dirty.
+	dirty []*heldUpdate
+	// count is the number of all suppressed updates, and heldBytes the size of their keys and values. memory is the size of
+	// the values in memory, and share its limit.
+	count, heldBytes int64
+	memory, share    int
+	keyBuf, valueBuf []byte
+}
+
+// Suppress holds updates back.
+//
+//go:noinline
+func Suppress[K, V any](spec run.Input[K, V], rule Suppression) run.Compile {
+	return func(i *run.Instance, n *graph.Node) any {
+		in, updates, s := run.NewInlet(i, n, spec), stores.NewUpdates[K, V](i, n), newSuppressor(i, n, rule)
+		s.decodeKey = func(raw []byte) (any, error) {
+			key, err := in.Key.Decode(raw)
+			return &key, err
+		}
+		s.send = func(h *heldUpdate) (err error) {
+			var value V
+			if !h.null {
+				if value, err = in.Value.Decode(h.encoded); err != nil {
+					return s.broken(run.Wrap("a suppressed update", err))
+				}
+			}
+			return updates.Emit(*h.key.(*K), h.timestamp, value, !h.null, true)
+		}
+		var raw []byte
+		return run.Sink[K, V](func(r *run.Record[K, V]) (err error) {
+			s.clock.Observe(r.Time.UnixMilli())
+			if raw, err = in.Key.Append(raw[:0], r.Key); err != nil {
+				return in.Handle(run.Wrap("key", err), r)
+			}
+			h, err := s.find(raw)
+			if err != nil {
+				return err
+			}
+			null := in.NoValue(r)
+			var encoded []byte
+			if !null {
+				if encoded, err = in.Value.Append([]byte{}, r.Value); err != nil {
+					return in.Handle(run.Wrap("value", err), r)
+				}
+			}
+			if h == nil {
+				both := &struct { // one allocation
+					update heldUpdate
+					key    K
+				}{heldUpdate{raw: string(raw), due: r.Time.UnixMilli() + s.Limit}, r.Key}
+				h = &both.update
+				h.key = &both.key
+				s.hold(h)
+			}
+			return s.update(h, encoded, null, r.Time.UnixMilli())
+		})
+	}
+}
+
+func newSuppressor(i *run.Instance, n *graph.Node, rule Suppression) *suppressor {
+	s := &suppressor{Suppression: rule, i: i, name: n.Name, store: i.Ctx.Store(n.Store.Name), held: map[string]*heldUpdate{}, share: i.CacheShare()}
+	s.budget = max(8, s.share/updateBytes)
+	s.clock = stores.NewEventClock(i, n.Name, s.store, []byte{markRow})
+	i.Register(s)
+	return s
+}
+
+func (s *suppressor) broken(err error) error { return run.Broken(s.i, s.name, err) }
+
+// Follow implements run.Timed.
+func (s *suppressor) Follow(watermark int64) { s.clock.SkipTo(watermark) }
+
+// Hold implements run.Timed.
+func (s *suppressor) Hold(w plan.Watermark) plan.Watermark {
+	w.Time = min(w.Time, s.nextDue()-s.Limit)
+	return w
+}
+
+// nextDue returns a time before which no update is due.
+func (s *suppressor) nextDue() int64 {
+	switch {
+	case len(s.due) > 0:
+		return s.due[0].due
+	case s.horizon != nil:
+		return s.horizon.due
+	}
+	return math.MaxInt64
+}
+
+// update replaces the value of an update, and emits what is due.
+func (s *suppressor) update(h *heldUpdate, encoded []byte, null bool, timestamp int64) error {
+	s.heldBytes += int64(len(encoded) - h.size)
+	growth := len(encoded) - len(h.encoded)
+	h.encoded, h.size, h.null, h.timestamp = encoded, len(encoded), null, timestamp
+	if !s.isFar(h) {
+		s.memory += growth
+		s.soil(h)
+	} else if err := s.writeFar(h); err != nil {
+		return err
+	}
+	for more := true; more; {
+		var err error
+		if more, err = s.emitDue(); err != nil {
+			return err
+		}
+	}
+	return s.bound()
+}
+
+// hold adds an update.
+func (s *suppressor) hold(h *heldUpdate) {
+	s.count, s.heldBytes = s.count+1, s.heldBytes+int64(len(h.raw)+h.size)
+	if !s.isFar(h) {
+		s.held[h.raw] = h
+		s.due.Push(h)
+	}
+}
+
+// remember puts an update from the store into memory.
+func (s *suppressor) remember(h *heldUpdate) (err error) {
+	if h.key, err = s.decodeKey([]byte(h.raw)); err != nil {
+		return s.broken(run.Wrap("stored key", err))
+	}
+	s.held[h.raw] = h
+	s.due.Push(h)
+	return nil
+}
+
+// bound enforces the limits of the suppression and of the cache.
+func (s *suppressor) bound() error {
+	for s.Early && s.over() {
+		if err := s.emitNext(); err != nil {
+			return err
+		}
+	}
+	if len(s.due) > s.budget {
+		if err := s.spill(); err != nil {
+			return err
+		}
+	}
+	if s.memory <= s.share {
+		return nil
+	}
+	if err := s.write(); err != nil {
+		return err
+	}
+	target := s.share / 4 * 3
+	for _, h := range slices.Backward(s.due) { // roughly those that are due last
+		if s.memory <= target {
+			break
+		}
+		if h.stored && !h.dirty {
+			s.memory -= len(h.encoded)
+			h.encoded = nil
+		}
+	}
+	return nil
+}
+
+// over reports whether a limit of the suppression is exceeded.
+func (s *suppressor) over() bool {
+	return s.Records > 0 && s.count > s.Records || s.Bytes > 0 && s.heldBytes > s.Bytes
+}
+
+func (s *suppressor) soil(h *heldUpdate) {
+	if !h.dirty {
+		h.dirty = true
+		s.dirty = append(s.dirty, h)
+	}
+}
+
+// remove removes an update from memory.
+func (s *suppressor) remove(h *heldUpdate) {
+	delete(s.held, h.raw)
+	s.count, s.heldBytes = s.count-1, s.heldBytes-int64(len(h.raw)+h.size)
+	s.memory -= len(h.encoded)
+}
+
+// emitDue emits the updates in memory that are due, in the order of times and keys. Then it loads far ones if these are due,
+// too, and reports whether it has done so.
+func (s *suppressor) emitDue() (more bool, err error) {
+	for len(s.due) > 0 && s.due[0].due <= s.clock.Time {
+		if err := s.emitNext(); err != nil {
+			return false, err
+		}
+	}
+	if s.nextDue() > s.clock.Time {
+		return false, nil
+	}
+	return true, s.raiseHorizon()
+}
+
+// emitNext emits the first update, or takes a step towards it.
+func (s *suppressor) emitNext() error {
+	if len(s.due) == 0 {
+		return s.raiseHorizon()
+	}
+	h := s.due.Pop()
+	s.remove(h)
+	h.dirty = false
+	if err := s.load(h); err != nil {
+		return err
+	}
+	if h.stored {
+		if err := s.store.Delete(s.rowKey(h.raw), s.clock.Time); err != nil {
+			return s.broken(err)
+		}
+	}
+	return s.send(h)
+}
+
+// load reads the value of an update if only the store has it.
+func (s *suppressor) load(h *heldUpdate) error {
+	if h.encoded != nil || h.null {
+		return nil
+	}
+	row, _, err := s.store.Get(nil, s.rowKey(h.raw))
+	if err == nil && len(row) < suppressedHeader {
+		err = errSuppressedRow
+	}
+	if err == nil {
+		h.encoded = row[suppressedHeader:]
+	}
+	return s.broken(err)
+}
+
+// HasOpen implements run.Closing.
+func (s *suppressor) HasOpen() bool { return s.count > 0 }
+
+// EmitOpen implements run.Closing.
+func (s *suppressor) EmitOpen() error {
+	for s.count > 0 {
+		if err := s.emitNext(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *suppressor) Punctuate() error {
+	if err := s.i.Timers.WorkOff(s.emitDue); err != nil {
+		return err
+	}
+	if !s.Early && s.over() && s.nextDue() > s.clock.Time {
+		return s.broken(fmt.Errorf("%d updates of %d bytes: %w", s.count, s.heldBytes, ErrSuppressionFull))
+	}
+	return nil
+}
+
+func (s *suppressor) Flush() error { return run.InOrder(s.Punctuate, s.write, s.clock.Flush) }
+
+// write writes the dirty updates to the store.
+func (s *suppressor) write() error {
+	for _, h := range s.dirty {
+		if !h.dirty {
+			continue
+		}
+		if err := s.writeRow(h); err != nil {
+			return s.broken(err)
+		}
+		h.dirty, h.stored = false, true
+	}
+	clear(s.dirty)
+	s.dirty = s.dirty[:0]
+	return nil
+}
+
+func (s *suppressor) rowKey(raw string) []byte {
+	s.keyBuf = append(append(s.keyBuf[:0], updateRow), raw...)
+	return s.keyBuf
+}
+
+// writeRow writes the row of an update.
+func (s *suppressor) writeRow(h *heldUpdate) error {
+	var null byte
+	if h.null {
+		null = 1
+	}
+	row := binary.BigEndian.AppendUint64(s.valueBuf[:0], uint64(h.due))
+	row = binary.BigEndian.AppendUint64(row, uint64(h.timestamp))
+	s.valueBuf = append(append(row, null), h.encoded...)
+	return s.store.Put(s.rowKey(h.raw), s.valueBuf, h.timestamp)
+}
+
+// Open reads the mark, counts the suppressed updates, and loads those before the horizon.
+func (s *suppressor) Open() error {
+	if err := run.InOrder(s.clock.Open, s.readHorizon); err != nil {
+		return err
+	}
+	return stores.EachRow(s.i, s.name, s.store, []byte{updateRow}, []byte{updateRow + 1}, func(key, row []byte) error {
+		h, err := parseUpdate(string(key[1:]), row)
+		if err != nil {
+			return s.broken(err)
+		}
+		s.count, s.heldBytes = s.count+1, s.heldBytes+int64(len(h.raw)+h.size)
+		if s.isFar(h) {
+			return nil
+		}
+		return s.remember(h)
+	})
+}
+
+// parseUpdate returns the update of a row, without its key and value.
+func parseUpdate(raw string, row []byte) (*heldUpdate, error) {
+	if len(row) < suppressedHeader {
+		return nil, errSuppressedRow
+	}
+	return &heldUpdate{
+		raw: raw, due: int64(binary.BigEndian.Uint64(row)), timestamp: int64(binary.BigEndian.Uint64(row[8:])),
+		null: row[16] == 1, size: len(row) - suppressedHeader, stored: true,
+	}, nil
+}

@@ -1,0 +1,188 @@
+package backlog
+
+import (
+	"bytes"
+	"container/list"
+	"encoding/binary"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
+)
+
+// Backlog has the records that wait for their calls, in a queue for each key. Their number is limited, so the queues are in
+// memory. A flush moves the records to the store, so that their offsets can be committed. Records that leave earlier are
+// never written.
+type Backlog[K, V any] struct {
+	In        *run.Inlet[K, V]
+	storeName string
+	store     state.Store
+	decode    func(*plan.Record, *run.Record[K, V]) error
+	// All has each *Waiter in the order of arrival. Those that are not stored yet are at the end.
+	All list.List
+	// Queues has the waiters by the bytes of their key. Records without a key are in no queue.
+	Queues   map[string]waitQueue
+	sequence uint64 // of the next record
+	// memory is the size of the rows that are not stored yet, and share its limit.
+	memory, share int
+	buf, keyBuf   []byte
+	parsed        Row
+	// watermark is that of the input.
+	watermark int64
+}
+
+// Waiter is a record in a backlog.
+type Waiter struct {
+	sequence uint64
+	// WallTime is the time of its arrival.
+	WallTime int64
+	// Stamp is the stamp for its result. watermark is that of the input at its arrival.
+	Stamp     plan.Stamp
+	watermark int64
+	Redrives  int
+	keyed     bool
+	Raw       string // the bytes of the key
+	// row is nil if the store has it.
+	row     []byte
+	element *list.Element
+	// Behind is the next record with the same key, or nil.
+	Behind *Waiter
+}
+
+// Before reports whether a record has arrived before another one.
+func (w *Waiter) Before(other *Waiter) bool { return w.sequence < other.sequence }
+
+type waitQueue struct{ First, last *Waiter }
+
+func New[K, V any](i *run.Instance, n *graph.Node, spec run.Input[K, V]) *Backlog[K, V] {
+	return &Backlog[K, V]{
+		In: run.NewInlet(i, n, spec), storeName: n.Store.Name, store: i.Ctx.Store(n.Store.Name), decode: run.NewDecoder(spec.Key, spec.Value),
+		Queues: map[string]waitQueue{}, share: i.CacheShare(), watermark: plan.NoTime,
+	}
+}
+
+func (b *Backlog[K, V]) broken(err error) error { return run.Broken(b.In.I, b.In.Operator, err) }
+
+// Add adds a record. It returns a [run.RecordError] if the store cannot keep it.
+func (b *Backlog[K, V]) Add(r *run.Record[K, V]) (w *Waiter, err error) {
+	if b.buf, err = AppendRow(b.buf[:0], b.In, r, b.watermark); err != nil {
+		return nil, run.RecordError{Err: err}
+	}
+	if err := b.In.I.CheckRowSize(b.storeName, b.buf); err != nil {
+		return nil, run.RecordError{Err: err}
+	}
+	parsed, err := ParseRow(b.buf)
+	if err != nil {
+		return nil, b.broken(err)
+	}
+	w = b.enqueue(b.sequence, &parsed)
+	b.sequence++
+	w.row = bytes.Clone(b.buf)
+	if b.memory += len(w.row); b.memory > b.share {
+		return w, b.Flush()
+	}
+	return w, nil
+}
+
+func (b *Backlog[K, V]) enqueue(sequence uint64, r *Row) *Waiter {
+	w := &Waiter{
+		sequence: sequence, WallTime: r.wallTime, Stamp: r.stamp, watermark: r.watermark, Redrives: r.redrives,
+		keyed: r.Record.Key != nil, Raw: string(r.Record.Key),
+	}
+	w.element = b.All.PushBack(w)
+	if !w.keyed {
+		return w
+	}
+	first := w
+	if q, found := b.Queues[w.Raw]; found {
+		first, q.last.Behind = q.First, w
+	}
+	b.Queues[w.Raw] = waitQueue{first, w}
+	return w
+}
+
+// Follow implements [run.Timed].
+func (b *Backlog[K, V]) Follow(watermark int64) { b.watermark = watermark }
+
+// Hold implements [run.Timed]. The watermark stays where it was when the oldest record arrived.
+func (b *Backlog[K, V]) Hold(w plan.Watermark) plan.Watermark {
+	if oldest := b.All.Front(); oldest != nil {
+		return plan.Watermark{Time: min(w.Time, oldest.Value.(*Waiter).watermark), Busy: true}
+	}
+	return w
+}
+
+// IsFirst reports whether no earlier record with the same key waits.
+func (b *Backlog[K, V]) IsFirst(w *Waiter) bool { return !w.keyed || b.Queues[w.Raw].First == w }
+
+// Read sets r to a copy of a waiting record.
+func (b *Backlog[K, V]) Read(w *Waiter, r *run.Record[K, V]) (err error) {
+	row := w.row
+	if row == nil {
+		if row, _, err = b.store.Get(nil, b.rowKey(w.sequence)); err != nil {
+			return b.broken(err)
+		}
+	}
+	if b.parsed, err = ParseRow(row); err != nil {
+		return b.broken(err)
+	}
+	return b.broken(b.decode(&b.parsed.Record, r))
+}
+
+// Remove removes a record, which must be the first one of its key.
+func (b *Backlog[K, V]) Remove(w *Waiter) error {
+	b.In.I.Ctx.Changed()
+	b.All.Remove(w.element)
+	if w.Behind != nil {
+		b.Queues[w.Raw] = waitQueue{w.Behind, b.Queues[w.Raw].last}
+	} else if w.keyed {
+		delete(b.Queues, w.Raw)
+	}
+	if w.row != nil {
+		b.memory -= len(w.row)
+		return nil
+	}
+	return b.broken(b.store.Delete(b.rowKey(w.sequence), b.In.I.Ctx.WallTime()))
+}
+
+func (b *Backlog[K, V]) rowKey(sequence uint64) []byte {
+	b.keyBuf = binary.BigEndian.AppendUint64(b.keyBuf[:0], sequence)
+	return b.keyBuf
+}
+
+// Flush moves the rows in memory to the store.
+func (b *Backlog[K, V]) Flush() error {
+	for e := b.All.Back(); e != nil && e.Value.(*Waiter).row != nil; e = e.Prev() {
+		w := e.Value.(*Waiter)
+		if err := b.store.Put(b.rowKey(w.sequence), w.row, b.In.I.Ctx.WallTime()); err != nil {
+			return b.broken(err)
+		}
+		w.row = nil
+	}
+	b.memory = 0
+	return nil
+}
+
+// sequenceBits leaves room for the numbers of the records of one commit.
+const sequenceBits = 24
+
+// Open reads the waiting records.
+func (b *Backlog[K, V]) Open() error {
+	// A number must not return after its row was deleted, see [RowOwner].
+	b.sequence = uint64(b.In.I.Ctx.Commits()) << sequenceBits
+	return stores.EachRow(b.In.I, b.In.Operator, b.store, nil, nil, func(key, row []byte) error {
+		r, err := ParseRow(row)
+		if err != nil || len(key) != 8 {
+			return b.broken(errRow)
+		}
+		sequence := binary.BigEndian.Uint64(key)
+		b.sequence = max(b.sequence, sequence+1)
+		b.enqueue(sequence, &r)
+		return nil
+	})
+}
+
+// Holding implements [run.Holder].
+func (b *Backlog[K, V]) Holding() (string, bool, error) { return b.storeName, b.All.Len() > 0, nil }

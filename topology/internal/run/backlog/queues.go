@@ -1,0 +1,193 @@
+package backlog
+
+import (
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/timers"
+)
+
+// Queues keeps waiting records on disk, in a queue for each key. Unlike a [Backlog], it needs no memory for them.
+//
+// Each record is an entry of a [timers.Index], with the number of its arrival as the time, its key as the id, and the row of a
+// backlog. So the first entry is the oldest record. Two more kinds of rows link the records of a key:
+//
+//	| 'k' | key |               ->  | number of its first record (8) | number of its last record (8) |
+//	| 'n' | number (8) | key |  ->  | number of the next record with the same key (8) |
+type Queues struct {
+	i         *run.Instance
+	storeName string
+	index     *timers.Index
+	numbers   timers.Sequence
+	// oldest is the result of Oldest, or nil if that is not known.
+	oldest *Queued
+	// watermark is that of the input.
+	watermark int64
+}
+
+// Queued is the first record of a queue.
+type Queued struct {
+	Row
+	number int64
+}
+
+// Key returns the bytes of the key.
+func (w *Queued) Key() []byte { return w.Record.Key }
+
+// Arrival returns the event time of the task and the wall time at which the record arrived.
+func (w *Queued) Arrival() (streamTime, wallTime int64) { return w.streamTime, w.wallTime }
+
+// NewQueues returns the queues in the store of a node.
+func NewQueues(i *run.Instance, n *graph.Node) *Queues {
+	return &Queues{i: i, storeName: n.Store.Name, index: timers.NewIndex(i, n.Name, n.Store.Name), watermark: plan.NoTime}
+}
+
+// Enqueue adds a record, which must have a key. It returns a [run.RecordError] if the store cannot keep it.
+func Enqueue[K, V any](q *Queues, in *run.Inlet[K, V], r *run.Record[K, V]) error {
+	row, err := AppendRow(nil, in, r, q.watermark)
+	if err != nil {
+		return run.RecordError{Err: err}
+	}
+	return q.add(row)
+}
+
+// QueuedReader returns the function that decodes a waiting record, and makes its stamp the current one.
+func QueuedReader[K, V any](q *Queues, spec run.Input[K, V]) func(*Queued, *run.Record[K, V]) error {
+	decode := run.NewDecoder(spec.Key, spec.Value)
+	return func(w *Queued, r *run.Record[K, V]) error {
+		q.i.Stamp = w.stamp
+		return q.index.Broken(decode(&w.Record, r))
+	}
+}
+
+func (q *Queues) add(row []byte) error {
+	if err := q.i.CheckRowSize(q.storeName, row); err != nil {
+		return run.RecordError{Err: err}
+	}
+	parsed, err := ParseRow(row)
+	if err != nil {
+		return q.index.Broken(err)
+	}
+	key := parsed.Record.Key
+	number, err := q.numbers.Take(q.index)
+	if err != nil {
+		return err
+	}
+	if err := q.index.Add(number, key, row); err != nil {
+		return err
+	}
+	first, last, found, err := q.ends(key)
+	switch {
+	case err != nil:
+		return err
+	case !found:
+		return q.setEnds(key, number, number)
+	}
+	if err := q.link(key, last, number); err != nil {
+		return err
+	}
+	return q.setEnds(key, first, number)
+}
+
+// ends returns the numbers of the first and the last record of a key.
+func (q *Queues) ends(key []byte) (first, last int64, found bool, err error) {
+	row, err := q.index.Get(timers.IDKey(key), 16)
+	if row == nil {
+		return 0, 0, false, err
+	}
+	return timers.NumberAt(row, 0), timers.NumberAt(row, 8), true, nil
+}
+
+func (q *Queues) setEnds(key []byte, first, last int64) error {
+	return q.index.Put(timers.IDKey(key), timers.AppendNumber(timers.AppendNumber(make([]byte, 0, 16), first), last))
+}
+
+func (q *Queues) link(key []byte, from, to int64) error {
+	return q.index.Put(timers.LinkKey(from, key), timers.AppendNumber(nil, to))
+}
+
+// Empty reports whether it is known without reading the store that no record waits.
+func (q *Queues) Empty() bool { return q.index.Empty() }
+
+// First returns the first record of a key, or nil.
+func (q *Queues) First(key []byte) (*Queued, error) {
+	first, _, found, err := q.ends(key)
+	if !found {
+		return nil, err
+	}
+	w := &Queued{number: first}
+	row, err := q.index.Row(first, key)
+	if err != nil {
+		return nil, err
+	}
+	if w.Row, err = ParseRow(row); err != nil {
+		return nil, q.index.Broken(err)
+	}
+	return w, nil
+}
+
+// Oldest returns the record that has waited longest, or nil.
+func (q *Queues) Oldest() (*Queued, error) {
+	for q.oldest == nil {
+		number, err := q.index.Next()
+		if err != nil || number == run.Never {
+			return nil, err
+		}
+		w, err := q.First(q.index.NextID())
+		if err != nil {
+			return nil, err
+		}
+		if w != nil && w.number == number {
+			q.oldest = w
+		} else {
+			q.index.Skip() // the record has left
+		}
+	}
+	return q.oldest, nil
+}
+
+// Remove removes the first record of a key, and reports whether another one follows it.
+func (q *Queues) Remove(w *Queued) (more bool, err error) {
+	if q.oldest != nil && q.oldest.number == w.number {
+		q.oldest = nil
+		q.index.Skip()
+	}
+	if err := q.index.Remove(w.number, w.Key()); err != nil {
+		return false, err
+	}
+	_, last, _, err := q.ends(w.Key())
+	if err != nil {
+		return false, err
+	}
+	if last == w.number {
+		return false, q.index.Put(timers.IDKey(w.Key()), nil)
+	}
+	next, err := q.index.Get(timers.LinkKey(w.number, w.Key()), 8)
+	if err == nil && next == nil {
+		err = q.index.Broken(errRow)
+	}
+	if err == nil {
+		err = q.setEnds(w.Key(), timers.NumberAt(next, 0), last)
+	}
+	if err != nil {
+		return false, err
+	}
+	return true, q.index.Put(timers.LinkKey(w.number, w.Key()), nil)
+}
+
+// Follow implements [run.Timed].
+func (q *Queues) Follow(watermark int64) { q.watermark = watermark }
+
+// Hold implements [run.Timed]. The watermark stays where it was when the oldest record arrived.
+func (q *Queues) Hold(w plan.Watermark) plan.Watermark {
+	switch oldest, err := q.Oldest(); {
+	case err != nil: // the next punctuation reports it
+		return plan.Watermark{Time: plan.NoTime, Busy: true}
+	case oldest != nil:
+		return plan.Watermark{Time: min(w.Time, oldest.watermark), Busy: true}
+	}
+	return w
+}
+
+// Holding implements [run.Holder].
+func (q *Queues) Holding() (string, bool, error) { return q.index.Holding() }

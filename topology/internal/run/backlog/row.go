@@ -1,0 +1,101 @@
+package backlog
+
+import (
+	"encoding/binary"
+	"errors"
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// The store of a [Backlog] has a row for each record, under its sequence number (8):
+//
+//	| stream time (8) | wall time (8) | watermark (8) | timestamp (8) | key | value | header key | header value | ...
+//	field: | 0 (1) | for null, or | 1 (1) | length (4) | bytes (n) |
+//
+// Stream time, wall time and watermark are those of its arrival.
+// The last header is its stamp, as in a repartition topic. A redriven record has its count before that, see
+// [plan.WithRedrives]. Numbers are big-endian, and times are in milliseconds since the Unix epoch.
+const rowHeader = 4 * 8
+
+var errRow = errors.New("the stored row of a waiting record is missing or truncated")
+
+// Row is a parsed row. The record shares the memory of the row.
+type Row struct {
+	streamTime, wallTime, watermark int64
+	stamp                           plan.Stamp
+	Record                          plan.Record
+	redrives                        int
+}
+
+// AppendRow appends the row of a record that arrives now.
+func AppendRow[K, V any](row []byte, in *run.Inlet[K, V], r *run.Record[K, V], watermark int64) (_ []byte, err error) {
+	for _, n := range [...]int64{in.I.Time.StreamTime(), in.I.Ctx.WallTime(), watermark, r.Time.UnixMilli()} {
+		row = binary.BigEndian.AppendUint64(row, uint64(n))
+	}
+	if row, err = AppendField(row, in.Key, r.Key, in.NoKey(r)); err != nil {
+		return nil, run.Wrap("key", err)
+	}
+	if row, err = AppendField(row, in.Value, r.Value, in.NoValue(r)); err != nil {
+		return nil, run.Wrap("value", err)
+	}
+	return appendHeaders(row, plan.WithRedrives(r.Headers, in.I.Redrive.Count()), in.I.Stamp, r.Time.UnixMilli()), nil
+}
+
+func appendHeaders(row []byte, headers []plan.Header, stamp plan.Stamp, timestamp int64) []byte {
+	last := plan.Header{Key: plan.HeaderTime, Value: plan.AppendStamp(nil, stamp, timestamp)}
+	for _, h := range append(slices.Clip(headers), last) { // these serdes do not fail
+		row, _ = AppendField(row, serde.String, h.Key, false)
+		row, _ = AppendField(row, serde.Bytes, h.Value, h.Value == nil)
+	}
+	return row
+}
+
+func AppendField[T any](dst []byte, s run.Serde[T], v T, null bool) ([]byte, error) {
+	if null {
+		return append(dst, 0), nil
+	}
+	return stores.AppendSized(append(dst, 1), s, v)
+}
+
+func ParseRow(row []byte) (r Row, err error) {
+	if len(row) < rowHeader {
+		return r, errRow
+	}
+	number := func(j int) int64 { return int64(binary.BigEndian.Uint64(row[8*j:])) }
+	r.streamTime, r.wallTime, r.watermark, r.Record.Timestamp = number(0), number(1), number(2), number(3)
+	rest, ok := row[rowHeader:], true
+	field := func() (f []byte) {
+		switch {
+		case len(rest) == 0:
+			ok = false
+		case rest[0] == 0:
+			rest = rest[1:]
+		default:
+			f, rest, ok = stores.CutSized(rest[1:])
+		}
+		return f
+	}
+	r.Record.Key, r.Record.Value = field(), field()
+	for len(rest) > 0 {
+		r.Record.Headers = append(r.Record.Headers, plan.Header{Key: string(field()), Value: field()})
+	}
+	if !ok {
+		return r, errRow
+	}
+	r.stamp = plan.StampOf(&r.Record)
+	r.Record.Headers, r.redrives = plan.CutRedrives(plan.WithoutStamp(r.Record.Headers))
+	return r, nil
+}
+
+// RowOwner is the plan.RowOwner of a [Backlog]. Its rows are under sequence numbers, which never repeat in a task.
+func RowOwner(_, row []byte) (plan.Owner, error) {
+	if row == nil {
+		return plan.Owner{All: true}, nil
+	}
+	parsed, err := ParseRow(row)
+	return plan.Owner{Key: parsed.Record.Key}, err
+}

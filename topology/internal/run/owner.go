@@ -1,0 +1,13 @@
+package run
+
+import (
+	"github.com/leatlog/leat/internal/app/plan"
+)
+
+// KeyAfter returns the owner of a row whose key is the key of its records behind a prefix of n bytes.
+func KeyAfter(key []byte, n int) (plan.Owner, error) {
+	if len(key) < n {
+		return plan.Owner{}, plan.ErrRowLayout
+	}
+	return plan.Owner{Key: NotNil(key[n:])}, nil
+}

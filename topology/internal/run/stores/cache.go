@@ -1,0 +1,293 @@
+package stores
+
+import (
+	"encoding/binary"
+	"reflect"
+	"slices"
+
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+)
+
+// Entry is a cached value.
+type Entry struct {
+	// Raw has the bytes of the key.
+	Raw       string
+	Cell      AnyCell
+	Timestamp int64
+	// size is the last known size of the encoded value.
+	size int32
+	// Present is set if there is a value. stored is set if the store has a row for the key; for a
+	// versioned store, if the readers of the table know a value. Dirty is set if the entry differs
+	// from the store. used is set if the entry was used since the cache last looked for entries to
+	// evict.
+	Present, stored, Dirty, used bool
+	Page                         *Page
+}
+
+// Page has the cached entries of a store or of one window of it.
+type Page struct {
+	// Start is the start of the window, or 0.
+	Start int64
+	// Entries and List have the same entries. The list is in order of arrival, because results must
+	// not depend on the order of a map.
+	Entries map[string]*Entry
+	List    []*Entry
+	// Complete is set if the store has no other entries.
+	Complete bool
+	// closed is set if the window is closed. Its entries are not written any more.
+	closed bool
+}
+
+func NewPage(start int64, complete bool) *Page {
+	return &Page{Start: start, Complete: complete, Entries: map[string]*Entry{}}
+}
+
+// shrink releases the memory of a page that has lost most of its entries. Neither a map nor a list does that by itself.
+func (p *Page) shrink() {
+	if len(p.List) >= cap(p.List)/8 && len(p.List) > 0 || cap(p.List) == 0 {
+		return
+	}
+	p.List, p.Entries = append([]*Entry(nil), p.List...), make(map[string]*Entry, len(p.List))
+	for _, e := range p.List {
+		p.Entries[e.Raw] = e
+	}
+}
+
+// cache is a write-back cache of decoded values. It encodes and writes a value at most once per
+// flush.
+type cache struct {
+	Rows
+	// windowed is set if the keys of the store begin with the start of a window.
+	windowed bool
+	// Dirty has the entries to write, in the order of their first change.
+	Dirty []*Entry
+	// free has evicted entries for reuse. So an entry must not be used after an eviction.
+	free []*Entry
+	// load reads an entry of a store whose rows the cache does not know. Then the operator writes the
+	// rows itself. It is nil for other stores.
+	load func(*Entry) error
+}
+
+func newCache(i *run.Instance, n *graph.Node, cells *CellType, windowed bool) cache {
+	const mapAndList = 64 // bytes for each entry
+	return cache{Rows: NewRows(i, n, cells, reflect.TypeFor[Entry]().Size()+mapAndList), windowed: windowed}
+}
+
+// Cached returns the entry of a key, or nil if the page has none.
+func (c *cache) Cached(p *Page, raw []byte) *Entry {
+	e := p.Entries[string(raw)]
+	if e != nil {
+		e.used = true
+		c.Counted.Hits++
+	}
+	return e
+}
+
+// Find returns the entry for the key of a cell, whose bytes are raw. It creates the entry if the page has none.
+func (c *cache) Find(p *Page, raw []byte, key AnyCell) (*Entry, error) {
+	if e := c.Cached(p, raw); e != nil {
+		return e, nil
+	}
+	return c.Add(p, raw, key)
+}
+
+// FindEncoded is Find for the bytes of a key that comes from the store.
+func (c *cache) FindEncoded(p *Page, raw []byte) (*Entry, error) {
+	if e := c.Cached(p, raw); e != nil {
+		return e, nil
+	}
+	key := c.Cells.NewEntry().Cell
+	if err := c.Cells.DecodeKey(key, raw); err != nil {
+		return nil, c.Broken(run.Wrap("stored key", err))
+	}
+	return c.Add(p, raw, key)
+}
+
+// Add is Find for a key that is not cached. Hot paths call Cached and Add, so that they fill a cell only after a miss.
+func (c *cache) Add(p *Page, raw []byte, key AnyCell) (*Entry, error) {
+	e := c.newEntry(p, raw, key)
+	if p.Complete {
+		c.Counted.Hits++
+	} else if err := c.read(e); err != nil {
+		return nil, c.Broken(err)
+	}
+	p.Entries[e.Raw] = e
+	p.List = append(p.List, e)
+	c.Bytes += c.weight(e)
+	return e, nil
+}
+
+// newEntry returns an entry without a value. A key that is a string shares its memory with raw.
+func (c *cache) newEntry(p *Page, raw []byte, key AnyCell) (e *Entry) {
+	last := len(c.free) - 1
+	if last >= 0 {
+		e, c.free[last], c.free = c.free[last], nil, c.free[:last]
+	} else {
+		e = c.Cells.NewEntry()
+	}
+	e.Timestamp, e.used, e.Page = -1, true, p
+	switch s := c.Cells.CopyKey(e.Cell, key); {
+	case s == nil || *s != string(raw):
+		e.Raw = string(raw)
+	case last >= 0: // the cache is full, so the entry may not stay long enough to be worth an allocation
+		e.Raw = *s
+	default: // a copy releases the block of the key, see decodeFunc
+		e.Raw = string(raw)
+		*s = e.Raw
+	}
+	return e
+}
+
+// recycle empties an evicted entry and keeps it for reuse.
+func (c *cache) recycle(e *Entry) {
+	c.Cells.reset(e.Cell)
+	*e = Entry{Cell: e.Cell}
+	c.free = append(c.free, e)
+}
+
+// read fills a new entry from the store.
+func (c *cache) read(e *Entry) error {
+	c.Counted.Misses++
+	if c.load != nil {
+		return c.load(e)
+	}
+	stored, found, err := c.Store.Get(c.ValueBuf[:0], c.rowKey(e))
+	if err != nil || !found {
+		return err
+	}
+	c.ValueBuf = stored[:0]
+	return c.Fill(e, stored)
+}
+
+// Fill sets an entry to a stored row.
+func (c *cache) Fill(e *Entry, stored []byte) (err error) {
+	if e.Timestamp, err = c.Decode(e.Cell, stored); err != nil {
+		return err
+	}
+	e.size, e.Present, e.stored = int32(len(stored)), true, true
+	return nil
+}
+
+func (c *cache) rowKey(e *Entry) []byte {
+	c.KeyBuf = c.KeyBuf[:0]
+	if c.windowed {
+		c.KeyBuf = binary.BigEndian.AppendUint64(c.KeyBuf, uint64(e.Page.Start))
+	}
+	c.KeyBuf = append(c.KeyBuf, e.Raw...)
+	return c.KeyBuf
+}
+
+func (c *cache) weight(e *Entry) int { return c.Overhead + len(e.Raw) + int(e.size) }
+
+// resize notes the size of the row of an entry.
+func (c *cache) resize(e *Entry, size int) {
+	c.Bytes += size - int(e.size)
+	e.size = int32(size)
+}
+
+// Changed notes that the cell of an entry has a new value, which is null unless present is set. The entry keeps the latest
+// timestamp of its inputs.
+func (c *cache) Changed(e *Entry, present bool, timestamp int64) {
+	e.Present, e.Timestamp = present, max(e.Timestamp, timestamp)
+	if !e.Dirty {
+		e.Dirty = true
+		c.I.Unflushed++
+		c.Dirty = append(c.Dirty, e)
+	}
+}
+
+// Remove removes the value of an entry.
+func (c *cache) Remove(e *Entry, timestamp int64) {
+	c.Cells.ClearValue(e.Cell)
+	c.Changed(e, false, timestamp)
+}
+
+// FlushEntries writes the dirty entries and calls emit for each, if it is not nil.
+func (c *cache) FlushEntries(emit func(*Entry) error) error {
+	for _, e := range c.Dirty {
+		if !e.Dirty || e.Page.closed {
+			continue
+		}
+		written, err := c.Write(e)
+		if err != nil {
+			return c.Broken(err)
+		}
+		if !written || emit == nil {
+			continue
+		}
+		if err := emit(e); err != nil {
+			return err
+		}
+	}
+	clear(c.Dirty)
+	c.Dirty = c.Dirty[:0]
+	return nil
+}
+
+// Write writes a dirty entry. It returns false if there is nothing to write, because the value was
+// added and removed since the last flush. Without transactions the store cannot tell: a crash can leave a removal in the
+// changelog before the readers of the table have got it.
+func (c *cache) Write(e *Entry) (written bool, err error) {
+	e.Dirty = false
+	if !e.Present && !e.stored && !c.I.Ctx.AtLeastOnce() {
+		return false, nil
+	}
+	if c.load != nil {
+		e.stored = e.Present
+		return true, nil
+	}
+	if !e.Present {
+		e.stored = false
+		c.Counted.Writes++
+		return true, c.Store.Delete(c.rowKey(e), e.Timestamp)
+	}
+	size, err := c.Put(c.rowKey(e), e.Cell, e.Timestamp)
+	if err != nil {
+		return false, err
+	}
+	c.resize(e, size)
+	e.stored = true
+	return true, nil
+}
+
+// Evict removes entries from the pages until the cache has room again, see Keeps.
+func (c *cache) Evict(pages ...*Page) {
+	target := c.Limit / 4 * 3
+	for range 2 {
+		for _, p := range pages {
+			if c.Bytes <= target {
+				return
+			}
+			p.List = slices.DeleteFunc(p.List, func(e *Entry) bool {
+				if c.Keeps(e.Dirty, &e.used, target) {
+					return false
+				}
+				delete(p.Entries, e.Raw)
+				c.Bytes -= c.weight(e)
+				p.Complete = false
+				c.recycle(e)
+				return true
+			})
+			p.shrink()
+		}
+	}
+}
+
+// evictAll removes all entries of the only page, after a flush.
+func (c *cache) evictAll(p *Page) {
+	for _, e := range p.List {
+		c.recycle(e)
+	}
+	c.Bytes = 0
+	clear(p.List)
+	p.Entries, p.List, p.Complete = make(map[string]*Entry, len(p.List)), p.List[:0], false
+}
+
+// drop removes a page.
+func (c *cache) drop(p *Page) {
+	for _, e := range p.List {
+		c.Bytes -= c.weight(e)
+	}
+	p.Entries, p.List = nil, nil
+}

@@ -1,0 +1,112 @@
+package stores
+
+import (
+	"reflect"
+
+	"github.com/leatlog/leat/topology/internal/run"
+)
+
+// Cell has the key and the value of an [Entry] or a window in their own types.
+//
+// Caches and windows are most of the code of a stateful operator, and they never look into a key or value. So they are
+// plain code, which the compiler does not compile again for each user's types. They keep each cell as an [AnyCell] and
+// reach into it through a [CellType].
+type Cell[K, V any] struct {
+	Key   K
+	Value V
+}
+
+// AnyCell is a *Cell[K, V].
+type AnyCell any
+
+// CellType has the operations on the cells of one store.
+type CellType struct {
+	// size is the size of a cell in bytes.
+	size uintptr
+	// NewEntry allocates an entry together with its cell.
+	NewEntry func() *Entry
+	// ClearValue sets the value to its zero value. reset also does so with the key.
+	ClearValue, reset func(AnyCell)
+	// key returns the key, for an error message.
+	key func(AnyCell) any
+	// CopyKey assigns a key. If keys are strings, it returns the address of the new one.
+	CopyKey func(to, from AnyCell) *string
+
+	DecodeKey, decodeValue func(to AnyCell, src []byte) error
+	appendValue            func(dst []byte, from AnyCell) ([]byte, error)
+}
+
+//go:noinline
+func NewCellType[K, V any](keys run.Serde[K], values run.Serde[V]) *CellType {
+	return &CellType{
+		size: reflect.TypeFor[Cell[K, V]]().Size(),
+		NewEntry: func() *Entry {
+			both := new(entryWithCell[K, V])
+			both.entry.Cell = &both.cell
+			return &both.entry
+		},
+		ClearValue: func(c AnyCell) { c.(*Cell[K, V]).Value = *new(V) },
+		reset:      func(c AnyCell) { *c.(*Cell[K, V]) = Cell[K, V]{} },
+		key:        func(c AnyCell) any { return c.(*Cell[K, V]).Key },
+		CopyKey: func(to, from AnyCell) *string {
+			c := to.(*Cell[K, V])
+			c.Key = from.(*Cell[K, V]).Key
+			text, _ := any(&c.Key).(*string)
+			return text
+		},
+		DecodeKey: func(to AnyCell, src []byte) (err error) {
+			to.(*Cell[K, V]).Key, err = keys.Decode(src)
+			return err
+		},
+		decodeValue: func(to AnyCell, src []byte) (err error) {
+			to.(*Cell[K, V]).Value, err = values.Decode(src)
+			return err
+		},
+		appendValue: func(dst []byte, from AnyCell) ([]byte, error) { return values.Append(dst, from.(*Cell[K, V]).Value) },
+	}
+}
+
+type entryWithCell[K, V any] struct {
+	entry Entry
+	cell  Cell[K, V]
+}
+
+// Emitter passes on the result in a cell, or null if present is false.
+type Emitter func(c AnyCell, w run.Window, present bool, timestamp int64) error
+
+// NewEmitter returns the emitter of an operator. resultKey returns the key of a result.
+//
+//go:noinline
+func NewEmitter[R, K, V any](next *run.Outlet[R, V], resultKey func(K, run.Window) R) Emitter {
+	out, flagNull := new(run.Record[R, V]), !run.NullCheck[V]().Possible()
+	return func(from AnyCell, w run.Window, present bool, timestamp int64) error {
+		c := from.(*Cell[K, V])
+		*out = run.Record[R, V]{Key: resultKey(c.Key, w), Time: run.At(timestamp)}
+		if present {
+			out.Value = c.Value
+		} else {
+			out.NullValue = flagNull
+		}
+		return next.Send(out)
+	}
+}
+
+// SameKey is the resultKey of operators without windows.
+func SameKey[K any](key K, _ run.Window) K { return key }
+
+// Discard is the emitter of a store whose updates no operator reads.
+func Discard(AnyCell, run.Window, bool, int64) error { return nil }
+
+// Creating returns an emitter that stamps its results as created. final is set if each key has only one result. Its turn is
+// then its own timestamp. Updates take the time of the task instead, which keeps those of a key in order.
+func Creating(i *run.Instance, emit Emitter, final bool) Emitter {
+	return func(c AnyCell, w run.Window, present bool, timestamp int64) error {
+		current := i.Stamp
+		if i.Stamp = i.Time.Created(timestamp); !final {
+			i.Stamp.Time = i.Time.Now()
+		}
+		err := emit(c, w, present, timestamp)
+		i.Stamp = current
+		return err
+	}
+}

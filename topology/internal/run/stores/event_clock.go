@@ -1,0 +1,121 @@
+package stores
+
+import (
+	"encoding/binary"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology/internal/run"
+)
+
+// ClockRowStart is the window start under which window and session stores keep the mark of their
+// [EventClock]. It is the last one in the order of the store.
+const ClockRowStart = -1
+
+// EventClock is the event time of one operator. For windows and joins of streams it follows the watermark, see
+// [EventClock.SkipTo]. It can be ahead of the watermark after a restart, and if windows close by the clock.
+//
+// The time continues after a restart, because the result of a closed window must not be emitted again. So the store of the
+// operator has a row with the time, in milliseconds:
+//
+//	| time (8) |
+//
+// The changelog record of that row has the same time as its timestamp. A restore learns from it which windows have expired.
+type EventClock struct {
+	i        *run.Instance
+	operator string
+	store    state.Store
+	// Key is the key of the mark.
+	Key []byte
+	// Time is -1 before the first record. Marked is the time in the mark.
+	Time, Stored int64
+	// BehindClock is that of [aggregate.Windows].
+	BehindClock bool
+	// active is set if a record has arrived since the wall time quietSince, see IdleLimit.
+	active     bool
+	quietSince int64
+}
+
+func NewEventClock(i *run.Instance, operator string, store state.Store, key []byte) EventClock {
+	return EventClock{i: i, operator: operator, store: store, Key: key, Time: -1, Stored: -1, quietSince: i.Ctx.WallTime()}
+}
+
+// Open reads the mark.
+func (c *EventClock) Open() error {
+	mark, found, err := c.store.Get(nil, c.Key)
+	if found && err == nil && len(mark) != TimestampSize {
+		err = fmt.Errorf("the mark of a store has %d bytes, want %d", len(mark), TimestampSize)
+	}
+	if err != nil || !found {
+		return run.Broken(c.i, c.operator, err)
+	}
+	c.Time = int64(binary.BigEndian.Uint64(mark))
+	c.Stored = c.Time
+	return nil
+}
+
+// DeleteRestored deletes the expired rows that a restore has brought back, which are those before a time. If there are any,
+// it asks for a commit, so that queries do not see them while the task is idle.
+func (c *EventClock) DeleteRestored(before int64) error {
+	bound, found := statekey.WindowKey(nil, max(0, before), nil), false
+	err := c.store.Scan(nil, bound, false, func(_, _ []byte) bool {
+		found = true
+		return false
+	})
+	if found && err == nil {
+		c.i.Ctx.Changed()
+		err = c.store.DeleteBefore(bound)
+	}
+	return run.Broken(c.i, c.operator, err)
+}
+
+// Observe moves the time for a record that reaches the operator.
+func (c *EventClock) Observe(time int64) { c.Time = max(c.Time, time) }
+
+// SkipTo moves the time without a record.
+func (c *EventClock) SkipTo(time int64) {
+	if time > c.Time {
+		c.Time = time
+		c.i.Ctx.Changed()
+	}
+}
+
+// Flush writes the mark. It warns if the time is more than an hour ahead of the clock.
+func (c *EventClock) Flush() error {
+	if c.Time == c.Stored {
+		return nil
+	}
+	if limit := c.i.Ctx.WallTime() + time.Hour.Milliseconds(); c.Time > limit && c.Stored <= limit {
+		c.i.Ctx.Warn(c.operator, fmt.Errorf("a record moved the event time to %s, which is ahead of the clock: earlier records are late now; if the clock of a producer is wrong, use MaxAhead at the source",
+			time.UnixMilli(c.Time).UTC().Format(time.RFC3339)))
+	}
+	c.Stored = c.Time
+	return run.Broken(c.i, c.operator, c.store.Put(c.Key, binary.BigEndian.AppendUint64(nil, uint64(c.Time)), c.Time))
+}
+
+// Arrived notes that a record has reached the operator, so that it is not idle.
+func (c *EventClock) Arrived() { c.active = true }
+
+// IdleLimit returns the time up to which windows close because no record has arrived for idle milliseconds. It
+// returns -1 if the operator is not idle, or if idle is 0. The operator calls it at each punctuation.
+// It moves its time only as far as its windows need to close, so that old input can continue with the next window.
+//
+// Empty topics do not prove idleness if the clock can make an earlier operator emit records. Suppose that minutes are rolled up
+// into hours, and the process is suspended for a while. Afterwards both are due by the clock, but the hour must wait until
+// every task has emitted its minutes. Until then the watermark of the input is busy. A longer idle time for the hours would only
+// make that race less likely.
+func (c *EventClock) IdleLimit(idle int64) int64 {
+	if idle == 0 || c.BehindClock && c.i.Time.InputBusy {
+		return -1
+	}
+	if c.active {
+		c.active, c.quietSince = false, c.i.Ctx.WallTime()
+	}
+	progress := c.i.Ctx.Progress()
+	if limit := progress.Complete - idle; limit >= max(c.quietSince, progress.Available) {
+		return limit
+	}
+	return -1
+}

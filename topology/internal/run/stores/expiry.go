@@ -1,0 +1,183 @@
+package stores
+
+import (
+	"bytes"
+	"strings"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/timers"
+)
+
+// expiry removes the rows of a table whose time-to-live has passed. Operators ignore an expired row even before it is
+// removed. So their results do not depend on when the task punctuates.
+//
+// A second store has an entry for each row, with the timestamp of the row or an earlier one. So renewing a row writes
+// nothing there. When an entry is due, it either removes its row, or moves to the timestamp that the row has by then.
+//
+// A table can get or lose its time-to-live at any start, so the index can lack rows. Each commit therefore leaves a mark in
+// it. If the mark is not that of the last commit, the task reads the table once, in steps, and adds what is missing.
+//
+//	| 'm' |  ->  | commit (8) |                          the index is complete
+//	| 'm' |  ->  | commit (8) | 0 (1) | key of a row |   it is complete before that row
+type expiry struct {
+	cache *KeyValueCache
+	ttl   plan.TTL
+	index timers.KeyedIndex
+	// known has the time of the entry for some keys, to save reading it at each write. knownBytes is its size.
+	known      map[string]int64
+	knownBytes int
+	// unread is the key from which the rows of the table may have no entries, or nil if all have one.
+	unread []byte
+	// wall and complete are the wall time and plan.Progress.Complete at the last punctuation.
+	wall, complete int64
+}
+
+var coverageKey = []byte{'m'}
+
+func newExpiry(c *KeyValueCache, n *graph.Node) *expiry {
+	return &expiry{cache: c, ttl: n.TTL, index: timers.KeyedIndex{Index: timers.NewIndex(c.I, n.Name, n.IndexStore().Name)}, known: map[string]int64{}}
+}
+
+// expired reports whether a row with this timestamp has expired.
+func (x *expiry) expired(timestamp int64) bool {
+	now := x.cache.I.Time.Now()
+	if x.ttl.Wall {
+		now = max(min(now, x.wall), x.complete)
+	}
+	return timestamp <= now-x.ttl.MS
+}
+
+func (x *expiry) readClock() {
+	if ctx := x.cache.I.Ctx; x.ttl.Wall {
+		x.wall, x.complete = ctx.WallTime(), ctx.Progress().Complete
+	}
+}
+
+// Open reads the mark.
+func (x *expiry) Open() error {
+	x.readClock()
+	mark, err := x.index.Get(coverageKey, 8)
+	if err != nil {
+		return err
+	}
+	switch commits := x.cache.I.Ctx.Commits(); {
+	case mark == nil, timers.NumberAt(mark, 0) != commits-1:
+		x.unread = []byte{}
+	case len(mark) > 8:
+		x.unread = mark[9:]
+	}
+	return nil
+}
+
+// track makes sure that the index has an entry for a row.
+func (x *expiry) track(raw string, timestamp int64) error {
+	timestamp = max(0, timestamp)
+	if due, found := x.known[raw]; found && due <= timestamp {
+		return nil
+	}
+	id := []byte(raw)
+	due, found, err := x.index.Find(id)
+	if err == nil && (!found || due > timestamp) {
+		due, err = timestamp, x.index.Replace(due, found, timestamp, id, []byte{})
+	}
+	const perKey = 64
+	if x.knownBytes += len(raw) + perKey; x.knownBytes > x.cache.Limit/2 {
+		x.known, x.knownBytes = map[string]int64{}, 0
+	}
+	x.known[strings.Clone(raw)] = due // raw can keep a whole block alive, see decodeFunc
+	return err
+}
+
+// Punctuate removes expired rows, in the order of their timestamps and keys.
+func (x *expiry) Punctuate() error {
+	x.readClock()
+	return x.cache.I.Timers.WorkOff(x.step)
+}
+
+func (x *expiry) step() (worked bool, err error) {
+	if x.unread != nil {
+		return true, x.readRows()
+	}
+	if due, err := x.index.Next(); err != nil || !x.expired(due) {
+		return false, err
+	}
+	_, id, row, err := x.index.Pop()
+	if err != nil || row == nil {
+		return true, err
+	}
+	delete(x.known, string(id))
+	if err := x.index.Forget(id); err != nil {
+		return true, err
+	}
+	return true, x.examine(id)
+}
+
+// examine removes the row of an entry that is due, unless it was renewed.
+func (x *expiry) examine(raw []byte) error {
+	c := x.cache
+	e, err := c.FindEncoded(c.page, raw)
+	switch {
+	case err != nil:
+		return err
+	case !e.Present:
+	case x.expired(e.Timestamp):
+		c.Remove(e, e.Timestamp+x.ttl.MS)
+	default:
+		if err := x.track(e.Raw, e.Timestamp); err != nil {
+			return err
+		}
+	}
+	return c.Relieve()
+}
+
+// rowsPerStep is how many rows of the table are read before the task may commit.
+const rowsPerStep = 4096
+
+// readRows adds the next unread rows of the table to the index.
+func (x *expiry) readRows() error {
+	c, from, read := x.cache, x.unread, 0
+	var failed error
+	x.unread = nil
+	err := c.Store.Scan(from, nil, false, func(key, row []byte) bool {
+		switch read++; {
+		case read > rowsPerStep:
+			x.unread = bytes.Clone(key)
+		case len(row) < TimestampSize:
+			failed = c.Broken(ErrTooShort)
+		default:
+			failed = x.track(string(key), timers.NumberAt(row, 0))
+		}
+		return failed == nil && x.unread == nil
+	})
+	if failed != nil {
+		return failed
+	}
+	return c.Broken(err)
+}
+
+// Flush runs after that of the table, which may have written rows that are already expired.
+func (x *expiry) Flush() error {
+	if err := run.InOrder(x.Punctuate, x.cache.Flush); err != nil {
+		return err
+	}
+	mark := timers.AppendNumber(nil, x.cache.I.Ctx.Commits())
+	if x.unread != nil {
+		mark = append(append(mark, 0), x.unread...)
+	}
+	return x.index.Put(coverageKey, mark)
+}
+
+// expired reports whether the table has a time-to-live that has passed for this timestamp.
+func (c *KeyValueCache) expired(timestamp int64) bool {
+	return c.expiry != nil && c.expiry.expired(timestamp)
+}
+
+// Renew prepares an entry for a new value. With a time-to-live, a new row does not inherit the timestamp of a removal,
+// which only the cache remembers.
+func (c *KeyValueCache) Renew(e *Entry, timestamp int64) {
+	if c.expiry != nil && !e.Present {
+		e.Timestamp = timestamp
+	}
+}

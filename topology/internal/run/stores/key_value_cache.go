@@ -1,0 +1,160 @@
+package stores
+
+import (
+	"bytes"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+)
+
+// KeyValueCache caches a key-value store and emits the changed values at each flush.
+type KeyValueCache struct {
+	cache
+	emit Emitter
+	page *Page
+	// expiry is nil unless the rows have a time-to-live.
+	expiry *expiry
+	// eager is set if each change is flushed at once, see graph.Node.Eager.
+	eager bool
+	// flushing keeps a lookup from evicting the entries of a flush.
+	flushing bool
+	// evicted has the figures of the last eviction. Until the cache has counted bypassUntil misses, it keeps entries
+	// only from one flush to the next, see makeRoom.
+	evicted     plan.CacheFigures
+	bypassUntil uint64
+}
+
+func newKeyValueCache(i *run.Instance, n *graph.Node, cells *CellType, emit Emitter) *KeyValueCache {
+	return &KeyValueCache{cache: newCache(i, n, cells, false), emit: Creating(i, emit, false), eager: n.Eager, page: NewPage(0, false)}
+}
+
+// register lets the task open, punctuate and flush the cache.
+//
+//go:noinline
+func (c *KeyValueCache) register(n *graph.Node) {
+	if n.TTL.MS > 0 {
+		c.expiry = newExpiry(c, n)
+		c.I.Register(c.expiry) // it runs after the cache
+	}
+	c.I.Register(c)
+}
+
+// beforeLookup makes room for a key that is only read. Such keys fill the cache, too.
+//
+// A lookup must not flush, because the updates could reach an operator that is in the middle of a record or flush. So it
+// evicts only clean entries, once there are enough of them to be worth a pass.
+func (c *KeyValueCache) beforeLookup() {
+	if c.Full() && !c.flushing && 4*len(c.Dirty) <= 3*len(c.page.List) {
+		c.makeRoom()
+	}
+}
+
+// Open finds out whether the store is empty. If it is, the cache never needs to read it.
+func (c *KeyValueCache) Open() error {
+	if s, ok := c.Store.(interface{ Size() int64 }); ok && s.Size() > 1<<20 {
+		return nil // it is hardly empty, and a scan of a large store is slow to begin
+	}
+	c.page.Complete = true
+	return c.Broken(c.Store.Scan(nil, nil, false, func(_, _ []byte) bool {
+		c.page.Complete = false
+		return false
+	}))
+}
+
+func (c *KeyValueCache) Punctuate() error { return nil }
+
+// Follow implements [run.Timed].
+func (c *KeyValueCache) Follow(int64) {}
+
+// Hold implements [run.Timed]. The watermark waits for the flush of cached updates.
+func (c *KeyValueCache) Hold(w plan.Watermark) plan.Watermark {
+	if len(c.Dirty) > 0 {
+		w.Time = plan.NoTime
+	}
+	return w
+}
+
+func (c *KeyValueCache) Flush() error {
+	c.flushing = true
+	defer func() { c.flushing = false }()
+	err := c.FlushEntries(c.emitEntry)
+	if err == nil && c.Counted.Misses < c.bypassUntil && !c.eager {
+		c.evictAll(c.page)
+		c.evicted = c.Counted
+	}
+	return err
+}
+
+func (c *KeyValueCache) emitEntry(e *Entry) error {
+	if c.expiry != nil && e.Present {
+		if err := c.expiry.track(e.Raw, e.Timestamp); err != nil {
+			return err
+		}
+	}
+	return c.emit(e.Cell, run.Window{}, e.Present, e.Timestamp)
+}
+
+// Relieve flushes early if the cache is eager or full, and makes room. It must stay small enough to be inlined.
+func (c *KeyValueCache) Relieve() error {
+	if c.Bytes <= c.Limit && !c.eager {
+		return nil
+	}
+	return c.flushEarly()
+}
+
+func (c *KeyValueCache) flushEarly() error {
+	err := c.Flush()
+	if err == nil && c.Full() {
+		c.makeRoom()
+	}
+	return err
+}
+
+// makeRoom evicts clean entries.
+//
+// If there are far more keys than entries, most entries are evicted without having been used again. Keeping them costs
+// more than the few hits save, because a large cache does not fit into the processor's. So the cache stops keeping them
+// for a while.
+func (c *KeyValueCache) makeRoom() {
+	const missesPerHit, refills = 4, 64
+	if hits, misses := c.Counted.Hits-c.evicted.Hits, c.Counted.Misses-c.evicted.Misses; misses > missesPerHit*hits {
+		c.bypassUntil = c.Counted.Misses + refills*uint64(len(c.page.List))
+	}
+	c.evicted = c.Counted
+	c.Evict(c.page)
+}
+
+// scanChunk is how many rows are read before they are passed to the user.
+const scanChunk = 256
+
+// scan calls f for the rows between two keys, until it returns false. It reads them in chunks, so that f can
+// change the store. last reports whether f does not need the rows behind a key.
+func (c *KeyValueCache) scan(from, to []byte, reverse bool, last func(key []byte) bool, f func(key, row []byte) (bool, error)) error {
+	for {
+		if err := c.Flush(); err != nil {
+			return err
+		}
+		var rows [][2][]byte
+		err := c.Store.Scan(from, to, reverse, func(key, row []byte) bool {
+			rows = append(rows, [2][]byte{bytes.Clone(key), bytes.Clone(row)})
+			return len(rows) < scanChunk && !last(key)
+		})
+		if err != nil {
+			return c.Broken(err)
+		}
+		for _, row := range rows {
+			if more, err := f(row[0], row[1]); err != nil || !more {
+				return c.Broken(err)
+			}
+		}
+		if len(rows) < scanChunk {
+			return nil
+		}
+		if end := rows[len(rows)-1][0]; reverse {
+			to = end
+		} else {
+			from = append(end, 0)
+		}
+	}
+}

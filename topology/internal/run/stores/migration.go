@@ -1,0 +1,213 @@
+package stores
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/shape"
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// This file converts stored values whose type has changed.
+//
+// An operator with migrations gets another serde for what it stores. That serde writes the version of the type in front of each
+// value (see statekey.AppendTag), and converts a value of an older version when it decodes it. Everything that reads a store or an
+// internal topic uses that serde: caches, joins, timers, sinks, queries and the console. Restores and standbys only copy bytes. So
+// there is no pass over the state, no pause, and nothing to resume after a crash. An operator without migrations keeps its serde
+// and pays nothing.
+//
+// These rules keep that correct:
+//
+//   - A program can read every version that may be stored. The plan has the versions and their shapes, and plan.Compare refuses a
+//     program that lacks one.
+//   - Programs that write different versions never have tasks at the same time, because the protocol of the group differs.
+//   - Bytes are copied from a topic to a store only if both serdes are plain JSON, see [run.ValueEncoder].
+//   - A migration belongs to one operator. The next one stores its values without it, see [Untagged]. Otherwise a conversion from
+//     dollars to cents would also apply to every later store of the same Go type.
+//
+// The price is that a row which is never written again keeps its version, so the program must keep the function. The rejected
+// alternative is to rewrite all rows. That needs a pass for each layout of rows, writes the whole state to the changelogs again, and
+// must record its progress. It would need the tags too, for the time until it is done and for records in repartition topics. The tag
+// has a number and not a checksum of the shape, because adding a field changes the shape, and converting a unit does not.
+
+// Migration converts the values of the version before it.
+type Migration struct {
+	Version int
+	// From and To are the types of the function, and Old is the serde of From.
+	From, To reflect.Type
+	Old      run.Format
+	decode   func([]byte) (any, error)
+	convert  func(any) (any, error)
+	// wrap returns the serde for the migrations that end with this one. current is a serde of To.
+	wrap func(current run.Format, m *migrations) run.Format
+}
+
+var errNilMigration = errors.New("it has returned nil: return a value, because a migration cannot remove a row")
+
+// NewMigration returns the migration to a version.
+func NewMigration[Old, New any](version int, old run.Serde[Old], f func(Old) New) *Migration {
+	null := run.NullCheck[New]()
+	return &Migration{
+		Version: version, From: reflect.TypeFor[Old](), To: reflect.TypeFor[New](), Old: old,
+		decode: func(src []byte) (any, error) { return old.Decode(src) },
+		convert: func(value any) (_ any, err error) {
+			defer run.RecoverTo(&err) // queries call it, too
+			converted := f(value.(Old))
+			if null.IsNull(converted) {
+				return nil, errNilMigration
+			}
+			return converted, nil
+		},
+		wrap: func(current run.Format, m *migrations) run.Format {
+			return migratedSerde[New]{m, current.(run.Serde[New])}
+		},
+	}
+}
+
+// migrations is the part of a [migratedSerde] that does not depend on its type.
+type migrations struct {
+	// steps have consecutive versions, the last of which is version.
+	steps   []*Migration
+	version int
+	plain   run.Format
+}
+
+type migratedSerde[T any] struct {
+	*migrations
+	current run.Serde[T]
+}
+
+func (m *migrations) chain() *migrations { return m }
+
+// Tagged tells the writer of dead letters that the values have a tag with their version.
+func (m *migrations) Tagged() {}
+
+// migrationsOf returns nil for a serde without migrations.
+func migrationsOf(s run.Format) *migrations {
+	if m, ok := s.(interface{ chain() *migrations }); ok {
+		return m.chain()
+	}
+	return nil
+}
+
+// Name implements Serde.
+func (m *migrations) Name() string { return plan.MigratedFormat(m.plain.Name()) }
+
+// Check implements the method that serde.Check calls.
+func (m *migrations) Check() error { return serde.Check(m.plain) }
+
+// Append implements Serde.
+func (s migratedSerde[T]) Append(dst []byte, v T) ([]byte, error) {
+	return s.current.Append(statekey.AppendTag(dst, s.version), v)
+}
+
+// Decode implements Serde.
+func (s migratedSerde[T]) Decode(src []byte) (v T, err error) {
+	version, src := statekey.CutTag(src)
+	if version == s.version {
+		return s.current.Decode(src)
+	}
+	converted, err := s.migrate(version, src)
+	if err != nil {
+		return v, err
+	}
+	return converted.(T), nil
+}
+
+// migrate decodes a value of another version, and converts it to the current one.
+func (m *migrations) migrate(version int, src []byte) (any, error) {
+	oldest := m.version - len(m.steps)
+	if version < oldest || version > m.version {
+		return nil, fmt.Errorf("%w: the value has version %d, but this program reads versions %d to %d: run one that has the migrations for it",
+			serde.ErrFormat, version, oldest, m.version)
+	}
+	steps := m.steps[version-oldest:]
+	value, err := steps[0].decode(src)
+	if err != nil {
+		return nil, fmt.Errorf("a value of version %d: %w", version, err)
+	}
+	for _, step := range steps {
+		if value, err = step.convert(value); err != nil {
+			return nil, fmt.Errorf("the function of Migrate(%d, ...): %w", step.Version, err)
+		}
+	}
+	return value, nil
+}
+
+// Migrated returns a serde that writes what s writes, and also reads the versions that the migrations convert to its type. It
+// returns s if there are none. Of the migrations it uses the latest one to that type, and those that lead to it without a gap.
+func Migrated(s run.Format, candidates []*Migration) run.Format {
+	s = Untagged(s)
+	var steps []*Migration
+	for to := decodedType(s); ; to = steps[0].From {
+		var found *Migration
+		for _, m := range candidates {
+			if m.To == to && (steps == nil && (found == nil || m.Version > found.Version) || steps != nil && m.Version == steps[0].Version-1) {
+				found = m
+			}
+		}
+		if found == nil {
+			break
+		}
+		steps = append([]*Migration{found}, steps...)
+	}
+	if steps == nil {
+		return s
+	}
+	last := steps[len(steps)-1]
+	return last.wrap(s, &migrations{steps, last.Version, s})
+}
+
+// Migrations returns the migrations that a result of [Migrated] uses.
+func Migrations(s run.Format) []*Migration {
+	if m := migrationsOf(s); m != nil {
+		return m.steps
+	}
+	return nil
+}
+
+// Untagged returns a serde without its migrations. Its values have no tag.
+func Untagged(s run.Format) run.Format {
+	if m := migrationsOf(s); m != nil {
+		return m.plain
+	}
+	return s
+}
+
+// decodedType returns the T of a Serde[T].
+func decodedType(s run.Format) reflect.Type {
+	decode, _ := reflect.TypeOf(s).MethodByName("Decode")
+	return decode.Type.Out(0)
+}
+
+// OmitsField reports whether a serde leaves out a field of its type because of a tag such as json:"-".
+func OmitsField(s run.Format) bool { return s != nil && shape.Omitted(decodedType(s), s.Name()) != "" }
+
+// composite is a serde of an operator that is made of the user's serdes.
+type composite interface{ storedTypes() []plan.StoredType }
+
+// KeyType describes stored keys for the plan.
+func KeyType(role string, s run.Format) plan.StoredType {
+	return plan.StoredType{Role: role, Key: true, Versions: []plan.TypeVersion{typeVersion(1, s)}, Serde: s}
+}
+
+// ValueTypes describes stored values for the plan. That takes several types if the serde is made of others.
+func ValueTypes(role string, s run.Format) []plan.StoredType {
+	if c, ok := s.(composite); ok {
+		return c.storedTypes()
+	}
+	t, current := plan.StoredType{Role: role, Serde: s}, 1
+	for _, step := range Migrations(s) {
+		t.Versions, current = append(t.Versions, typeVersion(step.Version-1, step.Old)), step.Version
+	}
+	t.Versions = append(t.Versions, typeVersion(current, Untagged(s)))
+	return []plan.StoredType{t}
+}
+
+func typeVersion(number int, s run.Format) plan.TypeVersion {
+	return plan.TypeVersion{Number: number, Serde: s.Name(), Shape: shape.Of(decodedType(s), s.Name())}
+}

@@ -1,0 +1,43 @@
+package stores
+
+import (
+	"bytes"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology/internal/run"
+)
+
+// This file has a plan.RowOwner for the layouts of rows that several operators share. When you add a kind of rows to a store, add it here.
+
+// SizedKey returns the owner of a row whose key begins with the key of its records, see [AppendSized].
+func SizedKey(key, _ []byte) (plan.Owner, error) {
+	own, _, ok := CutSized(key)
+	if !ok {
+		return plan.Owner{}, plan.ErrRowLayout
+	}
+	return plan.Owner{Key: run.NotNil(own)}, nil
+}
+
+// TableOwner returns the owners of a store whose keys are those of package statekey.
+func TableOwner(kind state.Kind) plan.RowOwner {
+	return func(key, _ []byte) (plan.Owner, error) {
+		start, _, _ := statekey.SplitWindowKey(key)
+		switch {
+		case kind.Expires() && start < 0, kind == state.Versioned && bytes.Equal(key, statekey.VersionClockKey()):
+			return plan.Owner{All: true}, nil // a note of the operator, such as the mark of its clock
+		case kind == state.Window:
+			return run.KeyAfter(key, statekey.WindowStartSize)
+		case kind == state.Session:
+			return run.KeyAfter(key, statekey.SessionSpanSize)
+		case kind == state.KeyValue:
+			return run.KeyAfter(key, 0)
+		}
+		own, _, ok := statekey.SplitVersionKey([]byte{}, key)
+		if !ok {
+			return plan.Owner{}, plan.ErrRowLayout
+		}
+		return plan.Owner{Key: own}, nil
+	}
+}

@@ -1,0 +1,161 @@
+package stores
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+)
+
+// A row of a key-value, window or session store is
+//
+//	| timestamp (8) | value (n) |
+//
+// The timestamp is that of the result, big-endian, in milliseconds since the Unix epoch. Package
+// statekey defines the keys. Rows of versioned stores are different, see versions.go.
+const TimestampSize = statekey.TimestampSize
+
+// ErrTooShort reports a row without a timestamp.
+var ErrTooShort = errors.New("a stored aggregate has fewer than 8 bytes")
+
+// Rows reads and writes the rows of a store and measures what is cached of them.
+type Rows struct {
+	I     *run.Instance
+	Cells *CellType
+	// Operator and name are the names of the operator and of its store.
+	Operator, name string
+	Store          state.Store
+	// Bytes is the size of the cached values, Limit the maximum. Overhead is added for each value.
+	Bytes, Limit, Overhead int
+	Counted                plan.CacheFigures
+	KeyBuf, ValueBuf       []byte
+}
+
+// NewRows returns the rows of the store of a node. overhead is the number of bytes that the cache needs beside each cell.
+func NewRows(i *run.Instance, n *graph.Node, cells *CellType, overhead uintptr) Rows {
+	return Rows{
+		I: i, Cells: cells, Operator: n.Name, name: n.Store.Name, Store: i.Ctx.Store(n.Store.Name),
+		Limit: i.CacheShare(), Overhead: int(overhead + cells.size), Counted: plan.CacheFigures{Store: n.Store.Name},
+	}
+}
+
+func (r *Rows) Figures() plan.CacheFigures {
+	r.Counted.Bytes = int64(r.Bytes)
+	return r.Counted
+}
+
+// Full reports whether the cache exceeds its limit.
+func (r *Rows) Full() bool { return r.Bytes > r.Limit }
+
+// Broken names the operator in an error of the store.
+func (r *Rows) Broken(err error) error { return run.Broken(r.I, r.Operator, err) }
+
+// Decode sets the value of a cell to that of a row.
+func (r *Rows) Decode(to AnyCell, stored []byte) (timestamp int64, err error) {
+	if len(stored) < TimestampSize {
+		return 0, ErrTooShort
+	}
+	if err := r.Cells.decodeValue(to, stored[TimestampSize:]); err != nil {
+		return 0, run.Wrap("stored aggregate", err)
+	}
+	return int64(binary.BigEndian.Uint64(stored)), nil
+}
+
+// Put writes the value of a cell and returns the size of its row.
+func (r *Rows) Put(rowKey []byte, c AnyCell, timestamp int64) (size int, err error) {
+	row := binary.BigEndian.AppendUint64(r.ValueBuf[:0], uint64(timestamp))
+	if row, err = r.Cells.appendValue(row, c); err != nil {
+		return 0, &run.RowError{Key: run.KeyText(r.Cells.key(c)), Err: run.Wrap("the result does not encode", err)}
+	}
+	r.ValueBuf = row
+	if len(row) >= run.LargeRow {
+		if err := r.checkSize(row, c); err != nil {
+			return 0, err
+		}
+	}
+	if err := r.readBack(c, row[TimestampSize:]); err != nil {
+		return 0, err
+	}
+	r.Counted.Writes++
+	return len(row), r.Store.Put(rowKey, row, timestamp)
+}
+
+// readBack replaces the value of a cell by the result of decoding it, if plan.Cached.ReadBack was called.
+func (r *Rows) readBack(c AnyCell, encoded []byte) error {
+	if !r.I.ReadsBack {
+		return nil
+	}
+	if err := r.Cells.decodeValue(c, encoded); err != nil {
+		return run.Wrap("the serde cannot decode what it has encoded", err)
+	}
+	return nil
+}
+
+// EachRow calls f for the rows of a store between two keys, until f fails. It names the operator in errors of the
+// store, but not in those of f.
+func EachRow(i *run.Instance, operator string, store state.Store, from, to []byte, f func(key, row []byte) error) error {
+	var failed error
+	err := store.Scan(from, to, false, func(key, row []byte) bool {
+		failed = f(key, row)
+		return failed == nil
+	})
+	return cmp.Or(failed, run.Broken(i, operator, err))
+}
+
+// Keeps reports whether an eviction keeps a value. It evicts clean values until the cache has at most target
+// bytes, first those that were not used since the last eviction.
+func (r *Rows) Keeps(dirty bool, used *bool, target int) bool {
+	full := r.Bytes > target
+	if full && !dirty && !*used {
+		return false
+	}
+	*used = *used && !full
+	return true
+}
+
+// checkSize returns an error if a row is too large for its changelog. It warns from half of the limit,
+// so that users have time to change the program.
+func (r *Rows) checkSize(row []byte, c AnyCell) error {
+	switch size, limit := r.I.Ctx.RowSize(r.name, row); {
+	case limit == 0 || size <= limit/2:
+	case size > limit:
+		return &run.RowError{Key: run.KeyText(r.Cells.key(c)), Err: tooLarge(size, limit)}
+	default:
+		r.I.Ctx.Warn(r.Operator, fmt.Errorf("the result of key %s has %d bytes and is written completely at each change: it fails above %d bytes, so store less in it or use several keys",
+			run.KeyText(r.Cells.key(c)), size, limit))
+	}
+	return nil
+}
+
+//go:noinline
+func tooLarge(size, limit int) error {
+	return fmt.Errorf("the result has %d bytes, but its changelog accepts %d: store less in it or use several keys", size, limit)
+}
+
+// NewValueCheck returns the function that finds values which a store cannot keep, before they enter the cache. It checks
+// only if the task is careful, see [run.guarded]. Otherwise the flush fails.
+//
+//go:noinline
+func NewValueCheck[V any](i *run.Instance, n *graph.Node, values run.Serde[V]) func(V) error {
+	careful, null, row := i.Ctx.Careful(), run.NullCheck[V](), make([]byte, TimestampSize)
+	return func(v V) error {
+		if !careful || null.IsNull(v) {
+			return nil
+		}
+		encoded, err := values.Append(row[:TimestampSize], v)
+		if err != nil {
+			return run.Wrap("the result does not encode", err)
+		}
+		row = encoded
+		if size, limit := i.Ctx.RowSize(n.Store.Name, row); limit > 0 && size > limit {
+			return tooLarge(size, limit)
+		}
+		return nil
+	}
+}

@@ -1,0 +1,124 @@
+package stores
+
+import (
+	"bytes"
+	"encoding/binary"
+
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/state"
+)
+
+const (
+	// A sweep looks at sweptPerWrite rows for each written row, and at sweptAtLeast more. So it completes a
+	// round before the store has grown by a third, and it also sweeps stores with few writes.
+	sweptPerWrite = 4
+	sweptAtLeast  = 16
+	// sweepChunk limits how many rows a sweep remembers at once.
+	sweepChunk = 1024
+)
+
+// versionSweeper deletes versions that are before the history of a store. Each commit sweeps a few rows,
+// in rounds, because old versions can be anywhere in the store.
+type versionSweeper struct {
+	store state.Store
+	// written counts the rows that were written since the last sweep.
+	written int
+	// cursor is where the next sweep starts. nil is the first row.
+	cursor []byte
+	dead   [][]byte
+}
+
+// sweptRow is a version that the sweep has read. The version behind it decides whether it is deleted.
+type sweptRow struct {
+	key, prefix []byte
+	removal     bool
+	// whole is set if the sweep has read all earlier versions of the key.
+	whole bool
+}
+
+// time returns the time from which the version is valid.
+func (r sweptRow) time() int64 { return int64(binary.BigEndian.Uint64(r.key[len(r.prefix):])) }
+
+// sweep reads some rows and deletes those that no query can find. Queries find versions that are valid at
+// horizon or later, and the latest version of each key. now is the time of the deletions in the changelog.
+func (s *versionSweeper) sweep(horizon, now int64) error {
+	if s.written == 0 {
+		return nil // the horizon has not changed
+	}
+	left := sweptPerWrite*s.written + sweptAtLeast
+	s.written = 0
+	for left > 1 { // a single row is never judged
+		looked, err := s.chunk(min(left, sweepChunk), horizon)
+		if err != nil {
+			return err
+		}
+		for _, key := range s.dead {
+			if err := s.store.Delete(key, now); err != nil {
+				return err
+			}
+		}
+		if s.cursor == nil {
+			return nil
+		}
+		left -= looked
+	}
+	return nil
+}
+
+// chunk judges up to limit rows, at least two, and moves the cursor.
+func (s *versionSweeper) chunk(limit int, horizon int64) (looked int, err error) {
+	var first, last sweptRow
+	clear(s.dead)
+	s.dead = s.dead[:0]
+	full := false
+	from := s.cursor
+	if len(from) <= len(statekey.VersionClockKey()) { // the mark is before all versions
+		from = append(statekey.VersionClockKey(), 0)
+	}
+	err = s.store.Scan(from, nil, false, func(key, value []byte) bool {
+		looked++
+		prefix, ok := statekey.VersionPrefix(key)
+		if !ok {
+			return true // not a version
+		}
+		row := sweptRow{key: bytes.Clone(key), removal: len(value) == 1 && value[0] == removedVersion}
+		row.prefix = row.key[:len(prefix)]
+		if same := last.key != nil && bytes.Equal(last.prefix, row.prefix); same {
+			row.whole = last.whole
+			s.judge(last, &row, horizon)
+		} else {
+			row.whole = bytes.Compare(row.prefix, s.cursor) >= 0
+			s.judge(last, nil, horizon)
+		}
+		if last = row; first.key == nil {
+			first = row
+		}
+		full = looked == limit
+		return !full
+	})
+	switch {
+	case err != nil:
+	case !full:
+		s.judge(last, nil, horizon)
+		s.cursor = nil
+	case bytes.Equal(first.prefix, last.prefix):
+		s.cursor = last.key // the key has many versions: continue within it
+	default:
+		s.cursor = last.prefix
+	}
+	return looked, err
+}
+
+// judge adds a row to dead if no query can find it. next is the next version of the same key, or nil. A
+// removal that is the latest version is deleted last, so that no older value reappears.
+func (s *versionSweeper) judge(row sweptRow, next *sweptRow, horizon int64) {
+	switch {
+	case row.key == nil:
+		return
+	case next != nil && next.time() > horizon:
+		return
+	case next == nil && !(row.removal && row.whole && row.time() <= horizon):
+		return
+	}
+	s.dead = append(s.dead, row.key)
+}

@@ -1,0 +1,260 @@
+package stores
+
+import (
+	"cmp"
+	"errors"
+	"math"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+)
+
+// A versioned store has a row for each version of a key, under statekey.VersionKey, and the mark of its
+// [EventClock] under statekey.VersionClockKey. The rows of versions are
+//
+//	a value    | 1 (1) | value (n) |
+//	a removal  | 0 (1) |
+//
+// A version is valid until the next version of its key. A removal has a row, so that a late version can
+// precede it.
+const (
+	removedVersion = statekey.RemovedVersion
+	valueVersion   = statekey.ValueVersion
+)
+
+var errVersion = errors.New("a stored version is neither a value nor a removal")
+
+// versions keeps the versions of each key. The cache has the latest ones and emits them. Rows are written
+// at once, because a later write never replaces them.
+type versions struct {
+	*KeyValueCache
+	// clock is the time of the store, the greatest one of its versions (KIP-889).
+	clock   EventClock
+	history int64
+	sweeper versionSweeper
+	row     []byte
+}
+
+//go:noinline
+func newVersions(n *graph.Node, latest *KeyValueCache) *versions {
+	v := &versions{KeyValueCache: latest, history: n.Store.Retention.Milliseconds()}
+	v.load = v.loadLatest
+	v.clock = NewEventClock(v.I, n.Name, v.Store, statekey.VersionClockKey())
+	v.sweeper.store = v.Store
+	v.I.Register(v)
+	return v
+}
+
+// decodeVersion sets the value of a cell to that of a row, unless the row is a removal.
+func (v *versions) decodeVersion(to AnyCell, row []byte) (present bool, err error) {
+	switch {
+	case len(row) == 1 && row[0] == removedVersion:
+		return false, nil
+	case len(row) < 1 || row[0] != valueVersion:
+		return false, errVersion
+	}
+	if err := v.Cells.decodeValue(to, row[1:]); err != nil {
+		return false, run.Wrap("stored version", err)
+	}
+	return true, nil
+}
+
+// loadLatest reads the latest version of a key. Its timestamp stays -1 if there is none.
+func (v *versions) loadLatest(e *Entry) error {
+	var failed error
+	_, err := statekey.VersionAsOf(v.Store, []byte(e.Raw), math.MaxInt64, func(from int64, row []byte) {
+		e.Timestamp, e.size = from, int32(len(row))
+		e.Present, failed = v.decodeVersion(e.Cell, row)
+		e.stored = e.Present
+	})
+	return cmp.Or(err, failed)
+}
+
+// horizon is the time before which only the latest versions are known.
+func (v *versions) horizon() int64 { return v.clock.Time - v.history }
+
+// putVersion stores the value of a cell as a version of the key of an entry, whose bytes are raw. It stores a removal if
+// the cell is nil. It reports whether the version is the latest one. Then the caller must change the entry.
+func (v *versions) putVersion(e *Entry, raw []byte, value AnyCell, at int64) (latest bool, err error) {
+	v.row = append(v.row[:0], removedVersion)
+	if value != nil {
+		v.row[0] = valueVersion
+		row, err := v.Cells.appendValue(v.row, value)
+		if err == nil {
+			err = v.readBack(value, row[1:])
+		}
+		if err != nil {
+			return false, run.RecordError{Err: run.Wrap("value", err)}
+		}
+		v.row = row
+	}
+	v.KeyBuf = statekey.VersionKey(v.KeyBuf[:0], raw, at)
+	if err := v.Store.Put(v.KeyBuf, v.row, at); err != nil {
+		return false, v.Broken(err)
+	}
+	v.Counted.Writes++
+	v.sweeper.written++
+	v.clock.Observe(at)
+	if at < e.Timestamp {
+		return false, nil // it changes the past only, which is not emitted (KIP-914)
+	}
+	v.resize(e, len(v.row))
+	return true, nil
+}
+
+// findStored reads the version of a key at a time into a cell, and returns the time from which it is valid.
+func (v *versions) findStored(raw []byte, at int64, to AnyCell) (from int64, found bool, err error) {
+	var failed error
+	_, err = statekey.VersionAsOf(v.Store, raw, at, func(time int64, row []byte) {
+		from = time
+		found, failed = v.decodeVersion(to, row)
+	})
+	return from, found, v.Broken(cmp.Or(err, failed))
+}
+
+// each calls f for the versions of the key of an entry that are valid between first and last, the newest first, until
+// it returns false. Before each call, it decodes the version into the cell to.
+func (v *versions) each(e *Entry, first, last int64, to AnyCell, f func(from, until time.Time) bool) error {
+	if last < v.horizon() { // as in findAsOf, only the latest version is known
+		first = max(0, first, e.Timestamp)
+	} else {
+		first = max(0, first, v.horizon())
+	}
+	if first > last {
+		return nil
+	}
+	raw := []byte(e.Raw)
+	until, err := v.until(raw, last)
+	if err != nil {
+		return err
+	}
+	since := func(key []byte) int64 {
+		_, at, _ := statekey.SplitVersionKey(nil, key)
+		return at
+	}
+	low, high := statekey.VersionKey(nil, raw, 0), append(statekey.VersionKey(nil, raw, last), 0)
+	return v.scan(low, high, true, func(key []byte) bool { return since(key) <= first }, func(key, row []byte) (bool, error) {
+		present, err := v.decodeVersion(to, row)
+		if err != nil {
+			return false, err
+		}
+		at := time.UnixMilli(since(key)).UTC()
+		if present && !f(at, until) {
+			return false, nil
+		}
+		until = at
+		return since(key) > first, nil
+	})
+}
+
+// until returns the time of the next version of a key, or the zero time if there is none.
+func (v *versions) until(raw []byte, at int64) (time.Time, error) {
+	if e := v.page.Entries[string(raw)]; e != nil && at >= e.Timestamp {
+		return time.Time{}, nil
+	}
+	next, found, err := statekey.VersionAfter(v.Store, raw, at)
+	if err != nil || !found {
+		return time.Time{}, v.Broken(err)
+	}
+	return time.UnixMilli(next).UTC(), nil
+}
+
+func (v *versions) Open() error { return run.InOrder(v.clock.Open, v.KeyValueCache.Open) }
+
+func (v *versions) Flush() error {
+	if err := run.InOrder(v.KeyValueCache.Flush, v.clock.Flush); err != nil {
+		return err
+	}
+	return v.Broken(v.sweeper.sweep(v.horizon(), v.clock.Time))
+}
+
+// VersionedTable keeps the values of each key by event time. It is the typed side of [versions].
+type VersionedTable[K, V any] struct {
+	table    *KeyedTable[K, V]
+	versions *versions
+}
+
+// NewVersionedTable returns the versioned table of a node, which passes the updates of its latest values to emit.
+func NewVersionedTable[K, V any](i *run.Instance, n *graph.Node, keys run.Serde[K], values run.Serde[V], emit Emitter) *VersionedTable[K, V] {
+	t := makeTable(i, n, keys, values, emit)
+	v := &VersionedTable[K, V]{t, newVersions(n, t.Cache)}
+	i.Tables[n.ID] = v
+	return v
+}
+
+// Put adds the version of a key that is valid from a time, or replaces it. A null value, or null, adds a removal. stored is
+// false if the time is before the history.
+func (v *VersionedTable[K, V]) Put(key K, value V, null bool, at int64) (stored bool, err error) {
+	if at < v.versions.horizon() {
+		return false, nil
+	}
+	t := v.table
+	null = null || t.null.IsNull(value)
+	e, err := t.Entry(key)
+	if err != nil {
+		return false, err
+	}
+	var version AnyCell
+	if !null {
+		t.spare.Value, version = value, &t.spare
+	}
+	latest, err := v.versions.putVersion(e, t.raw, version, at)
+	if latest && null {
+		t.Cache.Remove(e, at)
+	} else if latest {
+		t.Set(e, t.spare.Value, at)
+	}
+	return err == nil, err
+}
+
+// Lookup implements [Lookup].
+func (v *VersionedTable[K, V]) Lookup(key K, at int64) (value V, found bool, err error) {
+	_, value, found, err = v.findAsOf(key, at)
+	return value, found, err
+}
+
+// Relieve makes room in the cache. Call it after put.
+func (v *VersionedTable[K, V]) Relieve() error { return v.versions.Relieve() }
+
+// Version returns the value of a key at a time, and the times from and to which it is valid. to is zero for the latest version.
+func (v *VersionedTable[K, V]) Version(key K, at int64) (value V, from, to time.Time, found bool, err error) {
+	since, value, found, err := v.findAsOf(key, at)
+	if err != nil || !found {
+		return value, from, to, false, err
+	}
+	to, err = v.versions.until(v.table.raw, since)
+	return value, run.At(since), to, err == nil, err
+}
+
+// Versions calls f for the versions of a key that are valid between two times, the newest first, until it returns false.
+func (v *VersionedTable[K, V]) Versions(key K, first, last int64, f func(value V, from, to time.Time) bool) error {
+	v.versions.beforeLookup()
+	e, err := v.table.Entry(key)
+	if err != nil {
+		return err
+	}
+	spare := &v.table.spare
+	return v.versions.each(e, first, last, spare, func(from, to time.Time) bool { return f(spare.Value, from, to) })
+}
+
+// findAsOf returns the value of a key at a time, and the time from which it is valid. Before the history
+// it finds only versions that are still the latest, as in Kafka Streams.
+func (v *VersionedTable[K, V]) findAsOf(key K, at int64) (from int64, value V, found bool, err error) {
+	t := v.table
+	t.Cache.beforeLookup()
+	e, err := t.Entry(key)
+	switch {
+	case err != nil:
+		return 0, value, false, err
+	case at >= e.Timestamp:
+		return e.Timestamp, t.Cell(e).Value, e.Present, nil
+	case at < v.versions.horizon():
+		return 0, value, false, nil
+	}
+	if from, found, err = v.versions.findStored(t.raw, at, &t.spare); found {
+		value = t.spare.Value
+	}
+	return from, value, found, err
+}

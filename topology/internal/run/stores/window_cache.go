@@ -1,0 +1,132 @@
+package stores
+
+import (
+	"math"
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+)
+
+// WindowCache caches a window store, one page for each window.
+type WindowCache struct {
+	cache
+	Clock EventClock
+	// Pages are the open windows by start. last is the one that was used last.
+	Pages []*Page
+	last  *Page
+	// Unlisted is the start from which the store can have open windows without a page, or AllListed.
+	Unlisted int64
+	// The store keeps windows for Retention after their start. Windows start at multiples of
+	// Advance. expired is the start of the last one that was deleted.
+	Retention, Advance, expired int64
+}
+
+// AllListed is [WindowCache.Unlisted] if each open window has a page.
+const AllListed = math.MaxInt64
+
+func NewWindowCache(i *run.Instance, n *graph.Node, cells *CellType, retention, advance int64) WindowCache {
+	c := WindowCache{cache: newCache(i, n, cells, true), Retention: retention, Advance: advance, expired: -1, Unlisted: AllListed}
+	c.Clock = NewEventClock(i, n.Name, c.Store, statekey.WindowKey(nil, ClockRowStart, nil))
+	return c
+}
+
+func PageOrder(p *Page, start int64) int {
+	return int(min(1, max(-1, p.Start-start)))
+}
+
+// PageAt returns the page of the window that starts at start.
+func (c *WindowCache) PageAt(start int64) *Page {
+	if c.last != nil && c.last.Start == start {
+		return c.last
+	}
+	index, found := slices.BinarySearchFunc(c.Pages, start, PageOrder)
+	if !found {
+		c.Pages = slices.Insert(c.Pages, index, NewPage(start, start < c.Unlisted))
+	}
+	c.last = c.Pages[index]
+	return c.last
+}
+
+// keptPages returns the number of pages that the cache keeps although they are empty.
+func (c *WindowCache) keptPages() int { return max(2, c.Limit/1024) }
+
+// ForgetPages removes the empty pages of late windows. A partition that is far ahead can have millions of open windows.
+func (c *WindowCache) ForgetPages() {
+	keep := min(len(c.Pages), c.keptPages())
+	rest := slices.DeleteFunc(c.Pages[keep:], func(p *Page) bool {
+		if len(p.List) == 0 {
+			c.Unlisted = min(c.Unlisted, p.Start)
+		}
+		return len(p.List) == 0
+	})
+	c.Pages, c.last = c.Pages[:keep+len(rest)], nil
+}
+
+// First returns the page of the first open window, or nil. It looks in the store for the windows without a page.
+func (c *WindowCache) First() (*Page, error) {
+	if len(c.Pages) == 0 || c.Pages[0].Start >= c.Unlisted {
+		for enough := len(c.Pages) + c.keptPages(); c.Unlisted != AllListed && len(c.Pages) < enough; {
+			if err := c.list(); err != nil {
+				return nil, c.Broken(err)
+			}
+		}
+	}
+	if len(c.Pages) == 0 {
+		return nil, nil
+	}
+	return c.Pages[0], nil
+}
+
+// list adds pages for the first unlisted windows. It stops within a large window, which the next call skips.
+func (c *WindowCache) list() error {
+	next, rows := int64(AllListed), 0
+	err := c.Store.Scan(statekey.WindowKey(nil, c.Unlisted, nil), c.Clock.Key, false, func(key, _ []byte) bool {
+		start, _, _ := statekey.SplitWindowKey(key)
+		c.PageAt(start)
+		if rows++; rows >= min(c.keptPages(), 256) {
+			next = start + 1
+		}
+		return next == AllListed
+	})
+	c.Unlisted = next
+	return err
+}
+
+// DropFirst removes the first page, whose window is closed.
+func (c *WindowCache) DropFirst() {
+	p := c.Pages[0]
+	c.Pages = slices.Delete(c.Pages, 0, 1)
+	if c.last == p {
+		c.last = nil
+	}
+	p.closed = true
+	c.drop(p)
+}
+
+// OpenClock reads the mark, and deletes the windows that have expired at its time.
+func (c *WindowCache) OpenClock() error {
+	if err := c.Clock.Open(); err != nil {
+		return err
+	}
+	return c.Clock.DeleteRestored(c.lastExpired() + 1)
+}
+
+// lastExpired returns the start of the last window whose retention has passed, or -1.
+func (c *WindowCache) lastExpired() int64 {
+	if c.Clock.Time < c.Retention {
+		return -1
+	}
+	return (c.Clock.Time - c.Retention) / c.Advance * c.Advance
+}
+
+// Expire deletes the windows whose retention has passed.
+func (c *WindowCache) Expire() error {
+	last := c.lastExpired()
+	if last <= c.expired {
+		return nil
+	}
+	c.expired = last
+	return c.Broken(c.Store.DeleteBefore(statekey.WindowKey(nil, last+1, nil)))
+}

@@ -1,0 +1,190 @@
+package timers
+
+import (
+	"encoding/binary"
+	"errors"
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology/internal/run"
+)
+
+// A Index keeps entries in the order of their times. Timers, Delay, the time-to-live of tables and the waiting join are
+// built on it.
+//
+// There can be many more entries than fit into memory, for example one for each open order of the last month. So they are
+// rows of a store, ordered by time, and memory has only the keys of the first few thousand. Setting a timer for next week
+// then costs a write and no memory. Flink keeps its timers in RocksDB in the same way.
+//
+//	| 't' | time (8) | id |  ->  the row of the operator
+//
+// The time is big-endian. The operator can keep more rows in the store, with [Index.Get] and [Index.Put]: those under [IDKey]
+// and [LinkKey], and rows for the whole task under keys of one other byte.
+type Index struct {
+	i                   *run.Instance
+	operator, storeName string
+	store               state.Store
+
+	// head has the key of each pending row before bound. It can also have keys of removed rows, and duplicates.
+	head  MinHeap[pendingKey]
+	bound pendingKey
+}
+
+const (
+	pendingPrefix = 't'
+	keyPrefix     = 'k'
+	linkPrefix    = 'n'
+	// afterPending is the bound of a head that has all rows.
+	afterPending = pendingKey(pendingPrefix + 1)
+	// headKeys is the number of keys that an index loads at once. It keeps at most twice as many.
+	headKeys = 4096
+)
+
+// pendingKey is the key of a pending row.
+type pendingKey string
+
+func (k pendingKey) Before(other pendingKey) bool { return k < other }
+
+func (k pendingKey) due() int64 { return NumberAt([]byte(k[:9]), 1) }
+
+func (k pendingKey) id() []byte { return []byte(k[9:]) }
+
+func keyOfPending(due int64, id []byte) []byte { return append(numberKey(pendingPrefix, due), id...) }
+
+// IDKey returns the key of a row about an id.
+func IDKey(id []byte) []byte { return append([]byte{keyPrefix}, id...) }
+
+// LinkKey returns the key of a further row about an entry.
+func LinkKey(due int64, id []byte) []byte { return append(numberKey(linkPrefix, due), id...) }
+
+// IndexOwner is the plan.RowOwner of an index whose ids are the keys of records.
+func IndexOwner(key, _ []byte) (plan.Owner, error) {
+	switch {
+	case len(key) == 0:
+	case key[0] == keyPrefix:
+		return run.KeyAfter(key, 1)
+	case key[0] == pendingPrefix, key[0] == linkPrefix:
+		return run.KeyAfter(key, 1+8)
+	case len(key) == 1:
+		return plan.Owner{All: true}, nil
+	}
+	return plan.Owner{}, plan.ErrRowLayout
+}
+
+func numberKey(prefix byte, n int64) []byte {
+	return AppendNumber(append(make([]byte, 0, 48), prefix), n)
+}
+
+// AppendNumber appends a number as the rows of an index have it.
+func AppendNumber(dst []byte, n int64) []byte { return binary.BigEndian.AppendUint64(dst, uint64(n)) }
+
+// NumberAt returns the number at an offset of a row.
+func NumberAt(b []byte, at int) int64 { return int64(binary.BigEndian.Uint64(b[at:])) }
+
+// NewIndex returns the index in a store of an operator.
+func NewIndex(i *run.Instance, operator, store string) *Index {
+	return &Index{i: i, operator: operator, storeName: store, store: i.Ctx.Store(store), bound: pendingKey(pendingPrefix)}
+}
+
+// Broken names the operator in an error of the store.
+func (x *Index) Broken(err error) error { return run.Broken(x.i, x.operator, err) }
+
+// Get reads a row of the store, which must have at least size bytes. It returns nil if there is none.
+func (x *Index) Get(key []byte, size int) ([]byte, error) {
+	row, found, err := x.store.Get(nil, key)
+	switch {
+	case err != nil || !found:
+		return nil, x.Broken(err)
+	case len(row) < size:
+		return nil, x.Broken(errShortRow)
+	}
+	return run.NotNil(row), nil
+}
+
+// Put writes a row of the store, or deletes it if row is nil.
+func (x *Index) Put(key, row []byte) error {
+	x.i.Ctx.Changed()
+	if row == nil {
+		return x.Broken(x.store.Delete(key, x.i.Ctx.WallTime()))
+	}
+	return x.Broken(x.store.Put(key, row, x.i.Ctx.WallTime()))
+}
+
+// Add adds an entry. due must not be negative, and row must not be nil.
+func (x *Index) Add(due int64, id, row []byte) error {
+	key := keyOfPending(due, id)
+	if pendingKey(key) < x.bound {
+		x.head.Push(pendingKey(key))
+	}
+	if len(x.head) > 2*headKeys {
+		slices.Sort(x.head) // a sorted list is a heap
+		if x.head = slices.Compact(x.head); len(x.head) > headKeys {
+			x.bound = x.head[headKeys]
+			x.head = slices.Delete(x.head, headKeys, len(x.head))
+		}
+	}
+	return x.Put(key, row)
+}
+
+// Remove removes an entry.
+func (x *Index) Remove(due int64, id []byte) error { return x.Put(keyOfPending(due, id), nil) }
+
+// Next returns the time of the first key of the head, or Never. No entry is earlier, but the key can be that of a removed one.
+func (x *Index) Next() (int64, error) {
+	if len(x.head) == 0 && x.bound != afterPending {
+		head, bound := x.head, afterPending
+		err := x.store.Scan([]byte(x.bound), []byte(afterPending), false, func(key, _ []byte) bool {
+			if len(head) == headKeys {
+				bound = pendingKey(key)
+				return false
+			}
+			head = append(head, pendingKey(key))
+			return true
+		})
+		if err != nil {
+			return 0, x.Broken(err)
+		}
+		x.head, x.bound = head, bound
+	}
+	if len(x.head) == 0 {
+		return run.Never, nil
+	}
+	return x.head[0].due(), nil
+}
+
+// Empty reports whether it is known without reading the store that there are no entries.
+func (x *Index) Empty() bool { return len(x.head) == 0 && x.bound == afterPending }
+
+// NextID returns the id in the key that next has found.
+func (x *Index) NextID() []byte { return x.head[0].id() }
+
+// Skip forgets the key that next has found, whose entry the operator has removed.
+func (x *Index) Skip() { x.head.Pop() }
+
+// Row returns the row of an entry, or nil if there is none.
+func (x *Index) Row(due int64, id []byte) ([]byte, error) { return x.Get(keyOfPending(due, id), 0) }
+
+// Pop removes and returns the entry that next has found. row is nil if the entry was removed before.
+func (x *Index) Pop() (due int64, id, row []byte, err error) {
+	key := x.head.Pop()
+	if row, err = x.Get([]byte(key), 0); row == nil {
+		return 0, nil, nil, err
+	}
+	return key.due(), key.id(), row, x.Put([]byte(key), nil)
+}
+
+// Holding implements [run.Holder]. It drops the keys of removed entries from the head until it finds an entry that exists.
+func (x *Index) Holding() (string, bool, error) {
+	for {
+		if due, err := x.Next(); err != nil || due == run.Never {
+			return x.storeName, false, err
+		}
+		if row, err := x.Get([]byte(x.head[0]), 0); row != nil || err != nil {
+			return x.storeName, err == nil, err
+		}
+		x.head.Pop()
+	}
+}
+
+var errShortRow = errors.New("a row of the store is truncated")
