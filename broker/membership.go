@@ -165,8 +165,8 @@ type courier struct {
 	queues map[string][][]byte // messages by member, for those with a goroutine
 }
 
-// maxLetters bounds the messages that wait for one member.
-const maxLetters = 16
+// maxDeadLetters bounds the messages that wait for one member.
+const maxDeadLetters = 16
 
 func newCourier(send func(to string, body []byte) error) *courier {
 	return &courier{send: send, queues: map[string][][]byte{}}
@@ -176,7 +176,7 @@ func (c *courier) post(to string, body []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	queue, busy := c.queues[to]
-	if c.closed || len(queue) >= maxLetters {
+	if c.closed || len(queue) >= maxDeadLetters {
 		return
 	}
 	c.queues[to] = append(queue, body)

@@ -136,7 +136,7 @@ func (a *App) run(ctx context.Context) (err error) {
 	stopWorkers := p.startWorkers()
 	defer func() { err = errors.Join(err, stopWorkers()) }()
 	defer start(p.tidy)()
-	defer start(func(ctx context.Context) { a.countLetters(ctx, p) })()
+	defer start(func(ctx context.Context) { a.countDeadLetters(ctx, p) })()
 	defer start(func(ctx context.Context) {
 		p.topics.MeasureProgress(ctx, progress.Limits{Order: a.cfg.OrderDelay, Idle: a.cfg.IdleTimeout}, p.wakeWorkers)
 	})()

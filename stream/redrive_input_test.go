@@ -79,7 +79,7 @@ func TestRedriveOfCallsRetriesAndSinks(t *testing.T) {
 	reader, got := c.reader(dead), map[string]int{}
 	awaitLetters := func(want map[string]int) {
 		reader.until(fmt.Sprint("the letters ", want), func(r plan.Record) bool {
-			_, about := plan.SplitLetter(r.Headers)
+			_, about := plan.SplitDeadLetter(r.Headers)
 			got[fmt.Sprintf("%s/%s", r.Key, about[plan.HeaderRedrives])]++
 			return maps.Equal(got, want)
 		})

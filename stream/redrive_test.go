@@ -85,7 +85,7 @@ func testRedrive(t *testing.T, repartition bool) {
 	met := 0
 	again := func(redrives string, total int) func(plan.Record) bool {
 		return func(r plan.Record) bool {
-			if _, about := plan.SplitLetter(r.Headers); string(about[plan.HeaderRedrives]) == redrives {
+			if _, about := plan.SplitDeadLetter(r.Headers); string(about[plan.HeaderRedrives]) == redrives {
 				met++
 			}
 			return met == total

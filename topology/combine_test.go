@@ -265,7 +265,7 @@ func TestRedriveOfAPartialAggregate(t *testing.T) {
 		return top
 	}
 	d := newDriver(t, program(topology.DeadLetter("dead")))
-	d.careful = true
+	d.isolating = true
 	d.restart()
 	d.send("words", rec("", "ax", 1))
 	d.send("initials", repartitioned(t, program(topology.Fail()), "ay", "az")...)

@@ -30,9 +30,9 @@ type driver struct {
 	wallTime   int64
 	progress   plan.Progress
 	// These fields are results of the methods of plan.Context.
-	interrupted, careful bool
-	attempts, rowLimit   int
-	warnings, lost       []string
+	interrupted, isolating bool
+	attempts, rowLimit     int
+	warnings, lost         []string
 }
 
 // fakeTask is the plan.Context of one sub-topology.
@@ -211,7 +211,7 @@ func (f *fakeTask) Changed()                                { f.changed = true }
 func (f *fakeTask) CacheBytes() int                         { return f.d.cacheBytes }
 func (f *fakeTask) Interrupted() bool                       { return f.d.interrupted }
 func (f *fakeTask) AtLeastOnce() bool                       { return false }
-func (f *fakeTask) Careful() bool                           { return f.d.careful }
+func (f *fakeTask) Isolating() bool                         { return f.d.isolating }
 func (f *fakeTask) Attempts(bool) int                       { return f.d.attempts }
 func (f *fakeTask) RowSize(_ string, row []byte) (int, int) { return len(row), f.d.rowLimit }
 

@@ -41,7 +41,7 @@ func (d *driver) redriveAll() {
 	letters := d.letters
 	d.letters = nil
 	for _, letter := range letters {
-		_, about := plan.SplitLetter(letter.Headers)
+		_, about := plan.SplitDeadLetter(letter.Headers)
 		topic, _, ok := plan.RouteOf(about)
 		if !ok {
 			d.t.Fatalf("letter %q cannot be redriven", about)
@@ -150,7 +150,7 @@ func TestRedriveBehindStateEqualsARunWithoutFailures(t *testing.T) {
 				f, top := &flaky{broken}, topology.New(topology.OnError(topology.DeadLetter("dead")))
 				add(f, top.From(in), top.From(topology.NewTopic("other", serde.String, serde.String)))
 				d := newDriver(t, top)
-				d.careful = true // as after a panic
+				d.isolating = true // as after a panic
 				d.restart()
 				for i := range 20 {
 					r := rec(fmt.Sprint("k", i), fmt.Sprint("v", i), int64(i))
@@ -163,7 +163,7 @@ func TestRedriveBehindStateEqualsARunWithoutFailures(t *testing.T) {
 					if len(d.letters) == 0 {
 						t.Fatalf("no record has failed after %d redrives", redrives)
 					}
-					if _, about := plan.SplitLetter(d.letters[0].Headers); string(about[plan.HeaderRedrives]) != fmt.Sprint(redrives) {
+					if _, about := plan.SplitDeadLetter(d.letters[0].Headers); string(about[plan.HeaderRedrives]) != fmt.Sprint(redrives) {
 						t.Errorf("after %d redrives, a letter has the headers %q", redrives, about)
 					}
 					f.broken = redrives == 0
@@ -204,7 +204,7 @@ func TestLettersThatCannotKeepTheirRecord(t *testing.T) {
 	}
 	f := &flaky{true}
 	d := behindDistinct(func(s stringStream) { output(f, s.MapValues(func(v string) hidden { return hidden{v} })) })
-	_, about := plan.SplitLetter(d.letters[0].Headers)
+	_, about := plan.SplitDeadLetter(d.letters[0].Headers)
 	if _, _, ok := plan.RouteOf(about); ok || len(d.warnings) != 1 || !strings.Contains(d.warnings[0], "text is not exported") {
 		t.Errorf("a letter without its value has the headers %q, with the warnings %q", about, d.warnings)
 	}
@@ -248,7 +248,7 @@ func TestLettersNameWhatTheyCanOverwrite(t *testing.T) {
 		d := newDriver(t, top)
 		d.send("in", rec("a", "7", 1))
 		d.commit()
-		if _, about := plan.SplitLetter(d.letters[0].Headers); string(about[plan.HeaderOverwrites]) != want {
+		if _, about := plan.SplitDeadLetter(d.letters[0].Headers); string(about[plan.HeaderOverwrites]) != want {
 			t.Errorf("the letter overwrites %q, want %q", about[plan.HeaderOverwrites], want)
 		}
 	}

@@ -69,7 +69,7 @@ func TestRedriveEqualsARunWithoutFailures(t *testing.T) {
 		for i := range redrives {
 			broken = i < redrives-1 // it fails again but the last time
 			for _, letter := range d.letters {
-				if _, about := plan.SplitLetter(letter.Headers); string(about[plan.HeaderRedrives]) != fmt.Sprint(i) {
+				if _, about := plan.SplitDeadLetter(letter.Headers); string(about[plan.HeaderRedrives]) != fmt.Sprint(i) {
 					t.Fatalf("redrive %d meets %q", i, about)
 				}
 			}
@@ -116,7 +116,7 @@ func TestLettersThatCannotRunAgain(t *testing.T) {
 	if len(d.letters) != 1 {
 		t.Fatalf("%d letters are given back", len(d.letters))
 	}
-	headers, about := plan.SplitLetter(d.letters[0].Headers)
+	headers, about := plan.SplitDeadLetter(d.letters[0].Headers)
 	if len(headers) != 1 || len(about) != 2 || !strings.Contains(string(about[plan.HeaderError]), `no operator "gone" any more`) {
 		t.Errorf("given back with %q and %q", headers, about)
 	}

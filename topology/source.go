@@ -60,7 +60,7 @@ func (t *Topology) source(name, topic string, o *options) *operator {
 		IdleTimeout: o.idleTimeout, Guards: t.guardsOf(name, o), LoadFirst: o.loadFirst,
 	}
 	if t.complain(name, o.ahead.complaint()); o.ahead != nil {
-		n.AheadLetter = o.ahead.policy.policy.DeadLetter
+		n.AheadDeadLetter = o.ahead.policy.policy.DeadLetter
 	}
 	return &operator{t, n, policy}
 }

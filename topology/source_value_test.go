@@ -213,7 +213,7 @@ func TestRedrivenValuesAreEncodedAgain(t *testing.T) {
 		return true
 	}).Repartition("r").To(topology.NewTopic("out", serde.String, parcelTopic.Value))
 	d := newDriver(t, top)
-	d.careful = true
+	d.isolating = true
 	d.restart()
 	d.send("in", rec("k", reordered, 1))
 	d.output, d.dropped, broken = nil, nil, false

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/topology/internal/operator/deferred"
 	"github.com/leatlog/leat/topology/internal/operator/processor"
 	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/timers"
 )
 
 // Timers are the timers of a [Processor], at most one for each key. Use them for something that has to happen when
@@ -74,8 +75,8 @@ func (t *Timers[K, V]) declare(top *Topology) int {
 }
 
 // declareTimers adds the store of timers.
-func (t *Topology) declareTimers(timers ProcessorStore, name string, o *options, wall, given bool, key, value run.Format) int {
-	if id, known := t.stores[timers]; known {
+func (t *Topology) declareTimers(store ProcessorStore, name string, o *options, wall, given bool, key, value run.Format) int {
+	if id, known := t.stores[store]; known {
 		t.mistake(name, "two processors declare these timers, but they can fire in only one: give each processor its own")
 		return id
 	}
@@ -86,8 +87,8 @@ func (t *Topology) declareTimers(timers ProcessorStore, name string, o *options,
 	n.Holds, n.Needs = prop.HoldsTimers, prop.Transactions
 	n.Detail, n.Routing = clockText(wall), processorRouting(o.sameKeys, timers.IndexOwner, key)
 	addTimers(&n, wall)
-	t.stores[timers] = t.add(n, run.Code{Compile: run.NoRecords}) // its processor opens it
-	return t.stores[timers]
+	t.stores[store] = t.add(n, run.Code{Compile: run.NoRecords}) // its processor opens it
+	return t.stores[store]
 }
 
 // addTimers declares that a node has timers by the clock or in event time.

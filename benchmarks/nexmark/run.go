@@ -208,7 +208,7 @@ func (t *task) CacheBytes() int                        { return t.run.cacheBytes
 func (t *task) Dropped(string, plan.DropReason, error) { t.run.Dropped++ }
 func (t *task) Interrupted() bool                      { return false }
 func (t *task) AtLeastOnce() bool                      { return false }
-func (t *task) Careful() bool                          { return false }
+func (t *task) Isolating() bool                        { return false }
 func (t *task) Attempts(bool) int                      { return 0 }
 func (t *task) RowSize(string, []byte) (int, int)      { return 0, 0 }
 func (t *task) Warn(string, error)                     {}

@@ -81,10 +81,10 @@ type Context interface {
 	// Interrupted reports whether the task has something else to do, such as a commit. Process calls it
 	// after each record, so it must be fast.
 	Interrupted() bool
-	// Careful reports whether the task processes records again to find the one that made a flush fail or
+	// Isolating reports whether the task processes records again to find the one that made a flush fail or
 	// a function panic. The operators then check each result at once, so that the error policy applies to
 	// the right record. The value is constant for a Processor.
-	Careful() bool
+	Isolating() bool
 	// Attempts returns how often the current record has failed before. If behindStore is set, it returns
 	// how often the task has failed behind a store since the last commit, because results of a store do
 	// not belong to one record.
@@ -219,7 +219,7 @@ func (e *OperatorError) Unwrap() error { return e.Err }
 
 // ErrUnattributed is the error of a flush that fails because of an unknown record: a cache combines the results
 // of many records. The task finds the record by processing those since the last commit again, see
-// Context.Careful.
+// Context.Isolating.
 var ErrUnattributed = errors.New("the cause is one of the records since the last commit")
 
 // ErrRejected is the error for a record that is too large for its topic or has a timestamp that the topic does not

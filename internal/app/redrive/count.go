@@ -31,12 +31,12 @@ func (c *Counter) Update(ctx context.Context, cl *client.Client) error {
 	if id != c.id || !slices.Equal(begin, c.begin) {
 		*c = Counter{App: c.App, Topic: c.Topic, id: id, begin: begin, next: slices.Clone(begin)}
 	}
-	reached, err := eachLetter(ctx, cl, c.Topic, slices.Clone(c.next), func(partition int32, letter *plan.Record) error {
+	reached, err := eachDeadLetter(ctx, cl, c.Topic, slices.Clone(c.next), func(partition int32, letter *plan.Record) error {
 		if int(partition) >= len(c.next) {
 			return nil // the partition is new, so the next update starts again
 		}
 		c.next[partition] = letter.Offset + 1
-		if _, about := plan.SplitLetter(letter.Headers); string(about[plan.HeaderApp]) == c.App {
+		if _, about := plan.SplitDeadLetter(letter.Headers); string(about[plan.HeaderApp]) == c.App {
 			c.Waiting++
 			c.Example = fmt.Sprintf("%.300s: %.1000s", about[plan.HeaderOperator], about[plan.HeaderError])
 		}

@@ -68,8 +68,8 @@ func Run(ctx context.Context, c *client.Client, o Options) (Report, error) {
 // WriterOf returns the app that has written the dead letters of a topic.
 func WriterOf(ctx context.Context, c *client.Client, topic string) (string, error) {
 	apps := make(map[string]bool)
-	_, err := eachLetter(ctx, c, topic, nil, func(_ int32, r *plan.Record) error {
-		if _, about := plan.SplitLetter(r.Headers); about != nil && about[plan.HeaderApp] != nil {
+	_, err := eachDeadLetter(ctx, c, topic, nil, func(_ int32, r *plan.Record) error {
+		if _, about := plan.SplitDeadLetter(r.Headers); about != nil && about[plan.HeaderApp] != nil {
 			apps[string(about[plan.HeaderApp])] = true
 		}
 		return nil
@@ -86,8 +86,8 @@ func WriterOf(ctx context.Context, c *client.Client, topic string) (string, erro
 	return names[0], nil
 }
 
-// eachLetter calls each with the committed records of a topic from some offsets on. It returns the offsets that it has reached.
-func eachLetter(ctx context.Context, c *client.Client, topic string, from []int64, each func(partition int32, r *plan.Record) error) ([]int64, error) {
+// eachDeadLetter calls each with the committed records of a topic from some offsets on. It returns the offsets that it has reached.
+func eachDeadLetter(ctx context.Context, c *client.Client, topic string, from []int64, each func(partition int32, r *plan.Record) error) ([]int64, error) {
 	_, partitions, err := partitionsOf(ctx, c, topic)
 	if err != nil {
 		return nil, err
@@ -164,7 +164,7 @@ func (r *redrive) run(ctx context.Context) error {
 	if err := r.readProgress(ctx, fmt.Sprintf("%x", topics[r.report.Topic].ID)); err != nil {
 		return err
 	}
-	reached, err := eachLetter(ctx, r.client, r.report.Topic, slices.Clone(r.redriven.Offsets), func(partition int32, letter *plan.Record) error {
+	reached, err := eachDeadLetter(ctx, r.client, r.report.Topic, slices.Clone(r.redriven.Offsets), func(partition int32, letter *plan.Record) error {
 		if err := r.take(ctx, partition, letter); err != nil {
 			return err
 		}
@@ -210,7 +210,7 @@ func (r *redrive) openProducer(ctx context.Context) error {
 // readProgress reads how far the topic with this id was redriven.
 func (r *redrive) readProgress(ctx context.Context, id string) error {
 	planTopic := plan.ManifestTopicName(r.report.App)
-	_, err := eachLetter(ctx, r.client, planTopic, nil, func(_ int32, record *plan.Record) error {
+	_, err := eachDeadLetter(ctx, r.client, planTopic, nil, func(_ int32, record *plan.Record) error {
 		if string(record.Key) != r.redrivenKey() || record.Value == nil {
 			return nil
 		}
@@ -231,7 +231,7 @@ func (r *redrive) readProgress(ctx context.Context, id string) error {
 
 // take redrives a dead letter, or counts why that is not possible.
 func (r *redrive) take(ctx context.Context, from int32, letter *plan.Record) error {
-	_, about := plan.SplitLetter(letter.Headers)
+	_, about := plan.SplitDeadLetter(letter.Headers)
 	if string(about[plan.HeaderApp]) != r.report.App {
 		r.report.Others++
 		return nil
@@ -291,8 +291,8 @@ func (r *redrive) isCopy(ctx context.Context, about map[string][]byte) (bool, er
 	}
 	if r.handled == nil {
 		r.handled = map[string]bool{}
-		if _, err := eachLetter(ctx, r.client, r.report.Topic, nil, func(partition int32, letter *plan.Record) error {
-			_, about := plan.SplitLetter(letter.Headers)
+		if _, err := eachDeadLetter(ctx, r.client, r.report.Topic, nil, func(partition int32, letter *plan.Record) error {
+			_, about := plan.SplitDeadLetter(letter.Headers)
 			if about[plan.HeaderID] != nil && int(partition) < len(r.redriven.Offsets) && letter.Offset < r.redriven.Offsets[partition] {
 				r.handled[string(about[plan.HeaderID])] = true
 			}

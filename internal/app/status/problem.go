@@ -38,31 +38,31 @@ const (
 
 // The kinds of a [Problem].
 const (
-	FailingTasks        = "failing-tasks"
-	StuckTasks          = "stuck-tasks"
-	StuckSink           = "stuck-sink"
-	PausedAfterFailures = "paused-after-failures"
-	FailingRecords      = "failing-records"
-	UnreadableBatch     = "unreadable-batch"
-	MissingTopic        = "missing-topic"
-	OutOfSpace          = "out-of-space"
-	PausedTasks         = "paused-tasks"
-	LostRecords         = "lost-records"
-	ResizedInput        = "resized-input"
-	DeadLetters         = "dead-letters"
-	UncountedLetters    = "uncounted-dead-letters"
-	SkippedRecords      = "skipped-records"
-	LateRecords         = "late-records"
-	ClosedWindows       = "closed-windows"
-	OutOfOrder          = "out-of-order"
-	RecordsLackKey      = "records-without-key"
-	UnmatchedRecords    = "unmatched-records"
-	LateSamples         = "late-samples"
-	UnorderedSamples    = "unordered-samples"
-	RefusedSamples      = "refused-samples"
-	UnknownSeries       = "unknown-series"
-	DelayedRollup       = "delayed-rollup"
-	HotKeyProblem       = "hot-key"
+	FailingTasks         = "failing-tasks"
+	StuckTasks           = "stuck-tasks"
+	StuckSink            = "stuck-sink"
+	PausedAfterFailures  = "paused-after-failures"
+	FailingRecords       = "failing-records"
+	UnreadableBatch      = "unreadable-batch"
+	MissingTopic         = "missing-topic"
+	OutOfSpace           = "out-of-space"
+	PausedTasks          = "paused-tasks"
+	LostRecords          = "lost-records"
+	ResizedInput         = "resized-input"
+	DeadLetters          = "dead-letters"
+	UncountedDeadLetters = "uncounted-dead-letters"
+	SkippedRecords       = "skipped-records"
+	LateRecords          = "late-records"
+	ClosedWindows        = "closed-windows"
+	OutOfOrder           = "out-of-order"
+	RecordsLackKey       = "records-without-key"
+	UnmatchedRecords     = "unmatched-records"
+	LateSamples          = "late-samples"
+	UnorderedSamples     = "unordered-samples"
+	RefusedSamples       = "refused-samples"
+	UnknownSeries        = "unknown-series"
+	DelayedRollup        = "delayed-rollup"
+	HotKeyProblem        = "hot-key"
 )
 
 // ProblemKind explains one kind of problem.
@@ -99,7 +99,7 @@ var ProblemKinds = []ProblemKind{
 		"The state of a key can be split over two tasks. Put `Repartition` and `InOrder` behind the source, and run `leat app reset`."},
 	{DeadLetters, Warning, "Topic {subject} has {count}", "waiting dead letter",
 		"Fix the cause, and process them again in the console or with `leat app redrive`."},
-	{UncountedLetters, Warning, "The app may not read its dead letters in topic {subject}", "",
+	{UncountedDeadLetters, Warning, "The app may not read its dead letters in topic {subject}", "",
 		"Allow it to read the topic, so that it can report them. `leat topology acls` prints the permissions."},
 	{SkippedRecords, Warning, "Operator {subject} has skipped {count} after errors", "record",
 		"Fix the cause of the error. Use `DeadLetter` to keep such records."},

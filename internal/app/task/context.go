@@ -118,8 +118,8 @@ func (c taskContext) Interrupted() bool {
 	return c.t.cfg.Interrupt.Load() || c.t.blocked > 0 || c.t.Full()
 }
 
-// Careful implements plan.Context.
-func (c taskContext) Careful() bool { return c.t.careful }
+// Isolating implements plan.Context.
+func (c taskContext) Isolating() bool { return c.t.isolating }
 
 // Attempts implements plan.Context.
 func (c taskContext) Attempts(behindStore bool) int {

@@ -66,18 +66,18 @@ func (*panicking) Process(int, []plan.Record) (int, error) { panic("oh") }
 func (*panicking) Flush() error                            { panic("oh") }
 func (*panicking) Punctuate() error                        { panic("oh") }
 
-// A panic is an error whose record is to be found; a careful task has looked for it already.
+// A panic is an error whose record is to be found; an isolating task has looked for it already.
 func TestPanicIsAnError(t *testing.T) {
 	f := newFixture(t, 1, 0)
 	f.processor = new(panicking)
-	for _, careful := range []bool{false, true} {
-		f.careful = careful
+	for _, isolating := range []bool{false, true} {
+		f.isolating = isolating
 		f.Add(0, records(0, 10), 1, 0)
 		_, process := f.Process(1)
 		for what, err := range map[string]error{"process": process, "flush": f.Prepare(), "punctuate": f.Punctuate()} {
 			var panicked *plan.PanicError
-			if !errors.As(err, &panicked) || errors.Is(err, plan.ErrUnattributed) == careful || !strings.Contains(err.Error(), "isolate_test.go") {
-				t.Errorf("%s, careful %v: %v", what, careful, err)
+			if !errors.As(err, &panicked) || errors.Is(err, plan.ErrUnattributed) == isolating || !strings.Contains(err.Error(), "isolate_test.go") {
+				t.Errorf("%s, isolating %v: %v", what, isolating, err)
 			}
 		}
 		f.queues[0].empty(0)

@@ -114,7 +114,7 @@ type Task struct {
 	records               uint64 // number of processed records since the start
 	emitted               uint64
 	dirty                 bool // there is something to commit
-	careful               bool
+	isolating             bool
 	isolated              isolated
 	again                 int         // number of failures since the last commit that belong to no record
 	last                  Record      // last processed record; its offset is -1 before the first one
@@ -207,10 +207,10 @@ func (t *Task) Begin(source int, offset int64, committed bool, metadata string) 
 	t.settled, t.settledLatest = t.streamTime, t.latest
 }
 
-// Start creates the operators. The stores must be restored. careful is the result of [plan.Context] Careful.
-func (t *Task) Start(careful bool) (err error) {
+// Start creates the operators. The stores must be restored. isolating is the result of [plan.Context] Isolating.
+func (t *Task) Start(isolating bool) (err error) {
 	defer t.recoverTo(&err)
-	t.careful, t.wake = careful, math.MaxInt64
+	t.isolating, t.wake = isolating, math.MaxInt64
 	t.startMerge()
 	p, err := t.cfg.Sub.New(taskContext{t})
 	if err != nil {
@@ -317,7 +317,7 @@ func (t *Task) recoverTo(err *error) {
 		return
 	}
 	*err = t.wrap(plan.Recovered(value))
-	if !t.careful {
+	if !t.isolating {
 		*err = fmt.Errorf("%w (%w)", *err, plan.ErrUnattributed)
 	}
 }
@@ -384,8 +384,8 @@ func (t *Task) Committed() error {
 
 // Rewind returns the task to its last commit. It discards the changes of the stores and creates new operators. The owner
 // must have discarded the output since that commit, and adds the records from Position on again. outputs replace the
-// former ones, and careful is as for Start. After an error, the task must be closed.
-func (t *Task) Rewind(outputs []Output, careful bool) error {
+// former ones, and isolating is as for Start. After an error, the task must be closed.
+func (t *Task) Rewind(outputs []Output, isolating bool) error {
 	if t.processor != nil {
 		err := t.processor.Close()
 		t.processor = nil
@@ -406,7 +406,7 @@ func (t *Task) Rewind(outputs []Output, careful bool) error {
 		t.dirty = t.dirty || q.reads && q.committed < 0
 	}
 	t.WriteTo(outputs)
-	return t.Start(careful)
+	return t.Start(isolating)
 }
 
 // Pending returns the approximate number of results that wait for the next flush.

@@ -53,7 +53,7 @@ func (a *app) pageOf(p status.Problem) (path, text string) {
 		return link("apps", a.App, "dead-letters"), "Show dead letters"
 	case p.Kind == status.StuckSink:
 		return link("apps", a.App, "operators", p.Subject), "Show the sink"
-	case slices.Contains([]string{status.DeadLetters, status.UncountedLetters, status.MissingTopic, status.LostRecords, status.OutOfOrder}, p.Kind):
+	case slices.Contains([]string{status.DeadLetters, status.UncountedDeadLetters, status.MissingTopic, status.LostRecords, status.OutOfOrder}, p.Kind):
 		return link("apps", a.App), "Show the app" // the subject is a topic
 	}
 	return link("apps", a.App, "operators", p.Subject), "Show the operator"

@@ -127,8 +127,8 @@ func (m *Monitor) logSummaries(now time.Time, all bool) {
 	}
 }
 
-// SetLetters sets the problem of a dead-letter topic, or removes it if p is nil.
-func (m *Monitor) SetLetters(topic string, p *status.Problem) {
+// SetDeadLetters sets the problem of a dead-letter topic, or removes it if p is nil.
+func (m *Monitor) SetDeadLetters(topic string, p *status.Problem) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if delete(m.letters, topic); p != nil {

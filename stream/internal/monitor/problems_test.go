@@ -74,7 +74,7 @@ func TestHealthAndMetricsHaveTheSameProblems(t *testing.T) {
 	m.Dropped("minutes", plan.DropLate, late(0, time.Second))
 	m.Unreadable("in", 10, 12, errors.New("damaged"))
 	m.OutOfOrder("prices")
-	m.SetLetters("failed", &status.Problem{Kind: status.DeadLetters, Subject: "failed", Count: 20_000})
+	m.SetDeadLetters("failed", &status.Problem{Kind: status.DeadLetters, Subject: "failed", Count: 20_000})
 	var titles, listed, exported []string
 	for _, p := range m.Health().Problems {
 		titles, listed = append(titles, p.Title), append(listed, fmt.Sprint("app", p.Kind, p.Severity, p.Subject))

@@ -45,7 +45,7 @@ func (r *rescale) check(ctx context.Context) error {
 	for _, s := range r.work.Stores {
 		found = append(found, r.checkRows(ctx, s, committed))
 	}
-	return errors.Join(append(found, r.checkLetters(ctx))...)
+	return errors.Join(append(found, r.checkDeadLetters(ctx))...)
 }
 
 // committed returns the offsets of the app. It waits for the last transactions of its processes.
@@ -167,8 +167,8 @@ func (r *rescale) checkRows(ctx context.Context, s *store, committed map[client.
 	return nil
 }
 
-// checkLetters returns an error if a redrive would return a dead letter to a task that no longer has the state of its key.
-func (r *rescale) checkLetters(ctx context.Context) error {
+// checkDeadLetters returns an error if a redrive would return a dead letter to a task that no longer has the state of its key.
+func (r *rescale) checkDeadLetters(ctx context.Context) error {
 	var sources, letters []string
 	var redriven []plan.Place
 	for _, s := range r.work.Sources {
@@ -188,7 +188,7 @@ func (r *rescale) checkLetters(ctx context.Context) error {
 	}
 	for _, topic := range letters {
 		_, err := redrive.Run(ctx, r.Client, redrive.Options{App: r.App, Topic: topic, DryRun: true, Each: func(_ int32, letter *plan.Record, incomplete bool) error {
-			_, about := plan.SplitLetter(letter.Headers)
+			_, about := plan.SplitDeadLetter(letter.Headers)
 			if source, _, _ := plan.RouteOf(about); incomplete || !slices.Contains(sources, source) {
 				return nil
 			}

@@ -102,8 +102,8 @@ type Node struct {
 	Routing Routing
 	// DeadLetter is the topic for records that it cannot process, or "".
 	DeadLetter string
-	// AheadLetter is the topic for records of a Source whose event time is too far ahead, or "".
-	AheadLetter string
+	// AheadDeadLetter is the topic for records of a Source whose event time is too far ahead, or "".
+	AheadDeadLetter string
 	// Windows are its windows for the plan, or nil.
 	Windows *plan.Windows
 	// TTL is the time-to-live of the rows of its store.
@@ -172,7 +172,7 @@ func (n *Node) Missing() []string {
 
 // DeadLetters returns the dead-letter topics of the node.
 func (n *Node) DeadLetters() []string {
-	return slices.DeleteFunc([]string{n.DeadLetter, n.AheadLetter}, func(topic string) bool { return topic == "" })
+	return slices.DeleteFunc([]string{n.DeadLetter, n.AheadDeadLetter}, func(topic string) bool { return topic == "" })
 }
 
 // SubTopology is a part of the graph that runs in one task.
@@ -390,7 +390,7 @@ func (n *Node) attributes() []string {
 		value("store", n.Store.Name)
 	}
 	value("dead-letter", n.DeadLetter)
-	value("ahead-letter", n.AheadLetter)
+	value("ahead-letter", n.AheadDeadLetter)
 	if n.Partitions > 0 {
 		value("partitions", fmt.Sprint(n.Partitions))
 	}

@@ -124,7 +124,7 @@ func (in *Inlet[K, V]) decode(from *encodedInput) (send func() error, err error)
 		err = decodeField(in.Value, from.value, &r.Value)
 	}
 	to := in.to().(Sink[K, V])
-	if in.I.Ctx.Careful() {
+	if in.I.Ctx.Isolating() {
 		to = guarded(in, to)
 	}
 	return func() error { return to(r) }, err
@@ -134,7 +134,7 @@ func (in *Inlet[K, V]) decode(from *encodedInput) (send func() error, err error)
 // the innermost guard catches a panic: the one of the operator whose function panicked.
 //
 // Guards and other checks cost more than the operators themselves. A task therefore uses them only
-// when plan.Context.Careful reports that it processes records again after a failed flush or a
+// when plan.Context.Isolating reports that it processes records again after a failed flush or a
 // panic.
 //
 //go:noinline

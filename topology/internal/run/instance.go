@@ -90,7 +90,7 @@ func (i *Instance) compile(n *graph.Node) any {
 		return i.code[n.ID].Compile(i, n)
 	}
 	write := i.code[n.Origin].Topic.write(i, n)
-	if _, provisional := i.Ctx.(plan.ProvisionalContext); n.Combined && !i.Ctx.Careful() && !provisional {
+	if _, provisional := i.Ctx.(plan.ProvisionalContext); n.Combined && !i.Ctx.Isolating() && !provisional {
 		return i.code[n.Aggregation].Combine(i, n, write)
 	}
 	return write

@@ -63,7 +63,7 @@ func Next[K, V any](i *Instance, n *graph.Node) *Outlet[K, V] {
 	direct, examined := make([]Sink[K, V], len(ids)), make([]Sink[K, V], len(ids))
 	for j, id := range ids {
 		to := readers[j].(Sink[K, V])
-		if in, ok := inlets[j].(*Inlet[K, V]); ok && i.Ctx.Careful() {
+		if in, ok := inlets[j].(*Inlet[K, V]); ok && i.Ctx.Isolating() {
 			to = guarded(in, to)
 		}
 		if refuse := refusalOfProvisional(i, id); refuse != nil {

@@ -62,7 +62,7 @@ func (r redriver) process(source int, letters []plan.Record) (int, error) {
 // open sets the path that the record of a dead letter takes, and returns the function that processes it. That function returns
 // 0 if timers have fired instead.
 func (r redriver) open(source int, letter *plan.Record) (process func() (int, error), err error) {
-	own, about := plan.SplitLetter(letter.Headers)
+	own, about := plan.SplitDeadLetter(letter.Headers)
 	operator := string(about[plan.HeaderOperator])
 	id := slices.IndexFunc(r.Graph.Nodes, func(n *graph.Node) bool { return n.Name == operator })
 	if id < 0 {
@@ -134,7 +134,7 @@ func (r redriver) enterInput(record *plan.Record, about map[string][]byte) (proc
 // giveBack writes a dead letter that cannot be processed again to a dead-letter topic, with the
 // reason as its error.
 func (r redriver) giveBack(letter *plan.Record, reason error) error {
-	own, about := plan.SplitLetter(letter.Headers)
+	own, about := plan.SplitDeadLetter(letter.Headers)
 	operator, returned := string(about[plan.HeaderOperator]), *letter
 	returned.Headers, returned.Timestamp = own[:len(own):len(own)], r.Ctx.WallTime()
 	for _, h := range letter.Headers[len(own):] {

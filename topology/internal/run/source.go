@@ -121,7 +121,7 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 		s.decoded = record
 		return eventTime
 	}
-	careful := i.Ctx.Careful()
+	isolating := i.Ctx.Isolating()
 	process := func(records []plan.Record) (int, error) {
 		i.source = s.index
 		allowed := s.latest()
@@ -132,7 +132,7 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 			case s.postponed != nil:
 				err = s.postponed
 			case s.decoded == i.record:
-			case careful:
+			case isolating:
 				err = guarded(i.record)
 			default:
 				err = read(i.record)

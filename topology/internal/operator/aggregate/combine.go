@@ -28,7 +28,7 @@ import (
 //   - A combiner is empty after each flush. So it needs no store, and its partial aggregates are in the same transaction as the
 //     offsets of their records, and in front of the watermark that covers them.
 //   - Every record that needs a decision of its own passes the topic as it is. The aggregation then drops it as late, or retries
-//     it, or fails, as it always does. That covers records on which the function fails, and all records of a careful task.
+//     it, or fails, as it always does. That covers records on which the function fails, and all records of an isolating task.
 //   - The compiler uses a combiner only if nothing behind the topic needs the single records, see pass.combine.
 //
 // The rejected alternative is a topic with nothing but partial aggregates. The combiner would then need its own late records,
@@ -160,7 +160,7 @@ func (c *combiner) find() (entry int, found bool) {
 	return len(c.entries) - 1, false
 }
 
-// added notes that an entry has one more record.
+// added records that an entry has one more record.
 func (c *combiner) added(entry int, timestamp int64) error {
 	e := &c.entries[entry]
 	e.records, e.timestamp, e.stampTime = e.records+1, max(e.timestamp, timestamp), max(e.stampTime, c.i.Stamp.Time)

@@ -262,7 +262,7 @@ func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide
 	return joined, nil
 }
 
-// Open reads the mark, the buckets and the records that wait for a partner.
+// Open reads the clock row, the buckets and the records that wait for a partner.
 func (j *streamJoiner[K, A, B, R]) Open() error {
 	if err := j.cache.OpenClock(); err != nil {
 		return err

@@ -114,7 +114,7 @@ func (j *waitingJoiner[K, V, T, R]) join(r *run.Record[K, V]) (done bool, err er
 
 // joinWaiting is join for a record that has waited. It needs a guard of its own, see guarded in package run.
 func (j *waitingJoiner[K, V, T, R]) joinWaiting(r *run.Record[K, V]) (done bool, err error) {
-	if j.ctx.Careful() {
+	if j.ctx.Isolating() {
 		defer func() {
 			if value := recover(); value != nil {
 				done, err = true, j.in.Handle(plan.Recovered(value), r)

@@ -38,7 +38,7 @@ func (t *Timers[C, K, V]) open(i *run.Instance, n *graph.Node) any {
 		var in *run.Inlet[K, V]
 		decode := run.NewDecoder(t.Key, t.Value)
 		call := func(r *run.Record[K, V]) (err error) {
-			if i.Ctx.Careful() { // otherwise the panic may be one of an operator behind this one
+			if i.Ctx.Isolating() { // otherwise the panic may be one of an operator behind this one
 				defer run.RecoverTo(&err)
 			}
 			return t.Fire(context.(*C), r)

@@ -30,7 +30,7 @@ type windowedAggregation struct {
 	staged []*stores.Entry
 }
 
-// Open reads the mark and finds the first open windows of the store.
+// Open reads the clock row and finds the first open windows of the store.
 func (a *windowedAggregation) Open() error {
 	if err := a.cache.OpenClock(); err != nil {
 		return err

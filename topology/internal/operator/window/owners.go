@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
-// BoundsOwner is the plan.RowOwner of the second store of sessions and sliding windows, see [farSpans].
+// BoundsOwner is the plan.RowOwner of the second store of sessions and sliding windows, see [spilledSpans].
 func BoundsOwner(key, row []byte) (plan.Owner, error) {
 	if bounds, ok := bytes.CutPrefix(key, []byte{'b'}); ok {
 		return stores.SizedKey(bounds, row)
@@ -23,7 +23,7 @@ func BoundsOwner(key, row []byte) (plan.Owner, error) {
 func SuppressionOwner(key, _ []byte) (plan.Owner, error) {
 	if len(key) > 0 {
 		switch key[0] {
-		case markRow, horizonRow:
+		case clockRow, horizonRow:
 			return plan.Owner{All: true}, nil
 		case updateRow:
 			return run.KeyAfter(key, 1)

@@ -58,7 +58,7 @@ func (a *slidingAggregation) process(raw []byte, timestamp int64) error {
 	if err := a.spans.prepare(raw, timestamp-a.spans.difference, timestamp+1); err != nil {
 		return err
 	}
-	a.look(raw, timestamp)
+	a.findNear(raw, timestamp)
 	origin, right := a.originOfRight(timestamp), a.spare(0)
 	if origin != nil {
 		if err := a.copyOf(right, origin); err != nil {
@@ -97,8 +97,8 @@ func (a *slidingAggregation) process(raw []byte, timestamp int64) error {
 	return a.spans.relieve()
 }
 
-// look finds the windows near a record.
-func (a *slidingAggregation) look(raw []byte, timestamp int64) {
+// findNear finds the windows near a record.
+func (a *slidingAggregation) findNear(raw []byte, timestamp int64) {
 	a.near = nearWindows{holding: a.near.holding[:0]}
 	of := a.spans.keys[string(raw)]
 	if of == nil {

@@ -65,14 +65,14 @@ func (d dueSpan) compare(other dueSpan) int {
 }
 
 // spans aggregates by key and session or sliding window. The bounds of the windows that can still
-// change are in memory as far as they fit, see [farSpans]. The aggregates are cached, and read from the
+// change are in memory as far as they fit, see [spilledSpans]. The aggregates are cached, and read from the
 // store one at a time.
 //
 // The keys of the store are those of statekey.SessionKey for sessions and of statekey.WindowKey for
-// sliding windows. The store also has the mark of the [stores.EventClock].
+// sliding windows. The store also has the row of the [stores.EventClock].
 type spans struct {
 	stores.Rows
-	farSpans
+	spilledSpans
 	fold *fold
 	idle int64 // see Windows
 	kind state.Kind
@@ -88,7 +88,7 @@ type spans struct {
 	// has passed retention after the end of a session or the start of a sliding window.
 	closing, keep, retention int64
 	keys                     map[string]*spansOf
-	// due has the open windows that are near. old has the closed windows that are still needed, by end.
+	// due has the open windows before the horizon. old has the closed windows that are still needed, by end.
 	due timers.MinHeap[dueSpan]
 	old []*span
 	// dirty and loaded have the spans in the order in which they became dirty or loaded. held is how
@@ -104,7 +104,7 @@ func newSpans(i *run.Instance, n *graph.Node, w aggregate.Windows, f *fold) *spa
 		Rows: stores.NewRows(i, n, f.cells, reflect.TypeFor[span]().Size()), fold: f, idle: w.Idle, kind: n.Store.Kind,
 		grace: w.Grace, closing: w.Closing, keep: w.Keep, retention: w.Retention, keys: map[string]*spansOf{},
 	}
-	s.farSpans, s.watermark = newFarSpans(i.Ctx.Store(n.IndexStore().Name), s.Limit), plan.NoTime
+	s.spilledSpans, s.watermark = newSpilledSpans(i.Ctx.Store(n.IndexStore().Name), s.Limit), plan.NoTime
 	s.clock = stores.NewEventClock(i, n.Name, s.Store, slices.Clone(s.rowKey(run.Window{Start: stores.ClockRowStart, End: stores.ClockRowStart}, "")))
 	i.Register(s)
 	return s
@@ -143,7 +143,7 @@ func (s *spans) Hold(w plan.Watermark) plan.Watermark {
 	return w
 }
 
-// Open reads the mark and the bounds of the near windows that are still needed.
+// Open reads the clock row and the bounds of the windows before the horizon that are still needed.
 func (s *spans) Open() error {
 	if err := run.InOrder(s.clock.Open, s.readHorizon); err != nil {
 		return err
@@ -185,7 +185,7 @@ func (s *spans) openRow(row, value []byte) (*span, error) {
 	return p, nil
 }
 
-// enqueue puts a near span from the store into due or old.
+// enqueue puts a span before the horizon into due or old.
 func (s *spans) enqueue(p *span) {
 	if p.closed = s.closed(p.window, s.clock.Stored); p.closed {
 		s.old = append(s.old, p)
@@ -214,14 +214,14 @@ func (s *spans) insert(raw []byte, key stores.AnyCell, w run.Window) *span {
 // add opens a window for the key of the current record.
 func (s *spans) add(raw []byte, w run.Window) *span {
 	p := s.insert(raw, s.fold.key(), w)
-	if !s.isFar(w) {
+	if !s.isSpilled(w) {
 		s.due.Push(dueSpan{w, p})
 	}
 	s.hold(p)
 	return p
 }
 
-// hold notes that the aggregate of a span is in memory.
+// hold records that the aggregate of a span is in memory.
 func (s *spans) hold(p *span) {
 	p.loaded, p.used = true, true
 	s.loaded = append(s.loaded, p)
@@ -304,19 +304,19 @@ func (s *spans) Punctuate() error {
 	return s.I.Timers.WorkOff(func() (more bool, err error) {
 		s.Follow(s.watermark)
 		now := max(s.clock.Time, s.watermark, s.clock.IdleLimit(s.idle))
-		if err := s.closeNear(now); err != nil || !s.closed(run.Window{End: s.horizon}, now) {
+		if err := s.closeLoaded(now); err != nil || !s.closed(run.Window{End: s.horizon}, now) {
 			return false, err
 		}
 		return true, s.raiseHorizon()
 	})
 }
 
-func (s *spans) closeNear(now int64) error {
+func (s *spans) closeLoaded(now int64) error {
 	for len(s.due) > 0 && s.closed(s.due[0].window, now) {
 		d := s.due.Pop()
 		p := d.span
 		switch {
-		case p.gone, s.isFar(p.window):
+		case p.gone, s.isSpilled(p.window):
 			continue
 		case p.window != d.window:
 			s.due.Push(dueSpan{p.window, p})
@@ -399,7 +399,7 @@ func (s *spans) flushDirty() error {
 		if p.gone {
 			continue
 		}
-		if !p.stored && s.isFar(p.window) {
+		if !p.stored && s.isSpilled(p.window) {
 			s.resident[string(s.rowKey(p.window, p.of.raw))] = struct{}{}
 			if err := s.addBounds(p.of.raw, p.window); err != nil {
 				return err
@@ -429,7 +429,7 @@ func (s *spans) remove(p *span, w run.Window) error {
 	if s.kind == state.Window {
 		timestamp = p.timestamp
 	}
-	if s.isFar(w) {
+	if s.isSpilled(w) {
 		if err := s.removeBounds(p.of.raw, w); err != nil {
 			return err
 		}

@@ -17,15 +17,15 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/timers"
 )
 
-// The store of a suppression has a row for each key with a suppressed update, and the mark of its
+// The store of a suppression has a row for each key with a suppressed update, and the row of its
 // [stores.EventClock]. Numbers are big-endian, and times are in milliseconds since the Unix epoch.
 //
-//	mark  | 0 (1) |
+//	clock | 0 (1) |
 //	row   | 1 (1) | key (n) |  ->  | due (8) | timestamp (8) | 1 for null, or 0 (1) | value (n) |
 const (
-	markRow byte = iota
+	clockRow byte = iota
 	updateRow
-	orderRow // see far_updates.go
+	orderRow // see spilled_updates.go
 	horizonRow
 )
 
@@ -143,7 +143,7 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression) run.Compile {
 func newSuppressor(i *run.Instance, n *graph.Node, rule Suppression) *suppressor {
 	s := &suppressor{Suppression: rule, i: i, name: n.Name, store: i.Ctx.Store(n.Store.Name), held: map[string]*heldUpdate{}, share: i.CacheShare()}
 	s.budget = max(8, s.share/updateBytes)
-	s.clock = stores.NewEventClock(i, n.Name, s.store, []byte{markRow})
+	s.clock = stores.NewEventClock(i, n.Name, s.store, []byte{clockRow})
 	i.Register(s)
 	return s
 }
@@ -175,10 +175,10 @@ func (s *suppressor) update(h *heldUpdate, encoded []byte, null bool, timestamp 
 	s.heldBytes += int64(len(encoded) - h.size)
 	growth := len(encoded) - len(h.encoded)
 	h.encoded, h.size, h.null, h.timestamp = encoded, len(encoded), null, timestamp
-	if !s.isFar(h) {
+	if !s.isSpilled(h) {
 		s.memory += growth
 		s.soil(h)
-	} else if err := s.writeFar(h); err != nil {
+	} else if err := s.writeSpilled(h); err != nil {
 		return err
 	}
 	for more := true; more; {
@@ -193,7 +193,7 @@ func (s *suppressor) update(h *heldUpdate, encoded []byte, null bool, timestamp 
 // hold adds an update.
 func (s *suppressor) hold(h *heldUpdate) {
 	s.count, s.heldBytes = s.count+1, s.heldBytes+int64(len(h.raw)+h.size)
-	if !s.isFar(h) {
+	if !s.isSpilled(h) {
 		s.held[h.raw] = h
 		s.due.Push(h)
 	}
@@ -259,7 +259,7 @@ func (s *suppressor) remove(h *heldUpdate) {
 	s.memory -= len(h.encoded)
 }
 
-// emitDue emits the updates in memory that are due, in the order of times and keys. Then it loads far ones if these are due,
+// emitDue emits the updates in memory that are due, in the order of times and keys. Then it loads spilled ones if these are due,
 // too, and reports whether it has done so.
 func (s *suppressor) emitDue() (more bool, err error) {
 	for len(s.due) > 0 && s.due[0].due <= s.clock.Time {
@@ -365,7 +365,7 @@ func (s *suppressor) writeRow(h *heldUpdate) error {
 	return s.store.Put(s.rowKey(h.raw), s.valueBuf, h.timestamp)
 }
 
-// Open reads the mark, counts the suppressed updates, and loads those before the horizon.
+// Open reads the clock row, counts the suppressed updates, and loads those before the horizon.
 func (s *suppressor) Open() error {
 	if err := run.InOrder(s.clock.Open, s.readHorizon); err != nil {
 		return err
@@ -376,7 +376,7 @@ func (s *suppressor) Open() error {
 			return s.broken(err)
 		}
 		s.count, s.heldBytes = s.count+1, s.heldBytes+int64(len(h.raw)+h.size)
-		if s.isFar(h) {
+		if s.isSpilled(h) {
 			return nil
 		}
 		return s.remember(h)

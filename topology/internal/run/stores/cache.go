@@ -180,13 +180,13 @@ func (c *cache) rowKey(e *Entry) []byte {
 
 func (c *cache) weight(e *Entry) int { return c.Overhead + len(e.Raw) + int(e.size) }
 
-// resize notes the size of the row of an entry.
+// resize records the size of the row of an entry.
 func (c *cache) resize(e *Entry, size int) {
 	c.Bytes += size - int(e.size)
 	e.size = int32(size)
 }
 
-// Changed notes that the cell of an entry has a new value, which is null unless present is set. The entry keeps the latest
+// Changed records that the cell of an entry has a new value, which is null unless present is set. The entry keeps the latest
 // timestamp of its inputs.
 func (c *cache) Changed(e *Entry, present bool, timestamp int64) {
 	e.Present, e.Timestamp = present, max(e.Timestamp, timestamp)

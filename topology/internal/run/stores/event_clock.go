@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// ClockRowStart is the window start under which window and session stores keep the mark of their
+// ClockRowStart is the window start under which window and session stores keep the row of their
 // [EventClock]. It is the last one in the order of the store.
 const ClockRowStart = -1
 
@@ -27,9 +27,9 @@ type EventClock struct {
 	i        *run.Instance
 	operator string
 	store    state.Store
-	// Key is the key of the mark.
+	// Key is the key of the row.
 	Key []byte
-	// Time is -1 before the first record. Marked is the time in the mark.
+	// Time is -1 before the first record. Stored is the time in the row.
 	Time, Stored int64
 	// BehindClock is that of [aggregate.Windows].
 	BehindClock bool
@@ -42,16 +42,16 @@ func NewEventClock(i *run.Instance, operator string, store state.Store, key []by
 	return EventClock{i: i, operator: operator, store: store, Key: key, Time: -1, Stored: -1, quietSince: i.Ctx.WallTime()}
 }
 
-// Open reads the mark.
+// Open reads the row.
 func (c *EventClock) Open() error {
-	mark, found, err := c.store.Get(nil, c.Key)
-	if found && err == nil && len(mark) != TimestampSize {
-		err = fmt.Errorf("the mark of a store has %d bytes, want %d", len(mark), TimestampSize)
+	row, found, err := c.store.Get(nil, c.Key)
+	if found && err == nil && len(row) != TimestampSize {
+		err = fmt.Errorf("the clock row of a store has %d bytes, want %d", len(row), TimestampSize)
 	}
 	if err != nil || !found {
 		return run.Broken(c.i, c.operator, err)
 	}
-	c.Time = int64(binary.BigEndian.Uint64(mark))
+	c.Time = int64(binary.BigEndian.Uint64(row))
 	c.Stored = c.Time
 	return nil
 }
@@ -82,7 +82,7 @@ func (c *EventClock) SkipTo(time int64) {
 	}
 }
 
-// Flush writes the mark. It warns if the time is more than an hour ahead of the clock.
+// Flush writes the row. It warns if the time is more than an hour ahead of the clock.
 func (c *EventClock) Flush() error {
 	if c.Time == c.Stored {
 		return nil
@@ -95,7 +95,7 @@ func (c *EventClock) Flush() error {
 	return run.Broken(c.i, c.operator, c.store.Put(c.Key, binary.BigEndian.AppendUint64(nil, uint64(c.Time)), c.Time))
 }
 
-// Arrived notes that a record has reached the operator, so that it is not idle.
+// Arrived records that a record has reached the operator, so that it is not idle.
 func (c *EventClock) Arrived() { c.active = true }
 
 // IdleLimit returns the time up to which windows close because no record has arrived for idle milliseconds. It

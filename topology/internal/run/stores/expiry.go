@@ -16,8 +16,9 @@ import (
 // A second store has an entry for each row, with the timestamp of the row or an earlier one. So renewing a row writes
 // nothing there. When an entry is due, it either removes its row, or moves to the timestamp that the row has by then.
 //
-// A table can get or lose its time-to-live at any start, so the index can lack rows. Each commit therefore leaves a mark in
-// it. If the mark is not that of the last commit, the task reads the table once, in steps, and adds what is missing.
+// A table can get or lose its time-to-live at any start, so the index can lack rows. So each commit writes a row that says
+// how much of the table the index covers. If that row is not of the last commit, the task reads the table once, in steps, and adds
+// what is missing.
 //
 //	| 'm' |  ->  | commit (8) |                          the index is complete
 //	| 'm' |  ->  | commit (8) | 0 (1) | key of a row |   it is complete before that row
@@ -55,18 +56,18 @@ func (x *expiry) readClock() {
 	}
 }
 
-// Open reads the mark.
+// Open reads the coverage.
 func (x *expiry) Open() error {
 	x.readClock()
-	mark, err := x.index.Get(coverageKey, 8)
+	coverage, err := x.index.Get(coverageKey, 8)
 	if err != nil {
 		return err
 	}
 	switch commits := x.cache.I.Ctx.Commits(); {
-	case mark == nil, timers.NumberAt(mark, 0) != commits-1:
+	case coverage == nil, timers.NumberAt(coverage, 0) != commits-1:
 		x.unread = []byte{}
-	case len(mark) > 8:
-		x.unread = mark[9:]
+	case len(coverage) > 8:
+		x.unread = coverage[9:]
 	}
 	return nil
 }
@@ -162,11 +163,11 @@ func (x *expiry) Flush() error {
 	if err := run.InOrder(x.Punctuate, x.cache.Flush); err != nil {
 		return err
 	}
-	mark := timers.AppendNumber(nil, x.cache.I.Ctx.Commits())
+	coverage := timers.AppendNumber(nil, x.cache.I.Ctx.Commits())
 	if x.unread != nil {
-		mark = append(append(mark, 0), x.unread...)
+		coverage = append(append(coverage, 0), x.unread...)
 	}
-	return x.index.Put(coverageKey, mark)
+	return x.index.Put(coverageKey, coverage)
 }
 
 // expired reports whether the table has a time-to-live that has passed for this timestamp.

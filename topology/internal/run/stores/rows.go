@@ -139,13 +139,13 @@ func tooLarge(size, limit int) error {
 }
 
 // NewValueCheck returns the function that finds values which a store cannot keep, before they enter the cache. It checks
-// only if the task is careful, see [run.guarded]. Otherwise the flush fails.
+// only if the task is isolating, see [run.guarded]. Otherwise the flush fails.
 //
 //go:noinline
 func NewValueCheck[V any](i *run.Instance, n *graph.Node, values run.Serde[V]) func(V) error {
-	careful, null, row := i.Ctx.Careful(), run.NullCheck[V](), make([]byte, TimestampSize)
+	isolating, null, row := i.Ctx.Isolating(), run.NullCheck[V](), make([]byte, TimestampSize)
 	return func(v V) error {
-		if !careful || null.IsNull(v) {
+		if !isolating || null.IsNull(v) {
 			return nil
 		}
 		encoded, err := values.Append(row[:TimestampSize], v)

@@ -72,7 +72,7 @@ func (s *versionSweeper) chunk(limit int, horizon int64) (looked int, err error)
 	s.dead = s.dead[:0]
 	full := false
 	from := s.cursor
-	if len(from) <= len(statekey.VersionClockKey()) { // the mark is before all versions
+	if len(from) <= len(statekey.VersionClockKey()) { // the clock row is before all versions
 		from = append(statekey.VersionClockKey(), 0)
 	}
 	err = s.store.Scan(from, nil, false, func(key, value []byte) bool {

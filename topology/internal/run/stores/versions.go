@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// A versioned store has a row for each version of a key, under statekey.VersionKey, and the mark of its
+// A versioned store has a row for each version of a key, under statekey.VersionKey, and the row of its
 // [EventClock] under statekey.VersionClockKey. The rows of versions are
 //
 //	a value    | 1 (1) | value (n) |

@@ -105,7 +105,7 @@ func (c *WindowCache) DropFirst() {
 	c.drop(p)
 }
 
-// OpenClock reads the mark, and deletes the windows that have expired at its time.
+// OpenClock reads the clock row, and deletes the windows that have expired at its time.
 func (c *WindowCache) OpenClock() error {
 	if err := c.Clock.Open(); err != nil {
 		return err

@@ -8,7 +8,7 @@ import (
 )
 
 // This file bounds the memory of a suppression. If its updates do not fit, it sets a horizon in the order in which they are
-// due. Memory has all updates before it. Those from the horizon on are far: only the store has them, and each change is
+// due. Memory has all updates before it. Those from the horizon on are spilled: only the store has them, and each change is
 // written at once. Two more kinds of rows keep their order, and the horizon:
 //
 //	order    | 2 (1) | due (8) | key (n) |  ->  empty
@@ -17,14 +17,14 @@ import (
 // updateBytes is roughly the memory of an update without its value.
 const updateBytes = 240
 
-func (s *suppressor) isFar(h *heldUpdate) bool { return s.horizon != nil && !h.Before(s.horizon) }
+func (s *suppressor) isSpilled(h *heldUpdate) bool { return s.horizon != nil && !h.Before(s.horizon) }
 
 func orderKey(h *heldUpdate) []byte {
 	return append(binary.BigEndian.AppendUint64([]byte{orderRow}, uint64(h.due)), h.raw...)
 }
 
-// placeOf is the inverse of orderKey, without the first byte.
-func placeOf(b []byte) (*heldUpdate, error) {
+// parseOrder is the inverse of orderKey, without the first byte.
+func parseOrder(b []byte) (*heldUpdate, error) {
 	if len(b) < 8 {
 		return nil, errSuppressedRow
 	}
@@ -34,7 +34,7 @@ func placeOf(b []byte) (*heldUpdate, error) {
 func (s *suppressor) readHorizon() error {
 	row, found, err := s.store.Get(nil, []byte{horizonRow})
 	if found {
-		s.horizon, err = placeOf(row)
+		s.horizon, err = parseOrder(row)
 	}
 	return s.broken(err)
 }
@@ -54,25 +54,25 @@ func (s *suppressor) find(raw []byte) (*heldUpdate, error) {
 	if h := s.held[string(raw)]; h != nil || s.horizon == nil {
 		return h, nil
 	}
-	return s.findFar(string(raw))
+	return s.findSpilled(string(raw))
 }
 
-// findFar reads a far update without its value, or returns nil.
-func (s *suppressor) findFar(raw string) (*heldUpdate, error) {
+// findSpilled reads a spilled update without its value, or returns nil.
+func (s *suppressor) findSpilled(raw string) (*heldUpdate, error) {
 	row, found, err := s.store.Get(s.valueBuf[:0], s.rowKey(raw))
 	if err != nil || !found {
 		return nil, s.broken(err)
 	}
 	s.valueBuf = row
 	h, err := parseUpdate(raw, row)
-	if err != nil || !s.isFar(h) {
+	if err != nil || !s.isSpilled(h) {
 		return nil, s.broken(err)
 	}
 	return h, nil
 }
 
-// writeFar writes a far update.
-func (s *suppressor) writeFar(h *heldUpdate) error {
+// writeSpilled writes a spilled update.
+func (s *suppressor) writeSpilled(h *heldUpdate) error {
 	if !h.stored {
 		if err := s.store.Put(orderKey(h), []byte{}, h.timestamp); err != nil {
 			return s.broken(err)
@@ -103,7 +103,7 @@ func (s *suppressor) spill() error {
 	return s.setHorizon(horizon)
 }
 
-// raiseHorizon loads the first far updates.
+// raiseHorizon loads the first spilled updates.
 func (s *suppressor) raiseHorizon() error {
 	var keys [][]byte
 	err := s.store.Scan(orderKey(s.horizon), []byte{orderRow + 1}, false, func(key, _ []byte) bool {
@@ -115,13 +115,13 @@ func (s *suppressor) raiseHorizon() error {
 	}
 	var horizon *heldUpdate
 	for j, key := range keys {
-		place, err := placeOf(key[1:])
+		order, err := parseOrder(key[1:])
 		if err != nil {
 			return s.broken(err)
 		}
 		if j == s.budget/2 {
-			horizon, keys = place, keys[:j]
-		} else if err := s.loadFar(place); err != nil {
+			horizon, keys = order, keys[:j]
+		} else if err := s.loadSpilled(order); err != nil {
 			return err
 		}
 	}
@@ -136,9 +136,9 @@ func (s *suppressor) raiseHorizon() error {
 	return nil
 }
 
-// loadFar puts the update for a row of the order into memory.
-func (s *suppressor) loadFar(place *heldUpdate) error {
-	h, err := s.findFar(place.raw)
+// loadSpilled puts the update for a row of the order into memory.
+func (s *suppressor) loadSpilled(order *heldUpdate) error {
+	h, err := s.findSpilled(order.raw)
 	if h == nil {
 		return cmp.Or(err, s.broken(errSuppressedRow))
 	}

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// A page stops counting the dead letters of a topic at countedLetters, and has up to maxCauses causes for them.
-	countedLetters, maxCauses = 100_000, 50
+	// A page stops counting the dead letters of a topic at countedDeadLetters, and has up to maxCauses causes for them.
+	countedDeadLetters, maxCauses = 100_000, 50
 	// maxVariants is the number of similar errors that each get their own group.
 	maxVariants = 3
 )
@@ -28,7 +28,7 @@ const (
 // variableText matches the parts of an error that often differ from record to record: quotations and words with digits.
 var variableText = regexp.MustCompile(`"[^"]*"|'[^']*'|[\w.-]*\d[\w.-]*`)
 
-var errEnoughLetters = errors.New("enough dead letters")
+var errEnoughDeadLetters = errors.New("enough dead letters")
 
 type lettersData struct {
 	appHead
@@ -92,7 +92,7 @@ func lettersPage(ctx context.Context, r *request) (any, error) {
 		report, err := r.redrive(ctx, redrive.Options{App: a.App, Topic: topic, DryRun: true, Each: func(partition int32, letter *plan.Record, incomplete bool) error {
 			return t.add(partition, letter, incomplete, formats)
 		}})
-		if err != nil && !errors.Is(err, errEnoughLetters) {
+		if err != nil && !errors.Is(err, errEnoughDeadLetters) {
 			return nil, err
 		}
 		t.sortGroups()
@@ -103,13 +103,13 @@ func lettersPage(ctx context.Context, r *request) (any, error) {
 }
 
 func (t *letterTopic) add(partition int32, letter *plan.Record, incomplete bool, formats map[string]decode.Formats) error {
-	if t.More = t.Waiting == countedLetters; t.More {
-		return errEnoughLetters
+	if t.More = t.Waiting == countedDeadLetters; t.More {
+		return errEnoughDeadLetters
 	}
 	if t.Waiting++; incomplete {
 		t.Incomplete++
 	}
-	_, about := plan.SplitLetter(letter.Headers)
+	_, about := plan.SplitDeadLetter(letter.Headers)
 	one := letterGroup{
 		Operator: fmt.Sprintf("%.300s", about[plan.HeaderOperator]), Error: fmt.Sprintf("%.500s", about[plan.HeaderError]),
 		Count: 1, First: letter.Timestamp, Last: letter.Timestamp,

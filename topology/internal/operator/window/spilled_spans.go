@@ -13,25 +13,25 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// farSpans is the part of [spans] that bounds their memory.
+// spilledSpans is the part of [spans] that bounds their memory.
 //
 // In a replay, one partition can be months ahead of the watermark, and all its sessions stay open. If their bounds do not fit
-// into memory, the operator sets a horizon. The spans that end before it are near: they are in memory, as all are without a
-// horizon. The others are far:
+// into memory, the operator sets a horizon. The spans that end before it stay in memory, as all do without a horizon. The
+// others are spilled: the stores have them, and memory only while records use them.
 //
 //	ends of spans   | | || |  | | |||  | |  || | | ||  | |
 //	                ^ watermark   ^ horizon
-//	                 near: memory   far: stores, and cached while records use them
+//	                 in memory      spilled
 //
-// A record finds the far spans of its key through a second store. The first store is in the order of closing, so when the
-// watermark reaches the horizon, its next rows become near and the horizon moves behind them.
+// A record finds the spilled spans of its key through a second store. The first store is in the order of closing, so when the
+// watermark reaches the horizon, the operator loads its next rows and moves the horizon behind them.
 //
 //	| 'h' |                                                ->  | horizon (8) |
 //	| 'b' | length of the key (4) | key | end (8) | start (8) |  ->  empty
-type farSpans struct {
+type spilledSpans struct {
 	index   state.Store
 	horizon int64
-	// resident has the row keys of the far spans that memory knows. That includes rows which the next flush deletes.
+	// resident has the row keys of the spilled spans that memory knows. That includes rows which the next flush deletes.
 	resident map[string]struct{}
 	// searched has, for some keys, the part of the index that is resident.
 	searched map[string]searchedRange
@@ -51,17 +51,17 @@ const (
 
 var horizonKey = []byte{'h'}
 
-func newFarSpans(index state.Store, cacheBytes int) farSpans {
+func newSpilledSpans(index state.Store, cacheBytes int) spilledSpans {
 	budget := max(8, cacheBytes/spanBytes)
-	return farSpans{
+	return spilledSpans{
 		index: index, horizon: noHorizon, budget: budget, crowded: budget,
 		resident: map[string]struct{}{}, searched: map[string]searchedRange{},
 	}
 }
 
-func (s *spans) isFar(w run.Window) bool { return w.End >= s.horizon }
+func (s *spans) isSpilled(w run.Window) bool { return w.End >= s.horizon }
 
-// horizonRow returns the lowest key of a far row in the first store.
+// horizonRow returns the lowest key of a spilled row in the first store.
 func (s *spans) horizonRow() []byte { return statekey.WindowKey(nil, s.horizon-s.difference, nil) }
 
 func (s *spans) readHorizon() error {
@@ -111,7 +111,7 @@ func (s *spans) prepare(raw []byte, minEnd, maxStart int64) error {
 	return s.search(string(raw), minEnd, maxStart)
 }
 
-// search loads far spans. The open spans of a key have the same order by end and by start.
+// search loads spilled spans. The open spans of a key have the same order by end and by start.
 func (s *spans) search(raw string, minEnd, maxStart int64) error {
 	var found []run.Window
 	searched, from := searchedRange{minEnd, noHorizon}, boundsKey(raw, run.Window{End: minEnd})
@@ -147,7 +147,7 @@ func (s *spans) search(raw string, minEnd, maxStart int64) error {
 	return nil
 }
 
-// spill removes the far spans from memory. If many are near, it lowers the horizon first.
+// spill removes the spilled spans from memory. If many others remain, it lowers the horizon first.
 func (s *spans) spill() error {
 	if err := run.InOrder(s.Punctuate, s.flushDirty); err != nil {
 		return err
@@ -167,25 +167,25 @@ func (s *spans) spill() error {
 			return err
 		}
 	}
-	s.forgetFar()
+	s.forgetSpilled()
 	return nil
 }
 
-// sortDue leaves only the near spans in due, in order and with their present bounds.
+// sortDue leaves only the spans before the horizon in due, in order and with their present bounds.
 func (s *spans) sortDue() {
-	s.due = slices.DeleteFunc(s.due, func(d dueSpan) bool { return d.span.gone || s.isFar(d.span.window) })
+	s.due = slices.DeleteFunc(s.due, func(d dueSpan) bool { return d.span.gone || s.isSpilled(d.span.window) })
 	for j, d := range s.due {
 		s.due[j].window = d.span.window
 	}
 	slices.SortFunc(s.due, dueSpan.compare) // a sorted list is a heap
 }
 
-// forgetFar removes the far spans from memory, and the closed ones that are no longer needed. No span may be dirty.
-func (s *spans) forgetFar() {
+// forgetSpilled removes the spilled spans from memory, and the closed ones that are no longer needed. No span may be dirty.
+func (s *spans) forgetSpilled() {
 	s.dropOld()
 	for raw, of := range s.keys {
 		of.list = slices.DeleteFunc(of.list, func(p *span) bool {
-			if p.gone = s.isFar(p.window); p.gone {
+			if p.gone = s.isSpilled(p.window); p.gone {
 				s.count--
 				s.release(p)
 			}
@@ -204,12 +204,12 @@ func (s *spans) forgetFar() {
 	s.crowded = max(s.budget, s.count*3/2) // closed sliding windows alone can exceed the budget
 }
 
-// raiseHorizon makes the first far spans near. It takes all that have the same end.
+// raiseHorizon moves the horizon behind the first spilled spans, and loads them. It takes all that have the same end.
 func (s *spans) raiseHorizon() error {
 	if err := s.flushDirty(); err != nil {
 		return err
 	}
-	s.forgetFar()
+	s.forgetSpilled()
 	var loaded []*span
 	var failed error
 	from, horizon := s.horizonRow(), int64(noHorizon)

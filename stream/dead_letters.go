@@ -20,11 +20,11 @@ const (
 	deniedInterval = 5 * time.Minute
 )
 
-// countLetters reports the dead letters of the app as a problem for as long as they wait, until ctx ends.
+// countDeadLetters reports the dead letters of the app as a problem for as long as they wait, until ctx ends.
 //
 // It reads their topics, because a count of the failures in this process would forget them at a restart, and would not notice a
 // redrive. Only the process with the first task does so, which makes the problems of all processes add up.
-func (a *App) countLetters(ctx context.Context, p *process) {
+func (a *App) countDeadLetters(ctx context.Context, p *process) {
 	var counters []*redrive.Counter
 	for _, topic := range status.NewGraph(a.plan, a.cfg.AppID).DeadLetters {
 		counters = append(counters, &redrive.Counter{App: a.cfg.AppID, Topic: topic})
@@ -34,27 +34,27 @@ func (a *App) countLetters(ctx context.Context, p *process) {
 		responsible := slices.Contains(a.monitor.Owned(), plan.TaskID{})
 		for i, c := range counters {
 			if !responsible {
-				a.monitor.SetLetters(c.Topic, nil)
-			} else if time.Since(deniedAt[i]) >= deniedInterval && !a.updateLetters(ctx, p, c) {
+				a.monitor.SetDeadLetters(c.Topic, nil)
+			} else if time.Since(deniedAt[i]) >= deniedInterval && !a.updateDeadLetters(ctx, p, c) {
 				deniedAt[i] = time.Now()
 			}
 		}
 	}
 }
 
-// updateLetters counts the dead letters of one topic, and reports whether the app is allowed to.
-func (a *App) updateLetters(ctx context.Context, p *process, c *redrive.Counter) bool {
+// updateDeadLetters counts the dead letters of one topic, and reports whether the app is allowed to.
+func (a *App) updateDeadLetters(ctx context.Context, p *process, c *redrive.Counter) bool {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // a long count continues next time
 	defer cancel()
 	err := c.Update(ctx, p.client)
 	switch {
 	case errors.Is(err, client.ErrNotAuthorized):
-		a.monitor.SetLetters(c.Topic, &Problem{Kind: status.UncountedLetters, Subject: c.Topic})
+		a.monitor.SetDeadLetters(c.Topic, &Problem{Kind: status.UncountedDeadLetters, Subject: c.Topic})
 		return false
 	case c.Waiting > 0 && !errors.Is(err, client.ErrUnknownTopic):
-		a.monitor.SetLetters(c.Topic, &Problem{Kind: status.DeadLetters, Subject: c.Topic, Count: c.Waiting, Detail: c.Example})
+		a.monitor.SetDeadLetters(c.Topic, &Problem{Kind: status.DeadLetters, Subject: c.Topic, Count: c.Waiting, Detail: c.Example})
 	default:
-		a.monitor.SetLetters(c.Topic, nil)
+		a.monitor.SetDeadLetters(c.Topic, nil)
 	}
 	if err != nil {
 		a.monitor.Log.Debug().Err(err).Str("topic", c.Topic).Msg("counting dead letters failed; trying again")

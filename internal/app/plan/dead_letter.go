@@ -36,7 +36,7 @@ const (
 func Via(topic string, partition int32) string { return topic + ":" + strconv.Itoa(int(partition)) }
 
 // RouteOf returns the partition of a source through whose redrive topic a letter returns to its task. added is the result of
-// [SplitLetter]. ok is false if the letter cannot be redriven.
+// [SplitDeadLetter]. ok is false if the letter cannot be redriven.
 func RouteOf(added map[string][]byte) (topic string, partition int32, ok bool) {
 	topic, number := string(added[HeaderTopic]), string(added[HeaderPartition])
 	if via := added[HeaderVia]; via != nil {
@@ -65,9 +65,9 @@ func CutRedrives(headers []Header) (own []Header, redrives int) {
 	return headers[:last:last], redrives
 }
 
-// SplitLetter returns the headers of the source record of a dead letter, and the added headers by key. added
+// SplitDeadLetter returns the headers of the source record of a dead letter, and the added headers by key. added
 // is nil if the record is not a dead letter.
-func SplitLetter(headers []Header) (own []Header, added map[string][]byte) {
+func SplitDeadLetter(headers []Header) (own []Header, added map[string][]byte) {
 	// The source record may be a dead letter of another app.
 	for i := len(headers) - 1; i >= 0; i-- {
 		if headers[i].Key != HeaderOperator {
