@@ -85,9 +85,9 @@ var onlyIn = map[string][]string{
 
 // public are the packages that users import. docs/api records what they export.
 var public = []string{
-	"broker", "broker/brokertest", "state", "state/badger", "state/memory", "state/statetest",
+	"broker", "broker/brokertest", "broker/filesystem", "state", "state/badger", "state/memory", "state/statetest",
 	"stream", "stream/awslogin", "stream/eventsource", "stream/gokastream", "stream/program", "stream/streamtest", "topology", "topology/serde",
-	"stream/personal", "stream/projection",
+	"stream/admin", "stream/personal", "stream/projection", "stream/report",
 	"topology/serde/fastjson", "topology/serde/schema",
 	"topology/sketch",
 	"topology/rollup", "stream/metrics",

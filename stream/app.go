@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/progress"
+	"github.com/leatlog/leat/internal/app/redrive"
 	"github.com/leatlog/leat/internal/app/task"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/member"
@@ -54,7 +55,7 @@ func New(compiled *topology.Plan, cfg Config) (*App, error) {
 	if cfg.SchemaRegistry != nil && cfg.SchemaRegistry.Scratch {
 		return nil, errors.New("stream: Config.SchemaRegistry.Scratch is set, so no other program could read the output: remove it")
 	}
-	a := &App{plan: withRedrives(p.Using(cfg.SchemaRegistry), cfg.AppID), cfg: cfg, formerTimeout: formerTimeout, watchInterval: watchInterval}
+	a := &App{plan: redrive.WithSources(p.Using(cfg.SchemaRegistry), cfg.AppID), cfg: cfg, formerTimeout: formerTimeout, watchInterval: watchInterval}
 	m, err := monitor.New(monitor.Config{
 		App: cfg.AppID, Log: cfg.Logger.With().Str("app", cfg.AppID).Logger(), Metrics: cfg.Metrics,
 		OnState: a.onState, OnRestore: cfg.OnRestore, OnError: cfg.OnError, Plan: p, AddHealth: a.addHealth,

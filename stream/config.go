@@ -231,19 +231,7 @@ func LoadProperties(path string) (Config, error) {
 }
 
 // complete fills in the defaults. Its error has a line for each mistake.
-func (c *Config) complete() error { return errors.Join(c.checkAppID(), c.completeOthers()) }
-
-func (c *Config) checkAppID() error {
-	switch {
-	case c.AppID == "":
-		return errors.New("stream: Config.AppID is empty: name the app")
-	case strings.ContainsFunc(c.AppID, member.NotInName):
-		return fmt.Errorf("stream: Config.AppID is %q: use letters, digits, '.', '_' and '-'", c.AppID)
-	case len(c.AppID) > 80:
-		return fmt.Errorf("stream: Config.AppID has %d bytes: use at most 80", len(c.AppID))
-	}
-	return nil
-}
+func (c *Config) complete() error { return errors.Join(member.CheckAppID(c.AppID), c.completeOthers()) }
 
 // completeOthers fills in the defaults and checks every field but AppID.
 func (c *Config) completeOthers() error {

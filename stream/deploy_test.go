@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/sink"
@@ -63,7 +64,7 @@ func (c *cluster) awaitOffset(topic string, offset int64) {
 // losses returns the operators whose removal a plan is refused for, in the order of the differences.
 func (c *cluster) losses(p *topology.Plan, why string) (operators []string) {
 	c.t.Helper()
-	compared, err := stream.ComparePlan(c.t.Context(), p, c.appConfig())
+	compared, err := admin.ComparePlan(c.t.Context(), p, c.appConfig())
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -220,7 +221,7 @@ func TestResetReadsAgainWhatFedTheState(t *testing.T) {
 	}
 	app.stopped()
 	c.drain(p)
-	report, err := stream.Reset(t.Context(), c.appConfig(), stream.ResetOptions{Time: time.UnixMilli(2)})
+	report, err := admin.Reset(t.Context(), c.appConfig(), admin.ResetOptions{Time: time.UnixMilli(2)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,25 +4,28 @@ import (
 	"errors"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/app/worker"
-	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/keys"
+	"github.com/leatlog/leat/stream/internal/included"
 	"github.com/leatlog/leat/stream/internal/topics"
+	"github.com/leatlog/leat/stream/report"
 )
 
-// OperatorError describes a failure: the operator, the record and the cause. [TaskFailure] and the errors
-// that Config.OnError receives wrap it. Find it with [errors.As].
-type OperatorError = plan.OperatorError
+// Errors of an App, which [errors.As] finds in what [App.Run] returns and Config.OnError receives. Package [report] has their
+// fields, and says how the App continues.
+type (
+	// OperatorError says which operator failed, and on which record. See [report.OperatorError].
+	OperatorError = report.OperatorError
+	// UnreadableError means that a batch of records is damaged. See [report.UnreadableError].
+	UnreadableError = report.UnreadableError
+	// LostRecordsError means that the cluster has lost records that the App needed. See [report.LostRecordsError].
+	LostRecordsError = report.LostRecordsError
+	// PartitionerError means that the keys of a topic are in other partitions than an operator expects. See [report.PartitionerError].
+	PartitionerError = report.PartitionerError
+	// PlanError means that the plan would misread what earlier plans have left in the cluster. See [report.PlanError].
+	PlanError = report.PlanError
+)
 
-// UnreadableError reports offsets of a partition whose batch of records is damaged. An app waits there, whatever its error
-// policies are, until the batch is repaired or `leat app skip` lets it continue. Config.OnError receives the error while the
-// app waits, and again if it skips the batch. Find it with [errors.As].
-type UnreadableError = client.UnreadableError
-
-// TaskFailure describes a failed task for Config.RestartTask: the Task, the cause Err, which wraps an [*OperatorError] if an
-// operator has failed, the Count of consecutive failures including this one, and For, the time since the first of them.
-type TaskFailure = worker.TaskFailure
+// TaskFailure is the argument of Config.RestartTask. See [report.TaskFailure] for its fields.
+type TaskFailure = report.TaskFailure
 
 // RestartFor returns a value for Config.RestartTask that restarts a task until it has failed for this time. With 0, the
 // App ends at the first failure.
@@ -30,29 +33,15 @@ func RestartFor(d time.Duration) func(TaskFailure) bool {
 	return func(f TaskFailure) bool { return f.For < d }
 }
 
-// PlanError is the error of [App.Run] if the plan would misread what earlier plans of the app have left in the cluster.
-// Its text names each difference and what to do about it.
-type PlanError = topics.PlanError
-
-// LostRecordsError means that the cluster has lost records that the App needed: in a Partition of a Topic, from offset From
-// to before To. If To is less than From, the log has lost records that the App had already read.
-//
-// If they were in an input topic, the App reports the error to Config.OnError and continues, because the retention of a topic
-// may delete records before the App reads them. Internal topics never delete records that were not processed. If they have
-// lost some, the App fails, unless Config.AcceptLostRecords is set.
-type LostRecordsError = worker.LostRecordsError
-
-// PartitionerError means that the producers of a Topic use another Partitioner than Kafka's clients, but an operator of the
-// app relies on the partitions of the keys. The App continues and reports the error once for each topic to Config.OnError.
-type PartitionerError = keys.PartitionerError
-
 var (
+	// ErrNoApp is returned by [Waiter.Await] and by package admin if the cluster has no data of the app.
+	ErrNoApp = included.ErrNoApp
 	// ErrRunAgain is returned by [App.Run] if it was called before.
 	ErrRunAgain = errors.New("stream: the App has already run: create a new one")
 	// ErrTopicDeleted means that a topic of the App was deleted. The App continues with it after it is created again.
 	ErrTopicDeleted = topics.ErrTopicDeleted
 	// ErrPartitionsAdded means that a topic by which the state of the App is partitioned has more partitions than before. The App
-	// fails, because keys are now in other partitions than their state. [Rescale] moves the state there.
+	// fails, because keys are now in other partitions than their state. admin.Rescale moves the state there.
 	ErrPartitionsAdded = topics.ErrPartitionsAdded
 	// ErrOffsetsForgotten means that the cluster has deleted the committed offsets of an app, but not its state. Clusters do so if no
 	// process has run for some time (offsets.retention.minutes, by default a week). The app would read its inputs from the beginning

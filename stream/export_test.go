@@ -28,29 +28,6 @@ func Tune(cfg *Config) *tuning {
 // Failpoint calls at at each step of each commit. Before Run.
 func (a *App) Failpoint(at func(step string)) { a.failpoint = at }
 
-// BeginReset is a Reset that ends after some of its steps. False says that it has done all.
-func BeginReset(ctx context.Context, cfg Config, options ResetOptions, steps int) (interrupted bool, err error) {
-	if err := cfg.complete(); err != nil {
-		return false, err
-	}
-	c, err := newClient(cfg)
-	if err != nil {
-		return false, err
-	}
-	defer c.Close()
-	r := &reset{client: c, cfg: cfg, options: options}
-	if err := r.prepare(ctx); err != nil {
-		return false, err
-	}
-	all := r.steps()
-	for _, step := range all[:min(steps, len(all))] {
-		if err := step(ctx); err != nil {
-			return false, err
-		}
-	}
-	return steps < len(all), nil
-}
-
 // Kill ends the App as kill -9 would: without a commit, and without a word to
 // the group. cut is called in between and must cut its connections.
 func (a *App) Kill(cut func()) {

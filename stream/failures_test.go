@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -320,7 +321,7 @@ func TestHealthShowsWhatWaits(t *testing.T) {
 	}, topology.OnError(topology.Retry(topology.Unlimited, 10*time.Millisecond)))
 	app := c.start(build(t, top), nil)
 	c.produce(in, numbered(1)...)
-	await := func(what string, reached func(stream.TaskHealth) bool) {
+	await := func(what string, reached func(report.TaskHealth) bool) {
 		t.Helper()
 		for end := time.Now().Add(30 * time.Second); ; time.Sleep(time.Millisecond) {
 			if h := app.Health(); len(h.Tasks) == 1 && reached(h.Tasks[0]) {
@@ -330,11 +331,11 @@ func TestHealthShowsWhatWaits(t *testing.T) {
 			}
 		}
 	}
-	await("failure", func(h stream.TaskHealth) bool {
+	await("failure", func(h report.TaskHealth) bool {
 		return h.Failure != nil && h.Failure.Attempts > 2 && strings.Contains(h.Failure.Error, "connection refused")
 	})
 	down.Store(false)
-	await("recovery", func(h stream.TaskHealth) bool { return h.Running && h.Failure == nil && h.Lag == 0 })
+	await("recovery", func(h report.TaskHealth) bool { return h.Running && h.Failure == nil && h.Lag == 0 })
 	app.stopped()
 }
 

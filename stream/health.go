@@ -1,70 +1,71 @@
 package stream
 
 import (
-	"github.com/leatlog/leat/internal/app/status"
 	"github.com/leatlog/leat/stream/internal/monitor"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // State is the state of an [App]. As text, it is the name of its constant in lower case.
-type State = monitor.State
+type State = report.State
 
 // The states. An App begins as Created. While it runs, it changes between Rebalancing, Restoring, Running and OutOfSpace.
 // At the end it is Stopping and then Stopped, or Failed.
 const (
 	// Created means that Run was not called yet.
-	Created = monitor.Created
+	Created = report.Created
 	// Rebalancing means that the group is assigning the tasks. Tasks that do not move continue.
-	Rebalancing = monitor.Rebalancing
+	Rebalancing = report.Rebalancing
 	// Restoring means that some tasks wait for their stores. The others run.
-	Restoring = monitor.Restoring
+	Restoring = report.Restoring
 	// Running means that all tasks of this process run.
-	Running = monitor.Running
+	Running = report.Running
 	// Stopping means that the App makes its last commit.
-	Stopping = monitor.Stopping
+	Stopping = report.Stopping
 	// Stopped means that Run has returned without an error.
-	Stopped = monitor.Stopped
+	Stopped = report.Stopped
 	// Failed means that Run has returned an error.
-	Failed = monitor.Failed
+	Failed = report.Failed
 	// OutOfSpace means that tasks with state wait for space on the disk (see Config.StateDir). The others run.
-	OutOfSpace = monitor.OutOfSpace
+	OutOfSpace = report.OutOfSpace
 )
 
-// RestoreProgress is the progress of the restore of a Store of a Task. Restored and Total count changelog offsets. Restored is
-// 0 at the beginning of the restore and equals Total at its end.
-type RestoreProgress = monitor.RestoreProgress
+// Health is the health of an [App] in this process. The query port serves it as JSON at /health. Package [report] has its parts.
+type Health struct {
+	App   string `json:"app"`
+	State State  `json:"state"`
+	// Problems are what needs attention in this process, the most urgent first. The metric leat_stream_problem, the console
+	// and the command leat show the same list. Only the process with the first task reports dead letters.
+	Problems []Problem `json:"problems"`
+	// CatchUp is the progress with a backlog that has lasted for some seconds, or nil.
+	CatchUp *report.CatchUp `json:"catch_up,omitempty"`
+	// Paused reports whether [App.Pause] stops the tasks.
+	Paused bool `json:"paused"`
+	// MissingTopics are deleted topics that the App reads or writes.
+	MissingTopics []string `json:"missing_topics,omitempty"`
+	// Tasks are the tasks of this process, in order.
+	Tasks []report.TaskHealth `json:"tasks"`
+	// Standbys are the copies of the state of other tasks in this process, in order.
+	Standbys []report.StandbyHealth `json:"standbys,omitempty"`
+	// Sinks are the partitions that this process writes to the targets of topology.Stream.ToSink, in order.
+	Sinks []report.SinkHealth `json:"sinks,omitempty"`
+	// LastError is the last error that was passed to Config.OnError, nil if there was none. The App may have recovered from it.
+	LastError *report.HealthError `json:"last_error,omitempty"`
+}
 
-// Health is the health of an App in this process: its State, its Problems, its Tasks with their lag and failures, its Standbys
-// and Sinks, MissingTopics and the LastError. The query port serves it as JSON at /health.
-type Health = monitor.Health
+// Problem is something in an App that needs attention. See [report.Problem] for its fields.
+type Problem = report.Problem
 
-// The parts of a [Health].
-type (
-	HealthError   = monitor.HealthError
-	TaskHealth    = monitor.TaskHealth
-	FailureHealth = monitor.FailureHealth
-	InputHealth   = monitor.InputHealth
-	RestoreHealth = monitor.RestoreHealth
-	StandbyHealth = monitor.StandbyHealth
-	StandbyStore  = monitor.StandbyStore
-	SinkHealth    = monitor.SinkHealth
-)
-
-// Problem is something in an App that needs attention, such as dead letters, late records or a sink that cannot write. Title
-// describes the problem, and Next the remedy. docs/operations/apps.md lists the values of Kind, and when each problem ends.
-type Problem = status.Problem
-
-// Replay is the progress of a process with a backlog. Total and Left count offsets. SecondsLeft is an estimate, and 0 while the
-// lag does not shrink.
-type Replay = status.Replay
+// RestoreProgress is the argument of Config.OnRestore. See [report.RestoreProgress] for its fields.
+type RestoreProgress = report.RestoreProgress
 
 // State returns the present state.
 func (a *App) State() State { return a.monitor.State() }
 
 // Health returns the current health of the App in this process.
-func (a *App) Health() Health { return a.monitor.Health() }
+func (a *App) Health() Health { return Health(a.monitor.Health()) }
 
 // addHealth adds what the monitor does not know.
-func (a *App) addHealth(h *Health) {
+func (a *App) addHealth(h *monitor.Health) {
 	h.Paused = a.Paused()
 	p := a.process.Load()
 	if p == nil {

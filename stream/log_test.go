@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 )
 
 // A start and a stop log a few lines, however many tasks there are. A reset adds one line, also in a process that starts later
@@ -38,7 +39,7 @@ func TestLogOfStartsAndResets(t *testing.T) {
 	first, second := t.TempDir(), t.TempDir()
 	expect(run(first, 1), "all tasks are running")
 	expect(run(second, 2), "the app has stopped")
-	if _, err := stream.Reset(t.Context(), stream.Config{AppID: app, Bootstrap: []string{c.addr}}, stream.ResetOptions{Offset: 1 << 60, Partial: []string{in}}); err != nil {
+	if _, err := admin.Reset(t.Context(), stream.Config{AppID: app, Bootstrap: []string{c.addr}}, admin.ResetOptions{Offset: 1 << 60, Partial: []string{in}}); err != nil {
 		t.Fatal(err)
 	}
 	expect(run(first, 1), "the app was reset")

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -145,7 +146,7 @@ func TestStartThatWouldMisreadState(t *testing.T) {
 
 	other := first
 	other.values, other.group = serde.WithName("other", serde.Int64), "by-term"
-	compared, err := stream.ComparePlan(t.Context(), other.plan(t), stream.Config{AppID: c.prefix + "app", Bootstrap: []string{c.addr}})
+	compared, err := admin.ComparePlan(t.Context(), other.plan(t), stream.Config{AppID: c.prefix + "app", Bootstrap: []string{c.addr}})
 	if err != nil || compared.Compatible() || !strings.Contains(compared.String(), `repartition topic `+c.prefix+"app-by-term-repartition is new") {
 		t.Errorf("compared: %v, error %v", compared, err)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/sink"
@@ -120,7 +121,7 @@ func TestRedriveAfterAMigration(t *testing.T) {
 	options = append(options, topology.Migrate(2, strings.ToUpper))
 	rejectOne("new")
 	mended.Store(true)
-	if _, err := stream.Redrive(t.Context(), c.appConfig(), dead, stream.RedriveOptions{}); err != nil {
+	if _, err := admin.Redrive(t.Context(), c.appConfig(), dead, admin.RedriveOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	var values []string

@@ -79,7 +79,7 @@ func TestKeysOfOtherPartitioners(t *testing.T) {
 			var wrong *stream.PartitionerError
 			select {
 			case err := <-told:
-				if !errors.As(err, &wrong) || wrong.Topic != in || wrong.Partitioner != test.by {
+				if !errors.As(err, &wrong) || wrong.Topic != in || wrong.Partitioner != string(test.by) {
 					t.Fatalf("reported %v", err)
 				}
 			case <-time.After(time.Minute):

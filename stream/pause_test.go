@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/report"
 )
 
 func TestPauseAndResume(t *testing.T) {
@@ -28,7 +29,7 @@ func TestPauseAndResume(t *testing.T) {
 	c.produce(in, lines("word", 100)...)
 	eventually(t, func() error { // it has seen that there is more
 		h := app.Health()
-		if !h.Paused || !slices.ContainsFunc(h.Tasks, func(h stream.TaskHealth) bool { return h.Lag > 0 }) {
+		if !h.Paused || !slices.ContainsFunc(h.Tasks, func(h report.TaskHealth) bool { return h.Lag > 0 }) {
 			return fmt.Errorf("health %+v", h)
 		}
 		return nil

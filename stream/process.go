@@ -214,7 +214,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	p.atEnd(p.included.Close)
 	if p.queries, err = query.Start(query.Config{
 		App: cfg.AppID, Plan: a.plan, Client: p.client, Topics: p.topics, Monitor: m, Port: cfg.queryPort(), Included: p.included,
-		SecuredCluster: cfg.TLS != nil || cfg.SASL != nil, Static: cfg.InstanceID != "", Process: p.member.Process, Health: a.Health,
+		SecuredCluster: cfg.TLS != nil || cfg.SASL != nil, Static: cfg.InstanceID != "", Process: p.member.Process, Health: a.monitor.Health,
 	}); err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/query"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -26,7 +27,7 @@ var (
 	ErrNoStore = query.ErrNoStore
 	// ErrNotOwner is returned if the task with the key runs in another process that cannot be asked, or if the task is moving.
 	// The error is a [*NotOwnerError].
-	ErrNotOwner = query.ErrNotOwner
+	ErrNotOwner = report.ErrNotOwner
 	// ErrRestoring is returned if the task belongs to this process but its stores are not restored yet.
 	ErrRestoring = query.ErrRestoring
 	// ErrStale is returned if the store is older than MaxStaleness allows.
@@ -35,9 +36,8 @@ var (
 	ErrUnreachable = query.ErrUnreachable
 )
 
-// NotOwnerError is an [ErrNotOwner] with the Task and the query Address of its owner. The address is "" if the owner has
-// none, or if the task has no owner at the moment.
-type NotOwnerError = query.NotOwnerError
+// NotOwnerError is an [ErrNotOwner] with the task and the address of its owner. See [report.NotOwnerError].
+type NotOwnerError = report.NotOwnerError
 
 // Entry is a key of a store with its value.
 type Entry[K, V any] struct {

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/sink"
 	"github.com/leatlog/leat/topology/sink/sinktest"
@@ -27,9 +28,9 @@ type upserting struct {
 func (*upserting) Upserts() bool { return true }
 
 // redrive redrives a topic, and expects a number of letters.
-func (c *cluster) redrive(topic string, letters int64) *stream.RedriveReport {
+func (c *cluster) redrive(topic string, letters int64) *admin.RedriveReport {
 	c.t.Helper()
-	report, err := stream.Redrive(c.t.Context(), c.appConfig(), topic, stream.RedriveOptions{})
+	report, err := admin.Redrive(c.t.Context(), c.appConfig(), topic, admin.RedriveOptions{})
 	if err != nil || report.Redriven != letters || report.Incomplete != 0 {
 		c.t.Fatalf("redrive: %+v, %v; want %d letters", report, err, letters)
 	}
@@ -113,7 +114,7 @@ func TestRedriveToARemovedInput(t *testing.T) {
 		{Key: plan.HeaderOperator}, {Key: plan.HeaderVia, Value: []byte(plan.Via(former, 0))},
 		{Key: plan.HeaderRedrives, Value: []byte("0")}, {Key: plan.HeaderApp, Value: []byte(c.appConfig().AppID)},
 	}})
-	if _, err := stream.Redrive(t.Context(), c.appConfig(), dead, stream.RedriveOptions{}); !strings.Contains(fmt.Sprint(err), "does not read any more") {
+	if _, err := admin.Redrive(t.Context(), c.appConfig(), dead, admin.RedriveOptions{}); !strings.Contains(fmt.Sprint(err), "does not read any more") {
 		t.Errorf("err = %v", err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -74,7 +75,7 @@ func testRedrive(t *testing.T, repartition bool) {
 	}
 	redrive := func(app string, redriven int64) {
 		t.Helper()
-		report, err := stream.Redrive(t.Context(), stream.Config{AppID: app, Bootstrap: []string{c.addr}}, dead, stream.RedriveOptions{})
+		report, err := admin.Redrive(t.Context(), stream.Config{AppID: app, Bootstrap: []string{c.addr}}, dead, admin.RedriveOptions{})
 		if err != nil || report.App != id || report.Redriven != redriven || report.Incomplete+report.Others != 0 {
 			t.Fatalf("redrive: %+v, %v; want %d letters", report, err, redriven)
 		}
@@ -134,13 +135,13 @@ func TestRedriveThatFails(t *testing.T) {
 			{Key: plan.HeaderRedrives, Value: []byte("0")}, {Key: plan.HeaderApp, Value: []byte(cfg.AppID)},
 		}})
 	}
-	if report, err := stream.Redrive(t.Context(), cfg, dead, stream.RedriveOptions{}); err == nil || !strings.Contains(err.Error(), "partition 1") {
+	if report, err := admin.Redrive(t.Context(), cfg, dead, admin.RedriveOptions{}); err == nil || !strings.Contains(err.Error(), "partition 1") {
 		t.Fatalf("%+v, %v", report, err)
 	}
 	if err := c.client.AddPartitions(t.Context(), 2, in); err != nil {
 		t.Fatal(err)
 	}
-	if report, err := stream.Redrive(t.Context(), cfg, dead, stream.RedriveOptions{}); err != nil || report.Redriven != 4 {
+	if report, err := admin.Redrive(t.Context(), cfg, dead, admin.RedriveOptions{}); err != nil || report.Redriven != 4 {
 		t.Fatalf("%+v, %v", report, err)
 	}
 	given := plan.RedriveTopic(cfg.AppID, in)

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -46,7 +47,7 @@ func TestQueryWaitsForInheritedRecords(t *testing.T) {
 	app.stop()
 	must(app.wait())
 	c.produce(in, plan.Record{Timestamp: 2, Key: []byte(key), Value: []byte("new")})
-	_, err = stream.Rescale(t.Context(), built, config, stream.RescaleOptions{Partitions: 2, AddToInputs: true})
+	_, err = admin.Rescale(t.Context(), built, config, admin.RescaleOptions{Partitions: 2, AddToInputs: true})
 	must(err)
 
 	app = c.start(built, oneWorker)

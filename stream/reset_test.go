@@ -1,15 +1,20 @@
 package stream_test
 
 import (
+	"context"
 	"errors"
+	"io"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 )
 
 // All processes of an app that was reset begin with empty state, also those that were offline
@@ -21,11 +26,11 @@ func TestReset(t *testing.T) {
 	in, out := c.topic("lines", 1), c.topic("counts", 1)
 	p := wordCount(t, in, out)
 	cfg := stream.Config{AppID: c.prefix + "app", Bootstrap: []string{c.addr}}
-	end := stream.ResetOptions{Offset: 1 << 60, Partial: []string{in}}
+	end := admin.ResetOptions{Offset: 1 << 60, Partial: []string{in}}
 	onDisk := func(dir string) func(*stream.Config) {
 		return func(cfg *stream.Config) { cfg.StateDir = dir }
 	}
-	if _, err := stream.Reset(t.Context(), cfg, end); !errors.Is(err, stream.ErrNoApp) {
+	if _, err := admin.Reset(t.Context(), cfg, end); !errors.Is(err, stream.ErrNoApp) {
 		t.Errorf("before the app has run: %v", err)
 	}
 	if err := c.client.CreateTopics(t.Context(), client.NewTopic{Name: plan.RedriveTopic(cfg.AppID, in), Partitions: 1, Replication: -1}); err != nil {
@@ -39,23 +44,24 @@ func TestReset(t *testing.T) {
 		got := newCounts()
 		c.produce(in, lines("w", 50)...)
 		got.reach(r, 50, "w")
-		if _, err := stream.Reset(t.Context(), cfg, end); !errors.Is(err, client.ErrGroupNotEmpty) || !strings.Contains(err.Error(), "127.0.0.1") {
+		if _, err := admin.Reset(t.Context(), cfg, end); !errors.Is(err, client.ErrGroupNotEmpty) || !strings.Contains(err.Error(), "127.0.0.1") {
 			t.Fatalf("while the app runs: %v", err)
 		}
 		app.stopped()
 
-		planned, err := stream.Reset(t.Context(), cfg, stream.ResetOptions{Offset: 1 << 60, Partial: []string{in}, DryRun: true})
+		planned, err := admin.Reset(t.Context(), cfg, admin.ResetOptions{Offset: 1 << 60, Partial: []string{in}, DryRun: true})
 		if err != nil || len(planned.Inputs) != 1 || planned.Inputs[0].To != planned.Inputs[0].From || len(planned.Deleted) != deleted {
 			t.Fatalf("planned %+v, %v", planned, err)
 		}
-		if interrupted, err = stream.BeginReset(t.Context(), cfg, end, steps); err != nil {
-			t.Fatal(err)
+		interrupted = interruptReset(t, cfg, end, steps)
+		if steps == 1 && !interrupted {
+			t.Fatal("the reset was not interrupted")
 		}
 		if interrupted {
 			if err := c.start(p, onDisk(mine)).wait(); err == nil || !strings.Contains(err.Error(), "leat app reset") {
 				t.Fatalf("after %d steps the app ended with %v", steps, err)
 			}
-			if _, err := stream.Reset(t.Context(), cfg, end); err != nil {
+			if _, err := admin.Reset(t.Context(), cfg, end); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -70,7 +76,7 @@ func TestReset(t *testing.T) {
 		c.produce(in, lines("w", 1)...)
 		got.reach(r, 2, "w")
 		app.stopped()
-		if _, err := stream.Reset(t.Context(), cfg, end); err != nil {
+		if _, err := admin.Reset(t.Context(), cfg, end); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -78,10 +84,10 @@ func TestReset(t *testing.T) {
 	// From the start, and from a time: the records of lines are as many milliseconds old as
 	// their number, 0 to 49 and 0.
 	for _, test := range []struct {
-		options stream.ResetOptions
+		options admin.ResetOptions
 		from    int64
-	}{{stream.ResetOptions{}, 0}, {stream.ResetOptions{Time: time.UnixMilli(40), Partial: []string{in}}, 40}} {
-		report, err := stream.Reset(t.Context(), cfg, test.options)
+	}{{admin.ResetOptions{}, 0}, {admin.ResetOptions{Time: time.UnixMilli(40), Partial: []string{in}}, 40}} {
+		report, err := admin.Reset(t.Context(), cfg, test.options)
 		if err != nil || len(report.Inputs) != 1 || report.Inputs[0].To != test.from {
 			t.Fatalf("%+v: %+v, %v", test.options, report, err)
 		}
@@ -93,6 +99,25 @@ func TestReset(t *testing.T) {
 		newCounts().reach(r, all-test.from, "w")
 		app.stopped()
 	}
+}
+
+// interruptReset cancels a reset after some of its steps, and reports whether that has left it incomplete.
+func interruptReset(t *testing.T, cfg stream.Config, options admin.ResetOptions, steps int) bool {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	cfg.Logger = zerolog.New(io.Discard).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
+		if message == "finished a step of the reset" {
+			if steps--; steps == 0 {
+				cancel()
+			}
+		}
+	}))
+	_, err := admin.Reset(ctx, cfg, options)
+	if err != nil && !errors.Is(err, context.Canceled) {
+		t.Fatal(err)
+	}
+	return err != nil
 }
 
 // The cluster forgets the offsets of an app that has not run for a while, and keeps its state. The

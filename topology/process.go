@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/operator/processor"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -170,17 +170,11 @@ func (t *Topology) checkProcessor(operator string, stores []ProcessorStore, outp
 // not safe for concurrent use.
 type ProcessorContext struct{ run processor.Context }
 
-// TaskID identifies a task: one partition of one sub-topology.
-type TaskID struct {
-	SubTopology int
-	Partition   int32
-}
-
-// String returns the id as "<sub-topology>_<partition>", as in Kafka Streams.
-func (t TaskID) String() string { return plan.TaskID(t).String() }
+// TaskID identifies a task: one partition of one sub-topology. See [report.TaskID] for its fields.
+type TaskID = report.TaskID
 
 // Task returns the id of the task.
-func (c *ProcessorContext) Task() TaskID { return TaskID(c.run.Task()) }
+func (c *ProcessorContext) Task() TaskID { return c.run.Task() }
 
 // Tasks returns the number of tasks that run the processor, which is the number of partitions of its input.
 func (c *ProcessorContext) Tasks() int32 { return c.run.Tasks() }

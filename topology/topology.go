@@ -156,12 +156,12 @@ func (t *Topology) Build(opts ...BuildOption) (*Plan, error) {
 		problems = append(t.checkKeySerdes(g), t.checkRecoded(g)...)
 	}
 	if problems = append(problems, t.checkUnused()...); len(problems) > 0 {
-		return nil, report(problems)
+		return nil, errorOf(problems)
 	}
 	return &Plan{plan.Seal(t.plan(g))}, nil
 }
 
-func report(problems []pass.Problem) *Error {
+func errorOf(problems []pass.Problem) *Error {
 	e := &Error{}
 	for _, p := range problems {
 		line := p.Message

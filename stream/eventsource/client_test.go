@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/topology"
 )
@@ -198,7 +199,7 @@ func TestRebuildsDecideNothingAgain(t *testing.T) {
 	c.send(accounts, "ann", Deposit{20})
 	c.expectState(accounts, "ann", 60, 2)
 	reset := func() {
-		report, err := stream.Reset(c.ctx, c.config, stream.ResetOptions{})
+		report, err := admin.Reset(c.ctx, c.config, admin.ResetOptions{})
 		if c.must(err); len(report.Warnings()) > 0 || strings.Contains(fmt.Sprint(report.Deleted), "events") {
 			t.Errorf("the report is %+v", report)
 		}

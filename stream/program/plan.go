@@ -8,6 +8,7 @@ import (
 	"io"
 
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -23,7 +24,7 @@ var ErrIncompatiblePlan = errors.New("the program would refuse to start: see the
 
 // showPlan compares the plan with the one that ran last, and writes the result to out.
 func showPlan(ctx context.Context, format string, plan *topology.Plan, config stream.Config, out io.Writer) error {
-	compared, err := stream.ComparePlan(ctx, plan, config)
+	compared, err := admin.ComparePlan(ctx, plan, config)
 	if err != nil {
 		return err
 	}

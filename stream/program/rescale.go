@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -14,7 +15,7 @@ func (r *Running) rescale(ctx context.Context, built *topology.Plan, partitions 
 	if config.Logger.GetLevel() > r.log.GetLevel() {
 		config.Logger = r.log // a terminal shows only the problems of the app, but the user waits for these steps
 	}
-	report, err := stream.Rescale(ctx, built, config, stream.RescaleOptions{Partitions: partitions, AddToInputs: ownBroker})
+	report, err := admin.Rescale(ctx, built, config, admin.RescaleOptions{Partitions: partitions, AddToInputs: ownBroker})
 	if errors.Is(err, stream.ErrNoApp) {
 		r.log.Info().Msg("there is no state to rescale: the app gets as many tasks as its inputs have partitions")
 		return nil

@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 )
 
 // prepareReset checks what could fail after a reset, and tells the user about its consequences. On a terminal it asks.
@@ -13,7 +14,7 @@ func (r *Running) prepareReset(ctx context.Context, yes bool) error {
 	if err := r.App.Check(ctx); err != nil {
 		return err
 	}
-	report, err := stream.Reset(ctx, r.Config, stream.ResetOptions{DryRun: true})
+	report, err := admin.Reset(ctx, r.Config, admin.ResetOptions{DryRun: true})
 	if errors.Is(err, stream.ErrNoApp) {
 		return nil
 	} else if err != nil {
@@ -34,7 +35,7 @@ func (r *Running) prepareReset(ctx context.Context, yes bool) error {
 
 // reset makes the app forget its state and process its input again.
 func (r *Running) reset(ctx context.Context) error {
-	report, err := stream.Reset(ctx, r.Config, stream.ResetOptions{})
+	report, err := admin.Reset(ctx, r.Config, admin.ResetOptions{})
 	if errors.Is(err, stream.ErrNoApp) {
 		r.log.Info().Msg("there is no state to reset")
 		return nil

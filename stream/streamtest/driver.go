@@ -37,6 +37,7 @@ import (
 	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/memory"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -197,7 +198,7 @@ func (d *Driver) start() {
 	cfg := &worker.Config{
 		App: appID, Plan: d.plan, ExactlyOnce: !d.atLeastOnce, Now: d.Now, Topics: d.cluster, Observer: &d.observer, Globals: globals,
 		CommitInterval: never, TransactionTimeout: never, CheckpointInterval: never, SortBytes: func() int { return max(d.cacheBytes, 16<<10) },
-		RestartTask: func(worker.TaskFailure) bool { return false },
+		RestartTask: func(report.TaskFailure) bool { return false },
 		Backend:     func(state.Spec) state.Backend { return d.backend },
 		CacheBytes:  func() int { return d.cacheBytes },
 	}

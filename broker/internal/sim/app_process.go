@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/app/worker"
 	kafka "github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // stopTimeout limits the commit before tasks move or a process stops.
@@ -67,7 +68,7 @@ func (h *appHost) start() *appProcess {
 		},
 		CommitInterval: a.commitInterval, TransactionTimeout: transactionTimeout,
 		CheckpointInterval: s.between(time.Second, 20*time.Second),
-		RestartTask:        func(worker.TaskFailure) bool { return true },
+		RestartTask:        func(report.TaskFailure) bool { return true },
 		Backend:            func(state.Spec) state.Backend { return p.stores },
 		CacheBytes:         func() int { return 256 << s.random.IntN(8) },  // small caches also overflow
 		SortBytes:          func() int { return 2048 << s.random.IntN(8) }, // and so do small sorters

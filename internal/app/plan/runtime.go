@@ -7,10 +7,10 @@ import (
 	"runtime"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // Header is the header of a record.
@@ -19,14 +19,8 @@ type Header = record.Header
 // Record is an encoded record. It is valid only during the call that gets it.
 type Record = record.Record
 
-// TaskID identifies a task: one partition of one sub-topology.
-type TaskID struct {
-	SubTopology int
-	Partition   int32
-}
-
-// String returns the id as "<sub-topology>_<partition>", as in Kafka Streams.
-func (t TaskID) String() string { return fmt.Sprintf("%d_%d", t.SubTopology, t.Partition) }
+// TaskID is declared where users can read it.
+type TaskID = report.TaskID
 
 // Context gives the operators access to their task. Only the goroutine of the task uses it, during
 // SubTopology.New and the methods of [Processor]. Timestamps are in milliseconds since the Unix epoch.
@@ -180,42 +174,8 @@ type Processor interface {
 	Close() error
 }
 
-// OperatorError says which operator failed, and on which record.
-type OperatorError struct {
-	// Operator is the name of the operator.
-	Operator string
-	// Key is the key of the record or aggregate as text, or "" if there is none.
-	Key string
-	// Topic, Partition and Offset identify the source record. If there was none, as when a window closes,
-	// Offset is -1.
-	Topic     string
-	Partition int32
-	Offset    int64
-	// RetryAfter is the pause before the record is processed again, or 0 if the error policy does not
-	// retry.
-	RetryAfter time.Duration
-	// Err is the error of the function, serde or store.
-	Err error
-}
-
-// Error implements error.
-func (e *OperatorError) Error() string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "topology: operator %q failed", e.Operator)
-	if e.Offset >= 0 {
-		fmt.Fprintf(&b, " on the record at %s-%d@%d", e.Topic, e.Partition, e.Offset)
-	} else {
-		fmt.Fprintf(&b, " in partition %d", e.Partition)
-	}
-	if e.Key != "" {
-		fmt.Fprintf(&b, ", key %s", e.Key)
-	}
-	fmt.Fprintf(&b, ": %v", e.Err)
-	return b.String()
-}
-
-// Unwrap returns the cause.
-func (e *OperatorError) Unwrap() error { return e.Err }
+// OperatorError is declared where users can read it.
+type OperatorError = report.OperatorError
 
 // ErrUnattributed is the error of a flush that fails because of an unknown record: a cache combines the results
 // of many records. The task finds the record by processing those since the last commit again, see

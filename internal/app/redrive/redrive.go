@@ -1,4 +1,4 @@
-// Package redrive returns dead letters to their app. See stream.Redrive.
+// Package redrive returns dead letters to their app. See admin.Redrive.
 package redrive
 
 import (
@@ -36,7 +36,7 @@ type Options struct {
 	CheckWrite func(topic string) error
 }
 
-// Report is documented at stream.RedriveReport.
+// Report is documented at admin.RedriveReport.
 type Report struct {
 	App        string           `json:"app"`
 	Topic      string           `json:"topic"`
@@ -46,7 +46,7 @@ type Report struct {
 	Overwrites map[string]int64 `json:"overwrites,omitempty"`
 }
 
-// Warnings is documented at stream.RedriveReport.
+// Warnings is documented at admin.RedriveReport.
 func (r Report) Warnings() (warnings []string) {
 	for _, place := range slices.Sorted(maps.Keys(r.Overwrites)) {
 		warnings = append(warnings, fmt.Sprintf("%d of the dead letters would reach %s, where a letter replaces the value of its key even if that is newer",

@@ -7,28 +7,12 @@ import (
 	"strings"
 
 	"github.com/dustin/go-humanize"
+
+	"github.com/leatlog/leat/stream/report"
 )
 
-// Problem is something in an app that needs attention. Each process keeps one list of them. Its health, its metrics, the
-// console and the command leat all show that list, so they agree.
-type Problem struct {
-	// Kind is a word such as "late-records". docs/operations/apps.md lists the kinds.
-	Kind string `json:"kind"`
-	// Subject is the operator, sink or topic that has the problem, or "".
-	Subject string `json:"subject,omitempty"`
-	// Count is the number of records or tasks that the title names, or 0.
-	Count int64 `json:"count,omitempty"`
-	// Detail is an example, such as the text of an error. It can quote a record.
-	Detail string `json:"detail,omitempty"`
-	// MissingGraceMS is how much more grace would have kept all late records, in milliseconds.
-	MissingGraceMS int64 `json:"missing_grace_ms,omitempty"`
-
-	// Severity is "critical" if a part of the app makes no progress, and otherwise "warning".
-	Severity string `json:"severity"`
-	// Title describes what is wrong, and Next what to do about it. Next has commands and names of the API between backquotes.
-	Title string `json:"title"`
-	Next  string `json:"next"`
-}
+// Problem is declared where users can read it.
+type Problem = report.Problem
 
 // The severities of a [Problem].
 const (
@@ -146,7 +130,7 @@ func Explain(problems []Problem) []Problem {
 		}
 	}
 	for i := range sums {
-		sums[i].explain()
+		explain(&sums[i])
 	}
 	return sums
 }
@@ -159,7 +143,7 @@ func rankOf(kind string) int {
 	return len(ProblemKinds)
 }
 
-func (p *Problem) explain() {
+func explain(p *Problem) {
 	k := ProblemKind{Severity: Warning, Title: fmt.Sprintf("A process reports a problem of the unknown kind %.50q", p.Kind), Next: "Read the log of the app."}
 	if i := rankOf(p.Kind); i < len(ProblemKinds) {
 		k = ProblemKinds[i]

@@ -3,12 +3,11 @@
 package status
 
 import (
-	"fmt"
-	"math"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // The paths of a query port.
@@ -31,32 +30,14 @@ type Status struct {
 	State  string `json:"state"`
 	Paused bool   `json:"paused"`
 	// Withheld reports that keys and the texts of errors are left out, see [Status.Withhold].
-	Withheld      bool      `json:"withheld"`
-	LastError     string    `json:"last_error,omitempty"`
-	LastErrorTime time.Time `json:"last_error_time,omitzero"`
-	Problems      []Problem `json:"problems"`
-	Replay        *Replay   `json:"replay,omitempty"`
+	Withheld      bool            `json:"withheld"`
+	LastError     string          `json:"last_error,omitempty"`
+	LastErrorTime time.Time       `json:"last_error_time,omitzero"`
+	Problems      []Problem       `json:"problems"`
+	CatchUp       *report.CatchUp `json:"catch_up,omitempty"`
 	Graph
 	Tasks []Task         `json:"tasks"`
 	Plan  *plan.Manifest `json:"plan"`
-}
-
-// Replay is the progress of a process that works through a backlog.
-type Replay struct {
-	// Total is the greatest lag since the backlog began, and Left the present one, both in offsets.
-	Total int64 `json:"total"`
-	Left  int64 `json:"left"`
-	// SecondsLeft is an estimate from the last 30 seconds. It is 0 if the lag has not become smaller in that time.
-	SecondsLeft int64 `json:"seconds_left,omitempty"`
-}
-
-// String returns a text such as "40% of 5000 waiting records processed, about 1m30s left".
-func (r Replay) String() string {
-	done := fmt.Sprintf("%.0f%% of %d waiting records processed, ", math.Floor(100*float64(r.Total-r.Left)/float64(max(1, r.Total))), r.Total)
-	if r.SecondsLeft == 0 {
-		return done + "and the lag is not shrinking"
-	}
-	return done + fmt.Sprintf("about %v left", time.Duration(min(r.SecondsLeft, math.MaxInt32))*time.Second)
 }
 
 // Graph is a topology with its figures, for one process or for all.

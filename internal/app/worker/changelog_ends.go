@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // A commit says how far its changelogs go, because the cluster can be wrong about that.
@@ -65,7 +66,7 @@ func (t *Task) boundsOfCommit(ctx context.Context, spec state.Spec, committed pl
 			c.Observer.Lost(p, written, bounds.End)
 			return bounds, nil
 		case waited >= formerLeaderTimeout:
-			return bounds, c.refuseLostState(spec, &LostRecordsError{Topic: p.Topic, Partition: p.Partition, From: written, To: bounds.End})
+			return bounds, c.refuseLostState(spec, &report.LostRecordsError{Topic: p.Topic, Partition: p.Partition, From: written, To: bounds.End})
 		case waited == 0:
 			t.worker.log.Warn().Stringer("task", t.ID).Str("store", spec.Name).Int64("end", bounds.End).Int64("committed", written).
 				Msg("a broker reports that a changelog ends before the last commit. It may no longer be the leader, so the task waits and asks again")
@@ -77,7 +78,7 @@ func (t *Task) boundsOfCommit(ctx context.Context, spec state.Spec, committed pl
 }
 
 // refuseLostState explains why a store does not open after its changelog has lost records.
-func (c *Config) refuseLostState(spec state.Spec, lost *LostRecordsError) error {
+func (c *Config) refuseLostState(spec state.Spec, lost *report.LostRecordsError) error {
 	if spec.Topic == "" {
 		return RefuseLoss(c.App, lost)
 	}

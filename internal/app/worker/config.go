@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // Config is what all workers of a process share. Its functions and interfaces must be safe for concurrent use if the
@@ -21,7 +22,7 @@ type Config struct {
 	// These have the meaning of the fields of stream.Config with the same names, but no defaults.
 	CommitInterval, TransactionTimeout, CheckpointInterval time.Duration
 	AcceptLostRecords                                      bool
-	RestartTask                                            func(TaskFailure) bool
+	RestartTask                                            func(report.TaskFailure) bool
 
 	// Now returns the wall time.
 	Now      func() time.Time

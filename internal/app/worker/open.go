@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // found is the result of the jobs of a task.
@@ -155,7 +156,7 @@ func (c *Config) openStore(ctx context.Context, id plan.TaskID, spec state.Spec,
 	if bounds.Start > 0 && !spec.Kind.Expires() && reason != changelog.FromCheckpoint {
 		if !c.AcceptLostRecords {
 			closeAll([]*changelog.Store{s})
-			return nil, c.refuseLostState(spec, &LostRecordsError{Topic: p.Topic, Partition: p.Partition, To: bounds.Start})
+			return nil, c.refuseLostState(spec, &report.LostRecordsError{Topic: p.Topic, Partition: p.Partition, To: bounds.Start})
 		}
 		c.Observer.Lost(p, 0, bounds.Start)
 	}

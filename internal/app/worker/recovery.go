@@ -7,18 +7,8 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/task"
+	"github.com/leatlog/leat/stream/report"
 )
-
-// TaskFailure describes a failed task for Config.RestartTask.
-type TaskFailure struct {
-	Task plan.TaskID
-	// Err is the cause. It wraps an OperatorError if an operator has failed.
-	Err error
-	// Count is the number of consecutive failures, including this one.
-	Count int
-	// For is the time since the first of these failures.
-	For time.Duration
-}
 
 const (
 	// firstPause is the pause before the first restart of a failed task. The pause doubles each time, up to longestPause.
@@ -78,7 +68,7 @@ func (r *recovery) fail(to taskState, record *task.Record, now time.Time) *failu
 
 // add counts a failure and returns the pause before the next attempt. It returns false if restart, which is
 // Config.RestartTask, refuses one. jitter is between 0 and 1.
-func (f *failures) add(id plan.TaskID, err error, now time.Time, jitter float64, restart func(TaskFailure) bool) (time.Duration, bool) {
+func (f *failures) add(id plan.TaskID, err error, now time.Time, jitter float64, restart func(report.TaskFailure) bool) (time.Duration, bool) {
 	f.attempts++
 	pause := firstPause
 	if failed, ok := errors.AsType[*plan.OperatorError](err); ok && failed.RetryAfter > 0 {
@@ -88,7 +78,7 @@ func (f *failures) add(id plan.TaskID, err error, now time.Time, jitter float64,
 			f.first = now
 		}
 		f.stops++
-		if !restart(TaskFailure{Task: id, Err: err, Count: f.stops, For: now.Sub(f.first)}) {
+		if !restart(report.TaskFailure{Task: id, Err: err, Count: f.stops, For: now.Sub(f.first)}) {
 			return 0, false
 		}
 		pause = min(pause<<min(f.stops-1, 10), longestPause)

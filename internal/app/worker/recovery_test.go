@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/task"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // TestRecovery checks the pauses after the failures of a task.
@@ -46,7 +47,7 @@ func TestRecovery(t *testing.T) {
 			if s.known {
 				to = isolating
 			}
-			pause, again := c.fail(to, &s.record, now).add(plan.TaskID{}, s.err, now, 0, func(f TaskFailure) bool { return f.For < time.Minute })
+			pause, again := c.fail(to, &s.record, now).add(plan.TaskID{}, s.err, now, 0, func(f report.TaskFailure) bool { return f.For < time.Minute })
 			if !again {
 				pause = -1
 			}

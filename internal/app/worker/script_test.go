@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/memory"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -99,7 +100,7 @@ func (w *world) start(t *testing.T, exactlyOnce, acceptLoss bool) {
 		App: "app", Plan: p, ExactlyOnce: exactlyOnce, Now: func() time.Time { return w.now }, Topics: staleTopics{w.cluster, w}, Observer: w,
 		AcceptLostRecords: acceptLoss,
 		CommitInterval:    100 * time.Millisecond, TransactionTimeout: 10 * time.Second, CheckpointInterval: time.Minute,
-		RestartTask: func(f worker.TaskFailure) bool { return f.Count <= 2 },
+		RestartTask: func(f report.TaskFailure) bool { return f.Count <= 2 },
 		Backend:     func(state.Spec) state.Backend { return backend },
 		CacheBytes:  func() int { return 1 << 20 },
 	})

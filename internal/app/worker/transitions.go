@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/app/task"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // State is the state of a worker. The package comment describes the states and their order.
@@ -133,7 +134,7 @@ func (w *Worker) describe(err error) *failure {
 
 // explains reports whether a failure is of this kind. Several causes can explain one failure.
 func (c cause) explains(f *failure) bool {
-	final := errors.As(f.err, new(unrecoverable)) || errors.As(f.err, new(*LostRecordsError))
+	final := errors.As(f.err, new(unrecoverable)) || errors.As(f.err, new(*report.LostRecordsError))
 	switch c {
 	case fenced:
 		return errors.Is(f.err, client.ErrFenced)

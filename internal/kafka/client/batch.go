@@ -3,33 +3,16 @@ package client
 import (
 	"encoding/binary"
 	"errors"
-	"fmt"
 
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // maxDecompressBytes is the size up to which the client decompresses a batch.
 const maxDecompressBytes = record.MaxRecordsBytes
 
-// UnreadableError means that a batch is damaged. The records after it can be read.
-type UnreadableError struct {
-	Topic     string
-	Partition int32
-	// First and Last are the offsets of the first and the last record in the batch.
-	First, Last int64
-	// Err is the reason.
-	Err error
-}
-
-// Error implements error.
-func (e *UnreadableError) Error() string {
-	// Another replica may have an intact copy, so this advice comes before any way to skip the batch that a reader adds.
-	return fmt.Sprintf("client: partition %s-%d: cannot read offsets %d to %d: %v: "+
-		"first run `leat partition verify %[1]s %[2]d`, which repairs a damaged replica from the others", e.Topic, e.Partition, e.First, e.Last, e.Err)
-}
-
-// Unwrap returns the reason.
-func (e *UnreadableError) Unwrap() error { return e.Err }
+// UnreadableError is declared where users can read it.
+type UnreadableError = report.UnreadableError
 
 // errMisplaced describes a batch whose base offset is damaged. The checksum does not cover that field.
 var errMisplaced = errors.New("the offsets of the batch do not fit those of its neighbors")

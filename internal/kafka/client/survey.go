@@ -88,7 +88,8 @@ func (c *Client) Peek(ctx context.Context, p Peek, each func(*record.Record) boo
 		if p.From >= end {
 			return p.To, err
 		}
-		return p.To, &UnreadableError{p.Topic.Name, p.Partition, p.From, p.To - 1, cmp.Or(err, errors.New("the broker has returned no batch"))}
+		return p.To, &UnreadableError{Topic: p.Topic.Name, Partition: p.Partition, First: p.From, Last: p.To - 1,
+			Err: cmp.Or(err, errors.New("the broker has returned no batch"))}
 	}
 	f := Fetched{aborted: rp.AbortedTransactions}
 	slices.SortFunc(f.aborted, func(a, b kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
@@ -111,7 +112,7 @@ func (c *Client) Peek(ctx context.Context, p Peek, each func(*record.Record) boo
 			break
 		}
 		if err != nil {
-			return min(lastOffset(b)+1, p.To), &UnreadableError{p.Topic.Name, p.Partition, b.BaseOffset(), lastOffset(b), err}
+			return min(lastOffset(b)+1, p.To), &UnreadableError{Topic: p.Topic.Name, Partition: p.Partition, First: b.BaseOffset(), Last: lastOffset(b), Err: err}
 		}
 	}
 	return min(max(next, p.From+1), p.To), ctx.Err()

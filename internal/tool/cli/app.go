@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/internal/tool/inspect"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 )
 
 // app returns the configuration for operations on an app that this process does not run.
@@ -61,12 +62,12 @@ If a reset was interrupted, run the command again. The app does not start before
 }
 
 // resetApp resets an app. If that has consequences, it shows them and asks first.
-func (s *session) resetApp(ctx context.Context, app string, options stream.ResetOptions, yes bool) error {
+func (s *session) resetApp(ctx context.Context, app string, options admin.ResetOptions, yes bool) error {
 	asked := false
 	if !options.DryRun && !yes {
 		dry := options
 		dry.DryRun = true
-		report, err := stream.Reset(ctx, s.app(app), dry)
+		report, err := admin.Reset(ctx, s.app(app), dry)
 		if err != nil {
 			return err
 		}
@@ -78,7 +79,7 @@ func (s *session) resetApp(ctx context.Context, app string, options stream.Reset
 			asked = true
 		}
 	}
-	report, err := stream.Reset(ctx, s.app(app), options)
+	report, err := admin.Reset(ctx, s.app(app), options)
 	if err != nil && ctx.Err() != nil { // other commands end without an error then, but half a reset keeps the app from starting
 		return errors.New("the reset was interrupted: run it again")
 	} else if err != nil {
@@ -88,7 +89,7 @@ func (s *session) resetApp(ctx context.Context, app string, options stream.Reset
 }
 
 // printResetNotes prints why inputs are read from their start, and the warnings of a reset.
-func printResetNotes(w io.Writer, report *stream.ResetReport) {
+func printResetNotes(w io.Writer, report *admin.ResetReport) {
 	for _, in := range report.Inputs {
 		if in.Partition == 0 && len(in.Feeds) > 0 {
 			fmt.Fprintf(w, "note: topic %s feeds the state of %s, so --to applies to it only with --partial\n", in.Topic, strings.Join(in.Feeds, ", "))
@@ -98,7 +99,7 @@ func printResetNotes(w io.Writer, report *stream.ResetReport) {
 }
 
 // resetOptions reads the value of --to.
-func resetOptions(to string, now time.Time) (options stream.ResetOptions, err error) {
+func resetOptions(to string, now time.Time) (options admin.ResetOptions, err error) {
 	t, err := inspect.ParseTarget(to, now)
 	switch {
 	case err == nil && t.Kind == inspect.ToOffset:
@@ -111,7 +112,7 @@ func resetOptions(to string, now time.Time) (options stream.ResetOptions, err er
 	return options, err
 }
 
-func printReset(w io.Writer, report *stream.ResetReport, dryRun, withNotes bool) {
+func printReset(w io.Writer, report *admin.ResetReport, dryRun, withNotes bool) {
 	row(w, "INPUT", "PARTITION", "FROM", "TO")
 	for _, in := range report.Inputs {
 		row(w, in.Topic, in.Partition, known(in.From), in.To)
@@ -149,7 +150,7 @@ func (s *session) refuseState(ctx context.Context, groups []string) error {
 func appRedrive(c *connection) *cobra.Command {
 	var (
 		app     string
-		options stream.RedriveOptions
+		options admin.RedriveOptions
 		yes     bool
 	)
 	cmd := &cobra.Command{
@@ -172,7 +173,7 @@ The command skips letters that were redriven before. The app may be running or s
 					return err
 				}
 			}
-			report, err := stream.Redrive(ctx, s.app(app), args[0], options)
+			report, err := admin.Redrive(ctx, s.app(app), args[0], options)
 			if err != nil {
 				return err
 			}
@@ -188,7 +189,7 @@ The command skips letters that were redriven before. The app may be running or s
 
 // confirmRedrive asks before dead letters are redriven that can replace newer values.
 func (s *session) confirmRedrive(ctx context.Context, app, topic string) error {
-	report, err := stream.Redrive(ctx, s.app(app), topic, stream.RedriveOptions{DryRun: true})
+	report, err := admin.Redrive(ctx, s.app(app), topic, admin.RedriveOptions{DryRun: true})
 	if err != nil || len(report.Warnings()) == 0 {
 		return err
 	}
@@ -206,7 +207,7 @@ func printWarnings(w io.Writer, warnings []string) {
 	}
 }
 
-func printRedrive(w io.Writer, report *stream.RedriveReport, options stream.RedriveOptions) {
+func printRedrive(w io.Writer, report *admin.RedriveReport, options admin.RedriveOptions) {
 	done := "returned to app %s, which processes them when it runs"
 	switch {
 	case options.DryRun:

@@ -299,7 +299,7 @@ func printProcess(w io.Writer, p *processJSON) {
 		row(w, "  problems, restores:", "unknown: "+p.NoHealth)
 		return
 	}
-	if r := p.Health.Replay; r != nil {
+	if r := p.Health.CatchUp; r != nil {
 		row(w, "  catching up:", r.String())
 	}
 	for _, t := range p.Health.Tasks {

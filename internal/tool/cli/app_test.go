@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -143,7 +144,7 @@ func TestApp(t *testing.T) {
 
 func TestResetOptions(t *testing.T) {
 	now := time.UnixMilli(10_000_000)
-	for to, want := range map[string]stream.ResetOptions{
+	for to, want := range map[string]admin.ResetOptions{
 		"start": {}, "17": {Offset: 17}, "1h": {Time: now.Add(-time.Hour)}, "1970-01-01T00:00:05Z": {Time: time.UnixMilli(5000)},
 	} {
 		if got, err := resetOptions(to, now); err != nil || !got.Time.Equal(want.Time) || got.Offset != want.Offset {

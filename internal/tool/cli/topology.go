@@ -34,7 +34,7 @@ func topologyPlan(c *connection) *cobra.Command {
 With --file, compare the plan of a program with it. Each difference is safe, new, orphaned or
 incompatible. The exit status is 2 if the program would refuse to start.
 
-A program gets the contents of the file from stream.ComparePlan and Export. The examples write it with
+A program gets the contents of the file from admin.ComparePlan and Export. The examples write it with
 --plan=export.`,
 		Example: `  leat topology plan --app orders
   go run ./examples/orders --bootstrap 127.0.0.1:9092 --plan=export > plan.json

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/app/status"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/report"
 )
 
 const (
@@ -298,12 +299,12 @@ func (a *app) stateIn(groupState string) string {
 	return "running"
 }
 
-// replay returns the progress of the processes that work through a backlog, or nil.
-func (a *app) replay() (sum *status.Replay) {
+// catchUp returns the progress of the processes that work through a backlog, or nil.
+func (a *app) catchUp() (sum *report.CatchUp) {
 	shrinks := true
 	for _, p := range a.answering() {
-		if r := p.status.Replay; r != nil {
-			sum, shrinks = cmp.Or(sum, &status.Replay{}), shrinks && r.SecondsLeft > 0
+		if r := p.status.CatchUp; r != nil {
+			sum, shrinks = cmp.Or(sum, &report.CatchUp{}), shrinks && r.SecondsLeft > 0
 			sum.Total, sum.Left, sum.SecondsLeft = sum.Total+r.Total, sum.Left+r.Left, max(sum.SecondsLeft, r.SecondsLeft)
 		}
 	}

@@ -140,11 +140,11 @@ func TestAppNamesThePartitionThatHoldsBackAWatermark(t *testing.T) {
 	a.until("/apps/revenue", `aria-label="From 180 min to`) // the chart
 }
 
-func TestAppShowsTheProgressOfAReplay(t *testing.T) {
+func TestAppShowsTheProgressOfCatchingUp(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	f.topic("sales", 1)
-	f.pretend("busy", "p", fakePort(t, `{"state": "running", "replay": {"total": 50000, "left": 20000, "seconds_left": 180}}`))
+	f.pretend("busy", "p", fakePort(t, `{"state": "running", "catch_up": {"total": 50000, "left": 20000, "seconds_left": 180}}`))
 	if body := f.until("/apps/busy", "30,000 of 50,000 waiting records"); !strings.Contains(body, "About 3 min left") {
 		t.Errorf("the page lacks the time: %s", body)
 	}

@@ -85,8 +85,8 @@ func (d topologyData) Hot() []operatorRow {
 // Waiting returns the operators whose results depend on their watermark.
 func (d topologyData) Waiting() []operatorRow { return waitingForTime(d.Operators) }
 
-// Processed returns the number of offsets that a replay has behind it.
-func (d topologyData) Processed() int64 { return d.Replay.Total - d.Replay.Left }
+// Processed returns the number of offsets of a backlog that are processed.
+func (d topologyData) Processed() int64 { return d.CatchUp.Total - d.CatchUp.Left }
 
-// TimeLeft returns the estimated duration of the rest of a replay.
-func (d topologyData) TimeLeft() string { return duration(1000 * float64(d.Replay.SecondsLeft)) }
+// TimeLeft returns the estimated time for the rest of a backlog.
+func (d topologyData) TimeLeft() string { return duration(1000 * float64(d.CatchUp.SecondsLeft)) }

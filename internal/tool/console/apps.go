@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/app/prop"
-	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // appsPatience is how long the overview and the search wait for the apps. A process that does not answer must not delay them.
@@ -28,15 +28,15 @@ type appRow struct {
 	Dropped   *int64   `json:"dropped"`
 	Lag       *int64   `json:"lag"`
 	// WatermarkAge is how far the earliest watermark is behind the clock, in milliseconds.
-	WatermarkAge *int64         `json:"watermark_age_ms"`
-	Replay       *status.Replay `json:"replay"`
-	Problems     []problem      `json:"problems"`
+	WatermarkAge *int64          `json:"watermark_age_ms"`
+	CatchUp      *report.CatchUp `json:"catch_up"`
+	Problems     []problem       `json:"problems"`
 
 	parts []searchResult
 }
 
 func (a *app) row() appRow {
-	row := appRow{appHead: a.appHead, Processes: len(a.processes), Lag: a.lag, WatermarkAge: a.watermarkAge(), Replay: a.replay(), Problems: bySeverity(a.problems())}
+	row := appRow{appHead: a.appHead, Processes: len(a.processes), Lag: a.lag, WatermarkAge: a.watermarkAge(), CatchUp: a.catchUp(), Problems: bySeverity(a.problems())}
 	for _, p := range a.processes {
 		row.Tasks += len(p.Tasks)
 	}

@@ -1,7 +1,6 @@
 package keys
 
 import (
-	"fmt"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -9,26 +8,6 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 )
-
-// PartitionerError means that the producers of a topic use another partitioner than Kafka's clients, but an operator of
-// the app relies on the partitions of the keys.
-type PartitionerError struct {
-	Topic string
-	// Partitioner is the partitioner of the producers: topology.SaramaHash or topology.LibrdkafkaHash.
-	Partitioner plan.Partitioner
-}
-
-// Error implements error.
-func (e *PartitionerError) Error() string {
-	clients, option, setting := "sarama and goka", "SaramaHash", "sarama.NewMurmur2Partitioner"
-	if e.Partitioner == plan.LibrdkafkaHash {
-		clients, option, setting = "librdkafka and clients based on it", "LibrdkafkaHash", "partitioner=murmur2_random"
-	}
-	return fmt.Sprintf("topic %q has its keys in the partitions that %s choose by default, not in those of Kafka's clients, "+
-		"so joins with topics of other producers miss most matches, and queries by key miss most keys: "+
-		"add topology.PartitionedBy(topology.%s) to the From of this topic, or set %s in its producers and write the topic again",
-		e.Topic, clients, option, setting)
-}
 
 // sampleInterval is the time between two samples of the keys of a topic. A producer with another partitioner can start
 // at any time.

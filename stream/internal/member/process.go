@@ -97,3 +97,16 @@ func (m *Member) transactionalIDOf(process string, worker int) string {
 func NotInName(r rune) bool {
 	return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '_' || r == '-')
 }
+
+// CheckAppID returns an error unless id is a valid Config.AppID.
+func CheckAppID(id string) error {
+	switch {
+	case id == "":
+		return errors.New("stream: Config.AppID is empty: name the app")
+	case strings.ContainsFunc(id, NotInName):
+		return fmt.Errorf("stream: Config.AppID is %q: use letters, digits, '.', '_' and '-'", id)
+	case len(id) > 80:
+		return fmt.Errorf("stream: Config.AppID has %d bytes: use at most 80", len(id))
+	}
+	return nil
+}

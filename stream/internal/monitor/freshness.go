@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/progress"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // freshness tracks how much of its input a task has committed. It is safe for concurrent use.
@@ -111,14 +112,14 @@ func (f *freshness) AsOf() time.Time {
 }
 
 // inputs returns the progress in each input.
-func (f *freshness) inputs() []InputHealth {
+func (f *freshness) inputs() []report.InputHealth {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	var out []InputHealth
+	var out []report.InputHealth
 	for i := range f.sources {
 		s := &f.sources[i]
 		p, _ := f.offsets(s)
-		out = append(out, InputHealth{Topic: s.partition.Topic, Partition: s.partition.Partition, Committed: p.Committed, End: p.Stable, Lag: p.Lag()})
+		out = append(out, report.InputHealth{Topic: s.partition.Topic, Partition: s.partition.Partition, Committed: p.Committed, End: p.Stable, Lag: p.Lag()})
 	}
 	return out
 }

@@ -14,9 +14,8 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/status"
-	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/keys"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // Config configures a [Monitor]. The first fields are those of stream.Config.
@@ -24,8 +23,8 @@ type Config struct {
 	App       string
 	Log       zerolog.Logger
 	Metrics   prometheus.Registerer
-	OnState   func(from, to State)
-	OnRestore func(RestoreProgress)
+	OnState   func(from, to report.State)
+	OnRestore func(report.RestoreProgress)
 	OnError   func(error)
 
 	Plan *plan.Physical
@@ -50,27 +49,27 @@ type Monitor struct {
 	listen sync.Mutex
 
 	mu         sync.RWMutex
-	state      State
+	state      report.State
 	assigned   bool // the group has settled
 	full       bool // tasks wait for space on the disk
 	owned      []plan.TaskID
 	running    map[plan.TaskID]*RunningTask
-	restores   map[plan.TaskID]map[string]RestoreHealth
-	failures   map[plan.TaskID]*FailureHealth // of tasks that will try again
-	lastError  *HealthError
+	restores   map[plan.TaskID]map[string]report.RestoreHealth
+	failures   map[plan.TaskID]*report.FailureHealth // of tasks that will try again
+	lastError  *report.HealthError
 	noted      map[string]*noted           // see Seldom
 	letters    map[string]status.Problem   // by topic
 	streaks    map[string][]status.Problem // by task or partition of a sink
 	unreadable []status.Problem            // replaced, never changed
-	replay     replay
+	catchUp    catchUp
 }
 
 // New returns a monitor and registers its metrics.
 func New(cfg Config) (*Monitor, error) {
 	m := &Monitor{
 		Log: cfg.Log, letters: make(map[string]status.Problem), cfg: cfg, fatal: make(chan error, 1), noted: make(map[string]*noted),
-		running: make(map[plan.TaskID]*RunningTask), restores: make(map[plan.TaskID]map[string]RestoreHealth),
-		failures: make(map[plan.TaskID]*FailureHealth), incidents: incidents{of: make(map[incidentKey]*incident)},
+		running: make(map[plan.TaskID]*RunningTask), restores: make(map[plan.TaskID]map[string]report.RestoreHealth),
+		failures: make(map[plan.TaskID]*report.FailureHealth), incidents: incidents{of: make(map[incidentKey]*incident)},
 		streaks: make(map[string][]status.Problem),
 		flow:    flow{operators: make(map[operatorID]*operatorFlow), sampled: make(map[string]*sampling)},
 	}
@@ -103,7 +102,7 @@ func (m *Monitor) Fatal() <-chan error { return m.fatal }
 // Report passes an error to the health and to Config.OnError.
 func (m *Monitor) Report(err error) {
 	m.mu.Lock()
-	m.lastError = &HealthError{Time: time.Now(), Message: err.Error()}
+	m.lastError = &report.HealthError{Time: time.Now(), Message: err.Error()}
 	m.mu.Unlock()
 	if m.cfg.OnError == nil {
 		return
@@ -177,7 +176,7 @@ func (m *Monitor) Warn(operator string, err error) {
 // Lost reports lost records after which the app continues.
 func (m *Monitor) Lost(p client.Partition, from, to int64) {
 	m.Metrics.lost.WithLabelValues(p.Topic, strconv.Itoa(int(p.Partition))).Add(float64(max(to-from, from-to)))
-	err := &worker.LostRecordsError{Topic: p.Topic, Partition: p.Partition, From: from, To: to}
+	err := &report.LostRecordsError{Topic: p.Topic, Partition: p.Partition, From: from, To: to}
 	m.incidents.note(time.Now(), status.LostRecords, p.Topic, max(to-from, from-to), err)
 	m.Log.Warn().Err(err).Str("topic", p.Topic).Int32("partition", p.Partition).Int64("from", from).Int64("to", to).Msg("the cluster has lost records; continuing without them")
 	m.Report(err)
@@ -197,7 +196,7 @@ func (m *Monitor) FoundPartitioner(topic string, by plan.Partitioner) {
 			"if you join it with topics of other producers, add topology.PartitionedBy(topology.OtherHash) to its From")
 		return
 	}
-	err := &keys.PartitionerError{Topic: topic, Partitioner: by}
+	err := &report.PartitionerError{Topic: topic, Partitioner: string(by)}
 	m.Log.Warn().Err(err).Str("topic", topic).Msg("the keys of a topic are in the wrong partitions")
 	m.Report(err)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/internal/app/status"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/report"
 )
 
 const (
@@ -193,7 +194,7 @@ func (h *Health) standstills() (problems []status.Problem) {
 	add := func(kind, subject string, count int64, detail string) {
 		problems = append(problems, status.Problem{Kind: kind, Subject: subject, Count: count, Detail: detail})
 	}
-	addFailure := func(f *FailureHealth, kind, subject string, count int64) {
+	addFailure := func(f *report.FailureHealth, kind, subject string, count int64) {
 		if f != nil && f.PausedBy != "" {
 			add(status.PausedAfterFailures, f.PausedBy, 1, f.Error)
 		} else if f != nil {
@@ -215,7 +216,7 @@ func (h *Health) standstills() (problems []status.Problem) {
 	for _, topic := range h.MissingTopics {
 		add(status.MissingTopic, topic, 0, "")
 	}
-	if h.State == OutOfSpace {
+	if h.State == report.OutOfSpace {
 		add(status.OutOfSpace, "", 0, "")
 	}
 	return problems

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // newMonitor returns a monitor and its log. The topology reads the late records of the operator "handled".
@@ -61,10 +62,10 @@ func TestLateRecordsAreSummedUp(t *testing.T) {
 
 func TestHealthAndMetricsHaveTheSameProblems(t *testing.T) {
 	m, _ := newMonitor(t, func(h *Health) {
-		down := &FailureHealth{Error: "down"}
-		h.Paused, h.MissingTopics, h.State = true, []string{"gone"}, OutOfSpace
-		h.Tasks = []TaskHealth{{Failure: down}, {Failure: down}, {Stuck: true}}
-		h.Sinks = []SinkHealth{{Sink: "db", Failure: down}, {Sink: "db", Failure: down}, {Sink: "files"}}
+		down := &report.FailureHealth{Error: "down"}
+		h.Paused, h.MissingTopics, h.State = true, []string{"gone"}, report.OutOfSpace
+		h.Tasks = []report.TaskHealth{{Failure: down}, {Failure: down}, {Stuck: true}}
+		h.Sinks = []report.SinkHealth{{Sink: "db", Failure: down}, {Sink: "db", Failure: down}, {Sink: "files"}}
 	})
 	for _, reason := range []plan.DropReason{plan.DropError, plan.DropDeadLetter, plan.DropDuplicate, plan.DropNullValue, plan.DropNullKey} {
 		m.Dropped("parse", reason, errors.New("bad"))
@@ -144,13 +145,13 @@ func TestWhichKeysAreHot(t *testing.T) {
 	}
 }
 
-func TestReplayLogsItsProgress(t *testing.T) {
+func TestCatchUpLogsItsProgress(t *testing.T) {
 	m, log := newMonitor(t, nil)
 	m.SetOwned([]plan.TaskID{{}})
 	for second := int64(0); second <= 600; second += 2 {
 		lag := 1_000_000 - 1000*min(second, 400) // it stands still at the end
 		m.ObserveLag(time.Unix(second, 0), lag)
-		if got := m.Health().Replay; second == 2 && got != nil || second == 300 && *got != (status.Replay{Total: 1_000_000, Left: lag, SecondsLeft: 701}) {
+		if got := m.Health().CatchUp; second == 2 && got != nil || second == 300 && *got != (report.CatchUp{Total: 1_000_000, Left: lag, SecondsLeft: 701}) {
 			t.Errorf("at second %d: %v", second, got)
 		}
 	}
@@ -159,13 +160,13 @@ func TestReplayLogsItsProgress(t *testing.T) {
 		!strings.Contains(lines[len(lines)-1], "40% of 1000000 waiting records processed, and the lag is not shrinking") {
 		t.Errorf("the log has\n%s", log)
 	}
-	if m.ObserveLag(time.Unix(602, 0), 10); m.Health().Replay != nil {
-		t.Error("the replay does not end")
+	if m.ObserveLag(time.Unix(602, 0), 10); m.Health().CatchUp != nil {
+		t.Error("the backlog does not end")
 	}
-	var fast replay
+	var fast catchUp
 	for second := range int64(60) {
 		if fast.observe(time.Unix(second, 0), 50_000, false) || fast.current() != nil {
-			t.Fatal("an app that keeps up is replaying")
+			t.Fatal("an app that keeps up has a backlog")
 		}
 	}
 }

@@ -1,61 +1,14 @@
 package monitor
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/stream/report"
 )
-
-// State is the state of an app in this process. Package stream documents the values.
-type State uint8
-
-// The states.
-const (
-	Created State = iota
-	Rebalancing
-	Restoring
-	Running
-	Stopping
-	Stopped
-	Failed
-	OutOfSpace
-)
-
-var stateNames = [...]string{"created", "rebalancing", "restoring", "running", "stopping", "stopped", "failed", "out-of-space"}
-
-// String returns the name of the state in lower case.
-func (s State) String() string {
-	if int(s) < len(stateNames) {
-		return stateNames[s]
-	}
-	return fmt.Sprintf("State(%d)", uint8(s))
-}
-
-// MarshalText implements [encoding.TextMarshaler] with the result of String.
-func (s State) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
-
-// UnmarshalText implements [encoding.TextUnmarshaler].
-func (s *State) UnmarshalText(text []byte) error {
-	i := slices.Index(stateNames[:], string(text))
-	if i < 0 {
-		return fmt.Errorf("stream: unknown state %q: use one of %s", text, strings.Join(stateNames[:], ", "))
-	}
-	*s = State(i)
-	return nil
-}
-
-// RestoreProgress is the progress of the restore of a store.
-type RestoreProgress struct {
-	Task  plan.TaskID
-	Store string
-	// Restored and Total count changelog offsets. Restored is 0 at the beginning of the restore and equals Total at its end.
-	Restored, Total int64
-}
 
 // State returns the present state.
-func (m *Monitor) State() State {
+func (m *Monitor) State() report.State {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.state
@@ -68,16 +21,16 @@ func (m *Monitor) update(change func()) {
 	m.mu.Lock()
 	from := m.state
 	change()
-	if m.state == Rebalancing || m.state == Restoring || m.state == Running || m.state == OutOfSpace {
+	if m.state == report.Rebalancing || m.state == report.Restoring || m.state == report.Running || m.state == report.OutOfSpace {
 		switch {
 		case !m.assigned:
-			m.state = Rebalancing
+			m.state = report.Rebalancing
 		case m.full:
-			m.state = OutOfSpace
+			m.state = report.OutOfSpace
 		case slices.ContainsFunc(m.owned, func(id plan.TaskID) bool { return m.running[id] == nil }):
-			m.state = Restoring
+			m.state = report.Restoring
 		default:
-			m.state = Running
+			m.state = report.Running
 		}
 	}
 	to := m.state
@@ -88,7 +41,7 @@ func (m *Monitor) update(change func()) {
 }
 
 // SetState sets the state at the start and at the end of the app. In between, the monitor derives it.
-func (m *Monitor) SetState(to State) { m.update(func() { m.state = to }) }
+func (m *Monitor) SetState(to report.State) { m.update(func() { m.state = to }) }
 
 // SetAssigned sets whether the group has settled.
 func (m *Monitor) SetAssigned(assigned bool) { m.update(func() { m.assigned = assigned }) }

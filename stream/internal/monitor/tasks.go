@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/report"
 )
 
 var _ worker.Observer = (*Monitor)(nil)
@@ -48,14 +49,14 @@ func (m *Monitor) Restoring(id plan.TaskID, store string, restored, total int64)
 	m.Metrics.restoreLeft.WithLabelValues(id.String(), store).Set(float64(total - restored))
 	m.mu.Lock()
 	if m.restores[id] == nil {
-		m.restores[id] = make(map[string]RestoreHealth)
+		m.restores[id] = make(map[string]report.RestoreHealth)
 	}
-	m.restores[id][store] = RestoreHealth{Store: store, Restored: restored, Total: total}
+	m.restores[id][store] = report.RestoreHealth{Store: store, Restored: restored, Total: total}
 	m.mu.Unlock()
 	if m.cfg.OnRestore != nil {
 		m.listen.Lock()
 		defer m.listen.Unlock()
-		m.cfg.OnRestore(RestoreProgress{Task: id, Store: store, Restored: restored, Total: total})
+		m.cfg.OnRestore(report.RestoreProgress{Task: id, Store: store, Restored: restored, Total: total})
 	}
 }
 
@@ -140,7 +141,7 @@ func (m *Monitor) Failed(id plan.TaskID, err error, attempts int, retryAt time.T
 	m.Metrics.failures.WithLabelValues(id.String()).Inc()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.failures[id] = &FailureHealth{Error: err.Error(), Attempts: attempts, RetryAt: retryAt}
+	m.failures[id] = &report.FailureHealth{Error: err.Error(), Attempts: attempts, RetryAt: retryAt}
 	if failed, ok := errors.AsType[*plan.OperatorError](err); ok && errors.Is(err, plan.ErrPaused) {
 		m.failures[id].PausedBy = failed.Operator
 	}

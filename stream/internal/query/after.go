@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/coalesce"
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/report"
 )
 
 const (
@@ -81,7 +82,7 @@ func (q *Service) patientPage(ctx context.Context, req Request) (Page, error) {
 			return p, fmt.Errorf("%w: %w", last, ctx.Err())
 		case errors.Is(err, errBehind), errors.Is(err, ErrRestoring):
 			answered = time.Now()
-		case req.Here, time.Since(answered) > ownerPatience, !errors.Is(err, ErrNotOwner) && !errors.Is(err, ErrUnreachable):
+		case req.Here, time.Since(answered) > ownerPatience, !errors.Is(err, report.ErrNotOwner) && !errors.Is(err, ErrUnreachable):
 			return p, err
 		}
 		if last = err; !pause.For(ctx, wait) {

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/app/progress"
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/report"
 )
 
 const (
@@ -106,7 +107,7 @@ func (q *Service) absent(id plan.TaskID) error {
 	if slices.Contains(q.cfg.Monitor.Owned(), id) {
 		return fmt.Errorf("%w: task %s", ErrRestoring, id)
 	}
-	return &NotOwnerError{Task: id, Address: q.ownerElsewhere(id)}
+	return &report.NotOwnerError{Task: id, Address: q.ownerElsewhere(id)}
 }
 
 // readPage copies rows of an engine.
@@ -290,7 +291,7 @@ func (q *Service) page(ctx context.Context, req Request) (Page, error) {
 		return Page{}, fmt.Errorf("%w: store %q has %d partitions and no partition %d", ErrNoStore, req.Store, n, req.Task.Partition)
 	}
 	p, err := q.local(ctx, req)
-	var elsewhere *NotOwnerError
+	var elsewhere *report.NotOwnerError
 	if req.Here || !errors.As(err, &elsewhere) || elsewhere.Address == "" {
 		return p, err
 	}

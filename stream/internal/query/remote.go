@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/app/assign"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/stream/report"
 )
 
 const (
@@ -51,7 +52,7 @@ func (q *Service) follow(ctx context.Context, address string, req Request) (Page
 	for range maxRedirects + 1 {
 		p, err := q.remote(ctx, address, req)
 		next := ""
-		if moved, ok := errors.AsType[*NotOwnerError](err); ok {
+		if moved, ok := errors.AsType[*report.NotOwnerError](err); ok {
 			next = moved.Address
 		} else if errors.Is(err, ErrUnreachable) && q.cfg.Static {
 			next = q.lookUpOwner(ctx, req.Task, address)
@@ -61,7 +62,7 @@ func (q *Service) follow(ctx context.Context, address string, req Request) (Page
 		}
 		address = next
 	}
-	return Page{}, &NotOwnerError{Task: req.Task}
+	return Page{}, &report.NotOwnerError{Task: req.Task}
 }
 
 // lookUpOwner asks the group for the address of a task's owner, which does not answer at the former one. A static member restarts
@@ -112,7 +113,7 @@ func (q *Service) remote(ctx context.Context, address string, req Request) (p Pa
 		return p, fmt.Errorf("%w: task %s: %w", ErrUnreachable, req.Task, err)
 	}
 	if to, err := resp.Location(); err == nil && resp.StatusCode == http.StatusTemporaryRedirect {
-		return p, &NotOwnerError{Task: req.Task, Address: to.Host}
+		return p, &report.NotOwnerError{Task: req.Task, Address: to.Host}
 	}
 	if resp.StatusCode != http.StatusOK {
 		return p, refusal(req.Task, address, resp.Status, answer)
@@ -132,8 +133,8 @@ func refusal(task plan.TaskID, address, code string, answer []byte) error {
 	for _, known := range queryReasons {
 		switch {
 		case known.reason != said.Reason:
-		case known.err == ErrNotOwner:
-			return &NotOwnerError{Task: task}
+		case known.err == report.ErrNotOwner:
+			return &report.NotOwnerError{Task: task}
 		default:
 			return fmt.Errorf("%w: at %s: %s", known.err, address, said.Message)
 		}

@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/included"
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/topics"
+	"github.com/leatlog/leat/stream/report"
 )
 
 const (
@@ -41,7 +42,7 @@ var queryReasons = []struct {
 	code   int
 }{
 	{"no-store", ErrNoStore, http.StatusNotFound},
-	{"not-owner", ErrNotOwner, http.StatusMisdirectedRequest},
+	{"not-owner", report.ErrNotOwner, http.StatusMisdirectedRequest},
 	{"restoring", ErrRestoring, http.StatusServiceUnavailable},
 	{"unreachable", ErrUnreachable, http.StatusBadGateway},
 	{"invalid", errParameter, http.StatusBadRequest},
@@ -152,7 +153,7 @@ func (q *Service) rows(w http.ResponseWriter, r *http.Request) {
 	if req.App != q.cfg.App {
 		err = fmt.Errorf("%w: the address belongs to app %q, not to app %q", ErrNoStore, q.cfg.App, req.App)
 	}
-	var elsewhere *NotOwnerError
+	var elsewhere *report.NotOwnerError
 	switch {
 	case err == nil:
 		q.answer(w, http.StatusOK, p)
@@ -188,7 +189,7 @@ func (q *Service) health(w http.ResponseWriter, _ *http.Request) {
 		withhold(&h)
 	}
 	code := http.StatusOK
-	if h.State >= monitor.Stopping {
+	if h.State >= report.Stopping {
 		code = http.StatusServiceUnavailable
 	}
 	q.answer(w, code, h)

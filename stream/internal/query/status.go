@@ -6,13 +6,14 @@ import (
 
 	"github.com/leatlog/leat/internal/app/status"
 	"github.com/leatlog/leat/stream/internal/monitor"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // status answers with a status.Status.
 func (q *Service) status(w http.ResponseWriter, _ *http.Request) {
 	h := q.cfg.Health()
 	out := &status.Status{
-		App: h.App, Process: q.cfg.Process(), State: h.State.String(), Paused: h.Paused, Problems: h.Problems, Replay: h.Replay,
+		App: h.App, Process: q.cfg.Process(), State: h.State.String(), Paused: h.Paused, Problems: h.Problems, CatchUp: h.CatchUp,
 		Graph: status.NewGraph(q.cfg.Plan, h.App), Tasks: taskStatus(&h), Plan: q.cfg.Topics.Manifest(),
 	}
 	if e := h.LastError; e != nil {
@@ -58,14 +59,14 @@ func taskStatus(h *monitor.Health) []status.Task {
 
 // withhold removes the texts of errors. It replaces them, because the app shares them.
 func withhold(h *monitor.Health) {
-	hide := func(f **monitor.FailureHealth) {
+	hide := func(f **report.FailureHealth) {
 		if *f != nil {
-			*f = &monitor.FailureHealth{Error: status.WithheldText, Attempts: (*f).Attempts, RetryAt: (*f).RetryAt}
+			*f = &report.FailureHealth{Error: status.WithheldText, Attempts: (*f).Attempts, RetryAt: (*f).RetryAt}
 		}
 	}
 	status.WithholdDetails(h.Problems)
 	if h.LastError != nil {
-		h.LastError = &monitor.HealthError{Time: h.LastError.Time, Message: status.WithheldText}
+		h.LastError = &report.HealthError{Time: h.LastError.Time, Message: status.WithheldText}
 	}
 	for i := range h.Tasks {
 		hide(&h.Tasks[i].Failure)

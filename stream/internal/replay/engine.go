@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/state/memory"
 	"github.com/leatlog/leat/stream/internal/intake"
 	"github.com/leatlog/leat/stream/internal/outage"
+	"github.com/leatlog/leat/stream/report"
 )
 
 const (
@@ -91,7 +92,7 @@ func (r *replay) process(ctx context.Context) error {
 	e.worker = worker.New(&worker.Config{
 		App: r.App, Plan: r.Plan, ExactlyOnce: true, Now: time.Now, Topics: e, Observer: e, Globals: globals,
 		CommitInterval: commitInterval, TransactionTimeout: never, CheckpointInterval: never,
-		RestartTask: func(worker.TaskFailure) bool { return false }, // the policies of the operators still retry
+		RestartTask: func(report.TaskFailure) bool { return false }, // the policies of the operators still retry
 		CacheBytes:  func() int { return r.budget.Cache(r.Plan, r.layout.Tasks) },
 		SortBytes:   func() int { return r.budget.Sorter(r.Plan, r.layout.Tasks) },
 		Backend: func(spec state.Spec) state.Backend {

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/timecase"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/internal/replay"
 	"github.com/leatlog/leat/topology"
 )
@@ -106,7 +107,7 @@ func TestReadingTheInputAgain(t *testing.T) {
 	if differs, unknown := report.Verdict(); differs || unknown != "" || !strings.Contains(report.String(), "before a rescale") {
 		t.Errorf("a replay of the same program should compare only the window after the rescale:\n%v", report)
 	}
-	reset, err := stream.Reset(t.Context(), r.config, stream.ResetOptions{})
+	reset, err := admin.Reset(t.Context(), r.config, admin.ResetOptions{})
 	r.must(err)
 	if warnings := reset.Warnings(); !slices.ContainsFunc(warnings, func(w string) bool { return strings.Contains(w, "got more partitions") }) {
 		t.Errorf("the warnings of a reset are %q", warnings)
@@ -126,7 +127,7 @@ func TestResetNoticesAddedPartitions(t *testing.T) {
 	r.write(round("events", "a", 1, before)...)
 	r.runInput(0)
 	warns := func() bool {
-		report, err := stream.Reset(t.Context(), r.config, stream.ResetOptions{DryRun: true})
+		report, err := admin.Reset(t.Context(), r.config, admin.ResetOptions{DryRun: true})
 		r.must(err)
 		return slices.ContainsFunc(report.Warnings(), func(w string) bool { return strings.Contains(w, "got more partitions") })
 	}

@@ -1,4 +1,4 @@
-// Package rescale gives a stopped app more partitions, and moves its state there. See stream.Rescale.
+// Package rescale gives a stopped app more partitions, and moves its state there. See admin.Rescale.
 //
 // # The problem
 //

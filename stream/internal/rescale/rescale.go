@@ -23,7 +23,7 @@ type Config struct {
 	Plan   *plan.Physical
 	Client *client.Client
 	Log    zerolog.Logger
-	// Partitions is the new number. AddToInputs and DryRun are those of stream.RescaleOptions.
+	// Partitions is the new number. AddToInputs and DryRun are those of admin.RescaleOptions.
 	Partitions          int32
 	AddToInputs, DryRun bool
 	// These come from stream.Config.
@@ -40,7 +40,7 @@ type Config struct {
 	SaveInterval time.Duration
 }
 
-// Report is documented at stream.RescaleReport.
+// Report is documented at admin.RescaleReport.
 type Report struct {
 	Topics   []string `json:"topics"`
 	Warnings []string `json:"warnings,omitempty"`

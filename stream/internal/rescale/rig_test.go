@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/timecase"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/internal/rescale"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -252,11 +253,11 @@ func (r *rig) verify(want []string) {
 	}
 }
 
-func (r *rig) tryRescale(partitions int32) (*stream.RescaleReport, error) {
-	return stream.Rescale(r.t.Context(), r.plan, r.config, stream.RescaleOptions{Partitions: partitions})
+func (r *rig) tryRescale(partitions int32) (*admin.RescaleReport, error) {
+	return admin.Rescale(r.t.Context(), r.plan, r.config, admin.RescaleOptions{Partitions: partitions})
 }
 
-func (r *rig) rescale(partitions int32) *stream.RescaleReport {
+func (r *rig) rescale(partitions int32) *admin.RescaleReport {
 	r.t.Helper()
 	report, err := r.tryRescale(partitions)
 	r.must(err)

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/intake"
 	"github.com/leatlog/leat/stream/internal/keys"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // cluster implements [worker.Cluster] with package client.
@@ -72,7 +73,7 @@ type sourceFeed struct {
 func (f *sourceFeed) Next() (*worker.Chunk, error) {
 	chunk, err := f.Feed.Next()
 	if outside, ok := errors.AsType[*client.OffsetError](err); ok {
-		lost := &worker.LostRecordsError{Topic: f.Partition.Topic, Partition: f.Partition.Partition, From: outside.Offset, To: outside.Start}
+		lost := &report.LostRecordsError{Topic: f.Partition.Topic, Partition: f.Partition.Partition, From: outside.Offset, To: outside.Start}
 		if outside.Offset > outside.End {
 			lost.To = outside.End
 		}

@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/pause"
 	"github.com/leatlog/leat/stream/internal/topics"
+	"github.com/leatlog/leat/stream/report"
 )
 
 const (
@@ -197,7 +198,7 @@ func (s *Sinks) drain() {
 func (s *Sinks) running() map[client.Partition]*writer { return *s.writers.Load() }
 
 // Health returns the progress of the partitions that this process writes, in order.
-func (s *Sinks) Health() (list []monitor.SinkHealth) {
+func (s *Sinks) Health() (list []report.SinkHealth) {
 	writers := s.running()
 	for _, p := range slices.SortedFunc(maps.Keys(writers), client.Partition.Compare) {
 		list = append(list, writers[p].health())

@@ -16,8 +16,8 @@ import (
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/app/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology/sink"
 )
 
@@ -42,7 +42,7 @@ type writer struct {
 	stop      func()
 
 	position, end atomic.Int64
-	failure       atomic.Pointer[monitor.FailureHealth]
+	failure       atomic.Pointer[report.FailureHealth]
 
 	// Only the goroutine of the writer uses the rest, until it has stopped.
 	id        sink.Partition
@@ -74,8 +74,8 @@ func (s *Sinks) startWriter(t *sinkTopic, p client.Partition) *writer {
 	return w
 }
 
-func (w *writer) health() monitor.SinkHealth {
-	h := monitor.SinkHealth{Sink: w.Operator, Partition: w.partition.Partition, Position: w.position.Load(), Failure: w.failure.Load()}
+func (w *writer) health() report.SinkHealth {
+	h := report.SinkHealth{Sink: w.Operator, Partition: w.partition.Partition, Position: w.position.Load(), Failure: w.failure.Load()}
 	h.Lag = max(0, w.end.Load()-max(0, h.Position))
 	return h
 }
@@ -91,7 +91,7 @@ func (w *writer) backOff(ctx context.Context, err error, first, longest time.Dur
 	}
 	wait := min(min(first, longest)<<min(attempts-1, 16), longest)
 	wait -= rand.N(wait / 4)
-	failure := &monitor.FailureHealth{Error: err.Error(), Attempts: attempts, RetryAt: time.Now().Add(wait)}
+	failure := &report.FailureHealth{Error: err.Error(), Attempts: attempts, RetryAt: time.Now().Add(wait)}
 	if errors.Is(err, plan.ErrPaused) {
 		failure.PausedBy = w.Operator
 	}
@@ -222,7 +222,7 @@ func (w *writer) purge(ctx context.Context, before int64) {
 // handleLoss fails the app if err means that records are gone, or skips them with Config.AcceptLostRecords. It returns the
 // error to report.
 func (w *writer) handleLoss(ctx context.Context, err error) error {
-	lost := &worker.LostRecordsError{Topic: w.partition.Topic, Partition: w.partition.Partition, From: w.position.Load()}
+	lost := &report.LostRecordsError{Topic: w.partition.Topic, Partition: w.partition.Partition, From: w.position.Load()}
 	if outside, ok := errors.AsType[*client.OffsetError](err); ok {
 		lost.To = min(max(outside.Offset, outside.Start), outside.End)
 	} else if damaged, ok := errors.AsType[*client.UnreadableError](err); ok {

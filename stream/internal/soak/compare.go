@@ -18,7 +18,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 )
 
 // outputs lists the topics that the app writes.
@@ -165,7 +165,7 @@ func (w *world) awaitResults(ctx context.Context) (results, error) {
 	}
 	input = slices.DeleteFunc(append(input, w.returned...), func(o order) bool { return o.partition.Topic == "visits" && o.timestamp < w.resetTo })
 	for seen := time.Now(); ; {
-		if _, err := w.redrive(ctx, stream.RedriveOptions{}); err != nil { // more letters can be committed at any time
+		if _, err := w.redrive(ctx, admin.RedriveOptions{}); err != nil { // more letters can be committed at any time
 			return nil, err
 		}
 		losses, err := w.losses()

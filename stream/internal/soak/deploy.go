@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/testenv/procs"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 )
 
 // config is for the commands that an operator would run.
@@ -109,10 +110,10 @@ func (w *world) reset(ctx context.Context) error {
 	}
 	to := w.begin.Add(time.Duration(w.random.Float64() * float64(time.Since(w.begin))))
 	w.say("%d results are right, and the app is reset to %.1fs", len(want), to.Sub(w.begin).Seconds())
-	if _, err := stream.Reset(ctx, w.config(), stream.ResetOptions{Time: to}); err != nil {
+	if _, err := admin.Reset(ctx, w.config(), admin.ResetOptions{Time: to}); err != nil {
 		return err
 	}
-	if _, err := w.redrive(ctx, stream.RedriveOptions{Discard: true}); err != nil { // the app reads their records again
+	if _, err := w.redrive(ctx, admin.RedriveOptions{Discard: true}); err != nil { // the app reads their records again
 		return err
 	}
 	w.got, w.returned, w.resetTo = results{}, nil, to.UnixMilli()

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -81,8 +81,8 @@ func ship(p picky, orders textStream, regions *topology.Table[string, string], t
 }
 
 // redrive returns the refused orders to the app, or discards them.
-func (w *world) redrive(ctx context.Context, options stream.RedriveOptions) (int64, error) {
-	report, err := stream.Redrive(ctx, w.config(), "refused", options)
+func (w *world) redrive(ctx context.Context, options admin.RedriveOptions) (int64, error) {
+	report, err := admin.Redrive(ctx, w.config(), "refused", options)
 	if err != nil {
 		return 0, err
 	}
@@ -97,7 +97,7 @@ func (w *world) redriveSome(ctx context.Context) error {
 	if err := picky(w.dir).end(); err != nil {
 		return err
 	}
-	n, err := w.redrive(ctx, stream.RedriveOptions{})
+	n, err := w.redrive(ctx, admin.RedriveOptions{})
 	if err != nil {
 		return err
 	}

@@ -24,6 +24,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/intake"
 	"github.com/leatlog/leat/stream/internal/monitor"
 	"github.com/leatlog/leat/stream/internal/pause"
+	"github.com/leatlog/leat/stream/report"
 )
 
 const (
@@ -79,7 +80,7 @@ type standby struct {
 	attempt int
 
 	mu     sync.Mutex
-	health monitor.StandbyHealth
+	health report.StandbyHealth
 	held   uint64 // sum of the offsets that the stores have reached
 }
 
@@ -154,7 +155,7 @@ func (s *Set) newStandby(id plan.TaskID) *standby {
 	ctx, cancel := context.WithCancel(context.Background())
 	b := &standby{
 		set: s, id: id, log: s.cfg.Monitor.Log.With().Stringer("task", id).Logger(), intake: intake.New(s.cfg.Fetcher, s.cfg.Damages),
-		cancel: cancel, done: make(chan struct{}), health: monitor.StandbyHealth{Task: id.String()},
+		cancel: cancel, done: make(chan struct{}), health: report.StandbyHealth{Task: id.String()},
 	}
 	go b.run(ctx)
 	return b
@@ -324,12 +325,12 @@ func (b *standby) keepDue(now time.Time) error {
 // tell updates the health and the metrics, and requests another assignment when the task can move to this process.
 func (b *standby) tell() {
 	cfg := b.set.cfg
-	h := monitor.StandbyHealth{Task: b.id.String(), WarmUp: b.warmUp.Load(), Following: b.whole}
+	h := report.StandbyHealth{Task: b.id.String(), WarmUp: b.warmUp.Load(), Following: b.whole}
 	held, warm := uint64(0), b.whole
 	for _, f := range b.stores {
 		lag := f.end() - f.next
 		h.Lag += lag
-		h.Stores = append(h.Stores, monitor.StandbyStore{Store: f.name, Offset: f.next, End: f.next + lag})
+		h.Stores = append(h.Stores, report.StandbyStore{Store: f.name, Offset: f.next, End: f.next + lag})
 		cfg.Monitor.Metrics.StandbyLag.WithLabelValues(h.Task, f.name).Set(float64(lag))
 		held += uint64(f.next)
 		warm = warm && !f.keptAt.IsZero()
@@ -345,7 +346,7 @@ func (b *standby) tell() {
 }
 
 // Following returns the health of the standbys in order, and the sum of the offsets that the stores of each have reached.
-func (s *Set) Following() (health []monitor.StandbyHealth, reached map[plan.TaskID]uint64) {
+func (s *Set) Following() (health []report.StandbyHealth, reached map[plan.TaskID]uint64) {
 	s.mu.Lock()
 	copies := maps.Clone(s.copies)
 	s.mu.Unlock()

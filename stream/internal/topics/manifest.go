@@ -5,31 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/report"
 )
-
-// PlanError is the error of App.Run if the plan would misread or lose what earlier plans of the app have left
-// in the cluster. Its text names each difference and what to do about it.
-type PlanError struct{ differences []plan.Difference }
-
-// Error implements error. Incompatible differences come first.
-func (e *PlanError) Error() string {
-	var b strings.Builder
-	b.WriteString("the topology would misread or lose what the app has left in the cluster, so the start is refused. " +
-		"Follow the advice below, or set Config.AcceptIncompatiblePlan to start anyway:")
-	for _, incompatible := range []bool{true, false} {
-		for _, d := range e.differences {
-			if (d.Class == plan.Incompatible) == incompatible {
-				b.WriteString("\n\t" + d.String())
-			}
-		}
-	}
-	return b.String()
-}
 
 // Compare compares the plan with the one that the app ran last, as Prepare would. It changes nothing.
 func (m *Manager) Compare(ctx context.Context) (*plan.Comparison, error) {
@@ -180,7 +161,7 @@ func (m *Manager) judge(ctx context.Context, found [][]byte) ([]byte, error) {
 			Msg("the plan has changed: " + d.What)
 	}
 	if plan.ClassOf(differences) == plan.Incompatible && !m.cfg.AcceptIncompatiblePlan {
-		return nil, &PlanError{differences}
+		return nil, refusal(differences)
 	}
 	mine.Succeed(old)
 	if err := m.noteRecreation(ctx, old, mine); err != nil {
@@ -224,4 +205,17 @@ func (m *Manager) existing(ctx context.Context, old *plan.Manifest, differences 
 		}
 	}
 	return func(topic string) bool { return there[topic] }, nil
+}
+
+// refusal returns the error for a start with these differences.
+func refusal(differences []plan.Difference) error {
+	e := &report.PlanError{}
+	for _, incompatible := range []bool{true, false} {
+		for _, d := range differences {
+			if (d.Class == plan.Incompatible) == incompatible {
+				e.Differences = append(e.Differences, d.String())
+			}
+		}
+	}
+	return e
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -215,7 +216,7 @@ func TestSinkStartsOverAfterAReset(t *testing.T) {
 	r.awaitFailure(errDown.Error())
 	r.must(r.stop())
 
-	report, err := stream.Reset(t.Context(), r.config, stream.ResetOptions{})
+	report, err := admin.Reset(t.Context(), r.config, admin.ResetOptions{})
 	r.must(err)
 	if !slices.Equal(report.Unwritten, []string{waiting.Topic}) {
 		t.Errorf("unwritten: %q", report.Unwritten)

@@ -1,4 +1,4 @@
-package stream
+package admin
 
 import (
 	"context"
@@ -12,12 +12,10 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/included"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/pause"
 )
-
-// ErrNoApp is returned by [Reset] and [Waiter.Await] if the cluster has no data of the app.
-var ErrNoApp = included.ErrNoApp
 
 // ResetOptions choose where an app begins after a [Reset]. By default, it begins at the start of its inputs.
 //
@@ -43,12 +41,12 @@ type ResetOptions struct {
 // Repeat a Reset that has failed or was interrupted. The app does not start before that. State directories can stay: the app
 // ignores what they have of deleted topics.
 //
-// The error is [ErrNoApp] if the cluster has no data of the app.
-func Reset(ctx context.Context, cfg Config, options ResetOptions) (*ResetReport, error) {
-	if err := cfg.complete(); err != nil {
+// The error is [stream.ErrNoApp] if the cluster has no data of the app.
+func Reset(ctx context.Context, cfg stream.Config, options ResetOptions) (*ResetReport, error) {
+	if err := member.CheckAppID(cfg.AppID); err != nil {
 		return nil, err
 	}
-	c, err := newClient(cfg)
+	c, err := connect(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +65,7 @@ func Reset(ctx context.Context, cfg Config, options ResetOptions) (*ResetReport,
 // reset is a Reset in progress.
 type reset struct {
 	client   *client.Client
-	cfg      Config
+	cfg      stream.Config
 	options  ResetOptions
 	manifest *plan.Manifest // what the app ran last; nil when it leaves nothing durable
 	offsets  map[client.Partition]client.Offset
@@ -87,7 +85,7 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 		return err
 	}
 	if r.manifest == nil && !plantopic.HasCommitMetadata(committed) {
-		return ErrNoApp
+		return stream.ErrNoApp
 	}
 	own := map[string]bool{plan.ManifestTopicName(r.cfg.AppID): true}
 	inputs := make(map[string]bool)
@@ -244,13 +242,17 @@ func (r *reset) targets(ctx context.Context, partitions []client.Partition, stat
 // run executes the steps in order.
 func (r *reset) run(ctx context.Context) error {
 	for i, step := range r.steps() {
-		err := step(ctx)
+		err := ctx.Err()
+		if err == nil {
+			err = step(ctx)
+		}
 		if err != nil && i > 0 {
 			err = fmt.Errorf("the reset is not complete, and the app does not start before that: run it again: %w", err)
 		}
 		if err != nil {
 			return err
 		}
+		r.cfg.Logger.Debug().Str("app", r.cfg.AppID).Int("step", i+1).Msg("finished a step of the reset")
 	}
 	return nil
 }
@@ -297,7 +299,7 @@ func (r *reset) setResetting(ctx context.Context, resetting bool) error {
 	if err != nil {
 		return err
 	}
-	return plantopic.Write(ctx, r.client, r.cfg.AppID, r.cfg.AppID, encoded, r.cfg.tuning.Now())
+	return plantopic.Write(ctx, r.client, r.cfg.AppID, r.cfg.AppID, encoded, time.Now())
 }
 
 // deletePoll is how often delete looks whether topics are gone.

@@ -1,35 +1,15 @@
-package stream
+package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"slices"
+	"time"
 
-	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/redrive"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/member"
 )
-
-// withRedrives adds a source to the plan for each source whose operators write dead letters. [Redrive] returns dead
-// letters through the topic of the new source. The topic need not exist.
-func withRedrives(p *plan.Physical, app string) *plan.Physical {
-	out := *p
-	out.SubTopologies = slices.Clone(p.SubTopologies)
-	for i := range out.SubTopologies {
-		s := &out.SubTopologies[i]
-		if !slices.ContainsFunc(s.Sinks, func(sink plan.Sink) bool { return sink.DeadLetter }) {
-			continue
-		}
-		sources := slices.Clone(s.Sources)
-		for _, source := range s.Sources {
-			sources = append(sources, plan.Source{
-				Topic: plan.Topic{Name: plan.RedriveTopic(app, source.FullName(app))}, Operator: source.Operator,
-				Redrive: true,
-			})
-		}
-		s.Sources = sources
-	}
-	return &out
-}
 
 // RedriveOptions are the options of [Redrive].
 type RedriveOptions struct {
@@ -63,11 +43,8 @@ func (r *RedriveReport) Warnings() []string { return redrive.Report(*r).Warnings
 //
 // cfg needs AppID and the settings of the connection. AppID can be empty if all dead letters belong to one app. The app
 // processes the dead letters when it runs next.
-func Redrive(ctx context.Context, cfg Config, topic string, options RedriveOptions) (*RedriveReport, error) {
-	if err := cfg.completeOthers(); err != nil {
-		return nil, err
-	}
-	c, err := newClient(cfg)
+func Redrive(ctx context.Context, cfg stream.Config, topic string, options RedriveOptions) (*RedriveReport, error) {
+	c, err := connect(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -77,11 +54,11 @@ func Redrive(ctx context.Context, cfg Config, topic string, options RedriveOptio
 			return nil, fmt.Errorf("stream: redrive topic %q: %w", topic, err)
 		}
 	}
-	if err := cfg.checkAppID(); err != nil {
+	if err := member.CheckAppID(cfg.AppID); err != nil {
 		return nil, err
 	}
 	report, err := redrive.Run(ctx, c, redrive.Options{
-		App: cfg.AppID, Topic: topic, DryRun: options.DryRun, Discard: options.Discard, Codec: cfg.codec(), Replication: cfg.ReplicationFactor, Now: cfg.tuning.Now,
+		App: cfg.AppID, Topic: topic, DryRun: options.DryRun, Discard: options.Discard, Codec: codec(cfg), Replication: cmp.Or(cfg.ReplicationFactor, -1), Now: time.Now,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("stream: redrive topic %q for app %q: %w", topic, cfg.AppID, err)

@@ -1,11 +1,17 @@
-package stream
+package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
+	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/redrive"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/monitor"
+	"github.com/leatlog/leat/stream/internal/topics"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -14,20 +20,27 @@ type PlanComparison struct{ compared *plan.Comparison }
 
 // ComparePlan compares a plan with the plan that the app of cfg ran last, as a start would do it. It
 // changes nothing. The topics that the plan reads and writes must exist.
-func ComparePlan(ctx context.Context, p *topology.Plan, cfg Config) (*PlanComparison, error) {
+func ComparePlan(ctx context.Context, p *topology.Plan, cfg stream.Config) (*PlanComparison, error) {
 	cfg.Metrics = nil
-	a, err := New(p, cfg)
+	if _, err := stream.New(p, cfg); err != nil { // the mistakes that a start would report
+		return nil, err
+	}
+	physical := plan.Open(p).Using(cfg.SchemaRegistry)
+	m, err := monitor.New(monitor.Config{App: cfg.AppID, Log: cfg.Logger.With().Str("app", cfg.AppID).Logger(), Plan: physical})
 	if err != nil {
 		return nil, err
 	}
-	c, err := newClient(a.cfg)
+	c, err := connect(cfg)
 	if err != nil {
 		return nil, err
 	}
 	defer c.Close()
 	var compared *plan.Comparison
 	if err = c.Ping(ctx); err == nil {
-		compared, err = a.newTopics(c, nil).Compare(ctx)
+		compared, err = topics.New(topics.Config{
+			App: cfg.AppID, Plan: redrive.WithSources(physical, cfg.AppID), Client: c, Monitor: m, Now: time.Now,
+			ExactlyOnce: cfg.Guarantee == stream.ExactlyOnce, ReplicationFactor: cmp.Or(cfg.ReplicationFactor, -1), Drain: cfg.Drain,
+		}).Compare(ctx)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("stream: app %q: %w", cfg.AppID, err)

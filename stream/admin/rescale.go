@@ -1,4 +1,4 @@
-package stream
+package admin
 
 import (
 	"context"
@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/rescale"
 	"github.com/leatlog/leat/topology"
 )
@@ -35,23 +37,23 @@ type RescaleReport struct {
 
 // Rescale gives a stopped app more partitions, so that more workers can share its work. It moves the state, the timers and the
 // unprocessed records of each key to its new task, and the app continues where it was. It also lets an app continue after
-// [ErrPartitionsAdded]. p must be the plan that ran last. See docs/guides/rescale.md.
+// [stream.ErrPartitionsAdded]. p must be the plan that ran last. See docs/guides/rescale.md.
 //
 // Rescale first reads all state and all unread input. If something cannot be redistributed, the error says why, and nothing has
 // changed. Repeat a Rescale that has failed later or was interrupted. The app does not start before that. State directories can stay. If
 // there is nothing to do, Rescale returns at once, also while the app runs.
 //
-// A second Rescale of the app makes the first one fail. That needs transactions, so with [AtLeastOnce] run only one at a time.
+// A second Rescale of the app makes the first one fail. That needs transactions, so with [stream.AtLeastOnce] run only one at a time.
 //
-// The error is [ErrNoApp] if the app has not run yet, or has neither stores nor internal topics.
-func Rescale(ctx context.Context, p *topology.Plan, cfg Config, options RescaleOptions) (*RescaleReport, error) {
-	if err := cfg.complete(); err != nil {
+// The error is [stream.ErrNoApp] if the app has not run yet, or has neither stores nor internal topics.
+func Rescale(ctx context.Context, p *topology.Plan, cfg stream.Config, options RescaleOptions) (*RescaleReport, error) {
+	if err := member.CheckAppID(cfg.AppID); err != nil {
 		return nil, err
 	}
 	if options.Partitions < 1 {
 		return nil, fmt.Errorf("stream: RescaleOptions.Partitions is %d: give the number of partitions that the app will have", options.Partitions)
 	}
-	c, err := newClient(cfg)
+	c, err := connect(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -59,11 +61,11 @@ func Rescale(ctx context.Context, p *topology.Plan, cfg Config, options RescaleO
 	report, err := rescale.Run(ctx, rescale.Config{
 		App: cfg.AppID, Plan: plan.Open(p), Client: c, Log: cfg.Logger.With().Str("app", cfg.AppID).Logger(),
 		Partitions: options.Partitions, AddToInputs: options.AddToInputs, DryRun: options.DryRun,
-		ExactlyOnce: cfg.Guarantee == ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, Codec: cfg.codec(), Now: cfg.tuning.Now,
+		ExactlyOnce: cfg.Guarantee == stream.ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, Codec: codec(cfg), Now: time.Now,
 		SaveInterval: rescaleSaveInterval, Stopped: func(ctx context.Context) error { return checkStopped(ctx, c, cfg.AppID) },
 	})
 	if errors.Is(err, rescale.ErrNoPlan) {
-		err = ErrNoApp
+		err = stream.ErrNoApp
 	}
 	if err != nil {
 		return nil, fmt.Errorf("stream: rescale app %q to %d partitions: %w", cfg.AppID, options.Partitions, err)
