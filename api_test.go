@@ -50,8 +50,8 @@ func difference(a, b string) []string {
 	return slices.DeleteFunc(strings.Split(a, "\n"), func(line string) bool { return slices.Contains(other, line) })
 }
 
-// TestUsersCanNameExportedTypes fails when an exported declaration uses a type that is internal or
-// unexported. A type of an internal package is fine if a public package has an alias for it.
+// TestUsersCanNameExportedTypes fails when an exported declaration uses a type that is internal or unexported. That includes an
+// alias of an internal type, because go doc does not show its fields and methods.
 func TestUsersCanNameExportedTypes(t *testing.T) {
 	a := newAPI(sourceFiles(t))
 	for _, pkg := range public {
@@ -70,7 +70,6 @@ type api struct {
 	files   map[string][]sourceFile
 	types   map[string]declaredType
 	methods map[string][]method // by the receiver's type
-	aliases map[string]bool     // internal types that have a public name
 	hidden  map[string]bool     // messages about types that users cannot name
 }
 
@@ -87,7 +86,7 @@ type method struct {
 
 func newAPI(files []sourceFile) *api {
 	a := &api{files: map[string][]sourceFile{}, types: map[string]declaredType{}, methods: map[string][]method{},
-		aliases: map[string]bool{}, hidden: map[string]bool{}}
+		hidden: map[string]bool{}}
 	for _, f := range files {
 		a.files[f.pkg] = append(a.files[f.pkg], f)
 		for _, d := range f.ast.Decls {
@@ -104,11 +103,6 @@ func newAPI(files []sourceFile) *api {
 					a.methods[receiver] = append(a.methods[receiver], method{d, f})
 				}
 			}
-		}
-	}
-	for name, declared := range a.types {
-		if pkg, _, _ := strings.Cut(name, "."); slices.Contains(public, pkg) && declared.spec.Name.IsExported() && declared.spec.Assign.IsValid() {
-			a.aliases[qualified(declared.file, declared.spec.Type)] = true
 		}
 	}
 	return a
@@ -191,18 +185,11 @@ func (a *api) general(f sourceFile, d *ast.GenDecl) (lines []string) {
 	return lines
 }
 
-// typeLines describe a type with its fields and methods. An alias of an internal type has those of
-// that type: they are in the API too.
+// typeLines describe a type with its fields and methods.
 func (a *api) typeLines(f sourceFile, s *ast.TypeSpec) []string {
 	name := "type " + s.Name.Name + a.parameters(f, s.TypeParams)
-	of := f.pkg + "." + s.Name.Name
 	if s.Assign.IsValid() {
-		of = qualified(f, s.Type)
-		lines := []string{name + " = " + plain(s.Type)}
-		if declared, ok := a.types[of]; ok && strings.Contains(of, "internal/") {
-			return append(lines, a.members(s.Name.Name, declared)...)
-		}
-		return lines
+		name += " ="
 	}
 	switch s.Type.(type) {
 	case *ast.StructType:
@@ -214,7 +201,7 @@ func (a *api) typeLines(f sourceFile, s *ast.TypeSpec) []string {
 	default:
 		name += " " + a.text(f, s.Type)
 	}
-	return append([]string{name}, a.members(s.Name.Name, a.types[of])...)
+	return append([]string{name}, a.members(s.Name.Name, declaredType{s, f})...)
 }
 
 // members are the exported fields and methods of a type, those of embedded unexported types included.
@@ -242,6 +229,12 @@ func (a *api) members(name string, of declaredType) (lines []string) {
 		}
 		embedded, known := a.types[qualified(f, field.Type)]
 		if known && !ast.IsExported(typeName(field.Type)) {
+			if embedded.spec.Assign.IsValid() { // such as topology.sealedPlan
+				embedded = a.types[qualified(embedded.file, embedded.spec.Type)]
+			}
+			if promoted := a.members(name, embedded); len(promoted) > 0 && embedded.file.pkg != f.pkg {
+				a.hidden[fmt.Sprintf("%s: go doc does not show %s", f.set.Position(field.Pos()), promoted[0])] = true
+			}
 			lines = append(lines, a.members(name, embedded)...)
 		} else {
 			lines = append(lines, "embedded "+name+"."+a.text(f, field.Type))
@@ -315,7 +308,7 @@ func (a *api) text(f sourceFile, e ast.Expr) string {
 		case *ast.Ident, *ast.SelectorExpr:
 			name := qualified(f, n.(ast.Expr))
 			pkg, short, _ := strings.Cut(name, ".")
-			if _, ours := a.types[name]; ours && !a.aliases[name] && !(slices.Contains(public, pkg) && ast.IsExported(short)) {
+			if _, ours := a.types[name]; ours && !(slices.Contains(public, pkg) && ast.IsExported(short)) {
 				a.hidden[fmt.Sprintf("%s: users cannot name %s", f.set.Position(n.Pos()), name)] = true
 			}
 			return false

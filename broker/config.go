@@ -15,8 +15,8 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/broker/filesystem"
 	"github.com/leatlog/leat/broker/internal/cluster/controller"
-	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/properties"
 )
@@ -249,17 +249,10 @@ func (c *ClusterSettings) spread() controller.Spread {
 	return controller.Spread{Check: c.PartitionCheck, Percent: *c.PartitionPercent, AtOnce: int(c.PartitionMoves)}
 }
 
-// FS is a file system that a test can use instead of the one of the operating system, for example to make
-// writes fail.
-type FS = vfs.FS
-
-// File is a file of an [FS].
-type File = vfs.File
-
 // Environment replaces parts of the system that a broker runs on.
 type Environment struct {
 	// FS stores the files. Default: the file system of the operating system.
-	FS FS
+	FS filesystem.FS
 	// Now is the clock. Default: time.Now.
 	Now func() time.Time
 	// Random provides the random bits of ids. Default: crypto/rand.

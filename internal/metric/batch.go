@@ -3,7 +3,7 @@
 // # The topic of samples
 //
 // A sample is a time and a number, but the labels of its series have a hundred bytes or more, and a record costs more time than
-// adding up a sample. So a record is a [Batch] with all samples of one request that belong to one partition, and a sample names its
+// adding up a sample. So a record is a batch with all samples of one request that belong to one partition, and a sample names its
 // series by a hash of the labels. The hash also chooses the partition, so one task sees all samples of a series.
 //
 // A reader still has to learn the labels. Time is divided into periods of [LabelPeriod], and a receiver includes the labels with
@@ -126,7 +126,7 @@ func (d *Decoder) Reading(earlier *Reading) (r Reading, labels Labels) {
 	return r, labels
 }
 
-// Point is a sample in a [Batch].
+// Point is a sample in a batch.
 type Point struct {
 	// Series is the hash of the labels. Labels is empty if an earlier point has had them.
 	Series uint64
@@ -143,17 +143,16 @@ func (p *Point) Size() int {
 	return size
 }
 
-// Batch is the value of a record in a topic of samples. The timestamp of the record is the time at which it was received.
-// Users see this type, so only functions of this package reach its contents.
-type Batch struct{ contents Contents }
+// Sealed is embedded in rollup.Batch, the value of a record in a topic of samples. It has no exported fields or methods, so only
+// [ContentsOf] reaches its contents. The timestamp of the record is the time at which it was received.
+type Sealed struct{ contents Contents }
 
-// NewBatch returns a batch.
-func NewBatch(c Contents) Batch { return Batch{c} }
+func (s *Sealed) open() *Contents { return &s.contents }
 
-// ContentsOf returns the contents of a batch, which the caller can change.
-func ContentsOf(b *Batch) *Contents { return &b.contents }
+// ContentsOf returns the contents of a *rollup.Batch, which the caller can change.
+func ContentsOf(b interface{ open() *Contents }) *Contents { return b.open() }
 
-// Contents are the samples of a [Batch], and what it says about their request.
+// Contents are the samples of a batch, and what it says about their request.
 type Contents struct {
 	// Partitions is the number of partitions over which the receiver spreads the series.
 	Partitions int
@@ -167,14 +166,6 @@ type Contents struct {
 	Points  []Point
 }
 
-// String describes the batch, for the console.
-func (b Batch) String() string {
-	return fmt.Sprintf("%d samples until %s", len(b.contents.Points), time.UnixMilli(b.contents.Newest).UTC().Format(time.RFC3339))
-}
-
-// MarshalText returns the result of String.
-func (b Batch) MarshalText() ([]byte, error) { return []byte(b.String()), nil }
-
 // batchFormat is the first number of an encoded batch.
 const batchFormat = 1
 
@@ -184,15 +175,9 @@ const smallestPoint, usualPoint = 10, 20
 // maxRefused limits Contents.Refused, which readers count one by one.
 const maxRefused = 1 << 24
 
-// BatchSerde is the serde of batches.
-type BatchSerde struct{}
-
-// Name implements serde.Serde.
-func (BatchSerde) Name() string { return "samples" }
-
-// Append implements serde.Serde.
-func (BatchSerde) Append(dst []byte, batch Batch) ([]byte, error) {
-	b, size := &batch.contents, 32
+// AppendBatch appends the encoded contents of a batch.
+func AppendBatch(dst []byte, b *Contents) []byte {
+	size := 32
 	for i := range b.Points {
 		size += usualPoint + len(b.Points[i].Labels)
 	}
@@ -204,19 +189,19 @@ func (BatchSerde) Append(dst []byte, batch Batch) ([]byte, error) {
 		dst = p.Append(binary.LittleEndian.AppendUint64(dst, p.Series), p.Labels, &earlier)
 		earlier.Time, earlier.Replica = p.Time, p.Replica
 	}
-	return dst, nil
+	return dst
 }
 
-// Decode implements serde.Serde.
-func (BatchSerde) Decode(data []byte) (Batch, error) {
+// DecodeBatch reads the result of [AppendBatch].
+func DecodeBatch(data []byte) (Contents, error) {
 	d := NewDecoder(data)
 	if d.Int() != batchFormat {
-		return Batch{}, fmt.Errorf("%w: only a receiver of package stream/metrics may write to this topic", ErrEncoding)
+		return Contents{}, fmt.Errorf("%w: only a receiver of package stream/metrics may write to this topic", ErrEncoding)
 	}
 	b := Contents{Partitions: int(d.Int()), Newest: d.Int(), Failing: d.Int() != 0, Refused: int(d.Int()), Refusal: string(d.Text())}
 	count := d.Count()
 	if count > len(data)/smallestPoint || b.Partitions < 1 || b.Newest < 0 || b.Newest > MaxTime || b.Refused < 0 || b.Refused > maxRefused {
-		return Batch{}, ErrEncoding
+		return Contents{}, ErrEncoding
 	}
 	b.Points = make([]Point, count)
 	earlier := Reading{Time: b.Newest}
@@ -229,5 +214,5 @@ func (BatchSerde) Decode(data []byte) (Batch, error) {
 			d.Fail()
 		}
 	}
-	return Batch{b}, d.End()
+	return b, d.End()
 }

@@ -18,28 +18,22 @@ const (
 // MaxBuckets limits the buckets of a histogram. A sum with more gets a lower resolution.
 const MaxBuckets = 4096
 
-// Histogram is a native histogram of Prometheus, or an exponential histogram of OpenTelemetry. Its methods never change it, and
-// their results can share memory with it.
+// Histogram has the fields of rollup.Histogram, which documents them. Its methods never change it, and their results can share
+// memory with it.
 type Histogram struct {
-	// Schema is the resolution, from -4 to 8: bucket i has the upper bound 2^(i / 2^Schema). If it is -53, bucket i has the upper
-	// bound Bounds[i] instead, and one more bucket has all greater values.
-	Schema int32     `json:"schema"`
-	Bounds []float64 `json:"bounds,omitempty"`
-	// Count and Sum are those of all observations.
-	Count float64 `json:"count"`
-	Sum   float64 `json:"sum"`
-	// ZeroCount is the number of observations between -ZeroThreshold and ZeroThreshold.
-	ZeroThreshold float64 `json:"zero_threshold,omitempty"`
-	ZeroCount     float64 `json:"zero_count,omitempty"`
-	// Positive and Negative have the buckets that are not empty, in the order of their indexes.
-	Positive []Bucket `json:"positive,omitempty"`
-	Negative []Bucket `json:"negative,omitempty"`
-	// Gauge is set for the increase or rate of one window, whose counts can be less than those of the window before.
-	Gauge bool `json:"gauge,omitempty"`
+	Schema        int32
+	Bounds        []float64
+	Count         float64
+	Sum           float64
+	ZeroThreshold float64
+	ZeroCount     float64
+	Positive      []Bucket
+	Negative      []Bucket
+	Gauge         bool
 }
 
-// Bucket is a bucket of a [Histogram]. Count does not include lower buckets.
-type Bucket struct {
+// Bucket is a bucket of a [Histogram]. It is the same type as rollup.Bucket.
+type Bucket = struct {
 	Index int32   `json:"index"`
 	Count float64 `json:"count"`
 }
@@ -241,8 +235,7 @@ func Increase(earlier, later *Histogram) *Histogram {
 	return &d
 }
 
-// Quantile estimates the value below which a share q of the observations lie, as histogram_quantile of Prometheus 3 does. It returns
-// NaN for an empty histogram.
+// Quantile implements rollup.Histogram.Quantile.
 func (h *Histogram) Quantile(q float64) float64 {
 	type span struct{ from, to, count float64 }
 	var spans []span

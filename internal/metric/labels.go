@@ -2,7 +2,6 @@ package metric
 
 import (
 	"encoding/binary"
-	"encoding/json"
 	"iter"
 	"maps"
 	"slices"
@@ -98,15 +97,4 @@ func (l Labels) String() string {
 		}
 	}
 	return l.Name() + "{" + strings.Join(pairs, ",") + "}"
-}
-
-// MarshalJSON returns an object with the names and values.
-func (l Labels) MarshalJSON() ([]byte, error) { return json.Marshal(maps.Collect(l.All())) }
-
-// UnmarshalJSON reads the result of MarshalJSON.
-func (l *Labels) UnmarshalJSON(text []byte) error {
-	var m map[string]string
-	err := json.Unmarshal(text, &m)
-	*l = FromMap(m)
-	return err
 }

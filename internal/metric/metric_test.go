@@ -92,27 +92,27 @@ func TestCountCoversTheBuckets(t *testing.T) {
 
 func FuzzBatch(f *testing.F) {
 	labels := FromMap(map[string]string{NameLabel: "x", "a": "b"})
-	b := NewBatch(Contents{Partitions: 2, Newest: 2000, Refused: 1, Refusal: "why", Points: []Point{
+	b := Contents{Partitions: 2, Newest: 2000, Refused: 1, Refusal: "why", Points: []Point{
 		{1, labels, Reading{Time: 1000, Value: 0.1, Replica: math.MaxUint32}},
 		{2, "", Reading{Time: 1000, Start: 10, Value: -1 << 52, Delta: true}},
 		{3, "", Reading{Time: 2000, Histogram: observe(2, 0.5, -3, 0, 7)}},
-	}})
-	encoded, _ := BatchSerde{}.Append(nil, b)
-	if got, err := (BatchSerde{}).Decode(encoded); err != nil || !reflect.DeepEqual(got, b) {
+	}}
+	encoded := AppendBatch(nil, &b)
+	if got, err := DecodeBatch(encoded); err != nil || !reflect.DeepEqual(got, b) {
 		f.Fatalf("got %+v, %v, want %+v", got, err, b)
 	}
 	f.Add(encoded)
 	f.Fuzz(func(t *testing.T, data []byte) {
-		b, err := BatchSerde{}.Decode(data)
+		b, err := DecodeBatch(data)
 		if err != nil {
 			return
 		}
-		again, _ := BatchSerde{}.Append(nil, b)
-		if _, err := (BatchSerde{}).Decode(again); err != nil {
+		again := AppendBatch(nil, &b)
+		if _, err := DecodeBatch(again); err != nil {
 			t.Fatal(err)
 		}
 		var last *Histogram
-		for _, p := range b.contents.Points {
+		for _, p := range b.Points {
 			if _ = p.Labels.With("a", "c").String(); p.Histogram != nil && last != nil {
 				Add(last, Increase(last, p.Histogram)).Quantile(0.5)
 			}

@@ -14,7 +14,6 @@ import (
 	resourcepb "go.opentelemetry.io/proto/slim/otlp/resource/v1"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/leatlog/leat/internal/metric"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/rollup"
 )
@@ -77,7 +76,7 @@ func asV2(samples []rollup.Sample) []byte {
 
 // asOTLP returns samples of one metric and one resource.
 func asOTLP(samples []rollup.Sample) []byte {
-	attributes := func(labels metric.Labels, names ...string) (list []*commonpb.KeyValue) {
+	attributes := func(labels rollup.Labels, names ...string) (list []*commonpb.KeyValue) {
 		for _, name := range names {
 			list = append(list, &commonpb.KeyValue{Key: name, Value: &commonpb.AnyValue{Value: &commonpb.AnyValue_StringValue{StringValue: labels.Get(name)}}})
 		}

@@ -147,7 +147,7 @@ func (r *Receiver) Write(ctx context.Context, samples ...rollup.Sample) error {
 			q.pairs = append(q.pairs, pair{name, value})
 		}
 		q.beginSeries()
-		reading := metric.Reading{Time: s.Time.UnixMilli(), Value: s.Value, Histogram: s.Histogram}
+		reading := metric.Reading{Time: s.Time.UnixMilli(), Value: s.Value, Histogram: (*metric.Histogram)(s.Histogram)}
 		if s.Stale {
 			reading.Value, reading.Histogram = metric.StaleMarker(), nil
 		}
@@ -227,7 +227,8 @@ func (r *Receiver) pack(q *request, failing bool) (records []*topology.Record[st
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	add := func(partition int, points []metric.Point) {
-		batch := metric.NewBatch(metric.Contents{Partitions: len(r.keys), Newest: q.newest, Failing: failing, Points: points})
+		var batch rollup.Batch
+		*metric.ContentsOf(&batch) = metric.Contents{Partitions: len(r.keys), Newest: q.newest, Failing: failing, Points: points}
 		records = append(records, &topology.Record[string, rollup.Batch]{Key: r.keys[partition], Time: q.now, Value: batch})
 		r.written[partition] = lastRecord{q.now, q.newest}
 	}

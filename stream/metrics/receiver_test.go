@@ -53,13 +53,12 @@ func (t *topic) WriteRecords(_ context.Context, records ...*topology.Record[stri
 		return t.failure
 	}
 	for _, r := range records {
-		encoded, _ := metric.BatchSerde{}.Append(nil, r.Value)
-		b, err := metric.BatchSerde{}.Decode(encoded)
+		b, err := metric.DecodeBatch(metric.AppendBatch(nil, metric.ContentsOf(&r.Value)))
 		if err != nil || len(encoded) > 1_000_000 {
 			panic(fmt.Sprint("a batch of ", len(encoded), " bytes is invalid: ", err))
 		}
 		p := client.PartitionOf([]byte(r.Key), partitions)
-		t.batches[p] = append(t.batches[p], *metric.ContentsOf(&b))
+		t.batches[p] = append(t.batches[p], b)
 	}
 	return nil
 }

@@ -20,11 +20,11 @@ type cell struct {
 	last   float64
 	// increase is that of the counters. histogram is that of the histograms, or nil if the group has none.
 	increase  float64
-	histogram *Histogram
+	histogram *metric.Histogram
 }
 
 // noObservations is the increase of a histogram that has not changed.
-var noObservations = &Histogram{}
+var noObservations = &metric.Histogram{}
 
 // addValue adds a sample that is a number.
 func (c *cell) addValue(value float64, quantiles bool) {

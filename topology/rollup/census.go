@@ -7,6 +7,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/metric"
 )
 
 // census has what a collector reports to the console, besides the counts in its rules.
@@ -27,7 +28,7 @@ type census struct {
 const maxCountedLabels = 200
 
 // countLabels notes the values of the labels of a series.
-func (r *collectedRule) countLabels(labels Labels) {
+func (r *collectedRule) countLabels(labels metric.Labels) {
 	for name, value := range labels.All() {
 		l := r.labels[name]
 		if l == nil && len(r.labels) < maxCountedLabels {
@@ -49,7 +50,7 @@ func (c *collector) recount(removed int) error {
 	for _, r := range c.rules {
 		clear(r.labels)
 	}
-	return c.eachLabels(func(slot int32, labels Labels) {
+	return c.eachLabels(func(slot int32, labels metric.Labels) {
 		for g := range c.at(slot).groups.all {
 			g.rule.countLabels(labels)
 		}

@@ -33,7 +33,7 @@ type collector struct {
 	slots metric.Index
 	free  []int32
 	// relabeled has the labels of the slots that have changed since the last flush, by page. Those of a freed slot are empty.
-	relabeled map[int32]map[int32]Labels
+	relabeled map[int32]map[int32]metric.Labels
 	// lastSlot is that of the last sample of the current record.
 	lastSlot int32
 
@@ -64,7 +64,7 @@ type ruleTimes struct {
 type collectedRule struct {
 	*rule
 	*ruleTimes
-	groups map[Labels]*group
+	groups map[metric.Labels]*group
 	// next is the end of the first window that can have a cell, or never.
 	next int64
 	// closing is set while that window is being closed.
@@ -105,10 +105,10 @@ func (l *groupList) all(yield func(*group) bool) {
 }
 
 func newCollector(i *run.Instance, n *graph.Node, rules []*rule, l limits) *collector {
-	c := &collector{i: i, operator: n.Name, limits: l, relabeled: map[int32]map[int32]Labels{}}
+	c := &collector{i: i, operator: n.Name, limits: l, relabeled: map[int32]map[int32]metric.Labels{}}
 	c.out.i, c.out.next, c.journal.store = i, run.Next[string, []byte](i, n), i.Ctx.Store(n.Store.Name)
 	for _, r := range rules {
-		c.rules = append(c.rules, &collectedRule{rule: r, groups: map[Labels]*group{}, labels: map[string]*plan.LabelFigures{}})
+		c.rules = append(c.rules, &collectedRule{rule: r, groups: map[metric.Labels]*group{}, labels: map[string]*plan.LabelFigures{}})
 	}
 	i.Register(c)
 	return c
@@ -280,7 +280,7 @@ func (c *collector) apply(s *series, r *metric.Reading, p *eventTime) (late bool
 }
 
 // allocate returns a free slot for a new series.
-func (c *collector) allocate(labels Labels) int32 {
+func (c *collector) allocate(labels metric.Labels) int32 {
 	if len(c.free) == 0 {
 		c.pages = append(c.pages, newPage())
 		for i := range int32(pageSize) {
@@ -294,7 +294,7 @@ func (c *collector) allocate(labels Labels) int32 {
 }
 
 // register puts a series into a slot, and into its group in each rule that selects it.
-func (c *collector) register(slot int32, labels Labels) {
+func (c *collector) register(slot int32, labels metric.Labels) {
 	s := c.at(slot)
 	s.id = xxhash.Sum64String(string(labels))
 	c.slots.Add(s.id, slot)
@@ -310,11 +310,11 @@ func (c *collector) register(slot int32, labels Labels) {
 
 // group returns the group with these encoded labels, and adds it if it is missing.
 func (r *collectedRule) group(labels []byte) *group {
-	g := r.groups[Labels(labels)]
+	g := r.groups[metric.Labels(labels)]
 	if g == nil {
 		g = &group{rule: r}
 		g.alone.group = g
-		r.groups[Labels(labels)] = g
+		r.groups[metric.Labels(labels)] = g
 	}
 	return g
 }
@@ -419,7 +419,7 @@ func (c *collector) sweep() error {
 	}
 	slices.SortFunc(c.free, func(a, b int32) int { return int(b - a) }) // so that new series fill few pages
 	for _, r := range c.rules {
-		maps.DeleteFunc(r.groups, func(_ Labels, g *group) bool { return g.members == 0 && len(g.cells) == 0 })
+		maps.DeleteFunc(r.groups, func(_ metric.Labels, g *group) bool { return g.members == 0 && len(g.cells) == 0 })
 	}
 	return c.recount(before - c.slots.Len())
 }

@@ -44,15 +44,15 @@ func (p *page) slowestSeries(now *eventTime, l limits) *series {
 }
 
 // relabel sets the labels of a slot.
-func (c *collector) relabel(slot int32, labels Labels) {
+func (c *collector) relabel(slot int32, labels metric.Labels) {
 	if c.relabeled[slot/pageSize] == nil {
-		c.relabeled[slot/pageSize] = map[int32]Labels{}
+		c.relabeled[slot/pageSize] = map[int32]metric.Labels{}
 	}
 	c.relabeled[slot/pageSize][slot%pageSize] = labels
 }
 
 // labelsOf returns the labels of a page.
-func (c *collector) labelsOf(number int32) (labels [pageSize]Labels, err error) {
+func (c *collector) labelsOf(number int32) (labels [pageSize]metric.Labels, err error) {
 	row, found, err := c.journal.store.Get(nil, rowKey(labelsRow, int(number)))
 	if err != nil {
 		return labels, err
@@ -63,7 +63,7 @@ func (c *collector) labelsOf(number int32) (labels [pageSize]Labels, err error) 
 		}
 		d := metric.NewDecoder(row)
 		for i := range labels {
-			labels[i] = Labels(d.Text())
+			labels[i] = metric.Labels(d.Text())
 		}
 		err = d.End()
 	}
@@ -74,7 +74,7 @@ func (c *collector) labelsOf(number int32) (labels [pageSize]Labels, err error) 
 }
 
 // eachLabels calls f for all slots in order. The labels of a free slot are empty.
-func (c *collector) eachLabels(f func(slot int32, labels Labels)) error {
+func (c *collector) eachLabels(f func(slot int32, labels metric.Labels)) error {
 	for number := range int32(len(c.pages)) {
 		page, err := c.labelsOf(number)
 		if err != nil {
@@ -169,7 +169,7 @@ func (c *collector) restore() error {
 	if err != nil {
 		return err
 	}
-	err = c.eachLabels(func(slot int32, labels Labels) {
+	err = c.eachLabels(func(slot int32, labels metric.Labels) {
 		if labels == "" {
 			c.free = append(c.free, slot)
 		} else {

@@ -39,7 +39,7 @@ type mergerHead struct {
 // mergedRule is a rule in a merger.
 type mergedRule struct {
 	*rule
-	groups map[Labels]*mergedGroup
+	groups map[metric.Labels]*mergedGroup
 	// closed is the end of the last closed window. next is that of the first one that needs closing, or never.
 	closed, next int64
 	// written is the end of the last window with results. results has their number in the last window of each level.
@@ -70,7 +70,7 @@ func newMerger(i *run.Instance, n *graph.Node, rules []*rule) *merger {
 	m := &merger{i: i, operator: n.Name, next: run.Next[string, Sample](i, n), watermark: plan.NoTime}
 	m.journal.store, m.head.Collectors = i.Ctx.Store(n.Store.Name), map[int64]map[uint64]int64{}
 	for _, r := range rules {
-		m.rules = append(m.rules, &mergedRule{rule: r, groups: map[Labels]*mergedGroup{}, next: never})
+		m.rules = append(m.rules, &mergedRule{rule: r, groups: map[metric.Labels]*mergedGroup{}, next: never})
 	}
 	i.Register(m)
 	return m
@@ -85,10 +85,10 @@ func (m *merger) rule(id uint64) *mergedRule {
 }
 
 func (r *mergedRule) group(labels []byte) *mergedGroup {
-	g := r.groups[Labels(labels)]
+	g := r.groups[metric.Labels(labels)]
 	if g == nil {
 		g = &mergedGroup{levels: make([]level, len(r.every))}
-		r.groups[Labels(labels)] = g
+		r.groups[metric.Labels(labels)] = g
 	}
 	return g
 }
@@ -250,7 +250,9 @@ func (g *mergedGroup) regainsResolution(c *cell) bool {
 }
 
 // isFiner reports whether a histogram has a higher resolution or a narrower zero bucket than another one.
-func isFiner(a, b *Histogram) bool { return a.Schema > b.Schema || a.ZeroThreshold < b.ZeroThreshold }
+func isFiner(a, b *metric.Histogram) bool {
+	return a.Schema > b.Schema || a.ZeroThreshold < b.ZeroThreshold
+}
 
 // swallows reports whether a total is so large that rounding would lose much of an increase. One counter that wraps around to 2^64
 // is enough for that. The total then starts again at zero, which PromQL takes for a reset. Steady growth never gets there.

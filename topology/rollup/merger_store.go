@@ -66,12 +66,12 @@ func (m *merger) loadSnapshot(d *metric.Decoder) error {
 	for d.More() {
 		r := m.rule(d.Uint64())
 		if r == nil {
-			r = &mergedRule{groups: map[Labels]*mergedGroup{}} // it is read and forgotten
+			r = &mergedRule{groups: map[metric.Labels]*mergedGroup{}} // it is read and forgotten
 		}
 		r.closed, r.next, r.written = d.Int(), d.Int(), d.Int()
 		levels := min(max(d.Int(), 0), maxLevels)
 		for range d.Count() {
-			labels := Labels(d.Text())
+			labels := metric.Labels(d.Text())
 			g := &mergedGroup{cells: readCells(d), total: readCell(d), needed: d.Int(), levels: make([]level, levels)}
 			for i := range g.levels {
 				g.levels[i] = level{readCell(d), outputSet(d.Int())}

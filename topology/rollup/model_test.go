@@ -152,7 +152,7 @@ func modelResults(series [][]metric.Point) map[modelKey]float64 {
 	groups := map[string]map[rollup.Labels][][]metric.Point{"job": {}, "all": {}, "each": {}}
 	for _, points := range slices.DeleteFunc(series, func(points []metric.Point) bool { return len(points) == 0 }) {
 		join := func(rule string, group rollup.Labels) { groups[rule][group] = append(groups[rule][group], points) }
-		labels := points[0].Labels
+		labels := rollup.Labels(points[0].Labels)
 		if join("job", labels.With("instance", "")); labels.Name() == "g" {
 			join("each", labels)
 		} else if labels.Get("job") != "1" {

@@ -30,7 +30,7 @@ type outbox struct {
 	messages [messageKeys][]byte
 }
 
-func (o *outbox) add(rule uint64, labels Labels, c *cell) error {
+func (o *outbox) add(rule uint64, labels metric.Labels, c *cell) error {
 	key := xxhash.Sum64String(string(labels)) % messageKeys
 	m := o.messages[key]
 	if len(m) == 0 {

@@ -38,15 +38,15 @@ func (o Output) result(c, total *cell, seconds float64) (s Sample, exists bool) 
 	}
 	switch {
 	case o == Total && c.histogram != nil:
-		s.Histogram = cmp.Or(total.histogram, noObservations)
+		s.Histogram = (*Histogram)(cmp.Or(total.histogram, noObservations))
 	case o == Total:
 		s.Value = total.increase
 	case o == Rate && c.histogram != nil:
-		s.Histogram = metric.Gauge(c.histogram, 1/seconds)
+		s.Histogram = (*Histogram)(metric.Gauge(c.histogram, 1/seconds))
 	case o == Rate:
 		s.Value = c.increase / seconds
 	case c.histogram != nil:
-		s.Histogram = metric.Gauge(c.histogram, 1)
+		s.Histogram = (*Histogram)(metric.Gauge(c.histogram, 1))
 	default:
 		s.Value = c.increase
 	}
@@ -63,7 +63,7 @@ func (c *cell) quantile(q float64) (Sample, bool) {
 
 // emitWindow emits the results of a group for the window of a level that has just closed. There are none if the window is not
 // complete, or if the end of its cell is 0.
-func (m *merger) emitWindow(r *mergedRule, level int, labels Labels, g *mergedGroup, c *cell, complete bool) (err error) {
+func (m *merger) emitWindow(r *mergedRule, level int, labels metric.Labels, g *mergedGroup, c *cell, complete bool) (err error) {
 	former, shown := g.levels[level].shown, &g.levels[level].shown
 	*shown, complete = 0, complete && c.end != 0
 	if former == 0 && !complete {
@@ -74,14 +74,14 @@ func (m *merger) emitWindow(r *mergedRule, level int, labels Labels, g *mergedGr
 			"select one kind, or group by a label that tells them apart", r.Name, labels))
 	}
 	prefix, suffix := r.Name+":"+labels.Name()+":", intervalText(r.Every[level])
-	send := func(bit outputSet, output string, labels Labels, s Sample, exists bool) {
+	send := func(bit outputSet, output string, labels metric.Labels, s Sample, exists bool) {
 		if exists && complete {
 			*shown, r.results[level], r.written = *shown|bit, r.results[level]+1, r.closed
 		} else if s = (Sample{Stale: true}); former&bit == 0 {
 			return
 		}
 		if err == nil && !m.replaying {
-			s.Labels, s.Time = labels.With(metric.NameLabel, prefix+output+suffix), run.At(r.closed)
+			s.Labels, s.Time = Labels(labels.With(metric.NameLabel, prefix+output+suffix)), run.At(r.closed)
 			err = emit(m.i, m.next, s.Labels.String(), s, r.closed)
 		}
 	}

@@ -52,7 +52,9 @@ func (r *rig) send(received int64, points ...metric.Point) {
 	}
 	for i, b := range batches {
 		b.Partitions, b.Newest = r.partitions, newest
-		r.Input(samples).Partition(int32(i)).Send("", metric.NewBatch(b), time.UnixMilli(received))
+		var batch rollup.Batch
+		*metric.ContentsOf(&batch) = b
+		r.Input(samples).Partition(int32(i)).Send("", batch, time.UnixMilli(received))
 	}
 }
 
@@ -63,7 +65,7 @@ func point(series string, seconds, value float64) metric.Point {
 		name, value, _ := strings.Cut(pair, "=")
 		labels[name] = value
 	}
-	return metric.Point{Labels: rollup.NewLabels(parts[0], labels), Reading: metric.Reading{Time: noon + int64(seconds*1000), Value: value}}
+	return metric.Point{Labels: metric.Labels(rollup.NewLabels(parts[0], labels)), Reading: metric.Reading{Time: noon + int64(seconds*1000), Value: value}}
 }
 
 // live sends each point at its own time.

@@ -16,28 +16,10 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-type (
-	// Labels identify a series, and include the name of its metric as __name__. Create them with [NewLabels]. Equal sets of labels
-	// are equal values. They have the methods Name, Get, All, With and String, and are an object in JSON.
-	Labels = metric.Labels
-	// Histogram is a native histogram of Prometheus, or an exponential histogram of OpenTelemetry. Do not change one, because
-	// several samples can share it.
-	Histogram = metric.Histogram
-	// Bucket is a bucket of a Histogram.
-	Bucket = metric.Bucket
-	// Batch is the value of a record in a topic of samples. Only a receiver of package stream/metrics writes such records.
-	Batch = metric.Batch
-)
-
-// NewLabels returns the labels of a series of a metric. labels can be nil.
-func NewLabels(name string, labels map[string]string) Labels {
-	return metric.FromMap(labels).With(metric.NameLabel, name)
-}
-
 // NewTopic returns a topic of samples, which a receiver writes and [Aggregate] reads. Its number of partitions limits the
 // parallelism of a rollup, and cannot change later.
 func NewTopic(name string, opts ...topology.TopicOption) topology.Topic[string, Batch] {
-	return topology.NewTopic(name, serde.String, topology.Serde[Batch](metric.BatchSerde{}), opts...)
+	return topology.NewTopic(name, serde.String, topology.Serde[Batch](batchSerde{}), opts...)
 }
 
 // Aggregate applies rules to the stream of a topic of samples. It emits each result once, when its window closes. The key is the
@@ -134,7 +116,7 @@ type sampleSerde struct{}
 func (sampleSerde) Name() string { return "sample" }
 
 func (sampleSerde) Append(dst []byte, s Sample) ([]byte, error) {
-	r := metric.Reading{Time: s.Time.UnixMilli(), Value: s.Value, Histogram: s.Histogram}
+	r := metric.Reading{Time: s.Time.UnixMilli(), Value: s.Value, Histogram: (*metric.Histogram)(s.Histogram)}
 	if s.Stale {
 		r.Value, r.Histogram = metric.StaleMarker(), nil
 	}
@@ -145,7 +127,7 @@ func (sampleSerde) Decode(data []byte) (Sample, error) {
 	d := metric.NewDecoder(data)
 	labels := Labels(d.Text())
 	r, _ := d.Reading(&metric.Reading{})
-	s := Sample{Labels: labels, Time: run.At(r.Time), Histogram: r.Histogram, Stale: metric.IsStale(r.Value)}
+	s := Sample{Labels: labels, Time: run.At(r.Time), Histogram: (*Histogram)(r.Histogram), Stale: metric.IsStale(r.Value)}
 	if !s.Stale {
 		s.Value = r.Value
 	}

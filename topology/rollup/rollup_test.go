@@ -63,7 +63,7 @@ func TestTotalGrowsAgainAfterAnAbsurdValue(t *testing.T) {
 		r := newRig(t, 1, oneRule(rollup.Total))
 		for i, sum := range []float64{underflow, 3, 4} {
 			p := point("x", float64(10+60*i), 0)
-			p.Delta, p.Histogram = true, &rollup.Histogram{Count: 1, ZeroCount: 1, Sum: sum}
+			p.Delta, p.Histogram = true, &metric.Histogram{Count: 1, ZeroCount: 1, Sum: sum}
 			r.live(p)
 		}
 		r.live(point("x", 135, stale))
@@ -345,7 +345,7 @@ func TestWindowsWithUnknownSeriesHaveNoResults(t *testing.T) {
 func TestHistograms(t *testing.T) {
 	histogram := func(series string, seconds float64, schema int32, buckets ...rollup.Bucket) metric.Point {
 		p := point(series, seconds, 0)
-		p.Histogram = &rollup.Histogram{Schema: schema, Positive: buckets}
+		p.Histogram = &metric.Histogram{Schema: schema, Positive: buckets}
 		for _, b := range buckets {
 			p.Histogram.Count += b.Count
 		}
@@ -373,7 +373,7 @@ func TestTotalRegainsItsResolution(t *testing.T) {
 	r := newRig(t, 1, config)
 	for i := range 42 {
 		p := point("x", float64(30+60*i), 0)
-		p.Delta, p.Histogram = true, &rollup.Histogram{Schema: int32(min(i, 1)), Count: 1, Positive: []rollup.Bucket{{Index: 1, Count: 1}}}
+		p.Delta, p.Histogram = true, &metric.Histogram{Schema: int32(min(i, 1)), Count: 1, Positive: []rollup.Bucket{{Index: 1, Count: 1}}}
 		if r.live(p); i%5 == 0 {
 			r.Restart()
 		}

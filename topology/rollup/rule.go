@@ -224,7 +224,7 @@ func (r *rule) keeps(name string) bool {
 }
 
 // appendGroup appends the labels of the group of a series.
-func (r *rule) appendGroup(dst []byte, labels Labels) []byte {
+func (r *rule) appendGroup(dst []byte, labels metric.Labels) []byte {
 	for name, value := range labels.All() {
 		if !r.keeps(name) {
 			continue

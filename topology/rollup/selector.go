@@ -88,7 +88,7 @@ func unquote(text string) (string, error) {
 }
 
 // matches reports whether a series is selected. A missing label has the empty value.
-func (s selector) matches(labels Labels) bool {
+func (s selector) matches(labels metric.Labels) bool {
 	for _, m := range s {
 		value := labels.Get(m.name)
 		equal := value == m.value

@@ -30,7 +30,7 @@ type series struct {
 }
 
 type seriesMore struct {
-	histogram *Histogram
+	histogram *metric.Histogram
 	// deltas has the times of the last deltas after the watermark, in order. Exporters send several requests at once, so deltas
 	// can overtake each other. Dropping one would lose its increase, whereas the next sample of a counter makes up for a dropped one.
 	deltas []int64
@@ -87,7 +87,7 @@ func hasNoValue(r *metric.Reading) bool { return r.Histogram == nil && math.IsNa
 
 // increase returns how much a sample adds to its counter or histogram. first is set if that is all of a counter whose start is
 // not known.
-func (s *series) increase(r *metric.Reading) (value float64, histogram *Histogram, first bool) {
+func (s *series) increase(r *metric.Reading) (value float64, histogram *metric.Histogram, first bool) {
 	value, histogram = r.Value, r.Histogram
 	switch {
 	case r.Delta:
