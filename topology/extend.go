@@ -22,5 +22,6 @@ func Extend[K, V, R any](s *Stream[K, V], e extension[K, V, R]) *Stream[K, R] {
 	id := op.add(func(i *run.Instance, n *graph.Node) any { return e.Compile(i, n) })
 	// The compiler takes the results of an operator by key to be in the partitions of their keys. These have new keys.
 	out := in.t.forward(id, "results", pureStep("results", prop.NewKeys, prop.Records), run.Forward[K, R]())
+	in.t.graph.Nodes[out].Optional = true // like the results of all operators with a store
 	return &Stream[K, R]{flow{in.t, out, e.Key, e.Value}}
 }

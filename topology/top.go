@@ -66,6 +66,7 @@ func top[R []KeyValue[K, V], K, V, G, W any](t table, name string, n int, group 
 	s.t.graph.Nodes[ranked.node].Layout = "" // its rows have a ranking
 
 	op = ranked.stateless(pureStep("map", prop.NewKeys, prop.Updates), true, nil)
+	op.node.Optional = true // like the results of all operators with a store
 	node := op.add(stateless.Map(inputOf[WindowedKey[G], R](ranked, op.policy), func(r *run.Record[WindowedKey[G], R]) (W, R, error) {
 		return resultKey(WindowedKey[G]{Key: r.Key.Key, Window: windows.latestAt(r.Key.Start)}), r.Value, nil
 	}))
