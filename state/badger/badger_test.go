@@ -13,6 +13,7 @@ import (
 	"github.com/rs/zerolog"
 	"pgregory.net/rapid"
 
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/testenv/storetest"
 	"github.com/leatlog/leat/state"
@@ -24,6 +25,7 @@ func TestMain(m *testing.M) {
 		child(dir)
 		return
 	}
+	await.Together() // the tests mostly wait for the disk
 	os.Exit(m.Run())
 }
 

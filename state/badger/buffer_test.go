@@ -181,7 +181,7 @@ func TestStoresShrinkEachOther(t *testing.T) {
 			t.Parallel()
 			e, m := storetest.OpenTask(t, b, fmt.Sprint("0_", i), storetest.Spec).(*engine), storetest.Model{}
 			random := rand.New(rand.NewPCG(5, uint64(i)))
-			for round := range 30 {
+			for round := range slow.Size(15, 30) {
 				batch, write := randomWrites(random, 200, 3000), e.Apply
 				if m.Apply(batch); round < 5*i {
 					write = e.Load

@@ -245,7 +245,7 @@ func crashAndDamage(t *testing.T, random *rand.Rand) {
 	b.config.MemoryBytes, b.config.bufferBytes = 1<<20, 60<<10 // so that few runs are merged
 	e, m, durable := openStore(t, b), storetest.Model{}, storetest.Model{}
 	must(t, e.Checkpoint(state.Position{}))
-	for step := range int64(60) {
+	for step := range slow.Size[int64](30, 60) {
 		batch := randomWrites(random, 1+random.IntN(80), 400)
 		if random.IntN(6) == 0 {
 			batch.DeleteBefore(fmt.Append(nil, "key-", random.IntN(400)))

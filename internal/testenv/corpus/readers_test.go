@@ -111,11 +111,13 @@ func topic(name string) topology.Topic[string, []byte] {
 }
 
 func TestConsume(t *testing.T) {
+	t.Parallel()
 	c := serve(t, compacted("corpus"))
 	c.hasCorpus(c.consume("corpus"))
 }
 
 func TestLogDump(t *testing.T) {
+	t.Parallel()
 	c := serve(t, compacted("corpus"))
 	for p, l := range c.logs {
 		dumped := map[int64]string{}
@@ -137,6 +139,7 @@ func TestLogDump(t *testing.T) {
 }
 
 func TestConsole(t *testing.T) {
+	t.Parallel()
 	c := serve(t, compacted("corpus"))
 	server, err := console.New(console.Config{Visitor: console.Anonymous(client.Config{Bootstrap: []string{c.Addr()}})})
 	must(t, err)
@@ -178,6 +181,7 @@ func TestConsole(t *testing.T) {
 }
 
 func TestSearchByTime(t *testing.T) {
+	t.Parallel()
 	c := serve(t, compacted("corpus"))
 	for p, l := range c.logs {
 		var all []record.Record // the search also finds aborted records
@@ -201,6 +205,7 @@ func TestSearchByTime(t *testing.T) {
 
 // Compaction leaves one record of each key, whoever has written the others.
 func TestCompaction(t *testing.T) {
+	t.Parallel()
 	c := serve(t, compacted("corpus", "segment.ms", "1", "min.cleanable.dirty.ratio", "0"))
 	await.True(t, "each key has one record", func() bool {
 		for p := range c.logs { // a new segment lets the broker compact the old one
@@ -222,6 +227,7 @@ func TestCompaction(t *testing.T) {
 }
 
 func TestAppAndReplay(t *testing.T) {
+	t.Parallel()
 	c := serve(t, compacted("corpus"))
 	hash := func(value []byte) string { return fmt.Sprintf("%x", sha256.Sum256(value)) }
 	build := func() *topology.Topology {
@@ -262,6 +268,7 @@ func TestAppAndReplay(t *testing.T) {
 }
 
 func TestGlobalTableAndRestore(t *testing.T) {
+	t.Parallel()
 	c := serve(t, compacted("corpus"), compacted("app-rows-changelog"))
 	must(t, c.client.CreateTopics(t.Context(), client.NewTopic{Name: "in", Partitions: int32(len(c.logs)), Replication: 1},
 		client.NewTopic{Name: "keys", Partitions: 1, Replication: 1}, client.NewTopic{Name: "joined", Partitions: 1, Replication: 1}))
