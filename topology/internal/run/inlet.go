@@ -81,8 +81,10 @@ func NewUnguardedInlet[K, V any](i *Instance, n *graph.Node, spec Input[K, V]) *
 	return &Inlet[K, V]{site: newSite(i, n, spec.Policy), Key: spec.Key, Value: spec.Value, nullKey: NullCheck[K](), nullValue: NullCheck[V]()}
 }
 
+// NoKey reports whether the key of a record is null.
 func (in *Inlet[K, V]) NoKey(r *Record[K, V]) bool { return r.NullKey || in.nullKey.IsNull(r.Key) }
 
+// NoValue reports whether the value of a record is null.
 func (in *Inlet[K, V]) NoValue(r *Record[K, V]) bool {
 	return r.NullValue || in.nullValue.IsNull(r.Value)
 }

@@ -52,8 +52,10 @@ func NullCheck[T any]() Nulls[T] {
 	return Nulls[T]{}
 }
 
+// Possible reports whether the type can represent null.
 func (n Nulls[T]) Possible() bool { return n.check != nil }
 
+// IsNull reports whether a value is null.
 func (n Nulls[T]) IsNull(v T) bool { return n.check != nil && n.check(v) }
 
 // HasValue is [Record.HasValue] without the cost of [NullCheck].

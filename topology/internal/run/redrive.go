@@ -36,16 +36,16 @@ import (
 type redriver struct{ *Instance }
 
 // process processes the dead letters from the redrive topic of a source.
-func (r redriver) process(source int, letters []plan.Record) (int, error) {
+func (r redriver) process(source int, deadLetters []plan.Record) (int, error) {
 	defer func() { r.Redrive = nil }()
-	for j := range letters {
+	for j := range deadLetters {
 		processed := 1
-		process, err := r.open(source, &letters[j])
+		process, err := r.open(source, &deadLetters[j])
 		switch {
 		case errors.Is(err, plan.ErrTemporary): // of a serde
 			err = Broken(r.Instance, r.Graph.Nodes[r.Redrive.operator].Name, err)
 		case err != nil:
-			err = r.giveBack(&letters[j], err)
+			err = r.giveBack(&deadLetters[j], err)
 		default:
 			processed, err = process()
 		}
@@ -56,13 +56,13 @@ func (r redriver) process(source int, letters []plan.Record) (int, error) {
 			return j + 1, nil
 		}
 	}
-	return len(letters), nil
+	return len(deadLetters), nil
 }
 
 // open sets the path that the record of a dead letter takes, and returns the function that processes it. That function returns
 // 0 if timers have fired instead.
-func (r redriver) open(source int, letter *plan.Record) (process func() (int, error), err error) {
-	own, about := plan.SplitDeadLetter(letter.Headers)
+func (r redriver) open(source int, deadLetter *plan.Record) (process func() (int, error), err error) {
+	own, about := plan.SplitDeadLetter(deadLetter.Headers)
 	operator := string(about[plan.HeaderOperator])
 	id := slices.IndexFunc(r.Graph.Nodes, func(n *graph.Node) bool { return n.Name == operator })
 	if id < 0 {
@@ -73,8 +73,8 @@ func (r redriver) open(source int, letter *plan.Record) (process func() (int, er
 	if err := errors.Join(wrongTime, wrongCount); err != nil {
 		return nil, fmt.Errorf("the headers of the dead letter are damaged: %w", err)
 	}
-	r.Redrive = &Redrive{operator: id, redrives: redrives + 1, deadLetter: letter}
-	record := *letter
+	r.Redrive = &Redrive{operator: id, redrives: redrives + 1, deadLetter: deadLetter}
+	record := *deadLetter
 	record.Headers, record.Timestamp = own, timestamp
 	if about[plan.HeaderInput] != nil {
 		return r.enterInput(&record, about)
@@ -133,11 +133,11 @@ func (r redriver) enterInput(record *plan.Record, about map[string][]byte) (proc
 
 // giveBack writes a dead letter that cannot be processed again to a dead-letter topic, with the
 // reason as its error.
-func (r redriver) giveBack(letter *plan.Record, reason error) error {
-	own, about := plan.SplitDeadLetter(letter.Headers)
-	operator, returned := string(about[plan.HeaderOperator]), *letter
+func (r redriver) giveBack(deadLetter *plan.Record, reason error) error {
+	own, about := plan.SplitDeadLetter(deadLetter.Headers)
+	operator, returned := string(about[plan.HeaderOperator]), *deadLetter
 	returned.Headers, returned.Timestamp = own[:len(own):len(own)], r.Ctx.WallTime()
-	for _, h := range letter.Headers[len(own):] {
+	for _, h := range deadLetter.Headers[len(own):] {
 		switch h.Key {
 		case plan.HeaderApp: // the task adds it
 			continue

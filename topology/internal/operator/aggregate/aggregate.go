@@ -83,7 +83,7 @@ func Keyed[R, K, V, A any](spec Aggregation[R, K, V, A], i *run.Instance, n *gra
 }
 
 // ForTask returns the specification with the functions that a task calls. Its step also merges partial aggregates. In an isolating
-// task (see [run.guarded]), the functions leave the aggregate as it was if they fail, and they fail if the store could not keep the
+// task (see plan.Context.Isolating), the functions leave the aggregate as it was if they fail, and they fail if the store could not keep the
 // result.
 func ForTask[R, K, V, A any](spec Aggregation[R, K, V, A], i *run.Instance, n *graph.Node) Aggregation[R, K, V, A] {
 	if i.Graph.Nodes[n.Inputs[0]].Aggregation == n.ID {

@@ -57,7 +57,7 @@ func (s rankingSerde[K, V, E]) Name() string {
 	return "ranking(" + s.Key.Name() + "," + s.Value.Name() + ")"
 }
 
-func (s rankingSerde[K, V, E]) storedTypes() []plan.StoredType {
+func (s rankingSerde[K, V, E]) StoredTypes() []plan.StoredType {
 	return append([]plan.StoredType{stores.KeyType("ranked keys", s.Key)}, stores.ValueTypes("ranked values", s.Value)...)
 }
 
@@ -96,7 +96,7 @@ type entrySerde[E any] struct{ list run.Serde[[]E] }
 
 func (s entrySerde[E]) Name() string { return s.list.Name() }
 
-func (s entrySerde[E]) storedTypes() []plan.StoredType { return stores.ValueTypes("", s.list) }
+func (s entrySerde[E]) StoredTypes() []plan.StoredType { return stores.ValueTypes("", s.list) }
 
 func (s entrySerde[E]) Append(dst []byte, e E) ([]byte, error) { return s.list.Append(dst, []E{e}) }
 

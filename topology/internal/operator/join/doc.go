@@ -1,4 +1,4 @@
-// Package join runs the joins of a topology. It builds on the records, caches and error policies of package run.
+// Package join runs the joins of a topology. It builds on package run and its building blocks.
 //
 //   - [JoinTable] and [JoinGlobal] look up a row for each record of a stream. They have no state of their own.
 //   - [WaitingJoin] does the same, but keeps a record in a store until its row arrives or its time is up.

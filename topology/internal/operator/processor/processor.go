@@ -113,7 +113,7 @@ type processing[C, K, V any] struct {
 	in      *run.Inlet[K, V]
 	context *C
 	c       *Context
-	// due is when each timer runs next, in milliseconds. nextStream is the first one by event time.
+	// due is when each punctuation runs next, in milliseconds. nextStream is the first one by event time.
 	due        []int64
 	nextStream int64
 }
@@ -213,7 +213,7 @@ func (p *processing[C, K, V]) schedule() {
 	}
 }
 
-// runPunctuations runs the timers that are due. Those by the clock are due only if wall is set.
+// runPunctuations runs the punctuations that are due. Those by the clock are due only if wall is set.
 func (p *processing[C, K, V]) runPunctuations(wall bool) error {
 	for j, t := range p.Punctuations {
 		now := p.in.I.Ctx.StreamTime()

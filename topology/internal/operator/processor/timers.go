@@ -14,7 +14,7 @@ import (
 
 // Timers implements topology.Timers. C is topology.ProcessorContext.
 //
-// The id of an entry in its [timers.KeyedIndex] is the key, and the row is the value as a field, see rowHeader.
+// The id of an entry in its [timers.KeyedIndex] is the key, and the row is the value as a field, see [backlog.AppendField].
 type Timers[C, K, V any] struct {
 	Name  string
 	Key   run.Serde[K]

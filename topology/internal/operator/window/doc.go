@@ -1,5 +1,5 @@
 // Package window runs the operators that keep records for a span of event time: aggregations in windows, Suppress and
-// Distinct. It builds on the records, caches and error policies of package run.
+// Distinct. It builds on package run and its building blocks.
 //
 // There are two kinds of windows. The bounds of tumbling, hopping and calendar windows are fixed, so all keys share them.
 // The cache has one page for each open window, and closing a window emits and drops its page (fixed.go). The bounds of

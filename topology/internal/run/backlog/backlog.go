@@ -56,6 +56,7 @@ func (w *Waiter) Before(other *Waiter) bool { return w.sequence < other.sequence
 
 type waitQueue struct{ First, last *Waiter }
 
+// New returns the backlog in the store of a node. The operator must call Open and Flush.
 func New[K, V any](i *run.Instance, n *graph.Node, spec run.Input[K, V]) *Backlog[K, V] {
 	return &Backlog[K, V]{
 		In: run.NewInlet(i, n, spec), storeName: n.Store.Name, store: i.Ctx.Store(n.Store.Name), decode: run.NewDecoder(spec.Key, spec.Value),

@@ -54,6 +54,7 @@ func appendHeaders(row []byte, headers []plan.Header, stamp plan.Stamp, timestam
 	return row
 }
 
+// AppendField appends a key or a value that can be null.
 func AppendField[T any](dst []byte, s run.Serde[T], v T, null bool) ([]byte, error) {
 	if null {
 		return append(dst, 0), nil
@@ -61,6 +62,7 @@ func AppendField[T any](dst []byte, s run.Serde[T], v T, null bool) ([]byte, err
 	return stores.AppendSized(append(dst, 1), s, v)
 }
 
+// ParseRow is the reverse of [AppendRow].
 func ParseRow(row []byte) (r Row, err error) {
 	if len(row) < rowHeader {
 		return r, errRow

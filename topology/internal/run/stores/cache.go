@@ -39,6 +39,7 @@ type Page struct {
 	closed bool
 }
 
+// NewPage returns an empty page. See [Page] for the arguments.
 func NewPage(start int64, complete bool) *Page {
 	return &Page{Start: start, Complete: complete, Entries: map[string]*Entry{}}
 }
@@ -132,7 +133,7 @@ func (c *cache) newEntry(p *Page, raw []byte, key AnyCell) (e *Entry) {
 		e.Raw = string(raw)
 	case last >= 0: // the cache is full, so the entry may not stay long enough to be worth an allocation
 		e.Raw = *s
-	default: // a copy releases the block of the key, see decodeFunc
+	default: // a copy releases the block of the key, see decode.go in package run
 		e.Raw = string(raw)
 		*s = e.Raw
 	}

@@ -36,6 +36,8 @@ type CellType struct {
 	appendValue            func(dst []byte, from AnyCell) ([]byte, error)
 }
 
+// NewCellType returns the operations on cells with these serdes.
+//
 //go:noinline
 func NewCellType[K, V any](keys run.Serde[K], values run.Serde[V]) *CellType {
 	return &CellType{

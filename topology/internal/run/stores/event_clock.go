@@ -38,6 +38,7 @@ type EventClock struct {
 	quietSince int64
 }
 
+// NewEventClock returns a clock that keeps its time under a key of a store. The operator must call Open and Flush.
 func NewEventClock(i *run.Instance, operator string, store state.Store, key []byte) EventClock {
 	return EventClock{i: i, operator: operator, store: store, Key: key, Time: -1, Stored: -1, quietSince: i.Ctx.WallTime()}
 }

@@ -87,7 +87,7 @@ func (x *expiry) track(raw string, timestamp int64) error {
 	if x.knownBytes += len(raw) + perKey; x.knownBytes > x.cache.Limit/2 {
 		x.known, x.knownBytes = map[string]int64{}, 0
 	}
-	x.known[strings.Clone(raw)] = due // raw can keep a whole block alive, see decodeFunc
+	x.known[strings.Clone(raw)] = due // raw can keep a whole block alive, see decode.go in package run
 	return err
 }
 

@@ -62,6 +62,7 @@ func (c *KeyValueCache) Open() error {
 	}))
 }
 
+// Punctuate implements [run.Stateful].
 func (c *KeyValueCache) Punctuate() error { return nil }
 
 // Follow implements [run.Timed].
@@ -75,6 +76,7 @@ func (c *KeyValueCache) Hold(w plan.Watermark) plan.Watermark {
 	return w
 }
 
+// Flush implements [run.Stateful].
 func (c *KeyValueCache) Flush() error {
 	c.flushing = true
 	defer func() { c.flushing = false }()

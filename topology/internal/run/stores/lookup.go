@@ -24,6 +24,7 @@ type Updates[K, V any] struct {
 	out, null run.Record[K, V]
 }
 
+// NewUpdates creates the outlet of a node.
 func NewUpdates[K, V any](i *run.Instance, n *graph.Node) *Updates[K, V] {
 	return &Updates[K, V]{next: run.Next[K, V](i, n), null: run.NullRecord[K, V]()}
 }

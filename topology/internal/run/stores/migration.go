@@ -188,7 +188,7 @@ func decodedType(s run.Format) reflect.Type {
 func OmitsField(s run.Format) bool { return s != nil && shape.Omitted(decodedType(s), s.Name()) != "" }
 
 // composite is a serde of an operator that is made of the user's serdes.
-type composite interface{ storedTypes() []plan.StoredType }
+type composite interface{ StoredTypes() []plan.StoredType }
 
 // KeyType describes stored keys for the plan.
 func KeyType(role string, s run.Format) plan.StoredType {
@@ -198,7 +198,7 @@ func KeyType(role string, s run.Format) plan.StoredType {
 // ValueTypes describes stored values for the plan. That takes several types if the serde is made of others.
 func ValueTypes(role string, s run.Format) []plan.StoredType {
 	if c, ok := s.(composite); ok {
-		return c.storedTypes()
+		return c.StoredTypes()
 	}
 	t, current := plan.StoredType{Role: role, Serde: s}, 1
 	for _, step := range Migrations(s) {

@@ -45,6 +45,7 @@ func NewRows(i *run.Instance, n *graph.Node, cells *CellType, overhead uintptr) 
 	}
 }
 
+// Figures returns the size and the hits of the cache.
 func (r *Rows) Figures() plan.CacheFigures {
 	r.Counted.Bytes = int64(r.Bytes)
 	return r.Counted
@@ -139,7 +140,7 @@ func tooLarge(size, limit int) error {
 }
 
 // NewValueCheck returns the function that finds values which a store cannot keep, before they enter the cache. It checks
-// only if the task is isolating, see [run.guarded]. Otherwise the flush fails.
+// only if the task is isolating, see plan.Context.Isolating. Otherwise the flush fails.
 //
 //go:noinline
 func NewValueCheck[V any](i *run.Instance, n *graph.Node, values run.Serde[V]) func(V) error {

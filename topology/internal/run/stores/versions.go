@@ -215,7 +215,7 @@ func (v *VersionedTable[K, V]) Lookup(key K, at int64) (value V, found bool, err
 	return value, found, err
 }
 
-// Relieve makes room in the cache. Call it after put.
+// Relieve makes room in the cache. Call it after Put.
 func (v *VersionedTable[K, V]) Relieve() error { return v.versions.Relieve() }
 
 // Version returns the value of a key at a time, and the times from and to which it is valid. to is zero for the latest version.

@@ -26,12 +26,14 @@ type WindowCache struct {
 // AllListed is [WindowCache.Unlisted] if each open window has a page.
 const AllListed = math.MaxInt64
 
+// NewWindowCache returns the cache for the store of a node. retention and advance are in milliseconds.
 func NewWindowCache(i *run.Instance, n *graph.Node, cells *CellType, retention, advance int64) WindowCache {
 	c := WindowCache{cache: newCache(i, n, cells, true), Retention: retention, Advance: advance, expired: -1, Unlisted: AllListed}
 	c.Clock = NewEventClock(i, n.Name, c.Store, statekey.WindowKey(nil, ClockRowStart, nil))
 	return c
 }
 
+// PageOrder compares a page with the start of a window, for a binary search.
 func PageOrder(p *Page, start int64) int {
 	return int(min(1, max(-1, p.Start-start)))
 }

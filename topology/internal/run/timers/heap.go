@@ -6,6 +6,7 @@ type ordered[T any] interface{ Before(T) bool }
 // MinHeap is a heap with the least item at index 0.
 type MinHeap[T ordered[T]] []T
 
+// Push adds an item.
 func (h *MinHeap[T]) Push(item T) {
 	*h = append(*h, item)
 	list := *h

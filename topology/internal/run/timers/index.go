@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// A Index keeps entries in the order of their times. Timers, Delay, the time-to-live of tables and the waiting join are
+// An Index keeps entries in the order of their times. Timers, Delay, the time-to-live of tables and the waiting join are
 // built on it.
 //
 // There can be many more entries than fit into memory, for example one for each open order of the last month. So they are
@@ -130,7 +130,7 @@ func (x *Index) Add(due int64, id, row []byte) error {
 // Remove removes an entry.
 func (x *Index) Remove(due int64, id []byte) error { return x.Put(keyOfPending(due, id), nil) }
 
-// Next returns the time of the first key of the head, or Never. No entry is earlier, but the key can be that of a removed one.
+// Next returns the time of the first key of the head, or run.Never. No entry is earlier, but the key can be that of a removed one.
 func (x *Index) Next() (int64, error) {
 	if len(x.head) == 0 && x.bound != afterPending {
 		head, bound := x.head, afterPending
@@ -156,16 +156,16 @@ func (x *Index) Next() (int64, error) {
 // Empty reports whether it is known without reading the store that there are no entries.
 func (x *Index) Empty() bool { return len(x.head) == 0 && x.bound == afterPending }
 
-// NextID returns the id in the key that next has found.
+// NextID returns the id in the key that Next has found.
 func (x *Index) NextID() []byte { return x.head[0].id() }
 
-// Skip forgets the key that next has found, whose entry the operator has removed.
+// Skip forgets the key that Next has found, whose entry the operator has removed.
 func (x *Index) Skip() { x.head.Pop() }
 
 // Row returns the row of an entry, or nil if there is none.
 func (x *Index) Row(due int64, id []byte) ([]byte, error) { return x.Get(keyOfPending(due, id), 0) }
 
-// Pop removes and returns the entry that next has found. row is nil if the entry was removed before.
+// Pop removes and returns the entry that Next has found. row is nil if the entry was removed before.
 func (x *Index) Pop() (due int64, id, row []byte, err error) {
 	key := x.head.Pop()
 	if row, err = x.Get([]byte(key), 0); row == nil {

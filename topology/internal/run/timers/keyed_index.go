@@ -1,6 +1,6 @@
 package timers
 
-// KeyedIndex is a [Index] with at most one entry for each id. A second kind of rows finds the entry of an id:
+// KeyedIndex is an [Index] with at most one entry for each id. A second kind of rows finds the entry of an id:
 //
 //	| 'k' | id |  ->  | time (8) |
 type KeyedIndex struct{ *Index }
@@ -23,7 +23,7 @@ func (x KeyedIndex) Set(due int64, id, row []byte) error {
 	return x.Replace(old, found, due, id, row)
 }
 
-// Replace is set after find.
+// Replace is Set after Find.
 func (x KeyedIndex) Replace(old int64, found bool, due int64, id, row []byte) error {
 	var index []byte
 	if row != nil {

@@ -6,7 +6,7 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// A Schedule fires the entries of a [Index] when their time has come. Timers and Delay are built on it. Times are in
+// A Schedule fires the entries of an [Index] when their time has come. Timers and Delay are built on it. Times are in
 // milliseconds since the Unix epoch.
 //
 // An entry of event time fires when the watermark has passed it, or before the first record with a later stamp, whichever
@@ -22,7 +22,7 @@ type Schedule struct {
 }
 
 // NewSchedule returns the schedule in the store of a node. wall is set if its times are those of the clock. The operator must
-// set fire.
+// set OnFire.
 func NewSchedule(i *run.Instance, n *graph.Node, wall bool) *Schedule {
 	s := &Schedule{Index: NewIndex(i, n.Name, n.Store.Name), Wall: wall, watermark: plan.NoTime}
 	s.Group = []run.TimerQueue{s}
@@ -67,6 +67,7 @@ func (s *Schedule) Fire() error {
 	return s.OnFire(due, id, row)
 }
 
+// Open implements [run.Stateful].
 func (s *Schedule) Open() error { return s.wake() }
 
 // wake asks for a punctuation at the first entry of the clock.
