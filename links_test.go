@@ -18,6 +18,8 @@ var appModules = []string{
 	"github.com/dgraph-io/badger/v4", "github.com/dgraph-io/ristretto/v2", "github.com/cespare/xxhash/v2", "github.com/dustin/go-humanize",
 	"github.com/google/flatbuffers", "google.golang.org/protobuf", "github.com/go-logr/logr", "github.com/go-logr/stdr",
 	"go.opentelemetry.io/auto/sdk", "go.opentelemetry.io/otel", "go.opentelemetry.io/otel/metric", "go.opentelemetry.io/otel/trace",
+	// Stores in memory.
+	"github.com/google/btree",
 	// Metrics and logs.
 	"github.com/prometheus/client_golang", "github.com/prometheus/client_model", "github.com/prometheus/common", "github.com/prometheus/procfs",
 	"github.com/beorn7/perks", "github.com/munnerz/goautoneg", "github.com/rs/zerolog", "github.com/mattn/go-colorable", "github.com/mattn/go-isatty",
