@@ -22,9 +22,9 @@ type ACLSettings struct {
 	AllowEveryone bool   // allow.everyone.if.no.acl.found
 }
 
-// QuotaSettings configure how much a client can use at once before its quota slows it down. The
+// quotaSettings configure how much a client can use at once before its quota slows it down. The
 // quotas themselves are part of the metadata of the cluster (KIP-546).
-type QuotaSettings struct {
+type quotaSettings struct {
 	Windows         int32         // quota.window.num
 	Window          time.Duration // quota.window.size.seconds
 	MutationWindows int32         // controller.quota.window.num
@@ -72,7 +72,7 @@ func (b *Broker) newQuotaMeter() *limit.Meter {
 	b.metrics.registry.MustRegister(throttled)
 	var counters [metadata.QuotaKinds]prometheus.Counter
 	var loggers [metadata.QuotaKinds]zerolog.Logger
-	s := &b.cfg.Quotas
+	s := &b.cfg.tuning.Quotas
 	cfg := limit.MeterConfig{Now: b.env.Now, Quotas: func() *metadata.Quotas { return b.node.Log.Published().Quotas() },
 		Throttled: func(kind metadata.QuotaKind, clients metadata.QuotaEntity, delay time.Duration) {
 			counters[kind].Inc()

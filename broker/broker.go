@@ -40,7 +40,7 @@ type Broker struct {
 	logger zerolog.Logger
 
 	logLevel    handler.LogLevel
-	limits      atomic.Pointer[LimitSettings] // cfg.Limits with the changes at run time
+	limits      atomic.Pointer[limitSettings] // cfg.tuning.Limits with the changes at run time
 	limitsKnown atomic.Bool                   // whether limits includes the changes in the metadata
 
 	listeners []*clientListener
@@ -110,9 +110,9 @@ func Start(ctx context.Context, cfg Config) (*Broker, error) {
 	b.disk = vfs.NewWatched(b.env.FS)
 	b.env.FS = b.disk
 	b.setLogger(*b.env.Logger)
-	b.limits.Store(&b.cfg.Limits)
+	b.limits.Store(&b.cfg.tuning.Limits)
 	b.metrics = newMetrics(b)
-	b.logins, b.local = newLogins(cfg.Login, b.metrics.registry), NewMemoryListener("local:0")
+	b.logins, b.local = newLogins(cfg.tuning.Login, b.metrics.registry), NewMemoryListener("local:0")
 	if err := b.start(ctx); err != nil {
 		_ = b.Close() // the error of the start is more important
 		if cfg.Listener != nil {

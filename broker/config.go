@@ -51,8 +51,9 @@ const DefaultGossip = "127.0.0.1:7946"
 
 // Config configures a [Broker]. Only DataDir is required.
 //
-// Most fields have a comment with the name of a setting: docs/reference/configuration.md describes it
-// and tells its default and the allowed values. [Config.Set] changes it by that name.
+// The fields say what the node is and how to reach it. Most have a comment with the name of a setting:
+// docs/reference/configuration.md describes it and tells its default and the allowed values. Timeouts, limits and the
+// other settings there have no field. Change them by their names with [Config.Set].
 //
 // A field that is zero or nil has the default. A field is a pointer if zero or false is a
 // valid setting but not the default: AutoCreate: new(false).
@@ -79,9 +80,8 @@ type Config struct {
 	// Origin. `leat broker` sets it to the web console. By default, these paths do not exist.
 	AdminHandler http.Handler
 
-	TLS   TLSSettings
-	SASL  SASLSettings
-	Login LoginSettings
+	TLS  TLSSettings
+	SASL SASLSettings
 
 	Gossip          string   // gossip.listener
 	GossipKeys      []string // gossip.encryption.key
@@ -96,7 +96,6 @@ type Config struct {
 	Rejoin          bool     // rejoin.enable
 
 	ACLs     ACLSettings
-	Quotas   QuotaSettings
 	AuditLog string // audit.log.file
 
 	Flush         FlushMode     // flush
@@ -104,19 +103,26 @@ type Config struct {
 	MinFree       *int64        // disk.min.free.bytes
 	DiskTimeout   time.Duration // disk.timeout.ms
 
-	Topics       TopicSettings
-	Groups       GroupSettings
-	Transactions TransactionSettings
-	Cleaner      CleanerSettings
-	Verify       VerifySettings
-	Limits       LimitSettings
-	Cluster      ClusterSettings
-	Environment  Environment
+	Topics      TopicSettings
+	Environment Environment
 
+	tuning              tuning
 	controllerListeners []string                // controller.listener.names
 	ignored             map[string]ignoredValue // Kafka's settings that were given but have no effect
 	overrides           []override              // settings of single listeners
 	defaultRanks        map[string]int          // which synonym set a default of Topics.Defaults
+}
+
+// tuning has the settings that few programs change. They use [Config.Set] for that.
+type tuning struct {
+	Login        loginSettings
+	Quotas       quotaSettings
+	Groups       groupSettings
+	Transactions transactionSettings
+	Cleaner      cleanerSettings
+	Verify       verifySettings
+	Limits       limitSettings
+	Cluster      clusterSettings
 }
 
 // TopicSettings configure topics.
@@ -133,8 +139,8 @@ type TopicSettings struct {
 	RetentionCheck time.Duration // log.retention.check.interval.ms
 }
 
-// GroupSettings configure consumer groups.
-type GroupSettings struct {
+// groupSettings configure consumer groups.
+type groupSettings struct {
 	InitialRebalanceDelay *time.Duration // group.initial.rebalance.delay.ms
 	MinSession            *time.Duration // group.min.session.timeout.ms
 	MaxSession            time.Duration  // group.max.session.timeout.ms
@@ -142,12 +148,12 @@ type GroupSettings struct {
 	OffsetsRetention      time.Duration  // offsets.retention.minutes
 	OffsetsCheck          time.Duration  // offsets.retention.check.interval.ms
 	OffsetMetadataBytes   *int32         // offset.metadata.max.bytes
-	Consumer              ConsumerGroupSettings
+	Consumer              consumerGroupSettings
 }
 
-// ConsumerGroupSettings configure groups of the consumer protocol (KIP-848), in which the
+// consumerGroupSettings configure groups of the consumer protocol (KIP-848), in which the
 // broker assigns the partitions.
-type ConsumerGroupSettings struct {
+type consumerGroupSettings struct {
 	Session   time.Duration // group.consumer.session.timeout.ms
 	Heartbeat time.Duration // group.consumer.heartbeat.interval.ms
 	MaxSize   int32         // group.consumer.max.size
@@ -160,7 +166,7 @@ type ConsumerGroupSettings struct {
 	MaxHeartbeat time.Duration // group.consumer.max.heartbeat.interval.ms
 }
 
-func (s *ConsumerGroupSettings) rules() metadata.GroupRules {
+func (s *consumerGroupSettings) rules() metadata.GroupRules {
 	return metadata.GroupRules{
 		Default: metadata.GroupTimes{Session: s.Session, Heartbeat: s.Heartbeat},
 		Min:     metadata.GroupTimes{Session: s.MinSession, Heartbeat: s.MinHeartbeat},
@@ -168,8 +174,8 @@ func (s *ConsumerGroupSettings) rules() metadata.GroupRules {
 	}
 }
 
-// TransactionSettings configure transactions.
-type TransactionSettings struct {
+// transactionSettings configure transactions.
+type transactionSettings struct {
 	Partitions      int32         // transaction.state.log.num.partitions
 	Replication     int16         // transaction.state.log.replication.factor
 	MinISR          int16         // transaction.state.log.min.isr
@@ -178,24 +184,24 @@ type TransactionSettings struct {
 	ExpirationCheck time.Duration // transaction.remove.expired.transaction.cleanup.interval.ms
 }
 
-// CleanerSettings configure log compaction.
-type CleanerSettings struct {
+// cleanerSettings configure log compaction.
+type cleanerSettings struct {
 	Enable         *bool          // log.cleaner.enable
 	Interval       *time.Duration // log.cleaner.backoff.ms
 	DedupeBytes    int64          // log.cleaner.dedupe.buffer.size
 	BytesPerSecond float64        // log.cleaner.io.max.bytes.per.second
 }
 
-// VerifySettings configure log verification, which reads all logs from time to time to find
+// verifySettings configure log verification, which reads all logs from time to time to find
 // damaged records.
-type VerifySettings struct {
+type verifySettings struct {
 	Enable         *bool         // log.verify.enable
 	Interval       time.Duration // log.verify.interval.ms
 	BytesPerSecond int64         // log.verify.max.bytes.per.second
 }
 
-// LimitSettings limit the resources that clients use.
-type LimitSettings struct {
+// limitSettings limit the resources that clients use.
+type limitSettings struct {
 	RequestBytes         int32         // socket.request.max.bytes
 	FetchBytes           int32         // fetch.max.bytes
 	FetchSessions        *int32        // max.incremental.fetch.session.cache.slots
@@ -212,9 +218,9 @@ type LimitSettings struct {
 	ProducerIDExpiration time.Duration // producer.id.expiration.ms
 }
 
-// ClusterSettings configure the metadata quorum, the liveness of brokers, and the balance
+// clusterSettings configure the metadata quorum, the liveness of brokers, and the balance
 // between them.
-type ClusterSettings struct {
+type clusterSettings struct {
 	Tick       time.Duration // controller.quorum.tick.ms
 	Heartbeat  time.Duration // broker.heartbeat.interval.ms
 	Session    time.Duration // broker.session.timeout.ms
@@ -234,7 +240,7 @@ type ClusterSettings struct {
 }
 
 // imbalance is zero if the controller must not move leaders.
-func (c *ClusterSettings) imbalance() controller.Imbalance {
+func (c *clusterSettings) imbalance() controller.Imbalance {
 	if !*c.LeaderRebalance {
 		return controller.Imbalance{}
 	}
@@ -242,7 +248,7 @@ func (c *ClusterSettings) imbalance() controller.Imbalance {
 }
 
 // spread is zero if the controller must not move replicas.
-func (c *ClusterSettings) spread() controller.Spread {
+func (c *clusterSettings) spread() controller.Spread {
 	if !c.PartitionRebalance {
 		return controller.Spread{}
 	}
@@ -375,7 +381,7 @@ func (c *Config) checkCombinations() error {
 			mistakes = append(mistakes, invalid(name, value, problem))
 		}
 	}
-	groups, cluster := &c.Groups, &c.Cluster
+	groups, cluster := &c.tuning.Groups, &c.tuning.Cluster
 	refuse(c.DataDir == "", "log.dirs", "", "set the directory for the files of the broker")
 	refuse(!slices.Contains(c.Roles, ControllerRole) && len(c.Join) == 0,
 		"process.roles", strings.Join(c.Roles, ","), "a node that is not a controller must join others: set gossip.join")

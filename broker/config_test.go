@@ -13,7 +13,7 @@ func TestDefaultsAreValid(t *testing.T) {
 	if err := c.complete(); err != nil {
 		t.Fatal(err)
 	}
-	if c.Listen != "127.0.0.1:9092" || c.Gossip != "" || c.NodeID != 0 || c.Flush != FlushSync || !*c.Topics.AutoCreate || *c.Limits.Connections != 50_000 {
+	if c.Listen != "127.0.0.1:9092" || c.Gossip != "" || c.NodeID != 0 || c.Flush != FlushSync || !*c.Topics.AutoCreate || *c.tuning.Limits.Connections != 50_000 {
 		t.Errorf("%+v", c)
 	}
 }
@@ -33,11 +33,11 @@ func TestErrorsNameTheSetting(t *testing.T) {
 		"process.roles=king: must be a list of":       func(c *Config) { c.Roles = []string{"king"} },
 		"flush=never: must be one of sync, interval":  func(c *Config) { c.Flush = "never" },
 		"num.partitions=-5: must be":                  func(c *Config) { c.Topics.Partitions = -5 },
-		"max.connections=-5: must be":                 func(c *Config) { c.Limits.Connections = new(int32(-5)) },
+		"max.connections=-5: must be":                 func(c *Config) { c.tuning.Limits.Connections = new(int32(-5)) },
 		"flush.interval.ms=0: must be":                func(c *Config) { c.FlushInterval = time.Microsecond },
-		"rebalance.delay.ms=-1: must be":              func(c *Config) { c.Groups.InitialRebalanceDelay = new(time.Duration(-1)) },
+		"rebalance.delay.ms=-1: must be":              func(c *Config) { c.tuning.Groups.InitialRebalanceDelay = new(time.Duration(-1)) },
 		"Invalid value x for configuration":           func(c *Config) { c.Topics.Defaults = map[string]string{"retention.ms": "x"} },
-		"group.min.session.timeout.ms=1h0m0s: must n": func(c *Config) { c.Groups.MinSession = new(time.Hour) },
+		"group.min.session.timeout.ms=1h0m0s: must n": func(c *Config) { c.tuning.Groups.MinSession = new(time.Hour) },
 	} {
 		c := Config{DataDir: "data"}
 		change(&c)
@@ -65,7 +65,7 @@ func TestSet(t *testing.T) {
 		t.Fatal(err)
 	}
 	if c.NodeID != 7 || c.Listen != "localhost:1" || c.Advertise != "h:2" || c.DataDir != "/d" || c.Flush != FlushOS || !c.RackAware ||
-		*c.Topics.AutoCreate || c.Groups.OffsetsRetention != 5*time.Minute || len(c.ignored) != 1 || len(c.Roles) != 2 {
+		*c.Topics.AutoCreate || c.tuning.Groups.OffsetsRetention != 5*time.Minute || len(c.ignored) != 1 || len(c.Roles) != 2 {
 		t.Errorf("%+v", c)
 	}
 	if d := c.Topics.Defaults; d["retention.ms"] != "77" || d["segment.ms"] != "9" {
@@ -119,7 +119,7 @@ func TestCopiesAreIndependent(t *testing.T) {
 	if err := errors.Join(other.Set("max.connections", "6"), other.Set("log.retention.ms", "6")); err != nil {
 		t.Fatal(err)
 	}
-	if *c.Limits.Connections != 5 || c.Topics.Defaults["retention.ms"] != "5" {
+	if *c.tuning.Limits.Connections != 5 || c.Topics.Defaults["retention.ms"] != "5" {
 		t.Errorf("the copy changed its original: %+v", c)
 	}
 }

@@ -117,7 +117,7 @@ func (b *Broker) serveNodes(context.Context) error {
 	}
 	table, handle := b.node.NodeHandler()
 	s := server.New(server.Config{Table: table, Handle: handle, Overlap: true, Logger: b.logger, Metrics: b.metrics,
-		Limits: server.Limits{RequestBytes: int(b.cfg.Limits.RequestBytes), OrdinaryBytes: int(b.cfg.Limits.RequestBytes), Idle: b.cfg.Limits.ConnectionIdle}})
+		Limits: server.Limits{RequestBytes: int(b.cfg.tuning.Limits.RequestBytes), OrdinaryBytes: int(b.cfg.tuning.Limits.RequestBytes), Idle: b.cfg.tuning.Limits.ConnectionIdle}})
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

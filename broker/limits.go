@@ -66,25 +66,25 @@ func (b *Broker) applyLimits(s *server.Server, changes map[string]string) error 
 			return err
 		}
 	}
-	if *c.Limits.ConnectionsPerIP == 0 && len(c.Limits.ConnectionOverrides) == 0 {
+	if *c.tuning.Limits.ConnectionsPerIP == 0 && len(c.tuning.Limits.ConnectionOverrides) == 0 {
 		return errors.New("max.connections.per.ip=0 without overrides would also keep out the client that could correct it")
 	}
-	limits, err := b.serverLimits(b.stopped, &c.Limits)
+	limits, err := b.serverLimits(b.stopped, &c.tuning.Limits)
 	if err != nil {
 		return err
 	}
 	s.SetLimits(limits)
-	b.logins.gate.SetLimits(c.Login.gateLimits())
-	b.limits.Store(&c.Limits)
+	b.logins.gate.SetLimits(c.tuning.Login.gateLimits())
+	b.limits.Store(&c.tuning.Limits)
 	return nil
 }
 
-func (s *LoginSettings) gateLimits() (places int, timeout time.Duration, cores float64) {
+func (s *loginSettings) gateLimits() (places int, timeout time.Duration, cores float64) {
 	return int(s.Connections), s.Timeout, float64(runtime.GOMAXPROCS(0)) * float64(s.CPUPercent) / 100
 }
 
 // serverLimits returns the limits of client connections.
-func (b *Broker) serverLimits(ctx context.Context, l *LimitSettings) (server.Limits, error) {
+func (b *Broker) serverLimits(ctx context.Context, l *limitSettings) (server.Limits, error) {
 	overrides := map[netip.Addr]int{}
 	for _, text := range l.ConnectionOverrides {
 		host, count, _ := metadata.SplitConnectionOverride(text)

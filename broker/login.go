@@ -25,7 +25,7 @@ type logins struct {
 	passwords      bool // whether any listener or the admin port accepts passwords
 }
 
-func newLogins(s LoginSettings, registry *prometheus.Registry) logins {
+func newLogins(s loginSettings, registry *prometheus.Registry) logins {
 	l := logins{
 		gate: login.NewGate(s.gateLimits()),
 		attempts: prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "leat", Name: "logins_total",
@@ -56,7 +56,7 @@ func (b *Broker) newPolicy(listener, protocol string) (p *login.Policy, err erro
 		auth = "none"
 	}
 	p = &login.Policy{CertificateSuffices: auth == "sufficient", Session: c.SASL.Session, Report: b.loginReporter(listener),
-		Gate: b.logins.gate, MessageBytes: int(c.SASL.MessageBytes), FailureDelay: *c.Login.FailureDelay,
+		Gate: b.logins.gate, MessageBytes: int(c.SASL.MessageBytes), FailureDelay: *c.tuning.Login.FailureDelay,
 		Credential: func(user string, m scram.Mechanism) (scram.Credential, bool) {
 			return b.node.Log.Image().Credential(user, m)
 		}}

@@ -37,8 +37,8 @@ type SASLSettings struct {
 	ClockSkew     *time.Duration // sasl.oauthbearer.clock.skew.seconds
 }
 
-// LoginSettings limit what connections can cost until their TLS handshake and their login are complete.
-type LoginSettings struct {
+// loginSettings limit what connections can cost until their TLS handshake and their login are complete.
+type loginSettings struct {
 	Connections  int32          // login.max.connections
 	Timeout      time.Duration  // login.timeout.ms
 	CPUPercent   int32          // login.max.cpu.percent

@@ -16,7 +16,7 @@ import (
 func TestTopicMetrics(t *testing.T) {
 	c := testConfig()
 	c.Admin = "127.0.0.1:0"
-	c.Groups.InitialRebalanceDelay = new(time.Duration(0))
+	c.tuning.Groups.InitialRebalanceDelay = new(time.Duration(0))
 	ca, err := certs.NewAuthority()
 	if err != nil {
 		t.Fatal(err)

@@ -34,11 +34,11 @@ func (b *Broker) startNode(context.Context) error {
 		Runtime: b.runtime(), Membership: b.membership, Random: b.env.Random, Logger: b.logger, Network: network{b}, Alone: b.peers == nil,
 		Fatal:     b.fail,
 		Directory: b.directory, Disk: b.disk, DiskTimeout: b.cfg.DiskTimeout,
-		Tick: b.cfg.Cluster.Tick, Heartbeat: b.cfg.Cluster.Heartbeat, Registration: registration,
+		Tick: b.cfg.tuning.Cluster.Tick, Heartbeat: b.cfg.tuning.Cluster.Heartbeat, Registration: registration,
 		Unfenced: func() { close(b.unfenced) }, Audit: b.audit, Quotas: b.quotas,
 		Controller: controller.Config{Partitions: b.cfg.Topics.Partitions, Replication: b.cfg.Topics.Replication,
-			Session: b.cfg.Cluster.Session, RecoveryTimeout: b.cfg.Cluster.RecoveryTimeout, TopicDefaults: b.cfg.Topics.Defaults, Groups: b.cfg.Groups.Consumer.rules(),
-			Imbalance: b.cfg.Cluster.imbalance(), Spread: b.cfg.Cluster.spread()},
+			Session: b.cfg.tuning.Cluster.Session, RecoveryTimeout: b.cfg.tuning.Cluster.RecoveryTimeout, TopicDefaults: b.cfg.Topics.Defaults, Groups: b.cfg.tuning.Groups.Consumer.rules(),
+			Imbalance: b.cfg.tuning.Cluster.imbalance(), Spread: b.cfg.tuning.Cluster.spread()},
 		Replicas: replicas, Groups: groups, Transactions: transactions, Handlers: handlers,
 	})
 	if err != nil {
@@ -204,15 +204,15 @@ func (n network) Probe(to int32) error {
 func (c *Config) replicas() replica.Config {
 	flush := map[FlushMode]replica.FlushMode{FlushSync: replica.FlushSync, FlushInterval: replica.FlushInterval, FlushOS: replica.FlushOS}
 	r := replica.Config{Clock: replica.Clock{Now: c.Environment.Now}, Flush: flush[c.Flush], FlushInterval: c.FlushInterval,
-		RetentionInterval: c.Topics.RetentionCheck, CleanerInterval: max(*c.Cleaner.Interval, time.Millisecond),
-		Cleaner:       storage.CleanerConfig{DedupeBytes: c.Cleaner.DedupeBytes, BytesPerSecond: c.Cleaner.BytesPerSecond},
-		Verify:        replica.VerifyConfig{Interval: c.Verify.Interval, BytesPerSecond: c.Verify.BytesPerSecond},
-		TopicDefaults: c.Topics.Defaults, Lag: c.Cluster.ReplicaLag,
-		CheckpointInterval: c.Cluster.WatermarkCheckpoint}
-	if !*c.Cleaner.Enable {
+		RetentionInterval: c.Topics.RetentionCheck, CleanerInterval: max(*c.tuning.Cleaner.Interval, time.Millisecond),
+		Cleaner:       storage.CleanerConfig{DedupeBytes: c.tuning.Cleaner.DedupeBytes, BytesPerSecond: c.tuning.Cleaner.BytesPerSecond},
+		Verify:        replica.VerifyConfig{Interval: c.tuning.Verify.Interval, BytesPerSecond: c.tuning.Verify.BytesPerSecond},
+		TopicDefaults: c.Topics.Defaults, Lag: c.tuning.Cluster.ReplicaLag,
+		CheckpointInterval: c.tuning.Cluster.WatermarkCheckpoint}
+	if !*c.tuning.Cleaner.Enable {
 		r.CleanerInterval = -1
 	}
-	if !*c.Verify.Enable {
+	if !*c.tuning.Verify.Enable {
 		r.Verify.Interval = -1
 	}
 	return r
@@ -221,12 +221,12 @@ func (c *Config) replicas() replica.Config {
 // groups returns the settings of consumer groups.
 func (c *Config) groups() group.Config {
 	g := group.DefaultConfig()
-	g.MinSessionTimeout, g.MaxSessionTimeout = *c.Groups.MinSession, c.Groups.MaxSession
-	g.InitialRebalanceDelay = *c.Groups.InitialRebalanceDelay
-	g.MaxSize, g.OffsetsRetention = int(c.Groups.MaxSize), c.Groups.OffsetsRetention
-	g.OffsetsRetentionCheck = c.Groups.OffsetsCheck
-	g.OffsetMetadataMaxSize = int(*c.Groups.OffsetMetadataBytes)
-	consumer := c.Groups.Consumer
+	g.MinSessionTimeout, g.MaxSessionTimeout = *c.tuning.Groups.MinSession, c.tuning.Groups.MaxSession
+	g.InitialRebalanceDelay = *c.tuning.Groups.InitialRebalanceDelay
+	g.MaxSize, g.OffsetsRetention = int(c.tuning.Groups.MaxSize), c.tuning.Groups.OffsetsRetention
+	g.OffsetsRetentionCheck = c.tuning.Groups.OffsetsCheck
+	g.OffsetMetadataMaxSize = int(*c.tuning.Groups.OffsetMetadataBytes)
+	consumer := c.tuning.Groups.Consumer
 	g.ConsumerSessionTimeout, g.ConsumerHeartbeatInterval = consumer.Session, consumer.Heartbeat
 	g.MigrationPolicy = group.MigrationPolicy(consumer.Migration)
 	g.ConsumerMaxSize, g.ConsumerAssignors = int(consumer.MaxSize), consumer.Assignors
@@ -236,6 +236,6 @@ func (c *Config) groups() group.Config {
 // transactions returns the settings of transactions.
 func (c *Config) transactions() txn.Config {
 	t := txn.DefaultConfig()
-	t.MaxTimeout, t.Expiration, t.ExpirationCheck = c.Transactions.MaxTimeout, c.Transactions.Expiration, c.Transactions.ExpirationCheck
+	t.MaxTimeout, t.Expiration, t.ExpirationCheck = c.tuning.Transactions.MaxTimeout, c.tuning.Transactions.Expiration, c.tuning.Transactions.ExpirationCheck
 	return t
 }

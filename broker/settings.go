@@ -27,7 +27,7 @@ func (c *Config) settings() []setting {
 
 // nodeSettings returns the rows about the identity, the addresses and the security of the node.
 func (c *Config) nodeSettings() []setting {
-	cluster := &c.Cluster
+	cluster := &c.tuning.Cluster
 	return []setting{
 		{"log.dirs", &c.DataDir, nil, directory, "Directory of all files of the broker. Only one is possible."},
 		{"log.dir", &c.DataDir, nil, directory, "Another name of log.dirs."},
@@ -47,10 +47,10 @@ func (c *Config) nodeSettings() []setting {
 		{"admin.allowed.hosts", &c.AdminHosts, nil, upToBytes(255), "Host names under which admin.listener can be reached, besides its own, localhost and the advertised ones. IP addresses are always allowed."},
 
 		{"sasl.initial.users.file", &c.SASL.InitialUsers, nil, upToBytes(4096), "File with lines of name=password. The broker creates these users at its start if the cluster has none."},
-		{"login.max.connections", &c.Login.Connections, 512, atLeast(1), "Maximum number of connections whose TLS handshake or login is not complete. Further ones wait. Hosts share the places equally."},
-		{"login.timeout.ms", &c.Login.Timeout, 10 * time.Second, atLeast(1), "Time in which a connection must complete its TLS handshake and its login."},
-		{"login.max.cpu.percent", &c.Login.CPUPercent, 50, between(1, 100), "Share of all CPUs that TLS handshakes and logins can use. Further ones wait."},
-		{"connection.failed.authentication.delay.ms", &c.Login.FailureDelay, 100 * time.Millisecond, between(0, math.MaxInt32), "Time before a client learns that its login has failed."},
+		{"login.max.connections", &c.tuning.Login.Connections, 512, atLeast(1), "Maximum number of connections whose TLS handshake or login is not complete. Further ones wait. Hosts share the places equally."},
+		{"login.timeout.ms", &c.tuning.Login.Timeout, 10 * time.Second, atLeast(1), "Time in which a connection must complete its TLS handshake and its login."},
+		{"login.max.cpu.percent", &c.tuning.Login.CPUPercent, 50, between(1, 100), "Share of all CPUs that TLS handshakes and logins can use. Further ones wait."},
+		{"connection.failed.authentication.delay.ms", &c.tuning.Login.FailureDelay, 100 * time.Millisecond, between(0, math.MaxInt32), "Time before a client learns that its login has failed."},
 
 		{"gossip.listener", &c.Gossip, nil, address, "Address at which other nodes find this one, over UDP and TCP. By default, it is " + DefaultGossip + " if gossip.join or bootstrap.expect is set. Otherwise no node can join."},
 		{"gossip.join", &c.Join, nil, address, "Gossip addresses of other nodes. One that answers is enough."},
@@ -68,18 +68,18 @@ func (c *Config) nodeSettings() []setting {
 		{"authorizer.class.name", &c.ACLs.Enable, false, authorizerClass, "Whether the node checks ACLs. If it is empty, every client may do everything."},
 		{"super.users", &c.ACLs.SuperUsers, nil, principalList, "Principals that may do everything, whatever the ACLs say."},
 		{"allow.everyone.if.no.acl.found", &c.ACLs.AllowEveryone, false, onOff, "Whether every client may use the resources that no ACL matches."},
-		{"quota.window.num", &c.Quotas.Windows, 11, between(1, 10_000), "Number of windows for quotas of bytes, request time and connections. A client can use the quota of all windows but one at once."},
-		{"quota.window.size.seconds", &c.Quotas.Window, time.Second, between(1, 86_400), "Length of a window for quotas of bytes, request time and connections."},
-		{"controller.quota.window.num", &c.Quotas.MutationWindows, 11, between(1, 10_000), "Number of windows for controller_mutation_rate. A client can use the quota of all windows at once."},
-		{"controller.quota.window.size.seconds", &c.Quotas.MutationWindow, time.Second, between(1, 86_400), "Length of a window for controller_mutation_rate."},
+		{"quota.window.num", &c.tuning.Quotas.Windows, 11, between(1, 10_000), "Number of windows for quotas of bytes, request time and connections. A client can use the quota of all windows but one at once."},
+		{"quota.window.size.seconds", &c.tuning.Quotas.Window, time.Second, between(1, 86_400), "Length of a window for quotas of bytes, request time and connections."},
+		{"controller.quota.window.num", &c.tuning.Quotas.MutationWindows, 11, between(1, 10_000), "Number of windows for controller_mutation_rate. A client can use the quota of all windows at once."},
+		{"controller.quota.window.size.seconds", &c.tuning.Quotas.MutationWindow, time.Second, between(1, 86_400), "Length of a window for controller_mutation_rate."},
 		{"audit.log.file", &c.AuditLog, nil, upToBytes(4096), "File to which the audit log is appended, as JSON lines. By default, it is part of the log of the broker."},
 	}
 }
 
 // brokerSettings returns the rows about logs, groups, transactions and limits.
 func (c *Config) brokerSettings() []setting {
-	topics, groups, consumer, transactions := &c.Topics, &c.Groups, &c.Groups.Consumer, &c.Transactions
-	cleaner, verify, limits, cluster := &c.Cleaner, &c.Verify, &c.Limits, &c.Cluster
+	topics, groups, consumer, transactions := &c.Topics, &c.tuning.Groups, &c.tuning.Groups.Consumer, &c.tuning.Transactions
+	cleaner, verify, limits, cluster := &c.tuning.Cleaner, &c.tuning.Verify, &c.tuning.Limits, &c.tuning.Cluster
 	return []setting{
 		{"flush", &c.Flush, string(FlushSync), oneOf(string(FlushSync), string(FlushInterval), string(FlushOS)),
 			"When records are synced to disk: before they are acknowledged, every flush.interval.ms, or when the operating system does it. Only sync keeps acknowledged records when the machine crashes."},

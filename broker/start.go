@@ -41,7 +41,7 @@ func (e Environment) withDefaults() Environment {
 // start starts the parts in order. Shutdown stops them, also after an error.
 func (b *Broker) start(ctx context.Context) error {
 	b.warnAboutIgnoredSettings()
-	if !*b.cfg.Limits.ValidateBatches {
+	if !*b.cfg.tuning.Limits.ValidateBatches {
 		b.logger.Warn().Msg("batch.validation.enable is false: a faulty producer can store records that consumers cannot read")
 	}
 	if b.cfg.Flush != FlushSync {
@@ -91,7 +91,7 @@ func (b *Broker) serve(ctx context.Context) error {
 		policies[l.name] = l.policy
 	}
 	h := b.node.Handler()
-	limits, err := b.serverLimits(ctx, &b.cfg.Limits)
+	limits, err := b.serverLimits(ctx, &b.cfg.tuning.Limits)
 	if err != nil {
 		return err
 	}
@@ -170,7 +170,7 @@ func (c *Config) handlers() handler.Config {
 	return handler.Config{AutoCreateTopics: *c.Topics.AutoCreate, DeleteTopics: *c.Topics.AllowDelete,
 		Authorization: c.ACLs.authorization(), DefaultPartitions: c.Topics.Partitions,
 		OffsetsPartitions: c.Topics.OffsetsPartitions, OffsetsReplication: c.Topics.OffsetsReplication, RackAware: c.RackAware,
-		TransactionsPartitions: c.Transactions.Partitions, TransactionsReplication: c.Transactions.Replication, TransactionsMinISR: c.Transactions.MinISR,
-		Limits: handler.Limits{TrustBatches: !*c.Limits.ValidateBatches}, FetchMaxBytes: c.Limits.FetchBytes, FetchSessions: int(*c.Limits.FetchSessions),
-		TopicDefaults: c.Topics.Defaults, GroupDefaults: c.Groups.Consumer.rules().Default, Broker: c.describe()}
+		TransactionsPartitions: c.tuning.Transactions.Partitions, TransactionsReplication: c.tuning.Transactions.Replication, TransactionsMinISR: c.tuning.Transactions.MinISR,
+		Limits: handler.Limits{TrustBatches: !*c.tuning.Limits.ValidateBatches}, FetchMaxBytes: c.tuning.Limits.FetchBytes, FetchSessions: int(*c.tuning.Limits.FetchSessions),
+		TopicDefaults: c.Topics.Defaults, GroupDefaults: c.tuning.Groups.Consumer.rules().Default, Broker: c.describe()}
 }

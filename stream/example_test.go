@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -26,7 +25,10 @@ func Example() {
 	}
 	defer os.RemoveAll(dir)
 	config := broker.Config{DataDir: dir + "/broker", Listen: "127.0.0.1:0"}
-	config.Groups.InitialRebalanceDelay = new(time.Duration(0)) // do not wait for other processes of the app
+	// Do not wait for other processes of the app.
+	if err := config.Set("group.initial.rebalance.delay.ms", "0"); err != nil {
+		panic(err)
+	}
 	b, err := broker.Start(ctx, config)
 	if err != nil {
 		panic(err)

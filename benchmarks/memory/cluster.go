@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
-	"time"
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/internal/app/plan"
@@ -29,7 +28,9 @@ func startCluster(partitions int32) (c *cluster, err error) {
 		return nil, err
 	}
 	ctx, config := context.Background(), broker.Config{DataDir: filepath.Join(c.dir, "broker"), Listen: "127.0.0.1:0"}
-	config.Groups.InitialRebalanceDelay = new(time.Duration(0))
+	if err := config.Set("group.initial.rebalance.delay.ms", "0"); err != nil {
+		return nil, errors.Join(err, os.RemoveAll(c.dir))
+	}
 	if c.broker, err = broker.Start(ctx, config); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(c.dir))
 	}

@@ -25,6 +25,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -79,6 +80,12 @@ func Configure(f func(*broker.Config)) Option {
 
 // Logs writes the log of the broker to the log of the test.
 func Logs() Option { return func(o *options) { o.logs = true } }
+
+// defaults make groups start at once, and keep the internal topics small.
+var defaults = []Option{
+	Set("group.initial.rebalance.delay.ms", "0"), Set("group.min.session.timeout.ms", "100"),
+	Set("offsets.topic.num.partitions", "5"), Set("transaction.state.log.num.partitions", "5"),
+}
 
 const (
 	// startTimeout limits a start, which takes milliseconds unless the machine is overloaded.
@@ -148,16 +155,13 @@ func dataDir(t testing.TB) string {
 // newBroker returns a broker that is not running.
 func newBroker(t testing.TB, opts []Option) *Broker {
 	var o options
-	for _, opt := range opts {
+	for _, opt := range slices.Concat(defaults, opts) {
 		opt(&o)
 	}
 	c := broker.Config{DataDir: dataDir(t), Listen: anyPort, ClusterName: networkName()}
 	if !o.memoryNetwork {
 		c.Listen = FreeAddress(t)
 	}
-	c.Groups.InitialRebalanceDelay = new(time.Duration(0))
-	c.Groups.MinSession = new(100 * time.Millisecond)
-	c.Topics.OffsetsPartitions, c.Transactions.Partitions = 5, 5
 	if o.logs {
 		logger := zerolog.New(zerolog.NewConsoleWriter(zerolog.ConsoleTestWriter(t))).With().Timestamp().Logger()
 		c.Environment.Logger = &logger

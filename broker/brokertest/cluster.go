@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
@@ -28,6 +27,7 @@ type Cluster struct {
 func StartCluster(t testing.TB, n int, opts ...Option) *Cluster {
 	t.Helper()
 	c := &Cluster{t: t}
+	opts = append([]Option{Set("broker.heartbeat.interval.ms", "250"), Set("broker.session.timeout.ms", "2000")}, opts...)
 	gossip := make([]string, n)
 	for i := range gossip {
 		gossip[i] = FreeAddress(t)
@@ -49,9 +49,6 @@ func StartCluster(t testing.TB, n int, opts ...Option) *Cluster {
 		}
 		if i > 0 {
 			b.config.Join = gossip[:1]
-		}
-		if b.config.Cluster == (broker.ClusterSettings{}) {
-			b.config.Cluster.Heartbeat, b.config.Cluster.Session = 250*time.Millisecond, 2*time.Second
 		}
 		c.nodes = append(c.nodes, b)
 	}

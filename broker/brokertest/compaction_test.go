@@ -102,13 +102,13 @@ func compactedTopic(t *testing.T, addrs []string, replicas int16) {
 	})
 }
 
-func cleanOften(c *broker.Config) { c.Cleaner.Interval = new(20 * time.Millisecond) }
+var cleanOften = brokertest.Set("log.cleaner.backoff.ms", "20")
 
 // A compacted topic keeps the last record of each key, at its offset, and over a
 // restart.
 func TestCompaction(t *testing.T) {
 	t.Parallel()
-	b := brokertest.Start(t, brokertest.Configure(cleanOften))
+	b := brokertest.Start(t, cleanOften)
 	addrs := []string{b.Addr()}
 	compactedTopic(t, addrs, 1)
 	const n = 5000
@@ -127,7 +127,7 @@ func TestCompaction(t *testing.T) {
 func TestCompactedLogIsReplicated(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
-	cluster := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk(), brokertest.Configure(cleanOften),
+	cluster := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk(), cleanOften,
 		brokertest.Configure(func(c *broker.Config) { c.AutoJoin = true }))
 	addrs := cluster.Addrs()
 	compactedTopic(t, addrs, 3)

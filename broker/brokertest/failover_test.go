@@ -14,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
@@ -26,7 +25,7 @@ import (
 func TestDeadLeaderIsReplacedBeforeItsSessionEnds(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
-	c := brokertest.StartCluster(t, 3, brokertest.Configure(func(c *broker.Config) { c.Cluster.Session = time.Hour }))
+	c := brokertest.StartCluster(t, 3, brokertest.Set("broker.session.timeout.ms", "3600000"))
 	a := admin(t, c.Addrs()...)
 	newTopic(t, "orders", 1, 3, minInSync(2), c.Addrs()...)
 	client, err := kgo.NewClient(kgo.AlwaysRetryEOF(), kgo.SeedBrokers(c.Addrs()...), kgo.DefaultProduceTopic("orders"), kgo.MetadataMinAge(20*time.Millisecond))

@@ -1,6 +1,7 @@
 package brokertest_test
 
 import (
+	"errors"
 	"net"
 	"net/http"
 	"strings"
@@ -54,7 +55,10 @@ func hungDiskHandsOver(t *testing.T, controller bool) {
 		nodes = append(nodes, n)
 		logger := zerolog.New(n).Level(zerolog.WarnLevel)
 		c.Environment.Logger, c.Admin, c.DataDir, c.DiskTimeout = &logger, "127.0.0.1:0", "data", time.Second
-		c.Cluster.ReplicaLag = time.Hour // this must not be what removes the node
+		// Neither the lag nor the session must be what removes the node.
+		if err := errors.Join(c.Set("replica.lag.time.max.ms", "3600000"), c.Set("broker.session.timeout.ms", "9000")); err != nil {
+			t.Fatal(err)
+		}
 		c.Environment.FS = vfs.NewFaulty(vfs.NewMem(), func(o vfs.Operation) error {
 			if o.Mutates() && frozen.Load() == number {
 				<-thawed

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/base64"
+	"errors"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -34,7 +35,9 @@ type rotation struct {
 func startRotation(t *testing.T, secure func(c *broker.Config, dir string)) *rotation {
 	r := &rotation{t: t}
 	r.cluster = brokertest.StartCluster(t, 3, brokertest.InMemoryDisk(), brokertest.Configure(func(c *broker.Config) {
-		c.Cluster.Heartbeat, c.Cluster.Session = 250*time.Millisecond, time.Minute
+		if err := errors.Join(c.Set("broker.heartbeat.interval.ms", "250"), c.Set("broker.session.timeout.ms", "60000")); err != nil {
+			t.Fatal(err)
+		}
 		r.dirs = append(r.dirs, t.TempDir())
 		secure(c, r.dirs[len(r.dirs)-1])
 	}))

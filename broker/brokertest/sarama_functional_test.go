@@ -109,7 +109,10 @@ func saramaNodes(t *testing.T, count int) *brokertest.Cluster {
 	options := []brokertest.Option{brokertest.Configure(func(c *broker.Config) {
 		node++
 		c.NodeID, c.Advertise = int32(node), fmt.Sprintf("127.0.0.1:%d", saramaPorts+node)
-		c.Cluster.Session = 6 * time.Second // five nodes are slow on a small machine
+		// Five nodes are slow on a small machine.
+		if err := c.Set("broker.session.timeout.ms", "6000"); err != nil {
+			t.Fatal(err)
+		}
 		if err := c.Set("broker.rack", strconv.Itoa(node)); err != nil {
 			t.Fatal(err)
 		}

@@ -46,7 +46,7 @@ func (b *Backend) Open(ctx context.Context, task string, spec state.Spec) (state
 		return nil, fmt.Errorf("memory: open store %q of task %q: %w: close it first", spec.Name, task, state.ErrOpen)
 	}
 	b.open[id] = true
-	e := &Engine{release: func() {
+	e := &engine{release: func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		delete(b.open, id)
@@ -58,8 +58,8 @@ func (b *Backend) Open(ctx context.Context, task string, spec state.Spec) (state
 // Close does nothing.
 func (b *Backend) Close() error { return nil }
 
-// Engine is a store in memory.
-type Engine struct {
+// engine is a store in memory.
+type engine struct {
 	tree    atomic.Pointer[tree] // nil if it is closed
 	release func()
 
@@ -68,7 +68,7 @@ type Engine struct {
 	positioned bool
 }
 
-var _ state.Engine = (*Engine)(nil)
+var _ state.Engine = (*engine)(nil)
 
 // tree is one state of the store.
 type tree struct {
@@ -99,7 +99,7 @@ func (r row) value() []byte { return r.key[len(r.key):cap(r.key)] }
 func (r row) size() int64   { return int64(cap(r.key)) }
 
 // Get implements state.Reader.
-func (e *Engine) Get(dst, key []byte) ([]byte, bool, error) {
+func (e *engine) Get(dst, key []byte) ([]byte, bool, error) {
 	t := e.tree.Load()
 	if t == nil {
 		return dst, false, state.ErrClosed
@@ -111,7 +111,7 @@ func (e *Engine) Get(dst, key []byte) ([]byte, bool, error) {
 }
 
 // Scan implements state.Reader. It sees the state at its beginning.
-func (e *Engine) Scan(from, to []byte, reverse bool, fn func(key, value []byte) bool) error {
+func (e *engine) Scan(from, to []byte, reverse bool, fn func(key, value []byte) bool) error {
 	t := e.tree.Load()
 	if t == nil {
 		return state.ErrClosed
@@ -134,7 +134,7 @@ func (e *Engine) Scan(from, to []byte, reverse bool, fn func(key, value []byte) 
 }
 
 // Apply implements state.Engine.
-func (e *Engine) Apply(b *state.Batch) error {
+func (e *engine) Apply(b *state.Batch) error {
 	t := e.tree.Load()
 	if t == nil {
 		return state.ErrClosed
@@ -161,13 +161,13 @@ func (e *Engine) Apply(b *state.Batch) error {
 }
 
 // Load implements state.Engine. It is the same as Apply.
-func (e *Engine) Load(b *state.Batch) error { return e.Apply(b) }
+func (e *engine) Load(b *state.Batch) error { return e.Apply(b) }
 
 // FinishLoad implements state.Engine. It has nothing to do.
-func (e *Engine) FinishLoad(context.Context) error { return nil }
+func (e *engine) FinishLoad(context.Context) error { return nil }
 
 // Checkpoint implements state.Engine. The position is lost at Close.
-func (e *Engine) Checkpoint(p state.Position) error {
+func (e *engine) Checkpoint(p state.Position) error {
 	if e.tree.Load() == nil {
 		return state.ErrClosed
 	}
@@ -178,14 +178,14 @@ func (e *Engine) Checkpoint(p state.Position) error {
 }
 
 // Position implements state.Engine.
-func (e *Engine) Position() (state.Position, bool) {
+func (e *engine) Position() (state.Position, bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.position, e.positioned
 }
 
 // Clear implements state.Engine.
-func (e *Engine) Clear() error {
+func (e *engine) Clear() error {
 	if e.tree.Load() == nil {
 		return state.ErrClosed
 	}
@@ -197,7 +197,7 @@ func (e *Engine) Clear() error {
 }
 
 // Size returns the size of all keys and values in bytes.
-func (e *Engine) Size() int64 {
+func (e *engine) Size() int64 {
 	if t := e.tree.Load(); t != nil {
 		return t.bytes
 	}
@@ -205,7 +205,7 @@ func (e *Engine) Size() int64 {
 }
 
 // Close drops the content. Running scans continue.
-func (e *Engine) Close() error {
+func (e *engine) Close() error {
 	if e.tree.Swap(nil) == nil {
 		return state.ErrClosed
 	}

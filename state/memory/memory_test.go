@@ -26,7 +26,7 @@ func TestMetamorphic(t *testing.T) {
 
 // A writer may change only what it made: every earlier moment stays as it was.
 func TestOldMomentsStayAsTheyWere(t *testing.T) {
-	e := storetest.Open(t, New()).(*Engine)
+	e := storetest.Open(t, New()).(*engine)
 	type moment struct {
 		tree  *tree
 		model storetest.Model
@@ -49,7 +49,7 @@ func TestOldMomentsStayAsTheyWere(t *testing.T) {
 		moments = append(moments, moment{e.tree.Load(), copied})
 	}
 	for i, m := range moments {
-		old := &Engine{}
+		old := &engine{}
 		old.tree.Store(m.tree)
 		if difference, _ := storetest.Difference(old, m.model); difference != "" {
 			t.Fatalf("moment %d: %s", i, difference)

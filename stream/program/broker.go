@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
-	"time"
 
 	"github.com/leatlog/leat/broker"
 )
@@ -18,7 +17,9 @@ func (c *cluster) startBroker(ctx context.Context, o *options) error {
 	log := onlyProblems(c.log).With().Str("part", "broker").Logger()
 	config.Environment.Logger = &log
 	// The program is the only member of its group, so do not wait for others.
-	config.Groups.InitialRebalanceDelay = new(time.Duration(0))
+	if err := config.Set("group.initial.rebalance.delay.ms", "0"); err != nil {
+		return err
+	}
 	address := o.listen
 	if o.batch && !o.given["listen"] {
 		address = "127.0.0.1:0"

@@ -16,7 +16,10 @@ import (
 func startBroker(t *testing.T) string {
 	t.Helper()
 	c := broker.Config{DataDir: t.TempDir(), Listen: "127.0.0.1:0"}
-	c.Topics.OffsetsPartitions, c.Transactions.Partitions = 5, 5 // each partition costs several files and syncs
+	c.Topics.OffsetsPartitions = 5 // each partition costs several files and syncs
+	if err := c.Set("transaction.state.log.num.partitions", "5"); err != nil {
+		t.Fatal(err)
+	}
 	b, err := broker.Start(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)

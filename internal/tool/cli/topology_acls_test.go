@@ -68,8 +68,8 @@ func TestTopologyACLs(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.addr = brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT"),
-		brokertest.Set("sasl.initial.users.file", users), brokertest.Configure(func(c *broker.Config) {
-			c.ACLs, c.AuditLog, c.Transactions.Partitions = broker.ACLSettings{Enable: true, SuperUsers: "User:admin"}, audit, 1
+		brokertest.Set("sasl.initial.users.file", users), brokertest.Set("transaction.state.log.num.partitions", "1"), brokertest.Configure(func(c *broker.Config) {
+			c.ACLs, c.AuditLog = broker.ACLSettings{Enable: true, SuperUsers: "User:admin"}, audit
 		})).Addr()
 	settings := func(user string) string {
 		name := filepath.Join(t.TempDir(), user+".properties")
