@@ -13,7 +13,7 @@ import (
 
 // Check looks for mistakes that would end [App.Run] at its start: an unreachable cluster, topics that are missing or do not fit
 // the topology, schemas that do not fit the output, ports that are in use, and a state directory or certificates that cannot be opened. Call it before a step that
-// cannot be undone, such as [Reset], and not while the App runs. It changes nothing in the cluster. [ComparePlan] checks the plan.
+// cannot be undone, such as admin.Reset, and not while the App runs. It changes nothing in the cluster. admin.ComparePlan checks the plan.
 func (a *App) Check(ctx context.Context) (err error) {
 	p := &process{}
 	defer func() {

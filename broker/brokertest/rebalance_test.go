@@ -3,7 +3,6 @@ package brokertest_test
 import (
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -18,13 +17,12 @@ import (
 func TestNewBrokerGetsReplicasByItself(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
-	rebalance := brokertest.Configure(func(c *broker.Config) {
-		k := &c.Cluster
-		k.Heartbeat, k.Session = 250*time.Millisecond, 2*time.Second
-		k.PartitionRebalance, k.PartitionCheck, k.PartitionMoves = true, time.Second, 2
-		k.ImbalanceCheck = time.Second
-	})
-	c := brokertest.StartCluster(t, 2, rebalance)
+	rebalance := []brokertest.Option{
+		brokertest.Set("auto.partition.rebalance.enable", "true"), brokertest.Set("partition.imbalance.check.interval.seconds", "1"),
+		brokertest.Set("partition.rebalance.max.concurrent", "2"), brokertest.Set("leader.imbalance.check.interval.seconds", "1"),
+		brokertest.Set("broker.heartbeat.interval.ms", "250"), brokertest.Set("broker.session.timeout.ms", "2000"), // also for the new broker
+	}
+	c := brokertest.StartCluster(t, 2, rebalance...)
 	newTopic(t, "orders", 6, 2, minInSync(1), c.Addrs()...)
 	client, err := kgo.NewClient(kgo.AlwaysRetryEOF(), kgo.SeedBrokers(c.Addrs()...), kgo.DefaultProduceTopic("orders"),
 		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
@@ -43,9 +41,9 @@ func TestNewBrokerGetsReplicasByItself(t *testing.T) {
 		}
 	}
 	produce()
-	joined := brokertest.Start(t, rebalance, brokertest.Configure(func(b *broker.Config) {
+	joined := brokertest.Start(t, append(rebalance, brokertest.Configure(func(b *broker.Config) {
 		b.Gossip, b.Join = brokertest.FreeAddress(t), []string{c.Node(0).Running().GossipAddr()}
-	}))
+	}))...)
 	shown := metadataAt(t, joined.Addr())
 	await.True(t, "four replicas and two leaders on each broker", func() bool {
 		produce()

@@ -53,7 +53,8 @@ func (t *topic) WriteRecords(_ context.Context, records ...*topology.Record[stri
 		return t.failure
 	}
 	for _, r := range records {
-		b, err := metric.DecodeBatch(metric.AppendBatch(nil, metric.ContentsOf(&r.Value)))
+		encoded := metric.AppendBatch(nil, metric.ContentsOf(&r.Value))
+		b, err := metric.DecodeBatch(encoded)
 		if err != nil || len(encoded) > 1_000_000 {
 			panic(fmt.Sprint("a batch of ", len(encoded), " bytes is invalid: ", err))
 		}
