@@ -58,7 +58,7 @@ func (e *EndOfInput) Observe(s *Snapshot, inspect func(*Snapshot) (*Snapshot, er
 		if err != nil || !e.round.advance(inspected) {
 			return false, err
 		}
-		moved := func(topic string) bool { return !slices.Equal(ends(goal, topic), ends(s, topic)) }
+		moved := func(topic string) bool { return !slices.Equal(goal.Ends(topic), s.Ends(topic)) }
 		if e.roundsLeft == 0 || !slices.ContainsFunc(e.Topics, moved) {
 			return true, nil
 		}

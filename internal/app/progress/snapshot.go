@@ -96,6 +96,15 @@ func (s *Snapshot) Add(topic string, committed int64, metadata string, end int64
 	return &s.Topics[topic][n]
 }
 
+// Ends returns the ends of the partitions of a topic.
+func (s *Snapshot) Ends(topic string) []int64 {
+	ends := make([]int64, len(s.Topics[topic]))
+	for i, p := range s.Topics[topic] {
+		ends[i] = p.End
+	}
+	return ends
+}
+
 // Exists reports whether a topic that was asked for exists.
 func (s *Snapshot) Exists(topic string) bool {
 	_, exists := s.IDs[topic]

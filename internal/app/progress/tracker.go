@@ -100,13 +100,13 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 	copy(inputs, t.progress.Inputs)
 	if proven := t.proveOrder(snapshot); proven != nil {
 		for i, s := range t.sub.Sources {
-			inputs[i].Due, inputs[i].Needed = ends(proven, s.FullName(t.app)), ends(snapshot, s.FullName(t.app))
+			inputs[i].Due, inputs[i].Needed = proven.Ends(s.FullName(t.app)), snapshot.Ends(s.FullName(t.app))
 		}
 	}
 	idle := idleness{t, snapshot, map[string][]bool{}}
 	for i, s := range t.sub.Sources {
 		if s.Timed {
-			inputs[i].Ends, inputs[i].IdleWriters, inputs[i].Idle = ends(snapshot, s.FullName(t.app)), idle.writers(s), nil
+			inputs[i].Ends, inputs[i].IdleWriters, inputs[i].Idle = snapshot.Ends(s.FullName(t.app)), idle.writers(s), nil
 			for _, q := range t.quiet[s.FullName(t.app)] {
 				inputs[i].Idle = append(inputs[i].Idle, q.idle)
 			}
@@ -164,14 +164,6 @@ func (r *round) advance(snapshot *Snapshot) bool {
 		}
 	}
 	return true
-}
-
-func ends(snapshot *Snapshot, topic string) []int64 {
-	offsets := make([]int64, len(snapshot.Topics[topic]))
-	for i, p := range snapshot.Topics[topic] {
-		offsets[i] = p.End
-	}
-	return offsets
 }
 
 // idleness finds the partitions that are idle at one snapshot.

@@ -67,7 +67,7 @@ func (w *Wait) Observe(s *Snapshot) (lacking Position, done bool) {
 			break
 		}
 		for _, topic := range w.stages[0] {
-			for i, end := range ends(s, topic) {
+			for i, end := range s.Ends(topic) {
 				w.needed = append(w.needed, Position{topic, int32(i), end})
 			}
 		}

@@ -168,13 +168,11 @@ func (r *replay) progress() *zerolog.Event {
 }
 
 // partitions returns the partitions of a topic on the cluster, or none if it does not exist.
-func (r *replay) partitions(topic string) (list []client.Partition) {
+func (r *replay) partitions(topic string) []client.Partition {
 	if t := r.topics[topic]; t != nil {
-		for i := range t.Partitions {
-			list = append(list, client.Partition{Topic: topic, Partition: int32(i)})
-		}
+		return t.All()
 	}
-	return list
+	return nil
 }
 
 // read passes the committed records between two offsets to a function.

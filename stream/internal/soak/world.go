@@ -17,6 +17,7 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/procs"
 	"github.com/leatlog/leat/topology/sink/sinktest"
@@ -232,24 +233,16 @@ func (w *world) drained(ctx context.Context, topic string) error {
 	const patience = 2 * time.Minute
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	partitions, err := w.client.Partitions(ctx, topic)
-	if err != nil {
-		return err
-	}
 	for {
-		ends, err := w.client.ListOffsets(ctx, partitions, client.LatestOffset, true)
-		if err != nil {
-			return err
-		}
-		committed, err := w.client.CommittedSoFar(ctx, appID, partitions)
+		s, err := plantopic.ReadSnapshot(ctx, w.client, appID, plantopic.Query{Lag: []string{topic}}, time.Now)
 		if err != nil {
 			return err
 		}
 		left := int64(0)
-		for p, end := range ends {
-			left += end - committed[p].Offset
+		for _, p := range s.Topics[topic] {
+			left += p.Lag()
 		}
-		if left == 0 {
+		if s.Exists(topic) && left == 0 {
 			return nil
 		}
 		select {

@@ -98,22 +98,13 @@ func (m *Manager) noteRecreation(ctx context.Context, old, mine *plan.Manifest) 
 
 // endsOf returns the end offsets of the partitions of those topics that exist.
 func (m *Manager) endsOf(ctx context.Context, names []string) (map[string][]int64, error) {
-	if len(names) == 0 {
-		return nil, nil
-	}
-	topics, err := m.client.Topics(ctx, names...)
-	if err != nil {
+	s, err := plantopic.ReadSnapshot(ctx, m.client, m.app, plantopic.Query{Ends: names}, m.cfg.Now)
+	if err != nil || len(s.IDs) == 0 {
 		return nil, err
 	}
-	var partitions []client.Partition
 	ends := make(map[string][]int64)
-	for name, topic := range topics {
-		ends[name] = make([]int64, len(topic.Partitions))
-		partitions = append(partitions, topic.All()...)
+	for name := range s.IDs {
+		ends[name] = s.Ends(name)
 	}
-	listed, err := m.client.ListOffsets(ctx, partitions, client.LatestOffset, false)
-	for p, end := range listed {
-		ends[p.Topic][p.Partition] = end
-	}
-	return ends, err
+	return ends, nil
 }

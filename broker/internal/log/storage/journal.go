@@ -324,9 +324,9 @@ func (j *journal) forget(dir string) error {
 		return nil
 	}
 	// The current file may grow for this round, because the other one may be busy.
-	entry := journaled{log: path.Base(dir), position: forgotten}
-	b, size := j.begin(entrySize(entry.log), 0)
-	if err := j.end(entry.appendTo(b), size); err != nil {
+	forget := journaled{log: path.Base(dir), position: forgotten}
+	b, size := j.begin(entrySize(forget.log), 0)
+	if err := j.end(forget.appendTo(b), size); err != nil {
 		return err
 	}
 	delete(j.files[0].logs, dir)
