@@ -397,7 +397,7 @@ func TestRecordsThatComeDuringFailures(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("in", 1), c.topic("out", 1)
-	const records = 600
+	records := slow.Size(200, 600)
 	var calls atomic.Int64
 	top := topology.New()
 	called := top.From(topology.NewTopic(in, serde.String, serde.String)).FilterRecord(func(*topology.Record[string, string]) (bool, error) {

@@ -34,7 +34,7 @@ func TestHeavyUsers(t *testing.T) {
 		quick bool
 		run   func(*heavyUser)
 	}{
-		{"a transactional id for each checkpoint", true, takeAnIDPerCheckpoint},
+		{"a transactional id for each checkpoint", false, takeAnIDPerCheckpoint},
 		{"slow producers behind a proxy", false, uploadSlowly},
 		{"short-lived producers", false, produceOnce},
 		{"many mirrored groups", false, mirrorGroups},
