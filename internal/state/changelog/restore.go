@@ -12,9 +12,6 @@ import (
 // Record is a record of a changelog. A nil value is a tombstone.
 type Record = record.Record
 
-// Header is a header of a [Record]. Changelogs do not use headers.
-type Header = record.Header
-
 // Bounds describes the range of a changelog partition.
 type Bounds struct {
 	// Log identifies the changelog.

@@ -1,6 +1,3 @@
-// Package storetest holds what the tests of the engines share: a model of a
-// store that is too simple to be wrong, a conformance suite, and a random test
-// that compares an engine with the model.
 package storetest
 
 import (

@@ -58,9 +58,6 @@ func (p *Partition) SetLag(d time.Duration) { p.lag = d }
 // ISR returns the committed in-sync replicas. The slice is valid until the next step.
 func (p *Partition) ISR() []int32 { return p.isr }
 
-// InSync reports whether this broker is in the committed ISR.
-func (p *Partition) InSync() bool { return slices.Contains(p.isr, p.self) }
-
 // EpochStart returns the end of the log when the leader's epoch began. Everything that earlier
 // leaders committed is below it.
 func (p *Partition) EpochStart() int64 { return p.epochStart }

@@ -368,19 +368,3 @@ func (l *Log) TransactionState(producerID int64, epoch int16) TransactionState {
 	}
 	return TransactionState{Open: p.txnStart >= 0 && p.epoch == epoch, Ended: p.ended}
 }
-
-// CheckProducer returns ErrInvalidProducerEpoch or ErrCoordinatorFenced if a batch of the producer
-// would be refused. With a coordinatorEpoch of 0 or more, it checks a transaction marker.
-func (l *Log) CheckProducer(producerID int64, epoch int16, coordinatorEpoch int32) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	p, ok := l.producers.byID[producerID]
-	switch {
-	case !ok:
-	case epoch < p.epoch:
-		return fmt.Errorf("%w: producer %d has epoch %d, newest is %d", ErrInvalidProducerEpoch, producerID, epoch, p.epoch)
-	case coordinatorEpoch >= 0 && coordinatorEpoch < p.coordinatorEpoch:
-		return fmt.Errorf("%w: coordinator epoch %d, newest is %d", ErrCoordinatorFenced, coordinatorEpoch, p.coordinatorEpoch)
-	}
-	return nil
-}
