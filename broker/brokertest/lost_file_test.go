@@ -31,12 +31,29 @@ func crashedCluster(t *testing.T, opts ...brokertest.Option) (c *brokertest.Clus
 	for range 20 {
 		client.produce()
 	}
-	leader = leaderOf(t, admin(t, c.Addrs()...), c, "orders")
+	leader = electPreferred(t, c) // on a busy machine, a session may have expired and moved the leader
 	for i := range c.Size() {
 		c.Node(i).Config().NodeID = c.Node(i).Running().NodeID()
 		c.Kill(i)
 	}
 	return c, client, leader
+}
+
+// electPreferred makes the first replica of the topic orders its leader, and returns that node.
+func electPreferred(t *testing.T, c *brokertest.Cluster) (node int) {
+	t.Helper()
+	a := admin(t, c.Addrs()...)
+	var p kadm.PartitionDetail
+	await.True(t, "the first replica to lead", func() bool {
+		_, _ = a.ElectLeaders(clusterContext(t), kadm.ElectPreferredReplica, kadm.TopicsSet{"orders": {0: {}}})
+		topics, _ := a.ListTopics(clusterContext(t), "orders")
+		p = topics["orders"].Partitions[0]
+		return len(p.Replicas) > 0 && p.Leader == p.Replicas[0]
+	})
+	for c.Node(node).Running().NodeID() != p.Leader {
+		node++
+	}
+	return node
 }
 
 // filesOf returns the files of a node that match a pattern, sorted by name.
@@ -81,11 +98,7 @@ func TestReplicaThatLostAFileDoesNotShortenTheOthers(t *testing.T) {
 			client.check()
 
 			// The damaged replica has everything again, and can serve it.
-			a := admin(t, c.Addrs()...)
-			await.True(t, "the repaired replica to lead", func() bool {
-				_, _ = a.ElectLeaders(clusterContext(t), kadm.ElectPreferredReplica, kadm.TopicsSet{"orders": {0: {}}})
-				return leaderOf(t, a, c, "orders") == leader
-			})
+			electPreferred(t, c)
 			client.check()
 		})
 	}

@@ -23,7 +23,9 @@ func rollupTopology() *topology.Topology {
 		all := cents.Repartition(name + "-keys").GroupByKey()
 		sums := all.Window(topology.Tumbling(size)).Aggregate(name, func(sum, n int64) int64 { return sum + n }, topology.OnWindowClose())
 		sums.To(topology.NewTopic("sums", serde.Windowed(serde.String, size), serde.Int64))
-		cents = sums.Stream().SelectKey(func(int64) string { return "all" })
+		if size < time.Hour {
+			cents = sums.Stream().SelectKey(func(int64) string { return "all" })
+		}
 	}
 	return t
 }

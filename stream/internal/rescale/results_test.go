@@ -24,9 +24,6 @@ import (
 	"github.com/leatlog/leat/topology/sink/sinktest"
 )
 
-// atLeastOnce has the operators that run without transactions here.
-var atLeastOnce = []string{"table"}
-
 // eachOperator runs a test for the operators of package timecase. The thorough ones are interrupted everywhere, and of the others every
 // nth is interrupted once. LEAT_RESCALE_CASES is a number of cases that are all thorough.
 func eachOperator(t *testing.T, nth uint64, thorough []string, test func(r *rig, seed uint64, operator string, rescale func())) {
@@ -45,9 +42,6 @@ func eachOperator(t *testing.T, nth uint64, thorough []string, test func(r *rig,
 			r := newRig(t)
 			// Records wait for their turn as long as it takes, so the app stops with some that it has read but not processed.
 			r.config.OrderDelay, r.config.IdleTimeout = time.Hour, time.Hour
-			if slices.Contains(atLeastOnce, name) {
-				r.config.Guarantee = stream.AtLeastOnce
-			}
 			test(r, seed, name, func() {
 				if everywhere {
 					r.interruptEverywhere()
@@ -125,6 +119,9 @@ func TestStateOfInputs(t *testing.T) {
 	eachOperator(t, 1, []string{"timers", "session", "table"}, func(r *rig, seed uint64, name string, rescale func()) {
 		if seed%8 == 1 {
 			r.config.StateDir = r.t.TempDir() // it stays, with the rows of all keys
+		}
+		if name == "table" { // the other operators need transactions
+			r.config.Guarantee = stream.AtLeastOnce
 		}
 		var read, unread, later []timecase.Event
 		var want []string
