@@ -201,7 +201,7 @@ func (a *App) applyPause() {
 }
 
 // EmitOpenWindows is for input that has ended, such as a file. Call it when the app has processed that input. The tasks of
-// this process then emit the results that wait for their windows to close, as they are now, and commit them.
+// this process then emit the results that wait for their windows to close or in a Suppress, as they are now, and commit them.
 //
 // The results are provisional: the windows stay open, and when later records close them, their final results follow with
 // the same keys. They pass longer windows and other operators with state without changing that state. Where they cannot pass, such as

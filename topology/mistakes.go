@@ -33,8 +33,8 @@ func (t *Topology) checkUnused() (problems []pass.Problem) {
 		known := slices.ContainsFunc(t.problems, func(p pass.Problem) bool { return p.Operator == n.Name })
 		pure := (n.Role == prop.Step || n.Role == prop.Grouping) && n.State == prop.Stateless && n.Calls != prop.ForEffects && n.Calls != prop.ForAnswers
 		if pure && !n.Optional && !known && len(t.graph.Readers(n.ID)) == 0 {
-			problems = append(problems, pass.At(n, fmt.Sprintf(
-				"the result of this %s is not used, and it does not change its input: add the next operator to the result, or remove it", n.Kind)))
+			problems = append(problems, pass.At(n, fmt.Sprintf("the result of this %s is not used, and it does not change its input: "+
+				"add the next operator to the result, or use PeekRecord for a function that only checks records", n.Kind)))
 		}
 	}
 	return problems
@@ -53,13 +53,13 @@ func (t *Topology) checkWindowsFit(operator string, node int, key any) {
 	switch {
 	case !fixed || made && w.allLast(size):
 	case made:
-		fits := fmt.Sprintf("give serde.Windowed the size %v", w.size)
+		fits := fmt.Sprintf("give serde.Windowed the size %v, or use serde.Calendar for windows of several sizes", w.size)
 		if w.calendar != nil {
 			fits = "use serde.Calendar"
 		} else if w.kind == sessionWindows {
 			fits = "use serde.Session"
 		}
-		t.mistake(operator, "the serde of its keys is for windows of %v, but %q has other windows (%v): %s", size, n.Name, w, fits)
+		t.mistake(operator, "the serde of its keys is for windows of %v, but %q has other windows (%v): %s (an operator that stores keys takes it as KeySerde)", size, n.Name, w, fits)
 	case !n.ChangesKey() && n.Emits != prop.WindowUpdates:
 		for _, input := range n.Flows() {
 			t.checkWindowsFit(operator, input, key)

@@ -1,5 +1,4 @@
-// Package changelog keeps a store equal to its changelog topic. Apps use it for every store of every task. You need it
-// only to build such a runtime yourself.
+// Package changelog keeps a store equal to its changelog topic. Apps use it for every store of every task.
 //
 // A store on local disk is lost with its machine, and it cannot take part in a Kafka transaction. So the changelog is
 // the truth, and the store is a cache of it. Each write becomes a changelog record that sets or deletes one key, and
