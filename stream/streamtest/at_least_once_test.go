@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// The changelog has the removal after the crash, so the store cannot tell that the readers may have missed it.
+// After a crash in a commit, the store cannot tell what the readers of a table have seen. So each removal is emitted.
 func TestRemovalSurvivesHalfACommit(t *testing.T) {
 	top := topology.New()
 	top.From(eventsTopic).ToTable("last").To(resultsTopic)
@@ -21,7 +21,7 @@ func TestRemovalSurvivesHalfACommit(t *testing.T) {
 	s.expect("1")
 	s.events.SendNull("a", atSecond(2))
 	s.CrashInCommit()
-	s.expect("", "") // the driver cannot lose the first one
+	s.expect("", "")
 }
 
 func TestOperatorsThatNeedTransactions(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 //
 // Without transactions, a crash during a commit can leave any part of that commit in the changelogs and the output topics. The
 // task then processes the records of the commit again. A count survives that, although it may count them twice. A timer does not:
-// its changelog can say that it has fired while its result was never written, and nothing would ever emit that result. The same
-// goes for every operator whose store decides what it still has to emit.
+// it has several rows, of which the changelog may have only some, and then it would never fire. The same goes for every operator
+// whose store decides what it still has to emit.
 func (p *Physical) CheckAtLeastOnce() error {
 	var names []string
 	for _, s := range p.SubTopologies {

@@ -44,7 +44,12 @@
 //  4. It ends the transaction. This is the moment at which everything takes effect.
 //  5. The stores apply the writes that they have kept in memory since the last commit.
 //
-// Without transactions, step 3 commits the offsets directly and there is no step 4. Three invariants follow:
+// Without transactions, step 3 commits the offsets directly and there is no step 4. A crash can then leave any part of a commit.
+// Suppose that an order has looked up a customer, who is deleted in the same commit. If only the changelog were written, the
+// order would find no customer when it is processed again, and its result would be lost. So the tasks withhold their changelog
+// records, and step 2 writes them only when the cluster has all of the output.
+//
+// Three invariants follow:
 //
 //   - A store is never ahead of its committed changelog, because step 5 comes last. So a crash never invalidates it.
 //   - A transaction has all effects of the records before its offsets, and none of later records. Nothing is processed

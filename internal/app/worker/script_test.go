@@ -32,6 +32,7 @@ var faults = map[string]error{
 	"refused":  &client.RefusedError{Topic: "out", Err: errors.New("invalid record")},
 	"rejected": plan.ErrRejected,
 	"unknown":  errors.New("unknown error"),
+	"none":     nil,
 }
 
 // world runs a worker with two tasks that count words. Some words make functions misbehave:
@@ -110,6 +111,8 @@ func (w *world) start(t *testing.T, exactlyOnce, acceptLoss bool) {
 		}
 		if next := w.faults[request]; len(next) > 0 {
 			err, w.faults[request] = next[0], next[1:]
+		}
+		if err != nil {
 			w.say("request %q fails", request)
 		}
 		return err

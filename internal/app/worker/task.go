@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -56,6 +57,15 @@ type Task struct {
 	changelogs []Output // of the stores, nil for those without one
 	logged     bool     // a changelog was written since the last commit
 	calls      *calls   // nil before the first call of an operator
+	// withheld has the changelog records since the last commit if there are no transactions, see the package comment.
+	withheld []changelogRecord
+}
+
+// changelogRecord is a record for the changelog of a store, which is an index into Sub.Stores.
+type changelogRecord struct {
+	store      int
+	timestamp  int64
+	key, value []byte
 }
 
 func newTask(w *Worker, id plan.TaskID) *Task {
@@ -229,7 +239,7 @@ func (t *Task) rewind() error {
 			return nil
 		}
 		t.halt()
-		t.logged = false
+		t.logged, t.withheld = false, nil
 		if err := t.Operators.Rewind(t.connect(), t.worker.state >= Searching); err != nil {
 			return err
 		}
@@ -278,8 +288,24 @@ type changelogWriter struct {
 
 // Append implements changelog.Writer.
 func (c changelogWriter) Append(timestamp int64, key, value []byte) error {
-	c.task.logged = true
-	return c.task.changelogs[c.store].Append(c.task.ID.Partition, timestamp, key, value, nil)
+	t := c.task
+	if t.logged = true; !t.worker.cfg.ExactlyOnce {
+		t.withheld = append(t.withheld, changelogRecord{c.store, timestamp, bytes.Clone(key), bytes.Clone(value)})
+		return nil
+	}
+	return t.changelogs[c.store].Append(t.ID.Partition, timestamp, key, value, nil)
+}
+
+// appendWithheld passes the withheld changelog records to the producer.
+func (t *Task) appendWithheld() error {
+	records := t.withheld
+	t.withheld = nil
+	for _, r := range records {
+		if err := t.changelogs[r.store].Append(t.ID.Partition, r.timestamp, r.key, r.value, nil); err != nil {
+			return fmt.Errorf("changelog of store %q: %w", t.Sub.Stores[r.store].Name, err)
+		}
+	}
+	return nil
 }
 
 // NextOffset implements changelog.Writer.
