@@ -54,6 +54,9 @@ func heapBytes() (live, allocated int64) {
 // A few kilobytes of batches contain many times the budget. The app must neither keep them all decompressed, nor decompress
 // them again for each turn. The test measures the heap, so it is not parallel.
 func TestCompressedInputStaysWithinTheBudget(t *testing.T) {
+	if testing.Short() {
+		t.Skip("with the race detector, measuring the heap takes longer than a transaction may")
+	}
 	const partitions, each, size, budget = 12, 2500, 2000, 16 << 20
 	const decoded = partitions * each * size
 	plain := kgo.Record{Value: make([]byte, size)}

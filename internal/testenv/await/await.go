@@ -7,7 +7,7 @@ import (
 )
 
 // Timeout is long, because tests run in parallel on slow machines.
-const Timeout = 60 * time.Second
+const Timeout = slowdown * 60 * time.Second
 
 // True waits until condition returns true. After [Timeout] it fails the test, whose message names what.
 func True(t testing.TB, what string, condition func() bool) {
