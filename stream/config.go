@@ -37,9 +37,9 @@ const (
 	// committed records. Each worker commits its output, changelogs and offsets in one transaction.
 	// The cluster must support transactions.
 	ExactlyOnce Guarantee = iota
-	// AtLeastOnce loses no record. After a failure, the app processes some records again and
-	// writes their output twice, and a count can include them twice. It is for clusters without transactions.
-	// [New] refuses it for operators that could lose results, such as windows, timers and joins of streams.
+	// AtLeastOnce is for clusters without transactions. After a crash, the app processes some records again and writes
+	// their output twice, and a count can include them twice. A process that was suspended is not fenced.
+	// [New] refuses it for operators that could lose results, such as windows, joins of streams and processors with stores.
 	AtLeastOnce
 )
 

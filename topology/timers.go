@@ -84,7 +84,7 @@ func (t *Topology) declareTimers(store ProcessorStore, name string, o *options, 
 		t.mistake(name, "the function of these timers is nil")
 	}
 	n := t.processorStoreNode(name, "timers", o, scheduleStore("timers", wall, key, value), key, value)
-	n.Holds, n.Needs = prop.HoldsTimers, prop.Transactions
+	n.Holds = prop.HoldsTimers
 	n.Detail, n.Routing = clockText(wall), processorRouting(o.sameKeys, timers.IndexOwner, key)
 	addTimers(&n, wall)
 	t.stores[store] = t.add(n, run.Code{Compile: run.NoRecords}) // its processor opens it

@@ -41,8 +41,8 @@ func TestOperatorsThatNeedTransactions(t *testing.T) {
 		if accepted := slices.Contains([]string{"reduce", "partial aggregates", "table"}, name); accepted != (err == nil) {
 			t.Errorf("%s: got %v", name, err)
 		}
-		if name == "processor" && (err == nil || strings.Contains(err.Error(), `"last"`) || !strings.Contains(err.Error(), `"timers" (timers`)) {
-			t.Errorf("the error must name the timers, and not the key-value store: %v", err)
+		if name == "processor" && (err == nil || !strings.Contains(err.Error(), `"last" (store), "timers" (timers`)) {
+			t.Errorf("the error must name each store: %v", err)
 		}
 	}
 }

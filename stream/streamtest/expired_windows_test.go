@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )

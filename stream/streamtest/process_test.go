@@ -48,8 +48,7 @@ func delayed() (*topology.Topology, topology.Topic[string, string], topology.Top
 	return top, in, out
 }
 
-// What only timers change is committed, and comes back after restarts and crashes; with a
-// crash in the commit, which is not exactly-once, it comes at least once.
+// What only timers change is committed, and comes back after restarts and crashes.
 func TestTimersOverRestartsAndCrashes(t *testing.T) {
 	for _, cache := range []int{0, 1 << 20} {
 		top, in, out := delayed()
@@ -79,29 +78,5 @@ func TestTimersOverRestartsAndCrashes(t *testing.T) {
 		if !slices.Equal(keys, []string{"a", "b", "c", "d"}) {
 			t.Errorf("released %v", keys)
 		}
-	}
-}
-
-// What a timer did in a commit that broke off is done again.
-func TestTimersThatRanInABrokenCommit(t *testing.T) {
-	top, in, out := delayed()
-	d := streamtest.New(t, top, streamtest.ManualCommit())
-	input, output := d.Input(in), d.Output(out)
-	input.Send("a", "1", d.Now())
-	d.Advance(10 * time.Second)
-	d.Commit()
-	d.Advance(50 * time.Second)
-	d.Crash() // before the commit: nothing was released
-	d.Advance(0)
-	d.Commit()
-	if got := output.Read(); len(got) > 0 {
-		t.Fatalf("released without a commit: %v", got)
-	}
-	d.Advance(10 * time.Second)
-	d.CrashInCommit()
-	d.Advance(10 * time.Second)
-	d.Commit()
-	if got := output.Read(); len(got) != 1 || got[0].Value != "1" {
-		t.Errorf("released %v", got)
 	}
 }

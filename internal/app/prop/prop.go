@@ -180,5 +180,5 @@ type Needs string
 // The needs.
 const (
 	AnyGuarantee Needs = "none"         // it loses nothing, because its store has at most the current value of each key
-	Transactions Needs = "transactions" // its store decides what it still has to emit, so it could lose results
+	Transactions Needs = "transactions" // its store can decide what it still has to emit, so it could lose results
 )

@@ -124,16 +124,17 @@ func (w *Worker) publish(ctx context.Context, tasks []*Task) (map[client.Partiti
 
 // produce waits until the cluster has all records of a commit.
 func (w *Worker) produce(ctx context.Context, tasks []*Task) error {
-	err := w.producer.Flush(ctx)
-	if err != nil || !slices.ContainsFunc(tasks, func(t *Task) bool { return len(t.withheld) > 0 }) {
-		return err
-	}
-	for _, t := range tasks {
-		if err := t.appendWithheld(); err != nil {
-			return t.blame(err)
+	for {
+		err := w.producer.Flush(ctx)
+		if err != nil || !slices.ContainsFunc(tasks, func(t *Task) bool { return len(t.withheld) > 0 }) {
+			return err
+		}
+		for _, t := range tasks {
+			if err := t.appendWithheld(); err != nil {
+				return t.blame(err)
+			}
 		}
 	}
-	return w.producer.Flush(ctx)
 }
 
 // apply applies a commit to the stores.

@@ -47,7 +47,8 @@
 // Without transactions, step 3 commits the offsets directly and there is no step 4. A crash can then leave any part of a commit.
 // Suppose that an order has looked up a customer, who is deleted in the same commit. If only the changelog were written, the
 // order would find no customer when it is processed again, and its result would be lost. So the tasks withhold their changelog
-// records, and step 2 writes them only when the cluster has all of the output.
+// records, and step 2 writes them only when the cluster has all of the output. The result could also have gone to a later store,
+// so it writes one store after the other, beginning with the last.
 //
 // Three invariants follow:
 //

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -57,19 +58,12 @@ type Task struct {
 	changelogs []Output // of the stores, nil for those without one
 	logged     bool     // a changelog was written since the last commit
 	calls      *calls   // nil before the first call of an operator
-	// withheld has the changelog records since the last commit if there are no transactions, see the package comment.
-	withheld []changelogRecord
-}
-
-// changelogRecord is a record for the changelog of a store, which is an index into Sub.Stores.
-type changelogRecord struct {
-	store      int
-	timestamp  int64
-	key, value []byte
+	// withheld has the changelog records since the last commit if there are no transactions, by store. See the package comment.
+	withheld map[int][]plan.Record
 }
 
 func newTask(w *Worker, id plan.TaskID) *Task {
-	t := &Task{ID: id, Sub: w.cfg.Plan.Of(id), worker: w, layout: w.cfg.Topics.Layout()}
+	t := &Task{ID: id, Sub: w.cfg.Plan.Of(id), worker: w, layout: w.cfg.Topics.Layout(), withheld: map[int][]plan.Record{}}
 	for _, s := range t.Sub.Sources {
 		t.Sources = append(t.Sources, client.Partition{Topic: s.FullName(w.cfg.App), Partition: id.Partition})
 	}
@@ -239,7 +233,8 @@ func (t *Task) rewind() error {
 			return nil
 		}
 		t.halt()
-		t.logged, t.withheld = false, nil
+		t.logged = false
+		clear(t.withheld)
 		if err := t.Operators.Rewind(t.connect(), t.worker.state >= Searching); err != nil {
 			return err
 		}
@@ -290,19 +285,22 @@ type changelogWriter struct {
 func (c changelogWriter) Append(timestamp int64, key, value []byte) error {
 	t := c.task
 	if t.logged = true; !t.worker.cfg.ExactlyOnce {
-		t.withheld = append(t.withheld, changelogRecord{c.store, timestamp, bytes.Clone(key), bytes.Clone(value)})
+		t.withheld[c.store] = append(t.withheld[c.store], plan.Record{Timestamp: timestamp, Key: bytes.Clone(key), Value: bytes.Clone(value)})
 		return nil
 	}
 	return t.changelogs[c.store].Append(t.ID.Partition, timestamp, key, value, nil)
 }
 
-// appendWithheld passes the withheld changelog records to the producer.
+// appendWithheld passes the withheld records of the last store that has any to the producer. Stores are in the order of records.
 func (t *Task) appendWithheld() error {
-	records := t.withheld
-	t.withheld = nil
-	for _, r := range records {
-		if err := t.changelogs[r.store].Append(t.ID.Partition, r.timestamp, r.key, r.value, nil); err != nil {
-			return fmt.Errorf("changelog of store %q: %w", t.Sub.Stores[r.store].Name, err)
+	if len(t.withheld) == 0 {
+		return nil
+	}
+	store := slices.Max(slices.Collect(maps.Keys(t.withheld)))
+	defer delete(t.withheld, store)
+	for _, r := range t.withheld[store] {
+		if err := t.changelogs[store].Append(t.ID.Partition, r.Timestamp, r.Key, r.Value, nil); err != nil {
+			return fmt.Errorf("changelog of store %q: %w", t.Sub.Stores[store].Name, err)
 		}
 	}
 	return nil
