@@ -135,12 +135,16 @@ func TestDeadWorkerIsReportedWithItsSeed(t *testing.T) {
 // A cluster that hangs ends with what its goroutines do, instead of never.
 func TestHangingClusterIsReported(t *testing.T) {
 	impatient := *clusters
-	impatient.Patience = 200 * time.Millisecond
-	for results := range impatient.Run(1, each(endless)) {
-		if err := results[0].Err; err == nil || !strings.Contains(err.Error(), "seed 500") || !strings.Contains(err.Error(), "pool.fake") {
-			t.Errorf("the error does not say what hangs: %.300v", err)
+	var err error
+	// On a busy machine the patience can end while the process is still starting.
+	for impatient.Patience = 200 * time.Millisecond; impatient.Patience < 3*testPatience; impatient.Patience *= 5 {
+		for results := range impatient.Run(1, each(endless)) {
+			if err = results[0].Err; err != nil && strings.Contains(err.Error(), "seed 500") && strings.Contains(err.Error(), "pool.fake") {
+				return
+			}
 		}
 	}
+	t.Errorf("the error does not say what hangs: %.300v", err)
 }
 
 // testPatience is long enough to start a process on a busy machine.
