@@ -21,17 +21,6 @@ func limited(s topology.Suppression) *topology.Topology {
 	return top
 }
 
-// held counts the rows of suppressed updates, and of those emitted by the last commit.
-func (s *fakeStore) held() int {
-	n := 0
-	for _, key := range s.keys {
-		if key[0] == 1 {
-			n++
-		}
-	}
-	return n
-}
-
 // An update is emitted when the limit has passed since the first suppressed update of its key.
 func TestSuppressUntilTimeLimit(t *testing.T) {
 	d := newDriver(t, limited(topology.UntilTimeLimit(10*ms)))

@@ -77,7 +77,10 @@ type Bucket = struct {
 func (h *Histogram) Quantile(q float64) float64 { return (*metric.Histogram)(h).Quantile(q) }
 
 // Batch is the value of a record in a topic of samples. Only a receiver of package stream/metrics writes such records.
-type Batch struct{ sealedBatch }
+type Batch struct {
+	//lint:ignore U1000 metric.ContentsOf calls its method
+	sealedBatch
+}
 
 // sealedBatch gives the embedded field a name that is not exported.
 type sealedBatch = metric.Sealed
