@@ -15,8 +15,8 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// Count counts the records of each key. name is the name of the store, whose changelog is <app>-<name>-changelog. The table
-// emits the new count of each changed key at every commit. Behind [Stream.GroupBy], each task counts its own records before the
+// Count counts the records of each key. name is the name of the store, whose changelog is <app>-<name>-changelog.
+// Behind [Stream.GroupBy], each task counts its own records before the
 // repartition, see [Merger].
 //
 //	views := byPage.Count("page-views")
@@ -24,7 +24,7 @@ func (g *Grouped[K, V]) Count[_ onUse](name string, opts ...TableOption) *Table[
 	return &Table[K, int64]{aggregateByKey(g.out, name, counting[K, V](), collect(opts))}
 }
 
-// Reduce combines the values of each key, in the order in which they arrive. The first value is taken as it is. name is the
+// Reduce combines the values of each key, in the order of time. The first value is taken as it is. name is the
 // name of the store.
 //
 // f must return a new value and must not change its arguments, because other operators may use the
@@ -33,7 +33,7 @@ func (g *Grouped[K, V]) Reduce[_ onUse](name string, f func(V, V) V, opts ...Agg
 	return &Table[K, V]{aggregateByKey(g.out, name, reducing[K](g.out, f), collect(opts))}
 }
 
-// Aggregate combines the values of each key into an aggregate, in the order in which they arrive. The first aggregate is the
+// Aggregate combines the values of each key into an aggregate, in the order of time. The first aggregate is the
 // zero value. A nil aggregate removes the key. name is the name of the store.
 //
 //	stats := byRoute.Aggregate("route-stats", Stats.Add)
@@ -137,6 +137,8 @@ func aggregateByKey[K, V, A any](s flow, name string, a aggregator[K, V, A], o *
 		Combine: aggregate.Combine(spec.Key, spec.Aggregate, spec.Step, spec.Windows),
 		Rows:    plan.NewRowFormat(spec.Key, spec.Aggregate),
 	})
+	encodable[K, V](s)
+	copyable[K, A](rows)
 	return table{out: rows, hasStore: true}
 }
 
@@ -147,8 +149,8 @@ const valueRows = "values"
 func (s flow) aggregation(name string, kind graph.Kind, given bool, aggregates run.Format, o *options) (*operator, flow) {
 	s.t.needs(given, name, kind)
 	rows := flow{t: s.t, key: s.key, value: aggregates}.stored(name, o)
-	order := prop.ArrivalOrder
-	if kind == graph.Count || o.merger != nil {
+	mergeable, order := kind == graph.Count || o.merger != nil, prop.TimeOrder
+	if mergeable || kind == "count-table" || kind == "top" {
 		order = prop.AnyOrder
 	}
 	op := s.stateful(graph.Node{
@@ -158,7 +160,8 @@ func (s flow) aggregation(name string, kind graph.Kind, given bool, aggregates r
 			Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.AnyGuarantee,
 		},
 	}, o, state.Spec{KeyFormat: rows.key.Name(), ValueFormat: rows.value.Name()})
-	op.node.Mergeable, op.node.Drops = order == prop.AnyOrder, kind != graph.Count && op.policy.Skip
+	s.t.setOrder(&op.node, o)
+	op.node.Mergeable, op.node.Drops = mergeable, kind != graph.Count && op.policy.Skip
 	op.node.IgnoresValues = kind == graph.Count
 	op.node.Lossy = kind != graph.Count && op.node.Mergeable && (stores.OmitsField(s.key) || stores.OmitsField(s.value))
 	return op, rows
@@ -181,6 +184,7 @@ func aggregateByWindow[K, V, A any](g *windowedFlow, name string, a aggregator[K
 		Combine: aggregate.Combine(spec.Key, spec.Aggregate, spec.Step, spec.Windows),
 		Rows:    plan.NewRowFormat(spec.Key, spec.Aggregate),
 	})
+	encodable[K, V](g.out)
 	g.aggregations, g.out.t.windows[rows.node] = append(g.aggregations, rows.node), g.windows
 	return table{out: rows, hasStore: true, windows: &tableWindows{g.windows, spec.Key, o.onClose}}
 }
@@ -226,6 +230,7 @@ func (g *windowedFlow) aggregation(name string, kind graph.Kind, given bool, agg
 	n, retention := &op.node, max(o.retention, w.retention())
 	timing := w.run(retention)
 	n.Mergeable = n.Mergeable && w.kind == timeWindows // the bounds of other windows depend on each record
+	n.Behind = timing.Behind
 	n.Past, n.Time, n.Needs = prop.InWindows, prop.Watermark, prop.Transactions
 	n.Windows, n.Detail = w.plan(o.onClose), w.String()+", emits on update"
 	if o.onClose {

@@ -53,12 +53,15 @@ func (c *benchContext) Watermark(int) plan.Watermark { return plan.Watermark{Tim
 // Advance implements plan.Context. All sources share one time, as if they were one partition.
 func (c *benchContext) Advance(r *plan.Record, eventTime int64) plan.Stamp {
 	c.streamTime = max(c.streamTime, eventTime)
-	return plan.Stamp{Time: c.streamTime, Offset: r.Offset}
+	return plan.Stamp{Turn: plan.Turn{Time: c.streamTime, Offset: r.Offset}}
 }
 
-func (c *benchContext) Approach(_ *plan.Record, eventTime int64) int64 {
-	return max(c.streamTime, eventTime)
+func (c *benchContext) Approach(_ *plan.Record, eventTime int64) plan.Turn {
+	return plan.Turn{Time: max(c.streamTime, eventTime)}
 }
+
+func (c *benchContext) Passed(int64)  {}
+func (c *benchContext) Latest() int64 { return c.streamTime }
 
 // benchmark processes records in runs of 1000, with a flush after every 100 runs, and reports the
 // cost of a record.

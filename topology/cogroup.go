@@ -28,6 +28,7 @@ func (g *Grouped[K, V]) Cogroup[A any](f func(A, V) A) *Cogrouped[K, A] {
 // Cogroup adds another group, whose values f adds to the aggregate.
 func (c *Cogrouped[K, A]) Cogroup[V any](g *Grouped[K, V], f func(A, V) A) *Cogrouped[K, A] {
 	op := g.out.stateless(pureStep("into", prop.ByKey, prop.OneEach), f != nil, nil)
+	encodable[K, V](g.out)
 	node := op.add(stateless.Into(inputOf[K, V](g.out, run.Policy{}), func(current **run.Record[K, V]) update[A] {
 		return update[A]{func(a A) A { return f(a, (*current).Value) }}
 	}))
@@ -47,7 +48,7 @@ func (c *Cogrouped[K, A]) merged() flow {
 
 func applyUpdate[K, A any](a A, r *Record[K, update[A]]) (A, error) { return r.Value.apply(a), nil }
 
-// Aggregate combines the records of all groups, in the order in which they arrive. Otherwise it works like [Grouped.Aggregate].
+// Aggregate combines the records of all groups, in the order of time. Otherwise it works like [Grouped.Aggregate].
 func (c *Cogrouped[K, A]) Aggregate(name string, opts ...TableOption) *Table[K, A] {
 	s := c.merged()
 	return &Table[K, A]{aggregateByKey(s, name, aggregating(s, applyUpdate[K, A]), collect(opts))}

@@ -61,7 +61,7 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 		}
 		s.Sources = append(s.Sources, plan.Source{Topic: t.topicOf(g, n), Operator: n.Name, Start: start, IdleTimeout: n.IdleTimeout,
 			Partitioner: plan.Partitioner(n.Partitioner), Keyed: n.Keyed, Guards: n.Guards, LoadFirst: n.LoadFirst, Timed: n.Timed, Ordered: n.Merged,
-			Held: n.Held, Depth: n.Depth})
+			Held: n.Held, Rank: n.Rank})
 	}
 	sinks := map[int]int{}
 	for _, sink := range part.Sinks {
@@ -90,7 +90,7 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 	}
 	for _, node := range part.Stores {
 		s.Stores = append(s.Stores, *g.Nodes[node].Store)
-		s.RowFormats[g.Nodes[node].Store.Name] = t.code[node].Rows
+		s.RowFormats[g.Nodes[node].Store.Name] = t.code[g.Nodes[node].Origin].Rows
 		s.Types[g.Nodes[node].Store.Name] = g.Nodes[node].Types
 		if index := g.Nodes[node].IndexStore(); index != nil {
 			s.Stores = append(s.Stores, *index)
@@ -135,7 +135,9 @@ func (t *Topology) topicOf(g *graph.Graph, n *graph.Node) plan.Topic {
 	if target := t.targets[n.Origin]; target != nil {
 		topic.Internal, topic.Target = true, target
 	}
-	if topic.Internal {
+	if types, added := t.topicTypes[n.Origin]; added {
+		topic.Types = types
+	} else if topic.Internal {
 		topic.Types = g.Nodes[n.Origin].Types
 	}
 	if n.Aggregation != graph.None {

@@ -24,6 +24,7 @@ import (
 // [Stream.Repartition] first.
 func (s *Stream[K, V]) Distinct[_ onUse](name string, within time.Duration, opts ...StoreOption) *Stream[K, V] {
 	op := s.out.distinct(name, within, collect(opts))
+	encodable[K, V](s.out)
 	return &Stream[K, V]{s.out.at(op.add(window.Distinct(inputOf[K, V](s.out, op.policy), within.Milliseconds())))}
 }
 

@@ -221,12 +221,15 @@ func (f *fakeTask) Watermark(int) plan.Watermark { return plan.Watermark{Time: f
 // Advance implements plan.Context. All sources share one time, as if they were one partition.
 func (f *fakeTask) Advance(r *plan.Record, eventTime int64) plan.Stamp {
 	f.streamTime = max(f.streamTime, eventTime)
-	return plan.Stamp{Time: f.streamTime, Offset: r.Offset}
+	return plan.Stamp{Turn: plan.Turn{Time: f.streamTime, Offset: r.Offset}}
 }
 
-func (f *fakeTask) Approach(_ *plan.Record, eventTime int64) int64 {
-	return max(f.streamTime, eventTime)
+func (f *fakeTask) Approach(_ *plan.Record, eventTime int64) plan.Turn {
+	return plan.Turn{Time: max(f.streamTime, eventTime)}
 }
+
+func (f *fakeTask) Passed(int64)  {}
+func (f *fakeTask) Latest() int64 { return f.streamTime }
 
 func (f *fakeTask) Warn(operator string, err error) {
 	f.d.warnings = append(f.d.warnings, operator+": "+err.Error())

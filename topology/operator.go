@@ -143,7 +143,14 @@ func pureStep(kind graph.Kind, keys prop.Keys, emits prop.Emits) graph.Node {
 // stateless returns an operator without a store that reads s. n has its kind and properties.
 func (s flow) stateless(n graph.Node, given bool, opts []Option) *operator {
 	o := collect(opts)
-	n.Name = o.nameOr(s.t, s.name()+"."+string(n.Kind))
+	op := s.withoutStore(n, given, o)
+	s.t.refuseAnyOrder(op.node.Name, o)
+	return op
+}
+
+// withoutStore is stateless for an operator that applies [AnyOrder] itself.
+func (s flow) withoutStore(n graph.Node, given bool, o *options) *operator {
+	n.Name, n.Named = o.nameOr(s.t, s.name()+"."+string(n.Kind)), o.name != ""
 	s.t.needs(given, n.Name, n.Kind)
 	policy := s.t.policyOf(n.Name, o)
 	n.Inputs, n.DeadLetter = []int{s.node}, policy.DeadLetter

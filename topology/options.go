@@ -74,6 +74,8 @@ type options struct {
 	ahead       *aheadLimit
 	latest      bool
 	loadFirst   bool
+	feedback    bool
+	anyOrder    bool
 	idleTimeout time.Duration
 	partitioner Partitioner
 	partitions  int32

@@ -77,6 +77,7 @@ func oneInput[K, V any](spec processor.Processor[ProcessorContext, K, V]) run.Co
 //go:noinline
 func process[K, V any](s flow, second *flow, n graph.Node, p Processor[K, V], opts []Option, compile func(processor.Processor[ProcessorContext, K, V]) run.Compile) *Processed {
 	op, parts := s.processor(second, n, p.Process != nil, p.Stores, p.Punctuations, opts)
+	encodable[K, V](s)
 	out := &Processed{outputs: p.Outputs}
 	for _, output := range p.Outputs {
 		parts.Outputs, parts.KeepsKeys = append(parts.Outputs, output), parts.KeepsKeys || output != nil && output.keepsKeys()
@@ -111,14 +112,13 @@ func (s flow) processor(second *flow, n graph.Node, given bool, stores []Process
 		addTimers(&n, timer.timer.Wall)
 	}
 	if n.State == prop.FromInputs || n.HasTimers() {
-		n.Past = prop.AllPast
-		if n.Order == prop.AnyOrder {
-			n.Order = prop.ArrivalOrder
-		}
+		n.Past, n.Order = prop.AllPast, prop.TimeOrder
 	}
 	n.Detail, n.Lookups = strings.Join(timers, ", "), len(parts.StoreNodes)
 	n.Optional = true // its function can have effects
-	op := s.stateless(n, given, opts)
+	o := collect(opts)
+	op := s.withoutStore(n, given, o)
+	s.t.setOrder(&op.node, o)
 	if second != nil {
 		s.also(*second, &op.node)
 	}

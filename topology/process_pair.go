@@ -24,6 +24,7 @@ func (s *Stream[K, V]) ProcessPair[B any](other *Stream[K, B], p PairProcessor[K
 	n := pureStep("process-pair", prop.ByKey, prop.Records)
 	n.Order = prop.TimeOrder
 	first := Processor[K, V]{Process: p.First, Stores: p.Stores, Outputs: p.Outputs, Punctuations: p.Punctuations}
+	encodable[K, B](other.out)
 	processed := process(s.out, &other.out, n, first, opts, func(spec processor.Processor[ProcessorContext, K, V]) run.Compile {
 		return processor.WithSecondInput(spec, inputOf[K, B](other.out, spec.Policy), innerProcess(p.Second))
 	})

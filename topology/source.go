@@ -53,11 +53,12 @@ func (t *Topology) source(name, topic string, o *options) *operator {
 	default:
 		t.mistake(name, "PartitionedBy has %q: use SaramaHash, LibrdkafkaHash or OtherHash", o.partitioner)
 	}
+	t.refuseAnyOrder(name, o)
 	policy := t.policyOf(name, o)
 	n := graph.Node{
 		Name: name, Kind: graph.Source, Properties: prop.Pure(prop.Source, prop.SameKeys, prop.Records),
 		Topic: topic, Partitioner: string(o.partitioner), Latest: o.latest, DeadLetter: policy.DeadLetter,
-		IdleTimeout: o.idleTimeout, Guards: t.guardsOf(name, o), LoadFirst: o.loadFirst,
+		IdleTimeout: o.idleTimeout, Guards: t.guardsOf(name, o), LoadFirst: o.loadFirst, Feedback: o.feedback,
 	}
 	if t.complain(name, o.ahead.complaint()); o.ahead != nil {
 		n.AheadDeadLetter = o.ahead.policy.policy.DeadLetter

@@ -29,6 +29,7 @@ func writeTo[K, V any](s flow, topic *Topic[K, V], opts []Option) {
 func (s flow) sink(topic string, opts []Option) *operator {
 	o := collect(opts)
 	name := o.nameOr(s.t, s.name()+".to."+topic)
+	s.t.refuseAnyOrder(name, o)
 	policy := s.t.policyOf(name, o)
 	n := graph.Node{Name: name, Kind: graph.Sink, Properties: prop.Pure(prop.Sink, prop.SameKeys, prop.OneEach), Topic: topic}
 	n.Inputs, n.DeadLetter = []int{s.node}, policy.DeadLetter
@@ -76,24 +77,29 @@ func (s *Stream[K, V]) filter(n graph.Node, given bool, f func(*Record[K, V]) (b
 	return &Stream[K, V]{s.out.at(op.add(stateless.Filter(inputOf[K, V](s.out, op.policy), innerFunc(f))))}
 }
 
-// InOrder makes the task process its records in one defined order, also behind a repartition: by the time of their source
-// partitions, which is the event time if the input is in order. Put it before a function whose result depends on order,
-// such as a [Grouped.Reduce] that keeps the last value. Without it, records from different partitions arrive as their tasks commit,
-// and a replay can give other results than a live run. It applies up to the next repartition.
+// InOrder sorts the stream by time for operators that would not need that, such as [Stream.To] and [Stream.Peek]. It also applies
+// behind later repartitions. Use it if the readers of a topic or a sink expect the records of a key in order, although they come
+// from several partitions:
 //
-// The task then waits for its slowest input, see docs/concepts/time.md. Joins and other ordered operators do that by themselves.
-func (s *Stream[K, V]) InOrder() *Stream[K, V] {
+//	payments.SelectKey(Payment.Receiver).Repartition("by-receiver").InOrder().To(credits)
+//
+// The stream then waits for its slowest partition, see docs/concepts/time.md. Functions with state get their records in order
+// without it.
+func (s *Stream[K, V]) InOrder[_ onUse]() *Stream[K, V] {
 	op := s.out.stateless(keepingValues(pureStep("in-order", prop.SameKeys, prop.Records)), true, nil)
-	op.node.Order = prop.TimeOrder
+	op.node.Order, op.node.Sorts = prop.TimeOrder, true
+	encodable[K, V](s.out)
 	return &Stream[K, V]{s.out.at(op.add(run.Forward[K, V]()))}
 }
 
-// Merge returns a stream with the records of all streams. Within a task it keeps the order in which
-// they arrive.
-func (s *Stream[K, V]) Merge(others ...*Stream[K, V]) *Stream[K, V] {
+// Merge returns a stream with the records of all streams. An ordered operator behind it gets them in the order of
+// time.
+func (s *Stream[K, V]) Merge[_ onUse](others ...*Stream[K, V]) *Stream[K, V] {
 	op := s.out.merge()
+	encodable[K, V](s.out)
 	for _, other := range others {
 		s.out.also(other.out, &op.node)
+		encodable[K, V](other.out)
 	}
 	return &Stream[K, V]{s.out.at(op.add(run.Forward[K, V]()))}
 }

@@ -119,5 +119,10 @@ func joinStreams[K, A, B, R any](name string, kind graph.Kind, a, b flow, within
 	})
 	spec.Policy, spec.Key, spec.A, spec.B = op.policy, a.key.(Serde[K]), a.value.(Serde[A]), b.value.(Serde[B])
 	a.also(b, &op.node)
+	encodable[K, A](a)
+	encodable[K, B](b)
+	if behind := spec.Behind(); behind > 0 {
+		op.node.Behind = func(eventTime int64) int64 { return eventTime - behind }
+	}
 	return &Stream[K, R]{results[K, R](a, op.add(spec.Compile))}
 }

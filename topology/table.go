@@ -34,17 +34,26 @@ type table struct {
 	computed any
 }
 
-// Stream returns the updates of the table: the new value of each changed key, at most once for each commit. The value is null
-// if a key was removed.
-func (t *Table[K, V]) Stream() *Stream[K, V] { return &Stream[K, V]{updatesOf[K, V](t.table)} }
+// Stream returns every update of the table, in the order of time: one for each record that changes a row. The value is null if a
+// key was removed. So a filter for the tenth purchase of a customer sees exactly one record.
+//
+// The table then needs its input in order, and waits for its slowest partition. If you only need the rows, [Table.To] is faster.
+func (t *Table[K, V]) Stream() *Stream[K, V] { return &Stream[K, V]{updatesOf[K, V](t.table, false)} }
 
-// To writes the updates of the table to a topic, see [Table.Stream]. Declare the topic as [Compacted] to keep the latest value
-// of each key in it.
-func (t *Table[K, V]) To(topic Topic[K, V], opts ...Option) { t.Stream().To(topic, opts...) }
+// To writes the rows of the table to a topic: the new value of each changed key, or null if it was removed. If a key changes several
+// times between two commits, it may write only the last value. Declare the topic as [Compacted] to keep the latest value of each
+// key in it.
+func (t *Table[K, V]) To(topic Topic[K, V], opts ...Option) {
+	writeTo(updatesOf[K, V](t.table, true), &topic, opts)
+}
 
+// updatesOf returns the updates of a table. skips is set if the last one of each key is enough.
+//
 //go:noinline
-func updatesOf[K, V any](t table) flow {
-	return t.out.at(t.out.t.forward(t.out.node, "stream", pureStep("stream", prop.SameKeys, prop.Updates), run.Forward[K, V]()))
+func updatesOf[K, V any](t table, skips bool) flow {
+	n := pureStep("stream", prop.SameKeys, prop.Updates)
+	n.SkipsUpdates = skips
+	return t.out.at(t.out.t.forward(t.out.node, "stream", n, run.Forward[K, V]()))
 }
 
 // ToTable keeps the latest value of each key of a stream. A null value removes the key. name is the
@@ -74,24 +83,26 @@ func (s *Stream[K, V]) ToVersionedTable[_ onUse](name string, history time.Durat
 func tableOf[K, V any](s flow, name string, kind graph.Kind, store state.Spec, compile func(run.Input[K, V], *run.Instance, *graph.Node) any, o *options) table {
 	op, rows := s.toTable(name, kind, store, o)
 	spec := inputOf[K, V](rows, op.policy)
+	encodable[K, V](rows)
 	rows.node = op.addCode(run.Code{
 		Compile: func(i *run.Instance, n *graph.Node) any { return compile(spec, i, n) },
 		Rows:    plan.NewRowFormat(spec.Key, spec.Value),
 	})
+	if encodable[K, V](rows); store.Kind != state.Versioned {
+		copyable[K, V](rows)
+	}
 	return table{out: rows, hasStore: true, versioned: store.Kind == state.Versioned}
 }
 
 // toTable returns an operator that keeps the records of s as rows, and the serdes of its store.
 func (s flow) toTable(name string, kind graph.Kind, store state.Spec, o *options) (*operator, flow) {
 	s = s.stored(name, o)
+	s.t.refuseAnyOrder(name, o)
 	s.t.checkWindowsFit(name, s.node, s.key)
 	store.KeyFormat, store.ValueFormat = s.key.Name(), s.value.Name()
 	op := s.stateful(graph.Node{
 		Name: name, Kind: kind, Types: s.types(), Layout: valueRows, Routing: routedBy(stores.TableOwner(store.Kind), s.key),
-		Properties: prop.Properties{
-			Role: prop.Step, Keys: prop.ByKey, Emits: prop.Rows, Order: prop.TimeOrder, State: prop.FromInputs, Past: prop.LatestRow,
-			Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.AnyGuarantee,
-		},
+		Properties: graph.PlainTables,
 	}, o, store)
 	s.t.setHistory(&op.node)
 	return op, s
@@ -125,8 +136,9 @@ func (t *Table[K, V]) MapRows[V2 any](f func(K, V) (value V2, keep bool), opts .
 //go:noinline
 func transformTable[K, V, V2 any](from table, kind graph.Kind, given bool, f func(K, V) (V2, bool), opts []Option) table {
 	op, to := from.out.stateless(pureStep(kind, prop.SameKeys, prop.MappedRows), given, opts), from
+	op.node.Tables = []int{from.out.node}
 	op.node.Optional = from.whyNotQueryable() == nil // a query can use the result, also after Build
-	to.out = results[K, V2](from.out, op.add(tables.Transform(inputOf[K, V](from.out, op.policy), from.out.node, f)))
+	to.out = results[K, V2](from.out, op.add(tables.Transform(inputOf[K, V](from.out, op.policy), f)))
 	to.hasStore, to.computed = false, func() (Rows[K, V2], error) {
 		rows, err := rowsOf[K, V](from)
 		return Rows[K, V2]{statekey.MapRows(rows.sealedRows, f)}, err

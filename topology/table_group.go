@@ -48,11 +48,12 @@ func groupTable[K, V, K2, V2 any](s flow, name string, f func(K, V) (K2, V2), o 
 		Name: name, Kind: "group-table", Inputs: []int{s.node}, DeadLetter: op.policy.DeadLetter,
 		Types: append(storedTypes(s.key, value), stores.KeyType("groups", out.key)), Routing: routedBy(stores.TableOwner(state.KeyValue), s.key),
 		Properties: prop.Properties{
-			Role: prop.Step, Keys: prop.ByKeyNewKeys, Emits: prop.Records, Order: prop.ArrivalOrder, State: prop.FromInputs, Past: prop.AllPast,
+			Role: prop.Step, Keys: prop.ByKeyNewKeys, Emits: prop.Records, Order: prop.TimeOrder, State: prop.FromInputs, Past: prop.AllPast,
 			Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,
 		},
 	}, o, state.Spec{KeyFormat: s.key.Name(), ValueFormat: spec.Format()})
 	rows.Name, rows.Durable = s.t.defaultName(name+".rows"), false
+	encodable[K, V](s)
 	op.node.Inputs = []int{s.t.add(rows, run.Code{Compile: spec.Compile})}
 	out.value = tables.ChangeSerde[V2]{Value: value}
 	return &GroupedTable[K2, V2]{addRegroup[K2, tables.Change[V2]](op, out, run.Forward[K2, tables.Change[V2]]()), value}

@@ -30,16 +30,21 @@ func (s *Stream[K, V]) joinTable[T, R any](table *Table[K, T], kind graph.Kind, 
 	op := s.out.stateless(pureStep(kind, prop.ByKey, prop.Records), given, opts)
 	op.node.Order = prop.TimeOrder // it finds the row of its time
 	if s.out.joins(table.table, &op.node) {
-		op.node.Lookups = 1
+		op.node.Lookups, op.node.Enriches = 1, true
 	}
-	compile := join.JoinTable(inputOf[K, V](s.out, op.policy), table.table.out.node, kind == "left-join-table", f)
+	encodable[K, V](s.out)
+	compile := join.JoinTable(inputOf[K, V](s.out, op.policy), kind == "left-join-table", f)
 	return &Stream[K, R]{results[K, R](s.out, op.add(compile))}
 }
 
 // joins is [flow.also] for a table that the operator looks up.
 func (s flow) joins(other table, n *graph.Node) bool {
 	other.mustBeJoinable(s.t, n.Name)
-	return s.also(other.out, n)
+	if !s.also(other.out, n) {
+		return false
+	}
+	n.Tables = append(n.Tables, other.out.node)
+	return true
 }
 
 // mustBeJoinable adds a mistake to top if an operator cannot look the table up.
@@ -71,8 +76,11 @@ func (t *Table[K, V]) join[B, R any](other *Table[K, B], kind graph.Kind, given 
 	s := t.table.out
 	op := s.stateless(pureStep(kind, prop.ByKey, prop.Rows), given, opts)
 	t.table.mustBeJoinable(s.t, op.node.Name)
+	op.node.Tables = []int{s.node}
 	s.joins(other.table, &op.node)
-	spec := join.TableJoin[K, V, B, R]{A: s.node, B: other.table.out.node, NeedA: kind != "outer-join-tables", NeedB: kind == "join-tables", F: f}
+	encodable[K, V](s)
+	encodable[K, B](other.table.out)
+	spec := join.TableJoin[K, V, B, R]{NeedA: kind != "outer-join-tables", NeedB: kind == "join-tables", F: f}
 	return &Table[K, R]{table{out: results[K, R](s, op.add(spec.Compile))}}
 }
 

@@ -132,6 +132,7 @@ func (s *Stream[K, V]) WallDelay[_ onUse](name string, until func(*Record[K, V])
 //go:noinline
 func (s *Stream[K, V]) delay[_ onUse](name string, wall bool, until func(*Record[K, V]) time.Time, opts []StoreOption) *Stream[K, V] {
 	op, in := s.out.delay(name, wall, until != nil, collect(opts))
+	encodable[K, V](in)
 	return &Stream[K, V]{in.at(op.add(deferred.Delay(inputOf[K, V](in, op.policy), wall, innerTime(until))))}
 }
 

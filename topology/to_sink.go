@@ -28,12 +28,12 @@ func (s *Stream[K, V]) ToSink[_ onUse](name string, target sink.Target[K, V], op
 
 // ToSink stores the updates of the table in another system, see [Stream.ToSink].
 func (t *Table[K, V]) ToSink[_ onUse](name string, target sink.Target[K, V], opts ...SinkOption) {
-	t.Stream().ToSink(name, target, opts...)
+	toSink(updatesOf[K, V](t.table, true), name, target, opts)
 }
 
 // ToSink stores the updates of the table in another system, see [Stream.ToSink].
 func (t *WindowedTable[K, V]) ToSink[_ onUse](name string, target sink.Target[WindowedKey[K], V], opts ...SinkOption) {
-	toSink(updatesOf[WindowedKey[K], V](t.table), name, target, opts)
+	toSink(updatesOf[WindowedKey[K], V](t.table, true), name, target, opts)
 }
 
 //go:noinline

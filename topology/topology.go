@@ -101,6 +101,8 @@ type Topology struct {
 	targets      map[int]*plan.Target // by node
 	// keyTypes has the types of the keys of sources and repartitions, by node.
 	keyTypes map[int]reflect.Type
+	// topicTypes has the types in the topic that the compiler may insert behind a node, see [encodable].
+	topicTypes map[int][]plan.StoredType
 	// windows has the windows in the keys of each node that makes such keys.
 	windows map[int]Windows
 	// schemas and recoders are those of the plan.
@@ -112,7 +114,7 @@ type Topology struct {
 func New(opts ...ErrorOption) *Topology {
 	t := &Topology{names: map[string]bool{}, stores: map[ProcessorStore]int{}, globals: map[string]bool{},
 		declared: map[string]plan.TopicSettings{}, targets: map[int]*plan.Target{}, keyTypes: map[int]reflect.Type{},
-		windows: map[int]Windows{}, recoders: map[string]func(*serde.Registry) plan.Recoder{}}
+		topicTypes: map[int][]plan.StoredType{}, windows: map[int]Windows{}, recoders: map[string]func(*serde.Registry) plan.Recoder{}}
 	if o := collect(opts); o.policy != nil {
 		t.policy = *o.policy
 	}
@@ -144,6 +146,11 @@ func Trace(w io.Writer) BuildOption { return BuildOption{trace: w} }
 // add operators and build the topology again.
 func (t *Topology) Build(opts ...BuildOption) (*Plan, error) {
 	g := t.graph.Clone()
+	for id, code := range t.code {
+		if code.Topic != nil {
+			g.Nodes[id].Encodes, g.Nodes[id].TopicDeadLetter = true, code.Topic.DeadLetter()
+		}
+	}
 	var trace func(string, *graph.Graph)
 	for _, o := range opts {
 		if o.trace == nil {

@@ -36,8 +36,10 @@ func (s *Stream[K, V]) JoinTableWithin[T, R any](name string, table *Table[K, T]
 	}, o, in.backlogStore("queues"))
 	in.t.needs(f != nil, name, "join-table-within")
 	in.t.complain(name, millisecondsComplaint("time to wait", wait))
-	in.joins(table.table, &op.node)
-	spec := &join.WaitingJoin[K, V, T, R]{Input: inputOf[K, V](in, op.policy), Table: table.table.out.node, Wait: wait, F: f}
+	op.node.Enriches = in.joins(table.table, &op.node)
+	encodable[K, V](in)
+	encodable[K, T](table.table.out)
+	spec := &join.WaitingJoin[K, V, T, R]{Input: inputOf[K, V](in, op.policy), Wait: wait, F: f}
 	id := op.add(spec.Compile)
 	unmatched = &Stream[K, V]{sideOutput[K, V](in, id, "unmatched", prop.SideOutput)}
 	spec.Unmatched = unmatched.out.node

@@ -9,7 +9,7 @@ import (
 )
 
 // WindowedTable has a value for each key and window. The aggregations of a [WindowedGroup] return one. It emits the changed
-// values at every commit, or with [OnWindowClose] each value once.
+// values, or with [OnWindowClose] each value once.
 type WindowedTable[K, V any] struct{ table table }
 
 // tableWindows describes the keys of a [WindowedTable].
@@ -21,15 +21,15 @@ type tableWindows struct {
 	final bool
 }
 
-// Stream returns the updates of the table. The value is null if a key was removed, as when two sessions are merged. The
+// Stream returns every update of the table, see [Table.Stream]. The value is null if a key was removed, as when two sessions are merged. The
 // compiler infers W, so the result is a *Stream[WindowedKey[K], V].
 func (t *WindowedTable[K, V]) Stream[W WindowedKey[K]]() *Stream[W, V] {
-	return &Stream[W, V]{updatesOf[W, V](t.table)}
+	return &Stream[W, V]{updatesOf[W, V](t.table, false)}
 }
 
 // To writes the updates of the table to a topic. Its keys need the serde of serde.Windowed, serde.Session or serde.Calendar.
 func (t *WindowedTable[K, V]) To(topic Topic[WindowedKey[K], V], opts ...Option) {
-	writeTo(updatesOf[WindowedKey[K], V](t.table), &topic, opts)
+	writeTo(updatesOf[WindowedKey[K], V](t.table, true), &topic, opts)
 }
 
 // Filter is [Table.Filter] for a table with windows.

@@ -220,10 +220,15 @@ func (t *task) Watermark(int) plan.Watermark { return plan.Watermark{Time: t.str
 // Advance implements plan.Context. All sources share one time, as if they were one partition.
 func (t *task) Advance(r *plan.Record, eventTime int64) plan.Stamp {
 	t.streamTime = max(t.streamTime, eventTime)
-	return plan.Stamp{Time: t.streamTime, Offset: r.Offset}
+	return plan.Stamp{Turn: plan.Turn{Time: t.streamTime, Offset: r.Offset}}
 }
 
-func (t *task) Approach(_ *plan.Record, eventTime int64) int64 { return max(t.streamTime, eventTime) }
+func (t *task) Approach(_ *plan.Record, eventTime int64) plan.Turn {
+	return plan.Turn{Time: max(t.streamTime, eventTime)}
+}
+
+func (t *task) Passed(int64)  {}
+func (t *task) Latest() int64 { return t.streamTime }
 
 func (t *task) Emit(sink int, r *plan.Record) error {
 	if q := t.sinks[sink]; q != nil {

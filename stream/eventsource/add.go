@@ -95,7 +95,8 @@ func (op *operator) addTo(t *topology.Topology) {
 	// A caller must not be able to stop the entity with a record that is not JSON. But whatever the policy of the topology is, no part of
 	// a decision may be skipped.
 	skip, fail := topology.OnError(topology.Skip()), topology.OnError(topology.Fail())
-	processed := t.From(d.messagesTopic(), skip).Process(p, topology.Named(d.name))
+	// Entities send messages to each other, and take them in the order of their offsets.
+	processed := t.From(d.messagesTopic(), skip, topology.Feedback()).Process(p, topology.Named(d.name), topology.AnyOrder())
 	processed.Output(op.replies).To(d.repliesTopic(), fail)
 	for _, to := range op.peers {
 		processed.Output(to.output).To(to.def.messagesTopic(), fail)

@@ -111,7 +111,7 @@ func (m *merger) process(record *run.Record[string, []byte]) error {
 	case r == nil: // it was removed, or a later version of the program has added it
 		return nil
 	case end <= r.closed: // only the first records of a partition can come after the others have stopped waiting for it
-		m.i.DropLate(m.operator, end, end)
+		m.i.DropLate(m.operator, false, end, end)
 		return nil
 	}
 	m.journal.changes = metric.AppendText(metric.AppendInts(m.journal.changes, cellsEntry), record.Value)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/metric"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -78,7 +79,7 @@ func (o *outbox) send(key int, message []byte, time int64) error {
 // emit sends a result that belongs to a time, and not to the current record.
 func emit[V any](i *run.Instance, next *run.Outlet[string, V], key string, value V, time int64) error {
 	current := i.Stamp
-	i.Stamp = i.Time.Created(time)
+	i.Stamp = plan.Stamp{Turn: plan.Turn{Time: time, Rank: plan.LastRank, Partition: i.Ctx.Task().Partition}, Origin: plan.Exempt}
 	err := next.Send(&run.Record[string, V]{Key: key, Value: value, Time: run.At(time)})
 	i.Stamp = current
 	return err

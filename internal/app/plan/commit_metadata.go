@@ -14,6 +14,8 @@ type CommitMetadata struct {
 	StreamTime int64
 	// OrderLag is how many milliseconds the ordered inputs of the task are behind StreamTime, which its other inputs also move.
 	OrderLag int64
+	// Tie has the rank, the partition and the offset of the latest [Turn] at that time.
+	Tie [3]int64
 	// Commits is the number of the commit, counted over all runs of the task.
 	Commits int64
 	// Topic is the id of the topic of the offset, or zero if it is not known. The offset is invalid for a
@@ -33,11 +35,12 @@ type CommitMetadata struct {
 }
 
 // As text, the metadata is "leat2:<stream time>:<number of the commit>:<topic id, base64url>". The id is
-// missing on brokers without topic ids. ":lag=<time>", ":calling=<time>", ":holding=<text>", ":split=<numbers>",
+// missing on brokers without topic ids. ":lag=<time>", ":tie=<numbers>", ":calling=<time>", ":holding=<text>", ":split=<numbers>",
 // ":input=<text>" and ":changelogs=<base64url>" can follow.
 const (
 	metadataPrefix  = "leat2:"
 	lagField        = ":lag="
+	tieField        = ":tie="
 	callingField    = ":calling="
 	holdingField    = ":holding="
 	splitField      = ":split="
@@ -54,6 +57,9 @@ func (n CommitMetadata) String() string {
 	text := fmt.Sprintf("%s%d:%d:%s", metadataPrefix, n.StreamTime, n.Commits, id)
 	if n.OrderLag != 0 {
 		text += lagField + strconv.FormatInt(n.OrderLag, 10)
+	}
+	if n.Tie != [3]int64{} {
+		text += fmt.Sprintf("%s%d,%d,%d", tieField, n.Tie[0], n.Tie[1], n.Tie[2])
 	}
 	if n.Calling != 0 {
 		text += callingField + strconv.FormatInt(n.Calling, 10)
@@ -86,6 +92,10 @@ func ParseCommitMetadata(s string) CommitMetadata {
 	s, n.Holding, _ = strings.Cut(s, holdingField)
 	s, calling, _ := strings.Cut(s[len(metadataPrefix):], callingField)
 	n.Calling, _ = strconv.ParseInt(calling, 10, 64)
+	s, tie, _ := strings.Cut(s, tieField)
+	for i, number := range strings.SplitN(tie, ",", len(n.Tie)) {
+		n.Tie[i], _ = strconv.ParseInt(number, 10, 64)
+	}
 	s, lag, _ := strings.Cut(s, lagField)
 	n.OrderLag, _ = strconv.ParseInt(lag, 10, 64)
 	fields := strings.Split(s, ":")

@@ -172,8 +172,8 @@ type Source struct {
 	// Held is set for a repartition topic if an operator before it keeps results until its watermark passes them, as
 	// windows and timers do. While its writers are busy, such results can follow although no record is unread.
 	Held bool
-	// Depth breaks ties in that order, the greatest first. A table is deeper than the stream that looks it up.
-	Depth int
+	// Rank is the [Turn.Rank] of the records of an input topic. For a repartition topic it is the least one that its records can have.
+	Rank int32
 	// Partitioner is the partitioner of the producers.
 	Partitioner Partitioner
 	// Keyed is set if an operator by key reads the topic without a repartition, so that it relies on the

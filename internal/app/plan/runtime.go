@@ -48,9 +48,15 @@ type Context interface {
 	// Advance returns the stamp of a record, and moves the time of its partition and of the task. The processor calls it
 	// for each record, before the operators get the record. eventTime is [NoTime] if the record must not move time.
 	Advance(r *Record, eventTime int64) Stamp
-	// Approach returns the time of the stamp that Advance will return for a record, and moves no time. The processor calls
-	// it to fire the timers before the record. A record with an earlier turn is out of order from then on.
-	Approach(r *Record, eventTime int64) int64
+	// Approach returns the turn that Advance will return for a record, and moves no time. The processor calls it to fire the
+	// timers before the record. A record with an earlier turn is out of order from then on. The time of the result is [NoTime] if
+	// the record must fire no timers, because the task does not merge its source with the others.
+	Approach(r *Record, eventTime int64) Turn
+	// Passed tells the task that the watermark has fired a timer of this time. A record up to that time is out of order from then on.
+	Passed(time int64)
+	// Latest returns the greatest time that the task has reached among the sources that it merges with the current one. It is
+	// after the time of the current record only if that is out of order.
+	Latest() int64
 	// Watermark returns the watermark of a source. It is valid between records.
 	Watermark(source int) Watermark
 	// StreamTime returns the greatest time of the stamps so far, or [NoTime]. It continues after a restart.

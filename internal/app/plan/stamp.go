@@ -9,21 +9,26 @@ import (
 // NoTime is the event time or watermark of something that has had no record yet. It is before all other times.
 const NoTime = -1
 
-// Stamp says where a record came from, and how far its source partition had got. It decides whether the record is late,
-// and its turn in an ordered task. Operators pass it on with the record. Package watermark explains the design.
+// Stamp decides when a record has its turn in an ordered task, and whether it is late. Operators pass it on with the record.
+// Package watermark explains the design.
 type Stamp struct {
-	// Time is the partition time: the greatest event time of the source partition, up to and including the record.
-	Time int64
-	// Partition and Offset are those of the source record. They order records with the same Time.
-	Partition int32
-	Offset    int64
-	// Created is set for the results of aggregations, joins of streams and timers, which are never late.
-	Created bool
+	Turn
+	Origin Origin
 }
 
-// Reached reports whether the source partition had reached a time when the record was read. The record is late for
-// everything that closes at that time.
-func (s Stamp) Reached(time int64) bool { return s.Time >= time && !s.Created }
+// Origin says by which time a record can be late.
+type Origin uint8
+
+// The origins.
+const (
+	// Read is a record of a source. It is late by the time of its turn, which is its partition time.
+	Read Origin = iota
+	// Created is a result of a window, a join of streams or a timer. The operators behind these wait for their results.
+	Created
+	// Exempt is never late, because its turn says nothing about its partition: it is a redriven dead letter, a partial
+	// aggregate, or a record that was moved behind another one.
+	Exempt
+)
 
 // Watermark is the promise of an input or operator that its next records have a [Stamp.Time] of at least Time.
 type Watermark struct {
@@ -42,17 +47,16 @@ type WatermarkRecord struct {
 }
 
 // HeaderTime is the key of the last header of watermark records, and of records in repartition topics that carry a stamp or are
-// partial aggregates. A watermark record has neither key nor value. The value of the header is a kind and three varints:
+// partial aggregates. A watermark record has neither key nor value. The value of the header is a kind and three varints. A stamp
+// continues with a varint for its rank, and with its path:
 //
-//	stamp     | 0, or 1 if created | Time minus the timestamp of the record | partition | offset  |
-//	watermark | 2, or 3 if busy    | Time                                   | writer    | writers |
-//	partial   | 4                  | Time minus the timestamp of the record | records   | 0       |
+//	stamp     | its Origin, 0 to 2 | Time minus the timestamp of the record | partition | offset  | rank | path |
+//	watermark | 3, or 4 if busy    | Time                                   | writer    | writers |
+//	partial   | 5                  | 0                                      | records   | 0       |
 const HeaderTime = "leat.time"
 
 const (
-	kindStamp byte = iota
-	kindCreated
-	kindWatermark
+	kindWatermark = byte(Exempt) + 1 + iota
 	kindBusyWatermark
 	kindPartial
 )
@@ -60,37 +64,35 @@ const (
 // maxWriters limits the memory that a damaged watermark record can cost.
 const maxWriters = 1 << 20
 
-// AppendStamp appends the value of the header for a record with this timestamp.
-func AppendStamp(dst []byte, s Stamp, timestamp int64) []byte {
-	kind := kindStamp
-	if s.Created {
-		kind = kindCreated
-	}
-	return appendTimeHeader(dst, kind, s.Time-timestamp, int64(s.Partition), s.Offset)
+// AppendStamp appends the value of the header for a record with this timestamp. It ends with the path, so the caller can append steps.
+func AppendStamp(dst []byte, s *Stamp, timestamp int64) []byte {
+	dst = appendTimeHeader(dst, byte(s.Origin), s.Time-timestamp, int64(s.Partition), s.Offset)
+	return append(binary.AppendVarint(dst, int64(s.Rank)), s.Path...)
 }
 
 // StampOf returns the stamp of a record in a repartition topic. A record without the header was in order: its partition
 // time is its own timestamp.
 func StampOf(r *Record) Stamp {
-	kind, n, ok := parseTimeHeader(r)
-	if ok && kind == kindPartial {
-		return Stamp{Time: r.Timestamp + n[0], Created: true}
+	kind, n, rest, ok := parseTimeHeader(r)
+	switch {
+	case ok && kind == kindPartial:
+		return Stamp{Turn{Time: r.Timestamp}, Exempt}
+	case !ok || kind > byte(Exempt):
+		return Stamp{Turn: Turn{Time: r.Timestamp}}
 	}
-	if !ok || kind > kindCreated {
-		return Stamp{Time: r.Timestamp}
-	}
-	return Stamp{Time: r.Timestamp + n[0], Partition: int32(n[1]), Offset: n[2], Created: kind == kindCreated}
+	rank, size := binary.Varint(rest)
+	return Stamp{Turn{r.Timestamp + n[0], int32(rank), int32(n[1]), n[2], string(rest[max(0, size):])}, Origin(kind)}
 }
 
-// AppendPartial appends the value of the header for a record whose value is the aggregate of a number of records. time is the
-// latest of their stamps. They were all in time, so the record is never late.
-func AppendPartial(dst []byte, records, time, timestamp int64) []byte {
-	return appendTimeHeader(dst, kindPartial, time-timestamp, records, 0)
+// AppendPartial appends the value of the header for a record whose value is the aggregate of a number of records. They were all
+// in time, so the record is never late.
+func AppendPartial(dst []byte, records int64) []byte {
+	return appendTimeHeader(dst, kindPartial, 0, records, 0)
 }
 
 // PartialOf returns the number of records of which a record in a repartition topic is the aggregate, or 0 for other records.
 func PartialOf(r *Record) int64 {
-	if kind, n, ok := parseTimeHeader(r); ok && kind == kindPartial {
+	if kind, n, _, ok := parseTimeHeader(r); ok && kind == kindPartial {
 		return max(0, n[1])
 	}
 	return 0
@@ -110,7 +112,7 @@ func WatermarkRecordOf(r *Record) (WatermarkRecord, bool) {
 	if r.Key != nil || r.Value != nil {
 		return WatermarkRecord{}, false
 	}
-	kind, n, ok := parseTimeHeader(r)
+	kind, n, _, ok := parseTimeHeader(r)
 	if !ok || kind != kindWatermark && kind != kindBusyWatermark || n[1] < 0 || n[1] >= n[2] || n[2] > maxWriters {
 		return WatermarkRecord{}, false
 	}
@@ -137,23 +139,23 @@ func appendTimeHeader(dst []byte, kind byte, a, b, c int64) []byte {
 	return binary.AppendVarint(binary.AppendVarint(binary.AppendVarint(append(dst, kind), a), b), c)
 }
 
-func parseTimeHeader(r *Record) (kind byte, numbers [3]int64, ok bool) {
+func parseTimeHeader(r *Record) (kind byte, numbers [3]int64, rest []byte, ok bool) {
 	if !HasTimeHeader(r.Headers) {
-		return 0, numbers, false
+		return 0, numbers, nil, false
 	}
 	value := r.Headers[len(r.Headers)-1].Value
 	if len(value) == 0 {
-		return 0, numbers, false
+		return 0, numbers, nil, false
 	}
 	kind, value = value[0], value[1:]
 	for i := range numbers {
 		n, size := binary.Varint(value)
 		if size <= 0 {
-			return 0, numbers, false
+			return 0, numbers, nil, false
 		}
 		numbers[i], value = n, value[size:]
 	}
-	return kind, numbers, true
+	return kind, numbers, value, true
 }
 
 // LateError is the cause of [DropLate] in a window or a join of streams.

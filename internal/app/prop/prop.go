@@ -91,9 +91,9 @@ type Order string
 
 // The orders.
 const (
-	AnyOrder     Order = "any"     // they do not, apart from the intermediate updates of a table
-	ArrivalOrder Order = "arrival" // they can, but it takes records as they arrive, unless its task sorts them for another operator
-	TimeOrder    Order = "time"    // they do, and its task merges its inputs in the order of time
+	AnyOrder     Order = "any"     // they do not, apart from the single updates of a table
+	ArrivalOrder Order = "arrival" // they can, but the program has asked it to take records as they arrive
+	TimeOrder    Order = "time"    // they can, so it gets its records in the order of their turns
 )
 
 // State says from which inputs the state of an operator came. A reset that reads such an input again must delete the state.

@@ -73,22 +73,31 @@ func (c taskContext) Advance(r *plan.Record, eventTime int64) plan.Stamp {
 }
 
 // Approach implements plan.Context.
-func (c taskContext) Approach(r *plan.Record, eventTime int64) int64 {
+func (c taskContext) Approach(r *plan.Record, eventTime int64) plan.Turn {
 	t, q := c.t, c.t.running
-	time := q.readTime().Time
+	var turn plan.Turn
 	switch {
+	case !q.source.Ordered, !q.source.Internal && r.Offset < q.loaded:
+		return plan.Turn{Time: plan.NoTime}
 	case q.source.Internal:
-		time = plan.StampOf(r).Time
-	case q.source.Redrive:
-		return t.streamTime
-	case r.Offset >= q.loaded:
+		turn = plan.StampOf(r).Turn
+	default:
 		after, _ := q.readTime().After(eventTime, r.Timestamp, q.source.Guards)
-		time = q.afterInherited(after.Time).Time
+		turn = q.turnAt(q.afterInherited(after.Time).Time, r)
 	}
-	if q.source.Ordered {
-		t.latest = max(t.latest, time)
+	t.reach(&turn)
+	return turn
+}
+
+// Passed implements plan.Context.
+func (c taskContext) Passed(time int64) { c.t.reach(&plan.Turn{Time: time, Rank: plan.LastRank}) }
+
+// Latest implements plan.Context.
+func (c taskContext) Latest() int64 {
+	if q := c.t.running; q != nil && q.source.Ordered {
+		return c.t.latest.Time
 	}
-	return time
+	return c.t.streamTime
 }
 
 // Watermark implements plan.Context.

@@ -16,7 +16,7 @@ const fetchWaitMS = 1000
 
 // merge is the part of a task that decides which record runs next.
 type merge struct {
-	// inputs are the sources that the task reads, in the order in which they win ties. ordered has the indexes of those that
+	// inputs are the sources that the task reads, by rank. ordered has the indexes of those that
 	// are ordered.
 	inputs, ordered []int
 	// proof is the proof of order in use, and idleness the snapshot whose idle partitions are skipped next. The task keeps each
@@ -40,7 +40,7 @@ func (t *Task) startMerge() {
 			t.inputs, q.emptySince = append(t.inputs, i), t.cfg.WallTime()
 		}
 	}
-	slices.SortStableFunc(t.inputs, func(i, j int) int { return cmp.Compare(t.queues[j].source.Depth, t.queues[i].source.Depth) })
+	slices.SortStableFunc(t.inputs, func(i, j int) int { return cmp.Compare(t.queues[i].source.Rank, t.queues[j].source.Rank) })
 	t.ordered = slices.DeleteFunc(slices.Clone(t.inputs), func(i int) bool { return !t.queues[i].source.Ordered })
 }
 
@@ -51,9 +51,24 @@ func (t *Task) orderTime() int64 {
 		return slices.ContainsFunc(t.queues, func(q queue) bool { return q.reads && !q.source.Redrive && q.source.Ordered == ordered })
 	}
 	if reads(true) && reads(false) {
-		return t.latest
+		return t.latest.Time
 	}
-	return max(t.latest, t.streamTime)
+	return max(t.latest.Time, t.streamTime)
+}
+
+// orderTurn is orderTime with the rest of the latest turn, as far as a commit keeps it.
+func (t *Task) orderTurn() plan.Turn {
+	if time := t.orderTime(); time != t.latest.Time {
+		return plan.Turn{Time: time}
+	}
+	return plan.Turn{Time: t.latest.Time, Rank: t.latest.Rank, Partition: t.latest.Partition, Offset: t.latest.Offset}
+}
+
+// reach records that the ordered operators have got as far as a turn.
+func (t *Task) reach(p *plan.Turn) {
+	if p.Compare(&t.latest) > 0 {
+		t.latest = *p
+	}
 }
 
 // choose returns the source whose record runs next, or -1 if the task has none or must wait.
@@ -81,7 +96,7 @@ func (t *Task) choose() int {
 // earliest is choose for a task that has to merge or sort.
 func (t *Task) earliest() int {
 	ordered, other := -1, -1
-	earlier := func(i, than int) bool { return than < 0 || t.queues[i].turn.time < t.queues[than].turn.time }
+	earlier := func(i, than int) bool { return than < 0 || t.queues[i].turn.Compare(&t.queues[than].turn.Turn) < 0 }
 	for _, i := range t.inputs {
 		switch q := &t.queues[i]; {
 		case !t.peek(i):
@@ -134,12 +149,12 @@ func (t *Task) peek(source int) bool {
 	case q.source.Internal, q.source.Redrive:
 		q.turn = turnOf(&head[0])
 	case head[0].Offset < q.loaded:
-		q.turn.time = plan.NoTime
+		q.turn.Turn = q.turnAt(plan.NoTime, &head[0])
 	case !q.peeked:
 		after, doubt := q.readTime().After(t.processor.EventTime(source, &head[0]), head[0].Timestamp, q.source.Guards)
-		q.peeked, q.turn.time, q.promise = true, after.Time, after.Time
+		q.peeked, q.turn.Turn, q.promise = true, q.turnAt(after.Time, &head[0]), after.Time
 		if doubt == watermark.Unconfirmed && !t.refutes(source, after, head[1:]) {
-			q.turn.time = after.Jump
+			q.turn.Time = after.Jump
 		}
 	}
 	return true
@@ -159,7 +174,7 @@ func (t *Task) refutes(source int, jumped watermark.PartitionTime, next []plan.R
 // hasTurn reports whether the next record of an ordered source may run. It is the earliest one that the task has, so the
 // question is whether an earlier one can still come.
 func (t *Task) hasTurn(source int) bool {
-	turn, winsTies := t.queues[source].turn.time, false
+	turn := &t.queues[source].turn
 	for _, i := range t.ordered {
 		q := &t.queues[i]
 		promise := q.time.Time
@@ -171,10 +186,9 @@ func (t *Task) hasTurn(source int) bool {
 		case len(q.head()) > 0:
 			promise = math.MaxInt64
 		}
-		if safe := promise > turn || promise == turn && winsTies; !safe && !t.isProvenEmpty(i) {
+		if safe := promise > turn.Time || promise == turn.Time && q.source.Rank > turn.Rank; !safe && !t.isProvenEmpty(i) {
 			return t.await(i)
 		}
-		winsTies = winsTies || i == source
 	}
 	return true
 }
@@ -284,10 +298,15 @@ func (t *Task) nextRecords(source, limit int) []plan.Record {
 func (t *Task) consume(q *queue, n int) {
 	t.records += uint64(n)
 	if q.source.Ordered {
-		if q.turn.time != plan.NoTime && q.turn.time < t.latest && (q.peeked || q.sorter != nil) && t.cfg.OutOfOrder != nil {
-			t.cfg.OutOfOrder(q.topic)
+		if (q.peeked || q.sorter != nil) && q.turn.Time != plan.NoTime {
+			if q.turn.Compare(&t.latest) < 0 && t.cfg.OutOfOrder != nil {
+				t.cfg.OutOfOrder(q.topic)
+			}
+			if q.turn.Time <= t.streamTime { // otherwise it is a jump that does not count yet
+				t.reach(&q.turn.Turn)
+			}
 		}
-		t.latest, t.awaited = max(t.latest, min(q.turn.time, t.streamTime)), -1
+		t.awaited = -1
 	}
 	q.peeked = false
 	if s := q.sorter; s != nil && !s.overdue {

@@ -2,7 +2,6 @@ package task
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -35,10 +34,10 @@ func (p *Provisional) Finish(warn func(operator string, err error)) {
 	}
 }
 
-// arrival is a provisional result for a source of a task. turn is plan.NoTime unless the source is ordered.
+// arrival is a provisional result for a source of a task. Its turn has the time plan.NoTime unless the source is ordered.
 type arrival struct {
 	source int
-	turn   int64
+	turn   plan.Turn
 	record [1]plan.Record
 }
 
@@ -48,15 +47,15 @@ func (p *Provisional) take(t *Task) (list []arrival) {
 		q := &t.queues[source]
 		to := destination{q.source.Operator, q.topic, t.cfg.ID.Partition}
 		for _, r := range p.records[to] {
-			a := arrival{source, plan.NoTime, [1]plan.Record{r}}
+			a := arrival{source, plan.Turn{Time: plan.NoTime}, [1]plan.Record{r}}
 			if q.source.Ordered {
-				a.turn = plan.StampOf(&r).Time
+				a.turn = plan.StampOf(&r).Turn
 			}
 			list = append(list, a)
 		}
 		delete(p.records, to)
 	}
-	slices.SortStableFunc(list, func(a, b arrival) int { return cmp.Compare(a.turn, b.turn) })
+	slices.SortStableFunc(list, func(a, b arrival) int { return a.turn.Compare(&b.turn) })
 	return list
 }
 
@@ -102,13 +101,17 @@ type provisionalContext struct {
 func (provisionalContext) Provisional() {}
 
 func (provisionalContext) Advance(r *plan.Record, _ int64) plan.Stamp { return plan.StampOf(r) }
-func (provisionalContext) Approach(*plan.Record, int64) int64         { return plan.NoTime }
-func (provisionalContext) Progress() plan.Progress                    { return plan.Progress{} }
-func (provisionalContext) Interrupted() bool                          { return false }
-func (provisionalContext) Calling(int64)                              {}
-func (provisionalContext) Start(plan.Call)                            {}
-func (provisionalContext) Block(bool)                                 {}
-func (provisionalContext) WakeAt(int64)                               {}
+func (provisionalContext) Approach(*plan.Record, int64) plan.Turn {
+	return plan.Turn{Time: plan.NoTime}
+}
+func (provisionalContext) Passed(int64)            {}
+func (provisionalContext) Latest() int64           { return plan.NoTime }
+func (provisionalContext) Progress() plan.Progress { return plan.Progress{} }
+func (provisionalContext) Interrupted() bool       { return false }
+func (provisionalContext) Calling(int64)           {}
+func (provisionalContext) Start(plan.Call)         {}
+func (provisionalContext) Block(bool)              {}
+func (provisionalContext) WakeAt(int64)            {}
 
 // Dropped counts nothing, because the final result will be counted.
 func (c provisionalContext) Dropped(operator string, reason plan.DropReason, err error) {

@@ -134,9 +134,11 @@ type Offset struct {
 // Offsets appends the offsets of the sources whose offset or metadata has changed since the last commit. If there are
 // none, for example after a timer, it appends the first one, because the commit needs an offset to carry its metadata.
 func (t *Task) Offsets(dst []Offset) []Offset {
+	latest := t.orderTurn()
 	add := func(q *queue) {
 		metadata := plan.CommitMetadata{
-			StreamTime: t.streamTime, OrderLag: t.streamTime - t.orderTime(), Commits: t.commits + 1, Topic: q.topicID,
+			StreamTime: t.streamTime, OrderLag: t.streamTime - latest.Time, Tie: [3]int64{int64(latest.Rank), int64(latest.Partition), latest.Offset},
+			Commits: t.commits + 1, Topic: q.topicID,
 			Calling: t.calling, Holding: t.holding, Split: q.presentSplit(), Input: q.inputText(),
 		}
 		dst = append(dst, Offset{Topic: q.topic, Offset: q.ownPosition(), LeaderEpoch: q.epoch, Metadata: metadata.String()})

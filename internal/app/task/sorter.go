@@ -11,28 +11,23 @@ import (
 
 // turn orders the records of a queue: by their stamps, and then by their own offsets.
 type turn struct {
-	time      int64
-	partition int32
-	origin    int64
-	offset    int64
+	plan.Turn
+	offset int64
 }
 
-func turnOf(r *plan.Record) turn {
-	s := plan.StampOf(r)
-	return turn{s.Time, s.Partition, s.Offset, r.Offset}
-}
+func turnOf(r *plan.Record) turn { return turn{plan.StampOf(r).Turn, r.Offset} }
 
-func (p turn) compare(q turn) int {
-	if p.time != q.time {
-		return cmp.Compare(p.time, q.time)
+func (p *turn) compare(q *turn) int {
+	if order := p.Compare(&q.Turn); order != 0 {
+		return order
 	}
-	return cmp.Or(cmp.Compare(p.partition, q.partition), cmp.Compare(p.origin, q.origin), cmp.Compare(p.offset, q.offset))
+	return cmp.Compare(p.offset, q.offset)
 }
 
 // first is before the turn of every record, and last after it.
 var (
-	first = turn{time: math.MinInt64}
-	last  = turn{time: math.MaxInt64}
+	first = turn{Turn: plan.Turn{Time: math.MinInt64}}
+	last  = turn{Turn: plan.Turn{Time: math.MaxInt64}}
 )
 
 // sorter has the records of a repartition topic that are read, but wait for their turn.
@@ -78,7 +73,7 @@ type waiting struct {
 }
 
 // waitingOverhead is roughly the memory of a waiting record without its bytes.
-const waitingOverhead = 240
+const waitingOverhead = 256
 
 func newSorter(limit int, released turn, reread int64) *sorter {
 	s := &sorter{limit: limit, released: released, reread: reread, ceiling: last, forgotten: math.MaxInt64}
@@ -92,20 +87,20 @@ func (s *sorter) oldest() int64 { return min(s.ring.newer.offset, s.forgotten) }
 // earliest returns the least time of the records that wait or are forgotten, or the greatest number.
 func (s *sorter) earliest() int64 {
 	if len(s.heap) > 0 {
-		return s.heap[0].time
+		return s.heap[0].Time
 	}
-	return s.ceiling.time
+	return s.ceiling.Time
 }
 
 // passed reports whether it is too late for a turn to wait. A table that is loaded first can be large, and has no turn to wait for.
-func (s *sorter) passed(p turn) bool { return p.time == plan.NoTime || p.compare(s.released) <= 0 }
+func (s *sorter) passed(p turn) bool { return p.Time == plan.NoTime || p.compare(&s.released) <= 0 }
 
 // take reads a record. It returns false if the record is overdue.
 func (s *sorter) take(r *plan.Record) bool {
 	switch p := turnOf(r); {
 	case s.passed(p):
 		s.overdue = r.Offset >= s.reread // otherwise it is processed
-	case p.compare(s.ceiling) >= 0: // it is newer than those that are forgotten already
+	case p.compare(&s.ceiling) >= 0: // it is newer than those that are forgotten already
 	default:
 		w := copyOf(r, p)
 		w.older, w.newer = s.ring.older, &s.ring
@@ -131,7 +126,7 @@ func (s *sorter) unlink(w *waiting) {
 }
 
 func (s *sorter) forgetHalf() {
-	slices.SortFunc(s.heap, func(a, b *waiting) int { return a.compare(b.turn) }) // a sorted list is a heap
+	slices.SortFunc(s.heap, func(a, b *waiting) int { return a.compare(&b.turn) }) // a sorted list is a heap
 	half := len(s.heap) / 2
 	s.ceiling = s.heap[half].turn
 	for _, w := range s.heap[half:] {
@@ -154,7 +149,7 @@ func copyOf(r *plan.Record, p turn) *waiting {
 		bytes = append(bytes, b...)
 		return slices.Clip(bytes[len(bytes)-len(b):])
 	}
-	w := &waiting{turn: p, size: size + waitingOverhead, record: [1]plan.Record{*r}}
+	w := &waiting{turn: p, size: size + len(p.Path) + waitingOverhead, record: [1]plan.Record{*r}}
 	c := &w.record[0]
 	c.Key, c.Value, c.Headers = own(r.Key), own(r.Value), slices.Clone(r.Headers)
 	for i := range c.Headers {
@@ -167,7 +162,7 @@ func copyOf(r *plan.Record, p turn) *waiting {
 type waitingHeap []*waiting
 
 func (h waitingHeap) Len() int           { return len(h) }
-func (h waitingHeap) Less(i, j int) bool { return h[i].compare(h[j].turn) < 0 }
+func (h waitingHeap) Less(i, j int) bool { return h[i].compare(&h[j].turn) < 0 }
 func (h waitingHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
 func (h *waitingHeap) Push(w any)        { *h = append(*h, w.(*waiting)) }
 

@@ -47,9 +47,9 @@ func (q *queue) setReadTime(time watermark.PartitionTime) {
 // must not swap two records of a key. A stamp that was raised for that reason does not make its record late.
 func (q *queue) afterInherited(time int64) plan.Stamp {
 	if q.split.From > 0 && time < q.split.LeastStamp(q.partition) {
-		return plan.Stamp{Time: q.split.LeastStamp(q.partition), Created: true}
+		return plan.Stamp{Turn: plan.Turn{Time: q.split.LeastStamp(q.partition)}, Origin: plan.Exempt}
 	}
-	return plan.Stamp{Time: time}
+	return plan.Stamp{Turn: plan.Turn{Time: time}}
 }
 
 // ownPosition returns the offset to commit.

@@ -108,8 +108,8 @@ type Task struct {
 	streamTime int64
 	running    *queue // the one that is being processed
 	settled    int64  // streamTime at the last commit
-	// latest is the greatest time of an ordered record, and settledLatest that at the last commit.
-	latest, settledLatest int64
+	// latest is the greatest turn of an ordered record, and settledLatest that at the last commit.
+	latest, settledLatest plan.Turn
 	commits               int64  // number of commits over all runs of the task
 	records               uint64 // number of processed records since the start
 	emitted               uint64
@@ -148,7 +148,7 @@ func New(cfg Config) (*Task, error) {
 		cfg.Interrupt = new(atomic.Bool)
 	}
 	t := &Task{cfg: cfg, streamTime: -1, settled: -1, last: Record{Offset: -1}, stores: make(map[string]Store, len(cfg.Stores))}
-	t.latest, t.settledLatest = plan.NoTime, plan.NoTime
+	t.latest.Time, t.settledLatest.Time = plan.NoTime, plan.NoTime
 	t.streaks = map[string]*plan.Streak{}
 	if len(cfg.Partitions) != len(cfg.Sub.Sources) || len(cfg.Outputs) != len(cfg.Sub.Sinks) || len(cfg.Stores) != len(cfg.Sub.Stores) {
 		return nil, fmt.Errorf("task %s: Partitions, Outputs and Stores must match the sub-topology", cfg.ID)
@@ -203,7 +203,7 @@ func (t *Task) Begin(source int, offset int64, committed bool, metadata string) 
 	q.committedSplit = n.Split
 	q.restore(t.cfg.SortBytes)
 	t.streamTime, t.commits = max(t.streamTime, n.StreamTime), max(t.commits, n.Commits)
-	t.latest = max(t.latest, n.StreamTime-n.OrderLag)
+	t.reach(&plan.Turn{Time: n.StreamTime - n.OrderLag, Rank: int32(n.Tie[0]), Partition: int32(n.Tie[1]), Offset: n.Tie[2]})
 	t.settled, t.settledLatest = t.streamTime, t.latest
 }
 
@@ -370,7 +370,7 @@ func (t *Task) Committed() error {
 			t.wake = 0 // the owner has to fetch the other partition now
 		}
 	}
-	t.settled, t.settledLatest = t.streamTime, t.orderTime()
+	t.settled, t.settledLatest = t.streamTime, t.orderTurn()
 	t.again = 0
 	for i := range t.sinks {
 		s := &t.sinks[i]

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -18,7 +19,7 @@ func (t *Task) stamp(r *plan.Record, eventTime int64) plan.Stamp {
 	case q.source.Internal:
 		return plan.StampOf(r)
 	case q.source.Redrive: // a dead letter has had its turn, and counts wherever its windows are still open
-		return plan.Stamp{Time: t.streamTime, Partition: t.cfg.ID.Partition, Created: true}
+		return plan.Stamp{Turn: plan.Turn{Time: t.streamTime, Rank: plan.LastRank, Partition: t.cfg.ID.Partition}, Origin: plan.Exempt}
 	}
 	if r.Offset < q.loaded {
 		eventTime = plan.NoTime
@@ -28,8 +29,13 @@ func (t *Task) stamp(r *plan.Record, eventTime int64) plan.Stamp {
 		t.warnOfClock(q, r, eventTime, doubt)
 	}
 	stamp := q.afterInherited(time.Time)
-	stamp.Partition, stamp.Offset = q.readPartition(), r.Offset
+	stamp.Turn = q.turnAt(stamp.Time, r)
 	return stamp
+}
+
+// turnAt returns the turn of a record of an input topic that is read at a partition time.
+func (q *queue) turnAt(time int64, r *plan.Record) plan.Turn {
+	return plan.Turn{Time: time, Rank: q.source.Rank, Partition: q.readPartition(), Offset: r.Offset}
 }
 
 func (t *Task) warnOfClock(q *queue, r *plan.Record, eventTime int64, doubt watermark.Doubt) {
@@ -136,12 +142,14 @@ const maxInputBytes = 2400
 // inputText returns [plan.CommitMetadata.Input]: varints in base64.
 //
 //	input topic        | partition time | jump | end of the records that are loaded first |
-//	repartition topic  | watermark | offset to read again | turn of the last released record (4) | writer | ... |
+//	repartition topic  | watermark | offset to read again | turn of the last released record (5) | writer | ... |
 //
+// The path of that turn follows behind a dot, also in base64.
 // A writer is twice the distance of its time from the watermark, plus 1 if it is busy. If there are too many writers, the
 // text has none. After a restart the watermark then waits until each has written another watermark record or is idle.
 func (q *queue) inputText() string {
 	var b []byte
+	path := ""
 	add := func(numbers ...int64) {
 		for _, n := range numbers {
 			b = binary.AppendVarint(b, n)
@@ -155,7 +163,10 @@ func (q *queue) inputText() string {
 		if s := q.sorter; s != nil && q.position() < max(s.reread, q.read()) {
 			reread, released = max(s.reread, q.read()), s.released
 		}
-		add(least, reread, released.time, int64(released.partition), released.origin, released.offset)
+		add(least, reread, released.Time, int64(released.Rank), int64(released.Partition), released.Offset, released.offset)
+		if released.Path != "" {
+			path = "." + base64.RawURLEncoding.EncodeToString([]byte(released.Path))
+		}
 		fixed := len(b)
 		for _, w := range q.writers.Parts() {
 			n := 2 * (w.Time - least)
@@ -164,17 +175,19 @@ func (q *queue) inputText() string {
 			}
 			add(n)
 		}
-		if len(b) > maxInputBytes {
+		if len(b)+len(released.Path) > maxInputBytes {
 			b = b[:fixed]
 		}
 	}
-	return base64.RawURLEncoding.EncodeToString(b)
+	return base64.RawURLEncoding.EncodeToString(b) + path
 }
 
 // restore returns the time of a queue to that of its last commit.
 func (q *queue) restore(sortBytes int) {
 	var n []int64
-	b, _ := base64.RawURLEncoding.DecodeString(q.committedInput) // metadata of another program counts as none
+	numbers, encodedPath, _ := strings.Cut(q.committedInput, ".")
+	path, _ := base64.RawURLEncoding.DecodeString(encodedPath)
+	b, _ := base64.RawURLEncoding.DecodeString(numbers) // metadata of another program counts as none
 	for number, size := binary.Varint(b); size > 0; number, size = binary.Varint(b) {
 		n, b = append(n, number), b[size:]
 	}
@@ -188,12 +201,12 @@ func (q *queue) restore(sortBytes int) {
 		q.time, q.loaded = watermark.PartitionTime{Time: n[0], Jump: n[1]}, n[2]
 	case q.source.LoadFirst:
 		q.loaded = -1
-	case q.source.Internal && len(n) >= 6:
+	case q.source.Internal && len(n) >= 7:
 		if reread = n[1]; reread > 0 {
-			released = turn{n[2], int32(n[3]), n[4], n[5]}
+			released = turn{plan.Turn{Time: n[2], Rank: int32(n[3]), Partition: int32(n[4]), Offset: n[5], Path: string(path)}, n[6]}
 		}
-		q.writers = watermark.NewMinimum(n[0], len(n[6:]))
-		for writer, w := range n[6:] {
+		q.writers = watermark.NewMinimum(n[0], len(n[7:]))
+		for writer, w := range n[7:] {
 			q.writers.Set(writer, plan.Watermark{Time: n[0] + w>>1, Busy: w&1 != 0})
 		}
 	}

@@ -28,7 +28,7 @@ func newMonitor(t *testing.T, add func(*Health)) (*Monitor, *strings.Builder) {
 }
 
 func late(partition int32, missing time.Duration) error {
-	return &plan.LateError{Stamp: plan.Stamp{Partition: partition}, Missing: missing}
+	return &plan.LateError{Stamp: plan.Stamp{Turn: plan.Turn{Partition: partition}}, Missing: missing}
 }
 
 func TestLateRecordsAreSummedUp(t *testing.T) {

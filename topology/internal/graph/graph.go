@@ -8,6 +8,7 @@
 package graph
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -43,6 +44,12 @@ const (
 // Repartitions are the properties of a repartition, which both the DSL and the passes create.
 var Repartitions = prop.Pure(prop.Repartition, prop.SameKeys, prop.OneEach)
 
+// PlainTables are the properties of a table that keeps the last value of each key, which both the DSL and the passes create.
+var PlainTables = prop.Properties{
+	Role: prop.Step, Keys: prop.ByKey, Emits: prop.Rows, Order: prop.TimeOrder, State: prop.FromInputs, Past: prop.LatestRow,
+	Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.AnyGuarantee,
+}
+
 // Node is one operator.
 type Node struct {
 	// ID is the node's index in Graph.Nodes.
@@ -54,6 +61,13 @@ type Node struct {
 	Inputs []int
 	// Lookups is how many of the last Inputs it only looks up. Their records do not flow to it.
 	Lookups int
+	// Tables are the inputs whose rows it looks up, whether their updates flow to it or not. Enriches is set if it does so for the
+	// records of a stream, which is its first input.
+	Tables   []int
+	Enriches bool
+	// Place orders the readers of a node, which get each record one after the other. It is the ID, unless a pass inserted the node
+	// in front of another reader.
+	Place int
 
 	// Properties say what the operator is. Each of them must be set.
 	prop.Properties
@@ -62,6 +76,8 @@ type Node struct {
 
 	// Durable is set if the user chose the name, and a store or an internal topic has it.
 	Durable bool
+	// Named is set if the user chose the name, although no store or topic has it.
+	Named bool
 	// Formerly is the name of the store or internal topic in the cluster, or "" if it is Name.
 	Formerly string
 	// Topic is the topic that a Source reads or a Sink writes.
@@ -74,6 +90,8 @@ type Node struct {
 	IdleTimeout time.Duration
 	Guards      plan.Guards
 	LoadFirst   bool
+	// Feedback is set for a Source that gets results of its own records, so that no operator can wait for it.
+	Feedback bool
 	// Partitions is the number of partitions of the repartition topic, or 0 if the app chooses it.
 	Partitions int32
 	// KeepsValues is set if the operator passes records on at once and with their values, and its functions get only copies of them.
@@ -82,6 +100,16 @@ type Node struct {
 	IgnoresValues bool
 	// Wait is how long it can keep a record or an update that is in no window, in event time.
 	Wait time.Duration
+	// Behind returns the event time before which it has emitted all results, for the event time of its input. It is nil if that is
+	// the same time. See [Graph.EventTime].
+	Behind func(eventTime int64) int64
+	// Sorts is set if the program has asked for the order of its records to be kept, also behind later repartitions.
+	Sorts bool
+	// SkipsUpdates is set for the updates of a table if they go only to a topic or sink, where the last one of each key is enough.
+	SkipsUpdates bool
+	// Encodes is set if its results have serdes with which a pass can put them into a topic. TopicDeadLetter is the DeadLetter of that topic.
+	Encodes         bool
+	TopicDeadLetter string
 	// Mergeable is set for an aggregation that can merge the aggregates of parts of its records, in any order.
 	Mergeable bool
 	// Drops is set for an aggregation that can fail on a record, and whose policy then drops it.
@@ -129,14 +157,19 @@ type Node struct {
 	Lags bool
 	// Keyed is set if an operator by key relies on the partitions that the producers of a Source chose.
 	Keyed bool
-	// Eager is set if a table emits each update at once, because an ordered operator depends on them.
-	Eager bool
+	// Ordered is set if it must get its records in the order of their turns. Eager is set if a table emits each update at once,
+	// because an operator sees the single updates.
+	Ordered, Eager bool
 	// Merged is set for a Source or Repartition that its tasks read in order, see plan.Source.Ordered.
 	Merged bool
+	// InSequence is set for a Repartition whose records must stay in the order in which a task writes them, because they come from state.
+	InSequence bool
 	// Held is set if the node, or one before it, keeps results until the watermark passes them. See plan.Source.Held.
 	Held bool
-	// Depth is the greatest number of lookups between the node and the end of the graph, see plan.Source.Depth.
-	Depth int
+	// BeforeIdleWindows is set if its results reach windows that close by the clock.
+	BeforeIdleWindows bool
+	// Rank is the plan.Turn.Rank of its timers. For a Source or Repartition it is plan.Source.Rank.
+	Rank int32
 	// Timed is set if the node or one behind it needs a watermark. Stamped is set if the node is, or leads to, a
 	// Repartition that is Merged.
 	Timed, Stamped bool
@@ -199,7 +232,7 @@ type Graph struct {
 // Add adds a node, sets its ID and Origin and clears its facts.
 func (g *Graph) Add(n Node) int {
 	n.ID = len(g.Nodes)
-	n.Origin = n.ID
+	n.Origin, n.Place = n.ID, n.ID
 	n.MergedInto, n.KeyChangedBy, n.Aggregation, n.Chain, n.SubTopology = None, None, None, None, None
 	g.Nodes = append(g.Nodes, &n)
 	return n.ID
@@ -210,7 +243,7 @@ func (g *Graph) Clone() *Graph {
 	clone := &Graph{Nodes: make([]*Node, len(g.Nodes)), SubTopologies: slices.Clone(g.SubTopologies)}
 	for i, n := range g.Nodes {
 		c := *n
-		c.Inputs = slices.Clone(n.Inputs)
+		c.Inputs, c.Tables = slices.Clone(n.Inputs), slices.Clone(n.Tables)
 		clone.Nodes[i] = &c
 	}
 	return clone
@@ -247,6 +280,9 @@ func (n *Node) IndexStore() *state.Spec {
 func (g *Graph) Insert(node int, readers []int, n Node) int {
 	n.Inputs, n.Site = []int{node}, g.Nodes[node].Site
 	id := g.Add(n)
+	if len(readers) > 0 {
+		g.Nodes[id].Place = g.Nodes[readers[0]].Place
+	}
 	g.redirect(readers, node, id)
 	return id
 }
@@ -268,7 +304,7 @@ func (g *Graph) redirect(readers []int, from, to int) {
 	}
 }
 
-// Readers returns the nodes that read a node, by id.
+// Readers returns the nodes that read a node, in the order in which they get its records.
 func (g *Graph) Readers(id int) []int {
 	var readers []int
 	for _, n := range g.Nodes {
@@ -276,6 +312,7 @@ func (g *Graph) Readers(id int) []int {
 			readers = append(readers, n.ID)
 		}
 	}
+	slices.SortFunc(readers, func(a, b int) int { return cmp.Or(cmp.Compare(g.Nodes[a].Place, g.Nodes[b].Place), cmp.Compare(b, a)) })
 	return readers
 }
 
@@ -409,7 +446,7 @@ func (g *Graph) facts(n *Node) []string {
 		words = append(words, "eager")
 	}
 	if n.Merged {
-		words = append(words, fmt.Sprintf("merged-at-depth=%d", n.Depth))
+		words = append(words, fmt.Sprintf("merged-at-rank=%d", n.Rank))
 	}
 	if n.Timed && n.Role == prop.Repartition {
 		words = append(words, "watermarks")

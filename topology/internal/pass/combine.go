@@ -32,7 +32,7 @@ func combine(g *graph.Graph) []Problem {
 		aggregation := g.Nodes[readers[first]]
 		passesLate := slices.ContainsFunc(g.Readers(aggregation.ID), func(reader int) bool { return g.Nodes[reader].Role == prop.LateOutput })
 		n.Aggregation = aggregation.ID
-		n.Combined = len(readers) == 1 && !passesLate && !aggregation.Drops && !aggregation.Lossy && !n.Merged && aggregation.Order != prop.TimeOrder && !aggregation.Eager
+		n.Combined = len(readers) == 1 && !passesLate && !aggregation.Drops && !aggregation.Lossy && !n.Merged && !aggregation.Ordered && !aggregation.Eager
 	}
 	return nil
 }

@@ -1,48 +1,128 @@
 package pass
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// trackOrder finds the operators that must emit every update, and the inputs that tasks must merge in order. It sets
-// Eager, Depth and Merged. Package watermark explains the design.
-func trackOrder(g *graph.Graph) []Problem {
-	// exact has the nodes whose records must reach an ordered operator one by one. lookedUp has the tables in which an
-	// ordered operator looks up rows. The input of such a table must be exact, but not its own updates.
-	exact, lookedUp := map[int]bool{}, map[int]bool{}
+// rank sets the ranks of the declared nodes, which order records and timers with the same time. A source whose records pass more
+// lookups as the table comes first, so that an order finds the price of its own millisecond. Timers follow all sources.
+func rank(g *graph.Graph) []Problem {
+	depth := map[int]int{}
+	var sources []*graph.Node
 	for _, id := range slices.Backward(g.Order()) {
-		r := g.Nodes[id]
-		r.Eager = exact[id] && r.Store != nil && !r.Store.Kind.Expires()
-		for port, input := range r.Inputs {
-			flows, depth := port < len(r.Flows()), r.Depth
-			if r.Order == prop.TimeOrder && (!flows || r.Holds == prop.HoldsUnmatched && port == 1) {
-				lookedUp[input], depth = true, depth+1
+		n := g.Nodes[id]
+		for port, input := range n.Inputs {
+			if depth[input] = max(depth[input], depth[id]); n.Enriches && port > 0 {
+				depth[input] = max(depth[input], depth[id]+1)
 			}
-			lookedUp[input] = lookedUp[input] || lookedUp[id] && r.Store == nil
-			exact[input] = exact[input] || flows && (r.Order == prop.TimeOrder || exact[id] || lookedUp[id] && r.Store != nil)
-			g.Nodes[input].Depth = max(g.Nodes[input].Depth, depth)
+		}
+		if n.Role == prop.Source {
+			sources = append(sources, n)
 		}
 	}
-	for i, s := range g.SubTopologies {
-		if !slices.ContainsFunc(s.Nodes, func(id int) bool { return needsOrder(g.Nodes[id], exact[id]) }) {
-			continue
-		}
-		fed := fedBy(g, i)
-		for _, id := range s.Sources {
-			g.Nodes[id].Merged = !fed[id]
-		}
+	for _, n := range g.Nodes {
+		n.Rank = int32(len(sources) + n.ID)
+	}
+	slices.SortFunc(sources, func(a, b *graph.Node) int {
+		return cmp.Or(cmp.Compare(depth[b.ID], depth[a.ID]), cmp.Compare(a.ID, b.ID))
+	})
+	for rank, n := range sources {
+		n.Rank = int32(rank)
 	}
 	return nil
 }
 
-// needsOrder reports whether the results of an operator depend on the order of its input. The single updates of an
-// aggregation do, and so do the results of a processor with stores. That matters if they must be exact.
-func needsOrder(n *graph.Node, exact bool) bool {
-	hasStores := n.Lookups > 0 && len(n.Flows()) > 0
-	return n.Order == prop.TimeOrder || n.Eager || exact && hasStores
+// findOrdered sets Ordered and Eager. It never clears Ordered.
+//
+// The final rows of a count do not depend on order. But its single updates do, and so does the row that a lookup finds. So order
+// spreads backwards from the operators that see one of these.
+func findOrdered(g *graph.Graph) {
+	seen, lookedUp := map[int]bool{}, map[int]bool{} // the tables whose single updates are seen, and those that an ordered operator looks up
+	for _, id := range slices.Backward(g.Order()) {
+		n := g.Nodes[id]
+		updates := n.Emits == prop.Rows && seen[id] && !n.Final()
+		n.Eager = updates && n.Store != nil
+		n.Ordered = n.Ordered || n.Order == prop.TimeOrder || n.Emits == prop.Rows && lookedUp[id] || updates && n.Order == prop.AnyOrder
+		sees := !n.SkipsUpdates
+		if n.Emits == prop.MappedRows || n.Emits == prop.Rows && (n.Store == nil || n.Holds == prop.HoldsUpdates) {
+			sees = seen[id] // it only passes on the updates of a table
+		}
+		for _, input := range n.Flows() {
+			seen[input] = seen[input] || sees
+		}
+		for _, table := range n.Tables {
+			lookedUp[table] = lookedUp[table] || n.Ordered || lookedUp[id]
+		}
+	}
+}
+
+// trackOrder sets Merged for the topics that lead to an ordered operator in the task that reads them, and InSequence. Package
+// watermark explains the design.
+func trackOrder(g *graph.Graph) (problems []Problem) {
+	needed, sorted := map[int]bool{}, map[int]bool{}
+	for _, id := range g.Order() {
+		n := g.Nodes[id]
+		sorted[id] = n.Sorts || n.State != prop.FromInputs && slices.ContainsFunc(n.Senders(), func(input int) bool { return sorted[input] })
+	}
+	for _, id := range slices.Backward(g.Order()) {
+		n, inputs := g.Nodes[id], g.Nodes[id].Inputs
+		switch {
+		case n.Role == prop.Source || n.Role == prop.Repartition:
+			n.Merged = (needed[id] || sorted[id]) && !n.Feedback
+			continue
+		case n.Role == prop.LateOutput:
+			inputs = g.Nodes[inputs[0]].Inputs
+		}
+		for _, input := range inputs {
+			needed[input] = needed[input] || n.Ordered || needed[id] && !n.Final()
+		}
+	}
+	paces := pacesOf(g)
+	for _, n := range g.Nodes {
+		n.InSequence = n.Role == prop.Repartition && paces[n.Inputs[0]] == merged && followsState(g, n)
+	}
+	for i, s := range g.SubTopologies {
+		fed := fedBy(g, i)
+		if at := slices.IndexFunc(s.Sources, func(id int) bool { return fed[id] && g.Nodes[id].Merged }); at >= 0 {
+			problems = append(problems, sharedStoreProblem(g, &s, g.Nodes[s.Sources[at]]))
+		}
+	}
+	return problems
+}
+
+// followsState reports whether the records of a repartition come from an operator with state, in an order that sorting must keep.
+func followsState(g *graph.Graph, repartition *graph.Node) bool {
+	inOrder := !slices.ContainsFunc(g.SourcesOf(repartition.ID), func(id int) bool { return !g.Nodes[id].Merged && !g.Nodes[id].Feedback })
+	for next := slices.Clone(repartition.Inputs); len(next) > 0; next = next[1:] {
+		switch n := g.Nodes[next[0]]; {
+		case n.Role == prop.Repartition:
+		case n.Role == prop.LateOutput:
+			next = append(next, g.Nodes[n.Inputs[0]].Inputs...)
+		case n.State == prop.FromInputs && (n.Order == prop.ArrivalOrder || n.Ordered && inOrder):
+			return true
+		default:
+			next = append(next, n.Senders()...)
+		}
+	}
+	return false
+}
+
+// sharedStoreProblem is the problem of a sub-topology that would wait for a topic that it feeds. insertStages has broken all such
+// cycles, unless processors on both sides of the topic share a store.
+func sharedStoreProblem(g *graph.Graph, s *graph.SubTopology, topic *graph.Node) Problem {
+	for _, id := range s.Nodes {
+		if store, users := g.Nodes[id], g.Readers(id); store.Role == prop.Store && len(users) > 1 {
+			return At(g.Nodes[users[len(users)-1]], fmt.Sprintf("it shares the store %q with %q, but one of them gets its records later, through topic %q, "+
+				"so the store would depend on timing: give each processor its own store, or give both the option AnyOrder", store.Name, g.Nodes[users[0]].Name, topic.Topic))
+		}
+	}
+	return At(topic, "its tasks would wait for their own results, which is a bug in Leat: report it")
 }
 
 // fedBy returns the sources and repartitions that the output of a sub-topology reaches, also through topics that the app both
@@ -54,8 +134,7 @@ func fedBy(g *graph.Graph, sub int) map[int]bool {
 		for _, sink := range g.SubTopologies[sub].Sinks {
 			for reader, s := range g.SubTopologies {
 				for _, source := range s.Sources {
-					from, to := g.Nodes[sink], g.Nodes[source]
-					if !fed[source] && (from == to || from.Role == prop.Sink && to.Role == prop.Source && from.Topic == to.Topic) {
+					if from, to := g.Nodes[sink], g.Nodes[source]; !fed[source] && (from == to || feeds(from, to)) {
 						fed[source] = true
 						visit(reader)
 					}
@@ -67,12 +146,27 @@ func fedBy(g *graph.Graph, sub int) map[int]bool {
 	return fed
 }
 
-// trackTime sets Held. It also sets Timed and Stamped, so that only the repartition topics that need them get watermark records and
-// stamps.
+// feeds reports whether a sink writes the topic of a source that operators can wait for.
+func feeds(sink, source *graph.Node) bool {
+	return sink.Role == prop.Sink && sink.Calls == prop.NoCalls && source.Role == prop.Source && sink.Topic == source.Topic && !source.Feedback
+}
+
+// trackTime sets Held, BeforeIdleWindows and the ranks of repartitions. It also sets Timed and Stamped, so that only the
+// repartition topics that need them get watermark records and stamps.
 func trackTime(g *graph.Graph) []Problem {
+	leastRank := map[int]int32{}
 	for _, id := range g.Order() {
 		n := g.Nodes[id]
-		n.Held = n.Final() || n.Time == prop.EventTimers || slices.ContainsFunc(n.Senders(), func(input int) bool { return g.Nodes[input].Held })
+		n.Held = n.Final() || firesTimers(n) && (n.Emits != prop.Rows || n.Eager)
+		if leastRank[id] = plan.LastRank; n.Role == prop.Source {
+			leastRank[id] = n.Rank
+		}
+		for _, input := range n.Senders() {
+			n.Held, leastRank[id] = n.Held || g.Nodes[input].Held, min(leastRank[id], leastRank[input])
+		}
+		if n.Role == prop.Repartition {
+			n.Rank = leastRank[id]
+		}
 	}
 	for _, id := range slices.Backward(g.Order()) {
 		n := g.Nodes[id]
@@ -81,7 +175,13 @@ func trackTime(g *graph.Graph) []Problem {
 		for _, input := range n.Senders() {
 			before := g.Nodes[input]
 			before.Timed, before.Stamped = before.Timed || n.Timed, before.Stamped || n.Stamped
+			before.BeforeIdleWindows = before.BeforeIdleWindows || n.BeforeIdleWindows || n.Windows != nil && n.Clock == prop.ClockWhenIdle
 		}
 	}
 	return nil
+}
+
+// firesTimers reports whether an ordered node does something between two records, when event time reaches a certain point.
+func firesTimers(n *graph.Node) bool {
+	return n.Time == prop.EventTimers || n.Time == prop.TaskTime && !n.TTL.Wall || n.Holds == prop.HoldsUpdates
 }

@@ -9,6 +9,8 @@ type current struct {
 	// Stamp belongs to the record that is being passed on. An operator that emits another record in the middle of one must
 	// restore it.
 	Stamp plan.Stamp
+	// steps counts what has left the task, or has begun to wait, since the last source record began. See plan.Turn.
+	steps uint64
 	// record is the source record, and source its index in plan.SubTopology.Sources. record is nil during a flush or
 	// punctuation.
 	source int
@@ -17,6 +19,12 @@ type current struct {
 	Redrive *Redrive
 	// Partial is set while an aggregation merges a partial aggregate.
 	Partial Partial
+}
+
+// appendStep appends the next step to a path.
+func (c *current) appendStep(path []byte) []byte {
+	c.steps++
+	return plan.AppendStep(path, c.steps-1)
 }
 
 // Partial is a record of a repartition topic that stands for several records: their aggregate. Package aggregate explains why.

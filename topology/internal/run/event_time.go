@@ -1,7 +1,6 @@
 package run
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -34,23 +33,20 @@ type EventTime struct {
 	at  *current
 	// InputBusy is Busy of the watermark in front of the operator that is being punctuated or flushed.
 	InputBusy bool
-	// stages are in the order of records. whole is the one that follows all sources.
+	// stages are in the order of records. whole is the one by which timers fire: it follows the sources that the task merges, or all
+	// if it merges none.
 	stages []*stage
 	whole  *stage
 	// written has the stages of repartitions, by their index in plan.SubTopology.Sinks.
 	written map[int]*stage
-	// fired is the time of the last timer that has fired before a record.
-	fired int64
-	// latest is the greatest stamp that KeepOrder has seen.
-	latest    plan.Stamp
+	// unordered numbers the results of Unordered.
+	unordered int64
 	partition int32
 }
 
 func newEventTime(ctx plan.Context, at *current) EventTime {
-	return EventTime{
-		ctx: ctx, at: at, written: map[int]*stage{}, fired: plan.NoTime, latest: plan.Stamp{Time: ctx.StreamTime()},
-		partition: ctx.Task().Partition,
-	}
+	const bitsForOneCommit = 24
+	return EventTime{ctx: ctx, at: at, written: map[int]*stage{}, unordered: ctx.Commits() << bitsForOneCommit, partition: ctx.Task().Partition}
 }
 
 // connect creates the stages.
@@ -68,12 +64,18 @@ func (e *EventTime) connect(all nodes, part *graph.SubTopology, sinks map[int]in
 		e.stages = append(e.stages, s)
 		return s
 	}
+	var merged []*stage
 	for index, id := range part.Sources {
-		if e.ctx.Reads(index) {
-			all.byID[id].stages = []*stage{add(index, nil, nil)}
+		if n := all.byID[id]; e.ctx.Reads(index) {
+			if n.stages = []*stage{add(index, nil, nil)}; n.Merged {
+				merged = append(merged, n.stages[0])
+			}
 		}
 	}
-	e.whole = add(-1, slices.Clone(e.stages), nil)
+	if merged == nil {
+		merged = slices.Clone(e.stages)
+	}
+	e.whole = add(-1, merged, nil)
 	for _, id := range part.Nodes {
 		n := all.byID[id]
 		var from []*stage
@@ -98,8 +100,9 @@ func (e *EventTime) connect(all nodes, part *graph.SubTopology, sinks map[int]in
 	}
 }
 
-// advance passes the watermarks through all stages. It calls step for each operator, when all before it are done.
-func (e *EventTime) advance(step func(Stateful) error) error {
+// advance passes the watermarks through all stages. It calls fire with the watermark for timers, and then step for each
+// operator, when all before it are done.
+func (e *EventTime) advance(fire func(watermark int64) error, step func(Stateful) error) error {
 	for _, s := range e.stages {
 		if s.source >= 0 {
 			s.out = e.ctx.Watermark(s.source)
@@ -112,12 +115,17 @@ func (e *EventTime) advance(step func(Stateful) error) error {
 		if s.origin < 0 {
 			w = s.in.Skipping()
 		}
+		if s == e.whole {
+			if err := fire(w.Time); err != nil {
+				return err
+			}
+		}
 		e.InputBusy = w.Busy
 		for _, t := range s.timed {
 			t.Follow(w.Time)
 		}
 		for _, o := range s.operators {
-			e.at.Stamp = e.Created(e.Now())
+			e.at.Stamp = e.Unordered()
 			if err := step(o); err != nil {
 				return err
 			}
@@ -145,26 +153,47 @@ func (e *EventTime) skipIdle(idle func(source int) bool) (moved bool) {
 	return moved
 }
 
-// StreamTime returns the time of the latest stamp. On the way to the next record, it follows the timers that fire.
-func (e *EventTime) StreamTime() int64 { return max(e.ctx.StreamTime(), e.fired) }
+// Now returns the event time of the task: that of its latest record, or the watermark if that is later. It depends on timing, so
+// it is only for what the clock or a commit causes.
+func (e *EventTime) Now() int64 { return max(e.ctx.StreamTime(), e.whole.out.Time) }
 
-// Now returns the event time of the task: StreamTime, or the watermark of all sources if that is later. In an ordered task
-// no further record is before it.
-func (e *EventTime) Now() int64 { return max(e.StreamTime(), e.whole.out.Time) }
-
-// Created returns the stamp of a result that an operator creates.
-func (e *EventTime) Created(time int64) plan.Stamp {
-	return plan.Stamp{Time: time, Partition: e.partition, Created: true}
+// Unordered returns the stamp for a result that has no turn in the model, because the clock or a commit causes it. These stamps
+// never go back, so sorting cannot swap two updates of a key.
+func (e *EventTime) Unordered() plan.Stamp {
+	e.unordered++
+	return plan.Stamp{Turn: plan.Turn{Time: e.Now(), Rank: plan.LastRank, Partition: e.partition, Offset: e.unordered}, Origin: plan.Exempt}
 }
 
-// KeepOrder raises the current stamp to the greatest one so far. It is for processors and deciders, whose results depend on
-// the records before them. If they get a record out of order, a later task must not sort its results in front of those of
-// earlier records: a table would keep the wrong one.
-func (e *EventTime) KeepOrder() {
-	s, latest := &e.at.Stamp, e.latest
-	if cmp.Or(cmp.Compare(s.Time, latest.Time), cmp.Compare(s.Partition, latest.Partition), cmp.Compare(s.Offset, latest.Offset)) < 0 {
-		latest.Created = s.Created || s.Time < latest.Time
-		*s = latest
+// Timer returns the stamp for the results of a timer of an operator. The timers with the same time fire by group, and then by the
+// path that the caller adds with [EventTime.WithKey] or [EventTime.WithArrival].
+func (e *EventTime) Timer(n *graph.Node, time, group int64) plan.Stamp {
+	return plan.Stamp{Turn: plan.Turn{Time: time, Rank: n.Rank, Offset: group}, Origin: plan.Created}
+}
+
+// WithKey returns the stamp of a timer whose place in its group is given by some numbers and then by a key.
+func (e *EventTime) WithKey(n *graph.Node, s plan.Stamp, key string, numbers ...int64) plan.Stamp {
+	if n.Stamped {
+		path := make([]byte, 0, 64)
+		for _, number := range numbers {
+			path = plan.AppendStep(path, uint64(number))
+		}
+		s.Path = string(plan.AppendKey(path, key, e.partition))
 	}
-	e.latest = *s
+	return s
+}
+
+// WithArrival returns the stamp of a timer that releases a record. arrival is the result of Branch when that began to wait.
+func (e *EventTime) WithArrival(n *graph.Node, s plan.Stamp, arrival *plan.Turn) plan.Stamp {
+	if n.Stamped {
+		s.Path = string(plan.AppendTurn(make([]byte, 0, 64), arrival))
+	}
+	return s
+}
+
+// Branch returns the stamp for a record that an operator keeps, and passes on later. Its results then have their turn after what
+// the task has emitted for the current record so far, and before what it emits next.
+func (e *EventTime) Branch() plan.Stamp {
+	s := e.at.Stamp
+	s.Path = string(e.at.appendStep(append(make([]byte, 0, 64), s.Path...)))
+	return s
 }

@@ -87,7 +87,10 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 // compile returns the input of a node.
 func (i *Instance) compile(n *graph.Node) any {
 	if n.Role != prop.Sink && n.Role != prop.Repartition {
-		return i.code[n.ID].Compile(i, n)
+		if copy := i.code[n.Origin].Copy; n.Origin != n.ID && copy != nil {
+			return copy(i, n)
+		}
+		return i.code[n.Origin].Compile(i, n)
 	}
 	write := i.code[n.Origin].Topic.write(i, n)
 	if _, provisional := i.Ctx.(plan.ProvisionalContext); n.Combined && !i.Ctx.Isolating() && !provisional {
@@ -154,10 +157,10 @@ func (i *Instance) Drop(operator string, reason plan.DropReason, err error) {
 	}
 }
 
-// DropLate counts the current record, for which an operator has closed at a time. The record is late if its own partition had
-// reached that time. Otherwise the operator has stopped waiting for an idle partition.
-func (i *Instance) DropLate(operator string, timestamp, closed int64) {
-	if !i.Stamp.Reached(closed) {
+// DropLate counts the current record, for which an operator has closed at a time. The record is late if it had reached that time
+// itself, see [Lag.Reached]. Otherwise the operator has stopped waiting for an idle partition.
+func (i *Instance) DropLate(operator string, late bool, timestamp, closed int64) {
+	if !late {
 		i.Drop(operator, plan.DropClosed, closedError(timestamp))
 		return
 	}
@@ -170,5 +173,5 @@ type closedError int64
 
 func (e closedError) Error() string {
 	return "the window for a record of " + plan.TimeText(int64(e)) + " had closed before the record arrived: " +
-		"if its partition was idle, increase the idle time; if a table or processor emitted it with an old timestamp, increase the grace"
+		"its partition was idle, so increase the idle time or the grace"
 }

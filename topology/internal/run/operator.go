@@ -29,8 +29,10 @@ type Compile func(*Instance, *graph.Node) any
 type Code struct {
 	// Compile is nil for sources, sinks and repartitions.
 	Compile Compile
-	// Topic reads and writes the topic of the node. For a grouping it is the repartition topic
-	// that the compiler may insert behind it.
+	// Copy is the code of a copy of a table in a later stage, which gets its updates. It is nil if a copy runs Compile.
+	Copy Compile
+	// Topic reads and writes the topic of the node. For other nodes it is the repartition topic
+	// that the compiler may insert behind them.
 	Topic *Topic
 	// Rows is the format of its store, or nil if it has none or keeps more than values in it.
 	Rows *plan.RowFormat
@@ -53,7 +55,7 @@ type Timed interface {
 	// Follow gets the watermark of the input, before Punctuate and Flush.
 	Follow(watermark int64)
 	// Hold returns the watermark of the output for that of the input, after Punctuate and Flush. It must be early enough
-	// for all results that the operator can still emit. plan.NoTime leaves the output where it was.
+	// for the turns of all results that the operator can still emit. plan.NoTime leaves the output where it was.
 	Hold(input plan.Watermark) plan.Watermark
 }
 

@@ -120,22 +120,6 @@ func measured[K, V any](i *Instance, node int, operator Sink[K, V]) Sink[K, V] {
 	}
 }
 
-// InSequence returns a sink that calls KeepOrder, if the results of the node lead to a repartition that is sorted.
-//
-//go:noinline
-func InSequence[K, V any](i *Instance, n *graph.Node, sink Sink[K, V]) Sink[K, V] {
-	if !n.Stamped {
-		return sink
-	}
-	return func(r *Record[K, V]) error {
-		current := i.Stamp
-		i.Time.KeepOrder()
-		err := sink(r)
-		i.Stamp = current
-		return err
-	}
-}
-
 // Forward passes records on unchanged. It costs nothing, because its inputs call its readers.
 //
 //go:noinline

@@ -39,7 +39,7 @@ func (i *Instance) Punctuate() error { return i.Timers.punctuate() }
 // Flush implements plan.Processor.
 func (i *Instance) Flush() error {
 	i.Unflushed = 0
-	err := i.Time.advance(Stateful.Flush)
+	err := i.Time.advance(i.Timers.noticeDue, Stateful.Flush)
 	if err == nil {
 		err = InOrder(i.afterFlush...)
 	}

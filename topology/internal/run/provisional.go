@@ -25,7 +25,7 @@ func (i *Instance) EmitOpen() error {
 			continue
 		}
 		for _, s := range n.stateful {
-			i.Stamp = i.Time.Created(i.Time.Now())
+			i.Stamp = i.Time.Unordered()
 			if err := s.Flush(); err != nil {
 				return err
 			}
@@ -92,7 +92,7 @@ func leadsToState(g *graph.Graph, n *graph.Node) bool {
 func endsInRows(g *graph.Graph, code []Code, n *graph.Node) bool {
 	receivers := g.Receivers(n.ID)
 	return len(receivers) > 0 && !slices.ContainsFunc(receivers, func(r *graph.Node) bool {
-		table := r.Store != nil && code[r.ID].Rows != nil
+		table := r.Store != nil && code[r.Origin].Rows != nil
 		return !table && !r.Compacted && !endsInRows(g, code, r)
 	})
 }

@@ -58,24 +58,48 @@ type stamper struct {
 	node    *graph.Node
 	headers []plan.Header
 	value   []byte
+	// latest and latestStep are those of the last record, if the node is graph.Node.InSequence.
+	latest     plan.Turn
+	latestStep uint64
 }
 
 func newStamper(i *Instance, n *graph.Node) *stamper {
 	if n.Role != prop.Repartition {
 		return nil
 	}
-	return &stamper{i: i, node: n}
+	return &stamper{i: i, node: n, latest: plan.Turn{Time: plan.NoTime}}
 }
 
 // add adds the header if a reader needs it. Sorting needs the whole stamp, but windows only need to know that a record was
 // out of order. A header of the user that looks like a stamp must not be the last one.
 func (s *stamper) add(r *plan.Record) {
-	stamp := s.i.Stamp
-	if s.node.Stamped || s.node.Timed && !stamp.Created && stamp.Time != r.Timestamp || plan.HasTimeHeader(r.Headers) {
-		s.value = plan.AppendStamp(s.value[:0], stamp, r.Timestamp)
+	stamp, step := s.i.Stamp, s.i.steps
+	if s.i.steps++; s.node.InSequence {
+		step = s.keepSequence(&stamp, step)
+	}
+	if s.node.Stamped || s.node.Timed && stamp.Origin != plan.Exempt && stamp.Time != r.Timestamp || plan.HasTimeHeader(r.Headers) {
+		s.value = plan.AppendStep(plan.AppendStamp(s.value[:0], &stamp, r.Timestamp), step)
 		s.headers = append(append(s.headers[:0], r.Headers...), plan.Header{Key: plan.HeaderTime, Value: s.value})
 		r.Headers = s.headers
 	}
+}
+
+// keepSequence moves a stamp behind that of the last record if it is earlier, and returns the step for it.
+//
+// A record that is out of order changes the state after records with later turns have done so. If the next task sorted its results
+// in front of theirs, a table there would keep the wrong row for ever.
+func (s *stamper) keepSequence(stamp *plan.Stamp, step uint64) uint64 {
+	// The task knows how far it was before a restart, too.
+	if reached := s.i.Ctx.Latest(); s.i.record != nil && stamp.Time < reached && s.latest.Time < reached {
+		s.latest, s.latestStep = plan.Turn{Time: reached, Rank: plan.LastRank, Partition: s.i.Time.partition}, 0
+	}
+	if order := stamp.Compare(&s.latest); order < 0 {
+		stamp.Turn, stamp.Origin, step = s.latest, plan.Exempt, s.latestStep+1
+	} else if order == 0 {
+		step = max(step, s.latestStep+1)
+	}
+	s.latest, s.latestStep = stamp.Turn, step
+	return step
 }
 
 // emitNow writes a rejected result with the current time, and reports whether that worked. A result has the latest

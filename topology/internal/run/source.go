@@ -150,7 +150,7 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 						return j, err
 					}
 				}
-				if i.Stamp = i.Ctx.Advance(i.record, eventTime); combined > 0 {
+				if i.Stamp, i.steps = i.Ctx.Advance(i.record, eventTime), 0; combined > 0 {
 					err = s.merge(combined, merge)
 				} else {
 					err = next.Send(r)

@@ -1,10 +1,12 @@
 package run
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
 )
 
 // Never is the time of the next timer if there is none.
@@ -12,7 +14,7 @@ const Never = math.MaxInt64
 
 // TimerQueue is a part of an operator whose timers are due at exact event times.
 type TimerQueue interface {
-	// Due returns the time of the first timer, or [Never].
+	// Due returns the time from which the first timer is due, or [Never]. In event time that is 1 ms after the time of its turn.
 	Due() (int64, error)
 	// Fire runs and removes that timer.
 	Fire() error
@@ -20,9 +22,9 @@ type TimerQueue interface {
 
 // TimerService runs the work of a task that is due at a time.
 //
-// A timer in event time fires before the first record whose stamp reaches its time. Punctuate would not be exact enough for
+// A timer in event time fires before the first record with a later turn. Punctuate would not be exact enough for
 // results that must be the same in each run, because the number of records between two calls depends on timing. So the sources
-// ask the service before each record.
+// ask the service before each record. Without a record, the watermark fires the timers, of all operators in the same order.
 //
 // A million timers can be due at once, and one transaction for all of them would fill the memory and time out. So this work
 // yields to a commit after any step, as records do.
@@ -30,8 +32,8 @@ type TimerService struct {
 	ctx  plan.Context
 	at   *current
 	time *EventTime
-	// queues is in the order of records. No timer is due before next.
-	queues []TimerQueue
+	// queues is in the order in which timers of the same time fire. No timer is due before next.
+	queues []rankedQueue
 	next   int64
 	// unfinishedSince is the wall time since which work has waited that is due, or 0. yielded is set if the last
 	// punctuation has left any.
@@ -43,40 +45,41 @@ func newTimerService(ctx plan.Context, at *current, time *EventTime) TimerServic
 	return TimerService{ctx: ctx, at: at, time: time, next: Never}
 }
 
-// Add adds the queue of an operator while that is compiled.
-func (s *TimerService) Add(q TimerQueue) {
-	s.queues = slices.Insert(s.queues, 0, q)
+// rankedQueue is a queue with the rank and the group of its timers, see [EventTime.Timer].
+type rankedQueue struct {
+	TimerQueue
+	rank  int32
+	group int64
+}
+
+// Add adds a queue in event time while its operator is compiled.
+func (s *TimerService) Add(q TimerQueue, n *graph.Node, group int64) {
+	s.queues = append(s.queues, rankedQueue{q, n.Rank, group})
+	slices.SortStableFunc(s.queues, func(a, b rankedQueue) int { return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(a.group, b.group)) })
 	s.Announce(0) // its store may have timers
 }
 
 // Announce tells the service that a queue has a new timer.
 func (s *TimerService) Announce(time int64) { s.next = min(s.next, time) }
 
-// earliest returns the queue whose timer is due first, and its time. The earlier queue wins a tie.
-func earliest(queues []TimerQueue) (first TimerQueue, time int64, err error) {
-	time = Never
-	for _, q := range queues {
-		due, err := q.Due()
+// earliest returns the queue whose timer fires first, and sets next to the time from which that is due.
+func (s *TimerService) earliest() (first *rankedQueue, err error) {
+	next := int64(Never)
+	for j := range s.queues {
+		due, err := s.queues[j].Due()
 		if err != nil {
-			return nil, 0, err
+			return nil, err
 		}
-		if due < time {
-			first, time = q, due
+		if due < next {
+			first, next = &s.queues[j], due
 		}
 	}
-	return first, time, nil
+	s.next = next
+	return first, nil
 }
 
-// FireFirst fires the earliest timer of some queues, and reports whether one was due at a time.
-func (s *TimerService) FireFirst(queues []TimerQueue, time int64) (bool, error) {
-	first, due, err := earliest(queues)
-	if err != nil || due > time {
-		return false, err
-	}
-	return true, s.fire(first)
-}
-
-func (s *TimerService) fire(q TimerQueue) error {
+// Fire fires the first timer of a queue.
+func (s *TimerService) Fire(q TimerQueue) error {
 	at := s.at
 	stamp, record, redrive := at.Stamp, at.record, at.Redrive
 	at.record, at.Redrive = nil, nil // neither errors nor results belong to the current record
@@ -85,27 +88,61 @@ func (s *TimerService) fire(q TimerQueue) error {
 	return err
 }
 
-// fireBefore fires the timers that come before a record, in the order of their times. It reports whether all have fired.
+// fireBefore fires the timers that come before a record, in the order of their turns. It reports whether all have fired.
 // Otherwise the task has been interrupted, and must offer the record again. Nothing has seen the record or its time by then.
 func (s *TimerService) fireBefore(r *plan.Record, eventTime int64) (done bool, err error) {
-	time := s.ctx.Approach(r, eventTime)
-	for fired := false; s.next <= time; fired = true {
-		first, due, err := earliest(s.queues)
+	turn := s.ctx.Approach(r, eventTime)
+	for fired := false; s.next-1 <= turn.Time; fired = true {
+		first, err := s.earliest()
 		if err != nil {
 			return false, err
 		}
-		if s.next = due; due > time {
+		if time := s.next - 1; time > turn.Time || time == turn.Time && first.rank > turn.Rank {
 			break
 		}
 		if fired && s.ctx.Interrupted() {
 			return false, nil
 		}
-		s.time.fired = max(s.time.fired, due)
-		if err := s.fire(first); err != nil {
+		if err := s.Fire(first.TimerQueue); err != nil {
 			return false, err
 		}
 	}
 	return true, nil
+}
+
+// fireUntil fires the timers that a watermark has passed.
+func (s *TimerService) fireUntil(watermark int64) error {
+	return s.WorkOff(func() (bool, error) {
+		if s.next > watermark {
+			return false, nil
+		}
+		first, err := s.earliest()
+		if err != nil || s.next > watermark {
+			return false, err
+		}
+		s.ctx.Passed(s.next - 1)
+		return true, s.Fire(first.TimerQueue)
+	})
+}
+
+// noticeDue is fireUntil for a flush, which fires nothing. But the watermark may just have passed some timers.
+func (s *TimerService) noticeDue(watermark int64) (err error) {
+	if s.next <= watermark {
+		if _, err = s.earliest(); err == nil && s.next <= watermark {
+			s.ContinueLater()
+		}
+	}
+	return err
+}
+
+// HoldForTimers is [Timed.Hold] for a queue in event time. Results have the time at which their timer fires, so only timers that are
+// overdue hold the watermark back.
+func HoldForTimers(q TimerQueue, w plan.Watermark) plan.Watermark {
+	due, err := q.Due()
+	if err != nil { // the next punctuation reports it
+		return plan.Watermark{Time: plan.NoTime, Busy: true}
+	}
+	return plan.Watermark{Time: min(w.Time, due-1), Busy: w.Busy || due <= w.Time}
 }
 
 // WorkOff calls step until it reports that nothing was due. If the task is interrupted first, the next punctuation follows
@@ -133,7 +170,7 @@ func (s *TimerService) ContinueLater() {
 // punctuate lets all operators do what is due.
 func (s *TimerService) punctuate() error {
 	s.yielded = false
-	err := s.time.advance(Stateful.Punctuate)
+	err := s.time.advance(s.fireUntil, Stateful.Punctuate)
 	if !s.yielded && s.unfinishedSince != 0 {
 		s.unfinishedSince = 0
 		s.ctx.Changed() // the metadata of the last commit says that work is unfinished

@@ -76,6 +76,9 @@ func (t *Topic) namesOf(own, inner Format) (string, string) {
 	return NameOf(own), NameOf(inner)
 }
 
+// DeadLetter returns the dead-letter topic for the records that it cannot encode or decode, or "".
+func (t *Topic) DeadLetter() string { return t.policy.DeadLetter }
+
 // Formats returns the names of the serdes in the topic of a node. The code of a source also runs the repartition behind it.
 func (t *Topic) Formats(n *graph.Node) (key, value string) {
 	if n.Role == prop.Repartition {

@@ -54,6 +54,23 @@ type Windows struct {
 	Sessions, Sliding bool
 }
 
+// Behind returns the event time before which an aggregation has emitted all results, for the event time of its input. That is the
+// start of the first open window, or the end of the first open session.
+func (w Windows) Behind(eventTime int64) int64 {
+	open := eventTime - w.Grace
+	switch {
+	case w.Sessions:
+		return eventTime - w.Closing
+	case w.Sliding:
+		return eventTime - w.Closing - w.Size
+	case open < 0:
+		return plan.NoTime
+	case w.Calendar != nil:
+		return w.Calendar.Window(open).Start
+	}
+	return FirstWindow(open, w.Size, w.Advance)
+}
+
 // FirstWindow returns the start of the first tumbling or hopping window that contains a timestamp.
 func FirstWindow(timestamp, size, advance int64) int64 {
 	return max(0, timestamp-size+advance) / advance * advance

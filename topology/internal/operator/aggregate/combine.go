@@ -80,6 +80,7 @@ type combiner struct {
 	forget func(release bool)
 
 	windows Windows
+	lag     run.Lag
 	// pane is that of the latest record. Its records are late from the partition time closes on.
 	pane   run.Window
 	closes int64
@@ -101,14 +102,14 @@ type combiner struct {
 type partialEntry struct {
 	key     []byte
 	records int64
-	// timestamp and stampTime are the latest of its records.
-	timestamp, stampTime int64
+	// timestamp is the latest of its records.
+	timestamp int64
 }
 
 func newCombiner(i *run.Instance, n *graph.Node, w Windows, aggregateSize int) *combiner {
 	const indexEntry = 48 // bytes
 	c := &combiner{
-		i: i, node: n, windows: w, index: map[string]int{}, limit: i.CacheShare(),
+		i: i, node: n, windows: w, lag: i.LagOf(n), index: map[string]int{}, limit: i.CacheShare(),
 		entrySize: int(unsafe.Sizeof(partialEntry{})) + indexEntry + aggregateSize,
 		out:       plan.Record{Headers: []plan.Header{{Key: plan.HeaderTime}}},
 	}
@@ -124,7 +125,7 @@ func (c *combiner) accepts(timestamp int64) bool {
 	if timestamp < c.pane.Start || timestamp >= c.pane.End {
 		c.pane, c.closes = c.windows.pane(timestamp)
 	}
-	return !c.i.Stamp.Reached(c.closes)
+	return !c.lag.Reached(c.closes)
 }
 
 // pane returns the span of time around a timestamp in which no window begins or ends. closes is the time at which the first of
@@ -156,14 +157,14 @@ func (c *combiner) find() (entry int, found bool) {
 	c.keys = append(c.keys, c.key...)
 	kept := c.keys[len(c.keys)-len(c.key):]
 	c.index[unsafe.String(&kept[0], len(kept))] = len(c.entries) // the bytes stay as they are until the index is cleared
-	c.entries = append(c.entries, partialEntry{key: kept[:length], stampTime: plan.NoTime})
+	c.entries = append(c.entries, partialEntry{key: kept[:length]})
 	return len(c.entries) - 1, false
 }
 
 // added records that an entry has one more record.
 func (c *combiner) added(entry int, timestamp int64) error {
 	e := &c.entries[entry]
-	e.records, e.timestamp, e.stampTime = e.records+1, max(e.timestamp, timestamp), max(e.stampTime, c.i.Stamp.Time)
+	e.records, e.timestamp = e.records+1, max(e.timestamp, timestamp)
 	if len(c.keys)+len(c.entries)*(c.entrySize+c.valueSize) > c.limit {
 		return c.flush()
 	}
@@ -200,7 +201,7 @@ func (c *combiner) write(entry int) (err error) {
 	}
 	if c.value, err = c.encode(c.value[:0], entry); err == nil && c.value != nil {
 		c.out.Key, c.out.Value, c.out.Timestamp = e.key, c.value, e.timestamp
-		c.out.Headers[0].Value = plan.AppendPartial(c.out.Headers[0].Value[:0], e.records, e.stampTime, e.timestamp)
+		c.out.Headers[0].Value = plan.AppendPartial(c.out.Headers[0].Value[:0], e.records)
 		if err = c.i.Ctx.Emit(c.i.SinkOf(c.node), &c.out); !errors.Is(err, plan.ErrRejected) {
 			return err
 		}

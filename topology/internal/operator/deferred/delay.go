@@ -18,6 +18,7 @@ func Delay[K, V any](spec run.Input[K, V], wall bool, until func(*run.Record[K, 
 	return func(i *run.Instance, n *graph.Node) any {
 		next, in, decode := run.Next[K, V](i, n), run.NewInlet(i, n, spec), run.NewDecoder(spec.Key, spec.Value)
 		s := timers.NewSchedule(i, n, wall)
+		s.Start(n, 0)
 		s.OnFire = func(due int64, _, row []byte) error {
 			var r run.Record[K, V]
 			parsed, err := backlog.ParseRow(row)
@@ -27,6 +28,9 @@ func Delay[K, V any](spec run.Input[K, V], wall bool, until func(*run.Record[K, 
 			}
 			if err != nil {
 				return s.Broken(err)
+			}
+			if !wall {
+				i.Stamp = i.Time.WithArrival(n, i.Stamp, &parsed.Stamp.Turn)
 			}
 			return next.Send(&r)
 		}

@@ -58,7 +58,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Result(i *run.Instance, n *graph.Node) 
 	i.Tables[n.ID] = result
 	in := run.NewInlet(i, n, run.Input[K, foreignRow[B]]{Policy: spec.Policy, Key: spec.Key})
 	return run.Sink[K, foreignRow[B]](func(r *run.Record[K, foreignRow[B]]) error {
-		i.Stamp = i.Time.Created(i.Time.Now()) // as for changes of A, so that sorting cannot swap the two
+		i.Stamp = i.Time.Unordered() // as for changes of A, so that sorting cannot swap the two
 		a, err := lookUp[K, A](i, spec.A, r.Key)
 		if err != nil {
 			return run.Broken(i, spec.Name, err)

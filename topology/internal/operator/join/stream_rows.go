@@ -150,7 +150,7 @@ type dueRecord struct {
 }
 
 func (d dueRecord) Before(other dueRecord) bool {
-	if order := cmp.Compare(d.deadline, other.deadline); order != 0 || d.second != other.second {
+	if order := cmp.Or(cmp.Compare(d.deadline, other.deadline), cmp.Compare(d.timestamp, other.timestamp)); order != 0 || d.second != other.second {
 		return order < 0 || order == 0 && other.second
 	}
 	return cmp.Or(strings.Compare(d.raw, other.raw), cmp.Compare(d.start, other.start)) < 0

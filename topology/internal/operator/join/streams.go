@@ -34,6 +34,19 @@ func (spec *StreamJoin[K, A, B, R]) span() int64 {
 	return max(spec.Before, 0) + max(spec.After, 0) + spec.Grace
 }
 
+// Behind returns how many milliseconds a result can be behind the event time of the input. A record that is not late can be the
+// grace behind, and one without a partner comes out when its window has passed.
+func (spec *StreamJoin[K, A, B, R]) Behind() int64 {
+	var waits int64
+	if spec.OnlyA != nil {
+		waits = max(waits, spec.After)
+	}
+	if spec.OnlyB != nil {
+		waits = max(waits, spec.Before)
+	}
+	return spec.Grace + waits
+}
+
 // Bucket returns the length of the span of time that shares a row, in milliseconds. A record looks for
 // partners in about five rows, and each new record writes its row again. Longer spans would be expensive
 // for keys with many records, shorter ones for all others.
@@ -117,8 +130,8 @@ func (s *joinSide[K, A, B, X, Y, R]) deadline(timestamp, grace int64) int64 {
 }
 
 func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], r *run.Record[K, X]) error {
-	i := j.cache.I
-	switch {
+	i, closes := j.cache.I, r.Time.UnixMilli()+j.spec.Grace+1
+	switch late := j.cache.Clock.Reached(closes); {
 	case s.NoValue(r):
 		return s.Drop(plan.DropNullValue)
 	case s.NoKey(r) && s.only == nil:
@@ -126,8 +139,8 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	case s.NoKey(r):
 		j.out = *run.WithValue(r, s.only(r.Value))
 		return j.next.Send(&j.out)
-	case i.Stamp.Reached(r.Time.UnixMilli() + j.spec.Grace + 1), s.deadline(r.Time.UnixMilli(), j.spec.Grace) < j.cache.Clock.Time:
-		i.DropLate(s.Operator, r.Time.UnixMilli(), r.Time.UnixMilli()+j.spec.Grace+1)
+	case late, s.deadline(r.Time.UnixMilli(), j.spec.Grace) < j.cache.Clock.Time:
+		i.DropLate(s.Operator, late, r.Time.UnixMilli(), closes)
 		return nil
 	}
 	var err error
@@ -140,7 +153,9 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 		return s.Handle(run.Wrap("value", err), r)
 	}
 	stamp := i.Stamp
-	i.Stamp.Created = true
+	if stamp.Origin == plan.Read {
+		i.Stamp.Origin = plan.Created
+	}
 	joined, err := joinPartners(j, s, r)
 	i.Stamp = stamp
 	if err != nil {
@@ -177,21 +192,12 @@ func (j *streamJoiner[K, A, B, R]) cell(e *stores.Entry) *stores.Cell[K, *joinRo
 func (j *streamJoiner[K, A, B, R]) Figures() plan.CacheFigures { return j.cache.Figures() }
 
 // Follow implements run.Timed.
-func (j *streamJoiner[K, A, B, R]) Follow(watermark int64) { j.cache.Clock.SkipTo(watermark) }
-
-// Hold implements run.Timed. A record that is not late can be the grace behind, and one without a partner comes out when
-// its window has passed.
-func (j *streamJoiner[K, A, B, R]) Hold(w plan.Watermark) plan.Watermark {
-	var waits int64
-	if j.first.only != nil {
-		waits = max(waits, j.first.after)
-	}
-	if j.second.only != nil {
-		waits = max(waits, j.second.after)
-	}
-	w.Time -= j.spec.Grace + waits
-	return w
+func (j *streamJoiner[K, A, B, R]) Follow(watermark int64) {
+	j.cache.Clock.SkipTo(j.cache.Clock.At(watermark))
 }
+
+// Hold implements run.Timed. Punctuate has emitted all records that are due.
+func (j *streamJoiner[K, A, B, R]) Hold(w plan.Watermark) plan.Watermark { return w }
 
 // HasOpen implements run.Closing.
 func (j *streamJoiner[K, A, B, R]) HasOpen() bool { return len(j.due) > 0 }
@@ -332,11 +338,15 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 	if rows == nil {
 		return nil
 	}
+	var side int64
+	if d.second {
+		side = 1
+	}
 	for _, r := range between(*s.mine(rows), d.timestamp, d.timestamp) {
 		if r.joined {
 			continue
 		}
-		j.cache.I.Stamp = j.cache.I.Time.Created(r.timestamp)
+		j.cache.I.Stamp = j.cache.Clock.Closing(d.deadline+1, d.raw, d.timestamp, side)
 		j.out = run.Record[K, R]{Key: key, Value: s.only(r.value), Time: run.At(r.timestamp)}
 		if err := j.next.Send(&j.out); err != nil {
 			return err

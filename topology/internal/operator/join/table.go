@@ -28,10 +28,10 @@ type finder[K, V, T any] func(r *run.Record[K, V]) (value T, found, noKey bool, 
 // joinTable joins a stream with what find returns. left keeps the records that find nothing.
 //
 //go:noinline
-func joinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, bool) R, find func(*run.Instance, *run.Inlet[K, V]) finder[K, V, T]) run.Compile {
+func joinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, bool) R, find func(*run.Instance, *graph.Node, *run.Inlet[K, V]) finder[K, V, T]) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
 		next, in, out := run.Next[K, R](i, n), run.NewInlet(i, n, spec), new(run.Record[K, R])
-		find := find(i, in)
+		find := find(i, n, in)
 		return run.Sink[K, V](func(r *run.Record[K, V]) error {
 			if in.NoValue(r) {
 				return in.Drop(plan.DropNullValue)
@@ -51,19 +51,19 @@ func joinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, boo
 	}
 }
 
-// JoinTable joins a stream with the table of a node. A versioned table is looked up at the event time of the
+// JoinTable joins a stream with the table that its node looks up. A versioned table is looked up at the event time of the
 // record.
 //
 //go:noinline
-func JoinTable[K, V, T, R any](spec run.Input[K, V], node int, left bool, f func(V, T, bool) R) run.Compile {
-	return joinTable(spec, left, f, func(i *run.Instance, in *run.Inlet[K, V]) finder[K, V, T] {
+func JoinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, bool) R) run.Compile {
+	return joinTable(spec, left, f, func(i *run.Instance, n *graph.Node, in *run.Inlet[K, V]) finder[K, V, T] {
 		var table stores.Lookup[K, T] // compiled after this operator
 		return func(r *run.Record[K, V]) (value T, found, noKey bool, err error) {
 			if in.NoKey(r) {
 				return value, false, true, nil
 			}
 			if table == nil {
-				table = i.Tables[node].(stores.Lookup[K, T])
+				table = i.Tables[n.Tables[0]].(stores.Lookup[K, T])
 			}
 			value, found, err = table.Lookup(r.Key, r.Time.UnixMilli())
 			return value, found, false, err
@@ -75,7 +75,7 @@ func JoinTable[K, V, T, R any](spec run.Input[K, V], node int, left bool, f func
 //
 //go:noinline
 func JoinGlobal[K, V, G, T, R any](spec run.Input[K, V], topic string, keys run.Serde[G], values run.Serde[T], left bool, key func(V) G, f func(V, T, bool) R) run.Compile {
-	return joinTable(spec, left, f, func(i *run.Instance, in *run.Inlet[K, V]) finder[K, V, T] {
+	return joinTable(spec, left, f, func(i *run.Instance, _ *graph.Node, in *run.Inlet[K, V]) finder[K, V, T] {
 		rows, null := i.Ctx.Global(topic), run.NullCheck[G]()
 		keys, values := serde.Bind(keys, serde.Place{}), serde.Bind(values, plan.PlaceOf(i.Registry, topic, false)) // see plan.Recoder
 		var raw, stored []byte
@@ -98,9 +98,8 @@ func JoinGlobal[K, V, G, T, R any](spec run.Input[K, V], topic string, keys run.
 	})
 }
 
-// TableJoin describes a join of the tables of two nodes by key.
+// TableJoin describes a join by key of the two tables that its node looks up.
 type TableJoin[K, A, B, R any] struct {
-	A, B int
 	// NeedA and NeedB are set if the result needs a value of the table.
 	NeedA, NeedB bool
 	F            func(a A, hasA bool, b B, hasB bool) R
@@ -117,14 +116,15 @@ func (spec TableJoin[K, A, B, R]) result(a tableValue[A], b tableValue[B]) (resu
 type joinedTables[K, A, B, R any] struct {
 	TableJoin[K, A, B, R]
 	i *run.Instance
+	n *graph.Node
 }
 
 func (j joinedTables[K, A, B, R]) Lookup(key K, _ int64) (result R, found bool, err error) {
-	a, err := lookUp[K, A](j.i, j.A, key)
+	a, err := lookUp[K, A](j.i, j.n.Tables[0], key)
 	if err != nil {
 		return result, false, err
 	}
-	b, err := lookUp[K, B](j.i, j.B, key)
+	b, err := lookUp[K, B](j.i, j.n.Tables[1], key)
 	if err != nil {
 		return result, false, err
 	}
@@ -134,11 +134,11 @@ func (j joinedTables[K, A, B, R]) Lookup(key K, _ int64) (result R, found bool, 
 
 // Compile creates the operator.
 func (spec TableJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any {
-	i.Tables[n.ID] = joinedTables[K, A, B, R]{spec, i}
+	i.Tables[n.ID] = joinedTables[K, A, B, R]{spec, i, n}
 	updates, nullA, nullB := stores.NewUpdates[K, R](i, n), run.NullCheck[A](), run.NullCheck[B]()
 	return run.Ports{
 		run.Sink[K, A](func(r *run.Record[K, A]) error {
-			b, err := lookUp[K, B](i, spec.B, r.Key)
+			b, err := lookUp[K, B](i, n.Tables[1], r.Key)
 			if err != nil {
 				return run.Broken(i, n.Name, err)
 			}
@@ -147,7 +147,7 @@ func (spec TableJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any {
 			return updates.Emit(r.Key, r.Time.UnixMilli(), result, found, !a.found)
 		}),
 		run.Sink[K, B](func(r *run.Record[K, B]) error {
-			a, err := lookUp[K, A](i, spec.A, r.Key)
+			a, err := lookUp[K, A](i, n.Tables[0], r.Key)
 			if err != nil {
 				return run.Broken(i, n.Name, err)
 			}

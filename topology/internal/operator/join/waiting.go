@@ -14,10 +14,10 @@ import (
 // WaitingJoin describes a join of a stream with a table in which records wait for their row.
 type WaitingJoin[K, V, T, R any] struct {
 	run.Input[K, V]
-	// Table is the node of the table, and Unmatched the node for records that find no row.
-	Table, Unmatched int
-	Wait             time.Duration
-	F                func(V, T) R
+	// Unmatched is the node for records that find no row.
+	Unmatched int
+	Wait      time.Duration
+	F         func(V, T) R
 }
 
 type waitingJoiner[K, V, T, R any] struct {
@@ -26,6 +26,7 @@ type waitingJoiner[K, V, T, R any] struct {
 	read      func(*backlog.Queued, *run.Record[K, V]) error
 	spec      *WaitingJoin[K, V, T, R]
 	ctx       plan.Context
+	node      *graph.Node
 	table     stores.Lookup[K, T]
 	next      *run.Outlet[K, R]
 	unmatched *run.Outlet[K, V]
@@ -37,7 +38,7 @@ type waitingJoiner[K, V, T, R any] struct {
 // Compile creates the operator.
 func (spec *WaitingJoin[K, V, T, R]) Compile(i *run.Instance, n *graph.Node) any {
 	j := &waitingJoiner[K, V, T, R]{
-		Queues: backlog.NewQueues(i, n), in: run.NewInlet(i, n, spec.Input), spec: spec, ctx: i.Ctx,
+		Queues: backlog.NewQueues(i, n), in: run.NewInlet(i, n, spec.Input), spec: spec, ctx: i.Ctx, node: n,
 		next: run.Next[K, R](i, n), unmatched: run.Side[K, V](i, spec.Unmatched),
 	}
 	if len(i.Graph.Readers(spec.Unmatched)) == 0 {
@@ -49,12 +50,12 @@ func (spec *WaitingJoin[K, V, T, R]) Compile(i *run.Instance, n *graph.Node) any
 	}
 	j.read = backlog.QueuedReader(j.Queues, spec.Input)
 	i.Register(j)
-	i.Timers.Add(j)
+	i.Timers.Add(j, n, 0)
 	return run.Ports{run.Sink[K, V](j.process), run.Sink[K, T](j.update)}
 }
 
 func (j *waitingJoiner[K, V, T, R]) Open() error {
-	j.table = j.in.I.Tables[j.spec.Table].(stores.Lookup[K, T])
+	j.table = j.in.I.Tables[j.node.Tables[0]].(stores.Lookup[K, T])
 	return nil
 }
 
@@ -95,7 +96,7 @@ func (j *waitingJoiner[K, V, T, R]) process(r *run.Record[K, V]) error {
 			return err
 		}
 	}
-	j.in.I.Timers.Announce(j.deadline(j.in.I.Time.StreamTime()))
+	j.in.I.Timers.Announce(j.deadline(j.in.I.Stamp.Time))
 	return j.in.Settle(backlog.Enqueue(j.Queues, j.in, r), r)
 }
 
@@ -129,6 +130,7 @@ func (j *waitingJoiner[K, V, T, R]) joinWaiting(r *run.Record[K, V]) (done bool,
 func (j *waitingJoiner[K, V, T, R]) emitQueue(w *backlog.Queued, giveUp bool) (waits bool, err error) {
 	i := j.in.I
 	defer func(current plan.Stamp) { i.Stamp = current }(i.Stamp)
+	i.Stamp.Origin = max(i.Stamp.Origin, plan.Created) // the next operators wait as long as the record could
 	for ; w != nil; giveUp = false {
 		if err := j.read(w, &j.waiting); err != nil {
 			return false, err
@@ -155,12 +157,27 @@ func (j *waitingJoiner[K, V, T, R]) deadline(arrival int64) int64 {
 	return arrival + j.spec.Wait.Milliseconds() + 1
 }
 
-// expired reports whether a record has waited long enough. The clock counts only as far as the app
+// expired reports whether a record has waited long enough by the clock. That counts only as far as the app
 // has processed its input, because the row can be in the rest.
 func (j *waitingJoiner[K, V, T, R]) expired(w *backlog.Queued) bool {
-	streamTime, wallTime := w.Arrival()
+	_, wallTime := w.Arrival()
 	limit := wallTime + j.spec.Wait.Milliseconds()
-	return j.in.I.Time.Now() >= j.deadline(streamTime) || j.ctx.WallTime() >= limit && j.ctx.Progress().Complete >= limit
+	return j.ctx.WallTime() >= limit && j.ctx.Progress().Complete >= limit
+}
+
+// Follow implements run.Timed.
+func (j *waitingJoiner[K, V, T, R]) Follow(int64) {}
+
+// Hold implements run.Timed. Windows that close by the clock must wait for the records that the clock releases here.
+func (j *waitingJoiner[K, V, T, R]) Hold(w plan.Watermark) plan.Watermark {
+	w = run.HoldForTimers(j, w)
+	w.Busy = w.Busy || j.node.BeforeIdleWindows && j.oldestWaits()
+	return w
+}
+
+func (j *waitingJoiner[K, V, T, R]) oldestWaits() bool {
+	w, _ := j.Oldest() // HoldForTimers has dealt with an error
+	return w != nil
 }
 
 // Due implements run.TimerQueue. A row after the deadline is never joined.
@@ -169,14 +186,16 @@ func (j *waitingJoiner[K, V, T, R]) Due() (int64, error) {
 	if w == nil {
 		return run.Never, err
 	}
-	streamTime, _ := w.Arrival()
-	return j.deadline(streamTime), nil
+	arrival, _ := w.Arrival()
+	return j.deadline(arrival), nil
 }
 
 // Fire implements run.TimerQueue.
 func (j *waitingJoiner[K, V, T, R]) Fire() error {
 	w, err := j.Oldest()
 	if err == nil {
+		i := j.in.I
+		i.Stamp = i.Time.WithArrival(j.node, i.Time.Timer(j.node, j.deadline(w.Stamp.Time)-1, 0), &w.Stamp.Turn)
 		_, err = j.emitQueue(w, true)
 	}
 	return err
@@ -188,7 +207,8 @@ func (j *waitingJoiner[K, V, T, R]) Punctuate() error {
 		if w == nil || !j.expired(w) {
 			return false, err
 		}
-		return true, j.Fire()
+		_, err = j.emitQueue(w, true)
+		return true, err
 	})
 }
 

@@ -10,7 +10,6 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
-	"github.com/leatlog/leat/topology/internal/run/timers"
 )
 
 // Context is what a processor knows about its task. It is part of topology.ProcessorContext.
@@ -18,8 +17,7 @@ type Context struct {
 	i        *run.Instance
 	operator string
 	stores   []Store
-	tables   []any            // of the stores
-	timers   []run.TimerQueue // of the stores that are timers of event time
+	tables   []any // of the stores
 	outputs  []any
 	outlets  []any // of the outputs
 	// now and headers are those of forwarded records.
@@ -49,9 +47,9 @@ func (c *Context) Drop(err error) { c.i.Drop(c.operator, plan.DropError, err) }
 // Fail makes an error stop the task, whatever the policy is. It returns nil for nil.
 func (c *Context) Fail(err error) error { return c.failIf(run.Broken(c.i, c.operator, err)) }
 
-// StreamTime returns the event time of the task, or the zero time before the first record.
+// StreamTime returns the time of the current turn, or the zero time before the first record.
 func (c *Context) StreamTime() time.Time {
-	if ms := c.i.Time.StreamTime(); ms >= 0 {
+	if ms := c.i.Stamp.Time; ms >= 0 {
 		return time.UnixMilli(ms).UTC()
 	}
 	return time.Time{}
@@ -150,14 +148,9 @@ func (spec *Processor[C, K, V]) start(i *run.Instance, n *graph.Node) *processin
 		table := store.open(i, i.Graph.Nodes[spec.StoreNodes[j]])
 		if t, ok := table.(*timerTable); ok {
 			t.attach(p.context, p.c, n, spec.Policy)
-			if !t.Wall {
-				p.c.timers = slices.Insert(p.c.timers, 0, run.TimerQueue(t.Schedule)) // as in TimerService.Add
-			}
+			t.Start(n, int64(j))
 		}
 		p.c.tables = append(p.c.tables, table)
-	}
-	for _, t := range p.c.timers {
-		t.(*timers.Schedule).Group = p.c.timers
 	}
 	for _, node := range *spec.OutputNodes {
 		p.c.outlets = append(p.c.outlets, i.OutletOf(node))
@@ -168,13 +161,7 @@ func (spec *Processor[C, K, V]) start(i *run.Instance, n *graph.Node) *processin
 // processorSink returns the sink for one input of a processor.
 func processorSink[C, K, V, X any](p *processing[C, K, V], in *run.Inlet[K, X], f func(*C, *run.Record[K, X]) error) run.Sink[K, X] {
 	key := new(K) // a copy, because f could change that of the record
-	sink := func(r *run.Record[K, X]) error {
-		for more := len(p.c.timers) > 0; more; { // the source has not fired them for a record that an operator has held back
-			var err error
-			if more, err = in.I.Timers.FireFirst(p.c.timers, in.I.Stamp.Time); err != nil {
-				return err
-			}
-		}
+	return func(r *run.Record[K, X]) error {
 		*key = r.Key
 		p.c.key, p.c.now, p.c.headers = key, r.Time, r.Headers
 		err := f(p.context, r)
@@ -192,10 +179,6 @@ func processorSink[C, K, V, X any](p *processing[C, K, V], in *run.Inlet[K, X], 
 		}
 		return p.runPunctuations(false)
 	}
-	if len(p.Stores) == 0 {
-		return sink
-	}
-	return run.InSequence(in.I, p.node, sink)
 }
 
 // after returns the next multiple of the interval after now.
@@ -229,9 +212,6 @@ func (p *processing[C, K, V]) runPunctuations(wall bool) error {
 		p.due[j] = t.after(now)
 		if t.Wall {
 			p.due[j] = now + t.Interval.Milliseconds()
-		}
-		if wall { // Punctuate calls, and not a record
-			p.in.I.Time.KeepOrder()
 		}
 		p.c.key, p.c.now, p.c.headers, p.c.changed = nil, run.At(now), nil, false
 		err := t.F(p.context, p.c.now)

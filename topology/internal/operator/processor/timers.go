@@ -55,6 +55,9 @@ func (t *Timers[C, K, V]) open(i *run.Instance, n *graph.Node) any {
 			if err := byKey.Forget(id); err != nil {
 				return err
 			}
+			if !t.Wall {
+				i.Stamp = i.Time.WithKey(processor, i.Stamp, string(id))
+			}
 			var r run.Record[K, V]
 			if err := decode(&plan.Record{Timestamp: due, Key: id, Value: fieldOf(row)}, &r); err != nil {
 				return s.Broken(err)

@@ -133,8 +133,8 @@ func (spec *Grouping[K, V, K2, V2]) Format() string {
 	return contributionSerde[K2, V2]{spec.NewKey, spec.NewValue}.Name()
 }
 
-// Compile creates the operator, which turns changes of rows into changes of groups. It emits them at once,
-// because the table before it has already combined the changes of a commit.
+// Compile creates the operator, which turns changes of rows into changes of groups. It gets and emits every update, because
+// a group exists even if a row has only passed through it.
 func (spec *Grouping[K, V, K2, V2]) Compile(i *run.Instance, n *graph.Node) any {
 	next, in, out := run.Next[K2, Change[V2]](i, n), run.NewInlet(i, n, spec.Input), new(run.Record[K2, Change[V2]])
 	serde := contributionSerde[K2, V2]{spec.NewKey, spec.NewValue}

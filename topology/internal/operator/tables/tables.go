@@ -76,12 +76,12 @@ func (t transformedTable[K, V, R]) Lookup(key K, at int64) (result R, found bool
 	return result, found, nil
 }
 
-// Transform computes a table from the table of a node. f returns false for rows that it leaves out.
+// Transform computes a table from the table that its node looks up. f returns false for rows that it leaves out.
 //
 //go:noinline
-func Transform[K, V, R any](spec run.Input[K, V], node int, f func(K, V) (R, bool)) run.Compile {
+func Transform[K, V, R any](spec run.Input[K, V], f func(K, V) (R, bool)) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
-		i.Tables[n.ID] = transformedTable[K, V, R]{i, node, f}
+		i.Tables[n.ID] = transformedTable[K, V, R]{i, n.Tables[0], f}
 		updates, in := stores.NewUpdates[K, R](i, n), run.NewInlet(i, n, spec)
 		return run.Sink[K, V](func(r *run.Record[K, V]) error {
 			var result R

@@ -16,7 +16,7 @@ type windowedAggregation struct {
 	*fold
 	cache             stores.WindowCache
 	size, grace, idle int64
-	// watermark is that of the input. The clock is behind it while closed windows wait for their turn to be emitted.
+	// watermark is the event time of the input. The clock is behind it while closed windows wait for their turn to be emitted.
 	watermark int64
 	// emitted counts the results.
 	emitted int
@@ -85,7 +85,7 @@ func (a *windowedAggregation) process(raw []byte, timestamp int64) error {
 	a.staged = a.staged[:0]
 	var closes int64
 	for start := a.firstWindow(timestamp); start <= timestamp; start += a.cache.Advance {
-		if closes = a.end(start) + a.grace; closes <= a.cache.Clock.Time || a.cache.I.Stamp.Reached(closes) {
+		if closes = a.end(start) + a.grace; closes <= a.cache.Clock.Time || a.cache.Clock.Reached(closes) {
 			continue
 		}
 		late = false
@@ -121,8 +121,11 @@ func (a *windowedAggregation) process(raw []byte, timestamp int64) error {
 			return err
 		}
 	}
-	if a.cache.Full() {
+	switch {
+	case a.cache.Full():
 		return a.relieve()
+	case a.eager:
+		return a.flushWindows()
 	}
 	return nil
 }
@@ -152,16 +155,16 @@ func (a *windowedAggregation) failed(err error) error {
 
 // Follow implements run.Timed.
 func (a *windowedAggregation) Follow(watermark int64) {
-	if a.watermark = watermark; !a.onClose {
-		a.cache.Clock.SkipTo(watermark)
+	if a.watermark = a.cache.Clock.At(watermark); !a.onClose {
+		a.cache.Clock.SkipTo(a.watermark)
 	}
 }
 
-// Hold implements run.Timed. No further result is before the start of the first window that is not closed.
+// Hold implements run.Timed.
 func (a *windowedAggregation) Hold(w plan.Watermark) plan.Watermark {
-	w.Time, w.Busy = plan.NoTime, w.Busy || a.idle > 0 && len(a.cache.Pages) > 0
-	if open := a.cache.Clock.Time - a.grace; open >= 0 && (a.onClose || len(a.cache.Dirty) == 0) {
-		w.Time = a.firstWindow(open)
+	w.Time, w.Busy = a.cache.Clock.Hold(w.Time), w.Busy || a.idle > 0 && len(a.cache.Pages) > 0
+	if !a.onClose && len(a.cache.Dirty) > 0 {
+		w.Time = plan.NoTime
 	}
 	return w
 }
@@ -245,7 +248,7 @@ func (a *windowedAggregation) emitStored(p *stores.Page) error {
 		raw := key[statekey.WindowStartSize:]
 		e := p.Entries[string(raw)]
 		if e == nil {
-			e = &stores.Entry{Page: p, Cell: a.spare(0)}
+			e = &stores.Entry{Raw: string(raw), Page: p, Cell: a.spare(0)}
 			if err = a.cells.DecodeKey(e.Cell, raw); err == nil {
 				err = a.cache.Fill(e, value)
 			}
@@ -260,6 +263,10 @@ func (a *windowedAggregation) emitStored(p *stores.Page) error {
 func (a *windowedAggregation) emitEntry(e *stores.Entry) error {
 	start := e.Page.Start
 	a.emitted++
+	if i := a.cache.I; a.onClose {
+		defer func(current plan.Stamp) { i.Stamp = current }(i.Stamp)
+		i.Stamp = a.cache.Clock.Closing(a.end(start)+a.grace, e.Raw)
+	}
 	return a.emit(e.Cell, run.Window{Start: start, End: a.end(start)}, e.Present, e.Timestamp)
 }
 

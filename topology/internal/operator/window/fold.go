@@ -14,6 +14,8 @@ type fold struct {
 	emit  stores.Emitter
 	// onClose delays results until their windows are closed. skips is set if the policy drops a record on which step fails.
 	onClose, skips bool
+	// eager is set if each update is emitted at once, see graph.Node.Eager.
+	eager bool
 
 	// newSpan allocates a span together with its cell.
 	newSpan func() *span
@@ -64,8 +66,12 @@ func Windowed[R, K, V, A any](spec aggregate.Aggregation[R, K, V, A], i *run.Ins
 	step, merge, copyOf, null := spec.Step, spec.Merge, aggregate.Copier(spec.Aggregate, spec.Mutable), run.NullCheck[A]()
 	var r *run.Record[K, V]
 	var key stores.Cell[K, A]
+	emit, lag := stores.NewEmitter(run.Next[R, A](i, n), spec.ResultKey), i.LagOf(n)
+	if !spec.OnClose {
+		emit = stores.Stamping(i, n, emit)
+	}
 	clock, process := newWindowAggregation(i, n, spec.Windows, &fold{
-		cells: stores.NewCellType(spec.Key, spec.Aggregate), emit: stores.Creating(i, stores.NewEmitter(run.Next[R, A](i, n), spec.ResultKey), spec.OnClose),
+		cells: stores.NewCellType(spec.Key, spec.Aggregate), emit: emit, eager: n.Eager,
 		onClose: spec.OnClose, skips: spec.Policy.Skip,
 		newSpan: func() *span {
 			both := new(spanWithCell[K, A])
@@ -102,7 +108,7 @@ func Windowed[R, K, V, A any](spec aggregate.Aggregation[R, K, V, A], i *run.Ins
 		},
 		handle: func(err error) error { return in.Handle(err, r) },
 		dropLate: func(closed int64) error {
-			i.DropLate(n.Name, r.Time.UnixMilli(), closed)
+			i.DropLate(n.Name, lag.Reached(closed), r.Time.UnixMilli(), closed)
 			return late(r)
 		},
 	})

@@ -20,7 +20,7 @@ type sessionAggregation struct {
 
 func (a *sessionAggregation) process(raw []byte, timestamp int64) error {
 	late := a.spans.lateAt(timestamp)
-	if a.spans.I.Stamp.Reached(late) {
+	if a.spans.clock.Reached(late) {
 		return a.dropLate(late)
 	}
 	if err := a.spans.prepare(raw, timestamp-a.gap, timestamp+a.gap); err != nil {

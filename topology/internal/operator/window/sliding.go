@@ -52,7 +52,7 @@ func (a *slidingAggregation) window(start int64) run.Window {
 
 func (a *slidingAggregation) process(raw []byte, timestamp int64) error {
 	late := a.spans.lateAt(timestamp)
-	if a.spans.I.Stamp.Reached(late) || a.spans.closed(a.window(timestamp), a.spans.clock.Time) { // then all its windows are closed
+	if a.spans.clock.Reached(late) || a.spans.closed(a.window(timestamp), a.spans.clock.Time) { // then all its windows are closed
 		return a.dropLate(late)
 	}
 	if err := a.spans.prepare(raw, timestamp-a.spans.difference, timestamp+1); err != nil {

@@ -105,7 +105,7 @@ func newSpans(i *run.Instance, n *graph.Node, w aggregate.Windows, f *fold) *spa
 		grace: w.Grace, closing: w.Closing, keep: w.Keep, retention: w.Retention, keys: map[string]*spansOf{},
 	}
 	s.spilledSpans, s.watermark = newSpilledSpans(i.Ctx.Store(n.IndexStore().Name), s.Limit), plan.NoTime
-	s.clock = stores.NewEventClock(i, n.Name, s.Store, slices.Clone(s.rowKey(run.Window{Start: stores.ClockRowStart, End: stores.ClockRowStart}, "")))
+	s.clock = stores.NewEventClock(i, n, s.Store, slices.Clone(s.rowKey(run.Window{Start: stores.ClockRowStart, End: stores.ClockRowStart}, "")))
 	i.Register(s)
 	return s
 }
@@ -130,15 +130,17 @@ func (s *spans) lateAt(timestamp int64) int64 { return timestamp + s.grace + 1 }
 
 // Follow implements run.Timed.
 func (s *spans) Follow(watermark int64) {
-	s.watermark = watermark
-	s.clock.SkipTo(min(watermark, s.horizon+s.closing))
+	s.watermark = s.clock.At(watermark)
+	s.catchUp()
 }
 
-// Hold implements run.Timed. No further result is before the end of an open session, or the start of an open sliding window.
+func (s *spans) catchUp() { s.clock.SkipTo(min(s.watermark, s.horizon+s.closing)) }
+
+// Hold implements run.Timed.
 func (s *spans) Hold(w plan.Watermark) plan.Watermark {
-	w.Time, w.Busy = plan.NoTime, w.Busy || s.idle > 0 && (len(s.due) > 0 || s.horizon != noHorizon)
-	if s.fold.onClose || len(s.dirty) == 0 {
-		w.Time = s.clock.Time - s.closing - s.difference
+	w.Time, w.Busy = s.clock.Hold(w.Time), w.Busy || s.idle > 0 && (len(s.due) > 0 || s.horizon != noHorizon)
+	if !s.fold.onClose && len(s.dirty) > 0 {
+		w.Time = plan.NoTime
 	}
 	return w
 }
@@ -302,7 +304,7 @@ func (s *spans) absorb(into, p *span) {
 // if results wait for that.
 func (s *spans) Punctuate() error {
 	return s.I.Timers.WorkOff(func() (more bool, err error) {
-		s.Follow(s.watermark)
+		s.catchUp()
 		now := max(s.clock.Time, s.watermark, s.clock.IdleLimit(s.idle))
 		if err := s.closeLoaded(now); err != nil || !s.closed(run.Window{End: s.horizon}, now) {
 			return false, err
@@ -353,6 +355,10 @@ func (s *spans) EmitOpen() error {
 }
 
 func (s *spans) emitSpan(p *span) error {
+	if s.fold.onClose {
+		defer func(current plan.Stamp) { s.I.Stamp = current }(s.I.Stamp)
+		s.I.Stamp = s.clock.Closing(p.window.End+s.closing+1, p.of.raw, p.window.Start)
+	}
 	return s.fold.emit(p.cell, p.window, true, p.timestamp)
 }
 
@@ -459,8 +465,15 @@ func (s *spans) expire() error {
 	return s.Broken(s.Store.DeleteBefore(statekey.WindowKey(nil, last, nil)))
 }
 
-// relieve makes room if the cache is full. It flushes early and evicts aggregates.
+// relieve makes room if the cache is full. It flushes early and evicts aggregates. It follows each record, so it also emits
+// the updates of an eager table, by the starts of their windows.
 func (s *spans) relieve() error {
+	if s.fold.eager {
+		slices.SortFunc(s.dirty, func(a, b *span) int { return cmp.Compare(a.window.Start, b.window.Start) })
+		if err := s.flushDirty(); err != nil {
+			return err
+		}
+	}
 	if !s.Full() {
 		return nil
 	}

@@ -70,6 +70,7 @@ type suppressor struct {
 	Suppression
 	i     *run.Instance
 	name  string
+	node  *graph.Node
 	store state.Store
 	clock stores.EventClock
 	// decodeKey and send know the types of the table.
@@ -111,7 +112,16 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression) run.Compile {
 		}
 		var raw []byte
 		return run.Sink[K, V](func(r *run.Record[K, V]) (err error) {
-			s.clock.Observe(r.Time.UnixMilli())
+			due := r.Time.UnixMilli() + s.Limit
+			switch {
+			case !n.Eager:
+				s.clock.Observe(r.Time.UnixMilli())
+			case s.Limit == 0:
+				return updates.Emit(r.Key, r.Time.UnixMilli(), r.Value, !in.NoValue(r), true)
+			default:
+				due = max(due, i.Stamp.Time+1)
+				i.Timers.Announce(due)
+			}
 			if raw, err = in.Key.Append(raw[:0], r.Key); err != nil {
 				return in.Handle(run.Wrap("key", err), r)
 			}
@@ -130,7 +140,7 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression) run.Compile {
 				both := &struct { // one allocation
 					update heldUpdate
 					key    K
-				}{heldUpdate{raw: string(raw), due: r.Time.UnixMilli() + s.Limit}, r.Key}
+				}{heldUpdate{raw: string(raw), due: due}, r.Key}
 				h = &both.update
 				h.key = &both.key
 				s.hold(h)
@@ -141,22 +151,36 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression) run.Compile {
 }
 
 func newSuppressor(i *run.Instance, n *graph.Node, rule Suppression) *suppressor {
-	s := &suppressor{Suppression: rule, i: i, name: n.Name, store: i.Ctx.Store(n.Store.Name), held: map[string]*heldUpdate{}, share: i.CacheShare()}
+	s := &suppressor{Suppression: rule, i: i, name: n.Name, node: n, store: i.Ctx.Store(n.Store.Name), held: map[string]*heldUpdate{}, share: i.CacheShare()}
 	s.budget = max(8, s.share/updateBytes)
-	s.clock = stores.NewEventClock(i, n.Name, s.store, []byte{clockRow})
-	i.Register(s)
+	s.clock = stores.NewEventClock(i, n, s.store, []byte{clockRow})
+	if i.Register(s); n.Eager {
+		i.Timers.Add(s, n, 0)
+	}
 	return s
 }
 
 func (s *suppressor) broken(err error) error { return run.Broken(s.i, s.name, err) }
 
 // Follow implements run.Timed.
-func (s *suppressor) Follow(watermark int64) { s.clock.SkipTo(watermark) }
+func (s *suppressor) Follow(watermark int64) {
+	if !s.node.Eager {
+		s.clock.SkipTo(watermark)
+	}
+}
 
 // Hold implements run.Timed.
-func (s *suppressor) Hold(w plan.Watermark) plan.Watermark {
-	w.Time = min(w.Time, s.nextDue()-s.Limit)
-	return w
+func (s *suppressor) Hold(w plan.Watermark) plan.Watermark { return run.HoldForTimers(s, w) }
+
+// Due implements run.TimerQueue. If an operator sees the single updates, each of them is a timer, and the clock does not move.
+func (s *suppressor) Due() (int64, error) { return s.nextDue(), nil }
+
+// Fire implements run.TimerQueue.
+func (s *suppressor) Fire() error {
+	if s.i.Ctx.Changed(); len(s.due) > 0 {
+		s.i.Stamp = s.i.Time.WithKey(s.node, s.i.Time.Timer(s.node, s.due[0].due-1, 0), s.due[0].raw)
+	}
+	return s.emitNext()
 }
 
 // nextDue returns a time before which no update is due.
@@ -285,7 +309,7 @@ func (s *suppressor) emitNext() error {
 		return err
 	}
 	if h.stored {
-		if err := s.store.Delete(s.rowKey(h.raw), s.clock.Time); err != nil {
+		if err := s.store.Delete(s.rowKey(h.raw), max(s.clock.Time, h.timestamp)); err != nil {
 			return s.broken(err)
 		}
 	}

@@ -89,7 +89,7 @@ func (b *Backlog[K, V]) Add(r *run.Record[K, V]) (w *Waiter, err error) {
 
 func (b *Backlog[K, V]) enqueue(sequence uint64, r *Row) *Waiter {
 	w := &Waiter{
-		sequence: sequence, WallTime: r.wallTime, Stamp: r.stamp, watermark: r.watermark, Redrives: r.redrives,
+		sequence: sequence, WallTime: r.wallTime, Stamp: r.Stamp, watermark: r.watermark, Redrives: r.redrives,
 		keyed: r.Record.Key != nil, Raw: string(r.Record.Key),
 	}
 	w.element = b.All.PushBack(w)

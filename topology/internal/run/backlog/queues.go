@@ -21,8 +21,6 @@ type Queues struct {
 	numbers   timers.Sequence
 	// oldest is the result of Oldest, or nil if that is not known.
 	oldest *Queued
-	// watermark is that of the input.
-	watermark int64
 }
 
 // Queued is the first record of a queue.
@@ -34,28 +32,27 @@ type Queued struct {
 // Key returns the bytes of the key.
 func (w *Queued) Key() []byte { return w.Record.Key }
 
-// Arrival returns the event time of the task and the wall time at which the record arrived.
-func (w *Queued) Arrival() (streamTime, wallTime int64) { return w.streamTime, w.wallTime }
+// Arrival returns the time of the turn and the wall time at which the record arrived.
+func (w *Queued) Arrival() (time, wallTime int64) { return w.Stamp.Time, w.wallTime }
 
 // NewQueues returns the queues in the store of a node.
 func NewQueues(i *run.Instance, n *graph.Node) *Queues {
-	return &Queues{i: i, storeName: n.Store.Name, index: timers.NewIndex(i, n.Name, n.Store.Name), watermark: plan.NoTime}
+	return &Queues{i: i, storeName: n.Store.Name, index: timers.NewIndex(i, n.Name, n.Store.Name)}
 }
 
 // Enqueue adds a record, which must have a key. It returns a [run.RecordError] if the store cannot keep it.
 func Enqueue[K, V any](q *Queues, in *run.Inlet[K, V], r *run.Record[K, V]) error {
-	row, err := AppendRow(nil, in, r, q.watermark)
+	row, err := AppendRow(nil, in, r, plan.NoTime)
 	if err != nil {
 		return run.RecordError{Err: err}
 	}
 	return q.add(row)
 }
 
-// QueuedReader returns the function that decodes a waiting record, and makes its stamp the current one.
+// QueuedReader returns the function that decodes a waiting record.
 func QueuedReader[K, V any](q *Queues, spec run.Input[K, V]) func(*Queued, *run.Record[K, V]) error {
 	decode := run.NewDecoder(spec.Key, spec.Value)
 	return func(w *Queued, r *run.Record[K, V]) error {
-		q.i.Stamp = w.stamp
 		return q.index.Broken(decode(&w.Record, r))
 	}
 }
@@ -173,20 +170,6 @@ func (q *Queues) Remove(w *Queued) (more bool, err error) {
 		return false, err
 	}
 	return true, q.index.Put(timers.LinkKey(w.number, w.Key()), nil)
-}
-
-// Follow implements [run.Timed].
-func (q *Queues) Follow(watermark int64) { q.watermark = watermark }
-
-// Hold implements [run.Timed]. The watermark stays where it was when the oldest record arrived.
-func (q *Queues) Hold(w plan.Watermark) plan.Watermark {
-	switch oldest, err := q.Oldest(); {
-	case err != nil: // the next punctuation reports it
-		return plan.Watermark{Time: plan.NoTime, Busy: true}
-	case oldest != nil:
-		return plan.Watermark{Time: min(w.Time, oldest.watermark), Busy: true}
-	}
-	return w
 }
 
 // Holding implements [run.Holder].

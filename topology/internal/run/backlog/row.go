@@ -13,27 +13,28 @@ import (
 
 // The store of a [Backlog] has a row for each record, under its sequence number (8):
 //
-//	| stream time (8) | wall time (8) | watermark (8) | timestamp (8) | key | value | header key | header value | ...
+//	| wall time (8) | watermark (8) | timestamp (8) | key | value | header key | header value | ...
 //	field: | 0 (1) | for null, or | 1 (1) | length (4) | bytes (n) |
 //
-// Stream time, wall time and watermark are those of its arrival.
+// Wall time and watermark are those of its arrival.
 // The last header is its stamp, as in a repartition topic. A redriven record has its count before that, see
 // [plan.WithRedrives]. Numbers are big-endian, and times are in milliseconds since the Unix epoch.
-const rowHeader = 4 * 8
+const rowHeader = 3 * 8
 
 var errRow = errors.New("the stored row of a waiting record is missing or truncated")
 
 // Row is a parsed row. The record shares the memory of the row.
 type Row struct {
-	streamTime, wallTime, watermark int64
-	stamp                           plan.Stamp
-	Record                          plan.Record
-	redrives                        int
+	wallTime, watermark int64
+	// Stamp is the result of run.EventTime.Branch at its arrival.
+	Stamp    plan.Stamp
+	Record   plan.Record
+	redrives int
 }
 
 // AppendRow appends the row of a record that arrives now.
 func AppendRow[K, V any](row []byte, in *run.Inlet[K, V], r *run.Record[K, V], watermark int64) (_ []byte, err error) {
-	for _, n := range [...]int64{in.I.Time.StreamTime(), in.I.Ctx.WallTime(), watermark, r.Time.UnixMilli()} {
+	for _, n := range [...]int64{in.I.Ctx.WallTime(), watermark, r.Time.UnixMilli()} {
 		row = binary.BigEndian.AppendUint64(row, uint64(n))
 	}
 	if row, err = AppendField(row, in.Key, r.Key, in.NoKey(r)); err != nil {
@@ -42,11 +43,11 @@ func AppendRow[K, V any](row []byte, in *run.Inlet[K, V], r *run.Record[K, V], w
 	if row, err = AppendField(row, in.Value, r.Value, in.NoValue(r)); err != nil {
 		return nil, run.Wrap("value", err)
 	}
-	return appendHeaders(row, plan.WithRedrives(r.Headers, in.I.Redrive.Count()), in.I.Stamp, r.Time.UnixMilli()), nil
+	return appendHeaders(row, plan.WithRedrives(r.Headers, in.I.Redrive.Count()), in.I.Time.Branch(), r.Time.UnixMilli()), nil
 }
 
 func appendHeaders(row []byte, headers []plan.Header, stamp plan.Stamp, timestamp int64) []byte {
-	last := plan.Header{Key: plan.HeaderTime, Value: plan.AppendStamp(nil, stamp, timestamp)}
+	last := plan.Header{Key: plan.HeaderTime, Value: plan.AppendStamp(nil, &stamp, timestamp)}
 	for _, h := range append(slices.Clip(headers), last) { // these serdes do not fail
 		row, _ = AppendField(row, serde.String, h.Key, false)
 		row, _ = AppendField(row, serde.Bytes, h.Value, h.Value == nil)
@@ -68,7 +69,7 @@ func ParseRow(row []byte) (r Row, err error) {
 		return r, errRow
 	}
 	number := func(j int) int64 { return int64(binary.BigEndian.Uint64(row[8*j:])) }
-	r.streamTime, r.wallTime, r.watermark, r.Record.Timestamp = number(0), number(1), number(2), number(3)
+	r.wallTime, r.watermark, r.Record.Timestamp = number(0), number(1), number(2)
 	rest, ok := row[rowHeader:], true
 	field := func() (f []byte) {
 		switch {
@@ -88,7 +89,7 @@ func ParseRow(row []byte) (r Row, err error) {
 	if !ok {
 		return r, errRow
 	}
-	r.stamp = plan.StampOf(&r.Record)
+	r.Stamp = plan.StampOf(&r.Record)
 	r.Record.Headers, r.redrives = plan.CutRedrives(plan.WithoutStamp(r.Record.Headers))
 	return r, nil
 }

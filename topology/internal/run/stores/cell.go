@@ -3,6 +3,8 @@ package stores
 import (
 	"reflect"
 
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -99,13 +101,18 @@ func SameKey[K any](key K, _ run.Window) K { return key }
 // Discard is the emitter of a store whose updates no operator reads.
 func Discard(AnyCell, run.Window, bool, int64) error { return nil }
 
-// Creating returns an emitter that stamps its results as created. final is set if each key has only one result. Its turn is
-// then its own timestamp. Updates take the time of the task instead, which keeps those of a key in order.
-func Creating(i *run.Instance, emit Emitter, final bool) Emitter {
+// Stamping returns the emitter for the updates of the table of a node. If the table emits each update, that has the turn of its
+// cause. Otherwise an update stands for several records, and has no turn.
+func Stamping(i *run.Instance, n *graph.Node, emit Emitter) Emitter {
+	if n.Eager && n.Windows == nil {
+		return emit
+	}
 	return func(c AnyCell, w run.Window, present bool, timestamp int64) error {
 		current := i.Stamp
-		if i.Stamp = i.Time.Created(timestamp); !final {
-			i.Stamp.Time = i.Time.Now()
+		if !n.Eager {
+			i.Stamp = i.Time.Unordered()
+		} else if current.Origin == plan.Read { // the next operator waits for the grace of these windows
+			i.Stamp.Origin = plan.Created
 		}
 		err := emit(c, w, present, timestamp)
 		i.Stamp = current

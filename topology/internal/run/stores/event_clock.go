@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -24,9 +26,11 @@ const ClockRowStart = -1
 //
 // The changelog record of that row has the same time as its timestamp. A restore learns from it which windows have expired.
 type EventClock struct {
-	i        *run.Instance
-	operator string
-	store    state.Store
+	// Lag translates watermarks and turns into the time of the clock.
+	run.Lag
+	i     *run.Instance
+	node  *graph.Node
+	store state.Store
 	// Key is the key of the row.
 	Key []byte
 	// Time is -1 before the first record. Stored is the time in the row.
@@ -39,8 +43,8 @@ type EventClock struct {
 }
 
 // NewEventClock returns a clock that keeps its time under a key of a store. The operator must call Open and Flush.
-func NewEventClock(i *run.Instance, operator string, store state.Store, key []byte) EventClock {
-	return EventClock{i: i, operator: operator, store: store, Key: key, Time: -1, Stored: -1, quietSince: i.Ctx.WallTime()}
+func NewEventClock(i *run.Instance, n *graph.Node, store state.Store, key []byte) EventClock {
+	return EventClock{Lag: i.LagOf(n), i: i, node: n, store: store, Key: key, Time: -1, Stored: -1, quietSince: i.Ctx.WallTime()}
 }
 
 // Open reads the row.
@@ -50,7 +54,7 @@ func (c *EventClock) Open() error {
 		err = fmt.Errorf("the clock row of a store has %d bytes, want %d", len(row), TimestampSize)
 	}
 	if err != nil || !found {
-		return run.Broken(c.i, c.operator, err)
+		return run.Broken(c.i, c.node.Name, err)
 	}
 	c.Time = int64(binary.BigEndian.Uint64(row))
 	c.Stored = c.Time
@@ -69,7 +73,7 @@ func (c *EventClock) DeleteRestored(before int64) error {
 		c.i.Ctx.Changed()
 		err = c.store.DeleteBefore(bound)
 	}
-	return run.Broken(c.i, c.operator, err)
+	return run.Broken(c.i, c.node.Name, err)
 }
 
 // Observe moves the time for a record that reaches the operator.
@@ -83,17 +87,34 @@ func (c *EventClock) SkipTo(time int64) {
 	}
 }
 
+// Closing returns the stamp of a result that the operator emits because the clock has reached a time. The results of one time are in the
+// order of some numbers, and then of their keys.
+func (c *EventClock) Closing(closes int64, key string, numbers ...int64) plan.Stamp {
+	return c.i.Time.WithKey(c.node, c.i.Time.Timer(c.node, c.When(closes)-1, closes), key, numbers...)
+}
+
+// Hold returns the watermark behind an operator that has emitted all results up to the time of the clock. w is that of its input.
+func (c *EventClock) Hold(w int64) int64 {
+	switch reached := c.At(w); {
+	case c.Time < reached: // it has yielded to a commit
+		return c.When(c.Time+1) - 1
+	case c.Time > reached:
+		return c.When(c.Time)
+	}
+	return w
+}
+
 // Flush writes the row. It warns if the time is more than an hour ahead of the clock.
 func (c *EventClock) Flush() error {
 	if c.Time == c.Stored {
 		return nil
 	}
 	if limit := c.i.Ctx.WallTime() + time.Hour.Milliseconds(); c.Time > limit && c.Stored <= limit {
-		c.i.Ctx.Warn(c.operator, fmt.Errorf("a record moved the event time to %s, which is ahead of the clock: earlier records are late now; if the clock of a producer is wrong, use MaxAhead at the source",
+		c.i.Ctx.Warn(c.node.Name, fmt.Errorf("a record moved the event time to %s, which is ahead of the clock: earlier records are late now; if the clock of a producer is wrong, use MaxAhead at the source",
 			time.UnixMilli(c.Time).UTC().Format(time.RFC3339)))
 	}
 	c.Stored = c.Time
-	return run.Broken(c.i, c.operator, c.store.Put(c.Key, binary.BigEndian.AppendUint64(nil, uint64(c.Time)), c.Time))
+	return run.Broken(c.i, c.node.Name, c.store.Put(c.Key, binary.BigEndian.AppendUint64(nil, uint64(c.Time)), c.Time))
 }
 
 // Arrived records that a record has reached the operator, so that it is not idle.

@@ -11,7 +11,7 @@ import (
 )
 
 // expiry removes the rows of a table whose time-to-live has passed. Operators ignore an expired row even before it is
-// removed. So their results do not depend on when the task punctuates.
+// removed. In event time, each removal is a timer, so it has its turn among the updates.
 //
 // A second store has an entry for each row, with the timestamp of the row or an earlier one. So renewing a row writes
 // nothing there. When an entry is due, it either removes its row, or moves to the timestamp that the row has by then.
@@ -24,6 +24,7 @@ import (
 //	| 'm' |  ->  | commit (8) | 0 (1) | key of a row |   it is complete before that row
 type expiry struct {
 	cache *KeyValueCache
+	node  *graph.Node
 	ttl   plan.TTL
 	index timers.KeyedIndex
 	// known has the time of the entry for some keys, to save reading it at each write. knownBytes is its size.
@@ -38,14 +39,14 @@ type expiry struct {
 var coverageKey = []byte{'m'}
 
 func newExpiry(c *KeyValueCache, n *graph.Node) *expiry {
-	return &expiry{cache: c, ttl: n.TTL, index: timers.KeyedIndex{Index: timers.NewIndex(c.I, n.Name, n.IndexStore().Name)}, known: map[string]int64{}}
+	return &expiry{cache: c, node: n, ttl: n.TTL, index: timers.KeyedIndex{Index: timers.NewIndex(c.I, n.Name, n.IndexStore().Name)}, known: map[string]int64{}}
 }
 
 // expired reports whether a row with this timestamp has expired.
 func (x *expiry) expired(timestamp int64) bool {
-	now := x.cache.I.Time.Now()
+	now := x.cache.I.Stamp.Time
 	if x.ttl.Wall {
-		now = max(min(now, x.wall), x.complete)
+		now = max(min(x.cache.I.Time.Now(), x.wall), x.complete)
 	}
 	return timestamp <= now-x.ttl.MS
 }
@@ -83,6 +84,9 @@ func (x *expiry) track(raw string, timestamp int64) error {
 	if err == nil && (!found || due > timestamp) {
 		due, err = timestamp, x.index.Replace(due, found, timestamp, id, []byte{})
 	}
+	if !x.ttl.Wall {
+		x.cache.I.Timers.Announce(due + x.ttl.MS)
+	}
 	const perKey = 64
 	if x.knownBytes += len(raw) + perKey; x.knownBytes > x.cache.Limit/2 {
 		x.known, x.knownBytes = map[string]int64{}, 0
@@ -91,7 +95,7 @@ func (x *expiry) track(raw string, timestamp int64) error {
 	return err
 }
 
-// Punctuate removes expired rows, in the order of their timestamps and keys.
+// Punctuate completes the index, and removes the rows that have expired by the clock.
 func (x *expiry) Punctuate() error {
 	x.readClock()
 	return x.cache.I.Timers.WorkOff(x.step)
@@ -101,29 +105,41 @@ func (x *expiry) step() (worked bool, err error) {
 	if x.unread != nil {
 		return true, x.readRows()
 	}
-	if due, err := x.index.Next(); err != nil || !x.expired(due) {
+	if due, err := x.index.Next(); err != nil || !x.ttl.Wall || !x.expired(due) {
 		return false, err
 	}
-	_, id, row, err := x.index.Pop()
+	return true, x.Fire()
+}
+
+// Due implements [run.TimerQueue].
+func (x *expiry) Due() (int64, error) {
+	timestamp, err := x.index.Next()
+	if timestamp == run.Never {
+		return run.Never, err
+	}
+	return timestamp + x.ttl.MS, err
+}
+
+// Fire removes the row of the first entry, unless it was renewed. So rows leave in the order of their timestamps and keys.
+func (x *expiry) Fire() error {
+	timestamp, id, row, err := x.index.Pop()
 	if err != nil || row == nil {
-		return true, err
+		return err
 	}
 	delete(x.known, string(id))
 	if err := x.index.Forget(id); err != nil {
-		return true, err
+		return err
 	}
-	return true, x.examine(id)
-}
-
-// examine removes the row of an entry that is due, unless it was renewed.
-func (x *expiry) examine(raw []byte) error {
 	c := x.cache
-	e, err := c.FindEncoded(c.page, raw)
+	e, err := c.FindEncoded(c.page, id)
 	switch {
 	case err != nil:
 		return err
 	case !e.Present:
-	case x.expired(e.Timestamp):
+	case e.Timestamp <= timestamp || x.ttl.Wall && x.expired(e.Timestamp):
+		if !x.ttl.Wall {
+			c.I.Stamp = c.I.Time.WithKey(x.node, c.I.Time.Timer(x.node, timestamp+x.ttl.MS-1, 0), e.Raw)
+		}
 		c.Remove(e, e.Timestamp+x.ttl.MS)
 	default:
 		if err := x.track(e.Raw, e.Timestamp); err != nil {
@@ -131,6 +147,17 @@ func (x *expiry) examine(raw []byte) error {
 		}
 	}
 	return c.Relieve()
+}
+
+// Follow implements [run.Timed].
+func (x *expiry) Follow(int64) {}
+
+// Hold implements [run.Timed].
+func (x *expiry) Hold(w plan.Watermark) plan.Watermark {
+	if x.ttl.Wall {
+		return w
+	}
+	return run.HoldForTimers(x, w)
 }
 
 // rowsPerStep is how many rows of the table are read before the task may commit.
@@ -175,10 +202,10 @@ func (c *KeyValueCache) expired(timestamp int64) bool {
 	return c.expiry != nil && c.expiry.expired(timestamp)
 }
 
-// Renew prepares an entry for a new value. With a time-to-live, a new row does not inherit the timestamp of a removal,
+// Renew prepares an entry for a new value. A new row does not inherit the timestamp of a removal,
 // which only the cache remembers.
 func (c *KeyValueCache) Renew(e *Entry, timestamp int64) {
-	if c.expiry != nil && !e.Present {
+	if !e.Present {
 		e.Timestamp = timestamp
 	}
 }

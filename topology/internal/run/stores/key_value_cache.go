@@ -26,7 +26,7 @@ type KeyValueCache struct {
 }
 
 func newKeyValueCache(i *run.Instance, n *graph.Node, cells *CellType, emit Emitter) *KeyValueCache {
-	return &KeyValueCache{cache: newCache(i, n, cells, false), emit: Creating(i, emit, false), eager: n.Eager, page: NewPage(0, false)}
+	return &KeyValueCache{cache: newCache(i, n, cells, false), emit: Stamping(i, n, emit), eager: n.Eager, page: NewPage(0, false)}
 }
 
 // register lets the task open, punctuate and flush the cache.
@@ -36,6 +36,9 @@ func (c *KeyValueCache) register(n *graph.Node) {
 	if n.TTL.MS > 0 {
 		c.expiry = newExpiry(c, n)
 		c.I.Register(c.expiry) // it runs after the cache
+		if !n.TTL.Wall {
+			c.I.Timers.Add(c.expiry, n, 0)
+		}
 	}
 	c.I.Register(c)
 }
@@ -89,12 +92,25 @@ func (c *KeyValueCache) Flush() error {
 }
 
 func (c *KeyValueCache) emitEntry(e *Entry) error {
-	if c.expiry != nil && e.Present {
+	if c.expiry == nil || !e.Present {
+		return c.emit(e.Cell, run.Window{}, e.Present, e.Timestamp)
+	}
+	if !c.eager || c.expiry.ttl.Wall || !c.expired(e.Timestamp) {
 		if err := c.expiry.track(e.Raw, e.Timestamp); err != nil {
 			return err
 		}
+		return c.emit(e.Cell, run.Window{}, true, e.Timestamp)
 	}
-	return c.emit(e.Cell, run.Window{}, e.Present, e.Timestamp)
+	// The turn for its removal is over, so that follows at once.
+	if err := c.emit(e.Cell, run.Window{}, true, e.Timestamp); err != nil {
+		return err
+	}
+	c.Cells.ClearValue(e.Cell)
+	e.Present, e.Timestamp = false, e.Timestamp+c.expiry.ttl.MS
+	if _, err := c.Write(e); err != nil {
+		return c.Broken(err)
+	}
+	return c.emit(e.Cell, run.Window{}, false, e.Timestamp)
 }
 
 // Relieve flushes early if the cache is eager or full, and makes room. It must stay small enough to be inlined.

@@ -41,7 +41,7 @@ type versions struct {
 func newVersions(n *graph.Node, latest *KeyValueCache) *versions {
 	v := &versions{KeyValueCache: latest, history: n.Store.Retention.Milliseconds()}
 	v.load = v.loadLatest
-	v.clock = NewEventClock(v.I, n.Name, v.Store, statekey.VersionClockKey())
+	v.clock = NewEventClock(v.I, n, v.Store, statekey.VersionClockKey())
 	v.sweeper.store = v.Store
 	v.I.Register(v)
 	return v

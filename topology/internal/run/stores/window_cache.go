@@ -29,7 +29,7 @@ const AllListed = math.MaxInt64
 // NewWindowCache returns the cache for the store of a node. retention and advance are in milliseconds.
 func NewWindowCache(i *run.Instance, n *graph.Node, cells *CellType, retention, advance int64) WindowCache {
 	c := WindowCache{cache: newCache(i, n, cells, true), Retention: retention, Advance: advance, expired: -1, Unlisted: AllListed}
-	c.Clock = NewEventClock(i, n.Name, c.Store, statekey.WindowKey(nil, ClockRowStart, nil))
+	c.Clock = NewEventClock(i, n, c.Store, statekey.WindowKey(nil, ClockRowStart, nil))
 	return c
 }
 

@@ -9,28 +9,30 @@ import (
 // A Schedule fires the entries of an [Index] when their time has come. Timers and Delay are built on it. Times are in
 // milliseconds since the Unix epoch.
 //
-// An entry of event time fires when the watermark has passed it, or before the first record with a later stamp, whichever
-// comes first. In an ordered task both come to the same place among the records, so results do not depend on timing.
+// The [run.TimerService] fires the entries in event time, and the schedule itself those of the clock.
 type Schedule struct {
 	*Index
 	Wall bool
-	// OnFire runs an entry.
+	// OnFire runs an entry. In event time, the current stamp is that of the timer, to which OnFire adds the path.
 	OnFire func(due int64, id, row []byte) error
-	// Group has the schedules whose entries fire in one order: this one, or all timers of event time of its processor.
-	Group     []run.TimerQueue
-	watermark int64
+	// owner is the operator whose timers these are, and group tells its schedules apart.
+	owner *graph.Node
+	group int64
 }
 
 // NewSchedule returns the schedule in the store of a node. wall is set if its times are those of the clock. The operator must
-// set OnFire.
+// set OnFire and call Start.
 func NewSchedule(i *run.Instance, n *graph.Node, wall bool) *Schedule {
-	s := &Schedule{Index: NewIndex(i, n.Name, n.Store.Name), Wall: wall, watermark: plan.NoTime}
-	s.Group = []run.TimerQueue{s}
-	i.Register(s)
-	if !wall {
-		i.Timers.Add(s)
+	return &Schedule{Index: NewIndex(i, n.Name, n.Store.Name), Wall: wall}
+}
+
+// Start lets the task run the schedule for an operator. If that has several, group is the place of this one among them.
+func (s *Schedule) Start(owner *graph.Node, group int64) {
+	s.owner, s.group = owner, group
+	s.i.Register(s)
+	if !s.Wall {
+		s.i.Timers.Add(s, owner, group)
 	}
-	return s
 }
 
 // Arm returns the time for an entry that is added now, and makes sure that the schedule runs then. An entry in the past fires
@@ -41,7 +43,9 @@ func (s *Schedule) Arm(at int64) int64 {
 		s.i.Ctx.(plan.CallContext).WakeAt(at)
 		return at
 	}
-	at = max(at, s.i.Stamp.Time)
+	if at = max(at, s.i.Stamp.Time); at == s.i.Stamp.Time && s.i.Stamp.Rank >= s.owner.Rank {
+		at++ // the timers of this operator and time are firing already, so its turn could be over
+	}
 	s.i.Timers.Announce(at + 1)
 	return at
 }
@@ -61,8 +65,8 @@ func (s *Schedule) Fire() error {
 	if err != nil || row == nil {
 		return err
 	}
-	if s.i.Stamp = s.i.Time.Created(due); s.Wall {
-		s.i.Stamp.Time = s.i.Time.Now()
+	if s.i.Stamp = s.i.Time.Timer(s.owner, due, s.group); s.Wall {
+		s.i.Stamp = s.i.Time.Unordered()
 	}
 	return s.OnFire(due, id, row)
 }
@@ -79,46 +83,33 @@ func (s *Schedule) wake() error {
 	return err
 }
 
-// now returns the time up to which entries are due without a record.
-func (s *Schedule) now() int64 {
-	if s.Wall {
-		return s.i.Ctx.WallTime()
-	}
-	return s.watermark
-}
-
-// Punctuate fires the entries that are due.
+// Punctuate fires the entries that are due by the clock.
 func (s *Schedule) Punctuate() error {
-	if err := s.i.Timers.WorkOff(func() (bool, error) { return s.i.Timers.FireFirst(s.Group, s.now()) }); err != nil {
+	if !s.Wall {
+		return nil
+	}
+	err := s.i.Timers.WorkOff(func() (bool, error) {
+		if due, err := s.Next(); err != nil || due > s.i.Ctx.WallTime() {
+			return false, err
+		}
+		return true, s.i.Timers.Fire(s)
+	})
+	if err != nil {
 		return err
 	}
 	return s.wake()
 }
 
-// Flush fires nothing, but the watermark may just have passed some entries.
-func (s *Schedule) Flush() error {
-	due, err := s.Due()
-	if err != nil {
-		return err
-	}
-	if !s.Wall && due <= s.watermark {
-		s.i.Timers.ContinueLater()
-	}
-	return nil
-}
+// Flush implements [run.Stateful].
+func (s *Schedule) Flush() error { return nil }
 
 // Follow implements [run.Timed].
-func (s *Schedule) Follow(watermark int64) { s.watermark = watermark }
+func (s *Schedule) Follow(int64) {}
 
-// Hold implements [run.Timed]. Results have the time at which their entry fires, so only entries that are overdue hold the
-// watermark back.
+// Hold implements [run.Timed].
 func (s *Schedule) Hold(w plan.Watermark) plan.Watermark {
 	if s.Wall {
 		return w
 	}
-	due, err := s.Next()
-	if err != nil { // the next punctuation reports it
-		return plan.Watermark{Time: plan.NoTime, Busy: true}
-	}
-	return plan.Watermark{Time: min(w.Time, due), Busy: w.Busy || due < w.Time}
+	return run.HoldForTimers(s, w)
 }

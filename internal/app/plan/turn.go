@@ -1,0 +1,87 @@
+package plan
+
+import (
+	"cmp"
+	"encoding/binary"
+	"math"
+	"math/bits"
+	"strings"
+)
+
+// Turn is the place of a record in the one order that the model of a topology defines: a single thread takes the source records
+// and timers by time, and passes each through the whole graph, depth first. A record carries its turn from task to task, so each
+// task can put its input into that order without asking another. Package watermark explains the design.
+//
+// Turns compare field by field:
+//
+//	                  Time             Rank           Partition   Offset              Path
+//	source record     partition time   of the source  its own     its own             steps
+//	result of a timer when it fires    of the timer   0           set by the timer    what fired, then steps
+//
+// A step is added at each topic that the record passes. It counts what the task has emitted for the record that it was
+// processing. So if one record takes two ways through the graph, the results of the first way come first.
+type Turn struct {
+	// Time is in milliseconds since the Unix epoch.
+	Time int64
+	// Rank puts tables before streams, sources before timers, and timers in the order of their operators.
+	Rank      int32
+	Partition int32
+	Offset    int64
+	Path      string
+}
+
+// LastRank is the rank of records that have no place in the model, such as those that the clock releases.
+const LastRank = math.MaxInt32
+
+// Compare returns a negative number if t comes before u, a positive one if it comes after it, and otherwise 0.
+func (t *Turn) Compare(u *Turn) int {
+	switch {
+	case t.Time != u.Time:
+		return cmp.Compare(t.Time, u.Time)
+	case t.Rank != u.Rank:
+		return cmp.Compare(t.Rank, u.Rank)
+	case t.Partition != u.Partition:
+		return cmp.Compare(t.Partition, u.Partition)
+	case t.Offset != u.Offset:
+		return cmp.Compare(t.Offset, u.Offset)
+	}
+	return strings.Compare(t.Path, u.Path)
+}
+
+// AppendStep appends a number to a [Turn.Path]. The bytes compare as the numbers do, and small numbers take one byte.
+func AppendStep(path []byte, n uint64) []byte {
+	const short = 248
+	if n < short {
+		return append(path, byte(n))
+	}
+	length := (bits.Len64(n) + 7) / 8
+	var number [8]byte
+	binary.BigEndian.PutUint64(number[:], n)
+	return append(append(path, byte(short-1+length)), number[8-length:]...)
+}
+
+// longestKeyInPath limits the size of a turn, which a task commits with its offsets.
+const longestKeyInPath = 128
+
+// AppendKey appends the key of a timer in the task of a partition to a [Turn.Path]. The bytes compare as the keys do. Keys that
+// differ only after 128 bytes compare by their partitions.
+func AppendKey(path []byte, key string, partition int32) []byte {
+	for _, b := range []byte(key[:min(len(key), longestKeyInPath)]) {
+		if path = append(path, b); b == 0 {
+			path = append(path, 0xff)
+		}
+	}
+	end := byte(0)
+	if len(key) > longestKeyInPath {
+		end = 1
+	}
+	return AppendStep(append(path, 0, end), uint64(partition))
+}
+
+// AppendTurn appends the turn at which a record began to wait to a [Turn.Path]. The bytes compare as the turns do.
+func AppendTurn(path []byte, t *Turn) []byte {
+	for _, n := range [...]int64{t.Time - NoTime, int64(t.Rank), int64(t.Partition), t.Offset} {
+		path = AppendStep(path, uint64(n))
+	}
+	return append(path, t.Path...)
+}
