@@ -184,16 +184,15 @@ func TestErrorsBehindStores(t *testing.T) {
 		counted.FilterRecord(func(*topology.Record[string, int64]) (bool, error) {
 			return false, errors.New("no")
 		}, topology.OnError(policy), topology.Named("strict")).To(counts)
-		d := newDriver(t, top)
-		d.send("in", rec("a", "x", 1))
-		return d
+		return newDriver(t, top)
 	}
 	d := build(topology.DeadLetter("dead"))
+	d.send("in", rec("a", "x", 1))
 	d.commit()
 	d.expect("dead: a=#1 @0 leat.operator=strict leat.error=no leat.source.partition=0 leat.redrives=0 leat.input=strict leat.key.format=string "+
 		"leat.value.format=int64 leat.via=in:0 leat.overwrites=topic counts leat.source.timestamp=1", "dropped by strict: dead-letter: no")
 
-	err := build(topology.Fail()).tasks[0].processor.Flush()
+	_, err := build(topology.Fail()).tasks[0].processor.Process(0, []plan.Record{rec("a", "x", 1)})
 	if want := `topology: operator "strict" failed in partition 0, key "a": no`; err == nil || err.Error() != want {
 		t.Errorf("error %v, want %s", err, want)
 	}
@@ -212,9 +211,9 @@ func TestChainedAggregations(t *testing.T) {
 	d := newDriver(t, top)
 	d.send("in", rec("1", "a", 1), rec("2", "aa", 2))
 	d.commit()
-	d.expect("counts: a=#1 @1", "counts: aa=#2 @2", "counts: aaaa=#1 @2",
-		"updates: a=#1 @1", "updates: aa=#1 @2", "updates: aaaa=#1 @2",
-		"histogram: #1=#2 @2", "histogram: #2=#1 @2")
+	d.expect("counts: a=#1 @1", "counts: aa=#1 @1", "counts: aa=#2 @2", "counts: aaaa=#1 @2",
+		"updates: a=#1 @1", "updates: aa=#2 @2", "updates: aaaa=#1 @2",
+		"histogram: #1=#3 @2", "histogram: #2=#1 @2")
 }
 
 // A row that its serde cannot decode stops the task, whatever the policy is.

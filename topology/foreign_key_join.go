@@ -6,6 +6,7 @@ import (
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/operator/join"
+	"github.com/leatlog/leat/topology/internal/operator/tables"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
@@ -16,10 +17,9 @@ import (
 //
 //	named := orders.JoinForeign("order-names", customers, Order.CustomerID, Order.WithCustomer)
 //
-// The join works as in KIP-213. It writes to the internal topics
-// <app>-<name>-subscriptions-repartition and <app>-<name>-responses-repartition, and keeps the
-// stores <name> and <name>-subscriptions. After a foreign key has changed, the table still has the
-// old result until the answer arrives, but a lookup finds nothing.
+// The rows of t pass the internal topic <app>-<name>-subscriptions-repartition to the tasks of their foreign keys, and the results
+// return through <app>-<name>-responses-repartition. The store <name> has the results, <name>-subscriptions the rows of t, and
+// <name>-foreign-keys the foreign key of each row.
 func (t *Table[K, V]) JoinForeign[FK, B, R any](name string, other *Table[FK, B], foreignKey func(V) FK, f func(V, B) R, opts ...StoreOption) *Table[K, R] {
 	return joinForeign[K](name, "join-foreign", t.table, other.table, foreignKey, f != nil, func(v V, b B, _ bool) R { return f(v, b) }, opts)
 }
@@ -32,45 +32,63 @@ func (t *Table[K, V]) LeftJoinForeign[FK, B, R any](name string, other *Table[FK
 func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second table, foreignKey func(A) FK, given bool,
 	f func(A, B, bool) R, opts []StoreOption) *Table[K, R] {
 	t, o := first.out.t, collect(opts)
-	a, b := first.out, second.out
+	a, b, out := first.out, second.out, results[K, R](first.out, first.out.node)
 	t.needs(given && foreignKey != nil, name, kind)
 	t.checkSerde(name, a.key)
-	t.settleSerdes(name, o, &b.key, &b.value)
+	t.settleSerdes(name, o, &b.key, &a.value, &out.value)
 	first.mustBeJoinable(t, name)
-	second.mustBeJoinable(t, name)
 	policy := t.policyOf(name, o)
 	spec := &join.ForeignJoin[K, A, FK, B, R]{
-		Policy: policy, Name: name, A: a.node, B: b.node, Key: a.key.(Serde[K]), Foreign: b.key.(Serde[FK]), Value: b.value.(Serde[B]),
+		Policy: policy, Key: a.key.(Serde[K]), Foreign: b.key.(Serde[FK]), Value: a.value.(Serde[A]),
 		ForeignKey: foreignKey, Left: kind == "left-join-foreign", F: f,
 	}
-	side := prop.Properties{
-		Role: prop.Step, Keys: prop.ByKey, Emits: prop.Records, Order: prop.ArrivalOrder, State: prop.FromInputs, Past: prop.AllPast,
-		Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,
+	encodable[K, A](a)
+	encodable[FK, B](b)
+	// part returns a node with a store, or a grouping if store is nil. Its name begins with that of the join.
+	part := func(suffix string, n graph.Node, store *state.Spec) graph.Node {
+		n.Name, n.Durable, n.DeadLetter = name+suffix, true, policy.DeadLetter
+		if n.Store = store; store != nil {
+			store.Name, store.InMemory, n.StoreSuffix = n.Name, o.inMemory, suffix
+		} else {
+			n.Kind, n.Properties = graph.GroupBy, grouping
+		}
+		if o.formerly != nil {
+			t.formerly(&n, *o.formerly+suffix)
+		}
+		return n
 	}
-	rows := graph.Node{Name: name, Kind: kind, Properties: side, Durable: true, Inputs: []int{a.node}, DeadLetter: policy.DeadLetter,
-		Store: &state.Spec{Name: name, InMemory: o.inMemory, KeyFormat: a.key.Name(), ValueFormat: "foreign-row(" + b.value.Name() + ")"}}
-	subscribers := graph.Node{Name: t.defaultName(name + ".subscribers"), Kind: "subscribers", Properties: side, StoreSuffix: "-subscriptions",
-		Store: &state.Spec{Name: name + "-subscriptions", InMemory: o.inMemory, KeyFormat: "foreign-key(" + b.key.Name() + "," + a.key.Name() + ")", ValueFormat: "none"}}
-	requests := graph.Node{Name: name + "-subscriptions", Kind: graph.GroupBy, Properties: grouping, Durable: true, DeadLetter: policy.DeadLetter}
-	answers := graph.Node{Name: name + "-responses", Kind: graph.GroupBy, Properties: grouping, Durable: true, DeadLetter: policy.DeadLetter}
+	step := graph.PlainTables
+	step.Keys, step.Emits, step.Past, step.Needs = prop.ByKeyNewKeys, prop.Records, prop.AllPast, prop.Transactions
 	foreignKeys := stores.KeyType("foreign keys", b.key)
-	rows.Types, requests.Types = append(storedTypes(a.key, b.value), foreignKeys), []plan.StoredType{stores.KeyType("keys", a.key), foreignKeys}
-	answers.Types, subscribers.Types = rows.Types, requests.Types
-	if o.formerly != nil {
-		t.formerly(&rows, *o.formerly)
-		t.formerly(&subscribers, *o.formerly+"-subscriptions")
-		t.formerly(&requests, *o.formerly+"-subscriptions")
-		t.formerly(&answers, *o.formerly+"-responses")
-	}
-	rows.Routing, subscribers.Routing = routedBy(stores.TableOwner(state.KeyValue), a.key), routedBy(stores.SizedKey, b.key)
-	left := t.add(rows, run.Code{Compile: spec.Rows})
-	requests.Inputs = []int{left}
-	subscribers.Inputs = []int{t.add(requests, spec.Subscriptions())}
-	a.also(b, &subscribers)
-	answers.Inputs = []int{t.add(subscribers, run.Code{Compile: spec.Subscribers})}
-	answered := t.add(answers, spec.Responses())
-	spec.Node = t.add(graph.Node{Name: t.defaultName(name + ".result"), Kind: "join-foreign-result", Properties: prop.Pure(prop.Step, prop.ByKey, prop.Rows),
-		Optional: true, // like the results of all operators with a store
-		Inputs:   []int{answered, a.node, left}, Lookups: 2}, run.Code{Compile: spec.Result})
-	return &Table[K, R]{table{out: results[K, R](a, spec.Node)}}
+	leftRows := append(a.types(), foreignKeys)
+
+	rows := t.add(part("-foreign-keys", graph.Node{
+		Kind: "foreign-keys", Properties: step, Inputs: []int{a.node}, Types: []plan.StoredType{stores.KeyType("keys", a.key), foreignKeys},
+		Routing: routedBy(stores.TableOwner(state.KeyValue), a.key),
+	}, &state.Spec{KeyFormat: a.key.Name(), ValueFormat: b.key.Name()}), run.Code{Compile: spec.Rows})
+	requests := t.add(part("-subscriptions", graph.Node{Inputs: []int{rows}, Types: leftRows}, nil),
+		groupingCode(run.Input[FK, join.Subscription]{Policy: policy, Key: spec.Foreign, Value: join.SubscriptionSerde{Value: a.value}}))
+
+	subscribers := part("-subscriptions", graph.Node{
+		Kind: "subscribers", Properties: step, Inputs: []int{requests}, Types: leftRows, Routing: routedBy(stores.SizedKey, b.key),
+	}, &state.Spec{KeyFormat: "foreign-key(" + b.key.Name() + "," + a.key.Name() + ")", ValueFormat: a.value.Name()})
+	subscribers.Name, subscribers.Durable = t.defaultName(name+".subscribers"), false // the topic has the name of its store
+	a.joins(second, &subscribers)
+	joined := inputOf[K, R](out, policy)
+	responses := t.add(part("-responses", graph.Node{Inputs: []int{t.add(subscribers, run.Code{Compile: spec.Subscribers})}, Types: out.types()}, nil),
+		groupingCode(joined))
+
+	out.node = t.add(part("", graph.Node{
+		Kind: kind, Properties: graph.PlainTables, Inputs: []int{responses}, Types: out.types(), Routing: routedBy(stores.TableOwner(state.KeyValue), a.key),
+	}, &state.Spec{KeyFormat: a.key.Name(), ValueFormat: out.value.Name(), Topic: o.permanent}), run.Code{
+		Compile: func(i *run.Instance, n *graph.Node) any { return tables.Table(joined, i, n) },
+		Rows:    plan.NewRowFormat(joined.Key, joined.Value),
+	})
+	copyable[K, R](out)
+	return &Table[K, R]{table{out: out, hasStore: true}}
+}
+
+// groupingCode returns the code of a grouping whose records have their new keys already.
+func groupingCode[K, V any](records run.Input[K, V]) run.Code {
+	return run.Code{Compile: run.Forward[K, V](), Topic: run.NewTopic(records, nil)}
 }

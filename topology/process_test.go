@@ -192,7 +192,7 @@ func TestProcessValuesAndSharedStore(t *testing.T) {
 	d := newDriver(t, top)
 	d.send("in", rec("a", "1", 1), rec("b", "1", 2), rec("b", "1", 3), rec("c", "2", 4))
 	d.commit()
-	d.expect("out: b=12 @1", "out: c=22 @1", "out: b=12 @2", "out: c=22 @2", "out: b=12 @4", "out: c=22 @4")
+	d.expect("out: b=11 @4", "out: b=12 @4")
 	d.restart()
 	if rows := strings.Join(d.tasks[0].stores["seen"].keys, " "); rows != "a b c cc" {
 		t.Errorf("the store has %s", rows)

@@ -48,7 +48,7 @@ func TestBothRetriesEnd(t *testing.T) {
 	for _, r := range d.Output(out).Read() {
 		got[r.Key] = r.Value
 	}
-	if recordFailures != 3 || keyFailures < 3 || keyFailures > 10 {
+	if recordFailures != 3 || keyFailures < 10 || keyFailures > 30 {
 		t.Errorf("the record failed %d times and the key %d times", recordFailures, keyFailures)
 	}
 	if got["k0"] != 10 || got["k9"] != 10 {

@@ -286,7 +286,7 @@ func TestOutOfOrderAfterARestartWithUnorderedInput(t *testing.T) {
 	from := func(topic string) *topology.Stream[string, string] {
 		return top.From(topology.NewTopic(topic, serde.String, serde.String))
 	}
-	commands := from("commands").Filter(func(string) bool { return false })
+	commands := top.From(topic("commands"), topology.Feedback()).Filter(func(string) bool { return false })
 	commands.To(topology.NewTopic("commands", serde.String, serde.String))
 	from("rows").Merge(from("others"), commands).ToTable("rows")
 	w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))

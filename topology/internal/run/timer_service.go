@@ -125,6 +125,16 @@ func (s *TimerService) fireUntil(watermark int64) error {
 	})
 }
 
+// FireIfPassed fires the first timer of a queue if the watermark has passed it, whatever other queues have. It reports whether it has.
+func (s *TimerService) FireIfPassed(q TimerQueue) (bool, error) {
+	due, err := q.Due()
+	if err != nil || due > s.time.whole.out.Time {
+		return false, err
+	}
+	s.ctx.Passed(due - 1)
+	return true, s.Fire(q)
+}
+
 // noticeDue is fireUntil for a flush, which fires nothing. But the watermark may just have passed some timers.
 func (s *TimerService) noticeDue(watermark int64) (err error) {
 	if s.next <= watermark {

@@ -2,6 +2,7 @@ package join
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 
 	"github.com/leatlog/leat/internal/app/statekey"
@@ -11,189 +12,110 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// ForeignJoin describes a join of table A with table B by a foreign key in the rows of A (KIP-213). It has
-// three operators. Rows subscribes each row of A to its foreign key, through a topic. Subscribers answers with
-// the row of B, now and at each change, through another topic. Result joins the answer with the row of A.
+// ForeignJoin describes a join of table A with table B by a foreign key in the rows of A. It has three ordered operators in a row:
+//
+//	A -> Rows -> [subscriptions] -> Subscribers -> [responses] -> an ordinary table
+//	                           B ---^
+//
+// Rows sends each row of A to the task of its foreign key. Subscribers keeps it there, and joins it with the row of B, now and at
+// each change. The results return to the partitions of the keys of A.
+//
+// KIP-213 sends only the key there, and joins when the answer is back in the task of A. That saves space, but A has moved on by
+// then, so the updates of the result depend on timing.
 type ForeignJoin[K, A, FK, B, R any] struct {
-	Policy run.Policy
-	// Name is the name of the join. A and B are the nodes of the tables, and Node is the node of Result.
-	Name       string
-	A, B, Node int
+	Policy     run.Policy
 	Key        run.Serde[K]
 	Foreign    run.Serde[FK]
-	Value      run.Serde[B]
+	Value      run.Serde[A]
 	ForeignKey func(A) FK
 	// Left keeps the rows of A without a row of B.
 	Left bool
 	F    func(a A, b B, found bool) R
 }
 
-// Subscriptions returns the code of the topic between Rows and Subscribers.
-func (spec *ForeignJoin[K, A, FK, B, R]) Subscriptions() run.Code {
-	return run.Code{Compile: run.Forward[FK, subscription](), Topic: run.NewTopic(run.Input[FK, subscription]{Policy: spec.Policy, Key: spec.Foreign, Value: subscriptionSerde{}}, nil)}
+// Subscription is a change of a row of A. Its record has the foreign key, or no key if the row has none. In the topic:
+//
+//	| change (1) | length of the key of the row (4) | key of the row (n) | value of the row (n) |
+type Subscription struct {
+	change     change
+	key, value []byte
 }
 
-// Responses returns the code of the topic between Subscribers and Result.
-func (spec *ForeignJoin[K, A, FK, B, R]) Responses() run.Code {
-	var responses run.Serde[foreignRow[B]]
-	if spec.Value != nil {
-		responses = foreignRowSerde[B]{spec.Value}
-	}
-	return run.Code{Compile: run.Forward[K, foreignRow[B]](), Topic: run.NewTopic(run.Input[K, foreignRow[B]]{Policy: spec.Policy, Key: spec.Key, Value: responses}, nil)}
+type change byte
+
+const (
+	rowSet     change = iota // the row has this foreign key and value
+	rowMoved                 // it has another foreign key, whose task emits its next result
+	rowRemoved               // it has no result any more
+)
+
+var errSubscription = errors.New("a subscription of a foreign-key join is damaged")
+
+// SubscriptionSerde is the serde of a [Subscription]. Value is that of the rows, which it takes as they are encoded.
+type SubscriptionSerde struct{ Value run.Format }
+
+// Name implements Serde.
+func (s SubscriptionSerde) Name() string { return "subscription(" + s.Value.Name() + ")" }
+
+// Append implements Serde.
+func (SubscriptionSerde) Append(dst []byte, s Subscription) ([]byte, error) {
+	dst, err := stores.AppendSized(append(dst, byte(s.change)), serde.Bytes, s.key)
+	return append(dst, s.value...), err
 }
 
-// foreignResult is the result in the task of the rows of A.
-type foreignResult[K, A, FK, B, R any] struct {
-	*ForeignJoin[K, A, FK, B, R]
-	i       *run.Instance
-	rows    *stores.KeyedTable[K, *foreignRow[B]] // set by Rows, which is compiled later
-	updates *stores.Updates[K, R]
-	null    run.Nulls[FK]
-	raw     []byte
-}
-
-// Result creates the operator that joins a row of A with the answer for its foreign key.
-func (spec *ForeignJoin[K, A, FK, B, R]) Result(i *run.Instance, n *graph.Node) any {
-	result := &foreignResult[K, A, FK, B, R]{ForeignJoin: spec, i: i, updates: stores.NewUpdates[K, R](i, n), null: run.NullCheck[FK]()}
-	i.Tables[n.ID] = result
-	in := run.NewInlet(i, n, run.Input[K, foreignRow[B]]{Policy: spec.Policy, Key: spec.Key})
-	return run.Sink[K, foreignRow[B]](func(r *run.Record[K, foreignRow[B]]) error {
-		i.Stamp = i.Time.Unordered() // as for changes of A, so that sorting cannot swap the two
-		a, err := lookUp[K, A](i, spec.A, r.Key)
-		if err != nil {
-			return run.Broken(i, spec.Name, err)
+// Decode implements Serde.
+func (SubscriptionSerde) Decode(src []byte) (Subscription, error) {
+	if len(src) > 0 && change(src[0]) <= rowRemoved {
+		if key, value, ok := stores.CutSized(bytes.Clone(src[1:])); ok {
+			return Subscription{change(src[0]), key, value}, nil
 		}
-		e, err := result.rows.Entry(r.Key)
-		if err != nil {
-			return in.Settle(err, r)
-		}
-		stored := result.rows.Cell(e).Value
-		if stored == nil || !bytes.Equal(stored.foreignKey, r.Value.foreignKey) {
-			return nil // the row has another foreign key by now
-		}
-		row := *stored
-		row.pending, row.found, row.value = false, r.Value.found, r.Value.value
-		if matches, err := result.matches(a, &row); err != nil || !matches { // the change of the row has not arrived yet
-			result.rows.Set(e, &row, r.Time.UnixMilli())
-			return nil
-		}
-		return result.show(e, a.value, row, r.Time.UnixMilli())
-	})
+	}
+	return Subscription{}, fmt.Errorf("%w: it has %d bytes", errSubscription, len(src))
 }
 
-// show emits the result of a row, or its removal.
-func (result *foreignResult[K, A, FK, B, R]) show(e *stores.Entry, a A, row foreignRow[B], timestamp int64) error {
-	var value R
-	found := row.found || result.Left
-	if found {
-		value = result.F(a, row.value, row.found)
-	}
-	removed := row.shown && !found
-	row.shown = found
-	result.rows.Set(e, &row, timestamp)
-	return result.updates.Emit(result.rows.Cell(e).Key, timestamp, value, found, removed)
-}
-
-// matches reports whether a row of A still has the foreign key that is stored for it.
-func (result *foreignResult[K, A, FK, B, R]) matches(a tableValue[A], row *foreignRow[B]) (bool, error) {
-	if !a.found {
-		return false, nil
-	}
-	raw, err := result.rawForeignKey(a.value)
-	return (raw == nil) == (row.foreignKey == nil) && bytes.Equal(raw, row.foreignKey), err
-}
-
-// rawForeignKey returns the bytes of the foreign key of a row, or nil if it has none. They are valid until the
-// next call.
-func (result *foreignResult[K, A, FK, B, R]) rawForeignKey(a A) ([]byte, error) {
-	foreign := result.ForeignKey(a)
-	if result.null.IsNull(foreign) {
-		return nil, nil
-	}
-	raw, err := result.Foreign.Append(result.raw[:0], foreign)
-	if err != nil {
-		return nil, fmt.Errorf("foreign key: %w", err)
-	}
-	result.raw = raw
-	return run.NotNil(raw), nil
-}
-
-// Lookup implements [stores.Lookup].
-func (result *foreignResult[K, A, FK, B, R]) Lookup(key K, _ int64) (value R, found bool, err error) {
-	a, err := lookUp[K, A](result.i, result.A, key)
-	if err != nil {
-		return value, false, err
-	}
-	e, err := result.rows.Entry(key)
-	if err != nil {
-		return value, false, err
-	}
-	row := result.rows.Cell(e).Value
-	if row == nil || row.pending || !row.found && !result.Left {
-		return value, false, nil
-	}
-	if matches, err := result.matches(a, row); err != nil {
-		return value, false, run.RecordError{Err: err}
-	} else if !matches {
-		return value, false, nil
-	}
-	return result.F(a.value, row.value, row.found), true, nil
-}
-
-// Rows creates the operator that subscribes the rows of A to their foreign keys.
+// Rows creates the operator that subscribes the rows of A to their foreign keys. Its store has the foreign key of each row.
 func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *run.Instance, n *graph.Node) any {
-	subscribe, out := run.Next[FK, subscription](i, n), new(run.Record[FK, subscription])
-	result := i.Tables[spec.Node].(*foreignResult[K, A, FK, B, R])
-	rows := stores.NewKeyedTable(i, n, spec.Key, serde.Pointer[foreignRow[B]](foreignRowSerde[B]{spec.Value}), stores.Discard)
-	result.rows = rows
-	in := run.NewInlet(i, n, run.Input[K, A]{Policy: spec.Policy, Key: spec.Key})
-	tell := func(raw []byte, e *stores.Entry, subscribed bool, timestamp int64) error {
-		foreign, err := spec.Foreign.Decode(raw)
-		if err != nil {
-			return run.Broken(i, n.Name, err)
+	next, out, null := run.Next[FK, Subscription](i, n), new(run.Record[FK, Subscription]), run.NullCheck[FK]()
+	rows := stores.NewKeyedTable(i, n, spec.Key, serde.Bytes, stores.Discard)
+	in := run.NewInlet(i, n, run.Input[K, A]{Policy: spec.Policy, Key: spec.Key, Value: spec.Value})
+	send := func(foreignKey []byte, s Subscription, r *run.Record[K, A]) (err error) {
+		*out = run.Record[FK, Subscription]{Value: s, Time: r.Time, NullKey: foreignKey == nil && !null.Possible()}
+		if foreignKey != nil {
+			if out.Key, err = spec.Foreign.Decode(foreignKey); err != nil {
+				return run.Broken(i, n.Name, err)
+			}
 		}
-		*out = run.Record[FK, subscription]{Key: foreign, Value: subscription{[]byte(e.Raw), subscribed}, Time: run.At(timestamp)}
-		return subscribe.Send(out)
+		return next.Send(out)
 	}
 	return run.Sink[K, A](func(r *run.Record[K, A]) error {
 		e, err := rows.Entry(r.Key)
 		if err != nil {
 			return in.Settle(err, r)
 		}
-		var before foreignRow[B]
-		stored := rows.Cell(e).Value
-		if stored != nil {
-			before = *stored
-		}
-		removed := in.NoValue(r)
-		var raw []byte
-		if !removed {
-			if raw, err = result.rawForeignKey(r.Value); err != nil {
+		var now, value []byte
+		if !in.NoValue(r) {
+			if now, value, err = spec.encode(r.Value, null); err != nil {
+				return in.Handle(err, r)
+			}
+			if err := i.CheckRowSize(n.Store.Name, value); err != nil {
 				return in.Handle(err, r)
 			}
 		}
-		if stored != nil && raw != nil && bytes.Equal(raw, before.foreignKey) {
-			if before.pending {
-				return nil // the answer will show the change
-			}
-			return result.show(e, r.Value, before, r.Time.UnixMilli())
+		key, before := []byte(e.Raw), rows.Cell(e).Value
+		same := (before == nil) == (now == nil) && bytes.Equal(before, now)
+		if !same {
+			rows.Set(e, now, r.Time.UnixMilli())
 		}
-		if before.foreignKey != nil {
-			if err := tell(before.foreignKey, e, false, r.Time.UnixMilli()); err != nil {
-				return err
+		switch hasResult := now != nil || spec.Left && value != nil; {
+		case hasResult && before != nil && !same:
+			if err = send(before, Subscription{change: rowMoved, key: key}, r); err != nil {
+				break
 			}
-		}
-		var none R
-		switch {
-		case removed:
-			rows.Cache.Remove(e, r.Time.UnixMilli())
-			err = result.updates.Emit(r.Key, r.Time.UnixMilli(), none, false, before.shown)
-		case raw == nil:
-			err = result.show(e, r.Value, foreignRow[B]{shown: before.shown}, r.Time.UnixMilli())
-		default:
-			row := &foreignRow[B]{foreignKey: bytes.Clone(raw), pending: true, shown: before.shown}
-			rows.Set(e, row, r.Time.UnixMilli())
-			err = tell(row.foreignKey, e, true, r.Time.UnixMilli())
+			fallthrough
+		case hasResult:
+			err = send(now, Subscription{rowSet, key, value}, r)
+		case before != nil || spec.Left:
+			err = send(before, Subscription{change: rowRemoved, key: key}, r)
 		}
 		if err != nil {
 			return err
@@ -202,55 +124,69 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *run.Instance, n *graph.Node) an
 	})
 }
 
-// Subscribers creates the operator that answers subscriptions, in the task of table B.
-func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.Node) any {
-	next, out, store := run.Next[K, foreignRow[B]](i, n), new(run.Record[K, foreignRow[B]]), i.Ctx.Store(n.Store.Name)
-	subscriptions := run.NewInlet(i, n, run.Input[FK, subscription]{Policy: spec.Policy, Key: spec.Foreign, Value: subscriptionSerde{}})
-	changes := run.NewInlet(i, n, run.Input[FK, B]{Policy: spec.Policy, Key: spec.Foreign, Value: spec.Value})
-	// prefix is the length and the bytes of a foreign key. The keys of its subscribers follow in the store.
-	var prefix []byte
-	setPrefix := func(key FK) (err error) {
-		prefix, err = stores.AppendSized(prefix[:0], spec.Foreign, key)
-		return err
+// encode returns the bytes of the foreign key of a row, or nil if it has none, and those of the row.
+func (spec *ForeignJoin[K, A, FK, B, R]) encode(a A, null run.Nulls[FK]) (foreignKey, value []byte, err error) {
+	if foreign := spec.ForeignKey(a); !null.IsNull(foreign) {
+		if foreignKey, err = spec.Foreign.Append([]byte{}, foreign); err != nil {
+			return nil, nil, run.Wrap("foreign key", err)
+		}
 	}
-	answer := func(row []byte, b tableValue[B], timestamp int64) error {
-		key, err := spec.Key.Decode(row)
+	if value, err = spec.Value.Append([]byte{}, a); err != nil {
+		return nil, nil, run.Wrap("value", err)
+	}
+	return foreignKey, value, nil
+}
+
+// Subscribers creates the operator that joins, in the task of table B. Its store has the rows of A:
+//
+//	| length of the foreign key (4) | foreign key (n) | key of the row (n) |  ->  | value of the row (n) |
+func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.Node) any {
+	results, store := stores.NewUpdates[K, R](i, n), i.Ctx.Store(n.Store.Name)
+	subscriptions := run.NewInlet(i, n, run.Input[FK, Subscription]{Policy: spec.Policy, Key: spec.Foreign, Value: SubscriptionSerde{spec.Value}})
+	changes := run.NewInlet(i, n, run.Input[FK, B]{Policy: spec.Policy, Key: spec.Foreign})
+	emit := func(s Subscription, b tableValue[B], timestamp int64) error {
+		key, err := spec.Key.Decode(s.key)
+		var result R
+		found := s.change == rowSet && (b.found || spec.Left)
+		if found && err == nil {
+			var a A
+			if a, err = spec.Value.Decode(s.value); err == nil {
+				result = spec.F(a, b.value, b.found)
+			}
+		}
 		if err != nil {
 			return run.Broken(i, n.Name, err)
 		}
-		*out = run.Record[K, foreignRow[B]]{Key: key, Value: foreignRow[B]{foreignKey: prefix[4:], value: b.value, found: b.found}, Time: run.At(timestamp)}
-		return next.Send(out)
+		return results.Emit(key, timestamp, result, found, s.change != rowMoved)
 	}
+	var prefix []byte
 	return run.Ports{
-		run.Sink[FK, subscription](func(r *run.Record[FK, subscription]) error {
-			b, err := lookUp[FK, B](i, spec.B, r.Key)
+		run.Sink[FK, Subscription](func(r *run.Record[FK, Subscription]) (err error) {
+			if subscriptions.NoKey(r) {
+				return emit(r.Value, tableValue[B]{}, r.Time.UnixMilli())
+			}
+			if prefix, err = stores.AppendSized(prefix[:0], spec.Foreign, r.Key); err != nil {
+				return subscriptions.Handle(err, r)
+			}
+			var b tableValue[B]
+			if prefix = append(prefix, r.Value.key...); r.Value.change != rowSet {
+				err = store.Delete(prefix, r.Time.UnixMilli())
+			} else if err = store.Put(prefix, run.NotNil(r.Value.value), r.Time.UnixMilli()); err == nil {
+				b, err = lookUp[FK, B](i, n.Tables[0], r.Key)
+			}
 			if err != nil {
 				return run.Broken(i, n.Name, err)
 			}
-			if err := setPrefix(r.Key); err != nil {
-				return subscriptions.Handle(err, r)
-			}
-			key := append(prefix, r.Value.row...)
-			prefix = key[:len(prefix)] // append may have moved it
-			if !r.Value.subscribed {
-				return run.Broken(i, n.Name, store.Delete(key, r.Time.UnixMilli()))
-			}
-			if err := store.Put(key, subscribedValue, r.Time.UnixMilli()); err != nil {
-				return run.Broken(i, n.Name, err)
-			}
-			return answer(r.Value.row, b, r.Time.UnixMilli())
+			return emit(r.Value, b, r.Time.UnixMilli())
 		}),
-		run.Sink[FK, B](func(r *run.Record[FK, B]) error {
-			if err := setPrefix(r.Key); err != nil {
+		run.Sink[FK, B](func(r *run.Record[FK, B]) (err error) {
+			if prefix, err = stores.AppendSized(prefix[:0], spec.Foreign, r.Key); err != nil {
 				return changes.Handle(err, r)
 			}
 			b := tableValue[B]{r.Value, !changes.NoValue(r)}
-			return stores.EachRow(i, n.Name, store, prefix, statekey.PrefixEnd(prefix), func(key, _ []byte) error {
-				return answer(key[len(prefix):], b, r.Time.UnixMilli())
+			return stores.EachRow(i, n.Name, store, prefix, statekey.PrefixEnd(prefix), func(key, value []byte) error {
+				return emit(Subscription{rowSet, key[len(prefix):], value}, b, r.Time.UnixMilli())
 			})
 		}),
 	}
 }
-
-// subscribedValue is the value of all rows in the store of subscriptions.
-var subscribedValue = []byte{1}

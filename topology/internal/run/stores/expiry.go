@@ -95,7 +95,7 @@ func (x *expiry) track(raw string, timestamp int64) error {
 	return err
 }
 
-// Punctuate completes the index, and removes the rows that have expired by the clock.
+// Punctuate completes the index, and removes the expired rows that need no turn.
 func (x *expiry) Punctuate() error {
 	x.readClock()
 	return x.cache.I.Timers.WorkOff(x.step)
@@ -105,7 +105,13 @@ func (x *expiry) step() (worked bool, err error) {
 	if x.unread != nil {
 		return true, x.readRows()
 	}
-	if due, err := x.index.Next(); err != nil || !x.ttl.Wall || !x.expired(due) {
+	if !x.ttl.Wall { // a flush adds the entries of cached rows, which can be due already
+		if x.cache.eager {
+			return false, nil
+		}
+		return x.cache.I.Timers.FireIfPassed(x)
+	}
+	if due, err := x.index.Next(); err != nil || !x.expired(due) {
 		return false, err
 	}
 	return true, x.Fire()
@@ -114,7 +120,7 @@ func (x *expiry) step() (worked bool, err error) {
 // Due implements [run.TimerQueue].
 func (x *expiry) Due() (int64, error) {
 	timestamp, err := x.index.Next()
-	if timestamp == run.Never {
+	if timestamp == run.Never || x.unread != nil { // an unread row may be the first to expire
 		return run.Never, err
 	}
 	return timestamp + x.ttl.MS, err
@@ -179,7 +185,7 @@ func (x *expiry) readRows() error {
 		}
 		return failed == nil && x.unread == nil
 	})
-	if failed != nil {
+	if c.I.Timers.Announce(0); failed != nil {
 		return failed
 	}
 	return c.Broken(err)
