@@ -92,8 +92,8 @@ type Driver struct {
 	atLeastOnce bool
 	cacheBytes  int
 	observer    observer
-	err         error              // of the topology, until the next start
-	globals     map[string]*global // by topic
+	err         error // of the topology, until the next start
+	globals     *memcluster.Globals
 }
 
 // observer notes what the workers report.
@@ -193,10 +193,11 @@ func (d *Driver) createTopics() {
 func (d *Driver) start() {
 	d.t.Helper()
 	d.backend = memory.New()
-	globals, err := d.openGlobals()
+	var err error
+	d.globals, err = d.cluster.OpenGlobals(d.plan, d.backend)
 	d.must(err)
 	cfg := &worker.Config{
-		App: appID, Plan: d.plan, ExactlyOnce: !d.atLeastOnce, Now: d.Now, Topics: d.cluster, Observer: &d.observer, Globals: globals,
+		App: appID, Plan: d.plan, ExactlyOnce: !d.atLeastOnce, Now: d.Now, Topics: d.cluster, Observer: &d.observer, Globals: d.globals.Readers,
 		CommitInterval: never, TransactionTimeout: never, CheckpointInterval: never, SortBytes: func() int { return max(d.cacheBytes, 16<<10) },
 		RestartTask: func(report.TaskFailure) bool { return false },
 		Backend:     func(state.Spec) state.Backend { return d.backend },
@@ -221,12 +222,8 @@ func (d *Driver) close() {
 	for _, h := range d.hosts {
 		h.Lose()
 	}
-	failed := d.observer.reported
-	for _, g := range d.globals {
-		failed = append(failed, g.Close())
-	}
-	d.hosts, d.globals = nil, nil
-	if err := errors.Join(append(failed, d.backend.Close())...); err != nil {
+	d.hosts = nil
+	if err := errors.Join(append(d.observer.reported, d.globals.Close(), d.backend.Close())...); err != nil {
 		d.t.Errorf("streamtest: %v", err)
 	}
 }
@@ -323,7 +320,7 @@ func (d *Driver) punctuate() error {
 
 // runAll processes the records of all topics once. Results reach other tasks only with a commit.
 func (d *Driver) runAll() error {
-	if err := d.followGlobals(); err != nil {
+	if err := d.globals.Follow(); err != nil {
 		return err
 	}
 	// A task remembers its watermarks at one snapshot, and lets them pass idle partitions two snapshots later. That can happen

@@ -1,5 +1,6 @@
 // Package memcluster lets workers run without a broker, on one goroutine: topics are slices, a transaction is a list of
-// records that waits for its commit, and jobs run at once. Package streamtest and the scripted tests of the worker use it.
+// records that waits for its commit, and jobs run at once. Packages streamtest and schedule use it, and the scripted tests
+// of the worker.
 package memcluster
 
 import (
@@ -24,6 +25,8 @@ type Cluster struct {
 	// Backlog makes feeds report that further records are on their way.
 	Backlog bool
 
+	plan      *plan.Physical
+	app       string
 	layout    *assign.Layout
 	committed map[client.Partition]client.Offset
 	// trackers and progress are by sub-topology.
@@ -33,13 +36,8 @@ type Cluster struct {
 
 // New returns a cluster with empty topics: those in partitions, which has their sizes, and the changelogs of the plan.
 func New(p *plan.Physical, app string, layout *assign.Layout, partitions map[string]int32) *Cluster {
-	c := &Cluster{Log: make(map[string][][]plan.Record), layout: layout, committed: make(map[client.Partition]client.Offset)}
-	c.trackers, c.progress = make(map[int]*progress.Tracker), make(map[int]plan.Progress)
-	for _, s := range p.SubTopologies {
-		if s.NeedsProgress() { // producers have no delay here, so ordered tasks need not wait for them
-			c.trackers[s.ID] = progress.NewTracker(p, app, s.ID, progress.Limits{Idle: progress.DefaultLimits.Idle})
-		}
-	}
+	c := &Cluster{Log: make(map[string][][]plan.Record), plan: p, app: app, layout: layout, committed: make(map[client.Partition]client.Offset)}
+	c = c.View(progress.Limits{Idle: progress.DefaultLimits.Idle}) // producers have no delay here, so ordered tasks need not wait for them
 	for name, n := range partitions {
 		c.Log[name] = make([][]plan.Record, n)
 	}
@@ -51,6 +49,22 @@ func New(p *plan.Physical, app string, layout *assign.Layout, partitions map[str
 	}
 	return c
 }
+
+// View returns the cluster as a process sees it that starts now: it shares the topics and offsets, but has measured no progress
+// yet, and counts its own commits.
+func (c *Cluster) View(limits progress.Limits) *Cluster {
+	view := *c
+	view.Commits, view.trackers, view.progress = 0, make(map[int]*progress.Tracker), make(map[int]plan.Progress)
+	for _, s := range c.plan.SubTopologies {
+		if s.NeedsProgress() {
+			view.trackers[s.ID] = progress.NewTracker(c.plan, c.app, s.ID, limits)
+		}
+	}
+	return &view
+}
+
+// Committed returns the last commit for a partition, or a zero value.
+func (c *Cluster) Committed(p client.Partition) client.Offset { return c.committed[p] }
 
 // Append adds a record, which the cluster keeps.
 func (c *Cluster) Append(to client.Partition, r plan.Record) {
@@ -95,17 +109,26 @@ func (c *Cluster) PlanID() state.LogID               { return state.LogID{} }
 func (c *Cluster) Processed(client.Partition, int64) {}
 func (c *Cluster) Expired(client.Partition, int64)   {}
 
-// feed reads a partition. It returns all records at once.
+// feed reads a partition.
 type feed struct {
-	cluster   *Cluster
+	host      *Host
 	partition client.Partition
 	next      int64
 }
 
 func (f *feed) Next() (*worker.Chunk, error) {
-	records := f.cluster.Log[f.partition.Topic][f.partition.Partition][f.next:]
-	f.next += int64(len(records))
-	return &worker.Chunk{Records: records, Next: f.next, LeaderEpoch: -1, CaughtUp: !f.cluster.Backlog}, nil
+	cluster := f.host.cluster
+	rest := cluster.Log[f.partition.Topic][f.partition.Partition][f.next:]
+	n := len(rest)
+	if f.host.Fetch != nil {
+		limit := f.host.Fetch(f.partition)
+		if limit == 0 {
+			return nil, nil
+		}
+		n = min(n, limit)
+	}
+	f.next += int64(n)
+	return &worker.Chunk{Records: rest[:n], Next: f.next, LeaderEpoch: -1, CaughtUp: n == len(rest) && !cluster.Backlog}, nil
 }
 
 func (f *feed) Close() {}

@@ -17,6 +17,10 @@ type Host struct {
 	*worker.Worker
 	// Fault, if set, can make a request fail: "flush", "offsets", "before end", "after end" or "alone".
 	Fault func(request string) error
+	// Fetch, if set, returns the greatest number of records in the next chunk of a partition. With 0, nothing arrives.
+	Fetch func(client.Partition) int
+	// Appended, if set, is called for each record that the worker writes.
+	Appended func()
 
 	cluster      *Cluster
 	now          func() time.Time
@@ -58,15 +62,29 @@ func (h *Host) dueCall() int {
 // runCall runs a call that is due, and reports whether there was one.
 func (h *Host) runCall() bool {
 	i := h.dueCall()
-	if i < 0 {
-		return false
+	if i >= 0 {
+		h.RunCall(i)
 	}
+	return i >= 0
+}
+
+// Calls returns the number of calls that have begun and not returned, including those that wait for their delay.
+func (h *Host) Calls() int {
+	h.dueCall()
+	return len(h.calls)
+}
+
+// RunCall runs one of the [Host.Calls], if it is due. Otherwise it returns how long it has yet to wait.
+func (h *Host) RunCall(i int) (wait time.Duration) {
 	call := h.calls[i]
+	if wait = call.at.Sub(h.now()); wait > 0 {
+		return wait
+	}
 	h.calls = slices.Delete(h.calls, i, i+1)
 	ctx, cancel := context.WithTimeout(call.ctx, call.Timeout)
 	defer cancel()
 	call.done(call.Run(ctx))
-	return true
+	return 0
 }
 
 // CrashInCommit begins a commit without a transaction, and interrupts the worker before it commits the offsets.
@@ -115,7 +133,7 @@ func (h *Host) FetchSource(_ plan.Source, p client.Partition, topic [16]byte, fr
 }
 
 func (h *Host) FetchChangelog(p client.Partition, _ [16]byte, from int64) worker.Feed {
-	return &feed{h.cluster, p, from}
+	return &feed{h, p, from}
 }
 
 func (h *Host) ReplaceProducer(context.Context) (worker.Producer, error) {

@@ -84,6 +84,9 @@ func (o output) NextOffset(partition int32) int64 {
 }
 
 func (o output) Append(partition int32, timestamp int64, key, value []byte, headers []plan.Header) error {
+	if o.host.Appended != nil {
+		o.host.Appended()
+	}
 	o.records = append(o.records, pendingRecord{client.Partition{Topic: o.topic, Partition: partition}, plan.Record{
 		Timestamp: timestamp, Key: bytes.Clone(key), Value: bytes.Clone(value), Headers: plan.CloneHeaders(headers),
 	}})
