@@ -53,7 +53,7 @@ func TestStatusWithoutConfiguration(t *testing.T) {
 		return r.Value, nil
 	}, topology.CallTimeout(time.Hour))
 	last := func(_, v string) string { return v } // a count would get partial aggregates, and have no hot key
-	s.GroupBy("by", strings.ToUpper).Window(topology.Tumbling(time.Second)).Reduce("n", last)
+	s.GroupBy("by", strings.ToUpper).Window(topology.Tumbling(time.Second)).Reduce("n", last, topology.AnyOrder())
 	built := must(top.Build())(t)
 	c.start(built, nil)
 	c.start(built, nil)

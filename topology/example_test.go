@@ -233,8 +233,9 @@ func ExampleTable_JoinForeign() {
 		}
 	}
 	// Output:
-	// sub-topology 0: reads orders, order-names-responses (repartition); writes order-names-subscriptions (repartition), orders-of; co-partitioned orders, order-names-responses
+	// sub-topology 0: reads orders; writes order-names-subscriptions (repartition)
 	// sub-topology 1: reads customers, order-names-subscriptions (repartition); writes order-names-responses (repartition); co-partitioned customers, order-names-subscriptions
+	// sub-topology 2: reads order-names-responses (repartition); writes orders-of
 }
 
 // How long visits are, in pages, told once when a visitor has been away for half an hour.

@@ -72,8 +72,9 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second
 	subscribers := part("-subscriptions", graph.Node{
 		Kind: "subscribers", Properties: step, Inputs: []int{requests}, Types: leftRows, Routing: routedBy(stores.SizedKey, b.key),
 	}, &state.Spec{KeyFormat: "foreign-key(" + b.key.Name() + "," + a.key.Name() + ")", ValueFormat: a.value.Name()})
-	subscribers.Name, subscribers.Durable = t.defaultName(name+".subscribers"), false // the topic has the name of its store
+	subscribers.Name = name // for the mistakes that joins reports
 	a.joins(second, &subscribers)
+	subscribers.Name, subscribers.Durable = t.defaultName(name+".subscribers"), false // the topic has the name of its store
 	joined := inputOf[K, R](out, policy)
 	responses := t.add(part("-responses", graph.Node{Inputs: []int{t.add(subscribers, run.Code{Compile: spec.Subscribers})}, Types: out.types()}, nil),
 		groupingCode(joined))

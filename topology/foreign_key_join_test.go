@@ -54,12 +54,12 @@ func TestForeignKeyJoin(t *testing.T) {
 	d := newDriver(t, ordersTopology())
 	d.send("left", rec("1", "ann apples", 1), rec("2", "bob pears", 2), rec("3", "ann plums", 3), rec("4", " nothing", 4))
 	d.commitAll()
-	d.expect("left-join: 4= nothing for false @4", "left-join: 1=ann apples for false @1", "left-join: 2=bob pears for false @2", "left-join: 3=ann plums for false @3")
+	d.expect("left-join: 1=ann apples for false @1", "left-join: 2=bob pears for false @2", "left-join: 3=ann plums for false @3", "left-join: 4= nothing for false @4")
 	d.send("people", rec("ann", "Ann", 5))
 	d.commitAll()
 	d.expect("inner: 1=ann apples for Ann @5", "inner: 3=ann plums for Ann @5", "left-join: 1=ann apples for Anntrue @5", "left-join: 3=ann plums for Anntrue @5")
 	d.restart()
-	// The customer is the same, so no answer is needed.
+	// The order changes, and keeps its customer.
 	d.send("left", rec("1", "ann cherries", 6))
 	d.commit()
 	d.expect("inner: 1=ann cherries for Ann @6", "left-join: 1=ann cherries for Anntrue @6")
@@ -75,7 +75,7 @@ func TestForeignKeyJoin(t *testing.T) {
 	// The order gets no customer, and then it is removed.
 	d.send("left", rec("3", " plums", 9), gone("2", 10), gone("5", 11))
 	d.commitAll()
-	d.expect("inner: 3=null @9", "left-join: 3= plums for false @9", "inner: 2=null @10", "left-join: 2=null @10")
+	d.expect("inner: 3=null @9", "inner: 2=null @10", "left-join: 3= plums for false @9", "left-join: 2=null @10")
 	d.send("people", rec("ann", "Anna", 12))
 	d.commitAll()
 	d.expect()

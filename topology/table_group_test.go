@@ -26,8 +26,7 @@ func peopleTopology() *topology.Topology {
 		return city, n
 	})
 	write := func(name string, table *topology.Table[string, int64]) {
-		text := table.Stream().MapValues(func(n int64) string { return fmt.Sprint(n) })
-		text.To(topology.NewTopic(name, serde.String, serde.String))
+		table.MapValues(func(n int64) string { return fmt.Sprint(n) }).To(topology.NewTopic(name, serde.String, serde.String))
 	}
 	add, subtract := func(a, b int64) int64 { return a + b }, func(a, b int64) int64 { return a - b }
 	write("count", byCity.Count("people-per-city"))
@@ -52,7 +51,7 @@ func TestTableAggregation(t *testing.T) {
 	d.expect("count: rome=1 @5", "count: oslo=1 @6", "sum: rome=31 @5", "sum: oslo=41 @6", "weight: rome=1031 @5", "weight: oslo=1041 @6")
 	d.send("in", gone("bob", 8), gone("bob", 9))
 	d.commit()
-	d.expect("count: oslo=0 @9", "sum: oslo=0 @9", "weight: oslo=1000 @9")
+	d.expect("count: oslo=0 @8", "sum: oslo=0 @8", "weight: oslo=1000 @8")
 }
 
 // Rows with a null key or a null value are in no group.

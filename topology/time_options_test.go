@@ -57,7 +57,7 @@ func TestTTLOfExistingRows(t *testing.T) {
 	d.output = nil
 	d.send("in", rec("c", "x", 5002))
 	d.commit()
-	d.expect("out: c=x @5002", "out: a=null @5001", "out: b=null @5002")
+	d.expect("out: a=null @5001", "out: b=null @5002", "out: c=x @5002")
 }
 
 func TestMistakesInTimeOptions(t *testing.T) {

@@ -53,7 +53,7 @@ func TestWaitingRecordsLeaveTheStore(t *testing.T) {
 	}
 	d.tasks = append(d.tasks, task)
 	d.send("in", rec("a", "1", 1), rec("a", strings.Repeat("x", 5000), 2))
-	d.expect("dropped by calls: error: the record has 5066 bytes, but the changelog accepts 5000: make it smaller before this operator")
+	d.expect("dropped by calls: error: the record has 5060 bytes, but the changelog accepts 5000: make it smaller before this operator")
 	for commit, want := range []int{1, 0} { // waiting, deleted
 		if d.commit(); len(store.keys) != want {
 			t.Errorf("%d rows after commit %d, want %d", len(store.keys), commit, want)

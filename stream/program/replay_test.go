@@ -240,7 +240,7 @@ func TestReplayOfAnAppThatReadsItsOutput(t *testing.T) {
 		t := topology.New()
 		t.From(text("in")).MapValues(func(v string) string { return v + suffix }).To(text(through))
 		t.From(text(through)).GroupBy("by-value", strings.ToLower).Count("count").To(numbers("counted"))
-		t.From(text("loop")).Filter(func(v string) bool { return len(v) < 3 }).MapValues(func(v string) string { return v + "x" }).To(text("loop"))
+		t.From(text("loop"), topology.Feedback()).Filter(func(v string) bool { return len(v) < 3 }).MapValues(func(v string) string { return v + "x" }).To(text("loop"))
 		return t
 	}
 	c.write("in", true, "1 a x", "2 b x")

@@ -157,7 +157,7 @@ func TestLimitsOfProvisionalResults(t *testing.T) {
 		{func(top *topology.Topology) {
 			join(top).To(topology.NewTopic("out", serde.String, serde.String, topology.Compacted()))
 		}, "a+", ""},
-		{func(top *topology.Topology) { counts(top).Delay("delay", timeOf) }, "1", "delay: the input has ended"},
+		{func(top *topology.Topology) { counts(top).Delay("delay", timeOf) }, "1", "n-for-delay.repartition: the input has ended"},
 		{func(top *topology.Topology) {
 			counts(top).MapValuesAsync("calls", func(context.Context, *record) (string, error) { panic("called") })
 		}, "1", "calls cannot be undone"},

@@ -90,7 +90,7 @@ func newFixture(t *testing.T, sources int, partition int32) *fixture {
 	}
 	counts := make([]int32, sources)
 	for i := range counts {
-		sub.Sources = append(sub.Sources, plan.Source{Topic: plan.Topic{Name: fmt.Sprintf("in%d", i)}})
+		sub.Sources = append(sub.Sources, plan.Source{Topic: plan.Topic{Name: fmt.Sprintf("in%d", i)}, Rank: int32(i)})
 		counts[i] = 2
 	}
 	task, err := New(Config{

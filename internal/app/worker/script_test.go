@@ -80,8 +80,13 @@ func (w *world) topology() *topology.Topology {
 			}
 			return nil
 		}, topology.OnError(topology.Skip()))
-	counts := words.GroupByKey().Count("counts").Stream().MapValues(func(n int64) string { return strconv.FormatInt(n, 10) })
-	counts.PeekRecord(failFor("late"), retry).To(topology.NewTopic("out", serde.String, serde.String), topology.OnError(topology.Skip()))
+	isLate := func(want bool) func(*topology.Record[string, string]) (bool, error) {
+		return func(r *topology.Record[string, string]) (bool, error) { return r.Key == "late" == want, nil }
+	}
+	text := func(n int64) string { return strconv.FormatInt(n, 10) }
+	words.FilterRecord(isLate(true)).GroupByKey().Count("late").MapValues(text).Stream().PeekRecord(failFor("late"), retry)
+	counts := words.FilterRecord(isLate(false)).GroupByKey().Count("counts").MapValues(text)
+	counts.To(topology.NewTopic("out", serde.String, serde.String), topology.OnError(topology.Skip()))
 	return t
 }
 

@@ -269,7 +269,7 @@ func TestReplayKnowsOfInheritedRecords(t *testing.T) {
 	r.build(func(events, _ func() *text) *text {
 		return events().PeekRecord(func(r *record) error {
 			return map[bool]error{true: errInterrupted}[fails.Load() && keyed("", r.Key, "", 0, after).Partition >= before]
-		}, topology.OnError(topology.Retry(1000, 50*time.Millisecond))).Repartition("again").GroupByKey().Reduce("all", join).Stream()
+		}, topology.OnError(topology.Retry(1000, 50*time.Millisecond))).Repartition("again").GroupByKey().Reduce("all", join, topology.AnyOrder()).Stream()
 	})
 	r.write(round("events", "a", 10, before)...)
 	r.runInput(0)

@@ -316,7 +316,7 @@ func TestWaitingCallsFollowTheirKeys(t *testing.T) {
 				return "", ctx.Err()
 			}
 			return r.Value, nil
-		}, topology.CallTimeout(time.Hour)).GroupByKey().Reduce("all", join).Stream()
+		}, topology.CallTimeout(time.Hour)).GroupByKey().Reduce("all", join, topology.AnyOrder()).Stream()
 	})
 	r.write(append(round("events", "a", 1, before), round("events", "b", 2, before)...)...)
 	r.runInput(0)
