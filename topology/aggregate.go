@@ -3,6 +3,7 @@ package topology
 import (
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/prop"
@@ -85,20 +86,34 @@ func ofAggregate[K, V, A any](f func(A, V) A) func(A, *Record[K, V]) (A, error) 
 
 // aggregator describes how an aggregation computes aggregates of type A, with or without windows.
 type aggregator[K, V, A any] struct {
+	traits
+	// serde is the default one for the aggregates.
+	serde Serde[A]
+	// It has either step or stepIn, see aggregate.Aggregation.
+	step   aggregate.Step[K, V, A]
+	stepIn func(*run.Instance) aggregate.Step[K, V, A]
+	// merge combines two sessions, and partial aggregates if ready is set. It is nil if the user has to provide that.
+	merge aggregate.Merger[K, V, A]
+}
+
+// traits is the part of an [aggregator] that does not depend on its types.
+type traits struct {
 	kind graph.Kind
 	// given is false if a function of the user is nil.
 	given bool
-	// serde is the default one for the aggregates.
-	serde Serde[A]
-	step  aggregate.Step[K, V, A]
-	// merge combines two sessions, and the partial aggregates of a count. It is nil if the user has to provide that.
-	merge func(A, A) A
+	// ready is set for Count, Sum and the like, whose results depend neither on the order of the records nor on how they are divided.
+	ready bool
+	// failsByOrder is set if the order decides on which record a ready aggregate fails.
+	failsByOrder bool
 }
 
 //go:noinline
 func counting[K, V any]() aggregator[K, V, int64] {
-	step := func(n int64, _ bool, _ *run.Record[K, V]) (int64, error) { return n + 1, nil }
-	return aggregator[K, V, int64]{graph.Count, true, serde.Int64, step, func(a, b int64) int64 { return a + b }}
+	return aggregator[K, V, int64]{
+		traits: traits{kind: graph.Count, given: true, ready: true}, serde: serde.Int64,
+		step:  func(n int64, _ bool, _ *run.Record[K, V]) (int64, error) { return n + 1, nil },
+		merge: func(a, b int64, _ *run.Record[K, V]) (int64, error) { return a + b, nil },
+	}
 }
 
 //go:noinline
@@ -109,7 +124,8 @@ func reducing[K, V any](s flow, f func(V, V) V) aggregator[K, V, V] {
 		}
 		return f(v, r.Value), nil
 	}
-	return aggregator[K, V, V]{"reduce", f != nil, s.value.(Serde[V]), step, f}
+	merge := func(a, b V, _ *run.Record[K, V]) (V, error) { return f(a, b), nil }
+	return aggregator[K, V, V]{traits: traits{kind: "reduce", given: f != nil}, serde: s.value.(Serde[V]), step: step, merge: merge}
 }
 
 func aggregating[K, V, A any](s flow, f func(A, *Record[K, V]) (A, error)) aggregator[K, V, A] {
@@ -119,7 +135,7 @@ func aggregating[K, V, A any](s flow, f func(A, *Record[K, V]) (A, error)) aggre
 		}
 		return f(a, outerRecord(r))
 	}
-	return aggregator[K, V, A]{"aggregate", f != nil, serdeOf[A](s.value), step, nil}
+	return aggregator[K, V, A]{traits: traits{kind: "aggregate", given: f != nil}, serde: serdeOf[A](s.value), step: step}
 }
 
 // aggregateByKey adds an aggregation without windows.
@@ -127,14 +143,15 @@ func aggregating[K, V, A any](s flow, f func(A, *Record[K, V]) (A, error)) aggre
 //go:noinline
 func aggregateByKey[K, V, A any](s flow, name string, a aggregator[K, V, A], o *options) table {
 	merge := mergerOf(s.t, name, a, Windows{}, o)
-	op, rows := s.aggregation(name, a.kind, a.given, a.serde, o)
+	op, rows := s.aggregation(name, a.traits, a.serde, o)
 	spec := aggregate.Aggregation[K, K, V, A]{
-		Input: inputOf[K, V](s, op.policy), Aggregate: rows.value.(Serde[A]), Step: a.step, Mutable: a.kind == "aggregate",
+		Input: inputOf[K, V](s, op.policy), Aggregate: rows.value.(Serde[A]), Step: a.step, StepIn: a.stepIn, Mutable: a.kind == "aggregate",
 		ResultKey: func(key K, _ Window) K { return key }, Merge: merge,
 	}
+	op.node.Stamped = a.stepIn != nil
 	rows.node = op.addCode(run.Code{
 		Compile: func(i *run.Instance, n *graph.Node) any { return aggregate.Keyed(spec, i, n) },
-		Combine: aggregate.Combine(spec.Key, spec.Aggregate, spec.Step, spec.Windows),
+		Combine: aggregate.Combine(spec.Key, spec.Aggregate, spec.Step, spec.StepIn, spec.Windows),
 		Rows:    plan.NewRowFormat(spec.Key, spec.Aggregate),
 	})
 	encodable[K, V](s)
@@ -146,10 +163,11 @@ func aggregateByKey[K, V, A any](s flow, name string, a aggregator[K, V, A], o *
 const valueRows = "values"
 
 // aggregation returns an operator that aggregates s, and the serdes of its store.
-func (s flow) aggregation(name string, kind graph.Kind, given bool, aggregates run.Format, o *options) (*operator, flow) {
-	s.t.needs(given, name, kind)
+func (s flow) aggregation(name string, a traits, aggregates run.Format, o *options) (*operator, flow) {
+	kind := a.kind
+	s.t.needs(a.given, name, kind)
 	rows := flow{t: s.t, key: s.key, value: aggregates}.stored(name, o)
-	mergeable, order := kind == graph.Count || o.merger != nil, prop.TimeOrder
+	mergeable, order := a.ready || o.merger != nil, prop.TimeOrder
 	if mergeable || kind == "count-table" || kind == "top" {
 		order = prop.AnyOrder
 	}
@@ -160,6 +178,9 @@ func (s flow) aggregation(name string, kind graph.Kind, given bool, aggregates r
 			Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.AnyGuarantee,
 		},
 	}, o, state.Spec{KeyFormat: rows.key.Name(), ValueFormat: rows.value.Name()})
+	if a.failsByOrder && op.policy.Skip {
+		op.node.Order = prop.TimeOrder
+	}
 	s.t.setOrder(&op.node, o)
 	op.node.Mergeable, op.node.Drops = mergeable, kind != graph.Count && op.policy.Skip
 	op.node.IgnoresValues = kind == graph.Count
@@ -172,16 +193,17 @@ func (s flow) aggregation(name string, kind graph.Kind, given bool, aggregates r
 //go:noinline
 func aggregateByWindow[K, V, A any](g *windowedFlow, name string, a aggregator[K, V, A], o *options) table {
 	merge := mergerOf(g.out.t, name, a, g.windows, o)
-	op, rows, timing := g.aggregation(name, a.kind, a.given, a.serde, o)
+	op, rows, timing := g.aggregation(name, a.traits, a.serde, o)
 	spec := aggregate.Aggregation[WindowedKey[K], K, V, A]{
-		Input: inputOf[K, V](g.out, op.policy), Aggregate: rows.value.(Serde[A]), Step: a.step, Mutable: a.kind == "aggregate",
+		Input: inputOf[K, V](g.out, op.policy), Aggregate: rows.value.(Serde[A]), Step: a.step, StepIn: a.stepIn, Mutable: a.kind == "aggregate",
 		ResultKey: func(key K, w Window) WindowedKey[K] { return WindowedKey[K]{Key: key, Window: w} },
 		Merge:     merge, Windows: timing, OnClose: o.onClose,
 	}
 	rows.key = windowedSerde(spec.Key, g.windows)
+	op.node.Stamped = a.stepIn != nil
 	rows.node = op.addCode(run.Code{
 		Compile: func(i *run.Instance, n *graph.Node) any { return window.Windowed(spec, i, n) },
-		Combine: aggregate.Combine(spec.Key, spec.Aggregate, spec.Step, spec.Windows),
+		Combine: aggregate.Combine(spec.Key, spec.Aggregate, spec.Step, spec.StepIn, spec.Windows),
 		Rows:    plan.NewRowFormat(spec.Key, spec.Aggregate),
 	})
 	encodable[K, V](g.out)
@@ -189,26 +211,26 @@ func aggregateByWindow[K, V, A any](g *windowedFlow, name string, a aggregator[K
 	return table{out: rows, hasStore: true, windows: &tableWindows{g.windows, spec.Key, o.onClose}}
 }
 
-// mergerOf returns the function that combines two aggregates. If the aggregation has none, the runtime never calls the result.
+// mergerOf returns the function that combines two aggregates. It returns nil if the aggregation has none.
 //
 //go:noinline
 func mergerOf[K, V, A any](t *Topology, name string, a aggregator[K, V, A], w Windows, o *options) aggregate.Merger[K, V, A] {
 	merge, _ := o.merger.(func(A, A) A)
-	t.checkMerger(name, a.kind, w, o.merger, merge != nil, reflect.TypeFor[A]())
+	t.checkMerger(name, a.traits, w, o.merger, merge != nil, reflect.TypeFor[A]())
 	if merge == nil {
-		merge = a.merge
+		return a.merge
 	}
 	return func(a, b A, _ *run.Record[K, V]) (A, error) { return merge(a, b), nil }
 }
 
 // checkMerger reports a [Merger] that is missing, useless or has the wrong type.
-func (t *Topology) checkMerger(name string, kind graph.Kind, w Windows, merger any, fits bool, aggregates reflect.Type) {
+func (t *Topology) checkMerger(name string, a traits, w Windows, merger any, fits bool, aggregates reflect.Type) {
 	switch {
-	case merger == nil && kind == "aggregate" && w.kind == sessionWindows:
+	case merger == nil && a.kind == "aggregate" && w.kind == sessionWindows:
 		t.mistake(name, "a record can join two sessions: set the function that combines their aggregates, %s, with Merger", aggregates)
 	case merger == nil:
-	case kind == graph.Count:
-		t.mistake(name, "Count needs no Merger: remove it")
+	case a.ready:
+		t.mistake(name, "%s needs no Merger: remove it", strings.ToUpper(string(a.kind[:1]))+string(a.kind[1:]))
 	case w.kind == slidingWindows:
 		t.mistake(name, "sliding windows do not use a Merger: remove it")
 	case !fits:
@@ -217,9 +239,9 @@ func (t *Topology) checkMerger(name string, kind graph.Kind, w Windows, merger a
 }
 
 // aggregation is [flow.aggregation] in windows. It also returns them for the runtime.
-func (g *windowedFlow) aggregation(name string, kind graph.Kind, given bool, aggregates run.Format, o *options) (*operator, flow, aggregate.Windows) {
+func (g *windowedFlow) aggregation(name string, a traits, aggregates run.Format, o *options) (*operator, flow, aggregate.Windows) {
 	t, w := g.out.t, g.windows
-	op, rows := g.out.aggregation(name, kind, given, aggregates, o)
+	op, rows := g.out.aggregation(name, a, aggregates, o)
 	if complaint := w.complaint(); complaint != "" {
 		t.complain(name, complaint)
 		return op, rows, aggregate.Windows{}

@@ -48,6 +48,9 @@ var keepers = map[string]func(*payments, keeping) *payments{
 	"partial aggregates": func(in *payments, k keeping) *payments {
 		return in.GroupBy("all", oneGroup, k.option).Aggregate("sums", payment.plus, topology.Merger(payment.plus), k.option).Stream()
 	},
+	"first": func(in *payments, k keeping) *payments {
+		return in.GroupBy("all", oneGroup, k.option).First("first", k.option).Stream()
+	},
 	"tumbling windows": inWindows(topology.Tumbling(time.Minute)),
 	"sliding windows":  inWindows(topology.Sliding(time.Minute)),
 	"sessions":         inWindows(topology.Session(time.Minute)),

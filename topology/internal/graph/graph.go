@@ -171,7 +171,7 @@ type Node struct {
 	// Rank is the plan.Turn.Rank of its timers. For a Source or Repartition it is plan.Source.Rank.
 	Rank int32
 	// Timed is set if the node or one behind it needs a watermark. Stamped is set if the node is, or leads to, a
-	// Repartition that is Merged.
+	// Repartition that is Merged, or an operator that reads the turns of its records.
 	Timed, Stamped bool
 	// Aggregation is the reader of a Repartition that merges the partial aggregates in its topic, or None. Combined is set if
 	// this program writes such records.

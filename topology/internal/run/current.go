@@ -21,6 +21,9 @@ type current struct {
 	Partial Partial
 }
 
+// NextStep returns the step that the current record would get if it left the task now.
+func (c *current) NextStep() uint64 { return c.steps }
+
 // appendStep appends the next step to a path.
 func (c *current) appendStep(path []byte) []byte {
 	c.steps++

@@ -23,7 +23,9 @@ var ErrUnchanged = errors.New("the aggregate stays as it is")
 // Aggregation describes an aggregation. R is the type of the keys of its results.
 type Aggregation[R, K, V, A any] struct {
 	run.Input[K, V]
-	Step      Step[K, V, A]
+	Step Step[K, V, A]
+	// StepIn returns the Step of a task, if that needs the turns of its records. Otherwise it is nil.
+	StepIn    func(*run.Instance) Step[K, V, A]
 	Merge     Merger[K, V, A]
 	Aggregate run.Serde[A]
 	ResultKey func(K, run.Window) R
@@ -103,6 +105,9 @@ func Keyed[R, K, V, A any](spec Aggregation[R, K, V, A], i *run.Instance, n *gra
 // task (see plan.Context.Isolating), the functions leave the aggregate as it was if they fail, and they fail if the store could not keep the
 // result.
 func ForTask[R, K, V, A any](spec Aggregation[R, K, V, A], i *run.Instance, n *graph.Node) Aggregation[R, K, V, A] {
+	if spec.StepIn != nil {
+		spec.Step = spec.StepIn(i)
+	}
 	if i.Graph.Nodes[n.Inputs[0]].Aggregation == n.ID {
 		spec.Step = merging(i, spec.Aggregate, spec.Step, spec.Merge)
 	}

@@ -38,8 +38,12 @@ import (
 // Sink[K, V] that writes the repartition topic, and returns the one that replaces it.
 //
 //go:noinline
-func Combine[K, V, A any](keys run.Serde[K], values run.Serde[A], step Step[K, V, A], w Windows) func(*run.Instance, *graph.Node, any) any {
+func Combine[K, V, A any](keys run.Serde[K], values run.Serde[A], step Step[K, V, A], stepIn func(*run.Instance) Step[K, V, A], w Windows) func(*run.Instance, *graph.Node, any) any {
 	return func(i *run.Instance, n *graph.Node, write any) any {
+		step := step
+		if stepIn != nil {
+			step = stepIn(i)
+		}
 		single, null := write.(run.Sink[K, V]), run.NullCheck[A]()
 		var aggregates []A // by the index of the entry
 		c := newCombiner(i, n, w, int(unsafe.Sizeof(*new(A))))

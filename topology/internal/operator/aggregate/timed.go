@@ -1,0 +1,112 @@
+package aggregate
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"strings"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// Timed is the aggregate of First and Last: a value, and the position of its record.
+type Timed[V any] struct {
+	Value V
+	at    position
+}
+
+// position orders records by event time, and those with the same one as the model does. So two aggregates can be merged without
+// knowing which arrived first. Two records have the same position only if one task has made them of one record, and has written
+// nothing to a topic in between. They then arrive in the order of the model.
+type position struct {
+	timestamp int64
+	turn      plan.Turn
+	// step is the one that would be added to the path of the turn if the record were written to a topic.
+	step uint64
+}
+
+func (p *position) compare(q *position) int {
+	a, b := p.turn, q.turn
+	a.Path, b.Path = "", ""
+	if order := cmp.Or(cmp.Compare(p.timestamp, q.timestamp), a.Compare(&b)); order != 0 {
+		return order
+	}
+	return bytes.Compare(plan.AppendStep([]byte(p.turn.Path), p.step), plan.AppendStep([]byte(q.turn.Path), q.step))
+}
+
+// replaces reports whether a record takes the place of one that has arrived before it.
+func (p *position) replaces(before *position, last bool) bool { return p.compare(before) >= 0 == last }
+
+// keep makes the position independent of the buffers of its record. A path of one byte, the usual case, needs no allocation.
+func (p position) keep() position {
+	if path := p.turn.Path; len(path) == 1 {
+		p.turn.Path = string([]byte{path[0]})
+	} else {
+		p.turn.Path = strings.Clone(path)
+	}
+	return p
+}
+
+// Pick returns the functions of an aggregation that keeps the first or the last value by event time.
+//
+//go:noinline
+func Pick[K, V any](last bool) (func(*run.Instance) Step[K, V, Timed[V]], Merger[K, V, Timed[V]]) {
+	stepIn := func(i *run.Instance) Step[K, V, Timed[V]] {
+		return func(a Timed[V], found bool, r *run.Record[K, V]) (Timed[V], error) {
+			if at := (position{r.Time.UnixMilli(), i.Stamp.Turn, i.NextStep()}); !found || at.replaces(&a.at, last) {
+				return Timed[V]{r.Value, at.keep()}, nil
+			}
+			return a, nil
+		}
+	}
+	return stepIn, func(a, b Timed[V], _ *run.Record[K, V]) (Timed[V], error) {
+		if b.at.replaces(&a.at, last) {
+			return b, nil
+		}
+		return a, nil
+	}
+}
+
+// TimedSerde is the serde of [Timed].
+type TimedSerde[V any] struct{ Values run.Serde[V] }
+
+// Name implements Serde.
+func (s TimedSerde[V]) Name() string { return "timed(" + s.Values.Name() + ")" }
+
+// StoredTypes describes the values for the plan.
+func (s TimedSerde[V]) StoredTypes() []plan.StoredType { return stores.ValueTypes("values", s.Values) }
+
+// Append implements Serde.
+func (s TimedSerde[V]) Append(dst []byte, t Timed[V]) ([]byte, error) {
+	return s.Values.Append(t.at.append(dst), t.Value)
+}
+
+// Decode implements Serde.
+func (s TimedSerde[V]) Decode(src []byte) (t Timed[V], err error) {
+	if src, err = t.at.cut(src); err == nil {
+		t.Value, err = s.Values.Decode(src)
+	}
+	return t, err
+}
+
+func (p *position) append(dst []byte) []byte {
+	t := &p.turn
+	for _, n := range [...]int64{p.timestamp, t.Time - p.timestamp, int64(t.Rank), int64(t.Partition), t.Offset, int64(p.step), int64(len(t.Path))} {
+		dst = binary.AppendVarint(dst, n)
+	}
+	return append(dst, t.Path...)
+}
+
+func (p *position) cut(src []byte) (rest []byte, err error) {
+	var n [7]int64
+	rest, ok := cutVarints(src, n[:])
+	if !ok || n[6] < 0 || n[6] > int64(len(rest)) {
+		return nil, fmt.Errorf("%w: %d bytes are not a value with its time", serde.ErrFormat, len(src))
+	}
+	*p = position{n[0], plan.Turn{Time: n[0] + n[1], Rank: int32(n[2]), Partition: int32(n[3]), Offset: n[4], Path: string(rest[:n[6]])}, uint64(n[5])}
+	return rest[n[6]:], nil
+}

@@ -1,0 +1,184 @@
+package aggregate
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+	"math/bits"
+
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// Total is a sum of numbers, and their count. It has the same bits in whatever order and groups the numbers were added.
+//
+// A float64 cannot do that: (1e16 + 1) + 1 is 1e16, but 1e16 + (1 + 1) is not. So a Total writes each number in base 2^64, as a
+// multiple of the least float64, and adds the digits of each place separately, as integers and without a carry. There are 33
+// places. It keeps only the highest three that any number has used. Which these are does not depend on the order, and neither does
+// what was added to them. So the sum is exact, apart from bits that are more than 128 below the first bit of the greatest number.
+// It is rounded once, when it is read. This is binned summation (Demmel and Nguyen, "Parallel Reproducible Summation", 2015).
+type Total struct {
+	count int64
+	// places has the sums of the digits at top, top-1 and top-2.
+	places [3]int128
+	top    uint8
+	// special says which of the values without digits were added.
+	special uint8
+}
+
+const (
+	hasPlusInf = 1 << iota
+	hasMinusInf
+	hasNaN = hasPlusInf | hasMinusInf // these two also add up to NaN
+)
+
+// leastExponent is that of the least float64, which is the unit of place 0.
+const leastExponent = -1074
+
+// int128 is in two's complement.
+type int128 struct{ high, low uint64 }
+
+func (a int128) plus(b int128) int128 {
+	low, carry := bits.Add64(a.low, b.low, 0)
+	return int128{a.high + b.high + carry, low}
+}
+
+// AddFloat adds a floating-point number.
+func (t *Total) AddFloat(f float64) {
+	const fractionBits = 52
+	raw := math.Float64bits(f)
+	fraction, exponent := raw&(1<<fractionBits-1), int(raw>>fractionBits&0x7ff)
+	switch {
+	case math.IsNaN(f):
+		t.count, t.special = t.count+1, hasNaN
+	case math.IsInf(f, 0):
+		t.count, t.special = t.count+1, t.special|hasPlusInf<<(raw>>63)
+	case exponent == 0: // subnormal
+		t.add(fraction, 0, f < 0)
+	default:
+		t.add(fraction|1<<fractionBits, exponent-1, f < 0)
+	}
+}
+
+// AddInteger adds an integer, given as its absolute value and its sign.
+func (t *Total) AddInteger(magnitude uint64, negative bool) {
+	t.add(magnitude, -leastExponent, negative)
+}
+
+// add adds magnitude << shift units of place 0.
+func (t *Total) add(magnitude uint64, shift int, negative bool) {
+	t.count++
+	for n, digit := range [2]uint64{magnitude << (shift % 64), magnitude >> (64 - shift%64)} {
+		switch place := shift/64 + n; {
+		case digit == 0:
+		case negative:
+			t.addAt(place, int128{math.MaxUint64, -digit})
+		default:
+			t.addAt(place, int128{0, digit})
+		}
+	}
+}
+
+func (t *Total) addAt(place int, digits int128) {
+	for ; int(t.top) < place; t.top++ {
+		t.places = [3]int128{{}, t.places[0], t.places[1]}
+	}
+	if n := int(t.top) - place; n < len(t.places) {
+		t.places[n] = t.places[n].plus(digits)
+	}
+}
+
+// Plus returns the total of the numbers of both.
+func (t Total) Plus(other Total) Total {
+	t.count, t.special = t.count+other.count, t.special|other.special
+	for n, digits := range other.places {
+		t.addAt(int(other.top)-n, digits)
+	}
+	return t
+}
+
+// Sum returns the float64 that is nearest to the sum.
+func (t Total) Sum() float64 { return math.Ldexp(t.rounded()) }
+
+// Mean returns the sum divided by the count. It is finite if all numbers are, even if their sum is not.
+func (t Total) Mean() float64 {
+	fraction, exponent := t.rounded()
+	return math.Ldexp(fraction/float64(t.count), exponent)
+}
+
+// rounded returns the sum as fraction * 2^exponent.
+func (t *Total) rounded() (fraction float64, exponent int) {
+	if t.special != 0 {
+		return [...]float64{hasPlusInf: math.Inf(1), hasMinusInf: math.Inf(-1), hasNaN: math.NaN()}[t.special], 0
+	}
+	var words [4]uint64 // the least significant first
+	var rest int128
+	for n := range t.places {
+		rest = rest.plus(t.places[2-n])
+		words[n], rest = rest.low, int128{uint64(int64(rest.high) >> 63), rest.high}
+	}
+	words[3] = rest.low
+	sign := 1.0
+	if int64(words[3]) < 0 {
+		sign = -1
+		for n, borrow := 0, uint64(0); n < len(words); n++ {
+			words[n], borrow = bits.Sub64(0, words[n], borrow)
+		}
+	}
+	exponent = leastExponent + 64*(int(t.top)+1)
+	for n := 0; n < 3 && words[3] == 0; n++ {
+		words, exponent = [4]uint64{0, words[0], words[1], words[2]}, exponent-64
+	}
+	zeros := bits.LeadingZeros64(words[3])
+	leading := words[3]<<zeros | words[2]>>(64-zeros)
+	if words[2]<<zeros|words[1]|words[0] != 0 {
+		leading |= 1 // so the conversion does not take it for a tie
+	}
+	return sign * float64(leading), exponent - zeros
+}
+
+// MarshalText returns what the console shows for a row.
+func (t Total) MarshalText() ([]byte, error) {
+	return fmt.Appendf(nil, "%v in %d records", t.Sum(), t.count), nil
+}
+
+// TotalSerde is the serde of [Total].
+type TotalSerde struct{}
+
+// Name implements Serde.
+func (TotalSerde) Name() string { return "total" }
+
+// Append implements Serde.
+func (TotalSerde) Append(dst []byte, t Total) ([]byte, error) {
+	dst = binary.AppendVarint(append(dst, t.top, t.special), t.count)
+	for _, digits := range t.places {
+		dst = binary.AppendVarint(binary.AppendVarint(dst, int64(digits.high)), int64(digits.low))
+	}
+	return dst, nil
+}
+
+// Decode implements Serde.
+func (TotalSerde) Decode(src []byte) (Total, error) {
+	var n [7]int64
+	if len(src) >= 2 && src[1] <= hasNaN {
+		if rest, ok := cutVarints(src[2:], n[:]); ok && len(rest) == 0 {
+			t := Total{top: src[0], special: src[1], count: n[0]}
+			for i := range t.places {
+				t.places[i] = int128{uint64(n[1+2*i]), uint64(n[2+2*i])}
+			}
+			return t, nil
+		}
+	}
+	return Total{}, fmt.Errorf("%w: %d bytes are not a sum and a count", serde.ErrFormat, len(src))
+}
+
+// cutVarints fills numbers from the start of src. It reports whether src has that many.
+func cutVarints(src []byte, numbers []int64) (rest []byte, ok bool) {
+	for i := range numbers {
+		var length int
+		if numbers[i], length = binary.Varint(src); length <= 0 {
+			return nil, false
+		}
+		src = src[length:]
+	}
+	return src, true
+}
