@@ -1,0 +1,321 @@
+package generate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/testenv/model"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// This file and build_tables.go write a program in the DSL.
+
+type (
+	stream = topology.Stream[string, string]
+	record = topology.Record[string, string]
+)
+
+// Topic returns the name of the topic of a From, a Global or a To.
+func Topic(prefix string, step int) string { return fmt.Sprint(prefix, "t", step) }
+
+// Build returns the topology of the program. prefix is put before the names of its topics.
+func (c Case) Build(prefix string) *topology.Topology {
+	b := &builder{Case: c, top: topology.New(), prefix: prefix, shapes: shapes(c.Program), built: make([]result, len(c.Program))}
+	for id := range c.Program {
+		s := &step{builder: b, Step: &c.Program[id], id: id, name: fmt.Sprint("s", id), form: c.Program[id].How.Form, result: &b.built[id]}
+		s.build()
+	}
+	return b.top
+}
+
+type builder struct {
+	Case
+	top    *topology.Topology
+	prefix string
+	shapes []shape
+	built  []result
+}
+
+// result has what a step has returned in the DSL.
+type result struct {
+	stream *stream
+	side   func() *stream
+	group  *topology.Grouped[string, string]
+	global *topology.GlobalTable[string, string]
+	// One of these is set for a table.
+	rows           *table
+	counts         *topology.Table[string, int64]
+	windowedRows   *windowedTable
+	windowedCounts *topology.WindowedTable[string, int64]
+	store          *processorStore
+}
+
+// step builds one step.
+type step struct {
+	*builder
+	*model.Step
+	*result
+	id   int
+	name string
+	// form has the choices that are left of How.Form.
+	form int
+}
+
+// choose returns a number below n. All are 0 in the plainest form.
+func (s *step) choose(n int) int {
+	choice := s.form % n
+	s.form /= n
+	return choice
+}
+
+func (s *step) from(port int) *result { return &s.built[s.In[port]] }
+
+func ms(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
+
+func (s *step) topic() topology.Topic[string, string] {
+	return topology.NewTopic(Topic(s.prefix, s.id), serde.String, serde.String)
+}
+
+var errPlanned = errors.New("the function fails for this value")
+
+// check returns the error of the function of the step for a value.
+func (s *step) check(value string) error {
+	if s.FailsOn(value) {
+		return errPlanned
+	}
+	return nil
+}
+
+// must is check for a function that returns no error.
+func (s *step) must(value string) string {
+	if err := s.check(value); err != nil {
+		panic(err)
+	}
+	return value
+}
+
+// policy returns a policy that drops the records for which the function fails.
+func (s *step) policy() topology.ErrorOption {
+	if !s.Fails {
+		return topology.OnError(topology.Fail())
+	}
+	switch s.choose(4) {
+	case 1:
+		return topology.OnError(topology.DeadLetter(Topic(s.prefix, s.id)))
+	case 2:
+		return topology.OnError(topology.Retry(2, time.Millisecond).Then(topology.Skip()))
+	case 3:
+		return topology.OnError(topology.Skip().PauseAfter(100_000))
+	}
+	return topology.OnError(topology.Skip())
+}
+
+// options returns the options of an operator that takes no name.
+func (s *step) options() []topology.Option {
+	if s.choose(2) == 1 {
+		return []topology.Option{s.policy(), topology.Named(s.name)}
+	}
+	return []topology.Option{s.policy()}
+}
+
+// storeOptions returns the options of an operator with a store, as options of the type O.
+func storeOptions[O any](s *step, more ...any) (list []O) {
+	switch s.choose(6) {
+	case 1, 2:
+		more = append(more, topology.InMemory())
+	case 3:
+		more = append(more, topology.Formerly(s.name+"-before"))
+	}
+	if s.TTL > 0 {
+		more = append(more, topology.TTL(ms(s.TTL)))
+	}
+	if s.Fails {
+		more = append(more, s.policy())
+	}
+	for _, option := range more {
+		list = append(list, option.(O))
+	}
+	return list
+}
+
+func (s *step) repartitionOptions() (list []topology.RepartitionOption) {
+	if s.How.Partitions > 0 {
+		list = append(list, topology.Partitions(s.Partitions+s.How.Partitions-1))
+	}
+	if s.choose(4) == 1 {
+		list = append(list, topology.KeySerde(serde.String), topology.ValueSerde(serde.String))
+	}
+	return list
+}
+
+func (s *step) build() {
+	switch {
+	case s.Op == model.From:
+		s.stream = s.top.From(s.topic(), s.sourceOptions()...)
+	case s.Op == model.Global:
+		s.global = s.top.Global(s.topic())
+	case s.Op == model.Side:
+		s.stream = s.from(0).side()
+	case s.Op == model.Aggregate:
+		s.aggregate()
+	case s.from(0).stream != nil:
+		s.stream = s.onStream(s.from(0).stream)
+	case s.shapes[s.In[0]].kind == aTable:
+		s.onTable()
+	default:
+		s.onWindowedTable()
+	}
+}
+
+func (s *step) sourceOptions() []topology.SourceOption {
+	list := []topology.SourceOption{topology.TimeGuards(ms(s.Ahead), ms(s.Jump))}
+	if s.How.EventTime {
+		list = append(list, topology.EventTime(func(v string) time.Time {
+			_, at, _ := strings.Cut(v, "@")
+			return time.UnixMilli(model.Parse(at))
+		}))
+	}
+	if s.MovesTime {
+		list = append(list, topology.MovesTime(func(v string) bool { return s.Accepts(v) }))
+	}
+	if s.LoadFirst {
+		list = append(list, topology.LoadFirst())
+	}
+	if s.How.Scattered {
+		list = append(list, topology.PartitionedBy(topology.OtherHash))
+	}
+	return list
+}
+
+// The functions of operators.
+func (s *step) accepts(v string) bool                 { return s.Accepts(s.must(v)) }
+func (s *step) key(v string) string                   { return s.Key(s.must(v)) }
+func (s *step) value(v string) string                 { return s.Value(s.must(v)) }
+func (s *step) join(a, b string) string               { return s.Value(a, b) }
+func (s *step) leftJoin(a, b string, has bool) string { return s.outerJoin(a, true, b, has) }
+
+func (s *step) outerJoin(a string, hasA bool, b string, hasB bool) string {
+	if hasA != (a != "") || hasB != (b != "") {
+		return "wrong arguments"
+	}
+	return s.Value(a, b)
+}
+
+// onStream builds an operator that reads a stream, and returns its result if that is a stream too.
+func (s *step) onStream(in *stream) *stream {
+	switch s.Op {
+	case model.To:
+		in.To(s.topic())
+	case model.Branch:
+		branches := in.Branch(s.accepts)
+		s.side = func() *stream { return branches[1] }
+		return branches[0]
+	case model.Merge:
+		var others []*stream
+		for port := range s.In[1:] {
+			others = append(others, s.from(port+1).stream)
+		}
+		return in.Merge(others...)
+	case model.Async:
+		call := func(_ context.Context, r *record) (string, error) { return s.Value(r.Value), s.check(r.Value) }
+		return in.MapValuesAsync(s.name, call, storeOptions[topology.AsyncOption](s, topology.Concurrency(1+3*s.choose(3)), topology.CallTimeout(time.Hour))...)
+	case model.Repartition:
+		return in.Repartition(s.name, s.repartitionOptions()...)
+	case model.InOrder:
+		return in.InOrder()
+	case model.Distinct:
+		return in.Distinct(s.name, ms(s.Span), storeOptions[topology.StoreOption](s)...)
+	case model.Delay:
+		until := func(r *record) time.Time { return time.UnixMilli(s.Until(r.Value, r.Time.UnixMilli())) }
+		return in.Delay(s.name, until, storeOptions[topology.StoreOption](s)...)
+	case model.Retime:
+		return s.retime(in)
+	case model.Process:
+		return s.process(in)
+	case model.GroupBy:
+		s.group = in.GroupBy(s.name, s.key, s.repartitionOptions()...)
+	case model.GroupByKey:
+		s.group = in.GroupByKey()
+	case model.ToTable:
+		s.rows = in.ToTable(s.name, storeOptions[topology.TableOption](s)...)
+	case model.ToVersionedTable:
+		s.rows = in.ToVersionedTable(s.name, history, storeOptions[topology.StoreOption](s)...)
+	case model.JoinTable, model.JoinTableWithin, model.JoinGlobal, model.JoinStreams:
+		return s.joinStream(in)
+	default:
+		return s.transform(in)
+	}
+	return nil
+}
+
+// history is longer than any input, because each task has its own horizon.
+const history = 10 * 365 * 24 * time.Hour
+
+// transform builds the operators without state. Most have a second form whose function gets the record.
+func (s *step) transform(in *stream) *stream {
+	plain, opts := s.choose(2) == 0, s.options()
+	switch op := s.Op; {
+	case op == model.Filter && plain:
+		return in.Filter(s.accepts, opts...)
+	case op == model.Filter:
+		return in.FilterRecord(func(r *record) (bool, error) { return s.Accepts(r.Value), s.check(r.Value) }, opts...)
+	case op == model.Peek && plain:
+		return in.Peek(func(string) {}, opts...)
+	case op == model.Peek:
+		return in.PeekRecord(func(*record) error { return nil }, opts...)
+	case op == model.MapValues && plain:
+		return in.MapValues(s.value, opts...)
+	case op == model.MapValues:
+		return in.MapValuesRecord(func(r *record) (string, error) { return s.Value(r.Value), s.check(r.Value) }, opts...)
+	case op == model.FlatMapValues && plain:
+		return in.FlatMapValues(func(v string) []string { return s.Values(s.must(v)) }, opts...)
+	case op == model.FlatMapValues:
+		return s.processValues(in, opts)
+	case op == model.SelectKey:
+		return in.SelectKey(s.key, opts...)
+	case op == model.Map && plain:
+		return in.Map(func(k, v string) (string, string) { return s.key(v), s.Value(k, v) }, opts...)
+	case op == model.Map:
+		return in.MapRecord(func(r *record) (string, string, error) {
+			return s.Key(r.Value), s.Value(r.Key, r.Value), s.check(r.Value)
+		}, opts...)
+	case op == model.FlatMap:
+		return in.FlatMap(func(_, v string) (list []topology.KeyValue[string, string]) {
+			for _, value := range s.Values(s.must(v)) {
+				list = append(list, topology.KeyValue[string, string]{Key: s.Key(value), Value: value})
+			}
+			return list
+		}, opts...)
+	}
+	panic("generate: unknown operator " + s.Op)
+}
+
+func (s *step) joinStream(in *stream) *stream {
+	other := s.from(1)
+	switch op := s.Op; {
+	case op == model.JoinTable && s.Left:
+		return in.LeftJoinTable(other.table(), s.leftJoin, s.options()...)
+	case op == model.JoinTable:
+		return in.JoinTable(other.table(), s.join, s.options()...)
+	case op == model.JoinTableWithin:
+		joined, unmatched := in.JoinTableWithin(s.name, other.table(), ms(s.Span), s.join, storeOptions[topology.StoreOption](s)...)
+		s.side = func() *stream { return unmatched }
+		return joined
+	case op == model.JoinGlobal && s.Left:
+		return in.LeftJoinGlobal(other.global, s.key, s.leftJoin, s.options()...)
+	case op == model.JoinGlobal:
+		return in.JoinGlobal(other.global, s.key, s.join, s.options()...)
+	}
+	within, opts := topology.Within(0).Before(ms(s.Before)).After(ms(s.After)).Grace(ms(s.Grace)), storeOptions[topology.StoreOption](s)
+	switch {
+	case s.Outer:
+		return in.OuterJoin(s.name, other.stream, within, s.outerJoin, opts...)
+	case s.Left:
+		return in.LeftJoin(s.name, other.stream, within, s.leftJoin, opts...)
+	}
+	return in.Join(s.name, other.stream, within, s.join, opts...)
+}

@@ -1,0 +1,216 @@
+package generate
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"runtime/debug"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/schedule"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/model"
+)
+
+// PartitionsOf returns the number of partitions of the topic of a From, a Global or a To.
+func (c Case) PartitionsOf(step int) int32 {
+	return c.Partitions + max(0, c.Program[step].How.Partitions-1)
+}
+
+// Events returns the input as it is written. An operator follows only the time of the sources that feed it, so each source that
+// is not quiet gets a last record with the same time.
+func (c Case) Events() []model.Event {
+	events, end := slices.Clone(c.Input), int64(0)
+	for _, e := range events {
+		end = max(end, e.Time)
+	}
+	for id, s := range c.Program {
+		if s.Op != model.From || s.LoadFirst || s.How.Quiet {
+			continue
+		}
+		last := model.Event{Source: id, Value: "end", Time: end + c.Tail}
+		for s.MovesTime && !s.Accepts(c.written(last).Value) {
+			last.Value += "."
+		}
+		for ; last.Partition < c.PartitionsOf(id) && (last.Partition == 0 || !c.Uneven); last.Partition++ {
+			if events = append(events, last); s.Jump > 0 {
+				events = append(events, last) // it confirms the jump
+			}
+		}
+	}
+	for i, e := range events {
+		events[i] = c.written(e)
+	}
+	return events
+}
+
+// written returns an event with its real partition and value.
+func (c Case) written(e model.Event) model.Event {
+	how, n := c.Program[e.Source].How, c.PartitionsOf(e.Source)
+	if e.Partition %= n; e.Key != "" && !how.Scattered {
+		e.Partition = client.PartitionOf([]byte(e.Key), n)
+	}
+	if how.EventTime && e.Value != "" {
+		e.Value += "@" + model.Text(e.Time)
+	} else {
+		e.Ahead = 0
+	}
+	return e
+}
+
+// Write is a record of the input.
+type Write struct {
+	plan.Record
+	Step      int
+	Partition int32
+	// Reached is the time of its partition.
+	Reached int64
+}
+
+// Writes returns the records of the input by the times of their partitions. If a producer writes them in this order, and those
+// with the same time at once, none comes after its turn.
+func (c Case) Writes() (writes []Write) {
+	unsorted := slices.Clone(c.Program)
+	for id := range unsorted {
+		unsorted[id].Disorder = 0
+	}
+	bytes := func(s string) []byte {
+		if s == "" {
+			return nil
+		}
+		return []byte(s)
+	}
+	for _, t := range model.Turns(unsorted, c.Events()) {
+		writes = append(writes, Write{plan.Record{Key: bytes(t.Key), Value: bytes(t.Value), Timestamp: t.Time - t.Ahead}, t.Source, t.Partition, t.At})
+	}
+	return writes
+}
+
+// ErrRefused is wrapped by the error of [Case.Check] if Build refuses the program. That is allowed, if it is rare.
+var ErrRefused = errors.New("refused")
+
+// ErrCounted is the error of [Case.Check] if producers have paused, and the run has counted that its results can differ.
+var ErrCounted = errors.New("the run has counted records that came too late")
+
+// Failed reports whether an error of [Case.Check] is a fault.
+func Failed(err error) bool {
+	return err != nil && !errors.Is(err, ErrRefused) && !errors.Is(err, ErrCounted)
+}
+
+// Check runs the case in memory, and returns an error unless it gives the results of the model.
+func (c Case) Check() (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
+		}
+	}()
+	built, err := c.Build("").Build()
+	if err != nil && strings.Contains(err.Error(), "bug in Leat") {
+		return err
+	} else if err != nil {
+		return fmt.Errorf("%w: %w", ErrRefused, err)
+	}
+	in, writes := schedule.Input{Partitions: map[string]int32{}, Records: map[string][][]plan.Record{}}, c.Writes()
+	for id, s := range c.Program {
+		if s.Op == model.From || s.Op == model.Global {
+			in.Records[Topic("", id)] = make([][]plan.Record, c.PartitionsOf(id))
+		} else if s.Op == model.To {
+			in.Partitions[Topic("", id)] = c.PartitionsOf(id)
+		}
+	}
+	for i, w := range writes {
+		partitions := in.Records[Topic("", w.Step)]
+		w.Offset = int64(i)
+		partitions[w.Partition] = append(partitions[w.Partition], w.Record)
+	}
+	out, err := schedule.Run(plan.Open(built), in, c.Schedule, schedule.Options{
+		Pace: c.Pace, Calm: c.Schedule == 0, EventTime: func(_ string, r *plan.Record) int64 { return writes[r.Offset].Reached },
+	})
+	if err != nil {
+		return err
+	}
+	counted := out.OutOfOrder+out.Closed > 0
+	if counted && c.Pace == schedule.Paused {
+		return ErrCounted
+	}
+	err = c.Compare(func(step int) []plan.Record { return slices.Concat(out.Topics[Topic("", step)]...) })
+	if counted {
+		err = errors.Join(fmt.Errorf("%d records count as out of order and %d as behind a closed window, but no producer has paused", out.OutOfOrder, out.Closed), err)
+	}
+	if err != nil {
+		return fmt.Errorf("%w\n(%s)", err, out.Schedule)
+	}
+	return nil
+}
+
+// Compare returns an error unless the topics have the results of the model. read returns the records that a To has written, with
+// those of a partition in order.
+//
+// Streams must have the same keys, values and times. The order within a key counts if the DSL promises it. Of a table only the
+// final rows count.
+func (c Case) Compare(read func(step int) []plan.Record) error {
+	emitted, shapes := model.Run(c.Program, c.Events()), shapes(c.Program)
+	for id, s := range c.Program {
+		if s.Op != model.To {
+			continue
+		}
+		from := shapes[s.In[0]]
+		var written []model.Record
+		for _, raw := range read(id) {
+			r := model.Record{Key: string(raw.Key), Value: string(raw.Value), Time: raw.Timestamp}
+			if from.kind == aWindowedTable {
+				k, err := keysOf(from.windows).Decode(raw.Key)
+				if err != nil {
+					return err
+				}
+				r.Key = nameOf(k)
+			}
+			written = append(written, r)
+		}
+		got, want := byKeys(written, from), byKeys(emitted[id], from)
+		keys := maps.Clone(got)
+		maps.Copy(keys, want)
+		for _, key := range slices.Sorted(maps.Keys(keys)) {
+			if !slices.Equal(got[key], want[key]) {
+				return fmt.Errorf("step %d, key %q:\n  engine %s\n  model  %s", id, key, list(got[key]), list(want[key]))
+			}
+		}
+	}
+	return nil
+}
+
+// byKeys returns what counts of the records of each key.
+func byKeys(records []model.Record, from shape) map[string][]model.Record {
+	keys := map[string][]model.Record{}
+	for _, r := range records {
+		switch key := model.Name(r.Key, r.Window); {
+		case from.kind == aStream:
+			keys[key] = append(keys[key], model.Record{Value: r.Value, Time: r.Time})
+		case r.Value == "":
+			delete(keys, key)
+		default:
+			keys[key] = []model.Record{{Value: r.Value, Time: -1}}
+		}
+	}
+	for key, records := range keys {
+		if !from.inOrder || key == "" {
+			slices.SortFunc(records, func(a, b model.Record) int { return cmp.Or(cmp.Compare(a.Time, b.Time), cmp.Compare(a.Value, b.Value)) })
+		}
+	}
+	return keys
+}
+
+func list(records []model.Record) string {
+	var texts []string
+	for _, r := range records {
+		text := cmp.Or(r.Value, "null")
+		if r.Time >= 0 {
+			text += " at " + model.Text(r.Time)
+		}
+		texts = append(texts, text)
+	}
+	return "[" + strings.Join(texts, ", ") + "]"
+}

@@ -1,0 +1,353 @@
+// Package generate makes arbitrary programs with input, and checks that the engine gives the results of package model for them.
+//
+// [New] makes the [Case] of a seed. [Case.Build] writes it in the public DSL, [Case.Check] runs it in memory under a random
+// schedule, and [Case.Compare] judges the output of any other run. [Case.Shrink] makes a failure small, and [Case.GoTest] prints it.
+// docs/contributing/generator.md shows how to use it.
+package generate
+
+import (
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/schedule"
+	"github.com/leatlog/leat/internal/testenv/model"
+)
+
+// Case is a program with its input, and the schedule of a run in memory.
+type Case struct {
+	Program model.Program
+	// Input has the records of each partition in the order of writing. Their partitions count only if the key does not decide.
+	Input []model.Event
+	// Partitions is the usual number of partitions of a topic.
+	Partitions int32
+	// Tail is the time between the last record of Input and the records that end it, see [Case.Events].
+	Tail int64
+	// Uneven is set if only the first partition of each source gets such a record.
+	Uneven bool
+
+	Pace schedule.Pace
+	// Schedule is the seed of the schedule, or 0 for a calm one.
+	Schedule uint64
+}
+
+// New returns the case of a seed.
+func New(seed uint64) Case {
+	g := &generator{Rand: rand.New(rand.NewPCG(seed, 47)), unit: 1}
+	g.start = pick(g, 0, 1000, time.Date(2024, 3, 20, 0, 0, 0, 0, time.UTC).UnixMilli())
+	if g.oneIn(12) { // for calendar windows, around the day on which the clocks change
+		g.unit, g.start = 3*time.Hour.Milliseconds(), time.Date(2024, 3, 20, 23, 0, 0, 0, time.UTC).UnixMilli()
+	}
+	g.program()
+	c := Case{Program: g.p, Partitions: pick[int32](g, 1, 2, 2, 3, 3, 4), Tail: g.span(0, 1, 7, 30, 500, 500)}
+	c.Pace, c.Schedule = pick(g, schedule.Backlog, schedule.Backlog, schedule.Live, schedule.Live, schedule.Paused), 1+g.Uint64N(1e6)
+	c.Uneven = g.oneIn(4)
+	// Joins can multiply records, so the input grows only while the results are few.
+	input := g.input()
+	for n := 10; len(c.Input) < len(input) && c.volume() < 350; n += n / 2 {
+		c.Input = input[:min(n, len(input))]
+	}
+	return c
+}
+
+// volume returns the number of records that all steps emit.
+func (c Case) volume() (n int) {
+	for _, records := range model.Run(c.Program, c.Events()) {
+		n += len(records)
+	}
+	return n
+}
+
+type generator struct {
+	*rand.Rand
+	// start is the first event time. All durations are multiples of unit.
+	start, unit int64
+	p           model.Program
+}
+
+func pick[T any](g *generator, choices ...T) T { return choices[g.IntN(len(choices))] }
+
+func (g *generator) oneIn(n int) bool { return g.IntN(n) == 0 }
+
+func (g *generator) span(choices ...int64) int64 { return g.unit * pick(g, choices...) }
+
+// sometimes returns one of the durations in one of n cases, and otherwise 0.
+func (g *generator) sometimes(n int, choices ...int64) int64 {
+	if g.oneIn(n) {
+		return g.span(choices...)
+	}
+	return 0
+}
+
+// operators has the operators from which a program is made. Those that are in it several times are more frequent.
+var operators = []model.Op{
+	model.Filter, model.Peek, model.Branch, model.Merge, model.Merge, model.MapValues, model.Async, model.Async, model.FlatMapValues,
+	model.SelectKey, model.SelectKey, model.Map, model.FlatMap, model.Repartition, model.InOrder, model.Distinct, model.Delay, model.Retime,
+	model.Process, model.Process, model.Process, model.Aggregate, model.Aggregate, model.Aggregate, model.Aggregate, model.Aggregate,
+	model.Side, model.Side, model.ToTable, model.ToVersionedTable, model.Updates, model.Updates, model.FilterTable, model.MapTable,
+	model.MapRows, model.Suppress, model.Regroup, model.DropWindow, model.Top, model.TopBy, model.JoinTable, model.JoinTable, model.JoinTable,
+	model.JoinTableWithin, model.JoinGlobal, model.JoinStreams, model.JoinStreams, model.JoinTables, model.JoinTables, model.JoinForeign,
+}
+
+// program adds operators to some sources, and then writes all results to topics. Each program uses only some of the operators,
+// so that these meet each other more often.
+func (g *generator) program() {
+	for range pick(g, 1, 1, 2, 2, 3) {
+		g.add(model.From)
+	}
+	var chosen []model.Op
+	for range pick(g, 3, 6, 20) {
+		chosen = append(chosen, pick(g, operators...))
+	}
+	joins := func(s model.Step) bool { return s.Op == model.JoinStreams }
+	for left, tries := 1+g.IntN(7), 0; left > 0 && len(g.p) < 18 && tries < 60; tries++ {
+		before := len(g.p)
+		g.add(pick(g, chosen...))
+		if shapes(g.p) == nil || len(g.p)-len(slices.DeleteFunc(slices.Clone(g.p), joins)) > 2 {
+			g.p = g.p[:before]
+		} else {
+			left--
+		}
+	}
+	for id := range len(g.p) {
+		if s := g.p[id]; s.Op == model.Branch && !slices.ContainsFunc(g.p, func(o model.Step) bool { return o.Op == model.Side && o.In[0] == id }) && g.oneIn(2) {
+			g.push(model.Step{Op: model.Side, In: []int{id}})
+		}
+	}
+	for id := range len(g.p) {
+		read := slices.ContainsFunc(g.p, func(s model.Step) bool { return s.Op != model.Side && slices.Contains(s.In, id) })
+		if !read || g.oneIn(8) {
+			if g.push(model.Step{Op: model.To, In: []int{id}}); shapes(g.p) == nil {
+				g.p = g.p[:len(g.p)-1]
+			}
+		}
+	}
+	g.p, _ = pruned(g.p)
+}
+
+// push adds a step with random functions and a random form.
+func (g *generator) push(s model.Step) int {
+	s.Salt, s.How.Form = g.IntN(1000), g.IntN(1_000_000)
+	g.p = append(g.p, s)
+	return len(g.p) - 1
+}
+
+// existing returns a step of a kind, most often a recent one, or -1.
+func (g *generator) existing(kinds ...kind) int {
+	var found []int
+	for id, s := range shapes(g.p) {
+		if slices.Contains(kinds, s.kind) {
+			found = append(found, id)
+		}
+	}
+	if len(found) == 0 {
+		return -1
+	}
+	if g.oneIn(2) {
+		return found[len(found)-1]
+	}
+	return pick(g, found...)
+}
+
+// stream returns a step that is a stream.
+func (g *generator) stream() int {
+	id := g.existing(aStream, aStream, aTable, aWindowedTable)
+	if id < 0 {
+		return 0
+	}
+	switch k := shapes(g.p)[id].kind; {
+	case k == aWindowedTable && !g.oneIn(3):
+		return g.push(model.Step{Op: model.DropWindow, In: []int{id}})
+	case k != aStream:
+		return g.push(model.Step{Op: model.Updates, In: []int{id}})
+	}
+	return id
+}
+
+// keyed returns a stream whose records are in the partitions of their keys.
+func (g *generator) keyed() int {
+	id := g.stream()
+	if g.oneIn(5) {
+		id = g.push(model.Step{Op: model.SelectKey, In: []int{id}})
+	}
+	if all := shapes(g.p); all != nil && (all[id].placement == anywhere || (all[id].placement == declared || all[id].extra > 0) && g.oneIn(2)) {
+		s := model.Step{Op: model.Repartition, In: []int{id}}
+		if all[id].extra > 0 {
+			s.How.Partitions = 1
+		}
+		id = g.push(s)
+	}
+	return id
+}
+
+func (g *generator) group() int {
+	if id := g.existing(aGroup); id >= 0 && g.oneIn(4) {
+		return id
+	}
+	return g.add(pick(g, model.GroupBy, model.GroupByKey))
+}
+
+// table returns a table of one of the kinds.
+func (g *generator) table(kinds ...kind) int {
+	if id := g.existing(kinds...); id >= 0 && !g.oneIn(4) {
+		return id
+	}
+	if pick(g, kinds...) == aWindowedTable {
+		return g.push(g.aggregate(true))
+	}
+	if g.oneIn(3) {
+		return g.push(g.aggregate(false))
+	}
+	if g.oneIn(20) {
+		return g.push(model.Step{Op: model.ToTable, In: []int{g.push(model.Step{Op: model.From, LoadFirst: true})}})
+	}
+	return g.add(pick(g, model.ToTable, model.ToTable, model.ToVersionedTable))
+}
+
+// add adds an operator with random parameters, and the steps that it needs as its input.
+func (g *generator) add(op model.Op) int {
+	s := model.Step{Op: op}
+	in := func(ids ...int) { s.In = ids }
+	switch op {
+	case model.From:
+		s = g.source()
+	case model.Side:
+		in(g.IntN(len(g.p)))
+	case model.Filter, model.MapValues, model.Async, model.FlatMapValues, model.SelectKey, model.Map, model.FlatMap:
+		s.In, s.Fails = []int{g.stream()}, g.oneIn(6)
+	case model.Peek, model.Branch, model.InOrder:
+		in(g.stream())
+	case model.Repartition, model.GroupBy:
+		s.In, s.How.Partitions = []int{g.stream()}, pick[int32](g, 0, 0, 0, 0, 0, 0, 1, 2)
+	case model.Merge:
+		for range pick(g, 2, 2, 2, 3) {
+			s.In = append(s.In, g.stream())
+		}
+	case model.Delay:
+		s.In, s.Span = []int{g.stream()}, g.span(1, 5, 20)
+	case model.Retime:
+		s.In, s.Span = []int{g.stream()}, g.span(-12, -1, 1, 12)
+	case model.Distinct:
+		s.In, s.Span = []int{g.keyed()}, g.span(1, 5, 20)
+	case model.Process:
+		s = g.process()
+	case model.GroupByKey, model.ToVersionedTable:
+		in(g.keyed())
+	case model.ToTable:
+		s.In, s.TTL = []int{g.keyed()}, g.sometimes(4, 1, 8, 25)
+	case model.Aggregate:
+		s = g.aggregate(!g.oneIn(3))
+	case model.Updates, model.FilterTable, model.MapTable, model.MapRows:
+		in(g.table(aTable, aTable, aWindowedTable))
+	case model.Suppress:
+		s.In, s.Span = []int{g.table(aTable, aTable, aWindowedTable)}, g.span(0, 1, 6, 20)
+	case model.Regroup:
+		s.In, s.Fold, s.How.Partitions = []int{g.table(aTable, aTable, aWindowedTable)}, pick(g, model.Count, model.Total), pick[int32](g, 0, 0, 0, 2)
+	case model.DropWindow:
+		in(g.table(aWindowedTable))
+	case model.Top, model.TopBy:
+		s.In, s.N = []int{g.table(aWindowedTable)}, 1+g.IntN(3)
+	case model.JoinTable:
+		s.In, s.Left = []int{g.keyed(), g.table(aTable)}, g.oneIn(2)
+	case model.JoinTableWithin:
+		s.In, s.Span = []int{g.keyed(), g.table(aTable)}, g.span(1, 6, 20)
+	case model.JoinGlobal:
+		s.In, s.Left = []int{g.stream(), g.push(model.Step{Op: model.Global})}, g.oneIn(2)
+	case model.JoinStreams:
+		s.In, s.Left = []int{g.keyed(), g.keyed()}, !g.oneIn(3)
+		s.Outer, s.Before, s.After, s.Grace = s.Left && g.oneIn(2), g.span(0, 3, 10), g.span(0, 3, 10), g.span(0, 0, 4, 15)
+	case model.JoinTables, model.JoinForeign:
+		s.In, s.Left = []int{g.table(aTable), g.table(aTable)}, g.oneIn(2)
+		s.Outer = s.Left && op == model.JoinTables && g.oneIn(2)
+	}
+	return g.push(s)
+}
+
+func (g *generator) source() model.Step {
+	s := model.Step{Op: model.From, MovesTime: g.oneIn(10), Jump: g.sometimes(10, 15, 40)}
+	s.How = model.How{Scattered: g.oneIn(6), EventTime: g.oneIn(4), Quiet: len(g.p) > 0 && g.oneIn(5)}
+	if s.How.EventTime {
+		s.Ahead = g.sometimes(2, 10)
+	}
+	if g.oneIn(10) {
+		s.How.Partitions = 2
+	}
+	return s
+}
+
+func (g *generator) process() model.Step {
+	s := model.Step{Op: model.Process, In: []int{g.keyed()}, Span: g.sometimes(2, 1, 5, 20), TTL: g.sometimes(5, 1, 8, 25)}
+	if g.oneIn(3) {
+		s.In = append(s.In, g.keyed())
+	}
+	if other := slices.IndexFunc(g.p, func(s model.Step) bool { return s.Op == model.Process }); other > 0 && g.oneIn(5) {
+		s.Shares, s.TTL = other, 0
+	}
+	return s
+}
+
+func (g *generator) aggregate(windowed bool) model.Step {
+	s := model.Step{Op: model.Aggregate, Fold: pick(g, model.Count, model.Reduce, model.Chain, model.Total)}
+	if inner := g.existing(aWindowedTable); windowed && inner >= 0 && g.oneIn(3) {
+		s.In = []int{inner}
+	} else {
+		s.In = []int{g.group()}
+	}
+	if s.Fold == model.Chain || s.Fold == model.Total {
+		if s.Fails = g.oneIn(8); !s.Fails && g.oneIn(4) {
+			s.In = append(s.In, g.group())
+		}
+	}
+	if s.How.AnyOrder = s.Fold == model.Total && g.oneIn(6); !windowed {
+		s.TTL = g.sometimes(5, 1, 8, 25)
+		return s
+	}
+	w := model.Windows{Kind: pick(g, model.Hopping, model.Hopping, model.Hopping, model.Session, model.Sliding), OnClose: !g.oneIn(3)}
+	switch {
+	case g.unit > 1 && !g.oneIn(4):
+		w.Kind = pick(g, model.Days, model.Days, model.Weeks, model.Months)
+	case w.Kind == model.Hopping:
+		w.Advance = g.span(1, 5, 5, 10, 20)
+		w.Size = w.Advance*pick[int64](g, 1, 1, 1, 2, 3) + g.sometimes(8, 2)
+	default:
+		w.Size = g.span(1, 4, 10)
+	}
+	s.Windows, s.Grace = w, g.span(0, 0, 4, 15)
+	return s
+}
+
+// input returns records with equal times, disorder, wrong clocks, hot keys, deletes and null keys. Sources have different rates.
+// Some begin late or stop early, and some partitions stay empty.
+func (g *generator) input() (events []model.Event) {
+	var sources []int
+	for id, s := range g.p {
+		if s.Op == model.From || s.Op == model.Global {
+			sources = append(sources, slices.Repeat([]int{id}, pick(g, 1, 2, 2, 5))...)
+		}
+	}
+	keys := pick(g, model.Keys, model.Keys, model.Keys[:2], append([]string{"a", "a", "a", "a", "a", "a"}, model.Keys...))
+	step, disorder, deletes, partitions := pick[int64](g, 2, 4, 9), pick[int64](g, 0, 0, 5, 25), pick(g, 5, 12, 1000), pick(g, 1, 2, 60, 60)
+	now, count := g.start, pick(g, 15, 40, 80)
+	for n := range count {
+		now += g.unit*g.Int64N(step) + g.sometimes(30, 30, 60)
+		e := model.Event{Source: pick(g, sources...), Partition: int32(g.IntN(partitions)), Key: pick(g, keys...), Value: "v" + model.Text(int64(n)), Time: now}
+		s := &g.p[e.Source]
+		if disorder > 0 && g.oneIn(3) {
+			e.Time = max(0, now-g.unit*g.Int64N(disorder))
+		}
+		if (s.Ahead > 0 || s.Jump > 0) && g.oneIn(8) {
+			e.Ahead = g.span(10, 11, 50)
+			e.Time += e.Ahead
+		}
+		if g.oneIn(deletes) {
+			e.Value = ""
+		}
+		if g.oneIn(30) {
+			e.Key = ""
+		}
+		if !s.How.Quiet || n < count*(s.Salt%3)/3 {
+			events = append(events, e)
+		}
+	}
+	return events
+}

@@ -1,0 +1,90 @@
+package generate
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+var (
+	seeds    = flag.String("seeds", "", "Run the programs of these seeds, such as 17 or 0-100000.")
+	shrinks  = flag.Int("shrink", 20, "Shrink at most this many failures. The others are only listed.")
+	even     = flag.Bool("even", false, "Let all partitions end at the same time.")
+	describe = flag.Bool("describe", false, "Print the plan of each failure, and why programs are refused.")
+)
+
+// check fails a test unless the case gives the results of the model, also under some other schedules.
+func check(t *testing.T, c Case) {
+	t.Helper()
+	for range 20 {
+		if err := c.Check(); err != nil && !errors.Is(err, ErrCounted) {
+			plan, _ := c.Build("").Describe()
+			t.Fatalf("%v\n%s", err, plan)
+		}
+		c.Schedule++
+	}
+}
+
+func TestPrograms(t *testing.T) {
+	if *seeds == "" {
+		t.Skip("set -seeds")
+	}
+	var from, to uint64
+	if n, _ := fmt.Sscanf(*seeds, "%d-%d", &from, &to); n == 1 {
+		to = from + 1
+	}
+	var refused, counted int
+	var failed []uint64
+	began := time.Now()
+	for seed := from; seed < to; seed++ {
+		switch err := caseOf(seed).Check(); {
+		case errors.Is(err, ErrRefused):
+			if refused++; *describe {
+				t.Logf("seed %d: %v", seed, err)
+			}
+		case errors.Is(err, ErrCounted):
+			counted++
+		case err != nil:
+			failed = append(failed, seed)
+		}
+	}
+	t.Logf("%d programs in %v: %d refused, %d with paused producers counted a difference, %d failed: %v",
+		to-from, time.Since(began).Round(time.Millisecond), refused, counted, len(failed), failed)
+	if to-from >= 200 && refused*20 >= int(to-from) {
+		t.Errorf("Build refuses %d of %d programs: it must be fewer than 5 %%", refused, to-from)
+	}
+	report(t, failed)
+}
+
+// report shrinks failures, and prints the smallest one for each set of operators.
+func report(t *testing.T, failed []uint64) {
+	groups, small := map[string][]uint64{}, map[uint64]Case{}
+	for _, seed := range failed[:min(len(failed), *shrinks)] {
+		c := caseOf(seed).Shrink()
+		small[seed], groups[c.Operators()] = c, append(groups[c.Operators()], seed)
+	}
+	for _, operators := range slices.Sorted(maps.Keys(groups)) {
+		size := func(seed uint64) int { return 10*len(small[seed].Program) + len(small[seed].Input) }
+		seed := slices.MinFunc(groups[operators], func(a, b uint64) int { return size(a) - size(b) })
+		c, plan := small[seed], ""
+		if *describe {
+			plan, _ = c.Build("").Describe()
+		}
+		fmt.Printf("\n// FAILS with %s: seeds %v\n// %s\n%s%s", operators, groups[operators],
+			strings.ReplaceAll(fmt.Sprint(c.Check()), "\n", "\n// "), c.GoTest(fmt.Sprint("Seed", seed)), plan)
+	}
+	if len(failed) > 0 {
+		t.Errorf("%d programs differ from the model", len(failed))
+	}
+}
+
+func caseOf(seed uint64) Case {
+	c := New(seed)
+	c.Uneven = c.Uneven && !*even
+	return c
+}

@@ -1,0 +1,256 @@
+package generate
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/testenv/model"
+)
+
+// This file says which programs are valid: those that have the right types, follow the rules in the documentation of the
+// operators, and use none of the exceptions from the model. The generator and the shrinker propose anything, and keep what is valid.
+
+// kind is the type of the result of a step.
+type kind uint8
+
+const (
+	nothing kind = iota
+	aStream
+	aGroup
+	aTable
+	aWindowedTable
+	aGlobal
+)
+
+// placement says whether all records of a key are in one partition.
+type placement uint8
+
+const (
+	anywhere placement = iota
+	// declared records are not, but their source has said so. The compiler moves them for operators that work by key.
+	declared
+	byKey
+)
+
+// shape is what is known about the result of a step before it runs.
+type shape struct {
+	kind      kind
+	placement placement
+	// extra is the number of partitions beyond Case.Partitions.
+	extra int32
+	// inOrder is set if the records of a key must reach a topic in the order of the model.
+	inOrder bool
+	// ends is set if a source that feeds it reaches the last time of the input.
+	ends                  bool
+	windows               model.Windows
+	versioned, suppressed bool
+}
+
+// shapes returns the shape of each step, or nil if the program is not valid.
+func shapes(p model.Program) []shape {
+	var all []shape
+	for id := range p {
+		s := &p[id]
+		var in []shape
+		for port, from := range s.In {
+			if !mayRead(p, s, port, &p[from]) {
+				return nil
+			}
+			in = append(in, all[from])
+		}
+		out, ok := shapeOf(p, s, in)
+		if s.Shares > 0 {
+			ok = ok && p[s.Shares].Op == model.Process && p[s.Shares].Shares == 0 && all[s.Shares].extra == out.extra && s.TTL == 0 &&
+				(p[s.Shares].TTL == 0 || out.ends)
+		}
+		if s.Op == model.Side {
+			ok = ok && !slices.ContainsFunc(p[:id], func(o model.Step) bool { return o.Op == model.Side && o.In[0] == s.In[0] })
+			if ok && p[s.In[0]].Op == model.Aggregate {
+				out = all[p[s.In[0]].In[0]]
+				out = shape{kind: aStream, placement: byKey, extra: out.extra, ends: out.ends}
+			}
+		}
+		if !ok || hasTimers(s) && !out.ends {
+			return nil
+		}
+		all = append(all, out)
+	}
+	return all
+}
+
+// mayRead keeps the exceptions that a program asks for by name away from results that the model defines.
+func mayRead(p model.Program, s *model.Step, port int, from *model.Step) bool {
+	switch {
+	case from.LoadFirst:
+		return s.Op == model.ToTable && s.TTL == 0
+	case from.Op == model.ToTable && p[from.In[0]].LoadFirst:
+		return s.Op == model.To || port == 1 && (s.Op == model.JoinTable || s.Op == model.JoinTableWithin)
+	case from.How.AnyOrder && !from.Windows.OnClose:
+		return s.Op == model.To || s.Op == model.Side
+	}
+	return true
+}
+
+// hasTimers reports whether the results of a step depend on the time at which its input ends.
+func hasTimers(s *model.Step) bool {
+	switch s.Op {
+	case model.Delay, model.Suppress, model.JoinTableWithin:
+		return true
+	case model.Process:
+		return s.Span > 0 || s.TTL > 0
+	case model.JoinStreams:
+		return s.Left
+	}
+	return s.TTL > 0 || s.Windows.OnClose
+}
+
+func shapeOf(p model.Program, s *model.Step, in []shape) (out shape, ok bool) {
+	switch s.Op {
+	case model.From:
+		out = shape{kind: aStream, placement: byKey, extra: max(0, s.How.Partitions-1), inOrder: s.Disorder == 0, ends: !s.LoadFirst && !s.How.Quiet}
+		if s.How.Scattered {
+			out.placement, out.inOrder = declared, false
+		}
+		return out, !s.LoadFirst || !s.How.Scattered && !s.MovesTime && s.Disorder == 0
+	case model.Global:
+		return shape{kind: aGlobal}, true
+	}
+	out = in[0]
+	if s.Op != model.JoinTable && s.Op != model.JoinTableWithin {
+		out.ends = slices.ContainsFunc(in, func(s shape) bool { return s.ends })
+	}
+	switch from := &p[s.In[0]]; {
+	case s.Op == model.To:
+		ok, out.kind = out.kind == aStream || out.kind == aTable || out.kind == aWindowedTable, nothing
+		return out, ok
+	case s.Op == model.Side:
+		return out, from.Op == model.Branch || from.Op == model.Process || from.Op == model.JoinTableWithin ||
+			from.Op == model.Aggregate && from.Windows.Kind != "" && len(from.In) == 1
+	case s.Op == model.Aggregate:
+		return aggregateShape(s, in, out)
+	case out.kind == aStream:
+		return streamShape(s, in, out)
+	case out.kind == aTable, out.kind == aWindowedTable:
+		return tableShape(s, in, out)
+	}
+	return out, false
+}
+
+// together reports whether the records of a key from all inputs meet in one task.
+func together(in []shape, least placement) bool {
+	return !slices.ContainsFunc(in, func(s shape) bool { return s.placement < least || s.extra != in[0].extra })
+}
+
+func all(in []shape, k kind) bool {
+	return !slices.ContainsFunc(in, func(s shape) bool { return s.kind != k })
+}
+
+// moved returns the shape behind a repartition.
+func (s shape) moved(step *model.Step) shape {
+	if s.placement = byKey; step.How.Partitions > 0 {
+		s.extra = step.How.Partitions - 1
+	}
+	return s
+}
+
+func streamShape(s *model.Step, in []shape, out shape) (shape, bool) {
+	keyed := out
+	keyed.placement, keyed.inOrder = byKey, true
+	switch s.Op {
+	case model.Filter, model.Peek, model.Branch, model.MapValues, model.Async, model.FlatMapValues, model.Retime:
+		return out, true
+	case model.JoinGlobal:
+		return out, in[1].kind == aGlobal
+	case model.SelectKey, model.Map, model.FlatMap:
+		out.placement, out.inOrder = anywhere, false
+		return out, true
+	case model.Merge:
+		for _, other := range in {
+			out.placement, out.extra, out.inOrder = min(out.placement, other.placement), max(out.extra, other.extra), false
+		}
+		if !together(in, anywhere) {
+			out.placement = anywhere
+		}
+		return out, all(in, aStream)
+	case model.Delay, model.InOrder:
+		out.inOrder = out.placement == byKey
+		return out, true
+	case model.Repartition:
+		return out.moved(s), true
+	case model.GroupBy:
+		out.kind = aGroup
+		return out.moved(s), true
+	case model.Distinct:
+		return keyed, together(in, declared)
+	case model.Process:
+		return keyed, all(in, aStream) && together(in, byKey)
+	case model.JoinStreams:
+		return keyed, all(in, aStream) && together(in, declared)
+	case model.JoinTable, model.JoinTableWithin:
+		return keyed, in[1].kind == aTable && !in[1].suppressed && together(in, declared)
+	case model.GroupByKey:
+		keyed.kind = aGroup
+		return keyed, together(in, declared)
+	case model.ToTable, model.ToVersionedTable:
+		keyed.kind, keyed.versioned = aTable, s.Op == model.ToVersionedTable
+		return keyed, together(in, declared)
+	}
+	return out, false
+}
+
+func tableShape(s *model.Step, in []shape, out shape) (shape, bool) {
+	plain := shape{kind: aStream, placement: byKey, extra: out.extra, inOrder: true, ends: out.ends}
+	windowed, w := out.kind == aWindowedTable, out.windows
+	switch s.Op {
+	case model.FilterTable, model.MapTable, model.MapRows:
+		return out, true
+	case model.Suppress:
+		out.suppressed = true
+		return out, !out.versioned
+	case model.Updates:
+		if windowed {
+			plain.placement = anywhere // the window becomes a part of the key
+		}
+		return plain, true
+	case model.DropWindow:
+		return plain, windowed
+	case model.Top, model.TopBy:
+		plain.placement = anywhere
+		return plain, w.OnClose && w.Kind != model.Session && w.Kind != model.Sliding
+	case model.Regroup:
+		plain.kind = aTable
+		return plain.moved(s), s.Fold == model.Count || s.Fold == model.Total
+	case model.JoinTables, model.JoinForeign:
+		plain.kind = aTable
+		return plain, all(in, aTable) && !in[0].suppressed && !in[1].suppressed && (s.Op == model.JoinForeign || together(in, byKey))
+	}
+	return out, false
+}
+
+func aggregateShape(s *model.Step, in []shape, from shape) (shape, bool) {
+	w := s.Windows
+	out := shape{kind: aTable, placement: byKey, extra: from.extra, ends: from.ends, windows: w}
+	if w.Kind != "" {
+		out.kind = aWindowedTable
+	}
+	ownFunction := s.Fold == model.Chain || s.Fold == model.Total
+	switch {
+	case w.Kind != "" && s.TTL > 0, w.Kind == model.Session && s.Fold == model.Chain,
+		len(in) > 1 && !ownFunction, s.Fails && (!ownFunction || len(in) > 1),
+		s.How.AnyOrder && (s.TTL > 0 || s.Fold != model.Total && s.Fold != model.Count):
+		return out, false
+	case from.kind == aWindowedTable:
+		return out, len(in) == 1 && fitsInto(from.windows, w)
+	}
+	return out, all(in, aGroup) && together(in, byKey)
+}
+
+// fitsInto reports whether Rewindow accepts two kinds of windows.
+func fitsInto(inner, outer model.Windows) bool {
+	switch {
+	case !inner.OnClose, outer.Kind == "", outer.Kind == model.Session, outer.Kind == model.Sliding:
+		return false
+	case inner.Kind == model.Hopping:
+		return outer.Kind == model.Hopping && inner.Size == inner.Advance && outer.Size%inner.Size == 0 && outer.Advance%inner.Size == 0
+	}
+	return inner.Kind == model.Session || inner.Kind == model.Days && outer.Kind != model.Hopping
+}

@@ -1,0 +1,129 @@
+package model
+
+import (
+	"strconv"
+	"strings"
+)
+
+// This file has the user functions of a program. The interpreter and the real topology both call them. Their results depend on
+// all arguments and their order, so a record that is lost, repeated or out of order shows in everything that follows.
+
+// Pick returns a number below n that depends on the arguments and on the step.
+func (s *Step) Pick(n int, args ...string) int {
+	h := uint64(s.Salt)*0x9e3779b97f4a7c15 + uint64(n)
+	for _, arg := range args {
+		for i := range len(arg) {
+			h = (h ^ uint64(arg[i])) * 0x100000001b3
+		}
+		h = (h ^ h>>29) * 0xbf58476d1ce4e5b9
+	}
+	return int(h >> 33 % uint64(n))
+}
+
+// Accepts is a predicate.
+func (s *Step) Accepts(args ...string) bool {
+	if s.F != nil {
+		return s.F(args...) != ""
+	}
+	return s.Pick(4, args...) > 0
+}
+
+// FailsOn reports whether the function of the step fails for a value.
+func (s *Step) FailsOn(value string) bool { return s.Fails && s.Pick(7, value) == 0 }
+
+// Keys are the keys of generated programs. They are few, so that records meet. One is the beginning of another.
+var Keys = []string{"a", "b", "c", "ab", "e"}
+
+// Key returns a new key.
+func (s *Step) Key(args ...string) string {
+	if s.F != nil {
+		return s.F(args...)
+	}
+	return Keys[s.Pick(len(Keys)-s.Salt%4, args...)]
+}
+
+// Value returns a new value. It shows the arguments while they are short, which helps to read a failure.
+func (s *Step) Value(args ...string) string {
+	if s.F != nil {
+		return s.F(args...)
+	}
+	if text := "(" + strings.Join(args, " ") + ")"; len(text) <= 32 {
+		return text
+	}
+	return "#" + strconv.FormatInt(int64(s.Pick(1<<30, args...)), 36)
+}
+
+// Values returns up to two new values.
+func (s *Step) Values(value string) []string {
+	return []string{s.Value(value, "0"), s.Value(value, "1")}[:min(2, s.Pick(4, value))]
+}
+
+// Number returns a small number for a value, to add up.
+func (s *Step) Number(value string) int64 { return int64(s.Pick(1000, value)) - 300 }
+
+// Until returns the time for a timer or a delayed record. Some are in the past.
+func (s *Step) Until(value string, time int64) int64 {
+	return max(0, time+s.Span*int64(s.Pick(4, value)-1))
+}
+
+// Text returns a number as a value.
+func Text(n int64) string { return strconv.FormatInt(n, 10) }
+
+// Parse returns the number in a value, or 0 if it is null.
+func Parse(value string) int64 {
+	n, _ := strconv.ParseInt(value, 10, 64)
+	return n
+}
+
+// Name returns the key of a record as text, with its window if it has one.
+func Name(key string, w Window) string {
+	if w == (Window{}) {
+		return key
+	}
+	return key + "@" + Text(w.Start) + "/" + Text(w.End)
+}
+
+// Processor is what the processor of a generated program can do for the key of the current record or timer.
+type Processor interface {
+	// Get and Put use the store. "" stands for no value.
+	Get() string
+	Put(value string)
+	// Forward emits a value to the first or the second output.
+	Forward(output int, value string)
+	// Set, Cancel and When use the first or the second set of timers. When returns -1 if there is no timer.
+	Set(timers int, at int64, value string)
+	Cancel(timers int)
+	When(timers int) int64
+}
+
+// OnRecord is the function of a Process for a record with a key, from its first or second stream.
+func (s *Step) OnRecord(p Processor, port int, value string, time int64) {
+	if value == "" {
+		p.Put("")
+		p.Forward(0, "")
+		return
+	}
+	state := s.Value(p.Get(), value+strings.Repeat("'", port))
+	p.Put(state)
+	if timers := s.Pick(2, value); s.Span > 0 {
+		switch s.Pick(5, value) {
+		case 0:
+			p.Cancel(timers)
+		case 1:
+			state = s.Value(state, Text(p.When(timers)))
+		default:
+			p.Set(timers, s.Until(value, time), value)
+		}
+	}
+	p.Forward(s.Pick(3, value)/2, state)
+}
+
+// OnTimer is the function of the timers of a Process. Some timers set one more.
+func (s *Step) OnTimer(p Processor, value string, time int64) {
+	state := s.Value(p.Get(), "timer", value)
+	p.Put(state)
+	if !strings.HasPrefix(value, "!") && s.Pick(3, value) == 0 {
+		p.Set(s.Pick(2, state), s.Until(state, time), "!"+value)
+	}
+	p.Forward(0, state)
+}

@@ -1,0 +1,139 @@
+package model
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+)
+
+// joined returns the result of a join for two values, of which one or both can be missing. It returns "" if there is none.
+func (n *node) joined(a, b string) string {
+	if a != "" && b != "" || a != "" && n.Left || b != "" && n.Outer {
+		return n.Value(a, b)
+	}
+	return ""
+}
+
+// joinTable looks up the row that the table has at this moment. Updates of the table have no result.
+func (n *node) joinTable(port int, r Record) {
+	if port == 1 || r.Value == "" {
+		return
+	}
+	key := r.Key
+	if n.Op == JoinGlobal {
+		key = n.Key(r.Value)
+	}
+	if value := n.joined(r.Value, n.in[1].lookup(key, r.Time)); value != "" {
+		n.emit(r.with(r.Key, value))
+	}
+}
+
+// joinTableWithin lets the records of a key wait in a queue while the first of them finds no row.
+func (n *node) joinTableWithin() func(int, Record) {
+	type waiting struct {
+		Record
+		giveUp *timer
+	}
+	queues := map[string][]waiting{}
+	release := func(key string, giveUp bool) {
+		for ; len(queues[key]) > 0; giveUp = false {
+			first := queues[key][0]
+			value := n.joined(first.Value, n.in[1].lookup(key, first.Time))
+			if value == "" && !giveUp {
+				return
+			}
+			queues[key] = queues[key][1:]
+			if n.cancel(first.giveUp); value != "" {
+				n.emit(first.with(key, value))
+			} else {
+				n.emitSide(first.Record)
+			}
+		}
+	}
+	return func(port int, r Record) {
+		if port == 0 && r.Value == "" {
+			return
+		}
+		release(r.Key, false)
+		switch value := n.joined(r.Value, n.in[1].lookup(r.Key, r.Time)); {
+		case port == 1:
+		case r.Key == "":
+			n.emitSide(r)
+		case value != "" && len(queues[r.Key]) == 0:
+			n.emit(r.with(r.Key, value))
+		default:
+			r.created = true
+			queues[r.Key] = append(queues[r.Key], waiting{r, n.set(timer{at: n.now + n.Span, fire: func() { release(r.Key, true) }})})
+		}
+	}
+}
+
+// joinStreams joins each record with the earlier ones of the other stream that are close in event time, in the order of their
+// times. If the join keeps records without a partner, it emits them when any further partner would be late.
+func (n *node) joinStreams() func(int, Record) {
+	type kept struct {
+		Record
+		alone *timer
+	}
+	var sides [2][]kept
+	return func(port int, r Record) {
+		before, after, result := n.Before, n.After, func(partner string) string { return n.joined(r.Value, partner) }
+		if port == 1 {
+			before, after, result = n.After, n.Before, func(partner string) string { return n.joined(partner, r.Value) }
+		}
+		alone := result("")
+		if r.Key == "" && alone != "" {
+			n.emit(r.with("", alone))
+		}
+		if r.Key == "" || r.Value == "" || n.reached(r, r.Time+n.Grace+1) {
+			return
+		}
+		for _, partner := range sides[1-port] {
+			if partner.Key == r.Key && r.Time-before <= partner.Time && partner.Time <= r.Time+after {
+				n.cancel(partner.alone)
+				alone = ""
+				n.emit(Record{Key: r.Key, Value: result(partner.Value), Time: max(r.Time, partner.Time), created: true})
+			}
+		}
+		k := kept{Record: r}
+		if closes := r.Time + max(after, 0) + n.Grace + 1; alone != "" {
+			k.alone = n.set(timer{at: n.closing(closes), rank: [3]int64{closes, r.Time, int64(port)}, key: r.Key, fire: func() {
+				n.emit(Record{Key: r.Key, Value: alone, Time: r.Time, created: true})
+			}})
+		}
+		sides[port] = append(sides[port], k)
+		slices.SortStableFunc(sides[port], func(a, b kept) int { return cmp.Compare(a.Time, b.Time) })
+	}
+}
+
+// joinTables has no rows. It joins each update with the present row of the other table. Without a result, it passes on a removal.
+func (n *node) joinTables() func(int, Record) {
+	n.lookup = func(key string, _ int64) string {
+		return n.joined(n.in[0].lookup(key, latest), n.in[1].lookup(key, latest))
+	}
+	return func(port int, r Record) {
+		var values [2]string
+		values[port], values[1-port] = r.Value, n.in[1-port].lookup(r.Key, latest)
+		if value := n.joined(values[0], values[1]); value != "" || r.Value == "" {
+			n.emit(r.with(r.Key, value))
+		}
+	}
+}
+
+// joinForeign keeps the rows of both tables and its results. An update of the first table changes one result. An update of the
+// second changes those of the rows that refer to it, in the order of their keys.
+func (n *node) joinForeign() func(int, Record) {
+	write, rows := n.store(), [2]map[string]string{{}, {}}
+	return func(port int, r Record) {
+		if port == 1 && r.Value == "" && rows[1][r.Key] == "" {
+			return
+		}
+		rows[port][r.Key] = r.Value
+		for _, key := range slices.Sorted(maps.Keys(rows[0])) {
+			value := rows[0][key]
+			if foreign := n.Key(value); port == 0 && key == r.Key || port == 1 && value != "" && foreign == r.Key {
+				write(r.with(key, n.joined(value, n.in[1].lookup(foreign, latest))))
+			}
+		}
+	}
+}

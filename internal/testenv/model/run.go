@@ -1,0 +1,298 @@
+package model
+
+import (
+	"cmp"
+	"math"
+	"slices"
+)
+
+// noTime is the time of a partition before a record has moved it.
+const noTime = -1
+
+// Run returns the records that each step emits, in order. A To emits what it writes. input has the records of each partition in
+// the order of their offsets.
+//
+// The interpreter takes one source record after the other, in the order of [Turns], and passes it through the whole program
+// before the next. A timer at T fires after the records with the time T, and before later ones. Time ends with the last record.
+func Run(p Program, input []Event) [][]Record {
+	m := &machine{now: noTime}
+	for id := range p {
+		n := &node{Step: &p[id], machine: m, id: id, rows: map[string]Record{}}
+		for port, in := range n.In {
+			n.in = append(n.in, m.nodes[in])
+			if n.Op == Side {
+				m.nodes[in].side = n
+			} else {
+				m.nodes[in].readers = append(m.nodes[in].readers, reader{n, port})
+			}
+		}
+		n.receive = n.operator()
+		m.nodes = append(m.nodes, n)
+	}
+	for _, turn := range Turns(p, input) {
+		m.fireBefore(turn.At)
+		m.now = turn.At
+		m.nodes[turn.Source].receive(0, Record{Key: turn.Key, Value: turn.Value, Time: turn.Time})
+	}
+	emitted := make([][]Record, len(p))
+	for id, n := range m.nodes {
+		emitted[id] = n.emitted
+	}
+	return emitted
+}
+
+// Turn is a source record with the time at which it is processed.
+type Turn struct {
+	Event
+	At int64
+}
+
+// Turns returns the input in the order in which it is processed: by the time of its partition, then tables before the streams
+// that look them up, then by source, partition and offset. Global tables and those that are loaded first come before all else.
+func Turns(p Program, input []Event) []Turn {
+	type partition struct {
+		source int
+		number int32
+	}
+	clocks, turns := map[partition]*clock{}, make([]Turn, len(input))
+	for i, e := range input {
+		s, of := &p[e.Source], partition{e.Source, e.Partition}
+		if clocks[of] == nil {
+			clocks[of] = &clock{time: noTime, jump: noTime}
+		}
+		turns[i] = Turn{e, noTime - 1}
+		if s.Op == From && !s.LoadFirst {
+			turns[i].At = clocks[of].read(s, e)
+		}
+	}
+	// A step is deeper than those that it leads to, if one of them looks it up.
+	depth := make([]int, len(p))
+	for id, s := range slices.Backward(p) {
+		for port, in := range s.In {
+			if port == 1 && (s.Op == JoinTable || s.Op == JoinTableWithin) {
+				depth[in] = max(depth[in], depth[id]+1)
+			}
+			depth[in] = max(depth[in], depth[id])
+		}
+	}
+	slices.SortStableFunc(turns, func(a, b Turn) int {
+		return cmp.Or(cmp.Compare(a.At, b.At), depth[b.Source]-depth[a.Source], a.Source-b.Source, int(a.Partition-b.Partition))
+	})
+	return turns
+}
+
+// clock is the time of a source partition: the greatest event time so far, without those of wrong clocks.
+type clock struct {
+	time int64
+	// jump is the event time of the previous record, if that was too far ahead to count at once.
+	jump int64
+}
+
+// read moves the clock by a record, and returns the time of its turn.
+func (c *clock) read(s *Step, e Event) int64 {
+	own := int64(noTime)
+	moves := !s.MovesTime || e.Value != "" && s.Accepts(e.Value)
+	if moves && (s.Ahead == 0 || e.Ahead <= s.Ahead) {
+		tooFar := func() bool { return s.Jump > 0 && c.time != noTime && e.Time-c.time > s.Jump }
+		if tooFar() && c.jump != noTime && c.jump-e.Time <= s.Jump {
+			c.time = c.jump // this record confirms it
+		}
+		if c.jump = e.Time; !tooFar() {
+			c.time, c.jump, own = max(c.time, e.Time), noTime, e.Time
+		}
+	}
+	// A source that declares its disorder sorts its records by event time, as far as they are within that bound.
+	return max(own, c.time-s.Disorder, noTime)
+}
+
+// machine is the one thread.
+type machine struct {
+	nodes []*node
+	// now is the time of the current turn.
+	now    int64
+	timers []*timer
+}
+
+// timer is something that happens by event time: a window closes, a row expires, a delayed record leaves.
+type timer struct {
+	at int64
+	// Timers with the same time fire in the order of their steps, then by rank, by key, and in the order in which they were set.
+	step int
+	rank [3]int64
+	key  string
+	fire func()
+}
+
+// fireBefore fires the timers before a time, also those that they set.
+func (m *machine) fireBefore(time int64) {
+	for {
+		var next *timer
+		for _, t := range m.timers {
+			if t.at < time && (next == nil ||
+				cmp.Or(cmp.Compare(t.at, next.at), t.step-next.step, slices.Compare(t.rank[:], next.rank[:]), cmp.Compare(t.key, next.key)) < 0) {
+				next = t
+			}
+		}
+		if next == nil {
+			return
+		}
+		m.cancel(next)
+		m.now = next.at
+		next.fire()
+	}
+}
+
+// cancel removes a timer, which can be nil.
+func (m *machine) cancel(t *timer) {
+	if i := slices.Index(m.timers, t); i >= 0 {
+		m.timers = slices.Delete(m.timers, i, i+1)
+	}
+}
+
+// node is a step that runs.
+type node struct {
+	*Step
+	*machine
+	id      int
+	in      []*node
+	readers []reader
+	side    *node
+	// receive gets a record from the input with the index port.
+	receive func(port int, r Record)
+	// lookup returns the value that a table has for a key, or "". Only versioned tables use the time.
+	lookup func(key string, time int64) string
+	// rows has the rows of a table or of the store of a processor.
+	rows    map[string]Record
+	emitted []Record
+}
+
+// latest is the time for a lookup of the latest version.
+const latest = math.MaxInt64
+
+type reader struct {
+	*node
+	port int
+}
+
+// emit passes a record through everything behind the node, one reader after the other in the order of the program.
+func (n *node) emit(r Record) {
+	n.emitted = append(n.emitted, Record{Key: r.Key, Value: r.Value, Window: r.Window, Time: r.Time})
+	for _, to := range n.readers {
+		to.receive(to.port, r)
+	}
+}
+
+// emitSide is emit for the second output.
+func (n *node) emitSide(r Record) {
+	if n.side != nil {
+		n.side.emit(r)
+	}
+}
+
+// set adds a timer. One in the past counts as the present.
+func (n *node) set(t timer) *timer {
+	t.at, t.step = max(t.at, n.now), n.id
+	n.timers = append(n.timers, &t)
+	return &t
+}
+
+// eventTime returns how far the input of the node is complete when the time is now. Behind sources that is now. It is earlier
+// behind an operator that can still emit older records: at 12:40, the results of hourly windows are complete up to 12:00.
+func (n *node) eventTime(now int64) int64 {
+	flows, time := n.in, now
+	if n.Op == JoinTable || n.Op == JoinGlobal {
+		flows = flows[:1] // the table is only looked up
+	}
+	for _, in := range flows {
+		time = min(time, in.passesOn(now))
+	}
+	return time
+}
+
+// passesOn is eventTime for the output of the node.
+func (n *node) passesOn(now int64) int64 {
+	switch w := n.windows(); {
+	case n.Op == Delay:
+		return now
+	case n.Op == JoinTableWithin, n.Op == Suppress:
+		return n.eventTime(now - n.Span)
+	case n.Op == JoinStreams:
+		var waits int64
+		if n.Left {
+			waits = max(waits, n.After)
+		}
+		if n.Outer {
+			waits = max(waits, n.Before)
+		}
+		return n.eventTime(now) - n.Grace - waits
+	case w.Kind == Session, w.Kind == Sliding:
+		return n.eventTime(now) - n.Grace - w.Size
+	case w.Kind != "":
+		if open := n.eventTime(now) - n.Grace; open >= 0 {
+			return w.containing(open)[0].Start
+		}
+		return noTime
+	}
+	return n.eventTime(now)
+}
+
+// reached reports whether a record is late for something that closes at a time. A record from a source is late by the time of
+// its turn. One that an operator has created is expected to be older, so it is late only by the event time of the node.
+func (n *node) reached(r Record, closes int64) bool {
+	if r.created {
+		return n.eventTime(n.now) >= closes
+	}
+	return n.now >= closes
+}
+
+// closing returns the time of the timer for something that closes at an event time: the last moment before the node reaches it.
+func (n *node) closing(closes int64) int64 {
+	from, step := closes-1, int64(1) // the event time is never ahead of now
+	for n.eventTime(from+step) < closes {
+		from, step = from+step, step*2
+	}
+	for ; step > 0; step /= 2 {
+		if n.eventTime(from+step) < closes {
+			from += step
+		}
+	}
+	return from
+}
+
+// operator returns the function that gets the records of the node.
+func (n *node) operator() func(port int, r Record) {
+	switch n.Op {
+	case Distinct:
+		return n.distinct()
+	case Delay:
+		return n.delay
+	case Process:
+		return n.process()
+	case Global, ToTable:
+		return n.table()
+	case ToVersionedTable:
+		return n.versionedTable()
+	case FilterTable, MapTable, MapRows:
+		return n.computedTable()
+	case Suppress:
+		return n.suppress()
+	case Regroup:
+		return n.regroup()
+	case Aggregate, Top, TopBy:
+		if n.windows().Kind == "" {
+			return n.aggregate()
+		}
+		return n.aggregateInWindows()
+	case JoinTable, JoinGlobal:
+		return n.joinTable
+	case JoinTableWithin:
+		return n.joinTableWithin()
+	case JoinStreams:
+		return n.joinStreams()
+	case JoinTables:
+		return n.joinTables()
+	case JoinForeign:
+		return n.joinForeign()
+	}
+	return n.stateless
+}

@@ -1,0 +1,152 @@
+package model
+
+// with returns the record with another key and value.
+func (r Record) with(key, value string) Record {
+	r.Key, r.Value = key, value
+	return r
+}
+
+// stateless has the operators that look at one record at a time. Repartitions and calls change neither a record nor its place
+// in the order.
+func (n *node) stateless(_ int, r Record) {
+	switch n.Op {
+	case From, To, Merge, Peek, Repartition, InOrder:
+		n.emit(r)
+	case Updates:
+		r.Key, r.Window = Name(r.Key, r.Window), Window{}
+		n.emit(r)
+	case Retime:
+		r.Time = max(0, r.Time+n.Span)
+		n.emit(r)
+	case Filter, MapValues, Async:
+		if r.Value == "" {
+			n.emit(r) // it removes a row further on
+			return
+		}
+		fallthrough
+	default:
+		if r.Value != "" && !n.FailsOn(r.Value) {
+			n.transform(r)
+		}
+	}
+}
+
+// transform is stateless for the operators that need a value.
+func (n *node) transform(r Record) {
+	switch n.Op {
+	case Filter, Branch:
+		if n.Accepts(r.Value) {
+			n.emit(r)
+		} else {
+			n.emitSide(r)
+		}
+	case MapValues, Async:
+		n.emit(r.with(r.Key, n.Value(r.Value)))
+	case FlatMapValues:
+		for _, value := range n.Values(r.Value) {
+			n.emit(r.with(r.Key, value))
+		}
+	case SelectKey, GroupBy:
+		n.emit(r.with(n.Key(r.Value), r.Value))
+	case Map:
+		n.emit(r.with(n.Key(r.Value), n.Value(r.Key, r.Value)))
+	case FlatMap:
+		for _, value := range n.Values(r.Value) {
+			n.emit(r.with(n.Key(value), value))
+		}
+	case GroupByKey, DropWindow:
+		if r.Window = (Window{}); r.Key != "" {
+			n.emit(r)
+		}
+	default:
+		panic("model: unknown operator " + n.Op)
+	}
+}
+
+// distinct drops the records of a key for a span of time after one has passed. It goes by turns, not by event times.
+func (n *node) distinct() func(int, Record) {
+	passed := map[string]int64{}
+	return func(_ int, r Record) {
+		if r.Key != "" && r.Value != "" {
+			if at, found := passed[r.Key]; found && max(0, n.now)-at < n.Span {
+				return
+			}
+			passed[r.Key] = max(0, n.now)
+		}
+		n.emit(r)
+	}
+}
+
+// delay emits each record at the time that it asks for, which becomes its event time.
+func (n *node) delay(_ int, r Record) {
+	n.set(timer{at: n.Until(r.Value, r.Time), fire: func() {
+		r.Time, r.created = n.now, true
+		n.emit(r)
+	}})
+}
+
+// process runs a processor. It ignores records without a key.
+func (n *node) process() func(int, Record) {
+	store := n
+	if n.Shares > 0 {
+		store = n.nodes[n.Shares]
+	}
+	timers := [2]map[string]*timer{{}, {}}
+	return func(port int, r Record) {
+		if r.Key != "" {
+			n.OnRecord(call{n, store, &timers, r, false}, port, r.Value, r.Time)
+		}
+	}
+}
+
+// call is a [Processor] during the call for one record or timer.
+type call struct {
+	n, store *node
+	timers   *[2]map[string]*timer
+	current  Record
+	inTimer  bool
+}
+
+func (c call) Get() string { return c.store.row(c.current.Key).Value }
+
+// Put gives the row the time of the current record. Like that of an aggregate, the time of a row does not go back.
+func (c call) Put(value string) {
+	row := c.current.with(c.current.Key, value)
+	if old := c.store.row(row.Key); old.Value != "" {
+		row.Time = max(row.Time, old.Time)
+	}
+	c.store.rows[row.Key] = row
+}
+
+func (c call) Forward(output int, value string) {
+	if r := c.current.with(c.current.Key, value); output == 0 {
+		c.n.emit(r)
+	} else {
+		c.n.emitSide(r)
+	}
+}
+
+// Set replaces the timer of the key. A timer cannot set one for its own time, because time would then never pass.
+func (c call) Set(timers int, at int64, value string) {
+	key := c.current.Key
+	if c.Cancel(timers); c.inTimer {
+		at = max(at, c.n.now+1)
+	}
+	c.timers[timers][key] = c.n.set(timer{at: at, rank: [3]int64{int64(timers)}, key: key, fire: func() {
+		delete(c.timers[timers], key)
+		c.current, c.inTimer = Record{Key: key, Time: c.n.now, created: true}, true
+		c.n.OnTimer(c, value, c.n.now)
+	}})
+}
+
+func (c call) Cancel(timers int) {
+	c.n.cancel(c.timers[timers][c.current.Key])
+	delete(c.timers[timers], c.current.Key)
+}
+
+func (c call) When(timers int) int64 {
+	if t := c.timers[timers][c.current.Key]; t != nil {
+		return t.at
+	}
+	return -1
+}

@@ -1,0 +1,193 @@
+package model
+
+import "encoding/binary"
+
+// row returns the row of a key. Its value is "" if there is none, or if it has expired.
+func (n *node) row(key string) Record {
+	if r := n.rows[key]; n.TTL == 0 || n.now < r.Time+n.TTL {
+		return r
+	}
+	return Record{}
+}
+
+// store makes the node a table with rows, and returns the function that writes one. A table stores a row and then tells its
+// readers. The removal of an unknown key is no update.
+func (n *node) store() (write func(Record)) {
+	n.lookup = func(key string, _ int64) string { return n.row(key).Value }
+	expiry := map[string]*timer{}
+	return func(r Record) {
+		if r.Value == "" && n.rows[r.Key].Value == "" {
+			return
+		}
+		n.cancel(expiry[r.Key])
+		n.rows[r.Key] = r
+		n.emit(r)
+		expire := func() {
+			delete(n.rows, r.Key)
+			n.emit(Record{Key: r.Key, Time: r.Time + n.TTL, created: true})
+		}
+		switch {
+		case n.TTL == 0 || r.Value == "":
+		case n.now >= r.Time+n.TTL:
+			expire()
+		default:
+			expiry[r.Key] = n.set(timer{at: r.Time + n.TTL - 1, key: r.Key, fire: expire})
+		}
+	}
+}
+
+// table keeps the last record of each key, whatever its event time is.
+func (n *node) table() func(int, Record) {
+	write := n.store()
+	return func(_ int, r Record) {
+		if r.Key != "" {
+			write(r)
+		}
+	}
+}
+
+// versionedTable keeps all records. A record that is older than the latest one of its key changes the past, and is no update.
+func (n *node) versionedTable() func(int, Record) {
+	write, versions := n.store(), map[string][]Record{}
+	asOf := func(key string, time int64) (found Record) {
+		for _, v := range versions[key] {
+			if v.Time <= time && v.Time >= found.Time {
+				found = v
+			}
+		}
+		return found
+	}
+	n.lookup = func(key string, time int64) string { return asOf(key, time).Value }
+	return func(_ int, r Record) {
+		if r.Key == "" {
+			return
+		}
+		if versions[r.Key] = append(versions[r.Key], r); asOf(r.Key, latest).Time == r.Time {
+			write(r)
+		}
+	}
+}
+
+// computedTable has no rows. It applies its function to each update and each lookup. So it cannot know whether a row that it
+// leaves out was there before, and always emits a removal.
+func (n *node) computedTable() func(int, Record) {
+	compute := func(key, value string) string {
+		switch {
+		case value == "", n.Op != MapTable && !n.Accepts(value):
+			return ""
+		case n.Op == MapTable:
+			return n.Value(value)
+		case n.Op == MapRows:
+			return n.Value(key, value)
+		}
+		return value
+	}
+	n.lookup = func(key string, time int64) string { return compute(key, n.in[0].lookup(key, time)) }
+	return func(_ int, r Record) { n.emit(r.with(r.Key, compute(Name(r.Key, r.Window), r.Value))) }
+}
+
+// suppress holds the first update of a key until time has advanced by the limit from its event time. Later ones replace it.
+func (n *node) suppress() func(int, Record) {
+	return func(_ int, r Record) {
+		if n.Span == 0 {
+			n.emit(r)
+			return
+		}
+		key := n.encoded(r)
+		if _, held := n.rows[key]; !held {
+			n.set(timer{at: r.Time + n.Span - 1, key: key, fire: func() {
+				last := n.rows[key]
+				delete(n.rows, key)
+				last.created = true
+				n.emit(last)
+			}})
+		}
+		n.rows[key] = r
+	}
+}
+
+// encoded returns the bytes of the key of an update, which decide the order of keys.
+func (n *node) encoded(r Record) string {
+	key := []byte(r.Key)
+	switch n.windowsOfKeys().Kind {
+	case "":
+		return r.Key
+	case Session, Days, Weeks, Months:
+		key = binary.BigEndian.AppendUint64(key, uint64(r.Window.End))
+	}
+	return string(binary.BigEndian.AppendUint64(key, uint64(r.Window.Start)))
+}
+
+// fold returns the aggregate of some records, in their order. It has the greatest of their times.
+func (n *node) fold(records []Record) Record {
+	result := records[len(records)-1]
+	value, total := "", int64(0)
+	for i, r := range records {
+		result.Time, total = max(result.Time, r.Time), total+n.Number(r.Value)
+		switch {
+		case n.Fold == Reduce && i == 0:
+			value = r.Value
+		case n.Fold == Reduce, n.Fold == Chain:
+			value = n.Value(value, r.Value)
+		}
+	}
+	switch n.Fold {
+	case Count:
+		value = Text(int64(len(records)))
+	case Total:
+		value = Text(total)
+	}
+	return result.with(result.Key, value)
+}
+
+// marked returns a record as an aggregation takes it. The function for the second group of a Cogroup marks its values.
+func marked(port int, r Record) Record {
+	if port > 0 {
+		r.Value += "'"
+	}
+	return r
+}
+
+// aggregate has the aggregate of the records of each key. It begins again when a row has expired.
+func (n *node) aggregate() func(int, Record) {
+	write, records := n.store(), map[string][]Record{}
+	return func(port int, r Record) {
+		if n.FailsOn(r.Value) {
+			return
+		}
+		if n.row(r.Key).Value == "" {
+			records[r.Key] = nil
+		}
+		records[r.Key] = append(records[r.Key], marked(port, r))
+		write(n.fold(records[r.Key]))
+	}
+}
+
+// regroup has the count or the total of the present rows of each group. A row that changes its group updates the old group first.
+func (n *node) regroup() func(int, Record) {
+	write, values := n.store(), map[string]string{}
+	update := func(group string, r Record) {
+		var total int64
+		for _, value := range values {
+			switch {
+			case value == "" || n.Key(value) != group:
+			case n.Fold == Count:
+				total++
+			default:
+				total += n.Number(value)
+			}
+		}
+		write(Record{Key: group, Value: Text(total), Time: max(r.Time, n.rows[group].Time), created: r.created})
+	}
+	return func(_ int, r Record) {
+		key := Name(r.Key, r.Window)
+		old := values[key]
+		values[key] = r.Value
+		if old != "" && (r.Value == "" || n.Key(old) != n.Key(r.Value)) {
+			update(n.Key(old), r)
+		}
+		if r.Value != "" {
+			update(n.Key(r.Value), r)
+		}
+	}
+}

@@ -1,0 +1,197 @@
+package model
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+	_ "time/tzdata" // for Zone
+)
+
+// Zone is the time zone of calendar windows.
+var Zone, _ = time.LoadLocation("Europe/Berlin")
+
+// containing returns the hopping or calendar windows that contain a time, by their starts. None starts before 1970.
+func (w Windows) containing(at int64) (windows []Window) {
+	if w.Kind == Hopping {
+		for start := at - at%w.Advance; start >= 0 && start+w.Size > at; start -= w.Advance {
+			windows = slices.Insert(windows, 0, Window{start, start + w.Size})
+		}
+		return windows
+	}
+	t := time.UnixMilli(at).In(Zone)
+	day, months, days := t.Day(), 0, 1
+	switch w.Kind {
+	case Weeks:
+		day, days = day-int(t.Weekday()+6)%7, 7
+	case Months:
+		day, months, days = 1, 1, 0
+	}
+	start := time.Date(t.Year(), t.Month(), day, 0, 0, 0, 0, Zone)
+	return []Window{{start.UnixMilli(), start.AddDate(0, months, days).UnixMilli()}}
+}
+
+// windowsOfKeys returns the windows in the keys of the table that the node reads.
+func (n *node) windowsOfKeys() Windows {
+	switch in := n.in[0]; in.Op {
+	case FilterTable, MapTable, MapRows, Suppress:
+		return in.windowsOfKeys()
+	default:
+		return in.Windows
+	}
+}
+
+// windows returns the windows in which the node collects records. A ranking collects the results of a window at its start, and
+// is complete when the next window starts.
+func (n *node) windows() Windows {
+	if n.Op != Top && n.Op != TopBy {
+		return n.Windows
+	}
+	w := n.windowsOfKeys()
+	w.Size = w.Advance
+	return w
+}
+
+// windowed is an aggregation in windows.
+type windowed struct {
+	*node
+	Windows
+	// open has the records of each key and window, in the order of their arrival. all has those of each key.
+	open map[string]map[Window][]Record
+	all  map[string][]Record
+}
+
+func (n *node) aggregateInWindows() func(int, Record) {
+	a := &windowed{n, n.windows(), map[string]map[Window][]Record{}, map[string][]Record{}}
+	return func(port int, r Record) {
+		if r.Value == "" {
+			return // a removal from a table with windows
+		}
+		key := r.Key
+		switch n.Op {
+		case Top:
+			key, r.Time = "", r.Window.Start
+		case TopBy:
+			key, r.Time = n.Key(r.Key), r.Window.Start
+		}
+		if a.open[key] == nil {
+			a.open[key] = map[Window][]Record{}
+		}
+		switch {
+		case a.late(r):
+			n.emitSide(Record{Key: r.Key, Value: r.Value, Time: r.Time, created: r.created})
+		case n.FailsOn(r.Value):
+		case a.Kind == Session:
+			a.addToSession(key, marked(port, r))
+		case a.Kind == Sliding:
+			a.addToSliding(key, marked(port, r))
+		default:
+			for _, w := range a.containing(r.Time) {
+				if !n.reached(r, a.closes(w)) {
+					a.update(key, w, append(a.open[key][w], marked(port, r)))
+				}
+			}
+		}
+	}
+}
+
+// closes returns the event time at which a window closes. Sessions and sliding windows include their ends.
+func (a *windowed) closes(w Window) int64 {
+	switch a.Kind {
+	case Session:
+		return w.End + a.Size + a.Grace + 1
+	case Sliding:
+		return w.End + a.Grace + 1
+	}
+	return w.End + a.Grace
+}
+
+// late reports whether all windows of a record have closed. Sessions and sliding windows depend on other records, so for them a
+// record is late if it is more than the grace out of order.
+func (a *windowed) late(r Record) bool {
+	if a.Kind == Session || a.Kind == Sliding {
+		return a.reached(r, r.Time+a.Grace+1)
+	}
+	windows := a.containing(r.Time)
+	return a.reached(r, a.closes(windows[len(windows)-1]))
+}
+
+// update sets the records of a window. It emits the result now, or when the window closes.
+func (a *windowed) update(key string, w Window, records []Record) {
+	isNew := a.open[key][w] == nil
+	a.open[key][w] = records
+	switch closes := a.closes(w); {
+	case !a.OnClose:
+		a.emitWindow(key, w)
+	case isNew:
+		a.set(timer{at: a.closing(closes), rank: [3]int64{closes, w.Start}, key: key, fire: func() { a.emitWindow(key, w) }})
+	}
+}
+
+func (a *windowed) emitWindow(key string, w Window) {
+	records := a.open[key][w]
+	switch {
+	case records == nil: // a longer session has replaced it
+	case a.Op == Aggregate:
+		result := a.fold(records)
+		a.emit(Record{Key: key, Window: w, Value: result.Value, Time: result.Time, created: true})
+	default:
+		// The greatest values come first, and of equal ones the least key.
+		slices.SortFunc(records, func(x, y Record) int { return cmp.Or(Compare(y.Value, x.Value), cmp.Compare(x.Key, y.Key)) })
+		var entries []string
+		for _, r := range records[:min(a.N, len(records))] {
+			entries = append(entries, r.Key+"="+r.Value)
+		}
+		a.emit(Record{Key: Name(key, records[0].Window), Value: strings.Join(entries, ","), Time: w.Start, created: true})
+	}
+}
+
+// Compare is the order of the values in a ranking. It is that of numbers for counts.
+func Compare(a, b string) int { return cmp.Or(len(a)-len(b), cmp.Compare(a, b)) }
+
+func byStart(a, b Window) int { return cmp.Compare(a.Start, b.Start) }
+
+// addToSession joins a record with the sessions that are at most the gap away. Sessions whose bounds change are removed first.
+func (a *windowed) addToSession(key string, r Record) {
+	var near []Window
+	joined := Window{r.Time, r.Time}
+	for _, w := range slices.SortedFunc(maps.Keys(a.open[key]), byStart) {
+		if w.Start-a.Size <= r.Time && r.Time <= w.End+a.Size {
+			near, joined = append(near, w), Window{min(joined.Start, w.Start), max(joined.End, w.End)}
+		}
+	}
+	var records []Record
+	for _, w := range near {
+		if a.Fold == Reduce { // its function combines the results of the sessions, the earlier one first
+			records = append(records, a.fold(a.open[key][w]))
+		} else {
+			records = append(records, a.open[key][w]...)
+		}
+		if w == joined {
+			continue
+		}
+		if delete(a.open[key], w); !a.OnClose {
+			a.emit(Record{Key: key, Window: w, Time: w.End, created: true})
+		}
+	}
+	a.update(key, joined, append(records, r))
+}
+
+// addToSliding updates the sliding windows of a key. One window ends with each record, and one begins just behind it if that
+// has any records.
+func (a *windowed) addToSliding(key string, r Record) {
+	a.all[key] = append(a.all[key], r)
+	var starts []int64
+	for _, other := range a.all[key] {
+		starts = append(starts, max(0, other.Time-a.Size), other.Time+1)
+	}
+	slices.Sort(starts)
+	for _, start := range slices.Compact(starts) {
+		w := Window{start, start + a.Size}
+		inside := slices.DeleteFunc(slices.Clone(a.all[key]), func(r Record) bool { return r.Time < w.Start || r.Time > w.End })
+		if len(inside) > len(a.open[key][w]) {
+			a.update(key, w, inside)
+		}
+	}
+}
