@@ -1,6 +1,7 @@
 package generate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/testenv/model"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
+	"github.com/leatlog/leat/topology/sink"
+	"github.com/leatlog/leat/topology/sink/sinktest"
 )
 
 // This file and build_tables.go write a program in the DSL.
@@ -19,8 +22,8 @@ type (
 	record = topology.Record[string, string]
 )
 
-// Topic returns the name of the topic of a From, a Global or a To.
-func Topic(prefix string, step int) string { return fmt.Sprint(prefix, "t", step) }
+// Topic returns the name of the topic of a From, a Global or a To, or for the dead letters of another step.
+func (c Case) Topic(step int) string { return cmp.Or(c.Program[step].How.Topic, fmt.Sprint("t", step)) }
 
 // Build returns the topology of the program. prefix is put before the names of its topics.
 func (c Case) Build(prefix string) *topology.Topology {
@@ -46,12 +49,12 @@ type result struct {
 	side   func() *stream
 	group  *topology.Grouped[string, string]
 	global *topology.GlobalTable[string, string]
-	// One of these is set for a table.
-	rows           *table
-	counts         *topology.Table[string, int64]
-	windowedRows   *windowedTable
-	windowedCounts *topology.WindowedTable[string, int64]
-	store          *processorStore
+	// One of these is set for a table. numbers and windowedNumbers are for those whose values are not strings.
+	rows            *table
+	windowedRows    *windowedTable
+	numbers         *numbers[*table]
+	windowedNumbers *numbers[*windowedTable]
+	store           *processorStore
 }
 
 // step builds one step.
@@ -77,7 +80,21 @@ func (s *step) from(port int) *result { return &s.built[s.In[port]] }
 func ms(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
 
 func (s *step) topic() topology.Topic[string, string] {
-	return topology.NewTopic(Topic(s.prefix, s.id), serde.String, serde.String)
+	return topology.NewTopic(s.prefix+s.Topic(s.id), serde.String, serde.String)
+}
+
+// write builds a To with one of the two methods of its input.
+func write[K, V any](s *step, to func(topology.Topic[K, V], ...topology.Option), toSink func(string, sink.Target[K, V], ...topology.SinkOption),
+	key topology.Serde[K], value topology.Serde[V],
+) {
+	switch name := s.topic().Name; {
+	case s.How.Sink:
+		toSink(name, &sinktest.Target[K, V]{}, topology.ValueSerde(value))
+	case s.choose(4) == 1:
+		to(topology.NewTopic(name, key, value, topology.Compacted(), topology.Retention(topology.Unlimited)))
+	default:
+		to(topology.NewTopic(name, key, value))
+	}
 }
 
 var errPlanned = errors.New("the function fails for this value")
@@ -105,7 +122,7 @@ func (s *step) policy() topology.ErrorOption {
 	}
 	switch s.choose(4) {
 	case 1:
-		return topology.OnError(topology.DeadLetter(Topic(s.prefix, s.id)))
+		return topology.OnError(topology.DeadLetter(s.prefix + s.Topic(s.id)))
 	case 2:
 		return topology.OnError(topology.Retry(2, time.Millisecond).Then(topology.Skip()))
 	case 3:
@@ -185,6 +202,12 @@ func (s *step) sourceOptions() []topology.SourceOption {
 	if s.LoadFirst {
 		list = append(list, topology.LoadFirst())
 	}
+	switch s.choose(8) {
+	case 1:
+		list = append(list, topology.IdleTimeout(time.Minute))
+	case 2:
+		list = append(list, topology.MaxAhead(10*history, topology.Fail()))
+	}
 	if s.How.Scattered {
 		list = append(list, topology.PartitionedBy(topology.OtherHash))
 	}
@@ -209,7 +232,7 @@ func (s *step) outerJoin(a string, hasA bool, b string, hasB bool) string {
 func (s *step) onStream(in *stream) *stream {
 	switch s.Op {
 	case model.To:
-		in.To(s.topic())
+		write(s, in.To, in.ToSink[struct{}], serde.String, serde.String)
 	case model.Branch:
 		branches := in.Branch(s.accepts)
 		s.side = func() *stream { return branches[1] }
@@ -241,7 +264,14 @@ func (s *step) onStream(in *stream) *stream {
 	case model.GroupByKey:
 		s.group = in.GroupByKey()
 	case model.ToTable:
-		s.rows = in.ToTable(s.name, storeOptions[topology.TableOption](s)...)
+		opts := storeOptions[topology.TableOption](s)
+		switch same := func(v string) string { return v }; s.choose(10) {
+		case 1:
+			opts = append(opts, topology.Migrate(2, same))
+		case 2:
+			opts = append(opts, topology.MigrateFrom(2, serde.String, same))
+		}
+		s.rows = in.ToTable(s.name, opts...)
 	case model.ToVersionedTable:
 		s.rows = in.ToVersionedTable(s.name, history, storeOptions[topology.StoreOption](s)...)
 	case model.JoinTable, model.JoinTableWithin, model.JoinGlobal, model.JoinStreams:

@@ -1,6 +1,7 @@
 package generate
 
 import (
+	"strconv"
 	"strings"
 	"time"
 
@@ -16,29 +17,58 @@ type (
 	ranking       = []topology.KeyValue[string, string]
 )
 
-// table returns the table with strings as values. Each reader of counts converts them itself, which keeps the order of the readers.
+// numbers is a table whose values are numbers.
+type numbers[T any] struct {
+	// text converts them. Each reader does that itself, which keeps the order of the readers.
+	text func() T
+	// write builds a To, which needs no conversion.
+	write func(to *step)
+}
+
+func numbersOf[N int64 | float64](t *topology.Table[string, N]) *numbers[*table] {
+	return &numbers[*table]{
+		text:  func() *table { return t.MapValues(text[N]) },
+		write: func(to *step) { write[string, N](to, t.To, t.ToSink[struct{}], serde.String, decimal[N]{}) },
+	}
+}
+
+func windowedNumbersOf[N int64 | float64](t *topology.WindowedTable[string, N]) *numbers[*windowedTable] {
+	return &numbers[*windowedTable]{
+		text: func() *windowedTable { return t.MapValues(text[N]) },
+		write: func(to *step) {
+			write[windowedKey, N](to, t.To, t.ToSink[struct{}], keysOf(to.shapes[to.id].windows), decimal[N]{})
+		},
+	}
+}
+
+func text[N int64 | float64](n N) string { return model.Decimal(float64(n)) }
+
 func (r *result) table() *table {
-	if r.counts != nil {
-		return r.counts.MapValues(model.Text)
+	if r.numbers != nil {
+		return r.numbers.text()
 	}
 	return r.rows
 }
 
 func (r *result) windowedTable() *windowedTable {
-	if r.windowedCounts != nil {
-		return r.windowedCounts.MapValues(model.Text)
+	if r.windowedNumbers != nil {
+		return r.windowedNumbers.text()
 	}
 	return r.windowedRows
 }
 
 func nameOf(k windowedKey) string { return model.Name(k.Key, model.Window{Start: k.Start, End: k.End}) }
 
-// decimal writes counts as text.
-type decimal struct{}
+// decimal writes numbers as text.
+type decimal[N int64 | float64] struct{}
 
-func (decimal) Name() string                               { return "decimal" }
-func (decimal) Append(dst []byte, n int64) ([]byte, error) { return append(dst, model.Text(n)...), nil }
-func (decimal) Decode(src []byte) (int64, error)           { return model.Parse(string(src)), nil }
+func (decimal[N]) Name() string                           { return "decimal" }
+func (decimal[N]) Append(dst []byte, n N) ([]byte, error) { return append(dst, text(n)...), nil }
+
+func (decimal[N]) Decode(src []byte) (N, error) {
+	f, err := strconv.ParseFloat(string(src), 64)
+	return N(f), err
+}
 
 // keysOf returns the serde for the keys of a table with windows.
 func keysOf(w model.Windows) topology.Serde[windowedKey] {
@@ -104,11 +134,26 @@ func (s *step) aggregate() {
 		s.aggregateInWindows(opts)
 		return
 	}
+	forTable := func() []topology.TableOption { return storeOptions[topology.TableOption](s, opts...) }
 	switch g := s.from(0).group; {
 	case cogroup:
-		s.rows = g.Cogroup(s.fold).Cogroup(s.from(1).group, s.foldSecond).Aggregate(s.name, storeOptions[topology.TableOption](s, opts...)...)
+		s.rows = g.Cogroup(s.fold).Cogroup(s.from(1).group, s.foldSecond).Aggregate(s.name, forTable()...)
 	case s.Fold == model.Count:
-		s.counts = g.Count(s.name, storeOptions[topology.TableOption](s, opts...)...)
+		s.numbers = numbersOf(g.Count(s.name, forTable()...))
+	case s.Fold == model.Sum && s.choose(2) == 0:
+		s.numbers = numbersOf(g.Sum(s.name, s.Number, forTable()...))
+	case s.Fold == model.Sum:
+		s.numbers = numbersOf(g.Sum(s.name, func(v string) float64 { return float64(s.Number(v)) }, forTable()...))
+	case s.Fold == model.Min:
+		s.numbers = numbersOf(g.Min(s.name, s.Number, forTable()...))
+	case s.Fold == model.Max:
+		s.numbers = numbersOf(g.Max(s.name, s.Number, forTable()...))
+	case s.Fold == model.Mean:
+		s.numbers = numbersOf(g.Mean(s.name, s.Number, forTable()...))
+	case s.Fold == model.First:
+		s.rows = g.First(s.name, forTable()...)
+	case s.Fold == model.Last:
+		s.rows = g.Last(s.name, forTable()...)
 	case s.Fold == model.Reduce:
 		s.rows = g.Reduce(s.name, s.fold, storeOptions[topology.AggregateOption](s, opts...)...)
 	case s.choose(2) == 0:
@@ -138,7 +183,21 @@ func (s *step) aggregateInWindows(more []any) {
 	}
 	switch s.side = g.Late; {
 	case s.Fold == model.Count:
-		s.windowedCounts = g.Count(s.name, opts...)
+		s.windowedNumbers = windowedNumbersOf(g.Count(s.name, opts...))
+	case s.Fold == model.Sum && s.choose(2) == 0:
+		s.windowedNumbers = windowedNumbersOf(g.Sum(s.name, s.Number, opts...))
+	case s.Fold == model.Sum:
+		s.windowedNumbers = windowedNumbersOf(g.Sum(s.name, func(v string) float64 { return float64(s.Number(v)) }, opts...))
+	case s.Fold == model.Min:
+		s.windowedNumbers = windowedNumbersOf(g.Min(s.name, s.Number, opts...))
+	case s.Fold == model.Max:
+		s.windowedNumbers = windowedNumbersOf(g.Max(s.name, s.Number, opts...))
+	case s.Fold == model.Mean:
+		s.windowedNumbers = windowedNumbersOf(g.Mean(s.name, s.Number, opts...))
+	case s.Fold == model.First:
+		s.windowedRows = g.First(s.name, opts...)
+	case s.Fold == model.Last:
+		s.windowedRows = g.Last(s.name, opts...)
 	case s.Fold == model.Reduce:
 		s.windowedRows = g.Reduce(s.name, s.fold, opts...)
 	case s.choose(2) == 0:
@@ -155,8 +214,11 @@ func (s *step) regrouped(v string) (string, string) { return s.Key(v), model.Tex
 // suppression has limits that are never reached, because they count for each task.
 func (s *step) suppression() topology.Suppression {
 	limit := topology.UntilTimeLimit(ms(s.Span))
-	if s.choose(3) == 1 {
+	switch s.choose(4) {
+	case 1:
 		return limit.MaxRecords(1 << 20).MaxBytes(1 << 30)
+	case 2:
+		return limit.MaxRecords(1 << 20).EmitEarly()
 	}
 	return limit
 }
@@ -165,7 +227,7 @@ func (s *step) regroup(g *topology.GroupedTable[string, string]) {
 	name, opts := s.name+"-groups", storeOptions[topology.StoreOption](s)
 	switch {
 	case s.Fold == model.Count:
-		s.counts = g.Count(name, opts...)
+		s.numbers = numbersOf(g.Count(name, opts...))
 	case s.choose(2) == 0:
 		s.rows = g.Reduce(name, plus, minus, opts...)
 	default:
@@ -174,13 +236,13 @@ func (s *step) regroup(g *topology.GroupedTable[string, string]) {
 }
 
 func (s *step) onTable() {
-	if counts := s.from(0).counts; counts != nil && s.Op == model.To {
-		counts.To(topology.NewTopic[string, int64](s.topic().Name, serde.String, decimal{}))
+	if n := s.from(0).numbers; n != nil && s.Op == model.To {
+		n.write(s)
 		return
 	}
 	switch in := s.from(0).table(); s.Op {
 	case model.To:
-		in.To(s.topic())
+		write(s, in.To, in.ToSink[struct{}], serde.String, serde.String)
 	case model.Updates:
 		s.stream = in.Stream()
 	case model.FilterTable:
@@ -213,14 +275,13 @@ func (s *step) joinTables(in, other *table) *table {
 }
 
 func (s *step) onWindowedTable() {
-	keys := keysOf(s.shapes[s.In[0]].windows)
-	if counts := s.from(0).windowedCounts; counts != nil && s.Op == model.To {
-		counts.To(topology.NewTopic[windowedKey, int64](s.topic().Name, keys, decimal{}))
+	if n := s.from(0).windowedNumbers; n != nil && s.Op == model.To {
+		n.write(s)
 		return
 	}
 	switch in := s.from(0).windowedTable(); s.Op {
 	case model.To:
-		in.To(topology.NewTopic(s.topic().Name, keys, serde.String))
+		write(s, in.To, in.ToSink[struct{}], keysOf(s.shapes[s.id].windows), serde.String)
 	case model.Updates:
 		out := newOutput("named") // unlike Map, a processor can pass on removals
 		s.stream = in.Stream().Process(topology.Processor[windowedKey, string]{

@@ -68,6 +68,8 @@ type Write struct {
 	Partition int32
 	// Reached is the time of its partition.
 	Reached int64
+	// AtStart is set if the record must be written before the app starts.
+	AtStart bool
 }
 
 // Writes returns the records of the input by the times of their partitions. If a producer writes them in this order, and those
@@ -84,7 +86,8 @@ func (c Case) Writes() (writes []Write) {
 		return []byte(s)
 	}
 	for _, t := range model.Turns(unsorted, c.Events()) {
-		writes = append(writes, Write{plan.Record{Key: bytes(t.Key), Value: bytes(t.Value), Timestamp: t.Time - t.Ahead}, t.Source, t.Partition, t.At})
+		r, s := plan.Record{Key: bytes(t.Key), Value: bytes(t.Value), Timestamp: t.Time - t.Ahead}, &c.Program[t.Source]
+		writes = append(writes, Write{r, t.Source, t.Partition, t.At, s.Op == model.Global || s.LoadFirst})
 	}
 	return writes
 }
@@ -116,13 +119,13 @@ func (c Case) Check() (err error) {
 	in, writes := schedule.Input{Partitions: map[string]int32{}, Records: map[string][][]plan.Record{}}, c.Writes()
 	for id, s := range c.Program {
 		if s.Op == model.From || s.Op == model.Global {
-			in.Records[Topic("", id)] = make([][]plan.Record, c.PartitionsOf(id))
-		} else if s.Op == model.To {
-			in.Partitions[Topic("", id)] = c.PartitionsOf(id)
+			in.Records[c.Topic(id)] = make([][]plan.Record, c.PartitionsOf(id))
+		} else if s.Op == model.To && !s.How.Sink {
+			in.Partitions[c.Topic(id)] = c.PartitionsOf(id)
 		}
 	}
 	for i, w := range writes {
-		partitions := in.Records[Topic("", w.Step)]
+		partitions := in.Records[c.Topic(w.Step)]
 		w.Offset = int64(i)
 		partitions[w.Partition] = append(partitions[w.Partition], w.Record)
 	}
@@ -136,7 +139,13 @@ func (c Case) Check() (err error) {
 	if counted && c.Pace == schedule.Paused {
 		return ErrCounted
 	}
-	err = c.Compare(func(step int) []plan.Record { return slices.Concat(out.Topics[Topic("", step)]...) })
+	err = c.Compare(func(step int) []plan.Record {
+		topic := c.Topic(step)
+		if c.Program[step].How.Sink {
+			topic = plan.SinkTopic(schedule.AppID(0), topic)
+		}
+		return slices.Concat(out.Topics[topic]...)
+	})
 	if counted {
 		err = errors.Join(fmt.Errorf("%d records count as out of order and %d as behind a closed window, but no producer has paused", out.OutOfOrder, out.Closed), err)
 	}

@@ -50,6 +50,26 @@ func New(seed uint64) Case {
 	return c
 }
 
+// ForCluster returns a case for a run with real producers and a real clock, which cannot be a Backlog or Live exactly. If
+// producers write [Case.Writes] one after the other, the run must give the results of the model however long they pause. suits
+// can refuse further steps.
+func ForCluster(seed uint64, suits func(*model.Step) bool) Case {
+	for random := rand.New(rand.NewPCG(seed, 1)); ; {
+		c, suitable := New(random.Uint64()), true
+		for id := range c.Program {
+			s := &c.Program[id]
+			if s.How.Sink = false; s.Op == model.From {
+				s.How.Form = 0 // it keeps the idle time of the app
+			}
+			// JoinTableWithin also gives up by the clock, and a declared disorder is waited for only until the input is idle.
+			suitable = suitable && (s.Op != model.JoinTableWithin || s.Span >= time.Hour.Milliseconds()) && s.Disorder == 0 && (suits == nil || suits(s))
+		}
+		if _, err := c.Build("").Build(); suitable && err == nil {
+			return c
+		}
+	}
+}
+
 // volume returns the number of records that all steps emit.
 func (c Case) volume() (n int) {
 	for _, records := range model.Run(c.Program, c.Events()) {
@@ -117,7 +137,7 @@ func (g *generator) program() {
 	for id := range len(g.p) {
 		read := slices.ContainsFunc(g.p, func(s model.Step) bool { return s.Op != model.Side && slices.Contains(s.In, id) })
 		if !read || g.oneIn(8) {
-			if g.push(model.Step{Op: model.To, In: []int{id}}); shapes(g.p) == nil {
+			if g.push(model.Step{Op: model.To, In: []int{id}, How: model.How{Sink: g.oneIn(10)}}); shapes(g.p) == nil {
 				g.p = g.p[:len(g.p)-1]
 			}
 		}
@@ -288,6 +308,9 @@ func (g *generator) process() model.Step {
 
 func (g *generator) aggregate(windowed bool) model.Step {
 	s := model.Step{Op: model.Aggregate, Fold: pick(g, model.Count, model.Reduce, model.Chain, model.Total)}
+	if g.oneIn(3) {
+		s.Fold = pick(g, model.Sum, model.Min, model.Max, model.Mean, model.First, model.First, model.Last, model.Last)
+	}
 	if inner := g.existing(aWindowedTable); windowed && inner >= 0 && g.oneIn(3) {
 		s.In = []int{inner}
 	} else {

@@ -173,7 +173,7 @@ func (c Case) fewerOptions() iter.Seq[Case] {
 		func(s *model.Step) { s.How.Scattered = false },
 		func(s *model.Step) { s.How.EventTime, s.Ahead = false, 0 },
 		func(s *model.Step) { s.How.AnyOrder = false },
-		func(s *model.Step) { s.How.Quiet = false },
+		func(s *model.Step) { s.How.Quiet, s.How.Sink = false, false },
 		func(s *model.Step) { s.Fails = false },
 		func(s *model.Step) { s.TTL = 0 },
 		func(s *model.Step) { s.Left, s.Outer = s.Outer, false },

@@ -69,6 +69,9 @@ func (s *Step) Until(value string, time int64) int64 {
 // Text returns a number as a value.
 func Text(n int64) string { return strconv.FormatInt(n, 10) }
 
+// Decimal is Text for a floating-point number.
+func Decimal(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) }
+
 // Parse returns the number in a value, or 0 if it is null.
 func Parse(value string) int64 {
 	n, _ := strconv.ParseInt(value, 10, 64)

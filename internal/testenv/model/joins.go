@@ -120,17 +120,16 @@ func (n *node) joinTables() func(int, Record) {
 	}
 }
 
-// joinForeign keeps the rows of both tables and its results. An update of the first table changes one result. An update of the
+// joinForeign keeps the rows of the first table and its results. An update of the first table changes one result. An update of the
 // second changes those of the rows that refer to it, in the order of their keys.
 func (n *node) joinForeign() func(int, Record) {
-	write, rows := n.store(), [2]map[string]string{{}, {}}
+	write, rows := n.store(), map[string]string{}
 	return func(port int, r Record) {
-		if port == 1 && r.Value == "" && rows[1][r.Key] == "" {
-			return
+		if port == 0 {
+			rows[r.Key] = r.Value
 		}
-		rows[port][r.Key] = r.Value
-		for _, key := range slices.Sorted(maps.Keys(rows[0])) {
-			value := rows[0][key]
+		for _, key := range slices.Sorted(maps.Keys(rows)) {
+			value := rows[key]
 			if foreign := n.Key(value); port == 0 && key == r.Key || port == 1 && value != "" && foreign == r.Key {
 				write(r.with(key, n.joined(value, n.in[1].lookup(foreign, latest))))
 			}

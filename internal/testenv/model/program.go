@@ -112,6 +112,9 @@ type How struct {
 	Partitions int32
 	// Scattered is set for a source whose records are in any partition. EventTime is set if their times are in their values.
 	Scattered, EventTime bool
+	// Topic is the name of the topic of a From, a Global or a To, if not the default one. Sink is set for a To that is a ToSink.
+	Topic string
+	Sink  bool
 	// Quiet is set for a source whose records stop early.
 	Quiet bool
 	// AnyOrder is set for an aggregation that opts out of order.
@@ -127,6 +130,12 @@ const (
 	Reduce Fold = "Reduce"
 	Chain  Fold = "Chain"
 	Total  Fold = "Total"
+	Sum    Fold = "Sum"
+	Min    Fold = "Min"
+	Max    Fold = "Max"
+	Mean   Fold = "Mean"
+	First  Fold = "First"
+	Last   Fold = "Last"
 )
 
 // Windows are the windows of an aggregation. The zero value stands for none.

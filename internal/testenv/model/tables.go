@@ -1,6 +1,10 @@
 package model
 
-import "encoding/binary"
+import (
+	"cmp"
+	"encoding/binary"
+	"slices"
+)
 
 // row returns the row of a key. Its value is "" if there is none, or if it has expired.
 func (n *node) row(key string) Record {
@@ -121,9 +125,9 @@ func (n *node) encoded(r Record) string {
 // fold returns the aggregate of some records, in their order. It has the greatest of their times.
 func (n *node) fold(records []Record) Record {
 	result := records[len(records)-1]
-	value, total := "", int64(0)
+	value, numbers, total := "", []int64{}, int64(0)
 	for i, r := range records {
-		result.Time, total = max(result.Time, r.Time), total+n.Number(r.Value)
+		result.Time, numbers, total = max(result.Time, r.Time), append(numbers, n.Number(r.Value)), total+n.Number(r.Value)
 		switch {
 		case n.Fold == Reduce && i == 0:
 			value = r.Value
@@ -131,11 +135,22 @@ func (n *node) fold(records []Record) Record {
 			value = n.Value(value, r.Value)
 		}
 	}
+	byTime := slices.SortedStableFunc(slices.Values(records), func(a, b Record) int { return cmp.Compare(a.Time, b.Time) })
 	switch n.Fold {
 	case Count:
 		value = Text(int64(len(records)))
-	case Total:
+	case Total, Sum:
 		value = Text(total)
+	case Min:
+		value = Text(slices.Min(numbers))
+	case Max:
+		value = Text(slices.Max(numbers))
+	case Mean:
+		value = Decimal(float64(total) / float64(len(records)))
+	case First:
+		value = byTime[0].Value
+	case Last:
+		value = byTime[len(byTime)-1].Value
 	}
 	return result.with(result.Key, value)
 }
