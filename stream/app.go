@@ -12,7 +12,6 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/progress"
 	"github.com/leatlog/leat/internal/app/redrive"
-	"github.com/leatlog/leat/internal/app/task"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/monitor"
@@ -198,29 +197,6 @@ func (a *App) applyPause() {
 			r.Pause(a.paused.Load())
 		}
 	}
-}
-
-// EmitOpenWindows is for input that has ended, such as a file. Call it when the app has processed that input. The tasks of
-// this process then emit the results that wait for their windows to close or in a Suppress, as they are now, and commit them.
-//
-// The results are provisional: the windows stay open, and when later records close them, their final results follow with
-// the same keys. They pass longer windows and other operators with state without changing that state. Where they cannot pass, such as
-// at a repartition that another process reads, the app reports that to Config.OnError and in the log. See docs/guides/files.md.
-func (a *App) EmitOpenWindows() error {
-	p := a.process.Load()
-	if p == nil {
-		return fmt.Errorf("stream: emit open windows: %w", ErrNotRunning)
-	}
-	var results task.Provisional
-	for _, sub := range a.plan.FlowOrder() {
-		for _, r := range p.runners {
-			if err := r.EmitOpen(sub, &results); err != nil {
-				return fmt.Errorf("stream: emit open windows: %w", err)
-			}
-		}
-	}
-	results.Finish(a.monitor.Warn)
-	return nil
 }
 
 // QueryAddress returns the address, HOST:PORT, of the query endpoint. It is "" if the App does not run or has no

@@ -59,6 +59,9 @@ func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []Sink
 	if u, ok := target.(sink.Upserter); ok {
 		n.Upserts = u.Upserts()
 	}
+	if f, ok := target.(sink.FinalOnly); ok {
+		n.FinalOnly = f.FinalOnly()
+	}
 	node := s.t.add(n, run.Code{Topic: run.NewWrittenTopic(in)})
 	s.t.targets[node] = &plan.Target{
 		Position: target.Position, Write: typed.write, Close: typed.close, Serdes: typed.topic,
@@ -81,7 +84,10 @@ func (t typedTarget[K, V]) write(ctx context.Context, p sink.Partition, from, to
 		} else if err != nil {
 			return fmt.Errorf("%w: %w", sink.ErrRejected, err)
 		}
-		b.Records[i] = sink.Record[K, V]{Key: r.Key, Value: r.Value, Null: !r.HasValue(), Time: r.Time, Offset: raw.Offset}
+		b.Records[i] = sink.Record[K, V]{
+			Key: r.Key, Value: r.Value, Null: !r.HasValue(), Time: r.Time, Offset: raw.Offset,
+			Provisional: plan.IsProvisional(raw.Headers),
+		}
 	}
 	return t.target.Write(ctx, b)
 }

@@ -13,7 +13,7 @@ import (
 const maxLine = 1 << 20
 
 // ReadLines writes each line of the standard input to a topic. When the input ends, the program processes everything that is in
-// its topics, emits the windows that are still open (see [stream.App.EmitOpenWindows]), and ends.
+// its topics, emits the windows that are still open (see [stream.App.EndInput]), and ends.
 //
 // If the input is a pipe or a file, the program works like a filter. It starts without old data, unless it uses a cluster or
 // --data-dir, and [Print] prints only the final result.

@@ -25,6 +25,7 @@ type options struct {
 	plan                              string // one of the values of --plan, or "" for a normal run
 	query                             stream.QueryPort
 	reset, createTopics, untilEnd     bool
+	finished                          bool // the program has reached the end of its input
 	yes, drain, acceptPlan            bool
 	replay                            replayOptions
 	rescale                           int32 // the number of partitions, or 0

@@ -176,12 +176,27 @@ func exit(err error) {
 // errProcessed ends a program whose input has ended and is processed.
 var errProcessed = errors.New("all input is processed")
 
-// Run runs the program until its input ends, ctx ends, or a part fails. It returns nil in the first two cases. Its error begins
-// with the name of the program. [flag.ErrHelp] means that the user has asked for help.
+// errUnfinished keeps a script from taking the output of an interrupted program for complete.
+var errUnfinished = errors.New("stopped before the end of the input, so results are missing: run the program again")
+
+// finish waits until the app has processed the present input, and the provisional results of its open windows.
+func (r *Running) finish(ctx context.Context) error {
+	if err := r.AwaitReady(ctx); err != nil {
+		return err
+	}
+	return r.App.EndInput(ctx)
+}
+
+// Run runs the program until its input ends, ctx ends, or a part fails. It returns nil in the first two cases, unless ctx ends
+// a program that was to run until the end of its input. Its error begins with the name of the program.
+// [flag.ErrHelp] means that the user has asked for help.
 func (p *Program) Run(ctx context.Context) error {
 	o, err := p.parseArgs()
 	if err == nil {
 		err = p.run(ctx, o)
+		if (o.untilEnd || o.batch) && !o.finished && ctx.Err() != nil && (err == nil || isInterruption(err)) {
+			err = errUnfinished
+		}
 	}
 	return p.result(ctx, err)
 }
@@ -357,6 +372,7 @@ func (p *Program) runParts(ctx context.Context, o *options, r *Running, c *clust
 			}
 		}
 	}
+	o.finished = true
 	return nil
 }
 

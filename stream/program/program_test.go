@@ -61,7 +61,7 @@ func TestFilter(t *testing.T) {
 	}
 }
 
-// A program ends when it is interrupted, although its input, such as a terminal, stays open.
+// A program ends when it is interrupted, although its input stays open. Like other filters, it then fails.
 func TestInterruptedInput(t *testing.T) {
 	t.Parallel()
 	input, w := io.Pipe()
@@ -73,8 +73,8 @@ func TestInterruptedInput(t *testing.T) {
 		return err
 	}))
 	p.Args, p.Stdin, p.Stdout, p.Stderr = []string{}, input, io.Discard, io.Discard
-	if err := p.Run(ctx); err != nil {
-		t.Error(err)
+	if err := p.Run(ctx); err == nil || !strings.Contains(err.Error(), "stopped before the end of the input") {
+		t.Errorf("the error is %v", err)
 	}
 }
 

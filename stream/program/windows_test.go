@@ -51,5 +51,5 @@ func TestOpenWindowsAtTheEndOfInput(t *testing.T) {
 		}
 	}
 	run("1\n1\n2\n", "day0", "3", "hour1", "2", "hour2", "1")
-	run("2\n3\n", "day0", "5", "hour1", "2", "hour2", "2", "hour3", "1") // the empty partitions have kept all windows open
+	run("2\n3\n", "day0", "5", "hour2", "2", "hour3", "1") // the first hour was final
 }

@@ -38,7 +38,7 @@ func TestOperatorsThatNeedTransactions(t *testing.T) {
 			t.Fatal(err)
 		}
 		err = plan.Open(built).CheckAtLeastOnce()
-		if accepted := slices.Contains([]string{"reduce", "partial aggregates", "table"}, name); accepted != (err == nil) {
+		if accepted := slices.Contains([]string{"reduce", "partial aggregates", "first", "table"}, name); accepted != (err == nil) {
 			t.Errorf("%s: got %v", name, err)
 		}
 		if name == "processor" && (err == nil || !strings.Contains(err.Error(), `"last" (store), "timers" (timers`)) {

@@ -279,7 +279,7 @@ func (d *Driver) CrashInCommit() {
 }
 
 // Dropped returns the number of records that an operator has dropped for a reason. The reasons are "late", "window-closed", "error", "dead-letter",
-// "null-key", "null-value", "duplicate" and "unmatched", and those of package rollup, as in the metric leat_stream_dropped_records_total.
+// "null-key", "null-value", "duplicate", "unmatched" and "provisional", and those of package rollup, as in the metric leat_stream_dropped_records_total.
 func (d *Driver) Dropped(operator, reason string) int { return d.observer.dropped[operator+" "+reason] }
 
 func (d *Driver) must(err error) {

@@ -1,12 +1,39 @@
 package streamtest
 
 import (
+	"context"
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/memcluster"
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/status"
+	"github.com/leatlog/leat/internal/app/task"
 )
+
+// maxEndRounds is far more than the tasks need to come to rest.
+const maxEndRounds = 1000
+
+// EndInput does what a program does at the end of its input, see stream.App.EndInput. All partitions are idle at once, so
+// watermarks move to the greatest partition time. The windows that are still open then emit provisional results, which have the
+// header "leat.provisional". The test can send more records afterwards, as in a later run.
+func (d *Driver) EndInput() {
+	d.t.Helper()
+	d.cluster.Ended = true
+	for rounds := 0; rounds == 0 || slices.ContainsFunc(d.hosts, func(h *memcluster.Host) bool { return !h.AtRest() }); rounds++ {
+		if d.Commit(); rounds == maxEndRounds {
+			d.t.Fatal("streamtest: the input cannot end, because records wait for the clock, for example for a retry: call Advance first")
+		}
+	}
+	var results task.Provisional
+	for _, sub := range d.plan.FlowOrder() {
+		for _, h := range d.hosts {
+			d.must(h.EmitOpen(context.Background(), sub, &results))
+		}
+	}
+	d.cluster.Ended = false
+	d.Commit()
+}
 
 // LateRecord is a record that a window or a join of streams has dropped, because its partition had got too far ahead of it.
 type LateRecord struct {

@@ -46,6 +46,13 @@ type Upserter interface {
 	Upserts() bool
 }
 
+// FinalOnly is an optional interface of a [Target].
+type FinalOnly interface {
+	// FinalOnly reports whether the target can neither replace nor mark a provisional record. It then gets none, and the app logs
+	// a warning.
+	FinalOnly() bool
+}
+
 // Partition identifies a partition of the topic that a sink reads.
 type Partition struct {
 	Topic string
@@ -72,6 +79,9 @@ type Record[K, V any] struct {
 	Value V
 	// Null reports whether the value is null, which deletes the key from a table. Value is then a zero value.
 	Null bool
+	// Provisional reports whether the record is the result of a window that was still open at the end of the input. A later run
+	// writes the key again. A target that appends records must store this mark, or implement [FinalOnly].
+	Provisional bool
 	// Time is the event time.
 	Time time.Time
 	// Offset and the partition identify the record. They are the same if the record is written again.

@@ -24,6 +24,8 @@ type Cluster struct {
 	Commits int
 	// Backlog makes feeds report that further records are on their way.
 	Backlog bool
+	// Ended is set while the input counts as ended, see [progress.Tracker].
+	Ended bool
 
 	plan      *plan.Physical
 	app       string
@@ -84,6 +86,7 @@ func (c *Cluster) Poll(now time.Time) bool {
 				snapshot.Add(topic, o.Offset, o.Metadata, int64(len(records)))
 			}
 		}
+		tracker.Ended = c.Ended
 		c.progress[sub] = tracker.Observe(snapshot)
 	}
 	return len(c.trackers) > 0

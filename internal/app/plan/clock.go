@@ -44,6 +44,8 @@ type Progress struct {
 	Snapshots int64
 	// Draining is set if the app reads no input. No partition becomes idle then, and no window closes by the clock.
 	Draining bool
+	// Ended is set if the input has ended. No partition waits for the idle time then.
+	Ended bool
 	// Inputs has an element for each source, or none before the first snapshot.
 	Inputs []InputProgress
 }

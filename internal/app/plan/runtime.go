@@ -126,6 +126,8 @@ const (
 	DropDuplicate DropReason = "duplicate"
 	// DropUnmatched: the record has waited in vain for the row of a table.
 	DropUnmatched DropReason = "unmatched"
+	// DropProvisional: the record is a provisional result, which operators with state do not get. See [HeaderProvisional].
+	DropProvisional DropReason = "provisional"
 
 	// A metrics rollup counts samples, and not records. DropDuplicate is for those that are not newer than the last one of their
 	// series.

@@ -11,15 +11,24 @@ import (
 // It works in rounds. A round takes the ends of all topics that the app reads, and waits until the app has committed them.
 // Then the results of these records are before the ends of the next round. If the ends have not moved, nothing is left.
 // If other programs keep writing to the input, the ends always move. Then the wait is over after enough rounds for a record to
-// pass each sub-topology twice, as in a foreign-key join, and a sink.
+// pass each sub-topology twice, as in a cycle, and a sink.
+//
+// Watermarks still move after the last record, when they pass idle partitions. That closes windows, whose results can be input
+// of later tasks. So the tasks must also be at rest, and the ends must not have moved meanwhile.
 type EndOfInput struct {
 	// Topics are those that tasks and sinks read. Each snapshot must have their ends.
 	Topics []string
+	// Inputs are those that only other programs write.
+	Inputs []string
 
-	inputs     []string // the topics that only other programs write
 	round      *round
-	roundsLeft int // with new input
+	committed  bool // an earlier snapshot has finished the round
+	roundsLeft int  // with new input
 }
+
+// restMS is how long a round waits for tasks to come to rest while new input arrives. They never do then, but their watermarks
+// pass the partitions that are idle.
+const restMS = 1000
 
 // NewEndOfInput begins to wait for an app.
 func NewEndOfInput(p *plan.Physical, app string) *EndOfInput {
@@ -35,13 +44,14 @@ func NewEndOfInput(p *plan.Physical, app string) *EndOfInput {
 			}
 		}
 	}
-	e.inputs = slices.DeleteFunc(slices.Clone(e.Topics), func(topic string) bool { return slices.Contains(written, topic) })
+	e.Inputs = slices.DeleteFunc(slices.Clone(e.Topics), func(topic string) bool { return slices.Contains(written, topic) })
 	return e
 }
 
-// Observe takes the next snapshot, and reports whether the wait is over. inspect returns its argument with [Partition.Unread] set.
+// Observe takes the next snapshot, and reports whether the wait is over. atRest says whether all tasks were at rest between the
+// previous snapshot and this one. inspect returns its argument with [Partition.Unread] set.
 // That saves waiting for a commit that would only pass transaction markers.
-func (e *EndOfInput) Observe(s *Snapshot, inspect func(*Snapshot) (*Snapshot, error)) (bool, error) {
+func (e *EndOfInput) Observe(s *Snapshot, atRest bool, inspect func(*Snapshot) (*Snapshot, error)) (bool, error) {
 	if slices.ContainsFunc(e.Topics, func(topic string) bool { return !s.Exists(topic) || s.Offline(topic) }) {
 		return false, nil // a broker may not know a new topic yet
 	}
@@ -59,15 +69,22 @@ func (e *EndOfInput) Observe(s *Snapshot, inspect func(*Snapshot) (*Snapshot, er
 			return false, err
 		}
 		moved := func(topic string) bool { return !slices.Equal(goal.Ends(topic), s.Ends(topic)) }
-		if e.roundsLeft == 0 || !slices.ContainsFunc(e.Topics, moved) {
+		rested, newInput := atRest && e.committed, slices.ContainsFunc(e.Inputs, moved)
+		switch e.committed = true; {
+		case e.roundsLeft == 0:
 			return true, nil
+		case !slices.ContainsFunc(e.Topics, moved):
+			return rested, nil
+		case newInput && !atRest && s.Began < goal.Began+restMS:
+			return false, nil
 		}
-		e.begin(s, slices.ContainsFunc(e.inputs, moved))
+		e.begin(s, newInput)
 	}
 }
 
 func (e *EndOfInput) begin(s *Snapshot, newInput bool) {
-	if e.round = (&round{first: s, stages: [][]string{e.Topics}, targets: s}); newInput {
+	e.round, e.committed = &round{first: s, stages: [][]string{e.Topics}, targets: s}, false
+	if newInput {
 		e.roundsLeft--
 	}
 }

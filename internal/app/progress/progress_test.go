@@ -44,7 +44,9 @@ func TestAnswersAgreeAboutUnreadOffsets(t *testing.T) {
 		"a record and then watermark": {OnlyMarkers.With(record).With(watermark), true, true},
 	} {
 		s := snapshotOf(1000, offsets{topic: "in", committed: 1, end: 1}, offsets{topic: between, committed: 4, end: 5, unread: c.unread})
-		ended, err := NewEndOfInput(chain().plan, "app").Observe(s, asItIs)
+		e := NewEndOfInput(chain().plan, "app")
+		_, _ = e.Observe(s, true, asItIs)
+		ended, err := e.Observe(s, true, asItIs)
 		if complete := chain().Observe(s).Complete != 0; err != nil || ended == c.work || complete == c.work {
 			t.Errorf("%s: end of input: %t (%v), complete for the tracker: %t, want %t", name, ended, err, complete, !c.work)
 		}
@@ -129,32 +131,34 @@ func TestDrainIgnoresUnreadInputButIsNotIdle(t *testing.T) {
 
 func TestEndOfInput(t *testing.T) {
 	// A step has the committed offset and the end of the input, the same of the repartition topic, and the time of a call.
-	type step [5]int64
+	// The last number is 1 if a task is not at rest.
+	type step [6]int64
 	flooded := []step{{0, 1}}
 	for n := range int64(6) {
 		flooded = append(flooded, step{n + 1, n + 2})
 	}
 	for name, steps := range map[string][]step{ // the wait is over at the last step
-		"an idle app":          {{5, 5, 3, 3}},
-		"results follow":       {{0, 5, 0, 0}, {5, 5, 0, 3}, {5, 5, 2, 3}, {5, 5, 3, 3}},
-		"a call is unfinished": {{5, 5, 0, 0, 1}, {5, 5, 0, 0, 1}, {5, 5, 0, 1}, {5, 5, 1, 1}},
+		"an idle app":          {{5, 5, 3, 3}, {5, 5, 3, 3}},
+		"results follow":       {{0, 5, 0, 0}, {5, 5, 0, 3}, {5, 5, 2, 3}, {5, 5, 3, 3}, {5, 5, 3, 3}},
+		"a call is unfinished": {{5, 5, 0, 0, 1}, {5, 5, 0, 0, 1}, {5, 5, 0, 1}, {5, 5, 1, 1}, {5, 5, 1, 1}},
+		"a watermark moves":    {{5, 5, 3, 3}, {5, 5, 3, 3, 0, 1}, {5, 5, 4, 4}, {5, 5, 4, 4, 0, 1}, {5, 5, 4, 4}},
 		"input never stops":    flooded,
 	} {
 		e := NewEndOfInput(chain().plan, "app")
 		for i, n := range steps {
 			s := snapshotOf(int64(1000+i), offsets{topic: "in", committed: n[0], end: n[1], metadata: plan.CommitMetadata{Calling: n[4]}},
 				offsets{topic: between, committed: n[2], end: n[3]})
-			if done, err := e.Observe(s, asItIs); err != nil || done != (i == len(steps)-1) {
+			if done, err := e.Observe(s, n[5] == 0, asItIs); err != nil || done != (i == len(steps)-1) {
 				t.Errorf("%s: step %d: done: %t, %v", name, i, done, err)
 			}
 		}
 	}
 	e, damage := NewEndOfInput(chain().plan, "app"), errors.New("damaged")
-	if done, _ := e.Observe(snapshotOf(0, offsets{topic: "in"}), asItIs); done {
+	if done, _ := e.Observe(snapshotOf(0, offsets{topic: "in"}), true, asItIs); done {
 		t.Error("done although a topic is not known yet")
 	}
 	fail := func(s *Snapshot) (*Snapshot, error) { return s, damage }
-	if done, err := e.Observe(snapshotOf(0, offsets{topic: "in"}, offsets{topic: between}), fail); done || !errors.Is(err, damage) {
+	if done, err := e.Observe(snapshotOf(0, offsets{topic: "in"}, offsets{topic: between}), true, fail); done || !errors.Is(err, damage) {
 		t.Errorf("after a failed inspection: %t, %v", done, err)
 	}
 }

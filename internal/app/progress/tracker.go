@@ -26,6 +26,9 @@ const maxRounds = 8
 // Tracker turns snapshots into the [plan.Progress] of one sub-topology. Package watermark explains its proofs. It is not
 // safe for concurrent use.
 type Tracker struct {
+	// Ended is set while the input counts as ended. A partition without unread records is then idle after the time of Limits.Order.
+	Ended bool
+
 	plan   *plan.Physical
 	app    string
 	sub    *plan.SubTopology
@@ -38,7 +41,7 @@ type Tracker struct {
 	quiet    map[string][]quiet
 	// available is Progress.Available for the next proof, or 0 during an outage.
 	available int64
-	ended     int64 // of the last snapshot
+	last      int64 // the end of the last snapshot
 	progress  plan.Progress
 }
 
@@ -83,10 +86,10 @@ func (t *Tracker) Fail() {
 // Observe takes the next snapshot, which it keeps, and returns the progress. The result never changes, so other goroutines can
 // read it.
 func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
-	if snapshot.Began < t.ended { // the clock was set back, and proofs must not wait until it has caught up
+	if snapshot.Began < t.last { // the clock was set back, and proofs must not wait until it has caught up
 		t.Fail()
 	}
-	if t.ended = snapshot.Ended; t.available == 0 {
+	if t.last = snapshot.Ended; t.available == 0 {
 		t.available = snapshot.Ended // not Began, which may be during the outage
 	}
 	if t.complete != nil {
@@ -113,7 +116,7 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 		}
 	}
 	t.progress.Snapshots++
-	t.progress.Inputs = inputs
+	t.progress.Inputs, t.progress.Ended = inputs, t.Ended
 	return t.progress
 }
 
@@ -188,6 +191,8 @@ func (d idleness) writers(s plan.Source) []bool {
 	wait := cmp.Or(s.IdleTimeout, d.limits.Idle).Milliseconds()
 	if s.Internal {
 		idle, wait = d.writersOf(topic), 0
+	} else if d.Ended {
+		wait = min(wait, d.limits.Order.Milliseconds())
 	}
 	d.done[topic] = idle
 	now, fed := d.snapshot.Began, slices.Contains(idle, false)

@@ -24,6 +24,7 @@ type merge struct {
 	proof, idleness plan.Progress
 	// skipped is Progress.Snapshots at the last time that idle partitions were skipped.
 	skipped int64
+	ending  ending
 	follows bool // the sub-topology needs progress
 	// awaited is the source for which the next ordered record has waited since a wall time, or -1.
 	awaited      int

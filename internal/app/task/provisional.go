@@ -127,7 +127,9 @@ func (c provisionalContext) Emit(i int, r *plan.Record) error {
 	case sink.DeadLetter:
 		return nil
 	case !sink.Internal || sink.Target != nil:
-		return c.taskContext.Emit(i, r)
+		marked := *r
+		marked.Headers = plan.MarkProvisional(r.Headers)
+		return c.taskContext.Emit(i, &marked)
 	case c.results.records == nil:
 		c.results.records = map[destination][]plan.Record{}
 	}

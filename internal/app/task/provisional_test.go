@@ -29,7 +29,7 @@ func (w *world) emitOpen(elsewhere ...*process) (provisional []string) {
 			}
 			check(w.t, p.EmitOpen(&results))
 			for to, records := range p.written {
-				if to.topic != "out" {
+				if to.topic != "out" && to.topic != "loop" {
 					w.t.Errorf("provisional results have changed topic %s", to.topic)
 				}
 				for _, r := range records {
@@ -164,7 +164,7 @@ func TestLimitsOfProvisionalResults(t *testing.T) {
 		{func(top *topology.Topology) {
 			counts(top).To(topic("loop"))
 			top.From(topic("loop")).GroupByKey().Count("again")
-		}, "1", "would count them twice"},
+		}, "1 1", ""},
 		{func(top *topology.Topology) { counts(top).Repartition("away").ToTable("table") }, "1", "away: the input has ended"},
 	} {
 		top := topology.New()

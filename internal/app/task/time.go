@@ -110,7 +110,9 @@ func (t *Task) followProgress() {
 		t.idleness = p
 	}
 	if t.hasIdleWriters(&t.idleness) {
-		t.skipIdle(t.idleness.Inputs)
+		moved := t.skipIdle(t.idleness.Inputs)
+		t.dirty = t.dirty || moved
+		t.noteSkip(&t.idleness, moved)
 		t.idleness, t.skipped = plan.Progress{}, p.Snapshots
 	}
 }
@@ -122,18 +124,17 @@ func (t *Task) hasIdleWriters(p *plan.Progress) bool {
 	})
 }
 
-func (t *Task) skipIdle(inputs []plan.InputProgress) {
+// skipIdle reports whether a watermark has moved.
+func (t *Task) skipIdle(inputs []plan.InputProgress) (moved bool) {
 	for _, i := range t.inputs {
 		q, idle := &t.queues[i], inputs[i].IdleWriters
 		q.writers.Grow(len(idle))
 		// Writers beyond the end are those of an input topic that was created again with fewer partitions.
 		if q.writers.SkipIdle(func(writer int) bool { return len(idle) > 0 && (writer >= len(idle) || idle[writer]) }) {
-			t.dirty = true
+			moved = true
 		}
 	}
-	if t.processor.SkipIdle(func(source int) bool { return ofPartition(t, inputs[source].Idle, false) }) {
-		t.dirty = true
-	}
+	return t.processor.SkipIdle(func(source int) bool { return ofPartition(t, inputs[source].Idle, false) }) || moved
 }
 
 // maxInputBytes keeps the commit metadata below the 4096 bytes that brokers accept by default. It has room for about 500 writers.

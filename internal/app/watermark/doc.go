@@ -72,6 +72,8 @@
 // An ordered task does so only if results can be waiting in windows or timers, see [plan.Source.Held]. Otherwise each
 // quiet partition would delay a join by the idle time.
 //
+// At the end of the input, partitions do not wait for the idle time, see [plan.Progress.Ended]. The proofs are the same.
+//
 // These are the only places where the clock has a say. A record that proves one of them wrong is counted: as out of order,
 // or with the reason [plan.DropClosed].
 //

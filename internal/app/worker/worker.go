@@ -204,6 +204,11 @@ func (w *Worker) Punctuate(ctx context.Context) error { return w.attempt(ctx, w.
 // Commit commits now, instead of at NextCommit. It handles errors as Step does.
 func (w *Worker) Commit(ctx context.Context) error { return w.attempt(ctx, w.commitDue) }
 
+// AtRest reports whether all tasks run, and are at rest after the end of their input. See [task.Task.AtRest].
+func (w *Worker) AtRest() bool {
+	return !slices.ContainsFunc(w.tasks, func(t *Task) bool { return t.phase != running || !t.Operators.AtRest() })
+}
+
 // EmitOpen makes the tasks of a sub-topology emit provisional results for their open windows, and commits. See
 // [task.Task.EmitOpen] for results. The worker recovers from an error as in Step, but does not try again, so EmitOpen returns
 // every error.

@@ -89,14 +89,15 @@ type dropReason struct {
 }
 
 var dropReasons = map[plan.DropReason]dropReason{
-	plan.DropClosed:     {Name: "Window closed", Severity: warning, Advice: "Their window had closed while their partition was idle. Increase the idle time."},
-	plan.DropLate:       {Name: "Late", Severity: warning, Advice: "They arrived after their window had closed. Increase `Grace`, or read them with `Late`."},
-	plan.DropError:      {Name: "Error", Severity: critical, Advice: "A function or a serde has failed. The log of the app has the errors. Use `DeadLetter` to keep such records."},
-	plan.DropDeadLetter: {Name: "Dead letter", Severity: warning, Advice: "A function or a serde has failed. Fix the cause, and reprocess the dead letters."},
-	plan.DropNullKey:    {Name: "No key", Severity: warning, Advice: "The operator needs a key. Set one in the producer, or use `GroupBy`."},
-	plan.DropNullValue:  {Name: "No value", Advice: "The operator needs a value, so it leaves out tombstones."},
-	plan.DropDuplicate:  {Name: "Duplicate", Advice: "A record with the same key had passed shortly before."},
-	plan.DropUnmatched:  {Name: "Unmatched", Severity: warning, Advice: "The table had no row in time. Wait longer, or read the second stream of the join."},
+	plan.DropClosed:      {Name: "Window closed", Severity: warning, Advice: "Their window had closed while their partition was idle. Increase the idle time."},
+	plan.DropLate:        {Name: "Late", Severity: warning, Advice: "They arrived after their window had closed. Increase `Grace`, or read them with `Late`."},
+	plan.DropError:       {Name: "Error", Severity: critical, Advice: "A function or a serde has failed. The log of the app has the errors. Use `DeadLetter` to keep such records."},
+	plan.DropDeadLetter:  {Name: "Dead letter", Severity: warning, Advice: "A function or a serde has failed. Fix the cause, and reprocess the dead letters."},
+	plan.DropNullKey:     {Name: "No key", Severity: warning, Advice: "The operator needs a key. Set one in the producer, or use `GroupBy`."},
+	plan.DropNullValue:   {Name: "No value", Advice: "The operator needs a value, so it leaves out tombstones."},
+	plan.DropProvisional: {Name: "Provisional", Advice: "The result of a window that was still open. Operators with state wait for the final one."},
+	plan.DropDuplicate:   {Name: "Duplicate", Advice: "A record with the same key had passed shortly before."},
+	plan.DropUnmatched:   {Name: "Unmatched", Severity: warning, Advice: "The table had no row in time. Wait longer, or read the second stream of the join."},
 }
 
 // Reasons returns why the operator has left out records.

@@ -228,7 +228,7 @@ func (e *engine) Warn(operator string, err error) {
 }
 
 func (e *engine) Dropped(operator string, reason plan.DropReason, err error) {
-	if reason == plan.DropDuplicate || reason == plan.DropUnmatched {
+	if reason == plan.DropProvisional || reason == plan.DropDuplicate || reason == plan.DropUnmatched {
 		return // that is what the operator is for
 	}
 	for _, d := range e.report.drops {

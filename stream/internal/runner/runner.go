@@ -206,6 +206,12 @@ func (r *Runner) EmitOpen(sub int, results *task.Provisional) error {
 	return err
 }
 
+// AtRest returns [worker.Worker.AtRest], or false if the worker has stopped.
+func (r *Runner) AtRest() (rests bool) {
+	r.do(func() { rests = r.worker.AtRest() })()
+	return rests
+}
+
 // Pause stops or continues the processing of records.
 func (r *Runner) Pause(paused bool) {
 	r.worker.Pause(paused)

@@ -37,6 +37,13 @@ func (m *Manager) Hurry() {
 	}
 }
 
+// EndInput makes partitions idle as soon as they have no unread records, until resume is called.
+func (m *Manager) EndInput() (resume func()) {
+	m.ending.Add(1)
+	m.Hurry()
+	return func() { m.ending.Add(-1) }
+}
+
 // MeasureProgress measures the lag, and the progress of the sub-topologies that need it, until ctx ends. It calls changed when
 // there is a new [Manager.Progress].
 //
@@ -53,7 +60,10 @@ func (m *Manager) MeasureProgress(ctx context.Context, limits progress.Limits, c
 	}
 	lag := lagMeter{Manager: m}
 	for lagAt := (time.Time{}); pause.For(ctx, hurriedInterval); {
-		layout, owned := m.Layout(), m.monitor.Owned()
+		layout, owned, ended := m.Layout(), m.monitor.Owned(), m.ending.Load() > 0
+		if ended {
+			m.Hurry()
+		}
 		q, lagIsDue := plantopic.Query{Ends: tracked}, time.Since(lagAt) >= lagInterval
 		if lagIsDue && len(owned) > 0 {
 			q.Lag = topicNames(m.Reads(layout, layout.Tasks...))
@@ -67,6 +77,7 @@ func (m *Manager) MeasureProgress(ctx context.Context, limits progress.Limits, c
 			return
 		}
 		for sub, tracker := range trackers {
+			tracker.Ended = ended
 			m.track(sub, tracker, s, err)
 		}
 		if err == nil && len(trackers) > 0 {

@@ -65,6 +65,7 @@ type Manager struct {
 	layout   atomic.Pointer[assign.Layout]
 	progress []atomic.Pointer[plan.Progress] // by sub-topology
 	hurry    chan struct{}
+	ending   atomic.Int32 // counts the calls of EndInput that have not resumed
 	// Each of these has a lock. That of watched is taken first, and the others are never held together.
 	watched watched
 	ids     topicIDs

@@ -118,6 +118,8 @@ type Node struct {
 	Lossy bool
 	// Upserts is set for a Sink whose target replaces the earlier record of a key.
 	Upserts bool
+	// FinalOnly is set for a Sink whose target can neither replace nor mark a provisional result.
+	FinalOnly bool
 	// Store is the store of the operator, or nil.
 	Store *state.Spec
 	// Layout names the layout of its rows if other kinds of operators can continue with them. By default no other kind can.

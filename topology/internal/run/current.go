@@ -19,6 +19,8 @@ type current struct {
 	Redrive *Redrive
 	// Partial is set while an aggregation merges a partial aggregate.
 	Partial Partial
+	// provisional is set while the source record is a provisional result, see provisional.go.
+	provisional bool
 }
 
 // NextStep returns the step that the current record would get if it left the task now.

@@ -91,7 +91,7 @@ func fanOut[K, V any](i *Instance, n *graph.Node, readers []Sink[K, V], ids []in
 	}
 	return func(r *Record[K, V]) error {
 		for j, reader := range readers {
-			if i.Redrive != nil && i.Redrive.leaves(n.ID, ids[j]) {
+			if i.Redrive != nil && i.Redrive.leaves(n.ID, ids[j]) || i.provisional && !i.takesProvisional(ids[j]) {
 				continue
 			}
 			if err := reader(r); err != nil {

@@ -13,6 +13,9 @@ import (
 // This file emits provisional results at the end of the input. They come from a second instance of the operators, whose
 // changes to the stores are discarded, see [plan.ProvisionalContext]. So a rollup can add the open minutes to its hours, and
 // still counts each minute once when it really closes.
+//
+// In a topic, such a result has [plan.HeaderProvisional]. If a task reads it there, the record moves no time and reaches no operator
+// with state, because the final result will follow. It still passes the other operators, and keeps its header.
 
 var errNoPartner = errors.New("the input has ended, but records that still wait for a partner are missing from the output, " +
 	"because a stream cannot take their results back if the partner comes: to get provisional results, " +
@@ -75,17 +78,55 @@ func whyNotProvisional(g *graph.Graph, n *graph.Node) string {
 		return "a database of metrics cannot replace a sample"
 	case n.Holds == prop.HoldsRecords, n.Holds == prop.HoldsUnmatched, hasTimers:
 		return "it emits records at a time that has not come yet"
-	case n.Role == prop.Sink && slices.ContainsFunc(g.Nodes, func(s *graph.Node) bool {
-		return s.Role == prop.Source && s.Topic == n.Topic && leadsToState(g, s)
-	}):
-		return "the app reads its topic again and would count them twice"
+	case n.FinalOnly:
+		return "its target appends rows, and has no place to mark a provisional one"
 	}
 	return ""
 }
 
-// leadsToState reports whether the results of a node reach an operator with state.
-func leadsToState(g *graph.Graph, n *graph.Node) bool {
-	return slices.ContainsFunc(g.Receivers(n.ID), func(r *graph.Node) bool { return r.State != prop.Stateless || leadsToState(g, r) })
+// passage says where the provisional results of an input go from a node.
+type passage struct {
+	// written is set if they reach a sink, and refused if an operator does not get them.
+	written, refused bool
+}
+
+// passageOf returns the passage of the records that a node gets.
+func passageOf(g *graph.Graph, n *graph.Node) passage {
+	switch {
+	case n.State != prop.Stateless || whyNotProvisional(g, n) != "":
+		return passage{refused: true}
+	case n.Role == prop.Sink:
+		return passage{written: true}
+	}
+	return passageBehind(g, n)
+}
+
+func passageBehind(g *graph.Graph, n *graph.Node) (all passage) {
+	for _, r := range g.Receivers(n.ID) {
+		p := passageOf(g, r)
+		all = passage{all.written || p.written, all.refused || p.refused}
+	}
+	return all
+}
+
+// takesProvisional reports whether an operator gets the provisional results of an input.
+func (i *Instance) takesProvisional(node int) bool {
+	return passageOf(i.Graph, i.Graph.Nodes[node]).written
+}
+
+// sendProvisional passes the current record of a source, which is a provisional result, to the operators that take it.
+func (s *source) sendProvisional(send func() error) error {
+	i, n := s.I, s.I.Graph.Nodes[s.node]
+	p := passageBehind(i.Graph, n)
+	if p.refused && !s.internal {
+		i.Ctx.Dropped(n.Name, plan.DropProvisional, nil)
+	}
+	if !p.written {
+		return nil
+	}
+	i.provisional = true
+	defer func() { i.provisional = false }()
+	return send()
 }
 
 // endsInRows reports whether all results of a node become rows, which later results with the same key replace.

@@ -26,6 +26,9 @@ func writeTopic[K, V any](in *Inlet[K, V], to int, stamps *stamper) Sink[K, V] {
 		if ids != nil {
 			out.Headers = ids.Without(r.Headers)
 		}
+		if in.I.provisional {
+			out.Headers = plan.MarkProvisional(out.Headers)
+		}
 		if !in.NoKey(r) {
 			if key, err = in.Key.Append(key[:0], r.Key); err != nil {
 				return in.Handle(Wrap("key", err), r)

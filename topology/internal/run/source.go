@@ -88,6 +88,8 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 	movesTime, _ := s.movesTime.(func(V) bool)
 	var eventTime int64 // of r, for Advance
 	var combined int64  // the number of records of which r is the partial aggregate, or 0
+	var provisional bool
+	send := func() error { return next.Send(r) }
 	merge := func(to any) error {
 		next.sent++
 		return to.(Sink[K, V])(r)
@@ -97,11 +99,11 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 		if err := decode(record, r); err != nil {
 			return err
 		}
-		eventTime = r.Time.UnixMilli()
+		eventTime, provisional = r.Time.UnixMilli(), len(record.Headers) > 0 && plan.IsProvisional(record.Headers)
 		switch {
 		case s.internal:
 			r.Headers = plan.WithoutStamp(r.Headers)
-		case movesTime != nil && (record.Value == nil || !movesTime(r.Value)):
+		case provisional, movesTime != nil && (record.Value == nil || !movesTime(r.Value)):
 			eventTime = plan.NoTime
 		}
 		return nil
@@ -152,6 +154,8 @@ func readTopic[K, V any](s *source, decode func(*plan.Record, *Record[K, V]) err
 				}
 				if i.Stamp, i.steps = i.Ctx.Advance(i.record, eventTime), 0; combined > 0 {
 					err = s.merge(combined, merge)
+				} else if provisional {
+					err = s.sendProvisional(send)
 				} else {
 					err = next.Send(r)
 				}

@@ -34,6 +34,8 @@ func MaxAge(d time.Duration) Option { return func(l *limits) { l.age = d } }
 //
 //	{"id":"shop-orders-sink.Zl0xJ6nKQ0Sx1uV9c2b7Aw.0.17","time":"2026-01-02T15:04:05Z","key":"anna","value":{"total":3}}
 //
+// The line of a provisional result also has "provisional":true, see [sink.Record].
+//
 // Each partition has files of its own, whose names sort in the order of its records. A file appears when it is complete: when
 // it has reached [MaxBytes] or [MaxAge], or when the app stops. It never changes afterwards, and other programs can move or
 // delete it. They must leave the subdirectory .open alone, which has the incomplete files and the positions.
@@ -90,10 +92,11 @@ func (d *dir) Close() error {
 type target[K, V any] struct{ *dir }
 
 type line[K, V any] struct {
-	ID    string    `json:"id"`
-	Time  time.Time `json:"time"`
-	Key   K         `json:"key"`
-	Value *V        `json:"value"`
+	ID          string    `json:"id"`
+	Time        time.Time `json:"time"`
+	Key         K         `json:"key"`
+	Value       *V        `json:"value"`
+	Provisional bool      `json:"provisional,omitempty"`
 }
 
 // Write implements [sink.Target].
@@ -102,7 +105,7 @@ func (t target[K, V]) Write(_ context.Context, b sink.Batch[K, V]) error {
 	var ends []lineEnd
 	e, name := json.NewEncoder(&text), b.Partition.String()
 	for _, r := range b.Records {
-		l := line[K, V]{ID: fmt.Sprintf("%s.%d", name, r.Offset), Time: r.Time, Key: r.Key}
+		l := line[K, V]{ID: fmt.Sprintf("%s.%d", name, r.Offset), Time: r.Time, Key: r.Key, Provisional: r.Provisional}
 		if !r.Null {
 			l.Value = &r.Value
 		}

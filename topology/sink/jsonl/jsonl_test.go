@@ -32,6 +32,18 @@ func take(t *testing.T, dir string) (files []string) {
 	return files
 }
 
+func TestProvisionalResultsAreMarked(t *testing.T) {
+	dir := t.TempDir()
+	to := Dir[string, int](dir)
+	records := []sink.Record[string, int]{{Key: "a", Value: 1, Provisional: true}, {Key: "a", Value: 2, Offset: 1}}
+	if err := errors.Join(to.Write(t.Context(), sink.Batch[string, int]{Partition: first, To: 2, Records: records}), to.(io.Closer).Close()); err != nil {
+		t.Fatal(err)
+	}
+	if text := strings.Join(take(t, dir), ""); !strings.Contains(text, `"value":1,"provisional":true}`) || !strings.Contains(text, `"value":2}`) {
+		t.Errorf("the file has\n%s", text)
+	}
+}
+
 func TestFilesRollBySizeAndAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		type record = sink.Record[string, float64]

@@ -45,7 +45,7 @@ func NoDeletes() Option { return Option{noDeletes: true} }
 func CreateTable() Option { return Option{create: true} }
 
 // Insert returns a target that adds a row for each record, with COPY. The table needs no unique key. The target rejects
-// records with a null value.
+// records with a null value. It gets provisional results only if a bool field of the row is tagged `db:",provisional"`, which it then sets.
 //
 // url is a connection string such as "postgres://user:password@host/database", see [pgxpool.ParseConfig]. table is
 // "name" or "schema.name". The target connects when the app runs. It can call row concurrently, and more than once for a record.
@@ -87,7 +87,7 @@ func newTarget[K, V, R any](url, name string, row func(K, V) R, upsert bool, opt
 	case upsert && len(t.table.keys) == 0:
 		t.mistake = fmt.Errorf("%v has no key for Upsert: tag its key fields with `db:\",key\"`", reflect.TypeFor[R]())
 	default:
-		t.rows.keys = t.table.keys
+		t.rows.keys, t.rows.provisional = t.table.keys, t.table.provisional
 		t.config, t.mistake = parseConfig(url)
 		t.mistake = errors.Join(t.mistake, t.rows.check())
 	}
@@ -113,6 +113,8 @@ func parseConfig(url string) (*pgxpool.Config, error) {
 func (t *target[K, V, R]) Validate() error { return t.mistake }
 
 func (t *target[K, V, R]) Upserts() bool { return t.upsert }
+
+func (t *target[K, V, R]) FinalOnly() bool { return !t.upsert && t.table.provisional == nil }
 
 // connect returns the pool, and creates the tables that are missing.
 func (t *target[K, V, R]) connect(ctx context.Context) (_ *pgxpool.Pool, err error) {

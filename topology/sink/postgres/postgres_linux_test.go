@@ -43,6 +43,20 @@ func TestUpsertReplacesAndDeletes(t *testing.T) {
 	db.expect(t, "SELECT * FROM counts ORDER BY word", "[[a 2] [c 3]]")
 }
 
+func TestInsertMarksProvisionalResults(t *testing.T) {
+	type row struct {
+		count
+		Open bool `db:",provisional"`
+	}
+	db := database(t)
+	target := postgres.Insert(db.url, "marked", func(word string, n int) row { return row{count: count{word, n}} }, postgres.CreateTable())
+	if target.(sink.FinalOnly).FinalOnly() || !postgres.Insert(db.url, "plain", newCount).(sink.FinalOnly).FinalOnly() {
+		t.Error("only a table that can mark provisional results must get them")
+	}
+	must(t, write(t, target, 0, record{Key: "a", Value: 1, Provisional: true}, record{Key: "b", Value: 2}))
+	db.expect(t, "SELECT * FROM marked ORDER BY word", "[[a 1 t] [b 2 f]]")
+}
+
 func TestOneWriterOfABatchSucceeds(t *testing.T) {
 	db := database(t)
 	type row struct{ N int }

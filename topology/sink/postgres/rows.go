@@ -15,9 +15,10 @@ import (
 // do not depend on the value, so rows checks that: with made-up values before the app starts, and then with each record.
 // That costs a second call of the function, but made-up values miss a column that depends on the value only in some cases.
 type rows[K, V, R any] struct {
-	f       func(K, V) R
-	keys    columns
-	deletes bool // null values delete rows
+	f           func(K, V) R
+	keys        columns
+	provisional []int // see table
+	deletes     bool  // null values delete rows
 }
 
 // of returns the row of a record. If the value is null, only its key columns are valid.
@@ -29,6 +30,9 @@ func (r rows[K, V, R]) of(record sink.Record[K, V]) (reflect.Value, error) {
 		return reflect.Value{}, fmt.Errorf("%w: the value is null: only Upsert without NoDeletes deletes rows", sink.ErrRejected)
 	}
 	row, err := r.call(record.Key, record.Value)
+	if err == nil && r.provisional != nil {
+		row.FieldByIndex(r.provisional).SetBool(record.Provisional)
+	}
 	if err == nil && r.deletes {
 		err = r.checkKey(record.Key, row)
 	}

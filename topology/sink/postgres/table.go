@@ -20,6 +20,7 @@ type table struct {
 	name          pgx.Identifier
 	positions     string // the quoted name of the table with the positions
 	columns, keys columns
+	provisional   []int // the field that marks provisional results, or nil
 }
 
 type column struct {
@@ -57,8 +58,10 @@ func (t *table) addFields(row reflect.Type, path []int, create bool) error {
 				return err
 			}
 		case name == "-" || !f.IsExported():
-		case option != "" && option != "key":
-			return fmt.Errorf("field %s has the unknown option %q: use \"key\"", f.Name, option)
+		case option != "" && option != "key" && option != "provisional":
+			return fmt.Errorf("field %s has the unknown option %q: use \"key\" or \"provisional\"", f.Name, option)
+		case option == "provisional" && (f.Type.Kind() != reflect.Bool || t.provisional != nil):
+			return fmt.Errorf("field %s cannot mark provisional results: give that option to one field of type bool", f.Name)
 		case slices.Contains(t.columns.names(), c.name):
 			return fmt.Errorf("two fields are the column %q: rename one with `db:\"name\"`", c.name)
 		case create && c.sqlType == "":
@@ -67,6 +70,8 @@ func (t *table) addFields(row reflect.Type, path []int, create bool) error {
 			t.columns = append(t.columns, c)
 			if option == "key" {
 				t.keys = append(t.keys, c)
+			} else if option == "provisional" {
+				t.provisional = c.field
 			}
 		}
 	}

@@ -1,0 +1,20 @@
+package plan
+
+import "slices"
+
+// HeaderProvisional marks the result of a window that was still open at the end of the input. The final result follows in a later
+// run. The value is "true".
+const HeaderProvisional = "leat.provisional"
+
+// IsProvisional reports whether a record has [HeaderProvisional].
+func IsProvisional(headers []Header) bool {
+	return slices.ContainsFunc(headers, func(h Header) bool { return h.Key == HeaderProvisional })
+}
+
+// MarkProvisional returns the headers with [HeaderProvisional]. It does not change its argument.
+func MarkProvisional(headers []Header) []Header {
+	if IsProvisional(headers) {
+		return headers
+	}
+	return slices.Concat([]Header{{Key: HeaderProvisional, Value: []byte("true")}}, headers)
+}
