@@ -71,9 +71,9 @@ func (s *Stream[K, V]) ToTable[_ onUse](name string, opts ...TableOption) *Table
 // through [Table.Filter] and [Table.MapValues]. Other operators, and the updates of the table, use the latest values. history
 // must be whole milliseconds.
 //
-// The time of the table is the greatest timestamp of its records. Records that are older than this
-// time minus history are dropped and counted as late. A lookup before the history finds the latest
-// value if it is as old, or nothing.
+// The history counts back from the time of the partition from which the current record was read. An older record of the table is
+// dropped and counted as late. An older lookup finds the latest value if that is as old. Otherwise it finds nothing, and the app
+// reports how much more history it needs.
 func (s *Stream[K, V]) ToVersionedTable[_ onUse](name string, history time.Duration, opts ...StoreOption) *Table[K, V] {
 	store := state.Spec{Kind: state.Versioned, Retention: history}
 	return &Table[K, V]{tableOf(s.out, name, "to-versioned-table", store, tables.Versioned[K, V], collect(opts))}

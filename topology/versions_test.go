@@ -63,7 +63,7 @@ func TestVersionedJoinIsAsOfTheRecordsTime(t *testing.T) {
 			d.click("a", 110, "Ann")
 			d.click("a", 119, "Ann")
 			d.click("a", 120, "Adele")
-			d.click("a", 1000, "Adele")
+			d.click("a", 190, "Adele")
 			d.click("b", 129, "")
 			d.click("b", 130, "Bob")
 			d.click("c", 130, "")
@@ -143,11 +143,10 @@ func TestVersionsOfTheSameTime(t *testing.T) {
 }
 
 // Records before the history are dropped and counted. A lookup before the history finds the latest
-// value if it is as old, or nothing. The time is that of the records of the table.
+// value if it is as old, or nothing. The time is that of the turn.
 func TestVersionsBeyondTheHistory(t *testing.T) {
 	d := newDriver(t, versionedTopology(100*ms))
 	d.send("users", rec("a", "old", 50), rec("b", "1", 50), rec("b", "2", 60))
-	d.click("late", 900, "")
 	d.send("users", rec("c", "kept", 0), rec("b", "3", 200), rec("d", "late", 99), rec("d", "in", 100), gone("a", 99))
 	d.expect("dropped by users-table: late", "dropped by users-table: late")
 	d.commit()
@@ -162,6 +161,12 @@ func TestVersionsBeyondTheHistory(t *testing.T) {
 		d.click("c", 0, "kept")
 		d.click("d", 99, "")
 		d.restart()
+	}
+	d.warnings = nil
+	d.click("b", 900, "3")
+	d.click("b", 100, "")
+	if want := "keep a history that is 700ms longer"; len(d.warnings) == 0 || !strings.Contains(d.warnings[0], want) {
+		t.Errorf("warnings %q, want %q", d.warnings, want)
 	}
 }
 
@@ -243,7 +248,7 @@ func TestVersionedTableErrors(t *testing.T) {
 		t.Errorf("err = %v", err)
 	}
 	d := newDriver(t, build(topology.OnError(topology.Skip())))
-	d.send("in", rec("a", "fine", 1), rec("a", "bad", 100_000), rec("a", "too", 2))
+	d.send("in", rec("a", "fine", 1), rec("a", "bad", 1000), rec("a", "too", 2))
 	d.commit()
 	d.expect("out: a=too @2", "dropped by t: error: value: it is bad")
 }
@@ -380,6 +385,7 @@ func TestVersionedTableAgainstModel(t *testing.T) {
 						got, _, _ = strings.Cut(rest, " @")
 					}
 				}
+				m.observed = max(m.observed, at) // both topics have one time in this driver
 				if want := m.asOf(key, at); got != want {
 					t.Fatalf("seed %d: %q as of %d is %q, want %q", seed, key, at, got, want)
 				}

@@ -49,8 +49,18 @@ func (l *Lag) When(eventTime int64) int64 {
 	return l.answer
 }
 
+// Current returns the event time by which the current record is late, or plan.NoTime if it never is.
+func (l *Lag) Current() int64 {
+	switch s := &l.at.Stamp; s.Origin {
+	case plan.Read:
+		return s.Time
+	case plan.Created:
+		return l.At(s.Time)
+	}
+	return plan.NoTime
+}
+
 // Reached reports whether the current record is late for everything that closes at an event time.
 func (l *Lag) Reached(eventTime int64) bool {
-	s := &l.at.Stamp
-	return s.Time >= eventTime && (s.Origin == plan.Read || s.Origin == plan.Created && l.At(s.Time) >= eventTime)
+	return l.at.Stamp.Time >= eventTime && l.Current() >= eventTime
 }

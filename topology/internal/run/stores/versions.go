@@ -3,9 +3,12 @@ package stores
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"math"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/internal/app/statekey"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -30,8 +33,10 @@ var errVersion = errors.New("a stored version is neither a value nor a removal")
 // at once, because a later write never replaces them.
 type versions struct {
 	*KeyValueCache
-	// clock is the time of the store, the greatest one of its versions (KIP-889).
-	clock   EventClock
+	// clock is the time by which old versions are deleted, the greatest one of a version (KIP-889). In a table it is never after the
+	// turn that has stored the version. ownTimes is set for the store of a processor, whose times need not be event times.
+	clock    EventClock
+	ownTimes bool
 	history int64
 	sweeper versionSweeper
 	row     []byte
@@ -39,7 +44,7 @@ type versions struct {
 
 //go:noinline
 func newVersions(n *graph.Node, latest *KeyValueCache) *versions {
-	v := &versions{KeyValueCache: latest, history: n.Store.Retention.Milliseconds()}
+	v := &versions{KeyValueCache: latest, history: n.Store.Retention.Milliseconds(), ownTimes: n.Role == prop.Store}
 	v.load = v.loadLatest
 	v.clock = NewEventClock(v.I, n, v.Store, statekey.VersionClockKey())
 	v.sweeper.store = v.Store
@@ -72,8 +77,20 @@ func (v *versions) loadLatest(e *Entry) error {
 	return cmp.Or(err, failed)
 }
 
-// horizon is the time before which only the latest versions are known.
-func (v *versions) horizon() int64 { return v.clock.Time - v.history }
+// horizon is the time before which only the latest versions are known. In a table it follows the turn of the current record. If it
+// followed the versions in the store, a join would depend on which other keys are in the partition.
+func (v *versions) horizon() int64 {
+	if v.ownTimes {
+		return v.clock.Time - v.history
+	}
+	return max(v.clock.Time, v.clock.Current()) - v.history
+}
+
+// warnOfHistory reports a lookup that finds nothing because it is before the horizon.
+func (v *versions) warnOfHistory(at int64) {
+	v.I.Ctx.Warn(v.clock.node.Name, fmt.Errorf("a lookup at %s finds no version, because the history begins at %s: keep a history that is %v longer",
+		plan.TimeText(at), plan.TimeText(v.horizon()), time.Duration(v.horizon()-at)*time.Millisecond))
+}
 
 // putVersion stores the value of a cell as a version of the key of an entry, whose bytes are raw. It stores a removal if
 // the cell is nil. It reports whether the version is the latest one. Then the caller must change the entry.
@@ -96,7 +113,11 @@ func (v *versions) putVersion(e *Entry, raw []byte, value AnyCell, at int64) (la
 	}
 	v.Counted.Writes++
 	v.sweeper.written++
-	v.clock.Observe(at)
+	if v.ownTimes {
+		v.clock.Observe(at)
+	} else {
+		v.clock.Observe(min(at, v.clock.At(v.I.Stamp.Time)))
+	}
 	if at < e.Timestamp {
 		return false, nil // it changes the past only, which is not emitted (KIP-914)
 	}
@@ -167,7 +188,7 @@ func (v *versions) Flush() error {
 	if err := run.InOrder(v.KeyValueCache.Flush, v.clock.Flush); err != nil {
 		return err
 	}
-	return v.Broken(v.sweeper.sweep(v.horizon(), v.clock.Time))
+	return v.Broken(v.sweeper.sweep(v.clock.Time-v.history, v.clock.Time))
 }
 
 // VersionedTable keeps the values of each key by event time. It is the typed side of [versions].
@@ -251,6 +272,7 @@ func (v *VersionedTable[K, V]) findAsOf(key K, at int64) (from int64, value V, f
 	case at >= e.Timestamp:
 		return e.Timestamp, t.Cell(e).Value, e.Present, nil
 	case at < v.versions.horizon():
+		v.versions.warnOfHistory(at)
 		return 0, value, false, nil
 	}
 	if from, found, err = v.versions.findStored(t.raw, at, &t.spare); found {
