@@ -2,6 +2,7 @@ package topology_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -60,7 +61,9 @@ func (c *benchContext) Approach(_ *plan.Record, eventTime int64) plan.Turn {
 	return plan.Turn{Time: max(c.streamTime, eventTime)}
 }
 
-func (c *benchContext) Passed(int64)  {}
+func (c *benchContext) Passed(int64)        {}
+func (c *benchContext) Marks(n int) []int64 { return slices.Repeat([]int64{plan.NoTime}, n) }
+
 func (c *benchContext) Latest() int64 { return c.streamTime }
 
 // benchmark processes records in runs of 1000, with a flush after every 100 runs, and reports the

@@ -231,6 +231,8 @@ func (f *fakeTask) Approach(_ *plan.Record, eventTime int64) plan.Turn {
 func (f *fakeTask) Passed(int64)  {}
 func (f *fakeTask) Latest() int64 { return f.streamTime }
 
+func (f *fakeTask) Marks(n int) []int64 { return slices.Repeat([]int64{f.streamTime}, n) }
+
 func (f *fakeTask) Warn(operator string, err error) {
 	f.d.warnings = append(f.d.warnings, operator+": "+err.Error())
 }

@@ -110,6 +110,7 @@ func (s flow) processor(second *flow, n graph.Node, given bool, stores []Process
 	for _, timer := range punctuations {
 		parts.Punctuations, timers = append(parts.Punctuations, timer.timer), append(timers, timer.String())
 		addTimers(&n, timer.timer.Wall)
+		n.Punctuates = n.Punctuates || !timer.timer.Wall
 	}
 	if n.State == prop.FromInputs || n.HasTimers() {
 		n.Past, n.Order = prop.AllPast, prop.TimeOrder
@@ -190,8 +191,8 @@ func (c *ProcessorContext) Drop(err error) { c.run.Drop(err) }
 // skipped. It returns the error for the processor to return, or nil for nil.
 func (c *ProcessorContext) Fail(err error) error { return c.run.Fail(err) }
 
-// StreamTime returns the event time of the task in UTC, which is the greatest one so far. Before
-// the first record it is the zero time.
+// StreamTime returns how far event time has got, in UTC: the time of the source partition when the current record was read, or the
+// time of the current timer. Before the first record it is the zero time.
 func (c *ProcessorContext) StreamTime() time.Time { return c.run.StreamTime() }
 
 // WallTime returns the current time in UTC, in whole milliseconds. Results that depend on it can
@@ -294,9 +295,9 @@ type Punctuation struct {
 	timer processor.Punctuation[ProcessorContext]
 }
 
-// EveryStreamTime runs f when event time reaches the next multiple of interval since 1970, and with
-// the first record. f gets the event time of the task. If that passes several multiples at once, f
-// runs once. A restart does not change the schedule. An error stops the task.
+// EveryStreamTime runs f in each task behind the first record of the processor, and then behind the first one whose
+// [ProcessorContext.StreamTime] has reached the next multiple of interval since 1970. f gets that time. If it passes several multiples
+// at once, f runs once. A restart does not change the schedule. An error stops the task.
 func EveryStreamTime(interval time.Duration, f func(*ProcessorContext, time.Time) error) Punctuation {
 	return Punctuation{processor.Punctuation[ProcessorContext]{Interval: interval, F: f}}
 }

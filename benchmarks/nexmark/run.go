@@ -228,6 +228,8 @@ func (t *task) Approach(_ *plan.Record, eventTime int64) plan.Turn {
 }
 
 func (t *task) Passed(int64)  {}
+func (t *task) Marks(n int) []int64 { return slices.Repeat([]int64{plan.NoTime}, n) }
+
 func (t *task) Latest() int64 { return t.streamTime }
 
 func (t *task) Emit(sink int, r *plan.Record) error {

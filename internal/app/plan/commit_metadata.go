@@ -24,6 +24,8 @@ type CommitMetadata struct {
 	// Calling is the wall time since which the oldest record before the offset waits for an asynchronous
 	// call, or since which the task has worked off timers that are due. It is 0 if neither is the case.
 	Calling int64
+	// Marks are those of [Context.Marks].
+	Marks Marks
 	// Holding names the stores of the task in which something waits, see [HoldingText].
 	Holding string
 	// Split is set for an input that got more partitions in a rescale.
@@ -35,13 +37,14 @@ type CommitMetadata struct {
 }
 
 // As text, the metadata is "leat2:<stream time>:<number of the commit>:<topic id, base64url>". The id is
-// missing on brokers without topic ids. ":lag=<time>", ":tie=<numbers>", ":calling=<time>", ":holding=<text>", ":split=<numbers>",
-// ":input=<text>" and ":changelogs=<base64url>" can follow.
+// missing on brokers without topic ids. ":lag=<time>", ":tie=<numbers>", ":calling=<time>", ":marks=<times>", ":holding=<text>",
+// ":split=<numbers>", ":input=<text>" and ":changelogs=<base64url>" can follow.
 const (
 	metadataPrefix  = "leat2:"
 	lagField        = ":lag="
 	tieField        = ":tie="
 	callingField    = ":calling="
+	marksField      = ":marks="
 	holdingField    = ":holding="
 	splitField      = ":split="
 	inputField      = ":input="
@@ -63,6 +66,9 @@ func (n CommitMetadata) String() string {
 	}
 	if n.Calling != 0 {
 		text += callingField + strconv.FormatInt(n.Calling, 10)
+	}
+	if n.Marks != "" {
+		text += marksField + string(n.Marks)
 	}
 	if n.Holding != "" {
 		text += holdingField + n.Holding
@@ -90,6 +96,8 @@ func ParseCommitMetadata(s string) CommitMetadata {
 	s, split, _ := strings.Cut(s, splitField)
 	n.Split = parseSplit(split)
 	s, n.Holding, _ = strings.Cut(s, holdingField)
+	s, marks, _ := strings.Cut(s, marksField)
+	n.Marks = Marks(marks)
 	s, calling, _ := strings.Cut(s[len(metadataPrefix):], callingField)
 	n.Calling, _ = strconv.ParseInt(calling, 10, 64)
 	s, tie, _ := strings.Cut(s, tieField)
@@ -114,3 +122,31 @@ func ParseCommitMetadata(s string) CommitMetadata {
 
 // IsCommitMetadata reports whether a stream app has written the metadata of a committed offset.
 func IsCommitMetadata(s string) bool { return strings.HasPrefix(s, metadataPrefix) }
+
+// Marks is a list of times, separated by commas.
+type Marks string
+
+// MarksOf returns the text for times.
+func MarksOf(times []int64) Marks {
+	var b []byte
+	for _, time := range times {
+		b = append(strconv.AppendInt(b, time, 10), ',')
+	}
+	return Marks(strings.TrimSuffix(string(b), ","))
+}
+
+// Raise returns times with each element raised to the mark at its place, and with the further marks appended.
+func (m Marks) Raise(times []int64) []int64 {
+	for i, text := range strings.Split(string(m), ",") {
+		time, err := strconv.ParseInt(text, 10, 64)
+		switch {
+		case err != nil:
+			return times
+		case i < len(times):
+			times[i] = max(times[i], time)
+		default:
+			times = append(times, time)
+		}
+	}
+	return times
+}

@@ -61,6 +61,9 @@ type Context interface {
 	Watermark(source int) Watermark
 	// StreamTime returns the greatest time of the stamps so far, or [NoTime]. It continues after a restart.
 	StreamTime() int64
+	// Marks returns the first n times that the task commits for operators without a store. Each is [NoTime] at first, and may only
+	// grow. The operators change them in place, and all must ask for the same n.
+	Marks(n int) []int64
 	// Commits returns the number of completed commits of the task, over all its runs.
 	Commits() int64
 	// AtLeastOnce reports whether the task commits without transactions, see [Physical.CheckAtLeastOnce].

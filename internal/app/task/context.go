@@ -92,6 +92,15 @@ func (c taskContext) Approach(r *plan.Record, eventTime int64) plan.Turn {
 // Passed implements plan.Context.
 func (c taskContext) Passed(time int64) { c.t.reach(&plan.Turn{Time: time, Rank: plan.LastRank}) }
 
+// Marks implements plan.Context.
+func (c taskContext) Marks(n int) []int64 {
+	if c.t.marks == nil {
+		c.t.marks = slices.Repeat([]int64{plan.NoTime}, n)
+		copy(c.t.marks, c.t.settledMarks)
+	}
+	return c.t.marks
+}
+
 // Latest implements plan.Context.
 func (c taskContext) Latest() int64 {
 	if q := c.t.running; q != nil && q.source.Ordered {

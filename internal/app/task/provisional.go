@@ -113,6 +113,8 @@ func (provisionalContext) Start(plan.Call)         {}
 func (provisionalContext) Block(bool)              {}
 func (provisionalContext) WakeAt(int64)            {}
 
+func (c provisionalContext) Marks(n int) []int64 { return slices.Clone(c.taskContext.Marks(n)) }
+
 // Dropped counts nothing, because the final result will be counted.
 func (c provisionalContext) Dropped(operator string, reason plan.DropReason, err error) {
 	if err != nil {

@@ -139,7 +139,7 @@ func (t *Task) Offsets(dst []Offset) []Offset {
 		metadata := plan.CommitMetadata{
 			StreamTime: t.streamTime, OrderLag: t.streamTime - latest.Time, Tie: [3]int64{int64(latest.Rank), int64(latest.Partition), latest.Offset},
 			Commits: t.commits + 1, Topic: q.topicID,
-			Calling: t.calling, Holding: t.holding, Split: q.presentSplit(), Input: q.inputText(),
+			Calling: t.calling, Marks: plan.MarksOf(t.marks), Holding: t.holding, Split: q.presentSplit(), Input: q.inputText(),
 		}
 		dst = append(dst, Offset{Topic: q.topic, Offset: q.ownPosition(), LeaderEpoch: q.epoch, Metadata: metadata.String()})
 	}

@@ -110,15 +110,17 @@ type Task struct {
 	settled    int64  // streamTime at the last commit
 	// latest is the greatest turn of an ordered record, and settledLatest that at the last commit.
 	latest, settledLatest plan.Turn
-	commits               int64  // number of commits over all runs of the task
-	records               uint64 // number of processed records since the start
-	emitted               uint64
-	dirty                 bool // there is something to commit
-	isolating             bool
-	isolated              isolated
-	again                 int         // number of failures since the last commit that belong to no record
-	last                  Record      // last processed record; its offset is -1 before the first one
-	moved                 plan.Record // see skipMoved
+	// marks are those of plan.Context.Marks, and settledMarks those at the last commit.
+	marks, settledMarks []int64
+	commits             int64  // number of commits over all runs of the task
+	records             uint64 // number of processed records since the start
+	emitted             uint64
+	dirty               bool // there is something to commit
+	isolating           bool
+	isolated            isolated
+	again               int         // number of failures since the last commit that belong to no record
+	last                Record      // last processed record; its offset is -1 before the first one
+	moved               plan.Record // see skipMoved
 	// flushLimit is the maximum number of results that wait for a flush, or 0.
 	flushLimit int
 	wake       int64                   // see WakesAt
@@ -204,13 +206,13 @@ func (t *Task) Begin(source int, offset int64, committed bool, metadata string) 
 	q.restore(t.cfg.SortBytes)
 	t.streamTime, t.commits = max(t.streamTime, n.StreamTime), max(t.commits, n.Commits)
 	t.reach(&plan.Turn{Time: n.StreamTime - n.OrderLag, Rank: int32(n.Tie[0]), Partition: int32(n.Tie[1]), Offset: n.Tie[2]})
-	t.settled, t.settledLatest = t.streamTime, t.latest
+	t.settled, t.settledLatest, t.settledMarks = t.streamTime, t.latest, n.Marks.Raise(t.settledMarks)
 }
 
 // Start creates the operators. The stores must be restored. isolating is the result of [plan.Context] Isolating.
 func (t *Task) Start(isolating bool) (err error) {
 	defer t.recoverTo(&err)
-	t.isolating, t.wake = isolating, math.MaxInt64
+	t.isolating, t.wake, t.marks = isolating, math.MaxInt64, nil
 	t.startMerge()
 	p, err := t.cfg.Sub.New(taskContext{t})
 	if err != nil {
@@ -370,7 +372,7 @@ func (t *Task) Committed() error {
 			t.wake = 0 // the owner has to fetch the other partition now
 		}
 	}
-	t.settled, t.settledLatest = t.streamTime, t.orderTurn()
+	t.settled, t.settledLatest, t.settledMarks = t.streamTime, t.orderTurn(), append(t.settledMarks[:0], t.marks...)
 	t.again = 0
 	for i := range t.sinks {
 		s := &t.sinks[i]

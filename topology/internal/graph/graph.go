@@ -103,6 +103,12 @@ type Node struct {
 	// Behind returns the event time before which it has emitted all results, for the event time of its input. It is nil if that is
 	// the same time. See [Graph.EventTime].
 	Behind func(eventTime int64) int64
+	// OutsideOfModel names its options whose effect the input does not determine, as far as no other attribute shows them.
+	OutsideOfModel []string
+	// HasMerger is set for an aggregation whose Merger the program has written.
+	HasMerger bool
+	// Punctuates is set for a processor with a punctuation by event time.
+	Punctuates bool
 	// Sorts is set if the program has asked for the order of its records to be kept, also behind later repartitions.
 	Sorts bool
 	// SkipsUpdates is set for the updates of a table if they go only to a topic or sink, where the last one of each key is enough.

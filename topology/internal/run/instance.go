@@ -175,3 +175,9 @@ func (e closedError) Error() string {
 	return "the window for a record of " + plan.TimeText(int64(e)) + " had closed before the record arrived: " +
 		"its partition was idle, so increase the idle time or the grace"
 }
+
+// MarkOf returns the time that the task commits for a node that Punctuates. It is plan.NoTime at first, and may only grow.
+func (i *Instance) MarkOf(n *graph.Node) *int64 {
+	all := slices.DeleteFunc(slices.Clone(i.part.Nodes), func(id int) bool { return !i.Graph.Nodes[id].Punctuates })
+	return &i.Ctx.Marks(len(all))[slices.Index(all, n.ID)]
+}

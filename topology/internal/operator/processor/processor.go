@@ -114,6 +114,8 @@ type processing[C, K, V any] struct {
 	// due is when each punctuation runs next, in milliseconds. nextStream is the first one by event time.
 	due        []int64
 	nextStream int64
+	// punctuated is the time at which the last punctuation by event time has run. The task commits it.
+	punctuated *int64
 }
 
 // Compile creates the operator.
@@ -135,11 +137,10 @@ func (spec *Processor[C, K, V]) start(i *run.Instance, n *graph.Node) *processin
 	p.context, p.c = spec.NewContext()
 	*p.c = Context{i: i, operator: n.Name, stores: spec.Stores, outputs: spec.Outputs, keepsKeys: spec.KeepsKeys}
 	for j, t := range spec.Punctuations {
-		switch now := i.Ctx.StreamTime(); {
-		case t.Wall:
+		if t.Wall {
 			p.due[j] = i.Ctx.WallTime() + t.Interval.Milliseconds()
-		case now >= 0:
-			p.due[j] = t.after(now)
+		} else if p.punctuated = i.MarkOf(n); *p.punctuated >= 0 {
+			p.due[j] = t.after(*p.punctuated)
 		}
 	}
 	p.schedule()
@@ -174,7 +175,7 @@ func processorSink[C, K, V, X any](p *processing[C, K, V], in *run.Inlet[K, X], 
 				return err
 			}
 		}
-		if p.in.I.Ctx.StreamTime() < p.nextStream {
+		if p.in.I.Stamp.Time < p.nextStream {
 			return nil
 		}
 		return p.runPunctuations(false)
@@ -196,22 +197,21 @@ func (p *processing[C, K, V]) schedule() {
 	}
 }
 
-// runPunctuations runs the punctuations that are due. Those by the clock are due only if wall is set.
+// runPunctuations runs the punctuations by the clock, or those by event time, that are due. The latter run only behind a record of the
+// processor, so that other inputs of the task have no say.
 func (p *processing[C, K, V]) runPunctuations(wall bool) error {
 	for j, t := range p.Punctuations {
-		now := p.in.I.Ctx.StreamTime()
-		if t.Wall {
-			if !wall {
-				continue
-			}
+		now := p.in.I.Stamp.Time
+		if wall {
 			now = p.in.I.Ctx.WallTime()
 		}
-		if now < p.due[j] {
+		if t.Wall != wall || now < p.due[j] {
 			continue
 		}
-		p.due[j] = t.after(now)
-		if t.Wall {
+		if wall {
 			p.due[j] = now + t.Interval.Milliseconds()
+		} else {
+			p.due[j], *p.punctuated = t.after(now), now
 		}
 		p.c.key, p.c.now, p.c.headers, p.c.changed = nil, run.At(now), nil, false
 		err := t.F(p.context, p.c.now)
