@@ -183,7 +183,7 @@ func (s flow) aggregation(name string, a traits, aggregates run.Format, o *optio
 	}
 	s.t.setOrder(&op.node, o)
 	op.node.Mergeable, op.node.Drops = mergeable, kind != graph.Count && op.policy.Skip
-	op.node.IgnoresValues = kind == graph.Count
+	op.node.IgnoresValues, op.node.HasMerger = kind == graph.Count, !a.ready && o.merger != nil
 	op.node.Lossy = kind != graph.Count && op.node.Mergeable && (stores.OmitsField(s.key) || stores.OmitsField(s.value))
 	return op, rows
 }

@@ -18,7 +18,7 @@ import (
 // plan returns the physical plan of a graph that the passes have compiled.
 func (t *Topology) plan(g *graph.Graph) *plan.Physical {
 	p := &plan.Physical{Globals: slices.Clone(t.globalTopics), Declared: maps.Clone(t.declared),
-		Schemas: slices.Clone(t.schemas), Recoders: maps.Clone(t.recoders)}
+		Schemas: slices.Clone(t.schemas), Recoders: maps.Clone(t.recoders), Exceptions: exceptionsOf(g)}
 	for id := range g.SubTopologies {
 		p.SubTopologies = append(p.SubTopologies, t.subTopology(g, id))
 	}
@@ -67,7 +67,8 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 	for _, sink := range part.Sinks {
 		n := g.Nodes[sink]
 		sinks[sink], n.Compacted = len(s.Sinks), n.Role == prop.Sink && t.declared[n.Topic].Compacted
-		s.Sinks = append(s.Sinks, plan.Sink{Topic: t.topicOf(g, n), Operator: n.Name, Feeds: feedsOf(g, part, n), Overwrites: run.Overwrites(g, t.code, sink) != ""})
+		s.Sinks = append(s.Sinks, plan.Sink{Topic: t.topicOf(g, n), Operator: n.Name, Feeds: feedsOf(g, part, n), Overwrites: run.Overwrites(g, t.code, sink) != "",
+			SkipsUpdates: skipsUpdates(g, n)})
 	}
 	deadLetters := map[string]int{}
 	letters := func(n *graph.Node) {

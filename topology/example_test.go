@@ -50,6 +50,9 @@ func Example() {
 	//   aggregate    route-stats                    <- by-route.repartition; store route-stats; tumbling 1m0s, grace 10s, emits on close
 	//     stream     route-stats.stream             <- route-stats
 	//     to         route-stats.stream.to.rollups  <- route-stats.stream; topic rollups
+	//
+	// two runs over the same input can differ only by
+	//   records that are counted because they miss their turn: http-requests
 	//  <nil>
 }
 
@@ -81,6 +84,9 @@ func ExampleGrouped_Count() {
 	//   count        word-counts                   <- by-word.repartition; store word-counts
 	//     stream     word-counts.stream            <- word-counts
 	//     to         word-counts.stream.to.counts  <- word-counts.stream; topic counts
+	//
+	// two runs over the same input can differ only by
+	//   intermediate updates of the tables that are written to: counts
 }
 
 // Records that a function cannot handle go to a topic of their own.
@@ -102,6 +108,9 @@ func ExampleOnError() {
 	//   from          readings          topic readings
 	//     map-values  parse             <- readings; dead letters to bad-readings
 	//     to          parse.to.seconds  <- parse; topic seconds
+	//
+	// two runs over the same input can differ only by
+	//   records that are counted because they miss their turn: parse
 }
 
 // Orders with the names of their customers.
@@ -127,6 +136,9 @@ func ExampleStream_JoinTable() {
 	//   from        orders                             topic orders
 	//   join-table  orders.join-table                  <- orders, customer-names
 	//     to        orders.join-table.to.named-orders  <- orders.join-table; topic named-orders
+	//
+	// two runs over the same input can differ only by
+	//   records that are counted because they miss their turn: customers, orders
 }
 
 // Orders at the price that counted when they were made, however late the price, or the order,
@@ -153,6 +165,9 @@ func ExampleStream_ToVersionedTable() {
 	//   from                orders                        topic orders
 	//   join-table          orders.join-table             <- orders, price-history
 	//     to                orders.join-table.to.amounts  <- orders.join-table; topic amounts
+	//
+	// two runs over the same input can differ only by
+	//   records that are counted because they miss their turn: prices, orders
 }
 
 // Clicks on what was shown at most a minute before, and what nobody clicked on.
@@ -178,6 +193,9 @@ func ExampleStream_LeftJoin() {
 	//   from               clicks                         topic clicks
 	//   left-join-streams  shown-and-clicked              <- impressions, clicks; store shown-and-clicked; from 0s before to 1m0s after, grace 10s
 	//     to               shown-and-clicked.to.outcomes  <- shown-and-clicked; topic outcomes
+	//
+	// two runs over the same input can differ only by
+	//   records that are counted because they miss their turn: impressions, clicks
 }
 
 // How many employees each office has, whoever moves.
@@ -208,6 +226,10 @@ func ExampleTable_GroupBy() {
 	//   count-table  headcount                       <- by-office.repartition; store headcount
 	//     stream     headcount.stream                <- headcount
 	//     to         headcount.stream.to.headcounts  <- headcount.stream; topic headcounts
+	//
+	// two runs over the same input can differ only by
+	//   records that are counted because they miss their turn: employees
+	//   intermediate updates of the tables that are written to: headcounts
 }
 
 // Orders with the names of their customers, where both may change.
@@ -259,6 +281,9 @@ func ExampleSession() {
 	//   count           visit-pages                   <- pages.group-by-key; store visit-pages; session gap 30m0s, grace 1m0s, emits on close
 	//     stream        visit-pages.stream            <- visit-pages
 	//     to            visit-pages.stream.to.visits  <- visit-pages.stream; topic visits
+	//
+	// two runs over the same input can differ only by
+	//   records that are counted because they miss their turn: pages
 }
 
 // The price of each share, at most every ten seconds of event time.
@@ -283,4 +308,9 @@ func ExampleTable_Suppress() {
 	//   suppress  calm                   <- latest; store calm; until time limit 10s, at most 10000 records, then early
 	//     stream  calm.stream            <- calm
 	//     to      calm.stream.to.ticker  <- calm.stream; topic ticker
+	//
+	// two runs over the same input can differ only by
+	//   records that are counted because they miss their turn: prices
+	//   what the program asks for: calm (EmitEarly)
+	//   intermediate updates of the tables that are written to: ticker
 }

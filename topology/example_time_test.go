@@ -30,6 +30,10 @@ func ExampleDays() {
 	//   count           daily                   <- orders.group-by-key; store daily; days in Europe/Berlin, grace 1h0m0s, emits on update
 	//     stream        daily.stream            <- daily
 	//     to            daily.stream.to.report  <- daily.stream; topic report
+	//
+	// two runs over the same input can differ only by
+	//   records that are counted because they miss their turn: orders
+	//   intermediate updates of the tables that are written to: report
 	//  <nil>
 }
 
@@ -48,6 +52,10 @@ func ExampleOnWindowCloseOrIdle() {
 	//   count           counts                   <- orders.group-by-key; store counts; tumbling 1m0s, grace 0s, emits on close or when idle for 30s
 	//     stream        counts.stream            <- counts
 	//     to            counts.stream.to.report  <- counts.stream; topic report
+	//
+	// two runs over the same input can differ only by
+	//   records that are counted because they miss their turn: orders
+	//   what the program asks for: counts (the clock)
 	//  <nil>
 }
 
@@ -64,6 +72,11 @@ func ExampleWallTTL() {
 	//   to-table  online                   <- heartbeats; store online; time-to-live 1m0s of wall time
 	//     stream  online.stream            <- online
 	//     to      online.stream.to.status  <- online.stream; topic status
+	//
+	// two runs over the same input can differ only by
+	//   records that are counted because they miss their turn: heartbeats
+	//   what the program asks for: online (the clock)
+	//   intermediate updates of the tables that are written to: status
 	//  <nil>
 }
 

@@ -21,6 +21,9 @@ func ExampleStream_Distinct() {
 	//   from      payments        topic payments
 	//   distinct  seen            <- payments; store seen; within 24h0m0s
 	//     to      seen.to.unique  <- seen; topic unique
+	//
+	// two runs over the same input can differ only by
+	//   records that are counted because they miss their turn: payments
 	//  <nil>
 }
 
@@ -43,6 +46,10 @@ func ExampleStream_JoinTableWithin() {
 	//     unmatched        waiting.unmatched             <- waiting
 	//     to               waiting.to.parcels            <- waiting; topic parcels
 	//     to               waiting.unmatched.to.unknown  <- waiting.unmatched; topic unknown
+	//
+	// two runs over the same input can differ only by
+	//   records that are counted because they miss their turn: orders, moves
+	//   what the program asks for: waiting (the clock)
 	//  <nil>
 }
 
@@ -78,6 +85,9 @@ func ExampleStream_ProcessPair() {
 	//   process-pair  watch                   <- switches, readings, armed
 	//     output      watch.alarms            <- watch
 	//     to          watch.alarms.to.alarms  <- watch.alarms; topic alarms
+	//
+	// two runs over the same input can differ only by
+	//   records that are counted because they miss their turn: switches, readings
 	//  <nil>
 }
 
@@ -97,5 +107,9 @@ func ExampleStream_MapValuesAsync() {
 	//   from              hosts                 topic hosts
 	//   map-values-async  resolve               <- hosts; store resolve; concurrency 64, timeout 5s, dead letters to unresolved
 	//     to              resolve.to.addresses  <- resolve; topic addresses
+	//
+	// two runs over the same input can differ only by
+	//   records that are counted because they miss their turn: resolve
+	//   what the program asks for: resolve (answers of calls)
 	//  <nil>
 }

@@ -37,7 +37,7 @@ func (t *Topology) setOrder(n *graph.Node, o *options) {
 	case n.Time == prop.EventTimers, n.Time == prop.TaskTime:
 		t.mistake(n.Name, "it has timers or a time-to-live, which need the records in the order of time: remove AnyOrder")
 	default:
-		n.Order = prop.ArrivalOrder
+		n.Order, n.OutsideOfModel = prop.ArrivalOrder, []string{"AnyOrder"}
 	}
 }
 

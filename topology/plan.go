@@ -10,7 +10,8 @@ type sealedPlan = plan.Sealed
 
 // Describe returns the plan as text. Each sub-topology has the topics that it reads and writes, and its
 // operators in the order of the records. An operator is indented if the one above calls it directly.
-// Internal topics have the name of their operator, because the id of the app is not known.
+// Internal topics have the name of their operator, because the id of the app is not known. The text ends with the ways in which
+// two runs of this program can differ, if there are any. docs/concepts/time.md explains them.
 //
 //	sub-topology 0: reads orders; writes by-user (repartition)
 //	  from            orders               topic orders

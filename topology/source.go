@@ -61,7 +61,7 @@ func (t *Topology) source(name, topic string, o *options) *operator {
 		IdleTimeout: o.idleTimeout, Guards: t.guardsOf(name, o), LoadFirst: o.loadFirst, Feedback: o.feedback,
 	}
 	if t.complain(name, o.ahead.complaint()); o.ahead != nil {
-		n.AheadDeadLetter = o.ahead.policy.policy.DeadLetter
+		n.AheadDeadLetter, n.OutsideOfModel = o.ahead.policy.policy.DeadLetter, []string{"MaxAhead"}
 	}
 	return &operator{t, n, policy}
 }

@@ -102,6 +102,9 @@ func (t *WindowedTable[K, V]) Suppress[_ onUse](name string, s Suppression, opts
 func suppress[K, V any](t table, name string, s Suppression, opts []StoreOption) table {
 	op, held := t.suppress(name, s, collect(opts))
 	encodable[K, V](held)
+	if s.early {
+		op.node.OutsideOfModel = []string{"EmitEarly"}
+	}
 	rule := window.Suppression{Limit: s.limit.Milliseconds(), Records: s.records, Bytes: s.bytes, Early: s.early}
 	t.out, t.suppressed = held.at(op.add(window.Suppress(inputOf[K, V](held, op.policy), rule))), true
 	return t

@@ -36,6 +36,9 @@ func (p *Physical) Describe() string {
 		}
 		fmt.Fprintf(&b, "global table of %s\n", topic)
 	}
+	if len(p.Exceptions) > 0 {
+		fmt.Fprintf(&b, "\ntwo runs over the same input can differ only by\n  %s\n", strings.Join(p.Exceptions, "\n  "))
+	}
 	return b.String()
 }
 

@@ -26,6 +26,8 @@ type Physical struct {
 	// Schemas are the serdes that need a Schema Registry, and Registry is the one of [Physical.Using].
 	Schemas  []TopicSchema
 	Registry *serde.Registry
+	// Exceptions describes the ways in which two runs over the same input can differ.
+	Exceptions []string
 	// Recoders has the functions behind [Physical.Recoder], by topic.
 	Recoders map[string]func(*serde.Registry) Recoder
 }
@@ -218,6 +220,8 @@ type Sink struct {
 	// Feeds is set for a repartition topic that needs watermark records. It has the sources whose records reach the sink, as indexes
 	// into SubTopology.Sources.
 	Feeds []int
+	// SkipsUpdates is set if it gets the updates of a table, and only the last one of each key is the same in all runs.
+	SkipsUpdates bool
 	// Overwrites is set if a record that reaches the Target late can replace a newer one with the same key.
 	Overwrites bool
 }
