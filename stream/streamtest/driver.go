@@ -19,6 +19,8 @@
 // At each commit, the state that has changed is encoded and decoded again. So if a serde loses a part of a value, the test
 // gets the results that an app would get after a restart.
 //
+// [Driver.CheckSchedules] repeats a test with slow tasks, crashes and commits at random points, and compares the results.
+//
 // The calls of topology.MapValuesAsync run one after the other within Send. A retry runs when the test has moved the clock.
 package streamtest
 
@@ -84,7 +86,8 @@ type Driver struct {
 	cluster    *memcluster.Cluster
 	hosts      []*memcluster.Host // one for each task
 	backend    state.Backend
-	now        time.Time
+	now, began time.Time
+	sent       map[string][][]plan.Record // by the test, by topic and partition
 	partitions int32
 	counts     map[string]int32
 	manual     bool
@@ -131,7 +134,7 @@ func New(t testing.TB, top *topology.Topology, options ...Option) *Driver {
 	for _, o := range options {
 		o(d)
 	}
-	d.plan = d.plan.Using(d.registry)
+	d.plan, d.began, d.sent = d.plan.Using(d.registry), d.now, map[string][][]plan.Record{}
 	readBack(d.plan)
 	d.createTopics()
 	d.cluster.Poll(d.now) // the idle time of empty partitions begins

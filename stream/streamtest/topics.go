@@ -82,6 +82,10 @@ func (in *Input[K, V]) send(r plan.Record) error {
 	default:
 		in.turn = (in.turn + 1) % n
 	}
+	if d.sent[to.Topic] == nil {
+		d.sent[to.Topic] = make([][]plan.Record, n)
+	}
+	d.sent[to.Topic][to.Partition] = append(d.sent[to.Topic][to.Partition], r)
 	d.cluster.Append(to, r)
 	return d.settle(false)
 }

@@ -1,0 +1,92 @@
+package streamtest_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/stream/streamtest"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// fatalLog notes a fatal error instead of ending the test.
+type fatalLog struct {
+	testing.TB
+	text string
+}
+
+func (l *fatalLog) Fatalf(format string, args ...any) { l.text = fmt.Sprintf(format, args...) }
+
+func TestCheckSchedules(t *testing.T) {
+	type stream = *topology.Stream[string, string]
+	words, texts := topology.NewTopic("words", serde.String, serde.String), topology.NewTopic("texts", serde.String, serde.String)
+	byLetter := func(s stream) *topology.Grouped[string, string] {
+		return s.GroupBy("by-letter", func(word string) string { return word[:1] })
+	}
+	join, longest := func(a, b string) string { return a + b }, func(a, b string) string { return max(a, b) }
+	calls := 0
+	for name, c := range map[string]struct {
+		build func(stream)
+		want  []string
+	}{
+		"ordered function": {build: func(s stream) { byLetter(s).Reduce("all", join).Stream().To(texts) }},
+		"right merger":     {build: func(s stream) { byLetter(s).Reduce("all", longest, topology.Merger(longest)).To(texts) }},
+		"wrong merger": {
+			func(s stream) { byLetter(s).Reduce("all", join, topology.Merger(join)).To(texts) },
+			[]string{`output "texts", key a`, "a Merger that depends on order: all"},
+		},
+		"table without output": {
+			func(s stream) { byLetter(s).Reduce("all", join, topology.AnyOrder()) },
+			[]string{`store "all", key a`, "what the program asks for: all (AnyOrder)"},
+		},
+		"shared variable": {
+			func(s stream) { s.MapValues(func(string) string { calls++; return fmt.Sprint(calls) }).To(texts) },
+			[]string{`output "texts", key 0`, " at 1970-01-01T00:00:00Z in one run"},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			top, log := topology.New(), &fatalLog{TB: t}
+			c.build(top.From(words))
+			d := streamtest.New(log, top, streamtest.Partitions(3))
+			for n := range 30 {
+				d.Input(words).Send(fmt.Sprint(n), fmt.Sprintf("%c%d", 'a'+n%2, n), time.UnixMilli(int64(n)))
+			}
+			if d.CheckSchedules(20); c.want == nil && log.text != "" {
+				t.Error(log.text)
+			}
+			for _, want := range c.want {
+				if !strings.Contains(log.text, want) {
+					t.Errorf("the message lacks %q:\n%s", want, log.text)
+				}
+			}
+		})
+	}
+}
+
+// A punctuation follows the records of its processor. Neither restarts nor the other inputs of its task have a say.
+func TestPunctuationsDoNotDependOnTheSchedule(t *testing.T) {
+	topic := func(name string) topology.Topic[string, string] {
+		return topology.NewTopic(name, serde.String, serde.String)
+	}
+	top, ticks := topology.New(), topology.NewOutput("ticks", serde.String, serde.String)
+	events := top.From(topic("events"))
+	events.Merge(top.From(topic("others"))).To(topic("all"))
+	events.Process(topology.Processor[string, string]{
+		Process: func(*topology.ProcessorContext, *topology.Record[string, string]) error { return nil },
+		Outputs: []topology.ProcessorOutput{ticks},
+		Punctuations: []topology.Punctuation{topology.EveryStreamTime(10*time.Millisecond, func(c *topology.ProcessorContext, _ time.Time) error {
+			return ticks.Forward(c, "tick", "")
+		})},
+	}).Output(ticks).To(topic("out"))
+	d := streamtest.New(t, top)
+	for n := range int64(20) {
+		d.Input(topic("others")).Send("k", "", time.UnixMilli(7*n+20))
+		d.Input(topic("events")).Send("k", "", time.UnixMilli(7*n))
+	}
+	if got := d.Output(topic("out")).Read(); len(got) != 14 {
+		t.Errorf("ticks: %v, want 14", got)
+	}
+	d.CheckSchedules(30)
+}
