@@ -25,8 +25,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/generate"
 	"github.com/leatlog/leat/internal/testenv/slow"
-	"github.com/leatlog/leat/internal/testenv/timecase"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/badger"
 	"github.com/leatlog/leat/stream"
@@ -45,7 +45,7 @@ type victim struct {
 
 	Stops bool // it is stopped there, and not killed: it goes on when it is woken
 
-	TimeCase *timecase.Case // the topology, or nil for copyAndCount
+	Generated *generate.Case // the topology, or nil for copyAndCount
 }
 
 const victimVariable = "LEAT_TEST_VICTIM"
@@ -66,10 +66,10 @@ func copyAndCount(t *testing.T, in, copied, counts string) *topology.Plan {
 }
 
 func (v victim) plan(t *testing.T) *topology.Plan {
-	if v.TimeCase == nil {
+	if v.Generated == nil {
 		return copyAndCount(t, v.In, v.Copy, v.Counts)
 	}
-	p, err := v.TimeCase.Topology(v.Prefix).Build()
+	p, err := v.Generated.Build(v.Prefix).Build()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,6 +88,9 @@ func TestVictim(t *testing.T) {
 		Workers: 2, CommitInterval: 25 * time.Millisecond, CheckpointInterval: 150 * time.Millisecond,
 		SessionTimeout: 6 * time.Second, TransactionTimeout: 5 * time.Second,
 		Logger: zerolog.New(os.Stderr).Level(zerolog.DebugLevel),
+	}
+	if v.Generated != nil {
+		cfg.IdleTimeout = 500 * time.Millisecond // some of its partitions are empty
 	}
 	if v.Dynamic {
 		cfg.InstanceID = ""

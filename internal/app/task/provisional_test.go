@@ -12,7 +12,6 @@ import (
 
 	"github.com/leatlog/leat/internal/app/task"
 	"github.com/leatlog/leat/internal/testenv/slow"
-	"github.com/leatlog/leat/internal/testenv/timecase"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -69,7 +68,7 @@ func byKey(build func(events, rows func() *stream) *stream) *topology.Topology {
 	input := func(name string) func() *stream {
 		return func() *stream {
 			s := top.From(topic(name)).Filter(func(v string) bool { return v != "end" })
-			return s.SelectKey(timecase.KeyOf).Repartition(name + "-by-key")
+			return s.SelectKey(keyOf).Repartition(name + "-by-key")
 		}
 	}
 	build(input("events"), input("rows")).To(topic("out"))
@@ -108,7 +107,7 @@ var provisionalCases = map[string]func(events, rows func() *stream) *stream{
 func TestRunsOverPartsOfTheInput(t *testing.T) {
 	for name, build := range provisionalCases {
 		for seed := range slow.Size[uint64](1, 5) {
-			input := timecase.Generate(seed, partitions).Input
+			input := randomInput(seed, partitions)
 			open := slices.DeleteFunc(slices.Clone(input), func(e event) bool { return e.Value == "end" })
 			run := func(parts ...[]event) map[string]string {
 				w := newWorld(t, byKey(build), rand.New(rand.NewPCG(seed, 3)))

@@ -4,22 +4,18 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/leatlog/leat/internal/app/plan"
-	"github.com/leatlog/leat/internal/testenv/slow"
-	"github.com/leatlog/leat/internal/testenv/timecase"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
 
 const ms = time.Millisecond
 
-type (
-	stream = topology.Stream[string, string]
-	event  = timecase.Event
-)
+type stream = topology.Stream[string, string]
 
 func pair(a, b string) string { return a + "+" + b }
 
@@ -33,57 +29,25 @@ func (w *world) send(e event) {
 
 func (w *world) expect(want []string) {
 	w.t.Helper()
-	if difference := timecase.Difference(w.values("out"), want); difference != "" {
-		w.t.Error(difference)
-	}
-}
-
-// Final results depend only on the input: not on the speed of tasks, their commits and crashes, the size of caches and of
-// sorters, or on whether the input is a backlog.
-func TestResultsEqualTheBatch(t *testing.T) {
-	for seed := range uint64(len(timecase.Operators) * slow.Size(3, 9)) {
-		pace := []string{"backlog", "live", "backlog with an empty partition"}[int(seed)/len(timecase.Operators)%3]
-		used, wait := int32(partitions), time.Second
-		if pace == "backlog with an empty partition" {
-			used, wait = partitions-1, 3*idleTime
-		}
-		c := timecase.Generate(seed, used)
-		t.Run(fmt.Sprint(seed, "/", c.Name(), "/", pace), func(t *testing.T) {
-			w := newWorld(t, c.Topology(""), rand.New(rand.NewPCG(seed, 1)))
-			if used < partitions {
-				w.settle(2 * idleTime) // all partitions are idle when the backlog arrives
-			}
-			for i, e := range c.Input {
-				for pace == "live" && i > 0 && e.Reached > c.Input[i-1].Reached && w.IntN(30) > 0 {
-					w.step()
-				}
-				w.send(e)
-			}
-			for range w.IntN(3000) {
-				w.step()
-			}
-			w.settle(wait)
-			if w.expect(c.Results()); w.surprises > 0 {
-				t.Errorf("%d records were out of order or found their window closed", w.surprises)
-			}
-		})
+	if got := w.values("out"); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
+		w.t.Errorf("%d results, want %d:\n%q\n%q", len(got), len(want), got, want)
 	}
 }
 
 // A task that is stuck is not idle, however long that takes, and although it was idle before.
 func TestBacklogIsNeverIdleness(t *testing.T) {
-	for _, name := range []string{"hopping", "table"} {
+	for name, build := range map[string]func(events, rows func() *stream) *stream{"windows": finalCounts, "table": lookUp} {
 		t.Run(name, func(t *testing.T) {
-			c := timecase.Case{Operator: name, Stages: []string{"another key"}, Input: timecase.Generate(1, partitions).Input}
-			w := newWorld(t, c.Topology(""), rand.New(rand.NewPCG(1, 32)))
+			top, input := byKey(build), randomInput(1, partitions)
+			w := newWorld(t, top, rand.New(rand.NewPCG(1, 32)))
 			w.settle(2 * idleTime)
-			for _, e := range c.Input {
+			for _, e := range input {
 				w.send(e)
 			}
 			w.settle(time.Hour, w.tasks[1])
 			w.expect(nil)
 			w.settle(time.Second)
-			w.expect(c.Results())
+			w.expect(undisturbed(t, top, input))
 		})
 	}
 }
@@ -91,36 +55,36 @@ func TestBacklogIsNeverIdleness(t *testing.T) {
 // Tasks learn at different times that a partition is idle. One that has not learned it yet still has to close its windows, so
 // the next task must wait for it, although it has no unread records.
 func TestTaskThatHasNotPassedAnIdlePartitionIsNotIdle(t *testing.T) {
-	c := timecase.Case{Operator: "second window without grace", Input: timecase.Generate(1, partitions-1).Input}
-	w := newWorld(t, c.Topology(""), rand.New(rand.NewPCG(1, 32)))
-	for _, e := range c.Input {
+	top, input := byKey(windowsOfWindows), randomInput(1, partitions-1)
+	w := newWorld(t, top, rand.New(rand.NewPCG(1, 32)))
+	for _, e := range input {
 		w.send(e)
 	}
 	w.settle(time.Second)
 	w.settle(time.Hour, w.tasks[partitions:partitions+2]...) // two of the tasks with the first windows
 	w.expect(nil)
 	w.settle(time.Second)
-	w.expect(c.Results())
+	w.expect(undisturbed(t, top, input))
 }
 
 // A record that waits for the watermark of an earlier task is still on its way. A join must not take that input for empty
 // while the watermark waits for an idle partition.
 func TestJoinWaitsForResultsThatAnIdlePartitionHoldsBack(t *testing.T) {
-	c := timecase.Case{Stages: []string{"delay"}, Operator: "table", Input: timecase.Generate(1, partitions-1).Input}
-	w := newWorld(t, c.Topology(""), rand.New(rand.NewPCG(1, 32)))
-	for _, e := range c.Input {
+	top, input := byKey(delayedLookUp), randomInput(1, partitions-1)
+	w := newWorld(t, top, rand.New(rand.NewPCG(1, 32)))
+	for _, e := range input {
 		w.send(e)
 	}
 	w.settle(time.Second)
 	w.settle(2 * idleTime)
-	if w.expect(c.Results()); w.surprises > 0 {
+	if w.expect(undisturbed(t, top, input)); w.surprises > 0 {
 		t.Errorf("%d records were out of order", w.surprises)
 	}
 }
 
 // A record that comes after its turn is counted, also if the task has started again since that turn.
 func TestOutOfOrderAfterARestart(t *testing.T) {
-	w := newWorld(t, timecase.Case{Operator: "table"}.Topology(""), rand.New(rand.NewPCG(1, 1)))
+	w := newWorld(t, byKey(lookUp), rand.New(rand.NewPCG(1, 1)))
 	w.send(event{Topic: "events", Value: "k/order", At: 20})
 	w.settle(time.Second)
 	for _, p := range w.tasks {
@@ -134,13 +98,13 @@ func TestOutOfOrderAfterARestart(t *testing.T) {
 
 // If only one partition gets records, a join waits for a moment, and a window for the idle time. Then nothing is written.
 func TestQuietPartitionsDelayResults(t *testing.T) {
-	join := newWorld(t, timecase.Case{Operator: "table"}.Topology(""), rand.New(rand.NewPCG(1, 1)))
+	join := newWorld(t, byKey(lookUp), rand.New(rand.NewPCG(1, 1)))
 	join.send(event{Topic: "events", Value: "k/order", At: 20})
 	join.send(event{Topic: "rows", Value: "k/price", At: 10})
 	join.settle(200 * ms)
 	join.expect([]string{"k/order+k/price"})
 
-	w := newWorld(t, timecase.Case{Operator: "final counts"}.Topology(""), rand.New(rand.NewPCG(1, 1)))
+	w := newWorld(t, byKey(finalCounts), rand.New(rand.NewPCG(1, 1)))
 	w.send(event{Topic: "events", Value: "k/1", At: 10})
 	w.send(event{Topic: "events", Value: "k/2", At: 70})
 	w.settle(0)
@@ -162,7 +126,7 @@ func TestQuietPartitionsDelayResults(t *testing.T) {
 // seldom is still joined by the times of its rows.
 func TestJumpsOfTime(t *testing.T) {
 	const month = 31 * 24 * 3600_000
-	w := newWorld(t, timecase.Case{Operator: "final counts"}.Topology(""), rand.New(rand.NewPCG(1, 1)))
+	w := newWorld(t, byKey(finalCounts), rand.New(rand.NewPCG(1, 1)))
 	for n := range int32(partitions) {
 		for _, e := range []event{{Value: "k/1", At: 10}, {Value: "end", At: 100 * month}, {Value: "k/2", At: 20}, {Value: "end", At: 100}} {
 			e.Topic, e.Partition = "events", n
@@ -201,7 +165,7 @@ func TestLoadFirst(t *testing.T) {
 			if seed%2 == 0 {
 				return s
 			}
-			return s.SelectKey(timecase.KeyOf).Repartition(name)
+			return s.SelectKey(keyOf).Repartition(name)
 		}
 		byKey("events").JoinTable(byKey("rows", topology.LoadFirst()).ToTable("table"), pair).To(topic("out"))
 		w := newWorld(t, top, rand.New(rand.NewPCG(seed, 1)))
@@ -223,33 +187,13 @@ func TestLoadFirst(t *testing.T) {
 	}
 }
 
-// A sub-topology that feeds itself must not wait for itself, and its windows still get a watermark.
-func TestSubTopologyThatFeedsItself(t *testing.T) {
-	random := rand.New(rand.NewPCG(2, 32))
-	top := topology.New()
-	events := top.From(topic("events")).Filter(func(v string) bool { return v != "end" })
-	regrouped := events.SelectKey(timecase.KeyOf).Repartition("by-key")
-	joined := regrouped.LeftJoinTable(events.ToTable("table"), func(v, _ string, _ bool) string { return v })
-	timecase.Operators["hopping"].Build(func() *stream { return joined }, nil).To(topic("out"))
-	w := newWorld(t, top, random)
-	c := timecase.Case{Operator: "hopping", Input: timecase.Generate(2, partitions).Input}
-	for _, e := range c.Input {
-		w.send(e)
-	}
-	for range 2000 {
-		w.step()
-	}
-	w.settle(0)
-	w.expect(c.Results())
-}
-
 // A task whose windows will close by the clock is not idle, so the windows behind it wait for its results.
 func TestResultsOfTheClockAreNotLate(t *testing.T) {
 	top := topology.New()
 	own := top.From(topic("events")).GroupByKey().Window(topology.Tumbling(50 * ms))
-	first := timecase.Describe(own.Count("n", topology.OnWindowCloseOrIdle(10*idleTime)))
+	first := describe(own.Count("n", topology.OnWindowCloseOrIdle(10*idleTime)))
 	all := first.GroupBy("all", func(string) string { return "all" })
-	timecase.Describe(all.Window(topology.Tumbling(200*ms)).Count("windows", topology.OnWindowClose())).To(topic("out"))
+	describe(all.Window(topology.Tumbling(200*ms)).Count("windows", topology.OnWindowClose())).To(topic("out"))
 	w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))
 	w.send(event{Topic: "events", At: 10})
 	w.send(event{Topic: "events", Partition: 1, At: 20})

@@ -10,7 +10,6 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/testenv/slow"
-	"github.com/leatlog/leat/internal/testenv/timecase"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -65,7 +64,7 @@ func TestBurstsYieldToCommits(t *testing.T) {
 				w.send(event{Topic: "events", Value: want[len(want)-1], At: n})
 			}
 			w.settle(0)
-			w.send(event{Topic: "events", Value: "end", At: timecase.EndOfInput})
+			w.send(event{Topic: "events", Value: "end", At: endOfInput})
 			if got := w.runInterrupted(w.tasks[0]); !slices.Equal(got, append(want, "end")) {
 				t.Errorf("results %q", got)
 			}
@@ -114,7 +113,7 @@ func TestUnfinishedBurstIsInTheCommitMetadata(t *testing.T) {
 	}
 	w.settle(0)
 	for n := range int32(partitions) {
-		w.send(event{Topic: "events", Partition: n, Value: "end", At: timecase.EndOfInput})
+		w.send(event{Topic: "events", Partition: n, Value: "end", At: endOfInput})
 	}
 	w.interrupt.Store(true)
 	busy := func() (found bool) {
@@ -153,13 +152,13 @@ func (w *world) rows(store string) (count int) {
 func TestWaitingRecordsOverCrashes(t *testing.T) {
 	for seed := range slow.Size[uint64](2, 8) {
 		random := rand.New(rand.NewPCG(seed, 7))
-		w := newWorld(t, timecase.Case{}.TopologyWith("", func(events, rows func() *stream) *stream {
+		w := newWorld(t, byKey(func(events, rows func() *stream) *stream {
 			table := rows().ToTable("table", topology.TTL(10*ms))
 			joined, unmatched := events().JoinTableWithin("waiting", table, 30*ms, func(event, _ string) string { return event })
 			return joined.Merge(unmatched)
 		}), random)
 		var want []string
-		for _, e := range timecase.Generate(seed, partitions).Input {
+		for _, e := range randomInput(seed, partitions) {
 			if w.send(e); e.Topic == "events" && e.Value != "end" {
 				want = append(want, e.Value)
 			}
@@ -217,7 +216,7 @@ func TestManyWindowsCloseInSteps(t *testing.T) {
 	const records = 4000
 	windows := func(w topology.Windows) func(events, _ func() *stream) *stream {
 		return func(events, _ func() *stream) *stream {
-			return timecase.Describe(events().GroupByKey().Window(w).Count("n", topology.OnWindowClose()))
+			return describe(events().GroupByKey().Window(w).Count("n", topology.OnWindowClose()))
 		}
 	}
 	for name, build := range map[string]func(events, _ func() *stream) *stream{
@@ -233,7 +232,7 @@ func TestManyWindowsCloseInSteps(t *testing.T) {
 		}
 		w.settle(0)
 		for n := range int32(partitions) {
-			w.send(event{Topic: "events", Partition: n, Value: "end", At: timecase.EndOfInput})
+			w.send(event{Topic: "events", Partition: n, Value: "end", At: endOfInput})
 		}
 		w.interrupt.Store(true)
 		for round, closed := 0, 0; closed < records && round < 1000; round++ {

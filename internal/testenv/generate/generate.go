@@ -50,10 +50,9 @@ func New(seed uint64) Case {
 	return c
 }
 
-// ForCluster returns a case for a run with real producers and a real clock, which cannot be a Backlog or Live exactly. If
-// producers write [Case.Writes] one after the other, the run must give the results of the model however long they pause. suits
-// can refuse further steps.
-func ForCluster(seed uint64, suits func(*model.Step) bool) Case {
+// ForCluster returns a case for a run with real producers and a real clock. If they write [Case.Writes] one after the other, the
+// run must give the results of the model however long they pause. suits can be nil, or refuse further cases.
+func ForCluster(seed uint64, suits func(Case) bool) Case {
 	for random := rand.New(rand.NewPCG(seed, 1)); ; {
 		c, suitable := New(random.Uint64()), true
 		for id := range c.Program {
@@ -62,9 +61,12 @@ func ForCluster(seed uint64, suits func(*model.Step) bool) Case {
 				s.How.Form = 0 // it keeps the idle time of the app
 			}
 			// JoinTableWithin also gives up by the clock, and a declared disorder is waited for only until the input is idle.
-			suitable = suitable && (s.Op != model.JoinTableWithin || s.Span >= time.Hour.Milliseconds()) && s.Disorder == 0 && (suits == nil || suits(s))
+			suitable = suitable && (s.Op != model.JoinTableWithin || s.Span >= time.Hour.Milliseconds()) && s.Disorder == 0
 		}
-		if _, err := c.Build("").Build(); suitable && err == nil {
+		if !suitable || suits != nil && !suits(c) {
+			continue
+		}
+		if _, err := c.Build("").Build(); err == nil {
 			return c
 		}
 	}

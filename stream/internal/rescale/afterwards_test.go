@@ -13,7 +13,6 @@ import (
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
-	"github.com/leatlog/leat/internal/testenv/timecase"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/internal/replay"
@@ -71,9 +70,7 @@ func TestDrainLeavesInheritedRecords(t *testing.T) {
 		got = append(got, record.Value)
 	}
 	want := slices.Repeat([]string{"a1"}, 40)
-	if difference := timecase.Difference(got, want); difference != "" {
-		t.Fatal("after the drain: ", difference)
-	}
+	r.same(got, want)
 	r.verify(append(want, slices.Repeat([]string{"b3"}, 40)...))
 }
 
@@ -94,7 +91,7 @@ func (r *rig) compareReplay() *replay.Report {
 func TestReadingTheInputAgain(t *testing.T) {
 	r := newRig(t)
 	r.build(func(events, _ func() *text) *text {
-		return timecase.Describe(events().GroupByKey().Window(topology.Tumbling(time.Second)).Count("n", topology.OnWindowClose()))
+		return describe(events().GroupByKey().Window(topology.Tumbling(time.Second)).Count("n", topology.OnWindowClose()))
 	})
 	r.write(round("events", "a", 1100, before)...)
 	r.runInput(0)
@@ -275,7 +272,7 @@ func TestReplayKnowsOfInheritedRecords(t *testing.T) {
 	r.runInput(0)
 	r.write(round("events", "b", 20, before)...)
 	r.grow(after, "events")
-	r.write(slices.DeleteFunc(round("events", "c", 30, after), func(e timecase.Event) bool { return e.Partition >= before })...)
+	r.write(slices.DeleteFunc(round("events", "c", 30, after), func(e event) bool { return e.Partition >= before })...)
 	r.rescale(after)
 	r.config.Logger = zerolog.Nop() // it would have each retry
 	fails.Store(true)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
-	"github.com/leatlog/leat/internal/testenv/timecase"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -16,7 +15,7 @@ import (
 func table(events, _ func() *text) *text { return events().ToTable("table").Stream() }
 
 // misplaced returns a round whose keys are in the wrong partitions.
-func misplaced() []timecase.Event {
+func misplaced() []event {
 	events := round("events", "a", 1, before)
 	for i := range events {
 		events[i].Partition = (events[i].Partition + 1) % before
@@ -39,7 +38,7 @@ var refusals = []struct {
 		r.build(func(events, _ func() *text) *text { return events().ToTable("other").Stream() })
 	}},
 	{want: "rows has only 2 partitions: run `leat topic add-partitions", operators: func(*rig) func(_, _ func() *text) *text {
-		return timecase.Operators["table"].Build
+		return func(events, rows func() *text) *text { return events().JoinTable(rows().ToTable("table"), join) }
 	}},
 	{want: `store "own" cannot be redistributed, because a processor can write any key`, operators: func(*rig) func(_, _ func() *text) *text {
 		return func(events, _ func() *text) *text {

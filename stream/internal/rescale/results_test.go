@@ -1,7 +1,6 @@
 package rescale_test
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -18,16 +17,15 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
-	"github.com/leatlog/leat/internal/testenv/timecase"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/sink/sinktest"
 )
 
-// eachOperator runs a test for the operators of package timecase. The thorough ones are interrupted everywhere, and of the others every
+// eachOperator runs a test for the operators. The thorough ones are interrupted everywhere, and of the others every
 // nth is interrupted once. LEAT_RESCALE_CASES is a number of cases that are all thorough.
 func eachOperator(t *testing.T, nth uint64, thorough []string, test func(r *rig, seed uint64, operator string, rescale func())) {
-	names := slices.Sorted(maps.Keys(timecase.Operators))
+	names := slices.Sorted(maps.Keys(operators))
 	cases, err := strconv.Atoi(os.Getenv("LEAT_RESCALE_CASES"))
 	if err != nil {
 		cases = len(names)
@@ -54,20 +52,17 @@ func eachOperator(t *testing.T, nth uint64, thorough []string, test func(r *rig,
 }
 
 func TestStateBehindRepartitions(t *testing.T) {
-	eachOperator(t, 3, []string{"streams"}, func(r *rig, seed uint64, _ string, rescale func()) {
-		c := timecase.Generate(seed, before)
-		for len(c.Results()) == 0 { // no record is late behind a delay
-			seed += uint64(len(timecase.Operators))
-			c = timecase.Generate(seed, before)
-		}
-		r.use(c.Topology(r.prefix))
+	eachOperator(t, 3, []string{"streams"}, func(r *rig, seed uint64, name string, rescale func()) {
+		p, h := newProgram(name, true), &history{Rand: rand.New(rand.NewPCG(seed, 7)), now: 100}
+		early, middle, later := h.until(600, before, 0), h.until(800, before, 0), h.until(endOfInput, before, before)
+		r.use(p.topology(r.prefix))
 		// One partition is behind, so the others wait for it in the repartition topics.
-		isEarly := func(e timecase.Event) bool { return e.Reached < 600 || e.Reached < 800 && e.Partition > 0 }
-		r.write(slices.DeleteFunc(slices.Clone(c.Input), func(e timecase.Event) bool { return !isEarly(e) })...)
+		isBehind := func(e event) bool { return e.Partition == 0 }
+		r.write(append(early, slices.DeleteFunc(slices.Clone(middle), isBehind)...)...)
 		r.runInput(0)
 		rescale()
-		r.write(slices.DeleteFunc(slices.Clone(c.Input), isEarly)...)
-		r.verify(c.Results())
+		r.write(append(slices.DeleteFunc(middle, func(e event) bool { return !isBehind(e) }), later...)...)
+		r.verify(p.results(h.all))
 		committed := r.committed()
 		for p := range committed {
 			if _, split := committed[client.Partition{Topic: p.Topic, Partition: after - 1}]; !split && strings.HasSuffix(p.Topic, "-repartition") {
@@ -77,41 +72,33 @@ func TestStateBehindRepartitions(t *testing.T) {
 	})
 }
 
-// history generates input by key, and remembers it for the batch computation.
+// endOfInput is a time that closes all windows.
+const endOfInput = 100_000
+
+// history generates input by key, and remembers it for the model.
 type history struct {
 	*rand.Rand
-	now     int64
-	reached map[string]int64 // by partition
-	all     []timecase.Event
+	now int64
+	all []event
 }
 
 // until returns records up to a time for n partitions, some of them late. Then all partitions reach that time.
-func (h *history) until(end int64, n int32, ticks int32) (events []timecase.Event) {
+func (h *history) until(end int64, n int32, ticks int32) (events []event) {
 	for ; h.now < min(end, 1000); h.now += h.Int64N(6) {
 		key, at := fmt.Sprint("k", h.IntN(16)), h.now/2*2
 		if h.IntN(4) == 0 {
 			at -= h.Int64N(40)
 		}
-		e := keyed([]string{"rows", "events"}[h.IntN(2)], key, fmt.Sprint(key, "/", len(h.all)), at, n)
-		partition := fmt.Sprint(e.Topic, e.Partition)
-		h.reached[partition] = max(h.reached[partition], at)
-		e.Reached = h.reached[partition]
-		events, h.all = append(events, e), append(h.all, e)
+		events = append(events, keyed([]string{"rows", "events"}[h.IntN(2)], key, fmt.Sprint(key, "/", len(h.all)+len(events)), at, n))
 	}
 	for p := range ticks {
 		for _, topic := range []string{"rows", "events"} {
-			events, h.reached[fmt.Sprint(topic, p)] = append(events, timecase.Event{Topic: topic, Partition: p, Value: tick, At: end}), end
+			events = append(events, event{Topic: topic, Partition: p, Value: tick, At: end})
 		}
 	}
+	h.all = append(h.all, events...)
 	h.now += 50 // no record has the time of a tick
 	return events
-}
-
-// ordered returns the input in the order that ordered operators must see.
-func (h *history) ordered() []timecase.Event {
-	return slices.SortedStableFunc(slices.Values(h.all), func(a, b timecase.Event) int {
-		return cmp.Or(cmp.Compare(a.Reached, b.Reached), cmp.Compare(b.Topic, a.Topic))
-	})
 }
 
 // The inputs have unread records from before and after they got more partitions.
@@ -123,14 +110,9 @@ func TestStateOfInputs(t *testing.T) {
 		if name == "table" { // the other operators need transactions
 			r.config.Guarantee = stream.AtLeastOnce
 		}
-		var read, unread, later []timecase.Event
-		var want []string
-		for attempt := uint64(7); len(want) == 0; attempt++ { // a few inputs have no late record
-			h := &history{Rand: rand.New(rand.NewPCG(seed, attempt)), now: 100, reached: map[string]int64{}}
-			read, unread, later = h.until(400, before, before), h.until(700, before, after), h.until(timecase.EndOfInput, after, after)
-			want = timecase.Operators[name].Batch(h.ordered())
-		}
-		r.build(timecase.Operators[name].Build)
+		p, h := newProgram(name, false), &history{Rand: rand.New(rand.NewPCG(seed, 7)), now: 100}
+		read, unread, later := h.until(400, before, before), h.until(700, before, after), h.until(endOfInput, after, after)
+		r.use(p.topology(r.prefix))
 		r.write(read...)
 		r.runInput(1)
 		old := len(unread) - 2*after
@@ -143,14 +125,14 @@ func TestStateOfInputs(t *testing.T) {
 		if name != "records" { // that app has nothing to rescale
 			rescale()
 		}
-		r.verify(want)
+		r.verify(p.results(h.all))
 	})
 }
 
 func join(a, b string) string { return a + b }
 
 // round returns a record with the same value for each of many keys.
-func round(topic, value string, at int64, n int32) (events []timecase.Event) {
+func round(topic, value string, at int64, n int32) (events []event) {
 	for key := range 40 {
 		events = append(events, keyed(topic, fmt.Sprint("k", key), value, at, n))
 	}
@@ -168,7 +150,7 @@ func (r *rig) awaitRows(want func(key string) string) {
 			break
 		}
 		rows[record.Key] = record.Value
-		if !slices.ContainsFunc(round("", "", 0, 1), func(e timecase.Event) bool { return rows[e.Key] != want(e.Key) }) {
+		if !slices.ContainsFunc(round("", "", 0, 1), func(e event) bool { return rows[e.Key] != want(e.Key) }) {
 			return
 		}
 	}
@@ -236,9 +218,9 @@ func TestOrderOfKeysThatWaitAtASecondRescale(t *testing.T) {
 }
 
 // ticks returns the records that move n partitions of "events" to a time.
-func ticks(at int64, n int32) (events []timecase.Event) {
+func ticks(at int64, n int32) (events []event) {
 	for p := range n {
-		events = append(events, timecase.Event{Topic: "events", Partition: p, Value: tick, At: at})
+		events = append(events, event{Topic: "events", Partition: p, Value: tick, At: at})
 	}
 	return events
 }
@@ -247,7 +229,7 @@ func ticks(at int64, n int32) (events []timecase.Event) {
 func TestProducersNoticeAtDifferentTimes(t *testing.T) {
 	r := newRig(t)
 	r.build(func(events, _ func() *text) *text {
-		return timecase.Describe(events().GroupByKey().Window(topology.Tumbling(time.Second)).Count("n", topology.OnWindowClose()))
+		return describe(events().GroupByKey().Window(topology.Tumbling(time.Second)).Count("n", topology.OnWindowClose()))
 	})
 	r.write(round("events", "", 100, before)...)
 	r.runInput(0)
@@ -287,7 +269,7 @@ func TestForeignKeyJoinAndSink(t *testing.T) {
 	}
 	r.write(orders...)
 	customerOf := func(key string) string {
-		return orders[slices.IndexFunc(orders, func(e timecase.Event) bool { return e.Key == key })].Value
+		return orders[slices.IndexFunc(orders, func(e event) bool { return e.Key == key })].Value
 	}
 	for i, grown := range []string{"", "rows", "events"} {
 		name, partitions := fmt.Sprint(" name", i), []int32{before, before, after}[i]
@@ -346,7 +328,7 @@ func TestPositionsWaitForNewTasks(t *testing.T) {
 	r.runInput(0)
 	unread := round("events", "b", 2, before)
 	r.write(unread...)
-	moved := unread[slices.IndexFunc(unread, func(e timecase.Event) bool { return client.PartitionOf([]byte(e.Key), after) >= before })]
+	moved := unread[slices.IndexFunc(unread, func(e event) bool { return client.PartitionOf([]byte(e.Key), after) >= before })]
 	parent := client.Partition{Topic: r.prefix + "events", Partition: moved.Partition}
 	at := stream.Position{Topic: parent.Topic, Partition: parent.Partition, Offset: r.ends()[parent]}
 	r.grow(after, "events")
@@ -395,6 +377,6 @@ func TestOldCopiesAreDeleted(t *testing.T) {
 
 	r.later = 7 * 24 * time.Hour
 	r.must(r.rescaleWith(nil))
-	r.write(append(round("events", "", 2, after), timecase.Event{Topic: "events", Partition: after - 1, Key: "deleted", At: 2})...)
+	r.write(append(round("events", "", 2, after), event{Topic: "events", Partition: after - 1, Key: "deleted", At: 2})...)
 	r.verify(append(slices.Repeat([]string{strings.Repeat("x", 200)}, 40), ""))
 }

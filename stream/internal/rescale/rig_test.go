@@ -1,7 +1,6 @@
 package rescale_test
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -20,7 +19,6 @@ import (
 	"github.com/leatlog/leat/internal/app/plantopic"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
-	"github.com/leatlog/leat/internal/testenv/timecase"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/internal/rescale"
@@ -113,11 +111,11 @@ func (r *rig) use(top *topology.Topology) {
 }
 
 // keyed returns an event in the partition that its key has among n.
-func keyed(topic, key, value string, at int64, n int32) timecase.Event {
-	return timecase.Event{Topic: topic, Partition: client.PartitionOf([]byte(key), n), Key: key, Value: value, At: at}
+func keyed(topic, key, value string, at int64, n int32) event {
+	return event{Topic: topic, Partition: client.PartitionOf([]byte(key), n), Key: key, Value: value, At: at}
 }
 
-func (r *rig) write(events ...timecase.Event) {
+func (r *rig) write(events ...event) {
 	r.t.Helper()
 	producer, err := r.client.NewProducer(r.t.Context(), client.ProducerConfig{})
 	r.must(err)
@@ -248,8 +246,15 @@ func (r *rig) verify(want []string) {
 	for _, record := range r.output() {
 		got = append(got, record.Value)
 	}
-	if difference := timecase.Difference(got, want); difference != "" || len(want) == 0 {
-		r.t.Error(cmp.Or(difference, "the test expects no results"))
+	r.same(got, want)
+}
+
+// same compares two lists of results in any order.
+func (r *rig) same(got, want []string) {
+	r.t.Helper()
+	slices.Sort(got)
+	if slices.Sort(want); !slices.Equal(got, want) || len(want) == 0 {
+		r.t.Errorf("%d results, want %d and at least one:\n%q\n%q", len(got), len(want), got, want)
 	}
 }
 
