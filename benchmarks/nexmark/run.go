@@ -227,7 +227,7 @@ func (t *task) Approach(_ *plan.Record, eventTime int64) plan.Turn {
 	return plan.Turn{Time: max(t.streamTime, eventTime)}
 }
 
-func (t *task) Passed(int64)  {}
+func (t *task) Passed(int64)        {}
 func (t *task) Marks(n int) []int64 { return slices.Repeat([]int64{plan.NoTime}, n) }
 
 func (t *task) Latest() int64 { return t.streamTime }

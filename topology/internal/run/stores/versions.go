@@ -37,9 +37,9 @@ type versions struct {
 	// turn that has stored the version. ownTimes is set for the store of a processor, whose times need not be event times.
 	clock    EventClock
 	ownTimes bool
-	history int64
-	sweeper versionSweeper
-	row     []byte
+	history  int64
+	sweeper  versionSweeper
+	row      []byte
 }
 
 //go:noinline
