@@ -7,101 +7,106 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/testenv/timecase"
+	"github.com/leatlog/leat/internal/testenv/generate"
+	"github.com/leatlog/leat/internal/testenv/model"
 	"github.com/leatlog/leat/topology"
 )
 
-// generated is the program that tests watermarks. It has a topology and input from package timecase, with a short grace and
-// some late records. Its results must equal the batch computation, whether the app runs live or finds a backlog, in one
-// process or in three, and whatever the faults do to single partitions.
+// generated is a program with input from package generate. Its results must be those of the reference interpreter, whether the
+// app runs live or finds a backlog, in one process or in three, and whatever the faults do to single partitions.
 type generated struct {
 	*streamApp
-	timecase.Case
-	want []string
-	sent int // number of input records that were acknowledged
+	generate.Case
+	unsent   []generate.Write
+	producer *producer
 }
 
 func newGenerated(a *streamApp) *generated {
-	s, used := a.c.s, int32(appPartitions)
-	if s.chance(150) {
-		used-- // the watermark must pass the empty partition, but no other
-	}
-	c := timecase.Generate(s.random.Uint64(), used)
-	return &generated{streamApp: a, Case: c, want: c.Results()}
+	c := generate.ForCluster(a.c.s.random.Uint64(), canSimulate)
+	return &generated{streamApp: a, Case: c, unsent: c.Writes()}
 }
 
-func (a *generated) topology() *topology.Topology { return a.Topology("") }
+// canSimulate reports whether a program has no global table, which package stream would read, and only topics of the usual size.
+func canSimulate(c generate.Case) bool {
+	for id, s := range c.Program {
+		if s.Op == model.Global || c.PartitionsOf(id) != appPartitions {
+			return false
+		}
+	}
+	return true
+}
+
+func (a *generated) topology() *topology.Topology { return a.Build("") }
 
 func (a *generated) start() {
 	c, s := a.c, a.c.s
-	hosts, backlog := []int{1, 3, 3}[s.random.IntN(3)], s.chance(500)
-	c.say("the app is %q, on %d hosts; it finds a backlog: %v", a.Name(), hosts, backlog)
-	x := c.newClient()
-	if backlog {
-		c.outside.Go(func() {
-			a.write(x, 0)
-			a.startHosts(hosts)
-		})
-		return
+	hosts, backlog := []int{1, 3, 3}[s.random.IntN(3)], len(a.unsent)
+	if s.chance(500) {
+		backlog = slices.IndexFunc(append(a.unsent, generate.Write{}), func(w generate.Write) bool { return !w.AtStart })
 	}
-	a.startHosts(hosts)
-	c.outside.Go(func() { a.write(x, c.cfg.Duration/time.Duration(len(a.Input))) })
+	c.say("the app runs on %d hosts, and finds %d of %d records at its start:\n%s", hosts, backlog, len(a.unsent), a.GoTest("InMemory"))
+	a.producer = &producer{client: c.newClient(), sequences: map[topicPartition]int32{}}
+	c.outside.Go(func() {
+		a.producer.begin()
+		for range backlog {
+			a.writeNext()
+		}
+		a.startHosts(hosts)
+		for live := len(a.unsent); len(a.unsent) > 0; {
+			if a.writeNext(); !c.healed {
+				s.sleep(s.between(0, c.cfg.Duration/time.Duration(live)))
+			}
+		}
+	})
 }
 
-// write writes the input, each record after the one before it is acknowledged. It pauses for up to pause between them.
-func (a *generated) write(x *client, pause time.Duration) {
-	s, read := a.c.s, a.sources()
-	p := &producer{client: x, sequences: map[topicPartition]int32{}}
-	p.begin()
-	for _, e := range a.Input {
-		tp, b := topicPartition{e.Topic, e.Partition}, record.NewBuilder(record.CodecNone)
-		if !slices.Contains(read, e.Topic) {
-			a.sent++
-			continue
-		}
-		b.SetProducer(p.id, 0, p.sequences[tp])
-		b.Append(e.At, []byte("any"), []byte(e.Value), nil)
-		p.sequences[tp]++
-		x.deliverAll(&outgoing{topicPartition: tp, batch: b.Build(nil)})
-		if a.sent++; pause > 0 && !a.c.healed {
-			s.sleep(s.between(0, pause))
-		}
-	}
+// writeNext writes a record of the input, and waits until it is acknowledged.
+func (a *generated) writeNext() {
+	w, p := a.unsent[0], a.producer
+	tp, b := topicPartition{a.Topic(w.Step), w.Partition}, record.NewBuilder(record.CodecNone)
+	b.SetProducer(p.id, 0, p.sequences[tp])
+	b.Append(w.Timestamp, w.Key, w.Value, w.Headers)
+	p.sequences[tp]++
+	p.client.deliverAll(&outgoing{topicPartition: tp, batch: b.Build(nil)})
+	a.unsent = a.unsent[1:]
 }
 
 func (a *generated) refused(string, string) bool { return false }
 
+// mayDrop allows the reasons that the model has too. The comparison shows whether they were the right records.
 func (a *generated) mayDrop(_ string, reason plan.DropReason, _ error) bool {
-	return reason == plan.DropLate || reason == plan.DropDuplicate
+	return reason != plan.DropClosed
 }
 
 func (a *generated) needsOrder() bool { return true }
 
-// lacks waits for missing results, because windows can close after the idle time, when all tasks have long been idle.
+// lacks waits for the right results, because windows can close after the idle time, when all tasks have long been idle.
 func (a *generated) lacks() string {
-	if a.sent < len(a.Input) {
-		return fmt.Sprintf("%d of %d input records are written", a.sent, len(a.Input))
+	if len(a.unsent) > 0 {
+		return fmt.Sprintf("%d input records are not written", len(a.unsent))
 	}
-	if got := a.output(); len(got) < len(a.want) {
-		return fmt.Sprintf("%q has %s", a.Name(), timecase.Difference(got, a.want))
+	if _, err := a.compareWithModel(); err != nil {
+		return "the results differ from the model in " + err.Error()
 	}
 	return ""
 }
 
-func (a *generated) output() (values []string) {
-	for _, tp := range partitionsOf([]string{"out"}) {
-		records, _ := a.c.checks.committedSoFar(tp) // the app waits for the end of all transactions, see waitsFor
-		for _, r := range records {
-			values = append(values, string(r.Value))
+func (a *generated) compareWithModel() (results int, err error) {
+	err = a.Compare(func(step int) (all []plan.Record) {
+		for _, tp := range partitionsOf([]string{a.Topic(step)}) {
+			records, _ := a.c.checks.committedSoFar(tp) // the app waits for the end of all transactions, see waitsFor
+			all = append(all, records...)
 		}
-	}
-	return values
+		results += len(all)
+		return all
+	})
+	return results, err
 }
 
 func (a *generated) checkOutput() {
-	got := a.output()
-	if difference := timecase.Difference(got, a.want); difference != "" {
-		a.c.fail("I7: %q has %s", a.Name(), difference)
+	results, err := a.compareWithModel()
+	if err != nil {
+		a.c.fail("I7: the results differ from the model in %v", err)
 	}
-	a.c.stats.ResultsCompared += len(got)
+	a.c.stats.ResultsCompared += results
 }

@@ -29,6 +29,9 @@
 // their disks. User functions return errors, panic and take longer than a transaction may. The app
 // uses exactly-once. Its topics keep all records, and are never deleted or resized.
 //
+// Half of the apps are a shop (app_shop.go). The others are programs of package generate, whose results must be those of
+// the reference interpreter (app_generated.go).
+//
 // With Config.Bank, the app has event-sourced entities and a saga instead (app_bank.go). Callers retry their
 // commands, old commands come again, clocks jump, and the app is away for longer than it remembers outcomes.
 //
