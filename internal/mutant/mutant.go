@@ -1,4 +1,4 @@
-// Package mutant names known bugs of systems of this kind, which the simulator must
+// Package mutant names known bugs of systems of this kind, which the simulator or generated programs must
 // catch (go run -tags mutant ./broker/internal/sim/mutants). The code has each of them
 // where it would be made, behind mutant.Is. Without the build tag "mutant" Is is constant
 // false, so that the compiler leaves nothing of them.
@@ -124,4 +124,55 @@ const (
 	// ComparisonDropped: the checker itself leaves out every tenth comparison. The
 	// simulation cannot see that; the checker's own test does.
 	ComparisonDropped Name = "comparison-dropped"
+)
+
+// Mistakes in operators, in the passes of the compiler and in the merge of inputs. Generated programs must catch them.
+const (
+	// WindowTakesLateRecord: a window takes a record that comes in the millisecond in which it closes.
+	WindowTakesLateRecord Name = "window-takes-late-record"
+	// SessionGapExclusive: a record that is exactly the gap after a session starts a new one.
+	SessionGapExclusive Name = "session-gap-exclusive"
+	// SlidingWindowMissing: a record that is out of order gets no sliding window for the records behind it.
+	SlidingWindowMissing Name = "sliding-window-missing"
+	// DistinctForgetsAtStart: after a restart, Distinct reads only the later of its two windows.
+	DistinctForgetsAtStart Name = "distinct-forgets-at-start"
+	// RowLivesTooLong: a row expires a millisecond after its time-to-live.
+	RowLivesTooLong Name = "row-lives-too-long"
+	// JoinWindowExclusive: a join of streams misses the earliest partner that its window allows.
+	JoinWindowExclusive Name = "join-window-exclusive"
+	// PartnerNotStored: an outer join notes only in its cache that a waiting record has found a partner.
+	PartnerNotStored Name = "partner-not-stored"
+	// OldForeignKeyKept: a row whose foreign key changes stays subscribed to the old one.
+	OldForeignKeyKept Name = "old-foreign-key-kept"
+	// RetractionLost: a row that moves to another group is not subtracted from the old one.
+	RetractionLost Name = "retraction-lost"
+	// RankingTieReversed: of two entries with the same value, Top prefers the greater key.
+	RankingTieReversed Name = "ranking-tie-reversed"
+	// LastTieByArrival: of two records with the same event time, First and Last go by which arrives first.
+	LastTieByArrival Name = "last-tie-by-arrival"
+	// CombinerTakesLateRecord: a late record becomes a part of a partial aggregate.
+	CombinerTakesLateRecord Name = "combiner-takes-late-record"
+	// ViewHidesUpdates: a table may skip updates, although an operator sees each of them through a filter or a mapping.
+	ViewHidesUpdates Name = "view-hides-updates"
+	// TableRankedAsStream: a lookup can miss the row of its own millisecond.
+	TableRankedAsStream Name = "table-ranked-as-stream"
+	// NoStageAfterCalls: an ordered operator stays in the task of an asynchronous call before it.
+	NoStageAfterCalls Name = "no-stage-after-calls"
+	// CopyUpdatedLast: the copy of a table gets an update after the other readers of the table.
+	CopyUpdatedLast Name = "copy-updated-last"
+	// MergeHidesNewKeys: only the first input of a merge decides whether a repartition is needed.
+	MergeHidesNewKeys Name = "merge-hides-new-keys"
+	// UpdatesCombined: records are combined before a repartition, although an operator sees each update of the aggregate.
+	UpdatesCombined Name = "updates-combined"
+	// TieNotAwaited: a record does not wait for a source with a lower rank that has reached the same time.
+	TieNotAwaited Name = "tie-not-awaited"
+	// WatermarkPassesSorter: the watermark is not held back for the records that wait in the sorter.
+	WatermarkPassesSorter Name = "watermark-passes-sorter"
+	// ReleasedPathForgotten: after a restart, the sorter has only a part of the turn of the last record that it has released.
+	ReleasedPathForgotten Name = "released-path-forgotten"
+	// SorterForgetsOneMore: a full sorter reads the topic again from its first forgotten turn, and not from the oldest forgotten
+	// offset.
+	SorterForgetsOneMore Name = "sorter-forgets-one-more"
+	// BranchesByArrival: two results of one record are sorted by their arrival, and not by their ways through the graph.
+	BranchesByArrival Name = "branches-by-arrival"
 )

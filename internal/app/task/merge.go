@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/watermark"
+	"github.com/leatlog/leat/internal/mutant"
 )
 
 // fetchWaitMS is how long a task waits for the next records of a source that is behind, although no operator needs an
@@ -186,6 +187,9 @@ func (t *Task) hasTurn(source int) bool {
 			promise = q.writers.Value().Time
 		case len(q.head()) > 0:
 			promise = math.MaxInt64
+		}
+		if mutant.Is(mutant.TieNotAwaited) && promise == turn.Time {
+			continue
 		}
 		if safe := promise > turn.Time || promise == turn.Time && q.source.Rank > turn.Rank; !safe && !t.isProvenEmpty(i) {
 			return t.await(i)

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/mutant"
 )
 
 // turn orders the records of a queue: by their stamps, and then by their own offsets.
@@ -18,6 +19,10 @@ type turn struct {
 func turnOf(r *plan.Record) turn { return turn{plan.StampOf(r).Turn, r.Offset} }
 
 func (p *turn) compare(q *turn) int {
+	if mutant.Is(mutant.BranchesByArrival) {
+		p, q = new(*p), new(*q)
+		p.Path, q.Path = "", ""
+	}
 	if order := p.Compare(&q.Turn); order != 0 {
 		return order
 	}
@@ -130,7 +135,9 @@ func (s *sorter) forgetHalf() {
 	half := len(s.heap) / 2
 	s.ceiling = s.heap[half].turn
 	for _, w := range s.heap[half:] {
-		s.forgotten = min(s.forgotten, w.offset)
+		if !mutant.Is(mutant.SorterForgetsOneMore) || w == s.heap[half] {
+			s.forgotten = min(s.forgotten, w.offset)
+		}
 		s.unlink(w)
 	}
 	s.heap = slices.Delete(s.heap, half, len(s.heap))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/watermark"
+	"github.com/leatlog/leat/internal/mutant"
 )
 
 // stamp returns the stamp of a record of the running queue, and moves the time of its partition.
@@ -59,7 +60,7 @@ func (q *queue) watermark() plan.Watermark {
 	w := q.writers.Skipping()
 	if q.rereads() {
 		w.Time = plan.NoTime
-	} else if q.sorter != nil {
+	} else if q.sorter != nil && !mutant.Is(mutant.WatermarkPassesSorter) {
 		w.Time = min(w.Time, q.sorter.earliest())
 	}
 	return w
@@ -165,7 +166,7 @@ func (q *queue) inputText() string {
 			reread, released = max(s.reread, q.read()), s.released
 		}
 		add(least, reread, released.Time, int64(released.Rank), int64(released.Partition), released.Offset, released.offset)
-		if released.Path != "" {
+		if released.Path != "" && !mutant.Is(mutant.ReleasedPathForgotten) {
 			path = "." + base64.RawURLEncoding.EncodeToString([]byte(released.Path))
 		}
 		fixed := len(b)

@@ -247,6 +247,9 @@ func (s *step) onStream(in *stream) *stream {
 		call := func(_ context.Context, r *record) (string, error) { return s.Value(r.Value), s.check(r.Value) }
 		return in.MapValuesAsync(s.name, call, storeOptions[topology.AsyncOption](s, topology.Concurrency(1+3*s.choose(3)), topology.CallTimeout(time.Hour))...)
 	case model.Repartition:
+		if s.id == s.forgotten {
+			return in
+		}
 		return in.Repartition(s.name, s.repartitionOptions()...)
 	case model.InOrder:
 		return in.InOrder()

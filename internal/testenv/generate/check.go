@@ -116,6 +116,9 @@ func (c Case) Check() (err error) {
 	} else if err != nil {
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}
+	if err := c.checkRefusals(); err != nil {
+		return err
+	}
 	in, writes := schedule.Input{Partitions: map[string]int32{}, Records: map[string][][]plan.Record{}}, c.Writes()
 	for id, s := range c.Program {
 		if s.Op == model.From || s.Op == model.Global {
@@ -151,6 +154,25 @@ func (c Case) Check() (err error) {
 	}
 	if err != nil {
 		return fmt.Errorf("%w\n(%s)", err, out.Schedule)
+	}
+	return nil
+}
+
+// checkRefusals forgets each Repartition in turn that stands between new keys and an operator that works by key. Build must notice.
+func (c Case) checkRefusals() error {
+	byKey := []model.Op{model.Distinct, model.ToTable, model.ToVersionedTable, model.JoinTable, model.JoinTableWithin, model.JoinStreams}
+	shapes := shapes(c.Program)
+	for id, s := range c.Program {
+		needs := func(reader model.Step) bool {
+			return slices.Contains(reader.In, id) && slices.Contains(byKey, reader.Op)
+		}
+		if s.Op != model.Repartition || !shapes[s.In[0]].rekeyed || !slices.ContainsFunc(c.Program, needs) {
+			continue
+		}
+		c.forgotten = id
+		if _, err := c.Build("").Build(); err == nil {
+			return fmt.Errorf("the program also builds without the Repartition of step %d, although its keys have changed", id)
+		}
 	}
 	return nil
 }

@@ -29,6 +29,9 @@ type Case struct {
 	Pace schedule.Pace
 	// Schedule is the seed of the schedule, or 0 for a calm one.
 	Schedule uint64
+
+	// forgotten is a Repartition that Build leaves out, or 0.
+	forgotten int
 }
 
 // New returns the case of a seed.
@@ -132,8 +135,10 @@ func (g *generator) program() {
 		}
 	}
 	for id := range len(g.p) {
-		if s := g.p[id]; s.Op == model.Branch && !slices.ContainsFunc(g.p, func(o model.Step) bool { return o.Op == model.Side && o.In[0] == id }) && g.oneIn(2) {
-			g.push(model.Step{Op: model.Side, In: []int{id}})
+		if op := g.p[id].Op; op == model.Branch && g.oneIn(2) || op == model.Aggregate && g.oneIn(8) {
+			if g.push(model.Step{Op: model.Side, In: []int{id}}); shapes(g.p) == nil {
+				g.p = g.p[:len(g.p)-1]
+			}
 		}
 	}
 	for id := range len(g.p) {

@@ -35,6 +35,8 @@ const (
 type shape struct {
 	kind      kind
 	placement placement
+	// rekeyed is set if the compiler knows that keys have changed since the last topic.
+	rekeyed bool
 	// extra is the number of partitions beyond Case.Partitions.
 	extra int32
 	// inOrder is set if the records of a key must reach a topic in the order of the model.
@@ -146,7 +148,7 @@ func all(in []shape, k kind) bool {
 
 // moved returns the shape behind a repartition.
 func (s shape) moved(step *model.Step) shape {
-	if s.placement = byKey; step.How.Partitions > 0 {
+	if s.placement, s.rekeyed = byKey, false; step.How.Partitions > 0 {
 		s.extra = step.How.Partitions - 1
 	}
 	return s
@@ -161,11 +163,12 @@ func streamShape(s *model.Step, in []shape, out shape) (shape, bool) {
 	case model.JoinGlobal:
 		return out, in[1].kind == aGlobal
 	case model.SelectKey, model.Map, model.FlatMap:
-		out.placement, out.inOrder = anywhere, false
+		out.placement, out.rekeyed, out.inOrder = anywhere, true, false
 		return out, true
 	case model.Merge:
 		for _, other := range in {
 			out.placement, out.extra, out.inOrder = min(out.placement, other.placement), max(out.extra, other.extra), false
+			out.rekeyed = out.rekeyed || other.rekeyed
 		}
 		if !together(in, anywhere) {
 			out.placement = anywhere

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -32,7 +33,8 @@ func combine(g *graph.Graph) []Problem {
 		aggregation := g.Nodes[readers[first]]
 		passesLate := slices.ContainsFunc(g.Readers(aggregation.ID), func(reader int) bool { return g.Nodes[reader].Role == prop.LateOutput })
 		n.Aggregation = aggregation.ID
-		n.Combined = len(readers) == 1 && !passesLate && !aggregation.Drops && !aggregation.Lossy && !n.Merged && !aggregation.Ordered && !aggregation.Eager
+		n.Combined = len(readers) == 1 && !passesLate && !aggregation.Drops && !aggregation.Lossy &&
+			(!n.Merged && !aggregation.Ordered && !aggregation.Eager || mutant.Is(mutant.UpdatesCombined))
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
@@ -102,6 +103,9 @@ func trackKeys(g *graph.Graph) []Problem {
 		for _, input := range n.Inputs {
 			if by := g.Nodes[input].KeyChangedBy; by != graph.None {
 				n.KeyChangedBy = by
+				break
+			}
+			if mutant.Is(mutant.MergeHidesNewKeys) {
 				break
 			}
 		}

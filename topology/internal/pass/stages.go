@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
@@ -167,7 +168,7 @@ func (s *stager) nextCut() (reader *graph.Node, input int) {
 
 // isOutOfStep reports whether a node is ordered, and would get the results of an input out of their turns.
 func (s *stager) isOutOfStep(n *graph.Node, input int) bool {
-	if !n.Ordered || s.paces[input] == merged {
+	if !n.Ordered || s.paces[input] == merged || mutant.Is(mutant.NoStageAfterCalls) && s.g.Nodes[input].Holds == prop.HoldsCalls {
 		return false
 	}
 	// The timers of a task follow the records that it reads, and so do the other users of a store.
@@ -311,6 +312,9 @@ func (s *stager) copy(reader *graph.Node, id int, reason string) int {
 		name := table.Store.Name + "-for-" + reason
 		topic := s.topic(reader, id, name)
 		topic.Place = -1 // the table has the new row before any of its readers gets the update
+		if mutant.Is(mutant.CopyUpdatedLast) {
+			topic.Place = len(s.g.Nodes)
+		}
 		n = graph.Node{
 			Name: name, Kind: "copy", Inputs: []int{topic.ID}, Site: table.Site, Store: table.Store, Layout: table.Layout, Types: table.Types,
 			Routing: table.Routing, Detail: "copy of " + table.Name, Properties: graph.PlainTables,

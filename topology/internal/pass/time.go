@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -18,7 +19,7 @@ func rank(g *graph.Graph) []Problem {
 	for _, id := range slices.Backward(g.Order()) {
 		n := g.Nodes[id]
 		for port, input := range n.Inputs {
-			if depth[input] = max(depth[input], depth[id]); n.Enriches && port > 0 {
+			if depth[input] = max(depth[input], depth[id]); n.Enriches && port > 0 && !mutant.Is(mutant.TableRankedAsStream) {
 				depth[input] = max(depth[input], depth[id]+1)
 			}
 		}
@@ -54,7 +55,7 @@ func findOrdered(g *graph.Graph) {
 			sees = seen[id] // it only passes on the updates of a table
 		}
 		for _, input := range n.Flows() {
-			seen[input] = seen[input] || sees
+			seen[input] = seen[input] || sees && !(mutant.Is(mutant.ViewHidesUpdates) && n.Emits == prop.MappedRows)
 		}
 		for _, table := range n.Tables {
 			lookedUp[table] = lookedUp[table] || n.Ordered || lookedUp[id]

@@ -5,7 +5,8 @@
 //
 //	go run -tags mutant ./broker/internal/sim/mutants
 //
-// Bugs that no simulated cluster can show are caught by tests of their packages instead.
+// Mistakes in operators, in the compiler and in the merge of inputs are caught by generated programs, which run in memory.
+// "--only generated" runs just these. Other bugs that no simulated cluster can show are caught by tests of their packages.
 //
 // The table has the number of seeds for each bug. It is about ten times the average number that is
 // needed, which --count measures, because the same seeds give other runs after each change of the broker.
@@ -87,15 +88,16 @@ func main() {
 	clusters := pool.New(run)
 	first := flag.Uint64("seed", 1, "first seed")
 	duration := flag.Duration("duration", time.Minute, "virtual time under faults of each cluster")
-	only := flag.String("only", "", "run this mutant alone")
+	only := flag.String("only", "", `run this mutant alone, or with "generated" those that generated programs must catch`)
 	parallel := flag.Int("parallel", runtime.GOMAXPROCS(0), "number of processes")
 	count := flag.Int("count", 0, "run so many seeds of each mutant, and say how many catch it")
 	flag.Parse()
 	if *count > 0 {
+		runPrograms(*first, *count, mutant.Name(*only))
 		measure(clusters, *parallel, *first, *count, *duration, mutant.Name(*only))
 		return
 	}
-	failed := runTests(mutant.Name(*only))
+	failed := max(runPrograms(*first, 0, mutant.Name(*only)), runTests(mutant.Name(*only)))
 	os.Exit(max(failed, hunt(clusters, *parallel, *first, *duration, mutant.Name(*only))))
 }
 
@@ -136,6 +138,9 @@ func hunt(clusters *pool.Pool, parallel int, first uint64, duration time.Duratio
 		if only == "" || only == b.name {
 			hunts = append(hunts, seeds(b.name, first, b.seeds, duration))
 		}
+	}
+	if len(hunts) == 0 {
+		return 0
 	}
 	fmt.Printf("%-34s %-7s %-9s %s\n", "mutant", "within", "caught by", "first violation")
 	var clean []pool.Job // the runs that have caught a bug, and those before them

@@ -7,6 +7,7 @@ import (
 	"unsafe"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -129,7 +130,7 @@ func (c *combiner) accepts(timestamp int64) bool {
 	if timestamp < c.pane.Start || timestamp >= c.pane.End {
 		c.pane, c.closes = c.windows.pane(timestamp)
 	}
-	return !c.lag.Reached(c.closes)
+	return !c.lag.Reached(c.closes) || mutant.Is(mutant.CombinerTakesLateRecord)
 }
 
 // pane returns the span of time around a timestamp in which no window begins or ends. closes is the time at which the first of

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
 	"github.com/leatlog/leat/topology/serde"
@@ -34,6 +35,9 @@ func (r Ranking[K, V, E]) Add(entries []E, e E) ([]E, error) {
 		keyA, errA := r.Key.Append(nil, a.Key)
 		keyB, errB := r.Key.Append(nil, b.Key)
 		failed = cmp.Or(failed, errA, errB)
+		if mutant.Is(mutant.RankingTieReversed) {
+			keyA, keyB = keyB, keyA
+		}
 		return bytes.Compare(keyA, keyB)
 	})
 	if failed != nil || at >= r.Size {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
 	"github.com/leatlog/leat/topology/serde"
@@ -30,6 +31,9 @@ type position struct {
 }
 
 func (p *position) compare(q *position) int {
+	if mutant.Is(mutant.LastTieByArrival) {
+		return cmp.Compare(p.timestamp, q.timestamp)
+	}
 	a, b := p.turn, q.turn
 	a.Path, b.Path = "", ""
 	if order := cmp.Or(cmp.Compare(p.timestamp, q.timestamp), a.Compare(&b)); order != 0 {

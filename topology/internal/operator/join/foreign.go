@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
@@ -107,7 +108,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *run.Instance, n *graph.Node) an
 			rows.Set(e, now, r.Time.UnixMilli())
 		}
 		switch hasResult := now != nil || spec.Left && value != nil; {
-		case hasResult && before != nil && !same:
+		case hasResult && before != nil && !same && !mutant.Is(mutant.OldForeignKeyKept):
 			if err = send(before, Subscription{change: rowMoved, key: key}, r); err != nil {
 				break
 			}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
@@ -231,6 +232,9 @@ func (j *streamJoiner[K, A, B, R]) rowFor(timestamp int64, size int) (*stores.En
 // joinPartners emits the results of a record with its partners. It reports whether there are any.
 func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], r *run.Record[K, X]) (joined bool, err error) {
 	from, to, now := max(0, r.Time.UnixMilli()-s.before), r.Time.UnixMilli()+s.after, j.cache.Clock.Time
+	if mutant.Is(mutant.JoinWindowExclusive) {
+		from++
+	}
 	first, _ := slices.BinarySearchFunc(j.cache.Pages, from/j.bucket*j.bucket, stores.PageOrder)
 	for at := first; at < len(j.cache.Pages) && j.cache.Pages[at].Start/j.bucket*j.bucket <= to; at++ {
 		p := j.cache.Pages[at]
@@ -261,7 +265,7 @@ func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide
 				return false, err
 			}
 		}
-		if changed {
+		if changed && !mutant.Is(mutant.PartnerNotStored) {
 			j.cache.Changed(e, true, r.Time.UnixMilli())
 		}
 	}

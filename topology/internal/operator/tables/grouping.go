@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
@@ -165,7 +166,7 @@ func (spec *Grouping[K, V, K2, V2]) Compile(i *run.Instance, n *graph.Node) any 
 			// One record, so that no commit can separate the removal from the addition (KIP-904).
 			err = emit(now.key, Change[V2]{before.value, now.value, true, true}, r)
 		} else {
-			if before != nil {
+			if before != nil && (now == nil || !mutant.Is(mutant.RetractionLost)) {
 				err = emit(before.key, Change[V2]{Old: before.value, HasOld: true}, r)
 			}
 			if now != nil && err == nil {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/app/statekey"
+	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/operator/aggregate"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
@@ -85,7 +86,8 @@ func (a *windowedAggregation) process(raw []byte, timestamp int64) error {
 	a.staged = a.staged[:0]
 	var closes int64
 	for start := a.firstWindow(timestamp); start <= timestamp; start += a.cache.Advance {
-		if closes = a.end(start) + a.grace; closes <= a.cache.Clock.Time || a.cache.Clock.Reached(closes) {
+		if closes = a.end(start) + a.grace; closes <= a.cache.Clock.Time ||
+			a.cache.Clock.Reached(closes) && (!mutant.Is(mutant.WindowTakesLateRecord) || a.cache.Clock.Reached(closes+1)) {
 			continue
 		}
 		late = false

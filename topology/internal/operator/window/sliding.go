@@ -3,6 +3,7 @@ package window
 import (
 	"slices"
 
+	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
@@ -125,7 +126,7 @@ func (a *slidingAggregation) findNear(raw []byte, timestamp int64) {
 // originOfRight returns the window whose aggregate the right window of a record starts with: the latest one that holds
 // the record. It returns nil if the right window exists or would be empty.
 func (a *slidingAggregation) originOfRight(timestamp int64) *span {
-	if a.near.right || len(a.near.holding) == 0 || a.near.holding[0].timestamp <= timestamp {
+	if a.near.right || len(a.near.holding) == 0 || a.near.holding[0].timestamp <= timestamp || mutant.Is(mutant.SlidingWindowMissing) {
 		return nil
 	}
 	return a.near.holding[0]

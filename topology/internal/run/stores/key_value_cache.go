@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -36,6 +37,9 @@ func (c *KeyValueCache) register(n *graph.Node) {
 	if n.TTL.MS > 0 {
 		c.expiry = newExpiry(c, n)
 		c.I.Register(c.expiry) // it runs after the cache
+		if mutant.Is(mutant.RowLivesTooLong) {
+			c.expiry.ttl.MS++
+		}
 		if !n.TTL.Wall {
 			c.I.Timers.Add(c.expiry, n, 0)
 		}
