@@ -101,7 +101,7 @@ func newGeneratedRun(t *testing.T, c *cluster, seed uint64) *generatedRun {
 		r.producer.Close()
 		r.check(log.Close())
 		if text, _ := os.ReadFile(log.Name()); t.Failed() {
-			t.Logf("%v\n%sthe end of the log:\n%s", r.differs, r.GoTest("InMemory"), text[max(0, len(text)-8000):])
+			t.Logf("%v\nthe error of a run in memory: %v\n%sthe end of the log:\n%s", r.differs, r.Check(), r.GoTest("InMemory"), text[max(0, len(text)-8000):])
 		}
 	})
 	return r
