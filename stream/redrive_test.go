@@ -45,7 +45,7 @@ func prices(t *testing.T, in, out, copied, dead string, repartition bool, broken
 type seen []string
 
 func (s *seen) add(r plan.Record) {
-	*s = append(*s, fmt.Sprintf("%s=%s @%d %s", r.Key, r.Value, r.Timestamp, r.Headers))
+	*s = append(*s, fmt.Sprintf("%s=%s @%d %s", r.Key, r.Value, r.Timestamp, plan.WithoutHandover(r.Headers)))
 	slices.Sort(*s)
 }
 

@@ -113,3 +113,66 @@ func TestJoinWaitsForAnOpenTransaction(t *testing.T) {
 	})
 	app.stopped()
 }
+
+// The first app has caught up with an hour, and its tasks have written their partitions one after the other. The second app still
+// counts each sale, without a grace. It does not need the idle time for that, because the first one goes on with live sales.
+func TestTimeCrossesApps(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	text := func(name string) topology.Topic[string, string] {
+		return topology.NewTopic(c.topic(name, 4), serde.String, serde.String)
+	}
+	sales, byShop, counts := text("sales"), text("by-shop"), text("counts")
+	start := func(name string, program func(*topology.Topology)) *running {
+		top := topology.New()
+		program(top)
+		p, err := top.Build()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return c.start(p, func(cfg *stream.Config) { cfg.AppID, cfg.IdleTimeout = cfg.AppID+name, time.Hour })
+	}
+	const begin, hour, shops = 1_700_000_040_000, 3600, 20
+	seconds := 0
+	sell := func(n int) {
+		var records []plan.Record
+		for ; len(records) < n; seconds++ {
+			records = append(records, plan.Record{Key: fmt.Append(nil, seconds), Value: fmt.Append(nil, seconds%shops), Timestamp: begin + 1000*int64(seconds)})
+		}
+		c.produce(sales.Name, records...)
+	}
+	sell(hour)
+	first := start("-key", func(top *topology.Topology) {
+		top.From(sales).SelectKey(func(shop string) string { return shop }).To(byShop)
+	})
+	written, promised, between := 0, map[string]bool{}, c.reader(byShop.Name)
+	for len(promised) < shops { // until the writer has told all partitions that the hour is complete
+		sell(shops)
+		between.until("the sales by shop", func(r plan.Record) bool {
+			if h, ok := plan.HandoverOf(&r); !ok {
+				t.Fatalf("a record has the headers %q", r.Headers)
+			} else if h.Watermark >= begin+1000*hour {
+				promised[string(r.Key)] = true
+			}
+			written++
+			return written == seconds
+		})
+	}
+
+	second := start("-count", func(top *topology.Topology) {
+		minutes := top.From(byShop).GroupByKey().Window(topology.Tumbling(time.Minute)).Count("n", topology.OnWindowClose())
+		minutes.Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) { return k.Key, fmt.Sprint(n) }).To(counts)
+	})
+	windows := 0
+	c.reader(counts.Name).until("the windows of the hour", func(r plan.Record) bool {
+		if string(r.Value) != "3" {
+			t.Fatalf("shop %s has a minute with %s sales, want 3", r.Key, r.Value)
+		}
+		if r.Timestamp < begin+1000*hour {
+			windows++
+		}
+		return windows == shops*hour/60
+	})
+	first.stopped()
+	second.stopped()
+}

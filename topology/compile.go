@@ -61,14 +61,15 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 		}
 		s.Sources = append(s.Sources, plan.Source{Topic: t.topicOf(g, n), Operator: n.Name, Start: start, IdleTimeout: n.IdleTimeout,
 			Partitioner: plan.Partitioner(n.Partitioner), Keyed: n.Keyed, Guards: n.Guards, LoadFirst: n.LoadFirst, Timed: n.Timed, Ordered: n.Merged,
-			Held: n.Held, Rank: n.Rank})
+			Held: n.Held, Rank: n.Rank,
+			DisorderMS: n.Disorder.Milliseconds(), TakesOver: n.Handover, Written: pass.IsWritten(g, n)})
 	}
 	sinks := map[int]int{}
 	for _, sink := range part.Sinks {
 		n := g.Nodes[sink]
 		sinks[sink], n.Compacted = len(s.Sinks), n.Role == prop.Sink && t.declared[n.Topic].Compacted
 		s.Sinks = append(s.Sinks, plan.Sink{Topic: t.topicOf(g, n), Operator: n.Name, Feeds: feedsOf(g, part, n), Overwrites: run.Overwrites(g, t.code, sink) != "",
-			SkipsUpdates: skipsUpdates(g, n)})
+			SkipsUpdates: pass.SkipsUpdates(g, n), HandsOver: n.Handover})
 	}
 	deadLetters := map[string]int{}
 	letters := func(n *graph.Node) {
@@ -108,7 +109,7 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 
 // feedsOf returns plan.Sink.Feeds for a node that writes a topic.
 func feedsOf(g *graph.Graph, part *graph.SubTopology, sink *graph.Node) (feeds []int) {
-	if sink.Role != prop.Repartition || !sink.Timed {
+	if !sink.Timed {
 		return nil
 	}
 	seen := map[int]bool{}

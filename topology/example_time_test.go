@@ -104,3 +104,25 @@ func ExampleWindowedTable_Top() {
 	// sub-topology 0: reads views; writes hourly, popular-candidates (repartition)
 	// sub-topology 1: reads popular-candidates (repartition); writes popular
 }
+
+// The producers of prices can overtake each other by two seconds. An order still finds the price of its time.
+func ExampleDisorder() {
+	t := topology.New()
+	prices := t.From(topology.NewTopic("prices", serde.String, serde.Int64), topology.Disorder(2*time.Second))
+	amounts := t.From(topology.NewTopic("amounts", serde.String, serde.Int64))
+	totals := amounts.JoinTable(prices.ToVersionedTable("price", time.Hour), func(amount, price int64) int64 { return amount * price })
+	totals.To(topology.NewTopic("totals", serde.String, serde.Int64))
+	_, err := t.Build()
+	fmt.Println(err)
+	// Output: <nil>
+}
+
+// Only a search engine reads the topic, so its records need no times for other apps.
+func ExampleWithoutTimeHeader() {
+	t := topology.New()
+	index := topology.NewTopic("index", serde.String, serde.String, topology.WithoutTimeHeader())
+	t.From(topology.NewTopic("pages", serde.String, serde.String)).MapValues(strings.ToLower).To(index)
+	_, err := t.Build()
+	fmt.Println(err)
+	// Output: <nil>
+}

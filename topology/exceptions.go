@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/pass"
 )
 
 // exceptionsOf returns the ways in which two runs of a compiled program can differ. docs/concepts/time.md has the same four, in the
@@ -18,13 +19,13 @@ func exceptionsOf(g *graph.Graph) (exceptions []string) {
 		if n.Origin != id {
 			continue
 		}
-		if n.Role == prop.Source && n.Timed || len(n.DeadLetters()) > 0 {
+		if n.Role == prop.Source && n.Timed && !n.TimedForOthers || len(n.DeadLetters()) > 0 {
 			counted = append(counted, n.Name)
 		}
 		if options := optionsOutsideOfModel(n); len(options) > 0 {
 			asked = append(asked, fmt.Sprintf("%s (%s)", n.Name, strings.Join(options, ", ")))
 		}
-		if skipsUpdates(g, n) {
+		if pass.SkipsUpdates(g, n) {
 			skipped = append(skipped, n.Topic)
 		}
 		if n.HasMerger {
@@ -58,20 +59,4 @@ func optionsOutsideOfModel(n *graph.Node) []string {
 	add(n.Latest, "StartLatest")
 	add(n.Feedback, "Feedback")
 	return options
-}
-
-// skipsUpdates reports whether a node writes a table, and may leave out updates that a later one replaces.
-func skipsUpdates(g *graph.Graph, n *graph.Node) bool {
-	if n.Role != prop.Sink || !g.Nodes[n.Inputs[0]].SkipsUpdates {
-		return false
-	}
-	for next := slices.Clone(n.Inputs); len(next) > 0; next = next[1:] {
-		switch table := g.Nodes[next[0]]; {
-		case table.Store == nil:
-			next = append(next, table.Flows()...)
-		case !table.Final() && !table.Eager:
-			return true
-		}
-	}
-	return false
 }

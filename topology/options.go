@@ -13,10 +13,10 @@ import (
 // Each family of operators takes its own type of options, so an option that does not fit an operator does not compile.
 // An option that fits several families has a type that embeds theirs.
 type (
-	// TopicOption is an option of [NewTopic]: [Partitions], [Retention], [Compacted].
+	// TopicOption is an option of [NewTopic]: [Partitions], [Retention], [Compacted], [WithoutTimeHeader].
 	TopicOption interface{ ofTopic() }
 	// SourceOption is an option of [Topology.From]: [EventTime], [StartLatest], [MaxAhead], [MovesTime], [TimeGuards],
-	// [LoadFirst], [IdleTimeout], [PartitionedBy], and every [Option].
+	// [Disorder], [LoadFirst], [IdleTimeout], [PartitionedBy], and every [Option].
 	SourceOption interface{ ofSource() }
 	// Option is an option of the operators that take no name, such as [Stream.Filter] and [Stream.To]: [Named], [OnError].
 	Option interface {
@@ -77,6 +77,8 @@ type options struct {
 	feedback    bool
 	anyOrder    bool
 	idleTimeout time.Duration
+	disorder    time.Duration
+	noHandover  bool
 	partitioner Partitioner
 	partitions  int32
 	concurrency int

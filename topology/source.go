@@ -36,6 +36,8 @@ func (t *Topology) From[K, V any](topic Topic[K, V], opts ...SourceOption) *Stre
 	}
 	key, value := serdeOf[K](topic.Key), serdeOf[V](topic.Value)
 	op, s := t.source(name, topic.Name, o), flow{t: t, key: serde.Bind(key, serde.Place{}), value: serde.Bind(value, serde.Place{})}
+	// The times of a writer include the records that MovesTime and MaxAhead are there to keep out. In a loop, it would wait for itself.
+	op.node.Handover = !topic.noHandover && o.movesTime == nil && o.ahead == nil && !o.feedback
 	op.node.Types = s.types() // for the repartition behind PartitionedBy
 	code := run.NewTopic(run.Input[K, V]{Policy: op.policy, Key: key, Value: value}, eventTime)
 	code.MovesTime = o.movesTime
@@ -59,6 +61,7 @@ func (t *Topology) source(name, topic string, o *options) *operator {
 		Name: name, Kind: graph.Source, Properties: prop.Pure(prop.Source, prop.SameKeys, prop.Records),
 		Topic: topic, Partitioner: string(o.partitioner), Latest: o.latest, DeadLetter: policy.DeadLetter,
 		IdleTimeout: o.idleTimeout, Guards: t.guardsOf(name, o), LoadFirst: o.loadFirst, Feedback: o.feedback,
+		Disorder: t.disorderOf(name, o),
 	}
 	if t.complain(name, o.ahead.complaint()); o.ahead != nil {
 		n.AheadDeadLetter, n.OutsideOfModel = o.ahead.policy.policy.DeadLetter, []string{"MaxAhead"}

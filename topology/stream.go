@@ -20,6 +20,7 @@ func (s *Stream[K, V]) To(topic Topic[K, V], opts ...Option) { writeTo(s.out, &t
 //go:noinline
 func writeTo[K, V any](s flow, topic *Topic[K, V], opts []Option) {
 	op := s.sink(topic.Name, opts)
+	op.node.Handover = !topic.noHandover
 	s.t.checkWindowsFit(op.node.Name, s.node, topic.Key)
 	declareTopic(s.t, op.node.Name, topic)
 	s.t.declareSchemas(op.node.Name, topic.Name, topic.Key, topic.Value, true)

@@ -74,6 +74,9 @@ func (s *Stream[K, V]) ToTable[_ onUse](name string, opts ...TableOption) *Table
 // The history counts back from the time of the partition from which the current record was read. An older record of the table is
 // dropped and counted as late. An older lookup finds the latest value if that is as old. Otherwise it finds nothing, and the app
 // reports how much more history it needs.
+//
+// A join finds only the versions that have had their turn. If the topic is not in the order of event time, give its source the
+// option [Disorder]. Otherwise the app counts and reports the versions that come after a join has needed them.
 func (s *Stream[K, V]) ToVersionedTable[_ onUse](name string, history time.Duration, opts ...StoreOption) *Table[K, V] {
 	store := state.Spec{Kind: state.Versioned, Retention: history}
 	return &Table[K, V]{tableOf(s.out, name, "to-versioned-table", store, tables.Versioned[K, V], collect(opts))}

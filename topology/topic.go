@@ -15,6 +15,8 @@ type Topic[K, V any] struct {
 	Value Serde[V]
 
 	declared plan.TopicSettings
+	// noHandover is the setting of WithoutTimeHeader.
+	noHandover bool
 }
 
 // NewTopic returns a topic to read with [Topology.From] or to write with [Stream.To]:
@@ -26,7 +28,7 @@ type Topic[K, V any] struct {
 //
 //	customers := topology.NewTopic("customers", serde.String, serde.JSON[Customer](), topology.Partitions(8), topology.Compacted())
 func NewTopic[K, V any](name string, key Serde[K], value Serde[V], opts ...TopicOption) Topic[K, V] {
-	return Topic[K, V]{Name: name, Key: key, Value: value, declared: topicSettings(opts)}
+	return Topic[K, V]{Name: name, Key: key, Value: value, declared: topicSettings(opts), noHandover: collect(opts).noHandover}
 }
 
 func topicSettings(opts []TopicOption) plan.TopicSettings {

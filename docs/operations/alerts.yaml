@@ -141,6 +141,14 @@ groups:
         annotations:
           summary: "App {{ $labels.app }}: Topic {{ $labels.subject }} has delivered records out of order"
           description: "Such records are processed after their turn, so a replay can differ. If their producer is slow, increase `Config.OrderDelay`. If a table is newer than its stream, use `LoadFirst`."
+      - alert: LeatDisorder
+        expr: max by (app, subject) (leat_stream_problem{kind="disorder"})
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "App {{ $labels.app }}: Operator {{ $labels.subject }} has got records behind later ones"
+          description: "Give the source the option `Disorder`, or a longer one. If other apps write its topic, give each its own."
       - alert: LeatRecordsWithoutKey
         expr: max by (app, subject) (leat_stream_problem{kind="records-without-key"})
         for: 2m

@@ -66,12 +66,13 @@ type reply struct {
 const callHeader = "leat.call"
 
 func (d *definition) messagesTopic() topology.Topic[string, message] {
-	return topology.NewTopic(d.name+"-commands", serde.String, serde.WithName(commandFormat, serde.JSON[message]()), topology.Partitions(d.partitions))
+	return topology.NewTopic(d.name+"-commands", serde.String, serde.WithName(commandFormat, serde.JSON[message]()),
+		topology.Partitions(d.partitions), topology.WithoutTimeHeader())
 }
 
 func (d *definition) repliesTopic() topology.Topic[string, reply] {
 	return topology.NewTopic(d.name+"-replies", serde.String, serde.WithName("json(reply)", serde.JSON[reply]()),
-		topology.Partitions(d.partitions), topology.Retention(time.Hour))
+		topology.Partitions(d.partitions), topology.Retention(time.Hour), topology.WithoutTimeHeader())
 }
 
 const commandFormat = "json(command)"

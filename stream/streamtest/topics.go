@@ -168,7 +168,7 @@ func (out *Output[K, V]) decode(partition int32, raw *plan.Record) Record[K, V] 
 	d.t.Helper()
 	r := Record[K, V]{
 		NullKey: raw.Key == nil, Null: raw.Value == nil, Time: time.UnixMilli(raw.Timestamp).UTC(),
-		Partition: partition, Offset: raw.Offset, Headers: raw.Headers,
+		Partition: partition, Offset: raw.Offset, Headers: plan.WithoutHandover(raw.Headers),
 	}
 	var err error
 	if !r.NullKey {

@@ -48,6 +48,8 @@ type Progress struct {
 	Ended bool
 	// Inputs has an element for each source, or none before the first snapshot.
 	Inputs []InputProgress
+	// Outputs has an element for each sink, or none if no sink hands over or nothing is known.
+	Outputs []OutputProgress
 }
 
 // InputProgress is what is proven about a source. Due, Needed, Ends and Idle have an element for each partition.
@@ -62,16 +64,11 @@ type InputProgress struct {
 	IdleWriters []bool
 }
 
-// NeedsProgress reports whether the tasks of the sub-topology depend on [Progress]: a source is loaded first, an
-// operator follows the clock, or a watermark has several parts, of which some can be without records.
+// NeedsProgress reports whether the tasks of the sub-topology depend on [Progress]: an operator follows the clock, or a source has a
+// watermark, which must pass it when it is without records.
 func (s *SubTopology) NeedsProgress() bool {
-	if slices.ContainsFunc(s.Sources, func(source Source) bool { return source.LoadFirst }) {
-		return true
-	}
-	timed := slices.DeleteFunc(slices.Clone(s.Sources), func(source Source) bool { return !source.Timed })
-	return len(timed) > 1 || len(timed) == 1 && timed[0].Internal || slices.ContainsFunc(s.Operators, func(o Operator) bool {
-		return o.Clock == prop.ClockWhenIdle
-	})
+	return slices.ContainsFunc(s.Sources, func(source Source) bool { return source.Timed }) ||
+		slices.ContainsFunc(s.Operators, func(o Operator) bool { return o.Clock == prop.ClockWhenIdle })
 }
 
 // FlowOrder returns the ids of the sub-topologies. The writers of a repartition topic come before its reader, unless they

@@ -30,6 +30,10 @@ type CommitMetadata struct {
 	Holding string
 	// Split is set for an input that got more partitions in a rescale.
 	Split Split
+	// Read is the offset up to which the task has read an input partition whose records wait to be sorted, or 0.
+	Read int64
+	// Promises are the watermarks of its output topics.
+	Promises Promises
 	// Input is how far event time has got in the partition, as the task encodes it. It has no colon.
 	Input string
 	// Changelogs is set for one of the offsets of each commit, if the task has state.
@@ -38,7 +42,7 @@ type CommitMetadata struct {
 
 // As text, the metadata is "leat2:<stream time>:<number of the commit>:<topic id, base64url>". The id is
 // missing on brokers without topic ids. ":lag=<time>", ":tie=<numbers>", ":calling=<time>", ":marks=<times>", ":holding=<text>",
-// ":split=<numbers>", ":input=<text>" and ":changelogs=<base64url>" can follow.
+// ":split=<numbers>", ":read=<offset>", ":promises=<numbers>", ":input=<text>" and ":changelogs=<base64url>" can follow.
 const (
 	metadataPrefix  = "leat2:"
 	lagField        = ":lag="
@@ -47,6 +51,8 @@ const (
 	marksField      = ":marks="
 	holdingField    = ":holding="
 	splitField      = ":split="
+	readField       = ":read="
+	promisesField   = ":promises="
 	inputField      = ":input="
 	changelogsField = ":changelogs="
 )
@@ -76,6 +82,12 @@ func (n CommitMetadata) String() string {
 	if n.Split != (Split{}) {
 		text += splitField + n.Split.text()
 	}
+	if n.Read != 0 {
+		text += readField + strconv.FormatInt(n.Read, 10)
+	}
+	if n.Promises != "" {
+		text += promisesField + string(n.Promises)
+	}
 	if n.Input != "" {
 		text += inputField + n.Input
 	}
@@ -93,6 +105,10 @@ func ParseCommitMetadata(s string) CommitMetadata {
 	s, changelogs, _ := strings.Cut(s, changelogsField)
 	n.Changelogs = parseChangelogEnds(changelogs)
 	s, n.Input, _ = strings.Cut(s, inputField)
+	s, promises, _ := strings.Cut(s, promisesField)
+	n.Promises = Promises(promises)
+	s, read, _ := strings.Cut(s, readField)
+	n.Read, _ = strconv.ParseInt(read, 10, 64)
 	s, split, _ := strings.Cut(s, splitField)
 	n.Split = parseSplit(split)
 	s, n.Holding, _ = strings.Cut(s, holdingField)

@@ -165,6 +165,10 @@ type Source struct {
 	IdleTimeout time.Duration
 	// Guards protect the time of its partitions from wrong clocks.
 	Guards Guards
+	// DisorderMS is the bound within which the records of a partition are sorted by event time, or 0.
+	DisorderMS int64
+	// TakesOver is set if its records get their time from a [Handover] if they have one. Written is set if the app itself writes the topic.
+	TakesOver, Written bool
 	// LoadFirst is set if the records that the topic has at the first start come before all others.
 	LoadFirst bool
 	// Timed is set if an operator depends on its watermark, in this sub-topology or a later one.
@@ -217,8 +221,10 @@ type Sink struct {
 	Operator string
 	// DeadLetter is set for a dead-letter topic.
 	DeadLetter bool
-	// Feeds is set for a repartition topic that needs watermark records. It has the sources whose records reach the sink, as indexes
-	// into SubTopology.Sources.
+	// HandsOver is set for an output topic whose records have a [Handover].
+	HandsOver bool
+	// Feeds is set for such a topic, and for a repartition topic that needs watermark records. It has the sources whose records reach the
+	// sink, as indexes into SubTopology.Sources.
 	Feeds []int
 	// SkipsUpdates is set if it gets the updates of a table, and only the last one of each key is the same in all runs.
 	SkipsUpdates bool

@@ -36,6 +36,9 @@ type Watermark struct {
 	// Busy is set while results can follow without more input: they wait for the clock, or for an earlier partition to
 	// become idle. Such an input is never idle.
 	Busy bool
+	// Expects is set while an input partition before it is likely to get records from Time on, although it has none now: its source
+	// has declared its disorder, or the app that writes it is catching up. No proof of order replaces such a watermark. It is also Busy.
+	Expects bool
 }
 
 // WatermarkRecord passes the watermark of a task to the readers of a repartition topic. The task writes it to all partitions,
@@ -51,14 +54,17 @@ type WatermarkRecord struct {
 // continues with a varint for its rank, and with its path:
 //
 //	stamp     | its Origin, 0 to 2 | Time minus the timestamp of the record | partition | offset  | rank | path |
-//	watermark | 3, or 4 if busy    | Time                                   | writer    | writers |
+//	watermark | 3, 4 or 6          | Time                                   | writer    | writers |
 //	partial   | 5                  | 0                                      | records   | 0       |
+//
+// A watermark of kind 4 is busy, and one of kind 6 also expects records.
 const HeaderTime = "leat.time"
 
 const (
 	kindWatermark = byte(Exempt) + 1 + iota
 	kindBusyWatermark
 	kindPartial
+	kindExpectingWatermark
 )
 
 // maxWriters limits the memory that a damaged watermark record can cost.
@@ -101,7 +107,9 @@ func PartialOf(r *Record) int64 {
 // Headers returns the headers that encode the watermark record.
 func (m WatermarkRecord) Headers() []Header {
 	kind := kindWatermark
-	if m.Busy {
+	if m.Expects {
+		kind = kindExpectingWatermark
+	} else if m.Busy {
 		kind = kindBusyWatermark
 	}
 	return []Header{{Key: HeaderTime, Value: appendTimeHeader(nil, kind, m.Time, int64(m.Writer), int64(m.Writers))}}
@@ -113,10 +121,10 @@ func WatermarkRecordOf(r *Record) (WatermarkRecord, bool) {
 		return WatermarkRecord{}, false
 	}
 	kind, n, _, ok := parseTimeHeader(r)
-	if !ok || kind != kindWatermark && kind != kindBusyWatermark || n[1] < 0 || n[1] >= n[2] || n[2] > maxWriters {
+	if !ok || kind != kindWatermark && kind != kindBusyWatermark && kind != kindExpectingWatermark || n[1] < 0 || n[1] >= n[2] || n[2] > maxWriters {
 		return WatermarkRecord{}, false
 	}
-	return WatermarkRecord{Watermark{n[0], kind == kindBusyWatermark}, int32(n[1]), int32(n[2])}, true
+	return WatermarkRecord{Watermark{n[0], kind != kindWatermark, kind == kindExpectingWatermark}, int32(n[1]), int32(n[2])}, true
 }
 
 // HasTimeHeader reports whether the last header is [HeaderTime].
@@ -169,8 +177,12 @@ type LateError struct {
 
 // Error implements error.
 func (e *LateError) Error() string {
-	return fmt.Sprintf("the record at offset %d of source partition %d has the event time %s, but that partition had reached %s: %v more grace would have kept it",
-		e.Stamp.Offset, e.Stamp.Partition, TimeText(e.Timestamp), TimeText(e.Stamp.Time), e.Missing)
+	record := fmt.Sprintf("the record at offset %d of source partition %d", e.Stamp.Offset, e.Stamp.Partition)
+	if e.Stamp.Partition == HandedOver {
+		record = "a record from a partition in the input of another app"
+	}
+	return fmt.Sprintf("%s has the event time %s, but that partition had reached %s: %v more grace would have kept it",
+		record, TimeText(e.Timestamp), TimeText(e.Stamp.Time), e.Missing)
 }
 
 // TimeText returns a time in milliseconds since the Unix epoch as text for a message.

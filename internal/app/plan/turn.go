@@ -80,7 +80,7 @@ func AppendKey(path []byte, key string, partition int32) []byte {
 
 // AppendTurn appends the turn at which a record began to wait to a [Turn.Path]. The bytes compare as the turns do.
 func AppendTurn(path []byte, t *Turn) []byte {
-	for _, n := range [...]int64{t.Time - NoTime, int64(t.Rank), int64(t.Partition), t.Offset} {
+	for _, n := range [...]int64{t.Time - NoTime, int64(t.Rank), int64(t.Partition) - HandedOver, t.Offset} {
 		path = AppendStep(path, uint64(n))
 	}
 	return append(path, t.Path...)

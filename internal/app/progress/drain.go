@@ -33,7 +33,7 @@ func (s *Snapshot) HasRecords(topic string) bool {
 // would miss the unread records when the next program reads them.
 func (t *Tracker) ObserveDraining(s *Snapshot, inputs []string) plan.Progress {
 	p := t.Observe(s.Edit(inputs, func(_ string, _ int, p *Partition) { p.End, p.Calling = p.Committed, p.Metadata.Calling }))
-	p.Draining, p.Complete, p.Inputs = true, 0, slices.Clone(p.Inputs)
+	p.Draining, p.Complete, p.Inputs, p.Outputs = true, 0, slices.Clone(p.Inputs), nil
 	for i := range p.Inputs {
 		p.Inputs[i].Idle, p.Inputs[i].IdleWriters = nil, nil
 	}

@@ -39,6 +39,7 @@ type Tracker struct {
 	complete *round
 	rounds   []*round
 	quiet    map[string][]quiet
+	outputs  []*output
 	// available is Progress.Available for the next proof, or 0 during an outage.
 	available int64
 	last      int64 // the end of the last snapshot
@@ -71,11 +72,21 @@ func NewTracker(p *plan.Physical, app string, sub int, limits Limits) *Tracker {
 	t.all = p.Upstream(app, sub, func(plan.Source) bool { return true })
 	t.ordered = p.Upstream(app, sub, func(s plan.Source) bool { return s.Ordered })
 	t.ordered = t.ordered[:len(t.ordered)-1] // the task cannot commit the records that wait for the proof
+	t.outputs = outputsOf(p, app, t.sub)
 	return t
 }
 
 // Topics returns the full names of the topics that a snapshot must have.
-func (t *Tracker) Topics() []string { return slices.Concat(t.all...) }
+func (t *Tracker) Topics() []string {
+	topics := slices.Concat(t.all...)
+	for _, o := range t.outputs {
+		if o != nil {
+			topics = append(topics, slices.Concat(o.stages...)...)
+		}
+	}
+	slices.Sort(topics)
+	return slices.Compact(topics)
+}
 
 // Fail records that a snapshot could not be read. Producers may have been unable to write, so the idle time begins again.
 func (t *Tracker) Fail() {
@@ -115,6 +126,7 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 			}
 		}
 	}
+	t.progress.Outputs = idle.observeOutputs()
 	t.progress.Snapshots++
 	t.progress.Inputs, t.progress.Ended = inputs, t.Ended
 	return t.progress
@@ -188,7 +200,7 @@ func (d idleness) writers(s plan.Source) []bool {
 		return idle
 	}
 	var idle []bool
-	wait := cmp.Or(s.IdleTimeout, d.limits.Idle).Milliseconds()
+	wait := cmp.Or(s.IdleTimeout.Milliseconds(), max(d.limits.Idle.Milliseconds(), s.DisorderMS))
 	if s.Internal {
 		idle, wait = d.writersOf(topic), 0
 	} else if d.Ended {
@@ -199,7 +211,8 @@ func (d idleness) writers(s plan.Source) []bool {
 	partitions := make([]quiet, len(d.snapshot.Topics[topic]))
 	copy(partitions, d.quiet[topic])
 	for i, p := range d.snapshot.Topics[topic] {
-		q, drained := &partitions[i], !p.Behind(p.End) && p.Calling == 0
+		sorted := p.Metadata.Read > p.Committed && p.Metadata.Read == p.End // the remaining records wait for this idleness
+		q, drained := &partitions[i], (sorted || !p.Behind(p.End)) && p.Calling == 0
 		if !drained || !q.drained || q.end != p.End {
 			*q = quiet{end: p.End, drained: drained, since: now}
 		}
@@ -213,11 +226,13 @@ func (d idleness) writers(s plan.Source) []bool {
 func (d idleness) writersOf(topic string) (idle []bool) {
 	for i := range d.plan.SubTopologies {
 		sub := &d.plan.SubTopologies[i]
-		at := slices.IndexFunc(sub.Sinks, func(s plan.Sink) bool { return s.FullName(d.app) == topic })
-		if at < 0 {
-			continue
+		var feeds []int
+		for _, sink := range sub.Sinks {
+			if sink.FullName(d.app) == topic {
+				feeds = append(feeds, sink.Feeds...)
+			}
 		}
-		for _, feed := range sub.Sinks[at].Feeds {
+		for _, feed := range feeds {
 			source := sub.Sources[feed]
 			d.writers(source)
 			for writer, q := range d.quiet[source.FullName(d.app)] {

@@ -219,6 +219,9 @@ func (o *observer) Dropped(operator string, reason plan.DropReason, _ error) {
 }
 
 func (o *observer) Warn(operator string, err error) {
+	if e, ok := errors.AsType[*plan.DisorderError](err); ok && e.Kind == plan.BehindPromise {
+		o.world.BehindPromise++
+	}
 	o.world.Warnings = append(o.world.Warnings, operator+": "+err.Error())
 }
 

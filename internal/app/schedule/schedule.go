@@ -84,6 +84,8 @@ type Outcome struct {
 	// OutOfOrder is the number of records that came after their turn, and Closed that of records that found their window
 	// closed. A record that is processed again after a crash can count again.
 	OutOfOrder, Closed int
+	// BehindPromise is the number of records that an app has written behind the time that it had handed over, see [plan.Handover].
+	BehindPromise int
 	// Dropped counts each dropped record once.
 	Dropped map[Drop]int
 	// Warnings are those of the operators, as "operator: text".

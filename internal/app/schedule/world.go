@@ -54,6 +54,8 @@ type app struct {
 	plan    *plan.Physical
 	cluster *memcluster.Cluster
 	sources []plan.Source
+	// idleTime is the longest of its sources.
+	idleTime time.Duration
 }
 
 // NewWorld creates the topics of a plan and of opts.Chain. External topics that are not in partitions get one partition.
@@ -85,7 +87,7 @@ func (w *World) addApp(id string, p *plan.Physical, partitions map[string]int32)
 	if p.Registry == nil {
 		p = p.Using(plan.Offline)
 	}
-	a := &app{id: id, plan: p}
+	a := &app{id: id, plan: p, idleTime: progress.DefaultLimits.Idle}
 	sizes := map[string]int32{}
 	add := func(t plan.Topic) {
 		if !t.Internal {
@@ -95,7 +97,7 @@ func (w *World) addApp(id string, p *plan.Physical, partitions map[string]int32)
 	for _, sub := range p.SubTopologies {
 		for _, s := range sub.Sources {
 			add(s.Topic)
-			a.sources, w.idleTime = append(a.sources, s), max(w.idleTime, s.IdleTimeout)
+			a.sources, a.idleTime = append(a.sources, s), max(a.idleTime, s.IdleTimeout, time.Duration(s.DisorderMS)*time.Millisecond)
 		}
 		for _, s := range sub.Sinks {
 			add(s.Topic)
@@ -112,7 +114,7 @@ func (w *World) addApp(id string, p *plan.Physical, partitions map[string]int32)
 	a.cluster = memcluster.New(p, id, layout, sizes)
 	maps.Copy(w.Topics, a.cluster.Log)
 	a.cluster.Log = w.Topics
-	w.apps = append(w.apps, a)
+	w.apps, w.idleTime = append(w.apps, a), max(w.idleTime, a.idleTime)
 	return nil
 }
 
@@ -160,8 +162,10 @@ func (w *World) Round() {
 		return
 	}
 	w.now = w.now.Add(time.Duration(w.random.IntN(120)) * time.Millisecond)
-	// An app may take a writer that is silent for the idle time for dead, and then counts what that writes.
-	if w.oneIn(20) && (len(w.apps) == 1 || w.opts.Pace == Paused) {
+	// An app may take a writer that is silent for the idle time for dead, and then counts what that writes. The same holds for
+	// the producer of a source with a declared disorder.
+	sorts := slices.ContainsFunc(w.apps[0].sources, func(s plan.Source) bool { return s.DisorderMS > 0 })
+	if w.oneIn(20) && (len(w.apps) == 1 && (!sorts || w.opts.Pace == Backlog) || w.opts.Pace == Paused) {
 		w.now = w.now.Add(w.idleTime)
 	}
 	if len(w.workers) == 0 || w.err != nil {
@@ -226,6 +230,10 @@ func (w *World) rest(stuck []*Worker) {
 func (w *World) Finish() {
 	w.settling = true
 	w.rest(nil)
+	if len(w.apps) > 1 { // a reader with a longer idle time must see what the first app writes after its own
+		w.now = w.now.Add(w.apps[0].idleTime)
+		w.rest(nil)
+	}
 	// What an app writes after the idle time can be the input of an app, whose idle time then begins again.
 	for before, rounds := -1, 0; before != w.inputRecords() && w.err == nil; rounds++ {
 		if before = w.inputRecords(); rounds == 100 {

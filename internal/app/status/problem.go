@@ -39,6 +39,7 @@ const (
 	LateRecords          = "late-records"
 	ClosedWindows        = "closed-windows"
 	OutOfOrder           = "out-of-order"
+	Disorder             = "disorder"
 	RecordsLackKey       = "records-without-key"
 	UnmatchedRecords     = "unmatched-records"
 	LateSamples          = "late-samples"
@@ -94,6 +95,8 @@ var ProblemKinds = []ProblemKind{
 	{OutOfOrder, Warning, "Topic {subject} has delivered {count} out of order", "record",
 		"Such records are processed after their turn, so a replay can differ. If their producer is slow, increase `Config.OrderDelay`. " +
 			"If a table is newer than its stream, use `LoadFirst`."},
+	{Disorder, Warning, "Operator {subject} has got {count} behind later ones", "record",
+		"Give the source the option `Disorder`, or a longer one. If other apps write its topic, give each its own."},
 	{RecordsLackKey, Warning, "Operator {subject} has dropped {count} without a key", "record",
 		"Set a key in the producer, or use `GroupBy`."},
 	{UnmatchedRecords, Warning, "Operator {subject} has dropped {count} without a matching row", "record",

@@ -79,6 +79,8 @@ func (c taskContext) Approach(r *plan.Record, eventTime int64) plan.Turn {
 	switch {
 	case !q.source.Ordered, !q.source.Internal && r.Offset < q.loaded:
 		return plan.Turn{Time: plan.NoTime}
+	case q.unsorted != nil:
+		turn = q.sortedStamp().Turn
 	case q.source.Internal:
 		turn = plan.StampOf(r).Turn
 	default:

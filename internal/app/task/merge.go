@@ -36,7 +36,7 @@ type merge struct {
 }
 
 func (t *Task) startMerge() {
-	t.merge = merge{skipped: -1, awaited: -1, follows: t.cfg.Sub.NeedsProgress()}
+	t.merge = merge{skipped: -1, awaited: -1, follows: t.cfg.Sub.NeedsProgress() && t.cfg.Progress != nil}
 	for i := range t.queues {
 		if q := &t.queues[i]; q.reads {
 			t.inputs, q.emptySince = append(t.inputs, i), t.cfg.WallTime()
@@ -78,6 +78,8 @@ func (t *Task) choose() int {
 	for _, i := range t.inputs {
 		if q := &t.queues[i]; q.source.Internal {
 			t.absorb(q)
+		} else {
+			t.lookAhead(i)
 		}
 	}
 	best := -1
@@ -150,6 +152,8 @@ func (t *Task) peek(source int) bool {
 		q.turn = q.sorter.heap[0].turn
 	case q.source.Internal, q.source.Redrive:
 		q.turn = turnOf(&head[0])
+	case q.unsorted != nil:
+		q.turn.Turn = q.unsortedTurn()
 	case head[0].Offset < q.loaded:
 		q.turn.Turn = q.turnAt(plan.NoTime, &head[0])
 	case !q.peeked:
@@ -181,8 +185,12 @@ func (t *Task) hasTurn(source int) bool {
 		q := &t.queues[i]
 		promise := q.time.Time
 		switch {
-		case q.rereads():
+		case q.rereads() && (q.source.Internal || !t.proof.Draining):
 			return t.await(i)
+		case q.unsorted != nil:
+			if promise = q.unsorted.promise(); i == source && turn.Partition != plan.HandedOver {
+				promise++ // further records with the same time have greater offsets
+			}
 		case q.sorter != nil:
 			promise = q.writers.Value().Time
 		case len(q.head()) > 0:
@@ -204,7 +212,8 @@ func (t *Task) hasTurn(source int) bool {
 // the task would wait for ever. It then treats these windows like the unread input, and continues without them.
 func (t *Task) isProvenEmpty(source int) bool {
 	q := &t.queues[source]
-	return t.isDue(&t.proof) && t.hasNeeded(&t.proof, source) && !(q.source.Held && q.writers.Value().Busy && !t.proof.Draining)
+	expects := q.source.Held && q.writers.Value().Busy || q.writers.Value().Expects || q.expects()
+	return t.isDue(&t.proof) && t.hasNeeded(&t.proof, source) && (!expects || t.proof.Draining)
 }
 
 // await notes that the task waits for a source, and returns false.
@@ -257,15 +266,8 @@ func ofPartition[T any](t *Task, list []T, otherwise T) T {
 // can run, so a task that waits for another source does not fill its memory.
 func (t *Task) absorb(q *queue) {
 	s := q.sorter
-	if s != nil && len(s.heap) == 0 && !s.overdue && !q.rereads() {
-		if s.ceiling == last {
-			s.released = first // so that one record from the future does not end the sorting of all others
-		} else {
-			s.reread, q.next, q.epoch = q.read(), s.forgotten, -1
-			s.ceiling, s.forgotten, s.seeks = last, math.MaxInt64, true
-			q.empty(t.cfg.WallTime())
-			t.taken, t.emptied = t.taken+1, true
-		}
+	if s != nil {
+		t.resumeSorter(q)
 	}
 	for q.at < len(q.records) {
 		r := &q.records[q.at]
@@ -275,12 +277,29 @@ func (t *Task) absorb(q *queue) {
 		if m, ok := plan.WatermarkRecordOf(r); ok {
 			q.writers.Grow(int(m.Writers))
 			q.writers.Set(int(m.Writer), m.Watermark)
-		} else if s == nil || !s.take(r) {
+		} else if s == nil || !s.take(r, turnOf(r), place{}) {
 			return
 		}
 		t.dirty = true
 		t.skip(q, 1)
 	}
+}
+
+// resumeSorter prepares a sorter without records for further ones. It reports whether the task has to read again those that are forgotten.
+func (t *Task) resumeSorter(q *queue) (rereads bool) {
+	s := q.sorter
+	if len(s.heap) > 0 || s.overdue || q.rereads() {
+		return false
+	}
+	if s.ceiling == last {
+		s.released = first // so that one record from the future does not end the sorting of all others
+		return false
+	}
+	s.reread, q.next, q.epoch = q.read(), s.forgotten, -1
+	s.ceiling, s.forgotten, s.seeks = last, math.MaxInt64, true
+	q.empty(t.cfg.WallTime())
+	t.taken, t.emptied = t.taken+1, true
+	return true
 }
 
 // nextRecords returns up to limit records of the chosen source that can run without another choice.
@@ -293,6 +312,11 @@ func (t *Task) nextRecords(source, limit int) []plan.Record {
 	records = records[:min(limit, len(records))]
 	for n := 1; q.source.Internal && n < len(records); n++ {
 		if _, ok := plan.WatermarkRecordOf(&records[n]); ok {
+			records = records[:n]
+		}
+	}
+	for n := 1; !q.source.Internal && n < len(records); n++ {
+		if q.beginsUnsorted(&records[n]) {
 			records = records[:n]
 		}
 	}
@@ -319,7 +343,9 @@ func (t *Task) consume(q *queue, n int) {
 		t.taken++
 		return
 	} else if s != nil {
-		s.overdue = false
+		if s.overdue = false; q.unsorted != nil {
+			q.unsorted.Input = q.unsorted.afterOverdue
+		}
 	}
 	t.skip(q, n)
 }

@@ -36,6 +36,8 @@ type queue struct {
 	sorter  *sorter
 	// loaded is the offset below which records are loaded first, or -1 until that is known. See plan.Source.LoadFirst.
 	loaded int64
+	// unsorted replaces time if it is set.
+	unsorted *unsorted
 	// turn is that of the next record, if peeked is set. promise is its partition time.
 	peeked  bool
 	turn    turn
@@ -134,11 +136,11 @@ type Offset struct {
 // Offsets appends the offsets of the sources whose offset or metadata has changed since the last commit. If there are
 // none, for example after a timer, it appends the first one, because the commit needs an offset to carry its metadata.
 func (t *Task) Offsets(dst []Offset) []Offset {
-	latest := t.orderTurn()
+	latest, promises := t.orderTurn(), t.promises()
 	add := func(q *queue) {
 		metadata := plan.CommitMetadata{
 			StreamTime: t.streamTime, OrderLag: t.streamTime - latest.Time, Tie: [3]int64{int64(latest.Rank), int64(latest.Partition), latest.Offset},
-			Commits: t.commits + 1, Topic: q.topicID,
+			Commits: t.commits + 1, Topic: q.topicID, Read: q.sortedUntil(), Promises: promises,
 			Calling: t.calling, Marks: plan.MarksOf(t.marks), Holding: t.holding, Split: q.presentSplit(), Input: q.inputText(),
 		}
 		dst = append(dst, Offset{Topic: q.topic, Offset: q.ownPosition(), LeaderEpoch: q.epoch, Metadata: metadata.String()})

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/watermark"
 	"github.com/leatlog/leat/internal/mutant"
 )
 
@@ -35,7 +36,7 @@ var (
 	last  = turn{Turn: plan.Turn{Time: math.MaxInt64}}
 )
 
-// sorter has the records of a repartition topic that are read, but wait for their turn.
+// sorter has the records of a repartition topic, or of an [unsorted] input, that are read but wait for their turn.
 //
 // It needs no store. The task commits the offset of the oldest waiting record, and with it two more values: how far it had
 // read, and the turn of the last record that it has released. Records are released in the order of their turns. So of the
@@ -65,20 +66,29 @@ type sorter struct {
 	// The records from the turn ceiling on are forgotten, or ceiling is last. forgotten is the oldest of their offsets.
 	ceiling   turn
 	forgotten int64
+	// beforeForgotten is place.before of that record.
+	beforeForgotten watermark.Input
 	// seeks is set until the owner has learned that it must read again, see [Task.Reread].
 	seeks bool
+}
+
+// place has what a record of an input topic does not carry itself: the origin of its stamp, and the time of its partition in front of it.
+type place struct {
+	origin plan.Origin
+	before watermark.Input
 }
 
 // waiting is a copy of a record.
 type waiting struct {
 	turn
+	place
 	record       [1]plan.Record
 	size         int
 	older, newer *waiting
 }
 
 // waitingOverhead is roughly the memory of a waiting record without its bytes.
-const waitingOverhead = 256
+const waitingOverhead = 304
 
 func newSorter(limit int, released turn, reread int64) *sorter {
 	s := &sorter{limit: limit, released: released, reread: reread, ceiling: last, forgotten: math.MaxInt64}
@@ -101,14 +111,14 @@ func (s *sorter) earliest() int64 {
 func (s *sorter) passed(p turn) bool { return p.Time == plan.NoTime || p.compare(&s.released) <= 0 }
 
 // take reads a record. It returns false if the record is overdue.
-func (s *sorter) take(r *plan.Record) bool {
-	switch p := turnOf(r); {
+func (s *sorter) take(r *plan.Record, p turn, at place) bool {
+	switch {
 	case s.passed(p):
 		s.overdue = r.Offset >= s.reread // otherwise it is processed
 	case p.compare(&s.ceiling) >= 0: // it is newer than those that are forgotten already
 	default:
 		w := copyOf(r, p)
-		w.older, w.newer = s.ring.older, &s.ring
+		w.place, w.older, w.newer = at, s.ring.older, &s.ring
 		w.older.newer, s.ring.older = w, w
 		heap.Push(&s.heap, w)
 		if s.bytes += w.size; s.limit > 0 && s.bytes > s.limit && len(s.heap) > 1 {
@@ -135,8 +145,8 @@ func (s *sorter) forgetHalf() {
 	half := len(s.heap) / 2
 	s.ceiling = s.heap[half].turn
 	for _, w := range s.heap[half:] {
-		if !mutant.Is(mutant.SorterForgetsOneMore) || w == s.heap[half] {
-			s.forgotten = min(s.forgotten, w.offset)
+		if w.offset < s.forgotten && (!mutant.Is(mutant.SorterForgetsOneMore) || w == s.heap[half]) {
+			s.forgotten, s.beforeForgotten = w.offset, w.before
 		}
 		s.unlink(w)
 	}

@@ -60,7 +60,7 @@ type Config struct {
 	PartitionOf func(key []byte, n int32) int32
 	// WallTime returns the current time in milliseconds since the epoch.
 	WallTime func() int64
-	// Progress returns the progress of the sub-topology. It can be nil unless Sub.NeedsProgress reports true.
+	// Progress returns the progress of the sub-topology. If it is nil, no partition becomes idle and no proof ends a wait.
 	Progress func() plan.Progress
 	// Hurry is called while records wait for a proof of order, see [plan.InputProgress]. The owner then reads a snapshot
 	// more often. It can be nil.
@@ -142,6 +142,7 @@ type sink struct {
 	sticky     int32
 	letters    bool           // it is a dead-letter topic
 	announced  plan.Watermark // in the last watermark records
+	output     output
 }
 
 // New returns a task that has not started.
@@ -180,6 +181,7 @@ func (t *Task) WriteTo(outputs []Output) {
 		n := out.Partitions()
 		t.sinks = append(t.sinks, sink{
 			out: out, partitions: n, sticky: t.cfg.ID.Partition % n, letters: t.cfg.Sub.Sinks[i].DeadLetter, announced: plan.Watermark{Time: plan.NoTime},
+			output: output{OutputProgress: plan.OutputProgress{Watermark: plan.NoTime}},
 		})
 	}
 }
@@ -214,6 +216,9 @@ func (t *Task) Start(isolating bool) (err error) {
 	defer t.recoverTo(&err)
 	t.isolating, t.wake, t.marks = isolating, math.MaxInt64, nil
 	t.startMerge()
+	for i := 0; i < len(t.sinks) && t.commits > 0; i++ {
+		t.sinks[i].announced.Time = math.MinInt64 // it is not known, and may have been busy although it had no time
+	}
 	p, err := t.cfg.Sub.New(taskContext{t})
 	if err != nil {
 		return t.wrap(err)

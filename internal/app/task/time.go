@@ -21,6 +21,8 @@ func (t *Task) stamp(r *plan.Record, eventTime int64) plan.Stamp {
 		return plan.StampOf(r)
 	case q.source.Redrive: // a dead letter has had its turn, and counts wherever its windows are still open
 		return plan.Stamp{Turn: plan.Turn{Time: t.streamTime, Rank: plan.LastRank, Partition: t.cfg.ID.Partition}, Origin: plan.Exempt}
+	case q.unsorted != nil:
+		return t.stampUnsorted(q, r, eventTime)
 	}
 	if r.Offset < q.loaded {
 		eventTime = plan.NoTime
@@ -52,6 +54,8 @@ func (t *Task) warnOfClock(q *queue, r *plan.Record, eventTime int64, doubt wate
 // watermark returns the watermark for the records that the operators have not got yet.
 func (q *queue) watermark() plan.Watermark {
 	switch {
+	case q.unsorted != nil:
+		return q.unsortedWatermark()
 	case q.peeked && !q.inherits: // otherwise a source with few records would hold back the others until its next record has its turn
 		return plan.Watermark{Time: q.promise}
 	case !q.source.Internal:
@@ -70,7 +74,7 @@ func (q *queue) watermark() plan.Watermark {
 func (t *Task) announce() error {
 	for i := range t.sinks {
 		s, feeds := &t.sinks[i], t.cfg.Sub.Sinks[i].Feeds
-		if len(feeds) == 0 || t.processor.Watermark(i) == s.announced {
+		if len(feeds) == 0 || t.cfg.Sub.Sinks[i].HandsOver || t.processor.Watermark(i) == s.announced {
 			continue
 		}
 		s.announced = t.processor.Watermark(i)
@@ -94,6 +98,8 @@ func (t *Task) followProgress() {
 		return
 	}
 	p := t.cfg.Progress()
+	t.followOutputs(&p)
+	t.restIdle(&p)
 	for _, i := range t.inputs {
 		if q := &t.queues[i]; q.loaded < 0 && p.Snapshots > 0 {
 			if q.loaded = ofPartition(t, p.Inputs[i].Ends, -1); q.loaded >= 0 {
@@ -144,10 +150,11 @@ const maxInputBytes = 2400
 // inputText returns [plan.CommitMetadata.Input]: varints in base64.
 //
 //	input topic        | partition time | jump | end of the records that are loaded first |
+//	unsorted input     | see saveUnsorted |
 //	repartition topic  | watermark | offset to read again | turn of the last released record (5) | writer | ... |
 //
 // The path of that turn follows behind a dot, also in base64.
-// A writer is twice the distance of its time from the watermark, plus 1 if it is busy. If there are too many writers, the
+// A writer is four times the distance of its time from the watermark, plus 1 if it is busy and 2 if it expects records. If there are too many writers, the
 // text has none. After a restart the watermark then waits until each has written another watermark record or is idle.
 func (q *queue) inputText() string {
 	var b []byte
@@ -158,6 +165,11 @@ func (q *queue) inputText() string {
 		}
 	}
 	switch {
+	case q.unsorted != nil:
+		numbers, released := q.saveUnsorted()
+		if add(numbers...); released != "" {
+			path = "." + base64.RawURLEncoding.EncodeToString([]byte(released))
+		}
 	case !q.source.Internal && q.loaded >= 0 && (q.time != watermark.NoRecords || q.source.LoadFirst):
 		add(q.time.Time, q.time.Jump, q.loaded)
 	case q.source.Internal && q.source.Timed, q.sorter != nil:
@@ -171,9 +183,12 @@ func (q *queue) inputText() string {
 		}
 		fixed := len(b)
 		for _, w := range q.writers.Parts() {
-			n := 2 * (w.Time - least)
+			n := 4 * (w.Time - least)
 			if w.Busy {
 				n++
+			}
+			if w.Expects {
+				n += 2
 			}
 			add(n)
 		}
@@ -198,7 +213,9 @@ func (q *queue) restore(sortBytes int) {
 		q.next = q.split.Next
 	}
 	released, reread := first, int64(0)
-	switch {
+	switch q.unsorted = nil; {
+	case !q.source.Internal && len(n) == unsortedNumbers:
+		q.restoreUnsorted(n, string(path), sortBytes)
 	case !q.source.Internal && len(n) == 3:
 		q.time, q.loaded = watermark.PartitionTime{Time: n[0], Jump: n[1]}, n[2]
 	case q.source.LoadFirst:
@@ -209,7 +226,7 @@ func (q *queue) restore(sortBytes int) {
 		}
 		q.writers = watermark.NewMinimum(n[0], len(n[7:]))
 		for writer, w := range n[7:] {
-			q.writers.Set(writer, plan.Watermark{Time: n[0] + w>>1, Busy: w&1 != 0})
+			q.writers.Set(writer, plan.Watermark{Time: n[0] + w>>2, Busy: w&1 != 0, Expects: w&2 != 0})
 		}
 	}
 	if q.source.Internal && q.source.Ordered || reread > 0 { // a changed topology must skip the processed records, too

@@ -216,7 +216,7 @@ func TestHeadersPassARepartition(t *testing.T) {
 	var got [][]plan.Header
 	for n := range int32(partitions) {
 		for _, r := range w.log[partition{"out", n}] {
-			got = append(got, r.Headers)
+			got = append(got, plan.WithoutHandover(r.Headers))
 		}
 	}
 	if want := [][]plan.Header{headers, nil}; !reflect.DeepEqual(got, want) {

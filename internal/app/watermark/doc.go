@@ -50,6 +50,18 @@
 //
 // An input that is fed by the task's own sub-topology is neither sorted nor waited for, because that would wait for ever.
 //
+// # Input that is not sorted
+//
+// If a source declares its disorder, the turn of a record is its own event time, and the watermark stays behind the partition time by
+// that bound. The output of another app is similar: each record has a [plan.Handover] with its turn there, and with the least
+// watermark that the tasks of that app had committed. An old minimum is safe, because the records that it covers are already in the
+// topic. [Input] computes turns and watermarks for both, from the records alone. An ordered task sorts behind that watermark as it
+// does for a repartition topic.
+//
+// Such a partition can get earlier records although it has no unread ones. So no proof of order ends the wait for it, but only
+// idleness, see [plan.Watermark.Expects]. That would delay each record of a quiet chain of apps by the idle time. So a writer that has
+// caught up and has few records says so in each of them, and is then treated like any other producer.
+//
 // # Input that stops
 //
 // A partition without records has a watermark that stands still. Two things must happen nevertheless: an ordered task

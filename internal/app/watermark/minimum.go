@@ -38,7 +38,7 @@ func (m *Minimum) Value() plan.Watermark { return m.value }
 // Skipping is Value for an owner that calls SkipIdle. The watermark is also busy while it is behind one of its parts, because
 // SkipIdle will move it there even if no further record comes.
 func (m *Minimum) Skipping() plan.Watermark {
-	return plan.Watermark{Time: m.value.Time, Busy: m.value.Busy || m.value.Time < m.greatest}
+	return plan.Watermark{Time: m.value.Time, Busy: m.value.Busy || m.value.Time < m.greatest, Expects: m.value.Expects}
 }
 
 // Parts returns the watermarks of the parts. The caller must not change them.
@@ -51,14 +51,14 @@ func (m *Minimum) Set(part int, w plan.Watermark) {
 		return
 	}
 	m.parts[part], m.greatest = w, max(m.greatest, w.Time)
-	least, busy := w.Time, false
+	least, busy, expects := w.Time, false, false
 	for _, p := range m.parts {
-		least, busy = min(least, p.Time), busy || p.Busy
+		least, busy, expects = min(least, p.Time), busy || p.Busy, expects || p.Expects
 	}
 	if mutant.Is(mutant.GreatestWatermark) {
 		least = w.Time
 	}
-	m.value = plan.Watermark{Time: max(m.value.Time, least), Busy: busy}
+	m.value = plan.Watermark{Time: max(m.value.Time, least), Busy: busy, Expects: expects}
 }
 
 // SkipIdle moves the minimum past the parts that are idle: to the least time of the others, or to the greatest time if all

@@ -26,21 +26,28 @@ type (
 func (c Case) Topic(step int) string { return cmp.Or(c.Program[step].How.Topic, fmt.Sprint("t", step)) }
 
 // Build returns the topology of the program. prefix is put before the names of its topics.
-func (c Case) Build(prefix string) *topology.Topology {
+func (c Case) Build(prefix string) *topology.Topology { return c.BuildAll(prefix)[0] }
+
+// BuildAll is Build for a program that may have a Cut, and so two topologies.
+func (c Case) BuildAll(prefix string) []*topology.Topology {
 	b := &builder{Case: c, top: topology.New(), prefix: prefix, shapes: shapes(c.Program), built: make([]result, len(c.Program))}
 	for id := range c.Program {
 		s := &step{builder: b, Step: &c.Program[id], id: id, name: fmt.Sprint("s", id), form: c.Program[id].How.Form, result: &b.built[id]}
 		s.build()
 	}
-	return b.top
+	if b.second != nil {
+		return []*topology.Topology{b.top, b.second}
+	}
+	return []*topology.Topology{b.top}
 }
 
 type builder struct {
 	Case
-	top    *topology.Topology
-	prefix string
-	shapes []shape
-	built  []result
+	// second is the app behind a Cut, or nil.
+	top, second *topology.Topology
+	prefix      string
+	shapes      []shape
+	built       []result
 }
 
 // result has what a step has returned in the DSL.
@@ -92,6 +99,8 @@ func write[K, V any](s *step, to func(topology.Topic[K, V], ...topology.Option),
 		toSink(name, &sinktest.Target[K, V]{}, topology.ValueSerde(value))
 	case s.choose(4) == 1:
 		to(topology.NewTopic(name, key, value, topology.Compacted(), topology.Retention(topology.Unlimited)))
+	case s.choose(4) == 1:
+		to(topology.NewTopic(name, key, value, topology.WithoutTimeHeader()))
 	default:
 		to(topology.NewTopic(name, key, value))
 	}
@@ -202,10 +211,12 @@ func (s *step) sourceOptions() []topology.SourceOption {
 	if s.LoadFirst {
 		list = append(list, topology.LoadFirst())
 	}
-	switch s.choose(8) {
-	case 1:
+	switch form := s.choose(8); {
+	case s.Disorder > 0: // it must not become idle while its producer is still writing
+		list = append(list, topology.Disorder(ms(s.Disorder)), topology.IdleTimeout(time.Hour))
+	case form == 1:
 		list = append(list, topology.IdleTimeout(time.Minute))
-	case 2:
+	case form == 2:
 		list = append(list, topology.MaxAhead(10*history, topology.Fail()))
 	}
 	if s.How.Scattered {
@@ -251,6 +262,8 @@ func (s *step) onStream(in *stream) *stream {
 			return in
 		}
 		return in.Repartition(s.name, s.repartitionOptions()...)
+	case model.Cut:
+		return s.cut(in)
 	case model.InOrder:
 		return in.InOrder()
 	case model.Distinct:

@@ -110,7 +110,7 @@ func (c Case) Check() (err error) {
 			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
 		}
 	}()
-	built, err := c.Build("").Build()
+	plans, err := c.plans()
 	if err != nil && strings.Contains(err.Error(), "bug in Leat") {
 		return err
 	} else if err != nil {
@@ -132,20 +132,25 @@ func (c Case) Check() (err error) {
 		w.Offset = int64(i)
 		partitions[w.Partition] = append(partitions[w.Partition], w.Record)
 	}
-	out, err := schedule.Run(plan.Open(built), in, c.Schedule, schedule.Options{
-		Pace: c.Pace, Calm: c.Schedule == 0, EventTime: func(_ string, r *plan.Record) int64 { return writes[r.Offset].Reached },
+	writes = c.addCut(in, writes)
+	out, err := schedule.Run(plans[0], in, c.Schedule, schedule.Options{
+		Chain: plans[1:],
+		Pace:  c.Pace, Calm: c.Schedule == 0, EventTime: func(_ string, r *plan.Record) int64 { return writes[r.Offset].Reached },
 	})
 	if err != nil {
 		return err
 	}
-	counted := out.OutOfOrder+out.Closed > 0
+	counted := out.OutOfOrder+out.Closed+out.BehindPromise > 0
+	if counted && len(plans) > 1 && c.Pace == schedule.Live { // a writer that has been quiet can get stuck
+		return ErrCounted
+	}
 	if counted && c.Pace == schedule.Paused {
 		return ErrCounted
 	}
 	err = c.Compare(func(step int) []plan.Record {
 		topic := c.Topic(step)
 		if c.Program[step].How.Sink {
-			topic = plan.SinkTopic(schedule.AppID(0), topic)
+			topic = plan.SinkTopic(c.appOf(step), topic)
 		}
 		return slices.Concat(out.Topics[topic]...)
 	})
@@ -170,7 +175,7 @@ func (c Case) checkRefusals() error {
 			continue
 		}
 		c.forgotten = id
-		if _, err := c.Build("").Build(); err == nil {
+		if _, err := c.plans(); err == nil {
 			return fmt.Errorf("the program also builds without the Repartition of step %d, although its keys have changed", id)
 		}
 	}

@@ -42,6 +42,7 @@ func New(seed uint64) Case {
 		g.unit, g.start = 3*time.Hour.Milliseconds(), time.Date(2024, 3, 20, 23, 0, 0, 0, time.UTC).UnixMilli()
 	}
 	g.program()
+	g.sortAndCut(seed)
 	c := Case{Program: g.p, Partitions: pick[int32](g, 1, 2, 2, 3, 3, 4), Tail: g.span(0, 1, 7, 30, 500, 500)}
 	c.Pace, c.Schedule = pick(g, schedule.Backlog, schedule.Backlog, schedule.Live, schedule.Live, schedule.Paused), 1+g.Uint64N(1e6)
 	c.Uneven = g.oneIn(4)
@@ -65,6 +66,7 @@ func ForCluster(seed uint64, suits func(Case) bool) Case {
 			}
 			// JoinTableWithin also gives up by the clock, and a declared disorder is waited for only until the input is idle.
 			suitable = suitable && (s.Op != model.JoinTableWithin || s.Span >= time.Hour.Milliseconds()) && s.Disorder == 0
+			suitable = suitable && s.Op != model.Cut // such a run has one app
 		}
 		if !suitable || suits != nil && !suits(c) {
 			continue

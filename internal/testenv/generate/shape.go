@@ -71,7 +71,7 @@ func shapes(p model.Program) []shape {
 				out = shape{kind: aStream, placement: byKey, extra: out.extra, ends: out.ends}
 			}
 		}
-		if !ok || hasTimers(s) && !out.ends {
+		if !ok || !fitsCut(p, id) || hasTimers(s) && !out.ends {
 			return nil
 		}
 		all = append(all, out)
@@ -108,7 +108,7 @@ func hasTimers(s *model.Step) bool {
 func shapeOf(p model.Program, s *model.Step, in []shape) (out shape, ok bool) {
 	switch s.Op {
 	case model.From:
-		out = shape{kind: aStream, placement: byKey, extra: max(0, s.How.Partitions-1), inOrder: s.Disorder == 0, ends: !s.LoadFirst && !s.How.Quiet}
+		out = shape{kind: aStream, placement: byKey, extra: max(0, s.How.Partitions-1), inOrder: true, ends: !s.LoadFirst && !s.How.Quiet}
 		if s.How.Scattered {
 			out.placement, out.inOrder = declared, false
 		}
@@ -159,6 +159,9 @@ func streamShape(s *model.Step, in []shape, out shape) (shape, bool) {
 	keyed.placement, keyed.inOrder = byKey, true
 	switch s.Op {
 	case model.Filter, model.Peek, model.Branch, model.MapValues, model.Async, model.FlatMapValues, model.Retime:
+		return out, true
+	case model.Cut:
+		out.rekeyed = false
 		return out, true
 	case model.JoinGlobal:
 		return out, in[1].kind == aGlobal

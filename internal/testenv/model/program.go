@@ -38,6 +38,8 @@ const (
 	InOrder       Op = "InOrder"
 	Distinct      Op = "Distinct"
 	Delay         Op = "Delay"
+	// Cut writes a stream to a topic, from which a second app with the rest of the program reads it. That must change nothing.
+	Cut Op = "Cut"
 	// Retime is a processor without state that adds Span to the event time.
 	Retime Op = "Retime"
 	// Process is a processor with a store, for one stream or two. If Span is set, it also has timers.

@@ -10,7 +10,7 @@ func (r Record) with(key, value string) Record {
 // in the order.
 func (n *node) stateless(_ int, r Record) {
 	switch n.Op {
-	case From, To, Merge, Peek, Repartition, InOrder:
+	case From, To, Merge, Peek, Repartition, InOrder, Cut:
 		n.emit(r)
 	case Updates:
 		r.Key, r.Window = Name(r.Key, r.Window), Window{}

@@ -48,7 +48,7 @@ func (b Budget) Sorter(p *plan.Physical, owned []plan.TaskID) int {
 	sorters := 0
 	for _, id := range owned {
 		for _, source := range p.Of(id).Sources {
-			if source.Internal && source.Ordered {
+			if source.Ordered && (source.Internal || source.TakesOver || source.DisorderMS > 0) {
 				sorters++
 			}
 		}

@@ -21,6 +21,7 @@ type Metrics struct {
 	emitted     *prometheus.CounterVec
 	dropped     *prometheus.CounterVec
 	outOfOrder  *prometheus.CounterVec
+	disordered  *prometheus.CounterVec
 	lost        *prometheus.CounterVec
 	Lag         *prometheus.GaugeVec
 	streamTime  *prometheus.GaugeVec
@@ -81,6 +82,7 @@ func newMetrics(r prometheus.Registerer, app string, health func() Health) (*Met
 		emitted:     counter("emitted_records_total", "Number of records written to topics.", "task"),
 		dropped:     counter("dropped_records_total", "Number of records that operators dropped.", "operator", "reason"),
 		outOfOrder:  counter("out_of_order_records_total", "Number of records that reached a task with an ordered operator after their turn.", "topic"),
+		disordered:  counter("disordered_records_total", "Number of records that were further out of order than their source has declared.", "operator"),
 		lost:        counter("lost_records_total", "Number of offsets that were not processed, because the cluster lost the records or they cannot be read.", "topic", "partition"),
 		Lag:         gauge("lag_records", "Number of offsets between the last commit and the end of a source partition.", "topic", "partition"),
 		streamTime:  gauge("stream_time_seconds", "Event time of a task in seconds since the epoch.", "task"),

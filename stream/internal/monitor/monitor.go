@@ -167,6 +167,11 @@ func (m *Monitor) Unreadable(topic string, first, last int64, err error) {
 
 // Warn reports a problem that does not stop an operator.
 func (m *Monitor) Warn(operator string, err error) {
+	if _, counts := errors.AsType[*plan.DisorderError](err); counts {
+		m.Metrics.disordered.WithLabelValues(operator).Inc()
+		m.incidents.note(time.Now(), status.Disorder, operator, 1, err)
+		return
+	}
 	m.Seldom(operator, func(int) {
 		m.Log.Warn().Err(err).Str("operator", operator).Msg("warning of an operator")
 		m.Report(fmt.Errorf("operator %q: %w", operator, err))

@@ -36,6 +36,7 @@ var problemOfDrop = map[plan.DropReason]string{
 var summaries = map[string]struct{ subject, message string }{
 	status.LateRecords:   {"operator", "late records are missing from the results; this one was furthest behind"},
 	status.ClosedWindows: {"operator", "records are missing from the results, because their windows had closed"},
+	status.Disorder:      {"operator", "records were too far behind later ones of their partition; sort them with topology.Disorder at their source"},
 	status.OutOfOrder: {"topic", "records arrived after later ones of other partitions, so a replay can have other results; " +
 		"if their producer is slow, increase Config.OrderDelay, and if a table is newer than its stream, use topology.LoadFirst"},
 }
@@ -68,7 +69,7 @@ func (t *tally) add(now time.Time, records int64, cause error) {
 	replace := cause != nil && now.Sub(t.exampleAt) >= time.Second
 	if late, ok := errors.AsType[*plan.LateError](cause); ok {
 		replace, t.missing = late.Missing > t.missing, max(t.missing, late.Missing)
-		if at, found := slices.BinarySearch(t.partitions, late.Stamp.Partition); !found {
+		if at, found := slices.BinarySearch(t.partitions, late.Stamp.Partition); !found && late.Stamp.Partition != plan.HandedOver {
 			t.partitions = slices.Insert(t.partitions, at, late.Stamp.Partition)
 		}
 	}

@@ -96,6 +96,8 @@ func (r *rescale) checkUnread(ctx context.Context, s *source, committed map[clie
 	if err != nil || topics[s.Topic] == nil {
 		return errors.Join(err, client.ErrUnknownTopic)
 	}
+	sources := r.reader(s.Topic).Sources
+	source := &sources[slices.IndexFunc(sources, func(source plan.Source) bool { return source.FullName(r.App) == s.Topic })]
 	for _, p := range partitionsOf(s.Topic, 0, int32(len(topics[s.Topic].Partitions))) {
 		o := committed[p]
 		switch metadata := plan.ParseCommitMetadata(o.Metadata); {
@@ -106,7 +108,14 @@ func (r *rescale) checkUnread(ctx context.Context, s *source, committed map[clie
 		case o.Offset < task.NewBequest(metadata.Input, false).Loaded():
 			return refusal{fmt.Sprintf("the app is still loading the table of %s", p), r.resetAdvice()}
 		}
+		sorted := plan.ParseCommitMetadata(o.Metadata).Read
 		err := r.eachRecord(ctx, p, o.Offset, toEnd, func(record *plan.Record) error {
+			if source.Sorts(record) || record.Offset < sorted {
+				return refusal{
+					fmt.Sprintf("the record at %s@%d has yet to be sorted, which several tasks cannot share", p, record.Offset),
+					"stop its producers and run the app with --until-end first, put a Repartition behind its source, or " + r.resetAdvice(),
+				}
+			}
 			if record.Key == nil {
 				return nil
 			}

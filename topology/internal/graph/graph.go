@@ -90,6 +90,10 @@ type Node struct {
 	IdleTimeout time.Duration
 	Guards      plan.Guards
 	LoadFirst   bool
+	// Disorder is the bound within which the records of a Source are sorted by event time, or 0.
+	Disorder time.Duration
+	// Handover is set for a Sink that writes a plan.Handover, and for a Source that uses it. A pass can clear it.
+	Handover bool
 	// Feedback is set for a Source that gets results of its own records, so that no operator can wait for it.
 	Feedback bool
 	// Partitions is the number of partitions of the repartition topic, or 0 if the app chooses it.
@@ -181,6 +185,8 @@ type Node struct {
 	// Timed is set if the node or one behind it needs a watermark. Stamped is set if the node is, or leads to, a
 	// Repartition that is Merged, or an operator that reads the turns of its records.
 	Timed, Stamped bool
+	// TimedForOthers is set if it is Timed only because a sink hands time over to other apps.
+	TimedForOthers bool
 	// Aggregation is the reader of a Repartition that merges the partial aggregates in its topic, or None. Combined is set if
 	// this program writes such records.
 	Aggregation int

@@ -68,6 +68,8 @@ func Passes() []Pass {
 			"finds the inputs that tasks must merge in order", trackOrder},
 		{"track-time", []string{"track-order"},
 			"finds the repartition topics that must carry watermarks, for windows or for that order", trackTime},
+		{"track-handovers", []string{"track-time"},
+			"finds the output topics that pass time on to other apps, and adds the watermarks that only they need", trackHandovers},
 		{"combine", []string{"track-order"},
 			"finds the repartitions whose records can be aggregated before they are written, which excludes those that are sorted", combine},
 	}

@@ -75,7 +75,7 @@ func trackOrder(g *graph.Graph) (problems []Problem) {
 		n, inputs := g.Nodes[id], g.Nodes[id].Inputs
 		switch {
 		case n.Role == prop.Source || n.Role == prop.Repartition:
-			n.Merged = (needed[id] || sorted[id]) && !n.Feedback
+			n.Merged = (needed[id] || sorted[id] || n.Disorder > 0) && !n.Feedback
 			continue
 		case n.Role == prop.LateOutput:
 			inputs = g.Nodes[inputs[0]].Inputs

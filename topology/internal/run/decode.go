@@ -28,7 +28,7 @@ func NewDecoder[K, V any](keys Serde[K], values Serde[V]) func(*plan.Record, *Re
 func recordDecoder[K, V any](key func([]byte) (K, error), value func([]byte) (V, error), eventTime func(V) time.Time) func(*plan.Record, *Record[K, V]) error {
 	nullKey, nullValue := NullCheck[K](), NullCheck[V]()
 	return func(in *plan.Record, r *Record[K, V]) (err error) {
-		*r = Record[K, V]{Time: At(in.Timestamp), Headers: in.Headers}
+		*r = Record[K, V]{Time: At(in.Timestamp), Headers: plan.WithoutHandover(in.Headers)}
 		if in.Key == nil {
 			r.NullKey = !nullKey.Possible()
 		} else if r.Key, err = key(in.Key); err != nil {

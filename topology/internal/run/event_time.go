@@ -37,8 +37,10 @@ type EventTime struct {
 	// if it merges none.
 	stages []*stage
 	whole  *stage
-	// written has the stages of repartitions, by their index in plan.SubTopology.Sinks.
+	// written has the stages of repartitions and of sinks that hand over, by their index in plan.SubTopology.Sinks.
 	written map[int]*stage
+	// lags has the lags of the latter.
+	lags map[int]*Lag
 	// unordered numbers the results of Unordered.
 	unordered int64
 	partition int32
@@ -46,7 +48,8 @@ type EventTime struct {
 
 func newEventTime(ctx plan.Context, at *current) EventTime {
 	const bitsForOneCommit = 24
-	return EventTime{ctx: ctx, at: at, written: map[int]*stage{}, unordered: ctx.Commits() << bitsForOneCommit, partition: ctx.Task().Partition}
+	return EventTime{ctx: ctx, at: at, written: map[int]*stage{}, lags: map[int]*Lag{},
+		unordered: ctx.Commits() << bitsForOneCommit, partition: ctx.Task().Partition}
 }
 
 // connect creates the stages.
@@ -88,7 +91,7 @@ func (e *EventTime) connect(all nodes, part *graph.SubTopology, sinks map[int]in
 		}
 		switch {
 		case n.Role == prop.Source:
-		case n.Role == prop.Repartition:
+		case n.Role == prop.Repartition, n.Handover:
 			e.written[sinks[id]] = add(-1, from, nil)
 		case len(n.stateful) == 0:
 			n.stages = from
@@ -130,10 +133,11 @@ func (e *EventTime) advance(fire func(watermark int64) error, step func(Stateful
 				return err
 			}
 		}
+		expects := w.Expects
 		for _, t := range s.timed {
 			w = t.Hold(w)
 		}
-		s.out = plan.Watermark{Time: max(s.out.Time, w.Time), Busy: w.Busy}
+		s.out = plan.Watermark{Time: max(s.out.Time, w.Time), Busy: w.Busy || expects, Expects: expects}
 	}
 	return nil
 }

@@ -28,7 +28,13 @@ func (i *Instance) Process(source int, records []plan.Record) (processed int, er
 func (i *Instance) EventTime(source int, r *plan.Record) int64 { return i.sources[source].eventTime(r) }
 
 // Watermark implements plan.Processor.
-func (i *Instance) Watermark(sink int) plan.Watermark { return i.Time.written[sink].out }
+func (i *Instance) Watermark(sink int) plan.Watermark {
+	w := i.Time.written[sink].out
+	if lag := i.Time.lags[sink]; lag != nil {
+		w.Time = lag.At(w.Time)
+	}
+	return w
+}
 
 // SkipIdle implements plan.Processor.
 func (i *Instance) SkipIdle(idle func(source int) bool) bool { return i.Time.skipIdle(idle) }

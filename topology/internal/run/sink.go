@@ -10,13 +10,13 @@ import (
 )
 
 // writeTopic returns the operator that writes to a topic. to is its index in plan.SubTopology.Sinks. stamps is nil
-// unless it is a repartition topic.
+// unless it is a repartition topic or hands over.
 //
 //go:noinline
 func writeTopic[K, V any](in *Inlet[K, V], to int, stamps *stamper) Sink[K, V] {
 	key, value := make([]byte, 0, 64), make([]byte, 0, 256)
 	ctx, out, appendValue := in.I.Ctx, new(plan.Record), in.Value.Append
-	if stamps != nil {
+	if stamps != nil && stamps.handover == nil {
 		appendValue = ValueEncoder(in.I, stamps.node.Inputs[0], in.Value)
 	}
 	ids := plan.SchemaIDsOf(in.Key, in.Value)
@@ -48,6 +48,9 @@ func writeTopic[K, V any](in *Inlet[K, V], to int, stamps *stamper) Sink[K, V] {
 		if err == nil || !errors.Is(err, plan.ErrRejected) {
 			return err
 		}
+		if stamps != nil && stamps.handover != nil { // it does not fit another timestamp
+			out.Headers = plan.WithoutHandover(out.Headers)
+		}
 		if emitNow(in.site, to, out, err) {
 			return nil
 		}
@@ -55,7 +58,7 @@ func writeTopic[K, V any](in *Inlet[K, V], to int, stamps *stamper) Sink[K, V] {
 	}
 }
 
-// stamper adds the current stamp to the records for a repartition topic.
+// stamper adds the current stamp to the records for a repartition topic, or a handover to those for an output topic.
 type stamper struct {
 	i       *Instance
 	node    *graph.Node
@@ -64,13 +67,16 @@ type stamper struct {
 	// latest and latestStep are those of the last record, if the node is graph.Node.InSequence.
 	latest     plan.Turn
 	latestStep uint64
+	// handover is nil for a repartition topic.
+	handover *handover
 }
 
 func newStamper(i *Instance, n *graph.Node) *stamper {
-	if n.Role != prop.Repartition {
+	h := newHandover(i, n)
+	if n.Role != prop.Repartition && h == nil {
 		return nil
 	}
-	return &stamper{i: i, node: n, latest: plan.Turn{Time: plan.NoTime}}
+	return &stamper{i: i, node: n, latest: plan.Turn{Time: plan.NoTime}, handover: h}
 }
 
 // add adds the header if a reader needs it. Sorting needs the whole stamp, but windows only need to know that a record was
@@ -80,7 +86,9 @@ func (s *stamper) add(r *plan.Record) {
 	if s.i.steps++; s.node.InSequence {
 		step = s.keepSequence(&stamp, step)
 	}
-	if s.node.Stamped || s.node.Timed && stamp.Origin != plan.Exempt && stamp.Time != r.Timestamp || plan.HasTimeHeader(r.Headers) {
+	if s.handover != nil {
+		s.handOver(r, &stamp, step)
+	} else if s.node.Stamped || s.node.Timed && stamp.Origin != plan.Exempt && stamp.Time != r.Timestamp || plan.HasTimeHeader(r.Headers) {
 		s.value = plan.AppendStep(plan.AppendStamp(s.value[:0], &stamp, r.Timestamp), step)
 		s.headers = append(append(s.headers[:0], r.Headers...), plan.Header{Key: plan.HeaderTime, Value: s.value})
 		r.Headers = s.headers

@@ -39,6 +39,7 @@ type versions struct {
 	ownTimes bool
 	history  int64
 	sweeper  versionSweeper
+	lookups  lookups
 	row      []byte
 }
 
@@ -47,7 +48,7 @@ func newVersions(n *graph.Node, latest *KeyValueCache) *versions {
 	v := &versions{KeyValueCache: latest, history: n.Store.Retention.Milliseconds(), ownTimes: n.Role == prop.Store}
 	v.load = v.loadLatest
 	v.clock = NewEventClock(v.I, n, v.Store, statekey.VersionClockKey())
-	v.sweeper.store = v.Store
+	v.sweeper.store, v.lookups = v.Store, newLookups(v.I, n)
 	v.I.Register(v)
 	return v
 }
@@ -116,6 +117,7 @@ func (v *versions) putVersion(e *Entry, raw []byte, value AnyCell, at int64) (la
 	if v.ownTimes {
 		v.clock.Observe(at)
 	} else {
+		v.checkLookups(raw, at)
 		v.clock.Observe(min(at, v.clock.At(v.I.Stamp.Time)))
 	}
 	if at < e.Timestamp {
@@ -232,7 +234,9 @@ func (v *VersionedTable[K, V]) Put(key K, value V, null bool, at int64) (stored 
 
 // Lookup implements [Lookup].
 func (v *VersionedTable[K, V]) Lookup(key K, at int64) (value V, found bool, err error) {
-	_, value, found, err = v.findAsOf(key, at)
+	if _, value, found, err = v.findAsOf(key, at); err == nil && at != Latest {
+		v.versions.lookups.note(v.table.raw, at)
+	}
 	return value, found, err
 }
 

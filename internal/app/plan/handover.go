@@ -1,0 +1,187 @@
+package plan
+
+import (
+	"encoding/binary"
+	"fmt"
+	"time"
+)
+
+// Handover passes time from the app that writes a topic to the apps that read it. The tasks of the writer fill a partition at
+// different speeds, so its timestamps say little about how far the writer is. Package watermark explains the design.
+//
+// Both times are event times: the results of an hourly window have the time from which windows are still open, and not their turn.
+type Handover struct {
+	// Time stands in for the partition time of the record.
+	Time int64
+	// Watermark is the least Time of the records that follow in the partition, or NoTime.
+	Watermark int64
+	// Exempt is set if the record is never late, see [Origin].
+	Exempt bool
+	// Quiet is set if the writer had caught up and had few records. Readers then wait for it no longer than for any other producer.
+	Quiet bool
+	// Order orders the records with the same Time. It has the rest of the turn that the record had in the writer.
+	Order []byte
+}
+
+// HeaderHandover is the key of the last header of a record in an output topic. Its value is
+//
+//	| flags (1) | check (2) | Time minus the timestamp (varint) | Time minus Watermark (varint, if there is one) | Order |
+//
+// The check is a remainder of the timestamp. It exposes a header that was copied to a record with another timestamp, and a timestamp
+// that the broker has replaced.
+const HeaderHandover = "leat.turn"
+
+const (
+	hasWatermark = 1 << iota
+	isExempt
+	isQuiet
+	knownFlags = 1<<iota - 1
+)
+
+// longestOrder limits the size of a turn, which grows with each app that a record passes.
+const longestOrder = 512
+
+// HandedOver is the [Turn.Partition] of a record with a handover. Its place in the input of the writer is in the path.
+const HandedOver = -1
+
+func checkOf(timestamp int64) uint16 { return uint16(timestamp % 65521) }
+
+// Append appends the value of the header for a record with this timestamp.
+func (h *Handover) Append(dst []byte, timestamp int64) []byte {
+	var flags byte
+	for bit, set := range [...]bool{h.Watermark != NoTime, h.Exempt, h.Quiet} {
+		if set {
+			flags |= 1 << bit
+		}
+	}
+	dst = binary.AppendVarint(binary.BigEndian.AppendUint16(append(dst, flags), checkOf(timestamp)), h.Time-timestamp)
+	if h.Watermark != NoTime {
+		dst = binary.AppendVarint(dst, h.Time-h.Watermark)
+	}
+	return append(dst, h.Order[:min(len(h.Order), longestOrder)]...)
+}
+
+// AppendOrder appends [Handover.Order] for a turn that has the event time at. The bytes compare as the turns do.
+func AppendOrder(dst []byte, t *Turn, at int64) []byte {
+	for _, n := range [...]int64{max(0, t.Time-at), int64(t.Rank), int64(t.Partition) - HandedOver, t.Offset} {
+		dst = AppendStep(dst, uint64(n))
+	}
+	return append(dst, t.Path...)
+}
+
+// HasHandover reports whether the last header is [HeaderHandover].
+func HasHandover(headers []Header) bool {
+	return len(headers) > 0 && headers[len(headers)-1].Key == HeaderHandover
+}
+
+// WithoutHandover returns the headers that the writer's program has given a record.
+func WithoutHandover(headers []Header) []Header {
+	switch last := len(headers) - 1; {
+	case !HasHandover(headers):
+		return headers
+	case last > 0:
+		return headers[:last:last]
+	}
+	return nil
+}
+
+// HandoverOf returns the handover of a record, and false if it has none that belongs to it.
+func HandoverOf(r *Record) (h Handover, ok bool) {
+	if !HasHandover(r.Headers) {
+		return h, false
+	}
+	value := r.Headers[len(r.Headers)-1].Value
+	if len(value) < 3 || value[0] > knownFlags || binary.BigEndian.Uint16(value[1:]) != checkOf(r.Timestamp) {
+		return h, false
+	}
+	flags, rest := value[0], value[3:]
+	ok = true
+	next := func() int64 {
+		n, size := binary.Varint(rest)
+		ok, rest = ok && size > 0, rest[max(0, size):]
+		return n
+	}
+	h = Handover{Time: r.Timestamp + next(), Watermark: NoTime, Exempt: flags&isExempt != 0, Quiet: flags&isQuiet != 0}
+	if flags&hasWatermark != 0 {
+		h.Watermark = h.Time - next()
+	}
+	const latest = 1 << 48 // after the year 9999
+	h.Order = rest
+	return h, ok && len(rest) <= longestOrder && min(h.Time, h.Watermark) >= NoTime && max(h.Time, h.Watermark) < latest
+}
+
+// Sorts reports whether a record of the source can have an earlier turn than those before it in its partition.
+func (s *Source) Sorts(r *Record) bool {
+	return s.DisorderMS > 0 || s.TakesOver && s.Timed && HasHandover(r.Headers)
+}
+
+// HandoverContext is a [Context] whose task hands time over to other apps.
+type HandoverContext interface {
+	// Promise returns [Handover.Watermark] and [Handover.Quiet] for the next record of a sink with [Sink.HandsOver].
+	Promise(sink int) (watermark int64, quiet bool)
+}
+
+// OutputProgress is what is proven about all tasks that write the topic of a sink with [Sink.HandsOver].
+type OutputProgress struct {
+	// Watermark is the least one that they have committed, without those that are idle.
+	Watermark int64
+	// Complete is [Progress.Complete] for all of them.
+	Complete int64
+}
+
+// Promises has the watermarks of the sinks of a task with [Sink.HandsOver], in the order of these. Each is written as twice its
+// time, plus 1 if it is busy.
+type Promises Marks
+
+// PromisesOf returns the text for watermarks.
+func PromisesOf(watermarks []Watermark) Promises {
+	numbers := make([]int64, len(watermarks))
+	for i, w := range watermarks {
+		if numbers[i] = 2 * w.Time; w.Busy {
+			numbers[i]++
+		}
+	}
+	return Promises(MarksOf(numbers))
+}
+
+// At returns one of the watermarks. One that is missing promises nothing.
+func (p Promises) At(i int) Watermark {
+	if numbers := Marks(p).Raise(nil); i < len(numbers) {
+		return Watermark{Time: numbers[i] >> 1, Busy: numbers[i]&1 != 0}
+	}
+	return Watermark{Time: NoTime}
+}
+
+// DisorderError is the warning for a record whose place in its partition has changed results. Apps count these.
+type DisorderError struct {
+	Kind DisorderKind
+	// Time is that of the record, and Reached the later time that had been dealt with before it.
+	Time, Reached int64
+}
+
+// DisorderKind says what a record has come too late for.
+type DisorderKind uint8
+
+// The kinds.
+const (
+	// BeyondBound: it is further behind than its source has declared.
+	BeyondBound DisorderKind = iota
+	// BehindPromise: the app that wrote it is behind what the partition had been told, see [Handover.Watermark].
+	BehindPromise
+	// AfterLookup: it is a version of a table, and a join has looked up a time at which it is valid.
+	AfterLookup
+)
+
+// Error implements error.
+func (e *DisorderError) Error() string {
+	at, reached, more := TimeText(e.Time), TimeText(e.Reached), time.Duration(e.Reached-e.Time)*time.Millisecond
+	switch e.Kind {
+	case BeyondBound:
+		return fmt.Sprintf("a record of %s came when its partition was sorted up to %s: give the source a Disorder that is %v longer", at, reached, more)
+	case BehindPromise:
+		return fmt.Sprintf("another app has written a record of %s when the partition had reached %s: the topic has several writers, or its writer "+
+			"was reset or had an idle input: give each writer its own topic, or give the source the option Disorder", at, reached)
+	}
+	return fmt.Sprintf("a version of %s came when its partition had reached %s, so a join may have used the version before it: "+
+		"give the source of the table the option topology.Disorder, with %v more than it has", at, reached, more)
+}

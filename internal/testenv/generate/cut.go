@@ -1,0 +1,153 @@
+package generate
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/schedule"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/model"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// This file cuts a program into two apps. The first one writes a stream to a topic, and the second one has all that is behind it. For the
+// model, a Cut does nothing.
+
+// sortAndCut gives some sources a declared disorder, and cuts some programs.
+func (g *generator) sortAndCut(seed uint64) {
+	own := &generator{Rand: rand.New(rand.NewPCG(seed, 48)), unit: g.unit}
+	for id := range g.p {
+		if s := &g.p[id]; s.Op == model.From && !s.LoadFirst {
+			s.Disorder = own.sometimes(6, 1, 4, 10, 30)
+		}
+	}
+	if !own.oneIn(4) {
+		return
+	}
+	for _, id := range own.Perm(len(g.p)) {
+		if p := cutBehind(g.p, id); shapes(p) != nil && slices.ContainsFunc(p[id+2:], func(s model.Step) bool { return s.Op != model.To && slices.Contains(s.In, id+1) }) {
+			g.p = p
+			return
+		}
+	}
+}
+
+// cutBehind returns the program with a Cut between a step and its readers.
+func cutBehind(p model.Program, id int) model.Program {
+	cut := slices.Insert(slices.Clone(p), id+1, model.Step{Op: model.Cut, In: []int{id}})
+	for i := id + 2; i < len(cut); i++ {
+		s := &cut[i]
+		s.In = slices.Clone(s.In)
+		for port, in := range s.In {
+			if in > id || in == id && s.Op != model.Side {
+				s.In[port]++
+			}
+		}
+		if s.Shares > id {
+			s.Shares++
+		}
+	}
+	return cut
+}
+
+// isBehindCut reports whether a step is in the second app. The Cut itself is.
+func isBehindCut(p model.Program, id int) bool {
+	return p[id].Op == model.Cut || slices.ContainsFunc(p[id].In, func(in int) bool { return isBehindCut(p, in) })
+}
+
+// fitsCut reports whether the inputs of a step are in its app, and mean the same there as in one app.
+//
+// The second app has only the event time of the stream. Behind operators that hold records back, that is earlier than their turns, so
+// timers would fire at other moments.
+func fitsCut(p model.Program, id int) bool {
+	s, behind := &p[id], isBehindCut(p, id)
+	cut := slices.IndexFunc(p, func(s model.Step) bool { return s.Op == model.Cut })
+	switch {
+	case s.Op == model.Cut:
+		return id == cut
+	case s.Shares > 0 && isBehindCut(p, s.Shares) != behind:
+		return false
+	case !behind:
+		return true
+	case lags(p, cut) && (hasTimers(s) && !s.Windows.OnClose || s.Op == model.Distinct):
+		return false
+	}
+	return !slices.ContainsFunc(s.In, func(in int) bool { return !isBehindCut(p, in) })
+}
+
+// lags reports whether the event time of a step can be earlier than the turns of its records.
+func lags(p model.Program, id int) bool {
+	s := &p[id]
+	return s.Windows.Kind != "" || s.Op == model.JoinStreams || s.Op == model.JoinTableWithin || s.Op == model.Suppress ||
+		slices.ContainsFunc(s.In, func(in int) bool { return lags(p, in) })
+}
+
+// The second app learns the time only from records, but its timers must get as far as those of the model. So if it has any, the
+// first app ends each partition of the topic with a tick, which the second one removes.
+const ticks = "ticks"
+
+func (c Case) needsTicks() bool {
+	for id := range c.Program {
+		if hasTimers(&c.Program[id]) && isBehindCut(c.Program, id) {
+			return true
+		}
+	}
+	return false
+}
+
+// cut builds a Cut.
+func (s *step) cut(in *stream) *stream {
+	if s.needsTicks() {
+		in = in.Merge(s.top.From(topology.NewTopic(s.prefix+ticks, serde.String, serde.String)))
+	}
+	in.To(s.topic())
+	s.second = topology.New()
+	patient := topology.IdleTimeout(24 * time.Hour) // the first app is silent while it waits for its own idle time
+	return s.second.From(s.topic(), patient).FilterRecord(func(r *record) (bool, error) { return !strings.HasPrefix(r.Key, ticks), nil })
+}
+
+// addCut adds the topics of a Cut to the input, and returns the writes with its ticks.
+func (c Case) addCut(in schedule.Input, writes []Write) []Write {
+	id := slices.IndexFunc(c.Program, func(s model.Step) bool { return s.Op == model.Cut })
+	if id < 0 {
+		return writes
+	}
+	n := c.Partitions + shapes(c.Program)[id].extra
+	if in.Partitions[c.Topic(id)] = n; !c.needsTicks() {
+		return writes
+	}
+	in.Records[ticks] = make([][]plan.Record, 1)
+	end := writes[len(writes)-1].Reached
+	for i, partition := 0, int32(0); partition < n; i++ {
+		if key := fmt.Append(nil, ticks, i); client.PartitionOf(key, n) == partition {
+			in.Records[ticks][0] = append(in.Records[ticks][0], plan.Record{Offset: int64(len(writes)), Key: key, Value: key, Timestamp: end})
+			writes, partition = append(writes, Write{Reached: end}), partition+1
+		}
+	}
+	return writes
+}
+
+// appOf returns the id of the app that has a step.
+func (c Case) appOf(step int) string {
+	if isBehindCut(c.Program, step) {
+		return schedule.AppID(1)
+	}
+	return schedule.AppID(0)
+}
+
+// plans builds the apps of the case.
+func (c Case) plans() (plans []*plan.Physical, err error) {
+	for _, top := range c.BuildAll("") {
+		built, err := top.Build()
+		if err != nil {
+			return nil, err
+		}
+		plans = append(plans, plan.Open(built))
+	}
+	return plans, nil
+}

@@ -1,0 +1,58 @@
+package pass
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/topology/internal/graph"
+)
+
+// trackHandovers decides which sinks pass time on to other apps. They need the watermarks and the turns of their records.
+//
+// An update that stands for all those of a commit has no turn, so its topic gets no times. Nor do the other records of that
+// topic then, because a promise must hold for all of them.
+func trackHandovers(g *graph.Graph) []Problem {
+	without := map[string]bool{}
+	for _, n := range g.Nodes {
+		if n.Role == prop.Sink && n.Calls == prop.NoCalls && (!n.Handover || SkipsUpdates(g, n)) {
+			without[n.Topic] = true
+		}
+	}
+	paces := pacesOf(g)
+	leads := map[int]bool{}
+	for _, id := range slices.Backward(g.Order()) {
+		n := g.Nodes[id]
+		if n.Role == prop.Sink {
+			n.Handover = n.Handover && !without[n.Topic]
+			leads[id], n.InSequence = n.Handover, n.Handover && paces[n.Inputs[0]] == merged && followsState(g, n)
+		}
+		if leads[id] {
+			n.TimedForOthers, n.Timed, n.Stamped = !n.Timed, true, true
+			for _, input := range n.Senders() {
+				leads[input] = true
+			}
+		}
+	}
+	return nil
+}
+
+// IsWritten reports whether the program itself writes the topic of a source.
+func IsWritten(g *graph.Graph, source *graph.Node) bool {
+	return slices.ContainsFunc(g.Nodes, func(sink *graph.Node) bool { return feeds(sink, source) })
+}
+
+// SkipsUpdates reports whether a node writes a table, and may leave out updates that a later one replaces.
+func SkipsUpdates(g *graph.Graph, n *graph.Node) bool {
+	if n.Role != prop.Sink || !g.Nodes[n.Inputs[0]].SkipsUpdates {
+		return false
+	}
+	for next := slices.Clone(n.Inputs); len(next) > 0; next = next[1:] {
+		switch table := g.Nodes[next[0]]; {
+		case table.Store == nil:
+			next = append(next, table.Flows()...)
+		case !table.Final() && !table.Eager:
+			return true
+		}
+	}
+	return false
+}

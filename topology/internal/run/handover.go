@@ -1,0 +1,40 @@
+package run
+
+import (
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
+)
+
+// handover is what a [stamper] needs to pass time on to other apps, see [plan.Handover].
+type handover struct {
+	ctx   plan.HandoverContext
+	sink  int
+	lag   Lag
+	order []byte
+}
+
+// newHandover returns nil unless a node is a sink that hands over. Provisional results have no turn, so they get no header.
+func newHandover(i *Instance, n *graph.Node) *handover {
+	ctx, able := i.Ctx.(plan.HandoverContext)
+	if _, provisional := i.Ctx.(plan.ProvisionalContext); !n.Handover || !able || provisional {
+		return nil
+	}
+	h := &handover{ctx: ctx, sink: i.sinks[n.ID], lag: i.LagOf(n)}
+	i.Time.lags[h.sink] = &h.lag
+	return h
+}
+
+// handOver adds the header. The reader does not know which operators the record has passed, so it gets the event time of the turn.
+func (s *stamper) handOver(r *plan.Record, stamp *plan.Stamp, step uint64) {
+	if s.i.provisional {
+		return
+	}
+	h := s.handover
+	at := h.lag.At(stamp.Time)
+	h.order = plan.AppendStep(plan.AppendOrder(h.order[:0], &stamp.Turn, at), step)
+	value := plan.Handover{Time: at, Exempt: stamp.Origin == plan.Exempt, Order: h.order}
+	value.Watermark, value.Quiet = h.ctx.Promise(h.sink)
+	s.value = value.Append(s.value[:0], r.Timestamp)
+	s.headers = append(append(s.headers[:0], r.Headers...), plan.Header{Key: plan.HeaderHandover, Value: s.value})
+	r.Headers = s.headers
+}

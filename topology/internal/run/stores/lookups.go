@@ -1,0 +1,60 @@
+package stores
+
+import (
+	"hash/crc32"
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+)
+
+// lookups finds the versions of a table that come after a join has needed them.
+//
+// The price of 12:10 is behind one of 12:12 in its partition. So its turn is 12:12, and the order of 12:11 has got the old price. To
+// notice that, the table remembers the latest time at which each key was looked up. Keys share a fixed number of slots, and a restart
+// forgets them. Both can only make it report too much.
+type lookups struct {
+	// latest is nil before the first lookup. before is the time of the task at its start, or plan.NoTime if no join reads the table.
+	latest *[4096]int64
+	before int64
+}
+
+func newLookups(i *run.Instance, table *graph.Node) lookups {
+	var isJoined func(id int) bool
+	isJoined = func(id int) bool {
+		return slices.ContainsFunc(i.Graph.Nodes, func(n *graph.Node) bool { return slices.Contains(n.Tables, id) && (n.Enriches || isJoined(n.ID)) })
+	}
+	if !isJoined(table.ID) {
+		return lookups{before: plan.NoTime}
+	}
+	return lookups{before: i.Ctx.StreamTime()}
+}
+
+func (l *lookups) slot(key []byte) *int64 {
+	return &l.latest[crc32.ChecksumIEEE(key)%uint32(len(l.latest))]
+}
+
+// note records a lookup.
+func (l *lookups) note(key []byte, at int64) {
+	if l.latest == nil {
+		l.latest = new([4096]int64)
+	}
+	slot := l.slot(key)
+	*slot = max(*slot, at+1)
+}
+
+// reach returns the latest time at which a key may have been looked up, or plan.NoTime.
+func (l *lookups) reach(key []byte) int64 {
+	if l.latest == nil {
+		return l.before
+	}
+	return max(l.before, *l.slot(key)-1)
+}
+
+// checkLookups warns if a version that is behind the time of its partition changes what a join has found.
+func (v *versions) checkLookups(key []byte, at int64) {
+	if reached := v.clock.Current(); at < reached && at <= v.lookups.reach(key) {
+		v.I.Ctx.Warn(v.clock.node.Name, &plan.DisorderError{Kind: plan.AfterLookup, Time: at, Reached: reached})
+	}
+}
