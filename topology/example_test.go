@@ -312,5 +312,4 @@ func ExampleTable_Suppress() {
 	// two runs over the same input can differ only by
 	//   records that are counted because they miss their turn: prices
 	//   what the program asks for: calm (EmitEarly)
-	//   intermediate updates of the tables that are written to: ticker
 }

@@ -85,7 +85,7 @@ func (s Suppression) complaint() string {
 //
 //	calm := counts.Suppress("calm-counts", topology.UntilTimeLimit(time.Minute))
 //
-// Only event time counts. So an update is emitted only when later records arrive.
+// Only event time counts. So an update is emitted only when later records arrive. Which updates are emitted depends only on the input.
 func (t *Table[K, V]) Suppress[_ onUse](name string, s Suppression, opts ...StoreOption) *Table[K, V] {
 	return &Table[K, V]{suppress[K, V](t.table, name, s, opts)}
 }
@@ -117,11 +117,14 @@ func (t table) suppress(name string, rule Suppression, o *options) (*operator, f
 	if t.versioned {
 		s.t.mistake(name, "%q is versioned and cannot be suppressed: make a ToTable of its stream, and suppress that", s.name())
 	}
+	if t.windows != nil && t.windows.final {
+		s.t.mistake(name, "%q emits each window only once, when it closes, so there is nothing to suppress: remove Suppress", s.name())
+	}
 	op := s.stateful(graph.Node{
 		Name: name, Kind: "suppress", Types: s.types(), Routing: routedBy(window.SuppressionOwner, s.key), Detail: rule.String(), Wait: rule.limit,
 		Properties: prop.Properties{
-			Role: prop.Step, Keys: prop.SameKeys, Emits: prop.Rows, Order: prop.AnyOrder, State: prop.FromInputs, Past: prop.NoPast,
-			Holds: prop.HoldsUpdates, Time: prop.Watermark, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,
+			Role: prop.Step, Keys: prop.SameKeys, Emits: prop.Rows, Order: prop.TimeOrder, State: prop.FromInputs, Past: prop.NoPast,
+			Holds: prop.HoldsUpdates, Time: prop.EventTimers, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,
 		},
 	}, o, state.Spec{KeyFormat: s.key.Name(), ValueFormat: "suppressed(" + s.value.Name() + ")"})
 	return op, s

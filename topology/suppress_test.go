@@ -37,18 +37,18 @@ func TestSuppressUntilTimeLimit(t *testing.T) {
 	d.expect("out: a=2 @5")
 	step("a", "5", 12) // held back anew
 	d.expect()
-	step("b", "6", 17) // due since it came, and lets this one through
-	d.expect("out: b=6 @17")
+	step("b", "6", 17) // the earlier update of its key is due just before it
+	d.expect("out: b=3 @7")
 	d.send("in", gone("a", 21)) // a removal is an update, and is not due
 	d.commit()
 	d.expect("out: c=4 @10")
 	d.restart()
-	step("x", "7", 3) // out of order, and held back for too long already
-	d.expect("out: x=7 @3")
+	step("x", "7", 3) // out of order, so it is due as soon as time moves
+	d.expect()
 	step("y", "8", 22)
-	d.expect("out: a=null @21")
+	d.expect("out: a=null @21", "out: x=7 @3")
 	step("z", "9", 40)
-	d.expect("out: y=8 @22")
+	d.expect("out: b=6 @17", "out: y=8 @22")
 }
 
 func TestSuppressWithoutLimit(t *testing.T) {
@@ -89,12 +89,11 @@ func TestSuppressStopsWhenFull(t *testing.T) {
 	d := newDriver(t, limited(topology.UntilTimeLimit(10*ms).MaxRecords(2)))
 	d.send("in", rec("a", "1", 1), rec("b", "1", 2))
 	d.commit()
-	// Three for a moment, but two of them are due.
+	// Two are due before the third comes.
 	d.send("in", rec("c", "1", 12))
 	d.commit()
 	d.expect("out: a=1 @1", "out: b=1 @2")
-	d.send("in", rec("a", "2", 13), rec("b", "2", 14))
-	err := d.tasks[0].processor.Flush()
+	err := d.try("in", rec("a", "2", 13), rec("b", "2", 14))
 	if !errors.Is(err, topology.ErrSuppressionFull) || !strings.Contains(err.Error(), `operator "s"`) {
 		t.Errorf("error %v", err)
 	}
@@ -114,7 +113,7 @@ func TestSuppressWithSmallCache(t *testing.T) {
 			} else {
 				d.send("in", rec(key, fmt.Sprint("value ", i), int64(max(0, i/4-random.IntN(20)))))
 			}
-			d.commit() // the table in front combines updates by its own cache
+			d.commit()
 			if random.IntN(100) == 0 {
 				d.restart()
 			}
@@ -144,7 +143,7 @@ func TestSuppressComputedTables(t *testing.T) {
 	d := newDriver(t, top)
 	d.send("in", rec("a", "", 1), rec("b", "", 2), rec("a", "", 3), rec("x", "", 14), rec("x", "", 15))
 	d.commit()
-	d.expect("out: b[0,10]=null @2", "out: a[0,10]=#4 @3")
+	d.expect("out: a[0,10]=#4 @3", "out: b[0,10]=null @2")
 }
 
 func TestSuppressMistakes(t *testing.T) {
@@ -153,12 +152,14 @@ func TestSuppressMistakes(t *testing.T) {
 	table := s.ToTable("t")
 	table.Suppress("boundless", topology.UntilTimeLimit(ms).EmitEarly())
 	table.Suppress("none", topology.UntilTimeLimit(ms).MaxRecords(0))
+	s.GroupByKey().Window(topology.Tumbling(ms)).Count("closed", topology.OnWindowClose()).Suppress("once", topology.UntilTimeLimit(ms))
 	table.Suppress("odd", topology.UntilTimeLimit(time.Microsecond))
 	s.JoinTable(table.Suppress("held", topology.UntilTimeLimit(ms)), func(a, b string) string { return a + b }, topology.Named("j"))
 	_, err := top.Build()
-	want := `topology: 4 mistakes in the program:
+	want := `topology: 5 mistakes in the program:
 	operator "boundless": EmitEarly needs MaxRecords or MaxBytes
 	operator "none": MaxRecords and MaxBytes must be at least 1: remove them for no limit
+	operator "once": "closed" emits each window only once, when it closes, so there is nothing to suppress: remove Suppress
 	operator "odd": the time limit is 1µs: it must be whole milliseconds, and not negative
 	operator "j": it joins with "held", which holds updates back: join first, and suppress the result`
 	if err == nil || withoutSites(err.Error()) != want {

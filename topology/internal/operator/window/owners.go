@@ -23,7 +23,7 @@ func BoundsOwner(key, row []byte) (plan.Owner, error) {
 func SuppressionOwner(key, _ []byte) (plan.Owner, error) {
 	if len(key) > 0 {
 		switch key[0] {
-		case clockRow, horizonRow:
+		case horizonRow:
 			return plan.Owner{All: true}, nil
 		case updateRow:
 			return run.KeyAfter(key, 1)

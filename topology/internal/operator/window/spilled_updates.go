@@ -11,8 +11,8 @@ import (
 // due. Memory has all updates before it. Those from the horizon on are spilled: only the store has them, and each change is
 // written at once. Two more kinds of rows keep their order, and the horizon:
 //
-//	order    | 2 (1) | due (8) | key (n) |  ->  empty
-//	horizon  | 3 (1) |                      ->  | due (8) | key (n) |
+//	order    | 1 (1) | due (8) | key (n) |  ->  empty
+//	horizon  | 2 (1) |                      ->  | due (8) | key (n) |
 
 // updateBytes is roughly the memory of an update without its value.
 const updateBytes = 240
@@ -43,7 +43,7 @@ func (s *suppressor) readHorizon() error {
 func (s *suppressor) setHorizon(h *heldUpdate) error {
 	s.i.Ctx.Changed()
 	if s.horizon = nil; h == nil {
-		return s.broken(s.store.Delete([]byte{horizonRow}, max(0, s.clock.Time)))
+		return s.broken(s.store.Delete([]byte{horizonRow}, s.i.Ctx.WallTime()))
 	}
 	s.horizon = &heldUpdate{due: h.due, raw: h.raw}
 	return s.broken(s.store.Put([]byte{horizonRow}, orderKey(h)[1:], h.timestamp))
@@ -129,7 +129,7 @@ func (s *suppressor) raiseHorizon() error {
 		return err
 	}
 	for _, key := range keys {
-		if err := s.store.Delete(key, max(0, s.clock.Time)); err != nil {
+		if err := s.store.Delete(key, s.i.Ctx.WallTime()); err != nil {
 			return s.broken(err)
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 
@@ -17,15 +16,13 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/timers"
 )
 
-// The store of a suppression has a row for each key with a suppressed update, and the row of its
-// [stores.EventClock]. Numbers are big-endian, and times are in milliseconds since the Unix epoch.
+// The store of a suppression has a row for each key with a suppressed update. Numbers are big-endian, and times are in
+// milliseconds since the Unix epoch.
 //
-//	clock | 0 (1) |
-//	row   | 1 (1) | key (n) |  ->  | due (8) | timestamp (8) | 1 for null, or 0 (1) | value (n) |
+//	| 0 (1) | key (n) |  ->  | due (8) | timestamp (8) | 1 for null, or 0 (1) | value (n) |
 const (
-	clockRow byte = iota
-	updateRow
-	orderRow // see spilled_updates.go
+	updateRow byte = iota
+	orderRow       // see spilled_updates.go
 	horizonRow
 )
 
@@ -72,7 +69,6 @@ type suppressor struct {
 	name  string
 	node  *graph.Node
 	store state.Store
-	clock stores.EventClock
 	// decodeKey and send know the types of the table.
 	decodeKey func([]byte) (any, error)
 	send      func(*heldUpdate) error
@@ -112,15 +108,8 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression) run.Compile {
 		}
 		var raw []byte
 		return run.Sink[K, V](func(r *run.Record[K, V]) (err error) {
-			due := r.Time.UnixMilli() + s.Limit
-			switch {
-			case !n.Eager:
-				s.clock.Observe(r.Time.UnixMilli())
-			case s.Limit == 0:
+			if s.Limit == 0 {
 				return updates.Emit(r.Key, r.Time.UnixMilli(), r.Value, !in.NoValue(r), true)
-			default:
-				due = max(due, i.Stamp.Time+1)
-				i.Timers.Announce(due)
 			}
 			if raw, err = in.Key.Append(raw[:0], r.Key); err != nil {
 				return in.Handle(run.Wrap("key", err), r)
@@ -137,6 +126,8 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression) run.Compile {
 				}
 			}
 			if h == nil {
+				due := max(r.Time.UnixMilli()+s.Limit, i.Stamp.Time+1)
+				i.Timers.Announce(due)
 				both := &struct { // one allocation
 					update heldUpdate
 					key    K
@@ -153,27 +144,29 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression) run.Compile {
 func newSuppressor(i *run.Instance, n *graph.Node, rule Suppression) *suppressor {
 	s := &suppressor{Suppression: rule, i: i, name: n.Name, node: n, store: i.Ctx.Store(n.Store.Name), held: map[string]*heldUpdate{}, share: i.CacheShare()}
 	s.budget = max(8, s.share/updateBytes)
-	s.clock = stores.NewEventClock(i, n, s.store, []byte{clockRow})
-	if i.Register(s); n.Eager {
-		i.Timers.Add(s, n, 0)
-	}
+	i.Register(s)
+	i.Timers.Add(s, n, 0)
 	return s
 }
 
 func (s *suppressor) broken(err error) error { return run.Broken(s.i, s.name, err) }
 
 // Follow implements run.Timed.
-func (s *suppressor) Follow(watermark int64) {
-	if !s.node.Eager {
-		s.clock.SkipTo(watermark)
-	}
-}
+func (s *suppressor) Follow(int64) {}
 
 // Hold implements run.Timed.
 func (s *suppressor) Hold(w plan.Watermark) plan.Watermark { return run.HoldForTimers(s, w) }
 
-// Due implements run.TimerQueue. If an operator sees the single updates, each of them is a timer, and the clock does not move.
-func (s *suppressor) Due() (int64, error) { return s.nextDue(), nil }
+// Due implements run.TimerQueue. Each held update is a timer.
+func (s *suppressor) Due() (int64, error) {
+	switch {
+	case len(s.due) > 0:
+		return s.due[0].due, nil
+	case s.horizon != nil:
+		return s.horizon.due, nil
+	}
+	return run.Never, nil
+}
 
 // Fire implements run.TimerQueue.
 func (s *suppressor) Fire() error {
@@ -183,18 +176,7 @@ func (s *suppressor) Fire() error {
 	return s.emitNext()
 }
 
-// nextDue returns a time before which no update is due.
-func (s *suppressor) nextDue() int64 {
-	switch {
-	case len(s.due) > 0:
-		return s.due[0].due
-	case s.horizon != nil:
-		return s.horizon.due
-	}
-	return math.MaxInt64
-}
-
-// update replaces the value of an update, and emits what is due.
+// update replaces the value of an update.
 func (s *suppressor) update(h *heldUpdate, encoded []byte, null bool, timestamp int64) error {
 	s.heldBytes += int64(len(encoded) - h.size)
 	growth := len(encoded) - len(h.encoded)
@@ -204,12 +186,6 @@ func (s *suppressor) update(h *heldUpdate, encoded []byte, null bool, timestamp 
 		s.soil(h)
 	} else if err := s.writeSpilled(h); err != nil {
 		return err
-	}
-	for more := true; more; {
-		var err error
-		if more, err = s.emitDue(); err != nil {
-			return err
-		}
 	}
 	return s.bound()
 }
@@ -235,7 +211,10 @@ func (s *suppressor) remember(h *heldUpdate) (err error) {
 
 // bound enforces the limits of the suppression and of the cache.
 func (s *suppressor) bound() error {
-	for s.Early && s.over() {
+	for s.over() {
+		if !s.Early {
+			return s.broken(fmt.Errorf("%d updates of %d bytes: %w", s.count, s.heldBytes, ErrSuppressionFull))
+		}
 		if err := s.emitNext(); err != nil {
 			return err
 		}
@@ -283,20 +262,6 @@ func (s *suppressor) remove(h *heldUpdate) {
 	s.memory -= len(h.encoded)
 }
 
-// emitDue emits the updates in memory that are due, in the order of times and keys. Then it loads spilled ones if these are due,
-// too, and reports whether it has done so.
-func (s *suppressor) emitDue() (more bool, err error) {
-	for len(s.due) > 0 && s.due[0].due <= s.clock.Time {
-		if err := s.emitNext(); err != nil {
-			return false, err
-		}
-	}
-	if s.nextDue() > s.clock.Time {
-		return false, nil
-	}
-	return true, s.raiseHorizon()
-}
-
 // emitNext emits the first update, or takes a step towards it.
 func (s *suppressor) emitNext() error {
 	if len(s.due) == 0 {
@@ -309,7 +274,7 @@ func (s *suppressor) emitNext() error {
 		return err
 	}
 	if h.stored {
-		if err := s.store.Delete(s.rowKey(h.raw), max(s.clock.Time, h.timestamp)); err != nil {
+		if err := s.store.Delete(s.rowKey(h.raw), h.timestamp); err != nil {
 			return s.broken(err)
 		}
 	}
@@ -344,17 +309,9 @@ func (s *suppressor) EmitOpen() error {
 	return nil
 }
 
-func (s *suppressor) Punctuate() error {
-	if err := s.i.Timers.WorkOff(s.emitDue); err != nil {
-		return err
-	}
-	if !s.Early && s.over() && s.nextDue() > s.clock.Time {
-		return s.broken(fmt.Errorf("%d updates of %d bytes: %w", s.count, s.heldBytes, ErrSuppressionFull))
-	}
-	return nil
-}
+func (s *suppressor) Punctuate() error { return nil }
 
-func (s *suppressor) Flush() error { return run.InOrder(s.Punctuate, s.write, s.clock.Flush) }
+func (s *suppressor) Flush() error { return s.write() }
 
 // write writes the dirty updates to the store.
 func (s *suppressor) write() error {
@@ -389,9 +346,9 @@ func (s *suppressor) writeRow(h *heldUpdate) error {
 	return s.store.Put(s.rowKey(h.raw), s.valueBuf, h.timestamp)
 }
 
-// Open reads the clock row, counts the suppressed updates, and loads those before the horizon.
+// Open counts the suppressed updates, and loads those before the horizon.
 func (s *suppressor) Open() error {
-	if err := run.InOrder(s.clock.Open, s.readHorizon); err != nil {
+	if err := s.readHorizon(); err != nil {
 		return err
 	}
 	return stores.EachRow(s.i, s.name, s.store, []byte{updateRow}, []byte{updateRow + 1}, func(key, row []byte) error {
