@@ -102,16 +102,16 @@ func joinStreams[K, A, B, R any](name string, kind graph.Kind, a, b flow, within
 	spec.Before, spec.After, spec.Grace = within.before.Milliseconds(), within.after.Milliseconds(), within.grace.Milliseconds()
 	bucket := time.Duration(spec.Bucket()) * time.Millisecond
 	types := append(a.types(), stores.ValueTypes("values of the second stream", b.value)...)
-	holds := prop.HoldsWindows // the records without a partner
-	if spec.OnlyA == nil {
-		holds = prop.HoldsNothing
+	holds, follows := prop.HoldsNothing, prop.Watermark
+	if spec.OnlyA != nil { // each record without a partner is a timer
+		holds, follows = prop.HoldsWindows, prop.EventTimers
 	}
 	op := a.stateful(graph.Node{
 		Name: name, Kind: kind, Types: types, Routing: routedBy(stores.TableOwner(state.Window), a.key), Detail: within.String(),
 		Windows: &plan.Windows{Kind: plan.JoinWindows, BeforeMS: spec.Before, AfterMS: spec.After, GraceMS: spec.Grace, OnClose: spec.OnlyA != nil},
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.ByKey, Emits: prop.Records, Order: prop.TimeOrder, State: prop.FromInputs, Past: prop.InWindows,
-			Holds: holds, Time: prop.Watermark, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,
+			Holds: holds, Time: follows, Clock: prop.NoClock, Calls: prop.NoCalls, Needs: prop.Transactions,
 		},
 	}, o, state.Spec{
 		Kind: state.Window, WindowSize: bucket, Retention: run.Total(bucket, max(within.before, 0), max(within.after, 0), within.grace),

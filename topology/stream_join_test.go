@@ -51,8 +51,8 @@ func TestStreamStreamJoins(t *testing.T) {
 	d.send("left", rec("k", "b", 101))
 	d.expect("inner: k=bB @110", "inner: k=bC @111", "left-join: k=bB @110", "left-join: k=bC @111", "outer: k=bB @110", "outer: k=bC @111")
 	d.send("left", rec("k", "c", 121)) // its own window holds C
-	d.expect("inner: k=cC @121", "left-join: k=cC @121", "outer: k=cC @121",
-		"outer: other=-D @100") // which waited for a partner until 120 had passed
+	d.expect("outer: other=-D @100",   // which waited for a partner until 120 had passed
+		"inner: k=cC @121", "left-join: k=cC @121", "outer: k=cC @121")
 	d.send("left", rec("x", "z", 121))
 	d.commit()
 	// z waits until 141 has passed.

@@ -51,7 +51,7 @@ func pacesOf(g *graph.Graph) map[int]pace {
 			paces[id] = paceOfInputs(g, g.Nodes[n.Inputs[0]], paces)
 		case n.Holds == prop.HoldsWindows && n.Emits == prop.Rows:
 			paces[id] = pace(id)
-		case n.Final(), n.Holds == prop.HoldsCalls:
+		case n.Final() && !firesTimers(n), n.Holds == prop.HoldsCalls:
 			paces[id] = mixed
 		default:
 			paces[id] = paceOfInputs(g, n, paces)

@@ -2,7 +2,6 @@ package join
 
 import (
 	"maps"
-	"math"
 	"slices"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -118,7 +117,9 @@ func (spec *StreamJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any 
 			theirs: func(rows *joinRows[A, B]) []joinRecord[A] { return rows.a },
 		},
 	}
-	i.Register(j)
+	if i.Register(j); spec.OnlyA != nil {
+		i.Timers.Add(j, n, 0)
+	}
 	return run.Ports{
 		run.Sink[K, A](func(r *run.Record[K, A]) error { return processJoin(j, &j.first, r) }),
 		run.Sink[K, B](func(r *run.Record[K, B]) error { return processJoin(j, &j.second, r) }),
@@ -143,6 +144,8 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	case late, s.deadline(r.Time.UnixMilli(), j.spec.Grace) < j.cache.Clock.Time:
 		i.DropLate(s.Operator, late, r.Time.UnixMilli(), closes)
 		return nil
+	case j.cache.Clock.Missed(closes):
+		j.cache.Clock.CountMissed(r.Time.UnixMilli())
 	}
 	var err error
 	if j.raw, err = j.spec.Key.Append(j.raw[:0], r.Key); err != nil {
@@ -177,7 +180,11 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	j.cell(e).Value = rows
 	j.cache.Changed(e, true, r.Time.UnixMilli())
 	if !joined && s.only != nil {
-		j.due.Push(dueRecord{s.deadline(r.Time.UnixMilli(), j.spec.Grace), r.Time.UnixMilli(), s.second, e.Page.Start, e.Raw})
+		deadline := s.deadline(r.Time.UnixMilli(), j.spec.Grace)
+		j.due.Push(dueRecord{deadline, r.Time.UnixMilli(), s.second, e.Page.Start, e.Raw})
+		if j.due[0].deadline == deadline {
+			i.Timers.Announce(j.cache.Clock.When(deadline + 1))
+		}
 	}
 	if j.cache.Full() {
 		return j.relieve()
@@ -192,21 +199,31 @@ func (j *streamJoiner[K, A, B, R]) cell(e *stores.Entry) *stores.Cell[K, *joinRo
 
 func (j *streamJoiner[K, A, B, R]) Figures() plan.CacheFigures { return j.cache.Figures() }
 
-// Follow implements run.Timed.
+// Follow implements run.Timed. The clock says which records have been emitted without a partner, so it never passes one that waits.
 func (j *streamJoiner[K, A, B, R]) Follow(watermark int64) {
-	j.cache.Clock.SkipTo(j.cache.Clock.At(watermark))
+	time := j.cache.Clock.At(watermark)
+	if len(j.due) > 0 {
+		time = min(time, j.due[0].deadline)
+	}
+	j.cache.Clock.SkipTo(time)
 }
 
-// Hold implements run.Timed. Punctuate has emitted all records that are due.
-func (j *streamJoiner[K, A, B, R]) Hold(w plan.Watermark) plan.Watermark { return w }
+// Hold implements run.Timed.
+func (j *streamJoiner[K, A, B, R]) Hold(w plan.Watermark) plan.Watermark {
+	return run.HoldForTimers(j, w)
+}
 
 // HasOpen implements run.Closing.
 func (j *streamJoiner[K, A, B, R]) HasOpen() bool { return len(j.due) > 0 }
 
 // EmitOpen implements run.Closing.
 func (j *streamJoiner[K, A, B, R]) EmitOpen() error {
-	j.cache.Clock.Time = math.MaxInt64
-	return j.Punctuate()
+	for len(j.due) > 0 {
+		if err := j.Fire(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // rowFor returns the row for a record of the current key: the first one of its bucket that is not full.
@@ -307,9 +324,21 @@ func await[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, 
 	}
 }
 
-// Punctuate emits the records that cannot find a partner any more.
-func (j *streamJoiner[K, A, B, R]) Punctuate() error {
-	for now := j.cache.Clock.Time; len(j.due) > 0 && j.due[0].deadline < now; {
+// Punctuate implements run.Stateful.
+func (j *streamJoiner[K, A, B, R]) Punctuate() error { return nil }
+
+// Due implements run.TimerQueue. Records without a partner are timers, so that they keep their place among the pairs.
+func (j *streamJoiner[K, A, B, R]) Due() (int64, error) {
+	if len(j.due) == 0 {
+		return run.Never, nil
+	}
+	return j.cache.Clock.When(j.due[0].deadline + 1), nil
+}
+
+// Fire implements run.TimerQueue. It emits all records with the first deadline, because the clock cannot record a part of them.
+func (j *streamJoiner[K, A, B, R]) Fire() error {
+	deadline := j.due[0].deadline
+	for j.cache.Clock.SkipTo(deadline + 1); len(j.due) > 0 && j.due[0].deadline == deadline; {
 		d := j.due.Pop()
 		for len(j.due) > 0 && j.due[0] == d { // emitAlone emits all of these records at once
 			j.due.Pop()
@@ -360,9 +389,6 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 }
 
 func (j *streamJoiner[K, A, B, R]) Flush() error {
-	if err := j.Punctuate(); err != nil {
-		return err
-	}
 	for len(j.cache.Pages) > 0 && j.cache.Pages[0].Start+j.bucket-1+j.span < j.cache.Clock.Time {
 		start := j.cache.Pages[0].Start
 		j.cache.DropFirst()
