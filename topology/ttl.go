@@ -14,7 +14,7 @@ type timeToLive struct {
 	wall bool
 }
 
-// TTL removes a row when the event time of its task reaches the timestamp of the row plus d. A table then emits
+// TTL removes a row when event time reaches the timestamp of the row plus d. A table then emits
 // null for the key, and an aggregate begins again. Writing a row renews it, but reading does not. TTL is an
 // option of [Stream.ToTable], [NewKeyValueStore] and aggregations without windows:
 //

@@ -203,7 +203,8 @@ func TestTTLComesAndGoes(t *testing.T) {
 	w.interrupt.Store(false)
 	deploy(table(topology.TTL(1000*ms)), "last", 1, 1003)
 	w.settle(0)
-	last := w.log[partition{plan.ChangelogTopic(app, state.Spec{Name: "table"}), 0}]
+	changes := slices.Clone(w.log[partition{plan.ChangelogTopic(app, state.Spec{Name: "table"}), 0}])
+	last := slices.DeleteFunc(changes, func(r plan.Record) bool { return r.Value != nil })
 	if n := w.rows("table"); n != 1 || !strings.HasPrefix(string(last[len(last)-1].Key), "third") {
 		t.Errorf("%d rows are left, and the last one to expire was %s", n, last[len(last)-1].Key)
 	}

@@ -125,13 +125,13 @@ func (s *TimerService) fireUntil(watermark int64) error {
 	})
 }
 
-// FireIfPassed fires the first timer of a queue if the watermark has passed it, whatever other queues have. It reports whether it has.
+// FireIfPassed fires the first of all timers if it belongs to a queue, and the watermark has passed it. It reports whether it has.
 func (s *TimerService) FireIfPassed(q TimerQueue) (bool, error) {
-	due, err := q.Due()
-	if err != nil || due > s.time.whole.out.Time {
+	first, err := s.earliest()
+	if err != nil || s.next > s.time.whole.out.Time || first.TimerQueue != q {
 		return false, err
 	}
-	s.ctx.Passed(due - 1)
+	s.ctx.Passed(s.next - 1)
 	return true, s.Fire(q)
 }
 

@@ -72,8 +72,10 @@ func (t transformedTable[K, V, R]) Lookup(key K, at int64) (result R, found bool
 	if err != nil || !found {
 		return result, false, err
 	}
-	result, found = t.f(key, v)
-	return result, found, nil
+	if computed, kept := t.f(key, v); kept {
+		return computed, true, nil
+	}
+	return result, false, nil
 }
 
 // Transform computes a table from the table that its node looks up. f returns false for rows that it leaves out.

@@ -42,13 +42,13 @@ func newExpiry(c *KeyValueCache, n *graph.Node) *expiry {
 	return &expiry{cache: c, node: n, ttl: n.TTL, index: timers.KeyedIndex{Index: timers.NewIndex(c.I, n.Name, n.IndexStore().Name)}, known: map[string]int64{}}
 }
 
-// expired reports whether a row with this timestamp has expired.
+// expired reports whether a row with this timestamp has expired. In event time that is the case after the turn of its timer.
 func (x *expiry) expired(timestamp int64) bool {
-	now := x.cache.I.Stamp.Time
 	if x.ttl.Wall {
-		now = max(min(x.cache.I.Time.Now(), x.wall), x.complete)
+		return timestamp <= max(min(x.cache.I.Time.Now(), x.wall), x.complete)-x.ttl.MS
 	}
-	return timestamp <= now-x.ttl.MS
+	now, fires := &x.cache.I.Stamp, timestamp+x.ttl.MS-1
+	return fires < now.Time || fires == now.Time && x.node.Rank < now.Rank && now.Rank != plan.LastRank
 }
 
 func (x *expiry) readClock() {
@@ -119,8 +119,11 @@ func (x *expiry) step() (worked bool, err error) {
 
 // Due implements [run.TimerQueue].
 func (x *expiry) Due() (int64, error) {
+	if x.unread != nil { // an unread row may be the first to expire
+		return 0, nil
+	}
 	timestamp, err := x.index.Next()
-	if timestamp == run.Never || x.unread != nil { // an unread row may be the first to expire
+	if timestamp == run.Never {
 		return run.Never, err
 	}
 	return timestamp + x.ttl.MS, err
@@ -128,6 +131,9 @@ func (x *expiry) Due() (int64, error) {
 
 // Fire removes the row of the first entry, unless it was renewed. So rows leave in the order of their timestamps and keys.
 func (x *expiry) Fire() error {
+	if x.unread != nil {
+		return x.readRows()
+	}
 	timestamp, id, row, err := x.index.Pop()
 	if err != nil || row == nil {
 		return err
@@ -203,9 +209,10 @@ func (x *expiry) Flush() error {
 	return x.index.Put(coverageKey, coverage)
 }
 
-// expired reports whether the table has a time-to-live that has passed for this timestamp.
+// expired reports whether a row with this timestamp counts as removed, although it may not be yet. An eager table has told its
+// readers of each row, so that exists until they have got its removal.
 func (c *KeyValueCache) expired(timestamp int64) bool {
-	return c.expiry != nil && c.expiry.expired(timestamp)
+	return c.expiry != nil && (!c.eager || c.expiry.ttl.Wall) && c.expiry.expired(timestamp)
 }
 
 // Renew prepares an entry for a new value. A new row does not inherit the timestamp of a removal,

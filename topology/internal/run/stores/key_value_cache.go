@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"github.com/leatlog/leat/internal/app/plan"
+	"github.com/leatlog/leat/internal/app/prop"
 	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -18,6 +19,8 @@ type KeyValueCache struct {
 	expiry *expiry
 	// eager is set if each change is flushed at once, see graph.Node.Eager.
 	eager bool
+	// hasReceivers is set if operators get the updates.
+	hasReceivers bool
 	// flushing keeps a lookup from evicting the entries of a flush.
 	flushing bool
 	// evicted has the figures of the last eviction. Until the cache has counted bypassUntil misses, it keeps entries
@@ -27,7 +30,10 @@ type KeyValueCache struct {
 }
 
 func newKeyValueCache(i *run.Instance, n *graph.Node, cells *CellType, emit Emitter) *KeyValueCache {
-	return &KeyValueCache{cache: newCache(i, n, cells, false), emit: Stamping(i, n, emit), eager: n.Eager, page: NewPage(0, false)}
+	return &KeyValueCache{
+		cache: newCache(i, n, cells, false), emit: Stamping(i, n, emit), page: NewPage(0, false),
+		eager: n.Eager, hasReceivers: n.Emits == prop.Rows && len(i.Graph.Receivers(n.ID)) > 0,
+	}
 }
 
 // register lets the task open, punctuate and flush the cache.
@@ -56,6 +62,10 @@ func (c *KeyValueCache) beforeLookup() {
 		c.makeRoom()
 	}
 }
+
+// lookedUp notes that an operator has seen an entry. A row that is added and removed between two flushes is usually no update. But if
+// a join of tables has found it meanwhile, the result of that join stays until the removal is emitted.
+func (c *KeyValueCache) lookedUp(e *Entry) { e.stored = e.stored || e.Present && c.hasReceivers }
 
 // Open finds out whether the store is empty. If it is, the cache never needs to read it.
 func (c *KeyValueCache) Open() error {
@@ -99,7 +109,7 @@ func (c *KeyValueCache) emitEntry(e *Entry) error {
 	if c.expiry == nil || !e.Present {
 		return c.emit(e.Cell, run.Window{}, e.Present, e.Timestamp)
 	}
-	if !c.eager || c.expiry.ttl.Wall || !c.expired(e.Timestamp) {
+	if !c.eager || c.expiry.ttl.Wall || !c.expiry.expired(e.Timestamp) {
 		if err := c.expiry.track(e.Raw, e.Timestamp); err != nil {
 			return err
 		}

@@ -72,6 +72,7 @@ func (t *KeyedTable[K, V]) Lookup(key K, _ int64) (value V, found bool, err erro
 		return value, false, err
 	}
 	value, found = t.Current(e)
+	t.Cache.lookedUp(e)
 	return value, found, nil
 }
 

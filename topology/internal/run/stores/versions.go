@@ -274,6 +274,7 @@ func (v *VersionedTable[K, V]) findAsOf(key K, at int64) (from int64, value V, f
 	case err != nil:
 		return 0, value, false, err
 	case at >= e.Timestamp:
+		t.Cache.lookedUp(e)
 		return e.Timestamp, t.Cell(e).Value, e.Present, nil
 	case at < v.versions.horizon():
 		v.versions.warnOfHistory(at)
