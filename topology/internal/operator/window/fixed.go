@@ -82,12 +82,13 @@ func (a *windowedAggregation) closed(start int64) bool {
 }
 
 func (a *windowedAggregation) process(raw []byte, timestamp int64) error {
-	late := true
+	late, missed := true, false
 	a.staged = a.staged[:0]
 	var closes int64
 	for start := a.firstWindow(timestamp); start <= timestamp; start += a.cache.Advance {
 		if closes = a.end(start) + a.grace; closes <= a.cache.Clock.Time ||
 			a.cache.Clock.Reached(closes) && (!mutant.Is(mutant.WindowTakesLateRecord) || a.cache.Clock.Reached(closes+1)) {
+			missed = missed || a.cache.Clock.Missed(closes)
 			continue
 		}
 		late = false
@@ -122,6 +123,8 @@ func (a *windowedAggregation) process(raw []byte, timestamp int64) error {
 		if err := a.dropLate(closes); err != nil {
 			return err
 		}
+	} else if missed {
+		a.cache.Clock.CountMissed(timestamp)
 	}
 	switch {
 	case a.cache.Full():

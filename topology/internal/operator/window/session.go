@@ -31,6 +31,9 @@ func (a *sessionAggregation) process(raw []byte, timestamp int64) error {
 	if len(a.joined) == 0 && a.spans.closed(w, a.spans.clock.Time) {
 		return a.dropLate(late)
 	}
+	if a.spans.clock.Missed(late) {
+		a.spans.clock.CountMissed(timestamp)
+	}
 	for _, p := range a.joined {
 		if err := a.spans.load(p); err != nil {
 			return err

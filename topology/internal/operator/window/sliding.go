@@ -56,6 +56,9 @@ func (a *slidingAggregation) process(raw []byte, timestamp int64) error {
 	if a.spans.clock.Reached(late) || a.spans.closed(a.window(timestamp), a.spans.clock.Time) { // then all its windows are closed
 		return a.dropLate(late)
 	}
+	if a.spans.clock.Missed(late) {
+		a.spans.clock.CountMissed(timestamp)
+	}
 	if err := a.spans.prepare(raw, timestamp-a.spans.difference, timestamp+1); err != nil {
 		return err
 	}

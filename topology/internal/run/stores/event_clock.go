@@ -87,6 +87,16 @@ func (c *EventClock) SkipTo(time int64) {
 	}
 }
 
+// Missed reports whether the operator has closed something at a time although the current record is not late for it. That happens
+// only if the watermark has passed the partition of the record while it was idle, or by the clock.
+func (c *EventClock) Missed(closes int64) bool { return closes <= c.Time && !c.Reached(closes) }
+
+// CountMissed counts the current record, which the operator has processed although it had [EventClock.Missed] some of its results.
+func (c *EventClock) CountMissed(timestamp int64) {
+	c.i.Drop(c.node.Name, plan.DropClosed, fmt.Errorf("a record of %s may be missing in results that were final before it arrived, and counts only in the others: "+
+		"its partition was idle, so increase the idle time or the grace", plan.TimeText(timestamp)))
+}
+
 // Closing returns the stamp of a result that the operator emits because the clock has reached a time. The results of one time are in the
 // order of some numbers, and then of their keys.
 func (c *EventClock) Closing(closes int64, key string, numbers ...int64) plan.Stamp {
