@@ -28,8 +28,9 @@ func mergeRepartitions(g *graph.Graph) []Problem {
 }
 
 // repartitionSources inserts a repartition behind each source with a custom partitioner, for the
-// readers that lead to an operator by key. Its topic is named after the topic of the source, which
-// no other source reads.
+// readers that lead to an operator by key. The readers between those go along, so that all still get
+// a record in the order of the program. The topic is named after that of the source, which no other
+// source reads.
 func repartitionSources(g *graph.Graph) []Problem {
 	var problems []Problem
 	for _, id := range g.Order() {
@@ -37,7 +38,13 @@ func repartitionSources(g *graph.Graph) []Problem {
 		if source.Role != prop.Source || source.Partitioner == "" {
 			continue
 		}
-		readers := slices.DeleteFunc(g.Readers(id), func(reader int) bool { return !leadsToKeyed(g, reader) })
+		readers := g.Readers(id)
+		for len(readers) > 0 && !leadsToKeyed(g, readers[0]) {
+			readers = readers[1:]
+		}
+		for len(readers) > 0 && !leadsToKeyed(g, readers[len(readers)-1]) {
+			readers = readers[:len(readers)-1]
+		}
 		if len(readers) == 0 {
 			continue
 		}
