@@ -62,6 +62,9 @@ type InputProgress struct {
 	Idle []bool
 	// IdleWriters is set for the tasks that write a repartition topic and were idle. All their records are below Ends.
 	IdleWriters []bool
+	// Reached is the watermark of the whole topic of a source with [Source.Follows]: the least that the tasks of its active
+	// partitions have committed, or the greatest of all if none is active.
+	Reached int64
 }
 
 // NeedsProgress reports whether the tasks of the sub-topology depend on [Progress]: an operator follows the clock, or a source has a

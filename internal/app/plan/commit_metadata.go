@@ -14,8 +14,9 @@ type CommitMetadata struct {
 	StreamTime int64
 	// OrderLag is how many milliseconds the ordered inputs of the task are behind StreamTime, which its other inputs also move.
 	OrderLag int64
-	// Tie has the rank, the partition and the offset of the latest [Turn] at that time.
-	Tie [3]int64
+	// Tie has the rank, the partition and the offset of the latest [Turn] at that time, and TiePath its path.
+	Tie     [3]int64
+	TiePath string
 	// Commits is the number of the commit, counted over all runs of the task.
 	Commits int64
 	// Topic is the id of the topic of the offset, or zero if it is not known. The offset is invalid for a
@@ -26,6 +27,8 @@ type CommitMetadata struct {
 	Calling int64
 	// Marks are those of [Context.Marks].
 	Marks Marks
+	// Reached is the watermark of the partition of a source with [Source.Follows], or 0.
+	Reached int64
 	// Holding names the stores of the task in which something waits, see [HoldingText].
 	Holding string
 	// Split is set for an input that got more partitions in a rescale.
@@ -41,14 +44,15 @@ type CommitMetadata struct {
 }
 
 // As text, the metadata is "leat2:<stream time>:<number of the commit>:<topic id, base64url>". The id is
-// missing on brokers without topic ids. ":lag=<time>", ":tie=<numbers>", ":calling=<time>", ":marks=<times>", ":holding=<text>",
-// ":split=<numbers>", ":read=<offset>", ":promises=<numbers>", ":input=<text>" and ":changelogs=<base64url>" can follow.
+// missing on brokers without topic ids. ":lag=<time>", ":tie=<numbers>.<path>", ":calling=<time>", ":marks=<times>", ":reached=<time>",
+// ":holding=<text>", ":split=<numbers>", ":read=<offset>", ":promises=<numbers>", ":input=<text>" and ":changelogs=<base64url>" can follow.
 const (
 	metadataPrefix  = "leat2:"
 	lagField        = ":lag="
 	tieField        = ":tie="
 	callingField    = ":calling="
 	marksField      = ":marks="
+	reachedField    = ":reached="
 	holdingField    = ":holding="
 	splitField      = ":split="
 	readField       = ":read="
@@ -67,14 +71,20 @@ func (n CommitMetadata) String() string {
 	if n.OrderLag != 0 {
 		text += lagField + strconv.FormatInt(n.OrderLag, 10)
 	}
-	if n.Tie != [3]int64{} {
+	if n.Tie != [3]int64{} || n.TiePath != "" {
 		text += fmt.Sprintf("%s%d,%d,%d", tieField, n.Tie[0], n.Tie[1], n.Tie[2])
+	}
+	if n.TiePath != "" {
+		text += "." + base64.RawURLEncoding.EncodeToString([]byte(n.TiePath))
 	}
 	if n.Calling != 0 {
 		text += callingField + strconv.FormatInt(n.Calling, 10)
 	}
 	if n.Marks != "" {
 		text += marksField + string(n.Marks)
+	}
+	if n.Reached != 0 {
+		text += reachedField + strconv.FormatInt(n.Reached, 10)
 	}
 	if n.Holding != "" {
 		text += holdingField + n.Holding
@@ -112,11 +122,16 @@ func ParseCommitMetadata(s string) CommitMetadata {
 	s, split, _ := strings.Cut(s, splitField)
 	n.Split = parseSplit(split)
 	s, n.Holding, _ = strings.Cut(s, holdingField)
+	s, reached, _ := strings.Cut(s, reachedField)
+	n.Reached, _ = strconv.ParseInt(reached, 10, 64)
 	s, marks, _ := strings.Cut(s, marksField)
 	n.Marks = Marks(marks)
 	s, calling, _ := strings.Cut(s[len(metadataPrefix):], callingField)
 	n.Calling, _ = strconv.ParseInt(calling, 10, 64)
 	s, tie, _ := strings.Cut(s, tieField)
+	tie, encodedPath, _ := strings.Cut(tie, ".")
+	path, _ := base64.RawURLEncoding.DecodeString(encodedPath)
+	n.TiePath = string(path)
 	for i, number := range strings.SplitN(tie, ",", len(n.Tie)) {
 		n.Tie[i], _ = strconv.ParseInt(number, 10, 64)
 	}

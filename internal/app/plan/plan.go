@@ -178,6 +178,9 @@ type Source struct {
 	// Held is set for a repartition topic if an operator before it keeps results until its watermark passes them, as
 	// windows and timers do. While its writers are busy, such results can follow although no record is unread.
 	Held bool
+	// Follows is set for an input topic if windows or timers in this sub-topology wait for its watermark. An idle partition then
+	// follows the time of the others, see [InputProgress.Reached].
+	Follows bool
 	// Rank is the [Turn.Rank] of the records of an input topic. For a repartition topic it is the least one that its records can have.
 	Rank int32
 	// Partitioner is the partitioner of the producers.

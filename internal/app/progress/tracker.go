@@ -2,6 +2,7 @@ package progress
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"time"
 
@@ -28,6 +29,8 @@ const maxRounds = 8
 type Tracker struct {
 	// Ended is set while the input counts as ended. A partition without unread records is then idle after the time of Limits.Order.
 	Ended bool
+	// Draining is [plan.Progress.Draining].
+	Draining bool
 
 	plan   *plan.Physical
 	app    string
@@ -64,6 +67,10 @@ type round struct {
 	targets *Snapshot
 	// reached is the wall time at which it had committed them, or 0.
 	reached int64
+	// held is set if the stages must also have emitted the results of windows and timers that only a quiet partition holds back.
+	// times has the greatest time of each topic of the first stage, once that has committed its targets.
+	held  bool
+	times map[string]int64
 }
 
 // NewTracker returns the tracker of a sub-topology.
@@ -124,11 +131,12 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 			for _, q := range t.quiet[s.FullName(t.app)] {
 				inputs[i].Idle = append(inputs[i].Idle, q.idle)
 			}
+			inputs[i].Reached = idle.reached(s)
 		}
 	}
 	t.progress.Outputs = idle.observeOutputs()
 	t.progress.Snapshots++
-	t.progress.Inputs, t.progress.Ended = inputs, t.Ended
+	t.progress.Inputs, t.progress.Ended, t.progress.Draining = inputs, t.Ended, t.Draining
 	return t.progress
 }
 
@@ -141,7 +149,9 @@ func (t *Tracker) proveComplete(snapshot *Snapshot) {
 // proveOrder advances the proofs of order and starts another one. It returns the first snapshot of the latest proof that is
 // complete now, or nil.
 func (t *Tracker) proveOrder(snapshot *Snapshot) (proven *Snapshot) {
+	held := !t.Draining && slices.ContainsFunc(t.sub.Sources, func(s plan.Source) bool { return s.Ordered && s.Held })
 	done := func(r *round) bool {
+		r.held = held
 		if r.targets == nil && snapshot.Began >= r.first.Ended+t.limits.Order.Milliseconds() {
 			r.targets = snapshot
 		}
@@ -160,7 +170,7 @@ func (t *Tracker) proveOrder(snapshot *Snapshot) (proven *Snapshot) {
 
 // advance reports whether the records have passed all stages.
 func (r *round) advance(snapshot *Snapshot) bool {
-	for ; len(r.stages) > 0; r.stages, r.targets, r.reached = r.stages[1:], snapshot, 0 {
+	for ; len(r.stages) > 0; r.stages, r.targets, r.reached, r.times = r.stages[1:], snapshot, 0, nil {
 		oldestCall := int64(0)
 		for _, topic := range r.stages[0] {
 			now, then := snapshot.Topics[topic], r.targets.Topics[topic]
@@ -177,8 +187,31 @@ func (r *round) advance(snapshot *Snapshot) bool {
 		if r.reached = cmp.Or(r.reached, snapshot.Ended); oldestCall != 0 && oldestCall <= r.reached {
 			return false
 		}
+		if r.held && !r.haveFollowed(snapshot) {
+			return false
+		}
 	}
 	return true
+}
+
+// haveFollowed reports whether all partitions of the first stage have reached the time that the furthest one of their topic had when the
+// stage had committed its targets. Those without further records do so when they are idle, see [plan.Source.Follows].
+func (r *round) haveFollowed(snapshot *Snapshot) bool {
+	if r.times == nil {
+		r.times = map[string]int64{}
+		for _, topic := range r.stages[0] {
+			for _, p := range snapshot.Topics[topic] {
+				r.times[topic] = max(r.times[topic], p.Metadata.Reached)
+			}
+		}
+	}
+	return !slices.ContainsFunc(r.stages[0], func(topic string) bool {
+		greatest, least := int64(0), int64(math.MaxInt64)
+		for _, p := range snapshot.Topics[topic] {
+			greatest, least = max(greatest, p.Metadata.Reached), min(least, p.Metadata.Reached)
+		}
+		return least < min(greatest, r.times[topic]) // the greatest time goes back if the app is reset
+	})
 }
 
 // idleness finds the partitions that are idle at one snapshot.
@@ -222,7 +255,20 @@ func (d idleness) writers(s plan.Source) []bool {
 	return idle
 }
 
-// writersOf returns which writers of a repartition topic are idle: those whose partitions of all feeding sources are.
+// reached returns [plan.InputProgress.Reached] for a source whose partitions are up to date.
+func (d idleness) reached(s plan.Source) int64 {
+	topic := s.FullName(d.app)
+	leastActive, greatest := int64(math.MaxInt64), int64(0)
+	for i, p := range d.snapshot.Topics[topic] {
+		if greatest = max(greatest, p.Metadata.Reached); !d.quiet[topic][i].idle {
+			leastActive = min(leastActive, p.Metadata.Reached)
+		}
+	}
+	return min(leastActive, greatest)
+}
+
+// writersOf returns which writers of a repartition topic are idle: those whose partitions of all feeding sources are. A task that
+// has yet to follow the time of other partitions is not, because that can close its windows and fire its timers.
 func (d idleness) writersOf(topic string) (idle []bool) {
 	for i := range d.plan.SubTopologies {
 		sub := &d.plan.SubTopologies[i]
@@ -235,11 +281,12 @@ func (d idleness) writersOf(topic string) (idle []bool) {
 		for _, feed := range feeds {
 			source := sub.Sources[feed]
 			d.writers(source)
+			partitions, reached := d.snapshot.Topics[source.FullName(d.app)], d.reached(source)
 			for writer, q := range d.quiet[source.FullName(d.app)] {
 				if writer == len(idle) {
 					idle = append(idle, true)
 				}
-				idle[writer] = idle[writer] && q.idle
+				idle[writer] = idle[writer] && q.idle && partitions[writer].Metadata.Reached >= reached
 			}
 		}
 	}

@@ -103,7 +103,9 @@ func (p *process) poll(late bool) {
 	}
 	if p.stale = late && !p.stale; !p.stale {
 		for sub := range p.known {
-			p.known[sub] = p.Cluster.Progress(sub)
+			if p.known[sub] = p.Cluster.Progress(sub); p.world.opts.NoClock {
+				p.known[sub].Complete = 0
+			}
 		}
 	}
 }

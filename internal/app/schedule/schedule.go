@@ -62,6 +62,8 @@ type Options struct {
 	Chain []*plan.Physical
 	// Calm chooses the simplest schedule: one worker with much memory, which never crashes and commits when it has nothing to do.
 	Calm bool
+	// NoClock keeps operators from learning that the app has caught up with the clock. Then only event time ends a wait for a row.
+	NoClock bool
 	// Start is the first time of the clock. The default is 2000-01-01 00:00:00 UTC.
 	Start time.Time
 	// Stores asks for Outcome.Stores.

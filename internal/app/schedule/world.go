@@ -234,10 +234,10 @@ func (w *World) Finish() {
 		w.now = w.now.Add(w.apps[0].idleTime)
 		w.rest(nil)
 	}
-	// What an app writes after the idle time can be the input of an app, whose idle time then begins again.
-	for before, rounds := -1, 0; before != w.inputRecords() && w.err == nil; rounds++ {
-		if before = w.inputRecords(); rounds == 100 {
-			w.fail(errors.New("the apps keep writing their own input"))
+	// Records can wait for an idle partition, and an app can write the input of another. Then the idle time begins again.
+	for before, rounds := -1, 0; before != w.commits && w.err == nil; rounds++ {
+		if before = w.commits; rounds == 100 {
+			w.fail(errors.New("the apps never come to rest, although all partitions have been idle"))
 		}
 		w.now = w.now.Add(w.idleTime)
 		w.rest(nil)
@@ -246,20 +246,6 @@ func (w *World) Finish() {
 	if p := w.behind(); p != nil {
 		w.fail(fmt.Errorf("the app has stalled: it does not process all records of partition %d of topic %q", p.Partition, p.Topic))
 	}
-}
-
-// inputRecords returns the number of records in the external topics that the apps read.
-func (w *World) inputRecords() (n int) {
-	for _, a := range w.apps {
-		for _, s := range a.sources {
-			for _, records := range w.Topics[s.Name] {
-				if !s.Internal {
-					n += len(records)
-				}
-			}
-		}
-	}
-	return n
 }
 
 // behind returns a partition with records that an app has not committed, or nil.

@@ -81,7 +81,7 @@ var ProblemKinds = []ProblemKind{
 	{LostRecords, Warning, "The app could not read {count} of topic {subject}", "offset",
 		"Check the retention of the topic and the logs of the brokers. Write the records again if you still have them."},
 	{ResizedInput, Warning, "Topic {subject} has records from before it got more partitions", "",
-		"The state of a key can be split over two tasks. Put `Repartition` and `InOrder` behind the source, and run `leat app reset`."},
+		"The state of a key can be split over two tasks. Put a `Repartition` behind the source, and run `leat app reset`."},
 	{DeadLetters, Warning, "Topic {subject} has {count}", "waiting dead letter",
 		"Fix the cause, and process them again in the console or with `leat app redrive`."},
 	{UncountedDeadLetters, Warning, "The app may not read its dead letters in topic {subject}", "",

@@ -23,6 +23,9 @@ func (t *Task) noteSkip(p *plan.Progress, moved bool) {
 	e := &t.ending
 	isActive := func(i int) bool {
 		source := t.queues[i].source
+		if source.Follows { // any partition can still move the time of this one
+			return slices.Contains(p.Inputs[i].Idle, false)
+		}
 		return source.Timed && !source.Redrive && !ofPartition(t, p.Inputs[i].Idle, false)
 	}
 	switch read := t.readOffsets(); {

@@ -52,6 +52,10 @@ func (t *Task) Isolate(r Record, failed int) {
 // RunAgain sets the number of failures since the last commit that belong to no single record. See [plan.Context] Attempts.
 func (t *Task) RunAgain(failed int) { t.again = failed }
 
+// FailedAtIdleness reports whether the last error came from work that was due because a partition had become idle. A task finds that
+// out anew after Rewind, and can commit meanwhile. So a commit at the same offsets does not show that it has got past the failure.
+func (t *Task) FailedAtIdleness() bool { return t.passingIdle }
+
 // Isolates reports whether the record of Isolate has not run yet.
 func (t *Task) Isolates() bool { return t.isolated.set }
 

@@ -25,8 +25,10 @@ type merge struct {
 	proof, idleness plan.Progress
 	// skipped is Progress.Snapshots at the last time that idle partitions were skipped.
 	skipped int64
-	ending  ending
-	follows bool // the sub-topology needs progress
+	// passingIdle is set while the operators do what that has made due.
+	passingIdle bool
+	ending      ending
+	follows     bool // the sub-topology needs progress
 	// awaited is the source for which the next ordered record has waited since a wall time, or -1.
 	awaited      int
 	awaitedSince int64
@@ -60,10 +62,13 @@ func (t *Task) orderTime() int64 {
 
 // orderTurn is orderTime with the rest of the latest turn, as far as a commit keeps it.
 func (t *Task) orderTurn() plan.Turn {
-	if time := t.orderTime(); time != t.latest.Time {
+	const longestPath = 300
+	turn := t.latest
+	if time := t.orderTime(); time != turn.Time {
 		return plan.Turn{Time: time}
 	}
-	return plan.Turn{Time: t.latest.Time, Rank: t.latest.Rank, Partition: t.latest.Partition, Offset: t.latest.Offset}
+	turn.Path = turn.Path[:min(len(turn.Path), longestPath)]
+	return turn
 }
 
 // reach records that the ordered operators have got as far as a turn.
@@ -84,7 +89,7 @@ func (t *Task) choose() int {
 	}
 	best := -1
 	t.isolated.reached = false
-	if len(t.inputs) == 1 && t.queues[t.inputs[0]].sorter == nil {
+	if !t.comparesTurns() {
 		if len(t.queues[t.inputs[0]].head()) > 0 {
 			best = t.inputs[0]
 		}
@@ -97,7 +102,17 @@ func (t *Task) choose() int {
 	return best
 }
 
-// earliest is choose for a task that has to merge or sort.
+// comparesTurns reports whether the task needs the turn of each record before it runs it: to merge or sort, or because timers may have
+// fired while its only partition was idle, so that the record is out of order.
+func (t *Task) comparesTurns() bool {
+	if len(t.inputs) != 1 {
+		return true
+	}
+	q := &t.queues[t.inputs[0]]
+	return q.sorter != nil || q.source.Ordered && q.followed > q.time.Time
+}
+
+// earliest is choose for a task that compares turns.
 func (t *Task) earliest() int {
 	ordered, other := -1, -1
 	earlier := func(i, than int) bool { return than < 0 || t.queues[i].turn.Compare(&t.queues[than].turn.Turn) < 0 }
@@ -305,7 +320,7 @@ func (t *Task) resumeSorter(q *queue) (rereads bool) {
 // nextRecords returns up to limit records of the chosen source that can run without another choice.
 func (t *Task) nextRecords(source, limit int) []plan.Record {
 	q := &t.queues[source]
-	if len(t.inputs) > 1 {
+	if t.comparesTurns() {
 		limit = 1
 	}
 	records := q.head()
@@ -328,12 +343,13 @@ func (t *Task) consume(q *queue, n int) {
 	t.records += uint64(n)
 	if q.source.Ordered {
 		if (q.peeked || q.sorter != nil) && q.turn.Time != plan.NoTime {
+			if q.sorter == nil && q.readTime().Jump == q.turn.Time { // it has waited for a time that does not count yet
+				q.turn.Time = q.promise
+			}
 			if q.turn.Compare(&t.latest) < 0 && t.cfg.OutOfOrder != nil {
 				t.cfg.OutOfOrder(q.topic)
 			}
-			if q.turn.Time <= t.streamTime { // otherwise it is a jump that does not count yet
-				t.reach(&q.turn.Turn)
-			}
+			t.reach(&q.turn.Turn)
 		}
 		t.awaited = -1
 	}

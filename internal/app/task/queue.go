@@ -34,6 +34,9 @@ type queue struct {
 	time    watermark.PartitionTime
 	writers watermark.Minimum
 	sorter  *sorter
+	// followed is the time to which the other partitions have moved the watermark while this one was idle, see plan.Source.Follows.
+	// committedReached is Reached in the last commit metadata.
+	followed, committedReached int64
 	// loaded is the offset below which records are loaded first, or -1 until that is known. See plan.Source.LoadFirst.
 	loaded int64
 	// unsorted replaces time if it is set.
@@ -139,9 +142,10 @@ func (t *Task) Offsets(dst []Offset) []Offset {
 	latest, promises := t.orderTurn(), t.promises()
 	add := func(q *queue) {
 		metadata := plan.CommitMetadata{
-			StreamTime: t.streamTime, OrderLag: t.streamTime - latest.Time, Tie: [3]int64{int64(latest.Rank), int64(latest.Partition), latest.Offset},
-			Commits: t.commits + 1, Topic: q.topicID, Read: q.sortedUntil(), Promises: promises,
-			Calling: t.calling, Marks: plan.MarksOf(t.marks), Holding: t.holding, Split: q.presentSplit(), Input: q.inputText(),
+			StreamTime: t.streamTime, OrderLag: t.streamTime - latest.Time,
+			Tie: [3]int64{int64(latest.Rank), int64(latest.Partition), latest.Offset}, TiePath: latest.Path, Commits: t.commits + 1, Topic: q.topicID,
+			Calling: t.calling, Marks: plan.MarksOf(t.marks), Reached: q.reached(), Holding: t.holding, Split: q.presentSplit(), Input: q.inputText(),
+			Read: q.sortedUntil(), Promises: promises,
 		}
 		dst = append(dst, Offset{Topic: q.topic, Offset: q.ownPosition(), LeaderEpoch: q.epoch, Metadata: metadata.String()})
 	}
@@ -149,7 +153,7 @@ func (t *Task) Offsets(dst []Offset) []Offset {
 	for i := range t.queues {
 		q := &t.queues[i]
 		if q.reads && q.position() >= 0 && (q.ownPosition() != q.committed || q.calling != t.calling || q.holding != t.holding ||
-			q.committedSplit != q.presentSplit() || q.committedInput != q.inputText()) {
+			q.committedSplit != q.presentSplit() || q.committedReached != q.reached() || q.committedInput != q.inputText()) {
 			add(q)
 		}
 	}

@@ -204,10 +204,11 @@ func (t *Task) Begin(source int, offset int64, committed bool, metadata string) 
 	n := plan.ParseCommitMetadata(metadata)
 	q.calling, t.dirty = n.Calling, t.dirty || n.Calling != 0 // a changed topology may have no calls that clear Calling
 	q.committedInput, q.holding, t.holding = n.Input, n.Holding, cmp.Or(t.holding, n.Holding)
-	q.committedSplit = n.Split
+	q.committedSplit, q.committedReached = n.Split, n.Reached
 	q.restore(t.cfg.SortBytes)
+	t.dirty = t.dirty || q.reached() != n.Reached
 	t.streamTime, t.commits = max(t.streamTime, n.StreamTime), max(t.commits, n.Commits)
-	t.reach(&plan.Turn{Time: n.StreamTime - n.OrderLag, Rank: int32(n.Tie[0]), Partition: int32(n.Tie[1]), Offset: n.Tie[2]})
+	t.reach(&plan.Turn{Time: n.StreamTime - n.OrderLag, Rank: int32(n.Tie[0]), Partition: int32(n.Tie[1]), Offset: n.Tie[2], Path: n.TiePath})
 	t.settled, t.settledLatest, t.settledMarks = t.streamTime, t.latest, n.Marks.Raise(t.settledMarks)
 }
 
@@ -270,7 +271,12 @@ func (t *Task) Dirty() bool { return t.dirty }
 // set, if an operator blocks the input, and before the record of Isolate.
 func (t *Task) Process(budget int) (int, error) {
 	t.taken, t.emptied = 0, false
-	t.followProgress()
+	if t.passingIdle = t.followProgress(); t.passingIdle {
+		if err := t.Punctuate(); err != nil {
+			return 0, err
+		}
+		t.passingIdle = false
+	}
 	for t.taken < budget && t.blocked == 0 {
 		q := t.choose()
 		if q < 0 {
@@ -370,7 +376,7 @@ func (t *Task) Committed() error {
 	}
 	for i := range t.queues {
 		q := &t.queues[i]
-		q.committed, q.committedSplit = q.ownPosition(), q.presentSplit()
+		q.committed, q.committedSplit, q.committedReached = q.ownPosition(), q.presentSplit(), q.reached()
 		q.begin, q.calling, q.holding, q.committedInput = q.committed, t.calling, t.holding, q.inputText()
 		if q.hasInherited() {
 			q.inherits, q.seeks, q.split, q.next, q.caughtUp = false, true, q.committedSplit, q.begin, false

@@ -36,8 +36,12 @@ func (t *Task) stamp(r *plan.Record, eventTime int64) plan.Stamp {
 	return stamp
 }
 
-// turnAt returns the turn of a record of an input topic that is read at a partition time.
+// turnAt returns the turn of a record of an input topic that is read at a partition time. Only records that are loaded
+// first have a turn without a time. Others are sorted, even if no record has moved the time of their partition yet.
 func (q *queue) turnAt(time int64, r *plan.Record) plan.Turn {
+	if r.Offset >= q.loaded {
+		time = max(0, time)
+	}
 	return plan.Turn{Time: time, Rank: q.source.Rank, Partition: q.readPartition(), Offset: r.Offset}
 }
 
@@ -57,9 +61,9 @@ func (q *queue) watermark() plan.Watermark {
 	case q.unsorted != nil:
 		return q.unsortedWatermark()
 	case q.peeked && !q.inherits: // otherwise a source with few records would hold back the others until its next record has its turn
-		return plan.Watermark{Time: q.promise}
+		return plan.Watermark{Time: max(q.promise, q.followed)}
 	case !q.source.Internal:
-		return plan.Watermark{Time: q.time.Time}
+		return plan.Watermark{Time: max(q.time.Time, q.followed)}
 	}
 	w := q.writers.Skipping()
 	if q.rereads() {
@@ -68,6 +72,30 @@ func (q *queue) watermark() plan.Watermark {
 		w.Time = min(w.Time, q.sorter.earliest())
 	}
 	return w
+}
+
+// reached returns [plan.CommitMetadata.Reached].
+func (q *queue) reached() int64 {
+	switch {
+	case !q.source.Follows:
+		return 0
+	case q.unsorted != nil:
+		return max(0, q.unsortedWatermark().Time)
+	}
+	return max(0, q.time.Time, q.followed)
+}
+
+// follow moves the watermark of an idle partition to a time, and reports whether that has changed it.
+func (q *queue) follow(time int64) bool {
+	switch u := q.unsorted; {
+	case u == nil && time > q.reached():
+		q.followed = time
+	case u != nil && u.rests && time > max(0, u.promise()):
+		u.floor = time
+	default:
+		return false
+	}
+	return true
 }
 
 // announce writes watermark records to the repartition topics whose watermark has changed. It follows a flush.
@@ -92,10 +120,10 @@ func (t *Task) announce() error {
 	return nil
 }
 
-// followProgress takes newer proofs, and lets watermarks pass idle partitions.
-func (t *Task) followProgress() {
+// followProgress takes newer proofs, and lets watermarks pass idle partitions. It reports whether one has moved.
+func (t *Task) followProgress() (moved bool) {
 	if !t.follows {
-		return
+		return false
 	}
 	p := t.cfg.Progress()
 	t.followOutputs(&p)
@@ -111,17 +139,18 @@ func (t *Task) followProgress() {
 		t.proof = p
 	}
 	if p.Snapshots < t.skipped+2 { // the snapshot after skipped may have begun before the watermarks were remembered
-		return
+		return false
 	}
 	if t.idleness.Snapshots == 0 || t.hasIdleWriters(&p) {
 		t.idleness = p
 	}
 	if t.hasIdleWriters(&t.idleness) {
-		moved := t.skipIdle(t.idleness.Inputs)
+		moved = t.skipIdle(t.idleness.Inputs)
 		t.dirty = t.dirty || moved
 		t.noteSkip(&t.idleness, moved)
 		t.idleness, t.skipped = plan.Progress{}, p.Snapshots
 	}
+	return moved
 }
 
 // hasIdleWriters reports whether the task has read all records of the writers that were idle at a snapshot.
@@ -138,6 +167,9 @@ func (t *Task) skipIdle(inputs []plan.InputProgress) (moved bool) {
 		q.writers.Grow(len(idle))
 		// Writers beyond the end are those of an input topic that was created again with fewer partitions.
 		if q.writers.SkipIdle(func(writer int) bool { return len(idle) > 0 && (writer >= len(idle) || idle[writer]) }) {
+			moved = true
+		}
+		if q.source.Follows && ofPartition(t, inputs[i].Idle, false) && q.follow(inputs[i].Reached) {
 			moved = true
 		}
 	}
@@ -211,6 +243,9 @@ func (q *queue) restore(sortBytes int) {
 	q.time, q.writers, q.sorter, q.peeked, q.loaded = watermark.NoRecords, watermark.NewMinimum(plan.NoTime, 0), nil, false, 0
 	if q.split, q.inherits, q.seeks = q.committedSplit, q.committedSplit.Inherits(q.partition), false; q.inherits {
 		q.next = q.split.Next
+	}
+	if q.followed = plan.NoTime; q.source.Follows && q.committedReached > 0 {
+		q.followed = q.committedReached
 	}
 	released, reread := first, int64(0)
 	switch q.unsorted = nil; {

@@ -16,7 +16,8 @@ import (
 type unsorted struct {
 	// Input is the time in front of the next record that the task reads.
 	watermark.Input
-	// rests is set if the partition has become idle since its last record. floor is the time that it had when that last happened.
+	// rests is set if the partition has become idle since its last record. floor is the time that it had when that last happened, or
+	// that of the other partitions which it has followed.
 	rests bool
 	floor int64
 	// The records from the offset changeAt on are read with the bound disorder. If a deploy changes the bound, those that were read
@@ -30,7 +31,7 @@ type unsorted struct {
 // beginUnsorted gives a queue that state, behind the records that it has processed.
 func (q *queue) beginUnsorted(sortBytes int) {
 	d := q.source.DisorderMS
-	q.unsorted = &unsorted{Input: watermark.Input{PartitionTime: q.time, Promise: q.time.Time, Disorder: d}, floor: plan.NoTime, disorder: d}
+	q.unsorted = &unsorted{Input: watermark.Input{PartitionTime: q.time, Promise: q.time.Time, Disorder: d}, floor: q.followed, disorder: d}
 	if q.peeked = false; q.source.Ordered {
 		q.sorter = newSorter(sortBytes, first, 0)
 	}
@@ -169,7 +170,7 @@ func (t *Task) restIdle(p *plan.Progress) {
 		q := &t.queues[i]
 		if u := q.unsorted; u != nil && !u.rests && i < len(p.Inputs) && ofPartition(t, p.Inputs[i].Idle, false) &&
 			!q.rereads() && q.read() == ofPartition(t, p.Inputs[i].Ends, -1) {
-			u.rests, u.floor, t.dirty, t.ending = true, u.Time, true, ending{}
+			u.rests, u.floor, t.dirty, t.ending = true, max(u.floor, u.Time), true, ending{}
 			t.wake = 0 // windows can close and timers can fire now
 		}
 	}

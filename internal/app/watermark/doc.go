@@ -8,7 +8,8 @@
 // and drop most records of the other three as late. A join has the same problem with order: it must not see the order of
 // 12:40 before the price of 12:05. Neither happens in live operation, so the results would depend on speed.
 //
-// The goal is that final results depend only on what is in the input partitions.
+// The goal is that results depend only on what is in the input partitions. They are those of a model, which package
+// internal/testenv/model implements: one thread takes all input in the order of time, and passes each record through the whole graph.
 //
 // # Stamps
 //
@@ -18,12 +19,11 @@
 // have a say:
 //
 //   - Is the record late? It is if its window had closed at the time of its stamp.
-//   - When is its turn? An ordered task processes records by the time of their stamps, then tables before streams, then
-//     by source partition and offset.
+//   - When does the model process it? That is its [plan.Turn]. Any two turns can be compared without asking another task.
 //
-// Operators stamp the results that they create, and these are never late. A final result, such as that of a closed
-// window, has its own timestamp as the time. An update has the time of the task, which never goes back, so sorting cannot
-// swap two updates of a key.
+// An update of a table has the turn of its cause. A timer, a window that closes and a row that expires have a turn of their own: the
+// last moment before event time passes them. Their results can have older event times, so the operators behind them lag by as much, and never
+// find them late. Only what a commit or the clock causes has no turn, and the compiler keeps that away from ordered operators.
 //
 // # Watermarks
 //
@@ -42,13 +42,15 @@
 //
 // # Order
 //
-// A task is ordered if it has an operator whose results depend on the order of its input. The whole task then merges
-// its inputs, in front of the operators and on encoded records. It runs a record only if no input can still bring an
-// earlier one. An input topic is already sorted by stamp. A repartition topic is not, so the task reads ahead and sorts
+// An operator is ordered if its results can depend on the order of its input. Its task merges the topics that lead to it, in front
+// of the operators and on encoded records. It runs a record only if no input can still bring an
+// earlier one. An input topic is already sorted by turn. A repartition topic is not, so the task reads ahead and sorts
 // what the watermark has not passed yet. Those records need no store, because the topic has them: the task commits the
-// offset of the oldest one.
+// offset of the oldest one. Timers fire between the records, each in its turn.
 //
-// An input that is fed by the task's own sub-topology is neither sorted nor waited for, because that would wait for ever.
+// That works only if no operator in the task delays records on their way to an ordered one, and if the task does not feed its own input.
+// The compiler makes sure of both. It begins a later stage behind a call or a window, and gives that a copy of the tables that it looks
+// up. See stages.go in package topology/internal/pass.
 //
 // # Input that is not sorted
 //
@@ -83,6 +85,10 @@
 // say that it is busy until its watermark has reached the greatest time of its inputs, and readers wait for a busy writer.
 // An ordered task does so only if results can be waiting in windows or timers, see [plan.Source.Held]. Otherwise each
 // quiet partition would delay a join by the idle time.
+//
+// A task that reads an input topic sees only one partition of it. If that gets no more records, its timers would never fire, and results would
+// depend on the number of partitions. So such tasks commit their times, and one whose partition is idle follows those of the others, see
+// [plan.Source.Follows]. Until it has, it does not count as idle for its readers, and their proofs of order wait for it.
 //
 // At the end of the input, partitions do not wait for the idle time, see [plan.Progress.Ended]. The proofs are the same.
 //

@@ -109,9 +109,10 @@ func (r *recovery) processed() {
 	}
 }
 
-// committed is called after a commit of the task up to a position.
+// committed is called after a commit of the task up to a position. The commit in front of an isolated record proves nothing,
+// because the timers before that record are still to fire.
 func (r *recovery) committed(position int64) {
-	if position >= r.furthest && r.state != backingOff {
+	if position > r.furthest && r.state != backingOff || position == r.furthest && r.state == healthy {
 		r.ofTask.attempts, r.furthest = 0, 0
 	}
 }
@@ -142,7 +143,9 @@ func (w *Worker) taskFailed(f *failure, to taskState) bool {
 		return false
 	}
 	if to == backingOff && t.phase == running {
-		r.furthest = max(r.furthest, t.position())
+		if r.furthest = max(r.furthest, t.position()); t.Operators.FailedAtIdleness() {
+			r.furthest = max(r.furthest, t.position()+1)
+		}
 	}
 	w.log.Warn().Err(f.err).Stringer("task", t.ID).Int("attempt", count.attempts).Dur("pause_ms", pause).
 		Msg("a task has failed; it continues at its last commit after a pause")

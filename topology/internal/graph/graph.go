@@ -178,6 +178,8 @@ type Node struct {
 	InSequence bool
 	// Held is set if the node, or one before it, keeps results until the watermark passes them. See plan.Source.Held.
 	Held bool
+	// Awaited is set if the node, or one behind it in the same sub-topology, has results that wait for the watermark.
+	Awaited bool
 	// BeforeIdleWindows is set if its results reach windows that close by the clock.
 	BeforeIdleWindows bool
 	// Rank is the plan.Turn.Rank of its timers. For a Source or Repartition it is plan.Source.Rank.

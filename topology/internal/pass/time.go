@@ -28,7 +28,9 @@ func rank(g *graph.Graph) []Problem {
 		}
 	}
 	for _, n := range g.Nodes {
-		n.Rank = int32(len(sources) + n.ID)
+		if n.Rank = int32(len(sources) + n.ID); n.Role == prop.Store { // the timers of processors still find a row in its last millisecond
+			n.Rank = plan.LastRank
+		}
 	}
 	slices.SortFunc(sources, func(a, b *graph.Node) int {
 		return cmp.Or(cmp.Compare(depth[b.ID], depth[a.ID]), cmp.Compare(a.ID, b.ID))
@@ -48,10 +50,10 @@ func findOrdered(g *graph.Graph) {
 	for _, id := range slices.Backward(g.Order()) {
 		n := g.Nodes[id]
 		updates := n.Emits == prop.Rows && seen[id] && !n.Final()
-		n.Eager = updates && n.Store != nil
+		n.Eager = updates && n.Store != nil || n.Holds == prop.HoldsUpdates
 		n.Ordered = n.Ordered || n.Order == prop.TimeOrder || n.Emits == prop.Rows && lookedUp[id] || updates && n.Order == prop.AnyOrder
 		sees := !n.SkipsUpdates
-		if n.Emits == prop.MappedRows || n.Emits == prop.Rows && (n.Store == nil || n.Holds == prop.HoldsUpdates) {
+		if n.Emits == prop.MappedRows || n.Emits == prop.Rows && n.Store == nil {
 			sees = seen[id] // it only passes on the updates of a table
 		}
 		for _, input := range n.Flows() {
@@ -94,6 +96,9 @@ func trackOrder(g *graph.Graph) (problems []Problem) {
 			problems = append(problems, sharedStoreProblem(g, &s, g.Nodes[s.Sources[at]]))
 		}
 	}
+	if at := slices.IndexFunc(problems, func(p Problem) bool { return p.Message != waitsForItself }); at >= 0 {
+		return problems[at : at+1] // the other sub-topologies of its cycle wait for themselves, too
+	}
 	return problems
 }
 
@@ -123,8 +128,10 @@ func sharedStoreProblem(g *graph.Graph, s *graph.SubTopology, topic *graph.Node)
 				"so the store would depend on timing: give each processor its own store, or give both the option AnyOrder", store.Name, g.Nodes[users[0]].Name, topic.Topic))
 		}
 	}
-	return At(topic, "its tasks would wait for their own results, which is a bug in Leat: report it")
+	return At(topic, waitsForItself)
 }
+
+const waitsForItself = "its tasks would wait for their own results, which is a bug in Leat: report it"
 
 // fedBy returns the sources and repartitions that the output of a sub-topology reaches, also through topics that the app both
 // writes and reads.
@@ -152,7 +159,7 @@ func feeds(sink, source *graph.Node) bool {
 	return sink.Role == prop.Sink && sink.Calls == prop.NoCalls && source.Role == prop.Source && sink.Topic == source.Topic && !source.Feedback
 }
 
-// trackTime sets Held, BeforeIdleWindows and the ranks of repartitions. It also sets Timed and Stamped, so that only the
+// trackTime sets Held, Awaited, BeforeIdleWindows and the ranks of repartitions. It also sets Timed and Stamped, so that only the
 // repartition topics that need them get watermark records and stamps.
 func trackTime(g *graph.Graph) []Problem {
 	leastRank := map[int]int32{}
@@ -173,8 +180,11 @@ func trackTime(g *graph.Graph) []Problem {
 		n := g.Nodes[id]
 		n.Timed = n.Timed || n.Merged || n.LoadFirst || n.Time == prop.Watermark
 		n.Stamped = n.Stamped || n.Merged && n.Role == prop.Repartition
+		n.Awaited = n.Role != prop.Repartition && (n.Awaited || n.Holds == prop.HoldsWindows || firesTimers(n) ||
+			slices.ContainsFunc(n.Inputs, func(id int) bool { return g.Nodes[id].Role == prop.Store && firesTimers(g.Nodes[id]) }))
 		for _, input := range n.Senders() {
 			before := g.Nodes[input]
+			before.Awaited = before.Awaited || n.Awaited
 			before.Timed, before.Stamped = before.Timed || n.Timed, before.Stamped || n.Stamped
 			before.BeforeIdleWindows = before.BeforeIdleWindows || n.BeforeIdleWindows || n.Windows != nil && n.Clock == prop.ClockWhenIdle
 		}
@@ -184,5 +194,5 @@ func trackTime(g *graph.Graph) []Problem {
 
 // firesTimers reports whether an ordered node does something between two records, when event time reaches a certain point.
 func firesTimers(n *graph.Node) bool {
-	return n.Time == prop.EventTimers || n.Time == prop.TaskTime && !n.TTL.Wall || n.Holds == prop.HoldsUpdates
+	return n.Time == prop.EventTimers || n.Time == prop.TaskTime && !n.TTL.Wall
 }
