@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/app/plan"
 	"github.com/leatlog/leat/internal/testenv/model"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -36,7 +37,7 @@ func windowedNumbersOf[N int64 | float64](t *topology.WindowedTable[string, N]) 
 	return &numbers[*windowedTable]{
 		text: func() *windowedTable { return t.MapValues(text[N]) },
 		write: func(to *step) {
-			write[windowedKey, N](to, t.To, t.ToSink[struct{}], keysOf(to.shapes[to.id].windows), decimal[N]{})
+			write[windowedKey, N](to, t.To, t.ToSink[struct{}], keysOf(to.shapes[to.id].windows, false), decimal[N]{})
 		},
 	}
 }
@@ -70,13 +71,16 @@ func (decimal[N]) Decode(src []byte) (N, error) {
 	return N(f), err
 }
 
-// keysOf returns the serde for the keys of a table with windows.
-func keysOf(w model.Windows) topology.Serde[windowedKey] {
-	switch w.Kind {
-	case model.Hopping, model.Sliding:
+// keysOf returns the serde for the keys of a table with windows, in a topic of the program or in that of a sink.
+func keysOf(w model.Windows, ofSink bool) topology.Serde[windowedKey] {
+	switch {
+	case w.Kind == model.Hopping, w.Kind == model.Sliding:
 		return serde.Windowed(serde.String, ms(w.Size))
-	case model.Session:
+	case w.Kind == model.Session:
 		return serde.Session(serde.String)
+	case ofSink:
+		unit := map[model.WindowKind]plan.CalendarUnit{model.Days: plan.Days, model.Weeks: plan.Weeks, model.Months: plan.Months}[w.Kind]
+		return plan.CalendarKeys(serde.String, &plan.Calendar{Unit: unit, Zone: model.Zone, First: time.Monday})
 	}
 	return serde.Calendar(serde.String)
 }
@@ -281,7 +285,7 @@ func (s *step) onWindowedTable() {
 	}
 	switch in := s.from(0).windowedTable(); s.Op {
 	case model.To:
-		write(s, in.To, in.ToSink[struct{}], keysOf(s.shapes[s.id].windows), serde.String)
+		write(s, in.To, in.ToSink[struct{}], keysOf(s.shapes[s.id].windows, false), serde.String)
 	case model.Updates:
 		out := newOutput("named") // unlike Map, a processor can pass on removals
 		s.stream = in.Stream().Process(topology.Processor[windowedKey, string]{

@@ -95,7 +95,7 @@ func (c Case) Writes() (writes []Write) {
 // ErrRefused is wrapped by the error of [Case.Check] if Build refuses the program. That is allowed, if it is rare.
 var ErrRefused = errors.New("refused")
 
-// ErrCounted is the error of [Case.Check] if producers have paused, and the run has counted that its results can differ.
+// ErrCounted is the error of [Case.Check] if the run has counted, with good reason, that its results can differ.
 var ErrCounted = errors.New("the run has counted records that came too late")
 
 // Failed reports whether an error of [Case.Check] is a fault.
@@ -134,8 +134,8 @@ func (c Case) Check() (err error) {
 	}
 	writes = c.addCut(in, writes)
 	out, err := schedule.Run(plans[0], in, c.Schedule, schedule.Options{
-		Chain: plans[1:],
-		Pace:  c.Pace, Calm: c.Schedule == 0, EventTime: func(_ string, r *plan.Record) int64 { return writes[r.Offset].Reached },
+		Chain: plans[1:], NoClock: true,
+		Pace: c.Pace, Calm: c.Schedule == 0, EventTime: func(_ string, r *plan.Record) int64 { return writes[r.Offset].Reached },
 	})
 	if err != nil {
 		return err
@@ -144,7 +144,7 @@ func (c Case) Check() (err error) {
 	if counted && len(plans) > 1 && c.Pace == schedule.Live { // a writer that has been quiet can get stuck
 		return ErrCounted
 	}
-	if counted && c.Pace == schedule.Paused {
+	if counted && c.mayCount() {
 		return ErrCounted
 	}
 	err = c.Compare(func(step int) []plan.Record {
@@ -182,6 +182,19 @@ func (c Case) checkRefusals() error {
 	return nil
 }
 
+// mayCount reports whether records can miss their turn. Apart from producers that pause, that has two causes. A record waits for a jump
+// that is not confirmed yet. Or, in a live run, timers and windows wait for a source that is quiet, while another one goes on.
+func (c Case) mayCount() bool {
+	var sources int
+	var jumps, timers bool
+	for _, s := range c.Program {
+		if jumps, timers = jumps || s.Jump > 0, timers || hasTimers(&s); s.Op == model.From {
+			sources++
+		}
+	}
+	return c.Pace == schedule.Paused || jumps || c.Pace == schedule.Live && timers && sources > 1
+}
+
 // Compare returns an error unless the topics have the results of the model. read returns the records that a To has written, with
 // those of a partition in order.
 //
@@ -198,7 +211,7 @@ func (c Case) Compare(read func(step int) []plan.Record) error {
 		for _, raw := range read(id) {
 			r := model.Record{Key: string(raw.Key), Value: string(raw.Value), Time: raw.Timestamp}
 			if from.kind == aWindowedTable {
-				k, err := keysOf(from.windows).Decode(raw.Key)
+				k, err := keysOf(from.windows, s.How.Sink).Decode(raw.Key)
 				if err != nil {
 					return err
 				}

@@ -12,9 +12,8 @@ import (
 )
 
 var (
-	seeds    = flag.String("seeds", "", "Run the programs of these seeds, such as 17 or 0-100000.")
+	seeds    = flag.String("seeds", "0-400", "Run the programs of these seeds, such as 17 or 0-100000.")
 	shrinks  = flag.Int("shrink", 20, "Shrink at most this many failures. The others are only listed.")
-	even     = flag.Bool("even", false, "Let all partitions end at the same time.")
 	describe = flag.Bool("describe", false, "Print the plan of each failure, and why programs are refused.")
 )
 
@@ -31,9 +30,6 @@ func check(t *testing.T, c Case) {
 }
 
 func TestPrograms(t *testing.T) {
-	if *seeds == "" {
-		t.Skip("set -seeds")
-	}
 	var from, to uint64
 	if n, _ := fmt.Sscanf(*seeds, "%d-%d", &from, &to); n == 1 {
 		to = from + 1
@@ -42,7 +38,7 @@ func TestPrograms(t *testing.T) {
 	var failed []uint64
 	began := time.Now()
 	for seed := from; seed < to; seed++ {
-		switch err := caseOf(seed).Check(); {
+		switch err := New(seed).Check(); {
 		case errors.Is(err, ErrRefused):
 			if refused++; *describe {
 				t.Logf("seed %d: %v", seed, err)
@@ -53,7 +49,7 @@ func TestPrograms(t *testing.T) {
 			failed = append(failed, seed)
 		}
 	}
-	t.Logf("%d programs in %v: %d refused, %d with paused producers counted a difference, %d failed: %v",
+	t.Logf("%d programs in %v: %d refused, %d counted a difference, %d failed: %v",
 		to-from, time.Since(began).Round(time.Millisecond), refused, counted, len(failed), failed)
 	if to-from >= 200 && refused*20 >= int(to-from) {
 		t.Errorf("Build refuses %d of %d programs: it must be fewer than 5 %%", refused, to-from)
@@ -65,7 +61,7 @@ func TestPrograms(t *testing.T) {
 func report(t *testing.T, failed []uint64) {
 	groups, small := map[string][]uint64{}, map[uint64]Case{}
 	for _, seed := range failed[:min(len(failed), *shrinks)] {
-		c := caseOf(seed).Shrink()
+		c := New(seed).Shrink()
 		small[seed], groups[c.Operators()] = c, append(groups[c.Operators()], seed)
 	}
 	for _, operators := range slices.Sorted(maps.Keys(groups)) {
@@ -81,10 +77,4 @@ func report(t *testing.T, failed []uint64) {
 	if len(failed) > 0 {
 		t.Errorf("%d programs differ from the model", len(failed))
 	}
-}
-
-func caseOf(seed uint64) Case {
-	c := New(seed)
-	c.Uneven = c.Uneven && !*even
-	return c
 }

@@ -211,7 +211,7 @@ func tableShape(s *model.Step, in []shape, out shape) (shape, bool) {
 		return out, true
 	case model.Suppress:
 		out.suppressed = true
-		return out, !out.versioned
+		return out, !out.versioned && !w.OnClose
 	case model.Updates:
 		if windowed {
 			plain.placement = anywhere // the window becomes a part of the key

@@ -60,7 +60,7 @@ func Turns(p Program, input []Event) []Turn {
 		if clocks[of] == nil {
 			clocks[of] = &clock{time: noTime, jump: noTime}
 		}
-		turns[i] = Turn{e, noTime - 1}
+		turns[i] = Turn{e, noTime}
 		if s.Op == From && !s.LoadFirst {
 			turns[i].At = clocks[of].read(s, e)
 		}
@@ -102,7 +102,7 @@ func (c *clock) read(s *Step, e Event) int64 {
 		}
 	}
 	// A source that declares its disorder sorts its records by event time, as far as they are within that bound.
-	return max(own, c.time-s.Disorder, noTime)
+	return max(own, c.time-s.Disorder, 0)
 }
 
 // machine is the one thread.
@@ -200,7 +200,7 @@ func (n *node) set(t timer) *timer {
 // behind an operator that can still emit older records: at 12:40, the results of hourly windows are complete up to 12:00.
 func (n *node) eventTime(now int64) int64 {
 	flows, time := n.in, now
-	if n.Op == JoinTable || n.Op == JoinGlobal {
+	if n.Op == JoinTable || n.Op == JoinTableWithin || n.Op == JoinGlobal {
 		flows = flows[:1] // the table is only looked up
 	}
 	for _, in := range flows {

@@ -68,10 +68,10 @@ func (n *node) distinct() func(int, Record) {
 	passed := map[string]int64{}
 	return func(_ int, r Record) {
 		if r.Key != "" && r.Value != "" {
-			if at, found := passed[r.Key]; found && max(0, n.now)-at < n.Span {
+			if at, found := passed[r.Key]; found && n.now-at < n.Span {
 				return
 			}
-			passed[r.Key] = max(0, n.now)
+			passed[r.Key] = n.now
 		}
 		n.emit(r)
 	}

@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// row returns the row of a key. Its value is "" if there is none, or if it has expired.
+// row returns the row of a key. Its value is "" if there is none. Tables remove expired rows, and the store of a processor hides them.
 func (n *node) row(key string) Record {
-	if r := n.rows[key]; n.TTL == 0 || n.now < r.Time+n.TTL {
+	if r := n.rows[key]; n.Op != Process || n.TTL == 0 || n.now < r.Time+n.TTL {
 		return r
 	}
 	return Record{}

@@ -29,7 +29,7 @@ func (w Windows) containing(at int64) (windows []Window) {
 		day, months, days = 1, 1, 0
 	}
 	start := time.Date(t.Year(), t.Month(), day, 0, 0, 0, 0, Zone)
-	return []Window{{start.UnixMilli(), start.AddDate(0, months, days).UnixMilli()}}
+	return []Window{{max(0, start.UnixMilli()), start.AddDate(0, months, days).UnixMilli()}}
 }
 
 // windowsOfKeys returns the windows in the keys of the table that the node reads.

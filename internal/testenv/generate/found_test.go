@@ -1,0 +1,152 @@
+package generate
+
+import (
+	"testing"
+
+	"github.com/leatlog/leat/internal/app/schedule"
+	"github.com/leatlog/leat/internal/testenv/model"
+)
+
+// These are faults that generated programs have found. A seed gives another program after each change of the generator, so they are
+// kept as the shrinker has printed them.
+
+// A row that is written after its time-to-live exists for the operators that get its update, in the table and in its copy.
+func TestRowThatExpiresOnArrival(t *testing.T) {
+	check(t, Case{
+		Partitions: 1, Tail: 10,
+		Program: model.Program{
+			0: {Op: "From", Salt: 359},
+			1: {Op: "ToTable", In: []int{0}, Salt: 935, TTL: 80},
+			2: {Op: "Updates", In: []int{1}, Salt: 103},
+			3: {Op: "Repartition", In: []int{2}, Salt: 337},
+			4: {Op: "JoinTable", In: []int{3, 1}, Salt: 255},
+			5: {Op: "To", In: []int{4}, Salt: 176},
+		},
+		Input: []model.Event{{Key: "a", Value: "v35", Time: 1500}, {Key: "b", Value: "v39", Time: 1300}},
+	})
+}
+
+// A flush has no turn, so it must not take a row for expired whose removal is not due yet.
+func TestFlushFindsRowInItsLastMillisecond(t *testing.T) {
+	check(t, Case{
+		Partitions: 1,
+		Program: model.Program{
+			0: {Op: "From", Salt: 643},
+			1: {Op: "ToTable", In: []int{0}, Salt: 467, TTL: 1},
+			2: {Op: "JoinTables", In: []int{1, 1}, Salt: 418},
+			3: {Op: "To", In: []int{2}, Salt: 358},
+		},
+		Input: []model.Event{{Key: "a", Value: "v21", Time: 1009}},
+	})
+}
+
+// A row that came and went between two flushes was no update, although a join of tables had found it.
+func TestJoinGetsRemovalOfRowThatItFoundInCache(t *testing.T) {
+	check(t, Case{
+		Partitions: 1, Tail: 7,
+		Program: model.Program{
+			0: {Op: "From", Salt: 45},
+			1: {Op: "ToVersionedTable", In: []int{0}, Salt: 270},
+			2: {Op: "SelectKey", In: []int{0}, Salt: 777},
+			3: {Op: "Repartition", In: []int{2}, Salt: 664},
+			4: {Op: "GroupByKey", In: []int{3}, Salt: 982},
+			5: {Op: "Aggregate", In: []int{4}, Salt: 800, TTL: 8, Fold: "Sum"},
+			6: {Op: "Updates", In: []int{5}, Salt: 168},
+			7: {Op: "ToTable", In: []int{6}, Salt: 949},
+			8: {Op: "JoinTables", In: []int{1, 7}, Salt: 373},
+			9: {Op: "To", In: []int{8}, Salt: 953},
+		},
+		Input: []model.Event{{Key: "ab", Value: "v23", Time: 218}, {Key: "c", Value: "v28", Time: 224}, {Key: "a", Value: "v31", Time: 229}},
+	})
+}
+
+// Timers fire while a partition is idle. Its task did not count the records that came after that, because it has only one input.
+func TestRecordBehindTimersOfIdlePartitionIsCounted(t *testing.T) {
+	check(t, Case{
+		Partitions: 2, Tail: 7, Pace: schedule.Paused, Schedule: 481892,
+		Program: model.Program{
+			0: {Op: "From", Salt: 746},
+			1: {Op: "Process", In: []int{0}, Salt: 183, Span: 5},
+			2: {Op: "To", In: []int{1}, Salt: 306},
+		},
+		Input: []model.Event{{Key: "b", Value: "v0", Time: 1206}, {Key: "b", Value: "v1", Time: 1210}},
+	})
+}
+
+// The partitions of a backlog end at different times. The rows of those that end early still expire, and in their turn.
+func TestOrderedOperatorWaitsForTimersOfPartitionThatEndsEarly(t *testing.T) {
+	check(t, Case{
+		Partitions: 3, Tail: 70, Uneven: true,
+		Program: model.Program{
+			0: {Op: "From", Salt: 176},
+			1: {Op: "ToTable", In: []int{0}, Salt: 852, TTL: 10},
+			2: {Op: "Regroup", In: []int{1}, Salt: 358, Fold: "Total"},
+			3: {Op: "To", In: []int{2}, Salt: 324},
+		},
+		Input: []model.Event{{Partition: 1, Key: "a", Value: "v13", Time: 40}, {Partition: 2, Key: "b", Value: "v14", Time: 50}},
+	})
+}
+
+// A timer and the next record both fail. The commit in front of that record began the count of the timer's attempts again, for ever.
+func TestRetriesOfTimerBeforeFailedRecordEnd(t *testing.T) {
+	check(t, Case{
+		Partitions: 1, Tail: 5400000000,
+		Program: model.Program{
+			0: {Op: "From", Salt: 736, How: model.How{Partitions: 2}},
+			1: {Op: "Repartition", In: []int{0}, Salt: 138, How: model.How{Partitions: 1}},
+			2: {Op: "Process", In: []int{1}, Salt: 466, Span: 216000000},
+			3: {Op: "SelectKey", In: []int{2}, Salt: 816, Fails: true, How: model.How{Form: 734122}},
+			4: {Op: "To", In: []int{3}, Salt: 97},
+		},
+		Input: []model.Event{
+			{Key: "a", Value: "v0", Time: 1200},
+			{Key: "a", Value: "v1", Time: 10801200},
+			{Key: "a", Value: "v3", Time: 43201200},
+			{Key: "a", Value: "v4", Time: 75601200},
+			{Key: "a", Value: "v8", Time: 766801200},
+			{Key: "a", Value: "v9", Time: 766801200},
+			{Key: "a", Value: "v11", Time: 788401200},
+			{Key: "a", Value: "v12", Time: 810001200},
+			{Key: "a", Value: "v13", Time: 820801200},
+		},
+	})
+}
+
+// A record of an idle partition was counted only if all of its windows had closed.
+func TestRecordThatMissesSomeOfItsWindowsIsCounted(t *testing.T) {
+	check(t, Case{
+		Partitions: 2, Tail: 7, Pace: schedule.Paused, Schedule: 592645,
+		Program: model.Program{
+			0: {Op: "From", Salt: 157},
+			1: {Op: "From", Salt: 855},
+			2: {Op: "GroupByKey", In: []int{1}, Salt: 297},
+			3: {Op: "Aggregate", In: []int{2}, Salt: 585, Fold: "Count", Windows: model.Windows{Kind: "Hopping", Size: 32, Advance: 10, OnClose: true}},
+			4: {Op: "To", In: []int{0}, Salt: 68},
+			5: {Op: "To", In: []int{3}, Salt: 827},
+		},
+		Input: []model.Event{
+			{Source: 1, Key: "b", Value: "v1", Time: 19},
+			{Key: "ab", Value: "v2", Time: 16},
+			{Source: 1, Key: "c", Value: "v4", Time: 29},
+			{Source: 1, Key: "a", Value: "v5", Time: 27},
+			{Source: 1, Key: "c", Value: "v7", Time: 61},
+		},
+	})
+}
+
+// The compiler moved the first and the third reader of a source behind a topic, and the second then came after both.
+func TestReadersOfRepartitionedSourceKeepTheirOrder(t *testing.T) {
+	check(t, Case{
+		Partitions: 1, Tail: 500,
+		Program: model.Program{
+			0: {Op: "From", Salt: 936, How: model.How{Scattered: true}},
+			1: {Op: "JoinStreams", In: []int{0, 0}, Salt: 339, Before: 10, After: 3},
+			2: {Op: "Repartition", In: []int{0}, Salt: 179},
+			3: {Op: "ToVersionedTable", In: []int{2}, Salt: 194},
+			4: {Op: "JoinTableWithin", In: []int{0, 3}, Salt: 191, Span: 1},
+			5: {Op: "To", In: []int{1}, Salt: 629},
+			6: {Op: "To", In: []int{4}, Salt: 919},
+		},
+		Input: []model.Event{{Key: "b", Value: "v35", Time: 1320}, {Key: "b", Value: "v36", Time: 1320}},
+	})
+}
