@@ -53,8 +53,11 @@
 // Results do not depend on how fast the input arrives. A record is late if its own input partition has
 // already reached the end of its window plus the grace. Late records are dropped and counted, and [WindowedGroup.Late]
 // returns them. A window closes when all partitions that feed it have reached that time or are idle, also
-// behind a repartition. Joins see their inputs in the order of event time. docs/concepts/time.md explains the rules
-// and their exceptions.
+// behind a repartition.
+//
+// A topology gives the results of its model: one thread takes all input in the order of time, and passes each record through the whole
+// graph before the next. If that is not possible, [Topology.Build] refuses it. docs/concepts/time.md has the exact rules and
+// their four exceptions, and [Topology.Describe] lists those that apply to a program.
 //
 // [TimeGuards], [MovesTime] and [MaxAhead] protect the other records from one with a wrong clock.
 //
@@ -66,9 +69,8 @@
 //
 // # User functions
 //
-// The operators depend only on the records and their order: the same input gives the same output.
-// Only [OnWindowCloseOrIdle] and [WallTTL] add the clock to that. User functions should be
-// deterministic, too. A task calls them on its own goroutine, and tasks run in parallel.
+// The same input gives the same output, unless a program asks for the clock, as with [OnWindowCloseOrIdle]. So user functions
+// must be deterministic, too. A task calls them on its own goroutine, and tasks run in parallel.
 package topology
 
 import (

@@ -92,7 +92,7 @@ groups:
           severity: warning
         annotations:
           summary: "App {{ $labels.app }}: Topic {{ $labels.subject }} has records from before it got more partitions"
-          description: "The state of a key can be split over two tasks. Put `Repartition` and `InOrder` behind the source, and run `leat app reset`."
+          description: "The state of a key can be split over two tasks. Put a `Repartition` behind the source, and run `leat app reset`."
       - alert: LeatDeadLetters
         expr: max by (app, subject) (leat_stream_problem{kind="dead-letters"})
         for: 2m

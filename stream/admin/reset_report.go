@@ -53,7 +53,7 @@ func (r *ResetReport) Warnings() (warnings []string) {
 	for _, in := range r.Inputs {
 		if len(in.Feeds) > 0 && in.Resized {
 			warnings = append(warnings, fmt.Sprintf("if topic %s still has records from before it got more partitions, a key can be in two of its partitions, "+
-				"and the state of %s will be wrong unless the program has a Repartition and InOrder behind that source", in.Topic, strings.Join(in.Feeds, ", ")))
+				"and the state of %s will be wrong unless the program has a Repartition behind that source", in.Topic, strings.Join(in.Feeds, ", ")))
 		}
 	}
 	for _, name := range r.Unwritten {

@@ -210,7 +210,7 @@ func (m *Monitor) FoundPartitioner(topic string, by plan.Partitioner) {
 // relies on the partitions of its keys.
 func (m *Monitor) FoundResized(topic string) {
 	err := fmt.Errorf("topic %q has records from before it got more partitions, so two tasks can each have a part of the state of a key, "+
-		"and joins and queries can miss its older records: put Repartition and InOrder behind its source, and start the app over with `leat app reset %s`",
+		"and joins and queries can miss its older records: put a Repartition behind its source, and start the app over with `leat app reset %s`",
 		topic, m.cfg.App)
 	m.incidents.note(time.Now(), status.ResizedInput, topic, 0, nil)
 	m.Log.Warn().Err(err).Str("topic", topic).Msg("the older keys of a topic are in the wrong partitions")
