@@ -15,8 +15,6 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-type stream = topology.Stream[string, string]
-
 func topic(name string) topology.Topic[string, string] {
 	return topology.NewTopic(name, serde.String, serde.String)
 }
