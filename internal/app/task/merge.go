@@ -32,6 +32,8 @@ type merge struct {
 	// awaited is the source for which the next ordered record has waited since a wall time, or -1.
 	awaited      int
 	awaitedSince int64
+	// refusal is the reason why the task cannot continue with this program, or nil.
+	refusal error
 	// taken counts the records of one Process, and emptied is set if it has finished a chunk.
 	taken   int
 	emptied bool
@@ -88,7 +90,9 @@ func (t *Task) choose() int {
 		}
 	}
 	best := -1
-	t.isolated.reached = false
+	if t.isolated.reached = false; t.refusal != nil {
+		return -1
+	}
 	if !t.comparesTurns() {
 		if len(t.queues[t.inputs[0]].head()) > 0 {
 			best = t.inputs[0]

@@ -289,6 +289,9 @@ func (t *Task) Process(budget int) (int, error) {
 			break
 		}
 	}
+	if t.refusal != nil {
+		return t.taken, t.wrap(t.refusal)
+	}
 	return t.taken, nil
 }
 

@@ -1,6 +1,7 @@
 package task
 
 import (
+	"fmt"
 	"math"
 
 	"github.com/leatlog/leat/internal/app/plan"
@@ -26,12 +27,15 @@ type unsorted struct {
 	// overdue and afterOverdue are the stamp of the overdue record of the sorter, and the time behind it.
 	overdue      plan.Stamp
 	afterOverdue watermark.Input
+	// sample is the offset of the last commit and the time of the turn that its record had, or plan.NoTime if that is not known.
+	sample struct{ offset, time int64 }
 }
 
 // beginUnsorted gives a queue that state, behind the records that it has processed.
 func (q *queue) beginUnsorted(sortBytes int) {
 	d := q.source.DisorderMS
 	q.unsorted = &unsorted{Input: watermark.Input{PartitionTime: q.time, Promise: q.time.Time, Disorder: d}, floor: q.followed, disorder: d}
+	q.unsorted.sample.time = plan.NoTime
 	if q.peeked = false; q.source.Ordered {
 		q.sorter = newSorter(sortBytes, first, 0)
 	}
@@ -72,6 +76,12 @@ func (t *Task) lookAhead(source int) {
 		r, after := &q.records[q.at], u.Input
 		t.moved = *r // see skipMoved
 		stamp := t.read(q, &after, r, t.processor.EventTime(source, &t.moved), !q.rereads())
+		if r.Offset == u.sample.offset && u.sample.time != plan.NoTime && stamp.Time != u.sample.time {
+			t.refusal = fmt.Errorf("the record at %s-%d@%d has the time %s, but had %s when the last commit left it waiting to be sorted, so the task "+
+				"cannot tell which records it has processed: run the program with its former EventTime and --until-end, and change it then",
+				q.topic, q.partition, r.Offset, plan.TimeText(stamp.Time), plan.TimeText(u.sample.time))
+			return
+		}
 		if t.moved, t.dirty = (plan.Record{}), true; !s.take(r, turn{stamp.Turn, r.Offset}, place{stamp.Origin, u.Input}) {
 			u.overdue, u.afterOverdue = stamp, after
 			return
@@ -205,7 +215,7 @@ func (q *queue) timeAtPosition() watermark.Input {
 }
 
 // unsortedNumbers is the length of the result of [queue.saveUnsorted].
-const unsortedNumbers = 15
+const unsortedNumbers = 16
 
 // saveUnsorted returns the numbers and the path for [queue.inputText].
 func (q *queue) saveUnsorted() ([]int64, string) {
@@ -216,12 +226,18 @@ func (q *queue) saveUnsorted() ([]int64, string) {
 	if u.rests {
 		flags |= 2
 	}
+	sample := int64(plan.NoTime)
 	if q.sortedUntil() > 0 {
 		released = q.sorter.released
+		if oldest := q.sorter.ring.newer; oldest.offset == q.position() {
+			sample = oldest.Time
+		} else if u.sample.offset == q.position() {
+			sample = u.sample.time
+		}
 	}
 	return []int64{
 		in.Time, in.Jump, q.loaded, in.Promise, in.Disorder, flags, u.floor, u.changeAt, u.disorder,
-		q.sortedUntil(), released.Time, int64(released.Rank), int64(released.Partition), released.Offset, released.offset,
+		q.sortedUntil(), released.Time, int64(released.Rank), int64(released.Partition), released.Offset, released.offset, sample,
 	}, released.Path
 }
 
@@ -232,6 +248,7 @@ func (q *queue) restoreUnsorted(n []int64, path string, sortBytes int) {
 		Input: watermark.Input{PartitionTime: q.time, Promise: n[3], Disorder: n[4], Behind: n[5]&1 != 0},
 		rests: n[5]&2 != 0, floor: n[6], changeAt: n[7], disorder: n[8],
 	}
+	q.unsorted.sample.offset, q.unsorted.sample.time = q.next, n[15]
 	if reread := n[9]; reread > 0 { // a changed topology must skip the processed records, too
 		q.sorter = newSorter(sortBytes, turn{plan.Turn{Time: n[10], Rank: int32(n[11]), Partition: int32(n[12]), Offset: n[13], Path: path}, n[14]}, reread)
 	} else if q.source.Ordered {
