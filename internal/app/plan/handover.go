@@ -19,6 +19,9 @@ type Handover struct {
 	Exempt bool
 	// Quiet is set if the writer had caught up and had few records. Readers then wait for it no longer than for any other producer.
 	Quiet bool
+	// Early is set if the writer has held the record back, and Time is therefore before its timestamp. InSequence is set if the records of
+	// its key must stay in their order all the same, whatever their timestamps are. See [Source.Meets].
+	Early, InSequence bool
 	// Order orders the records with the same Time. It has the rest of the turn that the record had in the writer.
 	Order []byte
 }
@@ -35,6 +38,8 @@ const (
 	hasWatermark = 1 << iota
 	isExempt
 	isQuiet
+	isEarly
+	isInSequence
 	knownFlags = 1<<iota - 1
 )
 
@@ -49,7 +54,7 @@ func checkOf(timestamp int64) uint16 { return uint16(timestamp % 65521) }
 // Append appends the value of the header for a record with this timestamp.
 func (h *Handover) Append(dst []byte, timestamp int64) []byte {
 	var flags byte
-	for bit, set := range [...]bool{h.Watermark != NoTime, h.Exempt, h.Quiet} {
+	for bit, set := range [...]bool{h.Watermark != NoTime, h.Exempt, h.Quiet, h.Early, h.InSequence} {
 		if set {
 			flags |= 1 << bit
 		}
@@ -102,7 +107,7 @@ func HandoverOf(r *Record) (h Handover, ok bool) {
 		return n
 	}
 	h = Handover{Time: r.Timestamp + next(), Watermark: NoTime, Exempt: flags&isExempt != 0, Quiet: flags&isQuiet != 0}
-	if flags&hasWatermark != 0 {
+	if h.Early, h.InSequence = flags&isEarly != 0, flags&isInSequence != 0; flags&hasWatermark != 0 {
 		h.Watermark = h.Time - next()
 	}
 	const latest = 1 << 48 // after the year 9999
@@ -170,6 +175,8 @@ const (
 	BehindPromise
 	// AfterLookup: it is a version of a table, and a join has looked up a time at which it is valid.
 	AfterLookup
+	// HeldBack: it has a turn before its timestamp, and meets another input then, see [Source.Meets].
+	HeldBack
 )
 
 // Error implements error.
@@ -178,6 +185,9 @@ func (e *DisorderError) Error() string {
 	switch e.Kind {
 	case BeyondBound:
 		return fmt.Sprintf("a record of %s came when its partition was sorted up to %s: give the source a Disorder that is %v longer", at, reached, more)
+	case HeldBack:
+		return fmt.Sprintf("a record of %s meets the other inputs at %s, because the app that wrote it has a table or a processor behind a window "+
+			"or a join, and hands its results over in their order: combine the inputs in that app, or give its topic the option WithoutTimeHeader", reached, at)
 	case BehindPromise:
 		return fmt.Sprintf("another app has written a record of %s when the partition had reached %s: the topic has several writers, or its writer "+
 			"was reset or had an idle input: give each writer its own topic, or give the source the option Disorder", at, reached)

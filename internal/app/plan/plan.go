@@ -169,6 +169,9 @@ type Source struct {
 	DisorderMS int64
 	// TakesOver is set if its records get their time from a [Handover] if they have one. Written is set if the app itself writes the topic.
 	TakesOver, Written bool
+	// Meets is set if an ordered operator gets its records together with those of another source. A record that is [Handover.Early] then
+	// has the turn of its timestamp. Otherwise the result of an hour would find the prices from the beginning of that hour.
+	Meets bool
 	// LoadFirst is set if the records that the topic has at the first start come before all others.
 	LoadFirst bool
 	// Timed is set if an operator depends on its watermark, in this sub-topology or a later one.

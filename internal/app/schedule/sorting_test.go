@@ -217,3 +217,33 @@ func TestBrokenPromisesAreCounted(t *testing.T) {
 		}
 	}
 }
+
+// The first app hands the result of a window over with the time from which windows are still open. A lookup must not go back that far.
+func TestResultOfAWindowMeetsOtherInputsAtItsTimestamp(t *testing.T) {
+	second := build(t, func(top *topology.Topology) {
+		prices := top.From(topic("prices")).ToTable("price")
+		top.From(topic("last")).JoinTable(prices, func(sale, price string) string { return sale + ":" + price }).To(topic("out"))
+	})
+	in := schedule.Input{Records: map[string][][]plan.Record{
+		"sales":  {{at(110, "tea", "a"), at(150, "tea", "b"), at(270, "tea", "c"), at(400, "tea", "d")}},
+		"prices": {{at(0, "tea", "1"), at(140, "tea", "2"), at(160, "tea", "3"), at(260, "tea", "4"), at(280, "tea", "5")}},
+	}}
+	for _, throughTable := range []bool{false, true} {
+		first := build(t, func(top *topology.Topology) {
+			last := top.From(topic("sales")).GroupByKey().Window(topology.Tumbling(100*time.Millisecond)).Last("last", topology.OnWindowClose()).DropWindow()
+			if throughTable {
+				last = last.ToTable("latest").Stream()
+			}
+			last.To(topic("last"))
+		})
+		o, err := schedule.Run(first, in, 1, schedule.Options{Calm: true, Chain: []*plan.Physical{second}})
+		switch {
+		case err != nil:
+			t.Fatal(err)
+		case throughTable && !warns(o, "combine the inputs in that app"):
+			t.Errorf("behind a table: %q, with the warnings %q", inOrder(o), o.Warnings)
+		case !throughTable && (inOrder(o) != "b:2 c:4" || len(o.Warnings) > 0):
+			t.Errorf("got %q, with the warnings %q", inOrder(o), o.Warnings)
+		}
+	}
+}

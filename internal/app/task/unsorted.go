@@ -107,6 +107,9 @@ func (t *Task) read(q *queue, in *watermark.Input, r *plan.Record, eventTime int
 		handover = &h
 	}
 	reading := in.Read(eventTime, r.Timestamp, q.source.Guards, handover)
+	if reading.HandedOver && q.source.Meets {
+		meet(&reading, &h, r.Timestamp)
+	}
 	if isNew {
 		if u.rests = false; reading.Doubt != watermark.NoDoubt {
 			t.warnOfClock(q, r, eventTime, reading.Doubt)
@@ -123,6 +126,17 @@ func (t *Task) read(q *queue, in *watermark.Input, r *plan.Record, eventTime int
 		stamp.Partition, stamp.Offset, stamp.Path = plan.HandedOver, 0, string(h.Order)
 	}
 	return stamp
+}
+
+// meet gives a record that another app has handed over the turn at which it meets other inputs, see [plan.Source.Meets]. Records that get
+// the same time in this way keep the order that they had in the writer.
+func meet(reading *watermark.Reading, h *plan.Handover, timestamp int64) {
+	h.Order = append(plan.AppendStep(nil, uint64(h.Time-plan.NoTime)), h.Order...)
+	if h.Early && h.InSequence {
+		reading.Disorder = plan.DisorderError{Kind: plan.HeldBack, Time: reading.Time, Reached: timestamp}
+	} else if h.Early {
+		reading.Time = max(reading.Time, timestamp)
+	}
 }
 
 // sortedStamp returns the stamp of the next record of an input topic with a sorter.

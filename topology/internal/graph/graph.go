@@ -176,6 +176,8 @@ type Node struct {
 	Merged bool
 	// InSequence is set for a Repartition whose records must stay in the order in which a task writes them, because they come from state.
 	InSequence bool
+	// ByTimestamp is set for a Sink with Handover whose readers may sort the records of a key by their timestamps.
+	ByTimestamp bool
 	// Held is set if the node, or one before it, keeps results until the watermark passes them. See plan.Source.Held.
 	Held bool
 	// Awaited is set if the node, or one behind it in the same sub-topology, has results that wait for the watermark.

@@ -25,6 +25,7 @@ func trackHandovers(g *graph.Graph) []Problem {
 		if n.Role == prop.Sink {
 			n.Handover = n.Handover && !without[n.Topic]
 			leads[id], n.InSequence = n.Handover, n.Handover && paces[n.Inputs[0]] == merged && followsState(g, n)
+			n.ByTimestamp = n.Handover && sortsByTimestamp(g, n)
 		}
 		if leads[id] {
 			n.TimedForOthers, n.Timed, n.Stamped = !n.Timed, true, true
@@ -34,6 +35,34 @@ func trackHandovers(g *graph.Graph) []Problem {
 		}
 	}
 	return nil
+}
+
+// sortsByTimestamp reports whether the results of a node mean the same if those of each key are sorted by their timestamps. That is true of
+// independent events, and of the updates of an aggregate, whose timestamps never go back.
+func sortsByTimestamp(g *graph.Graph, n *graph.Node) bool {
+	switch {
+	case n.Windows != nil, n.Holds == prop.HoldsUnmatched, n.Emits == prop.Rows && n.Past == prop.AllPast:
+		return true
+	case n.State == prop.FromInputs && n.Holds != prop.HoldsUpdates, n.Emits == prop.Rows && len(n.Tables) > 1:
+		return false
+	}
+	return !slices.ContainsFunc(n.Senders(), func(id int) bool { return !sortsByTimestamp(g, g.Nodes[id]) })
+}
+
+// Meets returns plan.Source.Meets.
+func Meets(g *graph.Graph, source *graph.Node) bool {
+	own, other := map[int]bool{source.ID: true}, map[int]bool{}
+	for _, id := range g.Order() {
+		n := g.Nodes[id]
+		other[id] = n.Role == prop.Source && n != source && !n.LoadFirst
+		for _, input := range n.Inputs {
+			own[id], other[id] = own[id] || own[input], other[id] || other[input]
+		}
+		if n.Ordered && own[id] && other[id] {
+			return source.Role == prop.Source
+		}
+	}
+	return false
 }
 
 // IsWritten reports whether the program itself writes the topic of a source.

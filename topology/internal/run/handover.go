@@ -11,6 +11,8 @@ type handover struct {
 	sink  int
 	lag   Lag
 	order []byte
+	// byTimestamp is graph.Node.ByTimestamp.
+	byTimestamp bool
 }
 
 // newHandover returns nil unless a node is a sink that hands over. Provisional results have no turn, so they get no header.
@@ -19,7 +21,7 @@ func newHandover(i *Instance, n *graph.Node) *handover {
 	if _, provisional := i.Ctx.(plan.ProvisionalContext); !n.Handover || !able || provisional {
 		return nil
 	}
-	h := &handover{ctx: ctx, sink: i.sinks[n.ID], lag: i.LagOf(n)}
+	h := &handover{ctx: ctx, sink: i.sinks[n.ID], lag: i.LagOf(n), byTimestamp: n.ByTimestamp}
 	i.Time.lags[h.sink] = &h.lag
 	return h
 }
@@ -33,6 +35,7 @@ func (s *stamper) handOver(r *plan.Record, stamp *plan.Stamp, step uint64) {
 	at := h.lag.At(stamp.Time)
 	h.order = plan.AppendStep(plan.AppendOrder(h.order[:0], &stamp.Turn, at), step)
 	value := plan.Handover{Time: at, Exempt: stamp.Origin == plan.Exempt, Order: h.order}
+	value.Early, value.InSequence = at < r.Timestamp && r.Timestamp <= stamp.Time, !h.byTimestamp
 	value.Watermark, value.Quiet = h.ctx.Promise(h.sink)
 	s.value = value.Append(s.value[:0], r.Timestamp)
 	s.headers = append(append(s.headers[:0], r.Headers...), plan.Header{Key: plan.HeaderHandover, Value: s.value})
