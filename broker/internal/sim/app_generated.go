@@ -23,6 +23,9 @@ type generated struct {
 
 func newGenerated(a *streamApp) *generated {
 	c := generate.ForCluster(a.c.s.random.Uint64(), canSimulate)
+	for id := range c.Program {
+		c.Program[id].How.Topic = fmt.Sprint("step", id) // other clients of the cluster use the default names
+	}
 	return &generated{streamApp: a, Case: c, unsent: c.Writes()}
 }
 
