@@ -59,9 +59,13 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 		if n.Latest {
 			start = plan.Latest
 		}
+		var leaders []string
+		for _, leader := range n.Leaders {
+			leaders = append(leaders, g.Nodes[leader].Topic)
+		}
 		s.Sources = append(s.Sources, plan.Source{Topic: t.topicOf(g, n), Operator: n.Name, Start: start, IdleTimeout: n.IdleTimeout,
 			Partitioner: plan.Partitioner(n.Partitioner), Keyed: n.Keyed, Guards: n.Guards, LoadFirst: n.LoadFirst, Timed: n.Timed, Ordered: n.Merged,
-			Held: n.Held, Follows: n.Role == prop.Source && n.Awaited, Rank: n.Rank,
+			Held: n.Held, Follows: n.Role == prop.Source && (n.Awaited || len(leaders) > 0), Leaders: leaders, Leads: n.Leads, Rank: n.Rank,
 			DisorderMS: n.Disorder.Milliseconds(), TakesOver: n.Handover, Written: pass.IsWritten(g, n), Meets: pass.Meets(g, n)})
 	}
 	sinks := map[int]int{}

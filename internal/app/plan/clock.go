@@ -63,8 +63,11 @@ type InputProgress struct {
 	// IdleWriters is set for the tasks that write a repartition topic and were idle. All their records are below Ends.
 	IdleWriters []bool
 	// Reached is the watermark of the whole topic of a source with [Source.Follows]: the least that the tasks of its active
-	// partitions have committed, or the greatest of all if none is active.
+	// partitions have committed, or the greatest of all if none is active. In that case it is at least Lead.
 	Reached int64
+	// Lead is the greatest time that tasks have seen in the topics of [Source.Leaders]. Rising is set if these have unread records.
+	Lead   int64
+	Rising bool
 }
 
 // NeedsProgress reports whether the tasks of the sub-topology depend on [Progress]: an operator follows the clock, or a source has a

@@ -29,6 +29,8 @@ type CommitMetadata struct {
 	Marks Marks
 	// Reached is the watermark of the partition of a source with [Source.Follows], or 0.
 	Reached int64
+	// Seen is the greatest time that the task has seen in the partition of a source with [Source.Leads], also in records that wait, or 0.
+	Seen int64
 	// Holding names the stores of the task in which something waits, see [HoldingText].
 	Holding string
 	// Split is set for an input that got more partitions in a rescale.
@@ -45,7 +47,7 @@ type CommitMetadata struct {
 
 // As text, the metadata is "leat2:<stream time>:<number of the commit>:<topic id, base64url>". The id is
 // missing on brokers without topic ids. ":lag=<time>", ":tie=<numbers>.<path>", ":calling=<time>", ":marks=<times>", ":reached=<time>",
-// ":holding=<text>", ":split=<numbers>", ":read=<offset>", ":promises=<numbers>", ":input=<text>" and ":changelogs=<base64url>" can follow.
+// ":seen=<time>", ":holding=<text>", ":split=<numbers>", ":read=<offset>", ":promises=<numbers>", ":input=<text>" and ":changelogs=<base64url>" can follow.
 const (
 	metadataPrefix  = "leat2:"
 	lagField        = ":lag="
@@ -53,6 +55,7 @@ const (
 	callingField    = ":calling="
 	marksField      = ":marks="
 	reachedField    = ":reached="
+	seenField       = ":seen="
 	holdingField    = ":holding="
 	splitField      = ":split="
 	readField       = ":read="
@@ -85,6 +88,9 @@ func (n CommitMetadata) String() string {
 	}
 	if n.Reached != 0 {
 		text += reachedField + strconv.FormatInt(n.Reached, 10)
+	}
+	if n.Seen != 0 {
+		text += seenField + strconv.FormatInt(n.Seen, 10)
 	}
 	if n.Holding != "" {
 		text += holdingField + n.Holding
@@ -122,6 +128,8 @@ func ParseCommitMetadata(s string) CommitMetadata {
 	s, split, _ := strings.Cut(s, splitField)
 	n.Split = parseSplit(split)
 	s, n.Holding, _ = strings.Cut(s, holdingField)
+	s, seen, _ := strings.Cut(s, seenField)
+	n.Seen, _ = strconv.ParseInt(seen, 10, 64)
 	s, reached, _ := strings.Cut(s, reachedField)
 	n.Reached, _ = strconv.ParseInt(reached, 10, 64)
 	s, marks, _ := strings.Cut(s, marksField)

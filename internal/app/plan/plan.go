@@ -181,9 +181,14 @@ type Source struct {
 	// Held is set for a repartition topic if an operator before it keeps results until its watermark passes them, as
 	// windows and timers do. While its writers are busy, such results can follow although no record is unread.
 	Held bool
-	// Follows is set for an input topic if windows or timers in this sub-topology wait for its watermark. An idle partition then
-	// follows the time of the others, see [InputProgress.Reached].
+	// Follows is set for an input topic if windows or timers in this sub-topology wait for its watermark, or if it has Leaders. An idle
+	// partition then follows the time of the others, see [InputProgress.Reached].
 	Follows bool
+	// Leaders are the input topics whose time an input topic follows when all its partitions are idle, because their records meet the
+	// results of its windows and timers. A repartition topic that is Ordered and Held has the leaders that its inputs have on its account.
+	// Leads is set for such topics.
+	Leaders []string
+	Leads   bool
 	// Rank is the [Turn.Rank] of the records of an input topic. For a repartition topic it is the least one that its records can have.
 	Rank int32
 	// Partitioner is the partitioner of the producers.

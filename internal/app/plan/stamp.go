@@ -39,6 +39,17 @@ type Watermark struct {
 	// Expects is set while an input partition before it is likely to get records from Time on, although it has none now: its source
 	// has declared its disorder, or the app that writes it is catching up. No proof of order replaces such a watermark. It is also Busy.
 	Expects bool
+	// Due is the first time that makes an operator before it emit a result that it holds, or 0 if none holds any. That result has
+	// its turn 1 ms earlier. Readers never pass it, even if all input is idle.
+	Due int64
+}
+
+// EarlierDue returns the earlier of two values of [Watermark.Due].
+func EarlierDue(a, b int64) int64 {
+	if a == 0 || b == 0 {
+		return max(a, b)
+	}
+	return min(a, b)
 }
 
 // WatermarkRecord passes the watermark of a task to the readers of a repartition topic. The task writes it to all partitions,
@@ -57,7 +68,7 @@ type WatermarkRecord struct {
 //	watermark | 3, 4 or 6          | Time                                   | writer    | writers |
 //	partial   | 5                  | 0                                      | records   | 0       |
 //
-// A watermark of kind 4 is busy, and one of kind 6 also expects records.
+// A watermark of kind 4 is busy, and one of kind 6 also expects records. It ends with another varint if it has a Due.
 const HeaderTime = "leat.time"
 
 const (
@@ -112,7 +123,11 @@ func (m WatermarkRecord) Headers() []Header {
 	} else if m.Busy {
 		kind = kindBusyWatermark
 	}
-	return []Header{{Key: HeaderTime, Value: appendTimeHeader(nil, kind, m.Time, int64(m.Writer), int64(m.Writers))}}
+	value := appendTimeHeader(nil, kind, m.Time, int64(m.Writer), int64(m.Writers))
+	if m.Due != 0 {
+		value = binary.AppendVarint(value, m.Due)
+	}
+	return []Header{{Key: HeaderTime, Value: value}}
 }
 
 // WatermarkRecordOf decodes a record of a repartition topic, and reports whether it is a watermark record.
@@ -120,11 +135,12 @@ func WatermarkRecordOf(r *Record) (WatermarkRecord, bool) {
 	if r.Key != nil || r.Value != nil {
 		return WatermarkRecord{}, false
 	}
-	kind, n, _, ok := parseTimeHeader(r)
+	kind, n, rest, ok := parseTimeHeader(r)
 	if !ok || kind != kindWatermark && kind != kindBusyWatermark && kind != kindExpectingWatermark || n[1] < 0 || n[1] >= n[2] || n[2] > maxWriters {
 		return WatermarkRecord{}, false
 	}
-	return WatermarkRecord{Watermark{n[0], kind != kindWatermark, kind == kindExpectingWatermark}, int32(n[1]), int32(n[2])}, true
+	due, _ := binary.Varint(rest)
+	return WatermarkRecord{Watermark{n[0], kind != kindWatermark, kind == kindExpectingWatermark, max(0, due)}, int32(n[1]), int32(n[2])}, true
 }
 
 // HasTimeHeader reports whether the last header is [HeaderTime].

@@ -29,8 +29,6 @@ const maxRounds = 8
 type Tracker struct {
 	// Ended is set while the input counts as ended. A partition without unread records is then idle after the time of Limits.Order.
 	Ended bool
-	// Draining is [plan.Progress.Draining].
-	Draining bool
 
 	plan   *plan.Physical
 	app    string
@@ -67,10 +65,6 @@ type round struct {
 	targets *Snapshot
 	// reached is the wall time at which it had committed them, or 0.
 	reached int64
-	// held is set if the stages must also have emitted the results of windows and timers that only a quiet partition holds back.
-	// times has the greatest time of each topic of the first stage, once that has committed its targets.
-	held  bool
-	times map[string]int64
 }
 
 // NewTracker returns the tracker of a sub-topology.
@@ -86,6 +80,9 @@ func NewTracker(p *plan.Physical, app string, sub int, limits Limits) *Tracker {
 // Topics returns the full names of the topics that a snapshot must have.
 func (t *Tracker) Topics() []string {
 	topics := slices.Concat(t.all...)
+	for _, s := range t.sub.Sources {
+		topics = append(topics, s.Leaders...)
+	}
 	for _, o := range t.outputs {
 		if o != nil {
 			topics = append(topics, slices.Concat(o.stages...)...)
@@ -132,11 +129,14 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 				inputs[i].Idle = append(inputs[i].Idle, q.idle)
 			}
 			inputs[i].Reached = idle.reached(s)
+			if inputs[i].Lead, inputs[i].Rising = snapshot.lead(s.Leaders); s.Follows && !slices.Contains(inputs[i].Idle, false) {
+				inputs[i].Reached = max(inputs[i].Reached, inputs[i].Lead)
+			}
 		}
 	}
 	t.progress.Outputs = idle.observeOutputs()
 	t.progress.Snapshots++
-	t.progress.Inputs, t.progress.Ended, t.progress.Draining = inputs, t.Ended, t.Draining
+	t.progress.Inputs, t.progress.Ended = inputs, t.Ended
 	return t.progress
 }
 
@@ -149,9 +149,7 @@ func (t *Tracker) proveComplete(snapshot *Snapshot) {
 // proveOrder advances the proofs of order and starts another one. It returns the first snapshot of the latest proof that is
 // complete now, or nil.
 func (t *Tracker) proveOrder(snapshot *Snapshot) (proven *Snapshot) {
-	held := !t.Draining && slices.ContainsFunc(t.sub.Sources, func(s plan.Source) bool { return s.Ordered && s.Held })
 	done := func(r *round) bool {
-		r.held = held
 		if r.targets == nil && snapshot.Began >= r.first.Ended+t.limits.Order.Milliseconds() {
 			r.targets = snapshot
 		}
@@ -170,7 +168,7 @@ func (t *Tracker) proveOrder(snapshot *Snapshot) (proven *Snapshot) {
 
 // advance reports whether the records have passed all stages.
 func (r *round) advance(snapshot *Snapshot) bool {
-	for ; len(r.stages) > 0; r.stages, r.targets, r.reached, r.times = r.stages[1:], snapshot, 0, nil {
+	for ; len(r.stages) > 0; r.stages, r.targets, r.reached = r.stages[1:], snapshot, 0 {
 		oldestCall := int64(0)
 		for _, topic := range r.stages[0] {
 			now, then := snapshot.Topics[topic], r.targets.Topics[topic]
@@ -187,31 +185,8 @@ func (r *round) advance(snapshot *Snapshot) bool {
 		if r.reached = cmp.Or(r.reached, snapshot.Ended); oldestCall != 0 && oldestCall <= r.reached {
 			return false
 		}
-		if r.held && !r.haveFollowed(snapshot) {
-			return false
-		}
 	}
 	return true
-}
-
-// haveFollowed reports whether all partitions of the first stage have reached the time that the furthest one of their topic had when the
-// stage had committed its targets. Those without further records do so when they are idle, see [plan.Source.Follows].
-func (r *round) haveFollowed(snapshot *Snapshot) bool {
-	if r.times == nil {
-		r.times = map[string]int64{}
-		for _, topic := range r.stages[0] {
-			for _, p := range snapshot.Topics[topic] {
-				r.times[topic] = max(r.times[topic], p.Metadata.Reached)
-			}
-		}
-	}
-	return !slices.ContainsFunc(r.stages[0], func(topic string) bool {
-		greatest, least := int64(0), int64(math.MaxInt64)
-		for _, p := range snapshot.Topics[topic] {
-			greatest, least = max(greatest, p.Metadata.Reached), min(least, p.Metadata.Reached)
-		}
-		return least < min(greatest, r.times[topic]) // the greatest time goes back if the app is reset
-	})
 }
 
 // idleness finds the partitions that are idle at one snapshot.
@@ -255,7 +230,17 @@ func (d idleness) writers(s plan.Source) []bool {
 	return idle
 }
 
-// reached returns [plan.InputProgress.Reached] for a source whose partitions are up to date.
+// lead returns [plan.InputProgress.Lead] and Rising.
+func (s *Snapshot) lead(leaders []string) (time int64, rising bool) {
+	for _, topic := range leaders {
+		for _, p := range s.Topics[topic] {
+			time, rising = max(time, p.Metadata.Seen), rising || p.Behind(p.End)
+		}
+	}
+	return time, rising
+}
+
+// reached returns [plan.InputProgress.Reached] without its leaders, for a source whose partitions are up to date.
 func (d idleness) reached(s plan.Source) int64 {
 	topic := s.FullName(d.app)
 	leastActive, greatest := int64(math.MaxInt64), int64(0)

@@ -24,7 +24,7 @@ func (t *Task) noteSkip(p *plan.Progress, moved bool) {
 	isActive := func(i int) bool {
 		source := t.queues[i].source
 		if source.Follows { // any partition can still move the time of this one
-			return slices.Contains(p.Inputs[i].Idle, false)
+			return slices.Contains(p.Inputs[i].Idle, false) || p.Inputs[i].Rising
 		}
 		return source.Timed && !source.Redrive && !ofPartition(t, p.Inputs[i].Idle, false)
 	}

@@ -178,7 +178,7 @@ func (t *Task) peek(source int) bool {
 	case !q.peeked:
 		after, doubt := q.readTime().After(t.processor.EventTime(source, &head[0]), head[0].Timestamp, q.source.Guards)
 		q.peeked, q.turn.Turn, q.promise = true, q.turnAt(after.Time, &head[0]), after.Time
-		if doubt == watermark.Unconfirmed && !t.refutes(source, after, head[1:]) {
+		if q.seen = max(q.seen, after.Time); doubt == watermark.Unconfirmed && !t.refutes(source, after, head[1:]) {
 			q.turn.Time = after.Jump
 		}
 	}
@@ -218,7 +218,7 @@ func (t *Task) hasTurn(source int) bool {
 		if mutant.Is(mutant.TieNotAwaited) && promise == turn.Time {
 			continue
 		}
-		if safe := promise > turn.Time || promise == turn.Time && q.source.Rank > turn.Rank; !safe && !t.isProvenEmpty(i) {
+		if safe := promise > turn.Time || promise == turn.Time && q.source.Rank > turn.Rank; !safe && (!t.isProvenEmpty(i) || t.awaitsHeld(i, turn.Time)) {
 			return t.await(i)
 		}
 	}
@@ -233,6 +233,27 @@ func (t *Task) isProvenEmpty(source int) bool {
 	q := &t.queues[source]
 	expects := q.source.Held && q.writers.Value().Busy || q.writers.Value().Expects || q.expects()
 	return t.isDue(&t.proof) && t.hasNeeded(&t.proof, source) && (!expects || t.proof.Draining)
+}
+
+// awaitsHeld reports whether an earlier operator holds a result for a source that can come before a turn. That operator will emit it even if its
+// own input is quiet, provided that one of its leaders has got far enough. So the task commits how far it has seen its inputs.
+func (t *Task) awaitsHeld(source int, time int64) bool {
+	due := t.queues[source].writers.Value().Due
+	if due == 0 || due-1 > time || t.proof.Draining {
+		return false
+	}
+	lead := t.proof.Inputs[source].Lead
+	for _, i := range t.ordered {
+		q := &t.queues[i]
+		if head := q.head(); q.source.Leads && q.sorter == nil && len(head) > 1 && q.committedSeen < due {
+			// With the last record that the task has, one commit releases the results for all of them.
+			t.moved = head[len(head)-1] // see skipMoved
+			after, _ := q.readTime().After(t.processor.EventTime(i, &t.moved), t.moved.Timestamp, q.source.Guards)
+			q.seen, t.moved = max(q.seen, after.Time), plan.Record{}
+		}
+		lead, t.dirty = max(lead, q.greatestSeen()), t.dirty || q.greatestSeen() != q.committedSeen
+	}
+	return due <= lead
 }
 
 // await notes that the task waits for a source, and returns false.

@@ -37,6 +37,8 @@ type queue struct {
 	// followed is the time to which the other partitions have moved the watermark while this one was idle, see plan.Source.Follows.
 	// committedReached is Reached in the last commit metadata.
 	followed, committedReached int64
+	// seen is the greatest time of the records that the task has looked at before their turn. committedSeen is Seen in the last commit metadata.
+	seen, committedSeen int64
 	// loaded is the offset below which records are loaded first, or -1 until that is known. See plan.Source.LoadFirst.
 	loaded int64
 	// unsorted replaces time if it is set.
@@ -145,7 +147,7 @@ func (t *Task) Offsets(dst []Offset) []Offset {
 			StreamTime: t.streamTime, OrderLag: t.streamTime - latest.Time,
 			Tie: [3]int64{int64(latest.Rank), int64(latest.Partition), latest.Offset}, TiePath: latest.Path, Commits: t.commits + 1, Topic: q.topicID,
 			Calling: t.calling, Marks: plan.MarksOf(t.marks), Reached: q.reached(), Holding: t.holding, Split: q.presentSplit(), Input: q.inputText(),
-			Read: q.sortedUntil(), Promises: promises,
+			Seen: q.greatestSeen(), Read: q.sortedUntil(), Promises: promises,
 		}
 		dst = append(dst, Offset{Topic: q.topic, Offset: q.ownPosition(), LeaderEpoch: q.epoch, Metadata: metadata.String()})
 	}
@@ -153,7 +155,8 @@ func (t *Task) Offsets(dst []Offset) []Offset {
 	for i := range t.queues {
 		q := &t.queues[i]
 		if q.reads && q.position() >= 0 && (q.ownPosition() != q.committed || q.calling != t.calling || q.holding != t.holding ||
-			q.committedSplit != q.presentSplit() || q.committedReached != q.reached() || q.committedInput != q.inputText()) {
+			q.committedSplit != q.presentSplit() || q.committedReached != q.reached() || q.committedSeen != q.greatestSeen() ||
+			q.committedInput != q.inputText()) {
 			add(q)
 		}
 	}

@@ -204,9 +204,9 @@ func (t *Task) Begin(source int, offset int64, committed bool, metadata string) 
 	n := plan.ParseCommitMetadata(metadata)
 	q.calling, t.dirty = n.Calling, t.dirty || n.Calling != 0 // a changed topology may have no calls that clear Calling
 	q.committedInput, q.holding, t.holding = n.Input, n.Holding, cmp.Or(t.holding, n.Holding)
-	q.committedSplit, q.committedReached = n.Split, n.Reached
+	q.committedSplit, q.committedReached, q.committedSeen = n.Split, n.Reached, n.Seen
 	q.restore(t.cfg.SortBytes)
-	t.dirty = t.dirty || q.reached() != n.Reached
+	t.dirty = t.dirty || q.reached() != n.Reached || q.greatestSeen() != n.Seen
 	t.streamTime, t.commits = max(t.streamTime, n.StreamTime), max(t.commits, n.Commits)
 	t.reach(&plan.Turn{Time: n.StreamTime - n.OrderLag, Rank: int32(n.Tie[0]), Partition: int32(n.Tie[1]), Offset: n.Tie[2], Path: n.TiePath})
 	t.settled, t.settledLatest, t.settledMarks = t.streamTime, t.latest, n.Marks.Raise(t.settledMarks)
@@ -379,7 +379,7 @@ func (t *Task) Committed() error {
 	}
 	for i := range t.queues {
 		q := &t.queues[i]
-		q.committed, q.committedSplit, q.committedReached = q.ownPosition(), q.presentSplit(), q.reached()
+		q.committed, q.committedSplit, q.committedReached, q.committedSeen = q.ownPosition(), q.presentSplit(), q.reached(), q.greatestSeen()
 		q.begin, q.calling, q.holding, q.committedInput = q.committed, t.calling, t.holding, q.inputText()
 		if q.hasInherited() {
 			q.inherits, q.seeks, q.split, q.next, q.caughtUp = false, true, q.committedSplit, q.begin, false

@@ -85,6 +85,17 @@ func (q *queue) reached() int64 {
 	return max(0, q.time.Time, q.followed)
 }
 
+// greatestSeen returns [plan.CommitMetadata.Seen].
+func (q *queue) greatestSeen() int64 {
+	switch u := q.unsorted; {
+	case !q.source.Leads:
+		return 0
+	case u != nil:
+		return max(q.seen, u.Time, u.floor)
+	}
+	return max(q.seen, q.time.Time, q.followed)
+}
+
 // follow moves the watermark of an idle partition to a time, and reports whether that has changed it.
 func (q *queue) follow(time int64) bool {
 	switch u := q.unsorted; {
@@ -109,6 +120,9 @@ func (t *Task) announce() error {
 		m := plan.WatermarkRecord{Watermark: s.announced, Writer: t.cfg.ID.Partition}
 		for _, source := range feeds {
 			m.Writers = max(m.Writers, t.cfg.Partitions[source])
+		}
+		if m.Writer >= m.Writers { // only other sources have this partition
+			continue
 		}
 		headers := m.Headers()
 		for partition := range s.partitions {
@@ -186,7 +200,8 @@ const maxInputBytes = 2400
 //	repartition topic  | watermark | offset to read again | turn of the last released record (5) | writer | ... |
 //
 // The path of that turn follows behind a dot, also in base64.
-// A writer is four times the distance of its time from the watermark, plus 1 if it is busy and 2 if it expects records. If there are too many writers, the
+// A writer is eight times the distance of its time from the watermark, plus 1 if it is busy, 2 if it expects records, and 4 if the
+// distance of its Due follows. If there are too many writers, the
 // text has none. After a restart the watermark then waits until each has written another watermark record or is idle.
 func (q *queue) inputText() string {
 	var b []byte
@@ -215,14 +230,15 @@ func (q *queue) inputText() string {
 		}
 		fixed := len(b)
 		for _, w := range q.writers.Parts() {
-			n := 4 * (w.Time - least)
-			if w.Busy {
-				n++
+			n := 8 * (w.Time - least)
+			for bit, set := range [...]bool{w.Busy, w.Expects, w.Due != 0} {
+				if set {
+					n |= 1 << bit
+				}
 			}
-			if w.Expects {
-				n += 2
+			if add(n); w.Due != 0 {
+				add(w.Due - least)
 			}
-			add(n)
 		}
 		if len(b)+len(released.Path) > maxInputBytes {
 			b = b[:fixed]
@@ -244,6 +260,7 @@ func (q *queue) restore(sortBytes int) {
 	if q.split, q.inherits, q.seeks = q.committedSplit, q.committedSplit.Inherits(q.partition), false; q.inherits {
 		q.next = q.split.Next
 	}
+	q.seen = q.committedSeen
 	if q.followed = plan.NoTime; q.source.Follows && q.committedReached > 0 {
 		q.followed = q.committedReached
 	}
@@ -259,9 +276,17 @@ func (q *queue) restore(sortBytes int) {
 		if reread = n[1]; reread > 0 {
 			released = turn{plan.Turn{Time: n[2], Rank: int32(n[3]), Partition: int32(n[4]), Offset: n[5], Path: string(path)}, n[6]}
 		}
-		q.writers = watermark.NewMinimum(n[0], len(n[7:]))
-		for writer, w := range n[7:] {
-			q.writers.Set(writer, plan.Watermark{Time: n[0] + w>>2, Busy: w&1 != 0, Expects: w&2 != 0})
+		var writers []plan.Watermark
+		for rest := n[7:]; len(rest) > 0; rest = rest[1:] {
+			w := plan.Watermark{Time: n[0] + rest[0]>>3, Busy: rest[0]&1 != 0, Expects: rest[0]&2 != 0}
+			if rest[0]&4 != 0 && len(rest) > 1 {
+				w.Due, rest = n[0]+rest[1], rest[1:]
+			}
+			writers = append(writers, w)
+		}
+		q.writers = watermark.NewMinimum(n[0], len(writers))
+		for writer, w := range writers {
+			q.writers.Set(writer, w)
 		}
 	}
 	if q.source.Internal && q.source.Ordered || reread > 0 { // a changed topology must skip the processed records, too

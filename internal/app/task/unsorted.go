@@ -119,6 +119,7 @@ func (t *Task) read(q *queue, in *watermark.Input, r *plan.Record, eventTime int
 		}
 	}
 	stamp := q.afterInherited(reading.Time)
+	q.seen = max(q.seen, stamp.Time)
 	if stamp.Turn = q.turnAt(stamp.Time, r); handover != nil && h.Exempt {
 		stamp.Origin = plan.Exempt
 	}

@@ -88,7 +88,8 @@
 //
 // A task that reads an input topic sees only one partition of it. If that gets no more records, its timers would never fire, and results would
 // depend on the number of partitions. So such tasks commit their times, and one whose partition is idle follows those of the others, see
-// [plan.Source.Follows]. Until it has, it does not count as idle for its readers, and their proofs of order wait for it.
+// [plan.Source.Follows]. If a whole topic is quiet, it follows the topics whose records meet its results, see [plan.Source.Leaders].
+// Meanwhile its readers must not go on without these results. So a watermark also says when the first one is due, see [plan.Watermark.Due].
 //
 // At the end of the input, partitions do not wait for the idle time, see [plan.Progress.Ended]. The proofs are the same.
 //

@@ -38,7 +38,9 @@ func (m *Minimum) Value() plan.Watermark { return m.value }
 // Skipping is Value for an owner that calls SkipIdle. The watermark is also busy while it is behind one of its parts, because
 // SkipIdle will move it there even if no further record comes.
 func (m *Minimum) Skipping() plan.Watermark {
-	return plan.Watermark{Time: m.value.Time, Busy: m.value.Busy || m.value.Time < m.greatest, Expects: m.value.Expects}
+	w := m.value
+	w.Busy = w.Busy || w.Time < m.greatest
+	return w
 }
 
 // Parts returns the watermarks of the parts. The caller must not change them.
@@ -51,18 +53,18 @@ func (m *Minimum) Set(part int, w plan.Watermark) {
 		return
 	}
 	m.parts[part], m.greatest = w, max(m.greatest, w.Time)
-	least, busy, expects := w.Time, false, false
+	least, busy, expects, due := w.Time, false, false, int64(0)
 	for _, p := range m.parts {
-		least, busy, expects = min(least, p.Time), busy || p.Busy, expects || p.Expects
+		least, busy, expects, due = min(least, p.Time), busy || p.Busy, expects || p.Expects, plan.EarlierDue(due, p.Due)
 	}
 	if mutant.Is(mutant.GreatestWatermark) {
 		least = w.Time
 	}
-	m.value = plan.Watermark{Time: max(m.value.Time, least), Busy: busy, Expects: expects}
+	m.value = plan.Watermark{Time: max(m.value.Time, least), Busy: busy, Expects: expects, Due: due}
 }
 
 // SkipIdle moves the minimum past the parts that are idle: to the least time of the others, or to the greatest time if all
-// are idle. It reports whether the minimum has moved.
+// are idle. It stops at the first result that a part still holds. It reports whether the minimum has moved.
 //
 // It uses the times that the parts had at the previous call, and idle must describe a moment after that call. A newer time
 // could come from records that were written together with new records of an idle part, which are still under way.
@@ -78,6 +80,9 @@ func (m *Minimum) SkipIdle(idle func(part int) bool) bool {
 	}
 	if time == math.MaxInt64 {
 		time = slices.Max(m.remembered)
+	}
+	if m.value.Due != 0 {
+		time = min(time, m.value.Due-1)
 	}
 	for i, p := range m.parts {
 		m.remembered[i] = p.Time

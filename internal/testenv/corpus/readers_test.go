@@ -233,7 +233,7 @@ func TestAppAndReplay(t *testing.T) {
 	build := func() *topology.Topology {
 		top := topology.New()
 		in := top.From(topic("corpus"))
-		in.To(topology.NewTopic("copy", serde.String, serde.Bytes, topology.Partitions(1)))
+		in.To(topology.NewTopic("copy", serde.String, serde.Bytes, topology.Partitions(1), topology.WithoutTimeHeader()))
 		in.Filter(func(value []byte) bool { return len(value) > 0 }).MapValues(hash).To(topology.NewTopic("hashes", serde.String, serde.String))
 		return top
 	}

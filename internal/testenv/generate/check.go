@@ -182,17 +182,9 @@ func (c Case) checkRefusals() error {
 	return nil
 }
 
-// mayCount reports whether records can miss their turn. Apart from producers that pause, that has two causes. A record waits for a jump
-// that is not confirmed yet. Or, in a live run, timers and windows wait for a source that is quiet, while another one goes on.
+// mayCount reports whether records can miss their turn: producers pause, or a record waits for a jump that is not confirmed yet.
 func (c Case) mayCount() bool {
-	var sources int
-	var jumps, timers bool
-	for _, s := range c.Program {
-		if jumps, timers = jumps || s.Jump > 0, timers || hasTimers(&s); s.Op == model.From {
-			sources++
-		}
-	}
-	return c.Pace == schedule.Paused || jumps || c.Pace == schedule.Live && timers && sources > 1
+	return c.Pace == schedule.Paused || slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.Jump > 0 })
 }
 
 // Compare returns an error unless the topics have the results of the model. read returns the records that a To has written, with

@@ -1,6 +1,7 @@
 package generate
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/leatlog/leat/internal/app/schedule"
@@ -148,5 +149,44 @@ func TestReadersOfRepartitionedSourceKeepTheirOrder(t *testing.T) {
 			6: {Op: "To", In: []int{4}, Salt: 919},
 		},
 		Input: []model.Event{{Key: "b", Value: "v35", Time: 1320}, {Key: "b", Value: "v36", Time: 1320}},
+	})
+}
+
+// The source of a window stops. Its results must still come before the later records that they meet, in a lookup and in a longer window.
+func TestQuietSourceFollowsThoseThatItsResultsMeet(t *testing.T) {
+	windows := model.Program{
+		0: {Op: "From"},
+		1: {Op: "From", How: model.How{Quiet: true}},
+		2: {Op: "GroupByKey", In: []int{1}},
+		3: {Op: "Aggregate", In: []int{2}, Fold: "Count", Windows: model.Windows{Kind: "Hopping", Size: 5, Advance: 5, OnClose: true}},
+		4: {Op: "DropWindow", In: []int{3}},
+	}
+	input := []model.Event{{Source: 1, Key: "a", Value: "v1", Time: 1}, {Key: "a", Value: "v2", Time: 2}, {Key: "a", Value: "v3", Time: 30}}
+	check(t, Case{Partitions: 2, Tail: 30, Input: input, Program: slices.Concat(windows, model.Program{
+		{Op: "ToTable", In: []int{4}},
+		{Op: "JoinTable", In: []int{0, 5}, Left: true},
+		{Op: "To", In: []int{6}},
+	})})
+	check(t, Case{Partitions: 2, Tail: 30, Input: input, Program: slices.Concat(windows, model.Program{
+		{Op: "Merge", In: []int{0, 4}},
+		{Op: "GroupByKey", In: []int{5}},
+		{Op: "Aggregate", In: []int{6}, Fold: "Count", Windows: model.Windows{Kind: "Hopping", Size: 10, Advance: 10, OnClose: true}},
+		{Op: "To", In: []int{7}},
+	})})
+}
+
+// A task that has no partition of the sources of a repartition wrote watermarks all the same. Readers took them for records.
+func TestTaskWithoutInputWritesNoWatermarks(t *testing.T) {
+	check(t, Case{
+		Partitions: 1, Tail: 7, Schedule: 534635,
+		Program: model.Program{
+			0: {Op: "From", Salt: 337, How: model.How{Partitions: 2}},
+			1: {Op: "Merge", In: []int{0, 0}, Salt: 69},
+			2: {Op: "Repartition", In: []int{1}, Salt: 261, How: model.How{Partitions: 1}},
+			3: {Op: "Merge", In: []int{0, 2}, Salt: 629},
+			4: {Op: "Repartition", In: []int{2}, Salt: 507},
+			5: {Op: "To", In: []int{3}, Salt: 29},
+			6: {Op: "To", In: []int{4}, Salt: 269},
+		},
 	})
 }

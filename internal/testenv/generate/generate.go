@@ -41,7 +41,9 @@ func New(seed uint64) Case {
 	if g.oneIn(12) { // for calendar windows, around the day on which the clocks change
 		g.unit, g.start = 3*time.Hour.Milliseconds(), time.Date(2024, 3, 20, 23, 0, 0, 0, time.UTC).UnixMilli()
 	}
-	g.program()
+	for len(g.p) == 0 { // nothing is left of a program whose results the model does not define
+		g.program()
+	}
 	g.sortAndCut(seed)
 	c := Case{Program: g.p, Partitions: pick[int32](g, 1, 2, 2, 3, 3, 4), Tail: g.span(0, 1, 7, 30, 500, 500)}
 	c.Pace, c.Schedule = pick(g, schedule.Backlog, schedule.Backlog, schedule.Live, schedule.Live, schedule.Paused), 1+g.Uint64N(1e6)
@@ -294,7 +296,7 @@ func (g *generator) add(op model.Op) int {
 
 func (g *generator) source() model.Step {
 	s := model.Step{Op: model.From, MovesTime: g.oneIn(10), Jump: g.sometimes(10, 15, 40)}
-	s.How = model.How{Scattered: g.oneIn(6), EventTime: g.oneIn(4), Quiet: len(g.p) > 0 && g.oneIn(5)}
+	s.How = model.How{Scattered: g.oneIn(6), EventTime: g.oneIn(4), Quiet: len(g.p) > 0 && g.oneIn(3)}
 	if s.How.EventTime {
 		s.Ahead = g.sometimes(2, 10)
 	}

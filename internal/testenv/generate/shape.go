@@ -42,7 +42,10 @@ type shape struct {
 	// inOrder is set if the records of a key must reach a topic in the order of the model.
 	inOrder bool
 	// ends is set if a source that feeds it reaches the last time of the input.
-	ends                  bool
+	ends bool
+	// unfinished is set if it has timers, or is behind some, whose sources stop early. These get only as far as other sources pull them, so
+	// the results are known only where a lookup finds them, or a window that gets records until the end.
+	unfinished            bool
 	windows               model.Windows
 	versioned, suppressed bool
 }
@@ -71,12 +74,23 @@ func shapes(p model.Program) []shape {
 				out = shape{kind: aStream, placement: byKey, extra: out.extra, ends: out.ends}
 			}
 		}
-		if !ok || !fitsCut(p, id) || hasTimers(s) && !out.ends {
+		out.unfinished = hasTimers(s) && !out.ends
+		for port, from := range in {
+			out.unfinished = out.unfinished || from.unfinished && (s.Op != model.JoinTable || port == 0)
+		}
+		out.unfinished = out.unfinished && !(s.Windows.OnClose && out.ends && isPlainlyMerged(p, s))
+		if !ok || !fitsCut(p, id) || out.unfinished && (s.Op == model.To || isBehindCut(p, id) || s.Shares > 0) {
 			return nil
 		}
 		all = append(all, out)
 	}
 	return all
+}
+
+// isPlainlyMerged reports whether an aggregation reads the group of a Merge. Its time then pulls all that is in front of it.
+func isPlainlyMerged(p model.Program, s *model.Step) bool {
+	group := &p[s.In[0]]
+	return len(s.In) == 1 && (group.Op == model.GroupBy || group.Op == model.GroupByKey) && p[group.In[0]].Op == model.Merge
 }
 
 // mayRead keeps the exceptions that a program asks for by name away from results that the model defines.

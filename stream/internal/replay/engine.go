@@ -306,10 +306,9 @@ func (e *engine) poll() {
 				snapshot.Add(topic, e.committed[p].Offset, e.committed[p].Metadata, end)
 			}
 		}
-		tracker.Draining = e.phase >= draining
 		proven := tracker.Observe(snapshot)
 		// The input has not stopped, the replay just ends. So no window closes and no row expires by the clock.
-		proven.Complete = 0
+		proven.Complete, proven.Draining = 0, e.phase >= draining
 		e.proven[sub] = proven
 	}
 }

@@ -178,8 +178,12 @@ type Node struct {
 	InSequence bool
 	// ByTimestamp is set for a Sink with Handover whose readers may sort the records of a key by their timestamps.
 	ByTimestamp bool
-	// Held is set if the node, or one before it, keeps results until the watermark passes them. See plan.Source.Held.
-	Held bool
+	// HoldsResults is set if the node keeps results until the watermark passes them. Held is also set if one before it does, see
+	// plan.Source.Held.
+	HoldsResults, Held bool
+	// Leaders are the nodes of plan.Source.Leaders, for a Source or Repartition. Leads is set for these.
+	Leaders []int
+	Leads   bool
 	// Awaited is set if the node, or one behind it in the same sub-topology, has results that wait for the watermark.
 	Awaited bool
 	// BeforeIdleWindows is set if its results reach windows that close by the clock.

@@ -165,7 +165,8 @@ func trackTime(g *graph.Graph) []Problem {
 	leastRank := map[int]int32{}
 	for _, id := range g.Order() {
 		n := g.Nodes[id]
-		n.Held = n.Final() || firesTimers(n) && (n.Emits != prop.Rows || n.Eager)
+		n.HoldsResults = n.Holds == prop.HoldsWindows || firesTimers(n) && (n.Emits != prop.Rows || n.Eager)
+		n.Held = n.Final() || n.HoldsResults
 		if leastRank[id] = plan.LastRank; n.Role == prop.Source {
 			leastRank[id] = n.Rank
 		}

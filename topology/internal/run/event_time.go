@@ -21,9 +21,12 @@ type stage struct {
 	// inputs be idle while others are not.
 	origin int
 	// idle is set if all partitions before it were idle at the last SkipIdle.
-	idle      bool
-	operators []Stateful
-	timed     []Timed
+	idle bool
+	// takesDue is set if the stage waits for the results that its inputs hold, and addsDue if later stages wait for its own. Only then
+	// has the compiler made sure that these results come, see plan.Source.Leaders.
+	takesDue, addsDue bool
+	operators         []Stateful
+	timed             []Timed
 }
 
 // EventTime passes watermarks from the sources of a task through its operators, and stamps the results that they create.
@@ -75,10 +78,12 @@ func (e *EventTime) connect(all nodes, part *graph.SubTopology, sinks map[int]in
 			}
 		}
 	}
-	if merged == nil {
+	ordered := merged != nil
+	if !ordered {
 		merged = slices.Clone(e.stages)
 	}
 	e.whole = add(-1, merged, nil)
+	e.whole.takesDue = ordered
 	for _, id := range part.Nodes {
 		n := all.byID[id]
 		var from []*stage
@@ -89,6 +94,7 @@ func (e *EventTime) connect(all nodes, part *graph.SubTopology, sinks map[int]in
 				}
 			}
 		}
+		added := len(e.stages)
 		switch {
 		case n.Role == prop.Source:
 		case n.Role == prop.Repartition, n.Handover:
@@ -99,6 +105,9 @@ func (e *EventTime) connect(all nodes, part *graph.SubTopology, sinks map[int]in
 			add(-1, nil, n.stateful)
 		default:
 			n.stages = []*stage{add(-1, from, n.stateful)}
+		}
+		for _, s := range e.stages[added:] {
+			s.takesDue, s.addsDue = n.Timed && !n.TimedForOthers, n.HoldsResults
 		}
 	}
 }
@@ -112,7 +121,11 @@ func (e *EventTime) advance(fire func(watermark int64) error, step func(Stateful
 			continue
 		}
 		for part, from := range s.from {
-			s.in.Set(part, from.out)
+			w := from.out
+			if !s.takesDue {
+				w.Due = 0
+			}
+			s.in.Set(part, w)
 		}
 		w := s.in.Value()
 		if s.origin < 0 {
@@ -133,11 +146,13 @@ func (e *EventTime) advance(fire func(watermark int64) error, step func(Stateful
 				return err
 			}
 		}
-		expects := w.Expects
+		expects, due := w.Expects, w.Due
 		for _, t := range s.timed {
-			w = t.Hold(w)
+			if w = t.Hold(w); s.addsDue {
+				due = plan.EarlierDue(due, w.Due)
+			}
 		}
-		s.out = plan.Watermark{Time: max(s.out.Time, w.Time), Busy: w.Busy || expects, Expects: expects}
+		s.out = plan.Watermark{Time: max(s.out.Time, w.Time), Busy: w.Busy || expects, Expects: expects, Due: due}
 	}
 	return nil
 }

@@ -55,7 +55,8 @@ type Timed interface {
 	// Follow gets the watermark of the input, before Punctuate and Flush.
 	Follow(watermark int64)
 	// Hold returns the watermark of the output for that of the input, after Punctuate and Flush. It must be early enough
-	// for the turns of all results that the operator can still emit. plan.NoTime leaves the output where it was.
+	// for the turns of all results that the operator can still emit. plan.NoTime leaves the output where it was. An operator that
+	// holds results sets Due to its own.
 	Hold(input plan.Watermark) plan.Watermark
 }
 

@@ -152,7 +152,10 @@ func HoldForTimers(q TimerQueue, w plan.Watermark) plan.Watermark {
 	if err != nil { // the next punctuation reports it
 		return plan.Watermark{Time: plan.NoTime, Busy: true}
 	}
-	return plan.Watermark{Time: min(w.Time, due-1), Busy: w.Busy || due <= w.Time}
+	if w = (plan.Watermark{Time: min(w.Time, due-1), Busy: w.Busy || due <= w.Time}); due != Never {
+		w.Due = max(1, due)
+	}
+	return w
 }
 
 // WorkOff calls step until it reports that nothing was due. If the task is interrupted first, the next punctuation follows

@@ -171,6 +171,9 @@ func (a *windowedAggregation) Hold(w plan.Watermark) plan.Watermark {
 	if !a.onClose && len(a.cache.Dirty) > 0 {
 		w.Time = plan.NoTime
 	}
+	if a.onClose && len(a.cache.Pages) > 0 {
+		w.Due = a.cache.Clock.When(a.end(a.cache.Pages[0].Start) + a.grace)
+	}
 	return w
 }
 

@@ -142,6 +142,13 @@ func (s *spans) Hold(w plan.Watermark) plan.Watermark {
 	if !s.fold.onClose && len(s.dirty) > 0 {
 		w.Time = plan.NoTime
 	}
+	end := s.horizon
+	if len(s.due) > 0 {
+		end = min(end, s.due[0].window.End)
+	}
+	if s.fold.onClose && end != noHorizon {
+		w.Due = s.clock.When(end + s.closing + 1)
+	}
 	return w
 }
 

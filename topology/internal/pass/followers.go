@@ -1,0 +1,66 @@
+package pass
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/app/prop"
+	"github.com/leatlog/leat/topology/internal/graph"
+)
+
+// findLeaders sets Leaders and Leads.
+//
+// Sales are counted by the hour, and visits look up the last count. If the sales stop at 12:10, their own time never closes that hour.
+// But the model has one time for all input, so a visit at 13:05 finds the count. Therefore an idle source follows the time of the sources
+// that its held results meet: its leaders. It follows no others, because a topic whose times are far ahead would close windows for no reason.
+func findLeaders(g *graph.Graph) []Problem {
+	for _, id := range g.Order() {
+		n := g.Nodes[id]
+		if !n.Timed || !n.Held {
+			continue
+		}
+		meeting := []int{id}
+		if n.Role == prop.Repartition && n.Merged {
+			meeting = mergedWith(g, g.Nodes[g.Readers(id)[0]])
+		}
+		leaders := slices.DeleteFunc(sourcesBefore(g, meeting, true), func(source int) bool { return g.Nodes[source].LoadFirst })
+		holders := slices.DeleteFunc(nodesBefore(g, n.Senders(), false), func(id int) bool { return !g.Nodes[id].HoldsResults })
+		for _, id := range sourcesBefore(g, holders, false) {
+			follower := g.Nodes[id]
+			for _, leader := range leaders {
+				if leader != id && !slices.Contains(follower.Leaders, leader) {
+					follower.Leaders, follower.Timed, g.Nodes[leader].Leads = append(follower.Leaders, leader), true, true
+				}
+			}
+		}
+		if n.Role == prop.Repartition && n.Merged {
+			for n.Leaders = leaders; len(leaders) > 0; leaders = leaders[1:] {
+				g.Nodes[leaders[0]].Leads = true
+			}
+		}
+	}
+	return nil
+}
+
+// mergedWith returns the topics that the task of an operator merges.
+func mergedWith(g *graph.Graph, n *graph.Node) []int {
+	return slices.DeleteFunc(slices.Clone(g.SubTopologies[n.SubTopology].Sources), func(id int) bool { return !g.Nodes[id].Merged })
+}
+
+// nodesBefore returns some nodes and all whose records reach them. With byTimers, that includes those whose time fires timers on the way.
+func nodesBefore(g *graph.Graph, ids []int, byTimers bool) (found []int) {
+	for next := slices.Clone(ids); len(next) > 0; next = next[1:] {
+		if slices.Contains(found, next[0]) {
+			continue
+		}
+		n := g.Nodes[next[0]]
+		if found, next = append(found, n.ID), append(next, n.Senders()...); byTimers && firesTimers(n) {
+			next = append(next, mergedWith(g, n)...)
+		}
+	}
+	return found
+}
+
+// sourcesBefore returns the sources among the result of nodesBefore.
+func sourcesBefore(g *graph.Graph, ids []int, byTimers bool) []int {
+	return slices.DeleteFunc(nodesBefore(g, ids, byTimers), func(id int) bool { return g.Nodes[id].Role != prop.Source })
+}
