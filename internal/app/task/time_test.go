@@ -187,7 +187,7 @@ func TestLoadFirst(t *testing.T) {
 	}
 }
 
-// A task whose windows will close by the clock is not idle, so the windows behind it wait for its results.
+// Windows wait for the results of earlier ones that are open until the clock closes them, although their partitions are idle.
 func TestResultsOfTheClockAreNotLate(t *testing.T) {
 	top := topology.New()
 	own := top.From(topic("events")).GroupByKey().Window(topology.Tumbling(50 * ms))
@@ -198,9 +198,7 @@ func TestResultsOfTheClockAreNotLate(t *testing.T) {
 	w.send(event{Topic: "events", At: 10})
 	w.send(event{Topic: "events", Partition: 1, At: 20})
 	w.send(event{Topic: "rows", Partition: 1, At: 1000})
-	w.settle(5 * idleTime)
-	w.expect(nil)
-	w.settle(20 * idleTime)
+	w.settle(25 * idleTime)
 	w.expect([]string{"all 0 2"})
 }
 

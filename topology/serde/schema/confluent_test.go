@@ -146,7 +146,7 @@ func (c *cluster) output() (records []rawRecord) {
 		if r.Topic == "events-copy" {
 			name += string(r.Value)
 		}
-		if r.Timestamp = 0; len(r.Headers) == 0 {
+		if r.Timestamp, r.Headers = 0, plan.WithoutHandover(r.Headers); len(r.Headers) == 0 {
 			r.Headers = nil
 		}
 		last[name] = r
