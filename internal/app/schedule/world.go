@@ -230,8 +230,8 @@ func (w *World) rest(stuck []*Worker) {
 func (w *World) Finish() {
 	w.settling = true
 	w.rest(nil)
-	if len(w.apps) > 1 { // a reader with a longer idle time must see what the first app writes after its own
-		w.now = w.now.Add(w.apps[0].idleTime)
+	for before := -1; len(w.apps) > 1 && before != w.commits && w.err == nil; { // a reader with a longer idle time must see all of the first app
+		before, w.now = w.commits, w.now.Add(w.apps[0].idleTime)
 		w.rest(nil)
 	}
 	// Records can wait for an idle partition, and an app can write the input of another. Then the idle time begins again.

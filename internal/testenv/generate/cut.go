@@ -63,7 +63,7 @@ func isBehindCut(p model.Program, id int) bool {
 // fitsCut reports whether the inputs of a step are in its app, and mean the same there as in one app.
 //
 // The second app has only the event time of the stream. Behind operators that hold records back, that is earlier than their turns, so
-// timers would fire at other moments.
+// timers would fire at other moments, and a record that was not held back would be late less often.
 func fitsCut(p model.Program, id int) bool {
 	s, behind := &p[id], isBehindCut(p, id)
 	cut := slices.IndexFunc(p, func(s model.Step) bool { return s.Op == model.Cut })
@@ -76,6 +76,8 @@ func fitsCut(p model.Program, id int) bool {
 		return true
 	case lags(p, cut) && (hasTimers(s) && !s.Windows.OnClose || s.Op == model.Distinct):
 		return false
+	case lags(p, cut) && passesAtOnce(p, cut) && (s.Windows.Kind != "" || s.Op == model.JoinStreams):
+		return false
 	}
 	return !slices.ContainsFunc(s.In, func(in int) bool { return !isBehindCut(p, in) })
 }
@@ -85,6 +87,15 @@ func lags(p model.Program, id int) bool {
 	s := &p[id]
 	return s.Windows.Kind != "" || s.Op == model.JoinStreams || s.Op == model.JoinTableWithin || s.Op == model.Suppress ||
 		slices.ContainsFunc(s.In, func(in int) bool { return lags(p, in) })
+}
+
+// passesAtOnce reports whether source records can reach a step without becoming results of windows.
+func passesAtOnce(p model.Program, id int) bool {
+	s := &p[id]
+	if s.Op == model.Side {
+		s = &model.Step{In: p[s.In[0]].In}
+	}
+	return s.Op == model.From || s.Windows.Kind == "" && slices.ContainsFunc(s.In, func(in int) bool { return passesAtOnce(p, in) })
 }
 
 // The second app learns the time only from records, but its timers must get as far as those of the model. So if it has any, the
@@ -107,7 +118,7 @@ func (s *step) cut(in *stream) *stream {
 	}
 	in.To(s.topic())
 	s.second = topology.New()
-	patient := topology.IdleTimeout(24 * time.Hour) // the first app is silent while it waits for its own idle time
+	patient := topology.IdleTimeout(20 * 24 * time.Hour) // the first app is silent while it waits for its own idle time
 	return s.second.From(s.topic(), patient).FilterRecord(func(r *record) (bool, error) { return !strings.HasPrefix(r.Key, ticks), nil })
 }
 

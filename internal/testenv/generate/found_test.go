@@ -152,7 +152,7 @@ func TestReadersOfRepartitionedSourceKeepTheirOrder(t *testing.T) {
 	})
 }
 
-// The source of a window stops. Its results must still come before the later records that they meet, in a lookup and in a longer window.
+// The source of a window stops. Its results must still come before the later records that they meet, in a lookup, a join and a longer window.
 func TestQuietSourceFollowsThoseThatItsResultsMeet(t *testing.T) {
 	windows := model.Program{
 		0: {Op: "From"},
@@ -166,6 +166,10 @@ func TestQuietSourceFollowsThoseThatItsResultsMeet(t *testing.T) {
 		{Op: "ToTable", In: []int{4}},
 		{Op: "JoinTable", In: []int{0, 5}, Left: true},
 		{Op: "To", In: []int{6}},
+	})})
+	check(t, Case{Partitions: 2, Tail: 30, Input: input, Program: slices.Concat(windows, model.Program{
+		{Op: "JoinStreams", In: []int{4, 0}, Left: true, Before: 3, After: 3},
+		{Op: "To", In: []int{5}},
 	})})
 	check(t, Case{Partitions: 2, Tail: 30, Input: input, Program: slices.Concat(windows, model.Program{
 		{Op: "Merge", In: []int{0, 4}},

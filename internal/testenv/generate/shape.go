@@ -44,7 +44,7 @@ type shape struct {
 	// ends is set if a source that feeds it reaches the last time of the input.
 	ends bool
 	// unfinished is set if it has timers, or is behind some, whose sources stop early. These get only as far as other sources pull them, so
-	// the results are known only where a lookup finds them, or a window that gets records until the end.
+	// the results are known only where a lookup finds them, or a window or a join of streams that gets records until the end.
 	unfinished            bool
 	windows               model.Windows
 	versioned, suppressed bool
@@ -78,7 +78,7 @@ func shapes(p model.Program) []shape {
 		for port, from := range in {
 			out.unfinished = out.unfinished || from.unfinished && (s.Op != model.JoinTable || port == 0)
 		}
-		out.unfinished = out.unfinished && !(s.Windows.OnClose && out.ends && isPlainlyMerged(p, s))
+		out.unfinished = out.unfinished && !(out.ends && (s.Op == model.JoinStreams || s.Windows.OnClose && isPlainlyMerged(p, s)))
 		if !ok || !fitsCut(p, id) || out.unfinished && (s.Op == model.To || isBehindCut(p, id) || s.Shares > 0) {
 			return nil
 		}

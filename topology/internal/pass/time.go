@@ -179,7 +179,7 @@ func trackTime(g *graph.Graph) []Problem {
 	}
 	for _, id := range slices.Backward(g.Order()) {
 		n := g.Nodes[id]
-		n.Timed = n.Timed || n.Merged || n.LoadFirst || n.Time == prop.Watermark
+		n.Timed = n.Timed || n.Merged || n.LoadFirst || n.Time == prop.Watermark || n.Holds == prop.HoldsWindows
 		n.Stamped = n.Stamped || n.Merged && n.Role == prop.Repartition
 		n.Awaited = n.Role != prop.Repartition && (n.Awaited || n.Holds == prop.HoldsWindows || firesTimers(n) ||
 			slices.ContainsFunc(n.Inputs, func(id int) bool { return g.Nodes[id].Role == prop.Store && firesTimers(g.Nodes[id]) }))
