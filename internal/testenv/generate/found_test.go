@@ -194,3 +194,20 @@ func TestTaskWithoutInputWritesNoWatermarks(t *testing.T) {
 		},
 	})
 }
+
+// Just after 1970, the times that an app handed over were partly negative. The next app counted them as 0, and swapped records.
+func TestOrderCrossesAppsAtTheBeginningOfTime(t *testing.T) {
+	check(t, Case{
+		Partitions: 1, Tail: 500,
+		Program: model.Program{
+			0: {Op: "From", Salt: 635},
+			1: {Op: "Process", In: []int{0, 0}, Salt: 501},
+			2: {Op: "Process", In: []int{1}, Salt: 831, Span: 1, Shares: 1},
+			3: {Op: "JoinStreams", In: []int{2, 2}, Salt: 348, Left: true, Before: 10, After: 3},
+			4: {Op: "Cut", In: []int{3}},
+			5: {Op: "Process", In: []int{4}, Salt: 351},
+			6: {Op: "To", In: []int{5}, Salt: 502},
+		},
+		Input: []model.Event{{Key: "e", Value: "v4"}},
+	})
+}

@@ -32,7 +32,7 @@ func (s *stamper) handOver(r *plan.Record, stamp *plan.Stamp, step uint64) {
 		return
 	}
 	h := s.handover
-	at := h.lag.At(stamp.Time)
+	at := max(0, h.lag.At(stamp.Time)) // as the reader counts it
 	h.order = plan.AppendStep(plan.AppendOrder(h.order[:0], &stamp.Turn, at), step)
 	value := plan.Handover{Time: at, Exempt: stamp.Origin == plan.Exempt, Order: h.order}
 	value.Early, value.InSequence = at < r.Timestamp && r.Timestamp <= stamp.Time, !h.byTimestamp
