@@ -214,6 +214,8 @@ func (n *node) passesOn(now int64) int64 {
 	switch w := n.windows(); {
 	case n.Op == Delay:
 		return now
+	case n.Op == Side && n.in[0].Op == Aggregate: // late records do not wait for the windows
+		return n.in[0].eventTime(now)
 	case n.Op == JoinTableWithin, n.Op == Suppress:
 		return n.eventTime(now - n.Span)
 	case n.Op == JoinStreams:
