@@ -114,11 +114,11 @@ func unfinished(topics map[string]*Topic, names []string, partitions int) string
 
 // unfinishedOnSome returns the name of a topic that is unfinished for one of the brokers. It ignores brokers that do not
 // answer, because they learn about the topic before they serve clients again.
-func (c *Client) unfinishedOnSome(ctx context.Context, brokers []int32, names []string, partitions int) string {
+func (c *Client) unfinishedOnSome(ctx context.Context, brokers map[int32]string, names []string, partitions int) string {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	found := make(chan string, len(brokers))
-	for _, id := range brokers {
+	for id := range brokers {
 		go func() {
 			topics, _, err := metadataOf(ctx, c.kgo.Broker(int(id)), false, names)
 			if err != nil {

@@ -110,7 +110,7 @@ func New(cfg Config) (*Client, error) {
 		return nil, fmt.Errorf("client: %w", err)
 	}
 	c.kgo, c.adm = k, kadm.NewClient(k)
-	c.metadata.topics = make(map[string]*Topic)
+	c.metadata.topics, c.metadata.addresses = make(map[string]*Topic), make(map[int32]string)
 	return c, nil
 }
 
@@ -128,7 +128,8 @@ func (c *Client) options() []kgo.Opt {
 		options = append(options, kgo.Dialer(c.cfg.dial))
 	}
 	if c.cfg.SASL != nil {
-		options = append(options, kgo.SASL(c.cfg.SASL))
+		// The struct hides a Close method. Each kgo client would call it, although the others still log in with the mechanism.
+		options = append(options, kgo.SASL(struct{ sasl.Mechanism }{c.cfg.SASL}))
 	}
 	return options
 }

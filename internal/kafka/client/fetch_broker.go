@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -14,30 +13,57 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// A partition cannot join a request that waits at the broker. So the wait is shorter if one is likely to come.
+// A partition cannot join a request that waits at the broker. So a request waits only for a part of the time since the last sign that
+// one may come: tasks start one after the other, each with its changelogs and then its sources, and a reader with a full buffer usually
+// frees it soon. A reader that stays away, such as a sink whose database is down, soon costs no more requests than a quiet one.
 const (
-	// shortWait is the MaxWait while some cursors have full buffers or wait for their turn.
-	shortWait = 5 * time.Millisecond
-	// settlingWait is the MaxWait for settlingTime after a partition was added or removed. Tasks start one after the
-	// other, and each adds its changelogs and then its sources.
-	settlingWait = 20 * time.Millisecond
-	settlingTime = 2 * time.Second
+	waitFraction = 16
+	shortestWait = 5 * time.Millisecond
 )
+
+// closeTimeout limits the request that closes a session. If that fails, the broker evicts the session when it needs the room.
+const closeTimeout = 500 * time.Millisecond
 
 // smallestFetch is the number of bytes that a request asks for even if the share of a partition is smaller. It is the
 // default size of the batches of Kafka's producer.
 const smallestFetch = 16 << 10
 
-// brokerFetcher fetches from one broker.
+// brokerFetcher fetches from one broker. Its work for a request depends on the partitions that have changed, and not on all.
 type brokerFetcher struct {
 	fetcher *Fetcher
 	id      int32
 	wake    chan struct{}
-	turn    int // rotates the order of partitions, so that each gets its share of MaxBytes
-	tries   int // consecutive failures
+
+	// Only for its goroutine.
+	connection fetchConnection
+	session    *fetchSession
+	tries      int                     // consecutive failures
+	asked      map[Partition][]*Cursor // the cursors for which the session wants each partition
+	unanswered map[Partition]struct{}  // partitions of asked that have got a cursor since their last answer
+	paused     map[Partition]struct{}  // partitions that have a cursor with a full buffer
+	pausedAt   time.Time               // when a partition last entered or left paused
+	share      int                     // the greatest from which a limit in the session can stem
+	room       int32                   // the greatest of all cursors so far
+	refused    bool                    // the broker has refused a session, and that was logged
+
+	// Under Fetcher.mu.
+	touched map[Partition]struct{} // partitions whose cursors have changed since the last request
+	// answeredAt is when the last request was sent that had a response, and emptyAt the last one whose response had no records.
+	answeredAt, emptyAt time.Time
 }
 
-func (b *brokerFetcher) signal() {
+func newBrokerFetcher(f *Fetcher, id int32) *brokerFetcher {
+	return &brokerFetcher{
+		fetcher: f, id: id, wake: make(chan struct{}, 1),
+		connection: fetchConnection{client: f.client, broker: id, shared: f.cfg.short}, session: newFetchSession(),
+		asked: make(map[Partition][]*Cursor), unanswered: make(map[Partition]struct{}),
+		paused: make(map[Partition]struct{}), touched: make(map[Partition]struct{}),
+	}
+}
+
+// touchLocked makes the next request look at the cursors of a partition.
+func (b *brokerFetcher) touchLocked(p Partition) {
+	b.touched[p] = struct{}{}
 	select {
 	case b.wake <- struct{}{}:
 	default:
@@ -47,9 +73,10 @@ func (b *brokerFetcher) signal() {
 func (b *brokerFetcher) run() {
 	f := b.fetcher
 	defer f.wait.Done()
+	defer b.close()
 	for f.ctx.Err() == nil {
-		req, asked := b.next()
-		if len(asked) == 0 {
+		req := b.next()
+		if req == nil {
 			select {
 			case <-b.wake:
 			case <-f.ctx.Done():
@@ -57,168 +84,204 @@ func (b *brokerFetcher) run() {
 			continue
 		}
 		sent := time.Now()
-		resp, err := f.client.request(f.ctx, b.id, req)
-		if errors.Is(err, ErrClosed) {
+		resp, err := b.connection.fetch(f.ctx, req)
+		switch {
+		case errors.Is(err, ErrClosed):
 			return
+		case err != nil:
+			b.failed(err)
+		case b.session.received(resp):
+			f.client.log.Debug().Err(codeError(resp.ErrorCode)).Int32("broker", b.id).Msg("fetch: the session has ended, opening another one")
+		case resp.ErrorCode != 0:
+			b.failed(codeError(resp.ErrorCode))
+		default:
+			b.noteRefusal(req, resp)
+			b.answered(resp, sent)
 		}
-		if err != nil {
-			b.failed(asked, err)
-			continue
-		}
-		b.answered(asked, resp.(*kmsg.FetchResponse), sent)
 	}
 }
 
-// chooseLocked returns the cursors for the next request, by partition. left reports whether others have to wait for a later one.
-//
-// A request can name a partition only once. So the cursors of a partition take turns, and those at the same offset share
-// a response. Readers that have caught up are all at the same offset, and cost no more than one.
-func (b *brokerFetcher) chooseLocked() (asked map[Partition][]*Cursor, left bool) {
-	f := b.fetcher
-	asked = make(map[Partition][]*Cursor)
-	share, now := f.shareLocked(), time.Now()
-	for name, cursors := range f.partitions {
-		var first *Cursor
-		for _, p := range cursors {
-			if p.leader == b.id {
-				if p.full = p.buffered >= share; !p.full && (first == nil || p.asked.Before(first.asked)) {
-					first = p
-				}
-			}
+// close frees the session, unless the broker is in trouble. That needs a new connection, because a fetch may wait on the old one.
+func (b *brokerFetcher) close() {
+	b.connection.close()
+	if req := b.session.closing(); req != nil && b.tries == 0 {
+		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+		defer cancel()
+		if _, err := b.connection.fetch(ctx, req); err != nil {
+			b.fetcher.client.log.Debug().Err(err).Int32("broker", b.id).Msg("fetch: cannot close the session")
 		}
-		if first != nil {
-			first.asked, asked[name] = now, []*Cursor{first}
-		}
-		for _, p := range cursors {
-			switch {
-			case p.leader != b.id, p == first:
-			case !p.full && p.offset == first.offset && p.id == first.id:
-				p.asked, asked[name] = now, append(asked[name], p)
-			default:
-				left = true
-			}
-		}
+		b.connection.close()
 	}
-	return asked, left
 }
 
-// next returns a request for the cursors that have room.
-func (b *brokerFetcher) next() (*kmsg.FetchRequest, map[Partition][]*Cursor) {
+// noteRefusal logs once that the broker has no room for a session.
+func (b *brokerFetcher) noteRefusal(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) {
+	if req.SessionEpoch == openEpoch && resp.SessionID == 0 && resp.ThrottleMillis == 0 && !b.refused {
+		b.refused = true
+		b.fetcher.client.log.Warn().Int32("broker", b.id).Int("partitions", len(b.asked)).
+			Msg("the broker has refused a fetch session, so each fetch lists all partitions: raise max.incremental.fetch.session.cache.slots")
+	}
+}
+
+// next returns a request for the cursors that have room, or nil if there are none.
+func (b *brokerFetcher) next() *kmsg.FetchRequest {
 	f := b.fetcher
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	asked, left := b.chooseLocked()
-	ready, share := make([]*Cursor, 0, len(asked)), f.shareLocked()
-	for _, cursors := range asked {
-		ready = append(ready, cursors[0])
-	}
-	if len(ready) == 0 {
-		return nil, nil
-	}
-	slices.SortFunc(ready, func(x, y *Cursor) int {
-		if c := strings.Compare(x.name.Topic, y.name.Topic); c != 0 {
-			return c
+	share, now, touched := f.shareLocked(), time.Now(), b.touched
+	b.touched = make(map[Partition]struct{})
+	if b.share = max(b.share, share); share < b.share/4*3 { // further cursors share the memory, so the quiet ones must ask for less
+		b.share = share
+		for name := range b.asked {
+			touched[name] = struct{}{}
 		}
-		return int(x.name.Partition) - int(y.name.Partition)
-	})
-	b.turn++
-	k := b.turn % len(ready)
-	ready = append(ready[k:len(ready):len(ready)], ready[:k]...)
+	}
+	for name := range touched {
+		b.chooseLocked(name, share, now)
+	}
+	if len(b.asked) == 0 {
+		return nil
+	}
 	// Only the first partition with records gets a batch that is larger than it has asked for.
-	if i := slices.IndexFunc(ready, func(p *Cursor) bool { return p.passedOver }); i > 0 {
-		ready = append(ready[i:len(ready):len(ready)], ready[:i]...)
-	}
-
-	req := kmsg.NewPtrFetchRequest()
+	req := b.session.request(func(p Partition) bool { return b.asked[p][0].passedOver })
 	req.MinBytes = 1
-	req.MaxBytes = int32(min(int(f.cfg.MaxBytes), max(smallestFetch, f.cfg.TotalBytes/4)))
-	req.MaxWaitMillis = int32(f.cfg.MaxWait.Milliseconds())
-	if left {
-		req.MaxWaitMillis = int32(min(f.cfg.MaxWait, shortWait).Milliseconds())
-	} else if time.Since(f.changed) < settlingTime {
-		req.MaxWaitMillis = int32(min(f.cfg.MaxWait, settlingWait).Milliseconds())
-	}
-	req.SessionEpoch = -1
+	req.MaxBytes = max(int32(min(int(f.cfg.MaxBytes), max(smallestFetch, f.cfg.TotalBytes/4))), b.room)
+	req.MaxWaitMillis = int32(b.waitLocked(now).Milliseconds())
 	if f.cfg.ReadCommitted {
 		req.IsolationLevel = 1
 	}
-	at := make(map[string]int, 4)
-	for _, p := range ready {
-		i, ok := at[p.name.Topic]
-		if !ok {
-			t := kmsg.NewFetchRequestTopic()
-			t.Topic, t.TopicID = p.name.Topic, p.id
-			i = len(req.Topics)
-			at[p.name.Topic] = i
-			req.Topics = append(req.Topics, t)
-		}
-		rp := kmsg.NewFetchRequestTopicPartition()
-		rp.Partition, rp.FetchOffset = p.name.Partition, p.offset
-		rp.CurrentLeaderEpoch = p.epoch
-		rp.PartitionMaxBytes = max(int32(min(int(f.cfg.PartitionBytes), max(smallestFetch, share/2, p.batch+p.batch/4))), p.room)
-		req.MaxBytes = max(req.MaxBytes, p.room)
-		req.Topics[i].Partitions = append(req.Topics[i].Partitions, rp)
+	return req
+}
+
+// waitLocked returns how long the broker may wait for records.
+func (b *brokerFetcher) waitLocked(now time.Time) time.Duration {
+	calm := now.Sub(b.fetcher.changed)
+	if len(b.touched) > 0 { // cursors wait for their turn
+		calm = 0
+	} else if len(b.paused) > 0 {
+		calm = min(calm, now.Sub(b.pausedAt))
 	}
-	return req, asked
+	return min(b.fetcher.cfg.MaxWait, max(shortestWait, calm/waitFraction))
+}
+
+// chooseLocked decides for which cursors of a partition the next requests ask.
+//
+// A request can name a partition only once. So the cursors of a partition take turns, and those at the same offset share
+// a response. Readers that have caught up are all at the same offset, and cost no more than one.
+func (b *brokerFetcher) chooseLocked(name Partition, share int, now time.Time) {
+	f := b.fetcher
+	var first *Cursor
+	paused := false
+	for _, p := range f.partitions[name] {
+		if p.leader != b.id {
+			continue
+		}
+		if p.full = p.buffered >= share; p.full {
+			paused = true
+		} else if first == nil || p.asked.Before(first.asked) {
+			first = p
+		}
+	}
+	if _, was := b.paused[name]; paused && !was {
+		b.paused[name], b.pausedAt = struct{}{}, now
+	} else if was && !paused {
+		delete(b.paused, name)
+		b.pausedAt = now
+	}
+	var chosen []*Cursor
+	for _, p := range f.partitions[name] {
+		switch {
+		case p.leader != b.id:
+		case p.full:
+			p.unwatchLocked()
+		case p.offset != first.offset || p.id != first.id:
+			p.unwatchLocked()
+			b.touched[name] = struct{}{}
+		default:
+			if p.asked, chosen = now, append(chosen, p); p.watcher == nil {
+				b.unanswered[name] = struct{}{}
+			}
+		}
+	}
+	if first == nil {
+		delete(b.asked, name)
+		b.session.forget(name)
+		return
+	}
+	b.asked[name], b.room = chosen, max(b.room, first.room)
+	b.session.want(name, fetchPosition{
+		topic: first.id, offset: first.offset, leaderEpoch: first.epoch,
+		maxBytes: max(int32(min(int(f.cfg.PartitionBytes), max(smallestFetch, share/2, first.batch+first.batch/4))), first.room),
+	})
 }
 
 // failed handles a request without a response. The broker may be down, so its partitions look up their leaders
 // again.
-func (b *brokerFetcher) failed(asked map[Partition][]*Cursor, err error) {
+func (b *brokerFetcher) failed(err error) {
 	f := b.fetcher
 	if f.ctx.Err() != nil {
 		return
 	}
 	b.tries++
+	b.session.restart()
 	f.client.log.Debug().Err(err).Int32("broker", b.id).Msg("fetch failed, looking up the leaders again")
 	if !f.client.sleep(f.ctx, backoff(b.tries)) {
 		return
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, cursors := range asked {
+	for _, cursors := range b.asked {
 		for _, p := range cursors {
-			p.leader = noLeader
+			p.leaveLocked(noLeader)
 		}
 	}
 	f.refreshLocked()
 }
 
-func (b *brokerFetcher) answered(asked map[Partition][]*Cursor, resp *kmsg.FetchResponse, sent time.Time) {
+// answered passes a response to the cursors.
+func (b *brokerFetcher) answered(resp *kmsg.FetchResponse, sent time.Time) {
 	f := b.fetcher
-	if err := codeError(resp.ErrorCode); err != nil {
-		b.failed(asked, err)
-		return
-	}
 	b.tries = 0
+	if resp.ThrottleMillis > 0 && len(resp.Topics) == 0 {
+		return // Kafka leaves out all partitions when a quota is exceeded, whatever has happened to them
+	}
 	unpin(resp)
-	retry := false
+	retry, empty := false, true
 	var outOfRange []*Cursor
 	f.mu.Lock()
 	for i := range resp.Topics {
 		rt := &resp.Topics[i]
-		name := f.client.metadata.name(rt.Topic, rt.TopicID)
+		topic := f.client.metadata.name(rt.Topic, rt.TopicID)
 		for j := range rt.Partitions {
 			rp := &rt.Partitions[j]
-			for _, p := range asked[Partition{name, rp.Partition}] {
+			name := Partition{topic, rp.Partition}
+			b.session.answered(name, rp, sent)
+			b.touched[name], empty = struct{}{}, empty && len(rp.RecordBatches) == 0
+			delete(b.unanswered, name)
+			for _, p := range b.asked[name] {
+				p.unwatchLocked()
 				switch {
 				case p.removed:
 				case rp.ErrorCode == 0:
-					p.tries, p.refusedSince, p.refusalTold = 0, time.Time{}, false
-					p.acceptLocked(rp, f.cfg.ReadCommitted, sent)
+					b.acceptLocked(p, rp, sent)
 				case rp.ErrorCode == kerr.OffsetOutOfRange.Code:
 					outOfRange = append(outOfRange, p)
-					p.leader = movingOffset
+					p.leaveLocked(movingOffset)
 				case p.passesLocked(rp.ErrorCode):
-					p.leader, retry = noLeader, true
+					retry = true
+					p.leaveLocked(noLeader)
 					p.refusedLocked(rp.ErrorCode, sent)
 				case rp.ErrorCode == kerr.CorruptMessage.Code:
-					p.unreadableLocked(&UnreadableError{First: p.offset, Last: p.offset, Err: codeError(rp.ErrorCode)}, max(p.seenEnd, p.offset+1))
+					p.unreadableLocked(&UnreadableError{First: p.offset, Last: p.offset, Err: codeError(rp.ErrorCode)}, max(p.seen.end, p.offset+1))
 				default:
 					p.failLocked(codeError(rp.ErrorCode))
 				}
 			}
 		}
+	}
+	b.repeatAnswersLocked()
+	if b.answeredAt = sent; empty {
+		b.emptyAt = sent
 	}
 	f.mu.Unlock()
 	if len(outOfRange) > 0 {
@@ -230,6 +293,29 @@ func (b *brokerFetcher) answered(asked map[Partition][]*Cursor, resp *kmsg.Fetch
 		f.refreshLocked()
 		f.mu.Unlock()
 	}
+}
+
+// repeatAnswersLocked tells new cursors where their partitions end. The broker does not know of cursors, so it leaves out a
+// quiet partition about which it has told an earlier one.
+func (b *brokerFetcher) repeatAnswersLocked() {
+	unanswered := b.unanswered
+	b.unanswered = make(map[Partition]struct{})
+	for name := range unanswered {
+		rp, sent := b.session.lastAnswer(name)
+		for _, p := range b.asked[name] {
+			if rp == nil {
+				b.unanswered[name] = struct{}{}
+			} else if p.watcher == nil && !p.removed {
+				b.acceptLocked(p, rp, sent)
+			}
+		}
+	}
+}
+
+// acceptLocked passes an answer without an error to a cursor.
+func (b *brokerFetcher) acceptLocked(p *Cursor, rp *kmsg.FetchResponseTopicPartition, sent time.Time) {
+	p.tries, p.refusedSince, p.refusalTold, p.watcher = 0, time.Time{}, false, b
+	p.acceptLocked(rp, b.fetcher.cfg.ReadCommitted, sent)
 }
 
 // unpin copies the records of each partition that has only a small part of a response. All partitions refer to one block
@@ -288,7 +374,7 @@ func (p *Cursor) acceptLocked(rp *kmsg.FetchResponseTopicPartition, committed bo
 	if committed {
 		end = rp.LastStableOffset
 	}
-	p.seenEnd, p.seenAt = end, sent
+	p.seen = sighting{end: end, open: end < rp.HighWatermark, at: sent, heard: sent}
 	raw, next, err := wholeBatches(rp.RecordBatches, p.offset, rp.HighWatermark)
 	p.passedOver = len(raw) == 0 && p.offset < end
 	if len(raw) == 0 && len(rp.RecordBatches) > 0 {

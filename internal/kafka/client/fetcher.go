@@ -54,14 +54,16 @@ type FetcherConfig struct {
 	// Refused is called when brokers have answered the fetches of a partition with errors for some seconds. The fetcher
 	// keeps trying. Refused must not block.
 	Refused func(error)
+
+	short bool // see [fetchConnection.shared]
 }
 
 // unknownTopicPatience is how long the client retries a partition that the cluster does not know.
 const unknownTopicPatience = 30 * time.Second
 
 // Fetcher reads partitions. It sends one fetch request at a time to each broker, for all partitions that the
-// broker leads and whose readers have room. Each reader has a [Cursor] of its own, so any number of them can read the same
-// partition. It is safe for concurrent use.
+// broker leads and whose readers have room. Quiet partitions add neither bytes nor work to a request (see [fetchSession]).
+// Each reader has a [Cursor] of its own, so any number of them can read the same partition. It is safe for concurrent use.
 type Fetcher struct {
 	client *Client
 	cfg    FetcherConfig
@@ -75,9 +77,20 @@ type Fetcher struct {
 	cursors    int
 	brokers    map[int32]*brokerFetcher
 	changed    time.Time // when a cursor was last opened or closed
+	lookups    map[string]lookup
 	refreshing bool
 	closed     bool
 }
+
+// lookup is the last metadata that a fetcher has got for a topic.
+type lookup struct {
+	*Topic
+	at time.Time
+}
+
+// lookupLife is how long new cursors use a lookup. Metadata lists all partitions of a topic, so a request for each new cursor would
+// cost the square of their number.
+const lookupLife = time.Second
 
 // Values of Cursor.leader that are not brokers.
 const (
@@ -102,11 +115,11 @@ type Cursor struct {
 	buffered int   // bytes fetched and not released
 	full     bool  // the last request left the partition out because of buffered
 	reported int64 // high watermark at which the reader learned that it has caught up, or -1
-	// seenEnd is the end of the log in the response to the request that was sent at seenAt.
-	seenEnd int64
-	seenAt  time.Time
+	seen     sighting
+	// watcher has the cursor in its requests, and would have learned of a change since seen. It is nil otherwise.
+	watcher *brokerFetcher
 	removed bool      // closed or failed
-	asked   time.Time // when it was last part of a request
+	asked   time.Time // when it last had its turn
 	since   time.Time
 	tries   int
 	// batch is the size of the first batch in the last response that had one. passedOver is set if the last response had
@@ -118,6 +131,15 @@ type Cursor struct {
 	// refusedSince is when the present series of errors began, or zero. refusalTold is set if it was reported.
 	refusedSince time.Time
 	refusalTold  bool
+}
+
+// sighting is the end of a partition in a response.
+type sighting struct {
+	end int64
+	// open is set if end is the start of an open transaction.
+	open bool
+	// at is when the last request was sent whose response proves end, and heard when the last one was sent that had a response.
+	at, heard time.Time
 }
 
 // NewFetcher returns a fetcher without partitions.
@@ -140,7 +162,7 @@ func (c *Client) NewFetcher(cfg FetcherConfig) *Fetcher {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Fetcher{
 		client: c, cfg: cfg, ctx: ctx, cancel: cancel,
-		partitions: make(map[Partition][]*Cursor), brokers: make(map[int32]*brokerFetcher),
+		partitions: make(map[Partition][]*Cursor), brokers: make(map[int32]*brokerFetcher), lookups: make(map[string]lookup),
 	}
 }
 
@@ -157,7 +179,7 @@ func (f *Fetcher) OpenOf(topic [16]byte, p Partition, offset int64, reset Reset,
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.addLocked(c)
-	f.refreshLocked()
+	c.startLocked()
 	return c
 }
 
@@ -170,16 +192,69 @@ func (p *Cursor) Reopen(offset int64, pause time.Duration) *Cursor {
 	p.removeLocked()
 	c := &Cursor{
 		fetcher: f, name: p.name, topic: p.topic, inbox: p.inbox, reset: p.reset, offset: offset, leader: movingOffset, epoch: -1, reported: -1,
-		seenEnd: p.seenEnd, seenAt: p.seenAt,
+		seen: p.seen,
 	}
 	f.addLocked(c)
 	time.AfterFunc(pause, func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		c.leader = noLeader
-		f.refreshLocked()
+		c.startLocked()
 	})
 	return c
+}
+
+// startLocked finds the leader of a new cursor.
+func (p *Cursor) startLocked() {
+	if p.removed {
+		return
+	}
+	f := p.fetcher
+	p.leader = noLeader
+	if t := f.lookups[p.name.Topic]; time.Since(t.at) < lookupLife && p.accepts(t.Topic) && int(p.name.Partition) < len(t.Partitions) {
+		p.followLocked(t.Topic)
+	}
+	if p.leader == noLeader {
+		f.refreshLocked()
+	}
+}
+
+// accepts reports whether a topic can be the one that the reader wants.
+func (p *Cursor) accepts(t *Topic) bool {
+	return p.topic == [16]byte{} || t.ID == [16]byte{} || p.topic == t.ID
+}
+
+// followLocked passes the cursor to the leader of its partition, if there is one.
+func (p *Cursor) followLocked(t *Topic) {
+	if state := t.Partitions[p.name.Partition]; state.Leader >= 0 {
+		p.id, p.leader, p.epoch, p.since = t.ID, state.Leader, state.LeaderEpoch, time.Time{}
+		p.fetcher.brokerLocked(p.leader).touchLocked(p.name)
+	}
+}
+
+// leaveLocked takes the cursor from its leader. state is noLeader or movingOffset.
+func (p *Cursor) leaveLocked(state int32) {
+	if b := p.fetcher.brokers[p.leader]; b != nil {
+		b.touchLocked(p.name)
+	}
+	p.unwatchLocked()
+	p.leader = state
+}
+
+// unwatchLocked notes that further responses say nothing about the cursor.
+func (p *Cursor) unwatchLocked() { p.seen, p.watcher = p.seenLocked(), nil }
+
+// seenLocked returns the last sighting. A response that leaves the partition out proves that its high watermark has not moved. It
+// proves that a transaction is still open only if it is empty: otherwise there may have been no room for the records.
+func (p *Cursor) seenLocked() sighting {
+	s := p.seen
+	if b := p.watcher; b != nil {
+		if s.heard = b.answeredAt; !s.open {
+			s.at = b.answeredAt
+		} else if b.emptyAt.After(s.at) {
+			s.at = b.emptyAt
+		}
+	}
+	return s
 }
 
 func (f *Fetcher) addLocked(c *Cursor) {
@@ -202,6 +277,7 @@ func (p *Cursor) removeLocked() {
 		return
 	}
 	f := p.fetcher
+	p.leaveLocked(noLeader)
 	p.removed, f.cursors, f.changed = true, f.cursors-1, time.Now()
 	f.partitions[p.name] = slices.DeleteFunc(slices.Clone(f.partitions[p.name]), func(c *Cursor) bool { return c == p })
 	if len(f.partitions[p.name]) == 0 {
@@ -226,17 +302,25 @@ func (f *Fetcher) allLocked() iter.Seq[*Cursor] {
 // sent. All records that were readable at that time are before the end. Seen returns false before the first
 // response and for partitions that are not read.
 func (f *Fetcher) Seen(p Partition) (end int64, at time.Time, known bool) {
+	s := f.lastSighting(p)
+	return s.end, s.at, !s.at.IsZero()
+}
+
+// Heard returns when the last request for a partition was sent that its leader has answered without an error, or the zero time.
+func (f *Fetcher) Heard(p Partition) time.Time { return f.lastSighting(p).heard }
+
+func (f *Fetcher) lastSighting(p Partition) (last sighting) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, c := range f.partitions[p] {
-		if c.seenAt.After(at) {
-			end, at = c.seenEnd, c.seenAt
+		if s := c.seenLocked(); s.heard.After(last.heard) {
+			last = s
 		}
 	}
-	return end, at, !at.IsZero()
+	return last
 }
 
-// Close stops all fetches and waits for the goroutines.
+// Close stops all fetches, closes their sessions and waits for the goroutines.
 func (f *Fetcher) Close() {
 	f.mu.Lock()
 	f.closed = true
@@ -277,7 +361,9 @@ func (p *Cursor) release(n int) {
 	defer f.mu.Unlock()
 	if p.buffered -= n; p.full && p.buffered < f.shareLocked() && !p.removed {
 		p.full = false
-		f.wakeLocked(p.leader)
+		if b := f.brokers[p.leader]; b != nil {
+			b.touchLocked(p.name)
+		}
 	}
 }
 
@@ -298,12 +384,6 @@ func (p *Cursor) failLocked(err error) {
 	}
 	p.deliverLocked(&Fetched{HighWatermark: -1, next: p.offset, Err: fmt.Errorf("client: fetch of %s at offset %d: %w", p.name, p.offset, err)})
 	p.removeLocked()
-}
-
-func (f *Fetcher) wakeLocked(broker int32) {
-	if b, ok := f.brokers[broker]; ok {
-		b.signal()
-	}
 }
 
 // refreshLocked starts to look up the leaders of partitions without one.
@@ -363,13 +443,16 @@ func (f *Fetcher) leaderlessLocked() []string {
 
 func (f *Fetcher) setLeadersLocked(topics map[string]*Topic) {
 	now := time.Now()
+	for name, t := range topics {
+		f.lookups[name] = lookup{t, now}
+	}
 	for fp := range f.allLocked() {
 		if fp.leader != noLeader {
 			continue
 		}
 		p := fp.name
 		t, ok := topics[p.Topic]
-		if ok && fp.topic != [16]byte{} && t.ID != [16]byte{} && fp.topic != t.ID {
+		if ok && !fp.accepts(t) {
 			fp.failLocked(ErrTopicRecreated)
 			continue
 		}
@@ -384,12 +467,7 @@ func (f *Fetcher) setLeadersLocked(topics map[string]*Topic) {
 			}
 			continue
 		}
-		state := t.Partitions[p.Partition]
-		if state.Leader < 0 {
-			continue
-		}
-		fp.id, fp.leader, fp.epoch, fp.since = t.ID, state.Leader, state.LeaderEpoch, time.Time{}
-		f.brokerLocked(state.Leader).signal()
+		fp.followLocked(t)
 	}
 }
 
@@ -397,7 +475,7 @@ func (f *Fetcher) setLeadersLocked(topics map[string]*Topic) {
 func (f *Fetcher) brokerLocked(id int32) *brokerFetcher {
 	b, ok := f.brokers[id]
 	if !ok {
-		b = &brokerFetcher{fetcher: f, id: id, wake: make(chan struct{}, 1)}
+		b = newBrokerFetcher(f, id)
 		f.brokers[id] = b
 		f.wait.Add(1)
 		go b.run()

@@ -3,7 +3,10 @@ package client
 import (
 	"context"
 	"fmt"
+	"maps"
+	"net"
 	"sort"
+	"strconv"
 	"sync"
 	"time"
 
@@ -48,6 +51,8 @@ type metadataCache struct {
 	// deleted topics, because a request that is in flight or repeated can still use their ids.
 	ids   map[string][16]byte
 	names map[[16]byte]string
+	// addresses has the last known HOST:PORT of each broker.
+	addresses map[int32]string
 }
 
 // Topics returns the metadata of topics, or of all topics if no names are given. Unknown topics are missing.
@@ -116,7 +121,7 @@ func (c *Client) AutoCreateTopic(ctx context.Context, name string) (*Topic, erro
 }
 
 func (c *Client) topics(ctx context.Context, create bool, names []string) (map[string]*Topic, error) {
-	topics, _, err := metadataOf(ctx, c.kgo, create, names)
+	topics, brokers, err := metadataOf(ctx, c.kgo, create, names)
 	if err != nil {
 		return nil, c.closedOr(err)
 	}
@@ -124,11 +129,12 @@ func (c *Client) topics(ctx context.Context, create bool, names []string) (map[s
 		return nil, fmt.Errorf("client: metadata of topic %q: a broker still has the id of a deleted topic", name)
 	}
 	c.metadata.store(names, topics)
+	c.metadata.storeAddresses(brokers)
 	return topics, nil
 }
 
-// metadataOf requests the metadata of topics, and the ids of the brokers.
-func metadataOf(ctx context.Context, asked kmsg.Requestor, create bool, names []string) (map[string]*Topic, []int32, error) {
+// metadataOf requests the metadata of topics, and the addresses of the brokers.
+func metadataOf(ctx context.Context, asked kmsg.Requestor, create bool, names []string) (map[string]*Topic, map[int32]string, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.AllowAutoTopicCreation = create
 	for _, name := range names {
@@ -157,9 +163,9 @@ func metadataOf(ctx context.Context, asked kmsg.Requestor, create bool, names []
 		}
 		topics[*rt.Topic] = topicOf(rt)
 	}
-	brokers := make([]int32, len(resp.Brokers))
-	for i := range resp.Brokers {
-		brokers[i] = resp.Brokers[i].NodeID
+	brokers := make(map[int32]string, len(resp.Brokers))
+	for _, b := range resp.Brokers {
+		brokers[b.NodeID] = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
 	}
 	return topics, brokers, nil
 }
@@ -203,6 +209,19 @@ func (m *metadataCache) store(asked []string, topics map[string]*Topic) {
 			m.ids[name], m.names[t.ID] = t.ID, name
 		}
 	}
+}
+
+func (m *metadataCache) storeAddresses(brokers map[int32]string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	maps.Copy(m.addresses, brokers)
+}
+
+// address returns the last known HOST:PORT of a broker, or "".
+func (m *metadataCache) address(broker int32) string {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.addresses[broker]
 }
 
 // topic returns the last known metadata of a topic.

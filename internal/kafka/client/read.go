@@ -32,7 +32,7 @@ func (c *Client) ReadRange(ctx context.Context, p Partition, from, to int64, com
 		return nil
 	}
 	// Usually the first response contains everything, so a short wait for the next one is enough.
-	cfg := FetcherConfig{MaxWait: 10 * time.Millisecond, ReadCommitted: committed}
+	cfg := FetcherConfig{MaxWait: 10 * time.Millisecond, ReadCommitted: committed, short: true}
 	err := c.Read(ctx, cfg, ResetEarliest, map[Partition]int64{p: from}, func(_ Partition, records *Records) error {
 		for i := range records.Records {
 			if r := &records.Records[i]; r.Offset < to {

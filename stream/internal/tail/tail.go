@@ -87,8 +87,8 @@ func (t *Tail) Partitions() int32 { return t.partitions.Load() }
 // concurrent use.
 func (t *Tail) Silent(d time.Duration) (partition int32, since time.Time) {
 	for p := range t.partitions.Load() {
-		_, at, known := t.fetcher.Seen(client.Partition{Topic: t.topic, Partition: p})
-		if !known {
+		at := t.fetcher.Heard(client.Partition{Topic: t.topic, Partition: p})
+		if at.IsZero() {
 			at = t.opened
 		}
 		if time.Since(at) > d {
