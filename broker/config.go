@@ -221,6 +221,8 @@ type limitSettings struct {
 // clusterSettings configure the metadata quorum, the liveness of brokers, and the balance
 // between them.
 type clusterSettings struct {
+	Advertise string // inter.node.advertised.listener
+
 	Tick       time.Duration // controller.quorum.tick.ms
 	Heartbeat  time.Duration // broker.heartbeat.interval.ms
 	Session    time.Duration // broker.session.timeout.ms

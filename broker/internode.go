@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,7 +56,7 @@ func (b *Broker) bindInternal() error {
 	if isAnyHost(host) {
 		host = b.advertise.host
 	}
-	b.internalAddress = net.JoinHostPort(host, fmt.Sprint(boundPort))
+	b.internalAddress = cmp.Or(b.cfg.tuning.Cluster.Advertise, net.JoinHostPort(host, fmt.Sprint(boundPort)))
 	return b.book.Keep(func(p *node.AddressPage) { p.Internal, p.History = bound, p.History.Begin(b.env.Now().UnixMilli()) })
 }
 

@@ -38,3 +38,16 @@ func TestRestartKeepsFreePorts(t *testing.T) {
 		t.Errorf("the node has the addresses %s and %s, but %s and %s are in use", g, i, gossip, internal)
 	}
 }
+
+func TestNodeTellsItsAdvertisedAddress(t *testing.T) {
+	config := testConfig()
+	config.Gossip = "127.0.0.1:0"
+	if err := config.Set("inter.node.advertised.listener", "proxy.test:9093"); err != nil {
+		t.Fatal(err)
+	}
+	b := mustStart(t, config)
+	defer b.Close()
+	if b.internalAddress != "proxy.test:9093" {
+		t.Errorf("the other nodes are told %s", b.internalAddress)
+	}
+}

@@ -59,6 +59,7 @@ func (c *Config) nodeSettings() []setting {
 		{"bootstrap.expect", &c.BootstrapExpect, 1, between(1, maxVoters), "Number of controllers that form a new cluster as soon as they have found each other. With 1 and gossip.join, the node joins an existing cluster. It has no effect on a node that is already in a cluster."},
 		{"cluster.name", &c.ClusterName, "leat", upToBytes(255), "Name that separates clusters on one network. Nodes ignore gossip from clusters with another name."},
 		{"inter.node.listener", &c.Internal, nil, address, "Address that other nodes connect to. By default, it is the host of listeners with a free port, which a restart keeps."},
+		{"inter.node.advertised.listener", &cluster.Advertise, nil, address, "Address that other nodes are told instead of inter.node.listener, if they reach this one through a proxy or a forwarded port."},
 		{"inter.node.ssl.keystore.location", &c.NodeKeyStore, nil, upToBytes(4096), "PEM file with the private key and the certificate of this node, whose subject must contain OU=leat-node. With it, gossip and all other traffic between nodes use mutual TLS. The node follows changes of the file."},
 		{"inter.node.ssl.truststore.location", &c.NodeTrustStore, nil, upToBytes(4096), "PEM file with the authorities that sign the certificates of nodes. The node follows changes of the file."},
 		{"controller.quorum.auto.join.enable", &c.AutoJoin, false, onOff, "Whether this controller becomes a voting member of the metadata quorum as soon as it has caught up. Otherwise it is an observer until it is added."},
